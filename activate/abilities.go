@@ -29,7 +29,7 @@ type Archiver interface {
 
 // Armer is a module whose instances the keeper (process supervisor) can start on demand, without the agent.
 type Armer interface {
-	// Arm has the keeper start the instance as soon as a client connects.
+	// Arm makes the keeper (process supervisor) start the instance as soon as a client connects.
 	Arm(ctx context.Context, in Instance) error
 }
 
@@ -47,7 +47,7 @@ type Carrier interface {
 	ServePayload(ctx context.Context, in Instance, p Payload, dir string, use func(ctx context.Context, sockets string) error) error
 }
 
-// CollationReader is a module whose servers have indexes that depend on how their machine sorts texts.
+// CollationReader is a module whose database servers have indexes that depend on the machine's text sort order (collation).
 type CollationReader interface {
 	// Collations asks the running primary in stateDir which collations (sort orders) it uses.
 	Collations(ctx context.Context, stateDir string) (types.CollationUse, error)
@@ -75,7 +75,7 @@ type HealthChecker interface {
 
 // Visitable is a module whose instances can be probed with a request like those that the ingress sends.
 type Visitable interface {
-	// Visit connects to a running instance. With request it also sends the visit's request, and returns the status.
+	// Visit probes a running instance by connecting to it. If request is true, it also sends v's HTTP request, and returns the status code.
 	Visit(ctx context.Context, in Instance, v state.Visit, request bool) (status int, err error)
 }
 

@@ -23,7 +23,7 @@ type DumpSizer interface {
 // FileSink creates one file of a dump from the output of write. It may be as slow as an upload.
 type FileSink func(name string, write func(io.Writer) error) error
 
-// FilesIn returns the sink that writes to a directory.
+// FilesIn returns a FileSink that writes the dump's files into a directory.
 func FilesIn(dir string) FileSink {
 	return func(name string, write func(io.Writer) error) error {
 		f, err := os.OpenFile(filepath.Join(dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)

@@ -32,7 +32,7 @@ func newAbortCommand(c *console) *cobra.Command {
 }
 
 func (op *operation) abort(ctx context.Context) error {
-	d, err := op.newFlowClient(op.client, op.notesOnlyProgress()).Abort(ctx, op.req.System)
+	d, err := op.newWorkflowClient(op.client, op.progressShowingOnlyNotes()).Abort(ctx, op.req.System)
 	if err != nil {
 		return err
 	}

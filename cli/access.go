@@ -33,11 +33,11 @@ func (c *console) access() people.Console {
 
 // forSecrets returns the console functions that package secrets needs.
 func (c *console) forSecrets() secrets.Console {
-	return secrets.Console{Console: c.access(), Flag: systemFlag, Names: completeSecrets(c), Warn: c.warn, Hinted: c.adaptHint, Consent: c.askOrWarn, Value: func(_ context.Context, question string) (io.Reader, error) {
+	return secrets.Console{Console: c.access(), Flag: systemFlag, Names: completeSecrets(c), Warn: c.warn, Hinted: c.adaptHintToCommandLine, Consent: c.askOrWarn, Value: func(_ context.Context, question string) (io.Reader, error) {
 		if !c.canAsk || !term.IsTerminal(int(os.Stdin.Fd())) {
 			return c.in, nil
 		}
-		fmt.Fprint(c.err, c.prefixWithTarget(question))
+		fmt.Fprint(c.err, c.prefixClusterAndSystem(question))
 		typed, err := term.ReadPassword(int(os.Stdin.Fd()))
 		fmt.Fprintln(c.err)
 		return bytes.NewReader(typed), err

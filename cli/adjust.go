@@ -65,7 +65,7 @@ func (op *operation) chooseAllServices(cmd *cobra.Command) (nothing bool, err er
 	}
 	for _, in := range status.Instances {
 		staysStopped := op.kind == restartKind && (in.StoppedBy != "" || in.Container == types.Job)
-		if isProgram(in) && !in.Obsolete && !staysStopped && !slices.Contains(op.req.Services, in.Service) {
+		if runsContainerOrProcess(in) && !in.Obsolete && !staysStopped && !slices.Contains(op.req.Services, in.Service) {
 			op.req.Services = append(op.req.Services, in.Service)
 		}
 	}

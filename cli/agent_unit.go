@@ -22,8 +22,8 @@ import (
 // systemConfigFile is the agent's configuration file, which the systemd unit of an installed package reads.
 const systemConfigFile = "/etc/isonomia/agent.hcl"
 
-// firstStartFlags are agent flags that apply to a single start. node.Prepare stores them, and they are never written into a systemd unit.
-var firstStartFlags = []string{"bootstrap", "cert-life", "token", "token-file", "rejoin"}
+// singleStartAgentFlags are agent flags that apply to a single start. node.Prepare stores them, and they are never written into a systemd unit.
+var singleStartAgentFlags = []string{"bootstrap", "cert-life", "token", "token-file", "rejoin"}
 
 // prepareOrPrintUnit implements the agent's --prepare and --print-unit flags, which set up a later start by systemd.
 func (f *agentFlags) prepareOrPrintUnit(c *console, flags *pflag.FlagSet) error {
@@ -53,9 +53,9 @@ func (f *agentFlags) prepareOrPrintUnit(c *console, flags *pflag.FlagSet) error 
 		return usagef("", "%v", err)
 	}
 	if f.printUnit {
-		return printUnit(c, cfg, f.unitArguments(flags))
+		return printSystemdUnit(c, cfg, f.systemdUnitArguments(flags))
 	}
-	for _, arg := range f.unitArguments(flags) {
+	for _, arg := range f.systemdUnitArguments(flags) {
 		if name, _, _ := strings.Cut(arg, "="); name != "--config" && name != "--join" && flags.Changed(name[2:]) {
 			return usagef("write the setting into "+cmp.Or(f.config, systemConfigFile)+", or use --print-unit", "--prepare does not keep %s for the agent's next start", name)
 		}
@@ -67,8 +67,8 @@ func (f *agentFlags) prepareOrPrintUnit(c *console, flags *pflag.FlagSet) error 
 	return err
 }
 
-// printUnit prints a systemd unit for the agent. It only warns if the agent could not start here, since the unit may be for another machine.
-func printUnit(c *console, cfg node.Config, args []string) error {
+// printSystemdUnit prints a systemd unit for the agent. It only warns if the agent could not start here, since the unit may be for another machine.
+func printSystemdUnit(c *console, cfg node.Config, args []string) error {
 	exe, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("find the path of this program: %w", err)
@@ -95,14 +95,14 @@ func printUnit(c *console, cfg node.Config, args []string) error {
 	return err
 }
 
-// unitArguments returns the flags that a systemd unit must pass at every start of the agent, except --data, which the unit always has.
-func (f *agentFlags) unitArguments(flags *pflag.FlagSet) (args []string) {
-	omitted := append([]string{"data", "print-unit", "prepare", "json", "node"}, firstStartFlags...)
+// systemdUnitArguments returns the flags that a systemd unit must pass at every start of the agent, except --data, which the unit always has.
+func (f *agentFlags) systemdUnitArguments(flags *pflag.FlagSet) (args []string) {
+	omitted := append([]string{"data", "print-unit", "prepare", "json", "node"}, singleStartAgentFlags...)
 	flags.SortFlags = false
 	flags.VisitAll(func(flag *pflag.Flag) {
 		completed := flag.Value.Type() == "string" && flag.Value.String() != flag.DefValue
 		if (flag.Changed || completed) && !slices.Contains(omitted, flag.Name) {
-			for _, value := range f.flagValues(flag) {
+			for _, value := range f.flagValuesAsArgs(flag) {
 				args = append(args, "--"+flag.Name+"="+value)
 			}
 		}
@@ -110,8 +110,8 @@ func (f *agentFlags) unitArguments(flags *pflag.FlagSet) (args []string) {
 	return args
 }
 
-// flagValues returns the arguments that would set a flag to its current value. They are CSV-quoted, because pflag parses lists as CSV.
-func (f *agentFlags) flagValues(flag *pflag.Flag) (values []string) {
+// flagValuesAsArgs returns the arguments that would set a flag to its current value. They are CSV-quoted, because pflag parses lists as CSV.
+func (f *agentFlags) flagValuesAsArgs(flag *pflag.Flag) (values []string) {
 	if list, ok := flag.Value.(pflag.SliceValue); ok {
 		for _, value := range list.GetSlice() {
 			values = append(values, csvField(value))

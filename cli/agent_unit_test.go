@@ -22,7 +22,7 @@ func TestUnitArgumentsKeepTheirValues(t *testing.T) {
 		if err := cmd.ParseFlags(args); err != nil {
 			t.Fatalf("%q: %v", args, err)
 		}
-		return f, f.unitArguments(cmd.Flags())
+		return f, f.systemdUnitArguments(cmd.Flags())
 	}
 	for _, typed := range [][]string{
 		{"--attribute=rack=[a]"}, {"--attribute=disks=a,b"}, {`--attribute="size=19""",b=c`}, {`--attribute="q=a=b,c"`, "--attribute=e="},

@@ -25,7 +25,7 @@ func newAlertsCommand(c *console) *cobra.Command {
 		Example: "  isonomia alerts\n  isonomia alerts receiver add ops slack < url.txt\n  isonomia alerts test\n  isonomia alerts silence --on n3 --for 2h",
 		Args:    subcommandOnly,
 		RunE: c.withAlerts(func(_ *cobra.Command, _ *api.Client, all api.Alerts, _ []string) error {
-			return c.printJSONOrText(all, c.addContextFlag(renderAlerts(all, c.now(), c.paint(), c.wrapWidth())))
+			return c.printJSONOrText(all, c.addContextToHintCommands(renderAlerts(all, c.now(), c.paint(), c.wrapWidth())))
 		}),
 	}
 	cmd.AddCommand(newReceiverCommand(c), newAlertsTestCommand(c), newSilenceCommand(c), newAlertsTimingCommand(c))
@@ -69,7 +69,7 @@ func renderAlerts(all api.Alerts, now time.Time, p painter, width int) string {
 			b.WriteString("\n")
 		}
 	}
-	text := cmp.Or(b.String(), "No alerts.\n\n") + renderReceivers(all.Receivers, now, p, width)
+	text := cmp.Or(b.String(), "No alerts.\n\n") + renderAlertReceivers(all.Receivers, now, p, width)
 	if len(all.Silences) > 0 {
 		text += "\n" + renderSilences(all.Silences, now, p, width)
 	}
@@ -103,7 +103,7 @@ func newAlertsTestCommand(c *console) *cobra.Command {
 			"Run the test on each of those nodes, because any of them may have to send alerts one day.",
 		Example:           "  isonomia alerts test\n  isonomia alerts test ops",
 		Args:              oneOrNone,
-		ValidArgsFunction: completeReceivers(c),
+		ValidArgsFunction: completeAlertReceivers(c),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			results, err := client.TestAlerts(cmd.Context(), api.AlertTestRequest{Name: cmp.Or(args...)})
 			if err != nil {

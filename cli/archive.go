@@ -197,7 +197,7 @@ func newCheckCommand(c *console) *cobra.Command {
 					return err
 				}
 			}
-			tally := tallyRestores(nodes)
+			tally := countTestRestores(nodes)
 			if req.Restore && !c.json {
 				c.sayf("%s", tally)
 			}

@@ -166,7 +166,7 @@ func showBackupProblems(ctx context.Context, c *console, client *api.Client, sys
 		return system != "" && p.System != "" && p.System != system ||
 			!slices.ContainsFunc(backupProblemPrefixes, func(prefix string) bool { return strings.HasPrefix(p.Code, prefix) })
 	})
-	fmt.Fprint(c.out, c.addContextFlag(renderProblems(problems, system, c.now(), c.paint(), c.wrapWidth())))
+	fmt.Fprint(c.out, c.addContextToHintCommands(renderProblems(problems, system, c.now(), c.paint(), c.wrapWidth())))
 	return err
 }
 
@@ -207,13 +207,13 @@ func renderBackupStatus(list []api.BackupStatus, now time.Time, p painter, width
 			}
 			copies = append(copies, text)
 		}
-		t.row(plain(s.System), plain(cmp.Or(s.Label, s.Service)), agoOrNever(now, s.LastSnapshot, p), agoOrNever(now, s.LastVerified, p), agoOrNever(now, s.LastProven, p),
+		t.row(plain(s.System), plain(cmp.Or(s.Label, s.Service)), timeAgoOrNeverCell(now, s.LastSnapshot, p), timeAgoOrNeverCell(now, s.LastVerified, p), timeAgoOrNeverCell(now, s.LastProven, p),
 			plain(span(s.RestoreSeconds, "-")), plain(cmp.Or(strings.Join(copies, ", "), "not backed up")))
 	}
 	return t.render(width)
 }
 
-func agoOrNever(now time.Time, t *time.Time, p painter) cell {
+func timeAgoOrNeverCell(now time.Time, t *time.Time, p painter) cell {
 	if t == nil {
 		return cell{"never", p.yellow}
 	}

@@ -41,7 +41,7 @@ func newBackupFetchCommand(c *console) *cobra.Command {
 			if archive != "" && (len(args) != 1 || archive == "-") {
 				return usagef("for example isonomia backup fetch db -o db.tar", "--output needs a file name and a service, and cannot be combined with a DIRECTORY argument")
 			}
-			source, err := from.read(cmd.Context(), c, &key)
+			source, err := from.readBackupSource(cmd.Context(), c, &key)
 			if err != nil {
 				return err
 			}
@@ -113,7 +113,7 @@ func (c *console) fetchServiceBackup(ctx context.Context, backup *node.OfflineBa
 	}
 	meter, what := c.newDownloadProgress(), fmt.Sprintf("snapshot %d of %s/%s", snap.Generation, snap.System, snap.Service)
 	export := func(w io.Writer) error {
-		return backup.ExportPart(ctx, snap, part, scratch, w, func(done, total int64) { meter.set(what, done, total) })
+		return backup.ExportPart(ctx, snap, part, scratch, w, func(done, total int64) { meter.update(what, done, total) })
 	}
 	if archive != "" {
 		err = writeOutput(path, 0o600, func(f *os.File) error { return export(f) })

@@ -86,7 +86,7 @@ func renderRemotePlan(p api.RemotePlan, now time.Time) string {
 	if p.Unread != "" {
 		section("backups older than --keep will be dropped, but they cannot be listed at the moment", []string{p.Unread})
 	}
-	section("the cluster that wrote to this remote until now can make no more backups to it", displacedWriterLines(p.Writer, now))
+	section("the cluster that wrote to this remote until now can make no more backups to it", displacedBackupWriterLines(p.Writer, now))
 	return b.String()
 }
 
@@ -120,7 +120,7 @@ func droppedHistoryLines(history []api.DroppedHistory, now time.Time) (lines []s
 	return lines
 }
 
-func displacedWriterLines(w *api.DisplacedWriter, now time.Time) []string {
+func displacedBackupWriterLines(w *api.DisplacedWriter, now time.Time) []string {
 	if w == nil {
 		return nil
 	}

@@ -28,7 +28,7 @@ func (s *backupSourceFlags) register(flags *pflag.FlagSet) {
 	s.login.Register(flags)
 }
 
-func (s *backupSourceFlags) read(ctx context.Context, c *console, key *recoveryKey) (out api.BackupSource, err error) {
+func (s *backupSourceFlags) readBackupSource(ctx context.Context, c *console, key *recoveryKey) (out api.BackupSource, err error) {
 	if s.url == "" || key.file == "" {
 		return out, usagef("add --from URL --recovery-key-file FILE", "this command needs the URL of a backup remote, and the recovery key of the cluster that wrote the backups")
 	}
@@ -43,13 +43,13 @@ func (s *backupSourceFlags) read(ctx context.Context, c *console, key *recoveryK
 	if err != nil {
 		return out, usagef("", "%v", err)
 	}
-	out = api.BackupSource{URL: url.String(), RecoveryKey: key.text, AllowUnsigned: s.allowUnsigned, Backup: backupSelector(s.backup), AsOf: asOf}
+	out = api.BackupSource{URL: url.String(), RecoveryKey: key.text, AllowUnsigned: s.allowUnsigned, Backup: backupSelectorWithZone(s.backup), AsOf: asOf}
 	out.Login, err = json.Marshal(login)
 	return out, err
 }
 
-// backupSelector returns the value of --backup. It adds the local zone to a time, because the node may be in another time zone.
-func backupSelector(text string) string {
+// backupSelectorWithZone returns the value of --backup. It adds the local zone to a time, because the node may be in another time zone.
+func backupSelectorWithZone(text string) string {
 	if t, ok := parseTimeArg(text, time.Local); ok {
 		return t.Format(time.RFC3339)
 	}
@@ -80,7 +80,7 @@ func (c *console) newDownloadProgress() *downloadProgress {
 	return &downloadProgress{show: show, bar: show.Meter("reading the remote"), live: c.live}
 }
 
-func (d *downloadProgress) set(what string, done, total int64) {
+func (d *downloadProgress) update(what string, done, total int64) {
 	amount := fmt.Sprintf("%s of %s", byteSize(done), byteSize(total))
 	switch {
 	case what != d.what:

@@ -59,7 +59,7 @@ func newCertificatesCommand(c *console) *cobra.Command {
 		Args:    subcommandOnly,
 		RunE:    list.RunE,
 	}
-	cmd.AddCommand(list, newRenewCommand(c), root, newCertificateSettingsCommand(c), newDNSHookCommand(c))
+	cmd.AddCommand(list, newCertificateRenewCommand(c), root, newCertificateSettingsCommand(c), newDNSHookCommand(c))
 	return cmd
 }
 
@@ -89,7 +89,7 @@ func renderCertificates(all []api.Certificate, now time.Time, p painter, width i
 	return plainTable(p, width, []string{"HOST", "SYSTEM", "STATE", "EXPIRES", "NEXT", "ISSUER"}, rows) + notes.String()
 }
 
-func newRenewCommand(c *console) *cobra.Command {
+func newCertificateRenewCommand(c *console) *cobra.Command {
 	var detach bool
 	cmd := &cobra.Command{
 		Use:   "renew HOST",
@@ -110,7 +110,7 @@ func newRenewCommand(c *console) *cobra.Command {
 			cert, err := client.RenewCertificate(cmd.Context(), args[0])
 			if err == nil && !detach {
 				c.sayf("The cluster is requesting the certificate now, and continues even if you press Ctrl-C.")
-				cert, err = awaitRenewal(cmd.Context(), client, cert)
+				cert, err = awaitCertificateRenewal(cmd.Context(), client, cert)
 			}
 			if err != nil {
 				return err
@@ -122,7 +122,7 @@ func newRenewCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-func awaitRenewal(ctx context.Context, client *api.Client, old api.Certificate) (api.Certificate, error) {
+func awaitCertificateRenewal(ctx context.Context, client *api.Client, old api.Certificate) (api.Certificate, error) {
 	for {
 		wait.For(ctx, renewalPollInterval)
 		all, err := client.Certificates(ctx)

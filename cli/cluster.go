@@ -57,7 +57,7 @@ func newClusterSetCommand(c *console) *cobra.Command {
 		Args:              exactlyOne,
 		ValidArgsFunction: cobra.FixedCompletions([]string{"timing=auto", "timing=lan", "timing=wan", "generations="}, cobra.ShellCompDirectiveNoFileComp),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
-			to, err := parseSetting(args[0])
+			to, err := parseClusterSetting(args[0])
 			if err != nil {
 				return err
 			}
@@ -70,7 +70,7 @@ func newClusterSetCommand(c *console) *cobra.Command {
 	}
 }
 
-func parseSetting(text string) (api.Settings, error) {
+func parseClusterSetting(text string) (api.Settings, error) {
 	if timing, ok := strings.CutPrefix(text, "timing="); ok {
 		return api.Settings{Timing: timing}, nil
 	}

@@ -24,11 +24,11 @@ const (
 	helpFlag   = "help"
 )
 
-// safetyFlags decide where and whether a command runs, so isonomia takes them as its own even after the user's command.
-var safetyFlags = []string{"system", "context", "node", "index", "dry-run"}
+// flagsKeptAfterUserCommand decide where and whether a command runs, so isonomia takes them as its own even after the user's command.
+var flagsKeptAfterUserCommand = []string{"system", "context", "node", "index", "dry-run"}
 
-// separateUserCommand inserts -- before the user's command in exec and run. note tells the user if isonomia still consumes a later argument.
-func separateUserCommand(root *cobra.Command, args []string) (separated []string, note string) {
+// insertDashesBeforeCommand inserts -- before the user's command in exec and run. note tells the user if isonomia still consumes a later argument.
+func insertDashesBeforeCommand(root *cobra.Command, args []string) (separated []string, note string) {
 	cmd, _, err := root.Find(args)
 	if err != nil || cmd.Annotations[annotationTakesCommand] == "" {
 		return args, ""
@@ -38,16 +38,16 @@ func separateUserCommand(root *cobra.Command, args []string) (separated []string
 	if start < 0 {
 		return args, ""
 	}
-	_, _, wasAccepted := takeFlags(cmd.Flags(), args[start:], func(f *pflag.Flag, words []string) bool {
+	_, _, wasAccepted := extractFlags(cmd.Flags(), args[start:], func(f *pflag.Flag, words []string) bool {
 		return f.Annotations[annotationOnlyBeforeCommand] == nil && (f.Name != helpFlag || isLongFlag(words[0]))
 	})
-	isOurs := func(f *pflag.Flag, _ []string) bool { return slices.Contains(safetyFlags, f.Name) }
+	isOurs := func(f *pflag.Flag, _ []string) bool { return slices.Contains(flagsKeptAfterUserCommand, f.Name) }
 	if wasAccepted {
 		isOurs = func(_ *pflag.Flag, words []string) bool {
 			return isLongFlag(words[0]) || len(words[0]) == len("-u") && areAllFlags(cmd.Flags(), words)
 		}
 	}
-	ours, command, allOurs := takeFlags(cmd.Flags(), args[start:], isOurs)
+	ours, command, allOurs := extractFlags(cmd.Flags(), args[start:], isOurs)
 	separated = args
 	if !allOurs {
 		separated = slices.Concat(args[:start], ours, []string{endOfFlags}, command)
@@ -81,9 +81,9 @@ func userCommandIndex(known *pflag.FlagSet, args []string) int {
 	return -1
 }
 
-// takeFlags removes the flags that chosen accepts from args, with their values. all is false if any other flag remains before --. chosen receives the
+// extractFlags removes the flags that chosen accepts from args, with their values. all is false if any other flag remains before --. chosen receives the
 // arguments from the flag onwards.
-func takeFlags(known *pflag.FlagSet, args []string, chosen func(f *pflag.Flag, words []string) bool) (taken, rest []string, all bool) {
+func extractFlags(known *pflag.FlagSet, args []string, chosen func(f *pflag.Flag, words []string) bool) (taken, rest []string, all bool) {
 	all = true
 	for len(args) > 0 && args[0] != endOfFlags {
 		flags, length := parseLeadingFlags(known, args)
@@ -104,7 +104,7 @@ func isFlag(word string) bool { return len(word) > 1 && word[0] == '-' }
 func isLongFlag(word string) bool { return strings.HasPrefix(word, "--") }
 
 func areAllFlags(known *pflag.FlagSet, args []string) bool {
-	_, rest, _ := takeFlags(known, args, func(*pflag.Flag, []string) bool { return true })
+	_, rest, _ := extractFlags(known, args, func(*pflag.Flag, []string) bool { return true })
 	return len(rest) == 0
 }
 

@@ -41,7 +41,7 @@ func TestSeparateCommand(t *testing.T) {
 		{"logs web db -x", "", ""},
 	} {
 		root := newRootCommand(newConsole(strings.NewReader(""), io.Discard, io.Discard, func(string) string { return "" }))
-		args, note := separateUserCommand(root, strings.Fields(test.line))
+		args, note := insertDashesBeforeCommand(root, strings.Fields(test.line))
 		if test.want == "" {
 			test.want = test.line
 		}

@@ -28,7 +28,7 @@ type composeState struct {
 	model   *compose.Model
 
 	projectName string // the value of -p, as in docker compose
-	parentDir   string // see findParentProject
+	parentDir   string // the parent directory in which findParentProject found the Compose file
 	retranslate bool
 	// omitsRepeatedWarnings hides the warnings that the last deployment already showed, to keep the output of frequent commands short.
 	omitsRepeatedWarnings bool
@@ -74,17 +74,17 @@ func (p *composeState) loadOptions(path string) (opts compose.Options, ok bool) 
 	return opts, len(opts.Files) > 0 || compose.FileIn(path) != "" && checkNoModel(path) == nil
 }
 
-// relocate rewrites the positions in a message about the generated model, so that they point into the Compose file.
-func (p *composeState) relocate(text string) string {
+// toComposePositions rewrites the positions in a message about the generated model, so that they point into the Compose file.
+func (p *composeState) toComposePositions(text string) string {
 	if p.model == nil {
 		return text
 	}
 	return p.model.Relocate(text)
 }
 
-func (p *composeState) relocateAll(texts []string) {
+func (p *composeState) allToComposePositions(texts []string) {
 	for i, text := range texts {
-		texts[i] = p.relocate(text)
+		texts[i] = p.toComposePositions(text)
 	}
 }
 
@@ -144,8 +144,8 @@ func (c *console) translateProject(images map[string]image.Config) (warnings []s
 	return warnings, nil
 }
 
-// uploadCompose uploads the images, and then translates the project again, because only the images reveal which services have volumes.
-func (op *operation) uploadCompose(ctx context.Context, m *client.Model) error {
+// uploadComposeImages uploads the images, and then translates the project again, because only the images reveal which services have volumes.
+func (op *operation) uploadComposeImages(ctx context.Context, m *client.Model) error {
 	images := map[string]image.Config{}
 	m.Inspect = func(service string, c image.Config) { images[service] = c }
 	if err := op.upload(ctx, m); err != nil {
@@ -156,7 +156,7 @@ func (op *operation) uploadCompose(ctx context.Context, m *client.Model) error {
 	op.req.Labels = op.compose.model.Source.Labels
 	op.notes, op.secrets = append(op.notes, warnings...), op.compose.model.Secrets
 	if err == nil {
-		op.addProject()
+		op.addProjectToRequest()
 	}
 	return err
 }

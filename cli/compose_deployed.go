@@ -15,8 +15,8 @@ import (
 
 // deployedProject is what the cluster knows of the Compose project that an operation deploys.
 type deployedProject struct {
-	fromCluster   bool // there is no checkout, so the stored files are deployed
-	keepsProjects bool // as in api.ImageReply
+	fromCluster   bool // the project's files are not on this machine, so the files stored in the cluster are deployed
+	keepsProjects bool // whether the cluster stores Compose projects; see api.ImageReply
 	last          *compose.Deployed
 	mayDiffer     bool // the project to deploy is not known to be the stored one
 }
@@ -32,28 +32,28 @@ func (op *operation) loadProject(ctx context.Context, opts compose.Options) (*co
 			system, opts.NamesSystem = name, true
 		}
 	}
-	has, err := op.askSupport(ctx, system)
+	has, err := op.queryClusterSupport(ctx, system)
 	if err != nil {
-		return nil, op.mistakesFirst(project, err)
+		return nil, op.preferProjectErrors(project, err)
 	}
-	if err := op.checkSupport(has); err != nil {
+	if err := op.checkClusterSupport(has); err != nil {
 		return nil, err
 	}
 	if op.project.keepsProjects = has.KeepsProjects; has.KeepsProjects {
 		if op.project.last, err = op.lastDeployment(ctx, system); err != nil {
-			return nil, op.mistakesFirst(project, err)
+			return nil, op.preferProjectErrors(project, err)
 		}
 	}
 	switch opts.Deployed = op.project.last; {
 	case op.project.fromCluster && (opts.Deployed == nil || opts.Deployed.Project == nil):
-		return nil, noStoredProject(system, opts.Deployed != nil)
+		return nil, noStoredProjectError(system, opts.Deployed != nil)
 	case op.project.fromCluster:
 		op.sayf("Using the Compose files and variables that the cluster keeps from generation %d.", opts.Deployed.Generation)
 		project = compose.LoadStored(ctx, opts)
 	case opts.Deployed != nil:
 		project = compose.Load(ctx, opts)
 	}
-	// A deployed project keeps its ports, networks and files as they are, until a person asks for the change.
+	// A deployed project keeps its earlier translation of ports, networks and files, until the user asks for a new one.
 	project.FirstTranslation = has.Translation != api.CurrentTranslation && !op.compose.retranslate
 	project.Nodes, project.Retranslates = has.Nodes, op.compose.retranslate
 	project.Imports = !project.FirstTranslation
@@ -67,12 +67,12 @@ func (op *operation) loadProject(ctx context.Context, opts compose.Options) (*co
 	return project, nil
 }
 
-// mistakesFirst returns the mistakes of a project, or else the cluster's error.
-func (op *operation) mistakesFirst(project *compose.Project, err error) error {
+// preferProjectErrors returns the Compose project's own errors if it has any, and otherwise err, which came from the cluster.
+func (op *operation) preferProjectErrors(project *compose.Project, err error) error {
 	if project == nil {
 		return err
 	}
-	project.Imports = true // so no directory with data is walked
+	project.Imports = true // set Imports, so that the translation walks no directory with data
 	if project.Translate(nil).Config != nil {
 		return err
 	}
@@ -81,8 +81,8 @@ func (op *operation) mistakesFirst(project *compose.Project, err error) error {
 	return err
 }
 
-// askSupport returns what the cluster supports for a system. A node of an earlier release lacks the route, and supports nothing.
-func (op *operation) askSupport(ctx context.Context, system string) (api.ImageReply, error) {
+// queryClusterSupport returns what the cluster supports for a system. A node of an earlier release lacks the route, and supports nothing.
+func (op *operation) queryClusterSupport(ctx context.Context, system string) (api.ImageReply, error) {
 	has, err := op.client.FindImage(ctx, api.ImageRequest{System: system})
 	if api.CodeOf(err) == api.CodeNotFound {
 		return has, nil
@@ -90,7 +90,7 @@ func (op *operation) askSupport(ctx context.Context, system string) (api.ImageRe
 	return has, err
 }
 
-func (op *operation) checkSupport(has api.ImageReply) error {
+func (op *operation) checkClusterSupport(has api.ImageReply) error {
 	lacking := ""
 	switch {
 	case has.Translation == "" && op.compose.retranslate:
@@ -118,7 +118,7 @@ func (op *operation) lastDeployment(ctx context.Context, system string) (last *c
 	if !op.project.fromCluster {
 		last.DeployedProject, err = op.client.ProjectOutline(ctx, req)
 	}
-	if op.project.fromCluster || api.CodeOf(err) == api.CodeNotFound { // a node of an earlier release has no outlines
+	if op.project.fromCluster || api.CodeOf(err) == api.CodeNotFound { // a node of an earlier release cannot return a project outline, so fetch the whole project
 		last.DeployedProject, err = op.client.Project(ctx, req)
 	} else {
 		last.Whole = func() (*api.Project, error) {
@@ -132,7 +132,7 @@ func (op *operation) lastDeployment(ctx context.Context, system string) (last *c
 	return last, err
 }
 
-func noStoredProject(system string, wasDeployed bool) error {
+func noStoredProjectError(system string, wasDeployed bool) error {
 	e := &api.Error{Code: api.CodeNotFound, Message: "there is no Compose file here, and no Compose project was deployed as system " + system,
 		Hint: "Change to the project's directory, or specify the Compose file with -f."}
 	if wasDeployed {
@@ -142,8 +142,8 @@ func noStoredProject(system string, wasDeployed bool) error {
 	return e
 }
 
-// addProject completes the request with the translated project, for the cluster to keep.
-func (op *operation) addProject() {
+// addProjectToRequest completes the request with the translated project, for the cluster to keep.
+func (op *operation) addProjectToRequest() {
 	m := op.compose.model
 	op.req.Only = m.Selected
 	if len(m.KeptBuilds) > 0 {
@@ -156,8 +156,8 @@ func (op *operation) addProject() {
 
 func (op *operation) storeProject() {
 	project := op.compose.model.Stored()
-	encoded, _ := json.Marshal(project) // plain data always encodes
-	if isTooLargeToKeep(encoded) {
+	encoded, _ := json.Marshal(project) // marshalling these plain structs cannot fail
+	if isProjectTooLargeToStore(encoded) {
 		op.notes = append(op.notes, fmt.Sprintf("the cluster does not keep this project's files, because they are larger than %d KB when compressed", state.MaxProjectBytes>>10))
 		return
 	}
@@ -166,17 +166,17 @@ func (op *operation) storeProject() {
 		stored, _ = json.Marshal(op.project.last.Project)
 	}
 	op.req.Project = project
-	op.project.mayDiffer = !bytes.Equal(stored, encoded) // an outline is never equal, so the node compares
+	op.project.mayDiffer = !bytes.Equal(stored, encoded) // a project outline never equals the full project, so the node does the comparison
 }
 
-func isTooLargeToKeep(project []byte) bool {
+func isProjectTooLargeToStore(project []byte) bool {
 	const limit = state.MaxProjectBytes - 1<<10 // encryption adds a few bytes
 	if len(project) <= limit {
 		return false
 	}
 	var packed bytes.Buffer
 	zipper := gzip.NewWriter(&packed)
-	_, _ = zipper.Write(project) // a buffer takes everything
+	_, _ = zipper.Write(project) // writing to a buffer cannot fail
 	_ = zipper.Close()
 	return packed.Len() > limit || len(project) > api.MaxRequest/2
 }

@@ -17,26 +17,26 @@ import (
 // Edits of a mounted directory are copied once the plan is approved, and the deployment restarts the services that see them. So a
 // new image starts with its new configuration. Only a service that is not deployed yet gets them after the deployment.
 
-// editedFiles is the part of a JSON answer about the edits of mounted directories.
+// editedFiles lists, in the JSON output, the locally edited files of mounted directories that were copied or are still pending.
 type editedFiles struct {
 	Copied  []string `json:"copied_edits,omitempty"`
 	Pending []string `json:"pending_edits,omitempty"`
 }
 
-type editState struct {
+type fileEditState struct {
 	editedFiles
-	accepted []compose.Edit // and not copied yet
+	accepted []compose.Edit // the edited files that the user agreed to copy, and that are not copied yet
 }
 
-// offerEdits lists the edits, and asks whether to copy them. The imports must have been chosen.
-func (op *operation) offerEdits(ctx context.Context) error {
-	op.edits = editState{}
+// offerToCopyEditedFiles lists the locally edited files of mounted directories, and asks whether to copy them. Choose the volume imports first.
+func (op *operation) offerToCopyEditedFiles(ctx context.Context) error {
+	op.edits = fileEditState{}
 	op.req.Restart = nil
 	m := op.compose.model
-	if m == nil || !m.HasDirectories() || op.req.Project == nil || op.options.pull == "" { // the command has no flags for edits
+	if m == nil || !m.HasDirectories() || op.req.Project == nil || op.options.pull == "" { // this command has no flags for copying edited files
 		return nil
 	}
-	edits, err := op.findEdits(ctx)
+	edits, err := op.findEditedFiles(ctx)
 	if err != nil {
 		return err
 	}
@@ -48,20 +48,20 @@ func (op *operation) offerEdits(ctx context.Context) error {
 	if len(edits) == 0 {
 		return nil
 	}
-	op.edits.Pending = shownEdits(edits)
-	op.sayf("These files changed since they were last copied to the cluster:\n%s", listEdits(edits))
-	if accepted, err := op.acceptsEdits(ctx, edits); !accepted {
+	op.edits.Pending = editedFileNames(edits)
+	op.sayf("These files changed since they were last copied to the cluster:\n%s", formatEditedFiles(edits))
+	if accepted, err := op.confirmCopyEditedFiles(ctx, edits); !accepted {
 		op.sayf("The services keep their present files. To copy these files, add --copy-edits. To stop listing them, add --forget-edits.")
 		return err
 	}
 	op.edits.accepted = edits
-	mounted := slices.DeleteFunc(slices.Clone(edits), isUnmounted)
-	op.req.Restart = usersOf(mounted)
-	op.sayf("The deployment copies these files, and restarts %s. It overwrites what a service has written to them, and a rollback does not undo that.", strings.Join(usersOf(edits), ", "))
+	mounted := slices.DeleteFunc(slices.Clone(edits), isEditNotMountedYet)
+	op.req.Restart = servicesSeeingEdits(mounted)
+	op.sayf("The deployment copies these files, and restarts %s. It overwrites what a service has written to them, and a rollback does not undo that.", strings.Join(servicesSeeingEdits(edits), ", "))
 	return nil
 }
 
-func (op *operation) findEdits(ctx context.Context) ([]compose.Edit, error) {
+func (op *operation) findEditedFiles(ctx context.Context) ([]compose.Edit, error) {
 	var has api.Volumes
 	var undone *api.Project
 	if op.project.last != nil {
@@ -69,7 +69,7 @@ func (op *operation) findEdits(ctx context.Context) ([]compose.Edit, error) {
 		if has, err = op.client.Volumes(ctx, op.req.System); err != nil {
 			return nil, err
 		}
-		if undone, err = op.undoneProject(ctx); err != nil {
+		if undone, err = op.rolledBackProject(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -86,8 +86,8 @@ func (op *operation) findEdits(ctx context.Context) ([]compose.Edit, error) {
 	return edits, ctx.Err()
 }
 
-// undoneProject returns the project of the newest deployment if that was rolled back, and otherwise nil.
-func (op *operation) undoneProject(ctx context.Context) (*api.Project, error) {
+// rolledBackProject returns the project of the newest deployment if that was rolled back, and otherwise nil.
+func (op *operation) rolledBackProject(ctx context.Context) (*api.Project, error) {
 	history, err := op.client.History(ctx, op.req.System, true)
 	if err != nil {
 		return nil, err
@@ -102,31 +102,31 @@ func (op *operation) undoneProject(ctx context.Context) (*api.Project, error) {
 		return nil, nil
 	}
 	outline, err := op.client.ProjectOutline(ctx, api.ProjectRequest{System: op.req.System, Generation: newest})
-	if api.CodeOf(err) == api.CodeNotFound { // a node of an earlier release
+	if api.CodeOf(err) == api.CodeNotFound { // the node runs an earlier release, which cannot answer this request
 		return nil, nil
 	}
 	return outline.Project, err
 }
 
-// acceptsEdits needs the flag or a person. --yes is not enough, because scripts have it that must not overwrite data.
-func (op *operation) acceptsEdits(ctx context.Context, edits []compose.Edit) (bool, error) {
+// confirmCopyEditedFiles needs an explicit flag or the user's answer. --yes is not enough, because scripts that pass it must not overwrite data.
+func (op *operation) confirmCopyEditedFiles(ctx context.Context, edits []compose.Edit) (bool, error) {
 	if op.options.copyEdits || op.yes || op.dryRun || op.cannotAsk() {
 		return op.options.copyEdits, nil
 	}
-	err := op.confirm(ctx, fmt.Sprintf("Copy them over the files of %s, and restart?", strings.Join(usersOf(edits), ", ")))
+	err := op.confirm(ctx, fmt.Sprintf("Copy them over the files of %s, and restart?", strings.Join(servicesSeeingEdits(edits), ", ")))
 	return err == nil, ctx.Err()
 }
 
-func isUnmounted(e compose.Edit) bool { return !e.IsMounted }
+func isEditNotMountedYet(e compose.Edit) bool { return !e.IsMounted }
 
-func shownEdits(edits []compose.Edit) (names []string) {
+func editedFileNames(edits []compose.Edit) (names []string) {
 	for _, e := range edits {
 		names = append(names, e.Shown)
 	}
 	return names
 }
 
-func listEdits(edits []compose.Edit) string {
+func formatEditedFiles(edits []compose.Edit) string {
 	const most = 30
 	var lines []string
 	for _, e := range edits[:min(len(edits), most)] {
@@ -138,15 +138,15 @@ func listEdits(edits []compose.Edit) string {
 	return strings.Join(lines, "\n")
 }
 
-func usersOf(edits []compose.Edit) (services []string) {
+func servicesSeeingEdits(edits []compose.Edit) (services []string) {
 	for _, e := range edits {
 		services = append(services, e.Users...)
 	}
 	return slices.Compact(slices.Sorted(slices.Values(services)))
 }
 
-// copyEdits copies the accepted edits but for those that must wait, and puts the record of that into a change.
-func (op *operation) copyEdits(ctx context.Context, ch *client.Change, waits func(compose.Edit) bool) error {
+// copyEditedFiles copies the accepted files into their volumes, except those for which waits is true, and records that in the deployment ch.
+func (op *operation) copyEditedFiles(ctx context.Context, ch *client.Change, waits func(compose.Edit) bool) error {
 	rest := slices.DeleteFunc(slices.Clone(op.edits.accepted), waits)
 	for len(rest) > 0 {
 		first := rest[0]
@@ -159,15 +159,15 @@ func (op *operation) copyEdits(ctx context.Context, ch *client.Change, waits fun
 			return fmt.Errorf("copy the edited files to %s (some may have arrived, and all are offered again): %w", first.Service, err)
 		}
 		op.sayf("Copied %s to %s:%s.", count(len(group), "file"), first.Service, oneLine(first.Target))
-		op.noteCopied(group)
+		op.recordCopiedEdits(group)
 		ch.Request.Project, ch.UpdatesProject = op.req.Project, true
 		rest = slices.DeleteFunc(rest, isAlongside)
 	}
 	return nil
 }
 
-func (op *operation) noteCopied(edits []compose.Edit) {
-	names := shownEdits(edits)
+func (op *operation) recordCopiedEdits(edits []compose.Edit) {
+	names := editedFileNames(edits)
 	op.edits.Copied = append(op.edits.Copied, names...)
 	op.edits.Pending = slices.DeleteFunc(op.edits.Pending, func(name string) bool { return slices.Contains(names, name) })
 	op.edits.accepted = slices.DeleteFunc(op.edits.accepted, func(e compose.Edit) bool { return slices.Contains(names, e.Shown) })
@@ -175,13 +175,13 @@ func (op *operation) noteCopied(edits []compose.Edit) {
 	op.storeProject()
 }
 
-// copyRemainingEdits copies what could not be copied before a deployment, and restarts the services with a second one.
-func (op *operation) copyRemainingEdits(ctx context.Context, d *client.Deployment) error {
+// copyRemainingEditedFiles copies the edited files that had to wait for the deployment, and then deploys again to restart the services.
+func (op *operation) copyRemainingEditedFiles(ctx context.Context, d *client.Deployment) error {
 	if len(op.edits.accepted) == 0 {
 		return nil
 	}
-	ch, users := op.change(ctx), usersOf(op.edits.accepted)
-	if err := op.copyEdits(ctx, ch, func(compose.Edit) bool { return false }); err != nil {
+	ch, users := op.change(ctx), servicesSeeingEdits(op.edits.accepted)
+	if err := op.copyEditedFiles(ctx, ch, func(compose.Edit) bool { return false }); err != nil {
 		return err
 	}
 	ch.Request.Restart = users
@@ -192,7 +192,7 @@ func (op *operation) copyRemainingEdits(ctx context.Context, d *client.Deploymen
 		}
 		return &api.Error{Code: api.CodeConflict, Message: "the edited files were copied, but the system has changed meanwhile, so no service was restarted", Hint: "Run this command again."}
 	}
-	again, err := op.newFlowClient(op.client, op.notesOnlyProgress()).Submit(ctx, ch)
+	again, err := op.newWorkflowClient(op.client, op.progressShowingOnlyNotes()).Submit(ctx, ch)
 	if err != nil {
 		return err
 	}
@@ -205,7 +205,7 @@ func (op *operation) copyRemainingEdits(ctx context.Context, d *client.Deploymen
 	return err
 }
 
-// warnOfUncopiedEdits tells of accepted edits that the command has ended without.
+// warnOfUncopiedEdits warns about edited files that the user agreed to copy, but that were not copied before the command ended.
 func (op *operation) warnOfUncopiedEdits() {
 	if len(op.edits.accepted) > 0 && op.accepted {
 		op.note("the edited files were not copied, because the deployment had to finish first. Run this command again once it has")

@@ -118,13 +118,13 @@ func (c *console) display() progress.Display {
 
 // sayf writes one line for people.
 func (c *console) sayf(format string, args ...any) {
-	fmt.Fprintln(c.talk(), c.adaptHint(fmt.Sprintf(format, args...)))
+	fmt.Fprintln(c.talk(), c.adaptHintToCommandLine(fmt.Sprintf(format, args...)))
 }
 
 // warn writes a warning to stderr. Under --json it does nothing, because the answer contains the warning.
 func (c *console) warn(text string) {
 	if text != "" && !c.json {
-		fmt.Fprintf(c.err, "%s %s\n", painter{c.colorErr}.yellow("warning:"), cleanText(c.adaptHint(text)))
+		fmt.Fprintf(c.err, "%s %s\n", painter{c.colorErr}.yellow("warning:"), cleanText(c.adaptHintToCommandLine(text)))
 	}
 }
 
@@ -170,7 +170,7 @@ func (c *console) confirm(ctx context.Context, question string) error {
 	if c.cannotAsk() {
 		return usagef("add --yes to go ahead without being asked for confirmation", "cannot ask for confirmation: %q needs a terminal", question)
 	}
-	fmt.Fprintf(c.err, "%s [y/N] ", c.prefixWithTarget(question))
+	fmt.Fprintf(c.err, "%s [y/N] ", c.prefixClusterAndSystem(question))
 	answer := make(chan string, 1)
 	go func() { // a read of a terminal cannot be interrupted; the process ends soon after ctx does
 		line, _ := c.in.ReadString('\n')

@@ -14,7 +14,7 @@ import (
 
 func locationOfCopy(x api.DataCopy) string { return cmp.Or(x.Node, "remote "+x.Remote) }
 
-func ageOfCopy(x api.DataCopy, now time.Time) string {
+func describeDataCopyAge(x api.DataCopy, now time.Time) string {
 	switch {
 	case x.Current:
 		return "current"
@@ -24,7 +24,7 @@ func ageOfCopy(x api.DataCopy, now time.Time) string {
 	return ago(now, x.At) + " old"
 }
 
-func nameOfCopy(x api.DataCopy) string {
+func dataCopyName(x api.DataCopy) string {
 	switch {
 	case x.Kind == api.CopyLive:
 		return "live data"
@@ -42,7 +42,7 @@ func nameOfCopy(x api.DataCopy) string {
 	return string(x.Kind)
 }
 
-func renderCopies(list []api.DataCopy, labels label.Set, now time.Time, p painter, width int) string {
+func renderDataCopies(list []api.DataCopy, labels label.Set, now time.Time, p painter, width int) string {
 	var t table
 	t.head(p, "SERVICE", "COPY", "ON", "DATA", "NOTE")
 	for _, x := range list {
@@ -53,13 +53,13 @@ func renderCopies(list []api.DataCopy, labels label.Set, now time.Time, p painte
 		if x.Only {
 			notes = append(notes, "only there")
 		}
-		t.row(plain(labels.Of(x.Service)), plain(nameOfCopy(x)), plain(locationOfCopy(x)), plain(ageOfCopy(x, now)), plain(strings.Join(notes, "; ")))
+		t.row(plain(labels.Of(x.Service)), plain(dataCopyName(x)), plain(locationOfCopy(x)), plain(describeDataCopyAge(x, now)), plain(strings.Join(notes, "; ")))
 	}
 	return t.render(width)
 }
 
-// showCopies implements "snapshots --copies", which lists every known copy of a service's data.
-func (c *console) showCopies(ctx context.Context, client *api.Client, system, service string) error {
+// showDataCopies implements "snapshots --copies", which lists every known copy of a service's data.
+func (c *console) showDataCopies(ctx context.Context, client *api.Client, system, service string) error {
 	list, err := client.Copies(ctx, system, service)
 	switch {
 	case err != nil:
@@ -68,22 +68,22 @@ func (c *console) showCopies(ctx context.Context, client *api.Client, system, se
 	case len(list) == 0:
 		c.sayf("No copy of the data is known. If the data was lost, see isonomia snapshots import --help, or --empty in isonomia restore --help")
 	default:
-		_, err = fmt.Fprint(c.out, renderCopies(list, c.labels, c.now(), c.paint(), c.wrapWidth()))
+		_, err = fmt.Fprint(c.out, renderDataCopies(list, c.labels, c.now(), c.paint(), c.wrapWidth()))
 	}
 	return err
 }
 
-// printOtherCopies prints the copies of a service's data that are not snapshots, such as live data and backups.
-func (c *console) printOtherCopies(ctx context.Context, client *api.Client, system, service string) {
+// printNonSnapshotCopies prints the copies of a service's data that are not snapshots, such as live data and backups.
+func (c *console) printNonSnapshotCopies(ctx context.Context, client *api.Client, system, service string) {
 	list, _ := client.Copies(ctx, system, service) // ignore errors, because an older agent lacks this route
 	list = slices.DeleteFunc(list, func(x api.DataCopy) bool { return x.Kind == api.CopySnapshot })
 	if len(list) > 0 {
-		fmt.Fprint(c.out, "\n"+renderCopies(list, c.labels, c.now(), c.paint(), c.wrapWidth()))
+		fmt.Fprint(c.out, "\n"+renderDataCopies(list, c.labels, c.now(), c.paint(), c.wrapWidth()))
 	}
 }
 
-// describeSoleCopies returns one line per service about the data that exists only on one node. lost must be in the API's order.
-func describeSoleCopies(lost []api.DataCopy, now time.Time) (lines []string) {
+// describeDataOnlyOnOneNode returns one line per service about the data that exists only on one node. lost must be in the API's order.
+func describeDataOnlyOnOneNode(lost []api.DataCopy, now time.Time) (lines []string) {
 	for len(lost) > 0 {
 		first := lost[0]
 		var names []string
@@ -92,11 +92,11 @@ func describeSoleCopies(lost []api.DataCopy, now time.Time) (lines []string) {
 			if x := lost[0]; x.Kind == api.CopySnapshot && !x.Stray {
 				history = append(history, x)
 			} else {
-				names = append(names, fmt.Sprintf("%s (%s)", nameOfCopy(x), ageOfCopy(x, now)))
+				names = append(names, fmt.Sprintf("%s (%s)", dataCopyName(x), describeDataCopyAge(x, now)))
 			}
 		}
 		if n := len(history); n == 1 {
-			names = append(names, fmt.Sprintf("%s (%s)", nameOfCopy(history[0]), ageOfCopy(history[0], now)))
+			names = append(names, fmt.Sprintf("%s (%s)", dataCopyName(history[0]), describeDataCopyAge(history[0], now)))
 		} else if n > 1 {
 			names = append(names, fmt.Sprintf("%d snapshots (%s to %s old)", n, ago(now, history[0].At), ago(now, history[n-1].At)))
 		}

@@ -7,8 +7,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// renderFailureCost describes what the failure of a node would cost, or returns "" if that is unknown. It never wraps text meant for pasting.
-func renderFailureCost(cost *api.FailureCost, p painter, width int) string {
+// renderNodeFailureImpact describes what the failure of a node would cost, or returns "" if that is unknown. It never wraps text meant for pasting.
+func renderNodeFailureImpact(cost *api.FailureCost, p painter, width int) string {
 	if cost == nil {
 		return ""
 	}

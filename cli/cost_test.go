@@ -13,7 +13,7 @@ func TestRemedyIsNotFolded(t *testing.T) {
 		0:  "If n1 dies: it is down. Better: x-isonomia: {copies: 2}\n",
 		20: "If n1 dies: it is\ndown. Better:\nx-isonomia: {copies: 2}\n",
 	} {
-		if got := renderFailureCost(cost, painter{}, width); got != want {
+		if got := renderNodeFailureImpact(cost, painter{}, width); got != want {
 			t.Errorf("at width %d: %q", width, got)
 		}
 	}

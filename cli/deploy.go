@@ -44,11 +44,11 @@ type operation struct {
 	why                  string
 	notes                []string          // warnings about packages, shown with the plan
 	secrets              map[string]string // of a Compose project
-	imports              importFlags
+	imports              volumeImportFlags
 	options              deployOptions
 	project              deployedProject
-	edits                editState
-	pulled               *pendingPulls       // nil if there are none
+	edits                fileEditState
+	pulled               *undeployedPulls    // nil if there are none
 	dependents           map[string][]string // by service: those that wait for it to start
 	asksOnlyIfItCan      bool                // as in Docker, a script needs no --yes unless data would be lost
 	accepted             bool                // the cluster has the change
@@ -233,7 +233,7 @@ func (op *operation) change(ctx context.Context) *client.Change {
 			if len(plan.Strangers) > 0 && !ch.Replace { // the leader will refuse the deployment
 				return nil
 			}
-			return op.copyEdits(ctx, ch, isUnmounted)
+			return op.copyEditedFiles(ctx, ch, isEditNotMountedYet)
 		}
 	}
 	if !op.yes && !op.cannotAsk() {
@@ -250,7 +250,7 @@ func (op *operation) execute(ctx context.Context) error {
 	if op.dryRun {
 		return op.showPlanOnly(ctx)
 	}
-	d, err := op.newFlowClient(op.client, op.notesOnlyProgress()).Submit(ctx, op.change(ctx))
+	d, err := op.newWorkflowClient(op.client, op.progressShowingOnlyNotes()).Submit(ctx, op.change(ctx))
 	if err != nil {
 		return err
 	}
@@ -260,7 +260,7 @@ func (op *operation) execute(ctx context.Context) error {
 	if d.Plan.KeepsRunning {
 		d.Until = op.newPartialStartCheck()
 	} else if len(op.options.services) > 0 {
-		d.Until = func(ev api.WatchEvent) bool { return len(op.lostUnselectedServices(ev, d.Generation)) > 0 }
+		d.Until = func(ev api.WatchEvent) bool { return len(op.unselectedServicesOnDeadNodes(ev, d.Generation)) > 0 }
 	}
 	switch {
 	case d.Finished && d.UpdatesProject:
@@ -281,7 +281,7 @@ func (op *operation) execute(ctx context.Context) error {
 		return op.followJob(ctx, d)
 	}
 	last, err := op.watch(ctx, op.client, d, op.timeout)
-	if lost := op.lostUnselectedServices(last, d.Generation); len(lost) > 0 && ctx.Err() == nil {
+	if lost := op.unselectedServicesOnDeadNodes(last, d.Generation); len(lost) > 0 && ctx.Err() == nil {
 		op.warn(fmt.Sprintf("the named services are running, but a node is down, so the deployment of generation %d finishes only when %s can run again. See isonomia status",
 			d.Generation, strings.Join(lost, ", ")))
 		return op.result(d.DeployReply, api.OutcomeRunning, "")
@@ -308,10 +308,10 @@ func (op *operation) checkServices(ctx context.Context) error {
 }
 
 func (op *operation) finish(ctx context.Context, d *client.Deployment, last api.WatchEvent) error {
-	if err := op.copyRemainingEdits(ctx, d); err != nil {
+	if err := op.copyRemainingEditedFiles(ctx, d); err != nil {
 		return err
 	}
-	gc, err := op.newFlowClient(op.client, op.notesOnlyProgress()).Finish(ctx, d)
+	gc, err := op.newWorkflowClient(op.client, op.progressShowingOnlyNotes()).Finish(ctx, d)
 	if gc != nil {
 		if op.deleted = gc.States; !op.json {
 			renderGC(op.out, *gc, label.Set{Services: last.Status.Labels}, op.now())
@@ -339,14 +339,14 @@ func (op *operation) result(reply api.DeployReply, outcome, why string) error {
 
 // consent shows the plan and asks.
 func (op *operation) consent(ctx context.Context, ch *client.Change, plan api.Plan) error {
-	op.compose.relocateAll(plan.Warnings)
+	op.compose.allToComposePositions(plan.Warnings)
 	op.planWarnings = plan.Warnings
 	op.printContext()
-	fmt.Fprint(op.talk(), op.addContextFlag(renderPlan(plan, op.paint(), op.wrapWidth())))
+	fmt.Fprint(op.talk(), op.addContextToHintCommands(renderPlan(plan, op.paint(), op.wrapWidth())))
 	others := ch.Others(plan)
 	switch {
 	case op.asksOnlyIfItCan && op.cannotAsk() && !op.yes:
-		return op.checkNoDataAtStake()
+		return op.checkNoDataLossRisk()
 	case len(plan.Strangers) > 0 && !ch.Replace && !op.yes:
 		ch.Replace = true // if the answer is yes
 		return op.confirm(ctx, fmt.Sprintf("These files seem unrelated to the running services %s, which the deployment would stop. Go on?", oneLine(strings.Join(plan.Strangers, ", "))))

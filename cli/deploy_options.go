@@ -71,15 +71,15 @@ func (o *deployOptions) check() error {
 	return nil
 }
 
-// keepsOrphans reports whether services that are no longer in the Compose file keep running. It is false for commands without these flags.
-func (o *deployOptions) keepsOrphans() bool { return o.pull != "" && !o.removeOrphans }
+// keepsOrphanServices reports whether services that are no longer in the Compose file keep running. It is false for commands without these flags.
+func (o *deployOptions) keepsOrphanServices() bool { return o.pull != "" && !o.removeOrphans }
 
 // featureNeedingUpgrade names, for an error message, the requested feature that nodes before State version 22 lack. It is "" if there is none.
 func (o *deployOptions) featureNeedingUpgrade() string {
 	switch {
 	case o.isUp:
 		return "this command"
-	case len(o.services) > 0 || o.noBuild || o.keepsOrphans() || o.forceRecreate || o.startStopped || o.keepRunning || o.copyEdits:
+	case len(o.services) > 0 || o.noBuild || o.keepsOrphanServices() || o.forceRecreate || o.startStopped || o.keepRunning || o.copyEdits:
 		return "these options"
 	}
 	return ""
@@ -88,12 +88,12 @@ func (o *deployOptions) featureNeedingUpgrade() string {
 func (o *deployOptions) configureProject(project *compose.Project, rebuild bool) {
 	project.KeepsImages = o.isUp || o.pull == pullMissing || o.pull == pullNever
 	project.KeepsBuilds = o.noBuild || o.isUp && !o.build && !rebuild
-	project.Selection = compose.Selection{Services: o.services, NoDeps: o.noDeps, KeepsOthers: o.isUp || len(o.services) > 0 || o.keepsOrphans(),
-		KeepsOrphans: o.keepsOrphans() || len(o.services) > 0 && !o.isUp}
+	project.Selection = compose.Selection{Services: o.services, NoDeps: o.noDeps, KeepsOthers: o.isUp || len(o.services) > 0 || o.keepsOrphanServices(),
+		KeepsOrphans: o.keepsOrphanServices() || len(o.services) > 0 && !o.isUp}
 }
 
-// applyOptions applies the deploy flags to the model and the request. It must run before the packages are uploaded.
-func (op *operation) applyOptions(ctx context.Context, m *client.Model) error {
+// applyDeployOptions applies the deploy flags to the model and the request. It must run before the packages are uploaded.
+func (op *operation) applyDeployOptions(ctx context.Context, m *client.Model) error {
 	o := &op.options
 	if op.compose.model == nil {
 		if err := op.checkOptionsForHCL(ctx); err != nil {
@@ -132,11 +132,11 @@ func (op *operation) checkOptionsForHCL(ctx context.Context) error {
 	if o.featureNeedingUpgrade() == "" {
 		return nil
 	}
-	has, err := op.askSupport(ctx, op.req.System)
+	has, err := op.queryClusterSupport(ctx, op.req.System)
 	if err != nil {
 		return err
 	}
-	return op.checkSupport(has)
+	return op.checkClusterSupport(has)
 }
 
 // isServiceSelected reports whether the command line names a service. If it names none, every service being deployed is selected.

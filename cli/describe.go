@@ -44,7 +44,7 @@ func (d *systemDescriber) refuseTerminalOutput(example string) error {
 
 // run renders the system's description and writes the result. With --json, standard output gets the description as JSON instead.
 func (d *systemDescriber) run(cmd *cobra.Command, args []string, render func(context.Context, api.Graph) (string, error)) error {
-	g, err := d.describe(cmd, args)
+	g, err := d.loadSystemGraph(cmd, args)
 	if err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func withDirectoryAsTitle(g api.Graph, args []string) api.Graph {
 	return g
 }
 
-func (d *systemDescriber) describe(cmd *cobra.Command, args []string) (api.Graph, error) {
+func (d *systemDescriber) loadSystemGraph(cmd *cobra.Command, args []string) (api.Graph, error) {
 	forModel := "to use the project or model in this directory: " + cmd.CommandPath() + " ."
 	if len(args) > 0 {
 		m, err := d.loadModel(cmd.Context(), args[0], client.LoadOptions{Values: d.given})

@@ -18,12 +18,12 @@ import (
 
 // This file has the code shared by the commands that imitate docker compose: up, down, ps, pull and images.
 
-// annotationDockerVerb is the cobra annotation that marks the commands which imitate docker compose.
-const annotationDockerVerb = "docker-verb"
+// annotationDockerStyleCommand is the cobra annotation that marks the commands which imitate docker compose.
+const annotationDockerStyleCommand = "docker-verb"
 
 // addDockerFlags adds docker compose's flags for selecting a project: -f, -p, --env-file and --profile.
 func (c *console) addDockerFlags(cmd *cobra.Command) {
-	cmd.Annotations = map[string]string{annotationDockerVerb: "true"}
+	cmd.Annotations = map[string]string{annotationDockerStyleCommand: "true"}
 	c.addProjectFlags(cmd)
 	cmd.Flags().StringVarP(&c.compose.projectName, "project-name", "p", "", "`NAME` of the project; the same as --system")
 	_ = cmd.RegisterFlagCompletionFunc("project-name", cobra.NoFileCompletions)
@@ -72,7 +72,7 @@ func (c *console) takeProjectFlags(root *cobra.Command, args []string) []string 
 func (c *console) systemOfComposeProject(cmd *cobra.Command, args []string) string {
 	opts, isProject := c.compose.loadOptions(c.projectDir())
 	isAboutAll := len(args) == 0 && slices.Contains([]string{stopKind, startKind, restartKind}, cmd.Name())
-	if !isProject || len(opts.Files) == 0 && cmd.Annotations[annotationDockerVerb] == "" && !isAboutAll || readsModel(cmd, args) {
+	if !isProject || len(opts.Files) == 0 && cmd.Annotations[annotationDockerStyleCommand] == "" && !isAboutAll || takesSystemFromModel(cmd, args) {
 		return ""
 	}
 	name, _ := compose.Load(cmd.Context(), opts).System()
@@ -96,15 +96,15 @@ func (c *console) findParentProject() {
 	}
 }
 
-// lacksCheckout reports whether the command names a system, and the current directory has nothing to deploy as that system.
-func (c *console) lacksCheckout(cmd *cobra.Command) bool {
+// lacksLocalProject reports whether the command names a system, and the current directory has nothing to deploy as that system.
+func (c *console) lacksLocalProject(cmd *cobra.Command) bool {
 	_, isProject := c.compose.loadOptions(c.projectDir())
 	_, hasDockerfile := scaffold.ExposedPort(os.DirFS("."))
 	return cmd.Flags().Changed("system") && !isProject && !hasDockerfile && checkNoModel(".") == nil
 }
 
-// isProgram reports whether an instance runs a container or process, rather than being a volume, package or mirror.
-func isProgram(in api.Instance) bool {
+// runsContainerOrProcess reports whether an instance runs a container or process, rather than being a volume, package or mirror.
+func runsContainerOrProcess(in api.Instance) bool {
 	return in.Container != types.Volume && in.Container != types.Package && in.Container != types.Mirror
 }
 

@@ -128,7 +128,7 @@ func TestCommandsExist(t *testing.T) {
 			return // isonomia COMMAND --help
 		}
 		if args[0] == "exec" || args[0] == runKind {
-			args, _ = separateUserCommand(commandTree(), args)
+			args, _ = insertDashesBeforeCommand(commandTree(), args)
 		}
 		if err := wellFormed(args); err != nil {
 			t.Errorf("%s: isonomia %s: %v", where, line, err)

@@ -67,7 +67,7 @@ func (f *doctorFlags) run(ctx context.Context, c *console) error {
 		return err
 	}
 	_ = os.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "1") // doctor reports a small UDP buffer itself
-	o, err := f.examine(ctx, c)
+	o, err := f.examineLoginOrNode(ctx, c)
 	if err = cmp.Or(err, ctx.Err()); err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (f *doctorFlags) run(ctx context.Context, c *console) error {
 		fmt.Fprint(c.out, renderFindings(report, c.paint(), c.wrapWidth()))
 	}
 	if f.bundle != "" {
-		err = f.writeBundle(ctx, c, o)
+		err = f.writeSupportBundle(ctx, c, o)
 	}
 	if err == nil && c.json {
 		err = c.printJSON(report)
@@ -91,7 +91,7 @@ func (f *doctorFlags) run(ctx context.Context, c *console) error {
 func (f *doctorFlags) check() error {
 	for i, given := range f.peers {
 		var ok bool
-		if f.peers[i], ok = peerAddress(given); !ok {
+		if f.peers[i], ok = parsePeerAddress(given); !ok {
 			return usagef("for example --peer 10.0.0.1, or [2001:db8::1]:7878", "--peer %q is not HOST or HOST:PORT", given)
 		}
 	}
@@ -107,8 +107,8 @@ func (f *doctorFlags) check() error {
 	return nil
 }
 
-// peerAddress validates the value of --peer, and returns it as HOST:PORT, adding the default port if needed.
-func peerAddress(given string) (addr string, ok bool) {
+// parsePeerAddress validates the value of --peer, and returns it as HOST:PORT, adding the default port if needed.
+func parsePeerAddress(given string) (addr string, ok bool) {
 	host, port, err := net.SplitHostPort(given)
 	if err != nil {
 		host, port = strings.Trim(given, "[]"), "7878"
@@ -118,8 +118,8 @@ func peerAddress(given string) (addr string, ok bool) {
 	return net.JoinHostPort(host, port), err == nil && number > 0 && host != "" && (notIP == nil || !strings.ContainsAny(host, ":/@, \t\n"))
 }
 
-// examine checks the user's login to a cluster, if there is one and this machine is not a node. Otherwise it checks this machine as a node.
-func (f *doctorFlags) examine(ctx context.Context, c *console) (doctor.Observed, error) {
+// examineLoginOrNode checks the user's login to a cluster, if there is one and this machine is not a node. Otherwise it checks this machine as a node.
+func (f *doctorFlags) examineLoginOrNode(ctx context.Context, c *console) (doctor.Observed, error) {
 	cfg := c.clientConfig()
 	if f.data+f.config+f.bind+f.name == "" && (cfg.Node+cfg.Context != "" || !hasOwnNode()) {
 		l, err := cfg.OpenLogin()

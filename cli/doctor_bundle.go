@@ -16,12 +16,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-const maxLogTailBytes = 1 << 20 // bytes
+const maxLogTailBytes = 1 << 20 // bytes from the end of each log
 
-func (f *doctorFlags) writeBundle(ctx context.Context, c *console, o doctor.Observed) (err error) {
+func (f *doctorFlags) writeSupportBundle(ctx context.Context, c *console, o doctor.Observed) (err error) {
 	var h doctor.History
 	if n := o.Node; n != nil {
-		h.AgentLog, h.Events = agentLog(ctx, n), storedEvents(n.Dir)
+		h.AgentLog, h.Events = agentLogTail(ctx, n), readEventsFromDisk(n.Dir)
 		h.KeeperLog, _ = fileTail(filepath.Join(n.Dir, "keeper.log")) // ignore errors: the bundle lists the logs that are missing
 		h.ProxyLog, _ = fileTail(filepath.Join(n.Dir, "proxy.log"))
 	}
@@ -48,8 +48,8 @@ func (f *doctorFlags) writeBundle(ctx context.Context, c *console, o doctor.Obse
 	return nil
 }
 
-// agentLog returns the end of the agent's log, if its standard error goes to a file or to systemd's journal.
-func agentLog(ctx context.Context, n *doctor.Node) string {
+// agentLogTail returns the end of the agent's log, if its standard error goes to a file or to systemd's journal.
+func agentLogTail(ctx context.Context, n *doctor.Node) string {
 	if text, err := fileTail(fmt.Sprintf("/proc/%d/fd/2", n.Agent.PID)); err == nil || !n.Unit {
 		return text
 	}
@@ -81,7 +81,7 @@ func fileTail(path string) (string, error) {
 	return text, err
 }
 
-func storedEvents(dir string) (events []api.Event) {
+func readEventsFromDisk(dir string) (events []api.Event) {
 	for _, name := range []string{"events.1", "events"} {
 		text, _ := fileTail(filepath.Join(dir, name))
 		for line := range strings.Lines(text) {

@@ -10,7 +10,7 @@ func TestDoctorUsage(t *testing.T) {
 		wantContains(t, got.err, args[0])
 	}
 	for given, want := range map[string]string{"n1": "n1:7878", "::1": "[::1]:7878", "[::1]": "[::1]:7878", "[::1]:9": "[::1]:9"} {
-		if got, ok := peerAddress(given); got != want || !ok {
+		if got, ok := parsePeerAddress(given); got != want || !ok {
 			t.Errorf("%s became %s, %v", given, got, ok)
 		}
 	}

@@ -36,7 +36,7 @@ func newDownCommand(c *console) *cobra.Command {
 			if err := op.sureOfSystem(cmd.Context(), cmd, op.client, op.req.Services); err != nil {
 				return err
 			}
-			return op.takeDown(cmd.Context())
+			return op.undeploySystem(cmd.Context())
 		},
 	}
 	op.flags(cmd)
@@ -48,8 +48,8 @@ func newDownCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// takeDown undeploys the system. As in Docker, it is not an error if nothing is running.
-func (op *operation) takeDown(ctx context.Context) error {
+// undeploySystem undeploys the system. As in Docker, it is not an error if nothing is running.
+func (op *operation) undeploySystem(ctx context.Context) error {
 	status, err := op.client.Status(ctx, op.req.System, false)
 	switch {
 	case err != nil:
@@ -57,7 +57,7 @@ func (op *operation) takeDown(ctx context.Context) error {
 	case len(op.req.Services) > 0 || len(status.Instances)+len(status.Services) > 0:
 		return op.execute(ctx)
 	case op.deleteState && status.Generation > 0:
-		return op.deleteKeptData(ctx, label.Set{Services: status.Labels})
+		return op.deleteRetainedData(ctx, label.Set{Services: status.Labels})
 	}
 	return op.reportNothingRuns(status)
 }
@@ -67,8 +67,8 @@ func (op *operation) reportNothingRuns(status api.Status) error {
 	return op.result(api.DeployReply{System: op.req.System, Generation: status.Generation, Unchanged: true}, "", "")
 }
 
-// deleteKeptData implements "down --volumes" for a system that is already undeployed.
-func (op *operation) deleteKeptData(ctx context.Context, labels label.Set) error {
+// deleteRetainedData implements "down --volumes" for a system that is already undeployed.
+func (op *operation) deleteRetainedData(ctx context.Context, labels label.Set) error {
 	req := api.GCRequest{System: op.req.System, DryRun: true}
 	gc, err := op.client.GC(ctx, req)
 	if err != nil {

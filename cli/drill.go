@@ -31,7 +31,7 @@ func newDrillCommand(c *console) *cobra.Command {
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			req.Service = args[0]
 			if accept || req.Exempt+req.Watch != "" {
-				return c.acceptShrink(cmd.Context(), client, req)
+				return c.acceptDrillDataShrinkage(cmd.Context(), client, req)
 			}
 			if fresh {
 				if err := c.backUpForDrill(cmd.Context(), client, req); err != nil {
@@ -125,7 +125,7 @@ func (c *console) showDrill(d api.Drill) error {
 	return nil
 }
 
-func (c *console) acceptShrink(ctx context.Context, client *api.Client, req api.DrillRequest) error {
+func (c *console) acceptDrillDataShrinkage(ctx context.Context, client *api.Client, req api.DrillRequest) error {
 	accepted, err := client.AcceptShrink(ctx, req)
 	switch {
 	case err != nil:

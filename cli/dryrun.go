@@ -30,7 +30,7 @@ func showDryRun[R any](ctx context.Context, c *console, planOf func(context.Cont
 	if c.json {
 		return printList(c, plans)
 	}
-	c.printTarget()
+	c.printClusterAndSystem()
 	for _, plan := range plans {
 		fmt.Fprintln(c.out, renderActionPlan(plan, c.paint(), c.wrapWidth()))
 	}

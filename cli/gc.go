@@ -91,7 +91,7 @@ func (g *collection) run(ctx context.Context) error {
 		}
 		g.req.Planned = &api.GC{States: found.States, Snapshots: found.Snapshots, Unreached: []string{}, Packages: []api.CollectedPackages{}}
 	}
-	deleted, err := runOnNode[api.GC](ctx, client, api.StepGC, g.req)
+	deleted, err := runRequestOnNode[api.GC](ctx, client, api.StepGC, g.req)
 	if err != nil {
 		return err
 	}
@@ -168,7 +168,7 @@ func renderGC(w io.Writer, gc api.GC, labels label.Set, now time.Time) {
 		if dropped[s.Service] == nil {
 			services = append(services, s.Service)
 		}
-		name := number(s.Generation) + ageNote(s.At, now)
+		name := number(s.Generation) + dataAgeNote(s.At, now)
 		if s.Stray {
 			name = "stray " + name
 		}

@@ -89,7 +89,7 @@ func (p *graphCommand) check() error {
 }
 
 func (p *graphCommand) draw(ctx context.Context, g api.Graph) (string, error) {
-	d, err := p.view(g)
+	d, err := p.buildDiagram(g)
 	if err != nil {
 		return "", err
 	}
@@ -106,7 +106,7 @@ func (p *graphCommand) draw(ctx context.Context, g api.Graph) (string, error) {
 	return runDot(ctx, d.Dot(), p.format)
 }
 
-func (p *graphCommand) view(g api.Graph) (diagram.Diagram, error) {
+func (p *graphCommand) buildDiagram(g api.Graph) (diagram.Diagram, error) {
 	switch {
 	case p.by == viewByMachine:
 		return diagram.ByMachine(g), nil

@@ -11,8 +11,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// recordHintTarget records the command's system and context, so that the commands suggested in hints get the same --system and --context.
-func (c *console) recordHintTarget(cmd *cobra.Command) {
+// recordFlagsForHints records the command's system and context, so that the commands suggested in hints get the same --system and --context.
+func (c *console) recordFlagsForHints(cmd *cobra.Command) {
 	if c.context != "" {
 		c.commands = slices.DeleteFunc(commandNames(cmd.Root()), func(name string) bool { return name == "context" || name == "agent" })
 	}
@@ -24,13 +24,13 @@ func (c *console) recordHintTarget(cmd *cobra.Command) {
 	}
 }
 
-// adaptHint adds --system and --context to the commands that a text suggests, and rewrites model positions to Compose file positions.
-func (c *console) adaptHint(text string) string {
-	return c.addContextFlag(hint.ForSystem(c.system, c.compose.relocate(text)))
+// adaptHintToCommandLine adds --system and --context to the commands that a text suggests, and rewrites model positions to Compose file positions.
+func (c *console) adaptHintToCommandLine(text string) string {
+	return c.addContextToHintCommands(hint.ForSystem(c.system, c.compose.toComposePositions(text)))
 }
 
-// addContextFlag adds the user's --context to each command that a text suggests. Without it, a pasted command would go to another cluster.
-func (c *console) addContextFlag(text string) string {
+// addContextToHintCommands adds the user's --context to each command that a text suggests. Without it, a pasted command would go to another cluster.
+func (c *console) addContextToHintCommands(text string) string {
 	if len(c.commands) == 0 {
 		return text
 	}
@@ -38,19 +38,19 @@ func (c *console) addContextFlag(text string) string {
 	return suggested.ReplaceAllString(text, "isonomia --context "+c.context+" $1")
 }
 
-// adaptErrorHints returns a copy of e in which adaptHint has been applied to the message, the hint and the diagnostics.
+// adaptErrorHints returns a copy of e in which adaptHintToCommandLine has been applied to the message, the hint and the diagnostics.
 func (c *console) adaptErrorHints(e *api.Error) *api.Error {
 	out := *e
-	out.Where, out.Hint, out.Diagnostics = c.compose.relocate(e.Where), c.adaptHint(e.Hint), nil
+	out.Where, out.Hint, out.Diagnostics = c.compose.toComposePositions(e.Where), c.adaptHintToCommandLine(e.Hint), nil
 	if e.Code != api.CodeUsage { // a usage error quotes the command as it was typed, so leave that unchanged
-		out.Message = c.adaptHint(e.Message)
+		out.Message = c.adaptHintToCommandLine(e.Message)
 	}
 	const label = "\n  hint: " // in a diagnostic, the lines before this label quote the model
 	for _, d := range e.Diagnostics {
 		if quote, advice, _ := strings.Cut(d, label); strings.Contains(advice, "isonomia") {
-			d = quote + label + c.adaptHint(oneLine(advice)) + "\n" // keep it on one line, because a wrapped command could not be pasted
+			d = quote + label + c.adaptHintToCommandLine(oneLine(advice)) + "\n" // keep it on one line, because a wrapped command could not be pasted
 		}
-		out.Diagnostics = append(out.Diagnostics, c.compose.relocate(d))
+		out.Diagnostics = append(out.Diagnostics, c.compose.toComposePositions(d))
 	}
 	return &out
 }

@@ -64,11 +64,11 @@ func TestHintsCanBePasted(t *testing.T) {
 				t.Errorf("%s: %q: there is no such flag", at, m[0])
 			}
 		}
-		completes := []string{"Hint", "hint", "Errorf", "usagef", "withHint", "sayf", "warn", "hinted", "ForSystem"}
+		completes := []string{"Hint", "hint", "Errorf", "usagef", "withHint", "sayf", "warn", "addWarning", "hinted", "adaptHintToCommandLine", "ForSystem"}
 		noHint := []string{"Long", "Short", "Example", "StringVar", "why"}
 		safe := func(name string) bool { return slices.Contains(completes, name) || slices.Contains(noHint, name) }
 		if strings.HasPrefix(at.Filename, "../cli/") && hint.ForSystem("shop", text) != text && !slices.ContainsFunc(within, safe) {
-			t.Errorf("%s: %q would be shown without --system: pass it through console.hinted", at, text)
+			t.Errorf("%s: %q would be shown without --system: pass it through console.adaptHintToCommandLine", at, text)
 		}
 	})
 	if checked < 50 {

@@ -52,7 +52,7 @@ func newImportDisnixCommand(c *console) *cobra.Command {
 		Example: "  isonomia import disnix manifest.xml -o shop\n  isonomia import disnix ./result --ids ids.nix --json",
 		Args:    between(1, 1),
 		RunE: func(_ *cobra.Command, args []string) error {
-			m, err := convertManifest(args[0], idsFile)
+			m, err := convertDisnixManifest(args[0], idsFile)
 			if err != nil {
 				return err
 			}
@@ -75,7 +75,7 @@ func newImportDisnixCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-func convertManifest(manifest, idsFile string) (m disnix.Model, err error) {
+func convertDisnixManifest(manifest, idsFile string) (m disnix.Model, err error) {
 	numbers := ids.Resources{}
 	if idsFile != "" {
 		text, err := textfile.ReadFile(idsFile, ids.MaxFile)
@@ -134,14 +134,14 @@ func newImportDysnomiaCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			chosen, archives, err := chooseSnapshots(all, status, args[1:])
+			chosen, archives, err := chooseDysnomiaSnapshots(all, status, args[1:])
 			if err != nil {
 				return err
 			}
 			var out importedSnapshots
 			for _, service := range state.SortedKeys(chosen) {
 				from := chosen[service]
-				taken, err := sendArchive(cmd.Context(), client, system, service, archives[service])
+				taken, err := uploadDysnomiaArchive(cmd.Context(), client, system, service, archives[service])
 				if err != nil {
 					return fmt.Errorf("import %s: %w", from.Component, err)
 				}
@@ -167,8 +167,8 @@ func newImportDysnomiaCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// chooseSnapshots returns the Dysnomia snapshots to import and their archives, by service. It validates all of them before any is uploaded.
-func chooseSnapshots(all map[string][]disnix.Snapshot, status api.Status, args []string) (map[string]disnix.Snapshot, map[string]disnix.Archive, error) {
+// chooseDysnomiaSnapshots returns the Dysnomia snapshots to import and their archives, by service. It validates all of them before any is uploaded.
+func chooseDysnomiaSnapshots(all map[string][]disnix.Snapshot, status api.Status, args []string) (map[string]disnix.Snapshot, map[string]disnix.Archive, error) {
 	typeOf := map[string]string{}
 	for _, in := range status.Instances {
 		if in.Managed && !in.Obsolete && in.Container != state.MirrorContainer {
@@ -190,7 +190,7 @@ func chooseSnapshots(all map[string][]disnix.Snapshot, status api.Status, args [
 	return chosen, archives, nil
 }
 
-func sendArchive(ctx context.Context, client *api.Client, system, service string, a disnix.Archive) (api.SnapshotTaken, error) {
+func uploadDysnomiaArchive(ctx context.Context, client *api.Client, system, service string, a disnix.Archive) (api.SnapshotTaken, error) {
 	r, w := io.Pipe()
 	defer r.Close()
 	go func() { w.CloseWithError(a.Write(w)) }()

@@ -116,7 +116,7 @@ func renderIngress(in api.Ingress, p painter, width int) string {
 	}
 	paths.head(p, "PATH", "GOES TO", "ON", "RULES")
 	for _, path := range in.Paths {
-		addPathRows(&paths, path, p)
+		addIngressPathRows(&paths, path, p)
 	}
 	about := fmt.Sprintf("  System %s, served by %s.\n", oneLine(in.System), oneLine(cmp.Or(strings.Join(serving, ", "), "no node")))
 	return hosts.render(width) + about + renderFloatingAndDNS(in) + paths.render(width) + renderWarnings(warnings, p, width)
@@ -129,8 +129,8 @@ func certificateCell(c api.Certificate, p painter) cell {
 	return cell{strings.TrimSuffix(fmt.Sprintf("certificate (%s) %s: %s", c.Source, c.State, c.Failure), ": "), p.yellow}
 }
 
-func addPathRows(t *table, path api.IngressPath, p painter) {
-	rules := plain(pathRules(path))
+func addIngressPathRows(t *table, path api.IngressPath, p painter) {
+	rules := plain(describeIngressPathRules(path))
 	if path.Redirect != "" {
 		t.row(plain(path.Prefix), plain("redirect to "+path.Redirect), plain(""), rules)
 	} else if path.Upstream != "" {
@@ -156,7 +156,7 @@ func addPathRows(t *table, path api.IngressPath, p painter) {
 	}
 }
 
-func pathRules(path api.IngressPath) string {
+func describeIngressPathRules(path api.IngressPath) string {
 	var rules []string
 	add := func(applies bool, rule string) {
 		if applies {

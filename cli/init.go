@@ -87,7 +87,7 @@ func newInitCommand(c *console) *cobra.Command {
 			if c.json {
 				return c.printJSON(r)
 			}
-			_, err = fmt.Fprint(c.out, cleanText(r.text()))
+			_, err = fmt.Fprint(c.out, cleanText(r.summaryText()))
 			return err
 		},
 	}
@@ -117,7 +117,7 @@ func (c *console) initProject(dir string, f initFlags) (r initResult, err error)
 		r.Notes = append([]string{assumed}, r.Notes...)
 	}
 	if len(r.Packages) > 0 {
-		r.Notes = append(r.Notes, "If the nodes lack the programs that the project needs: "+c.adaptHint(ospackage.Command(r.Packages, "NODE...")))
+		r.Notes = append(r.Notes, "If the nodes lack the programs that the project needs: "+c.adaptHintToCommandLine(ospackage.Command(r.Packages, "NODE...")))
 	}
 	r.Next = c.stepsAfterInit(dir)
 	if pkg := r.PackageDir(); pkg != "" { // write the ignore file first, so that a failure cannot leave a model that would upload keys
@@ -127,11 +127,11 @@ func (c *console) initProject(dir string, f initFlags) (r initResult, err error)
 	}
 	settings := filepath.Join(dir, scaffold.SettingsFile)
 	if _, err := os.Lstat(settings); errors.Is(err, fs.ErrNotExist) && r.Settings() != nil {
-		if err := r.write(settings, r.Settings()); err != nil {
+		if err := r.writeFile(settings, r.Settings()); err != nil {
 			return r, err
 		}
 	}
-	err = r.write(filepath.Join(dir, scaffold.ModelFile), r.Model())
+	err = r.writeFile(filepath.Join(dir, scaffold.ModelFile), r.Model())
 	return r, err
 }
 
@@ -143,7 +143,7 @@ func (c *console) initCompose(dir, file string, asked scaffold.Options) (initRes
 			"%s describes this project, so no model is written, and these flags cannot be applied", file)
 	}
 	g := scaffold.Guess{Kind: scaffold.Compose, Found: "a Compose file (" + filepath.Base(file) + ")", Packages: []string{ospackage.Runtime}}
-	g.Notes = []string{instead, "If the nodes lack a container runtime: " + c.adaptHint(ospackage.Command(g.Packages, "NODE..."))}
+	g.Notes = []string{instead, "If the nodes lack a container runtime: " + c.adaptHintToCommandLine(ospackage.Command(g.Packages, "NODE..."))}
 	return initResult{Guess: g, Written: []string{}, Next: c.stepsAfterInit(dir)}, nil
 }
 
@@ -162,7 +162,7 @@ func checkNoModel(dir string) error {
 func (r *initResult) ensureIgnoreFile(dir string) error {
 	file, private := filepath.Join(dir, ignore.File), scaffold.Private(os.DirFS(dir))
 	if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) {
-		return r.write(file, r.Ignore(private))
+		return r.writeFile(file, r.Ignore(private))
 	}
 	rules, err := ignore.Load(dir)
 	if err != nil {
@@ -176,7 +176,7 @@ func (r *initResult) ensureIgnoreFile(dir string) error {
 	return err
 }
 
-func (r *initResult) write(file string, text []byte) error {
+func (r *initResult) writeFile(file string, text []byte) error {
 	r.Written = append(r.Written, file)
 	return durable.WriteFile(file, text, 0o644)
 }
@@ -186,11 +186,11 @@ func (c *console) stepsAfterInit(dir string) []string {
 		dir = "./" + dir
 	}
 	word := shellword.Quote(filepath.ToSlash(dir))
-	return []string{c.adaptHint("isonomia dev ") + word + "     # try it on this machine, if it runs Linux",
-		c.adaptHint("isonomia deploy ") + word + "  # or run it in your cluster"}
+	return []string{c.adaptHintToCommandLine("isonomia dev ") + word + "     # try it on this machine, if it runs Linux",
+		c.adaptHintToCommandLine("isonomia deploy ") + word + "  # or run it in your cluster"}
 }
 
-func (r *initResult) text() string {
+func (r *initResult) summaryText() string {
 	text := fmt.Sprintf("Found %s.\nWrote %s. The service is called %s.\n", r.Found, strings.Join(r.Written, ", "), r.Service)
 	next := "Review the model, and then"
 	if r.Kind == scaffold.Compose {

@@ -50,7 +50,7 @@ func upgradeKeepers(ctx context.Context, c *console, client *api.Client, nodes [
 	for _, node := range nodes {
 		requests = append(requests, api.UpgradeKeeperRequest{Node: node})
 	}
-	done, err := runSequence(ctx, client, api.StepUpgradeKeeper, requests, func(result api.KeeperUpgrade) {
+	done, err := runRequestsOnNode(ctx, client, api.StepUpgradeKeeper, requests, func(result api.KeeperUpgrade) {
 		if result.Replaced {
 			c.sayf("%s has a new keeper process, and its services run again.", oneLine(result.Node))
 		} else {

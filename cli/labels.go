@@ -43,7 +43,7 @@ func (c *console) resolveComposeNames(cmd *cobra.Command, args []string) {
 	if !takes.all {
 		args = args[:min(len(args), 1)]
 	}
-	if !takes.forData && !slices.ContainsFunc(args, isInvalidModelName) { // the names need no translation, which saves exec and logs a request
+	if !takes.forData && !slices.ContainsFunc(args, isInvalidModelName) { // the names need no translation, so commands such as exec and logs save a request
 		return
 	}
 	client, err := c.client()
@@ -80,7 +80,7 @@ func (a serviceArguments) resolveService(typed string, status api.Status) string
 	// Only commands for data treat a bare name as a volume: repeating "undeploy db" must not remove the volume db.
 	isBareName := status.Labels[store] == label.Volume(typed)
 	switch {
-	case store != "" && (!isBareName || a.forData && !hasOwnData(status.Instances, service)):
+	case store != "" && (!isBareName || a.forData && !serviceHasOwnData(status.Instances, service)):
 		return store
 	case isDeployed:
 		return service
@@ -96,21 +96,21 @@ func modelServiceName(typed string) string {
 	return compose.ServiceName(typed)
 }
 
-func hasOwnData(instances []api.Instance, service string) bool {
+func serviceHasOwnData(instances []api.Instance, service string) bool {
 	return slices.ContainsFunc(instances, func(in api.Instance) bool { return in.Service == service && in.Managed })
 }
 
-// commandNameNote tells the user what to call a volume in commands, if its own name refers to a service with data. Otherwise it returns "".
-func commandNameNote(in api.Instance, all []api.Instance) string {
+// volumeNameInCommandsNote tells the user what to call a volume in commands, if its own name refers to a service with data. Otherwise it returns "".
+func volumeNameInCommandsNote(in api.Instance, all []api.Instance) string {
 	name, isVolume := strings.CutPrefix(in.Label, label.Volume(""))
-	if !isVolume || !hasOwnData(all, modelServiceName(name)) {
+	if !isVolume || !serviceHasOwnData(all, modelServiceName(name)) {
 		return ""
 	}
 	return "in commands: " + in.Service
 }
 
-// modelNames converts service and volume names from their Compose spelling to the names in the loaded model.
-func (op *operation) modelNames(typed []string) []string {
+// composeToModelNames converts service and volume names from their Compose spelling to the names in the loaded model.
+func (op *operation) composeToModelNames(typed []string) []string {
 	if op.compose.model == nil {
 		return typed
 	}

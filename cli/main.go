@@ -33,7 +33,7 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 // run is Main with the context and the console as parameters, for tests.
 func run(ctx context.Context, args []string, c *console) int {
 	root := newRootCommand(c)
-	args, note := separateUserCommand(root, c.takeProjectFlags(root, args))
+	args, note := insertDashesBeforeCommand(root, c.takeProjectFlags(root, args))
 	c.note(note)
 	c.json = asksForJSON(args)
 	root.SetArgs(append([]string{}, args...)) // never nil: cobra would take os.Args
@@ -92,7 +92,7 @@ func newRootCommand(c *console) *cobra.Command {
 		if cmd.Flags().Changed("context") && c.context == "" { // an unset variable of a script must not mean the current one
 			return usagef("see isonomia context list", "--context is empty")
 		}
-		defer c.recordHintTarget(cmd)
+		defer c.recordFlagsForHints(cmd)
 		if err := c.chooseSystem(cmd, args); err != nil {
 			return err
 		}

@@ -42,7 +42,7 @@ func newWhatIfCommand(c *console) *cobra.Command {
 				if c.json {
 					return printList(c, plans)
 				}
-				c.showForecast(plans)
+				c.showWhatIfForecast(plans)
 				return nil
 			}),
 		})
@@ -57,7 +57,7 @@ func (c *console) showPlans(plans []api.Plan) {
 	for _, p := range plans {
 		if !p.Empty || len(p.Warnings) > 0 {
 			said = true
-			fmt.Fprint(c.talk(), renderForecast(p, c.paint(), c.wrapWidth()))
+			fmt.Fprint(c.talk(), renderWhatIfForecast(p, c.paint(), c.wrapWidth()))
 		}
 	}
 	switch {
@@ -342,14 +342,14 @@ func newRemoveCommand(c *console) *cobra.Command {
 				for _, s := range look.States {
 					fmt.Fprintln(c.talk(), oneLine(removedState(s, c.now())))
 				}
-				for _, line := range slices.Concat(describeSoleCopies(look.Lost, c.now()), unasked(look), exposures(look)) {
+				for _, line := range slices.Concat(describeDataOnlyOnOneNode(look.Lost, c.now()), unasked(look), exposures(look)) {
 					fmt.Fprintln(c.talk(), oneLine(line))
 				}
 				if err := c.confirm(ctx, removeQuestion(look)); err != nil {
 					return err
 				}
 			}
-			done, err := runOnNode[api.Removal](ctx, client, api.StepRemove, req)
+			done, err := runRequestOnNode[api.Removal](ctx, client, api.StepRemove, req)
 			if err != nil {
 				return err
 			}
@@ -360,7 +360,7 @@ func newRemoveCommand(c *console) *cobra.Command {
 			for _, s := range done.States {
 				c.sayf("%s", oneLine(removedState(s, c.now())))
 			}
-			for _, line := range slices.Concat(describeSoleCopies(done.Lost, c.now()), exposures(done)) {
+			for _, line := range slices.Concat(describeDataOnlyOnOneNode(done.Lost, c.now()), exposures(done)) {
 				c.sayf("%s", oneLine(line))
 			}
 			return nil

@@ -35,7 +35,7 @@ func newPlanCommand(c *console) *cobra.Command {
 			if err := op.readModel(cmd.Context(), directory(args)); err != nil {
 				return err
 			}
-			op.req.Explain = op.modelNames(explain)
+			op.req.Explain = op.composeToModelNames(explain)
 			return op.showDeployPlan(cmd.Context())
 		},
 	}
@@ -51,18 +51,18 @@ func newPlanCommand(c *console) *cobra.Command {
 
 // showDeployPlan shows what the model that was read would change.
 func (op *operation) showDeployPlan(ctx context.Context) error {
-	plan, err := op.newFlowClient(op.client, op.notesOnlyProgress()).Plan(ctx, op.change(ctx))
+	plan, err := op.newWorkflowClient(op.client, op.progressShowingOnlyNotes()).Plan(ctx, op.change(ctx))
 	if err != nil {
 		return err
 	}
-	if op.compose.relocateAll(plan.Warnings); op.json {
+	if op.compose.allToComposePositions(plan.Warnings); op.json {
 		return op.printJSON(struct {
 			api.Plan
 			editedFiles
 		}{plan, op.edits.editedFiles})
 	}
 	op.printContext()
-	_, err = op.out.Write([]byte(op.addContextFlag(renderPlan(plan, op.paint(), op.wrapWidth()))))
+	_, err = op.out.Write([]byte(op.addContextToHintCommands(renderPlan(plan, op.paint(), op.wrapWidth()))))
 	if status, failed := op.client.Status(ctx, op.req.System, false); failed == nil && !plan.ChangesServices() {
 		op.warn(strings.Join(phrase.NotRunning(status, op.now()), "; "))
 	}
@@ -139,7 +139,7 @@ func renderPlan(plan api.Plan, p painter, width int) string {
 		}
 	}
 	if !plan.SameFailureCost {
-		b.WriteString(renderFailureCost(plan.FailureCost, p, width))
+		b.WriteString(renderNodeFailureImpact(plan.FailureCost, p, width))
 	}
 	b.WriteString(renderPlanSQL(plan, p, width))
 	b.WriteString(planPlacements(plan, p, width))

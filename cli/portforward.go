@@ -140,7 +140,7 @@ func (f *portForwarder) listen(ctx context.Context, local int, p api.ForwardPort
 	context.AfterFunc(ctx, func() { l.Close() })
 	req := f.req
 	req.Port = p.Port
-	f.work.Go(func() { f.accept(ctx, l, req) })
+	f.work.Go(func() { f.acceptConnections(ctx, l, req) })
 	if f.json {
 		return f.printLine(map[string]string{"address": l.Addr().String(), "service": req.Service, "port": p.Port})
 	}
@@ -148,7 +148,7 @@ func (f *portForwarder) listen(ctx context.Context, local int, p api.ForwardPort
 	return nil
 }
 
-func (f *portForwarder) accept(ctx context.Context, l *net.TCPListener, req api.ForwardRequest) {
+func (f *portForwarder) acceptConnections(ctx context.Context, l *net.TCPListener, req api.ForwardRequest) {
 	for ctx.Err() == nil {
 		if conn, err := l.AcceptTCP(); err == nil {
 			f.work.Go(func() { f.forwardConnection(ctx, conn, req) })

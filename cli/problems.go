@@ -56,9 +56,9 @@ func (p painter) colorForSeverity(severity string) func(string) string {
 	return p.yellow
 }
 
-// problemCount returns a text such as "2 problems", coloured by the first (worst) problem, or "" if all are merely informational. A cause and its
+// formatProblemCount returns a text such as "2 problems", coloured by the first (worst) problem, or "" if all are merely informational. A cause and its
 // consequences count as one.
-func problemCount(problems []api.Problem, p painter) string {
+func formatProblemCount(problems []api.Problem, p painter) string {
 	problems = slices.DeleteFunc(slices.Clone(problems), func(problem api.Problem) bool { return problem.Severity == api.SeverityInfo })
 	if len(problems) == 0 {
 		return ""
@@ -66,8 +66,8 @@ func problemCount(problems []api.Problem, p painter) string {
 	return p.colorForSeverity(problems[0].Severity)(count(len(api.GroupByCause(problems)), "problem"))
 }
 
-// problemsOf returns the problems in a status. For nodes up to release 85000fe, which send only separate warnings, it converts those.
-func problemsOf(s api.Status) (problems []api.Problem) {
+// problemsInStatus returns the problems in a status. For nodes up to release 85000fe, which send only separate warnings, it converts those.
+func problemsInStatus(s api.Status) (problems []api.Problem) {
 	if s.Problems != nil {
 		return s.Problems
 	}
@@ -102,7 +102,7 @@ func (c *console) showOverview(ctx context.Context, client *api.Client, stale bo
 	case c.json:
 		return c.printJSON(all)
 	}
-	_, err = fmt.Fprint(c.out, c.addContextFlag(renderOverview(all, c.now(), c.paint(), c.wrapWidth())))
+	_, err = fmt.Fprint(c.out, c.addContextToHintCommands(renderOverview(all, c.now(), c.paint(), c.wrapWidth())))
 	return err
 }
 
@@ -111,20 +111,20 @@ func renderOverview(all api.Overview, now time.Time, p painter, width int) strin
 	if len(all.Systems) == 0 && all.Stale {
 		head = "This node knows of no system"
 	}
-	if problems := problemCount(all.Problems, p); problems != "" {
+	if problems := formatProblemCount(all.Problems, p); problems != "" {
 		head += ", " + problems
 	}
-	head += "; " + leaderText(all.Leader) + staleLine(all.Stale, all.AsOf, now) + "\n"
+	head += "; " + leaderText(all.Leader) + staleAnswerHeading(all.Stale, all.AsOf, now) + "\n"
 	for _, s := range all.Systems {
 		own := slices.DeleteFunc(slices.Clone(s.Problems), func(problem api.Problem) bool { return problem.System == "" })
-		head += "\n" + systemSummary(s, own, p) + "\n" + renderDeployed(s, now, width) + renderURLs(s, p) + renderInstances(s, now, p, width) + renderFailureCost(s.FailureCost, p, width)
+		head += "\n" + systemSummary(s, own, p) + "\n" + renderDeployed(s, now, width) + renderURLs(s, p) + renderInstances(s, now, p, width) + renderNodeFailureImpact(s.FailureCost, p, width)
 	}
 	return head + renderProblems(all.Problems, "", now, p, width)
 }
 
 func systemSummary(s api.Status, problems []api.Problem, p painter) string {
 	line := "System " + p.bold(oneLine(s.System)) + ": generation " + strconv.FormatUint(s.Generation, 10) + ", "
-	if counted := problemCount(problems, p); counted != "" {
+	if counted := formatProblemCount(problems, p); counted != "" {
 		if s.Condition == api.ConditionDown {
 			return line + p.red("down") + ", " + counted
 		}
@@ -133,8 +133,8 @@ func systemSummary(s api.Status, problems []api.Problem, p painter) string {
 	return line + settledText(s, p)
 }
 
-// staleLine returns an extra heading line that marks an answer as possibly out of date, or "" if the leader confirmed the answer.
-func staleLine(stale bool, asOf, now time.Time) string {
+// staleAnswerHeading returns an extra heading line that marks an answer as possibly out of date, or "" if the leader confirmed the answer.
+func staleAnswerHeading(stale bool, asOf, now time.Time) string {
 	if !stale {
 		return ""
 	}

@@ -37,7 +37,7 @@ func newPromoteCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			c.printTarget()
+			c.printClusterAndSystem()
 			fmt.Fprintln(c.talk(), renderActionPlan(plan, c.paint(), c.wrapWidth()))
 			if !yes {
 				if err := c.confirm(ctx, "Promote?"); err != nil {
@@ -49,7 +49,7 @@ func newPromoteCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return printPromoted(c, done)
+			return printPromotionResult(c, done)
 		}),
 	}
 	systemFlag(cmd, &req.System)
@@ -61,7 +61,7 @@ func newPromoteCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-func printPromoted(c *console, done api.Promoted) error {
+func printPromotionResult(c *console, done api.Promoted) error {
 	if c.json {
 		return c.printJSON(done)
 	}

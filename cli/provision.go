@@ -59,7 +59,7 @@ func (f *sshFlags) register(cmd *cobra.Command) {
 	_ = cmd.MarkFlagFilename("from")
 }
 
-func (f *sshFlags) options(ctx context.Context, c *console, args []string) (o provision.Options, err error) {
+func (f *sshFlags) provisionOptions(ctx context.Context, c *console, args []string) (o provision.Options, err error) {
 	_ = os.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "1") // the buffer size is irrelevant, because these commands send little over UDP
 	o = provision.Options{Dir: login.Dir(c.getenv), DryRun: f.dryRun, Progress: func(destination, text string) {
 		c.sayf("%s: %s", destination, oneLine(text))
@@ -127,7 +127,7 @@ func newNodeAddCommand(c *console) *cobra.Command {
 			if c.canAsk && !c.json && !cmd.Flags().Changed("containers") {
 				o.Offer = func(nodes []string) (bool, error) { return c.offerContainerRuntime(cmd.Context(), nodes) }
 			}
-			if o.Options, err = f.options(cmd.Context(), c, args); err != nil {
+			if o.Options, err = f.provisionOptions(cmd.Context(), c, args); err != nil {
 				return err
 			}
 			if o.Client == nil && o.Context != "" {
@@ -184,7 +184,7 @@ func newNodeUpgradeCommand(c *console) *cobra.Command {
 			if o.Timeout <= 0 {
 				return usagef("for example --timeout 5m", "--timeout must be positive")
 			}
-			if o.Options, err = f.options(cmd.Context(), c, args); err != nil {
+			if o.Options, err = f.provisionOptions(cmd.Context(), c, args); err != nil {
 				return err
 			}
 			if o.SSHOptions = f.ssh; o.Client == nil {

@@ -116,7 +116,7 @@ func containerRows(status api.Status, now time.Time) (rows []containerRow) {
 	counts := map[string]int{}
 	for _, in := range status.Instances {
 		isGone := in.Obsolete && in.Phase != api.PhaseActive && in.Phase != api.PhaseStopping
-		if !isProgram(in) || isGone {
+		if !runsContainerOrProcess(in) || isGone {
 			continue
 		}
 		counts[in.Service]++

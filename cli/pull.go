@@ -32,7 +32,7 @@ func newPullCommand(c *console) *cobra.Command {
 		ValidArgsFunction: completeServices(c),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			op.options.services = args
-			op.project.fromCluster = op.lacksCheckout(cmd)
+			op.project.fromCluster = op.lacksLocalProject(cmd)
 			if err := op.connect(); err != nil {
 				return err
 			}
@@ -64,20 +64,20 @@ func (op *operation) pull(ctx context.Context, o pullOptions) error {
 	if err != nil {
 		return err
 	}
-	pending, err := op.loadPendingPulls(ctx)
+	pending, err := op.loadUndeployedPulls(ctx)
 	if err != nil {
 		return err
 	}
 	var results []pulledImage
 	var failed error
 	for _, svc := range op.servicesToPull(m, o) {
-		version, err := op.pullOne(ctx, m, svc, o.quiet)
+		version, err := op.pullServiceImage(ctx, m, svc, o.quiet)
 		if err != nil && (!o.ignoreFailures || ctx.Err() != nil) {
 			failed = err
 			break
 		}
 		if err != nil {
-			op.warn(op.compose.relocate(explain(err).Message))
+			op.warn(op.compose.toComposePositions(explain(err).Message))
 			continue
 		}
 		running := pending.running[svc.Name]
@@ -125,8 +125,8 @@ func (op *operation) servicesToPull(m *client.Model, o pullOptions) (chosen []*c
 	return append(chosen, others...)
 }
 
-// pullOne fetches one service's image from its registry, and uploads it to the cluster.
-func (op *operation) pullOne(ctx context.Context, m *client.Model, svc *config.Service, quiet bool) (api.ImageVersion, error) {
+// pullServiceImage fetches one service's image from its registry, and uploads it to the cluster.
+func (op *operation) pullServiceImage(ctx context.Context, m *client.Model, svc *config.Service, quiet bool) (api.ImageVersion, error) {
 	only := *m.Config
 	only.Services = []*config.Service{svc}
 	var progress client.Progress
@@ -136,7 +136,7 @@ func (op *operation) pullOne(ctx context.Context, m *client.Model, svc *config.S
 		progress = op.uploadProgress(show)
 		progress.Note = nil // no notes, because the final table shows the image behind each tag
 	}
-	ch, err := op.newFlowClient(op.client, progress).Upload(ctx, &client.Model{Config: &only, Inspect: func(string, image.Config) {}, AlwaysPull: true},
+	ch, err := op.newWorkflowClient(op.client, progress).Upload(ctx, &client.Model{Config: &only, Inspect: func(string, image.Config) {}, AlwaysPull: true},
 		client.UploadOptions{System: op.req.System, InsecureRegistries: strings.Join(op.insecure, ",")})
 	if err != nil {
 		return api.ImageVersion{}, err
@@ -167,7 +167,7 @@ func (c *console) renderPulledImages(results []pulledImage, running map[string]a
 		t.row(plain(pulled.Service), plain(image.ParseName(pulled.Name).String()), result)
 	}
 	if slices.ContainsFunc(results, func(pulled pulledImage) bool { return pulled.Changed }) {
-		return t.render(width) + c.adaptHint("\nNothing has restarted. To deploy these images: isonomia up\n")
+		return t.render(width) + c.adaptHintToCommandLine("\nNothing has restarted. To deploy these images: isonomia up\n")
 	}
 	return t.render(width)
 }

@@ -17,20 +17,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
-// pendingPulls records, in a file in the local cache, the images that pull has fetched for a system and that are not deployed yet.
-type pendingPulls struct {
+// undeployedPulls records, in a file in the local cache, the images that pull has fetched for a system and that are not deployed yet.
+type undeployedPulls struct {
 	file      string
 	byService map[string]pulledImage
 	running   map[string]api.ServiceImage // the currently deployed images, by service
 }
 
-// pendingPullsDir returns the cache directory for the system's pulled images, which has one file per cluster.
-func (op *operation) pendingPullsDir() string {
+// undeployedPullsDir returns the cache directory for the system's pulled images, which has one file per cluster.
+func (op *operation) undeployedPullsDir() string {
 	return filepath.Join(pack.CacheDir(op.getenv), "pulled", op.req.System)
 }
 
-// loadPendingPulls reads the system's pulled images from the cache, dropping those whose service has been given another image since.
-func (op *operation) loadPendingPulls(ctx context.Context) (*pendingPulls, error) {
+// loadUndeployedPulls reads the system's pulled images from the cache, dropping those whose service has been given another image since.
+func (op *operation) loadUndeployedPulls(ctx context.Context) (*undeployedPulls, error) {
 	status, err := op.client.Status(ctx, op.req.System, false)
 	if err != nil {
 		return nil, err
@@ -39,7 +39,7 @@ func (op *operation) loadPendingPulls(ctx context.Context) (*pendingPulls, error
 	if err != nil {
 		return nil, err
 	}
-	p := &pendingPulls{file: filepath.Join(op.pendingPullsDir(), fmt.Sprintf("%.8x.json", sha256.Sum256([]byte(status.Cluster)))),
+	p := &undeployedPulls{file: filepath.Join(op.undeployedPullsDir(), fmt.Sprintf("%.8x.json", sha256.Sum256([]byte(status.Cluster)))),
 		running: map[string]api.ServiceImage{}}
 	for _, row := range rows {
 		p.running[row.Service] = row
@@ -54,7 +54,7 @@ func (op *operation) loadPendingPulls(ctx context.Context) (*pendingPulls, error
 	return p, nil
 }
 
-func (p *pendingPulls) save() error {
+func (p *undeployedPulls) save() error {
 	maps.DeleteFunc(p.byService, func(_ string, pulled pulledImage) bool { return !pulled.Changed })
 	if len(p.byService) == 0 {
 		err := os.RemoveAll(p.file)
@@ -70,10 +70,10 @@ func (p *pendingPulls) save() error {
 
 // usePulledImages makes services that would keep their deployed image use the image from an earlier pull instead.
 func (op *operation) usePulledImages(ctx context.Context, m *client.Model) (err error) {
-	if _, err := os.Stat(op.pendingPullsDir()); err != nil || !op.project.keepsProjects && !op.options.isUp {
+	if _, err := os.Stat(op.undeployedPullsDir()); err != nil || !op.project.keepsProjects && !op.options.isUp {
 		return nil
 	}
-	if op.pulled, err = op.loadPendingPulls(ctx); err != nil {
+	if op.pulled, err = op.loadUndeployedPulls(ctx); err != nil {
 		return err
 	}
 	m.PulledImages = map[string]string{}

@@ -35,7 +35,7 @@ func newReceiverCommand(c *console) *cobra.Command {
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withAlerts(func(_ *cobra.Command, _ *api.Client, all api.Alerts, _ []string) error {
-			return c.printJSONOrText(all.Receivers, renderReceivers(all.Receivers, c.now(), c.paint(), c.wrapWidth()))
+			return c.printJSONOrText(all.Receivers, renderAlertReceivers(all.Receivers, c.now(), c.paint(), c.wrapWidth()))
 		}),
 	}
 	cmd.AddCommand(newReceiverAddCommand(c), list,
@@ -45,7 +45,7 @@ func newReceiverCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-func renderReceivers(receivers []api.Receiver, now time.Time, p painter, width int) string {
+func renderAlertReceivers(receivers []api.Receiver, now time.Time, p painter, width int) string {
 	if len(receivers) == 0 {
 		return noReceiversMessage
 	}
@@ -65,7 +65,7 @@ func renderReceivers(receivers []api.Receiver, now time.Time, p painter, width i
 	return plainTable(p, width, []string{"RECEIVER", "KIND", "SEVERITY", "SYSTEMS", "NOTE"}, rows)
 }
 
-func receiverNames(all api.Alerts) []string {
+func alertReceiverNames(all api.Alerts) []string {
 	names := []string{}
 	for _, r := range all.Receivers {
 		names = append(names, r.Name)
@@ -73,10 +73,10 @@ func receiverNames(all api.Alerts) []string {
 	return names
 }
 
-func completeReceivers(c *console) cobra.CompletionFunc {
+func completeAlertReceivers(c *console) cobra.CompletionFunc {
 	return completer(c, func(ctx context.Context, _ *cobra.Command, client *api.Client) []string {
 		all, _ := client.Alerts(ctx)
-		return receiverNames(all)
+		return alertReceiverNames(all)
 	})
 }
 
@@ -87,13 +87,13 @@ func newReceiverChangeCommand(c *console, verb, short string, change func(*api.C
 		Short:             short,
 		Example:           "  isonomia alerts receiver " + verb + " ops",
 		Args:              cobra.ArbitraryArgs,
-		ValidArgsFunction: completeReceivers(c),
+		ValidArgsFunction: completeAlertReceivers(c),
 		RunE: c.withAlerts(func(cmd *cobra.Command, client *api.Client, all api.Alerts, names []string) error {
 			if every == (len(names) > 0) {
 				return usagef("See isonomia alerts receiver list.", "give either the names of receivers or --all")
 			}
 			if every {
-				names = receiverNames(all)
+				names = alertReceiverNames(all)
 			}
 			for _, name := range names {
 				if err := change(client, cmd.Context(), name); err != nil {
@@ -108,11 +108,11 @@ func newReceiverChangeCommand(c *console, verb, short string, change func(*api.C
 	return cmd
 }
 
-type receiverFiles struct{ url, secret, ca string }
+type alertReceiverFiles struct{ url, secret, ca string }
 
 func newReceiverAddCommand(c *console) *cobra.Command {
 	var req api.ReceiverRequest
-	var files receiverFiles
+	var files alertReceiverFiles
 	cmd := &cobra.Command{
 		Use:   "add NAME KIND [URL... | -- COMMAND...]",
 		Short: "Add a receiver, which is a destination for alerts",
@@ -186,7 +186,7 @@ func hasURLPassword(raw string) (has bool) {
 	return has
 }
 
-func (f receiverFiles) read(ctx context.Context, c *console, req *api.ReceiverRequest) (err error) {
+func (f alertReceiverFiles) read(ctx context.Context, c *console, req *api.ReceiverRequest) (err error) {
 	e := &req.Endpoint
 	if len(e.URLs) == 0 && state.ReceiverKind(req.Kind) != state.ReceiverCommand {
 		f.url = cmp.Or(f.url, "-")

@@ -48,7 +48,7 @@ func (r *siteRecovery) hasAnyFlag() (given bool) {
 }
 
 func (r *siteRecovery) run(ctx context.Context, client *api.Client, key *recoveryKey, yes bool) (err error) {
-	if r.req.BackupSource, err = r.from.read(ctx, r.console, key); err != nil {
+	if r.req.BackupSource, err = r.from.readBackupSource(ctx, r.console, key); err != nil {
 		return err
 	}
 	if err := r.needsYes(yes || r.dryRun, "recover"); err != nil {
@@ -62,7 +62,7 @@ func (r *siteRecovery) run(ctx context.Context, client *api.Client, key *recover
 	r.printContext()
 	renderSiteRecovery(r.talk(), preview, r.now(), r.paint(), r.wrapWidth())
 	if r.dryRun {
-		return r.printResult(preview, predictedFailures(preview.Systems))
+		return r.printResult(preview, predictedRecoveryFailures(preview.Systems))
 	}
 	if !yes {
 		if err := r.confirm(ctx, "Recover?"); err != nil {
@@ -81,7 +81,7 @@ func (r *siteRecovery) run(ctx context.Context, client *api.Client, key *recover
 			renderRecoveredSystem(r.talk(), sys, r.now(), r.paint(), r.wrapWidth())
 		}
 	}
-	return r.printResult(done, r.awaitAll(ctx, client, done.Systems))
+	return r.printResult(done, r.awaitRecoveredSystems(ctx, client, done.Systems))
 }
 
 func (r *siteRecovery) sendRequest(ctx context.Context, client *api.Client) (result api.SiteRecovery, _ error) {
@@ -94,7 +94,7 @@ func (r *siteRecovery) sendRequest(ctx context.Context, client *api.Client) (res
 		case ev.Result != nil:
 			result = *ev.Result
 		default:
-			meter.set(ev.Fetching, ev.Done, ev.Total)
+			meter.update(ev.Fetching, ev.Done, ev.Total)
 		}
 	}
 	return result, nil

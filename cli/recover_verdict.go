@@ -25,7 +25,7 @@ const (
 	recoveryPollInterval = 500 * time.Millisecond
 )
 
-func predictedFailures(systems []api.RecoveredSystem) (failures []string) {
+func predictedRecoveryFailures(systems []api.RecoveredSystem) (failures []string) {
 	for _, sys := range systems {
 		failures = append(failures, predictedSystemFailures(sys)...)
 	}
@@ -60,31 +60,31 @@ func predictedSystemFailures(sys api.RecoveredSystem) []string {
 	return append(causes, others...)
 }
 
-// awaitAll waits for the recovered systems to start, and returns their failures. It clears predicted failures in systems that were fixed.
-func (r *siteRecovery) awaitAll(ctx context.Context, node *api.Client, systems []api.RecoveredSystem) (failures []string) {
+// awaitRecoveredSystems waits for the recovered systems to start, and returns their failures. It clears predicted failures in systems that were fixed.
+func (r *siteRecovery) awaitRecoveredSystems(ctx context.Context, node *api.Client, systems []api.RecoveredSystem) (failures []string) {
 	for _, sys := range systems {
 		if sys.Action == api.RecoveryRefuse {
 			failures = append(failures, predictedSystemFailures(sys)...)
 			continue
 		}
 		r.sayf("Starting system %s.", oneLine(sys.Name))
-		last, err := r.await(ctx, node, sys)
-		fmt.Fprint(r.talk(), renderProblems(fatalProblems(last), sys.Name, r.now(), r.paint(), r.wrapWidth()))
-		if failures = append(failures, remainingFailures(sys, last)...); err != nil {
+		last, err := r.awaitRecoveredSystem(ctx, node, sys)
+		fmt.Fprint(r.talk(), renderProblems(problemsBlockingRecovery(last), sys.Name, r.now(), r.paint(), r.wrapWidth()))
+		if failures = append(failures, remainingRecoveryFailures(sys, last)...); err != nil {
 			failures = append(failures, sys.Name+": "+explain(err).Message)
 		}
 	}
 	return failures
 }
 
-// await shows a system's progress until it is healthy or has failed for too long, and returns its last status. An error means the outcome is unknown.
-func (r *siteRecovery) await(ctx context.Context, node *api.Client, sys api.RecoveredSystem) (last api.Status, err error) {
+// awaitRecoveredSystem shows a system's progress until it is healthy or has failed for too long, and returns its last status. An error means the outcome is unknown.
+func (r *siteRecovery) awaitRecoveredSystem(ctx context.Context, node *api.Client, sys api.RecoveredSystem) (last api.Status, err error) {
 	looking, stop := context.WithCancel(ctx)
 	if r.timeout > 0 {
 		defer time.AfterFunc(r.timeout, stop).Stop()
 	}
 	watched := make(chan struct{})
-	var replaced error // set before watched is closed
+	var replaced error // replaced is set before the channel watched is closed
 	go func() {
 		defer close(watched)
 		d := &client.Deployment{DeployReply: api.DeployReply{System: sys.Name, Intent: sys.Intent, Generation: 1}, Kind: restoreKind}
@@ -146,7 +146,7 @@ func (t *recoveryWait) isOver(s api.Status, now time.Time) bool {
 	switch {
 	case hasWorkInProgress(s) && s.Outcome != api.OutcomeStuck:
 		t.failingSince = time.Time{}
-	case len(fatalProblems(s)) > 0:
+	case len(problemsBlockingRecovery(s)) > 0:
 		// A retry does not restart the timeout, but the wait does not end while a retry is running.
 		t.failingSince = cmp.Or(t.failingSince, now)
 		return now.Sub(t.failingSince) >= t.failureTimeout && !hasWorkInProgress(s)
@@ -154,8 +154,8 @@ func (t *recoveryWait) isOver(s api.Status, now time.Time) bool {
 	return false
 }
 
-// fatalProblems returns the problems that mean that a recovered system is not working yet.
-func fatalProblems(s api.Status) []api.Problem {
+// problemsBlockingRecovery returns the problems that mean that a recovered system is not working yet.
+func problemsBlockingRecovery(s api.Status) []api.Problem {
 	return slices.DeleteFunc(slices.Clone(s.Problems), func(p api.Problem) bool {
 		code := health.Code(p.Code)
 		if code == health.FloatingAddressFailing { // not fatal: as with DNS, an operator decides when to send clients to the recovered cluster
@@ -165,13 +165,13 @@ func fatalProblems(s api.Status) []api.Problem {
 	})
 }
 
-// lacksReplica reports whether an instance's commits are blocked waiting for a replica. Status lists that as a problem only after a delay.
-func lacksReplica(in api.Instance) bool {
+// isBlockedOnReplica reports whether an instance's commits are blocked waiting for a replica. Status lists that as a problem only after a delay.
+func isBlockedOnReplica(in api.Instance) bool {
 	return in.Strict && !in.Replicated && in.Phase == api.PhaseActive
 }
 
 func isSystemRecovered(s api.Status) bool {
-	return s.Settled && len(fatalProblems(s)) == 0 && !slices.ContainsFunc(s.Instances, lacksReplica)
+	return s.Settled && len(problemsBlockingRecovery(s)) == 0 && !slices.ContainsFunc(s.Instances, isBlockedOnReplica)
 }
 
 // hasWorkInProgress reports whether work of unbounded length, such as loading data, is in progress, and no instance has failed.
@@ -179,15 +179,15 @@ func hasWorkInProgress(s api.Status) bool {
 	working := func(in api.Instance) bool {
 		fills := func(x api.Replica) bool { return x.Service == in.Service && x.Condition == api.ConditionDeploying }
 		return in.Condition == api.ConditionDeploying && slices.Contains([]string{api.PhasePlanned, api.PhaseRestoring, api.PhaseStarting}, in.Phase) ||
-			lacksReplica(in) && slices.ContainsFunc(s.Replicas, fills)
+			isBlockedOnReplica(in) && slices.ContainsFunc(s.Replicas, fills)
 	}
 	failed := func(in api.Instance) bool { return in.Phase == api.PhaseFailed }
 	return slices.ContainsFunc(s.Instances, working) && !slices.ContainsFunc(s.Instances, failed)
 }
 
-// remainingFailures returns a system's failures, given its last status s: the predicted failures that still apply, and the causes of its other
+// remainingRecoveryFailures returns a system's failures, given its last status s: the predicted failures that still apply, and the causes of its other
 // problems. It clears the predicted failures in sys that have been fixed.
-func remainingFailures(sys api.RecoveredSystem, s api.Status) []string {
+func remainingRecoveryFailures(sys api.RecoveredSystem, s api.Status) []string {
 	explained := map[string]bool{}
 	for i := range sys.Services {
 		x := &sys.Services[i]
@@ -199,7 +199,7 @@ func remainingFailures(sys api.RecoveredSystem, s api.Status) []string {
 		}
 	}
 	failures := predictedSystemFailures(sys)
-	for _, g := range api.GroupByCause(fatalProblems(s)) {
+	for _, g := range api.GroupByCause(problemsBlockingRecovery(s)) {
 		if !explained[g.Cause.Service] {
 			failures = append(failures, sys.Name+": "+g.Cause.Message)
 		}

@@ -50,7 +50,7 @@ func TestProbation(t *testing.T) {
 		for second < 1000 && !p.isOver(c.at(second), epoch.Add(time.Duration(second)*time.Second)) {
 			second++
 		}
-		if failures := remainingFailures(c.sys, c.at(second)); second != c.seconds || len(failures) > 0 != c.fails {
+		if failures := remainingRecoveryFailures(c.sys, c.at(second)); second != c.seconds || len(failures) > 0 != c.fails {
 			t.Errorf("%s: over after %d s, with %q", name, second, failures)
 		}
 	}
@@ -61,7 +61,7 @@ func TestFailuresOfARecoveryNameEachCauseOnce(t *testing.T) {
 	sys := api.RecoveredSystem{Name: "shop", Services: []api.RecoveredService{{Name: "app", Unplaced: true},
 		{Name: "db", Unplaced: true, Obstacle: "install it"}, {Name: "mended", Unplaced: true, Obstacle: "gone"}, {Name: "pg", Unplaced: true, Obstacle: "install it"}}}
 	failed := api.Problem{Severity: api.SeverityWarning, System: "shop", Service: "mail", Message: "mail has failed"}
-	got := remainingFailures(sys, api.Status{System: "shop", Instances: []api.Instance{{Service: "mended"}}, Problems: []api.Problem{
+	got := remainingRecoveryFailures(sys, api.Status{System: "shop", Instances: []api.Instance{{Service: "mended"}}, Problems: []api.Problem{
 		{Severity: api.SeverityCritical, System: "shop", Service: "pg", Message: "pg waits"},
 		{Severity: api.SeverityCritical, System: "shop", Service: "mail", Message: "mail is out", Cause: &failed}, failed}})
 	if want := "shop/db has no node to run on: install it|shop/app has no node to run on|shop/pg has no node to run on|shop: mail has failed"; strings.Join(got, "|") != want {

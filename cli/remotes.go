@@ -51,8 +51,8 @@ func (f *remoteFlags) register(cmd *cobra.Command) {
 	f.login.Register(flags)
 }
 
-// request builds the API request from the flags. Unless url is "", it also reads the credentials for that URL.
-func (f *remoteFlags) request(ctx context.Context, c *console, name, url string) (api.RemoteRequest, error) {
+// buildRequest builds the API request from the flags. Unless url is "", it also reads the credentials for that URL.
+func (f *remoteFlags) buildRequest(ctx context.Context, c *console, name, url string) (api.RemoteRequest, error) {
 	if !state.ValidName(name) { // check locally: the argument may be a URL with a password, and requests are written to the audit log
 		return f.req, usagef("In the name of a remote, use only lower-case letters, digits and hyphens.", "the first argument cannot be the name of a remote")
 	}
@@ -125,7 +125,7 @@ func newRemoteAddCommand(c *console) *cobra.Command {
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			f.req.ReadOnly = &f.readOnly
-			req, err := f.request(cmd.Context(), c, args[0], args[1])
+			req, err := f.buildRequest(cmd.Context(), c, args[0], args[1])
 			if err != nil {
 				return err
 			}
@@ -136,7 +136,7 @@ func newRemoteAddCommand(c *console) *cobra.Command {
 			if added.ReadOnly {
 				return printRemoteChange(c, added, "is added, read-only. See isonomia backup list.")
 			}
-			return printRemoteChange(c, added, c.adaptHint("works, and is added. Keep the remote's URL and login in a safe place, together with the recovery key.\nTo back up now: isonomia backup run"))
+			return printRemoteChange(c, added, c.adaptHintToCommandLine("works, and is added. Keep the remote's URL and login in a safe place, together with the recovery key.\nTo back up now: isonomia backup run"))
 		}),
 	}
 	f.register(cmd)
@@ -173,11 +173,11 @@ func newRemoteSetCommand(c *console) *cobra.Command {
 					return err
 				}
 			}
-			req, err := f.request(cmd.Context(), c, args[0], url)
+			req, err := f.buildRequest(cmd.Context(), c, args[0], url)
 			if err != nil {
 				return err
 			}
-			return setRemote(cmd.Context(), c, client, consent, req)
+			return updateBackupRemote(cmd.Context(), c, client, consent, req)
 		}),
 	}
 	f.register(cmd)
@@ -190,7 +190,7 @@ func newRemoteSetCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-func setRemote(ctx context.Context, c *console, client *api.Client, consent remoteConfirmFlags, req api.RemoteRequest) (err error) {
+func updateBackupRemote(ctx context.Context, c *console, client *api.Client, consent remoteConfirmFlags, req api.RemoteRequest) (err error) {
 	change := api.RemotePlanRequest{Set: &req}
 	if consent.dryRun {
 		return showRemotePlan(ctx, c, client, change)
@@ -255,7 +255,7 @@ func renderRemotes(list []api.Remote, now time.Time, p painter, width int) strin
 	var t table
 	t.head(p, "NAME", "URL", "ACCESS", "KEEP", "LOCK", "RATE", "LAST BACKUP", "PROBLEM")
 	for _, r := range list {
-		access, lock, rate, last := "writable", "", "", agoOrNever(now, r.LastBackup, p)
+		access, lock, rate, last := "writable", "", "", timeAgoOrNeverCell(now, r.LastBackup, p)
 		if r.ReadOnly {
 			access, last = "read-only", plain("-")
 		}

@@ -17,11 +17,11 @@ func addReplicaRows(t *table, replicas []api.Replica, service string, now time.T
 		if x.Condition == api.ConditionDown {
 			paint = p.red
 		}
-		t.row(plain(x.Service), plain(x.Node), cell{x.Status, paint}, plain(""), plain(""), plain(""), plain(replicaNote(x, now)))
+		t.row(plain(x.Service), plain(x.Node), cell{x.Status, paint}, plain(""), plain(""), plain(""), plain(replicaStatusNote(x, now)))
 	}
 }
 
-func replicaNote(x api.Replica, now time.Time) string {
+func replicaStatusNote(x api.Replica, now time.Time) string {
 	parts := []string{"replica"}
 	if x.Reason != "" {
 		parts = append(parts, x.Reason)
@@ -42,8 +42,8 @@ func replicaNote(x api.Replica, now time.Time) string {
 	return strings.Join(parts, "; ")
 }
 
-// mirrorNotes returns status notes with a mirror disk's usage, or a note that an instance's data is on a mirror.
-func mirrorNotes(in api.Instance) (notes []string) {
+// mirrorStatusNotes returns status notes with a mirror disk's usage, or a note that an instance's data is on a mirror.
+func mirrorStatusNotes(in api.Instance) (notes []string) {
 	if in.Mirrored && in.Managed {
 		return []string{"on the mirror"}
 	}

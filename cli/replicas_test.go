@@ -14,7 +14,7 @@ func TestMirrorDuringItsFirstCopy(t *testing.T) {
 	if note := instanceNote(disk, time.Time{}); !strings.HasPrefix(note, "primary; writes are held; 2") {
 		t.Error(note)
 	}
-	if note := replicaNote(api.Replica{Mirror: true, Reason: "5% copied", Lag: &api.ReplicaLag{Bytes: 9}}, time.Time{}); note != "replica; 5% copied" {
+	if note := replicaStatusNote(api.Replica{Mirror: true, Reason: "5% copied", Lag: &api.ReplicaLag{Bytes: 9}}, time.Time{}); note != "replica; 5% copied" {
 		t.Error(note)
 	}
 	for _, inSync := range []bool{false, true} {

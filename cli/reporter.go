@@ -17,12 +17,12 @@ const (
 	firstPollInterval = 100 * time.Millisecond // the first interval between polls while waiting
 )
 
-// newFlowClient returns a client.Client, which runs multi-step operations such as deployments through the given node.
-func (c *console) newFlowClient(node *api.Client, callbacks client.Progress) *client.Client {
+// newWorkflowClient returns a client.Client, which runs multi-step operations such as deployments through the given node.
+func (c *console) newWorkflowClient(node *api.Client, callbacks client.Progress) *client.Client {
 	return &client.Client{API: node, Progress: callbacks, CacheDir: pack.CacheDir(c.getenv), MaxRetryTime: c.impatience}
 }
 
-func (c *console) notesOnlyProgress() client.Progress {
+func (c *console) progressShowingOnlyNotes() client.Progress {
 	return client.Progress{Note: func(text string) { c.sayf("%s", text) }}
 }
 
@@ -30,7 +30,7 @@ func (c *console) uploadProgress(show progress.Display) client.Progress {
 	var bar progress.Meter
 	return client.Progress{
 		Note:  show.Line,
-		Build: func(service string, ev api.BuildEvent) { showBuild(show, c.paint(), service, ev) },
+		Build: func(service string, ev api.BuildEvent) { showBuildEvent(show, c.paint(), service, ev) },
 		Task: func(task client.Task) {
 			switch {
 			case bar == nil:
@@ -45,7 +45,7 @@ func (c *console) uploadProgress(show progress.Display) client.Progress {
 	}
 }
 
-func showBuild(show progress.Display, p painter, service string, ev api.BuildEvent) {
+func showBuildEvent(show progress.Display, p painter, service string, ev api.BuildEvent) {
 	if ev.Log != "" {
 		for line := range strings.SplitSeq(strings.TrimRight(ev.Log, "\n"), "\n") {
 			show.Line(p.dim(service+" |") + " " + cleanText(line))

@@ -53,28 +53,28 @@ func (s *restoreSourceFlags) check(cmd *cobra.Command) (err error) {
 	return nil
 }
 
-// buildRestores returns a restore request for each volume or database that the command selects. how holds the settings common to all.
-func (s restoreSourceFlags) buildRestores(ctx context.Context, client *api.Client, how api.RestoreRequest, args []string, together bool) ([]api.RestoreRequest, error) {
+// buildRestoreRequests returns a restore request for each volume or database that the command selects. how holds the settings common to all.
+func (s restoreSourceFlags) buildRestoreRequests(ctx context.Context, client *api.Client, how api.RestoreRequest, args []string, together bool) ([]api.RestoreRequest, error) {
 	if how.TakeOver && len(args) == 0 {
 		return takeOverRequests(ctx, client, how.System, how.Force)
 	}
 	if together {
-		return restoresTogether(ctx, client, how.System, args)
+		return applicationRestoreRequests(ctx, client, how.System, args)
 	}
-	wanted, err := s.requests(ctx, client, how.System, args)
+	wanted, err := s.restoreRequestPerService(ctx, client, how.System, args)
 	if err != nil {
 		return nil, err
 	}
 	wanted[0].TakeOver = how.TakeOver
 	wanted[0].Force = how.Force
-	if s.isSet() { // copySnapshots pairs them later, once the snapshots are copied
+	if s.isSet() { // copySnapshots groups these requests later, once the snapshots are copied
 		return wanted, nil
 	}
 	return groupRestoreRequests(ctx, client, wanted)
 }
 
-// requests returns a restore request for the named service, or for every service with managed data if none is named.
-func (s restoreSourceFlags) requests(ctx context.Context, client *api.Client, system string, args []string) (all []api.RestoreRequest, _ error) {
+// restoreRequestPerService returns a restore request for the named service, or for every service with managed data if none is named.
+func (s restoreSourceFlags) restoreRequestPerService(ctx context.Context, client *api.Client, system string, args []string) (all []api.RestoreRequest, _ error) {
 	if !s.isSet() || len(args) == 1 {
 		return restoreRequests(ctx, client, system, args)
 	}
@@ -88,8 +88,8 @@ func (s restoreSourceFlags) requests(ctx context.Context, client *api.Client, sy
 	return all, err
 }
 
-// describe returns the part of the confirmation prompt that says where the data comes from, and which system receives it.
-func (s restoreSourceFlags) describe(system string) string {
+// describeSourceAndTarget returns the part of the confirmation prompt that says where the data comes from, and which system receives it.
+func (s restoreSourceFlags) describeSourceAndTarget(system string) string {
 	if !s.isSet() {
 		return ""
 	}
@@ -127,7 +127,7 @@ func (s restoreSourceFlags) copySnapshots(ctx context.Context, c *console, clien
 	if !s.isSet() {
 		return wanted, nil
 	}
-	wanted, carriers, err := sortServersFirst(ctx, client, wanted)
+	wanted, carriers, err := sortServersBeforeDatabases(ctx, client, wanted)
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +146,7 @@ func (s restoreSourceFlags) copySnapshots(ctx context.Context, c *console, clien
 		}
 		var snap api.Snapshot
 		snap, err = client.CopySnapshot(ctx, api.CopySnapshotRequest{System: req.System, Service: req.Service, Generation: req.Generation,
-			FromSystem: s.system, FromBackup: backupSelector(s.backup), Remote: s.remote, At: s.target, WholeSystem: len(wanted) > 1})
+			FromSystem: s.system, FromBackup: backupSelectorWithZone(s.backup), Remote: s.remote, At: s.target, WholeSystem: len(wanted) > 1})
 		switch {
 		case err == nil:
 			req.Service, req.Generation = snap.Service, snap.Generation
@@ -164,8 +164,8 @@ func (s restoreSourceFlags) copySnapshots(ctx context.Context, c *console, clien
 	return groupRestoreRequests(ctx, client, copied)
 }
 
-// sortServersFirst puts databases after the servers that host them, and returns the server of each such database.
-func sortServersFirst(ctx context.Context, client *api.Client, wanted []api.RestoreRequest) (_ []api.RestoreRequest, carriers map[string]string, _ error) {
+// sortServersBeforeDatabases puts databases after the servers that host them, and returns the server of each such database.
+func sortServersBeforeDatabases(ctx context.Context, client *api.Client, wanted []api.RestoreRequest) (_ []api.RestoreRequest, carriers map[string]string, _ error) {
 	if len(wanted) == 1 {
 		return wanted, nil, nil
 	}
@@ -194,8 +194,8 @@ func parseRestoreTime(text string, zone *time.Location) (time.Time, error) {
 	return time.Time{}, usagef("for example --at '2026-12-29 14:03:05' in local time, or --at 2026-12-29T14:03:05.25Z", "--at %q is not a date with a time", text)
 }
 
-// coverageNotes returns one line per PostgreSQL snapshot with archived WAL, giving the period it covers in a format that restore --at accepts.
-func coverageNotes(list []api.Snapshot, zone *time.Location) string {
+// walCoverageNotes returns one line per PostgreSQL snapshot with archived WAL, giving the period it covers in a format that restore --at accepts.
+func walCoverageNotes(list []api.Snapshot, zone *time.Location) string {
 	const layout = "2006-01-02 15:04:05.000000Z07:00"
 	var b strings.Builder
 	for _, s := range list {

@@ -16,7 +16,7 @@ func (c *console) confirmRestore(ctx context.Context, client *api.Client, wanted
 		return err
 	}
 	if from.isSet() {
-		c.pinBackup(ctx, client, from)
+		c.resolveBackupID(ctx, client, from)
 	}
 
 	var warnings []string
@@ -31,7 +31,7 @@ func (c *console) confirmRestore(ctx context.Context, client *api.Client, wanted
 		}
 		if shown.Lost && len(wanted) == 1 {
 			req.Generation = shown.Generation
-			return c.confirm(ctx, oneLine(shown.Summary+ageNote(shown.At, c.now())+"?"))
+			return c.confirm(ctx, oneLine(shown.Summary+dataAgeNote(shown.At, c.now())+"?"))
 		}
 		if req.TakeOver { // setting Generation would prevent a fallback, and would undo newer writes if the node has come back
 			req.Planned = &api.RestoreSource{Generation: shown.Generation, Promotion: shown.Promotion}
@@ -41,7 +41,7 @@ func (c *console) confirmRestore(ctx context.Context, client *api.Client, wanted
 		if req.TakeOver && len(wanted) == 1 {
 			return c.confirm(ctx, takeOverQuestion(shown, c.now()))
 		}
-		fmt.Fprintln(c.talk(), oneLine(shown.Summary+ageNote(shown.At, c.now())+"."))
+		fmt.Fprintln(c.talk(), oneLine(shown.Summary+dataAgeNote(shown.At, c.now())+"."))
 		warnings = append(warnings, shown.Warnings...)
 	}
 	slices.Sort(warnings)
@@ -49,7 +49,7 @@ func (c *console) confirmRestore(ctx context.Context, client *api.Client, wanted
 	if wanted[0].TakeOver {
 		return c.confirm(ctx, fmt.Sprintf("Continue %s from a snapshot on another node? %s", c.labels.In(strings.Join(restoredServices(wanted), ", ")), leftOnOldNodeNote))
 	}
-	return c.confirm(ctx, fmt.Sprintf("Replace the data of %s%s? The current data is kept as a snapshot.", c.labels.In(strings.Join(restoredServices(wanted), ", ")), from.describe(wanted[0].System)))
+	return c.confirm(ctx, fmt.Sprintf("Replace the data of %s%s? The current data is kept as a snapshot.", c.labels.In(strings.Join(restoredServices(wanted), ", ")), from.describeSourceAndTarget(wanted[0].System)))
 }
 
 const leftOnOldNodeNote = "Newer data stays on the old node, where the service may still be running."
@@ -58,23 +58,23 @@ func takeOverQuestion(shown api.ActionPlan, now time.Time) string {
 	if shown.Promotion != nil {
 		return fmt.Sprintf("%s (%s)?", oneLine(shown.Summary), shown.Promotion.Loss())
 	}
-	return fmt.Sprintf("%s%s, on another node? %s", oneLine(shown.Summary), ageNote(shown.At, now), leftOnOldNodeNote)
+	return fmt.Sprintf("%s%s, on another node? %s", oneLine(shown.Summary), dataAgeNote(shown.At, now), leftOnOldNodeNote)
 }
 
-func ageNote(at, now time.Time) string {
+func dataAgeNote(at, now time.Time) string {
 	if at.IsZero() {
 		return ""
 	}
 	return fmt.Sprintf(" (%s old)", ago(now, at))
 }
 
-// pinBackup resolves --from-backup to a backup ID, and prints its age. An invalid value is reported later, when the snapshot is copied.
-func (c *console) pinBackup(ctx context.Context, client *api.Client, from *restoreSourceFlags) {
+// resolveBackupID resolves --from-backup to a backup ID, and prints its age. An invalid value is reported later, when the snapshot is copied.
+func (c *console) resolveBackupID(ctx context.Context, client *api.Client, from *restoreSourceFlags) {
 	if from.backup == "" || from.at != "" {
 		return
 	}
 	all, _ := client.Backups(ctx, from.remote)
-	selector := backupSelector(from.backup)
+	selector := backupSelectorWithZone(from.backup)
 	until, notATime := time.Parse(time.RFC3339, selector)
 	for _, b := range all {
 		isMeant := selector == api.LatestBackup || notATime == nil && !b.At.Truncate(time.Second).After(until)

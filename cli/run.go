@@ -104,7 +104,7 @@ func (op *operation) followJob(ctx context.Context, d *client.Deployment) error 
 		defer cancel()
 	}
 	began := op.now()
-	_, err := op.newFlowClient(op.client, client.Progress{Output: op.showOutput}).Watch(ctx, d)
+	_, err := op.newWorkflowClient(op.client, client.Progress{Output: op.showOutput}).Watch(ctx, d)
 	failed, _ := errors.AsType[*client.ServiceError](err)
 	switch {
 	case err == nil:

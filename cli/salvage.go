@@ -106,8 +106,8 @@ func (c *console) printSalvagedFiles(snapshot string, found api.Salvage) {
 	}
 }
 
-// startEmpty implements "restore --empty", which starts a service without its data.
-func (c *console) startEmpty(ctx context.Context, client *api.Client, req api.StartEmptyRequest, yes bool) error {
+// startServiceWithoutData implements "restore --empty", which starts a service without its data.
+func (c *console) startServiceWithoutData(ctx context.Context, client *api.Client, req api.StartEmptyRequest, yes bool) error {
 	if req.DryRun {
 		return showDryRun(ctx, c, client.StartEmpty, req)
 	}

@@ -6,9 +6,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// runSequence has the node execute requests in order, so that they finish even if this process dies. It calls each, unless that is nil, with every
+// runRequestsOnNode has the node execute requests in order, so that they finish even if this process dies. It calls each, unless that is nil, with every
 // answer as it arrives.
-func runSequence[A, Q any](ctx context.Context, client *api.Client, route api.StepRoute, requests []Q, each func(A)) ([]A, error) {
+func runRequestsOnNode[A, Q any](ctx context.Context, client *api.Client, route api.StepRoute, requests []Q, each func(A)) ([]A, error) {
 	steps := make([]api.Step, len(requests))
 	for i, req := range requests {
 		steps[i] = api.Step{Route: route, Body: req}
@@ -30,9 +30,9 @@ func runSequence[A, Q any](ctx context.Context, client *api.Client, route api.St
 	return answers, nil
 }
 
-// runOnNode is runSequence for a single request: the node finishes it even if this process dies.
-func runOnNode[A any](ctx context.Context, client *api.Client, route api.StepRoute, request any) (answer A, err error) {
-	answers, err := runSequence[A](ctx, client, route, []any{request}, nil)
+// runRequestOnNode is runRequestsOnNode for a single request: the node finishes it even if this process dies.
+func runRequestOnNode[A any](ctx context.Context, client *api.Client, route api.StepRoute, request any) (answer A, err error) {
+	answers, err := runRequestsOnNode[A](ctx, client, route, []any{request}, nil)
 	if err != nil {
 		return answer, err
 	}

@@ -41,7 +41,7 @@ func newSilenceCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.printJSONOrText(silence, fmt.Sprintf("Silenced for %s: %s.\nTo end the silence sooner: isonomia alerts silence end %s\n", duration(req.For), describeMatch(req.AlertMatch), silence.ID))
+			return c.printJSONOrText(silence, fmt.Sprintf("Silenced for %s: %s.\nTo end the silence sooner: isonomia alerts silence end %s\n", duration(req.For), describeAlertMatch(req.AlertMatch), silence.ID))
 		}),
 	}
 	flags := cmd.Flags()
@@ -95,12 +95,12 @@ func renderSilences(silences []api.Silence, now time.Time, p painter, width int)
 	}
 	var rows [][]string
 	for _, s := range silences {
-		rows = append(rows, []string{s.ID, describeMatch(s.AlertMatch), duration(s.Until.Sub(now)), s.By, s.Why})
+		rows = append(rows, []string{s.ID, describeAlertMatch(s.AlertMatch), duration(s.Until.Sub(now)), s.By, s.Why})
 	}
 	return plainTable(p, width, []string{"SILENCE", "MATCHES", "ENDS IN", "BY", "WHY"}, rows)
 }
 
-func describeMatch(m api.AlertMatch) string {
+func describeAlertMatch(m api.AlertMatch) string {
 	var parts []string
 	for _, field := range [][2]string{{"alert", m.Alert}, {"code", m.Code}, {"system", m.System}, {"service", m.Service}, {"node", m.Node}} {
 		if field[1] != "" {

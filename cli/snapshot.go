@@ -32,7 +32,7 @@ func newSnapshotsCommand(c *console) *cobra.Command {
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			service := strings.Join(args, "")
 			if copies {
-				return c.showCopies(cmd.Context(), client, system, service)
+				return c.showDataCopies(cmd.Context(), client, system, service)
 			}
 			list, err := client.Snapshots(cmd.Context(), system, service)
 			if err != nil {
@@ -45,7 +45,7 @@ func newSnapshotsCommand(c *console) *cobra.Command {
 				return printList(c, list)
 			}
 			if !latest {
-				defer c.printOtherCopies(cmd.Context(), client, system, service)
+				defer c.printNonSnapshotCopies(cmd.Context(), client, system, service)
 			}
 			if len(list) == 0 && service != "" {
 				c.sayf("There are no snapshots of a service %q. To list the snapshots of all services: isonomia snapshots", service)
@@ -87,9 +87,9 @@ func renderSnapshots(list []api.Snapshot, now time.Time, p painter, width int) s
 			s.Service += "/" + s.Container
 		}
 		t.row(plain(s.Service), plain(number(s.Generation)), plain(ago(now, s.At)), plain(byteSize(s.Size)), plain(byteSize(s.Stored)),
-			plain(strconv.FormatInt(s.Files, 10)), plain(holdersOf(s)), cell{s.ID[:min(len(s.ID), 12)], p.dim}, verifiedCell(s, p), plain(strayMark(s)+wording.Plain(s.Why)+incompleteMark(s)))
+			plain(strconv.FormatInt(s.Files, 10)), plain(holdersOf(s)), cell{s.ID[:min(len(s.ID), 12)], p.dim}, snapshotVerificationCell(s, p), plain(strayMark(s)+wording.Plain(s.Why)+incompleteMark(s)))
 	}
-	return t.render(width) + coverageNotes(list, now.Location()) + verificationNotes(list)
+	return t.render(width) + walCoverageNotes(list, now.Location()) + testRestoreNotes(list)
 }
 
 func incompleteMark(s api.Snapshot) string {
@@ -134,7 +134,7 @@ func newSnapshotCommand(c *console) *cobra.Command {
 				return showDryRun(cmd.Context(), c, client.PlanSnapshot, requests...)
 			}
 			var taken []api.SnapshotTaken
-			_, err := runSequence(cmd.Context(), client, api.StepSnapshot, groupSnapshotRequests(cmd.Context(), client, requests), func(first api.SnapshotTaken) {
+			_, err := runRequestsOnNode(cmd.Context(), client, api.StepSnapshot, groupSnapshotRequests(cmd.Context(), client, requests), func(first api.SnapshotTaken) {
 				for _, s := range append([]api.SnapshotTaken{first}, first.With...) {
 					s.With = nil
 					taken = append(taken, s)
@@ -257,12 +257,12 @@ func newRestoreCommand(c *console) *cobra.Command {
 				return err
 			}
 			if empty {
-				return c.startEmpty(cmd.Context(), client, api.StartEmptyRequest{System: system, Service: args[0], DryRun: dryRun}, yes)
+				return c.startServiceWithoutData(cmd.Context(), client, api.StartEmptyRequest{System: system, Service: args[0], DryRun: dryRun}, yes)
 			}
 			if node != "" {
 				return c.restoreOnto(cmd.Context(), system, args[0], node, yes, dryRun)
 			}
-			wanted, err := from.buildRestores(cmd.Context(), client, api.RestoreRequest{System: system, TakeOver: takeOver, Force: force}, args, together)
+			wanted, err := from.buildRestoreRequests(cmd.Context(), client, api.RestoreRequest{System: system, TakeOver: takeOver, Force: force}, args, together)
 			if err != nil {
 				return err
 			}
@@ -277,7 +277,7 @@ func newRestoreCommand(c *console) *cobra.Command {
 					return err
 				}
 			} else if len(wanted) > 1 { // a new backup may appear between their copies
-				c.pinBackup(cmd.Context(), client, &from)
+				c.resolveBackupID(cmd.Context(), client, &from)
 			}
 			if wanted, err = from.copySnapshots(cmd.Context(), c, client, wanted); err != nil {
 				return err
@@ -329,7 +329,7 @@ func restoreAll(ctx context.Context, client *api.Client, wanted []api.RestoreReq
 		}
 	}
 	if !wanted[0].TakeOver {
-		_, err = runSequence(ctx, client, api.StepRestore, firstRestoreOfEachGroup(wanted), note)
+		_, err = runRequestsOnNode(ctx, client, api.StepRestore, firstRestoreOfEachGroup(wanted), note)
 		return done, err
 	}
 	for _, req := range wanted {

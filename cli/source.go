@@ -56,7 +56,7 @@ func (op *operation) readModel(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := op.applyOptions(ctx, m); err != nil {
+	if err := op.applyDeployOptions(ctx, m); err != nil {
 		return err
 	}
 	op.dependents = dependentsByService(m.Config)
@@ -66,17 +66,17 @@ func (op *operation) readModel(ctx context.Context, dir string) error {
 		return err
 	}
 	if op.compose.model != nil {
-		err = op.uploadCompose(ctx, m)
+		err = op.uploadComposeImages(ctx, m)
 	} else {
 		err = op.upload(ctx, m)
 	}
 	if err != nil {
 		return err
 	}
-	if err := op.importData(ctx, m.Config); err != nil {
+	if err := op.importVolumeData(ctx, m.Config); err != nil {
 		return err
 	}
-	return op.offerEdits(ctx)
+	return op.offerToCopyEditedFiles(ctx)
 }
 
 // loadForCluster is loadModel with what the cluster knows of a Compose project. It also settles which system is meant.
@@ -107,7 +107,7 @@ func (op *operation) upload(ctx context.Context, m *client.Model) error {
 	}
 	show := op.display()
 	defer show.Close()
-	ch, err := op.newFlowClient(op.client, op.uploadProgress(show)).Upload(ctx, m, client.UploadOptions{System: op.req.System, Rebuild: op.rebuild,
+	ch, err := op.newWorkflowClient(op.client, op.uploadProgress(show)).Upload(ctx, m, client.UploadOptions{System: op.req.System, Rebuild: op.rebuild,
 		InsecureRegistries: strings.Join(op.insecure, ",")})
 	if err != nil {
 		return err

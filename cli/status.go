@@ -56,7 +56,7 @@ func newStatusCommand(c *console) *cobra.Command {
 				}
 				return c.printJSON(status)
 			}
-			_, err = c.out.Write([]byte(c.addContextFlag(renderStatus(status, c.now(), c.paint(), c.wrapWidth()))))
+			_, err = c.out.Write([]byte(c.addContextToHintCommands(renderStatus(status, c.now(), c.paint(), c.wrapWidth()))))
 			return err
 		},
 	}
@@ -96,9 +96,9 @@ func renderStatus(s api.Status, now time.Time, p painter, width int) string {
 		text += "\n" + renderInstances(s, now, p, width)
 	}
 	if s.FailureCost != nil {
-		text += "\n" + renderFailureCost(s.FailureCost, p, width)
+		text += "\n" + renderNodeFailureImpact(s.FailureCost, p, width)
 	}
-	text += renderProblems(problemsOf(s), s.System, now, p, width)
+	text += renderProblems(problemsInStatus(s), s.System, now, p, width)
 	if len(s.Systems) > 0 {
 		text += "\nDeployed systems: " + oneLine(strings.Join(s.Systems, ", ")) + " (--system, or --all).\n"
 	} else if len(s.Others) > 0 {
@@ -135,7 +135,7 @@ func renderInstances(s api.Status, now time.Time, p painter, width int) string {
 	instances := sortedInstances(s.Instances)
 	for i, in := range instances {
 		phase, paint := in.ShownPhase, p.byPhase(in)
-		note := strings.Trim(instanceNote(in, now)+"; "+commandNameNote(in, instances), "; ")
+		note := strings.Trim(instanceNote(in, now)+"; "+volumeNameInCommandsNote(in, instances), "; ")
 		t.row(plain(displayName(in.Service, in.Label, in.Index)), plain(in.Node), cell{phase, paint}, plain(portList(in)), plain(ago(now, in.Since)),
 			plain(in.Version), plain(note))
 		if i == len(instances)-1 || instances[i+1].Service != in.Service {
@@ -161,7 +161,7 @@ func statusLine(s api.Status, now time.Time, p painter, width int) string {
 		}
 		line += "this node knows of no deployment"
 	}
-	line += "; " + leaderText(s.Leader) + staleLine(s.Stale, s.AsOf, now)
+	line += "; " + leaderText(s.Leader) + staleAnswerHeading(s.Stale, s.AsOf, now)
 	if s.Why != "" && !slices.ContainsFunc(s.Problems, func(problem api.Problem) bool { return strings.HasSuffix(problem.Message, s.Why) }) {
 		line += "\n" + strings.Join(fold(oneLine(s.Why), width), "\n")
 	}
@@ -216,7 +216,7 @@ func instanceNote(in api.Instance, now time.Time) string {
 	if in.Role != "" {
 		parts = append(parts, in.Role)
 	}
-	parts = append(parts, mirrorNotes(in)...)
+	parts = append(parts, mirrorStatusNotes(in)...)
 	if in.Obsolete {
 		parts = append(parts, fmt.Sprintf("old instance (generation %d)", in.Generation))
 	}

@@ -21,11 +21,11 @@ type commandEffect struct {
 	destructive      bool // the command removes services, data or secrets
 	asksConfirmation bool // the command asks for confirmation anyway, unless --yes is given
 	onSecret         bool
-	followsDocker    bool // even in a script, use the directory's Compose project, because one command undoes the effect
+	followsDocker    bool // even in a script, use the directory's Compose project, because a single command can undo this command's effect
 }
 
-// effectOf classifies a command. Any command that is not listed here counts as destructive.
-func effectOf(cmd *cobra.Command) commandEffect {
+// classifyCommandEffect classifies a command. Any command that is not listed here counts as destructive.
+func classifyCommandEffect(cmd *cobra.Command) commandEffect {
 	switch strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ") {
 	case "status", "ps", "images", "history", "logs", "graph", "document", "infrastructure", "ids export", "ingress log",
 		"secret list", "secret show", "secret history", "start", "restart", "run", "exec", "cp", "port-forward", "config show", "module shell", "drill",
@@ -51,9 +51,9 @@ const (
 	refuseAsAmbiguous
 )
 
-// choose decides which system a command uses, without changing the target of existing scripts. answers is true if the user can be prompted;
+// chooseSystem decides which system a command uses, without changing the target of existing scripts. answers is true if the user can be prompted;
 // defaultInUse is true if the command has something to act on in the default system.
-func (e commandEffect) choose(terminal, answers, defaultInUse bool) systemChoice {
+func (e commandEffect) chooseSystem(terminal, answers, defaultInUse bool) systemChoice {
 	switch {
 	case terminal && !e.destructive, answers && e.asksConfirmation:
 		return useDirectorySystem
@@ -75,12 +75,12 @@ func isBoolFlagSet(cmd *cobra.Command, flag string) bool {
 // targetsOneSystem reports whether a command acts on exactly one system. It is false if --system is only an optional filter.
 func targetsOneSystem(cmd *cobra.Command) bool {
 	flag := cmd.Flags().Lookup("system")
-	allSystems := isBoolFlagSet(cmd, "all") && cmd.Annotations[annotationDockerVerb] == "" // for Docker-style commands, --all means all containers, not all systems
+	allSystems := isBoolFlagSet(cmd, "all") && cmd.Annotations[annotationDockerStyleCommand] == "" // for Docker-style commands, --all means all containers, not all systems
 	return flag != nil && flag.DefValue == api.DefaultSystem && !allSystems
 }
 
-// readsModel reports whether the command takes its system from the model that it is given.
-func readsModel(cmd *cobra.Command, args []string) bool {
+// takesSystemFromModel reports whether the command takes its system from the model that it is given.
+func takesSystemFromModel(cmd *cobra.Command, args []string) bool {
 	name := cmd.Name()
 	return name == "deploy" || name == "up" || name == "pull" || name == "plan" || name == "dev" || len(args) > 0 && (name == "graph" || name == "document")
 }
@@ -101,10 +101,10 @@ func (c *console) chooseSystem(cmd *cobra.Command, args []string) error {
 	case named != "":
 		return cmd.Flags().Set("system", named)
 	}
-	if cmd.Annotations[annotationDockerVerb] != "" {
+	if cmd.Annotations[annotationDockerStyleCommand] != "" {
 		c.findParentProject()
 	}
-	if readsModel(cmd, args) && (directory(args) == "." || cmd.Annotations[annotationDockerVerb] != "") {
+	if takesSystemFromModel(cmd, args) && (directory(args) == "." || cmd.Annotations[annotationDockerStyleCommand] != "") {
 		return nil
 	}
 	if project := c.systemOfComposeProject(cmd, args); project != "" {
@@ -113,11 +113,11 @@ func (c *console) chooseSystem(cmd *cobra.Command, args []string) error {
 	here, known := c.systemOfCurrentDir(cmd.Context())
 	c.otherSystemHere = !known || here != api.DefaultSystem
 	switch {
-	case !c.otherSystemHere || readsModel(cmd, args):
+	case !c.otherSystemHere || takesSystemFromModel(cmd, args):
 		return nil
 	case known:
 		return c.chooseDirectoryOrDefaultSystem(cmd, args, here)
-	case effectOf(cmd).onSecret:
+	case classifyCommandEffect(cmd).onSecret:
 		return usagef("specify the system with --system", "which system is meant? The model in this directory names a system, but the model cannot be evaluated")
 	}
 	c.note("using system default, because the model in this directory cannot be evaluated; to select another system, add --system")
@@ -138,11 +138,11 @@ func (c *console) chooseDirectoryOrDefaultSystem(cmd *cobra.Command, args []stri
 	if err := c.connect(); err != nil {
 		return err
 	}
-	e, answers := effectOf(cmd), !c.cannotAsk() && !isBoolFlagSet(cmd, "yes")
+	e, answers := classifyCommandEffect(cmd), !c.cannotAsk() && !isBoolFlagSet(cmd, "yes")
 	_, isProject := new(composeState).loadOptions(cmp.Or(c.dir, "."))
 	e.followsDocker = isProject && cmd.Name() == stopKind
-	choice := e.choose(c.canAsk, answers, false)
-	if ifInUse := e.choose(c.canAsk, answers, true); ifInUse != choice {
+	choice := e.chooseSystem(c.canAsk, answers, false)
+	if ifInUse := e.chooseSystem(c.canAsk, answers, true); ifInUse != choice {
 		inUse, err := c.isDefaultSystemInUse(cmd, args, here)
 		if err != nil {
 			return err
@@ -178,7 +178,7 @@ func (c *console) isDefaultSystemInUse(cmd *cobra.Command, args []string, here s
 		return false, err
 	}
 	deployed := len(status.Instances)+len(status.Services) > 0
-	switch onSecret := effectOf(cmd).onSecret; {
+	switch onSecret := classifyCommandEffect(cmd).onSecret; {
 	case onSecret && !deployed:
 		all, err := client.Secrets(ctx, api.DefaultSystem)
 		return slices.ContainsFunc(all, func(s api.Secret) bool { return cmd.Name() == "import" || s.Name == args[0] }), err

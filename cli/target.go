@@ -24,7 +24,7 @@ func (c *console) describeCluster() string {
 	return "node " + c.connected.API.Socket()
 }
 
-func (c *console) describeTarget() string {
+func (c *console) describeClusterAndSystem() string {
 	text := c.describeCluster()
 	if c.chosenSystem != nil {
 		text += ", system " + c.chosenSystem.String()
@@ -32,17 +32,17 @@ func (c *console) describeTarget() string {
 	return oneLine(strings.ToUpper(text[:1]) + text[1:])
 }
 
-func (c *console) prefixWithTarget(question string) string {
+func (c *console) prefixClusterAndSystem(question string) string {
 	if c.connected == nil {
 		return question
 	}
-	return c.describeTarget() + ": " + question
+	return c.describeClusterAndSystem() + ": " + question
 }
 
-// printTarget prints the command's cluster and system, as the heading of a plan.
-func (c *console) printTarget() {
+// printClusterAndSystem prints the command's cluster and system, as the heading of a plan.
+func (c *console) printClusterAndSystem() {
 	if c.connected != nil {
-		fmt.Fprintln(c.talk(), c.describeTarget()+".")
+		fmt.Fprintln(c.talk(), c.describeClusterAndSystem()+".")
 	}
 }
 

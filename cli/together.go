@@ -94,8 +94,8 @@ func restoreRequestsForGroup(system string, group api.Stores) (each []api.Restor
 	return each
 }
 
-// restoresTogether implements "restore --together". If only one volume or database is named, the rest of its application is restored too.
-func restoresTogether(ctx context.Context, client *api.Client, system string, args []string) ([]api.RestoreRequest, error) {
+// applicationRestoreRequests implements "restore --together". If only one volume or database is named, the rest of its application is restored too.
+func applicationRestoreRequests(ctx context.Context, client *api.Client, system string, args []string) ([]api.RestoreRequest, error) {
 	var stores api.Stores
 	for _, arg := range args {
 		service, generation, err := parseGeneration(arg)

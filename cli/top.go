@@ -91,7 +91,7 @@ func (v topView) render(u api.Usage, p painter, height int) string {
 		return firstLines(services, height)
 	}
 	nodes = firstLines(nodes, max(height/3, height-1-strings.Count(services, "\n"))) + "\n"
-	return nodes + stackTables(height-strings.Count(nodes, "\n"), services, v.renderOtherConsumers(u.Others, p), renderSites("LAST MINUTE", u.Sites, p))
+	return nodes + stackTables(height-strings.Count(nodes, "\n"), services, v.renderOtherConsumers(u.Others, p), renderSiteTraffic("LAST MINUTE", u.Sites, p))
 }
 
 // minTableLines is the shortest useful table: a heading, two rows, and the "and N more" line.
@@ -135,7 +135,7 @@ func renderNodeUsage(nodes []api.NodeUsage, p painter) string {
 		}
 	}
 	t.alignRight(1, 5)
-	return t.render(0) + notes.String() + renderStalls(nodes, p)
+	return t.render(0) + notes.String() + renderPressureStalls(nodes, p)
 }
 
 func (v topView) renderServices(instances []api.InstanceUsage, p painter) string {

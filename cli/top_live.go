@@ -16,17 +16,17 @@ import (
 
 const (
 	topRefreshInterval    = 2 * time.Second
-	defaultTerminalHeight = 24 // lines, if the terminal's height is unknown
+	defaultTerminalHeight = 24 // the number of lines to assume if the terminal's height is unknown
 
 	// Escape sequences. enterScreen switches to the alternate screen, hides the cursor and disables line wrapping; leaveScreen undoes that.
 	enterScreen, leaveScreen = "\x1b[?1049h\x1b[?25l\x1b[?7l", "\x1b[?7h\x1b[?25h\x1b[?1049l"
 	cursorHome, eraseLine    = "\x1b[H", "\x1b[2K"
 	eraseBelow               = "\x1b[J"
-	quitKeys                 = "q\x03\x04" // q, Ctrl-C and Ctrl-D
+	quitKeys                 = "q\x03\x04" // the keys that quit: q, Ctrl-C and Ctrl-D
 )
 
-// topAnswer is the latest usage report from the node, with a warning if it may be out of date.
-type topAnswer struct {
+// topUsageReport is the latest usage report from the node, with a warning if it may be out of date.
+type topUsageReport struct {
 	usage   api.Usage
 	warning string
 }
@@ -35,14 +35,14 @@ type topAnswer struct {
 func (c *console) showLiveTop(ctx context.Context, client *api.Client, view topView, first api.Usage) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	keys, answers := make(chan byte), make(chan topAnswer)
+	keys, answers := make(chan byte), make(chan topUsageReport)
 	if before, err := term.MakeRaw(int(os.Stdin.Fd())); err == nil {
 		defer func() { _ = term.Restore(int(os.Stdin.Fd()), before) }()
 		go c.readKeys(ctx, keys)
 	}
 	fmt.Fprint(c.screen, enterScreen)
 	defer fmt.Fprint(c.screen, leaveScreen)
-	last := topAnswer{usage: first}
+	last := topUsageReport{usage: first}
 	go pollUsage(ctx, client, view.system, last, answers)
 	for {
 		if err := c.drawTop(view, last); err != nil {
@@ -74,7 +74,7 @@ func (c *console) readKeys(ctx context.Context, keys chan<- byte) {
 	}
 }
 
-func pollUsage(ctx context.Context, client *api.Client, system string, last topAnswer, answers chan<- topAnswer) {
+func pollUsage(ctx context.Context, client *api.Client, system string, last topUsageReport, answers chan<- topUsageReport) {
 	for ctx.Err() == nil {
 		wait.For(ctx, topRefreshInterval)
 		u, err := client.Usage(ctx, system)
@@ -82,9 +82,9 @@ func pollUsage(ctx context.Context, client *api.Client, system string, last topA
 		case err != nil:
 			last.warning = "not up to date: " + oneLine(err.Error())
 		case stale:
-			last = topAnswer{u, "no leader answers"}
+			last = topUsageReport{u, "no leader answers"}
 		default:
-			last = topAnswer{usage: u}
+			last = topUsageReport{usage: u}
 		}
 		select {
 		case answers <- last:
@@ -93,7 +93,7 @@ func pollUsage(ctx context.Context, client *api.Client, system string, last topA
 	}
 }
 
-func (c *console) drawTop(view topView, a topAnswer) error {
+func (c *console) drawTop(view topView, a topUsageReport) error {
 	p, height := c.paint(), defaultTerminalHeight
 	if f, ok := c.screen.(*os.File); ok {
 		if _, lines, err := term.GetSize(int(f.Fd())); err == nil && lines > 0 {

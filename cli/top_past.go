@@ -13,14 +13,14 @@ import (
 
 // The approximate number of time periods that "top --since" shows per node: together with the services, and with "top nodes".
 const (
-	periodsWithServices = 12
-	periodsForNodesOnly = 60
+	topPeriodsWithServices = 12
+	topPeriodsForNodesOnly = 60
 )
 
 func (c *console) showUsageHistory(ctx context.Context, client *api.Client, view topView, since, until string) (err error) {
-	query := api.UsageReportQuery{System: view.system, Periods: periodsWithServices}
+	query := api.UsageReportQuery{System: view.system, Periods: topPeriodsWithServices}
 	if view.only == topNodes {
-		query.Periods = periodsForNodesOnly
+		query.Periods = topPeriodsForNodesOnly
 	}
 	if query.Since, err = parseTimeFlag("--since", since, c.now()); err != nil {
 		return err
@@ -48,7 +48,9 @@ type topHistoryView struct {
 
 const dayAndMinuteLayout = "Jan 2 15:04"
 
-func (v topHistoryView) step() time.Duration { return time.Duration(v.StepSeconds) * time.Second }
+func (v topHistoryView) periodLength() time.Duration {
+	return time.Duration(v.StepSeconds) * time.Second
+}
 
 func (v topHistoryView) formatTime(at time.Time) string {
 	switch {
@@ -75,7 +77,7 @@ func (v topHistoryView) render() string {
 		}
 	}
 	if v.only != topNodes {
-		tables = append(tables, v.renderConsumers(), renderSites("PUBLISHED", v.Sites, v.p))
+		tables = append(tables, v.renderConsumers(), renderSiteTraffic("PUBLISHED", v.Sites, v.p))
 	}
 	return stackTables(math.MaxInt, append([]string{title}, tables...)...)
 }
@@ -92,27 +94,27 @@ func (v topHistoryView) renderPeriods(n api.NodeReport) string {
 	}
 	for _, period := range n.Periods {
 		gapUntil(period.At)
-		covered = period.At.Add(v.step())
+		covered = period.At.Add(v.periodLength())
 		t.row(plain(v.formatTime(period.At)), plain(formatCores(period.Used.CPU)), plain(formatBytes(period.Used.Memory)),
 			plain(formatCores(period.Own.CPU)+", "+formatBytes(period.Own.Memory)), plain(strconv.FormatInt(period.Responses.Requests, 10)), meanResponseCell(period.Responses, v.p),
-			stallsCell(period.Stalls, v.p), plain(v.largestConsumer(period)), cell{v.remarks(period), v.p.yellow})
+			pressureStallsCell(period.Stalls, v.p), plain(v.topConsumerOfPeriod(period)), cell{v.periodRemarks(period), v.p.yellow})
 	}
 	gapUntil(v.Until.Add(-time.Minute)) // the last minute may have no samples yet
 	t.alignRight(1, 5)
 	return t.render(0)
 }
 
-func (v topHistoryView) largestConsumer(period api.UsagePeriod) string {
+func (v topHistoryView) topConsumerOfPeriod(period api.UsagePeriod) string {
 	switch {
 	case period.Largest == nil:
 		return ""
-	case period.WorstAt.IsZero() || v.step() == time.Minute:
-		return consumerName(*period.Largest)
+	case period.WorstAt.IsZero() || v.periodLength() == time.Minute:
+		return resourceConsumerName(*period.Largest)
 	}
-	return consumerName(*period.Largest) + " at " + period.WorstAt.Local().Format("15:04")
+	return resourceConsumerName(*period.Largest) + " at " + period.WorstAt.Local().Format("15:04")
 }
 
-func (v topHistoryView) remarks(period api.UsagePeriod) string {
+func (v topHistoryView) periodRemarks(period api.UsagePeriod) string {
 	var all []string
 	if period.Kills > 0 {
 		all = append(all, fmt.Sprintf("%d killed for memory", period.Kills))
@@ -123,7 +125,7 @@ func (v topHistoryView) remarks(period api.UsagePeriod) string {
 	if period.Responses.Failed > 0 {
 		all = append(all, fmt.Sprintf("%d failed", period.Responses.Failed))
 	}
-	isWhole := !period.At.Before(v.Since) && period.At.Add(v.step()).Before(v.Until)
+	isWhole := !period.At.Before(v.Since) && period.At.Add(v.periodLength()).Before(v.Until)
 	if lacking := (v.StepSeconds - int64(period.Seconds)) / 60; isWhole && lacking > 0 {
 		all = append(all, fmt.Sprintf("no samples for %d min", lacking))
 	}
@@ -136,8 +138,8 @@ func (v topHistoryView) renderConsumers() string {
 	}
 	var t table
 	t.head(v.p, "CONSUMER", "NODE", "CPU", "PEAK", "AT", "MEMORY", "AT", "DISK/S", "KILLED")
-	for _, c := range v.sortConsumers(v.Consumers) {
-		t.row(plain(consumerName(c)), plain(c.Node), plain(formatCores(c.Used.CPU)), plain(formatCores(c.PeakCPU)), cell{v.formatTime(c.PeakCPUAt), v.p.dim},
+	for _, c := range v.sortResourceConsumers(v.Consumers) {
+		t.row(plain(resourceConsumerName(c)), plain(c.Node), plain(formatCores(c.Used.CPU)), plain(formatCores(c.PeakCPU)), cell{v.formatTime(c.PeakCPUAt), v.p.dim},
 			plain(formatBytes(c.Used.Memory)), cell{v.formatTime(c.PeakMemoryAt), v.p.dim}, plain(formatBytes(c.DiskIO)), failureCountCell(int64(c.Kills), v.p))
 	}
 	t.alignRight(2, 8)

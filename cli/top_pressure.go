@@ -20,12 +20,12 @@ const (
 
 const noStallsText = "none"
 
-// renderStalls prints a line for each node whose processes waited for CPU, memory or disk. A column would not fit in a narrow terminal.
-func renderStalls(nodes []api.NodeUsage, p painter) string {
+// renderPressureStalls prints a line for each node whose processes waited for CPU, memory or disk. A column would not fit in a narrow terminal.
+func renderPressureStalls(nodes []api.NodeUsage, p painter) string {
 	var t table
 	var calm string
 	for _, n := range nodes {
-		switch c := stallsCell(n.Stalls, p); c.text {
+		switch c := pressureStallsCell(n.Stalls, p); c.text {
 		case "", notMeasuredText:
 		case noStallsText:
 			calm = p.dim("no stalls") + "\n"
@@ -36,8 +36,8 @@ func renderStalls(nodes []api.NodeUsage, p painter) string {
 	return cmp.Or(t.render(0), calm)
 }
 
-// stallsCell formats the shares of time in which processes waited for a resource. It is empty if the kernel measures none of them.
-func stallsCell(s api.Stalls, p painter) (c cell) {
+// pressureStallsCell formats the shares of time in which processes waited for a resource. It is empty if the kernel measures none of them.
+func pressureStallsCell(s api.Stalls, p painter) (c cell) {
 	if s == (api.Stalls{}) {
 		return c
 	}
@@ -68,7 +68,7 @@ func serviceName(system, service string) string {
 	return oneLine(system + "/" + service)
 }
 
-func consumerName(c api.ConsumerUsage) string {
+func resourceConsumerName(c api.ConsumerUsage) string {
 	switch work := health.Work(c.Work); {
 	case work == health.ServiceWork:
 		return serviceName(c.System, c.Service)
@@ -82,8 +82,8 @@ func consumerName(c api.ConsumerUsage) string {
 	return oneLine(c.Work)
 }
 
-// sortConsumers sorts by the view's order, using disk I/O for "traffic" and out-of-memory kills for "restarts".
-func (v topView) sortConsumers(all []api.ConsumerUsage) []api.ConsumerUsage {
+// sortResourceConsumers sorts by the view's order, using disk I/O for "traffic" and out-of-memory kills for "restarts".
+func (v topView) sortResourceConsumers(all []api.ConsumerUsage) []api.ConsumerUsage {
 	weight := func(c api.ConsumerUsage) float64 {
 		return v.sortKey(api.InstanceUsage{Used: api.Resources{CPU: cmp.Or(c.PeakCPU, c.Used.CPU), Memory: c.Used.Memory},
 			Traffic: &api.TrafficRate{Sent: valueOrZero(c.DiskIO)}, Restarts: &c.Kills})
@@ -97,15 +97,15 @@ func (v topView) renderOtherConsumers(others []api.ConsumerUsage, p painter) str
 	}
 	var t table
 	t.head(p, "ALSO RUNNING", "NODE", "CPU", "MEMORY", "DISK/S")
-	for _, c := range v.sortConsumers(others) {
-		t.row(plain(consumerName(c)), plain(c.Node), plain(formatCores(c.Used.CPU)), plain(formatBytes(c.Used.Memory)), plain(formatBytes(c.DiskIO)))
+	for _, c := range v.sortResourceConsumers(others) {
+		t.row(plain(resourceConsumerName(c)), plain(c.Node), plain(formatCores(c.Used.CPU)), plain(formatBytes(c.Used.Memory)), plain(formatBytes(c.DiskIO)))
 	}
 	t.alignRight(2, 4)
 	return t.render(0)
 }
 
-// renderSites returns a table of the published services' requests and response times, slowest first.
-func renderSites(title string, sites []api.SiteUsage, p painter) string {
+// renderSiteTraffic returns a table of the published services' requests and response times, slowest first.
+func renderSiteTraffic(title string, sites []api.SiteUsage, p painter) string {
 	if len(sites) == 0 {
 		return ""
 	}

@@ -43,7 +43,7 @@ func (u *uninstallCommand) run(ctx context.Context, args []string) (err error) {
 	if err := u.needsYes(u.yes || u.ssh.dryRun, "node uninstall"); err != nil {
 		return err
 	}
-	if u.opts.Options, err = u.ssh.options(ctx, u.console, args); err != nil {
+	if u.opts.Options, err = u.ssh.provisionOptions(ctx, u.console, args); err != nil {
 		return err
 	}
 	u.opts.Confirm = func(r provision.Removal) error { return u.confirmRemoval(ctx, r) }
@@ -84,14 +84,14 @@ func (u *uninstallCommand) confirmRemoval(ctx context.Context, r provision.Remov
 // printDataAtRisk lists the data that exists only on the machine, with its newest backup. A node that leaves the cluster first hands over everything
 // except its outdated copies.
 func (u *uninstallCommand) printDataAtRisk(ctx context.Context, r provision.Removal) {
-	copies, known := u.copiesInCluster(ctx, r)
+	copies, known := u.dataCopiesInCluster(ctx, r)
 	if !known {
 		u.sayf("The cluster cannot be asked, so it is unknown whether a copy of this data exists anywhere else.")
 		return
 	}
 	goes := func(x api.DataCopy) bool { return x.Node == r.Node && x.Only && (r.Last || x.Kind == api.CopyOld) }
 	lost := slices.DeleteFunc(slices.Clone(copies), func(x api.DataCopy) bool { return !goes(x) })
-	for _, line := range describeSoleCopies(lost, u.now()) {
+	for _, line := range describeDataOnlyOnOneNode(lost, u.now()) {
 		u.sayf("%s", line)
 	}
 	for _, live := range lost {
@@ -102,13 +102,13 @@ func (u *uninstallCommand) printDataAtRisk(ctx context.Context, r provision.Remo
 		if i := slices.IndexFunc(copies, func(x api.DataCopy) bool {
 			return x.Remote != "" && x.System == live.System && x.Service == live.Service
 		}); i >= 0 {
-			backup = fmt.Sprintf("the newest backup, on %s, is %s", locationOfCopy(copies[i]), ageOfCopy(copies[i], u.now()))
+			backup = fmt.Sprintf("the newest backup, on %s, is %s", locationOfCopy(copies[i]), describeDataCopyAge(copies[i], u.now()))
 		}
 		u.sayf("%s", oneLine(fmt.Sprintf("data of %s: %s", live.Service, backup)))
 	}
 }
 
-func (u *uninstallCommand) copiesInCluster(ctx context.Context, r provision.Removal) (all []api.DataCopy, known bool) {
+func (u *uninstallCommand) dataCopiesInCluster(ctx context.Context, r provision.Removal) (all []api.DataCopy, known bool) {
 	if !r.Last && !r.Leaves {
 		return nil, false
 	}

@@ -39,7 +39,7 @@ func newUpCommand(c *console) *cobra.Command {
 		ValidArgsFunction: completeServices(c),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			op.options.services = args
-			op.project.fromCluster = op.lacksCheckout(cmd)
+			op.project.fromCluster = op.lacksLocalProject(cmd)
 			if waitSeconds > 0 {
 				op.timeout = time.Duration(min(waitSeconds, maxWaitSeconds)) * time.Second
 			}
@@ -59,8 +59,8 @@ func newUpCommand(c *console) *cobra.Command {
 
 const maxWaitSeconds = 1 << 30 // a larger value could overflow a time.Duration
 
-// checkNoDataAtStake returns a usage error if up or down could lose data. Only otherwise may they run without a terminal and without --yes.
-func (op *operation) checkNoDataAtStake() error {
+// checkNoDataLossRisk returns a usage error if up or down could lose data. If it passes, they may run without a terminal and without --yes.
+func (op *operation) checkNoDataLossRisk() error {
 	what := ""
 	switch {
 	case op.deleteState:
@@ -111,8 +111,8 @@ func (op *operation) newPartialStartCheck() func(api.WatchEvent) bool {
 	}
 }
 
-// lostUnselectedServices returns the services on dead nodes, if a partial deployment waits only for them, which could take days.
-func (op *operation) lostUnselectedServices(ev api.WatchEvent, generation uint64) (lost []string) {
+// unselectedServicesOnDeadNodes returns the services on dead nodes, if a partial deployment waits only for them, which could take days.
+func (op *operation) unselectedServicesOnDeadNodes(ev api.WatchEvent, generation uint64) (lost []string) {
 	isUnderWay := func(svc api.ServiceStatus) bool { return !svc.Settled && slices.Contains(op.req.Only, svc.Name) }
 	if len(op.options.services) == 0 || len(op.req.Only) == 0 || ev.Outcome != api.OutcomeRunning || ev.Status.Generation < generation ||
 		slices.ContainsFunc(ev.Status.Services, isUnderWay) {
@@ -130,7 +130,7 @@ func (op *operation) lostUnselectedServices(ev api.WatchEvent, generation uint64
 func (op *operation) reportPartialFailure(last api.WatchEvent, err error) error {
 	running := map[string]bool{}
 	for _, in := range last.Status.Instances {
-		if in.Phase == api.PhaseActive && !in.Obsolete && isProgram(in) {
+		if in.Phase == api.PhaseActive && !in.Obsolete && runsContainerOrProcess(in) {
 			running[in.Service] = true
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-func verifiedCell(s api.Snapshot, p painter) cell {
+func snapshotVerificationCell(s api.Snapshot, p painter) cell {
 	switch v := s.Verification; {
 	case v.Verdict == api.VerdictVerified:
 		return cell{fmt.Sprintf("in %.1fs", max(v.Took, 100*time.Millisecond).Seconds()), p.green}
@@ -23,8 +23,8 @@ func verifiedCell(s api.Snapshot, p painter) cell {
 	}
 }
 
-// verificationNotes explains why each service's newest test restore failed, or what it omitted. list must be sorted newest first.
-func verificationNotes(list []api.Snapshot) string {
+// testRestoreNotes explains why each service's newest test restore failed, or what it omitted. list must be sorted newest first.
+func testRestoreNotes(list []api.Snapshot) string {
 	var notes strings.Builder
 	told := map[string]bool{}
 	for _, s := range list {
@@ -36,13 +36,13 @@ func verificationNotes(list []api.Snapshot) string {
 	return notes.String()
 }
 
-type restoreTally struct{ verified, bad, untried, unverifiable int }
+type testRestoreCounts struct{ verified, bad, untried, unverifiable int }
 
-func tallyRestores(nodes []api.NodeCheck) (t restoreTally) {
+func countTestRestores(nodes []api.NodeCheck) (t testRestoreCounts) {
 	for _, n := range nodes {
 		t.bad += n.Unusable
 		for _, line := range n.Restored {
-			if strings.Contains(line, " was only read") { // this text comes from nodes of release 85000fe
+			if strings.Contains(line, " was only read") { // nodes of release 85000fe report an unverifiable snapshot with this text
 				t.unverifiable++
 			} else {
 				t.verified++
@@ -59,6 +59,6 @@ func tallyRestores(nodes []api.NodeCheck) (t restoreTally) {
 	return t
 }
 
-func (t restoreTally) String() string {
+func (t testRestoreCounts) String() string {
 	return fmt.Sprintf("%s verified, %d bad, %d could not be tried.", count(t.verified, "snapshot"), t.bad, t.untried+t.unverifiable)
 }

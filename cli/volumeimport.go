@@ -23,20 +23,20 @@ import (
 
 const dockerVolumePrefix = "docker:"
 
-type importFlags struct {
+type volumeImportFlags struct {
 	given      []string
 	fromDocker bool
 	replaced   []string // the volumes whose retained data the import will overwrite
 }
 
-func (f *importFlags) register(cmd *cobra.Command) {
+func (f *volumeImportFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&f.given, "import", nil, "`VOLUME=SOURCE`: fill a volume that is not deployed yet from a directory, a tar archive or the Docker volume docker:NAME (repeatable)")
 	cmd.Flags().BoolVar(&f.fromDocker, "from-docker", false, "fill the project's volumes that are not deployed yet with the data of the matching Docker volumes on this machine")
 	_ = cmd.RegisterFlagCompletionFunc("import", cobra.NoFileCompletions)
 }
 
-// sources parses the --import flags, and returns each source by the name of its volume's service.
-func (f *importFlags) sources(m *config.Model, labels label.Set) (map[string]string, error) {
+// parseImportSources parses the --import flags, and returns each source by the name of its volume's service.
+func (f *volumeImportFlags) parseImportSources(m *config.Model, labels label.Set) (map[string]string, error) {
 	var volumes []string
 	for _, svc := range m.Services {
 		if svc.DataVolume() != "" {
@@ -70,21 +70,21 @@ func (v volumeImport) fromDockerVolume(ctx context.Context, name string) volumeI
 	return v
 }
 
-// importData uploads local data for the volumes that have none yet, and adds it to the request. A dry run only inspects the data.
-func (op *operation) importData(ctx context.Context, m *config.Model) error {
+// importVolumeData uploads local data for the volumes that have none yet, and adds it to the request. A dry run only inspects the data.
+func (op *operation) importVolumeData(ctx context.Context, m *config.Model) error {
 	if op.imports.fromDocker && op.compose.model != nil {
 		for _, volume := range op.compose.model.Anonymous {
 			op.notes = append(op.notes, volume+" is an anonymous volume, which is not imported. To import its data, mount a named volume at that path, and use --import")
 		}
 	}
-	all, err := op.chooseImports(ctx, m)
+	all, err := op.chooseVolumeImports(ctx, m)
 	if op.req.Imports = nil; err != nil || len(all) == 0 {
 		return err
 	}
 	op.req.Imports = map[string]string{}
 	for i := range all { // inspect all sources first, so that a rejected one does not waste the uploads before it
 		v := &all[i]
-		switch err := op.inspectImport(ctx, v); {
+		switch err := op.inspectVolumeImport(ctx, v); {
 		case errors.Is(err, intake.ErrInUse) && op.dryRun:
 			op.notes = append(op.notes, fmt.Sprintf("a deploy would not import %s now: %v", v.Shown, err))
 		case err != nil:
@@ -103,15 +103,15 @@ func (op *operation) importData(ctx context.Context, m *config.Model) error {
 		return nil
 	}
 	for _, v := range all {
-		if op.req.Imports[v.service], err = op.sendImport(ctx, v); err != nil {
+		if op.req.Imports[v.service], err = op.uploadVolumeImport(ctx, v); err != nil {
 			return v.wrapError(err)
 		}
 	}
 	return nil
 }
 
-func (op *operation) chooseImports(ctx context.Context, m *config.Model) (chosen []volumeImport, err error) {
-	given, err := op.imports.sources(m, label.Set{Services: op.req.Labels})
+func (op *operation) chooseVolumeImports(ctx context.Context, m *config.Model) (chosen []volumeImport, err error) {
+	given, err := op.imports.parseImportSources(m, label.Set{Services: op.req.Labels})
 	data := cmp.Or(op.compose.model, &compose.Model{}).Data
 	if op.imports.fromDocker && (op.compose.project == nil || !op.compose.project.Imports) {
 		return nil, usagef("for a project that an earlier release has deployed, add --retranslate", "--from-docker needs a Compose file, and nodes of this release of Isonomia")
@@ -135,7 +135,7 @@ func (op *operation) chooseImports(ctx context.Context, m *config.Model) (chosen
 		if standing == plan.VolumeDeployed || standing == plan.VolumeKept && !asked {
 			continue
 		}
-		switch v = v.locate(ctx, given[name]); {
+		switch v = v.locateLocalData(ctx, given[name]); {
 		case v.Dir == "" && (given[name] != "" || v.External && standing == plan.VolumeNew):
 			return nil, v.wrapError(fs.ErrNotExist)
 		case v.Dir == "" && asked:
@@ -161,8 +161,8 @@ func (op *operation) chooseImports(ctx context.Context, m *config.Model) (chosen
 	return chosen, nil
 }
 
-// locate returns v with Dir set to the data's local path, or empty if there is no data. source is the value of --import, if any.
-func (v volumeImport) locate(ctx context.Context, source string) volumeImport {
+// locateLocalData returns v with Dir set to the data's local path, or empty if there is no data. source is the value of --import, if any.
+func (v volumeImport) locateLocalData(ctx context.Context, source string) volumeImport {
 	if name, ok := strings.CutPrefix(source, dockerVolumePrefix); ok || source == "" && v.Docker != "" {
 		return v.fromDockerVolume(ctx, cmp.Or(name, v.Docker))
 	}
@@ -186,7 +186,7 @@ func (op *operation) confirmDockerImport(ctx context.Context, offered []volumeIm
 	return op.confirm(ctx, offer+". Start with a copy of that data?") == nil
 }
 
-func (op *operation) inspectImport(ctx context.Context, v *volumeImport) (err error) {
+func (op *operation) inspectVolumeImport(ctx context.Context, v *volumeImport) (err error) {
 	if users := compose.DockerUsers(ctx, cmp.Or(v.Docker, v.Dir)); len(users) > 0 {
 		return fmt.Errorf("%w: Docker runs %s", intake.ErrInUse, strings.Join(users, ", "))
 	}

@@ -21,8 +21,8 @@ const (
 	importRetryInterval = 2 * time.Second
 )
 
-// sendImport uploads a volume's data, resuming after interruptions, and returns the ID of the resulting snapshot.
-func (op *operation) sendImport(ctx context.Context, v volumeImport) (string, error) {
+// uploadVolumeImport uploads a volume's data, resuming after interruptions, and returns the ID of the resulting snapshot.
+func (op *operation) uploadVolumeImport(ctx context.Context, v volumeImport) (string, error) {
 	var read atomic.Int64
 	show := progress.Lines(op.talk(), 0)
 	defer showProgress(ctx, show, func(context.Context) string {
@@ -37,7 +37,7 @@ func (op *operation) sendImport(ctx context.Context, v volumeImport) (string, er
 		}
 		if err == nil && at.Snapshot == "" {
 			read.Store(0)
-			at, err = op.sendRemainingImport(ctx, req, v, &resumeWriter{from: at.Received, read: &read})
+			at, err = op.uploadRestOfVolumeImport(ctx, req, v, &skipPrefixWriter{from: at.Received, read: &read})
 		}
 		if interrupted := api.CodeOf(err) == api.CodeUnreachable || api.CodeOf(err) == api.CodeStale; !interrupted || tries == maxImportAttempts {
 			return at.Snapshot, err
@@ -46,7 +46,7 @@ func (op *operation) sendImport(ctx context.Context, v volumeImport) (string, er
 	}
 }
 
-func (op *operation) sendRemainingImport(ctx context.Context, req api.ImportRequest, v volumeImport, tail *resumeWriter) (api.Import, error) {
+func (op *operation) uploadRestOfVolumeImport(ctx context.Context, req api.ImportRequest, v volumeImport, tail *skipPrefixWriter) (api.Import, error) {
 	body, w := io.Pipe()
 	compressed, err := zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
 	if err != nil {
@@ -70,14 +70,14 @@ func (op *operation) sendRemainingImport(ctx context.Context, req api.ImportRequ
 	return at, err
 }
 
-// resumeWriter discards the first from bytes of an archive, which the node already has, and writes the rest.
-type resumeWriter struct {
+// skipPrefixWriter discards the first from bytes of an archive, which the node already has, and writes the rest.
+type skipPrefixWriter struct {
 	to   io.Writer
 	from int64
 	read *atomic.Int64
 }
 
-func (t *resumeWriter) Write(b []byte) (int, error) {
+func (t *skipPrefixWriter) Write(b []byte) (int, error) {
 	known := min(max(t.from-t.read.Load(), 0), int64(len(b)))
 	t.read.Add(int64(len(b)))
 	_, err := t.to.Write(b[known:])

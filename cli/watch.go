@@ -23,7 +23,7 @@ type watcher struct {
 	system string
 
 	track   tracker
-	warned  map[string]bool // see startWarnings
+	warned  map[string]bool // see newStartupWarnings
 	retreat bool            // the end of the intent was announced, its rollback is being watched
 }
 
@@ -41,7 +41,7 @@ func (c *console) watch(ctx context.Context, node *api.Client, d *client.Deploym
 	show := w.display()
 	bar := show.Meter(map[string]string{deployKind: "deploying", undeployKind: "undeploying", rollbackKind: "rolling back", restoreKind: "restoring", restartKind: "restarting",
 		stopKind: "stopping", startKind: "starting", scaleKind: "scaling"}[d.Kind])
-	last, err := c.newFlowClient(node, client.Progress{Note: show.Line, Status: func(ev api.WatchEvent) { w.show(ev, show, bar) }}).Watch(ctx, d)
+	last, err := c.newWorkflowClient(node, client.Progress{Note: show.Line, Status: func(ev api.WatchEvent) { w.show(ev, show, bar) }}).Watch(ctx, d)
 	if w.track.movedData && api.CodeOf(err) != api.CodeUnreachable {
 		w.showUnsaved(ctx, show, started)
 	}
@@ -69,9 +69,9 @@ func (c *console) watch(ctx context.Context, node *api.Client, d *client.Deploym
 		}
 		w.probePublishedPorts(ctx, last.Status)
 		if line := unsyncedMirrorWarning(last.Status); line != "" {
-			w.sayf("%s %s", line, w.adaptHint("To see its progress: isonomia status"))
+			w.sayf("%s %s", line, w.adaptHintToCommandLine("To see its progress: isonomia status"))
 		}
-		for _, line := range w.startWarnings(last.Status, true) {
+		for _, line := range w.newStartupWarnings(last.Status, true) {
 			w.sayf("%s", line)
 		}
 	}
@@ -98,7 +98,7 @@ func (w *watcher) show(ev api.WatchEvent, show progress.Display, bar progress.Me
 	for _, line := range w.track.observe(ev.Status, w.paint()) {
 		show.Line(line)
 	}
-	for _, line := range w.startWarnings(ev.Status, false) {
+	for _, line := range w.newStartupWarnings(ev.Status, false) {
 		show.Line(line)
 	}
 	if !w.retreat && (ev.Outcome == api.OutcomeRolledBack || ev.Outcome == api.OutcomeAborted) {

@@ -18,9 +18,9 @@ func isStillStarting(in api.Instance) bool {
 	return in.Phase == api.PhaseStarting || in.StartIncomplete
 }
 
-// startWarnings returns a line for each instance warning not yet shown, such as that a new version answers with errors. Until the deployment has
+// newStartupWarnings returns a line for each instance warning not yet shown, such as that a new version answers with errors. Until the deployment has
 // settled, it considers only instances that are starting.
-func (w *watcher) startWarnings(s api.Status, settled bool) (lines []string) {
+func (w *watcher) newStartupWarnings(s api.Status, settled bool) (lines []string) {
 	told := map[string]bool{}
 	for _, in := range s.Instances {
 		in.StartWarning = dropAnnouncedWarnings(in.StartWarning, w.planWarnings)
@@ -34,7 +34,7 @@ func (w *watcher) startWarnings(s api.Status, settled bool) (lines []string) {
 			if strings.Contains(in.StartWarning, skippedSnapshotText) {
 				see = "snapshots"
 			}
-			lines = append(lines, w.adaptHint(fmt.Sprintf("%s %s on %s: %s. See isonomia %s", w.paint().yellow("Warning:"), oneLine(in.Service), oneLine(in.Node), oneLine(in.StartWarning), see)))
+			lines = append(lines, w.adaptHintToCommandLine(fmt.Sprintf("%s %s on %s: %s. See isonomia %s", w.paint().yellow("Warning:"), oneLine(in.Service), oneLine(in.Node), oneLine(in.StartWarning), see)))
 		}
 	}
 	return lines

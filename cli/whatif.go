@@ -8,8 +8,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// showForecast prints the answer of whatif, starting with the effect on the quorum, on which everything else depends.
-func (c *console) showForecast(plans []api.Plan) {
+// showWhatIfForecast prints the answer of whatif, starting with the effect on the quorum, on which everything else depends.
+func (c *console) showWhatIfForecast(plans []api.Plan) {
 	if len(plans) == 0 || plans[0].Quorum == nil {
 		c.showPlans(plans)
 		return
@@ -22,9 +22,9 @@ func (c *console) showForecast(plans []api.Plan) {
 		plan.Warnings = slices.DeleteFunc(plan.Warnings, func(w string) bool { return w == quorum.Message })
 		switch {
 		case len(plan.Outlook) > 0:
-			fmt.Fprintf(c.out, "\nSystem %s:\n%s%s", p.bold(oneLine(plan.System)), changeTable(plan.Outlook, p).render(width)+renderFailureCost(plan.FailureCost, p, width), renderWarnings(plan.Warnings, p, width))
+			fmt.Fprintf(c.out, "\nSystem %s:\n%s%s", p.bold(oneLine(plan.System)), changeTable(plan.Outlook, p).render(width)+renderNodeFailureImpact(plan.FailureCost, p, width), renderWarnings(plan.Warnings, p, width))
 		case !plan.Empty || len(plan.Warnings) > 0 || plan.FailureCost != nil:
-			fmt.Fprint(c.out, "\n"+renderForecast(plan, p, width))
+			fmt.Fprint(c.out, "\n"+renderWhatIfForecast(plan, p, width))
 		default:
 			continue
 		}
@@ -35,10 +35,10 @@ func (c *console) showForecast(plans []api.Plan) {
 	}
 }
 
-// renderForecast is like renderPlan, for nodes that fail or are drained. It also shows the effects on clients when no instance moves.
-func renderForecast(plan api.Plan, p painter, width int) string {
+// renderWhatIfForecast is like renderPlan, for nodes that fail or are drained. It also shows the effects on clients when no instance moves.
+func renderWhatIfForecast(plan api.Plan, p painter, width int) string {
 	if !plan.Empty {
 		return renderPlan(plan, p, width)
 	}
-	return fmt.Sprintf("System %s: nothing would move.\n%s", p.bold(oneLine(plan.System)), renderFailureCost(plan.FailureCost, p, width)+renderWarnings(plan.Warnings, p, width))
+	return fmt.Sprintf("System %s: nothing would move.\n%s", p.bold(oneLine(plan.System)), renderNodeFailureImpact(plan.FailureCost, p, width)+renderWarnings(plan.Warnings, p, width))
 }

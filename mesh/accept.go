@@ -30,7 +30,7 @@ func (m *Mesh) serveConn(ctx context.Context, qc *quic.Conn) {
 		return
 	}
 	if alpn == alpnPassage {
-		m.servePassage(ctx, qc)
+		m.serveUserTunnel(ctx, qc)
 		return
 	}
 	if alpn == alpnSelf {
@@ -69,7 +69,7 @@ func (m *Mesh) adopt(l *link) error {
 		m.log.Debug("closing a connection to a node, because a new connection replaces it", "node", o.id, "address", o.remote)
 		o.close(connStale, "replaced")
 	}
-	if !isVirtual(l.remote) {
+	if !isVirtualNodeAddr(l.remote) {
 		m.table.proven(l.id, l.remote)
 	}
 	if !m.gossip.alive(l.id) {

@@ -18,7 +18,7 @@ func listenUDP(bind string) (net.PacketConn, error) {
 		if c, err := bindUDP(bind); !errors.Is(err, syscall.EADDRINUSE) || try > surveyTries {
 			return c, err
 		}
-		time.Sleep(surveyRetryInterval)
+		time.Sleep(pathTestRetryInterval)
 	}
 }
 

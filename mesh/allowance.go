@@ -17,21 +17,22 @@ type relayRateLimiter struct {
 	refilledAt int64 // the time at which the full burst is available again
 }
 
-func (a *relayRateLimiter) remainingLocked(now int64) int {
+func (a *relayRateLimiter) remainingAttemptsLocked(now int64) int {
 	return relayAttemptBurst - int(max(a.refilledAt-now, 0)/relayRefillNanos)
 }
 
 func (a *relayRateLimiter) isRunningLow(now int64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.remainingLocked(now) < relayAttemptBurst/2
+	return a.remainingAttemptsLocked(now) < relayAttemptBurst/2
 }
 
-// take returns how many of the wanted relay attempts may be made. With half the burst used, it grants one, and only to a promising search.
-func (a *relayRateLimiter) take(want int, promising bool, now int64) int {
+// takeAttempts returns how many of the wanted relay attempts may be made. With half the burst used, it grants one, and only if the attempt is
+// promising.
+func (a *relayRateLimiter) takeAttempts(want int, promising bool, now int64) int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if left := a.remainingLocked(now); left < relayAttemptBurst/2 {
+	if left := a.remainingAttemptsLocked(now); left < relayAttemptBurst/2 {
 		if !promising {
 			return 0
 		}

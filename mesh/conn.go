@@ -49,7 +49,7 @@ func (c *Conn) Write(b []byte) (int, error) {
 	}
 	defer c.endWrite()
 	if c.paced {
-		n, err := c.link.throttle.write(c.link.qc, c.stream, b)
+		n, err := c.link.throttle.writeThrottled(c.link.qc, c.stream, b)
 		return n, streamError(err)
 	}
 	n, err := c.stream.Write(b)

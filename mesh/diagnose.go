@@ -12,21 +12,21 @@ import (
 	"time"
 )
 
-// reachError says why Join or Call could not connect to an address, and what the user can try.
-type reachError struct {
+// unreachableError says why Join or Call could not connect to an address, and what the user can try.
+type unreachableError struct {
 	reason, hint string
 	err          error // the underlying error
 }
 
-func (e *reachError) Error() string { return e.reason }
-func (e *reachError) Unwrap() error { return e.err }
+func (e *unreachableError) Error() string { return e.reason }
+func (e *unreachableError) Unwrap() error { return e.err }
 
 // Hint returns advice for the user after an error from Join or Call, or "" if the cause is unknown.
 func Hint(err error) string { return strings.Join(unique(collectHints(err)), " ") }
 
 func collectHints(err error) (list []string) {
 	switch e := err.(type) { //nolint:errorlint // errors.As would find only the first
-	case *reachError:
+	case *unreachableError:
 		return []string{e.hint}
 	case interface{ Unwrap() error }:
 		return collectHints(e.Unwrap())
@@ -47,7 +47,7 @@ func handshakeWithDiagnosis(ctx context.Context, to netip.AddrPort, handshake fu
 		return explainUnreachable(to.String(), err, time.Now())
 	}
 	defer witness.Close()
-	_, seen := witness.Write([]byte{0}) // neither QUIC nor gossip, so a node ignores it
+	_, seen := witness.Write([]byte{0}) // this byte is neither QUIC nor gossip, so the receiving node ignores it
 	if err = handshake(); timedOut(err) {
 		if seen == nil {
 			_, seen = witness.Write([]byte{0}) // this write returns any ICMP error that has arrived
@@ -57,11 +57,11 @@ func handshakeWithDiagnosis(ctx context.Context, to netip.AddrPort, handshake fu
 	return explainUnreachable(to.String(), err, time.Now())
 }
 
-// explainUnreachable returns a *reachError for a failure to reach HOST:PORT if its cause is known, and otherwise err.
+// explainUnreachable returns a *unreachableError for a failure to reach HOST:PORT if its cause is known, and otherwise err.
 func explainUnreachable(addr string, err error, now time.Time) error {
 	host, port, _ := net.SplitHostPort(addr)
 	target := fmt.Sprintf("UDP port %s of %s", port, host)
-	e := &reachError{err: err}
+	e := &unreachableError{err: err}
 	var dns *net.DNSError
 	var invalid x509.CertificateInvalidError
 	switch {

@@ -19,10 +19,10 @@ const (
 	hopToPerson   envelopeHop = 0x2f
 )
 
-// shortID is the first eight bytes of a node's id. Two full ids would not fit into a datagram next to a QUIC packet.
-type shortID [8]byte
+// shortNodeID is the first eight bytes of a node's id. Two full ids would not fit into a datagram next to a QUIC packet.
+type shortNodeID [8]byte
 
-func toShortID(id string) (s shortID) {
+func toShortNodeID(id string) (s shortNodeID) {
 	b, _ := lowerBase32.DecodeString(id) // ignore the error, because an invalid id matches no node
 	copy(s[:], b)
 	return s
@@ -30,14 +30,14 @@ func toShortID(id string) (s shortID) {
 
 // envelope is an authenticated datagram that carries a ping, a pong or a relayed packet over one hop. doc.go shows its format.
 type envelope struct {
-	hop     envelopeHop
-	sender  shortID // the node that sends this hop
-	far     shortID // the destination on the hop to a relay, the origin on the hop from it
-	payload []byte  // never empty
+	hop       envelopeHop
+	sender    shortNodeID // the node that sends this hop
+	remoteEnd shortNodeID // the destination on the hop to a relay, the origin on the hop from it
+	payload   []byte      // never empty
 }
 
 const (
-	envelopeHeaderSize = 1 + 2*len(shortID{})
+	envelopeHeaderSize = 1 + 2*len(shortNodeID{})
 	macSize            = 15 // all the bytes that are left with an MTU of 1280
 )
 
@@ -48,8 +48,8 @@ func deriveMACKey(gossipKey []byte) macKey {
 	return sha256.Sum256(append([]byte("isonomia envelope key\x00"), gossipKey...))
 }
 
-// sum returns the MAC of data. It includes the receiver's id, so that a different node at the same address drops the envelope.
-func (k macKey) sum(receiver shortID, data []byte) []byte {
+// computeMAC returns the MAC of data. It includes the receiver's id, so that a different node at the same address drops the envelope.
+func (k macKey) computeMAC(receiver shortNodeID, data []byte) []byte {
 	h := hmac.New(sha256.New, k[:])
 	h.Write(receiver[:])
 	h.Write(data)
@@ -60,24 +60,24 @@ func isEnvelope(b []byte) bool {
 	return len(b) > envelopeHeaderSize+macSize && envelopeHop(b[0]) >= hopDirect && envelopeHop(b[0]) <= hopToPerson
 }
 
-func (e envelope) seal(key macKey, receiver shortID) []byte {
+func (e envelope) encodeWithMAC(key macKey, receiver shortNodeID) []byte {
 	b := make([]byte, 0, envelopeHeaderSize+len(e.payload)+macSize)
 	b = append(b, byte(e.hop))
 	b = append(b, e.sender[:]...)
-	b = append(b, e.far[:]...)
+	b = append(b, e.remoteEnd[:]...)
 	b = append(b, e.payload...)
-	return append(b, key.sum(receiver, b)...)
+	return append(b, key.computeMAC(receiver, b)...)
 }
 
-// openEnvelope parses b, and reports whether its MAC is valid for the receiver under one of the keys. The payload aliases b.
-func openEnvelope(b []byte, keys []macKey, receiver shortID) (envelope, bool) {
+// parseAndVerifyEnvelope parses b, and reports whether its MAC is valid for the receiver under one of the keys. The payload aliases b.
+func parseAndVerifyEnvelope(b []byte, keys []macKey, receiver shortNodeID) (envelope, bool) {
 	if !isEnvelope(b) {
 		return envelope{}, false
 	}
 	data, mac := b[:len(b)-macSize], b[len(b)-macSize:]
 	for _, k := range keys {
-		if hmac.Equal(mac, k.sum(receiver, data)) {
-			return envelope{envelopeHop(data[0]), shortID(data[1:]), shortID(data[1+len(shortID{}):]), data[envelopeHeaderSize:]}, true
+		if hmac.Equal(mac, k.computeMAC(receiver, data)) {
+			return envelope{envelopeHop(data[0]), shortNodeID(data[1:]), shortNodeID(data[1+len(shortNodeID{}):]), data[envelopeHeaderSize:]}, true
 		}
 	}
 	return envelope{}, false
@@ -87,9 +87,9 @@ func openEnvelope(b []byte, keys []macKey, receiver shortID) (envelope, bool) {
 type pingKind byte
 
 const (
-	kindPing   pingKind = 1
-	kindInvite pingKind = 2 // a ping that asks the receiver to try this path too
-	kindPong   pingKind = 3
+	kindPing           pingKind = 1
+	kindPingWithInvite pingKind = 2 // a ping that asks the receiver to try this path too
+	kindPong           pingKind = 3
 )
 
 // ping tests one network path in both directions. The pong echoes its fields, so the sender need not remember its pings.

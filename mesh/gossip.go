@@ -148,10 +148,10 @@ func (g *gossip) memberlistConfig(t *transport, l *log.Logger) *memberlist.Confi
 // pings is notified of answered gossip probes.
 type pings struct{ m *Mesh }
 
-func (pings) AckPayload() []byte { return appendClock(nil, time.Now()) }
+func (pings) AckPayload() []byte { return appendTimestamp(nil, time.Now()) }
 
 func (p pings) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, clock []byte) {
-	p.m.gossip.recordSample(n.Name, newSample(time.Now(), rtt, clock))
+	p.m.gossip.recordRTTSample(n.Name, newSample(time.Now(), rtt, clock))
 	p.m.hear(p.m.table.get(n.Name), p.m.table.now())
 }
 

@@ -42,7 +42,7 @@ const (
 
 // These types copy all fields of memberlist's wire types, in the same order, so that both decode any input identically.
 type (
-	wireAlive struct {
+	wireAliveMessage struct {
 		Incarnation uint32
 		Node        string
 		Addr        []byte
@@ -70,7 +70,7 @@ type wireSerfState struct {
 	StatusLTimes strictMsgpackMap
 }
 
-func checkDatagram(b []byte) error {
+func checkGossipDatagram(b []byte) error {
 	if len(b) >= checksumHeaderSize && gossipMessageType(b[0]) == msgChecksum {
 		b = b[checksumHeaderSize:]
 	}
@@ -88,7 +88,7 @@ func checkGossipMessage(b []byte) error {
 		if err := checkMsgpack(body); err != nil {
 			return err
 		}
-		var alive wireAlive
+		var alive wireAliveMessage
 		if err := codec.NewDecoderBytes(body, &msgpackHandle).Decode(&alive); err != nil {
 			return err
 		}
@@ -99,14 +99,14 @@ func checkGossipMessage(b []byte) error {
 		}
 		return checkMsgpack(body[1:])
 	case msgCompound:
-		return checkCompound(int(body[0]), body[1:])
+		return checkCompoundMessage(int(body[0]), body[1:])
 	default:
 		return fmt.Errorf("unexpected gossip message of kind %d in a datagram", kind)
 	}
 }
 
-// checkCompound validates a compound message: count two-byte lengths, followed by the parts. The size of a datagram limits the nesting.
-func checkCompound(count int, b []byte) error {
+// checkCompoundMessage validates a compound message: count two-byte lengths, followed by the parts. The size of a datagram limits the nesting.
+func checkCompoundMessage(count int, b []byte) error {
 	if len(b) < 2*count {
 		return errGossipTruncated
 	}
@@ -124,7 +124,7 @@ func checkCompound(count int, b []byte) error {
 	return nil
 }
 
-func checkStreamMessage(b []byte) error {
+func checkGossipStreamMessage(b []byte) error {
 	if len(b) < 2 {
 		return errGossipTruncated
 	}

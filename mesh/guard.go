@@ -66,7 +66,7 @@ func (g *gossipValidator) validateEncrypted(sealed, head []byte, check func(plai
 }
 
 func (g *gossipValidator) validateDatagram(sealed []byte) error {
-	return g.validateEncrypted(sealed, nil, checkDatagram)
+	return g.validateEncrypted(sealed, nil, checkGossipDatagram)
 }
 
 // readFrame returns the next message of a stream, still encrypted, if it passes validation.
@@ -86,7 +86,7 @@ func (g *gossipValidator) readFrame(r io.Reader) ([]byte, error) {
 	if _, err := io.CopyN(frame, r, int64(size)); err != nil {
 		return nil, err
 	}
-	if err := g.validateEncrypted(frame.Bytes()[gossipFrameHeaderSize:], head, checkStreamMessage); err != nil {
+	if err := g.validateEncrypted(frame.Bytes()[gossipFrameHeaderSize:], head, checkGossipStreamMessage); err != nil {
 		return nil, err
 	}
 	return frame.Bytes(), nil

@@ -39,7 +39,7 @@ func message[Kind ~byte](kind Kind, values ...any) []byte {
 }
 
 func aliveMessage(name string, versions []byte) []byte {
-	return message(msgAlive, wireAlive{Incarnation: 1, Node: name, Addr: fakeIP(name), Vsn: versions})
+	return message(msgAlive, wireAliveMessage{Incarnation: 1, Node: name, Addr: fakeIP(name), Vsn: versions})
 }
 
 func pushPullMessage(name string, versions []byte) []byte {
@@ -246,10 +246,10 @@ func FuzzGossip(f *testing.F) {
 		allocatesLittle(t, func() {
 			_ = manager.gossip.guard.validateDatagram(plain) // as a stranger would send it
 			_, _ = manager.gossip.guard.readFrame(bytes.NewReader(plain))
-			if len(plain) < gossipPacket && checkDatagram(plain) == nil {
+			if len(plain) < gossipPacket && checkGossipDatagram(plain) == nil {
 				sendDatagram(t, worker, manager, sealedBy(worker, plain, nil))
 			}
-			if checkStreamMessage(plain) == nil {
+			if checkGossipStreamMessage(plain) == nil {
 				sendStream(t, worker, manager, framedBy(worker, plain))
 			}
 		})

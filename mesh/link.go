@@ -84,7 +84,7 @@ func newLink(m *Mesh, qc *quic.Conn, c class, dialed bool) (*link, error) {
 	}
 	l := &link{m: m, qc: qc, id: NodeID(pub), class: c, dialed: dialed, pub: pub, chain: certs}
 	l.remote = l.remoteAddr()
-	m.paths.endDiversion(l.remote)
+	m.paths.stopReroutingAddress(l.remote)
 	l.peer = m.table.get(l.id)
 	l.hear()
 	l.used.Store(m.table.now())

@@ -83,7 +83,7 @@ type Mesh struct {
 	rejoin    *rejoin
 	joins     chan struct{} // semaphore: one slot per join in progress
 	strangers strangers
-	passages  passageSet
+	passages  userTunnelSet
 	changed   chan struct{} // capacity 1
 
 	keysMu   sync.Mutex // guards lastKeys; held while OnKeys runs
@@ -161,7 +161,7 @@ func (m *Mesh) listen() error {
 		return err
 	}
 	var n newcomers
-	m.tr = &quic.Transport{Conn: newSocket(m.udp, m.paths), ConnectionIDLength: 8, StatelessResetKey: reset,
+	m.tr = &quic.Transport{Conn: newRoutingSocket(m.udp, m.paths), ConnectionIDLength: 8, StatelessResetKey: reset,
 		VerifySourceAddress: func(net.Addr) bool { return n.suspicious(time.Now()) }}
 	if m.ln, err = m.tr.Listen(m.serverTLS(), quicConfig(session)); err != nil { // the shorter idle timeout counts, so the dialler decides
 		_ = m.tr.Close()
@@ -307,7 +307,7 @@ func (m *Mesh) dropUnused() {
 // Recheck calls Config.Trust or Config.Person again for every link, and closes the links that are now refused. Call it
 // after a node or person was removed.
 func (m *Mesh) Recheck() {
-	m.recheckPassages()
+	m.recheckTunnelAccess()
 	for _, l := range m.links.list(func(*link) bool { return true }) {
 		err := error(nil)
 		if l.class == person {

@@ -20,9 +20,9 @@ func checkMsgpack(b []byte) error {
 		var skip uint64
 		switch c := b[0]; {
 		case c < 0xa0, c >= 0xe0, c == 0xc0, c == 0xc2, c == 0xc3: // small number, head of a short map or array, nil, bool
-		case c < 0xc0: // short string
+		case c < 0xc0: // a msgpack fixstr (short string)
 			skip = uint64(c - 0xa0)
-		case c >= 0xc4 && c <= 0xc6: // bytes
+		case c >= 0xc4 && c <= 0xc6: // msgpack binary data
 			lengthBytes = 1 << (c - 0xc4)
 		case c >= 0xcc && c <= 0xd3: // integer
 			skip = 1 << (c % 4)

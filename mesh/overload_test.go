@@ -83,7 +83,7 @@ func TestPacerRestsLongerAfterSlowJobs(t *testing.T) {
 			p.tryRun(10, time.Minute, func() { refuse(); time.Sleep(took) })
 			time.Sleep(rest - 1)
 			refuse()
-			if time.Sleep(time.Nanosecond); !p.ready() {
+			if time.Sleep(time.Nanosecond); !p.canRunNow() {
 				t.Errorf("not ready %v after a job of %v", rest, took)
 			}
 		}
@@ -134,7 +134,7 @@ func TestRelayTriesAreLimited(t *testing.T) {
 	var a relayRateLimiter
 	drain := func(promising bool, now int64) (sum int) {
 		for range 1000 {
-			sum += a.take(relaysTriedPerRound, promising, now)
+			sum += a.takeAttempts(relaysTriedPerRound, promising, now)
 		}
 		return sum
 	}

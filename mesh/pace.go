@@ -13,9 +13,9 @@ import (
 // connection carries them. So bulk transfers slow down as soon as the round trip grows, as in LEDBAT (RFC 6817).
 const (
 	targetQueueDelay     = 25 * time.Millisecond  // the queueing delay that transfers may add, plus an eighth of the round trip
-	throttleRoundPadding = 20 * time.Millisecond  // a measuring round lasts one round trip plus this; shorter rounds would measure noise
-	maxThrottleCatchUp   = 4 * time.Millisecond   // a sender that woke up late may catch up by this much
-	throttleIdleReset    = 200 * time.Millisecond // after an idle time of this plus three rounds, the window is reset
+	throttleRoundPadding = 20 * time.Millisecond  // a throttle's measuring round lasts one round trip plus this padding; shorter rounds would measure noise
+	maxThrottleCatchUp   = 4 * time.Millisecond   // a sender that woke up late may make up for at most this much lost time
+	throttleIdleReset    = 200 * time.Millisecond // after being idle this long plus three measuring rounds, the send window is reset
 	maxThrottleRound     = 5 * time.Second
 	lanRoundTrip         = 2 * time.Millisecond // below this round trip, any queue would show at once
 
@@ -24,8 +24,8 @@ const (
 	initialThrottleWindowBytes = 8 * throttleStepBytes
 	maxThrottledWriteBytes     = 256 << 10
 
-	// Transfers pause periodically. A delay that persists during the pause is not theirs: the route has changed, or other traffic fills the queue.
-	// The pauses follow the wall clock, so that all nodes pause together.
+	// Bulk transfers pause periodically. A delay that persists during the pause is not caused by them: the route has changed, or other traffic fills
+	// the queue. The pauses follow the wall clock, so that all nodes pause together.
 	transferPauseInterval = 10 * time.Second
 	transferPauseRounds   = 3
 )
@@ -35,25 +35,25 @@ func (p Proto) isThrottled() bool { return p == ProtoBlob || p == ProtoPerson }
 
 // transferThrottle rate-limits the bulk transfers on one connection. It lets a window of bytes pass in each round of about one round trip.
 type transferThrottle struct {
-	mu        sync.Mutex // guards the fields below
-	window    float64
-	slowStart bool          // slow start: the window grows quickly
-	next      time.Time     // when the next slice may be sent
-	baseRTT   time.Duration // the round trip without the queue that our transfers cause
-	resting   int           // rounds left in the current pause
+	mu              sync.Mutex // guards the fields below
+	window          float64
+	slowStart       bool          // slow start: the window grows quickly
+	next            time.Time     // when the next chunk of data may be sent
+	baseRTT         time.Duration // the round trip without the queue that our transfers cause
+	pauseRoundsLeft int           // rounds left in the current pause
 
 	began       time.Time // start of the current round
 	length      time.Duration
 	received    uint64        // packets received before the current round
 	roundMinRTT time.Duration // the shortest round trip in the second half of the round; 0 if none yet
 	sent        float64
-	limited     bool // a slice had to wait in this round, so the window is the bottleneck
+	limited     bool // a chunk of data had to wait in this round, so the send window is the bottleneck
 }
 
-// write writes b to s, no faster than the link can carry without building a queue.
-func (p *transferThrottle) write(qc *quic.Conn, s *quic.Stream, b []byte) (written int, err error) {
+// writeThrottled writes b to s, no faster than the link can carry without building a queue.
+func (p *transferThrottle) writeThrottled(qc *quic.Conn, s *quic.Stream, b []byte) (written int, err error) {
 	for written < len(b) && err == nil {
-		n, pause := p.reserve(time.Now(), len(b)-written, qc.ConnectionStats())
+		n, pause := p.reserveBytes(time.Now(), len(b)-written, qc.ConnectionStats())
 		if pause > 0 {
 			wait.For(s.Context(), pause)
 		}
@@ -63,15 +63,15 @@ func (p *transferThrottle) write(qc *quic.Conn, s *quic.Stream, b []byte) (writt
 	return written, err
 }
 
-// reserve returns how many of the wanted bytes may be sent, and how long to wait first.
-func (p *transferThrottle) reserve(now time.Time, want int, stats quic.ConnectionStats) (n int, pause time.Duration) {
+// reserveBytes returns how many of the wanted bytes may be sent, and how long to wait first.
+func (p *transferThrottle) reserveBytes(now time.Time, want int, stats quic.ConnectionStats) (n int, pause time.Duration) {
 	rtt, minRTT := stats.LatestRTT, stats.MinRTT
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	round := min(rtt+throttleRoundPadding, maxThrottleRound)
 	if now.Sub(p.next) > throttleIdleReset+3*round {
-		p.window, p.slowStart, p.baseRTT, p.resting = initialThrottleWindowBytes, true, minRTT, 0
-		p.beginRound(now, round, stats.PacketsReceived)
+		p.window, p.slowStart, p.baseRTT, p.pauseRoundsLeft = initialThrottleWindowBytes, true, minRTT, 0
+		p.beginMeasuringRound(now, round, stats.PacketsReceived)
 	}
 	p.baseRTT = min(p.baseRTT, rtt)
 	if now.Sub(p.began) >= p.length/2 && (p.roundMinRTT == 0 || rtt < p.roundMinRTT) {
@@ -79,12 +79,12 @@ func (p *transferThrottle) reserve(now time.Time, want int, stats quic.Connectio
 	}
 	if now.Sub(p.began) >= p.length {
 		if stats.PacketsReceived != p.received { // without new packets, the measured round trip is outdated
-			p.endRound(now, minRTT)
+			p.endMeasuringRound(now, minRTT)
 		}
-		p.beginRound(now, round, stats.PacketsReceived)
+		p.beginMeasuringRound(now, round, stats.PacketsReceived)
 	}
 	window := p.window
-	if p.resting > 0 {
+	if p.pauseRoundsLeft > 0 {
 		window = throttleStepBytes
 	}
 	n = min(want, max(int(window/8), throttleStepBytes), maxThrottledWriteBytes)
@@ -94,20 +94,20 @@ func (p *transferThrottle) reserve(now time.Time, want int, stats quic.Connectio
 	return n, pause
 }
 
-func (p *transferThrottle) beginRound(now time.Time, length time.Duration, received uint64) {
+func (p *transferThrottle) beginMeasuringRound(now time.Time, length time.Duration, received uint64) {
 	p.began, p.length, p.received = now, length, received
 	p.roundMinRTT, p.sent, p.limited = 0, 0, false
 }
 
-// endRound adjusts the window to the queueing delay measured in the round.
-func (p *transferThrottle) endRound(now time.Time, minRTT time.Duration) {
+// endMeasuringRound adjusts the window to the queueing delay measured in the round.
+func (p *transferThrottle) endMeasuringRound(now time.Time, minRTT time.Duration) {
 	delay, target := p.roundMinRTT-p.baseRTT, targetQueueDelay+minRTT/8
 	switch {
-	case p.resting > 0:
-		p.resting--
+	case p.pauseRoundsLeft > 0:
+		p.pauseRoundsLeft--
 		p.baseRTT, p.slowStart = p.roundMinRTT, p.window < initialThrottleWindowBytes
 	case now.Truncate(transferPauseInterval).After(p.began) && p.roundMinRTT-minRTT > target/2:
-		p.resting = transferPauseRounds
+		p.pauseRoundsLeft = transferPauseRounds
 	case delay > target:
 		fits := float64(p.baseRTT+target/2+throttleRoundPadding) / float64(p.roundMinRTT+throttleRoundPadding)
 		p.window, p.slowStart = max(min(p.window, 2*p.sent)*max(fits, 0.5), minThrottleWindowBytes), false

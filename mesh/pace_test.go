@@ -49,7 +49,7 @@ func (l slowLine) run() (used float64, longest time.Duration) {
 					s.stats.PacketsReceived++
 					s.stats.LatestRTT, s.stats.MinRTT = s.acks[0].rtt, min(s.stats.MinRTT, s.acks[0].rtt)
 				}
-				n, pause := s.reserve(now, 64<<10, s.stats)
+				n, pause := s.reserveBytes(now, 64<<10, s.stats)
 				s.slice, s.wake = n, now.Add(pause)
 			}
 		}

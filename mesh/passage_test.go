@@ -60,7 +60,7 @@ func TestPassage(t *testing.T) {
 
 	soon, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	if _, err := v.handshake(soon, toShortID(other.ID()).virtualAddr(), alpnPerson, ann, anybody); err == nil {
+	if _, err := v.handshake(soon, toShortNodeID(other.ID()).virtualAddr(), alpnPerson, ann, anybody); err == nil {
 		t.Error("it carried to a node that is no manager")
 	}
 	if _, err := through(worker, c.config(t, "bob").Identity); !errors.Is(err, ErrUnknownPerson) {
@@ -78,11 +78,11 @@ func TestPassage(t *testing.T) {
 
 func TestPassagesAreBounded(t *testing.T) {
 	t.Parallel()
-	var all passageSet
+	var all userTunnelSet
 	for person := range byte(10) {
 		for i := range byte(maxVisits + 1) {
-			want := i < maxVisits && person < maxPassages/maxVisits
-			if all.add(&passage{passageCredentials: passageCredentials{name: shortID{person, i}}, person: []byte{person}}) != want {
+			want := i < maxVisits && person < maxUserTunnels/maxVisits
+			if all.add(&userTunnel{tunnelCredentials: tunnelCredentials{name: shortNodeID{person, i}}, person: []byte{person}}) != want {
 				t.Fatalf("passage %d of person %d: want %v", i, person, want)
 			}
 		}
@@ -90,15 +90,15 @@ func TestPassagesAreBounded(t *testing.T) {
 }
 
 func FuzzPassageTakesOnlyItsOwn(f *testing.F) {
-	own := passageCredentials{shortID{1}, macKey{2}}
-	authentic := own.wrap(hopFromPerson, shortID{3}, []byte("packet"))
+	own := tunnelCredentials{shortNodeID{1}, macKey{2}}
+	authentic := own.wrapPacket(hopFromPerson, shortNodeID{3}, []byte("packet"))
 	f.Add(authentic)
-	f.Add(own.wrap(hopToPerson, shortID{3}, []byte("packet")))
-	f.Add(own.wrap(hopFromPerson, shortID{3}, make([]byte, maxForwardedPacketBytes+1)))
-	f.Add(passageCredentials{name: own.name}.wrap(hopFromPerson, shortID{3}, []byte("packet")))
+	f.Add(own.wrapPacket(hopToPerson, shortNodeID{3}, []byte("packet")))
+	f.Add(own.wrapPacket(hopFromPerson, shortNodeID{3}, make([]byte, maxForwardedPacketBytes+1)))
+	f.Add(tunnelCredentials{name: own.name}.wrapPacket(hopFromPerson, shortNodeID{3}, []byte("packet")))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var all passageSet
-		p := &passage{passageCredentials: own, queue: make(chan envelope, 1)}
+		var all userTunnelSet
+		p := &userTunnel{tunnelCredentials: own, queue: make(chan envelope, 1)}
 		all.add(p)
 		if isEnvelope(b) {
 			all.enqueueFromUser(b)

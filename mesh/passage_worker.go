@@ -17,42 +17,42 @@ import (
 // A passage is a tunnel through which a user reaches the managers via a worker. This file is the worker's end, and passage.go is the user's.
 
 const (
-	maxPassages             = 256 // open tunnels per node; one user may have maxVisits of them
-	maxManagersPerPassage   = 16
+	maxUserTunnels          = 256 // open tunnels per node; one user may have at most maxVisits of them
+	maxManagersPerTunnel    = 16
 	maxForwardedPacketBytes = 1420 // earlier releases exceed packetSize, and quic-go reads at most 1452 bytes including the envelope
-	passageQueueLength      = 128  // packets queued for a manager; further packets are dropped
+	tunnelQueueLength       = 128  // packets queued for a manager; further packets are dropped
 )
 
-type passageTarget struct {
+type tunnelTarget struct {
 	id    string
-	short shortID
+	short shortNodeID
 	addr  netip.AddrPort
 }
 
-// passage is a worker's end of a tunnel. It forwards one user's packets to the managers for as long as qc is open.
-type passage struct {
-	passageCredentials
+// userTunnel is a worker's end of a tunnel. It forwards one user's packets to the managers for as long as qc is open.
+type userTunnel struct {
+	tunnelCredentials
 	qc      *quic.Conn
 	person  ed25519.PublicKey
-	targets atomic.Pointer[[]passageTarget]
+	targets atomic.Pointer[[]tunnelTarget]
 	queue   chan envelope
 }
 
-func (p *passage) findTarget(match func(passageTarget) bool) (passageTarget, bool) {
+func (p *userTunnel) findTarget(match func(tunnelTarget) bool) (tunnelTarget, bool) {
 	exits := *p.targets.Load()
 	if i := slices.IndexFunc(exits, match); i >= 0 {
 		return exits[i], true
 	}
-	return passageTarget{}, false
+	return tunnelTarget{}, false
 }
 
-type passageSet struct {
+type userTunnelSet struct {
 	mu   sync.RWMutex // guards open
-	open map[shortID]*passage
+	open map[shortNodeID]*userTunnel
 }
 
 // add registers p, and returns false if a limit on open tunnels is reached.
-func (ps *passageSet) add(p *passage) bool {
+func (ps *userTunnelSet) add(p *userTunnel) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	own := 0
@@ -61,23 +61,23 @@ func (ps *passageSet) add(p *passage) bool {
 			own++
 		}
 	}
-	if own >= maxVisits || len(ps.open) >= maxPassages || ps.open[p.name] != nil {
+	if own >= maxVisits || len(ps.open) >= maxUserTunnels || ps.open[p.name] != nil {
 		return false
 	}
 	if ps.open == nil {
-		ps.open = map[shortID]*passage{}
+		ps.open = map[shortNodeID]*userTunnel{}
 	}
 	ps.open[p.name] = p
 	return true
 }
 
-func (ps *passageSet) remove(p *passage) {
+func (ps *userTunnelSet) remove(p *userTunnel) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	delete(ps.open, p.name)
 }
 
-func (ps *passageSet) list() (all []*passage) {
+func (ps *userTunnelSet) list() (all []*userTunnel) {
 	ps.mu.RLock()
 	defer ps.mu.RUnlock()
 	for _, p := range ps.open {
@@ -87,14 +87,14 @@ func (ps *passageSet) list() (all []*passage) {
 }
 
 // enqueueFromUser queues a user's envelope for forwarding if its MAC is valid. It never blocks.
-func (ps *passageSet) enqueueFromUser(b []byte) {
+func (ps *userTunnelSet) enqueueFromUser(b []byte) {
 	ps.mu.RLock()
-	p := ps.open[shortID(b[1:])]
+	p := ps.open[shortNodeID(b[1:])]
 	ps.mu.RUnlock()
 	if p == nil {
 		return
 	}
-	if e, ok := p.unwrap(b, hopFromPerson); ok {
+	if e, ok := p.unwrapPacket(b, hopFromPerson); ok {
 		e.payload = slices.Clone(e.payload)
 		select {
 		case p.queue <- e:
@@ -103,9 +103,9 @@ func (ps *passageSet) enqueueFromUser(b []byte) {
 	}
 }
 
-// servePassage forwards a user's packets to the managers until the connection or the mesh is closed.
-func (m *Mesh) servePassage(ctx context.Context, qc *quic.Conn) {
-	p, err := m.newPassage(qc)
+// serveUserTunnel forwards a user's packets to the managers until the connection or the mesh is closed.
+func (m *Mesh) serveUserTunnel(ctx context.Context, qc *quic.Conn) {
+	p, err := m.newUserTunnel(qc)
 	if err != nil {
 		_ = qc.CloseWithError(connUnauthorized, "")
 		return
@@ -121,8 +121,8 @@ func (m *Mesh) servePassage(ctx context.Context, qc *quic.Conn) {
 	_ = qc.CloseWithError(connBye, "")
 }
 
-func (m *Mesh) newPassage(qc *quic.Conn) (_ *passage, err error) {
-	p := &passage{qc: qc}
+func (m *Mesh) newUserTunnel(qc *quic.Conn) (_ *userTunnel, err error) {
+	p := &userTunnel{qc: qc}
 	if p.person, err = peerKey(qc.ConnectionState().TLS.PeerCertificates); err != nil {
 		return nil, err
 	}
@@ -130,18 +130,18 @@ func (m *Mesh) newPassage(qc *quic.Conn) (_ *passage, err error) {
 	if err != nil {
 		return nil, err
 	}
-	exits := m.passageTargets(managers)
+	exits := m.tunnelTargetManagers(managers)
 	p.targets.Store(&exits)
-	p.queue = make(chan envelope, passageQueueLength)
-	p.passageCredentials, err = derivePassageCredentials(qc)
+	p.queue = make(chan envelope, tunnelQueueLength)
+	p.tunnelCredentials, err = deriveTunnelCredentials(qc)
 	return p, err
 }
 
-// passageTargets returns the managers that have a known address, starting with those that are likely to answer.
-func (m *Mesh) passageTargets(managers []string) []passageTarget {
-	var likely, others []passageTarget
+// tunnelTargetManagers returns the managers that have a known address, starting with those that are likely to answer.
+func (m *Mesh) tunnelTargetManagers(managers []string) []tunnelTarget {
+	var likely, others []tunnelTarget
 	for _, id := range managers {
-		switch e := (passageTarget{id, toShortID(id), m.table.active(id)}); {
+		switch e := (tunnelTarget{id, toShortNodeID(id), m.table.active(id)}); {
 		case !e.addr.IsValid():
 		case m.gossip.alive(id) && m.Via(id) == "":
 			likely = append(likely, e)
@@ -150,24 +150,24 @@ func (m *Mesh) passageTargets(managers []string) []passageTarget {
 		}
 	}
 	all := slices.Concat(likely, others)
-	return all[:min(len(all), maxManagersPerPassage)]
+	return all[:min(len(all), maxManagersPerTunnel)]
 }
 
 // forwardToManagers forwards the user's packets from a dedicated socket, so that a manager of any release sees an ordinary client.
-func (m *Mesh) forwardToManagers(ctx context.Context, p *passage) error {
+func (m *Mesh) forwardToManagers(ctx context.Context, p *userTunnel) error {
 	udp, err := net.ListenUDP("udp", nil)
 	if err != nil {
 		return err
 	}
 	defer udp.Close()
 	m.spawn(func(context.Context) { m.forwardToUser(p, udp) })
-	if err := p.announceTargets(); err != nil {
+	if err := p.sendManagerList(); err != nil {
 		return err
 	}
 	for {
 		select {
 		case e := <-p.queue:
-			if to, ok := p.findTarget(func(x passageTarget) bool { return x.short == e.far }); ok {
+			if to, ok := p.findTarget(func(x tunnelTarget) bool { return x.short == e.remoteEnd }); ok {
 				_, _ = udp.WriteToUDPAddrPort(e.payload, to.addr) // UDP is lossy anyway, so ignore errors
 			}
 		case <-p.qc.Context().Done():
@@ -178,7 +178,7 @@ func (m *Mesh) forwardToManagers(ctx context.Context, p *passage) error {
 	}
 }
 
-func (p *passage) announceTargets() error {
+func (p *userTunnel) sendManagerList() error {
 	s, err := p.qc.OpenUniStream()
 	if err != nil {
 		return err
@@ -194,14 +194,14 @@ func (p *passage) announceTargets() error {
 }
 
 // forwardToUser sends the managers' packets to the user's address, as validated by QUIC, until udp is closed.
-func (m *Mesh) forwardToUser(p *passage, udp *net.UDPConn) {
+func (m *Mesh) forwardToUser(p *userTunnel, udp *net.UDPConn) {
 	for b := make([]byte, maxForwardedPacketBytes); ; {
 		n, from, err := udp.ReadFromUDPAddrPort(b)
 		if err != nil {
 			return
 		}
-		if e, ok := p.findTarget(func(x passageTarget) bool { return x.addr == plain(from) }); ok {
-			m.writeOnConnectionPath(p.qc, p.wrap(hopToPerson, e.short, b[:n]))
+		if e, ok := p.findTarget(func(x tunnelTarget) bool { return x.addr == plain(from) }); ok {
+			m.writeOnConnectionPath(p.qc, p.wrapPacket(hopToPerson, e.short, b[:n]))
 		}
 	}
 }
@@ -224,15 +224,15 @@ func (m *Mesh) writeOnConnectionPath(qc *quic.Conn, b []byte) {
 	_, _, _ = udp.WriteMsgUDPAddrPort(b, source, addrPortOf(qc.RemoteAddr()))
 }
 
-// recheckPassages closes the tunnels of users whose access was revoked, and stops forwarding to nodes that are no longer managers.
-func (m *Mesh) recheckPassages() {
+// recheckTunnelAccess closes the tunnels of users whose access was revoked, and stops forwarding to nodes that are no longer managers.
+func (m *Mesh) recheckTunnelAccess() {
 	for _, p := range m.passages.list() {
 		managers, err := m.cfg.Carry(p.person)
 		if err != nil {
 			_ = p.qc.CloseWithError(connUnauthorized, "no longer trusted")
 			continue
 		}
-		exits := slices.DeleteFunc(slices.Clone(*p.targets.Load()), func(e passageTarget) bool { return !slices.Contains(managers, e.id) })
+		exits := slices.DeleteFunc(slices.Clone(*p.targets.Load()), func(e tunnelTarget) bool { return !slices.Contains(managers, e.id) })
 		p.targets.Store(&exits)
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 const (
 	pathCheckInterval = 250 * time.Millisecond // how often links and relayed paths are checked
-	maxPingsPerCheck  = 256                    // further pings in the same interval are not sent
+	maxPingsPerCheck  = 256                    // pings beyond this limit in one check interval are not sent
 
 	minPongTimeout         = 100 * time.Millisecond // doubles with each round of a path search
 	maxPongTimeout         = time.Second
@@ -20,8 +20,8 @@ const (
 	relaysTriedPerRound    = 3
 	deadNodeSearchInterval = 8 * time.Second // pause between searches for a node that gossip considers dead
 
-	relayRefreshInterval   = 2 * time.Second // how often a relayed path is pinged
-	maxPongAge             = 5 * time.Second // measured from the ping; a later pong may be a replay
+	relayRefreshInterval   = 2 * time.Second // how often a path through a relay node is pinged
+	maxPongAge             = 5 * time.Second // counted from when the ping was sent; a later pong may be a replay attack
 	pongsToTrustDirectPath = 3               // consecutive pongs after which a direct path replaces a relay
 )
 
@@ -30,7 +30,7 @@ type pathProbeState struct {
 	confirmed int64          // send time of the newest ping that was answered on the current path
 	rtt       time.Duration  // round trip of the newest answered ping
 	pinged    int64          // when the last round of pings was sent
-	lastRelay *peer          // remembered even while no path works
+	lastRelay *peer          // the last relay node is remembered even while no path works
 	seen      netip.AddrPort // the node's address as a relay saw it, which is its public address behind NAT
 	search    *pathSearch    // the search in progress, if any
 }
@@ -56,13 +56,13 @@ func (ps *pathRouter) awaitWorkingPath(ctx context.Context, id string, giveUp fu
 	p := ps.m.table.lookup(id)
 	for p != nil && ctx.Err() == nil {
 		s := ps.startPathSearch(p)
-		if ps.currentPath(p).relay != nil { // dial the virtual address, so that the handshake follows if the search replaces the relay
+		if ps.currentPath(p).relay != nil { // dial the node's virtual address, so that the handshake continues on the new path if the search replaces the relay
 			return p.short.virtualAddr(), true
 		}
 		select {
 		case <-s.done:
 			if s.found || giveUp() {
-				return ps.sendAddress(id), s.found
+				return ps.destinationAddress(id), s.found
 			}
 		case <-ctx.Done():
 		}
@@ -104,8 +104,8 @@ func (ps *pathRouter) runPathSearch(ctx context.Context, p *peer, s *pathSearch)
 			if round > 0 && len(untried) == 0 {
 				untried = ps.possibleRelays(p)
 			}
-			n := ps.relayLimiter.take(min(len(untried), relaysTriedPerRound), alive || f.lastRelay != nil, ps.m.table.now())
-			ps.pingRound(p, untried[:n])
+			n := ps.relayLimiter.takeAttempts(min(len(untried), relaysTriedPerRound), alive || f.lastRelay != nil, ps.m.table.now())
+			ps.pingAllPaths(p, untried[:n])
 			untried = untried[n:]
 		}
 		select {
@@ -120,7 +120,7 @@ func (ps *pathRouter) runPathSearch(ctx context.Context, p *peer, s *pathSearch)
 	defer ps.mu.Unlock()
 	if p.finding.search == s { // fall back to direct addresses, which also work with releases that do not answer pings
 		delete(ps.relays, p)
-		ps.undivertLocked(p)
+		ps.removeDiversionsLocked(p)
 		p.finding.endSearch(false)
 	}
 }
@@ -134,7 +134,7 @@ func (ps *pathRouter) possibleRelays(p *peer) []*peer {
 			rank[ps.m.table.lookup(id)] = alive
 		}
 	}
-	for _, l := range ps.memberLinks() {
+	for _, l := range ps.connectionsToMembers() {
 		if rank[l.peer] = max(rank[l.peer], linked); l.streams.Load() > 0 {
 			rank[l.peer] = busy
 		}
@@ -151,41 +151,41 @@ func (ps *pathRouter) possibleRelays(p *peer) []*peer {
 	return list
 }
 
-func (ps *pathRouter) memberLinks() []*link {
+func (ps *pathRouter) connectionsToMembers() []*link {
 	return ps.m.links.list(func(l *link) bool { return l.class != person })
 }
 
-// pingRound pings p on its current path, at each of its addresses, and through the relays.
-func (ps *pathRouter) pingRound(p *peer, relays []*peer) {
+// pingAllPaths pings p on its current path, at each of its addresses, and through the relays.
+func (ps *pathRouter) pingAllPaths(p *peer, relays []*peer) {
 	now := ps.m.table.now()
 	ps.mu.Lock()
 	p.finding.pinged = now
-	all := []path{ps.currentPathLocked(p), {addr: p.finding.seen}}
+	all := []networkPath{ps.currentPathLocked(p), {addr: p.finding.seen}}
 	ps.mu.Unlock()
 	for _, text := range ps.m.table.candidates(p.id) {
 		if a, err := netip.ParseAddrPort(text); err == nil {
-			all = append(all, path{addr: plain(a)})
+			all = append(all, networkPath{addr: plain(a)})
 		}
 	}
 	for _, r := range relays {
-		all = append(all, path{relay: r})
+		all = append(all, networkPath{relay: r})
 	}
 	for i, on := range all {
 		if !slices.Contains(all[:i], on) {
-			ps.ping(p, on, ping{Kind: kindInvite, Sent: now})
+			ps.ping(p, on, ping{Kind: kindPingWithInvite, Sent: now})
 		}
 	}
 }
 
-func (ps *pathRouter) ping(p *peer, on path, msg ping) {
-	if on != (path{}) && ps.pings.Add(1) <= maxPingsPerCheck {
+func (ps *pathRouter) ping(p *peer, on networkPath, msg ping) {
+	if on != (networkPath{}) && ps.pings.Add(1) <= maxPingsPerCheck {
 		msg.Boot, msg.To = ps.m.boot, toWireAddr(on.addr)
 		ps.sendInEnvelope(p, on, msg.encode())
 	}
 }
 
-// racePaths pings another path and the current one, so that the faster wins. If the current path is direct, its ping has the kind direct.
-func (ps *pathRouter) racePaths(p *peer, other path, direct pingKind) {
+// pingCompetingPaths pings another path and the current one, so that the faster wins. A direct current path gets the ping kind given by direct.
+func (ps *pathRouter) pingCompetingPaths(p *peer, other networkPath, direct pingKind) {
 	current, now := ps.currentPath(p), ps.m.table.now()
 	if current == other {
 		return
@@ -198,7 +198,7 @@ func (ps *pathRouter) racePaths(p *peer, other path, direct pingKind) {
 }
 
 // handlePing handles a ping or pong that arrived from p on the given path.
-func (ps *pathRouter) handlePing(p *peer, on path, payload []byte) {
+func (ps *pathRouter) handlePing(p *peer, on networkPath, payload []byte) {
 	msg, ok := parsePing(payload)
 	switch {
 	case !ok:
@@ -206,22 +206,22 @@ func (ps *pathRouter) handlePing(p *peer, on path, payload []byte) {
 	case msg.Kind == kindPong:
 		ps.handlePong(p, on, msg)
 		return
-	case msg.Kind == kindInvite && on.relay != nil:
-		ps.racePaths(p, on, kindInvite) // the direct ping opens this node's NAT for p, and shows p the port
-	case msg.Kind == kindInvite:
-		ps.racePaths(p, on, kindPing)
+	case msg.Kind == kindPingWithInvite && on.relay != nil:
+		ps.pingCompetingPaths(p, on, kindPingWithInvite) // the direct ping opens this node's NAT for p, and shows p the port
+	case msg.Kind == kindPingWithInvite:
+		ps.pingCompetingPaths(p, on, kindPing)
 	}
 	msg.Kind = kindPong
 	pong := msg.encode()
 	if len(payload) >= len(pong)+timestampSize { // append the clock only if the ping left room, so that a pong is never larger than its ping
-		pong = appendClock(pong, time.Now())
+		pong = appendTimestamp(pong, time.Now())
 	}
 	ps.sendInEnvelope(p, on, pong)
 }
 
 // handlePong switches to the path that answers a round of pings first. A direct path replaces a relay however slow it is, but only after several
 // consecutive answers, so that a path that loses most packets stays unused.
-func (ps *pathRouter) handlePong(p *peer, on path, pong ping) {
+func (ps *pathRouter) handlePong(p *peer, on networkPath, pong ping) {
 	now := ps.m.table.now()
 	rtt := time.Duration(now - pong.Sent)
 	if pong.Boot != ps.m.boot || rtt < 0 || rtt > maxPongAge {
@@ -230,7 +230,7 @@ func (ps *pathRouter) handlePong(p *peer, on path, pong ping) {
 	if on.relay == nil {
 		on.addr = pong.To.addrPort() // unlike the source address, this field is authenticated
 	}
-	if on == (path{}) {
+	if on == (networkPath{}) {
 		return
 	}
 	ps.m.hear(p, now)
@@ -250,7 +250,7 @@ func (ps *pathRouter) handlePong(p *peer, on path, pong ping) {
 }
 
 // switchPathLocked routes all packets for p over the path on, including those of its open links.
-func (ps *pathRouter) switchPathLocked(p *peer, old, on path) {
+func (ps *pathRouter) switchPathLocked(p *peer, old, on networkPath) {
 	switch {
 	case on == old:
 	case on.relay != nil:
@@ -261,21 +261,21 @@ func (ps *pathRouter) switchPathLocked(p *peer, old, on path) {
 		ps.m.table.proven(p.id, on.addr)
 		ps.m.log.Debug("packets for a node now go directly to this address", "node", p.id, "address", on.addr)
 	}
-	ps.undivertLocked(p)
-	links := ps.memberLinks()
+	ps.removeDiversionsLocked(p)
+	links := ps.connectionsToMembers()
 	for _, l := range links {
 		if l.peer != p {
 			continue
 		}
 		a := l.remoteAddr()
 		taken := func(o *link) bool { return o.peer != p && o.remoteAddr() == a }
-		if a != on.addr && !isVirtual(a) && !slices.ContainsFunc(links, taken) {
+		if a != on.addr && !isVirtualNodeAddr(a) && !slices.ContainsFunc(links, taken) {
 			ps.diverted[a] = p
 		}
 	}
 }
 
-func (ps *pathRouter) undivertLocked(p *peer) {
+func (ps *pathRouter) removeDiversionsLocked(p *peer) {
 	maps.DeleteFunc(ps.diverted, func(_ netip.AddrPort, o *peer) bool { return o == p })
 }
 
@@ -293,7 +293,7 @@ func (ps *pathRouter) monitorPaths(ctx context.Context) {
 		}
 		ps.pings.Store(0)
 		now := ps.m.table.now()
-		for _, l := range ps.memberLinks() {
+		for _, l := range ps.connectionsToMembers() {
 			s := l.qc.ConnectionStats()
 			l.silent.Store(l.traffic.isUnanswered(s.PacketsSent, s.PacketsReceived))
 			if l.silent.Load() {

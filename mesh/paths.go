@@ -11,8 +11,8 @@ import (
 
 const inboxSize = 1024 // queued pings and packets to relay; further ones are dropped
 
-// path is one route to a node: directly to an address, or through a relay. The zero value means no route.
-type path struct {
+// networkPath is one route to a node: directly to an address, or through a relay. The zero value means no route.
+type networkPath struct {
 	addr  netip.AddrPort
 	relay *peer
 }
@@ -21,15 +21,15 @@ type path struct {
 // chooses the paths.
 type pathRouter struct {
 	m            *Mesh
-	self         shortID
+	self         shortNodeID
 	keys         atomic.Pointer[[]macKey] // the first key is used for sending; nil until the mesh starts
 	inbox        chan receivedEnvelope
 	pings        atomic.Int32 // pings sent since the last periodic check
 	relayLimiter relayRateLimiter
 
-	mu       sync.RWMutex             // guards the fields below and each peer's finding; lock it before table.mu and links.mu
+	mu       sync.RWMutex             // guards the fields below and each peer's field finding (its path probe state); lock it before table.mu and links.mu
 	relays   map[*peer]*peer          // the relay for each node that has no direct path
-	diverted map[netip.AddrPort]*peer // addresses that links still send to, but that are no longer their node's path
+	diverted map[netip.AddrPort]*peer // the node behind each outdated address: QUIC connections still send there, but the node's current path has changed
 }
 
 type receivedEnvelope struct {
@@ -40,7 +40,7 @@ type receivedEnvelope struct {
 }
 
 func newPathRouter(m *Mesh) *pathRouter {
-	return &pathRouter{m: m, self: toShortID(m.id.ID), inbox: make(chan receivedEnvelope, inboxSize),
+	return &pathRouter{m: m, self: toShortNodeID(m.id.ID), inbox: make(chan receivedEnvelope, inboxSize),
 		relays: map[*peer]*peer{}, diverted: map[netip.AddrPort]*peer{}}
 }
 
@@ -61,21 +61,21 @@ func (m *Mesh) Via(id string) string {
 }
 
 // currentPath returns the path that packets for p take. p may be nil.
-func (ps *pathRouter) currentPath(p *peer) path {
+func (ps *pathRouter) currentPath(p *peer) networkPath {
 	ps.mu.RLock()
 	defer ps.mu.RUnlock()
 	return ps.currentPathLocked(p)
 }
 
-func (ps *pathRouter) currentPathLocked(p *peer) path {
+func (ps *pathRouter) currentPathLocked(p *peer) networkPath {
 	if relay := ps.relays[p]; relay != nil || p == nil {
-		return path{relay: relay}
+		return networkPath{relay: relay}
 	}
-	return path{addr: ps.m.table.active(p.id)}
+	return networkPath{addr: ps.m.table.active(p.id)}
 }
 
-// sendAddress returns the real or virtual address to which packets for the node should be written, or the zero value.
-func (ps *pathRouter) sendAddress(id string) netip.AddrPort {
+// destinationAddress returns the real or virtual address to which packets for the node should be written, or the zero value.
+func (ps *pathRouter) destinationAddress(id string) netip.AddrPort {
 	p := ps.m.table.lookup(id)
 	now := ps.currentPath(p)
 	if now.relay != nil {
@@ -84,10 +84,10 @@ func (ps *pathRouter) sendAddress(id string) netip.AddrPort {
 	return now.addr
 }
 
-// shouldDivert reports whether a packet must follow a node's current path instead of going to the address to. The node is nil if it is no longer
+// shouldReroutePacket reports whether a packet must follow a node's current path instead of going to the address to. The node is nil if it is no longer
 // known. A handshake packet for a real address is never diverted, because any node may be there now.
-func (ps *pathRouter) shouldDivert(packet []byte, to netip.AddrPort) (*peer, bool) {
-	if isVirtual(to) {
+func (ps *pathRouter) shouldReroutePacket(packet []byte, to netip.AddrPort) (*peer, bool) {
+	if isVirtualNodeAddr(to) {
 		return ps.m.table.lookupShort(nodeOfVirtualAddr(to)), true
 	}
 	ps.mu.RLock()
@@ -96,38 +96,38 @@ func (ps *pathRouter) shouldDivert(packet []byte, to netip.AddrPort) (*peer, boo
 	return p, p != nil && isPastHandshake(packet)
 }
 
-// endDiversion stops diverting packets for an address at which a handshake has just succeeded.
-func (ps *pathRouter) endDiversion(a netip.AddrPort) {
+// stopReroutingAddress stops diverting packets for an address at which a handshake has just succeeded.
+func (ps *pathRouter) stopReroutingAddress(a netip.AddrPort) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	delete(ps.diverted, a)
 }
 
-// send sends a QUIC or gossip packet on p's current path. Like UDP, it does not report lost packets.
-func (ps *pathRouter) send(p *peer, packet []byte) {
+// sendPacket sends a QUIC or gossip packet on p's current path. Like UDP, it does not report lost packets.
+func (ps *pathRouter) sendPacket(p *peer, packet []byte) {
 	if now := ps.currentPath(p); now.relay != nil {
 		ps.sendInEnvelope(p, now, packet)
 	} else {
-		ps.write(packet, now.addr)
+		ps.writeDatagram(packet, now.addr)
 	}
 }
 
 // sendInEnvelope wraps payload in an authenticated envelope, and sends it to p on the given path.
-func (ps *pathRouter) sendInEnvelope(p *peer, on path, payload []byte) {
+func (ps *pathRouter) sendInEnvelope(p *peer, on networkPath, payload []byte) {
 	if on.relay != nil {
-		ps.sealAndWrite(envelope{hopToRelay, ps.self, p.short, payload}, on.relay, ps.m.table.active(on.relay.id))
+		ps.writeEnvelope(envelope{hopToRelay, ps.self, p.short, payload}, on.relay, ps.m.table.active(on.relay.id))
 	} else {
-		ps.sealAndWrite(envelope{hop: hopDirect, sender: ps.self, payload: payload}, p, on.addr)
+		ps.writeEnvelope(envelope{hop: hopDirect, sender: ps.self, payload: payload}, p, on.addr)
 	}
 }
 
-func (ps *pathRouter) sealAndWrite(e envelope, receiver *peer, at netip.AddrPort) {
+func (ps *pathRouter) writeEnvelope(e envelope, receiver *peer, at netip.AddrPort) {
 	if keys := ps.keys.Load(); keys != nil {
-		ps.write(e.seal((*keys)[0], receiver.short), at)
+		ps.writeDatagram(e.encodeWithMAC((*keys)[0], receiver.short), at)
 	}
 }
 
-func (ps *pathRouter) write(b []byte, to netip.AddrPort) {
+func (ps *pathRouter) writeDatagram(b []byte, to netip.AddrPort) {
 	if to.IsValid() {
 		_, _ = ps.m.udp.WriteTo(b, net.UDPAddrFromAddrPort(to))
 	}
@@ -144,16 +144,16 @@ func (ps *pathRouter) receiveEnvelope(b []byte, from net.Addr) (int, net.Addr) {
 	if keys == nil {
 		return 0, from
 	}
-	e, ok := openEnvelope(b, *keys, ps.self)
+	e, ok := parseAndVerifyEnvelope(b, *keys, ps.self)
 	if !ok {
 		return 0, from
 	}
-	sender, far := ps.m.table.lookupShort(e.sender), ps.m.table.lookupShort(e.far)
+	sender, far := ps.m.table.lookupShort(e.sender), ps.m.table.lookupShort(e.remoteEnd)
 	if sender == nil || far == nil && e.hop != hopDirect {
 		return 0, from
 	}
 	if _, isPing := parsePing(e.payload); e.hop == hopFromRelay && !isPing {
-		return copy(b, e.payload), net.UDPAddrFromAddrPort(e.far.virtualAddr())
+		return copy(b, e.payload), net.UDPAddrFromAddrPort(e.remoteEnd.virtualAddr())
 	}
 	select {
 	case ps.inbox <- receivedEnvelope{e.hop, sender, far, addrPortOf(from), slices.Clone(e.payload)}:
@@ -169,9 +169,9 @@ func (ps *pathRouter) processInbox(ctx context.Context) {
 		case a := <-ps.inbox:
 			switch a.hop {
 			case hopDirect:
-				ps.handlePing(a.sender, path{addr: a.from}, a.payload)
+				ps.handlePing(a.sender, networkPath{addr: a.from}, a.payload)
 			case hopFromRelay:
-				ps.handlePing(a.far, path{relay: a.sender}, a.payload)
+				ps.handlePing(a.far, networkPath{relay: a.sender}, a.payload)
 			case hopToRelay:
 				ps.relayPacket(a)
 			}
@@ -185,10 +185,10 @@ func (ps *pathRouter) processInbox(ctx context.Context) {
 func (ps *pathRouter) relayPacket(a receivedEnvelope) {
 	if msg, ok := parsePing(a.payload); ok {
 		if a.from != ps.m.table.active(a.sender.id) { // the sender's NAT may have changed its port
-			ps.racePaths(a.sender, path{addr: a.from}, kindPing)
+			ps.pingCompetingPaths(a.sender, networkPath{addr: a.from}, kindPing)
 		}
 		msg.Seen = toWireAddr(a.from)
 		copy(a.payload, msg.encode())
 	}
-	ps.sealAndWrite(envelope{hopFromRelay, ps.self, a.sender.short, a.payload}, a.far, ps.m.table.active(a.far.id))
+	ps.writeEnvelope(envelope{hopFromRelay, ps.self, a.sender.short, a.payload}, a.far, ps.m.table.active(a.far.id))
 }

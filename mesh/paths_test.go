@@ -150,9 +150,9 @@ func TestRelayOnRealSockets(t *testing.T) {
 	await(t, "relayed packets", func() error {
 		a.paths.mu.Lock()
 		p.finding.pinged = a.table.now()
-		a.paths.switchPathLocked(p, path{}, path{relay: a.table.get(r.ID())})
+		a.paths.switchPathLocked(p, networkPath{}, networkPath{relay: a.table.get(r.ID())})
 		a.paths.mu.Unlock()
-		if talk(); !isVirtual(l.remoteAddr()) {
+		if talk(); !isVirtualNodeAddr(l.remoteAddr()) {
 			return fmt.Errorf("they come from %v", l.remoteAddr())
 		}
 		return nil
@@ -189,9 +189,9 @@ func TestRelayServesMembersOnly(t *testing.T) {
 	ps, a, b := idlePaths(t)
 	removed := ps.m.table.get(fingerprint([]byte("removed")))
 	ps.m.table.forget(removed.id)
-	queued := func(key string, from, to *peer, receiver shortID) bool {
+	queued := func(key string, from, to *peer, receiver shortNodeID) bool {
 		before := len(ps.inbox)
-		ps.receiveEnvelope(envelope{hopToRelay, from.short, to.short, []byte("@")}.seal(deriveMACKey([]byte(key)), receiver), &net.UDPAddr{})
+		ps.receiveEnvelope(envelope{hopToRelay, from.short, to.short, []byte("@")}.encodeWithMAC(deriveMACKey([]byte(key)), receiver), &net.UDPAddr{})
 		return len(ps.inbox) > before
 	}
 	for name, taken := range map[string]bool{
@@ -221,7 +221,7 @@ func TestOnlyAFreshPongChangesThePath(t *testing.T) {
 		via  string
 	}{{ping{Boot: boot{1}, Sent: now}, ""}, {ping{Boot: ps.m.boot, Sent: now / 2}, ""}, {ping{Boot: ps.m.boot, Sent: now * 2}, ""},
 		{ping{Boot: ps.m.boot, Sent: now}, relay.id}} {
-		if ps.handlePong(p, path{relay: relay}, c.pong); ps.m.Via(p.id) != c.via {
+		if ps.handlePong(p, networkPath{relay: relay}, c.pong); ps.m.Via(p.id) != c.via {
 			t.Errorf("pong %d: via %q, want %q", i, ps.m.Via(p.id), c.via)
 		}
 	}
@@ -256,22 +256,22 @@ func TestMissingRouteIsLossOnlyForOpenLinks(t *testing.T) {
 }
 
 func FuzzEnvelope(f *testing.F) {
-	f.Add(ping{Kind: kindInvite, Sent: 7, To: toWireAddr(netip.MustParseAddrPort(blackholeAddr))}.encode(), uint(20))
+	f.Add(ping{Kind: kindPingWithInvite, Sent: 7, To: toWireAddr(netip.MustParseAddrPort(blackholeAddr))}.encode(), uint(20))
 	f.Add([]byte{byte(hopDirect)}, uint(3))
-	keys, self := []macKey{{1}}, shortID{2}
+	keys, self := []macKey{{1}}, shortNodeID{2}
 	f.Fuzz(func(t *testing.T, data []byte, flip uint) {
 		if p, ok := parsePing(data); ok && !bytes.HasPrefix(data, p.encode()) {
 			t.Errorf("%x became %+v", data, p)
 		}
-		if _, ok := openEnvelope(data, keys, self); ok {
+		if _, ok := parseAndVerifyEnvelope(data, keys, self); ok {
 			t.Error("opened what was not sealed")
 		}
-		b := envelope{hopToRelay, shortID{3}, shortID{4}, data}.seal(keys[0], self)
-		if e, ok := openEnvelope(b, keys, self); ok != (len(data) > 0) || ok && !slices.Equal(e.seal(keys[0], self), b) {
+		b := envelope{hopToRelay, shortNodeID{3}, shortNodeID{4}, data}.encodeWithMAC(keys[0], self)
+		if e, ok := parseAndVerifyEnvelope(b, keys, self); ok != (len(data) > 0) || ok && !slices.Equal(e.encodeWithMAC(keys[0], self), b) {
 			t.Errorf("opened %+v, %v", e, ok)
 		}
 		b[flip%uint(len(b))] ^= 1
-		if _, ok := openEnvelope(b, keys, self); ok {
+		if _, ok := parseAndVerifyEnvelope(b, keys, self); ok {
 			t.Error("opened a changed envelope")
 		}
 	})

@@ -212,7 +212,7 @@ func (c visitConn) Read(b []byte) (int, error) {
 }
 
 func (c visitConn) Write(b []byte) (int, error) {
-	n, err := c.throttle.write(c.qc, c.Stream, b)
+	n, err := c.throttle.writeThrottled(c.qc, c.Stream, b)
 	return n, streamError(err)
 }
 

@@ -54,7 +54,7 @@ func (l *link) probe(ctx context.Context) error {
 	if [nonceSize]byte(back[:]) != sent {
 		return errors.New("wrong answer")
 	}
-	l.m.gossip.recordSample(l.id, newSample(time.Now(), time.Since(began), back[nonceSize:n]))
+	l.m.gossip.recordRTTSample(l.id, newSample(time.Now(), time.Since(began), back[nonceSize:n]))
 	return nil
 }
 
@@ -64,7 +64,7 @@ func serveProbe(c *Conn) {
 	var b [nonceSize]byte
 	_ = c.SetDeadline(time.Now().Add(firstByteTimeout))
 	if _, err := io.ReadFull(c, b[:]); err == nil {
-		_, _ = c.Write(appendClock(b[:], time.Now()))
+		_, _ = c.Write(appendTimestamp(b[:], time.Now()))
 	}
 }
 

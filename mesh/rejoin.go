@@ -108,7 +108,7 @@ func (r *rejoin) round(ctx context.Context) time.Duration {
 	if early := rejoinGap - now.Sub(r.begun); early > 0 {
 		return early
 	}
-	if !r.exchanges.ready() || len(r.slots) == cap(r.slots) {
+	if !r.exchanges.canRunNow() || len(r.slots) == cap(r.slots) {
 		return retryFirst / 4
 	}
 	r.learnKnown()

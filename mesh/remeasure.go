@@ -15,13 +15,13 @@ const (
 	packetsBeforeRTTIsStale = 24                    // quic-go requests an acknowledgement at least every 20 packets
 	rttProbeByteInterval    = 10 * time.Millisecond // well below the shortest probe timeout, 26 ms
 	rttProbeDuration        = time.Second
-	rttProbePauseFactor     = 4 // wait this many times as long as the last trickle took
+	rttProbePauseFactor     = 4 // wait this many times as long as the last round-trip probe took
 )
 
 // staleRTTDetector notices when QUIC has stopped updating a link's round-trip time although packets flow.
 type staleRTTDetector struct {
-	at       quic.ConnectionStats // the statistics when the round trip last changed; used only by monitorPaths
-	trickles jobLimiter
+	at           quic.ConnectionStats // the statistics when the round trip last changed; used only by monitorPaths
+	probeLimiter jobLimiter
 }
 
 func (g *staleRTTDetector) isStale(now quic.ConnectionStats) bool {
@@ -33,16 +33,16 @@ func (g *staleRTTDetector) isStale(now quic.ConnectionStats) bool {
 
 // refreshStaleRTT makes QUIC measure the round trip again if it is stuck with an outdated value.
 func (l *link) refreshStaleRTT(now quic.ConnectionStats) {
-	if l.gauge.isStale(now) && l.gauge.trickles.ready() {
+	if l.gauge.isStale(now) && l.gauge.probeLimiter.canRunNow() {
 		l.m.spawn(func(ctx context.Context) {
-			l.gauge.trickles.tryRun(rttProbePauseFactor, maxDialPause, func() { l.trickleUntilRTTChanges(ctx, now.LatestRTT) })
+			l.gauge.probeLimiter.tryRun(rttProbePauseFactor, maxDialPause, func() { l.probeUntilRTTChanges(ctx, now.LatestRTT) })
 		})
 	}
 }
 
-// trickleUntilRTTChanges sends single bytes until QUIC has measured a new round trip. Each packet restarts QUIC's probe timeout, so the first packet
+// probeUntilRTTChanges sends single bytes until QUIC has measured a new round trip. Each packet restarts QUIC's probe timeout, so the first packet
 // survives until it is acknowledged. The peer treats the bytes as a probe.
-func (l *link) trickleUntilRTTChanges(ctx context.Context, stale time.Duration) {
+func (l *link) probeUntilRTTChanges(ctx context.Context, stale time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, rttProbeDuration)
 	defer cancel()
 	c, err := l.open(ctx, protoProbe)

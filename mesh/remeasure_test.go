@@ -36,7 +36,7 @@ func TestTrickleMeasuresTheRoundTrip(t *testing.T) {
 	testkit.Check(t, err)
 	n.change(func() { n.delay = oneWay })
 	for range 3 { // an acknowledgement from before the change ends a trickle early
-		l.trickleUntilRTTChanges(t.Context(), l.qc.ConnectionStats().LatestRTT)
+		l.probeUntilRTTChanges(t.Context(), l.qc.ConnectionStats().LatestRTT)
 	}
 	if rtt := l.qc.ConnectionStats().LatestRTT; rtt < oneWay {
 		t.Errorf("the round trip is still %v", rtt)

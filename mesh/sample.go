@@ -6,10 +6,10 @@ import (
 )
 
 const (
-	timestampSize       = 8                      // size of a timestamp on the wire
-	fastSampleRetention = 5 * time.Second        // for this long, a sample is not replaced by a slower and so less exact one
-	maxSampleAgeRounds  = 8                      // in rounds of gossip probes over all nodes; an older sample is not used
-	clockJumpThreshold  = 100 * time.Millisecond // a larger drift between wall clock and monotonic clock means that the clock was set, or the machine slept
+	timestampSize             = 8                      // size of a timestamp on the wire
+	lowRTTSampleRetention     = 5 * time.Second        // for this long, a clock sample is not replaced by one with a longer round trip, which is less exact
+	maxSampleAgeInProbeRounds = 8                      // measured in rounds of gossip probes over all nodes; an older round-trip sample is not used
+	clockJumpThreshold        = 100 * time.Millisecond // a larger drift between wall clock and monotonic clock means that the clock was set, or the machine slept
 )
 
 // Sample is the round-trip time and clock offset of a node, as measured by one probe.
@@ -21,7 +21,7 @@ type Sample struct {
 	at time.Time
 }
 
-func appendClock(b []byte, now time.Time) []byte {
+func appendTimestamp(b []byte, now time.Time) []byte {
 	return binary.BigEndian.AppendUint64(b, uint64(now.UnixMicro()))
 }
 
@@ -40,10 +40,10 @@ func (s Sample) isClockSteady(now time.Time) bool {
 }
 
 func (s Sample) shouldReplace(old Sample) bool {
-	return s.RTT <= old.RTT || s.at.Sub(old.at) > fastSampleRetention || !old.isClockSteady(s.at)
+	return s.RTT <= old.RTT || s.at.Sub(old.at) > lowRTTSampleRetention || !old.isClockSteady(s.at)
 }
 
-func (g *gossip) recordSample(id string, s Sample) {
+func (g *gossip) recordRTTSample(id string, s Sample) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if s.shouldReplace(g.samples[id]) {
@@ -58,7 +58,7 @@ func (m *Mesh) Sample(id string) (Sample, bool) {
 	s, ok := m.gossip.samples[id]
 	round := time.Duration(len(m.gossip.status)) * probeInterval
 	m.gossip.mu.Unlock()
-	if !ok || time.Since(s.at) > maxSampleAgeRounds*round || !s.isClockSteady(time.Now()) || m.Status(id) != StatusAlive {
+	if !ok || time.Since(s.at) > maxSampleAgeInProbeRounds*round || !s.isClockSteady(time.Now()) || m.Status(id) != StatusAlive {
 		return Sample{}, false
 	}
 	return s, true

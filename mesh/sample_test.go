@@ -10,7 +10,7 @@ func TestSample(t *testing.T) {
 	const rtt = 400 * time.Millisecond
 	now := time.Unix(1_800_000_000, 0)
 	for _, offset := range []time.Duration{0, time.Minute, -57 * 365 * 24 * time.Hour} {
-		if s := newSample(now, rtt, appendClock(nil, now.Add(offset-rtt/2))); !s.HasOffset || s.Offset != offset {
+		if s := newSample(now, rtt, appendTimestamp(nil, now.Add(offset-rtt/2))); !s.HasOffset || s.Offset != offset {
 			t.Errorf("a clock that is off by %v: %+v", offset, s)
 		}
 	}

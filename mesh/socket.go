@@ -10,21 +10,21 @@ import (
 	"golang.org/x/net/ipv4"
 )
 
-// virtualNet contains one placeholder address for each node, which means "use the node's current path". It is IPv6's discard prefix, so no real
+// virtualNodePrefix contains one placeholder address for each node, which means "use the node's current path". It is IPv6's discard prefix, so no real
 // machine has such an address.
-var virtualNet = netip.MustParsePrefix("100::/64")
+var virtualNodePrefix = netip.MustParsePrefix("100::/64")
 
-func (s shortID) virtualAddr() netip.AddrPort {
-	ip := virtualNet.Addr().As16()
+func (s shortNodeID) virtualAddr() netip.AddrPort {
+	ip := virtualNodePrefix.Addr().As16()
 	copy(ip[len(ip)-len(s):], s[:])
 	return netip.AddrPortFrom(netip.AddrFrom16(ip), fakePort)
 }
 
-func isVirtual(a netip.AddrPort) bool { return virtualNet.Contains(a.Addr()) }
+func isVirtualNodeAddr(a netip.AddrPort) bool { return virtualNodePrefix.Contains(a.Addr()) }
 
-func nodeOfVirtualAddr(a netip.AddrPort) shortID {
+func nodeOfVirtualAddr(a netip.AddrPort) shortNodeID {
 	ip := a.Addr().As16()
-	return shortID(ip[len(ip)-len(shortID{}):])
+	return shortNodeID(ip[len(ip)-len(shortNodeID{}):])
 }
 
 func addrPortOf(a net.Addr) netip.AddrPort {
@@ -41,7 +41,7 @@ type routingSocket struct {
 	paths *pathRouter
 }
 
-func newSocket(c net.PacketConn, ps *pathRouter) net.PacketConn {
+func newRoutingSocket(c net.PacketConn, ps *pathRouter) net.PacketConn {
 	s := routingSocket{c, ps}
 	if udp, ok := c.(*net.UDPConn); ok {
 		return &batchSocket{s, udp, ipv4.NewPacketConn(udp)}
@@ -59,8 +59,8 @@ func (s *routingSocket) ReadFrom(b []byte) (int, net.Addr, error) {
 }
 
 func (s *routingSocket) WriteTo(b []byte, to net.Addr) (int, error) {
-	if p, ok := s.paths.shouldDivert(b, addrPortOf(to)); ok {
-		s.paths.send(p, b)
+	if p, ok := s.paths.shouldReroutePacket(b, addrPortOf(to)); ok {
+		s.paths.sendPacket(p, b)
 		return len(b), nil
 	}
 	_, err := s.PacketConn.WriteTo(b, to)
@@ -114,13 +114,13 @@ func (s *batchSocket) ReadBatch(msgs []ipv4.Message, flags int) (int, error) {
 }
 
 func (s *batchSocket) WriteMsgUDP(b, oob []byte, to *net.UDPAddr) (n, oobn int, err error) {
-	if p, ok := s.paths.shouldDivert(b, plain(to.AddrPort())); ok {
+	if p, ok := s.paths.shouldReroutePacket(b, plain(to.AddrPort())); ok {
 		var size int
 		size, oob = segmentSize(oob, len(b)) // drop the other control messages, which belong to the old path
 		direct := s.paths.currentPath(p).addr
 		if !direct.IsValid() {
 			for packet := range slices.Chunk(b, size) {
-				s.paths.send(p, packet)
+				s.paths.sendPacket(p, packet)
 			}
 			return len(b), len(oob), nil
 		}

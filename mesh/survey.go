@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	surveyTries         = 10 // enough that packet loss is not mistaken for a firewall
-	surveyRetryInterval = 200 * time.Millisecond
-	smallProbeBytes     = 64 // QUIC answers with a reset only if the packet is larger than the reset
+	surveyTries           = 10 // enough attempts that packet loss is not mistaken for a firewall
+	pathTestRetryInterval = 200 * time.Millisecond
+	smallProbeBytes       = 64 // QUIC answers with a reset only if the packet is larger than the reset
 )
 
 // Surveyor tests the network path to nodes, using its own sockets. The zero value acts as a non-member, and so cannot read a node's clock.
@@ -47,7 +47,7 @@ var ErrNoNode = errors.New("the program that answers is not an Isonomia node")
 
 // Survey tests the network path to HOST:PORT. A small MTU is not an error. Use Hint to explain errors other than ErrNoNode.
 func (s Surveyor) Survey(ctx context.Context, addr string) (Way, error) {
-	to, err := firstToAnswer(ctx, addr)
+	to, err := firstRespondingAddress(ctx, addr)
 	if err != nil {
 		return Way{}, explainUnreachable(addr, err, time.Now())
 	}
@@ -55,7 +55,7 @@ func (s Surveyor) Survey(ctx context.Context, addr string) (Way, error) {
 	if w.MTU < w.DirectMTU {
 		return w, ctx.Err()
 	}
-	if _, w.RTT, err = versionQuery().sendUntilAnswered(ctx, to); err != nil {
+	if _, w.RTT, err = quicVersionQuery().sendUntilAnswered(ctx, to); err != nil {
 		return w, ErrNoNode
 	}
 	if w.Cert, err = peekCertificate(ctx, to); timedOut(err) {
@@ -68,23 +68,23 @@ func (s Surveyor) Survey(ctx context.Context, addr string) (Way, error) {
 		return w, ErrNoNode
 	}
 	if w.ID = NodeID(key); s.GossipKey != nil && w.ID != s.ID {
-		if clock, rtt, err := s.clockQuery(w.ID).sendUntilAnswered(ctx, to); err == nil { // fails if the gossip key is outdated
+		if clock, rtt, err := s.clockPingQuery(w.ID).sendUntilAnswered(ctx, to); err == nil { // fails if the gossip key is outdated
 			w.Sample = newSample(time.Now(), rtt, clock)
 		}
 	}
 	return w, nil
 }
 
-// firstToAnswer returns an IP address of HOST:PORT that answers a small packet.
-func firstToAnswer(ctx context.Context, addr string) (netip.AddrPort, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*surveyTries*surveyRetryInterval)
+// firstRespondingAddress returns an IP address of HOST:PORT that answers a small packet.
+func firstRespondingAddress(ctx context.Context, addr string) (netip.AddrPort, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*surveyTries*pathTestRetryInterval)
 	defer cancel()
 	ips, err := resolve(ctx, addr)
 	if err != nil {
 		return netip.AddrPort{}, err
 	}
 	to, err := raceEach(ctx, ips, func(ctx context.Context, ip netip.AddrPort) (*netip.AddrPort, error) {
-		if _, _, err := resetQuery(smallProbeBytes).sendUntilAnswered(ctx, ip); err != nil {
+		if _, _, err := quicResetQuery(smallProbeBytes).sendUntilAnswered(ctx, ip); err != nil {
 			return nil, err
 		}
 		return &ip, nil
@@ -103,7 +103,7 @@ func measureMTU(ctx context.Context, to netip.AddrPort) Way {
 	}
 	w := Way{To: to, MTU: headers + smallProbeBytes, DirectMTU: headers + packetSize, RelayMTU: headers + packetSize + envelopeHeaderSize + macSize}
 	for _, size := range []int{576, 1000, 1200, w.DirectMTU, w.RelayMTU, 1400, 1500} {
-		if _, _, err := resetQuery(size-headers).sendUntilAnswered(ctx, to); err != nil {
+		if _, _, err := quicResetQuery(size-headers).sendUntilAnswered(ctx, to); err != nil {
 			break
 		}
 		w.MTU = size
@@ -117,16 +117,16 @@ type statelessQuery struct {
 	parse  func(answer []byte) (try byte, value []byte, ok bool)
 }
 
-// resetQuery returns a packet for an unknown QUIC connection. The answer, a stateless reset (RFC 9000, 10.3), does not identify the attempt.
-func resetQuery(size int) statelessQuery {
+// quicResetQuery returns a packet for an unknown QUIC connection. The answer, a stateless reset (RFC 9000, 10.3), does not identify the attempt.
+func quicResetQuery(size int) statelessQuery {
 	b := make([]byte, size)
 	_, _ = rand.Read(b) // never fails (crypto/rand)
 	b[0] = 0x40
 	return statelessQuery{func(byte) []byte { return b }, func([]byte) (byte, []byte, bool) { return 0, nil, true }}
 }
 
-// versionQuery returns a packet with a reserved QUIC version. The node's answer echoes the connection id (RFC 9000, 17.2.1).
-func versionQuery() statelessQuery {
+// quicVersionQuery returns a packet with a reserved QUIC version. The node's answer echoes the connection id (RFC 9000, 17.2.1).
+func quicVersionQuery() statelessQuery {
 	id := append([]byte{8}, rand.Text()[:7]...) // length prefix and seven random bytes; the attempt number is the eighth
 	return statelessQuery{
 		func(try byte) []byte {
@@ -144,18 +144,19 @@ func versionQuery() statelessQuery {
 	}
 }
 
-// clockQuery returns a ping with room for the node's clock in the pong. Unlike a connection, it changes neither the node's paths nor Heard.
-func (s Surveyor) clockQuery(id string) statelessQuery {
-	key, self := deriveMACKey(s.GossipKey), toShortID(s.ID)
+// clockPingQuery returns a ping that leaves room for the node's clock in the pong. Unlike a connection, it changes neither the node's paths nor its
+// last-heard times.
+func (s Surveyor) clockPingQuery(id string) statelessQuery {
+	key, self := deriveMACKey(s.GossipKey), toShortNodeID(s.ID)
 	var nonce boot
 	_, _ = rand.Read(nonce[:]) // never fails (crypto/rand)
 	return statelessQuery{
 		func(try byte) []byte {
 			payload := append(ping{Kind: kindPing, Boot: nonce, Sent: int64(try)}.encode(), make([]byte, timestampSize)...)
-			return envelope{hop: hopDirect, sender: self, payload: payload}.seal(key, toShortID(id))
+			return envelope{hop: hopDirect, sender: self, payload: payload}.encodeWithMAC(key, toShortNodeID(id))
 		},
 		func(b []byte) (byte, []byte, bool) {
-			e, _ := openEnvelope(b, []macKey{key}, self)
+			e, _ := parseAndVerifyEnvelope(b, []macKey{key}, self)
 			pong, ok := parsePing(e.payload)
 			if !ok || pong.Boot != nonce {
 				return 0, nil, false
@@ -178,7 +179,7 @@ func (q statelessQuery) sendUntilAnswered(ctx context.Context, to netip.AddrPort
 		packet := q.packet(byte(len(sent)))
 		sent = append(sent, time.Now())
 		_, err = c.Write(packet)
-		_ = c.SetReadDeadline(time.Now().Add(surveyRetryInterval))
+		_ = c.SetReadDeadline(time.Now().Add(pathTestRetryInterval))
 		for err == nil {
 			var n int
 			n, err = c.Read(buf)
@@ -231,12 +232,12 @@ func TryPort(bind string, nodes []netip.AddrPort) (silent map[netip.AddrPort]boo
 	for _, to := range nodes {
 		silent[to] = true
 	}
-	q, buf := versionQuery(), make([]byte, packetSize)
+	q, buf := quicVersionQuery(), make([]byte, packetSize)
 	for range surveyTries {
 		for to := range silent {
 			_, _ = c.WriteTo(q.packet(0), net.UDPAddrFromAddrPort(to)) // after a send error, the node is simply reported as silent
 		}
-		_ = c.SetReadDeadline(time.Now().Add(surveyRetryInterval))
+		_ = c.SetReadDeadline(time.Now().Add(pathTestRetryInterval))
 		for len(silent) > 0 {
 			n, from, err := c.ReadFrom(buf)
 			if err != nil {

@@ -37,7 +37,7 @@ func TestSurvey(t *testing.T) {
 func TestSurveyIsNoAmplifier(t *testing.T) {
 	t.Parallel()
 	a, b := newTestCluster(t).pair(t)
-	for _, q := range []statelessQuery{resetQuery(smallProbeBytes), versionQuery(), Surveyor{a.ID(), a.GossipKeys()[0]}.clockQuery(b.ID())} {
+	for _, q := range []statelessQuery{quicResetQuery(smallProbeBytes), quicVersionQuery(), Surveyor{a.ID(), a.GossipKeys()[0]}.clockPingQuery(b.ID())} {
 		q.parse = func(b []byte) (byte, []byte, bool) { return 0, b, true }
 		if answer, _, err := q.sendUntilAnswered(t.Context(), addrOf(b)); err != nil || len(answer) > len(q.packet(0)) {
 			t.Errorf("%d bytes got %d: %v", len(q.packet(0)), len(answer), err)
@@ -68,7 +68,7 @@ func TestStartOutwaitsATrialOfItsPort(t *testing.T) {
 	t.Parallel()
 	trial, err := bindUDP("127.0.0.39:0") // an address at which no other test takes the port
 	testkit.Check(t, err)
-	time.AfterFunc(surveyRetryInterval/2, func() { _ = trial.Close() })
+	time.AfterFunc(pathTestRetryInterval/2, func() { _ = trial.Close() })
 	c, err := listenUDP(trial.LocalAddr().String())
 	testkit.Check(t, err)
 	_ = c.Close()

@@ -11,7 +11,7 @@ import (
 
 const (
 	pingsBeforeSuspect = 2                // pings sent after a lost probe, before the node counts as suspect
-	suspicionDuration  = 10 * time.Second // if gossip has not declared the node failed by then, it must be answering other nodes
+	suspicionDuration  = 10 * time.Second // if gossip has not declared the node failed within this time, the node must be answering other nodes
 
 	suspectDialPauseFactor = 20 // wait this many times as long as the last dial to a suspect node took
 	maxDialPause           = 30 * time.Second
@@ -66,10 +66,10 @@ func (p *jobLimiter) isPaused() bool {
 	return until != nil && time.Now().Before(*until)
 }
 
-func (p *jobLimiter) ready() bool { return !p.busy.Load() && !p.isPaused() }
+func (p *jobLimiter) canRunNow() bool { return !p.busy.Load() && !p.isPaused() }
 
-// tryRun runs job unless another is running or the pause has not ended, and reports whether it ran. The next pause is rest times the job's duration,
-// up to most.
+// tryRun runs job unless another job is running or the pause has not ended, and reports whether it ran. The next pause is the job's duration
+// multiplied by rest, and capped at most.
 func (p *jobLimiter) tryRun(rest int, most time.Duration, job func()) bool {
 	if !p.busy.CompareAndSwap(false, true) {
 		return false

@@ -15,14 +15,14 @@ type table struct {
 
 	mu    sync.RWMutex // guards the maps, and of each peer all but finding and the atomics
 	peers map[string]*peer
-	short map[shortID]*peer
+	short map[shortNodeID]*peer
 	join  []*joinAddr
 	dirty bool // the peers file is out of date
 }
 
 type peer struct {
 	id         string
-	short      shortID
+	short      shortNodeID
 	advertised string         // the address that the node announces in gossip
 	active     netip.AddrPort // where gossip datagrams go
 	addrs      []string       // newest first, at most maxAddrs
@@ -42,7 +42,7 @@ type joinAddr struct {
 }
 
 func newTable(self string) *table {
-	return &table{start: time.Now().Add(-time.Second), self: self, peers: map[string]*peer{}, short: map[shortID]*peer{}}
+	return &table{start: time.Now().Add(-time.Second), self: self, peers: map[string]*peer{}, short: map[shortNodeID]*peer{}}
 }
 
 func (t *table) now() int64 { return int64(time.Since(t.start)) }
@@ -68,7 +68,7 @@ func (t *table) getLocked(id string) *peer {
 	if len(t.peers) >= maxPeers {
 		t.evictLocked()
 	}
-	p := &peer{id: id, short: toShortID(id)}
+	p := &peer{id: id, short: toShortNodeID(id)}
 	t.peers[id], t.short[p.short] = p, p
 	return p
 }
@@ -93,7 +93,7 @@ func (t *table) lookup(id string) *peer {
 	return t.peers[id]
 }
 
-func (t *table) lookupShort(s shortID) *peer {
+func (t *table) lookupShort(s shortNodeID) *peer {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.short[s]

@@ -97,7 +97,7 @@ func (m *Mesh) serverTLS() *tls.Config {
 	join := members.Clone()
 	join.NextProtos = []string{alpnJoin}
 	join.VerifyConnection = func(cs tls.ConnectionState) error { _, err := peerKey(cs.PeerCertificates); return err }
-	passage := join.Clone() // servePassage checks the key, so that its refusal differs from that of an earlier release
+	passage := join.Clone() // serveUserTunnel checks the key, so that its refusal differs from that of an earlier release
 	passage.NextProtos = []string{alpnPassage}
 	self := members.Clone()
 	self.NextProtos, self.VerifyConnection = []string{alpnSelf}, m.isSelf

@@ -133,7 +133,7 @@ func (t *transport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, 
 		t.offer(b, t.m.udp.LocalAddr())
 		return time.Now(), nil
 	}
-	where := t.m.paths.sendAddress(to.Name)
+	where := t.m.paths.destinationAddress(to.Name)
 	if !where.IsValid() {
 		t.m.rejoin.wake() // finds the node and proves its address
 		return time.Time{}, writeError(fmt.Errorf("%w for %q", ErrUnknownNode, to.Name))

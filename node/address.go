@@ -21,25 +21,25 @@ import (
 
 const (
 	hostFile              = "host.json"
-	addressCheckInterval  = time.Second     // between checks that the machine still has its address; the leader marks a silent node down after 3 s
-	interfaceScanInterval = 5 * time.Second // between scans of all interfaces while the address is present
-	lookupTimeout         = 2 * time.Second
+	addressCheckInterval  = time.Second     // interval between checks that the machine still has its IP address; the leader marks a silent node down after 3 s
+	interfaceScanInterval = 5 * time.Second // interval between scans of all network interfaces while the node's address is present
+	hostLookupTimeout     = 2 * time.Second
 )
 
-// hostPair holds the address that a node announces and the one that it listens on. They differ behind 1:1 NAT.
-type hostPair struct{ announce, listen string }
+// announceAndListenHosts holds the address that a node announces and the one that it listens on. They differ behind 1:1 NAT.
+type announceAndListenHosts struct{ announce, listen string }
 
-// savedHost is the content of hostFile. It lets a machine that boots before its network is up know its addresses.
-type savedHost struct {
+// savedHostAddresses is the content of hostFile. It lets a machine that boots before its network is up know its addresses.
+type savedHostAddresses struct {
 	hostaddr.Choice
-	// Owned is an address of --advertise that this machine has had. If it is missing, a link is down: there is no NAT.
+	// Owned is an advertised address that this machine once had on an interface. If that address disappears, a link is down, and NAT is not assumed.
 	Owned netip.Addr `json:"owned"`
-	// Translated is the host of --advertise, if that is behind NAT.
+	// Translated is the host given with --advertise, if that host is behind NAT.
 	Translated string `json:"translated,omitempty"`
 }
 
 // detectNAT decides whether the advertised host is behind NAT. If ips is empty, the previous result stands.
-func (m *savedHost) detectNAT(host string, ips []netip.Addr, all []hostaddr.Address) {
+func (m *savedHostAddresses) detectNAT(host string, ips []netip.Addr, all []hostaddr.Address) {
 	for _, ip := range ips {
 		here := slices.ContainsFunc(all, func(a hostaddr.Address) bool { return a.IP == ip })
 		if ip.IsLoopback() { // many machines resolve their own name to loopback, although other machines do not
@@ -53,17 +53,17 @@ func (m *savedHost) detectNAT(host string, ips []netip.Addr, all []hostaddr.Addr
 	}
 }
 
-// hosts returns the addresses of a node with these settings.
-func (m *savedHost) hosts(cfg Config) hostPair {
-	own, advertised := cmp.Or(specificHost(cfg.Bind), m.IP.String()), specificHost(cfg.Advertise)
+// announceAndListenHosts returns the address that a node with these settings announces, and the address on which it listens.
+func (m *savedHostAddresses) announceAndListenHosts(cfg Config) announceAndListenHosts {
+	own, advertised := cmp.Or(nonWildcardHost(cfg.Bind), m.IP.String()), nonWildcardHost(cfg.Advertise)
 	if advertised != "" && advertised != m.Translated {
 		own = advertised
 	}
-	return hostPair{announce: cmp.Or(advertised, own), listen: own}
+	return announceAndListenHosts{announce: cmp.Or(advertised, own), listen: own}
 }
 
-// specificHost returns the host of HOST:PORT; "" for a wildcard.
-func specificHost(addr string) string {
+// nonWildcardHost returns the host of HOST:PORT; "" for a wildcard.
+func nonWildcardHost(addr string) string {
 	host, _, _ := net.SplitHostPort(addr)
 	if net.ParseIP(host).IsUnspecified() {
 		return ""
@@ -73,9 +73,9 @@ func specificHost(addr string) string {
 
 // lookupHost returns the IP addresses of HOST:PORT, IPv4 first; none if its name does not resolve now.
 func lookupHost(ctx context.Context, addr string) []netip.Addr {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, hostLookupTimeout)
 	defer cancel()
-	ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", specificHost(addr))
+	ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", nonWildcardHost(addr))
 	for i, ip := range ips {
 		ips[i] = ip.Unmap().WithZone("")
 	}
@@ -83,21 +83,21 @@ func lookupHost(ctx context.Context, addr string) []netip.Addr {
 	return ips
 }
 
-type addressWatch struct {
+type nodeAddressWatcher struct {
 	cfg     Config
-	now     atomic.Pointer[hostPair]
+	now     atomic.Pointer[announceAndListenHosts]
 	changed chan struct{} // buffered, with capacity 1
 
 	// Only the goroutine that calls rescan uses the remaining fields.
-	memory, saved savedHost
+	memory, saved savedHostAddresses
 	advertised    []netip.Addr
 	peer          netip.Addr // the member through which this node joins
 	unsoundSince  time.Time  // zero while the chosen address is usable
 }
 
-// newAddressWatch finds the addresses of this node. inState returns its host in State, or "".
-func newAddressWatch(ctx context.Context, cfg Config, inState func() string) (*addressWatch, error) {
-	o := &addressWatch{cfg: cfg, changed: make(chan struct{}, 1), advertised: lookupHost(ctx, cfg.Advertise)}
+// newNodeAddressWatcher finds the addresses of this node. inState returns its host in State, or "".
+func newNodeAddressWatcher(ctx context.Context, cfg Config, inState func() string) (*nodeAddressWatcher, error) {
+	o := &nodeAddressWatcher{cfg: cfg, changed: make(chan struct{}, 1), advertised: lookupHost(ctx, cfg.Advertise)}
 	if text, err := os.ReadFile(paths(cfg.Dir).join(hostFile)); err == nil && json.Unmarshal(text, &o.saved) == nil {
 		o.memory = o.saved
 	} else {
@@ -106,23 +106,23 @@ func newAddressWatch(ctx context.Context, cfg Config, inState func() string) (*a
 	if len(cfg.Join) > 0 && !o.memory.Home.IsValid() {
 		o.peer = cmp.Or(lookupHost(ctx, cfg.Join[0])...)
 	}
-	return o, o.rescan(false)
+	return o, o.rescanInterfaces(false)
 }
 
-// keepPreviousAddress keeps the address that the node has had without a hostFile, as under an earlier release.
-func (o *addressWatch) keepPreviousAddress(host string) {
+// keepPreviousAddress keeps the node's former IP address if no hostFile records one, as after an upgrade from an earlier release.
+func (o *nodeAddressWatcher) keepPreviousAddress(host string) {
 	if ip, _ := netip.ParseAddr(host); o.cfg.Advertise == "" && ip.IsGlobalUnicast() {
 		o.memory.Choice = hostaddr.Choice{IP: ip, Home: ip}
 	}
-	if ip := cmp.Or(o.advertised...); host == specificHost(o.cfg.Advertise) && !hostaddr.Missing(ip.String()) {
+	if ip := cmp.Or(o.advertised...); host == nonWildcardHost(o.cfg.Advertise) && !hostaddr.Missing(ip.String()) {
 		o.memory.Owned = ip
 	}
 }
 
-func (o *addressWatch) hosts() hostPair { return *o.now.Load() }
+func (o *nodeAddressWatcher) currentHosts() announceAndListenHosts { return *o.now.Load() }
 
-// rescan lists the machine's interfaces, and chooses the node's addresses again.
-func (o *addressWatch) rescan(loopbackWillDo bool) error {
+// rescanInterfaces lists the machine's interfaces, and chooses the node's addresses again.
+func (o *nodeAddressWatcher) rescanInterfaces(loopbackWillDo bool) error {
 	all, err := hostaddr.List(cmp.Or(cmp.Or(o.advertised...), o.peer))
 	if err != nil {
 		return err
@@ -135,13 +135,13 @@ func (o *addressWatch) rescan(loopbackWillDo bool) error {
 	if o.memory.Choice = o.memory.Next(all, unsound, loopbackWillDo); o.memory.Sound(all) {
 		o.unsoundSince = time.Time{}
 	}
-	o.memory.detectNAT(specificHost(o.cfg.Advertise), o.advertised, all)
-	o.now.Store(new(o.memory.hosts(o.cfg)))
+	o.memory.detectNAT(nonWildcardHost(o.cfg.Advertise), o.advertised, all)
+	o.now.Store(new(o.memory.announceAndListenHosts(o.cfg)))
 	return nil
 }
 
-// save writes hostFile if it is out of date. After a failure, the next call tries again.
-func (o *addressWatch) save() {
+// saveHostFile writes hostFile if it is out of date. After a failure, the next call tries again.
+func (o *nodeAddressWatcher) saveHostFile() {
 	if o.memory == o.saved {
 		return
 	}
@@ -156,8 +156,8 @@ func (o *addressWatch) save() {
 	o.saved = o.memory
 }
 
-// hostInJournal returns the host that this node had in State when it last ran, or "".
-func (n *Node) hostInJournal() string {
+// lastRecordedHostAddress returns the host that this node had in State when it last ran, or "".
+func (n *Node) lastRecordedHostAddress() string {
 	s, err := n.journal.Read()
 	if err != nil {
 		return ""
@@ -165,26 +165,26 @@ func (n *Node) hostInJournal() string {
 	return s.Nodes.At(n.id.ID).Host
 }
 
-// addressLoop watches the machine's addresses, and reports changes as events.
-func (n *Node) addressLoop(ctx context.Context) error {
+// watchMachineAddresses watches the machine's addresses, and reports changes as events.
+func (n *Node) watchMachineAddresses(ctx context.Context) error {
 	o, wasMissing := n.address, false
-	if h := o.hosts(); h.listen != h.announce {
+	if h := o.currentHosts(); h.listen != h.announce {
 		n.log.Info("the advertised address is not on any network interface, as is usual behind 1:1 NAT", "advertised", h.announce, "services_listen_on", h.listen)
 	}
 	for surveyed := time.Now(); ctx.Err() == nil; wait.For(ctx, addressCheckInterval) {
-		o.save()
-		before := o.hosts()
+		o.saveHostFile()
+		before := o.currentHosts()
 		missing := hostaddr.Missing(before.listen)
 		if missing || wasMissing || time.Since(surveyed) >= interfaceScanInterval {
 			surveyed = time.Now()
 			if len(o.advertised) == 0 {
 				o.advertised = lookupHost(ctx, n.cfg.Advertise)
 			}
-			if err := o.rescan(n.agent.AwaitsHost() && isAlone(n.fsm.State(), n.id.ID)); err != nil {
+			if err := o.rescanInterfaces(n.agent.AwaitsHost() && isOnlyNodeInCluster(n.fsm.State(), n.id.ID)); err != nil {
 				n.log.Warn("cannot apply a change of the node's address", "err", err)
 			}
 		}
-		switch now := o.hosts(); {
+		switch now := o.currentHosts(); {
 		case now != before:
 			n.emitAddressEvent("the node's address is now %s, and was %s: its services restart", now.listen, before.listen)
 			missing = false
@@ -208,7 +208,7 @@ func (n *Node) emitAddressEvent(format string, args ...any) {
 	n.emit(api.Event{Kind: "address", Message: message})
 }
 
-func isAlone(s *state.State, self string) bool {
+func isOnlyNodeInCluster(s *state.State, self string) bool {
 	for id, node := range s.Nodes.All() {
 		if id != self && !node.Left && !node.Removed {
 			return false

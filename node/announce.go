@@ -41,7 +41,7 @@ func (n *Node) announceLoop(ctx context.Context) error {
 		case err != nil:
 			n.log.Debug("cannot report this node's address and attributes to the cluster", "err", err)
 			wait.For(ctx, retry.Next())
-		case told && !n.awaitsRedirects():
+		case told && !n.maySoonSupportRedirects():
 			wait.Until(ctx, time.Now().Add(time.Minute), n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.agent.Servers.Changed(), n.keeperStarted, n.address.changed, n.looks.wanted)
 		default:
 			wait.For(ctx, factsEvery, n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.agent.Servers.Changed(), n.keeperStarted, n.address.changed, n.looks.wanted)
@@ -84,11 +84,11 @@ func (n *Node) lookAgain(ctx context.Context) error {
 
 // announce updates this node's record in State if it is out of date, or if force is set.
 func (n *Node) announce(ctx context.Context, have state.Node, sick string, force bool) (done bool, err error) {
-	now := selfNode(n.cfg, n.id, n.address.hosts(), have.Attributes)
+	now := selfNode(n.cfg, n.id, n.address.currentHosts(), have.Attributes)
 	if n.oldKeeper.Load() {
 		maps.Copy(now.Attributes, map[string]string{state.AttrKeeper: state.OldKeeper, state.AttrLimits: state.None, state.AttrImages: "no"})
 	}
-	if delete(now.Attributes, state.AttrNetwork); n.redirects(ctx, have) {
+	if delete(now.Attributes, state.AttrNetwork); n.supportsConnectionRedirects(ctx, have) {
 		now.Attributes[state.AttrNetwork] = "yes"
 	}
 	if n.oldKeeper.Load() || n.fsm.State().Version < state.ContainerVersion {

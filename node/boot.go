@@ -32,7 +32,7 @@ type initPart struct {
 }
 
 // enter loads the cluster that the data directory belongs to. If there is none, enter creates or joins one.
-func enter(ctx context.Context, cfg Config, id *mesh.Identity, address *addressWatch) (*trust.Cluster, error) {
+func enter(ctx context.Context, cfg Config, id *mesh.Identity, address *nodeAddressWatcher) (*trust.Cluster, error) {
 	t, err := trust.Load(paths(cfg.Dir).cluster())
 	if err == nil {
 		err = t.HeldBy(id)
@@ -52,7 +52,7 @@ func enter(ctx context.Context, cfg Config, id *mesh.Identity, address *addressW
 	case !cfg.Bootstrap && len(cfg.Join) == 0:
 		return nil, errors.New("the data directory is empty: make a new cluster with --bootstrap, or join one with --join HOST:PORT and a token (isonomia token create on a member)")
 	}
-	if err := awaitFirstTrial(ctx, cfg); err != nil {
+	if err := awaitContainerRuntimeTest(ctx, cfg); err != nil {
 		return nil, err
 	}
 	if cfg.Bootstrap {
@@ -62,7 +62,7 @@ func enter(ctx context.Context, cfg Config, id *mesh.Identity, address *addressW
 }
 
 // bootstrap makes a CA and the first node's certificate, and stores them with the Init command for the log.
-func bootstrap(cfg Config, id *mesh.Identity, address *addressWatch) (*trust.Cluster, error) {
+func bootstrap(cfg Config, id *mesh.Identity, address *nodeAddressWatcher) (*trust.Cluster, error) {
 	raw := make([]byte, 16+32)
 	if _, err := rand.Read(raw); err != nil {
 		return nil, fmt.Errorf("generate a cluster id: %w", err)
@@ -77,7 +77,7 @@ func bootstrap(cfg Config, id *mesh.Identity, address *addressWatch) (*trust.Clu
 		return nil, err
 	}
 	now := time.Now().UTC()
-	n := selfNode(cfg, id, address.hosts(), nil)
+	n := selfNode(cfg, id, address.currentHosts(), nil)
 	n.Server, n.Epoch, n.Admitted = true, 1, now
 	storeKey := make([]byte, 32)
 	_, _ = rand.Read(storeKey) // never fails (crypto/rand)
@@ -100,13 +100,13 @@ func bootstrap(cfg Config, id *mesh.Identity, address *addressWatch) (*trust.Clu
 }
 
 // selfNode returns this node's record for State. announced are the attributes that it announced last.
-func selfNode(cfg Config, id *mesh.Identity, at hostPair, announced map[string]string) state.Node {
+func selfNode(cfg Config, id *mesh.Identity, at announceAndListenHosts, announced map[string]string) state.Node {
 	n := state.Node{ID: id.ID, Name: cfg.Name, Server: os.Geteuid() == 0, Key: id.Public(), SealKey: id.SealPub, Attributes: facts.Of(cfg.Dir, cfg.Attributes, announced, cfg.Allowed),
 		Host: at.announce, Version: Version, StateMax: state.StateVersion}
-	if announced == nil && machineRedirects() {
+	if announced == nil && canRedirectConnections() {
 		n.Attributes[state.AttrNetwork] = "yes"
 	}
-	if runtime := workingRuntime(cfg, announced); runtime != "" {
+	if runtime := workingContainerRuntime(cfg, announced); runtime != "" {
 		n.Attributes[state.AttrRuntime] = runtime
 	}
 	if cfg.CloseNodePorts {
@@ -141,7 +141,7 @@ type joinReply struct {
 
 // join asks the given members in turn until one admits this machine. A refusal ends it; an address that does not
 // answer, or a cluster without quorum, is tried again.
-func join(ctx context.Context, cfg Config, id *mesh.Identity, address *addressWatch) (*trust.Cluster, error) {
+func join(ctx context.Context, cfg Config, id *mesh.Identity, address *nodeAddressWatcher) (*trust.Cluster, error) {
 	tok, err := mesh.ParseToken(cfg.Token)
 	if cfg.Token == "" {
 		return nil, errors.New("--join needs a token: run 'isonomia token create' on a member and pass it with --token-file or ISONOMIA_TOKEN")
@@ -151,10 +151,10 @@ func join(ctx context.Context, cfg Config, id *mesh.Identity, address *addressWa
 	}
 	wait := 250 * time.Millisecond
 	for {
-		if err := address.rescan(false); err != nil { // the network may have come up meanwhile
+		if err := address.rescanInterfaces(false); err != nil { // the network may have come up meanwhile
 			return nil, err
 		}
-		req, err := encodeJoin(tok, selfNode(cfg, id, address.hosts(), nil))
+		req, err := encodeJoin(tok, selfNode(cfg, id, address.currentHosts(), nil))
 		if err != nil {
 			return nil, fmt.Errorf("encode join request: %w", err)
 		}

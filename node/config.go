@@ -167,7 +167,7 @@ func (c Config) complete() (Config, error) {
 	if err := errors.Join(c.Allowed.Check(), c.HTTPS.Check(), c.Ingress.Check(), checkIngressAddress(c.IngressAddress)); err != nil {
 		return c, err
 	}
-	if _, err := c.ServiceLog.allowance(); err != nil {
+	if _, err := c.ServiceLog.parseLogLimits(); err != nil {
 		return c, err
 	}
 	if c.Bind == "" {

@@ -54,7 +54,7 @@ func Examine(ctx context.Context, cfg Config, further []string) doctor.Observed 
 		})
 		local.Go(func() { n.ActiveFirewall = ActiveFirewall(ctx) })
 		if n.Member, n.Left = machine.Exists(dir.cluster()), machine.Exists(dir.join(leftFile)); n.Member {
-			as, n.IdentityErr = dir.surveyor()
+			as, n.IdentityErr = dir.loadPeerProber()
 			local.Go(func() { n.Keeper = machine.AskKeeper(ctx, cfg.Dir) })
 		}
 	}
@@ -62,14 +62,14 @@ func Examine(ctx context.Context, cfg Config, further []string) doctor.Observed 
 	defer client.Close()
 	o := doctor.Observed{Node: n, Cluster: doctor.Ask(ctx, client)}
 	if o.Peers = o.Cluster.Peers(); o.Peers == nil {
-		o.Peers = dir.namedPeers(remembered)
+		o.Peers = dir.peersWithNamesFromJournal(remembered)
 	}
 	if o.Peers == nil && n.ConfigErr == nil {
 		further = slices.Concat(further, cfg.Join)
 	}
 	o.Peers = doctor.Survey(ctx, as, o.Peers, further)
 	if n.PortTried = n.Owner == "" && n.ConfigErr == nil && !FindAgent(cfg.Dir).Runs; n.PortTried { // FindAgent is called again, because an agent may have started meanwhile
-		n.PortErr = tryPort(cfg.Bind, o.Peers)
+		n.PortErr = checkPeersCanReachPort(cfg.Bind, o.Peers)
 	}
 	return o
 }
@@ -80,8 +80,8 @@ func (c Config) doctorSettings() doctor.Settings {
 		AllowDevices: c.Allowed.Devices, AllowHostNetwork: c.Allowed.HostNetwork, AllowPrivileged: c.Allowed.Privileged}
 }
 
-// surveyor loads a member's keys as its agent would, but creates none.
-func (p paths) surveyor() (mesh.Surveyor, error) {
+// loadPeerProber loads a member's keys as its agent would, so that the doctor command can probe peers. It creates no keys.
+func (p paths) loadPeerProber() (mesh.Surveyor, error) {
 	if why, _ := os.ReadFile(p.join(leftFile)); string(why) == wasRemoved {
 		return mesh.Surveyor{}, errors.New("this node was removed from its cluster: to join again, it needs an empty data directory and a join token")
 	}
@@ -100,8 +100,8 @@ func (p paths) surveyor() (mesh.Surveyor, error) {
 	return mesh.Surveyor{ID: id.ID, GossipKey: cluster.Get().GossipKeys[0]}, nil
 }
 
-// namedPeers completes the peers file from the journal, if that can be read.
-func (p paths) namedPeers(remembered []mesh.Peer) (peers []doctor.Peer) {
+// peersWithNamesFromJournal completes the remembered peers with the node's locally saved State (journal), if that can be read.
+func (p paths) peersWithNamesFromJournal(remembered []mesh.Peer) (peers []doctor.Peer) {
 	s, err := p.journal().Read()
 	for _, r := range remembered {
 		peer := doctor.Peer{Address: cmp.Or(r.Addrs...), Known: doctor.Known{ID: r.ID}}
@@ -119,8 +119,8 @@ func (p paths) namedPeers(remembered []mesh.Peer) (peers []doctor.Peer) {
 	return peers
 }
 
-// tryPort tests whether peers can reach the agent's port. It asks only peers that have answered, so that it holds the port only briefly.
-func tryPort(bind string, peers []doctor.Peer) error {
+// checkPeersCanReachPort tests whether peers can reach the agent's port. It asks only peers that have answered, so that it holds the port only briefly.
+func checkPeersCanReachPort(bind string, peers []doctor.Peer) error {
 	var alive []netip.AddrPort
 	for _, p := range peers {
 		if p.PresentedID != "" {

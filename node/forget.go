@@ -18,7 +18,7 @@ import (
 func ForgetSecrets(dir string) error {
 	memory, err := (&disk.Memory{Data: dir}).Find()
 	if err != nil {
-		return nil // then the agent could not store secrets there either
+		return nil // if this fails, the agent could not have stored secrets in memory either
 	}
 	return durable.RemoveAll(memory)
 }

@@ -25,7 +25,7 @@ func CheckKeeper(version string) error {
 
 // openKeeper finds the keeper of this data directory, or starts it. The keeper outlives the agent.
 func (n *Node) openKeeper(ctx context.Context) error {
-	n.setLogAllowance()
+	n.sendLogLimitsToKeeper()
 	k, err := n.ensureKeeper(ctx)
 	if err != nil {
 		return err

@@ -8,9 +8,9 @@ import (
 
 const eventNotRenamed = "not_renamed"
 
-// keepName gives the node the name under which it joined, and says so if the operator asked for another. Models place
-// services by that name, so a new one would strand them. A refusal to start would take the node down.
-func (n *Node) keepName() {
+// keepJoinedNodeName keeps the name under which the node joined, and warns if the operator asked for another. Models place services by that name, so
+// renaming would leave them without a node. Refusing to start would take the node down.
+func (n *Node) keepJoinedNodeName() {
 	asked := n.cfg.Name
 	if n.cfg.Name = n.trust.Get().Name; asked == n.cfg.Name || n.cfg.namedAfterHost {
 		return

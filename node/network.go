@@ -21,7 +21,7 @@ func (n *Node) openNetwork(context.Context) error {
 	if err != nil {
 		return err
 	}
-	address, _ := netip.ParseAddr(n.cfg.IngressAddress) // invalid if none is given
+	address, _ := netip.ParseAddr(n.cfg.IngressAddress) // the zero address if none is configured
 	n.network = network.New(network.Config{Dir: n.cfg.Dir, Node: n.id.ID, Bind: n.cfg.Bind, Ports: n.cfg.Ingress, Address: address.Unmap(), Credentials: credentials,
 		Keeper: n.keeper, Relay: n.relay, Secret: n.vault.IngressValue, Log: n.log, CloseNodePorts: n.cfg.CloseNodePorts})
 	return nil

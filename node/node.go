@@ -57,7 +57,7 @@ type Node struct {
 	log     *slog.Logger
 	dir     paths
 	id      *mesh.Identity
-	address *addressWatch
+	address *nodeAddressWatcher
 	trust   *trust.Cluster
 	pins    *trust.Pins
 	upkeep  *trust.Upkeep
@@ -85,7 +85,7 @@ type Node struct {
 	rebuild *rebuild.Rebuilder
 
 	oldKeeper     atomic.Bool // see state.OldKeeper
-	redirecting   redirectsFact
+	redirecting   redirectSupportCache
 	looks         *looks
 	keeperStarted chan struct{} // capacity 1: oldKeeper may have changed
 
@@ -173,7 +173,7 @@ func (n *Node) openDir(context.Context) error {
 		return fmt.Errorf("data directory %s: %w", n.cfg.Dir, err)
 	}
 	n.onClose(unlock)
-	if n.cfg, err = n.cfg.withNextStart(); err != nil {
+	if n.cfg, err = n.cfg.withOneTimeStartSettings(); err != nil {
 		return err
 	}
 	if err := n.mayStart(); err != nil {
@@ -197,16 +197,16 @@ func (n *Node) openIdentity(ctx context.Context) error {
 	if n.id, err = mesh.LoadIdentity(n.cfg.Dir); err != nil {
 		return err
 	}
-	if n.address, err = newAddressWatch(ctx, n.cfg, n.hostInJournal); err != nil {
+	if n.address, err = newNodeAddressWatcher(ctx, n.cfg, n.lastRecordedHostAddress); err != nil {
 		return err
 	}
 	if n.trust, err = enter(ctx, n.cfg, n.id, n.address); err != nil {
 		return err
 	}
-	if err := n.dir.dropNextStart(); err != nil {
+	if err := n.dir.deleteOneTimeStartSettings(); err != nil {
 		return err
 	}
-	n.keepName()
+	n.keepJoinedNodeName()
 	if n.socket, err = listenUnix(n.dir.socket()); err != nil { // an early caller is answered once all is open
 		return err
 	}
@@ -243,7 +243,7 @@ func (n *Node) openMesh(ctx context.Context) error {
 	n.trust.Know(n.pins.Look)
 	var err error
 	n.mesh, err = mesh.Open(ctx, mesh.Config{Identity: n.id, Bind: n.cfg.Bind, Advertise: n.cfg.Advertise, Dir: n.cfg.Dir,
-		Host: func() string { return n.address.hosts().announce },
+		Host: func() string { return n.address.currentHosts().announce },
 		Cert: n.trust.Chain, Trust: n.trust.Accept, Join: n.admit, Person: n.letIn, Carry: n.carryTo, GossipKey: f.GossipKeys[0], OldGossipKeys: f.GossipKeys[1:],
 		OnKeys: func(keys [][]byte) {
 			n.logClose("gossip keys", n.trust.Change(func(f *trust.File) { f.GossipKeys = keys }))
@@ -414,7 +414,10 @@ func (n *Node) serve(told context.Context) error {
 	g, ctx := errgroup.WithContext(life)
 	run := func(f func(context.Context) error) { g.Go(func() error { return f(ctx) }) }
 	start := fresh.Begin()
-	run(func(ctx context.Context) error { start.FollowUntil(ctx, n.fsm, n.id.ID, n.votersComplete); return nil })
+	run(func(ctx context.Context) error {
+		start.FollowUntil(ctx, n.fsm, n.id.ID, n.hasExpectedVoters)
+		return nil
+	})
 	run(func(ctx context.Context) error { return n.api.Serve(ctx, n.socket, start) })
 	run(func(ctx context.Context) error { n.api.ServeHTTPS(ctx, n.cfg.HTTPS, start); return nil })
 	for _, loop := range n.api.Loops() {
@@ -433,7 +436,7 @@ func (n *Node) serve(told context.Context) error {
 	run(n.upkeep.FollowKeys)
 	run(n.disk.Run)
 	run(n.faultLoop)
-	run(n.addressLoop)
+	run(n.watchMachineAddresses)
 	run(n.announceLoop)
 	run(func(ctx context.Context) error { n.fsm.ShapeLoop(ctx); return nil })
 	run(func(ctx context.Context) error { n.fsm.Lead(ctx, n.leader.Lead); return nil })

@@ -21,9 +21,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/trust"
 )
 
-// nextStart holds settings that apply to one start of the agent. They are stored in the data directory, not in the systemd unit: there every user
+// oneTimeStartSettings holds settings that apply to one start of the agent. They are stored in the data directory, not in the systemd unit: there every user
 // could read the token, and --bootstrap would create a second cluster on an empty or unmounted disk.
-type nextStart struct {
+type oneTimeStartSettings struct {
 	Bootstrap bool          `json:"bootstrap,omitempty"`
 	CertLife  time.Duration `json:"cert_life,omitempty"`
 	Join      []string      `json:"join,omitempty"`
@@ -31,30 +31,30 @@ type nextStart struct {
 	Rejoin    bool          `json:"rejoin,omitempty"`
 }
 
-func (p paths) nextStart() string { return p.join("next-start.json") }
+func (p paths) oneTimeStartSettingsPath() string { return p.join("next-start.json") }
 
-// IsPrepared reports whether the data directory belongs to a cluster, or holds what Prepare left.
+// IsPrepared reports whether the data directory belongs to a cluster, or has the start settings that Prepare has stored.
 func IsPrepared(dir string) bool {
-	return machine.Exists(paths(dir).cluster()) || machine.Exists(paths(dir).nextStart())
+	return machine.Exists(paths(dir).cluster()) || machine.Exists(paths(dir).oneTimeStartSettingsPath())
 }
 
 // Prepare stores Bootstrap, CertLife, Join, Token and Rejoin for the next agent, which uses them once. It returns what
 // that agent will do, such as "creates a new cluster", or why it would not start.
 func Prepare(cfg Config) (does string, err error) {
-	if cfg, err = cfg.withNextStart(); err != nil {
+	if cfg, err = cfg.withOneTimeStartSettings(); err != nil {
 		return "", err
 	}
 	dir := paths(cfg.Dir)
 	cluster, err := trust.Load(dir.cluster())
 	switch {
 	case err == nil:
-		return prepareMember(cfg, cluster)
+		return prepareExistingMemberStart(cfg, cluster)
 	case !errors.Is(err, trust.ErrNone):
 		return "", err
 	case cfg.Bootstrap && len(cfg.Join) > 0:
 		return "", errors.New("--bootstrap makes a new cluster, but the configuration has join: remove one of them")
 	case cfg.Bootstrap:
-		return "creates a new cluster", dir.writeNextStart(nextStart{Bootstrap: true, CertLife: cfg.CertLife})
+		return "creates a new cluster", dir.writeOneTimeStartSettings(oneTimeStartSettings{Bootstrap: true, CertLife: cfg.CertLife})
 	case len(cfg.Join) == 0:
 		return "", fmt.Errorf("%s belongs to no cluster yet: add --bootstrap, or --join HOST:PORT and --token-file FILE", cfg.Dir)
 	case cfg.Token == "":
@@ -68,10 +68,10 @@ func Prepare(cfg Config) (does string, err error) {
 	if err := access.Vet(&state.State{}, "", state.UpdateNode{Host: "localhost", Attributes: facts}); err != nil {
 		return "", fmt.Errorf("this node's settings would be refused by any cluster: %w", err)
 	}
-	return "joins the cluster of " + cfg.Join[0], dir.writeNextStart(nextStart{Join: cfg.Join, Token: cfg.Token})
+	return "joins the cluster of " + cfg.Join[0], dir.writeOneTimeStartSettings(oneTimeStartSettings{Join: cfg.Join, Token: cfg.Token})
 }
 
-func prepareMember(cfg Config, cluster *trust.Cluster) (does string, err error) {
+func prepareExistingMemberStart(cfg Config, cluster *trust.Cluster) (does string, err error) {
 	dir, file := paths(cfg.Dir), cluster.Get()
 	if err := (&Node{cfg: cfg, dir: dir}).mayStart(); err != nil {
 		return "", err
@@ -81,18 +81,18 @@ func prepareMember(cfg Config, cluster *trust.Cluster) (does string, err error) 
 		return "", fmt.Errorf("%s belongs to cluster %.8s and the token to another: joining needs an empty data directory", cfg.Dir, file.ID)
 	}
 	if machine.Exists(dir.join(leftFile)) {
-		return "returns to its cluster", dir.writeNextStart(nextStart{Rejoin: true, Join: cfg.Join})
+		return "returns to its cluster", dir.writeOneTimeStartSettings(oneTimeStartSettings{Rejoin: true, Join: cfg.Join})
 	}
 	return fmt.Sprintf("stays a member of cluster %.8s", file.ID), nil
 }
 
-func (p paths) writeNextStart(next nextStart) error {
+func (p paths) writeOneTimeStartSettings(next oneTimeStartSettings) error {
 	text, err := json.Marshal(next)
 	if err == nil {
 		err = mkdirWorldReadable(string(p))
 	}
 	if err == nil {
-		err = durable.WriteFile(p.nextStart(), text, 0o600)
+		err = durable.WriteFile(p.oneTimeStartSettingsPath(), text, 0o600)
 	}
 	if errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("%w: use sudo", err)
@@ -114,13 +114,13 @@ func mkdirWorldReadable(dir string) error {
 	return os.Chmod(dir, 0o755)
 }
 
-// withNextStart adds what Prepare has stored. Given settings have precedence.
-func (c Config) withNextStart() (Config, error) {
-	path := paths(c.Dir).nextStart()
+// withOneTimeStartSettings adds the start settings that Prepare has stored. Settings that c already has take precedence.
+func (c Config) withOneTimeStartSettings() (Config, error) {
+	path := paths(c.Dir).oneTimeStartSettingsPath()
 	if c.Bootstrap || !machine.Exists(path) {
 		return c, nil
 	}
-	var next nextStart
+	var next oneTimeStartSettings
 	text, err := textfile.ReadFile(path, textfile.MaxSetting)
 	if err != nil {
 		return c, err
@@ -135,9 +135,9 @@ func (c Config) withNextStart() (Config, error) {
 	return c, nil
 }
 
-// dropNextStart deletes what Prepare has stored, once the data directory knows its cluster.
-func (p paths) dropNextStart() error {
-	if err := os.Remove(p.nextStart()); !errors.Is(err, fs.ErrNotExist) {
+// deleteOneTimeStartSettings deletes the start settings that Prepare has stored, once the data directory belongs to a cluster.
+func (p paths) deleteOneTimeStartSettings() error {
+	if err := os.Remove(p.oneTimeStartSettingsPath()); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

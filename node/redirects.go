@@ -11,32 +11,32 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// machineRedirects tests whether this machine can redirect connections. A joining node uses it before the keeper has answered, because a deployment
+// canRedirectConnections tests whether this machine can redirect connections. A joining node uses it before the keeper has answered, because a deployment
 // may follow at once.
-var machineRedirects = sync.OnceValue(func() (works bool) {
+var canRedirectConnections = sync.OnceValue(func() (works bool) {
 	err := confine.TryGroup(func(group *os.File) { works = keeper.TryNetwork(group) == nil })
 	return err == nil && works
 })
 
-// redirectsFact caches the keeper's answer for state.AttrNetwork. Only announceLoop uses it.
-type redirectsFact struct {
+// redirectSupportCache caches whether the keeper (process supervisor) can redirect connections, for state.AttrNetwork. Only announceLoop uses it.
+type redirectSupportCache struct {
 	boot  string // boot id of the keeper that has answered
 	works bool
 }
 
-// redirects reports whether the node should announce state.AttrNetwork. While the keeper is silent, the last announcement stands.
-func (n *Node) redirects(ctx context.Context, have state.Node) bool {
+// supportsConnectionRedirects reports whether the node should announce state.AttrNetwork. If the keeper does not answer, the last result is kept.
+func (n *Node) supportsConnectionRedirects(ctx context.Context, have state.Node) bool {
 	if boot := n.keeper.Boot(); n.redirecting.boot != boot {
 		works, err := n.keeper.Redirects(ctx)
 		if err != nil {
 			return have.Redirects() && !errors.Is(err, keeper.ErrUnknownOp)
 		}
-		n.redirecting = redirectsFact{boot, works}
+		n.redirecting = redirectSupportCache{boot, works}
 	}
 	return n.redirecting.works && (have.Redirects() || n.fsm.State().Version >= state.NetworkVersion)
 }
 
-// awaitsRedirects reports whether an upgrade that is under way may soon let the node announce state.AttrNetwork.
-func (n *Node) awaitsRedirects() bool {
+// maySoonSupportRedirects reports whether a running upgrade may soon let the node redirect connections, and so announce state.AttrNetwork.
+func (n *Node) maySoonSupportRedirects() bool {
 	return !n.oldKeeper.Load() && (n.redirecting.boot == "" || n.fsm.State().Version < state.NetworkVersion)
 }

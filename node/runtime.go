@@ -13,29 +13,29 @@ import (
 const (
 	// firstRuntimeTestTimeout is long enough for one container runtime to time out, and for the other to work.
 	firstRuntimeTestTimeout = 45 * time.Second
-	// runtimeTestTimeout is short, because it also delays the node's report of a failing disk.
-	runtimeTestTimeout = 2 * time.Second
+	// containerRuntimeTestTimeout is short, because it also delays the node's report of a failing disk.
+	containerRuntimeTestTimeout = 2 * time.Second
 )
 
-func tryContainer(ctx context.Context, cfg Config, patience time.Duration) (runtime string, err error) {
+func testContainerRuntime(ctx context.Context, cfg Config, patience time.Duration) (runtime string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	return keeper.TryContainer(ctx, cfg.Dir)
 }
 
-// awaitFirstTrial waits for the container runtime test before a new node joins, because a deploy may follow at once.
-func awaitFirstTrial(ctx context.Context, cfg Config) error {
-	if _, err := tryContainer(ctx, cfg, runtimeTestTimeout); errors.Is(err, context.DeadlineExceeded) {
+// awaitContainerRuntimeTest waits for the container runtime test before a new node joins, because a deploy may follow at once.
+func awaitContainerRuntimeTest(ctx context.Context, cfg Config) error {
+	if _, err := testContainerRuntime(ctx, cfg, containerRuntimeTestTimeout); errors.Is(err, context.DeadlineExceeded) {
 		cfg.Log.Info("testing whether this node can run containers")
-		_, _ = tryContainer(ctx, cfg, firstRuntimeTestTimeout) // workingRuntime reports the result
+		_, _ = testContainerRuntime(ctx, cfg, firstRuntimeTestTimeout) // the test's result is reported later, by workingContainerRuntime
 	}
 	return ctx.Err()
 }
 
-// workingRuntime returns the name of the runtime that has run a container here, or "". While that is undecided the node
+// workingContainerRuntime returns the name of the runtime that has run a container here, or "". While that is undecided the node
 // keeps what it has announced: a full disk or a busy minute must not make the next deploy move its containers.
-func workingRuntime(cfg Config, announced map[string]string) string {
-	runtime, err := tryContainer(context.Background(), cfg, runtimeTestTimeout)
+func workingContainerRuntime(cfg Config, announced map[string]string) string {
+	runtime, err := testContainerRuntime(context.Background(), cfg, containerRuntimeTestTimeout)
 	if errors.Is(err, keeper.ErrUndecided) {
 		runtime = cmp.Or(runtime, announced[state.AttrRuntime])
 	}

@@ -10,12 +10,12 @@ import (
 
 // ServiceLog limits how much log output the node keeps of each service. The zero value of a field means its default.
 type ServiceLog struct {
-	Rate  int    // lines a second
-	Burst int    // lines at once
+	Rate  int    // sustained limit, in lines per second
+	Burst int    // maximum number of lines in one burst
 	Size  string // total size of a service's log files, such as "1GiB"
 }
 
-func (l ServiceLog) allowance() (logs.Allowance, error) {
+func (l ServiceLog) parseLogLimits() (logs.Allowance, error) {
 	a := logs.Allowance{Rate: l.Rate, Burst: l.Burst}
 	if l.Size != "" {
 		amount, err := quantity.Parse(l.Size)
@@ -26,9 +26,9 @@ func (l ServiceLog) allowance() (logs.Allowance, error) {
 	return a, a.Check()
 }
 
-// setLogAllowance passes the setting on to the keeper. It only warns, because the agent must start on a full disk too.
-func (n *Node) setLogAllowance() {
-	a, err := n.cfg.ServiceLog.allowance()
+// sendLogLimitsToKeeper passes the service log limits to the keeper. A failure is only a warning, because the agent must start on a full disk too.
+func (n *Node) sendLogLimitsToKeeper() {
+	a, err := n.cfg.ServiceLog.parseLogLimits()
 	if err == nil {
 		err = keeper.SetAllowance(n.cfg.Dir, a)
 	}

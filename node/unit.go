@@ -50,12 +50,12 @@ func unit(exe string, dir paths, uid uint32, args []string) string {
 	if uid != 0 {
 		user = fmt.Sprintf("User=%d\n", uid)
 	}
-	return fmt.Sprintf(unitFormat, unitPath(string(dir)), user, unitWord(dir.join(leftFile)), unitWord(dir.nextStart()), command)
+	return fmt.Sprintf(unitFormat, unitPath(string(dir)), user, unitWord(dir.join(leftFile)), unitWord(dir.oneTimeStartSettingsPath()), command)
 }
 
 // owner returns the user who ran or prepared the node, or root if nobody did.
 func (p paths) owner() uint32 {
-	for _, path := range []string{p.cluster(), p.nextStart()} {
+	for _, path := range []string{p.cluster(), p.oneTimeStartSettingsPath()} {
 		var st syscall.Stat_t
 		if syscall.Stat(path, &st) == nil {
 			return st.Uid

@@ -7,9 +7,9 @@ import (
 
 const minVotersForFaultTolerance = 3
 
-// votersComplete is false while the third manager has joined but is not yet a voter. Once that node answers, users expect the cluster to survive a
+// hasExpectedVoters is false while the third manager has joined but is not yet a voter. Once that node answers, users expect the cluster to survive a
 // failure.
-func (n *Node) votersComplete() bool {
+func (n *Node) hasExpectedVoters() bool {
 	s, fit := n.fsm.State(), 0
 	for _, id := range raftfsm.WantedServers(s) {
 		if node := s.Nodes.At(id); node.Takes() && node.TakesNothingNew() == "" {

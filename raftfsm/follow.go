@@ -81,7 +81,7 @@ func (f *following) wasRemoved() bool {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.n.lastContact().After(f.outside) {
+	if f.n.lastLeaderContact().After(f.outside) {
 		f.outside = time.Time{}
 		f.outSet.Store(false)
 		return false
@@ -128,7 +128,7 @@ func (n *Node) follows() bool {
 	if r, _ := n.roles.look(); r.Leading {
 		return false
 	}
-	heard := n.lastContact()
+	heard := n.lastLeaderContact()
 	if heard.IsZero() {
 		heard = n.follow.began.Add(firstContact - leaderless)
 	}

@@ -14,8 +14,8 @@ import (
 // So only the main goroutine changes anything. A heartbeat that would change only the time of the last contact is answered in this file, and passed
 // to the main goroutine afterwards.
 
-// answeredHeartbeats tracks the heartbeats that the transport answered before raft's main goroutine processed them.
-type answeredHeartbeats struct {
+// preAnsweredHeartbeats tracks the heartbeats that the transport answered before raft's main goroutine processed them.
+type preAnsweredHeartbeats struct {
 	unseen chan raft.RPC // buffers one heartbeat for raft; later ones are dropped, as they add nothing
 	latest atomic.Pointer[time.Time]
 }
@@ -56,8 +56,8 @@ func routineHeartbeatResponse(r *raft.Raft, rpc raft.RPC) *raft.AppendEntriesRes
 	return &raft.AppendEntriesResponse{RPCHeader: header, Term: heartbeat.Term, LastLog: r.LastIndex(), Success: true}
 }
 
-// lastContact returns when a leader last reached this server. raft.LastContact alone does not advance while raft is writing to the disk.
-func (n *Node) lastContact() time.Time {
+// lastLeaderContact returns when a leader last reached this server. raft.LastContact alone does not advance while raft is writing to the disk.
+func (n *Node) lastLeaderContact() time.Time {
 	heard := n.raft.LastContact()
 	if answered := n.trans.early.latest.Load(); answered != nil && answered.After(heard) {
 		return *answered

@@ -68,11 +68,11 @@ func TestFollowerAnswersHeartbeatsWhileItWrites(t *testing.T) {
 		return ""
 	})
 
-	term, before := follower.raft.CurrentTerm(), follower.lastContact()
+	term, before := follower.raft.CurrentTerm(), follower.lastLeaderContact()
 	if answer := sendHeartbeat(t, leader, follower, term); !answer.Success || answer.Term != term || answer.LastLog != follower.raft.LastIndex() {
 		t.Errorf("in term %d the answer is %+v", term, answer)
 	}
-	if !follower.lastContact().After(before) {
+	if !follower.lastLeaderContact().After(before) {
 		t.Error("the heartbeat does not count as a contact with the leader")
 	}
 }

@@ -254,7 +254,7 @@ func (n *Node) startRaft(c *raft.Config) (r *raft.Raft, err error) {
 		}
 	}()
 	before := n.machine.err() // an earlier failure does not prevent the start
-	r, err = raft.NewRaft(c, n.machine, n.stores.logs, &voteStore{StableStore: n.stores.stable}, n.stores.checkpoints, n.trans)
+	r, err = raft.NewRaft(c, n.machine, n.stores.logs, &crashSafeVoteStore{StableStore: n.stores.stable}, n.stores.checkpoints, n.trans)
 	if must := n.machine.err(); must != nil && before == nil {
 		return r, must
 	}

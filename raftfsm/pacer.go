@@ -26,14 +26,14 @@ type timeoutTuner struct {
 	n *Node
 
 	mu          sync.Mutex    // guards the fields below
-	live        *atomic.Value // see liveConfig; nil if the timeouts cannot be changed
+	live        *atomic.Value // see raftLiveConfigField; nil if the timeouts cannot be changed
 	config      raft.Config   // the configuration last stored in live
 	roundTrip   time.Duration // the last round-trip time that could be measured
 	instability instabilityTracker
 }
 
 func (p *timeoutTuner) start(r *raft.Raft, config raft.Config) {
-	live, err := liveConfig(r)
+	live, err := raftLiveConfigField(r)
 	if err != nil {
 		p.n.log.Error("cannot adapt raft's timeouts to the network's latency, so they stay at the defaults, which may be too short for a slow network", "reason", err)
 	}
@@ -81,7 +81,7 @@ func (p *timeoutTuner) adjustTimeouts() {
 	}
 	_, leader := r.LeaderWithID()
 	p.instability.observeRole(role{Leader: string(leader), Leading: r.State() == raft.Leader, Term: r.CurrentTerm()}, now)
-	pace, c := p.measure(now), &p.config
+	pace, c := p.measureLatencies(now), &p.config
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = pace.Heartbeat, pace.Election, p.n.cfg.Timing.Lease
 	switch {
 	case r.State() == raft.Leader:
@@ -109,8 +109,8 @@ func (p *timeoutTuner) leaderLeaseTimeout(pace Pace) time.Duration {
 	return 2 * pace.withTimeouts(p.n.cfg.Timing).Heartbeat
 }
 
-// measure returns the current latencies and the timeouts derived from them. The caller must hold mu.
-func (p *timeoutTuner) measure(now time.Time) Pace {
+// measureLatencies returns the current latencies and the timeouts derived from them. The caller must hold mu.
+func (p *timeoutTuner) measureLatencies(now time.Time) Pace {
 	n := p.n
 	pace := Pace{Mode: cmp.Or(n.State().Cluster.Timing, state.TimingAuto), Write: n.disk.Typical(), Backoff: 1}
 	if n.cfg.RoundTrip == nil {
@@ -119,7 +119,7 @@ func (p *timeoutTuner) measure(now time.Time) Pace {
 	if trip := n.maxRoundTripTo(n.voters()); trip > 0 || n.isSoleVoter() {
 		p.roundTrip = trip
 	}
-	pace.RoundTrip, pace.Backoff = p.roundTrip, p.instability.backoff(now)
+	pace.RoundTrip, pace.Backoff = p.roundTrip, p.instability.timeoutMultiplier(now)
 	return pace.withTimeouts(n.cfg.Timing)
 }
 
@@ -129,7 +129,7 @@ func (p *timeoutTuner) notePreVoteGranted(asked time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.instability.lost.IsZero() && time.Since(asked) > p.config.ElectionTimeout && asked.After(p.instability.last) {
-		p.instability.recordEvent(time.Now())
+		p.instability.recordInstabilitySign(time.Now())
 	}
 }
 
@@ -137,8 +137,8 @@ func (p *timeoutTuner) notePreVoteGranted(asked time.Time) {
 func (p *timeoutTuner) noteWakeupDelay(late time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if now := time.Now(); late > p.measure(now).Heartbeat/2 {
-		p.instability.recordEvent(now)
+	if now := time.Now(); late > p.measureLatencies(now).Heartbeat/2 {
+		p.instability.recordInstabilitySign(now)
 	}
 }
 
@@ -153,7 +153,7 @@ func (p *timeoutTuner) isLeaderlessTooLong() bool {
 func (n *Node) Pace() Pace {
 	n.pacer.mu.Lock()
 	defer n.pacer.mu.Unlock()
-	return n.pacer.measure(time.Now())
+	return n.pacer.measureLatencies(time.Now())
 }
 
 // Slack returns the extra time, compared with a LAN, to allow for a request that involves the voters or any of the given nodes.
@@ -211,11 +211,11 @@ func (n *Node) isSoleVoter() bool {
 
 var errRaftConfigFieldMissing = errors.New("cannot find the internal configuration field in this version of hashicorp/raft")
 
-// liveConfig returns the private field from which a running raft loads its raft.Config at each use.
+// raftLiveConfigField returns the private field from which a running raft loads its raft.Config at each use.
 //
 // raft.ReloadConfig writes the same field, but cannot change the leader lease, and refuses a heartbeat timeout below it. With it, a cluster tuned to
 // fail over in half a second could never keep a leader across round trips of 250 ms. Safety does not depend on these timeouts: see provenState.
-func liveConfig(r *raft.Raft) (*atomic.Value, error) {
+func raftLiveConfigField(r *raft.Raft) (*atomic.Value, error) {
 	field := reflect.ValueOf(r).Elem().FieldByName("conf")
 	if !field.IsValid() || field.Type() != reflect.TypeFor[atomic.Value]() {
 		return nil, errRaftConfigFieldMissing

@@ -54,7 +54,7 @@ func TestUnrest(t *testing.T) {
 				u.observeRole(r, now)
 			}
 		}
-		if got, later := u.backoff(now), u.backoff(now.Add(maxTimeoutDoublings*instabilityDecayInterval)); got != c.backoff || later != 1 {
+		if got, later := u.timeoutMultiplier(now), u.timeoutMultiplier(now.Add(maxTimeoutDoublings*instabilityDecayInterval)); got != c.backoff || later != 1 {
 			t.Errorf("%s: back-off %d and later %d, want %d and 1", name, got, later, c.backoff)
 		}
 	}
@@ -70,7 +70,7 @@ func TestOneOfTwoRivalsGivesWay(t *testing.T) {
 		asked := time.Now()
 		r.recordOwnRequest(own)
 		r.recordRivalRequest(other, asked.Add(after))
-		return r.outrankedSince(asked)
+		return r.wasOutrankedSince(asked)
 	}
 	worse := bid("b", 3, 7)
 	for _, better := range []*raft.RequestPreVoteRequest{bid("c", 3, 7), bid("a", 3, 8), bid("a", 4, 6)} {

@@ -8,11 +8,11 @@ import (
 // Transfers time out when they make no progress, not after a total time. Otherwise, on a slow and lossy link, a large entry would be resent forever,
 // and no later entry could be committed.
 
-// minBytesPerTimeout is how much data a transfer must move within one timeout to count as making progress.
-const minBytesPerTimeout = 16 << 10
+// minProgressBytesPerTimeout is how much data a transfer must move within one timeout to count as making progress.
+const minProgressBytesPerTimeout = 16 << 10
 
 func writeWithDeadlineRenewal(w io.Writer, b []byte, renew func()) (written int, err error) {
-	for piece := range slices.Chunk(b, minBytesPerTimeout) {
+	for piece := range slices.Chunk(b, minProgressBytesPerTimeout) {
 		renew()
 		n, err := w.Write(piece)
 		if written += n; err != nil {

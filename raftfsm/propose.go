@@ -61,7 +61,7 @@ func (n *Node) withDefaultDeadline(ctx context.Context) (context.Context, contex
 
 // beginTry returns the context of one try of a request of so many bytes.
 func (n *Node) beginTry(ctx context.Context, t *wait.Timeout, size int) (_ context.Context, end func()) {
-	slack := n.Slack() * time.Duration(1+size/minBytesPerTimeout)
+	slack := n.Slack() * time.Duration(1+size/minProgressBytesPerTimeout)
 	return t.Begin(ctx, shortestTry+slack, longestTry+slack)
 }
 

@@ -33,7 +33,7 @@ func (r *preVoteTieBreaker) recordRivalRequest(other *raft.RequestPreVoteRequest
 	}
 }
 
-func (r *preVoteTieBreaker) outrankedSince(asked time.Time) bool {
+func (r *preVoteTieBreaker) wasOutrankedSince(asked time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.outranked.After(asked)

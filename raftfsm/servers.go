@@ -108,7 +108,7 @@ func (n *Node) Stats() Stats {
 	for _, v := range s.Servers {
 		s.Voter = s.Voter || v.ID == n.cfg.ID && v.Voter
 	}
-	if heard := n.lastContact(); heard.IsZero() && !r.Leading {
+	if heard := n.lastLeaderContact(); heard.IsZero() && !r.Leading {
 		s.LeaderContact = -1
 	} else if !r.Leading {
 		s.LeaderContact = time.Since(heard)

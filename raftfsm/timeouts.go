@@ -37,11 +37,11 @@ func (p Pace) withTimeouts(lan Timing) Pace {
 	case state.TimingAuto:
 	}
 	backoff := time.Duration(p.Backoff-1) * lan.Heartbeat
-	p.Heartbeat = max(lan.Heartbeat, lan.heartbeatGap()+roundTripsPerHeartbeat*trip) + backoff
+	p.Heartbeat = max(lan.Heartbeat, lan.maxHeartbeatGap()+roundTripsPerHeartbeat*trip) + backoff
 	p.Election = max(lan.Election, p.Heartbeat, min(diskWritesPerElection*p.Write+2*trip, 2*lan.RPC))
 	p.Slack = roundTripsPerRequest*trip + 2*backoff
 	return p
 }
 
-// heartbeatGap returns the longest interval between two messages from the leader to a responsive server.
-func (t Timing) heartbeatGap() time.Duration { return t.Heartbeat * 4 / 10 }
+// maxHeartbeatGap returns the longest interval between two messages from the leader to a responsive server.
+func (t Timing) maxHeartbeatGap() time.Duration { return t.Heartbeat * 4 / 10 }

@@ -28,7 +28,7 @@ var (
 //     back-off, which grows to 10 s and continues when the server is back.
 //   - It sends the commit index without delay: see commits.
 //   - It gives way to a better candidate: see preVoteTieBreaker.
-//   - It lets no heartbeat change the term outside raft's main goroutine: see answeredHeartbeats.
+//   - It lets no heartbeat change the term outside raft's main goroutine: see preAnsweredHeartbeats.
 type transport struct {
 	*raft.NetworkTransport
 	pace    time.Duration // longest gap between requests to a responsive server
@@ -36,7 +36,7 @@ type transport struct {
 	rivals  preVoteTieBreaker
 	votes   *voteGuard
 	commits *commits
-	early   answeredHeartbeats
+	early   preAnsweredHeartbeats
 	rpcs    chan raft.RPC
 	done    chan struct{} // closed by Close
 	once    sync.Once
@@ -69,7 +69,7 @@ const slowFor = 2 * time.Second
 func newTransport(n *Node, log hclog.Logger) *transport {
 	inner := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: n.streams, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: n.cfg.Timing.RPC, Logger: log, MsgpackUseNewTimeFormat: true})
-	t := &transport{NetworkTransport: inner, pace: n.cfg.Timing.heartbeatGap(), n: n, votes: n.votes,
+	t := &transport{NetworkTransport: inner, pace: n.cfg.Timing.maxHeartbeatGap(), n: n, votes: n.votes,
 		rpcs: make(chan raft.RPC), done: make(chan struct{}), hurry: make(chan struct{}), back: make(chan struct{}),
 		peers: map[raft.ServerID]contact{}, lost: map[raft.ServerID]contact{}}
 	t.commits = newCommits(t.done, t.tellCommit)
@@ -340,7 +340,7 @@ func (t *transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, re
 	err := t.NetworkTransport.RequestPreVote(id, addr, req, resp)
 	if err == nil && resp.Granted {
 		t.n.pacer.notePreVoteGranted(asked)
-		resp.Granted = !t.rivals.outrankedSince(asked)
+		resp.Granted = !t.rivals.wasOutrankedSince(asked)
 	}
 	return err
 }

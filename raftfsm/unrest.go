@@ -26,7 +26,7 @@ func (u *instabilityTracker) observeRole(r role, now time.Time) {
 	deposed := u.role.Leading && !r.Leading
 	falseAlarm := !u.lost.IsZero() && r.Leader != "" && r.Leader == u.leader
 	if deposed || falseAlarm || newTerm && u.electing {
-		u.recordEvent(now)
+		u.recordInstabilitySign(now)
 	}
 	u.role, u.electing = r, u.electing || newTerm
 	switch {
@@ -37,15 +37,15 @@ func (u *instabilityTracker) observeRole(r role, now time.Time) {
 	}
 }
 
-func (u *instabilityTracker) recordEvent(now time.Time) {
-	u.signs, u.last = min(u.recentEventCount(now)+1, toleratedInstabilityEvents+maxTimeoutDoublings), now
+func (u *instabilityTracker) recordInstabilitySign(now time.Time) {
+	u.signs, u.last = min(u.recentInstabilitySigns(now)+1, toleratedInstabilityEvents+maxTimeoutDoublings), now
 }
 
-func (u *instabilityTracker) recentEventCount(now time.Time) int {
+func (u *instabilityTracker) recentInstabilitySigns(now time.Time) int {
 	return max(0, u.signs-int(now.Sub(u.last)/instabilityDecayInterval))
 }
 
-// backoff returns the timeout multiplier for Pace.Backoff.
-func (u *instabilityTracker) backoff(now time.Time) int {
-	return 1 << max(0, u.recentEventCount(now)-toleratedInstabilityEvents)
+// timeoutMultiplier returns the timeout multiplier for Pace.Backoff.
+func (u *instabilityTracker) timeoutMultiplier(now time.Time) int {
+	return 1 << max(0, u.recentInstabilitySigns(now)-toleratedInstabilityEvents)
 }

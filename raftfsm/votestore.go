@@ -8,15 +8,15 @@ const (
 	voteCandidateKey = "LastVoteCand"
 )
 
-// voteStore writes the candidate of a vote before its term. raft writes the term first (hashicorp/raft issue 661), so a crash between the two writes
+// crashSafeVoteStore writes the candidate of a vote before its term. raft writes the term first (hashicorp/raft issue 661), so a crash between the two writes
 // leaves a vote in the new term for an earlier candidate, which raft then grants without comparing logs. With the order reversed, a crash changes
 // only the vote of a finished term.
-type voteStore struct {
+type crashSafeVoteStore struct {
 	raft.StableStore
 	term uint64 // term of the vote that raft's main goroutine is writing
 }
 
-func (s *voteStore) SetUint64(key []byte, value uint64) error {
+func (s *crashSafeVoteStore) SetUint64(key []byte, value uint64) error {
 	if string(key) != voteTermKey {
 		return s.StableStore.SetUint64(key, value)
 	}
@@ -24,7 +24,7 @@ func (s *voteStore) SetUint64(key []byte, value uint64) error {
 	return nil
 }
 
-func (s *voteStore) Set(key, value []byte) error {
+func (s *crashSafeVoteStore) Set(key, value []byte) error {
 	if err := s.StableStore.Set(key, value); err != nil || string(key) != voteCandidateKey {
 		return err
 	}

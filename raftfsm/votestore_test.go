@@ -40,7 +40,7 @@ func TestTornVoteElectsNobody(t *testing.T) {
 	testkit.Check(t, store.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogNoop}))
 	address, wire := raft.NewInmemTransport("")
 	wire.Connect(address, wire)
-	r, err := raft.NewRaft(config, &raft.MockFSM{}, store, &voteStore{StableStore: &tornVotes{StableStore: store}}, raft.NewInmemSnapshotStore(), wire)
+	r, err := raft.NewRaft(config, &raft.MockFSM{}, store, &crashSafeVoteStore{StableStore: &tornVotes{StableStore: store}}, raft.NewInmemSnapshotStore(), wire)
 	testkit.Check(t, err)
 	defer func() { _ = r.Shutdown().Error() }()
 	for _, vote := range []struct {

@@ -79,7 +79,7 @@ func (s *Store) Fetch(ctx context.Context, root ID, sources []Source, opts Fetch
 		results: make(chan fetchResult, len(sources)), width: min(fetchWidth, len(sources))}
 	f.hedges = wait.Backoff{First: s.opts.hedgeAfter, Most: hedgeStretch * s.opts.hedgeAfter}
 	if opts.Outline {
-		f.walk.elsewhere = everyChunk
+		f.walk.elsewhere = acceptEveryChunk
 	}
 	f.walk.near = newNearby(s, root, append(s.latest.of(opts.Name), opts.Older...))
 	var wg sync.WaitGroup

@@ -30,16 +30,16 @@ type chunkLocation struct {
 }
 
 const (
-	chunkLengthBits        = 20 // enough for the length of any chunk
-	outlinePathBufferBytes = 1 << 20
+	chunkLocationLengthBits = 20 // enough for the length of any chunk
+	outlinePathBufferBytes  = 1 << 20
 )
 
 func (p chunkLocation) encode() paged.Value {
-	return paged.Value{p.at, uint64(p.path)<<chunkLengthBits | p.length}
+	return paged.Value{p.at, uint64(p.path)<<chunkLocationLengthBits | p.length}
 }
 
 func decodeChunkLocation(v paged.Value) chunkLocation {
-	return chunkLocation{at: v[0], length: v[1] & (1<<chunkLengthBits - 1), path: int64(v[1] >> chunkLengthBits)}
+	return chunkLocation{at: v[0], length: v[1] & (1<<chunkLocationLengthBits - 1), path: int64(v[1] >> chunkLocationLengthBits)}
 }
 
 // PutOutline is like PutState, but stores only the snapshot's metadata, not its chunks. StateOptions.Key is required.
@@ -48,7 +48,7 @@ func (s *Store) PutOutline(ctx context.Context, dir string, opts StateOptions) (
 	if o.sealer, err = s.keys.sealer(opts.Key); err != nil || o.sealer == nil {
 		return nil, errors.Join(ErrNoKey, err)
 	}
-	if o.StateInfo, err = s.putStateWithout(ctx, dir, opts, everyChunk); err != nil {
+	if o.StateInfo, err = s.putStateWithout(ctx, dir, opts, acceptEveryChunk); err != nil {
 		return nil, err
 	}
 	var lastPath string
@@ -71,18 +71,18 @@ func (s *Store) PutOutline(ctx context.Context, dir string, opts StateOptions) (
 	return o, nil
 }
 
-func everyChunk(ID) bool { return true }
+func acceptEveryChunk(ID) bool { return true }
 
 // Close stops serving chunks from the original files. The Outline can still be used as StateOptions.Over.
 func (o *Outline) Close() {
 	o.s.lenders.Delete(o)
 	o.paths.Close()
-	_ = o.dir.Close() // the directory was only read
+	_ = o.dir.Close() // a close error does not matter, because the directory was only read
 }
 
-// lend reads a chunk from its original file, if the file still contains it. The hash is verified, so it does not matter what a service has since put
+// readBufferedChunk reads a chunk from its original file, if the file still contains it. The hash is verified, so it does not matter what a service has since put
 // at that path.
-func (o *Outline) lend(id ID, in *tree.Scratch) (stored, plain []byte, ok bool) {
+func (o *Outline) readBufferedChunk(id ID, in *tree.Scratch) (stored, plain []byte, ok bool) {
 	v, ok := o.locations.Get(id)
 	if !ok {
 		return nil, nil, false

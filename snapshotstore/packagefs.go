@@ -34,7 +34,7 @@ type packageFS struct {
 	dirs  map[*tree.Entry][]*tree.Entry // cache of the directories read so far, each sorted by name
 }
 
-func (p *packageFS) entries(dir *tree.Entry) ([]*tree.Entry, error) {
+func (p *packageFS) readDirEntries(dir *tree.Entry) ([]*tree.Entry, error) {
 	all, known := p.dirs[dir]
 	if known || dir.Kind != tree.Dir {
 		return all, nil
@@ -49,14 +49,14 @@ func (p *packageFS) entries(dir *tree.Entry) ([]*tree.Entry, error) {
 	return all, nil
 }
 
-func (p *packageFS) find(name string, links int) (*tree.Entry, error) {
+func (p *packageFS) resolvePath(name string, links int) (*tree.Entry, error) {
 	at := p.top
 	if name == "." {
 		return at, nil
 	}
 	parts := strings.Split(name, "/")
 	for n, part := range parts {
-		all, err := p.entries(at)
+		all, err := p.readDirEntries(at)
 		if err != nil {
 			return nil, err
 		}
@@ -66,26 +66,26 @@ func (p *packageFS) find(name string, links int) (*tree.Entry, error) {
 		}
 		if at = all[i]; at.Kind == tree.Symlink {
 			parts[n] = at.Target // joining is safe, because ".." can only start a link target: see tree.CheckTarget
-			return p.find(path.Join(parts...), links+1)
+			return p.resolvePath(path.Join(parts...), links+1)
 		}
 	}
 	return at, nil
 }
 
 func (p *packageFS) ReadDir(name string) (list []fs.DirEntry, err error) {
-	dir, err := p.find(name, 0)
+	dir, err := p.resolvePath(name, 0)
 	if err != nil {
 		return nil, err
 	}
-	all, err := p.entries(dir)
+	all, err := p.readDirEntries(dir)
 	for _, e := range all {
-		list = append(list, fs.FileInfoToDirEntry(entryInfo{e}))
+		list = append(list, fs.FileInfoToDirEntry(entryFileInfo{e}))
 	}
 	return list, err
 }
 
 func (p *packageFS) Open(name string) (fs.File, error) {
-	e, err := p.find(name, 0)
+	e, err := p.resolvePath(name, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ type packageFile struct {
 	rest  []byte // unread bytes of the current chunk
 }
 
-func (f *packageFile) Stat() (fs.FileInfo, error) { return entryInfo{f.entry}, nil }
+func (f *packageFile) Stat() (fs.FileInfo, error) { return entryFileInfo{f.entry}, nil }
 
 func (f *packageFile) Read(b []byte) (int, error) {
 	for len(f.rest) == 0 {
@@ -134,15 +134,15 @@ func (f *packageFile) Close() error {
 	return nil
 }
 
-type entryInfo struct{ entry *tree.Entry }
+type entryFileInfo struct{ entry *tree.Entry }
 
-func (i entryInfo) Name() string       { return i.entry.Name }
-func (i entryInfo) Size() int64        { return int64(i.entry.Size) }
-func (i entryInfo) ModTime() time.Time { return time.Time{} }
-func (i entryInfo) IsDir() bool        { return i.entry.Kind == tree.Dir }
-func (i entryInfo) Sys() any           { return i.entry }
+func (i entryFileInfo) Name() string       { return i.entry.Name }
+func (i entryFileInfo) Size() int64        { return int64(i.entry.Size) }
+func (i entryFileInfo) ModTime() time.Time { return time.Time{} }
+func (i entryFileInfo) IsDir() bool        { return i.entry.Kind == tree.Dir }
+func (i entryFileInfo) Sys() any           { return i.entry }
 
-func (i entryInfo) Mode() fs.FileMode {
+func (i entryFileInfo) Mode() fs.FileMode {
 	mode := fs.FileMode(i.entry.Mode).Perm()
 	switch i.entry.Kind {
 	case tree.Dir:

@@ -30,14 +30,14 @@ func (s *Store) GetRaw(id ID) ([]byte, error) {
 
 // lender has objects that are in no pack.
 type lender interface {
-	lend(id ID, in *tree.Scratch) (stored, plain []byte, ok bool)
+	readBufferedChunk(id ID, in *tree.Scratch) (stored, plain []byte, ok bool)
 }
 
 // ReadObject returns the results of both GetRaw and Get. They may share memory with in. It also finds what an Outline or a Draft lends.
 func (s *Store) ReadObject(id ID, in *tree.Scratch) (stored, plain []byte, err error) {
 	if stored, plain, err = s.packs.read(id, in); isAbsent(err) {
 		for o := range s.lenders.Range {
-			if stored, plain, ok := o.(lender).lend(id, in); ok {
+			if stored, plain, ok := o.(lender).readBufferedChunk(id, in); ok {
 				return stored, plain, nil
 			}
 		}

@@ -48,19 +48,19 @@ func (p *spillBatch) storeOrSpillChunk(ctx context.Context, plain []byte) (ID, e
 	if packs.touch(id) {
 		return id, nil
 	}
-	switch spills, known, err := p.routeChunk(ctx, id); {
+	switch spills, known, err := p.decideChunkDestination(ctx, id); {
 	case err != nil || known:
 		return id, err
 	case spills:
-		return id, p.add(tree.Ref{ID: id, Totals: Totals{Bytes: uint64(len(plain))}}, p.encodeAndEncrypt(plain))
+		return id, p.bufferChunk(tree.Ref{ID: id, Totals: Totals{Bytes: uint64(len(plain))}}, p.encodeAndEncrypt(plain))
 	}
 	n, err := packs.putSealed(id, plain, KeyedNaming, p.d.sealer)
 	p.d.stored.Add(uint64(n))
 	return id, err
 }
 
-// routeChunk reports whether a chunk must be sent away instead of stored, and whether the receiver already has it.
-func (p *spillBatch) routeChunk(ctx context.Context, id ID) (spills, known bool, _ error) {
+// decideChunkDestination reports whether a chunk must be sent away instead of stored, and whether the receiver already has it.
+func (p *spillBatch) decideChunkDestination(ctx context.Context, id ID) (spills, known bool, _ error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.sent == nil && p.failed == nil {
@@ -88,20 +88,20 @@ func (p *spillBatch) encodeAndEncrypt(plain []byte) []byte {
 	return p.d.sealer.seal(nil, p.d.s.packs.codec.encode(nil, plain, KeyedNaming))
 }
 
-func (p *spillBatch) add(chunk tree.Ref, stored []byte) error {
+func (p *spillBatch) bufferChunk(chunk tree.Ref, stored []byte) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.lent.Store(chunk.ID, stored)
 	p.chunks = append(p.chunks, chunk)
 	if p.bytes += len(stored); p.bytes >= spillBatchBytes && p.failed == nil {
-		p.failed = p.send()
+		p.failed = p.sendBatch()
 		p.lent.Clear()
 		p.chunks, p.bytes = nil, 0
 	}
 	return p.failed
 }
 
-func (p *spillBatch) send() error {
+func (p *spillBatch) sendBatch() error {
 	objects := tree.NewSnapshot(1, p.d.key, func(plain []byte) (ID, error) {
 		id := p.d.key.Name(plain)
 		p.lent.Store(id, p.encodeAndEncrypt(plain))
@@ -124,7 +124,7 @@ func (p *spillBatch) send() error {
 	return p.Send(root)
 }
 
-func (p *spillBatch) lend(id ID, in *tree.Scratch) (stored, plain []byte, ok bool) {
+func (p *spillBatch) readBufferedChunk(id ID, in *tree.Scratch) (stored, plain []byte, ok bool) {
 	found, ok := p.lent.Load(id)
 	if !ok {
 		return nil, nil, false

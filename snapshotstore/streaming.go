@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	fetchWindowBytes   = 4 << 20 // uncompressed size of the chunks in one request
-	streamWorkers      = 3
-	maxWindowsInMemory = 2*streamWorkers + 1 // each worker reads one window while the next is being fetched
-	sourceRetryDelay   = time.Second         // before a failed source is asked again
+	fetchWindowBytes        = 4 << 20 // uncompressed size of the chunks in one request
+	streamingFetchWorkers   = 3
+	maxChunkWindowsInMemory = 2*streamingFetchWorkers + 1 // each worker reads one window while the next is being fetched
+	sourceRetryDelay        = time.Second                 // before a failed source is asked again
 )
 
 // Contents reads the contents of snapshots. Store implements it.
@@ -44,8 +44,8 @@ func (s *Store) Streaming(ctx context.Context, root ID, sources []Source, keys .
 		return nil, err
 	}
 	view := &Store{dir: s.dir, opts: s.opts, disk: s.disk, keys: s.keys, log: s.log, packs: s.packs}
-	view.opts.workers = min(s.opts.workers, streamWorkers)
-	return view.readingWith(st.get), nil
+	view.opts.workers = min(s.opts.workers, streamingFetchWorkers)
+	return view.readingWith(st.getObject), nil
 }
 
 type snapshotStream struct {
@@ -87,11 +87,11 @@ func (st *snapshotStream) groupChunksIntoWindows(root ID) error {
 	})
 }
 
-func (st *snapshotStream) get(id ID, in *tree.Scratch) ([]byte, error) {
+func (st *snapshotStream) getObject(id ID, in *tree.Scratch) ([]byte, error) {
 	stored, plain, err := st.s.packs.read(id, in)
 	if isAbsent(err) {
 		var objects map[ID][]byte
-		objects, err = st.loaderFor(id)()
+		objects, err = st.objectLoaderFor(id)()
 		if stored = objects[id]; stored != nil {
 			plain, err = st.s.VerifyObject(id, stored, in)
 		} else if err == nil {
@@ -104,8 +104,8 @@ func (st *snapshotStream) get(id ID, in *tree.Scratch) ([]byte, error) {
 	return plain, st.check(id, stored)
 }
 
-// loaderFor returns a function that fetches an object, and starts prefetching the next window.
-func (st *snapshotStream) loaderFor(id ID) func() (map[ID][]byte, error) {
+// objectLoaderFor returns a function that fetches an object, and starts prefetching the next window.
+func (st *snapshotStream) objectLoaderFor(id ID) func() (map[ID][]byte, error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	var w *chunkWindow
@@ -115,7 +115,7 @@ func (st *snapshotStream) loaderFor(id ID) func() (map[ID][]byte, error) {
 	// Fetch a repeated chunk alone rather than reloading its whole window, unless the previous repeated chunk was in the same window.
 	if alone := w == nil || w.load == nil && w.passed && w != st.returned; alone {
 		st.returned = w
-		return func() (map[ID][]byte, error) { return st.fetch([]ID{id}) }
+		return func() (map[ID][]byte, error) { return st.fetchObjects([]ID{id}) }
 	}
 	if w.next != nil && !w.next.passed {
 		st.keepWindowLoaded(w.next)
@@ -131,7 +131,7 @@ func (st *snapshotStream) keepWindowLoaded(w *chunkWindow) {
 		go func() { _, _ = load() }() // prefetch; the window's readers receive any error
 	}
 	st.loaded = append(slices.DeleteFunc(st.loaded, func(other *chunkWindow) bool { return other == w }), w)
-	if len(st.loaded) > maxWindowsInMemory {
+	if len(st.loaded) > maxChunkWindowsInMemory {
 		st.loaded[0].load, st.loaded[0].passed = nil, true
 		st.loaded = st.loaded[1:]
 	}
@@ -145,11 +145,11 @@ func (st *snapshotStream) fetchWindow(w *chunkWindow) (map[ID][]byte, error) {
 	if err := st.chunks.Err(); err != nil {
 		return nil, err
 	}
-	return st.fetch(ids)
+	return st.fetchObjects(ids)
 }
 
-// fetch returns the requested objects that the sources have, and the error of a failed source that may have the others.
-func (st *snapshotStream) fetch(ids []ID) (objects map[ID][]byte, failed error) {
+// fetchObjects returns the requested objects that the sources have, and the error of a failed source that may have the others.
+func (st *snapshotStream) fetchObjects(ids []ID) (objects map[ID][]byte, failed error) {
 	objects = make(map[ID][]byte, len(ids))
 	for try := 1; ; try++ {
 		failed = nil

@@ -68,7 +68,7 @@ func TestOutlineLendsWhatTheFilesStillHave(t *testing.T) {
 
 func TestStreamingStoresNoChunks(t *testing.T) {
 	t.Parallel()
-	const size = (maxWindowsInMemory + 2) * fetchWindowBytes
+	const size = (maxChunkWindowsInMemory + 2) * fetchWindowBytes
 	here, far, repeated := lendingStore(t), lendingStore(t), noise(1, 1000)
 	dir := files(t, map[string]string{"a": repeated, "b": noise(2, size), "c": repeated})
 	root, dest := far.snapshot(t, dir, nil), filepath.Join(t.TempDir(), "restored")

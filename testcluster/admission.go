@@ -16,38 +16,38 @@ import (
 
 // Some test clusters mostly wait, and others compute. So the number that run at once depends on how idle the processors are.
 const (
-	idleSampleTime = 2 * time.Second // about as long as a cluster takes to form
-	minIdleShare   = 0.2             // the share of that time in which the processors had nothing to do
+	idleSampleTime = 2 * time.Second // about as long as a test cluster takes to form
+	minIdleShare   = 0.2             // the share of the window for which the CPUs must be idle before another test starts
 )
 
-// admission lets tests start their first cluster one at a time, when the machine has idle processors.
-type admission struct {
-	always  int            // so many tests run however busy the machine is
-	measure func() float64 // takes idleSampleTime, and returns the idle share
+// testStartLimiter lets tests start their first cluster one at a time, when the machine has idle processors.
+type testStartLimiter struct {
+	always  int            // this many tests may run, however busy the machine is
+	measure func() float64 // blocks for cpuIdleMeasureWindow, and returns the share of idle CPU time
 
-	turn    sync.Mutex // held by the test that is next
+	turn    sync.Mutex // held by the test that is next to start
 	mu      sync.Mutex
 	running []string // names of tests; guarded by mu
 }
 
-var clusterAdmission = admission{always: alwaysAdmitted(), measure: measureIdle}
+var clusterAdmission = testStartLimiter{always: guaranteedParallelTests(), measure: measureCPUIdleShare}
 
-func alwaysAdmitted() int {
+func guaranteedParallelTests() int {
 	if os.Getenv("ISONOMIA_TEST_ADMIT") == "all" {
 		return math.MaxInt
 	}
 	return runtime.NumCPU()
 }
 
-// admit returns when the machine has room for the test. Its further clusters, and those of its subtests, do not wait.
-func (a *admission) admit(t testing.TB) {
+// waitForCPUCapacity blocks until the machine has CPU time for the test. The test's further clusters, and those of its subtests, do not wait.
+func (a *testStartLimiter) waitForCPUCapacity(t testing.TB) {
 	covers := func(name string) bool { return strings.HasPrefix(t.Name()+"/", name+"/") }
-	if slices.ContainsFunc(a.admitted(), covers) {
+	if slices.ContainsFunc(a.runningTests(), covers) {
 		return
 	}
 	a.turn.Lock()
 	defer a.turn.Unlock()
-	for len(a.admitted()) >= a.always {
+	for len(a.runningTests()) >= a.always {
 		if a.measure() >= minIdleShare {
 			break
 		}
@@ -55,32 +55,32 @@ func (a *admission) admit(t testing.TB) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.running = append(a.running, t.Name())
-	t.Cleanup(func() { a.release(t.Name()) })
+	t.Cleanup(func() { a.removeRunningTest(t.Name()) })
 }
 
-func (a *admission) admitted() []string {
+func (a *testStartLimiter) runningTests() []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return slices.Clone(a.running)
 }
 
-func (a *admission) release(test string) {
+func (a *testStartLimiter) removeRunningTest(test string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.running = slices.DeleteFunc(a.running, func(name string) bool { return name == test })
 }
 
-func measureIdle() float64 {
-	idleBefore, allBefore := processorTicks()
+func measureCPUIdleShare() float64 {
+	idleBefore, allBefore := readCPUTicks()
 	time.Sleep(idleSampleTime)
-	idle, all := processorTicks()
+	idle, all := readCPUTicks()
 	return float64(idle-idleBefore) / float64(max(all-allBefore, 1))
 }
 
-// processorTicks reads the first line of /proc/stat. Work of low priority counts as idle, and waiting for a disk does not.
-func processorTicks() (idle, all int64) {
+// readCPUTicks reads the first line of /proc/stat. Work of low priority counts as idle, and waiting for a disk does not.
+func readCPUTicks() (idle, all int64) {
 	const niceColumn, idleColumn, lastColumn = 2, 4, 8 // later columns are included in earlier ones
-	text, _ := os.ReadFile("/proc/stat")               // without it, no time counts as idle
+	text, _ := os.ReadFile("/proc/stat")               // if the file is unreadable, no time counts as idle
 	columns := strings.Fields(string(text))
 	for i := 1; i <= lastColumn && i < len(columns); i++ {
 		ticks, _ := strconv.ParseInt(columns[i], 10, 64)

@@ -281,7 +281,7 @@ func (n *Node) awaitReady() error {
 	a := n.lastAgent()
 	timeout := ReadyTimeout
 	if n.machine.guest != nil {
-		timeout = guestTimeout
+		timeout = guestBootTimeout
 	}
 	err := Poll(timeout, func() error {
 		if !a.alive() {

@@ -89,5 +89,5 @@ func TestImagesHaveTheirOwnAppArmorProfile(t *testing.T) {
 	// A change of profile clears PDEATHSIG, but the image must still die with the keeper.
 	n.KillAgent()
 	deployed(t, shell(`kill -KILL $(ps -o ppid= -p $(pgrep -fx "sleep 7777"))`))
-	Await(t, "the image to die with the keeper", guestTimeout, func() error { return shell(`! pgrep -fx "sleep 7777"`).Failure() })
+	Await(t, "the image to die with the keeper", guestBootTimeout, func() error { return shell(`! pgrep -fx "sleep 7777"`).Failure() })
 }

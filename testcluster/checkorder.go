@@ -209,9 +209,9 @@ func (h *history) lostItsAddress(stop Event) (lost bool) {
 // which process depends on which. So it stops them all at once: see Deaths in docs/internals/DESIGN.md.
 func (h *history) wasLeftBehind(stop Event) bool {
 	started := h.lastStart[stop.claim()]
-	return slices.ContainsFunc(h.outages(stop.Node, stop), func(o outage) bool {
+	return slices.ContainsFunc(h.outagesOfNode(stop.Node, stop), func(o nodeOutage) bool {
 		endedMeanwhile := started < o.end.Seq && o.end.Seq < stop.Seq
-		return endedMeanwhile && o.endedWithinALeaseOf(stop) && o.mayLoseTheNode()
+		return endedMeanwhile && o.endedWithinLeaseTimeOf(stop) && o.mayTriggerFailover()
 	}) && slices.ContainsFunc(h.ready[named{stop.Service, ""}], func(e Event) bool { return e.Seq > started && e.Node != stop.Node })
 }
 

@@ -131,7 +131,7 @@ func New(t testing.TB, n int, options ...Option) *Cluster {
 	if c.config.fakeDRBD {
 		c.drbd = fakedrbd.New(t)
 	}
-	clusterAdmission.admit(t)
+	clusterAdmission.waitForCPUCapacity(t)
 	c.started = time.Now()
 	t.Cleanup(c.finish)
 	if err := c.open(n); err != nil {
@@ -213,7 +213,7 @@ func (c *Cluster) open(n int) (err error) {
 		c.nodes = append(c.nodes, newNode(c, i))
 	}
 	for _, node := range c.nodes[max(n-c.config.guests, 0):] {
-		node.machine.guest = newGuest(node)
+		node.machine.guest = newGuestVM(node)
 	}
 	if c.config.fakeDRBD {
 		c.addFakeDRBD()
@@ -251,7 +251,7 @@ func (c *Cluster) finish() {
 		c.report()
 	}
 	if _, isBenchmark := c.t.(*testing.B); !isBenchmark {
-		c.t.Log(c.describeUsage())
+		c.t.Log(c.describeCPUUsage())
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/testkit/fakedrbd"
 )
 
-// WithFakeDRBD lets the nodes have mirrors on this machine's kernel. Package fakedrbd says what differs from the real thing.
+// WithFakeDRBD lets the nodes use mirrored disks on this machine's kernel, by simulating DRBD. Package fakedrbd lists how it differs from real DRBD.
 func WithFakeDRBD() Option { return func(c *config) { c.fakeDRBD = true } }
 
 const fakeDRBDDir = "/drbd" // below a node's etc directory

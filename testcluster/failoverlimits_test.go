@@ -49,7 +49,7 @@ func TestFailoverToALaggingReplicaIsCaught_Long(t *testing.T) {
 // outlastLease requires that the nodes write for much longer than a lease lasts, and that the server is not restarted.
 func (l *failoverLab) outlastLease(nodes ...*Node) {
 	l.t.Helper()
-	for began := time.Now(); time.Since(began) < 2*(leaseTime+shortTakeOver); {
+	for began := time.Now(); time.Since(began) < 2*(exclusiveLeaseDuration+shortTakeOver); {
 		l.awaitWrites(nodes...)
 	}
 	l.wantOneServer()

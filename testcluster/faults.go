@@ -75,7 +75,7 @@ func (f faults) diversions(paths map[[2]int]Path) string {
  chain divert { type filter hook prerouting priority 0; iifname . ether daddr @shaped @ll,%[1]d,8 set %[2]d; }
  chain flood { type filter hook forward priority 0; oifname != "wire" @ll,%[1]d,8 %[2]d drop; }
 }
-`, 8*frameMark, markDiverted)
+`, 8*frameMarkOffset, frameMarkDiverted)
 	for pair := range paths {
 		if !f.cut[pair] {
 			fmt.Fprintf(&b, "add element bridge paths shaped { p%d . 02:20:00:00:00:%02x }\n", pair[0], pair[1])
@@ -87,7 +87,7 @@ func (f faults) diversions(paths map[[2]int]Path) string {
 // shape gives p to the paths between the groups.
 func (n *network) shape(groups [][]int, p Path) (err error) {
 	if n.wire == nil {
-		if n.wire, err = newWire(n.sw); err != nil {
+		if n.wire, err = newNetworkEmulator(n.sw); err != nil {
 			return err
 		}
 	}

@@ -46,13 +46,13 @@ func WithGuestRelease(index int, release qemu.Release) Option {
 }
 
 const (
-	guestTimeout   = 5 * time.Minute // for a boot, or an agent's first answer
-	guestUnit      = "isonomia"
-	snapshotSuffix = ".snapshot"
+	guestBootTimeout = 5 * time.Minute // how long to wait for a boot, or for an agent's first answer
+	guestSystemdUnit = "isonomia"
+	snapshotSuffix   = ".snapshot"
 
-	// guestMounts gives a guest the paths of every node; the two others add those that it shares with this machine. Its programs
+	// guestMountScript gives a guest the paths of every node; the two others add those that it shares with this machine. Its programs
 	// are cached, so one name keeps its content until the next boot.
-	guestMounts = `mkdir -p /var/lib/node ` + dataDir + ` ` + binDir + ` ` + etcDir + `
+	guestMountScript = `mkdir -p /var/lib/node ` + dataDir + ` ` + binDir + ` ` + etcDir + `
 mount --bind /var/lib/node ` + dataDir + "\n"
 	qemuMounts = `mount -t 9p -o ro,msize=512000,cache=loose bin ` + binDir + `
 mount -t 9p -o ro etc ` + etcDir
@@ -60,20 +60,20 @@ mount -t 9p -o ro etc ` + etcDir
 mount -t hostfs -o ro,"$2" etc ` + etcDir
 )
 
-// guest is the virtual machine of a node. The node's host runs that machine and ssh, both in the network of the switch.
-type guest struct {
+// guestVM is the virtual machine of a node. The node's host runs that machine and ssh, both in the network of the switch.
+type guestVM struct {
 	m       *machine
 	dir     string
-	argv    []string // of qemu or User-Mode Linux
+	argv    []string // the command line of qemu or User-Mode Linux
 	mounts  string   // a script; its arguments are the directories of the programs and of the node's settings
 	console boundedBuffer
 	ended   chan struct{} // closed when the virtual machine of the last boot has exited
 }
 
-// newGuest must be called from the goroutine of the test.
-func newGuest(n *Node) *guest {
+// newGuestVM must be called from the goroutine of the test.
+func newGuestVM(n *Node) *guestVM {
 	m, config := n.machine, n.c.config
-	g := &guest{m: m, dir: filepath.Join(n.dir, "guest")}
+	g := &guestVM{m: m, dir: filepath.Join(n.dir, "guest")}
 	tap := fmt.Sprint("p", m.number)
 	if config.userMode {
 		g.argv = uml.Machine{Dir: g.dir, Hostname: n.Name, Address: m.at().String(), Gateway: ObserverHost, TAP: tap, HardwareAddress: hardwareAddress(m.number),
@@ -91,8 +91,8 @@ func newGuest(n *Node) *guest {
 	return g
 }
 
-// boot returns when the guest takes commands.
-func (g *guest) boot(h *host) error {
+// boot starts the VM, and returns once it accepts commands.
+func (g *guestVM) boot(h *host) error {
 	if err := g.m.c.network.attachTAP(g.m.number); err != nil {
 		return err
 	}
@@ -101,19 +101,19 @@ func (g *guest) boot(h *host) error {
 	if err := h.start(emulator, guestNamespaces); err != nil {
 		return err
 	}
-	ctx, ended := context.WithTimeout(context.Background(), guestTimeout)
+	ctx, ended := context.WithTimeout(context.Background(), guestBootTimeout)
 	defer ended()
 	exited := make(chan struct{})
 	g.ended = exited
 	go func() {
 		defer close(exited)
 		defer ended()
-		_ = emulator.Wait() // the console says why
+		_ = emulator.Wait() // the error is ignored, because the console output says why the VM exited
 	}()
 	if err := h.group.add(emulator.Process.Pid); err != nil {
 		return err
 	}
-	err := Poll(guestTimeout, func() error {
+	err := Poll(guestBootTimeout, func() error {
 		if ctx.Err() != nil {
 			return giveUp{errors.New("the virtual machine has ended, or hangs")}
 		}
@@ -122,13 +122,13 @@ func (g *guest) boot(h *host) error {
 	if err != nil {
 		return fmt.Errorf("boot: %w\n%s", err, g.console.String())
 	}
-	return g.run(ctx, "sh", "-ec", guestMounts+g.mounts, "sh", g.m.c.bin, g.m.etc).Failure()
+	return g.run(ctx, "sh", "-ec", guestMountScript+g.mounts, "sh", g.m.c.bin, g.m.etc).Failure()
 }
 
 // guestNamespaces make the virtual machine and ssh end with the host, and stop when it is frozen.
 var guestNamespaces = []space{spacePID}
 
-func (g *guest) inSwitchNetwork(argv ...string) []string {
+func (g *guestVM) inSwitchNetwork(argv ...string) []string {
 	return append([]string{"/usr/bin/nsenter", fmt.Sprintf("--net=/proc/%d/ns/net", g.m.c.network.sw.pid)}, argv...)
 }
 
@@ -140,19 +140,19 @@ func commandLineOf(argv []string) string {
 	return strings.Join(words, " ")
 }
 
-// ssh returns the command line that runs argv as the guest's root.
-func (g *guest) ssh(options []string, argv ...string) []string {
+// sshCommand returns the command line that runs argv as the guest's root.
+func (g *guestVM) sshCommand(options []string, argv ...string) []string {
 	login := []string{"ssh", "-F", os.DevNull, "-i", filepath.Join(g.dir, "key"), "-oBatchMode=yes", "-oLogLevel=error",
-		"-oStrictHostKeyChecking=no", "-oUserKnownHostsFile=" + os.DevNull, "-oKexAlgorithms=curve25519-sha256"} // the default takes seconds to emulate
+		"-oStrictHostKeyChecking=no", "-oUserKnownHostsFile=" + os.DevNull, "-oKexAlgorithms=curve25519-sha256"} // the default key exchange takes seconds under emulation
 	return g.inSwitchNetwork(slices.Concat(login, options, []string{"root@" + g.m.at().String(), commandLineOf(argv)})...)
 }
 
-func (g *guest) run(ctx context.Context, argv ...string) Result {
-	argv = g.ssh(nil, argv...)
+func (g *guestVM) run(ctx context.Context, argv ...string) Result {
+	argv = g.sshCommand(nil, argv...)
 	return g.m.run(ctx, guestNamespaces, argv[0], argv[1:], nil)
 }
 
-// runAsUnitScript takes a unit's name and a command line. A transient unit could not be made again while its keeper lives.
+// runAsSystemdUnitScript takes a unit's name and a command line. It writes a unit file: a transient unit cannot be recreated while its keeper lives.
 const runAsUnitScript = `cd /run; unit=systemd/system/${0%.service}.service
 [ -e $unit ] || printf '%s\n' '[Unit]' 'After=network.target ssh.service dbus.service' \
   '[Service]' 'ExecStart=/bin/sh /run/agent.sh' Delegate=yes KillMode=process OOMScoreAdjust=-500 >$unit
@@ -160,26 +160,26 @@ printf 'exec env %s >/run/agent.out 2>&1\n' "$1" >agent.sh
 rm -f agent.out; mkfifo agent.out; cat agent.out &
 systemctl start --wait "$0"`
 
-// agentCommand runs an agent as a unit of systemd, and lasts as long. Meanwhile its socket is where that of any node is.
-func (g *guest) agentCommand(agent, env []string) []string {
+// agentCommand returns a command that runs an agent as a systemd unit, and ends with it. The agent's socket is at the same place as any node's.
+func (g *guestVM) agentCommand(agent, env []string) []string {
 	forward := []string{"-oStreamLocalBindUnlink=yes", "-L", filepath.Join(g.m.disk, "api.sock") + ":" + dataDir + "/api.sock"}
-	return g.ssh(forward, "sh", "-ec", runAsUnitScript, guestUnit, commandLineOf(slices.Concat(env, agent)))
+	return g.sshCommand(forward, "sh", "-ec", runAsUnitScript, guestSystemdUnit, commandLineOf(slices.Concat(env, agent)))
 }
 
-func (g *guest) signalAgent(sig syscall.Signal) error {
-	ctx, cancel := context.WithTimeout(context.Background(), guestTimeout)
+func (g *guestVM) signalAgent(sig syscall.Signal) error {
+	ctx, cancel := context.WithTimeout(context.Background(), guestBootTimeout)
 	defer cancel()
-	return g.run(ctx, "systemctl", "kill", "--kill-whom=main", fmt.Sprintf("--signal=%d", sig), guestUnit).Failure()
+	return g.run(ctx, "systemctl", "kill", "--kill-whom=main", fmt.Sprintf("--signal=%d", sig), guestSystemdUnit).Failure()
 }
 
-// ShutDown has a guest's systemd switch it off, and waits for that.
+// ShutDown powers a guest VM off through its systemd, and waits until it is off.
 func (n *Node) ShutDown() {
 	n.c.t.Helper()
 	g := n.machine.guest
-	ctx, cancel := context.WithTimeout(context.Background(), guestTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), guestBootTimeout)
 	defer cancel()
 	n.expectEnd()
-	go g.run(ctx, "systemctl", "poweroff") // its connection may never end
+	go g.run(ctx, "systemctl", "poweroff") // in a goroutine, because the ssh connection may never end
 	select {
 	case <-g.ended:
 	case <-ctx.Done():
@@ -188,7 +188,7 @@ func (n *Node) ShutDown() {
 	n.PowerOff()
 }
 
-// SnapshotDisk copies the disk of a guest on User-Mode Linux, as a provider does. A guest that runs stands still meanwhile.
+// SnapshotDisk copies the disk of a guest on User-Mode Linux, like a hosting provider's disk snapshot. A running guest is paused meanwhile.
 func (n *Node) SnapshotDisk() {
 	n.c.t.Helper()
 	if _, err := n.machine.running(); err == nil {
@@ -213,16 +213,16 @@ func (n *Node) RestoreDisk() {
 // HangDisk keeps the disk of a guest on User-Mode Linux from answering any request, until resume is called.
 func (n *Node) HangDisk() (resume func()) {
 	n.c.t.Helper()
-	return n.stopUserMode(func(p uml.Processes) int { return p.DiskServer })
+	return n.suspendUserModeProcess(func(p uml.Processes) int { return p.DiskServer })
 }
 
 // Pause is Freeze for a guest on User-Mode Linux, which does not survive a signal to all of its processes.
 func (n *Node) Pause() (resume func()) {
 	n.c.t.Helper()
-	return n.stopUserMode(func(p uml.Processes) int { return p.Kernel })
+	return n.suspendUserModeProcess(func(p uml.Processes) int { return p.Kernel })
 }
 
-func (n *Node) stopUserMode(choose func(uml.Processes) int) (resume func()) {
+func (n *Node) suspendUserModeProcess(choose func(uml.Processes) int) (resume func()) {
 	n.c.t.Helper()
 	processes, err := uml.Find(n.machine.guest.dir)
 	if err == nil {
@@ -231,5 +231,5 @@ func (n *Node) stopUserMode(choose func(uml.Processes) int) (resume func()) {
 	if err != nil {
 		n.c.t.Fatalf("stop a process of %s: %v", n.Name, err)
 	}
-	return func() { _ = syscall.Kill(choose(processes), syscall.SIGCONT) } // the guest may be off by then
+	return func() { _ = syscall.Kill(choose(processes), syscall.SIGCONT) } // the error is ignored, because the guest may be off by then
 }

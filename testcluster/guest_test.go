@@ -47,10 +47,10 @@ func TestGuests(t *testing.T) {
 	first.PowerOff()
 	first.PowerOn()
 	deployed(t, first.Exec(t.Context(), "/bin/sh", "-ec", "test ! -s /root/unsynced"))
-	Await(t, "the container", guestTimeout, func() error { return p.cli("exec", "web", "--", "id").Failure() })
+	Await(t, "the container", guestBootTimeout, func() error { return p.cli("exec", "web", "--", "id").Failure() })
 
 	c.Partition([]*Node{c.Node(0), first})
-	Await(t, "the partition to show", guestTimeout, func() error {
+	Await(t, "the partition to show", guestBootTimeout, func() error {
 		members, err := first.Members()
 		if !slices.ContainsFunc(members, func(m Member) bool { return m.Name == second.Name && m.Status != "alive" }) {
 			return fmt.Errorf("%+v: %w", members, err)
@@ -58,8 +58,8 @@ func TestGuests(t *testing.T) {
 		return nil
 	})
 	c.Heal()
-	c.awaitMembers(3, guestTimeout)
-	Await(t, "the move", guestTimeout, func() error { return p.up(fmt.Sprintf(guestServices, second.Name)).Failure() })
+	c.awaitMembers(3, guestBootTimeout)
+	Await(t, "the move", guestBootTimeout, func() error { return p.up(fmt.Sprintf(guestServices, second.Name)).Failure() })
 	p.prints("web", "cat /data/page", "kept")
 	for _, n := range []*Node{first, second} {
 		if log := n.LogTail(10_000); strings.Contains(log, "runtime=none") {
@@ -104,7 +104,7 @@ func TestWithoutMemoryController(t *testing.T) {
 	n.ShutDown()
 	c.AddProgram(must(t, agentOnce), "isonomia")
 	n.PowerOn()
-	Await(t, "the container under a new keeper", guestTimeout, func() error { return p.cli("exec", "web", "--", "id").Failure() })
+	Await(t, "the container under a new keeper", guestBootTimeout, func() error { return p.cli("exec", "web", "--", "id").Failure() })
 	p.prints("web", limits, "77 1")
 	awaitFindings(t, n, binDir+"/isonomia doctor --json --data "+dataDir, "ok containers", "warning limits")
 }

@@ -85,7 +85,7 @@ func TestLeaseOnSlowDisks(t *testing.T) {
 	before := c.AwaitSettled(smokeTimeout, 1)
 	began := time.Now()
 	Await(t, "renewals for longer than one lease lasts", smokeTimeout, func() error {
-		if took := time.Since(began); took < leaseTime+time.Second {
+		if took := time.Since(began); took < exclusiveLeaseDuration+time.Second {
 			return fmt.Errorf("for %v", took)
 		}
 		return nil

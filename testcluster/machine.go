@@ -27,7 +27,7 @@ type machine struct {
 	number int               // of its port on the switch
 	disk   string            // the data directory, as the test sees it
 	etc    string            // the directory that the node sees as /run/node/etc
-	guest  *guest            // nil: the node runs on its host
+	guest  *guestVM          // nil: the node runs on its host
 	drbd   *fakedrbd.Machine // nil without WithFakeDRBD
 
 	stall  atomic.Pointer[chan struct{}] // closed when the disk works again; nil: it works
@@ -159,7 +159,7 @@ func (m *machine) off() error {
 		h.kill()
 	})
 	if m.c.config.ext4 && err == nil {
-		err = ext4Disk(m.disk).remount()
+		err = ext4Disk(m.disk).remountAfterPowerCut()
 	}
 	// The device dies with its namespace, but not at once, and its name must be free.
 	_ = m.c.network.detach(m.number) // fails if it is gone already
@@ -170,7 +170,7 @@ func (m *machine) forgetHost() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.host != nil {
-		m.used = m.used.plus(m.host.group.usage())
+		m.used = m.used.plus(m.host.group.readCPUUsage())
 	}
 	m.host = nil
 }

@@ -130,7 +130,7 @@ func (s *mirrorSite) sh(n *Node, script string) string {
 // favourAgents keeps a busy first start from costing its node the lease. Under emulation agent and keeper need more than their shares.
 func (s *mirrorSite) favourAgents() {
 	for _, n := range s.c.Nodes()[1:] {
-		s.sh(n, "systemctl set-property --runtime "+guestUnit+" CPUWeight=400; echo 10000 | tee /sys/fs/cgroup/system.slice/isonomia.*/keeper/cpu.weight")
+		s.sh(n, "systemctl set-property --runtime "+guestSystemdUnit+" CPUWeight=400; echo 10000 | tee /sys/fs/cgroup/system.slice/isonomia.*/keeper/cpu.weight")
 	}
 }
 

@@ -59,7 +59,7 @@ const mirrorWritePace = 5 * time.Second
 func ingressAt(t *testing.T, n *Node) *appBrowser {
 	b := newAppBrowser(t, 80)
 	b.node.Store(n)
-	b.client.Timeout = guestTimeout // a late answer to a held write is what must not come
+	b.client.Timeout = guestBootTimeout // a late answer to a held write is what must not come
 	b.client.Transport = &http.Transport{DialContext: b.dial}
 	return b
 }

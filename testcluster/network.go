@@ -36,8 +36,8 @@ func hardwareAddress(number int) string { return fmt.Sprintf("02:20:00:00:00:%02
 type network struct {
 	sw     *host
 	faults faults
-	paths  map[[2]int]Path // from, to: those that are no LAN
-	wire   *wire           // nil until a path is shaped
+	paths  map[[2]int]Path  // from, to: those that are no LAN
+	wire   *networkEmulator // nil until a path is shaped
 }
 
 // newNetwork starts a switch without ports.

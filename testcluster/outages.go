@@ -32,27 +32,29 @@ const (
 // used only to excuse violations.
 const minSilenceForLoss = 2 * time.Second
 
-// leaseTime is how long a node may run an exclusive service after it asked for the lease. The time is only used to
+// exclusiveLeaseDuration is how long a node may run an exclusive service after it asked for the lease. The time is only used to
 // excuse violations.
-const leaseTime = 6 * time.Second
+const exclusiveLeaseDuration = 6 * time.Second
 
-// outageKinds has the faults that silence a node, by the beginning of their words, and the events that end them.
-var outageKinds = []struct{ causes, ends []string }{
+// nodeSilencingFaults lists the faults that silence a node, by the prefix of their event text, and the events that end them.
+var nodeSilencingFaults = []struct{ causes, ends []string }{
 	{[]string{faultAgentKilled, faultAgentStopped, faultAgentFrozen, faultFrozen, faultPowerOff, faultPowerFails}, []string{agentStarted, faultThawed}},
 	{[]string{faultPartition, faultCutOff, faultDeaf}, []string{faultHealed}},
 	{[]string{faultUnplugged}, []string{faultPluggedIn}},
 }
 
-// outage is a period of the observer's journal in which the leader may not have heard from a node.
-type outage struct{ begin, end Event }
+// nodeOutage is a period of the observer's journal in which the leader may not have heard from a node.
+type nodeOutage struct{ begin, end Event }
 
-func (o outage) mayLoseTheNode() bool { return o.end.At.Sub(o.begin.At) >= minSilenceForLoss }
+func (o nodeOutage) mayTriggerFailover() bool { return o.end.At.Sub(o.begin.At) >= minSilenceForLoss }
 
-func (o outage) endedWithinALeaseOf(e Event) bool { return e.At.Sub(o.end.At) < leaseTime }
+func (o nodeOutage) endedWithinLeaseTimeOf(e Event) bool {
+	return e.At.Sub(o.end.At) < exclusiveLeaseDuration
+}
 
-// outages returns a node's outages before an event. An outage that still lasts ends with that event.
-func (h *history) outages(node string, until Event) (all []outage) {
-	for _, kind := range outageKinds {
+// outagesOfNode returns a node's outages before an event. An outage that still lasts ends with that event.
+func (h *history) outagesOfNode(node string, until Event) (all []nodeOutage) {
+	for _, kind := range nodeSilencingFaults {
 		lasts := false
 		for _, f := range h.faults[node] {
 			if f.Seq >= until.Seq {
@@ -60,7 +62,7 @@ func (h *history) outages(node string, until Event) (all []outage) {
 			}
 			isCause := slices.ContainsFunc(kind.causes, func(cause string) bool { return strings.HasPrefix(f.Detail, cause) })
 			if isCause && !lasts {
-				all, lasts = append(all, outage{f, until}), true
+				all, lasts = append(all, nodeOutage{f, until}), true
 			} else if lasts && slices.Contains(kind.ends, f.Detail) {
 				all[len(all)-1].end, lasts = f, false
 			}
@@ -69,18 +71,17 @@ func (h *history) outages(node string, until Event) (all []outage) {
 	return all
 }
 
-// leaseMayHaveExpired reports whether e's node was silent for so long that its lease may be over. The keeper then ends
-// all exclusive services, in any order.
+// mayLeaseHaveExpired reports whether e's node was silent for longer than its lease. The keeper then ends all exclusive services, in any order.
 func (h *history) leaseMayHaveExpired(e Event) bool {
-	return slices.ContainsFunc(h.outages(e.Node, e), func(o outage) bool {
-		return e.At.Sub(o.begin.At) >= minSilenceForLoss && o.endedWithinALeaseOf(e)
+	return slices.ContainsFunc(h.outagesOfNode(e.Node, e), func(o nodeOutage) bool {
+		return e.At.Sub(o.begin.At) >= minSilenceForLoss && o.endedWithinLeaseTimeOf(e)
 	})
 }
 
 // wasSilentBetween reports whether a node was silent for so long, within a part of the journal, that its instances may have
 // counted as lost.
 func (h *history) wasSilentBetween(node string, from, to int) bool {
-	return slices.ContainsFunc(h.outages(node, Event{Seq: to, At: h.at(to)}), func(o outage) bool {
-		return o.end.Seq > from && o.mayLoseTheNode()
+	return slices.ContainsFunc(h.outagesOfNode(node, Event{Seq: to, At: h.at(to)}), func(o nodeOutage) bool {
+		return o.end.Seq > from && o.mayTriggerFailover()
 	})
 }

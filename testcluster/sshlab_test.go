@@ -43,7 +43,7 @@ func newSSHLab(t *testing.T, machines int) *sshLab {
 	Require(t)
 	Build(t)
 	needs(t, "/usr/bin/systemd-nspawn", "/usr/sbin/sshd", "/usr/bin/ssh", "/usr/bin/sudo")
-	clusterAdmission.admit(t)
+	clusterAdmission.waitForCPUCapacity(t)
 	l := &sshLab{t: t, dir: t.TempDir(), limit: labTimeout}
 	var err error
 	l.net, err = newNetwork(hostInit(t), os.Stderr)

@@ -14,7 +14,7 @@ func (n *Node) StallDisk() {
 	n.machine.stall.CompareAndSwap(nil, &stall)
 }
 
-// BreakDisk is StallDisk, but the syncs fail with EIO.
+// BreakDisk is like StallDisk, but the syncs fail with EIO instead of blocking.
 func (n *Node) BreakDisk() {
 	n.c.t.Helper()
 	if !n.c.config.syncs {
@@ -32,8 +32,8 @@ func (n *Node) ResumeDisk() {
 	}
 }
 
-// awaitDisk waits while the disk stalls.
-func (m *machine) awaitDisk() {
+// waitWhileDiskStalls waits while the disk stalls.
+func (m *machine) waitWhileDiskStalls() {
 	if stall := m.stall.Load(); stall != nil {
 		<-*stall
 	}

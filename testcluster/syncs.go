@@ -212,7 +212,7 @@ func (s *Syncs) answer(listener int) {
 	if ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&n)) != 0 {
 		return // the caller died meanwhile
 	}
-	s.node.machine.awaitDisk()
+	s.node.machine.waitWhileDiskStalls()
 	v := verdict{id: n.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
 	if s.node.machine.broken.Load() {
 		v = verdict{id: n.id, errno: -int32(unix.EIO)}

@@ -23,25 +23,25 @@ func (u cpuUsage) plus(more cpuUsage) cpuUsage {
 }
 
 var (
-	microsecondsRun    = regexp.MustCompile(`usage_usec (\d+)`)
-	microsecondsWaited = regexp.MustCompile(`some .* total=(\d+)`)
+	cpuUsageMicrosPattern    = regexp.MustCompile(`usage_usec (\d+)`)
+	cpuPressureMicrosPattern = regexp.MustCompile(`some .* total=(\d+)`)
 )
 
-func (g *cgroup) usage() cpuUsage {
+func (g *cgroup) readCPUUsage() cpuUsage {
 	if g == nil {
 		return cpuUsage{}
 	}
 	for _, h := range g.in {
 		if h.Type == "cgroup2" {
 			dir := filepath.Join(h.own, g.name)
-			return cpuUsage{readMicroseconds(dir+"/cpu.stat", microsecondsRun), readMicroseconds(dir+"/cpu.pressure", microsecondsWaited)}
+			return cpuUsage{readMicroseconds(dir+"/cpu.stat", cpuUsageMicrosPattern), readMicroseconds(dir+"/cpu.pressure", cpuPressureMicrosPattern)}
 		}
 	}
 	return cpuUsage{}
 }
 
 func readMicroseconds(file string, figure *regexp.Regexp) time.Duration {
-	text, _ := os.ReadFile(file) // not every kernel has it
+	text, _ := os.ReadFile(file) // not every kernel has this file
 	found := figure.FindSubmatch(text)
 	if found == nil {
 		return 0
@@ -50,22 +50,22 @@ func readMicroseconds(file string, figure *regexp.Regexp) time.Duration {
 	return time.Duration(count) * time.Microsecond
 }
 
-// usage returns the machine's total processor use since it was created, across power cuts.
-func (m *machine) usage() cpuUsage {
+// totalCPUUsage returns the machine's total processor use since it was created, across power cuts.
+func (m *machine) totalCPUUsage() cpuUsage {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.host == nil {
 		return m.used
 	}
-	return m.used.plus(m.host.group.usage())
+	return m.used.plus(m.host.group.readCPUUsage())
 }
 
-// describeUsage reports CPU time and waits, which distinguish an overloaded cluster from a broken one. internal/testkit/gotest parses its beginning.
-func (c *Cluster) describeUsage() string {
+// describeCPUUsage reports CPU time and waits, which distinguish an overloaded cluster from a broken one. internal/testkit/gotest parses its beginning.
+func (c *Cluster) describeCPUUsage() string {
 	var ran time.Duration
 	var waits []string
 	for _, n := range c.nodes {
-		u := n.machine.usage()
+		u := n.machine.totalCPUUsage()
 		ran += u.ran
 		waits = append(waits, fmt.Sprintf("%s %.1f s", n.Name, u.waited.Seconds()))
 	}

@@ -84,5 +84,5 @@ func TestBehindUFW(t *testing.T) {
 	}
 	s.must(guest.Exec(t.Context(), "/bin/sh", "-ec", remedy))
 	s.awaitProblem(home, "port_closed", "")
-	succeeded(t, s.visit(guest.Address().String(), guestTimeout))
+	succeeded(t, s.visit(guest.Address().String(), guestBootTimeout))
 }

@@ -29,17 +29,17 @@ type Path struct {
 	MTU int
 }
 
-const defaultQueue = 100 * time.Millisecond
+const defaultMaxQueueDelay = 100 * time.Millisecond
 
-// schedule returns when an IP packet of size bytes arrives, or false if it is lost. It advances free, the time at which
+// scheduleArrival returns when an IP packet of size bytes arrives, or false if it is lost. It advances free, the time at which
 // the sender's line has sent all its packets.
-func (p Path) schedule(size int, now time.Time, free *time.Time) (time.Time, bool) {
+func (p Path) scheduleArrival(size int, now time.Time, free *time.Time) (time.Time, bool) {
 	if p.MTU > 0 && size > p.MTU || rand.IntN(100) < p.Loss {
 		return time.Time{}, false
 	}
 	if p.Mbit > 0 {
 		wait := max(free.Sub(now), 0)
-		if wait > cmp.Or(p.Queue, defaultQueue) {
+		if wait > cmp.Or(p.Queue, defaultMaxQueueDelay) {
 			return time.Time{}, false
 		}
 		now = now.Add(wait + time.Duration(8*size)*time.Microsecond/time.Duration(p.Mbit))
@@ -48,29 +48,29 @@ func (p Path) schedule(size int, now time.Time, free *time.Time) (time.Time, boo
 	return now.Add((p.RoundTrip - p.Jitter + rand.N(2*p.Jitter+1)) / 2), true
 }
 
-// Offsets in an Ethernet frame. The hardware address of node N is 02:20:00:00:00:N. The switch diverts a frame to the
-// wire by changing the second byte of its destination.
+// Offsets in an Ethernet frame. The hardware address of node N is 02:20:00:00:00:N. The switch diverts a frame to the network emulator by changing
+// the second byte of its destination.
 const (
-	frameMark   = 1
-	frameTo     = 5
-	frameFrom   = 11
-	frameHeader = 14
+	frameMarkOffset       = 1
+	frameDestNodeOffset   = 5
+	frameSourceNodeOffset = 11
+	ethernetHeaderBytes   = 14
 
-	markDirect   = 0x20
-	markDiverted = 0x21
+	frameMarkDirect   = 0x20
+	frameMarkDiverted = 0x21
 )
 
-// framesInFlight is how many frames one direction of a path holds.
-const framesInFlight = 8192
+// maxFramesInFlight is how many frames one direction of a path holds.
+const maxFramesInFlight = 8192
 
-// wire is a port of the switch that returns frames late, or never. It does the work of netem, which not every kernel has.
-// It is a TAP device without offloads, so the kernel cuts batches into the packets that a real network would see.
-type wire struct {
+// networkEmulator is a port of the switch that delays or drops frames, like netem, which not every kernel has. It is a TAP device without offloads,
+// so the kernel cuts batches into the packets that a real network would see.
+type networkEmulator struct {
 	tap     *os.File
 	running sync.WaitGroup
 
 	mu    sync.Mutex
-	paths map[[2]int]Path // from, to
+	paths map[[2]int]Path // keyed by the numbers of the sending and the receiving node
 }
 
 type delayedFrame struct {
@@ -78,8 +78,8 @@ type delayedFrame struct {
 	due   time.Time
 }
 
-func newWire(sw *host) (*wire, error) {
-	w := &wire{}
+func newNetworkEmulator(sw *host) (*networkEmulator, error) {
+	w := &networkEmulator{}
 	err := inside(sw.pid, []space{spaceNet}, func() (err error) {
 		w.tap, err = openTAP("wire")
 		return err
@@ -90,12 +90,12 @@ func newWire(sw *host) (*wire, error) {
 	err = sw.batch(fmt.Sprintf(`link set wire master br0 txqueuelen %d
 link set wire type bridge_slave learning off
 link set wire up
-`, framesInFlight))
+`, maxFramesInFlight))
 	if err != nil {
 		w.close()
 		return nil, err
 	}
-	w.running.Go(w.receive)
+	w.running.Go(w.receiveFrames)
 	return w, nil
 }
 
@@ -118,46 +118,46 @@ func openTAP(name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-func (w *wire) setPaths(paths map[[2]int]Path) {
+func (w *networkEmulator) setPaths(paths map[[2]int]Path) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.paths = paths
 }
 
-func (w *wire) path(pair [2]int) Path {
+func (w *networkEmulator) pathBetween(pair [2]int) Path {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.paths[pair]
 }
 
-// receive sorts frames into one queue for each direction of each path, until the device is closed.
-func (w *wire) receive() {
+// receiveFrames sorts frames into one queue for each direction of each path, until the device is closed.
+func (w *networkEmulator) receiveFrames() {
 	queues := map[[2]int]chan delayedFrame{}
 	defer func() {
 		for _, queue := range queues {
 			close(queue)
 		}
 	}()
-	var free [256]time.Time // by sender
+	var free [256]time.Time // by sending node: when its line has sent all queued packets
 	frame := make([]byte, 1<<16)
 	for {
 		size, err := w.tap.Read(frame)
 		if err != nil {
 			return
 		}
-		if size < frameHeader || frame[frameMark] != markDiverted {
-			continue // flooded to all ports
+		if size < ethernetHeaderBytes || frame[frameMarkOffset] != frameMarkDiverted {
+			continue // not a diverted frame: the switch has flooded it to all ports
 		}
-		frame[frameMark] = markDirect
-		pair := [2]int{int(frame[frameFrom]), int(frame[frameTo])}
-		due, arrives := w.path(pair).schedule(size-frameHeader, time.Now(), &free[pair[0]])
+		frame[frameMarkOffset] = frameMarkDirect
+		pair := [2]int{int(frame[frameSourceNodeOffset]), int(frame[frameDestNodeOffset])}
+		due, arrives := w.pathBetween(pair).scheduleArrival(size-ethernetHeaderBytes, time.Now(), &free[pair[0]])
 		if !arrives {
 			continue
 		}
 		if queues[pair] == nil {
-			queue := make(chan delayedFrame, framesInFlight)
+			queue := make(chan delayedFrame, maxFramesInFlight)
 			queues[pair] = queue
-			w.running.Go(func() { w.deliver(queue) })
+			w.running.Go(func() { w.deliverFrames(queue) })
 		}
 		select {
 		case queues[pair] <- delayedFrame{slices.Clone(frame[:size]), due}:
@@ -166,14 +166,14 @@ func (w *wire) receive() {
 	}
 }
 
-func (w *wire) deliver(queue <-chan delayedFrame) {
+func (w *networkEmulator) deliverFrames(queue <-chan delayedFrame) {
 	for f := range queue {
 		time.Sleep(time.Until(f.due))
 		_, _ = w.tap.Write(f.bytes) // fails once the device is closed
 	}
 }
 
-func (w *wire) close() {
+func (w *networkEmulator) close() {
 	w.tap.Close()
 	w.running.Wait()
 }

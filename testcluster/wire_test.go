@@ -16,7 +16,7 @@ func TestPathSchedule(t *testing.T) {
 	send := func(p Path, size int) (took []time.Duration) {
 		var free time.Time
 		for range 1000 {
-			if due, ok := p.schedule(size, now, &free); ok {
+			if due, ok := p.scheduleArrival(size, now, &free); ok {
 				took = append(took, due.Sub(now))
 			}
 		}

@@ -189,7 +189,7 @@ func (a *address) look(pause time.Duration) {
 	if a.closed {
 		return
 	}
-	a.refuseAll(func(c held) bool { return !a.admitsClient(clientArrivalOf(c)) })
+	a.refuseAll(func(c held) bool { return !a.admitsClient(clientConnInfoOf(c)) })
 	unsettled := a.find()
 	if len(a.leading) == 0 && len(a.held)+a.asking > 0 {
 		a.wakeOne()
@@ -286,7 +286,7 @@ func (a *address) routeTo(target Target) (r route, ok bool) {
 	if r.Target = target; a.door.path != "" { // the keeper has made its socket
 		return r, true
 	}
-	a.withSockets(target, func(s *sockets, at netip.AddrPort) {
+	a.withTargetSockets(target, func(s *sockets, at netip.AddrPort) {
 		r.socket, ok = s.listener(at)
 		r.contained = s != a.t.sockets
 	})

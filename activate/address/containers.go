@@ -21,15 +21,15 @@ type Gateway interface {
 // containerTarget is a running instance with its own network namespace. Its instance ports are only labels for the ports inside the container.
 type containerTarget struct {
 	Gateway
-	inside  map[int]uint16 // the port inside the container, by instance port
-	sockets sockets
+	containerPorts map[int]uint16 // the port inside the container, by instance port
+	sockets        sockets
 }
 
-// AddContainer registers that the run with the given id is a container, which is reached through g at the ports that its program listens on.
+// AddContainer registers the program run with the given id as a container, whose ports are reached through the gateway g.
 func (t *Table) AddContainer(id string, g Gateway, ports []Own) {
-	c := &containerTarget{Gateway: g, inside: map[int]uint16{}}
+	c := &containerTarget{Gateway: g, containerPorts: map[int]uint16{}}
 	for _, p := range ports {
-		c.inside[p.Gets] = uint16(p.Says)
+		c.containerPorts[p.Gets] = uint16(p.Says)
 	}
 	t.containers.Store(id, c)
 }
@@ -48,22 +48,22 @@ func (t *Table) containerByID(id string) *containerTarget {
 	return c
 }
 
-// withSockets calls f with the socket list of the target's network namespace, and the target's address in that namespace.
-func (a *address) withSockets(to Target, f func(*sockets, netip.AddrPort)) {
+// withTargetSockets calls f with the socket list of the target's network namespace, and the target's address in that namespace.
+func (a *address) withTargetSockets(to Target, f func(*sockets, netip.AddrPort)) {
 	c := a.t.containerByID(to.ID)
 	if c == nil {
 		f(a.t.sockets, a.behind(to.Port))
 		return
 	}
 	c.sockets.files.Store(a.t.sockets.files.Load())
-	c.Inside(func() { f(&c.sockets, netip.AddrPortFrom(routing.ContainerAddress, c.inside[to.Port])) })
-	if a.t.containerByID(to.ID) != c { // the container was removed meanwhile, and f may have reopened what RemoveContainer closed
+	c.Inside(func() { f(&c.sockets, netip.AddrPortFrom(routing.ContainerAddress, c.containerPorts[to.Port])) })
+	if a.t.containerByID(to.ID) != c { // the container was removed meanwhile, and f may have reopened the socket list that RemoveContainer closed
 		c.sockets.close()
 	}
 }
 
 func (a *address) listensOnUDP(to Target) (ok bool) {
-	a.withSockets(to, func(s *sockets, at netip.AddrPort) { ok = s.receiver(at) })
+	a.withTargetSockets(to, func(s *sockets, at netip.AddrPort) { ok = s.receiver(at) })
 	return ok
 }
 
@@ -72,7 +72,7 @@ func (a *address) dialUDP(ctx context.Context, client netip.Addr, to Target) (*n
 	if c == nil {
 		return net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(a.behind(to.Port)))
 	}
-	conn, err := c.Dial(ctx, true, client, c.inside[to.Port])
+	conn, err := c.Dial(ctx, true, client, c.containerPorts[to.Port])
 	udp, _ := conn.(*net.UDPConn)
 	return udp, err
 }

@@ -167,7 +167,7 @@ func (f *flow) send(b []byte) {
 
 // attend finds an instance for a flow, and relays its replies until the flow ends.
 func (d *datagrams) attend(ctx context.Context, f *flow) {
-	to := d.connect(ctx, clientArrival{from: f.client.Addr(), at: d.at})
+	to := d.connect(ctx, clientConnInfo{from: f.client.Addr(), at: d.at})
 	if to == nil {
 		return
 	}
@@ -215,13 +215,13 @@ func (f *flow) end(answered bool) time.Time {
 }
 
 // connect waits for a target that has a UDP socket. It returns nil after a timeout, or if the service uses no UDP.
-func (d *datagrams) connect(ctx context.Context, client clientArrival) *net.UDPConn {
+func (d *datagrams) connect(ctx context.Context, client clientConnInfo) *net.UDPConn {
 	began := time.Now()
 	asks := false
 	for pause := firstLook; ; pause = min(2*pause, datagramLook) {
 		target, hold := d.a.datagramTarget(client)
 		if target.ID != "" {
-			c, err := d.a.dialUDP(ctx, client.sourceForContainer(), target)
+			c, err := d.a.dialUDP(ctx, client.clientIPForContainer(), target)
 			if err == nil {
 				return c
 			}
@@ -252,7 +252,7 @@ func (a *address) ask(more int) {
 }
 
 // datagramTarget returns a target that is alive and has a UDP socket, or else how long to wait for one.
-func (a *address) datagramTarget(client clientArrival) (to Target, hold time.Duration) {
+func (a *address) datagramTarget(client clientConnInfo) (to Target, hold time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !a.admitsClient(client) {

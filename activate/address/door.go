@@ -127,7 +127,7 @@ func (t *Table) arrange(a *address, to route) (at []netip.AddrPort) {
 		for _, host := range localAddresses() {
 			reached, ok := t.sockets.listener(netip.AddrPortFrom(host, uint16(to.Port)))
 			ok = to.contained || ok && (reached.cookie == to.socket.cookie || reached.cookie == to.twin.cookie)
-			published := a.admitsClient(clientArrival{at: state.Endpoint{Address: host}})
+			published := a.admitsClient(clientConnInfo{at: state.Endpoint{Address: host}})
 			if ok && published && host != a.door.at.Addr() && !t.sides.given[host] {
 				wanted[netip.AddrPortFrom(host, a.door.at.Port())] = true
 			}

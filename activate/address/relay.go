@@ -62,7 +62,7 @@ func (a *address) dial(ctx context.Context, c held, in *containerTarget, port in
 	}
 	return splice.DialNear(ctx, func(ctx context.Context) (net.Conn, error) {
 		if in != nil {
-			return in.Dial(ctx, false, clientArrivalOf(c).sourceForContainer(), in.inside[port])
+			return in.Dial(ctx, false, clientConnInfoOf(c).clientIPForContainer(), in.containerPorts[port])
 		}
 		dialer := net.Dialer{KeepAlive: -1} // the instance is on this machine
 		return dialer.DialContext(ctx, "tcp", a.behind(port).String())

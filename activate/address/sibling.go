@@ -33,14 +33,14 @@ func (t *Table) DialFor(ctx context.Context, name string, index int, visitor net
 	}
 	ctx, cancel := context.WithTimeout(ctx, siblingDialTimeout)
 	defer cancel()
-	from := a.door.at.Addr() // the same source address that the proxy's own connections use
+	from := a.door.at.Addr() // use the same source IP address as the node's proxy does
 	client := from
 	if visitor.IsValid() {
-		client = clientArrival{from: visitor}.sourceForContainer()
+		client = clientConnInfo{from: visitor}.clientIPForContainer()
 	}
 	return splice.DialNear(ctx, func(ctx context.Context) (net.Conn, error) {
 		if in := t.containerByID(to.ID); in != nil {
-			return in.Dial(ctx, false, client, in.inside[to.Port])
+			return in.Dial(ctx, false, client, in.containerPorts[to.Port])
 		}
 		dialer := net.Dialer{KeepAlive: -1}
 		if from.IsLoopback() { // the kernel would choose 127.0.0.1 as the source, which servers may trust

@@ -133,7 +133,7 @@ func (t *Table) lead(a *address, to []route) error {
 	switch {
 	case slices.ContainsFunc(to, func(r route) bool { return r.contained }):
 		err = errors.New("Isonomia copies the port's traffic in user space, because the instance is a container")
-	case !a.admitsClient(clientArrival{at: state.Endpoint{Address: a.door.at.Addr()}}): // the kernel would admit everybody
+	case !a.admitsClient(clientConnInfo{at: state.Endpoint{Address: a.door.at.Addr()}}): // the kernel would admit everybody
 		err = errors.New("the port is not published on the node's host address")
 	default:
 		err = t.kernel.lead(at, to, t.starts)

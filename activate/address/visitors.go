@@ -11,27 +11,27 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-type clientArrival struct {
+type clientConnInfo struct {
 	from netip.Addr
 	at   state.Endpoint
 	conn stream // nil for datagrams
 }
 
-// clientArrivalOf describes the client of a connection. A client on a Unix socket counts as local.
-func clientArrivalOf(c stream) clientArrival {
+// clientConnInfoOf describes the client of a connection. A client on a Unix socket counts as local.
+func clientConnInfoOf(c stream) clientConnInfo {
 	from, _ := c.RemoteAddr().(*net.TCPAddr)
 	at, _ := c.LocalAddr().(*net.TCPAddr)
-	return clientArrival{from.AddrPort().Addr().Unmap(), state.Endpoint{Address: at.AddrPort().Addr().Unmap()}, c}
+	return clientConnInfo{from.AddrPort().Addr().Unmap(), state.Endpoint{Address: at.AddrPort().Addr().Unmap()}, c}
 }
 
 // isLocal reports whether the client is on this machine. Services and the ingress count as local, because they come through the proxy.
-func (v clientArrival) isLocal() bool {
+func (v clientConnInfo) isLocal() bool {
 	return v.from == v.at.Address || v.from.IsLoopback() || v.at.Address.IsLoopback() || v.conn != nil && v.cameOverLoopback()
 }
 
 // cameOverLoopback recognises a connection from the proxy, although the BPF hooks show the client node's address as its peer. The route to the real
 // peer has the loopback MTU, which no network has.
-func (v clientArrival) cameOverLoopback() bool {
+func (v clientConnInfo) cameOverLoopback() bool {
 	const loopbackMTU = 1<<16 - 1
 	level, option, mtu := unix.IPPROTO_IPV6, unix.IPV6_MTU, 0
 	if v.at.Address.Is4() {
@@ -43,9 +43,9 @@ func (v clientArrival) cameOverLoopback() bool {
 	return mtu >= loopbackMTU
 }
 
-// sourceForContainer returns the client address that a container sees. Containers have only IPv4, and programs trust private addresses, so each IPv6
+// clientIPForContainer returns the client address that a container sees. Containers have only IPv4, and programs trust private addresses, so each IPv6
 // /64 is hashed into the reserved range 248.0.0.0/6, next to the virtual addresses.
-func (v clientArrival) sourceForContainer() netip.Addr {
+func (v clientConnInfo) clientIPForContainer() netip.Addr {
 	if v.from.Is4() || v.isLocal() {
 		return v.from
 	}
@@ -54,8 +54,8 @@ func (v clientArrival) sourceForContainer() netip.Addr {
 	return netip.AddrFrom4([4]byte{248 | sum[0]&3, sum[1], sum[2], sum[3]})
 }
 
-// publication returns at which IP addresses the port is published, according to the first target that takes the protocol (TCP, or UDP if udp is set).
-func (s Spec) publication(udp bool) state.Publication {
+// publishedAddresses returns at which IP addresses the port is published, according to the first target that takes the protocol (TCP, or UDP if udp is set).
+func (s Spec) publishedAddresses(udp bool) state.Publication {
 	protocol := state.TCP
 	if udp {
 		protocol = state.UDP
@@ -70,8 +70,8 @@ func (s Spec) publication(udp bool) state.Publication {
 
 // admitsClient reports whether a client may use the port. The machine's own IP addresses are admitted, because it connects to its secondary addresses
 // from the primary one. The caller must hold a.mu.
-func (a *address) admitsClient(v clientArrival) bool {
-	p := a.spec.publication(v.at.UDP)
+func (a *address) admitsClient(v clientConnInfo) bool {
+	p := a.spec.publishedAddresses(v.at.UDP)
 	return p == "" || p.Has(v.at) || v.isLocal() || slices.Contains(a.machine, v.from)
 }
 
@@ -81,13 +81,13 @@ func (a *address) updateUDPListeners() {
 	if len(a.spec.Targets) == 0 || a.closed || a.door.at.Addr().IsLoopback() {
 		return
 	}
-	if a.spec.publication(false) != "" || a.spec.publication(true) != "" {
+	if a.spec.publishedAddresses(false) != "" || a.spec.publishedAddresses(true) != "" {
 		a.machine = localAddresses()
 	}
 	if !slices.ContainsFunc(a.spec.Targets, func(t Target) bool { return t.takes(state.UDP) }) {
 		return
 	}
-	p := a.spec.publication(true)
+	p := a.spec.publishedAddresses(true)
 	for host, d := range a.udp {
 		if host != a.door.at.Addr() && !p.Has(state.Endpoint{Address: host, UDP: true}) {
 			d.close()

@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/cgroup"
 )
 
-// AvailableMemory returns how many bytes this process could get at most: what the machine has available, within the
-// limits of its control groups. What cannot be read sets no bound.
+// AvailableMemory returns the most bytes that this process could allocate: the machine's available memory, capped by its cgroups' limits. A limit
+// that cannot be read is ignored.
 func AvailableMemory() int64 {
 	available := int64(math.MaxInt64)
 	if kib, ok := readNumberAfterLabel("/proc/meminfo", "MemAvailable:"); ok {

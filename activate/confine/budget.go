@@ -22,24 +22,24 @@ import (
 // running service has to move for an upgrade or a downgrade.
 type Budget struct {
 	tree             *Tree
-	services, chores memoryGroup
+	services, chores memoryCgroup
 	machine          capacity.Groups
 	found            map[string]int64 // the memory protections before Protect changed them, by file path
 }
 
 // OpenBudget enables memory accounting for all later starts, and returns the Budget. It returns nil without root or the memory controller.
 func (t *Tree) OpenBudget() *Budget {
-	services := memoryGroupOf(t.Root, t.holds, t.old)
+	services := memoryCgroupOf(t.Root, t.holds, t.old)
 	if services.dir == "" || os.Geteuid() != 0 {
 		return nil
 	}
 	t.budgeted = true
-	b := &Budget{tree: t, services: services, chores: memoryGroup{services.dir + taskGroupsSuffix, services.version1}, found: map[string]int64{}}
-	for dir := filepath.Dir(services.dir); isGroup(dir); dir = filepath.Dir(dir) {
+	b := &Budget{tree: t, services: services, chores: memoryCgroup{services.dir + taskCgroupsSuffix, services.version1}, found: map[string]int64{}}
+	for dir := filepath.Dir(services.dir); isCgroupDir(dir); dir = filepath.Dir(dir) {
 		b.machine = append(b.machine, dir)
 	}
 	if t.Root != "" { // if any of this fails, background tasks stay in the agent's cgroup
-		_ = os.Mkdir(t.Root+taskGroupsSuffix, 0o755)
+		_ = os.Mkdir(t.Root+taskCgroupsSuffix, 0o755)
 	}
 	_ = os.Mkdir(b.chores.dir, 0o755)
 	if !services.version1 {
@@ -49,25 +49,25 @@ func (t *Tree) OpenBudget() *Budget {
 }
 
 // Services returns the total memory use of all services.
-func (b *Budget) Services() shortage.Use { return b.services.use() }
+func (b *Budget) Services() shortage.Use { return b.services.readUsage() }
 
 // Machine returns the kernel's memory figures for the machine. Inside a container, they are the container's.
 func (b *Budget) Machine() shortage.Machine {
 	var buf [2048]byte
 	info := procfile.Read(buf[:], "/proc/meminfo")
 	limit := b.machine.Memory()
-	m := shortage.Machine{Size: int64(limit.Amount), Swap: sumFields(info, "SwapTotal:") << 10, Services: b.services.use(), Chores: b.chores.use()}
+	m := shortage.Machine{Size: int64(limit.Amount), Swap: sumStatFields(info, "SwapTotal:") << 10, Services: b.services.readUsage(), Chores: b.chores.readUsage()}
 	if limit.Group == "" { // MemAvailable would count a tenth of a small machine as used
-		watermark := readNumber("/proc/sys/vm/min_free_kbytes") * 3 / 2 // the kernel evicts until so much is free
-		free := sumFields(info, "MemFree:", "Active(file):", "Inactive(file):", "SReclaimable:") - watermark
-		m.All = shortage.Use{Resident: m.Size - free<<10, Swapped: m.Swap - sumFields(info, "SwapFree:", "SwapCached:")<<10}
-		m.Kernel = max(m.All.Resident-sumFields(info, "Active(anon):", "Inactive(anon):", "Unevictable:")<<10, 0)
+		watermark := readNumberFile("/proc/sys/vm/min_free_kbytes") * 3 / 2 // the kernel evicts pages until this many KiB are free
+		free := sumStatFields(info, "MemFree:", "Active(file):", "Inactive(file):", "SReclaimable:") - watermark
+		m.All = shortage.Use{Resident: m.Size - free<<10, Swapped: m.Swap - sumStatFields(info, "SwapFree:", "SwapCached:")<<10}
+		m.Kernel = max(m.All.Resident-sumStatFields(info, "Active(anon):", "Inactive(anon):", "Unevictable:")<<10, 0)
 	} else {
-		container := memoryGroup{limit.Group, b.services.version1}
-		m.All = container.use()
+		container := memoryCgroup{limit.Group, b.services.version1}
+		m.All = container.readUsage()
 		m.Swap = container.swapLimit(m.Swap, m.Size)
 	}
-	if m.Swap > 0 && readNumber("/proc/sys/vm/swappiness") == 0 { // then only the whole machine's shortage makes the kernel swap
+	if m.Swap > 0 && readNumberFile("/proc/sys/vm/swappiness") == 0 { // in this case the kernel swaps only when the whole machine is short of memory
 		m.Unswappable = m.Size
 	}
 	return m
@@ -78,22 +78,22 @@ func (b *Budget) SetCeiling(bytes int64) error { return b.services.setLimit(byte
 
 // LimitChores sets the memory limit for all background tasks together, and kills them if they use more.
 func (b *Budget) LimitChores(bytes int64) {
-	if err := b.chores.setLimit(bytes); errors.Is(err, unix.EBUSY) && b.chores.use().Resident > bytes { // only cgroup v1 gets here; v2 kills by itself
+	if err := b.chores.setLimit(bytes); errors.Is(err, unix.EBUSY) && b.chores.readUsage().Resident > bytes { // only cgroup v1 gets here; v2 kills by itself
 		b.EndChores()
 	}
 }
 
 // EndChores kills all background tasks, and marks them as killed for lack of memory.
 func (b *Budget) EndChores() {
-	for _, dir := range backgroundTaskGroups(b.tree.Root) {
-		_ = os.Mkdir(filepath.Join(dir, killedMarkerGroup), 0o755)
+	for _, dir := range backgroundTaskCgroups(b.tree.Root) {
+		_ = os.Mkdir(filepath.Join(dir, oomKilledMarkerCgroup), 0o755)
 		(&Group{dir: dir}).Kill()
 	}
 }
 
 // ChoreWaits returns the memory stall and page fault counters of all background tasks.
 func (b *Budget) ChoreWaits() shortage.Waits {
-	stall, _ := cgroup.Stall(b.tree.Root+taskGroupsSuffix, "memory", cgroup.Some)
+	stall, _ := cgroup.Stall(b.tree.Root+taskCgroupsSuffix, "memory", cgroup.Some)
 	return shortage.Waits{Stalled: stall, MajorFaults: b.chores.majorFaults()}
 }
 
@@ -105,13 +105,13 @@ func (b *Budget) Protect(m shortage.Machine, services int64) {
 	}
 	wanted := map[string]int64{}
 	claim := func(dir, file string, bytes int64) {
-		for ; isGroup(filepath.Dir(dir)); dir = filepath.Dir(dir) {
+		for ; isCgroupDir(filepath.Dir(dir)); dir = filepath.Dir(dir) {
 			wanted[filepath.Join(dir, file)] += bytes
 		}
 	}
-	agent := memoryGroup{dir: b.tree.Born}
-	keeper := memoryGroup{dir: filepath.Join(b.tree.Root, "keeper")}
-	ofAgent, ofKeeper := m.OwnProtection(agent.use(), keeper.use())
+	agent := memoryCgroup{dir: b.tree.Born}
+	keeper := memoryCgroup{dir: filepath.Join(b.tree.Root, "keeper")}
+	ofAgent, ofKeeper := m.OwnProtection(agent.readUsage(), keeper.readUsage())
 	claim(agent.dir, "memory.min", ofAgent)
 	claim(keeper.dir, "memory.min", ofKeeper)
 	claim(b.tree.Root, "memory.low", services)
@@ -143,11 +143,11 @@ func (g *Group) Protect(bytes int64) {
 
 // Use returns the memory that killing the group would free, and an upper bound of its peak use. Zero means unknown.
 func (g *Group) Use() (now, peak int64) {
-	m := g.memory()
+	m := g.memoryController()
 	if m.dir == "" {
 		return 0, 0
 	}
-	return m.use().Total(), readNumber(m.file("memory.peak", "memory.max_usage_in_bytes")) + readNumber(m.dir+"/memory.swap.peak")
+	return m.readUsage().Total(), readNumberFile(m.pathForCgroupVersion("memory.peak", "memory.max_usage_in_bytes")) + readNumberFile(m.dir+"/memory.swap.peak")
 }
 
 // MemoryWaits returns the group's memory stall counters, and whether it is at its own limit, which would explain them.
@@ -155,69 +155,69 @@ func (g *Group) MemoryWaits() (w shortage.Waits, atLimit bool) {
 	if g.HoldsFamily() {
 		w.Stalled, _ = cgroup.Stall(g.dir, "memory", cgroup.Some)
 	}
-	w.MajorFaults = g.memory().majorFaults()
+	w.MajorFaults = g.memoryController().majorFaults()
 	return w, g.isAtMemoryLimit()
 }
 
 // isAtMemoryLimit reports whether the group uses at least 90% of its memory limit, including the page cache.
 func (g *Group) isAtMemoryLimit() bool {
-	return g.limits.Memory > 0 && readNumber(g.memory().file("memory.current", "memory.usage_in_bytes")) >= g.limits.Memory/10*9
+	return g.limits.Memory > 0 && readNumberFile(g.memoryController().pathForCgroupVersion("memory.current", "memory.usage_in_bytes")) >= g.limits.Memory/10*9
 }
 
 // Score returns the oom_score_adj of this process.
-func Score() int { return int(readNumber("/proc/self/oom_score_adj")) }
+func Score() int { return int(readNumberFile("/proc/self/oom_score_adj")) }
 
 // SetScore sets the oom_score_adj of a process, if it lives and the kernel allows that.
 func SetScore(pid, score int) {
 	_ = set("/proc/"+strconv.Itoa(pid)+"/oom_score_adj", strconv.Itoa(score))
 }
 
-// memoryGroup is a control group with the memory controller; dir is "" if there is none.
-type memoryGroup struct {
+// memoryCgroup is a control group with the memory controller; dir is "" if there is none.
+type memoryCgroup struct {
 	dir      string
 	version1 bool
 }
 
-func memoryGroupOf(dir string, holds []string, old map[string]string) memoryGroup {
+func memoryCgroupOf(dir string, holds []string, old map[string]string) memoryCgroup {
 	if slices.Contains(holds, "memory") {
-		return memoryGroup{dir: dir}
+		return memoryCgroup{dir: dir}
 	}
-	return memoryGroup{dir: old["memory"], version1: true}
+	return memoryCgroup{dir: old["memory"], version1: true}
 }
 
-func (g *Group) memory() memoryGroup { return memoryGroupOf(g.dir, g.holds, g.old) }
+func (g *Group) memoryController() memoryCgroup { return memoryCgroupOf(g.dir, g.holds, g.old) }
 
-func (m memoryGroup) file(inVersion2, inVersion1 string) string {
+func (m memoryCgroup) pathForCgroupVersion(inVersion2, inVersion1 string) string {
 	if m.version1 {
 		return m.dir + "/" + inVersion1
 	}
 	return m.dir + "/" + inVersion2
 }
 
-func (m memoryGroup) setLimit(bytes int64) error {
-	return set(m.file("memory.max", "memory.limit_in_bytes"), text(bytes))
+func (m memoryCgroup) setLimit(bytes int64) error {
+	return set(m.pathForCgroupVersion("memory.max", "memory.limit_in_bytes"), text(bytes))
 }
 
-func (m memoryGroup) use() shortage.Use {
+func (m memoryCgroup) readUsage() shortage.Use {
 	var buf [4096]byte
 	stat := procfile.Read(buf[:], m.dir+"/memory.stat")
 	if m.version1 {
-		return shortage.Use{Resident: sumFields(stat, "total_rss", "total_shmem"), Swapped: sumFields(stat, "total_swap")}
+		return shortage.Use{Resident: sumStatFields(stat, "total_rss", "total_shmem"), Swapped: sumStatFields(stat, "total_swap")}
 	}
-	kernel := cmp.Or(sumFields(stat, "kernel"), sumFields(stat, "slab", "pagetables", "kernel_stack")) - sumFields(stat, "slab_reclaimable") // the field "kernel" exists since Linux 5.18
-	return shortage.Use{Resident: sumFields(stat, "active_anon", "inactive_anon", "unevictable", "sock") + kernel,
-		Swapped: max(readNumber(m.dir+"/memory.swap.current")-sumFields(stat, "swapcached"), 0)}
+	kernel := cmp.Or(sumStatFields(stat, "kernel"), sumStatFields(stat, "slab", "pagetables", "kernel_stack")) - sumStatFields(stat, "slab_reclaimable") // the field "kernel" exists since Linux 5.18
+	return shortage.Use{Resident: sumStatFields(stat, "active_anon", "inactive_anon", "unevictable", "sock") + kernel,
+		Swapped: max(readNumberFile(m.dir+"/memory.swap.current")-sumStatFields(stat, "swapcached"), 0)}
 }
 
-func (m memoryGroup) majorFaults() int64 {
+func (m memoryCgroup) majorFaults() int64 {
 	var buf [4096]byte
 	stat := procfile.Read(buf[:], m.dir+"/memory.stat")
-	return cmp.Or(sumFields(stat, "total_pgmajfault"), sumFields(stat, "pgmajfault"))
+	return cmp.Or(sumStatFields(stat, "total_pgmajfault"), sumStatFields(stat, "pgmajfault"))
 }
 
 // swapLimit returns how much of the machine's swap a group with that limit may use.
-func (m memoryGroup) swapLimit(swap, limit int64) int64 {
-	most, limited := procfile.Number(m.file("memory.swap.max", "memory.memsw.limit_in_bytes"))
+func (m memoryCgroup) swapLimit(swap, limit int64) int64 {
+	most, limited := procfile.Number(m.pathForCgroupVersion("memory.swap.max", "memory.memsw.limit_in_bytes"))
 	switch {
 	case !limited:
 		return swap
@@ -227,13 +227,13 @@ func (m memoryGroup) swapLimit(swap, limit int64) int64 {
 	return min(swap, most)
 }
 
-// readNumber returns the number in a file, or 0 if there is none.
-func readNumber(path string) int64 {
+// readNumberFile returns the number in a file, or 0 if there is none.
+func readNumberFile(path string) int64 {
 	n, _ := procfile.Number(path)
 	return n
 }
 
-func sumFields(text []byte, names ...string) (total int64) {
+func sumStatFields(text []byte, names ...string) (total int64) {
 	for _, name := range names {
 		n, _ := procfile.Figure(text, name)
 		total += n

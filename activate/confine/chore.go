@@ -19,10 +19,10 @@ import (
 
 // The cgroups of background tasks are siblings of the keeper's root, because the services' network rules apply to everything below it.
 const (
-	taskGroupsSuffix  = ".chores"
-	taskGroupPrefix   = "c-"
-	taskLeafGroup     = "main"  // leaf cgroup for the processes, so that a drill's keeper can enable controllers in the parent
-	killedMarkerGroup = "ended" // an empty cgroup that tells the agent that the keeper has killed the task for lack of memory
+	taskCgroupsSuffix     = ".chores"
+	taskCgroupPrefix      = "c-"
+	taskLeafCgroup        = "main"  // leaf cgroup for the processes, so that a drill's keeper can enable controllers in the parent
+	oomKilledMarkerCgroup = "ended" // an empty cgroup that tells the agent that the keeper has killed the task for lack of memory
 )
 
 // ChoreScore is the oom_score_adj of background tasks: the kernel kills them before any service.
@@ -31,23 +31,23 @@ const ChoreScore = shortage.ChoreScore
 // Chore holds the cgroups of a background task (a build, verification or restore drill). A nil Chore leaves processes in the caller's cgroups.
 type Chore struct {
 	dir       string // the cgroup v2 directory
-	memory    memoryGroup
+	memory    memoryCgroup
 	shortages *oomNotifier // needed because cgroup v1 counts a kill only in the victim's cgroup, which a drill's keeper removes
 }
 
 // NewChore creates a background task's cgroups within the Budget of the keeper with these roots. It returns nil if there is no Budget.
 func NewChore(roots []string) *Chore {
 	c := &Chore{}
-	name := taskGroupPrefix + rand.Text()
+	name := taskCgroupPrefix + rand.Text()
 	for _, root := range roots {
-		dir := filepath.Join(root+taskGroupsSuffix, name)
+		dir := filepath.Join(root+taskCgroupsSuffix, name)
 		if os.Mkdir(dir, 0o755) != nil {
 			continue
 		}
 		if unix.Access(dir+"/cgroup.kill", unix.F_OK) == nil {
 			c.dir = dir
 		} else {
-			c.memory = memoryGroup{dir: dir, version1: true}
+			c.memory = memoryCgroup{dir: dir, version1: true}
 			c.shortages, _ = newOOMNotifier(dir)
 		}
 	}
@@ -64,23 +64,23 @@ func NewChore(roots []string) *Chore {
 // RemoveChores removes the empty cgroups of background tasks that a killed agent has left.
 func RemoveChores(roots []string) {
 	for _, root := range roots {
-		for _, dir := range backgroundTaskGroups(root) {
-			removeTree(dir)
+		for _, dir := range backgroundTaskCgroups(root) {
+			removeEmptyCgroups(dir)
 		}
 	}
 }
 
-func backgroundTaskGroups(root string) []string {
-	dirs, _ := filepath.Glob(filepath.Join(root+taskGroupsSuffix, taskGroupPrefix+"*"))
+func backgroundTaskCgroups(root string) []string {
+	dirs, _ := filepath.Glob(filepath.Join(root+taskCgroupsSuffix, taskCgroupPrefix+"*"))
 	return dirs
 }
 
-// removeTree removes a group and those below it, as far as they are empty.
-func removeTree(dir string) {
+// removeEmptyCgroups removes a cgroup and its descendants, except those that still have processes.
+func removeEmptyCgroups(dir string) {
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
 		if e.IsDir() {
-			removeTree(filepath.Join(dir, e.Name()))
+			removeEmptyCgroups(filepath.Join(dir, e.Name()))
 		}
 	}
 	_ = unix.Rmdir(dir)
@@ -92,7 +92,7 @@ func (c *Chore) Start(sys *syscall.SysProcAttr, start func() error) error {
 	if c == nil {
 		return start()
 	}
-	leaf := filepath.Join(c.dir, taskLeafGroup)
+	leaf := filepath.Join(c.dir, taskLeafCgroup)
 	if err := errors.Join(os.MkdirAll(leaf, 0o755), os.MkdirAll(c.memory.dir, 0o755)); err != nil { // a new keeper may have removed the empty cgroups
 		return err
 	}
@@ -130,7 +130,7 @@ func (c *Chore) SetWeight(weight int64) {
 // Usage returns the task's CPU time so far, and its current memory use.
 func (c *Chore) Usage() (cpu time.Duration, memory int64) {
 	cpu, _ = (&Group{dir: c.dir}).CPUTime()
-	return cpu, c.memory.use().Resident
+	return cpu, c.memory.readUsage().Resident
 }
 
 // DiskBytes returns the bytes that the task's processes have read from and written to disks.
@@ -141,25 +141,25 @@ func (c *Chore) DiskBytes() (sum int64) {
 				sum += procfile.DiskBytes("/proc/" + strconv.Itoa(pid))
 			}
 		}
-		return nil // a group may just have gone
+		return nil // a cgroup may just have been removed
 	})
 	return sum
 }
 
 // Peak returns the task's peak memory use, including the page cache, or 0 if it is unknown.
 func (c *Chore) Peak() int64 {
-	return readNumber(c.memory.file("memory.peak", "memory.max_usage_in_bytes"))
+	return readNumberFile(c.memory.pathForCgroupVersion("memory.peak", "memory.max_usage_in_bytes"))
 }
 
 // LackedMemory reports whether a process of the task was killed because the machine was short of memory, and not by a limit inside a drill.
 func (c *Chore) LackedMemory() bool {
-	kills := c.memory.kills()
-	return kills.Processes > 0 && kills.AtLimit == 0 || c.shortages.count() > 0 || isGroup(filepath.Join(c.dir, killedMarkerGroup))
+	kills := c.memory.readOOMKills()
+	return kills.Processes > 0 && kills.AtLimit == 0 || c.shortages.eventCount() > 0 || isCgroupDir(filepath.Join(c.dir, oomKilledMarkerCgroup))
 }
 
 // Close removes the task's cgroups.
 func (c *Chore) Close() {
 	c.shortages.close()
-	removeTree(c.dir)
-	removeTree(c.memory.dir)
+	removeEmptyCgroups(c.dir)
+	removeEmptyCgroups(c.memory.dir)
 }

@@ -24,7 +24,7 @@ type CommandGroup struct {
 
 // NewCommandGroup creates a cgroup below that of the background task, or below the agent's own if chore is nil.
 func NewCommandGroup(chore *Chore) (*CommandGroup, error) {
-	parent, err := commandsParent(chore)
+	parent, err := commandCgroupParent(chore)
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +33,7 @@ func NewCommandGroup(chore *Chore) (*CommandGroup, error) {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return nil, fmt.Errorf("make control group: %w", err)
 		}
-		if err := unix.Access(filepath.Join(dir, "cgroup.kill"), unix.F_OK); err != nil && isGroup(dir) {
+		if err := unix.Access(filepath.Join(dir, "cgroup.kill"), unix.F_OK); err != nil && isCgroupDir(dir) {
 			rmdir(dir)
 			return nil, errors.New("the kernel cannot kill a control group, which needs Linux 5.14")
 		}
@@ -45,7 +45,7 @@ func NewCommandGroup(chore *Chore) (*CommandGroup, error) {
 	return nil, fmt.Errorf("cannot lock a new control group in %s", parent)
 }
 
-func commandsParent(chore *Chore) (string, error) {
+func commandCgroupParent(chore *Chore) (string, error) {
 	if chore != nil {
 		return chore.dir, nil
 	}

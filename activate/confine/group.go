@@ -27,7 +27,7 @@ type Group struct {
 	counted bool              // its first process was forked into its pids group of version 1
 	alarm   *oomNotifier      // see OnOutOfMemory
 
-	shortages, shortagesAbove *oomNotifier // see countShortages
+	shortages, shortagesAbove *oomNotifier // see watchOOMEvents
 }
 
 // Group makes the group of a start, with its limits.
@@ -55,7 +55,7 @@ func (t *Tree) group(id string, l Limits, countsMemory bool) (*Group, error) {
 		g.Close()
 		return nil, err
 	}
-	g.countShortages()
+	g.watchOOMEvents()
 	return g, nil
 }
 
@@ -70,10 +70,10 @@ func (t *Tree) Find(id string, l Limits) (*Group, error) {
 			return &Group{dir: dir}, nil
 		}
 	}
-	if t.Root != "" && !isGroup(filepath.Join(t.Root, nameOf(id))) { // the program that began the start had no Root
+	if t.Root != "" && !isCgroupDir(filepath.Join(t.Root, nameOf(id))) { // the program that began the start had no Root
 		return (&Tree{old: t.old}).Find(id, l)
 	}
-	g, err := t.group(id, l, isGroup(filepath.Join(t.old["memory"], nameOf(id)))) // earlier releases made none without a limit
+	g, err := t.group(id, l, isCgroupDir(filepath.Join(t.old["memory"], nameOf(id)))) // earlier releases made none without a limit
 	if err == nil {
 		g.Born()
 	}

@@ -10,18 +10,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-type cgroupHome struct {
+type parentCgroup struct {
 	dir         string
 	controllers []string // the controllers that dir can enable for its children
 }
 
-// findHome returns the nearest cgroup, from own upwards, that can enable the most controllers, or own if none can. A machine may lack any controller:
-// Raspberry Pi OS boots without memory. findHome changes nothing, so the keeper, TryGroup and Held can all call it.
-func findHome(own string) cgroupHome {
-	best := cgroupHome{dir: own}
-	for dir := own; isGroup(dir); dir = filepath.Dir(dir) {
+// findParentCgroup returns the nearest cgroup, from own upwards, that can enable the most controllers, or own if none can. A machine may lack any controller:
+// Raspberry Pi OS boots without memory. findParentCgroup changes nothing, so the keeper, TryGroup and Held can all call it.
+func findParentCgroup(own string) parentCgroup {
+	best := parentCgroup{dir: own}
+	for dir := own; isCgroupDir(dir); dir = filepath.Dir(dir) {
 		if offered := availableControllers(dir); len(offered) > len(best.controllers) {
-			best = cgroupHome{dir, offered}
+			best = parentCgroup{dir, offered}
 		}
 	}
 	return best
@@ -29,7 +29,7 @@ func findHome(own string) cgroupHome {
 
 // availableControllers returns the controllers that a group could enable for its children, with the help of the groups above it.
 func availableControllers(dir string) []string {
-	if !isGroup(dir) || unix.Access(dir, unix.W_OK) != nil || !mayHaveControlledChildren(dir) {
+	if !isCgroupDir(dir) || unix.Access(dir, unix.W_OK) != nil || !mayHaveControlledChildren(dir) {
 		return nil
 	}
 	all := append(readControllers(dir, "cgroup.controllers"), availableControllers(filepath.Dir(dir))...)
@@ -47,8 +47,8 @@ func mayHaveControlledChildren(dir string) bool {
 	return err == nil && len(procs) == 0
 }
 
-// enable gives the home's controllers to its children, and returns those that the kernel has accepted.
-func (h cgroupHome) enable() []string {
+// enableControllers gives the home's controllers to its children, and returns those that the kernel has accepted.
+func (h parentCgroup) enableControllers() []string {
 	for _, c := range h.controllers {
 		enableController(h.dir, c)
 	}
@@ -60,13 +60,13 @@ func enableController(dir, controller string) {
 	if slices.Contains(enabledControllers(dir), controller) {
 		return
 	}
-	if above := filepath.Dir(dir); !slices.Contains(readControllers(dir, "cgroup.controllers"), controller) && isGroup(above) {
+	if above := filepath.Dir(dir); !slices.Contains(readControllers(dir, "cgroup.controllers"), controller) && isCgroupDir(above) {
 		enableController(above, controller)
 	}
 	_ = os.WriteFile(filepath.Join(dir, "cgroup.subtree_control"), []byte("+"+controller), 0)
 }
 
-// enabledControllers returns the controllers that a directory gives to its children, of those that hold limits.
+// enabledControllers returns the resource-limiting controllers that the cgroup at dir has enabled for its children.
 func enabledControllers(dir string) []string { return readControllers(dir, "cgroup.subtree_control") }
 
 func readControllers(dir, file string) []string {
@@ -74,7 +74,7 @@ func readControllers(dir, file string) []string {
 	return slices.DeleteFunc(strings.Fields(string(b)), func(c string) bool { return !slices.Contains(controllers, c) })
 }
 
-func isGroup(dir string) bool {
+func isCgroupDir(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, "cgroup.procs"))
 	return err == nil
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
-// fakeGroup is the files of a cgroup v2 that findHome reads.
+// fakeGroup is the files of a cgroup v2 that findParentCgroup reads.
 type fakeGroup struct {
 	controllers string
 	hasProcess  bool
@@ -57,7 +57,7 @@ func TestFindHome(t *testing.T) {
 			dirs = append(dirs, dir)
 			group.write(t, dir)
 		}
-		if got := findHome(dir); got.dir != dirs[c.home] || strings.Join(got.controllers, " ") != c.controllers {
+		if got := findParentCgroup(dir); got.dir != dirs[c.home] || strings.Join(got.controllers, " ") != c.controllers {
 			t.Errorf("%s: got %+v, want %s with %q", name, got, dirs[c.home], c.controllers)
 		}
 	}

@@ -21,29 +21,29 @@ type Kills struct {
 // KillsOfMachine returns how many processes the kernel has killed for lack of memory, in all groups.
 func KillsOfMachine() int64 {
 	stat, _ := os.ReadFile("/proc/vmstat")
-	return sumFields(stat, "oom_kill")
+	return sumStatFields(stat, "oom_kill")
 }
 
-func (m memoryGroup) kills() Kills {
+func (m memoryCgroup) readOOMKills() Kills {
 	if m.dir == "" {
 		return Kills{}
 	}
 	var buf [256]byte
-	events := procfile.Read(buf[:], m.file("memory.events", "memory.oom_control"))
-	return Kills{Processes: sumFields(events, "oom_kill"), AtLimit: sumFields(events, "oom")}
+	events := procfile.Read(buf[:], m.pathForCgroupVersion("memory.events", "memory.oom_control"))
+	return Kills{Processes: sumStatFields(events, "oom_kill"), AtLimit: sumStatFields(events, "oom")}
 }
 
 // Kills returns the group's OOM kill counters. It is not safe for concurrent use.
 func (g *Group) Kills() Kills {
-	kills := g.memory().kills()
+	kills := g.memoryController().readOOMKills()
 	if g.shortages != nil {
-		kills.AtLimit = g.shortages.count() - g.shortagesAbove.count()
+		kills.AtLimit = g.shortages.eventCount() - g.shortagesAbove.eventCount()
 	}
 	return kills
 }
 
 // OutOfMemory reports whether the kernel killed a process of the group for lack of memory.
-func (g *Group) OutOfMemory() bool { return g.memory().kills().Processes > 0 }
+func (g *Group) OutOfMemory() bool { return g.memoryController().readOOMKills().Processes > 0 }
 
 // oomNotifier receives the cgroup v1 events which say that a group, or one above it, is out of memory. A nil oomNotifier never fires.
 type oomNotifier struct {
@@ -68,8 +68,8 @@ func newOOMNotifier(dir string) (*oomNotifier, error) {
 	return &oomNotifier{events: os.NewFile(uintptr(fd), "alarm")}, nil
 }
 
-// count returns how many OOM events have occurred so far. It does not block.
-func (a *oomNotifier) count() int64 {
+// eventCount returns how many OOM events have occurred so far. It does not block.
+func (a *oomNotifier) eventCount() int64 {
 	if a == nil {
 		return 0
 	}
@@ -87,15 +87,15 @@ func (a *oomNotifier) close() {
 	}
 }
 
-// countShortages counts OOM events in the group and its parent, because cgroup v1 does not say whose limit has caused a kill.
-func (g *Group) countShortages() {
+// watchOOMEvents counts OOM events in the group and its parent, because cgroup v1 does not say whose limit has caused a kill.
+func (g *Group) watchOOMEvents() {
 	if dir := g.old["memory"]; dir != "" && g.limits.Memory > 0 {
 		g.shortages, _ = newOOMNotifier(dir) // on an error, kills are attributed to the machine's shortage
 		g.shortagesAbove, _ = newOOMNotifier(filepath.Dir(dir))
 	}
 }
 
-// oomKillDelay is how long after the alarm the kernel may take to kill a process.
+// oomKillDelay is how long after an out-of-memory event the kernel may take to kill a process.
 const oomKillDelay = time.Second
 
 // OnOutOfMemory calls f when the kernel has first killed a process of a group that has a limit, so that f can kill the
@@ -114,7 +114,7 @@ func (g *Group) OnOutOfMemory(f func()) (err error) {
 			if _, err := g.alarm.events.Read(count); err != nil {
 				return
 			}
-			// Groups above this one raise the alarm here, too. Then it concerns this one only if a process of it is killed.
+			// An out-of-memory event also fires for parent cgroups. Such an event concerns this cgroup only if one of its processes is killed.
 			for give := time.Now().Add(oomKillDelay); time.Now().Before(give); time.Sleep(5 * time.Millisecond) {
 				if g.OutOfMemory() {
 					f()

@@ -200,7 +200,7 @@ func (g *Group) rlimits(u *User) map[int]uint64 {
 func Held() []string {
 	names := []string{}
 	own, _ := Of("self")
-	has := findHome(own).controllers
+	has := findParentCgroup(own).controllers
 	for _, r := range cgroup.Limits {
 		old, err := cgroup.Locate("self", r.Controller)
 		if err == nil && unix.Access(old, unix.W_OK) == nil || slices.Contains(has, r.Controller) {

@@ -9,14 +9,14 @@ import (
 	"strings"
 )
 
-// kernelDirs must be real directories, because an image's symlinks can point anywhere, and both container runtimes and this package assume that these
+// kernelMountPoints must be real directories, because an image's symlinks can point anywhere, and both container runtimes and this package assume that these
 // paths are the file systems mounted there. runc 1.1 even writes to /dev by its path on the node.
 
-var kernelDirs = []string{"dev", "proc", "sys"}
+var kernelMountPoints = []string{"dev", "proc", "sys"}
 
-// coverKernelDirs makes /dev, /proc and /sys directories, whatever the image has under these names. Docker does the same.
-func (r Root) coverKernelDirs() error {
-	for _, name := range kernelDirs {
+// ensureKernelMountPoints makes /dev, /proc and /sys directories, whatever the image has under these names. Docker does the same.
+func (r Root) ensureKernelMountPoints() error {
+	for _, name := range kernelMountPoints {
 		dir := filepath.Join(r.Work, "upper", name)
 		if info, err := os.Lstat(dir); err == nil && info.IsDir() {
 			continue

@@ -27,7 +27,7 @@ func Closures(packages ...string) (dirs []string) {
 	return slices.Compact(dirs)
 }
 
-// EnterClosures moves the calling thread, for good, into a mount namespace that has the closures at /nix/store.
+// EnterClosures moves the calling thread permanently into a mount namespace in which the Nix closures are mounted at /nix/store.
 func EnterClosures(dirs []string) error {
 	if err := unix.Unshare(unix.CLONE_FS | unix.CLONE_NEWNS); err != nil {
 		return fmt.Errorf("mount %s: the agent is not root, or may not mount file systems: %w", storepath.Dir, err)
@@ -35,8 +35,8 @@ func EnterClosures(dirs []string) error {
 	return View{Closures: dirs}.mount()
 }
 
-// mountStore mounts the read-only union of the closures and the machine's own store. On NixOS even /bin/sh leads into that.
-func mountStore(at string, closures []string) error {
+// mountNixStore mounts the read-only union of the closures and the machine's own store. On NixOS even /bin/sh leads into that.
+func mountNixStore(at string, closures []string) error {
 	defer unix.Umask(unix.Umask(0o022)) // the umask is private to this thread
 	if _, err := os.Stat(at); errors.Is(err, fs.ErrNotExist) {
 		if err := remountRootWithDir(at); err != nil {
@@ -67,7 +67,7 @@ func mountEmpty(at string) error {
 
 // remountRootWithDir replaces the namespace's root directory with one that has the same entries, and dir. So the machine needs no mount point.
 func remountRootWithDir(dir string) error {
-	const scratch = "/proc" // any directory will do once it is cloned
+	const scratch = "/proc" // any directory can serve as the scratch mount point, once its mount is cloned
 	entries, err := os.ReadDir("/")
 	if err != nil {
 		return err
@@ -84,7 +84,7 @@ func remountRootWithDir(dir string) error {
 			continue
 		}
 		fd, err := clone(path, true, &unix.MountAttr{})
-		if errors.Is(err, fs.ErrNotExist) { // removed meanwhile
+		if errors.Is(err, fs.ErrNotExist) { // the entry was removed since the directory was read
 			continue
 		} else if err != nil {
 			return err

@@ -36,7 +36,7 @@ func TestStoreLeavesTheMachineAlone(t *testing.T) {
 			if err := unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, ""); err != nil {
 				return err
 			}
-			err = mountStore(at, closures)
+			err = mountNixStore(at, closures)
 			for _, name := range []string{"a", "b", also} {
 				_, missing := os.Stat(filepath.Join(at, name))
 				err = cmp.Or(err, missing)

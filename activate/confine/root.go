@@ -107,7 +107,7 @@ func (r Root) fill(owner *os.File, u User) error {
 	if err != nil {
 		return err
 	}
-	if err := r.coverKernelDirs(); err != nil {
+	if err := r.ensureKernelMountPoints(); err != nil {
 		return err
 	}
 	if err := r.overlay(owner); err != nil {

@@ -68,7 +68,7 @@ func MountLink(link, at string, u User) error {
 
 const (
 	maxEditedFileBytes = 16 << 20
-	editTries          = 3
+	maxEditAttempts    = 3
 )
 
 // Edit replaces a file in the calling thread's Root by rename. The program owns that tree, so Edit leaves alone all but a regular
@@ -89,13 +89,13 @@ func Edit(path string, edit func(text string) string) error {
 	if err := unix.Fstat(int(file.Fd()), &st); err != nil || st.Mode&unix.S_IFMT != unix.S_IFREG || st.Size > maxEditedFileBytes {
 		return err
 	}
-	for try, before := 0, ""; try < editTries; try++ { // again if the program has written to the old file meanwhile
+	for try, before := 0, ""; try < maxEditAttempts; try++ { // retry if the program has written to the old file meanwhile
 		text, err := io.ReadAll(io.NewSectionReader(file, 0, maxEditedFileBytes))
 		if err != nil || try > 0 && string(text) == before {
 			return err
 		}
 		before = string(text)
-		if err := replaceAt(int(dir.Fd()), filepath.Base(path), edit(before), st); err != nil {
+		if err := replaceFileAt(int(dir.Fd()), filepath.Base(path), edit(before), st); err != nil {
 			return &fs.PathError{Op: "replace", Path: path, Err: err}
 		}
 	}
@@ -129,7 +129,7 @@ func openNoLinksOrMounts(dir int, path string, flags uint64) (*os.File, error) {
 	return nil, &fs.PathError{Op: "open", Path: path, Err: err}
 }
 
-func replaceAt(dir int, name, text string, like unix.Stat_t) error {
+func replaceFileAt(dir int, name, text string, like unix.Stat_t) error {
 	fresh := "." + name + ".isonomia"
 	_ = unix.Unlinkat(dir, fresh, 0) // left over from an earlier failure
 	fd, err := unix.Openat(dir, fresh, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, 0o600)

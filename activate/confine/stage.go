@@ -19,7 +19,7 @@ type Owners struct {
 	Layers, Volumes, Kept *os.File
 	// Upper maps the ids in Root.Layer: like Volumes, and the node's root to itself, because overlayfs writes as that user.
 	Upper *os.File
-	Root  User // the container's root, as the node knows it
+	Root  User // the container's root user, with its ids on the node
 }
 
 // Staged lists the prepared mounts from which the OCI runtime assembles a container.
@@ -50,13 +50,13 @@ func (r Root) Stage(dir string, o Owners) (Staged, error) {
 	if err := os.Mkdir(s.Root, 0o755); err != nil {
 		return s, fmt.Errorf("make mount points: %w", err)
 	}
-	if err := r.stageImage(s.Root, o); err != nil {
+	if err := r.mountImageOverlay(s.Root, o); err != nil {
 		return s, fmt.Errorf("mount the image (this needs overlays of idmapped mounts, available since Linux 5.19, and %s must be on a file system such as ext4, xfs or btrfs): %w", r.Work, err)
 	}
 	var err error
 	add := func(b Bind, ids *os.File) {
 		at := filepath.Join(dir, strconv.Itoa(len(s.Binds)))
-		s.Binds, err = append(s.Binds, Bind{From: at, At: b.At}), cmp.Or(err, b.stage(at, ids))
+		s.Binds, err = append(s.Binds, Bind{From: at, At: b.At}), cmp.Or(err, b.mountForRuntime(at, ids))
 	}
 	for _, kept := range r.Keep {
 		add(Bind{From: kept, At: kept}, o.Kept)
@@ -74,12 +74,12 @@ func (r Root) Stage(dir string, o Owners) (Staged, error) {
 	return s, err
 }
 
-// stageImage mounts the overlay.
-func (r Root) stageImage(at string, o Owners) error {
+// mountImageOverlay mounts the image's layers as an overlay file system.
+func (r Root) mountImageOverlay(at string, o Owners) error {
 	if err := unix.Chdir(r.Work); err != nil {
 		return err
 	}
-	options, err := r.attachUpper(o)
+	options, err := r.attachWritableLayer(o)
 	if err != nil {
 		return err
 	}
@@ -93,17 +93,17 @@ func (r Root) stageImage(at string, o Owners) error {
 	return prepareOverlay(at, o.Root)
 }
 
-func (b Bind) stage(at string, ids *os.File) error {
+func (b Bind) mountForRuntime(at string, ids *os.File) error {
 	fd, err := b.clone(unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV)
 	if err != nil {
 		return err
 	}
 	defer unix.Close(fd)
-	if st := new(unix.Stat_t); unix.Fstat(fd, st) != nil || st.Mode&unix.S_IFMT == unix.S_IFLNK { // the runtime would follow it
+	if st := new(unix.Stat_t); unix.Fstat(fd, st) != nil || st.Mode&unix.S_IFMT == unix.S_IFLNK { // the OCI runtime would follow the symlink
 		return fmt.Errorf("mount %s: it is a symbolic link", b.From)
 	}
 	if ids != nil {
-		if err := b.mapOwners(fd, ids); err != nil {
+		if err := b.applyIDMapping(fd, ids); err != nil {
 			return fmt.Errorf("mount %s (its file system must support idmapped mounts): %w", b.From, err)
 		}
 	}
@@ -113,9 +113,9 @@ func (b Bind) stage(at string, ids *os.File) error {
 	return nil
 }
 
-// mapOwners makes a detached mount idmapped. A path of the node may be on NFS, or have /proc below it. What the kernel
+// applyIDMapping makes a detached mount idmapped. A path of the node may be on NFS, or have /proc below it. What the kernel
 // cannot map stays as it is, which gives the container fewer rights.
-func (b Bind) mapOwners(mount int, ids *os.File) error {
+func (b Bind) applyIDMapping(mount int, ids *os.File) error {
 	attr := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(ids.Fd())}
 	for _, depth := range []uint{unix.AT_RECURSIVE, 0} {
 		err := unix.MountSetattr(mount, "", unix.AT_EMPTY_PATH|depth, &attr)
@@ -138,7 +138,7 @@ func remountWritable(dir *os.File) *os.File {
 	if err != nil {
 		return dir
 	}
-	_ = unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_clr: unix.MOUNT_ATTR_RDONLY}) // a failure shows when the caller writes
+	_ = unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_clr: unix.MOUNT_ATTR_RDONLY}) // if the remount fails, the caller's write reports the error
 	defer dir.Close()
 	return os.NewFile(uintptr(fd), dir.Name())
 }

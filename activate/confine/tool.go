@@ -30,13 +30,13 @@ func (r Root) Become(owner *os.File, u User) error {
 	return errors.Join(ns.Close(), unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))
 }
 
-// rootMaps caches the results of AsRoot, by user and group id.
-var rootMaps sync.Map
+// rootUserNamespaceCache caches the results of AsRoot, by user and group id.
+var rootUserNamespaceCache sync.Map
 
 // AsRoot returns a user namespace that maps root to u, for Become. It is cached and stays open, and is nil without user namespaces.
 func AsRoot(u User) *os.File {
 	key := [2]uint32{u.UID, u.GID}
-	known, _ := rootMaps.Load(key)
+	known, _ := rootUserNamespaceCache.Load(key)
 	if ns, ok := known.(*os.File); ok {
 		return ns
 	}
@@ -50,7 +50,7 @@ func AsRoot(u User) *os.File {
 	defer func() { _, _ = input.Close(), holder.Wait() }()
 	ns, err := os.Open(fmt.Sprintf("/proc/%d/ns/user", holder.Process.Pid))
 	if err == nil {
-		rootMaps.Store(key, ns)
+		rootUserNamespaceCache.Store(key, ns)
 	}
 	return ns
 }

@@ -70,7 +70,7 @@ func (t Tree) Inherit(mark string, try func(group *os.File) error) *Tree {
 	if t.Former != "" || len(t.holds) > 0 {
 		return &t
 	}
-	if h := findHome(t.Born); len(h.controllers) == 0 || h.dir == filepath.Dir(t.Root) {
+	if h := findParentCgroup(t.Born); len(h.controllers) == 0 || h.dir == filepath.Dir(t.Root) {
 		return &t
 	}
 	better := &Tree{old: t.old, locks: t.locks, Former: t.Root}
@@ -86,8 +86,8 @@ func (t *Tree) open(mark string, try func(group *os.File) error) error {
 	if err != nil {
 		return err
 	}
-	h := findHome(born)
-	holds := h.enable()
+	h := findParentCgroup(born)
+	holds := h.enableControllers()
 	t.Born, t.Root = born, filepath.Join(h.dir, prefix+mark)
 	if err = t.join(); err == nil && len(holds) > 0 {
 		err = os.WriteFile(filepath.Join(t.Root, "cgroup.subtree_control"), []byte("+"+strings.Join(holds, " +")), 0)
@@ -180,7 +180,7 @@ func (t *Tree) close() {
 // nearest ancestor that accepts processes.
 func (t *Tree) leave() {
 	for dir := t.Born; dir != "/" && dir != "."; dir = filepath.Dir(dir) {
-		if isGroup(dir) && os.WriteFile(filepath.Join(dir, "cgroup.procs"), []byte("0"), 0) == nil {
+		if isCgroupDir(dir) && os.WriteFile(filepath.Join(dir, "cgroup.procs"), []byte("0"), 0) == nil {
 			return
 		}
 	}
@@ -242,7 +242,7 @@ func (t *Tree) sweep() {
 	stays := map[string]bool{} // by name; keepers of earlier releases lock nothing
 	for _, root := range beside(t.Root) {
 		removeRoot(root)
-		stays[filepath.Base(root)] = isGroup(root)
+		stays[filepath.Base(root)] = isCgroupDir(root)
 	}
 	for _, own := range t.old {
 		for _, root := range beside(own) {
@@ -275,7 +275,7 @@ func removeRoot(root string) {
 	for _, dir := range families {
 		_ = unix.Rmdir(dir)
 	}
-	removeTree(root + taskGroupsSuffix)
+	removeEmptyCgroups(root + taskCgroupsSuffix)
 	_ = unix.Rmdir(root)
 }
 

@@ -59,13 +59,13 @@ func TestSweepOfVersion1(t *testing.T) {
 	testkit.Await(t, time.Minute, "the removal of the dead keeper's groups", func() string {
 		next.sweep()
 		for _, root := range dead.Roots() {
-			if isGroup(root) {
+			if isCgroupDir(root) {
 				return root + " is left"
 			}
 		}
 		return ""
 	})
-	if !isGroup(live) {
+	if !isCgroupDir(live) {
 		t.Errorf("%s of a live keeper was removed", live)
 	}
 }

@@ -16,7 +16,7 @@ func TryGroup(use func(group *os.File)) error {
 	if err != nil {
 		return err
 	}
-	root, err := os.MkdirTemp(findHome(own).dir, prefix+"try")
+	root, err := os.MkdirTemp(findParentCgroup(own).dir, prefix+"try")
 	if err != nil {
 		return err
 	}

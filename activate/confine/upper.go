@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// attachUpper prepares the writable layer of a container, and returns its options for overlayfs. The working directory is Work.
-func (r Root) attachUpper(o Owners) (options string, err error) {
+// attachWritableLayer prepares the writable layer of a container, and returns its options for overlayfs. The working directory is Work.
+func (r Root) attachWritableLayer(o Owners) (options string, err error) {
 	if r.Layer == "" { // volatile skips all syncs, which suits a layer that no later start uses
-		return "volatile,upperdir=upper,workdir=work", makeFreshUpper(o.Root)
+		return "volatile,upperdir=upper,workdir=work", makeFreshWritableLayer(o.Root)
 	}
 	// The range of ids may differ from start to start, so the layer stores owners as a volume does.
 	layer, err := clone(r.Layer, false, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(o.Upper.Fd())})
@@ -30,8 +30,8 @@ func (r Root) attachUpper(o Owners) (options string, err error) {
 	return lasting, os.NewSyscallError("mount the writable layer", unix.MoveMount(layer, "", unix.AT_FDCWD, "layer", unix.MOVE_MOUNT_F_EMPTY_PATH))
 }
 
-// makeFreshUpper makes a layer that no container has used. An agent of an earlier release has put files into it.
-func makeFreshUpper(root User) error {
+// makeFreshWritableLayer prepares a writable layer that no container has used yet. An agent of an earlier release has put files into it.
+func makeFreshWritableLayer(root User) error {
 	if err := cmp.Or(os.MkdirAll("upper", 0o755), os.MkdirAll("work", 0o700)); err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func makeFreshUpper(root User) error {
 	})
 }
 
-// prepareOverlay checks a container's mounted root directory, and does for it what coverKernelDirs does for a process. A container
+// prepareOverlay checks a container's mounted root directory, and does for it what ensureKernelMountPoints does for a process. A container
 // that may unmount can leave links at these names, so each step names one entry of an open directory, and follows no link.
 func prepareOverlay(at string, owner User) error {
 	root, err := unix.Open(at, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
@@ -52,7 +52,7 @@ func prepareOverlay(at string, owner User) error {
 	if unix.Fstatfs(root, &system) == nil && system.Flags&unix.ST_RDONLY != 0 { // overlayfs silently falls back to read-only
 		return errors.New("the writable layer cannot be written; see isonomia df, because the disk may be full")
 	}
-	for _, name := range kernelDirs {
+	for _, name := range kernelMountPoints {
 		if err := replaceByDirectory(root, name, owner); err != nil {
 			return fmt.Errorf("make the directory /%s: %w", name, err)
 		}

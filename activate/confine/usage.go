@@ -35,8 +35,8 @@ func (g *Group) Memory() (int64, bool) {
 
 // Swapped returns how many bytes of the group lie in swap.
 func (g *Group) Swapped() int64 {
-	if m := g.memory(); m.dir != "" {
-		return m.use().Swapped
+	if m := g.memoryController(); m.dir != "" {
+		return m.readUsage().Swapped
 	}
 	return 0
 }

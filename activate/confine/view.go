@@ -58,7 +58,7 @@ func (v View) mount() error {
 		return fmt.Errorf("isolate the mounts of the service: %w", err)
 	}
 	if len(v.Closures) > 0 {
-		if err := mountStore(storepath.Dir, v.Closures); err != nil {
+		if err := mountNixStore(storepath.Dir, v.Closures); err != nil {
 			return fmt.Errorf("mount %s for the service: %w", storepath.Dir, err)
 		}
 	}

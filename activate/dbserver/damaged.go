@@ -5,7 +5,7 @@ import "strconv"
 const (
 	// Damaged is recorded instead of a digest for a database that cannot be dumped.
 	Damaged = "damaged"
-	// DamagedStem is how each result of DamagedSuffix begins.
+	// DamagedStem is the common prefix of all suffixes that DamagedSuffix returns.
 	DamagedStem = ".da"
 )
 

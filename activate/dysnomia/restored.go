@@ -23,9 +23,9 @@ const minHashDigits = 32
 // snapshotIdentity tells snapshots apart. The name alone does not: it may be a revision or a time, which can recur with other data.
 type snapshotIdentity struct{ name, digest string }
 
-// same reports whether two snapshots are known to hold the same data. Equal names count if they are hashes, because a module's own hash may ignore
+// hasSameData reports whether two snapshots are known to hold the same data. Equal names count if they are hashes, because a module's own hash may ignore
 // the dump's date.
-func (a snapshotIdentity) same(b snapshotIdentity) bool {
+func (a snapshotIdentity) hasSameData(b snapshotIdentity) bool {
 	isHash := len(a.name) >= minHashDigits && strings.Trim(a.name, "0123456789abcdef") == ""
 	return a.digest == b.digest || isHash && a.name == b.name
 }
@@ -73,12 +73,12 @@ func (w *work) checkRestored(ctx context.Context, before, wanted snapshotIdentit
 	}
 	record, result := filepath.Join(w.in.StateDir, "restored"), wanted.digest+" "+now.digest
 	last, _ := os.ReadFile(record) // the file does not exist before the first restore
-	if now.same(before) && !now.same(wanted) && string(last) != result {
+	if now.hasSameData(before) && !now.hasSameData(wanted) && string(last) != result {
 		wait.For(ctx, time.Second) // dumps that contain the time are equal only within a second, which proves nothing
 		if now, err = w.identifyCurrentData(ctx); err != nil {
 			return err
 		}
-		if now.same(before) {
+		if now.hasSameData(before) {
 			return fmt.Errorf("module %s reported success, but has restored nothing: the service's data is the same as before the restore", name(w.in))
 		}
 	}

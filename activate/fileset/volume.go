@@ -19,8 +19,8 @@ import (
 // VolumeType is the name of the module for shared volumes in models.
 const VolumeType = types.Volume
 
-// factNew marks the snapshot of an empty volume whose first start is still to come.
-const factNew = "new"
+// factUninitializedVolume marks the snapshot of an empty volume on which no program has started yet.
+const factUninitializedVolume = "new"
 
 // Volume is the module for shared volumes: directories that containers and images mount. The owners and modes of the files belong to those programs,
 // so only the agent may enter the parent directory.
@@ -40,7 +40,7 @@ func volumeOf(in activate.Instance) firststart.Volume {
 	return firststart.Volume{In: volumes.StateDir(in.StateDir)}
 }
 
-// Prepare has nothing to check.
+// Prepare does nothing, because a shared volume has no preconditions to check.
 func (*Volume) Prepare(context.Context, activate.Instance) error { return nil }
 
 // Create makes the volume, with the files of its package.
@@ -100,7 +100,7 @@ func (m *Volume) Locate(ctx context.Context, in activate.Instance, final bool) (
 	return p, func(s *statedir.Survey) (map[string]string, []string) {
 		facts, left := describe(s)
 		if note != nil && s.Files == 0 {
-			facts[factNew] = "yes"
+			facts[factUninitializedVolume] = "yes"
 		}
 		return facts, left
 	}, err
@@ -129,7 +129,7 @@ func (m *Volume) Load(_ context.Context, in activate.Instance, p activate.Payloa
 	if err != nil {
 		return err
 	}
-	if entries, err := os.ReadDir(v.Dir()); err != nil || len(entries) > 0 || p.Facts[factNew] == "" {
+	if entries, err := os.ReadDir(v.Dir()); err != nil || len(entries) > 0 || p.Facts[factUninitializedVolume] == "" {
 		return err
 	}
 	return v.Write(firststart.Note{Owner: owner})

@@ -11,17 +11,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 )
 
-// allowanceFile, in the data directory, holds the log limits (logs.Allowance) as JSON unless they are the defaults. A file outlives the keeper, and
+// logLimitsFile, in the data directory, holds the log limits (logs.Allowance) as JSON unless they are the defaults. A file outlives the keeper, and
 // unlike a new request it does not confuse an older keeper.
-const allowanceFile = "keeper.allowance"
+const logLimitsFile = "keeper.allowance"
 
 // SetAllowance sets the rate and size limits of all service logs of the keeper in dir, including those of running services. The keeper reads the
 // limits when it starts, and when a client connects.
 func SetAllowance(dir string, a logs.Allowance) error {
-	if have, err := readAllowance(dir); err == nil && have == a {
+	if have, err := readLogLimits(dir); err == nil && have == a {
 		return nil
 	}
-	path := filepath.Join(dir, allowanceFile)
+	path := filepath.Join(dir, logLimitsFile)
 	if a == (logs.Allowance{}) {
 		return os.Remove(path)
 	}
@@ -32,8 +32,8 @@ func SetAllowance(dir string, a logs.Allowance) error {
 	return durable.WriteFile(path, text, 0o600)
 }
 
-func readAllowance(dir string) (a logs.Allowance, err error) {
-	text, err := os.ReadFile(filepath.Join(dir, allowanceFile))
+func readLogLimits(dir string) (a logs.Allowance, err error) {
+	text, err := os.ReadFile(filepath.Join(dir, logLimitsFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return a, nil
 	}
@@ -43,9 +43,9 @@ func readAllowance(dir string) (a logs.Allowance, err error) {
 	return a, errors.Join(err, a.Check())
 }
 
-// loadAllowance applies what SetAllowance has written.
-func (k *keeper) loadAllowance() {
-	a, err := readAllowance(k.home.dir)
+// loadLogLimits applies the log rate and size limits that SetAllowance has written.
+func (k *keeper) loadLogLimits() {
+	a, err := readLogLimits(k.home.dir)
 	if err != nil {
 		k.log.Warn("cannot read the new limits for service logs; the previous limits still apply", "err", err)
 		return

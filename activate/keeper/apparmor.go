@@ -5,9 +5,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/apparmor"
 )
 
-// withImageProfile extends the view of an image without isolation, so that its program gets the AppArmor profile for images.
+// withImageAppArmorProfile extends the view of an image without isolation, so that its program gets the AppArmor profile for images.
 // That costs the program its PDEATHSIG, so the launcher must kill it if the keeper dies. If the launcher cannot, it gets no profile.
-func (k *keeper) withImageProfile(in *instance, view func() (leave func(), err error)) func() (leave func(), err error) {
+func (k *keeper) withImageAppArmorProfile(in *instance, view func() (leave func(), err error)) func() (leave func(), err error) {
 	if in.spec.Root == nil || !in.group.HoldsFamily() || !apparmor.Usable() {
 		return view
 	}
@@ -29,7 +29,7 @@ func (k *keeper) withImageProfile(in *instance, view func() (leave func(), err e
 	}
 }
 
-// registerWithLauncher has the launcher kill the processes of a start when the keeper dies. removeContainer undoes that.
+// registerWithLauncher makes the launcher shell kill the instance's processes if the keeper dies. removeContainer undoes that.
 func (k *keeper) registerWithLauncher(in *instance) error {
 	if _, err := k.ensureLauncher(); err != nil {
 		return err

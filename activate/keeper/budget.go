@@ -15,8 +15,8 @@ import (
 const (
 	memoryCheckInterval = time.Second
 	oomRankInterval     = 10 * time.Second // interval for updating memory protections, and the OOM ranking on a machine that is half full
-	// rankSteps divides the memory ceiling into steps. Services are ranked again when their total use has changed by one step.
-	rankSteps = 32
+	// oomRerankSteps divides the memory ceiling into steps. Services are ranked again when their total use has changed by one step.
+	oomRerankSteps = 32
 	// The keeper checks memory again before a leak of this many bytes a second could fill the machine, but at most every minCheckInterval.
 	fastestLeakBytesPerSecond = 1 << 30
 	minCheckInterval          = 50 * time.Millisecond
@@ -26,43 +26,43 @@ type memoryBudget struct {
 	*confine.Budget // nil if the keeper cannot set limits, and only records OOM kills
 
 	mu   sync.Mutex // guards last
-	last memorySurvey
+	last memoryMeasurement
 }
 
-// memorySurvey is a measurement of the machine's memory, with the latest OOM ranking of its services.
-type memorySurvey struct {
+// memoryMeasurement is a measurement of the machine's memory, with the latest OOM ranking of its services.
+type memoryMeasurement struct {
 	machine  shortage.Machine
 	baseline shortage.Baseline
 	services []shortage.Service
 	newScore int
 }
 
-func (b *memoryBudget) lastSurvey() memorySurvey {
+func (b *memoryBudget) lastMeasurement() memoryMeasurement {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.last
 }
 
-func (b *memoryBudget) publish(s memorySurvey) {
+func (b *memoryBudget) storeMeasurement(s memoryMeasurement) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.last = s
 }
 
-// open must be called before any start is launched or adopted.
+// open sets up the memory cgroups. It must be called before any service process is started or adopted.
 func (b *memoryBudget) open(groups *confine.Tree) {
 	if b.Budget = groups.OpenBudget(); b.Budget != nil {
 		confine.SetScore(os.Getpid(), min(confine.Score(), shortage.OwnScore))
 	}
 }
 
-// oomScoreForNewStart returns the oom_score_adj of a new start. The keeper's may be lower, so that it outlives services.
+// oomScoreForNewStart returns the oom_score_adj for a newly started service. The keeper's own may be lower, so that it is killed last.
 func (b *memoryBudget) oomScoreForNewStart() int {
-	return max(b.lastSurvey().newScore, confine.Score(), 0)
+	return max(b.lastMeasurement().newScore, confine.Score(), 0)
 }
 
-type budgetLoop struct {
-	memorySurvey
+type memoryBudgetLoop struct {
+	memoryMeasurement
 	k *keeper
 
 	looked, ranked, protected time.Time
@@ -70,15 +70,15 @@ type budgetLoop struct {
 	protection                int64 // sum of all services' memory protections
 	kills                     int64 // the machine's OOM kill counter
 
-	stall, choreStall shortage.Stall
-	calm              time.Time                 // the last time at which there was no stall
-	waits             map[string]shortage.Waits // by start id; recorded only while the machine is short of memory
-	choreWaits        shortage.Waits
+	stall, backgroundTaskStall shortage.Stall
+	lastStallFreeAt            time.Time                 // the last time at which there was no stall
+	waits                      map[string]shortage.Waits // by start id; recorded only while the machine is short of memory
+	backgroundTaskWaits        shortage.Waits
 }
 
 // enforceMemoryBudget records OOM kills, updates memory limits, protections and OOM scores, and resolves lasting memory stalls.
 func (k *keeper) enforceMemoryBudget(ctx context.Context) {
-	l := &budgetLoop{k: k}
+	l := &memoryBudgetLoop{k: k}
 	if k.budget.Budget != nil {
 		defer k.budget.Close()
 	}
@@ -86,24 +86,24 @@ func (k *keeper) enforceMemoryBudget(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(l.step()):
+		case <-time.After(l.runIteration()):
 		}
 	}
 }
 
-// step runs one iteration, and returns the delay until the next. Most iterations read only the services' total memory use.
-func (l *budgetLoop) step() time.Duration {
+// runIteration runs one iteration, and returns the delay until the next. Most iterations read only the services' total memory use.
+func (l *memoryBudgetLoop) runIteration() time.Duration {
 	b := &l.k.budget
 	if b.Budget == nil {
 		l.recordOOMKills()
 		return memoryCheckInterval
 	}
 	change := b.Services().Total() - l.rankedUse
-	changed := max(change, -change) >= l.machine.Ceiling/rankSteps
+	changed := max(change, -change) >= l.machine.Ceiling/oomRerankSteps
 	if changed || time.Since(l.looked) >= memoryCheckInterval {
 		l.recordOOMKills() // first, while the last survey still includes the killed processes
 		l.checkMemory(changed)
-		b.publish(l.memorySurvey)
+		b.storeMeasurement(l.memoryMeasurement)
 	}
 	untilFull := time.Second * time.Duration(min(l.machine.UntilKill(), fastestLeakBytesPerSecond)) / fastestLeakBytesPerSecond
 	if changed {
@@ -112,7 +112,7 @@ func (l *budgetLoop) step() time.Duration {
 	return max(untilFull, minCheckInterval)
 }
 
-func (l *budgetLoop) recordOOMKills() {
+func (l *memoryBudgetLoop) recordOOMKills() {
 	if kills := confine.KillsOfMachine(); kills != l.kills {
 		l.kills = kills
 		for _, in := range l.k.liveInstances() {
@@ -121,15 +121,15 @@ func (l *budgetLoop) recordOOMKills() {
 	}
 }
 
-func (l *budgetLoop) checkMemory(changed bool) {
+func (l *memoryBudgetLoop) checkMemory(changed bool) {
 	span := time.Since(l.looked)
 	l.looked = time.Now()
 	blamedOutside := l.baseline.BlamesOutside(l.machine)
-	l.setLimits()
+	l.setMemoryLimits()
 	l.baseline = l.baseline.After(l.machine, span)
 	halfFull := l.machine.All.Total() > l.machine.Size/2
 	if changed || blamedOutside != l.baseline.BlamesOutside(l.machine) || halfFull && time.Since(l.ranked) >= oomRankInterval {
-		l.rankServices()
+		l.rankServicesForOOM()
 	}
 	if changed || time.Since(l.protected) >= oomRankInterval {
 		l.protected = time.Now()
@@ -139,7 +139,7 @@ func (l *budgetLoop) checkMemory(changed bool) {
 	l.resolveMemoryStall(span)
 }
 
-func (l *budgetLoop) setLimits() {
+func (l *memoryBudgetLoop) setMemoryLimits() {
 	b := &l.k.budget
 	m := b.Machine()
 	m.Ceiling = l.machine.Ceiling
@@ -161,8 +161,8 @@ func (l *budgetLoop) setLimits() {
 	l.machine = m
 }
 
-// rankServices sets each service's memory protection and OOM score, which tell the kernel what to reclaim and kill first.
-func (l *budgetLoop) rankServices() {
+// rankServicesForOOM sets each service's memory protection and OOM score, which tell the kernel what to reclaim and kill first.
+func (l *memoryBudgetLoop) rankServicesForOOM() {
 	live := l.k.liveInstances()
 	l.ranked = time.Now()
 	l.rankedUse = l.machine.Services.Total()
@@ -180,26 +180,26 @@ func (l *budgetLoop) rankServices() {
 	}
 }
 
-func (l *budgetLoop) killStalledBackgroundTasks(span time.Duration) {
+func (l *memoryBudgetLoop) killStalledBackgroundTasks(span time.Duration) {
 	if !l.machine.ChoresAreShort() {
-		l.choreStall = 0
-		l.choreWaits = shortage.Waits{}
+		l.backgroundTaskStall = 0
+		l.backgroundTaskWaits = shortage.Waits{}
 		return
 	}
 	total := l.k.budget.ChoreWaits()
-	l.choreStall = l.choreStall.After(l.machine, span, total.Since(cmp.Or(l.choreWaits, total), l.machine))
-	l.choreWaits = total
-	if l.choreStall.IsLasting(l.machine) {
+	l.backgroundTaskStall = l.backgroundTaskStall.After(l.machine, span, total.Since(cmp.Or(l.backgroundTaskWaits, total), l.machine))
+	l.backgroundTaskWaits = total
+	if l.backgroundTaskStall.IsLasting(l.machine) {
 		l.k.budget.EndChores()
 	}
 }
 
-func (l *budgetLoop) resolveMemoryStall(span time.Duration) {
+func (l *memoryBudgetLoop) resolveMemoryStall(span time.Duration) {
 	if l.stall == 0 {
-		l.calm = time.Now()
+		l.lastStallFreeAt = time.Now()
 	}
-	waited := l.longestWait()
-	if l.machine.IsShort() && l.k.kills.hasShortageWithin(memoryCheckInterval) { // a container may fork as fast as the kernel kills
+	waited := l.longestMemoryWait()
+	if l.machine.IsShort() && l.k.kills.hasMachineOOMWithin(memoryCheckInterval) { // a container may fork as fast as the kernel kills
 		waited = span
 	}
 	if l.stall = l.stall.After(l.machine, span, waited); !l.stall.IsLasting(l.machine) {
@@ -208,11 +208,11 @@ func (l *budgetLoop) resolveMemoryStall(span time.Duration) {
 	l.stall = 0
 	live := l.k.liveInstances()
 	// Dirty pages that wait for a blocked mirror disk cannot be freed, which stalls every service. Killing one would not help.
-	if slices.ContainsFunc(live, func(in *instance) bool { return l.k.wasHeld(in, time.Since(l.calm)) }) {
+	if slices.ContainsFunc(live, func(in *instance) bool { return l.k.wereMirrorWritesBlocked(in, time.Since(l.lastStallFreeAt)) }) {
 		return
 	}
 	all := consumers(live)
-	l.setLimits() // measure again: if the kernel has just killed the culprit, the next largest service must not be killed too
+	l.setMemoryLimits() // measure again: if the kernel has just killed the culprit, the next largest service must not be killed too
 	remedy := shortage.RemedyFor(l.machine, l.baseline, all)
 	if remedy.Chores {
 		l.k.budget.EndChores()
@@ -224,8 +224,8 @@ func (l *budgetLoop) resolveMemoryStall(span time.Duration) {
 	}
 }
 
-// longestWait returns the longest time that any process group has waited for memory since the last check.
-func (l *budgetLoop) longestWait() (longest time.Duration) {
+// longestMemoryWait returns the longest time that any process group has waited for memory since the last check.
+func (l *memoryBudgetLoop) longestMemoryWait() (longest time.Duration) {
 	before := l.waits
 	l.waits = nil
 	if !l.machine.IsShort() {

@@ -101,7 +101,7 @@ func (k *keeper) runContainer(in *instance, stdout, stderr *os.File) (_ <-chan s
 // namespacesFor gives a container its user ids and namespaces: new ones, or those of the owner of its network.
 func (k *keeper) namespacesFor(in *instance) (config oci.Config, spaces oci.Namespaces, err error) {
 	if in.spec.Launch.Container.NetworkOf != "" {
-		return k.joinOwner(in)
+		return k.joinNetworkOwnerNamespaces(in)
 	}
 	if in.spec.IDBase, err = k.ranges.Take(in.spec.User.UID, 0); err != nil {
 		return config, spaces, err
@@ -111,7 +111,7 @@ func (k *keeper) namespacesFor(in *instance) (config oci.Config, spaces oci.Name
 	return config, spaces, err
 }
 
-// startContainer has the runtime make the container, and completes it before its program runs.
+// startContainer has the OCI runtime create the container, finishes the container's setup, and then lets its program run.
 func (k *keeper) startContainer(in *instance, launch oci.Launch) (<-chan syscall.WaitStatus, error) {
 	pid, terminal, err := launch.Create(in.spec.Launch.Container.TTY)
 	if terminal != nil {
@@ -131,7 +131,7 @@ func (k *keeper) startContainer(in *instance, launch oci.Launch) (<-chan syscall
 	if err := k.writeContainerHostsFile(in); err != nil {
 		in.out.say("cannot update %s, so the names of other services may not resolve: %v", hosts.Path, err)
 	}
-	if err := in.copyOwnersResolver(); err != nil {
+	if err := in.copyNetworkOwnerResolvConf(); err != nil {
 		return nil, err
 	}
 	if status, _ := os.ReadFile(procPath(pid, "status")); bytes.Contains(status, []byte("NoNewPrivs:\t1")) && !in.spec.Launch.Container.NoNewPrivileges {
@@ -171,7 +171,7 @@ func (s Spec) containerConfig() oci.Config {
 	c := oci.Config{Runtime: s.Container.Runtime, Options: s.Launch.Container, Hostname: s.Container.Hostname, Argv: s.Argv, Env: s.Env, Dir: s.Dir, Umask: 0o022, Groups: inside.Groups,
 		UIDs: oci.Mapping{Main: inside.UID, Service: s.User.UID, Base: s.IDBase},
 		GIDs: oci.Mapping{Main: inside.GID, Service: s.User.GID, Base: s.IDBase}}
-	if s.Limits.NoCore { // Admit limits only process 1, but health checks and exec have the secrets too
+	if s.Limits.NoCore { // Admit disables core dumps only for PID 1, but health checks and exec commands also hold the secrets
 		c.Options.Ulimits = "core 1 1\n" + c.Options.Ulimits
 	}
 	if mask := s.umask(); mask >= 0 {

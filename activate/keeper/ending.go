@@ -144,7 +144,7 @@ func (k *keeper) mainEnded(in *instance, ws syscall.WaitStatus, left bool) {
 	}
 	in.mu.Lock()
 	e.Unleased, e.Stopped = in.unleased, in.stopped
-	if kill != nil && kill.explains(*e, in.spec, time.Since(kill.at)) {
+	if kill != nil && kill.causedExit(*e, in.spec, time.Since(kill.at)) {
 		e.OutOfMemory = true
 		e.Memory = kill.Limit
 		e.Largest = kill.Largest.String()

@@ -20,10 +20,10 @@ func (k *keeper) environment(id string) (*Environment, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Environment{Variables: k.withMark(id, in.spec.Env), Dir: in.spec.Dir}, nil
+	return &Environment{Variables: k.withInstanceMarkEnv(id, in.spec.Env), Dir: in.spec.Dir}, nil
 }
 
-// withMark prepends to env the variable by which the keeper recognises the processes of a start.
-func (k *keeper) withMark(id string, env []string) []string {
+// withInstanceMarkEnv prepends to env the variable by which the keeper recognises all processes of one program run.
+func (k *keeper) withInstanceMarkEnv(id string, env []string) []string {
 	return append([]string{markName + "=" + k.home.mark + ":" + id}, env...)
 }

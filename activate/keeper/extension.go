@@ -21,14 +21,14 @@ type Extension struct {
 // Extensions has an Extension for each "SYSTEM/SERVICE": the last element of Spec.LogDir, and Spec.LogName.
 type Extensions map[string]Extension
 
-// service returns the key in Extensions. It comes from the log's name, which the starts of all releases have.
-func (s Spec) service() string { return filepath.Base(s.LogDir) + "/" + s.LogName }
+// leaseExtensionKey returns the service's key in Extensions. It is derived from the log's name, which every release sets in a Spec.
+func (s Spec) leaseExtensionKey() string { return filepath.Base(s.LogDir) + "/" + s.LogName }
 
-const maxExtension = 366 * 24 * time.Hour
+const maxLeaseExtension = 366 * 24 * time.Hour
 
 func (all Extensions) check() error {
 	for service, e := range all {
-		if e.Stop < 0 || e.Kill < e.Stop || e.Kill > maxExtension {
+		if e.Stop < 0 || e.Kill < e.Stop || e.Kill > maxLeaseExtension {
 			return fmt.Errorf("%w: invalid extension of the lease of %.130q: %v until the stop, and %v until the kill", ErrBadRequest, service, e.Stop, e.Kill)
 		}
 	}
@@ -41,15 +41,15 @@ func (c *Client) Extend(ctx context.Context, all Extensions) (until time.Duratio
 	return rep.LeasedUntil, err
 }
 
-func (c *leaseClock) extend(all Extensions) (until time.Duration) {
+func (c *leaseClock) setExtensions(all Extensions) (until time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.extensions = all
 	return c.now.Until
 }
 
-// freeze freezes a service's processes if its lease expired too long ago for a graceful stop. It reports whether they are frozen.
-func (k *keeper) freeze(in *instance, late bool) bool {
+// freezeIfTooLateToStop freezes a service's processes if its lease expired too long ago for a graceful stop. It reports whether they are frozen.
+func (k *keeper) freezeIfTooLateToStop(in *instance, late bool) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.frozen || !late || in.state != Running || in.unleased {
@@ -61,8 +61,8 @@ func (k *keeper) freeze(in *instance, late bool) bool {
 	return err == nil
 }
 
-// thaw resumes the frozen processes of a service after its lease was renewed.
-func (k *keeper) thaw(in *instance) {
+// thawInstance resumes the frozen processes of a service after its lease was renewed.
+func (k *keeper) thawInstance(in *instance) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if !in.frozen || in.unleased || in.state != Running {

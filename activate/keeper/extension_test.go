@@ -37,7 +37,7 @@ func TestExtensionsOutlastTheLease(t *testing.T) {
 		b.renew(short(time.Minute))
 		b.polite("plain")
 		longer, free := b.polite("longer"), b.polite("free")
-		b.extend(Extensions{longer.service(): {Stop: 3 * time.Second, Kill: time.Minute}, free.service(): {Unlimited: true}})
+		b.extend(Extensions{longer.leaseExtensionKey(): {Stop: 3 * time.Second, Kill: time.Minute}, free.leaseExtensionKey(): {Unlimited: true}})
 		b.lapse(time.Second)
 		if plain, longer := b.exited("plain").Exit, b.exited("longer").Exit; !plain.Unleased || longer.Code != 7 || !longer.Unleased {
 			b.Errorf("without an extension: %+v; with one: %+v", plain, longer)
@@ -45,7 +45,7 @@ func TestExtensionsOutlastTheLease(t *testing.T) {
 		if st := b.start(free); st.State != Running {
 			b.Errorf("with an unlimited extension: %+v", st)
 		}
-		b.extend(Extensions{free.service(): {Unlimited: true, Revoked: true}})
+		b.extend(Extensions{free.leaseExtensionKey(): {Unlimited: true, Revoked: true}})
 		if e := b.exited("free").Exit; e.Code != 7 {
 			b.Errorf("revoked: %+v", e)
 		}
@@ -60,9 +60,9 @@ func TestFrozenAfterAPause(t *testing.T) {
 	inEachMode(t, func(b *bench) {
 		b.renew(short(time.Minute))
 		kept, taken := b.polite("kept"), b.polite("taken")
-		b.extend(Extensions{kept.service(): {}, taken.service(): {}})
+		b.extend(Extensions{kept.leaseExtensionKey(): {}, taken.leaseExtensionKey(): {}})
 		b.lapse(2 * time.Second)
-		b.extend(Extensions{kept.service(): {}, taken.service(): {Revoked: true}})
+		b.extend(Extensions{kept.leaseExtensionKey(): {}, taken.leaseExtensionKey(): {Revoked: true}})
 		if e := b.exited("taken").Exit; !e.Unleased {
 			b.Errorf("taken over: %+v", e)
 		}

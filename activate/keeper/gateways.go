@@ -17,8 +17,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// gateways manages the network gateways of the keeper's containers. See activate/internal/net/gateway/DESIGN.md.
-type gateways struct {
+// containerGateways manages the network gateways of the keeper's containers. See activate/internal/net/gateway/DESIGN.md.
+type containerGateways struct {
 	*gateway.Set
 	mu      sync.Mutex        // guards entries
 	entries *net.UnixListener // nil until the first container or proxy starts
@@ -39,7 +39,7 @@ func (k *keeper) connectContainerNetwork(in *instance, namespace *os.File) error
 	}
 	g, err := k.gateways.Open(gateway.Owner{Start: s.ID, Instance: s.Instance, System: s.System, Name: state.FullName(s.System, s.Service), Host: s.Host,
 		HostGateway: s.usesHostGateway()}, namespace)
-	k.publishContainer(s)
+	k.makeContainerReachable(s)
 	if err == nil && (options.HasNeighbours || options.Privileged || strings.Contains(options.Devices, rights.TunDevice)) {
 		return g.RouteServicesDirectly()
 	}
@@ -50,7 +50,7 @@ func (s Spec) usesHostGateway() bool {
 	return strings.Contains(s.Launch.Container.ExtraHosts, state.HostGateway+" ")
 }
 
-func (k *keeper) logFor(start, line string) {
+func (k *keeper) writeContainerLog(start, line string) {
 	k.mu.Lock()
 	in := k.instances[start]
 	k.mu.Unlock()
@@ -59,8 +59,8 @@ func (k *keeper) logFor(start, line string) {
 	}
 }
 
-// publishContainer lets the service's addresses and the proxy reach a container, if it has its own network.
-func (k *keeper) publishContainer(s Spec) {
+// makeContainerReachable lets the service's addresses and the proxy reach a container, if it has its own network.
+func (k *keeper) makeContainerReachable(s Spec) {
 	if g := k.gateways.Of(s.ID); g != nil {
 		k.addresses.AddContainer(s.ID, g, s.Own)
 		k.openProxyDialSocket()
@@ -68,13 +68,13 @@ func (k *keeper) publishContainer(s Spec) {
 }
 
 func (k *keeper) openProxyDialSocket() {
-	if err := k.gateways.listen(handoff.Dir(k.home.dir), handoff.Keeper{Dial: k.dialForProxy, Sender: k.sender}); err != nil {
+	if err := k.gateways.listenForProxyDials(handoff.Dir(k.home.dir), handoff.Keeper{Dial: k.dialForProxy, Sender: k.identifySender}); err != nil {
 		k.log.Warn("cannot open a socket for the proxy process, so the proxy cannot forward requests to a specific instance or to a container port that is not declared", "error", err)
 	}
 }
 
-func (k *keeper) sender(c routing.Connection) routing.Sender {
-	if !k.network.works() { // the hooks know no start, and an old kernel does not name a socket's control group
+func (k *keeper) identifySender(c routing.Connection) routing.Sender {
+	if !k.network.works() { // the BPF hooks have no rules for any service, and an old kernel does not report a socket's cgroup
 		return routing.SenderMachine
 	}
 	return k.network.hooks.Sender(c)
@@ -100,8 +100,8 @@ func (k *keeper) disconnectContainerNetwork(in *instance) {
 	}
 }
 
-// listen opens the socket of handoff.Enter, unless it is open.
-func (g *gateways) listen(dir string, answers handoff.Keeper) error {
+// listenForProxyDials opens the socket of handoff.Enter, unless it is open.
+func (g *containerGateways) listenForProxyDials(dir string, answers handoff.Keeper) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.entries != nil {
@@ -122,7 +122,7 @@ func (g *gateways) listen(dir string, answers handoff.Keeper) error {
 }
 
 // closeProxyDialSocket leaves the socket's file, which may be another keeper's by now.
-func (g *gateways) closeProxyDialSocket() {
+func (g *containerGateways) closeProxyDialSocket() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.entries != nil {
@@ -144,7 +144,7 @@ func serveProxyDials(l *net.UnixListener, answers handoff.Keeper) {
 	}
 }
 
-// hostsFileText returns the hosts file of a start with an image.
+// hostsFileText returns the content of /etc/hosts for a program that runs from an image.
 func (k *keeper) hostsFileText(s Spec) string {
 	if s.Container == nil {
 		return k.hosts.ForImage(s.Names)

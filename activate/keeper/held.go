@@ -13,14 +13,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/mirror/syncer"
 )
 
-// wasHeld reports whether the mirror (replicated disk) of the start's system has blocked writes within span. The caller must hold no lock.
-func (k *keeper) wasHeld(in *instance, span time.Duration) bool {
+// wereMirrorWritesBlocked reports whether the mirror (replicated disk) of the start's system has blocked writes within span. The caller must hold no lock.
+func (k *keeper) wereMirrorWritesBlocked(in *instance, span time.Duration) bool {
 	return in.spec.System != "" && time.Since(syncer.LastHeld(k.home.dir, in.spec.System)) <= span
 }
 
-// prefetch reads the working directory and the program before the fork, so that a blocked mirror disk delays only this start, and not the shared
+// prefetchProgramFiles reads the working directory and the program before the fork, so that a blocked mirror disk delays only this start, and not the shared
 // thread that forks. The fork reports any errors.
-func (k *keeper) prefetch(spec Spec) {
+func (k *keeper) prefetchProgramFiles(spec Spec) {
 	if spec.Root != nil { // an image's paths do not refer to the machine's files
 		return
 	}

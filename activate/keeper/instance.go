@@ -36,7 +36,7 @@ type instance struct {
 	stops   chan time.Duration // grace of a stop; holds one, the shortest wins
 	said    chan struct{}      // capacity 1: a notify message needs the attention of mind
 	last    atomic.Pointer[Measurement]
-	kills   killWatch
+	kills   oomKillTracker
 	joined  *joinedNetwork // nil unless it is a neighbour
 
 	mu       sync.Mutex // guards what follows
@@ -93,7 +93,7 @@ func (k *keeper) launch(spec Spec, log *logFile) (_ *instance, err error) {
 			in.discard()
 		}
 	}()
-	k.prefetch(spec)
+	k.prefetchProgramFiles(spec)
 	var files [3]*os.File
 	if files[0], err = os.Open(os.DevNull); err != nil {
 		return nil, err
@@ -174,12 +174,12 @@ func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitSt
 	argv, env := spec.withSockets(len(files) - firstHanded)
 	attr := &syscall.ProcAttr{
 		Dir: spec.Dir, Sys: sys,
-		Env: k.withMark(spec.ID, env),
+		Env: k.withInstanceMarkEnv(spec.ID, env),
 	}
 	for _, f := range files {
 		attr.Files = append(attr.Files, f.Fd())
 	}
-	view := k.withImageProfile(in, k.withNames(in, k.viewOf(spec, root)))
+	view := k.withImageAppArmorProfile(in, k.withHostsFile(in, k.viewOf(spec, root)))
 	var exit <-chan syscall.WaitStatus
 	in.started = time.Now()
 	in.pid, exit, err = k.children.run(forkJob{path: argv[0], argv: argv, attr: attr, mask: spec.umask(), view: view, user: user, group: in.group})

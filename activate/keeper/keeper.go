@@ -32,15 +32,15 @@ type keeper struct {
 	log      *slog.Logger
 	minders  sync.WaitGroup // of the starts that are not Exited
 
-	gateways  gateways
+	gateways  containerGateways
 	addresses *address.Table
-	proxy     *proxy
+	proxy     *proxySupervisor
 	floating  *floating.Set
-	meter     meter
+	meter     usageMeter
 	budget    memoryBudget
-	kills     killLog
-	network   network
-	launcher  launcher
+	kills     oomKillLog
+	network   networkHooks
+	launcher  containerLauncher
 	ranges    oci.Ranges
 
 	mu        sync.Mutex // guards what follows; never held while waiting
@@ -67,9 +67,9 @@ func newKeeper(h *home, c *children, g *confine.Tree, l *leaseClock, log *slog.L
 	k.addresses = address.New(behind{k})
 	k.addresses.Count(g.Root)
 	k.proxy, k.floating = newProxy(h.dir, c, log, k.openProxyDialSocket), floating.NewSet(log)
-	k.openNetwork()
-	k.gateways.Set = gateway.NewSet(k.network.hooks, k.logFor)
-	k.loadAllowance()
+	k.openNetworkHooks()
+	k.gateways.Set = gateway.NewSet(k.network.hooks, k.writeContainerLog)
+	k.loadLogLimits()
 	return k
 }
 

@@ -74,28 +74,28 @@ func (c *Client) Kills(ctx context.Context) ([]Kill, error) {
 	return r.Kills, err
 }
 
-const maxRecordedKills = 32 // the list must fit into one protocol frame
+const maxRecordedOOMKills = 32 // the list must fit into one protocol frame
 
-// killLog has the latest kills, the newest first.
-type killLog struct {
+// oomKillLog has the latest kills, the newest first.
+type oomKillLog struct {
 	mu    sync.Mutex
 	kills []Kill
 }
 
-func (l *killLog) add(k Kill) {
+func (l *oomKillLog) add(k Kill) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	k.New = true
-	l.kills = slices.Insert(l.kills[:min(len(l.kills), maxRecordedKills-1)], 0, k)
+	l.kills = slices.Insert(l.kills[:min(len(l.kills), maxRecordedOOMKills-1)], 0, k)
 }
 
-func (l *killLog) hasShortageWithin(span time.Duration) bool {
+func (l *oomKillLog) hasMachineOOMWithin(span time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.ContainsFunc(l.kills, func(k Kill) bool { return k.Limit == 0 && time.Since(k.at) < span })
 }
 
-func (l *killLog) report() []Kill {
+func (l *oomKillLog) reportKills() []Kill {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := slices.Clone(l.kills)
@@ -106,8 +106,8 @@ func (l *killLog) report() []Kill {
 	return all
 }
 
-// killWatch tracks the OOM kills of one start.
-type killWatch struct {
+// oomKillTracker tracks the OOM kills of one start.
+type oomKillTracker struct {
 	mu      sync.Mutex // taken before the mutexes of keeper and instance
 	counted confine.Kills
 	last    *Kill
@@ -129,18 +129,18 @@ func (k *keeper) recordOOMKills(in *instance) *Kill {
 	limit := in.spec.Limits.Memory
 	kill := Kill{Victim: in.named(limit), Limit: limit}
 	if now.AtLimit <= w.counted.AtLimit {
-		kill = k.explainShortage(in)
+		kill = k.describeMachineOOMKill(in)
 	}
 	kill.Processes = now.Processes - w.counted.Processes
 	w.counted = now
 	isRestOfFamily := w.last != nil && !in.spec.limits().KillsOne
 	if !isRestOfFamily {
-		k.recordKill(in, kill)
+		k.recordOOMKill(in, kill)
 	}
 	return w.last
 }
 
-func (w *killWatch) end() {
+func (w *oomKillTracker) end() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.over = true
@@ -151,12 +151,12 @@ func (k *keeper) killForMemoryStall(in *instance) {
 	defer in.kills.mu.Unlock()
 	if !in.kills.over {
 		culprit := in.named(in.consumer().Use)
-		k.recordKill(in, Kill{Victim: culprit, Largest: culprit})
+		k.recordOOMKill(in, Kill{Victim: culprit, Largest: culprit})
 	}
 }
 
-// recordKill records a kill, and kills the start's other processes unless they may outlive the victim. Called with in.kills.mu held.
-func (k *keeper) recordKill(in *instance, kill Kill) {
+// recordOOMKill records a kill, and kills the start's other processes unless they may outlive the victim. Called with in.kills.mu held.
+func (k *keeper) recordOOMKill(in *instance, kill Kill) {
 	if kill.killsAllProcesses(in.spec) {
 		in.family.signal(syscall.SIGKILL)
 	}
@@ -172,9 +172,9 @@ func (k *keeper) recordKill(in *instance, kill Kill) {
 
 func (k Kill) killsAllProcesses(s Spec) bool { return k.Processes == 0 || !s.limits().KillsOne }
 
-// explainShortage reconstructs the moment before a kill. The machine was full then, so the victim had what is free now.
-func (k *keeper) explainShortage(victim *instance) Kill {
-	last := k.budget.lastSurvey()
+// describeMachineOOMKill reconstructs the moment before a kill. The machine was full then, so the victim had what is free now.
+func (k *keeper) describeMachineOOMKill(victim *instance) Kill {
+	last := k.budget.lastMeasurement()
 	if last.machine.Ceiling == 0 {
 		return Kill{Victim: victim.named(0)}
 	}
@@ -206,8 +206,8 @@ const (
 	sigkillDeathWindow  = 30 * time.Second // a large process takes long to die on a machine that swaps
 )
 
-// explains reports whether this kill caused the main process's exit, which happened the given duration later.
-func (k Kill) explains(e Exit, s Spec, after time.Duration) bool {
+// causedExit reports whether this kill caused the main process's exit, which happened the given duration later.
+func (k Kill) causedExit(e Exit, s Spec, after time.Duration) bool {
 	switch {
 	case k.killsAllProcesses(s):
 		return true

@@ -23,7 +23,7 @@ func TestWhichExitsAKillExplains(t *testing.T) {
 		"it completes":                    {container, Exit{}, 0, false},
 		"a process ends as a whole":       {Spec{}, Exit{Code: 1}, time.Minute, true},
 	} {
-		if got := (Kill{Processes: 1}).explains(c.exit, c.spec, c.after); got != c.want {
+		if got := (Kill{Processes: 1}).causedExit(c.exit, c.spec, c.after); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

@@ -13,9 +13,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/priority"
 )
 
-// launcher is the shell that runs the runtime of containers, and kills them when the keeper dies. The keeper can do
+// containerLauncher is the shell that runs the runtime of containers, and kills them when the keeper dies. The keeper can do
 // neither: after an upgrade all its threads have no_new_privs, and PDEATHSIG ends with a change of user.
-type launcher struct {
+type containerLauncher struct {
 	mu    sync.Mutex // guards what follows; taken before children.mu
 	input *os.File   // nil until the launcher is first needed
 	pid   int
@@ -60,7 +60,7 @@ func (k *keeper) ensureLauncher() (*os.File, error) {
 }
 
 // isRunning reports whether the launcher still reads its input pipe. Called with mu held.
-func (l *launcher) isRunning() bool {
+func (l *containerLauncher) isRunning() bool {
 	if l.input == nil {
 		return false
 	}
@@ -69,8 +69,8 @@ func (l *launcher) isRunning() bool {
 	return pipe[0].Revents == 0
 }
 
-// launchBeforeUpgrade starts the launcher before an upgrade, after which it would inherit no_new_privs.
-func (k *keeper) launchBeforeUpgrade() {
+// startLauncherBeforeUpgrade starts the launcher before an upgrade, after which it would inherit no_new_privs.
+func (k *keeper) startLauncherBeforeUpgrade() {
 	if !k.views || k.groups.Root == "" {
 		return
 	}
@@ -95,8 +95,8 @@ func (k *keeper) endLauncher() {
 	}
 }
 
-// bequeath describes the launcher for the keeper's next binary. It needs no lock, because no process is being launched.
-func (l *launcher) bequeath(open *inheritance) (kept launcherHandover, err error) {
+// prepareHandover describes the launcher for the keeper's next binary. It needs no lock, because no process is being launched.
+func (l *containerLauncher) prepareHandover(open *inheritance) (kept launcherHandover, err error) {
 	if l.input != nil {
 		kept.PID = l.pid
 		kept.Input, err = open.of(l.input)
@@ -104,7 +104,7 @@ func (l *launcher) bequeath(open *inheritance) (kept launcherHandover, err error
 	return kept, err
 }
 
-func (l *launcher) inherit(kept launcherHandover) {
+func (l *containerLauncher) adoptHandover(kept launcherHandover) {
 	if kept.Input > 0 {
 		l.input, l.pid = os.NewFile(uintptr(kept.Input), "launcher"), kept.PID
 	}

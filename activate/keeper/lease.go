@@ -108,7 +108,7 @@ const never time.Duration = math.MaxInt64
 func (c *leaseClock) allows(spec Spec) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	e := c.extensions[spec.service()]
+	e := c.extensions[spec.leaseExtensionKey()]
 	stop, _ := c.deadlines(e)
 	return !spec.Leased || !e.Revoked && Boottime() < stop
 }
@@ -156,7 +156,7 @@ func (k *keeper) enforceLease() {
 
 // enforce is enforceLease for one start. It returns the start's next deadline.
 func (k *keeper) enforce(in *instance, now time.Duration) (next time.Duration) {
-	e, extended := k.lease.extensions[in.spec.service()]
+	e, extended := k.lease.extensions[in.spec.leaseExtensionKey()]
 	stop, kill := k.lease.deadlines(e)
 	switch {
 	case e.Revoked && e.Unlimited:
@@ -164,9 +164,9 @@ func (k *keeper) enforce(in *instance, now time.Duration) (next time.Duration) {
 	case e.Revoked:
 		k.unlease(in, max(kill-now, 0))
 	case now < stop:
-		k.thaw(in)
+		k.thawInstance(in)
 		return stop
-	case extended && k.freeze(in, now-stop > overslept):
+	case extended && k.freezeIfTooLateToStop(in, now-stop > overslept):
 	default:
 		if k.unlease(in, max(kill-now, 0)); now < kill {
 			return kill // the timer of a stop does not count while the machine is suspended

@@ -123,7 +123,7 @@ func keep(h *home, children *children, left *will, how confinement, log *slog.Lo
 		k.addresses.LoadTraffic(trafficFile(h.dir))
 	}
 	l, boot, err := k.inherit(left)
-	k.proxy.inherit(left)
+	k.proxy.adoptHandover(left)
 	stopReaping = children.reap()
 	if l == nil && err == nil {
 		l, err = listen(h.dir)
@@ -226,7 +226,7 @@ func attend(h *home, k *keeper, l *net.UnixListener, boot string) error {
 	defer budget.Wait()
 	defer stopFollowing()
 	budget.Go(func() { k.enforceMemoryBudget(ctx) })
-	go k.followNames(ctx)
+	go k.keepHostsFilesUpdated(ctx)
 	go k.watchLease() // until run closes the timer
 	go footprint.ReleaseAfterBursts(ctx)
 	waitForEnd(h, s, ends)

@@ -14,7 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
 )
 
-// Measurement is what all processes of a start use.
+// Measurement is the resource usage of all processes of one program run (a start).
 type Measurement struct {
 	ID      string        `json:"id"`
 	CPU     time.Duration `json:"cpu_ns"`            // total since the start began
@@ -35,11 +35,11 @@ func (c *Client) Measure(ctx context.Context) ([]Measurement, []address.PortTraf
 
 const (
 	maxFinalMeasurements = 1024 // final measurements of exited starts that are kept until an agent fetches them
-	// foreignPIDCacheTime is how long a pid is remembered as not belonging to a service. A service may reuse it between two measurements.
-	foreignPIDCacheTime = 10 * time.Minute
+	// nonServicePIDCacheTTL is how long a pid is remembered as not belonging to a service. A service may reuse it between two measurements.
+	nonServicePIDCacheTTL = 10 * time.Minute
 )
 
-type meter struct {
+type usageMeter struct {
 	endedMu sync.Mutex
 	ended   []Measurement
 
@@ -48,8 +48,8 @@ type meter struct {
 	scanned time.Time       // when all processes were last read from /proc
 }
 
-// recordFinalMeasurement takes the last measurement of a start, so that one which lives between two measurements counts too.
-func (m *meter) recordFinalMeasurement(in *instance) {
+// recordFinalMeasurement measures an instance as it exits, so that one which starts and ends between two measurements is counted too.
+func (m *usageMeter) recordFinalMeasurement(in *instance) {
 	cpu, ok := in.group.CPUTime()
 	m.endedMu.Lock()
 	defer m.endedMu.Unlock()
@@ -58,15 +58,15 @@ func (m *meter) recordFinalMeasurement(in *instance) {
 	}
 }
 
-func (m *meter) takeEnded() (ended []Measurement) {
+func (m *usageMeter) takeFinalMeasurements() (ended []Measurement) {
 	m.endedMu.Lock()
 	defer m.endedMu.Unlock()
 	ended, m.ended = m.ended, nil
 	return ended
 }
 
-func (s *server) answerMeasure(c *net.UnixConn) error {
-	for part := range slices.Chunk(s.k.measure(), listChunk) {
+func (s *server) handleMeasureRequest(c *net.UnixConn) error {
+	for part := range slices.Chunk(s.k.measureInstances(), listChunk) {
 		if err := send(c, reply{Measured: part, More: true}); err != nil {
 			return err
 		}
@@ -80,15 +80,15 @@ func (s *server) answerMeasure(c *net.UnixConn) error {
 	return send(c, reply{Traffic: traffic})
 }
 
-func (k *keeper) measure() []Measurement {
+func (k *keeper) measureInstances() []Measurement {
 	live := k.liveInstances()
 	all := make([]Measurement, 0, len(live))
-	swaps := k.budget.lastSurvey().machine.Services.Swapped > 0
-	families := sync.OnceValue(func() map[string][]proc { return groupProcessesByStart(k.meter.descendants(), live, k.home.mark) })
+	swaps := k.budget.lastMeasurement().machine.Services.Swapped > 0
+	families := sync.OnceValue(func() map[string][]proc { return groupProcessesByStart(k.meter.keeperDescendants(), live, k.home.mark) })
 	for _, in := range live {
 		if in.group.HoldsFamily() {
 			if cpu, ok := in.group.CPUTime(); ok {
-				m := in.measure(cpu, in.group.PIDs)
+				m := in.measureUsage(cpu, in.group.PIDs)
 				if swaps {
 					m.Swapped = in.group.Swapped()
 				}
@@ -99,10 +99,10 @@ func (k *keeper) measure() []Measurement {
 			for _, p := range members {
 				cpu += p.cpu
 			}
-			all = append(all, in.measure(cpu, func() []int { return pidsOf(members) }))
+			all = append(all, in.measureUsage(cpu, func() []int { return pidsOf(members) }))
 		}
 	}
-	return append(all, k.meter.takeEnded()...)
+	return append(all, k.meter.takeFinalMeasurements()...)
 }
 
 func (k *keeper) liveInstances() (live []*instance) {
@@ -116,8 +116,8 @@ func (k *keeper) liveInstances() (live []*instance) {
 	return live
 }
 
-// measure completes a measurement whose CPU time is known. It skips the costly reading of /proc if the cgroup shows that no process has run.
-func (in *instance) measure(cpu time.Duration, pids func() []int) Measurement {
+// measureUsage completes a measurement whose CPU time is known. It skips the costly reading of /proc if the cgroup shows that no process has run.
+func (in *instance) measureUsage(cpu time.Duration, pids func() []int) Measurement {
 	memory, counted := in.group.Memory()
 	last := in.last.Load()
 	if last == nil || last.CPU != cpu || !in.group.HoldsFamily() {
@@ -151,11 +151,11 @@ func estimateResidentMemory(pids []int) int64 {
 	return (own + shared) << 10
 }
 
-// descendants returns the keeper's descendant processes. It includes zombies, because their CPU time is not yet added to their parents'.
-func (m *meter) descendants() map[int]proc {
+// keeperDescendants returns the keeper's descendant processes. It includes zombies, because their CPU time is not yet added to their parents'.
+func (m *usageMeter) keeperDescendants() map[int]proc {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if time.Since(m.scanned) > foreignPIDCacheTime {
+	if time.Since(m.scanned) > nonServicePIDCacheTTL {
 		m.foreign, m.scanned = nil, time.Now()
 	}
 	foreign := make(map[string]bool, len(m.foreign))
@@ -175,7 +175,7 @@ func (m *meter) descendants() map[int]proc {
 	return below
 }
 
-// groupProcessesByStart groups processes by the id of the start that they belong to, as kin does for a single start.
+// groupProcessesByStart groups processes by the id of the program run (start) to which they belong, as kin does for a single run.
 func groupProcessesByStart(all map[int]proc, starts []*instance, mark string) map[string][]proc {
 	byMain, families := map[int]string{}, map[string][]proc{}
 	for _, in := range starts {

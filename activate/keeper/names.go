@@ -16,8 +16,8 @@ func (k *keeper) needsHostsFile(spec Spec) bool {
 	return k.views && spec.Names != "" && spec.User != nil
 }
 
-// withNames extends a start's mount setup with the hosts file of service names. If that fails, the start runs anyway, as it may need none.
-func (k *keeper) withNames(in *instance, view func() (leave func(), err error)) func() (leave func(), err error) {
+// withHostsFile extends a start's mount setup with the hosts file of service names. If that fails, the start runs anyway, as it may need none.
+func (k *keeper) withHostsFile(in *instance, view func() (leave func(), err error)) func() (leave func(), err error) {
 	if !k.needsHostsFile(in.spec) {
 		return view
 	}
@@ -42,9 +42,9 @@ func (k *keeper) withNames(in *instance, view func() (leave func(), err error)) 
 func (k *keeper) prepareHostsFile(spec Spec) (give func() error, err error) {
 	if spec.Root == nil {
 		links, err := k.hosts.Links(spec.Names)
-		return func() error { return mountLinks(spec, links) }, err
+		return func() error { return mountSymlinks(spec, links) }, err
 	}
-	text := k.hostsFileText(spec.forNames())
+	text := k.hostsFileText(spec.specForHostsFile())
 	give = func() error { return confine.Edit(hosts.Path, func(string) string { return text }) }
 	return give, os.WriteFile(lastHostsFilePath(spec), []byte(text), 0o600)
 }
@@ -52,15 +52,15 @@ func (k *keeper) prepareHostsFile(spec Spec) (give func() error, err error) {
 // lastHostsFilePath is the path of a copy of the hosts file that an image last got. Any difference from it is the program's own edit.
 func lastHostsFilePath(spec Spec) string { return filepath.Join(spec.Root.Work, "hosts") }
 
-func mountLinks(spec Spec, links map[string]string) (err error) {
+func mountSymlinks(spec Spec, links map[string]string) (err error) {
 	for at, link := range links {
 		err = errors.Join(err, confine.MountLink(link, at, confine.User{UID: spec.User.UID, GID: spec.User.GID}))
 	}
 	return err
 }
 
-// followNames updates the hosts files of running services whenever the names change, until ctx ends.
-func (k *keeper) followNames(ctx context.Context) {
+// keepHostsFilesUpdated updates the hosts files of running services whenever the names change, until ctx ends.
+func (k *keeper) keepHostsFilesUpdated(ctx context.Context) {
 	if !k.views {
 		return
 	}
@@ -88,24 +88,24 @@ func (k *keeper) updateHostsFile(in *instance, machineChanged bool) error {
 	if spec.Root == nil {
 		links, err := k.hosts.Links(spec.Names)
 		if machineChanged {
-			err = errors.Join(err, spec.Namespace.Run(in.processes(), func() error { return mountLinks(spec, links) }))
+			err = errors.Join(err, spec.Namespace.Run(in.listPIDs(), func() error { return mountSymlinks(spec, links) }))
 		}
 		return err
 	}
 	base, _ := os.ReadFile(lastHostsFilePath(spec)) // if the copy is missing, the merge only adds lines
-	next := k.hostsFileText(spec.forNames())
+	next := k.hostsFileText(spec.specForHostsFile())
 	if next == string(base) {
 		return nil
 	}
 	merge := func(edited string) string { return hosts.Merge(string(base), edited, next) }
-	if err := spec.Namespace.Run(in.processes(), func() error { return confine.Edit(hosts.Path, merge) }); err != nil {
+	if err := spec.Namespace.Run(in.listPIDs(), func() error { return confine.Edit(hosts.Path, merge) }); err != nil {
 		return err
 	}
 	return os.WriteFile(lastHostsFilePath(spec), []byte(next), 0o600)
 }
 
-// processes returns the main process, and the others if a control group lists them.
-func (in *instance) processes() []int {
+// listPIDs returns the main process, and the others if a control group lists them.
+func (in *instance) listPIDs() []int {
 	if in.group != nil && in.group.HoldsFamily() {
 		return in.group.PIDs()
 	}

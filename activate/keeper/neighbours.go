@@ -20,8 +20,8 @@ type joinedNetwork struct {
 	gateway *gateway.Gateway
 }
 
-// joinOwner returns the user ids and namespaces for a container that shares the network of another container.
-func (k *keeper) joinOwner(in *instance) (config oci.Config, spaces oci.Namespaces, err error) {
+// joinNetworkOwnerNamespaces returns the user ids and namespaces for a container that shares the network of another container.
+func (k *keeper) joinNetworkOwnerNamespaces(in *instance) (config oci.Config, spaces oci.Namespaces, err error) {
 	owner := k.findNetworkOwner(in.spec)
 	if owner == nil || !k.attachToNetworkOwner(in, owner) {
 		return config, spaces, fmt.Errorf("the service uses the network of %s, which is not running on this node", in.spec.Launch.Container.NetworkOf)
@@ -54,7 +54,7 @@ func (k *keeper) findNetworkOwner(s Spec) *instance {
 	return nil
 }
 
-// attachToNetworkOwner makes a neighbour known to its owner's gateway, and reports whether there still is one.
+// attachToNetworkOwner registers a container with the gateway whose network it shares, and reports whether that gateway still exists.
 func (k *keeper) attachToNetworkOwner(in, owner *instance) bool {
 	g := k.gateways.Of(owner.spec.ID)
 	if g == nil {
@@ -66,14 +66,14 @@ func (k *keeper) attachToNetworkOwner(in, owner *instance) bool {
 	return true
 }
 
-// reattach reconnects a container to the owner of its network after an in-place upgrade of the keeper.
-func (k *keeper) reattach(in *instance) {
+// reattachToNetworkOwner reconnects a container to the owner of its network after an in-place upgrade of the keeper.
+func (k *keeper) reattachToNetworkOwner(in *instance) {
 	if owner := (behind{k}).find(in.spec.OwnerStart); owner != nil {
 		k.attachToNetworkOwner(in, owner)
 	}
 }
 
-// stopWithNetworkOwner stops a neighbour as soon as its owner begins to end. The agent then starts it in the owner's next network.
+// stopWithNetworkOwner stops a container as soon as the one whose network it shares begins to exit. The agent restarts it in the new network.
 func (k *keeper) stopWithNetworkOwner(in *instance) {
 	w := k.watch(in.spec.OwnerStart)
 	defer k.unwatch(w)
@@ -91,8 +91,8 @@ func (k *keeper) stopWithNetworkOwner(in *instance) {
 	}
 }
 
-// copyOwnersResolver copies resolv.conf from the network's owner, so that DNS queries also use the owner's VPN tunnel.
-func (in *instance) copyOwnersResolver() error {
+// copyNetworkOwnerResolvConf copies resolv.conf from the network's owner, so that DNS queries also use the owner's VPN tunnel.
+func (in *instance) copyNetworkOwnerResolvConf() error {
 	const file = "/etc/resolv.conf"
 	if in.joined == nil {
 		return nil

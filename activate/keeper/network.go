@@ -20,11 +20,11 @@ import (
 )
 
 const (
-	maxTablePartBytes = maxFrame / 2 // bytes of a table in one request; base64 adds a third
-	maxTableBytes     = 32 << 20
+	maxTablePartBytes    = maxFrame / 2 // bytes of a table in one request; base64 adds a third
+	maxRoutingTableBytes = 32 << 20
 )
 
-type tablePart struct {
+type routingTableChunk struct {
 	Offset int    `json:"offset"`
 	Data   []byte `json:"data"`
 	Last   bool   `json:"last,omitempty"`
@@ -48,7 +48,7 @@ func (c *Client) SetNetwork(ctx context.Context, table routing.Table, frontPort,
 	whole, err := json.Marshal(t)
 	for id, at := rand.Text(), 0; err == nil && at < len(whole); at += maxTablePartBytes {
 		end := min(at+maxTablePartBytes, len(whole))
-		_, err = c.call(ctx, request{Op: opSetNetwork, ID: id, Part: tablePart{Offset: at, Data: whole[at:end], Last: end == len(whole)}})
+		_, err = c.call(ctx, request{Op: opSetNetwork, ID: id, Part: routingTableChunk{Offset: at, Data: whole[at:end], Last: end == len(whole)}})
 	}
 	return err
 }
@@ -75,8 +75,8 @@ func (c *Client) Redirects(ctx context.Context) (bool, error) {
 // TryNetwork returns an error if a keeper could not redirect connections and close ports. The caller removes the empty cgroup afterwards.
 func TryNetwork(group *os.File) error { return sockhook.Try(group) }
 
-// network holds the keeper's BPF hooks, which redirect connections to service names and enforce closed ports.
-type network struct {
+// networkHooks holds the keeper's BPF hooks, which redirect connections to service names and enforce closed ports.
+type networkHooks struct {
 	hooks *sockhook.Hooks
 	works func() bool // the result is cached for the life of this binary
 
@@ -85,13 +85,13 @@ type network struct {
 	parts  []byte
 }
 
-func (k *keeper) openNetwork() {
+func (k *keeper) openNetworkHooks() {
 	k.network.hooks = sockhook.New(slices.DeleteFunc([]string{k.groups.Root, k.groups.Former}, func(dir string) bool {
 		_, err := os.Stat(dir)
 		return err != nil
 	})...)
 	k.network.works = sync.OnceValue(func() bool {
-		err := tryHooks(k.groups)
+		err := tryBPFHooks(k.groups)
 		if err != nil {
 			k.log.Info("this node can neither redirect connections between services, nor close their ports to clients outside the cluster", "reason", err)
 		}
@@ -99,7 +99,7 @@ func (k *keeper) openNetwork() {
 	})
 }
 
-func tryHooks(groups *confine.Tree) error {
+func tryBPFHooks(groups *confine.Tree) error {
 	if groups.Root == "" {
 		return errors.New("control groups of version 2 (cgroup v2) are not available")
 	}
@@ -111,8 +111,8 @@ func tryHooks(groups *confine.Tree) error {
 	return sockhook.Try(g.FD)
 }
 
-// receive collects the parts of a table, and applies it with the last one.
-func (n *network) receive(id string, p tablePart) error {
+// receiveTableChunk collects the parts of a table, and applies it with the last one.
+func (n *networkHooks) receiveTableChunk(id string, p routingTableChunk) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if p.Offset == 0 {
@@ -121,9 +121,9 @@ func (n *network) receive(id string, p tablePart) error {
 	switch {
 	case id != n.upload || p.Offset != len(n.parts):
 		return fmt.Errorf("%w: the transfer of the table of network rules was interrupted", ErrBusy)
-	case p.Offset+len(p.Data) > maxTableBytes:
+	case p.Offset+len(p.Data) > maxRoutingTableBytes:
 		n.parts = nil
-		return fmt.Errorf("%w: the table of network rules has more than %d bytes", ErrBadRequest, maxTableBytes)
+		return fmt.Errorf("%w: the table of network rules has more than %d bytes", ErrBadRequest, maxRoutingTableBytes)
 	}
 	if n.parts = append(n.parts, p.Data...); !p.Last {
 		return nil
@@ -146,7 +146,7 @@ func (k *keeper) applyNetworkRules(in *instance) (err error) {
 		return nil
 	}
 	if in.hooked, err = in.group.ID(); err == nil {
-		err = k.network.hooks.Add(in.hooked, in.spec.forHooks())
+		err = k.network.hooks.Add(in.hooked, in.spec.socketHookRules())
 	}
 	if err != nil {
 		return fmt.Errorf("close the service's ports to clients outside the cluster: %w", err)
@@ -160,10 +160,10 @@ func (k *keeper) removeNetworkRules(in *instance) {
 	}
 }
 
-func (s Spec) forHooks() sockhook.Start {
+func (s Spec) socketHookRules() sockhook.Start {
 	st := sockhook.Start{System: s.System, Closed: slices.Clone(s.Closed), CloseAll: s.Root != nil && !s.Launch.Container.HostNetwork, Exempt: s.OwnNetwork, ServicesOnly: s.ServicesOnly}
 	floating := s.Floating
-	if s.System == "" { // it has passed through an earlier release, where handed sockets may have the declared numbers
+	if s.System == "" { // this spec has passed through an earlier release, in which sockets handed to the program may have the declared port numbers
 		st.System, floating = filepath.Base(s.LogDir), s.Launch.Sockets == ""
 	}
 	for _, p := range s.Own {

@@ -44,13 +44,13 @@ func TestLargeTableSurvivesSuccession(t *testing.T) {
 
 func TestTablesThatAreRefused(t *testing.T) {
 	t.Parallel()
-	n := network{works: func() bool { return false }}
-	for _, text := range []string{`{`, `{"front_port":65536}`, `{"closed":[{}]}`, `{"redirects":[{}]}`, `{"virtual":[""]}`, string(make([]byte, maxTableBytes+1))} {
-		if err := n.receive("a", tablePart{Data: []byte(text), Last: true}); !errors.Is(err, ErrBadRequest) {
+	n := networkHooks{works: func() bool { return false }}
+	for _, text := range []string{`{`, `{"front_port":65536}`, `{"closed":[{}]}`, `{"redirects":[{}]}`, `{"virtual":[""]}`, string(make([]byte, maxRoutingTableBytes+1))} {
+		if err := n.receiveTableChunk("a", routingTableChunk{Data: []byte(text), Last: true}); !errors.Is(err, ErrBadRequest) {
 			t.Errorf("%.30q: %v", text, err)
 		}
 	}
-	err := errors.Join(n.receive("a", tablePart{Data: []byte("{")}), n.receive("b", tablePart{Offset: 1, Data: []byte("}"), Last: true}))
+	err := errors.Join(n.receiveTableChunk("a", routingTableChunk{Data: []byte("{")}), n.receiveTableChunk("b", routingTableChunk{Offset: 1, Data: []byte("}"), Last: true}))
 	if !errors.Is(err, ErrBusy) {
 		t.Errorf("parts of two tables: %v", err)
 	}
@@ -59,10 +59,10 @@ func TestTablesThatAreRefused(t *testing.T) {
 func TestStartsOfEarlierReleasesHaveASystem(t *testing.T) {
 	t.Parallel()
 	old := Spec{LogDir: "/data/logs/shop", Ports: map[string]int{"http": 20001}}
-	if st := old.forHooks(); st.System != "shop" || !slices.Equal(st.Closed, []int{20001}) {
+	if st := old.socketHookRules(); st.System != "shop" || !slices.Equal(st.Closed, []int{20001}) {
 		t.Errorf("%+v", st)
 	}
-	if old.Launch.Sockets = "http"; len(old.forHooks().Closed) > 0 {
+	if old.Launch.Sockets = "http"; len(old.socketHookRules().Closed) > 0 {
 		t.Error("a port is closed that may be public")
 	}
 }

@@ -150,7 +150,7 @@ func listenNotify(path string, user *User) (*net.UnixConn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen on notify socket: %w", err)
 	}
-	err = errors.Join(passCredentials(conn), os.Chmod(path, 0o600))
+	err = errors.Join(enableSenderCredentials(conn), os.Chmod(path, 0o600))
 	if err == nil && user != nil {
 		err = os.Lchown(path, int(user.UID), int(user.GID))
 	}
@@ -165,7 +165,7 @@ func listenNotify(path string, user *User) (*net.UnixConn, error) {
 func readNotify(conn *net.UnixConn, take func(n notice, pid int)) {
 	pid := 0
 	read := func(fd int, buf []byte) (n int, err error) {
-		n, pid, err = receive(fd, buf)
+		n, pid, err = receiveNotifyMessage(fd, buf)
 		return n, err
 	}
 	for {
@@ -196,7 +196,7 @@ func (k *keeper) noticed(in *instance, n notice, pid int) {
 		in.reached(n.barrier)
 		return
 	}
-	pid, speaks := in.classifySender(pid)
+	pid, speaks := in.classifyNotifySender(pid)
 	if speaks == senderIgnored {
 		return
 	}
@@ -204,10 +204,10 @@ func (k *keeper) noticed(in *instance, n notice, pid int) {
 	before := in.notices
 	now := &in.notices
 	if speaks == senderService {
-		now.takeFromService(n)
+		now.applyServiceNotice(n)
 		k.feedWatchdog(in, n, 0)
 	} else {
-		now.takeFromDelegate(n, pid)
+		now.applyDelegateNotice(n, pid)
 		k.feedWatchdog(in, n, pid)
 	}
 	if n.hasText {

@@ -5,8 +5,8 @@ import "strings"
 // OneOffModule is the prefix of the start ids of one-off commands ("isonomia run").
 const OneOffModule = "run"
 
-// forNames returns the spec for writing a container's hosts file. In a one-off container, the service's name must resolve to the serving instances.
-func (s Spec) forNames() Spec {
+// specForHostsFile returns the spec for writing a container's hosts file. In a one-off container, the service's name must resolve to the serving instances.
+func (s Spec) specForHostsFile() Spec {
 	if s.Container != nil && s.isOneOff() {
 		s.Service = s.Container.Hostname
 	}

@@ -53,8 +53,8 @@ func (c *Client) Proxy(ctx context.Context) (ProxyStatus, error) {
 	return r.Proxy, err
 }
 
-// proxy holds the sockets of the node's proxy, and runs it on demand: see node/internal/net/proxy.
-type proxy struct {
+// proxySupervisor holds the sockets of the node's proxy, and runs it on demand: see node/internal/net/proxy.
+type proxySupervisor struct {
 	prepare     func() // called before each start of the proxy process
 	dir         string
 	children    *children
@@ -62,7 +62,7 @@ type proxy struct {
 	supervisors sync.WaitGroup
 
 	mu        sync.Mutex // guards what follows; taken before children.mu
-	sockets   map[string]heldSocket
+	sockets   map[string]proxyListener
 	failed    map[string]string
 	processes map[int]string // control socket names by pid, including proxies that are draining
 	pid       int            // the proxy process that currently serves the sockets
@@ -75,12 +75,12 @@ type proxy struct {
 	closed    bool
 }
 
-func newProxy(dir string, c *children, log *slog.Logger, prepare func()) *proxy {
-	return &proxy{prepare: prepare, dir: dir, children: c, log: log, sockets: map[string]heldSocket{}, processes: map[int]string{},
+func newProxy(dir string, c *children, log *slog.Logger, prepare func()) *proxySupervisor {
+	return &proxySupervisor{prepare: prepare, dir: dir, children: c, log: log, sockets: map[string]proxyListener{}, processes: map[int]string{},
 		pause: wait.Backoff{First: proxyMinRestartDelay, Most: proxyMaxRestartDelay}}
 }
 
-func (p *proxy) set(wanted map[string]ProxySocket) {
+func (p *proxySupervisor) setSockets(wanted map[string]ProxySocket) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
@@ -112,11 +112,11 @@ func (p *proxy) set(wanted map[string]ProxySocket) {
 	if len(p.sockets) == 0 {
 		p.drain()
 	}
-	p.awaitClient()
+	p.startOnFirstClient()
 }
 
 // sendSocket gives a socket to the running proxy, or takes it back. Called with mu held.
-func (p *proxy) sendSocket(name string) {
+func (p *proxySupervisor) sendSocket(name string) {
 	if p.channel == nil {
 		return
 	}
@@ -126,16 +126,16 @@ func (p *proxy) sendSocket(name string) {
 	}
 }
 
-// drain has the running proxy drain. Called with mu held.
-func (p *proxy) drain() {
+// drain tells the running proxy to finish its open connections and exit. Called with mu held.
+func (p *proxySupervisor) drain() {
 	if p.channel != nil {
 		_ = p.channel.Close()
 	}
 	p.channel, p.pid = nil, 0
 }
 
-// awaitClient arranges to start the proxy when a client connects, unless it runs. It cancels an earlier call. Called with mu held.
-func (p *proxy) awaitClient() {
+// startOnFirstClient arranges to start the proxy when a client connects, unless it runs. It cancels an earlier call. Called with mu held.
+func (p *proxySupervisor) startOnFirstClient() {
 	if p.watch != nil {
 		_ = p.watch.Close()
 		p.watch = nil
@@ -158,13 +158,13 @@ func (p *proxy) awaitClient() {
 		if err := p.start(); err != nil {
 			p.recordCrash(err.Error())
 		}
-		p.awaitClient()
+		p.startOnFirstClient()
 	})
 }
 
 // start runs this program as the proxy, which gives up root by itself: its user may have no access to the program's file.
 // Called with mu held.
-func (p *proxy) start() error {
+func (p *proxySupervisor) start() error {
 	p.prepare()
 	ours, theirs, err := handoff.Pair()
 	if err != nil {
@@ -174,7 +174,7 @@ func (p *proxy) start() error {
 	name := fmt.Sprintf("%x%s", randomBytes(), handoff.ControlSuffix)
 	pid, exit, err := p.fork(theirs, name)
 	if err != nil {
-		p.removeControl(name)
+		p.removeControlSocket(name)
 		return errors.Join(err, ours.Close())
 	}
 	p.pid, p.channel = pid, ours
@@ -186,7 +186,7 @@ func (p *proxy) start() error {
 }
 
 // fork starts the proxy process. It works on a full disk, because the proxy serves without a log or a control socket.
-func (p *proxy) fork(channel *os.File, controlName string) (int, <-chan syscall.WaitStatus, error) {
+func (p *proxySupervisor) fork(channel *os.File, controlName string) (int, <-chan syscall.WaitStatus, error) {
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 	if err != nil {
 		return 0, nil, err
@@ -200,14 +200,14 @@ func (p *proxy) fork(channel *os.File, controlName string) (int, <-chan syscall.
 		return f
 	}
 	log := orNull(os.OpenFile(filepath.Join(p.dir, handoff.LogName), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600))
-	control := orNull(listenForControl(handoff.Dir(p.dir), controlName))
+	control := orNull(openProxyControlSocket(handoff.Dir(p.dir), controlName))
 	defer closeAll([]*os.File{log, control})
 	attr := &syscall.ProcAttr{Dir: "/", Sys: &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL},
 		Files: []uintptr{null.Fd(), log.Fd(), log.Fd(), handoff.ChannelFD: channel.Fd(), handoff.ControlFD: control.Fd()}}
 	return p.children.fork("/proc/self/exe", []string{os.Args[0], "proxy", p.dir}, attr, -1, nil)
 }
 
-func listenForControl(dir, name string) (f *os.File, err error) {
+func openProxyControlSocket(dir, name string) (f *os.File, err error) {
 	err = underDir(dir, name, func(path string) error {
 		l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
 		if err != nil {
@@ -221,15 +221,17 @@ func listenForControl(dir, name string) (f *os.File, err error) {
 	return f, err
 }
 
-func (p *proxy) removeControl(name string) { _ = os.Remove(filepath.Join(handoff.Dir(p.dir), name)) }
+func (p *proxySupervisor) removeControlSocket(name string) {
+	_ = os.Remove(filepath.Join(handoff.Dir(p.dir), name))
+}
 
 // superviseProcess tracks a proxy process until it exits, and kills it if it hangs. Called with mu held.
-func (p *proxy) superviseProcess(pid int, control string, exit <-chan syscall.WaitStatus) {
+func (p *proxySupervisor) superviseProcess(pid int, control string, exit <-chan syscall.WaitStatus) {
 	p.processes[pid] = control
 	began := time.Now()
 	running, ended := context.WithCancel(context.Background())
 	p.supervisors.Go(func() {
-		if awaitHang(running, handoff.Dir(p.dir), control, proxyProbeTimeout) {
+		if awaitProxyHang(running, handoff.Dir(p.dir), control, proxyProbeTimeout) {
 			p.log.Warn("killing a proxy that does not answer", "pid", pid)
 			p.children.signal(pid, syscall.SIGKILL)
 		}
@@ -239,18 +241,18 @@ func (p *proxy) superviseProcess(pid int, control string, exit <-chan syscall.Wa
 		ended()
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.removeControl(control)
+		p.removeControlSocket(control)
 		delete(p.processes, pid)
 		if pid == p.pid {
 			p.drain()
 			p.recordCrash(activate.Exit{Code: ws.ExitStatus(), Signal: max(0, int(ws.Signal())), After: time.Since(began)}.String())
-			p.awaitClient()
+			p.startOnFirstClient()
 		}
 	})
 }
 
 // recordCrash counts a crash, and delays the next start. Called with mu held.
-func (p *proxy) recordCrash(how string) {
+func (p *proxySupervisor) recordCrash(how string) {
 	if time.Since(p.notBefore) > proxyStableAfter {
 		p.crashes = 0
 		p.pause.Reset()
@@ -260,7 +262,7 @@ func (p *proxy) recordCrash(how string) {
 	p.lastCrash, p.notBefore = how, time.Now().Add(p.pause.Next())
 }
 
-func (p *proxy) status() ProxyStatus {
+func (p *proxySupervisor) status() ProxyStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	st := ProxyStatus{PID: p.pid, Listening: map[string]string{}, Failed: p.failed}
@@ -276,8 +278,8 @@ func (p *proxy) status() ProxyStatus {
 // proxyShutdownGrace is how long the proxy may finish requests when the keeper ends. The node's own services have stopped by then.
 const proxyShutdownGrace = time.Second
 
-func (p *proxy) close() {
-	p.set(nil)
+func (p *proxySupervisor) close() {
+	p.setSockets(nil)
 	p.mu.Lock()
 	p.closed = true
 	pids := slices.Collect(maps.Keys(p.processes))
@@ -296,13 +298,13 @@ func (p *proxy) close() {
 // proxyHandover describes the proxy to the keeper's next binary during an upgrade. It omits the channel: exec closes that, so the old proxy drains,
 // and the next client starts a proxy from the new binary.
 type proxyHandover struct {
-	Sockets   map[string]heldSocket `json:"sockets,omitempty"`
-	Processes map[int]string        `json:"processes,omitempty"`
+	Sockets   map[string]proxyListener `json:"sockets,omitempty"`
+	Processes map[int]string           `json:"processes,omitempty"`
 }
 
-// bequeath describes the proxy for the keeper's next binary. Called with mu and children.mu held.
-func (p *proxy) bequeath(open *inheritance) (kept proxyHandover, err error) {
-	kept = proxyHandover{Sockets: map[string]heldSocket{}, Processes: maps.Clone(p.processes)}
+// prepareHandover describes the proxy for the keeper's next binary. Called with mu and children.mu held.
+func (p *proxySupervisor) prepareHandover(open *inheritance) (kept proxyHandover, err error) {
+	kept = proxyHandover{Sockets: map[string]proxyListener{}, Processes: maps.Clone(p.processes)}
 	maps.DeleteFunc(kept.Processes, func(pid int, _ string) bool { return p.children.live[pid] == nil })
 	for name, s := range p.sockets {
 		s.FDs = slices.Clone(s.FDs)
@@ -324,8 +326,8 @@ func (kept proxyHandover) closeOnExec() {
 	}
 }
 
-// inherit takes over the proxy after an in-place upgrade of the keeper, and removes the control sockets of dead proxies.
-func (p *proxy) inherit(w *will) {
+// adoptHandover takes over the proxy after an in-place upgrade of the keeper, and removes the control sockets of dead proxies.
+func (p *proxySupervisor) adoptHandover(w *will) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if w != nil {
@@ -336,8 +338,8 @@ func (p *proxy) inherit(w *will) {
 	}
 	for _, name := range handoff.Controls(p.dir) {
 		if !slices.Contains(slices.Collect(maps.Values(p.processes)), name) {
-			p.removeControl(name)
+			p.removeControlSocket(name)
 		}
 	}
-	p.awaitClient()
+	p.startOnFirstClient()
 }

@@ -120,7 +120,7 @@ func TestOnlyASilentProxyHangs(t *testing.T) {
 	defer l.Close()
 	for control, limit := range map[string]time.Duration{"silent": time.Minute, "missing": 50 * time.Millisecond} {
 		ctx, cancel := context.WithTimeout(t.Context(), limit)
-		if hangs := awaitHang(ctx, dir, control, time.Millisecond); hangs != (control == "silent") {
+		if hangs := awaitProxyHang(ctx, dir, control, time.Millisecond); hangs != (control == "silent") {
 			t.Errorf("with a %s socket, it hangs: %t", control, hangs)
 		}
 		cancel()

@@ -18,31 +18,31 @@ type ProxySocket struct {
 	Port int    `json:"port,omitempty"` // 0 means any port that is free for both TCP and UDP
 	TCP  bool   `json:"tcp,omitempty"`
 	UDP  bool   `json:"udp,omitempty"`
-	// Loopback limits it to IPv4 on the loopback device.
+	// Loopback restricts the socket to IPv4 on the loopback device.
 	Loopback bool `json:"loopback,omitempty"`
 }
 
-// heldSocket holds raw file descriptors, because with Go's poller every client of the proxy would wake the keeper.
-type heldSocket struct {
+// proxyListener holds raw file descriptors, because with Go's poller every client of the proxy would wake the keeper.
+type proxyListener struct {
 	Spec    ProxySocket `json:"spec"`
 	Address string      `json:"address"`
 	FDs     []int       `json:"fds"`
 }
 
-func (h *heldSocket) close() {
+func (h *proxyListener) close() {
 	for _, fd := range h.FDs {
 		_ = unix.Close(fd)
 	}
 }
 
-// keep stores a duplicate of a socket's file descriptor, and closes the original.
-func (h *heldSocket) keep(socket io.Closer, at net.Addr) error {
+// takeDescriptor stores a duplicate of a socket's file descriptor, and closes the original.
+func (h *proxyListener) takeDescriptor(socket io.Closer, at net.Addr) error {
 	defer socket.Close()
 	raw, err := socket.(syscall.Conn).SyscallConn()
 	if err != nil {
 		return err
 	}
-	return control(raw, func(fd int) error {
+	return withRawFD(raw, func(fd int) error {
 		fd, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
 		if err == nil {
 			h.Address, h.FDs = at.String(), append(h.FDs, fd)
@@ -51,36 +51,36 @@ func (h *heldSocket) keep(socket io.Closer, at net.Addr) error {
 	})
 }
 
-func control(raw syscall.RawConn, f func(fd int) error) (failed error) {
+func withRawFD(raw syscall.RawConn, f func(fd int) error) (failed error) {
 	err := raw.Control(func(fd uintptr) { failed = f(int(fd)) })
 	return errors.Join(err, failed)
 }
 
-func (s ProxySocket) open() (heldSocket, error) {
+func (s ProxySocket) open() (proxyListener, error) {
 	const attempts = 10 // tries to find a port that is free for both TCP and UDP
 	for attempt := 1; ; attempt++ {
-		h := heldSocket{Spec: s, Address: net.JoinHostPort(s.Host, strconv.Itoa(s.Port))}
+		h := proxyListener{Spec: s, Address: net.JoinHostPort(s.Host, strconv.Itoa(s.Port))}
 		err := h.listen()
 		if err == nil {
 			return h, nil
 		}
 		if h.close(); s.Port != 0 || attempt == attempts {
-			return heldSocket{}, err
+			return proxyListener{}, err
 		}
 	}
 }
 
-// datagramBuffer is what QUIC asks for. Only root may exceed the machine's limit, so the proxy cannot set it.
-const datagramBuffer = 7 << 20
+// udpBufferBytes is the socket buffer size that QUIC needs. Only root may exceed the machine's limit, so the proxy cannot set it itself.
+const udpBufferBytes = 7 << 20
 
-func (h *heldSocket) listen() error {
+func (h *proxyListener) listen() error {
 	var how net.ListenConfig
 	how.SetMultipathTCP(false) // the kernel cannot redirect connections to Multipath TCP sockets
 	tcp, udp := "tcp", "udp"
 	if h.Spec.Loopback {
 		tcp, udp = "tcp4", "udp4"
 		how.Control = func(_, _ string, raw syscall.RawConn) error {
-			return control(raw, func(fd int) error { return unix.BindToDevice(fd, "lo") })
+			return withRawFD(raw, func(fd int) error { return unix.BindToDevice(fd, "lo") })
 		}
 	}
 	if h.Spec.TCP {
@@ -88,7 +88,7 @@ func (h *heldSocket) listen() error {
 		if err != nil {
 			return err
 		}
-		if err := h.keep(l, l.Addr()); err != nil {
+		if err := h.takeDescriptor(l, l.Addr()); err != nil {
 			return err
 		}
 	}
@@ -99,18 +99,18 @@ func (h *heldSocket) listen() error {
 	if err != nil {
 		return err
 	}
-	if err := h.keep(c, c.LocalAddr()); err != nil {
+	if err := h.takeDescriptor(c, c.LocalAddr()); err != nil {
 		return err
 	}
 	fd := h.FDs[len(h.FDs)-1]
-	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, datagramBuffer)
-	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, datagramBuffer)
+	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, udpBufferBytes)
+	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, udpBufferBytes)
 	// The datagram that starts the proxy must already carry its destination.
 	return os.NewSyscallError("setsockopt", unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_PKTINFO, 1))
 }
 
 // watchSockets returns a file that is readable while one of the sockets is.
-func watchSockets(sockets map[string]heldSocket) (*os.File, error) {
+func watchSockets(sockets map[string]proxyListener) (*os.File, error) {
 	all, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {
 		return nil, os.NewSyscallError("epoll_create", err)

@@ -16,8 +16,8 @@ const (
 	maxFailedProxyProbes = 4               // consecutive failed probes before a kill; a paused machine causes one
 )
 
-// awaitHang returns true when the proxy at a control socket has stopped answering, and false when ctx ends.
-func awaitHang(ctx context.Context, dir, control string, patience time.Duration) bool {
+// awaitProxyHang returns true when the proxy at a control socket has stopped answering, and false when ctx ends.
+func awaitProxyHang(ctx context.Context, dir, control string, patience time.Duration) bool {
 	for misses := 0; misses < maxFailedProxyProbes && ctx.Err() == nil; {
 		if misses == 0 {
 			wait.For(ctx, patience)

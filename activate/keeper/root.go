@@ -46,7 +46,7 @@ func (k *keeper) rootOf(spec Spec) (*os.File, error) {
 			defer owner.Close()
 		}
 	}
-	binds, err := k.children.mapShared(spec.Root.Binds, user)
+	binds, err := k.children.idMapSharedVolumes(spec.Root.Binds, user)
 	for _, b := range binds {
 		defer b.IDs.Close()
 	}

@@ -15,8 +15,8 @@ import (
 // ScratchMain is Main for the keeper of a restore drill. Its memory counts against the budget of the node's keeper.
 func ScratchMain(dir string) error { return run(dir, withCgroups) }
 
-// scratchWeights are a tenth of the usual share of the processor, by the file of a control group that takes them.
-var scratchWeights = map[string]string{"cpu.weight": "10", "cpu.shares": "102"}
+// drillCPUWeights give a restore drill a tenth of the default CPU share. The keys are the cgroup v2 and v1 file names.
+var drillCPUWeights = map[string]string{"cpu.weight": "10", "cpu.shares": "102"}
 
 // Yield gives the services that this keeper starts later the caller's niceness, and a low CPU weight. The keeper must lead its process group.
 func (c *Client) Yield() {
@@ -24,7 +24,7 @@ func (c *Client) Yield() {
 		_ = unix.Setpriority(unix.PRIO_PGRP, c.PID(), 20-raw)
 	}
 	for _, root := range Groups(c.dir) {
-		for file, weight := range scratchWeights {
+		for file, weight := range drillCPUWeights {
 			_ = os.WriteFile(filepath.Join(root, file), []byte(weight), 0) // a cgroup has at most one of these files
 		}
 	}

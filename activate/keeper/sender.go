@@ -19,15 +19,15 @@ type Delegate struct {
 }
 
 // IsStarting reports whether the process lives, and has yet to send READY=1.
-func (d Delegate) IsStarting() bool { return d.PID != 0 && !d.Ready && isAlive(d.PID) }
+func (d Delegate) IsStarting() bool { return d.PID != 0 && !d.Ready && isProcessAlive(d.PID) }
 
-func isAlive(pid int) bool {
+func isProcessAlive(pid int) bool {
 	p, ok := readProc(strconv.Itoa(pid))
 	return ok && !p.dead
 }
 
-// passCredentials has the kernel name the sender of each message from now on.
-func passCredentials(conn *net.UnixConn) error {
+// enableSenderCredentials has the kernel name the sender of each message from now on.
+func enableSenderCredentials(conn *net.UnixConn) error {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return err
@@ -37,9 +37,9 @@ func passCredentials(conn *net.UnixConn) error {
 	return errors.Join(err, failed)
 }
 
-// receive reads a message and its sender's pid. The credentials fill the control buffer, so the kernel closes all
+// receiveNotifyMessage reads a message and its sender's pid. The credentials fill the control buffer, so the kernel closes all
 // descriptors that came along. That is also the answer to BARRIER=1.
-func receive(fd int, buf []byte) (n, pid int, err error) {
+func receiveNotifyMessage(fd int, buf []byte) (n, pid int, err error) {
 	control := make([]byte, unix.CmsgSpace(unix.SizeofUcred))
 	n, size, _, _, err := unix.Recvmsg(fd, buf, control, unix.MSG_CMSG_CLOEXEC)
 	if err != nil {
@@ -53,17 +53,17 @@ func receive(fd int, buf []byte) (n, pid int, err error) {
 	return n, pid, nil
 }
 
-// senderRole says on whose behalf a process may send sd_notify messages.
-type senderRole int
+// notifySenderRole says on whose behalf a process may send sd_notify messages.
+type notifySenderRole int
 
 const (
-	senderIgnored senderRole = iota
+	senderIgnored notifySenderRole = iota
 	senderDelegate
 	senderService
 )
 
-// effectiveSender returns the process that a message is from. systemd-notify sends for its parent, but can pass the parent's pid only as root.
-func effectiveSender(pid int) int {
+// effectiveNotifySender returns the process that a message is from. systemd-notify sends for its parent, but can pass the parent's pid only as root.
+func effectiveNotifySender(pid int) int {
 	if name, _ := os.ReadFile(procPath(pid, "comm")); string(name) == "systemd-notify\n" {
 		if p, ok := readProc(strconv.Itoa(pid)); ok {
 			return p.parent
@@ -72,14 +72,14 @@ func effectiveSender(pid int) int {
 	return pid
 }
 
-// classifySender returns the process that a message from pid is attributed to, and that process's role.
-func (in *instance) classifySender(pid int) (int, senderRole) {
+// classifyNotifySender returns the process that a message from pid is attributed to, and that process's role.
+func (in *instance) classifyNotifySender(pid int) (int, notifySenderRole) {
 	in.mu.Lock()
 	main, terms, delegate := cmp.Or(in.heir, in.pid), in.notices.terms, in.notices.delegate.PID
 	in.mu.Unlock()
 	access := cmp.Or(terms.Access, in.spec.NotifyAccess)
 	if access != "" && pid != main {
-		pid = effectiveSender(pid)
+		pid = effectiveNotifySender(pid)
 	}
 	switch {
 	case access == "":
@@ -90,7 +90,7 @@ func (in *instance) classifySender(pid int) (int, senderRole) {
 		return pid, senderService
 	case access == state.NotifyMain:
 		return pid, senderIgnored
-	case pid != delegate && !in.family.has(pid) && isAlive(pid): // a sender that has exited is accepted, because the socket's mode shows that it had the service's user
+	case pid != delegate && !in.family.has(pid) && isProcessAlive(pid): // a sender that has exited is accepted, because the socket's mode shows that it had the service's user
 		return pid, senderIgnored
 	case access == state.NotifyAll:
 		return pid, senderService
@@ -105,15 +105,15 @@ type notifySettings struct {
 	Dog    watchdogSettings   `json:"dog,omitzero"`
 }
 
-// takeFromService applies the parts of an sd_notify message that only the service itself may send.
-func (s *notices) takeFromService(n notice) {
+// applyServiceNotice applies the parts of an sd_notify message that only the service itself may send.
+func (s *notices) applyServiceNotice(n notice) {
 	s.any, s.ready, s.stopping = true, s.ready || n.ready, s.stopping || n.stopping
 	s.reloading = n.reloading || s.reloading && !n.ready
 	s.terms.Access, s.terms.Named = cmp.Or(n.access, s.terms.Access), cmp.Or(n.main, s.terms.Named)
 }
 
-// takeFromDelegate records the status that a process other than the main one reports about itself. STOPPING=1 withdraws it.
-func (s *notices) takeFromDelegate(n notice, pid int) {
+// applyDelegateNotice records the status that a process other than the main one reports about itself. STOPPING=1 withdraws it.
+func (s *notices) applyDelegateNotice(n notice, pid int) {
 	switch {
 	case n.stopping:
 		if s.delegate.PID == pid {

@@ -174,7 +174,7 @@ func (s *server) hello(c *net.UnixConn) error {
 	if err != nil {
 		return errors.Join(err, send(c, reply{Error: toWire(err)}))
 	}
-	s.k.loadAllowance()
+	s.k.loadLogLimits()
 	return send(c, reply{Version: version, PID: os.Getpid(), Boot: s.boot})
 }
 
@@ -205,21 +205,21 @@ func (s *server) answer(c *net.UnixConn, req request) error {
 	case opSetAddress, opDropAddress, opAddresses, opConnections, opUsage:
 		return s.answerAddress(c, req)
 	case opSetProxy:
-		s.k.proxy.set(req.ProxySockets)
+		s.k.proxy.setSockets(req.ProxySockets)
 		fallthrough
 	case opProxy:
 		return send(c, reply{Proxy: s.k.proxy.status()})
 	case opSetFloating:
 		return send(c, reply{Floating: s.k.floating.Follow(req.Floating)})
 	case opMeasure:
-		return s.answerMeasure(c)
+		return s.handleMeasureRequest(c)
 	case opKills:
-		return send(c, reply{Kills: s.k.kills.report()})
+		return send(c, reply{Kills: s.k.kills.reportKills()})
 	case opRedirects:
 		return send(c, reply{Redirects: s.k.network.works()})
 	case opSetNetwork:
 		s.k.openProxyDialSocket() // the ingresses of other nodes ask about connections from here
-		if err := s.k.network.receive(req.ID, req.Part); err != nil {
+		if err := s.k.network.receiveTableChunk(req.ID, req.Part); err != nil {
 			return err
 		}
 	case opEnvironment:
@@ -247,7 +247,7 @@ func (s *server) answer(c *net.UnixConn, req request) error {
 		}
 		s.k.enforceLease() // before the answer: the agent may stop a start next, which must be thawed by then
 	case opExtend:
-		until := s.k.lease.extend(req.Extensions)
+		until := s.k.lease.setExtensions(req.Extensions)
 		s.k.enforceLease()
 		return send(c, reply{LeasedUntil: until})
 	case opCutLease:

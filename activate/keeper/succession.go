@@ -94,7 +94,7 @@ func (s *server) replace(path string) error {
 	if err := s.k.tryProgram(path); err != nil {
 		return err
 	}
-	s.k.launchBeforeUpgrade()
+	s.k.startLauncherBeforeUpgrade()
 	for give := time.Now().Add(calmPatience); ; time.Sleep(20 * time.Millisecond) {
 		busy, err := s.tryReplace(program)
 		switch {
@@ -251,10 +251,10 @@ func (s *server) write(open *inheritance) (w will, err error) {
 	for _, id := range slices.Sorted(maps.Keys(k.armed)) {
 		w.Armed = append(w.Armed, k.armed[id])
 	}
-	if w.Proxy, err = k.proxy.bequeath(open); err != nil {
+	if w.Proxy, err = k.proxy.prepareHandover(open); err != nil {
 		return w, err
 	}
-	if w.Launcher, err = k.launcher.bequeath(open); err != nil {
+	if w.Launcher, err = k.launcher.prepareHandover(open); err != nil {
 		return w, err
 	}
 	if w.Hooks, err = k.network.hooks.Keep(open.add); err != nil {
@@ -366,8 +366,8 @@ func (k *keeper) inherit(w *will) (*net.UnixListener, string, error) {
 	if !ok {
 		return nil, "", errors.New("cannot take over the control socket of the previous keeper process: the inherited socket is not a Unix socket")
 	}
-	k.launcher.inherit(w.Launcher)
-	k.lease.extend(w.Extended)
+	k.launcher.adoptHandover(w.Launcher)
+	k.lease.setExtensions(w.Extended)
 	if w.Lease.Until > 0 {
 		if err := k.lease.renew(w.Lease); err != nil {
 			k.log.Error("cannot take over the node's lease from the previous keeper process", "error", err)
@@ -385,7 +385,7 @@ func (k *keeper) inherit(w *will) (*net.UnixListener, string, error) {
 	}
 	slices.SortStableFunc(w.Starts, func(a, b bequest) int { return cmp.Compare(a.Spec.OwnerStart, b.Spec.OwnerStart) }) // owners before their neighbours
 	for _, b := range w.Starts {
-		k.publishContainer(b.Spec)
+		k.makeContainerReachable(b.Spec)
 		if err := k.adopt(b); err != nil {
 			k.log.Error("cannot take over an instance from the previous keeper process", "id", b.Spec.ID, "error", err)
 		}
@@ -433,7 +433,7 @@ func (k *keeper) adopt(b bequest) error {
 			in.notify, _ = c.(*net.UnixConn)
 		}
 		if in.notify != nil {
-			err = passCredentials(in.notify) // an earlier release did not ask for them
+			err = enableSenderCredentials(in.notify) // an earlier release did not ask for them
 		}
 		failed = err
 	}
@@ -451,7 +451,7 @@ func (k *keeper) adopt(b bequest) error {
 	if b.Spec.IDBase != 0 {
 		_, _ = k.ranges.Take(cmp.Or(b.Spec.OwnerUID, b.Spec.User.UID), b.Spec.IDBase) // no other service has it
 	}
-	k.reattach(in)
+	k.reattachToNetworkOwner(in)
 	_ = in.family.still(false) // the timer that would end a pause is gone
 	if b.Watched {
 		in.mu.Lock()

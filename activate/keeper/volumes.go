@@ -9,8 +9,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
 )
 
-// mapShared returns the binds of an image that runs as a process, with user namespaces for its shared volumes. The caller closes those.
-func (c *children) mapShared(binds []confine.Bind, u confine.User) ([]confine.Bind, error) {
+// idMapSharedVolumes returns the binds of an image that runs as a process, with user namespaces for its shared volumes. The caller closes those.
+func (c *children) idMapSharedVolumes(binds []confine.Bind, u confine.User) ([]confine.Bind, error) {
 	binds = slices.Clone(binds)
 	for i, b := range binds {
 		if !b.Shared {
@@ -19,7 +19,7 @@ func (c *children) mapShared(binds []confine.Bind, u confine.User) ([]confine.Bi
 		var top syscall.Stat_t
 		err := syscall.Lstat(b.From, &top)
 		if err == nil {
-			binds[i].IDs, _, err = c.namespaces(sharedIDs(top.Uid, u.UID), sharedIDs(top.Gid, u.GID), false)
+			binds[i].IDs, _, err = c.namespaces(sharedVolumeIDMap(top.Uid, u.UID), sharedVolumeIDMap(top.Gid, u.GID), false)
 		}
 		if err != nil {
 			return binds, fmt.Errorf("mount the volume %s: %w", b.At, err)
@@ -28,8 +28,8 @@ func (c *children) mapShared(binds []confine.Bind, u confine.User) ([]confine.Bi
 	return binds, nil
 }
 
-// sharedIDs returns a shared volume's id mapping. Root sees all owners as a container does; any other user appears as the volume's owner.
-func sharedIDs(owner, user uint32) []syscall.SysProcIDMap {
+// sharedVolumeIDMap returns a shared volume's id mapping. Root sees all owners as a container does; any other user appears as the volume's owner.
+func sharedVolumeIDMap(owner, user uint32) []syscall.SysProcIDMap {
 	if user == 0 {
 		return []syscall.SysProcIDMap{{ContainerID: oci.DiskBase, Size: oci.IDs}}
 	}

@@ -17,7 +17,7 @@ const (
 	maxWatchdog = 366 * 24 * time.Hour // a longer timeout turns the watchdog off
 )
 
-// watchdogSettings are what a start has said about its watchdog.
+// watchdogSettings are the watchdog settings that a program has sent in sd_notify messages.
 type watchdogSettings struct {
 	Timeout   time.Duration `json:"timeout_ns,omitempty"` // if 0, Spec.Watchdog applies
 	Triggered bool          `json:"triggered,omitempty"`
@@ -58,20 +58,20 @@ func (s *notices) disarmWatchdog() {
 	s.dog, s.hung, s.terms.Dog = nil, false, watchdogSettings{}
 }
 
-func (in *instance) watchdogStep() time.Duration {
+func (in *instance) watchdogStepDuration() time.Duration {
 	return cmp.Or(in.notices.terms.Dog.Timeout, in.spec.Watchdog) / watchdogSteps
 }
 
 // resetWatchdog restarts the timer that waits for the next WATCHDOG=1. Called with in.mu held.
 func (k *keeper) resetWatchdog(in *instance) {
-	step := in.watchdogStep()
+	step := in.watchdogStepDuration()
 	switch in.silent = 0; {
 	case step <= 0:
 	case in.notices.dog != nil:
 		in.notices.dog.Reset(step)
 	default:
 		in.notices.dog = time.AfterFunc(step, func() {
-			if in.advanceWatchdog(k.wasHeld(in, max(step, minWatchdog))) {
+			if in.advanceWatchdog(k.wereMirrorWritesBlocked(in, max(step, minWatchdog))) {
 				k.changed(in.spec.ID)
 			}
 		})
@@ -82,7 +82,7 @@ func (k *keeper) resetWatchdog(in *instance) {
 func (in *instance) advanceWatchdog(held bool) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	step, terms := in.watchdogStep(), in.notices.terms.Dog
+	step, terms := in.watchdogStepDuration(), in.notices.terms.Dog
 	if in.state == Exited || in.notices.dog == nil || step <= 0 || terms.Triggered {
 		return false
 	}
@@ -92,7 +92,7 @@ func (in *instance) advanceWatchdog(held bool) bool {
 	switch {
 	case in.silent < watchdogSteps || time.Since(in.started) < in.notices.until && in.notices.until != in.notices.startUntil:
 		in.notices.dog.Reset(step)
-	case terms.Delegate != 0 && !terms.Relayed && !isAlive(terms.Delegate):
+	case terms.Delegate != 0 && !terms.Relayed && !isProcessAlive(terms.Delegate):
 		in.notices.disarmWatchdog()
 	default:
 		in.notices.hung = true

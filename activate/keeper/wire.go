@@ -319,7 +319,7 @@ type request struct {
 	// Address is the address to set. Other operations use only its host and port.
 	Address *Address `json:"address,omitempty"`
 	// Part is that of set_network. All parts of a table have one ID.
-	Part tablePart `json:"part,omitzero"`
+	Part routingTableChunk `json:"part,omitzero"`
 	// ProxySockets are those of set_proxy, by name.
 	ProxySockets map[string]ProxySocket `json:"proxy_sockets,omitempty"`
 	// Floating has the claims of set_floating.

@@ -73,13 +73,13 @@ var defaultRoles = regexp.MustCompile(` DEFAULT ROLE (?:` + namePattern + `@` + 
 
 // createUser returns the statement that creates an account, without any rights.
 func (s server) createUser(ctx context.Context, who grant) (string, error) {
-	lines, err := s.texts(ctx, showCreateUser+who.grantee())
+	lines, err := s.texts(ctx, showCreateUserSQL+who.grantee())
 	return defaultRoles.ReplaceAllString(strings.Join(lines, "\n"), " REQUIRE "), err
 }
 
 // untrusted reports whether user is an account that the module makes for services or for imported dumps.
 func untrusted(name, user string) bool {
-	return strings.HasPrefix(user, name+types.LoginMark) || user == types.UsersRole(name) || isOwner(name, user)
+	return strings.HasPrefix(user, name+types.LoginMark) || user == types.UsersRole(name) || isOwnerAccount(name, user)
 }
 
 // grant returns statements that create the missing accounts, with their grants withheld until the start.

@@ -10,18 +10,18 @@ import (
 // serverConfig holds the settings that a temporary server copies from the real one, because they decide whether a dump loads.
 type serverConfig struct {
 	product
-	base      string   // the server's installation directory
-	adminHost string   // host of the administrator's account, which objects may name as definer although no snapshot contains it
-	layout    []string // options that must be set when the server's data directory is initialized
-	options   []string
-	zones     []string // names of time zones, which events may have
-	databases []string
+	base        string   // the server's installation directory
+	adminHost   string   // host of the administrator's account, which objects may name as definer although no snapshot contains it
+	initOptions []string // options that must be set when the server's data directory is initialized
+	options     []string
+	zones       []string // names of time zones, which events may have
+	databases   []string
 }
 
 // The server variables, of MariaDB and MySQL, that a temporary server copies.
 var (
-	layoutVariables = []string{"aria_block_size", "innodb_page_size", "lower_case_table_names"}
-	loadVariables   = []string{"character_set_collations", "character_set_server", "collation_server", "default_authentication_plugin",
+	initTimeVariables = []string{"aria_block_size", "innodb_page_size", "lower_case_table_names"}
+	loadVariables     = []string{"character_set_collations", "character_set_server", "collation_server", "default_authentication_plugin",
 		"default_storage_engine", "disabled_storage_engines", "div_precision_increment", "enforce_storage_engine", "explicit_defaults_for_timestamp",
 		"innodb_compression_algorithm", "innodb_default_row_format", "innodb_file_per_table", "innodb_strict_mode", "max_allowed_packet",
 		"max_heap_table_size", "old_mode", "partial_revokes", "restrict_fk_on_non_standard_key", "secure_timestamp",
@@ -46,7 +46,7 @@ func (s server) readConfig(ctx context.Context) (b serverConfig, err error) {
 	for _, r := range rows {
 		switch r.Text(0) {
 		case "server":
-			b.product, b.base, b.adminHost = productOf(r.Text(1)), r.Text(2), r.Text(3)
+			b.product, b.base, b.adminHost = parseServerProduct(r.Text(1)), r.Text(2), r.Text(3)
 		case "option":
 			b.options = append(b.options, r.Text(1))
 		case "zone":
@@ -58,8 +58,8 @@ func (s server) readConfig(ctx context.Context) (b serverConfig, err error) {
 	lines, err := s.texts(ctx, "SHOW GLOBAL VARIABLES")
 	for _, line := range lines {
 		switch name, value, _ := strings.Cut(line, "\t"); {
-		case slices.Contains(layoutVariables, name):
-			b.layout = append(b.layout, "--"+name+"="+value)
+		case slices.Contains(initTimeVariables, name):
+			b.initOptions = append(b.initOptions, "--"+name+"="+value)
 		case slices.Contains(loadVariables, name) && (value != "" || strings.HasSuffix(name, "_mode")):
 			b.options = append(b.options, "--"+name+"="+value)
 		}
@@ -74,7 +74,7 @@ func (b serverConfig) initSQL(admin, password string) string {
 	for _, who := range []string{account("root", "localhost"), account(admin, b.adminHost)} {
 		fmt.Fprintf(&sql, "CREATE USER IF NOT EXISTS %[1]s;\nALTER USER %[1]s IDENTIFIED BY %[2]s;\nGRANT ALL ON *.* TO %[1]s WITH GRANT OPTION;\n", who, literal(password))
 	}
-	// No event runs, so each zone may stand for UTC.
+	// No event runs on the temporary server, so each time zone can be defined as UTC.
 	sql.WriteString("INSERT INTO mysql.time_zone VALUES (1, 'N');\nINSERT INTO mysql.time_zone_transition_type VALUES (1, 0, 0, 0, 'UTC');\n")
 	for _, zone := range b.zones {
 		fmt.Fprintf(&sql, "INSERT INTO mysql.time_zone_name VALUES (%s, 1);\n", literal(zone))

@@ -11,23 +11,23 @@ import (
 
 // clientProgram is the command-line client of one product. Either works with both servers.
 type clientProgram struct {
-	name   string
-	script []string // the client's options for running a script
-	closed []string // options for an interactive user who must not run programs or read files through the client
+	name           string
+	scriptOptions  []string // the client's options for running a script
+	sandboxOptions []string // options for an interactive user who must not run programs or read files through the client
 }
 
 // clientPrograms has MariaDB's first, because that is also installed under the name of MySQL's.
 var clientPrograms = []clientProgram{
 	{
-		name:   "mariadb",
-		script: []string{"--loose-skip-print-query-on-error"}, // do not print failed statements, which contain data and password hashes
-		closed: []string{"--sandbox"},
+		name:           "mariadb",
+		scriptOptions:  []string{"--loose-skip-print-query-on-error"}, // do not print failed statements, which contain data and password hashes
+		sandboxOptions: []string{"--sandbox"},
 	},
 	{
-		name:   "mysql",
-		script: []string{"--comments"}, // without it, the client would strip MariaDB's executable comments
+		name:          "mysql",
+		scriptOptions: []string{"--comments"}, // without it, the client would strip MariaDB's executable comments
 		// MySQL's client has no sandbox, and disables its built-in commands only in batch mode.
-		closed: []string{"--batch", "--binary-mode", "--table", "--unbuffered", "--force"},
+		sandboxOptions: []string{"--batch", "--binary-mode", "--table", "--unbuffered", "--force"},
 	},
 }
 
@@ -41,10 +41,10 @@ func findClient(dirs ...string) (clientProgram, error) {
 		}
 	}
 	_, err := runner.Find(clientPrograms[0].name, dirs...)
-	return clientPrograms[0], fmt.Errorf(`%w; "mysql" was not found either: install one of these clients, or %s`, err, programsHint)
+	return clientPrograms[0], fmt.Errorf(`%w; "mysql" was not found either: install one of these clients, or %s`, err, missingProgramHint)
 }
 
-var programsHint = fmt.Sprintf("specify the program's directory in the setting %s (outside /usr, that needs isonomia agent --allow-root if %s is root)", types.MySQLPrograms, types.MySQLUsername)
+var missingProgramHint = fmt.Sprintf("specify the program's directory in the setting %s (outside /usr, that needs isonomia agent --allow-root if %s is root)", types.MySQLPrograms, types.MySQLUsername)
 
 func searchPath(dirs []string) []string { return slices.Concat(dirs, filepath.SplitList(runner.Path)) }
 

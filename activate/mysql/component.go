@@ -118,10 +118,10 @@ func (c *component) mark(ctx context.Context) error {
 	if !c.unmarked {
 		return nil
 	}
-	rows, err := c.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(%s) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = %s;", markCommentSQL, literal(c.name)))
+	rows, err := c.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(%s) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = %s;", managedMarkerCommentSQL, literal(c.name)))
 	if err == nil && len(rows) == 1 {
 		comment := strings.TrimSpace(strings.TrimSuffix(rows[0].Text(0), marked(markIn(rows[0].Text(0)))) + " " + marked(c.owner))
-		_, err = c.ask(ctx, c.is.setComment(c.name, comment))
+		_, err = c.ask(ctx, c.is.setDatabaseCommentSQL(c.name, comment))
 	}
 	if err != nil {
 		return fmt.Errorf("mark database %q: %w", c.name, err)
@@ -322,7 +322,7 @@ func (m *Module) Tidy(ctx context.Context, in activate.Instance) error {
 
 // created returns statements that create one of the component's databases if it is missing.
 func (c *component) created(database string) string {
-	return c.is.createDatabase(database, marked(c.owner))
+	return c.is.createDatabaseSQL(database, marked(c.owner))
 }
 
 // A mark is in the comment of a database.
@@ -357,7 +357,7 @@ func (s server) survey(ctx context.Context, name string) (product, map[string]st
 	for _, end := range ends {
 		names = append(names, literal(name+end))
 	}
-	rows, err := s.ask(ctx, productQuery+fmt.Sprintf(`SELECT JSON_ARRAY(SUBSTR(SCHEMA_NAME, CHAR_LENGTH(%s) + 1), %s) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME IN (%s);`, literal(name), markCommentSQL, strings.Join(names, ", ")))
+	rows, err := s.ask(ctx, productQuery+fmt.Sprintf(`SELECT JSON_ARRAY(SUBSTR(SCHEMA_NAME, CHAR_LENGTH(%s) + 1), %s) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME IN (%s);`, literal(name), managedMarkerCommentSQL, strings.Join(names, ", ")))
 	if err != nil || len(rows) == 0 {
 		return product{}, nil, cmp.Or(err, errNoVersion)
 	}

@@ -49,7 +49,7 @@ func (m *Module) Damaged(ctx context.Context, in activate.Instance) (names []str
 	if c.journal.Holds == dbserver.Damaged {
 		names = append(names, fmt.Sprintf("database %q", c.name))
 	}
-	ends, err := c.damagedSuffixes()
+	ends, err := c.listDamagedCopySuffixes()
 	for _, end := range ends {
 		names = append(names, fmt.Sprintf("database %q (whose files are in %s)", c.name+end, c.damagedFilesDir(end)))
 	}
@@ -62,14 +62,14 @@ func (m *Module) DropDamaged(ctx context.Context, in activate.Instance) error {
 	if err != nil {
 		return err
 	}
-	return c.dropDamaged(ctx)
+	return c.dropDamagedCopies(ctx)
 }
 
-func (c *component) dropDamaged(ctx context.Context) error {
-	ends, err := c.damagedSuffixes()
+func (c *component) dropDamagedCopies(ctx context.Context) error {
+	ends, err := c.listDamagedCopySuffixes()
 	for _, end := range ends {
 		if err == nil {
-			err = c.dropBroken(ctx, c.name+end)
+			err = c.dropDamagedDatabase(ctx, c.name+end)
 		}
 		if err == nil {
 			err = os.RemoveAll(c.damagedFilesDir(end))
@@ -82,7 +82,7 @@ func (c *component) damagedFilesDir(end string) string {
 	return strings.TrimSuffix(c.path, ".json") + end
 }
 
-func (c *component) damagedSuffixes() (ends []string, err error) {
+func (c *component) listDamagedCopySuffixes() (ends []string, err error) {
 	entries, err := os.ReadDir(filepath.Dir(c.path))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -100,7 +100,7 @@ func (c *component) isDamaged(ctx context.Context) bool {
 	if c.journal.Holds == dbserver.Damaged {
 		return true
 	}
-	dir, err := c.directory(ctx)
+	dir, err := c.databaseDir(ctx)
 	if err != nil || c.is.isMySQL() {
 		return false
 	}
@@ -121,9 +121,9 @@ const routineBodiesQuery = `SELECT JSON_ARRAY('TRIGGER', TRIGGER_NAME, ACTION_TI
 SELECT JSON_ARRAY(ROUTINE_TYPE, ROUTINE_NAME, ROUTINE_DEFINITION) FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = %[1]s;
 SELECT JSON_ARRAY('EVENT', EVENT_NAME, EVENT_DEFINITION) FROM information_schema.EVENTS WHERE EVENT_SCHEMA = %[1]s;`
 
-// prepareSetAside chooses the name for the damaged state, and saves what can be read of its definitions.
-func (c *component) prepareSetAside(ctx context.Context) error {
-	ends, err := c.damagedSuffixes()
+// prepareDamagedSetAside chooses the name under which the damaged database is kept, and saves its readable definitions.
+func (c *component) prepareDamagedSetAside(ctx context.Context) error {
+	ends, err := c.listDamagedCopySuffixes()
 	if err != nil {
 		return err
 	}
@@ -169,17 +169,17 @@ func (c *component) setAsideDamagedDatabase(ctx context.Context) error {
 			}
 		}
 	}
-	err = c.copyFiles(ctx, c.damagedFilesDir(c.journal.Aside))
+	err = c.copyDatabaseFiles(ctx, c.damagedFilesDir(c.journal.Aside))
 	if hidden := errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission); err != nil && (stuck != nil || !hidden) {
 		return fmt.Errorf("keep the files of the damaged database: %w; the restore continues when the files can be copied, or when you have dropped the database's remaining tables", errors.Join(err, stuck))
 	}
-	if err := c.dropBroken(ctx, c.name); err == nil || !strings.Contains(err.Error(), directoryNotEmpty) {
+	if err := c.dropDamagedDatabase(ctx, c.name); err == nil || !strings.Contains(err.Error(), dirNotEmptyErrorPrefix) {
 		return err
 	}
 	return c.dropLeftoverTablesAndTriggers(ctx)
 }
 
-const directoryNotEmpty = "ERROR 1010 "
+const dirNotEmptyErrorPrefix = "ERROR 1010 "
 
 // dropLeftoverTablesAndTriggers deletes what a dropped database still has under the names of the new tables and triggers. The server no
 // longer lists those files, but finds them by name.
@@ -193,12 +193,12 @@ func (c *component) dropLeftoverTablesAndTriggers(ctx context.Context) error {
 	for _, r := range rows {
 		fmt.Fprintf(&b, "DROP %s IF EXISTS %s.%s;\n", r.Text(0), identifier(c.name), identifier(r.Text(1)))
 	}
-	_, err = c.ask(ctx, b.String()+c.is.setComment(c.name, marked(c.owner)))
+	_, err = c.ask(ctx, b.String()+c.is.setDatabaseCommentSQL(c.name, marked(c.owner)))
 	return err
 }
 
-// dropBroken drops a damaged database. The server reports a table's damage, but each attempt deletes some of its files.
-func (c *component) dropBroken(ctx context.Context, database string) (err error) {
+// dropDamagedDatabase drops a damaged database. The server reports a table's damage, but each attempt deletes some of its files.
+func (c *component) dropDamagedDatabase(ctx context.Context, database string) (err error) {
 	const attempts = 3
 	for range attempts {
 		if _, err = c.ask(ctx, c.is.dropDatabaseSQL(database)); err == nil {
@@ -208,7 +208,7 @@ func (c *component) dropBroken(ctx context.Context, database string) (err error)
 	return err
 }
 
-func (c *component) directory(ctx context.Context) (string, error) {
+func (c *component) databaseDir(ctx context.Context) (string, error) {
 	data, err := c.texts(ctx, "SELECT @@datadir;")
 	var name strings.Builder
 	for _, r := range c.name {
@@ -221,9 +221,9 @@ func (c *component) directory(ctx context.Context) (string, error) {
 	return filepath.Join(data[0], name.String()), err
 }
 
-// copyFiles copies the database's files. The server supplies their path, so only files that the server's user owns are accepted.
-func (c *component) copyFiles(ctx context.Context, to string) error {
-	dir, err := c.directory(ctx)
+// copyDatabaseFiles copies the database's files. The server supplies their path, so only files that the server's user owns are accepted.
+func (c *component) copyDatabaseFiles(ctx context.Context, to string) error {
+	dir, err := c.databaseDir(ctx)
 	if err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ func TestDamaged_Long(t *testing.T) {
 	must(err)
 	c, err := m.find(t.Context(), in)
 	must(err)
-	dir, err := c.directory(t.Context())
+	dir, err := c.databaseDir(t.Context())
 	must(err)
 	restore := func() {
 		t.Helper()

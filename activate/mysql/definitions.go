@@ -62,7 +62,7 @@ func (s server) define(ctx context.Context, component, name string) (*definition
 	}
 	defer q.close()
 	d := q.unlockable()
-	if d.finish(q, q.names()); q.err != nil {
+	if d.finish(q, q.listTableAndViewNames()); q.err != nil {
 		return nil, q.err
 	}
 	return d, s.permissions(ctx, component, d)
@@ -71,7 +71,7 @@ func (s server) define(ctx context.Context, component, name string) (*definition
 // unlockable reads the definitions that no lock on a table holds still.
 func (q *session) unlockable() *definitions {
 	d, name := &definitions{Name: q.database}, literal(q.database)
-	rows := q.rows("SELECT JSON_ARRAY(SUBSTRING_INDEX(VERSION(), '.', 2), DEFAULT_CHARACTER_SET_NAME, DEFAULT_COLLATION_NAME) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = " + name + ";")
+	rows := q.queryRows("SELECT JSON_ARRAY(SUBSTRING_INDEX(VERSION(), '.', 2), DEFAULT_CHARACTER_SET_NAME, DEFAULT_COLLATION_NAME) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = " + name + ";")
 	if len(rows) != 1 {
 		q.fail(fmt.Errorf("database %q: expected one database of that name, but the server has %d", q.database, len(rows)))
 		return d
@@ -99,7 +99,7 @@ func (d *definitions) finish(q *session, tables []string) {
 	}
 	slices.Sort(d.definers)
 	d.definers = slices.Compact(d.definers)
-	if q.maria && q.text("SELECT 0 /*M!100602 + 1 */;") != "1" { // too old to create them one by one
+	if q.isMariaDB && q.queryText("SELECT 0 /*M!100602 + 1 */;") != "1" { // too old to create them one by one
 		d.Each = nil
 	}
 }
@@ -171,7 +171,7 @@ func (d *definitions) put(ctx context.Context, s server, name string) error {
 			return err
 		}
 	}
-	if err := s.relink(ctx, name, d.Links); err != nil {
+	if err := s.runReferenceFixups(ctx, name, d.Links); err != nil {
 		return err
 	}
 	maker, dropMaker, err := s.viewMaker(ctx, name, d.Views)
@@ -184,7 +184,7 @@ func (d *definitions) put(ctx context.Context, s server, name string) error {
 	first, again := *d, []program{}
 	first.Each = slices.Clone(d.Each)
 	for i, p := range d.Each {
-		if ts, kind := p.head(); len(d.Views) > 0 && ts.is(kind, "FUNCTION") && kind+1 < len(ts) {
+		if ts, kind := p.head(); len(d.Views) > 0 && ts.matchesAt(kind, "FUNCTION") && kind+1 < len(ts) {
 			first.Each[i].Create = replaceDefiner(p.emptied(), account(maker.as, "localhost"))
 			drop := p
 			drop.Create = []byte("DROP FUNCTION " + ts[kind+1].text)
@@ -253,7 +253,7 @@ func (s server) eventsWhere(ctx context.Context, name string, happen bool, condi
 	var b strings.Builder
 	for _, r := range rows {
 		// ALTER EVENT records the session's character set and collations as those of the event's body.
-		alter, charset := fmt.Sprintf("ALTER DEFINER = %s EVENT %s %s", definerOf(r.Text(1)).grantee(), identifier(r.Text(0)), to), r.Text(2)
+		alter, charset := fmt.Sprintf("ALTER DEFINER = %s EVENT %s %s", parseDefiner(r.Text(1)).grantee(), identifier(r.Text(0)), to), r.Text(2)
 		if !readsAlike(alter, charset) {
 			encoded, err := s.texts(ctx, fmt.Sprintf("SELECT CAST(CONVERT(_utf8mb4 x'%x' USING %s) AS BINARY)", alter, identifier(charset)))
 			if err != nil {
@@ -273,11 +273,11 @@ func (s server) eventsWhere(ctx context.Context, name string, happen bool, condi
 // emptied returns the statement for a function of the same signature that returns NULL. An aggregate keeps its body.
 func (p program) emptied() []byte {
 	ts, kind := p.head()
-	result, body := ts.index("RETURNS", "RETURN"), "RETURN NULL"
-	if result == len(ts) || ts.is(kind-1, "AGGREGATE") || !ts.is(result-1, ")") {
+	result, body := ts.indexOfKeyword("RETURNS", "RETURN"), "RETURN NULL"
+	if result == len(ts) || ts.matchesAt(kind-1, "AGGREGATE") || !ts.matchesAt(result-1, ")") {
 		return p.Create
 	}
-	if ts.is(result, "RETURN") { // sql_mode ORACLE
+	if ts.matchesAt(result, "RETURN") { // sql_mode ORACLE
 		body = "AS BEGIN RETURN NULL; END"
 	}
 	line, _, _ := strings.Cut(string(p.Create[ts[result].at:]), "\n")

@@ -23,7 +23,7 @@ func lazySQLPattern(pattern string) func() *regexp.Regexp {
 }
 
 var (
-	managesAccounts = lazySQLPattern(`^~(?:(?:(?:CREATE|CREATE OR REPLACE|ALTER|DROP|RENAME) (?:USER|ROLE)|GRANT|REVOKE|SET DEFAULT ROLE\b[^;\\=]*\b(?:FOR|TO))\b[^;\\=]*|` +
+	accountStatementPattern = lazySQLPattern(`^~(?:(?:(?:CREATE|CREATE OR REPLACE|ALTER|DROP|RENAME) (?:USER|ROLE)|GRANT|REVOKE|SET DEFAULT ROLE\b[^;\\=]*\b(?:FOR|TO))\b[^;\\=]*|` +
 		`SET PASSWORD FOR <name>(?:@<host>)?~=~(?:PASSWORD~\(~<name>~\)|<name>)|FLUSH (?:LOCAL |NO_WRITE_TO_BINLOG )?PRIVILEGES)~$`)
 	namesCaller    = lazySQLPattern(`\b(CURRENT_USER|CURRENT_ROLE|USER~\()|^~\w+ PROXY ON\b`)
 	createsAccount = lazySQLPattern(`^~CREATE (USER|ROLE)\b`)
@@ -41,16 +41,16 @@ var (
 
 // mayRunAsAdmin reports whether a statement only manages accounts and their rights on database. It returns the names of the
 // users and roles that it changes or hands out, which must be that database's own.
-func (p piece) mayRunAsAdmin(database string) (changed []string, ok bool) {
-	if p.conditional || !managesAccounts().MatchString(p.bare) || namesCaller().MatchString(p.bare) {
+func (p scriptPiece) mayRunAsAdmin(database string) (changed []string, ok bool) {
+	if p.conditional || !accountStatementPattern().MatchString(p.bare) || namesCaller().MatchString(p.bare) {
 		return nil, false
 	}
 	if createsAccount().MatchString(p.bare) && !grantsRole().MatchString(p.bare) {
-		return slices.DeleteFunc(p.users(0), func(user string) bool { return !isModuleAccount(user) }), true
+		return slices.DeleteFunc(p.accountNames(0), func(user string) bool { return !isModuleAccount(user) }), true
 	}
 	on := len(grantsOn().FindString(p.bare))
 	if on == 0 {
-		return p.users(0), true
+		return p.accountNames(0), true
 	}
 	at := grantTarget().FindStringSubmatchIndex(p.bare[on:])
 	switch {
@@ -61,13 +61,13 @@ func (p piece) mayRunAsAdmin(database string) (changed []string, ok bool) {
 		return nil, false
 	}
 	if grantees := on + at[4]; changesAccount().MatchString(p.bare[grantees:]) {
-		changed = p.users(grantees)
+		changed = p.accountNames(grantees)
 	}
 	return changed, true
 }
 
-// users returns the words, starting at offset from, that are in a position where the syntax allows a user or role name.
-func (p piece) users(from int) (all []string) {
+// accountNames returns the words, starting at offset from, that are in a position where the syntax allows a user or role name.
+func (p scriptPiece) accountNames(from int) (all []string) {
 	last := ""
 	for _, at := range wordOrComma().FindAllStringIndex(p.bare[from:], -1) {
 		if slices.Contains([]string{"USER", "ROLE", "EXISTS", "GRANT", "REVOKE", "TO", "FROM", "FOR", ","}, last) {
@@ -78,8 +78,8 @@ func (p piece) users(from int) (all []string) {
 	return all
 }
 
-// withoutComments returns a statement as delegable saw it.
-func (p piece) withoutComments() string {
+// withoutComments returns the statement without its comments, which is the text that mayRunAsAdmin has checked.
+func (p scriptPiece) withoutComments() string {
 	text := []byte(p.text)
 	for i := range text {
 		if p.bare[i] == ' ' {
@@ -93,8 +93,8 @@ func isModuleAccount(user string) bool {
 	return strings.Contains(user, types.LoginMark) || strings.Contains(user, helperMark) || strings.HasSuffix(user, ownerEnd) || strings.HasSuffix(user, types.UsersRole(""))
 }
 
-// databaseGrants is a subquery that lists each User with the Db in which it has privileges.
-const databaseGrants = "(SELECT User, Db FROM mysql.db UNION SELECT User, Db FROM mysql.tables_priv UNION SELECT User, Db FROM mysql.procs_priv) g"
+// databaseGrantsSQL is a subquery that lists each User with the Db in which it has privileges.
+const databaseGrantsSQL = "(SELECT User, Db FROM mysql.db UNION SELECT User, Db FROM mysql.tables_priv UNION SELECT User, Db FROM mysql.procs_priv) g"
 
 // accountInventory lists a server's accounts, and which of them have privileges outside one database.
 type accountInventory struct {
@@ -114,7 +114,7 @@ func (s server) listAccounts(ctx context.Context, database string) (accountInven
 SELECT JSON_ARRAY('outside', User) FROM mysql.user WHERE 'Y' IN (Select_priv, Insert_priv, Update_priv, Delete_priv, Create_priv, Drop_priv, Alter_priv, Execute_priv, File_priv, Super_priv, Create_user_priv)
 	OR HEX(CONCAT('''', User, '''@''', Host, '''')) IN (SELECT HEX(GRANTEE) FROM information_schema.USER_PRIVILEGES WHERE PRIVILEGE_TYPE <> 'USAGE');
 SELECT JSON_ARRAY('outside', User) FROM %s WHERE SUBSTRING_INDEX(%s, '.', 1) <> %s;
-SELECT JSON_ARRAY('member', User, Role) FROM %s;`, databaseGrants, plain("Db"), literal(database), roleMembers))
+SELECT JSON_ARRAY('member', User, Role) FROM %s;`, databaseGrantsSQL, plain("Db"), literal(database), roleMembersSQL))
 	c := accountInventory{database, map[string]bool{}, map[string]bool{}}
 	for known := -1; known < len(c.outside); { // repeat until all indirect members of roles are found
 		known = len(c.outside)

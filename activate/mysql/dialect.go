@@ -30,25 +30,25 @@ var (
 		"max_statement_time = 0, idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0, idle_write_transaction_timeout = 0",
 		"max_execution_time = 0, information_schema_stats_expiry = 0")
 
-	// roleMembers is a table of the accounts (User) that have been granted a Role.
-	roleMembers = perProductSQL("mysql.roles_mapping", "(SELECT TO_USER AS User, FROM_USER AS Role FROM mysql.role_edges) AS members")
+	// roleMembersSQL is a table of the accounts (User) that have been granted a Role.
+	roleMembersSQL = perProductSQL("mysql.roles_mapping", "(SELECT TO_USER AS User, FROM_USER AS Role FROM mysql.role_edges) AS members")
 
-	// grantedRoles is a query for each user and host with a role that it has.
-	grantedRoles = perProductSQL("SELECT JSON_ARRAY(User, Host, Role) FROM mysql.roles_mapping", "SELECT JSON_ARRAY(TO_USER, TO_HOST, CONCAT(FROM_USER, '@', FROM_HOST)) FROM mysql.role_edges")
+	// grantedRolesSQL is a query for each user and host with a role that it has.
+	grantedRolesSQL = perProductSQL("SELECT JSON_ARRAY(User, Host, Role) FROM mysql.roles_mapping", "SELECT JSON_ARRAY(TO_USER, TO_HOST, CONCAT(FROM_USER, '@', FROM_HOST)) FROM mysql.role_edges")
 
-	// isRole is a SQL condition on the columns User and Host that is true for roles.
-	isRole = perProductSQL("Host = ''", "(User, Host) IN (SELECT FROM_USER, FROM_HOST FROM mysql.role_edges)")
+	// isRoleSQL is a SQL condition on the columns User and Host that is true for roles.
+	isRoleSQL = perProductSQL("Host = ''", "(User, Host) IN (SELECT FROM_USER, FROM_HOST FROM mysql.role_edges)")
 
-	// markCommentSQL selects, for a row of information_schema.SCHEMATA, the comment that marks the database as managed.
-	markCommentSQL = perProductSQL("SCHEMA_COMMENT",
+	// managedMarkerCommentSQL selects, for a row of information_schema.SCHEMATA, the comment that marks the database as managed.
+	managedMarkerCommentSQL = perProductSQL("SCHEMA_COMMENT",
 		"IFNULL((SELECT TABLE_COMMENT FROM information_schema.TABLES WHERE TABLE_SCHEMA = CONCAT(SCHEMA_NAME, '"+marker+"') AND TABLE_NAME = 'mark'), '')")
 
-	// showCreateUser is SQL to put before an account name. It makes MySQL print password hashes in hex, because they may contain any bytes.
-	showCreateUser = "SET sql_mode = ''" + perProductSQL("", ", print_identified_with_as_hex = 1") + ";\nSHOW CREATE USER "
+	// showCreateUserSQL is SQL to put before an account name. It makes MySQL print password hashes in hex, because they may contain any bytes.
+	showCreateUserSQL = "SET sql_mode = ''" + perProductSQL("", ", print_identified_with_as_hex = 1") + ";\nSHOW CREATE USER "
 )
 
-// setComment returns statements that give a database a comment. MySQL has none, so there it is that of the table NAME.mark.mark.
-func (p product) setComment(database, comment string) string {
+// setDatabaseCommentSQL returns statements that give a database a comment. MySQL has none, so there it is that of the table NAME.mark.mark.
+func (p product) setDatabaseCommentSQL(database, comment string) string {
 	if !p.isMySQL() {
 		return fmt.Sprintf("ALTER DATABASE %s COMMENT = %s;\n", identifier(database), literal(comment))
 	}
@@ -56,14 +56,14 @@ func (p product) setComment(database, comment string) string {
 		identifier(database+marker), literal(comment))
 }
 
-// createDatabase returns statements that create a database of a component if it is missing. NAME never exists without its comment.
-func (p product) createDatabase(database, comment string) string {
+// createDatabaseSQL returns statements that create a database of a component if it is missing. NAME never exists without its comment.
+func (p product) createDatabaseSQL(database, comment string) string {
 	create := "CREATE DATABASE IF NOT EXISTS " + identifier(database)
 	switch {
 	case !p.isMySQL():
 		return create + " COMMENT = " + literal(comment) + ";\n"
 	case database == componentOf(database):
-		return p.setComment(database, comment) + create + ";\n"
+		return p.setDatabaseCommentSQL(database, comment) + create + ";\n"
 	}
 	return create + ";\n"
 }
@@ -90,30 +90,30 @@ func (p product) grantScope(database string) string {
 
 func (p product) allPrivilegesOn(database string) string { return "ALL ON " + p.grantScope(database) }
 
-// laxOnMySQL relaxes the session's checks on tables. On MySQL that needs the privilege in privilegeForLaxSession.
+// relaxMySQLChecksSQL relaxes the session's checks on tables. On MySQL that needs the privilege in privilegeForLaxSession.
 const (
-	laxOnMySQL             = "SET SESSION innodb_strict_mode = 0, sql_require_primary_key = 0 /*!80030 , sql_generate_invisible_primary_key = 0 */; "
+	relaxMySQLChecksSQL    = "SET SESSION innodb_strict_mode = 0, sql_require_primary_key = 0 /*!80030 , sql_generate_invisible_primary_key = 0 */; "
 	privilegeForLaxSession = "SESSION_VARIABLES_ADMIN ON *.*"
 )
 
-// maxMySQLUser is the number of characters that the name of an account may have on MySQL.
-const maxMySQLUser = 32
+// maxMySQLUserNameLength is the number of characters that the name of an account may have on MySQL.
+const maxMySQLUserNameLength = 32
 
-func (p product) allowsUser(user string) bool {
-	return !p.isMySQL() || utf8.RuneCountInString(user) <= maxMySQLUser
+func (p product) allowsUserName(user string) bool {
+	return !p.isMySQL() || utf8.RuneCountInString(user) <= maxMySQLUserNameLength
 }
 
 // accountNamePrefix returns what the names of the module's own accounts for a component begin with. It leaves room for 16 more characters.
 func (p product) accountNamePrefix(component string) string {
-	if name := []rune(component); p.isMySQL() && len(name) > maxMySQLUser/2 {
+	if name := []rune(component); p.isMySQL() && len(name) > maxMySQLUserNameLength/2 {
 		sum := sha256.Sum256([]byte(component))
 		return fmt.Sprintf("%s.%x", string(name[:5]), sum[:5]) // no component has a dot in its name
 	}
 	return component
 }
 
-// isOwner reports whether user is the component's owner account on either product.
-func isOwner(component, user string) bool {
+// isOwnerAccount reports whether user is the component's owner account on either product.
+func isOwnerAccount(component, user string) bool {
 	return user == component+ownerEnd || user == product{name: types.ProductMySQL}.accountNamePrefix(component)+ownerEnd
 }
 
@@ -130,23 +130,23 @@ func (p product) translatePrivilege(right string) string {
 		return "CREATE TEMPORARY TABLES, " + toRead // see session.member
 	case !p.isMySQL() || right != privilegeToSetDefiner:
 		return right
-	case p.atLeast(8, 2):
+	case p.isAtLeastVersion(8, 2):
 		return "SET_ANY_DEFINER, ALLOW_NONEXISTENT_DEFINER, SYSTEM_USER ON *.*"
 	}
 	return "SET_USER_ID, SYSTEM_USER ON *.*"
 }
 
-// identifiedBy returns the clause that gives a login its password. It has only a hash, so that no statement log contains
+// identifiedByClause returns the clause that gives a login its password. It has only a hash, so that no statement log contains
 // the password, and no password policy refuses it.
-func (p product) identifiedBy(password []byte) string {
+func (p product) identifiedByClause(password []byte) string {
 	if p.isMySQL() {
 		return "IDENTIFIED WITH caching_sha2_password AS " + literal(cachingSHA2Hash(password))
 	}
 	return "IDENTIFIED VIA mysql_native_password USING " + literal(nativePasswordHash(password))
 }
 
-// hashOf returns an expression for a number of 60 bits that depends on value. Newer versions of MySQL have no MD5.
-func hashOf(value string) string {
+// hashExpressionSQL returns an expression for a number of 60 bits that depends on value. Newer versions of MySQL have no MD5.
+func hashExpressionSQL(value string) string {
 	return "CAST(CONV(LEFT(" + perProductSQL("MD5(", "SHA2(") + value + perProductSQL(")", ", 256)") + ", 15), 16, 10) AS UNSIGNED)"
 }
 
@@ -164,10 +164,10 @@ func (p product) wrapStoredProgram(statement string) string {
 	return fmt.Sprintf("DELIMITER %[1]s\n%[2]s\n%[1]s\nDELIMITER ;\n", "//"+rand.Text()[:12], statement)
 }
 
-// role converts a role's name, as the list of logins has it, to a grant. On MySQL a role is an account.
-func (p product) role(name string) grant {
+// roleAsGrant converts a role's name, as the list of logins has it, to a grant. On MySQL a role is an account.
+func (p product) roleAsGrant(name string) grant {
 	if p.isMySQL() {
-		return definerOf(name)
+		return parseDefiner(name)
 	}
 	return grant{User: name}
 }
@@ -190,9 +190,9 @@ func (p product) rewriteDumpSettings(text []byte) []byte {
 	return gtidSetupPattern.ReplaceAll(text, []byte("SET @ignored"))
 }
 
-// askSessions is like ask, for a query of the columns ID, USER, DB and COMMAND of information_schema.PROCESSLIST. On MySQL 9
+// queryProcessList is like ask, for a query of the columns ID, USER, DB and COMMAND of information_schema.PROCESSLIST. On MySQL 9
 // that table fails while any session's statement has a character that utf8mb3 lacks, so its rows come from SHOW PROCESSLIST.
-func (s server) askSessions(ctx context.Context, query string) ([]dbserver.Row, error) {
+func (s server) queryProcessList(ctx context.Context, query string) ([]dbserver.Row, error) {
 	if !s.is.isMySQL() {
 		return s.ask(ctx, query)
 	}

@@ -79,7 +79,7 @@ func TestProductOf(t *testing.T) {
 		"mariadb 11.4.2":                                        "mariadb 11.4.2",
 		"/opt/mariadb-10/mysqld  Ver 9.6.0 for Linux on x86_64": "mysql 9.6.0",
 	} {
-		if got := productOf(said).String(); got != want {
+		if got := parseServerProduct(said).String(); got != want {
 			t.Errorf("%q is %s, want %s", said, got, want)
 		}
 	}
@@ -102,7 +102,7 @@ func TestJSONWriter(t *testing.T) {
 		{`[null, null, {"2": "DECIMAL"}]`, `[[1.5], 1.5]`, `CAST(JSON_ARRAY(JSON_ARRAY(1.5e0), 1.5) AS JSON)`},
 	} {
 		var got strings.Builder
-		if _, err := (&jsonWriter{w: &got}).Write([]byte(jsonMark + x.types + "\t" + x.document + jsonMark)); err != nil || got.String() != x.want {
+		if _, err := (&jsonToSQLWriter{w: &got}).Write([]byte(jsonDocumentDelimiter + x.types + "\t" + x.document + jsonDocumentDelimiter)); err != nil || got.String() != x.want {
 			t.Errorf("%s became %s: %v", x.document, &got, err)
 		}
 	}
@@ -110,11 +110,11 @@ func TestJSONWriter(t *testing.T) {
 
 // FuzzJSONWriter checks that it does not matter where rows are cut.
 func FuzzJSONWriter(f *testing.F) {
-	f.Add("(1, "+jsonMark+`[null, {"1": "DECIMAL"}]`+"\t"+`{"a": 1.`, "50}"+jsonMark+")")
+	f.Add("(1, "+jsonDocumentDelimiter+`[null, {"1": "DECIMAL"}]`+"\t"+`{"a": 1.`, "50}"+jsonDocumentDelimiter+")")
 	f.Fuzz(func(t *testing.T, a, b string) {
 		write := func(parts ...string) string {
 			var out strings.Builder
-			w := jsonWriter{w: &out}
+			w := jsonToSQLWriter{w: &out}
 			for _, part := range parts {
 				if _, err := w.Write([]byte(part)); err != nil {
 					break
@@ -122,7 +122,7 @@ func FuzzJSONWriter(f *testing.F) {
 			}
 			return out.String()
 		}
-		if cut, whole := write(a, b), write(a+b); cut != whole || strings.Contains(whole, jsonMark) {
+		if cut, whole := write(a, b), write(a+b); cut != whole || strings.Contains(whole, jsonDocumentDelimiter) {
 			t.Errorf("%q, and in one piece %q", cut, whole)
 		}
 	})

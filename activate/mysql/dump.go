@@ -66,11 +66,11 @@ func (m *Module) dump(ctx context.Context, in activate.Instance, dir string, fin
 	if err != nil {
 		return nil, err
 	}
-	err = errors.Join(os.WriteFile(filepath.Join(dir, tablesFile), []byte(at.structure+endMark), 0o600), os.WriteFile(filepath.Join(dir, definitionsFile), append(b, '\n'), 0o600))
+	err = errors.Join(os.WriteFile(filepath.Join(dir, tablesFile), []byte(at.structure+scriptEndMarker), 0o600), os.WriteFile(filepath.Join(dir, definitionsFile), append(b, '\n'), 0o600))
 	if err != nil {
 		return nil, err
 	}
-	p := &activate.Payload{Dir: dir, Facts: facts, Server: c.is.String(), Schema: at.digest(), Left: d.left}
+	p := &activate.Payload{Dir: dir, Facts: facts, Server: c.is.String(), Schema: at.definitionsDigest(), Left: d.left}
 	if c.before {
 		return p, nil // other clients may write to it
 	}
@@ -91,15 +91,15 @@ func (c *component) saveRows(ctx context.Context, into activate.FileSink) (*cons
 	}
 	defer drop()
 	defer c.allowLargePackets(ctx)()
-	at, err := reader.openConsistentView(ctx, c.name, maxAttempts, liveLockWaitSeconds)
+	at, err := reader.openConsistentView(ctx, c.name, maxFreezeAttempts, liveLockWaitSeconds)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer at.close()
 	var facts map[string]string
 	err = into(rowsFile, func(w io.Writer) (err error) {
-		if facts, err = at.read(w); err == nil {
-			_, err = io.WriteString(w, endMark)
+		if facts, err = at.dumpRowsAndFacts(w); err == nil {
+			_, err = io.WriteString(w, scriptEndMarker)
 		}
 		return err
 	})

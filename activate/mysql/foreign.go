@@ -48,16 +48,16 @@ func (c *component) fillForeign(ctx context.Context, name string, p activate.Pay
 	} else if err != nil {
 		return nil, err
 	}
-	if err := checkArchive(p.Dir, files, said, c.is); err != nil {
+	if err := checkImportedDump(p.Dir, files, said, c.is); err != nil {
 		return nil, err
 	}
 	var source dumpedDatabase
 	edit := func(line []byte) []byte {
-		return adaptDumpLine(withoutDefiner(c.is.rewriteDumpSettings(source.redirectLine(line))), said.Name)
+		return adaptDumpLine(withoutDefiner(c.is.rewriteDumpSettings(source.retargetDumpLine(line))), said.Name)
 	}
 	err = c.asOwner(ctx, c.name, name, func(own server) error {
 		for _, file := range files {
-			if err := own.loadFile(ctx, name, filepath.Join(p.Dir, file), createTablesSessionSQL, edit); err != nil {
+			if err := own.loadDumpFile(ctx, name, filepath.Join(p.Dir, file), createTablesSessionSQL, edit); err != nil {
 				return err
 			}
 		}
@@ -78,7 +78,7 @@ func (c *component) fillForeign(ctx context.Context, name string, p activate.Pay
 		return nil, err
 	}
 	d.Own = true
-	d.Accounts = slices.DeleteFunc(d.Accounts, func(g grant) bool { return isOwner(c.name, g.User) })
+	d.Accounts = slices.DeleteFunc(d.Accounts, func(g grant) bool { return isOwnerAccount(c.name, g.User) })
 	d.Accounts = append(d.Accounts, grant{User: c.is.accountNamePrefix(c.name) + ownerEnd, Host: "localhost", Privileges: "ALL PRIVILEGES"})
 	return d, nil
 }

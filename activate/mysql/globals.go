@@ -27,13 +27,13 @@ type globalVariable struct {
 
 var (
 	// Dumps and loads need large packets, because a value is larger in a dump than in its table.
-	largePackets = globalVariable{"max_allowed_packet", maxPacket, "TRUE"}
+	largePacketsVariable = globalVariable{"max_allowed_packet", maxPacket, "TRUE"}
 	// With a binary log only SUPER may create triggers and functions, since replicas would run them. With a log of rows they do not.
-	trustedCreators = globalVariable{"log_bin_trust_function_creators", 1, "@@GLOBAL.log_bin AND @@GLOBAL.binlog_format = 'ROW'"}
+	trustFunctionCreatorsVar = globalVariable{"log_bin_trust_function_creators", 1, "@@GLOBAL.log_bin AND @@GLOBAL.binlog_format = 'ROW'"}
 )
 
-// raisedGlobals has, by socket, the number of callers that need raised variables, and the statements that set those back.
-var raisedGlobals = struct {
+// overriddenGlobalVariables has, by socket, the number of callers that need raised variables, and the statements that set those back.
+var overriddenGlobalVariables = struct {
 	sync.Mutex
 	users map[string]int
 	undo  map[string]string
@@ -41,18 +41,18 @@ var raisedGlobals = struct {
 
 // allowLargePackets raises max_allowed_packet for new sessions until back is called.
 func (s server) allowLargePackets(ctx context.Context) (back func()) {
-	return s.raiseGlobals(ctx, largePackets)
+	return s.overrideGlobalVariables(ctx, largePacketsVariable)
 }
 
-// raiseGlobals sets variables until the last caller has called back. If the account may not change them, they stay as they are.
-func (s server) raiseGlobals(ctx context.Context, globals ...globalVariable) (back func()) {
+// overrideGlobalVariables sets variables until the last caller has called back. If the account may not change them, they stay as they are.
+func (s server) overrideGlobalVariables(ctx context.Context, globals ...globalVariable) (back func()) {
 	if s.loading {
 		return func() {}
 	}
 	alone, release := lockSocketDirShared(ctx, filepath.Dir(s.socket))
-	raisedGlobals.Lock()
-	defer raisedGlobals.Unlock()
-	raisedGlobals.users[s.socket]++
+	overriddenGlobalVariables.Lock()
+	defer overriddenGlobalVariables.Unlock()
+	overriddenGlobalVariables.users[s.socket]++
 	// Every caller checks the values, because the first caller may have been cancelled, or the server may have restarted since.
 	var look, set string
 	for _, g := range globals {
@@ -60,19 +60,19 @@ func (s server) raiseGlobals(ctx context.Context, globals ...globalVariable) (ba
 	}
 	rows, _ := s.ask(ctx, look)
 	for _, r := range rows {
-		raisedGlobals.undo[s.socket] += fmt.Sprintf("SET GLOBAL %s = %s;\n", r.Text(0), r.Text(1))
+		overriddenGlobalVariables.undo[s.socket] += fmt.Sprintf("SET GLOBAL %s = %s;\n", r.Text(0), r.Text(1))
 		set += fmt.Sprintf("SET GLOBAL %s = %s;\n", r.Text(0), r.Text(2))
 	}
 	if set != "" {
 		_, _ = s.ask(ctx, set)
 	}
 	return func() {
-		raisedGlobals.Lock()
-		defer raisedGlobals.Unlock()
+		overriddenGlobalVariables.Lock()
+		defer overriddenGlobalVariables.Unlock()
 		defer release()
-		if raisedGlobals.users[s.socket]--; raisedGlobals.users[s.socket] == 0 && raisedGlobals.undo[s.socket] != "" && alone() {
-			_, _ = s.ask(context.WithoutCancel(ctx), raisedGlobals.undo[s.socket])
-			delete(raisedGlobals.undo, s.socket)
+		if overriddenGlobalVariables.users[s.socket]--; overriddenGlobalVariables.users[s.socket] == 0 && overriddenGlobalVariables.undo[s.socket] != "" && alone() {
+			_, _ = s.ask(context.WithoutCancel(ctx), overriddenGlobalVariables.undo[s.socket])
+			delete(overriddenGlobalVariables.undo, s.socket)
 		}
 	}
 }

@@ -31,7 +31,7 @@ func newPassword() string { return rand.Text() + "aA1-" }
 
 // helper creates an account with rights, given in GRANT syntax, and returns a server that connects as it.
 func (s server) helper(ctx context.Context, database string, rights ...string) (_ server, drop func(), err error) {
-	if s.is, err = s.product(ctx); err != nil {
+	if s.is, err = s.detectProduct(ctx); err != nil {
 		return s, nil, err
 	}
 	s.as, s.secret = s.is.accountNamePrefix(componentOf(database))+helperMark+rand.Text()[:8], newPassword()
@@ -64,7 +64,7 @@ func (s server) loadTables(ctx context.Context, database, dir, source string) er
 	}
 	settings := createTablesSessionSQL
 	if s.is.isMySQL() {
-		rights, settings = append(rights, privilegeForLaxSession), laxOnMySQL+createTablesSessionSQL
+		rights, settings = append(rights, privilegeForLaxSession), relaxMySQLChecksSQL+createTablesSessionSQL
 	}
 	s, drop, err := s.helper(ctx, database, append(rights, s.is.allPrivilegesOn(database), "REFERENCES ON *.*")...) // a foreign key may lead to another database
 	if err != nil {
@@ -72,7 +72,7 @@ func (s server) loadTables(ctx context.Context, database, dir, source string) er
 	}
 	defer drop()
 	for _, file := range []string{tablesFile, rowsFile} {
-		if err := s.loadFile(ctx, database, filepath.Join(dir, file), settings, func(line []byte) []byte { return adaptDumpLine(line, source) }); err != nil {
+		if err := s.loadDumpFile(ctx, database, filepath.Join(dir, file), settings, func(line []byte) []byte { return adaptDumpLine(line, source) }); err != nil {
 			return err
 		}
 	}

@@ -19,17 +19,17 @@ import (
 // markers.
 
 // Dump programs, which release 85000fe used for the tables too, save this setting in their first lines and restore it in their last.
-const dumpBegins, dumpEnds = "SET @OLD_SQL_NOTES=", "SET SQL_NOTES=@OLD_SQL_NOTES"
+const dumpStartMarker, dumpEndMarker = "SET @OLD_SQL_NOTES=", "SET SQL_NOTES=@OLD_SQL_NOTES"
 
-// endMark is the last line of both scripts in a payload whose definitions name their server.
-const endMark = "DO 'end of dump';\n"
+// scriptEndMarker is the last line of both scripts in a payload whose definitions name their server.
+const scriptEndMarker = "DO 'end of dump';\n"
 
 const headAndTailBytes = 8 << 10
 
 var serverVersionPattern = regexp.MustCompile(`(?m)^-- Server version\s+(?:5\.5\.5-)?(.*)`)
 
-// checkArchive returns an error if a script of an imported payload is missing, empty, cut short, or from a newer server.
-func checkArchive(dir string, files []string, d *definitions, onto product) error {
+// checkImportedDump returns an error if a script of an imported payload is missing, empty, cut short, or from a newer server.
+func checkImportedDump(dir string, files []string, d *definitions, onto product) error {
 	from := d.Server
 	for _, file := range files {
 		head, tail, err := readHeadAndTail(filepath.Join(dir, file))
@@ -38,19 +38,19 @@ func checkArchive(dir string, files []string, d *definitions, onto product) erro
 			return fmt.Errorf("the archive is not complete: it needs %s, or all of %s, %s and %s", plainFile, tablesFile, rowsFile, definitionsFile)
 		case err != nil:
 			return err
-		case len(head) < headAndTailBytes && len(tokenize(head, "")) == 0 && !strings.Contains(tail, dumpEnds):
+		case len(head) < headAndTailBytes && len(tokenize(head, "")) == 0 && !strings.Contains(tail, dumpEndMarker):
 			return fmt.Errorf("%s in the archive has no statements: export the database again", file)
-		case strings.Contains(head, dumpBegins) && !strings.Contains(tail, dumpEnds),
+		case strings.Contains(head, dumpStartMarker) && !strings.Contains(tail, dumpEndMarker),
 			file == rowsFile && !strings.HasSuffix(strings.TrimSpace(tail), ";"),
-			d.Server != "" && !strings.Contains(tail, endMark):
+			d.Server != "" && !strings.Contains(tail, scriptEndMarker):
 			return fmt.Errorf("%s in the archive is truncated: export the database again", file)
 		}
 		if m := serverVersionPattern.FindStringSubmatch(head); m != nil {
-			from = productOf(m[1]).String()
+			from = parseServerProduct(m[1]).String()
 		}
 	}
 	// Imports may cross between MariaDB and MySQL, and go back to an older release series.
-	if !strings.HasPrefix(from, onto.name) || productOf(from).series()[0] == onto.series()[0] {
+	if !strings.HasPrefix(from, onto.name) || parseServerProduct(from).majorMinorVersion()[0] == onto.majorMinorVersion()[0] {
 		return nil
 	}
 	return types.CheckLoad(from, onto.String())
@@ -69,8 +69,8 @@ func readHeadAndTail(path string) (head, tail string, err error) {
 }
 
 var (
-	// namesDatabase matches the statements in which a dump program names its database: their start, the name, and the rest.
-	namesDatabase = regexp.MustCompile("^(USE|ALTER DATABASE|CREATE DATABASE /\\*!32312 IF NOT EXISTS\\*/|/\\*!40000 DROP DATABASE IF EXISTS) (`(?:[^`]|``)+`)((?s).*)")
+	// databaseStatementPattern matches the statements in which a dump program names its database: their start, the name, and the rest.
+	databaseStatementPattern = regexp.MustCompile("^(USE|ALTER DATABASE|CREATE DATABASE /\\*!32312 IF NOT EXISTS\\*/|/\\*!40000 DROP DATABASE IF EXISTS) (`(?:[^`]|``)+`)((?s).*)")
 	// replicaSetupPattern matches what --master-data adds. That needs global rights.
 	replicaSetupPattern = regexp.MustCompile(`^(CHANGE (MASTER|REPLICATION SOURCE) TO |SET GLOBAL gtid_slave_pos)`)
 )
@@ -78,12 +78,12 @@ var (
 // dumpedDatabase is the quoted name of the first database that a dump mentions.
 type dumpedDatabase string
 
-// redirectLine edits a line of a dump, so that statements about the dumped database apply to the session's. The server refuses those about others.
-func (d *dumpedDatabase) redirectLine(line []byte) []byte {
+// retargetDumpLine edits a line of a dump, so that statements about the dumped database apply to the session's. The server refuses those about others.
+func (d *dumpedDatabase) retargetDumpLine(line []byte) []byte {
 	if replicaSetupPattern.Match(line) {
 		return []byte("\n")
 	}
-	found := namesDatabase.FindSubmatch(line)
+	found := databaseStatementPattern.FindSubmatch(line)
 	if found == nil {
 		return line
 	}

@@ -14,45 +14,45 @@ import (
 // MySQL keeps JSON in a binary form, and does not always read its own text back: it turns decimals into doubles, dates and
 // binary values into strings, and MySQL 8 gets the last digit of some doubles wrong. Such a document is written as an SQL expression.
 
-// jsonMark delimits a JSON document in a dumped row. It cannot occur in data, because both QUOTE and JSON escape it.
-const jsonMark = "\x1a"
+// jsonDocumentDelimiter delimits a JSON document in a dumped row. It cannot occur in data, because both QUOTE and JSON escape it.
+const jsonDocumentDelimiter = "\x1a"
 
-// jsonPlace says whether a value is at a JSON document's root, in an object, or in an array.
-type jsonPlace int
+// jsonValuePosition says whether a value is at a JSON document's root, in an object, or in an array.
+type jsonValuePosition int
 
 const (
-	atRoot jsonPlace = iota
-	inObject
-	inArray
-	jsonPlaces
+	jsonAtRoot jsonValuePosition = iota
+	jsonInObject
+	jsonInArray
+	jsonPositionCount
 )
 
-// jsonTypes has the types that a document's text does not show. In each place the server numbers the values from 1,
+// hiddenJSONTypes has the types that a document's text does not show. In each place the server numbers the values from 1,
 // one container after another, in the order in which those begin.
-type jsonTypes [jsonPlaces]map[int]string
+type hiddenJSONTypes [jsonPositionCount]map[int]string
 
-// markedJSON returns an expression that prints a JSON column for a jsonWriter: its jsonTypes, a tab, and its text.
-func markedJSON(column string) string {
+// delimitedJSONColumnSQL returns an expression that prints a JSON column for a jsonToSQLWriter: its hiddenJSONTypes, a tab, and its text.
+func delimitedJSONColumnSQL(column string) string {
 	var lists []string
-	for _, path := range [jsonPlaces]string{atRoot: "$", inObject: "$**.*", inArray: "$**[*]"} {
+	for _, path := range [jsonPositionCount]string{jsonAtRoot: "$", jsonInObject: "$**.*", jsonInArray: "$**[*]"} {
 		lists = append(lists, fmt.Sprintf("(SELECT JSON_OBJECTAGG(CONVERT(n USING utf8mb4), JSON_TYPE(v)) FROM JSON_TABLE(%s, _utf8mb4'%s' COLUMNS (n FOR ORDINALITY, v JSON PATH _utf8mb4'$')) isonomia_values "+
 			"WHERE JSON_TYPE(v) NOT IN ('OBJECT', 'ARRAY', 'STRING', 'INTEGER', 'UNSIGNED INTEGER', 'DOUBLE', 'BOOLEAN', 'NULL'))", column, path))
 	}
 	return fmt.Sprintf("IF(%s IS NULL, 'NULL', CONCAT(x'1a', CAST(JSON_ARRAY(%s) AS BINARY), x'09', CAST(%[1]s AS BINARY), x'1a'))", column, strings.Join(lists, ", "))
 }
 
-// jsonWriter copies rows, and replaces their marked documents with SQL.
-type jsonWriter struct {
+// jsonToSQLWriter copies rows, and replaces their marked documents with SQL.
+type jsonToSQLWriter struct {
 	w        io.Writer
 	inside   bool
 	document strings.Builder
 	untyped  int // values that were written as strings, because no literal has their type
 }
 
-func (j *jsonWriter) Write(b []byte) (n int, err error) {
+func (j *jsonToSQLWriter) Write(b []byte) (n int, err error) {
 	n = len(b)
 	for len(b) > 0 && err == nil {
-		part, rest, marked := bytes.Cut(b, []byte(jsonMark))
+		part, rest, marked := bytes.Cut(b, []byte(jsonDocumentDelimiter))
 		if !j.inside {
 			_, err = j.w.Write(part)
 		} else if j.document.Write(part); marked {
@@ -64,27 +64,27 @@ func (j *jsonWriter) Write(b []byte) (n int, err error) {
 	return n, err
 }
 
-func (j *jsonWriter) writeDocument() error {
+func (j *jsonToSQLWriter) writeDocument() error {
 	list, document, _ := strings.Cut(j.document.String(), "\t")
-	var types jsonTypes
+	var types hiddenJSONTypes
 	if err := json.Unmarshal([]byte(list), &types); err != nil {
 		return fmt.Errorf("read the types in a JSON document: %w", err)
 	}
-	_, err := io.WriteString(j.w, j.value(document, types.byToken(document)))
+	_, err := io.WriteString(j.w, j.documentToSQL(document, types.indexByTokenPosition(document)))
 	return err
 }
 
-// byToken returns the types by the positions of their values among the document's tokens.
-func (types jsonTypes) byToken(document string) map[int]string {
-	if len(types[atRoot])+len(types[inObject])+len(types[inArray]) == 0 {
+// indexByTokenPosition returns the types by the positions of their values among the document's tokens.
+func (types hiddenJSONTypes) indexByTokenPosition(document string) map[int]string {
+	if len(types[jsonAtRoot])+len(types[jsonInObject])+len(types[jsonInArray]) == 0 {
 		return nil
 	}
 	type container struct {
-		place  jsonPlace
+		place  jsonValuePosition
 		values []int
 		outer  *container
 	}
-	open := &container{place: atRoot}
+	open := &container{place: jsonAtRoot}
 	all, at := []*container{open}, 0
 	for token := range jsonTokens(document) {
 		switch {
@@ -96,13 +96,13 @@ func (types jsonTypes) byToken(document string) map[int]string {
 		default:
 			open.values = append(open.values, at)
 		}
-		if place, opens := jsonOpeners[token]; opens {
+		if place, opens := jsonPositionByOpener[token]; opens {
 			open = &container{place: place, outer: open}
 			all = append(all, open)
 		}
 		at++
 	}
-	found, counts := map[int]string{}, [jsonPlaces]int{}
+	found, counts := map[int]string{}, [jsonPositionCount]int{}
 	for _, c := range all {
 		for _, at := range c.values {
 			counts[c.place]++
@@ -115,15 +115,15 @@ func (types jsonTypes) byToken(document string) map[int]string {
 }
 
 var (
-	jsonOpeners          = map[string]jsonPlace{"{": inObject, "[": inArray}
+	jsonPositionByOpener = map[string]jsonValuePosition{"{": jsonInObject, "[": jsonInArray}
 	jsonPunctuationToSQL = map[string]string{"{": "JSON_OBJECT(", "[": "JSON_ARRAY(", "}": ")", "]": ")", ":": ","}
 )
 
-// value returns SQL for a value that the server prints as document.
-func (j *jsonWriter) value(document string, types map[int]string) string {
+// documentToSQL returns an SQL expression that recreates the JSON value which the server prints as document.
+func (j *jsonToSQLWriter) documentToSQL(document string, types map[int]string) string {
 	parses := len(types) == 0
 	for token := range jsonTokens(document) {
-		_, exact := jsonNumber(token)
+		_, exact := jsonNumberToSQL(token)
 		parses = parses && exact
 	}
 	if parses {
@@ -132,7 +132,7 @@ func (j *jsonWriter) value(document string, types map[int]string) string {
 	var b strings.Builder
 	at := 0
 	for token := range jsonTokens(document) {
-		b.WriteString(j.token(token, types[at]))
+		b.WriteString(j.tokenToSQL(token, types[at]))
 		at++
 	}
 	if document[0] == '"' { // CAST would parse a string
@@ -141,10 +141,10 @@ func (j *jsonWriter) value(document string, types map[int]string) string {
 	return "CAST(" + b.String() + " AS JSON)"
 }
 
-// token returns a token as part of an SQL expression.
-func (j *jsonWriter) token(token, typ string) string {
+// tokenToSQL converts one token of a JSON document into its part of an SQL expression.
+func (j *jsonToSQLWriter) tokenToSQL(token, typ string) string {
 	if typ != "" {
-		if sql := typedLiteral(strings.Trim(token, `"`), typ); sql != "" {
+		if sql := typedJSONLiteralSQL(strings.Trim(token, `"`), typ); sql != "" {
 			return sql
 		}
 		j.untyped++
@@ -155,12 +155,12 @@ func (j *jsonWriter) token(token, typ string) string {
 	if sql, ok := jsonPunctuationToSQL[token]; ok {
 		return sql
 	}
-	sql, _ := jsonNumber(token)
+	sql, _ := jsonNumberToSQL(token)
 	return sql
 }
 
-// typedLiteral returns SQL for a value of a JSON type; "" if there is none that the server prints as text again.
-func typedLiteral(text, typ string) string {
+// typedJSONLiteralSQL returns SQL for a value of a JSON type; "" if there is none that the server prints as text again.
+func typedJSONLiteralSQL(text, typ string) string {
 	switch typ {
 	case "DECIMAL":
 		if whole, fraction, _ := strings.Cut(text, "."); strings.Trim(whole+fraction, "-0123456789") == "" {
@@ -180,8 +180,8 @@ func typedLiteral(text, typ string) string {
 	return ""
 }
 
-// jsonNumber returns an integer or a double as an SQL literal, and whether every server parses it exactly in JSON. Other tokens stay as they are.
-func jsonNumber(token string) (sql string, parses bool) {
+// jsonNumberToSQL returns an integer or a double as an SQL literal, and whether every server parses it exactly in JSON. Other tokens stay as they are.
+func jsonNumberToSQL(token string) (sql string, parses bool) {
 	const exactDigits = 15
 	if token[0] != '-' && (token[0] < '0' || token[0] > '9') {
 		return token, true

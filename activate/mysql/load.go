@@ -47,7 +47,7 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 	if err := m.Made(in); err != nil {
 		return err
 	}
-	defer c.raiseGlobals(ctx, largePackets, trustedCreators)()
+	defer c.overrideGlobalVariables(ctx, largePacketsVariable, trustFunctionCreatorsVar)()
 	c.loading = true
 	if p.Facts != nil && c.whole() && j.Old != nil && j.Was == want && c.has(old) {
 		j.New, j.Next, j.Phase = j.Old, want, toNew
@@ -77,7 +77,7 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 	j.Old = nil
 	switch {
 	case c.whole() && j.Phase == toOld && c.isDamaged(ctx):
-		if err := c.prepareSetAside(ctx); err != nil {
+		if err := c.prepareDamagedSetAside(ctx); err != nil {
 			return err
 		}
 	case c.whole():
@@ -130,15 +130,15 @@ func (c *component) fill(ctx context.Context, p activate.Payload) (*definitions,
 		return nil, err
 	}
 	got["grants"] = d.digest()
-	if err := errors.Join(dbserver.CompareFacts(p.Facts, got), d.verify(loaded)); err != nil {
+	if err := errors.Join(dbserver.CompareFacts(p.Facts, got), d.verifyLoadedDefinitions(loaded)); err != nil {
 		return nil, err
 	}
 	if err := c.omitViews(p, loaded.definitions.Views); err != nil {
 		return nil, err
 	}
-	off, on := loaded.relinkStatements()
+	off, on := loaded.referenceFixupStatements()
 	d.Links = on
-	return d, c.relink(ctx, name, off)
+	return d, c.runReferenceFixups(ctx, name, off)
 }
 
 // omitViews tells p.Omit of the views that worked in the source, and lack another database here. Without Omit they are an error.
@@ -170,7 +170,7 @@ func (c *component) fillWith(ctx context.Context, name string, p activate.Payloa
 				return nil, err
 			}
 		}
-		if err := c.loadFile(ctx, name, filepath.Join(p.Dir, plainFile), createTablesSessionSQL, func(line []byte) []byte { return adaptDumpLine(line, c.name) }); err != nil {
+		if err := c.loadDumpFile(ctx, name, filepath.Join(p.Dir, plainFile), createTablesSessionSQL, func(line []byte) []byte { return adaptDumpLine(line, c.name) }); err != nil {
 			return nil, err
 		}
 		d, err := c.define(ctx, name, name)

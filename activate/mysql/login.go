@@ -44,7 +44,7 @@ func (c component) logins(ctx context.Context, in activate.Instance) error {
 	for service, password := range in.Logins {
 		wanted[types.Login(c.name, service)] = password
 	}
-	if shared := in.MadePassword(); shared != nil && c.is.allowsUser(types.UsersRole(c.name)) {
+	if shared := in.MadePassword(); shared != nil && c.is.allowsUserName(types.UsersRole(c.name)) {
 		wanted[types.UsersRole(c.name)] = shared
 	}
 	had, err := c.loginsThere(ctx, c.name)
@@ -55,7 +55,7 @@ func (c component) logins(ctx context.Context, in activate.Instance) error {
 	var revoked []string
 	for user, password := range wanted {
 		fmt.Fprintf(&b, "CREATE USER IF NOT EXISTS %[1]s;\nALTER USER %[1]s %[2]s ACCOUNT UNLOCK;\nGRANT %[3]s TO %[1]s;\n",
-			account(user, "%"), c.is.identifiedBy(password), c.is.allPrivilegesOn(c.name))
+			account(user, "%"), c.is.identifiedByClause(password), c.is.allPrivilegesOn(c.name))
 	}
 	for user, defines := range had {
 		if wanted[user] != nil {
@@ -77,9 +77,9 @@ func (c component) logins(ctx context.Context, in activate.Instance) error {
 // checkLogins returns an error if the server cannot have an account that a service's URL names.
 func (c component) checkLogins(in activate.Instance) error {
 	for service := range in.Logins {
-		if user := types.Login(c.name, service); !c.is.allowsUser(user) {
+		if user := types.Login(c.name, service); !c.is.allowsUserName(user) {
 			return fmt.Errorf("the login %q of service %s has more than the %d characters that MySQL allows: shorten the service's name, or shorten the database's name with the setting %s",
-				user, service, maxMySQLUser, types.MySQLDatabase)
+				user, service, maxMySQLUserNameLength, types.MySQLDatabase)
 		}
 	}
 	return nil

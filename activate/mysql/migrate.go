@@ -53,7 +53,7 @@ INSERT INTO %[1]s VALUES (%s, %s, %d, UTC_TIMESTAMP(6), NULL, '');`, d.table(), 
 	if err != nil {
 		return err
 	}
-	err = d.runFile(ctx, d.in, io.MultiReader(text, strings.NewReader(fmt.Sprintf("\n;\nUPDATE %s SET done = UTC_TIMESTAMP(6) WHERE name = %s;\n", d.table(), literal(m.Name)))))
+	err = d.runPackageSQLFile(ctx, d.in, io.MultiReader(text, strings.NewReader(fmt.Sprintf("\n;\nUPDATE %s SET done = UTC_TIMESTAMP(6) WHERE name = %s;\n", d.table(), literal(m.Name)))))
 	if err == nil {
 		return nil
 	}

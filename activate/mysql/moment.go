@@ -23,11 +23,11 @@ const (
 	maxLockPolls           = 200 // polls of one millisecond each, for all tables of one attempt
 	maxLockRounds          = 10  // rounds of locking tables that were created meanwhile
 	maxMissingTableRetries = 10  // retries when the first table is missing, on MySQL
-	maxAttempts            = 100
-	strictAttempts         = 3                // in these first attempts, DDL anywhere on the server counts as a change
-	lockRetryTimeout       = 20 * time.Second // no attempt begins once this has passed and minAttempts were made
-	minAttempts            = 10
-	maxPause               = time.Second
+	maxFreezeAttempts      = 100
+	strictFreezeAttempts   = 3                // in these first attempts, DDL anywhere on the server counts as a change
+	lockRetryTimeout       = 20 * time.Second // no attempt begins once this has passed and minFreezeAttempts were made
+	minFreezeAttempts      = 10
+	maxFreezeRetryPause    = time.Second
 )
 
 // consistentView is a database frozen at one point in time by locks and a transaction. DESIGN.md explains the order of the locks.
@@ -41,44 +41,44 @@ type consistentView struct {
 	schema      string // the value of dbserver.FactSchema
 }
 
-// busyError explains why an attempt to lock a database was abandoned in favour of the application.
-type busyError struct {
+// tableBusyError explains why an attempt to lock a database was abandoned in favour of the application.
+type tableBusyError struct {
 	table string // the next attempt locks this table first
 	why   string
 }
 
-func (e *busyError) Error() string { return activate.ErrBusy.Error() + ": " + e.why }
-func (e *busyError) Unwrap() error { return activate.ErrBusy }
+func (e *tableBusyError) Error() string { return activate.ErrBusy.Error() + ": " + e.why }
+func (e *tableBusyError) Unwrap() error { return activate.ErrBusy }
 
 // contentionErrorPattern matches the server's errors about a lock that is taken, or an object that has just been dropped or replaced.
 var contentionErrorPattern = regexp.MustCompile(`ERROR (1205|1213|1146|1305|1347|1360|1412|1539) `)
 
-// asBusyError returns err as a *busyError if the application caused it.
+// asBusyError returns err as a *tableBusyError if the application caused it.
 func asBusyError(err error, tables ...string) error {
 	if err == nil || errors.Is(err, activate.ErrBusy) || !contentionErrorPattern.MatchString(err.Error()) {
 		return err
 	}
 	if len(tables) == 0 {
-		return &busyError{why: "the database's schema is being changed: " + err.Error()}
+		return &tableBusyError{why: "the database's schema is being changed: " + err.Error()}
 	}
-	return &busyError{tables[0], fmt.Sprintf("table %.300s is locked or being changed: %v", `"`+strings.Join(tables, `" or "`)+`"`, err)}
+	return &tableBusyError{tables[0], fmt.Sprintf("table %.300s is locked or being changed: %v", `"`+strings.Join(tables, `" or "`)+`"`, err)}
 }
 
 // openConsistentView freezes a database at one point in time until the result is closed. It holds no lock between its attempts.
 func (s server) openConsistentView(ctx context.Context, name string, attempts, lockWait int) (*consistentView, error) {
-	busy, end := &busyError{}, time.Now().Add(lockRetryTimeout)
+	busy, end := &tableBusyError{}, time.Now().Add(lockRetryTimeout)
 	for n := 1; ; n++ {
 		m, began := &consistentView{}, time.Now()
-		err := asBusyError(m.tryFreeze(func() (*session, error) { return s.connect(ctx, name, lockWait) }, busy.table, n <= strictAttempts && n < attempts))
+		err := asBusyError(m.tryFreezeDatabase(func() (*session, error) { return s.connect(ctx, name, lockWait) }, busy.table, n <= strictFreezeAttempts && n < attempts))
 		if err == nil {
 			return m, nil
 		}
 		m.close()
-		if !errors.As(err, &busy) || n == attempts || n >= minAttempts && time.Now().After(end) {
+		if !errors.As(err, &busy) || n == attempts || n >= minFreezeAttempts && time.Now().After(end) {
 			return nil, err
 		}
 		select {
-		case <-time.After(min(time.Since(began), maxPause)): // let the application run
+		case <-time.After(min(time.Since(began), maxFreezeRetryPause)): // let the application run
 		case <-ctx.Done():
 			return nil, errors.Join(context.Cause(ctx), err)
 		}
@@ -93,57 +93,57 @@ func (m *consistentView) close() {
 	}
 }
 
-// ddlCounters reads the server-wide counters of DDL statements. They reveal an object that was created and dropped between two listings.
-const ddlCounters = "SHOW GLOBAL STATUS WHERE Variable_name REGEXP '^Com_(drop|rename)_(table|sequence|view|function|procedure|event)$|^Com_create_view$';"
+// ddlCountersSQL reads the server-wide counters of DDL statements. They reveal an object that was created and dropped between two listings.
+const ddlCountersSQL = "SHOW GLOBAL STATUS WHERE Variable_name REGEXP '^Com_(drop|rename)_(table|sequence|view|function|procedure|event)$|^Com_create_view$';"
 
-// tryFreeze makes one attempt. Views, routines, events and new tables cannot be locked, so it reads them before and after the moment.
-func (m *consistentView) tryFreeze(connect func() (*session, error), first string, strict bool) (err error) {
+// tryFreezeDatabase makes one attempt. Views, routines, events and new tables cannot be locked, so it reads them before and after freezing.
+func (m *consistentView) tryFreezeDatabase(connect func() (*session, error), first string, strict bool) (err error) {
 	if m.snapshot, err = connect(); err != nil {
 		return err
 	}
 	q := m.snapshot
 	var counted string
 	var before *definitions
-	if !q.maria { // on MySQL, the first query after locking fixes the transaction's snapshot
-		counted, before = q.text(ddlCounters), q.unlockable()
+	if !q.isMariaDB { // on MySQL, the first query after locking fixes the transaction's snapshot
+		counted, before = q.queryText(ddlCountersSQL), q.unlockable()
 	}
-	names, locked, err := m.lock(connect, first)
+	names, locked, err := m.lockAllTables(connect, first)
 	if err != nil {
 		return err
 	}
-	m.tables = q.tables(names)
+	m.tables = q.listTables(names)
 	pin := "DO 0;" // the first read from InnoDB fixes what the transaction sees
 	for _, t := range m.tables {
 		if needs, held := locked[t.name]; !held || needs != t.needsLock {
-			return &busyError{t.name, fmt.Sprintf("table %q is being replaced", t.name)}
+			return &tableBusyError{t.name, fmt.Sprintf("table %q is being replaced", t.name)}
 		}
 		if !t.needsLock && !t.sequence {
 			pin = "SELECT 1 FROM " + t.fromClause() + " LIMIT 1;"
 		}
 	}
-	if q.maria {
-		counted, before = q.text(ddlCounters), q.unlockable()
+	if q.isMariaDB {
+		counted, before = q.queryText(ddlCountersSQL), q.unlockable()
 	}
-	namesBefore := q.names()
-	q.text(pin)
-	namesAfter := q.names()
+	namesBefore := q.listTableAndViewNames()
+	q.queryText(pin)
+	namesAfter := q.listTableAndViewNames()
 	m.schema, m.definitions = q.schema(names), q.unlockable()
-	quiet := !strict || counted == q.text(ddlCounters)
+	quiet := !strict || counted == q.queryText(ddlCountersSQL)
 	if q.err != nil {
 		return q.err
 	}
-	if name := cmp.Or(firstDifferingName(names, namesBefore), firstDifferingName(names, namesAfter), firstDifferingName(names, m.names())); name != "" {
-		return &busyError{name, fmt.Sprintf("table %q is being created or dropped", name)}
+	if name := cmp.Or(firstDifferingName(names, namesBefore), firstDifferingName(names, namesAfter), firstDifferingName(names, m.tableAndViewNames())); name != "" {
+		return &tableBusyError{name, fmt.Sprintf("table %q is being created or dropped", name)}
 	}
 	if !quiet || !reflect.DeepEqual(before, m.definitions) {
-		return &busyError{why: "the database's views, routines or events are being changed"}
+		return &tableBusyError{why: "the database's views, routines or events are being changed"}
 	}
 	m.definitions.finish(q, names)
 	return m.describeTables()
 }
 
-// names returns the tables and views that were read. information_schema skips those that are locked, with a mere warning.
-func (m *consistentView) names() (all []string) {
+// tableAndViewNames returns the tables and views that were read. information_schema skips those that are locked, with a mere warning.
+func (m *consistentView) tableAndViewNames() (all []string) {
 	for _, t := range m.tables {
 		all = append(all, t.name)
 	}
@@ -165,18 +165,18 @@ func firstDifferingName(a, b []string) string {
 	return cmp.Or(slices.Concat(a[n:], b[n:])...)
 }
 
-// lock locks every table, beginning with first. It returns the names of tables and views, and for each table whether the locker session holds it.
-func (m *consistentView) lock(connect func() (*session, error), first string) (names []string, locked map[string]bool, err error) {
+// lockAllTables locks every table, beginning with first. It returns the names of tables and views, and for each table whether the locker session holds it.
+func (m *consistentView) lockAllTables(connect func() (*session, error), first string) (names []string, locked map[string]bool, err error) {
 	q := m.snapshot
 	lister := q
-	if !q.maria { // MySQL keeps the names in InnoDB, so reading them would fix what the transaction sees
+	if !q.isMariaDB { // MySQL keeps the names in InnoDB, so reading them would fix what the transaction sees
 		if lister, err = connect(); err != nil {
 			return nil, nil, err
 		}
 		defer lister.close()
-		q.scout = lister
+		q.lockWaiterSession = lister
 	}
-	views, others, err := q.awaitTables()
+	views, others, err := q.awaitTablesUnlocked()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -189,20 +189,20 @@ func (m *consistentView) lock(connect func() (*session, error), first string) (n
 		for _, name := range others {
 			locked[name], clauses = true, append(clauses, identifier(name)+" READ")
 		}
-		if m.locker.text("LOCK TABLES " + strings.Join(clauses, ", ") + ";"); m.locker.err != nil {
+		if m.locker.queryText("LOCK TABLES " + strings.Join(clauses, ", ") + ";"); m.locker.err != nil {
 			return nil, nil, asBusyError(m.locker.err, others...)
 		}
 	}
 	if locked[first] || views[first] {
 		first = ""
 	}
-	if got, err := q.begin(connect, first); err != nil {
+	if got, err := q.beginTransaction(connect, first); err != nil {
 		return nil, nil, err
 	} else if got {
 		locked[first] = false
 	}
 	for round := range maxLockRounds {
-		names = lister.names()
+		names = lister.listTableAndViewNames()
 		missing := slices.DeleteFunc(slices.Clone(names), func(name string) bool { _, held := locked[name]; return held || views[name] })
 		if len(missing) == 0 {
 			break
@@ -218,11 +218,11 @@ func (m *consistentView) lock(connect func() (*session, error), first string) (n
 	return names, locked, cmp.Or(q.err, lister.err)
 }
 
-// begin starts the transaction, queues for the table first unless that is "", and reports whether it got it. Holding a table that
+// beginTransaction starts the transaction, queues for the table first unless that is "", and reports whether it got it. Holding a table that
 // comes and goes is what stops an application that swaps tables without a pause.
-func (q *session) begin(connect func() (*session, error), first string) (got bool, err error) {
+func (q *session) beginTransaction(connect func() (*session, error), first string) (got bool, err error) {
 	for n := 0; ; n++ {
-		if q.text("START TRANSACTION;"); first == "" || n == maxMissingTableRetries {
+		if q.queryText("START TRANSACTION;"); first == "" || n == maxMissingTableRetries {
 			return false, q.err
 		}
 		opened, err := q.lockMetadata([]string{first}, true)
@@ -234,32 +234,32 @@ func (q *session) begin(connect func() (*session, error), first string) (got boo
 		if err != nil {
 			return false, err
 		}
-		next.scout = q.scout
+		next.lockWaiterSession = q.lockWaiterSession
 		*q = *next
 	}
 }
 
-// awaitTables waits until each table has been free, while it holds no lock. It returns the views, and the tables that need locker.
-func (q *session) awaitTables() (views map[string]bool, others []string, err error) {
+// awaitTablesUnlocked waits until each table has been free, while it holds no lock. It returns the views, and the tables that need locker.
+func (q *session) awaitTablesUnlocked() (views map[string]bool, others []string, err error) {
 	views = map[string]bool{}
-	for _, name := range q.names() {
-		rows := q.rows(fmt.Sprintf("SELECT JSON_ARRAY(TABLE_TYPE, IFNULL(ENGINE, 'InnoDB')) FROM information_schema.TABLES WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s;", literal(q.database), literal(name)))
+	for _, name := range q.listTableAndViewNames() {
+		rows := q.queryRows(fmt.Sprintf("SELECT JSON_ARRAY(TABLE_TYPE, IFNULL(ENGINE, 'InnoDB')) FROM information_schema.TABLES WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s;", literal(q.database), literal(name)))
 		if views[name] = len(rows) > 0 && rows[0].Text(0) == "VIEW"; views[name] {
 			continue
 		}
 		there := []string{name}
-		if q.maria { // only on MariaDB: on MySQL, any table that was just dropped would end the attempt
+		if q.isMariaDB { // only on MariaDB: on MySQL, any table that was just dropped would end the attempt
 			if there, err = q.lockMetadata(there, true); err != nil {
 				return nil, nil, err
 			}
 		}
-		if len(rows) > 0 && needsLock(rows[0].Text(0), rows[0].Text(1)) {
+		if len(rows) > 0 && needsTableLock(rows[0].Text(0), rows[0].Text(1)) {
 			others = append(others, there...)
 		}
 	}
-	if !q.maria && len(others) > 1 { // on MySQL, LOCK TABLES waits for whole transactions, and aborts them in a deadlock
+	if !q.isMariaDB && len(others) > 1 { // on MySQL, LOCK TABLES waits for whole transactions, and aborts them in a deadlock
 		for _, name := range others {
-			if q.text("LOCK TABLES " + identifier(name) + " READ; UNLOCK TABLES;"); q.err != nil {
+			if q.queryText("LOCK TABLES " + identifier(name) + " READ; UNLOCK TABLES;"); q.err != nil {
 				return nil, nil, asBusyError(q.err, name)
 			}
 		}
@@ -270,7 +270,7 @@ func (q *session) awaitTables() (views map[string]bool, others []string, err err
 // lockMetadata takes the metadata locks of tables until the transaction ends, and returns the tables that exist. On MariaDB it polls, and queues at
 // most for the first table. So it causes no deadlock, in which the server might roll back an application's transaction.
 func (q *session) lockMetadata(tables []string, queue bool) (opened []string, err error) {
-	if !q.maria {
+	if !q.isMariaDB {
 		return tables, q.lockMetadataOnMySQL(tables, queue)
 	}
 	var scripts []string
@@ -300,10 +300,10 @@ func (q *session) lockMetadata(tables []string, queue bool) (opened []string, er
 func (q *session) lockMetadataOnMySQL(tables []string, queue bool) error {
 	for i, name := range tables {
 		if i > 0 || !queue {
-			q.scout.text(metadataLockSQL(name))
-			q.fail(q.scout.err)
+			q.lockWaiterSession.queryText(metadataLockSQL(name))
+			q.fail(q.lockWaiterSession.err)
 		}
-		if q.text(metadataLockSQL(name)); q.err != nil {
+		if q.queryText(metadataLockSQL(name)); q.err != nil {
 			return asBusyError(q.err, name)
 		}
 	}
@@ -323,7 +323,7 @@ func (m *consistentView) describeTables() error {
 		} else if t.sequence {
 			b = &sequences
 		}
-		if t.create = q.showTable(*t); q.err != nil {
+		if t.create = q.exactCreateTableSQL(*t); q.err != nil {
 			return asBusyError(q.err, t.name)
 		}
 		b.WriteString(t.heapSizeSQL() + t.create + ";\n")
@@ -332,8 +332,8 @@ func (m *consistentView) describeTables() error {
 	return m.snapshot.err
 }
 
-// read writes all rows to w as statements, and returns the facts except the grants. If w is nil, it only computes the facts.
-func (m *consistentView) read(w io.Writer) (map[string]string, error) {
+// dumpRowsAndFacts writes all rows to w as statements, and returns the facts except the grants. If w is nil, it only computes the facts.
+func (m *consistentView) dumpRowsAndFacts(w io.Writer) (map[string]string, error) {
 	r := m.snapshot.runFinalScript(script(m.tables, false, w != nil))
 	if m.locker != nil { // the locking session ends after its tables are read, so that their writers can continue
 		r = io.MultiReader(m.locker.runFinalScript(script(m.tables, true, w != nil)), r)
@@ -368,6 +368,6 @@ func (s server) readIdleDatabase(ctx context.Context, name string) (*consistentV
 		return nil, nil, err
 	}
 	defer m.close()
-	facts, err := m.read(nil)
+	facts, err := m.dumpRowsAndFacts(nil)
 	return m, facts, err
 }

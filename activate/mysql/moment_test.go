@@ -60,26 +60,26 @@ func givesWay(t *testing.T, d *daemon) {
 	d.admin(t, "mysql", "CREATE DATABASE busy; CREATE DATABASE beside; CREATE TABLE beside.t (i INT) ENGINE=MyISAM; USE busy; CREATE TABLE a (i INT); CREATE TABLE b (i INT); CREATE TABLE c (i INT) ENGINE=MyISAM")
 	s, app := serverOf(d.settings()), d.application(t, "busy")
 	for _, name := range []string{"b", "c"} {
-		app.text("LOCK TABLES " + name + " WRITE;")
+		app.queryText("LOCK TABLES " + name + " WRITE;")
 		if _, err := s.openConsistentView(t.Context(), "busy", 2, liveLockWaitSeconds); !errors.Is(err, activate.ErrBusy) || !strings.Contains(err.Error(), `table "`+name+`"`) {
 			t.Fatalf("while %s is locked: %v", name, err)
 		}
 	}
-	app.text("LOCK TABLES b WRITE;") // as if after the dump's first look
+	app.queryText("LOCK TABLES b WRITE;") // as if after the dump's first look
 	q := d.application(t, "busy")
-	q.scout = d.application(t, "busy")
-	q.scout.text("SET lock_wait_timeout = 1;")
-	q.text("SET lock_wait_timeout = 3600; BEGIN;")
+	q.lockWaiterSession = d.application(t, "busy")
+	q.lockWaiterSession.queryText("SET lock_wait_timeout = 1;")
+	q.queryText("SET lock_wait_timeout = 3600; BEGIN;")
 	if _, err := q.lockMetadata([]string{"a", "b"}, true); !errors.Is(err, activate.ErrBusy) || !strings.Contains(err.Error(), `table "b"`) {
 		t.Fatalf("with a, and without b: %v", err)
 	}
 	q.close()
-	app.text("UNLOCK TABLES; TRUNCATE a; LOCK TABLES beside.t WRITE;")
+	app.queryText("UNLOCK TABLES; TRUNCATE a; LOCK TABLES beside.t WRITE;")
 	at, err := s.openConsistentView(t.Context(), "busy", 1, idleLockWaitSeconds)
 	succeed(t, err)
 	defer at.close()
-	app.text("UNLOCK TABLES; INSERT INTO a VALUES (1); TRUNCATE beside.t;") // neither has to wait
-	facts, err := at.read(io.Discard)
+	app.queryText("UNLOCK TABLES; INSERT INTO a VALUES (1); TRUNCATE beside.t;") // neither has to wait
+	facts, err := at.dumpRowsAndFacts(io.Discard)
 	if succeed(t, err, app.err); facts["rows"] != "0" {
 		t.Errorf("a later row is in the snapshot: %v", facts)
 	}
@@ -92,7 +92,7 @@ func noDeadlock(t *testing.T, d *daemon) {
 	}
 	d.admin(t, "mysql", "CREATE DATABASE crossed; USE crossed; CREATE TABLE one (i INT) ENGINE=MyISAM; CREATE TABLE two LIKE one")
 	app, held := d.application(t, "crossed"), make(chan error, 1)
-	app.text("BEGIN; INSERT INTO two VALUES (1);")
+	app.queryText("BEGIN; INSERT INTO two VALUES (1);")
 	go func() {
 		at, err := serverOf(d.settings()).openConsistentView(t.Context(), "crossed", 1, idleLockWaitSeconds)
 		if err == nil {
@@ -101,7 +101,7 @@ func noDeadlock(t *testing.T, d *daemon) {
 		held <- err
 	}()
 	d.awaitStatement(t, "LOCK TABLES `two` READ")
-	app.text("INSERT INTO one VALUES (1); COMMIT;")
+	app.queryText("INSERT INTO one VALUES (1); COMMIT;")
 	succeed(t, app.err, <-held)
 }
 
@@ -156,7 +156,7 @@ func restless(t *testing.T, d *daemon) {
 		q := d.application(t, "restless")
 		writers.Go(func() {
 			for ctx.Err() == nil && q.err == nil {
-				q.text(script)
+				q.queryText(script)
 			}
 			if q.err != nil {
 				t.Errorf("the application failed: %v", q.err)

@@ -129,7 +129,7 @@ func (m *Module) create(ctx context.Context, in activate.Instance, c *component)
 		_, err = c.ask(ctx, c.is.dropDatabaseSQL(c.name)+c.created(c.name))
 	}
 	if err == nil {
-		err = registry.LoadFirst(in, migration.MySQL, func(r io.Reader) error { return c.runFile(ctx, in, r) })
+		err = registry.LoadFirst(in, migration.MySQL, func(r io.Reader) error { return c.runPackageSQLFile(ctx, in, r) })
 	}
 	if err == nil {
 		_, err = c.ask(ctx, hide(c.name))
@@ -261,7 +261,7 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 		if err != nil {
 			return err
 		}
-		if err := c.dropDamaged(ctx); err != nil {
+		if err := c.dropDamagedCopies(ctx); err != nil {
 			return fmt.Errorf("drop database %q: %w", c.name, err)
 		}
 		logins, err := c.loginsThere(ctx, c.name)

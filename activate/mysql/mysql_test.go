@@ -109,7 +109,7 @@ func largeValue(t *testing.T, d *daemon) {
 			t.Fatal(err)
 		}
 		defer at.close()
-		return at.read(&out)
+		return at.dumpRowsAndFacts(&out)
 	}
 	if _, err := read(); err == nil || !strings.Contains(err.Error(), "max_allowed_packet") {
 		t.Errorf("a dump with NULL in the value's place: %v", err)
@@ -128,7 +128,7 @@ func largeValue(t *testing.T, d *daemon) {
 
 // define is like sql, for triggers and functions, which a server with a binary log refuses to a service.
 func (d *daemon) define(ctx context.Context, in activate.Instance, statements string) error {
-	defer serverOf(in.Settings).raiseGlobals(ctx, trustedCreators)()
+	defer serverOf(in.Settings).overrideGlobalVariables(ctx, trustFunctionCreatorsVar)()
 	_, err := d.sql(ctx, in, statements)
 	return err
 }
@@ -576,7 +576,7 @@ func adopted(t *testing.T, d *daemon) {
 		t.Fatal(err)
 	}
 	comment := func() string {
-		rows, err := s.ask(t.Context(), "SELECT JSON_ARRAY("+markCommentSQL+") FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = 'adopted';")
+		rows, err := s.ask(t.Context(), "SELECT JSON_ARRAY("+managedMarkerCommentSQL+") FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = 'adopted';")
 		if err != nil || len(rows) != 1 {
 			t.Fatal(rows, err)
 		}

@@ -18,18 +18,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
-// accessDenied matches the server's errors for missing rights.
-var accessDenied = regexp.MustCompile(`ERROR (1044|1045|1095|1142|1143|1227|1370|1410|1419|1698) `)
+// accessDeniedPattern matches the server's errors for missing rights.
+var accessDeniedPattern = regexp.MustCompile(`ERROR (1044|1045|1095|1142|1143|1227|1370|1410|1419|1698) `)
 
 // trustPackageRoutines lets a package create triggers and functions under a binary log of any format.
-var trustPackageRoutines = globalVariable{trustedCreators.name, 1, "@@GLOBAL.log_bin"}
+var trustPackageRoutines = globalVariable{trustFunctionCreatorsVar.name, 1, "@@GLOBAL.log_bin"}
 
-// runFile runs a package's SQL file. With ConfinedSQL, it runs as the database's owner account (NAME.owner).
-func (c *component) runFile(ctx context.Context, in activate.Instance, text io.Reader) error {
+// runPackageSQLFile runs a package's SQL file. With ConfinedSQL, it runs as the database's owner account (NAME.owner).
+func (c *component) runPackageSQLFile(ctx context.Context, in activate.Instance, text io.Reader) error {
 	if !in.ConfinedSQL {
 		return c.run(ctx, c.name, text)
 	}
-	defer c.raiseGlobals(ctx, largePackets, trustPackageRoutines)()
+	defer c.overrideGlobalVariables(ctx, largePacketsVariable, trustPackageRoutines)()
 	err := c.asOwner(ctx, c.name, c.name, func(own server) error {
 		// The owner account is a definer, so it needs a permanent grant. Like all grants, that one is disabled while the service is stopped.
 		who := account(own.as, "localhost")
@@ -41,28 +41,28 @@ func (c *component) runFile(ctx context.Context, in activate.Instance, text io.R
 		if _, err := c.ask(ctx, lend); err != nil {
 			return err
 		}
-		err := (&packageSession{owner: own, database: c.name, migrates: c.whole(), key: rand.Text()}).run(ctx, text)
+		err := (&packageSQLSession{owner: own, database: c.name, migrates: c.whole(), key: rand.Text()}).run(ctx, text)
 		_, revoking := c.ask(context.WithoutCancel(ctx), back)
 		return errors.Join(err, revoking)
 	})
-	if err != nil && accessDenied.MatchString(err.Error()) {
+	if err != nil && accessDeniedPattern.MatchString(err.Error()) {
 		return dbserver.Confined(err, c.name)
 	}
 	return err
 }
 
-// packageSession feeds a SQL file to a client of the owner account, and runs some statements, in order, as other accounts.
-type packageSession struct {
+// packageSQLSession feeds a SQL file to a client of the owner account, and runs some statements, in order, as other accounts.
+type packageSQLSession struct {
 	owner    server
 	database string
 	migrates bool              // the file is a migration
-	key      string            // marks the client's answer to the query that pause sends
+	key      string            // identifies the client's answer to the query that syncAndReadSettings sends
 	feed     *bufio.Writer     // the client's stdin
 	paused   chan string       // receives those answers; closed when the client exits
 	accounts *accountInventory // cached; nil after accounts have changed
 }
 
-func (s *packageSession) run(ctx context.Context, text io.Reader) error {
+func (s *packageSQLSession) run(ctx context.Context, text io.Reader) error {
 	stdin, feed, err := os.Pipe()
 	if err != nil {
 		return err
@@ -79,13 +79,13 @@ func (s *packageSession) run(ctx context.Context, text io.Reader) error {
 	s.feed, s.paused = bufio.NewWriter(feed), make(chan string, 1)
 	ended := make(chan error, 1)
 	go func() { ended <- wait(); stdout.Close() }()
-	go s.readPauseAnswers(out)
-	err = s.send(ctx, text)
+	go s.readSyncAnswers(out)
+	err = s.sendStatements(ctx, text)
 	feed.Close()
 	return cmp.Or(<-ended, err)
 }
 
-func (s *packageSession) readPauseAnswers(out io.Reader) {
+func (s *packageSQLSession) readSyncAnswers(out io.Reader) {
 	defer close(s.paused)
 	for lines := bufio.NewReader(out); ; {
 		line, _, err := lines.ReadLine()
@@ -98,14 +98,14 @@ func (s *packageSession) readPauseAnswers(out io.Reader) {
 	}
 }
 
-func (s *packageSession) send(ctx context.Context, text io.Reader) error {
-	script := splitter{in: bufio.NewReader(text), delimiter: ";", line: 1}
+func (s *packageSQLSession) sendStatements(ctx context.Context, text io.Reader) error {
+	script := sqlScriptSplitter{in: bufio.NewReader(text), delimiter: ";", line: 1}
 	for {
 		p, end := script.next()
 		if end != nil && !errors.Is(end, io.EOF) {
 			return end
 		}
-		if err := s.route(ctx, p, script.delimiter); err != nil {
+		if err := s.routeStatementToAccount(ctx, p, script.delimiter); err != nil {
 			before := p.text[:len(p.bare)-len(strings.TrimLeft(p.bare, " "))]
 			return fmt.Errorf("line %d: %w", p.line+strings.Count(before, "\n"), err)
 		}
@@ -115,10 +115,10 @@ func (s *packageSession) send(ctx context.Context, text io.Reader) error {
 	}
 }
 
-var setsVariable = lazySQLPattern(`^~SET (@@|SQL_MODE)`)
+var setVariablePattern = lazySQLPattern(`^~SET (@@|SQL_MODE)`)
 
-// route sends a statement to the account that must run it: the owner, the administrator or a helper account.
-func (s *packageSession) route(ctx context.Context, p piece, delimiter string) error {
+// routeStatementToAccount sends a statement to the account that must run it: the owner, the administrator or a helper account.
+func (s *packageSQLSession) routeStatementToAccount(ctx context.Context, p scriptPiece, delimiter string) error {
 	changed, delegable := p.mayRunAsAdmin(s.database)
 	definer := namesDefiner().FindStringSubmatchIndex(p.bare)
 	if s.accounts == nil && (len(changed) > 0 || definer != nil) {
@@ -130,7 +130,7 @@ func (s *packageSession) route(ctx context.Context, p piece, delimiter string) e
 	}
 	switch view := altersView().FindStringSubmatchIndex(p.bare); {
 	case delegable:
-		return s.manageAccounts(ctx, p, delimiter, changed)
+		return s.runAccountStatement(ctx, p, delimiter, changed)
 	case definer != nil:
 		user, host := unquoted(p.text[definer[4]:definer[5]]), "%"
 		if definer[6] >= 0 {
@@ -140,7 +140,7 @@ func (s *packageSession) route(ctx context.Context, p piece, delimiter string) e
 			return s.createWithDefiner(ctx, p, delimiter)
 		}
 		p.text = p.text[:definer[2]] + "CURRENT_USER " + p.text[definer[3]:]
-	case setsVariable().MatchString(p.bare):
+	case setVariablePattern().MatchString(p.bare):
 		p.text = string(s.owner.is.rewriteDumpSettings([]byte(p.text)))
 	case view != nil: // the view would keep its old definer, which only an administrator may set
 		p.text = p.text[:view[2]] + "DEFINER = CURRENT_USER " + p.text[view[2]:]
@@ -149,9 +149,9 @@ func (s *packageSession) route(ctx context.Context, p piece, delimiter string) e
 	return err
 }
 
-// pause replaces p with a query of as many lines, which waits for the earlier statements and commits them, as p would. It returns a SET statement
+// syncAndReadSettings replaces p with a query of as many lines, which waits for the earlier statements and commits them, as p would. It returns a SET statement
 // that gives another session the settings which a stored definition records.
-func (s *packageSession) pause(p piece, delimiter string) (settings string, err error) {
+func (s *packageSQLSession) syncAndReadSettings(p scriptPiece, delimiter string) (settings string, err error) {
 	fmt.Fprintf(s.feed, "%sCOMMIT %s SELECT CONCAT('%sSET sql_mode = ', QUOTE(@@sql_mode), ', time_zone = ', QUOTE(@@time_zone), "+
 		"', character_set_client = ', @@character_set_client, ', collation_connection = ', @@collation_connection) LIMIT 1 %[2]s\n",
 		strings.Repeat("\n", strings.Count(p.text, "\n")), delimiter, s.key)
@@ -168,8 +168,8 @@ func (s *packageSession) pause(p piece, delimiter string) (settings string, err 
 // lockTimeoutSetting keeps another session from waiting for ever for a table that the file has locked.
 const lockTimeoutSetting = "lock_wait_timeout = 60"
 
-func (s *packageSession) manageAccounts(ctx context.Context, p piece, delimiter string, changed []string) error {
-	if _, err := s.pause(p, delimiter); err != nil {
+func (s *packageSQLSession) runAccountStatement(ctx context.Context, p scriptPiece, delimiter string, changed []string) error {
+	if _, err := s.syncAndReadSettings(p, delimiter); err != nil {
 		return err
 	}
 	for _, user := range changed {
@@ -181,14 +181,14 @@ func (s *packageSession) manageAccounts(ctx context.Context, p piece, delimiter 
 	c := s.owner.administrator().client(s.database)
 	c.Stdin = strings.NewReader("SET sql_mode = '', " + lockTimeoutSetting + "; " + p.withoutComments())
 	if on := grantsOn().FindString(p.bare); on != "" && s.migrates {
-		return s.withGrantsOf(ctx, p.users(len(on)), func() error { return runner.Run(ctx, c) })
+		return s.withGrantsEnabled(ctx, p.accountNames(len(on)), func() error { return runner.Run(ctx, c) })
 	}
 	return runner.Run(ctx, c)
 }
 
-// withGrantsOf enables the users' disabled grants while change runs. Otherwise starting the service would undo the change.
-func (s *packageSession) withGrantsOf(ctx context.Context, users []string, change func() error) error {
-	rows, err := s.owner.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User) FROM %s WHERE %s = %s;", databaseGrants, plain("Db"), literal(s.database+suffix)))
+// withGrantsEnabled enables the users' disabled grants while change runs. Otherwise starting the service would undo the change.
+func (s *packageSQLSession) withGrantsEnabled(ctx context.Context, users []string, change func() error) error {
+	rows, err := s.owner.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User) FROM %s WHERE %s = %s;", databaseGrantsSQL, plain("Db"), literal(s.database+suffix)))
 	if err != nil {
 		return err
 	}
@@ -206,8 +206,8 @@ func (s *packageSession) withGrantsOf(ctx context.Context, users []string, chang
 }
 
 // createWithDefiner creates a view or program whose definer is one of the database's own accounts.
-func (s *packageSession) createWithDefiner(ctx context.Context, p piece, delimiter string) error {
-	settings, err := s.pause(p, delimiter)
+func (s *packageSQLSession) createWithDefiner(ctx context.Context, p scriptPiece, delimiter string) error {
+	settings, err := s.syncAndReadSettings(p, delimiter)
 	if err != nil {
 		return err
 	}

@@ -71,7 +71,7 @@ func TestPackageSQLStaysInItsDatabase_Long(t *testing.T) {
 		"GRANT clerks TO thief;",
 		"CREATE DEFINER = root@localhost PROCEDURE p() DELETE FROM prod.t; CALL p();",
 	} {
-		if err := c.runFile(ctx, bad, strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), `sqlRights = "server"`) {
+		if err := c.runPackageSQLFile(ctx, bad, strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), `sqlRights = "server"`) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
@@ -127,7 +127,7 @@ func TestDelegable(t *testing.T) {
 		"CREATE USER a; DROP DATABASE prod":             no,
 		"INSERT INTO t VALUES ('\\'$$ DROP USER a')":    no,
 	} {
-		p, _ := (&splitter{in: bufio.NewReader(strings.NewReader(text)), delimiter: "$$"}).next()
+		p, _ := (&sqlScriptSplitter{in: bufio.NewReader(strings.NewReader(text)), delimiter: "$$"}).next()
 		got := no
 		if changed, ok := p.mayRunAsAdmin("my_db"); ok {
 			got = strings.Join(changed, " ")
@@ -142,9 +142,9 @@ func FuzzSplitter(f *testing.F) {
 	f.Add(accountsSQL)
 	f.Add("/*!50003 CREATE*/ # '\n 'a\\")
 	f.Fuzz(func(t *testing.T, text string) {
-		s, joined := splitter{in: bufio.NewReader(strings.NewReader(text)), delimiter: ";"}, ""
+		s, joined := sqlScriptSplitter{in: bufio.NewReader(strings.NewReader(text)), delimiter: ";"}, ""
 		for err := error(nil); err == nil; {
-			var p piece
+			var p scriptPiece
 			p, err = s.next()
 			if _, ok := p.mayRunAsAdmin("db"); ok && len(p.withoutComments()) != len(p.bare) {
 				t.Errorf("%q is masked as %q", p.text, p.bare)

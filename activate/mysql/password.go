@@ -45,11 +45,11 @@ func shaCrypt(password, salt []byte) string {
 	for i := range cryptRounds {
 		digest = sum(pick(i%2 == 1, p, digest), pick(i%3 != 0, s, nil), pick(i%7 != 0, p, nil), pick(i%2 == 1, digest, p))
 	}
-	return cryptText(digest)
+	return encodeCryptDigest(digest)
 }
 
-// cryptText writes a SHA-256 digest in crypt(3)'s alphabet and order of bytes.
-func cryptText(digest []byte) string {
+// encodeCryptDigest writes a SHA-256 digest in crypt(3)'s alphabet and order of bytes.
+func encodeCryptDigest(digest []byte) string {
 	const alphabet = "./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 	var text []byte
 	write := func(high, middle, low byte, characters int) {

@@ -42,35 +42,35 @@ func readDefinitions(dir, name string) (*definitions, error) {
 	return &d, nil
 }
 
-// sequenceCall matches the start of a call that names a sequence with its database.
-var sequenceCall = regexp.MustCompile("\\b((?:next|last|set)val\\()(`(?:[^`]|``)*`)\\.")
+// sequenceCallPattern matches the start of a call that names a sequence with its database.
+var sequenceCallPattern = regexp.MustCompile("\\b((?:next|last|set)val\\()(`(?:[^`]|``)*`)\\.")
 
 // adaptDumpLine edits a line of a dump of the database source ("" matches any). It removes the database from sequence names in defaults, and relaxes
 // the sql_mode that earlier releases and dump programs set.
 func adaptDumpLine(line []byte, source string) []byte {
 	switch {
 	case bytes.HasPrefix(line, []byte("  `")):
-		return sequenceCall.ReplaceAllFunc(line, func(call []byte) []byte {
-			if m := sequenceCall.FindSubmatch(call); source == "" || string(m[2]) == identifier(source) {
+		return sequenceCallPattern.ReplaceAllFunc(line, func(call []byte) []byte {
+			if m := sequenceCallPattern.FindSubmatch(call); source == "" || string(m[2]) == identifier(source) {
 				return m[1]
 			}
 			return call
 		})
 	case bytes.HasPrefix(line, []byte("SET SESSION sql_mode")), bytes.HasPrefix(line, []byte("/*!40101 SET @OLD_SQL_MODE")):
-		return bytes.Replace(line, []byte("'NO_AUTO_VALUE_ON_ZERO'"), []byte(literal(laxMode)), 1)
+		return bytes.Replace(line, []byte("'NO_AUTO_VALUE_ON_ZERO'"), []byte(literal(relaxedSQLMode)), 1)
 	}
 	return line
 }
 
-// loadFile runs a file of a payload after settings, with each line edited.
-func (s server) loadFile(ctx context.Context, database, path, settings string, edit func(line []byte) []byte) error {
+// loadDumpFile runs a file of a payload after settings, with each line edited.
+func (s server) loadDumpFile(ctx context.Context, database, path, settings string, edit func(line []byte) []byte) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
 	r, w := io.Pipe()
-	defer r.Close() // so that copying ends with the client
+	defer r.Close() // close the pipe, so that copying stops when the client exits
 	go func() { w.CloseWithError(editLines(w, f, edit)) }()
 	return s.run(ctx, database, io.MultiReader(strings.NewReader(settings), r))
 }
@@ -97,17 +97,17 @@ func editLines(w io.Writer, r io.Reader, edit func(line []byte) []byte) error {
 }
 
 var (
-	foreignKey   = regexp.MustCompile(`(?m)^  (CONSTRAINT (` + namePattern + `) FOREIGN KEY .* REFERENCES (` + namePattern + `) \(.*?),?$`)
-	floatDefault = regexp.MustCompile(`(?m)^  (` + namePattern + `) float [^'(\n]*DEFAULT (-?\d[\d.e+-]*)`)
+	foreignKeyPattern = regexp.MustCompile(`(?m)^  (CONSTRAINT (` + namePattern + `) FOREIGN KEY .* REFERENCES (` + namePattern + `) \(.*?),?$`)
+	floatDefault      = regexp.MustCompile(`(?m)^  (` + namePattern + `) float [^'(\n]*DEFAULT (-?\d[\d.e+-]*)`)
 )
 
-// relinkStatements returns statements to run before the tables move to another database, and others for afterwards. On MariaDB two things would
+// referenceFixupStatements returns statements to run before the tables move to another database, and others for afterwards. On MariaDB two things would
 // keep pointing to this one: a default that uses its sequence, and a foreign key to a table that does not exist.
-func (m *consistentView) relinkStatements() (off, on []string) {
-	if !m.snapshot.maria {
+func (m *consistentView) referenceFixupStatements() (off, on []string) {
+	if !m.snapshot.isMariaDB {
 		return nil, nil
 	}
-	names := m.names()
+	names := m.tableAndViewNames()
 	for _, t := range m.tables {
 		alter := "ALTER TABLE " + identifier(t.name) + " "
 		for _, f := range floatDefault.FindAllStringSubmatch(t.create, -1) { // every ALTER TABLE rounds the defaults of FLOAT columns
@@ -119,7 +119,7 @@ func (m *consistentView) relinkStatements() (off, on []string) {
 				off, on = append(off, column+" DROP DEFAULT"), append(on, column+" SET DEFAULT ("+local+")")
 			}
 		}
-		for _, key := range foreignKey.FindAllStringSubmatch(t.create, -1) {
+		for _, key := range foreignKeyPattern.FindAllStringSubmatch(t.create, -1) {
 			if !slices.Contains(names, unquoted(key[3])) {
 				on = append(on, alter+"DROP FOREIGN KEY IF EXISTS "+key[2], alter+"ADD "+key[1])
 			}
@@ -128,8 +128,8 @@ func (m *consistentView) relinkStatements() (off, on []string) {
 	return off, on
 }
 
-// relink runs the statements from relinkStatements as a helper account.
-func (s server) relink(ctx context.Context, name string, statements []string) error {
+// runReferenceFixups runs the statements from referenceFixupStatements as a helper account.
+func (s server) runReferenceFixups(ctx context.Context, name string, statements []string) error {
 	if len(statements) == 0 {
 		return nil
 	}
@@ -147,8 +147,8 @@ func (s server) relink(ctx context.Context, name string, statements []string) er
 
 var autoIncrementPattern = regexp.MustCompile(`(\n\) ENGINE=\w+) AUTO_INCREMENT=\d+`)
 
-// digest returns a hash of all definitions, without counters and grants.
-func (m *consistentView) digest() string {
+// definitionsDigest returns a hash of all definitions, without counters and grants.
+func (m *consistentView) definitionsDigest() string {
 	d := m.definitions
 	all := map[string]string{"collation": d.Collation, "programs": d.Programs, "events": d.Events}
 	for _, t := range m.tables {
@@ -177,9 +177,9 @@ func (m *consistentView) definitionHashes() map[string]string {
 	return all
 }
 
-// verify compares the definitions of a payload with those that a load has made of them. Another version of the server may
+// verifyLoadedDefinitions compares the definitions of a payload with those that a load has made of them. Another version of the server may
 // print them differently. The fact schema covers what is missing.
-func (d *definitions) verify(loaded *consistentView) error {
+func (d *definitions) verifyLoadedDefinitions(loaded *consistentView) error {
 	if d.Version != loaded.definitions.Version {
 		return nil
 	}
@@ -211,12 +211,12 @@ func (p program) comparableText() string {
 	ts, _ := p.head()
 	from, to := 0, 0
 	if p.Zone != "" {
-		from, to = ts.index("SCHEDULE"), ts.index("COMMENT", "DO")
+		from, to = ts.indexOfKeyword("SCHEDULE"), ts.indexOfKeyword("COMMENT", "DO")
 	}
 	parts := []string{p.Mode, p.Zone, p.Charset, p.Collation, p.Database}
 	for i, t := range ts {
 		if i < from || i >= to {
-			parts = append(parts, t.name())
+			parts = append(parts, t.unquotedName())
 		}
 	}
 	return strings.Join(parts, "\x00")

@@ -91,7 +91,7 @@ func TestCheckArchive(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		succeed(t, os.WriteFile(filepath.Join(dir, plainFile), []byte(dump), 0o600))
-		if err := checkArchive(dir, []string{plainFile}, &definitions{}, productOf("10.11.6-MariaDB")); !strings.Contains(fmt.Sprint(err), want) {
+		if err := checkImportedDump(dir, []string{plainFile}, &definitions{}, parseServerProduct("10.11.6-MariaDB")); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%q: %v, want %s", dump, err, want)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 type principal struct {
 	grant
 	Global   []string `json:"global,omitempty"`   // a definer's global privileges
-	Roles    []string `json:"roles,omitempty"`    // those of its roles that have rights on the database
+	Roles    []string `json:"roles,omitempty"`    // those of the principal's roles that have privileges on the database
 	Default  string   `json:"default,omitempty"`  // the default role, which is one of Roles
 	Defaults []string `json:"defaults,omitempty"` // the default roles on MySQL, which allows several
 }
@@ -33,8 +33,8 @@ func (g grant) grantee() string {
 	return account(g.User, g.Host)
 }
 
-// definerOf splits a definer as information_schema has it.
-func definerOf(definer string) grant {
+// parseDefiner splits a definer as information_schema has it.
+func parseDefiner(definer string) grant {
 	at := strings.LastIndexByte(definer, '@')
 	return grant{User: definer[:max(at, 0)], Host: definer[at+1:]}
 }
@@ -48,8 +48,8 @@ type grantSummary struct {
 }
 
 var (
-	grantLine   = regexp.MustCompile(`^GRANT (.+?) ON (?:[A-Z ]+ )?(\*|` + namePattern + `)\.(\*|` + namePattern + `) TO (` + namePattern + `)`)
-	defaultLine = regexp.MustCompile(`^SET DEFAULT ROLE (` + namePattern + `)`)
+	grantLinePattern = regexp.MustCompile(`^GRANT (.+?) ON (?:[A-Z ]+ )?(\*|` + namePattern + `)\.(\*|` + namePattern + `) TO (` + namePattern + `)`)
+	defaultLine      = regexp.MustCompile(`^SET DEFAULT ROLE (` + namePattern + `)`)
 )
 
 func (s server) readGrants(ctx context.Context, g grant, database string) (h grantSummary, err error) {
@@ -58,7 +58,7 @@ func (s server) readGrants(ctx context.Context, g grant, database string) (h gra
 		if m := defaultLine.FindStringSubmatch(line); m != nil {
 			h.defaultRole = unquoted(m[1])
 		}
-		m := grantLine.FindStringSubmatch(line)
+		m := grantLinePattern.FindStringSubmatch(line)
 		if m == nil || m[1] == "USAGE" {
 			continue
 		}
@@ -78,7 +78,7 @@ func (s server) readGrants(ctx context.Context, g grant, database string) (h gra
 type accountRoles map[grant][]string
 
 func (s server) listAccountRoles(ctx context.Context) (accountRoles, error) {
-	rows, err := s.ask(ctx, "SELECT JSON_ARRAY(User, Host, '') FROM mysql.user UNION ALL "+grantedRoles+";")
+	rows, err := s.ask(ctx, "SELECT JSON_ARRAY(User, Host, '') FROM mysql.user UNION ALL "+grantedRolesSQL+";")
 	all := accountRoles{}
 	for _, r := range rows {
 		who := grant{User: r.Text(0), Host: r.Text(1)}
@@ -94,19 +94,19 @@ func (s server) addPrincipals(ctx context.Context, database string, d *definitio
 	if err != nil {
 		return err
 	}
-	roles, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User, Host) FROM mysql.db WHERE %s AND %s IN (%s, %s);", isRole, plain("Db"), literal(database), literal(database+suffix)))
+	roles, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User, Host) FROM mysql.db WHERE %s AND %s IN (%s, %s);", isRoleSQL, plain("Db"), literal(database), literal(database+suffix)))
 	if err != nil {
 		return err
 	}
 	wanted := map[grant]bool{} // true if the principal is needed even without global privileges
 	for _, definer := range d.definers {
-		wanted[definerOf(definer)] = definerOf(definer).Host == ""
+		wanted[parseDefiner(definer)] = parseDefiner(definer).Host == ""
 	}
 	var add func(grant)
 	add = func(who grant) {
 		wanted[who] = true
 		for member, has := range known {
-			if !wanted[member] && member.User != s.user && slices.ContainsFunc(has, func(role string) bool { return s.is.role(role) == who }) {
+			if !wanted[member] && member.User != s.user && slices.ContainsFunc(has, func(role string) bool { return s.is.roleAsGrant(role) == who }) {
 				add(member)
 			}
 		}
@@ -122,7 +122,7 @@ func (s server) addPrincipals(ctx context.Context, database string, d *definitio
 		if !exists {
 			continue
 		}
-		has = slices.DeleteFunc(slices.Sorted(slices.Values(has)), func(role string) bool { return !wanted[s.is.role(role)] || who.User == s.user })
+		has = slices.DeleteFunc(slices.Sorted(slices.Values(has)), func(role string) bool { return !wanted[s.is.roleAsGrant(role)] || who.User == s.user })
 		p, err := s.completePrincipal(ctx, database, d, principal{grant: who, Roles: has})
 		if err != nil {
 			return err
@@ -134,7 +134,7 @@ func (s server) addPrincipals(ctx context.Context, database string, d *definitio
 	return nil
 }
 
-// completePrincipal completes p, which has its name and roles.
+// completePrincipal fills in the remaining fields of an account or role p, of which only the name and the roles are set.
 func (s server) completePrincipal(ctx context.Context, database string, d *definitions, p principal) (principal, error) {
 	h, err := s.readGrants(ctx, p.grant, database)
 	if err != nil {
@@ -202,12 +202,12 @@ func (d *definitions) createPrincipals(ctx context.Context, s server, database s
 	}
 	for _, p := range d.Principals {
 		for _, role := range p.Roles {
-			switch h := now[s.is.role(role).grantee()]; {
+			switch h := now[s.is.roleAsGrant(role).grantee()]; {
 			case slices.Contains(known[grant{User: p.User, Host: p.Host}], role):
-			case h.global != nil || h.elsewhere != nil || s.is.isMySQL() && len(known[s.is.role(role)]) > 0: // on this server the role may give access beyond this database
+			case h.global != nil || h.elsewhere != nil || s.is.isMySQL() && len(known[s.is.roleAsGrant(role)]) > 0: // on this server the role may give access beyond this database
 				b.WriteString(d.grantRolePrivilegesSQL(s.is, p.grant, role, database, map[string]bool{}))
 			case s.is.isMySQL():
-				r := s.is.role(role)
+				r := s.is.roleAsGrant(role)
 				fmt.Fprintf(&b, "GRANT %s TO %s;\n", r.grantee(), p.grantee())
 				if slices.Contains(p.Defaults, role) { // SET DEFAULT ROLE would drop the others
 					fmt.Fprintf(&b, "REPLACE INTO mysql.default_roles VALUES (%s, %s, %s, %s);\n", literal(p.Host), literal(p.User), literal(r.Host), literal(r.User))
@@ -251,7 +251,7 @@ func (g grant) grantSQL(on product, privileges, database string) string {
 
 // grantRolePrivilegesSQL returns statements that grant a member directly what a role may do in the database.
 func (d *definitions) grantRolePrivilegesSQL(on product, member grant, role, database string, seen map[string]bool) string {
-	at := slices.IndexFunc(d.Principals, func(p principal) bool { return p.grantee() == on.role(role).grantee() })
+	at := slices.IndexFunc(d.Principals, func(p principal) bool { return p.grantee() == on.roleAsGrant(role).grantee() })
 	if at < 0 || seen[role] {
 		return ""
 	}
@@ -265,7 +265,7 @@ func (d *definitions) grantRolePrivilegesSQL(on product, member grant, role, dat
 			}
 		}
 		statements += fmt.Sprintf("INSERT INTO %[1]s (Host, User, Db, %[2]s) SELECT %[3]s, %[4]s, Db, %[2]s FROM %[1]s r WHERE Host = %[8]s AND User = %[5]s AND Db = %[6]s ON DUPLICATE KEY UPDATE %[7]s;\n",
-			table, strings.Join(partly[table][2:], ", "), literal(member.Host), literal(member.User), literal(on.role(role).User), literal(database+suffix), strings.Join(merged, ", "), literal(on.role(role).Host))
+			table, strings.Join(partly[table][2:], ", "), literal(member.Host), literal(member.User), literal(on.roleAsGrant(role).User), literal(database+suffix), strings.Join(merged, ", "), literal(on.roleAsGrant(role).Host))
 	}
 	for _, inner := range d.Principals[at].Roles {
 		statements += d.grantRolePrivilegesSQL(on, member, inner, database, seen)

@@ -19,9 +19,9 @@ type product struct {
 	literalGrants bool // partial_revokes is on, so a database name in a GRANT is literal, and not a pattern
 }
 
-// productOf reads the result of VERSION(), or what a server's program prints for --version.
-func productOf(said string) product {
-	if _, rest, ok := strings.Cut(said, " Ver "); ok { // the program's path precedes it
+// parseServerProduct reads the result of VERSION(), or what a server's program prints for --version.
+func parseServerProduct(said string) product {
+	if _, rest, ok := strings.Cut(said, " Ver "); ok { // skip the program's path, which precedes the version
 		said = rest
 	}
 	p := product{name: types.ProductMySQL, version: types.FindVersion(said)}
@@ -36,31 +36,31 @@ func (p product) String() string { return p.name + " " + p.version }
 
 func (p product) isMySQL() bool { return p.name == types.ProductMySQL }
 
-// series returns the first two numbers of the version.
-func (p product) series() [2]int {
+// majorMinorVersion returns the first two numbers of the version.
+func (p product) majorMinorVersion() [2]int {
 	numbers := strings.Split(p.version+".", ".")
 	major, _ := strconv.Atoi(numbers[0])
 	minor, _ := strconv.Atoi(numbers[1])
 	return [2]int{major, minor}
 }
 
-func (p product) atLeast(major, minor int) bool {
-	series := p.series()
+func (p product) isAtLeastVersion(major, minor int) bool {
+	series := p.majorMinorVersion()
 	return slices.Compare(series[:], []int{major, minor}) >= 0
 }
 
 const productQuery = "SELECT JSON_ARRAY(VERSION(), 0 /*!80016 + @@partial_revokes */);\n"
 
 func parseProductRow(r dbserver.Row) product {
-	p := productOf(r.Text(0))
+	p := parseServerProduct(r.Text(0))
 	p.literalGrants = r.Text(1) == "1"
 	return p
 }
 
 var errNoVersion = errors.New("the database server does not report its version")
 
-// product returns the server's product and version. It queries the server only if they are not known yet.
-func (s server) product(ctx context.Context) (product, error) {
+// detectProduct returns the server's product and version. It queries the server only if they are not known yet.
+func (s server) detectProduct(ctx context.Context) (product, error) {
 	if s.is != (product{}) {
 		return s.is, nil
 	}

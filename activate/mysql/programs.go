@@ -35,7 +35,7 @@ var (
 
 // programs returns the programs that a query lists.
 func (q *session) programs(list string) []program {
-	rows := q.rows(list)
+	rows := q.queryRows(list)
 	var scripts []string
 	for _, r := range rows {
 		scripts = append(scripts, forKind(r.Text(0), "SHOW CREATE "+r.Text(0)+" "+identifier(r.Text(1))+";\n"))
@@ -47,16 +47,16 @@ func (q *session) programs(list string) []program {
 		var f []string
 		switch kind {
 		case "TRIGGER":
-			f = q.fields(answer, name, 1, 4)
+			f = q.splitShowCreateResult(answer, name, 1, 4)
 		case "EVENT":
-			f = q.fields(answer, name, 2, 3)
+			f = q.splitShowCreateResult(answer, name, 2, 3)
 			p.Zone = f[1]
 			f = append(f[:1], f[2:]...)
-			if ts := tokenize(f[1], ""); ts.index("DO") < len(ts) {
-				f[1] = q.encode(f[1], []int{0, ts[ts.index("DO")].at}, f[2])
+			if ts := tokenize(f[1], ""); ts.indexOfKeyword("DO") < len(ts) {
+				f[1] = q.encode(f[1], []int{0, ts[ts.indexOfKeyword("DO")].at}, f[2])
 			}
 		default:
-			if f = q.fields(answer, name, 1, 3); rows[i].Text(3) == "1" {
+			if f = q.splitShowCreateResult(answer, name, 1, 3); rows[i].Text(3) == "1" {
 				f[1] = q.encode(f[1], routineComment.FindStringIndex(f[1]), f[2])
 			}
 			if kind == "FUNCTION" {
@@ -82,7 +82,7 @@ func (q *session) encode(text string, span []int, charset string) string {
 	if span == nil || readsAlike(text[span[0]:span[1]], charset) {
 		return text
 	}
-	b, err := hex.DecodeString(q.text(fmt.Sprintf("SELECT HEX(CONVERT(_utf8mb4 x'%x' USING %s));", text[span[0]:span[1]], identifier(charset))))
+	b, err := hex.DecodeString(q.queryText(fmt.Sprintf("SELECT HEX(CONVERT(_utf8mb4 x'%x' USING %s));", text[span[0]:span[1]], identifier(charset))))
 	q.fail(err)
 	return text[:span[0]] + string(b) + text[span[1]:]
 }
@@ -93,9 +93,9 @@ func readsAlike(text, charset string) bool {
 }
 
 // head returns the program's tokens, and the position of the keyword for its kind.
-func (p program) head() (tokens, int) {
+func (p program) head() (sqlTokens, int) {
 	ts := tokenize(string(p.Create), p.Mode)
-	return ts, ts.index("TRIGGER", "EVENT", "FUNCTION", "PROCEDURE", "PACKAGE")
+	return ts, ts.indexOfKeyword("TRIGGER", "EVENT", "FUNCTION", "PROCEDURE", "PACKAGE")
 }
 
 // movable returns the program in a form that can be created in any database, where it does not start to run. A trigger
@@ -103,15 +103,15 @@ func (p program) head() (tokens, int) {
 func (p program) movable() program {
 	create := string(p.Create)
 	switch ts, kind := p.head(); {
-	case ts.is(kind, "TRIGGER"):
-		for i := ts.index("EACH") - 2; i > kind+1; i-- {
-			if ts.is(i, ".") {
-				create = create[:ts[i-1].at] + identifier(ts[i+1].name()) + create[ts[i+1].at+len(ts[i+1].text):]
+	case ts.matchesAt(kind, "TRIGGER"):
+		for i := ts.indexOfKeyword("EACH") - 2; i > kind+1; i-- {
+			if ts.matchesAt(i, ".") {
+				create = create[:ts[i-1].at] + identifier(ts[i+1].unquotedName()) + create[ts[i+1].at+len(ts[i+1].text):]
 				i -= 2
 			}
 		}
-	case ts.is(kind, "EVENT"):
-		if i := ts.index("PRESERVE") + 1; ts.is(i, "ENABLE") {
+	case ts.matchesAt(kind, "EVENT"):
+		if i := ts.indexOfKeyword("PRESERVE") + 1; ts.matchesAt(i, "ENABLE") {
 			create = create[:ts[i].at] + "DISABLE ON SLAVE" + create[ts[i].at+len("ENABLE"):]
 		}
 	}

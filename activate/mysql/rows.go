@@ -22,7 +22,7 @@ func (t *table) add(column, typ string) {
 	value := printed(c, typ)
 	t.columns, t.hashed = append(t.columns, c), append(t.hashed, value)
 	if typ == "json" { // MariaDB's is text
-		value = markedJSON(identifier(t.name) + "." + c)
+		value = delimitedJSONColumnSQL(identifier(t.name) + "." + c)
 	}
 	t.values = append(t.values, value)
 }
@@ -75,7 +75,7 @@ func script(tables []table, locked, rows bool) string {
 			fmt.Fprintf(&b, "SELECT '(', %s, ')' FROM %s%s;\n", row(t.values), from, order)
 		}
 		fmt.Fprintf(&b, "SELECT '[', %d, COUNT(*), IFNULL(SUM(IFNULL(%s, %s)), 0) FROM %s;\n",
-			i, hashOf("CONCAT("+row(t.hashed)+")"), tooLarge, from)
+			i, hashExpressionSQL("CONCAT("+row(t.hashed)+")"), tooLarge, from)
 	}
 	if !locked {
 		b.WriteString("COMMIT;\nSELECT '[end';\n")
@@ -89,7 +89,7 @@ const forRows = "SET NAMES binary;\n" + relaxedSessionSQL + "SET SESSION unique_
 // It sets untyped in the tables.
 func statements(r io.Reader, w io.Writer, tables []table, rows bool) (map[string]string, error) {
 	in, out := bufio.NewReaderSize(r, 1<<16), bufio.NewWriterSize(w, 1<<16)
-	values := &jsonWriter{w: out}
+	values := &jsonToSQLWriter{w: out}
 	counts, sums := dbserver.Tally{}, map[string]string{}
 	at, long := 0, 0 // the current table; bytes of the statement so far
 	said := int64(0) // rows of the current table so far
@@ -173,10 +173,10 @@ func statements(r io.Reader, w io.Writer, tables []table, rows bool) (map[string
 func (q *session) schema(names []string) string {
 	name, listed := q.database, inListSQL("TABLE_NAME", names)+" AND TABLE_SCHEMA"
 	sum := func(kind, columns, from, where string) string {
-		return fmt.Sprintf("SELECT JSON_ARRAY('%s', COUNT(*), CAST(IFNULL(SUM(%s), 0) AS CHAR)) FROM information_schema.%s WHERE %s = %s;\n", kind, hashOf("CONCAT_WS('|', "+columns+")"), from, where, literal(name))
+		return fmt.Sprintf("SELECT JSON_ARRAY('%s', COUNT(*), CAST(IFNULL(SUM(%s), 0) AS CHAR)) FROM information_schema.%s WHERE %s = %s;\n", kind, hashExpressionSQL("CONCAT_WS('|', "+columns+")"), from, where, literal(name))
 	}
 	notViews := "BINARY TABLE_NAME NOT IN (SELECT TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE = 'VIEW' AND " + listed + " = " + literal(name) + ")"
-	rows := q.rows(sum("columns", "TABLE_NAME, COLUMN_NAME, ORDINAL_POSITION, COLUMN_TYPE, IS_NULLABLE, COLLATION_NAME, COLUMN_KEY, EXTRA, COLUMN_COMMENT", "COLUMNS", notViews+" AND "+listed) +
+	rows := q.queryRows(sum("columns", "TABLE_NAME, COLUMN_NAME, ORDINAL_POSITION, COLUMN_TYPE, IS_NULLABLE, COLLATION_NAME, COLUMN_KEY, EXTRA, COLUMN_COMMENT", "COLUMNS", notViews+" AND "+listed) +
 		sum("tables", "TABLE_NAME, TABLE_TYPE, IF(TABLE_TYPE = 'VIEW', '', CONCAT_WS('|', ENGINE, TABLE_COLLATION, CREATE_OPTIONS LIKE '%partitioned%', TABLE_COMMENT))", "TABLES", listed) +
 		sum("indexes", "TABLE_NAME, INDEX_NAME, NON_UNIQUE, SEQ_IN_INDEX, COLUMN_NAME, SUB_PART, INDEX_TYPE", "STATISTICS", listed) +
 		sum("constraints", "TABLE_NAME, CONSTRAINT_NAME, CONSTRAINT_TYPE", "TABLE_CONSTRAINTS", listed) +

@@ -24,10 +24,10 @@ var _ interface {
 
 // TestLoad implements activate.TestLoader.
 func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.Payload, dir string) error {
-	return serveScratch(ctx, in, p.Server, dir, func(ctx context.Context, b serverConfig, settings map[string]string) error {
+	return runScratchServer(ctx, in, p.Server, dir, func(ctx context.Context, b serverConfig, settings map[string]string) error {
 		in.Settings, in.Known = settings, false
 		err := New(filepath.Join(dir, "marks")).Load(ctx, in, p)
-		if lack := b.missingFeature(err, databaseOf(in), p); lack != "" {
+		if lack := b.missingScratchFeature(err, databaseOf(in), p); lack != "" {
 			return fmt.Errorf("%w: the scratch server (a temporary database server for test restores) lacks %s: %w", activate.ErrUntried, lack, err)
 		}
 		return err
@@ -36,31 +36,31 @@ func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.
 
 // ServeScratch implements activate.StandIn.
 func (m *Module) ServeScratch(ctx context.Context, in activate.Instance, version, dir string, use func(context.Context, map[string]string) error) error {
-	return serveScratch(ctx, in, version, dir, func(ctx context.Context, _ serverConfig, settings map[string]string) error { return use(ctx, settings) })
+	return runScratchServer(ctx, in, version, dir, func(ctx context.Context, _ serverConfig, settings map[string]string) error { return use(ctx, settings) })
 }
 
-type scratchUse func(ctx context.Context, like serverConfig, settings map[string]string) error
+type scratchServerCallback func(ctx context.Context, like serverConfig, settings map[string]string) error
 
-func serveScratch(ctx context.Context, in activate.Instance, version, dir string, use scratchUse) error {
+func runScratchServer(ctx context.Context, in activate.Instance, version, dir string, use scratchServerCallback) error {
 	like, silent := serverOf(in.Settings).readConfig(ctx)
 	if silent == nil {
 		if err := types.CheckLoad(version, like.String()); err != nil {
 			return err
 		}
-		return like.serve(ctx, in, dir, use)
+		return like.runScratchServerLike(ctx, in, dir, use)
 	}
 	// A snapshot matters most when its server is gone. So try default settings, although a failure then proves nothing about the snapshot.
 	if version == "" {
 		return fmt.Errorf("%w: a test restore needs to know the database server's version, and the query for the version failed: %w", activate.ErrUntried, silent)
 	}
-	err := serverConfig{product: productOf(version), adminHost: "localhost"}.serve(ctx, in, dir, use)
+	err := serverConfig{product: parseServerProduct(version), adminHost: "localhost"}.runScratchServerLike(ctx, in, dir, use)
 	if err != nil && !errors.Is(err, activate.ErrUntried) {
 		return fmt.Errorf("%w the restore with the settings of the service's own database server (%w); a test restore with default settings failed, but the snapshot may still be intact: %w", activate.ErrUntried, silent, err)
 	}
 	return err
 }
 
-func (b serverConfig) serve(ctx context.Context, in activate.Instance, dir string, use scratchUse) error {
+func (b serverConfig) runScratchServerLike(ctx context.Context, in activate.Instance, dir string, use scratchServerCallback) error {
 	scratch, err := dbserver.NewScratch(dir, nil)
 	if err != nil {
 		return err
@@ -70,7 +70,7 @@ func (b serverConfig) serve(ctx context.Context, in activate.Instance, dir strin
 	maps.Copy(settings, in.Settings)
 	settings[types.MySQLSocket.String()], settings[types.MySQLPassword.String()] = filepath.Join(scratch.Sockets, "mysql.sock"), newPassword()
 	s := serverOf(settings)
-	daemon, err := b.install(ctx, scratch, s)
+	daemon, err := b.initScratchServer(ctx, scratch, s)
 	if err != nil {
 		return activate.Untried(err)
 	}
@@ -92,17 +92,17 @@ func (p product) scratchOptions() []string {
 	return append(both, "--skip-ssl", "--debug-no-sync", "--innodb-log-file-size=48M", "--aria-pagecache-buffer-size=8M", "--silent-startup")
 }
 
-// install makes the files of a scratch server that will answer as s, and returns the command that runs it.
-func (b serverConfig) install(ctx context.Context, scratch *dbserver.Scratch, s server) (runner.Command, error) {
+// initScratchServer makes the files of a scratch server that will answer as s, and returns the command that runs it.
+func (b serverConfig) initScratchServer(ctx context.Context, scratch *dbserver.Scratch, s server) (runner.Command, error) {
 	if _, err := findClient(s.dirs...); err != nil {
 		return runner.Command{}, err
 	}
-	program, err := b.serverProgram(ctx, scratch, s.dirs)
+	program, err := b.findServerProgram(ctx, scratch, s.dirs)
 	if err != nil {
 		return runner.Command{}, err
 	}
 	base := filepath.Dir(filepath.Dir(program))
-	options := slices.Concat([]string{"--no-defaults", "--datadir=" + filepath.Join(scratch.Dir, "data")}, b.scratchOptions(), b.layout)
+	options := slices.Concat([]string{"--no-defaults", "--datadir=" + filepath.Join(scratch.Dir, "data")}, b.scratchOptions(), b.initOptions)
 	command := func(more ...string) runner.Command {
 		c := scratch.Command(program, slices.Concat(options, more)...)
 		c.Dirs = append(c.Dirs, filepath.Join(base, "bin"))
@@ -118,12 +118,12 @@ func (b serverConfig) install(ctx context.Context, scratch *dbserver.Scratch, s 
 		return runner.Command{}, fmt.Errorf("create the files of a temporary database server for a test restore (if AppArmor or SELinux confines %s, let it write below %s): %w", program, scratch.Dir, err)
 	}
 	setup := filepath.Join(scratch.Dir, "setup.sql")
-	err = writeSetup(setup, b.initSQL(s.user, s.password))
+	err = writeSetupSQLFile(setup, b.initSQL(s.user, s.password))
 	return command(append(slices.Clone(b.options), "--socket="+s.socket, "--pid-file=pid", "--init-file="+setup)...), err
 }
 
-// writeSetup makes a file in the scratch server's private directory. It follows no link that was left there.
-func writeSetup(path, statements string) error {
+// writeSetupSQLFile makes a file in the scratch server's private directory. It follows no link that was left there.
+func writeSetupSQLFile(path, statements string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
@@ -132,8 +132,8 @@ func writeSetup(path, statements string) error {
 	return errors.Join(err, f.Chmod(0o444), f.Close())
 }
 
-// serverProgram returns the path of a server of the blueprint's product and series, from the real one's installation if possible.
-func (b serverConfig) serverProgram(ctx context.Context, scratch *dbserver.Scratch, dirs []string) (string, error) {
+// findServerProgram returns the path of a server of b's product and release series, preferably from the real server's installation.
+func (b serverConfig) findServerProgram(ctx context.Context, scratch *dbserver.Scratch, dirs []string) (string, error) {
 	name := "mariadbd"
 	if b.isMySQL() {
 		name = "mysqld"
@@ -147,28 +147,28 @@ func (b serverConfig) serverProgram(ctx context.Context, scratch *dbserver.Scrat
 			said, err := runner.Output(ctx, scratch.Command(filepath.Join(dir, name), "--no-defaults", "--version"))
 			if err != nil {
 				failed = err
-			} else if is := productOf(said); is.name == b.name && is.series() == b.series() {
+			} else if is := parseServerProduct(said); is.name == b.name && is.majorMinorVersion() == b.majorMinorVersion() {
 				return filepath.EvalSymlinks(filepath.Join(dir, name))
 			}
 		}
 	}
-	return "", errors.Join(fmt.Errorf("this node lacks the program %s of %s: install it, or %s", name, b.product, programsHint), failed)
+	return "", errors.Join(fmt.Errorf("this node lacks the program %s of %s: install it, or %s", name, b.product, missingProgramHint), failed)
 }
 
 var (
-	outOfSpace = regexp.MustCompile(`ERROR (1021|1037|1038|1041|1114|1206) |error 28\b`)
+	outOfSpacePattern = regexp.MustCompile(`ERROR (1021|1037|1038|1041|1114|1206) |error 28\b`)
 	// externalStoragePattern matches the options of a table that need more than a server's data directory.
 	externalStoragePattern = regexp.MustCompile("(?im)^\\) .*?(ENCRYPTED`?='?YES|ENCRYPTION='Y'|DATA DIRECTORY|TABLESPACE `[^`]*`|ENGINE=(?:FEDERATED|CONNECT|SPIDER|S3))")
 	createFailedPattern    = regexp.MustCompile(`ERROR (1|1005|1030|1429|1430|1434|3121|3185|3510) `)
 )
 
-// missingFeature names what the real server has and the scratch server has not, if that explains the error of a load; otherwise "".
-func (b serverConfig) missingFeature(err error, database string, p activate.Payload) string {
+// missingScratchFeature names what the real server has and the scratch server has not, if that explains the error of a load; otherwise "".
+func (b serverConfig) missingScratchFeature(err error, database string, p activate.Payload) string {
 	var failed *runner.Error
 	if !errors.As(err, &failed) {
 		return ""
 	}
-	if outOfSpace.MatchString(failed.Stderr) {
+	if outOfSpacePattern.MatchString(failed.Stderr) {
 		return "disk space or memory"
 	}
 	for _, other := range b.databases {

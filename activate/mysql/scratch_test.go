@@ -73,7 +73,7 @@ func TestLack(t *testing.T) {
 		"ERROR 1146 (42S02) at line 3: Table 'gone.t' doesn't exist":       "",
 		"ERROR 1064 (42000) at line 9: You have an error in your SQL":      "",
 	} {
-		if got := b.missingFeature(&runner.Error{Stderr: said}, "shop", p); !strings.Contains(got, want) || want == "" && got != "" {
+		if got := b.missingScratchFeature(&runner.Error{Stderr: said}, "shop", p); !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%s: %q, want %q", said, got, want)
 		}
 	}

@@ -55,7 +55,7 @@ func (s server) administrator() server {
 func (s server) batch(args ...string) runner.Command {
 	client, _ := findClient(s.dirs...) // running it says that it is missing
 	common := []string{"--batch", "--binary-mode", "--local-infile=0", "--connect-timeout=10", "--init-command=" + disableTimeoutsSQL, "--max-allowed-packet=1G"}
-	return s.command(client.name, slices.Concat(common, client.script, args)...)
+	return s.command(client.name, slices.Concat(common, client.scriptOptions, args)...)
 }
 
 // ask runs read as the administrator. Its statements must not open a service's views.
@@ -98,7 +98,7 @@ func (s server) client(database string, args ...string) runner.Command {
 
 // run runs statements from r in database; any error ends them.
 func (s server) run(ctx context.Context, database string, r io.Reader, args ...string) error {
-	defer s.raiseGlobals(ctx, largePackets, trustedCreators)()
+	defer s.overrideGlobalVariables(ctx, largePacketsVariable, trustFunctionCreatorsVar)()
 	c := s.client(database, args...)
 	c.Stdin = r
 	return runner.Run(ctx, c)
@@ -173,7 +173,7 @@ func (s server) patterns(ctx context.Context, name string) error {
 func sessions(name, condition string) string {
 	granted := fmt.Sprintf("SELECT User FROM mysql.db WHERE %s IN (%s, %s)", plain("Db"), literal(name), literal(name+suffix))
 	return fmt.Sprintf(`SELECT JSON_ARRAY(ID) FROM information_schema.PROCESSLIST WHERE ID <> CONNECTION_ID() AND USER <> 'system user' AND COMMAND NOT IN ('Daemon', 'Binlog Dump')
-	AND (DB = %s OR USER IN (%s) OR USER IN (SELECT User FROM %[4]s WHERE Role IN (%[2]s) AND User <> SUBSTRING_INDEX(USER(), '@', 1))) AND %[3]s;`, literal(name), granted, condition, roleMembers)
+	AND (DB = %s OR USER IN (%s) OR USER IN (SELECT User FROM %[4]s WHERE Role IN (%[2]s) AND User <> SUBSTRING_INDEX(USER(), '@', 1))) AND %[3]s;`, literal(name), granted, condition, roleMembersSQL)
 }
 
 // endSessions kills the database's sessions and waits until they are gone. A session must be seen twice in a row. A
@@ -188,7 +188,7 @@ func (s server) end(ctx context.Context, query string, patience time.Duration) e
 	var seen []dbserver.Row
 	killed := false
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
-		rows, err := s.askSessions(ctx, query)
+		rows, err := s.queryProcessList(ctx, query)
 		if err != nil || len(rows) == 0 {
 			return err
 		}

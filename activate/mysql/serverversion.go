@@ -10,7 +10,7 @@ var _ activate.ServerVersioner = (*Module)(nil)
 
 // ServerVersion implements activate.ServerVersioner.
 func (m *Module) ServerVersion(ctx context.Context, settings map[string]string) (string, error) {
-	p, err := serverOf(settings).product(ctx)
+	p, err := serverOf(settings).detectProduct(ctx)
 	if err != nil {
 		return "", err
 	}

@@ -19,10 +19,10 @@ import (
 // session is a client process that keeps its transaction and locks between queries. A failed statement ends it: its methods then return zero values,
 // and err has the reason.
 type session struct {
-	database string
-	maria    bool     // true for MariaDB, which has compound statements, and can try a lock without waiting
-	scout    *session // a second session that waits for locks on MySQL; see lockMetadataOnMySQL
-	err      error
+	database          string
+	isMariaDB         bool     // true for MariaDB, which has compound statements, and can try a lock without waiting
+	lockWaiterSession *session // a second session that waits for locks on MySQL; see lockMetadataOnMySQL
+	err               error
 
 	in    io.WriteCloser
 	out   *bufio.Reader
@@ -63,7 +63,7 @@ func (s server) connect(ctx context.Context, database string, lockWait int) (*se
 	q := &session{database: database, in: in, out: bufio.NewReader(out), mark: rand.Text()}
 	q.wait = sync.OnceValue(func() error { in.Close(); out.Close(); return wait() })
 	q.close = func() { _ = q.wait(); cancel() }
-	q.maria = q.text(fmt.Sprintf("%sSET SESSION lock_wait_timeout = %d;\nSELECT 0 /*M! + 1 */;", readSessionSQL, lockWait)) == "1"
+	q.isMariaDB = q.queryText(fmt.Sprintf("%sSET SESSION lock_wait_timeout = %d;\nSELECT 0 /*M! + 1 */;", readSessionSQL, lockWait)) == "1"
 	if q.err != nil {
 		q.close()
 		return nil, q.err
@@ -102,10 +102,10 @@ func (q *session) runScripts(scripts ...string) (answers []string) {
 	return answers
 }
 
-func (q *session) text(script string) string { return strings.Join(q.runScripts(script), "") }
+func (q *session) queryText(script string) string { return strings.Join(q.runScripts(script), "") }
 
-func (q *session) rows(script string) []dbserver.Row {
-	rows, err := dbserver.Rows(q.text(script))
+func (q *session) queryRows(script string) []dbserver.Row {
+	rows, err := dbserver.Rows(q.queryText(script))
 	q.fail(err)
 	return rows
 }
@@ -124,9 +124,9 @@ func compoundStatementSQL(body string) string {
 	return "DELIMITER //\nBEGIN NOT ATOMIC " + body + " END//\nDELIMITER ;\n"
 }
 
-// fields splits the result of SHOW CREATE after the object's name. before and after count the fields around the statement, which alone may contain
+// splitShowCreateResult splits the result of SHOW CREATE after the object's name. before and after count the fields around the statement, which alone may contain
 // tabs.
-func (q *session) fields(answer, name string, before, after int) []string {
+func (q *session) splitShowCreateResult(answer, name string, before, after int) []string {
 	f := strings.Split(answer, "\t")
 	f = f[min(len(f), 1+strings.Count(name, "\t")):]
 	if len(f) <= before+after || !strings.HasPrefix(f[before], "CREATE ") {

@@ -19,8 +19,8 @@ func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
 	if s.password != "" {
 		c.User = runner.Nobody()
 	} else if !in.Spec.MayBeRoot && c.User == nil && os.Geteuid() == 0 {
-		c.Args, c.Closed = append(append(c.Args, client.closed...), "--local-infile=0"), true       // socket login needs the system's root
-		c.Env = append(c.Env, "EDITOR=/bin/false", "VISUAL=/bin/false", "MYSQL_HISTFILE=/dev/null") // the sandbox still opens an editor
+		c.Args, c.Closed = append(append(c.Args, client.sandboxOptions...), "--local-infile=0"), true // socket login needs the system's root
+		c.Env = append(c.Env, "EDITOR=/bin/false", "VISUAL=/bin/false", "MYSQL_HISTFILE=/dev/null")   // the sandbox still opens an editor
 	}
 	return c, nil
 }

@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// maxPieceBytes bounds the memory for a statement. A longer one comes in several pieces.
-const maxPieceBytes = 1 << 20
+// maxScriptPieceBytes bounds the memory for a statement. A longer one comes in several pieces.
+const maxScriptPieceBytes = 1 << 20
 
-// piece is a part of a SQL script: a statement with its leading comments, a fragment of a long statement, or a DELIMITER line.
-type piece struct {
+// scriptPiece is a part of a SQL script: a statement with its leading comments, a fragment of a long statement, or a DELIMITER line.
+type scriptPiece struct {
 	text string
 	// bare is text in upper-case ASCII of the same length, with spaces for comments and _ between quotes. The contents of
 	// executable comments stay. It is empty unless text is a whole statement.
@@ -21,8 +21,8 @@ type piece struct {
 	conditional bool   // true if the piece has an executable comment
 }
 
-// splitter splits a SQL script into statements, as the mysql client does.
-type splitter struct {
+// sqlScriptSplitter splits a SQL script into statements, as the mysql client does.
+type sqlScriptSplitter struct {
 	in         *bufio.Reader
 	delimiter  string
 	line       int
@@ -33,16 +33,16 @@ type splitter struct {
 }
 
 var (
-	delimiterLine     = regexp.MustCompile(`(?i)^delimiter[ \t]+['"]?([^\s'"]+)`)
-	executableOpening = regexp.MustCompile(`^/\*M?!\d*`)
+	delimiterLinePattern = regexp.MustCompile(`(?i)^delimiter[ \t]+['"]?([^\s'"]+)`)
+	executableOpening    = regexp.MustCompile(`^/\*M?!\d*`)
 )
 
 // next returns the next piece. With the last one it returns io.EOF.
-func (s *splitter) next() (p piece, err error) {
+func (s *sqlScriptSplitter) next() (p scriptPiece, err error) {
 	const lookAhead = 64
 	s.text, s.bare, p.line = s.text[:0], s.bare[:0], s.line
 	defer func() { p.text = string(s.text); s.line += strings.Count(p.text+p.end, "\n") }()
-	for begun := s.long; len(s.text) < maxPieceBytes; begun = begun || s.bare[len(s.bare)-1] != ' ' {
+	for begun := s.long; len(s.text) < maxScriptPieceBytes; begun = begun || s.bare[len(s.bare)-1] != ' ' {
 		ahead, err := s.in.Peek(lookAhead)
 		switch {
 		case len(ahead) == 0, s.closer == "" && bytes.HasPrefix(ahead, []byte(s.delimiter)):
@@ -59,8 +59,8 @@ func (s *splitter) next() (p piece, err error) {
 			return p, err
 		case s.closer != "":
 			s.consumeQuoteOrComment(ahead)
-		case !begun && delimiterLine.Match(ahead):
-			m := delimiterLine.FindSubmatch(ahead)
+		case !begun && delimiterLinePattern.Match(ahead):
+			m := delimiterLinePattern.FindSubmatch(ahead)
 			s.delimiter, s.closer = string(m[1]), "\n"
 			s.consume(m[0], ' ')
 			return p, nil
@@ -73,8 +73,8 @@ func (s *splitter) next() (p piece, err error) {
 	return p, nil
 }
 
-// consume consumes bytes, which show as mask in the bare text.
-func (s *splitter) consume(b []byte, mask byte) {
+// consume advances over bytes of the script, and writes mask in their place into the masked (bare) text.
+func (s *sqlScriptSplitter) consume(b []byte, mask byte) {
 	s.text = append(s.text, b...)
 	for range b {
 		s.bare = append(s.bare, mask)
@@ -82,8 +82,8 @@ func (s *splitter) consume(b []byte, mask byte) {
 	_, _ = s.in.Discard(len(b)) // cannot fail, because the bytes are buffered
 }
 
-// consumeQuoteOrComment consumes a bit of a quote or comment.
-func (s *splitter) consumeQuoteOrComment(ahead []byte) {
+// consumeQuoteOrComment consumes the next bytes inside a quoted string or a comment.
+func (s *sqlScriptSplitter) consumeQuoteOrComment(ahead []byte) {
 	quoted, closes := s.closer != "\n" && s.closer != "*/", bytes.HasPrefix(ahead, []byte(s.closer))
 	switch {
 	case !quoted && closes:
@@ -102,7 +102,7 @@ func (s *splitter) consumeQuoteOrComment(ahead []byte) {
 }
 
 // consumeCode consumes a byte of code, or the opening of a quote or comment.
-func (s *splitter) consumeCode(ahead []byte) {
+func (s *sqlScriptSplitter) consumeCode(ahead []byte) {
 	n, c := 1, ahead[0]
 	switch {
 	case c == '\'' || c == '"' || c == '`':

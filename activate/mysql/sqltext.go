@@ -15,52 +15,52 @@ const (
 )
 
 var (
-	stringLiteral = regexp.MustCompile(stringPattern)
-	withEscapes   = regexp.MustCompile(stringPattern + `|"(?:[^"\\]|\\(?s:.)|"")*"` + otherTokens)
-	ansiQuotes    = regexp.MustCompile(stringPattern + otherTokens)
-	noEscapes     = regexp.MustCompile(`'(?:[^']|'')*'` + otherTokens)
-	definerClause = regexp.MustCompile(`DEFINER=` + namePattern + `(?:@` + namePattern + `)?`)
+	stringLiteral           = regexp.MustCompile(stringPattern)
+	tokenPatternWithEscapes = regexp.MustCompile(stringPattern + `|"(?:[^"\\]|\\(?s:.)|"")*"` + otherTokens)
+	tokenPatternANSIQuotes  = regexp.MustCompile(stringPattern + otherTokens)
+	tokenPatternNoEscapes   = regexp.MustCompile(`'(?:[^']|'')*'` + otherTokens)
+	definerClause           = regexp.MustCompile(`DEFINER=` + namePattern + `(?:@` + namePattern + `)?`)
 )
 
-// token is a word, a name, a string or a sign, and its offset in a statement.
-type token struct {
+// sqlToken is a word, a name, a string or a sign, and its offset in a statement.
+type sqlToken struct {
 	text string
 	at   int
 }
 
-type tokens []token
+type sqlTokens []sqlToken
 
 // tokenize splits a statement that was written under an sql_mode, and drops its comments.
-func tokenize(statement, mode string) (all tokens) {
-	pattern := withEscapes
+func tokenize(statement, mode string) (all sqlTokens) {
+	pattern := tokenPatternWithEscapes
 	if strings.Contains(mode, "NO_BACKSLASH_ESCAPES") {
-		pattern = noEscapes
+		pattern = tokenPatternNoEscapes
 	} else if strings.Contains(mode, "ANSI_QUOTES") {
-		pattern = ansiQuotes
+		pattern = tokenPatternANSIQuotes
 	}
 	for _, at := range pattern.FindAllStringIndex(statement, -1) {
 		if s := statement[at[0]:at[1]]; s[0] != '#' && !strings.HasPrefix(s, "--") && !strings.HasPrefix(s, "/*") {
-			all = append(all, token{s, at[0]})
+			all = append(all, sqlToken{s, at[0]})
 		}
 	}
 	return all
 }
 
-// is reports whether there is a token i, and it is one of these keywords or signs.
-func (ts tokens) is(i int, words ...string) bool {
+// matchesAt reports whether there is a token i, and it is one of these keywords or signs.
+func (ts sqlTokens) matchesAt(i int, words ...string) bool {
 	return i >= 0 && i < len(ts) && slices.ContainsFunc(words, func(w string) bool { return strings.EqualFold(w, ts[i].text) })
 }
 
-// index returns the position of the first of these keywords; len(ts) if there is none.
-func (ts tokens) index(words ...string) (i int) {
-	for i < len(ts) && !ts.is(i, words...) {
+// indexOfKeyword returns the position of the first of these keywords; len(ts) if there is none.
+func (ts sqlTokens) indexOfKeyword(words ...string) (i int) {
+	for i < len(ts) && !ts.matchesAt(i, words...) {
 		i++
 	}
 	return i
 }
 
-// name returns the token without its quotes, unless it is a string.
-func (t token) name() string {
+// unquotedName returns the token without its quotes, unless it is a string.
+func (t sqlToken) unquotedName() string {
 	if t.text[0] == '\'' {
 		return t.text
 	}
@@ -80,12 +80,12 @@ func replaceDatabaseName(statement, mode, from, to string) string {
 	// A table or alias may have the database's name. Then a name of two parts can be a column.
 	ambiguous := strings.EqualFold(from, "new") || strings.EqualFold(from, "old")
 	for i, t := range ts {
-		ambiguous = ambiguous || t.name() == from && !ts.is(i+1, ".", "@")
+		ambiguous = ambiguous || t.unquotedName() == from && !ts.matchesAt(i+1, ".", "@")
 	}
 	var b strings.Builder
 	done := 0
 	for i, t := range ts {
-		if t.at < done || t.name() != from || ts.is(i-1, ".", "@") || !ts.is(i+1, ".") || ambiguous && !ts.is(i+3, ".", "(") && !ts.namesTable(i) {
+		if t.at < done || t.unquotedName() != from || ts.matchesAt(i-1, ".", "@") || !ts.matchesAt(i+1, ".") || ambiguous && !ts.matchesAt(i+3, ".", "(") && !ts.isTableNamePosition(i) {
 			continue
 		}
 		b.WriteString(statement[done:t.at])
@@ -96,27 +96,27 @@ func replaceDatabaseName(statement, mode, from, to string) string {
 	return b.String() + statement[done:]
 }
 
-// namesTable reports whether token i stands where a table, sequence or procedure is expected.
-func (ts tokens) namesTable(i int) bool {
-	for i--; ts.is(i, "("); i-- {
+// isTableNamePosition reports whether token i stands where a table, sequence or procedure is expected.
+func (ts sqlTokens) isTableNamePosition(i int) bool {
+	for i--; ts.matchesAt(i, "("); i-- {
 	}
-	if !ts.is(i, "from", ",") {
-		return ts.is(i, "join", "straight_join", "into", "update", "table", "truncate", "exists", "call", "for", "nextval", "lastval", "setval") && !ts.is(i-1, "key")
+	if !ts.matchesAt(i, "from", ",") {
+		return ts.matchesAt(i, "join", "straight_join", "into", "update", "table", "truncate", "exists", "call", "for", "nextval", "lastval", "setval") && !ts.matchesAt(i-1, "key")
 	}
 	// FROM is also in EXTRACT and TRIM, and commas are everywhere: look for the start of the clause.
 	from := false
 	for depth := 0; i >= 0 && depth >= 0; i-- {
 		switch {
-		case ts.is(i, ")"):
+		case ts.matchesAt(i, ")"):
 			depth++
-		case ts.is(i, "("):
+		case ts.matchesAt(i, "("):
 			depth--
 		case depth > 0:
-		case ts.is(i, "from"):
+		case ts.matchesAt(i, "from"):
 			from = true
-		case ts.is(i, "update"):
-			return !ts.is(i-1, "key")
-		case ts.is(i, "select", "delete", "set", "by", ";"):
+		case ts.matchesAt(i, "update"):
+			return !ts.matchesAt(i-1, "key")
+		case ts.matchesAt(i, "select", "delete", "set", "by", ";"):
 			return from
 		}
 	}

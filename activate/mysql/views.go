@@ -32,19 +32,19 @@ type view struct {
 
 func (q *session) views() (all []view) {
 	var scripts []string
-	for _, r := range q.rows(`SELECT JSON_ARRAY(TABLE_NAME, VIEW_DEFINITION, CHECK_OPTION, DEFINER, SECURITY_TYPE, ` + perProductSQL("ALGORITHM", "'UNDEFINED'") + `, COLLATION_CONNECTION)
+	for _, r := range q.queryRows(`SELECT JSON_ARRAY(TABLE_NAME, VIEW_DEFINITION, CHECK_OPTION, DEFINER, SECURITY_TYPE, ` + perProductSQL("ALGORITHM", "'UNDEFINED'") + `, COLLATION_CONNECTION)
 		FROM information_schema.VIEWS WHERE TABLE_SCHEMA = ` + literal(q.database) + " ORDER BY CAST(TABLE_NAME AS BINARY);") {
 		all = append(all, view{Name: r.Text(0), Query: replaceDatabaseName(r.Text(1), "", q.database, ""), Check: r.Text(2), Definer: r.Text(3), Security: r.Text(4), Algorithm: r.Text(5), Collation: r.Text(6)})
 	}
 	// MySQL fails to show a view that leads to a missing database, even through other views.
-	orphans := !q.maria && slices.ContainsFunc(all, func(v view) bool { return slices.ContainsFunc(v.outside(), q.lacksDatabaseOf) })
+	orphans := !q.isMariaDB && slices.ContainsFunc(all, func(v view) bool { return slices.ContainsFunc(v.outside(), q.lacksDatabaseOf) })
 	for _, v := range all {
 		show := "SHOW CREATE VIEW " + identifier(v.Name) + ";"
 		warnings := show + "SHOW WARNINGS;" // on MySQL the end of an answer clears them
-		if q.maria {                        // some views are too broken to be shown
+		if q.isMariaDB {                    // some views are too broken to be shown
 			show = compoundStatementSQL("DECLARE EXIT HANDLER FOR 1205, 1213 RESIGNAL; DECLARE EXIT HANDLER FOR SQLEXCEPTION DO 0; " + show)
 			warnings = "SHOW WARNINGS;"
-		} else if orphans && q.text(fmt.Sprintf(askComment, literal(q.database), literal(v.Name))) != "VIEW" {
+		} else if orphans && q.queryText(fmt.Sprintf(askComment, literal(q.database), literal(v.Name))) != "VIEW" {
 			show, warnings = "", ""
 		}
 		// On MariaDB only a statement that uses a table clears the warnings.
@@ -54,7 +54,7 @@ func (q *session) views() (all []view) {
 	for i := range len(answers) / 2 {
 		v, shown := &all[i], answers[2*i]
 		if v.Broken = shown == "" || strings.Contains(answers[2*i+1], "Warning\t1356\t"); shown != "" {
-			f := q.fields(shown, v.Name, 0, 2)
+			f := q.splitShowCreateResult(shown, v.Name, 0, 2)
 			v.Create, v.Charset = []byte(replaceDatabaseName(f[0], "", q.database, "")), f[1]
 		}
 	}
@@ -65,7 +65,7 @@ func (q *session) views() (all []view) {
 const askComment = "SELECT TABLE_COMMENT FROM information_schema.TABLES WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s;"
 
 func (q *session) lacksDatabaseOf(o object) bool {
-	return q.text("SELECT 1 FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = "+literal(o.database)+";") == ""
+	return q.queryText("SELECT 1 FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = "+literal(o.database)+";") == ""
 }
 
 func (v view) statement() []byte {
@@ -76,7 +76,7 @@ func (v view) statement() []byte {
 	if v.Check != "" && v.Check != "NONE" {
 		check = " WITH " + v.Check + " CHECK OPTION"
 	}
-	return fmt.Appendf(nil, "CREATE ALGORITHM=%s DEFINER=%s SQL SECURITY %s VIEW %s AS %s%s", v.Algorithm, definerOf(v.Definer).grantee(), v.Security, identifier(v.Name), v.Query, check)
+	return fmt.Appendf(nil, "CREATE ALGORITHM=%s DEFINER=%s SQL SECURITY %s VIEW %s AS %s%s", v.Algorithm, parseDefiner(v.Definer).grantee(), v.Security, identifier(v.Name), v.Query, check)
 }
 
 // script runs a statement under the settings with which the server reads the view's text.
@@ -113,10 +113,10 @@ func (o object) String() string { return identifier(o.database) + "." + identifi
 func (v view) outside() (all []object) {
 	ts := tokenize(v.Query, "")
 	for i := 0; i+2 < len(ts); i++ {
-		if ts[i].text[0] != '`' || !ts.is(i+1, ".") || ts.is(i-1, ".") || ts.is(i+3, ".") || !ts.is(i+3, "(") && !ts.namesTable(i) {
+		if ts[i].text[0] != '`' || !ts.matchesAt(i+1, ".") || ts.matchesAt(i-1, ".") || ts.matchesAt(i+3, ".") || !ts.matchesAt(i+3, "(") && !ts.isTableNamePosition(i) {
 			continue
 		}
-		o := object{ts[i].name(), ts[i+2].name()}
+		o := object{ts[i].unquotedName(), ts[i+2].unquotedName()}
 		if !slices.Contains(all, o) && !slices.Contains([]string{"mysql", "information_schema", "performance_schema", "sys"}, strings.ToLower(o.database)) {
 			all = append(all, o)
 		}
@@ -231,10 +231,10 @@ var (
 // error. So either the database has no INVOKER function, or the view's definer is trusted and its query names another database.
 func (s server) mayReachOut(ctx context.Context, name string, v view) bool {
 	component := componentOf(name)
-	if isOwner(component, s.as) {
+	if isOwnerAccount(component, s.as) {
 		return false
 	}
-	if !untrusted(component, definerOf(v.Definer).User) {
+	if !untrusted(component, parseDefiner(v.Definer).User) {
 		named, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(1) FROM information_schema.SCHEMATA WHERE INSTR(x'%x', CONCAT('`', SCHEMA_NAME, '`.'));", v.Query))
 		if err == nil && len(named) > 0 {
 			return true

@@ -19,13 +19,13 @@ import (
 
 const (
 	dumpLockTimeout = 20 * time.Second // total time that one Dump waits for locks; it holds none while it waits
-	maxAttempts     = 10
+	maxDumpAttempts = 10
 
 	// With these options a session of the dump finds a deadlock before the application does, and so is the one to fail.
 	loseDeadlocksOptions = " -c deadlock_timeout=1 -c lock_timeout=" + lockWait + " -c lc_messages=C -c jit=off"
 )
 
-var lockFailure = regexp.MustCompile(`ERROR: +(deadlock detected|canceling statement due to (lock|statement) timeout)`)
+var lockFailurePattern = regexp.MustCompile(`ERROR: +(deadlock detected|canceling statement due to (lock|statement) timeout)`)
 
 // dumpAttempt is the state of a dump, which begins again if the application disturbs it.
 type dumpAttempt struct {
@@ -36,20 +36,20 @@ type dumpAttempt struct {
 	lockTimeLeft time.Duration // remaining time for waiting for locks
 }
 
-// dump writes a consistent snapshot of the database called name to dir.
-func dump(ctx context.Context, s server, name, dir string, large activate.FileSink, patience time.Duration) (p activate.Payload, err error) {
+// dumpDatabase writes a consistent snapshot of the database called name to dir.
+func dumpDatabase(ctx context.Context, s server, name, dir string, large activate.FileSink, patience time.Duration) (p activate.Payload, err error) {
 	a := dumpAttempt{name: name, dir: dir, large: large, lockTimeLeft: patience}
-	if a.dumper, err = s.dumper(ctx); err != nil {
+	if a.dumper, err = s.choosePgDump(ctx); err != nil {
 		return p, err
 	}
 	if a.restrict, err = a.restricts(ctx); err != nil {
 		return p, err
 	}
 	a.options += loseDeadlocksOptions
-	for n := range maxAttempts {
-		p, err = a.try(ctx, n > 0)
+	for n := range maxDumpAttempts {
+		p, err = a.tryDump(ctx, n > 0)
 		failed, _ := errors.AsType[*runner.Error](err)
-		if disturbed := errors.Is(err, errDisturbed) || failed != nil && lockFailure.MatchString(failed.Stderr); !disturbed {
+		if disturbed := errors.Is(err, errDumpDisturbed) || failed != nil && lockFailurePattern.MatchString(failed.Stderr); !disturbed {
 			return p, err
 		}
 		for _, file := range []string{beforeFile, rowsFile, afterFile} {
@@ -58,29 +58,29 @@ func dump(ctx context.Context, s server, name, dir string, large activate.FileSi
 			}
 		}
 	}
-	return p, fmt.Errorf("%w (all %d attempts failed): %w", activate.ErrBusy, maxAttempts, err)
+	return p, fmt.Errorf("%w (all %d attempts failed): %w", activate.ErrBusy, maxDumpAttempts, err)
 }
 
 type dumpResults struct {
 	description *description
 	facts       map[string]string
-	objects     *inventory
+	objects     *schemaInventory
 	data        dataTally
 }
 
-func (a *dumpAttempt) try(ctx context.Context, strict bool) (activate.Payload, error) {
+func (a *dumpAttempt) tryDump(ctx context.Context, strict bool) (activate.Payload, error) {
 	a.application = "isonomia snapshot " + rand.Text()
 	session, err := connect(ctx, a.server, a.name)
 	if err != nil {
 		return activate.Payload{}, err
 	}
-	g := &guard{transaction: session, strict: strict}
+	g := &schemaLockGuard{transaction: session, strict: strict}
 	began := time.Now()
-	err = g.lock(a.lockTimeLeft)
+	err = g.acquireAllLocks(a.lockTimeLeft)
 	a.lockTimeLeft -= time.Since(began)
-	r := dumpResults{objects: newInventory()}
+	r := dumpResults{objects: newSchemaInventory()}
 	if err == nil {
-		err = a.read(ctx, g, &r)
+		err = a.runDumpWorkers(ctx, g, &r)
 	}
 	if ended := g.end(); err == nil {
 		err = ended
@@ -88,50 +88,50 @@ func (a *dumpAttempt) try(ctx context.Context, strict bool) (activate.Payload, e
 	if err != nil {
 		return activate.Payload{}, err
 	}
-	return a.payload(r)
+	return a.buildPayload(r)
 }
 
-// read takes the transaction snapshot and runs the dump's workers, while the guard session keeps them from blocking.
-func (a *dumpAttempt) read(ctx context.Context, g *guard, r *dumpResults) error {
+// runDumpWorkers takes the transaction snapshot and runs the dump's workers, while the guard session keeps them from blocking.
+func (a *dumpAttempt) runDumpWorkers(ctx context.Context, g *schemaLockGuard, r *dumpResults) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	t, err := a.snapshot(ctx, fail, g)
+	t, err := a.beginSnapshotTransaction(ctx, fail, g)
 	if err != nil {
 		return err
 	}
 	defined, done := a.startWorkers(ctx, fail, t, r)
 	err = g.lockNewRelations(t.versions)
 	if err == nil {
-		err = g.watch(ctx, defined)
+		err = g.keepWorkersUnblocked(ctx, defined)
 	}
 	if err == nil {
-		err = g.release()
+		err = g.releaseDefinitionLocks()
 	}
 	if err == nil {
-		err = g.watch(ctx, done)
+		err = g.keepWorkersUnblocked(ctx, done)
 	}
 	if err != nil {
 		fail(err)
 		g.terminateWorkers()
 	}
 	<-done
-	if errors.Is(err, errDisturbed) {
+	if errors.Is(err, errDumpDisturbed) {
 		return err
 	}
-	if changed := g.check(); err == nil || errors.Is(changed, errDisturbed) { // a change also explains a worker's failure
+	if changed := g.checkSchemaUnchanged(); err == nil || errors.Is(changed, errDumpDisturbed) { // a concurrent schema change also explains a worker's failure
 		return changed
 	}
 	return err
 }
 
-// snapshot begins the transaction of the fingerprint, under the guard's watch.
-func (a *dumpAttempt) snapshot(ctx context.Context, fail func(error), g *guard) (t *transaction, err error) {
+// beginSnapshotTransaction begins the transaction in which the fingerprint query runs, while the lock guard watches it.
+func (a *dumpAttempt) beginSnapshotTransaction(ctx context.Context, fail func(error), g *schemaLockGuard) (t *transaction, err error) {
 	begun := make(chan struct{})
 	go func() {
 		defer close(begun)
-		t, err = begin(ctx, a.server, a.name, "LOCK "+handshakeCatalog+" IN ACCESS SHARE MODE;\n"+listVersions())
+		t, err = begin(ctx, a.server, a.name, "LOCK "+lockHandshakeCatalog+" IN ACCESS SHARE MODE;\n"+listObjectVersionsSQL())
 	}()
-	cause := g.watch(ctx, begun)
+	cause := g.keepWorkersUnblocked(ctx, begun)
 	if cause == nil {
 		return t, err
 	}
@@ -162,8 +162,8 @@ func (a *dumpAttempt) startWorkers(ctx context.Context, fail func(error), t *tra
 		section(a.large, rowsFile, "data", func(line []byte, start bool) { writes(); r.data.add(line, start) })
 	})
 	dumps.Go(func() {
-		section(activate.FilesIn(a.dir), beforeFile, "pre-data", r.objects.add)
-		section(activate.FilesIn(a.dir), afterFile, "post-data", r.objects.add)
+		section(activate.FilesIn(a.dir), beforeFile, "pre-data", r.objects.addDumpLine)
+		section(activate.FilesIn(a.dir), afterFile, "post-data", r.objects.addDumpLine)
 		<-writing
 		close(defined)
 	})
@@ -180,14 +180,14 @@ func (a *dumpAttempt) startWorkers(ctx context.Context, fail func(error), t *tra
 	return defined, done
 }
 
-// payload checks and completes what the workers wrote.
-func (a *dumpAttempt) payload(r dumpResults) (activate.Payload, error) {
+// buildPayload checks the output of pg_dump and the fingerprint query, and makes the snapshot's payload from it.
+func (a *dumpAttempt) buildPayload(r dumpResults) (activate.Payload, error) {
 	// The dump may have more rows than were counted, because it includes rows of extensions' tables.
 	if want, _ := strconv.ParseInt(r.facts["rows"], 10, 64); r.data.rows < want {
 		return activate.Payload{}, fmt.Errorf("the dump is incomplete: it has %d rows, but the database has %d", r.data.rows, want)
 	}
-	r.objects.setFacts(r.facts, a.versions())
-	err := errors.Join(a.checkSyntax(filepath.Join(a.dir, beforeFile)), a.checkSyntax(filepath.Join(a.dir, afterFile)),
+	r.objects.setFacts(r.facts, a.versionFact())
+	err := errors.Join(a.checkServerCanLoad(filepath.Join(a.dir, beforeFile)), a.checkServerCanLoad(filepath.Join(a.dir, afterFile)),
 		r.description.write(filepath.Join(a.dir, propertiesFile)))
-	return activate.Payload{Dir: a.dir, Facts: r.facts, Server: "postgresql " + a.release, Schema: r.objects.schema(), Left: r.description.leftOut()}, err
+	return activate.Payload{Dir: a.dir, Facts: r.facts, Server: "postgresql " + a.release, Schema: r.objects.schemaDigest(), Left: r.description.leftOut()}, err
 }

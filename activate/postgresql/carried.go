@@ -18,8 +18,8 @@ import (
 // A "carried" database lives in a managed server of type postgresql (its carrier), and moves to other nodes with that server. So the server records
 // the database's status, and this node's registry records only which instance runs.
 
-// markStarted names the database setting that stores the startDigest of the instance that opened the database.
-const markStarted = "isonomia.started"
+// startedMarkerSetting names the database setting that stores the migrationsDigest of the instance that opened the database.
+const startedMarkerSetting = "isonomia.started"
 
 // serverFor returns an instance's server. A carrier's socket admits only the user who owns it.
 func serverFor(in activate.Instance) server {
@@ -40,35 +40,35 @@ func serverFor(in activate.Instance) server {
 	return s
 }
 
-// startDigest is equal for instances that have the same migrations.
-func startDigest(in activate.Instance) string {
+// migrationsDigest is equal for instances that have the same migrations.
+func migrationsDigest(in activate.Instance) string {
 	return dbserver.Digest(map[string]string{"owner": dbserver.Owner(in), "package": filepath.Base(in.Package), "schema": fmt.Sprint(in.Schema, in.ConfinedSQL)})
 }
 
-// carriedStatus is the status of a database in a managed PostgreSQL server.
-type carriedStatus struct {
+// hostedDatabaseStatus is the status of a database in a managed PostgreSQL server.
+type hostedDatabaseStatus struct {
 	standby bool // the server is a standby
 	open    bool
-	started bool // an instance with the same startDigest has started it
+	started bool // an instance with the same migrations has started the database
 }
 
-// queryCarriedStatus uses a single query and starts no program, because clients wait for it during a switchover.
-func queryCarriedStatus(ctx context.Context, in activate.Instance) (carriedStatus, error) {
+// queryHostedDatabaseStatus uses a single query and starts no program, because clients wait for it during a switchover.
+func queryHostedDatabaseStatus(ctx context.Context, in activate.Instance) (hostedDatabaseStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, dbserver.AskTimeout)
 	defer cancel()
 	rows, err := pglocal.Ask(ctx, in.CarrierSockets, `SELECT pg_is_in_recovery(), bool_or(datallowconn), bool_or($2 = ANY (setconfig))
-		FROM pg_database d LEFT JOIN pg_db_role_setting ON setdatabase = d.oid AND setrole = 0 WHERE datname = $1`, databaseOf(in), markStarted+"="+startDigest(in))
+		FROM pg_database d LEFT JOIN pg_db_role_setting ON setdatabase = d.oid AND setrole = 0 WHERE datname = $1`, databaseOf(in), startedMarkerSetting+"="+migrationsDigest(in))
 	if err != nil {
-		return carriedStatus{}, err
+		return hostedDatabaseStatus{}, err
 	}
-	return carriedStatus{standby: rows[0][0] == "true", open: rows[0][1] == "true", started: rows[0][2] == "true"}, nil
+	return hostedDatabaseStatus{standby: rows[0][0] == "true", open: rows[0][1] == "true", started: rows[0][2] == "true"}, nil
 }
 
-// startCarried starts a database in a managed server. It skips the work if the database arrived already open. SetLogins follows each start.
-func (m *Module) startCarried(ctx context.Context, in activate.Instance) error {
-	var is carriedStatus
+// startHostedDatabase starts a database in a managed server. It skips the work if the database arrived already open. SetLogins follows each start.
+func (m *Module) startHostedDatabase(ctx context.Context, in activate.Instance) error {
+	var is hostedDatabaseStatus
 	err := dbserver.Await(ctx, in.Spec.ReadyWithin(), func() (err error) {
-		if is, err = queryCarriedStatus(ctx, in); is.standby {
+		if is, err = queryHostedDatabaseStatus(ctx, in); is.standby {
 			return errors.New("the database's PostgreSQL server is a standby on this node, not the primary")
 		}
 		return err
@@ -85,19 +85,19 @@ func (m *Module) startCarried(ctx context.Context, in activate.Instance) error {
 	if err := awaitReplicas(ctx, in); err != nil {
 		return err
 	}
-	_, err = pglocal.Ask(ctx, in.CarrierSockets, setMark(databaseOf(in), markStarted, startDigest(in)))
+	_, err = pglocal.Ask(ctx, in.CarrierSockets, setMark(databaseOf(in), startedMarkerSetting, migrationsDigest(in)))
 	return err
 }
 
-// stopCarried also closes a database that was started on another node. Where the server is gone or a standby, nobody can write.
-func (m *Module) stopCarried(ctx context.Context, in activate.Instance) error {
+// stopHostedDatabase closes the database, even if another node started it. If the server is gone or a standby, nobody can write anyway.
+func (m *Module) stopHostedDatabase(ctx context.Context, in activate.Instance) error {
 	if in.KeepsOpen {
 		if own, err := m.Owns(in); err != nil || !own {
 			return err
 		}
 		return m.Forget(in)
 	}
-	is, err := queryCarriedStatus(ctx, in)
+	is, err := queryHostedDatabaseStatus(ctx, in)
 	if errors.Is(err, pglocal.ErrNotRunning) || is.standby {
 		return m.Forget(in)
 	}

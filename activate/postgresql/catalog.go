@@ -9,13 +9,13 @@ import (
 type dumpScope string
 
 const (
-	scopeRows        dumpScope = "r" // the whole dump
+	scopeWholeDump   dumpScope = "r" // the whole dump depends on the object
 	scopeDefinitions dumpScope = "d" // only the dump's definitions, which are finished early
 )
 
-// catalog selects objects of a system catalog that PostgreSQL reads in their current version, ignoring the transaction's snapshot, when it resolves a
+// watchedCatalog selects objects of a system catalog that PostgreSQL reads in their current version, ignoring the transaction's snapshot, when it resolves a
 // name or prints a definition or value.
-type catalog struct {
+type watchedCatalog struct {
 	table, where string
 	scope        dumpScope
 	version      string // an expression that changes with the object
@@ -23,41 +23,41 @@ type catalog struct {
 }
 
 const (
-	inUserSchema = ` IN (SELECT oid FROM pg_namespace WHERE ` + users + `)`
+	inUserSchemaSQL = ` IN (SELECT oid FROM pg_namespace WHERE ` + users + `)`
 	// relationVersionSQL is the version of a relation. Its xmin would also change with GRANT, which does no harm.
 	relationVersionSQL = `hashtextextended(ROW(relname, relnamespace, relfilenode, ARRAY(SELECT ROW(attname, atttypid) FROM pg_attribute WHERE attrelid = o.oid AND attnum > 0 ORDER BY attnum))::text, 0)`
 )
 
-var catalogs = []catalog{
-	{"pg_class", "relkind IN ('r', 'p', 'S') AND relnamespace" + inUserSchema, scopeRows, relationVersionSQL, false},
-	{"pg_class", "relkind = 'c' AND relnamespace" + inUserSchema, scopeRows, relationVersionSQL, true},
-	{"pg_namespace", users, scopeRows, "xmin", true},
-	{"pg_enum", "enumtypid IN (SELECT oid FROM pg_type WHERE typnamespace" + inUserSchema + ")", scopeRows, "xmin", true},
-	{"pg_class", "relkind IN ('v', 'm', 'f') AND relnamespace" + inUserSchema, scopeDefinitions, relationVersionSQL, false},
-	{"pg_class", "relkind IN ('i', 'I') AND relnamespace" + inUserSchema, scopeDefinitions, "xmin", true},
-	{"pg_type", "typrelid = 0 AND typelem = 0 AND typnamespace" + inUserSchema, scopeDefinitions, "xmin", true},
-	{"pg_proc", "pronamespace" + inUserSchema, scopeDefinitions, "xmin", true},
+var watchedCatalogs = []watchedCatalog{
+	{"pg_class", "relkind IN ('r', 'p', 'S') AND relnamespace" + inUserSchemaSQL, scopeWholeDump, relationVersionSQL, false},
+	{"pg_class", "relkind = 'c' AND relnamespace" + inUserSchemaSQL, scopeWholeDump, relationVersionSQL, true},
+	{"pg_namespace", users, scopeWholeDump, "xmin", true},
+	{"pg_enum", "enumtypid IN (SELECT oid FROM pg_type WHERE typnamespace" + inUserSchemaSQL + ")", scopeWholeDump, "xmin", true},
+	{"pg_class", "relkind IN ('v', 'm', 'f') AND relnamespace" + inUserSchemaSQL, scopeDefinitions, relationVersionSQL, false},
+	{"pg_class", "relkind IN ('i', 'I') AND relnamespace" + inUserSchemaSQL, scopeDefinitions, "xmin", true},
+	{"pg_type", "typrelid = 0 AND typelem = 0 AND typnamespace" + inUserSchemaSQL, scopeDefinitions, "xmin", true},
+	{"pg_proc", "pronamespace" + inUserSchemaSQL, scopeDefinitions, "xmin", true},
 	{"pg_trigger", "NOT tgisinternal AND tgrelid IN (SELECT oid FROM pg_class WHERE relpersistence <> 't')", scopeDefinitions, "xmin", true},
-	{"pg_operator", "oprnamespace" + inUserSchema, scopeDefinitions, "xmin", true},
-	{"pg_opclass", "opcnamespace" + inUserSchema, scopeDefinitions, "xmin", true},
-	{"pg_collation", "collnamespace" + inUserSchema, scopeDefinitions, "xmin", true},
-	{"pg_statistic_ext", "stxnamespace" + inUserSchema, scopeDefinitions, "xmin", true},
-	{"pg_ts_config", "cfgnamespace" + inUserSchema, scopeDefinitions, "xmin", true},
-	{"pg_ts_dict", "dictnamespace" + inUserSchema, scopeDefinitions, "xmin", true},
+	{"pg_operator", "oprnamespace" + inUserSchemaSQL, scopeDefinitions, "xmin", true},
+	{"pg_opclass", "opcnamespace" + inUserSchemaSQL, scopeDefinitions, "xmin", true},
+	{"pg_collation", "collnamespace" + inUserSchemaSQL, scopeDefinitions, "xmin", true},
+	{"pg_statistic_ext", "stxnamespace" + inUserSchemaSQL, scopeDefinitions, "xmin", true},
+	{"pg_ts_config", "cfgnamespace" + inUserSchemaSQL, scopeDefinitions, "xmin", true},
+	{"pg_ts_dict", "dictnamespace" + inUserSchemaSQL, scopeDefinitions, "xmin", true},
 	{"pg_authid", "true", scopeDefinitions, "hashtext(rolname)", false},
 }
 
-// objectVersionsSQL returns a query with a column v, "SCOPE CATALOG OID VERSION", for each object of catalogs.
+// objectVersionsSQL returns a query with a column v, "SCOPE CATALOG OID VERSION", for each object in watchedCatalogs.
 func objectVersionsSQL() string {
 	var all []string
-	for _, c := range catalogs {
+	for _, c := range watchedCatalogs {
 		all = append(all, fmt.Sprintf("SELECT tableoid, oid, concat_ws(' ', '%s', '%s', oid, %s) AS v FROM %[2]s o WHERE %[4]s", c.scope, c.table, c.version, c.where))
 	}
 	return strings.Join(all, "\nUNION ALL ")
 }
 
-// listVersions returns a statement that prints the versions in lines of limited length. It omits other databases' roles.
-func listVersions() string {
+// listObjectVersionsSQL returns a statement that prints the catalog objects' versions in lines of limited length, without other databases' roles.
+func listObjectVersionsSQL() string {
 	return `SELECT json_build_array('versions', string_agg(v, ',')) FROM (` + objectVersionsSQL() + `) o WHERE tableoid <> 'pg_authid'::regclass
 	OR oid IN (SELECT refobjid FROM pg_shdepend JOIN pg_database d ON d.oid = dbid WHERE datname = current_database()) GROUP BY oid::bigint / 1000;` + "\n"
 }
@@ -65,13 +65,13 @@ func listVersions() string {
 // changedObjectSQL returns a statement that prints an object whose listed version is gone. New objects do not disturb a dump.
 func changedObjectSQL(versions []string, definitionsToo bool) string {
 	return fmt.Sprintf(`SELECT json_build_array(split_part(v, ' ', 2), split_part(v, ' ', 3)) FROM (SELECT unnest(string_to_array(%s, ',')) AS v
-	EXCEPT SELECT v FROM (%s) o) gone WHERE %t OR starts_with(v, '%s') LIMIT 1;`, literal(strings.Join(versions, ",")), objectVersionsSQL(), definitionsToo, scopeRows)
+	EXCEPT SELECT v FROM (%s) o) gone WHERE %t OR starts_with(v, '%s') LIMIT 1;`, literal(strings.Join(versions, ",")), objectVersionsSQL(), definitionsToo, scopeWholeDump)
 }
 
-// lockCatalogRows returns statements that lock the catalog rows of a scope without waiting, and print objects that are being changed.
-func lockCatalogRows(s dumpScope) string {
+// lockCatalogRowsSQL returns statements that lock the catalog rows of a scope without waiting, and print objects that are being changed.
+func lockCatalogRowsSQL(s dumpScope) string {
 	var b strings.Builder
-	for _, c := range catalogs {
+	for _, c := range watchedCatalogs {
 		if c.lockRows && c.scope == s {
 			fmt.Fprintf(&b, `WITH locked AS (SELECT oid FROM %[1]s WHERE %[2]s FOR SHARE SKIP LOCKED)
 	SELECT json_build_array('%[1]s', oid, true) FROM (SELECT oid FROM %[1]s WHERE %[2]s EXCEPT TABLE locked) busy LIMIT 1;`+"\n", c.table, c.where)

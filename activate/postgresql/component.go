@@ -144,7 +144,7 @@ func (c component) replace(ctx context.Context, from string) error {
 		return err
 	}
 	aside := ""
-	if d, ok := there[stopped]; d.damaged() {
+	if d, ok := there[stopped]; d.isDamaged() {
 		aside = dbserver.DamagedSuffix(maxName+len(stopped)-len(c.name), func(end string) bool { _, taken := there[end]; return taken })
 	} else if ok {
 		aside = old

@@ -27,7 +27,7 @@ func (m *Module) Distrust(ctx context.Context, in activate.Instance, damaged boo
 	}
 	statements := ""
 	for end, d := range c.there { // replaced databases are on the same disk, so they are not trusted either
-		if d.marks[markHolds] != "" && !d.damaged() {
+		if d.marks[markHolds] != "" && !d.isDamaged() {
 			statements += fmt.Sprintf("ALTER DATABASE %s RESET %s;\n", identifier(c.name+end), markHolds)
 		}
 	}
@@ -38,7 +38,7 @@ func (m *Module) Distrust(ctx context.Context, in activate.Instance, damaged boo
 	return err
 }
 
-func (d database) damaged() bool { return d.marks[markHolds] == dbserver.Damaged }
+func (d database) isDamaged() bool { return d.marks[markHolds] == dbserver.Damaged }
 
 // Damaged implements activate.Salvager.
 func (m *Module) Damaged(ctx context.Context, in activate.Instance) (names []string, err error) {
@@ -47,7 +47,7 @@ func (m *Module) Damaged(ctx context.Context, in activate.Instance) (names []str
 		return nil, err
 	}
 	for _, end := range slices.Sorted(maps.Keys(c.there)) {
-		if c.there[end].damaged() {
+		if c.there[end].isDamaged() {
 			names = append(names, fmt.Sprintf("database %q", c.name+end))
 		}
 	}
@@ -60,12 +60,12 @@ func (m *Module) DropDamaged(ctx context.Context, in activate.Instance) error {
 	if err != nil {
 		return err
 	}
-	return c.dropDamaged(ctx)
+	return c.dropDamagedCopies(ctx)
 }
 
-func (c component) dropDamaged(ctx context.Context) (err error) {
+func (c component) dropDamagedCopies(ctx context.Context) (err error) {
 	for end, d := range c.there {
-		if d.damaged() && end != stopped && end != "" {
+		if d.isDamaged() && end != stopped && end != "" {
 			err = errors.Join(err, c.discard(ctx, c.name+end))
 		}
 	}

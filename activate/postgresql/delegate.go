@@ -11,15 +11,15 @@ import (
 // EXTENSION. These are delegated to the functions of package.sql. The text only selects what gets that help: a statement
 // that is not recognised runs as it is, with the owner's rights.
 
-// delegate is the secret key that the privileged functions in package.sql require, and generates calls to them.
-type delegate string
+// privilegedCallKey is the secret key that the privileged functions in package.sql require, and generates calls to them.
+type privilegedCallKey string
 
-func (d delegate) call(function string, args ...string) string {
+func (d privilegedCallKey) callSQL(function string, args ...string) string {
 	return fmt.Sprintf("pg_catalog.isonomia_package_%s(%s)", function, strings.Join(append([]string{"'" + string(d) + "'"}, args...), ", "))
 }
 
-// quote returns a literal that is valid in every client encoding.
-func (d delegate) quote(text string) string {
+// quoteLiteral returns a literal that is valid in every client encoding.
+func (d privilegedCallKey) quoteLiteral(text string) string {
 	tag := fmt.Sprintf("$q%s%d$", d, len(text)) // nested quotes are shorter, so their tags differ
 	return tag + text + tag
 }
@@ -33,12 +33,12 @@ func lazySQLPattern(pattern string) func() *regexp.Regexp {
 const statementVerbsPattern = `(CREATE|ALTER|DROP|COMMENT|GRANT|REVOKE|SET|RESET|REASSIGN|DO|EXECUTE)\b`
 
 var (
-	inserts        = lazySQLPattern(`(?i)^\s*INSERT`)
-	statementStart = lazySQLPattern(`^\s*` + statementVerbsPattern)
-	blockStart     = lazySQLPattern(`(?:^|\b(?:BEGIN|THEN|ELSE|LOOP)\b)\s*` + statementVerbsPattern)
+	insertPattern         = lazySQLPattern(`(?i)^\s*INSERT`)
+	statementStartPattern = lazySQLPattern(`^\s*` + statementVerbsPattern)
+	blockStart            = lazySQLPattern(`(?:^|\b(?:BEGIN|THEN|ELSE|LOOP)\b)\s*` + statementVerbsPattern)
 
 	// Local statements affect only this database. Shared ones may affect others, which the server then refuses.
-	localStatement = lazySQLPattern(`^((CREATE|ALTER|DROP|COMMENT ON) (EXTENSION|EVENT TRIGGER|PUBLICATION|CAST|OPERATOR (CLASS|FAMILY))\b|CREATE SERVER\b|` +
+	localStatementPattern = lazySQLPattern(`^((CREATE|ALTER|DROP|COMMENT ON) (EXTENSION|EVENT TRIGGER|PUBLICATION|CAST|OPERATOR (CLASS|FAMILY))\b|CREATE SERVER\b|` +
 		`ALTER TABLE (IF EXISTS )?(ONLY )?NAME (EN|DIS)ABLE TRIGGER ALL\s*$|(RE)?SET (SESSION |LOCAL )?SESSION_REPLICATION_ROLE\b)`)
 	sharedStatement = lazySQLPattern(`^((CREATE|ALTER|DROP|COMMENT ON) (ROLE|USER|GROUP)|ALTER DATABASE|GRANT|REVOKE)\b`)
 	neverDelegated  = lazySQLPattern(`^(\w+ USER MAPPING|ALTER (TABLESPACE|SUBSCRIPTION|FOREIGN DATA)|(GRANT|REVOKE)\b.*\bON PARAMETER NAME(\s*,\s*NAME)* (TO|FROM))\b`)
@@ -54,14 +54,14 @@ var (
 	maskedLiteral  = lazySQLPattern(`'_*'|\$_*\$`)
 )
 
-func (d delegate) rewrite(query string) string {
-	if inserts().MatchString(query) || !statementStart().MatchString(maskQuotesAndComments(query)) { // most of a dump is INSERTs
+func (d privilegedCallKey) rewriteSuperuserStatements(query string) string {
+	if insertPattern().MatchString(query) || !statementStartPattern().MatchString(maskQuotesAndComments(query)) { // most of a dump is INSERTs
 		return query
 	}
-	return eachStatement(query, statementStart(), func(text, bare string) string {
+	return replaceEachStatement(query, statementStartPattern(), func(text, bare string) string {
 		if at := doBlock().FindStringSubmatchIndex(bare); at != nil {
-			from, to := inQuotes(text, at[2], at[3])
-			return text[:from] + eachStatement(text[from:to], blockStart(), d.delegateInBlock) + text[to:]
+			from, to := rangeInsideQuotes(text, at[2], at[3])
+			return text[:from] + replaceEachStatement(text[from:to], blockStart(), d.privilegedStatementInBlock) + text[to:]
 		}
 		if at := actsAsUser().FindStringSubmatchIndex(bare); at != nil {
 			role := "ROLE"
@@ -71,64 +71,64 @@ func (d delegate) rewrite(query string) string {
 			text, bare = text[:at[2]]+role+text[at[3]:], bare[:at[2]]+role+bare[at[3]:]
 		}
 		if at := changesRoutine().FindStringSubmatchIndex(bare); at != nil && !changesOwner().MatchString(bare) {
-			return "SELECT " + d.call("take", d.quote(text[at[2]:at[3]])) + ";\n" + text
+			return "SELECT " + d.callSQL("take", d.quoteLiteral(text[at[2]:at[3]])) + ";\n" + text
 		}
-		if helped := d.delegateStatement(text, bare); helped != text {
-			return "DO " + d.quote("BEGIN "+helped+"\n; END")
+		if helped := d.privilegedStatementSQL(text, bare); helped != text {
+			return "DO " + d.quoteLiteral("BEGIN "+helped+"\n; END")
 		}
 		return text
 	})
 }
 
-// delegateStatement returns PL/pgSQL that runs a statement through a privileged function, or the unchanged text if that is not needed.
-func (d delegate) delegateStatement(text, bare string) string {
+// privilegedStatementSQL returns PL/pgSQL that runs a statement through a privileged function, or the unchanged text if that is not needed.
+func (d privilegedCallKey) privilegedStatementSQL(text, bare string) string {
 	withRole := func(at []int) string {
 		role := text[at[2]:at[3]]
 		if role[0] == '\'' {
 			role = identifier(strings.Trim(role, "'"))
 		}
-		return fmt.Sprintf("pg_catalog.concat(%s, %s, %s)", d.quote(text[:at[2]]), d.call("role", d.quote(role)), d.quote(text[at[3]:]))
+		return fmt.Sprintf("pg_catalog.concat(%s, %s, %s)", d.quoteLiteral(text[:at[2]]), d.callSQL("role", d.quoteLiteral(role)), d.quoteLiteral(text[at[3]:]))
 	}
 	if at := actsAsRole().FindStringSubmatchIndex(bare); at != nil && !noRole().MatchString(bare[at[2]:at[3]]) {
 		return "EXECUTE " + withRole(at)
 	}
 	if at := namesRoles().FindStringSubmatchIndex(bare); at != nil && !noRole().MatchString(bare[at[2]:at[3]]) {
-		return "PERFORM " + d.call("role", d.quote(text[at[2]:at[3]])) + "; " + text
+		return "PERFORM " + d.callSQL("role", d.quoteLiteral(text[at[2]:at[3]])) + "; " + text
 	}
 	function := privilegedFunctionFor(bare)
 	if function == "" {
 		return text
 	}
-	if at := changesOwner().FindStringSubmatchIndex(bare); at != nil && !localStatement().MatchString(bare) {
+	if at := changesOwner().FindStringSubmatchIndex(bare); at != nil && !localStatementPattern().MatchString(bare) {
 		if noRole().MatchString(bare[at[2]:at[3]]) {
 			return text
 		}
-		return "PERFORM " + d.call(function, withRole(at))
+		return "PERFORM " + d.callSQL(function, withRole(at))
 	}
-	return d.perform(function, d.quote(text), bare)
+	return d.performCallSQL(function, d.quoteLiteral(text), bare)
 }
 
-// delegateInBlock is delegateStatement for a statement in a DO block. An EXECUTE is recognised by the literals in its expression.
-func (d delegate) delegateInBlock(text, bare string) string {
+// privilegedStatementInBlock is privilegedStatementSQL for a statement in a DO block. An EXECUTE is recognised by the literals in its expression.
+func (d privilegedCallKey) privilegedStatementInBlock(text, bare string) string {
 	if !strings.HasPrefix(bare, "EXECUTE") {
-		return d.delegateStatement(text, bare)
+		return d.privilegedStatementSQL(text, bare)
 	}
 	var pieces []string
 	for _, at := range maskedLiteral().FindAllStringIndex(bare, -1) {
-		from, to := inQuotes(text, at[0], at[1])
+		from, to := rangeInsideQuotes(text, at[0], at[1])
 		pieces = append(pieces, text[from:to])
 	}
 	template := strings.Trim(maskQuotesAndComments(strings.Join(pieces, "x")), "; \t\r\n")
 	if privilegedFunctionFor(template) != "" && !strings.Contains(template, ";") {
-		return d.perform("guard", text[len("EXECUTE"):]+"\n", template)
+		return d.performCallSQL("guard", text[len("EXECUTE"):]+"\n", template)
 	}
 	return text
 }
 
-func (d delegate) perform(function, expression, bare string) string {
-	calls := "PERFORM " + d.call(function, expression)
+func (d privilegedCallKey) performCallSQL(function, expression, bare string) string {
+	calls := "PERFORM " + d.callSQL(function, expression)
 	if makesObjects().MatchString(bare) {
-		calls += "; PERFORM " + d.call("take")
+		calls += "; PERFORM " + d.callSQL("take")
 	}
 	return calls
 }
@@ -139,7 +139,7 @@ func privilegedFunctionFor(bare string) string {
 	case neverDelegated().MatchString(bare):
 	case sharedStatement().MatchString(bare):
 		return "guard"
-	case localStatement().MatchString(bare), changesOwner().MatchString(bare):
+	case localStatementPattern().MatchString(bare), changesOwner().MatchString(bare):
 		return "run"
 	}
 	return ""

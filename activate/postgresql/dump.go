@@ -55,7 +55,7 @@ func (m *Module) DumpInto(ctx context.Context, in activate.Instance, dir string,
 	}
 	var p activate.Payload
 	err = c.admit(ctx, name, func() (err error) {
-		p, err = dump(ctx, c.server, name, dir, large, dumpLockTimeout)
+		p, err = dumpDatabase(ctx, c.server, name, dir, large, dumpLockTimeout)
 		return err
 	})
 	if err == nil && name != c.name {
@@ -70,7 +70,7 @@ func (m *Module) DumpInto(ctx context.Context, in activate.Instance, dir string,
 
 // fingerprint returns what Dump gives as facts, of a database that nobody writes to.
 func fingerprint(ctx context.Context, s server, name string) (map[string]string, error) {
-	d, err := s.dumper(ctx)
+	d, err := s.choosePgDump(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -78,21 +78,21 @@ func fingerprint(ctx context.Context, s server, name string) (map[string]string,
 	if err != nil {
 		return nil, err
 	}
-	objects := newInventory()
+	objects := newSchemaInventory()
 	said := make(chan error, 1)
 	go func() {
 		c := d.pgDumpCommand(name, t.snapshot, "pre-data", "post-data")
 		r, w := io.Pipe()
 		c.Stdout = w
 		go func() { w.CloseWithError(runner.Run(ctx, c)) }()
-		said <- copyDump(io.Discard, r, objects.add)
+		said <- copyDump(io.Discard, r, objects.addDumpLine)
 		r.Close()
 	}()
 	_, facts, err := t.look()
 	if err := errors.Join(err, <-said, t.end()); err != nil {
 		return nil, err
 	}
-	objects.setFacts(facts, d.versions())
+	objects.setFacts(facts, d.versionFact())
 	return facts, nil
 }
 
@@ -183,15 +183,15 @@ type sectionWriter struct {
 }
 
 func (s *sectionWriter) Write(b []byte) (int, error) {
-	if s.held = append(s.held, b...); len(s.held) < maxHeader+maxTrailer {
+	if s.held = append(s.held, b...); len(s.held) < maxDumpHeaderBytes+maxTrailer {
 		return len(b), nil
 	}
 	return len(b), s.pass(len(s.held) - maxTrailer)
 }
 
 func (s *sectionWriter) pass(n int) error {
-	if at := bytes.Index(s.held[:min(n, maxHeader)], []byte(timeoutLine)); at >= 0 && !s.suited {
-		copy(s.held[at:], commentedOut)
+	if at := bytes.Index(s.held[:min(n, maxDumpHeaderBytes)], []byte(transactionTimeoutLine)); at >= 0 && !s.suited {
+		copy(s.held[at:], commentedOutLinePrefix)
 	}
 	_, err := s.w.Write(s.held[:n])
 	s.held, s.suited = slices.Delete(s.held, 0, n), true

@@ -129,7 +129,7 @@ func givesWay(t *testing.T, c *cluster) {
 	refused := func(words ...string) {
 		t.Helper()
 		dir := t.TempDir()
-		_, err := dump(t.Context(), serverOf(in.Settings), "busy", dir, activate.FilesIn(dir), 100*time.Millisecond)
+		_, err := dumpDatabase(t.Context(), serverOf(in.Settings), "busy", dir, activate.FilesIn(dir), 100*time.Millisecond)
 		t.Log(err)
 		for _, want := range words {
 			if !errors.Is(err, activate.ErrBusy) || !strings.Contains(err.Error(), want) {
@@ -163,10 +163,10 @@ func replacedTables(t *testing.T, c *cluster) {
 	session, err := connect(t.Context(), serverOf(in.Settings), "replaced")
 	succeed(t, err)
 	defer session.end()
-	g := guard{transaction: session}
+	g := schemaLockGuard{transaction: session}
 	holdsSuccessor := func(when string) {
 		t.Helper()
-		if c.answer(t, in, `SELECT mode FROM pg_locks WHERE relation = '"b c"'::regclass AND `+inThisDatabase) != "AccessShareLock" {
+		if c.answer(t, in, `SELECT mode FROM pg_locks WHERE relation = '"b c"'::regclass AND `+inThisDatabaseSQL) != "AccessShareLock" {
 			t.Errorf("the table that was replaced %s is not locked", when)
 		}
 	}
@@ -174,7 +174,7 @@ func replacedTables(t *testing.T, c *cluster) {
 	succeed(t, run("BEGIN; LOCK a;"))
 	ended := make(chan error, 1)
 	go func() {
-		_, err := g.find(pinned + beginGuard + lockRelations(relationsWithRows, time.Minute))
+		_, err := g.queryFirstObject(pinned + beginLockGuardSQL + lockRelationsSQL(relationsWithRows, time.Minute))
 		ended <- err
 	}()
 	c.awaitRow(t, in, "SELECT pid FROM pg_stat_activity WHERE datname = 'replaced' AND wait_event_type = 'Lock'")
@@ -183,12 +183,12 @@ func replacedTables(t *testing.T, c *cluster) {
 
 	_, err = g.query("ROLLBACK;")
 	succeed(t, err, run(`BEGIN; LOCK "b c";`))
-	busy, err := g.find(beginGuard + lockRelations(relationsWithRows, 0))
+	busy, err := g.queryFirstObject(beginLockGuardSQL + lockRelationsSQL(relationsWithRows, 0))
 	if err != nil || busy == nil {
 		t.Fatalf("no table is busy: %v", err)
 	}
 	succeed(t, run(replace))
-	_, err = g.find("ROLLBACK;\n" + beginGuard + busy.awaitLockSQL(time.Minute))
+	_, err = g.queryFirstObject("ROLLBACK;\n" + beginLockGuardSQL + busy.awaitLockSQL(time.Minute))
 	succeed(t, err)
 	holdsSuccessor("before the wait")
 }
@@ -201,7 +201,7 @@ func vacuumFull(t *testing.T, c *cluster) {
 	in.Settings["postgresqlPrograms"] = dir
 	to, ended := t.TempDir(), make(chan error, 1)
 	go func() { _, err := m.Dump(t.Context(), in, to, false); ended <- err }()
-	c.awaitRow(t, in, "SELECT pid FROM pg_locks WHERE relation = '"+handshakeCatalog+"'::regclass AND "+inThisDatabase)
+	c.awaitRow(t, in, "SELECT pid FROM pg_locks WHERE relation = '"+lockHandshakeCatalog+"'::regclass AND "+inThisDatabaseSQL)
 	c.answer(t, in, "SET lock_timeout = '1min'; VACUUM FULL pg_class; INSERT INTO done DEFAULT VALUES")
 	succeed(t, <-ended)
 }
@@ -241,9 +241,9 @@ func TestInventoryIsBounded(t *testing.T) {
 	t.Parallel()
 	const n = maxInventoryBytes / 40
 	facts := func(from, step int) map[string]string {
-		v, facts := newInventory(), map[string]string{}
+		v, facts := newSchemaInventory(), map[string]string{}
 		for i := range n {
-			v.add(fmt.Appendf(nil, "-- Name: %d; Type: BLOB; Schema: -; Owner: postgres\n", from+i*step), true)
+			v.addDumpLine(fmt.Appendf(nil, "-- Name: %d; Type: BLOB; Schema: -; Owner: postgres\n", from+i*step), true)
 		}
 		if v.setFacts(facts, "15/15"); len(v.lines) > 0 || facts["version"] == "15/15" {
 			t.Errorf("%d lines are kept; %v", len(v.lines), facts)
@@ -259,8 +259,8 @@ func FuzzCopyDump(f *testing.F) {
 	f.Add("-- Name: 1; Type: BLOB; Schema: -;\nCOPY t FROM stdin;\n1\n\\.\nSELECT pg_catalog.setval('s', -5, true);\n")
 	f.Fuzz(func(t *testing.T, s string) {
 		var data dataTally
-		objects := newInventory()
-		succeed(t, copyDump(io.Discard, strings.NewReader(s), func(line []byte, start bool) { data.add(line, start); objects.add(line, start) }))
+		objects := newSchemaInventory()
+		succeed(t, copyDump(io.Discard, strings.NewReader(s), func(line []byte, start bool) { data.add(line, start); objects.addDumpLine(line, start) }))
 		if data.rows > int64(strings.Count(s, "\n")+1) {
 			t.Errorf("%d rows", data.rows)
 		}

@@ -46,11 +46,11 @@ INSERT INTO pg_shdepend SELECT db, class, id, 0, 'pg_authid'::regclass, extowner
 `, literal(name), literal(owner))
 }
 
-// harmlessExtensions extensions need a superuser to install them, but give other roles no access to files, programs or other databases.
+// harmlessExtensions need a superuser to install them, but give other roles no access to files, programs or other databases.
 var harmlessExtensions = []string{"amcheck", "autoinc", "bloom", "dict_xsyn", "earthdistance", "file_fdw", "insert_username", "intagg", "moddatetime", "pageinspect", "pg_buffercache",
 	"pg_freespacemap", "pg_prewarm", "pg_stat_statements", "pg_visibility", "pgrowlocks", "pgstattuple", "postgis", "postgis_topology", "postgres_fdw", "sslinfo", "vector"}
 
-// allowedExtensions returns those that an archive may have. The operator has agreed to the ones in the present database.
+// allowedExtensions returns the extensions that an imported dump may use. Those in the current database count as approved by the operator.
 func (c component) allowedExtensions(ctx context.Context) ([]string, error) {
 	trusted, err := c.names(ctx, "SELECT json_build_array(name) FROM pg_available_extension_versions GROUP BY name HAVING bool_and(trusted OR NOT superuser);")
 	var present string
@@ -76,7 +76,7 @@ func (refusedExtensionError) Is(target error) bool { return target == activate.E
 
 // installExtensions has the administrator create the extensions of an imported dump. The database is still empty, so
 // their scripts meet none of the archive's code.
-func (a *archive) installExtensions(ctx context.Context, path string) error {
+func (a *importedDump) installExtensions(ctx context.Context, path string) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -89,8 +89,8 @@ func (a *archive) installExtensions(ctx context.Context, path string) error {
 	var script strings.Builder
 	var refused error
 	seen := map[string]bool{}
-	err = rewrite(io.Discard, f, func(s dumpStatement) string {
-		found := s.find(createExtension)
+	err = rewriteDump(io.Discard, f, func(s dumpStatement) string {
+		found := s.findSubmatches(createExtensionPattern)
 		if found == nil {
 			return ""
 		}
@@ -98,7 +98,7 @@ func (a *archive) installExtensions(ctx context.Context, path string) error {
 			refused = refusedExtensionError{name}
 		} else if !seen[name] {
 			seen[name] = true
-			script.WriteString(a.install(name, sanitizeName(unquote(found[3]))))
+			script.WriteString(a.createExtensionSQL(name, sanitizeName(unquote(found[3]))))
 		}
 		return ""
 	})
@@ -110,14 +110,14 @@ func (a *archive) installExtensions(ctx context.Context, path string) error {
 	return a.administer(ctx, a.database, script.String())
 }
 
-func (a *archive) install(name, schema string) string {
+func (a *importedDump) createExtensionSQL(name, schema string) string {
 	owner, version := a.ownerRole(), ""
-	for _, e := range a.mender.of.Extensions {
+	for _, e := range a.fixer.sourceDescription.Extensions {
 		if e.Name == name {
 			owner = a.ownerFor(e.Owner)
 		}
 	}
-	if v, ok := a.mender.versions[name]; ok {
+	if v, ok := a.fixer.versions[name]; ok {
 		version = " VERSION " + literal(v)
 	}
 	return fmt.Sprintf("SELECT format('CREATE SCHEMA %%I AUTHORIZATION %%I', %[1]s, %[2]s) WHERE NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = %[1]s) \\gexec\n", literal(schema), literal(a.ownerRole())) +

@@ -19,7 +19,7 @@ const maxLine = 1 << 20 // bytes of an answer
 // transaction is a psql session whose transaction stays open while its snapshot is used.
 type transaction struct {
 	snapshot string
-	versions []string // see listVersions
+	versions []string // see listObjectVersionsSQL
 	ask      io.Writer
 	lines    *bufio.Scanner
 	end      func() error

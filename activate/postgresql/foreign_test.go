@@ -98,8 +98,8 @@ func withoutRestrict(t *testing.T, c *cluster, in activate.Instance, payload str
 	}
 }
 
-func plainArchive() *archive {
-	return component{name: "db"}.newArchive("", "", &dumpFixer{of: &description{}, imported: true}, serverRoles{})
+func plainArchive() *importedDump {
+	return component{name: "db"}.newImportedDump("", "", &dumpFixer{sourceDescription: &description{}, imported: true}, serverRoles{})
 }
 
 func TestWithoutOwners(t *testing.T) {
@@ -139,7 +139,7 @@ COMMENT ON TABLE public.t IS 'costs $$';
 CREATE POLICY p ON public.t TO a, "db.user" USING (x = ' TO "old.user" ');
 `
 	var got strings.Builder
-	if err := rewrite(&got, strings.NewReader(dump), plainArchive().withoutOwners); err != nil || got.String() != want {
+	if err := rewriteDump(&got, strings.NewReader(dump), plainArchive().stripOwnership); err != nil || got.String() != want {
 		t.Errorf("%v\n%s", err, got.String())
 	}
 }
@@ -151,9 +151,9 @@ func FuzzRewrite(f *testing.F) {
 	f.Fuzz(func(t *testing.T, dump []byte) {
 		var got bytes.Buffer
 		a := plainArchive()
-		err := rewrite(&got, bytes.NewReader(dump), func(s dumpStatement) string {
-			a.withoutOwners(s)
-			a.onlyOwners(s)
+		err := rewriteDump(&got, bytes.NewReader(dump), func(s dumpStatement) string {
+			a.stripOwnership(s)
+			a.keepOnlyOwnership(s)
 			return s.text
 		})
 		if err != nil || !bytes.Equal(got.Bytes(), dump) {

@@ -15,30 +15,30 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// archive loads an imported, untrusted dump. Only the role NAME.owner runs its SQL; the administrator only takes names and values from it.
-type archive struct {
+// importedDump loads an imported, untrusted dump. Only the role NAME.owner runs its SQL; the administrator only takes names and values from it.
+type importedDump struct {
 	component
 	database, dir string
-	mender        *dumpFixer
+	fixer         *dumpFixer
 	source        string   // the name of the exported database, or "" if unknown
 	owners        []string // the roles that may own the dump's objects; NAME.owner is a member of each
-	begun         bool     // true once a raw dump has reached its first CREATE statement
+	hasSeenCreate bool     // true once a raw dump has reached its first CREATE statement
 }
 
-// newArchive decides which roles an archive may act as: new ones, and those without rights beyond this database.
-func (c component) newArchive(database, dir string, m *dumpFixer, on serverRoles) *archive {
-	a := &archive{component: c, database: database, dir: dir, mender: m, owners: []string{types.UsersRole(c.name)}}
-	for _, g := range m.of.Grants {
+// newImportedDump decides which roles an archive may act as: new ones, and those without rights beyond this database.
+func (c component) newImportedDump(database, dir string, m *dumpFixer, on serverRoles) *importedDump {
+	a := &importedDump{component: c, database: database, dir: dir, fixer: m, owners: []string{types.UsersRole(c.name)}}
+	for _, g := range m.sourceDescription.Grants {
 		if name, ok := strings.CutSuffix(g.To, types.UsersRole("")); ok && g.Privilege == "CREATE" {
 			a.source = name
 		}
 	}
-	if name, ok := strings.CutSuffix(m.of.Owner, ownerEnd); ok {
+	if name, ok := strings.CutSuffix(m.sourceDescription.Owner, ownerEnd); ok {
 		a.source = name
 	}
-	for _, r := range m.of.Roles {
+	for _, r := range m.sourceDescription.Roles {
 		is, exists := on.has[r.Name]
-		if !m.of.raw && !isGuest(r.Name) && !r.can(superuser) && !strings.HasPrefix(r.Name, "isonomia_") && (!exists || is.ours && !is.theirs && !is.powerful) {
+		if !m.sourceDescription.raw && !isGuest(r.Name) && !r.hasAttribute(superuser) && !strings.HasPrefix(r.Name, "isonomia_") && (!exists || is.usedByThisService && !is.usedByOtherDatabases && !is.powerful) {
 			a.owners = append(a.owners, r.Name)
 		}
 	}
@@ -46,7 +46,7 @@ func (c component) newArchive(database, dir string, m *dumpFixer, on serverRoles
 }
 
 // localRoleName maps a role of the source server to the role on this server. The module's own roles are named after their database.
-func (a *archive) localRoleName(role string) string {
+func (a *importedDump) localRoleName(role string) string {
 	of, _, isLogin := strings.Cut(role, types.LoginMark)
 	here := types.UsersRole(a.name)
 	if name, ok := strings.CutSuffix(role, ownerEnd); ok {
@@ -60,8 +60,8 @@ func (a *archive) localRoleName(role string) string {
 	return here
 }
 
-func (a *archive) ownerFor(role string) string {
-	if a.mender.of.raw {
+func (a *importedDump) ownerFor(role string) string {
+	if a.fixer.sourceDescription.raw {
 		return a.rawDumpOwner()
 	}
 	if role = a.localRoleName(role); slices.Contains(a.owners, role) {
@@ -71,16 +71,16 @@ func (a *archive) ownerFor(role string) string {
 }
 
 // createRoles creates the missing roles without any login, and the memberships among the owners.
-func (a *archive) createRoles(ctx context.Context, on serverRoles) error {
+func (a *importedDump) createRoles(ctx context.Context, on serverRoles) error {
 	var create, grant strings.Builder
 	create.WriteString(made(a.ownerRole()) + made(types.UsersRole(a.name)))
 	for name, is := range on.has { // revoke the shared roles that a package may act as; Start grants them again
-		if is.shared() && !a.manages(name) {
+		if is.isUsedOutsideService() && !a.managesRoleLogin(name) {
 			fmt.Fprintf(&create, "SELECT format('REVOKE %%s FROM %%s', roleid::regrole, member::regrole) FROM pg_auth_members WHERE (pg_get_userbyid(roleid), pg_get_userbyid(member)) = (%s, %s) \\gexec\n",
 				literal(name), literal(a.ownerRole()))
 		}
 	}
-	for _, r := range a.mender.of.Roles {
+	for _, r := range a.fixer.sourceDescription.Roles {
 		name := a.localRoleName(r.Name)
 		if _, exists := on.has[name]; !exists && slices.Contains(a.owners[1:], name) { // fails if another load has made it meanwhile
 			fmt.Fprintf(&create, "CREATE ROLE %s;\n", identifier(name))
@@ -90,21 +90,21 @@ func (a *archive) createRoles(ctx context.Context, on serverRoles) error {
 		for _, m := range r.memberships() {
 			m.Group, m.Admin = a.localRoleName(m.Group), false
 			if m.Group != name && slices.Contains(a.owners, name) && slices.Contains(a.owners, m.Group) {
-				grant.WriteString(m.grant(name, on.major))
+				grant.WriteString(m.grantSQL(name, on.major))
 			}
 		}
 	}
 	for _, name := range a.owners {
 		fmt.Fprintf(&grant, "GRANT %s TO %s;\n", identifier(name), identifier(a.ownerRole()))
 	}
-	if _, err := a.ask(ctx, beginRoles+create.String()+grant.String()+"COMMIT;\n"); err != nil {
+	if _, err := a.ask(ctx, beginRoleChangesSQL+create.String()+grant.String()+"COMMIT;\n"); err != nil {
 		return fmt.Errorf("make roles: %w", err)
 	}
 	return nil
 }
 
 // loadIntoEmptyDatabase loads the archive into its empty database.
-func (a *archive) loadIntoEmptyDatabase(ctx context.Context, on serverRoles, sections []section) error {
+func (a *importedDump) loadIntoEmptyDatabase(ctx context.Context, on serverRoles, sections []section) error {
 	guard, err := a.restrict(ctx)
 	if err == nil {
 		err = a.createRoles(ctx, on)
@@ -131,14 +131,14 @@ func (a *archive) loadIntoEmptyDatabase(ctx context.Context, on serverRoles, sec
 		_, back := a.ask(context.WithoutCancel(ctx), "ALTER ROLE "+identifier(a.ownerRole())+" NOLOGIN BYPASSRLS;")
 		err = errors.Join(err, back)
 	}
-	if err == nil && a.mender.of.raw {
+	if err == nil && a.fixer.sourceDescription.raw {
 		err = a.administer(ctx, a.database, a.transferOwnershipSQL())
 	}
 	if err != nil {
 		return err
 	}
 	_ = a.administer(ctx, a.database, analyzeTablesSQL) // on failure, autovacuum analyses the tables later
-	if a.mender.of.Server == "" && !a.mender.of.raw {
+	if a.fixer.sourceDescription.Server == "" && !a.fixer.sourceDescription.raw {
 		return nil
 	}
 	return a.applyDatabaseProperties(ctx)
@@ -151,7 +151,7 @@ SELECT format('ANALYZE %s', c.oid::regclass) FROM pg_class c JOIN pg_namespace n
 `
 
 // load makes all objects as NAME.owner, and in a second pass gives them to their owners.
-func (a *archive) load(ctx context.Context, sections []section, run func(io.Reader) error) (err error) {
+func (a *importedDump) load(ctx context.Context, sections []section, run func(io.Reader) error) (err error) {
 	pass := func(file string, change func(dumpStatement) string) error {
 		f, err := os.Open(filepath.Join(a.dir, file))
 		if err != nil {
@@ -161,10 +161,10 @@ func (a *archive) load(ctx context.Context, sections []section, run func(io.Read
 		return withRewrittenDump(f, change, run)
 	}
 	for _, s := range sections {
-		if err := pass(s.file, a.withoutOwners); err != nil {
+		if err := pass(s.file, a.stripOwnership); err != nil {
 			return err
 		}
-		if err := a.mender.again.finish(ctx, a.server, a.database, run); err != nil {
+		if err := a.fixer.keyRetry.finish(ctx, a.server, a.database, run); err != nil {
 			return err
 		}
 		if err := a.administer(ctx, a.database, s.then); err != nil {
@@ -177,12 +177,12 @@ func (a *archive) load(ctx context.Context, sections []section, run func(io.Read
 	for _, name := range a.owners {
 		lend += fmt.Sprintf("GRANT %s TO %s;\n", rights, identifier(name))
 	}
-	if err := a.administer(ctx, a.database, "BEGIN;\n"+a.mender.last.String()+lend+"COMMIT;\n"); err != nil {
+	if err := a.administer(ctx, a.database, "BEGIN;\n"+a.fixer.finalAdminSQL.String()+lend+"COMMIT;\n"); err != nil {
 		return err
 	}
 	for _, s := range sections {
 		if err == nil {
-			err = pass(s.file, a.onlyOwners)
+			err = pass(s.file, a.keepOnlyOwnership)
 		}
 	}
 	return errors.Join(err, a.administer(context.WithoutCancel(ctx), a.database, fmt.Sprintf("DROP OWNED BY %[1]s; DROP ROLE %[1]s;\n", rights)))
@@ -198,45 +198,45 @@ var (
 	nameResolutionSettings = regexp.MustCompile(`^SET (client_encoding|search_path) = [^;]*;\s*$`)
 )
 
-func (a *archive) withoutOwners(s dumpStatement) string {
+func (a *importedDump) stripOwnership(s dumpStatement) string {
 	if s.bare == "" {
 		return s.text
 	}
-	if ownershipPattern.MatchString(s.bare) || adminOnlyPattern.MatchString(s.bare) || a.mender.of.raw && a.shouldSkip(s) {
+	if ownershipPattern.MatchString(s.bare) || adminOnlyPattern.MatchString(s.bare) || a.fixer.sourceDescription.raw && a.shouldSkipStatement(s) {
 		return ""
 	}
-	if f := s.find(createSchema); f != nil { // the schema may exist already for an extension
+	if f := s.findSubmatches(createSchema); f != nil { // the schema may exist already for an extension
 		return "CREATE SCHEMA IF NOT EXISTS " + f[1]
 	}
-	if f := s.find(publishesAll); f != nil { // needs a superuser, but runs no code
-		fmt.Fprintf(&a.mender.last, "UPDATE pg_publication SET puballtables = true WHERE pubname = %s;\n", a.mender.textExpression(unquote(f[2])))
+	if f := s.findSubmatches(publishesAll); f != nil { // needs a superuser, but runs no code
+		fmt.Fprintf(&a.fixer.finalAdminSQL, "UPDATE pg_publication SET puballtables = true WHERE pubname = %s;\n", a.fixer.textExpression(unquote(f[2])))
 		return f[1] + f[3]
 	}
-	return a.mender.fixStatement(a.withGrantees(s))
+	return a.fixer.fixStatement(a.withLocalGrantees(s))
 }
 
-func (a *archive) onlyOwners(s dumpStatement) string {
+func (a *importedDump) keepOnlyOwnership(s dumpStatement) string {
 	if nameResolutionSettings.MatchString(s.bare) {
 		return s.text
 	}
-	f := a.withGrantees(s).find(ownershipPattern)
+	f := a.withLocalGrantees(s).findSubmatches(ownershipPattern)
 	if f == nil {
 		return ""
 	}
 	owner := a.ownerFor(unquote(f[2]))
-	if (owner == a.ownerRole() || a.mender.of.raw) && strings.HasSuffix(f[1], " OWNER TO ") || strings.HasPrefix(f[1], "ALTER DATABASE ") {
+	if (owner == a.ownerRole() || a.fixer.sourceDescription.raw) && strings.HasSuffix(f[1], " OWNER TO ") || strings.HasPrefix(f[1], "ALTER DATABASE ") {
 		return ""
 	}
 	return f[1] + identifier(owner) + f[3]
 }
 
-// withGrantees renames the roles that a grant or a policy is for.
-func (a *archive) withGrantees(s dumpStatement) dumpStatement {
-	f := s.find(granteesPattern)
+// withLocalGrantees renames the roles that a grant or a policy is for.
+func (a *importedDump) withLocalGrantees(s dumpStatement) dumpStatement {
+	f := s.findSubmatches(granteesPattern)
 	if f == nil {
 		return s
 	}
-	s.text = f[1] + listedName.ReplaceAllStringFunc(f[2], func(name string) string {
+	s.text = f[1] + listedNamePattern.ReplaceAllStringFunc(f[2], func(name string) string {
 		if here := a.localRoleName(unquote(name)); here != unquote(name) {
 			return identifier(here)
 		}
@@ -254,12 +254,12 @@ const userSettingsQuery = `SELECT json_build_array(lower(name)) FROM (SELECT nam
 
 // applyDatabaseProperties gives the database its comment, grants and limit, and the settings that need no rights. Those of roles
 // count in this database alone.
-func (a *archive) applyDatabaseProperties(ctx context.Context) error {
+func (a *importedDump) applyDatabaseProperties(ctx context.Context) error {
 	known, err := a.names(ctx, userSettingsQuery)
 	if err != nil {
 		return err
 	}
-	from := a.mender.of
+	from := a.fixer.sourceDescription
 	d := description{Owner: a.ownerRole(), Limit: from.Limit, Comment: from.Comment, Grants: []grant{{To: a.ownerRole(), Privilege: "ALL"}}}
 	for _, g := range from.Grants {
 		g.To = a.localRoleName(g.To)

@@ -16,8 +16,8 @@ import (
 // maxInventoryBytes is how many bytes of lines an inventory keeps. Each large object has a line, so their number grows with the data.
 const maxInventoryBytes = 4 << 20
 
-// inventory digests the definitions in a dump.
-type inventory struct {
+// schemaInventory computes digests of the schema definitions in a dump.
+type schemaInventory struct {
 	lines []string // one line for each object and grant; nil once they exceed the size limit
 	size  int      // total bytes of those lines
 	sum   uint64   // sum of the lines' hashes
@@ -26,12 +26,12 @@ type inventory struct {
 	skipping    bool // true inside the dump entry of a large object
 }
 
-func newInventory() *inventory { return &inventory{definitions: sha256.New()} }
+func newSchemaInventory() *schemaInventory { return &schemaInventory{definitions: sha256.New()} }
 
 var largeObjectHeading = regexp.MustCompile(`^-- Name: (LARGE OBJECTS? )?[0-9.]+; Type: (BLOB|BLOB METADATA|ACL|COMMENT|SECURITY LABEL); Schema: -;`)
 
-// add takes a line of the dump, or with start false the rest of a long one.
-func (v *inventory) add(line []byte, start bool) {
+// addDumpLine processes a line of the dump or, if start is false, the continuation of a long line.
+func (v *schemaInventory) addDumpLine(line []byte, start bool) {
 	begins := func(prefix string) bool { return start && bytes.HasPrefix(line, []byte(prefix)) }
 	if begins("-- Name: ") {
 		v.skipping = largeObjectHeading.Match(line)
@@ -40,11 +40,11 @@ func (v *inventory) add(line []byte, start bool) {
 		v.definitions.Write(line)
 	}
 	if begins("-- Name: ") || begins("GRANT ") || begins("REVOKE ") {
-		v.list(line)
+		v.recordObjectLine(line)
 	}
 }
 
-func (v *inventory) list(line []byte) {
+func (v *schemaInventory) recordObjectLine(line []byte) {
 	h := sha256.Sum256(line)
 	v.sum += binary.BigEndian.Uint64(h[:])
 	if v.size += len(line); v.size > maxInventoryBytes {
@@ -55,7 +55,7 @@ func (v *inventory) list(line []byte) {
 }
 
 // setFacts sets the facts `schema` and `version`. A sum gets a version of its own, so that nobody compares it with a digest.
-func (v *inventory) setFacts(facts map[string]string, versions string) {
+func (v *schemaInventory) setFacts(facts map[string]string, versions string) {
 	if v.size > maxInventoryBytes {
 		facts[dbserver.FactSchema], facts[dbserver.FactVersion] = fmt.Sprintf("%016x", v.sum), versions+"/sum"
 		return
@@ -64,5 +64,5 @@ func (v *inventory) setFacts(facts map[string]string, versions string) {
 	facts[dbserver.FactSchema], facts[dbserver.FactVersion] = dbserver.Digest(map[string]string{"": strings.Join(v.lines, "\n")}), versions
 }
 
-// schema returns the value of Payload.Schema. Unlike FactSchema it hashes the whole text, which may be spelled differently after a load.
-func (v *inventory) schema() string { return fmt.Sprintf("%.16x", v.definitions.Sum(nil)) }
+// schemaDigest returns the value of Payload.Schema. Unlike FactSchema it hashes the whole text, which may be spelled differently after a load.
+func (v *schemaInventory) schemaDigest() string { return fmt.Sprintf("%.16x", v.definitions.Sum(nil)) }

@@ -92,7 +92,7 @@ func blameServer(err error) error {
 }
 
 func (m *Module) loadAnew(ctx context.Context, in activate.Instance, c component, p activate.Payload, mend *dumpFixer) error {
-	remove, err := c.expandCustom(ctx, p.Dir)
+	remove, err := c.convertCustomDumpToPlain(ctx, p.Dir)
 	if err != nil {
 		return err
 	}
@@ -108,14 +108,14 @@ func (m *Module) loadAnew(ctx context.Context, in activate.Instance, c component
 	if err != nil {
 		return err
 	}
-	roles, err := c.serverRoles(ctx)
+	roles, err := c.queryServerRoles(ctx)
 	if err != nil {
 		return err
 	}
 	if fromElsewhere(p) && pglocal.Major(d.Server) > roles.major {
 		return fmt.Errorf("the archive is from PostgreSQL %.10s, which is newer than this server's version %d", d.Server, roles.major)
 	}
-	mend.of = d
+	mend.sourceDescription = d
 	if mend.versions, err = c.installableExtensionVersions(ctx, d); err != nil {
 		return err
 	}
@@ -135,7 +135,7 @@ func (m *Module) loadAnew(ctx context.Context, in activate.Instance, c component
 			}
 		}
 		if fromElsewhere(p) {
-			if err := c.newArchive(name, p.Dir, mend, roles).loadIntoEmptyDatabase(ctx, roles, d.sections(nil)); err != nil {
+			if err := c.newImportedDump(name, p.Dir, mend, roles).loadIntoEmptyDatabase(ctx, roles, d.sections(nil)); err != nil {
 				return err
 			}
 			_, err := fingerprint(ctx, c.server, name)
@@ -152,7 +152,7 @@ func (m *Module) loadAnew(ctx context.Context, in activate.Instance, c component
 		}
 		last := setMark(name, markHolds, dbserver.Digest(p.Facts))
 		if p.Arrives {
-			last += c.localSettings(d, roles, name)
+			last += c.perDatabaseRoleSettingsSQL(d, roles, name)
 		}
 		_, err := c.ask(ctx, last)
 		return err
@@ -189,7 +189,7 @@ func (c component) compare(ctx context.Context, name string, facts map[string]st
 	if err != nil {
 		return err
 	}
-	want, d := maps.Clone(facts), *m.of
+	want, d := maps.Clone(facts), *m.sourceDescription
 	if m.lenient || len(m.omitted.all) > 0 {
 		delete(want, dbserver.FactSchema)
 	}
@@ -216,7 +216,7 @@ func describe(p activate.Payload) (*description, error) {
 		d := &description{Encoding: p.Facts["encoding"], Collate: p.Facts["collate"], CType: p.Facts["ctype"], Public: true}
 		if d.Roles, err = dbserver.ReadList[role](filepath.Join(p.Dir, rolesFile)); errors.Is(err, fs.ErrNotExist) {
 			if err = nil; fromElsewhere(p) {
-				err = d.readRaw(filepath.Join(p.Dir, plainFile))
+				err = d.fillFromPgDump(filepath.Join(p.Dir, plainFile))
 			}
 		}
 		return d, errors.Join(err, d.check(), checkEnd(filepath.Join(p.Dir, plainFile)))
@@ -229,7 +229,7 @@ func describe(p activate.Payload) (*description, error) {
 	if err := json.NewDecoder(io.LimitReader(f, maxDescription)).Decode(&d); err != nil {
 		return nil, fmt.Errorf("read %s in the snapshot: %w", propertiesFile, err)
 	}
-	if d.Owner != "" && d.role(d.Owner).Name == "" { // releases up to 85000fe omitted the server's first superuser
+	if d.Owner != "" && d.roleByName(d.Owner).Name == "" { // releases up to 85000fe omitted the server's first superuser
 		d.Roles = append(d.Roles, role{Name: d.Owner, Stub: true, Attributes: []string{superuser}})
 	}
 	for _, s := range d.sections(nil) {
@@ -327,14 +327,14 @@ func (c component) fill(ctx context.Context, name, dir string, m *dumpFixer, sec
 			return err
 		}
 	}
-	for _, e := range m.of.Extensions {
-		m.last.WriteString(setExtensionOwnerSQL(e.Name, e.Owner))
+	for _, e := range m.sourceDescription.Extensions {
+		m.finalAdminSQL.WriteString(setExtensionOwnerSQL(e.Name, e.Owner))
 	}
-	if err = l.close(ctx); err == nil && m.last.Len() > 0 {
-		err = c.administer(ctx, name, "SET synchronous_commit = off;\n"+m.last.String())
+	if err = l.close(ctx); err == nil && m.finalAdminSQL.Len() > 0 {
+		err = c.administer(ctx, name, "SET synchronous_commit = off;\n"+m.finalAdminSQL.String())
 	}
-	if err == nil && m.of.Server != "" {
-		_, err = c.ask(ctx, m.of.apply(name))
+	if err == nil && m.sourceDescription.Server != "" {
+		_, err = c.ask(ctx, m.sourceDescription.apply(name))
 	}
 	return err
 }

@@ -35,7 +35,7 @@ func (l *loader) load(ctx context.Context, path, then string) error {
 		return err
 	}
 	defer f.Close()
-	parts, err := split(f, l.mender.of.guests())
+	parts, err := split(f, l.mender.sourceDescription.guests())
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (l *loader) load(ctx context.Context, path, then string) error {
 			err = withRewrittenDump(text, l.mender.fixStatement, run)
 		}
 		if tail = ""; err == nil {
-			err = l.mender.again.finish(ctx, l.server, l.database, run)
+			err = l.mender.keyRetry.finish(ctx, l.server, l.database, run)
 		}
 		if err == nil && p.guest != "" && len(p.parents) > 0 {
 			err = l.administer(ctx, l.database, l.setParentsOwner(p, recordedOwner))

@@ -28,8 +28,8 @@ func (d *description) setLocale(in activate.Instance, major int) error {
 	return nil
 }
 
-// newOptions returns the CREATE DATABASE options for an instance that has no data yet.
-func (s server) newOptions(ctx context.Context, in activate.Instance) (string, error) {
+// newDatabaseOptions returns the CREATE DATABASE options for an instance that has no data yet.
+func (s server) newDatabaseOptions(ctx context.Context, in activate.Instance) (string, error) {
 	if types.Locale.In(in.Settings) == "" {
 		return "", nil
 	}
@@ -52,7 +52,7 @@ func (c component) chooseLocale(ctx context.Context, in activate.Instance, p act
 	trial := c.name + loading
 	_, err := c.ask(ctx, drop(trial)+fmt.Sprintf("CREATE DATABASE %s TEMPLATE template0 %s;", identifier(trial), d.create(nil, major))+drop(trial))
 	failed, ok := errors.AsType[*runner.Error](err)
-	if !ok || !refusesLocale.MatchString(failed.Stderr) {
+	if !ok || !localeErrorPattern.MatchString(failed.Stderr) {
 		return err
 	}
 	if types.Locale.In(in.Settings) == "" {
@@ -64,4 +64,4 @@ func (c component) chooseLocale(ctx context.Context, in activate.Instance, p act
 	return d.setLocale(in, major)
 }
 
-var refusesLocale = regexp.MustCompile(`ERROR: .*(?i:locale|ICU)`)
+var localeErrorPattern = regexp.MustCompile(`ERROR: .*(?i:locale|ICU)`)

@@ -5,15 +5,15 @@ import (
 	"strings"
 )
 
-// lexeme matches, from the start of a text, a line comment, something in quotes, the opening of a dollar quote, or a word.
-var lexeme = regexp.MustCompile(`(?s)^(?:--[^\n\r]*|[eE]'(?:[^'\\]|''|\\.)*'|'(?:[^']|'')*'|"(?:[^"]|"")*"|\$(?:[A-Za-z_[:^ascii:]][\w[:^ascii:]]*)?\$|[\w[:^ascii:]][\w$[:^ascii:]]*)`)
+// sqlLexemePattern matches, from the start of a text, a line comment, something in quotes, the opening of a dollar quote, or a word.
+var sqlLexemePattern = regexp.MustCompile(`(?s)^(?:--[^\n\r]*|[eE]'(?:[^'\\]|''|\\.)*'|'(?:[^']|'')*'|"(?:[^"]|"")*"|\$(?:[A-Za-z_[:^ascii:]][\w[:^ascii:]]*)?\$|[\w[:^ascii:]][\w$[:^ascii:]]*)`)
 
 // maskQuotesAndComments returns SQL in upper-case ASCII of the same length, with spaces for comments and with _ between quotes.
 func maskQuotesAndComments(text string) string {
 	bare := make([]byte, 0, len(text))
 	for len(bare) < len(text) {
 		rest := text[len(bare):]
-		token := rest[:max(1, len(lexeme.FindString(rest)))]
+		token := rest[:max(1, len(sqlLexemePattern.FindString(rest)))]
 		if len(token) > 1 && token[0] == '$' {
 			end := strings.Index(rest[len(token):], token)
 			if end < 0 {
@@ -60,8 +60,8 @@ func commentLength(text string) int {
 	return len(text)
 }
 
-// inQuotes narrows the range of a literal to what is between its quotes.
-func inQuotes(text string, from, to int) (start, end int) {
+// rangeInsideQuotes narrows the range of a literal to what is between its quotes.
+func rangeInsideQuotes(text string, from, to int) (start, end int) {
 	if text[from] != '$' {
 		return from + strings.IndexByte(text[from:], '\'') + 1, to - 1
 	}
@@ -69,8 +69,8 @@ func inQuotes(text string, from, to int) (start, end int) {
 	return from + tag, to - tag
 }
 
-// eachStatement calls replace for each statement of text. A statement reaches from the first capture group of start to the next semicolon.
-func eachStatement(text string, start *regexp.Regexp, replace func(text, bare string) string) string {
+// replaceEachStatement calls replace for each statement of text. A statement reaches from the first capture group of start to the next semicolon.
+func replaceEachStatement(text string, start *regexp.Regexp, replace func(text, bare string) string) string {
 	var all []string
 	for bare := range strings.SplitSeq(maskQuotesAndComments(text), ";") {
 		piece := text[:len(bare)]

@@ -9,29 +9,29 @@ import (
 
 // dumpFixer rewrites the statements of a dump that could fail or change rows during a load, although the source database was intact.
 type dumpFixer struct {
-	of       *description
-	versions map[string]string // versions of the extensions that this server has in the same version as the source
-	imported bool              // the dump is untrusted, so the administrator runs none of its SQL
+	sourceDescription *description
+	versions          map[string]string // versions of the extensions that this server has in the same version as the source
+	imported          bool              // the dump is untrusted, so the administrator runs none of its SQL
 	// omit and salvage say what the load may go without, as in activate.Payload.
 	omit, salvage bool
 
 	encoding string // the dump's client encoding
 	owner    string // owner of the current dump entry
 	// lenient says that an extension's objects may differ from the source's, so grants on missing ones are skipped.
-	lenient bool
-	last    strings.Builder // statements that the administrator runs at the very end
-	again   partitionKeyRetry
-	omitted omissions
+	lenient       bool
+	finalAdminSQL strings.Builder // statements that the administrator runs at the very end
+	keyRetry      foreignKeyRetry
+	omitted       omittedObjectCollector
 }
 
 var (
-	setEncoding     = regexp.MustCompile(`^SET client_encoding = '(_+)';`)
-	createExtension = regexp.MustCompile(`^(CREATE EXTENSION IF NOT EXISTS (\S+) WITH SCHEMA (\S+));\s*$`)
-	grantOnMember   = regexp.MustCompile(`^(GRANT|REVOKE) [^;]* ON (FUNCTION|PROCEDURE|TABLE|SEQUENCE) [^;]*;\s*$`)
-	foreignKey      = regexp.MustCompile(`^(ALTER TABLE ONLY (\S+\.\S+)\n    ADD CONSTRAINT (\S+) FOREIGN KEY [^;]*);\n$`)
-	notValidPattern = regexp.MustCompile(` NOT (VALID|ENFORCED)\b`)
-	eventTrigger    = regexp.MustCompile(`^(CREATE|ALTER|COMMENT ON) EVENT TRIGGER `)
-	superuserOwns   = regexp.MustCompile(`^ALTER (?:EVENT TRIGGER|FOREIGN DATA WRAPPER|PUBLICATION|SUBSCRIPTION) \S+ OWNER TO (\S+);\n$`)
+	setEncodingPattern     = regexp.MustCompile(`^SET client_encoding = '(_+)';`)
+	createExtensionPattern = regexp.MustCompile(`^(CREATE EXTENSION IF NOT EXISTS (\S+) WITH SCHEMA (\S+));\s*$`)
+	grantOnMember          = regexp.MustCompile(`^(GRANT|REVOKE) [^;]* ON (FUNCTION|PROCEDURE|TABLE|SEQUENCE) [^;]*;\s*$`)
+	foreignKey             = regexp.MustCompile(`^(ALTER TABLE ONLY (\S+\.\S+)\n    ADD CONSTRAINT (\S+) FOREIGN KEY [^;]*);\n$`)
+	notValidPattern        = regexp.MustCompile(` NOT (VALID|ENFORCED)\b`)
+	eventTrigger           = regexp.MustCompile(`^(CREATE|ALTER|COMMENT ON) EVENT TRIGGER `)
+	superuserOwns          = regexp.MustCompile(`^ALTER (?:EVENT TRIGGER|FOREIGN DATA WRAPPER|PUBLICATION|SUBSCRIPTION) \S+ OWNER TO (\S+);\n$`)
 )
 
 func (m *dumpFixer) fixStatement(s dumpStatement) string {
@@ -41,80 +41,80 @@ func (m *dumpFixer) fixStatement(s dumpStatement) string {
 	if h := heading.FindStringSubmatch(s.text); h != nil {
 		m.owner = h[2]
 	}
-	if f := s.find(setEncoding); f != nil {
+	if f := s.findSubmatches(setEncodingPattern); f != nil {
 		m.encoding = f[1]
 	}
-	if f := s.find(createExtension); f != nil {
+	if f := s.findSubmatches(createExtensionPattern); f != nil {
 		if version, ok := m.versions[unquote(f[2])]; ok && !m.imported {
 			return f[1] + " VERSION " + literal(version) + ";\n"
 		}
 		m.lenient = true
 	}
-	if f := s.find(foreignKey); f != nil && !notValidPattern.MatchString(s.bare) {
-		fmt.Fprintf(&m.last, markValidSQL, "to_regclass("+m.textExpression(f[2])+")", m.textExpression(f[3]))
-		return m.optionalInSalvage(s, f[1]+" NOT VALID;\n")
+	if f := s.findSubmatches(foreignKey); f != nil && !notValidPattern.MatchString(s.bare) {
+		fmt.Fprintf(&m.finalAdminSQL, markForeignKeyValidSQL, "to_regclass("+m.textExpression(f[2])+")", m.textExpression(f[3]))
+		return m.tolerateFailureInSalvage(s, f[1]+" NOT VALID;\n")
 	}
-	if text, ok := m.mendPartitionedKey(s); ok {
+	if text, ok := m.fixPartitionedForeignKey(s); ok {
 		return text
 	}
 	switch {
 	case m.lenient && grantOnMember.MatchString(s.bare):
 		return ignoringErrorsSQL("undefined_function OR undefined_table OR undefined_column OR insufficient_privilege", "EXECUTE "+m.textExpression(s.text))
 	case refreshViewPattern.MatchString(s.bare):
-		return m.refresh(s)
+		return m.refreshMaterializedViewSQL(s)
 	case m.imported, indexOrConstraintPattern.MatchString(s.bare):
-		return m.optionalInSalvage(s, s.text)
+		return m.tolerateFailureInSalvage(s, s.text)
 	}
 	return m.fixSuperuserStatement(s)
 }
 
-// markValidSQL marks a foreign key as valid, as in the source. Rows written with triggers disabled may violate the key in the source too.
-const markValidSQL = `WITH RECURSIVE k (id) AS (SELECT oid FROM pg_constraint WHERE conrelid IN (%s) AND conname = (parse_ident(%s))[1] AND contype = 'f'
+// markForeignKeyValidSQL marks a foreign key as valid, as in the source. Rows written with triggers disabled may violate the key in the source too.
+const markForeignKeyValidSQL = `WITH RECURSIVE k (id) AS (SELECT oid FROM pg_constraint WHERE conrelid IN (%s) AND conname = (parse_ident(%s))[1] AND contype = 'f'
 	UNION SELECT oid FROM pg_constraint JOIN k ON conparentid = id) UPDATE pg_constraint SET convalidated = true WHERE oid = ANY (ARRAY(TABLE k));
 `
 
 // fixSuperuserStatement rewrites statements about objects that only superusers can create.
 func (m *dumpFixer) fixSuperuserStatement(s dumpStatement) string {
-	owned, late := s.find(superuserOwns), eventTrigger.MatchString(s.bare)
+	owned, late := s.findSubmatches(superuserOwns), eventTrigger.MatchString(s.bare)
 	if owned == nil && !late {
 		return s.text
 	}
-	text := m.execute(s.text)
+	text := m.encodingSafeExecuteSQL(s.text)
 	if owned != nil {
-		text = m.whileSuperuser(unquote(owned[1]), s)
+		text = m.asTemporarySuperuserSQL(unquote(owned[1]), s)
 	}
 	if late { // create the event trigger last, or the rest of the load would fire it
-		m.last.WriteString(text)
+		m.finalAdminSQL.WriteString(text)
 		return ""
 	}
 	return text
 }
 
-// refresh computes a materialized view as in a session of the source: with its policies and its own settings.
-func (m *dumpFixer) refresh(s dumpStatement) string {
+// refreshMaterializedViewSQL computes a materialized view as in a session of the source: with its policies and its own settings.
+func (m *dumpFixer) refreshMaterializedViewSQL(s dumpStatement) string {
 	text := "SET row_security = on;\n"
-	for _, set := range m.of.Settings {
+	for _, set := range m.sourceDescription.Settings {
 		if set.Role == "" && (strings.Contains(set.Name, ".") || set.Name == "TimeZone") {
 			text += ignoringErrorsSQL("insufficient_privilege", fmt.Sprintf("PERFORM pg_catalog.set_config(%s, %s, false)", encodingSafeLiteral(set.Name, "UTF8"), encodingSafeLiteral(set.Value, "UTF8")))
 		}
 	}
 	compute := s.text
-	if !m.imported && !isGuest(m.owner) && m.of.role(m.owner).can(superuser) {
-		compute = m.whileSuperuser(m.owner, s)
+	if !m.imported && !isGuest(m.owner) && m.sourceDescription.roleByName(m.owner).hasAttribute(superuser) {
+		compute = m.asTemporarySuperuserSQL(m.owner, s)
 	}
 	if m.omit {
-		compute = m.optional("the rows of materialized view "+s.find(refreshViewPattern)[1], compute)
+		compute = m.failureTolerantSQL("the rows of materialized view "+s.findSubmatches(refreshViewPattern)[1], compute)
 	}
 	return text + compute
 }
 
-// execute returns a statement of the dump for a session of any encoding.
-func (m *dumpFixer) execute(text string) string {
+// encodingSafeExecuteSQL returns SQL that runs a statement of the dump correctly in a session of any client encoding.
+func (m *dumpFixer) encodingSafeExecuteSQL(text string) string {
 	return "DO $$ BEGIN EXECUTE " + m.textExpression(text) + "; END $$;\n"
 }
 
-// whileSuperuser runs a statement that needs a role to be a superuser. No other session sees it as one.
-func (m *dumpFixer) whileSuperuser(role string, s dumpStatement) string {
+// asTemporarySuperuserSQL runs a statement that needs a role to be a superuser. No other session sees it as one.
+func (m *dumpFixer) asTemporarySuperuserSQL(role string, s dumpStatement) string {
 	return fmt.Sprintf(`DO $$ DECLARE who text := %s; lent bool := NOT rolsuper FROM pg_catalog.pg_roles WHERE rolname = who; BEGIN
 	IF lent THEN EXECUTE pg_catalog.format('ALTER ROLE %%I SUPERUSER', who); END IF;
 	EXECUTE %s;
@@ -127,7 +127,7 @@ func ignoringErrorsSQL(conditions, action string) string {
 	return fmt.Sprintf("DO $$ BEGIN %s; EXCEPTION WHEN %s THEN NULL; END $$;\n", action, conditions)
 }
 
-// textExpression returns an expression for a piece of the dump.
+// textExpression returns an SQL expression whose value is the text s from the dump.
 func (m *dumpFixer) textExpression(s string) string {
 	return encodingSafeLiteral(s, cmp.Or(m.encoding, "UTF8"))
 }

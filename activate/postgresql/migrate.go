@@ -18,7 +18,7 @@ import (
 func (m *Module) migrate(ctx context.Context, in activate.Instance, c component) error {
 	name := c.state()
 	return c.admit(ctx, name, func() error {
-		files := c.packageRunner(in)
+		files := c.newPackageSQLRunner(in)
 		if err := files.restoreOwnerMemberships(ctx, name); err != nil {
 			return err
 		}
@@ -28,7 +28,7 @@ func (m *Module) migrate(ctx context.Context, in activate.Instance, c component)
 
 // migrated runs a database's migrations, and records them in the schema isonomia.
 type migrated struct {
-	packageRunner
+	packageSQLRunner
 	name string
 }
 
@@ -89,11 +89,11 @@ RESET client_min_messages;
 `
 
 func (d migrated) Run(ctx context.Context, m migration.Migration, text io.Reader) error {
-	before := d.privileged(fmt.Sprintf("ALTER DATABASE %s RESET %s;\n%sINSERT INTO isonomia.migrations (name, digest, compatible) VALUES (%s, %s, %v);",
+	before := d.withAdminRightsSQL(fmt.Sprintf("ALTER DATABASE %s RESET %s;\n%sINSERT INTO isonomia.migrations (name, digest, compatible) VALUES (%s, %s, %v);",
 		identifier(d.name), markHolds, remember+vet, literal(m.Name), literal(m.Digest), m.Compatible)) + "\nRESET ALL; RESET role;\n"
 	// This statement has the migration's search path, so each name has its schema.
 	done := fmt.Sprintf("UPDATE isonomia.migrations SET done = pg_catalog.clock_timestamp() WHERE name OPERATOR(pg_catalog.=) %s;", literal(m.Name))
-	after := "\n;\nSET role = none; " + d.privileged(done) + " RESET role;\n"
+	after := "\n;\nSET role = none; " + d.withAdminRightsSQL(done) + " RESET role;\n"
 	if !m.Alone {
 		before, after = "BEGIN;\n"+before, after+"COMMIT;\n"
 	}

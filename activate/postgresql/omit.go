@@ -18,41 +18,41 @@ var (
 )
 
 const (
-	omissionMark     = "isonomia omits "
-	maxOmissions     = 100
-	maxOmissionBytes = 500
+	omittedObjectNoticePrefix = "isonomia omits "
+	maxOmissions              = 100
+	maxOmissionBytes          = 500
 )
 
-// optional returns a DO block that runs statements and only reports their failure, unless the machine caused it (such as a full disk).
-func (m *dumpFixer) optional(what, statements string) string {
+// failureTolerantSQL returns a DO block that runs statements and only reports their failure, unless the machine caused it (such as a full disk).
+func (m *dumpFixer) failureTolerantSQL(what, statements string) string {
 	return fmt.Sprintf(`DO $$ BEGIN EXECUTE %s; EXCEPTION WHEN insufficient_resources OR operator_intervention OR transaction_rollback OR io_error THEN RAISE;
 	WHEN OTHERS THEN RAISE INFO '%s%% (%%)', %s, SQLERRM; END $$;
-`, m.textExpression(statements), omissionMark, m.textExpression(strings.Join(strings.Fields(what), " ")))
+`, m.textExpression(statements), omittedObjectNoticePrefix, m.textExpression(strings.Join(strings.Fields(what), " ")))
 }
 
-// optionalInSalvage returns text, the replacement for s. In a salvage, an index or constraint is wrapped so that it may fail.
-func (m *dumpFixer) optionalInSalvage(s dumpStatement, text string) string {
+// tolerateFailureInSalvage returns text, the replacement for s. In a salvage, an index or constraint is wrapped so that it may fail.
+func (m *dumpFixer) tolerateFailureInSalvage(s dumpStatement, text string) string {
 	if m.salvage {
-		if f := s.find(indexOrConstraintPattern); f != nil {
-			return m.optional(f[0], text)
+		if f := s.findSubmatches(indexOrConstraintPattern); f != nil {
+			return m.failureTolerantSQL(f[0], text)
 		}
 	}
 	return text
 }
 
-// omissions collects the reports of optional from the stderr of psql.
-type omissions struct {
+// omittedObjectCollector collects from psql's stderr the notices about objects that a load has skipped; see failureTolerantSQL.
+type omittedObjectCollector struct {
 	all  []string
 	line []byte
 }
 
-func (o *omissions) Write(b []byte) (int, error) {
+func (o *omittedObjectCollector) Write(b []byte) (int, error) {
 	for piece := range bytes.Lines(b) {
 		o.line = append(o.line, piece[:min(len(piece), maxOmissionBytes-len(o.line))]...)
 		if piece[len(piece)-1] != '\n' {
 			break
 		}
-		if _, what, ok := strings.Cut(string(o.line), omissionMark); ok && len(o.all) < maxOmissions {
+		if _, what, ok := strings.Cut(string(o.line), omittedObjectNoticePrefix); ok && len(o.all) < maxOmissions {
 			o.all = append(o.all, strings.ToValidUTF8(strings.TrimSpace(what), "?"))
 		}
 		o.line = o.line[:0]

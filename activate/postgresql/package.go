@@ -18,34 +18,36 @@ import (
 //go:embed package.sql
 var packageFunctions string
 
-type packageRunner struct {
+type packageSQLRunner struct {
 	component
-	key delegate // if empty, the files run as the administrator
+	key privilegedCallKey // if empty, the files run as the administrator
 }
 
-func (c component) packageRunner(in activate.Instance) packageRunner {
+func (c component) newPackageSQLRunner(in activate.Instance) packageSQLRunner {
 	if !in.ConfinedSQL {
-		return packageRunner{component: c}
+		return packageSQLRunner{component: c}
 	}
-	return packageRunner{c, delegate(rand.Text())}
+	return packageSQLRunner{c, privilegedCallKey(rand.Text())}
 }
 
-// privileged wraps the module's own statements so that they have the administrator's rights in the session that runs a package's file.
-func (p packageRunner) privileged(statements string) string {
+// withAdminRightsSQL wraps the module's own statements so that they have the administrator's rights in the session that runs a package's file.
+func (p packageSQLRunner) withAdminRightsSQL(statements string) string {
 	if p.key == "" {
 		return statements
 	}
-	return "SELECT " + p.key.call("run", p.key.quote(statements), "'{pg_catalog}'") + ";"
+	return "SELECT " + p.key.callSQL("run", p.key.quoteLiteral(statements), "'{pg_catalog}'") + ";"
 }
 
 // runFile runs a file's text on database. If it is confined, that is one session of NAME.owner.
-func (p packageRunner) runFile(ctx context.Context, database string, text io.Reader) (err error) {
+func (p packageSQLRunner) runFile(ctx context.Context, database string, text io.Reader) (err error) {
 	if p.key == "" {
 		return p.run(ctx, database, text)
 	}
 	owner, secret := p.ownerRole(), rand.Text()
-	defer func() { err = errors.Join(err, p.administer(context.WithoutCancel(ctx), database, p.revoke())) }()
-	if err := p.administer(ctx, database, made(owner)+p.revoke()+p.prepare(database, secret)); err != nil {
+	defer func() {
+		err = errors.Join(err, p.administer(context.WithoutCancel(ctx), database, p.revokeOwnerRightsSQL()))
+	}()
+	if err := p.administer(ctx, database, made(owner)+p.revokeOwnerRightsSQL()+p.grantOwnerRightsSQL(database, secret)); err != nil {
 		return fmt.Errorf("prepare role %q: %w", owner, err)
 	}
 	own, err := p.as(ctx, database, owner, secret)
@@ -61,7 +63,7 @@ func (p packageRunner) runFile(ctx context.Context, database string, text io.Rea
 
 // restoreOwnerMemberships makes NAME.owner a member of the database's other owners again, because its views and routines may use their tables. A load
 // omits the memberships in roles that other databases share.
-func (p packageRunner) restoreOwnerMemberships(ctx context.Context, database string) error {
+func (p packageSQLRunner) restoreOwnerMemberships(ctx context.Context, database string) error {
 	if p.key == "" {
 		return nil
 	}
@@ -74,32 +76,32 @@ func (p packageRunner) restoreOwnerMemberships(ctx context.Context, database str
 	return p.runFile(ctx, database, strings.NewReader(""))
 }
 
-// tablespaceRights grants or revokes the use of the tablespaces that an operator has made.
-const tablespaceRights = `SELECT format('%s CREATE ON TABLESPACE %%I %s %%I', spcname, %s) FROM pg_tablespace WHERE spcname !~ '^pg_' \gexec` + "\n"
+// tablespaceRightsSQL grants or revokes the use of the tablespaces that an operator has made.
+const tablespaceRightsSQL = `SELECT format('%s CREATE ON TABLESPACE %%I %s %%I', spcname, %s) FROM pg_tablespace WHERE spcname !~ '^pg_' \gexec` + "\n"
 
-// prepare returns statements that let the owner log in and change all of the database. It bypasses row security, or its
+// grantOwnerRightsSQL returns statements that let the owner log in and change all of the database. It bypasses row security, or its
 // migrations and views would skip rows in silence.
-func (p packageRunner) prepare(database, password string) string {
+func (p packageSQLRunner) grantOwnerRightsSQL(database, password string) string {
 	owner, user := p.ownerRole(), types.UsersRole(p.name)
 	functions := strings.NewReplacer("{name}", literal(p.name), "{owner}", literal(owner), "{user}", literal(user),
 		"{digest}", fmt.Sprintf("'%x'", sha256.Sum256([]byte(p.key)))).Replace(packageFunctions)
-	return powerless(owner, password) + made(user) + fmt.Sprintf(tablespaceRights, "GRANT", "TO", literal(owner)) + functions + fmt.Sprintf(`
+	return powerless(owner, password) + made(user) + fmt.Sprintf(tablespaceRightsSQL, "GRANT", "TO", literal(owner)) + functions + fmt.Sprintf(`
 SELECT format('GRANT EXECUTE ON FUNCTION %%s TO PUBLIC', oid::regprocedure) %[7]s AND proacl IS NOT NULL \gexec
 ALTER ROLE %[1]s BYPASSRLS; GRANT %[2]s TO %[1]s; ALTER DATABASE %[3]s RESET %[4]s;
 SELECT format(CASE WHEN rolsuper THEN 'ALTER DATABASE %%I OWNER TO %%I' ELSE 'GRANT ALL ON DATABASE %%I TO %%I' END, datname, %[5]s)
 	FROM pg_database JOIN pg_roles r ON r.oid = datdba WHERE datname = current_database() \gexec
 SELECT %[6]s;
-`, identifier(owner), identifier(user), identifier(database), markHolds, literal(owner), p.key.call("take"), fromPackageFunctions)
+`, identifier(owner), identifier(user), identifier(database), markHolds, literal(owner), p.key.callSQL("take"), fromPackageFunctionsSQL)
 }
 
-const fromPackageFunctions = `FROM pg_proc WHERE proname LIKE 'isonomia\_package\_%' AND pronamespace = 'pg_catalog'::regnamespace`
+const fromPackageFunctionsSQL = `FROM pg_proc WHERE proname LIKE 'isonomia\_package\_%' AND pronamespace = 'pg_catalog'::regnamespace`
 
-// revoke returns statements that remove the rights which are needed only while a file runs. They do not fire the package's event triggers.
-func (p packageRunner) revoke() string {
+// revokeOwnerRightsSQL returns statements that remove the rights which are needed only while a file runs. They do not fire the package's event triggers.
+func (p packageSQLRunner) revokeOwnerRightsSQL() string {
 	owner := p.ownerRole()
 	return fmt.Sprintf(`SET session_replication_role = replica; SET synchronous_commit = off; SET client_min_messages = error;
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = %s;
 ALTER ROLE %s NOLOGIN PASSWORD NULL;
 SELECT 'DROP FUNCTION ' || oid::regprocedure %s \gexec
-`, literal(owner), identifier(owner), fromPackageFunctions) + fmt.Sprintf(tablespaceRights, "REVOKE", "FROM", literal(owner))
+`, literal(owner), identifier(owner), fromPackageFunctionsSQL) + fmt.Sprintf(tablespaceRightsSQL, "REVOKE", "FROM", literal(owner))
 }

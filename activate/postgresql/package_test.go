@@ -85,7 +85,7 @@ func TestPackageSQLStaysInItsDatabase_Long(t *testing.T) {
 		"SELECT isonomia_package_run('', 'DROP ROLE \"prod~app\"');":                           "insufficient_privilege",
 		"SELECT dblink_exec('dbname=prod user=postgres host=" + c.dir + "', 'DELETE FROM t');": "password",
 	} {
-		err := found.packageRunner(bad).runFile(ctx, "bad", strings.NewReader(text))
+		err := found.newPackageSQLRunner(bad).runFile(ctx, "bad", strings.NewReader(text))
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), `sqlRights = "server"`) {
 			t.Errorf("%.80q: %v", text, err)
 		}
@@ -122,7 +122,7 @@ CREATE OR REPLACE FUNCTION f(a int, b int) RETURNS int LANGUAGE sql SECURITY DEF
 	prod.ConfinedSQL = true
 	addSQL(t, prod, "migrations/1.sql", changes)
 	succeed(t, m.Stop(ctx, prod), m.Start(ctx, prod))
-	if got := query(prod, changed+"; SELECT hashes() > 0, count(*) "+fromPackageFunctions+"; SELECT usename FROM pg_user WHERE usename LIKE '%.owner'"); got != "2|t|prod.user\n2|t|shop\nt|0" {
+	if got := query(prod, changed+"; SELECT hashes() > 0, count(*) "+fromPackageFunctionsSQL+"; SELECT usename FROM pg_user WHERE usename LIKE '%.owner'"); got != "2|t|prod.user\n2|t|shop\nt|0" {
 		t.Errorf("after the migration: %q", got)
 	}
 }
@@ -141,7 +141,7 @@ func TestWhatIsNotDelegated(t *testing.T) {
 		"CREATE FUNCTION f() RETURNS void LANGUAGE sql AS $a$ SELECT $$; DROP ROLE web $a$;",
 		"DO $$ BEGIN EXECUTE 'CREATE ROLE web; COPY t TO PROGRAM ''true'''; UPDATE t SET role = web; END $$;",
 	} {
-		if got := delegate("KEY").rewrite(query); got != query {
+		if got := privilegedCallKey("KEY").rewriteSuperuserStatements(query); got != query {
 			t.Errorf("%s became %s", query, got)
 		}
 	}
@@ -156,7 +156,7 @@ func FuzzDelegate(f *testing.F) {
 		if len(bare) != len(query) {
 			t.Fatalf("%q is masked as %q", query, bare)
 		}
-		if got := delegate("KEY").rewrite(query); got != query && !strings.Contains(got, "'KEY'") && !strings.Contains(bare, "AUTHORIZATION") {
+		if got := privilegedCallKey("KEY").rewriteSuperuserStatements(query); got != query && !strings.Contains(got, "'KEY'") && !strings.Contains(bare, "AUTHORIZATION") {
 			t.Errorf("%q became %q", query, got)
 		}
 	})

@@ -13,12 +13,12 @@ import (
 // valid, and the owner tries again.
 
 var (
-	partitionedKey    = regexp.MustCompile(`^ALTER TABLE (\S+\.\S+)\n    (ADD CONSTRAINT (\S+) FOREIGN KEY [^;]*);\n$`)
-	constraintComment = regexp.MustCompile(`^COMMENT ON CONSTRAINT `)
+	partitionedForeignKeyPattern = regexp.MustCompile(`^ALTER TABLE (\S+\.\S+)\n    (ADD CONSTRAINT (\S+) FOREIGN KEY [^;]*);\n$`)
+	constraintComment            = regexp.MustCompile(`^COMMENT ON CONSTRAINT `)
 )
 
-// partitionKeyRetry holds the statements that mark the partitions' foreign keys as valid, and then add the parent table's keys again.
-type partitionKeyRetry struct{ flags, keys strings.Builder }
+// foreignKeyRetry holds the statements that mark the partitions' foreign keys as valid, and then add the parent table's keys again.
+type foreignKeyRetry struct{ flags, keys strings.Builder }
 
 // addPartitionedKeySQL tries to add a foreign key, and on a violation adds it to each partition as NOT VALID. Other errors recur in the retry.
 const addPartitionedKeySQL = `DO $$ DECLARE part pg_catalog.regclass; BEGIN BEGIN EXECUTE %s; EXCEPTION WHEN foreign_key_violation THEN
@@ -27,27 +27,27 @@ const addPartitionedKeySQL = `DO $$ DECLARE part pg_catalog.regclass; BEGIN BEGI
 	END LOOP; END; EXCEPTION WHEN OTHERS THEN NULL; END $$;
 `
 
-// mendPartitionedKey returns the replacement for a foreign key on a partitioned table, or for a comment that may refer to one.
-func (m *dumpFixer) mendPartitionedKey(s dumpStatement) (text string, mended bool) {
-	if m.again.keys.Len() > 0 && constraintComment.MatchString(s.bare) {
-		m.again.keys.WriteString(m.optionalInSalvage(s, m.execute(s.text)))
+// fixPartitionedForeignKey returns the replacement for a foreign key on a partitioned table, or for a comment that may refer to one.
+func (m *dumpFixer) fixPartitionedForeignKey(s dumpStatement) (text string, mended bool) {
+	if m.keyRetry.keys.Len() > 0 && constraintComment.MatchString(s.bare) {
+		m.keyRetry.keys.WriteString(m.tolerateFailureInSalvage(s, m.encodingSafeExecuteSQL(s.text)))
 		return "", true
 	}
-	f := s.find(partitionedKey)
+	f := s.findSubmatches(partitionedForeignKeyPattern)
 	if f == nil || notValidPattern.MatchString(s.bare) {
 		return "", false
 	}
-	fmt.Fprintf(&m.again.flags, markValidSQL, "SELECT relid FROM pg_partition_tree(to_regclass("+m.textExpression(f[1])+"))", m.textExpression(f[3]))
-	m.again.keys.WriteString(m.optionalInSalvage(s, ignoringErrorsSQL("duplicate_object", "EXECUTE "+m.textExpression(s.text))))
+	fmt.Fprintf(&m.keyRetry.flags, markForeignKeyValidSQL, "SELECT relid FROM pg_partition_tree(to_regclass("+m.textExpression(f[1])+"))", m.textExpression(f[3]))
+	m.keyRetry.keys.WriteString(m.tolerateFailureInSalvage(s, ignoringErrorsSQL("duplicate_object", "EXECUTE "+m.textExpression(s.text))))
 	return fmt.Sprintf(addPartitionedKeySQL, m.textExpression(s.text), m.textExpression(f[1]), m.textExpression(f[2])), true
 }
 
 // finish marks the partitions' keys as valid, and adds the parent keys again. asOwner runs statements as the role that loaded the dump.
-func (t *partitionKeyRetry) finish(ctx context.Context, admin server, database string, asOwner func(io.Reader) error) error {
+func (t *foreignKeyRetry) finish(ctx context.Context, admin server, database string, asOwner func(io.Reader) error) error {
 	if t.keys.Len() == 0 {
 		return nil
 	}
-	defer func() { *t = partitionKeyRetry{} }()
+	defer func() { *t = foreignKeyRetry{} }()
 	if err := admin.administer(ctx, database, t.flags.String()); err != nil {
 		return err
 	}

@@ -35,7 +35,7 @@ func (d *description) guests() (names []string) {
 		return nil
 	}
 	for _, r := range d.Roles {
-		if !r.can(superuser) {
+		if !r.hasAttribute(superuser) {
 			names = append(names, r.Name)
 		}
 	}

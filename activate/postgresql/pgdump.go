@@ -25,8 +25,8 @@ import (
 
 const maxRolesAndSettings = 1000
 
-// expandCustom turns a payload's dump in the custom format, if it has one, into a plain one. The caller then calls remove.
-func (s server) expandCustom(ctx context.Context, dir string) (remove func(), err error) {
+// convertCustomDumpToPlain turns a payload's dump in the custom format, if it has one, into a plain one. The caller then calls remove.
+func (s server) convertCustomDumpToPlain(ctx context.Context, dir string) (remove func(), err error) {
 	custom, _, err := statedir.Open(filepath.Join(dir, dumps.CustomFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return func() {}, nil
@@ -38,7 +38,7 @@ func (s server) expandCustom(ctx context.Context, dir string) (remove func(), er
 	remove = func() { _ = os.Remove(path) }
 	for i := range s.dirs { // try each installed version, because a later pg_restore reads more formats
 		remove()
-		err = expandWith(ctx, s.dirs[i:], custom, path)
+		err = convertWithPgRestore(ctx, s.dirs[i:], custom, path)
 		if failed, ok := errors.AsType[*runner.Error](err); !ok || !strings.Contains(failed.Stderr, "unsupported version") {
 			break
 		}
@@ -50,8 +50,8 @@ func (s server) expandCustom(ctx context.Context, dir string) (remove func(), er
 	return remove, err
 }
 
-// expandWith runs pg_restore without privileges, network or server, because it parses an untrusted file.
-func expandWith(ctx context.Context, dirs []string, custom *os.File, path string) error {
+// convertWithPgRestore runs pg_restore without privileges, network or server, because it parses an untrusted file.
+func convertWithPgRestore(ctx context.Context, dirs []string, custom *os.File, path string) error {
 	if _, err := custom.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
@@ -65,14 +65,14 @@ func expandWith(ctx context.Context, dirs []string, custom *os.File, path string
 }
 
 var (
-	createDatabase  = regexp.MustCompile(`^CREATE DATABASE \S+ WITH( [^;]*);\s*$`)
-	databaseOption  = regexp.MustCompile(` (\w+) = ('(?:[^']|'')*'|\w+)`)
-	databaseSetting = regexp.MustCompile(`^ALTER DATABASE \S+ SET (\S+) TO ([^;]*);\s*$`)
-	quotedValue     = regexp.MustCompile(`'(?:[^']|'')*'`)
-	securesRows     = regexp.MustCompile(`^ALTER TABLE \S+ ENABLE ROW LEVEL SECURITY;`)
+	createDatabasePattern = regexp.MustCompile(`^CREATE DATABASE \S+ WITH( [^;]*);\s*$`)
+	databaseOption        = regexp.MustCompile(` (\w+) = ('(?:[^']|'')*'|\w+)`)
+	databaseSetting       = regexp.MustCompile(`^ALTER DATABASE \S+ SET (\S+) TO ([^;]*);\s*$`)
+	quotedValue           = regexp.MustCompile(`'(?:[^']|'')*'`)
+	securesRows           = regexp.MustCompile(`^ALTER TABLE \S+ ENABLE ROW LEVEL SECURITY;`)
 )
 
-func (d *description) readRaw(path string) error {
+func (d *description) fillFromPgDump(path string) error {
 	f, _, err := statedir.Open(path)
 	if err != nil {
 		return err
@@ -83,7 +83,7 @@ func (d *description) readRaw(path string) error {
 		return err
 	}
 	d.raw, d.Grants = true, []grant{{Privilege: "CONNECT"}, {Privilege: "TEMPORARY"}}
-	err = rewrite(io.Discard, f, func(s dumpStatement) string {
+	err = rewriteDump(io.Discard, f, func(s dumpStatement) string {
 		if s.bare != "" && len(d.Roles)+len(d.Settings) <= maxRolesAndSettings {
 			d.recordStatement(s)
 		}
@@ -98,9 +98,9 @@ func (d *description) readRaw(path string) error {
 // recordStatement adds what one statement of a raw dump says of its database, or of the roles that must exist.
 func (d *description) recordStatement(s dumpStatement) {
 	d.rowSecurity = d.rowSecurity || securesRows.MatchString(s.bare)
-	if f := s.find(createDatabase); f != nil {
-		d.noteOptions(f[1])
-	} else if f := s.find(databaseSetting); f != nil {
+	if f := s.findSubmatches(createDatabasePattern); f != nil {
+		d.recordDatabaseOptions(f[1])
+	} else if f := s.findSubmatches(databaseSetting); f != nil {
 		name, values := unquote(f[1]), quotedValue.FindAllString(f[2], -1)
 		for i := range values {
 			if values[i] = unquoteValue(values[i]); slices.Contains(lists, name) && values[i] != "" {
@@ -108,16 +108,16 @@ func (d *description) recordStatement(s dumpStatement) {
 			}
 		}
 		d.Settings = append(d.Settings, setting{Name: sanitizeName(name), Value: sanitizeName(strings.Join(values, ", "))})
-	} else if f := s.find(granteesPattern); f != nil && !aboutDatabase.MatchString(s.bare) {
-		for _, written := range listedName.FindAllString(f[2], -1) {
-			if name := sanitizeName(unquote(written)); written != "PUBLIC" && d.role(name).Name == "" && len(d.Roles) <= maxRolesAndSettings {
+	} else if f := s.findSubmatches(granteesPattern); f != nil && !databaseStatementPattern.MatchString(s.bare) {
+		for _, written := range listedNamePattern.FindAllString(f[2], -1) {
+			if name := sanitizeName(unquote(written)); written != "PUBLIC" && d.roleByName(name).Name == "" && len(d.Roles) <= maxRolesAndSettings {
 				d.Roles = append(d.Roles, role{Name: name, Stub: true})
 			}
 		}
 	}
 }
 
-func (d *description) noteOptions(text string) {
+func (d *description) recordDatabaseOptions(text string) {
 	option := map[string]string{}
 	for _, found := range databaseOption.FindAllStringSubmatch(text, maxRolesAndSettings) {
 		option[found[1]] = sanitizeName(unquoteValue(found[2]))
@@ -135,33 +135,33 @@ func unquoteValue(value string) string {
 }
 
 var (
-	// aboutDatabase matches what a raw dump says of the database under its former name, and of its tablespaces.
-	aboutDatabase = regexp.MustCompile(`^((CREATE|ALTER|DROP|(GRANT|REVOKE|COMMENT|SECURITY LABEL)[^;]* ON|ALTER ROLE \S+ IN) DATABASE |` +
+	// databaseStatementPattern matches what a raw dump says of the database under its former name, and of its tablespaces.
+	databaseStatementPattern = regexp.MustCompile(`^((CREATE|ALTER|DROP|(GRANT|REVOKE|COMMENT|SECURITY LABEL)[^;]* ON|ALTER ROLE \S+ IN) DATABASE |` +
 		`UPDATE pg_catalog\.pg_database |\\(connect|encoding) |SET default_tablespace )`)
 	// cleanStatementPattern matches what --clean puts before the first object.
 	cleanStatementPattern = regexp.MustCompile(`^(DROP |ALTER [^;]* DROP |CREATE OR REPLACE VIEW |SELECT pg_catalog\.lo_unlink\()`)
 )
 
-// shouldSkip reports whether a statement of a raw dump has no place in an empty database of another name.
-func (a *archive) shouldSkip(s dumpStatement) bool {
-	if aboutDatabase.MatchString(s.bare) || !a.begun && cleanStatementPattern.MatchString(s.bare) {
+// shouldSkipStatement reports whether a statement of a raw dump has no place in an empty database of another name.
+func (a *importedDump) shouldSkipStatement(s dumpStatement) bool {
+	if databaseStatementPattern.MatchString(s.bare) || !a.hasSeenCreate && cleanStatementPattern.MatchString(s.bare) {
 		return true
 	}
-	a.begun = a.begun || strings.HasPrefix(s.bare, "CREATE ")
+	a.hasSeenCreate = a.hasSeenCreate || strings.HasPrefix(s.bare, "CREATE ")
 	return false
 }
 
 // rawDumpOwner returns the role that gets the objects of a raw dump. That is the services' role, so that they can run migrations, unless the dump
 // uses row security: policies do not apply to a table's owner.
-func (a *archive) rawDumpOwner() string {
-	if a.mender.of.rowSecurity {
+func (a *importedDump) rawDumpOwner() string {
+	if a.fixer.sourceDescription.rowSecurity {
 		return a.ownerRole()
 	}
 	return types.UsersRole(a.name)
 }
 
 // transferOwnershipSQL returns statements that give all loaded objects to rawDumpOwner. A sequence follows the table of its column.
-func (a *archive) transferOwnershipSQL() string {
+func (a *importedDump) transferOwnershipSQL() string {
 	return fmt.Sprintf(`SET synchronous_commit = off;
 SELECT format('ALTER %%s %%s OWNER TO %%I', replace(i.type, 'statistics object', 'statistics'), i.identity, %[1]s) FROM pg_shdepend s, pg_identify_object(classid, objid, 0) i
 	WHERE dbid = (SELECT oid FROM pg_database WHERE datname = current_database()) AND deptype = 'o' AND pg_get_userbyid(refobjid) = %[2]s AND %[1]s <> %[2]s

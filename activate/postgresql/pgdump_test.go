@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -108,10 +109,10 @@ func FuzzRawDump(f *testing.F) {
 	f.Add("CREATE DATABASE \"a b\" WITH TEMPLATE = template0 ENCODING = 'UTF8' LOCALE = 'it''s';\nALTER DATABASE a SET search_path TO 'a', '';\nGRANT ALL ON t TO a, \"\x00\";\n")
 	f.Fuzz(func(t *testing.T, dump string) {
 		d, a := &description{raw: true}, plainArchive()
-		a.mender.of = d
-		err := rewrite(io.Discard, strings.NewReader(dump), func(s dumpStatement) string {
+		a.fixer.sourceDescription = d
+		err := rewriteDump(io.Discard, strings.NewReader(dump), func(s dumpStatement) string {
 			d.recordStatement(s)
-			return a.withoutOwners(s) + a.onlyOwners(s)
+			return a.stripOwnership(s) + a.keepOnlyOwnership(s)
 		})
 		said := d.create(nil, providersSince) + d.apply("db")
 		for _, r := range d.Roles {
@@ -121,4 +122,27 @@ func FuzzRawDump(f *testing.F) {
 			t.Errorf("%q, %v", said, err)
 		}
 	})
+}
+
+func TestASectionIsSuitedAndTrimmedInPiecesOfAnySize(t *testing.T) {
+	for _, rows := range []string{"", strings.Repeat("row\n", 200) + transactionTimeoutLine + complete + strings.Repeat("row\n", 100)} {
+		for _, piece := range []int{1, 100, 1 << 16} {
+			pass := func(text string) (string, error) {
+				var out strings.Builder
+				w := &sectionWriter{w: &out}
+				for b := range slices.Chunk([]byte(text), piece) {
+					_, err := w.Write(b)
+					succeed(t, err)
+				}
+				err := w.end("data")
+				return out.String(), err
+			}
+			if got, err := pass("--" + transactionTimeoutLine + rows + complete + "\n\\unrestrict key\n"); err != nil || got != "--\n--  transaction_timeout = 0;\n"+rows+complete {
+				t.Errorf("in pieces of %d: %q, %v", piece, got, err)
+			}
+			if _, err := pass("--" + transactionTimeoutLine + rows); err == nil {
+				t.Errorf("in pieces of %d: a section that was cut off passes", piece)
+			}
+		}
+	}
 }

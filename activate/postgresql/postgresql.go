@@ -85,7 +85,7 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 func (m *Module) Observe(ctx context.Context) ([]activate.Running, error) {
 	return m.Running(func(e registry.Entry) (bool, error) {
 		if e.CarrierSockets != "" {
-			is, err := queryCarriedStatus(ctx, e.Instance())
+			is, err := queryHostedDatabaseStatus(ctx, e.Instance())
 			return is.open || pglocal.IsBusy(err), ctx.Err()
 		}
 		s := serverOf(e.Settings)
@@ -104,12 +104,12 @@ func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 	if in.Known {
 		return c.lost(in)
 	}
-	options, err := c.newOptions(ctx, in)
+	options, err := c.newDatabaseOptions(ctx, in)
 	if err != nil {
 		return err
 	}
 	return m.make(ctx, in, c, options, func(name string) error {
-		return registry.LoadFirst(in, migration.PostgreSQL, func(r io.Reader) error { return c.packageRunner(in).runFile(ctx, name, r) })
+		return registry.LoadFirst(in, migration.PostgreSQL, func(r io.Reader) error { return c.newPackageSQLRunner(in).runFile(ctx, name, r) })
 	})
 }
 
@@ -142,7 +142,7 @@ func (m *Module) make(ctx context.Context, in activate.Instance, c component, op
 // Start makes the database reachable.
 func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 	if in.CarrierSockets != "" {
-		return m.startCarried(ctx, in)
+		return m.startHostedDatabase(ctx, in)
 	}
 	if err := awaitServer(ctx, in); err != nil {
 		return err
@@ -178,7 +178,7 @@ func (m *Module) start(ctx context.Context, in activate.Instance) error {
 	}
 	var statements string
 	if !c.has("") {
-		statements = fmt.Sprintf("BEGIN;ALTER DATABASE %s RESET %s;ALTER DATABASE %[1]s RESET %[3]s;", identifier(c.name+stopped), markHolds, markStarted) + rename(c.name+stopped, c.name) + "COMMIT;"
+		statements = fmt.Sprintf("BEGIN;ALTER DATABASE %s RESET %s;ALTER DATABASE %[1]s RESET %[3]s;", identifier(c.name+stopped), markHolds, startedMarkerSetting) + rename(c.name+stopped, c.name) + "COMMIT;"
 	}
 	if _, err := c.ask(ctx, statements+admits(c.name, true)); err != nil {
 		return fmt.Errorf("start database %q: %w", c.name, err)
@@ -196,7 +196,7 @@ func awaitServer(ctx context.Context, in activate.Instance) error {
 // Stop refuses new connections, ends the open ones, and renames the database.
 func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 	if in.CarrierSockets != "" {
-		return m.stopCarried(ctx, in)
+		return m.stopHostedDatabase(ctx, in)
 	}
 	if own, err := m.Owns(in); err != nil || !own {
 		return err
@@ -259,7 +259,7 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 			return &activate.NotGarbageError{Service: in.Service, Reason: "the service's database is still in use"}
 		}
 		// The state is dropped last, so that the next Delete finishes an interrupted one.
-		if err := errors.Join(c.discard(ctx, c.name+loading), c.dropDamaged(ctx), c.tidy(ctx, time.Now().Add(time.Second))); err != nil {
+		if err := errors.Join(c.discard(ctx, c.name+loading), c.dropDamagedCopies(ctx), c.tidy(ctx, time.Now().Add(time.Second))); err != nil {
 			return fmt.Errorf("drop database %q: %w", c.name, err)
 		}
 		if err := c.discard(ctx, c.name+stopped); err != nil {

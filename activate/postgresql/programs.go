@@ -27,9 +27,9 @@ type dumper struct {
 
 const versionQuery = `SELECT json_build_array(n / 10000 || '.' || n % 10000) FROM CAST(current_setting('server_version_num') AS int) n;`
 
-// dumper chooses the pg_dump of the server's major version, or else the nearest newer one. pg_dump refuses newer servers,
+// choosePgDump chooses the pg_dump of the server's major version, or else the nearest newer one. pg_dump refuses newer servers,
 // and writes SQL for its own version.
-func (s server) dumper(ctx context.Context) (dumper, error) {
+func (s server) choosePgDump(ctx context.Context) (dumper, error) {
 	release, err := s.names(ctx, versionQuery)
 	if err != nil {
 		return dumper{}, err
@@ -46,7 +46,7 @@ func (s server) dumper(ctx context.Context) (dumper, error) {
 		candidate.dirs = append([]string{dir}, slices.DeleteFunc(slices.Clone(s.dirs), func(d string) bool { return d == dir })...)
 		said, err := runner.Output(ctx, candidate.command("postgres", "pg_dump", "--version"))
 		switch client := pglocal.Major(said); {
-		case err != nil && dir == s.dirs[0]: // the model names this directory, so the error counts
+		case err != nil && dir == s.dirs[0]: // the service's settings name this directory explicitly, so report the error
 			return dumper{}, err
 		case err != nil:
 			others = errors.Join(others, err)
@@ -73,17 +73,17 @@ func (d dumper) missingPgDumpError() error {
 	return fmt.Errorf("this node lacks pg_dump of PostgreSQL %d, the server's version: install it, or specify its directory in the setting %s", d.major, types.PostgreSQLPrograms)
 }
 
-// versions returns the value of dbserver.FactVersion: the major versions of the server and of pg_dump.
-func (d dumper) versions() string { return fmt.Sprintf("%d/%d", d.major, d.client) }
+// versionFact returns the value of dbserver.FactVersion: the major versions of the server and of pg_dump.
+func (d dumper) versionFact() string { return fmt.Sprintf("%d/%d", d.major, d.client) }
 
-// newSyntax matches, by version, SQL that pg_dump writes from that version on even for older servers, which cannot load it.
-var newSyntax = map[int]*regexp.Regexp{
+// newPgDumpSyntaxByVersion matches, by version, SQL that pg_dump writes from that version on even for older servers, which cannot load it.
+var newPgDumpSyntaxByVersion = map[int]*regexp.Regexp{
 	16: regexp.MustCompile(`(?m)^CREATE SUBSCRIPTION .*run_as_owner`),
 	18: regexp.MustCompile(`(?m)^(    |ALTER TABLE .* ADD )NOT NULL \S`),
 }
 
-// checkSyntax returns an error if the server could not load the definitions in a file of a newer pg_dump.
-func (d dumper) checkSyntax(path string) error {
+// checkServerCanLoad returns an error if the server could not load the definitions in a file of a newer pg_dump.
+func (d dumper) checkServerCanLoad(path string) error {
 	if d.client == d.major {
 		return nil
 	}
@@ -94,7 +94,7 @@ func (d dumper) checkSyntax(path string) error {
 	defer f.Close()
 	var tooNew error
 	_, err = entries(f, func(e entry) {
-		for since, syntax := range newSyntax {
+		for since, syntax := range newPgDumpSyntaxByVersion {
 			if d.major < since && syntax.Match(e.bare) {
 				name, _, _ := strings.Cut(strings.TrimPrefix(string(e.text), "-- Name: "), "; Type: ")
 				tooNew = fmt.Errorf("the snapshot could not be restored later, because %s %q is dumped by pg_dump %d in a syntax that is too new for the server; %w", strings.ToLower(e.kind), name, d.client, d.missingPgDumpError())
@@ -105,10 +105,10 @@ func (d dumper) checkSyntax(path string) error {
 }
 
 const (
-	timeoutLine               = "\nSET transaction_timeout = 0;\n" // in the header of each dump from transactionTimeoutVersion on
+	transactionTimeoutLine    = "\nSET transaction_timeout = 0;\n" // in the header of each dump from transactionTimeoutVersion on
 	transactionTimeoutVersion = 17
-	commentedOut              = "\n-- " // overwrites the start of that line
-	maxHeader                 = 512     // bytes up to that line's end
+	commentedOutLinePrefix    = "\n-- " // overwrites the start of that line
+	maxDumpHeaderBytes        = 512     // bytes up to that line's end
 )
 
 // adaptDumpHeaders comments out transaction_timeout in a dump if the payload's server does not know it. major is 0 if unknown.
@@ -130,18 +130,18 @@ func adaptDumpHeader(path string) error {
 		return err
 	}
 	defer r.Close()
-	header, err := io.ReadAll(io.LimitReader(r, maxHeader))
-	at := bytes.Index(header, []byte(timeoutLine))
+	header, err := io.ReadAll(io.LimitReader(r, maxDumpHeaderBytes))
+	at := bytes.Index(header, []byte(transactionTimeoutLine))
 	if err != nil || at < 0 {
 		return err
 	}
-	if fi, err := os.Lstat(path); err != nil || !fi.Mode().IsRegular() { // an archive may hold a link
+	if fi, err := os.Lstat(path); err != nil || !fi.Mode().IsRegular() { // an imported archive may contain a symlink here
 		return errors.Join(err, fmt.Errorf("%s in the snapshot is not a regular file", filepath.Base(path)))
 	}
 	w, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
-	_, err = w.WriteAt([]byte(commentedOut), int64(at))
+	_, err = w.WriteAt([]byte(commentedOutLinePrefix), int64(at))
 	return errors.Join(err, w.Close())
 }

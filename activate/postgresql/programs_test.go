@@ -32,12 +32,12 @@ func otherClients(t *testing.T, c *cluster) {
 	}
 	s.dirs = append(s.dirs, c.bin)
 	into := t.TempDir()
-	p, err := dump(t.Context(), s, "clients", into, activate.FilesIn(into), dumpLockTimeout)
+	p, err := dumpDatabase(t.Context(), s, "clients", into, activate.FilesIn(into), dumpLockTimeout)
 	succeed(t, err)
 	for _, file := range []string{beforeFile, rowsFile, afterFile} {
 		b, err := os.ReadFile(filepath.Join(p.Dir, file))
 		header, rest, _ := strings.Cut(string(b), "\nSET client_encoding")
-		succeed(t, err, os.WriteFile(filepath.Join(p.Dir, file), []byte(header+timeoutLine+"SET client_encoding"+rest), 0o600))
+		succeed(t, err, os.WriteFile(filepath.Join(p.Dir, file), []byte(header+transactionTimeoutLine+"SET client_encoding"+rest), 0o600))
 	}
 	succeed(t, m.Stop(t.Context(), in), m.Load(t.Context(), in, p))
 }
@@ -47,7 +47,7 @@ func TestSyntaxOfNewerClient(t *testing.T) {
 	for definition, refused := range map[string]bool{"NOT NULL i": true, "i integer NOT NULL": false, "i text DEFAULT '\n    NOT NULL i'": false} {
 		path := filepath.Join(t.TempDir(), beforeFile)
 		succeed(t, os.WriteFile(path, []byte("-- Name: child; Type: TABLE; Schema: public; Owner: postgres\nCREATE TABLE child (\n    "+definition+"\n);\n"), 0o600))
-		err := dumper{major: 15, client: 18}.checkSyntax(path)
+		err := dumper{major: 15, client: 18}.checkServerCanLoad(path)
 		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "pg_dump of PostgreSQL 15") {
 			t.Errorf("%s: %v", definition, err)
 		}

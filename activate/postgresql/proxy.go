@@ -29,7 +29,7 @@ const (
 	errorMessage          = 'E'
 	authenticationMessage = 'R'
 
-	lengthBytes           = 4
+	messageLengthBytes    = 4
 	maxEditedMessageBytes = 1 << 20 // longer messages are forwarded unchanged
 
 	insufficientPrivilege = "C42501" // the SQLSTATE field of an error message
@@ -37,7 +37,7 @@ const (
 )
 
 // runProxied is like run, with a single connection. denied reports that the last error was for lack of rights.
-func (s server) runProxied(ctx context.Context, database string, text io.Reader, d delegate) (denied bool, err error) {
+func (s server) runProxied(ctx context.Context, database string, text io.Reader, d privilegedCallKey) (denied bool, err error) {
 	upstream, err := s.dial(ctx)
 	if err != nil {
 		return false, err
@@ -66,7 +66,7 @@ func (s server) runProxied(ctx context.Context, database string, text io.Reader,
 		}
 		running.Go(func() { forwardQueries(upstream, client, d) })
 		running.Go(func() { denied = forwardAnswers(client, upstream, d) })
-		reconnected = refuseAll(listener)
+		reconnected = rejectAllConnections(listener)
 	})
 	c := s.psql(database)
 	c.Stdin, c.Timeout, c.Isolated = text, dbserver.LoadTimeout, true
@@ -103,8 +103,8 @@ func (s server) dial(ctx context.Context) (net.Conn, error) {
 	return conn, nil
 }
 
-// refuseAll closes each connection until the listener is closed, and reports whether there was one.
-func refuseAll(listener net.Listener) (some bool) {
+// rejectAllConnections closes each connection until the listener is closed, and reports whether there was one.
+func rejectAllConnections(listener net.Listener) (some bool) {
 	for ; ; some = true {
 		conn, err := listener.Accept()
 		if err != nil {
@@ -114,28 +114,28 @@ func refuseAll(listener net.Listener) (some bool) {
 	}
 }
 
-func forwardQueries(upstream, client net.Conn, d delegate) {
+func forwardQueries(upstream, client net.Conn, d privilegedCallKey) {
 	defer upstream.Close()
 	var length uint32
 	if binary.Read(io.TeeReader(client, upstream), binary.BigEndian, &length) != nil {
 		return
 	}
-	if _, err := io.CopyN(upstream, client, int64(length)-lengthBytes); err != nil {
+	if _, err := io.CopyN(upstream, client, int64(length)-messageLengthBytes); err != nil {
 		return
 	}
-	forward(upstream, client, func(kind byte, body []byte) []byte {
+	forwardMessages(upstream, client, func(kind byte, body []byte) []byte {
 		if kind != queryMessage {
 			return body
 		}
-		return []byte(d.rewrite(strings.TrimSuffix(string(body), "\x00")) + "\x00")
+		return []byte(d.rewriteSuperuserStatements(strings.TrimSuffix(string(body), "\x00")) + "\x00")
 	})
 }
 
-func forwardAnswers(client, upstream net.Conn, d delegate) (denied bool) {
+func forwardAnswers(client, upstream net.Conn, d privilegedCallKey) (denied bool) {
 	defer client.Close()
-	forward(client, upstream, func(kind byte, body []byte) []byte {
+	forwardMessages(client, upstream, func(kind byte, body []byte) []byte {
 		switch kind {
-		case authenticationMessage: // psql has no TLS to bind to
+		case authenticationMessage: // drop channel binding, because psql's connection to the proxy has no TLS
 			return bytes.Replace(body, []byte("SCRAM-SHA-256-PLUS\x00"), nil, 1)
 		case errorMessage: // drop the fields about the generated function calls, which the file's author did not write
 			fields := strings.Split(string(body), "\x00")
@@ -149,22 +149,22 @@ func forwardAnswers(client, upstream net.Conn, d delegate) (denied bool) {
 	return denied
 }
 
-// forward copies messages until either side fails, which psql reports.
-func forward(to io.Writer, from io.Reader, edit func(kind byte, body []byte) []byte) {
+// forwardMessages copies messages until either side fails, which psql reports.
+func forwardMessages(to io.Writer, from io.Reader, edit func(kind byte, body []byte) []byte) {
 	in := bufio.NewReader(from)
 	for {
-		head := make([]byte, 1+lengthBytes)
+		head := make([]byte, 1+messageLengthBytes)
 		if _, err := io.ReadFull(in, head); err != nil {
 			return
 		}
-		rest := int64(binary.BigEndian.Uint32(head[1:])) - lengthBytes
+		rest := int64(binary.BigEndian.Uint32(head[1:])) - messageLengthBytes
 		if rest >= 0 && rest <= maxEditedMessageBytes {
 			body := make([]byte, rest)
 			if _, err := io.ReadFull(in, body); err != nil {
 				return
 			}
 			body = edit(head[0], body)
-			head, rest = append(binary.BigEndian.AppendUint32(head[:1], uint32(len(body)+lengthBytes)), body...), 0
+			head, rest = append(binary.BigEndian.AppendUint32(head[:1], uint32(len(body)+messageLengthBytes)), body...), 0
 		}
 		if _, err := to.Write(head); err != nil {
 			return

@@ -19,7 +19,7 @@ type role struct {
 	Limit      string       `json:"limit,omitempty"`
 	Until      string       `json:"until,omitempty"`
 	Password   string       `json:"password,omitempty"` // the password's hash
-	In         []string     `json:"in,omitempty"`       // Groups for releases up to 85000fe, which wrote them quoted
+	In         []string     `json:"in,omitempty"`       // the group names in the quoted form that releases up to 85000fe wrote; see Groups
 	Groups     []membership `json:"groups,omitempty"`
 	Attributes []string     `json:"attributes,omitempty"`
 	Settings   []setting    `json:"settings,omitempty"` // the role's settings for all databases
@@ -41,10 +41,10 @@ const (
 	maxRoleName              = 63
 )
 
-// A load grants nothing that would give a role the whole server.
+// Restoring a snapshot grants no role attribute or membership that would give a role control of the whole server.
 var (
-	carriedAttributes = []string{"BYPASSRLS", "CREATEDB"}
-	withheldGroups    = []string{"pg_execute_server_program", "pg_read_server_files", "pg_write_server_files"}
+	restoredRoleAttributes = []string{"BYPASSRLS", "CREATEDB"}
+	neverGrantedRoles      = []string{"pg_execute_server_program", "pg_read_server_files", "pg_write_server_files"}
 )
 
 // rolesQuery lists the roles that own or may do something in the database, their members, and their groups. A service's
@@ -71,7 +71,7 @@ SELECT json_build_array('role', jsonb_build_object('name', rolname, 'stub', stub
 	FROM pg_authid a, me, LATERAL (SELECT a.oid NOT IN (TABLE needed)) s (stub) WHERE a.oid IN (TABLE named) AND rolname NOT LIKE 'pg\_%' ORDER BY rolname;
 `
 
-func (r role) can(attribute string) bool { return slices.Contains(r.Attributes, attribute) }
+func (r role) hasAttribute(attribute string) bool { return slices.Contains(r.Attributes, attribute) }
 
 func (r role) memberships() (all []membership) {
 	if r.Groups != nil {
@@ -83,8 +83,8 @@ func (r role) memberships() (all []membership) {
 	return all
 }
 
-// role returns the role of a name; the zero role if the database needs none.
-func (d *description) role(name string) role {
+// roleByName returns the role of a name; the zero role if the database needs none.
+func (d *description) roleByName(name string) role {
 	if at := slices.IndexFunc(d.Roles, func(r role) bool { return r.Name == name }); at >= 0 {
 		return d.Roles[at]
 	}
@@ -94,12 +94,12 @@ func (d *description) role(name string) role {
 // rightsNotRestored names the rights of a role that a load does not give.
 func (d *description) rightsNotRestored(r role) (rights []string) {
 	for _, a := range r.Attributes {
-		if !r.Stub && !slices.Contains(carriedAttributes, a) {
+		if !r.Stub && !slices.Contains(restoredRoleAttributes, a) {
 			rights = append(rights, a)
 		}
 	}
 	for _, m := range r.Groups {
-		if g := d.role(m.Group); slices.Contains(withheldGroups, m.Group) || g.can(superuser) || g.Stub && g.can("CREATEROLE") {
+		if g := d.roleByName(m.Group); slices.Contains(neverGrantedRoles, m.Group) || g.hasAttribute(superuser) || g.Stub && g.hasAttribute("CREATEROLE") {
 			rights = append(rights, fmt.Sprintf("the rights of %q", m.Group))
 		}
 	}
@@ -107,17 +107,19 @@ func (d *description) rightsNotRestored(r role) (rights []string) {
 }
 
 type serverRole struct {
-	super    bool
-	ours     bool // this service's databases use the role, or one of its groups
-	theirs   bool // other databases use the role, or one of its groups
-	powerful bool // the role or one of its groups has a special attribute or a predefined role
-	expires  bool
-	bypasses bool     // the role has BYPASSRLS
-	settings []string // NAME=VALUE
+	super                bool
+	usedByThisService    bool // this service's databases use the role, or one of its groups
+	usedByOtherDatabases bool // other databases use the role, or one of its groups
+	powerful             bool // the role or one of its groups has a special attribute or a predefined role
+	expires              bool
+	bypasses             bool     // the role has BYPASSRLS
+	settings             []string // NAME=VALUE
 }
 
-// shared reports whether a change of the role may affect other databases than this service's.
-func (r serverRole) shared() bool { return r.super || r.theirs || r.powerful && !r.ours }
+// isUsedOutsideService reports whether a change of the role may affect other databases than this service's.
+func (r serverRole) isUsedOutsideService() bool {
+	return r.super || r.usedByOtherDatabases || r.powerful && !r.usedByThisService
+}
 
 type serverRoles struct {
 	major int
@@ -133,7 +135,7 @@ const serverRolesQuery = `WITH RECURSIVE tagged (oid, tag) AS (
 SELECT json_build_array(rolname, rolsuper, (oid, 'ours') IN (TABLE tagged), (oid, 'theirs') IN (TABLE tagged), (oid, 'powerful') IN (TABLE tagged), rolvaliduntil IS NOT NULL,
 	coalesce(array_to_string(rolconfig, E'\n'), ''), current_setting('server_version_num')::int / 10000, rolbypassrls) FROM pg_roles;`
 
-func (c component) serverRoles(ctx context.Context) (serverRoles, error) {
+func (c component) queryServerRoles(ctx context.Context) (serverRoles, error) {
 	own := []string{literal(c.name + loading)}
 	for end := range c.there {
 		own = append(own, literal(c.name+end))
@@ -142,7 +144,7 @@ func (c component) serverRoles(ctx context.Context) (serverRoles, error) {
 	all := serverRoles{has: map[string]serverRole{}}
 	for _, r := range rows {
 		is := func(i int) bool { return r.Text(i) == "true" }
-		all.has[r.Text(0)] = serverRole{super: is(1), ours: is(2), theirs: is(3), powerful: is(4), expires: is(5), bypasses: is(8), settings: strings.Split(r.Text(6), "\n")}
+		all.has[r.Text(0)] = serverRole{super: is(1), usedByThisService: is(2), usedByOtherDatabases: is(3), powerful: is(4), expires: is(5), bypasses: is(8), settings: strings.Split(r.Text(6), "\n")}
 		all.major = pglocal.Major(r.Text(7))
 	}
 	return all, err
@@ -150,13 +152,13 @@ func (c component) serverRoles(ctx context.Context) (serverRoles, error) {
 
 func (c component) ownerRole() string { return c.name + ownerEnd }
 
-// manages reports whether the role is one of the module's own, whose login the module controls.
-func (c component) manages(role string) bool {
+// managesRoleLogin reports whether the role is one of the module's own, whose login the module controls.
+func (c component) managesRoleLogin(role string) bool {
 	return role == types.UsersRole(c.name) || role == c.ownerRole() || strings.HasPrefix(role, c.name+types.LoginMark)
 }
 
-// beginRoles begins a transaction that waits for those of other loads, which may need the same roles.
-const beginRoles = "BEGIN; SET LOCAL client_min_messages = error; DO $$ BEGIN PERFORM pg_advisory_xact_lock(hashtext('isonomia.roles')); END $$;\n"
+// beginRoleChangesSQL begins a transaction that waits for those of other loads, which may need the same roles.
+const beginRoleChangesSQL = "BEGIN; SET LOCAL client_min_messages = error; DO $$ BEGIN PERFORM pg_advisory_xact_lock(hashtext('isonomia.roles')); END $$;\n"
 
 // syncRolesSQL returns a transaction that creates the roles of d that the server lacks. With update, existing roles that
 // nothing else uses become like those of d, too.
@@ -164,35 +166,35 @@ func (c component) syncRolesSQL(d *description, on serverRoles, update bool) str
 	var create, alter, grant strings.Builder
 	for _, r := range d.Roles {
 		is, exists := on.has[r.Name]
-		updated := exists && update && !r.Stub && (c.manages(r.Name) || !is.shared() && !isGuest(r.Name))
+		updated := exists && update && !r.Stub && (c.managesRoleLogin(r.Name) || !is.isUsedOutsideService() && !isGuest(r.Name))
 		if !exists {
 			create.WriteString(made(r.Name))
 		}
 		if updated {
-			create.WriteString(r.reset(is))
+			create.WriteString(r.resetExtraRightsSQL(is))
 		}
 		if !exists || updated {
-			alter.WriteString(r.define(!c.manages(r.Name)))
+			alter.WriteString(r.defineRoleSQL(!c.managesRoleLogin(r.Name)))
 		}
 		for _, m := range r.memberships() {
 			group, old := on.has[m.Group]
 			switch {
-			case is.super, group.super, slices.Contains(withheldGroups, m.Group):
-			case r.Name == c.ownerRole() && group.shared(): // the owner's views need the group, although here it may be another role with the same name
+			case is.super, group.super, slices.Contains(neverGrantedRoles, m.Group):
+			case r.Name == c.ownerRole() && group.isUsedOutsideService(): // the owner's views need the group, although here it may be another role with the same name
 				if m.Admin = false; !group.powerful {
-					grant.WriteString(m.grant(r.Name, on.major))
+					grant.WriteString(m.grantSQL(r.Name, on.major))
 				}
-			case exists && old && !updated && (!update || group.shared()):
+			case exists && old && !updated && (!update || group.isUsedOutsideService()):
 			default:
-				grant.WriteString(m.grant(r.Name, on.major))
+				grant.WriteString(m.grantSQL(r.Name, on.major))
 			}
 		}
 	}
-	return beginRoles + create.String() + alter.String() + grant.String() + "COMMIT;\n"
+	return beginRoleChangesSQL + create.String() + alter.String() + grant.String() + "COMMIT;\n"
 }
 
-// reset returns statements that take from an existing role what r does not have.
-func (r role) reset(is serverRole) string {
+// resetExtraRightsSQL returns statements that remove from an existing role whatever the snapshot's role r does not have.
+func (r role) resetExtraRightsSQL(is serverRole) string {
 	kept := []string{"''"}
 	for _, m := range r.Groups {
 		kept = append(kept, literal(m.Group))
@@ -206,8 +208,8 @@ SELECT format('REVOKE %%s FROM %%s CASCADE', roleid::regrole, member::regrole) F
 	return s
 }
 
-// define returns statements that give a role its attributes, settings and comment.
-func (r role) define(withLogin bool) string {
+// defineRoleSQL returns statements that give a role its attributes, settings and comment.
+func (r role) defineRoleSQL(withLogin bool) string {
 	flag := func(name string, on bool) string {
 		if on {
 			return " " + name
@@ -216,8 +218,8 @@ func (r role) define(withLogin bool) string {
 	}
 	who := "ROLE " + identifier(r.Name)
 	s := "ALTER " + who + flag("INHERIT", !r.Alone)
-	for _, a := range carriedAttributes {
-		s += flag(a, r.can(a))
+	for _, a := range restoredRoleAttributes {
+		s += flag(a, r.hasAttribute(a))
 	}
 	if n, err := strconv.Atoi(r.Limit); err == nil {
 		s += fmt.Sprintf(" CONNECTION LIMIT %d", n)
@@ -235,7 +237,7 @@ func (r role) define(withLogin bool) string {
 	return s
 }
 
-func (m membership) grant(to string, major int) string {
+func (m membership) grantSQL(to string, major int) string {
 	s := fmt.Sprintf("GRANT %s TO %s", identifier(m.Group), identifier(to))
 	switch {
 	case major >= membershipOptionsVersion:
@@ -246,11 +248,11 @@ func (m membership) grant(to string, major int) string {
 	return s + ";\n"
 }
 
-// localSettings returns statements that give shared roles their settings in this database alone.
-func (c component) localSettings(d *description, on serverRoles, database string) (statements string) {
+// perDatabaseRoleSettingsSQL returns statements that give shared roles their settings in this database alone.
+func (c component) perDatabaseRoleSettingsSQL(d *description, on serverRoles, database string) (statements string) {
 	for _, r := range d.Roles {
 		is := on.has[r.Name]
-		if !is.shared() || is.super || c.manages(r.Name) {
+		if !is.isUsedOutsideService() || is.super || c.managesRoleLogin(r.Name) {
 			continue
 		}
 		for _, s := range r.Settings {

@@ -43,25 +43,25 @@ func (s server) readConfig(ctx context.Context, version string) (serverConfig, e
 		return serverConfig{major: r.Text(0), bin: r.Text(1), initdb: []string{"--encoding=" + r.Text(2), "--lc-collate=" + r.Text(3), "--lc-ctype=" + r.Text(4)},
 			options: []string{"--shared_preload_libraries=" + r.Text(5), "--max_locks_per_transaction=" + r.Text(6)}}, nil
 	}
-	if major := majorIn(version); major != "" {
+	if major := parseMajorVersion(version); major != "" {
 		return serverConfig{major: major, initdb: []string{"--encoding=UTF8"}, options: []string{"--max_locks_per_transaction=256"}}, nil
 	}
 	return serverConfig{}, fmt.Errorf("%w: query the PostgreSQL server's version: %w", activate.ErrUntried, err)
 }
 
-func majorIn(text string) string {
+func parseMajorVersion(text string) string {
 	major, _, _ := strings.Cut(types.FindVersion(text), ".")
 	return major
 }
 
-// serverPrograms returns the first of dirs that has a server of the blueprint's version.
-func (b serverConfig) serverPrograms(ctx context.Context, scratch *dbserver.Scratch, dirs []string) (string, error) {
+// findServerProgramDir returns the first of dirs that contains a server of b's major version.
+func (b serverConfig) findServerProgramDir(ctx context.Context, scratch *dbserver.Scratch, dirs []string) (string, error) {
 	for _, dir := range slices.Concat([]string{b.bin}, dirs, filepath.SplitList(runner.Path)) {
 		program, err := runner.Find("postgres", dir)
 		if err != nil || filepath.Dir(program) != filepath.Clean(dir) {
 			continue
 		}
-		if said, err := runner.Output(ctx, scratch.Command(program, "--version")); err == nil && majorIn(said) == b.major {
+		if said, err := runner.Output(ctx, scratch.Command(program, "--version")); err == nil && parseMajorVersion(said) == b.major {
 			return dir, nil
 		}
 	}
@@ -92,7 +92,7 @@ func (m *Module) ServeScratch(ctx context.Context, in activate.Instance, version
 		return err
 	}
 	defer scratch.Close()
-	bin, err := like.serverPrograms(ctx, scratch, live.dirs)
+	bin, err := like.findServerProgramDir(ctx, scratch, live.dirs)
 	if err != nil {
 		return err
 	}

@@ -18,8 +18,8 @@ type dumpStatement struct {
 	bare string // text with quoted parts blanked out; "" for data rows and for pieces of a long statement
 }
 
-// find matches the bare text, and returns the real text of the submatches; nil if there is no match.
-func (s dumpStatement) find(re *regexp.Regexp) (found []string) {
+// findSubmatches matches the bare text, and returns the real text of the submatches; nil if there is no match.
+func (s dumpStatement) findSubmatches(re *regexp.Regexp) (found []string) {
 	at := re.FindStringSubmatchIndex(s.bare)
 	for i := 0; i < len(at); i += 2 {
 		found = append(found, s.text[max(at[i], 0):max(at[i+1], 0)])
@@ -27,18 +27,18 @@ func (s dumpStatement) find(re *regexp.Regexp) (found []string) {
 	return found
 }
 
-var copyStart = regexp.MustCompile(`(?m)^COPY .* FROM stdin;\s*\z`)
+var copyFromStdinPattern = regexp.MustCompile(`(?m)^COPY .* FROM stdin;\s*\z`)
 
-// rewrite copies a dump, and writes what change returns in the place of each statement. It is no security barrier:
+// rewriteDump copies a dump, and writes what change returns in the place of each statement. It is no security barrier:
 // a dump that pg_dump did not write can hide statements from it.
-func rewrite(w io.Writer, r io.Reader, change func(dumpStatement) string) error {
+func rewriteDump(w io.Writer, r io.Reader, change func(dumpStatement) string) error {
 	in, out := bufio.NewReaderSize(r, 1<<16), bufio.NewWriterSize(w, 1<<16)
 	for {
-		s, err := nextStatement(in, func(piece string) { _, _ = out.WriteString(change(dumpStatement{text: piece})) }) // out remembers the error
+		s, err := nextStatement(in, func(piece string) { _, _ = out.WriteString(change(dumpStatement{text: piece})) }) // out keeps the first write error, so it need not be checked here
 		_, failed := out.WriteString(change(s))
-		for rows, start := copyStart.MatchString(s.bare), true; rows && err == nil && failed == nil; {
+		for rows, start := copyFromStdinPattern.MatchString(s.bare), true; rows && err == nil && failed == nil; {
 			var row []byte
-			row, err = readPiece(in)
+			row, err = readLineChunk(in)
 			rows = !start || string(bytes.TrimRight(row, "\r\n")) != `\.`
 			start = bytes.HasSuffix(row, []byte("\n"))
 			_, failed = out.WriteString(change(dumpStatement{text: string(row)}))
@@ -52,8 +52,8 @@ func rewrite(w io.Writer, r io.Reader, change func(dumpStatement) string) error 
 	}
 }
 
-// readPiece reads a line, or as much of it as the buffer holds.
-func readPiece(in *bufio.Reader) ([]byte, error) {
+// readLineChunk reads a line, or as much of it as the buffer holds.
+func readLineChunk(in *bufio.Reader) ([]byte, error) {
 	line, err := in.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) {
 		err = nil
@@ -65,7 +65,7 @@ func readPiece(in *bufio.Reader) ([]byte, error) {
 func nextStatement(in *bufio.Reader, spill func(string)) (dumpStatement, error) {
 	var text, bare strings.Builder
 	for quote, long := "", false; ; {
-		line, err := readPiece(in)
+		line, err := readLineChunk(in)
 		var blanked string
 		blanked, quote = blank(string(line), quote)
 		code, _, _ := strings.Cut(blanked, "--")
@@ -87,13 +87,13 @@ func nextStatement(in *bufio.Reader, spill func(string)) (dumpStatement, error) 
 	}
 }
 
-// withRewrittenDump calls use with the output of rewrite. change is not called any more when it returns.
+// withRewrittenDump calls use with the output of rewriteDump. change is never called after withRewrittenDump has returned.
 func withRewrittenDump(dump io.Reader, change func(dumpStatement) string, use func(io.Reader) error) error {
 	r, w := io.Pipe()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		w.CloseWithError(rewrite(w, dump, change))
+		w.CloseWithError(rewriteDump(w, dump, change))
 	}()
 	err := use(r)
 	r.Close()
@@ -101,11 +101,11 @@ func withRewrittenDump(dump io.Reader, change func(dumpStatement) string, use fu
 	return err
 }
 
-var listedName = regexp.MustCompile(`"(?:[^"]|"")*"|[^,\s]+`)
+var listedNamePattern = regexp.MustCompile(`"(?:[^"]|"")*"|[^,\s]+`)
 
 // splitNames returns the names in a list that the server has quoted.
 func splitNames(list string) (names []string) {
-	for _, name := range listedName.FindAllString(list, -1) {
+	for _, name := range listedNamePattern.FindAllString(list, -1) {
 		names = append(names, unquote(name))
 	}
 	return names

@@ -126,8 +126,8 @@ func (b Beside) credential(proc string) (*syscall.Credential, error) {
 	return b.As.credential(), nil
 }
 
-// credentialFor returns the user for a command of a service that has no process. Nil means the agent's user.
-func (b Beside) credentialFor(c runner.Command) *syscall.Credential {
+// credentialWithoutProcess returns the user for a command of a service that has no process. Nil means the agent's user.
+func (b Beside) credentialWithoutProcess(c runner.Command) *syscall.Credential {
 	switch {
 	case b.As != nil:
 		return b.As.credential()

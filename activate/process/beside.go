@@ -67,7 +67,7 @@ func (b Beside) RunFor(ctx context.Context, c runner.Command) (code int, err err
 	}
 	dir = cmp.Or(b.Dir, dir)
 	sys := &syscall.SysProcAttr{Setsid: true, Setctty: b.Terminal != "", Pdeathsig: syscall.SIGKILL}
-	sys.Credential = b.credentialFor(c)
+	sys.Credential = b.credentialWithoutProcess(c)
 	return runInside(ctx, c, sys, func() (int, error) {
 		argv, err := resolve(dir, b.Argv, env)
 		if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-func bindsOf(in activate.Instance, c image.Config) (all []confine.Bind) {
+func bindMountsOf(in activate.Instance, c image.Config) (all []confine.Bind) {
 	if in.Spec.StateAt != "" {
 		all = append(all, confine.Bind{From: in.StateDir, At: in.Spec.StateAt})
 	}

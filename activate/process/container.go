@@ -30,7 +30,7 @@ import (
 
 func isContainer(in activate.Instance) bool { return in.Spec.Launch.Container.Enabled }
 
-func hasGateway(in activate.Instance) bool { return in.Spec.Launch.Container.HasGateway() }
+func usesNetworkGateway(in activate.Instance) bool { return in.Spec.Launch.Container.HasGateway() }
 
 // needsOpenPorts reports whether an instance is ready only once its ports are open. If other containers share its network, they may serve those
 // ports, and they start only after this instance is ready.
@@ -137,13 +137,13 @@ func prepareContainerFiles(in activate.Instance, files *rootfs.FS) (err error) {
 		err = cmp.Or(os.Mkdir(tmp, 0o700), os.Chmod(tmp, fs.ModeSticky|0o777))
 	}
 	for _, dir := range fileAndSecretDirs(in) {
-		err = errors.Join(err, shareOnlyThroughMount(dir))
+		err = errors.Join(err, makeReadableOnlyViaMount(dir))
 	}
 	return err
 }
 
-// shareOnlyThroughMount closes dir's parent to the node's users, and makes dir readable for anyone who reaches it through a mount.
-func shareOnlyThroughMount(dir string) error {
+// makeReadableOnlyViaMount closes dir's parent to the node's users, and makes dir readable for anyone who reaches it through a mount.
+func makeReadableOnlyViaMount(dir string) error {
 	if err := os.Chmod(filepath.Dir(dir), 0o700); err != nil {
 		return err
 	}
@@ -168,16 +168,16 @@ func shareOnlyThroughMount(dir string) error {
 // convertVolumeOwners changes the file owners in volumes that were last used with the other isolation (process or container).
 func convertVolumeOwners(in activate.Instance, c image.Config, files *rootfs.FS, user *keeper.User, binds []confine.Bind) error {
 	for _, b := range binds {
-		if !b.Volume || b.Shared { // see chownSharedVolume
+		if !b.Volume || b.Shared { // a shared volume's owners are set by chownSharedVolume
 			continue
 		}
-		heir, convert := *user, idForProcess
+		heir, convert := *user, diskIDForProcess
 		if isContainer(in) {
 			main, _, err := containerUser(in, c)
 			if err != nil {
 				return err
 			}
-			heir, convert = volumeOwner(files, b.At, main), idForContainer
+			heir, convert = volumeOwner(files, b.At, main), diskIDForContainer
 		}
 		err := statedir.Reown(b.From, func(o statedir.Owner) statedir.Owner {
 			return statedir.Owner{UID: convert(o.UID, int(heir.UID)), GID: convert(o.GID, int(heir.GID))}
@@ -200,12 +200,12 @@ func volumeOwner(files *rootfs.FS, volume string, main keeper.User) keeper.User 
 	return main
 }
 
-func isContainerID(id int) bool { return id/oci.IDs == oci.DiskBase/oci.IDs }
+func isContainerDiskID(id int) bool { return id/oci.IDs == oci.DiskBase/oci.IDs }
 
-// idForContainer maps a user or group id to the id that a container's volume stores on disk. Low ids are the image's own.
-func idForContainer(id, heir int) int {
+// diskIDForContainer maps a user or group id to the id that a container's volume stores on disk. Low ids are the image's own.
+func diskIDForContainer(id, heir int) int {
 	switch {
-	case isContainerID(id):
+	case isContainerDiskID(id):
 		return id
 	case id < oci.IDs:
 		return oci.DiskBase + id
@@ -213,10 +213,10 @@ func idForContainer(id, heir int) int {
 	return oci.DiskBase + heir
 }
 
-// idForProcess is the reverse of idForContainer. Only a process that runs as root keeps several distinct owners.
-func idForProcess(id, heir int) int {
+// diskIDForProcess is the reverse of diskIDForContainer. Only a process that runs as root keeps several distinct owners.
+func diskIDForProcess(id, heir int) int {
 	switch {
-	case !isContainerID(id):
+	case !isContainerDiskID(id):
 		return id
 	case heir == 0:
 		return id - oci.DiskBase

@@ -28,8 +28,8 @@ func TestContainerOwnersConvertOnce(t *testing.T) {
 		convert        func(id, heir int) int
 		id, heir, want int
 	}{
-		{idForContainer, 70000, 999, oci.DiskBase + 999}, {idForContainer, 0, 999, oci.DiskBase},
-		{idForProcess, oci.DiskBase + 999, 70000, 70000}, {idForProcess, oci.DiskBase + 999, 0, 999},
+		{diskIDForContainer, 70000, 999, oci.DiskBase + 999}, {diskIDForContainer, 0, 999, oci.DiskBase},
+		{diskIDForProcess, oci.DiskBase + 999, 70000, 70000}, {diskIDForProcess, oci.DiskBase + 999, 0, 999},
 	} {
 		if got := c.convert(c.id, c.heir); got != c.want || c.convert(got, c.heir) != got {
 			t.Errorf("%d for %d: %d, then %d", c.id, c.heir, got, c.convert(got, c.heir))

@@ -25,13 +25,13 @@ import (
 // the service's own permissions, and no program of an image is executed. The helper stays outside the service's cgroup, whose memory limit may be too
 // small for it.
 
-// copyArgument makes this program the helper. runner.Work would need argv[0], which nsenter cannot set.
-const copyArgument = "isonomia-copy-files"
+// copyHelperArgument makes this program the helper. runner.Work would need argv[0], which nsenter cannot set.
+const copyHelperArgument = "isonomia-copy-files"
 
 // The extra file descriptors that the copy helper inherits.
 const (
-	programFD = 3 + iota
-	rootFD
+	copyHelperProgramFD = 3 + iota
+	copyHelperRootFD
 )
 
 // Copy describes the service's side of an "isonomia cp" command.
@@ -54,7 +54,7 @@ type copyJob struct {
 // Copy packs files to Stdout, or unpacks them from Stdin, with the same view of the files as a command of Run (or of RunFor, if pid is 0). Stderr
 // gets a line for each warning, and a last one for the failure if the exit code is not 0.
 func (b Beside) Copy(ctx context.Context, pid int, shell runner.Command, c Copy) (code int, err error) {
-	job, err := b.copyJob(pid, shell, c)
+	job, err := b.newCopyJob(pid, shell, c)
 	if err != nil {
 		return 0, err
 	}
@@ -62,7 +62,7 @@ func (b Beside) Copy(ctx context.Context, pid int, shell runner.Command, c Copy)
 	if err != nil {
 		return 0, err
 	}
-	argv, open := []string{fmt.Sprint("/proc/self/fd/", programFD), copyArgument, string(text)}, []string{"/proc/self/exe"}
+	argv, open := []string{fmt.Sprint("/proc/self/fd/", copyHelperProgramFD), copyHelperArgument, string(text)}, []string{"/proc/self/exe"}
 	if job.Chroot {
 		open = append(open, filepath.Join(procDir(pid), "root"))
 	}
@@ -89,17 +89,17 @@ func (b Beside) Copy(ctx context.Context, pid int, shell runner.Command, c Copy)
 	return runInside(ctx, runner.Command{System: shell.System}, cmd.SysProcAttr, func() (int, error) { return runUntil(ctx, cmd) })
 }
 
-func (b Beside) copyJob(pid int, shell runner.Command, c Copy) (copyJob, error) {
+func (b Beside) newCopyJob(pid int, shell runner.Command, c Copy) (copyJob, error) {
 	if pid == 0 {
 		dir := cmp.Or(shell.Dir, "/")
-		return copyJob{Copy: c, Dir: dir, Home: dir, User: b.credentialFor(shell)}, nil
+		return copyJob{Copy: c, Dir: dir, Home: dir, User: b.credentialWithoutProcess(shell)}, nil
 	}
 	given, err := b.environment(procDir(pid))
 	if err != nil {
 		return copyJob{}, err
 	}
 	isRoot := os.Geteuid() == 0
-	job := copyJob{Copy: c, Dir: given.Dir, Home: cmp.Or(lookup(b.Env, "HOME"), lookup(given.Variables, "HOME"), "/"), Chroot: isRoot && !hasAgentsMounts(pid)}
+	job := copyJob{Copy: c, Dir: given.Dir, Home: cmp.Or(lookup(b.Env, "HOME"), lookup(given.Variables, "HOME"), "/"), Chroot: isRoot && !sharesMountsWithAgent(pid)}
 	container, contained := oci.BundleOf(pid)
 	switch job.contained = contained; {
 	case contained && b.As != nil:
@@ -114,9 +114,9 @@ func (b Beside) copyJob(pid int, shell runner.Command, c Copy) (copyJob, error) 
 	return job, err
 }
 
-// hasAgentsMounts reports whether a process sees the same files as the agent. It compares the lists of mounts, whose
+// sharesMountsWithAgent reports whether a process sees the same files as the agent. It compares the lists of mounts, whose
 // numbers differ between namespaces, because an agent under Docker may not open the root directory of another user's process.
-func hasAgentsMounts(pid int) bool {
+func sharesMountsWithAgent(pid int) bool {
 	theirs, err := os.ReadFile(filepath.Join(procDir(pid), "mountinfo"))
 	if err != nil {
 		return false
@@ -127,17 +127,17 @@ func hasAgentsMounts(pid int) bool {
 
 // Any binary that imports this package, including a test binary, can act as the copy helper.
 func init() {
-	if len(os.Args) != 3 || os.Args[1] != copyArgument {
+	if len(os.Args) != 3 || os.Args[1] != copyHelperArgument {
 		return
 	}
-	if err := copyFiles(os.Args[2]); err != nil {
+	if err := runCopyHelper(os.Args[2]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 	os.Exit(0)
 }
 
-func copyFiles(text string) error {
+func runCopyHelper(text string) error {
 	var job copyJob
 	if err := json.Unmarshal([]byte(text), &job); err != nil {
 		return err
@@ -153,13 +153,13 @@ func copyFiles(text string) error {
 }
 
 func (j copyJob) enterServiceRootAndUser() error {
-	syscall.Close(programFD)
+	syscall.Close(copyHelperProgramFD)
 	syscall.Umask(0o022)
 	if j.Chroot {
-		if err := syscall.Fchdir(rootFD); err != nil {
+		if err := syscall.Fchdir(copyHelperRootFD); err != nil {
 			return err
 		}
-		syscall.Close(rootFD)
+		syscall.Close(copyHelperRootFD)
 		if err := syscall.Chroot("."); err != nil {
 			return err
 		}

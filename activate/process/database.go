@@ -94,8 +94,8 @@ func readFileHead(dir, name string) string {
 // SessionWith returns a session for querying the database of the instance whose main process is pid.
 func SessionWith(in activate.Instance, server database.Server, pid int) database.Session {
 	s := database.Session{Server: server, Ports: slices.Collect(maps.Values(in.Spec.Launch.OwnPorts()))}
-	if hasGateway(in) { // the host network has the ports of other programs too
-		s.Ports = publicPorts(pid)
+	if usesNetworkGateway(in) { // the host network has the ports of other programs too
+		s.Ports = reachableTCPPorts(pid)
 	}
 	s.Console = func(ctx context.Context, c database.Command) (database.Result, error) {
 		return runInImage(ctx, in, pid, c)
@@ -151,7 +151,7 @@ func (m *Module) awaitDatabase(ctx context.Context, in activate.Instance, id str
 		switch i := slices.IndexFunc(attempts, func(s keeper.Status) bool { return s.ID == id && s.State == keeper.Running }); {
 		case i < 0:
 			return m.ended(ctx, in, id)
-		case acceptsClients(ctx, in, server, attempts[i].PID):
+		case databaseAcceptsClients(ctx, in, server, attempts[i].PID):
 			return nil
 		case attempts[i].Age > deadline && extraStartTime(ctx, attempts[i].Age, deadline) <= 0 && ctx.Err() == nil:
 			m.log.Warn("a database does not answer the readiness check, and is treated as ready anyway", "service", in.Service)
@@ -162,14 +162,14 @@ func (m *Module) awaitDatabase(ctx context.Context, in activate.Instance, id str
 	return context.Cause(ctx)
 }
 
-// acceptsClients reports whether the database is serving. It ignores the temporary server with which an entry point initializes a new database: that
+// databaseAcceptsClients reports whether the database is serving. It ignores the temporary server with which an entry point initializes a new database: that
 // server has no public port, and is not the main process.
-func acceptsClients(ctx context.Context, in activate.Instance, server database.Server, pid int) bool {
+func databaseAcceptsClients(ctx context.Context, in activate.Instance, server database.Server, pid int) bool {
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
 	listens := func() bool {
-		if hasGateway(in) {
-			return len(publicPorts(pid)) > 0
+		if usesNetworkGateway(in) {
+			return len(reachableTCPPorts(pid)) > 0
 		}
 		return probeAllPorts(in)(ctx, pid) == nil
 	}
@@ -188,8 +188,8 @@ func acceptsClients(ctx context.Context, in activate.Instance, server database.S
 	}
 }
 
-// publicPorts returns the TCP ports to which others can connect in the network of a container.
-func publicPorts(pid int) (ports []int) {
+// reachableTCPPorts returns the TCP ports to which others can connect in the network of a container.
+func reachableTCPPorts(pid int) (ports []int) {
 	for _, table := range []string{"tcp", "tcp6"} {
 		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", pid, table))
 		for line := range strings.Lines(string(text)) {

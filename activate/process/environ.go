@@ -66,7 +66,7 @@ func trustIngress(env map[string]string, in activate.Instance) {
 	if err != nil || !in.Spec.Published { // gunicorn refuses a name
 		return
 	}
-	if hasGateway(in) && (!host.Is4() || !host.IsGlobalUnicast()) {
+	if usesNetworkGateway(in) && (!host.Is4() || !host.IsGlobalUnicast()) {
 		host = routing.GatewayAddress
 	}
 	sources := []string{"127.0.0.1", "::1", host.String()}

@@ -42,7 +42,7 @@ func lockVolumes(in activate.Instance) (unlock func()) {
 	}
 }
 
-// CutOff returns the directories that keep the files which interrupted first starts have left in the instance's volumes.
+// CutOff returns the directories into which the files of the instance's volumes were moved after an interrupted first start.
 func CutOff(in activate.Instance) (dirs []string) {
 	for _, dir := range volumeStateDirs(in) {
 		dirs = append(dirs, firststart.SetAside(dir)...)
@@ -50,8 +50,8 @@ func CutOff(in activate.Instance) (dirs []string) {
 	return dirs
 }
 
-// eachNewVolume calls visit for each writable volume of the instance on which no program has become ready yet.
-func eachNewVolume(in activate.Instance, visit func(firststart.Volume, firststart.Note) error) error {
+// forEachUninitializedVolume calls visit for each writable volume of the instance on which no program has become ready yet.
+func forEachUninitializedVolume(in activate.Instance, visit func(firststart.Volume, firststart.Note) error) error {
 	if !in.Spec.Launch.Image {
 		return nil
 	}
@@ -75,15 +75,15 @@ func eachNewVolume(in activate.Instance, visit func(firststart.Volume, firststar
 	return nil
 }
 
-// beginFirstStart records a start in each new volume, after it has moved aside the files of earlier starts that died.
-func (m *Module) beginFirstStart(ctx context.Context, in activate.Instance, start string) error {
+// beginVolumeInitialization records a start in each new volume, after it has moved aside the files of earlier starts that died.
+func (m *Module) beginVolumeInitialization(ctx context.Context, in activate.Instance, start string) error {
 	if !in.Spec.Launch.Image {
 		return nil
 	}
 	if err := m.resetInterruptedVolumes(ctx, in); err != nil {
 		return err
 	}
-	return eachNewVolume(in, func(v firststart.Volume, n firststart.Note) error {
+	return forEachUninitializedVolume(in, func(v firststart.Volume, n firststart.Note) error {
 		if len(n.Starts) == 0 && n.Package == "" && volumes.HasFiles(v.Dir(), ".") {
 			return v.Forget() // the files were put there by hand
 		}
@@ -123,14 +123,14 @@ func (m *Module) resetInterruptedVolumes(ctx context.Context, in activate.Instan
 	return err
 }
 
-// endFirstStart marks the new volumes as initialized if the program is ready or has succeeded. It returns outcome, or its own error.
-func endFirstStart(in activate.Instance, outcome error) error {
+// endVolumeInitialization marks the new volumes as initialized if the program is ready or has succeeded. It returns outcome, or its own error.
+func endVolumeInitialization(in activate.Instance, outcome error) error {
 	exited := new(activate.ExitedError)
 	if outcome != nil && (!errors.As(outcome, &exited) || exited.Exit.Code != 0 || exited.Exit.Signal != 0) {
 		return outcome
 	}
 	defer lockVolumes(in)()
-	err := eachNewVolume(in, func(v firststart.Volume, n firststart.Note) error {
+	err := forEachUninitializedVolume(in, func(v firststart.Volume, n firststart.Note) error {
 		if in.Type == JobType && v.Own == "" && len(n.Starts) <= 1 {
 			if entries, err := os.ReadDir(v.Dir()); err == nil && len(entries) == 0 { // the job left the volume empty, so a later start will initialize it
 				n.Starts = nil
@@ -147,9 +147,9 @@ func endFirstStart(in activate.Instance, outcome error) error {
 
 // KeepNewVolumes makes the new volumes of an instance permanent although its program has not been ready. The agent calls it before
 // such a program gets clients, because a later start must find what those clients have written.
-func KeepNewVolumes(in activate.Instance) error { return endFirstStart(in, nil) }
+func KeepNewVolumes(in activate.Instance) error { return endVolumeInitialization(in, nil) }
 
-// refuseFirstStart fails if a volume is still new. It guards starts that bypass the agent, because only the agent can confirm a first start.
-func refuseFirstStart(in activate.Instance) error {
-	return eachNewVolume(in, func(firststart.Volume, firststart.Note) error { return errors.New("it is new") })
+// checkVolumesInitialized fails if a volume is still new. It guards starts that bypass the agent, because only the agent can confirm a first start.
+func checkVolumesInitialized(in activate.Instance) error {
+	return forEachUninitializedVolume(in, func(firststart.Volume, firststart.Note) error { return errors.New("it is new") })
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/rights"
 )
 
-// OwnerOfNewPath returns who must own a new directory of the node, so that a container can write to it at a mount.
+// OwnerOfNewPath returns the owner that a newly created host directory needs, so that the container which mounts it can write to it.
 func OwnerOfNewPath(in activate.Instance, m rights.Mount) (hostpath.Owner, error) {
 	service := hostpath.IDs{UID: in.Spec.UID, GID: in.Spec.GID} // the node knows the container's main user by these ids
 	if !slices.Contains(rights.NodeOwners(in.Spec.Launch), m.From) {

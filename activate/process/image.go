@@ -121,7 +121,7 @@ func find(in activate.Instance, argv, env []string) ([]string, error) {
 		return resolveIn(in, argv, env)
 	}
 	if in.Spec.Launch.Nix {
-		return resolveInClosures(in, argv, env)
+		return resolveCommandInNixClosures(in, argv, env)
 	}
 	return resolveFilled(in, argv, env)
 }
@@ -175,7 +175,7 @@ func rootOf(in activate.Instance, c image.Config) *confine.Root {
 	if len(in.Secrets) > 0 {
 		r.Keep = []string{in.SecretsDir}
 	}
-	r.Binds = bindsOf(in, c)
+	r.Binds = bindMountsOf(in, c)
 	for _, m := range rights.Mounts(in.Spec.Launch) {
 		r.Binds = append(r.Binds, confine.Bind{From: hostpath.Resolve(m.From), At: m.At, ReadOnly: m.ReadOnly, NoLinks: true, NodeOwners: slices.Contains(rights.NodeOwners(in.Spec.Launch), m.From)})
 	}
@@ -228,7 +228,7 @@ func furnish(in activate.Instance, user *keeper.User) error {
 	if err := prepareMountSources(in); err != nil {
 		return err
 	}
-	if err := prepareLayer(in, c, files); err != nil {
+	if err := prepareWritableLayer(in, c, files); err != nil {
 		return err
 	}
 	return convertVolumeOwners(in, c, files, user, rootOf(in, c).Binds)

@@ -29,7 +29,7 @@ func checkOnceListening(in activate.Instance, check probe) probe {
 		return check
 	}
 	listens := probeAllPorts(in)
-	if len(in.Spec.Ports) == 0 && hasGateway(in) {
+	if len(in.Spec.Ports) == 0 && usesNetworkGateway(in) {
 		if c, _ := readImage(in.Package); len(c.Ports) > 0 && len(c.Volumes) > 0 {
 			listens = probeAnyListener
 		}
@@ -50,7 +50,7 @@ type notListeningError struct{ error }
 
 // probeAnyListener succeeds if others can connect to some port in the network of a container.
 func probeAnyListener(_ context.Context, pid int) error {
-	if len(publicPorts(pid)) > 0 {
+	if len(reachableTCPPorts(pid)) > 0 {
 		return nil
 	}
 	return errors.New("the program listens on no port")

@@ -134,7 +134,7 @@ func (j *Job) await(ctx context.Context, in activate.Instance, st keeper.Status)
 	case last.Exit == nil || last.Exit.Code != 0 || last.Exit.Signal != 0:
 		return j.programs.ended(ctx, in, st.ID)
 	}
-	if err := endFirstStart(in, nil); err != nil {
+	if err := endVolumeInitialization(in, nil); err != nil {
 		return err
 	}
 	if err := j.write(in, true); err != nil {

@@ -18,8 +18,8 @@ import (
 // A container's writable layer may outlast its starts, and is then full of links that the container has chosen. So the agent
 // never opens a path in it. activate/internal/oci/DESIGN.md describes the layers.
 
-// layerUserFile is a file in LayerDir with the id of the instance that last used the writable layer.
-const layerUserFile = "instance"
+// layerLastInstanceFile is a file in LayerDir with the id of the instance that last used the writable layer.
+const layerLastInstanceFile = "instance"
 
 // generatedFilesLayerDir returns the directory for the files that cover those of the image. It is made anew for each start. For a container
 // it is a lower layer, and for a process the writable layer itself.
@@ -30,13 +30,13 @@ func generatedFilesLayerDir(in activate.Instance) string {
 	return filepath.Join(workOf(in), "upper")
 }
 
-// waitForLayer waits until no other instance uses the layer, because two overlays on one upper directory would damage it. The cluster normally stops
+// awaitWritableLayerFree waits until no other instance uses the layer, because two overlays on one upper directory would damage it. The cluster normally stops
 // the earlier instance first, but not a process that State has forgotten.
-func (m *Module) waitForLayer(ctx context.Context, in activate.Instance) error {
+func (m *Module) awaitWritableLayerFree(ctx context.Context, in activate.Instance) error {
 	if in.LayerDir == "" {
 		return nil
 	}
-	last, _ := os.ReadFile(filepath.Join(in.LayerDir, layerUserFile)) // a new layer has no such file
+	last, _ := os.ReadFile(filepath.Join(in.LayerDir, layerLastInstanceFile)) // a new layer has no such file
 	if len(last) == 0 || string(last) == in.ID {
 		return nil
 	}
@@ -61,8 +61,8 @@ func (m *Module) waitForLayer(ctx context.Context, in activate.Instance) error {
 	return nil
 }
 
-// prepareLayer adds /.dockerenv, and creates the persistent writable layer and the copies of writable files unless they exist.
-func prepareLayer(in activate.Instance, c image.Config, files *rootfs.FS) error {
+// prepareWritableLayer adds /.dockerenv, and creates the persistent writable layer and the copies of writable files unless they exist.
+func prepareWritableLayer(in activate.Instance, c image.Config, files *rootfs.FS) error {
 	if in.Spec.Launch.Container.Layer == "" {
 		return nil
 	}
@@ -81,7 +81,7 @@ func prepareLayer(in activate.Instance, c image.Config, files *rootfs.FS) error 
 // the layer must not tell the entry point that the volume has been initialised.
 func makePersistentLayer(in activate.Instance) error {
 	hasNewVolume := false
-	err := eachNewVolume(in, func(firststart.Volume, firststart.Note) error {
+	err := forEachUninitializedVolume(in, func(firststart.Volume, firststart.Note) error {
 		hasNewVolume = true
 		return nil
 	})
@@ -91,5 +91,5 @@ func makePersistentLayer(in activate.Instance) error {
 	if err != nil {
 		return err
 	}
-	return cmp.Or(oci.MakeLayer(in.LayerDir), os.WriteFile(filepath.Join(in.LayerDir, layerUserFile), []byte(in.ID), 0o600))
+	return cmp.Or(oci.MakeLayer(in.LayerDir), os.WriteFile(filepath.Join(in.LayerDir, layerLastInstanceFile), []byte(in.ID), 0o600))
 }

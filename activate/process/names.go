@@ -12,9 +12,9 @@ import (
 
 const nscdSocket = "/var/run/nscd/socket"
 
-// hostsFileSystem returns the system whose service names go into the instance's /etc/hosts, or "" if it uses the machine's file. An own file needs a
+// systemForHostsFile returns the system whose service names go into the instance's /etc/hosts, or "" if it uses the machine's file. An own file needs a
 // mount namespace, which is not created just for that if the program may change the machine's mounts or hosts file.
-func hostsFileSystem(in activate.Instance, id identity) string {
+func systemForHostsFile(in activate.Instance, id identity) string {
 	l := in.Spec.Launch
 	switch {
 	case id.user == nil:
@@ -30,7 +30,7 @@ func hostsFileSystem(in activate.Instance, id identity) string {
 // bypassNSCD keeps glibc from asking nscd for hosts, which would answer from the machine's file. glibc does not ask while
 // LOCALDOMAIN is set. Hiding the socket would also take away the users that only nscd knows.
 func bypassNSCD(env map[string]string, in activate.Instance, id identity) {
-	if in.Spec.Launch.Image || hostsFileSystem(in, id) == "" {
+	if in.Spec.Launch.Image || systemForHostsFile(in, id) == "" {
 		return
 	}
 	if _, err := os.Stat(nscdSocket); err == nil {

@@ -22,7 +22,7 @@ func containerPortNumbers(s activate.Spec) string {
 // probeInInstanceNetwork returns a probe that calls f where the instance listens, with the host and the ports that it has there.
 func probeInInstanceNetwork(in activate.Instance, f func(context.Context, activate.Spec) error) probe {
 	s := in.Spec
-	if !hasGateway(in) {
+	if !usesNetworkGateway(in) {
 		return func(ctx context.Context, _ int) error { return f(ctx, s) }
 	}
 	s.Host, s.Ports = routing.ContainerAddress.String(), s.Launch.OwnPorts()

@@ -32,8 +32,8 @@ func hostPathInClosure(in activate.Instance, path string) string {
 	return path
 }
 
-// resolveInClosures is resolveFilled for an instance whose command or PATH may name store paths.
-func resolveInClosures(in activate.Instance, argv, env []string) ([]string, error) {
+// resolveCommandInNixClosures is resolveFilled for an instance whose command or PATH may name store paths.
+func resolveCommandInNixClosures(in activate.Instance, argv, env []string) ([]string, error) {
 	dirs := filepath.SplitList(lookup(env, "PATH"))
 	for i, dir := range dirs {
 		dirs[i] = hostPathInClosure(in, dir)

@@ -40,7 +40,7 @@ func (o OneOffs) Start(ctx context.Context, in activate.Instance) (out OneOff, e
 	if in, err = o.programs.onItsPorts(ctx, in); err != nil {
 		return out, err
 	}
-	in = withoutClients(in)
+	in = withoutClientEndpoints(in)
 	spec, err := o.programs.spec(in)
 	if err != nil {
 		return out, err
@@ -56,7 +56,7 @@ func (o OneOffs) Start(ctx context.Context, in activate.Instance) (out OneOff, e
 		out.Entrypoint = c.Entrypoint
 	}
 	defer lockVolumes(in)()
-	if err := refuseFirstStart(in); err != nil {
+	if err := checkVolumesInitialized(in); err != nil {
 		return out, fmt.Errorf("%s must have started at least once before a one-off command can run, because the first start initializes the service's volumes: %w", in.Service, err)
 	}
 	if err := makeDirs(in, spec.User); err != nil {
@@ -74,8 +74,8 @@ func (o OneOffs) Start(ctx context.Context, in activate.Instance) (out OneOff, e
 	return out, err
 }
 
-// withoutClients removes the sockets, ports and host name, so that no client reaches a one-off instance.
-func withoutClients(in activate.Instance) activate.Instance {
+// withoutClientEndpoints removes the sockets, ports and host name, so that no client reaches a one-off instance.
+func withoutClientEndpoints(in activate.Instance) activate.Instance {
 	s, l := &in.Spec, &in.Spec.Launch
 	s.Sockets, s.Closed, s.Watchdog = nil, nil, 0
 	l.Sockets, l.Datagrams, l.Accept, l.Supervision.NotifyAccess = "", "", "", state.NotifyNone
@@ -89,12 +89,12 @@ func withoutClients(in activate.Instance) activate.Instance {
 }
 
 const (
-	sleepBinaryPath = "/.isonomia-idle" // where this binary is mounted in an image that has no sleep program
-	idleSeconds     = math.MaxInt32
+	sleepBinaryPath    = "/.isonomia-idle" // where this binary is mounted in an image that has no sleep program
+	oneOffSleepSeconds = math.MaxInt32
 )
 
 func replaceCommandWithSleep(in activate.Instance, spec *keeper.Spec) (err error) {
-	sleep := []string{"sleep", strconv.Itoa(idleSeconds)}
+	sleep := []string{"sleep", strconv.Itoa(oneOffSleepSeconds)}
 	if spec.Argv, err = find(in, sleep, []string{"PATH=" + defaultPath}); err == nil || spec.Root == nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func replaceCommandWithSleep(in activate.Instance, spec *keeper.Spec) (err error
 
 func init() {
 	if len(os.Args) == 1 && os.Args[0] == sleepBinaryPath {
-		time.Sleep(idleSeconds * time.Second)
+		time.Sleep(oneOffSleepSeconds * time.Second)
 		os.Exit(0)
 	}
 }

@@ -66,7 +66,7 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 	if err = m.await(ctx, in, ready, st); err == nil {
 		err = m.awaitDatabase(ctx, in, st.ID)
 	}
-	return endFirstStart(in, err)
+	return endVolumeInitialization(in, err)
 }
 
 // Arm has the keeper start the instance as soon as a client connects, with or without an agent.
@@ -84,11 +84,11 @@ func (m *Module) Arm(ctx context.Context, in activate.Instance) error {
 		err = m.end(ctx, in, slices.DeleteFunc(ended, func(s keeper.Status) bool { return s.State != keeper.Exited }))
 	}
 	if err == nil {
-		err = m.waitForLayer(ctx, in)
+		err = m.awaitWritableLayerFree(ctx, in)
 	}
 	defer lockVolumes(in)()
 	if err == nil {
-		err = refuseFirstStart(in)
+		err = checkVolumesInitialized(in)
 	}
 	if err == nil {
 		err = makeDirs(in, spec.User)
@@ -114,7 +114,7 @@ func (m *Module) asArmed(ctx context.Context, in activate.Instance) (activate.In
 
 // launch makes the directories, which empties TMPDIR, and has the keeper start spec.
 func (m *Module) launch(ctx context.Context, in activate.Instance, spec keeper.Spec, armed bool) (keeper.Status, error) {
-	if err := m.waitForLayer(ctx, in); err != nil {
+	if err := m.awaitWritableLayerFree(ctx, in); err != nil {
 		return keeper.Status{}, err
 	}
 	select {
@@ -127,7 +127,7 @@ func (m *Module) launch(ctx context.Context, in activate.Instance, spec keeper.S
 		return keeper.Status{}, err
 	}
 	defer lockVolumes(in)()
-	if err := m.beginFirstStart(ctx, in, spec.ID); err != nil {
+	if err := m.beginVolumeInitialization(ctx, in, spec.ID); err != nil {
 		return keeper.Status{}, err
 	}
 	if !armed { // Arm has made them, and they may be in use by now

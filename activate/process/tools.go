@@ -38,7 +38,7 @@ func OpenImage(in activate.Instance) (*Image, error) {
 	return &Image{server, filled, files}, err
 }
 
-// Env returns the variables of the image and the model.
+// Env returns the environment variables that the image and the service's definition set.
 func (m *Image) Env() map[string]string { return maps.Clone(m.in.Spec.Env) }
 
 // Find returns the path of a program in the image.
@@ -56,8 +56,8 @@ func (m *Image) HasDir(name string) bool {
 	return err == nil && info.IsDir()
 }
 
-// toolsDir is covered by a file system in memory, which only the tool's thread sees. So a tool leaves nothing behind.
-const toolsDir = "/etc"
+// toolTmpfsDir is covered by a tmpfs that only the thread running the image's helper program sees, so the program leaves no files behind.
+const toolTmpfsDir = "/etc"
 
 // Enter returns a runner.Command.Enter function that runs a program of the image. The program sees the service's mounts and the given binds, and no
 // other files of the machine. A bind whose source is missing is left out.
@@ -69,7 +69,7 @@ func (m *Image) Enter(binds ...confine.Bind) func() error {
 		}
 		user := confine.User{UID: id.user.UID, GID: id.user.GID}
 		owner := confine.AsRoot(user)
-		if err := confine.CoverWithMemory(toolsDir); err != nil {
+		if err := confine.CoverWithMemory(toolTmpfsDir); err != nil {
 			return err
 		}
 		root, err := m.prepareToolRoot(id.user)
@@ -88,7 +88,7 @@ func (m *Image) Enter(binds ...confine.Bind) func() error {
 
 func (m *Image) prepareToolRoot(user *keeper.User) (*confine.Root, error) {
 	in := m.in
-	in.RunDir, in.LogDir, in.StateDir, in.Spec.StateAt = toolsDir+"/run", toolsDir+"/log", toolsDir+"/state", m.DataDir
+	in.RunDir, in.LogDir, in.StateDir, in.Spec.StateAt = toolTmpfsDir+"/run", toolTmpfsDir+"/log", toolTmpfsDir+"/state", m.DataDir
 	in.Secrets, in.SecretsDir = nil, ""
 	mounts := in.Spec.Launch.Binds.List()
 	for i := range mounts {

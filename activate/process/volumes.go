@@ -68,7 +68,7 @@ func makeVolume(in activate.Instance, files *rootfs.FS, v volume, user *keeper.U
 	if _, err := os.Lstat(v.dir()); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	beside := v.stored.In.Notes() // on the volume's file system, and closed to services
+	beside := v.stored.In.Notes() // this temporary directory is on the volume's file system, and services cannot enter it
 	defer os.Remove(beside)       // succeeds only if the directory is empty
 	fresh, shift := filepath.Join(beside, "seed"), uint32(0)
 	if isContainer(in) {
@@ -147,19 +147,19 @@ func chownSharedVolume(in activate.Instance, c image.Config, files *rootfs.FS, v
 	top, _ := statedir.OwnerAt(v.dir()) // Reown reports the same error
 	if awaitsWriter := note != nil || top != nil && top.UID == volumes.Unowned; err == nil && (!v.ReadOnly || !awaitsWriter) {
 		err = statedir.Reown(v.dir(), func(o statedir.Owner) statedir.Owner {
-			if !isContainer(in) && user.UID != 0 && !isContainerID(o.UID) {
+			if !isContainer(in) && user.UID != 0 && !isContainerDiskID(o.UID) {
 				o = statedir.Owner{} // a non-root process outside a container can see only one owner
 			}
-			return statedir.Owner{UID: idForContainer(o.UID, int(heir.UID)), GID: idForContainer(o.GID, int(heir.GID))}
+			return statedir.Owner{UID: diskIDForContainer(o.UID, int(heir.UID)), GID: diskIDForContainer(o.GID, int(heir.GID))}
 		})
 	}
 	if err != nil || v.Subpath == "" {
 		return err
 	}
-	return makeSubpath(v, heir)
+	return makeVolumeSubpath(v, heir)
 }
 
-func makeSubpath(v volume, heir keeper.User) error {
+func makeVolumeSubpath(v volume, heir keeper.User) error {
 	root, err := os.OpenRoot(v.dir())
 	if err != nil {
 		return err

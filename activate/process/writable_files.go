@@ -48,7 +48,7 @@ func copyWritableFiles(in activate.Instance, c image.Config, files *rootfs.FS) e
 		}
 		main, _, err := containerUser(in, c)
 		if err == nil {
-			err = makeCopy(in, m, volumeOwner(files, m.At, main))
+			err = makeWritableFileCopy(in, m, volumeOwner(files, m.At, main))
 		}
 		if err != nil {
 			return fmt.Errorf("copy the file for the mount %s: %w", m.At, err)
@@ -57,8 +57,8 @@ func copyWritableFiles(in activate.Instance, c image.Config, files *rootfs.FS) e
 	return nil
 }
 
-// makeCopy copies a package's file with its modification time, from which ChangedFiles can tell that the copy is unchanged.
-func makeCopy(in activate.Instance, m state.Bind, owner keeper.User) error {
+// makeWritableFileCopy copies a package's file with its modification time, from which ChangedFiles can tell that the copy is unchanged.
+func makeWritableFileCopy(in activate.Instance, m state.Bind, owner keeper.User) error {
 	source, err := os.OpenInRoot(in.Uses[m.Package], m.Subpath)
 	if err != nil {
 		return err

@@ -44,7 +44,7 @@ func appends(ctx context.Context, in activate.Instance, server string) error {
 	if err != nil {
 		return err
 	}
-	said, err := version(ctx, in.Settings, owner.User())
+	said, err := serverVersion(ctx, in.Settings, owner.User())
 	if err != nil {
 		return err
 	}
@@ -182,7 +182,7 @@ func gather(ctx context.Context, in activate.Instance) error {
 // convert makes the RDB file of log, unless that is nil, and removes all append-only files.
 func (s scratchServer) convert(ctx context.Context, log *appendLog) error {
 	if log != nil {
-		if _, err := s.load(ctx, log.resume()+"auto-aof-rewrite-percentage 0\n", func(c *conn) error { return c.saved(ctx, "SAVE", true) }); err != nil {
+		if _, err := s.loadDataset(ctx, log.resume()+"auto-aof-rewrite-percentage 0\n", func(c *conn) error { return c.saved(ctx, "SAVE", true) }); err != nil {
 			return fmt.Errorf("save the append-only file of %q: %w", s.in.Service, err)
 		}
 	}

@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	maxIncludes         = 256     // included files; a file counts each time it is included
+	maxIncludes         = 256     // the most included files; a file counts each time it is included
 	maxTotalConfigBytes = 4 << 20 // total size of all configuration files
 )
 
-type directive struct {
+type configDirective struct {
 	name string // in lower case
 	args []string
 	text string // the line as written, with its line ending
@@ -29,7 +29,7 @@ type directive struct {
 	line int
 }
 
-func (d directive) fileAndLine() string { return fmt.Sprintf("%s:%d", d.file, d.line) }
+func (d configDirective) fileAndLine() string { return fmt.Sprintf("%s:%d", d.file, d.line) }
 
 var (
 	wordPattern   = regexp.MustCompile(`([^\s"']*)(?:"((?:\\.|[^"\\])*)"|'((?:\\'|[^'])*)')|(\S+)`)
@@ -37,7 +37,7 @@ var (
 )
 
 // parseConfig splits lines into words as the server does. A malformed line is left for the server to refuse.
-func parseConfig(file, text string) (all []directive) {
+func parseConfig(file, text string) (all []configDirective) {
 	for i, line := range strings.Split(strings.TrimPrefix(text, "\ufeff"), "\n") {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
@@ -46,7 +46,7 @@ func parseConfig(file, text string) (all []directive) {
 		for _, m := range wordPattern.FindAllStringSubmatch(line, -1) {
 			words = append(words, m[1]+escapePattern.ReplaceAllStringFunc(m[2], unescape)+strings.ReplaceAll(m[3], `\'`, `'`)+m[4])
 		}
-		all = append(all, directive{strings.ToLower(words[0]), words[1:], line + "\n", file, i + 1})
+		all = append(all, configDirective{strings.ToLower(words[0]), words[1:], line + "\n", file, i + 1})
 	}
 	return all
 }
@@ -60,12 +60,12 @@ func unescape(sequence string) string {
 
 // readPackageConfig returns the package's configuration, with each include replaced by the files that it names. A *.conf
 // file that another one includes counts only there.
-func readPackageConfig(in activate.Instance) (all []directive, err error) {
+func readPackageConfig(in activate.Instance) (all []configDirective, err error) {
 	files, err := registry.PackageFiles(in, ".conf", maxConfig)
 	if err != nil {
 		return nil, err
 	}
-	r, byFile := configReader{in: in}, map[string][]directive{}
+	r, byFile := configReader{in: in}, map[string][]configDirective{}
 	for _, path := range files {
 		if byFile[path], err = r.read(path); err != nil {
 			return nil, fmt.Errorf("redis %q: %w", in.Service, err)
@@ -85,7 +85,7 @@ type configReader struct {
 	bytes    int
 }
 
-func (r *configReader) read(path string) (all []directive, err error) {
+func (r *configReader) read(path string) (all []configDirective, err error) {
 	text, err := readConfigFile(r.in, path)
 	if err != nil {
 		return nil, fmt.Errorf("read its configuration %q: %w", path, err)
@@ -139,7 +139,7 @@ func readConfigFile(in activate.Instance, path string) (string, error) {
 	switch {
 	case err != nil:
 		return "", err
-	case os.Geteuid() == 0 && !in.Spec.MayBeRoot && !strings.HasPrefix(opened, statedir.RealPath(in.Package)+"/") && (fi.Mode()&0o004 == 0 || !isWorldTraversable(opened)):
+	case os.Geteuid() == 0 && !in.Spec.MayBeRoot && !strings.HasPrefix(opened, statedir.RealPath(in.Package)+"/") && (fi.Mode()&0o004 == 0 || !canAllUsersTraverse(opened)):
 		return "", errors.New("the file is not in the package, and is not readable by all users: put the file into the package")
 	case fi.Size() > maxConfig:
 		return "", fmt.Errorf("the file has more than %d bytes", maxConfig)
@@ -148,10 +148,10 @@ func readConfigFile(in activate.Instance, path string) (string, error) {
 	return string(b), err
 }
 
-func isWorldTraversable(path string) bool {
+func canAllUsersTraverse(path string) bool {
 	dir := filepath.Dir(path)
 	fi, err := os.Lstat(dir)
-	return err == nil && fi.IsDir() && fi.Mode()&0o001 != 0 && (dir == path || isWorldTraversable(dir))
+	return err == nil && fi.IsDir() && fi.Mode()&0o001 != 0 && (dir == path || canAllUsersTraverse(dir))
 }
 
 func fdPath(f *os.File) string { return fmt.Sprintf("/proc/self/fd/%d", f.Fd()) }

@@ -131,7 +131,7 @@ func TestLoadAsksAServer(t *testing.T) {
 	r.start(t)
 	r.expect(t, "APPEND k er\nGET k\nDBSIZE", "5 newer 1")
 	p, err := r.Dump(t.Context(), r.in, t.TempDir(), false)
-	server, versionErr := version(t.Context(), r.in.Settings, nil)
+	server, versionErr := serverVersion(t.Context(), r.in.Settings, nil)
 	must(t, err, versionErr)
 	if files := statetest.Tree(t, p.Dir); server == "" || p.Server != server || len(files) != 2 || files["nodes.conf"] == "" {
 		t.Errorf("%s dumped %+v with %v", server, p, files)

@@ -23,11 +23,11 @@ type rdbHeader struct {
 
 // The parts of an RDB file's beginning.
 const (
-	magicSize  = 9 // REDIS0010 or VALKEY080
-	opFunction = 0xf5
-	opField    = 0xfa
-	opKeyCount = 0xfb
-	opDatabase = 0xfe
+	rdbMagicSize      = 9 // the length of the magic string, such as REDIS0010 or VALKEY080
+	rdbOpcodeFunction = 0xf5
+	rdbOpcodeAuxField = 0xfa
+	rdbOpcodeKeyCount = 0xfb
+	opDatabase        = 0xfe
 
 	maxHeaderBytes = 1 << 20
 )
@@ -45,18 +45,18 @@ func readHeaderInDir(dir string) rdbHeader {
 // readHeader parses an RDB header, and stops at the first unknown opcode.
 func readHeader(from io.Reader) (h rdbHeader) {
 	r := &rdbReader{in: bufio.NewReader(io.LimitReader(from, maxHeaderBytes))}
-	r.readBytes(magicSize)
+	r.readBytes(rdbMagicSize)
 	for !r.failed {
 		switch r.readBytes(1)[0] {
-		case opField:
+		case rdbOpcodeAuxField:
 			if name, value := r.readString(), r.readString(); !r.failed {
-				h.set(name, value)
+				h.setAuxField(name, value)
 			}
-		case opFunction:
+		case rdbOpcodeFunction:
 			r.readString()
 		case opDatabase:
 			r.readLength(r.readBytes(1)[0])
-		case opKeyCount:
+		case rdbOpcodeKeyCount:
 			h.keys = int64(r.readLength(r.readBytes(1)[0]))
 			return h
 		default:
@@ -66,7 +66,7 @@ func readHeader(from io.Reader) (h rdbHeader) {
 	return h
 }
 
-func (h *rdbHeader) set(name, value string) {
+func (h *rdbHeader) setAuxField(name, value string) {
 	n, _ := strconv.ParseInt(value, 10, 64)
 	switch name {
 	case "redis-ver", "valkey-ver":

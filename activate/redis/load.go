@@ -83,7 +83,7 @@ func (s scratchServer) verifyDataset(ctx context.Context) error {
 		}
 		conf = "aclfile " + scratchUsers + "\n"
 	}
-	log, err := s.load(ctx, conf, nil)
+	log, err := s.loadDataset(ctx, conf, nil)
 	if err != nil && h.server != "" && !errors.Is(err, activate.ErrUntried) {
 		return fmt.Errorf("%w (the dataset was written by %s; the setting redisPrograms chooses the server)", err, h.server)
 	}
@@ -93,14 +93,14 @@ func (s scratchServer) verifyDataset(ctx context.Context) error {
 	return err
 }
 
-var countPattern = regexp.MustCompile(`\d+`)
+var numberPattern = regexp.MustCompile(`\d+`)
 
 // loadedKeysFromLog returns how many keys a server has loaded, or dropped as expired. INFO does not count the hashes whose fields have
 // all expired, and the log does.
 func loadedKeysFromLog(log string) (keys int64, told bool) {
 	_, rest, told := strings.Cut(log, "Done loading RDB")
 	line, _, _ := strings.Cut(rest, "\n")
-	for _, count := range countPattern.FindAllString(line, -1) {
+	for _, count := range numberPattern.FindAllString(line, -1) {
 		n, _ := strconv.ParseInt(count, 10, 64)
 		keys += n
 	}

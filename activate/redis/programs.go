@@ -31,9 +31,9 @@ func findProgram(program string, settings map[string]string) (string, error) {
 	return redis, nil
 }
 
-// version returns the server's product and version, as "valkey 9.0.3"; "" if it does not tell them. The model chooses the
+// serverVersion returns the server's product and version, as "valkey 9.0.3"; "" if it does not tell them. The model chooses the
 // program, so it runs as user.
-func version(ctx context.Context, settings map[string]string, user *runner.User) (string, error) {
+func serverVersion(ctx context.Context, settings map[string]string, user *runner.User) (string, error) {
 	server, err := findProgram(serverProgramSuffix, settings)
 	if err != nil {
 		return "", err

@@ -46,7 +46,7 @@ func check(r io.Reader, size int64) (uint64, error) {
 		return 0, errors.New("the file is too short to be an RDB file")
 	}
 	in := bufio.NewReaderSize(r, 1<<16)
-	if magic, err := in.Peek(magicSize); err != nil || !strings.HasPrefix(string(magic), "REDIS") && !strings.HasPrefix(string(magic), "VALKEY") {
+	if magic, err := in.Peek(rdbMagicSize); err != nil || !strings.HasPrefix(string(magic), "REDIS") && !strings.HasPrefix(string(magic), "VALKEY") {
 		return 0, errors.New("the file does not begin with an RDB header")
 	}
 	var crc uint64

@@ -467,7 +467,7 @@ func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, fin
 		return p, err
 	}
 	if p.Left, p.Server = left, readHeaderInDir(dir).server; p.Server == "" { // no server has saved it yet
-		p.Server, _ = version(ctx, in.Settings, runner.Nobody()) // a stopped state needs no program
+		p.Server, _ = serverVersion(ctx, in.Settings, runner.Nobody()) // a stopped state needs no program
 	}
 	return p, nil
 }

@@ -26,7 +26,7 @@ const (
 	maxQuotedErrorLines = 3        // lines of the server's log that an error quotes
 )
 
-// datasetLoadingDirectives matches the directives that decide whether and how a server reads a dataset. Modules' have a dot.
+// datasetLoadingDirectives matches the directives that affect how a server loads a dataset. Those of Redis modules contain a dot.
 var datasetLoadingDirectives = regexp.MustCompile(`^(databases|loadmodule|rename-command|aof-load-.*|rdb-version-check|proto-max-bulk-len|sanitize-dump-payload|` +
 	`ignore-warnings|(hash|list|set|zset|stream|hll)-.*|.*\..*)$`)
 
@@ -37,9 +37,9 @@ type scratchServer struct {
 	dir string
 }
 
-// load has a server read the files that conf names, calls use, and returns the server's log. The error is
+// loadDataset has a server read the files that conf names, calls use, and returns the server's log. The error is
 // activate.ErrUntried unless the files are to blame.
-func (s scratchServer) load(ctx context.Context, conf string, use func(*conn) error) (string, error) {
+func (s scratchServer) loadDataset(ctx context.Context, conf string, use func(*conn) error) (string, error) {
 	log, err := s.run(ctx, conf, use)
 	if err == nil {
 		return log, nil
@@ -65,7 +65,7 @@ func (s scratchServer) command(conf string) (runner.Command, error) {
 			b.WriteString(d.text)
 		}
 		if d.name == "loadmodule" && len(d.args) > 0 && filepath.IsAbs(d.args[0]) {
-			if path := statedir.RealPath(d.args[0]); isWorldTraversable(path) {
+			if path := statedir.RealPath(d.args[0]); canAllUsersTraverse(path) {
 				view.Read = append(view.Read, path)
 			}
 		}

@@ -11,7 +11,7 @@ var _ activate.ServerVersioner = (*Module)(nil)
 
 // ServerVersion implements activate.ServerVersioner.
 func (m *Module) ServerVersion(ctx context.Context, settings map[string]string) (string, error) {
-	return version(ctx, settings, runner.Nobody())
+	return serverVersion(ctx, settings, runner.Nobody())
 }
 
 // ServerFile implements activate.ServerVersioner.

@@ -26,13 +26,13 @@ type wishes struct {
 	saves      bool              // it says when to save
 	dataset    string            // its name for the RDB file
 	log        appendLog         // its names for the append-only file
-	directives []directive       // all of them
+	directives []configDirective // all of them
 }
 
 // needed are the commands that the module gives to a server.
 var needed = []string{"AUTH", "BGSAVE", "CLIENT", "CONFIG", "INFO", "PING", "SAVE", "SHUTDOWN"}
 
-func wishesIn(in activate.Instance, directives []directive) wishes {
+func wishesIn(in activate.Instance, directives []configDirective) wishes {
 	w := wishes{renamed: map[string]string{}, dataset: rdbFile, log: appendLog{appendDir, appendFile}, directives: directives}
 	for _, d := range directives {
 		if len(d.args) == 0 {

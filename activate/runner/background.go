@@ -30,15 +30,15 @@ func ChoreOf(ctx context.Context) *confine.Chore {
 
 // CPU and I/O priorities of background work. They avoid the idle class, in which a busy machine would never finish the work.
 const (
-	backgroundNice = 10
-	backgroundIO   = 2<<13 | 7 // ioprio_set(2): best effort, lowest level
-	ioWhoProcess   = 1
+	backgroundNice       = 10
+	backgroundIOPriority = 2<<13 | 7 // ioprio_set(2): best effort, lowest level
+	ioprioWhoProcess     = 1
 )
 
 // lowerPriorityIfBackground lowers the priority of the calling thread, and so of its children, if ctx asks for that.
 func lowerPriorityIfBackground(ctx context.Context) {
 	if ctx.Value(backgroundKey{}) != nil {
 		_ = unix.Setpriority(unix.PRIO_PROCESS, 0, backgroundNice)
-		_, _, _ = unix.Syscall(unix.SYS_IOPRIO_SET, ioWhoProcess, 0, backgroundIO)
+		_, _, _ = unix.Syscall(unix.SYS_IOPRIO_SET, ioprioWhoProcess, 0, backgroundIOPriority)
 	}
 }

@@ -24,7 +24,7 @@ type Enclosure struct {
 // Enclose creates an Enclosure, inside the background task of ctx if there is one. If system is "", no closed port admits the command.
 func Enclose(ctx context.Context, system string) (Enclosure, error) {
 	e := Enclosure{chore: ChoreOf(ctx)}
-	can := machineSupport()
+	can := detectEnclosureSupport()
 	if !can.groups {
 		return e, nil
 	}
@@ -53,8 +53,8 @@ func (e Enclosure) Start(sys *syscall.SysProcAttr, start func() error) error {
 // Close kills the command's remaining processes. Do not call it on a thread that has entered another mount namespace.
 func (e Enclosure) Close() { e.group.Close() }
 
-// enclosure returns the Enclosure for c. A program with a View is enclosed even if its system is unknown, because a model can choose the program.
-func (c Command) enclosure(ctx context.Context) (Enclosure, error) {
+// newCgroupEnclosure returns the Enclosure for c. A program with a View is enclosed even if its system is unknown, because a model can choose the program.
+func (c Command) newCgroupEnclosure(ctx context.Context) (Enclosure, error) {
 	isAgentsOwn := c.System == "" && c.View == nil
 	if isAgentsOwn || c.Isolated && CanIsolate() {
 		return Enclosure{chore: ChoreOf(ctx)}, nil
@@ -62,20 +62,20 @@ func (c Command) enclosure(ctx context.Context) (Enclosure, error) {
 	return Enclose(ctx, c.System)
 }
 
-// enclosureSupport records which features work on this machine. If one of them fails later, the command does not run.
-type enclosureSupport struct{ groups, stamps bool }
+// cgroupEnclosureSupport records which features work on this machine. If one of them fails later, the command does not run.
+type cgroupEnclosureSupport struct{ groups, stamps bool }
 
-var machineSupport = sync.OnceValue(func() enclosureSupport {
+var detectEnclosureSupport = sync.OnceValue(func() cgroupEnclosureSupport {
 	if os.Geteuid() != 0 {
-		return enclosureSupport{}
+		return cgroupEnclosureSupport{}
 	}
 	group, err := confine.NewCommandGroup(nil)
 	if err != nil {
-		return enclosureSupport{}
+		return cgroupEnclosureSupport{}
 	}
 	defer group.Close()
 	probe := exec.Command("/bin/sh", "-c", ":")
 	probe.SysProcAttr = &syscall.SysProcAttr{}
 	group.Receive(probe.SysProcAttr)
-	return enclosureSupport{groups: probe.Run() == nil, stamps: sockhook.StampAll(group.Dir(), "") == nil}
+	return cgroupEnclosureSupport{groups: probe.Run() == nil, stamps: sockhook.StampAll(group.Dir(), "") == nil}
 })

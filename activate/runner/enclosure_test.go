@@ -18,7 +18,7 @@ import (
 
 func needGroups(t *testing.T) {
 	t.Helper()
-	if !machineSupport().groups {
+	if !detectEnclosureSupport().groups {
 		t.Skip("needs root and cgroup v2")
 	}
 }

@@ -10,17 +10,17 @@ import (
 )
 
 // CanIsolate reports whether Command.Isolated has an effect on this machine.
-func CanIsolate() bool { return canIsolate() }
+func CanIsolate() bool { return canUseNamespaces() }
 
-var canIsolate = sync.OnceValue(func() bool {
+var canUseNamespaces = sync.OnceValue(func() bool {
 	probe := exec.Command("/bin/sh", "-c", ":")
 	probe.SysProcAttr = &syscall.SysProcAttr{}
-	isolate(probe.SysProcAttr)
+	isolateInNamespaces(probe.SysProcAttr)
 	return probe.Run() == nil
 })
 
-// isolate makes the program process 1 of new namespaces. When it ends, the kernel ends its children and frees their shared memory.
-func isolate(attr *syscall.SysProcAttr) {
+// isolateInNamespaces makes the program process 1 of new namespaces. When it ends, the kernel ends its children and frees their shared memory.
+func isolateInNamespaces(attr *syscall.SysProcAttr) {
 	attr.Cloneflags = syscall.CLONE_NEWNET | syscall.CLONE_NEWPID | syscall.CLONE_NEWIPC
 	if uid, gid := os.Geteuid(), os.Getegid(); uid != 0 {
 		attr.Cloneflags |= syscall.CLONE_NEWUSER

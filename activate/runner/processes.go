@@ -14,8 +14,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 )
 
-// namespaceInitWork names the helper that is PID 1 in the namespace of OwnProcesses. The command cannot be PID 1, which ignores Ctrl-C.
-const namespaceInitWork = "init"
+// namespaceInitHelperName names the helper that is PID 1 in the namespace of OwnProcesses. The command cannot be PID 1, which ignores Ctrl-C.
+const namespaceInitHelperName = "init"
 
 // OwnProcesses makes a process namespace, and a copy of the calling thread's mounts whose /proc shows only that namespace. It returns
 // the pid of a process in both, or 0 if this machine allows no namespaces. All processes in the namespace are killed by end, and when
@@ -24,7 +24,7 @@ func OwnProcesses() (pid int, end func(), err error) {
 	if !confine.CanView() || !CanIsolate() {
 		return 0, func() {}, nil
 	}
-	first := exec.Command("/proc/self/exe", namespaceInitWork)
+	first := exec.Command("/proc/self/exe", namespaceInitHelperName)
 	first.Args[0] = Self
 	first.Env = []string{"GOMAXPROCS=1"}
 	first.Dir = "/"
@@ -52,10 +52,10 @@ func OwnProcesses() (pid int, end func(), err error) {
 	return first.Process.Pid, end, nil
 }
 
-func init() { Work(namespaceInitWork, runInit) }
+func init() { Work(namespaceInitHelperName, runNamespaceInit) }
 
-// runInit mounts /proc, writes a line, and lives until its stdin is closed.
-func runInit([]string) error {
+// runNamespaceInit mounts /proc, writes a line, and lives until its stdin is closed.
+func runNamespaceInit([]string) error {
 	if os.Getpid() != 1 {
 		return errors.New("only the agent starts this program, in a new process namespace")
 	}

@@ -166,7 +166,7 @@ func Start(ctx context.Context, c Command) (wait func() error, err error) {
 	if target := resolveBinarySymlinks(cmd.Path); target != cmd.Path && c.View != nil {
 		cmd.Path, c.Dirs = target, append(slices.Clone(c.Dirs), filepath.Dir(target))
 	}
-	inside, err := c.enclosure(ctx)
+	inside, err := c.newCgroupEnclosure(ctx)
 	if err != nil {
 		cancel()
 		return nil, failure(cmd, tail, err)
@@ -313,7 +313,7 @@ func prepare(ctx context.Context, c Command) (*exec.Cmd, *tail, context.CancelFu
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: c.User.UID, Gid: c.User.GID, Groups: c.User.Groups}
 	}
 	if c.Isolated && CanIsolate() {
-		isolate(cmd.SysProcAttr)
+		isolateInNamespaces(cmd.SysProcAttr)
 		if c.SetsUp {
 			allowNamespaceSetup(cmd.SysProcAttr)
 		}

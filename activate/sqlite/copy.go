@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	groupLockTimeout  = 10 * time.Second // for finding a moment at which none of the databases is being written
+	groupLockTimeout  = 10 * time.Second // the timeout for finding a moment at which none of the databases is being written
 	singleLockTimeout = 30 * time.Second // how long to wait for one database's writer to finish
 	lockRetryInterval = time.Millisecond
 	maxOpenDatabases  = 256
@@ -31,24 +31,24 @@ type copyResult struct {
 }
 
 type sourceDatabase struct {
-	from, to string
-	main     bool
-	reader   *database
-	gate     *database // holds the write lock while the readers begin
-	wal      bool
-	size     string // the database's size as the read transaction sees it
-	damaged  bool
+	from, to      string
+	main          bool
+	reader        *database
+	writeLockConn *database // holds the write lock while the readers begin
+	wal           bool
+	size          string // the database's size as the read transaction sees it
+	damaged       bool
 }
 
-// copyAll copies the named databases of from to the files 0, 1, ... in to. The first must be sound. Another one has no
+// copyAllDatabases copies the named databases of from to the files 0, 1, ... in to. The first must be sound. Another one has no
 // copy if it has vanished, or if SQLite cannot read it.
-func copyAll(ctx context.Context, from, to string, names []string) (c copyResult, err error) {
+func copyAllDatabases(ctx context.Context, from, to string, names []string) (c copyResult, err error) {
 	var all []*sourceDatabase
 	for i, name := range names {
 		all = append(all, &sourceDatabase{from: filepath.Join(from, name), to: filepath.Join(to, strconv.Itoa(i)), main: i == 0})
 	}
 	for group := range slices.Chunk(all, maxOpenDatabases) {
-		if err := copyGroup(ctx, group); isBusy(err) {
+		if err := copyDatabaseGroup(ctx, group); isBusyError(err) {
 			return copyResult{Busy: err.Error()}, nil
 		} else if err != nil {
 			return c, err
@@ -56,25 +56,25 @@ func copyAll(ctx context.Context, from, to string, names []string) (c copyResult
 	}
 	c.Damaged = map[int]bool{}
 	for i, s := range all {
-		if s.damaged || !s.main && isDamage(checkFile(ctx, s.to)) {
+		if s.damaged || !s.main && isCorruptionError(checkDatabaseFile(ctx, s.to)) {
 			c.Damaged[i] = true
 		}
 	}
-	c.Facts, err = all[0].facts(ctx)
+	c.Facts, err = all[0].computeCopyFacts(ctx)
 	return c, err
 }
 
-// backup copies one database. An agent of an earlier release still requests this if its binary was replaced while it runs.
-func backup(ctx context.Context, from, to string) (map[string]string, error) {
+// copyOneDatabase copies one database. An agent of an earlier release still requests this if its binary was replaced while it runs.
+func copyOneDatabase(ctx context.Context, from, to string) (map[string]string, error) {
 	s := &sourceDatabase{from: from, to: to, main: true}
-	if err := copyGroup(ctx, []*sourceDatabase{s}); err != nil {
+	if err := copyDatabaseGroup(ctx, []*sourceDatabase{s}); err != nil {
 		return nil, err
 	}
-	return s.facts(ctx)
+	return s.computeCopyFacts(ctx)
 }
 
-// facts examines the copy.
-func (s *sourceDatabase) facts(ctx context.Context) (map[string]string, error) {
+// computeCopyFacts reads the copied database, and returns the facts that describe it in a snapshot.
+func (s *sourceDatabase) computeCopyFacts(ctx context.Context) (map[string]string, error) {
 	facts, err := examine(ctx, s.to, immutable)
 	if err == nil && facts["size"] != s.size {
 		err = fmt.Errorf("the snapshot's copy of the SQLite database has the wrong size: %s bytes each, but the original has %s bytes each", facts["size"], s.size)
@@ -82,34 +82,34 @@ func (s *sourceDatabase) facts(ctx context.Context) (map[string]string, error) {
 	return facts, err
 }
 
-// copyGroup copies databases at one point in time. If the application never releases all of them at once, it copies them one by one.
-func copyGroup(ctx context.Context, group []*sourceDatabase) error {
+// copyDatabaseGroup copies databases at one point in time. If the application never releases all of them at once, it copies them one by one.
+func copyDatabaseGroup(ctx context.Context, group []*sourceDatabase) error {
 	if len(group) > 1 {
-		if err := copyTogether(ctx, group, groupLockTimeout); !isBusy(err) {
+		if err := copyAtSameMoment(ctx, group, groupLockTimeout); !isBusyError(err) {
 			return err
 		}
 	}
 	for one := range slices.Chunk(group, 1) {
-		if err := copyTogether(ctx, one, singleLockTimeout); err != nil {
+		if err := copyAtSameMoment(ctx, one, singleLockTimeout); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// copyTogether never waits for a lock while it holds one, so it cannot deadlock with the application.
-func copyTogether(ctx context.Context, group []*sourceDatabase, patience time.Duration) error {
+// copyAtSameMoment never waits for a lock while it holds one, so it cannot deadlock with the application.
+func copyAtSameMoment(ctx context.Context, group []*sourceDatabase, patience time.Duration) error {
 	defer func() {
 		for _, s := range group {
 			s.close()
 		}
 	}()
 	for end := time.Now().Add(patience); ; time.Sleep(lockRetryInterval) {
-		readable, err := beginAll(ctx, group)
+		readable, err := beginReadTransactions(ctx, group)
 		if err == nil {
 			return forEachDatabase(ctx, readable, (*sourceDatabase).copy)
 		}
-		if !isBusy(err) || time.Now().After(end) {
+		if !isBusyError(err) || time.Now().After(end) {
 			return err
 		}
 		for _, s := range group {
@@ -118,9 +118,9 @@ func copyTogether(ctx context.Context, group []*sourceDatabase, patience time.Du
 	}
 }
 
-// beginAll begins a read transaction on each readable database, and returns them, first those whose writers are blocked. A reader blocks writers
+// beginReadTransactions begins a read transaction on each readable database, and returns them, first those whose writers are blocked. A reader blocks writers
 // unless the database uses a write-ahead log. If several do, their write locks are taken briefly.
-func beginAll(ctx context.Context, group []*sourceDatabase) ([]*sourceDatabase, error) {
+func beginReadTransactions(ctx context.Context, group []*sourceDatabase) ([]*sourceDatabase, error) {
 	var held, logged []*sourceDatabase
 	for _, s := range group {
 		switch err := s.connect(ctx); {
@@ -128,8 +128,8 @@ func beginAll(ctx context.Context, group []*sourceDatabase) ([]*sourceDatabase, 
 			logged = append(logged, s)
 		case err == nil:
 			held = append(held, s)
-		case !s.main && (isDamage(err) || needsApplication(err) || isGone(s.from)):
-			s.damaged = isDamage(err)
+		case !s.main && (isCorruptionError(err) || needsApplication(err) || isFileMissing(s.from)):
+			s.damaged = isCorruptionError(err)
 		default:
 			return nil, fmt.Errorf("%s: %w", filepath.Base(s.from), err)
 		}
@@ -137,7 +137,7 @@ func beginAll(ctx context.Context, group []*sourceDatabase) ([]*sourceDatabase, 
 	if len(logged) > 1 {
 		defer func() {
 			for _, s := range logged {
-				s.gate.rollBack(ctx)
+				s.writeLockConn.rollBack(ctx)
 			}
 		}()
 		if err := forEachDatabase(ctx, logged, (*sourceDatabase).blockWriters); err != nil {
@@ -145,7 +145,7 @@ func beginAll(ctx context.Context, group []*sourceDatabase) ([]*sourceDatabase, 
 		}
 	}
 	readable := append(held, logged...)
-	return readable, forEachDatabase(ctx, readable, (*sourceDatabase).begin)
+	return readable, forEachDatabase(ctx, readable, (*sourceDatabase).beginReadTransaction)
 }
 
 func forEachDatabase(ctx context.Context, all []*sourceDatabase, do func(*sourceDatabase, context.Context) error) error {
@@ -182,22 +182,22 @@ func openWithoutBusyTimeout(ctx context.Context, path string) (*database, error)
 }
 
 func (s *sourceDatabase) blockWriters(ctx context.Context) (err error) {
-	if s.gate == nil {
-		if s.gate, err = openWithoutBusyTimeout(ctx, s.from); err != nil {
+	if s.writeLockConn == nil {
+		if s.writeLockConn, err = openWithoutBusyTimeout(ctx, s.from); err != nil {
 			return err
 		}
 	}
-	if err := s.gate.exec(ctx, "BEGIN IMMEDIATE"); !hasCode(err, codes.SQLITE_READONLY) {
+	if err := s.writeLockConn.exec(ctx, "BEGIN IMMEDIATE"); !hasSQLiteErrorCode(err, codes.SQLITE_READONLY) {
 		return err
 	}
 	return nil
 }
 
-func (s *sourceDatabase) begin(ctx context.Context) error {
+func (s *sourceDatabase) beginReadTransaction(ctx context.Context) error {
 	return s.reader.exec(ctx, "BEGIN; SELECT count(*) FROM sqlite_schema") // the first read takes the lock
 }
 
-// copy copies what the reader sees, and lets the writers go on.
+// copy copies the database as its read transaction sees it, and then unblocks the database's writers.
 func (s *sourceDatabase) copy(ctx context.Context) (err error) {
 	defer s.close()
 	// The online backup writes a new header. Another database may be somebody's upload, so it keeps its bytes unless
@@ -216,12 +216,12 @@ func (s *sourceDatabase) copy(ctx context.Context) (err error) {
 }
 
 func (s *sourceDatabase) close() {
-	for _, db := range []*database{s.gate, s.reader} {
+	for _, db := range []*database{s.writeLockConn, s.reader} {
 		if db != nil {
 			_ = db.close() // the error is irrelevant, because nothing was written
 		}
 	}
-	s.gate, s.reader = nil, nil
+	s.writeLockConn, s.reader = nil, nil
 }
 
 // rollBack ends the transaction, if there is a connection and it has one.
@@ -231,7 +231,7 @@ func (d *database) rollBack(ctx context.Context) {
 	}
 }
 
-func checkFile(ctx context.Context, path string) error {
+func checkDatabaseFile(ctx context.Context, path string) error {
 	db, err := open(ctx, path, immutable)
 	if err != nil {
 		return err
@@ -240,18 +240,20 @@ func checkFile(ctx context.Context, path string) error {
 	return db.checkAll(ctx)
 }
 
-func hasCode(err error, primary ...int) bool {
+func hasSQLiteErrorCode(err error, primary ...int) bool {
 	var e *driver.Error
 	return errors.As(err, &e) && slices.Contains(primary, e.Code()&0xff)
 }
 
-func isBusy(err error) bool { return hasCode(err, codes.SQLITE_BUSY, codes.SQLITE_PROTOCOL) }
-
-func isDamage(err error) bool {
-	return errors.Is(err, errDamaged) || hasCode(err, codes.SQLITE_CORRUPT, codes.SQLITE_NOTADB)
+func isBusyError(err error) bool {
+	return hasSQLiteErrorCode(err, codes.SQLITE_BUSY, codes.SQLITE_PROTOCOL)
 }
 
-func isGone(path string) bool {
+func isCorruptionError(err error) bool {
+	return errors.Is(err, errDamaged) || hasSQLiteErrorCode(err, codes.SQLITE_CORRUPT, codes.SQLITE_NOTADB)
+}
+
+func isFileMissing(path string) bool {
 	_, err := os.Lstat(path)
 	return errors.Is(err, fs.ErrNotExist)
 }

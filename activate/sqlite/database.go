@@ -187,7 +187,7 @@ func (d *database) check(ctx context.Context, argument string) error {
 
 // needsApplication reports whether a statement failed for want of a collation, function or module that only the application has. Damage has other codes.
 func needsApplication(err error) bool {
-	return hasCode(err, codes.SQLITE_ERROR)
+	return hasSQLiteErrorCode(err, codes.SQLITE_ERROR)
 }
 
 // schema returns the digest of the schema and the names of the ordinary tables.

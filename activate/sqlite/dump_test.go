@@ -124,7 +124,7 @@ func keepWriting(t *testing.T, in activate.Instance, first string, statements ..
 func TestEmptyFileIsCopied(t *testing.T) {
 	from, to := filepath.Join(t.TempDir(), "from"), filepath.Join(t.TempDir(), "to")
 	testkit.Check(t, os.WriteFile(from, nil, 0o600))
-	if facts, err := backup(t.Context(), from, to); err != nil || facts["tables"] != "0" {
+	if facts, err := copyOneDatabase(t.Context(), from, to); err != nil || facts["tables"] != "0" {
 		t.Errorf("%v, %v", facts, err)
 	}
 }
@@ -135,4 +135,25 @@ func TestTruncatedIsRefused(t *testing.T) {
 	testkit.Check(t, m.Create(t.Context(), in))
 
 	statetest.RefusesTruncated(t, m, in, file)
+}
+
+func TestPackageSQLStaysInItsDirectory(t *testing.T) {
+	t.Parallel()
+	if os.Geteuid() != 0 {
+		testkit.Missing(t, "only root hides other files from a program")
+	}
+	prod := instance(t, "")
+	testkit.Check(t, New(t.TempDir()).Start(t.Context(), prod))
+	path := quoted(filepath.Join(prod.StateDir, "live", file))
+	for text, want := range map[string]string{
+		"ATTACH " + path + ` AS prod; DELETE FROM prod."re cords";`: "own directory",
+		".open " + path + "\n": "sqlite3 shell",
+	} {
+		if err := New(t.TempDir()).Start(t.Context(), instance(t, text)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+	if got, err := query(t.Context(), prod, `SELECT name FROM "re cords"`); err != nil || len(got) != 1 {
+		t.Errorf("production has %q: %v", got, err)
+	}
 }

@@ -48,9 +48,9 @@ func work(args []string) (err error) {
 	case "fill":
 		err = create(ctx, args[1], func(db *database) error { return db.fill(ctx, args[2]) })
 	case "copy":
-		facts, err = copyAll(ctx, args[1], args[2], args[3:])
+		facts, err = copyAllDatabases(ctx, args[1], args[2], args[3:])
 	case "backup":
-		facts, err = backup(ctx, args[1], args[2])
+		facts, err = copyOneDatabase(ctx, args[1], args[2])
 	case "migrate":
 		schema := "{}"
 		if len(args) > 3 {

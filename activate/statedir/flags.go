@@ -31,7 +31,7 @@ const maxMarks = 10_000
 // AddMarks adds a fact for each file below dir that has marks or capabilities. If there are too many, it returns a note for people.
 func AddMarks(facts map[string]string, dir string) (left []string, err error) {
 	var s Survey
-	err = Walk(dir, s.readMarks)
+	err = Walk(dir, s.readFlagsAndCapabilities)
 	return s.AddMarks(facts), err
 }
 

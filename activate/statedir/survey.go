@@ -20,7 +20,7 @@ type Survey struct {
 	Files, Bytes uint64 // regular files only; each hard link counts
 
 	marks   map[string]string // file flags and capabilities, keyed by the name of their fact
-	omitted int               // marks beyond maxMarks
+	omitted int               // the number of files with flags or capabilities beyond maxMarks
 }
 
 // Describe computes a payload's Facts and Left from a Survey of its directory.
@@ -39,24 +39,24 @@ func Dump(ctx context.Context, m Locator, in activate.Instance, final bool) (act
 		return activate.Payload{}, err
 	}
 	var s Survey
-	if err := Walk(p.Dir, s.add); err != nil {
+	if err := Walk(p.Dir, s.addEntry); err != nil {
 		return activate.Payload{}, fmt.Errorf("dump %q: %w", in.Service, err)
 	}
 	p.Facts, p.Left = describe(&s)
 	return p, nil
 }
 
-func (s *Survey) add(e *Entry) error {
-	if tree.SnapshotLimits.LeavesOut(e.Path, e.Is(unix.S_IFDIR)) { // the facts must be those of the snapshot
+func (s *Survey) addEntry(e *Entry) error {
+	if tree.SnapshotLimits.LeavesOut(e.Path, e.Is(unix.S_IFDIR)) { // skip what a snapshot omits, so that the facts match the snapshot
 		return fs.SkipDir
 	}
 	if e.Is(unix.S_IFREG) {
 		s.Count(e.Size)
 	}
-	return s.readMarks(e)
+	return s.readFlagsAndCapabilities(e)
 }
 
-// Count adds a regular file.
+// Count adds a regular file to the survey's file and byte counts.
 func (s *Survey) Count(size uint64) {
 	s.Files++
 	s.Bytes += size
@@ -66,19 +66,19 @@ func (s *Survey) Count(size uint64) {
 // holds for this entry, or nil.
 func (s *Survey) Mark(at *os.File, path string, unchangedSince *Survey) error {
 	if unchangedSince != nil && unchangedSince.omitted == 0 {
-		s.recordMark(path, unchangedSince.marks[factOf(path)])
+		s.recordFileFlags(path, unchangedSince.marks[factOf(path)])
 		return nil
 	}
 	e, err := look(at, filepath.Base(path), path)
 	if err != nil {
 		return ignoreNotExist(err)
 	}
-	return s.readMarks(e)
+	return s.readFlagsAndCapabilities(e)
 }
 
-func (s *Survey) readMarks(e *Entry) error {
+func (s *Survey) readFlagsAndCapabilities(e *Entry) error {
 	mark, err := marksOf(e)
-	s.recordMark(e.Path, mark)
+	s.recordFileFlags(e.Path, mark)
 	return ignoreNotExist(err)
 }
 
@@ -89,7 +89,7 @@ func ignoreNotExist(err error) error {
 	return err
 }
 
-func (s *Survey) recordMark(path, mark string) {
+func (s *Survey) recordFileFlags(path, mark string) {
 	switch {
 	case mark == "":
 	case len(s.marks) == maxMarks:
@@ -101,7 +101,7 @@ func (s *Survey) recordMark(path, mark string) {
 	}
 }
 
-// AddMarks adds a fact for each entry that has marks or capabilities. If there are too many, it returns a note for people.
+// AddMarks adds a snapshot fact for each file that has flags or capabilities. If there are too many, it returns a note for the user.
 func (s *Survey) AddMarks(facts map[string]string) (left []string) {
 	maps.Copy(facts, s.marks)
 	if s.omitted > 0 {

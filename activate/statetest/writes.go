@@ -17,7 +17,7 @@ const (
 	quickSnapshots       = 2
 	soakSnapshots        = 200
 	snapshotsPerDatabase = 5
-	extraDumpAttempts    = 20 // allowed in addition to two attempts per snapshot
+	extraDumpAttempts    = 20 // the dump attempts that are allowed in addition to two per snapshot
 )
 
 // Writer is an application that changes rows and schema during a dump.
@@ -37,7 +37,7 @@ func UnderWrites(t *testing.T, r Random, w Writer) {
 	if w.Said == nil {
 		w.Said = r.Said
 	}
-	want := snapshotsWanted(t)
+	want := wantedSnapshotCount(t)
 	var attempts, equal, busy, changes int
 	for seed := firstSeed(t); equal < want; seed++ {
 		if equal >= quickSnapshots && soak.Late(t) {
@@ -101,11 +101,11 @@ func (w Writer) applyChangesDuring(t *testing.T, mk *Maker, first string, dump f
 		}
 		began := time.Now()
 		moments = append(moments, w.Said())
-		pause = rand.N(time.Since(began)/2 + 1) // so that the changes meet each phase of the dump
+		pause = rand.N(time.Since(began)/2 + 1) // vary the timing, so that changes occur in each phase of the dump
 	}
 }
 
-func snapshotsWanted(t *testing.T) int {
+func wantedSnapshotCount(t *testing.T) int {
 	if s := os.Getenv("ISONOMIA_SNAPSHOTS"); s != "" {
 		n, err := strconv.Atoi(s)
 		if err != nil || n < 1 {

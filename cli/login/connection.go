@@ -18,7 +18,7 @@ import (
 // managerCheckInterval is how often a login checks that its manager still has a leader. It is longer than a leader election.
 const managerCheckInterval = 3 * time.Second
 
-// managerConn is a connection to a manager node, with that manager's first description of the cluster.
+// managerConn is a connection to a manager node, with the cluster information that the manager sent when the connection was opened.
 type managerConn struct {
 	visit interface {
 		Dial(context.Context) (net.Conn, error)
@@ -44,8 +44,8 @@ func (l *Login) AlsoTry(addresses ...string) {
 	}
 }
 
-// dial opens a stream to the current manager, or to another if that fails. Requests stick to one manager, because it holds their uploads.
-func (l *Login) dial(ctx context.Context) (net.Conn, error) {
+// dialCurrentManager opens a stream to the current manager, or to another if that fails. Requests stick to one manager, because it holds their uploads.
+func (l *Login) dialCurrentManager(ctx context.Context) (net.Conn, error) {
 	l.connecting.Lock()
 	defer l.connecting.Unlock()
 	if l.manager != nil {
@@ -89,7 +89,7 @@ func (l *Login) setManager(m *managerConn) {
 
 // findManager connects to a reachable manager, preferring one that has a leader.
 func (l *Login) findManager(ctx context.Context, further []mesh.Endpoint) (*managerConn, error) {
-	m, err := raceManagers(ctx, mergeEndpoints(l.known().endpoints(), further), l.connect)
+	m, err := dialManagersInParallel(ctx, mergeEndpoints(l.known().managerEndpoints(), further), l.connectToManager)
 	switch {
 	case err == nil:
 		return m, nil
@@ -106,9 +106,9 @@ func (l *Login) findManager(ctx context.Context, further []mesh.Endpoint) (*mana
 
 var errLoginRefused = errors.New("a manager refuses this user's login")
 
-// connect connects to a manager, and retries once if the connection is reset. A busy manager may reset a new connection, and that must not fail a
+// connectToManager connects to a manager, and retries once if the connection is reset. A busy manager may reset a new connection, and that must not fail a
 // login that has already used up its token.
-func (l *Login) connect(ctx context.Context, at mesh.Endpoint) (*managerConn, error) {
+func (l *Login) connectToManager(ctx context.Context, at mesh.Endpoint) (*managerConn, error) {
 	m, err := l.connectOnce(ctx, at, l.accept)
 	if errors.Is(err, mesh.ErrReset) && ctx.Err() == nil {
 		return l.connectOnce(ctx, at, l.accept)
@@ -136,8 +136,8 @@ func (l *Login) connectOnce(ctx context.Context, at mesh.Endpoint, accept func([
 	return nil, fmt.Errorf("%s: %w", at.Address, err)
 }
 
-// queryManager gets a manager's description of the cluster, and whether it has a leader, in one round trip. An Entrance has no stale flag, so it also
-// requests the token list in parallel, which has that flag, is short, and needs no other node.
+// queryManager asks a manager for the cluster information (api.Entrance) and whether it has a leader, in one round trip. Entrance does not say if it
+// is stale, so the token list is requested in parallel: that reply does say so, is short, and needs no other node.
 func (l *Login) queryManager(ctx context.Context, m *managerConn) (e api.Entrance, hasLeader bool, err error) {
 	dial := func(ctx context.Context) (net.Conn, error) { return l.openStream(ctx, m) }
 	var both sync.WaitGroup
@@ -177,7 +177,7 @@ func (l *Login) monitorManager(ctx context.Context, m *managerConn, further []me
 		}
 		other, err := l.findManager(ctx, further)
 		if api.CodeOf(err) == api.CodeDenied {
-			return // the next request will report the denial
+			return // if the login is refused, the next request will report that
 		}
 		better := err == nil && other.hasLeader && !isWell()
 		l.connecting.Lock()
@@ -193,11 +193,11 @@ func (l *Login) monitorManager(ctx context.Context, m *managerConn, further []me
 // Connections returns how many connections to managers this login has used so far.
 func (l *Login) Connections() int { return int(l.connections.Load()) }
 
-// Avoid switches to a manager other than the one with this ID, if such a manager answers and has a leader.
+// Avoid moves the connection away from the manager with this ID, if another manager answers and has a leader.
 func (l *Login) Avoid(ctx context.Context, id string) {
 	l.connecting.Lock()
 	defer l.connecting.Unlock()
-	other, err := raceManagers(ctx, mergeEndpoints(l.known().endpoints(), l.further), func(ctx context.Context, at mesh.Endpoint) (*managerConn, error) {
+	other, err := dialManagersInParallel(ctx, mergeEndpoints(l.known().managerEndpoints(), l.further), func(ctx context.Context, at mesh.Endpoint) (*managerConn, error) {
 		return l.connectOnce(ctx, at, func(chain []*x509.Certificate) error {
 			if len(chain) > 0 && idOf(chain[0]) == id {
 				return mesh.ErrUnauthorized

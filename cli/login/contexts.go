@@ -38,15 +38,15 @@ type Context struct {
 	Error    string   `json:"error,omitempty"` // why the login cannot be read, if so
 }
 
-func (c Contexts) dir(name string) string {
+func (c Contexts) contextDir(name string) string {
 	if name == defaultContext {
 		return string(c)
 	}
 	return filepath.Join(string(c), contextsDir, name)
 }
 
-func (c Contexts) has(name string) bool {
-	_, err := os.Stat(filepath.Join(c.dir(name), loginFile))
+func (c Contexts) hasContext(name string) bool {
+	_, err := os.Stat(filepath.Join(c.contextDir(name), loginFile))
 	return err == nil && state.ValidName(name)
 }
 
@@ -58,17 +58,17 @@ func (c Contexts) Names() []string {
 		names = append(names, e.Name())
 	}
 	slices.Sort(names)
-	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return !c.has(name) })
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return !c.hasContext(name) })
 }
 
-// current returns the name of the current context, or "". It never falls back to another context, because that would be another cluster.
-func (c Contexts) current() string {
+// currentContextName returns the name of the current context, or "". It never falls back to another context, because that would be another cluster.
+func (c Contexts) currentContextName() string {
 	text, err := os.ReadFile(filepath.Join(string(c), currentContextFile))
 	name := strings.TrimSpace(string(text))
 	if errors.Is(err, fs.ErrNotExist) {
 		name = defaultContext
 	}
-	if !c.has(name) {
+	if !c.hasContext(name) {
 		return ""
 	}
 	return name
@@ -77,8 +77,8 @@ func (c Contexts) current() string {
 // List describes all contexts, without contacting their clusters.
 func (c Contexts) List() (all []Context) {
 	for _, name := range c.Names() {
-		f, err := readStoredLogin(c.dir(name))
-		one := Context{Name: name, Current: name == c.current(), Cluster: f.Cluster, Person: f.Name, Role: f.Role, Managers: []string{}, Dir: c.dir(name)}
+		f, err := readStoredLogin(c.contextDir(name))
+		one := Context{Name: name, Current: name == c.currentContextName(), Cluster: f.Cluster, Person: f.Name, Role: f.Role, Managers: []string{}, Dir: c.contextDir(name)}
 		for _, m := range f.Managers {
 			one.Managers = append(one.Managers, m.Address)
 		}
@@ -99,7 +99,7 @@ func checkContextName(name string) error {
 
 // Check returns an error unless the context exists. For a valid but unused name, the error matches fs.ErrNotExist.
 func (c Contexts) Check(name string) error {
-	if err := checkContextName(name); err != nil || c.has(name) {
+	if err := checkContextName(name); err != nil || c.hasContext(name) {
 		return err
 	}
 	return errors.Join(&api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("there is no context %q in %s", name, c),
@@ -108,7 +108,7 @@ func (c Contexts) Check(name string) error {
 
 // Open reads the login of the named context, or of the current context if name is "".
 func (c Contexts) Open(name string) (_ *Login, err error) {
-	switch name = cmp.Or(name, c.current()); {
+	switch name = cmp.Or(name, c.currentContextName()); {
 	case name != "":
 		if err := c.Check(name); err != nil {
 			return nil, err
@@ -118,7 +118,7 @@ func (c Contexts) Open(name string) (_ *Login, err error) {
 	default:
 		name = defaultContext
 	}
-	l := &Login{dir: c.dir(name), context: name}
+	l := &Login{dir: c.contextDir(name), context: name}
 	if filepath.Base(filepath.Dir(filepath.Clean(l.dir))) == contextsDir { // --node may point directly at one context's directory
 		l.context = filepath.Base(l.dir)
 	}
@@ -133,7 +133,7 @@ func (c Contexts) Open(name string) (_ *Login, err error) {
 
 // Use makes a context the current one.
 func (c Contexts) Use(name string) error {
-	if err := c.Check(name); err != nil || name == c.current() {
+	if err := c.Check(name); err != nil || name == c.currentContextName() {
 		return err
 	}
 	return durable.WriteFile(filepath.Join(string(c), currentContextFile), []byte(name+"\n"), 0o600)
@@ -144,22 +144,22 @@ func (c Contexts) Rename(from, to string) error {
 	if err := cmp.Or(c.Check(from), checkContextName(to)); err != nil {
 		return err
 	}
-	if c.has(to) {
+	if c.hasContext(to) {
 		return &api.Error{Code: api.CodeConflict, Message: "context " + to + " exists", Hint: "Choose another name."}
 	}
-	if err := os.MkdirAll(c.dir(to), 0o700); err != nil {
+	if err := os.MkdirAll(c.contextDir(to), 0o700); err != nil {
 		return err
 	}
 	for _, name := range []string{keyFile, loginFile} {
-		b, err := os.ReadFile(filepath.Join(c.dir(from), name))
+		b, err := os.ReadFile(filepath.Join(c.contextDir(from), name))
 		if err != nil {
 			return err
 		}
-		if err := durable.WriteFile(filepath.Join(c.dir(to), name), b, 0o600); err != nil {
+		if err := durable.WriteFile(filepath.Join(c.contextDir(to), name), b, 0o600); err != nil {
 			return err
 		}
 	}
-	if c.current() == from {
+	if c.currentContextName() == from {
 		if err := c.Use(to); err != nil {
 			return err
 		}
@@ -173,12 +173,12 @@ func (c Contexts) Remove(name string) error {
 		return err
 	}
 	for _, file := range []string{loginFile, keyFile} {
-		if err := os.Remove(filepath.Join(c.dir(name), file)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := os.Remove(filepath.Join(c.contextDir(name), file)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
 	if name != defaultContext {
-		_ = os.Remove(c.dir(name)) // succeeds only if the directory is empty
+		_ = os.Remove(c.contextDir(name)) // removing the directory succeeds only if it is empty
 	}
 	return nil
 }
@@ -186,12 +186,12 @@ func (c Contexts) Remove(name string) error {
 // chooseContextName returns the context in which to store a new login. It never picks one that has a login of another cluster or user.
 func (c Contexts) chooseContextName(wanted, person, addr string, token mesh.Token) (string, error) {
 	renews := func(name string) bool {
-		f, err := readStoredLogin(c.dir(name))
-		mends := errors.Is(err, errLoginFileDamaged) && name == cmp.Or(wanted, c.current())
-		return c.has(name) && (mends || f.Name == person && f.hasSameCA(token))
+		f, err := readStoredLogin(c.contextDir(name))
+		mends := errors.Is(err, errLoginFileDamaged) && name == cmp.Or(wanted, c.currentContextName())
+		return c.hasContext(name) && (mends || f.Name == person && f.hasSameCA(token))
 	}
 	if wanted != "" {
-		if c.has(wanted) && !renews(wanted) {
+		if c.hasContext(wanted) && !renews(wanted) {
 			return "", &api.Error{Code: api.CodeConflict, Message: "context " + wanted + " already has a login for another cluster, CA or user; the token was not used",
 				Hint: "Give another --context, or delete that login: isonomia context remove " + wanted}
 		}
@@ -200,7 +200,7 @@ func (c Contexts) chooseContextName(wanted, person, addr string, token mesh.Toke
 	if len(c.Names()) == 0 {
 		return defaultContext, nil
 	}
-	names := append([]string{c.current()}, c.Names()...)
+	names := append([]string{c.currentContextName()}, c.Names()...)
 	if i := slices.IndexFunc(names, renews); i >= 0 {
 		return names[i], nil
 	}
@@ -210,7 +210,7 @@ func (c Contexts) chooseContextName(wanted, person, addr string, token mesh.Toke
 		base = "cluster"
 	}
 	name := base
-	for n := 2; c.has(name); n++ {
+	for n := 2; c.hasContext(name); n++ {
 		name = fmt.Sprintf("%s-%d", base, n)
 	}
 	return name, nil

@@ -51,8 +51,8 @@ func (f storedLogin) write(dir string) error {
 	return durable.WriteFile(filepath.Join(dir, loginFile), b, 0o600)
 }
 
-// endpoints returns the addresses to try, in order. Given comes early, so that a user who depends on it need not wait for every manager to time out.
-func (f storedLogin) endpoints() (endpoints []mesh.Endpoint) {
+// managerEndpoints returns the manager addresses to try, in order. The login address comes early, because some users can reach no other.
+func (f storedLogin) managerEndpoints() (endpoints []mesh.Endpoint) {
 	for _, m := range f.Managers {
 		endpoints = append(endpoints, mesh.Endpoint{Address: m.Address})
 		if address := f.Outside[m.ID]; address != "" {
@@ -108,21 +108,21 @@ func (l *Login) saveClusterInfo(e api.Entrance, outside map[string]string) {
 	}
 }
 
-// cachePath is where a login in a read-only directory stores its updates. The file begins with a MAC, because it says which managers to trust, and CI
+// loginCachePath is where a login in a read-only directory stores its updates. The file begins with a MAC, because it says which managers to trust, and CI
 // systems share their caches with untrusted jobs.
-func (l *Login) cachePath() (string, error) {
+func (l *Login) loginCachePath() (string, error) {
 	dir, err := os.UserCacheDir()
 	return filepath.Join(dir, "isonomia", "logins", l.id.ID), err
 }
 
-func (l *Login) cacheMAC(text []byte) []byte {
+func (l *Login) computeCacheMAC(text []byte) []byte {
 	h := hmac.New(sha256.New, l.id.Key.Seed())
 	h.Write(slices.Concat([]byte("isonomia cached login "), text))
 	return h.Sum(nil)
 }
 
 func (l *Login) writeCache() error {
-	path, err := l.cachePath()
+	path, err := l.loginCachePath()
 	if err != nil {
 		return err
 	}
@@ -133,17 +133,17 @@ func (l *Login) writeCache() error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	return durable.WriteFile(path, append(l.cacheMAC(text), text...), 0o600)
+	return durable.WriteFile(path, append(l.computeCacheMAC(text), text...), 0o600)
 }
 
 // readCache replaces the login's data with the cached copy, if that copy has a valid MAC and is newer.
 func (l *Login) readCache() {
-	path, err := l.cachePath()
+	path, err := l.loginCachePath()
 	if err != nil {
 		return
 	}
 	b, err := os.ReadFile(path)
-	if err != nil || len(b) < sha256.Size || !hmac.Equal(b[:sha256.Size], l.cacheMAC(b[sha256.Size:])) {
+	if err != nil || len(b) < sha256.Size || !hmac.Equal(b[:sha256.Size], l.computeCacheMAC(b[sha256.Size:])) {
 		return
 	}
 	var cached storedLogin

@@ -93,12 +93,12 @@ func (c Contexts) Enter(ctx context.Context, as, name, addr, token string) (*Log
 	if as, err = c.chooseContextName(as, name, addr, tok); err != nil {
 		return nil, err
 	}
-	dir := c.dir(as)
+	dir := c.contextDir(as)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
 	l := &Login{dir: dir, context: as}
-	if current := c.current(); current != as {
+	if current := c.currentContextName(); current != as {
 		l.former = current
 	}
 	if l.id, err = mesh.LoadIdentityFile(filepath.Join(dir, keyFile)); err != nil {
@@ -151,7 +151,7 @@ func explain(err error, addr string) error {
 }
 
 // Client returns an API client that authenticates as this person.
-func (l *Login) Client() *api.Client { return api.NewClientOver(l.String(), l.dial) }
+func (l *Login) Client() *api.Client { return api.NewClientOver(l.String(), l.dialCurrentManager) }
 
 func (l *Login) String() string { return fmt.Sprintf("%s's login in %s", l.Person().Name, l.dir) }
 

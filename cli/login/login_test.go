@@ -47,7 +47,7 @@ func TestSearch(t *testing.T) {
 				endpoints = append(endpoints, mesh.Endpoint{Address: address})
 			}
 			open, began, got := new(atomic.Int32), time.Now(), ""
-			m, err := raceManagers(t.Context(), endpoints, func(_ context.Context, at mesh.Endpoint) (*managerConn, error) {
+			m, err := dialManagersInParallel(t.Context(), endpoints, func(_ context.Context, at mesh.Endpoint) (*managerConn, error) {
 				<-time.After(map[string]time.Duration{"silent": 5 * time.Second, "slow": 3 * time.Second}[at.Address])
 				m := &managerConn{visit: countedVisit{open}, address: at.Address, hasLeader: !strings.HasPrefix(at.Address, "cut")}
 				switch at.Address {
@@ -79,8 +79,8 @@ func store(t *testing.T, c Contexts, name string) mesh.Token {
 	t.Helper()
 	ca, err := mesh.NewCA(name)
 	must(t, err)
-	must(t, os.MkdirAll(c.dir(name), 0o700))
-	must(t, storedLogin{Entrance: api.Entrance{Cluster: name, Name: "ann", CA: ca.Cert.Raw}}.write(c.dir(name)))
+	must(t, os.MkdirAll(c.contextDir(name), 0o700))
+	must(t, storedLogin{Entrance: api.Entrance{Cluster: name, Name: "ann", CA: ca.Cert.Raw}}.write(c.contextDir(name)))
 	return mesh.Token{CAFingerprint: ca.Fingerprint()}
 }
 
@@ -144,8 +144,8 @@ func TestLearning(t *testing.T) {
 	opened := func(want ...mesh.Endpoint) *Login {
 		t.Helper()
 		l, err := Open(dir)
-		if must(t, err); !slices.Equal(l.file.endpoints(), want) {
-			t.Errorf("got %v, want %v", l.file.endpoints(), want)
+		if must(t, err); !slices.Equal(l.file.managerEndpoints(), want) {
+			t.Errorf("got %v, want %v", l.file.managerEndpoints(), want)
 		}
 		return l
 	}
@@ -159,7 +159,7 @@ func TestLearning(t *testing.T) {
 	l.file.Managers, l.file.Asked = []api.Entry{{Address: "cached"}}, l.file.Asked.Add(time.Second)
 	must(t, l.writeCache())
 	opened(mesh.Endpoint{Address: "cached"})
-	path, _ := l.cachePath()
+	path, _ := l.loginCachePath()
 	b, _ := os.ReadFile(path)
 	must(t, os.WriteFile(path, []byte(strings.Replace(string(b), "cached", "edited", 1)), 0o600))
 	opened(stored...)

@@ -15,8 +15,8 @@ const (
 	minWaitForLeader = 700 * time.Millisecond
 )
 
-// raceManagers dials endpoints in parallel. It returns the first manager with a leader, or else the first to answer, and closes the rest.
-func raceManagers(ctx context.Context, endpoints []mesh.Endpoint, call func(context.Context, mesh.Endpoint) (*managerConn, error)) (*managerConn, error) {
+// dialManagersInParallel dials endpoints in parallel. It returns the first manager with a leader, or else the first to answer, and closes the rest.
+func dialManagersInParallel(ctx context.Context, endpoints []mesh.Endpoint, call func(context.Context, mesh.Endpoint) (*managerConn, error)) (*managerConn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type result struct {
@@ -60,7 +60,7 @@ func raceManagers(ctx context.Context, endpoints []mesh.Endpoint, call func(cont
 				r.close()
 			default:
 				leaderless, enough = r.managerConn, time.After(max(minWaitForLeader, 2*r.took))
-				endpoints = mergeEndpoints(endpoints, storedLogin{Entrance: r.entrance}.endpoints())
+				endpoints = mergeEndpoints(endpoints, storedLogin{Entrance: r.entrance}.managerEndpoints())
 			}
 		}
 	}

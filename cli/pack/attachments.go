@@ -7,8 +7,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// isAttachment reports whether an OCI index entry is an attestation, signature or similar, and not an image. Each tool has its own marker.
-func isAttachment(d v1.Descriptor) bool {
+// isNonImageIndexEntry reports whether an OCI index entry is an attestation, signature or similar, and not an image. Each tool has its own marker.
+func isNonImageIndexEntry(d v1.Descriptor) bool {
 	artifact := types.MediaType(d.ArtifactType) // some tools put the media type of an image's configuration here
 	cosignKind, fromCosign := strings.CutPrefix(d.Annotations["kind"], "dev.cosignproject.cosign/")
 	return d.Platform != nil && d.Platform.OS == "unknown" ||

@@ -66,14 +66,14 @@ func (b *layerDownloader) reportProgress(d v1.Descriptor, has int64) {
 	b.progress(b.received, b.total)
 }
 
-func (b *layerDownloader) path(d v1.Descriptor) string {
+func (b *layerDownloader) layerCachePath(d v1.Descriptor) string {
 	return filepath.Join(b.cache, "blob-"+d.Digest.Hex)
 }
 
-func (b *layerDownloader) discard() {
+func (b *layerDownloader) deleteCachedLayers() {
 	for _, d := range b.layers {
 		if b.cache != "" {
-			_ = os.Remove(b.path(d)) // if this fails, forgetUnused removes the file later
+			_ = os.Remove(b.layerCachePath(d)) // if this fails, forgetUnused removes the file later
 		}
 	}
 }
@@ -91,9 +91,9 @@ func (f blobFile) Close() error {
 	return f.File.Close()
 }
 
-func (b *layerDownloader) create(d v1.Descriptor) (blobFile, error) {
+func (b *layerDownloader) openLayerCacheFile(d v1.Descriptor) (blobFile, error) {
 	if os.MkdirAll(b.cache, 0o700) == nil {
-		if f, err := os.OpenFile(b.path(d), os.O_CREATE|os.O_RDWR, 0o600); err == nil {
+		if f, err := os.OpenFile(b.layerCachePath(d), os.O_CREATE|os.O_RDWR, 0o600); err == nil {
 			return blobFile{File: f}, nil
 		}
 	}
@@ -101,11 +101,11 @@ func (b *layerDownloader) create(d v1.Descriptor) (blobFile, error) {
 	return blobFile{f, true}, err
 }
 
-func (b *layerDownloader) open(ctx context.Context, d v1.Descriptor) (io.ReadCloser, error) {
+func (b *layerDownloader) openVerifiedLayer(ctx context.Context, d v1.Descriptor) (io.ReadCloser, error) {
 	if d.Size < 0 || d.Size > maxBytes {
 		return nil, fmt.Errorf("the declared size is not between 0 and %d GiB", maxBytes>>30)
 	}
-	f, err := b.create(d)
+	f, err := b.openLayerCacheFile(d)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +117,7 @@ func (b *layerDownloader) open(ctx context.Context, d v1.Descriptor) (io.ReadClo
 		_ = f.Close()
 		return nil, refusal(err)
 	}
-	return checked{f, io.NewSectionReader(f, 0, d.Size), sum, d.Digest.Hex}, nil // verify again while reading, since another deployment may still write to the file
+	return checked{f, io.NewSectionReader(f, 0, d.Size), sum, d.Digest.Hex}, nil // verify the digest again while reading, since another deployment may still write to the file
 }
 
 // completeDownload downloads the part of a layer that f lacks. If the result has the wrong digest, it empties f.
@@ -127,12 +127,12 @@ func (b *layerDownloader) completeDownload(ctx context.Context, f *os.File, d v1
 		return err
 	}
 	for furthest, failures := has, 0; has < d.Size; {
-		has, err = b.fetch(ctx, f, d, has)
+		has, err = b.downloadFromOffset(ctx, f, d, has)
 		if has > furthest {
 			furthest, failures = has, 0
 			continue
 		}
-		if failures++; failures == maxDownloadAttempts || !isTemporary(err) || ctx.Err() != nil {
+		if failures++; failures == maxDownloadAttempts || !isRetryableDownloadError(err) || ctx.Err() != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
 		wait.For(ctx, b.pause<<(failures-1))
@@ -148,9 +148,9 @@ func (b *layerDownloader) completeDownload(ctx context.Context, f *os.File, d v1
 	return err
 }
 
-// fetch makes one request for a layer from the offset has, and returns the offset that it reached.
-func (b *layerDownloader) fetch(ctx context.Context, f *os.File, d v1.Descriptor, has int64) (int64, error) {
-	body, from, err := b.request(ctx, d, has)
+// downloadFromOffset makes one HTTP request for the rest of a layer, from the byte offset has on, and returns the offset that it reached.
+func (b *layerDownloader) downloadFromOffset(ctx context.Context, f *os.File, d v1.Descriptor, has int64) (int64, error) {
+	body, from, err := b.requestLayerRange(ctx, d, has)
 	if err != nil {
 		return has, err
 	}
@@ -167,8 +167,8 @@ func (b *layerDownloader) fetch(ctx context.Context, f *os.File, d v1.Descriptor
 	return from + n, err
 }
 
-// request returns a layer's content from offset, or from 0 if the registry does not support range requests.
-func (b *layerDownloader) request(ctx context.Context, d v1.Descriptor, offset int64) (body io.ReadCloser, from int64, err error) {
+// requestLayerRange returns a layer's content from offset, or from 0 if the registry does not support range requests.
+func (b *layerDownloader) requestLayerRange(ctx context.Context, d v1.Descriptor, offset int64) (body io.ReadCloser, from int64, err error) {
 	if offset == 0 { // use the library, which also handles layers stored outside the registry
 		l, err := b.image.LayerByDigest(d.Digest)
 		if err == nil {
@@ -192,13 +192,13 @@ func (b *layerDownloader) request(ctx context.Context, d v1.Descriptor, offset i
 		return resp.Body, offset, nil
 	}
 	defer resp.Body.Close()
-	if err := transport.CheckError(resp); isTemporary(err) && resp.StatusCode != http.StatusNotImplemented {
+	if err := transport.CheckError(resp); isRetryableDownloadError(err) && resp.StatusCode != http.StatusNotImplemented {
 		return nil, 0, err
 	}
-	return b.request(ctx, d, 0)
+	return b.requestLayerRange(ctx, d, 0)
 }
 
-func isTemporary(err error) bool {
+func isRetryableDownloadError(err error) bool {
 	var said *transport.Error
 	if errors.As(err, &said) {
 		return said.StatusCode >= http.StatusInternalServerError || said.StatusCode == http.StatusTooManyRequests || said.StatusCode == http.StatusRequestTimeout

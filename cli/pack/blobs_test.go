@@ -14,6 +14,8 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/internal/upload"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
 // cutOff ends an answer after some bytes.
@@ -121,6 +123,66 @@ func TestLoginsAreEncrypted(t *testing.T) {
 		req.Header.Set("Authorization", f[2])
 		if _, err := (plainHTTPGuard{nowhere{}}).RoundTrip(req); errors.Is(err, errPlainHTTP) != refused { //nolint:bodyclose // there is no answer
 			t.Errorf("%s: %v", request, err)
+		}
+	}
+}
+
+func (l layered) stage(to *upload.Stage) error {
+	_, err := l.unpackTo(to)
+	return err
+}
+
+// wantSameStaged checks that fill ends as unpacking into dir did: with an error, or with the same package.
+func wantSameStaged(t *testing.T, dir string, failure error, fill func(*upload.Stage) error) {
+	t.Helper()
+	stage, err := upload.NewStage()
+	testkit.Check(t, err)
+	defer stage.Close()
+	if err := fill(stage); err != nil || failure != nil {
+		if err == nil || failure == nil {
+			t.Errorf("staged: %v; on disk: %v", err, failure)
+		}
+		return
+	}
+	name := func(plain []byte) (tree.ID, error) { return tree.PlainName(plain), nil }
+	want, err := directory.Scan(t.Context(), dir, tree.NewPackage(1, name), directory.ScanOptions{Limits: tree.PackageLimits})
+	testkit.Check(t, err)
+	if got, err := upload.Scan(stage, nil)(t.Context(), name); err != nil || got != want.Top.Dir.ID {
+		t.Errorf("staged, it is another package than %q: %v", listing(t, dir), err)
+	}
+}
+
+func TestLoginIsUsedAtThePullLimit(t *testing.T) {
+	t.Setenv("HOME", t.TempDir())
+	t.Setenv("DOCKER_CONFIG", t.TempDir())
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch user, _, _ := r.BasicAuth(); {
+		case r.URL.Path == "/v2/", user == "expired":
+			w.Header().Set("WWW-Authenticate", `Basic realm="here"`)
+			w.WriteHeader(http.StatusUnauthorized)
+		case user == "ann":
+			w.WriteHeader(http.StatusNotFound)
+		case strings.HasSuffix(r.URL.Path, "/later"):
+			w.Header().Set("Retry-After", "21600")
+			fallthrough
+		default:
+			w.WriteHeader(http.StatusTooManyRequests)
+		}
+	}))
+	defer server.Close()
+	host := strings.TrimPrefix(server.URL, "http://")
+	pull := func(tag, login string) error {
+		_, err := Pull(t.Context(), host+"/web:"+tag, "linux/amd64", func(string) []byte { return []byte(login) })
+		return err
+	}
+	for _, tag := range []string{"later", "now"} {
+		if err := pull(tag, "ann:password"); !strings.Contains(fmt.Sprint(err), "no such image") {
+			t.Errorf("%s: the login was not used: %v", tag, err)
+		}
+	}
+	for _, login := range []string{"", "expired:password"} {
+		if err := pull("later", login); !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "secret set "+secretOf(host)) {
+			t.Errorf("with %q: %v", login, err)
 		}
 	}
 }

@@ -60,7 +60,7 @@ func readImage(at, system string, unpack func(layered) (image.Config, error)) (i
 }
 
 // openImage opens a directory or an archive. Nothing in it leads to other files of this machine.
-func openImage(at string) (layoutFS, error) {
+func openImage(at string) (savedImageFS, error) {
 	info, err := os.Stat(at)
 	if err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func openImage(at string) (layoutFS, error) {
 	return stage, nil
 }
 
-func openLayout(files layoutFS, system string) (layered, error) {
+func openLayout(files savedImageFS, system string) (layered, error) {
 	index, err := document(files, "index.json")
 	if errors.Is(err, fs.ErrNotExist) {
 		return openSaved(files)
@@ -99,7 +99,7 @@ func openLayout(files layoutFS, system string) (layered, error) {
 }
 
 // openIndex finds the image for a system in an index of OCI.
-func openIndex(files layoutFS, raw []byte, system string, more int) (layered, error) {
+func openIndex(files savedImageFS, raw []byte, system string, more int) (layered, error) {
 	index, err := v1.ParseIndexManifest(bytes.NewReader(raw))
 	if err != nil {
 		return layered{}, fmt.Errorf("read the image's index: %w", err)
@@ -138,7 +138,7 @@ func openIndex(files layoutFS, raw []byte, system string, more int) (layered, er
 // choose returns the only image, or the one for system. It skips signatures and bills of materials.
 func choose(all []v1.Descriptor, system string) (v1.Descriptor, error) {
 	if len(all) > 1 { // a single entry is the image, whatever its type says
-		all = slices.DeleteFunc(slices.Clone(all), isAttachment)
+		all = slices.DeleteFunc(slices.Clone(all), isNonImageIndexEntry)
 	}
 	all = slices.CompactFunc(all, func(a, b v1.Descriptor) bool { return a.Digest == b.Digest }) // each tag has a line
 	if len(all) == 1 {
@@ -162,7 +162,7 @@ func choose(all []v1.Descriptor, system string) (v1.Descriptor, error) {
 }
 
 // openSaved reads an image in the format of older versions of docker save.
-func openSaved(files layoutFS) (layered, error) {
+func openSaved(files savedImageFS) (layered, error) {
 	raw, err := document(files, "manifest.json")
 	if errors.Is(err, fs.ErrNotExist) {
 		return layered{}, errors.New("the file is not a container image: it has neither index.json nor manifest.json; create an image file with docker save")
@@ -191,7 +191,7 @@ func openSaved(files layoutFS) (layered, error) {
 }
 
 // document reads a file of bounded size.
-func document(files layoutFS, name string) ([]byte, error) {
+func document(files savedImageFS, name string) ([]byte, error) {
 	f, err := files.Open(clean(name))
 	if err != nil {
 		return nil, err
@@ -207,7 +207,7 @@ func document(files layoutFS, name string) ([]byte, error) {
 func blobPath(h v1.Hash) string { return path.Join("blobs", h.Algorithm, h.Hex) }
 
 // blob reads a document that is named by its digest.
-func blob(files layoutFS, h v1.Hash) ([]byte, error) {
+func blob(files savedImageFS, h v1.Hash) ([]byte, error) {
 	raw, err := document(files, blobPath(h))
 	if err != nil {
 		return nil, err

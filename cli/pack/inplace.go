@@ -9,7 +9,7 @@ import (
 	"path"
 )
 
-type layoutFS interface {
+type savedImageFS interface {
 	fs.FS
 	io.Closer
 }

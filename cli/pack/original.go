@@ -20,12 +20,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/image"
 )
 
-const maxParallelLayers = 3 // the same default as Docker's
+const maxParallelLayers = 3 // Docker uses the same default value
 
 // Original is a container image in a local file or a registry. Its layers are read only on demand.
 type Original struct {
 	layered
-	files layoutFS         // nil if the image is in a registry
+	files savedImageFS     // nil if the image is in a registry
 	blobs *layerDownloader // nil if the image is in a local file
 }
 
@@ -43,7 +43,7 @@ func OpenImage(at, system string) (*Original, error) {
 	return &Original{layered: l, files: files}, nil
 }
 
-// Original returns the pulled image, with its layers not yet downloaded.
+// Original returns the registry image in unflattened form; its layers are not downloaded yet.
 func (p *Pulled) Original() *Original { return &Original{layered: p.layered, blobs: p.blobs} }
 
 // Close releases the image. Unless sent is true, downloaded layers stay in the cache for a retry.
@@ -51,7 +51,7 @@ func (o *Original) Close(sent bool) {
 	if o.files != nil {
 		_ = o.files.Close() // closing files that were only read cannot lose data
 	} else if sent {
-		o.blobs.discard()
+		o.blobs.deleteCachedLayers()
 	}
 }
 
@@ -104,7 +104,7 @@ type StagedLayer struct {
 	index []byte
 }
 
-// StageLayers reads each wanted layer into its empty Files. The layers must be among those that Config returns.
+// StageLayers reads each wanted image layer into its StagedLayer.Files, which must be empty. The layers must be among those that Config lists.
 func (o *Original) StageLayers(wanted []*StagedLayer, progress func(came, total int64)) error {
 	var digests []string
 	for _, l := range wanted {
@@ -119,7 +119,7 @@ func (o *Original) StageLayers(wanted []*StagedLayer, progress func(came, total 
 				return err
 			}
 			i := slices.Index(o.digests, l.Digest)
-			if err := readLayer(o.layers[i], l.fill); err != nil {
+			if err := readLayer(o.layers[i], l.fillFromArchive); err != nil {
 				return fmt.Errorf("layer %d: %w", i+1, err)
 			}
 			return nil
@@ -141,7 +141,7 @@ func (o *Original) StageLayers(wanted []*StagedLayer, progress func(came, total 
 	return err
 }
 
-func (l *StagedLayer) fill(archive io.Reader) error {
+func (l *StagedLayer) fillFromArchive(archive io.Reader) error {
 	r, w := io.Pipe()
 	var splitting sync.WaitGroup
 	splitting.Go(func() {

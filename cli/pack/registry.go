@@ -113,12 +113,12 @@ func (r puller) pull(ctx context.Context, at string) (*Pulled, error) {
 
 // isOutage tells a failure of the registry or the network from a fault of the image.
 func isOutage(err error) bool {
-	return isTemporary(err) && (errors.As(err, new(*transport.Error)) || errors.As(err, new(net.Error)) || errors.Is(err, io.ErrUnexpectedEOF))
+	return isRetryableDownloadError(err) && (errors.As(err, new(*transport.Error)) || errors.As(err, new(net.Error)) || errors.Is(err, io.ErrUnexpectedEOF))
 }
 
 func isPullLimit(err error) bool {
 	said, answered := errors.AsType[*transport.Error](err)
-	return answered && said.StatusCode == http.StatusTooManyRequests || errors.Is(err, statusError(http.StatusTooManyRequests))
+	return answered && said.StatusCode == http.StatusTooManyRequests || errors.Is(err, retryLaterStatusError(http.StatusTooManyRequests))
 }
 
 func (r puller) unavailable(why, lastAnswer error) error {
@@ -180,7 +180,7 @@ func (r puller) logIn(ctx context.Context) (*Pulled, error) {
 }
 
 func (r puller) ask(ctx context.Context, auth authn.Authenticator) (*Pulled, error) {
-	repo, via := r.ref.Context(), http.RoundTripper(retryAfterTransport{r.transport(), manifestWithin / 2})
+	repo, via := r.ref.Context(), http.RoundTripper(retryAfterTransport{r.httpTransport(), manifestWithin / 2})
 	if auth != authn.Anonymous && !r.insecure {
 		via = plainHTTPGuard{via}
 	}
@@ -214,7 +214,7 @@ func (r puller) ask(ctx context.Context, auth authn.Authenticator) (*Pulled, err
 	}
 	for _, d := range m.Layers {
 		p.digests = append(p.digests, d.Digest.String())
-		p.layers = append(p.layers, func() (io.ReadCloser, error) { return p.blobs.open(ctx, d) })
+		p.layers = append(p.layers, func() (io.ReadCloser, error) { return p.blobs.openVerifiedLayer(ctx, d) })
 	}
 	return p, nil
 }
@@ -223,8 +223,8 @@ func (r puller) ask(ctx context.Context, auth authn.Authenticator) (*Pulled, err
 func (r puller) find(opts ...remote.Option) (v1.Image, error) {
 	if r.Have != "" {
 		switch head, err := remote.Head(r.ref, opts...); {
-		case err == nil && r.isUnchanged(head.Digest.String()):
-			r.recordLookup(head.Digest.String(), r.Have)
+		case err == nil && r.isTagUnchanged(head.Digest.String()):
+			r.recordTagLookup(head.Digest.String(), r.Have)
 			return nil, ErrUnchanged
 		case errors.Is(err, errRetryLater), errors.Is(refusal(err), errRefused): // other errors may be those of HEAD alone
 			return nil, err
@@ -240,7 +240,7 @@ func (r puller) find(opts ...remote.Option) (v1.Image, error) {
 	}
 	digest, err := img.Digest()
 	if err == nil {
-		r.recordLookup(named.Digest.String(), digest.String())
+		r.recordTagLookup(named.Digest.String(), digest.String())
 	}
 	return img, err
 }

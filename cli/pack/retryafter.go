@@ -13,9 +13,11 @@ import (
 // errRetryLater ends all attempts at a download, because the registry has asked for a longer pause than the caller can wait.
 var errRetryLater = errors.New("the registry asks to retry later")
 
-type statusError int
+type retryLaterStatusError int
 
-func (s statusError) Error() string { return fmt.Sprintf("%d %s", int(s), http.StatusText(int(s))) }
+func (s retryLaterStatusError) Error() string {
+	return fmt.Sprintf("%d %s", int(s), http.StatusText(int(s)))
+}
 
 // retryAfterTransport repeats a request after the delay in the response's Retry-After header, unless the delays add up to more than maxWait.
 type retryAfterTransport struct {
@@ -29,13 +31,13 @@ func (o retryAfterTransport) RoundTrip(req *http.Request) (*http.Response, error
 		if err != nil {
 			return nil, err
 		}
-		pause := retryAfter(resp, time.Now())
+		pause := parseRetryAfterHeader(resp, time.Now())
 		if pause <= 0 {
 			return resp, nil
 		}
 		resp.Body.Close()
 		if left -= pause; left < 0 || req.ContentLength != 0 { // a request with a body cannot be repeated, because the body was consumed
-			return nil, fmt.Errorf("%w, in %s (%w)", errRetryLater, pause.Round(time.Second), statusError(resp.StatusCode))
+			return nil, fmt.Errorf("%w, in %s (%w)", errRetryLater, pause.Round(time.Second), retryLaterStatusError(resp.StatusCode))
 		}
 		wait.For(req.Context(), pause)
 		if err := req.Context().Err(); err != nil {
@@ -44,7 +46,7 @@ func (o retryAfterTransport) RoundTrip(req *http.Request) (*http.Response, error
 	}
 }
 
-func retryAfter(resp *http.Response, now time.Time) time.Duration {
+func parseRetryAfterHeader(resp *http.Response, now time.Time) time.Duration {
 	if resp.StatusCode != http.StatusTooManyRequests && resp.StatusCode != http.StatusServiceUnavailable {
 		return 0
 	}

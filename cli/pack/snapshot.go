@@ -38,7 +38,7 @@ func UnpackSnapshot(r io.Reader, dir string, warn func(string)) error {
 	if err != nil {
 		return err
 	}
-	u := &snapshotUnpacker{openDirs: []openDir{{Root: top, name: "."}}, owners: os.Geteuid() == 0, block: make([]byte, readBufferSize), warn: warn}
+	u := &snapshotUnpacker{openDirs: []openDirHandle{{Root: top, name: "."}}, owners: os.Geteuid() == 0, block: make([]byte, readBufferSize), warn: warn}
 	defer func() {
 		for _, d := range u.openDirs {
 			_ = d.Close() // a directory handle has no unwritten data to lose
@@ -47,20 +47,20 @@ func UnpackSnapshot(r io.Reader, dir string, warn func(string)) error {
 	for t := tar.NewReader(r); ; {
 		h, err := t.Next()
 		if err == io.EOF { //nolint:errorlint // a wrapped one is a failure of the sender
-			return u.finish()
+			return u.setDirectoryMetadata()
 		}
 		if err != nil {
 			return fmt.Errorf("read the archive: %w", err)
 		}
-		if err := u.add(h, t); err != nil {
+		if err := u.unpackEntry(h, t); err != nil {
 			return fmt.Errorf("%.300s: %w", clean(h.Name), err)
 		}
 	}
 }
 
 type snapshotUnpacker struct {
-	openDirs []openDir // open handles from the root to the last entry's directory, to avoid resolving each path again
-	dirs     []entry   // directories whose modes and times are set last, because they may be read-only
+	openDirs []openDirHandle // open handles from the root to the last entry's directory, to avoid resolving each path again
+	dirs     []entry         // directories whose modes and times are set last, because they may be read-only
 	owners   bool
 	block    []byte
 	warn     func(string)
@@ -68,7 +68,7 @@ type snapshotUnpacker struct {
 	warnedOfMetadata bool
 }
 
-type openDir struct {
+type openDirHandle struct {
 	*os.Root
 	name string // relative to the root
 }
@@ -87,18 +87,18 @@ func (u *snapshotUnpacker) enterDir(name string) (*os.Root, error) {
 			continue
 		}
 		next, _, _ := strings.Cut(rest, "/")
-		if err := last.Mkdir(next, 0o755); isMachineFault(err) { // usually the directory exists; OpenRoot reports any other error
+		if err := last.Mkdir(next, 0o755); isFatalSystemError(err) { // usually the directory exists; OpenRoot reports any other error
 			return nil, err
 		}
 		sub, err := last.OpenRoot(next)
 		if err != nil {
 			return nil, err
 		}
-		u.openDirs = append(u.openDirs, openDir{sub, path.Join(last.name, next)})
+		u.openDirs = append(u.openDirs, openDirHandle{sub, path.Join(last.name, next)})
 	}
 }
 
-func (u *snapshotUnpacker) add(h *tar.Header, content io.Reader) error {
+func (u *snapshotUnpacker) unpackEntry(h *tar.Header, content io.Reader) error {
 	e := entry{name: clean(h.Name), mode: h.FileInfo().Mode().Perm(), time: h.ModTime, uid: h.Uid, gid: h.Gid}
 	dir, err := u.enterDir(path.Dir(e.name))
 	if err != nil {
@@ -140,8 +140,8 @@ func (u *snapshotUnpacker) add(h *tar.Header, content io.Reader) error {
 	return u.setMetadata(dir, e)
 }
 
-// isMachineFault reports whether an error, such as a full disk, comes from the machine rather than the entry, and so must stop the unpacking.
-func isMachineFault(err error) bool {
+// isFatalSystemError reports whether an error, such as a full disk, comes from the machine rather than the entry, and so must stop the unpacking.
+func isFatalSystemError(err error) bool {
 	errno, _ := errors.AsType[syscall.Errno](err)
 	return slices.Contains([]syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EIO, syscall.EROFS, syscall.ESTALE, syscall.ENOTCONN,
 		syscall.ETIMEDOUT, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM}, errno)
@@ -149,7 +149,7 @@ func isMachineFault(err error) bool {
 
 // skipWithWarning turns a failure to create an entry into a warning, because many file systems lack links or pipes, or reject some names.
 func (u *snapshotUnpacker) skipWithWarning(e entry, err error) error {
-	if err == nil || isMachineFault(err) {
+	if err == nil || isFatalSystemError(err) {
 		return err
 	}
 	u.warn(fmt.Sprintf("left out %.300q: %v", e.name, cmp.Or(errors.Unwrap(err), err)))
@@ -158,7 +158,7 @@ func (u *snapshotUnpacker) skipWithWarning(e entry, err error) error {
 
 // tolerateMetadataError turns a failure to set an owner, mode or time into a warning, but only once, since it usually affects every file.
 func (u *snapshotUnpacker) tolerateMetadataError(e entry, err error) error {
-	if err == nil || isMachineFault(err) {
+	if err == nil || isFatalSystemError(err) {
 		return err
 	}
 	if !u.warnedOfMetadata {
@@ -168,7 +168,7 @@ func (u *snapshotUnpacker) tolerateMetadataError(e entry, err error) error {
 	return nil
 }
 
-func (u *snapshotUnpacker) finish() error {
+func (u *snapshotUnpacker) setDirectoryMetadata() error {
 	for _, e := range slices.Backward(u.dirs) {
 		dir, err := u.enterDir(path.Dir(e.name))
 		if err == nil {
@@ -216,7 +216,7 @@ func (u *snapshotUnpacker) writeSparse(f *os.File, content io.Reader) (err error
 			return nil
 		}
 		for at := 0; at < n; {
-			length := dataLength(u.block[at:n])
+			length := bytesBeforeZeroBlock(u.block[at:n])
 			if _, err := f.WriteAt(u.block[at:at+length], size+int64(at)); err != nil {
 				return err
 			}
@@ -229,8 +229,8 @@ func (u *snapshotUnpacker) writeSparse(f *os.File, content io.Reader) (err error
 	}
 }
 
-// dataLength returns the number of bytes in b before the first whole block of zeros.
-func dataLength(b []byte) (n int) {
+// bytesBeforeZeroBlock returns the number of bytes in b before the first whole block of zeros.
+func bytesBeforeZeroBlock(b []byte) (n int) {
 	for block := range slices.Chunk(b, sparseBlockSize) {
 		if bytes.Equal(block, zeroBlock[:]) {
 			break

@@ -14,26 +14,26 @@ type tagLookup struct {
 	At    time.Time `json:"at"`
 }
 
-func lookupPath(cache, at, image string) string { return knownPath(cache, image, "tag "+at) }
+func tagLookupCachePath(cache, at, image string) string { return knownPath(cache, image, "tag "+at) }
 
-// lastLookup returns the cached lookup in which the tag at resolved to the image with this digest, or the zero value.
-func lastLookup(cache, at, image string) (l tagLookup) {
-	if raw, err := os.ReadFile(lookupPath(cache, at, image)); cache == "" || err != nil || json.Unmarshal(raw, &l) != nil {
+// lastTagLookup returns the cached record of when the image tag (parameter at) last resolved to the given digest, or the zero value.
+func lastTagLookup(cache, at, image string) (l tagLookup) {
+	if raw, err := os.ReadFile(tagLookupCachePath(cache, at, image)); cache == "" || err != nil || json.Unmarshal(raw, &l) != nil {
 		return tagLookup{}
 	}
 	return l
 }
 
-// LookedUp returns when this machine last saw the tag at resolve to the image with this digest, or the zero time.
-func LookedUp(cache, at, digest string) time.Time { return lastLookup(cache, at, digest).At }
+// LookedUp returns when this machine last saw an image tag (parameter at) resolve to the given digest, or the zero time.
+func LookedUp(cache, at, digest string) time.Time { return lastTagLookup(cache, at, digest).At }
 
-func (r puller) recordLookup(named, image string) {
+func (r puller) recordTagLookup(named, image string) {
 	if raw, err := json.Marshal(tagLookup{named, time.Now()}); err == nil && os.MkdirAll(r.Tags, 0o700) == nil {
-		_ = durable.WriteFile(lookupPath(r.Tags, r.ref.String(), image), raw, 0o600) // if this fails, the manifest is just fetched again next time
+		_ = durable.WriteFile(tagLookupCachePath(r.Tags, r.ref.String(), image), raw, 0o600) // if this fails, the manifest is just fetched again next time
 	}
 }
 
-// isUnchanged reports whether a tag with the digest named still refers to the image that the caller already has.
-func (r puller) isUnchanged(named string) bool {
-	return named == r.Have || named == lastLookup(r.Tags, r.ref.String(), r.Have).Named
+// isTagUnchanged reports whether the digest that the registry returned for a tag still refers to the image that the caller already has.
+func (r puller) isTagUnchanged(named string) bool {
+	return named == r.Have || named == lastTagLookup(r.Tags, r.ref.String(), r.Have).Named
 }

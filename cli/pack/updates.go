@@ -22,7 +22,7 @@ const maxParallelUpdateChecks = 4
 func (o *Original) Describe(name string) api.ImageVersion {
 	version := api.ImageVersion{Name: name, Digest: o.manifest}
 	file, err := v1.ParseConfigFile(bytes.NewReader(o.config))
-	if err != nil { // Config reports an invalid configuration
+	if err != nil { // an invalid image configuration is reported by the method Config instead
 		return version
 	}
 	version.Version = image.DeclaredVersion(image.ParseName(name), file.Config.Env, file.Config.Labels)
@@ -46,7 +46,7 @@ func CheckUpdates(ctx context.Context, images []api.ServiceImage, opts PullOptio
 			answer := new(api.ImageUpdate)
 			answers[q] = answer
 			group.Go(func() error {
-				*answer = checkUpdate(ctx, row, opts)
+				*answer = checkForImageUpdate(ctx, row, opts)
 				return nil
 			})
 		}
@@ -55,7 +55,7 @@ func CheckUpdates(ctx context.Context, images []api.ServiceImage, opts PullOptio
 	_ = group.Wait() // errors are recorded in each answer instead
 }
 
-func checkUpdate(ctx context.Context, row api.ServiceImage, opts PullOptions) (update api.ImageUpdate) {
+func checkForImageUpdate(ctx context.Context, row api.ServiceImage, opts PullOptions) (update api.ImageUpdate) {
 	name := image.ParseName(row.Name)
 	if name.Tag == "" { // the image is pinned by digest, so it cannot change
 		return update
@@ -80,7 +80,7 @@ func checkUpdate(ctx context.Context, row api.ServiceImage, opts PullOptions) (u
 	return update
 }
 
-func (r puller) transport() http.RoundTripper {
+func (r puller) httpTransport() http.RoundTripper {
 	if !r.ForOthers {
 		return client.Transport
 	}

@@ -11,7 +11,7 @@ import (
 // Deprecated: Call api.Client.Plan.
 type Planner func(context.Context, api.PlanRequest) (api.Plan, error)
 
-// PlanEarly returns ask unchanged, and false, so the caller must parse the model itself.
+// PlanEarly does nothing: it returns its Planner argument and false, so the caller must parse the model itself.
 //
 // Deprecated: Call api.Client.Plan.
 func PlanEarly(_ context.Context, ask Planner, _ api.PlanRequest, _ map[string][]byte) (_ Planner, checked bool) {

@@ -15,11 +15,11 @@ var (
 	catalogStyle string
 )
 
-// CatalogAssets are the browser's part of the file that isonomia document writes. They refer to no other file.
+// CatalogAssets are the script, styles and logo embedded in the HTML catalogue that "isonomia document" writes. They refer to no other file.
 type CatalogAssets struct {
 	Script, Style string
 	Mark          string // URL of the logo
-	Licenses      string // of the libraries in Script and Style
+	Licenses      string // the licence texts of the libraries in Script and Style
 }
 
 // Catalog returns the catalogue's assets, with the dashboard's design tokens, font and layout library inside them.

@@ -10,5 +10,5 @@ import (
 //go:embed web
 var embedded embed.FS
 
-// Files has index.html at its root.
-var Files, _ = fs.Sub(embedded, "web") // fails only for a malformed name
+// Files holds the dashboard's static web files, with index.html at its root.
+var Files, _ = fs.Sub(embedded, "web") // fs.Sub fails only for a malformed directory name

@@ -15,11 +15,11 @@ import (
 const (
 	// Timeout is how long an agent, a keeper or a disk may take to answer.
 	Timeout = 8 * time.Second
-	// surveyStagger spreads the handshakes, which would otherwise lengthen the measured round trips.
-	surveyStagger = 2 * time.Millisecond
+	// delayBetweenPeerTests is the delay between starting connection tests of two peers. Simultaneous handshakes would inflate the measured round trips.
+	delayBetweenPeerTests = 2 * time.Millisecond
 )
 
-// Ask queries a node. It needs no leader.
+// Ask queries a node's API for its version, members and overview. It works without a Raft leader.
 func Ask(ctx context.Context, client *api.Client) (c Cluster) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
@@ -44,7 +44,7 @@ func (c Cluster) Peers() (peers []Peer) {
 	return peers
 }
 
-// Stranger is the Surveyor of a machine that is not a cluster member, and so has no keys.
+// Stranger tests connections to nodes from a machine that is not a cluster member, and so has no cluster keys.
 var Stranger mesh.Surveyor
 
 // Survey tests the connections to the peers and to further addresses, concurrently.
@@ -56,14 +56,14 @@ func Survey(ctx context.Context, as mesh.Surveyor, peers []Peer, further []strin
 	}
 	var wg sync.WaitGroup
 	for i := range peers {
-		wg.Go(func() { peers[i].survey(ctx, as) })
-		wait.For(ctx, surveyStagger)
+		wg.Go(func() { peers[i].testConnection(ctx, as) })
+		wait.For(ctx, delayBetweenPeerTests)
 	}
 	wg.Wait()
 	return peers
 }
 
-func (p *Peer) survey(ctx context.Context, as mesh.Surveyor) {
+func (p *Peer) testConnection(ctx context.Context, as mesh.Surveyor) {
 	w, err := as.Survey(ctx, p.Address)
 	p.RTT, p.MTU = w.RTT, w.MTU
 	p.Found = Found{Err: err, NoNode: errors.Is(err, mesh.ErrNoNode), To: w.To, DirectMTU: w.DirectMTU, RelayMTU: w.RelayMTU, PresentedID: w.ID}

@@ -23,11 +23,11 @@ type Bundle struct {
 	Events    []api.Event  `json:"events,omitempty"`
 	AgentLog  []LogRecord  `json:"agent_log,omitempty"`
 	KeeperLog []LogRecord  `json:"keeper_log,omitempty"`
-	ProxyLog  []LogRecord  `json:"proxy_log,omitempty"` // none if no proxy has run
+	ProxyLog  []LogRecord  `json:"proxy_log,omitempty"` // empty if the proxy process has never run
 	Missing   []string     `json:"missing,omitempty"`   // the parts that could not be read
 }
 
-// History holds the events and logs that a Bundle needs in addition to an Observed.
+// History holds the events and logs that a support Bundle includes in addition to the test results (Observed).
 type History struct {
 	Events                        []api.Event
 	AgentLog, KeeperLog, ProxyLog string
@@ -38,7 +38,7 @@ const MaxRecords = 2000
 
 // These problems, events and attributes describe only nodes, so a Bundle includes them unredacted.
 var (
-	publicProblems = []string{"no_quorum", "quorum_at_risk", "single_voter", "node_down", "node_unreachable", "node_away", "node_sick",
+	shareableProblemCodes = []string{"no_quorum", "quorum_at_risk", "single_voter", "node_down", "node_unreachable", "node_away", "node_sick",
 		"keeper_outdated", "clock_offset", "recovery_key_unconfirmed", "recovery_key_replaced"}
 	publicEvents     = []string{"join", "leader", "down", "up", "fenced", "sick", "well", "keeper", "offline", "left", "copy", "upgraded"}
 	publicAttributes = []string{"os", "arch", "cores", "memory", "disk", "disk_free", "modules", "servers", "server_versions", "limits", "root", "images", "zone"}
@@ -46,11 +46,11 @@ var (
 
 // NewBundle builds a Bundle, and redacts everything that may be private. It does no I/O.
 func NewBundle(o Observed, h History) Bundle {
-	o.Cluster.Overview.Problems = mapSlice(o.Cluster.Overview.Problems, publicProblem)
-	b := Bundle{Report: Judge(o), Members: mapSlice(o.Cluster.Members, publicMember), Systems: mapSlice(o.Cluster.Overview.Systems, publicStatus),
-		Events: mapSlice(newestRecords(h.Events), publicEvent), AgentLog: publicLog(h.AgentLog), KeeperLog: publicLog(h.KeeperLog), ProxyLog: publicLog(h.ProxyLog)}
+	o.Cluster.Overview.Problems = mapSlice(o.Cluster.Overview.Problems, redactProblem)
+	b := Bundle{Report: Judge(o), Members: mapSlice(o.Cluster.Members, redactMember), Systems: mapSlice(o.Cluster.Overview.Systems, redactStatus),
+		Events: mapSlice(newestRecords(h.Events), redactEvent), AgentLog: parseAndRedactLog(h.AgentLog), KeeperLog: parseAndRedactLog(h.KeeperLog), ProxyLog: parseAndRedactLog(h.ProxyLog)}
 	for i, f := range b.Report.Findings {
-		if f.Status == Failure && (f.Code == CodeConfig || f.Code == CodeIdentity) { // a parser may quote the file
+		if f.Status == Failure && (f.Code == CodeConfig || f.Code == CodeIdentity) { // redact the message, because a parser's error may quote the file
 			b.Report.Findings[i].Message = redact(f.Message)
 		}
 	}
@@ -79,32 +79,32 @@ func mapSlice[T any](list []T, public func(T) T) (out []T) {
 
 func newestRecords[T any](list []T) []T { return list[max(0, len(list)-MaxRecords):] }
 
-func publicProblem(p api.Problem) api.Problem {
-	if !slices.Contains(publicProblems, p.Code) {
+func redactProblem(p api.Problem) api.Problem {
+	if !slices.Contains(shareableProblemCodes, p.Code) {
 		p.Message, p.Hint = strings.TrimSpace(p.Service+" "+redact(p.Message)), ""
 	}
 	return p
 }
 
-func publicMember(m api.Member) api.Member {
+func redactMember(m api.Member) api.Member {
 	attributes := maps.Clone(m.Attributes)
 	maps.DeleteFunc(attributes, func(name, _ string) bool { return !slices.Contains(publicAttributes, name) })
 	return api.Member{ID: m.ID, Name: m.Name, Address: m.Address, Via: m.Via, Status: m.Status, Role: m.Role, Zone: m.Zone, Attributes: attributes,
 		Version: m.Version, Note: redact(m.Note), Relays: m.Relays, Sick: m.Sick, RTT: m.RTT, ClockOffset: m.ClockOffset}
 }
 
-func publicStatus(s api.Status) api.Status {
+func redactStatus(s api.Status) api.Status {
 	return api.Status{Cluster: s.Cluster, Leader: s.Leader, System: s.System, Generation: s.Generation, Settled: s.Settled, Outcome: s.Outcome,
-		Why: redact(s.Why), Index: s.Index, Stale: s.Stale, Instances: mapSlice(s.Instances, publicInstance)}
+		Why: redact(s.Why), Index: s.Index, Stale: s.Stale, Instances: mapSlice(s.Instances, redactInstance)}
 }
 
-func publicInstance(i api.Instance) api.Instance {
+func redactInstance(i api.Instance) api.Instance {
 	return api.Instance{System: i.System, Service: i.Service, Node: i.Node, Address: i.Address, Container: i.Container, Phase: i.Phase, Reason: redact(i.Reason),
 		Generation: i.Generation, Ports: i.Ports, PID: i.PID, Health: i.Health, Since: i.Since, Row: i.Row, Obsolete: i.Obsolete, Managed: i.Managed,
 		Attempts: i.Attempts, Restarts: i.Restarts}
 }
 
-func publicEvent(e api.Event) api.Event {
+func redactEvent(e api.Event) api.Event {
 	if !slices.Contains(publicEvents, e.Kind) || e.System != "" {
 		e.Message = redact(e.Message)
 	}

@@ -51,8 +51,8 @@ func TestJudge(t *testing.T) {
 		{CodeDataInodes, Failure, func() { n.Disk.Inodes = 50 }},
 		{CodeDataExec, Failure, func() { n.Disk.ExecErr = failed }},
 		{CodeDataExchange, Failure, func() { n.Disk.ExchangeErr = failed }},
-		{CodeDataSync, Warning, func() { n.Disk.Sync = slowSync }},
-		{CodeDataSync, Failure, func() { n.Disk.Sync = stalledSync }},
+		{CodeDataSync, Warning, func() { n.Disk.Sync = slowFsyncThreshold }},
+		{CodeDataSync, Failure, func() { n.Disk.Sync = stalledFsyncThreshold }},
 		{CodeDataAccess, Warning, func() { n.Disk.Closed = []string{n.Dir} }},
 		{CodeConfig, Failure, func() { n.ConfigErr = failed }},
 		{CodeIdentity, Failure, func() { n.IdentityErr = failed }},
@@ -78,7 +78,7 @@ func TestJudge(t *testing.T) {
 		{CodePeerClock, Failure, func() { p.ClockOffset = new(time.Hour) }},
 		{CodePeerClock, Failure, func() { p.ValidFrom = o.Time.Add(time.Second) }},
 	}
-	for _, f := range optionalFeatures {
+	for _, f := range optionalKernelFeatures {
 		faults = append(faults, fault{f.code, Warning, func() { n.Machine.Features[f.code] = failed }})
 	}
 	for i, want := range faults {
@@ -126,12 +126,12 @@ func FuzzPublicLog(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, value string) {
-		publicLog(value)
+		parseAndRedactLog(value)
 		var log strings.Builder
 		for _, h := range []slog.Handler{slog.NewTextHandler(&log, nil), slog.NewJSONHandler(&log, nil)} {
 			log.Reset()
 			slog.New(h).Warn("no start", "new key", value, "pid", 4000000)
-			got := publicLog(log.String())
+			got := parseAndRedactLog(log.String())
 			delete(got[0], "time")
 			if !reflect.DeepEqual(got, []LogRecord{{"level": "WARN", "msg": "no start", "pid": "4000000"}}) {
 				t.Errorf("%s became %v", &log, got)

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	minOpenFiles          = 8192                   // with fewer, the keeper can relay less than about a thousand connections
-	slowSync              = 100 * time.Millisecond // several times that of a rotating disk
-	stalledSync           = 2 * time.Second        // at this latency a raft leader loses its office
+	minOpenFiles          = 8192                   // with a lower open-file limit, the keeper (process supervisor) can relay fewer than about a thousand connections
+	slowFsyncThreshold    = 100 * time.Millisecond // several times the fsync latency of a rotating disk
+	stalledFsyncThreshold = 2 * time.Second        // at this fsync latency a Raft leader loses its leadership
 	lowSpaceReserveFactor = 4                      // warn if the free space is below this multiple of the node's reserve
 
 	remedyRunAsRoot      = "sudo isonomia doctor  # and run the agent as root"
@@ -24,8 +24,8 @@ const (
 	remedySyncClock      = "sudo timedatectl set-ntp true"
 )
 
-// optionalFeatures are the kernel features that a node can do without, so a missing one is a warning.
-var optionalFeatures = []struct {
+// optionalKernelFeatures are the kernel features that a node can do without, so a missing one is a warning.
+var optionalKernelFeatures = []struct {
 	code               Code
 	has, lacks, effect string
 	remedy, forUsers   string // forUsers, if set, replaces remedy when the command does not run as root
@@ -57,43 +57,43 @@ var ErrRefused = errors.New("refused")
 
 func (j *checker) checkMachine(m Machine) {
 	if m.Root {
-		j.addf(CodeUser, OK, "running as root, so each service gets its own user")
+		j.addFindingf(CodeUser, OK, "running as root, so each service gets its own user")
 	} else {
-		j.addf(CodeUser, Warning, "not running as root").advise("Services can read each other's files and the node's key. Container images and `to` in a port block do not work.", remedyRunAsRoot)
+		j.addFindingf(CodeUser, Warning, "not running as root").setEffectAndRemedy("Services can read each other's files and the node's key. Container images and `to` in a port block do not work.", remedyRunAsRoot)
 	}
-	for _, f := range optionalFeatures {
+	for _, f := range optionalKernelFeatures {
 		if !m.Root && f.forUsers != "" {
 			f.remedy = f.forUsers
 		}
 		switch err, tried := m.Features[f.code]; {
 		case errors.Is(err, ErrRefused):
-			j.addf(f.code, Warning, "%s", f.lacks).advise(f.effect, f.remedy)
+			j.addFindingf(f.code, Warning, "%s", f.lacks).setEffectAndRemedy(f.effect, f.remedy)
 		case err != nil:
-			j.addf(f.code, Warning, "%s: %v", f.lacks, withoutPath(err)).advise(f.effect, f.remedy)
+			j.addFindingf(f.code, Warning, "%s: %v", f.lacks, stripPathFromError(err)).setEffectAndRemedy(f.effect, f.remedy)
 		case tried:
-			j.addf(f.code, OK, "%s", f.has)
+			j.addFindingf(f.code, OK, "%s", f.has)
 		}
 	}
 	j.checkContainers(m.Containers)
-	j.checkMirror(m)
-	j.checkLimits(m)
+	j.checkDRBDSupport(m)
+	j.checkResourceLimits(m)
 	switch {
 	case m.ClockErr != nil:
-		j.addf(CodeClock, Note, "the kernel does not say whether the clock is synchronised: %v", m.ClockErr)
+		j.addFindingf(CodeClock, Note, "the kernel does not say whether the clock is synchronised: %v", m.ClockErr)
 	case m.ClockSynchronised:
-		j.addf(CodeClock, OK, "the clock is synchronised")
+		j.addFindingf(CodeClock, OK, "the clock is synchronised")
 	default:
-		j.addf(CodeClock, Warning, "the clock is not synchronised").advise("As the clock drifts, scheduled tasks run at the wrong time, and logs from several nodes appear in the wrong order.", remedySyncClock)
+		j.addFindingf(CodeClock, Warning, "the clock is not synchronised").setEffectAndRemedy("As the clock drifts, scheduled tasks run at the wrong time, and logs from several nodes appear in the wrong order.", remedySyncClock)
 	}
 }
 
-// checkMirror reports whether DRBD works. A failure is only a note, because most nodes need no mirror.
-func (j *checker) checkMirror(m Machine) {
+// checkDRBDSupport reports whether DRBD works. A failure is only a note, because most nodes need no mirror.
+func (j *checker) checkDRBDSupport(m Machine) {
 	switch err, tried := m.Features[CodeMirror]; {
 	case err != nil:
-		j.addf(CodeMirror, Note, "this machine cannot have a mirror (a disk that DRBD replicates to another node): %v", err)
+		j.addFindingf(CodeMirror, Note, "this machine cannot have a mirror (a disk that DRBD replicates to another node): %v", err)
 	case tried:
-		j.addf(CodeMirror, OK, "DRBD loads, so volumes can be mirrored")
+		j.addFindingf(CodeMirror, OK, "DRBD loads, so volumes can be mirrored")
 	}
 }
 
@@ -101,16 +101,16 @@ func (j *checker) checkContainers(c *Containers) {
 	switch {
 	case c == nil:
 	case c.Err == nil:
-		j.addf(CodeContainers, OK, "a test container was run with %s", c.Runtime)
+		j.addFindingf(CodeContainers, OK, "a test container was run with %s", c.Runtime)
 	case c.Runtime != "":
-		j.addf(CodeContainers, Note, "containers run with %s, because %v", c.Runtime, c.Err)
+		j.addFindingf(CodeContainers, Note, "containers run with %s, because %v", c.Runtime, c.Err)
 	default:
-		j.addf(CodeContainers, Warning, "no containers can be created: %v", c.Err).
-			advise(`Compose files and services with isolation = "container" do not run on this machine.`, c.remedy())
+		j.addFindingf(CodeContainers, Warning, "no containers can be created: %v", c.Err).
+			setEffectAndRemedy(`Compose files and services with isolation = "container" do not run on this machine.`, c.suggestedFixCommand())
 	}
 }
 
-func (c *Containers) remedy() string {
+func (c *Containers) suggestedFixCommand() string {
 	switch {
 	case c.LacksRuntime:
 		return "sudo apt-get install runc  # or: sudo dnf install crun"
@@ -120,36 +120,36 @@ func (c *Containers) remedy() string {
 	return "uname -r; df -hT; findmnt -t cgroup2  # containers need free space in /run, --data on ext4, xfs or btrfs, and a cgroup v2 that is rw"
 }
 
-// controllerRemedy tells root how to get the controllers that limit those resources.
-func controllerRemedy(resources []string) string {
+// cgroupControllerRemedy returns the advice on how root can enable the cgroup controllers that limit the given resources.
+func cgroupControllerRemedy(resources []string) string {
 	if slices.Equal(resources, []string{"memory"}) {
 		return "cat /proc/cmdline  # boot with cgroup_enable=memory; on Raspberry Pi OS, add that to /boot/firmware/cmdline.txt"
 	}
 	return "cat /proc/cmdline /sys/fs/cgroup/cgroup.controllers  # needs the controllers cpu, memory and pids; boot without cgroup_disable, and with cgroup_enable=memory"
 }
 
-func (j *checker) checkLimits(m Machine) {
+func (j *checker) checkResourceLimits(m Machine) {
 	if len(m.UnlimitedResources) == 0 {
-		j.addf(CodeLimits, OK, "cgroups can limit cores, memory and tasks")
+		j.addFindingf(CodeLimits, OK, "cgroups can limit cores, memory and tasks")
 	} else {
 		remedy := remedyDelegateCgroup
 		if m.Root {
-			remedy = controllerRemedy(m.UnlimitedResources)
+			remedy = cgroupControllerRemedy(m.UnlimitedResources)
 		}
-		j.addf(CodeLimits, Warning, "no cgroup controller is available to limit %s", strings.Join(m.UnlimitedResources, ", ")).
-			advise("Containers run without limits on these resources. Other services can be limited only per process, if at all.", remedy)
+		j.addFindingf(CodeLimits, Warning, "no cgroup controller is available to limit %s", strings.Join(m.UnlimitedResources, ", ")).
+			setEffectAndRemedy("Containers run without limits on these resources. Other services can be limited only per process, if at all.", remedy)
 	}
 	if m.OpenFiles < minOpenFiles {
-		j.addf(CodeOpenFiles, Warning, "a process may have only %d open files", m.OpenFiles).
-			advise("Connections wait or fail under load.", "sudo prlimit --nofile=1048576 --pid $$  # then start the agent; in a systemd unit, set LimitNOFILE")
+		j.addFindingf(CodeOpenFiles, Warning, "a process may have only %d open files", m.OpenFiles).
+			setEffectAndRemedy("Connections wait or fail under load.", "sudo prlimit --nofile=1048576 --pid $$  # then start the agent; in a systemd unit, set LimitNOFILE")
 	} else {
-		j.addf(CodeOpenFiles, OK, "a process may have %d open files", m.OpenFiles)
+		j.addFindingf(CodeOpenFiles, OK, "a process may have %d open files", m.OpenFiles)
 	}
 	if size := words.ByteSize(int64(m.UDPBuffer)); m.UDPBuffer < WantedUDPBuffer {
-		j.addf(CodeUDPBuffers, Warning, "UDP buffers hold only %s", size).
-			advise("Transfers of packages and snapshots between nodes cannot use the full speed of a fast network.", fmt.Sprintf("sudo sysctl -w net.core.rmem_max=%d net.core.wmem_max=%[1]d", WantedUDPBuffer))
+		j.addFindingf(CodeUDPBuffers, Warning, "UDP buffers hold only %s", size).
+			setEffectAndRemedy("Transfers of packages and snapshots between nodes cannot use the full speed of a fast network.", fmt.Sprintf("sudo sysctl -w net.core.rmem_max=%d net.core.wmem_max=%[1]d", WantedUDPBuffer))
 	} else {
-		j.addf(CodeUDPBuffers, OK, "UDP buffers hold %s", size)
+		j.addFindingf(CodeUDPBuffers, OK, "UDP buffers hold %s", size)
 	}
 }
 
@@ -157,14 +157,14 @@ func (j *checker) checkDisk(d Disk) {
 	const noWrites = "The node cannot store anything, and accepts no services."
 	dir := j.Node.Dir
 	if d.Stalls {
-		j.addf(CodeDataWrite, Failure, "the disk of %s has not answered within %v", dir, Timeout).advise(noWrites, "sudo dmesg --level=err,warn | tail")
+		j.addFindingf(CodeDataWrite, Failure, "the disk of %s has not answered within %v", dir, Timeout).setEffectAndRemedy(noWrites, "sudo dmesg --level=err,warn | tail")
 		return
 	}
 	mount := `"$(stat -c %m ` + shellword.Quote(d.Path) + `)"`
 	if d.WriteErr == nil {
-		j.addf(CodeDataWrite, OK, "%s can be written", dir)
+		j.addFindingf(CodeDataWrite, OK, "%s can be written", dir)
 	} else {
-		j.addf(CodeDataWrite, Failure, "%s cannot be written: %v", dir, withoutPath(d.WriteErr)).advise(noWrites, writeRemedy(d.WriteErr, dir, mount))
+		j.addFindingf(CodeDataWrite, Failure, "%s cannot be written: %v", dir, stripPathFromError(d.WriteErr)).setEffectAndRemedy(noWrites, remedyForWriteError(d.WriteErr, dir, mount))
 	}
 	j.checkFreeSpace(CodeDataSpace, d.Size, d.Free, d.Reserve, words.ByteSize(d.Free)+" of "+words.ByteSize(d.Size), "sudo du -xh -d 2 "+mount+" | sort -h | tail")
 	j.checkFreeSpace(CodeDataInodes, int64(d.Inodes), int64(d.InodesFree), int64(d.InodesReserve), fmt.Sprintf("%d of %d inodes", d.InodesFree, d.Inodes),
@@ -173,11 +173,11 @@ func (j *checker) checkDisk(d Disk) {
 		j.checkFileSystem(d, mount)
 	}
 	for _, closed := range d.Closed {
-		j.addf(CodeDataAccess, Warning, "other users cannot enter %s", closed).advise("Services may be unable to access their program files and their data.", "sudo chmod o+x "+shellword.Quote(closed))
+		j.addFindingf(CodeDataAccess, Warning, "other users cannot enter %s", closed).setEffectAndRemedy("Services may be unable to access their program files and their data.", "sudo chmod o+x "+shellword.Quote(closed))
 	}
 }
 
-func writeRemedy(err error, dir, mount string) string {
+func remedyForWriteError(err error, dir, mount string) string {
 	switch {
 	case errors.Is(err, syscall.EROFS):
 		return "sudo mount -o remount,rw " + mount + "  # first look for disk errors in dmesg"
@@ -193,35 +193,35 @@ func (j *checker) checkFreeSpace(code Code, total, free, reserve int64, amount, 
 	switch {
 	case total <= 0: // the file system sets no limit
 	case free < max(reserve, 1):
-		j.addf(code, Failure, "only %s are free", amount).advise("The node accepts no new services, packages or snapshots.", remedy)
+		j.addFindingf(code, Failure, "only %s are free", amount).setEffectAndRemedy("The node accepts no new services, packages or snapshots.", remedy)
 	case free < lowSpaceReserveFactor*reserve:
-		j.addf(code, Warning, "only %s are free", amount).advise("If the disk fills further, the node will stop accepting new services, packages and snapshots.", remedy)
+		j.addFindingf(code, Warning, "only %s are free", amount).setEffectAndRemedy("If the disk fills further, the node will stop accepting new services, packages and snapshots.", remedy)
 	default:
-		j.addf(code, OK, "%s are free", amount)
+		j.addFindingf(code, OK, "%s are free", amount)
 	}
 }
 
 func (j *checker) checkFileSystem(d Disk, mount string) {
 	const otherDisk = "df -h -t ext4 -t xfs -t btrfs  # put --data on one of the listed file systems"
 	if d.ExecErr != nil {
-		j.addf(CodeDataExec, Failure, "programs cannot be run from the data directory: %v", withoutPath(d.ExecErr)).advise("Services whose programs are stored in the data directory do not start.", "sudo mount -o remount,exec "+mount)
+		j.addFindingf(CodeDataExec, Failure, "programs cannot be run from the data directory: %v", stripPathFromError(d.ExecErr)).setEffectAndRemedy("Services whose programs are stored in the data directory do not start.", "sudo mount -o remount,exec "+mount)
 	} else {
-		j.addf(CodeDataExec, OK, "programs can be run from the data directory")
+		j.addFindingf(CodeDataExec, OK, "programs can be run from the data directory")
 	}
 	if d.ExchangeErr != nil {
-		j.addf(CodeDataExchange, Failure, "directories cannot be exchanged atomically: %v", d.ExchangeErr).advise("The data of services cannot be restored from snapshots on this node.", otherDisk)
+		j.addFindingf(CodeDataExchange, Failure, "directories cannot be exchanged atomically: %v", d.ExchangeErr).setEffectAndRemedy("The data of services cannot be restored from snapshots on this node.", otherDisk)
 	} else {
-		j.addf(CodeDataExchange, OK, "directories can be exchanged atomically")
+		j.addFindingf(CodeDataExchange, OK, "directories can be exchanged atomically")
 	}
 	const busyDisk = "vmstat 1 5  # if the disk is not busy, put --data on a faster disk"
 	switch took := "fsync takes " + formatDuration(d.Sync); {
 	case d.InMemory:
-		j.addf(CodeDataSync, Warning, "the data directory is in memory").advise("A reboot loses the node's identity and the data of its services.", otherDisk)
-	case d.Sync >= stalledSync:
-		j.addf(CodeDataSync, Failure, "%s", took).advise("This node cannot remain the cluster's leader, and delays changes to the cluster.", busyDisk)
-	case d.Sync >= slowSync:
-		j.addf(CodeDataSync, Warning, "%s", took).advise("Deployments and leader elections are slow.", busyDisk)
+		j.addFindingf(CodeDataSync, Warning, "the data directory is in memory").setEffectAndRemedy("A reboot loses the node's identity and the data of its services.", otherDisk)
+	case d.Sync >= stalledFsyncThreshold:
+		j.addFindingf(CodeDataSync, Failure, "%s", took).setEffectAndRemedy("This node cannot remain the cluster's leader, and delays changes to the cluster.", busyDisk)
+	case d.Sync >= slowFsyncThreshold:
+		j.addFindingf(CodeDataSync, Warning, "%s", took).setEffectAndRemedy("Deployments and leader elections are slow.", busyDisk)
 	default:
-		j.addf(CodeDataSync, OK, "%s", took)
+		j.addFindingf(CodeDataSync, OK, "%s", took)
 	}
 }

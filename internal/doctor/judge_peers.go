@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	slowRoundTrip         = 500 * time.Millisecond // gossip's timeout for an answer
-	maxClockOffset        = 5 * time.Second        // as for the problem clock_offset
+	slowRoundTrip         = 500 * time.Millisecond // equal to the timeout of a gossip probe
+	maxClockOffset        = 5 * time.Second        // the same threshold as that of the health problem clock_offset
 	certificateBackdating = time.Hour              // a new certificate is backdated by this much
 )
 
@@ -28,8 +28,8 @@ func (j *checker) checkPeer(p Peer) {
 	}
 }
 
-// ifUnreachable returns the severity of failing to reach p, and its effect. The agent may still reach p by a route that this test lacks.
-func (j *checker) ifUnreachable(p Peer) (status Status, effect string) {
+// severityIfUnreachable returns the severity of failing to reach p, and its effect. The agent may still reach p by a route that this test lacks.
+func (j *checker) severityIfUnreachable(p Peer) (status Status, effect string) {
 	switch {
 	case j.Login != nil && j.Cluster.Err == nil && p.ID != "":
 		return Warning, "Commands from this computer work only while another manager node is reachable."
@@ -43,36 +43,36 @@ func (j *checker) ifUnreachable(p Peer) (status Status, effect string) {
 	return Failure, "This machine cannot connect to that node."
 }
 
-// checkPeerUDP reports whether a node answers.
+// checkPeerUDP adds a finding on whether a peer node answers UDP packets, and returns true if it does.
 func (j *checker) checkPeerUDP(p Peer) bool {
 	const compare = "isonomia members  # run this on a cluster member, and compare the addresses"
-	status, effect := j.ifUnreachable(p)
+	status, effect := j.severityIfUnreachable(p)
 	host, _, _ := net.SplitHostPort(p.Address)
 	switch {
 	case p.NoNode:
-		j.addf(CodePeerIdentity, status, "the program at %s is not an Isonomia node", p.Address).advise(effect, compare)
+		j.addFindingf(CodePeerIdentity, status, "the program at %s is not an Isonomia node", p.Address).setEffectAndRemedy(effect, compare)
 	case p.Err != nil:
-		j.addf(CodePeerUDP, status, "%v", p.Err).advise(effect, j.reachRemedy(p))
+		j.addFindingf(CodePeerUDP, status, "%v", p.Err).setEffectAndRemedy(effect, j.remedyForUnreachablePeer(p))
 	case p.ID != "" && p.PresentedID != "" && p.PresentedID != p.ID:
-		j.addf(CodePeerIdentity, status, "another node answers at %s, not the node that the cluster expects at that address", p.Address).advise(effect, compare)
+		j.addFindingf(CodePeerIdentity, status, "another node answers at %s, not the node that the cluster expects at that address", p.Address).setEffectAndRemedy(effect, compare)
 	case p.PortBlocked:
 		_, own, _ := net.SplitHostPort(j.Node.Bind)
-		j.addf(CodePeerUDP, Failure, "the other node's packets reach this machine, but not the agent's port at %s", j.Node.Bind).
-			advise("The agent will not receive packets from that node.", j.openPortCommand(own)+" on this machine; also check --bind")
+		j.addFindingf(CodePeerUDP, Failure, "the other node's packets reach this machine, but not the agent's port at %s", j.Node.Bind).
+			setEffectAndRemedy("The agent will not receive packets from that node.", j.openPortCommand(own)+" on this machine; also check --bind")
 	case p.Via != "":
 		_, own, _ := net.SplitHostPort(j.Node.Bind)
-		j.addf(CodePeerUDP, Warning, "%s answers this machine, but its packets do not reach the agent's port", p.Address).advise(effect, j.openPortCommand(own)+" on this machine")
+		j.addFindingf(CodePeerUDP, Warning, "%s answers this machine, but its packets do not reach the agent's port", p.Address).setEffectAndRemedy(effect, j.openPortCommand(own)+" on this machine")
 	case p.RTT > slowRoundTrip:
-		j.addf(CodePeerUDP, Warning, "a round trip to %s takes %s", p.Address, formatDuration(p.RTT)).advise("Nodes may wrongly conclude that another node has failed.", "tracepath -n "+shellword.Quote(host))
+		j.addFindingf(CodePeerUDP, Warning, "a round trip to %s takes %s", p.Address, formatDuration(p.RTT)).setEffectAndRemedy("Nodes may wrongly conclude that another node has failed.", "tracepath -n "+shellword.Quote(host))
 	case p.RTT == 0:
-		j.addf(CodePeerUDP, OK, "%s answers small packets", p.Address)
+		j.addFindingf(CodePeerUDP, OK, "%s answers small packets", p.Address)
 	default:
-		j.addf(CodePeerUDP, OK, "%s answers in %s", p.Address, formatDuration(p.RTT))
+		j.addFindingf(CodePeerUDP, OK, "%s answers in %s", p.Address, formatDuration(p.RTT))
 	}
 	return p.Err == nil
 }
 
-func (j *checker) reachRemedy(p Peer) string {
+func (j *checker) remedyForUnreachablePeer(p Peer) string {
 	host, port, _ := net.SplitHostPort(p.Address)
 	switch {
 	case errors.As(p.Err, new(*net.DNSError)):
@@ -101,18 +101,18 @@ func (j *checker) openPortCommand(port string) string {
 func (j *checker) checkPeerMTU(p Peer) {
 	host, _, _ := net.SplitHostPort(p.Address)
 	remedy := "tracepath -n " + shellword.Quote(host) + "  # raise the MTU of the narrowest link to 1280"
-	if p.Status == "alive" { // gossip's probes are small, so that proves nothing
+	if p.Status == "alive" { // gossip probes are small, so a peer that gossip sees as alive may still lose large packets
 		p.Status = ""
 	}
-	switch status, effect := j.ifUnreachable(p); {
+	switch status, effect := j.severityIfUnreachable(p); {
 	case p.MTU < p.DirectMTU:
-		j.addf(CodePeerMTU, status, "the MTU is too small: packets of %d bytes arrive, but nodes send %d", p.MTU, p.DirectMTU).advise(effect, remedy)
+		j.addFindingf(CodePeerMTU, status, "the MTU is too small: packets of %d bytes arrive, but nodes send %d", p.MTU, p.DirectMTU).setEffectAndRemedy(effect, remedy)
 	case p.PresentedID == "":
-		j.addf(CodePeerMTU, status, "the MTU of the return path is too small: packets of %d bytes reach the other node, but not this machine", p.DirectMTU).advise(effect, remedy)
+		j.addFindingf(CodePeerMTU, status, "the MTU of the return path is too small: packets of %d bytes reach the other node, but not this machine", p.DirectMTU).setEffectAndRemedy(effect, remedy)
 	case p.MTU < p.RelayMTU && j.Login == nil:
-		j.addf(CodePeerMTU, Warning, "packets of %d bytes arrive, but packets that are relayed for another node have %d bytes", p.MTU, p.RelayMTU).advise("The two nodes cannot relay traffic for each other.", remedy)
+		j.addFindingf(CodePeerMTU, Warning, "packets of %d bytes arrive, but packets that are relayed for another node have %d bytes", p.MTU, p.RelayMTU).setEffectAndRemedy("The two nodes cannot relay traffic for each other.", remedy)
 	default:
-		j.addf(CodePeerMTU, OK, "the MTU is at least %d", p.MTU)
+		j.addFindingf(CodePeerMTU, OK, "the MTU is at least %d", p.MTU)
 	}
 }
 
@@ -120,8 +120,8 @@ func (j *checker) checkPeerClock(p Peer) {
 	const remedy, refused = remedySyncClock + "  # on both machines", "Certificates are refused, so joins and logins fail."
 	if p.ClockOffset == nil { // a machine that is not a member sees only the certificate
 		if p.PresentedID != "" && (j.Time.Before(p.ValidFrom) || j.Time.After(p.ValidUntil)) {
-			j.addf(CodePeerClock, Failure, "the other node's certificate is valid from %s to %s, but this machine's clock shows %s",
-				p.ValidFrom.Format(time.RFC3339), p.ValidUntil.Format(time.RFC3339), j.Time.Format(time.RFC3339)).advise(refused, remedy)
+			j.addFindingf(CodePeerClock, Failure, "the other node's certificate is valid from %s to %s, but this machine's clock shows %s",
+				p.ValidFrom.Format(time.RFC3339), p.ValidUntil.Format(time.RFC3339), j.Time.Format(time.RFC3339)).setEffectAndRemedy(refused, remedy)
 		}
 		return
 	}
@@ -131,10 +131,10 @@ func (j *checker) checkPeerClock(p Peer) {
 	}
 	switch text := "the other node's clock is " + formatDuration(offset) + " " + side; {
 	case offset >= certificateBackdating:
-		j.addf(CodePeerClock, Failure, "%s", text).advise(refused, remedy)
+		j.addFindingf(CodePeerClock, Failure, "%s", text).setEffectAndRemedy(refused, remedy)
 	case offset > maxClockOffset:
-		j.addf(CodePeerClock, Warning, "%s", text).advise("Scheduled tasks run at the wrong time, and logs from several nodes appear in the wrong order.", remedy)
+		j.addFindingf(CodePeerClock, Warning, "%s", text).setEffectAndRemedy("Scheduled tasks run at the wrong time, and logs from several nodes appear in the wrong order.", remedy)
 	default:
-		j.addf(CodePeerClock, OK, "%s", text)
+		j.addFindingf(CodePeerClock, OK, "%s", text)
 	}
 }

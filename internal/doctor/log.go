@@ -11,23 +11,23 @@ import (
 // LogRecord is a line of the agent's or the keeper's log.
 type LogRecord map[string]string
 
-// A log's messages are constants; what varies is in the other values. Keys that neither list has are dropped.
+// Log messages are constant strings, so private data can only be in the attributes. Attributes whose key is in neither list are dropped.
 var (
-	publicKeys = []string{"time", "level", "msg", "node", "id", "service", "instance", "type", "phase", "attempt", "generation", "pid", "port",
+	shareableLogKeys = []string{"time", "level", "msg", "node", "id", "service", "instance", "type", "phase", "attempt", "generation", "pid", "port",
 		"address", "version", "term", "index", "server", "act", "took", "cgroups", "limits", "signal"}
 	causeKeys = []string{"err", "error", "reason", "why"}
 )
 
-// publicLog returns the public part of a log in either format of log/slog.
-func publicLog(text string) (records []LogRecord) {
+// parseAndRedactLog parses a log/slog log (text or JSON), and keeps only the parts that are safe to share.
+func parseAndRedactLog(text string) (records []LogRecord) {
 	for _, line := range newestRecords(slices.Collect(strings.Lines(text))) {
 		fields, r := parseLogLine(strings.TrimSpace(line)), LogRecord{}
-		// net/http's messages are not constants: they have the value of a panic.
+		// net/http's log messages are not constant strings: they may contain the value of a panic.
 		if fields["time"] == "" || fields["level"] == "" || strings.HasPrefix(fields["msg"], "http") {
 			fields = map[string]string{"msg": redact(line)}
 		}
 		for key, value := range fields {
-			if slices.Contains(publicKeys, key) {
+			if slices.Contains(shareableLogKeys, key) {
 				r[key] = value
 			} else if slices.Contains(causeKeys, key) {
 				r[key] = redact(value)
@@ -66,7 +66,7 @@ func parseLogLine(line string) map[string]string {
 		if err != nil {
 			return nil
 		}
-		fields[key], _ = strconv.Unquote(quoted) // QuotedPrefix has checked it
+		fields[key], _ = strconv.Unquote(quoted) // unquoting cannot fail, because strconv.QuotedPrefix has validated the text
 		line = strings.TrimPrefix(rest[len(quoted):], " ")
 	}
 	return fields

@@ -24,8 +24,8 @@ type Node struct {
 	ConfigErr error
 
 	Owner   string   // the user who owns the node, if not the current user, whose tests would then be meaningless
-	Machine *Machine // nil if there is an Owner
-	Disk    *Disk    // nil if there is an Owner
+	Machine *Machine // nil if another user (Owner) owns the node
+	Disk    *Disk    // nil if another user (Owner) owns the node
 
 	Member         bool
 	Left           bool
@@ -60,12 +60,12 @@ type Settings struct {
 // Process describes the agent's process.
 type Process struct {
 	Runs    bool
-	PID     int // 0 if it is hidden from this process
+	PID     int // 0 if this process cannot see the agent's process ID
 	Args    []string
 	WorkDir string
 }
 
-// Keeper is what the keeper answered.
+// Keeper is the result of querying the keeper, the process that supervises the node's services.
 type Keeper struct {
 	Runs bool
 	PID  int
@@ -104,16 +104,16 @@ type Disk struct {
 	Inodes, InodesFree, InodesReserve uint64
 	WriteErr, ExecErr, ExchangeErr    error
 	Sync                              time.Duration // median duration of an fsync
-	Closed                            []string      // directories on the way that other users cannot enter
+	Closed                            []string      // directories on the path to the data directory that other users cannot enter
 }
 
-// Login is a person's access from this machine.
+// Login describes the user's stored cluster credentials on this computer.
 type Login struct {
 	Name, Role string
 	Err        error // the error of reading the login
 }
 
-// Cluster is what the API answered.
+// Cluster holds the cluster's version, members and overview, as the API returned them.
 type Cluster struct {
 	Err      error // set if the node did not answer at all
 	Version  api.Version
@@ -127,7 +127,7 @@ type Peer struct {
 	Name        string         `json:"name,omitempty"`
 	Address     string         `json:"address"`
 	RTT         time.Duration  `json:"rtt,omitempty"`
-	MTU         int            `json:"mtu,omitempty"` // the largest size that was tried and arrived
+	MTU         int            `json:"mtu,omitempty"` // the largest packet size that was tried and arrived
 	ClockOffset *time.Duration `json:"clock_offset,omitempty"`
 
 	Known `json:"-"`
@@ -137,11 +137,11 @@ type Peer struct {
 // Known holds what is known of a peer before the connection test.
 type Known struct {
 	ID          string
-	Status, Via string // as in api.Member; "" without an agent
+	Status, Via string // the peer's status and route as in api.Member; empty if no agent is running
 	Self        bool
 }
 
-// Found holds the remaining results of the connection test.
+// Found holds the detailed results of testing the connection to a peer.
 type Found struct {
 	Err                   error
 	NoNode                bool
@@ -149,5 +149,5 @@ type Found struct {
 	DirectMTU, RelayMTU   int
 	PresentedID           string // "" if no large packet came back
 	ValidFrom, ValidUntil time.Time
-	PortBlocked           bool // its answers reach other ports here, but not the agent's
+	PortBlocked           bool // the peer's answers reach other UDP ports of this machine, but not the agent's port
 }

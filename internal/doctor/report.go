@@ -9,7 +9,7 @@ import "time"
 // Status is the result of a check.
 type Status string
 
-// Only a Failure changes the exit code.
+// The results of a check. Only a Failure changes the command's exit code.
 const (
 	OK      Status = "ok"
 	Note    Status = "note"    // nothing is wrong, or the check was not possible
@@ -21,7 +21,7 @@ const (
 type Finding struct {
 	Code    Code   `json:"code"`
 	Status  Status `json:"status"`
-	Peer    string `json:"peer,omitempty"`    // the peer's name, or its address
+	Peer    string `json:"peer,omitempty"`    // the peer node's name, or else its address
 	Problem string `json:"problem,omitempty"` // with CodeCluster: the code of an api.Problem
 	Message string `json:"message"`
 	Effect  string `json:"effect,omitempty"` // what will not work

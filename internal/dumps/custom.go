@@ -17,8 +17,8 @@ import (
 //	block   a byte for its kind, the number of its entry, and texts up to an empty one. Large objects repeat the
 //	        texts, each time after their id, up to the id 0
 const (
-	customMagic  = "PGDMP"
-	customFormat = 1
+	pgCustomDumpMagic  = "PGDMP"
+	pgCustomFormatCode = 1
 
 	rowsBlock, largeObjectsBlock = 1, 3
 	entryWithoutData             = 3 // the data state of an entry that has no data block
@@ -37,41 +37,41 @@ const (
 	formatWithRelKind              = 16
 )
 
-// minMajorToRead maps the newer format versions to the first PostgreSQL major version that can read them.
-var minMajorToRead = map[byte]int{formatWithCompressionAlgorithm: 16, formatWithRelKind: 17}
+// minPostgresMajorByFormat maps the newer format versions to the first PostgreSQL major version that can read them.
+var minPostgresMajorByFormat = map[byte]int{formatWithCompressionAlgorithm: 16, formatWithRelKind: 17}
 
-// customReader reads pg_dump's custom format. It keeps its first error, after which all reads return zeros.
-type customReader struct {
+// pgCustomDumpReader reads pg_dump's custom format. It keeps its first error, after which all reads return zeros.
+type pgCustomDumpReader struct {
 	in                  *bufio.Reader
 	err                 error
 	minor               byte
 	intSize, offsetSize int
 }
 
-func (r *customReader) fail(err error) {
+func (r *pgCustomDumpReader) recordError(err error) {
 	if err == io.EOF {
 		err = io.ErrUnexpectedEOF
 	}
 	r.err = cmp.Or(r.err, err)
 }
 
-func (r *customReader) readByte() byte {
+func (r *pgCustomDumpReader) readByte() byte {
 	if r.err != nil {
 		return 0
 	}
 	b, err := r.in.ReadByte()
-	r.fail(err)
+	r.recordError(err)
 	return b
 }
 
-func (r *customReader) skip(n int) {
+func (r *pgCustomDumpReader) skipBytes(n int) {
 	if r.err == nil {
 		_, err := r.in.Discard(n)
-		r.fail(err)
+		r.recordError(err)
 	}
 }
 
-func (r *customReader) readNumber() (n int64) {
+func (r *pgCustomDumpReader) readNumber() (n int64) {
 	negative := r.readByte() != 0
 	for i := range r.intSize {
 		n |= int64(r.readByte()) << (8 * i)
@@ -83,37 +83,37 @@ func (r *customReader) readNumber() (n int64) {
 }
 
 // readText reads a length-prefixed text, and returns its first maxKeptTextBytes and its full length.
-func (r *customReader) readText() (start string, length int64) {
+func (r *pgCustomDumpReader) readText() (start string, length int64) {
 	if length = r.readNumber(); length <= 0 || r.err != nil {
 		return "", length
 	}
-	kept, _ := r.in.Peek(int(min(length, maxKeptTextBytes))) // an error recurs in skip
+	kept, _ := r.in.Peek(int(min(length, maxKeptTextBytes))) // a read error is ignored here, because skipping the bytes reports it again
 	start = string(kept)
 	for rest := length; rest > 0 && r.err == nil; rest -= HeadBytes {
-		r.skip(int(min(rest, HeadBytes)))
+		r.skipBytes(int(min(rest, HeadBytes)))
 	}
 	return start, length
 }
 
-func (r *customReader) skipTexts(n int) {
+func (r *pgCustomDumpReader) skipStrings(n int) {
 	for range n {
 		r.readText()
 	}
 }
 
-func (c *uploadChecker) checkCustomDump(from io.Reader) error {
+func (c *uploadChecker) checkPgCustomDump(from io.Reader) error {
 	const sizeOfInt, dateFields = 4, 7
-	r := &customReader{in: bufio.NewReaderSize(from, HeadBytes)}
-	r.skip(len(customMagic))
+	r := &pgCustomDumpReader{in: bufio.NewReaderSize(from, HeadBytes)}
+	r.skipBytes(len(pgCustomDumpMagic))
 	major, minor, _ := r.readByte(), r.readByte(), r.readByte()
 	r.minor, r.intSize, r.offsetSize = minor, int(r.readByte()), int(r.readByte())
 	switch format := r.readByte(); {
 	case r.err != nil:
 		return r.err
-	case major != 1 || minor < oldestFormatVersion || minor > formatWithRelKind || r.intSize != sizeOfInt || format != customFormat:
+	case major != 1 || minor < oldestFormatVersion || minor > formatWithRelKind || r.intSize != sizeOfInt || format != pgCustomFormatCode:
 		return &Refusal{fmt.Sprintf("the dump has version %d.%d of pg_dump's format %d, which this release of Isonomia does not know", major, minor, format), convertToSQLHint}
-	case c.Newest != 0 && minMajorToRead[minor] > c.Newest:
-		return &Refusal{fmt.Sprintf("reading the dump requires PostgreSQL %d, but the service's node has %d", minMajorToRead[minor], c.Newest), convertToSQLHint}
+	case c.Newest != 0 && minPostgresMajorByFormat[minor] > c.Newest:
+		return &Refusal{fmt.Sprintf("reading the dump requires PostgreSQL %d, but the service's node has %d", minPostgresMajorByFormat[minor], c.Newest), convertToSQLHint}
 	case minor >= formatWithCompressionAlgorithm:
 		r.readByte()
 	default:
@@ -131,57 +131,57 @@ func (c *uploadChecker) checkCustomDump(from io.Reader) error {
 }
 
 // readTableOfContents reads the table of contents, and returns the ids of the entries that have data.
-func (r *customReader) readTableOfContents() (withData map[int64]bool, has dumpContents) {
+func (r *pgCustomDumpReader) readTableOfContents() (withData map[int64]bool, has dumpContents) {
 	withData = map[int64]bool{}
 	count := r.readNumber()
 	if count < 0 || count > maxTOCEntries {
-		r.fail(fmt.Errorf("the dump's table of contents has an invalid number of entries (%d)", count))
+		r.recordError(fmt.Errorf("the dump's table of contents has an invalid number of entries (%d)", count))
 	}
 	for ; count > 0 && r.err == nil; count-- {
 		id := r.readNumber()
-		r.readNumber() // whether the entry has data
-		r.skipTexts(3) // the entry's catalog, its id there, and its name
+		r.readNumber()   // whether the entry has data
+		r.skipStrings(3) // the entry's catalog, its id there, and its name
 		kind, _ := r.readText()
-		has.add(kind)
-		r.readNumber() // the entry's section
-		r.skipTexts(5) // statements to create, drop and copy the entry; its schema and tablespace
+		has.recordEntryKind(kind)
+		r.readNumber()   // the entry's section
+		r.skipStrings(5) // statements to create, drop and copy the entry; its schema and tablespace
 		if r.minor >= formatWithTableMethod {
 			r.readText()
 		}
 		if r.minor >= formatWithRelKind {
 			r.readNumber()
 		}
-		r.skipTexts(2) // the entry's owner, and an obsolete flag
+		r.skipStrings(2) // the entry's owner, and an obsolete flag
 		for length := int64(0); length >= 0 && r.err == nil; {
-			_, length = r.readText() // a dependency
+			_, length = r.readText() // skip the ID of an entry that this entry depends on
 		}
 		if r.readByte() != entryWithoutData {
 			withData[id] = true
 		}
-		r.skip(r.offsetSize)
+		r.skipBytes(r.offsetSize)
 	}
 	return withData, has
 }
 
 // readDataBlocks reads past the data blocks of all awaited entries, and fails on any other block.
-func (r *customReader) readDataBlocks(awaited map[int64]bool) {
+func (r *pgCustomDumpReader) readDataBlocks(awaited map[int64]bool) {
 	for len(awaited) > 0 && r.err == nil {
 		kind, id := r.readByte(), r.readNumber()
 		switch {
 		case awaited[id] && kind == rowsBlock:
-			r.skipChunks()
+			r.skipDataChunks()
 		case awaited[id] && kind == largeObjectsBlock:
 			for r.readNumber() != 0 && r.err == nil {
-				r.skipChunks()
+				r.skipDataChunks()
 			}
 		default:
-			r.fail(errors.New("the dump has data that belongs to no entry in its table of contents"))
+			r.recordError(errors.New("the dump has data that belongs to no entry in its table of contents"))
 		}
 		delete(awaited, id)
 	}
 }
 
-func (r *customReader) skipChunks() {
+func (r *pgCustomDumpReader) skipDataChunks() {
 	for length := int64(1); length > 0 && r.err == nil; {
 		_, length = r.readText()
 	}

@@ -37,7 +37,7 @@ type Target struct {
 	Server string // product and version; empty if unknown
 	// Newest is the newest PostgreSQL major version installed on the database's node, or 0 if unknown.
 	Newest int
-	Locale string // from the service's settings
+	Locale string // the locale from the database service's settings
 }
 
 // Takes reports whether a dump can be imported into services of the given type.
@@ -54,7 +54,7 @@ type Store func(file string, content io.Reader) error
 // Receive passes an upload to store, decompressing gzip and validating it on the way. After an error, the stored data must not be used.
 func Receive(upload io.Reader, to Target, store Store) (warnings []string, err error) {
 	in := bufio.NewReaderSize(upload, HeadBytes)
-	if magic, _ := in.Peek(len(gzipMagic)); string(magic) == gzipMagic { // an error recurs in a later read
+	if magic, _ := in.Peek(len(gzipMagic)); string(magic) == gzipMagic { // a read error is ignored here, because a later read reports it again
 		plain, err := gzip.NewReader(in)
 		if err != nil {
 			return nil, asDamagedFileRefusal(err)
@@ -124,11 +124,11 @@ func (c *uploadChecker) detectFormat(head []byte) (file string, inspect func(io.
 	switch {
 	case len(head) == 0:
 		return "", nil, &Refusal{"the file is empty", dumpAgainHint}
-	case bytes.HasPrefix(head, []byte(customMagic)):
-		return CustomFile, c.checkCustomDump, c.checkServiceType(types.PostgreSQL)
+	case bytes.HasPrefix(head, []byte(pgCustomDumpMagic)):
+		return CustomFile, c.checkPgCustomDump, c.checkServiceType(types.PostgreSQL)
 	case notTar == nil:
 		return "", c.checkArchive, nil
-	case dialectOf(head) != nil:
+	case detectDumpDialect(head) != nil:
 		return PlainFile, c.checkSQLScript, nil
 	}
 	return "", nil, &Refusal{"the file is neither a tar archive nor a dump by " + dumpProgramByType[c.Type],
@@ -161,7 +161,7 @@ func (c *uploadChecker) checkArchive(r io.Reader) error {
 			known, err = true, c.checkServiceType(types.MySQL)
 		case CustomFile:
 			if known, err = true, c.checkServiceType(types.PostgreSQL); err == nil {
-				err = c.checkCustomDump(members)
+				err = c.checkPgCustomDump(members)
 			}
 		case PlainFile:
 			known, err = true, c.checkSQLScript(members)

@@ -118,7 +118,7 @@ func TestRefusesACustomDumpThatLacksAnyByte(t *testing.T) {
 	for _, name := range []string{"15.custom", "17.custom"} {
 		whole := sample(t, name)
 		for size := range len(whole) {
-			if err := (&uploadChecker{Target: postgres}).checkCustomDump(strings.NewReader(whole[:size])); err == nil {
+			if err := (&uploadChecker{Target: postgres}).checkPgCustomDump(strings.NewReader(whole[:size])); err == nil {
 				t.Fatalf("%d of the %d bytes of %s pass", size, len(whole), name)
 			}
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// maxTrailerBytes is how many bytes may follow the end marker of an SQL dump.
-const maxTrailerBytes = 8 << 10
+// maxBytesAfterEndMarker is how many bytes may follow the end marker of an SQL dump.
+const maxBytesAfterEndMarker = 8 << 10
 
 // dumpDialect holds the patterns with which one dump program begins and ends its SQL scripts.
 type dumpDialect struct {
@@ -34,8 +34,8 @@ var (
 	createDatabasePattern = regexp.MustCompile(`(?m)^CREATE DATABASE .* WITH TEMPLATE = template0 `)
 )
 
-// dialectOf recognises the dump program that wrote a script. It returns nil for any other SQL.
-func dialectOf(head []byte) *dumpDialect {
+// detectDumpDialect recognises the dump program that wrote a script. It returns nil for any other SQL.
+func detectDumpDialect(head []byte) *dumpDialect {
 	for _, d := range []*dumpDialect{pgDump, mysqlDump} {
 		if d.title.Match(head) {
 			return d
@@ -45,7 +45,7 @@ func dialectOf(head []byte) *dumpDialect {
 }
 
 // ByPgDump reports whether pg_dump has written the script that begins with head.
-func ByPgDump(head []byte) bool { return dialectOf(head) == pgDump }
+func ByPgDump(head []byte) bool { return detectDumpDialect(head) == pgDump }
 
 // checkSQLScript validates a plain SQL dump. SQL that no dump program has written is accepted unchecked.
 func (c *uploadChecker) checkSQLScript(r io.Reader) error {
@@ -57,7 +57,7 @@ func (c *uploadChecker) checkSQLScript(r io.Reader) error {
 	if len(bytes.TrimSpace(head)) == 0 {
 		return &Refusal{PlainFile + " in the archive is empty", dumpAgainHint}
 	}
-	d := dialectOf(head)
+	d := detectDumpDialect(head)
 	if c.Type == types.PostgreSQL && !createDatabasePattern.Match(head) {
 		c.warnings = append(c.warnings, fmt.Sprintf("the dump records no locale, so the sort order of text may change: text will be sorted by %s; pg_dump --create and --format=custom record the locale",
 			cmp.Or(c.Locale, "the server's default, since the service has no setting "+types.Locale.String())))
@@ -65,16 +65,16 @@ func (c *uploadChecker) checkSQLScript(r io.Reader) error {
 	if d == nil {
 		return nil
 	}
-	if err := cmp.Or(c.checkServiceType(d.typ), c.compareVersions(d, head)); err != nil {
+	if err := cmp.Or(c.checkServiceType(d.typ), c.checkDumpServerVersion(d, head)); err != nil {
 		return err
 	}
 	if bytes.Contains(d.title.Find(head), []byte("cluster")) {
 		return &Refusal{"the dump was made by pg_dumpall, and contains a whole server", "Dump each database with pg_dump --format=custom, and import it into a service of its own."}
 	}
-	return d.readToEnd(in)
+	return d.checkScriptIsComplete(in)
 }
 
-func (c *uploadChecker) compareVersions(d *dumpDialect, head []byte) error {
+func (c *uploadChecker) checkDumpServerVersion(d *dumpDialect, head []byte) error {
 	found := d.version.FindSubmatch(head)
 	if found == nil {
 		return nil
@@ -102,10 +102,10 @@ func (c *uploadChecker) checkSourceVersion(product, version string) error {
 	return nil
 }
 
-// readToEnd reads a whole script, and refuses it if it is truncated, has several databases, or has rows without their tables.
-func (d *dumpDialect) readToEnd(in *bufio.Reader) error {
+// checkScriptIsComplete reads a whole script, and refuses it if it is truncated, has several databases, or has rows without their tables.
+func (d *dumpDialect) checkScriptIsComplete(in *bufio.Reader) error {
 	var has dumpContents
-	database, afterEnd := "", int64(maxTrailerBytes)
+	database, afterEnd := "", int64(maxBytesAfterEndMarker)
 	for start := true; ; {
 		line, err := in.ReadSlice('\n')
 		afterEnd += int64(len(line))
@@ -120,11 +120,11 @@ func (d *dumpDialect) readToEnd(in *bufio.Reader) error {
 			database = string(line)
 		case d == pgDump && bytes.HasPrefix(line, []byte("-- ")):
 			if found := entryKindPattern.FindSubmatch(line); found != nil {
-				has.add(string(found[1]))
+				has.recordEntryKind(string(found[1]))
 			}
 		}
 		switch start = err == nil; {
-		case err == io.EOF && afterEnd >= maxTrailerBytes:
+		case err == io.EOF && afterEnd >= maxBytesAfterEndMarker:
 			return &Refusal{"the dump is cut off: its last lines are missing", dumpAgainHint}
 		case err == io.EOF:
 			return has.refuseIfDataOnly()
@@ -138,7 +138,7 @@ var entryKindPattern = regexp.MustCompile(`^-- (?:Data for )?Name: .*; Type: ([A
 
 type dumpContents struct{ rows, tables bool }
 
-func (c *dumpContents) add(kind string) {
+func (c *dumpContents) recordEntryKind(kind string) {
 	c.rows = c.rows || kind == "TABLE DATA"
 	c.tables = c.tables || kind == "TABLE" || kind == "EXTENSION"
 }

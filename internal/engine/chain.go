@@ -24,9 +24,10 @@ var ErrGap = errors.New("WAL is missing")
 type Cut struct {
 	Lineage  string
 	At       time.Time // every commit up to this time is included
-	Activity string    // what Spool.Activity returns until there are further writes
+	Activity string    // the value that Spool.Activity keeps returning until the database gets further writes
 	Segment  string    // name of the last complete WAL segment
-	// Tail is where the cut ends within the segment after Segment, and Mark is a position shortly before Tail. Both are 0 if it ends with Segment.
+	// Tail is the end position within the WAL segment after Segment, and Mark is a position shortly before it. Both are 0 if no partial segment
+	// follows.
 	Tail, Mark Position
 }
 
@@ -35,7 +36,7 @@ type Spool interface {
 	Data
 	// Activity returns a text that changes whenever a writing transaction ends.
 	Activity(context.Context) (string, error)
-	// PruneSpool removes the WAL segments up to the one that archived returns, and returns how many are left.
+	// PruneSpool removes the spooled WAL segments up to the one that the callback archived names, and returns how many are left.
 	PruneSpool(archived func(lineage string) string) (left int, err error)
 }
 
@@ -44,7 +45,7 @@ type ChainSource interface {
 	// Version and Facts return the values for the fields Server and Facts of activate.Payload.
 	Version() string
 	Facts() map[string]string
-	// Cut switches to a new WAL segment, and waits until the finished one is in the spool.
+	// Cut switches to a new WAL segment, and waits until the finished segment is in the spool directory, ready to be archived.
 	Cut(context.Context) (Cut, error)
 	// CutWithin is like Cut, but avoids a segment switch if it can, because replicas would be sent the whole unused rest of the segment.
 	CutWithin(context.Context) (Cut, error)

@@ -15,22 +15,22 @@ var ErrNotRunning = errors.New("the database server does not run on this node")
 type Data interface {
 	// HasData reports whether the files exist, even if they are damaged.
 	HasData() (bool, error)
-	// Lineage returns the id that all copies of the data share, until a restore or a major upgrade.
+	// Lineage returns an ID that the primary and all its replicas share. It changes with a restore or a major upgrade.
 	Lineage() (string, error)
-	// Runs reports whether a server may have the files open.
+	// Runs reports whether a database server process may currently have the data files open.
 	Runs() bool
 }
 
-type upgradeStepsContextKey struct{}
+type upgradeProgressContextKey struct{}
 
-// WithSteps returns a context through which a starting server reports the steps of a major upgrade to tell.
+// WithSteps returns a context through which a starting database server reports each step of a major upgrade to the callback tell.
 func WithSteps(ctx context.Context, tell func(step string)) context.Context {
-	return context.WithValue(ctx, upgradeStepsContextKey{}, tell)
+	return context.WithValue(ctx, upgradeProgressContextKey{}, tell)
 }
 
 // TellStep reports a step of a major upgrade, if the context comes from WithSteps.
 func TellStep(ctx context.Context, format string, args ...any) {
-	if tell, ok := ctx.Value(upgradeStepsContextKey{}).(func(string)); ok {
+	if tell, ok := ctx.Value(upgradeProgressContextKey{}).(func(string)); ok {
 		tell(fmt.Sprintf(format, args...))
 	}
 }

@@ -10,7 +10,7 @@ import (
 // Role says whether the data on a node was last used as a primary or as a replica.
 type Role int
 
-// The roles. Data is Promoting from the start of a promotion until the new primary has answered.
+// Values of Role. The role is Promoting from the start of a replica's promotion until the new primary has answered.
 const (
 	NoData Role = iota
 	Primary
@@ -31,16 +31,16 @@ type Member interface {
 	Vitals(context.Context) state.Vitals
 	// ClearStale removes the locks and sockets of a server that was killed.
 	ClearStale() error
-	// Senders opens a session for managing replication. It returns ErrNotRunning unless a server runs in the given role.
+	// Senders opens a database session for managing replication. It returns ErrNotRunning unless a server runs in the given role.
 	Senders(context.Context, Role) (Senders, error)
 
 	// WriteCommitRule durably stores which replicas commits must wait for, unless the stored rule is newer.
 	WriteCommitRule(state.CommitRule) (changed bool, err error)
-	// Reread makes the server reload its configuration and commit rule, if it is running.
+	// Reread makes a running database server reload its configuration, including which replicas commits must wait for.
 	Reread() error
 	// Barrier returns a new WAL position after which every commit waits for replicas as the rule says. It fails unless that rule is the stored one.
 	Barrier(context.Context, state.CommitRule) (Position, error)
-	// Altered returns the name of a file in which a client may have overridden the commit rule, or "" if there is none.
+	// Altered returns the name of a configuration file in which a client may have overridden synchronous replication, or "" if there is none.
 	Altered() string
 
 	// CheckpointAt waits until the standby has replayed up to the result of Senders.Checkpoint, and then has it write a checkpoint too.
@@ -53,7 +53,7 @@ type Member interface {
 type Senders interface {
 	// Admit allows a node's replica to stream, and keeps WAL for it.
 	Admit(ctx context.Context, node string) (Offer, error)
-	// Dismiss undoes Admit for all nodes except those that named returns. No Admit runs at the same time.
+	// Dismiss revokes the right to stream WAL (see Admit) from all nodes except those that the callback named returns. No Admit runs meanwhile.
 	Dismiss(ctx context.Context, named func() []string) error
 	// Disconnect ends the sessions of a node that are older than age.
 	Disconnect(ctx context.Context, node string, age time.Duration) error

@@ -12,11 +12,11 @@ type Server interface {
 	Member
 	Follower
 	Mender
-	// Branch makes the next start of a stopped primary begin a new timeline. unchecked is the timeline to list in Offer.Unchecked, or 0 for none.
+	// Branch makes a stopped primary begin a new WAL timeline at its next start. unchecked is the timeline to list in Offer.Unchecked, or 0.
 	Branch(unchecked uint32) error
 	// Fork gives the data a new lineage id derived from the text, so that no other copy is mistaken for part of the same history.
 	Fork(history string) error
-	// ResetAltered empties the file that Altered names.
+	// ResetAltered empties the configuration file in which a client may have overridden synchronous replication (see Altered).
 	ResetAltered() error
 	// Shutdown returns the position of a stopped primary's last WAL record. It fails unless the shutdown was clean.
 	Shutdown(context.Context) (Position, error)
@@ -26,7 +26,7 @@ type Server interface {
 type Follower interface {
 	// CanFollow reports whether the installed programs match the data's version.
 	CanFollow() bool
-	// Accept stores the login from a primary's offer. It fails if this node cannot follow that primary, as with another major version.
+	// Accept stores the replication credentials that a primary sent. It fails if this node cannot replicate from it, as with another major version.
 	Accept(Offer) error
 	// Follow makes sure that the standby runs and streams, and returns its port without waiting. If the standby has died, the error is an
 	// *activate.ExitedError, and the next call restarts it.
@@ -37,12 +37,12 @@ type Follower interface {
 	CheckPromotion(context.Context) error
 }
 
-// Mender turns whatever data a node has into a working replica. Each commit rule passed to it comes from a State in which another node is the
+// Mender repairs a node's database files into a working replica. Each CommitRule passed to it comes from a cluster State in which another node is the
 // primary; afterwards, no older State can promote the data.
 type Mender interface {
-	// Diagnose decides what must be done before the data can follow the primary that sent the Offer. It changes nothing but the Progress.
+	// Diagnose decides how the local data must be repaired before it can replicate from the primary. It modifies only the Progress argument.
 	Diagnose(context.Context, Offer, Symptoms, *Progress) Diagnosis
-	// Release makes sure that no server runs on the data. Call it before Clone or Rewind.
+	// Release makes sure that no database server runs on the data files. Call it before Clone or Rewind.
 	Release(context.Context, state.CommitRule) error
 	Demote(state.CommitRule) error
 	// A failed Rewind leaves no data, whereas a failed Clone keeps the old data.
@@ -94,7 +94,7 @@ type Progress struct {
 // Remedy is the action that turns data that does not stream into a working replica.
 type Remedy int
 
-// The remedies, each named after the method that performs it.
+// The ways to repair a replica, each named after the method that performs it.
 const (
 	Follow Remedy = iota
 	Demote
@@ -106,7 +106,7 @@ const (
 type Diagnosis struct {
 	Remedy     Remedy
 	Why        string // explanation for the user
-	Related    bool   // the data has the same lineage as the primary's
+	Related    bool   // the data descends from the same original database as the primary's (same lineage ID)
 	HadMore    bool   // the data may contain acknowledged commits that the primary has lost
 	Broken     bool   // the standby keeps crashing, or has made no progress for a long time
 	Unreadable error  // a read error that was treated as damage

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Add unpacks directories, files and symbolic links into a directory that is in use. Each file appears whole and lasts a power cut.
-// It replaces nothing: where a name is taken, the error is fs.ErrExist. Root gives the files their owners, but no set-id bits.
+// Add unpacks directories, files and symlinks into a directory that is in use. Each file appears atomically and survives a power cut. An existing
+// name is never replaced: the error is fs.ErrExist. When run as root, Add restores owners, but no set-id bits.
 func Add(r io.Reader, root *os.Root) error {
 	in := tar.NewReader(r)
 	for {
@@ -27,85 +27,85 @@ func Add(r io.Reader, root *os.Root) error {
 			return err
 		}
 		file := path.Clean(h.Name)
-		_ = root.Remove(tempName(file)) // usually there is no such leftover
+		_ = root.Remove(tempFileNameFor(file)) // the error is ignored, because usually no temporary file is left from a crash
 		if found, err := root.Lstat(file); err == nil && found.IsDir() && h.Typeflag == tar.TypeDir {
 			continue
 		}
-		if err := addEntry(root, file, h, in); err != nil {
+		if err := createNewEntry(root, file, h, in); err != nil {
 			return err
 		}
-		if err := withOpen(root, path.Dir(file), (*os.File).Sync); err != nil {
+		if err := withOpenDirectory(root, path.Dir(file), (*os.File).Sync); err != nil {
 			return err
 		}
 	}
 }
 
-func addEntry(root *os.Root, file string, h *tar.Header, content io.Reader) error {
+func createNewEntry(root *os.Root, file string, h *tar.Header, content io.Reader) error {
 	switch h.Typeflag {
 	case tar.TypeDir:
-		return addDir(root, file, h)
+		return createNewDirectory(root, file, h)
 	case tar.TypeSymlink:
 		if err := root.Symlink(h.Linkname, file); err != nil || os.Geteuid() != 0 {
 			return err
 		}
 		return root.Lchown(file, h.Uid, h.Gid)
 	case tar.TypeReg, tar.TypeGNUSparse:
-		return addRegular(root, file, h, content)
+		return createViaUnnamedTempFile(root, file, h, content)
 	}
 	return errSpecialFile
 }
 
-// tempName returns the name under which an entry is made. It is always the same, so that a second Add removes what a crash has left.
-func tempName(file string) string {
+// tempFileNameFor returns the temporary name under which a file is created. It is deterministic, so that a second Add removes what a crash left.
+func tempFileNameFor(file string) string {
 	return path.Join(path.Dir(file), fmt.Sprintf(".isonomia-cp-%.12x", sha256.Sum256([]byte(path.Base(file)))))
 }
 
-// addDir gives a directory its name only once it has its owner.
-func addDir(root *os.Root, file string, h *tar.Header) error {
-	temp := tempName(file)
+// createNewDirectory creates a directory under a temporary name, and renames it only after its owner is set.
+func createNewDirectory(root *os.Root, file string, h *tar.Header) error {
+	temp := tempFileNameFor(file)
 	if err := root.Mkdir(temp, 0o755); err != nil { // the temporary directory stays empty
 		return err
 	}
 	defer root.Remove(temp)
-	if err := withOpen(root, temp, func(dir *os.File) error { return setOwnerAndMode(dir, h, fs.ModePerm|fs.ModeSetgid|fs.ModeSticky) }); err != nil {
+	if err := withOpenDirectory(root, temp, func(dir *os.File) error { return setOwnerAndMode(dir, h, fs.ModePerm|fs.ModeSetgid|fs.ModeSticky) }); err != nil {
 		return err
 	}
-	return withOpen(root, path.Dir(file), func(dir *os.File) error {
+	return withOpenDirectory(root, path.Dir(file), func(dir *os.File) error {
 		err := unix.Renameat2(int(dir.Fd()), path.Base(temp), int(dir.Fd()), path.Base(file), unix.RENAME_NOREPLACE)
-		if err == unix.EINVAL { // NFS lacks the flag. At worst this replaces an empty directory
+		if err == unix.EINVAL { // NFS does not support RENAME_NOREPLACE; at worst, a plain rename replaces an empty directory
 			return root.Rename(temp, file)
 		}
 		return os.NewSyscallError("rename", err)
 	})
 }
 
-// addRegular writes a file without a name, of which a crash leaves nothing.
-func addRegular(root *os.Root, file string, h *tar.Header, content io.Reader) error {
-	return withOpen(root, path.Dir(file), func(dir *os.File) error {
+// createViaUnnamedTempFile writes a regular file as an unnamed temporary file (O_TMPFILE) and then links it, so that a crash leaves nothing behind.
+func createViaUnnamedTempFile(root *os.Root, file string, h *tar.Header, content io.Reader) error {
+	return withOpenDirectory(root, path.Dir(file), func(dir *os.File) error {
 		fd, err := unix.Openat(int(dir.Fd()), ".", unix.O_TMPFILE|unix.O_WRONLY|unix.O_CLOEXEC, 0o600)
 		if err != nil {
-			return addNamed(root, file, h, content)
+			return createViaNamedTempFile(root, file, h, content)
 		}
 		f := os.NewFile(uintptr(fd), file)
 		defer f.Close()
-		return fillAndLink(f, dir, h, content)
+		return writeAndLinkFile(f, dir, h, content)
 	})
 }
 
-// addNamed is addRegular for a file system on which every file needs a name.
-func addNamed(root *os.Root, file string, h *tar.Header, content io.Reader) error {
-	temp := tempName(file)
+// createViaNamedTempFile writes a regular file under a temporary name, for file systems that do not support unnamed temporary files (O_TMPFILE).
+func createViaNamedTempFile(root *os.Root, file string, h *tar.Header, content io.Reader) error {
+	temp := tempFileNameFor(file)
 	f, err := root.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
 	defer root.Remove(temp)
 	defer f.Close()
-	return withOpen(root, path.Dir(file), func(dir *os.File) error { return fillAndLink(f, dir, h, content) })
+	return withOpenDirectory(root, path.Dir(file), func(dir *os.File) error { return writeAndLinkFile(f, dir, h, content) })
 }
 
-// fillAndLink writes a file and then gives it its name in dir. Unlike a rename, that fails if the name is taken.
-func fillAndLink(f, dir *os.File, h *tar.Header, content io.Reader) error {
+// writeAndLinkFile writes a file, and then hard-links it to its final name in dir. Unlike a rename, that fails if the name already exists.
+func writeAndLinkFile(f, dir *os.File, h *tar.Header, content io.Reader) error {
 	if _, err := io.Copy(f, content); err != nil {
 		return err
 	}
@@ -129,7 +129,7 @@ func setOwnerAndMode(f *os.File, h *tar.Header, bits fs.FileMode) error {
 	return f.Chmod(h.FileInfo().Mode() & bits)
 }
 
-func withOpen(root *os.Root, dir string, use func(*os.File) error) error {
+func withOpenDirectory(root *os.Root, dir string, use func(*os.File) error) error {
 	f, err := root.Open(dir)
 	if err != nil {
 		return err

@@ -42,7 +42,7 @@ func TestAddShowsNoPartialFile(t *testing.T) {
 }
 
 func TestAddRemovesWhatACrashLeft(t *testing.T) {
-	dir := dirWith(t, tempName("d")+"/ "+tempName("f"))
+	dir := dirWith(t, tempFileNameFor("d")+"/ "+tempFileNameFor("f"))
 	if err := Add(archive("d/ f"), rootOf(t, dir)); err != nil || list(dir, "") != "d/ f:f" {
 		t.Errorf("%s, %v", list(dir, ""), err)
 	}
@@ -52,7 +52,7 @@ func TestAddReplacesNothing(t *testing.T) {
 	dir := t.TempDir()
 	root := rootOf(t, dir)
 	named := func(text string) error {
-		return addNamed(root, "f", &tar.Header{Name: "f", Mode: 0o600}, strings.NewReader(text))
+		return createViaNamedTempFile(root, "f", &tar.Header{Name: "f", Mode: 0o600}, strings.NewReader(text))
 	}
 	testkit.Check(t, named("first"))
 	for i, err := range []error{named("second"), Add(archive("f"), root), Add(archive("f/"), root)} {

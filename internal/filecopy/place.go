@@ -1,5 +1,5 @@
-// Package filecopy is both ends of isonomia cp: it packs a file or a tree as tar, and unpacks that. Neither end trusts the other,
-// or the links on its own disk: all access goes through an os.Root, and the receiver chooses the name of what arrives.
+// Package filecopy implements the sender and the receiver of "isonomia cp": it packs a file or tree as tar, and unpacks it. Neither side trusts the
+// other, or local symlinks: all access goes through an os.Root, and the receiver chooses the destination's name.
 package filecopy
 
 import (
@@ -16,32 +16,32 @@ import (
 // Contents is the archive name that means a directory's contents without the directory itself.
 const Contents = "."
 
-// maxDepth bounds the directories above a file. Each is open while it is packed.
-const maxDepth = 256
+// maxDirectoryDepth limits the nesting of directories, because all parent directories stay open while a file is packed.
+const maxDirectoryDepth = 256
 
-// Place is a source or a destination. Links in Dir are followed; those in Path only as long as they stay in Dir.
+// Place is the source or destination of a copy. Symlinks in Dir are followed; symlinks in Path only if they stay inside Dir.
 type Place struct {
 	Dir, Path string
-	IsDir     bool // it was written with a final slash
+	IsDir     bool // the user wrote the path with a trailing slash
 	owners    bool
 }
 
-// WithOwners says whether files keep their users and groups on their way to or from the place.
+// WithOwners returns the Place with the choice of whether copied files keep their user and group IDs.
 func (p Place) WithOwners(keep bool) Place {
 	p.owners = keep
 	return p
 }
 
-// At returns the place of a path. A link at its end may lead only to something beside or below it.
+// At returns the Place for a path. If the path is a symlink, its target must lie within the symlink's own directory.
 func At(path string) Place {
-	if info, err := os.Lstat(path); err == nil && info.IsDir() { // its parent may be unreadable
+	if info, err := os.Lstat(path); err == nil && info.IsDir() { // open the directory itself, because its parent may be unreadable
 		return Place{Dir: path, Path: ".", IsDir: true}
 	}
 	dir, name := filepath.Split(filepath.Clean(path))
 	return Place{Dir: cmp.Or(dir, "."), Path: name, IsDir: endsInSlash(path)}
 }
 
-// Below returns the place of a path that must stay in dir.
+// Below returns the Place for a path that must not lead out of dir.
 func Below(dir, path string) Place {
 	return Place{Dir: dir, Path: filepath.Clean(path), IsDir: endsInSlash(path)}
 }
@@ -50,11 +50,11 @@ func endsInSlash(path string) bool { return path != "" && os.IsPathSeparator(pat
 
 func (p Place) String() string { return filepath.Join(p.Dir, p.Path) }
 
-// open returns Dir and what is at Path; nil if nothing is.
-func (p Place) open() (*os.Root, fs.FileInfo, error) {
+// openRootAndStat opens Dir as an os.Root, and returns the file information for Path, which is nil if Path does not exist.
+func (p Place) openRootAndStat() (*os.Root, fs.FileInfo, error) {
 	root, err := os.OpenRoot(p.Dir)
 	if err != nil {
-		return nil, nil, pathError(p.Dir, err)
+		return nil, nil, errorWithFullPath(p.Dir, err)
 	}
 	info, err := root.Stat(p.Path)
 	switch {
@@ -64,14 +64,14 @@ func (p Place) open() (*os.Root, fs.FileInfo, error) {
 		err = errors.New("not a directory")
 	case err == nil:
 		return root, info, nil
-	case !errors.As(err, new(syscall.Errno)): // os.Root's own refusal
+	case !errors.As(err, new(syscall.Errno)): // os.Root has refused a path that escapes from the root
 		err = fmt.Errorf("the path leads out of %s: specify the target by its absolute path", p.Dir)
 	}
 	root.Close()
-	return nil, nil, pathError(p.String(), err)
+	return nil, nil, errorWithFullPath(p.String(), err)
 }
 
-// NameOf returns the name that a source gets inside an existing directory. The path has slashes.
+// NameOf returns the name under which a source path is copied into an existing directory. The path must use forward slashes.
 func NameOf(source string) string {
 	name := path.Base(source)
 	if name == ".." || name == "/" {
@@ -80,8 +80,8 @@ func NameOf(source string) string {
 	return name
 }
 
-// pathError adds the full path to an error, and drops the system call's name and relative path.
-func pathError(path string, err error) error {
+// errorWithFullPath adds the full path to an error, and drops the system call's name and relative path.
+func errorWithFullPath(path string, err error) error {
 	if err == nil {
 		return nil
 	}

@@ -17,20 +17,20 @@ import (
 
 var errEntryOutsidePath = errors.New("the archive contains this entry, which is outside the path that was requested")
 
-// Unpack reads an archive with one file or tree of a name; for Contents, with any. As with cp -r, that goes into the destination
-// if this is a directory, and else becomes it. Each file appears whole or not at all, without its set-id bits.
+// Unpack extracts an archive that holds one file or tree with the given name (any names, for Contents). As with cp -r, it goes inside the destination
+// if that is a directory, and otherwise takes its name. Each file is written atomically, without set-id bits.
 func Unpack(r io.Reader, to Place, name string, warn func(string)) error {
 	if name != NameOf(name) || !filepath.IsLocal(name) {
 		return fmt.Errorf("%q is not a valid file name on this machine", name)
 	}
-	root, found, err := to.open()
+	root, found, err := to.openRootAndStat()
 	if err != nil {
 		return err
 	}
 	defer root.Close()
 	if found != nil && found.IsDir() {
 		if root, err = root.OpenRoot(to.Path); err != nil {
-			return pathError(to.String(), err)
+			return errorWithFullPath(to.String(), err)
 		}
 		defer root.Close()
 		to = Place{Dir: to.String(), Path: name, owners: to.owners}
@@ -43,11 +43,11 @@ func Unpack(r io.Reader, to Place, name string, warn func(string)) error {
 	case name == Contents || first.Typeflag == tar.TypeDir:
 		return treeUnpacker{in: in, to: to, name: name, warn: warn}.unpack(root, first)
 	case first.Typeflag != tar.TypeReg || first.Name != name:
-		return pathError(first.Name, errEntryOutsidePath)
+		return errorWithFullPath(first.Name, errEntryOutsidePath)
 	case to.IsDir:
-		return pathError(to.String(), errors.New("no such directory"))
+		return errorWithFullPath(to.String(), errors.New("no such directory"))
 	}
-	return pathError(to.String(), to.writeFile(root, to.Path, first, in))
+	return errorWithFullPath(to.String(), to.writeFile(root, to.Path, first, in))
 }
 
 type treeUnpacker struct {
@@ -55,7 +55,7 @@ type treeUnpacker struct {
 	to   Place
 	name string
 	warn func(string)
-	root *os.Root // the directory itself, so that its links cannot reach its neighbours
+	root *os.Root // the extracted directory itself, so that symlinks in it cannot reach sibling files
 }
 
 func (t treeUnpacker) unpack(parent *os.Root, h *tar.Header) (err error) {
@@ -67,16 +67,16 @@ func (t treeUnpacker) unpack(parent *os.Root, h *tar.Header) (err error) {
 		t.root, err = parent.OpenRoot(t.to.Path)
 	}
 	if err != nil {
-		return pathError(t.to.String(), err)
+		return errorWithFullPath(t.to.String(), err)
 	}
 	defer t.root.Close()
 	for ; err == nil; h, err = t.in.Next() {
-		file, err := t.locate(h.Name)
+		file, err := t.relativePathOfEntry(h.Name)
 		if err != nil {
 			return err
 		}
-		if err := t.add(file, h); err != nil {
-			return pathError(filepath.Join(t.to.String(), file), err)
+		if err := t.extractEntry(file, h); err != nil {
+			return errorWithFullPath(filepath.Join(t.to.String(), file), err)
 		}
 	}
 	if err != io.EOF {
@@ -85,18 +85,18 @@ func (t treeUnpacker) unpack(parent *os.Root, h *tar.Header) (err error) {
 	return nil
 }
 
-func (t treeUnpacker) locate(entry string) (string, error) {
+func (t treeUnpacker) relativePathOfEntry(entry string) (string, error) {
 	file, err := filepath.Rel(t.name, filepath.FromSlash(entry))
 	switch {
 	case err != nil || !filepath.IsLocal(file):
-		return "", pathError(entry, errEntryOutsidePath)
-	case strings.Count(file, string(filepath.Separator)) > maxDepth:
-		return "", pathError(t.name, errTooDeep)
+		return "", errorWithFullPath(entry, errEntryOutsidePath)
+	case strings.Count(file, string(filepath.Separator)) > maxDirectoryDepth:
+		return "", errorWithFullPath(t.name, errTooDeep)
 	}
 	return file, nil
 }
 
-func (t treeUnpacker) add(file string, h *tar.Header) error {
+func (t treeUnpacker) extractEntry(file string, h *tar.Header) error {
 	if err := t.root.MkdirAll(filepath.Dir(file), fs.ModePerm); err != nil { // other programs' archives may lack directories
 		return err
 	}
@@ -106,13 +106,13 @@ func (t treeUnpacker) add(file string, h *tar.Header) error {
 	case tar.TypeReg, tar.TypeGNUSparse:
 		return t.to.writeFile(t.root, file, h, t.in)
 	case tar.TypeLink:
-		other, err := t.locate(h.Linkname)
+		other, err := t.relativePathOfEntry(h.Linkname)
 		if err != nil {
 			return err
 		}
-		return replace(t.root, file, func(temp string, _ bool) error { return t.root.Link(other, temp) })
+		return replaceFileAtomically(t.root, file, func(temp string, _ bool) error { return t.root.Link(other, temp) })
 	case tar.TypeSymlink:
-		err := replace(t.root, file, func(temp string, _ bool) error {
+		err := replaceFileAtomically(t.root, file, func(temp string, _ bool) error {
 			if err := t.root.Symlink(h.Linkname, temp); err != nil {
 				return err
 			}
@@ -121,15 +121,15 @@ func (t treeUnpacker) add(file string, h *tar.Header) error {
 		if err == nil || runtime.GOOS != "windows" { // on Windows, symlinks need a privilege, so only warn
 			return err
 		}
-		t.warn(skippedWarning(h.Name, err))
+		t.warn(skippedFileWarning(h.Name, err))
 	case tar.TypeXGlobalHeader:
 	default:
-		t.warn(skippedWarning(h.Name, errSpecialFile))
+		t.warn(skippedFileWarning(h.Name, errSpecialFile))
 	}
 	return nil
 }
 
-// makeDir leaves a directory that exists as it is. A new one is writable, so that it can be filled.
+// makeDir creates a directory unless it exists. A new directory is made writable, so that files can be extracted into it.
 func (p Place) makeDir(root *os.Root, dir string, h *tar.Header) error {
 	info, err := root.Lstat(dir)
 	switch {
@@ -145,7 +145,7 @@ func (p Place) makeDir(root *os.Root, dir string, h *tar.Header) error {
 }
 
 func (p Place) writeFile(root *os.Root, file string, h *tar.Header, content io.Reader) error {
-	return replace(root, file, func(temp string, exists bool) error {
+	return replaceFileAtomically(root, file, func(temp string, exists bool) error {
 		f, err := root.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, h.FileInfo().Mode().Perm())
 		if err != nil {
 			return err
@@ -168,8 +168,8 @@ func (p Place) chown(root *os.Root, file string, h *tar.Header) error {
 	return nil
 }
 
-// replace renames a new file over the old, and so never writes through a link.
-func replace(root *os.Root, file string, create func(temp string, exists bool) error) error {
+// replaceFileAtomically creates a temporary file and renames it over the old file, so it never writes through a symlink.
+func replaceFileAtomically(root *os.Root, file string, create func(temp string, exists bool) error) error {
 	old, err := root.Lstat(file)
 	exists := err == nil
 	if exists && old.Mode().Type()&^fs.ModeSymlink != 0 {

@@ -16,18 +16,18 @@ import (
 
 const portsAttribute = "ports"
 
-// attributesOf returns the attributes of a service that the graph shows. It omits commands, environments, setting values and URLs, because they may
+// displayedServiceAttributes returns the attributes of a service that the graph shows. It omits commands, environments, setting values and URLs, because they may
 // contain passwords and the catalogue gets shared.
-func attributesOf(m *config.Model, s *config.Service, scaled map[string]int) []api.GraphAttribute {
+func displayedServiceAttributes(m *config.Model, s *config.Service, scaled map[string]int) []api.GraphAttribute {
 	list := []api.GraphAttribute{}
 	add := func(name string, values ...string) {
 		if value := strings.Join(values, ", "); value != "" {
 			list = append(list, api.GraphAttribute{Name: name, Value: m.Redact(value)})
 		}
 	}
-	add("instances", instancesText(s, scaled))
-	add("per node", perNodeText(s.PerNode))
-	origins := mapToStrings(s.Packages, func(p config.Package) string { return originText(m, p) })
+	add("instances", describeInstanceCount(s, scaled))
+	add("per node", describeCountPerNode(s.PerNode))
+	origins := mapToStrings(s.Packages, func(p config.Package) string { return describePackageOrigin(m, p) })
 	switch {
 	case s.HasImage():
 		add("image", origins...)
@@ -36,14 +36,14 @@ func attributesOf(m *config.Model, s *config.Service, scaled map[string]int) []a
 	default:
 		add("package", origins...)
 	}
-	add(portsAttribute, mapToStrings(s.Ports, portText)...)
-	add("runs", demandText(s.OnDemand))
+	add(portsAttribute, mapToStrings(s.Ports, describePort)...)
+	add("runs", describeOnDemandStart(s.OnDemand))
 	if s.OnDemand != nil {
 		add("time zone", s.OnDemand.TimeZone)
 	}
-	add("health check", healthText(m, s.Health))
+	add("health check", describeHealthCheck(m, s.Health))
 	if !s.IsMirror() {
-		add("state", stateTexts(s.State)...)
+		add("state", describeDataPolicy(s.State)...)
 	}
 	if p := s.State; p != nil && p.Replicas > 0 && p.Strict {
 		add("replicas", fmt.Sprint(p.Replicas), "strict")
@@ -70,12 +70,12 @@ func mapToStrings[T any](list []T, text func(T) string) []string {
 	return texts
 }
 
-func instancesText(s *config.Service, scaled map[string]int) string {
+func describeInstanceCount(s *config.Service, scaled map[string]int) string {
 	if n, ok := scaled[s.Name]; ok {
 		return fmt.Sprintf("%d (scaled)", n)
 	}
 	switch {
-	case s.Type == types.Package: // a package is placed wherever its users run
+	case s.Type == types.Package: // a package is placed on the nodes of the services that use it
 		return ""
 	case s.All:
 		return "one on each node"
@@ -83,7 +83,7 @@ func instancesText(s *config.Service, scaled map[string]int) string {
 	return strconv.Itoa(s.Instances)
 }
 
-func perNodeText(n int) string {
+func describeCountPerNode(n int) string {
 	switch n {
 	case 0:
 		return ""
@@ -93,8 +93,8 @@ func perNodeText(n int) string {
 	return strconv.Itoa(n)
 }
 
-// originText shows only the host of a URL: a token may be in its login, its path or its query.
-func originText(m *config.Model, p config.Package) string {
+// describePackageOrigin describes where a package comes from. Of a URL it shows only the host, because any other part may contain a token.
+func describePackageOrigin(m *config.Model, p config.Package) string {
 	text := p.Location
 	if strings.Contains(text, "://") {
 		text = "a download"
@@ -108,7 +108,7 @@ func originText(m *config.Model, p config.Package) string {
 	return text
 }
 
-func portText(p *config.Port) string {
+func describePort(p *config.Port) string {
 	how := string(p.Assign)
 	if p.Assign == state.PortFixed {
 		how = strconv.Itoa(p.Number)
@@ -122,7 +122,7 @@ func portText(p *config.Port) string {
 	return p.Name + " (" + how + ")"
 }
 
-func demandText(d *config.OnDemand) string {
+func describeOnDemandStart(d *config.OnDemand) string {
 	switch {
 	case d == nil:
 		return ""
@@ -134,12 +134,12 @@ func demandText(d *config.OnDemand) string {
 	return "on demand, until idle for " + quantity.Duration(d.Idle)
 }
 
-func healthText(m *config.Model, h *config.Health) string {
+func describeHealthCheck(m *config.Model, h *config.Health) string {
 	switch {
 	case h == nil:
 		return ""
 	case h.HTTP != "":
-		path, _, _ := strings.Cut(m.Redact(h.HTTP), "?") // a part of a sensitive value would not be recognised later
+		path, _, _ := strings.Cut(m.Redact(h.HTTP), "?") // redact before cutting, because a mere part of a sensitive value would not be recognised later
 		return "GET " + path
 	case h.TCP:
 		return "TCP"
@@ -149,7 +149,7 @@ func healthText(m *config.Model, h *config.Health) string {
 	return "a command"
 }
 
-func stateTexts(p *state.StatePolicy) []string {
+func describeDataPolicy(p *state.StatePolicy) []string {
 	if p == nil || !p.Managed {
 		return nil
 	}

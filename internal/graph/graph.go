@@ -1,5 +1,5 @@
-// Package graph describes a system for people, from a model or from State. It is pure. Pictures, the catalogue and the
-// dashboard are all made from this one description.
+// Package graph builds a human-readable graph of a system's services and dependencies, from a model or from the cluster State, without I/O. Diagrams,
+// the HTML catalogue and the dashboard are all made from this graph.
 package graph
 
 import (
@@ -13,9 +13,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// OfModel describes a model that need not be deployed. A service has instances only if a pin leaves no choice of nodes.
+// OfModel returns the graph of a model, which need not be deployed. It lists a service's instances only if the service is pinned to nodes.
 func OfModel(system string, m *config.Model) api.Graph {
-	g := describe(m, state.Intent{System: system})
+	g := buildGraph(m, state.Intent{System: system})
 	for _, n := range m.Nodes {
 		g.Nodes = append(g.Nodes, api.GraphNode{Name: n.Name})
 	}
@@ -24,15 +24,15 @@ func OfModel(system string, m *config.Model) api.Graph {
 		for _, node := range pins {
 			g.Nodes = append(g.Nodes, api.GraphNode{Name: node})
 			if s.Instances == len(pins) || s.All && len(s.Constraints) == 0 {
-				g.Services[i].Instances = append(g.Services[i].Instances, pinnedTo(node, s)...)
+				g.Services[i].Instances = append(g.Services[i].Instances, instancesPinnedToNode(node, s)...)
 			}
 		}
 	}
-	return sorted(g)
+	return sortedGraph(g)
 }
 
-// pinnedTo returns the instances of a service on a node. A model does not know a node's cores: one instance stands for all.
-func pinnedTo(node string, s *config.Service) (instances []api.GraphInstance) {
+// instancesPinnedToNode returns the instances of a service pinned to a node. The node's core count is unknown, so one instance stands for all per-core ones.
+func instancesPinnedToNode(node string, s *config.Service) (instances []api.GraphInstance) {
 	for index := range max(1, s.PerNode) {
 		r := api.GraphInstance{Node: node, Reasons: []string{"the service is pinned to this node"}}
 		if s.PerNode > 0 {
@@ -43,10 +43,9 @@ func pinnedTo(node string, s *config.Service) (instances []api.GraphInstance) {
 	return instances
 }
 
-// OfState describes a deployed system. in is its newest intent, m that intent's model, and instances are those that
-// status lists.
+// OfState returns the graph of a deployed system, from its newest deployment request (in), that request's model m, and its current instances.
 func OfState(s *state.State, in state.Intent, m *config.Model, instances []api.Instance) api.Graph {
-	g := describe(m, in)
+	g := buildGraph(m, in)
 	g.Generation = s.Systems.At(in.System).Generation
 	index, occupied := map[string]int{}, map[string]bool{}
 	for i, service := range g.Services {
@@ -74,34 +73,34 @@ func OfState(s *state.State, in state.Intent, m *config.Model, instances []api.I
 	for gone := range occupied {
 		g.Nodes = append(g.Nodes, api.GraphNode{Name: gone, Down: true})
 	}
-	return sorted(g)
+	return sortedGraph(g)
 }
 
-// describe returns the services and edges of a model, as an intent has scaled and undeployed them.
-func describe(m *config.Model, in state.Intent) api.Graph {
+// buildGraph builds the graph of a model's services and edges, after applying the scaling and undeployments in the deployment request in.
+func buildGraph(m *config.Model, in state.Intent) api.Graph {
 	g := api.Graph{System: in.System, Services: []api.GraphService{}, Edges: []api.GraphEdge{}, Nodes: []api.GraphNode{}}
 	for _, s := range m.Services {
 		if slices.Contains(in.Excluded, s.Name) {
 			continue
 		}
 		group := strings.Join(mapToStrings(strings.Split(m.Redact(s.Group), "/"), strings.TrimSpace), "/")
-		g.Services = append(g.Services, api.GraphService{Name: s.Name, Type: s.Type, Description: descriptionOf(m, s), Group: group,
-			Managed: s.State != nil && s.State.Managed, Attributes: attributesOf(m, s, in.Scaled), Instances: []api.GraphInstance{}})
-		g.Edges = append(g.Edges, edgesOf(s)...)
+		g.Services = append(g.Services, api.GraphService{Name: s.Name, Type: s.Type, Description: serviceDescription(m, s), Group: group,
+			Managed: s.State != nil && s.State.Managed, Attributes: displayedServiceAttributes(m, s, in.Scaled), Instances: []api.GraphInstance{}})
+		g.Edges = append(g.Edges, dependencyEdges(s)...)
 	}
 	g.Edges = slices.DeleteFunc(g.Edges, func(e api.GraphEdge) bool { return slices.Contains(in.Excluded, e.To) })
 	return g
 }
 
-func descriptionOf(m *config.Model, s *config.Service) string {
+func serviceDescription(m *config.Model, s *config.Service) string {
 	if s.IsMirror() {
 		return "The disk with the mirrored data, on two nodes"
 	}
 	return strings.TrimSpace(m.Redact(s.Description))
 }
 
-// edgesOf returns one edge for each service that s needs and each way in which it does.
-func edgesOf(s *config.Service) (edges []api.GraphEdge) {
+// dependencyEdges returns the dependency edges of service s: one for each service that it needs and each kind of dependency.
+func dependencyEdges(s *config.Service) (edges []api.GraphEdge) {
 	add := func(kind api.EdgeKind, to string) *api.GraphEdge {
 		i := slices.IndexFunc(edges, func(e api.GraphEdge) bool { return e.To == to && e.Kind == kind })
 		if i < 0 {
@@ -111,7 +110,7 @@ func edgesOf(s *config.Service) (edges []api.GraphEdge) {
 	}
 	for kind, links := range map[api.EdgeKind]map[string]string{api.EdgeDependsOn: s.DependsOn, api.EdgeConnectsTo: s.ConnectsTo} {
 		for _, alias := range state.SortedKeys(links) {
-			if links[alias] == s.Container { // running in a service implies every other relation
+			if links[alias] == s.Container { // being hosted inside another service implies every other kind of dependency on it
 				add(api.EdgeContainer, s.Container)
 				continue
 			}
@@ -135,7 +134,7 @@ func edgesOf(s *config.Service) (edges []api.GraphEdge) {
 	return edges
 }
 
-func sorted(g api.Graph) api.Graph {
+func sortedGraph(g api.Graph) api.Graph {
 	slices.SortFunc(g.Services, func(a, b api.GraphService) int { return cmp.Compare(a.Name, b.Name) })
 	for _, s := range g.Services {
 		slices.SortFunc(s.Instances, func(a, b api.GraphInstance) int {

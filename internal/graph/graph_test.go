@@ -77,7 +77,7 @@ service "web" {
 	}
 	equal(t, OfModel("shop", m).Edges, want)
 
-	adjusted := sorted(describe(m, state.Intent{Excluded: []string{"migrate"}, Scaled: map[string]int{"web": 3}}))
+	adjusted := sortedGraph(buildGraph(m, state.Intent{Excluded: []string{"migrate"}, Scaled: map[string]int{"web": 3}}))
 	equal(t, adjusted.Edges, slices.Delete(want, 2, 3))
 	equal(t, adjusted.Services[3].Attributes, []api.GraphAttribute{{Name: "instances", Value: "3 (scaled)"}})
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Labelled returns the graph of a Compose project in the words of its file. m is the model of the graph.
+// Labelled rewrites the graph of a Compose project to use the names and terms of its Compose file. m is the graph's model.
 func Labelled(g api.Graph, m *config.Model, labels label.Set) api.Graph {
 	if !labels.Compose {
 		return g
@@ -18,10 +18,10 @@ func Labelled(g api.Graph, m *config.Model, labels label.Set) api.Graph {
 	for i := range g.Services {
 		s := &g.Services[i]
 		s.Label = labels.Services[s.Name]
-		s.ShownType = shownType(*s, m.Service(s.Name))
+		s.ShownType = composeTypeLabel(*s, m.Service(s.Name))
 		for j, a := range s.Attributes {
 			if a.Name == portsAttribute {
-				s.Attributes[j].Value = containerPortsText(m.Service(s.Name))
+				s.Attributes[j].Value = describeContainerPorts(m.Service(s.Name))
 			}
 		}
 		for _, r := range s.Instances {
@@ -33,8 +33,8 @@ func Labelled(g api.Graph, m *config.Model, labels label.Set) api.Graph {
 	return g
 }
 
-// shownType returns "" if the type already is a word of Compose. declared is nil for a service that has left the model.
-func shownType(s api.GraphService, declared *config.Service) string {
+// composeTypeLabel returns the Compose term to display for a service's type, or "" if the type already is one. declared is nil for a removed service.
+func composeTypeLabel(s api.GraphService, declared *config.Service) string {
 	switch {
 	case s.Type == types.Package || strings.HasPrefix(s.Label, label.Mount("")):
 		return "mount"
@@ -46,13 +46,13 @@ func shownType(s api.GraphService, declared *config.Service) string {
 	return ""
 }
 
-func containerPortsText(s *config.Service) string {
+func describeContainerPorts(s *config.Service) string {
 	return strings.Join(mapToStrings(s.Ports, func(p *config.Port) string {
 		if p.To == 0 {
-			return portText(p)
+			return describePort(p)
 		}
 		renamed := *p
 		renamed.Name = fmt.Sprint(p.To)
-		return portText(&renamed)
+		return describePort(&renamed)
 	}), ", ")
 }

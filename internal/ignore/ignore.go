@@ -16,22 +16,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
 )
 
-// File is the name of the file, at the top of a package's directory.
+// File is the name of the ignore file, which is in the top directory of a package.
 const File = ".isonomiaignore"
 
 const maxFile = 64 << 10
 
-// Rules are the patterns of one file. The last one that matches a path decides.
+// Rules are the patterns of one ignore file. The last pattern that matches a path decides whether the path is excluded.
 type Rules []rule
 
 type rule struct {
 	glob     string
 	keep     bool // the line begins with !
-	dirOnly  bool // it ends with a slash
-	anchored bool // it has another slash, and so matches a whole path instead of a name
+	dirOnly  bool // the pattern ends with a slash, and so matches only directories
+	anchored bool // the pattern has a slash before its end, and so matches a whole path instead of a file name
 }
 
-// Load reads the rules of the package in dir. Without the file there are none.
+// Load reads the ignore rules of the package in dir. It returns no rules if there is no ignore file.
 func Load(dir string) (Rules, error) {
 	file := filepath.Join(dir, File)
 	if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) { // Lstat, so that a broken symlink is an error and does not upload everything
@@ -41,14 +41,14 @@ func Load(dir string) (Rules, error) {
 	if err != nil {
 		return nil, err
 	}
-	rules, err := parse(string(text))
+	rules, err := parseRules(string(text))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	return rules, nil
 }
 
-func parse(text string) (Rules, error) {
+func parseRules(text string) (Rules, error) {
 	rules := Rules{{glob: File, anchored: true}} // exclude the ignore file itself, so that editing a comment in it restarts nothing
 	for i, line := range strings.Split(text, "\n") {
 		glob := strings.Trim(line, " \t\u00a0\ufeff") // concatenated files may have a byte order mark in the middle
@@ -63,10 +63,10 @@ func parse(text string) (Rules, error) {
 		glob, r.dirOnly = strings.CutSuffix(glob, "/")
 		r.anchored = strings.Contains(glob, "/")
 		if strings.HasSuffix(glob, "/**") {
-			glob += "/*" // the library would also match the directory itself
+			glob += "/*" // the glob library would otherwise also match the directory itself
 		}
-		r.glob = literalBraces.Replace(strings.TrimPrefix(strings.TrimPrefix(glob, "./"), "/"))
-		if why := patternProblem(r.glob); why != "" {
+		r.glob = braceEscaper.Replace(strings.TrimPrefix(strings.TrimPrefix(glob, "./"), "/"))
+		if why := adviceForUselessPattern(r.glob); why != "" {
 			return nil, fmt.Errorf("line %d: %#q is not a pattern: %s", i+1, line, why)
 		}
 		rules = append(rules, r)
@@ -74,11 +74,11 @@ func parse(text string) (Rules, error) {
 	return rules, nil
 }
 
-// literalBraces turns off the library's {a,b}, which gitignore does not have.
-var literalBraces = strings.NewReplacer(`\\`, `\\`, `\{`, `\{`, `\}`, `\}`, `{`, `\{`, `}`, `\}`)
+// braceEscaper escapes braces, to turn off the glob library's {a,b} alternatives, which gitignore does not have.
+var braceEscaper = strings.NewReplacer(`\\`, `\\`, `\{`, `\{`, `\}`, `\}`, `{`, `\{`, `}`, `\}`)
 
-// patternProblem says what to do about a pattern that would silently match nothing, or returns "".
-func patternProblem(glob string) string {
+// adviceForUselessPattern returns advice for the user if an ignore pattern would silently match nothing, and otherwise "".
+func adviceForUselessPattern(glob string) string {
 	for _, escaped := range strings.Split(strings.ReplaceAll(glob, `\\`, ""), `\`)[1:] {
 		if strings.IndexAny(escaped, " !#$*?[]{}") != 0 {
 			return `separate directories with /, not \`
@@ -95,8 +95,8 @@ func patternProblem(glob string) string {
 	return ""
 }
 
-// match returns the rule that decides about a path.
-func (rules Rules) match(rel string, isDir bool) (rule, bool) {
+// lastMatchingRule returns the last ignore rule that matches a path, which is the rule that applies.
+func (rules Rules) lastMatchingRule(rel string, isDir bool) (rule, bool) {
 	base := path.Base(rel)
 	for _, r := range slices.Backward(rules) {
 		name := base
@@ -110,13 +110,13 @@ func (rules Rules) match(rel string, isDir bool) (rule, bool) {
 	return rule{}, false
 }
 
-// Skips reports whether a walk of the package leaves out an entry that it meets, with all below it.
+// Skips reports whether the rules exclude a file or directory during a directory walk. It does not check the parent directories.
 func (rules Rules) Skips(rel string, isDir bool) bool {
-	r, ok := rules.match(rel, isDir)
+	r, ok := rules.lastMatchingRule(rel, isDir)
 	return ok && !r.keep
 }
 
-// Omits reports whether a file is left out, by itself or with a directory above it.
+// Omits reports whether the rules exclude a file, either directly or through one of its parent directories.
 func (rules Rules) Omits(file string) bool {
 	for i, c := range file {
 		if c == '/' && rules.Skips(file[:i], true) {
@@ -126,8 +126,8 @@ func (rules Rules) Omits(file string) bool {
 	return rules.Skips(file, false)
 }
 
-// explicitlyIncludes reports whether a line with ! asks for an entry by its name.
+// explicitlyIncludes reports whether a negated pattern (a line starting with !) includes a file or directory by name.
 func (rules Rules) explicitlyIncludes(rel string, isDir bool) bool {
-	r, ok := rules.match(rel, isDir)
+	r, ok := rules.lastMatchingRule(rel, isDir)
 	return ok && r.keep && path.Base(r.glob) == path.Base(rel)
 }

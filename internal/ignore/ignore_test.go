@@ -53,7 +53,7 @@ func TestPatternsMeanWhatTheyMeanToGit(t *testing.T) {
 
 func TestPatternsThatMatchNothingAreRefused(t *testing.T) {
 	for _, line := range []string{`config\secrets`, `config\.env`, `logs\`, "[a", "[[:digit:]]", "\xfc.txt"} {
-		if _, err := parse("ok\n" + line); err == nil || !strings.Contains(err.Error(), "line 2") {
+		if _, err := parseRules("ok\n" + line); err == nil || !strings.Contains(err.Error(), "line 2") {
 			t.Errorf("%q: %v", line, err)
 		}
 	}
@@ -69,7 +69,7 @@ func TestWarningNamesWhatIsStillSent(t *testing.T) {
 		"/.*\nsrc":                "",
 		".git\n!.env\n.env.local": "",
 	} {
-		rules, _ := parse(text)
+		rules, _ := parseRules(text)
 		if got := rules.Warning(dir); !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%q: %q, want %q", text, got, want)
 		}
@@ -81,7 +81,7 @@ func FuzzParse(f *testing.F) {
 		f.Add(text, "src/deep/b.log")
 	}
 	f.Fuzz(func(t *testing.T, text, file string) {
-		rules, err := parse(text + "\n.env")
+		rules, err := parseRules(text + "\n.env")
 		if err == nil && !rules.Omits(file+"/.env") {
 			t.Error("the last line does not decide")
 		}

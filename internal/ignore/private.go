@@ -10,16 +10,16 @@ import (
 	"strings"
 )
 
-const maxPathsInWarning = 5 // paths in one warning
+const maxPathsInWarning = 5 // the most paths that one warning lists
 
-func isPrivate(name string) bool {
+func isSensitiveFileName(name string) bool {
 	isExample := slices.Contains([]string{".example", ".sample", ".template", ".dist", ".tmpl"}, path.Ext(name))
 	return name == ".git" || name == ".env" || strings.HasPrefix(name, ".env.") && !isExample
 }
 
-// Warning names the private files that the package in dir would take to the nodes, and what to write. It is "" if there are none.
+// Warning returns a message about files in dir that may hold passwords and would be uploaded, and how to exclude them, or "" if there are none.
 func (rules Rules) Warning(dir string) string {
-	paths := rules.privateFilesIncluded(os.DirFS(dir), func(rel string, _ bool) bool { return isPrivate(path.Base(rel)) })
+	paths := rules.privateFilesIncluded(os.DirFS(dir), func(rel string, _ bool) bool { return isSensitiveFileName(path.Base(rel)) })
 	var lines []string
 	for _, rel := range paths {
 		lines = append(lines, path.Base(rel))
@@ -36,10 +36,9 @@ func (rules Rules) Warning(dir string) string {
 		dir, strings.Join(paths, ", "), strings.Join(lines, " and "), filepath.Join(dir, File), strings.Join(lines, " and !"))
 }
 
-// Overlooked returns the entries of a package that the given lines would leave out, and that the rules neither leave out
-// nor ask for by name.
+// Overlooked returns the files of a package that match the given ignore patterns, and that the rules neither exclude nor explicitly include.
 func (rules Rules) Overlooked(files fs.FS, lines []string) (paths []string, err error) {
-	stricter, err := parse(strings.Join(lines, "\n"))
+	stricter, err := parseRules(strings.Join(lines, "\n"))
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +48,7 @@ func (rules Rules) Overlooked(files fs.FS, lines []string) (paths []string, err 
 func (rules Rules) privateFilesIncluded(files fs.FS, private func(rel string, isDir bool) bool) (paths []string) {
 	_ = fs.WalkDir(files, ".", func(rel string, d fs.DirEntry, err error) error {
 		switch {
-		case err != nil || rel == ".": // sending the package reports errors
+		case err != nil || rel == ".": // ignore read errors here; uploading the package reports them
 			return nil
 		case rules.Skips(rel, d.IsDir()):
 		case !private(rel, d.IsDir()):

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Where an agent is found.
+// The file name of an agent's API socket, and the data directory of the system-wide agent.
 const (
 	SocketName    = "api.sock"
 	SystemDataDir = "/var/lib/isonomia"
@@ -28,7 +28,7 @@ func DataDir() string {
 	return filepath.Join(home, ".local", "state", "isonomia")
 }
 
-// HasOwnAgent reports whether the user runs an agent here.
+// HasOwnAgent reports whether the current user runs an agent of their own on this machine.
 func HasOwnAgent() bool { return hasSocket(DataDir()) }
 
 func hasSocket(dir string) bool {
@@ -36,8 +36,7 @@ func hasSocket(dir string) bool {
 	return err == nil
 }
 
-// Socket returns the socket that path means: itself, or the one in that directory. "" means the user's own agent if it
-// exists, else the machine's.
+// Socket returns the API socket for path, which is a socket or its directory. "" selects the user's own agent if any, else the system-wide one.
 func Socket(path string) string {
 	switch {
 	case path == "" && !HasOwnAgent() && hasSocket(SystemDataDir):

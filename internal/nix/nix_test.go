@@ -29,9 +29,9 @@ func TestLinks(t *testing.T) {
 		"link":                        {"link", "too many levels"},
 	} {
 		s := Store{t.TempDir()}
-		other := s.file(path.Join(storepath.Dir, lib))
-		made := errors.Join(os.MkdirAll(s.file(app), 0o755), os.MkdirAll(other+"/sub/deep", 0o755), os.Symlink("sub/deep", other+"/alias"), os.Symlink(target, s.file(app+"/link")))
-		d, err := s.list(app, false)
+		other := s.localPath(path.Join(storepath.Dir, lib))
+		made := errors.Join(os.MkdirAll(s.localPath(app), 0o755), os.MkdirAll(other+"/sub/deep", 0o755), os.Symlink("sub/deep", other+"/alias"), os.Symlink(target, s.localPath(app+"/link")))
+		d, err := s.listDir(app, false)
 		testkit.Check(t, made, err)
 		if got, err := d.Readlink("link"); got != want.inClosure {
 			t.Errorf("%s becomes %s, %v", target, got, err)

@@ -14,61 +14,61 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// caseHackSuffix begins what Nix on macOS appends to a name that differs from another only in case.
+// caseHackSuffix begins the suffix that Nix on macOS appends to a file name that differs from another name only in case.
 const caseHackSuffix = "~nix~case~hack~"
 
-// dir is a directory of the store, as a package has it.
-type dir struct {
-	store   Store
-	at      string
-	entries map[string]string // paths in the store, by name in the package
-	follows bool              // symlinks are replaced by their targets
+// storeDir is a directory of the Nix store, presented as a directory of an Isonomia package.
+type storeDir struct {
+	store           Store
+	storePath       string
+	entries         map[string]string // paths in the store, by name in the package
+	followsSymlinks bool              // symlinks are replaced by their targets
 }
 
-// Files returns a package with the files at p, and with copies in place of links.
-func (s Store) Files(p string) (upload.Dir, error) { return s.top(p, true) }
+// Files returns a package with the files at the Nix store path p, in which symlinks are replaced by copies of their targets.
+func (s Store) Files(p string) (upload.Dir, error) { return s.openTopDir(p, true) }
 
-// Closure returns a package that has the requisites below storepath.InPackage, and a link to each entry of p.
-// The objects of a store path do not depend on the package, so a node gets them once.
+// Closure returns a package with p and all its Nix dependencies below storepath.InPackage, and a link to each entry of p. The objects of a store path
+// are the same in every package, so a node receives them only once.
 func (s Store) Closure(p string, requisites []string) (upload.Dir, error) {
-	top, err := s.top(p, false)
+	top, err := s.openTopDir(p, false)
 	if err != nil {
 		return nil, err
 	}
-	all := dir{store: s, at: storepath.Dir, entries: map[string]string{}}
+	all := storeDir{store: s, storePath: storepath.Dir, entries: map[string]string{}}
 	for _, entry := range requisites {
 		all.entries[entry] = path.Join(storepath.Dir, entry)
 	}
-	top.entries[storepath.InPackage] = top.at
-	return closure{top, all}, nil
+	top.entries[storepath.InPackage] = top.storePath
+	return closureDir{top, all}, nil
 }
 
-// top opens p. A single file is presented as a directory that has it.
-func (s Store) top(p string, follows bool) (dir, error) {
-	at, err := s.resolve(p)
+// openTopDir opens the store path p as a package's top directory. A single file is presented as a directory that contains it.
+func (s Store) openTopDir(p string, follows bool) (storeDir, error) {
+	at, err := s.resolveSymlinks(p)
 	if err != nil {
-		return dir{}, err
+		return storeDir{}, err
 	}
-	if info, err := os.Stat(s.file(at)); err == nil && !info.IsDir() {
+	if info, err := os.Stat(s.localPath(at)); err == nil && !info.IsDir() {
 		name := path.Base(p)
 		if path.Dir(p) == storepath.Dir {
 			name = storepath.Name(p)
 		}
-		return dir{s, at, map[string]string{name: at}, follows}, nil
+		return storeDir{s, at, map[string]string{name: at}, follows}, nil
 	}
-	return s.list(at, follows)
+	return s.listDir(at, follows)
 }
 
-func (s Store) list(at string, follows bool) (dir, error) {
-	d := dir{s, at, map[string]string{}, follows}
-	entries, err := os.ReadDir(s.file(at))
+func (s Store) listDir(at string, follows bool) (storeDir, error) {
+	d := storeDir{s, at, map[string]string{}, follows}
+	entries, err := os.ReadDir(s.localPath(at))
 	if err != nil {
 		return d, err
 	}
 	for _, e := range entries {
 		name, _, _ := strings.Cut(e.Name(), caseHackSuffix)
 		if d.entries[name] = path.Join(at, e.Name()); follows && e.Type() == fs.ModeSymlink {
-			if d.entries[name], err = s.resolve(d.entries[name]); err != nil {
+			if d.entries[name], err = s.resolveSymlinks(d.entries[name]); err != nil {
 				return d, err
 			}
 		}
@@ -76,32 +76,34 @@ func (s Store) list(at string, follows bool) (dir, error) {
 	return d, nil
 }
 
-func (d dir) Names(string) ([]string, error)    { return slices.Collect(maps.Keys(d.entries)), nil }
-func (d dir) Open(name string) (fs.File, error) { return os.Open(d.store.file(d.entries[name])) }
-func (d dir) OpenDir(name string) (upload.Dir, error) {
-	return d.store.list(d.entries[name], d.follows)
+func (d storeDir) Names(string) ([]string, error) { return slices.Collect(maps.Keys(d.entries)), nil }
+func (d storeDir) Open(name string) (fs.File, error) {
+	return os.Open(d.store.localPath(d.entries[name]))
 }
-func (d dir) Close() error { return nil }
+func (d storeDir) OpenDir(name string) (upload.Dir, error) {
+	return d.store.listDir(d.entries[name], d.followsSymlinks)
+}
+func (d storeDir) Close() error { return nil }
 
-func (d dir) Lstat(name string) (fs.FileInfo, error) {
+func (d storeDir) Lstat(name string) (fs.FileInfo, error) {
 	if name == "." {
 		return syntheticFileInfo(fs.ModeDir), nil
 	}
-	return os.Lstat(d.store.file(d.entries[name]))
+	return os.Lstat(d.store.localPath(d.entries[name]))
 }
 
 // Readlink returns a relative target that leads to the same file.
-func (d dir) Readlink(name string) (string, error) {
-	target, err := os.Readlink(d.store.file(d.entries[name]))
-	depth := strings.Count(strings.TrimPrefix(d.at, storepath.Dir), "/")
+func (d storeDir) Readlink(name string) (string, error) {
+	target, err := os.Readlink(d.store.localPath(d.entries[name]))
+	depth := strings.Count(strings.TrimPrefix(d.storePath, storepath.Dir), "/")
 	if err != nil || tree.CheckTarget(target, depth) == nil {
 		return target, err
 	}
 	if !path.IsAbs(target) {
-		target = d.at + "/" + target
+		target = d.storePath + "/" + target
 	}
-	if strings.Contains(target, "/..") { // it may follow a link
-		if real, err := d.store.resolve(target); err == nil {
+	if strings.Contains(target, "/..") { // a ".." in the target may come after a symlink, so resolve the target first
+		if real, err := d.store.resolveSymlinks(target); err == nil {
 			target = real
 		}
 	}
@@ -112,22 +114,22 @@ func (d dir) Readlink(name string) (string, error) {
 	return strings.Repeat("../", depth) + rest, nil
 }
 
-// closure is the top directory of a package with a closure.
-type closure struct {
-	dir
-	all dir
+// closureDir is the top directory of a package that contains a Nix closure (a store path with all its dependencies).
+type closureDir struct {
+	storeDir
+	all storeDir
 }
 
-func (c closure) OpenDir(string) (upload.Dir, error) { return c.all, nil }
+func (c closureDir) OpenDir(string) (upload.Dir, error) { return c.all, nil }
 
-func (c closure) Lstat(name string) (fs.FileInfo, error) {
+func (c closureDir) Lstat(name string) (fs.FileInfo, error) {
 	if name == "." || name == storepath.InPackage {
 		return syntheticFileInfo(fs.ModeDir), nil
 	}
 	return syntheticFileInfo(fs.ModeSymlink), nil
 }
 
-func (c closure) Readlink(name string) (string, error) {
+func (c closureDir) Readlink(name string) (string, error) {
 	target, _, _ := strings.Cut(c.entries[name], caseHackSuffix)
 	return storepath.InPackage + strings.TrimPrefix(target, storepath.Dir), nil
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/nix/storepath"
 )
 
-const maxLinks = 40 // on the way to a file, as on Linux
+const maxLinks = 40 // most symlinks followed while resolving one path, as on Linux
 
 // Store is a Nix store whose files this machine can read.
 type Store struct {
@@ -32,21 +32,21 @@ func Local() Store {
 	return Store{}
 }
 
-// Find returns the file of this machine that a path in the store leads to.
+// Find returns the local file to which a Nix store path resolves.
 func (s Store) Find(p string) (string, error) {
-	p, err := s.resolve(p)
-	return s.file(p), err
+	p, err := s.resolveSymlinks(p)
+	return s.localPath(p), err
 }
 
-func (s Store) file(p string) string { return filepath.Join(s.Root, filepath.FromSlash(p)) }
+func (s Store) localPath(p string) string { return filepath.Join(s.Root, filepath.FromSlash(p)) }
 
-// resolve follows the links in p. They must stay in the store: no other file of this machine may get into a package.
-func (s Store) resolve(p string) (string, error) {
+// resolveSymlinks follows the links in p. They must stay in the store: no other file of this machine may get into a package.
+func (s Store) resolveSymlinks(p string) (string, error) {
 	at, rest := "/", strings.Split(p, "/")
 	for links := 0; len(rest) > 0; {
 		next := path.Join(at, rest[0])
 		rest = rest[1:]
-		target, err := os.Readlink(s.file(next))
+		target, err := os.Readlink(s.localPath(next))
 		if err != nil || storepath.Entry(next) == "" {
 			at = next
 			continue
@@ -61,15 +61,15 @@ func (s Store) resolve(p string) (string, error) {
 	if storepath.Entry(at) == "" {
 		return "", fmt.Errorf("%s leads out of the Nix store, to %s", p, at)
 	}
-	if _, err := os.Lstat(s.file(at)); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Lstat(s.localPath(at)); errors.Is(err, fs.ErrNotExist) {
 		return "", fmt.Errorf("%s is not in the Nix store of this machine: build it or copy it here first", at)
 	}
 	return at, nil
 }
 
-// Requisites returns the entries of the store that p needs, with its own. Nothing is built or downloaded.
+// Requisites returns the Nix store entries that p depends on, including p's own entry. Nothing is built or downloaded.
 func (s Store) Requisites(ctx context.Context, p string) ([]string, error) {
-	if _, err := s.resolve(p); err != nil {
+	if _, err := s.resolveSymlinks(p); err != nil {
 		return nil, err
 	}
 	cmd := exec.CommandContext(ctx, "nix-store", "--query", "--requisites", path.Join(storepath.Dir, storepath.Entry(p)))

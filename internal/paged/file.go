@@ -20,18 +20,18 @@ type Page = *[PageSize]byte
 // ErrLost means that a page written to the temporary file could not be read back unchanged.
 var ErrLost = errors.New("a temporary file could not be read back")
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
 
 // File is an array of initially zero pages, cached in memory and backed by a temporary file. It is not safe for concurrent use.
 //
 // While the disk is full or read-only, pages stay in memory. A page that cannot be read back becomes zeros, and Err reports that from then on.
 type File struct {
-	dir      string
-	capacity int // most pages to keep in memory
-	file     *os.File
-	cached   map[uint32]*cachedPage
-	frames   []*cachedPage
-	hand     int // clock algorithm: index of the next candidate for eviction
+	dir       string
+	capacity  int // most pages to keep in memory
+	file      *os.File
+	cached    map[uint32]*cachedPage
+	frames    []*cachedPage
+	clockHand int // clock algorithm: index of the next candidate for eviction
 	// checksums has an entry for each page on disk, and 0 for others. After a failed write-back, the kernel returns old bytes without an error.
 	checksums []uint32
 	err       error
@@ -110,11 +110,11 @@ func (f *File) allocateCachedPage() *cachedPage {
 		}
 		delete(f.cached, x.number)
 		if len(f.frames) == f.capacity {
-			f.hand++
+			f.clockHand++
 			return x
 		}
 		last := len(f.frames) - 1 // the disk accepts writes again, so drop the pages that exceed the capacity
-		f.frames[f.hand] = f.frames[last]
+		f.frames[f.clockHand] = f.frames[last]
 		f.frames[last] = nil
 		f.frames = f.frames[:last]
 	}
@@ -125,9 +125,9 @@ func (f *File) allocateCachedPage() *cachedPage {
 
 // nextEvictionCandidate advances the clock hand to a cached page that was not used since the hand last passed it.
 func (f *File) nextEvictionCandidate() *cachedPage {
-	for ; ; f.hand++ {
-		f.hand %= len(f.frames)
-		x := f.frames[f.hand]
+	for ; ; f.clockHand++ {
+		f.clockHand %= len(f.frames)
+		x := f.frames[f.clockHand]
 		if !x.used {
 			return x
 		}
@@ -135,7 +135,7 @@ func (f *File) nextEvictionCandidate() *cachedPage {
 	}
 }
 
-func checksum(p Page) uint32 { return max(crc32.Checksum(p[:], castagnoli), 1) }
+func pageChecksum(p Page) uint32 { return max(crc32.Checksum(p[:], crc32cTable), 1) }
 
 func (f *File) readFromDisk(x *cachedPage) {
 	if int(x.number) >= len(f.checksums) || f.checksums[x.number] == 0 {
@@ -143,7 +143,7 @@ func (f *File) readFromDisk(x *cachedPage) {
 		return
 	}
 	_, err := f.file.ReadAt(x.bytes[:], int64(x.number)*PageSize)
-	if err == nil && checksum(x.bytes) != f.checksums[x.number] {
+	if err == nil && pageChecksum(x.bytes) != f.checksums[x.number] {
 		err = errors.New("the file's content has changed")
 	}
 	if err != nil {
@@ -167,7 +167,7 @@ func (f *File) writeToDisk(x *cachedPage) error {
 	for len(f.checksums) <= int(x.number) {
 		f.checksums = append(f.checksums, 0)
 	}
-	f.checksums[x.number] = checksum(x.bytes)
+	f.checksums[x.number] = pageChecksum(x.bytes)
 	x.dirty = false
 	return nil
 }

@@ -26,11 +26,11 @@ func KeyOf(id ID) Key { return Key(maphash.Bytes(hashSeed, id[:])) }
 // This is extendible hashing: the first bits of a Key choose a page, and a full page is split by the next bit.
 type Hash struct {
 	*File
-	bits      uint8    // number of leading bits of a Key that choose its page
-	directory []uint32 // page numbers, indexed by those bits
-	pages     uint32
-	waiting   []Pair // pairs queued by InsertLater
-	// Inserted, if set, is called for each pair from InsertLater once it is in the Hash. It may use the Hash.
+	bits        uint8    // number of leading bits of a Key that choose its page
+	directory   []uint32 // page numbers, indexed by those bits
+	pages       uint32
+	queuedPairs []Pair // pairs queued by InsertLater
+	// Inserted, if set, is called for each pair from InsertLater once that pair is in the Hash. The callback may use the Hash.
 	Inserted func(Pair)
 }
 
@@ -39,8 +39,8 @@ func NewHash(dir string, memory int) *Hash {
 	return &Hash{File: NewFile(dir, memory), directory: []uint32{0}, pages: 1}
 }
 
-// bucket is a page of a Hash: 2 bytes for the number of pairs, 1 for how many leading bits their keys share, and the sorted pairs from byte 8.
-type bucket struct{ Page }
+// hashBucket is a page of a Hash: 2 bytes for the number of pairs, 1 for how many leading bits their keys share, and the sorted pairs from byte 8.
+type hashBucket struct{ Page }
 
 const (
 	pairSize       = 8
@@ -59,24 +59,24 @@ func (p Pair) Key() Key { return Key(p >> 32) }
 // Position returns the position of a Pair.
 func (p Pair) Position() uint32 { return uint32(p) }
 
-func (b bucket) length() int                { return int(binary.LittleEndian.Uint16(b.Page[:])) }
-func (b bucket) setLength(n int)            { binary.LittleEndian.PutUint16(b.Page[:], uint16(n)) }
-func (b bucket) sharedBits() uint8          { return b.Page[2] }
-func (b bucket) bytesFromPair(i int) []byte { return b.Page[(i+1)*pairSize:] }
-func (b bucket) pairAt(i int) Pair          { return Pair(binary.LittleEndian.Uint64(b.bytesFromPair(i))) }
+func (b hashBucket) pairCount() int             { return int(binary.LittleEndian.Uint16(b.Page[:])) }
+func (b hashBucket) setPairCount(n int)         { binary.LittleEndian.PutUint16(b.Page[:], uint16(n)) }
+func (b hashBucket) sharedKeyBits() uint8       { return b.Page[2] }
+func (b hashBucket) bytesFromPair(i int) []byte { return b.Page[(i+1)*pairSize:] }
+func (b hashBucket) pairAt(i int) Pair          { return Pair(binary.LittleEndian.Uint64(b.bytesFromPair(i))) }
 
-func (b bucket) search(p Pair) int {
-	return sort.Search(b.length(), func(i int) bool { return b.pairAt(i) >= p })
+func (b hashBucket) searchPair(p Pair) int {
+	return sort.Search(b.pairCount(), func(i int) bool { return b.pairAt(i) >= p })
 }
 
-func (h *Hash) pageOf(k Key) uint32 { return h.directory[k>>(32-h.bits)] }
+func (h *Hash) pageNumberForKey(k Key) uint32 { return h.directory[k>>(32-h.bits)] }
 
 // Positions yields the positions stored for a key. The Hash must not be used during the iteration.
 func (h *Hash) Positions(k Key) iter.Seq[uint32] {
 	return func(yield func(uint32) bool) {
 		h.Flush()
-		b := bucket{h.Read(h.pageOf(k))}
-		for i := b.search(NewPair(k, 0)); i < b.length() && b.pairAt(i).Key() == k; i++ {
+		b := hashBucket{h.Read(h.pageNumberForKey(k))}
+		for i := b.searchPair(NewPair(k, 0)); i < b.pairCount() && b.pairAt(i).Key() == k; i++ {
 			if !yield(b.pairAt(i).Position()) {
 				return
 			}
@@ -86,22 +86,22 @@ func (h *Hash) Positions(k Key) iter.Seq[uint32] {
 
 // Insert adds a pair. One key can have up to 500 positions. Pairs that are inserted in ascending order take the fewest reads.
 func (h *Hash) Insert(p Pair) {
-	b := bucket{h.Change(h.pageOf(p.Key()))}
-	for b.length() == pairsPerBucket && h.err == nil {
+	b := hashBucket{h.Change(h.pageNumberForKey(p.Key()))}
+	for b.pairCount() == pairsPerBucket && h.err == nil {
 		if b.pairAt(0).Key() == b.pairAt(pairsPerBucket-1).Key() { // all keys are equal, so no split could separate them
 			h.err = fmt.Errorf("%w: internal error: the index in that file has more than %d entries with the same hash", ErrLost, pairsPerBucket)
 			return
 		}
-		h.split(p.Key())
-		b = bucket{h.Change(h.pageOf(p.Key()))}
+		h.splitBucket(p.Key())
+		b = hashBucket{h.Change(h.pageNumberForKey(p.Key()))}
 	}
 	if h.err != nil { // after a page was lost, its key range is unknown, so insert nothing
 		return
 	}
-	i := b.search(p)
+	i := b.searchPair(p)
 	copy(b.bytesFromPair(i+1), b.bytesFromPair(i))
 	binary.LittleEndian.PutUint64(b.bytesFromPair(i), uint64(p))
-	b.setLength(b.length() + 1)
+	b.setPairCount(b.pairCount() + 1)
 }
 
 // maxQueuedPairs is how many pairs InsertLater queues before it inserts them. They take 8 MB.
@@ -109,15 +109,15 @@ const maxQueuedPairs = 1 << 20
 
 // InsertLater queues a pair for insertion. Use it for many pairs in a row: they are sorted first, so that each page is written only once.
 func (h *Hash) InsertLater(p Pair) {
-	if h.waiting = append(h.waiting, p); len(h.waiting) == maxQueuedPairs {
+	if h.queuedPairs = append(h.queuedPairs, p); len(h.queuedPairs) == maxQueuedPairs {
 		h.Flush()
 	}
 }
 
 // Flush inserts the pairs queued by InsertLater now. Otherwise the next lookup does.
 func (h *Hash) Flush() {
-	waiting := h.waiting
-	h.waiting = nil
+	waiting := h.queuedPairs
+	h.queuedPairs = nil
 	slices.Sort(waiting)
 	for _, p := range waiting {
 		h.Insert(p)
@@ -130,27 +130,27 @@ func (h *Hash) Flush() {
 // Delete removes a pair, if it is there.
 func (h *Hash) Delete(p Pair) {
 	h.Flush()
-	b := bucket{h.Change(h.pageOf(p.Key()))}
-	if i := b.search(p); i < b.length() && b.pairAt(i) == p {
+	b := hashBucket{h.Change(h.pageNumberForKey(p.Key()))}
+	if i := b.searchPair(p); i < b.pairCount() && b.pairAt(i) == p {
 		copy(b.bytesFromPair(i), b.bytesFromPair(i+1))
-		b.setLength(b.length() - 1)
+		b.setPairCount(b.pairCount() - 1)
 	}
 }
 
-// split moves the upper half of the key range of k's page to a new page.
-func (h *Hash) split(k Key) {
-	lower := bucket{h.Change(h.pageOf(k))}
-	shared := lower.sharedBits() + 1
+// splitBucket moves the upper half of the key range of k's page to a new page.
+func (h *Hash) splitBucket(k Key) {
+	lower := hashBucket{h.Change(h.pageNumberForKey(k))}
+	shared := lower.sharedKeyBits() + 1
 	if shared > h.bits {
 		h.doubleDirectory()
 	}
 	boundary := (k>>(32-shared) | 1) << (32 - shared)
-	kept := lower.search(NewPair(boundary, 0))
+	kept := lower.searchPair(NewPair(boundary, 0))
 	lower.Page[2] = shared
-	upper := bucket{new(*lower.Page)}
+	upper := hashBucket{new(*lower.Page)}
 	copy(upper.bytesFromPair(0), lower.bytesFromPair(kept))
-	upper.setLength(lower.length() - kept)
-	lower.setLength(kept)
+	upper.setPairCount(lower.pairCount() - kept)
+	lower.setPairCount(kept)
 	*h.Change(h.pages) = *upper.Page
 	first := int(boundary >> (32 - h.bits))
 	for i := range 1 << (h.bits - shared) {

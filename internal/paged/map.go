@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// The bytes that a Map keeps in memory, enough for 20,000 IDs.
+// The number of bytes that a Map keeps in memory, which is enough for 20,000 IDs.
 const (
 	mapHashMemory   = 2 << 20
 	mapRecordMemory = 1 << 20
@@ -15,7 +15,7 @@ const (
 // Value is what a Map stores with an ID.
 type Value [2]uint64
 
-const recordSize = len(ID{}) + 16
+const mapRecordSize = len(ID{}) + 16
 
 // Map maps IDs to Values, and numbers the IDs from 0 in the order in which they were added. It is safe for concurrent use. If it loses a page, it
 // forgets IDs, but never returns a wrong Value.
@@ -35,14 +35,14 @@ func NewMap(dir string) *Map {
 func (m *Map) Add(id ID, v Value) (isNew bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if _, has := m.find(id); has {
+	if _, has := m.findValue(id); has {
 		return false
 	}
-	var record [recordSize]byte
+	var record [mapRecordSize]byte
 	copy(record[:], id[:])
 	binary.LittleEndian.PutUint64(record[len(id):], v[0])
 	binary.LittleEndian.PutUint64(record[len(id)+8:], v[1])
-	m.records.WriteAt(record[:], int64(m.length)*int64(recordSize))
+	m.records.WriteAt(record[:], int64(m.length)*int64(mapRecordSize))
 	m.hash.Insert(NewPair(KeyOf(id), m.length))
 	m.length++
 	return true
@@ -52,7 +52,7 @@ func (m *Map) Add(id ID, v Value) (isNew bool) {
 func (m *Map) Get(id ID) (v Value, has bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.find(id)
+	return m.findValue(id)
 }
 
 // Has reports whether the Map has an ID.
@@ -65,7 +65,7 @@ func (m *Map) Has(id ID) bool {
 func (m *Map) ID(number uint32) ID {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	id, _ := m.record(number)
+	id, _ := m.readRecord(number)
 	return id
 }
 
@@ -76,18 +76,18 @@ func (m *Map) Err() error {
 	return cmp.Or(m.hash.Err(), m.records.Err())
 }
 
-func (m *Map) find(id ID) (Value, bool) {
+func (m *Map) findValue(id ID) (Value, bool) {
 	for number := range m.hash.Positions(KeyOf(id)) {
-		if found, v := m.record(number); found == id && m.records.Err() == nil {
+		if found, v := m.readRecord(number); found == id && m.records.Err() == nil {
 			return v, true
 		}
 	}
 	return Value{}, false
 }
 
-func (m *Map) record(number uint32) (ID, Value) {
-	var record [recordSize]byte
-	m.records.ReadAt(record[:], int64(number)*int64(recordSize))
+func (m *Map) readRecord(number uint32) (ID, Value) {
+	var record [mapRecordSize]byte
+	m.records.ReadAt(record[:], int64(number)*int64(mapRecordSize))
 	value := record[len(ID{}):]
 	return ID(record[:]), Value{binary.LittleEndian.Uint64(value), binary.LittleEndian.Uint64(value[8:])}
 }

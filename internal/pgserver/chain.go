@@ -18,8 +18,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// endFile names the last complete WAL segment of a chain: a base backup with all later WAL in its pg_wal, stored without trailing zeros.
-const endFile = engine.EndFile
+// chainEndFile names the last complete WAL segment of a chain. A chain is a base backup with all later WAL in its pg_wal, stored without trailing
+// zeros.
+const chainEndFile = engine.EndFile
 
 var _ activate.Archiver = (*Module)(nil)
 
@@ -34,16 +35,16 @@ func (m *Module) ChainSource(ctx context.Context, in activate.Instance) (engine.
 // Facts returns the metadata that is stored with this server's snapshots.
 func (s Server) Facts() map[string]string { return Facts(s.Major) }
 
-// archiverTimeout is how long PostgreSQL's archiver may make no progress.
-const archiverTimeout = 30 * time.Second
+// walArchiverStallTimeout is how long PostgreSQL's archiver may make no progress.
+const walArchiverStallTimeout = 30 * time.Second
 
-const activityQuery = "SELECT txid_current_snapshot()::text"
+const writeActivityQuery = "SELECT txid_current_snapshot()::text"
 
 // Activity returns a text that changes whenever a writing transaction ends. The WAL position is no substitute: it advances without writes.
 func (l Layout) Activity(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
-	rows, err := l.Ask(ctx, activityQuery)
+	rows, err := l.Ask(ctx, writeActivityQuery)
 	if err != nil || len(rows) == 0 {
 		return "", err
 	}
@@ -52,16 +53,16 @@ func (l Layout) Activity(ctx context.Context) (string, error) {
 
 // Cut makes the primary switch to a new WAL segment, and waits until the finished segment is in the spool directory.
 func (l Layout) Cut(ctx context.Context) (engine.Cut, error) {
-	c, end, err := l.markWALEndWith(ctx, switchWAL)
+	c, end, err := l.markRestorePoint(ctx, switchWAL)
 	if err != nil {
 		return c, fmt.Errorf("switch the WAL: %w", err)
 	}
-	return c, l.awaitArchiver(ctx, end, func() bool { return l.hasSpooled(c.Lineage, end) })
+	return c, l.awaitWALArchiver(ctx, end, func() bool { return l.isSegmentSpooled(c.Lineage, end) })
 }
 
-// markWALEndWith opens a session, fills in the lineage and time of a Cut, and lets finish determine its WAL position.
-func (l Layout) markWALEndWith(ctx context.Context, finish func(context.Context, *pglocal.Conn, *engine.Cut) (walSegment, error)) (c engine.Cut, g walSegment, err error) {
-	ctx, cancel := context.WithTimeout(ctx, archiverTimeout)
+// markRestorePoint opens a session, fills in the lineage id and time of a Cut (a restore point), and lets finish determine its WAL position.
+func (l Layout) markRestorePoint(ctx context.Context, finish func(context.Context, *pglocal.Conn, *engine.Cut) (walSegment, error)) (c engine.Cut, g walSegment, err error) {
+	ctx, cancel := context.WithTimeout(ctx, walArchiverStallTimeout)
 	defer cancel()
 	conn, err := l.Connect(ctx)
 	if err != nil {
@@ -76,12 +77,12 @@ func (l Layout) markWALEndWith(ctx context.Context, finish func(context.Context,
 	return c, g, err
 }
 
-func (l Layout) awaitArchiver(ctx context.Context, g walSegment, done func() bool) error {
+func (l Layout) awaitWALArchiver(ctx context.Context, g walSegment, done func() bool) error {
 	for began := time.Now(); !done(); wait.For(ctx, growingPollInterval(began)) {
 		switch spool, err := os.Stat(l.Spool()); {
 		case ctx.Err() != nil || err != nil:
 			return cmp.Or(ctx.Err(), err)
-		case !l.Runs() || min(time.Since(began), time.Since(spool.ModTime()).Abs()) > archiverTimeout:
+		case !l.Runs() || min(time.Since(began), time.Since(spool.ModTime()).Abs()) > walArchiverStallTimeout:
 			return fmt.Errorf("the PostgreSQL server has not copied segment %s of its WAL to %s; see the service's log for the reason", g, l.Spool())
 		}
 	}
@@ -93,7 +94,7 @@ func switchWAL(ctx context.Context, conn *pglocal.Conn, c *engine.Cut) (end walS
 	if err := conn.Exec(ctx, "SELECT txid_current()"); err != nil {
 		return end, err
 	}
-	if c.Activity, err = conn.Value(ctx, activityQuery); err != nil {
+	if c.Activity, err = conn.Value(ctx, writeActivityQuery); err != nil {
 		return end, err
 	}
 	// PostgreSQL versions disagree on the file name for a position at a segment boundary, so take only the timeline from that name.
@@ -105,7 +106,7 @@ func switchWAL(ctx context.Context, conn *pglocal.Conn, c *engine.Cut) (end walS
 	return end, err
 }
 
-// BaseBackup writes a tar archive of the running primary. Restoring it needs the WAL from a Cut before the backup to a Cut after it.
+// BaseBackup writes a tar archive of the running primary. Restoring it needs the WAL from a Cut (restore point) before the backup to a Cut after it.
 func (s Server) BaseBackup(ctx context.Context, w io.Writer) error {
 	if err := s.WriteConf(baseBackupMarkerFile, ""); err != nil {
 		return err
@@ -115,14 +116,14 @@ func (s Server) BaseBackup(ctx context.Context, w io.Writer) error {
 	return runner.Run(ctx, c)
 }
 
-// WAL returns a function that writes a tar archive of the WAL needed to extend a chain up to a Cut. first and last are the chain's segments, as in
-// state.Archive. If WAL is missing, the error is engine.ErrGap.
+// WAL returns a function that writes a tar archive of the WAL needed to extend a backup chain up to a Cut (restore point). first and last are the
+// chain's segments, as in state.Archive. If WAL is missing, the error is engine.ErrGap.
 func (l Layout) WAL(first, last string, to engine.Cut) (func(io.Writer) error, error) {
-	end, ok := parseSegment(to.Segment)
+	end, ok := parseWALSegmentName(to.Segment)
 	if !ok {
 		return nil, fmt.Errorf("%q names no segment", to.Segment)
 	}
-	notes := map[string]string{endFile: to.Segment, tailFile: fmt.Sprintf(tailFileFormat, to.Segment, to.Mark)}
+	notes := map[string]string{chainEndFile: to.Segment, chainTailFile: fmt.Sprintf(chainTailFileFormat, to.Segment, to.Mark)}
 	text, history, err := l.readTimelineHistory(end)
 	if err != nil {
 		return nil, err
@@ -130,23 +131,23 @@ func (l Layout) WAL(first, last string, to engine.Cut) (func(io.Writer) error, e
 	if end.timeline > 1 {
 		notes[path.Join(walDir, end.historyFile())] = text
 	}
-	base, _ := parseSegment(first)
-	head, _ := parseSegment(last) // an invalid name gives timeline 0, from which no timeline descends
+	base, _ := parseWALSegmentName(first)
+	head, _ := parseWALSegmentName(last) // an invalid name gives timeline 0, from which no timeline descends
 	var needed []walSegment
 	if to.Tail == 0 || head != end {
-		needed, err = segmentsToExtendChain(base, head, end, history, func(g walSegment) bool { return l.isAwaitingSpool(g) || l.hasSpooled(to.Lineage, g) })
+		needed, err = segmentsToExtendChain(base, head, end, history, func(g walSegment) bool { return l.isSegmentAwaitingArchiver(g) || l.isSegmentSpooled(to.Lineage, g) })
 	}
 	return func(w io.Writer) error {
 		out := tar.NewWriter(w)
 		for _, g := range needed {
-			if err := l.addSegment(out, to.Lineage, g); err != nil {
+			if err := l.addSegmentToTar(out, to.Lineage, g); err != nil {
 				return err
 			}
 		}
 		if to.Tail != 0 {
-			name, content, err := l.readTail(end, to.Tail)
+			name, content, err := l.readPartialSegment(end, to.Tail)
 			if err == nil {
-				err = addFile(out, name, content)
+				err = addFileToTar(out, name, content)
 			}
 			if err != nil {
 				return err
@@ -160,14 +161,14 @@ func (l Layout) readTimelineHistory(of walSegment) (text string, ends []walSegme
 	if of.timeline <= 1 {
 		return "", nil, nil
 	}
-	b, err := l.readData(path.Join(walDir, of.historyFile()), segmentSize)
+	b, err := l.readDataFile(path.Join(walDir, of.historyFile()), segmentSize)
 	if err == nil {
-		ends, err = parseHistory(string(b))
+		ends, err = parseTimelineHistory(string(b))
 	}
 	return string(b), ends, err
 }
 
-func (l Layout) addSegment(out *tar.Writer, lineage string, g walSegment) error {
+func (l Layout) addSegmentToTar(out *tar.Writer, lineage string, g walSegment) error {
 	b, err := l.readSegment(lineage, g)
 	if err != nil {
 		return err
@@ -175,10 +176,10 @@ func (l Layout) addSegment(out *tar.Writer, lineage string, g walSegment) error 
 	if len(b) != segmentSize {
 		return fmt.Errorf("%w: this node's archived copy of WAL segment %s (in the spool directory) is truncated: it has only %d bytes", engine.ErrGap, g, len(b))
 	}
-	return addFile(out, path.Join(walDir, g.String()), bytes.TrimRight(b, "\x00"))
+	return addFileToTar(out, path.Join(walDir, g.String()), bytes.TrimRight(b, "\x00"))
 }
 
-func addFile(out *tar.Writer, name string, content []byte) error {
+func addFileToTar(out *tar.Writer, name string, content []byte) error {
 	err := out.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(len(content)), ModTime: time.Now()})
 	if err == nil {
 		_, err = out.Write(content)
@@ -188,7 +189,7 @@ func addFile(out *tar.Writer, name string, content []byte) error {
 
 func finishTarWithFiles(out *tar.Writer, notes map[string]string) error {
 	for name, text := range notes {
-		if err := addFile(out, name, []byte(text)); err != nil {
+		if err := addFileToTar(out, name, []byte(text)); err != nil {
 			return err
 		}
 	}

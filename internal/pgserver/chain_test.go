@@ -32,7 +32,7 @@ func TestContinuation(t *testing.T) {
 		"another branch":                 {"2\t0/B000100\twhy\n", walSegment{3, 11}, walSegment{}, ""},
 		"the server is behind the chain": {"", walSegment{1, 10}, walSegment{}, ""},
 	} {
-		history, err := parseHistory(c.history)
+		history, err := parseTimelineHistory(c.history)
 		if err != nil {
 			t.Fatal(name, err)
 		}
@@ -50,8 +50,8 @@ func TestContinuation(t *testing.T) {
 func FuzzContinuation(f *testing.F) {
 	f.Add("1\t0/C0000A0\twhy\n", "00000002000000000000000D")
 	f.Fuzz(func(t *testing.T, text, name string) {
-		history, _ := parseHistory(text)
-		end, _ := parseSegment(name)
+		history, _ := parseTimelineHistory(text)
+		end, _ := parseWALSegmentName(name)
 		needed, err := segmentsToExtendChain(walSegment{1, 5}, walSegment{1, 10}, end, history, func(g walSegment) bool { return g.number < 100 })
 		if err == nil && (needed[0].number > 11 || needed[len(needed)-1].number != end.number) {
 			t.Errorf("%v does not lead to %v", needed, end)
@@ -96,8 +96,8 @@ func TestChainRecovers_Long(t *testing.T) {
 		ask("INSERT INTO public.t VALUES (3)")
 		end, err = s.Cut(ctx)
 		ok(err)
-		overlooked, _ := parseSegment(middle.Segment)
-		ok(os.Remove(s.spoolPath(middle.Lineage, overlooked)))
+		overlooked, _ := parseWALSegmentName(middle.Segment)
+		ok(os.Remove(s.spooledSegmentPath(middle.Lineage, overlooked)))
 		if _, err := s.WAL(begin.Segment, begin.Segment, end); !errors.Is(err, engine.ErrGap) {
 			t.Errorf("a segment that the spool has lost: %v", err)
 		}
@@ -130,7 +130,7 @@ func TestChainRecovers_Long(t *testing.T) {
 	loads := func(what string, p activate.Payload, want string) {
 		was, _ := s.Lineage()
 		ok(m.Load(ctx, in, p))
-		ok(s.RunPrivately(ctx, scratchSettings, func(context.Context) error {
+		ok(s.RunPrivately(ctx, temporaryServerSettings, func(context.Context) error {
 			got := ask("SELECT (SELECT max(n) FROM public.t), rolpassword IS NOT NULL OR pg_has_role(oid, 'pg_execute_server_program', 'member') FROM pg_authid WHERE rolname = 'boss'")
 			if now, _ := s.Lineage(); got != want || now == was {
 				t.Errorf("%s: %s, want %s; lineage %s, was %s", what, got, want, now, was)

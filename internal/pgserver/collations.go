@@ -51,7 +51,7 @@ func (m *Module) Collations(ctx context.Context, stateDir string) (types.Collati
 		return types.CollationUse{}, err
 	}
 	defer c.Close()
-	activity, err := c.Value(ctx, activityQuery+" || pg_postmaster_start_time()")
+	activity, err := c.Value(ctx, writeActivityQuery+" || pg_postmaster_start_time()")
 	known, _ := m.collationCache.Load(stateDir)
 	if last, _ := known.(cachedCollationUse); err != nil || last.activity == activity {
 		return last.use, err
@@ -78,7 +78,7 @@ func (m *Module) Collations(ctx context.Context, stateDir string) (types.Collati
 // collationDependents lists the indexes and databases whose sort order depends on a collation library, as in types.CollationUse.
 type collationDependents struct{ libC, icu, stale []string }
 
-func (o *collationDependents) add(name, provider string, changed bool) {
+func (o *collationDependents) addDependent(name, provider string, changed bool) {
 	once := func(names []string) []string {
 		if len(names) > 0 && names[len(names)-1] == name {
 			return names
@@ -112,10 +112,10 @@ func (o *collationDependents) addDatabase(ctx context.Context, l Layout, name st
 		}
 	}
 	for _, row := range rows {
-		o.add(row[0]+" in "+name, row[1], row[2] == "true")
+		o.addDependent(row[0]+" in "+name, row[1], row[2] == "true")
 	}
 	if !slices.ContainsFunc(rows, func(row []string) bool { return row[1] == provider && (row[2] == "true" || !changed) }) {
-		o.add("database "+name, provider, changed)
+		o.addDependent("database "+name, provider, changed)
 	}
 	return nil
 }

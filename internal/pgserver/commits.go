@@ -15,7 +15,7 @@ import (
 
 const commitRuleHeaderFormat = "# epoch %d, index %d\n"
 
-// commitRuleLocks has one lock per data directory, held while its commit rule is compared and written.
+// commitRuleLocks has one lock per data directory, held while its commit rule (which replicas commits wait for) is compared and written.
 var commitRuleLocks locks.ByName
 
 // StandbyNames converts a commit rule to a value of synchronous_standby_names. A standby's application_name is its node's id.
@@ -33,7 +33,7 @@ func StandbyNames(rule state.CommitRule) string {
 	return fmt.Sprintf("FIRST %d (%s)", len(names), strings.Join(names, ", "))
 }
 
-func commitRuleConfigLine(rule state.CommitRule) string {
+func syncStandbyConfigLine(rule state.CommitRule) string {
 	return Settings{"synchronous_standby_names": StandbyNames(rule)}.String()
 }
 
@@ -51,16 +51,16 @@ func (l Layout) WriteCommitRule(rule state.CommitRule) (changed bool, err error)
 	if rule.OlderThan(stored) {
 		return false, nil
 	}
-	return !strings.HasSuffix(string(text), commitRuleConfigLine(rule)), l.WriteConf(commitRuleFile, fmt.Sprintf(commitRuleHeaderFormat, rule.Epoch, rule.Index)+commitRuleConfigLine(rule))
+	return !strings.HasSuffix(string(text), syncStandbyConfigLine(rule)), l.WriteConf(commitRuleFile, fmt.Sprintf(commitRuleHeaderFormat, rule.Epoch, rule.Index)+syncStandbyConfigLine(rule))
 }
 
-// blockCommitsIfNoRule writes a blocking commit rule if there is none yet, so that such a server acknowledges no commits.
+// blockCommitsIfNoRule makes all commits wait if no rule yet says which replicas they must wait for, so that the server acknowledges none.
 func (l Layout) blockCommitsIfNoRule() error {
 	defer commitRuleLocks.Lock(string(l))()
 	if _, err := os.Stat(l.Conf(commitRuleFile)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return l.WriteConf(commitRuleFile, fmt.Sprintf(commitRuleHeaderFormat, 0, 0)+commitRuleConfigLine(state.CommitRule{Blocked: true}))
+	return l.WriteConf(commitRuleFile, fmt.Sprintf(commitRuleHeaderFormat, 0, 0)+syncStandbyConfigLine(state.CommitRule{Blocked: true}))
 }
 
 // Reload asks the running server to read its configuration again, without waiting until it has.

@@ -58,7 +58,7 @@ func (all Settings) String() string {
 
 // defaultSettings derives settings from the service's declared resources, not the machine, because a standby's limits must match its primary's.
 func defaultSettings(needs map[string]int64) Settings {
-	const unit = 1000 // needs are given in thousandths
+	const unit = 1000 // the service's declared resource needs are given in thousandths of a unit
 	all := Settings{"timezone": "UTC", "log_timezone": "UTC", "lc_messages": "C", "log_line_prefix": "[%p] %q%u@%d ",
 		"default_text_search_config": "pg_catalog.english", "password_encryption": "scram-sha-256", "superuser_reserved_connections": "8",
 		"checkpoint_completion_target": "0.9", "max_slot_wal_keep_size": "4GB"}
@@ -91,8 +91,8 @@ func (s Server) enforcedSettings() Settings {
 	return all
 }
 
-// isStrongerSetting reports whether a user's value is stricter or larger than the enforced one, and so may replace it.
-func isStrongerSetting(name, value, owned string) bool {
+// isStricterThanEnforced reports whether a user's value is stricter or larger than the enforced one, and so may replace it.
+func isStricterThanEnforced(name, value, owned string) bool {
 	switch name {
 	case "wal_level":
 		return value == "logical"
@@ -106,20 +106,20 @@ func isStrongerSetting(name, value, owned string) bool {
 	return false
 }
 
-// settings returns the defaults, overridden by the user's settings, then by the enforced ones, then by those of the server's role.
-func (s Server) settings(role Settings) (Settings, error) {
+// mergedSettings returns the defaults, overridden by the user's settings, then by the enforced ones, then by those of the server's role.
+func (s Server) mergedSettings(role Settings) (Settings, error) {
 	all, given, owned := defaultSettings(s.In.Spec.Needs), s.In.Settings, s.enforcedSettings()
 	if s.image != nil {
 		all, given, owned = Settings{}, s.image.settings, s.enforcedImageSettings()
 	}
 	for written, value := range given {
 		switch name := strings.ToLower(written); {
-		case strings.HasPrefix(name, Type) && !strings.Contains(name, "."): // a setting for this module, not for PostgreSQL
+		case strings.HasPrefix(name, Type) && !strings.Contains(name, "."): // this setting configures Isonomia's module, and is not passed to PostgreSQL
 		case !settingNamePattern.MatchString(name) || slices.Contains([]string{"include", "include_dir", "include_if_exists"}, name) || strings.ContainsRune(value, 0):
 			return nil, fmt.Errorf("setting %q: the name or the value is not valid for PostgreSQL", written)
 		case name == "max_slot_wal_keep_size" && strings.Contains(value, "-"):
 			return nil, fmt.Errorf("setting %s: without a limit, the WAL that is kept for an offline replica would fill the disk", name)
-		case isStrongerSetting(name, strings.ToLower(value), owned[name]):
+		case isStricterThanEnforced(name, strings.ToLower(value), owned[name]):
 			owned[name] = value
 		default:
 			all[name] = value
@@ -133,19 +133,19 @@ func (s Server) settings(role Settings) (Settings, error) {
 
 // WriteConfig writes the configuration files. role holds the extra settings for a primary, standby or recovery. A running server needs a Reload.
 func (s Server) WriteConfig(role Settings) error {
-	all, err := s.settings(role)
+	all, err := s.mergedSettings(role)
 	if err == nil {
 		err = s.MakeDirs()
 	}
 	access, inherited := s.hbaConfig(), ""
 	if err == nil && s.image != nil {
-		inherited = s.inheritedConfig()
-		access, err = s.inheritedHBAConfig()
+		inherited = s.imageConfigIncludes()
+		access, err = s.hbaConfigWithImageRules()
 	}
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(s.WriteConf(hbaFile, access), s.prepareCertificate(all), s.WriteConf(identFile, ""), s.blockCommitsIfNoRule(), s.prepareSpool()); err != nil {
+	if err := errors.Join(s.WriteConf(hbaFile, access), s.prepareCertificate(all), s.WriteConf(identFile, ""), s.blockCommitsIfNoRule(), s.prepareWALSpool()); err != nil {
 		return err
 	}
 	return s.WriteConf(configFile, inherited+all.String()+Settings{"include": commitRuleFile}.String())

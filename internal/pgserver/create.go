@@ -24,7 +24,7 @@ func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 		err = m.Made(in)
 	}
 	if err == nil {
-		err = s.Replace(func(fresh Server) error { return m.initialise(ctx, fresh) })
+		err = s.Replace(func(fresh Server) error { return m.initialiseDataDir(ctx, fresh) })
 	}
 	if err != nil {
 		return fmt.Errorf("create the data of %q: %w", in.Service, s.explainDiskFull(err))
@@ -32,15 +32,15 @@ func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 	return nil
 }
 
-func (m *Module) initialise(ctx context.Context, fresh Server) error {
+func (m *Module) initialiseDataDir(ctx context.Context, fresh Server) error {
 	if fresh.image != nil {
 		return m.runEntryPoint(ctx, fresh)
 	}
-	return fresh.initdb(ctx)
+	return fresh.runInitdb(ctx)
 }
 
-// initdb fills an empty PGDATA. Text sorts by code point, so that indexes are valid with every node's C library.
-func (s Server) initdb(ctx context.Context) error {
+// runInitdb fills an empty PGDATA. Text sorts by code point, so that indexes are valid with every node's C library.
+func (s Server) runInitdb(ctx context.Context) error {
 	by := s
 	if nobody := runner.Nobody(); nobody != nil && !confine.CanView() { // without a mount namespace, the server's user cannot get the passwd entry that initdb needs
 		by.Owner = &statedir.Owner{UID: int(nobody.UID), GID: int(nobody.GID)}

@@ -13,10 +13,12 @@ var _ interface {
 	activate.TestLoader
 } = (*Module)(nil)
 
-const majorFact = "major"
+const majorVersionMetadataKey = "major"
 
 // Facts returns the snapshot metadata for data of a major version. A snapshot without such metadata was imported from elsewhere.
-func Facts(major int) map[string]string { return map[string]string{majorFact: strconv.Itoa(major)} }
+func Facts(major int) map[string]string {
+	return map[string]string{majorVersionMetadataKey: strconv.Itoa(major)}
+}
 
 // Dump returns PGDATA unchanged, even if it is crashed, damaged or a standby's; Load recovers it. A running server is snapshotted as a WAL chain.
 func (m *Module) Dump(_ context.Context, in activate.Instance, _ string, final bool) (activate.Payload, error) {

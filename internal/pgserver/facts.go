@@ -24,17 +24,17 @@ var bundledExtensions = strings.Fields(`adminpack amcheck autoinc bloom btree_gi
 
 // Installations describes the PostgreSQL installations in the usual directories. It runs their programs only if the files have changed.
 func Installations(ctx context.Context) (all []types.Installation) {
-	for _, dir := range serverDirs("") {
+	for _, dir := range postgresBinDirs("") {
 		p, err := inspectInstallation(ctx, dir)
 		if err == nil && !slices.ContainsFunc(all, func(x types.Installation) bool { return x.Major == p.Major }) {
-			all = append(all, types.Installation{Major: p.Major, Collation: collationLibrary(ctx), Extensions: p.extensions(), ICU: p.icuVersion()})
+			all = append(all, types.Installation{Major: p.Major, Collation: collationLibrary(ctx), Extensions: p.thirdPartyExtensions(), ICU: p.icuVersion()})
 		}
 	}
 	return all
 }
 
-// extensions returns the third-party extensions of an installation. It guesses their directory, because pg_config is often not installed.
-func (p Programs) extensions() (names []string) {
+// thirdPartyExtensions returns the third-party extensions of an installation. It guesses their directory, because pg_config is often not installed.
+func (p Programs) thirdPartyExtensions() (names []string) {
 	major := strconv.Itoa(p.Major)
 	for _, share := range []string{p.Bin + "/../share", p.Bin + "/../share/postgresql", p.Bin + "/../share/pgsql", "/usr/share/postgresql/" + major, "/usr/share/postgresql" + major} {
 		files, err := os.ReadDir(filepath.Join(share, "extension"))

@@ -13,7 +13,7 @@ import (
 // replicaFiles returns a standby whose data are only the files that make them a replica's.
 func replicaFiles(t *testing.T) (*rig, Standby) {
 	r, s := &rig{t: t}, Standby{Server: Server{Layout: Layout(t.TempDir())}}
-	r.must(s.MakeDirs(), os.Mkdir(s.Data(), 0o700), s.WriteData(versionFile, "15"), s.WriteData(standbySignal, ""), s.WriteData(lineageFile, "ours"))
+	r.must(s.MakeDirs(), os.Mkdir(s.Data(), 0o700), s.WriteData(versionFile, "15"), s.WriteData(standbySignalFile, ""), s.WriteData(lineageFile, "ours"))
 	return r, s
 }
 
@@ -22,10 +22,10 @@ func TestFailedStepLeavesTheData(t *testing.T) {
 	promote := func(s Standby) error { return new(Module).beginPromotion(t.Context(), s.Server) }
 	launch := func(s Standby) error { return s.prepareLaunch(nil) }
 	for obstacle, work := range map[string]func(Standby) error{
-		"live/recovery.signal": Standby.signalRecovery,
-		"conf/" + demotedFile:  promote,
-		"conf/" + programsFile: launch,
-		"conf/" + hbaFile:      launch,
+		"live/recovery.signal":       Standby.writeRecoverySignalFile,
+		"conf/" + demotionRecordFile: promote,
+		"conf/" + programsFile:       launch,
+		"conf/" + hbaFile:            launch,
 	} {
 		r, s := replicaFiles(t)
 		r.must(s.WriteData(alterSystemFile, "evidence"), os.MkdirAll(filepath.Join(string(s.Layout), obstacle, "full"), 0o700))
@@ -39,7 +39,7 @@ func TestFailedStepLeavesTheData(t *testing.T) {
 func TestRewindLeavesDataThatItCannotMoveAside(t *testing.T) {
 	t.Parallel()
 	r, s := replicaFiles(t)
-	r.refused(s.moveData(Layout(t.TempDir())), "no such file")
+	r.refused(s.moveDataDirTo(Layout(t.TempDir())), "no such file")
 	if there, err := s.HasData(); !there {
 		t.Errorf("the data have moved to where Replace deletes them: %v", err)
 	}

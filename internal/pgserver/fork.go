@@ -22,7 +22,7 @@ func (s Server) Branch(unchecked uint32) error {
 			return err
 		}
 	}
-	return s.WriteData(promotingFile, "")
+	return s.WriteData(promotionMarkerFile, "")
 }
 
 func (l Layout) uncheckedTimelines() (timelines []uint32) {

@@ -18,7 +18,7 @@ const refusedSessionRetryDelay = time.Second
 // Check implements activate.HealthChecker. It fails only if the server accepts no connection, or refuses every session for the whole timeout. A
 // restart would not help a server that is at its connection limit, slow or locked, and would start a recovery over.
 func (m *Module) Check(ctx context.Context, in activate.Instance) error {
-	if h := in.Spec.Health; h != nil && len(h.Command) > 0 { // a restore drill's verify command, for a server that runs from an image
+	if h := in.Spec.Health; h != nil && len(h.Command) > 0 { // for a server that runs from an image, run the verify command of a restore drill
 		return m.run.Check(ctx, in)
 	}
 	l, timeout := Layout(in.StateDir), pingTimeout
@@ -31,7 +31,7 @@ func (m *Module) Check(ctx context.Context, in activate.Instance) error {
 		return fmt.Errorf("connect to the PostgreSQL server: %w", err)
 	}
 	pid, status := l.postmasterStatus()
-	refusal := l.sessionRefusal(ctx)
+	refusal := l.checkSessionAccepted(ctx)
 	if refusal == nil {
 		return nil
 	}
@@ -43,14 +43,14 @@ func (m *Module) Check(ctx context.Context, in activate.Instance) error {
 		if ctx.Err() != nil {
 			return fmt.Errorf("the PostgreSQL server has refused sessions for %v: %w", timeout, refusal)
 		}
-		if err := l.sessionRefusal(ctx); err == nil && ctx.Err() == nil {
+		if err := l.checkSessionAccepted(ctx); err == nil && ctx.Err() == nil {
 			return nil
 		}
 	}
 }
 
-// sessionRefusal returns the error with which the server refuses a session. Overload and timeouts do not count: such a session is just waiting.
-func (l Layout) sessionRefusal(ctx context.Context) error {
+// checkSessionAccepted returns the error with which the server refuses a session. Overload and timeouts do not count: such a session is just waiting.
+func (l Layout) checkSessionAccepted(ctx context.Context) error {
 	err := l.Ping(ctx)
 	if err == nil {
 		if rows, _ := l.Ask(ctx, "SELECT "+lostDatabasesSQL); len(rows) > 0 && rows[0][0] != "" { // if this query fails, the next ping reports it

@@ -18,12 +18,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 )
 
-// image is a container image that provides a server's programs. They run as the service's user in the node's network, like installed programs.
-type image struct {
+// serverImage is a container image that provides a server's programs. They run as the service's user in the node's network, like installed programs.
+type serverImage struct {
 	*process.Image
 	settings Settings // parsed from the service's command line
 	port     string
-	place    string // path of PGDATA within the volume
+	dataPath string // path of PGDATA within the volume
 }
 
 const (
@@ -40,7 +40,7 @@ var requiredImagePrograms = []string{"pg_basebackup", "pg_checksums", "pg_contro
 // imageProgramsCache caches the Programs of each image, by package and path. Packages are immutable, so entries never expire.
 var imageProgramsCache sync.Map
 
-func (s Server) withImage(ctx context.Context) (Server, error) {
+func (s Server) withImagePrograms(ctx context.Context) (Server, error) {
 	opened, err := process.OpenImage(s.In)
 	if err != nil {
 		return s, err
@@ -49,8 +49,8 @@ func (s Server) withImage(ctx context.Context) (Server, error) {
 	if err != nil {
 		return s, err
 	}
-	s.image = &image{Image: opened, settings: settings, port: cmp.Or(settings["port"], opened.Env()["PGPORT"], defaultPort)}
-	s.image.place, _ = opened.PlaceInVolume()
+	s.image = &serverImage{Image: opened, settings: settings, port: cmp.Or(settings["port"], opened.Env()["PGPORT"], defaultPort)}
+	s.image.dataPath, _ = opened.PlaceInVolume()
 	program, err := opened.Find(opened.Arguments()[0])
 	if err != nil {
 		return s, err
@@ -60,7 +60,7 @@ func (s Server) withImage(ctx context.Context) (Server, error) {
 		return s, nil
 	}
 	s.Bin = filepath.Dir(program)
-	said, err := runner.Output(ctx, s.inImage(runner.Command{Program: program, Args: []string{"--version"}, User: s.Owner.User()}))
+	said, err := runner.Output(ctx, s.commandInImage(runner.Command{Program: program, Args: []string{"--version"}, User: s.Owner.User()}))
 	if err == nil {
 		s.Programs, err = parseRelease(s.Bin, said)
 	}
@@ -70,8 +70,8 @@ func (s Server) withImage(ctx context.Context) (Server, error) {
 	return s, err
 }
 
-// inImage changes a command to run inside the server's image, where it sees only the server's directory of the host.
-func (s Server) inImage(c runner.Command) runner.Command {
+// commandInImage changes a command to run inside the server's image, where it sees only the server's directory of the host.
+func (s Server) commandInImage(c runner.Command) runner.Command {
 	var env []string
 	for name, value := range withoutClientVariables(s.image.Env()) {
 		env = append(env, name+"="+value)
@@ -99,7 +99,7 @@ func (s Server) checkImage() error {
 		return nil
 	}
 	for _, name := range requiredImagePrograms {
-		if _, err := s.image.Find(s.program(name)); err != nil {
+		if _, err := s.image.Find(s.programPath(name)); err != nil {
 			return fmt.Errorf("the service's image lacks the program %s, which replicas need", name)
 		}
 	}
@@ -116,7 +116,7 @@ func (s Server) checkImage() error {
 			return fmt.Errorf("with replicas, Isonomia sets %s: remove it from the command", name)
 		}
 	}
-	if major, _ := s.DataMajor(); s.In.Known && major != 0 { // Start reports missing data
+	if major, _ := s.DataMajor(); s.In.Known && major != 0 { // missing data is not an error here, because Start reports it
 		return s.checkImageMatchesDataVersion(major)
 	}
 	return nil

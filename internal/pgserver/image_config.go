@@ -41,8 +41,8 @@ func (s Server) enforcedImageSettings() Settings {
 	return all
 }
 
-// inheritedConfig returns the configuration lines that include the image's own settings. The generated settings follow, and override them.
-func (s Server) inheritedConfig() string {
+// imageConfigIncludes returns the configuration lines that include the image's own settings. The generated settings follow, and override them.
+func (s Server) imageConfigIncludes() string {
 	own := Settings{"include_if_exists": filepath.Join(s.Data(), configFile)}
 	if named := s.image.settings["config_file"]; strings.HasPrefix(named, s.image.DataDir+"/") { // the file may be missing, because settings are also checked without any data
 		own = Settings{"include_if_exists": named}
@@ -63,14 +63,14 @@ func (s Server) saveAlterSystemSettings() error {
 	return s.WriteData(savedAlterSystemFile, strings.TrimSpace(kept+"\n"+altered)+"\n")
 }
 
-func (s Server) inheritedHBAConfig() (string, error) {
+func (s Server) hbaConfigWithImageRules() (string, error) {
 	own, err := s.readSmallFile(hbaFile)
 	if named := s.image.settings["hba_file"]; named != "" && path.Clean(named) != path.Join(s.image.DataDir, hbaFile) {
-		own, err = runner.Output(context.Background(), s.inImage(runner.Command{Program: s.program("cat"), Args: []string{"--", named}, User: s.Owner.User()}))
+		own, err = runner.Output(context.Background(), s.commandInImage(runner.Command{Program: s.programPath("cat"), Args: []string{"--", named}, User: s.Owner.User()}))
 	} else if errors.Is(err, fs.ErrNotExist) { // there is no data directory yet
 		err = nil
 	}
-	return "local all,replication all trust\nhost all,replication +" + replicaGroup + " all scram-sha-256\n" + withoutLocalTrust(own), err
+	return "local all,replication all trust\nhost all,replication +" + replicaGroupRole + " all scram-sha-256\n" + withoutLocalTrust(own), err
 }
 
 // withoutLocalTrust removes the pg_hba.conf rules that trust localhost, which initdb writes. In a container they admit only its own programs, but

@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// setupModule is the module name under which the keeper (process supervisor) runs an image's entry point to initialise new data.
-	setupModule = Type + "-setup"
-	// minSetupTimeout is the least time allowed for an image's entry point, whose scripts may load a dump.
-	minSetupTimeout = 30 * time.Minute
+	// imageSetupModuleName is the module name under which the keeper (process supervisor) runs an image's entry point to initialise new data.
+	imageSetupModuleName = Type + "-setup"
+	// minEntryPointTimeout is the least time allowed for an image's entry point, whose scripts may load a dump.
+	minEntryPointTimeout = 30 * time.Minute
 )
 
 // runEntryPoint lets the image's entry point initialise an empty PGDATA. The server that it then starts listens on no port, and is shut down.
@@ -39,7 +39,7 @@ func (m *Module) runEntryPoint(ctx context.Context, fresh Server) error {
 
 // awaitEntryPoint waits until the entry point has exec'd the server. The temporary server for init scripts has another PID, and does not count.
 func (m *Module) awaitEntryPoint(ctx context.Context, fresh Layout, in activate.Instance) error {
-	within := max(in.Spec.ReadyWithin(), minSetupTimeout)
+	within := max(in.Spec.ReadyWithin(), minEntryPointTimeout)
 	for began := time.Now(); time.Since(began) < within; wait.For(ctx, growingPollInterval(began)) {
 		r, launched, err := m.setups.Launched(ctx, in)
 		switch pid, status := fresh.postmasterStatus(); {

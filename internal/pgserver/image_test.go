@@ -21,7 +21,7 @@ func TestOnlyTrustInTheOwnMachineIsDropped(t *testing.T) {
 }
 
 func TestDataInAVolume(t *testing.T) {
-	s := Server{image: &image{Image: &process.Image{}, place: "18/docker"}}
+	s := Server{image: &serverImage{Image: &process.Image{}, dataPath: "18/docker"}}
 	for want, files := range map[string]fstest.MapFS{
 		"18/docker <nil>":              {"18/docker/PG_VERSION": {}, ".psql_history": {}, "data": {Mode: fs.ModeSymlink, Data: []byte(".")}},
 		"17/docker/PG_VERSION":         {"18/docker/PG_VERSION": {}, "17/docker/PG_VERSION": {}},

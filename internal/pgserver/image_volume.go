@@ -42,7 +42,7 @@ func (m *Module) CheckVolume(ctx context.Context, in activate.Instance, dir stri
 }
 
 func (s Server) isUninitializedVolume(dir string) bool {
-	return s.image != nil && firstFileOutside(dir, "") == "" && !isPostgresDataDir(filepath.Join(dir, s.image.place))
+	return s.image != nil && firstFileOutsideSubdir(dir, "") == "" && !isPostgresDataDir(filepath.Join(dir, s.image.dataPath))
 }
 
 func isPostgresDataDir(dir string) bool {
@@ -54,18 +54,18 @@ func (s Server) findDataDir(dir string) (string, error) {
 	if s.image == nil || isPostgresDataDir(dir) {
 		return dir, nil
 	}
-	if other := firstFileOutside(dir, s.image.place); other != "" {
+	if other := firstFileOutsideSubdir(dir, s.image.dataPath); other != "" {
 		return "", fmt.Errorf("the volume has %.200q outside the data directory %s, and replicas keep only the data directory: move the file", other, s.image.DataDir)
 	}
-	data := filepath.Join(statedir.RealPath(dir), s.image.place)
+	data := filepath.Join(statedir.RealPath(dir), s.image.dataPath)
 	if resolved, err := filepath.EvalSymlinks(data); err != nil || resolved != data {
-		return "", fmt.Errorf("the volume has no directory %q, or has a symbolic link in its place", s.image.place)
+		return "", fmt.Errorf("the volume has no directory %q, or has a symbolic link in its place", s.image.dataPath)
 	}
 	return data, nil
 }
 
-// firstFileOutside returns a regular, non-hidden file in dir that is not below place, or "" if there is none.
-func firstFileOutside(dir, place string) (found string) {
+// firstFileOutsideSubdir returns a regular, non-hidden file in dir that is not below place, or "" if there is none.
+func firstFileOutsideSubdir(dir, place string) (found string) {
 	_ = fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error { // an unreadable entry counts as a file
 		skipped := name == place || name != "." && strings.HasPrefix(path.Base(name), ".")
 		switch {

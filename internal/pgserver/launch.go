@@ -31,7 +31,7 @@ const (
 	pingTimeout                      = 10 * time.Second
 )
 
-func (s Server) arguments() []string {
+func (s Server) postgresArguments() []string {
 	args := []string{"-D", s.Data(), "--config_file=" + s.Conf(configFile)}
 	if s.Major >= 17 {
 		args = append(args, "--allow_alter_system=off")
@@ -42,7 +42,7 @@ func (s Server) arguments() []string {
 // Process returns the instance description with which a process.Module runs the postgres executable.
 func (s Server) Process() activate.Instance {
 	in := s.In
-	in.Spec.Command, in.Spec.Args = []string{filepath.Join(s.Bin, "postgres")}, s.arguments()
+	in.Spec.Command, in.Spec.Args = []string{filepath.Join(s.Bin, "postgres")}, s.postgresArguments()
 	in.StateDir, in.Spec.Dir, in.Spec.Health = s.Data(), "/", nil
 	in.Spec.Launch.StopSignal, in.Spec.Launch.Supervision.NotifyAccess = fastShutdownSignal, state.NotifyNone
 	if s.image != nil {
@@ -204,7 +204,7 @@ func (s Server) RunPrivately(ctx context.Context, role Settings, use func(contex
 	if err := s.prepareLaunch(private); err != nil {
 		return err
 	}
-	c := s.Command("postgres", append(s.arguments(), "--synchronous_standby_names=")...)
+	c := s.Command("postgres", append(s.postgresArguments(), "--synchronous_standby_names=")...)
 	alive, kill := context.WithCancel(context.WithoutCancel(ctx))
 	defer kill()
 	using, stop := context.WithCancelCause(ctx)

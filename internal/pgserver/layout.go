@@ -37,8 +37,8 @@ func (l Layout) Sockets() string { return filepath.Join(string(l), socketsName) 
 // Conf returns the path of a generated configuration file, which the server can read but not change.
 func (l Layout) Conf(name string) string { return filepath.Join(string(l), "conf", name) }
 
-// staging returns the layout in which new data is built before it replaces the current data.
-func (l Layout) staging() Layout { return Layout(filepath.Join(string(l), "new")) }
+// stagingLayout returns the layout in which new data is built before it replaces the current data.
+func (l Layout) stagingLayout() Layout { return Layout(filepath.Join(string(l), "new")) }
 
 // HasData reports whether PGDATA exists, whatever is in it.
 func (l Layout) HasData() (bool, error) {
@@ -49,8 +49,8 @@ func (l Layout) HasData() (bool, error) {
 	return err == nil, err
 }
 
-// openData opens a regular file in PGDATA, without following symlinks that lead outside it.
-func (l Layout) openData(name string, limit int64) (*os.File, error) {
+// openDataFile opens a regular file in PGDATA, without following symlinks that lead outside it.
+func (l Layout) openDataFile(name string, limit int64) (*os.File, error) {
 	root, err := os.OpenRoot(l.Data())
 	if err != nil {
 		return nil, err
@@ -66,8 +66,8 @@ func (l Layout) openData(name string, limit int64) (*os.File, error) {
 	return f, nil
 }
 
-func (l Layout) readData(name string, limit int64) ([]byte, error) {
-	f, err := l.openData(name, limit)
+func (l Layout) readDataFile(name string, limit int64) ([]byte, error) {
+	f, err := l.openDataFile(name, limit)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func (l Layout) readData(name string, limit int64) ([]byte, error) {
 }
 
 func (l Layout) readSmallFile(name string) (string, error) {
-	b, err := l.readData(name, maxSmallFileBytes)
+	b, err := l.readDataFile(name, maxSmallFileBytes)
 	return strings.TrimSpace(string(b)), err
 }
 
@@ -139,7 +139,7 @@ func (s Server) MakeDirs() error {
 		return err
 	}
 	if s.image != nil {
-		err = s.WriteConf(dataPathFile, s.image.place)
+		err = s.WriteConf(dataPathFile, s.image.dataPath)
 	}
 	return errors.Join(err, os.Chown(s.Conf(""), 0, s.Owner.GID),
 		s.WriteConf(passwdFile, fmt.Sprintf("%s:x:%d:%d::/nonexistent:/bin/sh\n", pglocal.Superuser, s.Owner.UID, s.Owner.GID)))
@@ -157,11 +157,11 @@ func (s Server) OwnDir(dir string) error {
 // the complete new data. s must not be running.
 func (s Server) Replace(fill func(fresh Server) error) (err error) {
 	fresh := s
-	fresh.Layout = s.staging()
+	fresh.Layout = s.stagingLayout()
 	if err := errors.Join(statedir.Remove(string(fresh.Layout)), s.MakeDirs()); err != nil {
 		return err
 	}
-	defer func() { _ = statedir.Remove(string(fresh.Layout)) }() // if this fails, the next Replace removes it
+	defer func() { _ = statedir.Remove(string(fresh.Layout)) }() // if this removal fails, the next Replace removes the staging directory
 	if err := errors.Join(fresh.MakeDirs(), fresh.OwnDir(fresh.Data())); err != nil {
 		return err
 	}

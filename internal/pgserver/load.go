@@ -20,8 +20,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 )
 
-// scratchSettings are for a temporary server that no client can reach, and whose files are synced or deleted afterwards.
-var scratchSettings = Settings{"listen_addresses": "", "ssl": "off", "fsync": "off", "synchronous_commit": "local", "archive_mode": "off", "hot_standby": "off",
+// temporaryServerSettings are for a temporary server that no client can reach, and whose files are synced or deleted afterwards.
+var temporaryServerSettings = Settings{"listen_addresses": "", "ssl": "off", "fsync": "off", "synchronous_commit": "local", "archive_mode": "off", "hot_standby": "off",
 	"shared_buffers": "64MB", "huge_pages": "off", "autovacuum": "off", "max_logical_replication_workers": "0", "restart_after_crash": "off",
 	"wal_recycle": "off", "log_checkpoints": "off", "lc_messages": "C", "dynamic_shared_memory_type": "mmap", "default_transaction_read_only": "off"}
 
@@ -48,7 +48,7 @@ func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payl
 			if s.isUninitializedVolume(p.Dir) {
 				return m.runEntryPoint(ctx, fresh)
 			}
-			_, err := fresh.restore(ctx, p)
+			_, err := fresh.restoreSnapshot(ctx, p)
 			return err
 		})
 	}
@@ -60,7 +60,7 @@ func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payl
 
 // TestLoad implements activate.TestLoader. It also reads every page, and verifies its checksum.
 func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.Payload, dir string) error {
-	s, err := restoreScratch(ctx, in, p, dir)
+	s, err := restoreToTemporaryServer(ctx, in, p, dir)
 	if err != nil {
 		return err
 	}
@@ -74,16 +74,16 @@ func (m *Module) Sockets(stateDir string) string { return Layout(stateDir).Socke
 
 // ServePayload implements activate.Carrier.
 func (m *Module) ServePayload(ctx context.Context, in activate.Instance, p activate.Payload, dir string, use func(ctx context.Context, sockets string) error) error {
-	s, err := restoreScratch(ctx, in, p, dir)
+	s, err := restoreToTemporaryServer(ctx, in, p, dir)
 	if err != nil {
 		return err
 	}
-	c := s.Command("postgres", s.arguments()...)
+	c := s.Command("postgres", s.postgresArguments()...)
 	c.Isolated = true
 	return dbserver.Serve(ctx, c, s.Ping, func(ctx context.Context) error { return use(ctx, s.Sockets()) })
 }
 
-func restoreScratch(ctx context.Context, in activate.Instance, p activate.Payload, dir string) (Server, error) {
+func restoreToTemporaryServer(ctx context.Context, in activate.Instance, p activate.Payload, dir string) (Server, error) {
 	in.StateDir = filepath.Join(dir, "server")
 	s, err := Open(ctx, in)
 	if err == nil {
@@ -92,11 +92,11 @@ func restoreScratch(ctx context.Context, in activate.Instance, p activate.Payloa
 	if err != nil {
 		return s, activate.Untried(err)
 	}
-	return s.restore(ctx, p)
+	return s.restoreSnapshot(ctx, p)
 }
 
-// restore recovers a snapshot into the empty PGDATA of s, and leaves the server shut down. The result has the programs of the data's version.
-func (s Server) restore(ctx context.Context, p activate.Payload) (Server, error) {
+// restoreSnapshot recovers a snapshot into the empty PGDATA of s, and leaves the server shut down. The result has the programs of the data's version.
+func (s Server) restoreSnapshot(ctx context.Context, p activate.Payload) (Server, error) {
 	dir, err := s.findDataDir(p.Dir)
 	if err == nil {
 		err = s.moveIntoDataDir(dir)
@@ -137,7 +137,7 @@ func (s Server) recoverData(ctx context.Context, foreign bool) (Server, error) {
 	if err := s.finishRecovery(ctx); err != nil {
 		return s, err
 	}
-	if err := s.WriteConfig(scratchSettings); err != nil {
+	if err := s.WriteConfig(temporaryServerSettings); err != nil {
 		return s, err
 	}
 	return s, s.NewLineage()
@@ -162,7 +162,7 @@ func (s Server) moveIntoDataDir(dir string) error {
 			return fmt.Errorf("%q in the snapshot is not a regular file; tablespaces are not supported", strings.TrimPrefix(path, s.Data()+"/"))
 		}
 		err = os.Chmod(path, mode)
-		if _, isWAL := parseSegment(e.Name()); isWAL && err == nil {
+		if _, isWAL := parseWALSegmentName(e.Name()); isWAL && err == nil {
 			err = os.Truncate(path, segmentSize)
 		}
 		if s.Owner != nil && err == nil {
@@ -183,28 +183,28 @@ type recoveryPlan struct {
 const incompleteRecoveryMarker = "isonomia: fell short"
 
 func (s Server) planRecovery() (r recoveryPlan, err error) {
-	r.settings = maps.Clone(scratchSettings)
+	r.settings = maps.Clone(temporaryServerSettings)
 	maps.Copy(r.settings, Settings{"restore_command": "false", "recovery_target_action": "promote", "exit_on_error": "on", "search_path": "pg_catalog"})
 	for _, name := range pglocal.Timeouts(s.Major) {
 		r.settings[name] = "0"
 	}
-	for _, name := range []string{"backup_label", standbySignal} {
+	for _, name := range []string{"backup_label", standbySignalFile} {
 		if _, err := os.Lstat(filepath.Join(s.Data(), name)); err == nil {
 			r.archive = true
 		}
 	}
-	name, err := s.readSmallFile(endFile)
+	name, err := s.readSmallFile(chainEndFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, nil
 	}
-	end, ok := parseSegment(name)
+	end, ok := parseWALSegmentName(name)
 	if !ok || !r.archive {
-		return r, errors.Join(fmt.Errorf("the PostgreSQL snapshot is damaged: its file backup_label is missing, or its file %s does not contain the name of the last WAL segment", endFile), err)
+		return r, errors.Join(fmt.Errorf("the PostgreSQL snapshot is damaged: its file backup_label is missing, or its file %s does not contain the name of the last WAL segment", chainEndFile), err)
 	}
 	r.settings["recovery_target_timeline"] = fmt.Sprint(end.timeline)
 	text, err := s.readSmallFile(engine.TargetFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		r.statements = fmt.Sprintf("SELECT '%s' WHERE pg_last_wal_replay_lsn() - '0/0' < %d;\n", incompleteRecoveryMarker, s.chainEnd(end))
+		r.statements = fmt.Sprintf("SELECT '%s' WHERE pg_last_wal_replay_lsn() - '0/0' < %d;\n", incompleteRecoveryMarker, s.recoveryTargetPosition(end))
 		return r, nil
 	}
 	at, badTime := time.Parse(time.RFC3339Nano, text)
@@ -214,7 +214,7 @@ func (s Server) planRecovery() (r recoveryPlan, err error) {
 
 // runSingleUserRecovery recovers the data in single-user mode, which opens no socket and ends with a clean shutdown.
 func (s Server) runSingleUserRecovery(ctx context.Context, r recoveryPlan) error {
-	err := s.removeData(pidFile, alterSystemFile, alterSystemFile+".tmp", standbySignal, promotingFile, "recovery.signal", "tablespace_map", "backup_manifest", "pg_replslot/*", endFile, tailFile, engine.TargetFile)
+	err := s.removeDataFiles(pidFile, alterSystemFile, alterSystemFile+".tmp", standbySignalFile, promotionMarkerFile, "recovery.signal", "tablespace_map", "backup_manifest", "pg_replslot/*", chainEndFile, chainTailFile, engine.TargetFile)
 	if r.archive && err == nil {
 		err = s.WriteData("recovery.signal", "")
 	}
@@ -224,7 +224,7 @@ func (s Server) runSingleUserRecovery(ctx context.Context, r recoveryPlan) error
 	if err := s.WriteConfig(r.settings); err != nil {
 		return err
 	}
-	c := s.Command("postgres", append(append([]string{"--single"}, s.arguments()...), "postgres")...)
+	c := s.Command("postgres", append(append([]string{"--single"}, s.postgresArguments()...), "postgres")...)
 	c.Isolated, c.Stdin = true, strings.NewReader(r.statements)
 	said, err := runner.Output(ctx, c)
 	if err == nil && strings.Contains(said, incompleteRecoveryMarker) {
@@ -235,12 +235,12 @@ func (s Server) runSingleUserRecovery(ctx context.Context, r recoveryPlan) error
 
 // finishRecovery removes the WAL of earlier timelines, and enables page checksums for imported data that lacks them.
 func (s Server) finishRecovery(ctx context.Context) error {
-	control, err := s.controlFields(ctx)
+	control, err := s.readControlData(ctx)
 	if err != nil {
 		return err
 	}
 	redo, status, size := control["Latest checkpoint's REDO WAL file"], control["Database cluster state"], control["Bytes per WAL segment"]
-	if _, ok := parseSegment(redo); !ok || status != "shut down" || size != fmt.Sprint(segmentSize) {
+	if _, ok := parseWALSegmentName(redo); !ok || status != "shut down" || size != fmt.Sprint(segmentSize) {
 		return fmt.Errorf("PostgreSQL's recovery of the snapshot left an unusable data directory: its state is %q (must be \"shut down\"), and its WAL segment size is %s bytes (must be %d)", status, size, segmentSize)
 	}
 	spent := []string{walDir + "/archive_status/*", "backup_label.old"}
@@ -249,18 +249,18 @@ func (s Server) finishRecovery(ctx context.Context) error {
 		return err
 	}
 	for _, f := range files {
-		if _, isWAL := parseSegment(f.Name()); isWAL && f.Name() < redo {
+		if _, isWAL := parseWALSegmentName(f.Name()); isWAL && f.Name() < redo {
 			spent = append(spent, walDir+"/"+f.Name())
 		}
 	}
-	if err := s.removeData(spent...); err != nil || control["Data page checksum version"] != "0" {
+	if err := s.removeDataFiles(spent...); err != nil || control["Data page checksum version"] != "0" {
 		return err
 	}
 	return runner.Run(ctx, s.Command("pg_checksums", "--enable", "--no-sync", "--pgdata="+s.Data()))
 }
 
-// removeData removes the files in PGDATA that match the patterns, without following symlinks that lead outside it.
-func (l Layout) removeData(patterns ...string) error {
+// removeDataFiles removes the files in PGDATA that match the patterns, without following symlinks that lead outside it.
+func (l Layout) removeDataFiles(patterns ...string) error {
 	root, err := os.OpenRoot(l.Data())
 	if err != nil {
 		return err

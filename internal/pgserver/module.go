@@ -47,7 +47,7 @@ var _ interface {
 // New returns the module. It records the servers' data in a registry in dir, and runs the servers under the keeper (process supervisor) k.
 func New(dir string, k *keeper.Client, log *slog.Logger) *Module {
 	return &Module{Registry: registry.Open(dir), run: process.NewFor(Type, k, log), log: log,
-		standbys: process.NewFor(standbyModule, k, log), copies: process.NewFor(copyModule, k, log), setups: process.NewFor(setupModule, k, log)}
+		standbys: process.NewFor(standbyModuleName, k, log), copies: process.NewFor(copyModuleName, k, log), setups: process.NewFor(imageSetupModuleName, k, log)}
 }
 
 // Observe returns the primaries on this node.
@@ -76,7 +76,7 @@ func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
 	return c, nil
 }
 
-// Garbage returns unused data, including that of primaries that were never stopped, as after a power cut. Call Stop before Delete.
+// Garbage returns the unused server data, including that of primaries that were never stopped, as after a power cut. Call Stop before Delete.
 func (m *Module) Garbage(ctx context.Context) ([]activate.Instance, error) {
 	all, err := m.Registry.Garbage(ctx)
 	if err != nil {
@@ -107,7 +107,7 @@ func (m *Module) Delete(_ context.Context, in activate.Instance) error {
 
 // Remove deletes the state directory. After a crash, the data is either complete or gone.
 func (l Layout) Remove() error {
-	gone := string(l.staging())
+	gone := string(l.stagingLayout())
 	if err := statedir.Remove(gone); err != nil {
 		return err
 	}

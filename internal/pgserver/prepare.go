@@ -22,7 +22,7 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 	}
 	s, err := Open(ctx, in)
 	if err == nil {
-		err = cmp.Or(s.checkImage(), errors.Join(s.checkSettings(ctx), s.checkUpgrade(ctx)))
+		err = cmp.Or(s.checkImage(), errors.Join(s.checkSettings(ctx), s.checkMajorUpgradePossible(ctx)))
 	}
 	if err != nil {
 		return fmt.Errorf("postgresql %q: %w", in.Service, err)
@@ -30,8 +30,8 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 	return m.run.Prepare(ctx, s.Process())
 }
 
-// serverMessagePattern extracts a message from PostgreSQL's log output, without the location in the generated file.
-var serverMessagePattern = regexp.MustCompile(`(?m)(?:LOG|FATAL|DETAIL|HINT): +(.*?)(?: in file ".*)?$`)
+// postgresLogMessagePattern extracts a message from PostgreSQL's log output, without the location in the generated file.
+var postgresLogMessagePattern = regexp.MustCompile(`(?m)(?:LOG|FATAL|DETAIL|HINT): +(.*?)(?: in file ".*)?$`)
 
 func (s Server) checkSettings(ctx context.Context) error {
 	dir, err := os.MkdirTemp("", "isonomia-postgresql-")
@@ -44,12 +44,12 @@ func (s Server) checkSettings(ctx context.Context) error {
 	if err := errors.Join(s.WriteConfig(nil), s.OwnDir(s.Data())); err != nil {
 		return err
 	}
-	c := s.Command("postgres", append([]string{"-C", s.settingToQuery(data)}, s.arguments()...)...)
+	c := s.Command("postgres", append([]string{"-C", s.configCheckSettingName(data)}, s.postgresArguments()...)...)
 	c.Timeout = runner.DefaultTimeout
 	err = runner.Run(ctx, c)
 	var said []string
 	if failed := new(runner.Error); errors.As(err, &failed) {
-		for _, m := range serverMessagePattern.FindAllStringSubmatch(strings.ReplaceAll(failed.Stderr, " | ", "\n"), -1) {
+		for _, m := range postgresLogMessagePattern.FindAllStringSubmatch(strings.ReplaceAll(failed.Stderr, " | ", "\n"), -1) {
 			if !strings.Contains(m[1], dir) {
 				said = append(said, m[1])
 			}
@@ -61,14 +61,14 @@ func (s Server) checkSettings(ctx context.Context) error {
 	return err
 }
 
-// settingToQuery returns the setting to request with postgres -C. Asking PostgreSQL 15 or newer for shared_memory_size also makes it load libraries
+// configCheckSettingName returns the setting to request with postgres -C. Asking PostgreSQL 15 or newer for shared_memory_size also makes it load libraries
 // and compare limits. That needs a control file, which is copied from the current data if there is any.
-func (s Server) settingToQuery(data Layout) string {
+func (s Server) configCheckSettingName(data Layout) string {
 	const control = "global/pg_control"
 	if major, _ := data.DataMajor(); major != s.Major || major < 15 {
 		return "port"
 	}
-	text, err := data.readData(control, maxSmallFileBytes)
+	text, err := data.readDataFile(control, maxSmallFileBytes)
 	if err != nil || errors.Join(s.OwnDir(filepath.Join(s.Data(), "global")), s.WriteData(control, string(text)), s.WriteData(versionFile, fmt.Sprintln(s.Major))) != nil {
 		return "port"
 	}

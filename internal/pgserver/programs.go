@@ -24,8 +24,8 @@ type Programs struct {
 // Version returns product and release, as snapshots record them.
 func (p Programs) Version() string { return types.ProductPostgreSQL + " " + p.Release }
 
-// serverDirs returns the directories that contain a postgres executable: named first, if given, then the machine's installations, newest first.
-func serverDirs(named string) (dirs []string) {
+// postgresBinDirs returns the directories that contain a postgres executable: named first, if given, then the machine's installations, newest first.
+func postgresBinDirs(named string) (dirs []string) {
 	for _, dir := range slices.Concat([]string{named}, pglocal.Installed(), filepath.SplitList(runner.Path)) {
 		program, err := filepath.EvalSymlinks(filepath.Join(dir, "postgres"))
 		if err == nil && filepath.IsAbs(dir) && !slices.Contains(dirs, filepath.Dir(program)) {
@@ -37,7 +37,7 @@ func serverDirs(named string) (dirs []string) {
 
 // Available returns an error if the machine has no server in the usual places.
 func Available() error {
-	if len(serverDirs("")) == 0 {
+	if len(postgresBinDirs("")) == 0 {
 		return errors.New("the program postgres is not installed")
 	}
 	return nil
@@ -49,7 +49,7 @@ func FindPrograms(ctx context.Context, named string, major int) (Programs, error
 		return Programs{}, fmt.Errorf("setting %s: %w", types.PostgreSQLPrograms, err)
 	}
 	others := ""
-	for _, dir := range serverDirs(named) {
+	for _, dir := range postgresBinDirs(named) {
 		switch p, err := inspectInstallation(ctx, dir); {
 		case major == 0 || p.Major == major:
 			return p, err

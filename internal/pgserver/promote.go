@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// maxWALToReplayTwice is the most WAL, in bytes, that a promotion replays again. With more, the standby is first promoted while it runs.
-	maxWALToReplayTwice = 32 << 20
+	// maxPromotionReplayBytes is the most WAL, in bytes, that a promotion replays again. With more, the standby is first promoted while it runs.
+	maxPromotionReplayBytes = 32 << 20
 	// promotionStallTimeout is how long the promotion of a running standby may make no progress.
 	promotionStallTimeout = 10 * time.Second
 )
@@ -33,19 +33,19 @@ func (s Server) CheckPromotion(ctx context.Context) error {
 }
 
 // beginPromotion stops the standby, if the data is a replica's, and prepares its start as the primary. PostgreSQL removes its signal file before the
-// new timeline is durable, so after a crash it could continue the old one. promotingFile therefore repeats the recovery until the primary has
+// new timeline is durable, so after a crash it could continue the old one. promotionMarkerFile therefore repeats the recovery until the primary has
 // answered.
 func (m *Module) beginPromotion(ctx context.Context, s Server) error {
 	if role, err := s.Role(); err != nil || role != engine.Replica && role != engine.Promoting {
 		return err
 	}
-	if err := s.checkNotDemotedSince(); err != nil {
+	if err := s.checkNotDemotedSinceDecision(); err != nil {
 		return err
 	}
-	if err := s.WriteData(promotingFile, ""); err != nil {
+	if err := s.WriteData(promotionMarkerFile, ""); err != nil {
 		return err
 	}
-	s.promoteInPlace(ctx)
+	s.promoteRunningStandby(ctx)
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (m *Module) beginPromotion(ctx context.Context, s Server) error {
 	if s.Runs() {
 		return nil
 	}
-	if err := s.signalRecovery(); err != nil {
+	if err := s.writeRecoverySignalFile(); err != nil {
 		return err
 	}
 	if major, err := s.DataMajor(); err != nil || major == s.Major {
@@ -63,32 +63,32 @@ func (m *Module) beginPromotion(ctx context.Context, s Server) error {
 	} else if s, err = s.WithMajor(ctx, major); err != nil {
 		return err
 	}
-	return s.RunPrivately(ctx, promotionSettings, func(context.Context) error { return s.removeDurably(promotingFile) }) // finish the promotion with the old version, before a major upgrade
+	return s.RunPrivately(ctx, promotionSettings, func(context.Context) error { return s.removeDurably(promotionMarkerFile) }) // finish the promotion with the old version, before a major upgrade
 }
 
-// checkNotDemotedSince fails if the data became a replica's after this start as the primary was decided.
-func (s Server) checkNotDemotedSince() error {
+// checkNotDemotedSinceDecision fails if the data was demoted to a replica's after the cluster decided on this start as the primary.
+func (s Server) checkNotDemotedSinceDecision() error {
 	var demoted state.CommitRule
-	text, err := os.ReadFile(s.Conf(demotedFile))
+	text, err := os.ReadFile(s.Conf(demotionRecordFile))
 	if err == nil {
 		_, err = fmt.Sscanf(string(text), commitRuleHeaderFormat, &demoted.Epoch, &demoted.Index)
 	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist): // the data came from a snapshot, and was never demoted
 	case err != nil:
-		return fmt.Errorf("read %s: %w; remove that file if isonomia status shows this node as the primary", s.Conf(demotedFile), err)
+		return fmt.Errorf("read %s: %w; remove that file if isonomia status shows this node as the primary", s.Conf(demotionRecordFile), err)
 	case s.In.Commits.OlderThan(demoted):
 		return errors.New("this node does not start PostgreSQL as the primary, because the node has become a replica since it received that role; the node is waiting for its current role from the cluster")
 	}
 	return nil
 }
 
-// signalRecovery replaces standby.signal with recovery.signal. With neither file, the server would keep writing to the old timeline.
-func (s Server) signalRecovery() error {
+// writeRecoverySignalFile replaces standby.signal with recovery.signal. With neither file, the server would keep writing to the old timeline.
+func (s Server) writeRecoverySignalFile() error {
 	if err := s.WriteData("recovery.signal", ""); err != nil {
 		return err
 	}
-	return s.removeDurably(standbySignal)
+	return s.removeDurably(standbySignalFile)
 }
 
 // finishPromotion starts the primary on data whose role is Promoting, and then ends that role.
@@ -105,14 +105,14 @@ func (m *Module) finishPromotion(ctx context.Context, s Server) error {
 	if err != nil {
 		return err
 	}
-	return s.removeDurably(promotingFile)
+	return s.removeDurably(promotionMarkerFile)
 }
 
-// promoteInPlace promotes the running standby, to avoid replaying all WAL since the last checkpoint at the next start. A standby cannot write a
+// promoteRunningStandby promotes the running standby, to avoid replaying all WAL since the last checkpoint at the next start. A standby cannot write a
 // checkpoint, but a promoted server does when it shuts down. A failure only loses that time.
-func (l Layout) promoteInPlace(ctx context.Context) {
+func (l Layout) promoteRunningStandby(ctx context.Context) {
 	replay, err := l.Replay(ctx)
-	if err != nil || replay.Position < replay.Redo+maxWALToReplayTwice {
+	if err != nil || replay.Position < replay.Redo+maxPromotionReplayBytes {
 		return
 	}
 	ctx, giveUp := context.WithCancel(ctx)
@@ -121,7 +121,7 @@ func (l Layout) promoteInPlace(ctx context.Context) {
 	defer standstill.Stop()
 	rows, err := l.Ask(ctx, "SELECT pg_promote(false), pg_last_wal_replay_lsn()")
 	for began := time.Now(); err == nil && rows[0][0] == "true"; wait.For(ctx, growingPollInterval(began)) {
-		if position := parsePosition(rows[0][1]); position > replay.Position {
+		if position := parseLSN(rows[0][1]); position > replay.Position {
 			replay.Position = position
 			standstill.Reset(promotionStallTimeout)
 		}

@@ -11,13 +11,13 @@ import (
 
 // A standby counts as broken after this long without progress while its primary runs. If it accepts no queries, only its WAL segment is known.
 const (
-	sameSegmentTimeout   = 20 * time.Second // a standby on the same segment for this long is assumed to be waiting for WAL
-	walWaitTimeout       = time.Minute
-	recoveryStallTimeout = 15 * time.Minute
+	sameWALSegmentTimeout = 20 * time.Second // a standby on the same segment for this long is assumed to be waiting for WAL
+	walWaitTimeout        = time.Minute
+	recoveryStallTimeout  = 15 * time.Minute
 )
 
-// replicaData describes the copy of the data on a replica's node, as input for choosing a remedy.
-type replicaData struct {
+// replicaDataStatus describes the copy of the data on a replica's node, as input for choosing a remedy.
+type replicaDataStatus struct {
 	role       engine.Role
 	lineage    string
 	timeline   uint32 // timeline of the newest WAL
@@ -31,7 +31,7 @@ type replicaData struct {
 
 // Diagnose implements engine.Mender. Values that cannot be read stay zero, which leads to a clone or a rewind.
 func (s Standby) Diagnose(ctx context.Context, o engine.Offer, seen engine.Symptoms, p *engine.Progress) engine.Diagnosis {
-	d := replicaData{role: seen.Role, replay: seen.Replay, broken: seen.Dying, rewound: seen.Rewound, suspect: seen.Suspect}
+	d := replicaDataStatus{role: seen.Role, replay: seen.Replay, broken: seen.Dying, rewound: seen.Rewound, suspect: seen.Suspect}
 	var lineageErr, timelineErr, checkpointErr error
 	if d.role != engine.NoData {
 		d.lineage, lineageErr = s.Lineage()
@@ -44,14 +44,14 @@ func (s Standby) Diagnose(ctx context.Context, o engine.Offer, seen engine.Sympt
 		c, _ := s.Inspect(ctx)
 		d.end = engine.Position(c.End)
 	}
-	d = d.withProgress(p, s.Recovering(), time.Now())
-	how, why := remedyFor(d, o)
+	d = d.withReplayProgress(p, s.Recovering(), time.Now())
+	how, why := chooseReplicaRemedy(d, o)
 	return engine.Diagnosis{Remedy: how, Why: why, Related: d.lineage == o.Lineage, HadMore: unchecked && d.lineage == o.Lineage && d.end > fork, Broken: d.broken,
 		Unreadable: cmp.Or(lineageErr, timelineErr, checkpointErr)}
 }
 
-// withProgress updates p, and marks d as waiting for WAL or broken if replay has stalled. segment is the result of Recovering.
-func (d replicaData) withProgress(p *engine.Progress, segment engine.Position, now time.Time) replicaData {
+// withReplayProgress updates p, and marks d as waiting for WAL or broken if replay has stalled. segment is the WAL segment that the standby is reading.
+func (d replicaDataStatus) withReplayProgress(p *engine.Progress, segment engine.Position, now time.Time) replicaDataStatus {
 	if position := cmp.Or(d.replay.Position, segment, d.checkpoint.Position); position != p.Position || p.Since.IsZero() {
 		*p = engine.Progress{Position: position, Since: now}
 	}
@@ -59,7 +59,7 @@ func (d replicaData) withProgress(p *engine.Progress, segment engine.Position, n
 	if d.replay.Starved {
 		timeout = walWaitTimeout
 	}
-	if d.replay.Position == 0 && segment != 0 && still > sameSegmentTimeout {
+	if d.replay.Position == 0 && segment != 0 && still > sameWALSegmentTimeout {
 		d.replay = engine.Replay{Starved: true, Position: segment}
 	}
 	if !d.replay.Streaming && still > timeout {
@@ -68,8 +68,8 @@ func (d replicaData) withProgress(p *engine.Progress, segment engine.Position, n
 	return d
 }
 
-// remedyFor decides whether a replica's data can follow the primary, or must be demoted, rewound or cloned. It also returns the reason.
-func remedyFor(d replicaData, o engine.Offer) (engine.Remedy, string) {
+// chooseReplicaRemedy decides whether a replica's data can follow the primary, or must be demoted, rewound or cloned. It also returns the reason.
+func chooseReplicaRemedy(d replicaDataStatus, o engine.Offer) (engine.Remedy, string) {
 	fork, forked := o.Forks[d.timeline]
 	switch {
 	case d.role == engine.NoData:

@@ -25,15 +25,15 @@ func (g walSegment) String() string {
 
 func (g walSegment) historyFile() string { return fmt.Sprintf("%08X.history", g.timeline) }
 
-func parseSegment(name string) (g walSegment, ok bool) {
+func parseWALSegmentName(name string) (g walSegment, ok bool) {
 	var high, low uint64
 	_, err := fmt.Sscanf(name, "%8X%8X%8X", &g.timeline, &high, &low)
 	g.number = high*segmentsPerLog + low
 	return g, err == nil && g.String() == name
 }
 
-// parseHistory parses a timeline history file. It returns, for each earlier timeline, the segment in which the next timeline begins.
-func parseHistory(text string) (ends []walSegment, err error) {
+// parseTimelineHistory parses a timeline history file. It returns, for each earlier timeline, the segment in which the next timeline begins.
+func parseTimelineHistory(text string) (ends []walSegment, err error) {
 	for line := range strings.Lines(text) {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue

@@ -24,9 +24,9 @@ import (
 )
 
 const (
-	// replicaGroup is the PostgreSQL role of which all replicas' roles are members. It may read the files that pg_rewind needs.
-	replicaGroup       = "isonomia_replica"
-	replicaNamePattern = "^" + replicaGroup + "_[0-9a-f]{20}$"
+	// replicaGroupRole is the PostgreSQL role of which all replicas' roles are members. It may read the files that pg_rewind needs.
+	replicaGroupRole   = "isonomia_replica"
+	replicaNamePattern = "^" + replicaGroupRole + "_[0-9a-f]{20}$"
 	// replicaKeyFile holds the key from which the primary's node derives its replicas' passwords.
 	replicaKeyFile = "replicas.key"
 )
@@ -36,7 +36,7 @@ var replicaRoleLocks locks.ByName
 
 // ReplicaName returns the name of the PostgreSQL role and replication slot of a node's replica.
 func ReplicaName(lineage, node string) string {
-	return fmt.Sprintf("%s_%.10x", replicaGroup, sha256.Sum256([]byte(lineage+"/"+node)))
+	return fmt.Sprintf("%s_%.10x", replicaGroupRole, sha256.Sum256([]byte(lineage+"/"+node)))
 }
 
 // Senders is a session that manages replication on a primary, or on a standby about to be promoted. It is not safe for concurrent use.
@@ -48,14 +48,14 @@ type Senders struct {
 
 // Senders opens a session for managing replication. It fails unless the server is running in the given role.
 func (l Layout) Senders(ctx context.Context, want engine.Role) (engine.Senders, error) {
-	c, err := l.openSenders(ctx, want)
+	c, err := l.openReplicationSession(ctx, want)
 	if err != nil {
 		return nil, err
 	}
 	return c, nil
 }
 
-func (l Layout) openSenders(ctx context.Context, want engine.Role) (*Senders, error) {
+func (l Layout) openReplicationSession(ctx context.Context, want engine.Role) (*Senders, error) {
 	role, err := l.Role()
 	if _, status := l.postmasterStatus(); err != nil || role != want || status != "ready" {
 		return nil, cmp.Or(err, pglocal.ErrNotRunning)
@@ -85,11 +85,11 @@ func (c *Senders) Admit(ctx context.Context, node string) (o engine.Offer, err e
 	if o.Major, err = c.layout.DataMajor(); err != nil {
 		return o, err
 	}
-	if o.Timeline, o.Oldest, err = c.layout.walExtent(); err != nil || o.Timeline == 1 {
+	if o.Timeline, o.Oldest, err = c.layout.newestTimelineAndOldestWAL(); err != nil || o.Timeline == 1 {
 		return o, err
 	}
 	history, err := c.Value(ctx, "SELECT pg_read_file($1, 0, 1000000, true)", walDir+"/"+walSegment{timeline: o.Timeline}.historyFile())
-	o.Forks = parseForks(history)
+	o.Forks = parseTimelineEndPositions(history)
 	return o, err
 }
 
@@ -117,7 +117,7 @@ func (c *Senders) createReplicaRole(ctx context.Context, name string) (password 
 		GRANT CONNECT ON DATABASE postgres TO %[1]s;
 		GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean), pg_read_binary_file(text),
 			pg_read_binary_file(text, bigint, bigint, boolean) TO %[1]s;
-		ALTER ROLE %[2]s LOGIN REPLICATION PASSWORD '%[3]s'`, replicaGroup, name, verifier))
+		ALTER ROLE %[2]s LOGIN REPLICATION PASSWORD '%[3]s'`, replicaGroupRole, name, verifier))
 }
 
 // Reserve creates replication slots for the nodes' replicas, and replaces lost slots. A new slot keeps the WAL since the last checkpoint.
@@ -131,7 +131,7 @@ func (c *Senders) Reserve(ctx context.Context, nodes ...string) (err error) {
 	return err
 }
 
-// Unreserve drops the replication slots of a standby that was not promoted after all.
+// Unreserve drops the replication slots that were created on a standby for a promotion that did not happen.
 func (c *Senders) Unreserve(ctx context.Context) error {
 	return c.Exec(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name ~ $1", replicaNamePattern)
 }
@@ -142,7 +142,8 @@ func (c *Senders) Disconnect(ctx context.Context, node string, age time.Duration
 		ReplicaName(c.lineage, node), age.Seconds())
 }
 
-// Dismiss drops the roles and slots of all replicas except those that named returns. It fails while a terminated session still holds a slot.
+// Dismiss drops the roles and slots of all replicas except those returned by the callback named. It fails while a terminated session still holds a
+// slot.
 func (c *Senders) Dismiss(ctx context.Context, named func() []string) error {
 	defer replicaRoleLocks.Lock(string(c.layout))()
 	rows, err := c.Query(ctx, "SELECT rolname FROM pg_roles WHERE rolname ~ $1 UNION SELECT slot_name FROM pg_replication_slots WHERE slot_name ~ $1", replicaNamePattern)
@@ -164,9 +165,9 @@ func (c *Senders) Sample(ctx context.Context) (engine.Sample, error) {
 		ON state IN ('catchup', 'streaming') AND flush_lsn IS NOT NULL AND usename = slot_name`)
 	sample := engine.Sample{Senders: map[string]engine.Sender{}}
 	for _, row := range rows {
-		if sample.Flushed = parsePosition(row[0]); row[2] == ReplicaName(c.lineage, row[1]) {
+		if sample.Flushed = parseLSN(row[0]); row[2] == ReplicaName(c.lineage, row[1]) {
 			lag, _ := time.ParseDuration(row[5] + "s") // an idle stream reports no lag
-			sample.Senders[row[1]] = engine.Sender{Flushed: parsePosition(row[3]), Replayed: parsePosition(row[4]), ReplayLag: lag}
+			sample.Senders[row[1]] = engine.Sender{Flushed: parseLSN(row[3]), Replayed: parseLSN(row[4]), ReplayLag: lag}
 		}
 	}
 	return sample, err
@@ -178,7 +179,7 @@ func (c *Senders) Checkpoint(ctx context.Context) (engine.Position, error) {
 		return 0, err
 	}
 	text, err := c.Value(ctx, "SELECT checkpoint_lsn FROM pg_control_checkpoint()")
-	return parsePosition(text) + 1, err
+	return parseLSN(text) + 1, err
 }
 
 // Size returns the total size of all databases in bytes.
@@ -199,7 +200,7 @@ func (l Layout) Barrier(ctx context.Context, rule state.CommitRule) (engine.Posi
 	if err := l.Reread(); err != nil {
 		return 0, err
 	}
-	c, err := l.openSenders(ctx, engine.Primary)
+	c, err := l.openReplicationSession(ctx, engine.Primary)
 	if err != nil {
 		return 0, err
 	}
@@ -213,7 +214,7 @@ func (l Layout) Barrier(ctx context.Context, rule state.CommitRule) (engine.Posi
 	return c.Checkpoint(ctx)
 }
 
-// Altered returns the name of ALTER SYSTEM's file if somebody has bypassed the ban on it, which could weaken the commit rule; otherwise "".
+// Altered returns the name of postgresql.auto.conf if somebody has bypassed the ban on ALTER SYSTEM, which could weaken replication; otherwise "".
 func (l Layout) Altered() string {
 	text, err := l.readSmallFile(alterSystemFile)
 	empty := err == nil && text == ""

@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-const bulkWorkTimeout = 24 * time.Hour
+const wholeDataOperationTimeout = 24 * time.Hour
 
 // Server gives access to a PostgreSQL server's directory and programs on this node, whether or not the server is running.
 type Server struct {
@@ -22,13 +22,13 @@ type Server struct {
 	Owner *statedir.Owner // the server's user; nil if the agent is not root and runs it as itself
 	In    activate.Instance
 
-	image *image // nil if the server uses the node's installed programs
+	image *serverImage // nil if the server uses the node's installed programs
 }
 
 // Open returns an instance's server, with the programs of the version that the instance asks for. It changes nothing on disk.
 func Open(ctx context.Context, in activate.Instance) (s Server, err error) {
 	s = Server{Layout: Layout(in.StateDir), In: in}
-	if in.Spec.UID == 0 && in.Spec.User == "" { // the instance is known only from the registry, which has no user
+	if in.Spec.UID == 0 && in.Spec.User == "" { // the instance is known only from the registry, which does not record its Unix user
 		s.Owner, err = statedir.OwnerAt(s.Data())
 	} else {
 		s.Owner, err = statedir.OwnerOf(in.Spec)
@@ -37,7 +37,7 @@ func Open(ctx context.Context, in activate.Instance) (s Server, err error) {
 		return s, err
 	}
 	if in.Spec.Launch.Image {
-		return s.withImage(ctx)
+		return s.withImagePrograms(ctx)
 	}
 	major := pglocal.Major(types.PostgreSQLVersion.In(in.Settings))
 	if major == 0 {
@@ -60,7 +60,7 @@ func (s Server) WithMajor(ctx context.Context, major int) (_ Server, err error) 
 	return s, err
 }
 
-func (s Server) program(name string) string {
+func (s Server) programPath(name string) string {
 	if s.image != nil {
 		if found, err := s.image.Find(filepath.Join(s.Bin, name)); err == nil {
 			return found
@@ -74,11 +74,11 @@ func (s Server) program(name string) string {
 // Command returns a command that runs a PostgreSQL program as the server's user. It sees only the server's directory, which MakeDirs must have
 // created. A client program connects as the superuser, if the server was running when Command was called.
 func (s Server) Command(program string, args ...string) runner.Command {
-	c := runner.Command{Program: s.program(program), Dirs: []string{s.Bin}, Args: args, User: s.Owner.User(), Dir: "/", Timeout: bulkWorkTimeout,
+	c := runner.Command{Program: s.programPath(program), Dirs: []string{s.Bin}, Args: args, User: s.Owner.User(), Dir: "/", Timeout: wholeDataOperationTimeout,
 		View: &runner.View{Write: []string{string(s.Layout)}}, System: s.In.System,
 		Env: []string{"PGUSER=" + pglocal.Superuser, "PGDATABASE=" + pglocal.Superuser, "PGAPPNAME=isonomia", "PGOPTIONS=" + pglocal.SessionOptions(pglocal.ServerMajor(s.Sockets()))}}
 	if s.image != nil {
-		return s.inImage(c)
+		return s.commandInImage(c)
 	}
 	if s.Owner != nil { // initdb and postgres --single need a passwd entry for their user
 		c.View.Lent = map[string]string{"/etc/passwd": statedir.RealPath(s.Conf(passwdFile))}

@@ -21,11 +21,11 @@ const (
 	archiveCommand = "exec /bin/sh ../conf/" + spoolScript + " %p %f"
 )
 
-// spoolScriptBody durably copies a WAL segment to spool/LINEAGE-NAME, without the agent. It empties the spool if that exceeds a quarter of the disk
+// walArchiveScriptBody durably copies a WAL segment to spool/LINEAGE-NAME, without the agent. It empties the spool if that exceeds a quarter of the disk
 // or the free space, because a gap in the archive is better than a server that stops. It also does so if only the services' disk reserve is left, and
 // WAL worth a quarter of that reserve has been waiting for long. The variable reserve, in bytes, is set before these lines. A small image may lack
 // some of the programs; a power cut can then lose a segment, which leaves a gap.
-const spoolScriptBody = `set -eu
+const walArchiveScriptBody = `set -eu
 PATH=$PATH:/usr/bin:/bin
 case $2 in *.*) exit 0 ;; esac
 read -r lineage < ` + lineageFile + `
@@ -50,7 +50,7 @@ sync $spool
 // Spool returns the directory that holds finished WAL segments until they are known to be archived.
 func (l Layout) Spool() string { return filepath.Join(string(l), spoolName) }
 
-func (s Server) prepareSpool() error {
+func (s Server) prepareWALSpool() error {
 	if err := s.OwnDir(s.Spool()); err != nil {
 		return err
 	}
@@ -58,21 +58,21 @@ func (s Server) prepareSpool() error {
 	if err := syscall.Statfs(s.Spool(), &fs); err != nil {
 		return fmt.Errorf("query the size of %s: %w", s.Spool(), err)
 	}
-	return s.WriteConf(spoolScript, fmt.Sprintf("reserve=%d\n%s", budget.Reserve(int64(fs.Blocks)*fs.Bsize), spoolScriptBody))
+	return s.WriteConf(spoolScript, fmt.Sprintf("reserve=%d\n%s", budget.Reserve(int64(fs.Blocks)*fs.Bsize), walArchiveScriptBody))
 }
 
-func (l Layout) spoolPath(lineage string, g walSegment) string {
+func (l Layout) spooledSegmentPath(lineage string, g walSegment) string {
 	return filepath.Join(l.Spool(), lineage+"-"+g.String())
 }
 
-func (l Layout) hasSpooled(lineage string, g walSegment) bool {
-	info, err := os.Lstat(l.spoolPath(lineage, g))
+func (l Layout) isSegmentSpooled(lineage string, g walSegment) bool {
+	info, err := os.Lstat(l.spooledSegmentPath(lineage, g))
 	return err == nil && info.Size() == segmentSize
 }
 
-// isAwaitingSpool reports whether the server has yet to copy a finished segment to the spool. A standby that lost its primary exactly at a segment's
-// end copies it only at a later checkpoint. Call this before hasSpooled, because the copy may happen in between.
-func (l Layout) isAwaitingSpool(g walSegment) bool {
+// isSegmentAwaitingArchiver reports whether the server has yet to copy a finished segment to the spool. A standby that lost its primary exactly at a segment's
+// end copies it only at a later checkpoint. Call this before isSegmentSpooled, because the copy may happen in between.
+func (l Layout) isSegmentAwaitingArchiver(g walSegment) bool {
 	_, marked := os.Lstat(l.archiveStatusFile(g, ".done"))
 	_, present := os.Lstat(filepath.Join(l.Data(), walDir, g.String()))
 	return errors.Is(marked, os.ErrNotExist) && present == nil
@@ -85,12 +85,12 @@ func (l Layout) archiveStatusFile(g walSegment, suffix string) string {
 
 // readSegment returns the content of a finished WAL segment, from pg_wal or from the spool directory.
 func (l Layout) readSegment(lineage string, g walSegment) ([]byte, error) {
-	if l.isAwaitingSpool(g) {
+	if l.isSegmentAwaitingArchiver(g) {
 		if content, err := l.readWAL(g); !errors.Is(err, os.ErrNotExist) {
 			return content, err
 		}
 	}
-	return statedir.ReadFile(l.spoolPath(lineage, g), segmentSize)
+	return statedir.ReadFile(l.spooledSegmentPath(lineage, g), segmentSize)
 }
 
 // PruneSpool deletes the spooled WAL segments of other lineages, and those up to the one that archived returns for the current lineage. It returns

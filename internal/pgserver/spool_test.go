@@ -11,7 +11,7 @@ import (
 
 func TestSpoolIsBounded(t *testing.T) {
 	s, bin := Server{Layout: Layout(t.TempDir())}, t.TempDir()
-	if err := errors.Join(s.MakeDirs(), s.OwnDir(s.Data()), s.prepareSpool(), s.NewLineage(), s.WriteData("wal", strings.Repeat("x", 100<<10)),
+	if err := errors.Join(s.MakeDirs(), s.OwnDir(s.Data()), s.prepareWALSpool(), s.NewLineage(), s.WriteData("wal", strings.Repeat("x", 100<<10)),
 		os.WriteFile(filepath.Join(bin, "stat"), []byte("#!/bin/sh\necho 1024 $BLOCKS\n"), 0o755)); err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ func TestAStuckSpoolLeavesTheReserve(t *testing.T) {
 		if step.copying && s.WriteConf(baseBackupMarkerFile, "") != nil {
 			t.Fatal("no mark of a base backup")
 		}
-		cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", `touch -c -d "$WAITED ago" ../spool/*; `+spoolScriptBody, "sh", "wal", walSegment{1, uint64(i)}.String())
+		cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", `touch -c -d "$WAITED ago" ../spool/*; `+walArchiveScriptBody, "sh", "wal", walSegment{1, uint64(i)}.String())
 		cmd.Dir, cmd.Env = s.Data(), []string{"PATH=" + bin + ":/bin", "FREE=" + step.freeKiB, "WAITED=" + step.waited, "reserve=2048000"}
 		out, err := cmd.CombinedOutput()
 		if left, _ := s.PruneSpool(func(string) string { return "" }); err != nil || left != step.want {

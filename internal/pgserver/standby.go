@@ -25,14 +25,14 @@ import (
 
 const (
 	// The module names under which the keeper (process supervisor) runs standbys and the programs that copy their data. Observe lists neither.
-	standbyModule = Type + "-standby"
-	copyModule    = Type + "-copy"
+	standbyModuleName = Type + "-standby"
+	copyModuleName    = Type + "-copy"
 
 	passwordFile    = "pgpass"
-	launchFile      = "launch" // see launchRecord
+	launchFile      = "launch" // see formatLaunchRecord
 	standbyPortName = "main"
-	// streamTimeout makes both sides close a silent replication stream. The proxy between them may keep a dead connection open for minutes.
-	streamTimeout = "10s"
+	// replicationStreamTimeout makes both sides close a silent replication stream. The proxy between them may keep a dead connection open for minutes.
+	replicationStreamTimeout = "10s"
 )
 
 // Standby is a PostgreSQL server that runs as a replica.
@@ -75,7 +75,7 @@ func (m *Module) Server(ctx context.Context, in activate.Instance) (engine.Serve
 	return m.Standby(ctx, in)
 }
 
-// Standbys returns the custody keys of the servers for which a standby, clone or rewind process exists on this node.
+// Standbys returns the custody (data ownership) keys of the servers for which a standby, clone or rewind process exists on this node.
 func (m *Module) Standbys(ctx context.Context) (components []string, err error) {
 	standbys, err := m.standbys.Observe(ctx)
 	copies, copiesErr := m.copies.Observe(ctx)
@@ -94,8 +94,8 @@ func (m *Module) StopStandby(ctx context.Context, in activate.Instance) error {
 // Stop shuts down this standby; see Module.StopStandby.
 func (s Standby) Stop(ctx context.Context) error { return s.m.StopStandby(ctx, s.In) }
 
-// conninfo returns the connection string for a primary. The user name depends on the lineage, so a primary with other data rejects it.
-func (s Standby) conninfo(up engine.Upstream, lineage string) string {
+// primaryConninfo returns the connection string for a primary. The user name depends on the lineage, so a primary with other data rejects it.
+func (s Standby) primaryConninfo(up engine.Upstream, lineage string) string {
 	quote := strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace
 	return fmt.Sprintf("host='%s' port=%d user=%s passfile='%s' dbname=postgres gssencmode=disable connect_timeout=10",
 		quote(up.Host), up.Port, ReplicaName(lineage, up.Node), quote(s.Conf(passwordFile)))
@@ -112,14 +112,14 @@ func (s Standby) Accept(o engine.Offer) error {
 	if o.Major != s.Major {
 		return fmt.Errorf("the primary runs PostgreSQL %d, but this node has %d in %s: install the same version", o.Major, s.Major, s.Bin)
 	}
-	if err := s.setPassword(o.Password); err != nil {
+	if err := s.storeReplicationPassword(o.Password); err != nil {
 		return fmt.Errorf("cannot store the replica's password: %w", err)
 	}
 	return nil
 }
 
-// setPassword stores the password for the next connection to the primary.
-func (s Standby) setPassword(password string) error {
+// storeReplicationPassword stores the password for the next connection to the primary.
+func (s Standby) storeReplicationPassword(password string) error {
 	line := "*:*:*:*:" + password + "\n"
 	err := s.MakeDirs()
 	if was, _ := os.ReadFile(s.Conf(passwordFile)); err == nil && string(was) != line {
@@ -134,10 +134,10 @@ func (s Standby) setPassword(password string) error {
 func (s Standby) standbySettings(up engine.Upstream) (Settings, error) {
 	lineage, err := s.Lineage()
 	role := Settings{"primary_conninfo": "", "primary_slot_name": ReplicaName(lineage, up.Node), "recovery_target_timeline": "latest",
-		"recovery_min_apply_delay": "0", "wal_receiver_timeout": streamTimeout, "wal_receiver_status_interval": "1s", "wal_retrieve_retry_interval": "1s",
+		"recovery_min_apply_delay": "0", "wal_receiver_timeout": replicationStreamTimeout, "wal_receiver_status_interval": "1s", "wal_retrieve_retry_interval": "1s",
 		"default_transaction_read_only": "on"} // prevents writes between the promotion of the running standby and its shutdown
 	if up.Host != "" {
-		role["primary_conninfo"] = fmt.Sprintf("%s application_name=%s options='-c wal_sender_timeout=%s'", s.conninfo(up, lineage), up.Node, streamTimeout)
+		role["primary_conninfo"] = fmt.Sprintf("%s application_name=%s options='-c wal_sender_timeout=%s'", s.primaryConninfo(up, lineage), up.Node, replicationStreamTimeout)
 	} else { // without a primary, the standby is about to be promoted, so queries must not delay replay
 		role["max_standby_streaming_delay"], role["max_standby_archive_delay"] = "0", "0"
 	}
@@ -151,14 +151,14 @@ func (s Standby) Follow(ctx context.Context, up engine.Upstream) (port int, err 
 	if err != nil {
 		return 0, err
 	}
-	s.In.Attempt = s.launchChecksum(s.In.Settings) // lets a later agent see whether the standby was launched with these settings
+	s.In.Attempt = s.launchSettingsChecksum(s.In.Settings) // lets a later agent see whether the standby was launched with these settings
 	r, launched, err := s.m.standbys.Launched(ctx, s.In)
 	switch {
 	case err != nil:
 	case launched && r.Exit != nil && !r.Exit.Stopped:
 		output, _ := s.m.standbys.Output(ctx, s.In) // the error is useful even without the output
 		err = cmp.Or[error](s.Stop(ctx), &activate.ExitedError{Exit: *r.Exit, Output: output})
-	case launched && r.Exit == nil && s.canReload(r.Attempt):
+	case launched && r.Exit == nil && s.canApplySettingsByReload(r.Attempt):
 		err = s.reconfigure(role)
 	default:
 		if err = s.launch(ctx, role); err == nil {
@@ -166,13 +166,13 @@ func (s Standby) Follow(ctx context.Context, up engine.Upstream) (port int, err 
 		}
 	}
 	if err == nil {
-		_ = s.WriteConf(launchFile, s.launchRecord(r.Attempt)) // if this fails, the next change of a setting restarts the standby instead of reloading it
+		_ = s.WriteConf(launchFile, s.formatLaunchRecord(r.Attempt)) // if this fails, the next change of a setting restarts the standby instead of reloading it
 	}
 	return r.Ports[standbyPortName], s.explainDiskFull(err)
 }
 
-// launchChecksum hashes the given settings together with everything else that a standby is launched with.
-func (s Standby) launchChecksum(settings map[string]string) int {
+// launchSettingsChecksum hashes the given settings together with everything else that a standby is launched with.
+func (s Standby) launchSettingsChecksum(settings map[string]string) int {
 	all := fmt.Append(nil, settings, s.In.Spec.Needs, s.In.Spec.Host, s.In.Spec.UID, s.Programs)
 	if s.image != nil {
 		all = fmt.Append(all, s.In.Package, s.In.Uses, s.In.Spec.Env, s.In.Spec.Files, s.In.Spec.Launch, s.In.Spec.Command)
@@ -180,19 +180,19 @@ func (s Standby) launchChecksum(settings map[string]string) int {
 	return int(crc32.ChecksumIEEE(all) >> 1)
 }
 
-// launchRecord pairs a launch attempt with a checksum of its restart-only settings. Attempt numbers from earlier releases do not encode these.
-func (s Standby) launchRecord(attempt int) string {
-	return fmt.Sprintln(attempt, s.launchChecksum(s.restartOnlySettings))
+// formatLaunchRecord pairs a launch attempt with a checksum of its restart-only settings. Attempt numbers from earlier releases do not encode these.
+func (s Standby) formatLaunchRecord(attempt int) string {
+	return fmt.Sprintln(attempt, s.launchSettingsChecksum(s.restartOnlySettings))
 }
 
-// canReload reports whether the standby launched as the given attempt can adopt the instance's settings without a restart.
-func (s Standby) canReload(attempt int) bool {
-	note, _ := os.ReadFile(s.Conf(launchFile)) // a missing file counts as different
-	return attempt == s.In.Attempt || string(note) == s.launchRecord(attempt)
+// canApplySettingsByReload reports whether the standby launched as the given attempt can adopt the instance's settings without a restart.
+func (s Standby) canApplySettingsByReload(attempt int) bool {
+	note, _ := os.ReadFile(s.Conf(launchFile)) // if the file is missing, the settings count as changed
+	return attempt == s.In.Attempt || string(note) == s.formatLaunchRecord(attempt)
 }
 
 func (s Standby) reconfigure(role Settings) error {
-	was, _ := os.ReadFile(s.Conf(configFile)) // a missing file counts as different
+	was, _ := os.ReadFile(s.Conf(configFile)) // a missing file counts as a changed configuration
 	if err := s.WriteConfig(role); err != nil {
 		return err
 	}
@@ -224,7 +224,7 @@ func (s Standby) launch(ctx context.Context, role Settings) error {
 	in := s.Process()
 	in.Spec.Floating, in.Spec.Ports = true, map[string]int{standbyPortName: 0}
 	port := state.PortPlaceholder(standbyPortName)
-	if s.image != nil { // for an image, any port but its own would be mapped to a random number
+	if s.image != nil { // a server from an image must use its own port, because any other port would be mapped to a random number
 		port, in.Spec.Launch.Own = s.image.port, standbyPortName+"="+s.image.port
 	}
 	in.Spec.Command = slices.Concat(in.Spec.Command, in.Spec.Args, limits,
@@ -243,8 +243,8 @@ var standbyMinimumSettings = map[string]struct{ label, standard string }{
 }
 
 func (s Standby) raisedLimitArguments(ctx context.Context) (args []string, err error) {
-	fields, err := s.controlFields(ctx)
-	all, settingsErr := s.settings(nil)
+	fields, err := s.readControlData(ctx)
+	all, settingsErr := s.mergedSettings(nil)
 	for _, name := range slices.Sorted(maps.Keys(standbyMinimumSettings)) {
 		needed, _ := strconv.Atoi(fields[standbyMinimumSettings[name].label+" setting"]) // an unparsable value gives 0, which raises nothing
 		if set, _ := strconv.Atoi(cmp.Or(all[name], standbyMinimumSettings[name].standard)); needed > set {
@@ -270,7 +270,7 @@ func (l Layout) Replay(ctx context.Context) (engine.Replay, error) {
 	}
 	row := rows[0]
 	return engine.Replay{Streaming: row[0] == "true", Starved: row[1] == "true", Paused: row[2] == "true", HeldUp: row[5] == "true",
-		Position: parsePosition(row[3]), Redo: parsePosition(row[4])}, nil
+		Position: parseLSN(row[3]), Redo: parseLSN(row[4])}, nil
 }
 
 func (l Layout) lastReplayedCommitTime(ctx context.Context) time.Time {
@@ -288,7 +288,7 @@ func (l Layout) lastReplayedCommitTime(ctx context.Context) time.Time {
 func (l Layout) Recovering() engine.Position {
 	pid, _ := l.postmasterStatus()
 	for word := range strings.FieldsSeq(strings.ReplaceAll(recoveryProgress(pid), "\x00", " ")) {
-		if g, ok := parseSegment(word); ok {
+		if g, ok := parseWALSegmentName(word); ok {
 			return engine.Position(g.number * segmentSize)
 		}
 	}
@@ -297,6 +297,6 @@ func (l Layout) Recovering() engine.Position {
 
 // Timeline returns the newest timeline among the WAL segments in PGDATA.
 func (l Layout) Timeline() (uint32, error) {
-	timeline, _, err := l.walExtent()
+	timeline, _, err := l.newestTimelineAndOldestWAL()
 	return timeline, err
 }

@@ -43,18 +43,18 @@ func (s Standby) Release(ctx context.Context, rule state.CommitRule) error {
 }
 
 // DropCopy deletes the files of an interrupted clone or rewind. No other work on the data may be running.
-func (l Layout) DropCopy() error { return statedir.Remove(string(l.staging())) }
+func (l Layout) DropCopy() error { return statedir.Remove(string(l.stagingLayout())) }
 
-// copyConninfo returns the connection string for pg_basebackup and pg_rewind, whose sessions are idle while they work on the disk. It disables JIT,
+// baseBackupConninfo returns the connection string for pg_basebackup and pg_rewind, whose sessions are idle while they work on the disk. It disables JIT,
 // because compiling pg_rewind's file query takes far longer than running it.
-func (s Standby) copyConninfo(from engine.Source) string {
-	return fmt.Sprintf("%s options='%s -c jit=off -c wal_sender_timeout=%.0fs'", s.conninfo(from.Upstream, from.Lineage), pglocal.Unhurried(s.Major), copyStallTimeout.Seconds())
+func (s Standby) baseBackupConninfo(from engine.Source) string {
+	return fmt.Sprintf("%s options='%s -c jit=off -c wal_sender_timeout=%.0fs'", s.primaryConninfo(from.Upstream, from.Lineage), pglocal.Unhurried(s.Major), copyStallTimeout.Seconds())
 }
 
 // Clone replaces the data with a base backup of the primary. Call Release first.
 func (s Standby) Clone(ctx context.Context, from engine.Source) error {
 	return s.explainDiskFull(s.Replace(func(fresh Server) error {
-		return s.copyInto(ctx, fresh, from, "pg_basebackup", "--pgdata="+fresh.Data(), "--dbname="+s.copyConninfo(from),
+		return s.runCopyFromPrimary(ctx, fresh, from, "pg_basebackup", "--pgdata="+fresh.Data(), "--dbname="+s.baseBackupConninfo(from),
 			"--slot="+ReplicaName(from.Lineage, from.Node), "--wal-method=stream", "--checkpoint=fast", "--no-manifest", "--no-password")
 	}))
 }
@@ -63,21 +63,21 @@ func (s Standby) Clone(ctx context.Context, from engine.Source) error {
 // failure or a crash leaves no data rather than damaged data.
 func (s Standby) Rewind(ctx context.Context, from engine.Source) error {
 	return s.explainDiskFull(s.Replace(func(fresh Server) error {
-		if err := s.moveData(fresh.Layout); err != nil {
+		if err := s.moveDataDirTo(fresh.Layout); err != nil {
 			return err
 		}
 		if err := fresh.shutDownCleanly(ctx); err != nil {
 			return err
 		}
-		err := s.copyInto(ctx, fresh, from, "pg_rewind", "--target-pgdata="+fresh.Data(), "--source-server="+s.copyConninfo(from), "--no-ensure-shutdown")
+		err := s.runCopyFromPrimary(ctx, fresh, from, "pg_rewind", "--target-pgdata="+fresh.Data(), "--source-server="+s.baseBackupConninfo(from), "--no-ensure-shutdown")
 		if err != nil {
 			return err
 		}
-		return fresh.checkRewound(ctx)
+		return fresh.checkRewoundDataHasWAL(ctx)
 	}))
 }
 
-func (l Layout) moveData(to Layout) error {
+func (l Layout) moveDataDirTo(to Layout) error {
 	if err := os.Remove(to.Data()); err != nil {
 		return err
 	}
@@ -87,21 +87,21 @@ func (l Layout) moveData(to Layout) error {
 	return durable.SyncDir(string(l))
 }
 
-// checkRewound fails if the rewound data lacks WAL that it needs to become consistent. pg_rewind does not report WAL that the primary has deleted.
-func (s Server) checkRewound(ctx context.Context) error {
+// checkRewoundDataHasWAL fails if the rewound data lacks WAL that it needs to become consistent. pg_rewind does not report WAL that the primary has deleted.
+func (s Server) checkRewoundDataHasWAL(ctx context.Context) error {
 	var from string
 	label, err := s.readSmallFile("backup_label") // the file is missing if pg_rewind saw nothing to do, although the data has diverged
 	if err == nil {
 		_, err = fmt.Sscanf(label, "START WAL LOCATION: %s", &from)
 	}
-	fields, controlErr := s.controlFields(ctx)
+	fields, controlErr := s.readControlData(ctx)
 	timeline, timelineErr := s.Timeline()
 	history, historyErr := s.readSmallFile(filepath.Join(walDir, walSegment{timeline: timeline}.historyFile()))
 	if err := cmp.Or(err, controlErr, timelineErr, historyErr); err != nil {
 		return err
 	}
-	forks, end := parseForks(history), parsePosition(fields["Latest checkpoint's REDO location"])
-	for number := uint64(parsePosition(from)) / segmentSize; number < uint64(end)/segmentSize; number++ { // the replication slot keeps all later segments
+	forks, end := parseTimelineEndPositions(history), parseLSN(fields["Latest checkpoint's REDO location"])
+	for number := uint64(parseLSN(from)) / segmentSize; number < uint64(end)/segmentSize; number++ { // the replication slot keeps all later segments
 		g := walSegment{timeline, number}
 		for earlier, fork := range forks {
 			if number < uint64(fork)/segmentSize {
@@ -125,14 +125,14 @@ func (s Server) shutDownCleanly(ctx context.Context) error {
 	return s.RunPrivately(ctx, Settings{"archive_mode": "off", "wal_keep_size": "1TB"}, func(context.Context) error { return nil })
 }
 
-// copyInto runs pg_basebackup or pg_rewind to fill fresh from the primary. It runs under the keeper, so that its traffic goes through the proxy.
-func (s Standby) copyInto(ctx context.Context, fresh Server, from engine.Source, program string, args ...string) error {
+// runCopyFromPrimary runs pg_basebackup or pg_rewind to fill fresh from the primary. It runs under the keeper, so that its traffic goes through the proxy.
+func (s Standby) runCopyFromPrimary(ctx context.Context, fresh Server, from engine.Source, program string, args ...string) error {
 	fresh.In.Spec.Grace = time.Second
 	in := fresh.Process()
-	in.Spec.Command, in.Spec.Args = []string{s.program(program)}, append(args, "--progress", "--no-sync")
+	in.Spec.Command, in.Spec.Args = []string{s.programPath(program)}, append(args, "--progress", "--no-sync")
 	err := s.m.copies.Launch(ctx, in)
 	if err == nil {
-		err = s.awaitCopy(ctx, from.Progress)
+		err = s.awaitCopyFromPrimary(ctx, from.Progress)
 	}
 	if err = cmp.Or(err, s.m.copies.Stop(context.WithoutCancel(ctx), in)); err != nil {
 		return fmt.Errorf("%s: %w", program, err)
@@ -140,10 +140,10 @@ func (s Standby) copyInto(ctx context.Context, fresh Server, from engine.Source,
 	if lineage, err := fresh.Lineage(); err != nil || lineage != from.Lineage {
 		return errors.Join(errors.New("the primary's data was replaced while this replica was copying it, so the copy cannot be used"), err)
 	}
-	return fresh.makeReplica()
+	return fresh.convertDataToReplica()
 }
 
-func (s Standby) awaitCopy(ctx context.Context, progress func(done, total int64)) error {
+func (s Standby) awaitCopyFromPrimary(ctx context.Context, progress func(done, total int64)) error {
 	began := time.Now()
 	for advanced, most := began, int64(0); time.Since(advanced) < copyStallTimeout; wait.For(ctx, growingPollInterval(began)) {
 		r, launched, err := s.m.copies.Launched(ctx, s.In)

@@ -15,7 +15,7 @@ import (
 func FuzzParseForks(f *testing.F) {
 	f.Add("1\t0/3000158\tno recovery target specified\n\n# note\n", uint32(2), uint64(0x16B374D848))
 	f.Fuzz(func(t *testing.T, before string, timeline uint32, at uint64) {
-		got := parseForks(fmt.Sprintf("%s\n%d\t%X/%X\twhy\n", before, timeline, at>>32, uint32(at)))
+		got := parseTimelineEndPositions(fmt.Sprintf("%s\n%d\t%X/%X\twhy\n", before, timeline, at>>32, uint32(at)))
 		if at != 0 && got[timeline] != engine.Position(at) {
 			t.Errorf("timeline %d ends at %X, want %X", timeline, got[timeline], at)
 		}
@@ -100,7 +100,7 @@ func TestPromotionsAndRewinds_Long(t *testing.T) {
 	b.refused(b.start(), "has become a replica")
 	b.in.Commits, b.in.Settings = demotion, map[string]string{"wal_keep_size": "1GB"}
 	s, err := Open(ctx, b.in)
-	b.must(err, s.WriteData(promotingFile, ""), s.removeData(standbySignal)) // as after a crash in the middle of a promotion
+	b.must(err, s.WriteData(promotionMarkerFile, ""), s.removeDataFiles(standbySignalFile)) // as after a crash in the middle of a promotion
 	b.must(b.start())
 	b.want("postgres", "SELECT timeline_id FROM pg_control_checkpoint()", "2")
 

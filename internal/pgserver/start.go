@@ -28,7 +28,7 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 	if err := m.beginPromotion(ctx, s); err != nil {
 		return s.explainDiskFull(err)
 	}
-	if err := s.upgrade(ctx); err != nil {
+	if err := s.upgradeMajorVersion(ctx); err != nil {
 		return s.explainDiskFull(err)
 	}
 	return s.explainDiskFull(m.startPrimary(ctx, s))

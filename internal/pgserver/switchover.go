@@ -12,8 +12,8 @@ import (
 
 const (
 	minReplayPollInterval, maxReplayPollInterval = 2 * time.Millisecond, time.Second
-	// noStreamTimeout is how long a standby without a replication stream is given to receive the awaited WAL after all.
-	noStreamTimeout = time.Second
+	// missingReplicationTimeout is how long to wait for a standby that has no replication stream to receive the awaited WAL.
+	missingReplicationTimeout = time.Second
 	// maxReplayDelayByQueries is how long queries may delay a standby that prepares for a switchover. The switchover would end them anyway.
 	maxReplayDelayByQueries = 3 * time.Second
 )
@@ -48,7 +48,7 @@ func (l Layout) awaitReplay(ctx context.Context, position engine.Position, patie
 		switch replay, err := l.Replay(ctx); {
 		case err != nil || replay.Position >= position:
 			return err
-		case replay.Starved && !replay.Streaming && time.Since(began) > noStreamTimeout:
+		case replay.Starved && !replay.Streaming && time.Since(began) > missingReplicationTimeout:
 			return errors.New("the standby lacks WAL")
 		case time.Since(began) >= patience:
 			_ = l.terminateClientSessions(ctx) // the next iteration shows whether the standby still answers

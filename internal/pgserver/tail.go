@@ -13,16 +13,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 )
 
-// A WAL chain's tail is the written part of the segment after the one that endFile names; the next Cut replaces it. tailFile holds the position that
-// recovery must pass. It repeats the name from endFile, because an earlier release may have extended the chain since.
+// The tail of a WAL backup chain is the written part of the segment after the one that chainEndFile names; the next Cut replaces it. chainTailFile
+// holds the position that recovery must pass. It repeats the name from chainEndFile, because an earlier release may have extended the chain since.
 const (
-	tailFile       = engine.TailFile
-	tailFileFormat = "%s %d"
+	chainTailFile       = engine.TailFile
+	chainTailFileFormat = "%s %d"
 )
 
 // CutWithin implements engine.ChainSource.
 func (l Layout) CutWithin(ctx context.Context) (engine.Cut, error) {
-	c, present, err := l.markWALEndWith(ctx, markWAL)
+	c, present, err := l.markRestorePoint(ctx, commitWALMarker)
 	if err != nil {
 		return c, fmt.Errorf("mark the WAL: %w", err)
 	}
@@ -36,31 +36,32 @@ func (l Layout) CutWithin(ctx context.Context) (engine.Cut, error) {
 	}
 	whole := walSegment{present.timeline, present.number - 1}
 	c.Segment = whole.String()
-	return c, l.awaitArchiver(ctx, whole, func() bool { // check the status file, because the spool no longer has a segment that a chain already contains
+	return c, l.awaitWALArchiver(ctx, whole, func() bool { // check the archive status file, because the spool directory no longer has a segment that was already added to a backup chain
 		_, err := os.Lstat(l.archiveStatusFile(whole, ".ready"))
 		return errors.Is(err, fs.ErrNotExist)
 	})
 }
 
-// markWAL commits a transaction like switchWAL, without switching segments. It writes a WAL record, or the commit would not be flushed.
-func markWAL(ctx context.Context, conn *pglocal.Conn, c *engine.Cut) (present walSegment, err error) {
+// commitWALMarker commits a transaction like switchWAL, without switching segments. It writes a WAL record, or the commit would not be flushed.
+func commitWALMarker(ctx context.Context, conn *pglocal.Conn, c *engine.Cut) (present walSegment, err error) {
 	mark, err := conn.Value(ctx, "SELECT pg_logical_emit_message(true, 'isonomia', '')")
 	if err != nil {
 		return present, err
 	}
 	// Every visible commit is flushed, unless its session has lowered synchronous_commit.
-	rows, err := conn.Query(ctx, activityQuery+", l, left(pg_walfile_name(l), 8) FROM pg_current_wal_flush_lsn() l")
+	rows, err := conn.Query(ctx, writeActivityQuery+", l, left(pg_walfile_name(l), 8) FROM pg_current_wal_flush_lsn() l")
 	if err != nil {
 		return present, err
 	}
-	c.Activity, c.Mark, c.Tail = rows[0][0], parsePosition(mark), parsePosition(rows[0][1])
+	c.Activity, c.Mark, c.Tail = rows[0][0], parseLSN(mark), parseLSN(rows[0][1])
 	present.number = uint64(c.Tail) / segmentSize
 	_, err = fmt.Sscanf(rows[0][2], "%X", &present.timeline)
 	return present, err
 }
 
-// readTail returns the file name and the content, up to end, of the WAL segment after whole. Flushed WAL never changes, so it is safe to read.
-func (l Layout) readTail(whole walSegment, end engine.Position) (name string, content []byte, err error) {
+// readPartialSegment returns the name and content, up to end, of the WAL segment that follows the segment whole. Flushed WAL never changes, so
+// reading is safe.
+func (l Layout) readPartialSegment(whole walSegment, end engine.Position) (name string, content []byte, err error) {
 	next := walSegment{whole.timeline, whole.number + 1}
 	if content, err = l.readWAL(next); err != nil {
 		return "", nil, err
@@ -70,7 +71,7 @@ func (l Layout) readTail(whole walSegment, end engine.Position) (name string, co
 
 func (l Layout) readWAL(g walSegment) ([]byte, error) {
 	name := path.Join(walDir, g.String())
-	content, err := l.readData(name, segmentSize)
+	content, err := l.readDataFile(name, segmentSize)
 	if err == nil { // check that it was not recycled meanwhile: the server renames a segment before reusing it
 		_, err = os.Lstat(filepath.Join(l.Data(), name))
 	}
@@ -80,12 +81,12 @@ func (l Layout) readWAL(g walSegment) ([]byte, error) {
 	return content, err
 }
 
-// chainEnd returns the WAL position that recovering the chain in PGDATA must reach. whole is the segment that endFile names.
-func (l Layout) chainEnd(whole walSegment) uint64 {
+// recoveryTargetPosition returns the WAL position that recovering the chain in PGDATA must reach. whole is the segment that chainEndFile names.
+func (l Layout) recoveryTargetPosition(whole walSegment) uint64 {
 	var of string
 	var mark uint64
-	text, _ := l.readSmallFile(tailFile) // chains written by earlier releases have no such file
-	if _, err := fmt.Sscanf(text, tailFileFormat, &of, &mark); err != nil || of != whole.String() {
+	text, _ := l.readSmallFile(chainTailFile) // chains written by earlier releases have no such file
+	if _, err := fmt.Sscanf(text, chainTailFileFormat, &of, &mark); err != nil || of != whole.String() {
 		mark = 0
 	}
 	return max((whole.number+1)*segmentSize, mark+1)

@@ -24,7 +24,7 @@ const (
 
 func (s Server) requiresTLS() bool { return types.PostgreSQLTLS.In(s.In.Settings) == types.RequireTLS }
 
-// tlsSettings returns the settings that turn TLS on, if the port is public or the model requires TLS. It keeps the user's TLS settings in all.
+// tlsSettings returns the settings that turn TLS on, if the port is public or the model requires TLS. The user's own TLS settings are kept.
 func (s Server) tlsSettings(all Settings) Settings {
 	ownFiles := all["ssl_cert_file"] != "" || all["ssl_key_file"] != ""
 	if !s.requiresTLS() {

@@ -27,7 +27,7 @@ func TestWhoOffersTLS(t *testing.T) {
 	} {
 		s := Server{Layout: "/", Programs: programs}
 		s.In.Settings, s.In.Spec.Ports, s.In.Spec.Closed = c.settings, map[string]int{"main": 5432}, c.closed
-		if all, err := s.settings(nil); err != nil || all["ssl"] != c.ssl || all["ssl_cert_file"] != c.certificate {
+		if all, err := s.mergedSettings(nil); err != nil || all["ssl"] != c.ssl || all["ssl_cert_file"] != c.certificate {
 			t.Errorf("%+v: ssl %q with %q: %v", c, all["ssl"], all["ssl_cert_file"], err)
 		}
 	}

@@ -25,10 +25,10 @@ var settingsNeededForDump = []string{"shared_preload_libraries", "max_connection
 // fastLoadSettings give up durability to load a dump quickly. Replace syncs the files afterwards.
 var fastLoadSettings = Settings{"fsync": "off", "full_page_writes": "off", "wal_level": "minimal", "max_wal_senders": "0", "archive_mode": "off", "max_wal_size": "256MB"}
 
-// checkUpgrade returns an error if the data needs a major upgrade and the old version's programs are missing. Data from a newer version passes,
+// checkMajorUpgradePossible returns an error if the data needs a major upgrade and the old version's programs are missing. Data from a newer version passes,
 // because a rollback replaces it before the start.
-func (s Server) checkUpgrade(ctx context.Context) error {
-	if major, _ := s.DataMajor(); s.In.Known && major != 0 && major < s.Major { // Start reports missing data
+func (s Server) checkMajorUpgradePossible(ctx context.Context) error {
+	if major, _ := s.DataMajor(); s.In.Known && major != 0 && major < s.Major { // missing data is not an error here, because Start reports it
 		if _, err := s.WithMajor(ctx, major); err != nil {
 			return fmt.Errorf("an upgrade of PostgreSQL needs both the old and the new version on the node: %w", err)
 		}
@@ -36,8 +36,8 @@ func (s Server) checkUpgrade(ctx context.Context) error {
 	return nil
 }
 
-// upgrade converts data of an older major version by dump and restore. The old data is replaced only once the new data is complete.
-func (s Server) upgrade(ctx context.Context) error {
+// upgradeMajorVersion converts data of an older major version by dump and restore. The old data is replaced only once the new data is complete.
+func (s Server) upgradeMajorVersion(ctx context.Context) error {
 	major, err := s.DataMajor()
 	if err != nil || major == s.Major {
 		return err
@@ -54,7 +54,7 @@ func (s Server) upgradeByDump(ctx context.Context, major int) error {
 		old.In.Settings = maps.Clone(s.In.Settings)
 		maps.DeleteFunc(old.In.Settings, func(name, _ string) bool { return !slices.Contains(settingsNeededForDump, name) })
 		err = s.Replace(func(fresh Server) error {
-			if err := fresh.initdb(ctx); err != nil {
+			if err := fresh.runInitdb(ctx); err != nil {
 				return err
 			}
 			return old.RunPrivately(ctx, Settings{"archive_mode": "always"}, func(ctx context.Context) error { // keep archiving, so that a failed upgrade leaves no gap in the WAL chain
@@ -104,7 +104,7 @@ func (c majorUpgrade) copyRoles(ctx context.Context) error {
 	return runner.Run(ctx, load)
 }
 
-// copyDatabase copies a database with its settings, which include Isonomia's markers. A stopped database accepts connections only meanwhile.
+// copyDatabase copies a database with its settings, which include Isonomia's markers. A stopped database accepts connections only during the copy.
 func (c majorUpgrade) copyDatabase(ctx context.Context, name string, open bool) (err error) {
 	admit := func(s Server, yes bool) error {
 		_, err := s.Ask(ctx, fmt.Sprintf("ALTER DATABASE %s ALLOW_CONNECTIONS %v", pq.QuoteIdentifier(name), yes))

@@ -34,7 +34,7 @@ const (
 
 var (
 	nativeEndian = binary.NativeEndian
-	castagnoli   = crc32.MakeTable(crc32.Castagnoli)
+	crc32cTable  = crc32.MakeTable(crc32.Castagnoli)
 	errEndOfWAL  = errors.New("the WAL ends")
 )
 
@@ -50,7 +50,7 @@ func (l Layout) Inspect(ctx context.Context) (c state.ServerCopy, err error) {
 	if err != nil {
 		return c, err
 	}
-	control, err := l.readData(controlFile, maxSmallFileBytes)
+	control, err := l.readDataFile(controlFile, maxSmallFileBytes)
 	if err != nil {
 		return c, err
 	}
@@ -83,12 +83,12 @@ type walReader struct {
 	timeline uint32 // timeline of the last complete record
 	previous uint64 // start of the last complete record; 0 before the first
 
-	timelines map[uint64]uint32 // the newest timeline that has each segment, by segment number
-	file      io.Closer
-	pages     *bufio.Reader
-	in        walSegment // the segment that file contains
-	at        uint64     // WAL position of the next byte
-	page      [pageSize]byte
+	timelines      map[uint64]uint32 // the newest timeline that has each segment, by segment number
+	file           io.Closer
+	pages          *bufio.Reader
+	currentSegment walSegment // the segment that file contains
+	position       uint64     // WAL position of the next byte
+	page           [pageSize]byte
 }
 
 // readToEnd reads records until the valid WAL ends. It fails only if a file cannot be read.
@@ -96,13 +96,13 @@ func (w *walReader) readToEnd(ctx context.Context) error {
 	entries, err := os.ReadDir(filepath.Join(w.layout.Data(), walDir))
 	w.timelines = map[uint64]uint32{}
 	for _, e := range entries {
-		if g, ok := parseSegment(e.Name()); ok {
+		if g, ok := parseWALSegmentName(e.Name()); ok {
 			w.timelines[g.number] = max(w.timelines[g.number], g.timeline)
 		}
 	}
 	w.timeline = max(w.timeline, w.timelines[(w.end-1)/segmentSize])
 	defer w.close()
-	for w.at = w.end; err == nil; {
+	for w.position = w.end; err == nil; {
 		if err = ctx.Err(); err == nil {
 			err = w.readRecord()
 		}
@@ -132,37 +132,37 @@ func (w *walReader) readRecord() error {
 			return err
 		case have > 0 && flags&flagOverwritesRecord != 0: // a crash cut the record off, and the server continued writing here
 			return nil
-		case w.at%pageSize == w.headerSize() && continues != (have > 0):
+		case w.position%pageSize == w.pageHeaderSize() && continues != (have > 0):
 			return errEndOfWAL
 		case have == 0:
-			begins = w.at
+			begins = w.position
 		}
-		rest := w.page[w.at%pageSize:]
+		rest := w.page[w.position%pageSize:]
 		part := rest[:min(uint64(len(rest)), length-have)]
 		if have < recordHeaderSize {
 			copy(header[have:], part)
 		} else {
-			sum = crc32.Update(sum, castagnoli, part)
+			sum = crc32.Update(sum, crc32cTable, part)
 		}
-		if have, w.at = have+uint64(len(part)), w.at+uint64(len(part)); have == recordHeaderSize {
+		if have, w.position = have+uint64(len(part)), w.position+uint64(len(part)); have == recordHeaderSize {
 			length = uint64(nativeEndian.Uint32(header[:]))
 		}
 	}
 	linked := w.previous == 0 || nativeEndian.Uint64(header[8:]) == w.previous
-	if nativeEndian.Uint32(header[:]) < recordHeaderSize || !linked || crc32.Update(sum, castagnoli, header[:recordChecksumOffset]) != nativeEndian.Uint32(header[recordChecksumOffset:]) {
+	if nativeEndian.Uint32(header[:]) < recordHeaderSize || !linked || crc32.Update(sum, crc32cTable, header[:recordChecksumOffset]) != nativeEndian.Uint32(header[recordChecksumOffset:]) {
 		return errEndOfWAL
 	}
 	boundary := uint64(recordAlignment)
 	if info, manager := header[16], header[17]; manager == 0 && info&0xF0 == segmentSwitchRecordInfo {
 		boundary = segmentSize
 	}
-	w.at = (w.at + boundary - 1) / boundary * boundary
-	w.end, w.previous, w.timeline = w.at, begins, w.in.timeline
+	w.position = (w.position + boundary - 1) / boundary * boundary
+	w.end, w.previous, w.timeline = w.position, begins, w.currentSegment.timeline
 	return nil
 }
 
-func (w *walReader) headerSize() uint64 {
-	if w.at%segmentSize < pageSize {
+func (w *walReader) pageHeaderSize() uint64 {
+	if w.position%segmentSize < pageSize {
 		return longPageHeaderSize
 	}
 	return pageHeaderSize
@@ -170,10 +170,10 @@ func (w *walReader) headerSize() uint64 {
 
 // loadPage loads the WAL page at the reader's position, and skips its header. It returns the page's flags if the position is at its start.
 func (w *walReader) loadPage() (flags uint16, err error) {
-	address := w.at / pageSize * pageSize
-	if w.file == nil || w.in.number != w.at/segmentSize {
+	address := w.position / pageSize * pageSize
+	if w.file == nil || w.currentSegment.number != w.position/segmentSize {
 		err = w.openSegmentAt(address)
-	} else if w.at != address {
+	} else if w.position != address {
 		return w.pageFlagsIfAtStart(), nil
 	}
 	if err == nil {
@@ -187,12 +187,12 @@ func (w *walReader) loadPage() (flags uint16, err error) {
 	case nativeEndian.Uint64(w.page[8:]) != address: // the page is empty, or left over from before the file was recycled
 		return 0, errEndOfWAL
 	}
-	w.at = max(w.at, address+w.headerSize())
+	w.position = max(w.position, address+w.pageHeaderSize())
 	return w.pageFlagsIfAtStart(), nil
 }
 
 func (w *walReader) pageFlagsIfAtStart() uint16 {
-	if w.at%pageSize != w.headerSize() {
+	if w.position%pageSize != w.pageHeaderSize() {
 		return 0
 	}
 	return nativeEndian.Uint16(w.page[2:])
@@ -201,10 +201,10 @@ func (w *walReader) pageFlagsIfAtStart() uint16 {
 func (w *walReader) openSegmentAt(address uint64) error {
 	w.close()
 	number := address / segmentSize
-	if w.in = (walSegment{w.timelines[number], number}); w.in.timeline < w.timeline {
+	if w.currentSegment = (walSegment{w.timelines[number], number}); w.currentSegment.timeline < w.timeline {
 		return errEndOfWAL
 	}
-	f, err := w.layout.openData(path.Join(walDir, w.in.String()), segmentSize)
+	f, err := w.layout.openDataFile(path.Join(walDir, w.currentSegment.String()), segmentSize)
 	if err != nil {
 		return err
 	}

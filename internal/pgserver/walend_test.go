@@ -20,7 +20,7 @@ func TestInspectFindsTheEndOfTheWAL_Long(t *testing.T) {
 	flushed := func() uint64 {
 		rows, err := r.layout().Ask(t.Context(), "SELECT pg_current_wal_flush_lsn()")
 		r.must(err)
-		return uint64(parsePosition(rows[0][0]))
+		return uint64(parseLSN(rows[0][0]))
 	}
 	inspect := func() state.ServerCopy {
 		c, err := r.layout().Inspect(t.Context())
@@ -54,7 +54,7 @@ func TestInspectFindsTheEndOfTheWAL_Long(t *testing.T) {
 	r.want("postgres", "SELECT count(*) FROM public.t", "0")
 	history, err := r.layout().readSmallFile(walDir + "/00000002.history")
 	r.must(err, r.Stop(t.Context(), r.in))
-	if c, fork := inspect(), uint64(parseForks(history)[1]); fork != crashed.End || c.Timeline != 2 || !c.Clean || fmt.Sprint(r.layout().uncheckedTimelines()) != "[1]" {
+	if c, fork := inspect(), uint64(parseTimelineEndPositions(history)[1]); fork != crashed.End || c.Timeline != 2 || !c.Clean || fmt.Sprint(r.layout().uncheckedTimelines()) != "[1]" {
 		t.Errorf("the server left the timeline at %d, not at %d; then %+v, unchecked %v", fork, crashed.End, c, r.layout().uncheckedTimelines())
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 const (
 	pollInterval = 2 * time.Second
-	// SayEvery is the time between two lines.
+	// SayEvery is the interval between two progress lines.
 	SayEvery = 10 * time.Second
 )
 

@@ -13,10 +13,10 @@ import (
 
 // In a container even root may lack privileges, so these functions try the operations that a test needs.
 
-// NeedNamespaces ends a test as Missing does, unless this process may create namespaces and mount file systems.
+// NeedNamespaces skips the test (or fails it, on CI) unless this process may create namespaces and mount file systems.
 func NeedNamespaces(t testing.TB) {
 	t.Helper()
-	if err := inOwnNamespaces(func() error { return nil }); err != nil {
+	if err := runInOwnNamespaces(func() error { return nil }); err != nil {
 		Missing(t, "needs the right to create namespaces and to mount, which root has, and a container with --privileged: %v", err)
 	}
 }
@@ -30,7 +30,7 @@ func NeedOverlays(t testing.TB) {
 	if err := errors.Join(os.Mkdir(lower, 0o700), os.Mkdir(upper, 0o700), os.Mkdir(work, 0o700)); err != nil {
 		t.Fatal(err)
 	}
-	err := inOwnNamespaces(func() error {
+	err := runInOwnNamespaces(func() error {
 		return unix.Mount("overlay", lower, "overlay", 0, "lowerdir="+lower+",upperdir="+upper+",workdir="+work)
 	})
 	if err != nil {
@@ -38,8 +38,8 @@ func NeedOverlays(t testing.TB) {
 	}
 }
 
-// inOwnNamespaces calls try on a thread whose mounts reach no other process, and end with the thread.
-func inOwnNamespaces(try func() error) error {
+// runInOwnNamespaces calls try on a thread with its own mount namespace, so that its mounts are private and end with the thread.
+func runInOwnNamespaces(try func() error) error {
 	return ownthread.Run(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNS | unix.CLONE_NEWNET); err != nil {
 			return err

@@ -31,7 +31,7 @@ func CachedDir(t testing.TB, name, script string, args ...string) string {
 	if out, err := fill.CombinedOutput(); err != nil {
 		t.Fatalf("make %s: %v\n%s", dir, err, out)
 	}
-	if err := os.Rename(fill.Dir, dir); err != nil && !errors.Is(err, fs.ErrExist) { // another test may have been quicker
+	if err := os.Rename(fill.Dir, dir); err != nil && !errors.Is(err, fs.ErrExist) { // a concurrent test may have filled the directory first
 		t.Fatal(err)
 	}
 	return dir

@@ -34,12 +34,12 @@ func DocumentedConstants(t testing.TB, path string) (groups []ConstantGroup) {
 		if !ok || block.Tok != token.CONST {
 			continue
 		}
-		group := ConstantGroup{Doc: commentLine(block.Doc)}
+		group := ConstantGroup{Doc: commentAsOneLine(block.Doc)}
 		if group.Doc == "" {
 			t.Fatalf("%s: a const declaration has no comment", path)
 		}
 		for _, spec := range block.Specs {
-			group.Constants = append(group.Constants, documentedConstant(t, path, spec.(*ast.ValueSpec)))
+			group.Constants = append(group.Constants, parseDocumentedConstant(t, path, spec.(*ast.ValueSpec)))
 		}
 		groups = append(groups, group)
 	}
@@ -49,7 +49,7 @@ func DocumentedConstants(t testing.TB, path string) (groups []ConstantGroup) {
 	return groups
 }
 
-func documentedConstant(t testing.TB, path string, spec *ast.ValueSpec) Constant {
+func parseDocumentedConstant(t testing.TB, path string, spec *ast.ValueSpec) Constant {
 	t.Helper()
 	var quoted string
 	if len(spec.Values) == 1 {
@@ -58,13 +58,13 @@ func documentedConstant(t testing.TB, path string, spec *ast.ValueSpec) Constant
 		}
 	}
 	value, err := strconv.Unquote(quoted)
-	doc := commentLine(spec.Doc)
+	doc := commentAsOneLine(spec.Doc)
 	if err != nil || doc == "" {
 		t.Fatalf("%s: %s must be a string literal with a comment above it", path, spec.Names[0])
 	}
 	return Constant{Value: value, Doc: doc}
 }
 
-func commentLine(comment *ast.CommentGroup) string {
+func commentAsOneLine(comment *ast.CommentGroup) string {
 	return strings.Join(strings.Fields(comment.Text()), " ")
 }

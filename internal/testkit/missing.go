@@ -16,7 +16,7 @@ func Missing(t testing.TB, format string, args ...any) {
 	t.Skipf(format, args...)
 }
 
-// NeedPrograms ends a test as Missing does, unless all the programs are installed.
+// NeedPrograms skips the test (or fails it, on CI) unless all the programs are installed.
 func NeedPrograms(t testing.TB, names ...string) {
 	t.Helper()
 	for _, name := range names {

@@ -6,20 +6,20 @@ import (
 	"testing"
 )
 
-// rotationEnv holds the number of .ci/rotation. Only make ci sets it.
-const rotationEnv = "ISONOMIA_TEST_ROTATION"
+// ciRotationEnvVar names the environment variable with the number from .ci/rotation, which selects the test cases to run. Only make ci sets it.
+const ciRotationEnvVar = "ISONOMIA_TEST_ROTATION"
 
-// Rotated returns all cases of a test. In make ci it returns only count of them, and the following ones once the number
-// in .ci/rotation has been raised.
+// Rotated returns all cases of a test. Under make ci it returns only count cases, and moves on to the next cases whenever the number in .ci/rotation
+// is raised.
 func Rotated[T any](t testing.TB, all []T, count int) []T {
 	t.Helper()
-	text := os.Getenv(rotationEnv)
+	text := os.Getenv(ciRotationEnvVar)
 	if text == "" || len(all) <= count {
 		return all
 	}
 	rotation, err := strconv.Atoi(text)
 	if err != nil || rotation < 1 {
-		t.Fatalf("%s=%s: want a whole number from 1 up", rotationEnv, text)
+		t.Fatalf("%s=%s: want a whole number from 1 up", ciRotationEnvVar, text)
 	}
 	due := make([]T, count)
 	for i := range due {

@@ -9,7 +9,7 @@ import (
 func TestRotated(t *testing.T) {
 	all := strings.Split("abcde", "")
 	for rotation, want := range map[string]string{"": "abcde", "1": "ab", "2": "cd", "3": "ea", "6": "ab"} {
-		t.Setenv(rotationEnv, rotation)
+		t.Setenv(ciRotationEnvVar, rotation)
 		if got := strings.Join(Rotated(t, all, 2), ""); got != want {
 			t.Errorf("rotation %q has %s, want %s", rotation, got, want)
 		}

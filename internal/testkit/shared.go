@@ -1,7 +1,7 @@
 package testkit
 
-// SharedMachine names the variable that makes an agent ignore the stalls and the other programs of the machine, which all tests
-// overload together. With the value OwnGroups it still reports the limits of its control groups, and the waits for them.
+// SharedMachine names the environment variable that makes an agent ignore the machine's stalls and other programs, because all tests overload it
+// together. With the value OwnGroups, the agent still reports the limits of its own cgroups, and waits caused by them.
 const (
 	SharedMachine = "ISONOMIA_TEST_SHARED_MACHINE"
 	OwnGroups     = "own-groups"

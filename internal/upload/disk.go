@@ -43,7 +43,7 @@ func (d Disk) Readlink(name string) (string, error) {
 	return filepath.ToSlash(strings.TrimPrefix(target, filepath.VolumeName(target))), err // an absolute target stays absolute
 }
 
-// Open opens a file. It does not wait for a fifo that has taken its place.
+// Open opens a file. It does not block if a FIFO has replaced the file.
 func (d Disk) Open(name string) (fs.File, error) {
 	return d.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 }

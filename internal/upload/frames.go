@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// The marks in a stream of objects. snapshotstore/DESIGN.md has the format.
+// The magic number and frame types of an object stream. snapshotstore/DESIGN.md has the format.
 const (
 	FramesMagic  = "ISOF\x01"
 	FrameObject  = 'O'
@@ -19,19 +19,19 @@ const (
 	FrameEnd     = 'E'
 )
 
-const frameBuffer = 64 << 10
+const frameBufferSize = 64 << 10
 
 // FrameWriter writes a stream of objects. Several goroutines may call Write.
 type FrameWriter struct {
 	mu    sync.Mutex
-	out   *bufio.Writer // keeps its first error
+	out   *bufio.Writer // the buffered writer remembers its first error
 	head  []byte
 	count uint32
 }
 
 // NewFrameWriter begins a stream.
 func NewFrameWriter(w io.Writer) *FrameWriter {
-	out := bufio.NewWriterSize(w, frameBuffer)
+	out := bufio.NewWriterSize(w, frameBufferSize)
 	_, _ = out.WriteString(FramesMagic)
 	return &FrameWriter{out: out}
 }
@@ -66,7 +66,7 @@ func (w *FrameWriter) End() error {
 // Send adds an object to a stream. Any goroutine may call it.
 type Send func(id tree.ID, stored []byte) error
 
-// Stream runs scan, and passes what it sends to carry as a stream. If carry gives up, scan is cancelled.
+// Stream runs scan, and passes the objects that scan sends to the function carry, as one stream. If carry fails, scan is cancelled.
 func Stream(ctx context.Context, carry func(frames io.Reader) error, scan func(context.Context, Send) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -76,7 +76,7 @@ func Stream(ctx context.Context, carry func(frames io.Reader) error, scan func(c
 	scanning.Go(func() {
 		out := NewFrameWriter(w)
 		scanErr = scan(ctx, func(id tree.ID, stored []byte) error {
-			if out.Write(id, stored) != nil { // carry returns the reason
+			if out.Write(id, stored) != nil { // the callback carry returns the underlying error
 				cancel()
 			}
 			return ctx.Err()

@@ -11,7 +11,7 @@ import (
 )
 
 // gitModes are the modes of files in git's index. Without the right to make a symlink, git writes its target into a file.
-var gitModes = map[string]fs.FileMode{"100644": 0, "100755": ownerExecutes, "120000": fs.ModeSymlink}
+var gitModes = map[string]fs.FileMode{"100644": 0, "100755": ownerExecuteBit, "120000": fs.ModeSymlink}
 
 const shebang, elfMagic = "#!", "\x7fELF"
 
@@ -48,22 +48,22 @@ func (d inferredModeDir) Lstat(name string) (fs.FileInfo, error) {
 	}
 	mode, ok := d.tracked[tree.Join(d.rel, name)]
 	if !ok {
-		head, _ := d.head(name, int64(len(elfMagic))) // the scan reports it, unless it skips the file
+		head, _ := d.readFileStart(name, int64(len(elfMagic))) // ignore a read error here: the scan reports it, unless it skips the file
 		if strings.HasPrefix(head, shebang) || head == elfMagic {
-			mode = ownerExecutes
+			mode = ownerExecuteBit
 		}
 	}
-	return withMode{info, mode}, nil
+	return fileInfoWithMode{info, mode}, nil
 }
 
 func (d inferredModeDir) Readlink(name string) (string, error) {
 	if target, err := d.Dir.Readlink(name); err == nil {
 		return target, nil
 	}
-	return d.head(name, tree.MaxTarget+1)
+	return d.readFileStart(name, tree.MaxTarget+1)
 }
 
-func (d inferredModeDir) head(name string, size int64) (string, error) {
+func (d inferredModeDir) readFileStart(name string, size int64) (string, error) {
 	f, err := d.Open(name)
 	if err != nil {
 		return "", err
@@ -73,9 +73,9 @@ func (d inferredModeDir) head(name string, size int64) (string, error) {
 	return string(head), err
 }
 
-type withMode struct {
+type fileInfoWithMode struct {
 	fs.FileInfo
 	mode fs.FileMode
 }
 
-func (w withMode) Mode() fs.FileMode { return w.mode }
+func (w fileInfoWithMode) Mode() fs.FileMode { return w.mode }

@@ -16,7 +16,7 @@ const (
 	CodecZstd  = 2
 
 	plainNaming           = 0 // snapshotstore.PlainNaming
-	minCompressionPercent = 3 // per cent that zstd must save
+	minCompressionPercent = 3 // the least percentage that zstd must save for an object to be stored compressed
 )
 
 // Encoder converts objects to their stored form. Callers beyond its number of workers wait.
@@ -26,7 +26,7 @@ type Encoder struct{ zstd *zstd.Encoder }
 func NewEncoder(workers int) (Encoder, error) {
 	enc, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest),
 		zstd.WithEncoderConcurrency(workers), zstd.WithWindowSize(tree.MaxObject),
-		zstd.WithEncoderCRC(false)) // the ID is a stronger check
+		zstd.WithEncoderCRC(false)) // no zstd checksum is needed, because the object's ID is a stronger check
 	if err != nil {
 		return Encoder{}, fmt.Errorf("make zstd encoder: %w", err)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// Reasons to end a scan, for errors.Is.
+// Errors that end a scan, for use with errors.Is.
 var (
 	ErrSpecialFile = errors.New("not a file, directory or symlink, so a package cannot contain it")
 	ErrChanged     = errors.New("the file changed while it was read")
@@ -22,7 +22,7 @@ var (
 
 const (
 	maxConcurrentEntries             = 256 // entries of one directory that are read concurrently
-	ownerExecutes        fs.FileMode = 0o100
+	ownerExecuteBit      fs.FileMode = 0o100
 )
 
 // Dir is a directory of a package. A name is one of its entries, or ".". It is no fs.FS, whose names must be UTF-8.
@@ -39,14 +39,14 @@ type Dir interface {
 // directory.Scan gives it on a node. An error of an entry is a *tree.EntryError.
 func Scan(top Dir, skip func(rel string, isDir bool) bool) Scanner {
 	return func(ctx context.Context, emit tree.Emit) (tree.ID, error) {
-		s := &scan{objects: tree.NewPackage(runtime.GOMAXPROCS(0), emit), skip: skip}
+		s := &packageScan{objects: tree.NewPackage(runtime.GOMAXPROCS(0), emit), skip: skip}
 		var root tree.Entry
-		err := s.dir(ctx, packageDir{top, ".", 0}, &root)
+		err := s.scanDir(ctx, packageDir{top, ".", 0}, &root)
 		return root.Dir.ID, tree.At(".", err)
 	}
 }
 
-type scan struct {
+type packageScan struct {
 	objects *tree.Writer
 	skip    func(rel string, isDir bool) bool // may be nil
 	seen    tree.Totals
@@ -58,7 +58,7 @@ type packageDir struct {
 	depth int
 }
 
-func (s *scan) dir(ctx context.Context, d packageDir, e *tree.Entry) error {
+func (s *packageScan) scanDir(ctx context.Context, d packageDir, e *tree.Entry) error {
 	if d.depth > tree.PackageLimits.Depth {
 		return tree.ErrTooDeep
 	}
@@ -77,7 +77,7 @@ func (s *scan) dir(ctx context.Context, d packageDir, e *tree.Entry) error {
 	slices.Sort(names)
 	out := s.objects.Dir()
 	for some := range slices.Chunk(names, maxConcurrentEntries) {
-		if err := s.batch(ctx, d, some, out); err != nil {
+		if err := s.scanEntryBatch(ctx, d, some, out); err != nil {
 			return err
 		}
 	}
@@ -89,8 +89,8 @@ func (s *scan) dir(ctx context.Context, d packageDir, e *tree.Entry) error {
 	return err
 }
 
-// batch adds entries in order. It reads directories in this goroutine, and files on the workers.
-func (s *scan) batch(ctx context.Context, d packageDir, names []string, out *tree.DirWriter) error {
+// scanEntryBatch adds entries in order. It reads directories in this goroutine, and files on the workers.
+func (s *packageScan) scanEntryBatch(ctx context.Context, d packageDir, names []string, out *tree.DirWriter) error {
 	entries, errs := make([]tree.Entry, len(names)), make([]error, len(names))
 	var files sync.WaitGroup
 	for i, name := range names {
@@ -100,7 +100,7 @@ func (s *scan) batch(ctx context.Context, d packageDir, names []string, out *tre
 			break
 		}
 		if e.Kind == tree.File {
-			s.objects.Workers.Go(&files, func() { errs[i] = s.file(ctx, d, e) })
+			s.objects.Workers.Go(&files, func() { errs[i] = s.scanFile(ctx, d, e) })
 		}
 	}
 	files.Wait()
@@ -118,8 +118,8 @@ func (s *scan) batch(ctx context.Context, d packageDir, names []string, out *tre
 	return nil
 }
 
-// describeEntry completes an entry, but for the content of a file. One that is skipped gets no kind.
-func (s *scan) describeEntry(ctx context.Context, d packageDir, e *tree.Entry) error {
+// describeEntry fills in a directory entry, except for a file's content. A skipped entry gets no kind.
+func (s *packageScan) describeEntry(ctx context.Context, d packageDir, e *tree.Entry) error {
 	rel := tree.Join(d.rel, e.Name)
 	if err := cmp.Or(ctx.Err(), tree.CheckName(e.Name)); err != nil {
 		return err
@@ -138,7 +138,7 @@ func (s *scan) describeEntry(ctx context.Context, d packageDir, e *tree.Entry) e
 			return err
 		}
 		defer sub.Close()
-		return s.dir(ctx, packageDir{sub, rel, d.depth + 1}, e)
+		return s.scanDir(ctx, packageDir{sub, rel, d.depth + 1}, e)
 	case info.Mode().Type() == fs.ModeSymlink:
 		e.Kind, e.Mode = tree.Symlink, tree.ModeSymlink
 		e.Target, err = d.Readlink(e.Name)
@@ -147,7 +147,7 @@ func (s *scan) describeEntry(ctx context.Context, d packageDir, e *tree.Entry) e
 		return ErrSpecialFile
 	}
 	e.Kind, e.Mode = tree.File, tree.ModeFile
-	if info.Mode()&ownerExecutes != 0 {
+	if info.Mode()&ownerExecuteBit != 0 {
 		e.Mode = tree.ModeExec
 	}
 	s.seen.Files++
@@ -155,7 +155,7 @@ func (s *scan) describeEntry(ctx context.Context, d packageDir, e *tree.Entry) e
 	return tree.PackageLimits.Check(s.seen, rel)
 }
 
-func (s *scan) file(ctx context.Context, d Dir, e *tree.Entry) error {
+func (s *packageScan) scanFile(ctx context.Context, d Dir, e *tree.Entry) error {
 	f, err := d.Open(e.Name)
 	if err != nil {
 		return err

@@ -18,29 +18,29 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-const maxLinks = 40 // on the way to a file, as on Linux
+const maxLinks = 40 // most symlinks followed while resolving one path, as on Linux
 
-var errEscapes = errors.New("the path, or a symbolic link in it, leads outside the archive or image")
+var errPathEscapesArchive = errors.New("the path, or a symbolic link in it, leads outside the archive or image")
 
 // Stage holds an unpacked archive or image: the names in memory, the contents in one temporary file. The file systems of
 // macOS and Windows would merge names that differ in case, or lose modes and symlinks.
 //
 // Its methods are those of Disk. Several goroutines may read it while none writes.
 type Stage struct {
-	top   *node
+	top   *stageNode
 	spool *os.File
 	isSub bool
 }
 
-// node is a file, a directory or a symlink. Hard links share one.
-type node struct {
+// stageNode is a file, a directory or a symlink. Hard links share one.
+type stageNode struct {
 	mode         fs.FileMode
-	offset, size int64 // in the spool
+	offset, size int64 // position of the file's content in the temporary file
 	target       string
-	entries      map[string]*node
+	entries      map[string]*stageNode
 }
 
-func newDir() *node { return &node{mode: fs.ModeDir, entries: map[string]*node{}} }
+func newDirNode() *stageNode { return &stageNode{mode: fs.ModeDir, entries: map[string]*stageNode{}} }
 
 // NewStage returns an empty Stage.
 func NewStage() (*Stage, error) {
@@ -48,8 +48,8 @@ func NewStage() (*Stage, error) {
 	if err != nil {
 		return nil, err
 	}
-	_ = os.Remove(spool.Name()) // so that a killed program leaves nothing; Windows refuses
-	return &Stage{top: newDir(), spool: spool}, nil
+	_ = os.Remove(spool.Name()) // unlink the temporary file now, so that a killed program leaves nothing behind; this fails on Windows
+	return &Stage{top: newDirNode(), spool: spool}, nil
 }
 
 // Close deletes the contents, unless s is a directory of another Stage.
@@ -61,10 +61,10 @@ func (s *Stage) Close() error {
 	return s.spool.Close()
 }
 
-// find returns the node at name. It follows symlinks on the way, and with follow also the last one.
-func (s *Stage) find(name string, follow bool) (*node, error) {
-	fail := func(err error) (*node, error) { return nil, &fs.PathError{Op: "open", Path: name, Err: err} }
-	way, rest := []*node{s.top}, strings.Split(name, "/")
+// findNode returns the node at name. It follows symlinks on the way, and with follow also the last one.
+func (s *Stage) findNode(name string, follow bool) (*stageNode, error) {
+	fail := func(err error) (*stageNode, error) { return nil, &fs.PathError{Op: "open", Path: name, Err: err} }
+	way, rest := []*stageNode{s.top}, strings.Split(name, "/")
 	for links := 0; len(rest) > 0; {
 		dir, part := way[len(way)-1], rest[0]
 		rest = rest[1:]
@@ -74,14 +74,14 @@ func (s *Stage) find(name string, follow bool) (*node, error) {
 		case part == "" || part == ".":
 		case part == "..":
 			if way = way[:len(way)-1]; len(way) == 0 {
-				return fail(errEscapes)
+				return fail(errPathEscapesArchive)
 			}
 		case next == nil:
 			return fail(syscall.ENOENT)
 		case next.mode.Type() != fs.ModeSymlink || len(rest) == 0 && !follow:
 			way = append(way, next)
 		case path.IsAbs(next.target):
-			return fail(errEscapes)
+			return fail(errPathEscapesArchive)
 		case links == maxLinks:
 			return fail(syscall.ELOOP)
 		default:
@@ -92,9 +92,9 @@ func (s *Stage) find(name string, follow bool) (*node, error) {
 	return way[len(way)-1], nil
 }
 
-func (s *Stage) findDir(name string) (*node, error) { return s.find(name+"/.", true) }
+func (s *Stage) findDir(name string) (*stageNode, error) { return s.findNode(name+"/.", true) }
 
-func (s *Stage) create(name string, n *node) error {
+func (s *Stage) addNode(name string, n *stageNode) error {
 	base := path.Base(name)
 	dir, err := s.findDir(path.Dir(name))
 	if err = cmp.Or(err, tree.CheckName(base)); err != nil {
@@ -125,13 +125,13 @@ func (s *Stage) MkdirAll(name string, mode fs.FileMode) error {
 }
 
 // Mkdir creates a directory. A package does not keep its mode.
-func (s *Stage) Mkdir(name string, _ fs.FileMode) error { return s.create(name, newDir()) }
+func (s *Stage) Mkdir(name string, _ fs.FileMode) error { return s.addNode(name, newDirNode()) }
 
 // Add creates a file, and returns its size.
 func (s *Stage) Add(name string, content io.Reader) (int64, error) {
 	end, err := s.spool.Seek(0, io.SeekEnd)
-	n := &node{offset: end}
-	if err = cmp.Or(err, s.create(name, n)); err == nil {
+	n := &stageNode{offset: end}
+	if err = cmp.Or(err, s.addNode(name, n)); err == nil {
 		n.size, err = io.Copy(s.spool, content)
 	}
 	return n.size, err
@@ -142,24 +142,24 @@ func (s *Stage) Symlink(target, name string) error {
 	if !tree.GoodTarget(target) {
 		return fmt.Errorf("the target of a symlink is empty, is too long or contains a zero byte: %w", tree.ErrBadName)
 	}
-	return s.create(name, &node{mode: fs.ModeSymlink, target: strings.Clone(target)})
+	return s.addNode(name, &stageNode{mode: fs.ModeSymlink, target: strings.Clone(target)})
 }
 
 // Link creates a hard link.
 func (s *Stage) Link(old, name string) error {
-	n, err := s.find(old, false)
+	n, err := s.findNode(old, false)
 	if err != nil {
 		return err
 	}
 	if n.mode.IsDir() {
 		return &fs.PathError{Op: "link", Path: old, Err: syscall.EISDIR}
 	}
-	return s.create(name, n)
+	return s.addNode(name, n)
 }
 
 // Chmod sets the permissions.
 func (s *Stage) Chmod(name string, mode fs.FileMode) error {
-	n, err := s.find(name, true)
+	n, err := s.findNode(name, true)
 	if err == nil {
 		n.mode = n.mode.Type() | mode.Perm()
 	}
@@ -186,7 +186,7 @@ func (s *Stage) Names(name string) ([]string, error) {
 
 // Lstat describes an entry.
 func (s *Stage) Lstat(name string) (fs.FileInfo, error) {
-	n, err := s.find(name, false)
+	n, err := s.findNode(name, false)
 	if err != nil {
 		return nil, err
 	}
@@ -195,7 +195,7 @@ func (s *Stage) Lstat(name string) (fs.FileInfo, error) {
 
 // Readlink returns the target of a symlink.
 func (s *Stage) Readlink(name string) (string, error) {
-	n, err := s.find(name, false)
+	n, err := s.findNode(name, false)
 	if err != nil {
 		return "", err
 	}
@@ -204,7 +204,7 @@ func (s *Stage) Readlink(name string) (string, error) {
 
 // Open opens a file.
 func (s *Stage) Open(name string) (fs.File, error) {
-	n, err := s.find(name, true)
+	n, err := s.findNode(name, true)
 	if err != nil {
 		return nil, err
 	}
@@ -229,7 +229,7 @@ func (f stagedFile) Stat() (fs.FileInfo, error) { return f.info, nil }
 func (stagedFile) Close() error                 { return nil }
 
 type nodeInfo struct {
-	*node
+	*stageNode
 	path string
 }
 

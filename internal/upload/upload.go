@@ -13,9 +13,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-const maxIDsPerQuery = 4096 // ids in one call of Remote.Absent
+const maxIDsPerQuery = 4096 // most object ids in one call of Remote.Absent
 
-// Remote is the store: see snapshotstore.Remote.
+// Remote is the store to which a package is uploaded; see snapshotstore.Remote.
 type Remote interface {
 	Absent(ctx context.Context, ids []tree.ID) ([]tree.ID, error)
 	Send(ctx context.Context, frames io.Reader) error
@@ -39,7 +39,7 @@ func Package(ctx context.Context, scan Scanner, remote Remote, progress func(sen
 	if err != nil {
 		return root, err
 	}
-	lacks, err := askAbsent(ctx, remote, ids)
+	lacks, err := findMissingObjects(ctx, remote, ids)
 	if err != nil {
 		return root, err
 	}
@@ -50,14 +50,14 @@ func Package(ctx context.Context, scan Scanner, remote Remote, progress func(sen
 	if len(lacks) == 0 {
 		return root, nil
 	}
-	s := &sender{lacks: lacks, total: len(lacks), progress: progress}
+	s := &missingObjectSender{lacks: lacks, total: len(lacks), progress: progress}
 	if s.encoder, err = NewEncoder(runtime.GOMAXPROCS(0)); err != nil {
 		return root, err
 	}
 	var again tree.ID
 	err = Stream(ctx, func(frames io.Reader) error { return remote.Send(ctx, frames) }, func(ctx context.Context, send Send) (err error) {
 		s.send = send
-		again, err = scan(ctx, s.emit)
+		again, err = scan(ctx, s.sendIfMissing)
 		return err
 	})
 	if err == nil && again != root {
@@ -66,7 +66,7 @@ func Package(ctx context.Context, scan Scanner, remote Remote, progress func(sen
 	return root, err
 }
 
-func askAbsent(ctx context.Context, remote Remote, ids map[tree.ID]struct{}) (map[tree.ID]struct{}, error) {
+func findMissingObjects(ctx context.Context, remote Remote, ids map[tree.ID]struct{}) (map[tree.ID]struct{}, error) {
 	lacks := map[tree.ID]struct{}{}
 	all := slices.SortedFunc(maps.Keys(ids), tree.ID.Compare)
 	for some := range slices.Chunk(all, maxIDsPerQuery) {
@@ -81,8 +81,8 @@ func askAbsent(ctx context.Context, remote Remote, ids map[tree.ID]struct{}) (ma
 	return lacks, nil
 }
 
-// sender sends the objects that the remote lacks, each once.
-type sender struct {
+// missingObjectSender sends the objects that the remote lacks, each once.
+type missingObjectSender struct {
 	encoder  Encoder
 	progress func(sent, total int)
 	send     Send
@@ -92,7 +92,7 @@ type sender struct {
 	total int
 }
 
-func (s *sender) emit(plain []byte) (tree.ID, error) {
+func (s *missingObjectSender) sendIfMissing(plain []byte) (tree.ID, error) {
 	id := tree.PlainName(plain)
 	s.mu.Lock()
 	_, lacks := s.lacks[id]

@@ -16,14 +16,14 @@ import (
 
 const minCompressedBytes = 512
 
-var compressors = sync.Pool{New: func() any {
+var gzipWriterPool = sync.Pool{New: func() any {
 	z, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // the level is valid
 	return z
 }}
 
-// compressAndTag reduces the size of the response to a GET. A document gets an ETag and is compressed. A stream is compressed too, but each flush
-// reaches the client, even of the header alone. Responses with secrets are to POSTs, which stay unchanged.
-func compressAndTag(w http.ResponseWriter, r *http.Request, answer http.HandlerFunc) {
+// serveWithGzipAndETag reduces the size of the response to a GET. A document gets an ETag and is compressed. A stream is compressed too, but each
+// flush reaches the client, even of the header alone. Only POSTs return secrets, and their responses stay unchanged.
+func serveWithGzipAndETag(w http.ResponseWriter, r *http.Request, answer http.HandlerFunc) {
 	if r.Method != http.MethodGet {
 		answer(w, r)
 		return
@@ -35,7 +35,7 @@ func compressAndTag(w http.ResponseWriter, r *http.Request, answer http.HandlerF
 	}
 	if e.compressor != nil {
 		_ = e.compressor.Close() // the client may be gone
-		compressors.Put(e.compressor)
+		gzipWriterPool.Put(e.compressor)
 	}
 }
 
@@ -70,7 +70,7 @@ func (e *compressingWriter) WriteHeader(status int) {
 			e.body = e.document
 			return
 		case "application/x-ndjson", "text/plain":
-			e.compress()
+			e.startCompression()
 		}
 	}
 	e.ResponseWriter.WriteHeader(status)
@@ -97,13 +97,13 @@ func (e *compressingWriter) FlushError() error {
 // Unwrap is for http.ResponseController.
 func (e *compressingWriter) Unwrap() http.ResponseWriter { return e.ResponseWriter }
 
-func (e *compressingWriter) compress() {
+func (e *compressingWriter) startCompression() {
 	if !e.mayCompress {
 		return
 	}
 	e.Header().Set("Content-Encoding", "gzip")
 	e.Header().Del("Content-Length")
-	e.compressor = compressors.Get().(*gzip.Writer)
+	e.compressor = gzipWriterPool.Get().(*gzip.Writer)
 	e.compressor.Reset(e.ResponseWriter)
 	e.body = e.compressor
 }
@@ -122,7 +122,7 @@ func (e *compressingWriter) sendDocument(cached string) {
 		return
 	}
 	if e.body = e.ResponseWriter; e.document.Len() >= minCompressedBytes {
-		e.compress()
+		e.startCompression()
 	}
 	_, _ = e.document.WriteTo(e.body) // the client may be gone
 }

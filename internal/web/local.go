@@ -32,12 +32,12 @@ func ListenLocal(port int) (*Local, error) {
 	return &Local{listener: l, token: rand.Text()}, nil
 }
 
-// URL returns the address of the page. The token is in the fragment, which browsers send nowhere.
+// URL returns the address of the dashboard. The token is in the URL's fragment, which browsers never send to a server.
 func (l *Local) URL() string { return fmt.Sprintf("http://%s/#token=%s", l.listener.Addr(), l.token) }
 
-// Serve answers with the rights of node's user, until ctx ends.
+// Serve serves the dashboard until ctx ends. API requests run with the rights of the user of the connection node.
 func (l *Local) Serve(ctx context.Context, files fs.FS, node http.RoundTripper) error {
-	quiet := log.New(io.Discard, "", 0) // the page reports failures
+	quiet := log.New(io.Discard, "", 0) // no error log is needed, because the dashboard page reports failures
 	proxy := &httputil.ReverseProxy{Transport: retryTransport{node}, ErrorLog: quiet, FlushInterval: -1, Rewrite: func(*httputil.ProxyRequest) {},
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 			status := http.StatusServiceUnavailable
@@ -47,15 +47,15 @@ func (l *Local) Serve(ctx context.Context, files fs.FS, node http.RoundTripper) 
 			writeError(w, status, err)
 		},
 		ModifyResponse: func(resp *http.Response) error {
-			for _, h := range securityHeaders { // an HTTPS listener has set them too
+			for _, h := range securityHeaders { // the node's HTTPS listener may have set these security headers too, so remove its copies
 				resp.Header.Del(h[0])
 			}
 			return nil
 		}}
-	return Serve(ctx, l.listener, Site{Files: files, API: proxy, Serves: hostaddr.IsLoopback, HostHint: "Use 127.0.0.1 or localhost.", Admit: l.admit}, quiet)
+	return Serve(ctx, l.listener, Site{Files: files, API: proxy, Serves: hostaddr.IsLoopback, HostHint: "Use 127.0.0.1 or localhost.", Admit: l.checkToken}, quiet)
 }
 
-func (l *Local) admit(ctx context.Context, token, _ string) (context.Context, error) {
+func (l *Local) checkToken(ctx context.Context, token, _ string) (context.Context, error) {
 	if subtle.ConstantTimeCompare([]byte(token), []byte(l.token)) != 1 {
 		return nil, &api.Error{Code: api.CodeDenied, Message: "refused: the token is missing or wrong", Hint: "Open the whole URL that isonomia ui has printed. Each start of isonomia ui creates a new token."}
 	}

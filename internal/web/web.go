@@ -21,11 +21,11 @@ import (
 
 // Site is the handler of one origin.
 type Site struct {
-	Files fs.FS        // public; nil = there is no dashboard
+	Files fs.FS        // the dashboard's files, served without authentication; nil if there is no dashboard
 	API   http.Handler // gets /v1/... and /metrics, without the token
 	// Serves reports whether a host name or IP address belongs to this site. Ports are not compared, because tunnels change them.
 	Serves   func(host string) bool
-	HostHint string // what to do about a refused host
+	HostHint string // advice for the user when a request's host name is refused
 	// Admit checks a token, which may be "". The request is answered in the returned context, and cut off when that ends.
 	Admit func(ctx context.Context, token, from string) (context.Context, error)
 }
@@ -52,14 +52,14 @@ func (s Site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusForbidden, &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %.80q is not a name of this server", host), Hint: s.HostHint})
 	case isCrossOrigin(r):
 		writeError(w, http.StatusForbidden, &api.Error{Code: api.CodeDenied, Message: "refused: the request comes from a page of another origin"})
-	case isAPI(r.URL.Path):
+	case isAPIPath(r.URL.Path):
 		s.serveAPI(w, r)
 	default:
-		compressAndTag(w, r, s.serveFile)
+		serveWithGzipAndETag(w, r, s.serveFile)
 	}
 }
 
-func isAPI(p string) bool {
+func isAPIPath(p string) bool {
 	return p == path.Clean(p) && (strings.HasPrefix(p, "/v1/") || p == "/metrics")
 }
 
@@ -101,7 +101,7 @@ func (s Site) serveAPI(w http.ResponseWriter, r *http.Request) {
 	r = r.Clone(ctx)
 	r.Header.Del("Authorization")
 	r.Header.Del("Cookie") // cookies belong to other services on this host
-	compressAndTag(w, r, s.API.ServeHTTP)
+	serveWithGzipAndETag(w, r, s.API.ServeHTTP)
 }
 
 func setDeadline(w http.ResponseWriter, at time.Time) {
@@ -147,10 +147,10 @@ func writeError(w http.ResponseWriter, status int, err error) {
 
 const (
 	headerTimeout          = 10 * time.Second // also bounds the TLS handshake
-	unauthenticatedTimeout = time.Minute      // for a request without a valid token, and its answer
+	unauthenticatedTimeout = time.Minute      // time limit for reading and answering a request without a valid token
 	idleTimeout            = 2 * time.Minute  // longer than the usual intervals of Prometheus
 	maxHeaderBytes         = 32 << 10
-	maxStreams             = 100 // of one HTTP/2 connection
+	maxStreams             = 100 // most concurrent streams on one HTTP/2 connection
 )
 
 // Serve answers on l until ctx ends or l fails. It closes l and its connections.

@@ -33,7 +33,7 @@ func (d Disk) Admits(bytes int64) bool { return bytes <= max(d.Left(), Small) }
 // Overdrawn reports whether a background task that has written the given number of bytes must stop, because the reserve is reached.
 func (d Disk) Overdrawn(written int64) bool { return written > Small && d.Left() < 0 }
 
-// CrowdedBy reports whether writing the given number of bytes would leave less free space than Comfort.
+// CrowdedBy reports whether writing the given number of bytes would leave so little free space that old snapshots are evicted; see Comfort.
 func (d Disk) CrowdedBy(bytes int64) bool { return bytes > max(d.Free-Comfort(d.Size), Small) }
 
 // Spares reports whether the disk has room for an automatic, optional snapshot to grow by growth bytes, to a total of size.
@@ -41,7 +41,8 @@ func (d Disk) Spares(size, growth int64) bool {
 	return size <= Small || growth <= d.Free-Comfort(d.Size)
 }
 
-// NeedsBack reports whether an optional snapshot must be deleted: the disk is into its reserve, and size is large enough to matter.
+// NeedsBack reports whether an optional snapshot must be deleted: free space is below the disk's reserve, and the snapshot's size is large enough to
+// matter.
 func (d Disk) NeedsBack(size int64) bool { return d.Left() < 0 && size > max(d.Size/50, Small) }
 
 // Spills reports whether the rest of a database dump or WAL archive should go to a backup remote, given the bytes already stored locally. That starts
@@ -52,7 +53,7 @@ func (d Disk) Spills(stored, passing int64) bool {
 	return stored > Small && tight && large || d.MustSpill(stored)
 }
 
-// MustSpill is a stricter Spills, for the dump of a stopped service, whose downtime would include the upload.
+// MustSpill is like Spills, but moves a dump to the backup remote later. It is for a stopped service, whose downtime would include the upload.
 func (d Disk) MustSpill(stored int64) bool { return stored > Small && d.Left() < Small }
 
 // Place is where a new snapshot is stored: on the node or on a backup remote.

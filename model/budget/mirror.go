@@ -54,7 +54,8 @@ type Growth struct {
 	Wanted int64
 }
 
-// MirrorGrowth decides whether and how much to enlarge a mirror. asked is the free space that the model requests; if it is 0, the target is spare.
+// MirrorGrowth decides whether and how much to enlarge a mirrored disk. asked is the free space that the model requests; if it is 0, the argument
+// spare is the target.
 func MirrorGrowth(used, free, asked, spare int64) Growth {
 	switch {
 	case free < MirrorRoom(used):

@@ -16,7 +16,7 @@ const evalLimitHint = "The model computes too much. Write the result into a loca
 // search for a similar name, and each further expression may be as expensive as the one that exceeded a limit.
 type abortPanic struct{}
 
-// runAbortable runs work, and returns early if r calls abortWork.
+// runAbortable runs work, and returns early if r calls abortEvaluation.
 func (r *Reporter) runAbortable(work func()) {
 	r.guarded = true
 	defer func() {
@@ -28,7 +28,7 @@ func (r *Reporter) runAbortable(work func()) {
 	work()
 }
 
-func (r *Reporter) abortWork() {
+func (r *Reporter) abortEvaluation() {
 	if r.guarded {
 		panic(abortPanic{})
 	}
@@ -45,12 +45,12 @@ func (r *Reporter) evalBudget() *Budget {
 func (r *Reporter) abortIfLimitExceeded(at hcl.Range, limit error) {
 	if limit != nil {
 		r.fail(at, evalLimitHint, "%v", limit)
-		r.abortWork()
+		r.abortEvaluation()
 	}
 }
 
-// chargeSteps counts work on an expression, other than evaluating it, against the budget.
-func (r *Reporter) chargeSteps(at hcl.Range, steps int) {
+// chargeEvalSteps counts work on an expression, other than evaluating it, against the budget.
+func (r *Reporter) chargeEvalSteps(at hcl.Range, steps int) {
 	r.evalBudget().Spend(steps)
 	r.abortIfLimitExceeded(at, r.evalBudget().Err())
 }

@@ -90,7 +90,7 @@ func (r *Reporter) redact(list Diagnostics) {
 func (r *Reporter) add(d Diagnostic) {
 	if r.full() {
 		r.dropped++
-		r.abortWork()
+		r.abortEvaluation()
 		return
 	}
 	if d.Severity == "" {

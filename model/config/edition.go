@@ -46,7 +46,7 @@ func translateFirstEdition(src state.Source) state.Source {
 		case len(text) > MaxSourceBytes: // left unchanged, because the parser rejects an oversized file
 		case strings.HasSuffix(name, ".hcl"):
 			suffix, text = ".hcl", normalizeNumbers(text, findHCLNumbers(text))
-			text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\r\r\n")) // double the CR, because unixLines removes one
+			text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\r\r\n")) // double the CR, because normalizing the line ends later removes one
 		case strings.HasSuffix(name, ".hcl.json"):
 			suffix, text = ".hcl.json", normalizeNumbers(text, findJSONNumbers(text))
 		}

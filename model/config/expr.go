@@ -121,7 +121,7 @@ func checkAndRun(expr hcl.Expression, scope Scope, run func(*hcl.EvalContext, *R
 	references := syntax.Variables(expr)
 	var mentioned late
 	if len(references) > 0 {
-		rep.chargeSteps(expr.Range(), len(scope.Deps)+len(scope.Ports))
+		rep.chargeEvalSteps(expr.Range(), len(scope.Deps)+len(scope.Ports))
 		scope.names().checkAll(references, rep)
 		mentioned = mentions(expr)
 		mentioned.urls = mentioned.urls || scope.Edition == FirstEdition // a Subversion repository had one from the start

@@ -134,7 +134,7 @@ func spread(e hclsyntax.Expression, rep *Reporter) hclsyntax.Expression {
 	}
 	list := &hclsyntax.TupleConsExpr{SrcRange: literal.SrcRange, OpenRange: literal.SrcRange}
 	object := &hclsyntax.ObjectConsExpr{SrcRange: literal.SrcRange, OpenRange: literal.SrcRange}
-	rep.chargeSteps(e.Range(), spreadSteps*v.LengthInt())
+	rep.chargeEvalSteps(e.Range(), spreadSteps*v.LengthInt())
 	for k, x := range written.Elements(literal.Val) {
 		list.Exprs = append(list.Exprs, part(x))
 		object.Items = append(object.Items, hclsyntax.ObjectConsItem{KeyExpr: part(k), ValueExpr: part(x)})
@@ -224,7 +224,7 @@ func (n *named) reference(e *hclsyntax.ScopeTraversalExpr) hclsyntax.Expression 
 		rep.fail(e.SrcRange, "Use fewer locals that refer to other locals.", "the expression becomes too long here once its locals are expanded: more than %d parts", maxNamedNodes)
 		return e
 	}
-	rep.chargeSteps(e.SrcRange, l.nodes)
+	rep.chargeEvalSteps(e.SrcRange, l.nodes)
 	whole := &hclsyntax.ParenthesesExpr{Expression: l.expr, SrcRange: e.SrcRange}
 	if len(e.Traversal) == 2 {
 		return whole
@@ -272,7 +272,7 @@ func (n *named) in(e hclsyntax.Expression) hclsyntax.Expression {
 		return e
 	}
 	size := parts(e)
-	n.read.rep.chargeSteps(e.Range(), size)
+	n.read.rep.chargeEvalSteps(e.Range(), size)
 	if !n.needs(e) {
 		n.nodes += size
 		return e

@@ -17,8 +17,8 @@ func (s *Service) HasClosure() bool {
 	return (types.Runs(s.Type) || s.Type == types.Package || s.Type == types.Dysnomia) && slices.ContainsFunc(s.Packages, Package.InNixStore)
 }
 
-// checkNix marks a program that needs /nix/store mounted, and rejects Nix store paths in services where that mount is impossible.
-func checkNix(p *parser, d *serviceDecl) {
+// checkNixStoreUse marks a program that needs /nix/store mounted, and rejects Nix store paths in services where that mount is impossible.
+func checkNixStoreUse(p *parser, d *serviceDecl) {
 	hasClosure := func(name string) bool { return p.services[name].HasClosure() }
 	own, used := slices.ContainsFunc(d.Packages, Package.InNixStore), slices.ContainsFunc(d.Uses, hasClosure)
 	switch {

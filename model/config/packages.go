@@ -67,7 +67,7 @@ func checkPackages(p *parser) {
 			used = append(used, usedIn(syntax.Variables(e.expr))...)
 		}
 		path := onPath(p.services, d, nil, map[string]bool{})
-		p.rep.chargeSteps(d.Range, spreadSteps*len(path))
+		p.rep.chargeEvalSteps(d.Range, spreadSteps*len(path))
 		if used = append(used, path...); d.Run != nil {
 			names := strings.Fields(d.Run.Launch.Path)
 			for _, s := range path {
@@ -78,7 +78,7 @@ func checkPackages(p *parser) {
 		if d.Uses = checkUsed(p, used, all); d.Build != nil {
 			d.Build.Uses = checkUsed(p, d.builtWith, all)
 		}
-		checkNix(p, d)
+		checkNixStoreUse(p, d)
 		for _, s := range append(used, d.builtWith...) {
 			uses[s.name] = true
 		}

@@ -46,7 +46,7 @@ func (p *parser) resolveSharedNetworks() {
 	for _, s := range p.model.Services {
 		d := p.services[s.Name]
 		if d.networkOf.text != "" {
-			p.joinNetworkOfOwner(d)
+			p.joinContainerNetwork(d)
 		}
 		if d.IsContainer() && d.Run.Launch.Container.HostNetwork {
 			p.checkHostNetwork(d)
@@ -76,7 +76,7 @@ func (p *parser) checkHostNetwork(d *serviceDecl) {
 	}
 }
 
-func (p *parser) joinNetworkOfOwner(d *serviceDecl) {
+func (p *parser) joinContainerNetwork(d *serviceDecl) {
 	owner, at := p.services[d.networkOf.text], d.networkOf.at
 	if owner == nil {
 		if !p.rep.full() {
@@ -90,7 +90,7 @@ func (p *parser) joinNetworkOfOwner(d *serviceDecl) {
 	}
 	owner.Run.Launch.Container.HasNeighbours = true
 	if owner.Network != nil { // copy the owner's networks, or this container's DNS name would expose the owner's ports to other networks
-		d.ensureNetwork().Networks, d.ensureNetwork().Shared = owner.Network.Networks, owner.Network.Shared
+		d.ensureNetworkSettings().Networks, d.ensureNetworkSettings().Shared = owner.Network.Networks, owner.Network.Shared
 	}
 	if slices.Contains(slices.Collect(maps.Values(d.DependsOn)), owner.Name) {
 		return

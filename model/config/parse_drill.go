@@ -9,7 +9,7 @@ import (
 
 const maxVerifyCommandBytes = 16 << 10
 
-func (p *parser) readDrillPolicy(policy *state.StatePolicy, c content) {
+func (p *parser) readRestoreDrillPolicy(policy *state.StatePolicy, c content) {
 	policy.Drill = max(p.read.orNever(c.has("drill"), time.Second, 366*24*time.Hour, 0), 0)
 	if a := c.has("drill"); policy.Drill > 0 && !policy.Managed {
 		p.rep.fail(a.nameAt, "Remove either drill or managed = false.", "a restore drill needs snapshots, but this service's state is not managed")

@@ -36,9 +36,9 @@ func (m *Model) VolumeHolder(volume string) *Service {
 	return nil
 }
 
-// convertToImageServer turns an image service into a PostgreSQL server. It drops the isolation, user, health check and restart policy, which the
+// convertToPostgresServer turns an image service into a PostgreSQL server. It drops the isolation, user, health check and restart policy, which the
 // server's module sets.
-func (p *parser) convertToImageServer(d *serviceDecl, c content) {
+func (p *parser) convertToPostgresServer(d *serviceDecl, c content) {
 	d.Type, d.Health, d.Update, d.Run.User = types.PostgreSQLServer, nil, Update{}, ""
 	l := &d.Run.Launch
 	l.Container = state.Container{MemoryLimit: l.Container.MemoryLimit, CoresLimit: l.Container.CoresLimit, LocalTime: l.Container.LocalTime}
@@ -52,11 +52,11 @@ func (p *parser) convertToImageServer(d *serviceDecl, c content) {
 		p.rep.fail(d.Run.Range, "Mount the path read-only. To bring in existing data from that path, use a volume and deploy --import.",
 			"service %q has replicas, and cannot write to %s, which only one node has", d.Name, path)
 	}
-	p.setImageServerPort(d)
+	p.setPostgresImagePort(d)
 }
 
-func (p *parser) setImageServerPort(d *serviceDecl) {
-	p.ensureServerPort(d)
+func (p *parser) setPostgresImagePort(d *serviceDecl) {
+	p.ensurePostgresPort(d)
 	port := d.Ports[0]
 	port.To = cmp.Or(port.To, postgreSQLPort)
 	if d.Network == nil {
@@ -71,27 +71,27 @@ func (p *parser) setImageServerPort(d *serviceDecl) {
 	d.Network.Publish, d.Network.Internal = nil, false
 }
 
-// mergeVolumesIntoServers removes from the model each shared volume whose data a replicated database server manages itself.
-func (p *parser) mergeVolumesIntoServers() {
+// mergeVolumesIntoDBServers removes from the model each shared volume whose data a replicated database server manages itself.
+func (p *parser) mergeVolumesIntoDBServers() {
 	for _, name := range p.serviceNames() {
 		d := p.services[name]
 		if d == nil || !d.IsImageServer() {
 			continue
 		}
-		switch all := slices.DeleteFunc(slices.Clone(d.binds), func(b bindDecl) bool { return !b.IsVolume() }); {
+		switch all := slices.DeleteFunc(slices.Clone(d.binds), func(b volumeOrMountDecl) bool { return !b.IsVolume() }); {
 		case len(all) > 1:
 			p.rep.fail(all[1].at, "Keep only the volume that holds the database's data. Files of the project can be mounted read-only.",
 				"service %q has replicas, so it can have only one volume, not both %s and %s", name, all[0].At, all[1].At)
 		case len(all) == 1 && all[0].Shared != "":
-			p.mergeVolumeIntoServer(d, all[0])
+			p.mergeVolumeIntoDBServer(d, all[0])
 		}
 	}
 }
 
-func (p *parser) mergeVolumeIntoServer(d *serviceDecl, b bindDecl) {
+func (p *parser) mergeVolumeIntoDBServer(d *serviceDecl, b volumeOrMountDecl) {
 	v := p.services[b.Shared]
 	if v == nil || v.Type != types.Volume {
-		p.useVolume(d, &b) // useVolume reports the missing volume
+		p.attachSharedVolume(d, &b) // attachSharedVolume reports the missing volume
 		return
 	}
 	if len(v.Packages) > 0 || !v.State.Managed {

@@ -60,7 +60,7 @@ func (p *parser) readIngress(b block, hosts map[string]hcl.Range) state.Ingress 
 	names := r.readIngressHosts(b, c.has("hosts"), hosts)
 	dns := r.extractIngressDNS(&c, names)
 	in := state.Ingress{Hosts: names, Paths: p.readIngressPaths(b, c), TLS: r.readIngressTLS(c), Maintenance: r.readMaintenancePage(c),
-		DNS: dns, Hairpin: r.readHairpinMode(c.has("hairpin")), Floating: r.readFloatingAddresses(c.has("floating_addresses")),
+		DNS: dns, Hairpin: r.readHairpinMode(c.has("hairpin")), Floating: r.readFloatingIPs(c.has("floating_addresses")),
 		TrustedProxies: r.readIPNetworks(c.has("trusted_proxies")), ProxyProtocol: r.boolOf(c.has("proxy_protocol"), false)}
 	for _, name := range r.stringsOf(c.has("nodes"), nil) {
 		if checkName(p.rep, "node", name) {

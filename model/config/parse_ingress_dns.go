@@ -17,7 +17,7 @@ const (
 	maxDNSTTL            = time.Hour // limited because "isonomia leave" waits for the TTL to pass
 	minCloudflareTTL     = 30 * time.Second
 	nameServerPort       = "53"
-	maxFloatingAddresses = 4 // per ingress
+	maxFloatingAddresses = 4 // limit per ingress
 )
 
 var dnsProviderAttributes = map[state.DNSProviderKind]struct{ required, optional []string }{
@@ -46,7 +46,7 @@ func (r *reader) extractIngressDNS(c *content, hosts []string) (dns *state.Ingre
 		}
 	}
 	c.blocks = slices.DeleteFunc(c.blocks, isDNS)
-	if dns != nil && !dns.Records && !dns.Challenge { // both features are switched off, typically by a variable
+	if dns != nil && !dns.Records && !dns.Challenge { // neither DNS records nor DNS challenges are enabled, typically because of a variable
 		return nil
 	}
 	return dns
@@ -65,14 +65,14 @@ func (r *reader) readDNSBlock(b block) *state.IngressDNS {
 		least = minCloudflareTTL
 	}
 	dns.TTL = r.durationOf(c.has("ttl"), least, maxDNSTTL, defaultDNSTTL).Truncate(time.Second)
-	if kind != "" && r.checkProviderAttributes(b, c, kind) {
+	if kind != "" && r.checkDNSProviderAttributes(b, c, kind) {
 		dns.Provider = r.readDNSProvider(c, kind)
 	}
 	return dns
 }
 
-// checkProviderAttributes reports missing attributes of the DNS provider, and attributes of other providers. It returns true if all is well.
-func (r *reader) checkProviderAttributes(b block, c content, kind state.DNSProviderKind) bool {
+// checkDNSProviderAttributes reports missing attributes of the DNS provider, and attributes of other providers. It returns true if all is well.
+func (r *reader) checkDNSProviderAttributes(b block, c content, kind state.DNSProviderKind) bool {
 	before := r.rep.count()
 	for _, other := range dnsProviderKinds {
 		of := dnsProviderAttributes[state.DNSProviderKind(other)]
@@ -141,7 +141,7 @@ func (r *reader) readNameServer(a *attribute) string {
 	return ""
 }
 
-func (r *reader) readFloatingAddresses(a *attribute) (addresses []string) {
+func (r *reader) readFloatingIPs(a *attribute) (addresses []string) {
 	for _, x := range r.stringsOf(a, nil) {
 		ip, err := netip.ParseAddr(x.text)
 		if err != nil || !ip.IsGlobalUnicast() || ip.Zone() != "" {

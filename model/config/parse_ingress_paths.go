@@ -24,7 +24,7 @@ const (
 	maxBackendWeight       = 1_000_000
 	maxRequestsUpperBound  = 100_000
 	permanentRedirect      = 308
-	protocolGRPC           = "grpc" // another name for h2c
+	protocolGRPC           = "grpc" // an alias for h2c (HTTP/2 without TLS)
 	missingDestinationHint = `Add service = "NAME", weights, files, upstream or redirect.`
 )
 
@@ -36,7 +36,7 @@ func (p *parser) readIngressPaths(b block, c content) (paths []state.IngressPath
 		return nil
 	}
 	root, seen := p.readIngressPath(c, state.IngressPath{Prefix: "/", Protocol: state.UpstreamHTTP}), map[string]hcl.Range{}
-	if hasDestination(c) {
+	if hasRequestDestination(c) {
 		paths, seen[`path "/"`] = append(paths, root), b.at
 	} else if len(c.blocks) == 0 {
 		p.rep.fail(b.at, missingDestinationHint, "%s leads nowhere", c.what)
@@ -50,7 +50,7 @@ func (p *parser) readIngressPaths(b block, c content) (paths []state.IngressPath
 		}
 		inherited.Prefix, inherited.Exact = inner.prefix, inner.exact
 		switch {
-		case hasDestination(own):
+		case hasRequestDestination(own):
 		case len(inherited.Backends) == 0 && inherited.Upstream == "":
 			p.rep.fail(inner.at, missingDestinationHint, "%s leads nowhere", own.what)
 		case inherited.StripPrefix:
@@ -95,7 +95,7 @@ func compareExactPathsLast(a, b bool) int {
 	return rank[a] - rank[b]
 }
 
-func hasDestination(c content) bool {
+func hasRequestDestination(c content) bool {
 	return cmp.Or(c.has("service"), c.has("weights"), c.has("redirect"), c.has("files"), c.has("upstream")) != nil
 }
 
@@ -115,7 +115,7 @@ func (p *parser) readIngressPath(c content, out state.IngressPath) state.Ingress
 	p.readPathDestination(c, &out)
 	r.readUpstreamProtocol(c, &out)
 	out.Auth = p.readForwardAuth(c, out.Auth)
-	out.Affinity = r.readAffinity(c.has("affinity"), out.Affinity)
+	out.Affinity = r.readSessionAffinity(c.has("affinity"), out.Affinity)
 	out.Compress = r.boolOf(c.has("compress"), out.Compress)
 	out.BufferRequests = r.readRequestBufferSize(c.has("buffer_requests"), out.BufferRequests)
 	out.BufferUploads = r.boolOf(c.has("buffer_uploads"), out.BufferUploads)
@@ -124,7 +124,7 @@ func (p *parser) readIngressPath(c content, out state.IngressPath) state.Ingress
 	out.StripPrefix = r.boolOf(c.has("strip_prefix"), false)
 	out.IdleTimeout = r.durationOf(c.has("idle_timeout"), time.Second, 24*time.Hour, out.IdleTimeout)
 	out.MaxBody = r.readBodySize(c.has("max_body"), "unlimited", out.MaxBody)
-	out.Headers = r.readHeaders(c.has("headers"), out.Headers)
+	out.Headers = r.readHTTPHeaders(c.has("headers"), out.Headers)
 	if a := c.has("allow"); a != nil {
 		out.Allow = r.readIPNetworks(a)
 		r.rejectEmptyList(a, out.Allow, `List at least one address or network, or write ["all"].`)
@@ -137,7 +137,7 @@ func (p *parser) readIngressPath(c content, out state.IngressPath) state.Ingress
 
 func (p *parser) readPathDestination(c content, out *state.IngressPath) {
 	r := p.read
-	if hasDestination(c) {
+	if hasRequestDestination(c) {
 		if out.Upstream != "" { // the inherited protocol came from the upstream URL that is being replaced
 			out.Protocol = state.UpstreamHTTP
 		}
@@ -245,7 +245,8 @@ func (r *reader) readRedirectStatus(a *attribute) int {
 	return status
 }
 
-// readBodySize reads a size in bytes. It returns 0 if the value is the keyword none, and otherwise if the attribute is absent.
+// readBodySize reads a size in bytes. It returns 0 if the value equals the keyword given as none, and the argument otherwise if the attribute is
+// absent.
 func (r *reader) readBodySize(a *attribute, none string, otherwise int64) int64 {
 	text, ok := r.stringOf(a, "10MiB")
 	if !ok {
@@ -261,7 +262,7 @@ func (r *reader) readBodySize(a *attribute, none string, otherwise int64) int64 
 	return n / quantity.Milli
 }
 
-func (r *reader) readHeaders(a *attribute, inherited map[string]string) map[string]string {
+func (r *reader) readHTTPHeaders(a *attribute, inherited map[string]string) map[string]string {
 	if a == nil {
 		return inherited
 	}

@@ -64,7 +64,7 @@ func (r *reader) readUpstreamProtocol(c content, out *state.IngressPath) {
 	switch {
 	case out.Upstream != "" && hasTLS != hadTLS:
 		r.rep.fail(c.has("protocol").nameAt, "Remove protocol.", "the protocol attribute contradicts the URL in upstream")
-	case given != nil && !(hasTLS && hasDestination(c)): // require it next to the backend, or a nested path with its own backend would silently lose the setting
+	case given != nil && !(hasTLS && hasRequestDestination(c)): // require this attribute beside the backend, or a nested path with its own backend would silently lose the setting
 		r.rep.fail(given.nameAt, `Put this attribute beside an upstream with https://, or beside a service with protocol = "https".`, "%s needs a server with HTTPS", given.name)
 	case !hasTLS:
 		out.UpstreamTLS = nil
@@ -84,7 +84,7 @@ func (r *reader) readUpstreamTLS(c content, outside bool) *state.UpstreamTLS {
 }
 
 func (p *parser) readForwardAuth(c content, auth *state.ForwardAuth) *state.ForwardAuth {
-	if text, ok := p.read.stringOf(c.has("forward_auth"), "auth/verify"); text == optionOff {
+	if text, ok := p.read.stringOf(c.has("forward_auth"), "auth/verify"); text == optionOffKeyword {
 		auth = nil
 	} else if ok {
 		own := p.parseAuthServer(located{text, c.has("forward_auth").expr.Range()})

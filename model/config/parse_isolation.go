@@ -44,8 +44,8 @@ func (r *reader) readIsolation(d *serviceDecl, a *attribute) {
 	}
 }
 
-// finishContainer applies and checks the container isolation of an image service, after all its blocks have been read.
-func (r *reader) finishContainer(d *serviceDecl) {
+// applyContainerIsolation applies and checks the container isolation of an image service, after all its blocks have been read.
+func (r *reader) applyContainerIsolation(d *serviceDecl) {
 	d.Run.Launch.Container.Enabled = d.isContainer
 	for _, port := range d.Ports {
 		if d.isContainer && port.Handed {
@@ -86,8 +86,8 @@ func (r *reader) readContainerSettings(d *serviceDecl, c content) {
 	}
 }
 
-// unlessContainer returns a, or nil for a container. It filters attributes that request something from the node only for a plain process.
-func (d *serviceDecl) unlessContainer(a *attribute) *attribute {
+// attributeUnlessContainer returns a, or nil for a container. It is for attributes that request something from the node only for a plain process.
+func (d *serviceDecl) attributeUnlessContainer(a *attribute) *attribute {
 	if d.isContainer {
 		return nil
 	}

@@ -64,9 +64,9 @@ func (p *parser) readMirrorFreeSpace(a *attribute) int64 {
 	return bytes
 }
 
-// addMirror adds the mirrored disk, and puts on it the data that requests mirroring. Other data that the same programs use goes there too, or those
+// addMirroredDisk adds the mirrored disk, and puts on it the data that requests mirroring. Other data that the same programs use goes there too, or those
 // programs could not fail over.
-func (p *parser) addMirror() {
+func (p *parser) addMirroredDisk() {
 	var members []*serviceDecl
 	for _, name := range p.serviceNames() {
 		d := p.services[name]
@@ -91,7 +91,7 @@ func (p *parser) addMirror() {
 	for _, d := range p.withServicesSharingFiles(members) {
 		d.Mirrored = true
 		if d.OnMirror() || d.Type == types.Volume || d.State != nil && d.State.Managed {
-			p.putOnMirror(d, disk)
+			p.putDataOnMirroredDisk(d, disk)
 		}
 	}
 	p.services[disk.Name] = disk
@@ -108,7 +108,7 @@ func newMirrorService(at hcl.Range) *serviceDecl {
 func (p *parser) withServicesSharingFiles(members []*serviceDecl) []*serviceDecl {
 	joined := map[string][]string{}
 	for _, name := range p.serviceNames() {
-		for _, used := range p.fileDependencies(p.services[name]) {
+		for _, used := range p.servicesProvidingFiles(p.services[name]) {
 			joined[name] = append(joined[name], used)
 			joined[used] = append(joined[used], name)
 		}
@@ -123,8 +123,8 @@ func (p *parser) withServicesSharingFiles(members []*serviceDecl) []*serviceDecl
 	return members
 }
 
-// fileDependencies names the services whose volume, hosting server or node-local output d uses.
-func (p *parser) fileDependencies(d *serviceDecl) []string {
+// servicesProvidingFiles names the services whose volume, hosting server or node-local output d uses.
+func (p *parser) servicesProvidingFiles(d *serviceDecl) []string {
 	names := []string{d.Container}
 	for _, b := range d.binds {
 		names = append(names, b.Shared)
@@ -145,7 +145,7 @@ func (p *parser) fileDependencies(d *serviceDecl) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return p.services[name] == nil })
 }
 
-func (p *parser) putOnMirror(d, disk *serviceDecl) {
+func (p *parser) putDataOnMirroredDisk(d, disk *serviceDecl) {
 	switch {
 	case d.badType:
 		return

@@ -17,7 +17,7 @@ const (
 )
 
 const (
-	maxNetworkNames  = 64  // in one list of aliases or of allowed systems
+	maxNetworkNames  = 64  // most entries in one list of aliases or of allowed systems
 	maxDNSNameLength = 253 // RFC 1035
 )
 
@@ -60,7 +60,7 @@ func (p *parser) readPortExposure(d *serviceDecl, port *Port, c content) {
 			p.rep.fail(port.Range, "Remove expose and allow.", "port %q is a Unix socket, which can be reached only on its own node", port.Name)
 		}
 	case port.Expose == ExposeCluster:
-		n := d.ensureNetwork()
+		n := d.ensureNetworkSettings()
 		at, _ := slices.BinarySearch(n.Closed, port.Name)
 		n.Closed = slices.Insert(n.Closed, at, port.Name)
 		if len(systems) > 0 {
@@ -74,7 +74,7 @@ func (p *parser) readPortExposure(d *serviceDecl, port *Port, c content) {
 	}
 }
 
-func (d *serviceDecl) ensureNetwork() *state.Network {
+func (d *serviceDecl) ensureNetworkSettings() *state.Network {
 	if d.Network == nil {
 		d.Network = &state.Network{}
 	}
@@ -116,7 +116,7 @@ func (p *parser) assignAliasesAndNetworks() {
 				continue
 			}
 			owners[alias.text] = d.Name
-			n := d.ensureNetwork()
+			n := d.ensureNetworkSettings()
 			n.Aliases = append(n.Aliases, alias.text)
 			slices.Sort(n.Aliases)
 		}
@@ -129,7 +129,7 @@ func (p *parser) joinNetworks(d *serviceDecl) {
 			p.rep.fail(name.at, `Add isolation = "container" to the service.`, "the attribute networks is only for containers")
 			return
 		}
-		p.addNetwork(&d.ensureNetwork().Networks, name)
+		p.addNetwork(&d.ensureNetworkSettings().Networks, name)
 	}
 }
 
@@ -153,10 +153,10 @@ func (p *parser) requireContainer(d *serviceDecl, a *attribute) *attribute {
 // readExternalAccess reads shared_networks and internal, which control what a container can reach outside its system.
 func (p *parser) readExternalAccess(d *serviceDecl, c content) {
 	for _, name := range p.readNetworkNames(p.requireContainer(d, c.has("shared_networks"))) {
-		p.addNetwork(&d.ensureNetwork().Shared, name)
+		p.addNetwork(&d.ensureNetworkSettings().Shared, name)
 	}
 	if p.read.boolOf(p.requireContainer(d, c.has("internal")), false) {
-		d.ensureNetwork().Internal = true
+		d.ensureNetworkSettings().Internal = true
 	}
 }
 
@@ -180,7 +180,7 @@ func (p *parser) readPortPublication(d *serviceDecl, port *Port, a *attribute) {
 	case port.Assign == state.PortShared:
 		p.rep.fail(a.nameAt, "Remove publish, or set assign to a port number.", "port %q is shared, so all nodes accept connections for it, and it cannot have publish", port.Name)
 	}
-	n := d.ensureNetwork()
+	n := d.ensureNetworkSettings()
 	if slices.Sort(items); n.Publish == nil {
 		n.Publish = map[string]state.Publication{}
 	}

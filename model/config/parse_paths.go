@@ -13,7 +13,7 @@ const (
 	OwnersOfService = "service"
 )
 
-// trackNodePathsAttribute returns a, and records it if it is the model's first attribute that needs state.NodePathsVersion.
+// trackNodePathsAttribute returns a, and records it if it is the model's first host path attribute, which needs all nodes at state.NodePathsVersion.
 func (p *parser) trackNodePathsAttribute(a *attribute) *attribute {
 	if a != nil && p.model.NodePathsAttribute.Name == "" {
 		p.model.NodePathsAttribute = Named{a.name, a.nameAt}
@@ -40,8 +40,8 @@ func (p *parser) readHostPathSettings(d *serviceDecl, c content) {
 	}
 }
 
-// readCreatePaths reads the attribute create_paths. The mounts must have been read first.
-func (p *parser) readCreatePaths(d *serviceDecl, c content) {
+// readCreatePathsAttribute reads the attribute create_paths. The mounts must have been read first.
+func (p *parser) readCreatePathsAttribute(d *serviceDecl, c content) {
 	mounts := rights.Mounts(d.Run.Launch)
 	for _, dir := range p.read.stringsOf(p.trackSidecarAttribute(c.has("create_paths")), nil) {
 		name := path.Clean(dir.text)

@@ -25,10 +25,10 @@ func (s *Service) Replicates() bool { return types.Of(s.Type).Replicates }
 // readPostgreSQLServer reads the attributes of a PostgreSQL server, gives it its default port, and lets it host databases.
 func (p *parser) readPostgreSQLServer(d *serviceDecl, c content) {
 	if d.Type == types.Process && c.has("replicas") != nil && d.Run != nil && d.Run.Launch.Database == state.EnginePostgreSQL {
-		p.convertToImageServer(d, c)
+		p.convertToPostgresServer(d, c)
 	}
 	if d.Type != types.PostgreSQLServer {
-		refuseServerAttributes(p.rep, d, c)
+		rejectPostgresOnlyAttributes(p.rep, d, c)
 		return
 	}
 	d.Version = p.read.intOf(c.has("version"), types.OldestPostgreSQL, maxMajorVersion, 0)
@@ -54,10 +54,10 @@ func (p *parser) readPostgreSQLServer(d *serviceDecl, c content) {
 		d.provided = []provided{{typ: located{types.PostgreSQL, d.Range}}}
 	}
 	requireManagedAndExclusive(p.rep, d)
-	p.ensureServerPort(d)
+	p.ensurePostgresPort(d)
 }
 
-func refuseServerAttributes(rep *Reporter, d *serviceDecl, c content) {
+func rejectPostgresOnlyAttributes(rep *Reporter, d *serviceDecl, c content) {
 	for _, name := range postgreSQLOnlyAttributes {
 		a := c.has(name)
 		if a == nil || d.badType {
@@ -88,10 +88,10 @@ func requireManagedAndExclusive(rep *Reporter, d *serviceDecl) {
 	}
 }
 
-func (p *parser) ensureServerPort(d *serviceDecl) {
+func (p *parser) ensurePostgresPort(d *serviceDecl) {
 	if len(d.Ports) == 0 {
 		d.Ports = []*Port{{Name: defaultServerPortName, Assign: state.PortPrivate, Expose: ExposeCluster, Range: d.Range}}
-		d.ensureNetwork().Closed = []string{defaultServerPortName}
+		d.ensureNetworkSettings().Closed = []string{defaultServerPortName}
 	}
 	if port := d.Ports[0]; port.Protocol == ProtocolUDP {
 		p.rep.fail(port.Range, "Remove protocol.", "PostgreSQL does not listen on UDP")
@@ -154,8 +154,8 @@ func attachDatabaseToServer(rep *Reporter, d, server *serviceDecl) {
 	}
 }
 
-// checkTakeOver rejects take_over if no other node would have a copy to fail over to. The planner checks the databases inside a server.
-func checkTakeOver(rep *Reporter, d *serviceDecl) {
+// checkFailoverHasCopy rejects take_over if no other node would have a copy to fail over to. The planner checks the databases inside a server.
+func checkFailoverHasCopy(rep *Reporter, d *serviceDecl) {
 	if d.State == nil || d.State.TakeOver <= 0 || d.State.Copies > 1 || d.State.Replicas > 0 || d.Carried || d.OnMirror() {
 		return
 	}

@@ -38,7 +38,7 @@ type serviceDecl struct {
 	apart       []located // services that it names in anti_affinity
 	container   located   // the service that it names as the provider of its container
 	provided    []provided
-	binds       []bindDecl
+	binds       []volumeOrMountDecl
 	uses        []step // packages that its attribute uses names
 	ids         []located
 	aliases     []located
@@ -94,7 +94,7 @@ func (p *parser) service(b block) {
 	d.aliases, d.networks = p.readNetworkNames(c.has("aliases")), p.readNetworkNames(c.has("networks"))
 	p.readExternalAccess(d, c)
 	p.links(d, c)
-	p.readStartIfUnready(d, c.has("start_if_unready"))
+	p.readStartIfUnreadyAttribute(d, c.has("start_if_unready"))
 	for _, s := range p.read.stringsOf(c.has("before"), nil) {
 		d.before, d.Before = append(d.before, s), append(d.Before, s.text)
 	}
@@ -110,7 +110,7 @@ func (p *parser) service(b block) {
 	p.asImage(d)
 	p.read.readDatabaseEngine(d, c.has("database"))
 	p.read.scheduled(d, c)
-	p.read.completeSupervision(d)
+	p.read.finishHealthAndRestartPolicy(d)
 	p.settings(d, c.has("settings"))
 	defaultState(d)
 	p.readPostgreSQLServer(d, c)
@@ -447,7 +447,7 @@ func (p *parser) asImage(d *serviceDecl) {
 		d.Run = &Run{Range: d.Range, Grace: types.Grace, StartWait: startDeadline(d.Type)}
 	}
 	d.Run.Launch.Image = true
-	p.read.finishContainer(d)
+	p.read.applyContainerIsolation(d)
 }
 
 // startDeadline returns how long a start may take unless the model says so.
@@ -502,7 +502,7 @@ func (p *parser) run(d *serviceDecl, b block, built bool) {
 	p.read.checkFiles(c.has("files"))
 	p.secrets(d, c.has("secrets"))
 	d.Run.Dir = p.later(d, c.has("dir"), wantString)
-	if user, ok := p.read.stringOf(d.unlessContainer(c.has("user")), "nobody"); ok {
+	if user, ok := p.read.stringOf(d.attributeUnlessContainer(c.has("user")), "nobody"); ok {
 		d.Run.User = user
 		if user == "" || len(user) > 256 || strings.ContainsAny(user, ":/ \t\n") {
 			p.rep.fail(c.has("user").expr.Range(), "Give the name of an account on the nodes, or leave user out.", "%q cannot be a user", user)
@@ -517,9 +517,9 @@ func (p *parser) run(d *serviceDecl, b block, built bool) {
 	p.read.rights(d, c)
 	p.read.readContainerSettings(d, c)
 	p.readHostPathSettings(d, c)
-	p.readCreatePaths(d, c)
+	p.readCreatePathsAttribute(d, c)
 	p.readContainerAccess(d, c)
-	p.read.readSupervision(d, c)
+	p.read.readRestartAndNotifyAccess(d, c)
 	d.Run.Launch.Tasks = p.read.intOf(c.has("tasks"), 1, 1<<22, 0)
 	d.Run.Launch.Tmp = p.read.oneOf(c.has("tmp"), []string{state.TmpPrivate, state.TmpShared}, "", "tmp cannot be %q")
 	if name, ok := p.read.stringOf(c.has("stop_signal"), "SIGQUIT"); ok {
@@ -533,7 +533,7 @@ func (p *parser) run(d *serviceDecl, b block, built bool) {
 // rights reads the capabilities and mounts that a program asks for.
 func (r *reader) rights(d *serviceDecl, c content) {
 	var capabilities, mounts []string
-	for _, x := range r.stringsOf(d.unlessContainer(c.has("capabilities")), nil) {
+	for _, x := range r.stringsOf(d.attributeUnlessContainer(c.has("capabilities")), nil) {
 		name, ok := rights.Capability(x.text)
 		if !ok {
 			r.rep.fail(x.at, suggest.WayOut(name, rights.Capabilities, ""), "there is no capability %q", x.text)
@@ -680,7 +680,7 @@ func (p *parser) state(d *serviceDecl, b block) {
 	wantsOneCopy := d.hasCopies && d.State.Copies == 1
 	d.State.SecondCopy = p.read.boolOf(c.has("second_copy"), false) && !wantsOneCopy
 	d.State.Freeze = p.read.boolOf(c.has("freeze"), d.State.SecondCopy && d.State.Every == 0)
-	p.readDrillPolicy(d.State, c)
+	p.readRestoreDrillPolicy(d.State, c)
 	p.readMirrorSettings(d, c)
 	d.stateAt = b.at
 }

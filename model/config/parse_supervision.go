@@ -14,9 +14,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-const maxRetries = 1000
+const maxHealthOrRestartRetries = 1000
 
-func (r *reader) readSupervision(d *serviceDecl, c content) {
+func (r *reader) readRestartAndNotifyAccess(d *serviceDecl, c content) {
 	to := &d.Run.Launch.Supervision
 	if a := c.has("notify_access"); a != nil {
 		all := []string{string(state.NotifyAuto), string(state.NotifyNone), string(state.NotifyMain), string(state.NotifyAll)}
@@ -32,22 +32,22 @@ func (r *reader) readSupervision(d *serviceDecl, c content) {
 		return
 	}
 	d.restartAt = c.has("restart").expr.Range()
-	if to.Restart, to.MaxRestarts, ok = parseRestart(text); !ok {
+	if to.Restart, to.MaxRestarts, ok = parseRestartPolicy(text); !ok {
 		r.rep.fail(d.restartAt, `Write "no", "always", "on-failure", or "on-failure:3" with a limit from 1 to 1000.`, "restart cannot be %.40q", text)
 	}
 }
 
-func parseRestart(text string) (policy state.RestartPolicy, limit int, ok bool) {
+func parseRestartPolicy(text string) (policy state.RestartPolicy, limit int, ok bool) {
 	if number, has := strings.CutPrefix(text, string(state.RestartOnFailure)+":"); has {
 		limit, err := strconv.Atoi(number)
-		return state.RestartOnFailure, limit, err == nil && limit >= 1 && limit <= maxRetries
+		return state.RestartOnFailure, limit, err == nil && limit >= 1 && limit <= maxHealthOrRestartRetries
 	}
 	policy = state.RestartPolicy(text)
 	return policy, 0, policy == state.RestartNo || policy == state.RestartOnFailure || policy == state.RestartAlways
 }
 
-// completeSupervision applies a disabled health check and validates the restart policy, after all blocks of a service have been read.
-func (r *reader) completeSupervision(d *serviceDecl) {
+// finishHealthAndRestartPolicy applies a disabled health check and validates the restart policy, after all blocks of a service have been read.
+func (r *reader) finishHealthAndRestartPolicy(d *serviceDecl) {
 	d.Update.NoCompare = d.Update.NoCompare || d.healthDisabled
 	if d.Run == nil {
 		return
@@ -61,7 +61,7 @@ func (r *reader) completeSupervision(d *serviceDecl) {
 // readHealthPolicy reads the Docker-compatible attributes of a health block. It reports whether the block must define a probe of its own.
 func (r *reader) readHealthPolicy(d *serviceDecl, c content) (needsCheck bool) {
 	h := d.Health
-	h.Retries = r.intOf(c.has("retries"), 1, maxRetries, 0)
+	h.Retries = r.intOf(c.has("retries"), 1, maxHealthOrRestartRetries, 0)
 	h.StartPeriod = r.durationOf(c.has("start_period"), 0, 24*time.Hour, 0)
 	if d.healthDisabled = r.boolOf(c.has("disabled"), false); d.healthDisabled {
 		d.Health = nil
@@ -86,7 +86,7 @@ func (r *reader) readHealthRequest(c content) *HealthRequest {
 		r.rep.fail(a.nameAt, `Add http = "/healthz", or remove this attribute.`, "%s in a health block needs the attribute http", a.name)
 		return nil
 	}
-	all := r.readHeaders(headers, nil)
+	all := r.readHTTPHeaders(headers, nil)
 	text, given := r.stringOf(host, "shop.example.org")
 	if inHeaders, has := all["Host"]; has { // accept a Host header too, as Kubernetes and curl do
 		if given {
@@ -107,8 +107,8 @@ func (r *reader) readHealthRequest(c content) *HealthRequest {
 	return nil
 }
 
-// readStartIfUnready reads start_if_unready: the dependencies that a service waits for only briefly before it starts anyway.
-func (p *parser) readStartIfUnready(d *serviceDecl, a *attribute) {
+// readStartIfUnreadyAttribute reads start_if_unready: the dependencies that a service waits for only briefly before it starts anyway.
+func (p *parser) readStartIfUnreadyAttribute(d *serviceDecl, a *attribute) {
 	dependencies := slices.Collect(maps.Values(d.DependsOn))
 	for _, name := range p.read.stringsOf(p.trackSidecarAttribute(a), nil) {
 		if !slices.Contains(dependencies, name.text) {

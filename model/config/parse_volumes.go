@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	maxVolumesAndMounts = 100 // volume and mount blocks per service
+	maxVolumesAndMounts = 100 // most volume and mount blocks per service
 	maxMountPathLength  = 240 // so that the path, prefixed with mountedFilesDir, still passes ValidFile
 	mountedFilesDir     = ".mounts"
 	mountSourceHint     = `Write source = "${package.NAME}/PATH". For a path of the node, use mounts in the run block.`
@@ -32,7 +32,7 @@ var volumeNamePattern = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.%-]*$`)
 
 const maxVolumeNameLength = 200
 
-type bindDecl struct {
+type volumeOrMountDecl struct {
 	state.Bind
 	at      hcl.Range
 	content hclsyntax.Expression
@@ -65,13 +65,13 @@ func (p *parser) readVolumeBlock(d *serviceDecl, b block) {
 	if c.has("path") == nil {
 		p.rep.fail(b.at, `Add path = "/data", with the directory in which the program keeps its data.`, "volume %q has no path", b.name.text)
 	} else if at, ok := p.read.stringOf(c.has("path"), "/data"); ok {
-		p.addBind(d, bindDecl{Bind: v, at: b.at}, located{at, c.has("path").expr.Range()})
+		p.addVolumeOrMount(d, volumeOrMountDecl{Bind: v, at: b.at}, located{at, c.has("path").expr.Range()})
 	}
 }
 
 func (p *parser) readMountBlock(d *serviceDecl, b block) {
 	c := p.read.content(b.body, shape("mount", fmt.Sprintf("mount %q", b.name.text)))
-	m := bindDecl{Bind: state.Bind{ReadOnly: true}, at: b.at}
+	m := volumeOrMountDecl{Bind: state.Bind{ReadOnly: true}, at: b.at}
 	switch source, text := c.has("source"), c.has("content"); {
 	case (source == nil) == (text == nil):
 		p.rep.fail(b.at, `Write either source = "${package.NAME}/PATH" or content = "TEXT".`, "mount %q needs either source or content", b.name.text)
@@ -90,7 +90,7 @@ func (p *parser) readMountBlock(d *serviceDecl, b block) {
 		}
 	}
 	m.Writable = p.read.boolOf(p.trackSidecarAttribute(c.has("writable")), false)
-	p.addBind(d, m, b.name)
+	p.addVolumeOrMount(d, m, b.name)
 }
 
 // readMountSource reads a source of the form "${package.NAME}/PATH".
@@ -107,7 +107,7 @@ func (p *parser) readMountSource(d *serviceDecl, a *attribute) (pkg, subpath str
 	text, _ := item{value: v, at: a.expr.Range()}.text(p.rep)
 	for _, used := range usedIn(references) {
 		if rest, ok := strings.CutPrefix(text+"/", state.PackagePlaceholder(used.name)+"/"); ok {
-			p.later(d, a, wantString) // this also adds the package to the service's Uses
+			p.later(d, a, wantString) // this lookup also records that the service uses the package
 			return used.name, p.cleanSubpath(located{rest, a.expr.Range()})
 		}
 	}
@@ -126,7 +126,7 @@ func (p *parser) cleanSubpath(given located) string {
 	return clean
 }
 
-func (p *parser) addBind(d *serviceDecl, b bindDecl, at located) {
+func (p *parser) addVolumeOrMount(d *serviceDecl, b volumeOrMountDecl, at located) {
 	b.At = path.Clean(at.text)
 	switch {
 	case !d.HasImage():
@@ -140,8 +140,8 @@ func (p *parser) addBind(d *serviceDecl, b bindDecl, at located) {
 	}
 }
 
-// attachBinds validates each service's volumes and mounts, and adds them to its run block. All services must have been read first.
-func (p *parser) attachBinds() {
+// attachVolumesAndMounts validates each service's volumes and mounts, and adds them to its run block. All services must have been read first.
+func (p *parser) attachVolumesAndMounts() {
 	for _, s := range p.model.Services {
 		d := p.services[s.Name]
 		if d.Run == nil || len(d.binds) == 0 {
@@ -160,7 +160,7 @@ func (p *parser) attachBinds() {
 				p.rep.fail(b.at, `Remove writable, or add isolation = "container" to a service without replicas.`, "the mount %s cannot be writable, because service %q is no container", b.At, d.Name)
 			}
 			if b.Shared != "" && !d.IsImageServer() {
-				p.useVolume(d, &b)
+				p.attachSharedVolume(d, &b)
 			}
 			taken[b.At], list = true, append(list, b.Bind)
 		}
@@ -169,8 +169,8 @@ func (p *parser) attachBinds() {
 	}
 }
 
-// useVolume makes a service depend on a shared volume.
-func (p *parser) useVolume(d *serviceDecl, b *bindDecl) {
+// attachSharedVolume makes a service depend on a shared volume.
+func (p *parser) attachSharedVolume(d *serviceDecl, b *volumeOrMountDecl) {
 	v := p.services[b.Shared]
 	if v == nil || v.Type != types.Volume {
 		if !p.rep.full() {
@@ -191,7 +191,7 @@ func (p *parser) useVolume(d *serviceDecl, b *bindDecl) {
 	d.links, d.DependsOn = append(d.links, l), setLink(d.DependsOn, l)
 }
 
-// addMountedFiles merges the inline content of mount blocks into the attribute files, which already substitutes secrets and ports.
+// addMountedFiles merges the inline content of mount blocks into the service's files attribute, in which secrets and ports get substituted.
 func (d *serviceDecl) addMountedFiles() {
 	files := &hclsyntax.ObjectConsExpr{}
 	for _, b := range d.binds {

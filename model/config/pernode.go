@@ -33,7 +33,7 @@ func (p *parser) readInstancesPerNode(d *serviceDecl, a *attribute) {
 	}
 }
 
-func checkPerNode(rep *Reporter, d *serviceDecl) {
+func checkInstancesPerNode(rep *Reporter, d *serviceDecl) {
 	if d.PerNode == 0 || d.badType {
 		return
 	}

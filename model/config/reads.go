@@ -18,8 +18,8 @@ type attributeReference struct{ alias, attribute string }
 // ReadsState reports whether an expression of the service names self.state.
 func (s *Service) ReadsState() bool { return s.Reads("", types.ProcessState) }
 
-// Reads reports whether an expression of the service names an attribute of a dependency: directly, through a local, or in
-// a loop over dep.ALIAS.all.
+// Reads reports whether an expression of the service refers to an attribute of a dependency: directly, through a local value, or in a loop over
+// dep.ALIAS.all.
 func (s *Service) Reads(alias, attribute string) bool {
 	if s.reads != nil {
 		return s.reads[attributeReference{alias, attribute}]
@@ -29,12 +29,12 @@ func (s *Service) Reads(alias, attribute string) bool {
 
 // ReadsAny reports whether the service refers to any of a dependency's given attributes. A reference with a computed alias also counts.
 func (s *Service) ReadsAny(alias string, attributes ...string) bool {
-	return slices.ContainsFunc(attributes, func(name string) bool { return s.Reads(alias, name) || s.Reads(wildcardStep, name) })
+	return slices.ContainsFunc(attributes, func(name string) bool { return s.Reads(alias, name) || s.Reads(computedKeyWildcard, name) })
 }
 
 // ReadsAddress reports whether a dependency's address may end up in a value of the service. If that is uncertain, it returns true.
 func (s *Service) ReadsAddress(alias string) bool {
-	return s.ReadsAny(alias, "host", "port", "address", types.LoginURL, types.ReadURL, "all", wildcardStep)
+	return s.ReadsAny(alias, "host", "port", "address", types.LoginURL, types.ReadURL, "all", computedKeyWildcard)
 }
 
 func (s *Service) findAttributeReferences() map[attributeReference]bool {
@@ -45,8 +45,8 @@ func (s *Service) findAttributeReferences() map[attributeReference]bool {
 			continue
 		}
 		for _, t := range syntax.Variables(e) {
-			if path := append(stepsOf(t), step{name: wildcardStep}); path[0].name == "dep" && len(t) <= 2 {
-				found[attributeReference{path[1].name, wildcardStep}] = true
+			if path := append(stepsOf(t), step{name: computedKeyWildcard}); path[0].name == "dep" && len(t) <= 2 {
+				found[attributeReference{path[1].name, computedKeyWildcard}] = true
 			}
 		}
 		l := loopBindings{map[string][]string{}, map[*hclsyntax.AnonSymbolExpr][]string{}}
@@ -67,9 +67,9 @@ func (s *Service) findAttributeReferences() map[attributeReference]bool {
 }
 
 const (
-	maxReferenceNesting = 16  // nesting of parentheses, locals and indexes around a reference
-	maxReferenceSteps   = 5   // the longest reference is dep.ALIAS.all[N].ATTRIBUTE
-	wildcardStep        = "*" // stands for a computed key or index in a reference
+	maxReferenceNesting    = 16  // nesting of parentheses, locals and indexes around a reference
+	maxReferencePathLength = 5   // the longest reference is dep.ALIAS.all[N].ATTRIBUTE
+	computedKeyWildcard    = "*" // stands for a computed key or index in a reference
 )
 
 // loopBindings maps the variables of for expressions, and the elements of splats, to the references that they iterate over.
@@ -81,9 +81,9 @@ type loopBindings struct {
 func (l loopBindings) recordLoopVariable(n hclsyntax.Node) {
 	switch n := n.(type) {
 	case *hclsyntax.ForExpr:
-		l.variables[n.ValVar] = appendReferenceSteps(l.referencePath(n.CollExpr, maxReferenceNesting), step{name: wildcardStep})
+		l.variables[n.ValVar] = appendReferenceSteps(l.referencePath(n.CollExpr, maxReferenceNesting), step{name: computedKeyWildcard})
 	case *hclsyntax.SplatExpr:
-		l.elements[n.Item] = appendReferenceSteps(l.referencePath(n.Source, maxReferenceNesting), step{name: wildcardStep})
+		l.elements[n.Item] = appendReferenceSteps(l.referencePath(n.Source, maxReferenceNesting), step{name: computedKeyWildcard})
 	}
 }
 
@@ -102,7 +102,7 @@ func (l loopBindings) referencePath(n hclsyntax.Node, depth int) []string {
 	case *hclsyntax.RelativeTraversalExpr:
 		return appendReferenceSteps(l.referencePath(n.Source, depth-1), stepsOf(n.Traversal)...)
 	case *hclsyntax.IndexExpr:
-		return appendReferenceSteps(l.referencePath(n.Collection, depth-1), step{name: wildcardStep})
+		return appendReferenceSteps(l.referencePath(n.Collection, depth-1), step{name: computedKeyWildcard})
 	case *hclsyntax.ParenthesesExpr:
 		return l.referencePath(n.Expression, depth-1)
 	case *hclsyntax.TemplateWrapExpr:
@@ -118,7 +118,7 @@ func appendReferenceSteps(path []string, steps ...step) []string {
 		return nil
 	}
 	path = slices.Clone(path)
-	for _, s := range steps[:min(len(steps), maxReferenceSteps-len(path))] {
+	for _, s := range steps[:min(len(steps), maxReferencePathLength-len(path))] {
 		path = append(path, s.name)
 	}
 	return path

@@ -78,7 +78,7 @@ func checkBlind(expr hcl.Expression, rep *Reporter) {
 	}
 	refuse := func(at hcl.Range, what string, operands ...hclsyntax.Expression) {
 		for _, part := range operands {
-			rep.chargeSteps(at, parts(part))
+			rep.chargeEvalSteps(at, parts(part))
 			if slices.ContainsFunc(part.Variables(), mayBeSecret) {
 				rep.fail(at, "Pass the secret to the program unchanged.", "%s would need the value of a secret, which is not known when the model is evaluated", what)
 				return

@@ -20,11 +20,11 @@ import (
 
 // validate checks what needs the whole model.
 func (p *parser) validate() {
-	p.mergeVolumesIntoServers()
+	p.mergeVolumesIntoDBServers()
 	p.orderJobs()
 	p.enterContainers()
-	p.attachBinds()
-	p.addMirror()
+	p.attachVolumesAndMounts()
+	p.addMirroredDisk()
 	checkPackages(p)
 	checkIDs(p)
 	p.assignAliasesAndNetworks()
@@ -36,11 +36,11 @@ func (p *parser) validate() {
 		checkModule(p.rep, d)
 		checkHealth(p.rep, d)
 		checkState(p.rep, d)
-		checkTakeOver(p.rep, d)
+		checkFailoverHasCopy(p.rep, d)
 		checkExclusive(p.rep, d)
 		p.checkAccept(d)
 		p.checkOnDemand(d)
-		checkPerNode(p.rep, d)
+		checkInstancesPerNode(p.rep, d)
 	}
 	p.checkPins()
 	p.checkPlacement()
@@ -266,7 +266,7 @@ func dryLoops(rep *Reporter, e boundExpr, n names) {
 	if !loops {
 		return
 	}
-	rep.chargeSteps(e.expr.Range(), spreadSteps*(len(n.deps)+len(n.ports)))
+	rep.chargeEvalSteps(e.expr.Range(), spreadSteps*(len(n.deps)+len(n.ports)))
 	_, diags := rep.evaluate(e.expr, n.unknownContext(1))
 	for _, d := range diags {
 		if found := missingAttribute.FindStringSubmatch(d.Detail); found != nil {

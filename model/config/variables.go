@@ -196,7 +196,7 @@ func (p *parser) readGiven(declared map[string]*variable) {
 
 // varsFile reads NAME = VALUE lines. A value for which there is no variable is only warned about: a file may serve several models.
 func (p *parser) varsFile(name string, declared map[string]*variable) {
-	p.rep.chargeSteps(NoRange, len(p.src.Files[name])) // a request can name one file many times
+	p.rep.chargeEvalSteps(NoRange, len(p.src.Files[name])) // a request can name one file many times
 	before := p.rep.count()
 	f := readFile(p.src, p.rep, name)
 	if p.rep.count() > before { // a tree with errors may be deeper than the limits

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	flappingThreshold   = 3                  // a problem that has appeared this many times counts as flapping
-	deliveryRetryPeriod = 7 * 24 * time.Hour // how long we keep trying to tell a receiver that an alert is resolved
-	maxAlertTextBytes   = 800                // maximum length of an alert's message or hint, in bytes
+	flappingThreshold         = 3                  // a problem that has appeared this many times counts as flapping
+	resolvedNoticeRetryPeriod = 7 * 24 * time.Hour // how long we keep trying to tell a receiver that an alert is resolved
+	maxAlertTextBytes         = 800                // maximum length of an alert's message or hint, in bytes
 )
 
 // AlertTiming returns the cluster's alert delays and intervals, or the defaults if the cluster has set none.
@@ -86,7 +86,8 @@ func PlainText(text string, limit int) string {
 // Flapping reports whether the problem of an alert keeps coming back.
 func Flapping(a state.Alert) bool { return a.Appearances >= flappingThreshold }
 
-// Track returns the command that updates the alerts in State after one check for problems. present comes from AlertsOf, and hidden from Hidden.
+// Track returns the command that updates the alerts in State after one check for problems. present lists the current problems as alerts (AlertsOf),
+// and hidden says which others may still exist unseen (Hidden).
 func (al Alerting) Track(present []state.Alert, hidden func(state.Alert) bool) state.RecordAlerts {
 	change := state.RecordAlerts{Drop: map[string]uint64{}}
 	set := func(old, next state.Alert) {
@@ -94,24 +95,24 @@ func (al Alerting) Track(present []state.Alert, hidden func(state.Alert) bool) s
 			change.Set = append(change.Set, next)
 		}
 	}
-	room, seen := state.MaxAlerts-1-al.State.Alerts.Len(), map[string]bool{} // one slot is reserved for the alert that HandOver writes
+	room, seen := state.MaxAlerts-1-al.State.Alerts.Len(), map[string]bool{} // one slot is reserved for an alert that a node tracked while it had no leader; see HandOver
 	for _, p := range present {
 		old, known := al.State.Alerts.Get(p.ID)
 		if seen[p.ID] = true; !known {
 			room--
 		}
 		if known || room >= 0 {
-			set(old, al.updatePresent(old, p))
+			set(old, al.updateOngoingAlert(old, p))
 		}
 	}
 	for id, old := range al.State.Alerts.All() {
 		switch {
 		case seen[id]:
-		case !old.Firing() && (room < 0 || al.canDelete(old)):
+		case !old.Firing() && (room < 0 || al.canDeleteAlert(old)):
 			change.Drop[id] = old.Revision
 			room++
 		default:
-			set(old, al.updateAbsent(old, hidden(old)))
+			set(old, al.updateVanishedAlert(old, hidden(old)))
 		}
 	}
 	return change
@@ -125,8 +126,8 @@ func (al Alerting) hasElapsed(t time.Time, d time.Duration) bool {
 	return al.Now.Sub(t) >= d
 }
 
-// updatePresent updates the alert a, whose problem p still exists. A changed message alone is ignored, because messages contain running counts.
-func (al Alerting) updatePresent(a, p state.Alert) state.Alert {
+// updateOngoingAlert updates the alert a, whose problem p still exists. A changed message alone is ignored, because messages contain running counts.
+func (al Alerting) updateOngoingAlert(a, p state.Alert) state.Alert {
 	timing := AlertTiming(al.State)
 	switch {
 	case a.ID == "":
@@ -155,8 +156,8 @@ func (al Alerting) updatePresent(a, p state.Alert) state.Alert {
 	return a
 }
 
-// updateAbsent updates an alert whose problem is no longer listed, and resolves the alert after a delay.
-func (al Alerting) updateAbsent(a state.Alert, hidden bool) state.Alert {
+// updateVanishedAlert updates an alert whose problem is no longer listed, and resolves the alert after a delay.
+func (al Alerting) updateVanishedAlert(a state.Alert, hidden bool) state.Alert {
 	if hidden {
 		if a.Firing() {
 			a.Gone = time.Time{}
@@ -177,8 +178,8 @@ func (al Alerting) updateAbsent(a state.Alert, hidden bool) state.Alert {
 	return a
 }
 
-func (al Alerting) canDelete(a state.Alert) bool {
-	return !a.Gone.IsZero() && al.hasElapsed(a.Gone, AlertTiming(al.State).Flap) && (len(a.Deliveries) == 0 || al.Now.Sub(a.Gone) > deliveryRetryPeriod)
+func (al Alerting) canDeleteAlert(a state.Alert) bool {
+	return !a.Gone.IsZero() && al.hasElapsed(a.Gone, AlertTiming(al.State).Flap) && (len(a.Deliveries) == 0 || al.Now.Sub(a.Gone) > resolvedNoticeRetryPeriod)
 }
 
 // addPendingDeliveries records which receivers must be notified of a firing alert. The record is stored before the first attempt to send, so every
@@ -188,7 +189,7 @@ func (al Alerting) addPendingDeliveries(a state.Alert) state.Alert {
 		return a
 	}
 	for name, r := range al.State.Receivers.All() {
-		if _, noted := a.Deliveries[name]; !noted && r.Kind != state.ReceiverHeartbeat && !r.Muted && matchesFilters(r, a) && al.SilenceOf(a) == "" {
+		if _, noted := a.Deliveries[name]; !noted && r.Kind != state.ReceiverHeartbeat && !r.Muted && matchesReceiverFilters(r, a) && al.SilenceOf(a) == "" {
 			a = withDelivery(a, name, state.DeliveryOwed)
 		}
 	}
@@ -202,8 +203,8 @@ func withDelivery(a state.Alert, receiver string, d state.Delivery) state.Alert 
 	return a
 }
 
-// matchesFilters reports whether an alert passes a receiver's filters. A lost quorum passes every system filter, because it ends all other alerts.
-func matchesFilters(r state.Receiver, a state.Alert) bool {
+// matchesReceiverFilters reports whether an alert passes a receiver's filters. A lost quorum passes every system filter, because it ends all other alerts.
+func matchesReceiverFilters(r state.Receiver, a state.Alert) bool {
 	return severityRank(a.Severity) <= severityRank(r.Severity) && (len(r.Systems) == 0 || slices.Contains(r.Systems, a.System) || Code(a.Code) == NoQuorum)
 }
 
@@ -229,7 +230,7 @@ func (al Alerting) SilenceOf(a state.Alert) string {
 // MergeAlerts merges the records that two nodes kept of the same problem while they could not write to the raft log. The result has own's Revision.
 func MergeAlerts(own, other state.Alert) state.Alert {
 	base, rest := own, other
-	if cmp.Or(cmp.Compare(deliveryRank(other), deliveryRank(own)), cmp.Compare(other.Appearances, own.Appearances)) > 0 {
+	if cmp.Or(cmp.Compare(alertDeliveryRank(other), alertDeliveryRank(own)), cmp.Compare(other.Appearances, own.Appearances)) > 0 {
 		base, rest = other, own
 	}
 	for name, d := range rest.Deliveries {
@@ -242,8 +243,8 @@ func MergeAlerts(own, other state.Alert) state.Alert {
 	return base
 }
 
-// deliveryRank ranks two records of one alert: a record ranks higher if it is firing, and highest if a receiver has been notified.
-func deliveryRank(a state.Alert) (rank int) {
+// alertDeliveryRank ranks two records of one alert: a record ranks higher if it is firing, and highest if a receiver has been notified.
+func alertDeliveryRank(a state.Alert) (rank int) {
 	for _, reached := range []bool{len(a.Deliveries) > 0 || a.Firing(), a.Firing(), a.Firing() && wasDelivered(a)} {
 		if reached {
 			rank++

@@ -9,17 +9,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// minUploadTime is the time allowed for uploading a snapshot to a backup remote, however often snapshots are scheduled.
-const minUploadTime = time.Minute
+// minBackupUploadTime is the time allowed for uploading a snapshot to a backup remote, however often snapshots are scheduled.
+const minBackupUploadTime = time.Minute
 
-func (e *checker) checkRemote(r state.Remote) {
+func (e *problemChecker) checkBackupRemote(r state.Remote) {
 	add := func(code Code, since time.Time, hint, format string, args ...any) {
-		e.add(Problem{Code: code, Subject: r.Name, Since: since, Hint: hint, Message: fmt.Sprintf(format, args...)})
+		e.addProblem(Problem{Code: code, Subject: r.Name, Since: since, Hint: hint, Message: fmt.Sprintf(format, args...)})
 	}
 	if r.Damage.Cause == state.CauseLifecycle {
 		add(RemoteDamaged, r.Damage.Since, "isonomia backup check --remote "+r.Name, "backup remote %s will lose backups: %s", r.Name, r.Damage.Message)
 	} else if r.Damage.Cause != "" {
-		add(RemoteDamaged, r.Damage.Since, fixForCause(r, r.Damage.Cause).harmlessCommand(e.s, r), "backup remote %s is damaged: %s", r.Name, r.Damage.Message)
+		add(RemoteDamaged, r.Damage.Since, remoteFixForCause(r, r.Damage.Cause).nonDestructiveCommand(e.s, r), "backup remote %s is damaged: %s", r.Name, r.Damage.Message)
 	}
 	if r.LoginCA != "" && r.LoginCA != plan.Managers(e.s.Cluster) {
 		add(RemoteLoginExposed, time.Time{}, RemoteHint(r, state.CauseLogin), "a manager node that was removed from the cluster still knows the login of remote %s: replace the login at your storage provider, and then give Isonomia the new login", r.Name)
@@ -32,12 +32,12 @@ func (e *checker) checkRemote(r state.Remote) {
 	}
 	for _, task := range []state.RemoteTask{state.TaskBackup, state.TaskPrune, state.TaskCheck} {
 		if f := r.Tasks[task].Failure; f.Cause != "" {
-			add(BackupFailing, f.Since, fixForTask(r, task).harmlessCommand(e.s, r), "the last %s on remote %s failed: %s", task, r.Name, f.Message)
+			add(BackupFailing, f.Since, remoteFixForTask(r, task).nonDestructiveCommand(e.s, r), "the last %s on remote %s failed: %s", task, r.Name, f.Message)
 			break
 		}
 	}
-	if limit := laterTime(r.Last.At.Add(plan.BackupEvery), r.Since).Add(maxLateness); e.seen.Now.After(limit) {
-		add(BackupTooOld, limit, fixForTask(r, state.TaskBackup).harmlessCommand(e.s, r), "remote %s has no backup%s", r.Name, formatNewerThan(r.Last.At))
+	if limit := laterTime(r.Last.At.Add(plan.BackupEvery), r.Since).Add(maxSnapshotLateness); e.seen.Now.After(limit) {
+		add(BackupTooOld, limit, remoteFixForTask(r, state.TaskBackup).nonDestructiveCommand(e.s, r), "remote %s has no backup%s", r.Name, formatNewerThan(r.Last.At))
 	}
 }
 
@@ -54,38 +54,38 @@ func TakeOverHint(remote string) string {
 	return "isonomia backup remote set " + remote + " --writable"
 }
 
-// remoteFix is the command that deals with a failure of a backup remote: a task to run, or else flags for "backup remote set".
+// backupRemoteFix is the command that deals with a failure of a backup remote: a task to run, or else flags for "backup remote set".
 // The zero value means that no command is known to help.
-type remoteFix struct {
+type backupRemoteFix struct {
 	task     state.RemoteTask
 	setFlags string
 }
 
-func fixForCause(r state.Remote, cause state.FailureCause) remoteFix {
+func remoteFixForCause(r state.Remote, cause state.FailureCause) backupRemoteFix {
 	switch {
 	case cause == state.CauseLogin:
-		return remoteFix{setFlags: "--login"}
+		return backupRemoteFix{setFlags: "--login"}
 	case cause == state.CauseKeys:
-		return remoteFix{setFlags: "--login --recovery-key-file FILE"}
+		return backupRemoteFix{setFlags: "--login --recovery-key-file FILE"}
 	case cause == state.CauseFull:
-		return remoteFix{task: state.TaskPrune}
+		return backupRemoteFix{task: state.TaskPrune}
 	case cause == state.CauseLost && r.Writable():
-		return remoteFix{task: state.TaskPruneDamaged}
+		return backupRemoteFix{task: state.TaskPruneDamaged}
 	case cause == state.CauseDamaged || cause == state.CauseLost:
-		return remoteFix{task: state.TaskReadData}
+		return backupRemoteFix{task: state.TaskReadData}
 	}
-	return remoteFix{}
+	return backupRemoteFix{}
 }
 
-func fixForTask(r state.Remote, task state.RemoteTask) remoteFix {
+func remoteFixForTask(r state.Remote, task state.RemoteTask) backupRemoteFix {
 	cause := r.Tasks[task].Failure.Cause
-	if task == state.TaskPrune && cause == state.CauseDamaged { // an unreadable record stops every prune until it is deleted
+	if task == state.TaskPrune && cause == state.CauseDamaged { // an unreadable backup record makes every prune fail until the record is deleted
 		cause = state.CauseLost
 	}
-	return cmp.Or(fixForCause(r, cause), remoteFix{task: task})
+	return cmp.Or(remoteFixForCause(r, cause), backupRemoteFix{task: task})
 }
 
-func (f remoteFix) command(r state.Remote) string {
+func (f backupRemoteFix) commandLine(r state.Remote) string {
 	switch {
 	case f.setFlags != "":
 		return "isonomia backup remote set " + r.Name + " " + f.setFlags
@@ -96,42 +96,44 @@ func (f remoteFix) command(r state.Remote) string {
 		state.TaskCheck: "check", state.TaskReadData: "check --read-data"}[f.task] + " --remote " + r.Name
 }
 
-// harmlessCommand adds --dry-run if the command could delete the last copy of a damaged snapshot, most of whose files may still be readable.
-func (f remoteFix) harmlessCommand(s *state.State, r state.Remote) string {
+// nonDestructiveCommand adds --dry-run if the command could delete the last copy of a damaged snapshot, most of whose files may still be readable.
+func (f backupRemoteFix) nonDestructiveCommand(s *state.State, r state.Remote) string {
 	if f.task == state.TaskPruneDamaged && len(s.OnlyOnRemote(r.Name)) > 0 {
-		return f.command(r) + " --dry-run"
+		return f.commandLine(r) + " --dry-run"
 	}
-	return f.command(r)
+	return f.commandLine(r)
 }
 
 // TaskHint returns the command that fixes the failure of a remote's task, or else the command that repeats the task.
-func TaskHint(r state.Remote, task state.RemoteTask) string { return fixForTask(r, task).command(r) }
+func TaskHint(r state.Remote, task state.RemoteTask) string {
+	return remoteFixForTask(r, task).commandLine(r)
+}
 
 // RemoteHint returns the command that fixes a remote's failure with the given cause, or "" if there is none.
 func RemoteHint(r state.Remote, cause state.FailureCause) string {
-	return fixForCause(r, cause).command(r)
+	return remoteFixForCause(r, cause).commandLine(r)
 }
 
 // OutcomeHint returns the command that fixes the failure of a finished task or, if the task succeeded, the damage to the remote.
 // The command never deletes the last copy of a snapshot.
 func OutcomeHint(s *state.State, r state.Remote, task state.RemoteTask) string {
 	if r.Tasks[task].Failure.Cause != "" {
-		return fixForTask(r, task).harmlessCommand(s, r)
+		return remoteFixForTask(r, task).nonDestructiveCommand(s, r)
 	}
-	return fixForCause(r, r.Damage.Cause).harmlessCommand(s, r)
+	return remoteFixForCause(r, r.Damage.Cause).nonDestructiveCommand(s, r)
 }
 
 // HarmlessHint changes a result of TaskHint or RemoteHint so that it deletes no last copy of a snapshot. It remains for programs
 // that were written before OutcomeHint.
 func HarmlessHint(s *state.State, r state.Remote, hint string) string {
-	if prune := (remoteFix{task: state.TaskPruneDamaged}); hint == prune.command(r) {
-		return prune.harmlessCommand(s, r)
+	if prune := (backupRemoteFix{task: state.TaskPruneDamaged}); hint == prune.commandLine(r) {
+		return prune.nonDestructiveCommand(s, r)
 	}
 	return hint
 }
 
 // checkBackupAge reports each backup remote whose copy of the instance's data is too old, whatever the reason.
-func (e *checker) checkBackupAge(r *state.Instance) {
+func (e *problemChecker) checkBackupAge(r *state.Instance) {
 	if !r.HasSnapshots() || r.Obsolete || e.s.Policy(r.System, r.Service).NotOffsite || plan.BackedUpIn(e.s, r.CustodyKey()) != r.CustodyKey() {
 		return
 	}
@@ -142,18 +144,18 @@ func (e *checker) checkBackupAge(r *state.Instance) {
 			if bad != 0 {
 				message += fmt.Sprintf(" except for snapshot %d, which cannot be restored", bad)
 			}
-			if f := remote.Tasks[state.TaskBackup].Failure; f.Cause != state.CauseSource { // a CauseSource message may reveal the services of other systems
+			if f := remote.Tasks[state.TaskBackup].Failure; f.Cause != state.CauseSource { // a failure message about the backup's source (CauseSource) may reveal the services of other systems
 				message = withReason(message, f.Message)
 			}
-			e.add(Problem{Code: BackupTooOld, System: r.System, Service: r.Service, Subject: name, Since: limit, Hint: TaskHint(remote, state.TaskBackup), Message: message})
+			e.addProblem(Problem{Code: BackupTooOld, System: r.System, Service: r.Service, Subject: name, Since: limit, Hint: TaskHint(remote, state.TaskBackup), Message: message})
 		}
 	}
 }
 
 // backupDeadline returns the time by which a backup remote must have a newer copy of the instance's data. ok is false if there is nothing new to
 // copy.
-func (e *checker) backupDeadline(r *state.Instance, remote state.Remote, have state.OffsiteCopy) (limit time.Time, ok bool) {
-	changed, waiting := r.At, false // when data to back up first existed; whether a snapshot awaits upload
+func (e *problemChecker) backupDeadline(r *state.Instance, remote state.Remote, have state.OffsiteCopy) (limit time.Time, ok bool) {
+	changed, waiting := r.At, false // the time when data to back up first existed, and whether a snapshot is waiting for upload
 	for _, snap := range e.s.ComponentSnapshots(r.CustodyKey()) {
 		if snap.Kind().GoesOffsite() && snap.At.After(have.Taken) {
 			if waiting = true; snap.At.Before(changed) {
@@ -171,7 +173,7 @@ func (e *checker) backupDeadline(r *state.Instance, remote state.Remote, have st
 	if have.ID == "" || r.OnDemand != nil || r.Halted != "" {
 		due = laterTime(due, changed)
 	}
-	return due.Add(min(every+minUploadTime, maxLateness)), true
+	return due.Add(min(every+minBackupUploadTime, maxSnapshotLateness)), true
 }
 
 func formatNewerThan(t time.Time) string {

@@ -60,8 +60,8 @@ func TestLastWritesOfAStoppedServiceAreMissed(t *testing.T) {
 	r, remote := s.Instance("db"), state.Remote{RemoteConfig: state.RemoteConfig{Name: "far"}}
 	r.Halted, r.Phase, r.At = "ann", state.Stopped, modeltest.Epoch.Add(9*time.Hour)
 	s.S.Remotes = s.S.Remotes.Set(remote.Name, remote)
-	limit, ok := (&checker{s: s.S}).backupDeadline(&r, remote, state.OffsiteCopy{ID: "old", Taken: modeltest.Epoch})
-	if !ok || limit.Sub(r.At) != time.Hour+minUploadTime {
+	limit, ok := (&problemChecker{s: s.S}).backupDeadline(&r, remote, state.OffsiteCopy{ID: "old", Taken: modeltest.Epoch})
+	if !ok || limit.Sub(r.At) != time.Hour+minBackupUploadTime {
 		t.Errorf("they are missed %v after the stop (%v)", limit.Sub(r.At), ok)
 	}
 }

@@ -22,8 +22,8 @@ const (
 	LoadUnknown             // the probe timed out, and an ingress node has not reported its requests
 )
 
-// busyLookback is how long before a probe's start client requests still count as evidence that the instance is busy.
-const busyLookback = 20 * time.Second
+// busyRequestLookback is how long before a probe's start client requests still count as evidence that the instance is busy.
+const busyRequestLookback = 20 * time.Second
 
 // TimedOut reports whether a failed health probe took long enough to count as a timeout. A probe command may have a shorter timeout of its own, as
 // with curl --max-time 1.
@@ -31,9 +31,10 @@ func TimedOut(h state.HealthSpec, took time.Duration) bool {
 	return took >= min(cmp.Or(h.Timeout, types.HealthTimeout), time.Second)
 }
 
-// ProbeAges returns the age limits of three periods of requests: during a probe, earlier since the instance became active, and before that.
+// ProbeAges returns the age limits that divide client requests into three periods: during a health probe, earlier since the instance became active,
+// and before that.
 func ProbeAges(took, active time.Duration) []time.Duration {
-	return []time.Duration{took, max(took, min(active, took+busyLookback)), took + busyLookback}
+	return []time.Duration{took, max(took, min(active, took+busyRequestLookback)), took + busyRequestLookback}
 }
 
 // Clients describes how an instance's clients were served while its health probe timed out.
@@ -52,8 +53,8 @@ func JudgeTimeout(r state.Instance, c Clients) Load {
 	own := c.Own[0].Plus(c.Own[1])
 	all := c.All[0].Plus(c.All[1])
 	own.Unanswered = all.Unanswered // a request that is still waiting is not attributed to any node
-	pagesHang := all.HungPages > 0 && all.Pages == 0 || own.hungRequests() >= minFailedRequests+own.promptAnswers()/waitingPerLateAnswer
-	completes := c.Own[0].dynamicAnswers() > 0 || own.Slow+own.Polls > 0
+	pagesHang := all.HungPages > 0 && all.Pages == 0 || own.hungRequests() >= minFailedRequests+own.countFastResponses()/maxWaitingPerLateResponse
+	completes := c.Own[0].countDynamicResponses() > 0 || own.Slow+own.Polls > 0
 	wasSlow, _ := c.All[2].isSlow()
 	inheritsCrowd := r.Trial && wasSlow && c.All[2].delayedRequests() >= minFailedRequests
 	switch {

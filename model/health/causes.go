@@ -22,11 +22,11 @@ type problemKey struct {
 }
 
 type causeFinder struct {
-	*checker
+	*problemChecker
 	byKey map[problemKey][]*Problem
 }
 
-func (e *checker) assignCauses() {
+func (e *problemChecker) assignRootCauses() {
 	q, direct := causeFinder{e, map[problemKey][]*Problem{}}, map[*Problem]*Problem{}
 	for i := range e.problems {
 		p := &e.problems[i]
@@ -46,7 +46,7 @@ func (e *checker) assignCauses() {
 	}
 	for p := range direct {
 		cause := root(p)
-		if cause.Code == NodeStarved { // the overloaded node now affects a service
+		if cause.Code == NodeStarved { // raise the severity, because the overloaded node now affects a service
 			cause.Severity = Warning
 		}
 		p.Cause = new(*cause)
@@ -57,48 +57,48 @@ func (e *checker) assignCauses() {
 func (q causeFinder) causeOf(p Problem) *Problem {
 	switch p.Code {
 	case NodeDown:
-		return q.findStarvation(p.Node, Memory, Processor)
+		return q.findResourceShortage(p.Node, Memory, Processor)
 	case QuorumAtRisk:
-		return firstProblem(slices.Sorted(slices.Values(q.seen.Voters)), q.findNodeAbsent)
+		return firstProblem(slices.Sorted(slices.Values(q.seen.Voters)), q.findNodeDownProblem)
 	case ServiceUnavailable, ServiceWaiting, InstancesMissing:
-		if lost := q.find(problemKey{system: p.System, service: p.Service}, DataLost); lost != nil {
+		if lost := q.findProblem(problemKey{system: p.System, service: p.Service}, DataLost); lost != nil {
 			return lost
 		}
 		_, gaps := q.countInstances(p.System, p.Service, q.seen.Systems[p.System])
-		return causeOfGaps(gaps, func(g gap) *Problem { return q.causeOfGap(p, g) })
+		return causeOfShortfalls(gaps, func(g shortfall) *Problem { return q.causeOfShortfall(p, g) })
 	case InstanceFailed, InstanceCrashing, InstanceUnhealthy:
-		return cmp.Or(q.find(problemKey{system: p.System, service: p.Service}, PrimaryFailing), q.findOOMCause(p), q.findOutage(p.System, q.dependenciesOfService(p.System, p.Service)), q.findTimeoutCause(p))
+		return cmp.Or(q.findProblem(problemKey{system: p.System, service: p.Service}, PrimaryFailing), q.findOOMCause(p), q.findServiceOutage(p.System, q.dependenciesOfService(p.System, p.Service)), q.findTimeoutCause(p))
 	case RequestsFailing, SiteSlow:
-		return cmp.Or(q.findOutage(p.System, []string{p.Service}), q.findOOMCause(p), q.findTimeoutCause(p))
+		return cmp.Or(q.findServiceOutage(p.System, []string{p.Service}), q.findOOMCause(p), q.findTimeoutCause(p))
 	case HostUnreachable:
-		return cmp.Or(q.find(problemKey{node: p.Node}, nodeAbsentCodes...), q.causeOfUnreachableHost(p))
+		return cmp.Or(q.findProblem(problemKey{node: p.Node}, nodeAbsentCodes...), q.causeOfUnreachableHost(p))
 	case DeploymentStuck:
 		return q.causeOfStuckDeployment(p.System)
 	case FailoverBlocked:
 		_, all := q.replicatedServerOf(p)
-		return q.findNodeAbsent(all.Primary)
+		return q.findNodeDownProblem(all.Primary)
 	case WritesBlocked, Unprotected, ReplicasMissing:
 		return q.causeOfMissingReplicas(p)
 	case PrimaryFailing:
 		_, all := q.replicatedServerOf(p)
 		node := q.s.NodeName(all.Primary)
-		return cmp.Or(q.find(problemKey{node: node}, NodeSick), q.findStarvation(node, Memory))
+		return cmp.Or(q.findProblem(problemKey{node: node}, NodeSick), q.findResourceShortage(node, Memory))
 	case ReplicaFailing, SnapshotFailing, ArchiveStuck:
-		return cmp.Or(q.find(problemKey{node: p.Node}, NodeDown, NodeUnreachable, NodeSick), q.findOOMCause(p))
+		return cmp.Or(q.findProblem(problemKey{node: p.Node}, NodeDown, NodeUnreachable, NodeSick), q.findOOMCause(p))
 	case SnapshotOverdue, PortUnanswered:
-		return q.find(problemKey{node: p.Node}, nodeAbsentCodes...)
+		return q.findProblem(problemKey{node: p.Node}, nodeAbsentCodes...)
 	case CopiesMissing:
 		return q.causeOfMissingCopies(p)
 	case BackupTooOld:
-		return cmp.Or(q.findSubject("", p.Subject, BackupFailing), q.find(problemKey{system: p.System, service: p.Service}, ServiceUnavailable, ServiceWaiting))
+		return cmp.Or(q.findProblemBySubject("", p.Subject, BackupFailing), q.findProblem(problemKey{system: p.System, service: p.Service}, ServiceUnavailable, ServiceWaiting))
 	case CertificateMissing, CertificateFailing:
-		return q.findSubject(p.System, p.Subject, DNSRecordWrong, DNSUpdateFailing)
+		return q.findProblemBySubject(p.System, p.Subject, DNSRecordWrong, DNSUpdateFailing)
 	case DNSUpdateFailing:
 		return q.findSameDNSError(p)
 	case DNSRecordWrong:
-		return q.findSubject(p.System, p.Subject, DNSUpdateFailing, DNSRecordsForeign)
+		return q.findProblemBySubject(p.System, p.Subject, DNSUpdateFailing, DNSRecordsForeign)
 	case CertificateExpired, CertificateExpiring:
-		return q.findSubject(p.System, p.Subject, CertificateFailing)
+		return q.findProblemBySubject(p.System, p.Subject, CertificateFailing)
 	}
 	return nil
 }
@@ -113,16 +113,16 @@ func firstProblem[T any](items []T, find func(T) *Problem) *Problem {
 	return nil
 }
 
-// find returns a problem that matches t and has one of the codes. It tries the codes in order.
-func (q causeFinder) find(t problemKey, codes ...Code) *Problem {
+// findProblem returns a problem that matches t and has one of the codes. It tries the codes in order.
+func (q causeFinder) findProblem(t problemKey, codes ...Code) *Problem {
 	return firstProblem(codes, func(code Code) *Problem {
 		t.code = code
 		return cmp.Or(q.byKey[t]...)
 	})
 }
 
-// findSubject returns a problem with one of the codes whose Subject, such as a backup remote or a host name, is subject.
-func (q causeFinder) findSubject(system, subject string, codes ...Code) *Problem {
+// findProblemBySubject returns a problem with one of the codes whose Subject, such as a backup remote or a host name, is subject.
+func (q causeFinder) findProblemBySubject(system, subject string, codes ...Code) *Problem {
 	for _, code := range codes {
 		for _, p := range q.byKey[problemKey{code: code, system: system}] {
 			if p.Subject == subject {
@@ -144,13 +144,13 @@ func (q causeFinder) findSameDNSError(p Problem) *Problem {
 	return nil
 }
 
-// findNodeAbsent returns the problem that reports the node as down or unreachable, or nil.
-func (q causeFinder) findNodeAbsent(id string) *Problem {
-	return q.find(problemKey{node: q.s.Nodes.At(id).Name}, nodeAbsentCodes...)
+// findNodeDownProblem returns the problem that reports the node as down or unreachable, or nil.
+func (q causeFinder) findNodeDownProblem(id string) *Problem {
+	return q.findProblem(problemKey{node: q.s.Nodes.At(id).Name}, nodeAbsentCodes...)
 }
 
-// findStarvation returns the problem that reports the named node as short of one of the resources, or nil.
-func (q causeFinder) findStarvation(node string, resources ...Resource) *Problem {
+// findResourceShortage returns the problem that reports the named node as short of one of the resources, or nil.
+func (q causeFinder) findResourceShortage(node string, resources ...Resource) *Problem {
 	for _, r := range resources {
 		for _, p := range q.byKey[problemKey{code: NodeStarved, node: node}] {
 			if p.Subject == string(r) {
@@ -167,11 +167,11 @@ func (q causeFinder) findOOMCause(p Problem) *Problem {
 		node := q.s.NodeName(id)
 		for _, k := range q.seen.Pressures[id].Kills {
 			switch {
-			case p.Node != "" && p.Node != node, !k.Victim.isService(p.System, p.Service), k.Age > killReportedFor:
+			case p.Node != "" && p.Node != node, !k.Victim.isService(p.System, p.Service), k.Age > oomKillReportDuration:
 			case k.Limit > 0:
-				return q.find(problemKey{system: p.System, service: p.Service, node: node}, MemoryLimitHit)
+				return q.findProblem(problemKey{system: p.System, service: p.Service, node: node}, MemoryLimitHit)
 			default:
-				return q.findStarvation(node, Memory)
+				return q.findResourceShortage(node, Memory)
 			}
 		}
 		return nil
@@ -183,10 +183,10 @@ func (q causeFinder) findTimeoutCause(p Problem) *Problem {
 	if !p.timesOut {
 		return nil
 	}
-	return firstProblem(q.nodesOfServiceAndDependencies(p), func(id string) *Problem { return q.findStarvation(q.s.NodeName(id), Memory, Processor, Disk) })
+	return firstProblem(q.nodesOfServiceAndDependencies(p), func(id string) *Problem { return q.findResourceShortage(q.s.NodeName(id), Memory, Processor, Disk) })
 }
 
-func (e *checker) nodesOfServiceAndDependencies(p Problem) (ids []string) {
+func (e *problemChecker) nodesOfServiceAndDependencies(p Problem) (ids []string) {
 	for _, service := range append([]string{p.Service}, e.dependenciesOfService(p.System, p.Service)...) {
 		for _, r := range e.s.ServiceInstances(p.System, service) {
 			isOtherInstance := service == p.Service && p.Node != "" && e.s.NodeName(r.Node) != p.Node
@@ -198,7 +198,7 @@ func (e *checker) nodesOfServiceAndDependencies(p Problem) (ids []string) {
 	return ids
 }
 
-func (e *checker) dependenciesOfService(system, service string) (services []string) {
+func (e *problemChecker) dependenciesOfService(system, service string) (services []string) {
 	for _, r := range e.s.ServiceInstances(system, service) {
 		services = append(services, dependencies(e.s, r)...)
 	}
@@ -206,14 +206,14 @@ func (e *checker) dependenciesOfService(system, service string) (services []stri
 	return slices.Compact(services)
 }
 
-// findOutage returns the problem that makes one of the services, or one of their direct or indirect dependencies, unavailable.
-func (q causeFinder) findOutage(system string, services []string) *Problem {
+// findServiceOutage returns the problem that makes one of the services, or one of their direct or indirect dependencies, unavailable.
+func (q causeFinder) findServiceOutage(system string, services []string) *Problem {
 	visited := map[string]bool{}
 	for queue := slices.Clone(services); len(queue) > 0; queue = queue[1:] {
 		if visited[queue[0]] {
 			continue
 		}
-		if p := q.find(problemKey{system: system, service: queue[0]}, serviceOutageCodes...); p != nil {
+		if p := q.findProblem(problemKey{system: system, service: queue[0]}, serviceOutageCodes...); p != nil {
 			return p
 		}
 		visited[queue[0]], queue = true, append(queue, q.dependenciesOfService(system, queue[0])...)
@@ -221,8 +221,9 @@ func (q causeFinder) findOutage(system string, services []string) *Problem {
 	return nil
 }
 
-// causeOfGaps returns the cause of the first gap, but only if every gap has a cause. Otherwise one cause would not explain the whole problem.
-func causeOfGaps(gaps []gap, causeOf func(gap) *Problem) (cause *Problem) {
+// causeOfShortfalls returns the cause of the first missing instance or copy, but only if all have a cause. Otherwise one cause would not explain the
+// whole problem.
+func causeOfShortfalls(gaps []shortfall, causeOf func(shortfall) *Problem) (cause *Problem) {
 	for _, g := range gaps {
 		p := causeOf(g)
 		if p == nil {
@@ -233,9 +234,9 @@ func causeOfGaps(gaps []gap, causeOf func(gap) *Problem) (cause *Problem) {
 	return cause
 }
 
-func (q causeFinder) causeOfGap(p Problem, g gap) *Problem {
+func (q causeFinder) causeOfShortfall(p Problem, g shortfall) *Problem {
 	own := problemKey{system: p.System, service: p.Service, node: q.s.Nodes.At(g.node).Name}
-	return cmp.Or(q.findNodeAbsent(g.node), q.find(own, instanceBrokenCodes...), q.findOutage(p.System, g.needs), q.find(problemKey{}, NoQuorum))
+	return cmp.Or(q.findNodeDownProblem(g.node), q.findProblem(own, instanceBrokenCodes...), q.findServiceOutage(p.System, g.needs), q.findProblem(problemKey{}, NoQuorum))
 }
 
 func (q causeFinder) causeOfStuckDeployment(system string) *Problem {
@@ -243,12 +244,12 @@ func (q causeFinder) causeOfStuckDeployment(system string) *Problem {
 		return r.Obsolete || r.Serves() || r.Halted != "" || r.Phase == state.Done
 	})
 	failed := firstProblem(unsettled, func(r state.Instance) *Problem {
-		return q.find(problemKey{system: system, service: r.Service, node: q.s.NodeName(r.Node)}, InstanceFailed)
+		return q.findProblem(problemKey{system: system, service: r.Service, node: q.s.NodeName(r.Node)}, InstanceFailed)
 	})
 	waiting := firstProblem(unsettled, func(r state.Instance) *Problem {
-		return q.find(problemKey{system: system, service: r.Service}, serviceOutageCodes...)
+		return q.findProblem(problemKey{system: system, service: r.Service}, serviceOutageCodes...)
 	})
-	return cmp.Or(failed, waiting, q.find(problemKey{}, NoQuorum))
+	return cmp.Or(failed, waiting, q.findProblem(problemKey{}, NoQuorum))
 }
 
 func (q causeFinder) replicatedServerOf(p Problem) (state.Instance, state.Replication) {
@@ -265,16 +266,16 @@ func (q causeFinder) causeOfMissingReplicas(p Problem) *Problem {
 	wanted, up := q.s.PolicyOf(r.CustodyKey()).Replicas, 0
 	var down *Problem
 	for id, n := range q.s.Nodes.All() {
-		if down = cmp.Or(down, q.findNodeAbsent(id)); !n.Down && !n.Left && !n.Removed {
+		if down = cmp.Or(down, q.findNodeDownProblem(id)); !n.Down && !n.Left && !n.Removed {
 			up++
 		}
 	}
 	if up <= wanted && wanted < q.countMembers() { // a dead node's replica may already have been removed from State
 		return down
 	}
-	_, gaps := q.replicaGaps(r, all, wanted)
-	return causeOfGaps(gaps, func(g gap) *Problem {
-		return cmp.Or(q.findNodeAbsent(g.node), q.find(problemKey{system: p.System, service: p.Service, node: q.s.Nodes.At(g.node).Name}, ReplicaFailing))
+	_, gaps := q.explainMissingReplicas(r, all, wanted)
+	return causeOfShortfalls(gaps, func(g shortfall) *Problem {
+		return cmp.Or(q.findNodeDownProblem(g.node), q.findProblem(problemKey{system: p.System, service: p.Service, node: q.s.Nodes.At(g.node).Name}, ReplicaFailing))
 	})
 }
 
@@ -284,16 +285,16 @@ func (q causeFinder) causeOfUnreachableHost(p Problem) *Problem {
 		if !slices.Contains(in.Hosts, p.Subject) {
 			continue
 		}
-		var nodes []gap
+		var nodes []shortfall
 		for id, n := range q.s.Nodes.All() {
 			if n.Serves(p.System, in) && !n.Left {
-				nodes = append(nodes, gap{node: id})
+				nodes = append(nodes, shortfall{node: id})
 			}
 		}
-		closed := causeOfGaps(nodes, func(g gap) *Problem {
-			return cmp.Or(q.findNodeAbsent(g.node), q.find(problemKey{node: q.s.NodeName(g.node)}, ProxyFailing, IngressPortTaken))
+		closed := causeOfShortfalls(nodes, func(g shortfall) *Problem {
+			return cmp.Or(q.findNodeDownProblem(g.node), q.findProblem(problemKey{node: q.s.NodeName(g.node)}, ProxyFailing, IngressPortTaken))
 		})
-		return cmp.Or(q.findOutage(p.System, backendServices(in)), closed, q.findSubject(p.System, p.Subject, CertificateMissing, CertificateExpired))
+		return cmp.Or(q.findServiceOutage(p.System, backendServices(in)), closed, q.findProblemBySubject(p.System, p.Subject, CertificateMissing, CertificateExpired))
 	}
 	return nil
 }

@@ -15,12 +15,12 @@ import (
 // problems also has those that other checks would add.
 func (s *scene) problems(more ...Problem) []Problem {
 	s.seen.Systems = map[string]Wanted{"default": WantedBy(config.ParseKnown, s.S, "default")}
-	e := &checker{s: s.S, seen: s.seen}
+	e := &problemChecker{s: s.S, seen: s.seen}
 	for _, p := range append(Problems(s.S, s.seen), more...) {
 		p.Cause = nil
-		e.add(p)
+		e.addProblem(p)
 	}
-	e.assignCauses()
+	e.assignRootCauses()
 	return e.problems
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-func (e *checker) checkCertificates() {
+func (e *problemChecker) checkCertificates() {
 	for host, need := range plan.CertificateNeeds(e.s) {
 		if _, examined := e.seen.Systems[need.System]; examined {
 			e.checkCertificate(need, e.s.Certificates.At(host))
@@ -16,9 +16,9 @@ func (e *checker) checkCertificates() {
 	}
 }
 
-func (e *checker) checkCertificate(need plan.CertificateNeed, c state.Certificate) {
+func (e *problemChecker) checkCertificate(need plan.CertificateNeed, c state.Certificate) {
 	addf := func(code Code, since time.Time, format string, args ...any) {
-		e.add(Problem{Code: code, System: need.System, Subject: c.Host, Since: since, Message: fmt.Sprintf(format, args...), Hint: CertificateHint(need)})
+		e.addProblem(Problem{Code: code, System: need.System, Subject: c.Host, Since: since, Message: fmt.Sprintf(format, args...), Hint: CertificateHint(need)})
 	}
 	if c.DNS.Wrong() {
 		addf(DNSRecordWrong, c.DNS.Since, "%s; %s", c.DNS.Fault, DNSAdvice(e.s, need))

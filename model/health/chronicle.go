@@ -13,8 +13,8 @@ type OpenProblems map[string]state.Alert
 // maxOpenProblems keeps a large outage from displacing all other events.
 const maxOpenProblems = 200
 
-// After returns the open problems after one more check, and the problems that began and ended. present comes from AlertsOf. Problems with the
-// severity Info get no events.
+// After returns the open problems after one more check, and the problems that began and ended. present lists the current problems, from AlertsOf.
+// Problems with the severity Info get no events.
 func (open OpenProblems) After(s *state.State, seen Observations, present []state.Alert) (then OpenProblems, begun, ended []state.Alert) {
 	then = OpenProblems{}
 	maps.Copy(then, open)

@@ -28,9 +28,9 @@ func (c Consumer) usageOf(r Resource) float64 {
 	return c.Disk
 }
 
-const maxConsumerLabel = 150
+const maxConsumerNameBytes = 150
 
-func (c Consumer) label() string {
+func (c Consumer) displayName() string {
 	name := c.System + "/" + c.Service
 	switch {
 	case c.Work == OwnWork:
@@ -42,7 +42,7 @@ func (c Consumer) label() string {
 	case c.Work != ServiceWork:
 		name = fmt.Sprintf("a %s of %s", c.Work, name)
 	}
-	return PlainText(name, maxConsumerLabel)
+	return PlainText(name, maxConsumerNameBytes)
 }
 
 func (p Pressure) largestConsumer(r Resource) Consumer {
@@ -52,27 +52,27 @@ func (p Pressure) largestConsumer(r Resource) Consumer {
 	return slices.MaxFunc(p.Consumers, func(a, b Consumer) int { return cmp.Compare(a.usageOf(r), b.usageOf(r)) })
 }
 
-func (p Pressure) describeUse(c Consumer, r Resource) string {
+func (p Pressure) describeResourceUse(c Consumer, r Resource) string {
 	switch r {
 	case Memory:
-		return diskSize(c.Memory) + " of " + diskSize(p.Memory)
+		return formatDiskSize(c.Memory) + " of " + formatDiskSize(p.Memory)
 	case Processor:
 		return fmt.Sprintf("%.2f of %.3g cores", c.CPU, p.Cores)
 	case Disk:
 	}
-	return diskSize(int64(c.Disk)) + " per second"
+	return formatDiskSize(int64(c.Disk)) + " per second"
 }
 
 const (
-	pageCacheDivisor = 10      // 1/10 of a machine's memory is reserved for the kernel and the page cache
-	maxMemoryBytes   = 1 << 48 // caps a node's reported memory, so that sums cannot overflow
+	kernelMemoryReserveDivisor = 10      // 1/10 of a machine's memory is reserved for the kernel and the page cache
+	maxMemoryBytes             = 1 << 48 // caps a node's reported memory, so that sums cannot overflow
 )
 
 // NodeMemory converts a node's memory report into input for placement. The node is trusted only about services that run on it. Temporary background
 // tasks, such as builds, do not reduce the free memory.
 func (p Pressure) NodeMemory(s *state.State, node string) plan.NodeMemory {
 	size := min(p.Memory, maxMemoryBytes)
-	n := plan.NodeMemory{Free: size - size/pageCacheDivisor, Services: map[plan.ServiceID]int64{}}
+	n := plan.NodeMemory{Free: size - size/kernelMemoryReserveDivisor, Services: map[plan.ServiceID]int64{}}
 	for _, c := range p.Consumers {
 		bytes := max(0, min(c.Memory, size))
 		if c.Work == ServiceWork && c.serviceID().IsOn(s, node) {

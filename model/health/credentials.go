@@ -8,7 +8,7 @@ import (
 
 // checkRecoveryKey reports a recovery key that nobody has confirmed saving outside the cluster. The severity is only Info until backups depend on the
 // key, or the cluster has replaced the key that the operator saved.
-func (e *checker) checkRecoveryKey() {
+func (e *problemChecker) checkRecoveryKey() {
 	r := e.s.Cluster.Recovery
 	if e.s.Version < state.KeysVersion || !r.Confirmed.IsZero() {
 		return
@@ -26,24 +26,24 @@ func (e *checker) checkRecoveryKey() {
 	if e.s.Remotes.Len() > 0 {
 		p.Severity = Warning
 	}
-	e.add(p)
+	e.addProblem(p)
 }
 
 // maxShortTokenLifetime is the lifetime up to which a token is assumed to be temporary, so that its expiry is not reported.
 const maxShortTokenLifetime = 7 * day
 
 // checkTokens reports API tokens and join tokens that will expire soon, because the scripts that use them might then fail unnoticed.
-func (e *checker) checkTokens() {
+func (e *problemChecker) checkTokens() {
 	announce := func(what, name string, created, expires time.Time, remedy, hint string) {
 		if expires.Sub(created) > maxShortTokenLifetime && expires.After(e.seen.Now) && isNearExpiry(created, expires, e.seen.Now) {
-			e.add(Problem{Code: TokenExpiring, Subject: name, Hint: hint, Message: what + " " + name + " expires at " + expires.UTC().Format(time.RFC3339) + ": " + remedy})
+			e.addProblem(Problem{Code: TokenExpiring, Subject: name, Hint: hint, Message: what + " " + name + " expires at " + expires.UTC().Format(time.RFC3339) + ": " + remedy})
 		}
 	}
 	for _, t := range e.s.APITokens.All() {
 		announce("the API token", t.Name, t.Created, t.Expires, "give a new token to the programs that use this one, and then revoke the old token", "isonomia api-token list")
 	}
 	for _, t := range e.s.Tokens.All() {
-		if t.UsesLeft > 0 && !state.IsPersonRole(t.Role) { // skip login tokens: a person notices when one is refused
+		if t.UsesLeft > 0 && !state.IsPersonRole(t.Role) { // skip the tokens with which users log in, because a user notices when such a token is refused
 			announce("the join token", t.ID, t.Created, t.Expires, "give a new join token to the scripts that add machines, and then revoke the old token", "isonomia token list")
 		}
 	}

@@ -27,7 +27,7 @@ func TestRecoveryKeyProblems(t *testing.T) {
 		if s.Cluster.Recovery = test.key; test.remote {
 			s.Remotes = s.Remotes.Set("far", state.Remote{})
 		}
-		e, got := checker{s: s}, ""
+		e, got := problemChecker{s: s}, ""
 		e.checkRecoveryKey()
 		for _, p := range e.problems {
 			got += fmt.Sprintln(p.Severity, p.Code, p.Message)
@@ -40,7 +40,7 @@ func TestRecoveryKeyProblems(t *testing.T) {
 
 func TestJoinTokensAreAnnounced(t *testing.T) {
 	t.Parallel()
-	e := &checker{s: &state.State{}, seen: Observations{Now: modeltest.Epoch}}
+	e := &problemChecker{s: &state.State{}, seen: Observations{Now: modeltest.Epoch}}
 	for id, tc := range map[string]struct {
 		role                    string
 		uses, daysOld, daysLeft int

@@ -8,20 +8,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// minDrillLateness is the least delay before a restore drill counts as overdue. It leaves time for the drills of other services.
-const minDrillLateness = 10 * time.Minute
+// minRestoreDrillLateness is the least delay before a restore drill counts as overdue. It leaves time for the drills of other services.
+const minRestoreDrillLateness = 10 * time.Minute
 
-func (e *checker) checkDrills(r state.InstanceSpec) {
+func (e *problemChecker) checkRestoreDrills(r state.InstanceSpec) {
 	record, every := e.s.Drills.At(r.CustodyKey()), e.s.Policy(r.System, r.Service).Drill
 	add := func(p Problem) {
 		p.System, p.Service = r.System, r.Service
-		e.add(p)
+		e.addProblem(p)
 	}
 	from := func(remote string, code Code, since time.Time, what, reason string) {
 		add(Problem{Code: code, Subject: remote, Since: since, Hint: "isonomia drill " + r.Service + " --remote " + remote,
 			Message: withReason(fmt.Sprintf("the restore drill of %s from remote %s %s", r.Service, remote, what), reason)})
 	}
-	isWatched := every > 0 || !record.Incidental // without scheduled drills, the data may be a cache that shrinks normally
+	isWatched := every > 0 || !record.Incidental // without scheduled restore drills, do not report shrinking data: it may be a cache that shrinks normally
 	if shrink := plan.Shrink(record); shrink != "" && isWatched {
 		add(Problem{Code: DataShrunk, Message: withReason("the data of "+r.Service+" has shrunk between restore drills", shrink) + e.describeLastGoodBackup(record) + "; if the data was deleted on purpose, accept the smaller size",
 			Hint: "isonomia drill " + r.Service + " --accept-shrink"})
@@ -40,13 +40,13 @@ func (e *checker) checkDrills(r state.InstanceSpec) {
 		switch late := e.seen.Now.Sub(d.Due) - last.Took; {
 		case last.Verdict == state.DrillUntried:
 			from(d.Remote, DrillUntried, last.At, "could not be tried", last.Reason)
-		case late > min(max(every, minDrillLateness), maxLateness):
-			from(d.Remote, DrillOverdue, d.Due, "is overdue", e.drillDelayReason(d))
+		case late > min(max(every, minRestoreDrillLateness), maxSnapshotLateness):
+			from(d.Remote, DrillOverdue, d.Due, "is overdue", e.restoreDrillDelayReason(d))
 		}
 	}
 }
 
-func (e *checker) describeLastGoodBackup(record state.Drills) string {
+func (e *problemChecker) describeLastGoodBackup(record state.Drills) string {
 	last, ok := record.LastPassed()
 	for name := range e.s.Remotes.All() {
 		if ok && record.Remotes[name].Passed == last {
@@ -56,7 +56,7 @@ func (e *checker) describeLastGoodBackup(record state.Drills) string {
 	return ""
 }
 
-func (e *checker) drillDelayReason(d plan.ScheduledDrill) string {
+func (e *problemChecker) restoreDrillDelayReason(d plan.ScheduledDrill) string {
 	if !d.HasCopy(e.s) {
 		return "the remote has no backup of the service yet"
 	}

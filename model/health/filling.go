@@ -11,8 +11,8 @@ import (
 
 const (
 	day = 24 * time.Hour
-	// A disk is nearly full if less than a tenth of it is free, and also less than ampleFreeBytes.
-	ampleFreeBytes = 5 << 30
+	// A disk is nearly full if less than a tenth of it is free, and also less than ampleFreeDiskBytes.
+	ampleFreeDiskBytes = 5 << 30
 	// diskFullWarningDays is how many days before a disk is predicted to be full the problem is reported.
 	diskFullWarningDays = 7
 	// Predicting a disk's usage needs at least minTrendDays of daily minimums, and uses at most maxTrendDays.
@@ -26,7 +26,7 @@ type Filling struct {
 	todaysMinimum int64   // minimum free bytes of the current day
 	since         time.Time
 	outlook       string
-	freeAtOutlook int64 // the free bytes when outlook was last computed
+	freeAtOutlook int64 // the free bytes when the disk's forecast (outlook) was last computed
 }
 
 // After returns f updated with one more measurement of the disk. The disk counts as full when only reserve bytes are free.
@@ -40,8 +40,8 @@ func (f Filling) After(now time.Time, size, free, reserve int64) Filling {
 		f.todaysMinimum = min(f.todaysMinimum, free)
 	}
 	// Update the text only after a large change: each new text costs a raft log entry, and the problem would flap near a threshold.
-	if moved := max(free-f.freeAtOutlook, f.freeAtOutlook-free) > min(size, 10*ampleFreeBytes)/100; f.outlook == "" || moved || f.since.Equal(now) {
-		f.outlook, f.freeAtOutlook = f.describe(size, free, reserve), free
+	if moved := max(free-f.freeAtOutlook, f.freeAtOutlook-free) > min(size, 10*ampleFreeDiskBytes)/100; f.outlook == "" || moved || f.since.Equal(now) {
+		f.outlook, f.freeAtOutlook = f.describeDiskOutlook(size, free, reserve), free
 	}
 	return f
 }
@@ -49,21 +49,21 @@ func (f Filling) After(now time.Time, size, free, reserve int64) Filling {
 // Outlook returns the value of the node attribute state.AttrDiskOutlook, which is "" if the disk has enough free space.
 func (f Filling) Outlook() string { return f.outlook }
 
-func (f Filling) describe(size, free, reserve int64) string {
-	left := fmt.Sprintf("has %s of %s free", diskSize(free), diskSize(size))
-	if loss := f.dailyLoss(); loss > 0 {
+func (f Filling) describeDiskOutlook(size, free, reserve int64) string {
+	left := fmt.Sprintf("has %s of %s free", formatDiskSize(free), formatDiskSize(size))
+	if loss := f.medianDailyFreeSpaceLoss(); loss > 0 {
 		if days := (min(f.todaysMinimum, f.dailyMinimums[len(f.dailyMinimums)-1]) - reserve) / loss; days < diskFullWarningDays {
-			return fmt.Sprintf("%s, loses %s a day, and will be full within %d days", left, diskSize(loss), max(2, days+1))
+			return fmt.Sprintf("%s, loses %s a day, and will be full within %d days", left, formatDiskSize(loss), max(2, days+1))
 		}
 	}
-	if free < min(size/10, ampleFreeBytes) {
+	if free < min(size/10, ampleFreeDiskBytes) {
 		return left
 	}
 	return ""
 }
 
-// dailyLoss returns the median loss of free bytes per day, so one large import is not a trend. It returns 0 until minTrendDays have passed.
-func (f Filling) dailyLoss() int64 {
+// medianDailyFreeSpaceLoss returns the median loss of free bytes per day, so one large import is not a trend. It returns 0 until minTrendDays have passed.
+func (f Filling) medianDailyFreeSpaceLoss() int64 {
 	if len(f.dailyMinimums) < minTrendDays {
 		return 0
 	}
@@ -75,4 +75,4 @@ func (f Filling) dailyLoss() int64 {
 	return losses[(len(losses)-1)/2]
 }
 
-func diskSize(bytes int64) string { return quantity.Format(state.AttrDisk, bytes*quantity.Milli) }
+func formatDiskSize(bytes int64) string { return quantity.Format(state.AttrDisk, bytes*quantity.Milli) }

@@ -57,7 +57,7 @@ func stopReasonWithoutQuorum(s *state.State, r state.Instance) string {
 		return "its node is down, and the instance cannot be replaced without a leader"
 	case slices.ContainsFunc(awaited, func(node string) bool { return s.Nodes.At(node).Down }):
 		return "a replica is down, and the primary cannot " + plan.WriteNoun(server) + " without that replica while the cluster has no leader"
-	case len(awaited) > 0 && s.PolicyOf(server).FailsOver() && !r.IsJob(): // it keeps serving: its replicas promise not to take over
+	case len(awaited) > 0 && s.PolicyOf(server).FailsOver() && !r.IsJob(): // the database server keeps serving without a quorum, because its replicas promise not to take over
 	case state.Leased(s, r):
 		return "its lease (the permission to run) expires, because no leader renews the lease"
 	case r.IsJob():
@@ -75,7 +75,7 @@ func Unstoppable(s *state.State, p plan.Plan) (warnings []string) {
 		}
 	}
 	for _, key := range keys {
-		if r := s.Instances.At(key); s.Nodes.At(r.Node).Down && mayStillRun(s, r) {
+		if r := s.Instances.At(key); s.Nodes.At(r.Node).Down && mayRunOnUnreachableNode(s, r) {
 			warnings = append(warnings, fmt.Sprintf("%s may still be running on %s, which is down: Isonomia stops the instance when that node can be reached again", r.Label(), s.NodeName(r.Node)))
 		}
 	}

@@ -10,8 +10,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// ForecastHosts returns warnings about the published hosts that clients could no longer reach if nodes failed or were drained. then is s after that
-// change and, if a quorum remains, after serving.Steered. p predicts what happens to the system's instances.
+// ForecastHosts returns warnings about the published hosts that clients could no longer reach if nodes failed or were drained. The argument then is
+// the State after that event and, if a quorum remains, after DNS records and floating IPs have been moved. p predicts what happens to the system's
+// instances.
 func ForecastHosts(s, then *state.State, p plan.Plan) (warnings []string) {
 	for _, in := range s.Systems.At(p.System).Ingresses() {
 		for _, ip := range in.Floating {
@@ -33,8 +34,10 @@ func ForecastHosts(s, then *state.State, p plan.Plan) (warnings []string) {
 // forecastBackendLoss returns a warning about the first URL path of the host that would lose all its backend services, or "".
 func forecastBackendLoss(s, then *state.State, p plan.Plan, in state.Ingress, host string) string {
 	for _, path := range slices.Backward(in.Paths) { // the shortest prefix first
-		now := slices.IndexFunc(path.Backends, func(b state.IngressBackend) bool { return hasInstanceAfter(s, plan.Plan{System: p.System}, b.Service) })
-		if now >= 0 && !slices.ContainsFunc(path.Backends, func(b state.IngressBackend) bool { return hasInstanceAfter(then, p, b.Service) }) {
+		now := slices.IndexFunc(path.Backends, func(b state.IngressBackend) bool {
+			return hasLiveInstanceAfterPlan(s, plan.Plan{System: p.System}, b.Service)
+		})
+		if now >= 0 && !slices.ContainsFunc(path.Backends, func(b state.IngressBackend) bool { return hasLiveInstanceAfterPlan(then, p, b.Service) }) {
 			if path.Prefix != "/" {
 				host += path.Prefix
 			}
@@ -44,7 +47,7 @@ func forecastBackendLoss(s, then *state.State, p plan.Plan, in state.Ingress, ho
 	return ""
 }
 
-func hasInstanceAfter(s *state.State, p plan.Plan, service string) bool {
+func hasLiveInstanceAfterPlan(s *state.State, p plan.Plan, service string) bool {
 	left := 0
 	for _, r := range s.ServiceInstances(p.System, service) {
 		if !r.Obsolete && r.Halted == "" && !s.Nodes.At(r.Node).Down {

@@ -90,12 +90,14 @@ type Observations struct {
 	Requests Tallies
 	// Pressures has each node's last report of resource pressure, by node id, even if the node has stopped answering since.
 	Pressures map[string]HeardPressure
-	// Lags and ReplicaObstacles are indexed by a replicated server's custody key. Each obstacle explains why one node cannot host a replica.
+	// Lags and ReplicaObstacles are keyed by a replicated server's custody (data ownership) key. Each obstacle says why one node cannot host a
+	// replica.
 	Lags             map[string]Lags
 	ReplicaObstacles map[string][]string
-	// MisplacedReplicas has the results of plan.Trust.MisplacedReplicas, by the server's custody key.
+	// MisplacedReplicas lists the replicas on nodes that may not store the data (plan.Trust.MisplacedReplicas), by the server's custody key.
 	MisplacedReplicas map[string][]string
-	// Remedies has the results of Remedies, by system. It is empty without a leader, because no remedy could be carried out then.
+	// Remedies says, by system, how to bring back services whose nodes are down. It is empty without a leader, because no remedy could be carried out
+	// then.
 	Remedies map[string][]Remedy
 }
 
@@ -128,14 +130,14 @@ type Instance struct {
 
 // Problems returns the problems of the cluster and of the observed systems, the most urgent first.
 func Problems(s *state.State, seen Observations) []Problem {
-	e := &checker{s: s.Still(), seen: seen}
+	e := &problemChecker{s: s.Still(), seen: seen}
 	e.checkQuorum()
-	e.checkReceivers()
+	e.checkAlertReceivers()
 	e.checkRecoveryKey()
 	e.checkTokens()
 	for _, n := range s.Nodes.All() {
 		e.checkNode(n)
-		e.checkPressure(n)
+		e.checkResourcePressure(n)
 	}
 	for system, wanted := range seen.Systems {
 		e.checkSystem(system, wanted)
@@ -145,11 +147,11 @@ func Problems(s *state.State, seen Observations) []Problem {
 	e.checkIngresses()
 	e.checkRequests()
 	for _, r := range s.Remotes.All() {
-		e.checkRemote(r)
+		e.checkBackupRemote(r)
 	}
 	slices.SortFunc(e.problems, compareProblems)
-	e.assignCauses()
-	slices.SortFunc(e.problems, compareProblems) // assignCauses may have raised the severity of a cause
+	e.assignRootCauses()
+	slices.SortFunc(e.problems, compareProblems) // assignRootCauses may have raised the severity of a cause
 	return e.problems
 }
 
@@ -158,7 +160,7 @@ func compareProblems(a, b Problem) int {
 		cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Code, b.Code), cmp.Compare(a.Message, b.Message))
 }
 
-type checker struct {
+type problemChecker struct {
 	s        *state.State
 	seen     Observations
 	problems []Problem
@@ -166,17 +168,17 @@ type checker struct {
 	repairing map[generationID]bool // caches the results of isRepairGeneration
 }
 
-// criticalCopyDelay is how long a snapshot or backup may be overdue before the problem becomes critical.
-const criticalCopyDelay = 24 * time.Hour
+// criticalBackupDelay is how long a snapshot or backup may be overdue before the problem becomes critical.
+const criticalBackupDelay = 24 * time.Hour
 
-func (e *checker) severityOfMissingCopies(since time.Time) Severity {
-	if !since.IsZero() && e.seen.Now.Sub(since) > criticalCopyDelay {
+func (e *problemChecker) severityOfMissingCopies(since time.Time) Severity {
+	if !since.IsZero() && e.seen.Now.Sub(since) > criticalBackupDelay {
 		return Critical
 	}
 	return Warning
 }
 
-func (e *checker) add(p Problem) {
+func (e *problemChecker) addProblem(p Problem) {
 	if p.Code == BackupTooOld || p.Code == SnapshotFailing || p.Code == ArchiveStuck {
 		p.Severity = cmp.Or(p.Severity, e.severityOfMissingCopies(p.Since))
 	}

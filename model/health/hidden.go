@@ -6,8 +6,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// supersededBy maps a problem code to the codes that can replace it in the list of problems although nothing has improved.
-var supersededBy = map[Code][]Code{
+// supersedingProblemCodes maps a problem code to the codes that can replace it in the list of problems although nothing has improved.
+var supersedingProblemCodes = map[Code][]Code{
 	InstanceUnhealthy:  {InstanceCrashing, InstanceFailed},
 	InstanceCrashing:   {InstanceUnhealthy, InstanceFailed},
 	InstanceFailed:     {InstanceUnhealthy, InstanceCrashing},
@@ -51,7 +51,7 @@ func Hidden(s *state.State, seen Observations, present []state.Alert) func(state
 	return func(a state.Alert) bool {
 		id, member := members[a.Node]
 		switch {
-		case slices.ContainsFunc(supersededBy[Code(a.Code)], func(other Code) bool { return listed[key(string(other), a)] }):
+		case slices.ContainsFunc(supersedingProblemCodes[Code(a.Code)], func(other Code) bool { return listed[key(string(other), a)] }):
 			return true
 		case a.Node != "" && !member:
 			return false

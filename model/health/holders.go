@@ -13,19 +13,19 @@ import (
 // This file checks that a service's newest snapshot is stored on as many nodes as its copies setting asks for.
 
 const (
-	// Copying a snapshot to another node may take copyGrace, plus the time to transfer its size at minCopyBytesPerSecond.
-	copyGrace             = time.Minute
-	minCopyBytesPerSecond = 5 << 20
+	// Copying a snapshot to another node may take snapshotCopyGracePeriod, plus the time to transfer its size at minCopyBytesPerSecond.
+	snapshotCopyGracePeriod = time.Minute
+	minCopyBytesPerSecond   = 5 << 20
 	// missedCopiesThreshold is how many consecutive snapshots must lack copies to show that copying fails, even if each is deleted soon.
 	missedCopiesThreshold = 5
 
 	tooFewNodesMessage = "the cluster has too few nodes; add a node, or lower the copies setting"
 )
 
-func (e *checker) checkSnapshotCopies(r *state.Instance) {
+func (e *problemChecker) checkSnapshotCopies(r *state.Instance) {
 	wanted := e.s.PolicyOf(r.CustodyKey()).Copies
 	if wanted < 2 {
-		e.checkSecondCopy(r)
+		e.checkHourlySecondCopy(r)
 		return
 	}
 	newest, exists := e.newestOwnSnapshot(r.CustodyKey())
@@ -37,10 +37,10 @@ func (e *checker) checkSnapshotCopies(r *state.Instance) {
 	if has >= wanted {
 		return
 	}
-	gaps := e.holderGaps(newest)
-	isSick := func(g gap) bool { return e.s.Nodes.At(g.node).Sick != "" }
+	gaps := e.missingSnapshotCopyReasons(newest)
+	isSick := func(g shortfall) bool { return e.s.Nodes.At(g.node).Sick != "" }
 	hasRoom := has+len(slices.DeleteFunc(slices.Clone(gaps), isSick)) >= wanted
-	if hasRoom && !e.isCopyOverdue(r, newest, wanted) {
+	if hasRoom && !e.isSnapshotCopyOverdue(r, newest, wanted) {
 		return
 	}
 	p := Problem{Code: CopiesMissing, System: r.System, Service: r.Service, Hint: membersHint}
@@ -48,18 +48,20 @@ func (e *checker) checkSnapshotCopies(r *state.Instance) {
 	if has+len(gaps) < wanted {
 		why = tooFewNodesMessage
 	}
-	if e.wasAlwaysOneNode() {
+	if e.wasAlwaysSingleNodeCluster() {
 		p.Severity = Info
 	}
 	p.Message = withReason(fmt.Sprintf("the newest snapshot of %s has %d of %d copies", r.Service, has, wanted), why)
-	e.add(p)
+	e.addProblem(p)
 }
 
-func (e *checker) wasAlwaysOneNode() bool { return e.countMembers() == 1 && e.s.Removed.Len() == 0 }
+func (e *problemChecker) wasAlwaysSingleNodeCluster() bool {
+	return e.countMembers() == 1 && e.s.Removed.Len() == 0
+}
 
 // checkFirstSnapshot reports a service that should have copies of its data on other nodes, but has no snapshot to copy yet.
-func (e *checker) checkFirstSnapshot(r *state.Instance, wanted int) {
-	isArchived := r.Replicates || r.Server() != "" // archiveProblem reports these servers
+func (e *problemChecker) checkFirstSnapshot(r *state.Instance, wanted int) {
+	isArchived := r.Replicates || r.Server() != "" // walArchiveProblem reports the database servers that archive their WAL
 	isSavedAtSleep := r.OnDemand != nil && r.OnDemand.Stored
 	hasRun := r.Phase == state.Active || r.Slept || state.RestsWithData(e.s, *r)
 	if isArchived || isSavedAtSleep || !hasRun {
@@ -75,37 +77,37 @@ func (e *checker) checkFirstSnapshot(r *state.Instance, wanted int) {
 		why = "only snapshots are copied to other nodes, and no snapshot is scheduled; set every to an interval such as 1h"
 	case !scheduled:
 		why = "the service gets no scheduled snapshot while it is stopped"
-	case e.seen.Now.Sub(r.At) < copyGrace || due.Before(e.seen.Now): // scheduleProblem reports an overdue snapshot
+	case e.seen.Now.Sub(r.At) < snapshotCopyGracePeriod || due.Before(e.seen.Now): // snapshotScheduleProblem reports an overdue snapshot
 		return
 	default:
 		why = "the service's first snapshot is due at " + due.UTC().Format("2006-01-02 15:04 UTC")
 		p.Severity = Info
 	}
-	if e.wasAlwaysOneNode() {
+	if e.wasAlwaysSingleNodeCluster() {
 		p.Severity = Info
 	}
 	p.Message = withReason(fmt.Sprintf("%s has 1 of %d copies of its data", r.Service, wanted), why)
-	e.add(p)
+	e.addProblem(p)
 }
 
-// checkSecondCopy reports a service whose default second copy, an hourly snapshot on another manager node, is missing or out of date.
-func (e *checker) checkSecondCopy(r *state.Instance) {
+// checkHourlySecondCopy reports a service whose default second copy, an hourly snapshot on another manager node, is missing or out of date.
+func (e *problemChecker) checkHourlySecondCopy(r *state.Instance) {
 	if !e.s.PolicyOf(r.CustodyKey()).SecondCopy || r.Phase != state.Active || e.s.Nodes.At(r.Node).Down || !e.hasOtherManager(r.Node) {
 		return
 	}
 	why := "no other manager node has enough free disk space. " + plan.RemedyForObstacle(e.s, r.InstanceSpec, budget.NoRoom)
 	if id := plan.SecondHolder(e.s, r.System, r.Service); id != "" {
 		newest, exists := e.newestOwnSnapshot(r.CustodyKey())
-		if !exists || state.HeldByOther(e.s, newest, r.Node) || e.s.Nodes.At(id).Down || !e.isCopyOverdue(r, newest, 2) {
+		if !exists || state.HeldByOther(e.s, newest, r.Node) || e.s.Nodes.At(id).Down || !e.isSnapshotCopyOverdue(r, newest, 2) {
 			return
 		}
 		why = e.s.NodeName(id) + " has not fetched the newest snapshot"
 	}
-	e.add(Problem{Code: CopiesMissing, System: r.System, Service: r.Service, Hint: "isonomia df",
+	e.addProblem(Problem{Code: CopiesMissing, System: r.System, Service: r.Service, Hint: "isonomia df",
 		Message: withReason(r.Service+" gets no new second copy of its data on another node", why)})
 }
 
-func (e *checker) hasOtherManager(node string) bool {
+func (e *problemChecker) hasOtherManager(node string) bool {
 	for id, n := range e.s.Nodes.All() {
 		if id != node && plan.MayHoldSecondCopies(n) {
 			return true
@@ -114,13 +116,13 @@ func (e *checker) hasOtherManager(node string) bool {
 	return false
 }
 
-func (e *checker) newestOwnSnapshot(component string) (state.Snapshot, bool) {
+func (e *problemChecker) newestOwnSnapshot(component string) (state.Snapshot, bool) {
 	return e.s.NewestOwn(component, func(state.Snapshot) bool { return true })
 }
 
 // countCopiesBySnapshot counts the copies of each of a component's snapshots, by generation. Nodes that are down count, because their disks may be
 // intact and they are reported separately. Backups do not count, because the copies setting is about nodes.
-func (e *checker) countCopiesBySnapshot(component string) map[uint64]int {
+func (e *problemChecker) countCopiesBySnapshot(component string) map[uint64]int {
 	count := map[uint64]int{}
 	for _, x := range e.s.Copies(component) {
 		isKept := x.Remote != "" || e.s.IsMember(x.Node) && !e.s.Nodes.At(x.Node).Left
@@ -131,9 +133,9 @@ func (e *checker) countCopiesBySnapshot(component string) map[uint64]int {
 	return count
 }
 
-// isCopyOverdue reports whether copying has been behind for too long. It considers all snapshots since the last one with enough copies, because with
+// isSnapshotCopyOverdue reports whether copying has been behind for too long. It considers all snapshots since the last one with enough copies, because with
 // frequent snapshots the newest is always recent.
-func (e *checker) isCopyOverdue(r *state.Instance, newest state.Snapshot, wanted int) bool {
+func (e *problemChecker) isSnapshotCopyOverdue(r *state.Instance, newest state.Snapshot, wanted int) bool {
 	since := newest.At
 	copies := e.countCopiesBySnapshot(r.CustodyKey())
 	var safe state.Snapshot
@@ -153,12 +155,12 @@ func (e *checker) isCopyOverdue(r *state.Instance, newest state.Snapshot, wanted
 		since = newest.Archive.From
 	}
 	in, _ := e.s.Intent(r.System, e.s.Systems.At(r.System).Intent) // the latest deployment may have raised the number of copies
-	patience := copyGrace + time.Duration(newest.Size/minCopyBytesPerSecond)*time.Second
+	patience := snapshotCopyGracePeriod + time.Duration(newest.Size/minCopyBytesPerSecond)*time.Second
 	return min(e.seen.Now.Sub(since), e.seen.Now.Sub(in.At)) > patience
 }
 
-// holderGaps returns, for each member that could store the snapshot but does not, the reason why.
-func (e *checker) holderGaps(snap state.Snapshot) (gaps []gap) {
+// missingSnapshotCopyReasons returns, for each member that could store the snapshot but does not, the reason why.
+func (e *problemChecker) missingSnapshotCopyReasons(snap state.Snapshot) (gaps []shortfall) {
 	for id, n := range e.s.Nodes.All() {
 		if n.Left || n.Removed || !n.Accepts(snap.System) || slices.Contains(snap.Holders, id) {
 			continue
@@ -172,7 +174,7 @@ func (e *checker) holderGaps(snap state.Snapshot) (gaps []gap) {
 		case n.Sick != "":
 			why = "accepts no snapshots (" + n.Sick + ")"
 		}
-		gaps = append(gaps, gap{why: n.Name + " " + why, node: id})
+		gaps = append(gaps, shortfall{why: n.Name + " " + why, node: id})
 	}
 	return gaps
 }
@@ -181,10 +183,10 @@ func (q causeFinder) causeOfMissingCopies(p Problem) *Problem {
 	return firstProblem(q.s.ServiceInstances(p.System, p.Service), func(r state.Instance) *Problem {
 		newest, _ := q.newestOwnSnapshot(r.CustodyKey())
 		if !state.HeldByOther(q.s, newest, "") {
-			return firstProblem(newest.Holders, q.findNodeAbsent)
+			return firstProblem(newest.Holders, q.findNodeDownProblem)
 		}
-		return causeOfGaps(q.holderGaps(newest), func(g gap) *Problem {
-			return q.find(problemKey{node: q.s.NodeName(g.node)}, NodeDown, NodeUnreachable, NodeSick)
+		return causeOfShortfalls(q.missingSnapshotCopyReasons(newest), func(g shortfall) *Problem {
+			return q.findProblem(problemKey{node: q.s.NodeName(g.node)}, NodeDown, NodeUnreachable, NodeSick)
 		})
 	})
 }

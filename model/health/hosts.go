@@ -13,7 +13,7 @@ import (
 
 // stateAsClientsSee returns a copy of State in which exactly the nodes that clients cannot reach are marked down. A node without its agent counts as
 // up if its proxy still serves.
-func (e *checker) stateAsClientsSee() *state.State {
+func (e *problemChecker) stateAsClientsSee() *state.State {
 	var differing []string
 	for id, n := range e.s.Nodes.Refs("") {
 		gone := n.Down
@@ -29,16 +29,16 @@ func (e *checker) stateAsClientsSee() *state.State {
 
 // Losses returns a message for each host of the ingress that some clients cannot reach because of its nodes, even if its services are up.
 func Losses(s *state.State, seen Observations, system string, in state.Ingress) (messages []string) {
-	e := &checker{s: s, seen: seen}
-	e.checkHosts(e.stateAsClientsSee(), system, in)
+	e := &problemChecker{s: s, seen: seen}
+	e.checkPublishedHosts(e.stateAsClientsSee(), system, in)
 	for _, p := range e.problems {
 		messages = append(messages, p.Message)
 	}
 	return messages
 }
 
-// checkHosts reports published hosts that clients cannot reach. It must run after checkSystem, so it can skip an ingress whose services are all down.
-func (e *checker) checkHosts(visited *state.State, system string, in state.Ingress) {
+// checkPublishedHosts reports published hosts that clients cannot reach. It must run after checkSystem, so it can skip an ingress whose services are all down.
+func (e *problemChecker) checkPublishedHosts(visited *state.State, system string, in state.Ingress) {
 	down := 0
 	for _, b := range in.Backends() {
 		if slices.ContainsFunc(e.problems, func(p Problem) bool {
@@ -55,7 +55,7 @@ func (e *checker) checkHosts(visited *state.State, system string, in state.Ingre
 		if len(loss.Nodes) == 0 {
 			continue
 		}
-		p := Problem{Code: HostUnreachable, System: system, Subject: host, Hint: "isonomia ingress", Since: e.goneSince(loss),
+		p := Problem{Code: HostUnreachable, System: system, Subject: host, Hint: "isonomia ingress", Since: e.ingressNodesDownSince(loss),
 			Message: describeUnreachableHost(visited, system, in, host, loss)}
 		if !loss.Total {
 			p.Severity = Warning
@@ -63,12 +63,12 @@ func (e *checker) checkHosts(visited *state.State, system string, in state.Ingre
 		if len(loss.Nodes) == 1 {
 			p.Node = e.s.NodeName(loss.Nodes[0].Node)
 		}
-		e.add(p)
+		e.addProblem(p)
 	}
 }
 
-// goneSince returns when the last of the unreachable ingress nodes went down, or zero if that is unknown.
-func (e *checker) goneSince(loss serving.Loss) (last time.Time) {
+// ingressNodesDownSince returns when the last of the unreachable ingress nodes went down, or zero if that is unknown.
+func (e *problemChecker) ingressNodesDownSince(loss serving.Loss) (last time.Time) {
 	for _, v := range loss.Nodes {
 		since := e.seen.Nodes[v.Node].GoneSince
 		if v.Kind != serving.Gone || since.IsZero() {
@@ -83,9 +83,9 @@ func (e *checker) goneSince(loss serving.Loss) (last time.Time) {
 
 // describeUnreachableHost explains why clients cannot reach a host, and names a node to which its DNS records could point instead.
 func describeUnreachableHost(s *state.State, system string, in state.Ingress, host string, loss serving.Loss) string {
-	var all []gap
+	var all []shortfall
 	for _, v := range loss.Nodes {
-		all = append(all, gap{why: v.Why(s)})
+		all = append(all, shortfall{why: v.Why(s)})
 	}
 	what := host + " does not serve any of its clients"
 	if !loss.Total {

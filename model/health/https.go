@@ -27,10 +27,10 @@ type Listener struct {
 	NotAfter  time.Time `json:"not_after,omitzero"`
 }
 
-func (e *checker) checkListener(n state.Node) {
+func (e *problemChecker) checkAPIListener(n state.Node) {
 	l := e.seen.Listeners[n.ID]
 	addf := func(code Code, format string, args ...any) {
-		e.add(Problem{Code: code, Node: n.Name, Message: fmt.Sprintf(format, args...), Hint: "isonomia events"})
+		e.addProblem(Problem{Code: code, Node: n.Name, Message: fmt.Sprintf(format, args...), Hint: "isonomia events"})
 	}
 	switch {
 	case l.Fault == "":

@@ -9,11 +9,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// checkLosses reports data that was lost with a removed node, and failovers that may have dropped writes.
-func (e *checker) checkLosses(system string) {
+// checkDataLosses reports data that was lost with a removed node, and failovers that may have dropped writes.
+func (e *problemChecker) checkDataLosses(system string) {
 	for component := range e.s.Custody.Refs(system + "/") {
 		if e.s.IsLost(component) {
-			e.add(dataLostProblem(e.s, component))
+			e.addProblem(dataLostProblem(e.s, component))
 		}
 	}
 	for _, loss := range e.s.Losses.Prefix(system + "/") {
@@ -22,7 +22,7 @@ func (e *checker) checkLosses(system string) {
 			continue
 		}
 		_, service, _ := state.SplitCustodyKey(loss.Component)
-		e.add(Problem{Code: WritesLost, System: system, Service: service, Subject: fmt.Sprint(loss.Index), Since: loss.At,
+		e.addProblem(Problem{Code: WritesLost, System: system, Service: service, Subject: fmt.Sprint(loss.Index), Since: loss.At,
 			Message: DescribeLoss(e.s, loss), Hint: "isonomia snapshots salvage " + service})
 	}
 }
@@ -41,7 +41,7 @@ func dataLostProblem(s *state.State, component string) Problem {
 		outlook = fmt.Sprintf("snapshot %d of %s has the data as of %s", best.Snapshot.Generation, best.Snapshot.Service, formatUTC(best.At))
 		p.Hint = fmt.Sprintf("isonomia restore %s@%d", best.Snapshot.Service, best.Snapshot.Generation)
 	}
-	if !isPlaced(s, system, service) {
+	if !isServicePlaced(s, system, service) {
 		p.Severity = Warning
 		p.Hint = list
 	}

@@ -12,8 +12,8 @@ const (
 	// mirrorStallTimeout is how long copying to a mirror's replica may stall, or writes may wait for the cluster to drop the replica, before it is
 	// reported.
 	mirrorStallTimeout = 30 * time.Second
-	// mirrorFullBytes is the free space below which writes to a mirrored disk begin to fail.
-	mirrorFullBytes = 16 << 20
+	// mirrorFullThresholdBytes is the free space below which writes to a mirrored disk begin to fail.
+	mirrorFullThresholdBytes = 16 << 20
 )
 
 // Mirror is the status of a mirrored disk, as reported by the node of its primary.
@@ -54,23 +54,23 @@ func SlowMirror(primary, replica string, roundTrip time.Duration) []string {
 		"If that is too slow, place the services on nodes that are closer to each other", primary, replica, roundTrip, tripsOfSQLite*roundTrip)}
 }
 
-func (e *checker) checkMirrorSpace(r state.Instance) {
+func (e *problemChecker) checkMirrorSpace(r state.Instance) {
 	m := e.seen.Instances[r.Key].Mirror
 	if m == nil || m.Cramped == "" {
 		return
 	}
 	p := Problem{Code: MirrorFilling, System: r.System, Service: r.Service, Hint: "isonomia df",
 		Message: withReason(fmt.Sprintf("the mirrored disk has %d MiB free, and cannot grow", m.Free>>20), m.Cramped)}
-	if m.Free < mirrorFullBytes {
+	if m.Free < mirrorFullThresholdBytes {
 		p.Severity = Critical
 	}
-	e.add(p)
+	e.addProblem(p)
 }
 
-// checkComparison reports a mirror whose two copies differ, or cannot be compared.
-func (e *checker) checkComparison(r state.Instance, all state.Replication) {
+// checkMirrorComparison reports a mirror whose two copies differ, or cannot be compared.
+func (e *problemChecker) checkMirrorComparison(r state.Instance, all state.Replication) {
 	if m := e.seen.Instances[r.Key].Mirror; m != nil && m.Comparison != nil && m.Comparison.Failure != "" {
-		e.add(Problem{Code: MirrorUncompared, System: r.System, Service: r.Service, Hint: logsHint(r.InstanceSpec, ""),
+		e.addProblem(Problem{Code: MirrorUncompared, System: r.System, Service: r.Service, Hint: logsHint(r.InstanceSpec, ""),
 			Message: withReason("the two copies of the mirror cannot be compared", m.Comparison.Failure)})
 	}
 	for _, replica := range all.Replicas {
@@ -87,7 +87,7 @@ func (e *checker) checkComparison(r state.Instance, all state.Replication) {
 			p.Hint = "isonomia df"
 		}
 		p.Message = fmt.Sprintf("the copies of the mirror on %s and %s differ, so one of the two copies is damaged; the data on %[2]s %s", e.s.NodeName(all.Primary), name, repair)
-		e.add(p)
+		e.addProblem(p)
 	}
 }
 
@@ -122,8 +122,8 @@ func describeNewestSnapshots(s *state.State, mirror string) string {
 	return "The newest snapshots are " + strings.Join(found, ", ")
 }
 
-// heldWritesReason explains why writes to a mirror are blocked. It returns "" if they are not, or only briefly while the cluster drops the replica.
-func (e *checker) heldWritesReason(r state.Instance) string {
+// blockedWritesReason explains why writes to a mirror are blocked. It returns "" if they are not, or only briefly while the cluster drops the replica.
+func (e *problemChecker) blockedWritesReason(r state.Instance) string {
 	switch m := e.seen.Instances[r.Key].Mirror; {
 	case m == nil || !m.Held:
 	case e.s.PolicyOf(r.CustodyKey()).Strict:
@@ -137,7 +137,7 @@ func (e *checker) heldWritesReason(r state.Instance) string {
 }
 
 // describeMirrorCopying describes the copying of a mirror to its replica, and reports whether it advances. how is "" if nothing is being copied.
-func (e *checker) describeMirrorCopying(r state.Instance, node string) (how string, advances bool) {
+func (e *problemChecker) describeMirrorCopying(r state.Instance, node string) (how string, advances bool) {
 	m := e.seen.Instances[r.Key].Mirror
 	lag := e.seen.Lags[r.CustodyKey()][node]
 	switch {

@@ -44,7 +44,7 @@ func liveVoterNames(s *state.State, seen Observations) (names []string) {
 	return names
 }
 
-func (e *checker) checkQuorum() {
+func (e *problemChecker) checkQuorum() {
 	q := CountQuorum(e.s, e.seen)
 	switch {
 	case e.seen.Leader == "":
@@ -52,20 +52,20 @@ func (e *checker) checkQuorum() {
 		if q.Voters > 0 && q.Spare() < 0 {
 			cause = fmt.Sprintf("no quorum: this node reaches %d of %d voters, and needs %d to elect a leader", q.Up, q.Voters, q.Needed())
 		}
-		e.add(Problem{Code: NoQuorum, Since: e.seen.LeaderHeard, Hint: membersHint,
+		e.addProblem(Problem{Code: NoQuorum, Since: e.seen.LeaderHeard, Hint: membersHint,
 			Message: cause + "; services keep running unless they need a lease (a permission that the leader renews), but no service can fail over and nothing can be changed" +
 				". Start the missing voters or repair the network. If those nodes are permanently lost, see isonomia recover --help"})
 	case q.Voters == 1 && e.countMembers() > 1:
 		voter := e.s.NodeName(e.seen.Voters[0])
-		e.add(Problem{Code: SingleVoter, Node: voter, Hint: "isonomia whatif down " + voter,
+		e.addProblem(Problem{Code: SingleVoter, Node: voter, Hint: "isonomia whatif down " + voter,
 			Message: voter + " is the only voter: if that node fails, the cluster has no leader, so no service can fail over and nothing can be changed"})
 	case q.Voters > 1 && q.Spare() <= 0:
-		e.add(Problem{Code: QuorumAtRisk, Hint: membersHint,
+		e.addProblem(Problem{Code: QuorumAtRisk, Hint: membersHint,
 			Message: fmt.Sprintf("%d of %d voters are up: if %s fails, the cluster loses its quorum and cannot elect a leader", q.Up, q.Voters, strings.Join(liveVoterNames(e.s, e.seen), " or "))})
 	}
 }
 
-func (e *checker) countMembers() (count int) {
+func (e *problemChecker) countMembers() (count int) {
 	for _, n := range e.s.Nodes.All() {
 		if !n.Left && !n.Removed {
 			count++
@@ -74,10 +74,10 @@ func (e *checker) countMembers() (count int) {
 	return count
 }
 
-func (e *checker) checkNode(n state.Node) {
+func (e *problemChecker) checkNode(n state.Node) {
 	seen := e.seen.Nodes[n.ID]
 	absent := func(code Code, how, hint string) {
-		e.add(e.withAdvice(Problem{Code: code, Node: n.Name, Since: seen.GoneSince, Message: n.Name + how, Hint: hint}))
+		e.addProblem(e.withDownNodeAdvice(Problem{Code: code, Node: n.Name, Since: seen.GoneSince, Message: n.Name + how, Hint: hint}))
 	}
 	switch {
 	case n.Left || n.Removed:
@@ -96,9 +96,9 @@ func (e *checker) checkNode(n state.Node) {
 	}
 }
 
-func (e *checker) checkLiveNode(n state.Node, seen Node) {
+func (e *problemChecker) checkLiveNode(n state.Node, seen Node) {
 	add := func(code Code, message, hint string) {
-		e.add(Problem{Code: code, Node: n.Name, Message: message, Hint: hint})
+		e.addProblem(Problem{Code: code, Node: n.Name, Message: message, Hint: hint})
 	}
 	if seen.Fault != "" {
 		add(NodeFaulty, n.Name+" has stopped applying the cluster's changes (the raft log): "+seen.Fault, membersHint)
@@ -108,7 +108,7 @@ func (e *checker) checkLiveNode(n state.Node, seen Node) {
 		if n.Sick = seen.Sick; n.HasBrokenDisk() || strings.HasPrefix(n.Sick, state.SickFull) { // critical, unlike a slow disk, which may recover by itself
 			p.Severity = Critical
 		}
-		e.add(p)
+		e.addProblem(p)
 	} else if outlook := n.Attributes[state.AttrDiskOutlook]; outlook != "" {
 		add(DiskFilling, "the disk of "+n.Name+" "+PlainText(outlook, maxAlertTextBytes), "isonomia gc")
 	}
@@ -116,21 +116,21 @@ func (e *checker) checkLiveNode(n state.Node, seen Node) {
 		add(KeeperOutdated, "the keeper process on "+n.Name+" is too old to be replaced in place: the old keeper enforces no resource limits, and updates of services on that node interrupt clients; "+
 			"replacing the keeper restarts the node's services", "isonomia upgrade-keeper "+n.Name)
 	}
-	e.checkListener(n)
+	e.checkAPIListener(n)
 	e.checkProxy(n)
 	if offset := seen.ClockOffset.Abs(); offset > maxClockOffset {
 		add(ClockOffset, fmt.Sprintf("the clocks of %s and %s are %v apart", n.Name, e.s.NodeName(e.seen.Self), offset.Round(time.Second)), membersHint)
 	}
 }
 
-func (e *checker) checkSharedPorts() {
+func (e *problemChecker) checkSharedPorts() {
 	for key, nodes := range e.seen.Unanswered {
 		r, _ := plan.RelayedPort(e.s, key) // r.System is empty if the port no longer exists
 		if _, examined := e.seen.Systems[r.System]; !examined {
 			continue
 		}
 		for node, why := range nodes {
-			e.add(Problem{Code: PortUnanswered, System: r.System, Service: r.Service, Node: node, Hint: "isonomia ports",
+			e.addProblem(Problem{Code: PortUnanswered, System: r.System, Service: r.Service, Node: node, Hint: "isonomia ports",
 				Message: fmt.Sprintf("%s does not answer %s port %d (%s.%s): %s", node, r.Scope, r.Number, r.Service, r.Name, strings.TrimSpace(why))})
 		}
 	}

@@ -30,8 +30,8 @@ func (al Alerting) Due(r state.Receiver, last time.Time) (n Notice, due bool) {
 	case r.Kind == state.ReceiverHeartbeat:
 		return Notice{Receiver: r}, al.hasElapsed(last, timing.Heartbeat) && len(al.StopsHeartbeat(r)) == 0
 	}
-	news, known := al.alertsFor(r)
-	round, remind := al.reminderDue(r, known, last)
+	news, known := al.newAndKnownAlerts(r)
+	round, remind := al.isReminderDue(r, known, last)
 	ripe := slices.ContainsFunc(news, func(a state.Alert) bool {
 		return al.hasElapsed(laterTime(a.Fired, a.Resolved), timing.Group+al.Standby)
 	})
@@ -54,8 +54,8 @@ func (al Alerting) Due(r state.Receiver, last time.Time) (n Notice, due bool) {
 	return n, true
 }
 
-// alertsFor returns the alerts that a receiver has not been told yet (news), and the firing alerts that it may be reminded of (known).
-func (al Alerting) alertsFor(r state.Receiver) (news, known []state.Alert) {
+// newAndKnownAlerts returns the alerts that a receiver has not been told yet (news), and the firing alerts that it may be reminded of (known).
+func (al Alerting) newAndKnownAlerts(r state.Receiver) (news, known []state.Alert) {
 	for _, a := range al.State.Alerts.All() {
 		switch d, noted := a.Deliveries[r.Name]; {
 		case !noted:
@@ -63,7 +63,7 @@ func (al Alerting) alertsFor(r state.Receiver) (news, known []state.Alert) {
 			news = append(news, a)
 		case d == state.DeliveryDone && r.Kind == state.ReceiverAlertmanager: // Alertmanager treats an alert as resolved unless it is resent
 			known = append(known, a)
-		case !matchesFilters(r, a) || al.SilenceOf(a) != "":
+		case !matchesReceiverFilters(r, a) || al.SilenceOf(a) != "":
 		case d == state.DeliveryOwed:
 			news = append(news, a)
 		default:
@@ -75,9 +75,9 @@ func (al Alerting) alertsFor(r state.Receiver) (news, known []state.Alert) {
 	return news, known
 }
 
-// reminderDue reports whether a reminder is due, and its sequence number. Reminders fall on multiples of Repeat after the oldest alert fired, so a
+// isReminderDue reports whether a reminder is due, and its sequence number. Reminders fall on multiples of Repeat after the oldest alert fired, so a
 // new leader can compute their times without a log entry for each.
-func (al Alerting) reminderDue(r state.Receiver, known []state.Alert, last time.Time) (round int64, due bool) {
+func (al Alerting) isReminderDue(r state.Receiver, known []state.Alert, last time.Time) (round int64, due bool) {
 	timing := AlertTiming(al.State)
 	switch {
 	case len(known) == 0 || al.Standby > 0:
@@ -111,7 +111,7 @@ func (al Alerting) StopsHeartbeat(r state.Receiver) (ids []string) {
 	for id, a := range al.State.Alerts.All() {
 		ofHeartbeat := Code(a.Code) == ReceiverFailing && al.State.Receivers.At(a.Subject).Kind == state.ReceiverHeartbeat
 		accepted := Severity(a.Severity) != Critical && al.SilenceOf(a) != ""
-		if (a.Firing() || a.Gone.IsZero()) && matchesFilters(r, a) && !ofHeartbeat && !accepted {
+		if (a.Firing() || a.Gone.IsZero()) && matchesReceiverFilters(r, a) && !ofHeartbeat && !accepted {
 			ids = append(ids, id)
 		}
 	}
@@ -154,12 +154,12 @@ func (al Alerting) PartlyDelivered(n Notice, failure string) state.RecordAlerts 
 	return change
 }
 
-func (e *checker) checkReceivers() {
+func (e *problemChecker) checkAlertReceivers() {
 	for name, r := range e.s.Receivers.All() {
 		if r.Muted {
-			e.add(Problem{Code: ReceiverMuted, Subject: name, Message: "the receiver " + name + " is muted, so no alerts are sent to it", Hint: "isonomia alerts receiver unmute " + name})
+			e.addProblem(Problem{Code: ReceiverMuted, Subject: name, Message: "the receiver " + name + " is muted, so no alerts are sent to it", Hint: "isonomia alerts receiver unmute " + name})
 		} else if r.Failure.Reason != "" {
-			e.add(Problem{Code: ReceiverFailing, Subject: name, Since: r.Failure.Since, Hint: "isonomia alerts test " + name,
+			e.addProblem(Problem{Code: ReceiverFailing, Subject: name, Since: r.Failure.Since, Hint: "isonomia alerts test " + name,
 				Message: withReason("alert deliveries to the receiver "+name+" fail", r.Failure.Reason)})
 		}
 	}

@@ -13,7 +13,7 @@ type generationID struct {
 
 // isRepairGeneration reports whether the cluster made a generation to replace lost instances. Other automatic generations follow a user's command,
 // such as a drain or a new secret, and get the same grace period as a deployment.
-func (e *checker) isRepairGeneration(system string, number uint64) bool {
+func (e *problemChecker) isRepairGeneration(system string, number uint64) bool {
 	g, _ := e.s.Generation(system, number)
 	if g.Kind != state.KindAdapt {
 		return false
@@ -29,7 +29,7 @@ func (e *checker) isRepairGeneration(system string, number uint64) bool {
 }
 
 // wasInstanceLost reports whether an instance ended for a reason other than a drain or an update on the same node. Its node may be up again by now.
-func (e *checker) wasInstanceLost(key string) bool {
+func (e *problemChecker) wasInstanceLost(key string) bool {
 	old := e.s.Specs.At(key)
 	n := e.s.Nodes.At(old.Node)
 	succeeds := func(r state.Instance) bool { return !r.Obsolete && r.Node == old.Node }

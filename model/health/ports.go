@@ -35,8 +35,8 @@ type Ports struct {
 	Exposed  []int  `json:"exposed,omitempty"`  // exposed by the image
 }
 
-func (p Ports) declares(number int) bool { return slices.Contains(p.Declared, number) }
-func (p Ports) exposes(number int) bool  { return slices.Contains(p.Exposed, number) }
+func (p Ports) modelDeclaresPort(number int) bool { return slices.Contains(p.Declared, number) }
+func (p Ports) imageExposesPort(number int) bool  { return slices.Contains(p.Exposed, number) }
 
 func hasPortNumber(ports []Port, number int) bool {
 	return slices.ContainsFunc(ports, func(p Port) bool { return p.Number == number })
@@ -48,7 +48,7 @@ const firstEphemeralPort = 32768
 // stablePorts returns the open ports, except those whose number probably differs at each start.
 func (p Ports) stablePorts() []Port {
 	return slices.DeleteFunc(slices.Clone(p.Open), func(port Port) bool {
-		isNamed := p.declares(port.Number) || p.exposes(port.Number)
+		isNamed := p.modelDeclaresPort(port.Number) || p.imageExposesPort(port.Number)
 		return !isNamed && (port.UDP || port.Number >= firstEphemeralPort)
 	})
 }
@@ -61,7 +61,7 @@ func (p Ports) Listens() bool { return len(p.stablePorts()) > 0 }
 func (p Ports) MayBeMigrating() bool {
 	closed := slices.DeleteFunc(slices.Clone(p.Declared), func(n int) bool { return hasPortNumber(p.Open, n) })
 	onLoopback := slices.ContainsFunc(closed, func(n int) bool { return hasPortNumber(p.Loopback, n) })
-	elsewhere := slices.ContainsFunc(p.stablePorts(), func(port Port) bool { return !p.declares(port.Number) && !p.exposes(port.Number) })
+	elsewhere := slices.ContainsFunc(p.stablePorts(), func(port Port) bool { return !p.modelDeclaresPort(port.Number) && !p.imageExposesPort(port.Number) })
 	return !onLoopback && !elsewhere && (len(closed) > 0 || !p.Listens())
 }
 
@@ -69,7 +69,7 @@ func (p Ports) MayBeMigrating() bool {
 func (p Ports) expectedPorts(before Ports) []Port {
 	return slices.DeleteFunc(before.stablePorts(), func(port Port) bool {
 		n := port.Number
-		return !p.declares(n) && (before.declares(n) || before.exposes(n) && !p.exposes(n))
+		return !p.modelDeclaresPort(n) && (before.modelDeclaresPort(n) || before.imageExposesPort(n) && !p.imageExposesPort(n))
 	})
 }
 
@@ -79,7 +79,7 @@ func (p Ports) missingPorts(before Ports) []Port {
 
 // ServesAs reports whether the container has opened all ports expected from its previous version, so there is no need to wait any longer.
 func (p Ports) ServesAs(before Ports) bool {
-	lacksNew := slices.ContainsFunc(p.Declared, func(n int) bool { return !before.declares(n) && !hasPortNumber(p.Open, n) })
+	lacksNew := slices.ContainsFunc(p.Declared, func(n int) bool { return !before.modelDeclaresPort(n) && !hasPortNumber(p.Open, n) })
 	return len(p.expectedPorts(before)) > 0 && len(p.missingPorts(before)) == 0 && !lacksNew
 }
 
@@ -109,12 +109,12 @@ func JudgePorts(now, before Ports, deadline time.Duration) (v PortVerdict) {
 		return v
 	}
 	v.Why = now.describeClosedPorts(missing, ", although the previous version did")
-	v.Fails = slices.ContainsFunc(missing, func(p Port) bool { return now.declares(p.Number) && !hasPortNumber(now.Open, p.Number) })
+	v.Fails = slices.ContainsFunc(missing, func(p Port) bool { return now.modelDeclaresPort(p.Number) && !hasPortNumber(now.Open, p.Number) })
 	hasMoved := slices.ContainsFunc(now.stablePorts(), func(p Port) bool { return !slices.Contains(before.Open, p) })
 	switch {
 	case v.Fails || !now.Listens():
 		v.Patience = deadline
-		v.Extends = v.Fails || slices.ContainsFunc(missing, func(p Port) bool { return now.exposes(p.Number) })
+		v.Extends = v.Fails || slices.ContainsFunc(missing, func(p Port) bool { return now.imageExposesPort(p.Number) })
 	case !hasMoved:
 		v.Patience = min(deadline, undeclaredPortTimeout)
 	}

@@ -13,12 +13,12 @@ import (
 // This file detects whether a slowly starting service is working on its data. Killing a migration may leave data that neither version can use, so a
 // start's deadline counts from its last such progress.
 
-// overtimeFactor limits the extension of a start, in multiples of its deadline, because a broken program may keep writing forever.
-const overtimeFactor = 30
+// maxStartDeadlineFactor limits the extension of a start, in multiples of its deadline, because a broken program may keep writing forever.
+const maxStartDeadlineFactor = 30
 
 // StartLimit returns how long a start with the given deadline may take at most, even if it keeps making progress.
 func StartLimit(r state.InstanceSpec, deadline time.Duration) time.Duration {
-	return deadline + overtimeFactor*plan.StartWithin(r)
+	return deadline + maxStartDeadlineFactor*plan.StartWithin(r)
 }
 
 // IsLogDirectory reports whether a path lies in a directory for logs.

@@ -30,35 +30,35 @@ func (p Proxy) KeepsCrashing() bool { return p.Crashes >= proxyCrashLoopThreshol
 
 const proxyCrashLoopThreshold = 3
 
-func (e *checker) checkProxy(n state.Node) {
+func (e *problemChecker) checkProxy(n state.Node) {
 	p := e.seen.Proxies[n.ID]
 	for port, why := range p.Unbound {
-		e.add(Problem{Code: IngressPortTaken, Node: n.Name, Subject: port, Hint: "isonomia ports",
+		e.addProblem(Problem{Code: IngressPortTaken, Node: n.Name, Subject: port, Hint: "isonomia ports",
 			Message: fmt.Sprintf("the ingress cannot listen on port %.20s of %s: %.500s; free the port, or choose other ports with the agent's --ingress-http-port and --ingress-https-port", port, n.Name, why)})
 	}
 	switch {
 	case p.KeepsCrashing():
-		e.add(Problem{Code: ProxyFailing, Node: n.Name, Hint: "isonomia doctor",
+		e.addProblem(Problem{Code: ProxyFailing, Node: n.Name, Hint: "isonomia doctor",
 			Message: fmt.Sprintf("the proxy of %s keeps failing: %.500s; see proxy.log in the node's data directory", n.Name, p.LastCrash)})
 	case p.Fault != "":
-		e.add(Problem{Code: ProxyFailing, Node: n.Name, Hint: "isonomia doctor",
+		e.addProblem(Problem{Code: ProxyFailing, Node: n.Name, Hint: "isonomia doctor",
 			Message: fmt.Sprintf("%s cannot update the routes that its proxy uses for connections between services: %.500s", n.Name, p.Fault)})
 	}
 }
 
-func (e *checker) checkIngresses() {
+func (e *problemChecker) checkIngresses() {
 	visited := e.stateAsClientsSee()
 	for system := range e.seen.Systems {
 		for _, in := range e.s.Systems.At(system).Ingresses() {
-			e.checkHosts(visited, system, in)
+			e.checkPublishedHosts(visited, system, in)
 			e.checkDNSAndFloatingIPs(system, in)
-			e.checkProbeResults(system, in)
+			e.checkHostProbeResults(system, in)
 			e.checkIngressHasNode(system, in)
 		}
 	}
 }
 
-func (e *checker) checkIngressHasNode(system string, in state.Ingress) {
+func (e *problemChecker) checkIngressHasNode(system string, in state.Ingress) {
 	p := Problem{Code: IngressUnserved, System: system, Subject: in.Name(), Hint: "isonomia members",
 		Message: "no node serves " + in.Name() + ": none of the nodes listed in its ingress is a member of the cluster"}
 	for _, n := range e.s.Nodes.All() {
@@ -72,5 +72,5 @@ func (e *checker) checkIngressHasNode(system string, in state.Ingress) {
 		p.Hint = "isonomia ingress"
 		p.Message = fmt.Sprintf("no node serves all paths of %s; on %s, %s", in.Name(), n.Name, why)
 	}
-	e.add(p)
+	e.addProblem(p)
 }

@@ -16,7 +16,7 @@ func TestProblemsOfAProxy(t *testing.T) {
 		{Proxy{Fault: "no space left on device"}, ProxyFailing},
 		{Proxy{Unbound: map[string]string{"80/tcp": "in use"}}, IngressPortTaken},
 	} {
-		e := checker{seen: Observations{Proxies: map[string]Proxy{"id": c.proxy}}}
+		e := problemChecker{seen: Observations{Proxies: map[string]Proxy{"id": c.proxy}}}
 		e.checkProxy(state.Node{ID: "id"})
 		var got Code
 		for _, p := range e.problems {

@@ -45,10 +45,10 @@ func Remedies(parse config.Parser, s *state.State, system string, now time.Time)
 		return nil
 	}
 	fenced := withDownNodesFenced(s)
-	stores := strandedStores(fenced, system, now)
-	elsewhere := placedAfterTakeOver(parse, fenced, system, stores)
+	stores := findDataOnDownNodes(fenced, system, now)
+	elsewhere := servicesPlacedAfterTakeOver(parse, fenced, system, stores)
 
-	var movable, refused []strandedStore
+	var movable, refused []dataOnDownNode
 	for _, store := range stores {
 		if store.refusal != nil {
 			refused = append(refused, store)
@@ -60,8 +60,8 @@ func Remedies(parse config.Parser, s *state.State, system string, now time.Time)
 	if len(movable) > 0 {
 		remedies = append(remedies, takeOverRemedy(movable, len(movable) == len(stores)))
 	}
-	if len(refused) > 0 { // services that depend on this data are covered by the data's remedy
-		return append(remedies, refusedRemedies(refused)...)
+	if len(refused) > 0 { // services that merely depend on this data need no advice of their own
+		return append(remedies, remediesForRefusedTakeOvers(refused)...)
 	}
 	immovable := slices.DeleteFunc(waiting, func(w waitingService) bool { return elsewhere[w.service] })
 	if len(immovable) > 0 {
@@ -108,17 +108,17 @@ func nodeWithData(s *state.State, r state.Instance) state.Node {
 	return s.Nodes.At(cmp.Or(held.Node, held.From))
 }
 
-// strandedStore is a volume or database whose node is down, with the plan for taking it over on another node, or the reason why that is refused.
-type strandedStore struct {
+// dataOnDownNode is a volume or database whose node is down, with the plan for taking it over on another node, or the reason why that is refused.
+type dataOnDownNode struct {
 	waitingService
 	plan      reconcile.RestorePlan
 	refusal   *reconcile.Refusal
 	automatic bool
 }
 
-// strandedStores returns the volumes and databases that isonomia restore --take-over would act on. A database is covered by its server, and a volume
+// findDataOnDownNodes returns the volumes and databases that isonomia restore --take-over would act on. A database is covered by its server, and a volume
 // by its mirror, unless the mirror has no second copy.
-func strandedStores(s *state.State, system string, now time.Time) (stores []strandedStore) {
+func findDataOnDownNodes(s *state.State, system string, now time.Time) (stores []dataOnDownNode) {
 	stranded := slices.DeleteFunc(s.SystemInstances(system), func(r state.Instance) bool {
 		return !reconcile.IsStranded(s, r) || s.IsLost(r.CustodyKey()) || !nodeWithData(s, r).Down
 	})
@@ -126,7 +126,7 @@ func strandedStores(s *state.State, system string, now time.Time) (stores []stra
 		if r.Carrier != "" {
 			continue
 		}
-		store := planStoreTakeOver(s, r, now)
+		store := planDataTakeOver(s, r, now)
 		lacksSecondMirror := r.IsMirror() && store.refusal != nil && store.refusal.Cause == reconcile.RefusedNotFound
 		if !lacksSecondMirror {
 			stores = append(stores, store)
@@ -134,20 +134,20 @@ func strandedStores(s *state.State, system string, now time.Time) (stores []stra
 		}
 		for _, carried := range stranded {
 			if carried.Carrier == r.CustodyKey() {
-				stores = append(stores, planStoreTakeOver(s, carried, now))
+				stores = append(stores, planDataTakeOver(s, carried, now))
 			}
 		}
 	}
-	slices.SortFunc(stores, func(a, b strandedStore) int { return cmp.Compare(a.service, b.service) })
+	slices.SortFunc(stores, func(a, b dataOnDownNode) int { return cmp.Compare(a.service, b.service) })
 	return stores
 }
 
-func planStoreTakeOver(s *state.State, r state.Instance, now time.Time) strandedStore {
-	store := strandedStore{waitingService: waitingService{r.Service, nodeWithData(s, r).Name}}
+func planDataTakeOver(s *state.State, r state.Instance, now time.Time) dataOnDownNode {
+	store := dataOnDownNode{waitingService: waitingService{r.Service, nodeWithData(s, r).Name}}
 	request := reconcile.RestoreRequest{System: r.System, Service: r.Service, TakeOver: true}
 	var err error
 	store.plan, err = reconcile.PlanRestore(s, request)
-	if lagging := liveReplicaNode(s, r); err != nil && lagging != "" { // a real take-over would ask that node, and offer its lagging replica
+	if lagging := liveReplicaNode(s, r); err != nil && lagging != "" { // a real take-over would ask the replica's node, and offer its lagging replica
 		store.plan, err = reconcile.PlanRestore(s.WithNominee(r.CustodyKey(), lagging), request)
 	}
 	store.refusal, _ = errors.AsType[*reconcile.Refusal](err)
@@ -173,8 +173,8 @@ func liveReplicaNode(s *state.State, server state.Instance) string {
 	return ""
 }
 
-// placedAfterTakeOver returns the services that would have an instance on a live node once all possible take-overs are done.
-func placedAfterTakeOver(parse config.Parser, s *state.State, system string, stores []strandedStore) map[string]bool {
+// servicesPlacedAfterTakeOver returns the services that would have an instance on a live node once all possible take-overs are done.
+func servicesPlacedAfterTakeOver(parse config.Parser, s *state.State, system string, stores []dataOnDownNode) map[string]bool {
 	for _, store := range stores {
 		if store.refusal == nil {
 			s = store.plan.After(s)
@@ -194,12 +194,13 @@ func placedAfterTakeOver(parse config.Parser, s *state.State, system string, sto
 	return placed
 }
 
-// takeOverRemedy returns the remedy for stores that can continue on another node. isAll is true if the system has no other stranded stores.
-func takeOverRemedy(stores []strandedStore, isAll bool) Remedy {
+// takeOverRemedy returns the advice for volumes and databases that can continue on another node. isAll is true if the system has no others on down
+// nodes.
+func takeOverRemedy(stores []dataOnDownNode, isAll bool) Remedy {
 	var commands []string
 	remedy := Remedy{Action: RemedyWait}
 	for _, store := range stores {
-		remedy.add(store.waitingService)
+		remedy.addWaitingService(store.waitingService)
 		commands = append(commands, "isonomia restore "+store.service+" --take-over")
 		if !store.automatic {
 			remedy.Action = RemedyTakeOver
@@ -212,23 +213,23 @@ func takeOverRemedy(stores []strandedStore, isAll bool) Remedy {
 	}
 	remedy.Message = fmt.Sprintf("Another node can run %s from a snapshot or replica of the data. Take the data over on that node, or start %s again.", services, nodes)
 	remedy.Hint = takeOverAllCommand
-	if !isAll { // the command for the whole system refuses unless it can take over every store
+	if !isAll { // list one command per volume or database, because the command for the whole system refuses unless it can take over all of them
 		remedy.Hint = strings.Join(commands, " && ")
 	}
 	return remedy
 }
 
-// refusedRemedies returns one remedy for all stores that have no copy, and one for each store whose copy a user must select explicitly.
-func refusedRemedies(stores []strandedStore) (remedies []Remedy) {
+// remediesForRefusedTakeOvers returns one remedy for all volumes and databases without a copy, and one for each whose copy a user must select.
+func remediesForRefusedTakeOvers(stores []dataOnDownNode) (remedies []Remedy) {
 	withoutCopy := Remedy{Action: RemedyStartNode}
 	for _, store := range stores {
 		if store.refusal.Cause == reconcile.RefusedNotFound {
-			withoutCopy.add(store.waitingService)
+			withoutCopy.addWaitingService(store.waitingService)
 			continue
 		}
 		remedy := Remedy{Action: RemedyRestore, Hint: "isonomia restore " + store.service + " --take-over --dry-run",
 			Message: fmt.Sprintf("A take-over of %s by another node is refused with the default options: %s. %s", store.service, store.refusal.Message, store.refusal.Hint)}
-		remedy.add(store.waitingService)
+		remedy.addWaitingService(store.waitingService)
 		remedies = append(remedies, remedy)
 	}
 	if len(withoutCopy.Services) == 0 {
@@ -242,14 +243,14 @@ func refusedRemedies(stores []strandedStore) (remedies []Remedy) {
 func remedyForUnplaceable(services []waitingService) Remedy {
 	remedy := Remedy{Action: RemedyStartNode}
 	for _, w := range services {
-		remedy.add(w)
+		remedy.addWaitingService(w)
 	}
 	remedy.Message = fmt.Sprintf("No other node can run %s. Start %s again, add a node that meets the service's requirements, or deploy with a different placement.",
 		joinTruncated(remedy.Services), joinTruncated(remedy.Nodes))
 	return remedy
 }
 
-func (r *Remedy) add(w waitingService) {
+func (r *Remedy) addWaitingService(w waitingService) {
 	r.Services = insertSorted(r.Services, w.service)
 	r.Nodes = insertSorted(r.Nodes, w.node)
 }
@@ -262,9 +263,9 @@ func insertSorted(sorted []string, name string) []string {
 	return slices.Insert(sorted, i, name)
 }
 
-// nodeAdvice has the advice appended to the message of a node that is down; the first action that any system needs is used. The texts name no system
+// downNodeAdvice has the advice appended to the message of a node that is down; the first action that any system needs is used. The texts name no system
 // or service, because every user may see the problems of nodes.
-var nodeAdvice = []struct {
+var downNodeAdvice = []struct {
 	action RemedyAction
 	text   string
 }{
@@ -274,9 +275,9 @@ var nodeAdvice = []struct {
 	{RemedyWait, "; other nodes will take over its services and their data automatically"},
 }
 
-// withAdvice extends the problem of a down node with advice on how to bring its services back.
-func (e *checker) withAdvice(p Problem) Problem {
-	for _, advice := range nodeAdvice {
+// withDownNodeAdvice extends the problem of a down node with advice on how to bring its services back.
+func (e *problemChecker) withDownNodeAdvice(p Problem) Problem {
+	for _, advice := range downNodeAdvice {
 		var systems []string
 		var hint string
 		for system, remedies := range e.seen.Remedies {
@@ -307,14 +308,14 @@ func (e *checker) withAdvice(p Problem) Problem {
 	return p
 }
 
-func (e *checker) remedyHint(r state.Instance) string {
+func (e *problemChecker) remedyHint(r state.Instance) string {
 	remedies := e.seen.Remedies[r.System]
 	for _, remedy := range remedies {
 		if slices.Contains(remedy.Services, r.Service) {
 			return cmp.Or(remedy.Hint, membersHint)
 		}
 	}
-	if len(remedies) == 1 && slices.Contains(remedies[0].Nodes, e.s.NodeName(r.Node)) { // the service is waiting for the data that this remedy brings back
+	if len(remedies) == 1 && slices.Contains(remedies[0].Nodes, e.s.NodeName(r.Node)) { // the service is waiting for data that the first suggested remedy brings back
 		return cmp.Or(remedies[0].Hint, membersHint)
 	}
 	return membersHint

@@ -60,7 +60,7 @@ func Failover(s *state.State, component string) (outlook string, automatic bool)
 	return "a replica is in sync, and will be promoted when the old primary's lease (its permission to run) has expired", true
 }
 
-func (e *checker) checkReplicas(r *state.Instance) {
+func (e *problemChecker) checkReplicas(r *state.Instance) {
 	if r.OnMirror() && !r.Obsolete {
 		e.checkLostCommits(r)
 	}
@@ -74,49 +74,49 @@ func (e *checker) checkReplicas(r *state.Instance) {
 	all, wanted := e.s.Replication.At(r.CustodyKey()), e.s.PolicyOf(r.CustodyKey()).Replicas
 	for _, replica := range all.Replicas {
 		if node := e.s.Nodes.At(replica.Node); replica.Problem != "" && replica.Problem != reconcile.Unconfirmed && !node.Down {
-			e.add(Problem{Code: ReplicaFailing, System: r.System, Service: r.Service, Node: node.Name, Hint: logsHint(r.InstanceSpec, node.Name),
+			e.addProblem(Problem{Code: ReplicaFailing, System: r.System, Service: r.Service, Node: node.Name, Hint: logsHint(r.InstanceSpec, node.Name),
 				Message: withReason("the replica of "+r.Service+" on "+node.Name+" is failing", replica.Problem)})
 		}
 	}
 	for _, id := range e.seen.MisplacedReplicas[r.CustodyKey()] {
 		name := e.s.NodeName(id)
-		e.add(Problem{Code: ReplicaMisplaced, System: r.System, Service: r.Service, Node: name, Hint: "isonomia plan",
+		e.addProblem(Problem{Code: ReplicaMisplaced, System: r.System, Service: r.Service, Node: name, Hint: "isonomia plan",
 			Message: fmt.Sprintf("the placement rules do not allow the data of %s on the worker node %s, but that node keeps its replica until another node has a replica in sync", r.Service, name)})
 	}
 	if stale := types.CollationUses(e.s.Nodes.At(all.Primary).Attributes)[r.CustodyKey()].Stale; stale != "" {
-		e.add(Problem{Code: CollationChanged, System: r.System, Service: r.Service, Hint: "isonomia exec " + r.Service,
+		e.addProblem(Problem{Code: CollationChanged, System: r.System, Service: r.Service, Hint: "isonomia exec " + r.Service,
 			Message: withReason(r.Service+" now sorts text with a different version of a collation library, so queries that use an index may miss rows until you run REINDEX and REFRESH the collation's version", stale)})
 	}
 	e.checkLostCommits(r)
 	if primary := e.s.Nodes.At(all.Primary); primary.Down {
 		if why, automatic := Failover(e.s, r.CustodyKey()); !automatic && wanted > 0 {
-			e.add(Problem{Code: FailoverBlocked, System: r.System, Service: r.Service, Since: e.seen.Nodes[primary.ID].GoneSince,
+			e.addProblem(Problem{Code: FailoverBlocked, System: r.System, Service: r.Service, Since: e.seen.Nodes[primary.ID].GoneSince,
 				Message: withReason(r.Service+" waits for its primary on "+primary.Name, why), Hint: takeOverHint(e.s, r)})
 		}
 		return
 	}
 	if state.IsUnmountable(e.s, r.CustodyKey()) {
-		e.add(unmountableMirrorProblem(e.s, r))
+		e.addProblem(unmountableMirrorProblem(e.s, r))
 		return
 	}
 	if all.Failure != "" {
-		e.add(failingPrimaryProblem(e.s, r))
+		e.addProblem(failingPrimaryProblem(e.s, r))
 		return
 	}
 	for _, primary := range e.s.ServiceInstances(r.System, r.Service) { // during a move, the running primary is an obsolete instance, not r
 		if primary.Node == all.Primary && primary.Phase == state.Active {
 			e.checkReplicasInSync(primary, all)
 			e.checkMirrorSpace(primary)
-			e.checkComparison(primary, all)
+			e.checkMirrorComparison(primary, all)
 		}
 	}
 }
 
 // checkStoppedServer reports missing replicas of a server that a user has stopped. No replica can be created until the server runs again.
-func (e *checker) checkStoppedServer(r *state.Instance) {
+func (e *problemChecker) checkStoppedServer(r *state.Instance) {
 	all, started := e.s.Replication.Get(r.CustodyKey())
 	wanted := e.s.PolicyOf(r.CustodyKey()).Replicas
-	ready, _ := e.replicaGaps(*r, all, wanted)
+	ready, _ := e.explainMissingReplicas(*r, all, wanted)
 	if !started || r.Phase.Alive() || ready >= wanted {
 		return
 	}
@@ -124,7 +124,7 @@ func (e *checker) checkStoppedServer(r *state.Instance) {
 	if ready == 0 {
 		code = Unprotected
 	}
-	e.add(Problem{Code: code, System: r.System, Service: r.Service, Hint: "isonomia start " + r.Service,
+	e.addProblem(Problem{Code: code, System: r.System, Service: r.Service, Hint: "isonomia start " + r.Service,
 		Message: fmt.Sprintf("%s has %d of %d replicas in sync: no new replica is created while the service is stopped", r.Service, ready, wanted)})
 }
 
@@ -152,10 +152,10 @@ func failingPrimaryProblem(s *state.State, r *state.Instance) Problem {
 }
 
 // checkLostCommits reports the newest snapshot that was saved from a replica with more commits than its primary, for as long as that snapshot exists.
-func (e *checker) checkLostCommits(r *state.Instance) {
+func (e *problemChecker) checkLostCommits(r *state.Instance) {
 	for _, snap := range slices.Backward(e.s.ComponentSnapshots(r.CustodyKey())) {
 		if reconcile.HasLostCommits(snap) {
-			e.add(Problem{Code: CommitsLost, System: r.System, Service: r.Service, Since: snap.At, Hint: "isonomia snapshots " + r.Service,
+			e.addProblem(Problem{Code: CommitsLost, System: r.System, Service: r.Service, Since: snap.At, Hint: "isonomia snapshots " + r.Service,
 				Message: fmt.Sprintf("%s has lost %ss in a crash: the replica on %s still had those changes, and its data is kept as snapshot %d", r.Service, plan.WriteNoun(r.CustodyKey()), e.s.NodeName(snap.Node), snap.Generation)})
 			return
 		}
@@ -163,12 +163,12 @@ func (e *checker) checkLostCommits(r *state.Instance) {
 }
 
 // checkReplicasInSync reports a running primary that has fewer replicas in sync than its model asks for.
-func (e *checker) checkReplicasInSync(r state.Instance, all state.Replication) {
+func (e *problemChecker) checkReplicasInSync(r state.Instance, all state.Replication) {
 	policy, lags := e.s.PolicyOf(r.CustodyKey()), e.seen.Lags[r.CustodyKey()]
-	ready, gaps := e.replicaGaps(r, all, policy.Replicas)
+	ready, gaps := e.explainMissingReplicas(r, all, policy.Replicas)
 	_, advances := e.describeMirrorCopying(r, cmp.Or(all.Nodes()...))
-	held := e.heldWritesReason(r)
-	isExpected := !slices.ContainsFunc(gaps, func(g gap) bool { return !g.expected })
+	held := e.blockedWritesReason(r)
+	isExpected := !slices.ContainsFunc(gaps, func(g shortfall) bool { return !g.expected })
 	areOnTheirWay := isExpected && !e.hasFailedOver(r) && (e.wasRecentlyDeployed(r) || advances)
 	hasLostSync := held != "" && len(all.Nodes(state.Sync)) > 0
 	if ready >= policy.Replicas || areOnTheirWay && !hasLostSync {
@@ -194,45 +194,45 @@ func (e *checker) checkReplicasInSync(r state.Instance, all state.Replication) {
 		p.Code, p.Message = Unprotected, "no replica could take over "+r.Service+" if "+e.s.NodeName(r.Node)+" failed"
 	}
 	p.Message = withReason(p.Message, joinReasons(gaps))
-	e.add(p)
+	e.addProblem(p)
 }
 
-func (e *checker) wasRecentlyDeployed(r state.Instance) bool {
+func (e *problemChecker) wasRecentlyDeployed(r state.Instance) bool {
 	in, _ := e.s.Intent(r.System, e.s.Systems.At(r.System).Intent)
 	return min(e.seen.Now.Sub(r.At), e.seen.Now.Sub(in.At)) < startGrace
 }
 
-func (e *checker) hasFailedOver(r state.Instance) bool {
+func (e *problemChecker) hasFailedOver(r state.Instance) bool {
 	g, _ := e.s.Generation(r.System, r.First)
 	return g.Intent == e.s.Systems.At(r.System).Intent && e.isRepairGeneration(r.System, r.First)
 }
 
-// replicaGaps counts the replicas that could be promoted, and returns a reason for each one that is missing or not in sync.
-func (e *checker) replicaGaps(r state.Instance, all state.Replication, wanted int) (ready int, gaps []gap) {
+// explainMissingReplicas counts the replicas that could be promoted, and returns a reason for each one that is missing or not in sync.
+func (e *problemChecker) explainMissingReplicas(r state.Instance, all state.Replication, wanted int) (ready int, gaps []shortfall) {
 	for _, replica := range all.Replicas {
 		name := e.s.NodeName(replica.Node)
 		logs := logsHint(r.InstanceSpec, name)
 		switch trouble := ReplicaTrouble(e.s, replica, e.seen.Lags[r.CustodyKey()]); {
 		case e.s.Nodes.At(replica.Node).Down:
-			gaps = append(gaps, gap{why: name + " is down", since: e.seen.Nodes[replica.Node].GoneSince, hint: membersHint, node: replica.Node})
+			gaps = append(gaps, shortfall{why: name + " is down", since: e.seen.Nodes[replica.Node].GoneSince, hint: membersHint, node: replica.Node})
 		case replica.Problem != "":
-			gaps = append(gaps, gap{why: "the replica on " + name + " is failing", hint: logs, node: replica.Node})
+			gaps = append(gaps, shortfall{why: "the replica on " + name + " is failing", hint: logs, node: replica.Node})
 		case trouble == "" && replica.Status == state.Sync:
 			ready++
 		default:
 			progress, _ := e.describeMirrorCopying(r, replica.Node)
-			gaps = append(gaps, gap{why: "on " + name + ", " + cmp.Or(trouble, progress, "the replica is not in sync yet"), hint: logs, expected: true})
+			gaps = append(gaps, shortfall{why: "on " + name + ", " + cmp.Or(trouble, progress, "the replica is not in sync yet"), hint: logs, expected: true})
 		}
 	}
 	if len(all.Replicas) < wanted {
 		obstacles := e.seen.ReplicaObstacles[r.CustodyKey()]
 		for _, why := range obstacles {
-			gaps = append(gaps, gap{why: why, hint: membersHint})
+			gaps = append(gaps, shortfall{why: why, hint: membersHint})
 		}
 		if e.countMembers() <= wanted {
-			gaps = append(gaps, gap{why: fmt.Sprintf("the primary and its replicas need %d nodes, and the cluster has %d", wanted+1, e.countMembers()), hint: membersHint})
+			gaps = append(gaps, shortfall{why: fmt.Sprintf("the primary and its replicas need %d nodes, and the cluster has %d", wanted+1, e.countMembers()), hint: membersHint})
 		} else if len(obstacles) == 0 {
-			gaps = append(gaps, gap{why: "no node has been chosen for the replica yet", hint: "isonomia events", expected: true})
+			gaps = append(gaps, shortfall{why: "no node has been chosen for the replica yet", hint: "isonomia events", expected: true})
 		}
 	}
 	return ready, gaps

@@ -11,13 +11,13 @@ import (
 
 const (
 	requestPeriod = 10 * time.Second
-	// failingPeriods is the number of periods with failed requests that make a problem. The errors of a single restart span at most two.
-	failingPeriods = 3
-	// slowPeriods is the number of periods with slow requests that make a problem.
-	slowPeriods = 4
+	// failingPeriodsThreshold is how many periods with failed requests it takes to report a problem. The errors of one restart span at most two.
+	failingPeriodsThreshold = 3
+	// slowPeriodsThreshold is how many periods with slow requests it takes to report a problem.
+	slowPeriodsThreshold = 4
 )
 
-// RequestAges returns the age limits of the periods by which Observations.Requests must be counted.
+// RequestAges returns the age limits that divide recent requests into periods, for counting Observations.Requests.
 func RequestAges() (ages []time.Duration) {
 	for age := requestPeriod; age <= TallySpan; age += requestPeriod {
 		ages = append(ages, age)
@@ -26,11 +26,11 @@ func RequestAges() (ages []time.Duration) {
 }
 
 // checkRequests reports the published services whose newest requests fail, hang or are slow.
-func (e *checker) checkRequests() {
+func (e *problemChecker) checkRequests() {
 	for system := range e.seen.Systems {
 		for service, periods := range e.seen.Requests[system] {
 			visits := e.s.Systems.At(system).Visits(service)
-			since, wanted := e.deployedAt(system, service)
+			since, wanted := e.serviceDeployTime(system, service)
 			if len(visits) == 0 || !wanted {
 				continue
 			}
@@ -42,27 +42,27 @@ func (e *checker) checkRequests() {
 
 // checkServiceRequests reports a published service whose requests fail, hang or are slow. Failures count only since the current version was deployed.
 // Slowness counts in all periods, because high load outlasts a deployment.
-func (e *checker) checkServiceRequests(system, service, host string, periods, ofThisVersion []Tally) {
+func (e *problemChecker) checkServiceRequests(system, service, host string, periods, ofThisVersion []Tally) {
 	p := Problem{Code: RequestsFailing, System: system, Service: service, Hint: "isonomia logs " + service}
 	hanging := findBadStreak(ofThisVersion, Tally.isHanging)
 	failing := findBadStreak(ofThisVersion, Tally.isFailing)
 	slow := findBadStreak(periods, Tally.isSlow)
 	lockedOut := findBadStreak(ofThisVersion, Tally.isLoginFailing)
 	switch inVain := hanging.Unanswered + hanging.Refused; {
-	case hanging.lasts(failingPeriods) && inVain >= minFailedRequests:
+	case hanging.isOngoingForPeriods(failingPeriodsThreshold) && inVain >= minFailedRequests:
 		p.Message = fmt.Sprintf("clients of %s get no answer from %s: %d requests went unanswered in the last %v", host, service, inVain, hanging.age)
 		p.Message += e.overloadAdvice(p, hanging.Plus(slow.Tally))
 		p.timesOut = true
-	case failing.periods >= failingPeriods && failing.MayBeFailing():
+	case failing.periods >= failingPeriodsThreshold && failing.MayBeFailing():
 		p.Message = fmt.Sprintf("clients of %s get errors from %s: %d of %d requests have failed in the last %v", host, service, failing.serviceErrors(), failing.Requests, failing.age)
 		if failing.errorRate() < outageErrorRate {
 			p.Severity = Warning
 		}
-	case lockedOut.lasts(failingPeriods) && lockedOut.NoVerdict >= minFailedRequests:
+	case lockedOut.isOngoingForPeriods(failingPeriodsThreshold) && lockedOut.NoVerdict >= minFailedRequests:
 		p.Message = fmt.Sprintf("clients of %s are locked out of %s: the login service has failed for %d requests in the last %v; check the login service, and its port in forward_auth",
 			host, service, lockedOut.NoVerdict, lockedOut.age)
 		p.Hint = "isonomia ingress log --status 503"
-	case slow.lasts(slowPeriods) && slow.delayedRequests() >= minFailedRequests:
+	case slow.isOngoingForPeriods(slowPeriodsThreshold) && slow.delayedRequests() >= minFailedRequests:
 		p.Code = SiteSlow
 		p.Message = fmt.Sprintf("%s is slow: in the last %v, of the requests to the service %s, %s", host, slow.age, service, slow.describeDelays())
 		p.Message += e.describeLargestCPUConsumer(p) + e.overloadAdvice(p, slow.Tally)
@@ -71,7 +71,7 @@ func (e *checker) checkServiceRequests(system, service, host string, periods, of
 	default:
 		return
 	}
-	e.add(p)
+	e.addProblem(p)
 }
 
 func (t Tally) describeDelays() string {
@@ -84,12 +84,12 @@ func (t Tally) describeDelays() string {
 	tell(t.Slow, fmt.Sprint("took over ", SlowAfter))
 	tell(t.Unanswered, "got no answer")
 	tell(t.Refused, "got status 503 because too many requests were waiting")
-	tell(t.promptAnswers(), "were answered promptly")
+	tell(t.countFastResponses(), "were answered promptly")
 	return strings.Join(parts, ", ")
 }
 
 // overloadAdvice returns a message suffix that suggests a setting to relieve an overloaded service, or "" if no setting is known to help.
-func (e *checker) overloadAdvice(p Problem, t Tally) string {
+func (e *problemChecker) overloadAdvice(p Problem, t Tally) string {
 	var unbuffered, unbounded bool
 	for _, in := range e.s.Systems.At(p.System).Ingresses() {
 		for _, path := range in.Paths {
@@ -106,7 +106,7 @@ func (e *checker) overloadAdvice(p Problem, t Tally) string {
 	case t.Slow > 0 && unbounded:
 		return "; if requests queue up inside the service, set max_requests in its ingress to twice the number of requests that the service can handle at the same time; " +
 			"if the requests are meant to wait (long polling), give their path an idle_timeout of 10m"
-	case t.Refused > 0 && t.dynamicAnswers() > 0 && !unbounded:
+	case t.Refused > 0 && t.countDynamicResponses() > 0 && !unbounded:
 		return "; give the service more instances, or more worker processes and a higher max_requests"
 	}
 	return ""
@@ -122,36 +122,36 @@ func (t Tally) isLoginFailing() (bad, known bool) {
 
 func (t Tally) isHanging() (bad, known bool) {
 	waited := t.Unanswered + t.Refused
-	pagesHang := t.HungPages > waitingPerLateAnswer*t.Pages
-	return t.dynamicAnswers() == 0 || pagesHang || t.hungRequests() > waitingPerPromptAnswer*t.promptAnswers(), waited+t.dynamicAnswers() > 0
+	pagesHang := t.HungPages > maxWaitingPerLateResponse*t.Pages
+	return t.countDynamicResponses() == 0 || pagesHang || t.hungRequests() > maxWaitingPerFastResponse*t.countFastResponses(), waited+t.countDynamicResponses() > 0
 }
 
 func (t Tally) isSlow() (bad, known bool) {
 	// If some answers are prompt there is no queue, so the slow requests are probably long polls, which can end at any time.
-	if arePolls := t.Polls > 0 && t.promptAnswers() > 0 && t.Unanswered <= t.Polls+t.Slow; arePolls {
+	if arePolls := t.Polls > 0 && t.countFastResponses() > 0 && t.Unanswered <= t.Polls+t.Slow; arePolls {
 		t.Polls += t.Slow
 		t.Slow = 0
 	}
 	surelyDelayed := t.Slow + t.Refused + t.HungPages
-	return surelyDelayed > t.promptAnswers() || t.delayedRequests() > waitingPerPromptAnswer*t.promptAnswers(), t.delayedRequests()+t.dynamicAnswers() > 0
+	return surelyDelayed > t.countFastResponses() || t.delayedRequests() > maxWaitingPerFastResponse*t.countFastResponses(), t.delayedRequests()+t.countDynamicResponses() > 0
 }
 
-// badStreak sums the requests of the consecutive bad periods since the last good one.
-type badStreak struct {
+// badPeriodStreak sums the requests of the consecutive bad periods since the last good one.
+type badPeriodStreak struct {
 	Tally
 	periods int
 	age     time.Duration // time since the streak began
 	silence time.Duration // time since the last bad period
 }
 
-// lasts reports whether the streak has at least that many periods and is still going on. Idle time after a spike does not prolong it.
-func (r badStreak) lasts(periods int) bool {
+// isOngoingForPeriods reports whether the streak has at least that many periods and is still going on. Idle time after a spike does not prolong it.
+func (r badPeriodStreak) isOngoingForPeriods(periods int) bool {
 	return r.periods >= periods && r.silence <= 2*(r.age-r.silence)/time.Duration(r.periods)
 }
 
-// findBadStreak returns the newest streak of periods that judge finds bad. It skips periods without evidence, so sites with little traffic are
-// checked too.
-func findBadStreak(periods []Tally, judge func(Tally) (bad, known bool)) (r badStreak) {
+// findBadStreak returns the newest run of consecutive periods that judge finds bad. It skips periods with too few requests to judge, so sites with
+// little traffic are checked too.
+func findBadStreak(periods []Tally, judge func(Tally) (bad, known bool)) (r badPeriodStreak) {
 	for i, t := range periods {
 		bad, known := judge(t)
 		if !known {
@@ -170,8 +170,8 @@ func findBadStreak(periods []Tally, judge func(Tally) (bad, known bool)) (r badS
 	return r
 }
 
-// deployedAt returns when the oldest of a service's current instances was deployed. wanted is false if a user has stopped the service.
-func (e *checker) deployedAt(system, service string) (at time.Time, wanted bool) {
+// serviceDeployTime returns when the oldest of a service's current instances was deployed. wanted is false if a user has stopped the service.
+func (e *problemChecker) serviceDeployTime(system, service string) (at time.Time, wanted bool) {
 	for _, r := range e.s.ServiceInstances(system, service) {
 		if g, _ := e.s.Generation(system, r.First); !r.Obsolete && r.Halted == "" && (!wanted || g.At.Before(at)) {
 			at, wanted = g.At, true

@@ -22,7 +22,7 @@ const (
 	maxItemsInMessage = 3 // the most reasons or names that one message lists
 )
 
-func (e *checker) checkSystem(system string, wanted Wanted) {
+func (e *problemChecker) checkSystem(system string, wanted Wanted) {
 	services := map[string]bool{}
 	for name := range wanted.instances {
 		services[name] = true
@@ -45,13 +45,13 @@ func (e *checker) checkSystem(system string, wanted Wanted) {
 		e.checkService(system, name, wanted)
 	}
 	for _, x := range plan.StrandedServices(e.s, wanted.equipment) {
-		e.add(Problem{Code: NodesUnequipped, System: system, Subject: x.Services[0], Message: x.Message(), Hint: x.Install})
+		e.addProblem(Problem{Code: NodesUnequipped, System: system, Subject: x.Services[0], Message: x.Message(), Hint: x.Install})
 	}
-	e.checkLosses(system)
+	e.checkDataLosses(system)
 	e.checkDeployment(system, lastChange)
 }
 
-func (e *checker) checkDeployment(system string, lastChange time.Time) {
+func (e *problemChecker) checkDeployment(system string, lastChange time.Time) {
 	sys := e.s.Systems.At(system)
 	in, _ := e.s.Intent(system, sys.Intent)
 	if in.At.After(lastChange) {
@@ -60,15 +60,15 @@ func (e *checker) checkDeployment(system string, lastChange time.Time) {
 	switch waits := state.CanSettle(e.s, system); {
 	case in.Outcome == state.Stuck:
 		g, _ := e.s.Generation(system, sys.Generation)
-		e.add(Problem{Code: DeploymentStuck, System: system, Since: g.At, Hint: "isonomia history",
+		e.addProblem(Problem{Code: DeploymentStuck, System: system, Since: g.At, Hint: "isonomia history",
 			Message: fmt.Sprintf("the deployment of generation %d is stuck: %s", sys.Generation, in.Reason)})
 	case in.Outcome == state.Running && sys.Settled != sys.Intent && waits != "" && e.seen.Now.Sub(lastChange) > deploymentStallTimeout:
-		e.add(Problem{Code: DeploymentStuck, System: system, Since: lastChange, Hint: "isonomia events",
+		e.addProblem(Problem{Code: DeploymentStuck, System: system, Since: lastChange, Hint: "isonomia events",
 			Message: fmt.Sprintf("the deployment of generation %d makes no progress: %s", sys.Generation, waits)})
 	}
 }
 
-func (e *checker) checkInstance(r *state.Instance) {
+func (e *problemChecker) checkInstance(r *state.Instance) {
 	seen, observed := e.seen.Instances[r.Key]
 	add := func(code Code, since time.Time, what, why string) {
 		node := e.s.NodeName(r.Node)
@@ -76,7 +76,7 @@ func (e *checker) checkInstance(r *state.Instance) {
 		if r.PerNode {
 			subject = r.Label()
 		}
-		e.add(Problem{Code: code, System: r.System, Service: r.Service, Node: node, Subject: subject, Since: since, timesOut: seen.TimesOut,
+		e.addProblem(Problem{Code: code, System: r.System, Service: r.Service, Node: node, Subject: subject, Since: since, timesOut: seen.TimesOut,
 			Message: withReason(r.Label()+" on "+node+" "+what, why), Hint: logsHint(r.InstanceSpec, node)})
 	}
 	switch {
@@ -95,8 +95,8 @@ func (e *checker) checkInstance(r *state.Instance) {
 	}
 }
 
-// gap explains why one instance, replica or copy that should exist is missing or not serving.
-type gap struct {
+// shortfall explains why one instance, replica or copy that should exist is missing or not serving.
+type shortfall struct {
 	why      string
 	since    time.Time
 	hint     string
@@ -112,7 +112,7 @@ type Count struct{ Wanted, Ready int }
 
 // Counts returns the wanted and ready instances of each of a system's services, as Problems sees them. They are zero for jobs and stopped services.
 func Counts(s *state.State, seen Observations, system string) map[string]Count {
-	e, counts := &checker{s: s.Still(), seen: seen}, map[string]Count{}
+	e, counts := &problemChecker{s: s.Still(), seen: seen}, map[string]Count{}
 	for name := range seen.Systems[system].instances {
 		counts[name] = Count{}
 	}
@@ -128,13 +128,13 @@ func Counts(s *state.State, seen Observations, system string) map[string]Count {
 }
 
 // countInstances counts a service's wanted and ready instances, and explains the missing ones. Obsolete instances count while they still serve.
-func (e *checker) countInstances(system, service string, wanted Wanted) (_ Count, gaps []gap) {
+func (e *problemChecker) countInstances(system, service string, wanted Wanted) (_ Count, gaps []shortfall) {
 	serving, placed, nodes := map[state.Slot]bool{}, 0, 0
 	for _, r := range e.s.ServiceInstances(system, service) {
 		if !r.Obsolete && (r.Job || r.Halted != "") {
 			return Count{}, nil // jobs and stopped services are not expected to serve
 		}
-		g, lacks := e.gapOf(r)
+		g, lacks := e.explainInstanceNotServing(r)
 		if !lacks {
 			serving[r.Slot()] = true
 		}
@@ -154,12 +154,12 @@ func (e *checker) countInstances(system, service string, wanted Wanted) (_ Count
 	}
 	want := placed + max(0, wanted.instances[service]-nodes)*max(1, placed/max(1, nodes)) // assume that each missing node would run as many instances as the others
 	if placed < want {
-		gaps = append(gaps, e.unplacedGap(system, service, wanted))
+		gaps = append(gaps, e.explainUnplacedInstances(system, service, wanted))
 	}
 	return Count{Wanted: want, Ready: len(serving)}, gaps
 }
 
-func (e *checker) checkService(system, service string, wanted Wanted) {
+func (e *problemChecker) checkService(system, service string, wanted Wanted) {
 	n, gaps := e.countInstances(system, service, wanted)
 	if len(gaps) == 0 || n.Ready >= n.Wanted {
 		return
@@ -168,37 +168,37 @@ func (e *checker) checkService(system, service string, wanted Wanted) {
 	switch {
 	case n.Ready > 0:
 		p.Code, p.Message = InstancesMissing, fmt.Sprintf("%s has %d of %d instances available", service, n.Ready, n.Wanted)
-	case slices.ContainsFunc(gaps, func(g gap) bool { return !g.waiting }):
+	case slices.ContainsFunc(gaps, func(g shortfall) bool { return !g.waiting }):
 		p.Message = service + " appears to be down"
 	default:
 		p.Code, p.Message = ServiceWaiting, service+" waits to be started"
 	}
 	p.Message = withReason(p.Message, joinReasons(gaps))
-	e.add(p)
+	e.addProblem(p)
 }
 
-// gapOf explains why an instance is not known to be serving. lacks is false if it is serving.
-func (e *checker) gapOf(r state.Instance) (g gap, lacks bool) {
+// explainInstanceNotServing explains why an instance is not known to be serving. lacks is false if it is serving.
+func (e *problemChecker) explainInstanceNotServing(r state.Instance) (g shortfall, lacks bool) {
 	n, name := e.s.Nodes.At(r.Node), e.s.NodeName(r.Node)
 	seen, observed := e.seen.Instances[r.Key]
 	leaderless, runs := e.seen.Leader == "", r.Phase == state.Active && !r.IsJob()
 	logs := logsHint(r.InstanceSpec, "")
 	switch {
 	case leaderless && seen.Running && !seen.Unhealthy: // trust the node's report: without a leader, State is stale
-		return gap{}, false
+		return shortfall{}, false
 	case r.Phase == state.Lost || n.Down:
-		return gap{why: name + " is down" + e.mayStillRunNote(r), since: e.seen.Nodes[r.Node].GoneSince, hint: e.remedyHint(r)}, true
+		return shortfall{why: name + " is down" + e.mayStillRunMessage(r), since: e.seen.Nodes[r.Node].GoneSince, hint: e.remedyHint(r)}, true
 	case !observed && e.seen.Nodes[r.Node].Silent && (n.Away == 0 || leaderless):
-		return gap{why: name + " does not answer" + e.mayStillRunNote(r), hint: membersHint}, true
+		return shortfall{why: name + " does not answer" + e.mayStillRunMessage(r), hint: membersHint}, true
 	case runs && !observed && leaderless:
-		return gap{why: name + " has not reported the service as running", hint: logs}, true
+		return shortfall{why: name + " has not reported the service as running", hint: logs}, true
 	case runs && observed && !seen.Done && (!seen.Running || seen.Unhealthy):
-		return gap{why: "the instance on " + name + " is unhealthy or not running", hint: logs}, true
+		return shortfall{why: "the instance on " + name + " is unhealthy or not running", hint: logs}, true
 	case r.Phase == state.Sleeping && r.Called: // not serving: a client is waiting for the instance to wake up
 	case r.Answers() || r.Serves():
-		return gap{}, false
+		return shortfall{}, false
 	}
-	g = gap{why: fmt.Sprintf("the instance on %s is %s", name, r.Phase), since: r.At, hint: logs}
+	g = shortfall{why: fmt.Sprintf("the instance on %s is %s", name, r.Phase), since: r.At, hint: logs}
 	if r.Phase == state.Failed {
 		return g, true
 	}
@@ -208,32 +208,32 @@ func (e *checker) gapOf(r state.Instance) (g gap, lacks bool) {
 	}
 	g.expected = e.seen.Now.Sub(r.At) < startGrace && !e.isRepairGeneration(r.System, r.First)
 	if r.Phase == state.Sleeping {
-		g.since, g.expected = time.Time{}, state.CanSettle(e.s, r.System) == "" // expected if its dependencies are merely waking up
+		g.since, g.expected = time.Time{}, state.CanSettle(e.s, r.System) == "" // the missing instance is no problem yet if its on-demand dependencies are merely waking up
 	}
 	return g, true
 }
 
-func (e *checker) mayStillRunNote(r state.Instance) string {
-	if mayStillRun(e.s, r) {
+func (e *problemChecker) mayStillRunMessage(r state.Instance) string {
+	if mayRunOnUnreachableNode(e.s, r) {
 		return " (the service may still be running on that node)"
 	}
 	return ""
 }
 
-// mayStillRun reports whether an instance may keep running on a node that is unreachable. Only an expired lease or an orderly shutdown rules that
+// mayRunOnUnreachableNode reports whether an instance may keep running on a node that is unreachable. Only an expired lease or an orderly shutdown rules that
 // out.
-func mayStillRun(s *state.State, r state.Instance) bool {
+func mayRunOnUnreachableNode(s *state.State, r state.Instance) bool {
 	return !s.Nodes.At(r.Node).Off && (r.Claim != 0 || r.MayRun) && !r.Job && !state.Leased(s, r)
 }
 
-func (e *checker) unplacedGap(system, service string, wanted Wanted) gap {
-	g := gap{why: "none of the remaining nodes can run the service", hint: membersHint, waiting: true}
+func (e *problemChecker) explainUnplacedInstances(system, service string, wanted Wanted) shortfall {
+	g := shortfall{why: "none of the remaining nodes can run the service", hint: membersHint, waiting: true}
 	if why := wanted.unplaced[service]; why != "" {
 		g.why += " (" + why + ")"
 	}
 	g.since, g.node = e.lastDroppedInstance(system, service)
 	for _, other := range wanted.needs[service] {
-		if !isPlaced(e.s, system, other) {
+		if !isServicePlaced(e.s, system, other) {
 			g.why, g.needs = "the service needs "+other+", which is not placed on any node", append(g.needs, other)
 		}
 	}
@@ -242,7 +242,7 @@ func (e *checker) unplacedGap(system, service string, wanted Wanted) gap {
 
 // lastDroppedInstance returns when a generation last removed an instance of the service, and that instance's node. It returns zero values if State no
 // longer has that generation.
-func (e *checker) lastDroppedInstance(system, service string) (at time.Time, node string) {
+func (e *problemChecker) lastDroppedInstance(system, service string) (at time.Time, node string) {
 	for number := e.s.Systems.At(system).Generation; ; number-- {
 		g, kept := e.s.Generation(system, number)
 		if !kept {
@@ -268,7 +268,7 @@ func dependencies(s *state.State, r state.Instance) (services []string) {
 	return slices.Compact(services)
 }
 
-func joinReasons(gaps []gap) string {
+func joinReasons(gaps []shortfall) string {
 	var all []string
 	for _, g := range gaps {
 		all = append(all, g.why)

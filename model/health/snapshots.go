@@ -9,27 +9,27 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// A scheduled snapshot is overdue when it is late by its own interval, but by at least minLateness and at most maxLateness.
+// A scheduled snapshot is overdue when it is late by its own interval, but by at least minSnapshotLateness and at most maxSnapshotLateness.
 const (
-	minLateness = 30 * time.Second
-	maxLateness = 3 * time.Hour
+	minSnapshotLateness = 30 * time.Second
+	maxSnapshotLateness = 3 * time.Hour
 )
 
-func (e *checker) checkSnapshots(r *state.Instance) {
+func (e *problemChecker) checkSnapshots(r *state.Instance) {
 	if !r.HasSnapshots() || r.Obsolete {
 		return
 	}
-	e.checkDrills(r.InstanceSpec)
+	e.checkRestoreDrills(r.InstanceSpec)
 	e.checkSnapshotCopies(r)
-	for _, p := range []Problem{e.scheduleProblem(*r), e.verificationProblem(*r), e.archiveProblem(*r)} {
+	for _, p := range []Problem{e.snapshotScheduleProblem(*r), e.snapshotVerificationProblem(*r), e.walArchiveProblem(*r)} {
 		if p.Code != "" {
 			p.System, p.Service, p.Node = r.System, r.Service, e.s.NodeName(r.Node)
-			e.add(p)
+			e.addProblem(p)
 		}
 	}
 }
 
-func (e *checker) scheduleProblem(r state.Instance) Problem {
+func (e *problemChecker) snapshotScheduleProblem(r state.Instance) Problem {
 	due, scheduled := plan.NextSnapshot(e.s, r)
 	if !scheduled {
 		return Problem{}
@@ -39,17 +39,17 @@ func (e *checker) scheduleProblem(r state.Instance) Problem {
 	late := min(e.seen.Now.Sub(due), e.seen.Now.Sub(r.At)) // do not count time in which the instance was asleep or stopped
 	if why := e.seen.Instances[r.Key].SnapshotFailure; why != "" {
 		p.Code, p.Message = SnapshotFailing, withReason("the scheduled snapshots of "+r.Service+" fail", why)
-	} else if late > min(max(every, minLateness), maxLateness) {
+	} else if late > min(max(every, minSnapshotLateness), maxSnapshotLateness) {
 		p.Code, p.Message = SnapshotOverdue, "the scheduled snapshot of "+r.Service+" is overdue"
 	}
 	isUnasked := p.Code != "" && e.s.PolicyOf(r.CustodyKey()).Copies == 1 && plan.WhyScheduled(e.s, r, e.seen.Now) == plan.WhySecondCopy
 	if isUnasked {
-		p.Hint = "isonomia df" // a manual snapshot would use up the disk space that the second copy leaves free
+		p.Hint = "isonomia df" // do not suggest a manual snapshot: it would use up the disk space that the automatic hourly snapshot leaves free
 	}
 	return p
 }
 
-func (e *checker) verificationProblem(r state.Instance) Problem {
+func (e *problemChecker) snapshotVerificationProblem(r state.Instance) Problem {
 	// A bad snapshot stays a problem until a newer one is verified.
 	snap, _ := e.s.NewestSnapshot(r.CustodyKey(), func(snap state.Snapshot) bool { return snap.Bad() || !snap.Proven.IsZero() })
 	if !snap.Bad() {
@@ -71,10 +71,10 @@ func (e *checker) verificationProblem(r state.Instance) Problem {
 	return p
 }
 
-// archiveGapShownFor is how long a gap in PostgreSQL's WAL archive is reported. The problem must expire, because lost WAL cannot be recovered.
-const archiveGapShownFor = 24 * time.Hour
+// walArchiveGapReportDuration is how long a gap in PostgreSQL's WAL archive is reported. The problem must expire, because lost WAL cannot be recovered.
+const walArchiveGapReportDuration = 24 * time.Hour
 
-func (e *checker) archiveProblem(r state.Instance) Problem {
+func (e *problemChecker) walArchiveProblem(r state.Instance) Problem {
 	if !types.Of(r.Spec.Type).Archives || r.Phase != state.Active {
 		return Problem{}
 	}
@@ -84,7 +84,7 @@ func (e *checker) archiveProblem(r state.Instance) Problem {
 	snap, ok := e.s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return !x.Archive.GapSince.IsZero() })
 	a := snap.Archive
 	earlier, isBridged := plan.BridgedChain(e.s.ComponentSnapshots(r.CustodyKey()), a)
-	if !ok || e.seen.Now.Sub(a.From) >= archiveGapShownFor || isBridged && state.HeldByOther(e.s, earlier, "") {
+	if !ok || e.seen.Now.Sub(a.From) >= walArchiveGapReportDuration || isBridged && state.HeldByOther(e.s, earlier, "") {
 		return Problem{}
 	}
 	message := fmt.Sprintf("%s cannot be restored to a time between %s and %s", r.Service, a.GapSince.UTC().Format(time.RFC3339), a.From.UTC().Format(time.RFC3339))

@@ -28,19 +28,19 @@ type HeardPressure struct {
 }
 
 const (
-	// Stalls become a problem after starvedAfter. A CPU shortage becomes a warning after cpuHogWarningAfter, even if nothing has failed yet.
-	starvedAfter       = 40 * time.Second
-	cpuHogWarningAfter = 2 * time.Minute
-	// killReportedFor is how long an out-of-memory kill is reported as a problem. It is long enough for an alert to fire.
-	killReportedFor = 90 * time.Second
+	// Stalls become a problem after minShortageDuration. A CPU shortage becomes a warning after cpuHogWarningAfter, even if nothing has failed yet.
+	minShortageDuration = 40 * time.Second
+	cpuHogWarningAfter  = 2 * time.Minute
+	// oomKillReportDuration is how long an out-of-memory kill is reported as a problem. It is long enough for an alert to fire.
+	oomKillReportDuration = 90 * time.Second
 	// pressureReportTTL is how long a node's last pressure report is still used after the node stops answering.
 	pressureReportTTL = 2 * time.Minute
-	// minLimitKills is how many kills at a service's own memory limit make a problem, so that a single large request alerts nobody.
-	minLimitKills = 3
+	// minMemoryLimitKills is how many kills at a service's own memory limit make a problem, so that a single large request alerts nobody.
+	minMemoryLimitKills = 3
 
 	// Thresholds for the fraction of time that tasks are stalled, from which a node counts as overloaded.
 	memoryStallThreshold    = 0.1
-	cpuOrDiskStallThreshold = 0.5 // for CPU and disk
+	cpuOrDiskStallThreshold = 0.5 // the same threshold applies to CPU and disk
 	cpuStealThreshold       = 0.3
 
 	topHint = "isonomia top --since 1h"
@@ -52,8 +52,8 @@ var largestConsumerAdvice = map[Resource]string{
 	Processor: "limit that service's CPU cores (cpus in a Compose file), or move the service to another node",
 }
 
-// stallShare returns the fraction of time in which tasks waited for a resource, and whether it reaches the threshold for an overloaded node.
-func (s Stalls) stallShare(r Resource) (share float64, starved bool) {
+// stalledTimeFraction returns the fraction of time in which tasks waited for a resource, and whether it reaches the threshold for an overloaded node.
+func (s Stalls) stalledTimeFraction(r Resource) (share float64, starved bool) {
 	switch r {
 	case Memory:
 		return s.Memory, s.Memory >= memoryStallThreshold
@@ -64,10 +64,10 @@ func (s Stalls) stallShare(r Resource) (share float64, starved bool) {
 	return s.Disk, s.Disk >= cpuOrDiskStallThreshold && s.Memory < memoryStallThreshold // under memory pressure, disk stalls are only a symptom of thrashing
 }
 
-// shortage returns how long a node has been short of a resource without a break, and the mean fraction of that time that was stalled.
-func (p Pressure) shortage(r Resource) (span time.Duration, mean float64) {
+// shortageDuration returns how long a node has been short of a resource without a break, and the mean fraction of that time that was stalled.
+func (p Pressure) shortageDuration(r Resource) (span time.Duration, mean float64) {
 	for _, s := range p.Stalls {
-		share, starved := s.stallShare(r)
+		share, starved := s.stalledTimeFraction(r)
 		if !starved {
 			break
 		}
@@ -77,11 +77,11 @@ func (p Pressure) shortage(r Resource) (span time.Duration, mean float64) {
 	return span, mean / max(1, span.Seconds())
 }
 
-// Brief returns p with only the stalls of a shortage that is still going on, which usually means none.
+// Brief returns p with only the stall measurements of a resource shortage that is still going on, which usually means none.
 func (p Pressure) Brief() Pressure {
 	isCalm := func(s Stalls) bool {
 		return !slices.ContainsFunc([]Resource{Memory, Processor, Disk}, func(r Resource) bool {
-			_, starved := s.stallShare(r)
+			_, starved := s.stalledTimeFraction(r)
 			return starved
 		})
 	}
@@ -91,7 +91,7 @@ func (p Pressure) Brief() Pressure {
 	return p
 }
 
-func (e *checker) checkPressure(n state.Node) {
+func (e *problemChecker) checkResourcePressure(n state.Node) {
 	heard := e.seen.Pressures[n.ID]
 	asOf := e.seen.Now
 	if n.Down {
@@ -102,29 +102,29 @@ func (e *checker) checkPressure(n state.Node) {
 		return
 	}
 	for _, r := range []Resource{Memory, Processor, Disk} {
-		e.checkShortage(n, heard, r)
+		e.checkResourceShortage(n, heard, r)
 	}
 	if !n.Down {
 		e.checkMemoryLimits(n, heard)
 	}
 }
 
-// checkShortage reports a node that is short of a resource. A node that is merely busy gets the severity Info, which assignCauses raises to Warning
+// checkResourceShortage reports a node that is short of a resource. A node that is merely busy gets the severity Info, which assignRootCauses raises to Warning
 // if the shortage causes another problem.
-func (e *checker) checkShortage(n state.Node, heard HeardPressure, r Resource) {
+func (e *problemChecker) checkResourceShortage(n state.Node, heard HeardPressure, r Resource) {
 	p := Problem{Code: NodeStarved, Node: n.Name, Subject: string(r), Hint: topHint}
 	largest := heard.largestConsumer(r)
-	span, share := heard.shortage(r)
+	span, share := heard.shortageDuration(r)
 	var signs []string
-	if wasItsLastWord := n.Down && r == Memory && span > 0; span >= starvedAfter || wasItsLastWord {
+	if wasItsLastWord := n.Down && r == Memory && span > 0; span >= minShortageDuration || wasItsLastWord {
 		p.Since = heard.At.Add(-span)
 		signs = append(signs, fmt.Sprintf("processes wait for this resource %.0f%% of the time", 100*share))
 	}
 	hasOtherCause := func(k Kill) bool { return k.Limit > 0 || k.Victim.Work != ServiceWork }
-	if kills := slices.DeleteFunc(slices.Clone(heard.Kills), hasOtherCause); r == Memory && len(kills) > 0 && kills[0].Age <= killReportedFor {
+	if kills := slices.DeleteFunc(slices.Clone(heard.Kills), hasOtherCause); r == Memory && len(kills) > 0 && kills[0].Age <= oomKillReportDuration {
 		k := kills[0]
 		p.Since = cmp.Or(p.Since, heard.At.Add(-kills[len(kills)-1].Age))
-		signs = append(signs, "a process of "+k.Victim.label()+" was killed")
+		signs = append(signs, "a process of "+k.Victim.displayName()+" was killed")
 		largest = cmp.Or(k.Largest, largest)
 	}
 	if len(signs) == 0 {
@@ -135,7 +135,7 @@ func (e *checker) checkShortage(n state.Node, heard HeardPressure, r Resource) {
 		signs = append(signs, fmt.Sprintf("the hypervisor gives %.0f%% of the CPU time to other virtual machines (steal)", 100*heard.Stalls[0].Steal))
 	}
 	if largest.usageOf(r) > 0 {
-		signs = append(signs, "the largest consumer is "+largest.label()+", with "+heard.describeUse(largest, r))
+		signs = append(signs, "the largest consumer is "+largest.displayName()+", with "+heard.describeResourceUse(largest, r))
 	}
 	if largest.Work == ServiceWork && largestConsumerAdvice[r] != "" && !isStolen {
 		signs = append(signs, largestConsumerAdvice[r])
@@ -150,10 +150,10 @@ func (e *checker) checkShortage(n state.Node, heard HeardPressure, r Resource) {
 		what = n.Name + " is down, and was short of " + lacks + " at the time of its last report"
 	}
 	p.Message = withReason(what, strings.Join(signs, "; "))
-	e.add(p)
+	e.addProblem(p)
 }
 
-func (e *checker) checkMemoryLimits(n state.Node, heard HeardPressure) {
+func (e *problemChecker) checkMemoryLimits(n state.Node, heard HeardPressure) {
 	kills := map[plan.ServiceID][]Kill{}
 	for _, k := range heard.Kills {
 		if _, examined := e.seen.Systems[k.Victim.System]; examined && k.Limit > 0 && k.Victim.Work == ServiceWork {
@@ -161,20 +161,20 @@ func (e *checker) checkMemoryLimits(n state.Node, heard HeardPressure) {
 		}
 	}
 	for id, all := range kills {
-		deployed, wanted := e.deployedAt(id.System, id.Service)
+		deployed, wanted := e.serviceDeployTime(id.System, id.Service)
 		all = slices.DeleteFunc(all, func(k Kill) bool { return heard.At.Add(-k.Age).Before(deployed) })
-		if !wanted || len(all) < minLimitKills || all[0].Age > killReportedFor || !id.IsOn(e.s, n.ID) {
+		if !wanted || len(all) < minMemoryLimitKills || all[0].Age > oomKillReportDuration || !id.IsOn(e.s, n.ID) {
 			continue
 		}
-		e.add(Problem{Code: MemoryLimitHit, System: id.System, Service: id.Service, Node: n.Name, Since: heard.At.Add(-all[len(all)-1].Age), Hint: topHint,
+		e.addProblem(Problem{Code: MemoryLimitHit, System: id.System, Service: id.Service, Node: n.Name, Since: heard.At.Add(-all[len(all)-1].Age), Hint: topHint,
 			Message: fmt.Sprintf("%s on %s needs more than its memory limit of %s: processes were killed %d times; raise the limit, or run fewer worker processes",
-				id.Service, n.Name, diskSize(all[0].Limit), len(all))})
+				id.Service, n.Name, formatDiskSize(all[0].Limit), len(all))})
 	}
 }
 
 // describeLargestCPUConsumer returns a message suffix that names the largest CPU consumer on the nodes of p's service and its dependencies, or "".
-func (e *checker) describeLargestCPUConsumer(p Problem) (text string) {
-	most := 0.25 // fraction of a machine; with less CPU in use, the service must be waiting for something else
+func (e *problemChecker) describeLargestCPUConsumer(p Problem) (text string) {
+	most := 0.25 // as a fraction of the machine's CPU; with less in use, the service must be waiting for something else
 	for _, id := range e.nodesOfServiceAndDependencies(p) {
 		heard := e.seen.Pressures[id]
 		c := heard.largestConsumer(Processor)
@@ -182,18 +182,18 @@ func (e *checker) describeLargestCPUConsumer(p Problem) (text string) {
 			continue
 		}
 		most = c.CPU / min(heard.Cores, 2) // count at most two cores, because most programs cannot use more
-		text = fmt.Sprintf("; the largest consumer on %s is %s, with %s", e.s.NodeName(id), c.label(), heard.describeUse(c, Processor))
+		text = fmt.Sprintf("; the largest consumer on %s is %s, with %s", e.s.NodeName(id), c.displayName(), heard.describeResourceUse(c, Processor))
 	}
 	return text
 }
 
 // hasCPUHogNeighbour reports whether p's service is short of CPU because of an unrelated service on the same node.
-func (e *checker) hasCPUHogNeighbour(p Problem) bool {
+func (e *problemChecker) hasCPUHogNeighbour(p Problem) bool {
 	involved := append(e.dependenciesOfService(p.System, p.Service), p.Service)
 	return slices.ContainsFunc(e.nodesOfServiceAndDependencies(p), func(id string) bool {
 		heard := e.seen.Pressures[id]
-		span, _ := heard.shortage(Processor)
+		span, _ := heard.shortageDuration(Processor)
 		c := heard.largestConsumer(Processor)
-		return span >= starvedAfter && c.Work == ServiceWork && (c.System != p.System || !slices.Contains(involved, c.Service))
+		return span >= minShortageDuration && c.Work == ServiceWork && (c.System != p.System || !slices.Contains(involved, c.Service))
 	})
 }

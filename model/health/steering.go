@@ -10,17 +10,17 @@ import (
 
 // SteeringProblems returns the problems of an ingress's floating IP addresses, and of the DNS records that the cluster manages for it.
 func SteeringProblems(s *state.State, system string, in state.Ingress) []Problem {
-	e := &checker{s: s}
+	e := &problemChecker{s: s}
 	e.checkDNSAndFloatingIPs(system, in)
 	return e.problems
 }
 
-func (e *checker) checkDNSAndFloatingIPs(system string, in state.Ingress) {
+func (e *problemChecker) checkDNSAndFloatingIPs(system string, in state.Ingress) {
 	for _, ip := range in.Floating {
 		if p := floatingIPProblem(e.s, system, in, ip); p.Message != "" {
 			p.Code, p.System, p.Subject = FloatingAddressFailing, system, in.Name()+" "+ip
 			p.Message = fmt.Sprintf("the floating address %s of %s %s", ip, in.Name(), p.Message)
-			e.add(p)
+			e.addProblem(p)
 		}
 	}
 	for _, host := range in.Hosts {
@@ -31,7 +31,7 @@ func (e *checker) checkDNSAndFloatingIPs(system string, in state.Ingress) {
 }
 
 // floatingIPProblem returns the problem of a floating IP address, if any; the caller puts the address in front of its Message. If the address's node
-// cannot serve clients, checkHosts reports that instead.
+// cannot serve clients, checkPublishedHosts reports that instead.
 func floatingIPProblem(s *state.State, system string, in state.Ingress, ip string) Problem {
 	a := s.Addresses.At(ip)
 	if !a.FloatsFor(system) {
@@ -47,10 +47,10 @@ func floatingIPProblem(s *state.State, system string, in state.Ingress, ip strin
 		}
 		return p
 	}
-	var unable []gap
+	var unable []shortfall
 	for _, v := range serving.Nodes(s, system, in, in.Name()) {
 		if o, is := serving.AddressObstacle(s, v.Node, ip, state.ObstacleAddress); is {
-			unable = append(unable, gap{why: "on " + s.NodeName(v.Node) + ", " + o.Detail})
+			unable = append(unable, shortfall{why: "on " + s.NodeName(v.Node) + ", " + o.Detail})
 		} else if v.Node == a.Node && !v.Fails() || a.Node == "" && !v.Fails() {
 			return Problem{}
 		}
@@ -61,7 +61,7 @@ func floatingIPProblem(s *state.State, system string, in state.Ingress, ip strin
 	return Problem{Message: "is not assigned to any node that can serve clients: " + joinReasons(unable), Hint: "isonomia addresses"}
 }
 
-func (e *checker) checkDNSRecords(k serving.Kept) {
+func (e *problemChecker) checkDNSRecords(k serving.Kept) {
 	records := e.s.DNSRecords.At(k.Host)
 	p := Problem{Code: DNSUpdateFailing, System: k.System, Subject: k.Host, Hint: "isonomia ingress"}
 	own, foreign := k.Divide(e.s, records.Live)
@@ -89,7 +89,7 @@ func (e *checker) checkDNSRecords(k serving.Kept) {
 		p.Code, p.Hint = DNSRecordsForeign, "isonomia ingress adopt "+k.Host
 		p.Message = fmt.Sprintf("%s also leads to %s, which is not the address of a known node, so the cluster cannot check whether clients are served there", k.Host, joinTruncated(foreign))
 	}
-	e.add(p)
+	e.addProblem(p)
 }
 
 func joinTruncated(values []string) string {

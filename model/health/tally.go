@@ -67,8 +67,8 @@ func (all Tallies) Add(system, service string, periods, period int, t Tally) {
 	all[system][service][period] = all[system][service][period].Plus(t)
 }
 
-// maxTally is the limit on a request count reported by another node, which keeps sums from overflowing.
-const maxTally = 1 << 30
+// maxReportedRequestCount is the limit on a request count reported by another node, which keeps sums from overflowing.
+const maxReportedRequestCount = 1 << 30
 
 // Merge adds one proxy's answer to all, but only for the systems that the proxy's node is trusted with. It drops impossible counts.
 func (all Tallies) Merge(answer Tallies, periods int, trusted func(system string) bool) {
@@ -78,7 +78,7 @@ func (all Tallies) Merge(answer Tallies, periods int, trusted func(system string
 		}
 		for service, tallies := range services {
 			for period, t := range tallies[:min(len(tallies), periods)] {
-				if t.isPossible() {
+				if t.hasPlausibleCounts() {
 					all.Add(system, service, periods, period, t)
 				}
 			}
@@ -86,9 +86,9 @@ func (all Tallies) Merge(answer Tallies, periods int, trusted func(system string
 	}
 }
 
-func (t Tally) isPossible() bool {
-	counts := []int{t.Requests, t.Failed, t.Unanswered, t.Refused, t.Files, t.Slow, t.Polls, t.Pages, t.HungPages, t.SlowUploads, t.NoVerdict, t.promptAnswers(), t.serviceErrors()}
-	return slices.Min(counts) >= 0 && slices.Max(counts) < maxTally
+func (t Tally) hasPlausibleCounts() bool {
+	counts := []int{t.Requests, t.Failed, t.Unanswered, t.Refused, t.Files, t.Slow, t.Polls, t.Pages, t.HungPages, t.SlowUploads, t.NoVerdict, t.countFastResponses(), t.serviceErrors()}
+	return slices.Min(counts) >= 0 && slices.Max(counts) < maxReportedRequestCount
 }
 
 // Plus returns the field-by-field sum of t and o.
@@ -101,28 +101,30 @@ func (t Tally) Plus(o Tally) Tally {
 // serviceErrors counts the failed requests, except those that the ingress itself refused.
 func (t Tally) serviceErrors() int { return t.Failed - t.Refused }
 
-// dynamicAnswers counts the successful responses other than static files, because a hung program may still serve static files.
-func (t Tally) dynamicAnswers() int { return t.Requests - t.Failed - t.Files }
+// countDynamicResponses counts the successful responses other than static files, because a hung program may still serve static files.
+func (t Tally) countDynamicResponses() int { return t.Requests - t.Failed - t.Files }
 
-func (t Tally) promptAnswers() int { return t.dynamicAnswers() - t.Slow - t.Polls }
+func (t Tally) countFastResponses() int { return t.countDynamicResponses() - t.Slow - t.Polls }
 
 // hungRequests counts the unanswered requests beyond the number expected from a server that is merely slow, or that holds long polls.
-func (t Tally) hungRequests() int { return max(0, t.Unanswered-waitingPerLateAnswer*(t.Slow+t.Polls)) }
+func (t Tally) hungRequests() int {
+	return max(0, t.Unanswered-maxWaitingPerLateResponse*(t.Slow+t.Polls))
+}
 
 // delayedRequests counts the requests whose clients experienced the service as slow.
 func (t Tally) delayedRequests() int {
-	return t.Slow + t.Refused + max(t.HungPages, t.Unanswered-waitingPerLateAnswer*t.Polls)
+	return t.Slow + t.Refused + max(t.HungPages, t.Unanswered-maxWaitingPerLateResponse*t.Polls)
 }
 
 const (
 	minFailedRequests = 5   // fewer failed requests are not significant
 	failingErrorRate  = 0.1 // fraction of failed requests, above the usual one, from which a service counts as failing
 	outageErrorRate   = 0.5
-	// waitingPerLateAnswer is how many unanswered requests are tolerated per late answer. Long polls cause about one, because each waits and is then
+	// maxWaitingPerLateResponse is how many unanswered requests are tolerated per late answer. Long polls cause about one, because each waits and is then
 	// answered.
-	waitingPerLateAnswer = 9
-	// waitingPerPromptAnswer is how many waiting requests are tolerated per prompt answer. A browser may leave one long poll open for each page.
-	waitingPerPromptAnswer = 2
+	maxWaitingPerLateResponse = 9
+	// maxWaitingPerFastResponse is how many waiting requests are tolerated per prompt answer. A browser may leave one long poll open for each page.
+	maxWaitingPerFastResponse = 2
 )
 
 // MayBeFailing reports whether enough requests have failed to justify a comparison with the usual error rate.

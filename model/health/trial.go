@@ -31,7 +31,8 @@ func Compared(s *state.State, r state.Instance) []state.Visit {
 	return visits
 }
 
-// MayFail reports whether a failing Verdict fails the instance. During a recovery it is only a warning, because there is no version to roll back to.
+// MayFail reports whether a failed test request fails the new instance. During a recovery it is only a warning, because there is no version to roll
+// back to.
 func MayFail(s *state.State, r state.Instance) bool {
 	in, _ := s.Intent(r.System, s.Systems.At(r.System).Intent)
 	return in.Kind != state.KindRecover
@@ -134,8 +135,8 @@ func JudgeVisit(r state.Instance, v state.Visit, answer, before Answer) Verdict 
 	return verdict
 }
 
-// lastPeriodBeforeUpdate is the period whose requests show the previous version's final error rate, which a migration may have raised.
-const lastPeriodBeforeUpdate = 10 * time.Second
+// preUpdateErrorWindow is the period whose requests show the previous version's final error rate, which a migration may have raised.
+const preUpdateErrorWindow = 10 * time.Second
 
 // AgesBefore returns the age limits that divide a service's requests into the period since a deployment began, and the RequestAges periods before it.
 func AgesBefore(began, now time.Time) []time.Duration {
@@ -146,8 +147,9 @@ func AgesBefore(began, now time.Time) []time.Duration {
 	return ages
 }
 
-// AnswerByRequests infers the previous version's Answer from its request counts (by AgesBefore) if it cannot be asked. It counts as Served if none of
-// its last requests failed. On-demand services are excluded, because their first page after waking may always have failed.
+// AnswerByRequests infers how the previous version would answer a test request from its request counts (by AgesBefore), if it cannot be asked. It
+// counts as Served if none of its last requests failed. On-demand services are excluded, because their first page after waking may always have
+// failed.
 func AnswerByRequests(r state.Instance, periods []Tally) Answer {
 	var last Tally
 	for _, t := range periods[1:] {
@@ -162,27 +164,27 @@ func AnswerByRequests(r state.Instance, periods []Tally) Answer {
 }
 
 // TrialAges returns the age limits that divide a service's requests into three periods: since the new instance got traffic, just before that, and
-// earlier. well is when the instance became active.
+// earlier. The argument well is the time at which the instance became active.
 func TrialAges(s *state.State, r state.Instance, well, now time.Time) []time.Duration {
 	age := now.Sub(well)
 	if old, found := Predecessor(s, r); found && old.Node == r.Node {
 		age = now.Sub(reconcile.CallersAfter(r, well))
 	}
-	return []time.Duration{age, age + lastPeriodBeforeUpdate, age + TallySpan}
+	return []time.Duration{age, age + preUpdateErrorWindow, age + TallySpan}
 }
 
 // JudgeRequests returns why a new instance fails its observation period because of its error rate, or "". own counts the requests sent to its node,
 // and all those of the whole service, both by TrialAges.
 func JudgeRequests(own, all []Tally) string {
 	during, last, before := own[0], all[1], all[1].Plus(all[2])
-	if !during.MayBeFailing() || before.Requests < minFailedRequests || !during.exceedsErrorRate(max(before.unservedShare(), last.unservedShare())) {
+	if !during.MayBeFailing() || before.Requests < minFailedRequests || !during.exceedsErrorRate(max(before.unservedRequestFraction(), last.unservedRequestFraction())) {
 		return ""
 	}
 	return fmt.Sprintf("%d of the new version's %d requests have failed, compared with %d of %d requests before the update", during.Failed, during.Requests, before.Failed, before.Requests)
 }
 
-// unservedShare returns the fraction of requests that failed, including those that an overloaded server left unanswered.
-func (t Tally) unservedShare() float64 {
+// unservedRequestFraction returns the fraction of requests that failed, including those that an overloaded server left unanswered.
+func (t Tally) unservedRequestFraction() float64 {
 	unanswered := t.delayedRequests() - t.Slow - t.Refused
 	return float64(t.Failed+unanswered) / float64(max(1, t.Requests+unanswered))
 }

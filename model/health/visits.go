@@ -22,10 +22,10 @@ func OpenPortCommand(firewall, port string) string {
 	return ""
 }
 
-func (e *checker) checkProbeResults(system string, in state.Ingress) {
+func (e *problemChecker) checkHostProbeResults(system string, in state.Ingress) {
 	for _, host := range in.Hosts {
 		if found := e.seen.Visits.Loops[host]; found.Lasts {
-			e.add(Problem{Code: RedirectLoop, System: system, Subject: host, Since: found.Since, Hint: "isonomia ingress", Message: host + " " + serving.LoopAdvice})
+			e.addProblem(Problem{Code: RedirectLoop, System: system, Subject: host, Since: found.Since, Hint: "isonomia ingress", Message: host + " " + serving.LoopAdvice})
 		}
 		for ip, door := range serving.DoorsOf(e.s, system, in, host) {
 			isWanted := in.KeepsRecords() && len(in.Floating) == 0 || e.s.Arrivals.At(host).Nodes[ip] != ""
@@ -36,7 +36,7 @@ func (e *checker) checkProbeResults(system string, in state.Ingress) {
 	}
 }
 
-func (e *checker) checkPublicPort(system, host string, door serving.Door) {
+func (e *problemChecker) checkPublicPort(system, host string, door serving.Door) {
 	subject, node := door.Address.String(), e.s.NodeName(door.Node)
 	found := e.seen.Visits.Doors[subject]
 	if !found.Lasts || slices.ContainsFunc(e.problems, func(p Problem) bool { return p.Code == PortClosed && p.System == system && p.Subject == subject }) {
@@ -47,5 +47,5 @@ func (e *checker) checkPublicPort(system, host string, door serving.Door) {
 	if command := OpenPortCommand(e.seen.Proxies[door.Node].Firewall, fmt.Sprintf("%d/tcp", door.Address.Port())); command != "" {
 		message += ": " + command
 	}
-	e.add(Problem{Code: PortClosed, System: system, Node: node, Subject: subject, Since: found.Since, Hint: "isonomia ingress", Message: message})
+	e.addProblem(Problem{Code: PortClosed, System: system, Node: node, Subject: subject, Since: found.Since, Hint: "isonomia ingress", Message: message})
 }

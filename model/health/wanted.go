@@ -30,26 +30,26 @@ func WantedBy(parse config.Parser, s *state.State, system string) Wanted {
 	in, _ := s.Intent(system, sys.Intent)
 	m, diags := plan.StoredModel(parse, s, in)
 	if diags.HasErrors() {
-		return Wanted{} // a repair needs the model too, so State still has all instances
+		return Wanted{} // a repair also needs the model, so it cannot have dropped instances, and State still has them all
 	}
 	w := Wanted{instances: map[string]int{}, needs: map[string][]string{}, equipment: plan.EquipmentForFailover(m, in.Excluded)}
 	if g, _ := s.Generation(system, sys.Generation); g.Kind == state.KindDeploy {
 		return w // a deployment is refused unless all instances fit, so State has them all
 	}
 	for _, service := range m.Services {
-		onlyUsed := service.Type == types.Package && !service.All && service.Instances == 0 // such a package is placed wherever it is used
+		onlyUsed := service.Type == types.Package && !service.All && service.Instances == 0 // a package that other services only use is placed wherever they run
 		if onlyUsed || service.Type == types.Job || slices.Contains(in.Excluded, service.Name) {
 			continue
 		}
 		w.instances[service.Name] = cmp.Or(in.Scaled[service.Name], service.Instances, 1)
 		w.needs[service.Name] = slices.Concat(slices.Sorted(maps.Values(service.DependsOn)), slices.Sorted(maps.Values(service.ConnectsTo)))
-		if w.unplaced == nil && !isPlaced(s, system, service.Name) {
+		if w.unplaced == nil && !isServicePlaced(s, system, service.Name) {
 			w.unplaced = plan.Unplaced(parse, s, system)
 		}
 	}
 	return w
 }
 
-func isPlaced(s *state.State, system, service string) bool {
+func isServicePlaced(s *state.State, system, service string) bool {
 	return slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool { return !r.Obsolete })
 }

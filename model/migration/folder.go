@@ -60,14 +60,14 @@ type File struct {
 	Path      string // path within the package
 
 	kind      fileKind
-	key       string // see sortKey
+	key       string // orders the files for execution; see executionSortKey
 	hasDown   bool
 	variables bool
 	err       error // reported only if the file has to be executed
 }
 
-// isInPlainLayout reports whether release 85000fe would have found the file: a *.sql file directly in the root or in migrations/.
-func isInPlainLayout(name string) bool {
+// isFoundByOldRelease reports whether release 85000fe would have found the file: a *.sql file directly in the root or in migrations/.
+func isFoundByOldRelease(name string) bool {
 	return strings.HasSuffix(name, Suffix) && (path.Dir(name) == Dir || path.Dir(name) == ".")
 }
 
@@ -117,7 +117,7 @@ func (p Package) migrationsDir() string {
 	}
 	entries, err := fs.ReadDir(p.Files, ".")
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return Dir // reading this directory will report the error
+		return Dir // ignore the error here, because reading this directory later reports it
 	}
 	for _, e := range slices.Backward(entries) { // backwards, so that a lower-case name wins
 		if strings.EqualFold(e.Name(), Dir) && p.isDir(".", e) {
@@ -175,7 +175,7 @@ func (p Package) misplacedSQLFiles() (left []Omission, err error) {
 	return left, err
 }
 
-func (f *Folder) isRoot() bool { return f.dir == "." }
+func (f *Folder) isPackageRoot() bool { return f.dir == "." }
 
 func (f *Folder) loadFiles(names []string) error {
 	all := fileNameSet{}
@@ -183,28 +183,28 @@ func (f *Folder) loadFiles(names []string) error {
 		all.add(name)
 	}
 	for _, name := range names {
-		file := File{Migration: Migration{Name: name}, Path: path.Join(f.dir, name), kind: all.classify(name), key: sortKey(name)}
+		file := File{Migration: Migration{Name: name}, Path: path.Join(f.dir, name), kind: all.classifyFile(name), key: executionSortKey(name)}
 		why := f.exclusionReason(file)
 		switch {
-		case f.layout == PlainLayout && isInPlainLayout(file.Path):
-			if file.key = name; file.kind != kindDown {
+		case f.layout == PlainLayout && isFoundByOldRelease(file.Path):
+			if file.key = name; file.kind != kindDownMigration {
 				file.kind = kindVersioned
 			}
 			f.files = append(f.files, file)
 		case f.layout != PlainLayout && why == "":
 			f.files = append(f.files, file)
-		case looksLikeSQL(name) || !f.isRoot() && looksLikeCodeMigration(name):
+		case looksLikeSQL(name) || !f.isPackageRoot() && looksLikeCodeMigration(name):
 			f.omitted = append(f.omitted, Omission{file.Path, cmp.Or(why, reasonNeedsNodeUpgrade)})
 		}
 	}
 	if len(f.files) > MaxFiles {
 		return fmt.Errorf("the package has %d SQL files, more than the limit of %d", len(f.files), MaxFiles)
 	}
-	f.dropDuplicates()
+	f.dropDuplicateFiles()
 	slices.SortFunc(f.files, func(a, b File) int { return cmp.Or(cmp.Compare(a.key, b.key), cmp.Compare(a.Name, b.Name)) })
 	total := 0
 	for i := range f.files {
-		if total += f.analyzeFile(&f.files[i]); total > MaxBytes && !f.isRoot() && f.layout != PlainLayout {
+		if total += f.analyzeFile(&f.files[i]); total > MaxBytes && !f.isPackageRoot() && f.layout != PlainLayout {
 			return fmt.Errorf("%s: %w", f.dir, errTooLarge)
 		}
 	}
@@ -224,13 +224,13 @@ func (f *Folder) exclusionReason(file File) Reason {
 		return reasonNotSQL
 	case file.kind == kindHidden:
 		return reasonHiddenFile
-	case file.kind == kindDown:
+	case file.kind == kindDownMigration:
 		return reasonDownMigration
-	case file.kind == kindCallback && !slices.Contains(supportedFlywayEvents, callbackEvent(file.Name)):
+	case file.kind == kindFlywayCallback && !slices.Contains(supportedFlywayEvents, flywayCallbackEvent(file.Name)):
 		return reasonUnsupportedEvent
 	case file.kind == kindVersioned && prefix == 0 && strings.Contains(file.Name, "/") && !isDirectoryPerMigration(file.Name):
 		return reasonNestedFile
-	case f.isRoot() && lowerCaseBaseName(file.Name) == "schema" && f.pkg.isDbmateDump(file.Path):
+	case f.isPackageRoot() && lowerCaseBaseName(file.Name) == "schema" && f.pkg.isDbmateDump(file.Path):
 		return reasonSchemaDump
 	}
 	return ""
@@ -246,8 +246,8 @@ func (p Package) isDbmateDump(name string) bool {
 	return found && slices.ContainsFunc(names, func(n string) bool { return strings.HasPrefix(n, first) })
 }
 
-// dropDuplicates keeps one file per name or version: x.sql rather than x.sql.gz, and V1__x.sql rather than archive/V1__y.sql.
-func (f *Folder) dropDuplicates() {
+// dropDuplicateFiles keeps one file per name or version: x.sql rather than x.sql.gz, and V1__x.sql rather than archive/V1__y.sql.
+func (f *Folder) dropDuplicateFiles() {
 	slices.SortFunc(f.files, func(a, b File) int {
 		return cmp.Or(strings.Count(a.Name, "/")-strings.Count(b.Name, "/"), len(a.Name)-len(b.Name), cmp.Compare(b.Name, a.Name))
 	})
@@ -277,20 +277,20 @@ func (f *Folder) analyzeFile(file *File) int {
 		return MaxBytes
 	}
 	text := normalizeText(raw)
-	if file.Digest = digest(crlfToLF(text)); f.layout == PlainLayout {
-		file.Digest = digest(raw)
+	if file.Digest = digestOfTexts(crlfToLF(text)); f.layout == PlainLayout {
+		file.Digest = digestOfTexts(raw)
 	}
 	if i := strings.IndexByte(text, 0); i >= 0 && (f.pkg.Dialect != MySQL || i < 2) { // MySQL dumps may contain zero bytes in binary strings
 		file.err = fmt.Errorf("line %d has a zero byte: save the file as SQL text in UTF-8", 1+strings.Count(text[:i], "\n"))
 	}
-	if !f.isRoot() {
+	if !f.isPackageRoot() {
 		m, err := Read(file.Name, []byte(text[:min(len(text), maxHeader)]))
 		file.Compatible, file.Alone, file.err = m.Compatible, m.Alone || f.configDisablesTransaction(file.Path), cmp.Or(file.err, err)
 	}
 	s := f.buildScript(*file, text)
 	prefix, _ := parseFlywayName(file.Name)
-	file.Alone, file.hasDown = s.alone, s.hasDown
-	file.variables = s.variables || (prefix != 0 || file.kind == kindCallback) && strings.Contains(s.text, "${")
+	file.Alone, file.hasDown = s.outsideTransaction, s.hasDown
+	file.variables = s.variables || (prefix != 0 || file.kind == kindFlywayCallback) && strings.Contains(s.text, "${")
 	return len(raw)
 }
 
@@ -305,12 +305,12 @@ func (f *Folder) configDisablesTransaction(name string) bool {
 }
 
 func (f *Folder) buildScript(file File, text string) sqlScript {
-	if file.kind == kindDown {
+	if file.kind == kindDownMigration {
 		return sqlScript{hasDown: true}
 	}
 	s := f.pkg.Dialect.removeDownSections(text)
-	s.alone = s.alone || file.Alone
-	if f.pkg.Dialect != MySQL && !f.isRoot() {
+	s.outsideTransaction = s.outsideTransaction || file.Alone
+	if f.pkg.Dialect != MySQL && !f.isPackageRoot() {
 		s = f.pkg.Dialect.adaptToTransaction(s)
 	}
 	return s
@@ -333,13 +333,13 @@ func (f *Folder) Stream(file File, run func(io.Reader) error) error {
 		return err
 	}
 	size, stored := len(text), sha256.New()
-	if size < largeTextBytes {
+	if size < largeTextThresholdBytes {
 		return run(strings.NewReader(text))
 	}
-	if _, err := copyFile(stored, f.pkg.Files, file.Path); err != nil || shortHexDigest(stored) != digest(text) {
+	if _, err := copyDecompressedFile(stored, f.pkg.Files, file.Path); err != nil || shortHexDigest(stored) != digestOfTexts(text) {
 		freeMemoryBeforeCopy(size)
 		return run(strings.NewReader(text))
 	}
 	freeMemoryBeforeCopy(size)
-	return withFile(f.pkg.Files, file.Path, run)
+	return withDecompressedReader(f.pkg.Files, file.Path, run)
 }

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// ToolVersion is the first State version in which all nodes support ToolLayout.
+	// ToolVersion is the first cluster State version in which all nodes find migrations by the conventions of common tools (ToolLayout).
 	ToolVersion = 7
 	// MaxSkipped is the maximum length of state.Schema.Skipped.
 	MaxSkipped = 400
@@ -31,14 +31,14 @@ type Run struct {
 
 // Forecast says which SQL files of a package a deployment will execute or skip.
 type Forecast struct {
-	// Schema is derived from the deployed schema, so it changes only if a file is executed, whatever else happens to the files.
+	// Schema is the database's schema after the deployment. It is derived from the deployed schema, and changes only if a file is executed.
 	Schema state.Schema
 	Run    []Run
 	Left   []Omission
 }
 
-// inferHistory returns the migrations that the deployed package has applied, and the digest of the SQL files in its root.
-func (d *Deployed) inferHistory() (r appliedHistory, first string, err error) {
+// inferAppliedMigrations returns the migrations that the deployed package has applied, and the digest of the SQL files in its root.
+func (d *Deployed) inferAppliedMigrations() (r migrationHistory, first string, err error) {
 	if d == nil {
 		return r, "", nil
 	}
@@ -56,29 +56,30 @@ func (d *Deployed) inferHistory() (r appliedHistory, first string, err error) {
 	if err != nil {
 		return r, "", err
 	}
-	return newAppliedHistory(done), root.digest(), nil
+	return newMigrationHistory(done), root.digest(), nil
 }
 
 func (f *Folder) digest() (sum string) {
 	for _, file := range f.files {
-		sum = digest(sum, migrationID(file.Name), "\x00", file.Digest)
+		sum = digestOfTexts(sum, migrationID(file.Name), "\x00", file.Digest)
 	}
 	return sum
 }
 
-// Forecast returns what deploying the package does to a database. had is nil for a new database. Only rules.Layout and rules.Skipped are used.
+// Forecast predicts what deploying the package does to a database. had is the deployed package, or nil for a new database. Of rules, only Layout and
+// Skipped are used.
 func (p Package) Forecast(had *Deployed, rules state.Schema) (out Forecast, err error) {
-	r, first, errHad := had.inferHistory()
+	r, first, errHad := had.inferAppliedMigrations()
 	root, errRoot := p.Root()
 	f, errMigrations := p.Migrations(rules)
 	elsewhere, errElsewhere := p.misplacedSQLFiles()
 	if err := cmp.Or(errHad, errRoot, errMigrations, errElsewhere); err != nil {
 		return out, err
 	}
-	fill, unused := root.selectFilesToRun(appliedHistory{})
+	fill, unused := root.selectFilesToRun(migrationHistory{})
 	run, left := f.selectFilesToRun(r)
 	// Leave conflicts for the database to reject: the deployed migration may have failed, and this may be the corrected version.
-	changed, unknown := f.conflicts(r)
+	changed, unknown := f.findHistoryConflicts(r)
 	run = append(changed, run...)
 	if had != nil {
 		out.Schema, fill, unused = had.Schema, nil, nil
@@ -91,14 +92,14 @@ func (p Package) Forecast(had *Deployed, rules state.Schema) (out Forecast, err 
 		out.Schema.First = root.digest()
 	}
 	if had != nil {
-		out.Schema.Skipped, err = f.skippedNames(left)
+		out.Schema.Skipped, err = f.skippedMigrationNames(left)
 	}
 	out.Left = slices.Concat(root.omitted, unused, f.omitted, left, elsewhere)
 	for _, file := range fill {
-		out.Run = append(out.Run, Run{file.Path, append([]string{"if the database is new"}, planNotesForFile(appliedHistory{}, file)...)})
+		out.Run = append(out.Run, Run{file.Path, append([]string{"if the database is new"}, planNotesForFile(migrationHistory{}, file)...)})
 	}
 	for _, file := range run {
-		if file.kind == kindDown {
+		if file.kind == kindDownMigration {
 			out.Left = append(out.Left, Omission{file.Path, reasonDownMigration})
 		} else {
 			out.Run = append(out.Run, Run{file.Path, planNotesForFile(r, file)})
@@ -124,9 +125,9 @@ func (p Package) Guess(now, rules state.Schema) (Forecast, error) {
 
 // schemaAfterRun returns schema s after executing run. lacks is the number of s's incompatible migrations that the package does not contain.
 func (f *Folder) schemaAfterRun(s state.Schema, run []File, lacks int) state.Schema {
-	migrations := slices.DeleteFunc(slices.Clone(run), func(file File) bool { return file.kind == kindCallback })
-	if lacks > len(migrations) { // the package is older than the schema, so Between will return Back
-		s = state.Schema{ID: digest(f.digest()), Count: max(0, s.Count-lacks), First: s.First}
+	migrations := slices.DeleteFunc(slices.Clone(run), func(file File) bool { return file.kind == kindFlywayCallback })
+	if lacks > len(migrations) { // the package is older than the schema, so Between reports this change as a downgrade (Back)
+		s = state.Schema{ID: digestOfTexts(f.digest()), Count: max(0, s.Count-lacks), First: s.First}
 	} else {
 		if len(migrations) > 0 {
 			run = migrations
@@ -136,14 +137,14 @@ func (f *Folder) schemaAfterRun(s state.Schema, run []File, lacks int) state.Sch
 			s = after(s, file.Migration)
 		}
 	}
-	if s.Layout = PlainLayout; s.Count+len(f.files)+len(f.omitted) > 0 { // a package without migrations needs no schema, and keeps the zero layout
+	if s.Layout = PlainLayout; s.Count+len(f.files)+len(f.omitted) > 0 { // a package without migrations needs no schema record, and keeps the default file layout
 		s.Layout = f.layout
 	}
 	return s
 }
 
-// skippedNames returns the migrations to record as skipped, so that they stay skipped when an older snapshot is restored without a plan of files.
-func (f *Folder) skippedNames(left []Omission) (names []string, err error) {
+// skippedMigrationNames returns the migrations to record as skipped, so that they stay skipped when an older snapshot is restored without a plan of files.
+func (f *Folder) skippedMigrationNames(left []Omission) (names []string, err error) {
 	for _, o := range left {
 		names = append(names, migrationID(strings.TrimPrefix(o.Path, f.dir+"/")))
 	}
@@ -153,13 +154,13 @@ func (f *Folder) skippedNames(left []Omission) (names []string, err error) {
 	return names, nil
 }
 
-func planNotesForFile(r appliedHistory, file File) (all []string) {
+func planNotesForFile(r migrationHistory, file File) (all []string) {
 	for _, n := range []struct {
 		holds bool
 		text  string
 	}{
 		{file.kind == kindVersioned && r.wasApplied(file), "the file was changed: the deployment fails if this migration has already run"},
-		{file.kind == kindVersioned && !r.wasApplied(file) && sortKey(file.Name) < r.last, "out of order: later migrations have already run"},
+		{file.kind == kindVersioned && !r.wasApplied(file) && executionSortKey(file.Name) < r.last, "out of order: later migrations have already run"},
 		{file.kind == kindRepeatable && r.wasApplied(file), "runs again, because the file changed"},
 		{file.hasDown, "the down section of the file is skipped"},
 		{file.Alone, "does not run in a single transaction"},
@@ -183,7 +184,7 @@ func (d *Deployed) Waiting() ([]Omission, error) {
 
 // CheckPlain returns an error if a node of release 85000fe would execute a down migration of the package, or execute files in the wrong order.
 func (p Package) CheckPlain(had *Deployed) error {
-	r, _, errHad := had.inferHistory()
+	r, _, errHad := had.inferAppliedMigrations()
 	plain, errPlain := p.Migrations(state.Schema{})
 	root, errRoot := p.Root()
 	if err := cmp.Or(errHad, errPlain, errRoot); err != nil {
@@ -193,7 +194,7 @@ func (p Package) CheckPlain(had *Deployed) error {
 	name := firstFileUnsupportedByOldRelease(run)
 	if had == nil {
 		name = cmp.Or(name, firstFileUnsupportedByOldRelease(root.files))
-		if i := slices.IndexFunc(root.omitted, func(o Omission) bool { return isInPlainLayout(o.Path) }); i >= 0 {
+		if i := slices.IndexFunc(root.omitted, func(o Omission) bool { return isFoundByOldRelease(o.Path) }); i >= 0 {
 			name = root.omitted[i].Path
 		}
 	}
@@ -205,8 +206,8 @@ func (p Package) CheckPlain(had *Deployed) error {
 
 func firstFileUnsupportedByOldRelease(run []File) string {
 	for i, file := range run {
-		inOrder := i == 0 || run[i-1].Name < file.Name && sortKey(run[i-1].Name) <= sortKey(file.Name)
-		if !inOrder || file.hasDown || !isInPlainLayout(file.Path) || (fileNameSet{}).classify(file.Name) != kindVersioned {
+		inOrder := i == 0 || run[i-1].Name < file.Name && executionSortKey(run[i-1].Name) <= executionSortKey(file.Name)
+		if !inOrder || file.hasDown || !isFoundByOldRelease(file.Path) || (fileNameSet{}).classifyFile(file.Name) != kindVersioned {
 			return file.Path
 		}
 	}

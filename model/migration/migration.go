@@ -85,7 +85,7 @@ func after(s state.Schema, m Migration) state.Schema {
 	} else {
 		s.Reads = nil
 	}
-	s.ID, s.Count, s.Last = digest(s.ID, "\x00", m.Name, "\x00", m.Digest), s.Count+1, m.Name
+	s.ID, s.Count, s.Last = digestOfTexts(s.ID, "\x00", m.Name, "\x00", m.Digest), s.Count+1, m.Name
 	return s
 }
 

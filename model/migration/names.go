@@ -12,11 +12,11 @@ import (
 type fileKind int
 
 const (
-	kindVersioned  fileKind = iota // executed once
-	kindBaseline                   // Flyway's B prefix: replaces all versions up to its own, if none has been applied
-	kindRepeatable                 // Flyway's R prefix: executed after the others, whenever it has changed
-	kindCallback                   // executed at a Flyway event, such as beforeMigrate
-	kindDown
+	kindVersioned      fileKind = iota // executed once
+	kindFlywayBaseline                 // Flyway's B prefix: replaces all versions up to its own, if none has been applied
+	kindRepeatable                     // Flyway's R prefix: executed after the others, whenever it has changed
+	kindFlywayCallback                 // executed at a Flyway event, such as beforeMigrate
+	kindDownMigration
 	kindHidden
 )
 
@@ -31,8 +31,8 @@ const (
 
 var (
 	supportedFlywayEvents = []string{beforeMigrate, beforeEachMigrate, afterEachMigrate, afterMigrateApplied, afterMigrate}
-	// flywayEventSubjects lists the middle parts of Flyway's event names, between "before" or "after" and an optional "error".
-	flywayEventSubjects = strings.Fields(`migrate eachmigrate eachmigratestatement migrateapplied repeatables versioned
+	// flywayEventNameStems lists the middle parts of Flyway's event names, between "before" or "after" and an optional "error".
+	flywayEventNameStems = strings.Fields(`migrate eachmigrate eachmigratestatement migrateapplied repeatables versioned
 		undo eachundo eachundostatement clean info validate baseline repair connect createschema`)
 )
 
@@ -84,16 +84,16 @@ func parseFlywayName(name string) (prefix byte, version string) {
 	case len(head) < 2 || !isDigit(head[1]) || strings.Trim(head[1:], digits+"._") != "":
 		return 0, ""
 	case described && strings.Contains("vub", head[:1]), path.Base(name)[0] == 'V':
-		return head[0], versionKey(head[1:])
+		return head[0], versionSortKey(head[1:])
 	}
 	return 0, ""
 }
 
-// callbackEvent returns the lower-case Flyway event that a callback file is named after, or "" for other files.
-func callbackEvent(name string) string {
+// flywayCallbackEvent returns the lower-case Flyway event that a callback file is named after, or "" for other files.
+func flywayCallbackEvent(name string) string {
 	head, _, _ := strings.Cut(lowerCaseBaseName(name), "__")
 	for _, when := range []string{"before", "after"} {
-		if subject, ok := strings.CutPrefix(head, when); ok && slices.Contains(flywayEventSubjects, strings.TrimSuffix(subject, "error")) {
+		if subject, ok := strings.CutPrefix(head, when); ok && slices.Contains(flywayEventNameStems, strings.TrimSuffix(subject, "error")) {
 			return head
 		}
 	}
@@ -105,19 +105,19 @@ type fileNameSet map[string]bool
 
 func (s fileNameSet) add(name string) { s[strings.ToLower(trimSQLSuffix(name))] = true }
 
-func (s fileNameSet) classify(name string) fileKind {
+func (s fileNameSet) classifyFile(name string) fileKind {
 	prefix, _ := parseFlywayName(name)
 	switch {
 	case strings.HasPrefix(name, ".") || strings.Contains(name, "/."):
 		return kindHidden
 	case prefix == 'u' || s.isDownMigration(strings.ToLower(trimSQLSuffix(name))):
-		return kindDown
+		return kindDownMigration
 	case prefix == 'b':
-		return kindBaseline
+		return kindFlywayBaseline
 	case prefix == 'r':
 		return kindRepeatable
-	case callbackEvent(name) != "":
-		return kindCallback
+	case flywayCallbackEvent(name) != "":
+		return kindFlywayCallback
 	}
 	return kindVersioned
 }
@@ -143,13 +143,13 @@ func isDirectoryPerMigration(name string) bool {
 	return strings.Count(name, "/") == 1 && (lowerCaseBaseName(name) == "migration" || lowerCaseBaseName(name) == "up")
 }
 
-// sortKey returns a string that sorts bytewise in execution order: by version, and then by name, comparing numbers by value.
-func sortKey(name string) string {
+// executionSortKey returns a string that sorts bytewise in execution order: by version, and then by name, comparing numbers by value.
+func executionSortKey(name string) string {
 	if !isDirectoryPerMigration(name) {
 		name = path.Base(name)
 	}
 	switch prefix, version := parseFlywayName(name); {
-	case prefix == 'r' || callbackEvent(name) != "":
+	case prefix == 'r' || flywayCallbackEvent(name) != "":
 		_, description, _ := strings.Cut(trimSQLSuffix(name), "__")
 		return "\xff" + naturalSortKey(strings.ReplaceAll(description, "_", " "))
 	case prefix != 0:
@@ -160,11 +160,11 @@ func sortKey(name string) string {
 		return name
 	}
 	version := strings.TrimRight(name[start:len(name)-len(strings.TrimLeft(name[start:], digits+"."))], ".")
-	return name[:start] + versionKey(version) + "\x00" + naturalSortKey(name[start+len(version):])
+	return name[:start] + versionSortKey(version) + "\x00" + naturalSortKey(name[start+len(version):])
 }
 
-// versionKey returns a sort key in which 1.10 comes after 1_9, and 1.0 equals 1.
-func versionKey(version string) string {
+// versionSortKey returns a sort key in which 1.10 comes after 1_9, and 1.0 equals 1.
+func versionSortKey(version string) string {
 	parts := strings.FieldsFunc(version, func(r rune) bool { return r == '.' || r == '_' })
 	for len(parts) > 1 && strings.Trim(parts[len(parts)-1], "0") == "" {
 		parts = parts[:len(parts)-1]

@@ -11,17 +11,17 @@ import (
 // runNumberSeparator separates name and run number in the history entry of a repeated file, as in R__views.sql#2.
 const runNumberSeparator = "#"
 
-// appliedHistory summarizes the SQL files that have been executed on a database.
-type appliedHistory struct {
+// migrationHistory summarizes the SQL files that have been executed on a database.
+type migrationHistory struct {
 	digest   map[string]string // digest of each file's latest run, by migrationID
 	runs     map[string]int    // number of runs, by migrationID
 	once     []Done            // the applied versioned migrations and baselines
-	last     string            // the highest sortKey among the applied migrations and baselines
+	last     string            // the highest executionSortKey among the applied migrations and baselines
 	baseline string            // the highest version of a baseline
 }
 
-func newAppliedHistory(done []Done) appliedHistory {
-	r, all := appliedHistory{digest: map[string]string{}, runs: map[string]int{}}, fileNameSet{}
+func newMigrationHistory(done []Done) migrationHistory {
+	r, all := migrationHistory{digest: map[string]string{}, runs: map[string]int{}}, fileNameSet{}
 	for _, d := range done {
 		all.add(d.Name)
 	}
@@ -35,11 +35,11 @@ func newAppliedHistory(done []Done) appliedHistory {
 		if id := migrationID(name); run > r.runs[id] {
 			r.digest[id], r.runs[id] = d.Digest, run
 		}
-		k := all.classify(name)
-		if k == kindVersioned || k == kindBaseline {
-			r.once, r.last = append(r.once, d), max(r.last, sortKey(name))
+		k := all.classifyFile(name)
+		if k == kindVersioned || k == kindFlywayBaseline {
+			r.once, r.last = append(r.once, d), max(r.last, executionSortKey(name))
 		}
-		if k == kindBaseline {
+		if k == kindFlywayBaseline {
 			r.baseline = max(r.baseline, flywayVersion(name))
 		}
 	}
@@ -51,7 +51,7 @@ func flywayVersion(name string) string {
 	return version
 }
 
-func (r appliedHistory) wasApplied(file File) bool { return r.runs[migrationID(file.Name)] > 0 }
+func (r migrationHistory) wasApplied(file File) bool { return r.runs[migrationID(file.Name)] > 0 }
 
 // Pending returns, in order, the files to execute on a database with the history done. It fails if the package conflicts with that history.
 func (f *Folder) Pending(done []Done) ([]File, error) {
@@ -60,8 +60,8 @@ func (f *Folder) Pending(done []Done) ([]File, error) {
 			return nil, fmt.Errorf("migration %s did not finish, and ran without a transaction: %s; isonomia restore SERVICE restores the snapshot that was taken before the migration; after a failed first deployment, isonomia gc deletes the database", d.Name, cmp.Or(d.Error, "it was interrupted"))
 		}
 	}
-	r := newAppliedHistory(done)
-	changed, unknown := f.conflicts(r)
+	r := newMigrationHistory(done)
+	changed, unknown := f.findHistoryConflicts(r)
 	if len(unknown) > 0 {
 		return nil, fmt.Errorf("migration %s has been applied to the database, but this version does not contain it; deploy a version that contains the migration, or restore a snapshot from before the migration", unknown[0].Name)
 	}
@@ -81,18 +81,18 @@ func firstFileError(files []File) error {
 	return nil
 }
 
-func (f *Folder) isUnchangedSinceLastRun(r appliedHistory, file File) bool {
+func (f *Folder) isUnchangedSinceLastRun(r migrationHistory, file File) bool {
 	recorded, ran := r.digest[migrationID(file.Name)]
 	if !ran || recorded == file.Digest || f.pkg.Files == nil {
 		return ran && recorded == file.Digest
 	}
 	raw, err := readFile(f.pkg.Files, file.Path)
-	return err == nil && slices.Contains(possibleDigests(raw), recorded)
+	return err == nil && slices.Contains(possibleRecordedDigests(raw), recorded)
 }
 
-// conflicts returns the applied migrations that have changed since, and the applied incompatible migrations that the package lacks.
-func (f *Folder) conflicts(r appliedHistory) (changed []File, unknown []Done) {
-	files, reached := map[string]File{}, map[string]bool{} // versions that are applied, or will be
+// findHistoryConflicts returns the applied migrations that have changed since, and the applied incompatible migrations that the package lacks.
+func (f *Folder) findHistoryConflicts(r migrationHistory) (changed []File, unknown []Done) {
+	files, reached := map[string]File{}, map[string]bool{} // the migration versions that are applied, or will be
 	for _, d := range r.once {
 		reached[flywayVersion(d.Name)] = true
 	}
@@ -104,7 +104,7 @@ func (f *Folder) conflicts(r appliedHistory) (changed []File, unknown []Done) {
 		}
 	}
 	for _, file := range f.files {
-		if file.kind == kindBaseline && reached[flywayVersion(file.Name)] {
+		if file.kind == kindFlywayBaseline && reached[flywayVersion(file.Name)] {
 			squashed = flywayVersion(file.Name)
 		}
 	}
@@ -113,7 +113,7 @@ func (f *Folder) conflicts(r appliedHistory) (changed []File, unknown []Done) {
 		prefix, version := parseFlywayName(d.Name)
 		replaced := version != "" && version <= squashed || prefix == 'b' && version <= newest
 		switch {
-		case there && file.kind != kindBaseline && !f.isUnchangedSinceLastRun(r, file):
+		case there && file.kind != kindFlywayBaseline && !f.isUnchangedSinceLastRun(r, file):
 			changed = append(changed, file)
 		case !there && !d.Compatible && !replaced:
 			unknown = append(unknown, d)
@@ -123,13 +123,13 @@ func (f *Folder) conflicts(r appliedHistory) (changed []File, unknown []Done) {
 }
 
 // selectFilesToRun splits the files not yet applied to a database into those to execute and those to skip.
-func (f *Folder) selectFilesToRun(r appliedHistory) (run []File, left []Omission) {
+func (f *Folder) selectFilesToRun(r migrationHistory) (run []File, left []Omission) {
 	if f.layout == PlainLayout {
 		return slices.DeleteFunc(slices.Clone(f.files), r.wasApplied), nil
 	}
 	start, covered := "", r.baseline
 	for _, file := range f.files {
-		if file.kind == kindBaseline && len(r.once) == 0 {
+		if file.kind == kindFlywayBaseline && len(r.once) == 0 {
 			start, covered = file.Name, flywayVersion(file.Name)
 		}
 	}
@@ -137,13 +137,13 @@ func (f *Folder) selectFilesToRun(r appliedHistory) (run []File, left []Omission
 		var why Reason
 		switch version := flywayVersion(file.Name); {
 		case file.kind == kindRepeatable && !f.isUnchangedSinceLastRun(r, file), file.Name == start:
-		case file.kind == kindCallback || r.wasApplied(file):
+		case file.kind == kindFlywayCallback || r.wasApplied(file):
 			continue
-		case file.kind == kindBaseline:
+		case file.kind == kindFlywayBaseline:
 			why = reasonUnusedBaseline
 		case version != "" && version <= covered:
 			why = reasonReplacedByBaseline
-		case slices.Contains(f.skipped, migrationID(file.Name)), !isInPlainLayout(file.Path) && file.key < r.last:
+		case slices.Contains(f.skipped, migrationID(file.Name)), !isFoundByOldRelease(file.Path) && file.key < r.last:
 			why = TooEarly
 		}
 		if why == "" {
@@ -152,16 +152,16 @@ func (f *Folder) selectFilesToRun(r appliedHistory) (run []File, left []Omission
 			left = append(left, Omission{file.Path, why})
 		}
 	}
-	return r.withRunNumbers(f.withCallbacks(r, run)), left
+	return r.withRunNumbers(f.withFlywayCallbacks(r, run)), left
 }
 
-// withCallbacks inserts the Flyway callbacks around the migrations. If no migration runs, callbacks run only if one of them has changed.
-func (f *Folder) withCallbacks(r appliedHistory, run []File) []File {
+// withFlywayCallbacks inserts the Flyway callbacks around the migrations. If no migration runs, callbacks run only if one of them has changed.
+func (f *Folder) withFlywayCallbacks(r migrationHistory, run []File) []File {
 	at := map[string][]File{}
 	for _, file := range f.files {
-		if file.kind == kindCallback {
+		if file.kind == kindFlywayCallback {
 			file.Compatible = true
-			at[callbackEvent(file.Name)] = append(at[callbackEvent(file.Name)], file)
+			at[flywayCallbackEvent(file.Name)] = append(at[flywayCallbackEvent(file.Name)], file)
 		}
 	}
 	all := at[beforeMigrate]
@@ -185,7 +185,7 @@ func (f *Folder) withCallbacks(r appliedHistory, run []File) []File {
 const maxFilesPerDeployment = 10 * MaxFiles
 
 // withRunNumbers appends a run number to the name of each repeated file, so that the database's history is append-only.
-func (r appliedHistory) withRunNumbers(run []File) []File {
+func (r migrationHistory) withRunNumbers(run []File) []File {
 	more := map[string]int{}
 	for i, file := range run {
 		id := migrationID(file.Name)

@@ -7,10 +7,10 @@ import (
 
 // sqlScript is the SQL of a file as it is sent to the server. Line numbers are preserved, so that the server's errors match the file.
 type sqlScript struct {
-	text      string
-	alone     bool // must run outside a transaction; see Migration.Alone
-	hasDown   bool // a down section was removed
-	variables bool // the file uses variables that goose would substitute
+	text               string
+	outsideTransaction bool // must run outside a transaction; see Migration.Alone
+	hasDown            bool // a down section was removed
+	variables          bool // the file uses variables that goose would substitute
 }
 
 // parseToolAnnotation returns the lower-case words of a directive comment for goose, dbmate, sql-migrate or sqlx, or nil for other lines.
@@ -42,7 +42,7 @@ func (d Dialect) hasToolAnnotation(text string) bool {
 	if !possible {
 		return false
 	}
-	for t := range d.tokens(text) {
+	for t := range d.tokenize(text) {
 		if t.comment && len(parseToolAnnotation(t.text)) > 0 {
 			return true
 		}
@@ -70,7 +70,7 @@ func (d Dialect) removeDownSections(text string) (s sqlScript) {
 		}
 		switch words[0] {
 		case "up", "down", "statementend":
-			if d.lacksSemicolon(b.String()[from:]) {
+			if d.lacksFinalSemicolon(b.String()[from:]) {
 				b.WriteString(";")
 			}
 			from = b.Len()
@@ -79,7 +79,7 @@ func (d Dialect) removeDownSections(text string) (s sqlScript) {
 			s.variables = true
 		}
 		s.hasDown = s.hasDown || !up
-		s.alone = s.alone || slices.Equal(words, []string{"no", "transaction"}) ||
+		s.outsideTransaction = s.outsideTransaction || slices.Equal(words, []string{"no", "transaction"}) ||
 			up && (slices.Contains(words, "transaction:false") || slices.Contains(words, "notransaction"))
 		b.WriteString("\n")
 	}
@@ -87,8 +87,8 @@ func (d Dialect) removeDownSections(text string) (s sqlScript) {
 	return s
 }
 
-func (d Dialect) lacksSemicolon(text string) (lacks bool) {
-	for t := range d.tokens(text) {
+func (d Dialect) lacksFinalSemicolon(text string) (lacks bool) {
+	for t := range d.tokenize(text) {
 		if !t.comment {
 			lacks = t.text != ";"
 		}
@@ -101,7 +101,7 @@ func (d Dialect) lacksSemicolon(text string) (lacks bool) {
 func (d Dialect) adaptToTransaction(s sqlScript) sqlScript {
 	var first, last sqlStatement
 	controls, open, inherits := 0, false, false
-	for st := range d.statements(s.text) {
+	for st := range d.splitStatements(s.text) {
 		if last = st; first.head == "" {
 			first = st
 		}
@@ -112,7 +112,7 @@ func (d Dialect) adaptToTransaction(s sqlScript) sqlScript {
 			inherits = inherits || controls == 0 // a COMMIT without a BEGIN: the file expects to run inside a transaction
 			controls, open = controls+1, false
 		case !inherits && d.cannotRunInTransaction(st):
-			s.alone = true
+			s.outsideTransaction = true
 		}
 	}
 	freeMemoryBeforeCopy(len(s.text))
@@ -121,14 +121,14 @@ func (d Dialect) adaptToTransaction(s sqlScript) sqlScript {
 		return strings.Repeat("\n", strings.Count(s.text[st.start:st.end], "\n"))
 	}
 	switch {
-	case s.alone || controls == 0 || inherits:
+	case s.outsideTransaction || controls == 0 || inherits:
 	case controls == 1 && plain: // a syntax error may hide the COMMIT, so let the server report that error
 		s.text = s.text[:first.start] + lines(first) + s.text[first.end:]
 	case open:
 	case controls == 2 && plain && last.startsWithAny("COMMIT", "END"):
 		s.text = s.text[:first.start] + lines(first) + s.text[first.end:last.start] + lines(last) + s.text[last.end:]
 	default:
-		s.alone = true
+		s.outsideTransaction = true
 	}
 	return s
 }
@@ -149,7 +149,7 @@ const mysqlScriptDelimiter = "@@isonomia@@"
 // split their bodies at each semicolon. This shifts the line numbers by one.
 func withMySQLDelimiter(text string) string {
 	compound, end := false, 0
-	for s := range MySQL.statements(text) {
+	for s := range MySQL.splitStatements(text) {
 		if s.startsWithAny("DELIMITER") {
 			return text
 		}

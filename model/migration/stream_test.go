@@ -9,7 +9,7 @@ import (
 
 func TestStreamOfALargeFile(t *testing.T) {
 	t.Parallel()
-	up := "SELECT 1; --" + strings.Repeat("x", largeTextBytes) + "\n"
+	up := "SELECT 1; --" + strings.Repeat("x", largeTextThresholdBytes) + "\n"
 	for stored, want := range map[string]string{up: up, up + "-- migrate:down\nDROP TABLE t;\n": up + "\n\n"} {
 		f := &Folder{pkg: Package{Files: fstest.MapFS{"1.sql": {Data: []byte(stored)}}, Dialect: PostgreSQL}}
 		err := f.Stream(File{Path: "1.sql"}, func(r io.Reader) error {

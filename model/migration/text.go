@@ -32,29 +32,29 @@ func readFile(fsys fs.FS, name string) (string, error) {
 	}
 	size := info.Size()
 	if _, packed := cutSuffixFold(name, gzipSuffix); packed { // measure the size first, so that a decompression bomb uses no memory
-		if size, err = copyFile(io.Discard, fsys, name); err != nil {
+		if size, err = copyDecompressedFile(io.Discard, fsys, name); err != nil {
 			return "", fmt.Errorf("unpack: %w", err)
 		}
 	}
 	freeMemoryBeforeCopy(int(size))
 	var b strings.Builder
 	b.Grow(int(size))
-	_, err = copyFile(&b, fsys, name)
+	_, err = copyDecompressedFile(&b, fsys, name)
 	return b.String(), err
 }
 
-// largeTextBytes is the size from which an unused copy of a text wastes significant memory.
-const largeTextBytes = 8 << 20
+// largeTextThresholdBytes is the size from which an unused copy of a text wastes significant memory.
+const largeTextThresholdBytes = 8 << 20
 
 // freeMemoryBeforeCopy forces a garbage collection before a large text is copied, or the heap would double with earlier, unused copies.
 func freeMemoryBeforeCopy(size int) {
-	if size >= largeTextBytes {
+	if size >= largeTextThresholdBytes {
 		debug.FreeOSMemory()
 	}
 }
 
-func copyFile(w io.Writer, fsys fs.FS, name string) (n int64, err error) {
-	err = withFile(fsys, name, func(r io.Reader) (err error) {
+func copyDecompressedFile(w io.Writer, fsys fs.FS, name string) (n int64, err error) {
+	err = withDecompressedReader(fsys, name, func(r io.Reader) (err error) {
 		n, err = io.Copy(w, io.LimitReader(r, MaxBytes+1))
 		return err
 	})
@@ -64,7 +64,7 @@ func copyFile(w io.Writer, fsys fs.FS, name string) (n int64, err error) {
 	return n, err
 }
 
-func withFile(fsys fs.FS, name string, use func(io.Reader) error) error {
+func withDecompressedReader(fsys fs.FS, name string, use func(io.Reader) error) error {
 	f, err := fsys.Open(name)
 	if err != nil {
 		return err
@@ -118,7 +118,7 @@ func fromUTF16(text string, order binary.ByteOrder) string {
 	return b.String()
 }
 
-func digest(parts ...string) string {
+func digestOfTexts(parts ...string) string {
 	h, piece := sha256.New(), make([]byte, 4096) // hash in pieces, to avoid copying a large text
 	for _, text := range parts {
 		for text != "" {
@@ -132,10 +132,10 @@ func digest(parts ...string) string {
 
 func shortHexDigest(h hash.Hash) string { return hex.EncodeToString(h.Sum(nil)[:8]) }
 
-// possibleDigests returns the digests that a database may have recorded for a file. Release 85000fe hashed the raw bytes, with any line ends and BOM.
-func possibleDigests(raw string) []string {
-	asItIs, lf := digest(raw), crlfToLF(normalizeText(raw))
+// possibleRecordedDigests returns the digests that a database may have recorded for a file. Release 85000fe hashed the raw bytes, with any line ends and BOM.
+func possibleRecordedDigests(raw string) []string {
+	asItIs, lf := digestOfTexts(raw), crlfToLF(normalizeText(raw))
 	freeMemoryBeforeCopy(len(lf))
 	crlf := strings.ReplaceAll(lf, "\n", "\r\n")
-	return []string{asItIs, digest(lf), digest(crlf), digest(byteOrderMark, lf), digest(byteOrderMark, crlf)}
+	return []string{asItIs, digestOfTexts(lf), digestOfTexts(crlf), digestOfTexts(byteOrderMark, lf), digestOfTexts(byteOrderMark, crlf)}
 }

@@ -22,8 +22,8 @@ type sqlToken struct {
 	comment bool
 }
 
-// tokens splits SQL just precisely enough to distinguish comments and statement ends from quoted text.
-func (d Dialect) tokens(text string) iter.Seq[sqlToken] {
+// tokenize splits SQL just precisely enough to distinguish comments and statement ends from quoted text.
+func (d Dialect) tokenize(text string) iter.Seq[sqlToken] {
 	return func(yield func(sqlToken) bool) {
 		var first, last string // the first and the latest token of the current statement
 		for i := 0; i < len(text); {
@@ -44,7 +44,7 @@ func (d Dialect) tokens(text string) iter.Seq[sqlToken] {
 			case t.comment:
 			case t.text == ";":
 				if strings.EqualFold(first, "copy") && strings.EqualFold(last, "stdin") {
-					i += lengthThrough(text[i:], 0, "\n\\.") // skip the data rows of COPY FROM stdin, which are not SQL
+					i += lengthThroughDelimiter(text[i:], 0, "\n\\.") // skip the data rows of COPY FROM stdin, which are not SQL
 				}
 				first, last = "", ""
 			case first == "":
@@ -56,8 +56,8 @@ func (d Dialect) tokens(text string) iter.Seq[sqlToken] {
 	}
 }
 
-// lengthThrough returns the length of s up to and including the first occurrence of end after from, or len(s) if there is none.
-func lengthThrough(s string, from int, end string) int {
+// lengthThroughDelimiter returns the length of s up to and including the first occurrence of end after from, or len(s) if there is none.
+func lengthThroughDelimiter(s string, from int, end string) int {
 	if i := strings.Index(s[from:], end); i >= 0 {
 		return from + i + len(end)
 	}
@@ -68,11 +68,11 @@ func lengthThrough(s string, from int, end string) int {
 func (d Dialect) commentLength(s string) int {
 	switch {
 	case strings.HasPrefix(s, "--"), d == MySQL && s[0] == '#', d == PostgreSQL && s[0] == '\\':
-		return lengthThrough(s, 0, "\n")
+		return lengthThroughDelimiter(s, 0, "\n")
 	case !strings.HasPrefix(s, "/*"):
 		return 0
 	case d != PostgreSQL:
-		return lengthThrough(s, 2, "*/")
+		return lengthThroughDelimiter(s, 2, "*/")
 	}
 	for i, depth := 0, 0; i+1 < len(s); i++ {
 		switch s[i : i+2] {
@@ -90,20 +90,20 @@ func (d Dialect) commentLength(s string) int {
 func (d Dialect) tokenLength(s string) int {
 	switch c := s[0]; {
 	case c == '\'' || c == '"':
-		return quotedLength(s, d == MySQL)
+		return quotedTextLength(s, d == MySQL)
 	case c == '`' && d != PostgreSQL:
-		return quotedLength(s, false)
+		return quotedTextLength(s, false)
 	case c == '[' && d == SQLite:
-		return lengthThrough(s, 1, "]")
+		return lengthThroughDelimiter(s, 1, "]")
 	case (c == 'E' || c == 'e') && d == PostgreSQL && strings.HasPrefix(s[1:], "'"):
-		return 1 + quotedLength(s[1:], true)
+		return 1 + quotedTextLength(s[1:], true)
 	case c == '$' && d == PostgreSQL:
 		n := 1
 		for n < len(s) && s[n] != '$' && isWordByte(s[n]) {
 			n++
 		}
 		if n < len(s) && s[n] == '$' {
-			return lengthThrough(s, n+1, s[:n+1])
+			return lengthThroughDelimiter(s, n+1, s[:n+1])
 		}
 	}
 	n := 0
@@ -117,7 +117,7 @@ func isWordByte(c byte) bool {
 	return isDigit(c) || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || c == '_' || c == '$' || c >= 0x80
 }
 
-func quotedLength(s string, backslashes bool) int {
+func quotedTextLength(s string, backslashes bool) int {
 	for i := 1; i < len(s); i++ {
 		switch {
 		case s[i] == '\\' && backslashes, s[i] == s[0] && i+1 < len(s) && s[i+1] == s[0]:
@@ -157,13 +157,13 @@ func (s sqlStatement) containsAny(phrases ...string) bool {
 	return false
 }
 
-// statements yields the statements of a text. The body of an SQLite trigger or of PostgreSQL's BEGIN ATOMIC is part of the enclosing statement.
-func (d Dialect) statements(text string) iter.Seq[sqlStatement] {
+// splitStatements yields the statements of a text. The body of an SQLite trigger or of PostgreSQL's BEGIN ATOMIC is part of the enclosing statement.
+func (d Dialect) splitStatements(text string) iter.Seq[sqlStatement] {
 	return func(yield func(sqlStatement) bool) {
 		var s sqlStatement
 		var last string
 		inBody := false
-		for t := range d.tokens(text) {
+		for t := range d.tokenize(text) {
 			if t.comment {
 				continue
 			}

@@ -15,7 +15,7 @@ func (c *Cluster) AddSnapshot(service string, snap state.Snapshot) state.Snapsho
 	return snap
 }
 
-// Judge records a test restore of snap with the given verdict. The verification took one second and ended at Epoch.
+// Judge records the result of a test restore of snap. The recorded verification takes one second, and ends at the fixed test time Epoch.
 func (c *Cluster) Judge(snap state.Snapshot, verdict state.SnapshotVerdict) {
 	c.Must(state.RecordVerification{Key: snap.Key(), ID: snap.ID,
 		Verification: state.Verification{Verdict: verdict, Node: snap.Node, At: Epoch, Took: time.Second, Reason: "why " + string(verdict)}})

@@ -13,17 +13,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// This file composes servers of type postgresql, and the databases that they host. Such a server is the carrier of its databases.
+// This file plans servers of type postgresql, and the databases that they host. The code calls such a server the carrier of its databases.
 
-// serverShutdownTimeout is the time that a PostgreSQL server gets for its last checkpoint.
-const serverShutdownTimeout = 2 * time.Minute
+// postgresShutdownTimeout is the time that a PostgreSQL server gets for its last checkpoint.
+const postgresShutdownTimeout = 2 * time.Minute
 
 func (in Compose) custodyKeyOf(s *config.Service) string {
 	return state.CustodyKey(in.System, s.Name, s.Type)
 }
 
-// carrierOf returns the custody key of the database server or mirror that stores a service's data, or "" if the service stores its own.
-func (in Compose) carrierOf(s *config.Service) string {
+// dataHostKeyOf returns the custody (data ownership) key of the database server or mirror that stores a service's data, or "" if the service stores
+// its own.
+func (in Compose) dataHostKeyOf(s *config.Service) string {
 	if s.OnMirror() {
 		return state.MirrorKey(in.System)
 	}
@@ -33,13 +34,13 @@ func (in Compose) carrierOf(s *config.Service) string {
 	return state.CustodyKey(in.System, s.Container, types.PostgreSQLServer)
 }
 
-// custodyForPlacement returns the data ownership (custody) that affects a service's placement. It is zero for data stored in a server or mirror.
-func (in Compose) custodyForPlacement(s *config.Service) state.Custody {
+// dataOwnershipForPlacement returns the data ownership (custody) that affects a service's placement. It is zero for data stored in a server or mirror.
+func (in Compose) dataOwnershipForPlacement(s *config.Service) state.Custody {
 	if !query.IsManaged(s) {
 		return state.Custody{}
 	}
-	held := in.State.Custody.At(cmp.Or(in.conversionSource(s), in.custodyKeyOf(s)))
-	if held.Carrier != "" && held.Carrier == in.carrierOf(s) {
+	held := in.State.Custody.At(cmp.Or(in.replicaConversionSource(s), in.custodyKeyOf(s)))
+	if held.Carrier != "" && held.Carrier == in.dataHostKeyOf(s) {
 		return state.Custody{}
 	}
 	return held
@@ -63,7 +64,7 @@ func (c *composer) checkServersAndMirrors() {
 		}
 		if s.IsMirror() {
 			c.warnOfStrictMirrorPause(s)
-			c.checkMirrorFree(s)
+			c.checkMirrorFreeSpaceSetting(s)
 		}
 		if !s.Carried {
 			continue
@@ -78,11 +79,11 @@ func (c *composer) checkServersAndMirrors() {
 	}
 }
 
-// checkMoveBetweenCarriers rejects moving data to another server or mirror if no running instance can dump it. summary is "" if the move is possible.
-func (in Compose) checkMoveBetweenCarriers(s *config.Service) (summary, hint string) {
+// checkMoveBetweenDataHosts rejects moving data to another server or mirror if no running instance can dump it. summary is "" if the move is possible.
+func (in Compose) checkMoveBetweenDataHosts(s *config.Service) (summary, hint string) {
 	held := in.State.Custody.At(in.custodyKeyOf(s))
 	dumps := func(r state.Instance) bool { return r.Managed && held.IsWith(r.InstanceSpec) && r.Halted == "" }
-	if held.Node == "" || held.Carrier == in.carrierOf(s) || slices.ContainsFunc(in.State.ServiceInstances(in.System, s.Name), dumps) {
+	if held.Node == "" || held.Carrier == in.dataHostKeyOf(s) || slices.ContainsFunc(in.State.ServiceInstances(in.System, s.Name), dumps) {
 		return "", ""
 	}
 	if s.OnMirror() || state.IsMirror(held.Carrier) {
@@ -101,7 +102,7 @@ func (c *composer) postgresServerSettings(s *config.Service, node string, given 
 			if e := s.Settings[name]; e != nil {
 				at = e.Range()
 			}
-			if !c.in.Adapt { // A failover must not fail, so it just omits the setting.
+			if !c.in.Adapt { // An automatic failover must not fail, so it omits the invalid setting instead.
 				c.fail(at, fmt.Sprintf("setting %.80q of service %q on %s is refused: %s", name, s.Name, c.in.State.NodeName(node), why), hint)
 			}
 			continue
@@ -114,8 +115,8 @@ func (c *composer) postgresServerSettings(s *config.Service, node string, given 
 	return out
 }
 
-// pointSettingsAtServer changes a database's settings, so that it connects to the server of its own system instead of the node's server.
-func (c *composer) pointSettingsAtServer(s *config.Service, node string, settings map[string]string) {
+// connectDatabaseToOwnServer changes a database's settings, so that it connects to the server of its own system instead of the node's server.
+func (c *composer) connectDatabaseToOwnServer(s *config.Service, node string, settings map[string]string) {
 	server := c.named[s.Container]
 	for _, name := range types.CarrierSettings() {
 		delete(settings, name.String())
@@ -127,7 +128,7 @@ func (c *composer) pointSettingsAtServer(s *config.Service, node string, setting
 	settings[types.PostgreSQLPort.String()] = strconv.Itoa(ports[server.Ports[0].Name])
 }
 
-// addServerDependencies makes r also follow the servers that host the databases which r follows. So r restarts when such a server gets other data.
+// addServerDependencies makes r also depend on the servers that host its databases, so that r restarts when such a server's data is replaced.
 func (c *composer) addServerDependencies(r *state.InstanceSpec, deps []state.InstanceSpec) []state.InstanceSpec {
 	all := slices.Clone(deps)
 	for _, d := range deps {

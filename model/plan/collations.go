@@ -43,7 +43,7 @@ func collationsInUse(s *state.State, component, primary string) types.CollationU
 	return types.CollationUse{LibC: "indexes on text columns"}
 }
 
-// CollationsToAnnounce returns the collation uses that a node should report next. found has those that it has detected since its agent started. A
+// CollationsToAnnounce returns the PostgreSQL collation uses that a node should report next. found has the uses detected since its agent started. A
 // former primary keeps its report until the new primary has made one.
 func CollationsToAnnounce(s *state.State, node string, found map[string]types.CollationUse) map[string]types.CollationUse {
 	uses := types.CollationUses(s.Nodes.At(node).Attributes)

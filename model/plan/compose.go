@@ -68,7 +68,7 @@ type composer struct {
 	sick      []string                     // ids of the nodes that take nothing new
 	awaited   []string                     // ids of the nodes that are down and may come back
 	withheld  map[serviceOn]string         // lost instances that get no spare, with the reason
-	users     map[string][]*config.Service // see clientsOf
+	users     map[string][]*config.Service // see clientServicesOf
 	index     map[string]int               // by node id: its place in nodes
 	lacking   map[string]map[string]string // by type: nodes that cannot run it, with the reason
 	fits      map[string][]string          // by askedOf: the nodes that may take such a service
@@ -77,9 +77,9 @@ type composer struct {
 	named     map[string]*config.Service
 	bound     map[string]*group           // by service: what must be on one node
 	holds     map[string]hostPathLocation // by service; nil if paths of nodes play no part
-	pathUsers []hostPathUser
+	pathUsers []instanceWithHostPaths
 	paths     []PathUse
-	lastGone  map[string][]*state.InstanceSpec // by service; nil until goneLast needs it
+	lastGone  map[string][]*state.InstanceSpec // by service; nil until lastRemovedInstances needs it
 	numbers   *allotter
 	reserved  map[string]state.Reservation
 	instances map[string]map[state.Slot]*state.InstanceSpec // by service
@@ -91,7 +91,7 @@ type composer struct {
 	ingresses []state.Ingress
 	warnings  []string
 	diags     config.Diagnostics
-	used      limitUsage
+	used      planLimitUsage
 }
 
 // serviceOn names a service on a node.
@@ -103,16 +103,16 @@ func (in Compose) composer() *composer {
 	n := len(in.Model.Services)
 	c := &composer{in: in, decls: map[string]*config.NodeDecl{}, reserved: make(map[string]state.Reservation, n), instances: make(map[string]map[state.Slot]*state.InstanceSpec, n),
 		settled: make(map[string]map[string]string, n), secrets: secretsOf(in.State, in.System, in.Adapt)}
-	c.used = limitUsage{steps: config.Budget{Unlimited: in.Adapt}, processes: map[string]int{}}
+	c.used = planLimitUsage{steps: config.Budget{Unlimited: in.Adapt}, processes: map[string]int{}}
 	c.ingresses = ingressesWithoutExcluded(in.Model, in.Excluded)
 	c.choose()
 	c.checkNodes()
 	c.checkTypes()
 	c.checkServersAndMirrors()
-	c.checkConversions()
+	c.checkReplicaConversions()
 	c.checkDescriptions()
 	c.checkMetrics()
-	c.checkNetworkVersion()
+	c.checkNetworkFeatureSupport()
 	c.lookUpNodes()
 	c.checkIngresses()
 	return c
@@ -127,7 +127,7 @@ func (in Compose) Run() (Manifest, config.Diagnostics) {
 	c.recall()
 	warnings, diags := c.in.changeSchemas(c.services)
 	c.warnings, c.diags = append(c.warnings, warnings...), append(c.diags, diags...)
-	c.chooseServerVersions()
+	c.chooseServerMajorVersions()
 	if c.place(); c.in.State.Version < 3 {
 		refuseJobs(c)
 	}
@@ -145,7 +145,7 @@ func (in Compose) Run() (Manifest, config.Diagnostics) {
 		}
 	}
 	c.wake(services)
-	c.checkReplicas()
+	c.checkEnoughNodesForReplicas()
 	m := c.manifest()
 	if !in.Adapt {
 		c.diags = append(c.diags, ingressConflicts(in.State, in.System, in.Model, m)...)
@@ -225,7 +225,7 @@ func (c *composer) checkTypes() {
 				}
 				continue
 			}
-			if c.in.mayIgnoreOldData(s, key) {
+			if c.in.mayIgnoreDataOfOtherType(s, key) {
 				continue // its files are apart from those of other types
 			}
 			way := fmt.Sprintf("isonomia undeploy %s --delete-state", s.Name)
@@ -271,7 +271,7 @@ func (c *composer) recall() {
 		}
 	}
 	for _, r := range displaced {
-		c.preferNumbersOfDisplaced(r)
+		c.preferPortsAndIDsOfReplaced(r)
 	}
 	for _, r := range c.in.Prefer {
 		prefer(r)
@@ -324,7 +324,7 @@ func (c *composer) resolve(s *config.Service) {
 	if c.settleJob(s) {
 		return
 	}
-	homes, hasPeers := c.originalNodes(s), c.hasPeers(s)
+	homes, hasPeers := c.failedNodesByReplacementNode(s), c.isInConnectionCycle(s)
 	for _, node := range c.where[s.Name] {
 		for index := range c.instancesPerNode(s, node) {
 			if c.shouldAbort() {
@@ -353,7 +353,7 @@ func (c *composer) resolveInstance(s *config.Service, node string, index int) *s
 	c.resolveHostPaths(s, &r)
 	c.checkPublishedAddresses(s, node)
 	r.Guest, r.Network = s.Container, s.Network
-	r.Replicates, r.Carrier = s.Replicates(), c.in.carrierOf(s)
+	r.Replicates, r.Carrier = s.Replicates(), c.in.dataHostKeyOf(s)
 	r.Mirrored = s.Mirrored
 	r.StartIfUnready = s.StartIfUnready
 	r.Managed, r.Job = s.State != nil && s.State.Managed, s.Type == types.Job
@@ -370,8 +370,8 @@ func (c *composer) resolveInstance(s *config.Service, node string, index int) *s
 		c.forUpdates(s, &r, deps)
 	}
 	setIndexEnvVariable(&r)
-	c.chooseLayer(s, &r)
-	c.followDependencies(s, &r, deps)
+	c.chooseWritableLayer(s, &r)
+	c.keepRunningIfDependenciesMove(s, &r, deps)
 	c.checkClosedPortAccess(s, node)
 	c.checkOnDemand(s, r)
 	checkRights(c, s, r)
@@ -490,7 +490,7 @@ func (c *composer) scope(s *config.Service, node string) config.Scope {
 	n := c.in.State.Nodes.At(node)
 	ports, _ := c.portNumbers(s, node)
 	sc := config.Scope{Host: c.listenHostOf(s.Name, node), Announced: n.Host, Node: n.Name, Service: s.Name, Ports: ports, IDs: idNumbers(c, s, node), Sockets: c.in.sockets(s, node), Deps: map[string][]config.DepScope{}, NodeAttrs: c.attributes(node),
-		State: c.evaluateSelfState(s, node), Files: s.Run != nil && s.Run.Files != nil, Secrets: c.secrets, Budget: &c.used.steps, Credentials: s.Run != nil && len(s.Run.Secrets) > 0, Edition: c.in.Model.Edition}
+		State: c.evaluateSelfStateDir(s, node), Files: s.Run != nil && s.Run.Files != nil, Secrets: c.secrets, Budget: &c.used.steps, Credentials: s.Run != nil && len(s.Run.Secrets) > 0, Edition: c.in.Model.Edition}
 	for _, links := range []map[string]string{s.ConnectsTo, s.DependsOn} {
 		for alias, target := range links {
 			sc.Deps[alias] = c.depScopes(s, alias, target, node)
@@ -574,7 +574,7 @@ func (c *composer) settings(s *config.Service, node string) map[string]string {
 	if s.Replicates() {
 		out = c.postgresServerSettings(s, node, out)
 	} else if s.Carried {
-		c.pointSettingsAtServer(s, node, out)
+		c.connectDatabaseToOwnServer(s, node, out)
 	}
 	c.settled[key] = out
 	return out
@@ -611,7 +611,7 @@ func (c *composer) spec(s *config.Service, node string, index int) state.Spec {
 		}
 	}
 	if s.Replicates() {
-		sp.Grace = serverShutdownTimeout
+		sp.Grace = postgresShutdownTimeout
 	}
 	c.resolveVolumes(s, &sp)
 	if s.State != nil && (s.State.Drill > 0 || s.State.Verify != "") {
@@ -633,7 +633,7 @@ func (c *composer) spec(s *config.Service, node string, index int) state.Spec {
 			sp.Health.Host, sp.Health.Headers = h.Request.Host, h.Request.Headers
 		}
 	}
-	c.checkSupervision(s, sp)
+	c.checkRestartAndHealthSupport(s, sp)
 	if settings := c.settings(s, node); len(settings) > 0 {
 		sp.Settings = settings
 	}

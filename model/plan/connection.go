@@ -29,8 +29,8 @@ func (c *composer) dataDirOnNode(s *config.Service, node string) string {
 	return path.Join(data, types.StatePath(c.in.System, s.Name))
 }
 
-// evaluateSelfState returns the value of the model expression self.state, or "" if the service does not use that expression.
-func (c *composer) evaluateSelfState(s *config.Service, node string) string {
+// evaluateSelfStateDir returns the value of the model expression self.state, or "" if the service does not use that expression.
+func (c *composer) evaluateSelfStateDir(s *config.Service, node string) string {
 	if !s.ReadsState() {
 		return ""
 	}
@@ -80,7 +80,7 @@ func (c *composer) requireStateVersion7(s *config.Service, name string) {
 	c.requireStateVersion(7, s, name)
 }
 
-// requireStateVersion rejects an expression that a leader of an older release could not evaluate when it composes the model again.
+// requireStateVersion rejects an expression that a leader of an older release could not evaluate when it plans the deployment again.
 func (c *composer) requireStateVersion(version int, s *config.Service, name string) {
 	summary := fmt.Sprintf("service %q cannot use %s yet, because a node runs an older release", s.Name, name)
 	if c.in.State.Version < version && !slices.ContainsFunc(c.diags, func(d config.Diagnostic) bool { return d.Summary == summary }) {

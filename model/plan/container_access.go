@@ -14,16 +14,16 @@ func networkOwnerOf(s *config.Service) string {
 	return s.Run.Launch.Container.NetworkOf
 }
 
-// dependencyEntry returns the DependsOn entry for a dependency d of s. If s shares d's network, the entry is d's instance key, because d's successor
+// dependsOnEntry returns the DependsOn entry for a dependency d of s. If s shares d's network, the entry is d's instance key, because d's successor
 // has new namespaces. So s is replaced together with d, stops before d, and starts after d.
-func dependencyEntry(s *config.Service, d state.InstanceSpec) string {
+func dependsOnEntry(s *config.Service, d state.InstanceSpec) string {
 	if d.Service == networkOwnerOf(s) {
 		return d.Key
 	}
 	return placeOf(d)
 }
 
-// holdsDevice reports whether a container has a device that might be busy for a second instance.
-func holdsDevice(spec state.Spec) bool {
+// usesExclusiveDevice reports whether a container has a device that might be busy for a second instance.
+func usesExclusiveDevice(spec state.Spec) bool {
 	return len(rights.Of(spec).Devices) > 0 || spec.Launch.Container.Privileged
 }

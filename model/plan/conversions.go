@@ -11,10 +11,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// This file composes conversions, in which data moves between a volume and a replicated server: see model/state/conversion.go.
+// This file plans conversions, in which data moves between a plain volume and a replicated database server: see model/state/conversion.go.
 
-// conversionSource returns the component from which a service takes its data when replicas are added or removed, or "" if there is none.
-func (in Compose) conversionSource(s *config.Service) string {
+// replicaConversionSource returns the component from which a service takes its data when replicas are added or removed, or "" if there is none.
+func (in Compose) replicaConversionSource(s *config.Service) string {
 	volume := s.DataVolume()
 	imports := func(r state.Return) bool { return r.Service == s.Name && isImport(r) }
 	if volume == "" || !query.IsManaged(s) || slices.ContainsFunc(in.Returns, imports) {
@@ -23,22 +23,22 @@ func (in Compose) conversionSource(s *config.Service) string {
 	return in.State.ConvertsFrom(in.custodyKeyOf(s), volume)
 }
 
-// conversionObstacle explains why a node cannot run a service whose data is being converted on another node. Otherwise it returns "".
-func (in Compose) conversionObstacle(s *config.Service, id string) string {
-	source := in.conversionSource(s)
+// whyConversionExcludesNode explains why a node cannot run a service whose data is being converted on another node. Otherwise it returns "".
+func (in Compose) whyConversionExcludesNode(s *config.Service, id string) string {
+	source := in.replicaConversionSource(s)
 	if holder := in.State.Custody.At(source).Node; source != "" && holder != id {
 		return fmt.Sprintf("replicas are being added to or removed from the service on %s, where its data is; the service can move to another node only in a later deployment", in.State.NodeName(holder))
 	}
 	return ""
 }
 
-// checkConversions rejects additions or removals of replicas that cannot be carried out, or that would leave a database without its data.
-func (c *composer) checkConversions() {
+// checkReplicaConversions rejects additions or removals of replicas that cannot be carried out, or that would leave a database without its data.
+func (c *composer) checkReplicaConversions() {
 	for _, s := range c.services {
 		if !c.in.Adapt && s.HasImage() {
-			c.checkImageServer(s)
+			c.checkPostgresImageServer(s)
 		}
-		source := c.in.conversionSource(s)
+		source := c.in.replicaConversionSource(s)
 		_, holder, _ := state.SplitCustodyKey(source)
 		switch held := c.in.State.Custody.At(source); {
 		case source == "":
@@ -52,7 +52,7 @@ func (c *composer) checkConversions() {
 	}
 }
 
-func (c *composer) checkImageServer(s *config.Service) {
+func (c *composer) checkPostgresImageServer(s *config.Service) {
 	if s.IsImageServer() && c.in.State.Version < state.ImageServerVersion {
 		c.fail(s.Range, fmt.Sprintf("service %q is a container image with replicas, which not all nodes support yet", s.Name), upgradeHint)
 	}
@@ -75,13 +75,13 @@ func (c *composer) checkImageServer(s *config.Service) {
 	}
 }
 
-// mayIgnoreOldData reports whether a service can run although its name still has data of another service type, the given component.
-func (in Compose) mayIgnoreOldData(s *config.Service, component string) bool {
+// mayIgnoreDataOfOtherType reports whether a service can run although its name still has data of another service type, the given component.
+func (in Compose) mayIgnoreDataOfOtherType(s *config.Service, component string) bool {
 	_, _, was := state.SplitCustodyKey(component)
 	if volume := in.State.Replication.At(component).Volume; volume != "" {
 		return in.Model.VolumeHolder(volume) != nil
 	}
-	if was == types.Process { // That data is in the other volumes of the service's image.
+	if was == types.Process { // The old data is in the other volumes of the service's image, so it is still in use.
 		return s.IsImageServer() && len(in.State.VolumeHolders(in.System, s.DataVolume())) > 0
 	}
 	return was == types.PostgreSQLServer && !query.IsManaged(s) && !slices.ContainsFunc(lastDeployedInstances(in.State, in.System, s.Name), state.InstanceSpec.IsImageServer)

@@ -52,7 +52,8 @@ type Fate struct {
 
 	Loss DataLoss
 	Path string // the host path, if the lost data is in one
-	// These fields describe the snapshot that remains with LosesWrites. A snapshot that is only planned has no CopyAt, and its interval as Age.
+	// These fields describe the snapshot that survives if only recent writes are lost. A snapshot that is only planned has no CopyAt, and its
+	// interval as Age.
 	CopyAt   time.Time
 	Age      time.Duration
 	IsBackup bool
@@ -84,20 +85,22 @@ func (v Voters) haveQuorumWithout(dead ...string) bool {
 const failureDetectionTime = 5 * time.Second
 
 // CostOf returns the system's downtime and data loss if the given nodes fail at the same time.
-func (x *Stakes) CostOf(dead ...string) Cost { return x.worstCost(x.fatesIfNodesFail(dead)) }
+func (x *Stakes) CostOf(dead ...string) Cost {
+	return x.worstDowntimeAndLoss(x.outcomesIfNodesFail(dead))
+}
 
 // CostOfAny returns the worst downtime and data loss that the failure of any single node causes.
 func (x *Stakes) CostOfAny() Cost {
 	var all []Fate
 	for _, id := range x.nodes {
 		if len(x.servicesByNode[id]) > 0 || slices.Contains(x.voters.Up, id) {
-			all = append(all, x.fatesIfNodesFail([]string{id})...)
+			all = append(all, x.outcomesIfNodesFail([]string{id})...)
 		}
 	}
-	return x.worstCost(all)
+	return x.worstDowntimeAndLoss(all)
 }
 
-func (x *Stakes) worstCost(all []Fate) (cost Cost) {
+func (x *Stakes) worstDowntimeAndLoss(all []Fate) (cost Cost) {
 	downtime := UntilSpare
 	loss := LosesWrites
 	for _, f := range all {
@@ -114,7 +117,7 @@ func (x *Stakes) worstCost(all []Fate) (cost Cost) {
 	}
 	slices.SortStableFunc(cost.Down, func(a, b Fate) int { return cmp.Compare(b.Wait, a.Wait) })
 	slices.SortStableFunc(cost.Lost, func(a, b Fate) int { return cmp.Compare(b.Age, a.Age) })
-	cost.Remedy = x.chooseRemedy(cost)
+	cost.Remedy = x.suggestRemedyForNodeFailure(cost)
 	return cost
 }
 
@@ -136,33 +139,33 @@ func (x *Stakes) simulateFailure(dead ...string) *failureScenario {
 	return &failureScenario{Stakes: x, dead: dead, stateAfterFailure: then, quorum: x.voters.haveQuorumWithout(dead...), replacementNodes: map[string]string{}, newNeeds: resourcesByNode{}}
 }
 
-func (x *Stakes) fatesIfNodesFail(dead []string) (all []Fate) {
+func (x *Stakes) outcomesIfNodesFail(dead []string) (all []Fate) {
 	d := x.simulateFailure(dead...)
-	done := map[*config.Service]bool{} // keyed by the first service of each placement unit
+	done := map[*config.Service]bool{} // keyed by the first service of each group that is placed together
 	for _, id := range dead {
 		affected := x.servicesByNode[id]
 		if !d.quorum {
 			affected = slices.Concat(affected, x.services)
 		}
 		for _, s := range affected {
-			if unit := x.placedWith(s); !done[unit[0]] {
+			if unit := x.colocatedServices(s); !done[unit[0]] {
 				done[unit[0]] = true
-				all = append(all, d.fatesOfUnit(unit, id)...)
+				all = append(all, d.outcomesOfServiceGroup(unit, id)...)
 			}
 		}
 	}
 	return all
 }
 
-// fatesOfUnit returns the outcome for services that can only move together, and so are all down for as long as the slowest one.
-func (d *failureScenario) fatesOfUnit(unit []*config.Service, node string) (all []Fate) {
+// outcomesOfServiceGroup returns the outcome for services that can only move together, and so are all down for as long as the slowest one.
+func (d *failureScenario) outcomesOfServiceGroup(unit []*config.Service, node string) (all []Fate) {
 	var slowest Fate
 	mustMove := false
 	for _, s := range unit {
 		if len(d.where[s.Name]) == 0 {
 			continue
 		}
-		f := d.fateOfService(s)
+		f := d.outcomeOfService(s)
 		all = append(all, f)
 		slowest.Downtime = max(slowest.Downtime, f.Downtime)
 		slowest.Wait = max(slowest.Wait, f.Wait)
@@ -196,8 +199,8 @@ func (d *failureScenario) hasSurvivingInstance(service string) bool {
 	return slices.ContainsFunc(d.where[service], d.isNodeAlive)
 }
 
-// fateOfService returns the outcome for one service alone, assuming that the cluster has a leader and a node with room for it.
-func (d *failureScenario) fateOfService(s *config.Service) Fate {
+// outcomeOfService returns the outcome for one service alone, assuming that the cluster has a leader and a node with room for it.
+func (d *failureScenario) outcomeOfService(s *config.Service) Fate {
 	f := Fate{Service: s.Name, Passive: s.Type == types.Volume || s.IsMirror()}
 	isClusterMember := len(d.where[s.Name]) > 1 && slices.Contains(query.LinkedServices(s), s.Name)
 	switch {
@@ -223,24 +226,24 @@ func (d *failureScenario) fateOfService(s *config.Service) Fate {
 
 // downtimeOfSurvivor returns the downtime of a service whose own node is still up, but which may need a replica or a leader.
 func (d *failureScenario) downtimeOfSurvivor(s *config.Service) Downtime {
-	server := d.failsOverWith(s)
+	server := d.failoverUnitOf(s)
 	replication := d.stateAfterFailure.Replication.At(d.in.custodyKeyOf(server))
 	awaited := replication.Nodes(state.CatchingUp, state.Sync)
 	switch {
 	case len(query.Intersect(awaited, d.dead)) > 0:
-		return max(UntilSpare, d.downtimeIfStrict(server, replication.Primary))
-	case len(awaited) > 0 && d.policy(server).FailsOver(): // The server needs no leader, because its replicas take the place of the lease.
+		return max(UntilSpare, d.downtimeAwaitingReplica(server, replication.Primary))
+	case len(awaited) > 0 && d.dataPolicyOf(server).FailsOver(): // A replicated server keeps running without a leader, because its replicas, not a lease, prevent a second primary.
 	case !d.quorum && d.stopsWithoutLeader(s):
 		return UntilReturn
 	}
 	return NoDowntime
 }
 
-// downtimeIfStrict returns how long a strict server, which commits nothing without a replica, must wait for one. It is NoDowntime for other servers.
-func (d *failureScenario) downtimeIfStrict(s *config.Service, primary string) Downtime {
+// downtimeAwaitingReplica returns how long a strict server, which commits nothing without a replica, must wait for one. It is NoDowntime for other servers.
+func (d *failureScenario) downtimeAwaitingReplica(s *config.Service, primary string) Downtime {
 	canFollow := func(id string) bool { return id != primary && !d.stateAfterFailure.Nodes.At(id).Down }
 	switch {
-	case !d.policy(s).Strict, slices.ContainsFunc(d.stateAfterFailure.Replication.At(d.in.custodyKeyOf(s)).Nodes(state.Sync), canFollow):
+	case !d.dataPolicyOf(s).Strict, slices.ContainsFunc(d.stateAfterFailure.Replication.At(d.in.custodyKeyOf(s)).Nodes(state.Sync), canFollow):
 		return NoDowntime
 	case slices.ContainsFunc(d.replicaPlannerFor(s).usableNodes(d.nodes), canFollow):
 		return UntilNewReplica
@@ -250,8 +253,8 @@ func (d *failureScenario) downtimeIfStrict(s *config.Service, primary string) Do
 
 // predictDataRecovery records in f from which replica or snapshot a service on a failed node continues, and when.
 func (d *failureScenario) predictDataRecovery(s *config.Service, f *Fate) {
-	server := d.failsOverWith(s)
-	policy := d.policy(server)
+	server := d.failoverUnitOf(s)
+	policy := d.dataPolicyOf(server)
 	best, found := d.stateAfterFailure.Copies(d.in.custodyKeyOf(s)).Best(func(x state.Copy) bool {
 		return x.InReach && x.Replica.HasAll() || x.Loads() || x.Unlisted
 	})
@@ -259,7 +262,7 @@ func (d *failureScenario) predictDataRecovery(s *config.Service, f *Fate) {
 	if best.IsReplica() {
 		d.replacementNodes[s.Name] = best.Node
 		if policy.FailsOver() {
-			f.Downtime = max(UntilPromotion, d.downtimeIfStrict(server, best.Node))
+			f.Downtime = max(UntilPromotion, d.downtimeAwaitingReplica(server, best.Node))
 			f.Wait = failureDetectionTime + cmp.Or(policy.TakeOver, DefaultPromotion)
 		}
 		return
@@ -267,7 +270,7 @@ func (d *failureScenario) predictDataRecovery(s *config.Service, f *Fate) {
 	if s.IsMirror() { // The volumes on the mirror continue from their own snapshots.
 		return
 	}
-	every, isBackup := d.promisedCopyInterval(s)
+	every, isBackup := d.scheduledCopyInterval(s)
 	switch {
 	case d.planned && every > 0:
 		f.Age = every
@@ -287,13 +290,13 @@ func (d *failureScenario) predictDataRecovery(s *config.Service, f *Fate) {
 
 // predictTakeOver shortens the downtime in f if another node would automatically continue from the service's snapshot.
 func (d *failureScenario) predictTakeOver(s *config.Service, f *Fate) {
-	wait, ever := snapshots.TakeOverDelay(d.policy(s))
-	if !ever || d.policy(d.failsOverWith(s)).Replicas > 0 {
+	wait, ever := snapshots.TakeOverDelay(d.dataPolicyOf(s))
+	if !ever || d.dataPolicyOf(d.failoverUnitOf(s)).Replicas > 0 {
 		return
 	}
 	if !d.planned {
-		// Each store is checked alone, because TakeOverOf would search the whole system each time. A store that blocks the others has the worst
-		// outcome itself.
+		// Each volume or database is checked alone, because TakeOverOf would search the whole system each time. One that blocks the others has the
+		// worst outcome itself.
 		cmd, _, why := takeOverAlone(d.stateAfterFailure, d.in.custodyKeyOf(s), d.now)
 		if why != "" {
 			return
@@ -330,7 +333,7 @@ func (d *failureScenario) placementAllows(s *config.Service, id string) bool {
 	if d.dataPaths[s.Name] != "" || !d.in.pinAllows(s.Name, d.info[id].Name) {
 		return false
 	}
-	if d.refusal(s, id) != "" || lackOf(s, d.info[id]) != "" || d.dataLoadObstacle(s, id) != "" {
+	if d.refusal(s, id) != "" || lackOf(s, d.info[id]) != "" || d.reasonNodeCannotLoadData(s, id) != "" {
 		return false
 	}
 	if g := d.bound[s.Name]; g != nil && !g.single {
@@ -355,7 +358,7 @@ func (d *failureScenario) resourcesIfFitting(unit []*config.Service, id string) 
 	for _, s := range unit {
 		for name, amount := range s.Needs {
 			needs[name] += amount * int64(d.instancesPerNode(s, id))
-			if d.usedResources[id][name]+d.newNeeds[id][name]+needs[name] > d.capacity(id, name) {
+			if d.usedResources[id][name]+d.newNeeds[id][name]+needs[name] > d.nodeResourceCapacity(id, name) {
 				return nil, false
 			}
 		}

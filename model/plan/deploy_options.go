@@ -2,11 +2,11 @@ package plan
 
 import "slices"
 
-// DeployOptions are what a person asks of a deployment beside its model.
+// DeployOptions are the options that a user gives for a deployment, in addition to its model.
 type DeployOptions struct {
-	// Only names the services that the deployment is about; none means all.
+	// Only restricts the deployment to the named services; empty means all services.
 	Only []string
-	// StartStopped starts those of them that a person has stopped.
+	// StartStopped starts the selected services even if a user has stopped them.
 	StartStopped bool
 	// Recreate names services that restart even if they are unchanged.
 	Recreate []string
@@ -14,7 +14,7 @@ type DeployOptions struct {
 	Restart []string
 }
 
-// WithOptions returns the composition of a deployment with these options.
+// WithOptions returns the planner's input (Compose) with these deployment options applied.
 func (in Compose) WithOptions(opts DeployOptions) Compose {
 	in.Only = opts.Only
 	if services := slices.Concat(opts.Recreate, opts.Restart); len(services) > 0 {

@@ -27,7 +27,7 @@ func DigestInstances(instances []state.InstanceSpec, reserved []state.Reservatio
 		if r.Network != nil {
 			parts = append(parts, r.Network)
 		}
-		if wasReloaded(r) {
+		if mayHaveReloadedSettings(r) {
 			parts = append(parts, instanceID(r))
 		}
 		_ = enc.Encode(parts) // writing to a hash does not fail

@@ -14,9 +14,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// An edition is a version of the model language. Deployments (intents) do not record their edition, but the instance keys of the first edition are
-// recognisable. Such a model is still composed with those keys, so that the evidence survives a failover, and members that run the first release
-// compute the same plans.
+// An edition is a version of the model language. Stored deployments do not record their edition, but first-edition instance keys are recognisable.
+// Such a model keeps getting those keys, so that its edition is still recognisable after a failover, and members that run the first release compute
+// the same plans.
 
 // NewEdition returns the language edition for a new deployment: the first edition while any member runs the first release, else the current one.
 func NewEdition(s *state.State) config.Edition {
@@ -38,7 +38,7 @@ func StoredModel(parse config.Parser, s *state.State, in state.Intent) (*config.
 	current, diags := parse(in.Source)
 	had := firstEditionInstances(s, in)
 	if len(had) == 0 {
-		return withMirrorForStuckData(s, in, withoutLostMirror(s, in, current)), diags
+		return withMirrorKeptAfterRollback(s, in, withoutLostMirror(s, in, current)), diags
 	}
 	// A later deployment that changed no instance also has first-edition keys, but its text may need the current rules.
 	first, firstDiags := config.FirstEdition.Parse(parse, in.Source)
@@ -82,7 +82,7 @@ func firstEditionInstances(s *state.State, in state.Intent) (had []state.Instanc
 	}
 }
 
-// countReproducedInstances counts how many of the given first-edition instances result from composing the model m with all nodes up.
+// countReproducedInstances counts how many of the given first-edition instances result from planning the model m with all nodes up.
 func countReproducedInstances(s *state.State, in state.Intent, m *config.Model, instances []state.InstanceSpec) (count int) {
 	then := *s
 	then.Version = 1
@@ -112,7 +112,7 @@ func countReproducedInstances(s *state.State, in state.Intent, m *config.Model, 
 	return count
 }
 
-// IsFirstEdition reports whether an instance was composed by the rules of the first edition of the model language.
+// IsFirstEdition reports whether an instance was planned by the rules of the first edition of the model language.
 func IsFirstEdition(r state.InstanceSpec) bool { return r.Key == firstEditionKey(r) }
 
 func (c *composer) usesFirstEdition() bool { return c.in.Model.Edition == config.FirstEdition }

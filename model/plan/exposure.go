@@ -27,7 +27,7 @@ func ExposureWarnings(s *state.State, m *config.Model) (warnings []string) {
 	if s.Version < state.NetworkVersion {
 		return nil
 	}
-	used := usedWithinCluster(m)
+	used := servicesUsedWithinCluster(m)
 	var open, unscraped []string
 	for _, service := range m.Services {
 		for _, p := range service.Ports {
@@ -49,8 +49,8 @@ func ExposureWarnings(s *state.State, m *config.Model) (warnings []string) {
 	return warnings
 }
 
-// usedWithinCluster returns the names of the services that other services use, and, as SERVICE.PORT, the ports behind an ingress.
-func usedWithinCluster(m *config.Model) map[string]bool {
+// servicesUsedWithinCluster returns the names of the services that other services use, and, as SERVICE.PORT, the ports behind an ingress.
+func servicesUsedWithinCluster(m *config.Model) map[string]bool {
 	used := map[string]bool{}
 	for _, service := range m.Services {
 		for _, name := range query.LinkedServices(service) {

@@ -31,7 +31,7 @@ func OlderCopy(s *state.State, component string) (state.Snapshot, bool) {
 	return *best.Snapshot, ok
 }
 
-// HolderPatience returns how long all nodes with a snapshot must have been fenced (down) before a take-over tries an older snapshot.
+// HolderPatience returns how long all nodes with a snapshot must have been down before a failover tries an older snapshot.
 func HolderPatience(p state.StatePolicy) time.Duration {
 	if wait, ever := snapshots.TakeOverDelay(p); ever {
 		return wait
@@ -39,7 +39,7 @@ func HolderPatience(p state.StatePolicy) time.Duration {
 	return DefaultTakeOver
 }
 
-// DescribeFallBack tells the user with which data a service continues after cmd. s is the State after the command.
+// DescribeFallBack tells the user from which snapshot a service continues after the fallback command cmd. s is the State after the command.
 func DescribeFallBack(s *state.State, cmd state.FallBack) string {
 	if cmd.Snapshot == 0 {
 		return diff.DescribeHandBack(s, s.Custody.At(cmd.Component).Node)
@@ -47,8 +47,8 @@ func DescribeFallBack(s *state.State, cmd state.FallBack) string {
 	return diff.DescribeTakeOverAttempt(s, cmd.Component)
 }
 
-// redirectAbandonedTakeOvers moves each service whose take-over was abandoned to the node that has its data again, or to the next node to try.
-func (c *composer) redirectAbandonedTakeOvers() {
+// relocateAbandonedFailovers moves each service whose take-over was abandoned to the node that has its data again, or to the next node to try.
+func (c *composer) relocateAbandonedFailovers() {
 	abandoned := func(r state.Instance) bool { return !r.Obsolete && state.Abandoned(c.in.State, r.InstanceSpec) }
 	for _, s := range c.services {
 		if !query.IsManaged(s) || !slices.ContainsFunc(c.in.State.ServiceInstances(c.in.System, s.Name), abandoned) {
@@ -62,7 +62,7 @@ func (c *composer) redirectAbandonedTakeOvers() {
 		if to == "" {
 			continue
 		}
-		for _, m := range c.placedWith(s) {
+		for _, m := range c.colocatedServices(s) {
 			for _, id := range c.previous[m.Name] {
 				c.moved[diff.MovedKey(m.Name, id)] = why
 			}

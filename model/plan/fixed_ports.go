@@ -9,8 +9,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// In a user's deployment, two services with the same fixed port on one node are an error for the user to fix. In an automatic adaptation, that error
-// would block the repair of all other services, so placement avoids such nodes.
+// In a user's deployment, two services with the same fixed port on one node are an error for the user to fix. In an automatic repair, that error
+// would block all other services, so placement avoids such nodes.
 
 // fixedPortsForPlacement returns the fixed port numbers of a service that placement must keep free of conflicts.
 func (c *composer) fixedPortsForPlacement(s *config.Service) []int {

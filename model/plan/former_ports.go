@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// avoidRelayedPorts makes placement unit i, if it needs a new node, prefer nodes where its ports are not still relaying to another service.
+// avoidRelayedPorts makes service group i, if it needs a new node, prefer nodes whose ports do not still forward to a service that moved away.
 func (l *layout) avoidRelayedPorts(i int) {
 	s := l.in.State
 	it := &l.problem.Items[i]

@@ -68,20 +68,20 @@ func StartPatience(s *state.State, r state.InstanceSpec, h *state.HealthSpec) ti
 	switch {
 	case !onlyLabels || !canChangePersistentData(s, r):
 		return deadline
-	case hasNeverRun(s, r.System):
+	case wasNeverDeployed(s, r.System):
 		return max(deadline, firstSetupTimeout)
 	}
 	return max(deadline, dataMigrationTimeout)
 }
 
-// hasNeverRun reports whether no deployment of a system has succeeded yet. Unlike HasNothingToGoBackTo, it is false after an undeploy.
-func hasNeverRun(s *state.State, system string) bool {
+// wasNeverDeployed reports whether no deployment of a system has succeeded yet. Unlike HasNothingToGoBackTo, it is false after an undeploy.
+func wasNeverDeployed(s *state.State, system string) bool {
 	settled, ok := s.Intent(system, s.Systems.At(system).Settled)
 	return query.HasNothingToGoBackTo(s, system) && (!ok || settled.Kind == state.KindAuto)
 }
 
-// checkSupervision rejects restart, health check and database settings that nodes of an earlier release would ignore.
-func (c *composer) checkSupervision(s *config.Service, spec state.Spec) {
+// checkRestartAndHealthSupport rejects restart, health check and database settings that nodes of an earlier release would ignore.
+func (c *composer) checkRestartAndHealthSupport(s *config.Service, spec state.Spec) {
 	if spec.Launch.Database != "" && c.in.State.Version < state.EngineVersion {
 		c.fail(s.Range, fmt.Sprintf("service %q sets database, which not all nodes support yet", s.Name), upgradeHint)
 	}

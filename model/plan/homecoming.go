@@ -33,7 +33,7 @@ func (c *composer) shouldReturnToOriginalNode(s *config.Service, spare *state.In
 	if old == nil || c.currentInstance(s.Name, old.Node) != nil || slices.Contains(c.previous[s.Name], old.Node) {
 		return false
 	}
-	if slices.ContainsFunc(c.placedWith(s), func(m *config.Service) bool { return query.IsManaged(m) || c.refusal(m, old.Node) != "" }) {
+	if slices.ContainsFunc(c.colocatedServices(s), func(m *config.Service) bool { return query.IsManaged(m) || c.refusal(m, old.Node) != "" }) {
 		return false
 	}
 	return old.HasFixedPort() || s.State != nil || old.IsDisplaced() && (!spare.Answers() || c.hasOlderRunningClient(old))
@@ -49,12 +49,12 @@ func (c *composer) formerInstance(slot state.Slot) (newest *state.Instance) {
 	return newest
 }
 
-// hasOlderRunningClient reports whether a running client of old was composed before old was replaced, and so may still use old's address.
+// hasOlderRunningClient reports whether a running client of the instance old was planned before old was replaced, and so may still use its address.
 func (c *composer) hasOlderRunningClient(old *state.Instance) bool {
 	isOlder := func(r *state.Instance) bool {
 		return r.First <= old.Last && (r.Phase == state.Active || r.ServedIn != 0)
 	}
-	for _, user := range c.clientsOf(old.Service) {
+	for _, user := range c.clientServicesOf(old.Service) {
 		for _, id := range c.previous[user.Name] {
 			if slices.ContainsFunc(c.existing[serviceOn{user.Name, id}], isOlder) {
 				return true
@@ -65,7 +65,7 @@ func (c *composer) hasOlderRunningClient(old *state.Instance) bool {
 }
 
 func (c *composer) moveBackToOriginalNode(s *config.Service, spare *state.Instance) {
-	for _, m := range c.placedWith(s) {
+	for _, m := range c.colocatedServices(s) {
 		if i := slices.Index(c.previous[m.Name], spare.Node); i >= 0 {
 			c.previous[m.Name][i] = spare.Home
 			c.moved[diff.MovedKey(m.Name, spare.Node)] = "it was a temporary replacement for the instance on " + c.in.State.NodeName(spare.Home) + ", which is online again"
@@ -73,8 +73,8 @@ func (c *composer) moveBackToOriginalNode(s *config.Service, spare *state.Instan
 	}
 }
 
-// preferNumbersOfDisplaced prefers the ports and ids of an instance that a failover replaced, so that it gets its old key if it returns to its node.
-func (c *composer) preferNumbersOfDisplaced(r *state.Instance) {
+// preferPortsAndIDsOfReplaced prefers the ports and ids of an instance that a failover replaced, so that it gets its old key if it returns to its node.
+func (c *composer) preferPortsAndIDsOfReplaced(r *state.Instance) {
 	if c.in.Prefer != nil || c.currentInstance(r.Service, r.Node) != nil || c.formerInstance(r.Slot()) != r {
 		return
 	}
@@ -83,21 +83,21 @@ func (c *composer) preferNumbersOfDisplaced(r *state.Instance) {
 			c.preferred[res.Key()] = res
 		}
 	}
-	if !c.wasSpareRestarted(r) {
+	if !c.wasReplacementRestarted(r) {
 		c.restarts[r.Slot()] = r.Spec.Restarted
 		return
 	}
 	c.restarts[r.Slot()] = c.in.State.Systems.At(r.System).Generation
 }
 
-// wasSpareRestarted reports whether the instance that replaced r in a failover was restarted since. If r returns, it must then restart too.
-func (c *composer) wasSpareRestarted(r *state.Instance) bool {
+// wasReplacementRestarted reports whether the instance that replaced r in a failover was restarted since. If r returns, it must then restart too.
+func (c *composer) wasReplacementRestarted(r *state.Instance) bool {
 	return slices.ContainsFunc(c.in.State.ServiceInstances(r.System, r.Service), func(o state.Instance) bool {
 		return o.Home == r.Node && o.Spec.Restarted > r.Last
 	})
 }
 
-// preferNodesStillRunning makes placement unit i, if it needs another node, prefer nodes on which the service's process may still be running.
+// preferNodesStillRunning makes service group i, if it needs another node, prefer nodes on which the service's process may still be running.
 func (l *layout) preferNodesStillRunning(i int) {
 	it := &l.problem.Items[i]
 	if !l.in.Adapt || l.in.State.Version < 6 || len(it.Previous) >= it.Copies {

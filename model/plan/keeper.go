@@ -7,8 +7,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// needsCurrentKeeper reports whether a service uses a feature that an old keeper (process supervisor) would ignore or reject.
-func needsCurrentKeeper(s *config.Service) bool {
+// needsUpToDateKeeper reports whether a service uses a feature that an old keeper (process supervisor) would ignore or reject.
+func needsUpToDateKeeper(s *config.Service) bool {
 	if s.Run == nil {
 		return false
 	}

@@ -44,7 +44,7 @@ func lacking(c *composer, typ string) map[string]string {
 }
 
 // needsModule reports whether nodes differ in whether they can run a service of the type. A service in a container goes where the provider is.
-// For a server of type postgresql, see primaryObstacle.
+// For a server of type postgresql, see whyNodeCannotRunPrimary.
 func needsModule(s *config.Service) bool {
 	return !types.Runs(s.Type) && s.Type != types.SystemdUnit && s.Container == "" && !s.Replicates()
 }

@@ -8,23 +8,23 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// A container is more than one instance: a restart makes a new instance of the same container, which gets the same writable layer.
-// This file decides which instances are one container, and when a node may delete a layer.
+// A container outlives its instances: a restart makes a new instance of the same container, which gets the same writable layer. This file decides
+// which instances are the same container, and when a node may delete a writable layer.
 
-// chooseLayer sets Container.Layer. An instance with an unchanged spec continues its predecessor's container.
+// chooseWritableLayer sets Container.Layer, the name of a container's writable layer. An instance with an unchanged spec keeps its predecessor's.
 //
-// A container from before state.SidecarVersion has no such name, and stays as it is until a person deploys a change of the service.
-// Its program may choose another data directory once it finds /.dockerenv, so no restart or failover may add that file.
-func (c *composer) chooseLayer(s *config.Service, r *state.InstanceSpec) {
+// A container from before state.SidecarVersion has no such name, and stays as it is until a user deploys a change of the service. Its program may
+// choose another data directory once it finds /.dockerenv, so no restart or failover may add that file.
+func (c *composer) chooseWritableLayer(s *config.Service, r *state.InstanceSpec) {
 	if !s.IsContainer() || c.in.State.Version < state.SidecarVersion || r.Key != "" {
 		return
 	}
-	earlier := c.predecessors(s.Name, r.Node)
-	isForced := c.in.Restart.of(*r) && slices.Contains(c.in.Restart.Recreated, r.Service) // by --force-recreate
-	if !isForced && c.continuesContainer(s, r, earlier) {
+	earlier := c.layerPredecessors(s.Name, r.Node)
+	isForced := c.in.Restart.of(*r) && slices.Contains(c.in.Restart.Recreated, r.Service) // the user asked for a new container with --force-recreate
+	if !isForced && c.inheritContainerLayer(s, r, earlier) {
 		return
 	}
-	if len(earlier) > 0 && lacksLayerName(earlier[0]) && hasData(*r) {
+	if len(earlier) > 0 && hasUnnamedWritableLayer(earlier[0]) && hasData(*r) {
 		c.warnOnce("%s gets the file /.dockerenv, as under Docker. Some programs then choose another data directory, so check that %[1]s still finds its data", s.Name)
 	}
 	identity := containerIdentity(*r)
@@ -34,15 +34,15 @@ func (c *composer) chooseLayer(s *config.Service, r *state.InstanceSpec) {
 	r.Spec.Launch.Container.Layer = instanceID(identity)
 }
 
-// continuesContainer reports whether r needs no new layer name, and then makes r like its predecessor.
-func (c *composer) continuesContainer(s *config.Service, r *state.InstanceSpec, earlier []*state.InstanceSpec) bool {
+// inheritContainerLayer reports whether r can keep an earlier instance's writable layer, and if so makes r match that instance.
+func (c *composer) inheritContainerLayer(s *config.Service, r *state.InstanceSpec, earlier []*state.InstanceSpec) bool {
 	asBefore := *r
-	if s.Range.Filename == composeModel { // the translation has added writable, and the user has changed nothing
-		asBefore.Spec.Launch.Binds = withoutWritableFiles(r.Spec.Launch.Binds)
+	if s.Range.Filename == composeModelFileName { // the Compose translation now adds the mount option writable, which is not a change by the user
+		asBefore.Spec.Launch.Binds = withoutWritableFileOption(r.Spec.Launch.Binds)
 	}
 	for _, old := range earlier {
 		wanted := *r
-		if lacksLayerName(old) {
+		if hasUnnamedWritableLayer(old) {
 			wanted = asBefore
 		}
 		if old.Index == r.Index && instanceID(containerIdentity(*old)) == instanceID(containerIdentity(wanted)) {
@@ -51,22 +51,21 @@ func (c *composer) continuesContainer(s *config.Service, r *state.InstanceSpec, 
 			return true
 		}
 	}
-	if c.in.Adapt && len(earlier) > 0 && lacksLayerName(earlier[0]) || c.hasSiblingWithoutLayerName(s) {
+	if c.in.Adapt && len(earlier) > 0 && hasUnnamedWritableLayer(earlier[0]) || c.hasSiblingWithoutLayerName(s) {
 		*r = asBefore
 		return true
 	}
 	return false
 }
 
-func lacksLayerName(r *state.InstanceSpec) bool {
+func hasUnnamedWritableLayer(r *state.InstanceSpec) bool {
 	return r.Spec.Launch.Container.Enabled && r.Spec.Launch.Container.Layer == ""
 }
 
-// hasSiblingWithoutLayerName reports whether an instance of the service that was composed already stays as it is. A new replica must
-// behave like that instance.
+// hasSiblingWithoutLayerName reports whether an already planned instance of the service has an unnamed writable layer. A new replica must match it.
 func (c *composer) hasSiblingWithoutLayerName(s *config.Service) bool {
 	for _, sibling := range c.instances[s.Name] {
-		if lacksLayerName(sibling) {
+		if hasUnnamedWritableLayer(sibling) {
 			return true
 		}
 	}
@@ -77,8 +76,8 @@ func hasData(r state.InstanceSpec) bool {
 	return r.Managed || len(r.Spec.Launch.Writes()) > 0 || slices.ContainsFunc(r.Spec.Launch.Binds.List(), func(b state.Bind) bool { return b.Own != "" })
 }
 
-// containerIdentity returns those parts of an instance whose change replaces its container. The numbers that the cluster
-// assigns are not among them: a service that comes back may get others.
+// containerIdentity returns the parts of an instance whose change replaces its container. It omits the numbers that the cluster assigns, such as
+// ports, because a service that comes back may get different ones.
 func containerIdentity(r state.InstanceSpec) state.InstanceSpec {
 	spec := r.Spec
 	spec.Restarted, spec.Host, spec.Timeline, spec.Launch.Container.Layer = 0, "", "", ""
@@ -87,7 +86,7 @@ func containerIdentity(r state.InstanceSpec) state.InstanceSpec {
 	return state.InstanceSpec{Spec: spec, Needs: r.Needs, Index: r.Index}
 }
 
-func withoutWritableFiles(binds state.Binds) state.Binds {
+func withoutWritableFileOption(binds state.Binds) state.Binds {
 	list := binds.List()
 	for i := range list {
 		list[i].Writable = false
@@ -95,8 +94,8 @@ func withoutWritableFiles(binds state.Binds) state.Binds {
 	return state.BindsOf(list)
 }
 
-// predecessors returns the instances that an instance of a service on a node may continue, the likeliest first.
-func (c *composer) predecessors(service, node string) (all []*state.InstanceSpec) {
+// layerPredecessors returns the earlier instances whose container a service's new instance on a node may continue, the likeliest first.
+func (c *composer) layerPredecessors(service, node string) (all []*state.InstanceSpec) {
 	for i := range c.in.Prefer {
 		if c.in.Prefer[i].Service == service {
 			all = append(all, &c.in.Prefer[i])
@@ -114,19 +113,19 @@ func (c *composer) predecessors(service, node string) (all []*state.InstanceSpec
 		}
 	}
 	if all = slices.Concat(all, elsewhere, obsolete); len(all) == 0 {
-		return c.goneLast(service)
+		return c.lastRemovedInstances(service)
 	}
 	return all
 }
 
-// goneLast returns the last instances of a service that waits for a node, or that was undeployed.
-func (c *composer) goneLast(service string) []*state.InstanceSpec {
+// lastRemovedInstances returns the last instances of a service that is waiting for a node, or that was undeployed.
+func (c *composer) lastRemovedInstances(service string) []*state.InstanceSpec {
 	if c.lastGone != nil {
 		return c.lastGone[service]
 	}
 	c.lastGone = map[string][]*state.InstanceSpec{}
 	s, system := c.in.State, c.in.System
-	newest := map[string]uint64{} // by service: the last generation in which one of its instances went
+	newest := map[string]uint64{} // for each service, the last generation that removed one of its instances
 	for g, kept := s.Generation(system, s.Systems.At(system).Generation); kept; g, kept = s.Generation(system, g.Number-1) {
 		for _, key := range g.Gone {
 			if r := s.Specs.Ref(key); r != nil && g.Number >= newest[r.Service] {
@@ -153,5 +152,5 @@ func KeepsUnusedLayer(s *state.State, node, system, service string) bool {
 		return false
 	}
 	m, _ := StoredModel(config.ParseKnown, s, in)
-	return m != nil && m.Service(service) != nil // it waits for a node
+	return m != nil && m.Service(service) != nil // the service is waiting for a node
 }

@@ -77,8 +77,8 @@ func withAllNodesHealthy(s *state.State) *state.State {
 	return &healthy
 }
 
-// leaseTerm returns how long another node must wait before it takes over a service. The service's group moves only as a whole, so the longest wait of
-// the group's data counts.
+// leaseTerm returns how long another node must wait before it takes over a service. Services that must share a node move together, so the longest
+// wait for any of their data counts.
 func (c *composer) leaseTerm(s *config.Service, group []*config.Service) (term time.Duration) {
 	replicated := false
 	for _, m := range group {
@@ -101,7 +101,7 @@ func (c *composer) leaseTerm(s *config.Service, group []*config.Service) (term t
 	case term == 0:
 		return statelessLeaseTerm
 	case written && term == state.Unlimited:
-		return DefaultTakeOver // a manual take-over waits this long
+		return DefaultTakeOver // a manual failover waits this long
 	case !written && !replicated && term != state.Unlimited && len(c.candidates(s)) < 2:
 		return state.Unlimited
 	}

@@ -17,19 +17,19 @@ const (
 	maxManifestBytes    = 256 << 20   // all instances as JSON; every node keeps them in memory
 	maxProcessesPerNode = 16384       // the most processes that one keeper supervises
 	maxResourceKinds    = 1000        // distinct resource names; placement stores a number for each service and each resource
-	maxReportedProblems = 100         // the most errors that one composition reports
+	maxReportedProblems = 100         // the most errors that planning one deployment reports
 )
 
 const largeDataHint = "Put large data into a file in a package, and pass the path of that file to the program."
 
-// limitUsage counts how much of each limit the instances composed so far have used.
-type limitUsage struct {
+// planLimitUsage counts how much of each limit the instances composed so far have used.
+type planLimitUsage struct {
 	steps     config.Budget
 	bytes     int
 	processes map[string]int // number of processes, by node id
 }
 
-// shouldAbort reports whether the composition has exceeded a limit, or has so many errors that continuing is pointless.
+// shouldAbort reports whether planning has exceeded a limit, or has found so many errors that continuing is pointless.
 func (c *composer) shouldAbort() bool {
 	return len(c.diags) > maxReportedProblems || c.used.bytes > maxManifestBytes || c.used.steps.Err() != nil
 }
@@ -44,7 +44,7 @@ func (c *composer) diagnosticsToReport() config.Diagnostics {
 	return append(c.diags[:maxReportedProblems], config.Problem(config.NoRange, "there are more problems, which are not shown", "Correct the problems above first, because they may be the cause of the others."))
 }
 
-// checkLimits rejects an instance that could never be stored or started. An automatic adaptation is not checked, because its rejection would keep all
+// checkLimits rejects an instance that could never be stored or started. An automatic repair is not checked, because its rejection would keep all
 // other services from failing over.
 func (c *composer) checkLimits(s *config.Service, r state.InstanceSpec) {
 	if c.in.Adapt {

@@ -69,7 +69,7 @@ func (u localUse) wayOut() string {
 
 // localUses returns a service's uses of local outputs, one for each service that it uses.
 func localUses(named map[string]*config.Service, s *config.Service) []localUse {
-	out := volumeUses(named, s)
+	out := mountedSharedVolumes(named, s)
 	if host := named[s.Container]; host != nil {
 		out = append(out, localUse{service: s, target: host, at: s.Range})
 	}
@@ -183,8 +183,8 @@ func (in Compose) heaviest(services []*config.Service) []*config.Service {
 // leavesContainer refuses a change of container that would leave a service's data behind. The caller has found such data.
 // It returns a summary ("" if none) and a hint.
 func (in Compose) leavesContainer(s *config.Service) (summary, hint string) {
-	if in.carrierOf(s) != "" || in.State.Custody.At(in.custodyKeyOf(s)).Carrier != "" {
-		return in.checkMoveBetweenCarriers(s)
+	if in.dataHostKeyOf(s) != "" || in.State.Custody.At(in.custodyKeyOf(s)).Carrier != "" {
+		return in.checkMoveBetweenDataHosts(s)
 	}
 	where := func(host string) string {
 		if host == "" {

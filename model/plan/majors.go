@@ -16,8 +16,8 @@ import (
 // majorVersions has the major version of a database server's data, and the version that the server should run. 0 means none or unknown.
 type majorVersions struct{ data, wanted int }
 
-// chooseServerVersions decides the major version of each database server. An upgrade begins a new data timeline, as a new schema does.
-func (c *composer) chooseServerVersions() {
+// chooseServerMajorVersions decides the major version of each database server. An upgrade begins a new data timeline, as a new schema does.
+func (c *composer) chooseServerMajorVersions() {
 	c.versions = map[string]majorVersions{}
 	for _, s := range c.services {
 		if !types.Of(s.Type).HasMajor() {
@@ -28,7 +28,7 @@ func (c *composer) chooseServerVersions() {
 		case s.Version == 0 && slices.ContainsFunc(c.nodes, func(id string) bool { return c.hasCustomServerPrograms(s, id) }):
 			v.wanted = query.MajorVersion(query.NewestInstance(c.in.State, c.in.custodyKeyOf(s)))
 		case v.wanted == 0:
-			v.wanted = cmp.Or(query.MajorVersion(query.NewestInstance(c.in.State, c.in.custodyKeyOf(s))), c.newestCommonVersion(s))
+			v.wanted = cmp.Or(query.MajorVersion(query.NewestInstance(c.in.State, c.in.custodyKeyOf(s))), c.newestCommonPostgresVersion(s))
 		case s.Version == 0 || v.data == 0 || s.Version == v.data:
 		case s.Version > v.data:
 			c.planMajorUpgrade(s, v)
@@ -85,11 +85,11 @@ func (in Compose) dataMajorVersion(s *config.Service) int {
 	return cmp.Or(types.MajorVersion(snap.Server), query.MajorVersion(now))
 }
 
-// newestCommonVersion returns the newest PostgreSQL version that enough nodes have for a new server and its replicas, or else the version that the
+// newestCommonPostgresVersion returns the newest PostgreSQL version that enough nodes have for a new server and its replicas, or else the version that the
 // most nodes have.
-func (c *composer) newestCommonVersion(s *config.Service) (best int) {
+func (c *composer) newestCommonPostgresVersion(s *config.Service) (best int) {
 	nodes, forPrimary := map[int]int{}, map[int]bool{}
-	excluded, pins := c.nodeExclusions(s), c.pinnedNodes(s)
+	excluded, pins := c.nodeExclusionReasons(s), c.pinnedNodes(s)
 	for _, id := range c.nodes {
 		if n := c.in.State.Nodes.At(id); n.Takes() && excluded[id] == "" {
 			for _, x := range types.Installations(n.Attributes) {
@@ -121,9 +121,9 @@ func findPostgresInstallation(n state.Node, major int) (types.Installation, bool
 	return types.Installation{}, false
 }
 
-// primaryObstacle returns why a node's installed programs cannot run a server's primary, or "". An automatic adaptation never moves a server off its
-// node for this reason.
-func (c *composer) primaryObstacle(s *config.Service, id string) string {
+// whyNodeCannotRunPrimary returns why a node's installed programs cannot run a server's primary, or "". An automatic repair never moves a server off
+// its node for this reason.
+func (c *composer) whyNodeCannotRunPrimary(s *config.Service, id string) string {
 	v, isServer := c.versions[s.Name]
 	if !isServer || c.in.Adapt && c.in.isThere(s, id) {
 		return ""
@@ -132,7 +132,7 @@ func (c *composer) primaryObstacle(s *config.Service, id string) string {
 	if c.in.State.Custody.Has(c.in.custodyKeyOf(s)) {
 		source = cmp.Or(c.in.home(s), query.NewestInstance(c.in.State, c.in.custodyKeyOf(s)).Node)
 	}
-	return c.dataIncompatibility(s, v, source, id)
+	return c.whyDataIncompatibleWithNode(s, v, source, id)
 }
 
 func architectureMismatch(n, source state.Node) string {
@@ -142,11 +142,11 @@ func architectureMismatch(n, source state.Node) string {
 	return ""
 }
 
-// dataIncompatibility returns why the node id cannot use the files that a server writes on the node source, or "" if it can.
-func (c *composer) dataIncompatibility(s *config.Service, v majorVersions, source, id string) string {
+// whyDataIncompatibleWithNode returns why the node id cannot use the files that a server writes on the node source, or "" if it can.
+func (c *composer) whyDataIncompatibleWithNode(s *config.Service, v majorVersions, source, id string) string {
 	from, n := c.in.State.Nodes.At(source), c.in.State.Nodes.At(id)
 	if s.IsMirror() {
-		return c.mirrorPairObstacle(s, source, id)
+		return c.whyNodesCannotShareMirror(s, source, id)
 	}
 	if why := architectureMismatch(n, from); why != "" {
 		return why

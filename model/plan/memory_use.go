@@ -39,22 +39,22 @@ func (u MemoryUse) freeMemoryOf(id string) int64 {
 	return math.MaxInt64
 }
 
-func (u MemoryUse) largestUseOf(system, service string) (most int64) {
+func (u MemoryUse) largestMemoryUseOf(system, service string) (most int64) {
 	for _, n := range u {
 		most = max(most, n.Services[ServiceID{system, service}])
 	}
 	return most
 }
 
-// additionalUse returns how much more memory the services that a plan starts or moves will use on measured nodes, by node and service.
-func (u MemoryUse) additionalUse(p Plan) map[string]map[string]int64 {
+// additionalMemoryUse returns how much more memory the services that a plan starts or moves will use on measured nodes, by node and service.
+func (u MemoryUse) additionalMemoryUse(p Plan) map[string]map[string]int64 {
 	all := map[string]map[string]int64{}
 	for _, c := range p.Changes {
 		n, measured := u[c.Node]
 		if !measured || c.Action != ActStart && c.Action != ActMove {
 			continue
 		}
-		more := u.largestUseOf(p.System, c.Service) - n.Services[ServiceID{p.System, c.Service}] // a replica may already use memory on that node
+		more := u.largestMemoryUseOf(p.System, c.Service) - n.Services[ServiceID{p.System, c.Service}] // a replica may already use memory on that node
 		if more == 0 {
 			continue
 		}
@@ -69,7 +69,7 @@ func (u MemoryUse) additionalUse(p Plan) map[string]map[string]int64 {
 // After returns the expected memory use once the instances of a plan are running.
 func (u MemoryUse) After(p Plan) MemoryUse {
 	then := maps.Clone(u)
-	for id, services := range u.additionalUse(p) {
+	for id, services := range u.additionalMemoryUse(p) {
 		n := then[id]
 		for _, bytes := range services {
 			n.Free -= bytes
@@ -82,7 +82,7 @@ func (u MemoryUse) After(p Plan) MemoryUse {
 // Warnings names the nodes that lack the memory for the services that a plan starts on them.
 func (u MemoryUse) Warnings(s *state.State, p Plan) (warnings []string) {
 	size := func(bytes int64) string { return quantity.Format(state.AttrMemory, bytes*quantity.Milli) }
-	arrivals := u.additionalUse(p)
+	arrivals := u.additionalMemoryUse(p)
 	then := u.After(p)
 	for _, id := range state.SortedKeys(arrivals) {
 		if then[id].Free < 0 {

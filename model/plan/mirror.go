@@ -16,8 +16,8 @@ import (
 
 // This file has the placement rules in which a mirror (a disk replicated by DRBD) differs from a database server with replicas.
 
-// mirrorObstacle returns why a node cannot store either side of a mirror. It returns "" if the node can, or if s is not a mirror.
-func (c *composer) mirrorObstacle(s *config.Service, id string) string {
+// whyNodeCannotStoreMirror returns why a node cannot store either side of a mirror. It returns "" if the node can, or if s is not a mirror.
+func (c *composer) whyNodeCannotStoreMirror(s *config.Service, id string) string {
 	if !s.IsMirror() {
 		return ""
 	}
@@ -33,14 +33,14 @@ func (c *composer) mirrorObstacle(s *config.Service, id string) string {
 	if disk, known := snapshots.AnnouncedDisk(n); known && disk.Left() < size && !c.in.isThere(s, id) && query.NewestInstance(c.in.State, c.in.custodyKeyOf(s)).Node != id {
 		return describeMirrorSpaceShortage(disk, size)
 	}
-	if s.State == nil { // The caller is nodeExclusions, which ignores pins, and so cannot judge a pair of nodes.
+	if s.State == nil { // The caller is nodeExclusionReasons, which ignores pinned nodes, and so cannot judge a pair of nodes.
 		return ""
 	}
-	return c.mirrorPairObstacle(s, all.Primary, id)
+	return c.whyNodesCannotShareMirror(s, all.Primary, id)
 }
 
-// mirrorPairObstacle returns why the node id must not mount a file system that the node primary has written, or "" if it may.
-func (c *composer) mirrorPairObstacle(s *config.Service, primary, id string) string {
+// whyNodesCannotShareMirror returns why the node id must not mount a file system that the node primary has written, or "" if it may.
+func (c *composer) whyNodesCannotShareMirror(s *config.Service, primary, id string) string {
 	from, isMember := c.in.State.Nodes.Get(primary)
 	if !isMember {
 		return ""
@@ -56,7 +56,7 @@ func (c *composer) mirrorPairObstacle(s *config.Service, primary, id string) str
 // wantedMirrorReplica returns the node that should have a mirror's replica. DRBD connects only two nodes, so the old replica is removed before the
 // new one is in sync.
 func (x *replicaPlanner) wantedMirrorReplica() []string {
-	if next := x.nextPrimary(); next != "" {
+	if next := x.switchoverTargetNode(); next != "" {
 		return []string{next}
 	}
 	if good := x.fillToReplicaCount(x.replication.Nodes()); len(good) > 0 {
@@ -70,11 +70,11 @@ func (x *replicaPlanner) wantedMirrorReplica() []string {
 // because the deployment has not caused the shortage.
 func (x *replicaPlanner) reportMissingMirrorReplica() {
 	if isDeployed := x.in.State.PolicyOf(x.in.custodyKeyOf(x.server)).Replicas > 0; isDeployed || x.in.Adapt {
-		x.warn("no node can store the mirror's replica now (%s)", x.describeObstacles())
+		x.warn("no node can store the mirror's replica now (%s)", x.describeUnsuitableNodes())
 		return
 	}
 	d := config.Problem(x.server.Range, fmt.Sprintf("the data on %s should be mirrored, but no second node can store the mirror", x.info[x.replication.Primary].Name),
 		"Fix the cause on one of the nodes, add a node, or remove the setting mirror.")
-	d.Detail = x.describeObstacles() + "."
+	d.Detail = x.describeUnsuitableNodes() + "."
 	x.diags = append(x.diags, d)
 }

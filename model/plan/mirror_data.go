@@ -51,7 +51,7 @@ func (c *composer) warnOfStrictMirrorPause(mirror *config.Service) {
 // dropMirrorIfImpossible removes the mirror from the recovered model, unless two nodes can store it.
 func (c *recoveryPlanner) dropMirrorIfImpossible() {
 	mirror := c.model.Service(state.MirrorService)
-	if mirror == nil || !mirror.IsMirror() || c.composeWithWaivers(c.neededWaivers()).trialPlacement().hasNodesForMirror() {
+	if mirror == nil || !mirror.IsMirror() || c.inputIgnoringRules(c.minimalRulesToIgnore()).dryRunPlacement().hasNodesForMirror() {
 		return
 	}
 	for name, s := range c.services {
@@ -70,14 +70,14 @@ func (c *composer) hasNodesForMirror() bool {
 	if c.in.State.Version < state.MirrorVersion || len(c.where[mirror.Name]) == 0 {
 		return false
 	}
-	x := &replicaPlanner{composer: c, trusted: c.trust(), server: mirror, taken: resourcesByNode{}, excluded: c.nodeExclusions(mirror)}
+	x := &replicaPlanner{composer: c, trusted: c.dataAccessRules(), server: mirror, taken: resourcesByNode{}, excluded: c.nodeExclusionReasons(mirror)}
 	x.replication.Primary = c.where[mirror.Name][0]
 	return len(x.fillToReplicaCount(nil)) > 0
 }
 
-// withMirrorForStuckData returns a deployment's model m with a mirror for the data that an automatic rollback could not move off the mirror. This
+// withMirrorKeptAfterRollback returns a deployment's model m with a mirror for the data that an automatic rollback could not move off the mirror. This
 // lasts until a user deploys again. m may be nil.
-func withMirrorForStuckData(s *state.State, in state.Intent, m *config.Model) *config.Model {
+func withMirrorKeptAfterRollback(s *state.State, in state.Intent, m *config.Model) *config.Model {
 	mirror := state.MirrorKey(in.System)
 	if m == nil || !s.Custody.Has(mirror) {
 		return m

@@ -30,9 +30,9 @@ func (c *composer) minMirrorSize() int64 {
 	return budget.MirrorSizeWith(c.mirroredBytes(), c.in.Model.Service(state.MirrorService).State.MirrorFree)
 }
 
-// checkMirrorFree rejects raising the setting mirror_free of a deployed mirror beyond the free disk space of its nodes. State does not record the
+// checkMirrorFreeSpaceSetting rejects raising the setting mirror_free of a deployed mirror beyond the free disk space of its nodes. State does not record the
 // mirror's size, so the check assumes the largest size that the old setting allowed.
-func (c *composer) checkMirrorFree(mirror *config.Service) {
+func (c *composer) checkMirrorFreeSpaceSetting(mirror *config.Service) {
 	all, exists := c.in.State.Replication.Get(c.in.custodyKeyOf(mirror))
 	was := cmp.Or(c.in.State.PolicyOf(c.in.custodyKeyOf(mirror)).MirrorFree, budget.AmpleMirrorRoom)
 	used := c.mirroredBytes()
@@ -69,7 +69,7 @@ func MirrorGrowth(s *state.State, component string, used, free int64) budget.Gro
 	return budget.MirrorGrowth(used, free, s.PolicyOf(component).MirrorFree, spare)
 }
 
-// TellMirrorSize adds to the plan's line for a new mirror how much disk space the mirror takes, and how much of that programs will find free.
+// TellMirrorSize extends the plan's line for a new mirror with the disk space that the mirror takes, and how much of that is free for programs.
 func (p *Plan) TellMirrorSize(s *state.State, x *Stakes) {
 	i := slices.IndexFunc(p.Changes, func(c Change) bool { return c.Service == state.MirrorService && c.Action == ActStart })
 	if i < 0 || x.mirrorService() == nil || s.Custody.Has(state.MirrorKey(p.System)) {

@@ -20,13 +20,13 @@ import (
 
 // This file forwards the exported names whose code is in the internal packages. Their documentation is there.
 
-// Plan has the changes from the newest generation to a manifest. It is not an alias, because its methods that compose a model are here.
+// Plan has the changes from the deployed generation to a manifest. It is not an alias, because this package adds the methods that evaluate a model.
 type Plan diff.Plan
 
-// DrillScope has the services that a restore drill tests. It is not an alias, because AllowedOn composes models.
+// DrillScope has the services that a restore drill tests. It is not an alias, because its method AllowedOn needs this package's planner.
 type DrillScope drills.DrillScope
 
-const composeModel = query.ComposeModelFile
+const composeModelFileName = query.ComposeModelFile
 
 // Types of package query.
 type Database = query.Database

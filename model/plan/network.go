@@ -11,8 +11,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// checkNetworkVersion rejects network and host path attributes while a member runs an older release, which could not compose the model as leader.
-func (c *composer) checkNetworkVersion() {
+// checkNetworkFeatureSupport rejects network and host path attributes while a member runs an older release, which could not compose the model as leader.
+func (c *composer) checkNetworkFeatureSupport() {
 	if a := c.in.Model.NodePathsAttribute; a.Name != "" && c.in.State.Version < state.NodePathsVersion {
 		c.fail(a.Range, fmt.Sprintf("the model uses %s, which not all nodes support yet", a.Name), upgradeHint)
 		return
@@ -65,8 +65,8 @@ func (c *composer) checkVirtualAddresses() {
 	}
 }
 
-// servicesAddressedBy yields the alias and the service for each dependency whose address the expressions of s read.
-func servicesAddressedBy(named map[string]*config.Service, s *config.Service) iter.Seq2[string, *config.Service] {
+// dependenciesReadByAddress yields the alias and the service for each dependency whose address the expressions of s read.
+func dependenciesReadByAddress(named map[string]*config.Service, s *config.Service) iter.Seq2[string, *config.Service] {
 	return func(yield func(string, *config.Service) bool) {
 		for _, links := range []map[string]string{s.DependsOn, s.ConnectsTo} {
 			for _, alias := range state.SortedKeys(links) {
@@ -92,7 +92,7 @@ func closedPortDependencies(named map[string]*config.Service, s *config.Service)
 	if types.Runs(s.Type) {
 		return nil
 	}
-	for alias, t := range servicesAddressedBy(named, s) {
+	for alias, t := range dependenciesReadByAddress(named, s) {
 		if s.DependsOn[alias] != "" && t.Name != s.Container && hasOnlyClosedPorts(named, t) {
 			uses = append(uses, localUse{service: s, target: t, alias: alias, closed: true, at: s.Range})
 		}
@@ -105,9 +105,9 @@ func (c *composer) checkClosedPortAccess(s *config.Service, node string) {
 	if c.in.Model.NetworkAttribute.Name == "" || types.Runs(s.Type) && c.supportsVirtualAddresses(node) {
 		return
 	}
-	for alias, t := range servicesAddressedBy(c.named, s) {
+	for alias, t := range dependenciesReadByAddress(c.named, s) {
 		nodes := c.usedNodes(s, node, alias, t.Name)
-		i := slices.IndexFunc(nodes, func(id string) bool { return c.closedPortsReject(id, node) })
+		i := slices.IndexFunc(nodes, func(id string) bool { return c.firewallRejectsNode(id, node) })
 		if i < 0 || !hasOnlyClosedPorts(c.named, t) {
 			continue
 		}
@@ -124,7 +124,7 @@ func (c *composer) checkClosedPortAccess(s *config.Service, node string) {
 	}
 }
 
-func (c *composer) closedPortsReject(id, from string) bool {
+func (c *composer) firewallRejectsNode(id, from string) bool {
 	n := c.in.State.Nodes.At(id)
 	host, _ := netip.ParseAddr(n.Host) // a host name does not count as a loopback address
 	return n.Redirects() && n.Host != c.in.State.Nodes.At(from).Host && !host.IsLoopback()

@@ -16,22 +16,22 @@ import (
 
 // NewUses returns the outside resources that the plan's system would use for the first time. model is the plan's model.
 func (p *Plan) NewUses(s *state.State, model *config.Model, excluded []string) (all []NewUse) {
-	all = p.newNetworkUses(s)
+	all = p.newlyUsedNetworks(s)
 	for _, taken := range (*diff.Plan)(p).TakenFormerPorts(s) {
 		if taken.System != p.System {
 			all = append(all, NewUse{Use: Use{Kind: UsePort, Name: fmt.Sprintf("%d on %s", taken.Number, s.NodeName(taken.Node))}, Systems: []string{taken.System}})
 		}
 	}
-	wanted := Compose{State: s, System: p.System, Model: model, Excluded: excluded, Adapt: true}.composer().possibleResourceUses()
+	wanted := Compose{State: s, System: p.System, Model: model, Excluded: excluded, Adapt: true}.composer().possibleExternalResources()
 	for _, r := range p.Added {
 		wanted = append(wanted, access.UsesOfInstance(r)...)
 	}
 	wanted = access.DistinctUses(wanted)
-	added := withoutPresentUses(s, p.System, slices.Clone(wanted))
+	added := withoutResourcesInUse(s, p.System, slices.Clone(wanted))
 	if len(added) == 0 {
 		return all
 	}
-	others := usesBySystem(s)
+	others := externalResourcesBySystem(s)
 	own := slices.Concat(wanted, others[p.System])
 	delete(others, p.System)
 	for _, use := range added {
@@ -40,16 +40,16 @@ func (p *Plan) NewUses(s *state.State, model *config.Model, excluded []string) (
 	return all
 }
 
-// newNetworkUses returns the networks for NewUses. An undeployed system still counts as a member of the networks that it would rejoin.
-func (p *Plan) newNetworkUses(s *state.State) (all []NewUse) {
+// newlyUsedNetworks returns the networks for NewUses. An undeployed system still counts as a member of the networks that it would rejoin.
+func (p *Plan) newlyUsedNetworks(s *state.State) (all []NewUse) {
 	joinings := slices.DeleteFunc(p.Joinings(s), func(j Joining) bool { return j.Owner == p.System })
 	if len(joinings) == 0 {
 		return nil
 	}
-	undeployed := usesOfUndeployedSystems(s)
+	undeployed := resourcesOfUndeployedSystems(s)
 	for _, j := range joinings {
 		use := Use{Kind: UseNetwork, Name: j.Network}
-		if len(withoutPresentUses(s, p.System, []Use{use})) == 0 {
+		if len(withoutResourcesInUse(s, p.System, []Use{use})) == 0 {
 			continue
 		}
 		systems := slices.Concat(j.Systems, access.OwningSystems(use, undeployed))
@@ -61,8 +61,8 @@ func (p *Plan) newNetworkUses(s *state.State) (all []NewUse) {
 	return all
 }
 
-// withoutPresentUses removes from wanted the resources that a system already uses through its instances, its ingresses or its recent models.
-func withoutPresentUses(s *state.State, system string, wanted []Use) []Use {
+// withoutResourcesInUse removes from wanted the resources that a system already uses through its instances, its ingresses or its recent models.
+func withoutResourcesInUse(s *state.State, system string, wanted []Use) []Use {
 	remove := func(present []Use) {
 		present = access.DistinctUses(present)
 		wanted = slices.DeleteFunc(wanted, func(u Use) bool {
@@ -74,14 +74,14 @@ func withoutPresentUses(s *state.State, system string, wanted []Use) []Use {
 		present = append(present, access.UsesOfInstance(r.InstanceSpec)...)
 	}
 	if remove(present); len(wanted) > 0 { // Parse the models only if necessary, because that is slower.
-		remove(usesOfRecentModels(s, system))
+		remove(resourcesOfRecentModels(s, system))
 	}
 	return wanted
 }
 
-// usesOfRecentModels returns the resources used by a system's last successful deployment and all later ones. So a system keeps its resources while it
+// resourcesOfRecentModels returns the resources used by a system's last successful deployment and all later ones. So a system keeps its resources while it
 // is undeployed.
-func usesOfRecentModels(s *state.State, system string) (uses []Use) {
+func resourcesOfRecentModels(s *state.State, system string) (uses []Use) {
 	for number := s.Systems.At(system).Intent; ; number-- {
 		in, isKept := s.Intent(system, number)
 		if !isKept {
@@ -89,7 +89,7 @@ func usesOfRecentModels(s *state.State, system string) (uses []Use) {
 		}
 		if m, diags := StoredModel(config.ParseKnown, s, in); !diags.HasErrors() {
 			c := composeParsed(s, in, m).composer()
-			uses = slices.Concat(uses, c.possibleResourceUses(), c.sharedNetworks())
+			uses = slices.Concat(uses, c.possibleExternalResources(), c.sharedNetworks())
 		}
 		if in.Outcome == state.Settled && in.Kind != state.KindUndeploy {
 			return uses
@@ -97,20 +97,20 @@ func usesOfRecentModels(s *state.State, system string) (uses []Use) {
 	}
 }
 
-func usesOfUndeployedSystems(s *state.State) map[string][]Use {
+func resourcesOfUndeployedSystems(s *state.State) map[string][]Use {
 	uses := map[string][]Use{}
 	for name, sys := range s.Systems.Refs("") {
 		if in, isKept := s.Intent(name, sys.Intent); isKept && in.Kind == state.KindUndeploy {
-			uses[name] = usesOfRecentModels(s, name)
+			uses[name] = resourcesOfRecentModels(s, name)
 		}
 	}
 	return uses
 }
 
-// usesBySystem returns the outside resources of all systems. The instances of earlier generations count too, because their files and databases are
+// externalResourcesBySystem returns the outside resources of all systems. The instances of earlier generations count too, because their files and databases are
 // still on the nodes.
-func usesBySystem(s *state.State) map[string][]Use {
-	uses := usesOfUndeployedSystems(s)
+func externalResourcesBySystem(s *state.State) map[string][]Use {
+	uses := resourcesOfUndeployedSystems(s)
 	for _, r := range s.Instances.Refs("") {
 		uses[r.System] = append(uses[r.System], access.UsesOfInstance(r.InstanceSpec)...)
 	}
@@ -130,7 +130,7 @@ func usesBySystem(s *state.State) map[string][]Use {
 // NeedsAdmin returns how a newly used resource may give access to a login account of a machine, or "" if it cannot. If mayBeRoot is set, the deployer
 // may run services as root on nodes that allow it, so the accounts of those nodes need no protection.
 func (p *Plan) NeedsAdmin(s *state.State, use Use, machines []MachineAccounts, mayBeRoot bool) string {
-	isAccount := use.Kind == UseAccount && use.Name != access.RootAccount // the flag --allow-root governs root
+	isAccount := use.Kind == UseAccount && use.Name != access.RootAccount // running as root is controlled by the flag --allow-root instead
 	exists, isGuarded := false, false
 	for _, m := range machines {
 		i := slices.IndexFunc(m.Accounts, func(a rights.Account) bool { return a.Name == use.Name })

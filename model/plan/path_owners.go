@@ -11,9 +11,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// establishedPathOwners returns whether a container uses the node's or the service's user ids in a host path, as set by the model or by an earlier
+// hostPathUserIDMode returns whether a container uses the node's or the service's user ids in a host path, as set by the model or by an earlier
 // deployment. It returns "" if neither has decided.
-func (c *composer) establishedPathOwners(s *config.Service, m rights.Mount, node string) string {
+func (c *composer) hostPathUserIDMode(s *config.Service, m rights.Mount, node string) string {
 	if s.Run.PathOwners != "" {
 		return s.Run.PathOwners
 	}
@@ -45,7 +45,7 @@ func (c *composer) pathsWithNodeUserIDs(s *config.Service, node string) (paths [
 	}
 	for _, m := range hostPathMounts(s) {
 		allowed := rights.Announced(c.in.State.Nodes.At(node).Attributes).Refusal(rights.Asked{Owners: []string{m.From}}) == ""
-		if owners := c.establishedPathOwners(s, m, node); owners == config.OwnersOfNode || owners == "" && allowed {
+		if owners := c.hostPathUserIDMode(s, m, node); owners == config.OwnersOfNode || owners == "" && allowed {
 			paths = append(paths, m.From)
 		}
 	}

@@ -43,7 +43,7 @@ func firstWrittenHostPath(s *config.Service) string {
 // rejectHostPathsWithMirror rejects the services whose host paths would tie a mirror to one node, and reports whether there are any.
 func (c *composer) rejectHostPathsWithMirror(disk *config.Service) bool {
 	tied := query.FilterServices(c.services, func(s *config.Service) bool {
-		return firstWrittenHostPath(s) != "" && (s.Mirrored || slices.Contains(c.placedWith(disk), s))
+		return firstWrittenHostPath(s) != "" && (s.Mirrored || slices.Contains(c.colocatedServices(disk), s))
 	})
 	for _, s := range tied {
 		c.fail(s.Range, fmt.Sprintf("service %q cannot fail over with the mirror: it writes to %s, which only one node has", s.Name, firstWrittenHostPath(s)),
@@ -59,18 +59,18 @@ func sharesWrittenFiles(m rights.Mount, others []rights.Mount) bool {
 	})
 }
 
-type hostPathUser struct {
+type instanceWithHostPaths struct {
 	*state.InstanceSpec
 	mounts []rights.Mount
 	failed bool // the instance belonged to a deployment that was rolled back or aborted
 }
 
-// findHostPathUsers returns a system's instances with host paths, newest first. It includes earlier generations, because a waiting or undeployed
+// findInstancesWithHostPaths returns a system's instances with host paths, newest first. It includes earlier generations, because a waiting or undeployed
 // service has no current instance.
-func (in Compose) findHostPathUsers() (all []hostPathUser) {
+func (in Compose) findInstancesWithHostPaths() (all []instanceWithHostPaths) {
 	add := func(r *state.InstanceSpec, failed bool) {
 		if r != nil && r.Spec.Launch.Mounts != "" {
-			all = append(all, hostPathUser{r, rights.Mounts(r.Spec.Launch), failed})
+			all = append(all, instanceWithHostPaths{r, rights.Mounts(r.Spec.Launch), failed})
 		}
 	}
 	for i := range in.Prefer {
@@ -104,7 +104,7 @@ func (c *composer) tieServicesToHostPaths() {
 	if len(users) == 0 || c.in.State.Version < state.NodePathsVersion {
 		return
 	}
-	c.pathUsers, c.holds = c.in.findHostPathUsers(), map[string]hostPathLocation{}
+	c.pathUsers, c.holds = c.in.findInstancesWithHostPaths(), map[string]hostPathLocation{}
 	for _, s := range users {
 		if h := c.locateHostPathData(s); len(h.nodes) > 0 && !s.All {
 			h.isBinding = c.mustStayOnNodes(s, h.nodes)
@@ -167,7 +167,7 @@ func (c *composer) mustStayOnNodes(s *config.Service, nodes []string) bool {
 }
 
 func (c *composer) hasUsedHostPathsOnNode(s *config.Service, node string) bool {
-	return slices.ContainsFunc(c.pathUsers, func(u hostPathUser) bool { return u.Service == s.Name && u.Node == node })
+	return slices.ContainsFunc(c.pathUsers, func(u instanceWithHostPaths) bool { return u.Service == s.Name && u.Node == node })
 }
 
 // cannotShareNode reports whether an anti-affinity rule or the same fixed port keeps two services off one node.
@@ -198,16 +198,16 @@ func (c *composer) canPlaceTogether(a, b *config.Service) bool {
 	return len(nodes) > 0
 }
 
-// hostPathObstacle returns why the data in a service's host paths keeps the service off a node, or "" if it does not.
-func (c *composer) hostPathObstacle(s *config.Service, id string) string {
+// whyHostPathExcludesNode returns why the data in a service's host paths keeps the service off a node, or "" if it does not.
+func (c *composer) whyHostPathExcludesNode(s *config.Service, id string) string {
 	if h := c.holds[s.Name]; h.isBinding && !slices.Contains(h.nodes, id) {
 		return fmt.Sprintf("the service's data is in %s on %s", h.path, c.in.nodeNames(h.nodes))
 	}
 	return ""
 }
 
-// hostPathTyingService returns the host path that keeps a service, or another that must share its node, on that node. It returns "" if there is none.
-func hostPathTyingService(s *state.State, system, service, node string) string {
+// hostPathPinningService returns the host path that keeps a service, or another that must share its node, on that node. It returns "" if there is none.
+func hostPathPinningService(s *state.State, system, service, node string) string {
 	hasMounts := false
 	for _, r := range s.Instances.Refs(state.InstanceKey(node, "")) {
 		hasMounts = hasMounts || r.System == system && r.Spec.Launch.Mounts != ""
@@ -223,7 +223,7 @@ func hostPathTyingService(s *state.State, system, service, node string) string {
 	c := composeParsed(s, in, m).composer()
 	c.recall()
 	c.bind()
-	for _, member := range c.placedWith(m.Service(service)) {
+	for _, member := range c.colocatedServices(m.Service(service)) {
 		if h := c.holds[member.Name]; slices.Contains(h.nodes, node) {
 			return h.path
 		}
@@ -239,7 +239,7 @@ func (c *composer) hostPathsToCreate(s *config.Service, node string) (paths []st
 		return nil
 	}
 	for _, m := range hostPathMounts(s) {
-		mayHaveUsed := func(u hostPathUser) bool {
+		mayHaveUsed := func(u instanceWithHostPaths) bool {
 			isLeftToNode := u.Node == node && slices.ContainsFunc(u.NewPaths, func(p string) bool { return access.IsWithin(p, m.From) })
 			return !u.failed && !isLeftToNode && slices.ContainsFunc(u.mounts, func(o rights.Mount) bool { return o.Within(m.From) })
 		}

@@ -25,9 +25,9 @@ func (c *composer) instancesPerNode(s *config.Service, node string) int {
 	return int(min(max(cores/quantity.Milli, 1), state.MaxPerNode))
 }
 
-// demandsByNode returns the resources that all instances of a placement unit would need on each node. It returns nil unless a service with per_node
+// resourceDemandsByNode returns the resources that all instances of a placement unit would need on each node. It returns nil unless a service with per_node
 // needs resources.
-func (l *layout) demandsByNode(u unit) (demands [][]int64) {
+func (l *layout) resourceDemandsByNode(u unit) (demands [][]int64) {
 	if !slices.ContainsFunc(u.services, func(s *config.Service) bool { return s.PerNode != 0 && len(s.Needs) > 0 }) {
 		return nil
 	}
@@ -62,8 +62,8 @@ func setIndexEnvVariable(r *state.InstanceSpec) {
 	r.Spec.Env[diff.IndexVariable] = strconv.Itoa(r.Index)
 }
 
-// allowsSeveralPerNode reports whether more instances of r's service can run on r's node. If per_node asks for that in vain, a user's deployment
-// fails. An automatic adaptation runs a single instance instead, so that it does not block other services.
+// allowsSeveralPerNode reports whether more instances of r's service can run on r's node. If per_node asks for more and they cannot, a user's
+// deployment fails. An automatic repair runs a single instance instead, so that it does not block other services.
 func (c *composer) allowsSeveralPerNode(s *config.Service, r *state.InstanceSpec) bool {
 	var why, hint string
 	switch {

@@ -50,7 +50,7 @@ func (c *composer) place() {
 	c.where, c.moved = map[string][]string{}, map[string]string{}
 	c.bind()
 	c.keepPrimariesAfterFailover()
-	c.redirectAbandonedTakeOvers()
+	c.relocateAbandonedFailovers()
 	c.returnToRecoveredNodes()
 	c.findInstancesNotToReplace()
 	l := &layout{composer: c, unitOf: map[string]int{}, domains: map[string]int{}, shared: map[*string][]int{}}
@@ -154,7 +154,7 @@ func (l *layout) poseNodes(costAttribute string) {
 
 func (l *layout) poseItem(i int) {
 	u := l.units[i]
-	it := placement.Item{Name: u.name(), Size: len(u.services), Copies: u.services[0].Instances, Everywhere: u.services[0].All, DemandOn: l.demandsByNode(u)}
+	it := placement.Item{Name: u.name(), Size: len(u.services), Copies: u.services[0].Instances, Everywhere: u.services[0].All, DemandOn: l.resourceDemandsByNode(u)}
 	if len(l.problem.Dimensions) > 0 {
 		for _, s := range u.services {
 			if len(s.Needs) > 0 && it.Demand == nil {
@@ -169,7 +169,7 @@ func (l *layout) poseItem(i int) {
 	}
 	for _, s := range u.services {
 		it.Weight = min(it.Weight+l.weight(s), math.MaxInt32)
-		it.Footprint += l.in.Memory.largestUseOf(l.in.System, s.Name)
+		it.Footprint += l.in.Memory.largestMemoryUseOf(l.in.System, s.Name)
 	}
 	l.problem.Items[i] = it
 	if g := l.bound[u.services[0].Name]; g == nil || g.single {
@@ -211,14 +211,14 @@ func (l *layout) allow(i int) {
 			}
 		}
 	}
-	l.fixPlacesDuringOutage(i)
+	l.pinInstancesDuringOutage(i)
 	for _, s := range l.in.heaviest(u.services) { // prefer the node of the state: it needs no restore
 		if k, member := l.index[l.in.home(s)]; member && !slices.Contains(it.Previous, k) {
 			it.Previous = append(it.Previous, k)
 		}
 	}
 	l.preferNodesStillRunning(i)
-	l.constrainPrimary(i)
+	l.constrainPrimaryPlacement(i)
 	l.avoidRelayedPorts(i)
 }
 
@@ -248,7 +248,7 @@ func (l *layout) waits(u unit, id string, allowed []string) bool {
 	}
 	for _, s := range u.services {
 		if (u.group != nil || !s.All) && l.waitsFor(s, id, allowed) {
-			l.warn("%s stays on %s, which is down: %s", s.Name, l.in.State.NodeName(id), cmp.Or(l.hostPathObstacle(s, ""), l.in.whyWait(s, id)))
+			l.warn("%s stays on %s, which is down: %s", s.Name, l.in.State.NodeName(id), cmp.Or(l.whyHostPathExcludesNode(s, ""), l.in.whyWait(s, id)))
 			return true
 		}
 		if n := l.in.State.Nodes.At(id); l.in.Adapt && n.TakesNothingNew() != "" && n.Takes() && len(allowed) == 0 {
@@ -340,7 +340,7 @@ func (l *layout) assignUnits(units []int) {
 		for _, k := range l.solver.Where(i) {
 			ids = append(ids, l.nodes[k])
 		}
-		ids = l.orCurrentPrimary(i, l.withUnreplacedDownNodes(i, ids))
+		ids = l.nodesOrCurrentPrimary(i, l.withUnreplacedDownNodes(i, ids))
 		for _, s := range l.units[i].services {
 			l.where[s.Name] = ids
 		}
@@ -454,7 +454,7 @@ func (l *layout) together(i int, why string) string {
 func (l *layout) refusalOf(i int, id string) string {
 	u := l.units[i]
 	for _, s := range u.services {
-		if why := cmp.Or(l.refusal(s, id), lackOf(s, l.info[id]), l.dataLoadObstacle(s, id)); why != "" {
+		if why := cmp.Or(l.refusal(s, id), lackOf(s, l.info[id]), l.reasonNodeCannotLoadData(s, id)); why != "" {
 			if len(u.services) > 1 {
 				return s.Name + ": " + why
 			}
@@ -501,7 +501,7 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 		return n.TakesNothingNew()
 	case lacksSystemd(s, n):
 		return "the node does not run systemd, or its agent is not root"
-	case n.HasOldKeeper() && needsCurrentKeeper(s) && !(c.in.Adapt && c.in.isThere(s, id)):
+	case n.HasOldKeeper() && needsUpToDateKeeper(s) && !(c.in.Adapt && c.in.isThere(s, id)):
 		return diff.OldKeeperReason(n.Name)
 	case needsRootAgent(s) && n.Attributes[state.AttrImages] == "no" && !c.in.isThere(s, id):
 		return `the node's agent is not root or may not mount file systems, which container images and ports with "to" require`
@@ -514,7 +514,7 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 	case !c.declares(n.Name):
 		return "the model has node blocks, but none for this node"
 	case !c.in.pinAllows(s.Name, n.Name):
-		if pins, applies := c.declaredPin(s); applies {
+		if pins, applies := c.declaredPinnedNodes(s); applies {
 			return "pinned to " + query.ShortList(pins)
 		}
 		return "the node is not allowed to store the data of a database server that is pinned to other nodes"
@@ -525,7 +525,7 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 			return "the node " + why
 		}
 	}
-	if why := cmp.Or(c.in.conversionObstacle(s, id), c.hostPathObstacle(s, id), c.publishedAddressObstacle(s, id), lacksWhatItNeeds(c, s, id), c.primaryObstacle(s, id), c.mirrorObstacle(s, id)); why != "" {
+	if why := cmp.Or(c.in.whyConversionExcludesNode(s, id), c.whyHostPathExcludesNode(s, id), c.whyPublishedIPExcludesNode(s, id), lacksWhatItNeeds(c, s, id), c.whyNodeCannotRunPrimary(s, id), c.whyNodeCannotStoreMirror(s, id)); why != "" {
 		return why
 	}
 	if holder := c.in.custodian(s); holder != "" && holder != id && !canLeave(c.in.State, holder) {
@@ -637,7 +637,7 @@ func (c *composer) askedOf(s *config.Service) string {
 	if len(c.fixedPortsForPlacement(s)) > 0 {
 		b.WriteString(" ports of " + s.Name)
 	}
-	if s.Replicates() || c.in.conversionSource(s) != "" {
+	if s.Replicates() || c.in.replicaConversionSource(s) != "" {
 		b.WriteString(" server " + s.Name)
 	}
 	if len(hostPathMounts(s))+len(publishedAddresses(s)) > 0 {
@@ -648,7 +648,7 @@ func (c *composer) askedOf(s *config.Service) string {
 		fmt.Fprintf(&b, " rights of %s %v", s.Name, asked) // each service keeps the rights that it has
 		present = c.nodes
 	}
-	if needsCurrentKeeper(s) && slices.ContainsFunc(c.nodes, func(id string) bool { return c.in.State.Nodes.At(id).HasOldKeeper() }) {
+	if needsUpToDateKeeper(s) && slices.ContainsFunc(c.nodes, func(id string) bool { return c.in.State.Nodes.At(id).HasOldKeeper() }) {
 		b.WriteString(" keeper")
 		present = c.nodes
 	}
@@ -712,11 +712,11 @@ func (in Compose) whyWait(s *config.Service, id string) string {
 	return "no other node may run the service"
 }
 
-func (in Compose) custodian(s *config.Service) string { return in.custodyForPlacement(s).Node }
+func (in Compose) custodian(s *config.Service) string { return in.dataOwnershipForPlacement(s).Node }
 
 // home returns the node where the state of a service is, or came from if it is on its way. It can start there without restoring.
 func (in Compose) home(s *config.Service) string {
-	cu := in.custodyForPlacement(s)
+	cu := in.dataOwnershipForPlacement(s)
 	return cmp.Or(cu.Node, cu.From)
 }
 
@@ -810,7 +810,7 @@ func (c *composer) short(s *config.Service, missing, fitting int, obstacles stri
 		return
 	}
 	hint := "Members that are up: " + strings.Join(c.in.upNames(), ", ") + "."
-	if pins, _ := c.declaredPin(s); len(pins) > 0 {
+	if pins, _ := c.declaredPinnedNodes(s); len(pins) > 0 {
 		hint = fmt.Sprintf("The service is pinned to %s. %s", strings.Join(pins, ", "), hint)
 	}
 	d := config.Problem(s.Range, why, hint)

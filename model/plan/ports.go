@@ -85,7 +85,7 @@ func (a *allotter) takenFor(r state.Reservation, n int) (string, bool) {
 	if h, ok := a.shared[r.Resource][n]; ok {
 		return h, true
 	}
-	if r.Scope == state.PortFixed && a.canShareWithHolders(r, n) {
+	if r.Scope == state.PortFixed && a.canSharePortWithHolders(r, n) {
 		return "", false
 	}
 	if r.Scope != state.PortShared {

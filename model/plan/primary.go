@@ -43,7 +43,7 @@ func (c *composer) keepPrimariesAfterFailover() {
 		}
 		returns := c.in.Prefer != nil || s.IsMirror() && len(timelines.CannotLeave(c.in.State, c.in.custodyKeyOf(s))) > 0
 		if primary := c.in.custodian(s); c.in.Adapt && returns && primary != "" {
-			for _, m := range c.placedWith(s) {
+			for _, m := range c.colocatedServices(s) {
 				c.previous[m.Name] = []string{primary}
 			}
 		}
@@ -53,7 +53,7 @@ func (c *composer) keepPrimariesAfterFailover() {
 		}
 		m := *c.in.Model
 		m.Distribution.Pin = maps.Clone(m.Distribution.Pin)
-		substitutes := c.nodesSubstitutingPin(s)
+		substitutes := c.fallbackNodesForPin(s)
 		for _, member := range c.serverWithHostedServices(s) {
 			c.suspended[member.Name], m.Distribution.Pin[member.Name] = m.Distribution.Pin[member.Name], substitutes
 		}
@@ -62,17 +62,17 @@ func (c *composer) keepPrimariesAfterFailover() {
 	}
 }
 
-// declaredPin returns the pin of a service as written in its model, and whether the pin currently applies.
-func (c *composer) declaredPin(s *config.Service) (names []string, applies bool) {
+// declaredPinnedNodes returns the pin of a service as written in its model, and whether the pin currently applies.
+func (c *composer) declaredPinnedNodes(s *config.Service) (names []string, applies bool) {
 	if names, suspended := c.suspended[s.Name]; suspended {
 		return names, false
 	}
 	return c.in.Model.Distribution.Pin[s.Name], true
 }
 
-// nodesSubstitutingPin returns the names of the nodes that may run a server while none of its pinned nodes can.
-func (c *composer) nodesSubstitutingPin(server *config.Service) (names []string) {
-	trust, component := c.trust(), c.in.custodyKeyOf(server)
+// fallbackNodesForPin returns the names of the nodes that may run a database server while none of the nodes that it is pinned to can.
+func (c *composer) fallbackNodesForPin(server *config.Service) (names []string) {
+	trust, component := c.dataAccessRules(), c.in.custodyKeyOf(server)
 	for _, id := range c.nodes {
 		if snapshots.Hosts(c.in.State, id, component) || trust.Allows(id, component, HoldReplica) {
 			names = append(names, c.info[id].Name)
@@ -81,8 +81,8 @@ func (c *composer) nodesSubstitutingPin(server *config.Service) (names []string)
 	return names
 }
 
-// canPinnedNodeBePrimary reports whether a pinned node can be a server's primary now. An automatic adaptation switches back only once that node has
-// the data, so that it blocks no other repair.
+// canPinnedNodeBePrimary reports whether a pinned node can be a server's primary now. An automatic repair switches back only once that node has the
+// data, so that it blocks no other repair.
 func (c *composer) canPinnedNodeBePrimary(s *config.Service, id string) bool {
 	n, all := c.in.State.Nodes.At(id), c.in.State.Replication.At(c.in.custodyKeyOf(s))
 	switch {
@@ -98,9 +98,9 @@ func (c *composer) canPinnedNodeBePrimary(s *config.Service, id string) bool {
 	return !c.in.Adapt || c.currentInstance(s.Name, id) != nil || slices.Contains(all.Nodes(state.Sync), id)
 }
 
-// constrainPrimary fixes placement unit i to the node of its server's primary if the server must not move. If it has to move, nodes with a replica
+// constrainPrimaryPlacement fixes placement unit i to the node of its server's primary if the server must not move. If it has to move, nodes with a replica
 // are preferred.
-func (l *layout) constrainPrimary(i int) {
+func (l *layout) constrainPrimaryPlacement(i int) {
 	u, it := l.units[i], &l.problem.Items[i]
 	at := slices.IndexFunc(u.services, (*config.Service).Replicates)
 	if at < 0 {
@@ -127,9 +127,9 @@ func (l *layout) constrainPrimary(i int) {
 	}
 }
 
-// orCurrentPrimary returns ids, the nodes of placement unit i. If an automatic adaptation found no node for a server, it returns the node with the
+// nodesOrCurrentPrimary returns ids, the nodes of service group i. If an automatic repair found no node for a server, it returns the node with the
 // data.
-func (l *layout) orCurrentPrimary(i int, ids []string) []string {
+func (l *layout) nodesOrCurrentPrimary(i int, ids []string) []string {
 	for _, s := range l.units[i].services {
 		if len(ids) == 0 && l.in.Adapt && s.Replicates() {
 			if n, member := l.in.State.Nodes.Get(l.in.custodian(s)); member && n.Takes() {

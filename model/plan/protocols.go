@@ -12,8 +12,8 @@ import (
 const portSharingHint = "One number can be TCP in one service and UDP in another only if all nodes are upgraded, both ports are public or both are " +
 	"closed ports of one system, neither service has on_demand, and no ingress leads to the UDP port."
 
-// canShareWithHolders reports whether port number n is already fixed on r's node, and all its holders there use a different protocol than r.
-func (a *allotter) canShareWithHolders(r state.Reservation, n int) bool {
+// canSharePortWithHolders reports whether port number n is already reserved on r's node, and only for the other protocol (TCP or UDP).
+func (a *allotter) canSharePortWithHolders(r state.Reservation, n int) bool {
 	holders := a.fixedOn[state.NumberKey(r.Resource, n, r.Node)]
 	excludes := func(holder state.Reservation) bool { return !a.canShare(r, holder) }
 	return a.canShare != nil && len(holders) > 0 && !slices.ContainsFunc(holders, excludes)
@@ -48,8 +48,8 @@ func (c *composer) fixedPortReservation(s *config.Service, number int) state.Res
 	return r
 }
 
-// usesOtherProtocol reports whether a port is published only for TCP and a holder of its number only for UDP, or vice versa. The model's author could
-// then expect to share the number.
+// usesOtherProtocol reports whether a port is published only for TCP while another service has its number only for UDP, or vice versa. The model's
+// author could then expect to share the number.
 func (c *composer) usesOtherProtocol(r state.Reservation) bool {
 	own := c.publicationOfPort(r).OnlyProtocol()
 	return own != "" && slices.ContainsFunc(c.numbers.fixedOn[r.NumberKey()], func(holder state.Reservation) bool {

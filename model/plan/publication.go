@@ -27,8 +27,8 @@ func (c *composer) isAddressOfAnyNode(address string) bool {
 	return slices.ContainsFunc(c.nodes, func(id string) bool { return c.in.State.Nodes.At(id).Host == address })
 }
 
-// publishedAddressObstacle keeps a service that publishes ports at a node's address off the other nodes. It returns the reason, or "".
-func (c *composer) publishedAddressObstacle(s *config.Service, id string) string {
+// whyPublishedIPExcludesNode keeps a service that publishes ports at a node's address off the other nodes. It returns the reason, or "".
+func (c *composer) whyPublishedIPExcludesNode(s *config.Service, id string) string {
 	addresses := publishedAddresses(s)
 	if slices.ContainsFunc(addresses, c.isAddressOfAnyNode) && !slices.Contains(addresses, c.in.State.Nodes.At(id).Host) {
 		return "the node does not have the address " + query.ShortList(addresses)

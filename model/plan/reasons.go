@@ -11,11 +11,11 @@ import (
 )
 
 // PlacementReasons explains why each instance of a deployment (intent) is on its node, by instance key. m is the intent's model. State does not
-// record why a strategy once chose a node, and composing again would only say "it is there already". So the reasons are the current rules and facts.
+// record why a node was chosen, and planning again would only say "it is there already". So the reasons are the current rules and facts.
 func PlacementReasons(s *state.State, in state.Intent, m *config.Model) map[string][]string {
 	c := composeParsed(s, in, m).composer()
 	c.recall()
-	c.chooseServerVersions()
+	c.chooseServerMajorVersions()
 	c.bind()
 	c.keepPrimariesAfterFailover()
 	reasons, common := map[string][]string{}, c.commonNodesOfGroups()
@@ -45,7 +45,7 @@ func (c *composer) commonNodesOfGroups() map[*group][]string {
 }
 
 func (c *composer) describePlacementConstraints(s *config.Service, r state.InstanceSpec) (ties []string) {
-	if pins, applies := c.declaredPin(s); applies && len(pins) > 0 {
+	if pins, applies := c.declaredPinnedNodes(s); applies && len(pins) > 0 {
 		ties = append(ties, "the service is pinned to "+query.ShortList(pins))
 	}
 	if r.Home != "" && r.Home != r.Node {

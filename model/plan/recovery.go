@@ -34,7 +34,7 @@ type Recovery struct {
 // RecoveryPlan is the result of a Recovery.
 type RecoveryPlan struct {
 	Plan     Plan
-	Draft    Draft // its ID and author are not set yet
+	Draft    Draft // the draft's ID and author are not set yet
 	Services []RecoveredService
 	Warnings []string
 }
@@ -62,7 +62,7 @@ type recoveryPlanner struct {
 // Run plans the recovery.
 func (r Recovery) Run() (RecoveryPlan, config.Diagnostics) {
 	c := &recoveryPlanner{Recovery: r, intent: RecoveredIntent(r.Old, r.System, r.Snapshots), services: map[string]*RecoveredService{}}
-	c.adaptation, c.intent.Source.Transplant = r.buildTransplant(c.intent.Source.Transplant), nil
+	c.adaptation, c.intent.Source.Transplant = r.mapBackupNodesToCluster(c.intent.Source.Transplant), nil
 	var diags config.Diagnostics
 	if c.model, diags = StoredModel(r.Parse, r.Old, c.intent); diags.HasErrors() {
 		return RecoveryPlan{}, diags
@@ -76,13 +76,13 @@ func (r Recovery) Run() (RecoveryPlan, config.Diagnostics) {
 	old, _ := query.IntentInstances(r.Old, c.intent)
 	c.compose = composeParsed(r.State.WithRecovered(states, r.At), c.intent, nil)
 	c.compose.Prefer, c.compose.Halt, c.compose.Restart = r.instancesOnNewNodes(old), c.servicesToKeepStopped(), &Restart{Services: c.finishedJobs()}
-	for key, held := range c.compose.State.Custody.Prefix(r.System + "/") { // Keep each timeline. Otherwise a database's schema would seem new, which would end the take-over.
+	for key, held := range c.compose.State.Custody.Prefix(r.System + "/") { // Keep each service's data timeline. Otherwise a database's schema would seem new, which would cancel the restore from the snapshot.
 		_, service, container := state.SplitCustodyKey(key)
 		c.compose.Returns = append(c.compose.Returns, state.Return{Service: service, Container: container, Timeline: held.Timeline})
 	}
 	c.dropMirrorIfImpossible()
-	c.waiveUnmetRules()
-	c.scaleDown()
+	c.ignoreUnmetPlacementRules()
+	c.reduceInstancesToFit()
 	c.compose.Model = transplant.Model(c.model, c.adaptation)
 	m, diags := c.compose.Run()
 	if diags = append(diags, ingressConflicts(r.State, r.System, c.model, m)...); diags.HasErrors() {
@@ -224,47 +224,47 @@ func (c *recoveryPlanner) finishedJobs() (done []string) {
 	return done
 }
 
-func (c *recoveryPlanner) composeWithWaivers(waived []state.Waiver) Compose {
+func (c *recoveryPlanner) inputIgnoringRules(waived []state.Waiver) Compose {
 	in, fit := c.compose, c.adaptation
 	fit.Waived = waived
 	in.Model = transplant.Model(c.model, fit)
 	return in
 }
 
-func (c *recoveryPlanner) unplacedWithWaivers(waived []state.Waiver) []string {
-	return c.composeWithWaivers(waived).trialPlacement().unplacedServices()
+func (c *recoveryPlanner) unplacedIfRulesIgnored(waived []state.Waiver) []string {
+	return c.inputIgnoringRules(waived).dryRunPlacement().unplacedServices()
 }
 
-// maxWaiverTrials limits the trial placements that find out which placement rules a recovery must ignore.
-const maxWaiverTrials = 200
+// maxRuleRelaxationTrials limits the trial placements that find out which placement rules a recovery must ignore.
+const maxRuleRelaxationTrials = 200
 
-func (c *recoveryPlanner) waiveUnmetRules() {
-	for _, w := range c.neededWaivers() {
+func (c *recoveryPlanner) ignoreUnmetPlacementRules() {
+	for _, w := range c.minimalRulesToIgnore() {
 		c.adaptation.Waived = append(c.adaptation.Waived, w)
 		c.services[w.Service].addNote("the service's %s cannot be met in this cluster, and is ignored", w.Rule)
 	}
 }
 
-// neededWaivers returns as few placement rules to ignore as possible. It tries to keep the limits on resources first.
-func (c *recoveryPlanner) neededWaivers() []state.Waiver {
-	unplaced := c.unplacedWithWaivers(nil)
+// minimalRulesToIgnore returns as few placement rules to ignore as possible. It tries to keep the limits on resources first.
+func (c *recoveryPlanner) minimalRulesToIgnore() []state.Waiver {
+	unplaced := c.unplacedIfRulesIgnored(nil)
 	if len(unplaced) == 0 {
 		return nil
 	}
-	waived := c.possibleWaivers(unplaced)
-	least := len(c.unplacedWithWaivers(waived))
+	waived := c.candidateRulesToIgnore(unplaced)
+	least := len(c.unplacedIfRulesIgnored(waived))
 	if least >= len(unplaced) {
 		return nil
 	}
-	for _, w := range waived[:min(len(waived), maxWaiverTrials)] {
-		if fewer := slices.DeleteFunc(slices.Clone(waived), func(x state.Waiver) bool { return x == w }); len(c.unplacedWithWaivers(fewer)) <= least {
+	for _, w := range waived[:min(len(waived), maxRuleRelaxationTrials)] {
+		if fewer := slices.DeleteFunc(slices.Clone(waived), func(x state.Waiver) bool { return x == w }); len(c.unplacedIfRulesIgnored(fewer)) <= least {
 			waived = fewer
 		}
 	}
 	return waived
 }
 
-func (c *recoveryPlanner) possibleWaivers(services []string) (all []state.Waiver) {
+func (c *recoveryPlanner) candidateRulesToIgnore(services []string) (all []state.Waiver) {
 	concerned := func(name string) bool { return slices.Contains(services, name) }
 	for _, name := range state.SortedKeys(c.services) {
 		s, own := c.model.Service(name), concerned(name)
@@ -283,10 +283,10 @@ func (c *recoveryPlanner) possibleWaivers(services []string) (all []state.Waiver
 	return all
 }
 
-// scaleDown reduces each service to the number of instances that fit. Otherwise later restores and undeploys, which need all to fit, would be
+// reduceInstancesToFit reduces each service to the number of instances that fit. Otherwise later restores and undeploys, which need all to fit, would be
 // rejected.
-func (c *recoveryPlanner) scaleDown() {
-	trial := c.composeWithWaivers(c.adaptation.Waived).trialPlacement()
+func (c *recoveryPlanner) reduceInstancesToFit() {
+	trial := c.inputIgnoringRules(c.adaptation.Waived).dryRunPlacement()
 	for _, s := range trial.services {
 		if n := len(trial.where[s.Name]); n > 0 && n < s.Instances {
 			c.compose.Scaled = WithCount(c.compose.Scaled, s.Name, n)
@@ -316,7 +316,7 @@ func (c *recoveryPlanner) describePlacement(m Manifest, old []state.InstanceSpec
 			s.addNote("Isonomia does not manage the service's data, so no backup contains that data")
 		}
 	}
-	why := c.composeWithWaivers(c.adaptation.Waived).whyUnplaced()
+	why := c.inputIgnoringRules(c.adaptation.Waived).explainUnplacedServices()
 	for _, name := range state.SortedKeys(why) {
 		s := c.services[name]
 		s.Unplaced, s.Notes = true, append(s.Notes, why[name]...)

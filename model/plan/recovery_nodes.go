@@ -10,9 +10,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// buildTransplant returns the node names and attributes with which this cluster reads the recovered model. earlier is from a previous recovery, or
+// mapBackupNodesToCluster returns the node names and attributes with which this cluster reads the recovered model. earlier is from a previous recovery, or
 // nil.
-func (r Recovery) buildTransplant(earlier *state.Transplant) state.Transplant {
+func (r Recovery) mapBackupNodesToCluster(earlier *state.Transplant) state.Transplant {
 	earlier = cmp.Or(earlier, &state.Transplant{})
 	t := state.Transplant{Backup: r.Backup, Nodes: maps.Clone(r.Nodes), Attributes: map[string]map[string]string{}}
 	for name, then := range earlier.Nodes {

@@ -7,8 +7,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// A running database server keeps its instance key if it can reload all changed settings. So a key only reflects the settings that its instance
-// started with.
+// A running database server keeps its instance key, and is not restarted, if it can reload all changed settings. So the key may reflect older
+// settings.
 
 // keyOfReloadableInstance returns the key of an existing instance that can become r by reloading its settings, or "" if there is none.
 func (c *composer) keyOfReloadableInstance(r state.InstanceSpec) (key string) {
@@ -32,7 +32,7 @@ func idWithoutReloadableSettings(r state.InstanceSpec) string {
 	return instanceID(r)
 }
 
-// wasReloaded reports whether r may have reloaded its settings, so that its key no longer matches them.
-func wasReloaded(r state.InstanceSpec) bool {
+// mayHaveReloadedSettings reports whether r may have reloaded its settings, so that its key no longer matches them.
+func mayHaveReloadedSettings(r state.InstanceSpec) bool {
 	return r.Replicates && r.Key != state.InstanceKey(r.Node, instanceID(r))
 }

@@ -52,24 +52,24 @@ const proposedSnapshotInterval = 10 * time.Minute
 
 const minVotersForFailover = 3
 
-// chooseRemedy suggests a fix for the worst problem: first total data loss, then downtime, then the loss of recent writes.
-func (x *Stakes) chooseRemedy(cost Cost) Remedy {
+// suggestRemedyForNodeFailure suggests a fix for the worst problem: first total data loss, then downtime, then the loss of recent writes.
+func (x *Stakes) suggestRemedyForNodeFailure(cost Cost) Remedy {
 	if x.isOnlyWaitingForMirrorSync(cost.Lost) {
 		return Remedy{Kind: RemedySync}
 	}
 	if len(cost.Lost) > 0 && cost.Lost[0].Loss == LosesAll {
-		if r := x.remedyForOnlyCopy(cost.Lost); r.Kind != "" {
+		if r := x.suggestFixForSingleDataCopy(cost.Lost); r.Kind != "" {
 			return r
 		}
 	}
 	if slices.ContainsFunc(cost.Down, func(f Fate) bool { return f.NoQuorum }) || len(cost.Down) > 0 && x.voters.Count < minVotersForFailover {
-		return x.remedyForQuorum()
+		return x.suggestFixForLostQuorum()
 	}
 	if i := slices.IndexFunc(cost.Down, func(f Fate) bool { return f.Stranded && !f.Passive }); i >= 0 {
 		return Remedy{Kind: RemedyPlace, Services: []string{cost.Down[i].Service}}
 	}
-	if stores := x.affectedStores(cost.Down); len(stores) > 0 {
-		return x.remedyForStores(stores, cost.Down[0].Downtime)
+	if stores := x.affectedVolumesAndDatabases(cost.Down); len(stores) > 0 {
+		return x.suggestFasterDataFailover(stores, cost.Down[0].Downtime)
 	}
 	for _, f := range cost.Down {
 		s := x.named[f.Service]
@@ -81,7 +81,7 @@ func (x *Stakes) chooseRemedy(cost Cost) Remedy {
 	return Remedy{}
 }
 
-func (x *Stakes) remedyForQuorum() Remedy {
+func (x *Stakes) suggestFixForLostQuorum() Remedy {
 	switch {
 	case len(x.voters.Up) < x.voters.Count:
 		return Remedy{Kind: RemedyRevive}
@@ -99,17 +99,17 @@ func (x *Stakes) remedyForQuorum() Remedy {
 	return Remedy{}
 }
 
-func (x *Stakes) remedyForOnlyCopy(lost []Fate) Remedy {
-	stores := x.affectedStores(slices.DeleteFunc(slices.Clone(lost), func(f Fate) bool { return f.Path != "" }))
+func (x *Stakes) suggestFixForSingleDataCopy(lost []Fate) Remedy {
+	stores := x.affectedVolumesAndDatabases(slices.DeleteFunc(slices.Clone(lost), func(f Fate) bool { return f.Path != "" }))
 	unprotected := query.FilterServices(stores, func(s *config.Service) bool {
-		every, _ := x.promisedCopyInterval(s)
+		every, _ := x.scheduledCopyInterval(s)
 		return every == 0
 	})
 	hasOtherNode := slices.ContainsFunc(x.nodes, func(id string) bool { return id != lost[0].Node && x.in.State.Nodes.At(id).Takes() })
 	switch {
 	case len(unprotected) > 0 && hasOtherNode:
-		return x.remedyWithMoreCopies(unprotected)
-	case slices.ContainsFunc(unprotected, func(s *config.Service) bool { return !x.policy(s).NotOffsite }):
+		return x.suggestMoreDataCopies(unprotected)
+	case slices.ContainsFunc(unprotected, func(s *config.Service) bool { return !x.dataPolicyOf(s).NotOffsite }):
 		return Remedy{Kind: RemedyRemote}
 	case len(unprotected) > 0:
 		return Remedy{}
@@ -121,51 +121,51 @@ func (x *Stakes) remedyForOnlyCopy(lost []Fate) Remedy {
 	return Remedy{Kind: RemedyManage, Services: []string{lost[0].Service}}
 }
 
-// remedyForStores suggests a faster failover for volumes and databases that already have a copy, a leader and a node to move to.
-func (x *Stakes) remedyForStores(stores []*config.Service, downtime Downtime) Remedy {
-	forbidden := query.FilterServices(stores, func(s *config.Service) bool { return x.policy(s).TakeOver < 0 })
-	unreplicated := query.FilterServices(stores, func(s *config.Service) bool { return x.policy(x.failsOverWith(s)).Replicas == 0 })
+// suggestFasterDataFailover suggests a faster failover for volumes and databases that already have a copy, a leader and a node to move to.
+func (x *Stakes) suggestFasterDataFailover(stores []*config.Service, downtime Downtime) Remedy {
+	forbidden := query.FilterServices(stores, func(s *config.Service) bool { return x.dataPolicyOf(s).TakeOver < 0 })
+	unreplicated := query.FilterServices(stores, func(s *config.Service) bool { return x.dataPolicyOf(x.failoverUnitOf(s)).Replicas == 0 })
 	manual := query.FilterServices(unreplicated, func(s *config.Service) bool {
-		_, ever := snapshots.TakeOverDelay(x.policy(s))
+		_, ever := snapshots.TakeOverDelay(x.dataPolicyOf(s))
 		return !ever
 	})
 	rare := query.FilterServices(unreplicated, func(s *config.Service) bool {
-		every, _ := x.promisedCopyInterval(s)
+		every, _ := x.scheduledCopyInterval(s)
 		return every == 0 || every > proposedSnapshotInterval || x.shouldSuggestReplica(s)
 	})
 	switch {
 	case len(forbidden) > 0:
 		return Remedy{Kind: RemedyTakeOver, Services: query.ServiceNames(forbidden)}
 	case len(manual) > 0:
-		return x.remedyWithMoreCopies(manual)
+		return x.suggestMoreDataCopies(manual)
 	case downtime == UntilOperator && len(unreplicated) > 0: // The newest copy is too old for an automatic take-over.
 		return Remedy{Kind: RemedySnapshot, Services: query.ServiceNames(unreplicated)}
-	case downtime == UntilNewReplica && x.policy(stores[0]).Replicas == 1:
+	case downtime == UntilNewReplica && x.dataPolicyOf(stores[0]).Replicas == 1:
 		return Remedy{Kind: RemedyReplicas, Services: query.ServiceNames(stores[:1]), Count: 2}
 	case len(rare) > 0:
-		return x.remedyWithMoreCopies(rare)
+		return x.suggestMoreDataCopies(rare)
 	}
-	return x.remedyWithMirror(unreplicated)
+	return x.suggestMirroredDisk(unreplicated)
 }
 
-// remedyWithMoreCopies suggests a replica or a mirror if possible. Otherwise it suggests a snapshot policy at least as strong as that of each store.
-func (x *Stakes) remedyWithMoreCopies(stores []*config.Service) Remedy {
+// suggestMoreDataCopies suggests a replica or a mirror if possible. Otherwise it suggests a snapshot policy at least as strong as that of each store.
+func (x *Stakes) suggestMoreDataCopies(stores []*config.Service) Remedy {
 	if i := slices.IndexFunc(stores, x.shouldSuggestReplica); i >= 0 {
-		return Remedy{Kind: RemedyReplicas, Services: x.writerNamesOf(stores[i : i+1]), Count: 1}
+		return Remedy{Kind: RemedyReplicas, Services: x.namesOfDataWriters(stores[i : i+1]), Count: 1}
 	}
-	if r := x.remedyWithMirror(stores); r.Kind != "" {
+	if r := x.suggestMirroredDisk(stores); r.Kind != "" {
 		return r
 	}
 	r := Remedy{Kind: RemedyCopies, Services: query.ServiceNames(stores), Count: 2, Every: proposedSnapshotInterval, NoTakeOver: x.voters.Count < minVotersForFailover}
 	for _, s := range stores {
-		policy := x.policy(s)
+		policy := x.dataPolicyOf(s)
 		r.Count = max(r.Count, policy.Copies)
 		r.Every = min(r.Every, cmp.Or(policy.Every, proposedSnapshotInterval))
 		r.Replaces = r.Replaces || s.State != nil && s.State.Every > 0
 		r.Freeze = r.Freeze || s.Type == types.Process
 	}
 	if slices.ContainsFunc(x.services, (*config.Service).Replicates) { // For a replicated server the schedule means base backups, so the policy must not apply to the whole system.
-		r.Writers = x.writerNamesOf(stores)
+		r.Writers = x.namesOfDataWriters(stores)
 	}
 	return r
 }
@@ -173,7 +173,7 @@ func (x *Stakes) remedyWithMoreCopies(stores []*config.Service) Remedy {
 // shouldSuggestReplica reports whether a store holds PostgreSQL data that a first replica would protect. A PostgreSQL image qualifies only if it has
 // the system's only store, because other stores could become inconsistent with it.
 func (x *Stakes) shouldSuggestReplica(s *config.Service) bool {
-	if x.policy(s).Replicas > 0 || x.voters.Count < minVotersForFailover {
+	if x.dataPolicyOf(s).Replicas > 0 || x.voters.Count < minVotersForFailover {
 		return false
 	}
 	if s.Replicates() {
@@ -182,7 +182,7 @@ func (x *Stakes) shouldSuggestReplica(s *config.Service) bool {
 	if slices.ContainsFunc(x.services, func(other *config.Service) bool { return other != s && query.IsManaged(other) }) {
 		return false
 	}
-	programs := query.FilterServices(x.placedWith(s), func(m *config.Service) bool { return m.Type != types.Volume })
+	programs := query.FilterServices(x.colocatedServices(s), func(m *config.Service) bool { return m.Type != types.Volume })
 	if len(programs) != 1 || len(programs[0].Packages) == 0 {
 		return false
 	}
@@ -191,10 +191,10 @@ func (x *Stakes) shouldSuggestReplica(s *config.Service) bool {
 	return image.Registry && name == "postgres"
 }
 
-// writerNamesOf returns the sorted names of the stores, with each volume replaced by a program that writes to it.
-func (x *Stakes) writerNamesOf(stores []*config.Service) (names []string) {
+// namesOfDataWriters returns the sorted names of the stores, with each volume replaced by a program that writes to it.
+func (x *Stakes) namesOfDataWriters(stores []*config.Service) (names []string) {
 	for _, s := range stores {
-		writers := query.FilterServices(x.placedWith(s), func(m *config.Service) bool {
+		writers := query.FilterServices(x.colocatedServices(s), func(m *config.Service) bool {
 			return m.Run != nil && slices.Contains(m.Run.Launch.Writes(), s.Name)
 		})
 		names = append(names, append(writers, s)[0].Name)
@@ -203,11 +203,11 @@ func (x *Stakes) writerNamesOf(stores []*config.Service) (names []string) {
 	return slices.Compact(names)
 }
 
-// affectedStores returns the volumes and databases that appear in fates, sorted by name.
-func (x *Stakes) affectedStores(fates []Fate) []*config.Service {
+// affectedVolumesAndDatabases returns the volumes and databases that appear in fates, sorted by name.
+func (x *Stakes) affectedVolumesAndDatabases(fates []Fate) []*config.Service {
 	named := map[string]bool{}
 	for _, f := range fates {
 		named[f.Service] = true
 	}
-	return query.FilterServices(x.services, func(s *config.Service) bool { return named[s.Name] && x.isStore(s) })
+	return query.FilterServices(x.services, func(s *config.Service) bool { return named[s.Name] && x.hasOwnSnapshots(s) })
 }

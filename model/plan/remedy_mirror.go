@@ -19,9 +19,9 @@ func (x *Stakes) isOnlyWaitingForMirrorSync(lost []Fate) bool {
 	return len(lost) > 0 && !slices.ContainsFunc(lost, isUnmirrored) && slices.ContainsFunc(replicas, isBehind)
 }
 
-// remedyWithMirror suggests a mirror for stores if it would fail over, and needs nothing to be installed or moved. It includes the other stores on
+// suggestMirroredDisk suggests a mirror for stores if it would fail over, and needs nothing to be installed or moved. It includes the other stores on
 // their node, which would otherwise go back to a snapshot alone.
-func (x *Stakes) remedyWithMirror(stores []*config.Service) Remedy {
+func (x *Stakes) suggestMirroredDisk(stores []*config.Service) Remedy {
 	if len(stores) == 0 || x.voters.Count < minVotersForFailover || x.in.State.Version < state.MirrorVersion {
 		return Remedy{}
 	}
@@ -32,21 +32,21 @@ func (x *Stakes) remedyWithMirror(stores []*config.Service) Remedy {
 	if slices.ContainsFunc(stores, isUnfit) || disk != nil && (!disk.IsMirror() || isAway(disk)) {
 		return Remedy{}
 	}
-	plain := query.FilterServices(x.services, func(s *config.Service) bool { return x.isStore(s) && !s.OnMirror() && !s.Replicates() })
+	plain := query.FilterServices(x.services, func(s *config.Service) bool { return x.hasOwnSnapshots(s) && !s.OnMirror() && !s.Replicates() })
 	stores = slices.DeleteFunc(slices.Clone(plain), isUnfit)
 	if !x.hasNodeForMirrorReplica(home, stores) {
 		return Remedy{}
 	}
 	r := Remedy{Kind: RemedyMirror, Services: query.ServiceNames(stores)}
 	if len(stores) < len(plain) {
-		r.Writers = x.writerNamesOf(stores)
+		r.Writers = x.namesOfDataWriters(stores)
 	}
 	return r
 }
 
 // canBeMirrored reports whether a store is not mirrored yet, and a model could put it on a mirror together with all data that must share its node.
 func (x *Stakes) canBeMirrored(store *config.Service) bool {
-	return !store.OnMirror() && !slices.ContainsFunc(x.placedWith(store), func(s *config.Service) bool {
+	return !store.OnMirror() && !slices.ContainsFunc(x.colocatedServices(store), func(s *config.Service) bool {
 		if s.State == nil {
 			return false
 		}
@@ -63,7 +63,7 @@ func (x *Stakes) hasNodeForMirrorReplica(home string, stores []*config.Service) 
 	var bytes int64
 	for _, s := range stores {
 		if !slices.Contains(unit, s) {
-			unit = append(unit, x.placedWith(s)...)
+			unit = append(unit, x.colocatedServices(s)...)
 		}
 		newest, _ := x.in.State.NewestOwn(x.in.custodyKeyOf(s), snapshots.AnySnapshot)
 		bytes += newest.Size
@@ -75,7 +75,7 @@ func (x *Stakes) hasNodeForMirrorReplica(home string, stores []*config.Service) 
 	from := x.in.State.Nodes.At(home)
 	d := x.simulateFailure(home)
 	return isEquipped(from) && slices.ContainsFunc(x.nodes, func(id string) bool {
-		if id == home || !isEquipped(x.in.State.Nodes.At(id)) || x.mirrorPairObstacle(stores[0], home, id) != "" {
+		if id == home || !isEquipped(x.in.State.Nodes.At(id)) || x.whyNodesCannotShareMirror(stores[0], home, id) != "" {
 			return false
 		}
 		_, fits := d.resourcesIfFitting(unit, id)

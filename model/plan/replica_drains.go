@@ -38,7 +38,7 @@ func DrainedReplicas(parse config.Parser, s *state.State, system string) (found 
 			switch x := deployedReplicaPlanner(parse, s, component); {
 			case x == nil || s.Nodes.At(all.Primary).Down || query.NewestInstance(s, component).Halted != "":
 			case len(x.fillToReplicaCount(all.Nodes())) < x.server.State.Replicas:
-				why = "cannot be replaced (" + x.describeObstacles() + ")"
+				why = "cannot be replaced (" + x.describeUnsuitableNodes() + ")"
 			case state.IsMirror(component):
 				stays = false
 				why = "moves to another node; the data is not mirrored until the new replica is in sync"
@@ -106,10 +106,10 @@ func CheckSwitchovers(parse config.Parser, s *state.State, system, node string) 
 			return id == node || !n.Takes() || hasNoServer && !x.server.IsMirror()
 		})
 		reads := func(id string) bool {
-			return x.excluded[id] == "" && x.dataIncompatibility(x.server, majorVersions{x.major, x.major}, node, id) == ""
+			return x.excluded[id] == "" && x.whyDataIncompatibleWithNode(x.server, majorVersions{x.major, x.major}, node, id) == ""
 		}
 		if len(others) > 0 && !slices.ContainsFunc(others, reads) {
-			return fmt.Errorf("%s cannot leave %s (%s)", x.server.Name, s.NodeName(node), x.describeObstacles())
+			return fmt.Errorf("%s cannot leave %s (%s)", x.server.Name, s.NodeName(node), x.describeUnsuitableNodes())
 		}
 	}
 	return nil

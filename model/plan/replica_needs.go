@@ -22,7 +22,7 @@ func (all resourcesByNode) add(node string, needs map[string]int64) {
 	}
 }
 
-func (all resourcesByNode) addInstances(s *state.State, counts func(*state.Instance) bool) {
+func (all resourcesByNode) addInstanceNeeds(s *state.State, counts func(*state.Instance) bool) {
 	for _, r := range s.Instances.Refs("") {
 		if !r.Obsolete && counts(r) {
 			all.add(r.Node, r.Needs)
@@ -30,18 +30,18 @@ func (all resourcesByNode) addInstances(s *state.State, counts func(*state.Insta
 	}
 }
 
-func (all resourcesByNode) addReplicas(s *state.State, counts func(component string) bool) {
+func (all resourcesByNode) addReplicaNeeds(s *state.State, counts func(component string) bool) {
 	for component, replication := range s.Replication.All() {
 		server := query.NewestInstance(s, component)
 		for _, id := range replication.Nodes() {
 			if id != server.Node && counts(component) {
-				all.add(id, deployedReplicaNeeds(s, server))
+				all.add(id, deployedReplicaResourceNeeds(s, server))
 			}
 		}
 	}
 }
 
-func deployedReplicaNeeds(s *state.State, server state.InstanceSpec) map[string]int64 {
+func deployedReplicaResourceNeeds(s *state.State, server state.InstanceSpec) map[string]int64 {
 	if !server.IsMirror() {
 		return server.Needs
 	}
@@ -54,7 +54,7 @@ func deployedReplicaNeeds(s *state.State, server state.InstanceSpec) map[string]
 	return sum[server.Node]
 }
 
-func (c *composer) replicaNeeds(server *config.Service, node string) map[string]int64 {
+func (c *composer) replicaResourceNeeds(server *config.Service, node string) map[string]int64 {
 	if !server.IsMirror() {
 		return server.Needs
 	}
@@ -67,7 +67,7 @@ func (c *composer) replicaNeeds(server *config.Service, node string) map[string]
 	return sum
 }
 
-func (c *composer) capacity(node, resource string) int64 {
+func (c *composer) nodeResourceCapacity(node, resource string) int64 {
 	n, _ := quantity.Parse(c.info[node].Attributes[resource].Text) // a value that does not parse counts as 0
 	return n
 }
@@ -80,7 +80,7 @@ func (l *layout) reserveRoomForReplicas() {
 		return
 	}
 	taken := resourcesByNode{}
-	taken.addInstances(s, func(*state.Instance) bool { return true })
+	taken.addInstanceNeeds(s, func(*state.Instance) bool { return true })
 	for component, all := range s.Replication.All() {
 		server := query.NewestInstance(s, component)
 		ids := slices.DeleteFunc(all.Nodes(), func(id string) bool { return id == server.Node || !s.Nodes.At(id).Takes() })
@@ -90,21 +90,21 @@ func (l *layout) reserveRoomForReplicas() {
 			if next == nil || !next.Replicates() {
 				continue
 			}
-			if isPlacedAlone := len(l.placedWith(next)) == 1; next.IsMirror() && isPlacedAlone { // The mirror's programs are placed separately, and so could not use the reserved room.
+			if isPlacedAlone := len(l.colocatedServices(next)) == 1; next.IsMirror() && isPlacedAlone { // The programs that use a mirror are placed separately, and so could not use the resources reserved for its replica.
 				continue
 			}
 			ids = ids[:min(len(ids), next.State.Replicas)]
 		}
 		for _, id := range ids {
-			needs := deployedReplicaNeeds(s, server)
+			needs := deployedReplicaResourceNeeds(s, server)
 			if own {
-				needs = l.replicaNeeds(next, id)
+				needs = l.replicaResourceNeeds(next, id)
 			}
 			for d, name := range l.problem.Dimensions {
-				held := min(needs[name], max(l.capacity(id, name)-taken[id][name], 0))
+				held := min(needs[name], max(l.nodeResourceCapacity(id, name)-taken[id][name], 0))
 				l.problem.Nodes[l.index[id]].Used[d] += held
 				if own && held > 0 {
-					l.lowerDemand(l.unitOf[server.Service], l.index[id], d, held)
+					l.lowerResourceDemand(l.unitOf[server.Service], l.index[id], d, held)
 				}
 			}
 			taken.add(id, needs)
@@ -112,8 +112,8 @@ func (l *layout) reserveRoomForReplicas() {
 	}
 }
 
-// lowerDemand reduces how much of resource d the placement unit i needs on node k.
-func (l *layout) lowerDemand(i, k, d int, by int64) {
+// lowerResourceDemand reduces how much of resource d the placement unit i needs on node k.
+func (l *layout) lowerResourceDemand(i, k, d int, by int64) {
 	it := &l.problem.Items[i]
 	for len(it.DemandOn) < len(l.nodes) {
 		it.DemandOn = append(it.DemandOn, slices.Clone(it.Demand))

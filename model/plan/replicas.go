@@ -32,14 +32,14 @@ func deployedReplicaPlanner(parse config.Parser, s *state.State, component strin
 		return nil
 	}
 	c := composeParsed(s, in, m).composer()
-	x := &replicaPlanner{composer: c, trusted: c.trust(), server: c.in.Model.Service(service), replication: s.Replication.At(component), major: query.MajorVersion(r), taken: resourcesByNode{}}
-	x.replication.Primary, x.excluded = cmp.Or(x.replication.Primary, r.Node), c.nodeExclusions(x.server)
-	if len(deployedReplicaNeeds(s, r)) > 0 {
-		x.taken.addInstances(s, func(o *state.Instance) bool {
+	x := &replicaPlanner{composer: c, trusted: c.dataAccessRules(), server: c.in.Model.Service(service), replication: s.Replication.At(component), major: query.MajorVersion(r), taken: resourcesByNode{}}
+	x.replication.Primary, x.excluded = cmp.Or(x.replication.Primary, r.Node), c.nodeExclusionReasons(x.server)
+	if len(deployedReplicaResourceNeeds(s, r)) > 0 {
+		x.taken.addInstanceNeeds(s, func(o *state.Instance) bool {
 			isOnIt := o.Mirrored && o.FailoverKey() == component
 			return o.Key != r.Key && !isOnIt
 		})
-		x.taken.addReplicas(s, func(other string) bool { return other != component })
+		x.taken.addReplicaNeeds(s, func(other string) bool { return other != component })
 	}
 	for _, replica := range x.replication.Replicas {
 		if replica.Problem != "" {
@@ -49,9 +49,9 @@ func deployedReplicaPlanner(parse config.Parser, s *state.State, component strin
 	return x
 }
 
-// nodeExclusions returns, by node id, why the model keeps a server or its databases off a node. It ignores stickiness and data ownership, which bind
+// nodeExclusionReasons returns, by node id, why the model keeps a server or its databases off a node. It ignores stickiness and data ownership, which bind
 // only the primary, and pins, which Trust checks.
-func (c *composer) nodeExclusions(server *config.Service) map[string]string {
+func (c *composer) nodeExclusionReasons(server *config.Service) map[string]string {
 	free, m := *c, *c.in.Model
 	m.Distribution.Pin, m.Distribution.Sticky = nil, config.StickyNone
 	free.in.Model, free.versions, free.used.steps = &m, nil, config.Budget{Unlimited: true}
@@ -67,8 +67,8 @@ func (c *composer) nodeExclusions(server *config.Service) map[string]string {
 	return why
 }
 
-// replicaObstacle returns why a node cannot get a replica, or why its replica must be replaced. Otherwise it returns "".
-func (x *replicaPlanner) replicaObstacle(id string) string {
+// reasonNodeCannotHostReplica returns why a node cannot get a replica, or why its replica must be replaced. Otherwise it returns "".
+func (x *replicaPlanner) reasonNodeCannotHostReplica(id string) string {
 	n := x.in.State.Nodes.At(id)
 	replica, has := x.replication.Replica(id)
 	switch {
@@ -86,25 +86,25 @@ func (x *replicaPlanner) replicaObstacle(id string) string {
 		return replica.Problem
 	case !has && n.TakesNothingNew() != "", n.Sick != "" && replica.Status != state.Sync:
 		return n.TakesNothingNew()
-	case x.server.HasClosedPort() && !n.Redirects() && x.closedPortsReject(x.replication.Primary, id):
+	case x.server.HasClosedPort() && !n.Redirects() && x.firewallRejectsNode(x.replication.Primary, id):
 		return "the node cannot reach the primary's closed port (open to the cluster only), because that requires an agent with root and BPF"
 	}
-	why := cmp.Or(x.excluded[id], x.dataIncompatibility(x.server, majorVersions{x.major, x.major}, x.replication.Primary, id), x.portConflict(x.server, id))
+	why := cmp.Or(x.excluded[id], x.whyDataIncompatibleWithNode(x.server, majorVersions{x.major, x.major}, x.replication.Primary, id), x.portConflict(x.server, id))
 	if why != "" || has {
 		return why
 	}
-	needs := x.replicaNeeds(x.server, id)
+	needs := x.replicaResourceNeeds(x.server, id)
 	for _, name := range state.SortedKeys(needs) {
-		if x.capacity(id, name)-x.taken[id][name] < needs[name] {
+		if x.nodeResourceCapacity(id, name)-x.taken[id][name] < needs[name] {
 			return "the node does not have enough " + name + " left"
 		}
 	}
 	return ""
 }
 
-func (x *replicaPlanner) replicaObstacles() (all []NodeReason) {
+func (x *replicaPlanner) unsuitableNodesWithReasons() (all []NodeReason) {
 	for _, id := range x.nodes {
-		if why := x.replicaObstacle(id); why != "" && id != x.replication.Primary {
+		if why := x.reasonNodeCannotHostReplica(id); why != "" && id != x.replication.Primary {
 			all = append(all, NodeReason{Node: id, Why: why})
 		}
 	}
@@ -112,7 +112,7 @@ func (x *replicaPlanner) replicaObstacles() (all []NodeReason) {
 }
 
 func (x *replicaPlanner) usableNodes(ids []string) []string {
-	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return id == x.replication.Primary || x.replicaObstacle(id) != "" })
+	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return id == x.replication.Primary || x.reasonNodeCannotHostReplica(id) != "" })
 }
 
 // fillToReplicaCount returns the usable nodes among ids, and adds the best other nodes until the policy has enough replicas or none is left.
@@ -146,8 +146,8 @@ func zeroIfPreferred(preferred bool) int {
 	return 1
 }
 
-// nextPrimary returns the node to which the server should switch over: that of its newest instance, or a pinned one. It returns "" for no switchover.
-func (x *replicaPlanner) nextPrimary() string {
+// switchoverTargetNode returns the node to which the server should switch over: that of its newest instance, or a pinned one. It returns "" for no switchover.
+func (x *replicaPlanner) switchoverTargetNode() string {
 	s, key := x.in.State, x.in.custodyKeyOf(x.server)
 	if held := s.Custody.At(key); x.replication.Promoting || held.NextTimeline() != held.Timeline {
 		return ""
@@ -163,7 +163,7 @@ func (x *replicaPlanner) nextPrimary() string {
 
 // wantedReplicaNodes returns the nodes that should have replicas now. A replica is removed only once enough others are in sync.
 func (x *replicaPlanner) wantedReplicaNodes() []string {
-	policy, next, ids := x.server.State, x.nextPrimary(), x.replication.Nodes()
+	policy, next, ids := x.server.State, x.switchoverTargetNode(), x.replication.Nodes()
 	add := func(id string) {
 		if id != "" && !slices.Contains(ids, id) {
 			ids = append(ids, id)
@@ -220,27 +220,27 @@ func WantedReplicas(parse config.Parser, s *state.State, component string, faili
 // "the node has PostgreSQL 17, but the data needs version 15".
 func ReplicaObstacles(parse config.Parser, s *state.State, component string) []NodeReason {
 	if x := deployedReplicaPlanner(parse, s, component); x != nil {
-		return x.replicaObstacles()
+		return x.unsuitableNodesWithReasons()
 	}
 	return nil
 }
 
-func (x *replicaPlanner) describeObstacles() string {
+func (x *replicaPlanner) describeUnsuitableNodes() string {
 	var reasons []string
-	all := x.replicaObstacles()
+	all := x.unsuitableNodesWithReasons()
 	for _, o := range all[:min(len(all), maxObstacles)] {
 		reasons = append(reasons, x.info[o.Node].Name+": "+o.Why)
 	}
 	return cmp.Or(strings.Join(reasons, "; "), "the cluster has no other node")
 }
 
-func (c *composer) checkReplicas() {
+func (c *composer) checkEnoughNodesForReplicas() {
 	if !slices.ContainsFunc(c.services, (*config.Service).Replicates) {
 		return
 	}
 	taken := resourcesByNode{}
-	taken.addInstances(c.in.State, func(r *state.Instance) bool { return r.System != c.in.System })
-	taken.addReplicas(c.in.State, func(component string) bool { return !strings.HasPrefix(component, c.in.System+"/") })
+	taken.addInstanceNeeds(c.in.State, func(r *state.Instance) bool { return r.System != c.in.System })
+	taken.addReplicaNeeds(c.in.State, func(component string) bool { return !strings.HasPrefix(component, c.in.System+"/") })
 	for _, slots := range c.instances {
 		for _, r := range slots {
 			taken.add(r.Node, r.Needs)
@@ -253,12 +253,12 @@ func (c *composer) checkReplicas() {
 		if s.IsMirror() && !c.in.Adapt && c.rejectHostPathsWithMirror(s) {
 			continue
 		}
-		x := &replicaPlanner{composer: c, trusted: c.trust(), server: s, replication: c.in.State.Replication.At(c.in.custodyKeyOf(s)), major: c.versions[s.Name].wanted, taken: taken, excluded: c.nodeExclusions(s)}
+		x := &replicaPlanner{composer: c, trusted: c.dataAccessRules(), server: s, replication: c.in.State.Replication.At(c.in.custodyKeyOf(s)), major: c.versions[s.Name].wanted, taken: taken, excluded: c.nodeExclusionReasons(s)}
 		x.warnOfMissingExtensions(c.where[s.Name][0])
 		x.replication.Primary = c.where[s.Name][0]
 		ids := x.fillToReplicaCount(x.replication.Nodes())
 		for _, id := range ids[:min(len(ids), s.State.Replicas)] {
-			taken.add(id, c.replicaNeeds(s, id))
+			taken.add(id, c.replicaResourceNeeds(s, id))
 			x.warnOfMissingExtensions(id)
 		}
 		for _, id := range x.trusted.MisplacedReplicas(c.in.custodyKeyOf(s)) {
@@ -293,10 +293,10 @@ func (x *replicaPlanner) reportReplicaShortage(possible int) {
 		return x.in.State.Nodes.At(id).Takes() && !tolerated
 	})
 	if !s.State.Strict || x.in.Adapt || was.Strict && possible+len(kept) >= s.State.Replicas {
-		x.warn("%s has replicas = %d, but there are suitable nodes for only %d (%s)", s.Name, s.State.Replicas, possible, x.describeObstacles())
+		x.warn("%s has replicas = %d, but there are suitable nodes for only %d (%s)", s.Name, s.State.Replicas, possible, x.describeUnsuitableNodes())
 		return
 	}
 	d := config.Problem(s.Range, fmt.Sprintf("service %q is strict with replicas = %d, but there are suitable nodes for only %d", s.Name, s.State.Replicas, possible), "Add a node, lower replicas, or remove strict.")
-	d.Detail = x.describeObstacles() + "."
+	d.Detail = x.describeUnsuitableNodes() + "."
 	x.diags = append(x.diags, d)
 }

@@ -47,7 +47,7 @@ func (c *composer) databaseServerOnNode(s *config.Service, id string) (_ Server,
 		return Server{}, false
 	}
 	settings := inventory.PlainValues(c.info[id].Containers[s.Type])
-	scope := c.scopeWithoutPlacement(s, id)
+	scope := c.exprScopeBeforePlacement(s, id)
 	for _, name := range state.SortedKeys(s.Settings) {
 		value, diags := config.EvalString(s.Settings[name], scope)
 		if diags.HasErrors() && isPlace(name) {
@@ -58,14 +58,14 @@ func (c *composer) databaseServerOnNode(s *config.Service, id string) (_ Server,
 	return Server{System: c.in.System, Type: s.Type, Settings: settings}, true
 }
 
-// scopeWithoutPlacement returns the values for a service's expressions on a node that are known before any service is placed.
-func (c *composer) scopeWithoutPlacement(s *config.Service, id string) config.Scope {
+// exprScopeBeforePlacement returns the values for a service's expressions on a node that are known before any service is placed.
+func (c *composer) exprScopeBeforePlacement(s *config.Service, id string) config.Scope {
 	return config.Scope{Node: c.info[id].Name, Service: s.Name, NodeAttrs: c.attributes(id), Secrets: c.secrets, Budget: &config.Budget{}, Edition: c.in.Model.Edition}
 }
 
-// dataLoadObstacle returns why the database server on a node cannot load a service's data, or "". A snapshot to restore is not checked here: it must
+// reasonNodeCannotLoadData returns why the database server on a node cannot load a service's data, or "". A snapshot to restore is not checked here: it must
 // not move the service, so CheckLoads rejects it instead.
-func (c *composer) dataLoadObstacle(s *config.Service, id string) string {
+func (c *composer) reasonNodeCannotLoadData(s *config.Service, id string) string {
 	if !inventory.NeedsServer(s.Type) || slices.ContainsFunc(c.in.Returns, func(r state.Return) bool { return r.Service == s.Name && r.Snapshot != "" }) {
 		return ""
 	}
@@ -85,7 +85,7 @@ func (c *composer) nodesAbleToLoadData(u unit, ids []string) []string {
 		if !inventory.NeedsServer(s.Type) {
 			continue
 		}
-		if able := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return c.dataLoadObstacle(s, id) != "" }); len(able) > 0 {
+		if able := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return c.reasonNodeCannotLoadData(s, id) != "" }); len(able) > 0 {
 			ids = able
 		}
 	}

@@ -10,11 +10,11 @@ import (
 
 // This file explains why no node can run a service after a repair or a recovery, where no user is present to see an error.
 
-// trialPlacement returns a composer that has only placed the services, without composing their instances.
-func (in Compose) trialPlacement() *composer {
+// dryRunPlacement assigns the services to nodes without building their instances, and returns the composer with that result.
+func (in Compose) dryRunPlacement() *composer {
 	c := in.composer()
 	c.recall()
-	c.chooseServerVersions()
+	c.chooseServerMajorVersions()
 	c.place()
 	return c
 }
@@ -28,14 +28,14 @@ func (c *composer) unplacedServices() (names []string) {
 	return names
 }
 
-// whyUnplaced returns, for each service without a node, why the first few members cannot run it. A service that only waits for another has no
+// explainUnplacedServices returns, for each service without a node, why the first few members cannot run it. A service that only waits for another has no
 // reasons.
-func (in Compose) whyUnplaced() map[string][]string {
+func (in Compose) explainUnplacedServices() map[string][]string {
 	why := map[string][]string{}
-	if in.Explain = in.trialPlacement().unplacedServices(); len(in.Explain) == 0 {
+	if in.Explain = in.dryRunPlacement().unplacedServices(); len(in.Explain) == 0 {
 		return why
 	}
-	for _, p := range in.trialPlacement().explained {
+	for _, p := range in.dryRunPlacement().explained {
 		why[p.Service] = nil
 		if len(p.On) > 0 {
 			continue
@@ -56,7 +56,7 @@ func Unplaced(parse config.Parser, s *state.State, system string) map[string]str
 		return nil
 	}
 	why := map[string]string{}
-	for service, reasons := range composeParsed(s, in, m).whyUnplaced() {
+	for service, reasons := range composeParsed(s, in, m).explainUnplacedServices() {
 		why[service] = strings.Join(reasons, "; ")
 	}
 	return why
@@ -74,7 +74,7 @@ func CannotCommit(parse config.Parser, s *state.State, system string) map[string
 			if r.IsMirror() {
 				needed = "DRBD"
 			}
-			why[r.Service] = "strict = true needs a replica, and no node can have one (" + x.describeObstacles() +
+			why[r.Service] = "strict = true needs a replica, and no node can have one (" + x.describeUnsuitableNodes() +
 				"): add a node with " + needed + ", or deploy the model without strict"
 		}
 	}

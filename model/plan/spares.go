@@ -25,7 +25,7 @@ func (c *composer) currentInstance(service, node string) *state.Instance {
 	return nil
 }
 
-func (c *composer) clientsOf(service string) []*config.Service {
+func (c *composer) clientServicesOf(service string) []*config.Service {
 	if c.users == nil {
 		c.users = map[string][]*config.Service{}
 		for _, s := range c.services {
@@ -37,8 +37,8 @@ func (c *composer) clientsOf(service string) []*config.Service {
 	return c.users[service]
 }
 
-// hasPeers reports whether a chain of connects_to links leads from a service back to itself.
-func (c *composer) hasPeers(s *config.Service) bool {
+// isInConnectionCycle reports whether a chain of connects_to links leads from a service back to itself.
+func (c *composer) isInConnectionCycle(s *config.Service) bool {
 	if len(s.ConnectsTo) == 0 || c.in.State.Version < 6 {
 		return false
 	}
@@ -53,8 +53,8 @@ func (c *composer) hasPeers(s *config.Service) bool {
 	return seen[s.Name]
 }
 
-// placedWith returns the services that must be placed on the same node as s, including s.
-func (c *composer) placedWith(s *config.Service) []*config.Service {
+// colocatedServices returns the services that must be placed on the same node as s, including s.
+func (c *composer) colocatedServices(s *config.Service) []*config.Service {
 	if g := c.bound[s.Name]; g != nil && g.single {
 		return g.members
 	}
@@ -82,7 +82,7 @@ func (c *composer) markIfNotToBeReplaced(s *config.Service, id string) {
 	if !c.isDownButExpectedBack(id) || c.currentInstance(s.Name, id) == nil || c.withheld[serviceOn{s.Name, id}] != "" {
 		return
 	}
-	unit := c.placedWith(s)
+	unit := c.colocatedServices(s)
 	if slices.ContainsFunc(unit, query.IsManaged) { // For managed data, the rules of data ownership (custody) decide.
 		return
 	}
@@ -103,7 +103,7 @@ func (c *composer) reasonNotToReplace(s *config.Service, id string) string {
 			return "a replacement instance could not start without " + name
 		}
 	}
-	for _, user := range c.clientsOf(s.Name) {
+	for _, user := range c.clientServicesOf(s.Name) {
 		if slices.ContainsFunc(c.previous[user.Name], func(from string) bool {
 			return c.keepsAddressOfLostInstance(serviceOn{user.Name, from}, serviceOn{s.Name, id})
 		}) {
@@ -120,7 +120,7 @@ func (c *composer) isStuckOnDownNodes(s *config.Service) bool {
 	}
 	fitsNowhere := func(m *config.Service) bool { return len(c.fitting(m)) == 0 }
 	return !slices.ContainsFunc(c.previous[s.Name], func(id string) bool {
-		return !c.isDownButExpectedBack(id) || c.withheld[serviceOn{s.Name, id}] == "" && !slices.ContainsFunc(c.placedWith(s), fitsNowhere)
+		return !c.isDownButExpectedBack(id) || c.withheld[serviceOn{s.Name, id}] == "" && !slices.ContainsFunc(c.colocatedServices(s), fitsNowhere)
 	})
 }
 
@@ -141,9 +141,9 @@ func (l *layout) mayStayOnDownNode(i int, id string) bool {
 	})
 }
 
-// fixPlacesDuringOutage fixes the instances of placement unit i that must not move while nodes are down: lost ones that get no replacement, and
+// pinInstancesDuringOutage fixes the instances of placement unit i that must not move while nodes are down: lost ones that get no replacement, and
 // healthy ones that could not make room for a replacement without an interruption.
-func (l *layout) fixPlacesDuringOutage(i int) {
+func (l *layout) pinInstancesDuringOutage(i int) {
 	it, s := &l.problem.Items[i], l.units[i].services[0]
 	for _, id := range l.previous[s.Name] {
 		why, k := l.withheld[serviceOn{s.Name, id}], l.index[id]
@@ -183,8 +183,8 @@ func (l *layout) warnStaysOnDownNode(i int, id, why string) {
 	}
 }
 
-// originalNodes returns, for each node of a service, the failed node that it stands in for (InstanceSpec.Home).
-func (c *composer) originalNodes(s *config.Service) map[string]string {
+// failedNodesByReplacementNode returns, for each node of a service, the failed node that it stands in for (InstanceSpec.Home).
+func (c *composer) failedNodesByReplacementNode(s *config.Service) map[string]string {
 	var vacated []string
 	for _, id := range c.previous[s.Name] {
 		if !c.isDownButExpectedBack(id) || slices.Contains(c.where[s.Name], id) {
@@ -212,7 +212,7 @@ func (c *composer) chooseDependencyNode(user serviceOn, target string, nodes []s
 	if len(c.awaited) == 0 || c.isDownButExpectedBack(user.node) || nodes[0] == user.node && c.bound[target] != nil {
 		return nodes[0]
 	}
-	homes := c.originalNodes(c.named[target])
+	homes := c.failedNodesByReplacementNode(c.named[target])
 	rank := func(id string) int {
 		switch {
 		case c.isDownButExpectedBack(id) && !c.keepsAddressOfLostInstance(user, serviceOn{target, id}):

@@ -19,7 +19,7 @@ type Stakes struct {
 	*composer
 	voters Voters
 	now    time.Time
-	// planned is set for a plan, where the copies that the policies promise count instead of the existing copies.
+	// planned is set when judging a plan, which counts the data copies that the snapshot policies will create instead of the existing ones.
 	planned bool
 
 	specs             map[string]*state.InstanceSpec // one instance of each service, by service name
@@ -40,27 +40,27 @@ func StakesOf(parse config.Parser, s *state.State, system string, voters Voters,
 		return nil
 	}
 	x := &Stakes{voters: voters, now: now}
-	return x.collectFacts(composeParsed(s, in, m), (&Plan{System: system}).instancesAfter(s))
+	return x.loadModelAndPlacement(composeParsed(s, in, m), (&Plan{System: system}).instancesAfterDeployment(s))
 }
 
-// Stakes returns the system's Stakes as they will be once the plan is carried out and its policies are met, or nil if it has no instances. in has the
-// inputs with which the model m was composed.
+// Stakes returns the input for estimating the cost of node failures after the plan is carried out and its policies are met, or nil if the system has
+// no instances. in has the inputs from which the plan for the model m was made.
 func (p *Plan) Stakes(s *state.State, in state.Intent, m *config.Model, voters Voters, now time.Time) *Stakes {
 	then := *s
 	for service, policy := range p.Policies {
 		then.Policies = then.Policies.Set(p.System+"/"+service, policy)
 	}
-	instances := p.instancesAfter(s)
+	instances := p.instancesAfterDeployment(s)
 	for _, r := range instances {
 		if held := s.Custody.At(r.CustodyKey()); r.Managed && (held.Node != r.Node || held.Carrier != r.Carrier) {
 			then.Custody = then.Custody.Set(r.CustodyKey(), state.Custody{Node: r.Node, Carrier: r.Carrier})
 		}
 	}
 	x := &Stakes{voters: voters, now: now, planned: true}
-	return x.collectFacts(composeParsed(&then, in, m), instances)
+	return x.loadModelAndPlacement(composeParsed(&then, in, m), instances)
 }
 
-func (p *Plan) instancesAfter(s *state.State) (all []*state.InstanceSpec) {
+func (p *Plan) instancesAfterDeployment(s *state.State) (all []*state.InstanceSpec) {
 	halted := map[string]bool{}
 	for _, h := range p.Halts {
 		halted[h.Instance] = h.On
@@ -84,7 +84,7 @@ func (p *Plan) instancesAfter(s *state.State) (all []*state.InstanceSpec) {
 	return all
 }
 
-func (x *Stakes) collectFacts(in Compose, instances []*state.InstanceSpec) *Stakes {
+func (x *Stakes) loadModelAndPlacement(in Compose, instances []*state.InstanceSpec) *Stakes {
 	x.composer = in.composer()
 	x.where = map[string][]string{}
 	x.specs = map[string]*state.InstanceSpec{}
@@ -103,11 +103,11 @@ func (x *Stakes) collectFacts(in Compose, instances []*state.InstanceSpec) *Stak
 		return nil
 	}
 	if len(x.usedResources) > 0 {
-		x.usedResources.addInstances(in.State, func(r *state.Instance) bool { return r.System != in.System })
-		x.usedResources.addReplicas(in.State, func(string) bool { return true })
+		x.usedResources.addInstanceNeeds(in.State, func(r *state.Instance) bool { return r.System != in.System })
+		x.usedResources.addReplicaNeeds(in.State, func(string) bool { return true })
 	}
 	x.previous = x.where
-	x.chooseServerVersions()
+	x.chooseServerMajorVersions()
 	x.bind()
 	x.findAntiAffinityPeers()
 	x.servicesByNode = map[string][]*config.Service{}
@@ -146,7 +146,7 @@ func (x *Stakes) assumeReplicasInSync(s *config.Service) {
 func (x *Stakes) replicaPlannerFor(s *config.Service) *replicaPlanner {
 	now := x.in.State.Replication.At(x.in.custodyKeyOf(s))
 	now.Primary = x.where[s.Name][0]
-	return &replicaPlanner{composer: x.composer, trusted: x.trust(), server: s, replication: now, major: query.MajorVersion(*x.specs[s.Name]), taken: x.usedResources, excluded: x.nodeExclusions(s)}
+	return &replicaPlanner{composer: x.composer, trusted: x.dataAccessRules(), server: s, replication: now, major: query.MajorVersion(*x.specs[s.Name]), taken: x.usedResources, excluded: x.nodeExclusionReasons(s)}
 }
 
 func (x *Stakes) findAntiAffinityPeers() {
@@ -172,7 +172,7 @@ func (x *Stakes) findAntiAffinityPeers() {
 	}
 }
 
-func (x *Stakes) policy(s *config.Service) state.StatePolicy {
+func (x *Stakes) dataPolicyOf(s *config.Service) state.StatePolicy {
 	return x.in.State.Policy(x.in.System, s.Name)
 }
 
@@ -190,16 +190,16 @@ func (x *Stakes) MirrorNodes() (primary, replica string) {
 	return all.Primary, cmp.Or(all.Nodes()...)
 }
 
-// failsOverWith returns the mirror that stores a service's files, or else the service itself.
-func (x *Stakes) failsOverWith(s *config.Service) *config.Service {
+// failoverUnitOf returns the mirror that stores a service's files, or else the service itself.
+func (x *Stakes) failoverUnitOf(s *config.Service) *config.Service {
 	if s.Mirrored {
 		return cmp.Or(x.mirrorService(), s)
 	}
 	return s
 }
 
-// isStore reports whether a service is a volume or database with snapshots of its own, rather than as part of a server.
-func (x *Stakes) isStore(s *config.Service) bool {
+// hasOwnSnapshots reports whether a service is a volume or database with snapshots of its own, rather than as part of a server.
+func (x *Stakes) hasOwnSnapshots(s *config.Service) bool {
 	return query.IsManaged(s) && !s.Carried && !s.IsMirror() && x.specs[s.Name] != nil
 }
 
@@ -217,18 +217,18 @@ func (x *Stakes) hasUnmanagedData(s *config.Service) bool {
 func (x *Stakes) stopsWithoutLeader(s *config.Service) bool {
 	r := x.specs[s.Name]
 	if x.planned {
-		return r.Exclusive && x.leaseTerm(s, x.placedWith(s)) != state.Unlimited
+		return r.Exclusive && x.leaseTerm(s, x.colocatedServices(s)) != state.Unlimited
 	}
 	return state.Leased(x.in.State, state.Instance{InstanceSpec: *r})
 }
 
-// promisedCopyInterval returns how often the policy copies a store's data to another node, or else to a backup remote. 0 means never.
-func (x *Stakes) promisedCopyInterval(s *config.Service) (every time.Duration, isBackup bool) {
+// scheduledCopyInterval returns how often the policy copies a store's data to another node, or else to a backup remote. 0 means never.
+func (x *Stakes) scheduledCopyInterval(s *config.Service) (every time.Duration, isBackup bool) {
 	canHold := func(id string) bool {
 		n := x.in.State.Nodes.At(id)
 		return n.Takes() && n.Sick == "" && !slices.Contains(x.where[s.Name], id)
 	}
-	isCopied := x.policy(s).Copies > 1 && slices.ContainsFunc(x.nodes, canHold)
+	isCopied := x.dataPolicyOf(s).Copies > 1 && slices.ContainsFunc(x.nodes, canHold)
 	if holder := snapshots.SecondHolder(x.in.State, x.in.System, s.Name); holder != "" && canHold(holder) {
 		isCopied = true
 	}
@@ -253,7 +253,7 @@ func (p Plan) StoresBeforeUpdate(s *state.State, d Draft) (then *state.State, ru
 	}
 	d.ID = "forecast"
 	then, _ = state.Apply(s, s.Index+1, p.Commands(d))
-	if then.Systems.At(p.System).Generation == p.Base { // Apply has rejected the plan, and will reject the real deployment too.
+	if then.Systems.At(p.System).Generation == p.Base { // State.Apply has rejected the simulated plan, and will reject the real deployment too.
 		return s, nil
 	}
 	return then, instancesSnapshottedBeforeUpdate(then, p.System)
@@ -281,7 +281,7 @@ func instancesSnapshottedBeforeUpdate(s *state.State, system string) (running []
 // Disagreements warns of each server or mirror that would fail over with all its writes, while another store of its application would go back to a
 // snapshot. source is the source of the model.
 func (x *Stakes) Disagreements(source state.Source) (warnings []string) {
-	stores := query.FilterServices(x.services, x.isStore)
+	stores := query.FilterServices(x.services, x.hasOwnSnapshots)
 	hasHeir := func(s *config.Service) bool {
 		return (s.Replicates() || s.OnMirror()) && state.Heir(x.in.State, x.in.custodyKeyOf(s)).HasAll()
 	}
@@ -290,11 +290,11 @@ func (x *Stakes) Disagreements(source state.Source) (warnings []string) {
 		return nil
 	}
 	goBack := query.FilterServices(stores, func(s *config.Service) bool {
-		every, _ := x.promisedCopyInterval(s)
-		return !hasHeir(s) && (every > 0 || x.policy(s).Copies > 1)
+		every, _ := x.scheduledCopyInterval(s)
+		return !hasHeir(s) && (every > 0 || x.dataPolicyOf(s).Copies > 1)
 	})
 	joined := func(s *config.Service) []*config.Service {
-		next := slices.Clone(x.clientsOf(s.Name))
+		next := slices.Clone(x.clientServicesOf(s.Name))
 		for _, name := range query.LinkedServices(s) {
 			next = append(next, cmp.Or(x.named[name], s)) // the linked service may be undeployed
 		}

@@ -90,7 +90,7 @@ func takeOverAlone(s *state.State, key string, now time.Time) (cmd state.TakeOve
 	case state.BindingTerm(s, state.LeaseKey(system, service), holder) == state.Unlimited:
 		return cmd, 0, "the service runs without a lease (a time-limited permission to run), so it may still be running on the unreachable node" + byHand(s, key, holder)
 	}
-	if path := hostPathTyingService(s, system, service, holder); path != "" {
+	if path := hostPathPinningService(s, system, service, holder); path != "" {
 		return cmd, 0, "the service, or another that must share its node, needs the host path " + path + ", which exists only on the node that is down"
 	}
 	copies := s.Copies(key)

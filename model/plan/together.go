@@ -61,9 +61,9 @@ func runsOnOneNode(s *config.Service) bool { return s.Instances == 1 && !s.All }
 func (c *composer) applicationsWithoutFailover() (applications [][]*config.Service) {
 	data := slices.DeleteFunc(slices.Clone(c.services), func(s *config.Service) bool { return !c.hasDataWithoutFailover(s) })
 	needsData := map[string]bool{}
-	reachableServices(data, needsData, func(s *config.Service) []*config.Service { return c.clientsOf(s.Name) })
+	reachableServices(data, needsData, func(s *config.Service) []*config.Service { return c.clientServicesOf(s.Name) })
 	joined := func(s *config.Service) []*config.Service {
-		next := slices.Concat(c.clientsOf(s.Name), c.placedWith(s))
+		next := slices.Concat(c.clientServicesOf(s.Name), c.colocatedServices(s))
 		for _, name := range query.LinkedServices(s) {
 			if needsData[name] {
 				next = append(next, c.named[name])

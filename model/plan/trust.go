@@ -36,13 +36,13 @@ type Trust struct {
 	allowedNodesCache map[string]map[string]bool // cached results of nodesAllowedByModel, by component
 }
 
-// TrustIn returns the Trust that follows from the deployed models.
+// TrustIn returns a Trust, which decides which nodes may hold a service's data and keys, based on the deployed models.
 func TrustIn(parse config.Parser, s *state.State) *Trust {
 	return &Trust{s: s, parse: parse, composers: map[string]*composer{}, allowedNodesCache: map[string]map[string]bool{}}
 }
 
-// trust returns a Trust that uses the model being composed instead of the deployed one.
-func (c *composer) trust() *Trust {
+// dataAccessRules returns a Trust, which decides which nodes may hold data and keys, based on the new model instead of the deployed one.
+func (c *composer) dataAccessRules() *Trust {
 	t := TrustIn(config.ParseKnown, c.in.State)
 	t.composers[c.in.System] = new(*c)
 	return t
@@ -97,7 +97,7 @@ func (t *Trust) nodesAllowedByModel(component string) map[string]bool {
 	}
 	nodes := map[string]bool{}
 	system, service, _ := state.SplitCustodyKey(component)
-	if c := t.composerOf(system); c != nil && c.in.Model.Service(service) != nil {
+	if c := t.composerForSystem(system); c != nil && c.in.Model.Service(service) != nil {
 		together := c.servicesSharingNode(c.in.Model.Service(service))
 		for _, id := range c.nodes {
 			nodes[id] = !slices.ContainsFunc(together, func(s *config.Service) bool { return c.isNodeForbidden(s, id) })
@@ -107,7 +107,7 @@ func (t *Trust) nodesAllowedByModel(component string) map[string]bool {
 	return nodes
 }
 
-func (t *Trust) composerOf(system string) *composer {
+func (t *Trust) composerForSystem(system string) *composer {
 	c, known := t.composers[system]
 	if !known {
 		in, _ := t.s.Intent(system, t.s.Systems.At(system).Intent)
@@ -127,7 +127,7 @@ func (c *composer) servicesSharingNode(s *config.Service) []*config.Service {
 	if s.Carried {
 		s = c.in.Model.Service(s.Container)
 	}
-	return slices.Concat(c.placedWith(s), c.serverWithHostedServices(s))
+	return slices.Concat(c.colocatedServices(s), c.serverWithHostedServices(s))
 }
 
 // isNodeForbidden reports whether the model or a worker's dedication forbids a node to a service, regardless of installed software and free
@@ -180,7 +180,7 @@ func (t *Trust) ReadableBy(node string) Readable {
 			if version, _ := s.Secrets.At(key).Version(number); version.Readers[node] == nil {
 				continue
 			}
-			if secrets[key] = true; r.Replicates { // For a replica made by an earlier release, its secrets are the only evidence that the node had the data.
+			if secrets[key] = true; r.Replicates { // For a replica made by an earlier release, only the secrets that were encrypted for the node show that it had the data.
 				had(r.CustodyKey())
 			}
 		}
@@ -314,7 +314,7 @@ func DrillNodes(s, then *state.State, members []state.InstanceSpec, home string)
 	return others
 }
 
-// AllowedOn leaves out of the drill the services whose data a node may not get, or that it cannot run. s is the current State.
+// AllowedOn removes from a restore drill the services that a node cannot run, or whose data the node may not receive. s is the current State.
 func (d DrillScope) AllowedOn(s *state.State, n state.Node) DrillScope {
 	return DrillScope(drills.DrillScope(d).WithoutRefused(func(then *state.State, members []state.InstanceSpec) string {
 		if why := WhyNoDrill(s, then, members, n); why != "" {
@@ -334,7 +334,7 @@ func Verifier(s *state.State, snap state.Snapshot) (node string, r state.Instanc
 	}
 	trust := TrustIn(config.ParseKnown, s)
 	trusted := slices.DeleteFunc(slices.Clone(snap.Holders), func(id string) bool { return !trust.Allows(id, snap.CustodyKey(), HoldTestRestore) })
-	for _, id := range slices.Concat([]string{r.Node}, trusted, snap.Holders) { // Untrusted holders come last: they already have the snapshot, and get nothing more.
+	for _, id := range slices.Concat([]string{r.Node}, trusted, snap.Holders) { // Untrusted nodes that store the snapshot are tried last: verifying it gives them no further data.
 		if n, ok := s.Nodes.Get(id); ok && !n.Down {
 			return id, r
 		}

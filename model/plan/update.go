@@ -45,10 +45,10 @@ func (c *composer) asBefore(r *state.InstanceSpec) bool {
 
 // forUpdates prepares r for updates without downtime: it sets floating ports, dependencies by place, and Update.
 func (c *composer) forUpdates(s *config.Service, r *state.InstanceSpec, deps []state.InstanceSpec) {
-	r.DependsOn = namesOf(deps, func(d state.InstanceSpec) string { return dependencyEntry(s, d) })
+	r.DependsOn = namesOf(deps, func(d state.InstanceSpec) string { return dependsOnEntry(s, d) })
 	c.float(s, r)
 	u := state.Update{StopFirst: s.Update.Order == config.StopFirst || s.Update.Order == "" && len(r.Spec.Launch.Writes()) > 0}
-	u.StopFirst = u.StopFirst || r.Spec.Launch.Container.SharesNetwork() || s.Update.Order == "" && holdsDevice(r.Spec)
+	u.StopFirst = u.StopFirst || r.Spec.Launch.Container.SharesNetwork() || s.Update.Order == "" && usesExclusiveDevice(r.Spec)
 	u.NoCompare = s.Update.NoCompare && c.in.State.Version >= state.VisitVersion
 	if r.Spec.Launch.Container.HasNeighbours { // they may serve its ports, and start only after its trial
 		u.NoCompare = true

@@ -9,9 +9,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// possibleResourceUses returns the outside resources that the model could use on any node. No user reviews a failover, so services without an
+// possibleExternalResources returns the outside resources that the model could use on any node. No user reviews a failover, so services without an
 // instance count too, as do the settings for nodes that a service is not on.
-func (c *composer) possibleResourceUses() []Use {
+func (c *composer) possibleExternalResources() []Use {
 	uses := access.UsesOfIngresses(c.ingresses)
 	for _, s := range c.services {
 		spec := state.Spec{Type: s.Type}
@@ -24,7 +24,7 @@ func (c *composer) possibleResourceUses() []Use {
 		}
 		for _, id := range c.nodes {
 			var unknown []Use
-			spec.Settings, unknown = c.evaluateOutwardSettings(s, id)
+			spec.Settings, unknown = c.evalHostResourceSettings(s, id)
 			uses = slices.Concat(uses, unknown, access.UsesOfSpec(spec, false))
 		}
 	}
@@ -41,15 +41,16 @@ func (c *composer) sharedNetworks() (uses []Use) {
 	return uses
 }
 
-// evaluateOutwardSettings evaluates a service's access.OutwardSettings on a node. unknown lists the settings that depend on other services.
-func (c *composer) evaluateOutwardSettings(s *config.Service, id string) (values map[string]string, unknown []Use) {
+// evalHostResourceSettings evaluates a service's settings that can name a path, socket or account on a node. unknown lists those that need other
+// services.
+func (c *composer) evalHostResourceSettings(s *config.Service, id string) (values map[string]string, unknown []Use) {
 	values = inventory.PlainValues(c.info[id].Containers[s.Type])
 	for _, setting := range access.OutwardSettings(s.Type) {
 		expression, isSet := s.Settings[setting.String()]
 		if !isSet {
 			continue
 		}
-		value, diags := config.EvalString(expression, c.scopeWithoutPlacement(s, id))
+		value, diags := config.EvalString(expression, c.exprScopeBeforePlacement(s, id))
 		if diags.HasErrors() {
 			unknown = append(unknown, Use{Kind: UseSetting, Name: setting.String()})
 			continue

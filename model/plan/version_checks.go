@@ -7,12 +7,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 )
 
-// descriptionsVersion is the first State version in which every member can parse the attributes description and group.
-const descriptionsVersion = 8
+// minVersionForDescriptions is the first State version in which every member can parse the attributes description and group.
+const minVersionForDescriptions = 8
 
 // checkDescriptions rejects descriptions and groups while a member runs an older release, which could not compose the model if it became leader.
 func (c *composer) checkDescriptions() {
-	if c.in.Adapt || c.in.State.Version >= descriptionsVersion {
+	if c.in.Adapt || c.in.State.Version >= minVersionForDescriptions {
 		return
 	}
 	for _, s := range c.services {
@@ -23,12 +23,12 @@ func (c *composer) checkDescriptions() {
 	}
 }
 
-// metricsVersion is the first State version in which every member can parse the attribute metrics.
-const metricsVersion = 8
+// minVersionForMetrics is the first State version in which every member can parse the attribute metrics.
+const minVersionForMetrics = 8
 
 // checkMetrics rejects the attribute metrics while a member runs an older release, which could not compose the model if it became leader.
 func (c *composer) checkMetrics() {
-	if c.in.Adapt || c.in.State.Version >= metricsVersion {
+	if c.in.Adapt || c.in.State.Version >= minVersionForMetrics {
 		return
 	}
 	for _, s := range c.services {

@@ -25,9 +25,9 @@ func listeningService(named map[string]*config.Service, t *config.Service) *conf
 	return t
 }
 
-// acceptsAnyInstance reports whether s is a program that does not care on which node it reaches its dependency t. Services that must share a node do
+// canUseDependencyOnAnyNode reports whether s is a program that does not care on which node it reaches its dependency t. Services that must share a node do
 // care: for example, the path of PostgreSQL's socket contains the real port.
-func (c *composer) acceptsAnyInstance(s *config.Service, alias string, t *config.Service) bool {
+func (c *composer) canUseDependencyOnAnyNode(s *config.Service, alias string, t *config.Service) bool {
 	if t == nil || !types.Runs(s.Type) {
 		return false
 	}
@@ -41,7 +41,7 @@ func (c *composer) usesVirtualAddress(s *config.Service, node, alias string, t *
 	if t == nil || !c.supportsVirtualAddresses(node) {
 		return false
 	}
-	if l := listeningService(c.named, t); !c.isReachableOnlyByName(s, l) && (!l.HasClosedPort() && !l.Replicates() || !c.acceptsAnyInstance(s, alias, t)) {
+	if l := listeningService(c.named, t); !c.isReachableOnlyByName(s, l) && (!l.HasClosedPort() && !l.Replicates() || !c.canUseDependencyOnAnyNode(s, alias, t)) {
 		return false
 	}
 	return t.Listens() || len(c.where[t.Name]) > 0 && !slices.ContainsFunc(c.where[t.Name], func(id string) bool { return c.hostedDatabasePort(t, id) == 0 })
@@ -136,12 +136,12 @@ func rejectsWritesDuringMove(s *config.Service, alias string, t *config.Service)
 	return t.Listens() || s.ReadsAny(alias, types.LoginURL, types.ReadURL, types.LoginPassword)
 }
 
-// followableDependencies returns the sorted dependencies that s on a node can reach wherever they run, so that s need not restart when they move.
-func (c *composer) followableDependencies(s *config.Service, node string) (services []string) {
+// dependenciesMovableWithoutRestart returns the sorted dependencies that s on a node can reach wherever they run, so that s need not restart when they move.
+func (c *composer) dependenciesMovableWithoutRestart(s *config.Service, node string) (services []string) {
 	tied := map[string]bool{}
 	for alias, name := range s.DependsOn {
 		t := c.named[name]
-		tied[name] = tied[name] || !c.acceptsAnyInstance(s, alias, t) || !rejectsWritesDuringMove(s, alias, t) ||
+		tied[name] = tied[name] || !c.canUseDependencyOnAnyNode(s, alias, t) || !rejectsWritesDuringMove(s, alias, t) ||
 			(s.ReadsAddress(alias) || !t.Listens()) && !c.usesVirtualAddress(s, node, alias, t)
 	}
 	for _, name := range state.SortedKeys(tied) {
@@ -152,14 +152,14 @@ func (c *composer) followableDependencies(s *config.Service, node string) (servi
 	return services
 }
 
-// followDependencies lets a process keep running when its followable dependencies move. A scheduled run does not, because a move would cut it off
-// halfway. No instance restarts only to start or stop following.
-func (c *composer) followDependencies(s *config.Service, r *state.InstanceSpec, deps []state.InstanceSpec) {
+// keepRunningIfDependenciesMove lets a process keep running when a dependency that it can reach on any node moves. Scheduled runs are excluded,
+// because a move would interrupt them. No instance restarts only to turn this on or off.
+func (c *composer) keepRunningIfDependenciesMove(s *config.Service, r *state.InstanceSpec, deps []state.InstanceSpec) {
 	if c.in.State.Version < state.NetworkVersion || r.Update == nil || len(deps) == 0 {
 		return
 	}
 	follower := *r
-	if follower.Follows = c.followableDependencies(s, r.Node); len(follower.Follows) == 0 {
+	if follower.Follows = c.dependenciesMovableWithoutRestart(s, r.Node); len(follower.Follows) == 0 {
 		return
 	}
 	deps = c.addServerDependencies(&follower, deps)
@@ -167,7 +167,7 @@ func (c *composer) followDependencies(s *config.Service, r *state.InstanceSpec, 
 		if slices.Contains(follower.Follows, d.Service) {
 			return d.Place()
 		}
-		return dependencyEntry(s, d)
+		return dependsOnEntry(s, d)
 	})
 	wanted, other := follower, *r
 	if !c.supportsVirtualAddresses(r.Node) || r.IsJob() {
@@ -188,9 +188,9 @@ func (c *composer) identicalInstance(r state.InstanceSpec) *state.Instance {
 	return c.in.State.Instances.Ref(c.key(r))
 }
 
-// resetFollowedDependencies points the instances of an earlier generation at the places that their followed dependencies had in that generation.
-// Later generations may have changed these entries.
-func resetFollowedDependencies(s *state.State, m *config.Model, instances []state.InstanceSpec) {
+// restoreDependencyPlacements resets an earlier generation's instances to the dependency placements that they had then. Later generations may have
+// changed those placements without a restart.
+func restoreDependencyPlacements(s *state.State, m *config.Model, instances []state.InstanceSpec) {
 	c := &composer{in: Compose{State: s, Model: m}, where: map[string][]string{}}
 	c.lookUpNodes()
 	places := map[serviceOn]string{}
@@ -216,12 +216,12 @@ func (c *composer) warnOfRestartForPublicAddress(s *config.Service, r state.Inst
 	if old == nil || old.Key == r.Key || r.Index > 0 || r.Update == nil || r.IsJob() || old.Spec.Package != r.Spec.Package || !c.supportsVirtualAddresses(r.Node) {
 		return
 	}
-	for alias, t := range servicesAddressedBy(c.named, s) {
+	for alias, t := range dependenciesReadByAddress(c.named, s) {
 		moves := func(node string) bool {
 			was := c.currentInstance(t.Name, node)
 			return was != nil && !slices.Contains(c.where[t.Name], node) && (!was.Managed || was.Spec.Timeline == c.in.timeline(t.Name, t.Type))
 		}
-		if l := listeningService(c.named, t); !l.HasClosedPort() && !l.Replicates() && !c.isReachableOnlyByName(s, l) && c.acceptsAnyInstance(s, alias, t) && rejectsWritesDuringMove(s, alias, t) && slices.ContainsFunc(c.previous[t.Name], moves) {
+		if l := listeningService(c.named, t); !l.HasClosedPort() && !l.Replicates() && !c.isReachableOnlyByName(s, l) && c.canUseDependencyOnAnyNode(s, alias, t) && rejectsWritesDuringMove(s, alias, t) && slices.ContainsFunc(c.previous[t.Name], moves) {
 			c.warnOnce(`%s restarts because the public address of %s changes; to avoid such restarts in later moves, set expose = "cluster" on the port of %s`, s.Name, t.Name, l.Name)
 		}
 	}

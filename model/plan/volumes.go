@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-func volumeUses(named map[string]*config.Service, s *config.Service) (out []localUse) {
+func mountedSharedVolumes(named map[string]*config.Service, s *config.Service) (out []localUse) {
 	for _, b := range s.Binds() {
 		if v := named[b.Shared]; v != nil && !slices.ContainsFunc(out, func(u localUse) bool { return u.target == v }) {
 			out = append(out, localUse{service: s, target: v, at: s.Range, reads: !slices.Contains(s.Run.Launch.Writes(), v.Name)})

@@ -25,14 +25,14 @@ const (
 	confidentialPasswords confidentialKind = "the basic_auth passwords of"
 )
 
-type workerDisclosure struct {
+type confidentialItemOnWorker struct {
 	worker string // the worker's node name
 	kind   confidentialKind
 	of     string // the service or host name that the material belongs to
 }
 
-// workerDisclosures maps each disclosure to true if the deployment itself causes it, and to false if only a later move or failover would.
-type workerDisclosures map[workerDisclosure]bool
+// confidentialItemsOnWorkers maps each disclosure to true if the deployment itself causes it, and to false if only a later move or failover would.
+type confidentialItemsOnWorkers map[confidentialItemOnWorker]bool
 
 // WorkerWarnings lists the data, secrets and keys that a manifest newly gives to workers which are not dedicated to any system.
 func (in Compose) WorkerWarnings(m Manifest) []string {
@@ -45,13 +45,13 @@ func (in Compose) WorkerWarnings(m Manifest) []string {
 	if len(workers) == 0 {
 		return nil
 	}
-	shares := in.composer().findWorkerDisclosures(workers, m.Instances, m.Ingresses)
-	if deployed := TrustIn(config.ParseKnown, in.State).composerOf(in.System); deployed != nil {
+	shares := in.composer().findConfidentialItemsOnWorkers(workers, m.Instances, m.Ingresses)
+	if deployed := TrustIn(config.ParseKnown, in.State).composerForSystem(in.System); deployed != nil {
 		var instances []state.InstanceSpec
 		for r := range in.State.SystemRefs(in.System) {
 			instances = append(instances, r.InstanceSpec)
 		}
-		for share, wasCertain := range deployed.findWorkerDisclosures(workers, instances, in.State.Systems.At(in.System).WantedIngresses()) {
+		for share, wasCertain := range deployed.findConfidentialItemsOnWorkers(workers, instances, in.State.Systems.At(in.System).WantedIngresses()) {
 			if wasCertain || !shares[share] {
 				delete(shares, share)
 			}
@@ -60,8 +60,8 @@ func (in Compose) WorkerWarnings(m Manifest) []string {
 	return shares.warnings()
 }
 
-func (c *composer) findWorkerDisclosures(workers []string, instances []state.InstanceSpec, ingresses []state.Ingress) workerDisclosures {
-	s, trust, shares := c.in.State, c.trust(), workerDisclosures{}
+func (c *composer) findConfidentialItemsOnWorkers(workers []string, instances []state.InstanceSpec, ingresses []state.Ingress) confidentialItemsOnWorkers {
+	s, trust, shares := c.in.State, c.dataAccessRules(), confidentialItemsOnWorkers{}
 	runs, hasSecrets := map[serviceOn]bool{}, map[string]bool{}
 	for _, r := range instances {
 		runs[serviceOn{r.Service, r.Node}] = true
@@ -80,10 +80,10 @@ func (c *composer) findWorkerDisclosures(workers []string, instances []state.Ins
 			getsReplica := admitted && (service.Replicates() && service.State.Replicas > 0 || service.OnMirror())
 			getsCopy := needsAnyHolder || admitted && query.IsManaged(service) && service.State.Copies > countAvailableManagers(s)
 			if hasData && (isThere || admitted || getsCopy) {
-				shares[workerDisclosure{s.NodeName(id), confidentialData, service.Name}] = isThere || getsReplica || getsCopy
+				shares[confidentialItemOnWorker{s.NodeName(id), confidentialData, service.Name}] = isThere || getsReplica || getsCopy
 			}
 			if hasSecrets[service.Name] && (isThere || admitted) {
-				shares[workerDisclosure{s.NodeName(id), confidentialSecrets, service.Name}] = isThere || getsReplica
+				shares[confidentialItemOnWorker{s.NodeName(id), confidentialSecrets, service.Name}] = isThere || getsReplica
 			}
 		}
 	}
@@ -91,10 +91,10 @@ func (c *composer) findWorkerDisclosures(workers []string, instances []state.Ins
 		for _, id := range workers {
 			serves := s.Nodes.At(id).Serves(c.in.System, in)
 			if serves && in.TLS.Mode != state.TLSOff {
-				shares[workerDisclosure{s.NodeName(id), confidentialTLSKeys, in.Name()}] = true
+				shares[confidentialItemOnWorker{s.NodeName(id), confidentialTLSKeys, in.Name()}] = true
 			}
 			if serves && in.HasPasswords() {
-				shares[workerDisclosure{s.NodeName(id), confidentialPasswords, in.Name()}] = true
+				shares[confidentialItemOnWorker{s.NodeName(id), confidentialPasswords, in.Name()}] = true
 			}
 		}
 	}
@@ -111,11 +111,11 @@ func countAvailableManagers(s *state.State) (count int) {
 }
 
 // warnings returns one sentence for each group of workers that receive the same confidential material.
-func (shares workerDisclosures) warnings() (warnings []string) {
-	byWorker := map[string]workerDisclosures{}
+func (shares confidentialItemsOnWorkers) warnings() (warnings []string) {
+	byWorker := map[string]confidentialItemsOnWorkers{}
 	for share, isCertain := range shares {
 		if byWorker[share.worker] == nil {
-			byWorker[share.worker] = workerDisclosures{}
+			byWorker[share.worker] = confidentialItemsOnWorkers{}
 		}
 		byWorker[share.worker][share] = isCertain
 	}
@@ -143,7 +143,7 @@ func (shares workerDisclosures) warnings() (warnings []string) {
 }
 
 // describe lists the material that workers receive for certain, or, if certain is false, the material that they may receive later.
-func (shares workerDisclosures) describe(certain bool) string {
+func (shares confidentialItemsOnWorkers) describe(certain bool) string {
 	var parts []string
 	for _, kind := range []confidentialKind{confidentialData, confidentialSecrets, confidentialTLSKeys, confidentialPasswords} {
 		var names []string

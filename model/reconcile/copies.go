@@ -15,7 +15,7 @@ type Copies map[string]state.ServerCopy
 // records as having every acknowledged commit come first; ties are broken by health, timeline and the end of the WAL. Any other copy counts only if
 // its node has answered, and the copy is of the server's current lineage.
 func BestCopies(s *state.State, component string, copies Copies) (nodes []string) {
-	all, lineage := s.Replication.At(component), currentLineage(s, component)
+	all, lineage := s.Replication.At(component), currentDatabaseLineage(s, component)
 	for _, id := range slices.Concat(all.Nodes(), state.SortedKeys(copies)) {
 		replica, named := all.Replica(id)
 		c, answered := copies[id]
@@ -29,7 +29,7 @@ func BestCopies(s *state.State, component string, copies Copies) (nodes []string
 		n := s.Nodes.At(id)
 		replica, _ := all.Replica(id)
 		_, answered := copies[id]
-		if !replica.HasAll() { // ignore its health: a primary can be moved later, but lost commits stay lost
+		if !replica.HasAll() { // ignore the replica's health: a primary can be moved later, but lost commits stay lost
 			return []int{1, boolToInt(!answered)}
 		}
 		return []int{0, boolToInt(slices.Contains(all.Suspects, id)), boolToInt(replica.Problem != "" || !n.Takes() || n.TakesNothingNew() != ""), boolToInt(!answered)}
@@ -47,8 +47,8 @@ func boolToInt(holds bool) int {
 	return 0
 }
 
-// currentLineage returns the lineage (the identity of the database cluster) of a server's newest WAL chain, or "" if it has no chain.
-func currentLineage(s *state.State, component string) string {
+// currentDatabaseLineage returns the lineage (the identity of the database cluster) of a server's newest WAL chain, or "" if it has no chain.
+func currentDatabaseLineage(s *state.State, component string) string {
 	chain, _ := s.NewestSnapshot(component, state.Snapshot.IsChain)
 	return chain.Archive.Lineage
 }
@@ -56,7 +56,7 @@ func currentLineage(s *state.State, component string) string {
 // promotionDelayPerRank is how long a replica waits for each better replica to promote itself first.
 const promotionDelayPerRank = 3 * time.Second
 
-// Promotion is PromotionAmong for a node that has not asked the other nodes about their copies.
+// Promotion returns the command with which this node replaces a failed primary, like PromotionAmong, but without reports on other nodes' copies.
 func Promotion(s *state.State, component, self string) (cmd state.Promote, delay time.Duration, due bool) {
 	return PromotionAmong(s, component, self, nil)
 }

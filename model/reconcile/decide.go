@@ -117,14 +117,14 @@ func Decide(s *state.State, v View, m Memory, now time.Time) (cmds []state.Comma
 	}
 	if cmds := d.liveness(); len(cmds) > 0 {
 		m.Flaps = d.next.Flaps
-		return append(d.proposeForReturningNodes(cmds), cmds...), m, time.Time{} // all else waits until these commands are applied
+		return append(d.replanForReturningNodes(cmds), cmds...), m, time.Time{} // all else waits until these commands are applied
 	}
 	if s.Cluster.ID != "" && UpgradeDue(s) {
 		return []state.Command{state.Upgrade{Version: state.StateVersion}}, d.next, time.Time{}
 	}
 	d.takeOvers()
-	d.proposeFallBacks()
-	d.updateDeposals()
+	d.proposeNextFailoverAttempts()
+	d.deposeOrReinstatePrimaries()
 	if len(d.cmds) > 0 {
 		return d.cmds, d.next, time.Time{}
 	}
@@ -158,7 +158,7 @@ func (d *decision) liveness() []state.Command {
 	for id, n := range d.s.Nodes.All() {
 		if n.Removed {
 			if n.Away == 0 || d.overdue(n) {
-				cmds = append(cmds, d.fence(n)...)
+				cmds = append(cmds, d.fenceDownNode(n)...)
 			}
 			continue
 		}
@@ -180,7 +180,7 @@ func (d *decision) liveness() []state.Command {
 		case d.steady(id, silent):
 			cmds = append(cmds, state.MarkUp{ID: id, Epoch: n.Epoch})
 		case !n.Fenced:
-			cmds = append(cmds, d.fence(n)...)
+			cmds = append(cmds, d.fenceDownNode(n)...)
 		}
 	}
 	return cmds
@@ -318,11 +318,11 @@ func (d *decision) system(name string) {
 	case in.Outcome == state.Settled && slices.ContainsFunc(failed, isFailedService): // as after its node was down for a moment
 		d.failure(sys, in, failed)
 	case d.unprepared(sys, in):
-	case d.rollBackIfStuckInCarrier(sys, in):
-	case d.rollBackIfConversionSourceLost(sys, in):
+	case d.rollBackIfHostingServerStopped(sys, in):
+	case d.rollBackIfDataCopySourceLost(sys, in):
 	case d.rollBackIfRestoreSourceLost(sys, in):
 	case d.adapt(sys, in):
-	case d.rollBackIfJobOrphaned(sys, in):
+	case d.rollBackIfJobHasNoNode(sys, in):
 	case !in.Outcome.Final() && state.CanSettle(d.s, name) == "":
 		d.cmds = append(d.cmds, state.Finish{System: name, Intent: in.Number, Generation: sys.Generation, Outcome: state.Settled})
 	}
@@ -370,7 +370,7 @@ func (d *decision) unprepared(sys state.System, in state.Intent) bool {
 		if r.Obsolete || r.Halted != "" || n.Sick == "" || n.Down {
 			continue
 		}
-		if !d.hasLasted(fmt.Sprintf("unprepared/%d/%s", sys.Generation, r.Key), SickPatience) {
+		if !d.hasConditionLasted(fmt.Sprintf("unprepared/%d/%s", sys.Generation, r.Key), SickPatience) {
 			continue
 		}
 		d.rollback(in, state.RolledBack, fmt.Sprintf("%s on %s: it was not prepared: %s", r.Service, n.Name, n.Sick), state.Fault{Service: r.Service, Node: n.Name})
@@ -405,7 +405,7 @@ func (d *decision) failure(sys state.System, in state.Intent, failed []state.Ins
 
 // retry plans failed instances again, with backoff, and marks the intent as stuck meanwhile.
 func (d *decision) retry(sys state.System, in state.Intent, failed []state.Instance, why string) {
-	at := d.firstSeen(fmt.Sprintf("retry/%s/%d/%d", sys.Name, sys.Generation, in.Retries)).Add(Backoff(in.Retries + 1))
+	at := d.conditionFirstSeenAt(fmt.Sprintf("retry/%s/%d/%d", sys.Name, sys.Generation, in.Retries)).Add(Backoff(in.Retries + 1))
 	if in.Outcome != state.Stuck || in.Reason != why || d.s.Version >= 3 && !in.Next.Equal(at) {
 		stuck := state.Finish{System: sys.Name, Intent: in.Number, Generation: sys.Generation, Outcome: state.Stuck, Reason: why}
 		if d.s.Version >= 3 {
@@ -470,7 +470,7 @@ func (d *decision) justComposed(sys state.System) bool {
 // move from down or removed nodes to the others. It reports whether it proposed a change.
 func (d *decision) adapt(sys state.System, in state.Intent) bool {
 	justDown := d.recentlyDownNodes()
-	print := d.nodesPrint(sys) + strings.Join(slices.Concat(justDown, d.orphanedJobs(sys, in), plan.CannotLeave(d.s, state.MirrorKey(sys.Name))), " ")
+	print := d.nodesPrint(sys) + strings.Join(slices.Concat(justDown, d.jobsUnableToStartOnNode(sys, in), plan.CannotLeave(d.s, state.MirrorKey(sys.Name))), " ")
 	if d.old.Composed[sys.Name] == print {
 		return false
 	}
@@ -486,7 +486,7 @@ func (d *decision) adapt(sys state.System, in state.Intent) bool {
 	if p.Empty() {
 		return false
 	}
-	d.proposeAdaptation(in, p)
+	d.proposeAutomaticReplan(in, p)
 	return true
 }
 

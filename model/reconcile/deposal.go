@@ -35,15 +35,15 @@ func MayDepose(s *state.State, component string) bool {
 	return runs && allowed && len(Successors(s, component)) > 0
 }
 
-// updateDeposals deposes failing primaries, undoes that when the failure or all successors are gone, and clears the list of suspect nodes.
-func (d *decision) updateDeposals() {
+// deposeOrReinstatePrimaries deposes failing primaries, undoes that when the failure or all successors are gone, and clears the list of suspect nodes.
+func (d *decision) deposeOrReinstatePrimaries() {
 	for component, all := range d.s.Replication.All() {
 		isWell := all.Failure == "" && !all.Promoting && all.Primary != ""
 		awaitsClone := slices.ContainsFunc(all.Nodes(state.Async), func(id string) bool { return slices.Contains(all.Suspects, id) })
 		switch {
 		case all.Deposed != (all.Failure != "" && MayDepose(d.s, component)):
 			d.cmds = append(d.cmds, state.Depose{Component: component, Base: all.Revision, Undo: all.Deposed})
-		case len(all.Suspects) > 0 && isWell && d.hasLasted("well/"+component+"/"+all.Primary, SuspectPatience) && !awaitsClone:
+		case len(all.Suspects) > 0 && isWell && d.hasConditionLasted("well/"+component+"/"+all.Primary, SuspectPatience) && !awaitsClone:
 			d.cmds = append(d.cmds, state.Acquit{Component: component, Base: all.Revision})
 		}
 	}

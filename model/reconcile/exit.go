@@ -25,8 +25,8 @@ func StaysDown(r state.InstanceSpec, p Process) bool {
 	return p.Exited && (s.Restart == state.RestartNo || s.Restart == state.RestartOnFailure && (p.Done || spent))
 }
 
-// replacesServer reports whether r has ports, and a previous version of its service still runs on this node.
-func (t *turn) replacesServer(r state.Instance) bool {
+// replacesListeningInstance reports whether r has ports, and a previous version of its service still runs on this node.
+func (t *turn) replacesListeningInstance(r state.Instance) bool {
 	return len(r.Spec.Ports) > 0 && slices.ContainsFunc(t.s.ServiceInstances(r.System, r.Service), func(o state.Instance) bool {
 		return o.Obsolete && t.own.Processes[o.Key].Running
 	})

@@ -12,9 +12,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// proposeFallBacks proposes the next attempt for each take-over that has not succeeded yet. It prefers what loses the least data: the old node's own
+// proposeNextFailoverAttempts proposes the next attempt for each take-over that has not succeeded yet. It prefers what loses the least data: the old node's own
 // files, then the same snapshot on another node, then an older snapshot.
-func (d *decision) proposeFallBacks() {
+func (d *decision) proposeNextFailoverAttempts() {
 	for key := range d.s.Transit.All() {
 		c := d.s.Custody.At(key)
 		if !c.TakingOver() {
@@ -23,7 +23,7 @@ func (d *decision) proposeFallBacks() {
 		cmd := state.FallBack{Component: key, Timeline: c.Timeline, At: d.now}
 		if state.CanFallBack(d.s, cmd) == "" && d.shouldReturnToOldNode(key, c.Attempt) {
 			d.cmds = append(d.cmds, cmd)
-		} else if next, ok := d.nextAttempt(cmd, c); ok && state.CanFallBack(d.s, next) == "" {
+		} else if next, ok := d.chooseNextFailoverAttempt(cmd, c); ok && state.CanFallBack(d.s, next) == "" {
 			d.cmds = append(d.cmds, next)
 		}
 	}
@@ -62,8 +62,8 @@ func (d *decision) hasRelatedVolumeMoved(component, from string) bool {
 	})
 }
 
-// nextAttempt fills cmd with the node or snapshot that a failing take-over should try next. ok is false if the current attempt should continue.
-func (d *decision) nextAttempt(cmd state.FallBack, c state.Custody) (_ state.FallBack, ok bool) {
+// chooseNextFailoverAttempt fills cmd with the node or snapshot that a failing take-over should try next. ok is false if the current attempt should continue.
+func (d *decision) chooseNextFailoverAttempt(cmd state.FallBack, c state.Custody) (_ state.FallBack, ok bool) {
 	a := c.Attempt
 	if a.Final {
 		return cmd, false
@@ -111,7 +111,7 @@ func (d *decision) isSnapshotGone(key, id string) bool {
 	}
 	patience, gone := plan.HolderPatience(d.s.Policy(system, service)), true
 	for _, snap := range d.s.ComponentSnapshots(key) {
-		if snap.ID == id && snap.Remote != "" && !d.shouldGiveUpOnRemote(snap) {
+		if snap.ID == id && snap.Remote != "" && !d.shouldSkipUnreadableBackup(snap) {
 			return false
 		}
 		for _, holder := range snap.Holders {
@@ -125,8 +125,8 @@ func (d *decision) isSnapshotGone(key, id string) bool {
 	return gone
 }
 
-// shouldGiveUpOnRemote reports whether a take-over has failed to read a snapshot from its backup remote, and a node has the next older snapshot.
-func (d *decision) shouldGiveUpOnRemote(snap state.Snapshot) bool {
+// shouldSkipUnreadableBackup reports whether a take-over has failed to read a snapshot from its backup remote, and a node has the next older snapshot.
+func (d *decision) shouldSkipUnreadableBackup(snap state.Snapshot) bool {
 	older, _ := plan.OlderCopy(d.s, snap.CustodyKey())
 	return len(older.Holders) > 0 && slices.ContainsFunc(d.s.ServiceInstances(snap.System, snap.Service), func(r state.Instance) bool {
 		return !r.Obsolete && r.Phase == state.Failed && hasFailedToReadRemote(d.s, r, snap.Remote)

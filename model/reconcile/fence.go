@@ -7,10 +7,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// fence returns the command that declares a down node's lease expired, once enough time has passed. No leader grants a lease to a node that is down
+// fenceDownNode returns the command that declares a down node's lease expired, once enough time has passed. No leader grants a lease to a node that is down
 // in its State, so this leader's last grant was requested before it saw the node down. An earlier leader may have applied that entry later, so since
 // Version 6 its last grant counts as made at this leader's election. Before that version, each grant waits for a commit.
-func (d *decision) fence(n state.Node) []state.Command {
+func (d *decision) fenceDownNode(n state.Node) []state.Command {
 	ago, known := d.v.goneFor(n)
 	if d.s.Version >= 6 {
 		ago = min(ago, d.now.Sub(d.v.Elected))
@@ -27,7 +27,7 @@ func (d *decision) fence(n state.Node) []state.Command {
 
 // hasBeenFencedFor reports whether this leader has seen the node fenced for at least wait. If not, it schedules a wake-up for that time.
 func (d *decision) hasBeenFencedFor(n state.Node, wait time.Duration) bool {
-	return d.hasLasted(fmt.Sprintf("fenced/%s/%d", n.ID, n.Epoch), wait)
+	return d.hasConditionLasted(fmt.Sprintf("fenced/%s/%d", n.ID, n.Epoch), wait)
 }
 
 // expireLeases ends each service lease whose node has been fenced for the length of the lease's term.

@@ -13,7 +13,7 @@ import (
 // Causes of a primary's failure that are tied to its node, and so would not recur on another node.
 const (
 	MirrorDiskFails state.PrimaryCause = "disk"
-	MirrorYields    state.PrimaryCause = "yields" // see YieldsToReplica
+	MirrorYields    state.PrimaryCause = "yields" // the primary cannot trust its disk, and hands over to a replica: see YieldsToReplica
 )
 
 // DiskState says how far a node can rely on its copy of a mirrored disk, judging only by that copy's own status.
@@ -75,7 +75,7 @@ type MirrorStep string
 // The values of MirrorStep.
 const (
 	MirrorRest     MirrorStep = "rest"
-	MirrorLead     MirrorStep = "lead"     // act as primary: apply WritesAlone, and then propose MirrorMarks
+	MirrorLead     MirrorStep = "lead"     // act as primary: decide whether writes wait for the replica (WritesAlone), then propose its status (MirrorMarks)
 	MirrorUnlink   MirrorStep = "unlink"   // disconnect from a node that is no longer a replica
 	MirrorAbandon  MirrorStep = "abandon"  // stop being primary: kill the programs, fail blocked writes, and detach the disk
 	MirrorPromote  MirrorStep = "promote"  // disconnect, and then propose Promotion
@@ -159,8 +159,9 @@ func WritesAlone(s *state.State, component, self string) bool {
 	return len(rule.Nodes) == 0 && (!rule.Blocked || all.Promoting && all.Primary == self)
 }
 
-// MirrorMarks is ReplicaMarks for a mirror. own must have been observed after the commit rule of s was stored and took effect. In stream, only
-// Stalled is set: how long the copies have been out of sync, or at least ReplicaTimeout if the replica's disk hangs.
+// MirrorMarks returns the replica status changes that a mirror's primary should propose. own must have been observed after the commit rule of s was
+// stored and took effect. In stream, only Stalled is set: how long the copies have been out of sync, or at least ReplicaTimeout if the replica's disk
+// hangs.
 func MirrorMarks(s *state.State, component, self string, own MirrorCopy, stream Stream, soleVoter bool) []state.MarkReplica {
 	if !own.IsSource() { // a faulty primary must not drop the replica that could replace it
 		return nil

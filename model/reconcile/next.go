@@ -412,7 +412,7 @@ func (t *turn) save(r state.Instance) bool {
 func (t *turn) onTrial(r state.Instance) bool {
 	running, f := t.own.Processes[r.Key].Running, t.failure(r)
 	switch well := t.own.Well[r.Key]; {
-	case Completed(r.InstanceSpec, t.own.Processes[r.Key]) && !t.replacesServer(r):
+	case Completed(r.InstanceSpec, t.own.Processes[r.Key]) && !t.replacesListeningInstance(r):
 		t.add(Step{Kind: StepProve, Instance: r.Key, Reason: "the program has finished successfully"})
 	case !running && f.Attempts > 0 && !f.Early:
 		t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: "it did not last: " + f.Reason})

@@ -57,13 +57,13 @@ func Behind(s *state.State, own Own) bool {
 	return false
 }
 
-// Offline is NextOffline without the wake-up time.
+// Offline returns the steps that a node without a quorum should take now. It is NextOffline without the wake-up time.
 func Offline(s *state.State, self string, own Own, now time.Time) (steps []Step) {
 	steps, _ = NextOffline(s, self, own, now)
 	return steps
 }
 
-// NextOffline is Next for a node that is offline. s must come from AsServed. None of the returned steps writes to the raft log.
+// NextOffline returns the steps that a node without a quorum should take now. s must come from AsServed. No step writes to the Raft log.
 func NextOffline(s *state.State, self string, own Own, now time.Time) (steps []Step, wake time.Time) {
 	o := offlinePlanner{turn: &turn{s: s, own: own, now: now}, isStarting: map[string]bool{}}
 	for _, r := range s.Instances.Prefix(self + "/") {
@@ -125,11 +125,11 @@ func (o offlinePlanner) mayStart(r state.Instance) bool {
 		return true
 	}
 	permit, held := o.own.Permits[r.LeaseKey()]
-	return held && o.s.Index >= permit.Mark && o.mayRun(r) && o.areFilesReady(r)
+	return held && o.s.Index >= permit.Mark && o.mayRun(r) && o.isInstanceDataReady(r)
 }
 
-// areFilesReady reports whether all data whose files the instance uses is on its node, and is not being saved or restored.
-func (o offlinePlanner) areFilesReady(r state.Instance) bool {
+// isInstanceDataReady reports whether all data whose files the instance uses is on its node, and is not being saved or restored.
+func (o offlinePlanner) isInstanceDataReady(r state.Instance) bool {
 	for _, key := range o.s.LeaseGroup(r.LeaseKey()) {
 		for _, d := range o.s.ServiceInstances(state.SplitLeaseKey(key)) {
 			if d.Managed && d.Node == r.Node && (d.Moving() || o.s.Custody.At(d.CustodyKey()).Node != r.Node) {

@@ -63,7 +63,7 @@ func NeedsStray(s *state.State, r state.InstanceSpec, id string) bool {
 	return !copies.Reaches(id)
 }
 
-// Worth returns WorthSpare if the service already continues from the same data as this dump of the copy on r's node, and "" otherwise.
+// Worth returns WorthSpare (redundant) if the service already resumed from the same data as this dump of the old copy on r's node, and "" otherwise.
 func (x Receipt) Worth(s *state.State, r state.InstanceSpec, dump string) state.StrayWorth {
 	if x == MoveReceipt(s, r, dump) && s.Custody.Has(x.Component) {
 		return state.WorthSpare
@@ -94,7 +94,7 @@ func WhyKept(s *state.State, r state.InstanceSpec, answers func(node string) boo
 		}
 		return ""
 	}
-	if node := unreachableHolder(s, r.CustodyKey(), isAway); node != "" {
+	if node := unreachableNodeWithOnlyCopy(s, r.CustodyKey(), isAway); node != "" {
 		return fmt.Sprintf("%s, which has the newest data, is down", s.NodeName(node))
 	}
 	holderIsSick := held.Node != r.Node && s.Nodes.At(held.Node).Sick != ""
@@ -104,8 +104,8 @@ func WhyKept(s *state.State, r state.InstanceSpec, answers func(node string) boo
 	return ""
 }
 
-// unreachableHolder returns an unreachable node that has the only copy of a component's newest data, or "" if there is none.
-func unreachableHolder(s *state.State, component string, isAway func(node string) bool) string {
+// unreachableNodeWithOnlyCopy returns an unreachable node that has the only copy of a component's newest data, or "" if there is none.
+func unreachableNodeWithOnlyCopy(s *state.State, component string, isAway func(node string) bool) string {
 	held := s.Custody.At(component)
 	copies := s.Copies(component).Where(func(x state.Copy) bool { return !x.IsReplica() }) // ignore replicas, which gc may be about to delete
 	for _, x := range copies.LostWithout(func(x state.Copy) bool { return isAway(x.Node) }) {

@@ -2,8 +2,8 @@ package reconcile
 
 import "time"
 
-// firstSeen returns the time since which every call of Decide has asked about key. A key that one call skips is forgotten.
-func (d *decision) firstSeen(key string) time.Time {
+// conditionFirstSeenAt returns since when the condition named key has held in every call of Decide. A condition that one call skips is forgotten.
+func (d *decision) conditionFirstSeenAt(key string) time.Time {
 	first, seen := d.old.Seen[key]
 	if !seen {
 		first = d.now
@@ -12,9 +12,9 @@ func (d *decision) firstSeen(key string) time.Time {
 	return first
 }
 
-// hasLasted reports whether every call of Decide has asked about key for at least the given time. If not, it schedules a wake-up.
-func (d *decision) hasLasted(key string, patience time.Duration) bool {
-	at := d.firstSeen(key).Add(patience)
+// hasConditionLasted reports whether the condition named key has held in every call of Decide for the given time. If not, it schedules a wake-up.
+func (d *decision) hasConditionLasted(key string, patience time.Duration) bool {
+	at := d.conditionFirstSeenAt(key).Add(patience)
 	if d.now.Before(at) {
 		d.wakeAt(at)
 	}

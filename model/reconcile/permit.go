@@ -16,7 +16,7 @@ type Permit struct {
 	Mark uint64
 }
 
-// Permits are a node's permits, by state.LeaseKey.
+// Permits has a node's on-disk records of the service leases that it holds, by state.LeaseKey.
 type Permits map[string]Permit
 
 // Term returns the lease term that the node must apply to a service; 0 means that only the node's own lease applies. revoked is true if the node must
@@ -30,15 +30,15 @@ func (all Permits) Term(s *state.State, self, key string) (term time.Duration, r
 	return min(p.Term, logged), logged == 0
 }
 
-// Marks returns the keys of the permits whose Mark must be set before a step runs, to the index of the step's claim or else to that of s. Waking an
-// on-demand service and putting it to sleep need no mark.
+// Marks returns the lease records (permits) in which a node must store a log index before a step runs: that of the step's claim, or else that of s.
+// Waking an on-demand service and putting it to sleep need no such update.
 func Marks(s *state.State, st Step) []string {
 	r := s.Instances.At(st.Instance)
 	switch {
 	case !r.Exclusive && !r.Managed:
 	case st.Kind == StepSave || st.Kind == StepRestore:
 		return s.LeaseGroup(r.LeaseKey())
-	case r.ServedIn != 0 && !r.Obsolete: // the instance merely resumes, so no mark is needed
+	case r.ServedIn != 0 && !r.Obsolete: // the instance merely resumes, so its lease record on disk needs no update
 	case st.Kind == StepStart && !r.Slept, st.Kind == StepPrepare && r.Slept, st.Kind == StepStop && (r.Obsolete || r.Halted != ""):
 		return []string{r.LeaseKey()}
 	}
@@ -47,8 +47,8 @@ func Marks(s *state.State, st Step) []string {
 
 const maxLeaseChanges = 1000
 
-// LeaseChanges returns the command with which a node takes, changes or releases service leases, and the permits to delete. The node first lowers its
-// permits to the new terms, then proposes the command, and raises them once it is accepted.
+// LeaseChanges returns the command with which a node takes, changes or releases service leases, and the on-disk lease records (permits) to delete.
+// The node shortens its records first, then proposes the command, and extends them once it is accepted.
 //
 // A sole voter needs no lease, because the cluster can decide nothing without it.
 func LeaseChanges(s *state.State, self string, own Own, soleVoter bool) (cmd state.HoldLeases, drop []string) {
@@ -56,7 +56,7 @@ func LeaseChanges(s *state.State, self string, own Own, soleVoter bool) (cmd sta
 	if s.Leases.Len()+len(own.Permits) == 0 {
 		return cmd, nil
 	}
-	inUse, wanted := servicesInUse(s, own), wantedTerms(s, self, soleVoter)
+	inUse, wanted := exclusiveServicesInUse(s, own), wantedLeaseDurations(s, self, soleVoter)
 	for _, key := range state.SortedKeys(own.Permits) {
 		if _, revoked := own.Permits.Term(s, self, key); revoked && !inUse(key) {
 			drop = append(drop, key)
@@ -75,8 +75,8 @@ func LeaseChanges(s *state.State, self string, own Own, soleVoter bool) (cmd sta
 	return cmd, drop
 }
 
-// wantedTerms returns the lease term that a node should hold for each of its exclusive services, by lease key.
-func wantedTerms(s *state.State, self string, soleVoter bool) map[string]time.Duration {
+// wantedLeaseDurations returns the lease term that a node should hold for each of its exclusive services, by lease key.
+func wantedLeaseDurations(s *state.State, self string, soleVoter bool) map[string]time.Duration {
 	terms := map[string]time.Duration{}
 	for _, r := range s.Instances.Refs(self + "/") {
 		if !r.Exclusive {
@@ -84,7 +84,7 @@ func wantedTerms(s *state.State, self string, soleVoter bool) map[string]time.Du
 		}
 		l := s.Leases.At(r.LeaseKey())
 		term := l.Wanted.Term
-		if term == 0 && r.Carrier != "" && l.Holder == self { // an undeployed database keeps its server's term until it has stopped
+		if term == 0 && r.Carrier != "" && l.Holder == self { // an undeployed database keeps its server's lease duration until the database has stopped
 			term = s.Leases.At(state.LeaseKeyOf(r.Carrier)).Wanted.Term
 		}
 		if term == 0 || !state.MayAcquire(s, *r) && (l.Holder != self || r.Obsolete) {
@@ -121,8 +121,8 @@ func hasLiveExclusiveInstance(s *state.State, self, key string) bool {
 	})
 }
 
-// servicesInUse returns a function that reports whether an exclusive service runs on this node, or may be started by a step in progress.
-func servicesInUse(s *state.State, own Own) func(key string) bool {
+// exclusiveServicesInUse returns a function that reports whether an exclusive service runs on this node, or may be started by a step in progress.
+func exclusiveServicesInUse(s *state.State, own Own) func(key string) bool {
 	used, unknown := map[string]bool{}, false
 	for key := range own.instancesInUse() {
 		if r := s.Specs.Ref(key); r == nil {

@@ -15,11 +15,11 @@ const AwaitsComparison = "after its crash it waits to compare its data with a re
 
 // WaitsForAReplica reports whether a primary could start, but waits because a replica has, or may have, newer data.
 func WaitsForAReplica(all state.Replication) bool {
-	return all.Behind || causeOfFailure(all) == state.PrimaryCompares
+	return all.Behind || causeOfPrimaryFailure(all) == state.PrimaryCompares
 }
 
-// causeOfFailure returns the cause of a primary's failure. For reports of older releases, which have no Cause, it derives one from the text.
-func causeOfFailure(all state.Replication) state.PrimaryCause {
+// causeOfPrimaryFailure returns the cause of a primary's failure. For reports of older releases, which have no Cause, it derives one from the text.
+func causeOfPrimaryFailure(all state.Replication) state.PrimaryCause {
 	switch {
 	case all.Failure == "":
 		return ""
@@ -156,7 +156,7 @@ func (p PromotePlan) chooseNewPrimary(s *state.State, to string, copies Copies) 
 	case heir.HasAll():
 		return heir, nil
 	case to == "" && (heir.Node == "" || !heir.Unproven && Nominee(s, component, copies) == ""):
-		return heir, p.noCopyError()
+		return heir, p.noPromotableCopyError()
 	case to == "" && (known.HasAll() || !p.Holder.Down):
 		has := cmp.Or(known.Node, p.Holder.ID)
 		return heir, &Refusal{Message: fmt.Sprintf("the copy of %s on %s may lack %ss that %s has", r.Service, s.NodeName(heir.Node), plan.WriteNoun(component), s.NodeName(has)),
@@ -166,7 +166,7 @@ func (p PromotePlan) chooseNewPrimary(s *state.State, to string, copies Copies) 
 	return heir, nil
 }
 
-func (p PromotePlan) noCopyError() error {
+func (p PromotePlan) noPromotableCopyError() error {
 	r := p.Instance
 	if r.IsMirror() {
 		hint := fmt.Sprintf("See isonomia status --system %s.", r.System)

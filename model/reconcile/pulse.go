@@ -10,11 +10,11 @@ import (
 
 // Minimum times for which a primary must be faulty or stalled before it counts as failed, whatever its take_over setting says.
 const (
-	minFaultDuration         = 3 * time.Second  // a restart after a crash takes this long
-	minStallDuration         = 10 * time.Second // a busy machine may stall for this long
+	minPrimaryFaultDuration  = 3 * time.Second  // a restart after a crash takes this long
+	minPrimaryStallDuration  = 10 * time.Second // a busy machine may stall for this long
 	minRecoveryStallDuration = time.Minute      // crash recovery reports progress only once per WAL segment
-	// steadyAfter is how long a primary must serve before its faults are forgotten, because a primary in a crash loop also serves briefly.
-	steadyAfter = 3 * time.Second
+	// healthyTimeToForgetFaults is how long a primary must serve before its faults are forgotten, because a primary in a crash loop also serves briefly.
+	healthyTimeToForgetFaults = 3 * time.Second
 )
 
 // Pulse accumulates a primary's health checks (Vitals) into the times for which it has failed, stalled or served. Time without checks does not count.
@@ -44,7 +44,7 @@ func (p Pulse) After(v state.Vitals, step time.Duration) Pulse {
 }
 
 // Steady reports whether the primary has served without a break for long enough that its earlier faults are forgotten.
-func (p Pulse) Steady() bool { return p.served >= steadyAfter }
+func (p Pulse) Steady() bool { return p.served >= healthyTimeToForgetFaults }
 
 // Ails reports whether the last health check found the primary faulty, stalled or recovering.
 func (p Pulse) Ails() bool { return p.last != state.Vitals{} }
@@ -56,9 +56,9 @@ func (p Pulse) Falters() bool { return p.last.Fault != "" || p.stalled > 0 }
 func (p Pulse) Failure(policy state.StatePolicy) string {
 	patience := cmp.Or(max(policy.TakeOver, 0), plan.DefaultPromotion)
 	switch {
-	case p.last.Fault != "" && p.failed >= max(patience, minFaultDuration):
+	case p.last.Fault != "" && p.failed >= max(patience, minPrimaryFaultDuration):
 		return p.fault
-	case p.stalled >= max(patience, minStallDuration) && (!p.last.Recovers || p.stalled >= minRecoveryStallDuration):
+	case p.stalled >= max(patience, minPrimaryStallDuration) && (!p.last.Recovers || p.stalled >= minRecoveryStallDuration):
 		return p.last.Stall
 	}
 	return ""

@@ -33,7 +33,7 @@ func (d *decision) proposeReplicaNodes(sys state.System) {
 
 func (d *decision) failingReplicas(component string, all state.Replication) (nodes []string) {
 	for _, replica := range all.Replicas {
-		if replica.Problem != "" && d.hasLasted("replica/"+component+"/"+replica.Node, ReplicaPatience) {
+		if replica.Problem != "" && d.hasConditionLasted("replica/"+component+"/"+replica.Node, ReplicaPatience) {
 			nodes = append(nodes, replica.Node)
 		}
 	}
@@ -46,7 +46,7 @@ func (d *decision) rebootingReplicas(component string, all state.Replication) (n
 	for _, id := range all.Nodes() {
 		n := d.s.Nodes.At(id)
 		mayReturn := n.Off || n.Down && state.IsMirror(component) // wait for a mirror's replica even after a crash: a new one needs a full copy
-		if mayReturn && !d.s.PolicyOf(component).Strict && !d.hasLasted("reboot/"+component+"/"+id, RebootPatience) {
+		if mayReturn && !d.s.PolicyOf(component).Strict && !d.hasConditionLasted("reboot/"+component+"/"+id, RebootPatience) {
 			nodes = append(nodes, id)
 		}
 	}

@@ -42,7 +42,7 @@ func ReplicaMarks(s *state.State, component, self string, streams map[string]Str
 		case failed(replica.Node) || s.Nodes.At(replica.Node).Down:
 		case replica.Status == state.Async && stream.Near:
 			mark.Status = state.CatchingUp
-		case replica.Status == state.CatchingUp && stream.CaughtUp == replica.Revision && (soleVoter || !awaitsLease(s, component, self)):
+		case replica.Status == state.CatchingUp && stream.CaughtUp == replica.Revision && (soleVoter || !primaryLacksExpiringLease(s, component, self)):
 			mark.Status = state.Sync
 		}
 		if mark.Status != "" {
@@ -62,19 +62,19 @@ func ShouldCatchUp(s *state.State, component, node string) bool {
 	return serves && replica.Status == state.Async && !replica.Whole && !replica.Unproven
 }
 
-// awaitsLease reports whether the primary still runs without an expiring lease, as it does while it has no replica. Until it has one, a replica must
+// primaryLacksExpiringLease reports whether the primary still runs without an expiring lease, as it does while it has no replica. Until it has one, a replica must
 // not be marked Sync, because it could not be promoted.
-func awaitsLease(s *state.State, component, self string) bool {
+func primaryLacksExpiringLease(s *state.State, component, self string) bool {
 	key := state.LeaseKeyOf(component)
 	unlimited := s.Leases.At(key).Wanted.Term == state.Unlimited || state.BindingTerm(s, key, self) == state.Unlimited
 	server, _ := ReplicatedServer(s, component)
-	handsOver := server.IsMirror() && (server.Phase == state.Saving || server.Obsolete) // a mirror that is handing over takes no new lease, and its successor waits for Sync
+	handsOver := server.IsMirror() && (server.Phase == state.Saving || server.Obsolete) // a mirror's primary that is handing over takes no new lease, and its successor waits until it is marked in sync
 	return unlimited && s.PolicyOf(component).FailsOver() && !handsOver
 }
 
-// rollBackIfStuckInCarrier rolls a deployment back if it moves data out of a database server or mirror that has stopped or failed over, so that the
+// rollBackIfHostingServerStopped rolls a deployment back if it moves data out of a database server or mirror that has stopped or failed over, so that the
 // data can no longer be dumped.
-func (d *decision) rollBackIfStuckInCarrier(sys state.System, in state.Intent) bool {
+func (d *decision) rollBackIfHostingServerStopped(sys state.System, in state.Intent) bool {
 	if in.Outcome.Final() || sys.Settled == in.Number {
 		return false
 	}
@@ -91,7 +91,7 @@ func (d *decision) rollBackIfStuckInCarrier(sys state.System, in state.Intent) b
 		}
 		if in.Kind != state.KindAuto {
 			d.rollback(in, state.RolledBack, why+": try again while "+source+" is running", state.Fault{})
-		} else if !d.adapt(sys, in) { // adapt tries to keep a mirror for these services
+		} else if !d.adapt(sys, in) { // automatic replanning tries to keep a mirror for these services
 			d.stuck(sys, in, why+": deploy a model with "+needed)
 		}
 		return true

@@ -16,13 +16,13 @@ func IsRestoring(s *state.State, system string) bool {
 	return false
 }
 
-// IsBystander reports whether a snapshot taken now would be a state.Snapshot.Bystander: one taken while another service of the system is restored.
+// IsBystander reports whether a snapshot taken now would fall during the restore of another service of the system (state.Snapshot.Bystander).
 func IsBystander(s *state.State, component string) bool {
 	system, _, _ := state.SplitCustodyKey(component)
 	return s.Version >= state.FallBackVersion && s.Custody.At(component).Wanted == "" && IsRestoring(s, system)
 }
 
-// WhyAhead returns the Why text for a snapshot that is taken just before a generation is deployed.
+// WhyAhead returns the reason to record for a snapshot that is taken just before a generation is deployed.
 func WhyAhead(s *state.State, component string, generation uint64) string {
 	if IsBystander(s, component) {
 		return "ahead of another service's restore"

@@ -18,7 +18,7 @@ func (d *decision) rollBackIfRestoreSourceLost(sys state.System, in state.Intent
 	for component, c := range d.s.Custody.Prefix(sys.Name + "/") {
 		source := cmp.Or(c.Wanted, c.Snapshot)
 		isRestore := source != "" && c.From == "" && !c.TakingOver()
-		if !isRestore || d.s.Copies(component).Reaches(source) || hasBegunToLoad(d.s, component) || !canUndoRestore(d.s, sys, component) {
+		if !isRestore || d.s.Copies(component).Reaches(source) || mayHaveFetchedSnapshot(d.s, component) || !canUndoRestore(d.s, sys, component) {
 			continue
 		}
 		_, service, _ := state.SplitCustodyKey(component)
@@ -29,8 +29,8 @@ func (d *decision) rollBackIfRestoreSourceLost(sys state.System, in state.Intent
 	return false
 }
 
-// hasBegunToLoad reports whether a node may already have fetched the snapshot to restore, although State does not list it as a holder yet.
-func hasBegunToLoad(s *state.State, component string) bool {
+// mayHaveFetchedSnapshot reports whether a node may already have fetched the snapshot to restore, although State does not list it as a holder yet.
+func mayHaveFetchedSnapshot(s *state.State, component string) bool {
 	system, service, _ := state.SplitCustodyKey(component)
 	return slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool {
 		return !r.Obsolete && (r.Phase == state.Restoring || r.Phase == state.Restored || r.Phase == state.Starting)

@@ -78,9 +78,9 @@ func PlanRestore(s *state.State, req RestoreRequest) (RestorePlan, error) {
 	if err != nil {
 		return RestorePlan{}, err
 	}
-	switch holder, stranded := strandedOn(s, r); {
+	switch holder, stranded := nodeWithUnreachableData(s, r); {
 	case req.Onto != "": // a normal deployment: it waits for a node that is down, and starts the services it changes
-		return planReplacement(s, r, req)
+		return planRestoreKeepingOldData(s, r, req)
 	case stranded:
 		return planTakeOver(s, r, holder, req)
 	case req.TakeOver && req.Generation == 0 && s.Replication.At(r.DataKey()).Failure != "":
@@ -93,12 +93,12 @@ func PlanRestore(s *state.State, req RestoreRequest) (RestorePlan, error) {
 	if err := checkReadyForRestore(s, r); err != nil {
 		return RestorePlan{}, err
 	}
-	return planReplacement(s, r, req)
+	return planRestoreKeepingOldData(s, r, req)
 }
 
 // checkReadyForRestore returns a *Refusal if the instance's data cannot be replaced on its current node, in its current phase.
 func checkReadyForRestore(s *state.State, r state.Instance) error {
-	staysAsleep := r.Phase == state.Sleeping && !needsDeployment(s, r)
+	staysAsleep := r.Phase == state.Sleeping && !restoreNeedsDeployment(s, r)
 	switch {
 	case r.Halted != "" && !staysAsleep:
 		return &Refusal{Message: fmt.Sprintf("%s was stopped by %s, and a restore would start it", r.Service, r.Halted),
@@ -112,16 +112,16 @@ func checkReadyForRestore(s *state.State, r state.Instance) error {
 	return err
 }
 
-// needsDeployment reports whether restoring r takes a deployment, because r's agent cannot do it alone. A replicated server, for example, needs a new
+// restoreNeedsDeployment reports whether restoring r takes a deployment, because r's agent cannot do it alone. A replicated server, for example, needs a new
 // timeline, which takes its replicas out of sync.
-func needsDeployment(s *state.State, r state.Instance) bool {
+func restoreNeedsDeployment(s *state.State, r state.Instance) bool {
 	_, _, stored := state.InStore(s, r)
 	return stored || r.Replicates || r.Phase == state.Failed || len(s.UsersOf(r.InstanceSpec)) > 0
 }
 
-// planReplacement plans a restore that keeps the current data as a snapshot.
-func planReplacement(s *state.State, r state.Instance, req RestoreRequest) (RestorePlan, error) {
-	source, err := sourceOfRestore(s, r, req.Generation)
+// planRestoreKeepingOldData plans a restore that keeps the current data as a snapshot.
+func planRestoreKeepingOldData(s *state.State, r state.Instance, req RestoreRequest) (RestorePlan, error) {
+	source, err := chooseSnapshotToRestore(s, r, req.Generation)
 	if err != nil {
 		return RestorePlan{}, err
 	}
@@ -136,7 +136,7 @@ func planReplacement(s *state.State, r state.Instance, req RestoreRequest) (Rest
 	switch {
 	case req.Onto != "":
 		p.Node = req.Onto
-	case !needsDeployment(s, r):
+	case !restoreNeedsDeployment(s, r):
 		p.Method, p.LedBy = RestoreInPlace, r.Node
 	case s.Nodes.At(r.Node).Server: // only a manager may lead the restore, because workers may not deploy
 		p.LedBy = r.Node

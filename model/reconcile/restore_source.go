@@ -93,8 +93,8 @@ func KeptSnapshot(s *state.State, component string, generation uint64) (state.Sn
 		Hint: "Available snapshots: " + strings.Join(have, ", ") + "."}
 }
 
-// sourceOfRestore returns the snapshot that a restore loads. A snapshot that failed its verification is used only if the user gives its number.
-func sourceOfRestore(s *state.State, r state.Instance, generation uint64) (state.Snapshot, error) {
+// chooseSnapshotToRestore returns the snapshot that a restore loads. A snapshot that failed its verification is used only if the user gives its number.
+func chooseSnapshotToRestore(s *state.State, r state.Instance, generation uint64) (state.Snapshot, error) {
 	snap, err := KeptSnapshot(s, r.CustodyKey(), generation)
 	if err != nil || generation != 0 {
 		return snap, err
@@ -105,16 +105,16 @@ func sourceOfRestore(s *state.State, r state.Instance, generation uint64) (state
 	if !snap.Bad() {
 		return snap, nil
 	}
-	hint := "No snapshot of this service has passed verification. To try this snapshot anyway: " + restoreCommand(snap)
+	hint := "No snapshot of this service has passed verification. To try this snapshot anyway: " + formatRestoreCommand(snap)
 	if good, ok := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return !x.Proven.IsZero() }); ok {
-		hint = fmt.Sprintf("The newest verified snapshot is %d, taken at %s: %s", good.Generation, formatSnapshotTime(good), restoreCommand(good))
+		hint = fmt.Sprintf("The newest verified snapshot is %d, taken at %s: %s", good.Generation, formatSnapshotTime(good), formatRestoreCommand(good))
 	}
 	return snap, &Refusal{Hint: hint,
 		Message: fmt.Sprintf("snapshot %d, the newest of %s, failed its verification: %s", snap.Generation, r.Service, snap.Verification.Reason)}
 }
 
-// sourceOfTakeOver returns the snapshot with the given number, or else the best available one. If none is usable, the error lists the user's options.
-func sourceOfTakeOver(s *state.State, r state.Instance, generation uint64) (state.Snapshot, error) {
+// chooseSnapshotForTakeOver returns the snapshot with the given number, or else the best available one. If none is usable, the error lists the user's options.
+func chooseSnapshotForTakeOver(s *state.State, r state.Instance, generation uint64) (state.Snapshot, error) {
 	if generation != 0 || r.IsMirror() {
 		return KeptSnapshot(s, r.CustodyKey(), generation)
 	}
@@ -125,7 +125,7 @@ func sourceOfTakeOver(s *state.State, r state.Instance, generation uint64) (stat
 	} else if best.IsStored() {
 		return *s.InStep(best, s.Custody.At(r.CustodyKey()).Node, state.Copy.Loads).Snapshot, nil
 	}
-	snap, err := sourceOfRestore(s, r, 0) // only for its error, which explains why the newest snapshot is unusable
+	snap, err := chooseSnapshotToRestore(s, r, 0) // only for its error, which explains why the newest snapshot is unusable
 	if s.IsLost(r.CustodyKey()) && !snap.Bad() && !copies.Reaches(snap.ID) {
 		return snap, dataLostError(r)
 	}
@@ -134,7 +134,7 @@ func sourceOfTakeOver(s *state.State, r state.Instance, generation uint64) (stat
 	}
 	if err == nil && !snap.Kind().ServesTakeOver() && !s.IsLost(r.CustodyKey()) {
 		err = &Refusal{Message: fmt.Sprintf("no node that is up has a usable snapshot of the data of %s: snapshot %d is of the kind %q, which a take-over does not use automatically", r.Service, snap.Generation, snap.Kind()),
-			Hint: "To continue from that snapshot anyway: " + restoreCommand(snap) + " --take-over"}
+			Hint: "To continue from that snapshot anyway: " + formatRestoreCommand(snap) + " --take-over"}
 	}
 	return snap, err
 }
@@ -153,7 +153,7 @@ func pointInTimeRequiredError(s *state.State, r state.Instance) error {
 	return &Refusal{Message: fmt.Sprintf("the newest snapshot of %s is its continuous WAL archive, so restoring it would only reproduce the current data", r.Service), Hint: hint}
 }
 
-func restoreCommand(x state.Snapshot) string {
+func formatRestoreCommand(x state.Snapshot) string {
 	return fmt.Sprintf("isonomia restore %s@%d --system %s", x.Service, x.Generation, x.System)
 }
 

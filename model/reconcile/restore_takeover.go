@@ -14,26 +14,26 @@ import (
 // maxLeaseWait is the longest lease term for whose expiry a take-over request waits. With a longer term the request is refused.
 const maxLeaseWait = 5 * time.Minute
 
-// strandedOn reports whether r's newest data is unreachable, and on which node: the data's owner (custody), or the only holder of the snapshot that
+// nodeWithUnreachableData reports whether r's newest data is unreachable, and on which node: the data's owner (custody), or the only holder of the snapshot that
 // has custody. That node is down, unless the data is on a mirror that does not mount.
-func strandedOn(s *state.State, r state.Instance) (holder state.Node, stranded bool) {
+func nodeWithUnreachableData(s *state.State, r state.Instance) (holder state.Node, stranded bool) {
 	c := s.Custody.At(r.CustodyKey())
 	if s.IsLost(r.CustodyKey()) {
 		return state.Node{ID: c.LostWith, Name: s.NodeName(c.LostWith), Down: true, Fenced: true, Removed: true}, true
 	}
 	holder = s.Nodes.At(cmp.Or(c.Node, c.From))
 	onItsWay := c.Node == "" && state.HolderUp(s, r, c)
-	return holder, holder.Down && !onItsWay || isUnmountable(s, r)
+	return holder, holder.Down && !onItsWay || usesUnmountableMirror(s, r)
 }
 
-// isUnmountable reports whether r is a mirror that does not mount, or has its data on such a mirror.
-func isUnmountable(s *state.State, r state.Instance) bool {
+// usesUnmountableMirror reports whether r is a mirror that does not mount, or has its data on such a mirror.
+func usesUnmountableMirror(s *state.State, r state.Instance) bool {
 	c := s.Custody.At(r.CustodyKey())
 	return c.Node != "" && state.IsUnmountable(s, cmp.Or(c.Carrier, r.CustodyKey()))
 }
 
-// planWithoutMirror plans to continue a service from a snapshot, because its mirror does not mount although the mirror's node is up.
-func planWithoutMirror(s *state.State, r state.Instance, holder state.Node, req RestoreRequest) (p RestorePlan, err error) {
+// planRestoreWithoutMirror plans to continue a service from a snapshot, because its mirror does not mount although the mirror's node is up.
+func planRestoreWithoutMirror(s *state.State, r state.Instance, holder state.Node, req RestoreRequest) (p RestorePlan, err error) {
 	mirror := state.MirrorKey(r.System)
 	if other := state.UntriedCopy(s, mirror); other != "" && req.Generation == 0 {
 		return p, &Refusal{Message: fmt.Sprintf("the mirror cannot be mounted on %s, but %s has another copy", holder.Name, s.NodeName(other)),
@@ -41,7 +41,7 @@ func planWithoutMirror(s *state.State, r state.Instance, holder state.Node, req 
 				state.MirrorService, s.NodeName(other), r.System, joinMirroredServiceNames(s, r.System))}
 	}
 	p = RestorePlan{Method: RestoreByTakeOver, Instance: r, Present: LeftOnHolder, Holder: holder}
-	if p.Source, err = sourceOfTakeOver(s, r, req.Generation); err != nil {
+	if p.Source, err = chooseSnapshotForTakeOver(s, r, req.Generation); err != nil {
 		return p, err
 	}
 	p.Source = s.WithBackup(p.Source)
@@ -60,18 +60,18 @@ func IsStranded(s *state.State, r state.Instance) bool {
 	if !r.Managed || r.Obsolete {
 		return false
 	}
-	_, stranded := strandedOn(s, r)
+	_, stranded := nodeWithUnreachableData(s, r)
 	return stranded
 }
 
 func planTakeOver(s *state.State, r state.Instance, holder state.Node, req RestoreRequest) (p RestorePlan, err error) {
 	if !holder.Down {
-		return planWithoutMirror(s, r, holder, req)
+		return planRestoreWithoutMirror(s, r, holder, req)
 	}
 	held := s.Custody.At(r.CustodyKey())
 	followsMirror := state.IsMirror(held.Carrier) && req.Generation == 0 && state.Heir(s, held.Carrier).Node != ""
 	if carrier := held.Carrier; held.Server() != "" || followsMirror {
-		return planForCarrier(s, carrier, holder, req)
+		return planTakeOverOfHostingServer(s, carrier, holder, req)
 	}
 	if heir := state.Heir(s, held.Carrier); heir.HasAll() && !s.Nodes.At(heir.Node).Down { // loading a snapshot would have to wait for the mirror's promotion anyway
 		return p, &Refusal{Message: fmt.Sprintf("%s is down, but the mirror on %s has all writes of %s", holder.Name, s.NodeName(heir.Node), r.Service),
@@ -80,21 +80,21 @@ func planTakeOver(s *state.State, r state.Instance, holder state.Node, req Resto
 	p = RestorePlan{Method: RestoreByTakeOver, Instance: r, Present: LeftOnHolder, Holder: holder, Heir: state.Heir(s, r.CustodyKey())}
 	if s.IsLost(r.CustodyKey()) {
 		p.Present = LostAlready
-		req.TakeOver = true // no consent is needed, because the data is already lost
+		req.TakeOver = true // the user need not confirm the take-over, because the data is already lost
 	}
 	if p.Heir.Node != "" && req.Generation == 0 {
 		p.Method, p.Node = RestoreByPromotion, p.Heir.Node
 		return p, p.checkPromotion(s, req)
 	}
-	if p.Source, err = sourceOfTakeOver(s, r, req.Generation); err != nil {
+	if p.Source, err = chooseSnapshotForTakeOver(s, r, req.Generation); err != nil {
 		return p, err
 	}
 	p.Source = s.WithBackup(p.Source)
 	return p, p.checkTakeOver(s, req)
 }
 
-// planForCarrier turns the take-over of a database or mirrored volume into the take-over of the server or mirror that stores it (its carrier).
-func planForCarrier(s *state.State, carrier string, holder state.Node, req RestoreRequest) (RestorePlan, error) {
+// planTakeOverOfHostingServer turns the take-over of a database or mirrored volume into the take-over of the server or mirror that stores it (its carrier).
+func planTakeOverOfHostingServer(s *state.State, carrier string, holder state.Node, req RestoreRequest) (RestorePlan, error) {
 	_, server, _ := state.SplitCustodyKey(carrier)
 	if req.Generation != 0 || !req.TakeOver && !state.IsMirror(carrier) {
 		return RestorePlan{}, &Refusal{Message: fmt.Sprintf("%s is in the database server %s on %s, which is down", req.Service, server, holder.Name),
@@ -164,7 +164,7 @@ type LeaseWait struct {
 func (p RestorePlan) Lease(s *state.State, force bool) (LeaseWait, error) {
 	r, now := p.Instance, s.Nodes.At(p.Holder.ID)
 	switch term := state.BindingTerm(s, r.LeaseKey(), p.Holder.ID); {
-	case p.Present == LostAlready, !now.Down && isUnmountable(s, r):
+	case p.Present == LostAlready, !now.Down && usesUnmountableMirror(s, r):
 		return LeaseWait{}, nil
 	case !now.Down || now.Epoch != p.Holder.Epoch:
 		return LeaseWait{}, &Refusal{Message: fmt.Sprintf("node %s came back online or was removed in the meantime, so nothing was done", p.Holder.Name),

@@ -12,11 +12,11 @@ import (
 // This file restores several volumes and databases of an application from the same moment, in one deployment, so that either all are restored or none
 // is.
 
-// RestoreMates returns first, followed by those requests in with that can be restored in the same deployment.
+// RestoreMates returns the restore request first, followed by those requests in with that can be carried out in the same deployment.
 func RestoreMates(s *state.State, first RestoreRequest, with []RestoreRequest) []RestoreRequest {
 	isDeployed := func(req RestoreRequest) bool { // a sleeping service is restored in place, without a deployment
 		r, err := StateInstance(s, req.System, req.Service)
-		return err == nil && r.HasSnapshots() && r.Server() == "" && (r.Phase != state.Sleeping || needsDeployment(s, r))
+		return err == nil && r.HasSnapshots() && r.Server() == "" && (r.Phase != state.Sleeping || restoreNeedsDeployment(s, r))
 	}
 	all := []RestoreRequest{first}
 	if s.Version < state.ApplicationVersion || first.TakeOver || !isDeployed(first) {
@@ -55,7 +55,7 @@ func AtOneMoment(s *state.State, all []RestoreRequest) ([]RestoreRequest, error)
 	return all, nil
 }
 
-func componentOf(s *state.State, req RestoreRequest) string {
+func dataKeyOfRestoreRequest(s *state.State, req RestoreRequest) string {
 	r, _ := StateInstance(s, req.System, req.Service) // cannot fail: RestoreMates has found this instance
 	return r.CustodyKey()
 }
@@ -64,7 +64,7 @@ func newestSnapshotGroup(s *state.State, all []RestoreRequest) []state.Snapshot 
 	var first []state.Snapshot
 	for _, req := range all {
 		_, _, isOfFormerName := FormerSource(s, req)
-		if snap, ok := NewestToRestore(s, componentOf(s, req)); ok && !snap.Bad() && !isOfFormerName {
+		if snap, ok := NewestToRestore(s, dataKeyOfRestoreRequest(s, req)); ok && !snap.Bad() && !isOfFormerName {
 			first = append(first, snap)
 		}
 	}
@@ -72,13 +72,13 @@ func newestSnapshotGroup(s *state.State, all []RestoreRequest) []state.Snapshot 
 }
 
 func snapshotGroupOfFirstRequest(s *state.State, all []RestoreRequest) ([]state.Snapshot, error) {
-	named, err := KeptSnapshot(s, componentOf(s, all[0]), all[0].Generation)
+	named, err := KeptSnapshot(s, dataKeyOfRestoreRequest(s, all[0]), all[0].Generation)
 	if err != nil {
 		return nil, err
 	}
 	var components, services []string
 	for _, req := range all {
-		components = append(components, componentOf(s, req))
+		components = append(components, dataKeyOfRestoreRequest(s, req))
 		services = append(services, req.Service)
 	}
 	whole, found := plan.WholeCut(s, components, func(x state.Snapshot) bool {
@@ -114,7 +114,7 @@ func Disagreement(s *state.State, sources []state.Snapshot) string {
 		return fmt.Sprintf("the data of %s is not restored together with the data of %s, so database rows may refer to files that do not exist", strings.Join(stay, ", "), restored)
 	}
 	isFromElsewhere := func(x state.Snapshot) bool { return !x.Kind().ServesTakeOver() } // an imported or stray snapshot's moment is unknown
-	if len(sources) == 1 || slices.ContainsFunc(sources, isFromElsewhere) || wereReplacedTogether(s, sources) {
+	if len(sources) == 1 || slices.ContainsFunc(sources, isFromElsewhere) || wereReplacedBySameRestore(s, sources) {
 		return ""
 	}
 	if _, agree := plan.WholeCut(s, components, func(x state.Snapshot) bool { return x.ID == ids[x.Service] }); agree {
@@ -123,9 +123,9 @@ func Disagreement(s *state.State, sources []state.Snapshot) string {
 	return fmt.Sprintf("the snapshots of %s were not taken at the same moment, so database rows may refer to files that do not exist", restored)
 }
 
-// wereReplacedTogether reports whether a single restore replaced the data of all these snapshots. They are then consistent, because all programs had
+// wereReplacedBySameRestore reports whether a single restore replaced the data of all these snapshots. They are then consistent, because all programs had
 // stopped.
-func wereReplacedTogether(s *state.State, snaps []state.Snapshot) bool {
+func wereReplacedBySameRestore(s *state.State, snaps []state.Snapshot) bool {
 	restores := map[uint64]bool{}
 	for _, x := range snaps {
 		next, kept := s.Snapshots.Get(state.SnapshotKey(x.System, x.Service, x.Container, x.Generation+1))

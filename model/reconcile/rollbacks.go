@@ -7,8 +7,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// orphanedJobs returns the services whose jobs cannot start where they were placed (see plan.IsOrphanedJob).
-func (d *decision) orphanedJobs(sys state.System, in state.Intent) (services []string) {
+// jobsUnableToStartOnNode returns the services whose jobs cannot start where they were placed (see plan.IsOrphanedJob).
+func (d *decision) jobsUnableToStartOnNode(sys state.System, in state.Intent) (services []string) {
 	if in.Outcome.Final() {
 		return nil
 	}
@@ -25,9 +25,9 @@ func (d *decision) orphanedJobs(sys state.System, in state.Intent) (services []s
 	return services
 }
 
-// rollBackIfJobOrphaned rolls a deployment back if adapt has found no node for one of its jobs. adapt itself drops a manually started run.
-func (d *decision) rollBackIfJobOrphaned(sys state.System, in state.Intent) bool {
-	orphans := d.orphanedJobs(sys, in)
+// rollBackIfJobHasNoNode rolls a deployment back if replanning has found no node for one of its jobs. Replanning itself drops a manually started run.
+func (d *decision) rollBackIfJobHasNoNode(sys state.System, in state.Intent) bool {
+	orphans := d.jobsUnableToStartOnNode(sys, in)
 	if len(orphans) == 0 || !mayRollBack(sys, in) {
 		return false
 	}
@@ -35,9 +35,9 @@ func (d *decision) rollBackIfJobOrphaned(sys state.System, in state.Intent) bool
 	return true
 }
 
-// rollBackIfConversionSourceLost rolls a deployment back if it copies data to a renamed or converted service, and the source's node has failed. The
+// rollBackIfDataCopySourceLost rolls a deployment back if it copies data to a renamed or converted service, and the source's node has failed. The
 // former service still has its replicas and snapshots, so it can then fail over as usual. Nothing has been written under the new name yet.
-func (d *decision) rollBackIfConversionSourceLost(sys state.System, in state.Intent) bool {
+func (d *decision) rollBackIfDataCopySourceLost(sys state.System, in state.Intent) bool {
 	if in.Outcome.Final() {
 		return false
 	}

@@ -31,9 +31,9 @@ func (d *decision) recentlyDownNodes() (ids []string) {
 	return ids
 }
 
-// proposeForReturningNodes returns the adaptations for the nodes that cmds mark as up. They must be logged before cmds, because a node that is up
-// stops the instances that State does not want there.
-func (d *decision) proposeForReturningNodes(cmds []state.Command) []state.Command {
+// replanForReturningNodes returns the replanning commands for the nodes that cmds mark as up. They must be logged before cmds, because a node that is
+// up stops the instances that State does not want there.
+func (d *decision) replanForReturningNodes(cmds []state.Command) []state.Command {
 	var back []string
 	systems := map[string]bool{}
 	for _, cmd := range cmds {
@@ -52,14 +52,14 @@ func (d *decision) proposeForReturningNodes(cmds []state.Command) []state.Comman
 	for _, name := range state.SortedKeys(systems) {
 		in, _ := d.s.Intent(name, d.s.Systems.At(name).Intent)
 		if p, diags := d.v.Memory.Repair(d.v.parser(), then, in, d.recentlyDownNodes()); !diags.HasErrors() && !p.Empty() {
-			d.proposeAdaptation(in, p)
+			d.proposeAutomaticReplan(in, p)
 		}
 	}
 	return d.cmds
 }
 
-func (d *decision) proposeAdaptation(in state.Intent, p plan.Plan) {
-	d.v.Memory = d.v.Memory.After(p)                                  // subtract the memory that p uses before the next system is planned
-	d.propose(p, plan.Draft{Kind: state.KindAdapt, Intent: in.Number, // no source or packages: the intent already has them
+func (d *decision) proposeAutomaticReplan(in state.Intent, p plan.Plan) {
+	d.v.Memory = d.v.Memory.After(p)                                  // subtract the memory that the plan p uses before the next system is planned
+	d.propose(p, plan.Draft{Kind: state.KindAdapt, Intent: in.Number, // the model's source and packages are omitted, because the deployment (intent) already stores them
 		By: "isonomia", Why: cmp.Or(causes(p.Changes), "its reservations changed"), Origin: in.Origin})
 }

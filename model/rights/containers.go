@@ -78,20 +78,20 @@ func (a Asked) withContainerRights(c state.Container) Asked {
 
 // Items in the node attribute state.AttrAllows that grant container permissions. Earlier releases ignore them.
 const (
-	deviceItemPrefix = "device:"
-	hostNetworkItem  = "host-network"
-	privilegedItem   = "privileged"
+	devicePermissionPrefix = "device:"
+	hostNetworkPermission  = "host-network"
+	privilegedPermission   = "privileged"
 )
 
-func (l Allowed) containerAttributeItems() (items []string) {
+func (l Allowed) encodeContainerPermissions() (items []string) {
 	for _, name := range l.Devices {
-		items = append(items, deviceItemPrefix+name)
+		items = append(items, devicePermissionPrefix+name)
 	}
 	if l.HostNetwork {
-		items = append(items, hostNetworkItem)
+		items = append(items, hostNetworkPermission)
 	}
 	if l.Privileged {
-		items = append(items, privilegedItem)
+		items = append(items, privilegedPermission)
 	}
 	return items
 }
@@ -105,8 +105,8 @@ func (l Allowed) checkDevices() error {
 	return nil
 }
 
-// containerRefusal returns why the node refuses the requested container permissions, or "". Allowing root does not grant these permissions.
-func (l Allowed) containerRefusal(a Asked) string {
+// reasonToRefuseContainer returns why the node refuses the requested container permissions, or "". Allowing root does not grant these permissions.
+func (l Allowed) reasonToRefuseContainer(a Asked) string {
 	for _, name := range a.Devices {
 		isAllowed := below(name, l.Devices)
 		switch {

@@ -178,12 +178,12 @@ func (l Allowed) Announce(attributes map[string]string) {
 	if l.Root {
 		attributes[state.AttrRoot] = "yes"
 	}
-	items := slices.Concat(l.Capabilities, l.Paths, l.containerAttributeItems())
+	items := slices.Concat(l.Capabilities, l.Paths, l.encodeContainerPermissions())
 	for _, dir := range l.Owners {
 		items = append(items, ownersPrefix+dir)
 	}
 	for _, text := range l.Upstreams {
-		items = append(items, upstreamPrefix+text)
+		items = append(items, upstreamPermissionPrefix+text)
 	}
 	attributes[state.AttrAllows] = cmp.Or(strings.Join(items, ","), state.None)
 }
@@ -196,13 +196,13 @@ func Announced(attributes map[string]string) Allowed {
 			l.Paths = append(l.Paths, item)
 		} else if dir, ok := strings.CutPrefix(item, ownersPrefix); ok {
 			l.Owners = append(l.Owners, dir)
-		} else if text, ok := strings.CutPrefix(item, upstreamPrefix); ok {
+		} else if text, ok := strings.CutPrefix(item, upstreamPermissionPrefix); ok {
 			l.Upstreams = append(l.Upstreams, text)
-		} else if name, ok := strings.CutPrefix(item, deviceItemPrefix); ok {
+		} else if name, ok := strings.CutPrefix(item, devicePermissionPrefix); ok {
 			l.Devices = append(l.Devices, name)
-		} else if item == hostNetworkItem {
+		} else if item == hostNetworkPermission {
 			l.HostNetwork = true
-		} else if item == privilegedItem {
+		} else if item == privilegedPermission {
 			l.Privileged = true
 		} else if name, ok := Capability(item); ok {
 			l.Capabilities = append(l.Capabilities, name)
@@ -214,7 +214,7 @@ func Announced(attributes map[string]string) Allowed {
 // Refusal says what the node does not allow, with the flag that would allow it; "" if it allows all that is asked.
 // The text follows the node's name in a sentence.
 func (l Allowed) Refusal(a Asked) string {
-	if why := l.containerRefusal(a); why != "" || l.Root {
+	if why := l.reasonToRefuseContainer(a); why != "" || l.Root {
 		return why
 	}
 	if a.Root {

@@ -6,17 +6,17 @@ import (
 	"strings"
 )
 
-// systemLinks lists the standard symbolic links of Linux distributions, with their targets. A mount follows only these links, and only to these
+// standardLinuxSymlinks lists the standard symbolic links of Linux distributions, with their targets. A mount follows only these links, and only to these
 // targets. A link's owner proves nothing, because a container may be root in a mounted directory. The fixed table also lets the planner tell which
 // paths are the same without asking a node.
-var systemLinks = [][2]string{
+var standardLinuxSymlinks = [][2]string{
 	{"/bin", "/usr/bin"}, {"/sbin", "/usr/sbin"}, {"/lib", "/usr/lib"}, {"/lib32", "/usr/lib32"}, {"/lib64", "/usr/lib64"}, {"/libx32", "/usr/libx32"},
 	{"/var/run", "/run"}, {"/var/lock", "/run/lock"}, {"/etc/os-release", "/usr/lib/os-release"},
 }
 
 // SystemLink returns the standard symbolic link, such as /bin, with which a path begins, and its usual target. Both are "" if there is none.
 func SystemLink(name string) (link, target string) {
-	for _, l := range systemLinks {
+	for _, l := range standardLinuxSymlinks {
 		if below(name, l[:1]) {
 			return l[0], l[1]
 		}

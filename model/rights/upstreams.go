@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-const upstreamPrefix = "upstream:"
+const upstreamPermissionPrefix = "upstream:"
 
 type upstreamPattern struct {
 	name    string

@@ -38,7 +38,7 @@ func AddressesOf(s *state.State, system string, in state.Ingress) map[string]str
 	}
 	private := map[string]string{}
 	for id, n := range s.Nodes.Refs("") {
-		isReplaced := slices.ContainsFunc(stated[id], func(ip string) bool { return IsPrivate(n.Host) || isSameFamily(ip, n.Host) })
+		isReplaced := slices.ContainsFunc(stated[id], func(ip string) bool { return IsPrivate(n.Host) || isSameIPFamily(ip, n.Host) })
 		switch ip, _ := netip.ParseAddr(n.Host); {
 		case !n.Server || isReplaced || !serves(*n) || !ip.IsGlobalUnicast() || s.Addresses.Has(ip.String()):
 		case IsPrivate(n.Host):

@@ -20,15 +20,15 @@ const (
 
 // Damper debounces the ingress faults that a node observes, so that only lasting changes are written to the Raft log.
 type Damper struct {
-	faults map[faultKey]*faultHistory
+	faults map[ingressFaultKey]*ingressFaultHistory
 }
 
-type faultKey struct {
+type ingressFaultKey struct {
 	kind state.ObstacleKind
 	host string
 }
 
-type faultHistory struct {
+type ingressFaultHistory struct {
 	state.Obstacle           // as first reported; later changes of its Detail are ignored
 	since, seen    time.Time // first and last observation of the current occurrence; since is zero while the fault is absent
 	raised         bool
@@ -38,9 +38,9 @@ type faultHistory struct {
 
 // Resume returns a Damper that continues from the node's last report, so that an agent restart neither clears nor repeats a fault.
 func Resume(report state.Entrance) *Damper {
-	d := &Damper{faults: map[faultKey]*faultHistory{}}
+	d := &Damper{faults: map[ingressFaultKey]*ingressFaultHistory{}}
 	for _, o := range report.Obstacles {
-		d.faults[faultKey{o.Kind, o.Host}] = &faultHistory{Obstacle: o, raised: true}
+		d.faults[ingressFaultKey{o.Kind, o.Host}] = &ingressFaultHistory{Obstacle: o, raised: true}
 	}
 	return d
 }
@@ -74,9 +74,9 @@ func (d *Damper) Report(httpPort int, seen []state.Obstacle, now time.Time) (rep
 }
 
 func (d *Damper) recordFault(o state.Obstacle, now time.Time) {
-	key := faultKey{o.Kind, o.Host}
+	key := ingressFaultKey{o.Kind, o.Host}
 	if d.faults[key] == nil {
-		d.faults[key] = &faultHistory{}
+		d.faults[key] = &ingressFaultHistory{}
 	}
 	t := d.faults[key]
 	if t.since, t.seen = cmp.Or(t.since, now), now; t.raised || now.Sub(t.since) < faultReportDelay {

@@ -27,7 +27,7 @@ type Finding struct {
 // ConfirmAfter is how long a probe must keep failing before the failure counts.
 const ConfirmAfter = faultReportDelay
 
-// After returns the findings updated with one more round of probes.
+// After returns the probe results of all targets, updated with one more round of probes.
 func (f Findings) After(tried, failed []string, now time.Time) Findings {
 	next := Findings{}
 	for _, key := range tried {
@@ -68,7 +68,7 @@ func DoorsOf(s *state.State, system string, in state.Ingress, host string) map[s
 	}
 	addresses := AddressesOf(s, system, in)
 	maps.Copy(addresses, s.Arrivals.At(host).Nodes)
-	doors, working := map[string]Door{}, workingNodes(s, system, in, host)
+	doors, working := map[string]Door{}, nodesAbleToServeHost(s, system, in, host)
 	for text, node := range addresses {
 		ip, _ := netip.ParseAddr(text)
 		hasUsualPorts := s.Entrances.At(node).HTTPPort == state.HTTPPort
@@ -79,7 +79,7 @@ func DoorsOf(s *state.State, system string, in state.Ingress, host string) map[s
 	return doors
 }
 
-func workingNodes(s *state.State, system string, in state.Ingress, host string) map[string]bool {
+func nodesAbleToServeHost(s *state.State, system string, in state.Ingress, host string) map[string]bool {
 	working := map[string]bool{}
 	for _, v := range Nodes(s, system, in, host) {
 		working[v.Node] = !v.Fails()
@@ -123,8 +123,8 @@ func (d Door) IsShut(reached map[string][]netip.AddrPort) (shut bool) {
 	return shut
 }
 
-// Reachable returns Candidates without the addresses that are blocked, or new and not yet probed. If all are blocked, the probes may be wrong: the
-// DNS records then stay as long as one of them may work, and otherwise follow the nodes as if there were no probes.
+// Reachable returns the candidate addresses for DNS without those that are blocked, or new and not yet probed. If all are blocked, the probes may be
+// wrong: the DNS records then stay as long as one of them may work, and otherwise follow the nodes as if there were no probes.
 func (k Kept) Reachable(s *state.State, live []string, knocks Findings) map[string]string {
 	doors := DoorsOf(s, k.System, k.Ingress, k.Host)
 	isShut := func(ip, _ string) bool {
@@ -140,7 +140,7 @@ func (k Kept) Reachable(s *state.State, live []string, knocks Findings) map[stri
 	open := maps.Clone(tried)
 	maps.DeleteFunc(open, isShut)
 	own, _ := k.Divide(s, live)
-	working := workingNodes(s, k.System, k.Ingress, k.Host)
+	working := nodesAbleToServeHost(s, k.System, k.Ingress, k.Host)
 	mayWork := func(value string) bool { return (own[value] == "" || working[own[value]]) && !isShut(value, "") }
 	if len(open) > 0 || slices.ContainsFunc(live, mayWork) {
 		return open

@@ -7,20 +7,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// addressUser is a deployed ingress that requests a floating address, and is allowed to use it.
-type addressUser struct {
+// floatingAddressUser is a deployed ingress that requests a floating address, and is allowed to use it.
+type floatingAddressUser struct {
 	system  string
 	ingress state.Ingress
 }
 
-func ingressesUsingAddress(s *state.State, a state.Address) (users []addressUser) {
+func ingressesUsingAddress(s *state.State, a state.Address) (users []floatingAddressUser) {
 	if a.Floating == nil {
 		return nil
 	}
 	for name, sys := range s.Systems.Refs("") {
 		for _, in := range sys.Ingresses() {
 			if a.FloatsFor(name) && slices.Contains(in.Floating, a.IP) {
-				users = append(users, addressUser{name, in})
+				users = append(users, floatingAddressUser{name, in})
 			}
 		}
 	}
@@ -111,7 +111,7 @@ type Claim struct {
 func Claims(s *state.State, node string) (claims []Claim) {
 	for text, a := range s.Addresses.Refs("") {
 		ip, err := netip.ParseAddr(text)
-		if err == nil && slices.ContainsFunc(ingressesUsingAddress(s, *a), func(u addressUser) bool { return s.Nodes.At(node).Serves(u.system, u.ingress) }) {
+		if err == nil && slices.ContainsFunc(ingressesUsingAddress(s, *a), func(u floatingAddressUser) bool { return s.Nodes.At(node).Serves(u.system, u.ingress) }) {
 			claims = append(claims, Claim{IP: ip, Hold: a.Node == node || a.HasHook(), Routed: a.HasHook()})
 		}
 	}

@@ -33,7 +33,7 @@ func Outward(s *state.State, n state.Node, networks []string, p state.IngressPat
 			continue
 		}
 		if address != p.Upstream {
-			login = findLogin(s, networks, address)
+			login = findAuthService(s, networks, address)
 		}
 		if login == nil {
 			return nil, address
@@ -42,8 +42,8 @@ func Outward(s *state.State, n state.Node, networks []string, p state.IngressPat
 	return login, ""
 }
 
-// findLogin returns the authentication service at address, or nil if the name matches none or several. A short name has no dot.
-func findLogin(s *state.State, networks []string, address string) (found *Login) {
+// findAuthService returns the authentication service at address, or nil if the name matches none or several. A short name has no dot.
+func findAuthService(s *state.State, networks []string, address string) (found *Login) {
 	host, digits, _ := strings.Cut(address, ":")
 	number, _ := strconv.ParseUint(digits, 10, 16) // cannot fail, because the model's parser formatted the address
 	isShared := func(network string) bool { return slices.Contains(networks, network) }
@@ -92,7 +92,7 @@ func WhyForbidden(s *state.State, n state.Node, system string, in state.Ingress)
 	return ""
 }
 
-// Guarded returns, by ingress name, the in-cluster authentication service of each ingress outside the system except.
+// Guarded returns, by ingress name, the in-cluster authentication service of each ingress. It skips the ingresses of the system named except.
 func Guarded(s *state.State, except string) map[string]Login {
 	logins := map[string]Login{}
 	for system, sys := range s.Systems.Refs("") {
@@ -101,7 +101,7 @@ func Guarded(s *state.State, except string) map[string]Login {
 				if system == except || p.Auth == nil || p.Auth.Upstream == "" {
 					continue
 				}
-				if login := findLogin(s, NetworksOf(s, system), p.Auth.Upstream); login != nil {
+				if login := findAuthService(s, NetworksOf(s, system), p.Auth.Upstream); login != nil {
 					logins[in.Name()] = *login
 				}
 			}

@@ -46,14 +46,14 @@ func (k Kept) Eligible(s *state.State) map[string]string {
 	return floating
 }
 
-// dnsFitness ranks how suitable a node is for a host's DNS records. Higher is better.
-type dnsFitness int
+// dnsNodeSuitability ranks how suitable a node is for a host's DNS records. Higher is better.
+type dnsNodeSuitability int
 
 const (
-	fitnessNone                dnsFitness = iota
-	fitnessDrained                        // the node is drained, but still serves clients that reach it
-	fitnessAwaitingCertificate            // there is no certificate yet, and the CA must reach a node to issue one
-	fitnessServing                        // the node serves the host
+	dnsRankUnsuitable          dnsNodeSuitability = iota
+	dnsRankDrained                                // the node is drained, but still serves clients that reach it
+	dnsRankAwaitingCertificate                    // there is no certificate yet, and the CA must reach a node to issue one
+	dnsRankServing                                // the node serves the host
 )
 
 // Candidates returns the eligible addresses of the most suitable nodes, or none if no node can serve. live has the host's current DNS records: a node
@@ -68,27 +68,27 @@ func (k Kept) Candidates(s *state.State, live []string) map[string]string {
 	for _, v := range Nodes(s, k.System, k.Ingress, k.Host) {
 		verdicts[v.Node] = v
 	}
-	standings, best := map[string]dnsFitness{}, fitnessDrained
+	standings, best := map[string]dnsNodeSuitability{}, dnsRankDrained
 	for ip, node := range addresses {
-		standings[ip] = k.nodeFitness(s, verdicts[node], slices.Contains(live, ip))
+		standings[ip] = k.rankNodeForDNS(s, verdicts[node], slices.Contains(live, ip))
 		best = max(best, standings[ip])
 	}
 	maps.DeleteFunc(addresses, func(ip, _ string) bool { return standings[ip] < best })
 	return addresses
 }
 
-func (k Kept) nodeFitness(s *state.State, v Verdict, published bool) dnsFitness {
+func (k Kept) rankNodeForDNS(s *state.State, v Verdict, published bool) dnsNodeSuitability {
 	_, byDNS := k.Ingress.Challenger()
 	visitedByCA := k.Ingress.TLS.Mode == state.TLSAuto && !byDNS
 	switch {
 	case v.Fails(), (v.Unknown || !s.Entrances.Has(v.Node)) && !published, v.Kind == Uncertified && !visitedByCA:
-		return fitnessNone
+		return dnsRankUnsuitable
 	case s.Nodes.At(v.Node).Draining:
-		return fitnessDrained
+		return dnsRankDrained
 	case v.Kind == Uncertified:
-		return fitnessAwaitingCertificate
+		return dnsRankAwaitingCertificate
 	}
-	return fitnessServing
+	return dnsRankServing
 }
 
 // Divide splits the values of the host's DNS records into the cluster's own, mapped to node ids, and foreign ones. A record that a user created for a
@@ -127,7 +127,7 @@ func (k Kept) FollowsKeptHost(s *state.State) bool {
 // Change is one batch of updates to a host's DNS records. The deletions are applied first.
 type Change struct{ Delete, Add []string }
 
-// IsZero reports whether there is nothing to write.
+// IsZero reports whether the batch adds and deletes no DNS records.
 func (c Change) IsZero() bool { return len(c.Delete)+len(c.Add) == 0 }
 
 // NextChange returns the updates that bring the DNS records closer to wanted. An address is deleted only after a wanted one is published, so a
@@ -142,7 +142,7 @@ func NextChange(own map[string]string, foreign []string, wanted map[string]strin
 		}
 	}
 	hasSuccessor := func(value string) bool {
-		heirs := slices.DeleteFunc(state.SortedKeys(wanted), func(ip string) bool { return !isSameFamily(ip, value) })
+		heirs := slices.DeleteFunc(state.SortedKeys(wanted), func(ip string) bool { return !isSameIPFamily(ip, value) })
 		if len(heirs) == 0 {
 			heirs = state.SortedKeys(wanted)
 		}
@@ -185,7 +185,7 @@ func (k Kept) explainDNSStillPointsToNode(s *state.State, node string) string {
 func (k Kept) Irreplaceable(s *state.State, foreign []string) []string {
 	public := slices.DeleteFunc(slices.Collect(maps.Keys(k.Eligible(s))), IsPrivate)
 	return slices.DeleteFunc(slices.Clone(foreign), func(value string) bool {
-		return IsPrivate(value) || slices.ContainsFunc(public, func(ip string) bool { return IsAlias(value) || isSameFamily(ip, value) })
+		return IsPrivate(value) || slices.ContainsFunc(public, func(ip string) bool { return IsAlias(value) || isSameIPFamily(ip, value) })
 	})
 }
 
@@ -200,7 +200,7 @@ func (k Kept) Unstated(s *state.State, foreign []string) (address, node string) 
 	return "", ""
 }
 
-func isSameFamily(a, b string) bool {
+func isSameIPFamily(a, b string) bool {
 	x, _ := netip.ParseAddr(a)
 	y, _ := netip.ParseAddr(b)
 	return x.BitLen() == y.BitLen()

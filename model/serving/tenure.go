@@ -20,13 +20,13 @@ const (
 // Tenure is the leader's in-memory history of one host's DNS records. A new leader starts without it, and so only waits for the TTL again. The zero
 // value is ready for use.
 type Tenure struct {
-	backoffs       map[string]*republishBackoff // for each address that was recently removed from the records
-	unlistedSince  map[string]time.Time         // since when the DNS provider has not listed each value
-	candidateSince map[string]time.Time         // since when each floating address has been a candidate
+	backoffs       map[string]*dnsRepublishBackoff // for each address that was recently removed from the records
+	unlistedSince  map[string]time.Time            // since when the DNS provider has not listed each value
+	candidateSince map[string]time.Time            // since when each floating address has been a candidate
 }
 
-// republishBackoff delays republishing an address that was removed from DNS. The delay doubles with each removal.
-type republishBackoff struct {
+// dnsRepublishBackoff delays republishing an address that was removed from DNS. The delay doubles with each removal.
+type dnsRepublishBackoff struct {
 	withdrawn, fitSince time.Time
 	hold                time.Duration
 }
@@ -34,11 +34,11 @@ type republishBackoff struct {
 // Withdrew records that the given addresses were removed from the DNS records.
 func (t *Tenure) Withdrew(values []string, now time.Time) {
 	if t.backoffs == nil {
-		t.backoffs = map[string]*republishBackoff{}
+		t.backoffs = map[string]*dnsRepublishBackoff{}
 	}
 	for _, value := range values {
-		before := cmp.Or(t.backoffs[value], &republishBackoff{})
-		t.backoffs[value] = &republishBackoff{withdrawn: now, hold: min(max(2*before.hold, initialFlapHoldTime), maxFlapHoldTime)}
+		before := cmp.Or(t.backoffs[value], &dnsRepublishBackoff{})
+		t.backoffs[value] = &dnsRepublishBackoff{withdrawn: now, hold: min(max(2*before.hold, initialFlapHoldTime), maxFlapHoldTime)}
 	}
 }
 

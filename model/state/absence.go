@@ -119,7 +119,7 @@ func (t *tx) switchOff(c SwitchOff) Result {
 		return t.s.Version < CopiesVersion || t.s.Custody.At(component).Node != n.ID || !t.s.Snapshots.Has(key)
 	})
 	t.s.Nodes = t.s.Nodes.Set(n.ID, n)
-	expireLeasesUpToTerm(t.s, n.ID, Unlimited)
+	expireLeasesUpToDuration(t.s, n.ID, Unlimited)
 	t.lose(n.ID, "node "+n.Name+" was switched off")
 	return Result{}
 }

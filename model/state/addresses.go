@@ -47,7 +47,7 @@ type SetAddress struct {
 
 func (SetAddress) command() {}
 
-func (t *tx) setAddress(c SetAddress) Result {
+func (t *tx) setPublicAddress(c SetAddress) Result {
 	a := c.Address
 	have, known := t.s.Addresses.Get(a.IP)
 	switch {

@@ -130,15 +130,15 @@ func (t *tx) configureAlerts(c ConfigureAlerts) Result {
 	case t.s.Version < AlertsVersion:
 		return refuse(ErrInvalid, "alerts need version %d of State", AlertsVersion)
 	case c.SetReceiver != nil:
-		return setReceiver(t, *c.SetReceiver)
+		return setAlertReceiver(t, *c.SetReceiver)
 	case c.RemoveReceiver != "":
-		return removeReceiver(t, c.RemoveReceiver)
+		return removeAlertReceiver(t, c.RemoveReceiver)
 	case c.Mute != "":
-		return muteReceiver(t.s, c.Mute, true)
+		return muteAlertReceiver(t.s, c.Mute, true)
 	case c.Unmute != "":
-		return muteReceiver(t.s, c.Unmute, false)
+		return muteAlertReceiver(t.s, c.Unmute, false)
 	case c.AddSilence.ID != "":
-		return addSilence(t.s, c.AddSilence)
+		return addAlertSilence(t.s, c.AddSilence)
 	case c.EndSilence != "":
 		t.s.Silences = t.s.Silences.Delete(c.EndSilence)
 	case c.Timing.Check > 0 && c.Timing.Repeat > 0:
@@ -149,7 +149,7 @@ func (t *tx) configureAlerts(c ConfigureAlerts) Result {
 	return Result{}
 }
 
-func setReceiver(t *tx, r Receiver) Result {
+func setAlertReceiver(t *tx, r Receiver) Result {
 	switch {
 	case r.Name == "" || len(r.Name) > MaxNameLength || len(r.Box) > MaxSecret:
 		return refuse(ErrInvalid, "a receiver needs a name, and at most %d KiB of settings", MaxSecret>>10)
@@ -157,20 +157,20 @@ func setReceiver(t *tx, r Receiver) Result {
 		return refuse(ErrLimit, "a cluster has at most %d receivers", MaxReceivers)
 	}
 	t.s.Receivers = t.s.Receivers.Set(r.Name, r)
-	changeDeliveries(t, r.Name, func(d map[string]Delivery) { d[r.Name] = DeliveryOwed }) // notify the receiver again, because its address may have changed
+	editAlertDeliveries(t, r.Name, func(d map[string]Delivery) { d[r.Name] = DeliveryOwed }) // notify the receiver again, because its address may have changed
 	return Result{}
 }
 
-func removeReceiver(t *tx, name string) Result {
+func removeAlertReceiver(t *tx, name string) Result {
 	t.s.Receivers = t.s.Receivers.Delete(name)
 	if t.s.Receivers.Len() == 0 {
 		t.s.Alerts = Table[Alert]{} // alerts are not updated without receivers
 	}
-	changeDeliveries(t, name, func(d map[string]Delivery) { delete(d, name) })
+	editAlertDeliveries(t, name, func(d map[string]Delivery) { delete(d, name) })
 	return Result{}
 }
 
-func changeDeliveries(t *tx, receiver string, edit func(map[string]Delivery)) {
+func editAlertDeliveries(t *tx, receiver string, edit func(map[string]Delivery)) {
 	for id, a := range t.s.Alerts.All() {
 		if _, ok := a.Deliveries[receiver]; ok {
 			a.Deliveries, a.Revision = maps.Clone(a.Deliveries), t.index
@@ -180,7 +180,7 @@ func changeDeliveries(t *tx, receiver string, edit func(map[string]Delivery)) {
 	}
 }
 
-func muteReceiver(s *State, name string, muted bool) Result {
+func muteAlertReceiver(s *State, name string, muted bool) Result {
 	r, ok := s.Receivers.Get(name)
 	if !ok {
 		return refuse(ErrUnknown, "there is no receiver %.70q", name)
@@ -190,7 +190,7 @@ func muteReceiver(s *State, name string, muted bool) Result {
 	return Result{}
 }
 
-func addSilence(s *State, silence Silence) Result {
+func addAlertSilence(s *State, silence Silence) Result {
 	silences := s.Silences.Set(silence.ID, silence)
 	for id, old := range silences.All() {
 		if old.Until.Before(silence.At) {

@@ -16,8 +16,8 @@ func Apply(s *State, index uint64, cmds []Command) (*State, []Result) {
 			t.from = from.Node
 		} else {
 			results[i] = t.apply(c)
-			t.syncReplicationWithCustody()
-			t.updateLosses()
+			t.syncReplicationWithDataOwners()
+			t.updateDataLossRecords()
 			activateWantedIngresses(t.s)
 		}
 		results[i].Index = index
@@ -129,9 +129,9 @@ func (t *tx) apply(c Command) Result {
 	case RevokeAPIToken:
 		return t.revokeAPIToken(c)
 	case SetProject:
-		return t.setProject(c)
+		return t.setComposeProjectFiles(c)
 	case SetMaintenance:
-		return t.setMaintenance(c)
+		return t.setMaintenancePage(c)
 	case SetSecret:
 		return t.setSecret(c)
 	case RemoveSecret:
@@ -141,11 +141,11 @@ func (t *tx) apply(c Command) Result {
 	case SetRecovery:
 		return t.setRecovery(c)
 	case RecordVerification:
-		return t.recordVerification(c)
+		return t.recordSnapshotVerification(c)
 	case RecordDrills:
-		return t.recordDrills(c)
+		return t.recordRestoreDrillResults(c)
 	case FallBack:
-		return t.fallBack(c)
+		return t.abandonFailoverAttempt(c)
 	case PinSnapshot:
 		return t.pinSnapshot(c)
 	case ConfigureAlerts:
@@ -153,23 +153,23 @@ func (t *tx) apply(c Command) Result {
 	case RecordAlerts:
 		return t.recordAlerts(c)
 	case SetIssuers:
-		return t.setIssuers(c)
+		return t.setCertificateIssuers(c)
 	case RecordCertificate:
 		return t.recordCertificate(c)
 	case Configure:
-		return t.configure(c)
+		return t.applyClusterSettings(c)
 	case SetLeasePolicies:
 		return t.setLeasePolicies(c)
 	case HoldLeases:
-		return t.holdLeases(c)
+		return t.acquireOrReleaseLeases(c)
 	case ExpireLeases:
 		return t.expireLeases(c)
 	case SetRemote:
-		return t.setRemote(c)
+		return t.setBackupRemote(c)
 	case RemoveRemote:
-		return t.removeRemote(c)
+		return t.removeBackupRemote(c)
 	case ClaimRemote:
-		return t.claimRemote(c)
+		return t.claimBackupRemoteForLeader(c)
 	case RequestTask:
 		return t.requestRemoteTask(c)
 	case RecordTask:
@@ -179,17 +179,17 @@ func (t *tx) apply(c Command) Result {
 	case SetReplicas:
 		return t.setReplicas(c)
 	case MarkReplica:
-		return t.markReplica(c)
+		return t.setReplicaStatus(c)
 	case ReportReplica:
-		return t.reportReplica(c)
+		return t.applyReplicaReport(c)
 	case Promote:
-		return t.promote(c)
+		return t.promoteReplica(c)
 	case ReportPrimary:
-		return t.reportPrimary(c)
+		return t.applyPrimaryHealthReport(c)
 	case Depose:
 		return t.deposePrimary(c)
 	case Acquit:
-		return t.applyAcquit(c)
+		return t.clearSuspectedPrimaryNodes(c)
 	case StopCopy:
 		return t.recordMirrorCleanStop(c)
 	case StartCopy:
@@ -201,23 +201,23 @@ func (t *tx) apply(c Command) Result {
 	case EvictSnapshot:
 		return t.evictSnapshot(c)
 	case WriteOffSnapshots:
-		return t.writeOffSnapshots(c)
+		return t.dropSnapshotsLostByRemote(c)
 	case Nominate:
-		return t.nominateReplica(c)
+		return t.nominateReplicaForPromotion(c)
 	case ReportEntrance:
-		return t.reportEntrance(c)
+		return t.recordNodeIngressStatus(c)
 	case RecordArrival:
-		return t.recordArrival(c)
+		return t.recordHostDNSResolution(c)
 	case SetAddress:
-		return t.setAddress(c)
+		return t.setPublicAddress(c)
 	case RecordDNS:
 		return t.recordDNS(c)
 	case SettleLoss:
-		return t.settleLoss(c)
+		return t.resolveDataLossRecord(c)
 	case DismissLoss:
-		return t.dismissLoss(c)
+		return t.dismissDataLossWarning(c)
 	case StartEmpty:
-		return t.startEmpty(c)
+		return t.restartServiceWithoutData(c)
 	}
 	return refuse(ErrInvalid, "unknown command %T", c)
 }

@@ -102,7 +102,7 @@ func numbersTaken(s *State, p Pending) string {
 	for _, part := range p.Parts {
 		for _, r := range part.Reserve {
 			for _, have := range s.NumberHolders(r.Resource, r.Number, r.Node) {
-				if have.Key() != r.Key() && !released[have.Key()] && !canShareReservedNumber(s, r, have) {
+				if have.Key() != r.Key() && !released[have.Key()] && !canShareReservedPortNumber(s, r, have) {
 					return fmt.Sprintf("number %d was reserved for %s meanwhile", have.Number, have.Service)
 				}
 			}
@@ -127,7 +127,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 	b := p.Begin
 	sys := t.s.Systems.At(b.System)
 	sys.Name, sys.Generation, sys.Moves = b.System, b.Base+1, b.Moves
-	sys.GuardsServers = sys.GuardsServers || addsFirstImageServer(t.s, p)
+	sys.GuardsServers = sys.GuardsServers || addsFirstReplicatedDBImage(t.s, p)
 	intent := intentOf(t.s, p, &sys)
 	t.s.Systems = t.s.Systems.Set(sys.Name, sys)
 	recoverSystem(t.s, p)
@@ -167,14 +167,14 @@ func (t *tx) makeGeneration(p Pending) Result {
 		t.retire(key, b.Base)
 	}
 	if b.Intent == 0 {
-		transferKnownPorts(t.s, b.System, fixedBefore)
+		transferRememberedPorts(t.s, b.System, fixedBefore)
 	}
 	for _, part := range p.Parts {
 		setPolicies(t.s, b.System, part.Policies)
 		t.halt(part.Halts, cmp.Or(b.By, "an operator"), b.At)
 		t.demand(part.Demands, b.At)
 		t.setStopRules(part.StopRules)
-		t.applyRewires(part.Rewires)
+		t.applyLiveNetworkUpdates(part.Rewires)
 		for _, key := range part.Retry {
 			if r, ok := t.s.Instances.Get(key); ok && r.Phase == Failed {
 				t.replan(r, "tried again")
@@ -248,7 +248,7 @@ func intentOf(s *State, p Pending, sys *System) Intent {
 			in.Source.Files[name] = append(slices.Clip(in.Source.Files[name]), bytes...)
 		}
 	}
-	return withProjectFields(s, in, p)
+	return withComposeProjectFields(s, in, p)
 }
 
 // addSaver adds an instance that only saves the state of a service where it is, if the service has no instance there.
@@ -321,7 +321,7 @@ func (t *tx) finish(c Finish) Result {
 			return refuse(ErrGate, "%s", why)
 		}
 		if sys.Settled != in.Number {
-			pruneKnownPorts(t.s, c.System)
+			pruneRememberedPorts(t.s, c.System)
 			in.Parent = sys.Settled
 			if in.Kind == KindRollback || in.Kind == KindAuto {
 				target, _ := t.s.Intent(c.System, in.Target)
@@ -331,7 +331,7 @@ func (t *tx) finish(c Finish) Result {
 		sys.Settled, in.Retries = in.Number, 0
 		t.s.Systems = t.s.Systems.Set(sys.Name, sys)
 		finalizeIngresses(t.s, sys)
-		finalizeSecrets(t.s, in)
+		makeSecretsPermanent(t.s, in)
 	}
 	in.Outcome, in.Reason, in.Next, in.Abort = c.Outcome, c.Reason, c.Next, ""
 	t.s.Intents = t.s.Intents.Set(SystemKey(in.System, in.Number), in)

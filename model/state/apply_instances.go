@@ -16,7 +16,7 @@ func (t *tx) setInstance(r Instance) {
 	if r.Phase != Lost && r.Phase != Planned && r.Phase != Prepared && r.Phase != Starting {
 		r.ServedIn = 0
 	}
-	if t.retainDisplacedInstance(r) {
+	if t.keepReplacedInstanceAfterOutage(r) {
 		return
 	}
 	if r.Obsolete && r.Exclusive && r.MayRun && r.Phase.Gone() && r.Phase != Lost {
@@ -66,7 +66,7 @@ func addInstance(s *State, spec InstanceSpec, g Generation, at time.Time) {
 		if n, ok := s.Nodes.Get(spec.Node); !ok || n.Down {
 			r.Phase, r.Reason = Lost, "node "+s.NodeName(spec.Node)+" is down"
 		}
-		if spec.Job && isRecovery(s, g.Kind) {
+		if spec.Job && isRecoveryFromBackup(s, g.Kind) {
 			r.Phase, r.Reason = Done, ""
 		}
 	}
@@ -223,7 +223,7 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 		r.SaveFailed = r.SaveFailed && !r.storedAsleep()
 		putCustody(t.s, r.CustodyKey(), AfterActive(t.s, r.InstanceSpec, t.index))
 		recordPrimaryActive(t.s, r)
-		endConversion(t.s, r.InstanceSpec)
+		finishVolumeDataConversion(t.s, r.InstanceSpec)
 		t.use(r)
 	case r.Phase == Active:
 		t.use(r)
@@ -234,7 +234,7 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 		r = asleep(r, r.Passed)
 	case r.Phase == Saved:
 		if item.Switchover != "" {
-			t.transferCustodyToReplica(r.CustodyKey(), item.Switchover)
+			t.makeReplicaDataOwner(r.CustodyKey(), item.Switchover)
 		} else {
 			snap := keepSnapshot(t.s, r, *item.Snapshot, c)
 			setCustody(t.s, r.CustodyKey(), AfterSaved(t.s, r.InstanceSpec, snap, t.index), c.At)
@@ -278,7 +278,7 @@ func (t *tx) use(r Instance) {
 			data = append(data, d)
 		}
 	}
-	if r.Managed && (!hasDependents(t.s, r) || hasActiveClientByName(t.s, r)) {
+	if r.Managed && (!hasDependents(t.s, r) || hasActiveClientUsingDNSName(t.s, r)) {
 		data = append(data, r)
 	}
 	for _, d := range data {

@@ -61,7 +61,7 @@ func (t *tx) upgrade(c Upgrade) Result {
 		return refuse(ErrGate, "%s", why)
 	}
 	if !t.s.ConfinesSQL() && c.Version >= sqlRightsVersion {
-		t.s.Cluster.ServerSQL = existingDatabases(t.s)
+		t.s.Cluster.ServerSQL = keysOfPossibleDatabases(t.s)
 	}
 	t.s.Version = c.Version
 	backfillSnapshotVolumes(t.s, "")
@@ -217,11 +217,11 @@ func (t *tx) markUp(c MarkUp) Result {
 	}
 	n.Down, n.Left, n.Fenced, n.Off = false, false, false, false
 	n.Saved = nil
-	expireLeasesUpToTerm(t.s, n.ID, 0)
+	expireLeasesUpToDuration(t.s, n.ID, 0)
 	t.s.Nodes = t.s.Nodes.Set(n.ID, n)
 	for _, r := range nodeInstances(t.s, n.ID) {
 		switch {
-		case t.retainDisplacedInstance(r):
+		case t.keepReplacedInstanceAfterOutage(r):
 		case r.Phase == Lost && r.Obsolete:
 			r.Phase, r.Reason, r.Claim, r.Epoch = Stopping, "node "+n.Name+" is back", t.index, n.Epoch
 			t.setInstance(r)
@@ -278,7 +278,7 @@ func (t *tx) takeOver(c TakeOver) Result {
 		return refuse(ErrGate, "%s on %s may still be running", c.Service, n.Name)
 	}
 	t.revokeLeases(c.Node, t.s.LeaseGroup(LeaseKey(c.System, c.Service))...)
-	snap = t.pinBackupCopy(snap)
+	snap = t.recordRemoteAsSnapshotHolder(snap)
 	if !lost {
 		t.recordDataLoss(key, hasOldCopy, snap, c.At)
 	}

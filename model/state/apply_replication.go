@@ -76,7 +76,7 @@ func (t *tx) newReplica(node string) Replica {
 	return Replica{Node: node, Status: Async, Revision: t.index}
 }
 
-func (t *tx) markReplica(c MarkReplica) Result {
+func (t *tx) setReplicaStatus(c MarkReplica) Result {
 	all := t.s.Replication.At(c.Component)
 	replica, exists := all.Replica(c.Replica)
 	advances := replica.Status == Async && c.Status == CatchingUp || replica.Status == CatchingUp && c.Status == Sync
@@ -108,7 +108,7 @@ func (t *tx) markReplica(c MarkReplica) Result {
 	return Result{}
 }
 
-func (t *tx) reportReplica(c ReportReplica) Result {
+func (t *tx) applyReplicaReport(c ReportReplica) Result {
 	all := t.s.Replication.At(c.Component)
 	replica, exists := all.Replica(c.Node)
 	switch {
@@ -128,7 +128,7 @@ func putReplica(s *State, component string, all Replication, replica Replica) {
 	s.Replication = s.Replication.Set(component, all)
 }
 
-func (t *tx) promote(c Promote) Result {
+func (t *tx) promoteReplica(c Promote) Result {
 	if why := CanPromote(t.s, c); why != "" {
 		return refuse(ErrGate, "%s", why)
 	}
@@ -137,7 +137,7 @@ func (t *tx) promote(c Promote) Result {
 	if c.Node == was.Primary {
 		t.startTimelineAfterPromotion(c.Component)
 	} else {
-		t.transferCustodyToReplica(c.Component, c.Node)
+		t.makeReplicaDataOwner(c.Component, c.Node)
 	}
 	if was.Deposed || c.Node == was.Primary {
 		t.replanInstancesOfOldPrimary(c.Component, was.Primary, "the data on "+t.s.NodeName(c.Node)+" are promoted")
@@ -153,15 +153,15 @@ func (t *tx) startTimelineAfterPromotion(component string) {
 	t.s.Replication = t.s.Replication.Set(component, all)
 }
 
-// transferCustodyToReplica makes a replica's node the owner of the data. The old primary becomes the last replica until the leader changes the list.
-func (t *tx) transferCustodyToReplica(component, node string) {
+// makeReplicaDataOwner makes a replica's node the owner of the data. The old primary becomes the last replica until the leader changes the list.
+func (t *tx) makeReplicaDataOwner(component, node string) {
 	held, all := t.s.Custody.At(component), t.s.Replication.At(component)
 	if held.Node == node {
 		return
 	}
 	heir, _ := all.Replica(node)
 	if t.s.Version >= DeposalVersion {
-		all = t.markCompleteCopies(all)
+		all = t.markReplicasWithAllCommits(all)
 	} else if t.s.Policies.At(LeaseKeyOf(component)).Replicas > 0 {
 		all.Replicas = append(slices.Clip(all.Replicas), t.newReplica(held.Node))
 	}
@@ -176,8 +176,8 @@ func (t *tx) transferCustodyToReplica(component, node string) {
 	}
 }
 
-// markCompleteCopies records which copies have every commit, and so can still be promoted if the next primary fails before it serves.
-func (t *tx) markCompleteCopies(all Replication) Replication {
+// markReplicasWithAllCommits records which copies have every commit, and so can still be promoted if the next primary fails before it serves.
+func (t *tx) markReplicasWithAllCommits(all Replication) Replication {
 	former := t.newReplica(all.Primary)
 	former.Whole = !all.Behind && !all.Forks
 	all.Replicas, all.Forks = append(slices.Clone(all.Replicas), former), false
@@ -195,8 +195,8 @@ func (s *State) WithPrimary(component, node string) *State {
 	then := *s
 	then.answers = nil
 	t := &tx{s: &then, index: s.Index}
-	t.transferCustodyToReplica(component, node)
-	t.syncReplicationWithCustody()
+	t.makeReplicaDataOwner(component, node)
+	t.syncReplicationWithDataOwners()
 	return &then
 }
 
@@ -212,9 +212,9 @@ func recordPrimaryActive(s *State, r Instance) {
 	}
 }
 
-// releaseFallbackCopies clears Replica.Whole once the new primary serves, so that its commits no longer wait for those replicas.
-func releaseFallbackCopies(s *State, component string, all Replication) Replication {
-	if all.Promoting || all.Behind || all.Deposed || !all.hasCompleteFallbackCopy() {
+// stopWaitingForFallbackReplicas clears Replica.Whole once the new primary serves, so that its commits no longer wait for those replicas.
+func stopWaitingForFallbackReplicas(s *State, component string, all Replication) Replication {
+	if all.Promoting || all.Behind || all.Deposed || !all.hasIdleReplicaWithAllCommits() {
 		return all
 	}
 	all.Replicas = slices.Clone(all.Replicas)
@@ -225,9 +225,9 @@ func releaseFallbackCopies(s *State, component string, all Replication) Replicat
 	return all
 }
 
-// syncReplicationWithCustody updates each server's replicas and databases to match the node that owns its data (custody). It runs after every
+// syncReplicationWithDataOwners updates each server's replicas and databases to match the node that owns its data (custody). It runs after every
 // command, so that no change of ownership can leave a replica marked as Sync.
-func (t *tx) syncReplicationWithCustody() {
+func (t *tx) syncReplicationWithDataOwners() {
 	for component, all := range t.s.Replication.All() {
 		if isAbandonedMirror(t.s, component) {
 			t.dropMirror(component)
@@ -235,10 +235,10 @@ func (t *tx) syncReplicationWithCustody() {
 		held, exists := t.s.Custody.Get(component)
 		if !exists {
 			t.s.Replication = t.s.Replication.Delete(component)
-			t.dropCarriedCustodies(component)
+			t.deleteHostedDataOwnership(component)
 			continue
 		}
-		all = releaseFallbackCopies(t.s, component, all)
+		all = stopWaitingForFallbackReplicas(t.s, component, all)
 		changed := held.Node != all.Primary || held.Timeline != all.Timeline
 		gone := func(x Replica) bool { return x.Node == held.Node || !t.s.Nodes.Has(x.Node) }
 		if !changed && !slices.ContainsFunc(all.Replicas, gone) {
@@ -265,8 +265,8 @@ func (t *tx) syncReplicationWithCustody() {
 		}
 		t.s.Replication = t.s.Replication.Set(component, now)
 		if held.Node != all.Primary && held.Node != "" {
-			t.handleCustodyArrival(component, held.Node)
-			t.moveCarriedCustodies(component, held.Node)
+			t.updateInstancesAfterOwnerChange(component, held.Node)
+			t.moveHostedDataOwnership(component, held.Node)
 		}
 	}
 }

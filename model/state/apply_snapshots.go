@@ -12,7 +12,7 @@ import (
 func keepSnapshot(s *State, r Instance, snap Snapshot, c Reports) Snapshot {
 	snap.System, snap.Service, snap.Container = r.System, r.Service, r.Container
 	snap.Node, snap.At = r.Node, c.At
-	snap = withInitialLocation(s, snap)
+	snap = withInitialSnapshotLocation(s, snap)
 	snap.Timeline, snap.Of = s.Custody.At(r.CustodyKey()).Timeline, dataOf(s, snap.System)
 	if r.Obsolete {
 		snap.Of, snap.Incidental = r.Last, true
@@ -22,17 +22,17 @@ func keepSnapshot(s *State, r Instance, snap Snapshot, c Reports) Snapshot {
 
 func addSnapshot(s *State, snap Snapshot) Snapshot {
 	if s.Version >= VerificationVersion {
-		snap = withKnownVerdict(s, snap)
+		snap = withEarlierVerificationResult(s, snap)
 	}
 	snap.Incidental = s.Version >= FallBackVersion && (snap.Incidental || snap.Before > 0)
 	snap.Bystander = snap.Bystander && snap.Incidental
 	snap.SecondCopy = snap.SecondCopy && snap.Incidental && s.Version >= ApplicationVersion
 	snap.Optional = snap.Optional && snap.Incidental && s.Version >= OptionalSnapshotVersion
-	snap.Archive = sanitizeArchive(s, snap.Archive)
+	snap.Archive = sanitizeWALArchive(s, snap.Archive)
 	snap.Contents = computeSnapshotContents(s, snap)
-	snap.Volume = volumeLabel(s, snap.CustodyKey())
+	snap.Volume = volumeNameForSnapshots(s, snap.CustodyKey())
 	snap.Cut = sanitizeSnapshotGroup(s, snap)
-	clearLossesRestoredBy(s, snap)
+	clearDataLossesAfterRestore(s, snap)
 	counter := snapshotCounter(snap.CustodyKey())
 	n := lastSnapshotNumber(s, snap.CustodyKey())
 	if last, ok := s.Snapshots.Get(SnapshotKey(snap.System, snap.Service, snap.Container, uint64(n))); ok && last.ID == snap.ID && last.Facts == snap.Facts && last.Timeline == snap.Timeline && last.Stray == snap.Stray {
@@ -52,7 +52,7 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 		}
 		if snap.Kind().ServesTakeOver() {
 			last.Contents = snap.Contents
-			last.Cut = last.Cut.extendedBy(snap.Cut)
+			last.Cut = last.Cut.extendToLaterSnapshotGroup(snap.Cut)
 		}
 		if last.Remote = cmp.Or(snap.Remote, last.Remote); snap.Remote == "" || slices.Contains(snap.Holders, snap.Node) {
 			last.Holders = withHolder(last.Holders, snap.Node)
@@ -105,7 +105,7 @@ func (t *tx) giveUpState(c GiveUpState) Result {
 	case !ok || n.Epoch != c.Epoch || n.Down:
 		return refuse(ErrEpoch, "node %s was marked down or removed since", t.s.NodeName(c.Node))
 	case c.ToSnapshot != "":
-		return t.handUnusedDataToSnapshot(key, c)
+		return t.replaceUndeployedDataBySnapshot(key, c)
 	case len(t.s.ServiceInstances(c.System, c.Service)) > 0 || t.s.AwaitsConversion(key):
 		return refuse(ErrStale, "%s is deployed", c.Service)
 	case held.Node != c.Node && held.From != c.Node:
@@ -113,7 +113,7 @@ func (t *tx) giveUpState(c GiveUpState) Result {
 	}
 	dropCustody(t.s, key)
 	t.s.Drills = t.s.Drills.Delete(key)
-	forgetServerSQL(t.s, key)
+	dropServerWideSQLRights(t.s, key)
 	return Result{}
 }
 
@@ -152,7 +152,7 @@ func (t *tx) takeSnapshot(c TakeSnapshot) Result {
 	case snap.Kind().IsStray() && strays(t.s, snap) >= MaxStrays:
 		return refuse(ErrLimit, "%s has %d snapshots of stale copies: look at them, and drop them with isonomia gc --strays", snap.Service, MaxStrays)
 	}
-	snap = withInitialLocation(t.s, snap)
+	snap = withInitialSnapshotLocation(t.s, snap)
 	snap.Of, snap.Timeline = 0, ""
 	if !c.Foreign {
 		snap.Stray = false
@@ -164,7 +164,7 @@ func (t *tx) takeSnapshot(c TakeSnapshot) Result {
 
 // strays counts those of the same kind: the stale copies of many failovers must not block a restore to a time.
 func strays(s *State, of Snapshot) (n int) {
-	of.Archive = sanitizeArchive(s, of.Archive)
+	of.Archive = sanitizeWALArchive(s, of.Archive)
 	for _, snap := range s.ComponentSnapshots(CustodyKey(of.System, of.Service, of.Container)) {
 		if snap.Kind() == of.Kind() {
 			n++

@@ -32,8 +32,8 @@ func (a Archive) Covers(t time.Time) bool {
 	return a.Chain != "" && !t.Before(a.From) && !t.After(a.Until)
 }
 
-// sanitizeArchive returns the part of a proposed Archive that may be stored, given the State version and the size limits.
-func sanitizeArchive(s *State, a Archive) Archive {
+// sanitizeWALArchive returns the part of a proposed Archive that may be stored, given the State version and the size limits.
+func sanitizeWALArchive(s *State, a Archive) Archive {
 	if s.Version < ReplicationVersion || len(a.Chain)+len(a.Lineage)+len(a.FirstWAL)+len(a.LastWAL) > maxArchiveNames {
 		return Archive{}
 	}

@@ -72,8 +72,8 @@ func (r InstanceSpec) WritesAlone() bool {
 	return r.Update != nil && r.Update.StopFirst && len(r.Spec.Launch.Writes()) > 0
 }
 
-// gateNoOldMountWriter blocks the start of r while an obsolete service still writes to one of r's mounts, as after renaming a service.
-func gateNoOldMountWriter(s *State, r Instance) string {
+// blockStartIfOldWriterOnMount blocks the start of r while an obsolete service still writes to one of r's mounts, as after renaming a service.
+func blockStartIfOldWriterOnMount(s *State, r Instance) string {
 	if s.Version < VolumesVersion || r.Phase == Sleeping || !r.WritesAlone() {
 		return ""
 	}

@@ -47,8 +47,8 @@ func (s *State) Carried(carrier string) (components []string) {
 	return components
 }
 
-// gateCarrierActive blocks the start of r until the server that hosts r's data is active on r's node.
-func gateCarrierActive(s *State, r Instance) string {
+// blockStartUntilHostServerActive blocks the start of r until the server that hosts r's data is active on r's node.
+func blockStartUntilHostServerActive(s *State, r Instance) string {
 	if r.Carrier == "" {
 		return ""
 	}
@@ -60,8 +60,8 @@ func gateCarrierActive(s *State, r Instance) string {
 	return ""
 }
 
-// moveCarriedCustodies makes node the owner of all databases and volumes inside a server, after the server itself has moved there.
-func (t *tx) moveCarriedCustodies(carrier, node string) {
+// moveHostedDataOwnership makes node the owner of all databases and volumes inside a server, after the server itself has moved there.
+func (t *tx) moveHostedDataOwnership(carrier, node string) {
 	for _, component := range t.s.Carried(carrier) {
 		held := t.s.Custody.At(component)
 		switch old := cmp.Or(held.Node, held.From); old {
@@ -74,12 +74,12 @@ func (t *tx) moveCarriedCustodies(carrier, node string) {
 			held.From = node
 		}
 		putCustody(t.s, component, held)
-		t.handleCustodyArrival(component, node)
+		t.updateInstancesAfterOwnerChange(component, node)
 	}
 }
 
-// handleCustodyArrival updates a service's instances after its data changed nodes without a final snapshot. A pending save moves to the new node.
-func (t *tx) handleCustodyArrival(component, node string) {
+// updateInstancesAfterOwnerChange updates a service's instances after its data changed nodes without a final snapshot. A pending save moves to the new node.
+func (t *tx) updateInstancesAfterOwnerChange(component, node string) {
 	system, service, _ := SplitCustodyKey(component)
 	t.sweep(t.s.ServiceInstances(system, service))
 	g, _ := t.s.Generation(system, t.s.Systems.At(system).Generation)
@@ -90,8 +90,8 @@ func (t *tx) handleCustodyArrival(component, node string) {
 	}
 }
 
-// dropCarriedCustodies deletes the ownership records of the data inside a deleted server. Data lost with its node falls back to its own snapshots.
-func (t *tx) dropCarriedCustodies(carrier string) {
+// deleteHostedDataOwnership deletes the ownership records of the data inside a deleted server. Data lost with its node falls back to its own snapshots.
+func (t *tx) deleteHostedDataOwnership(carrier string) {
 	for _, component := range t.s.Carried(carrier) {
 		held := t.s.Custody.At(component)
 		if t.s.Nodes.Has(held.Node) || held.Node == "" && held.Snapshot == "" {

@@ -168,7 +168,7 @@ type RecordCertificate struct {
 func (SetIssuers) command()        {}
 func (RecordCertificate) command() {}
 
-func (t *tx) setIssuers(c SetIssuers) Result {
+func (t *tx) setCertificateIssuers(c SetIssuers) Result {
 	have := &t.s.Cluster.Issuers
 	switch {
 	case t.s.Version < CertificatesVersion:

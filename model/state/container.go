@@ -59,7 +59,7 @@ type Container struct {
 	// before Version 24, which has no /.dockerenv and loses its files at each restart.
 	Layer string `cbor:"50,keyasint,omitempty" json:"layer,omitempty"`
 
-	// The next six fields exist since SidecarVersion.
+	// The next six fields were added in the State version SidecarVersion.
 
 	// Devices lists devices of the node, each with its path in the container and the access: "/dev/ttyUSB0:/dev/zigbee:rw".
 	Devices string `cbor:"55,keyasint,omitempty" json:"devices,omitempty"`
@@ -69,7 +69,8 @@ type Container struct {
 	NoSeccomp bool `cbor:"57,keyasint,omitempty" json:"no_seccomp,omitempty"`
 	// HostNetwork leaves the container in the network namespace of its node.
 	HostNetwork bool `cbor:"58,keyasint,omitempty" json:"host_network,omitempty"`
-	// NetworkOf names the service whose user and network namespaces this container joins. That is the owner, and this is its neighbour.
+	// NetworkOf names the service whose user and network namespaces this container joins. The code calls that service the owner, and this one a
+	// neighbour.
 	NetworkOf string `cbor:"59,keyasint,omitempty" json:"network_of,omitempty"`
 	// HasNeighbours is set if another container joins this container's network namespace through NetworkOf.
 	HasNeighbours bool `cbor:"60,keyasint,omitempty" json:"has_neighbours,omitempty"`

@@ -78,8 +78,8 @@ func (s Snapshot) AwaitsRecovery() bool {
 	return s.Container == volumeContainer && s.Type == imageServerContainer
 }
 
-// gateConversionSourceReady blocks the start of r if it must copy another component's data, and that data is not ready on r's node.
-func gateConversionSourceReady(s *State, r Instance) string {
+// blockStartUntilSourceDataReady blocks the start of r if it must copy another component's data, and that data is not ready on r's node.
+func blockStartUntilSourceDataReady(s *State, r Instance) string {
 	source := s.ConversionSource(r.InstanceSpec)
 	if source == "" {
 		return ""
@@ -91,8 +91,8 @@ func gateConversionSourceReady(s *State, r Instance) string {
 	return ""
 }
 
-// endConversion makes the newly active r the only owner of its volume's data. The files of the previous owners may now be garbage-collected.
-func endConversion(s *State, r InstanceSpec) {
+// finishVolumeDataConversion makes the newly active r the only owner of its volume's data. The files of the previous owners may now be garbage-collected.
+func finishVolumeDataConversion(s *State, r InstanceSpec) {
 	for _, component := range s.VolumeHolders(r.System, r.DataVolume()) {
 		if component != r.CustodyKey() {
 			backfillSnapshotVolumes(s, component+"/")
@@ -102,8 +102,8 @@ func endConversion(s *State, r InstanceSpec) {
 	}
 }
 
-// gateNoOtherVolumeOwner blocks the start of r while another component runs on the same volume, since one would copy data that the other is changing.
-func gateNoOtherVolumeOwner(s *State, r Instance) string {
+// blockStartIfVolumeUsedByOther blocks the start of r while another component runs on the same volume, since one would copy data that the other is changing.
+func blockStartIfVolumeUsedByOther(s *State, r Instance) string {
 	volume := r.DataVolume()
 	if s.Version < ImageServerVersion || volume == "" {
 		return ""

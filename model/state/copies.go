@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// All code that chooses or discards a copy of a service's data uses Best and LostWithout. Apply does too, so both are part of the log format.
+// All code that chooses or discards a copy of a service's data uses Best and LostWithout. State.Apply does too, so their results must not change.
 
 // CopyKind is the form in which a copy of a service's data is stored, such as a replica or a snapshot.
 type CopyKind string
@@ -41,7 +41,7 @@ type Copy struct {
 	sameDataKey string
 }
 
-// Copies is a list of copies. Within a component, newer data come first.
+// Copies lists copies of services' data, such as replicas and snapshots. Within a component, newer data comes first.
 type Copies []Copy
 
 // Copies returns all known copies of a component's data, on the cluster's nodes and on backup remotes.
@@ -183,18 +183,18 @@ func (x Copy) Loads() bool { return x.IsStored() && x.InReach && (x.Wanted || !x
 
 func (x Copy) hasAllWrites() bool { return x.Kind == CopyLive || x.Replica.HasAll() }
 
-// copyRank orders the copies from which a service can resume. A lower rank is better.
-type copyRank int
+// dataCopyRank orders the copies from which a service can resume. A lower rank is better.
+type dataCopyRank int
 
 const (
-	rankLiveFiles       copyRank = 0
-	rankPendingRestore  copyRank = 1
-	rankRegularSnapshot copyRank = 2
-	rankDamagedSnapshot copyRank = 3
-	rankManualOnly      copyRank = 4 // never chosen automatically, only by a user
+	rankLiveFiles       dataCopyRank = 0
+	rankPendingRestore  dataCopyRank = 1
+	rankRegularSnapshot dataCopyRank = 2
+	rankDamagedSnapshot dataCopyRank = 3
+	rankManualOnly      dataCopyRank = 4 // never chosen automatically, only by a user
 )
 
-func (x Copy) rank() copyRank {
+func (x Copy) resumePreferenceRank() dataCopyRank {
 	switch {
 	case x.hasAllWrites() || x.Replica.Unproven:
 		return rankLiveFiles
@@ -215,7 +215,7 @@ func (x Copy) rank() copyRank {
 func (all Copies) Best(such func(Copy) bool) (best Copy, ok bool) {
 	best.Snapshot = &Snapshot{}
 	for _, x := range all {
-		if x.rank() < best.rank() && such(x) {
+		if x.resumePreferenceRank() < best.resumePreferenceRank() && such(x) {
 			best = x
 		}
 	}
@@ -225,7 +225,7 @@ func (all Copies) Best(such func(Copy) bool) (best Copy, ok bool) {
 // LostWithout returns the copies whose data would be lost if all copies matching goes were deleted. Data counts as lost unless another reachable copy
 // is known to have it. Each old snapshot counts separately.
 func (all Copies) LostWithout(goes func(Copy) bool) (lost Copies) {
-	present := map[string]bool{} // components that keep a fully current copy
+	present := map[string]bool{} // the components of which a fully up-to-date copy remains
 	stored := map[string]bool{}  // keys of the snapshots that keep a reachable copy
 	for _, x := range all {
 		switch {
@@ -263,15 +263,15 @@ func On(node string) func(Copy) bool { return func(x Copy) bool { return x.Node 
 
 // Successor returns the copy from which a component resumes if node is removed. Some results need a manual restore: see Copy.NeedsRestore.
 func (s *State) Successor(component, node string) (Copy, bool) {
-	best := s.Copies(component).bestExcludingNode(node)
-	if s.Version < CopiesVersion || best.rank() < rankRegularSnapshot {
+	best := s.Copies(component).bestCopyExcludingNode(node)
+	if s.Version < CopiesVersion || best.resumePreferenceRank() < rankRegularSnapshot {
 		return best, best.Kind != ""
 	}
 	set := s.DataSetOf(component)
 	for _, name := range set.Names {
-		former := s.Copies(name).bestExcludingNode(node)
-		isNewer := best.rank() > rankRegularSnapshot || former.At.After(best.At)
-		if former.rank() == rankRegularSnapshot && set.Has(*former.Snapshot) && isNewer {
+		former := s.Copies(name).bestCopyExcludingNode(node)
+		isNewer := best.resumePreferenceRank() > rankRegularSnapshot || former.At.After(best.At)
+		if former.resumePreferenceRank() == rankRegularSnapshot && set.Has(*former.Snapshot) && isNewer {
 			best = former
 		}
 	}
@@ -281,8 +281,8 @@ func (s *State) Successor(component, node string) (Copy, bool) {
 	return best, best.Kind != ""
 }
 
-// bestExcludingNode returns the best copy that is not on node. Among copies of the same snapshot, it prefers a reachable one.
-func (all Copies) bestExcludingNode(node string) Copy {
+// bestCopyExcludingNode returns the best copy that is not on node. Among copies of the same snapshot, it prefers a reachable one.
+func (all Copies) bestCopyExcludingNode(node string) Copy {
 	best, _ := all.Best(func(x Copy) bool { return x.Node != node })
 	if near, found := all.Best(func(x Copy) bool {
 		return x.Node != node && x.IsStored() && x.InReach && x.sameDataKey == best.sameDataKey

@@ -203,7 +203,7 @@ func MustSave(s *State, r Instance) bool {
 // isRestarted reports whether the successor of obsolete instance r is only a restart of the same program, and so no risk to the data.
 func isRestarted(s *State, r Instance) bool {
 	return slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(o Instance) bool {
-		restarts := o.Spec.Restarted > r.Spec.Restarted || isOnlyMirrorFailover(r.InstanceSpec, o.InstanceSpec)
+		restarts := o.Spec.Restarted > r.Spec.Restarted || differsOnlyByMirrorFailover(r.InstanceSpec, o.InstanceSpec)
 		return succeeds(o, r.InstanceSpec) && restarts && o.Spec.Package == r.Spec.Package && slices.Equal(o.Spec.Command, r.Spec.Command)
 	})
 }
@@ -303,7 +303,7 @@ func savable(s *State, r Instance) string {
 	case r.Phase != Active && r.Phase != Starting && r.Phase != Stopped && r.Phase != Failed && r.Phase != Planned && r.Phase != Prepared && r.Phase != Sleeping:
 		return "it is " + string(r.Phase)
 	}
-	if why := cmp.Or(placeFree(s, r), successorReady(s, r), gateCarrierActive(s, r)); why != "" {
+	if why := cmp.Or(placeFree(s, r), successorReady(s, r), blockStartUntilHostServerActive(s, r)); why != "" {
 		return why
 	}
 	if why := generationOpened(s, r.System); why != "" {
@@ -343,7 +343,7 @@ func loadable(s *State, r Instance) string {
 		return "its state is here"
 	case Abandoned(s, r.InstanceSpec):
 		return "its take-over was given up"
-	case predatesTakeOver(s, r.InstanceSpec):
+	case wasPlannedBeforeFailover(s, r.InstanceSpec):
 		return "the generation has not been adapted to its take-over yet"
 	case !HolderUp(s, r, c):
 		return "no node that has its state is up"
@@ -354,7 +354,7 @@ func loadable(s *State, r Instance) string {
 	if why := dependenciesActive(s, r); why != "" && r.Guest != "" {
 		return why // its server has to be there first
 	}
-	if why := gateCarrierActive(s, r); why != "" && r.OnMirror() {
+	if why := blockStartUntilHostServerActive(s, r); why != "" && r.OnMirror() {
 		return why
 	}
 	return cmp.Or(placeFree(s, r), noOtherHolder(s, r))
@@ -378,12 +378,12 @@ func custodyHere(s *State, r Instance) string {
 	c, ok := s.Custody.Get(r.CustodyKey())
 	switch {
 	case !ok:
-		return gateConversionSourceReady(s, r)
+		return blockStartUntilSourceDataReady(s, r)
 	case s.IsLost(r.CustodyKey()):
 		return "its data were lost with " + s.NodeName(c.LostWith)
 	case Abandoned(s, r.InstanceSpec):
 		return "its take-over was given up"
-	case predatesTakeOver(s, r.InstanceSpec):
+	case wasPlannedBeforeFailover(s, r.InstanceSpec):
 		return "the generation has not been adapted to its take-over yet"
 	case c.Node != "" && c.Carrier != r.Carrier:
 		return "its state is in another server"

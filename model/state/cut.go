@@ -49,8 +49,8 @@ func sanitizeSnapshotGroup(s *State, snap Snapshot) (c Cut) {
 	return c
 }
 
-// extendedBy returns c extended to the later snapshot group next, which found the data unchanged and reuses the snapshot.
-func (c Cut) extendedBy(next Cut) Cut {
+// extendToLaterSnapshotGroup returns c extended to the later snapshot group next, which found the data unchanged and reuses the snapshot.
+func (c Cut) extendToLaterSnapshotGroup(next Cut) Cut {
 	c.Stores = next.Stores
 	if next.Pause > 0 {
 		c.Pause = next.Pause
@@ -157,7 +157,7 @@ func (s *State) InStep(best Copy, node string, such func(Copy) bool) Copy {
 		if component == best.Component {
 			continue
 		}
-		if candidates := s.failoverCandidates(component, node, such); len(candidates) > 0 {
+		if candidates := s.failoverSnapshotCandidates(component, node, such); len(candidates) > 0 {
 			stores = append(stores, candidates)
 		}
 	}
@@ -168,8 +168,8 @@ func (s *State) InStep(best Copy, node string, such func(Copy) bool) Copy {
 	return best
 }
 
-// failoverCandidates returns the snapshots from which a component could resume without node, or the snapshot from which it already has resumed.
-func (s *State) failoverCandidates(component, node string, such func(Copy) bool) Candidates {
+// failoverSnapshotCandidates returns the snapshots from which a component could resume without node, or the snapshot from which it already has resumed.
+func (s *State) failoverSnapshotCandidates(component, node string, such func(Copy) bool) Candidates {
 	if loss, hasLeft := s.AwaitedLoss(component, node); hasLeft {
 		base, kept := s.NewestOwn(component, func(x Snapshot) bool {
 			return x.ID == loss.Base && x.Timeline != s.Custody.At(component).Timeline

@@ -146,8 +146,8 @@ func (s *State) sharedVolumeFromOldGenerations(component string) (volume string)
 	return volume
 }
 
-// volumeLabel returns the value of Snapshot.Volume for a component's snapshots.
-func volumeLabel(s *State, component string) string {
+// volumeNameForSnapshots returns the value of Snapshot.Volume for a component's snapshots.
+func volumeNameForSnapshots(s *State, component string) string {
 	if _, _, container := SplitCustodyKey(component); s.Version < CopiesVersion || container != imageServerContainer {
 		return ""
 	}
@@ -161,7 +161,7 @@ func backfillSnapshotVolumes(s *State, prefix string) {
 		if x.Volume != "" {
 			continue
 		}
-		if x.Volume = volumeLabel(s, x.CustodyKey()); x.Volume != "" {
+		if x.Volume = volumeNameForSnapshots(s, x.CustodyKey()); x.Volume != "" {
 			s.Snapshots = s.Snapshots.Set(x.Key(), x)
 		}
 	}

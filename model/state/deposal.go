@@ -63,7 +63,7 @@ func replicationAtRevision(s *State, component string, base uint64) (all Replica
 	return all, refused
 }
 
-func (t *tx) reportPrimary(c ReportPrimary) Result {
+func (t *tx) applyPrimaryHealthReport(c ReportPrimary) Result {
 	all, refused := replicationAtRevision(t.s, c.Component, t.s.Replication.At(c.Component).Revision) // accept any revision, because a node with a failing disk has an outdated State
 	ahead, named := all.Replica(c.Ahead)
 	switch {
@@ -96,7 +96,7 @@ func (t *tx) deposePrimary(c Depose) Result {
 	return refused
 }
 
-func (t *tx) applyAcquit(c Acquit) Result {
+func (t *tx) clearSuspectedPrimaryNodes(c Acquit) Result {
 	all, refused := replicationAtRevision(t.s, c.Component, c.Base)
 	if refused.Code == OK {
 		all.Suspects, all.Revision = nil, t.index
@@ -105,7 +105,7 @@ func (t *tx) applyAcquit(c Acquit) Result {
 	return refused
 }
 
-func (t *tx) nominateReplica(c Nominate) Result {
+func (t *tx) nominateReplicaForPromotion(c Nominate) Result {
 	all, refused := replicationAtRevision(t.s, c.Component, c.Base)
 	_, named := all.Replica(c.Node)
 	switch {
@@ -129,7 +129,7 @@ func (t *tx) nominateReplica(c Nominate) Result {
 func (s *State) WithNominee(component, node string) *State {
 	then := *s
 	then.answers = nil
-	(&tx{s: &then, index: s.Index}).nominateReplica(Nominate{Component: component, Base: s.Replication.At(component).Revision, Node: node})
+	(&tx{s: &then, index: s.Index}).nominateReplicaForPromotion(Nominate{Component: component, Base: s.Replication.At(component).Revision, Node: node})
 	return &then
 }
 

@@ -37,8 +37,8 @@ func mayResumeWhenNodeReturns(s *State, r Instance) bool {
 	})
 }
 
-// shouldReactivate reports whether the obsolete instance r, whose node is back, counts as active again. It is then stopped in the normal way.
-func shouldReactivate(s *State, r Instance) bool {
+// shouldReactivateOldInstance reports whether the obsolete instance r, whose node is back, counts as active again. It is then stopped in the normal way.
+func shouldReactivateOldInstance(s *State, r Instance) bool {
 	if r.Phase.Alive() || r.OnDemand != nil || r.Halted != "" || s.Nodes.At(r.Node).Down || !mayResumeWhenNodeReturns(s, r) {
 		return false
 	}
@@ -54,7 +54,7 @@ func shouldReactivate(s *State, r Instance) bool {
 // hasOutdatedSchema reports whether r could reach data that it was not made for: one of its dependencies has been
 // migrated or restored in place.
 func hasOutdatedSchema(s *State, r Instance) bool {
-	return hasIncompatibleDependency(s, r) || slices.ContainsFunc(r.DependsOn, func(on string) bool {
+	return hasDependencyWithReplacedData(s, r) || slices.ContainsFunc(r.DependsOn, func(on string) bool {
 		if _, ok := s.Dependency(on); ok {
 			return false
 		}
@@ -63,14 +63,14 @@ func hasOutdatedSchema(s *State, r Instance) bool {
 	})
 }
 
-// retainDisplacedInstance keeps an obsolete instance in State if its process may have survived a node outage and can still serve. It reports whether
+// keepReplacedInstanceAfterOutage keeps an obsolete instance in State if its process may have survived a node outage and can still serve. It reports whether
 // it did.
-func (t *tx) retainDisplacedInstance(r Instance) bool {
+func (t *tx) keepReplacedInstanceAfterOutage(r Instance) bool {
 	n := t.s.Nodes.At(r.Node)
 	switch {
 	case !r.Obsolete || r.ServedIn == 0:
 		return false
-	case shouldReactivate(t.s, r):
+	case shouldReactivateOldInstance(t.s, r):
 		r.Phase, r.Reason, r.Claim, r.Epoch, r.MayRun, r.ServedIn = Active, "", t.index, n.Epoch, false, 0
 	case !n.Down || !mayResumeWhenNodeReturns(t.s, r):
 		return false

@@ -85,7 +85,7 @@ type Drills struct {
 
 // DrillBaseline records which of an application's services worked in the last restore drill that passed.
 type DrillBaseline struct {
-	Setup  string   `cbor:"1,keyasint,omitempty"` // digest of the services that ran and of the things that were missing
+	Setup  string   `cbor:"1,keyasint,omitempty"` // digest of the services that ran in the drill, and of what the sandbox lacked
 	Worked []string `cbor:"2,keyasint,omitempty"`
 	// Exempt lists the services that drills passed without before Version 18, and that have not worked in any drill since.
 	Exempt []string `cbor:"3,keyasint,omitempty"`
@@ -133,7 +133,7 @@ type RecordDrills struct {
 
 func (RecordDrills) command() {}
 
-func (t *tx) recordDrills(c RecordDrills) Result {
+func (t *tx) recordRestoreDrillResults(c RecordDrills) Result {
 	switch {
 	case t.s.Version < DrillVersion:
 		return refuse(ErrInvalid, "drills need version %d of State", DrillVersion)

@@ -65,7 +65,7 @@ type RecordArrival struct {
 func (ReportEntrance) command() {}
 func (RecordArrival) command()  {}
 
-func (t *tx) reportEntrance(c ReportEntrance) Result {
+func (t *tx) recordNodeIngressStatus(c ReportEntrance) Result {
 	oversized := func(o Obstacle) bool {
 		return len(o.Kind) > MaxNameLength || len(o.Host) > maxHostLength || len(o.Detail) > MaxObstacleDetail
 	}
@@ -84,7 +84,7 @@ func (t *tx) reportEntrance(c ReportEntrance) Result {
 	return Result{}
 }
 
-func (t *tx) recordArrival(c RecordArrival) Result {
+func (t *tx) recordHostDNSResolution(c RecordArrival) Result {
 	switch {
 	case t.s.Version < EntranceVersion:
 		return refuse(ErrInvalid, "every node must be upgraded first")

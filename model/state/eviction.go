@@ -53,11 +53,11 @@ func (s *State) canEvictToRemote(remote string) bool {
 	return s.Version >= EvictionVersion && s.Remotes.Has(remote)
 }
 
-// withInitialLocation returns a new snapshot with its location set: the remote that it was streamed to, or else its node. The node may be evicting
+// withInitialSnapshotLocation returns a new snapshot with its location set: the remote that it was streamed to, or else its node. The node may be evicting
 // identical content right now, so a remote that has that content is recorded too.
-func withInitialLocation(s *State, snap Snapshot) Snapshot {
+func withInitialSnapshotLocation(s *State, snap Snapshot) Snapshot {
 	if snap.Holders = nil; !s.canEvictToRemote(snap.Remote) {
-		same, _ := s.lastSnapshot(snap.CustodyKey(), snap.sameContent)
+		same, _ := s.lastSnapshot(snap.CustodyKey(), snap.hasSameContent)
 		snap.Holders, snap.Remote = []string{snap.Node}, same.Remote
 	}
 	return snap
@@ -78,7 +78,7 @@ func (t *tx) evictSnapshot(c EvictSnapshot) Result {
 	return Result{}
 }
 
-func (t *tx) writeOffSnapshots(c WriteOffSnapshots) Result {
+func (t *tx) dropSnapshotsLostByRemote(c WriteOffSnapshots) Result {
 	if !t.s.canEvictToRemote(c.Remote) {
 		return refuse(ErrUnknown, "there is no remote %.80q", c.Remote)
 	}

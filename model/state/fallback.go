@@ -14,7 +14,8 @@ type Attempt struct {
 	First    uint64    `cbor:"3,keyasint"` // number of the snapshot that was tried first
 	At       time.Time `cbor:"4,keyasint"` // when the failover began
 
-	// From is the old node, and OldTimeline and OldUsed come from its Custody record. Overwritten is set once a restore has begun on that node.
+	// From is the failed node. OldTimeline and OldUsed come from its data ownership record (Custody). Overwritten is set once a restore has begun
+	// there.
 	From        string `cbor:"5,keyasint"`
 	OldTimeline string `cbor:"6,keyasint,omitempty"`
 	OldUsed     bool   `cbor:"7,keyasint,omitempty"`
@@ -22,14 +23,14 @@ type Attempt struct {
 
 	Manual bool `cbor:"9,keyasint,omitempty"`  // a user requested the failover
 	Final  bool `cbor:"10,keyasint,omitempty"` // no other snapshot will be tried after this one
-	// To and Why are copied from the latest FallBack command.
+	// To is the node for the next failover attempt, and Why is its reason. Both are copied from the latest FallBack command.
 	To  string `cbor:"11,keyasint,omitempty"`
 	Why string `cbor:"12,keyasint,omitempty"`
 
 	// Failed is set if an instance has failed since the failover began. RejectedBy is the node that found the current snapshot unloadable.
 	Failed     bool   `cbor:"13,keyasint,omitempty"`
 	RejectedBy string `cbor:"14,keyasint,omitempty"`
-	// RemoteFailed is copied from the latest Report of a failure. Since Version 17.
+	// RemoteFailed is set if the latest failure report said that a backup remote could not be read. Since Version 17.
 	RemoteFailed bool `cbor:"15,keyasint,omitempty" json:",omitempty"`
 }
 
@@ -81,8 +82,8 @@ func CanFallBack(s *State, c FallBack) string {
 	return ""
 }
 
-// fallBack applies a FallBack. It does not return the lease to the old node, which must pass the usual preconditions to start the service.
-func (t *tx) fallBack(c FallBack) Result {
+// abandonFailoverAttempt applies a FallBack. It does not return the lease to the old node, which must pass the usual preconditions to start the service.
+func (t *tx) abandonFailoverAttempt(c FallBack) Result {
 	if why := CanFallBack(t.s, c); why != "" {
 		return refuse(ErrStale, "%s", why)
 	}
@@ -91,13 +92,13 @@ func (t *tx) fallBack(c FallBack) Result {
 	dropTimelineSnapshots(t.s, c.Component, a.Timeline)
 	if c.Snapshot == 0 {
 		putCustody(t.s, c.Component, Custody{Node: a.From, Epoch: t.index, Timeline: a.OldTimeline, Used: a.OldUsed})
-		forgetLoss(t.s, c.Component, a.From)
+		deletePendingDataLossRecord(t.s, c.Component, a.From)
 		return Result{Value: a.OldTimeline}
 	}
 	a.To, a.Why, a.Final, a.Failed, a.RejectedBy = c.To, cut(c.Why, MaxOutput), c.Final, true, ""
 	a.RemoteFailed = false
-	snap := t.pinBackupCopy(t.s.Snapshots.At(SnapshotKey(system, service, container, c.Snapshot)))
-	t.rebaseLoss(a, snap)
+	snap := t.recordRemoteAsSnapshotHolder(t.s.Snapshots.At(SnapshotKey(system, service, container, c.Snapshot)))
+	t.updateDataLossBaseSnapshot(a, snap)
 	return t.beginTakeOverAttempt(a, snap, c.At)
 }
 
@@ -158,9 +159,9 @@ func updateTakeOverAttempt(s *State, r Instance, failure Report) {
 	putCustody(s, r.CustodyKey(), c)
 }
 
-// predatesTakeOver reports whether r was planned as the target of a move before the current failover began. If r became active, its successor would
+// wasPlannedBeforeFailover reports whether r was planned as the target of a move before the current failover began. If r became active, its successor would
 // load the snapshot again and overwrite r's writes.
-func predatesTakeOver(s *State, r InstanceSpec) bool {
+func wasPlannedBeforeFailover(s *State, r InstanceSpec) bool {
 	c := s.Custody.At(r.CustodyKey())
 	return s.Version >= CopiesVersion && c.TakingOver() && r.Spec.Timeline != c.Timeline
 }

@@ -17,7 +17,7 @@ type Rewire struct {
 	DependsOn []string `cbor:"3,keyasint,omitempty"`
 }
 
-func (t *tx) applyRewires(all []Rewire) {
+func (t *tx) applyLiveNetworkUpdates(all []Rewire) {
 	for _, w := range all {
 		r, ok := t.s.Instances.Get(w.Instance)
 		if !ok || t.s.Version < NetworkVersion {
@@ -48,32 +48,34 @@ func (r InstanceSpec) FixedDependencies() []string {
 	fixed := slices.Clone(r.DependsOn)
 	for i, on := range fixed {
 		if _, follows := r.Followed(on); follows {
-			fixed[i] = placeKeyWithoutNode(on)
+			fixed[i] = placementKeyWithoutNode(on)
 		}
 	}
 	return fixed
 }
 
-func placeKeyWithoutNode(place string) string {
+func placementKeyWithoutNode(place string) string {
 	system, service, node, _, _ := SplitPlace(place)
-	prefix := placeKeyPrefix(system, service)
+	prefix := placementKeyPrefix(system, service)
 	return prefix + strings.TrimPrefix(place, prefix+node)
 }
 
-func placeKeyPrefix(system, service string) string { return placeMark + system + "/" + service + "/" }
-
-// isIncompatibleWithData reports whether r connects by name to the service of d, whose data was migrated or restored after r was planned. A failover
-// does not count: r may then serve until it is replaced.
-func isIncompatibleWithData(r, d *Instance) bool {
-	return d.Managed && !d.Obsolete && slices.Contains(r.Follows, d.Service) && !WasTakenOver(d.Spec.Timeline) &&
-		!slices.Contains(r.FixedDependencies(), placeKeyWithoutNode(d.Place()))
+func placementKeyPrefix(system, service string) string {
+	return placeMark + system + "/" + service + "/"
 }
 
-// hasIncompatibleDependency reports whether a service that r connects to by name has had its data migrated or restored since r was planned.
-func hasIncompatibleDependency(s *State, r Instance) bool {
+// expectsOldDataOfDependency reports whether r connects by name to the service of d, whose data was migrated or restored after r was planned. A failover
+// does not count: r may then serve until it is replaced.
+func expectsOldDataOfDependency(r, d *Instance) bool {
+	return d.Managed && !d.Obsolete && slices.Contains(r.Follows, d.Service) && !WasTakenOver(d.Spec.Timeline) &&
+		!slices.Contains(r.FixedDependencies(), placementKeyWithoutNode(d.Place()))
+}
+
+// hasDependencyWithReplacedData reports whether a service that r connects to by name has had its data migrated or restored since r was planned.
+func hasDependencyWithReplacedData(s *State, r Instance) bool {
 	for _, service := range r.Follows {
 		for d := range s.refsUnder(r.System + "/" + service + "/") {
-			if isIncompatibleWithData(&r, d) {
+			if expectsOldDataOfDependency(&r, d) {
 				return true
 			}
 		}
@@ -81,22 +83,22 @@ func hasIncompatibleDependency(s *State, r Instance) bool {
 	return false
 }
 
-// gateNoOutdatedClient blocks the start of r while a client that expects r's earlier data is still running. Usually the stop of r's predecessor has
+// blockStartIfOutdatedClientRuns blocks the start of r while a client that expects r's earlier data is still running. Usually the stop of r's predecessor has
 // already waited for such clients, but not if the timeline changed during a move.
-func gateNoOutdatedClient(s *State, r Instance) string {
+func blockStartIfOutdatedClientRuns(s *State, r Instance) string {
 	if !r.Managed || s.Version < NetworkVersion {
 		return ""
 	}
-	for k := range s.Dependents.Prefix(placeKeyPrefix(r.System, r.Service)) {
-		if u := s.Instances.Ref(k[strings.LastIndexByte(k, '|')+1:]); u != nil && u.Phase.Alive() && isIncompatibleWithData(u, &r) {
+	for k := range s.Dependents.Prefix(placementKeyPrefix(r.System, r.Service)) {
+		if u := s.Instances.Ref(k[strings.LastIndexByte(k, '|')+1:]); u != nil && u.Phase.Alive() && expectsOldDataOfDependency(u, &r) {
 			return fmt.Sprintf("%s uses its earlier data and is %s", u.Service, u.Phase)
 		}
 	}
 	return ""
 }
 
-// hasActiveClientByName reports whether an active instance connects to r's service by name, and so reaches r as soon as r is active.
-func hasActiveClientByName(s *State, r Instance) bool {
+// hasActiveClientUsingDNSName reports whether an active instance connects to r's service by name, and so reaches r as soon as r is active.
+func hasActiveClientUsingDNSName(s *State, r Instance) bool {
 	return slices.ContainsFunc(s.UsersOf(r.InstanceSpec), func(key string) bool {
 		u := s.Instances.Ref(key)
 		return u != nil && u.Phase == Active && slices.Contains(u.Follows, r.Service)

@@ -19,7 +19,7 @@ func CanStart(s *State, r Instance) string {
 	if why := generationOpened(s, r.System); why != "" && r.Phase != Sleeping { // a sleeping instance is not new, so it need not wait
 		return why
 	}
-	for _, check := range []func(*State, Instance) string{dependenciesActive, afterActive, placeFree, portsFree, noOtherHolder, gateNoOtherVolumeOwner, custodyHere, gateNoOutdatedClient, gateNoOldMountWriter, itsTurn} {
+	for _, check := range []func(*State, Instance) string{dependenciesActive, afterActive, placeFree, portsFree, noOtherHolder, blockStartIfVolumeUsedByOther, custodyHere, blockStartIfOutdatedClientRuns, blockStartIfOldWriterOnMount, itsTurn} {
 		if why := check(s, r); why != "" {
 			return why
 		}
@@ -133,7 +133,7 @@ func goesFirst(s *State, r, o Instance) bool {
 // placeFree holds when no other instance of the same service, node and container is alive, other than siblings.
 func placeFree(s *State, r Instance) string {
 	for o := range s.refsUnder(r.System + "/" + r.Service + "/") {
-		if o.Key != r.Key && o.Node == r.Node && o.Container == r.Container && o.Phase.Alive() && !beside(r, *o) && !areSiblings(&r, o) {
+		if o.Key != r.Key && o.Node == r.Node && o.Container == r.Container && o.Phase.Alive() && !beside(r, *o) && !mayCoexistOnOneNode(&r, o) {
 			return fmt.Sprintf("the %s it replaces is %s", o.Service, o.Phase)
 		}
 	}
@@ -145,7 +145,7 @@ func portsFree(s *State, r Instance) string {
 	for _, name := range SortedKeys(r.Spec.Ports) {
 		n := r.Spec.Ports[name]
 		for o := range s.PortHolders(r.Node, n) {
-			if o.Key != r.Key && !beside(r, o) && !areSiblings(&r, &o) && !s.SharesNumber(&r, &o, n) {
+			if o.Key != r.Key && !beside(r, o) && !mayCoexistOnOneNode(&r, &o) && !s.SharesNumber(&r, &o, n) {
 				return fmt.Sprintf("port %d is still %s of %s, which is %s", n, PortName(o, n), o.Service, o.Phase)
 			}
 		}
@@ -175,7 +175,7 @@ func noOtherHolder(s *State, r Instance) string {
 			return fmt.Sprintf("%s on %s may still be running", o.Service, s.NodeName(o.Node))
 		}
 	}
-	return gateLeaseFree(s, r)
+	return blockStartIfLeaseHeldElsewhere(s, r)
 }
 
 // NodeName returns a node's name, or the beginning of its id when it is not a member any more.

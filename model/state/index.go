@@ -8,7 +8,7 @@ func Reindex(s *State) {
 	s.Moving, s.Transit = Table[struct{}]{}, Table[struct{}]{}
 	s.Unsettled, s.Listening = Table[struct{}]{}, Table[struct{}]{}
 	for key, r := range s.Reservations.All() {
-		s.Numbers = s.Numbers.Set(r.indexKey(), key)
+		s.Numbers = s.Numbers.Set(r.portNumberIndexKey(), key)
 	}
 	for key, c := range s.Custody.All() {
 		if c.Snapshot != "" {
@@ -29,7 +29,7 @@ func Reindex(s *State) {
 
 // putInstance stores an instance as it is.
 func putInstance(s *State, r Instance) {
-	recordKnownPorts(s, s.Instances.Ref(r.Key))
+	rememberPublishedPorts(s, s.Instances.Ref(r.Key))
 	if r.Moving() {
 		s.Moving = s.Moving.Set(r.Key, struct{}{})
 	} else {
@@ -105,7 +105,7 @@ func releaseNumbers(s *State, part Part) {
 	for _, key := range part.Release {
 		if r, ok := s.Reservations.Get(key); ok {
 			s.Reservations = s.Reservations.Delete(key)
-			s.Numbers = s.Numbers.Delete(r.indexKey())
+			s.Numbers = s.Numbers.Delete(r.portNumberIndexKey())
 		}
 	}
 }
@@ -113,7 +113,7 @@ func releaseNumbers(s *State, part Part) {
 func reserveNumbers(s *State, part Part) {
 	for _, r := range part.Reserve {
 		s.Reservations = s.Reservations.Set(r.Key(), r)
-		s.Numbers = s.Numbers.Set(r.indexKey(), r.Key())
+		s.Numbers = s.Numbers.Set(r.portNumberIndexKey(), r.Key())
 	}
 	for k, n := range part.Counters {
 		s.Counters = s.Counters.Set(k, n)

@@ -43,7 +43,7 @@ type IngressPath struct {
 	MaxBody        int64             `cbor:"10,keyasint,omitempty" json:"max_body,omitempty"`  // in bytes; 0 means no limit
 	IdleTimeout    time.Duration     `cbor:"11,keyasint,omitempty" json:"idle_timeout,omitempty"`
 
-	// The following fields exist since ProxyOptionsVersion.
+	// The following fields were added in the State version ProxyOptionsVersion.
 
 	Exact          bool              `cbor:"12,keyasint,omitempty" json:"exact,omitempty"` // Prefix must match the whole path, and may end with a slash
 	Affinity       Affinity          `cbor:"13,keyasint,omitempty" json:"affinity,omitempty"`
@@ -55,7 +55,7 @@ type IngressPath struct {
 	Upstream       string            `cbor:"19,keyasint,omitempty" json:"upstream,omitempty"` // HOST:PORT of a server outside the system
 	UpstreamTLS    *UpstreamTLS      `cbor:"20,keyasint,omitempty" json:"upstream_tls,omitempty"`
 
-	// The following fields exist since ApplicationVersion.
+	// The following fields were added in the State version ApplicationVersion.
 
 	BufferUploads bool `cbor:"21,keyasint,omitempty" json:"buffer_uploads,omitempty"` // forward a request only after its whole body has arrived
 	MaxRequests   int  `cbor:"22,keyasint,omitempty" json:"max_requests,omitempty"`   // limit of concurrent requests per instance; 0 means no limit

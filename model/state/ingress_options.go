@@ -71,7 +71,7 @@ func (p IngressPath) Upstreams() (all []string) {
 	return all
 }
 
-// HasProxyOptions reports whether the ingress needs ProxyOptionsVersion.
+// HasProxyOptions reports whether the ingress uses an advanced option that needs the State version ProxyOptionsVersion.
 func (in Ingress) HasProxyOptions() bool {
 	return in.Hairpin != "" || slices.ContainsFunc(in.Paths, func(p IngressPath) bool {
 		changesMessages := p.Compress || p.BufferRequests > 0 || len(p.RequestHeaders) > 0

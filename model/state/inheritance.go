@@ -44,7 +44,7 @@ func (s *State) hasFilesOnOtherNode(component, node string) bool {
 func (t *tx) reassignDataOfRemovedNode(was Node, at time.Time) {
 	t.dropMirrorsOnlyOnNode(was.ID)
 	asked := t.s
-	if t.s.Version >= ApplicationVersion { // choose from a copy of State, so that all services pick their snapshot group before any is reassigned
+	if t.s.Version >= ApplicationVersion { // choose from an unchanged copy of State, so that all services pick snapshots of the same moment before any data is reassigned
 		asked = new(*t.s)
 	}
 	for key, held := range t.s.Custody.All() {
@@ -54,7 +54,7 @@ func (t *tx) reassignDataOfRemovedNode(was Node, at time.Time) {
 		best, _ := asked.Successor(key, was.ID)
 		switch {
 		case best.IsReplica():
-			t.transferCustodyToReplica(key, best.Node)
+			t.makeReplicaDataOwner(key, best.Node)
 		case best.IsStored() && !best.NeedsRestore(key):
 			t.resumeFromSnapshot(best, was.ID, at)
 			if was.Saved[key] != best.Snapshot.Key() {
@@ -70,7 +70,7 @@ func (t *tx) reassignDataOfRemovedNode(was Node, at time.Time) {
 
 func (t *tx) resumeFromSnapshot(best Copy, node string, at time.Time) {
 	held := t.s.Custody.At(best.Component)
-	snap := t.pinBackupCopy(*best.Snapshot)
+	snap := t.recordRemoteAsSnapshotHolder(*best.Snapshot)
 	switch {
 	case best.Wanted:
 		setCustody(t.s, best.Component, Custody{Snapshot: snap.ID, Epoch: t.index, Timeline: held.Next}, at)
@@ -83,14 +83,14 @@ func (t *tx) resumeFromSnapshot(best Copy, node string, at time.Time) {
 	}
 }
 
-// pinBackupCopy records a backup remote as a holder of the snapshot if the only reachable copy is in a backup there, so that nodes can fetch it.
-func (t *tx) pinBackupCopy(snap Snapshot) Snapshot {
+// recordRemoteAsSnapshotHolder records a backup remote as a holder of the snapshot if the only reachable copy is in a backup there, so that nodes can fetch it.
+func (t *tx) recordRemoteAsSnapshotHolder(snap Snapshot) Snapshot {
 	if t.s.Version < CopiesVersion {
 		return snap
 	}
 	snap = t.s.WithBackup(snap)
 	for _, same := range t.s.ComponentSnapshots(snap.CustodyKey()) {
-		if same.sameContent(snap) && same.Remote == "" && snap.Remote != "" {
+		if same.hasSameContent(snap) && same.Remote == "" && snap.Remote != "" {
 			same.Remote = snap.Remote
 			t.s.Snapshots = t.s.Snapshots.Set(same.Key(), same)
 		}

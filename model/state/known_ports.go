@@ -31,9 +31,9 @@ func (r *InstanceSpec) isPublishedPort(port string) bool {
 	return r.Spec.Scopes[port] == PortFixed && r.Spec.Sockets[port] == "" && r.HasNetworks()
 }
 
-// recordKnownPorts records the published ports of was: an instance as it was before a change, or nil. So it also covers instances that an earlier
-// release started.
-func recordKnownPorts(s *State, was *Instance) {
+// rememberPublishedPorts adds to State.KnownPorts the published ports of was: an instance as it was before a change, or nil. So it also covers
+// instances that an earlier release started.
+func rememberPublishedPorts(s *State, was *Instance) {
 	if s.Version < ApplicationVersion || was == nil {
 		return
 	}
@@ -61,8 +61,8 @@ func fixedPortsOfSystem(s *State, system string) servicesByFixedPort {
 	return all
 }
 
-// transferKnownPorts updates State.KnownPorts when a deployment moves a port number from one service to another, as a rename does.
-func transferKnownPorts(s *State, system string, before servicesByFixedPort) {
+// transferRememberedPorts updates State.KnownPorts when a deployment moves a port number from one service to another, as a rename does.
+func transferRememberedPorts(s *State, system string, before servicesByFixedPort) {
 	now := fixedPortsOfSystem(s, system)
 	for key, p := range s.KnownPorts.All() {
 		if p.System != system || slices.Contains(now[p.Number], p.Service) {
@@ -76,13 +76,13 @@ func transferKnownPorts(s *State, system string, before servicesByFixedPort) {
 	}
 }
 
-// pruneKnownPorts deletes the known ports that a successful deployment no longer has. Until the deployment succeeds, a rollback may need them.
-func pruneKnownPorts(s *State, system string) {
+// pruneRememberedPorts deletes the known ports that a successful deployment no longer has. Until the deployment succeeds, a rollback may need them.
+func pruneRememberedPorts(s *State, system string) {
 	now := fixedPortsOfSystem(s, system)
-	forgetKnownPorts(s, func(p KnownPort) bool { return p.System == system && !slices.Contains(now[p.Number], p.Service) })
+	deleteRememberedPorts(s, func(p KnownPort) bool { return p.System == system && !slices.Contains(now[p.Number], p.Service) })
 }
 
-func forgetKnownPorts(s *State, gone func(KnownPort) bool) {
+func deleteRememberedPorts(s *State, gone func(KnownPort) bool) {
 	for key, p := range s.KnownPorts.All() {
 		if gone(p) {
 			s.KnownPorts = s.KnownPorts.Delete(key)

@@ -110,8 +110,8 @@ func MayAcquire(s *State, r Instance) bool {
 	return noOtherHolder(s, r) == ""
 }
 
-// gateLeaseFree blocks the start of r while another node holds an unexpired lease for r's service.
-func gateLeaseFree(s *State, r Instance) string {
+// blockStartIfLeaseHeldElsewhere blocks the start of r while another node holds an unexpired lease for r's service.
+func blockStartIfLeaseHeldElsewhere(s *State, r Instance) string {
 	if l := s.Leases.At(r.LeaseKey()); l.Binds() && l.Holder != r.Node {
 		return fmt.Sprintf("%s on %s may still be running", r.Service, s.NodeName(l.Holder))
 	}
@@ -163,7 +163,7 @@ func (t *tx) setLeasePolicies(c SetLeasePolicies) Result {
 	return Result{}
 }
 
-func (t *tx) holdLeases(c HoldLeases) Result {
+func (t *tx) acquireOrReleaseLeases(c HoldLeases) Result {
 	n, refused := upIn(t.s, c.Node, c.Epoch)
 	if refused.Code != OK {
 		return refused
@@ -194,12 +194,12 @@ func (t *tx) expireLeases(c ExpireLeases) Result {
 	case !n.Fenced:
 		return refuse(ErrEpoch, "node %s is not fenced", n.Name)
 	}
-	expireLeasesUpToTerm(t.s, n.ID, c.Term)
+	expireLeasesUpToDuration(t.s, n.ID, c.Term)
 	return Result{}
 }
 
-// expireLeasesUpToTerm marks a node's leases as expired if they last at most term, and as unexpired otherwise. An unlimited lease never expires.
-func expireLeasesUpToTerm(s *State, node string, term time.Duration) {
+// expireLeasesUpToDuration marks a node's leases as expired if they last at most term, and as unexpired otherwise. An unlimited lease never expires.
+func expireLeasesUpToDuration(s *State, node string, term time.Duration) {
 	for key, l := range s.Leases.All() {
 		if l.Holder == node {
 			l.Expired = l.Term <= term && l.Term != Unlimited

@@ -73,7 +73,7 @@ func (s *State) LossesOf(component string) (losses []Loss) {
 	return losses
 }
 
-// AwaitedLoss returns the component's Loss record for which node has yet to save its old files.
+// AwaitedLoss returns the record of a possible data loss for which the failed node has yet to save its old files as a snapshot.
 func (s *State) AwaitedLoss(component, node string) (Loss, bool) {
 	for _, l := range s.LossesOf(component) {
 		if l.Node == node && l.AwaitsCopy() {
@@ -98,7 +98,7 @@ func (t *tx) recordDataLoss(component, node string, base Snapshot, at time.Time)
 	if !known {
 		l = Loss{Component: component, Index: t.index, Node: node, At: at, Gone: !t.s.Nodes.Has(node)}
 	}
-	putLoss(t.s, l.withBaseSnapshot(t.s, base))
+	putDataLossRecord(t.s, l.withBaseSnapshot(t.s, base))
 	if all := t.s.LossesOf(component); len(all) > maxLosses {
 		t.s.Losses = t.s.Losses.Delete(all[0].Key())
 	}
@@ -111,11 +111,11 @@ func (l Loss) withBaseSnapshot(s *State, base Snapshot) Loss {
 	return l
 }
 
-// rebaseLoss updates the Loss record of a failover that now tries a different snapshot.
-func (t *tx) rebaseLoss(a Attempt, base Snapshot) {
+// updateDataLossBaseSnapshot updates the Loss record of a failover that now tries a different snapshot.
+func (t *tx) updateDataLossBaseSnapshot(a Attempt, base Snapshot) {
 	for _, l := range t.s.LossesOf(base.CustodyKey()) {
 		if l.Node == a.From && l.At.Equal(a.At) {
-			putLoss(t.s, l.withBaseSnapshot(t.s, base))
+			putDataLossRecord(t.s, l.withBaseSnapshot(t.s, base))
 			return
 		}
 	}
@@ -124,8 +124,8 @@ func (t *tx) rebaseLoss(a Attempt, base Snapshot) {
 	}
 }
 
-// putLoss stores a Loss record, or deletes it if no files remain to be saved and the user needs no warning.
-func putLoss(s *State, l Loss) {
+// putDataLossRecord stores a Loss record, or deletes it if no files remain to be saved and the user needs no warning.
+func putDataLossRecord(s *State, l Loss) {
 	needsNobody := l.Dismissed || l.Clean
 	if needsNobody && !l.AwaitsCopy() {
 		s.Losses = s.Losses.Delete(l.Key())
@@ -134,14 +134,14 @@ func putLoss(s *State, l Loss) {
 	s.Losses = s.Losses.Set(l.Key(), l)
 }
 
-func forgetLoss(s *State, component, node string) {
+func deletePendingDataLossRecord(s *State, component, node string) {
 	if l, awaited := s.AwaitedLoss(component, node); awaited {
 		s.Losses = s.Losses.Delete(l.Key())
 	}
 }
 
-// clearLossesRestoredBy deletes the Loss records whose saved old data has been restored as snap, and so is the service's data again.
-func clearLossesRestoredBy(s *State, snap Snapshot) {
+// clearDataLossesAfterRestore deletes the Loss records whose saved old data has been restored as snap, and so is the service's data again.
+func clearDataLossesAfterRestore(s *State, snap Snapshot) {
 	for _, l := range s.LossesOf(snap.CustodyKey()) {
 		stray := s.Snapshots.At(SnapshotKey(snap.System, snap.Service, snap.Container, l.Stray))
 		if stray.ID == snap.ID && snap.Kind().ServesTakeOver() {
@@ -150,8 +150,8 @@ func clearLossesRestoredBy(s *State, snap Snapshot) {
 	}
 }
 
-// updateLosses runs after each command. It marks files that can no longer be saved, and dismisses losses whose saved snapshot a user has deleted.
-func (t *tx) updateLosses() {
+// updateDataLossRecords runs after each command. It marks files that can no longer be saved, and dismisses losses whose saved snapshot a user has deleted.
+func (t *tx) updateDataLossRecords() {
 	for _, l := range t.s.Losses.All() {
 		system, service, container := SplitCustodyKey(l.Component)
 		replica, _ := t.s.Replication.At(l.Component).Replica(l.Node)
@@ -164,11 +164,11 @@ func (t *tx) updateLosses() {
 		default:
 			continue
 		}
-		putLoss(t.s, l)
+		putDataLossRecord(t.s, l)
 	}
 }
 
-func (t *tx) settleLoss(c SettleLoss) Result {
+func (t *tx) resolveDataLossRecord(c SettleLoss) Result {
 	l := t.s.Losses.At(c.Key)
 	if l.Node != c.Node || l.Node == "" || !l.AwaitsCopy() {
 		return Result{} // the command was already applied
@@ -186,7 +186,7 @@ func (t *tx) settleLoss(c SettleLoss) Result {
 		l.Stray = retainAsStraySnapshot(t.s, snap).Generation
 		l.Clean = false
 	}
-	putLoss(t.s, l)
+	putDataLossRecord(t.s, l)
 	return Result{Generation: l.Stray}
 }
 
@@ -204,10 +204,10 @@ func retainAsStraySnapshot(s *State, snap Snapshot) Snapshot {
 	return addSnapshot(s, snap)
 }
 
-func (t *tx) dismissLoss(c DismissLoss) Result {
+func (t *tx) dismissDataLossWarning(c DismissLoss) Result {
 	if l, known := t.s.Losses.Get(c.Key); known {
 		l.Dismissed = true
-		putLoss(t.s, l)
+		putDataLossRecord(t.s, l)
 	}
 	return Result{}
 }
@@ -224,7 +224,7 @@ func (s *State) CanStartEmpty(component string) bool {
 	return s.IsLost(component) || copyFails
 }
 
-func (t *tx) startEmpty(c StartEmpty) Result {
+func (t *tx) restartServiceWithoutData(c StartEmpty) Result {
 	isOnlyStored := t.s.IsOnlyStored(c.Component)
 	if !t.s.CanStartEmpty(c.Component) && !isOnlyStored || t.s.Custody.At(c.Component).Epoch != c.Epoch {
 		return refuse(ErrStale, "those data are not lost any more")
@@ -242,7 +242,7 @@ func (t *tx) startEmpty(c StartEmpty) Result {
 	dropCustody(t.s, c.Component)
 	t.s.Drills = t.s.Drills.Delete(c.Component)
 	if isOnlyStored {
-		forgetServerSQL(t.s, c.Component)
+		dropServerWideSQLRights(t.s, c.Component)
 	}
 	return Result{}
 }

@@ -33,12 +33,12 @@ func (r InstanceSpec) OnMirror() bool { return IsMirror(r.Carrier) }
 func (r InstanceSpec) HasSnapshots() bool { return r.Managed && !r.IsMirror() }
 
 // Server returns the key of the database server that hosts the instance's data and includes it in its snapshots, or "" if there is none.
-func (r InstanceSpec) Server() string { return carrierUnlessMirror(r.Carrier) }
+func (r InstanceSpec) Server() string { return hostingServerUnlessMirror(r.Carrier) }
 
 // Server returns the key of the database server that hosts the data, or "" if there is none. See InstanceSpec.Server.
-func (c Custody) Server() string { return carrierUnlessMirror(c.Carrier) }
+func (c Custody) Server() string { return hostingServerUnlessMirror(c.Carrier) }
 
-func carrierUnlessMirror(carrier string) string {
+func hostingServerUnlessMirror(carrier string) string {
 	if IsMirror(carrier) {
 		return ""
 	}
@@ -62,8 +62,8 @@ func (r Replication) Lineage() string {
 	return fmt.Sprintf("%d/%s", r.Since, r.Timeline)
 }
 
-// isOnlyMirrorFailover reports whether successor differs from r only because their mirrored disk has moved to another node.
-func isOnlyMirrorFailover(r, successor InstanceSpec) bool {
+// differsOnlyByMirrorFailover reports whether successor differs from r only because their mirrored disk has moved to another node.
+func differsOnlyByMirrorFailover(r, successor InstanceSpec) bool {
 	return r.OnMirror() && successor.Carrier == r.Carrier && successor.Node != r.Node
 }
 

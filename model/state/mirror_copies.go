@@ -140,7 +140,7 @@ func (t *tx) reportMirrorComparison(c ReportComparison) Result {
 		return refuse(ErrDenied, "%s is not the primary", t.s.NodeName(c.Node))
 	}
 	if c.Differs {
-		if refused := t.markReplica(MarkReplica{Component: c.Component, Node: c.Node, Replica: c.Replica, Base: c.Base, Status: Async}); refused.Code != OK {
+		if refused := t.setReplicaStatus(MarkReplica{Component: c.Component, Node: c.Node, Replica: c.Replica, Base: c.Base, Status: Async}); refused.Code != OK {
 			return refused
 		}
 		all = t.s.Replication.At(c.Component)
@@ -162,7 +162,7 @@ func (t *tx) reportMirrorCopySaved(c ReportCopySaved) Result {
 		return refuse(ErrStale, "the replica on %s has changed", t.s.NodeName(c.Node))
 	}
 	replica.Difference = DifferenceSaved
-	replica.Revision = t.index // invalidates any MarkReplica that the primary prepared while the copies were still connected
+	replica.Revision = t.index // a new revision invalidates any MarkReplica command that the primary prepared while the copies were still connected
 	all.Revision = t.index
 	putReplica(t.s, c.Component, all, replica)
 	return Result{}

@@ -67,9 +67,9 @@ func (s *State) ServicesOnly(r InstanceSpec) bool {
 	return r.IsImageServer() && s.Systems.At(r.System).GuardsServers && !slices.ContainsFunc(SortedKeys(r.Spec.Ports), r.isPublishedPort)
 }
 
-// addsFirstImageServer reports whether a deployment adds a system's first replicated database image. It is false if an earlier release has deployed
+// addsFirstReplicatedDBImage reports whether a deployment adds a system's first replicated database image. It is false if an earlier release has deployed
 // one, because programs on the node may rely on reaching that server.
-func addsFirstImageServer(s *State, p Pending) bool {
+func addsFirstReplicatedDBImage(s *State, p Pending) bool {
 	adds := func(part Part) bool { return slices.ContainsFunc(part.Added, InstanceSpec.IsImageServer) }
 	if s.Version < ApplicationVersion || p.Begin.Intent != 0 || !slices.ContainsFunc(p.Parts, adds) {
 		return false
@@ -158,13 +158,13 @@ var wellKnownPorts = map[string]int{
 // AttrListen is the node attribute with the address on which services listen. It is set only if the node's Host is not a local address (1:1 NAT).
 const AttrListen = "isonomia_listen"
 
-// listenVersion is the first State version in which every node uses AttrListen when it plans a deployment.
-const listenVersion = 6
+// stateVersionOfListenAddress is the first State version in which every node uses AttrListen when it plans a deployment.
+const stateVersionOfListenAddress = 6
 
 // ListenHost returns the address on which the services of a node listen, and at which they reach each other.
 func (s *State) ListenHost(node string) string {
 	n := s.Nodes.At(node)
-	if listen := n.Attributes[AttrListen]; listen != "" && s.Version >= listenVersion {
+	if listen := n.Attributes[AttrListen]; listen != "" && s.Version >= stateVersionOfListenAddress {
 		return listen
 	}
 	return n.Host

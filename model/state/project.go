@@ -44,7 +44,7 @@ type SetProject struct {
 
 func (SetProject) command() {}
 
-func (t *tx) setProject(c SetProject) Result {
+func (t *tx) setComposeProjectFiles(c SetProject) Result {
 	in, ok := t.s.Intent(c.System, c.Intent)
 	switch {
 	case t.s.Version < ProjectFilesVersion:
@@ -61,8 +61,8 @@ func (t *tx) setProject(c SetProject) Result {
 	return Result{}
 }
 
-// withProjectFields returns the new intent with the Compose fields of Version 22 set. The generation's secrets must be committed first.
-func withProjectFields(s *State, in Intent, p Pending) Intent {
+// withComposeProjectFields returns the new intent with the Compose fields of Version 22 set. The generation's secrets must be committed first.
+func withComposeProjectFields(s *State, in Intent, p Pending) Intent {
 	if s.Version < ProjectFilesVersion {
 		return in
 	}

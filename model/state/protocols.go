@@ -32,7 +32,7 @@ type PortUse struct {
 	closedFor string // the system that may connect, if the port is closed; empty for a public port
 }
 
-// PortUse returns the PortUse of one of the instance's fixed ports, given the ingresses of the instance's system.
+// PortUse returns the protocol and access rule of one of the instance's fixed ports, which decide whether the port can share its number.
 func (r InstanceSpec) PortUse(port string, ingresses []Ingress) PortUse {
 	use := PortUse{protocol: r.Publication(port).OnlyProtocol()}
 	if r.Closes(port) {
@@ -51,7 +51,7 @@ func (u PortUse) CanShareWith(other PortUse) bool {
 	return u.protocol != "" && other.protocol != "" && u.protocol != other.protocol && u.closedFor == other.closedFor
 }
 
-// ReservedPortUse returns the PortUse of a reserved port in the newest generation of its system.
+// ReservedPortUse returns the protocol and access rule (PortUse) of a reserved port in the newest generation of its system.
 func (s *State) ReservedPortUse(port Reservation) PortUse {
 	if s.Version < SidecarVersion || port.Resource != "ports" || port.Scope != PortFixed {
 		return PortUse{}
@@ -72,9 +72,9 @@ func (s *State) SharesNumber(a, b *Instance, number int) bool {
 	return a.PortUse(a.PublishedAt(number), nil).CanShareWith(b.PortUse(b.PublishedAt(number), nil))
 }
 
-// canShareReservedNumber reports whether the new reservation r can use holder's port number with the other protocol. A generation may change the
+// canShareReservedPortNumber reports whether the new reservation r can use holder's port number with the other protocol. A generation may change the
 // protocols of its own system's ports, so the proposer checks conflicts within one system.
-func canShareReservedNumber(s *State, r, holder Reservation) bool {
+func canShareReservedPortNumber(s *State, r, holder Reservation) bool {
 	if s.Version < SidecarVersion || r.Protocol == "" || r.Protocol == holder.Protocol || holder.Scope != PortFixed {
 		return false
 	}
@@ -82,7 +82,7 @@ func canShareReservedNumber(s *State, r, holder Reservation) bool {
 	return r.System == holder.System || held != "" && held != r.Protocol
 }
 
-func (r Reservation) indexKey() string {
+func (r Reservation) portNumberIndexKey() string {
 	if r.Protocol == "" {
 		return r.NumberKey()
 	}

@@ -86,7 +86,7 @@ func putIngressRecord(s *State, sys System, p Published) {
 	s.Systems = s.Systems.Set(sys.Name, sys)
 }
 
-func (t *tx) setMaintenance(c SetMaintenance) Result {
+func (t *tx) setMaintenancePage(c SetMaintenance) Result {
 	sys := t.s.Systems.At(c.System)
 	p, all, switched := sys.ingressRecord(), sys.AllIngresses(), map[string]bool{}
 	maps.Copy(switched, p.Maintenance)
@@ -166,15 +166,15 @@ func ingressRoutes(ingresses []Ingress) map[ingressRoute]bool {
 // activateWantedIngresses replaces each system's former ingresses with the new ones, unless the former ones must keep serving for now.
 func activateWantedIngresses(s *State) {
 	for _, sys := range s.Systems.Refs("") {
-		if p := sys.ingressRecord(); len(p.Former) > 0 && !(hasUnsettledInstances(s, sys.Name) && canKeepFormerIngresses(s, sys.Name, p.Former)) {
+		if p := sys.ingressRecord(); len(p.Former) > 0 && !(hasStartingOrObservedInstances(s, sys.Name) && canKeepFormerIngresses(s, sys.Name, p.Former)) {
 			p.Former = nil
 			putIngressRecord(s, *sys, p)
 		}
 	}
 }
 
-// hasUnsettledInstances reports whether an instance of the newest generation is still starting, or still in its observation period.
-func hasUnsettledInstances(s *State, system string) bool {
+// hasStartingOrObservedInstances reports whether an instance of the newest generation is still starting, or still in its observation period.
+func hasStartingOrObservedInstances(s *State, system string) bool {
 	for k := range s.Unsettled.Prefix(system + "/") {
 		if r := s.Instances.At(instanceOfServiceKey(k)); !r.Obsolete && r.Halted == "" && !r.cycles() && !isDispensable(s, r) {
 			return true
@@ -200,8 +200,8 @@ func (b IngressBackend) routesToInstance(r Instance) bool {
 	return (has || b.Port == "") && r.Service == b.Service
 }
 
-// gateNotServingIngress returns why the obsolete instance r must keep running for a former ingress, or "". all has the instances of r's service.
-func gateNotServingIngress(s *State, r Instance, all []Instance) string {
+// blockStopIfServingOldIngress returns why the obsolete instance r must keep running for a former ingress, or "". all has the instances of r's service.
+func blockStopIfServingOldIngress(s *State, r Instance, all []Instance) string {
 	for _, in := range s.Systems.At(r.System).ingressRecord().Former {
 		for _, b := range in.Backends() {
 			if b.routesToInstance(r) && !slices.ContainsFunc(all, func(o Instance) bool { return !o.Obsolete && b.routesToInstance(o) }) {

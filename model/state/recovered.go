@@ -45,7 +45,7 @@ const (
 type RecoveredState struct {
 	Component string     `cbor:"1,keyasint"`           // key in State.Custody
 	Snapshots []Snapshot `cbor:"2,keyasint,omitempty"` // oldest first; the service starts from the last one
-	ServerSQL bool       `cbor:"3,keyasint,omitempty"` // see KeepsServerSQL
+	ServerSQL bool       `cbor:"3,keyasint,omitempty"` // the database's SQL scripts keep rights to the whole server: see KeepsServerSQL
 	// Carrier is the key of the server whose snapshot includes this data, if any. Snapshots are then not loaded. Since Version 10.
 	Carrier string `cbor:"4,keyasint,omitempty"`
 }
@@ -87,13 +87,13 @@ func (c Custody) IsRecovered() bool {
 	return c.Node == "" && c.Attempt.Timeline == TakenOver(0, Snapshot{Generation: c.Attempt.First})
 }
 
-func isRecovery(s *State, kind string) bool {
+func isRecoveryFromBackup(s *State, kind string) bool {
 	return s.Version >= RecoverVersion && kind == KindRecover
 }
 
 // describeRecoveryConflict describes the existing system or data that a recovery would overwrite, or returns "".
 func describeRecoveryConflict(s *State, p Pending) string {
-	if !isRecovery(s, p.Begin.Kind) {
+	if !isRecoveryFromBackup(s, p.Begin.Kind) {
 		return ""
 	}
 	if s.Systems.Has(p.Begin.System) {
@@ -112,7 +112,7 @@ func describeRecoveryConflict(s *State, p Pending) string {
 
 // recoverSystem stores the recovered snapshots of a KindRecover generation, and marks its deployment as the last successful one.
 func recoverSystem(s *State, p Pending) {
-	if !isRecovery(s, p.Begin.Kind) {
+	if !isRecoveryFromBackup(s, p.Begin.Kind) {
 		return
 	}
 	sys := s.Systems.At(p.Begin.System)

@@ -59,9 +59,9 @@ type RemoteConfig struct {
 	Since    time.Time      `cbor:"8,keyasint"`           // when the remote was added, or ReadOnly last changed
 	// Owner identifies this cluster as the remote's writer. It is random, because a recovered cluster has the same id as the original.
 	Owner string `cbor:"9,keyasint,omitempty"`
-	// KeyHolders is the value that plan.KeyHolders returned when the newest encryption key was created.
+	// KeyHolders is a fingerprint of who could read the backups (plan.KeyHolders) when the newest encryption key was created.
 	KeyHolders string `cbor:"10,keyasint,omitempty"`
-	// LoginCA is the value that plan.Managers returned when the credentials were set. It is empty if there are no credentials.
+	// LoginCA is the fingerprint of the cluster's CA (plan.Managers) when the credentials were set. It is empty if there are no credentials.
 	LoginCA string `cbor:"11,keyasint,omitempty"`
 }
 
@@ -192,7 +192,7 @@ func (ClaimRemote) command()  {}
 func (RequestTask) command()  {}
 func (RecordTask) command()   {}
 
-func (t *tx) setRemote(c SetRemote) Result {
+func (t *tx) setBackupRemote(c SetRemote) Result {
 	r, known := t.s.Remotes.Get(c.Config.Name)
 	switch {
 	case t.s.Version < RemotesVersion:
@@ -209,7 +209,7 @@ func (t *tx) setRemote(c SetRemote) Result {
 	return Result{}
 }
 
-func (t *tx) removeRemote(c RemoveRemote) Result {
+func (t *tx) removeBackupRemote(c RemoveRemote) Result {
 	if !t.s.Remotes.Has(c.Name) {
 		return refuse(ErrUnknown, "there is no remote %.80q", c.Name)
 	}
@@ -226,7 +226,7 @@ func (t *tx) removeRemote(c RemoveRemote) Result {
 	return Result{}
 }
 
-func (t *tx) claimRemote(c ClaimRemote) Result {
+func (t *tx) claimBackupRemoteForLeader(c ClaimRemote) Result {
 	r, known := t.s.Remotes.Get(c.Name)
 	switch {
 	case t.from != "":
@@ -251,7 +251,7 @@ func (t *tx) requestRemoteTask(c RequestTask) Result {
 	}
 	record := r.Tasks[c.Task]
 	record.Requested = t.index
-	t.s.Remotes = t.s.Remotes.Set(r.Name, r.withTask(c.Task, record))
+	t.s.Remotes = t.s.Remotes.Set(r.Name, r.withTaskRecord(c.Task, record))
 	return Result{}
 }
 
@@ -286,7 +286,7 @@ func (t *tx) recordRemoteTask(c RecordTask) Result {
 	}
 	c.Record.Requested, c.Record.Failure = before.Requested, c.Record.Failure.withStartTimeOf(before.Failure)
 	r.Damage = c.Damage.withStartTimeOf(r.Damage)
-	t.s.Remotes = t.s.Remotes.Set(r.Name, r.withTask(c.Task, c.Record))
+	t.s.Remotes = t.s.Remotes.Set(r.Name, r.withTaskRecord(c.Task, c.Record))
 	return Result{}
 }
 
@@ -301,7 +301,7 @@ func (f RemoteFailure) withStartTimeOf(before RemoteFailure) RemoteFailure {
 	return f
 }
 
-func (r Remote) withTask(task RemoteTask, record TaskRecord) Remote {
+func (r Remote) withTaskRecord(task RemoteTask, record TaskRecord) Remote {
 	tasks := map[RemoteTask]TaskRecord{}
 	maps.Copy(tasks, r.Tasks)
 	tasks[task], r.Tasks = record, tasks

@@ -135,7 +135,7 @@ func expose(s *State, n Node) {
 // dropNode forgets a node whose leases are over. The person who removed it answers for the unlimited ones.
 func (t *tx) dropNode(n Node, at time.Time) {
 	t.s.Nodes, t.s.Entrances = t.s.Nodes.Delete(n.ID), t.s.Entrances.Delete(n.ID)
-	forgetKnownPorts(t.s, func(p KnownPort) bool { return p.Node == n.ID })
+	deleteRememberedPorts(t.s, func(p KnownPort) bool { return p.Node == n.ID })
 	t.lose(n.ID, "node "+n.Name+" was removed")
 	for key := range t.s.Leases.All() {
 		t.revokeLeases(n.ID, key)

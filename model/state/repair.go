@@ -14,7 +14,7 @@ func opensAtOnce(s *State, g Generation) bool {
 		return false
 	}
 	base, ok := s.Generation(g.System, g.Base)
-	return g.Kind == KindAuto || isRecovery(s, g.Kind) || g.Kind == KindAdapt && ok && base.Opened && base.Intent == g.Intent
+	return g.Kind == KindAuto || isRecoveryFromBackup(s, g.Kind) || g.Kind == KindAdapt && ok && base.Opened && base.Intent == g.Intent
 }
 
 // notReplaceable describes an unprepared successor of obsolete instance r, or an unprepared dependency of one; "" =

@@ -94,7 +94,7 @@ func (r Replication) Nodes(statuses ...ReplicaStatus) (nodes []string) {
 	return nodes
 }
 
-func (r Replication) hasCompleteFallbackCopy() bool {
+func (r Replication) hasIdleReplicaWithAllCommits() bool {
 	return slices.ContainsFunc(r.Replicas, func(x Replica) bool { return x.Whole })
 }
 
@@ -119,7 +119,7 @@ func CommitRuleOf(s *State, component, node string) CommitRule {
 	}
 	policy, all := s.PolicyOf(component), s.Replication.At(component)
 	rule.Nodes = all.Nodes(CatchingUp, Sync)
-	rule.Blocked = all.Deposed || all.hasCompleteFallbackCopy() || len(rule.Nodes) == 0 && policy.Strict && policy.Replicas > 0
+	rule.Blocked = all.Deposed || all.hasIdleReplicaWithAllCommits() || len(rule.Nodes) == 0 && policy.Strict && policy.Replicas > 0
 	return rule
 }
 
@@ -202,7 +202,7 @@ func (s *State) WithUnprovenReplicas() *State {
 	then := *s
 	for component, all := range s.Replication.All() {
 		all.Replicas, all.Revision = slices.Clone(all.Replicas), s.Index
-		all.CleanStops = nil // the lost log entries may have consumed these tokens
+		all.CleanStops = nil // the lost log entries may have used up the mirror's single-use clean-shutdown tokens
 		for i := range all.Replicas {
 			replica := &all.Replicas[i]
 			if replica.Revision = s.Index; replica.Status == Sync {

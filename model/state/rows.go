@@ -8,39 +8,39 @@ import (
 
 // untypedTable is the non-generic core of Table. It stores pointers to values, and the values never change.
 //
-// No field or method signature may mention rowTree, or every package that imports State would compile the generic B-tree. For the same reason, the
+// No field or method signature may mention tableBTree, or every package that imports State would compile the generic B-tree. For the same reason, the
 // methods that Table calls must not be inlined.
 type untypedTable struct {
-	frozen any          // a *rowTree, or nil
+	frozen any          // a *tableBTree, or nil
 	draft  *mutableTree // non-nil only while the table is mutable, between thaw and freeze
 }
 
-type rowTree = btree.Map[string, any]
+type tableBTree = btree.Map[string, any]
 
 // mutableTree is a private copy of a table's B-tree, which is changed in place.
 type mutableTree struct {
-	tree  any // a *rowTree; nil before the first change
+	tree  any // a *tableBTree; nil before the first change
 	loops int // number of iterations in progress, which must not see a change
 }
 
-// currentTree returns the B-tree to read, or nil. Preconditions often read empty tables, which should not allocate a tree.
-func currentTree(r untypedTable) *rowTree {
+// readableBTree returns the B-tree to read, or nil. Preconditions often read empty tables, which should not allocate a tree.
+func readableBTree(r untypedTable) *tableBTree {
 	current := r.frozen
 	if r.isChanged() {
 		current = r.draft.tree
 	}
-	t, _ := current.(*rowTree)
+	t, _ := current.(*tableBTree)
 	return t
 }
 
 func (r untypedTable) isChanged() bool { return r.draft != nil && r.draft.tree != nil }
 
-// writable returns the same table with a B-tree that is safe to modify, because no reader shares it.
-func (r untypedTable) writable() untypedTable {
+// withWritableTree returns the same table with a B-tree that is safe to modify, because no reader shares it.
+func (r untypedTable) withWritableTree() untypedTable {
 	if r.isChanged() && r.draft.loops == 0 {
 		return r
 	}
-	own := copyTree(currentTree(r))
+	own := copyBTree(readableBTree(r))
 	if r.draft == nil {
 		return untypedTable{frozen: own}
 	}
@@ -48,17 +48,17 @@ func (r untypedTable) writable() untypedTable {
 	return r
 }
 
-func copyTree(t *rowTree) *rowTree {
+func copyBTree(t *tableBTree) *tableBTree {
 	if t == nil {
 		return btree.NewMap[string, any](tableDegree)
 	}
-	head := *t // Copy writes to its receiver, which other goroutines read
+	head := *t // btree's Copy method writes to its receiver, which other goroutines read
 	return head.Copy()
 }
 
 //go:noinline
 func (r untypedTable) get(key string) (value any) {
-	if t := currentTree(r); t != nil {
+	if t := readableBTree(r); t != nil {
 		value, _ = t.Get(key)
 	}
 	return value
@@ -66,23 +66,23 @@ func (r untypedTable) get(key string) (value any) {
 
 //go:noinline
 func (r untypedTable) set(key string, value any) untypedTable {
-	r = r.writable()
-	currentTree(r).Set(key, value)
+	r = r.withWritableTree()
+	readableBTree(r).Set(key, value)
 	return r
 }
 
 //go:noinline
 func (r untypedTable) delete(key string) untypedTable {
 	if r.get(key) != nil {
-		r = r.writable()
-		currentTree(r).Delete(key)
+		r = r.withWritableTree()
+		readableBTree(r).Delete(key)
 	}
 	return r
 }
 
 //go:noinline
 func (r untypedTable) len() int {
-	if t := currentTree(r); t != nil {
+	if t := readableBTree(r); t != nil {
 		return t.Len()
 	}
 	return 0
@@ -90,7 +90,7 @@ func (r untypedTable) len() int {
 
 //go:noinline
 func (r untypedTable) each(prefix string, yield func(string, any) bool) {
-	t := currentTree(r)
+	t := readableBTree(r)
 	if t == nil {
 		return
 	}
@@ -103,7 +103,7 @@ func (r untypedTable) each(prefix string, yield func(string, any) bool) {
 
 //go:noinline
 func (r untypedTable) last(prefix string) (last string, found any) {
-	t := currentTree(r)
+	t := readableBTree(r)
 	if t == nil {
 		return "", nil
 	}

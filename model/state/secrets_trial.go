@@ -89,8 +89,8 @@ func commitSecrets(s *State, p Pending) Result {
 	return Result{}
 }
 
-// finalizeSecrets makes provisional secrets permanent. A secret that only a failed deployment used is deleted now that its instances are gone.
-func finalizeSecrets(s *State, in Intent) {
+// makeSecretsPermanent makes provisional secrets permanent. A secret that only a failed deployment used is deleted now that its instances are gone.
+func makeSecretsPermanent(s *State, in Intent) {
 	wentBack := in.Kind == KindAuto || in.Kind == KindRollback
 	for key, secret := range s.Secrets.Prefix(SecretKey(in.System, "")) {
 		if !secret.OnTrial {

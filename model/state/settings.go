@@ -28,7 +28,7 @@ type Configure struct {
 
 func (Configure) command() {}
 
-func (t *tx) configure(c Configure) Result {
+func (t *tx) applyClusterSettings(c Configure) Result {
 	switch {
 	case t.s.Version < SettingsVersion:
 		return refuse(ErrInvalid, "settings need version %d of State", SettingsVersion)

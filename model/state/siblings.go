@@ -33,14 +33,16 @@ func (r InstanceSpec) Label() string {
 	return fmt.Sprintf("%s[%d]", r.Service, r.Index)
 }
 
-// areSiblings reports whether two instances of a service may run on one node permanently. One of them may predate the per_node setting.
-func areSiblings(a, b *Instance) bool {
+// mayCoexistOnOneNode reports whether two instances of a service may run on one node permanently. One of them may predate the per_node setting.
+func mayCoexistOnOneNode(a, b *Instance) bool {
 	shares := func(r *Instance) bool {
 		return !r.Managed && !r.Exclusive && (r.Spec.Floating || len(r.Spec.Ports) == 0)
 	}
 	return a.Index != b.Index && a.System == b.System && a.Service == b.Service && shares(a) && shares(b)
 }
 
-// isMoreRelevantSiblingPhase reports whether a dependent should look at a sibling instance in phase a rather than one in phase b. It waits for all
+// isPhaseMoreRelevantToDependent reports whether a dependent should look at a sibling instance in phase a rather than one in phase b. It waits for all
 // siblings that are starting, but not for a failed sibling while another is active.
-func isMoreRelevantSiblingPhase(a, b Phase) bool { return b == Failed || b == Active && a != Failed }
+func isPhaseMoreRelevantToDependent(a, b Phase) bool {
+	return b == Failed || b == Active && a != Failed
+}

@@ -27,28 +27,28 @@ const (
 	ExpiresAfterUse   SnapshotExpiry = "after use"  // deleted once no restore needs it
 )
 
-type snapshotTraits struct {
+type snapshotKindRules struct {
 	newest, byDefault, offsite, takeOver bool
 	expiry                               SnapshotExpiry
 }
 
-// traits returns what snapshots of this kind may be used for. Apply reads newest and takeOver, so those are part of the log format.
-func (k SnapshotKind) traits() snapshotTraits {
+// allowedUsesAndExpiry returns what snapshots of this kind may be used for. Apply reads newest and takeOver, so those are part of the log format.
+func (k SnapshotKind) allowedUsesAndExpiry() snapshotKindRules {
 	switch k {
 	case SnapshotRegular:
-		return snapshotTraits{newest: true, byDefault: true, offsite: true, takeOver: true, expiry: ExpiresByPolicy}
+		return snapshotKindRules{newest: true, byDefault: true, offsite: true, takeOver: true, expiry: ExpiresByPolicy}
 	case SnapshotIncidental:
-		return snapshotTraits{newest: true, byDefault: true, offsite: true, takeOver: true, expiry: ExpiresApart}
+		return snapshotKindRules{newest: true, byDefault: true, offsite: true, takeOver: true, expiry: ExpiresApart}
 	case SnapshotBystander:
-		return snapshotTraits{newest: true, offsite: true, takeOver: true, expiry: ExpiresApart}
+		return snapshotKindRules{newest: true, offsite: true, takeOver: true, expiry: ExpiresApart}
 	case SnapshotRoutine:
-		return snapshotTraits{newest: true, byDefault: true, offsite: true, takeOver: true, expiry: ExpiresSuperseded}
+		return snapshotKindRules{newest: true, byDefault: true, offsite: true, takeOver: true, expiry: ExpiresSuperseded}
 	case SnapshotImported:
-		return snapshotTraits{newest: true, byDefault: true, offsite: true, expiry: ExpiresByPolicy}
+		return snapshotKindRules{newest: true, byDefault: true, offsite: true, expiry: ExpiresByPolicy}
 	case SnapshotDerived:
-		return snapshotTraits{expiry: ExpiresAfterUse}
-	default: // SnapshotSalvaged
-		return snapshotTraits{expiry: ExpiresNever}
+		return snapshotKindRules{expiry: ExpiresAfterUse}
+	default: // the remaining kind, SnapshotSalvaged
+		return snapshotKindRules{expiry: ExpiresNever}
 	}
 }
 
@@ -72,22 +72,22 @@ func (s Snapshot) Kind() SnapshotKind {
 }
 
 // CanBeNewest reports whether snapshots of this kind are considered when looking for a service's newest snapshot.
-func (k SnapshotKind) CanBeNewest() bool { return k.traits().newest }
+func (k SnapshotKind) CanBeNewest() bool { return k.allowedUsesAndExpiry().newest }
 
 // IsStray reports whether snapshots of this kind are never restored automatically (the opposite of CanBeNewest). Retention policies ignore them.
 func (k SnapshotKind) IsStray() bool { return !k.CanBeNewest() }
 
 // RestoredByDefault reports whether a restore without a snapshot number may choose a snapshot of this kind.
-func (k SnapshotKind) RestoredByDefault() bool { return k.traits().byDefault }
+func (k SnapshotKind) RestoredByDefault() bool { return k.allowedUsesAndExpiry().byDefault }
 
 // GoesOffsite reports whether backups may include snapshots of this kind.
-func (k SnapshotKind) GoesOffsite() bool { return k.traits().offsite }
+func (k SnapshotKind) GoesOffsite() bool { return k.allowedUsesAndExpiry().offsite }
 
 // ServesTakeOver reports whether snapshots of this kind hold data that the service ran on. Only those are used in a failover, rollback or recovery.
-func (k SnapshotKind) ServesTakeOver() bool { return k.traits().takeOver }
+func (k SnapshotKind) ServesTakeOver() bool { return k.allowedUsesAndExpiry().takeOver }
 
 // Expiry returns the retention rule for snapshots of this kind.
-func (k SnapshotKind) Expiry() SnapshotExpiry { return k.traits().expiry }
+func (k SnapshotKind) Expiry() SnapshotExpiry { return k.allowedUsesAndExpiry().expiry }
 
 // IsChain reports whether a snapshot is a PostgreSQL base backup with WAL. Snapshots of several kinds can have this format.
 func (s Snapshot) IsChain() bool { return s.Archive.Chain != "" && s.Kind().CanBeNewest() }

@@ -14,9 +14,9 @@ func (s *State) KeepsServerSQL(custodyKey string) bool {
 	return listed || !s.ConfinesSQL()
 }
 
-// existingDatabases returns the sorted State.Custody keys of everything that may be a database. The data of an undeployed service has no type, so all
+// keysOfPossibleDatabases returns the sorted State.Custody keys of everything that may be a database. The data of an undeployed service has no type, so all
 // data is included.
-func existingDatabases(s *State) (keys []string) {
+func keysOfPossibleDatabases(s *State) (keys []string) {
 	for key := range s.Custody.All() {
 		keys = append(keys, key)
 	}
@@ -29,8 +29,8 @@ func existingDatabases(s *State) (keys []string) {
 	return slices.Compact(keys)
 }
 
-// forgetServerSQL removes a database's legacy server-wide SQL rights, so that a later database of the same name does not inherit them.
-func forgetServerSQL(s *State, custodyKey string) {
+// dropServerWideSQLRights removes a database's legacy server-wide SQL rights, so that a later database of the same name does not inherit them.
+func dropServerWideSQLRights(s *State, custodyKey string) {
 	if i, listed := slices.BinarySearch(s.Cluster.ServerSQL, custodyKey); listed {
 		s.Cluster.ServerSQL = slices.Concat(s.Cluster.ServerSQL[:i], s.Cluster.ServerSQL[i+1:])
 	}

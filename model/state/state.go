@@ -60,7 +60,7 @@ type State struct {
 	Losses       Table[Loss]        // by Loss.Key, since Version 17
 	KnownPorts   Table[KnownPort]   // by KnownPort.Key, since Version 18
 
-	Numbers    Table[string]   // index: Reservation.indexKey -> Reservation.Key
+	Numbers    Table[string]   // index: Reservation.portNumberIndexKey -> Reservation.Key
 	ByService  Table[struct{}] // index: system/service/rowkey
 	Dependents Table[struct{}] // index: see InstanceSpec.DependentKeys
 	Moving     Table[struct{}] // index: keys of the instances that are Moving

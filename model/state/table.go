@@ -21,7 +21,7 @@ func frozen[V any](t Table[V]) Table[V] {
 	if t.Len() == 0 {
 		return Table[V]{}
 	}
-	return Table[V]{untypedTable{frozen: currentTree(t.rows)}}
+	return Table[V]{untypedTable{frozen: readableBTree(t.rows)}}
 }
 
 // Get finds the value of key.

@@ -45,8 +45,8 @@ func (s *State) IsOnlyStored(component string) bool {
 	return s.Version >= ProjectFilesVersion && held.Snapshot != "" && !hasFiles && len(s.Carried(component)) == 0 && s.isDataUnused(component)
 }
 
-// handUnusedDataToSnapshot makes the snapshot just taken of an undeployed service its authoritative copy. The node's files become an old copy.
-func (t *tx) handUnusedDataToSnapshot(component string, c GiveUpState) Result {
+// replaceUndeployedDataBySnapshot makes the snapshot just taken of an undeployed service its authoritative copy. The node's files become an old copy.
+func (t *tx) replaceUndeployedDataBySnapshot(component string, c GiveUpState) Result {
 	held := t.s.Custody.At(component)
 	if held.Node != c.Node || !t.s.CanStoreUnused(component) {
 		return refuse(ErrStale, "%s is deployed, or its data have moved", c.Service)

@@ -94,7 +94,7 @@ func inPlace(all []Instance, node, container, place string) (r Instance, found b
 			if !o.PerNode {
 				return o, true
 			}
-			if !found || isMoreRelevantSiblingPhase(o.Phase, r.Phase) {
+			if !found || isPhaseMoreRelevantToDependent(o.Phase, r.Phase) {
 				r, found = o, true
 			}
 		}
@@ -192,7 +192,7 @@ func keptUp(s *State, r Instance, all []Instance) string {
 		}
 	}
 	if why == "" {
-		why = gateNotServingIngress(s, r, all)
+		why = blockStopIfServingOldIngress(s, r, all)
 	}
 	if why != "" && !goesOn(s, r.System) && (inTheWay(s, r) || !somethingInTheWay(s, r.System)) {
 		return ""
@@ -273,7 +273,7 @@ func yields(s *State, r Instance) bool {
 			}
 		}
 	}
-	return hasIncompatibleDependency(s, r)
+	return hasDependencyWithReplacedData(s, r)
 }
 
 // goesOn reports whether anything else in the system is making progress or could. If not, a waiting instance would wait for ever.

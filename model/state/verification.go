@@ -38,7 +38,7 @@ type RecordVerification struct {
 
 func (RecordVerification) command() {}
 
-func (t *tx) recordVerification(c RecordVerification) Result {
+func (t *tx) recordSnapshotVerification(c RecordVerification) Result {
 	v := c.Verification
 	tried, ok := t.s.Snapshots.Get(c.Key)
 	component := tried.CustodyKey()
@@ -53,14 +53,14 @@ func (t *tx) recordVerification(c RecordVerification) Result {
 		return refuse(ErrStale, "%s is not on %s", tried.Service, t.s.NodeName(v.Node))
 	}
 	for _, snap := range t.s.ComponentSnapshots(component) {
-		if snap.sameContent(tried) {
+		if snap.hasSameContent(tried) {
 			t.s.Snapshots = t.s.Snapshots.Set(snap.Key(), snap.withVerification(v))
 		}
 	}
 	return Result{}
 }
 
-func (s Snapshot) sameContent(o Snapshot) bool { return s.ID == o.ID && s.Facts == o.Facts }
+func (s Snapshot) hasSameContent(o Snapshot) bool { return s.ID == o.ID && s.Facts == o.Facts }
 
 // withVerification returns the snapshot updated with a test restore's result. An attempt that could not run clears no earlier success or failure.
 func (s Snapshot) withVerification(v Verification) Snapshot {
@@ -76,9 +76,9 @@ func (s Snapshot) withVerification(v Verification) Snapshot {
 	return s
 }
 
-// withKnownVerdict gives a new snapshot the verification result of an earlier snapshot with the same content, ignoring what the proposer sent.
-func withKnownVerdict(s *State, snap Snapshot) Snapshot {
-	same, _ := s.lastSnapshot(snap.CustodyKey(), snap.sameContent)
+// withEarlierVerificationResult gives a new snapshot the verification result of an earlier one with the same content. Any proposed result is ignored.
+func withEarlierVerificationResult(s *State, snap Snapshot) Snapshot {
+	same, _ := s.lastSnapshot(snap.CustodyKey(), snap.hasSameContent)
 	snap.Verification, snap.Proven = same.Verification, same.Proven
 	if len(snap.Server)+len(snap.Schema) > maxOrigin {
 		snap.Server, snap.Schema = "", ""

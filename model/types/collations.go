@@ -23,7 +23,7 @@ type CollationUse struct {
 
 const (
 	maxListedNames      = 8
-	maxListedNameLength = 100 // characters
+	maxListedNameLength = 100 // in characters
 
 	collationEntryPrefix  = "@" // prefix of a collation entry in AttrPostgreSQL; Installations skips such entries
 	maxCollationUsesBytes = 16 << 10

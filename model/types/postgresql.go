@@ -22,7 +22,7 @@ const OldestPostgreSQL = 13
 const ReadURL = "read_url"
 
 // ReadPort returns the port of the read-only replicas at a service's virtual address, given the port of the primary.
-func ReadPort(primary int) int { return primary ^ 1 } // 5433 for 5432, and never beyond 65535
+func ReadPort(primary int) int { return primary ^ 1 } // for example, the primary's port 5432 gives 5433; the result never exceeds 65535
 
 // AttrPostgreSQL is the node attribute that lists the node's Installations and CollationUses. It is hidden from models.
 const AttrPostgreSQL = "isonomia_postgresql"

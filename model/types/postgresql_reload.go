@@ -12,16 +12,16 @@ import (
 func NeedRestart(settings map[string]string) map[string]string {
 	fixed := map[string]string{}
 	for name, value := range settings {
-		if !slices.Contains(reloadableParameters, strings.ToLower(name)) || len(state.SecretsIn(value)) > 0 {
+		if !slices.Contains(reloadablePostgreSQLParameters, strings.ToLower(name)) || len(state.SecretsIn(value)) > 0 {
 			fixed[name] = value
 		}
 	}
 	return fixed
 }
 
-// reloadableParameters lists the PostgreSQL 15 and 17 parameters that can change without a restart (their context in pg_settings is neither
+// reloadablePostgreSQLParameters lists the PostgreSQL 15 and 17 parameters that can change without a restart (their context in pg_settings is neither
 // postmaster nor internal). TLS parameters are left out: a reload with a bad certificate or cipher succeeds, and only the next start fails.
-var reloadableParameters = strings.Fields(`
+var reloadablePostgreSQLParameters = strings.Fields(`
 allow_alter_system allow_in_place_tablespaces allow_system_table_mods application_name archive_cleanup_command archive_command
 archive_library archive_timeout array_nulls authentication_timeout autovacuum autovacuum_analyze_scale_factor autovacuum_analyze_threshold
 autovacuum_naptime autovacuum_vacuum_cost_delay autovacuum_vacuum_cost_limit autovacuum_vacuum_insert_scale_factor

@@ -10,8 +10,8 @@ var parameterNamePattern = regexp.MustCompile(`^[a-z_][a-z0-9_]*(\.[a-z_][a-z0-9
 
 func isTooLongForPostgreSQL(identifier string) bool { return len(identifier) > 63 }
 
-// reservedParameters lists the PostgreSQL parameters that Isonomia sets itself, each with a hint for the user. A final * matches any suffix.
-var reservedParameters = []struct{ names, hint string }{
+// reservedPostgreSQLParameters lists the PostgreSQL parameters that Isonomia sets itself, each with a hint for the user. A final * matches any suffix.
+var reservedPostgreSQLParameters = []struct{ names, hint string }{
 	{"port listen_addresses", `Use a port block: port "main" { assign = 5432 }.`},
 	{"postgresqlversion", "Set the version next to the service's type, for example version = 17."},
 	{"data_directory config_file hba_file ident_file external_pid_file unix_socket_* include include_dir include_if_exists",
@@ -22,8 +22,8 @@ var reservedParameters = []struct{ names, hint string }{
 		"Remove the setting. Isonomia archives the WAL in snapshots, and isonomia restore --at restores to a point in time."},
 }
 
-// durableParameterValues lists, for some parameters, the only values with which acknowledged commits survive a failure. The first is the default.
-var durableParameterValues = map[string][]string{
+// crashSafePostgreSQLValues lists, for some parameters, the only values with which acknowledged commits survive a failure. The first is the default.
+var crashSafePostgreSQLValues = map[string][]string{
 	"fsync":              {"on", "true", "yes", "1"},
 	"full_page_writes":   {"on", "true", "yes", "1"},
 	"synchronous_commit": {"on", "true", "yes", "1", "remote_apply"},
@@ -48,7 +48,7 @@ func RefusedParameter(name string) (why, hint string) {
 	if name = strings.ToLower(name); !parameterNamePattern.MatchString(name) || slices.ContainsFunc(strings.Split(name, "."), isTooLongForPostgreSQL) {
 		return "this is not a valid name for a PostgreSQL parameter", "Write the name as in postgresql.conf, for example max_connections or auto_explain.log_analyze."
 	}
-	for _, owned := range reservedParameters {
+	for _, owned := range reservedPostgreSQLParameters {
 		for pattern := range strings.FieldsSeq(owned.names) {
 			if prefix, open := strings.CutSuffix(pattern, "*"); name == pattern || open && strings.HasPrefix(name, prefix) {
 				return "Isonomia sets it", owned.hint
@@ -60,7 +60,7 @@ func RefusedParameter(name string) (why, hint string) {
 
 // RefusedValue is like RefusedParameter, but also checks the parameter's value.
 func RefusedValue(name, value string) (why, hint string) {
-	if safe := durableParameterValues[strings.ToLower(name)]; safe != nil && !slices.Contains(safe, strings.ToLower(value)) {
+	if safe := crashSafePostgreSQLValues[strings.ToLower(name)]; safe != nil && !slices.Contains(safe, strings.ToLower(value)) {
 		return "with this value a failure could lose acknowledged commits", `Remove the setting, or write "` + safe[0] + `".`
 	}
 	if only, is := singleValueSettings[PostgreSQLParameter(name)]; is && value != only {

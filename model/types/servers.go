@@ -42,7 +42,7 @@ func parseServerVersion(server string) (r serverVersion, known bool) {
 
 func (r serverVersion) canLoadDataOf(writer serverVersion) bool {
 	if format := writer.rdbFormat(); format > 0 {
-		return format <= r.rdbFormat() && (r.product == writer.product || format <= lastSharedRDBFormat)
+		return format <= r.rdbFormat() && (r.product == writer.product || format <= lastRDBFormatOfRedisAndValkey)
 	}
 	if r.product == ProductMySQL && r.major == writer.major && r.minor < writer.minor { // an older MySQL series cannot parse the dumps of a newer one
 		return false
@@ -50,7 +50,7 @@ func (r serverVersion) canLoadDataOf(writer serverVersion) bool {
 	return r.product == writer.product && r.major >= writer.major
 }
 
-const lastSharedRDBFormat = 11
+const lastRDBFormatOfRedisAndValkey = 11
 
 // rdbFormats lists the Redis and Valkey releases that introduced a new RDB file format, oldest first.
 var rdbFormats = []struct {

@@ -9,8 +9,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// actionDetails are the parts of a request without which its audit entry would mislead.
-type actionDetails struct {
+// auditedRequestDetails are the parts of a request without which its audit entry would mislead.
+type auditedRequestDetails struct {
 	Instances  int    `json:"instances"`
 	To         uint64 `json:"to"`
 	WithState  bool   `json:"with_state"`
@@ -35,8 +35,8 @@ type actionDetails struct {
 
 const maintenancePath = "/v1/ingress/maintenance"
 
-// action describes a POST request as a CLI command, for the audit log. It returns "" if the path and the subject say it all.
-func (a subject) action(path string) string {
+// describeAsCLICommand describes a POST request as a CLI command, for the audit log. It returns "" if the path and the subject say it all.
+func (a subject) describeAsCLICommand(path string) string {
 	when := func(given bool, words ...any) string {
 		if !given {
 			return ""
@@ -66,26 +66,26 @@ func (a subject) action(path string) string {
 	case strings.HasPrefix(path, "/v1/port-forward"):
 		return "port-forward " + a.Service + when(a.Port != "", " ", a.Port) + when(path == "/v1/port-forward", ", a connection")
 	case route == api.StepSnapshot:
-		return "snapshot " + a.Service + describeStores(a.With)
+		return "snapshot " + a.Service + describeSelectedDataStores(a.With)
 	case route == api.StepRestore:
-		return "restore " + a.Service + from + describeStores(a.With) + when(a.TakeOver, ", by take-over") + when(a.Force, ", forced")
+		return "restore " + a.Service + from + describeSelectedDataStores(a.With) + when(a.TakeOver, ", by take-over") + when(a.Force, ", forced")
 	case route != api.StepDeploy || a.Kind == "" || a.Kind == state.KindDeploy:
 		return ""
 	case a.Kind == state.KindRollback:
 		return "rollback" + when(a.To != 0, " to generation ", a.To) + when(a.WithState, ", with state") + when(a.KeepSecrets, ", keeping secrets")
 	}
-	return strings.TrimSpace(a.Kind+" "+strings.Join(a.Services, " ")) + when(a.Kind == state.KindScale, " to ", a.Instances) + from + when(a.Node != "", " on ", a.Node) + describeStores(a.With)
+	return strings.TrimSpace(a.Kind+" "+strings.Join(a.Services, " ")) + when(a.Kind == state.KindScale, " to ", a.Instances) + from + when(a.Node != "", " on ", a.Node) + describeSelectedDataStores(a.With)
 }
 
-func describeStores(with *api.Stores) string {
+func describeSelectedDataStores(with *api.Stores) string {
 	if len(with.All()) == 0 {
 		return ""
 	}
 	return ", with " + strings.Join(with.Services(), ", ")
 }
 
-// scope returns the system and the service by which the audit entry of a request is found.
-func (a subject) scope(path string) (system, service string) {
+// auditSystemAndService returns the system and the service by which the audit entry of a request is found.
+func (a subject) auditSystemAndService(path string) (system, service string) {
 	if service = a.Service; len(a.Services) == 1 {
 		service = a.Services[0]
 	}

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Answer is Protect for the routes of release a471ed3, which it tells apart by their paths. It remains for other
-// programs: the agent does not use it, and new routes are not added here.
+// Answer checks access like Protect, but only for the API routes of release a471ed3, which it recognises by path. It remains for other programs: the
+// agent does not use it, and new routes are not added here.
 func (g Guard) Answer(needs Right, handler http.HandlerFunc) http.HandlerFunc {
 	released := []string{"/v1/version", "/v1/members", "/v1/infrastructure", "/v1/entrance", "/v1/tokens", "/v1/people", "/v1/objects", "/v1/objects/missing",
 		"/v1/backups", "/v1/backup/status", "/v1/backup/remotes", "/v1/backup/progress", "/v1/usage", "/v1/usage/history", "/v1/openapi.json",

@@ -96,7 +96,7 @@ type subject struct {
 	Timing   string   `json:"timing"`
 	Service  string   `json:"service"`
 	Services []string `json:"services"`
-	actionDetails
+	auditedRequestDetails
 }
 
 func (a subject) String() string {
@@ -155,7 +155,7 @@ func (g Guard) Protect(needs Right, ofNoSystem bool, handler http.HandlerFunc) h
 			a, err = about(req)
 		}
 		if err == nil {
-			err = g.confirmToken(req.Context(), by, needs)
+			err = g.recheckAPIToken(req.Context(), by, needs)
 		}
 		p, _ := s.Principal(by.person)
 		scrapes := p.Role == state.RoleMetrics && needs == Look && slices.Contains(metricsRolePaths, req.URL.Path)
@@ -205,10 +205,10 @@ func (g Guard) note(req *http.Request, by caller, a subject, outcome string) {
 	event := api.Event{Kind: "audit", By: cmp.Or(by.name, "unknown"), From: by.from}
 	if req.Method != http.MethodPost {
 		what = strings.ToLower(req.Method) + " " + what
-	} else if action := a.action(req.URL.Path); action != "" {
+	} else if action := a.describeAsCLICommand(req.URL.Path); action != "" {
 		event.Summary = truncateAuditField(action) + ": " + truncateAuditField(outcome)
 	}
-	system, service := a.scope(req.URL.Path)
+	system, service := a.auditSystemAndService(req.URL.Path)
 	event.System, event.Service = truncateAuditField(system), truncateAuditField(service)
 	event.Message = truncateAuditField(what) + ": " + truncateAuditField(outcome)
 	g.Record(event)

@@ -38,15 +38,15 @@ func CheckToken(s *state.State, node, id string, now time.Time) error {
 	return nil
 }
 
-// WithToken returns the context for a request with an API token, from an address.
+// WithToken returns a request context that records the caller's API token and network address.
 func WithToken(ctx context.Context, s *state.State, id, from string) context.Context {
 	p, _ := s.Principal(id)
 	return context.WithValue(ctx, callerKey{}, caller{person: id, token: true, name: p.Name, from: from})
 }
 
-// confirmToken checks a caller's token again, because the steps of a sequence run later. For more than reading it asks the leader, since a
+// recheckAPIToken checks a caller's token again, because the steps of a sequence run later. For more than reading it asks the leader, since a
 // disconnected node has not seen revocations.
-func (g Guard) confirmToken(ctx context.Context, by caller, needs Right) (err error) {
+func (g Guard) recheckAPIToken(ctx context.Context, by caller, needs Right) (err error) {
 	if !by.token {
 		return nil
 	}
@@ -79,7 +79,7 @@ func (g Guard) Describe(ctx context.Context) *api.Caller {
 	return c
 }
 
-// MayManage reports whether the caller may list and revoke an API token. Only admins may do so with those of others.
+// MayManage reports whether the caller may list and revoke an API token. Only admins may manage the tokens of other users.
 func MayManage(ctx context.Context, s *state.State, t state.APIToken) bool {
 	by := callerOf(ctx)
 	switch p, known := s.Principal(by.person); {

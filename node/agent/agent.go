@@ -169,8 +169,8 @@ type Agent struct {
 	instances *instances
 	addresses *addresses
 	lease     lease
-	terms     terms
-	promises  promises
+	terms     leaseTermSync
+	promises  noPromotionPromises
 	quorum    quorum
 	strangers *strangers
 	batch     *reports.Batcher
@@ -181,8 +181,8 @@ type Agent struct {
 	verifier  *verify.Verifier
 	changed   chan struct{} // capacity 1: own changed
 
-	comparisons comparisons
-	localCopy   localCopy
+	comparisons versionComparisons
+	localCopy   localMirrorCopyProgress
 
 	replacingKeeper atomic.Bool // ReplaceOldKeeper is at work
 
@@ -199,7 +199,7 @@ type Agent struct {
 const maxSteps = 64
 
 // New returns an Agent that does nothing before Run.
-func New(cfg Config) *Agent { return newOn(thisHost(cfg), cfg) }
+func New(cfg Config) *Agent { return newOn(newRealHost(cfg), cfg) }
 
 func newOn(h host, cfg Config) *Agent {
 	dir := paths(cfg.Dir)
@@ -208,12 +208,12 @@ func newOn(h host, cfg Config) *Agent {
 	a := &Agent{Catalogue: catalogue, Garbage: &Garbage{cfg: cfg, instances: all, catalogue: catalogue}, Logins: &Logins{instances: all},
 		cfg: cfg, host: h, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, h.keeper, all.own), batch: reports.NewBatcher(cfg.Node, cfg.Replica, all.own.toReport, all.modules.launching),
 		Locks: &UpgradeLocks{instances: all, held: map[string]bool{}}, strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
-	a.comparisons.baselines, a.comparisons.warnings = map[baselineKey]func() health.Answer{}, map[string]string{}
+	a.comparisons.baselines, a.comparisons.warnings = map[baselineResponseKey]func() health.Answer{}, map[string]string{}
 	a.comparisons.file.path = filepath.Join(cfg.Dir, "baselines.json")
 	a.Servers = &ServerVersions{instances: all, changed: make(chan struct{}, 1)}
 	a.Collations = &Collations{changed: a.Servers.changed, found: map[string]types.CollationUse{}}
 	a.terms.permits.dir = filepath.Join(cfg.Dir, "leases")
-	a.promises.held, a.promises.given = map[promiseKey]time.Duration{}, map[string]time.Time{}
+	a.promises.held, a.promises.given = map[noPromotionPromiseKey]time.Duration{}, map[string]time.Time{}
 	a.lease.needs, a.lease.began = make(chan struct{}, 1), time.Now()
 	a.Replication, a.archives = a.newReplication(), a.newWALArchiver()
 	all.replication = a.Replication
@@ -228,13 +228,13 @@ func newOn(h host, cfg Config) *Agent {
 
 // Run works until ctx ends.
 func (a *Agent) Run(ctx context.Context) error {
-	if err := a.terms.permits.load(); err != nil {
+	if err := a.terms.permits.loadRecords(); err != nil {
 		return fmt.Errorf("read the leases of this node: %w", err)
 	}
 	a.removeStaleServerSockets()
 	var loops sync.WaitGroup
-	for _, loop := range []func(context.Context){a.loop, a.batch.Run, a.watchKeeper, a.instances.watchHealth, a.instances.watchStates, a.holdLease, a.watchQuorum, a.keepSnapshots, a.watchCallers, a.watchUse, a.Servers.watch,
-		a.groups.Run, a.saveOldCopies, a.maintainMirrors, a.verifier.Run, a.watchCollations, a.Replication.Run, func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
+	for _, loop := range []func(context.Context){a.loop, a.batch.Run, a.watchKeeper, a.instances.watchHealth, a.instances.watchStates, a.holdLease, a.watchQuorum, a.keepSnapshots, a.watchCallers, a.watchUse, a.Servers.watchServers,
+		a.groups.Run, a.saveDataLeftByTakeOvers, a.maintainMirrors, a.verifier.Run, a.watchCollations, a.Replication.Run, func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
 		loops.Go(func() { loop(ctx) })
 	}
 	loops.Wait()
@@ -283,8 +283,8 @@ func (a *Agent) loop(ctx context.Context) {
 	changed, stop := a.cfg.Replica.Watch()
 	defer stop()
 	defer a.steps.Wait()
-	a.resumeLease(ctx)
-	a.instances.cleanUpLeftoversOnce(ctx)
+	a.resumeLeaseFromKeeper(ctx)
+	a.instances.stopLeftoverOneOffsOnce(ctx)
 	resume := sync.OnceFunc(func() {
 		a.instances.guardAll()
 		a.Locks.restore()
@@ -321,7 +321,7 @@ func (a *Agent) turn(ctx context.Context) time.Time {
 	a.arrange(ctx, s)
 	known := a.known(s, busy)
 	if !changing {
-		a.startTermChanges(ctx, s, known)
+		a.startLeaseTermChanges(ctx, s, known)
 	}
 	steps, wake := reconcile.Next(s, a.cfg.Node, known, time.Now())
 	a.own.setDue(wake)
@@ -344,7 +344,7 @@ func (a *Agent) turn(ctx context.Context) time.Time {
 
 // arrange gives the keeper the terms of the leases, the routes and the addresses.
 func (a *Agent) arrange(ctx context.Context, s *state.State) {
-	untold := len(a.terms.permits.all()) > 0 && a.sendTermsToKeeper(ctx) != nil
+	untold := len(a.terms.permits.currentRecords()) > 0 && a.sendLeaseTermsToKeeper(ctx) != nil
 	a.updateRoutes(ctx, s)
 	if a.addresses.arrange(ctx, s, nil) || untold {
 		a.retrySoon()
@@ -465,12 +465,12 @@ func (a *Agent) Addresses(ctx context.Context) ([]keeper.AddressStatus, error) {
 func (a *Agent) Observed() map[string]Observation {
 	s, leases := a.cfg.Replica.State(), a.leased()
 	all := a.own.observed(s)
-	a.addSnapshotFailures(s, all)
+	a.observeSnapshotFailures(s, all)
 	a.addReplicaLags(s, all)
 	a.addMirrorStatus(s, all)
 	a.comparisons.addWarnings(all)
-	a.instances.addWarnings(s, all)
-	a.instances.addChangedFiles(s, all)
+	a.instances.addStartWarnings(s, all)
+	a.instances.observeChangedContainerFiles(s, all)
 	for key, r := range s.Instances.Refs(a.cfg.Node + "/") {
 		if ob := all[key]; !r.Obsolete && (!ob.Running || leases.Lapsed > 0) && !reconcile.MayRun(s, r.InstanceSpec, leases) {
 			ob.Trouble = a.lease.lacking()

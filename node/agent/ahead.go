@@ -45,7 +45,7 @@ func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance)
 		if !up || at.Down || s.Policies.At(used.System+"/"+used.Service).NotAtUpgrade {
 			continue
 		}
-		err := a.saveBeforeUpdate(ctx, s, r.InstanceSpec, used, func() error {
+		err := a.snapshotDataBeforeUpdate(ctx, s, r.InstanceSpec, used, func() error {
 			err := a.saveOneAhead(ctx, s, used, used.Key == r.Key, at.ID, g.Number)
 			if err == nil && slices.Contains(r.Spec.Launch.Writes(), used.Service) {
 				err = a.cutAhead(ctx, s.Instances.At(used.Key), g.Number)
@@ -67,7 +67,7 @@ func (a *Agent) saveStatesBehind(ctx context.Context, s *state.State, r state.In
 			continue
 		}
 		of := rpc.AheadRequest{System: used.System, Service: used.Service, Container: used.Container, Generation: generation}
-		err := a.saveBeforeUpdate(ctx, s, r, used, func() error { return a.askAhead(ctx, at.ID, of) })
+		err := a.snapshotDataBeforeUpdate(ctx, s, r, used, func() error { return a.askAhead(ctx, at.ID, of) })
 		if err != nil && (ctx.Err() != nil || s.PolicyOf(used.CustodyKey()).AtUpgrade) {
 			return fmt.Errorf("cannot take a snapshot of %s before deploying generation %d: %w", used.Service, generation, err)
 		} else if err != nil { // if its data are migrated or moved, they are saved for that
@@ -141,7 +141,7 @@ func (a *Agent) fetchWanted(ctx context.Context, s *state.State, r state.Instanc
 	if err := a.cfg.States.Reach(ctx, s, snap); err != nil {
 		return fmt.Errorf("fetch snapshot %d of %s: %w", snap.Generation, r.Service, err)
 	}
-	if err := a.prepareLoad(ctx, s, r, snap); disk.IsFull(err) {
+	if err := a.prepareSnapshotLoad(ctx, s, r, snap); disk.IsFull(err) {
 		return fmt.Errorf("there is not enough disk space on %s for snapshot %d of %s: %w", a.cfg.Name, snap.Generation, r.Service, err)
 	} else if err != nil {
 		return fmt.Errorf("snapshot %d of %s: %w", snap.Generation, r.Service, err)
@@ -176,7 +176,7 @@ func (a *Agent) saveOneAhead(ctx context.Context, s *state.State, r state.Instan
 		prepared = r.Key
 	}
 	switch {
-	case own && (at != a.cfg.Node || mustChangeDisk(s, r)):
+	case own && (at != a.cfg.Node || mustMoveOntoOrOffMirror(s, r)):
 		return nil
 	case r.CopiesLive() && at == a.cfg.Node:
 		return a.takeAhead(ctx, of, prepared)
@@ -231,7 +231,7 @@ func (a *Agent) takeAhead(ctx context.Context, of rpc.AheadRequest, prepared str
 	if r, ok := reconcile.ActiveOn(s, a.cfg.Node, of.System, of.Service, of.Container); !ok {
 		d, err = a.dumpUnsaved(ctx, s, of, prepared)
 	} else if types.Of(r.Spec.Type).Archives {
-		return a.archiveBeforeDeploy(ctx, s, r, of.Generation)
+		return a.archiveWALBeforeDeploy(ctx, s, r, of.Generation)
 	} else if r.CopiesLive() {
 		err = a.groups.WithinAllowance(ctx, s, r, of.Generation, func(ctx context.Context) (err error) {
 			d, err = a.instances.dumpActive(ctx, s, r)
@@ -274,7 +274,7 @@ func (a *Agent) dumpUnsaved(ctx context.Context, s *state.State, of rpc.AheadReq
 			return d, nil
 		case r.Phase != state.Stopping:
 			err = a.groups.WithinAllowance(ctx, s, r, of.Generation, func(ctx context.Context) (err error) {
-				d, err = a.instances.saveStopped(ctx, s, r)
+				d, err = a.instances.snapshotStoppedData(ctx, s, r)
 				return err
 			})
 			return d, err

@@ -14,9 +14,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// findBaseline returns the previous version's first response to a test request. A fault during the deployment must not let a worse version pass, so
+// findPreviousVersionResponse returns the previous version's first response to a test request. A fault during the deployment must not let a worse version pass, so
 // the response is saved on disk. If the previous version is gone, its last real requests are used instead.
-func (a *Agent) findBaseline(ctx context.Context, s *state.State, r state.Instance, v state.Visit) health.Answer {
+func (a *Agent) findPreviousVersionResponse(ctx context.Context, s *state.State, r state.Instance, v state.Visit) health.Answer {
 	if answer := a.comparisons.file.get(s, r, v); answer.Reception != health.NotAsked {
 		return answer
 	}
@@ -26,7 +26,7 @@ func (a *Agent) findBaseline(ctx context.Context, s *state.State, r state.Instan
 		}
 		return answer
 	}
-	if v.Port == everyPort {
+	if v.Port == listAllPortsWildcard {
 		return health.Answer{}
 	}
 	q := health.TallyQuery{System: r.System, Service: r.Service, Ages: health.AgesBefore(deploymentTime(s, r.System), time.Now())}
@@ -40,43 +40,43 @@ func deploymentTime(s *state.State, system string) time.Time {
 	return in.At
 }
 
-// baselineFile stores, for each system's newest deployment, how the previous versions of its services responded to test requests.
-type baselineFile struct {
+// baselineResponseFile stores, for each system's newest deployment, how the previous versions of its services responded to test requests.
+type baselineResponseFile struct {
 	path string
 	mu   sync.Mutex // guards the file
 }
 
-type storedBaseline struct {
+type storedBaselineResponse struct {
 	System string        `json:"system"`
 	Intent time.Time     `json:"intent"`
 	Answer health.Answer `json:"answer"`
 }
 
-func baselineName(r state.Instance, v state.Visit) string {
+func baselineResponseName(r state.Instance, v state.Visit) string {
 	return fmt.Sprintf("%s/%s/%s", r.System, r.Service, v.Port)
 }
 
-// read returns the stored baselines that belong to current deployments. The caller holds k.mu.
-func (k *baselineFile) read(s *state.State) map[string]storedBaseline {
-	var all map[string]storedBaseline
+// read returns the stored responses of previous service versions that belong to current deployments. The caller holds k.mu.
+func (k *baselineResponseFile) read(s *state.State) map[string]storedBaselineResponse {
+	var all map[string]storedBaselineResponse
 	if content, err := os.ReadFile(k.path); err != nil || json.Unmarshal(content, &all) != nil || all == nil {
-		return map[string]storedBaseline{} // a lost file only means that there is less to compare
+		return map[string]storedBaselineResponse{} // losing the file only means that fewer responses of the previous version can be compared
 	}
-	maps.DeleteFunc(all, func(_ string, b storedBaseline) bool { return !b.Intent.Equal(deploymentTime(s, b.System)) })
+	maps.DeleteFunc(all, func(_ string, b storedBaselineResponse) bool { return !b.Intent.Equal(deploymentTime(s, b.System)) })
 	return all
 }
 
-func (k *baselineFile) get(s *state.State, r state.Instance, v state.Visit) health.Answer {
+func (k *baselineResponseFile) get(s *state.State, r state.Instance, v state.Visit) health.Answer {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.read(s)[baselineName(r, v)].Answer
+	return k.read(s)[baselineResponseName(r, v)].Answer
 }
 
-func (k *baselineFile) put(s *state.State, r state.Instance, v state.Visit, answer health.Answer) error {
+func (k *baselineResponseFile) put(s *state.State, r state.Instance, v state.Visit, answer health.Answer) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	all := k.read(s)
-	all[baselineName(r, v)] = storedBaseline{r.System, deploymentTime(s, r.System), answer}
+	all[baselineResponseName(r, v)] = storedBaselineResponse{r.System, deploymentTime(s, r.System), answer}
 	content, err := json.Marshal(all)
 	if err != nil {
 		return err

@@ -19,10 +19,10 @@ func TestBaselineLastsForOneDeployment(t *testing.T) {
 	}
 	path, r := filepath.Join(t.TempDir(), "baselines.json"), state.Instance{InstanceSpec: state.InstanceSpec{System: "shop", Service: "web"}}
 	served := health.Answer{Reception: health.Served, Text: "200 OK"}
-	if err := (&baselineFile{path: path}).put(deployedAt(1), r, state.Visit{}, served); err != nil {
+	if err := (&baselineResponseFile{path: path}).put(deployedAt(1), r, state.Visit{}, served); err != nil {
 		t.Fatal(err)
 	}
-	restarted := &baselineFile{path: path}
+	restarted := &baselineResponseFile{path: path}
 	if got := restarted.get(deployedAt(1), r, state.Visit{}); got != served {
 		t.Errorf("after a restart: %+v", got)
 	}

@@ -21,9 +21,9 @@ import (
 // optionalSnapshotTries is how often an optional snapshot is tried, because a failure may be temporary, as when a server restarts.
 const optionalSnapshotTries = 3
 
-// saveBeforeUpdate calls save to snapshot a volume or database (store) that the new instance r could damage. Unless that snapshot is required, a
+// snapshotDataBeforeUpdate calls save to snapshot a volume or database (store) that the new instance r could damage. Unless that snapshot is required, a
 // failure only becomes a warning of r.
-func (a *Agent) saveBeforeUpdate(ctx context.Context, s *state.State, r, store state.InstanceSpec, save func() error) error {
+func (a *Agent) snapshotDataBeforeUpdate(ctx context.Context, s *state.State, r, store state.InstanceSpec, save func() error) error {
 	key := startWarning{r.Key, topicPreparation}
 	a.instances.warnings.Store(key, preparationWait{"it waits for a snapshot of " + store.Service, time.Now()})
 	defer a.instances.warnings.Delete(key)
@@ -57,8 +57,8 @@ func (a *Agent) warnOfSkippedSnapshot(s *state.State, r, store state.InstanceSpe
 	a.cfg.emit("state-failed", r, "%s", text)
 }
 
-// dumpBeforeUpdate takes the optional snapshot of an instance that has stopped for an update. If that fails, it warns and returns no snapshot.
-func (a *Agent) dumpBeforeUpdate(ctx context.Context, s *state.State, r state.Instance) (data.Dumped, error) {
+// snapshotStoppedBeforeUpdate takes the optional snapshot of an instance that has stopped for an update. If that fails, it warns and returns no snapshot.
+func (a *Agent) snapshotStoppedBeforeUpdate(ctx context.Context, s *state.State, r state.Instance) (data.Dumped, error) {
 	d, err := a.groups.DumpAfterStop(ctx, s, r)
 	if err == nil || ctx.Err() != nil {
 		return d, ctx.Err()

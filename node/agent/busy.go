@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// busyEventInterval limits how often an overloaded instance emits a "busy" event.
-	busyEventInterval = 10 * time.Minute
-	// maxProxySilence limits how long a proxy that reports no request counts can delay the restart of a hung instance.
-	maxProxySilence = 5 * time.Minute
+	// overloadEventInterval limits how often an overloaded instance emits a "busy" event.
+	overloadEventInterval = 10 * time.Minute
+	// maxWaitForProxyRequestCounts limits how long a proxy that reports no request counts can delay the restart of a hung instance.
+	maxWaitForProxyRequestCounts = 5 * time.Minute
 )
 
 type probeTimeouts struct {
@@ -25,8 +25,8 @@ type probeTimeouts struct {
 	lastEvent        time.Time // when the last "busy" event was emitted
 }
 
-// judgeProbeLoad decides, with health.JudgeTimeout, whether a failed health probe counts as a failure or only shows that the instance is busy.
-func (i *instances) judgeProbeLoad(ctx context.Context, r state.Instance, series *probeTimeouts, failure error, took time.Duration) health.Load {
+// classifyProbeFailureByLoad decides, with health.JudgeTimeout, whether a failed health probe counts as a failure or only shows that the instance is busy.
+func (i *instances) classifyProbeFailureByLoad(ctx context.Context, r state.Instance, series *probeTimeouts, failure error, took time.Duration) health.Load {
 	if failure == nil {
 		i.punctual.Store(r.Key, true)
 	} else {
@@ -43,13 +43,13 @@ func (i *instances) judgeProbeLoad(ctx context.Context, r state.Instance, series
 	if series.unexplainedSince.IsZero() {
 		series.unexplainedSince = time.Now()
 	}
-	clients.Incomplete = clients.Incomplete && time.Since(series.unexplainedSince) < maxProxySilence
+	clients.Incomplete = clients.Incomplete && time.Since(series.unexplainedSince) < maxWaitForProxyRequestCounts
 	load := health.JudgeTimeout(r, clients)
 	if load != health.Busy {
 		return load
 	}
 	series.unexplainedSince = time.Now()
-	if time.Since(series.lastEvent) > busyEventInterval {
+	if time.Since(series.lastEvent) > overloadEventInterval {
 		series.lastEvent = time.Now()
 		i.cfg.emit("busy", r.InstanceSpec, "the service's health check timed out after %v, under load; the service is not restarted while it still serves clients", took.Round(100*time.Millisecond))
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// carrierKey returns the custody key of the database server that hosts an instance's database (its carrier), or "" if there is none.
-func carrierKey(in activate.Instance) string {
+// hostingServerKey returns the custody key of the database server that hosts an instance's database (its carrier), or "" if there is none.
+func hostingServerKey(in activate.Instance) string {
 	if !in.Carried {
 		return ""
 	}
@@ -25,26 +25,26 @@ func carrierKey(in activate.Instance) string {
 	return state.CustodyKey(in.System, service, typ)
 }
 
-func (i *instances) carrierSockets(carrier string) string {
+func (i *instances) hostingServerSocketDir(carrier string) string {
 	_, _, typ := state.SplitCustodyKey(carrier)
 	if module, ok := modulesWith[activate.Carrier](i.modules)[typ]; ok {
-		return module.Sockets(i.dir.server(carrier))
+		return module.Sockets(i.dir.replicatedServerDir(carrier))
 	}
-	return i.dir.server(carrier) // nothing listens at this path, whereas "" would select the machine's own database server
+	return i.dir.replicatedServerDir(carrier) // nothing listens at this path, whereas "" would select the machine's own database server
 }
 
-// restoreEpoch returns the custody epoch to store in the marker file of an in-place restore. A database inside a replicated server can return to a
+// ownerEpochForRestoreMarker returns the custody epoch to store in the marker file of an in-place restore. A database inside a replicated server can return to a
 // node without a load, which would clear an old marker; finishing that old restore would undo all writes since the failover. Other data needs no
 // epoch: on a mirror, the marker moves with the disk.
-func restoreEpoch(s *state.State, r state.Instance) uint64 {
+func ownerEpochForRestoreMarker(s *state.State, r state.Instance) uint64 {
 	if r.Server() == "" {
 		return 0
 	}
 	return s.Custody.At(r.CustodyKey()).Epoch
 }
 
-// stopForData stops an instance before a dump or restore. Unlike stop, it also closes a database that lives in a shared server.
-func (i *instances) stopForData(ctx context.Context, s *state.State, r state.Instance) error {
+// stopForDumpOrRestore stops an instance before a dump or restore. Unlike stop, it also closes a database that lives in a shared server.
+func (i *instances) stopForDumpOrRestore(ctx context.Context, s *state.State, r state.Instance) error {
 	in := i.of(s, r.InstanceSpec, r.Claim)
 	in.KeepsOpen = false
 	if err := i.stop(ctx, in); err != nil {
@@ -57,9 +57,9 @@ func (i *instances) withUpgradeEvents(ctx context.Context, r state.InstanceSpec)
 	return engine.WithSteps(ctx, func(step string) { i.cfg.emit("converting", r, "%s", step) })
 }
 
-// withCarriedDatabases replaces the server-hosted (carried) databases in marked with the databases that this node's primary servers really contain.
+// withActualHostedDatabases replaces the server-hosted (carried) databases in marked with the databases that this node's primary servers really contain.
 // The modules' records stay on a node when a server moves, so they may be outdated.
-func (g *Garbage) withCarriedDatabases(ctx context.Context, s *state.State, system string, marked []activate.Instance) ([]activate.Instance, error) {
+func (g *Garbage) withActualHostedDatabases(ctx context.Context, s *state.State, system string, marked []activate.Instance) ([]activate.Instance, error) {
 	marked = slices.DeleteFunc(marked, func(in activate.Instance) bool { return in.Carried })
 	listers := modulesWith[activate.CarriedLister](g.instances.modules)
 	for r := range g.instances.active(s) {
@@ -67,7 +67,7 @@ func (g *Garbage) withCarriedDatabases(ctx context.Context, s *state.State, syst
 		if !carries || r.System != system {
 			continue
 		}
-		found, err := module.CarriedBy(ctx, g.instances.of(s, r.InstanceSpec, r.Claim), g.instances.carrierSockets(r.CustodyKey()))
+		found, err := module.CarriedBy(ctx, g.instances.of(s, r.InstanceSpec, r.Claim), g.instances.hostingServerSocketDir(r.CustodyKey()))
 		if err != nil {
 			return nil, fmt.Errorf("list the databases in %s: %w", r.Service, err)
 		}
@@ -84,7 +84,7 @@ func (g *Garbage) withCarriedDatabases(ctx context.Context, s *state.State, syst
 
 // forgetVanishedDatabases gives up the ownership (custody) of undeployed databases that this node's primary servers no longer contain, as after a
 // restore of the server to an earlier time. Otherwise deploying such a database again would always fail for lack of its data. found comes from
-// withCarriedDatabases.
+// withActualHostedDatabases.
 func (g *Garbage) forgetVanishedDatabases(ctx context.Context, s *state.State, req api.GCRequest, found []activate.Instance) (out []api.CollectedState) {
 	for server := range g.instances.active(s) {
 		if types.Of(server.Spec.Type).Carries == "" || server.System != req.System {
@@ -92,7 +92,9 @@ func (g *Garbage) forgetVanishedDatabases(ctx context.Context, s *state.State, r
 		}
 		for _, component := range s.Carried(server.CustodyKey()) {
 			system, service, container := state.SplitCustodyKey(component)
-			there := slices.ContainsFunc(found, func(in activate.Instance) bool { return in.Service == service && carrierKey(in) == server.CustodyKey() })
+			there := slices.ContainsFunc(found, func(in activate.Instance) bool {
+				return in.Service == service && hostingServerKey(in) == server.CustodyKey()
+			})
 			if there || s.Custody.At(component).Node != g.cfg.Node || len(s.ServiceInstances(system, service)) > 0 ||
 				len(req.Services) > 0 && !slices.Contains(req.Services, service) {
 				continue

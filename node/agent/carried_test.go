@@ -14,16 +14,16 @@ func TestFailoverEndsAnInterruptedRestore(t *testing.T) {
 	t.Parallel()
 	c, stage := modeltest.NewReplicated(t, "replicas = 1"), data.Stage(t.TempDir())
 	db := c.Instance("db")
-	if err := stage.BeginRestoreIn(restoreEpoch(c.S, db), state.Snapshot{ID: "old"}); err != nil {
+	if err := stage.BeginRestoreIn(ownerEpochForRestoreMarker(c.S, db), state.Snapshot{ID: "old"}); err != nil {
 		t.Fatal(err)
 	}
 	c.Sync("n2")
 	c.Fenced("n1")
-	if snap, err := stage.RestoringIn(restoreEpoch(c.S, db)); err != nil || snap.ID != "old" {
+	if snap, err := stage.RestoringIn(ownerEpochForRestoreMarker(c.S, db)); err != nil || snap.ID != "old" {
 		t.Fatalf("before the failover: %q, %v", snap.ID, err)
 	}
 	c.Promote("n2")
-	if snap, err := stage.RestoringIn(restoreEpoch(c.S, db)); !errors.Is(err, fs.ErrNotExist) {
+	if snap, err := stage.RestoringIn(ownerEpochForRestoreMarker(c.S, db)); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("after the failover: %q, %v", snap.ID, err)
 	}
 }

@@ -13,20 +13,20 @@ import (
 // WhyArchive is the reason recorded for a snapshot that only brings a WAL archive up to date. The next snapshot supersedes it.
 const WhyArchive = wal.WhyRoutine
 
-// archiveTimeout is how long a deployment or switchover waits for the WAL archive, which may be busy with a base backup.
-const archiveTimeout = 10 * time.Second
+// walArchiveTimeout is how long a deployment or switchover waits for the WAL archive, which may be busy with a base backup.
+const walArchiveTimeout = 10 * time.Second
 
 func (a *Agent) newWALArchiver() *wal.Manager {
 	return wal.New(wal.Config{
 		Node: a.cfg.Node, Cluster: a.cfg.Replica, Modules: modulesWith[activate.Archiver](a.modules), Store: a.cfg.States, Log: a.cfg.Log,
-		Emit: a.cfg.emit, Record: a.recordArchiveSnapshot, StateDir: a.instances.dir.server,
+		Emit: a.cfg.emit, Record: a.recordWALArchiveSnapshot, StateDir: a.instances.dir.replicatedServerDir,
 		Target: a.instances.targetOf,
 	})
 }
 
-// recordArchiveSnapshot adds a WAL archive's snapshot to the catalogue, but only while its server is active: it must not count as newer than a final
+// recordWALArchiveSnapshot adds a WAL archive's snapshot to the catalogue, but only while its server is active: it must not count as newer than a final
 // snapshot.
-func (a *Agent) recordArchiveSnapshot(ctx context.Context, r state.InstanceSpec, snap state.Snapshot) (state.Snapshot, error) {
+func (a *Agent) recordWALArchiveSnapshot(ctx context.Context, r state.InstanceSpec, snap state.Snapshot) (state.Snapshot, error) {
 	if a.cfg.Replica.State().Instances.At(r.Key).Phase != state.Active {
 		return snap, a.changing(state.Instance{InstanceSpec: r})
 	}
@@ -34,10 +34,10 @@ func (a *Agent) recordArchiveSnapshot(ctx context.Context, r state.InstanceSpec,
 	return snap, err
 }
 
-// archiveBeforeDeploy snapshots a running database server before a generation is deployed. A stuck WAL archive does not block the deployment, which
+// archiveWALBeforeDeploy snapshots a running database server before a generation is deployed. A stuck WAL archive does not block the deployment, which
 // may be what repairs it. Changes that could damage the server's data take a final snapshot anyway.
-func (a *Agent) archiveBeforeDeploy(ctx context.Context, s *state.State, r state.Instance, generation uint64) error {
-	brief, cancel := context.WithTimeout(ctx, archiveTimeout)
+func (a *Agent) archiveWALBeforeDeploy(ctx context.Context, s *state.State, r state.Instance, generation uint64) error {
+	brief, cancel := context.WithTimeout(ctx, walArchiveTimeout)
 	defer cancel()
 	_, err := a.archives.Snapshot(brief, r, func(x *state.Snapshot) {
 		x.Why, x.Before = reconcile.WhyAhead(s, r.CustodyKey(), generation), generation
@@ -48,16 +48,16 @@ func (a *Agent) archiveBeforeDeploy(ctx context.Context, s *state.State, r state
 	return ctx.Err()
 }
 
-// archiveBeforeSwitchover archives the WAL that the next primary may lack. If that fails, the next primary begins with a new base backup.
-func (a *Agent) archiveBeforeSwitchover(ctx context.Context, r state.Instance) {
-	ctx, cancel := context.WithTimeout(ctx, archiveTimeout)
+// archiveWALBeforeSwitchover archives the WAL that the next primary may lack. If that fails, the next primary begins with a new base backup.
+func (a *Agent) archiveWALBeforeSwitchover(ctx context.Context, r state.Instance) {
+	ctx, cancel := context.WithTimeout(ctx, walArchiveTimeout)
 	defer cancel()
 	if _, err := a.archives.Snapshot(ctx, r, nil); err != nil {
 		a.cfg.Log.Warn("cannot archive the WAL before a switchover", "service", r.Service, "err", err)
 	}
 }
 
-func (a *Agent) addSnapshotFailures(s *state.State, all map[string]Observation) {
+func (a *Agent) observeSnapshotFailures(s *state.State, all map[string]Observation) {
 	add := func(key, why string) {
 		if ob, ok := all[key]; ok {
 			ob.SnapshotFailure = why

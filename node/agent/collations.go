@@ -57,7 +57,7 @@ func (a *Agent) watchCollations(ctx context.Context) {
 		asked[r.CustodyKey()] = time.Now()
 		ctx, cancel := context.WithTimeout(ctx, collationQueryTimeout)
 		defer cancel()
-		use, err := reader.Collations(ctx, a.instances.dir.stateOf(r.InstanceSpec))
+		use, err := reader.Collations(ctx, a.instances.dir.serviceDataDir(r.InstanceSpec))
 		if err != nil { // the server's previous answer stays in effect
 			a.cfg.Log.Debug("cannot ask a database server for its collations", "service", r.Service, "err", err)
 			return

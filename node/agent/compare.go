@@ -22,26 +22,26 @@ import (
 
 const (
 	testRequestInterval = 500 * time.Millisecond
-	// predecessorTimeout limits a test request to the previous version. A version that is slower is not used as a baseline.
-	predecessorTimeout = 5 * time.Second
+	// previousVersionProbeTimeout limits a test request to the previous version. A version that is slower is not used as a baseline.
+	previousVersionProbeTimeout = 5 * time.Second
 )
 
-// comparisons holds the previous versions' responses to test requests, and the warnings from comparing new versions with them.
-type comparisons struct {
-	file baselineFile
+// versionComparisons holds the previous versions' responses to test requests, and the warnings from comparing new versions with them.
+type versionComparisons struct {
+	file baselineResponseFile
 
 	mu        sync.Mutex
-	baselines map[baselineKey]func() health.Answer
+	baselines map[baselineResponseKey]func() health.Answer
 	warnings  map[string]string // by instance
 }
 
-// baselineKey identifies the response of the service version that a generation replaces.
-type baselineKey struct {
+// baselineResponseKey identifies the response of the service version that a generation replaces.
+type baselineResponseKey struct {
 	system, service, port string
 	generation            uint64
 }
 
-func (b baselineKey) isObsolete(s *state.State) bool {
+func (b baselineResponseKey) isObsolete(s *state.State) bool {
 	sys, exists := s.Systems.Get(b.system)
 	settled, _ := s.Intent(b.system, sys.Settled)
 	return !exists || b.generation <= settled.Last
@@ -52,23 +52,23 @@ type regressionError struct{ error }
 
 func (w regressionError) Unwrap() error { return w.error }
 
-// recordBaselines sends test requests to the previous version while that still runs, because it may have to stop before the new one starts.
-func (a *Agent) recordBaselines(ctx context.Context, s *state.State, r state.Instance) error {
+// recordPreviousVersionResponses sends test requests to the previous version while that still runs, because it may have to stop before the new one starts.
+func (a *Agent) recordPreviousVersionResponses(ctx context.Context, s *state.State, r state.Instance) error {
 	for _, v := range health.Compared(s, r) {
-		a.baseline(ctx, s, r, v)
+		a.previousVersionResponse(ctx, s, r, v)
 	}
-	a.previousPorts(ctx, s, r)
+	a.previousVersionPorts(ctx, s, r)
 	return nil
 }
 
-// baseline returns how the previous version responded when the first instance of r's generation sent it a test request.
-func (a *Agent) baseline(ctx context.Context, s *state.State, r state.Instance, v state.Visit) health.Answer {
-	c, key := &a.comparisons, baselineKey{r.System, r.Service, v.Port, r.First}
+// previousVersionResponse returns how the previous version responded when the first instance of r's generation sent it a test request.
+func (a *Agent) previousVersionResponse(ctx context.Context, s *state.State, r state.Instance, v state.Visit) health.Answer {
+	c, key := &a.comparisons, baselineResponseKey{r.System, r.Service, v.Port, r.First}
 	c.mu.Lock()
 	answer := c.baselines[key]
 	if answer == nil {
-		maps.DeleteFunc(c.baselines, func(b baselineKey, _ func() health.Answer) bool { return b.isObsolete(s) })
-		answer = sync.OnceValue(func() health.Answer { return a.findBaseline(ctx, s, r, v) })
+		maps.DeleteFunc(c.baselines, func(b baselineResponseKey, _ func() health.Answer) bool { return b.isObsolete(s) })
+		answer = sync.OnceValue(func() health.Answer { return a.findPreviousVersionResponse(ctx, s, r, v) })
 		c.baselines[key] = answer
 	}
 	c.mu.Unlock()
@@ -96,14 +96,14 @@ func (a *Agent) probePreviousVersion(ctx context.Context, s *state.State, r stat
 
 // HandleVisit sends a test request to an instance on this node, on behalf of the new instance that replaces it.
 func (a *Agent) HandleVisit(ctx context.Context, q rpc.VisitRequest) (health.Answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, predecessorTimeout)
+	ctx, cancel := context.WithTimeout(ctx, previousVersionProbeTimeout)
 	defer cancel()
 	s := a.cfg.Replica.State()
 	old := s.Instances.At(q.Instance)
 	if old.Node != a.cfg.Node || old.System != q.System || old.Service != q.Service {
 		return health.Answer{}, nil
 	}
-	if q.Port == everyPort {
+	if q.Port == listAllPortsWildcard {
 		return a.instances.answerPortQuery(ctx, old), nil
 	}
 	v, published := s.Systems.At(q.System).VisitOf(q.Service, q.Port)
@@ -138,11 +138,11 @@ func (i *instances) sendTestRequest(ctx context.Context, s *state.State, r state
 	return health.Answer{Reception: health.Unready, Text: fmt.Sprintf("no response (%.200v)", err)}
 }
 
-// awaitServing waits until a started instance serves no worse than the previous version. Until then it gets no client requests.
-func (a *Agent) awaitServing(ctx context.Context, s *state.State, r state.Instance) error {
+// awaitServingLikeOldVersion waits until a started instance serves no worse than the previous version. Until then it gets no client requests.
+func (a *Agent) awaitServingLikeOldVersion(ctx context.Context, s *state.State, r state.Instance) error {
 	var warnings []string
 	for _, v := range health.Compared(s, r) {
-		verdict := a.probeUntilVerdict(ctx, s, r, v, a.baseline(ctx, s, r, v))
+		verdict := a.probeUntilVerdict(ctx, s, r, v, a.previousVersionResponse(ctx, s, r, v))
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
@@ -161,7 +161,7 @@ func (a *Agent) awaitServing(ctx context.Context, s *state.State, r state.Instan
 
 func (a *Agent) probeUntilVerdict(ctx context.Context, s *state.State, r state.Instance, v state.Visit, before health.Answer) health.Verdict {
 	began := time.Now()
-	work, stop := a.instances.watchProgress(ctx, r)
+	work, stop := a.instances.watchStartupProgress(ctx, r)
 	defer stop()
 	timeout := max(health.JudgeVisit(r, v, health.Answer{Reception: health.Silent}, before).Patience, health.WarningPatience)
 	for {
@@ -172,7 +172,7 @@ func (a *Agent) probeUntilVerdict(ctx context.Context, s *state.State, r state.I
 		age := time.Since(began)
 		mayBeMigrating := verdict.Fails && answer.Reception != health.Erring
 		wasHeld := verdict.Fails && a.instances.holdsOf(&r.InstanceSpec).Left(verdict.Patience) > 0
-		hasTime := age < verdict.Patience || wasHeld || mayBeMigrating && work.overtime(ctx, age, verdict.Patience) > 0
+		hasTime := age < verdict.Patience || wasHeld || mayBeMigrating && work.extraStartTime(ctx, age, verdict.Patience) > 0
 		if hasTime && ctx.Err() == nil {
 			wait.For(ctx, testRequestInterval)
 			continue
@@ -190,7 +190,7 @@ func (a *Agent) probeUntilVerdict(ctx context.Context, s *state.State, r state.I
 	}
 }
 
-func (c *comparisons) warn(s *state.State, inst, warning string) {
+func (c *versionComparisons) warn(s *state.State, inst, warning string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.warnings, func(key, _ string) bool { return !s.Instances.Has(key) })
@@ -198,7 +198,7 @@ func (c *comparisons) warn(s *state.State, inst, warning string) {
 }
 
 // addWarnings adds the warnings from test requests to the observations of the new instances.
-func (c *comparisons) addWarnings(all map[string]Observation) {
+func (c *versionComparisons) addWarnings(all map[string]Observation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for inst, warning := range c.warnings {
@@ -209,28 +209,28 @@ func (c *comparisons) addWarnings(all map[string]Observation) {
 	}
 }
 
-// finishTrial ends the observation period (trial) of an instance that has stayed healthy, after last checks of its ports and requests.
-func (a *Agent) finishTrial(ctx context.Context, s *state.State, r state.Instance) {
+// finishObservationPeriod ends the observation period (trial) of an instance that has stayed healthy, after last checks of its ports and requests.
+func (a *Agent) finishObservationPeriod(ctx context.Context, s *state.State, r state.Instance) {
 	if a.instances.holdsOf(&r.InstanceSpec).Since(time.Now()) { // health probes pause while a mirror holds writes
 		wait.For(ctx, healthEvery)
 		return
 	}
-	if err := a.awaitLastPorts(ctx, s, r); errors.As(err, &regressionError{}) && ctx.Err() == nil {
+	if err := a.checkPortsAfterObservation(ctx, s, r); errors.As(err, &regressionError{}) && ctx.Err() == nil {
 		a.giveUp(ctx, s, r, err.Error())
 		return
 	} else if err != nil { // the next pass of the agent loop checks the instance again
 		wait.For(ctx, portPollInterval)
 		return
 	}
-	if why := a.judgeTrialRequests(ctx, s, r); why != "" {
+	if why := a.judgeRequestsDuringObservation(ctx, s, r); why != "" {
 		a.giveUp(ctx, s, r, why)
 		return
 	}
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Proven, Claim: r.Claim})
 }
 
-// judgeTrialRequests returns why the client requests during an instance's trial show that it is failing, or "" if they do not.
-func (a *Agent) judgeTrialRequests(ctx context.Context, s *state.State, r state.Instance) string {
+// judgeRequestsDuringObservation returns why the client requests during an instance's trial show that it is failing, or "" if they do not.
+func (a *Agent) judgeRequestsDuringObservation(ctx context.Context, s *state.State, r state.Instance) string {
 	if len(health.Compared(s, r)) == 0 {
 		return ""
 	}

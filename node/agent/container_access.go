@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	// networkOwnerTimeout is short, because the waiting start occupies a step slot that the network owner's restart may need. The start is retried.
-	networkOwnerTimeout      = 20 * time.Second
+	// sharedNetworkWaitTimeout is short, because the waiting start occupies a step slot that the network owner's restart may need. The start is retried.
+	sharedNetworkWaitTimeout = 20 * time.Second
 	networkOwnerPollInterval = 50 * time.Millisecond
 )
 
-// awaitNetworkOwner waits until the container whose network r shares is ready. The start order ensures that only for the first start. After a crash,
+// awaitSharedNetworkContainer waits until the container whose network r shares is ready. The start order ensures that only for the first start. After a crash,
 // the owner's new network has no tunnel until the owner has set it up.
-func (a *Agent) awaitNetworkOwner(ctx context.Context, _ *state.State, r state.Instance) error {
+func (a *Agent) awaitSharedNetworkContainer(ctx context.Context, _ *state.State, r state.Instance) error {
 	owner := r.Spec.Launch.Container.NetworkOf
 	if owner == "" {
 		return nil
@@ -30,7 +30,7 @@ func (a *Agent) awaitNetworkOwner(ctx context.Context, _ *state.State, r state.I
 	isReady := func(o state.Instance) bool {
 		return o.Node == r.Node && o.Phase == state.Active && !a.own.isStarting(o.Key) && a.own.process(o.Key).Running
 	}
-	if wait.Retry(ctx, networkOwnerTimeout, networkOwnerPollInterval, func() bool {
+	if wait.Retry(ctx, sharedNetworkWaitTimeout, networkOwnerPollInterval, func() bool {
 		return slices.ContainsFunc(a.cfg.Replica.State().ServiceInstances(r.System, owner), isReady)
 	}) {
 		return nil
@@ -57,9 +57,9 @@ func (i *instances) setAllowedDevices(s *activate.Spec) {
 	s.Launch.Container.Devices = strings.Join(kept, "\n")
 }
 
-// predecessorsOnHostNetwork returns the keys of the obsolete instances of r's service that use the network of r's node. They may
+// oldInstancesOnHostNetwork returns the keys of the obsolete instances of r's service that use the network of r's node. They may
 // listen on any of r's ports without declaring it, and state.WhyAlone makes them stop before r starts.
-func predecessorsOnHostNetwork(s *state.State, r state.InstanceSpec) (keys []string) {
+func oldInstancesOnHostNetwork(s *state.State, r state.InstanceSpec) (keys []string) {
 	if len(r.Spec.Ports) == 0 {
 		return nil
 	}

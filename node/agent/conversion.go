@@ -14,7 +14,7 @@ import (
 
 // This file converts a volume's data when a PostgreSQL container gets replicas, and back when it loses them. model/state/conversion.go decides when.
 
-func (i *instances) conversionSource(s *state.State, r state.InstanceSpec) (_ data.Target, converts bool, err error) {
+func (i *instances) findVolumeDataToConvert(s *state.State, r state.InstanceSpec) (_ data.Target, converts bool, err error) {
 	component := s.ConversionSource(r)
 	if component == "" || s.Custody.At(component).Node != i.cfg.Node {
 		return data.Target{}, false, nil
@@ -27,8 +27,8 @@ func (i *instances) conversionSource(s *state.State, r state.InstanceSpec) (_ da
 	return t, err == nil, err
 }
 
-func (a *Agent) checkConversion(ctx context.Context, s *state.State, r state.Instance) error {
-	from, converts, err := a.instances.conversionSource(s, r.InstanceSpec)
+func (a *Agent) checkVolumeDataConversion(ctx context.Context, s *state.State, r state.Instance) error {
+	from, converts, err := a.instances.findVolumeDataToConvert(s, r.InstanceSpec)
 	if !converts {
 		return err
 	}
@@ -39,22 +39,22 @@ func (a *Agent) checkConversion(ctx context.Context, s *state.State, r state.Ins
 	if err != nil {
 		return stays{fmt.Errorf("the service cannot take over the data of %s: %w", from.Spec.Service, err)}
 	}
-	if shouldSnapshotSource(s, r, from) {
-		_, _ = a.cfg.States.Dump(ctx, s, from, data.Running) // this warm copy only shortens snapshotConversionSource
+	if shouldSnapshotBeforeConversion(s, r, from) {
+		_, _ = a.cfg.States.Dump(ctx, s, from, data.Running) // this advance copy of the live data only makes the final snapshot of the volume faster
 	}
 	if server, runs := reconcile.ActiveOn(s, r.Node, r.System, from.Spec.Service, from.Spec.Container); runs && server.Replicates {
-		a.archiveBeforeSwitchover(ctx, server) // the server's WAL archive ends with this conversion
+		a.archiveWALBeforeSwitchover(ctx, server) // the server's WAL archive ends with this conversion
 	}
 	return ctx.Err()
 }
 
-// shouldSnapshotSource reports whether the source of a conversion gets a last snapshot. A database server needs none: it has its WAL archive.
-func shouldSnapshotSource(s *state.State, r state.Instance, from data.Target) bool {
+// shouldSnapshotBeforeConversion reports whether the source of a conversion gets a last snapshot. A database server needs none: it has its WAL archive.
+func shouldSnapshotBeforeConversion(s *state.State, r state.Instance, from data.Target) bool {
 	return from.Spec.Container == types.Volume && !s.Policy(r.System, r.Service).NotAtUpgrade
 }
 
-// snapshotConversionSource takes the last snapshot of a converted volume. A failure stops nothing, since the volume's files stay.
-func (a *Agent) snapshotConversionSource(ctx context.Context, s *state.State, from data.Target) {
+// snapshotVolumeBeingConverted takes the last snapshot of a converted volume. A failure stops nothing, since the volume's files stay.
+func (a *Agent) snapshotVolumeBeingConverted(ctx context.Context, s *state.State, from data.Target) {
 	d, err := a.cfg.States.Dump(ctx, s, from, data.Ended)
 	if err == nil {
 		d.Snapshot.Why = "before it got replicas"
@@ -65,8 +65,8 @@ func (a *Agent) snapshotConversionSource(ctx context.Context, s *state.State, fr
 	}
 }
 
-// convertData gives r a converted copy of the data of its conversion source, if it has one.
-func (a *Agent) convertData(ctx context.Context, s *state.State, r state.Instance) error {
+// convertVolumeData gives r a converted copy of the data of its conversion source, if it has one.
+func (a *Agent) convertVolumeData(ctx context.Context, s *state.State, r state.Instance) error {
 	i := a.instances
 	if s.ConversionSource(r.InstanceSpec) == "" {
 		return nil
@@ -75,7 +75,7 @@ func (a *Agent) convertData(ctx context.Context, s *state.State, r state.Instanc
 	if err != nil || s.ConversionSource(r.InstanceSpec) == "" {
 		return err
 	}
-	from, converts, err := i.conversionSource(s, r.InstanceSpec)
+	from, converts, err := i.findVolumeDataToConvert(s, r.InstanceSpec)
 	if !converts {
 		return cmp.Or(err, errors.New("the service's data has moved to another node"))
 	}
@@ -87,14 +87,14 @@ func (a *Agent) convertData(ctx context.Context, s *state.State, r state.Instanc
 	if err := cmp.Or(i.stopStandby(ctx, r.InstanceSpec), i.stop(ctx, to.Instance)); err != nil { // an earlier attempt may have started a server on the copy
 		return err
 	}
-	if err := a.saveOldCopyBeforeLoad(ctx, s, r, state.Snapshot{}); err != nil {
+	if err := a.saveOldCopyBeforeRestore(ctx, s, r, state.Snapshot{}); err != nil {
 		return err
 	}
-	if err := i.asPrimary(r.InstanceSpec, func() error { return i.cfg.States.Convert(ctx, from, to) }); err != nil {
+	if err := i.runOnPrimaryData(r.InstanceSpec, func() error { return i.cfg.States.Convert(ctx, from, to) }); err != nil {
 		return fmt.Errorf("the service cannot take over the data of %s: %w", from.Spec.Service, err)
 	}
-	if shouldSnapshotSource(s, r, from) {
-		a.snapshotConversionSource(ctx, s, from)
+	if shouldSnapshotBeforeConversion(s, r, from) {
+		a.snapshotVolumeBeingConverted(ctx, s, from)
 	}
 	return nil
 }
@@ -139,7 +139,7 @@ func (i *instances) replicatedServerForVolume(ctx context.Context, s *state.Stat
 			return state.Instance{}, err
 		}
 	}
-	for _, db := range i.databasesIn(s, volume.InstanceSpec) {
+	for _, db := range i.databasesUsingDataOf(s, volume.InstanceSpec) {
 		if db.Engine == state.EnginePostgreSQL {
 			r := state.Instance{InstanceSpec: db.spec}
 			r.Container, r.Spec.Type, r.Spec.User, r.Managed = types.PostgreSQLServer, types.PostgreSQLServer, "", true

@@ -17,30 +17,32 @@ import (
 
 const databaseFlushTimeout = 10 * time.Minute
 
-type imageDatabase struct {
+type containerDatabaseServer struct {
 	database.Server
 	spec     state.InstanceSpec
 	instance activate.Instance
 }
 
-func (db imageDatabase) dataService() string { return cmp.Or(db.Volume.Shared, db.spec.Service) }
+func (db containerDatabaseServer) serviceOwningDataFiles() string {
+	return cmp.Or(db.Volume.Shared, db.spec.Service)
+}
 
-func (i *instances) databaseOf(s *state.State, r state.InstanceSpec) (db imageDatabase, ok bool) {
+func (i *instances) databaseOf(s *state.State, r state.InstanceSpec) (db containerDatabaseServer, ok bool) {
 	if !r.Spec.Launch.Image || r.IsJob() {
 		return db, false
 	}
-	db = imageDatabase{spec: r, instance: i.of(s, r, 0)}
+	db = containerDatabaseServer{spec: r, instance: i.of(s, r, 0)}
 	db.Server, ok = process.DatabaseOf(db.instance)
 	return db, ok
 }
 
-func (i *instances) databasesIn(s *state.State, r state.InstanceSpec) (all []imageDatabase) {
+func (i *instances) databasesUsingDataOf(s *state.State, r state.InstanceSpec) (all []containerDatabaseServer) {
 	writers := []string{r.Key}
 	if r.Spec.Type == types.Volume {
 		writers = s.UsersOf(r)
 	}
 	for _, key := range writers {
-		if db, ok := i.databaseOf(s, s.Instances.At(key).InstanceSpec); ok && db.dataService() == r.Service {
+		if db, ok := i.databaseOf(s, s.Instances.At(key).InstanceSpec); ok && db.serviceOwningDataFiles() == r.Service {
 			all = append(all, db)
 		}
 	}
@@ -50,7 +52,7 @@ func (i *instances) databasesIn(s *state.State, r state.InstanceSpec) (all []ima
 // DatabasesWithLogins returns the database services that keep their users and passwords in the data of the given instance on this node.
 func (a *Agent) DatabasesWithLogins(_ context.Context, instance string) (services []string, _ error) {
 	s := a.cfg.Replica.State()
-	for _, db := range a.instances.databasesIn(s, s.Instances.At(instance).InstanceSpec) {
+	for _, db := range a.instances.databasesUsingDataOf(s, s.Instances.At(instance).InstanceSpec) {
 		if db.Engine != state.EngineRedis { // Redis gets its password from its command line
 			services = append(services, db.spec.Service)
 		}
@@ -63,15 +65,15 @@ func (i *instances) checkDatabase(ctx context.Context, s *state.State, r state.I
 	if !ok || !plan.OpensDataAsTheyAre(s, r.InstanceSpec, db.Volume) {
 		return nil
 	}
-	i.flushPredecessors(ctx, s, db)
+	i.flushOldDatabaseVersions(ctx, s, db)
 	if err := db.CheckData(process.VolumeFiles(db.instance)); err != nil {
 		return stays{err}
 	}
 	return nil
 }
 
-// flushPredecessors makes the running old versions of a database write their data to disk, if the new version may be unable to read it.
-func (i *instances) flushPredecessors(ctx context.Context, s *state.State, db imageDatabase) {
+// flushOldDatabaseVersions makes the running old versions of a database write their data to disk, if the new version may be unable to read it.
+func (i *instances) flushOldDatabaseVersions(ctx context.Context, s *state.State, db containerDatabaseServer) {
 	ctx, cancel := context.WithTimeout(ctx, databaseFlushTimeout)
 	defer cancel()
 	for r := range s.InstancesOn(db.spec.Node, db.spec.System, state.Active) {
@@ -80,7 +82,7 @@ func (i *instances) flushPredecessors(ctx context.Context, s *state.State, db im
 			continue
 		}
 		if old, ok := i.databaseOf(s, r.InstanceSpec); ok && db.MayRefuseDataOf(old.Server) {
-			_ = process.SessionWith(old.instance, old.Server, pid).Flush(ctx) // if the flush fails, the check judges the files as they are
+			_ = process.SessionWith(old.instance, old.Server, pid).Flush(ctx) // if the flush fails, the compatibility check inspects the files as they are
 		}
 	}
 }
@@ -90,7 +92,7 @@ func (i *instances) flushDatabases(ctx context.Context, s *state.State, r state.
 	ctx, cancel := context.WithTimeout(ctx, databaseFlushTimeout)
 	defer cancel()
 	flushed = true
-	for _, db := range i.databasesIn(s, r) {
+	for _, db := range i.databasesUsingDataOf(s, r) {
 		pid := i.own.pid(db.spec.Key)
 		if pid == 0 {
 			continue

@@ -162,7 +162,7 @@ func (a *Agent) usedBy(ctx context.Context, s *state.State, r state.Instance) (q
 // sleep stops an idle instance. It first holds back new connections: an earlier client is still served, and a later one wakes the instance.
 func (a *Agent) sleep(ctx context.Context, s *state.State, r state.Instance, generation uint64) {
 	a.addresses.divertConnections(ctx, a.cfg.Replica.State(), r)
-	defer a.addresses.endDiversion(r.Key)
+	defer a.addresses.resumeRoutingToInstance(r.Key)
 	if _, used := a.usedBy(ctx, a.cfg.Replica.State(), r); used {
 		a.own.isUsed(r.Key)
 		return
@@ -189,7 +189,7 @@ func (a *Agent) arm(ctx context.Context, s *state.State, r state.Instance) {
 		err = a.instances.createHostPaths(ctx, s, r)
 	}
 	if err == nil && ok {
-		err = armer.Arm(ctx, a.instances.withLayer(s, r))
+		err = armer.Arm(ctx, a.instances.instanceWithWritableLayer(s, r))
 	}
 	if err != nil && ctx.Err() == nil {
 		a.cfg.Log.Info("a sleeping instance can be started on demand only while the agent is running", "service", r.Service, "reason", err)

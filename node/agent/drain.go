@@ -12,25 +12,25 @@ import (
 // shortDrainTimeout is how long an instance may finish its requests while no other instance serves.
 const shortDrainTimeout = 250 * time.Millisecond
 
-// drain lets an instance's connections finish before every planned stop. After resume is called, clients are routed to the instance again.
-func (a *Agent) drain(ctx context.Context, r state.Instance) (resume func()) {
+// drainConnections lets an instance's connections finish before every planned stop. After resume is called, clients are routed to the instance again.
+func (a *Agent) drainConnections(ctx context.Context, r state.Instance) (resume func()) {
 	if !r.Spec.Floating {
 		return func() {}
 	}
-	a.addresses.drain(ctx, a.cfg.Replica.State(), r)
-	return func() { a.addresses.endDiversion(r.Key); a.wake() }
+	a.addresses.drainConnections(ctx, a.cfg.Replica.State(), r)
+	return func() { a.addresses.resumeRoutingToInstance(r.Key); a.wake() }
 }
 
-// drain routes new connections away from an instance that is about to stop, and waits up to Update.Drain for open ones to end. It waits
+// drainConnections routes new connections away from an instance that is about to stop, and waits up to Update.Drain for open ones to end. It waits
 // only shortDrainTimeout if the instance is unhealthy, or if new connections have no other instance to go to, unless an ingress needs more.
-func (a *addresses) drain(ctx context.Context, s *state.State, r state.Instance) {
+func (a *addresses) drainConnections(ctx context.Context, s *state.State, r state.Instance) {
 	a.divertConnections(ctx, s, r)
 	start, _ := a.own.startOf(r.Key)
 	if start == "" || r.Update == nil {
 		return
 	}
 	patience := r.Update.Drain
-	if ill, _ := a.own.conditions(); ill[r.Key] != "" || !a.othersServe(r) {
+	if ill, _ := a.own.conditions(); ill[r.Key] != "" || !a.hasOtherServingInstances(r) {
 		patience = max(min(patience, shortDrainTimeout), routing.IngressDrain(s, r))
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
@@ -43,7 +43,7 @@ func (a *addresses) drain(ctx context.Context, s *state.State, r state.Instance)
 	}
 }
 
-// divertConnections routes new connections away from an instance, until endDiversion is called.
+// divertConnections routes new connections away from an instance, until resumeRoutingToInstance is called.
 func (a *addresses) divertConnections(ctx context.Context, s *state.State, r state.Instance) {
 	a.mu.Lock()
 	a.away[r.Key] = struct{}{}
@@ -51,8 +51,8 @@ func (a *addresses) divertConnections(ctx context.Context, s *state.State, r sta
 	a.arrangeOf(ctx, s, r)
 }
 
-// othersServe reports whether each of r's addresses has another instance to take its connections.
-func (a *addresses) othersServe(r state.Instance) bool {
+// hasOtherServingInstances reports whether each of r's addresses has another instance to take its connections.
+func (a *addresses) hasOtherServingInstances(r state.Instance) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, port := range r.Spec.Ports {
@@ -63,8 +63,8 @@ func (a *addresses) othersServe(r state.Instance) bool {
 	return true
 }
 
-// endDiversion undoes drain or divertConnections, so that the instance may get connections again.
-func (a *addresses) endDiversion(inst string) {
+// resumeRoutingToInstance undoes drain or divertConnections, so that the instance may get connections again.
+func (a *addresses) resumeRoutingToInstance(inst string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.away, inst)

@@ -47,7 +47,7 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := g.instances.markMirroredData(s, req.System); err != nil {
+	if err := g.instances.registerMirroredDataForGC(s, req.System); err != nil {
 		return nil, nil, err
 	}
 	answers := g.prober(ctx)
@@ -58,7 +58,7 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 		}
 		marked, err := mod.Garbage(ctx)
 		if err == nil && m.typ == types.PostgreSQL {
-			if marked, err = g.withCarriedDatabases(ctx, s, req.System, marked); err == nil {
+			if marked, err = g.withActualHostedDatabases(ctx, s, req.System, marked); err == nil {
 				out = append(out, g.forgetVanishedDatabases(ctx, s, req, marked)...)
 			}
 		}
@@ -206,7 +206,7 @@ func (g *Garbage) removePath(req api.GCRequest, path, service, why string) api.C
 func (g *Garbage) leftovers(req api.GCRequest) (out []api.CollectedState) {
 	dirs, _ := filepath.Glob(g.instances.dir.state(req.System, "*")) // names of systems have no pattern in them
 	for _, name := range g.instances.listMirrorDir(req.System) {
-		dirs = append(dirs, g.instances.dir.mirrored(req.System, name))
+		dirs = append(dirs, g.instances.dir.mirroredDataDir(req.System, name))
 	}
 	for _, dir := range dirs {
 		service := filepath.Base(dir)
@@ -227,7 +227,7 @@ func (g *Garbage) ownerOf(in activate.Instance) (r state.InstanceSpec, ok bool) 
 	name, onMirror := strings.CutPrefix(name, types.MirroredStates+"/")
 	service, _ := splitDataDirName(name)
 	r = state.InstanceSpec{System: system, Service: service, Node: g.cfg.Node, Container: in.Container, Managed: true}
-	r.Spec.Type, r.Carrier = in.Type, carrierKey(in)
+	r.Spec.Type, r.Carrier = in.Type, hostingServerKey(in)
 	if onMirror {
 		r.Carrier = state.MirrorKey(system)
 	}
@@ -266,7 +266,7 @@ func (g *Garbage) deleteState(ctx context.Context, t data.Target, evenDamaged bo
 	}
 	if last {
 		err = g.giveUpState(ctx, s, t)
-	} else if err = g.saveStrayIfNeeded(ctx, s, t, ""); evenDamaged && olddata.IsDamage(err) {
+	} else if err = g.snapshotOldCopyIfNeeded(ctx, s, t, ""); evenDamaged && olddata.IsDamage(err) {
 		err = nil
 	}
 	if err != nil {

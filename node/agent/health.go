@@ -120,7 +120,7 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, c *checks) {
 			if err != nil && in.Holds.Since(began) {
 				return
 			}
-			load := i.judgeProbeLoad(ctx, r, &series.timeouts, err, time.Since(began))
+			load := i.classifyProbeFailureByLoad(ctx, r, &series.timeouts, err, time.Since(began))
 			switch load {
 			case health.Busy:
 				err = nil

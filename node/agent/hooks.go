@@ -27,8 +27,8 @@ func (a *Agent) prepareHooks() []hook {
 		{"check", a.instances.check},
 		{"check database", a.instances.checkDatabase},
 		{"check server", a.instances.checkServerCanLoad},
-		{"check conversion", a.checkConversion},
-		{"visit what it replaces", a.recordBaselines},
+		{"check conversion", a.checkVolumeDataConversion},
+		{"visit what it replaces", a.recordPreviousVersionResponses},
 		{"save ahead", a.saveAhead},
 		{"copy state", a.warm},
 		{"lock what it replaces", a.Locks.lockOld},
@@ -39,7 +39,7 @@ func (a *Agent) prepareHooks() []hook {
 func (a *Agent) startHooks() []hook {
 	return []hook{
 		{"await address", a.instances.awaitListenAddress},
-		{"await promise", a.awaitPromiseExpiry},
+		{"await promise", a.awaitNoPromotionPromiseExpiry},
 		{"await mirror", a.instances.awaitMirror},
 		{"finish restore", a.instances.finishRestore},
 		{"check state directory", a.instances.checkStateDir},
@@ -47,11 +47,11 @@ func (a *Agent) startHooks() []hook {
 		{"check rights", a.instances.checkRights},
 		{"unpack image", a.instances.unpackImage},
 		{"create host paths", a.instances.createHostPaths},
-		{"convert", a.convertData},
+		{"convert", a.convertVolumeData},
 		{"await logins", a.Logins.await},
 		{"save what it takes over", adoption{a.instances, a.Catalogue}.save},
-		{"await the owner of its network", a.awaitNetworkOwner},
-		{"start", a.startWithAdvice},
+		{"await the owner of its network", a.awaitSharedNetworkContainer},
+		{"start", a.startWithPortAndProgressHints},
 	}
 }
 

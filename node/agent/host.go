@@ -29,7 +29,7 @@ type hostKeeper interface {
 	Pause(ctx context.Context, id string, most time.Duration) error
 }
 
-func thisHost(cfg Config) host {
+func newRealHost(cfg Config) host {
 	return host{
 		keeper:       cfg.Keeper,
 		boottime:     keeper.Boottime,

@@ -29,7 +29,7 @@ func (i *instances) createHostPaths(_ context.Context, s *state.State, r state.I
 	if len(r.NewPaths) == 0 {
 		return nil
 	}
-	for _, m := range i.newMountsFor(s, r) {
+	for _, m := range i.newHostPathMountsFor(s, r) {
 		owner, err := process.OwnerOfNewPath(i.of(s, *m.instance, 0), m.Mount)
 		if err != nil {
 			return err
@@ -41,14 +41,14 @@ func (i *instances) createHostPaths(_ context.Context, s *state.State, r state.I
 	return i.hostPaths.NoteMounted(r.NewPaths...)
 }
 
-type newMount struct {
+type newHostPathMount struct {
 	rights.Mount
 	instance *state.InstanceSpec
 }
 
-// newMountsFor returns r's new mounts, and the new mounts of its system that contain them, parent directories first. So each directory gets the owner
+// newHostPathMountsFor returns r's new mounts, and the new mounts of its system that contain them, parent directories first. So each directory gets the owner
 // that its own service needs, whichever service starts first.
-func (i *instances) newMountsFor(s *state.State, r state.Instance) (all []newMount) {
+func (i *instances) newHostPathMountsFor(s *state.State, r state.Instance) (all []newHostPathMount) {
 	for o := range s.SystemRefs(r.System) {
 		if o.Node != r.Node || o.Obsolete && o.Key != r.Key {
 			continue
@@ -56,11 +56,11 @@ func (i *instances) newMountsFor(s *state.State, r state.Instance) (all []newMou
 		for _, m := range rights.Mounts(o.Spec.Launch) {
 			isAbove := func(path string) bool { return path != m.From && rights.Mount{From: path}.Within(m.From) }
 			if slices.Contains(o.NewPaths, m.From) && (o.Key == r.Key || slices.ContainsFunc(r.NewPaths, isAbove)) {
-				all = append(all, newMount{m, &o.InstanceSpec})
+				all = append(all, newHostPathMount{m, &o.InstanceSpec})
 			}
 		}
 	}
-	slices.SortFunc(all, func(a, b newMount) int { return strings.Compare(a.From, b.From) })
+	slices.SortFunc(all, func(a, b newHostPathMount) int { return strings.Compare(a.From, b.From) })
 	return all
 }
 
@@ -77,9 +77,9 @@ func (i *instances) recordMountedPaths(s *state.State) {
 	}
 }
 
-// checkSystemLinks refuses a mount that is allowed only under an alias, such as /lib for /usr/lib, if on this machine the two are different
+// checkStandardSymlinkMounts refuses a mount that is allowed only under an alias, such as /lib for /usr/lib, if on this machine the two are different
 // directories.
-func checkSystemLinks(allowed rights.Allowed, asked rights.Asked) error {
+func checkStandardSymlinkMounts(allowed rights.Allowed, asked rights.Asked) error {
 	for _, m := range asked.Mounts {
 		dirs, flag := slices.Concat(allowed.Paths, allowed.Owners), "--allow-path"
 		if slices.Contains(asked.Owners, m.From) {

@@ -58,7 +58,7 @@ type instances struct {
 	hostPaths *hostpath.Creator
 
 	imageChecks imageHealthCache
-	oneOffs     oneOffs
+	oneOffs     oneOffCommandTracker
 	replication *replication.Manager
 
 	hostless atomic.Int32 // steps that wait in awaitListenAddress
@@ -99,7 +99,7 @@ func (i *instances) active(s *state.State) iter.Seq[state.Instance] {
 func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activate.Instance {
 	in := activate.Instance{ID: r.Key, Service: r.Service, Node: s.NodeName(r.Node), Container: r.Container, Type: r.Spec.Type,
 		Managed: r.Managed, Exclusive: r.Exclusive, Cluster: s.Cluster.ID, System: r.System, Known: r.Managed && r.Node == i.cfg.Node && s.Custody.At(r.CustodyKey()).IsWith(r), Attempt: i.own.nextAttempt(r.Key, claim), Epoch: claim,
-		StateDir: i.dir.stateOf(r), RunDir: i.dir.run(r.Key), LogDir: LogDir(i.cfg.Dir, r.System),
+		StateDir: i.dir.serviceDataDir(r), RunDir: i.dir.run(r.Key), LogDir: LogDir(i.cfg.Dir, r.System),
 		Spec: activate.Spec{Command: r.Spec.Command, Env: r.Spec.Env, Files: r.Spec.Files, Dir: r.Spec.Dir, User: r.Spec.User, UID: r.Spec.UID, GID: r.Spec.UID,
 			Host: r.Spec.Host, Ports: r.Spec.Ports, Sockets: r.Spec.Sockets, Grace: r.Spec.Grace, StartDeadline: r.Spec.StartWait, Launch: r.Spec.Launch,
 			Groups: groups(s, r), Floating: r.Spec.Floating, Needs: r.Needs, MayBeRoot: i.cfg.Allowed.Root, LinkDirs: linkDirs(i.cfg.Allowed)},
@@ -117,7 +117,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 		in.Commits.Blocked = in.Commits.Blocked || s.ConversionSource(r) != "" // its copy may yet be thrown away
 	}
 	if in.Carried {
-		in.CarrierSockets, in.KeepsOpen = i.carrierSockets(r.Carrier), reconcile.KeepsOpen(s, r)
+		in.CarrierSockets, in.KeepsOpen = i.hostingServerSocketDir(r.Carrier), reconcile.KeepsOpen(s, r)
 	}
 	if after, ever := plan.RestartAfter(r); ever {
 		in.Spec.Watchdog = after
@@ -148,7 +148,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 		}
 	}
 	in = i.withSecrets(s, r, in).WithPlaces()
-	in.Replaces = predecessorsOnHostNetwork(s, r)
+	in.Replaces = oldInstancesOnHostNetwork(s, r)
 	for name, port := range r.Spec.Ports {
 		if r.Closes(name) && r.Spec.Sockets[name] == "" {
 			in.Spec.Closed = append(in.Spec.Closed, port)
@@ -194,7 +194,7 @@ func (i *instances) check(ctx context.Context, s *state.State, r state.Instance)
 		return err
 	}
 	if _, files := m.Module.(activate.FileState); files && !types.Runs(r.Spec.Type) && !r.OnMirror() {
-		if _, err := statedir.Place(i.dir.stateOf(r.InstanceSpec)).LeftByProcess(); err != nil {
+		if _, err := statedir.Place(i.dir.serviceDataDir(r.InstanceSpec)).LeftByProcess(); err != nil {
 			return err
 		}
 	}
@@ -207,7 +207,7 @@ func (i *instances) checkStateDir(_ context.Context, s *state.State, r state.Ins
 	if !r.Managed || s.Custody.At(r.CustodyKey()).Node != i.cfg.Node || !types.Of(r.Spec.Type).StateDir {
 		return nil
 	}
-	dir := i.dir.stateOf(r.InstanceSpec)
+	dir := i.dir.serviceDataDir(r.InstanceSpec)
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("its state should be in %s, which is gone; if its disk is not mounted, mount it; otherwise isonomia restore %s restores the newest snapshot",
 			dir, r.Service)
@@ -243,9 +243,9 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 		return nil // its node was only out of reach
 	}
 	if takesOver := r.Exclusive && r.Phase == state.Starting && r.OnDemand == nil; takesOver { // a repair by hand must have ended first
-		i.oneOffs.exclude(r.System, r.Service)()
+		i.oneOffs.stopAndBlockDataWriters(r.System, r.Service)()
 	}
-	in := i.withLayer(s, r)
+	in := i.instanceWithWritableLayer(s, r)
 	if r.IsJob() { // a run that was begun is waited for, and never begun again
 		switch last, runs := i.own.lastAttempt(r.Key); {
 		case claimOf(last) == r.Claim:
@@ -266,7 +266,7 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 	}
 	if r.Spec.Launch.Image && !r.Replicates {
 		defer i.emitVolumeResets(r.InstanceSpec, in, process.CutOff(in))
-		i.own.allowArming(r.Key)
+		i.own.allowOnDemandStart(r.Key)
 	}
 	ctx, endWarning := i.withSlowStartWarnings(ctx, s, r.InstanceSpec, in)
 	defer endWarning()
@@ -283,7 +283,7 @@ func (i *instances) stop(ctx context.Context, in activate.Instance) error {
 		return nil // it was refused here, and nothing of it runs
 	}
 	if isPlainFilesType(in.Type) {
-		defer i.oneOffs.exclude(in.System, in.Service)()
+		defer i.oneOffs.stopAndBlockDataWriters(in.System, in.Service)()
 	}
 	defer m.changed()
 	return m.Stop(ctx, in)
@@ -337,7 +337,7 @@ func (i *instances) sweep(ctx context.Context) {
 // stage returns the stage of a service.
 func (i *instances) stage(r state.InstanceSpec) data.Stage {
 	if r.OnMirror() {
-		return data.Stage(filepath.Join(i.dir.mirrored(r.System, mirrorStageDir), r.Service))
+		return data.Stage(filepath.Join(i.dir.mirroredDataDir(r.System, mirrorStageDir), r.Service))
 	}
 	return data.Stage(i.dir.stage(r.System, r.Service))
 }
@@ -371,7 +371,7 @@ func (i *instances) dump(ctx context.Context, s *state.State, r state.Instance, 
 		return data.Dumped{}, errMirrorUnavailable
 	}
 	if users == data.Ended {
-		defer i.oneOffs.exclude(r.System, r.Service)()
+		defer i.oneOffs.stopAndBlockDataWriters(r.System, r.Service)()
 	}
 	return i.cfg.States.Dump(ctx, s, t, users)
 }
@@ -429,13 +429,13 @@ func (i *instances) load(ctx context.Context, s *state.State, r state.Instance, 
 	if err != nil {
 		return data.Loaded{}, err
 	}
-	defer i.oneOffs.exclude(r.System, r.Service)()
-	var omitted omissions
+	defer i.oneOffs.stopAndBlockDataWriters(r.System, r.Service)()
+	var omitted restoreOmissions
 	if derivedData, constraints := reconcile.MayOmit(s, i.cfg.Node, snap); derivedData {
 		t.Omit, t.Salvage = omitted.add, constraints
 	}
 	var l data.Loaded
-	err = i.asPrimary(r.InstanceSpec, func() (err error) {
+	err = i.runOnPrimaryData(r.InstanceSpec, func() (err error) {
 		if r.Replicates {
 			err = i.replication.Distrust(ctx, r.CustodyKey())
 		}
@@ -444,7 +444,7 @@ func (i *instances) load(ctx context.Context, s *state.State, r state.Instance, 
 		}
 		return err
 	})
-	i.recordOmissions(r, omitted)
+	i.recordRestoreOmissions(r, omitted)
 	return l, err
 }
 
@@ -454,7 +454,7 @@ func (i *instances) finishRestore(ctx context.Context, s *state.State, r state.I
 		return nil
 	}
 	stage := i.stage(r.InstanceSpec)
-	snap, err := stage.RestoringIn(restoreEpoch(s, r))
+	snap, err := stage.RestoringIn(ownerEpochForRestoreMarker(s, r))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -482,7 +482,7 @@ func (i *instances) sharesFiles(s *state.State, r state.InstanceSpec) bool {
 	if r.Update == nil || r.Managed || len(s.ServiceInstances(r.System, r.Service)) == 1 {
 		return false
 	}
-	return i.hasFiles(r) || followsLoneWriter(s, r)
+	return i.hasDataFiles(r) || rollbackMeetsSoleWriter(s, r)
 }
 
 // othersWrite reports whether an instance's state is written to by the programs that use it, and by none of its own.

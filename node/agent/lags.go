@@ -25,7 +25,7 @@ func (a *Agent) addReplicaLags(s *state.State, all map[string]Observation) {
 }
 
 func (a *Agent) addMirrorStatus(s *state.State, all map[string]Observation) {
-	if !isMirrorPrimary(s, a.cfg.Node) { // other nodes can answer without touching their disk
+	if !isMirrorPrimary(s, a.cfg.Node) { // nodes without a mirror's primary return early, and so never touch their disk
 		return
 	}
 	for _, m := range a.Replication.Mirrors() {

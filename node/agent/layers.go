@@ -24,10 +24,10 @@ import (
 
 const obsoleteLayerPrefix = ".ended-"
 
-func (p paths) layers() string { return filepath.Join(string(p), "layers") }
+func (p paths) writableLayersDir() string { return filepath.Join(string(p), "layers") }
 
-// layerName returns the directory name of an instance's writable layer, or "" if the instance has no lasting layer.
-func layerName(r state.InstanceSpec) string {
+// writableLayerDirName returns the directory name of an instance's writable layer, or "" if the instance has no lasting layer.
+func writableLayerDirName(r state.InstanceSpec) string {
 	if layer := r.LastingLayer(); layer != "" {
 		return r.System + "." + r.Service + "." + filepath.Base(layer)
 	}
@@ -42,23 +42,23 @@ func parseLayerName(name string) (system, service string, ok bool) {
 	return parts[0], parts[1], true
 }
 
-// withLayer is like instances.of, but adds the instance's lasting writable layer. One-off commands, drills and verifications get fresh layers
+// instanceWithWritableLayer is like instances.of, but adds the instance's lasting writable layer. One-off commands, drills and verifications get fresh layers
 // instead.
-func (i *instances) withLayer(s *state.State, r state.Instance) activate.Instance {
+func (i *instances) instanceWithWritableLayer(s *state.State, r state.Instance) activate.Instance {
 	in := i.of(s, r.InstanceSpec, r.Claim)
-	if name := layerName(r.InstanceSpec); name != "" {
-		in.LayerDir = filepath.Join(i.dir.layers(), name)
+	if name := writableLayerDirName(r.InstanceSpec); name != "" {
+		in.LayerDir = filepath.Join(i.dir.writableLayersDir(), name)
 	}
 	return in
 }
 
 type layerCleanup struct {
-	last     memo.Last[layerInputs, struct{}]
+	last     memo.Last[layerCleanupInputs, struct{}]
 	deleting sync.Map // the directories that are being deleted
 }
 
-// layerInputs are the parts of State that decide whether a writable layer is still needed.
-type layerInputs struct {
+// layerCleanupInputs are the parts of State that decide whether a writable layer is still needed.
+type layerCleanupInputs struct {
 	instances state.Table[state.Instance]
 	intents   state.Table[state.Intent]
 	down      bool
@@ -66,7 +66,7 @@ type layerInputs struct {
 
 // updateLayersAndMounts deletes the layers of containers that are gone, and records the host paths in use. It runs before the loop starts steps.
 func (i *instances) updateLayersAndMounts(s *state.State) {
-	i.layers.last.Get(layerInputs{s.Instances, s.Intents, s.Nodes.At(i.cfg.Node).Down}, func(layerInputs) struct{} {
+	i.layers.last.Get(layerCleanupInputs{s.Instances, s.Intents, s.Nodes.At(i.cfg.Node).Down}, func(layerCleanupInputs) struct{} {
 		i.deleteUnusedLayers(s)
 		i.recordMountedPaths(s)
 		return struct{}{}
@@ -74,16 +74,16 @@ func (i *instances) updateLayersAndMounts(s *state.State) {
 }
 
 func (i *instances) deleteUnusedLayers(s *state.State) {
-	entries, _ := os.ReadDir(i.dir.layers()) // a node without containers has no such directory
+	entries, _ := os.ReadDir(i.dir.writableLayersDir()) // a node without containers has no such directory
 	if len(entries) == 0 || !s.IsMember(i.cfg.Node) {
 		return
 	}
 	used := map[string]bool{}
 	for _, r := range s.Instances.Refs(i.cfg.Node + "/") {
-		used[layerName(r.InstanceSpec)] = true
+		used[writableLayerDirName(r.InstanceSpec)] = true
 	}
 	for _, e := range entries {
-		dir := filepath.Join(i.dir.layers(), e.Name())
+		dir := filepath.Join(i.dir.writableLayersDir(), e.Name())
 		system, service, isLayer := parseLayerName(e.Name())
 		switch {
 		case strings.HasPrefix(e.Name(), obsoleteLayerPrefix):
@@ -95,7 +95,7 @@ func (i *instances) deleteUnusedLayers(s *state.State) {
 }
 
 func (i *instances) discardLayer(dir string) {
-	ended := filepath.Join(i.dir.layers(), obsoleteLayerPrefix+rand.Text())
+	ended := filepath.Join(i.dir.writableLayersDir(), obsoleteLayerPrefix+rand.Text())
 	if os.Rename(dir, ended) == nil {
 		i.deleteInBackground(ended)
 		return
@@ -122,18 +122,18 @@ func (i *instances) deleteLayer(dir string) {
 
 // LayerDisks returns the disk space of each container's writable layer.
 func (a *Agent) LayerDisks(ctx context.Context) (all []api.ServiceDisk) {
-	entries, _ := os.ReadDir(a.instances.dir.layers()) // a node without containers has no such directory
+	entries, _ := os.ReadDir(a.instances.dir.writableLayersDir()) // a node without containers has no such directory
 	for _, e := range entries {
 		if system, service, ok := parseLayerName(e.Name()); ok {
-			bytes := measureLayer(ctx, filepath.Join(a.instances.dir.layers(), e.Name()))
+			bytes := measureLayerDiskUsage(ctx, filepath.Join(a.instances.dir.writableLayersDir(), e.Name()))
 			all = append(all, api.ServiceDisk{System: system, Service: service, Bytes: bytes, Layer: bytes})
 		}
 	}
 	return all
 }
 
-// measureLayer returns a layer's disk usage. It follows no symbolic link: if the container swaps a directory for one, the walk ends early.
-func measureLayer(ctx context.Context, dir string) (bytes int64) {
+// measureLayerDiskUsage returns a layer's disk usage. It follows no symbolic link: if the container swaps a directory for one, the walk ends early.
+func measureLayerDiskUsage(ctx context.Context, dir string) (bytes int64) {
 	const blockSize = 512
 	linked := map[uint64]bool{}
 	_ = statedir.Walk(dir, func(e *statedir.Entry) error {
@@ -149,13 +149,13 @@ func measureLayer(ctx context.Context, dir string) (bytes int64) {
 	return bytes
 }
 
-func (i *instances) addChangedFiles(s *state.State, all map[string]Observation) {
+func (i *instances) observeChangedContainerFiles(s *state.State, all map[string]Observation) {
 	for key, ob := range all {
 		r := s.Instances.Ref(key)
 		if r == nil || r.Spec.Launch.Container.Layer == "" || len(r.Spec.Launch.WritableFiles()) == 0 {
 			continue
 		}
-		ob.ChangedFiles = strings.Join(process.ChangedFiles(i.withLayer(s, *r)), "\n")
+		ob.ChangedFiles = strings.Join(process.ChangedFiles(i.instanceWithWritableLayer(s, *r)), "\n")
 		all[key] = ob
 	}
 }

@@ -76,7 +76,7 @@ func (l *lease) lacking() string {
 
 // leasedUntil returns the part of reconcile.Own that describes the leases, if the node's own lease ends at until.
 func (a *Agent) leasedUntil(until time.Duration) reconcile.Own {
-	own := reconcile.Own{Permits: a.terms.permits.all(), Promised: a.promisedPrimaries()}
+	own := reconcile.Own{Permits: a.terms.permits.currentRecords(), Promised: a.primariesSafeFromFailover()}
 	if until > 0 {
 		own.Lapsed = max(a.host.boottime()+reconcile.LeaseTerm-until, 0)
 		own.Leased = own.Lapsed == 0
@@ -142,7 +142,7 @@ func (a *Agent) needsLease() bool {
 	if a.terms.changing.Load() { // the keeper may have a shorter term than the permits, for as long as the disk takes
 		return true
 	}
-	s, permits := a.cfg.Replica.State(), a.terms.permits.all()
+	s, permits := a.cfg.Replica.State(), a.terms.permits.currentRecords()
 	return (len(permits) > 0 || a.instances.traits(s).exclusive) && permits.NeedLease(s, a.cfg.Node)
 }
 
@@ -150,7 +150,7 @@ func (a *Agent) needsLease() bool {
 func (a *Agent) holdLease(ctx context.Context) {
 	changed, stop := a.cfg.Replica.Watch()
 	defer stop()
-	a.resumeLease(ctx) // else flushLog may take a new agent for a new boot
+	a.resumeLeaseFromKeeper(ctx) // else flushLog may take a new agent for a new boot
 	for ctx.Err() == nil {
 		if began := time.Now(); a.needsLease() {
 			a.renewWhileNeeded(ctx)
@@ -167,7 +167,7 @@ func (a *Agent) renewWhileNeeded(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watch.Go(func() { a.watchLapses(ctx) })
-	watch.Go(func() { a.requestReplicaPromises(ctx) })
+	watch.Go(func() { a.requestNoPromotionPromises(ctx) })
 	for ctx.Err() == nil && a.needsLease() {
 		next := time.Now().Add(reconcile.LeaseEvery) // the lease, too, counts from the request
 		if err := a.renewLease(ctx); err != nil {

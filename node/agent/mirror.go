@@ -18,8 +18,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
 )
 
-// killTimeout gives the keeper time to send its signals. A process that is blocked on a mirror's held writes only ends once they are released.
-const killTimeout = time.Second
+// mirrorUserKillTimeout gives the keeper time to send its signals. A process that is blocked on a mirror's held writes only ends once they are released.
+const mirrorUserKillTimeout = time.Second
 
 // mirrorModule only records which mirror instances are active. Package replication manages the disk, which stays mounted after a stop.
 type mirrorModule struct{ *registry.Registry }
@@ -44,8 +44,8 @@ func (m mirrorModule) Observe(context.Context) ([]activate.Running, error) {
 
 func (a *Agent) mirrorConfig() replication.MirrorConfig {
 	return replication.MirrorConfig{
-		DataDir: a.cfg.Dir, Addresses: a.cfg.MeshAddresses, Kill: a.killMirrorUsers, Prefetch: a.instances.prefetchMirrorPackages, KeepStrays: a.saveOldMirrorCopy,
-		Mounting: a.instances.forgetMirrorMarks, DamagedDir: a.instances.dir.damagedMirrors,
+		DataDir: a.cfg.Dir, Addresses: a.cfg.MeshAddresses, Kill: a.killProcessesUsingMirror, Prefetch: a.instances.prefetchMirrorPackages, KeepStrays: a.saveOldMirrorCopy,
+		Mounting: a.instances.deleteMirrorDataRecords, DamagedDir: a.instances.dir.damagedMirrorsDir,
 		Changed: func() {
 			for _, m := range a.modules {
 				m.changed()
@@ -55,9 +55,9 @@ func (a *Agent) mirrorConfig() replication.MirrorConfig {
 	}
 }
 
-// killMirrorUsers kills the processes that use a system's mirror. It also kills processes that State no longer knows: they may use the mirror, and
+// killProcessesUsingMirror kills the processes that use a system's mirror. It also kills processes that State no longer knows: they may use the mirror, and
 // must end anyway.
-func (a *Agent) killMirrorUsers(ctx context.Context, system string) {
+func (a *Agent) killProcessesUsingMirror(ctx context.Context, system string) {
 	s := a.cfg.Replica.State()
 	var starts []string
 	for _, m := range a.modules {
@@ -79,7 +79,7 @@ func (a *Agent) killMirrorUsers(ctx context.Context, system string) {
 			a.cfg.Log.Info("cannot kill a process that uses a mirrored disk", "start", start, "err", err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, killTimeout)
+	ctx, cancel := context.WithTimeout(ctx, mirrorUserKillTimeout)
 	defer cancel()
 	for _, start := range starts {
 		_, _ = a.cfg.Keeper.Await(ctx, start)

@@ -20,8 +20,8 @@ import (
 
 // A service's data moves onto or off a mirror as it moves to another node: through the snapshot store, with warm copies while the service runs.
 
-// mustChangeDisk reports whether r's data still has to move onto a mirror or off it.
-func mustChangeDisk(s *state.State, r state.InstanceSpec) bool {
+// mustMoveOntoOrOffMirror reports whether r's data still has to move onto a mirrored disk, or off it.
+func mustMoveOntoOrOffMirror(s *state.State, r state.InstanceSpec) bool {
 	held, exists := s.Custody.Get(r.CustodyKey())
 	return exists && r.HasSnapshots() && r.OnMirror() != state.IsMirror(held.Carrier)
 }
@@ -29,7 +29,7 @@ func mustChangeDisk(s *state.State, r state.InstanceSpec) bool {
 // prepareMirror creates a new mirrored disk, or waits until this node has a copy of the existing one. Data that moves onto the mirror needs the disk
 // for its warm copy.
 func (a *Agent) prepareMirror(ctx context.Context, s *state.State, r state.Instance) error {
-	if enters := r.OnMirror() && mustChangeDisk(s, r.InstanceSpec); !enters && !r.IsMirror() {
+	if enters := r.OnMirror() && mustMoveOntoOrOffMirror(s, r.InstanceSpec); !enters && !r.IsMirror() {
 		return nil
 	}
 	var bytes int64
@@ -66,8 +66,8 @@ func (i *instances) initialMirrorBytes(ctx context.Context, s *state.State, syst
 	return bytes
 }
 
-// localCopy tracks the running warm copy between a mirror and this node's own disk.
-type localCopy struct {
+// localMirrorCopyProgress tracks the running advance copy of live data between a mirror and this node's own disk.
+type localMirrorCopyProgress struct {
 	mu       sync.Mutex // allows one copy at a time, because progress is measured by the disk's usage
 	progress atomic.Pointer[func() api.Transfer]
 }
@@ -80,9 +80,9 @@ func (a *Agent) LocalCopies() []api.Transfer {
 	return nil
 }
 
-// beginHalf starts measuring one half of a copy by the growing usage of the disk at dir. The first half writes the snapshot store; the second reads
+// beginMeasuringCopyPhase starts measuring one half of a copy by the growing usage of the disk at dir. The first half writes the snapshot store; the second reads
 // it.
-func (c *localCopy) beginHalf(whole api.Transfer, dir string) {
+func (c *localMirrorCopyProgress) beginMeasuringCopyPhase(whole api.Transfer, dir string) {
 	before, _ := disk.SpaceAt(dir) // a failure only makes the progress display wrong
 	progress := func() api.Transfer {
 		now, _ := disk.SpaceAt(dir)
@@ -94,8 +94,8 @@ func (c *localCopy) beginHalf(whole api.Transfer, dir string) {
 	c.progress.Store(&progress)
 }
 
-// warmCopyLocally is like warmOnce, for data that a running service uses on this same node.
-func (a *Agent) warmCopyLocally(ctx context.Context, s *state.State, to data.Target) (fresh uint64, err error) {
+// preCopyLiveDataOnSameNode makes one advance (warm) copy of data that a running service uses on this same node, as warmOnce does between nodes.
+func (a *Agent) preCopyLiveDataOnSameNode(ctx context.Context, s *state.State, to data.Target) (fresh uint64, err error) {
 	r := to.Spec
 	old, active := reconcile.ActiveOn(s, a.cfg.Node, r.System, r.Service, r.Container)
 	if !active || s.Custody.At(r.CustodyKey()).Wanted != "" {
@@ -104,16 +104,16 @@ func (a *Agent) warmCopyLocally(ctx context.Context, s *state.State, to data.Tar
 	a.localCopy.mu.Lock()
 	defer a.localCopy.mu.Unlock()
 	defer a.localCopy.progress.Store(nil)
-	defer a.cfg.States.Hold()() // otherwise a concurrent snapshot would release the warm copy
+	defer a.cfg.States.Hold()() // otherwise a concurrent snapshot would release the advance copy of the live data
 
-	whole := api.Transfer{Kind: api.TransferSnapshot, Of: r.CustodyKey(), Total: disk.Used(ctx, a.instances.dir.stateOf(old.InstanceSpec))}
-	a.localCopy.beginHalf(whole, a.cfg.Dir)
+	whole := api.Transfer{Kind: api.TransferSnapshot, Of: r.CustodyKey(), Total: disk.Used(ctx, a.instances.dir.serviceDataDir(old.InstanceSpec))}
+	a.localCopy.beginMeasuringCopyPhase(whole, a.cfg.Dir)
 	d, err := a.instances.dump(ctx, s, old, data.Running)
 	if err != nil || a.instances.isMirrorUnavailable(r) {
 		return d.Fresh, err
 	}
 	whole.Done = whole.Total / 2
-	a.localCopy.beginHalf(whole, filepath.Dir(to.Instance.StateDir))
+	a.localCopy.beginMeasuringCopyPhase(whole, filepath.Dir(to.Instance.StateDir))
 	if !to.Stage.HasWarmCopy() { // even if the store had all the data, writing it out takes long enough to justify another round
 		d.Fresh = uint64(whole.Total)
 	}

@@ -26,10 +26,10 @@ import (
 // The modules' records of data ("marks") stay on their node, whereas a mirror moves. So the marks of a mirror's data are valid only while it stays
 // mounted, and the disk's directories say which services have data on it.
 
-// forgetMirrorMarks removes the modules' records from the last time that a system's mirror was mounted here.
-func (i *instances) forgetMirrorMarks(system string) {
+// deleteMirrorDataRecords removes the modules' records from the last time that a system's mirror was mounted here.
+func (i *instances) deleteMirrorDataRecords(system string) {
 	for _, m := range i.modules {
-		if err := registry.Open(i.dir.module(m.typ)).ForgetIn(i.dir.mirrored(system, "")); err != nil {
+		if err := registry.Open(i.dir.module(m.typ)).ForgetIn(i.dir.mirroredDataDir(system, "")); err != nil {
 			i.cfg.Log.Warn("cannot delete this node's outdated records of the data on a mirrored disk", "system", system, "type", m.typ, "err", err)
 		}
 	}
@@ -44,10 +44,10 @@ func (i *instances) isMirrorUnavailable(r state.InstanceSpec) bool {
 
 // listMirrorDir returns the names in a mirror's directory of service data, or nil if the mirror is unavailable.
 func (i *instances) listMirrorDir(system string) (names []string) {
-	if _, err := os.Lstat(i.dir.server(state.MirrorKey(system))); err != nil || !i.replication.Usable(system) {
+	if _, err := os.Lstat(i.dir.replicatedServerDir(state.MirrorKey(system))); err != nil || !i.replication.Usable(system) {
 		return nil
 	}
-	entries, _ := os.ReadDir(i.dir.mirrored(system, "")) // the mirror may have been unmounted meanwhile
+	entries, _ := os.ReadDir(i.dir.mirroredDataDir(system, "")) // the mirror may have been unmounted meanwhile
 	for _, e := range entries {
 		names = append(names, e.Name())
 	}
@@ -60,7 +60,7 @@ func (i *instances) dataDirsByOwner() (map[int][]stateName, error) {
 	systems, _ := os.ReadDir(i.dir.state("", ""))
 	for _, system := range systems {
 		for _, name := range i.listMirrorDir(system.Name()) {
-			if o, _ := statedir.OwnerAt(i.dir.mirrored(system.Name(), name)); o != nil {
+			if o, _ := statedir.OwnerAt(i.dir.mirroredDataDir(system.Name(), name)); o != nil {
 				owned[o.UID] = append(owned[o.UID], stateName{system.Name(), filepath.Join(types.MirroredStates, name)})
 			}
 		}
@@ -112,12 +112,12 @@ func typeOfData(s *state.State, system, dir string) string {
 	return types.Process
 }
 
-// markMirroredData registers with the modules any data on a mirror that has not been used since the mirror came here, so that gc can find it.
-func (i *instances) markMirroredData(s *state.State, system string) error {
+// registerMirroredDataForGC registers with the modules any data on a mirror that has not been used since the mirror came here, so that gc can find it.
+func (i *instances) registerMirroredDataForGC(s *state.State, system string) error {
 	if len(i.listMirrorDir(system)) == 0 {
 		return nil
 	}
-	found, err := i.listMirroredData(s, system, i.dir.mirrored(system, ""))
+	found, err := i.listMirroredData(s, system, i.dir.mirroredDataDir(system, ""))
 	for _, r := range found {
 		marks := registry.Open(i.dir.module(r.Spec.Type))
 		in := i.of(s, r, 0)
@@ -140,7 +140,7 @@ func (a *Agent) maintainMirrors(ctx context.Context) {
 			if state.IsMirror(component) && plan.Hosts(s, a.cfg.Node, component) {
 				system, _, _ := state.SplitCustodyKey(component)
 				systems = append(systems, system)
-				a.fetchMirrorKeys(ctx, s, component)
+				a.fetchMirrorEncryptionKeys(ctx, s, component)
 			}
 		}
 		if len(systems) > 0 && sweeping.TryLock() {
@@ -154,8 +154,8 @@ func (a *Agent) maintainMirrors(ctx context.Context) {
 	}
 }
 
-// fetchMirrorKeys gives a worker node the keys that it needs to snapshot its copy of a mirror. Later, State may no longer show that it had a copy.
-func (a *Agent) fetchMirrorKeys(ctx context.Context, s *state.State, mirror string) {
+// fetchMirrorEncryptionKeys gives a worker node the keys that it needs to snapshot its copy of a mirror. Later, State may no longer show that it had a copy.
+func (a *Agent) fetchMirrorEncryptionKeys(ctx context.Context, s *state.State, mirror string) {
 	for _, component := range s.Carried(mirror) {
 		if !s.Nodes.At(a.cfg.Node).Server && !s.Keys.At(component).ReadBy(a.cfg.Node) && !a.isOffline() {
 			_, _ = a.cfg.States.Key(ctx, component) // the next round tries again
@@ -163,12 +163,12 @@ func (a *Agent) fetchMirrorKeys(ctx context.Context, s *state.State, mirror stri
 	}
 }
 
-// deleteMirrorWarmCopies removes the warm copies that interrupted work, on any node, has left on a mirror.
+// deleteMirrorWarmCopies removes the advance (warm) copies of live data that interrupted work, on any node, has left on a mirrored disk.
 func (i *instances) deleteMirrorWarmCopies(system string) {
 	if !i.replication.Usable(system) {
 		return
 	}
-	stages, _ := filepath.Glob(filepath.Join(i.dir.mirrored(system, mirrorStageDir), "*")) // only a malformed pattern fails
+	stages, _ := filepath.Glob(filepath.Join(i.dir.mirroredDataDir(system, mirrorStageDir), "*")) // only a malformed pattern fails
 	mayLoad := func(r state.Instance) bool { return r.Obsolete || r.Phase != state.Active || i.own.busy(r.Key) }
 	for _, dir := range stages {
 		if slices.ContainsFunc(i.cfg.Replica.State().ServiceInstances(system, filepath.Base(dir)), mayLoad) {
@@ -195,7 +195,7 @@ func (i *instances) measureMirroredData(ctx context.Context, system string) []ap
 		var all []api.ServiceDisk
 		for _, name := range i.listMirrorDir(system) {
 			if !strings.Contains(name, ".") {
-				all = append(all, api.ServiceDisk{System: system, Service: name, Bytes: disk.Used(ctx, i.dir.mirrored(system, name))})
+				all = append(all, api.ServiceDisk{System: system, Service: name, Bytes: disk.Used(ctx, i.dir.mirroredDataDir(system, name))})
 			}
 		}
 		slices.SortStableFunc(all, func(a, b api.ServiceDisk) int { return cmp.Compare(b.Bytes, a.Bytes) })

@@ -32,7 +32,7 @@ const (
 // pause and is ignored, unless the disk is full.
 func (a *Agent) warm(ctx context.Context, s *state.State, r state.Instance) error {
 	c, ok := s.Custody.Get(r.CustodyKey())
-	if from, up := s.Nodes.Get(c.Node); !ok || !r.HasSnapshots() || c.Node == a.cfg.Node && !mustChangeDisk(s, r.InstanceSpec) || !up || from.Down {
+	if from, up := s.Nodes.Get(c.Node); !ok || !r.HasSnapshots() || c.Node == a.cfg.Node && !mustMoveOntoOrOffMirror(s, r.InstanceSpec) || !up || from.Down {
 		return nil
 	}
 	if r.Replicates {
@@ -77,7 +77,7 @@ func (a *Agent) warmOnce(ctx context.Context, s *state.State, r state.InstanceSp
 		return 0, err
 	}
 	if from == a.cfg.Node {
-		return a.warmCopyLocally(ctx, s, t)
+		return a.preCopyLiveDataOnSameNode(ctx, s, t)
 	}
 	taking, cancel := context.WithTimeout(ctx, warmPatience)
 	defer cancel()
@@ -133,13 +133,13 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 		return
 	}
 	began := time.Now()
-	defer a.drain(ctx, r)()
+	defer a.drainConnections(ctx, r)()
 	err := a.instances.stopPatiently(ctx, s, r)
 	wanted := s.Custody.At(r.CustodyKey()).Wanted
 	if overtaken := wanted != "" && a.instances.stage(r.InstanceSpec).InPlace(); err == nil && !overtaken { // its source may be lost for good
 		err = a.instances.finishRestore(ctx, s, r)
 	}
-	if err == nil && r.Replicates && a.switchOver(ctx, s, r) {
+	if err == nil && r.Replicates && a.switchOverToReplica(ctx, s, r) {
 		return
 	}
 	var d data.Dumped
@@ -147,7 +147,7 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 	switch {
 	case err != nil:
 	case isOptional:
-		d, err = a.dumpBeforeUpdate(ctx, s, r)
+		d, err = a.snapshotStoppedBeforeUpdate(ctx, s, r)
 	case wanted == "":
 		d, err = a.instances.dumpFinal(ctx, s, r)
 	default:
@@ -180,7 +180,7 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 	}
 	snap.Bystander = reconcile.IsBystander(s, r.CustodyKey())
 	if upgradesInPlace := r.Obsolete && wanted == "" && !state.MustMove(s, r.InstanceSpec); !upgradesInPlace {
-		a.putReceipt(r, reconcile.MoveReceipt(s, r.InstanceSpec, snap.ID))
+		a.recordOldCopySaved(r, reconcile.MoveReceipt(s, r.InstanceSpec, snap.ID))
 	}
 	a.own.forgetFailure(r.Key)
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Saved, Claim: r.Claim, Snapshot: &snap})
@@ -194,7 +194,7 @@ func (i *instances) stopPatiently(ctx context.Context, s *state.State, r state.I
 	if err := i.awaitMirror(ctx, s, r); err != nil {
 		return err
 	}
-	return i.patiently(ctx, s, r, func() error { return i.stopForData(ctx, s, r) })
+	return i.patiently(ctx, s, r, func() error { return i.stopForDumpOrRestore(ctx, s, r) })
 }
 
 // patiently repeats work on r while r's database server on this node may be recovering from a crash, until that server's start deadline.
@@ -233,7 +233,7 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 		a.Catalogue.hold(ctx, snap) // so that the copy does not count as gone if its holders die now
 	}
 	if err == nil {
-		err = a.saveOldCopyBeforeLoad(ctx, s, r, snap)
+		err = a.saveOldCopyBeforeRestore(ctx, s, r, snap)
 	}
 	var l data.Loaded
 	if err == nil {

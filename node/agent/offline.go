@@ -123,7 +123,7 @@ func (a *Agent) catchUp(ctx context.Context) bool {
 func (a *Agent) askPeers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, bootPatience-quorumPatience)
 	defer cancel()
-	if permits := a.terms.permits.all(); len(permits) > 0 && a.cfg.NewerState != nil {
+	if permits := a.terms.permits.currentRecords(); len(permits) > 0 && a.cfg.NewerState != nil {
 		if s := a.cfg.NewerState(ctx); s != nil {
 			a.markRevoked(s, permits)
 		}
@@ -141,7 +141,7 @@ func (a *Agent) markRevoked(s *state.State, permits reconcile.Permits) {
 			keys = append(keys, key)
 		}
 	}
-	if err := a.terms.permits.mark(keys, s.Index); err != nil {
+	if err := a.terms.permits.recordClaimLogIndex(keys, s.Index); err != nil {
 		a.cfg.Log.Error("cannot mark local data as outdated after another node took over its services", "services", keys, "err", err)
 	}
 }

@@ -26,8 +26,8 @@ const (
 	reasonBeforeReplacement = "before a stale copy was replaced"
 )
 
-// saveOldCopyBeforeLoad saves the stopped copy of the data that the snapshot by is about to replace. After an error, the copy must be kept.
-func (a *Agent) saveOldCopyBeforeLoad(ctx context.Context, s *state.State, r state.Instance, by state.Snapshot) error {
+// saveOldCopyBeforeRestore saves the stopped copy of the data that the snapshot by is about to replace. After an error, the copy must be kept.
+func (a *Agent) saveOldCopyBeforeRestore(ctx context.Context, s *state.State, r state.Instance, by state.Snapshot) error {
 	defer a.Garbage.deleting.Lock(r.CustodyKey())()
 	t, err := a.instances.targetOf(s, r)
 	if err != nil {
@@ -36,7 +36,7 @@ func (a *Agent) saveOldCopyBeforeLoad(ctx context.Context, s *state.State, r sta
 	if err := a.instances.stopFormerInstance(ctx, t); err != nil {
 		return a.oldCopyError(err)
 	}
-	if mayHaveOwnWrites(s, t) {
+	if mayHaveUnsavedWrites(s, t) {
 		d, err := a.dumpOldCopy(ctx, s, r, t, by)
 		if err == nil && d.Snapshot.ID != "" {
 			err = a.Garbage.addStraySnapshot(ctx, s, t, d, reasonBeforeReplacement)
@@ -45,7 +45,7 @@ func (a *Agent) saveOldCopyBeforeLoad(ctx context.Context, s *state.State, r sta
 			return a.oldCopyError(err)
 		}
 	}
-	a.putReceipt(r, reconcile.MoveReceipt(s, r.InstanceSpec, by.ID)) // so that the leftovers of a failed load or start are not saved as a stray snapshot
+	a.recordOldCopySaved(r, reconcile.MoveReceipt(s, r.InstanceSpec, by.ID)) // so that the leftovers of a failed load or start are not saved as a stray snapshot
 	return nil
 }
 
@@ -56,7 +56,7 @@ func (i *instances) stopFormerInstance(ctx context.Context, t data.Target) error
 		return nil
 	}
 	active, err := module.Activated()
-	if former, found := findMark(t, active); found {
+	if former, found := findModuleDataRecord(t, active); found {
 		former.Spec = t.Instance.Spec // the module's record has neither Spec nor Managed
 		former.Managed = true
 		return i.stop(ctx, former)
@@ -64,8 +64,8 @@ func (i *instances) stopFormerInstance(ctx context.Context, t data.Target) error
 	return err
 }
 
-// findMark finds a target's data among a module's records (marks). It ignores databases hosted in a server, whose data changes with the server.
-func findMark(t data.Target, marks []activate.Instance) (activate.Instance, bool) {
+// findModuleDataRecord finds a target's data among a module's records (marks). It ignores databases hosted in a server, whose data changes with the server.
+func findModuleDataRecord(t data.Target, marks []activate.Instance) (activate.Instance, bool) {
 	for _, in := range marks {
 		samePlace := in.StateDir == t.Instance.StateDir && in.Container == t.Instance.Container
 		if samePlace && !in.Carried && !t.Instance.Carried {
@@ -75,8 +75,8 @@ func findMark(t data.Target, marks []activate.Instance) (activate.Instance, bool
 	return activate.Instance{}, false
 }
 
-// mayHaveOwnWrites reports whether a local copy of data may contain acknowledged writes that no reachable snapshot or replica has.
-func mayHaveOwnWrites(s *state.State, t data.Target) bool {
+// mayHaveUnsavedWrites reports whether a local copy of data may contain acknowledged writes that no reachable snapshot or replica has.
+func mayHaveUnsavedWrites(s *state.State, t data.Target) bool {
 	takingOver := s.Custody.At(t.Spec.CustodyKey()).TakingOver()
 	isReplica, newest := isReplicaData(s, t)
 	switch {
@@ -91,20 +91,20 @@ func mayHaveOwnWrites(s *state.State, t data.Target) bool {
 // dumpOldCopy snapshots an old local copy of data. It returns no snapshot if there is no copy, or if its database server has set it aside as damaged.
 func (a *Agent) dumpOldCopy(ctx context.Context, s *state.State, r state.Instance, t data.Target, by state.Snapshot) (data.Dumped, error) {
 	if !r.Replicates {
-		d, _, err := a.instances.dumpReplaced(ctx, s, r, by, false)
+		d, _, err := a.instances.dumpDataBeingReplaced(ctx, s, r, by, false)
 		return d, err
 	}
-	if there, err := a.instances.localServer(r.InstanceSpec).HasData(); err != nil || !there {
+	if there, err := a.instances.localDatabaseServer(r.InstanceSpec).HasData(); err != nil || !there {
 		return data.Dumped{}, err
 	}
 	return a.cfg.oldDataSaver().Save(ctx, s, t, olddata.Awaited)
 }
 
-// saveOldCopyInAdvance does the work of saveOldCopyBeforeLoad while the service still runs on another node. It fails only for lack of space. Other
-// errors are left to saveOldCopyBeforeLoad, because the copy's database server may not run yet.
+// saveOldCopyInAdvance does the work of saveOldCopyBeforeRestore while the service still runs on another node. It fails only for lack of space. Other
+// errors are left to saveOldCopyBeforeRestore, because the copy's database server may not run yet.
 func (a *Agent) saveOldCopyInAdvance(ctx context.Context, s *state.State, r state.Instance) error {
 	t, err := a.instances.targetOf(s, r)
-	if err != nil || !mayHaveOwnWrites(s, t) || !hasStoppedCopy(ctx, t) {
+	if err != nil || !mayHaveUnsavedWrites(s, t) || !hasStoppedDataCopy(ctx, t) {
 		return nil
 	}
 	d, err := a.cfg.oldDataSaver().Save(ctx, s, t, olddata.InBackground)
@@ -114,7 +114,7 @@ func (a *Agent) saveOldCopyInAdvance(ctx context.Context, s *state.State, r stat
 	switch {
 	case err == nil && d.Snapshot.ID == "":
 	case err == nil:
-		a.putReceipt(r, reconcile.StrayReceipt(r.InstanceSpec, d.Snapshot.ID))
+		a.recordOldCopySaved(r, reconcile.StrayReceipt(r.InstanceSpec, d.Snapshot.ID))
 	case disk.IsFull(err) || isSnapshotLimitError(err):
 		return stays{a.oldCopyError(err)}
 	default:
@@ -123,9 +123,9 @@ func (a *Agent) saveOldCopyInAdvance(ctx context.Context, s *state.State, r stat
 	return nil
 }
 
-func hasStoppedCopy(ctx context.Context, t data.Target) bool {
+func hasStoppedDataCopy(ctx context.Context, t data.Target) bool {
 	marks, err := t.Module.Garbage(ctx)
-	_, found := findMark(t, marks)
+	_, found := findModuleDataRecord(t, marks)
 	return err == nil && found
 }
 
@@ -138,15 +138,15 @@ func (a *Agent) oldCopyError(err error) error {
 	return fmt.Errorf("the old copy of the data on %s may contain writes that exist nowhere else, and cannot be saved: %w", a.cfg.Name, err)
 }
 
-// putReceipt records that an old copy has been saved. If that fails, as on a full disk, the copy is only dumped once more before it is replaced.
-func (a *Agent) putReceipt(r state.Instance, x reconcile.Receipt) {
+// recordOldCopySaved records that an old copy has been saved. If that fails, as on a full disk, the copy is only dumped once more before it is replaced.
+func (a *Agent) recordOldCopySaved(r state.Instance, x reconcile.Receipt) {
 	if err := a.instances.stage(r.InstanceSpec).PutReceipt(x); err != nil {
 		a.cfg.Log.Info("cannot record that a service's old data was saved", "service", r.Service, "err", err)
 	}
 }
 
-// saveStrayIfNeeded saves an old copy of data that is about to be deleted, unless it is empty or a replica without commits of its own.
-func (g *Garbage) saveStrayIfNeeded(ctx context.Context, s *state.State, t data.Target, worth state.StrayWorth) error {
+// snapshotOldCopyIfNeeded saves an old copy of data that is about to be deleted, unless it is empty or a replica without commits of its own.
+func (g *Garbage) snapshotOldCopyIfNeeded(ctx context.Context, s *state.State, t data.Target, worth state.StrayWorth) error {
 	if is, newest := isReplicaData(s, t); is && !newest || isEmptyServerDir(t) {
 		return nil
 	}
@@ -176,7 +176,7 @@ func (g *Garbage) saveStraySnapshot(ctx context.Context, s *state.State, t data.
 func (g *Garbage) addStraySnapshot(ctx context.Context, s *state.State, t data.Target, d data.Dumped, why string) error {
 	if d.Snapshot.ID == "" || !reconcile.NeedsStray(s, t.Spec, d.Snapshot.ID) {
 		g.cfg.States.Settle(d.Snapshot)
-		return g.settleLossOfCopy(ctx, s, t, d.Snapshot.ID)
+		return g.resolveDataLossForOldCopy(ctx, s, t, d.Snapshot.ID)
 	}
 	d.Snapshot.Why = why + d.Damage
 	d.Snapshot.Stray = true
@@ -189,15 +189,15 @@ func (g *Garbage) addStraySnapshot(ctx context.Context, s *state.State, t data.T
 		return fmt.Errorf("cannot record a snapshot of old data that exists only on this node: %w", err)
 	}
 	g.cfg.emit("stray", t.Spec, "the service's old copy on this node contained data that was in no snapshot: that data is kept as snapshot %d", snap.Generation)
-	return g.settleLossOfCopy(ctx, s, t, snap.ID)
+	return g.resolveDataLossForOldCopy(ctx, s, t, snap.ID)
 }
 
-// settleLossOfCopy calls settleLoss, unless this copy predates the data's move onto a mirror and the mirror's own copy still has to be saved.
-func (g *Garbage) settleLossOfCopy(ctx context.Context, s *state.State, t data.Target, snapshot string) error {
+// resolveDataLossForOldCopy reports an old copy's snapshot for its data loss record, unless the data has moved onto a mirror whose copy is unsaved.
+func (g *Garbage) resolveDataLossForOldCopy(ctx context.Context, s *state.State, t data.Target, snapshot string) error {
 	if !t.Spec.OnMirror() && t.Stage.Receipt().Continued && g.instances.replication.HidesWrites(s, t.Spec.System) {
 		return nil
 	}
-	return g.settleLoss(ctx, s, t.Spec.CustodyKey(), snapshot)
+	return g.recordOldDataSnapshot(ctx, s, t.Spec.CustodyKey(), snapshot)
 }
 
 // saveOldMirrorCopy saves each service's data in an outdated copy of a mirror as a stray snapshot. If one fails, the others are still saved, and the
@@ -246,7 +246,7 @@ func (g *Garbage) deleteDamagedMirrors(req api.GCRequest) (out []api.CollectedSt
 	if len(req.Services) > 0 && !slices.Contains(req.Services, state.MirrorService) {
 		return nil
 	}
-	images, _ := filepath.Glob(filepath.Join(g.instances.dir.damagedMirrors(req.System), "*.img")) // system names contain no glob characters
+	images, _ := filepath.Glob(filepath.Join(g.instances.dir.damagedMirrorsDir(req.System), "*.img")) // system names contain no glob characters
 	for _, image := range images {
 		out = append(out, g.removePath(req, image, state.MirrorService, image+" is an old copy of the mirrored disk that cannot be mounted"))
 	}

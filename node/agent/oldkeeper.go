@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	keeperReplaceTimeout = 30 * time.Second // for running steps to end, and for the new keeper to answer
+	keeperReplaceTimeout = 30 * time.Second // timeout for running steps to end, and for the new keeper (process supervisor) to answer
 	keeperPollInterval   = 20 * time.Millisecond
 )
 
@@ -37,9 +37,9 @@ func (a *Agent) ReplaceOldKeeper(ctx context.Context) (replaced bool, err error)
 			alive = append(alive, r)
 		}
 	}
-	waves := stopOrder(alive, func(r state.Instance) bool { m := a.modules.of(r.Spec.Type); return m == nil || !m.underKeeper })
+	waves := groupInstancesByStopOrder(alive, func(r state.Instance) bool { m := a.modules.of(r.Spec.Type); return m == nil || !m.underKeeper })
 	held := slices.Concat(waves...)
-	if err := a.reserveAll(ctx, held); err != nil {
+	if err := a.reserveInstances(ctx, held); err != nil {
 		return false, err
 	}
 	for _, wave := range waves {
@@ -50,12 +50,12 @@ func (a *Agent) ReplaceOldKeeper(ctx context.Context) (replaced bool, err error)
 		stops.Wait()
 	}
 	if err := a.restartKeeper(ctx); err != nil {
-		a.releaseAll(held)
+		a.releaseInstances(held)
 		return false, err
 	}
 	a.cfg.Emit(api.Event{Kind: "keeper", Message: "the keeper process was replaced at a user's request; the node's services are starting again"})
 	for _, wave := range slices.Backward(waves) {
-		a.releaseAll(wave)
+		a.releaseInstances(wave)
 		if err == nil {
 			err = a.awaitRestarts(ctx, wave)
 		}
@@ -63,9 +63,9 @@ func (a *Agent) ReplaceOldKeeper(ctx context.Context) (replaced bool, err error)
 	return true, err
 }
 
-// stopOrder returns groups of instances that can stop together, dependents first. Instances for which stays is true are omitted, but still affect the
+// groupInstancesByStopOrder returns groups of instances that can stop together, dependents first. Instances for which stays is true are omitted, but still affect the
 // order: a program depends on the server of its database.
-func stopOrder(left []state.Instance, stays func(state.Instance) bool) (waves [][]state.Instance) {
+func groupInstancesByStopOrder(left []state.Instance, stays func(state.Instance) bool) (waves [][]state.Instance) {
 	for len(left) > 0 {
 		now, later := unneeded(left)
 		waves, left = append(waves, slices.DeleteFunc(now, stays)), later
@@ -73,11 +73,11 @@ func stopOrder(left []state.Instance, stays func(state.Instance) bool) (waves []
 	return waves
 }
 
-// reserveAll reserves all of the instances or none, so that the agent loop leaves them alone.
-func (a *Agent) reserveAll(ctx context.Context, instances []state.Instance) error {
+// reserveInstances reserves all of the instances or none, so that the agent loop leaves them alone.
+func (a *Agent) reserveInstances(ctx context.Context, instances []state.Instance) error {
 	for i, r := range instances {
 		if !wait.Retry(ctx, keeperReplaceTimeout, keeperPollInterval, func() bool { return a.own.reserve(r.Key, reconcile.StepKill) }) {
-			a.releaseAll(instances[:i])
+			a.releaseInstances(instances[:i])
 			return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s on %s is being changed at the moment", r.Service, a.cfg.Name),
 				Hint: "Nothing was stopped. Try again later; see isonomia status."}
 		}
@@ -85,7 +85,7 @@ func (a *Agent) reserveAll(ctx context.Context, instances []state.Instance) erro
 	return nil
 }
 
-func (a *Agent) releaseAll(held []state.Instance) {
+func (a *Agent) releaseInstances(held []state.Instance) {
 	for _, r := range held {
 		a.release(r.Key)
 	}

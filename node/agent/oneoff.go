@@ -16,18 +16,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// oneOffs tracks the temporary instances of "isonomia run" on this node. State does not know them, but they write to services' files. So any
+// oneOffCommandTracker tracks the temporary instances of "isonomia run" on this node. State does not know them, but they write to services' files. So any
 // operation that needs those files unchanged must pause or exclude them here.
-type oneOffs struct {
+type oneOffCommandTracker struct {
 	programs    process.OneOffs
 	cleanupOnce sync.Once // stops the instances that an earlier agent left, before the first start
 
 	mu       sync.Mutex // guards the fields below
-	running  map[*oneOff]bool
+	running  map[*oneOffCommand]bool
 	excluded map[stateName]int
 }
 
-type oneOff struct {
+type oneOffCommand struct {
 	processID string // the keeper's id of the process
 	writes    []stateName
 	cancel    context.CancelCauseFunc
@@ -37,25 +37,25 @@ type oneOff struct {
 // RunOneOff calls run with a temporary instance that resembles r but gets no connections. run must return when its context ends.
 func (a *Agent) RunOneOff(ctx context.Context, r state.Instance, run func(context.Context, process.OneOff) error) error {
 	i, s := a.instances, a.cfg.Replica.State()
-	i.cleanUpLeftoversOnce(context.WithoutCancel(ctx))
+	i.stopLeftoverOneOffsOnce(context.WithoutCancel(ctx))
 	checks := []hook{{"await mirror", i.awaitMirror}, {"check state directory", i.checkStateDir}, {"read secrets", i.readSecrets}, {"check rights", i.checkRights}, {"unpack image", i.unpackImage},
-		{"create host paths", i.createHostPaths}, {"await the owner of its network", a.awaitNetworkOwner}}
+		{"create host paths", i.createHostPaths}, {"await the owner of its network", a.awaitSharedNetworkContainer}}
 	if err := a.runHooks(ctx, checks, s, r); err != nil {
 		return err
 	}
-	if _, err := i.stage(r.InstanceSpec).RestoringIn(restoreEpoch(s, r)); r.Managed && err == nil {
+	if _, err := i.stage(r.InstanceSpec).RestoringIn(ownerEpochForRestoreMarker(s, r)); r.Managed && err == nil {
 		return dataInUseError(r.Service)
 	}
 	spec := r.InstanceSpec
 	spec.Key += "-" + rand.Text()[:8]
 	in := i.of(s, spec, r.Claim)
-	in.Exclusive = r.Exclusive && r.Phase == state.Active && r.OnDemand == nil // the node holds a lease for the service only in this case
+	in.Exclusive = r.Exclusive && r.Phase == state.Active && r.OnDemand == nil // only in this case does the node hold a lease for the service
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	if r.Exclusive && !in.Exclusive {
-		go a.cancelWhenOffline(ctx, end)
+		go a.cancelOneOffWhenOffline(ctx, end)
 	}
-	o := &oneOff{processID: i.oneOffs.programs.StartID(in), writes: writableData(s, r), cancel: end, done: make(chan struct{})}
+	o := &oneOffCommand{processID: i.oneOffs.programs.StartID(in), writes: servicesWithWritableFiles(s, r), cancel: end, done: make(chan struct{})}
 	unlock := a.paused.Lock(r.Key) // wait for a running snapshot, which would not pause the new process
 	if err := i.oneOffs.add(o); err != nil {
 		unlock()
@@ -74,8 +74,8 @@ func (a *Agent) RunOneOff(ctx context.Context, r state.Instance, run func(contex
 	return cmp.Or(context.Cause(ctx), err)
 }
 
-// cancelWhenOffline ends a one-off command that has no lease once the node is cut off, because another node may then take the service over.
-func (a *Agent) cancelWhenOffline(ctx context.Context, end context.CancelCauseFunc) {
+// cancelOneOffWhenOffline ends a one-off command that has no lease once the node is cut off, because another node may then take the service over.
+func (a *Agent) cancelOneOffWhenOffline(ctx context.Context, end context.CancelCauseFunc) {
 	for ctx.Err() == nil && !a.isOffline() {
 		wait.For(ctx, time.Second)
 	}
@@ -89,17 +89,17 @@ func (a *Agent) ServesDatabase(r state.Instance) bool {
 	return is && r.Phase.Alive()
 }
 
-func (i *instances) cleanUpLeftoversOnce(ctx context.Context) {
+func (i *instances) stopLeftoverOneOffsOnce(ctx context.Context) {
 	i.oneOffs.cleanupOnce.Do(func() {
 		if err := i.host.sweepOneOffs(ctx); err != nil {
-			i.cfg.Log.Debug("cannot stop the temporary instances of isonomia run", "err", err) // a new keeper has no such instances
+			i.cfg.Log.Debug("cannot stop the temporary instances of isonomia run", "err", err) // a newly started keeper (process supervisor) has no leftover one-off instances
 		}
 		i.sweep(ctx)
 	})
 }
 
-// writableData returns the services whose files an instance may write: its own, and its local dependencies that are plain files, such as volumes.
-func writableData(s *state.State, r state.Instance) []stateName {
+// servicesWithWritableFiles returns the services whose files an instance may write: its own, and its local dependencies that are plain files, such as volumes.
+func servicesWithWritableFiles(s *state.State, r state.Instance) []stateName {
 	all := []stateName{{r.System, r.Service}}
 	for _, on := range r.DependsOn {
 		if d, ok := s.Dependency(on); ok && d.Node == r.Node && isPlainFilesType(d.Spec.Type) {
@@ -118,7 +118,7 @@ func dataInUseError(service string) error {
 		Hint: "Run the command again when that operation has finished; see isonomia events."}
 }
 
-func (all *oneOffs) add(o *oneOff) error {
+func (all *oneOffCommandTracker) add(o *oneOffCommand) error {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	for _, name := range o.writes {
@@ -127,21 +127,21 @@ func (all *oneOffs) add(o *oneOff) error {
 		}
 	}
 	if all.running == nil {
-		all.running = map[*oneOff]bool{}
+		all.running = map[*oneOffCommand]bool{}
 	}
 	all.running[o] = true
 	return nil
 }
 
-func (all *oneOffs) remove(o *oneOff) {
+func (all *oneOffCommandTracker) remove(o *oneOffCommand) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	delete(all.running, o)
 	close(o.done)
 }
 
-// writersOf returns the running one-off instances that may write the data of any of the named services.
-func (all *oneOffs) writersOf(names ...stateName) (found []*oneOff) {
+// commandsWritingDataOf returns the running one-off instances that may write the data of any of the named services.
+func (all *oneOffCommandTracker) commandsWritingDataOf(names ...stateName) (found []*oneOffCommand) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	for o := range all.running {
@@ -152,8 +152,8 @@ func (all *oneOffs) writersOf(names ...stateName) (found []*oneOff) {
 	return found
 }
 
-// exclude stops the one-off instances that may write a service's data, and refuses new ones until admit is called.
-func (all *oneOffs) exclude(system, service string) (admit func()) {
+// stopAndBlockDataWriters stops the one-off instances that may write a service's data, and refuses new ones until admit is called.
+func (all *oneOffCommandTracker) stopAndBlockDataWriters(system, service string) (admit func()) {
 	name := stateName{system, service}
 	count := func(by int) {
 		all.mu.Lock()
@@ -164,7 +164,7 @@ func (all *oneOffs) exclude(system, service string) (admit func()) {
 		all.excluded[name] += by
 	}
 	count(1)
-	for _, o := range all.writersOf(name) {
+	for _, o := range all.commandsWritingDataOf(name) {
 		o.cancel(dataInUseError(service))
 		<-o.done
 	}
@@ -186,7 +186,7 @@ func (a *Agent) writerProcessIDs(stores []state.Instance, keys []string) (starts
 		writer := s.Specs.At(key)
 		names = append(names, stateName{writer.System, writer.Service})
 	}
-	for _, o := range a.instances.oneOffs.writersOf(names...) {
+	for _, o := range a.instances.oneOffs.commandsWritingDataOf(names...) {
 		starts = append(starts, o.processID)
 	}
 	return starts

@@ -17,29 +17,29 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// permits stores this node's reconcile.Permits (the durations of its services' leases) in a directory. Each is an empty file named
+// leaseRecordStore stores this node's records of its service leases (reconcile.Permits) in a directory. Each is an empty file named
 // TERM.MARK.SYSTEM.SERVICE, so one sync covers any number of them, and data can still move away when the disk is full.
-type permits struct {
+type leaseRecordStore struct {
 	dir     string
 	current atomic.Pointer[reconcile.Permits] // atomic, so that readers do not wait for the disk
 
 	mu       sync.Mutex        // guards the directory and the fields below
-	marks    map[string]uint64 // by lease key, including leases whose permit has not been written yet
+	marks    map[string]uint64 // log indexes by lease key, including leases whose record has not been written to disk yet
 	unsynced bool
 }
 
-func permitName(key string, p reconcile.Permit) string {
+func leaseRecordFileName(key string, p reconcile.Permit) string {
 	return fmt.Sprintf("%d.%d.%s", p.Term, p.Mark, strings.Replace(key, "/", ".", 1))
 }
 
-func parsePermit(name string) (key string, p reconcile.Permit, ok bool) {
+func parseLeaseRecordFileName(name string) (key string, p reconcile.Permit, ok bool) {
 	_, err := fmt.Sscanf(name, "%d.%d.%s", &p.Term, &p.Mark, &key)
 	key = strings.Replace(key, ".", "/", 1)
-	return key, p, err == nil && p.Term > 0 && permitName(key, p) == name
+	return key, p, err == nil && p.Term > 0 && leaseRecordFileName(key, p) == name
 }
 
-// load reads the permits from their directory. If a service has two, as after restoring the machine from a backup, the later permit is kept.
-func (p *permits) load() error {
+// loadRecords reads the lease records from disk. If a service has two, as after restoring the machine from a backup, the later one is kept.
+func (p *leaseRecordStore) loadRecords() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	entries, err := os.ReadDir(p.dir)
@@ -48,7 +48,7 @@ func (p *permits) load() error {
 	}
 	all := reconcile.Permits{}
 	for _, e := range entries {
-		key, permit, ok := parsePermit(e.Name())
+		key, permit, ok := parseLeaseRecordFileName(e.Name())
 		if !ok {
 			continue
 		}
@@ -56,26 +56,26 @@ func (p *permits) load() error {
 			if old.Mark > permit.Mark || old.Mark == permit.Mark && old.Term < permit.Term {
 				old, permit = permit, old
 			}
-			err = errors.Join(err, os.Remove(filepath.Join(p.dir, permitName(key, old))))
+			err = errors.Join(err, os.Remove(filepath.Join(p.dir, leaseRecordFileName(key, old))))
 		}
 		all[key] = permit
 	}
 	p.current.Store(&all)
-	p.unsynced = true // the previous agent may have died before its sync
+	p.unsynced = true // the previous agent may have died before it synced the directory to disk
 	return err
 }
 
-// all returns the permits. The caller must not change them.
-func (p *permits) all() reconcile.Permits {
+// currentRecords returns this node's lease records. The caller must not change them.
+func (p *leaseRecordStore) currentRecords() reconcile.Permits {
 	if all := p.current.Load(); all != nil {
 		return *all
 	}
 	return nil
 }
 
-// mark records a claim's log index in the services' permits, so that after a reboot no older State can start those services.
-func (p *permits) mark(keys []string, claim uint64) error {
-	return p.change(func(all reconcile.Permits) {
+// recordClaimLogIndex stores a step's log index in the services' lease records, so that after a reboot no older State can start those services.
+func (p *leaseRecordStore) recordClaimLogIndex(keys []string, claim uint64) error {
+	return p.editAndSyncRecords(func(all reconcile.Permits) {
 		if p.marks == nil {
 			p.marks = map[string]uint64{}
 		}
@@ -86,9 +86,9 @@ func (p *permits) mark(keys []string, claim uint64) error {
 	})
 }
 
-// shorten reduces the permits to the lease terms in items, where those are shorter, and deletes the permits in drop.
-func (p *permits) shorten(items []state.HeldLease, drop []string) error {
-	return p.change(func(all reconcile.Permits) {
+// shortenOrDeleteLeases reduces the stored lease durations to those in items, where those are shorter, and deletes the lease records in drop.
+func (p *leaseRecordStore) shortenOrDeleteLeases(items []state.HeldLease, drop []string) error {
+	return p.editAndSyncRecords(func(all reconcile.Permits) {
 		for _, item := range items {
 			all[item.Key] = reconcile.Permit{Term: min(all[item.Key].Term, item.Term), Mark: all[item.Key].Mark}
 		}
@@ -98,21 +98,21 @@ func (p *permits) shorten(items []state.HeldLease, drop []string) error {
 	})
 }
 
-// grant gives the permits the lease terms that the log accepted at index. A new permit is marked with that index.
-func (p *permits) grant(items []state.HeldLease, index uint64) error {
-	return p.change(func(all reconcile.Permits) {
+// storeGrantedLeases stores the lease durations that the Raft log accepted at index. A new lease record also gets that index as its Mark.
+func (p *leaseRecordStore) storeGrantedLeases(items []state.HeldLease, index uint64) error {
+	return p.editAndSyncRecords(func(all reconcile.Permits) {
 		for _, item := range items {
 			all[item.Key] = reconcile.Permit{Term: item.Term, Mark: max(p.marks[item.Key], cmp.Or(all[item.Key].Mark, index))}
 		}
 	})
 }
 
-// change edits a copy of the permits, and makes the result durable. A permit without a term is deleted.
-func (p *permits) change(edit func(reconcile.Permits)) (err error) {
+// editAndSyncRecords edits a copy of the lease records, and makes the result durable. A record without a lease duration is deleted.
+func (p *leaseRecordStore) editAndSyncRecords(edit func(reconcile.Permits)) (err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	written, wanted := reconcile.Permits{}, reconcile.Permits{}
-	maps.Copy(written, p.all())
+	maps.Copy(written, p.currentRecords())
 	maps.Copy(wanted, written)
 	edit(wanted)
 	for key := range written {
@@ -121,7 +121,7 @@ func (p *permits) change(edit func(reconcile.Permits)) (err error) {
 		}
 	}
 	for key, permit := range wanted {
-		err = errors.Join(err, p.write(written, key, permit))
+		err = errors.Join(err, p.writeRecordFile(written, key, permit))
 	}
 	p.current.Store(&written)
 	if p.unsynced {
@@ -131,17 +131,17 @@ func (p *permits) change(edit func(reconcile.Permits)) (err error) {
 	return err
 }
 
-// write changes the file of one permit, and records the result in written.
-func (p *permits) write(written reconcile.Permits, key string, permit reconcile.Permit) (err error) {
+// writeRecordFile updates the file of one lease record, and notes the result in written.
+func (p *leaseRecordStore) writeRecordFile(written reconcile.Permits, key string, permit reconcile.Permit) (err error) {
 	old, exists := written[key]
 	if permit == old || !exists && permit.Term == 0 {
 		return nil
 	}
-	from, to := filepath.Join(p.dir, permitName(key, old)), filepath.Join(p.dir, permitName(key, permit))
+	from, to := filepath.Join(p.dir, leaseRecordFileName(key, old)), filepath.Join(p.dir, leaseRecordFileName(key, permit))
 	switch {
 	case !exists:
-		err = p.create(to)
-	case permit.Term == 0 || os.Rename(from, to) != nil: // a missing file is always safe, and the permit stays valid in memory until the agent ends
+		err = p.createRecordFile(to)
+	case permit.Term == 0 || os.Rename(from, to) != nil: // a missing file is always safe, and the lease record stays valid in memory until the agent ends
 		err = os.RemoveAll(from)
 	}
 	if err != nil {
@@ -153,7 +153,7 @@ func (p *permits) write(written reconcile.Permits, key string, permit reconcile.
 	return nil
 }
 
-func (p *permits) create(path string) error {
+func (p *leaseRecordStore) createRecordFile(path string) error {
 	if os.Mkdir(p.dir, 0o700) == nil {
 		if err := durable.SyncDir(filepath.Dir(p.dir)); err != nil {
 			return err

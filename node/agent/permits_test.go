@@ -14,19 +14,19 @@ import (
 
 func TestPermitsOutliveTheAgent(t *testing.T) {
 	t.Parallel()
-	p := &permits{dir: filepath.Join(t.TempDir(), "leases")}
+	p := &leaseRecordStore{dir: filepath.Join(t.TempDir(), "leases")}
 	var held []state.HeldLease
 	for _, key := range []string{"s/early", "s/marked", "s/shorter", "s/released", "s/revoked"} {
 		held = append(held, state.HeldLease{Key: key, Term: state.Unlimited})
 	}
-	next := &permits{dir: p.dir}
-	err := errors.Join(p.load(), p.mark([]string{"s/early", "s/none"}, 8), p.grant(held, 7), p.mark([]string{"s/marked"}, 9),
-		p.shorten([]state.HeldLease{{Key: "s/shorter", Term: time.Minute}, {Key: "s/released"}, {Key: "s/new", Term: time.Minute}}, []string{"s/revoked"}),
-		os.WriteFile(filepath.Join(p.dir, permitName("s/shorter", reconcile.Permit{Term: state.Unlimited, Mark: 7})), nil, 0o600),
-		os.WriteFile(filepath.Join(p.dir, "notes.txt"), nil, 0o600), next.load())
+	next := &leaseRecordStore{dir: p.dir}
+	err := errors.Join(p.loadRecords(), p.recordClaimLogIndex([]string{"s/early", "s/none"}, 8), p.storeGrantedLeases(held, 7), p.recordClaimLogIndex([]string{"s/marked"}, 9),
+		p.shortenOrDeleteLeases([]state.HeldLease{{Key: "s/shorter", Term: time.Minute}, {Key: "s/released"}, {Key: "s/new", Term: time.Minute}}, []string{"s/revoked"}),
+		os.WriteFile(filepath.Join(p.dir, leaseRecordFileName("s/shorter", reconcile.Permit{Term: state.Unlimited, Mark: 7})), nil, 0o600),
+		os.WriteFile(filepath.Join(p.dir, "notes.txt"), nil, 0o600), next.loadRecords())
 	want := reconcile.Permits{"s/early": {Term: state.Unlimited, Mark: 8}, "s/marked": {Term: state.Unlimited, Mark: 9}, "s/shorter": {Term: time.Minute, Mark: 7}}
-	if err != nil || !maps.Equal(p.all(), want) || !maps.Equal(next.all(), want) {
-		t.Errorf("%v in memory, %v on disk: %v", p.all(), next.all(), err)
+	if err != nil || !maps.Equal(p.currentRecords(), want) || !maps.Equal(next.currentRecords(), want) {
+		t.Errorf("%v in memory, %v on disk: %v", p.currentRecords(), next.currentRecords(), err)
 	}
 }
 
@@ -34,7 +34,7 @@ func FuzzPermitName(f *testing.F) {
 	f.Add(int64(state.Unlimited), uint64(12), "shop", "db-1")
 	f.Fuzz(func(t *testing.T, term int64, mark uint64, system, service string) {
 		key, permit := state.LeaseKey(system, service), reconcile.Permit{Term: time.Duration(term), Mark: mark}
-		gotKey, got, ok := parsePermit(permitName(key, permit))
+		gotKey, got, ok := parseLeaseRecordFileName(leaseRecordFileName(key, permit))
 		if state.ValidName(system) && state.ValidName(service) && (ok != (term > 0) || gotKey != key || got != permit) {
 			t.Errorf("%q %+v is read as %q %+v, %t", key, permit, gotKey, got, ok)
 		}

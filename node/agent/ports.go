@@ -23,9 +23,9 @@ import (
 // This file compares the listening ports of a new container with those of the previous version. health.JudgePorts makes the decision.
 
 const (
-	// everyPort, as the port of a test request, asks on which ports a container listens. Nodes of earlier releases give no answer.
-	everyPort        = "*"
-	portPollInterval = 100 * time.Millisecond
+	// listAllPortsWildcard, as the port of a test request, asks on which ports a container listens. Nodes of earlier releases give no answer.
+	listAllPortsWildcard = "*"
+	portPollInterval     = 100 * time.Millisecond
 	// portQueryTimeout limits how long a previous version on an unresponsive node can delay a restart or a move.
 	portQueryTimeout = time.Second
 )
@@ -40,7 +40,7 @@ func (i *instances) mainProcess(ctx context.Context, r state.Instance) (pid int,
 	return 0, 0, activate.ErrNotRunning
 }
 
-func (i *instances) portsOf(r state.Instance, pid int) health.Ports {
+func (i *instances) listeningPortsOf(r state.Instance, pid int) health.Ports {
 	ports := startup.Listeners(pid)
 	ports.Declared = declaredPorts(r)
 	image, _ := process.ImageConfig(filepath.Join(i.cfg.Packages, r.Spec.Package)) // the instance's start reports this error
@@ -62,46 +62,46 @@ func declaredPorts(r state.Instance) (numbers []int) {
 	return slices.Compact(numbers)
 }
 
-// answerPortQuery returns the ports on which a container listens, in answer to a test request for everyPort.
+// answerPortQuery returns the ports on which a container listens, in answer to a test request for listAllPortsWildcard.
 func (i *instances) answerPortQuery(ctx context.Context, r state.Instance) health.Answer {
 	pid, _, err := i.mainProcess(ctx, r)
 	if err != nil || !r.Spec.Launch.Container.HasGateway() {
 		return health.Answer{}
 	}
-	return health.Answer{Reception: health.Served, Ports: new(i.portsOf(r, pid))}
+	return health.Answer{Reception: health.Served, Ports: new(i.listeningPortsOf(r, pid))}
 }
 
-// previousPorts returns the ports of the version that r replaces in a user's deployment, or the zero value if they are unknown.
-func (a *Agent) previousPorts(ctx context.Context, s *state.State, r state.Instance) health.Ports {
+// previousVersionPorts returns the ports of the version that r replaces in a user's deployment, or the zero value if they are unknown.
+func (a *Agent) previousVersionPorts(ctx context.Context, s *state.State, r state.Instance) health.Ports {
 	if rule := health.PortRuleOf(s, r); rule != health.PortsRequired && rule != health.PortsReported {
 		return health.Ports{}
 	}
-	return portsInAnswer(a.baseline(ctx, s, r, state.Visit{Port: everyPort}))
+	return portsInAnswer(a.previousVersionResponse(ctx, s, r, state.Visit{Port: listAllPortsWildcard}))
 }
 
 func portsInAnswer(answer health.Answer) health.Ports { return *cmp.Or(answer.Ports, &health.Ports{}) }
 
-// awaitFirstPorts waits until a starting container listens on the ports that it needs before it may get traffic.
-func (a *Agent) awaitFirstPorts(ctx context.Context, s *state.State, r state.Instance) error {
-	before := a.previousPorts(ctx, s, r)
+// awaitPortsBeforeTraffic waits until a starting container listens on the ports that it needs before it may get traffic.
+func (a *Agent) awaitPortsBeforeTraffic(ctx context.Context, s *state.State, r state.Instance) error {
+	before := a.previousVersionPorts(ctx, s, r)
 	if health.PortRuleOf(s, r) == health.PortsAwaited && a.instances.healthCheckOf(&r.InstanceSpec) == nil {
 		asking, cancel := context.WithTimeout(ctx, portQueryTimeout)
 		defer cancel()
-		before = portsInAnswer(a.probePreviousVersion(asking, s, r, state.Visit{Port: everyPort}))
+		before = portsInAnswer(a.probePreviousVersion(asking, s, r, state.Visit{Port: listAllPortsWildcard}))
 	}
 	err := a.awaitPorts(ctx, s, r, before, func(now health.Ports) bool { return health.HoldsTraffic(a.cfg.Replica.State(), r, now) })
 	if errors.Is(err, activate.ErrNotRunning) {
-		return nil // its exit is handled like that of any active instance
+		return nil // the program's exit is handled like that of any active instance
 	}
 	return err
 }
 
-// awaitLastPorts checks a container's ports a last time, at the end of its trial.
-func (a *Agent) awaitLastPorts(ctx context.Context, s *state.State, r state.Instance) error {
+// checkPortsAfterObservation checks a container's listening ports a last time, at the end of an update's observation period.
+func (a *Agent) checkPortsAfterObservation(ctx context.Context, s *state.State, r state.Instance) error {
 	if !a.own.process(r.Key).Running { // the process has finished its work
 		return nil
 	}
-	return a.awaitPorts(ctx, s, r, a.previousPorts(ctx, s, r), func(health.Ports) bool { return true })
+	return a.awaitPorts(ctx, s, r, a.previousVersionPorts(ctx, s, r), func(health.Ports) bool { return true })
 }
 
 // awaitPorts waits until a container's ports can be judged, or matter returns false. It returns a regressionError if required ports stay closed.
@@ -110,7 +110,7 @@ func (a *Agent) awaitPorts(ctx context.Context, s *state.State, r state.Instance
 	if rule == health.PortsIgnored {
 		return nil
 	}
-	work, stop := i.watchProgress(ctx, r)
+	work, stop := i.watchStartupProgress(ctx, r)
 	defer stop()
 	waiting := startWarning{r.Key, topicWaiting}
 	defer i.warnings.Delete(waiting)
@@ -120,13 +120,13 @@ func (a *Agent) awaitPorts(ctx context.Context, s *state.State, r state.Instance
 		if err != nil {
 			return err
 		}
-		now := i.portsOf(r, pid)
+		now := i.listeningPortsOf(r, pid)
 		v := health.JudgePorts(now, before, plan.StartWithin(r.InstanceSpec))
 		switch {
 		case v.Why == "" || !matter(now):
 			return nil
 		case hasCheck: // the service's own health check decides when it is ready
-		case age < v.Patience || v.Extends && work.overtime(ctx, age, v.Patience) > 0:
+		case age < v.Patience || v.Extends && work.extraStartTime(ctx, age, v.Patience) > 0:
 			if age >= slowStartThreshold {
 				i.warnings.Store(waiting, fmt.Sprintf("not ready after %v: %s. The time limit is %v", slowStartThreshold, v.Why, v.Patience))
 			}
@@ -135,17 +135,17 @@ func (a *Agent) awaitPorts(ctx context.Context, s *state.State, r state.Instance
 			return regressionError{fmt.Errorf("not ready within %v: %s%s; if the service is not meant to listen there, remove the port; if the service only needs more time, increase start_deadline", v.Patience, v.Why, work.failureDetail())}
 		}
 		if isLastLook := !r.Trial || r.Phase == state.Active; isLastLook && rule != health.PortsAwaited {
-			i.warnOfPorts(r, before, v.Why)
+			i.warnOfUnopenedPorts(r, before, v.Why)
 		}
 		return nil
 	}
 	return ctx.Err()
 }
 
-// warnOfPorts gives an instance a warning that lasts until its ports are open.
-func (i *instances) warnOfPorts(r state.Instance, before health.Ports, why string) {
+// warnOfUnopenedPorts gives an instance a warning that lasts until its ports are open.
+func (i *instances) warnOfUnopenedPorts(r state.Instance, before health.Ports, why string) {
 	i.cfg.emit("warning", r.InstanceSpec, "%s", why)
 	i.warnings.Store(startWarning{r.Key, topicPorts}, liveWarning(func(pid int) string {
-		return health.JudgePorts(i.portsOf(r, pid), before, 0).Why
+		return health.JudgePorts(i.listeningPortsOf(r, pid), before, 0).Why
 	}))
 }

@@ -24,23 +24,23 @@ import (
 
 const progressSampleInterval = time.Second
 
-// startWithAdvice calls instances.start, and tells the module about the previous version's ports and the program's progress.
-func (a *Agent) startWithAdvice(ctx context.Context, s *state.State, r state.Instance) error {
-	work, stop := a.instances.watchProgress(ctx, r)
+// startWithPortAndProgressHints calls instances.start, and tells the module about the previous version's ports and the program's progress.
+func (a *Agent) startWithPortAndProgressHints(ctx context.Context, s *state.State, r state.Instance) error {
+	work, stop := a.instances.watchStartupProgress(ctx, r)
 	defer stop()
 	defer a.watchUnready(ctx, r)()
 	advice := process.Advice{Overtime: func(ctx context.Context, age, deadline time.Duration) time.Duration {
-		if more := a.timeForSetUp(r.Key, age, deadline); more > 0 {
+		if more := a.extraStartTimeForSetUp(r.Key, age, deadline); more > 0 {
 			return more
 		}
-		return work.overtime(ctx, age, deadline)
+		return work.extraStartTime(ctx, age, deadline)
 	}}
 	if r.IsJob() { // a job's deadline limits its whole run
 		advice.Overtime = nil
 	}
-	before := a.previousPorts(ctx, s, r)
+	before := a.previousVersionPorts(ctx, s, r)
 	if r.Trial && before.Listens() {
-		advice.Serves = func(pid int) bool { return a.instances.portsOf(r, pid).ServesAs(before) }
+		advice.Serves = func(pid int) bool { return a.instances.listeningPortsOf(r, pid).ServesAs(before) }
 	}
 	err := a.instances.start(process.WithAdvice(ctx, advice), s, r)
 	if late := new(activate.NotReadyError); errors.As(err, &late) {
@@ -57,8 +57,8 @@ func (a *Agent) startWithAdvice(ctx context.Context, s *state.State, r state.Ins
 	return err
 }
 
-// progressWatch watches whether one starting instance makes progress on its data. Its methods must not be called concurrently.
-type progressWatch struct {
+// startupProgressWatcher watches whether one starting instance makes progress on its data. Its methods must not be called concurrently.
+type startupProgressWatcher struct {
 	instances *instances
 	instance  state.Instance
 	work      startup.Work
@@ -68,13 +68,13 @@ type progressWatch struct {
 	isAtLimit bool
 }
 
-func (i *instances) watchProgress(ctx context.Context, r state.Instance) (p *progressWatch, stop func()) {
-	p = &progressWatch{instances: i, instance: r}
+func (i *instances) watchStartupProgress(ctx context.Context, r state.Instance) (p *startupProgressWatcher, stop func()) {
+	p = &startupProgressWatcher{instances: i, instance: r}
 	ctx, cancel := context.WithCancel(ctx)
 	var sampler sync.WaitGroup
 	sampler.Go(func() {
 		for wait.For(ctx, progressSampleInterval); ctx.Err() == nil; wait.For(ctx, progressSampleInterval) {
-			p.sample()
+			p.sampleProgress()
 		}
 	})
 	return p, func() {
@@ -84,14 +84,14 @@ func (i *instances) watchProgress(ctx context.Context, r state.Instance) (p *pro
 	}
 }
 
-func (p *progressWatch) sample() {
+func (p *startupProgressWatcher) sampleProgress() {
 	if pid := p.instances.own.pid(p.instance.Key); pid != 0 {
 		p.work.Sample(pid)
 	}
 }
 
-// overtime returns how much longer a start of this age may take. It implements process.Advice.Overtime.
-func (p *progressWatch) overtime(ctx context.Context, age, deadline time.Duration) time.Duration {
+// extraStartTime returns how much longer a start of this age may take. It implements process.Advice.Overtime.
+func (p *startupProgressWatcher) extraStartTime(ctx context.Context, age, deadline time.Duration) time.Duration {
 	if age < p.granted {
 		return p.granted - age
 	}
@@ -103,11 +103,11 @@ func (p *progressWatch) overtime(ctx context.Context, age, deadline time.Duratio
 		return 0
 	}
 	asked := time.Now()
-	p.sample()
+	p.sampleProgress()
 	what := "the service is working on its data"
 	idle := asked.Sub(p.work.LastProgress(ctx, i.dataDirs(i.cfg.Replica.State(), p.instance)))
 	if idle >= deadline {
-		other := i.progressElsewhere(ctx, p.instance, deadline)
+		other := i.findProgressInOtherServices(ctx, p.instance, deadline)
 		if other.Service == "" {
 			return 0
 		}
@@ -115,13 +115,13 @@ func (p *progressWatch) overtime(ctx context.Context, age, deadline time.Duratio
 		idle = other.Idle
 	}
 	p.granted = min(age-max(idle, 0)+deadline, limit)
-	if isNoticeable := p.granted > deadline+deadline/4; isNoticeable { // warn only then, because most programs write something when they start
+	if isNoticeable := p.granted > deadline+deadline/4; isNoticeable { // warn only at this point, because most programs write something when they start
 		p.warn(fmt.Sprintf("%s, so its start may take longer than %v. The start fails after that long without progress, or after %v in all; isonomia abort ends a deploy", what, deadline, limit))
 	}
 	return p.granted - age
 }
 
-func (p *progressWatch) warn(text string) {
+func (p *startupProgressWatcher) warn(text string) {
 	p.instances.warnings.Store(startWarning{p.instance.Key, topicProgress}, text)
 	if !p.hasWarned {
 		p.instances.cfg.emit("warning", p.instance.InstanceSpec, "%s", text)
@@ -130,7 +130,7 @@ func (p *progressWatch) warn(text string) {
 }
 
 // failureDetail returns the text about extended deadlines that is appended to the reason for a failed start.
-func (p *progressWatch) failureDetail() string {
+func (p *startupProgressWatcher) failureDetail() string {
 	switch {
 	case !p.hasWarned:
 		return ""
@@ -155,12 +155,12 @@ func (i *instances) dataDirs(s *state.State, r state.Instance) (dirs []startup.D
 }
 
 func (i *instances) writablePaths(s *state.State, r state.Instance) []string {
-	paths := []string{i.dir.stateOf(r.InstanceSpec)}
+	paths := []string{i.dir.serviceDataDir(r.InstanceSpec)}
 	stateOf := i.dir.state
 	if r.Mirrored {
-		stateOf = i.dir.mirrored
+		stateOf = i.dir.mirroredDataDir
 	}
-	for _, name := range writableData(s, r)[1:] {
+	for _, name := range servicesWithWritableFiles(s, r)[1:] {
 		mounts := slices.DeleteFunc(r.Spec.Launch.Binds.List(), func(b state.Bind) bool { return b.Shared != name.service })
 		hasData := func(b state.Bind) bool { return !b.ReadOnly && !health.IsLogDirectory(b.At) }
 		if len(mounts) == 0 || slices.ContainsFunc(mounts, hasData) {
@@ -175,15 +175,15 @@ func (i *instances) writablePaths(s *state.State, r state.Instance) []string {
 	return paths
 }
 
-// progressElsewhere looks for another service that is working for a starting container, such as a database during a migration. Compose files need not
+// findProgressInOtherServices looks for another service that is working for a starting container, such as a database during a migration. Compose files need not
 // name their dependencies, so all nodes of the system are asked.
-func (i *instances) progressElsewhere(ctx context.Context, r state.Instance, within time.Duration) rpc.ProgressAnswer {
+func (i *instances) findProgressInOtherServices(ctx context.Context, r state.Instance, within time.Duration) rpc.ProgressAnswer {
 	pid := i.own.pid(r.Key)
-	if pid == 0 || !r.Spec.Launch.Container.HasGateway() || !i.portsOf(r, pid).MayBeMigrating() {
+	if pid == 0 || !r.Spec.Launch.Container.HasGateway() || !i.listeningPortsOf(r, pid).MayBeMigrating() {
 		return rpc.ProgressAnswer{}
 	}
 	q := rpc.ProgressRequest{System: r.System, Service: r.Service, Ports: startup.PeerPorts(pid), Within: within}
-	answer := i.findWorkingService(ctx, q)
+	answer := i.findServiceChangingData(ctx, q)
 	s, asked := i.cfg.Replica.State(), map[string]bool{r.Node: true}
 	for o := range s.SystemRefs(r.System) {
 		if answer.Service != "" || asked[o.Node] || s.Nodes.At(o.Node).Down {
@@ -200,10 +200,10 @@ func (i *instances) progressElsewhere(ctx context.Context, r state.Instance, wit
 
 // HandleProgress tells another node whether a service here is changing its data, and so may be what a starting container waits for.
 func (a *Agent) HandleProgress(ctx context.Context, q rpc.ProgressRequest) (rpc.ProgressAnswer, error) {
-	return a.instances.findWorkingService(ctx, q), nil
+	return a.instances.findServiceChangingData(ctx, q), nil
 }
 
-func (i *instances) findWorkingService(ctx context.Context, q rpc.ProgressRequest) rpc.ProgressAnswer {
+func (i *instances) findServiceChangingData(ctx context.Context, q rpc.ProgressRequest) rpc.ProgressAnswer {
 	s := i.cfg.Replica.State()
 	for o := range s.SystemRefs(q.System) {
 		pid := i.own.pid(o.Key)

@@ -13,24 +13,24 @@ import (
 )
 
 const (
-	// promiseInterval is how often a primary asks its replicas for promises while the renewal of its lease is overdue.
-	promiseInterval = time.Second
+	// noPromotionRequestInterval is how often a primary whose lease renewal is overdue asks its replicas to promise not to be promoted.
+	noPromotionRequestInterval = time.Second
 	// mirrorStartupGrace is how long a new agent keeps a mirror mounted without a lease. After an upgrade the agent replaces keeper, proxy and relay,
 	// which interrupts the mirror's link just when a slow machine is too busy to renew its lease.
 	mirrorStartupGrace = 90 * time.Second
 )
 
-// promises tracks replicas' time-limited promises not to be promoted, which let a primary run without a lease; see package reconcile.
-type promises struct {
+// noPromotionPromises tracks replicas' time-limited promises not to be promoted, which let a primary run without a lease; see package reconcile.
+type noPromotionPromises struct {
 	mu    sync.Mutex
-	held  map[promiseKey]time.Duration // when each received promise expires, on the keeper.Boottime clock
-	given map[string]time.Time         // when this node last gave a promise, by custody key
+	held  map[noPromotionPromiseKey]time.Duration // when each received promise expires, on the keeper.Boottime clock
+	given map[string]time.Time                    // when this node last gave a promise, by custody key
 }
 
-type promiseKey struct{ component, node string }
+type noPromotionPromiseKey struct{ component, node string }
 
-// promisedPrimaries reports, by custody key, whether each primary on this node has all the promises that it needs from its replicas.
-func (a *Agent) promisedPrimaries() map[string]bool {
+// primariesSafeFromFailover reports, by custody key, whether each primary on this node has its replicas' promises not to be promoted.
+func (a *Agent) primariesSafeFromFailover() map[string]bool {
 	p, all := &a.promises, map[string]bool{}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -38,7 +38,7 @@ func (a *Agent) promisedPrimaries() map[string]bool {
 	for component, nodes := range reconcile.Promisers(a.cfg.Replica.State(), a.cfg.Node) {
 		all[component] = true
 		for _, node := range nodes {
-			all[component] = all[component] && a.host.boottime()+reconcile.LeaseTerm < p.held[promiseKey{component, node}]
+			all[component] = all[component] && a.host.boottime()+reconcile.LeaseTerm < p.held[noPromotionPromiseKey{component, node}]
 		}
 		if system, _, _ := state.SplitCustodyKey(component); state.IsMirror(component) && a.mirrorNeedsNoLease(system) {
 			all[component] = true
@@ -53,23 +53,23 @@ func (a *Agent) mirrorNeedsNoLease(system string) bool {
 	return a.Replication.Paired(system) || time.Since(a.lease.began) < mirrorStartupGrace && a.Replication.Mounted(system)
 }
 
-// requestReplicaPromises keeps asking this node's replicas for promises whenever the node's lease is overdue, until ctx ends.
-func (a *Agent) requestReplicaPromises(ctx context.Context) {
+// requestNoPromotionPromises keeps asking replicas to promise not to be promoted whenever this node's lease is overdue, until ctx ends.
+func (a *Agent) requestNoPromotionPromises(ctx context.Context) {
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	for ; ctx.Err() == nil; wait.For(ctx, promiseInterval) {
+	for ; ctx.Err() == nil; wait.For(ctx, noPromotionRequestInterval) {
 		if until, _ := a.lease.deadlines(); until-a.host.boottime() > reconcile.LeaseTTL-reconcile.LeaseEvery-leasePause {
 			continue
 		}
 		for component, nodes := range reconcile.Promisers(a.cfg.Replica.State(), a.cfg.Node) {
 			for _, node := range nodes {
-				asking.Go(func() { a.requestReplicaPromise(ctx, promiseKey{component, node}) })
+				asking.Go(func() { a.requestNoPromotionPromise(ctx, noPromotionPromiseKey{component, node}) })
 			}
 		}
 	}
 }
 
-func (a *Agent) requestReplicaPromise(ctx context.Context, of promiseKey) {
+func (a *Agent) requestNoPromotionPromise(ctx context.Context, of noPromotionPromiseKey) {
 	ctx, cancel := context.WithTimeout(ctx, leaseTry)
 	defer cancel()
 	until := a.host.boottime() + reconcile.LeaseTTL
@@ -87,7 +87,7 @@ func (a *Agent) requestReplicaPromise(ctx context.Context, of promiseKey) {
 // Promise assures a primary's node that this node's replica will not be promoted for the duration of one lease.
 func (a *Agent) Promise(component, primary string) error {
 	p := &a.promises
-	p.mu.Lock() // lock before reading State, so that no promise is given after awaitPromiseExpiry has looked
+	p.mu.Lock() // lock before reading State, so that no promise is given after awaitNoPromotionPromiseExpiry has looked
 	defer p.mu.Unlock()
 	if why := reconcile.CanPromise(a.cfg.Replica.State(), component, primary); why != "" {
 		return errors.New(why)
@@ -96,8 +96,8 @@ func (a *Agent) Promise(component, primary string) error {
 	return nil
 }
 
-// awaitPromiseExpiry waits until this node's last promise not to be promoted has expired. The previous agent may have given one just before it ended.
-func (a *Agent) awaitPromiseExpiry(ctx context.Context, s *state.State, r state.Instance) error {
+// awaitNoPromotionPromiseExpiry waits until this node's last promise not to be promoted has expired. The previous agent may have given one just before it ended.
+func (a *Agent) awaitNoPromotionPromiseExpiry(ctx context.Context, s *state.State, r state.Instance) error {
 	if !reconcile.AwaitsPromise(s, r.InstanceSpec) {
 		return nil
 	}

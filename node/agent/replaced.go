@@ -20,28 +20,28 @@ func (c Config) oldDataSaver() olddata.Saver {
 	return olddata.Saver{Store: c.States, Node: c.Name, Emit: c.emit}
 }
 
-// saveStopped snapshots the possibly damaged data of a stopped instance, with olddata.Saver.Save.
-func (i *instances) saveStopped(ctx context.Context, s *state.State, r state.Instance) (data.Dumped, error) {
+// snapshotStoppedData snapshots the possibly damaged data of a stopped instance, with olddata.Saver.Save.
+func (i *instances) snapshotStoppedData(ctx context.Context, s *state.State, r state.Instance) (data.Dumped, error) {
 	t, err := i.targetOf(s, r)
 	if err != nil {
 		return data.Dumped{}, err
 	}
-	defer i.oneOffs.exclude(r.System, r.Service)()
+	defer i.oneOffs.stopAndBlockDataWriters(r.System, r.Service)()
 	return i.cfg.oldDataSaver().Save(ctx, s, t, olddata.Awaited)
 }
 
-// salvager returns r's module if that can set damaged data aside, and r in the form that the module takes.
-func (i *instances) salvager(s *state.State, r state.Instance) (activate.Salvager, activate.Instance, bool) {
+// salvagingModuleOf returns r's module if that can set damaged data aside, and r in the form that the module takes.
+func (i *instances) salvagingModuleOf(s *state.State, r state.Instance) (activate.Salvager, activate.Instance, bool) {
 	t, err := i.targetOf(s, r)
 	m, ok := t.Module.(activate.Salvager)
 	return m, t.Instance, ok && err == nil
 }
 
-// dumpReplaced is saveStopped for data that the snapshot by is about to replace. For a damaged database it returns only Damage, and no snapshot.
-// noReturn says that no snapshot can bring the present data back if loading by fails.
-func (i *instances) dumpReplaced(ctx context.Context, s *state.State, r state.Instance, by state.Snapshot, requested bool) (d data.Dumped, noReturn bool, err error) {
-	d, err = i.saveStopped(ctx, s, r)
-	m, in, ok := i.salvager(s, r)
+// dumpDataBeingReplaced snapshots stopped data before the snapshot "by" replaces it. For a damaged database it returns only Damage, and no snapshot.
+// noReturn says that no snapshot can bring the present data back if that load fails.
+func (i *instances) dumpDataBeingReplaced(ctx context.Context, s *state.State, r state.Instance, by state.Snapshot, requested bool) (d data.Dumped, noReturn bool, err error) {
+	d, err = i.snapshotStoppedData(ctx, s, r)
+	m, in, ok := i.salvagingModuleOf(s, r)
 	if !ok {
 		return d, false, err
 	}
@@ -49,7 +49,7 @@ func (i *instances) dumpReplaced(ctx context.Context, s *state.State, r state.In
 		if down := m.Distrust(ctx, in, false); down != nil {
 			return d, false, errors.Join(err, down)
 		}
-		d, err = i.saveStopped(ctx, s, r)
+		d, err = i.snapshotStoppedData(ctx, s, r)
 	}
 	if olddata.IsDamage(err) {
 		if down := m.Distrust(ctx, in, true); down != nil {
@@ -65,12 +65,12 @@ func (i *instances) dumpReplaced(ctx context.Context, s *state.State, r state.In
 	return d, false, err
 }
 
-// dumpBeforeRevert is dumpReplaced for a deployment that returns to an earlier snapshot. If a rollback could not bring the present data back, the
+// dumpBeforeRevert is dumpDataBeingReplaced for a deployment that returns to an earlier snapshot. If a rollback could not bring the present data back, the
 // snapshot is loaded at once, so that a failure leaves the data and its ownership (custody) unchanged.
 func (a *Agent) dumpBeforeRevert(ctx context.Context, s *state.State, r state.Instance, wanted string) (data.Dumped, error) {
 	by, _ := s.SnapshotByID(r.CustodyKey(), wanted)
 	g, _ := s.Generation(r.System, s.Systems.At(r.System).Generation)
-	d, noReturn, err := a.instances.dumpReplaced(ctx, s, r, by, g.Kind != state.KindAuto)
+	d, noReturn, err := a.instances.dumpDataBeingReplaced(ctx, s, r, by, g.Kind != state.KindAuto)
 	if err != nil || !noReturn || state.MustMove(s, r.InstanceSpec) {
 		return d, err
 	}
@@ -91,7 +91,7 @@ func (a *Agent) dumpBeforeRevert(ctx context.Context, s *state.State, r state.In
 
 // SetAside returns the names under which restores have kept a service's damaged data on this node.
 func (a *Agent) SetAside(ctx context.Context, r state.Instance) string {
-	m, in, ok := a.instances.salvager(a.cfg.Replica.State(), r)
+	m, in, ok := a.instances.salvagingModuleOf(a.cfg.Replica.State(), r)
 	if !ok {
 		return ""
 	}

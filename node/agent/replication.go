@@ -27,7 +27,7 @@ func (a *Agent) newReplication() *replication.Manager {
 			}
 			return a.cfg.ProposeAround(ctx, cmds...)
 		},
-		StateDir: a.instances.dir.server, Instance: a.instances.asReplica, KeepStray: a.saveDivergedData,
+		StateDir: a.instances.dir.replicatedServerDir, Instance: a.instances.checkedReplicaInstance, KeepStray: a.saveDivergedData,
 		AwaitRoutes: func(ctx context.Context, s *state.State) {
 			if a.cfg.Routes != nil {
 				a.cfg.Routes.Await(ctx, s)
@@ -37,13 +37,13 @@ func (a *Agent) newReplication() *replication.Manager {
 			_, err := a.cfg.States.Key(ctx, component)
 			return err
 		},
-		BeforeSwitchover: a.archiveBeforeSwitchover,
+		BeforeSwitchover: a.archiveWALBeforeSwitchover,
 		Mirror:           a.mirrorConfig(),
 	})
 }
 
-func (i *instances) localServer(r state.InstanceSpec) engine.Member {
-	return modulesWith[activate.Replicator](i.modules)[r.Spec.Type].Member(i.dir.stateOf(r))
+func (i *instances) localDatabaseServer(r state.InstanceSpec) engine.Member {
+	return modulesWith[activate.Replicator](i.modules)[r.Spec.Type].Member(i.dir.serviceDataDir(r))
 }
 
 // removeStaleServerSockets removes the database sockets that a power cut has left, also of servers that have moved away. Call it before any loop
@@ -59,8 +59,8 @@ func (a *Agent) removeStaleServerSockets() {
 	}
 }
 
-// asReplica returns a database server's instance as it would be on this node, after running the checks that precede a start.
-func (i *instances) asReplica(ctx context.Context, s *state.State, r state.Instance) (activate.Instance, error) {
+// checkedReplicaInstance returns a database server's instance as it would be on this node, after running the checks that precede a start.
+func (i *instances) checkedReplicaInstance(ctx context.Context, s *state.State, r state.Instance) (activate.Instance, error) {
 	r.Node, r.Spec.Host = i.cfg.Node, s.ListenHost(i.cfg.Node)
 	if err := i.checkRights(ctx, s, r); err != nil {
 		return activate.Instance{}, replication.Refusal{Reason: err}
@@ -69,16 +69,16 @@ func (i *instances) asReplica(ctx context.Context, s *state.State, r state.Insta
 	if err == nil {
 		err = i.fetchPackages(ctx, s, r)
 	}
-	if err == nil && !i.localServer(r.InstanceSpec).Runs() {
+	if err == nil && !i.localDatabaseServer(r.InstanceSpec).Runs() {
 		err = i.parkFormer(ctx, s, r)
 	}
 	in := i.of(s, r.InstanceSpec, 0)
-	r.Spec.Ports = nil // a standby has its own port, and keeps running when the model's ports change
+	r.Spec.Ports = nil // a standby database server has its own port, and keeps running when the model's ports change
 	in.Spec.ServicesOnly = s.ServicesOnly(r.InstanceSpec)
 	return in, err
 }
 
-var strayWorths = map[replication.Worth]state.StrayWorth{replication.Unacknowledged: state.WorthSpare, replication.LostCommits: state.WorthLostCommits}
+var strayWorthByReplicaWorth = map[replication.Worth]state.StrayWorth{replication.Unacknowledged: state.WorthSpare, replication.LostCommits: state.WorthLostCommits}
 
 // saveDivergedData saves the data that a new replica replaces as a stray snapshot. If that data has only unacknowledged writes, a full catalogue is
 // no error, because it must not cost the server its replica.
@@ -87,9 +87,9 @@ func (a *Agent) saveDivergedData(ctx context.Context, r state.InstanceSpec, wort
 	s := a.cfg.Replica.State()
 	t, err := a.instances.target(r, a.instances.of(s, r, 0))
 	if err == nil && worth == replication.LostCommits {
-		err = a.Garbage.saveStraySnapshot(ctx, s, t, strayWorths[worth], reconcile.HadMore)
+		err = a.Garbage.saveStraySnapshot(ctx, s, t, strayWorthByReplicaWorth[worth], reconcile.HadMore)
 	} else if err == nil {
-		err = a.Garbage.saveStrayIfNeeded(ctx, s, t, strayWorths[worth])
+		err = a.Garbage.snapshotOldCopyIfNeeded(ctx, s, t, strayWorthByReplicaWorth[worth])
 	}
 	if worth == replication.Unacknowledged && isSnapshotLimitError(err) {
 		a.cfg.emit(api.EventReplica, r, "the former primary's data is not kept: %v", err)
@@ -98,9 +98,9 @@ func (a *Agent) saveDivergedData(ctx context.Context, r state.InstanceSpec, wort
 	return err
 }
 
-// asPrimary runs work on an instance's data. For a replicated server, it keeps the local replica's loop away meanwhile, and fails if this node has
+// runOnPrimaryData runs work on an instance's data. For a replicated server, it keeps the local replica's loop away meanwhile, and fails if this node has
 // become a replica.
-func (i *instances) asPrimary(r state.InstanceSpec, work func() error) error {
+func (i *instances) runOnPrimaryData(r state.InstanceSpec, work func() error) error {
 	if !r.Replicates {
 		return work()
 	}
@@ -114,7 +114,7 @@ func (i *instances) asPrimary(r state.InstanceSpec, work func() error) error {
 
 // startPrimary starts a database server, unless one of its replicas has newer data.
 func (i *instances) startPrimary(ctx context.Context, r state.InstanceSpec, in activate.Instance, start func() error) error {
-	return i.asPrimary(r, func() error {
+	return i.runOnPrimaryData(r, func() error {
 		if r.Replicates {
 			if err := i.replication.BeforeStart(ctx, r.CustodyKey(), in); err != nil {
 				return err
@@ -129,7 +129,7 @@ func (i *instances) stopStandby(ctx context.Context, r state.InstanceSpec) error
 	if !r.Replicates || r.IsMirror() {
 		return nil
 	}
-	return i.asPrimary(r, func() error { return i.replication.StopStandby(ctx, r.CustodyKey()) })
+	return i.runOnPrimaryData(r, func() error { return i.replication.StopStandby(ctx, r.CustodyKey()) })
 }
 
 // awaitReplica waits until the local replica is in sync. For a database server that moves here, that takes the place of a warm copy.
@@ -140,8 +140,8 @@ func (a *Agent) awaitReplica(ctx context.Context, r state.Instance) error {
 	return nil
 }
 
-// switchOver hands the data of a stopped database server to a replica. It returns false if the data needs a final snapshot instead.
-func (a *Agent) switchOver(ctx context.Context, s *state.State, r state.Instance) bool {
+// switchOverToReplica hands the data of a stopped database server to a replica. It returns false if the data needs a final snapshot instead.
+func (a *Agent) switchOverToReplica(ctx context.Context, s *state.State, r state.Instance) bool {
 	in := a.instances.of(s, r.InstanceSpec, r.Claim)
 	to, replaced := a.Replication.Successor(ctx, r, in)
 	if to == "" {

@@ -36,7 +36,7 @@ func TestTakeOverWaitsForAReplicaThatIsNotSaved(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := New(cfg).saveOldCopyBeforeLoad(t.Context(), c.S, server, state.Snapshot{}); !errors.Is(err, x.want) {
+		if err := New(cfg).saveOldCopyBeforeRestore(t.Context(), c.S, server, state.Snapshot{}); !errors.Is(err, x.want) {
 			t.Errorf("%s: %v, want %v", name, err, x.want)
 		}
 	}

@@ -23,7 +23,7 @@ func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapsh
 	}
 	defer done()
 	out := api.Restored{Service: r.Service, Node: s.NodeName(r.Node), Generation: snap.Generation, Size: snap.Size}
-	if e := a.instances.checkLoad(ctx, s, r, snap.Server); e != nil {
+	if e := a.instances.checkDumpVersionLoadable(ctx, s, r, snap.Server); e != nil {
 		return out, &api.Error{Code: api.CodeConflict, Message: e.Error(), Hint: e.Hint()}
 	}
 	unpin, err := a.Catalogue.pin(ctx, r, snap)
@@ -34,7 +34,7 @@ func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapsh
 	if err := a.cfg.States.Reach(ctx, s, snap); err != nil {
 		return out, err
 	}
-	if err := a.prepareLoad(ctx, s, r.InstanceSpec, snap); disk.IsFull(err) {
+	if err := a.prepareSnapshotLoad(ctx, s, r.InstanceSpec, snap); disk.IsFull(err) {
 		return out, fmt.Errorf("there is not enough disk space for snapshot %d of %s in addition to its current data: %w; isonomia df shows what uses the space", snap.Generation, r.Service, err)
 	} else if err != nil {
 		return out, fmt.Errorf("snapshot %d of %s: %w", snap.Generation, r.Service, err)
@@ -65,8 +65,8 @@ func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapsh
 	return out, err
 }
 
-// prepareLoad does as much of a restore as is possible before the service stops. If disk space is lacking, the error satisfies disk.IsFull.
-func (a *Agent) prepareLoad(ctx context.Context, s *state.State, r state.InstanceSpec, snap state.Snapshot) error {
+// prepareSnapshotLoad does as much of a restore as is possible before the service stops. If disk space is lacking, the error satisfies disk.IsFull.
+func (a *Agent) prepareSnapshotLoad(ctx context.Context, s *state.State, r state.InstanceSpec, snap state.Snapshot) error {
 	if err := a.instances.roomOnServer(ctx, s, r, snap.Size); err != nil || a.instances.isMirrorUnavailable(r) {
 		return err
 	}
@@ -99,7 +99,7 @@ func (a *Agent) undoRestore(ctx context.Context, s *state.State, r state.Instanc
 
 // replaceData saves the present data and loads snap. It returns the snapshot of the previous data, and the snapshot number of the new data.
 func (a *Agent) replaceData(ctx context.Context, s *state.State, r state.Instance, snap state.Snapshot) (before state.Snapshot, now uint64, err error) {
-	d, _, err := a.instances.dumpReplaced(ctx, s, r, snap, true)
+	d, _, err := a.instances.dumpDataBeingReplaced(ctx, s, r, snap, true)
 	if err == nil && d.Snapshot.ID != "" {
 		d.Snapshot.Why, d.Snapshot.Incidental = "before a restore"+d.Damage, true
 		before, _, err = a.Catalogue.Add(ctx, d.Snapshot, d.Snapshot.Stray)
@@ -108,7 +108,7 @@ func (a *Agent) replaceData(ctx context.Context, s *state.State, r state.Instanc
 		return state.Snapshot{}, 0, fmt.Errorf("cannot take a snapshot of the current data before the restore: %w", err)
 	}
 	stage := a.instances.stage(r.InstanceSpec)
-	if err := stage.BeginRestoreIn(restoreEpoch(s, r), snap); err != nil {
+	if err := stage.BeginRestoreIn(ownerEpochForRestoreMarker(s, r), snap); err != nil {
 		return before, 0, err
 	}
 	if l, err := a.instances.load(ctx, s, r, snap); err != nil {
@@ -116,7 +116,7 @@ func (a *Agent) replaceData(ctx context.Context, s *state.State, r state.Instanc
 		if l.Replaced && stage.InPlace() && before.ID == "" { // there is no snapshot to return to, so this restore must be finished
 			return before, 0, err
 		} else if l.Replaced {
-			return before, 0, errors.Join(err, stage.BeginRestoreIn(restoreEpoch(s, r), before)) // this restore of the previous data is finished before the instance starts
+			return before, 0, errors.Join(err, stage.BeginRestoreIn(ownerEpochForRestoreMarker(s, r), before)) // the pending restore of the previous data is finished before the instance starts
 		}
 		return before, 0, errors.Join(err, stage.EndRestore()) // the previous data is intact
 	}
@@ -129,19 +129,19 @@ func (a *Agent) replaceData(ctx context.Context, s *state.State, r state.Instanc
 	return before, after.Generation, errors.Join(err, stage.EndRestore())
 }
 
-// omissions lists what a restore had to leave out; see activate.Payload.Omit.
-type omissions []string
+// restoreOmissions lists what a restore had to leave out; see activate.Payload.Omit.
+type restoreOmissions []string
 
-func (o *omissions) add(what string) { *o = append(*o, what) }
+func (o *restoreOmissions) add(what string) { *o = append(*o, what) }
 
-func (o *omissions) String() string { return strings.Join(*o, "; ") }
+func (o *restoreOmissions) String() string { return strings.Join(*o, "; ") }
 
 type incompleteLoad struct {
 	at      time.Time
 	omitted string
 }
 
-func (i *instances) recordOmissions(r state.Instance, omitted omissions) {
+func (i *instances) recordRestoreOmissions(r state.Instance, omitted restoreOmissions) {
 	if len(omitted) > 0 {
 		i.incomplete.Store(r.CustodyKey(), incompleteLoad{time.Now(), omitted.String()})
 		i.cfg.emit(api.EventLeftOut, r.InstanceSpec, "the service's data was restored without %.2000s", &omitted)

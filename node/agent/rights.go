@@ -39,7 +39,7 @@ func (i *instances) checkRights(_ context.Context, s *state.State, r state.Insta
 			}
 		}
 	}
-	return cmp.Or(refusal(allowed, asked), checkSystemLinks(allowed, asked), checkID(allowed, r.Spec.UID), checkAccounts(allowed, r.Spec))
+	return cmp.Or(refusal(allowed, asked), checkStandardSymlinkMounts(allowed, asked), checkID(allowed, r.Spec.UID), checkAccounts(allowed, r.Spec))
 }
 
 // checkModule refuses to have a module work as root, by the settings of an instance, where this node does not allow that. An instance that never

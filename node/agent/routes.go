@@ -30,9 +30,9 @@ func (a *Agent) updateRoutes(ctx context.Context, s *state.State) {
 // awaitRoutes delays a step until a starting instance can reach its dependencies, and no route leads to a stopping instance.
 func (a *Agent) awaitRoutes(ctx context.Context, s *state.State, st reconcile.Step, claim uint64) {
 	if claim != 0 && (st.Kind == reconcile.StepStop || st.Kind == reconcile.StepSave) && mayRedirectClients(s, s.Instances.At(st.Instance)) {
-		brief, cancel := context.WithTimeout(ctx, claimArrivalTimeout)
+		brief, cancel := context.WithTimeout(ctx, claimReplicationTimeout)
 		defer cancel()
-		awaitClaim(brief, a.cfg.Replica, claim) // s predates the claim
+		awaitClaim(brief, a.cfg.Replica, claim) // this State is older than the step's claim on the instance
 		s = a.cfg.Replica.State()
 		a.updateRoutes(ctx, s)
 	}
@@ -44,7 +44,7 @@ func (a *Agent) awaitRoutes(ctx context.Context, s *state.State, st reconcile.St
 	}
 }
 
-const claimArrivalTimeout = 5 * time.Second
+const claimReplicationTimeout = 5 * time.Second
 
 // mayRedirectClients reports whether an instance's clients may have to switch to another node. Waiting at its local address would not help them.
 func mayRedirectClients(s *state.State, r state.Instance) bool {

@@ -17,8 +17,8 @@ import (
 
 const maxOldCopyRetryPause = time.Hour
 
-// saveOldCopies saves the data that remains here after other nodes took its services over, as soon as this node is back.
-func (a *Agent) saveOldCopies(ctx context.Context) {
+// saveDataLeftByTakeOvers saves the data that remains here after other nodes took its services over, as soon as this node is back.
+func (a *Agent) saveDataLeftByTakeOvers(ctx context.Context) {
 	saved := map[string]uint64{} // the custody epoch at which each copy was saved; State does not record that for data that was declared lost
 	for pause := keepEvery; ctx.Err() == nil; {
 		wait.For(ctx, pause)
@@ -31,7 +31,7 @@ func (a *Agent) saveOldCopies(ctx context.Context) {
 			if isDone || !reconcile.SavesAtOnce(s, component, a.cfg.Node) || a.Replication.HidesWrites(s, system) {
 				continue
 			}
-			err := a.saveOldCopy(ctx, component)
+			err := a.saveDataLeftByTakeOver(ctx, component)
 			if err == nil {
 				saved[component] = epoch
 			} else if ctx.Err() == nil {
@@ -59,7 +59,7 @@ func componentsWithLostData(s *state.State) []string {
 	return state.SortedKeys(components)
 }
 
-func (a *Agent) saveOldCopy(ctx context.Context, component string) error {
+func (a *Agent) saveDataLeftByTakeOver(ctx context.Context, component string) error {
 	g := a.Garbage
 	defer g.deleting.Lock(component)()
 	defer a.instances.replication.Exclude(component)()
@@ -68,7 +68,7 @@ func (a *Agent) saveOldCopy(ctx context.Context, component string) error {
 		return err
 	}
 	system, _, _ := state.SplitCustodyKey(component)
-	if err := a.instances.markMirroredData(s, system); err != nil {
+	if err := a.instances.registerMirroredDataForGC(s, system); err != nil {
 		return err
 	}
 	copies, err := g.listKnownData(ctx)
@@ -77,17 +77,17 @@ func (a *Agent) saveOldCopy(ctx context.Context, component string) error {
 	}
 	copies = slices.DeleteFunc(copies, func(t data.Target) bool { return t.Spec.CustodyKey() != component })
 	if len(copies) == 0 {
-		return g.settleLoss(ctx, s, component, "")
+		return g.recordOldDataSnapshot(ctx, s, component, "")
 	}
 	wasInUse := func(t data.Target) bool { return !t.Stage.Receipt().Continued } // if there are two copies, the other one was left by a move onto or off the mirror
 	t := copies[max(slices.IndexFunc(copies, wasInUse), 0)]
-	t.Instance.Managed = true                              // the module's record lacks this field
+	t.Instance.Managed = true                              // the module's record of the instance does not store this field
 	if err := t.Module.Stop(ctx, t.Instance); err != nil { // after a power cut the module still counts it as running
 		return err
 	}
 	d, err := a.cfg.oldDataSaver().Save(ctx, s, t, olddata.InBackground)
 	if err == nil && d.Snapshot.ID == "" {
-		return g.settleLoss(ctx, s, component, "")
+		return g.recordOldDataSnapshot(ctx, s, component, "")
 	}
 	if err != nil {
 		return err
@@ -95,7 +95,7 @@ func (a *Agent) saveOldCopy(ctx context.Context, component string) error {
 	if err := g.addStraySnapshot(ctx, s, t, d, "the copy that was left on "+a.cfg.Name); err != nil {
 		return err
 	}
-	a.putReceipt(state.Instance{InstanceSpec: t.Spec}, reconcile.StrayReceipt(t.Spec, d.Snapshot.ID))
+	a.recordOldCopySaved(state.Instance{InstanceSpec: t.Spec}, reconcile.StrayReceipt(t.Spec, d.Snapshot.ID))
 	return nil
 }
 
@@ -141,8 +141,8 @@ func (g *Garbage) Components(ctx context.Context, system string) (map[string]boo
 	return covered, err
 }
 
-// settleLoss records in State which snapshot has this node's old files, if State is waiting for them after a take-over.
-func (g *Garbage) settleLoss(ctx context.Context, s *state.State, component, snapshot string) error {
+// recordOldDataSnapshot records in State which snapshot has this node's old files, if State is waiting for them after a take-over.
+func (g *Garbage) recordOldDataSnapshot(ctx context.Context, s *state.State, component, snapshot string) error {
 	loss, awaited := s.AwaitedLoss(component, g.cfg.Node)
 	if !awaited {
 		return nil
@@ -158,7 +158,7 @@ func (a *Agent) Salvage(ctx context.Context, r state.Instance, base, stray state
 	}
 	defer done()
 	hasPlainFiles := slices.Contains([]string{types.Volume, types.Fileset, types.Process}, r.Spec.Type)
-	if !hasPlainFiles || len(a.instances.databasesIn(s, r.InstanceSpec)) > 0 {
+	if !hasPlainFiles || len(a.instances.databasesUsingDataOf(s, r.InstanceSpec)) > 0 {
 		return api.Salvage{Whole: true}, nil
 	}
 	t, err := a.instances.targetOf(s, r)

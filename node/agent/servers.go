@@ -51,7 +51,7 @@ type watchedServer struct {
 	retry   wait.Backoff
 }
 
-func (v *ServerVersions) watch(ctx context.Context) {
+func (v *ServerVersions) watchServers(ctx context.Context) {
 	cfg := v.instances.cfg
 	news, stop := cfg.Replica.Watch()
 	defer stop()
@@ -66,10 +66,10 @@ func (v *ServerVersions) watch(ctx context.Context) {
 		}
 		versions := map[string]string{}
 		for name, server := range servers {
-			v.refresh(ctx, server)
+			v.refreshServerVersion(ctx, server)
 			versions[name] = server.version
 		}
-		v.publish(plan.FormatServerVersions(versions))
+		v.publishAttribute(plan.FormatServerVersions(versions))
 		if next = time.Now().Add(serverFileCheckInterval); len(servers) == 0 {
 			next = time.Time{}
 		}
@@ -89,7 +89,7 @@ func (v *ServerVersions) serversToWatch(s *state.State, known map[string]*watche
 	return servers
 }
 
-func (v *ServerVersions) publish(text string) {
+func (v *ServerVersions) publishAttribute(text string) {
 	was := cmp.Or(v.Attribute(), state.None)
 	if v.attribute.Store(&text); text != was {
 		select {
@@ -99,10 +99,10 @@ func (v *ServerVersions) publish(text string) {
 	}
 }
 
-// refresh asks a server for its version again if it has been restarted or replaced, or its last answer is old.
-func (v *ServerVersions) refresh(ctx context.Context, w *watchedServer) {
+// refreshServerVersion asks a server for its version again if it has been restarted or replaced, or its last answer is old.
+func (v *ServerVersions) refreshServerVersion(ctx context.Context, w *watchedServer) {
 	i := v.instances
-	m, ok := i.versioner(w.Type)
+	m, ok := i.serverVersionerOf(w.Type)
 	if !ok {
 		return
 	}
@@ -132,7 +132,7 @@ func (v *ServerVersions) refresh(ctx context.Context, w *watchedServer) {
 	w.version, w.next = version, time.Now().Add(serverVersionInterval)
 }
 
-func (i *instances) versioner(typ string) (v activate.ServerVersioner, ok bool) {
+func (i *instances) serverVersionerOf(typ string) (v activate.ServerVersioner, ok bool) {
 	if m := i.modules.of(typ); m != nil {
 		v, ok = m.Module.(activate.ServerVersioner)
 	}
@@ -143,9 +143,9 @@ func (i *instances) versioner(typ string) (v activate.ServerVersioner, ok bool) 
 // server.
 func (i *instances) serverVersion(ctx context.Context, in activate.Instance) (string, error) {
 	if in.Carried { // a hosted database's settings name the programs of its server, which may not run yet
-		_, _, in.Type = state.SplitCustodyKey(carrierKey(in))
+		_, _, in.Type = state.SplitCustodyKey(hostingServerKey(in))
 	}
-	m, ok := i.versioner(in.Type)
+	m, ok := i.serverVersionerOf(in.Type)
 	if !ok {
 		return "", nil
 	}
@@ -157,8 +157,8 @@ func (i *instances) serverVersion(ctx context.Context, in activate.Instance) (st
 	return m.ServerVersion(ctx, in.Settings)
 }
 
-// checkLoad returns an error if r's database server cannot load a dump from the server version from. It returns nil if the server does not answer.
-func (i *instances) checkLoad(ctx context.Context, s *state.State, r state.Instance, from string) *plan.LoadError {
+// checkDumpVersionLoadable returns an error if r's database server cannot load a dump from the server version from. It returns nil if the server does not answer.
+func (i *instances) checkDumpVersionLoadable(ctx context.Context, s *state.State, r state.Instance, from string) *plan.LoadError {
 	if from == "" {
 		return nil
 	}
@@ -172,10 +172,10 @@ func (i *instances) checkLoad(ctx context.Context, s *state.State, r state.Insta
 // checkServerCanLoad refuses an instance whose database server cannot load the data that it will get. The plan could not check that if its model was
 // the first to name the server.
 func (i *instances) checkServerCanLoad(ctx context.Context, s *state.State, r state.Instance) error {
-	if _, ok := i.versioner(r.Spec.Type); !ok || !r.Managed {
+	if _, ok := i.serverVersionerOf(r.Spec.Type); !ok || !r.Managed {
 		return nil
 	}
-	if e := i.checkLoad(ctx, s, r, plan.ArrivesFrom(s, r.CustodyKey(), r.Node)); e != nil {
+	if e := i.checkDumpVersionLoadable(ctx, s, r, plan.ArrivesFrom(s, r.CustodyKey(), r.Node)); e != nil {
 		return stays{fmt.Errorf("%w. %s", e, strings.TrimSuffix(e.Hint(), "."))}
 	}
 	return nil

@@ -42,7 +42,7 @@ func (a *Agent) Handover(patience time.Duration) *Handover {
 
 // StopAll is like Agent.StopAll, but snapshots each service's data right after the service stops, while its database server still runs.
 func (h *Handover) StopAll(ctx context.Context) error {
-	err := h.agent.stopAll(ctx, h.save)
+	err := h.agent.stopAll(ctx, h.snapshotStoppedInstances)
 	s := h.agent.cfg.Replica.State()
 	var resting []state.Instance
 	for _, r := range s.Instances.Prefix(h.agent.cfg.Node + "/") {
@@ -50,11 +50,11 @@ func (h *Handover) StopAll(ctx context.Context) error {
 			resting = append(resting, r)
 		}
 	}
-	h.save(ctx, resting)
+	h.snapshotStoppedInstances(ctx, resting)
 	return err
 }
 
-func (h *Handover) save(ctx context.Context, stopped []state.Instance) {
+func (h *Handover) snapshotStoppedInstances(ctx context.Context, stopped []state.Instance) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, h.timeLeft)
 	defer cancel()
@@ -64,14 +64,14 @@ func (h *Handover) save(ctx context.Context, stopped []state.Instance) {
 	for _, r := range stopped {
 		if begun[r.CustodyKey()] == "" && plan.SavesAtShutdown(s, r) {
 			begun[r.CustodyKey()] = r.Key
-			saves.Go(func() { h.saveOne(ctx, s, r) })
+			saves.Go(func() { h.snapshotStoppedInstance(ctx, s, r) })
 		}
 	}
 	saves.Wait()
 	h.timeLeft -= time.Since(began)
 }
 
-func (h *Handover) saveOne(ctx context.Context, s *state.State, r state.Instance) {
+func (h *Handover) snapshotStoppedInstance(ctx context.Context, s *state.State, r state.Instance) {
 	snap, err := h.agent.takeShutdownSnapshot(ctx, s, r)
 	if err != nil {
 		h.agent.cfg.Log.Warn("cannot take a snapshot before the shutdown", "service", r.Service, "err", err)

@@ -101,8 +101,8 @@ func (a *Agent) newSnapshotGroups() *snapgroup.Manager {
 		Emit: c.emit, Record: a.Catalogue.Add, EvictPackages: c.EvictPackages,
 		Instances: snapgroup.Instances{
 			EachManaged: a.eachManaged, Hold: a.hold, Changing: a.changing, IsChanging: func(err error) bool { return errors.As(err, new(ChangingError)) },
-			Writers: a.FrozenForSnapshot, WhileStopped: a.whileStopped, WhileFrozen: a.whileFrozen, ExcludeOneOffs: i.oneOffs.exclude,
-			FlushDatabases: i.flushDatabases, Dump: i.dump, Target: i.targetOf, Process: a.own.process, IsMirrorUnavailable: i.isMirrorUnavailable, MirrorDir: i.dir.mirrored,
+			Writers: a.FrozenForSnapshot, WhileStopped: a.whileStopped, WhileFrozen: a.whileFrozen, ExcludeOneOffs: i.oneOffs.stopAndBlockDataWriters,
+			FlushDatabases: i.flushDatabases, Dump: i.dump, Target: i.targetOf, Process: a.own.process, IsMirrorUnavailable: i.isMirrorUnavailable, MirrorDir: i.dir.mirroredDataDir,
 		},
 	})
 }
@@ -128,9 +128,9 @@ func (a *Agent) whileStopped(ctx context.Context, r state.Instance, f func(conte
 	ctx = context.WithoutCancel(ctx)
 	defer a.paused.Lock(r.Key)() // a frozen program cannot stop in order
 	began := time.Now()
-	defer a.drain(ctx, r)()
+	defer a.drainConnections(ctx, r)()
 	s := a.cfg.Replica.State()
-	if err := a.instances.stopForData(ctx, s, r); err != nil {
+	if err := a.instances.stopForDumpOrRestore(ctx, s, r); err != nil {
 		return 0, fmt.Errorf("stop %s: %w", r.Service, err)
 	}
 	err = f(ctx)

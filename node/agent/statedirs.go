@@ -21,22 +21,22 @@ func splitDataDirName(name string) (service, typ string) {
 	return name, ""
 }
 
-func (p paths) stateOf(r state.InstanceSpec) string {
+func (p paths) serviceDataDir(r state.InstanceSpec) string {
 	if types.Of(r.Spec.Type).Replicates {
 		return p.state(r.System, r.Service+serverDirSeparator+r.Spec.Type)
 	}
 	if r.OnMirror() {
-		return p.mirrored(r.System, r.Service)
+		return p.mirroredDataDir(r.System, r.Service)
 	}
 	return p.state(r.System, r.Service)
 }
 
-// mirrored returns the data directory of a service on its system's mirror.
-func (p paths) mirrored(system, service string) string {
+// mirroredDataDir returns the data directory of a service on its system's mirror.
+func (p paths) mirroredDataDir(system, service string) string {
 	return filepath.Join(string(p), types.MirroredStatePath(system, service))
 }
 
-func (p paths) damagedMirrors(system string) string {
+func (p paths) damagedMirrorsDir(system string) string {
 	return filepath.Join(string(p), "damaged", system)
 }
 
@@ -44,8 +44,8 @@ func (p paths) damagedMirrors(system string) string {
 // an unfinished restore follows the disk to its next node.
 const mirrorStageDir = ".stage"
 
-// server returns the data directory of the replicated server with the given custody key.
-func (p paths) server(component string) string {
+// replicatedServerDir returns the data directory of the replicated server with the given custody key.
+func (p paths) replicatedServerDir(component string) string {
 	system, service, typ := state.SplitCustodyKey(component)
 	return p.state(system, service+serverDirSeparator+typ)
 }
@@ -70,9 +70,9 @@ func ServiceOfState(name string) string {
 }
 
 // HasFiles reports whether a service's data directory on this node contains files. If so, a new instance does not run beside the old one.
-func (a *Agent) HasFiles(r state.InstanceSpec) bool { return a.instances.hasFiles(r) }
+func (a *Agent) HasFiles(r state.InstanceSpec) bool { return a.instances.hasDataFiles(r) }
 
-func (i *instances) hasFiles(r state.InstanceSpec) bool {
+func (i *instances) hasDataFiles(r state.InstanceSpec) bool {
 	entries, err := os.ReadDir(i.dir.state(r.System, r.Service))
 	return err == nil && len(entries) > 0
 }

@@ -43,9 +43,9 @@ func (a *Agent) perform(ctx context.Context, s *state.State, st reconcile.Step, 
 	case reconcile.StepRepair:
 		a.repair(ctx, s, r)
 	case reconcile.StepReload:
-		a.reload(ctx, s, r)
+		a.reloadInstanceSettings(ctx, s, r)
 	case reconcile.StepProve:
-		a.finishTrial(ctx, s, r)
+		a.finishObservationPeriod(ctx, s, r)
 	case reconcile.StepRestart:
 		if a.isOffline() {
 			a.endUnwell(ctx, s, r, st.Reason)
@@ -103,8 +103,8 @@ func (a *Agent) prepare(ctx context.Context, s *state.State, r state.Instance) {
 
 // startClaimed starts what was claimed and reports it active. A failure is counted; Next decides whether to try again.
 func (a *Agent) startClaimed(ctx context.Context, s *state.State, r state.Instance) {
-	if err := a.runHooks(ctx, append(a.startHooks(), hook{"await ports", a.awaitFirstPorts}, hook{"await serving", a.awaitServing}), s, r); err != nil && !isOver(r, err) {
-		a.startFailed(ctx, r, markEarly(s, r, err))
+	if err := a.runHooks(ctx, append(a.startHooks(), hook{"await ports", a.awaitPortsBeforeTraffic}, hook{"await serving", a.awaitServingLikeOldVersion}), s, r); err != nil && !isOver(r, err) {
+		a.startFailed(ctx, r, wrapIfDependencyUnready(s, r, err))
 		return
 	}
 	f := a.own.failure(r.Key)
@@ -127,7 +127,7 @@ func (a *Agent) repair(ctx context.Context, s *state.State, r state.Instance) {
 		r.Spec.Settings = r.Reloading.Accepted
 	}
 	if err := a.runHooks(ctx, a.startHooks(), s, r); err != nil && !isOver(r, err) {
-		a.startFailed(ctx, r, markEarly(s, r, err))
+		a.startFailed(ctx, r, wrapIfDependencyUnready(s, r, err))
 		return
 	}
 	a.cfg.emit("repaired", r.InstanceSpec, "the service was started again")
@@ -153,7 +153,7 @@ func (a *Agent) startFailed(ctx context.Context, r state.Instance, err error) {
 	if errors.As(err, &regressionError{}) {
 		f.Attempts = reconcile.StartAttempts
 	}
-	if f.Early = errors.As(err, &early{}); f.Early {
+	if f.Early = errors.As(err, &earlyStartError{}); f.Early {
 		f.Attempts, f.Since = 0, time.Time{} // its own time for retries begins once its dependencies are ready
 	}
 	a.own.fail(r, f)
@@ -176,7 +176,7 @@ func describe(err error) (reason, output string) {
 const stopRetry = time.Second
 
 func (a *Agent) stop(ctx context.Context, s *state.State, r state.Instance) {
-	defer a.drain(ctx, r)()
+	defer a.drainConnections(ctx, r)()
 	if err := a.instances.stopInPlace(ctx, a.instances.of(s, r.InstanceSpec, r.Claim)); err != nil {
 		a.cfg.Log.Warn("cannot stop a service; will try again", "service", r.Service, "err", err)
 		wait.For(ctx, stopRetry)
@@ -194,7 +194,7 @@ func (a *Agent) giveUp(ctx context.Context, s *state.State, r state.Instance, re
 		f.Output = cmp.Or(f.Output, a.instances.lastWords(ctx, in))
 	}
 	if r.Trial {
-		defer a.drain(ctx, r)()
+		defer a.drainConnections(ctx, r)()
 	}
 	f.Output, reason = a.instances.withoutSecrets(s, r.InstanceSpec, f.Output), a.instances.withoutSecrets(s, r.InstanceSpec, reason)
 	in.Stays = r.Phase == state.Saving // that was waited for

@@ -66,7 +66,7 @@ func (ob *Observation) applyRestartPolicy(r state.Instance, p reconcile.Process,
 		ob.PID, ob.Next = 0, time.Time{}
 		ob.Trouble = f.Reason + "; its restart policy leaves it stopped until you run isonomia restart " + r.Service
 	case f.Completed:
-		ob.Restarts = 0 // those exits were not crashes
+		ob.Restarts = 0 // the exits that were counted so far were not crashes
 	}
 }
 

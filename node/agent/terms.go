@@ -17,11 +17,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// terms keeps the lease durations (terms) of this node's services consistent between the log, the disk and the keeper.
-type terms struct {
-	permits  permits
-	changing atomic.Bool // true while changeTerms runs
-	failures int         // consecutive failures of changeTerms
+// leaseTermSync keeps the lease durations (terms) of this node's services consistent between the log, the disk and the keeper.
+type leaseTermSync struct {
+	permits  leaseRecordStore
+	changing atomic.Bool // true while changeLeaseTerms runs
+	failures int         // consecutive failures of changeLeaseTerms
 
 	mu           sync.Mutex // held while terms are sent to the keeper, so that an older table never replaces a newer one
 	keeperBoot   string     // boot id of the keeper that last got the terms
@@ -30,8 +30,8 @@ type terms struct {
 	ahead *state.State
 }
 
-// leaseExtensions converts the permits into the table of lease extensions for the keeper. Only the agent stops a primary with replicas: it cannot
-// acknowledge a commit once it is replaced, so it may safely outlive the agent.
+// leaseExtensions builds the keeper's table of how long each service may outlive the node's lease. Only the agent stops a primary with replicas: it
+// cannot acknowledge a commit once it is replaced, so it may safely outlive the agent.
 func leaseExtensions(s *state.State, self string, all reconcile.Permits) keeper.Extensions {
 	out := make(keeper.Extensions, len(all))
 	for key, p := range all {
@@ -52,7 +52,7 @@ func longestGrace(s *state.State, key string) (grace time.Duration) {
 	return cmp.Or(grace, types.Grace)
 }
 
-func (a *Agent) sendTermsToKeeper(ctx context.Context) error {
+func (a *Agent) sendLeaseTermsToKeeper(ctx context.Context) error {
 	t := &a.terms
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -62,14 +62,14 @@ func (a *Agent) sendTermsToKeeper(ctx context.Context) error {
 	} else {
 		t.ahead = nil
 	}
-	all, boot := leaseExtensions(s, a.cfg.Node, t.permits.all()), a.host.keeper.Boot()
+	all, boot := leaseExtensions(s, a.cfg.Node, t.permits.currentRecords()), a.host.keeper.Boot()
 	if t.sentToKeeper != nil && t.keeperBoot == boot && maps.Equal(all, t.sentToKeeper) {
 		return nil
 	}
 	t.sentToKeeper = nil
 	until, err := a.host.keeper.Extend(ctx, all)
 	if err == nil {
-		err = a.shareLease(ctx, until)
+		err = a.syncLeaseWithKeeper(ctx, until)
 	}
 	if err != nil {
 		return err
@@ -78,16 +78,16 @@ func (a *Agent) sendTermsToKeeper(ctx context.Context) error {
 	return nil
 }
 
-// resumeLease asks the keeper for the lease that the previous agent held, if there was one.
-func (a *Agent) resumeLease(ctx context.Context) {
-	if len(a.terms.permits.all()) > 0 {
-		_ = a.sendTermsToKeeper(ctx) // each pass of the agent loop tries again
+// resumeLeaseFromKeeper asks the keeper for the lease that the previous agent held, if there was one.
+func (a *Agent) resumeLeaseFromKeeper(ctx context.Context) {
+	if len(a.terms.permits.currentRecords()) > 0 {
+		_ = a.sendLeaseTermsToKeeper(ctx) // each pass of the agent loop tries again
 	}
 }
 
-// shareLease passes the last granted node lease from the keeper to a new agent, or from the agent to a new keeper. The services' terms count from
+// syncLeaseWithKeeper passes the last granted node lease from the keeper to a new agent, or from the agent to a new keeper. The services' terms count from
 // that lease.
-func (a *Agent) shareLease(ctx context.Context, keepers time.Duration) error {
+func (a *Agent) syncLeaseWithKeeper(ctx context.Context, keepers time.Duration) error {
 	_, latest := a.lease.deadlines()
 	if keepers == 0 && latest > 0 {
 		if err := a.host.keeper.Renew(ctx, LeaseUntil(latest)); err != nil {
@@ -101,14 +101,14 @@ func (a *Agent) shareLease(ctx context.Context, keepers time.Duration) error {
 // RenewKeeper gives the keeper a lease that the cluster has granted. That resumes frozen services, so the keeper first learns which of them other
 // nodes have taken over.
 func (a *Agent) RenewKeeper(ctx context.Context, l keeper.Lease) error {
-	if err := a.sendTermsToKeeper(ctx); err != nil && !errors.Is(err, keeper.ErrUnknownOp) {
+	if err := a.sendLeaseTermsToKeeper(ctx); err != nil && !errors.Is(err, keeper.ErrUnknownOp) {
 		return err
 	}
 	return a.host.keeper.Renew(ctx, l)
 }
 
-// startTermChanges starts the changes of lease terms that State asks for. own must have been read while no such change was running.
-func (a *Agent) startTermChanges(ctx context.Context, s *state.State, own reconcile.Own) {
+// startLeaseTermChanges starts the changes of lease terms that State asks for. own must have been read while no such change was running.
+func (a *Agent) startLeaseTermChanges(ctx context.Context, s *state.State, own reconcile.Own) {
 	cmd, drop := reconcile.LeaseChanges(s, a.cfg.Node, own, a.isSoleVoter())
 	if len(cmd.Items)+len(drop) == 0 {
 		return
@@ -118,7 +118,7 @@ func (a *Agent) startTermChanges(ctx context.Context, s *state.State, own reconc
 	a.steps.Go(func() {
 		defer a.wake()
 		defer a.terms.changing.Store(false)
-		if err := a.changeTerms(ctx, cmd, drop); err == nil {
+		if err := a.changeLeaseTerms(ctx, cmd, drop); err == nil {
 			a.terms.failures = 0
 		} else if ctx.Err() == nil {
 			a.cfg.Log.Info("cannot change the lease durations of services yet", "err", err)
@@ -128,19 +128,19 @@ func (a *Agent) startTermChanges(ctx context.Context, s *state.State, own reconc
 	})
 }
 
-// changeTerms applies shorter lease terms before it logs them, and longer terms afterwards. With a keeper of an earlier release it logs nothing, so
+// changeLeaseTerms applies shorter lease terms before it logs them, and longer terms afterwards. With a keeper of an earlier release it logs nothing, so
 // that the old rules stay in force.
-func (a *Agent) changeTerms(ctx context.Context, cmd state.HoldLeases, drop []string) error {
-	before := a.terms.permits.all()
+func (a *Agent) changeLeaseTerms(ctx context.Context, cmd state.HoldLeases, drop []string) error {
+	before := a.terms.permits.currentRecords()
 	if slices.ContainsFunc(cmd.Items, func(item state.HeldLease) bool { return item.Term < before[item.Key].Term }) {
 		if err := a.renewLease(ctx); err != nil { // a shorter term counts from the node's lease, which may have expired long ago
 			return err
 		}
 	}
-	if err := a.terms.permits.shorten(cmd.Items, drop); err != nil {
+	if err := a.terms.permits.shortenOrDeleteLeases(cmd.Items, drop); err != nil {
 		return err
 	}
-	if err := a.sendTermsToKeeper(ctx); err != nil || len(cmd.Items) == 0 {
+	if err := a.sendLeaseTermsToKeeper(ctx); err != nil || len(cmd.Items) == 0 {
 		return err
 	}
 	proposing, cancel := context.WithTimeout(ctx, commitTimeout)
@@ -153,19 +153,19 @@ func (a *Agent) changeTerms(ctx context.Context, cmd state.HoldLeases, drop []st
 	if err := res[0].Err(); err != nil {
 		return err
 	}
-	return errors.Join(a.terms.permits.grant(cmd.Items, res[0].Index), a.sendTermsToKeeper(ctx))
+	return errors.Join(a.terms.permits.storeGrantedLeases(cmd.Items, res[0].Index), a.sendLeaseTermsToKeeper(ctx))
 }
 
 // commitTimeout is long enough for disks on which each sync takes ten seconds.
 const commitTimeout = 2 * time.Minute
 
-// markPermits records a step's claim in the permits on disk (see permits.mark), and reports whether the step may continue.
+// markPermits records a step's claim in the on-disk list of what this node may run (see permits.mark), and reports whether the step may continue.
 func (a *Agent) markPermits(ctx context.Context, s *state.State, st reconcile.Step, r state.Instance) bool {
 	keys := reconcile.Marks(s, st)
 	if len(keys) == 0 {
 		return true
 	}
-	err := a.terms.permits.mark(keys, max(r.Claim, s.Index))
+	err := a.terms.permits.recordClaimLogIndex(keys, max(r.Claim, s.Index))
 	if err == nil || st.Kind == reconcile.StepStop { // a stop hands no data to another node, and must work on a read-only disk
 		return true
 	}

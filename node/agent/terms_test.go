@@ -12,7 +12,7 @@ import (
 func TestLeaseFromTheKeeperWakesTheLoop(t *testing.T) {
 	a := &Agent{host: host{boottime: keeper.Boottime}, changed: make(chan struct{}, 1)}
 	a.cfg.Replica = fixedReplica{state: new(state.State)}
-	if err := a.shareLease(t.Context(), keeper.Boottime()+time.Minute); err != nil {
+	if err := a.syncLeaseWithKeeper(t.Context(), keeper.Boottime()+time.Minute); err != nil {
 		t.Fatal(err)
 	}
 	if len(a.changed) == 0 {

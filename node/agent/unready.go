@@ -11,32 +11,32 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// This file lets dependents start before a program is ready, because they may have to set it up: see model/state/unready.go.
+// This file lets a service's dependents start before it is ready, because they may have to set it up: see model/state/unready.go.
 
-const unreadyPoll = time.Second
+const unreadyPollInterval = time.Second
 
-// early is the failure of an instance that began to run before one of its dependencies was ready.
-type early struct{ error }
+// earlyStartError is the failure of an instance that began to run before one of its dependencies was ready.
+type earlyStartError struct{ error }
 
-func (e early) Unwrap() error { return e.error }
+func (e earlyStartError) Unwrap() error { return e.error }
 
-// markEarly wraps the error of a start that began in State s, if a dependency was not ready then. A job is never run twice.
-func markEarly(s *state.State, r state.Instance, err error) error {
+// wrapIfDependencyUnready wraps the error of a start that began in State s, if a dependency was not ready then. A job is never run twice.
+func wrapIfDependencyUnready(s *state.State, r state.Instance, err error) error {
 	if !r.Job && !r.IsJob() && s.HasUnreadyDependency(&r) {
-		return early{err}
+		return earlyStartError{err}
 	}
 	return err
 }
 
-// watchUnready reports Unready for a starting instance when that is due, until stop is called.
+// watchUnready reports a starting instance as Unready (running, but not yet ready) when that report is due, until stop is called.
 func (a *Agent) watchUnready(ctx context.Context, r state.Instance) (stop func()) {
-	if r.Phase == state.Active { // a repair
+	if r.Phase == state.Active { // this start only repairs the instance
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
-		for wait.For(ctx, unreadyPoll); ctx.Err() == nil; wait.For(ctx, unreadyPoll) {
+		for wait.For(ctx, unreadyPollInterval); ctx.Err() == nil; wait.For(ctx, unreadyPollInterval) {
 			a.reportIfUnready(ctx, r.Key)
 		}
 	})
@@ -62,7 +62,7 @@ func (a *Agent) reportIfUnready(ctx context.Context, key string) {
 	}
 	if hasNoDeadline {
 		// The program may serve for weeks without becoming ready, and its next start must not get an empty volume.
-		if err := process.KeepNewVolumes(a.instances.withLayer(s, *r)); err != nil || !isNeeded {
+		if err := process.KeepNewVolumes(a.instances.instanceWithWritableLayer(s, *r)); err != nil || !isNeeded {
 			return
 		}
 	}
@@ -76,14 +76,14 @@ func (a *Agent) reportIfUnready(ctx context.Context, key string) {
 	}
 }
 
-// timeForSetUp returns how much longer a start may take because others may still have to set the program up.
-func (a *Agent) timeForSetUp(key string, age, deadline time.Duration) time.Duration {
+// extraStartTimeForSetUp returns how much longer a start may take because others may still have to set the program up.
+func (a *Agent) extraStartTimeForSetUp(key string, age, deadline time.Duration) time.Duration {
 	s := a.cfg.Replica.State()
 	switch r := s.Instances.Ref(key); {
 	case r == nil:
 		return 0
 	case plan.RunsWhileUnready(s, r):
-		return unreadyPoll // the next deployment ends this
+		return unreadyPollInterval // the next deployment ends this wait
 	default:
 		return max(plan.DeadlineWithSetUp(s, r, deadline)-age, 0)
 	}

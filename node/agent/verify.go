@@ -40,8 +40,8 @@ func (a *Agent) newVerifier() *verify.Verifier {
 			return m.Module, nil
 		},
 		Databases: func(s *state.State, r state.InstanceSpec) (all []verify.Database) {
-			for _, db := range i.databasesIn(s, r) {
-				all = append(all, verify.Database{Server: db.Server, Spec: db.spec, DataService: db.dataService()})
+			for _, db := range i.databasesUsingDataOf(s, r) {
+				all = append(all, verify.Database{Server: db.Server, Spec: db.spec, DataService: db.serviceOwningDataFiles()})
 			}
 			return all
 		},
@@ -53,7 +53,7 @@ func (a *Agent) Drill(ctx context.Context, o drill.Order, from drill.Sources, te
 	return a.verifier.Drill(ctx, o, from, tell)
 }
 
-// VerifyNewest verifies the newest snapshot of each service for which this node is the plan.Verifier.
+// VerifyNewest test-restores the newest snapshot of each service whose verification is assigned to this node; see plan.Verifier.
 func (a *Agent) VerifyNewest(ctx context.Context) []api.TestRestore { return a.verifier.Newest(ctx) }
 
 // Prove is like VerifyNewest, but returns one line of text for each snapshot that was restored, and one for each that failed.
@@ -96,11 +96,11 @@ func newDrillAgent(n inside.Node) inside.Agent {
 		Dirs:   func(system, id string) (string, string) { return i.dir.state(system, id), i.dir.run(id) },
 		Database: func(s *state.State, r state.InstanceSpec) (database.Server, string, bool) {
 			db, ok := i.databaseOf(s, r)
-			return db.Server, db.dataService(), ok
+			return db.Server, db.serviceOwningDataFiles(), ok
 		},
 		Prepare: func(ctx context.Context, s *state.State, r state.Instance) error {
 			if r.OnMirror() { // a plain directory takes the place of the mirror's mount point
-				if err := os.MkdirAll(i.dir.mirrored(r.System, ""), 0o755); err != nil {
+				if err := os.MkdirAll(i.dir.mirroredDataDir(r.System, ""), 0o755); err != nil {
 					return err
 				}
 			}

@@ -17,16 +17,16 @@ func (i *instances) emitVolumeResets(r state.InstanceSpec, in activate.Instance,
 	}
 }
 
-// allowArming undoes cannotArm, so that the keeper may again start the instance on demand. The obstacle may only have been a new volume.
-func (o *own) allowArming(inst string) {
+// allowOnDemandStart undoes cannotArm, so that the keeper may again start the instance on demand. The obstacle may only have been a new volume.
+func (o *own) allowOnDemandStart(inst string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	delete(o.armless, inst)
 }
 
-// followsLoneWriter reports whether a rollback brings back an instance with a writable mount while another instance expects to be its only writer.
+// rollbackMeetsSoleWriter reports whether a rollback brings back an instance with a writable mount while another instance expects to be its only writer.
 // Earlier releases planned such instances to start before the old one stops.
-func followsLoneWriter(s *state.State, r state.InstanceSpec) bool {
+func rollbackMeetsSoleWriter(s *state.State, r state.InstanceSpec) bool {
 	g, _ := s.Generation(r.System, s.Systems.At(r.System).Generation)
 	return g.Kind != state.KindDeploy && len(r.Spec.Launch.Writes()) > 0 && slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), state.Instance.WritesAlone)
 }

@@ -34,8 +34,8 @@ type preparationWait struct {
 
 const slowPreparationThreshold = 2 * time.Second
 
-// addWarnings adds the start warnings to the observations, and deletes the warnings that no longer apply.
-func (i *instances) addWarnings(s *state.State, all map[string]Observation) {
+// addStartWarnings adds the start warnings to the observations, and deletes the warnings that no longer apply.
+func (i *instances) addStartWarnings(s *state.State, all map[string]Observation) {
 	for k, warning := range i.warnings.Range {
 		key := k.(startWarning)
 		ob, observed := all[key.instance]

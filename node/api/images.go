@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// imageTimeout leaves the node time to fetch an image from other nodes.
-const imageTimeout = 15 * time.Minute
+// findImageTimeout leaves the node time to fetch an image from other nodes.
+const findImageTimeout = 15 * time.Minute
 
 // ImageRequest is the body of POST /v1/objects/image. It asks which parts of a service's container image the cluster already has.
 type ImageRequest struct {
@@ -83,7 +83,7 @@ type DeployedImage struct {
 // FindImage asks which parts of a container image the cluster already has.
 func (c *Client) FindImage(ctx context.Context, req ImageRequest) (ImageReply, error) {
 	c.uploading.Store(true)
-	return call[ImageReply](ctx, c, imageTimeout, http.MethodPost, "/v1/objects/image", req)
+	return call[ImageReply](ctx, c, findImageTimeout, http.MethodPost, "/v1/objects/image", req)
 }
 
 // ImageVersion tells users which container image a package came from.

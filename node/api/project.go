@@ -62,8 +62,8 @@ type redactedValue struct{}
 func (*redactedValue) UnmarshalJSON([]byte) error  { return nil }
 func (redactedValue) MarshalJSON() ([]byte, error) { return []byte(`""`), nil }
 
-// inputsOutline lists the parts of Project.Inputs that contain only names. Every other part may contain a password.
-type inputsOutline struct {
+// projectInputNames lists the parts of Project.Inputs that contain only names. Every other part may contain a password.
+type projectInputNames struct {
 	Name     string                   `json:"name"`
 	Shell    map[string]redactedValue `json:"shell"`
 	EnvFiles []struct {
@@ -87,7 +87,7 @@ func (p *Project) Outline() *Project {
 		return nil
 	}
 	outline := &Project{Files: map[string]string{}, Main: p.Main}
-	var inputs inputsOutline
+	var inputs projectInputNames
 	if json.Unmarshal(p.Inputs, &inputs) == nil {
 		outline.Inputs, _ = json.Marshal(inputs) // cannot fail for plain structs
 	}

@@ -34,12 +34,12 @@ type Import struct {
 
 // Volumes returns which of a system's shared volumes have data in the cluster.
 func (c *Client) Volumes(ctx context.Context, system string) (Volumes, error) {
-	return call[Volumes](ctx, c, imageTimeout, http.MethodGet, "/v1/volumes?consistent=1&system="+url.QueryEscape(system), nil)
+	return call[Volumes](ctx, c, findImageTimeout, http.MethodGet, "/v1/volumes?consistent=1&system="+url.QueryEscape(system), nil)
 }
 
 // BeginImport starts importing data into a volume, or returns the existing import with the same Source, so that it can be resumed.
 func (c *Client) BeginImport(ctx context.Context, req ImportRequest) (Import, error) {
-	return call[Import](ctx, c, imageTimeout, http.MethodPost, "/v1/volumes/import", req)
+	return call[Import](ctx, c, findImageTimeout, http.MethodPost, "/v1/volumes/import", req)
 }
 
 // SendImport uploads the rest of a tar archive, starting at offset. rest must be compressed with zstd.

@@ -39,7 +39,7 @@ func (b *Builder) place(ctx context.Context, req api.BuildRequest, log func(stri
 	}
 	var lacks []missingToolOnNode
 	var failed *api.Error // the first build that lacked something
-	for queue := rank(s, b.cfg.Node, nodes, req.Pinned, b.nodesLacking(ctx, nodes, req.Requires)); len(queue) > 0; {
+	for queue := rank(s, b.cfg.Node, nodes, req.Pinned, b.nodesFailingRequirements(ctx, nodes, req.Requires)); len(queue) > 0; {
 		id := queue[0]
 		queue = queue[1:]
 		ev, buildErr := b.on(ctx, id, req, log)
@@ -53,12 +53,12 @@ func (b *Builder) place(ctx context.Context, req api.BuildRequest, log func(stri
 			continue
 		}
 		said, _ := errors.AsType[*api.Error](buildErr)
-		tool, found := missingTool(said.Message)
+		tool, found := missingToolFromOutput(said.Message)
 		if !found {
 			return ev, buildErr
 		}
 		log(s.NodeName(id) + " lacks " + tool.name)
-		without := b.nodesLacking(ctx, queue, tool.programs)
+		without := b.nodesFailingRequirements(ctx, queue, tool.programs)
 		queue = slices.DeleteFunc(queue, func(id string) bool { return slices.Contains(without, id) })
 		for _, id := range append([]string{id}, without...) {
 			lacks = append(lacks, missingToolOnNode{s.NodeName(id), tool})

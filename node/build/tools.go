@@ -14,12 +14,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-// CallLacks is the RPC that runs Lacks on another node.
+// CallLacks is the RPC that asks another node whether it fails one of a build's requirements.
 var CallLacks = rpc.Call[[]string, bool]{Pattern: "POST /build-lacks", From: rpc.Managers, Idempotent: true}
 
-const lacksCallTimeout = 5 * time.Second
+const requirementCheckTimeout = 5 * time.Second
 
-// Lacks reports whether this machine fails one of the requirements now.
+// Lacks reports whether this machine currently fails one of a build's requirements.
 func Lacks(ctx context.Context, requirements []string) (bool, error) {
 	for _, text := range requirements {
 		r, err := types.ParseRequirement(text)
@@ -38,12 +38,12 @@ func Lacks(ctx context.Context, requirements []string) (bool, error) {
 	return false, nil
 }
 
-// nodesLacking returns the nodes that report that they fail a requirement. Nodes of earlier releases do not answer, and are left out.
-func (b *Builder) nodesLacking(ctx context.Context, nodes, requirements []string) (ids []string) {
+// nodesFailingRequirements returns the nodes that report that they fail a requirement. Nodes of earlier releases do not answer, and are left out.
+func (b *Builder) nodesFailingRequirements(ctx context.Context, nodes, requirements []string) (ids []string) {
 	if len(requirements) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lacksCallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requirementCheckTimeout)
 	defer cancel()
 	for _, answer := range peer.Each(nodes, func(id string) (bool, error) {
 		if id == b.cfg.Node {
@@ -58,34 +58,34 @@ func (b *Builder) nodesLacking(ctx context.Context, nodes, requirements []string
 	return ids
 }
 
-type tool struct {
+type buildTool struct {
 	name, pkg string
 	programs  []string // the programs whose presence shows that a node has the tool
 }
 
-// missingTool reads from the message of a failed build what its node lacks. A script can run anything, so only its output tells.
-func missingTool(message string) (t tool, found bool) {
-	if strings.Contains(message, "ensurepip is not") { // Debian's Python without its package for venv
-		return tool{name: "Python's module venv", pkg: ospackage.Venv}, true
+// missingToolFromOutput finds the missing tool in a failed build's message. A script can run anything, so only its output shows that.
+func missingToolFromOutput(message string) (t buildTool, found bool) {
+	if strings.Contains(message, "ensurepip is not") { // on Debian, Python's venv module is in a separate package
+		return buildTool{name: "Python's module venv", pkg: ospackage.Venv}, true
 	}
 	const program = `(\w[\w.+-]{0,63})`
 	for _, pattern := range []string{
-		`there is no program "` + program + `"`, // the error of lookIn
+		`there is no program "` + program + `"`, // matches the error that lookIn returns for a missing program
 		`(?m)(?:\d|sh|exec): ` + program + `: (?:command )?not found$`,
 		`(?m)\b(?:env|make(?:\[\d+\])?): ['‘]?` + program + `['’]?: No such file or directory$`,
 		"linker `" + program + "` not found",
 	} {
 		if all := regexp.MustCompile(pattern).FindAllStringSubmatch(message, -1); all != nil {
-			name := all[len(all)-1][1] // a script may have done without the earlier ones
-			return tool{name, ospackage.Of(name), []string{name}}, true
+			name := all[len(all)-1][1] // take the last missing program, because the script may have coped without the earlier ones
+			return buildTool{name, ospackage.Of(name), []string{name}}, true
 		}
 	}
-	return tool{}, false
+	return buildTool{}, false
 }
 
 type missingToolOnNode struct {
 	node string // the node's name
-	tool tool
+	tool buildTool
 }
 
 func missingToolsError(failed *api.Error, lacks []missingToolOnNode) error {

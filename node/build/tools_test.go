@@ -14,7 +14,7 @@ func TestMissingToolIsReadFromRealFailures(t *testing.T) {
 	for script, want := range map[string]string{"optional || absent": "absent", "exec absent": "absent", "bash -c absent": "absent", "./script": "absent",
 		"./absent": "", "cat absent": "", "echo module: left-pad: not found; false": ""} {
 		message := fails(t, b, sh(src, script))
-		if got, _ := missingTool(message); got.name != want {
+		if got, _ := missingToolFromOutput(message); got.name != want {
 			t.Errorf("got %q, want %q, from %s", got.name, want, message)
 		}
 	}

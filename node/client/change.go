@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// defaultReplans is enough to deploy 16 new systems at once: they all plan the same free ports, and only one wins each round.
-	defaultReplans = 15
+	// defaultReplanAttempts is enough to deploy 16 new systems at once: they all plan the same free ports, and only one wins each round.
+	defaultReplanAttempts = 15
 	// minProposalTimeout is the lower bound for Change.ProposalTimeout.
 	minProposalTimeout = time.Minute
 )
@@ -100,7 +100,7 @@ func (c *Client) Submit(ctx context.Context, ch *Change) (*Deployment, error) {
 	d := &Deployment{Kind: cmp.Or(ch.Request.Kind, api.KindDeploy)}
 	err := c.prepareDataDeletion(ctx, ch, d)
 	if err == nil {
-		err = c.propose(ctx, ch, d)
+		err = c.proposeChange(ctx, ch, d)
 	}
 	if err != nil {
 		d.Close()
@@ -153,8 +153,8 @@ func (c *Client) prepareDataDeletion(ctx context.Context, ch *Change, d *Deploym
 	return err
 }
 
-// propose plans the change, gets approval and sends it. It starts over whenever the leader rejects the plan as stale.
-func (c *Client) propose(ctx context.Context, ch *Change, d *Deployment) (err error) {
+// proposeChange plans the change, gets approval and sends it. It starts over whenever the leader rejects the plan as stale.
+func (c *Client) proposeChange(ctx context.Context, ch *Change, d *Deployment) (err error) {
 	plans := &planApprover{Client: c, change: ch}
 	for attempt := 0; ; attempt++ {
 		if d.Plan, err = plans.nextApprovedPlan(ctx); err != nil {
@@ -166,16 +166,16 @@ func (c *Client) propose(ctx context.Context, ch *Change, d *Deployment) (err er
 			return nil
 		}
 		if d.Kind == api.KindRun && len(ch.Request.Services) > 0 {
-			d.output.since = c.endOfLog(ctx, cmp.Or(ch.Request.System, api.DefaultSystem), ch.Request.Services[0])
+			d.output.since = c.jobLogEndTime(ctx, cmp.Or(ch.Request.System, api.DefaultSystem), ch.Request.Services[0])
 		}
 		if err = c.sendPlan(ctx, ch, d, plans.requestSecrets); api.CodeOf(err) != api.CodeStale {
 			return err
 		}
-		if attempt >= cmp.Or(ch.Replans, defaultReplans) {
+		if attempt >= cmp.Or(ch.Replans, defaultReplanAttempts) {
 			return amendError(err, "", "other users keep deploying this system, or reserving its ports for other systems; check isonomia history and try again")
 		}
 		if plans.withSecrets == nil {
-			c.note("Somebody else deployed in the meantime. Planning again.")
+			c.showNote("Somebody else deployed in the meantime. Planning again.")
 		}
 	}
 }
@@ -191,11 +191,11 @@ func (c *Client) sendPlan(ctx context.Context, ch *Change, d *Deployment, secret
 	}
 	timedOut := func() bool { return errors.Is(context.Cause(ctx), errProposalTimeout) }
 	waiting := sync.OnceFunc(func() {
-		c.note("The cluster's nodes changed during the upload; waiting until the plan is valid for them again.")
+		c.showNote("The cluster's nodes changed during the upload; waiting until the plan is valid for them again.")
 	})
 	for copied := ""; ; {
 		stop := c.reportTransfers(ctx, req.System)
-		err := c.sendOnce(ctx, whole, req, d)
+		err := c.sendProposalOnce(ctx, whole, req, d)
 		if last := stop(); last != "" && last != copied { // the copy has made progress, and the next attempt will resume it
 			copied, again = last, c.newBackoff(resumeTransferTimeout)
 		}
@@ -212,9 +212,9 @@ func (c *Client) sendPlan(ctx context.Context, ch *Change, d *Deployment, secret
 	}
 }
 
-// sendOnce sends a proposal. If data is to be deleted, it sends both as one sequence, which the node finishes by itself. ctx limits the proposal, and
+// sendProposalOnce sends a proposal. If data is to be deleted, it sends both as one sequence, which the node finishes by itself. ctx limits the proposal, and
 // whole limits the deletion.
-func (c *Client) sendOnce(ctx, whole context.Context, req api.DeployRequest, d *Deployment) (err error) {
+func (c *Client) sendProposalOnce(ctx, whole context.Context, req api.DeployRequest, d *Deployment) (err error) {
 	if len(d.gcRequest.Services) == 0 {
 		d.DeployReply, err = c.API.Deploy(ctx, req)
 		return err

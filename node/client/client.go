@@ -116,7 +116,7 @@ func (c *Client) connect(cfg Config, goos string) (err error) {
 	}
 	c.API = api.NewClient(locate.Socket(cfg.Node))
 	if l, err := login.Open(login.Dir(cfg.Getenv)); err == nil {
-		both := &socketAndLogin{socket: c.API, login: l.Client(), cluster: l.Person().Cluster}
+		both := &socketOrLoginTransport{socket: c.API, login: l.Client(), cluster: l.Person().Cluster}
 		c.API, c.login, c.loginIsFallback = api.NewClientWithTransport(c.API.Socket(), both), l, true
 	}
 	return nil

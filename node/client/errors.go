@@ -16,14 +16,14 @@ type ModelError struct {
 	Source      state.Source // the model's files, to pass to Diagnostics.Text
 }
 
-const diagnosticWidth = 80
+const diagnosticLineWidth = 80
 
-func (e *ModelError) Error() string { return e.Diagnostics.Text(e.Source, diagnosticWidth, false) }
+func (e *ModelError) Error() string { return e.Diagnostics.Text(e.Source, diagnosticLineWidth, false) }
 
 func (e *ModelError) Unwrap() error {
 	out := &api.Error{Code: api.CodeInvalidModel, Message: "the model has " + words.Count(len(e.Diagnostics), "problem")}
 	for _, d := range e.Diagnostics {
-		out.Diagnostics = append(out.Diagnostics, config.Diagnostics{d}.Text(e.Source, diagnosticWidth, false))
+		out.Diagnostics = append(out.Diagnostics, config.Diagnostics{d}.Text(e.Source, diagnosticLineWidth, false))
 		if out.Where == "" && d.Subject.File != "" {
 			out.Where, out.Hint = fmt.Sprintf("%s:%d", d.Subject.File, d.Subject.Line), d.Hint
 		}
@@ -56,7 +56,7 @@ func amendError(err error, addition, hint string) error {
 	return &e
 }
 
-func withReason(what, why string) string {
+func appendReason(what, why string) string {
 	if why == "" {
 		return what
 	}

@@ -18,7 +18,7 @@ import (
 func (c *Client) Finish(ctx context.Context, d *Deployment) (*api.GC, error) {
 	switch {
 	case d.deletion != nil && !d.Finished:
-		return c.awaitDeletion(ctx, d)
+		return c.awaitDataDeletion(ctx, d)
 	case d.Kind != api.KindDeploy && d.Kind != api.KindRollback:
 	case d.Finished:
 		return nil, c.checkInstancesRunning(ctx, d.System, fmt.Sprintf("generation %d is already deployed, but", d.Generation))
@@ -28,7 +28,7 @@ func (c *Client) Finish(ctx context.Context, d *Deployment) (*api.GC, error) {
 	return nil, nil
 }
 
-func (c *Client) awaitDeletion(ctx context.Context, d *Deployment) (*api.GC, error) {
+func (c *Client) awaitDataDeletion(ctx context.Context, d *Deployment) (*api.GC, error) {
 	var gc api.GC
 	err := d.deletion.Next(&gc)
 	if api.CodeOf(err) == api.CodeUnreachable { // the agent may have restarted and lost the sequence, so request the deletion again
@@ -47,7 +47,7 @@ func (c *Client) checkInstancesRunning(ctx context.Context, system, but string) 
 		status.Instances = slices.DeleteFunc(status.Instances, func(in api.Instance) bool { return in.Dispensable })
 		down := phrase.NotRunning(status, time.Now())
 		if len(down) == 0 {
-			c.noteStoppedInstances(status)
+			c.reportStoppedInstances(status)
 			return nil
 		}
 		if !again.wait(ctx) {
@@ -57,10 +57,10 @@ func (c *Client) checkInstancesRunning(ctx context.Context, system, but string) 
 	}
 }
 
-func (c *Client) noteStoppedInstances(s api.Status) {
+func (c *Client) reportStoppedInstances(s api.Status) {
 	for _, in := range s.Instances {
 		if in.StoppedBy != "" {
-			c.note(words.OneLine(fmt.Sprintf("%s on %s stays stopped, by %s. To start it: isonomia start %s", api.InstanceLabel(in.Service, in.Index), in.Node, in.StoppedBy, in.Service)))
+			c.showNote(words.OneLine(fmt.Sprintf("%s on %s stays stopped, by %s. To start it: isonomia start %s", api.InstanceLabel(in.Service, in.Index), in.Node, in.StoppedBy, in.Service)))
 		}
 	}
 }

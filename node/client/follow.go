@@ -10,9 +10,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// resumeOverlap is how far before its newest line an interrupted log stream is read again. Lines from other nodes may arrive that late, or those
+// logResumeOverlap is how far before its newest line an interrupted log stream is read again. Lines from other nodes may arrive that late, or those
 // nodes' clocks may be behind.
-const resumeOverlap = 2 * time.Minute
+const logResumeOverlap = 2 * time.Minute
 
 // Logs is like API.Logs. With a login, a followed log continues through another manager if the current one fails.
 func (c *Client) Logs(ctx context.Context, query api.LogQuery) iter.Seq2[api.LogLine, error] {
@@ -47,9 +47,9 @@ func (c *Client) AccessLog(ctx context.Context, query api.AccessLogQuery) (api.A
 	return log, err
 }
 
-// reconnect waits up to nodeReturnTimeout for a node to answer again, and reports whether one did.
+// reconnect waits up to nodeReconnectTimeout for a node to answer again, and reports whether one did.
 func (c *Client) reconnect(ctx context.Context) bool {
-	for again := c.newBackoff(nodeReturnTimeout); again.wait(ctx); {
+	for again := c.newBackoff(nodeReconnectTimeout); again.wait(ctx); {
 		if _, err := c.API.Version(ctx); !isTransient(err) {
 			return true
 		}
@@ -69,7 +69,7 @@ func followStream[T any](ctx context.Context, c *Client, items iter.Seq2[T, erro
 		}
 		shown, since := map[string]logPosition{}, time.Now()
 		var floor time.Time // the start time of the current stream; zero for the first
-		for again := c.newBackoff(nodeReturnTimeout); ; floor, items = since, resume(since) {
+		for again := c.newBackoff(nodeReconnectTimeout); ; floor, items = since, resume(since) {
 			var broken error
 			before, read, opened := maps.Clone(shown), map[string]logPosition{}, time.Now()
 			for item, err := range items {
@@ -78,15 +78,15 @@ func followStream[T any](ctx context.Context, c *Client, items iter.Seq2[T, erro
 				}
 				source, at := origin(item)
 				place := read[source].next(at)
-				if read[source] = place; at.Before(floor) || !place.after(before[source]) {
+				if read[source] = place; at.Before(floor) || !place.isAfter(before[source]) {
 					continue
 				}
 				if len(shown) == 0 {
 					since = at
-				} else if at.Sub(since) > resumeOverlap {
-					since = at.Add(-resumeOverlap)
+				} else if at.Sub(since) > logResumeOverlap {
+					since = at.Add(-logResumeOverlap)
 				}
-				if place.after(shown[source]) {
+				if place.isAfter(shown[source]) {
 					shown[source] = place
 				}
 				if !yield(item, nil) {
@@ -94,13 +94,13 @@ func followStream[T any](ctx context.Context, c *Client, items iter.Seq2[T, erro
 				}
 			}
 			if time.Since(opened) > maxRetryDelay { // the stream worked for a while, so restart the retry timeout
-				again = c.newBackoff(nodeReturnTimeout)
+				again = c.newBackoff(nodeReconnectTimeout)
 			}
 			if !isTransient(broken) || !again.wait(ctx) || !c.reconnect(ctx) {
 				yield(none, cmp.Or(ctx.Err(), broken))
 				return
 			}
-			c.note("The connection was lost, and has been restored to a manager node.")
+			c.showNote("The connection was lost, and has been restored to a manager node.")
 		}
 	}
 }
@@ -112,6 +112,6 @@ func (p logPosition) next(at time.Time) logPosition {
 	return logPosition{at, 1}
 }
 
-func (p logPosition) after(other logPosition) bool {
+func (p logPosition) isAfter(other logPosition) bool {
 	return cmp.Or(p.at.Compare(other.at), p.lines-other.lines) > 0
 }

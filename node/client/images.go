@@ -86,12 +86,12 @@ type imageUpload struct {
 	has      api.ImageReply
 }
 
-func (s *imageUpload) request() api.ImageRequest {
+func (s *imageUpload) findImageRequest() api.ImageRequest {
 	return api.ImageRequest{System: s.system, Service: s.svc.Name, Platform: s.platform}
 }
 
 func (s *imageUpload) ensureUploaded(ctx context.Context) (k pack.Known, err error) {
-	req, get := s.request(), s.uploadFromFile
+	req, get := s.findImageRequest(), s.uploadFromFile
 	if s.pkg.Registry {
 		req.Reference, get = s.pkg.Location, s.uploadFromRegistry
 	}
@@ -102,15 +102,15 @@ func (s *imageUpload) ensureUploaded(ctx context.Context) (k pack.Known, err err
 		s.has.Flat = ""
 	}
 	key := fmt.Sprintln(s.pkg.Location, s.platform, s.has.Flat, s.cacheKeySuffix())
-	if k, ok := s.images[key]; ok && s.isUsable(k) {
+	if k, ok := s.images[key]; ok && s.isPackageUsable(k) {
 		return k, nil
 	}
 	s.images[key], err = get(ctx)
 	return s.images[key], err
 }
 
-// isUsable reports whether the service can run from the package k. A container needs file owners, which only a package with layers preserves.
-func (s *imageUpload) isUsable(k pack.Known) bool {
+// isPackageUsable reports whether the service can run from the package k. A container needs file owners, which only a package with layers preserves.
+func (s *imageUpload) isPackageUsable(k pack.Known) bool {
 	return len(k.Said.Layers) > 0 || !s.svc.IsContainer()
 }
 
@@ -137,7 +137,7 @@ func (s *imageUpload) deployedImage() (pack.Known, bool) {
 	}
 	c, err := image.Parse(s.has.Deployed.Config)
 	k := pack.Known{Tree: s.has.Deployed.Tree, Said: c}
-	return k, err == nil && s.isUsable(k)
+	return k, err == nil && s.isPackageUsable(k)
 }
 
 // cacheKeySuffix returns the service's name if it may keep its own image instead of sharing one with services that have the same tag, or else "".
@@ -148,8 +148,8 @@ func (s *imageUpload) cacheKeySuffix() string {
 	return ""
 }
 
-// shouldKeepDeployed reports whether Model.KeepImages says to keep the deployed image, without resolving its tag again.
-func (s *imageUpload) shouldKeepDeployed(old pack.Known) bool {
+// shouldKeepDeployedImage reports whether Model.KeepImages says to keep the deployed image, without resolving its tag again.
+func (s *imageUpload) shouldKeepDeployedImage(old pack.Known) bool {
 	keep := s.model.KeepImages[s.svc.Name]
 	age := time.Since(pack.LookedUp(s.cache, s.pkg.Location, old.Said.Digest)) // the maximum Duration if the tag was never looked up
 	return keep > 0 && age <= keep && !s.rebuild
@@ -165,13 +165,13 @@ func (s *imageUpload) uploadFromRegistry(ctx context.Context) (k pack.Known, err
 	switch {
 	case pulled != "" && !pinned && pulled != old.Said.Digest:
 		at, pinned = at+"@"+pulled, true
-	case mayStay && (pinned || pulled != "" || s.shouldKeepDeployed(old)):
+	case mayStay && (pinned || pulled != "" || s.shouldKeepDeployedImage(old)):
 		return old, nil
 	case s.model.NeverPull:
 		return pack.Known{}, imageError(s.svc, s.pkg, errors.New("the deployed system does not have this image, and --pull never forbids pulling it from the registry"))
 	}
 	lookup := fmt.Sprintln(at, s.platform, s.has.Flat, "") // the cache key shared by services that do not keep their image
-	if k, ok := s.images[lookup]; ok && s.isUsable(k) {
+	if k, ok := s.images[lookup]; ok && s.isPackageUsable(k) {
 		return k, nil
 	}
 	defer func() {
@@ -195,18 +195,18 @@ func (s *imageUpload) uploadFromRegistry(ctx context.Context) (k pack.Known, err
 	}
 	switch {
 	case errors.Is(err, pack.ErrUnchanged):
-		s.note(fmt.Sprintf("%s is %s now.", at, have))
+		s.showNote(fmt.Sprintf("%s is %s now.", at, have))
 		return old, nil
 	case canDoWithout && errors.Is(err, pack.ErrUnavailable) && ctx.Err() == nil:
 		s.outages[registry] = err
-		s.note(fmt.Sprintf("warning: %s could not be checked in its registry: %v", at, err)) // print it now too, because a deployment without changes shows no plan
+		s.showNote(fmt.Sprintf("warning: %s could not be checked in its registry: %v", at, err)) // print it now too, because a deployment without changes shows no plan
 		s.notes = append(s.notes, fmt.Sprintf("%s may be out of date: its registry is down, so this is the image that the system %s last had under that name",
 			at, s.has.Deployed.System))
 		return old, nil
 	case err != nil:
 		return pack.Known{}, imageError(s.svc, s.pkg, err)
 	case !pinned:
-		s.note(fmt.Sprintf("%s is %s now.", at, p.Digest))
+		s.showNote(fmt.Sprintf("%s is %s now.", at, p.Digest))
 	}
 	return s.sendImage(ctx, p.Original(), func() string { return p.Digest })
 }
@@ -225,14 +225,14 @@ func (s *imageUpload) sendImage(ctx context.Context, o *pack.Original, digest fu
 		}
 	}()
 	if !s.has.Layered || len(c.Layers) == 0 {
-		return s.sendFlat(ctx, o, digest(), "")
+		return s.uploadFlattenedImage(ctx, o, digest(), "")
 	}
 	if s.has.Flat != "" {
-		if k, err = s.sendFlat(ctx, o, digest(), s.has.Flat); err != nil || k.Tree == s.has.Flat {
+		if k, err = s.uploadFlattenedImage(ctx, o, digest(), s.has.Flat); err != nil || k.Tree == s.has.Flat {
 			return k, err
 		}
 	}
-	id, err := s.sendLayered(ctx, o, c)
+	id, err := s.uploadLayeredImage(ctx, o, c)
 	return pack.Known{Tree: id, Said: c}, err
 }
 
@@ -249,8 +249,8 @@ func unusedSettingWarnings(svc *config.Service, original, packed image.Config) (
 	return notes
 }
 
-// sendFlat uploads an image with its layers merged into one tree. If only is set, it uploads the image only if the resulting package has that ID.
-func (s *imageUpload) sendFlat(ctx context.Context, o *pack.Original, digest, only string) (k pack.Known, err error) {
+// uploadFlattenedImage uploads an image with its layers merged into one tree. If only is set, it uploads the image only if the resulting package has that ID.
+func (s *imageUpload) uploadFlattenedImage(ctx context.Context, o *pack.Original, digest, only string) (k pack.Known, err error) {
 	if known, ok := pack.Recall(ctx, s.cache, digest, s.platform, s.remote); ok {
 		return known, nil
 	}
@@ -274,7 +274,7 @@ func (s *imageUpload) sendFlat(ctx context.Context, o *pack.Original, digest, on
 		}
 	}
 	s.remote.Asked()
-	if k.Tree, err = s.sendObjects(ctx, s.svc, scan); err != nil {
+	if k.Tree, err = s.uploadMissingObjects(ctx, s.svc, scan); err != nil {
 		return k, err
 	}
 	k.Objects = s.remote.Asked()

@@ -18,10 +18,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// sendLayered uploads an image as separate layers. Layers that the node already has are not even read.
-func (s *imageUpload) sendLayered(ctx context.Context, o *pack.Original, c image.Config) (string, error) {
+// uploadLayeredImage uploads an image as separate layers. Layers that the node already has are not even read.
+func (s *imageUpload) uploadLayeredImage(ctx context.Context, o *pack.Original, c image.Config) (string, error) {
 	digests := slices.Compact(slices.Sorted(slices.Values(c.Layers)))
-	req := s.request()
+	req := s.findImageRequest()
 	for _, digest := range digests {
 		req.Layers = append(req.Layers, api.ImageLayer{Digest: digest, Tree: pack.RecallLayer(s.cache, digest)})
 	}
@@ -47,7 +47,7 @@ func (s *imageUpload) sendLayered(ctx context.Context, o *pack.Original, c image
 	if err != nil {
 		return "", err
 	}
-	return s.sendObjects(ctx, s.svc, func(_ context.Context, emit tree.Emit) (tree.ID, error) {
+	return s.uploadMissingObjects(ctx, s.svc, func(_ context.Context, emit tree.Emit) (tree.ID, error) {
 		return layer.Package(bytes.NewReader(config), refs, emit)
 	})
 }
@@ -66,7 +66,7 @@ func (s *imageUpload) sendLayers(ctx context.Context, o *pack.Original, digests 
 		return nil, err
 	}
 	for _, l := range staged {
-		id, err := s.sendObjects(ctx, s.svc, upload.Scan(l.Files, nil))
+		id, err := s.uploadMissingObjects(ctx, s.svc, upload.Scan(l.Files, nil))
 		if err != nil {
 			return nil, err
 		}
@@ -77,10 +77,10 @@ func (s *imageUpload) sendLayers(ctx context.Context, o *pack.Original, digests 
 }
 
 func (s *imageUpload) withDownloadProgress(ctx context.Context, get func(progress func(came, total int64)) error) error {
-	m := s.beginTask("getting the image of " + s.svc.Name)
-	defer m.end()
+	m := s.beginProgressTask("getting the image of " + s.svc.Name)
+	defer m.reportEnd()
 	var done, all atomic.Int64
-	defer poll.Report(ctx, s.note, func(context.Context) string {
+	defer poll.Report(ctx, s.showNote, func(context.Context) string {
 		if all.Load() == 0 {
 			return ""
 		}
@@ -89,7 +89,7 @@ func (s *imageUpload) withDownloadProgress(ctx context.Context, get func(progres
 	err := get(func(came, total int64) {
 		done.Store(came)
 		all.Store(total)
-		m.set(came, total)
+		m.reportProgress(came, total)
 	})
 	if err != nil {
 		return imageError(s.svc, s.pkg, err)

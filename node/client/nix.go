@@ -9,15 +9,15 @@ import (
 )
 
 func (s *modelUpload) uploadNixPackage(ctx context.Context, svc *config.Service, pkg config.Package) (string, error) {
-	files, err := openStorePath(ctx, pkg.Location, svc.HasClosure())
+	files, err := openNixStorePath(ctx, pkg.Location, svc.HasClosure())
 	if err != nil {
 		return "", packageError(svc, err)
 	}
 	defer files.Close()
-	return s.sendObjects(ctx, svc, upload.Scan(files, nil))
+	return s.uploadMissingObjects(ctx, svc, upload.Scan(files, nil))
 }
 
-func openStorePath(ctx context.Context, path string, withClosure bool) (upload.Dir, error) {
+func openNixStorePath(ctx context.Context, path string, withClosure bool) (upload.Dir, error) {
 	store := nix.Local()
 	if !withClosure {
 		return store.Files(path)

@@ -54,7 +54,7 @@ func (c *Client) Upload(ctx context.Context, m *Model, opts UploadOptions) (*Cha
 		}
 	}
 	if s.objects > 0 {
-		c.note(fmt.Sprintf("Sent %s of files that the node did not have.", words.ByteSize(s.remote.Sent())))
+		c.showNote(fmt.Sprintf("Sent %s of files that the node did not have.", words.ByteSize(s.remote.Sent())))
 	}
 	return &Change{Request: api.PlanRequest{System: s.system, Kind: api.KindDeploy, Files: m.Source.Files, Packages: s.trees, Images: s.versions}, Warnings: s.notes}, nil
 }
@@ -122,7 +122,7 @@ func (s *modelUpload) uploadAndBuild(ctx context.Context, svc *config.Service, p
 	if err != nil {
 		return err
 	}
-	notes, err := source.Build(members, svc, pkg, s.trees, func(one config.Package) (string, error) { return s.build(ctx, svc, one, id) })
+	notes, err := source.Build(members, svc, pkg, s.trees, func(one config.Package) (string, error) { return s.buildPackage(ctx, svc, one, id) })
 	s.notes = append(s.notes, notes...)
 	return err
 }
@@ -148,7 +148,7 @@ func (s *modelUpload) uploadPackage(ctx context.Context, svc *config.Service, pk
 	scan := upload.Scan(files, func(rel string, isDir bool) bool {
 		return s.model.ignored[path].Skips(rel, isDir) || s.model.Skip != nil && s.model.Skip(path, rel, isDir)
 	})
-	s.sent[key], err = s.sendObjects(ctx, svc, scan)
+	s.sent[key], err = s.uploadMissingObjects(ctx, svc, scan)
 	return s.sent[key], err
 }
 
@@ -159,9 +159,9 @@ func (s *modelUpload) openPackage(ctx context.Context, svc *config.Service, pkg 
 		return nil, err
 	}
 	if pkg.Remote() {
-		m := s.beginTask("getting the package of " + svc.Name)
-		path, err = pack.Download(ctx, s.cache, pkg.Location, pkg.Digest, m.set)
-		m.end()
+		m := s.beginProgressTask("getting the package of " + svc.Name)
+		path, err = pack.Download(ctx, s.cache, pkg.Location, pkg.Digest, m.reportProgress)
+		m.reportEnd()
 		if err != nil {
 			return nil, downloadError(svc, pkg, err)
 		}
@@ -178,7 +178,7 @@ func (s *modelUpload) openPackage(ctx context.Context, svc *config.Service, pkg 
 		return nil, err
 	}
 	if pkg.OneFile {
-		err = stageFile(path, stage)
+		err = stageFileForUpload(path, stage)
 	} else {
 		err = pack.StagePackage(path, stage)
 	}
@@ -189,7 +189,7 @@ func (s *modelUpload) openPackage(ctx context.Context, svc *config.Service, pkg 
 	return stage, nil
 }
 
-func stageFile(path string, stage *upload.Stage) error {
+func stageFileForUpload(path string, stage *upload.Stage) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -214,13 +214,13 @@ func downloadError(svc *config.Service, pkg config.Package, err error) error {
 	return e
 }
 
-// sendObjects uploads the objects of a package that the node lacks, and returns the package's ID. It resumes after an interruption.
-func (s *modelUpload) sendObjects(ctx context.Context, svc *config.Service, scan upload.Scanner) (string, error) {
-	m := s.beginTask("sending " + svc.Name)
-	defer m.end()
+// uploadMissingObjects uploads the objects of a package that the node lacks, and returns the package's ID. It resumes after an interruption.
+func (s *modelUpload) uploadMissingObjects(ctx context.Context, svc *config.Service, scan upload.Scanner) (string, error) {
+	m := s.beginProgressTask("sending " + svc.Name)
+	defer m.reportEnd()
 	var lacking, left atomic.Int64 // objects to send: at the start, and the fewest remaining so far
 	left.Store(math.MaxInt64)
-	defer poll.Report(ctx, s.note, func(context.Context) string {
+	defer poll.Report(ctx, s.showNote, func(context.Context) string {
 		if all := lacking.Load(); all > 0 {
 			return fmt.Sprintf("sending %s: %d%%", svc.Name, 100*(all-left.Load())/all)
 		}
@@ -231,7 +231,7 @@ func (s *modelUpload) sendObjects(ctx context.Context, svc *config.Service, scan
 		root, err := upload.Package(ctx, scan, s.remote, func(sent, total int) {
 			left.Store(min(left.Load(), int64(total-sent)))
 			lacking.CompareAndSwap(0, int64(total))
-			m.set(int64(sent), int64(total))
+			m.reportProgress(int64(sent), int64(total))
 		})
 		if err == nil {
 			s.objects += int(lacking.Load())
@@ -241,7 +241,7 @@ func (s *modelUpload) sendObjects(ctx context.Context, svc *config.Service, scan
 			return "", err
 		}
 		if left.Load() < before {
-			s.note(asAPIError(err).Message + "; trying to resume the upload.")
+			s.showNote(asAPIError(err).Message + "; trying to resume the upload.")
 			again = s.newBackoff(resumeTransferTimeout)
 		}
 		if !again.wait(ctx) {
@@ -262,9 +262,9 @@ func packageError(svc *config.Service, err error) error {
 	return source.Invalid(config.Line(svc.Range), "package of service %q: %v", svc.Name, err)
 }
 
-// build runs a service's build on a node of the package's platform, and returns the ID of the resulting package.
-func (s *modelUpload) build(ctx context.Context, svc *config.Service, pkg config.Package, from string) (string, error) {
-	defer s.beginTask("building " + svc.Name).end()
+// buildPackage runs a service's build on a node of the package's platform, and returns the ID of the resulting package.
+func (s *modelUpload) buildPackage(ctx context.Context, svc *config.Service, pkg config.Package, from string) (string, error) {
+	defer s.beginProgressTask("building " + svc.Name).reportEnd()
 	req := api.BuildRequest{System: s.system, Service: svc.Name, Source: from, Command: svc.Build.Command, Env: svc.Build.Env,
 		Timeout: svc.Build.Timeout, Rebuild: s.rebuild, Network: svc.Build.Network, For: pkg.System, Pinned: s.model.Config.Distribution.Pin[svc.Name]}
 	for _, required := range svc.Requires {

@@ -32,33 +32,33 @@ type Task struct {
 	Ended       bool
 }
 
-func notify[T any](callback func(T), value T) {
+func callIfSet[T any](callback func(T), value T) {
 	if callback != nil {
 		callback(value)
 	}
 }
 
-func (c *Client) note(text string) { notify(c.Progress.Note, text) }
+func (c *Client) showNote(text string) { callIfSet(c.Progress.Note, text) }
 
-type taskMeter struct {
+type taskProgressReporter struct {
 	name     string
 	callback func(Task)
 }
 
-func (c *Client) beginTask(task string) taskMeter {
-	m := taskMeter{task, c.Progress.Task}
-	m.set(0, 0)
+func (c *Client) beginProgressTask(task string) taskProgressReporter {
+	m := taskProgressReporter{task, c.Progress.Task}
+	m.reportProgress(0, 0)
 	return m
 }
 
-func (m taskMeter) set(done, total int64) {
-	notify(m.callback, Task{Name: m.name, Done: done, Total: total})
+func (m taskProgressReporter) reportProgress(done, total int64) {
+	callIfSet(m.callback, Task{Name: m.name, Done: done, Total: total})
 }
-func (m taskMeter) end() { notify(m.callback, Task{Name: m.name, Ended: true}) }
+func (m taskProgressReporter) reportEnd() { callIfSet(m.callback, Task{Name: m.name, Ended: true}) }
 
 // reportTransfers periodically reports the transfers between nodes that a deployment waits for. stop returns the last report.
 func (c *Client) reportTransfers(ctx context.Context, system string) (stop func() (last string)) {
-	return poll.Report(ctx, c.note, func(ctx context.Context) string {
+	return poll.Report(ctx, c.showNote, func(ctx context.Context) string {
 		all, _ := c.API.Transfers(ctx, system) // ignore errors, because a node of an earlier release lacks this route
 		return describeTransfers(all)
 	})

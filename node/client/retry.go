@@ -11,8 +11,8 @@ import (
 const (
 	// lostReplyTimeout is how long to resend a proposal whose reply was lost. It is longer than a leader election or an agent restart.
 	lostReplyTimeout = 20 * time.Second
-	// nodeReturnTimeout is how long to wait for an unreachable node to come back.
-	nodeReturnTimeout = 30 * time.Second
+	// nodeReconnectTimeout is how long to wait for an unreachable node to come back.
+	nodeReconnectTimeout = 30 * time.Second
 	// resumeTransferTimeout is how long to retry an interrupted transfer, counted from its last progress.
 	resumeTransferTimeout = 2 * time.Minute
 	// instanceHealthyTimeout is how long to wait for an instance to be reported healthy, since a newly started agent has not checked it yet.

@@ -12,9 +12,9 @@ import (
 
 const jobPollInterval = 200 * time.Millisecond
 
-// watchRun forwards a job's output until its run ends. The returned event has the run's outcome.
-func (c *Client) watchRun(ctx context.Context, d *Deployment) (api.WatchEvent, error) {
-	for again := c.newBackoff(nodeReturnTimeout); ctx.Err() == nil; wait.For(ctx, jobPollInterval) {
+// watchJobRun forwards a job's output until its run ends. The returned event has the run's outcome.
+func (c *Client) watchJobRun(ctx context.Context, d *Deployment) (api.WatchEvent, error) {
+	for again := c.newBackoff(nodeReconnectTimeout); ctx.Err() == nil; wait.For(ctx, jobPollInterval) {
 		look := time.Now()
 		status, err := c.API.Status(ctx, d.System, false)
 		if err == nil && c.Progress.Output != nil {
@@ -26,8 +26,8 @@ func (c *Client) watchRun(ctx context.Context, d *Deployment) (api.WatchEvent, e
 		if err != nil || status.Generation < d.Generation {
 			continue
 		}
-		again = c.newBackoff(nodeReturnTimeout)
-		if outcome, err := runOutcome(status, d.Services[0], d.Generation); outcome != "" {
+		again = c.newBackoff(nodeReconnectTimeout)
+		if outcome, err := jobRunOutcome(status, d.Services[0], d.Generation); outcome != "" {
 			return api.WatchEvent{Status: status, Outcome: outcome, Done: true}, err
 		}
 		wait.Rest(ctx, look) // poll less often if a long log makes it expensive
@@ -35,8 +35,8 @@ func (c *Client) watchRun(ctx context.Context, d *Deployment) (api.WatchEvent, e
 	return api.WatchEvent{}, ctx.Err()
 }
 
-// runOutcome returns the outcome of a job's run in the given generation, or "" while it is still running.
-func runOutcome(status api.Status, job string, generation uint64) (string, error) {
+// jobRunOutcome returns the outcome of a job's run in the given generation, or "" while it is still running.
+func jobRunOutcome(status api.Status, job string, generation uint64) (string, error) {
 	i := slices.IndexFunc(status.Instances, func(in api.Instance) bool {
 		return in.Service == job && in.Run != nil && in.Run.Generation == generation
 	})
@@ -62,11 +62,11 @@ type logPosition struct {
 	lines int
 }
 
-// maxStreamLag is how far stdout and stderr may lag behind each other in a log.
-const maxStreamLag = 5 * time.Second
+// maxStdoutStderrLag is how far stdout and stderr may lag behind each other in a log.
+const maxStdoutStderrLag = 5 * time.Second
 
-// endOfLog returns the time just after the last line of a job's log, by the clock of the job's node.
-func (c *Client) endOfLog(ctx context.Context, system, job string) (end time.Time) {
+// jobLogEndTime returns the time just after the last line of a job's log, by the clock of the job's node.
+func (c *Client) jobLogEndTime(ctx context.Context, system, job string) (end time.Time) {
 	for line, err := range c.API.Logs(ctx, api.LogQuery{System: system, Service: job, Tail: 1}) {
 		if err == nil { // on an error, the output of earlier runs is shown too
 			end = line.At.Add(time.Nanosecond)
@@ -86,12 +86,12 @@ func (c *Client) forwardJobOutput(ctx context.Context, d *Deployment) error {
 		}
 		place := read[line.Stream].next(line.At)
 		read[line.Stream] = place
-		if shown, wanted := d.output.streams[line.Stream]; !wanted || !place.after(shown) {
+		if shown, wanted := d.output.streams[line.Stream]; !wanted || !place.isAfter(shown) {
 			continue
 		}
 		c.Progress.Output(line)
-		if d.output.streams[line.Stream] = place; line.At.Sub(d.output.since) > maxStreamLag {
-			d.output.since = line.At.Add(-maxStreamLag)
+		if d.output.streams[line.Stream] = place; line.At.Sub(d.output.since) > maxStdoutStderrLag {
+			d.output.since = line.At.Add(-maxStdoutStderrLag)
 		}
 	}
 	return nil

@@ -26,13 +26,13 @@ func (c *Client) compareWithCluster(ctx context.Context, ch *Change) (api.Differ
 	}
 	differences, err := c.API.Compare(ctx, req)
 	if api.CodeOf(err) == api.CodeNotFound {
-		return c.compareByRevealing(ctx, req)
+		return c.compareSecretsLocally(ctx, req)
 	}
 	return differences, err
 }
 
-// compareByRevealing fetches the secrets and compares them locally, for a node of an earlier release that has no route for comparing.
-func (c *Client) compareByRevealing(ctx context.Context, req api.CompareRequest) (api.Differences, error) {
+// compareSecretsLocally fetches the secrets and compares them locally, for a node of an earlier release that has no route for comparing.
+func (c *Client) compareSecretsLocally(ctx context.Context, req api.CompareRequest) (api.Differences, error) {
 	differences := api.Differences{Project: req.Project != nil}
 	for _, name := range state.SortedKeys(req.Secrets) {
 		have, err := c.API.RevealSecret(ctx, api.SecretRequest{System: req.System, Name: name})
@@ -59,7 +59,7 @@ func (c *Client) planWithSecrets(ctx context.Context, ch *Change) (plan api.Plan
 	} else if len(unset) > 0 {
 		plan.Warnings = append(plan.Warnings, "the deploy sets these secrets, and a rollback does not revert them: "+strings.Join(unset, ", "))
 	}
-	plan.Warnings, plan.SelfContained = append(plan.Warnings, ch.Warnings...), false // only earlier releases use SelfContained
+	plan.Warnings, plan.SelfContained = append(plan.Warnings, ch.Warnings...), false // only earlier releases read the plan's SelfContained field
 	return plan, differences, err
 }
 
@@ -76,7 +76,7 @@ func (c *Client) setSecrets(ctx context.Context, ch *Change, plan api.Plan, name
 		if _, err := c.API.SetSecret(ctx, api.SecretRequest{System: plan.System, Name: name, Value: []byte(ch.Secrets[name])}); err != nil {
 			return err
 		}
-		c.note("Set the secret " + name + ".")
+		c.showNote("Set the secret " + name + ".")
 	}
 	return nil
 }

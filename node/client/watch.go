@@ -16,11 +16,11 @@ import (
 // *ServiceError if an instance caused the failure. After a failure, Watch also waits for the rollback.
 func (c *Client) Watch(ctx context.Context, d *Deployment) (api.WatchEvent, error) {
 	if d.Kind == api.KindRun && len(d.Services) > 0 {
-		return c.watchRun(ctx, d)
+		return c.watchJobRun(ctx, d)
 	}
 	defer c.reportTransfers(ctx, d.System)()
-	w := &watcher{Client: c, d: d}
-	if err := w.stream(ctx); err != nil {
+	w := &deploymentWatcher{Client: c, d: d}
+	if err := w.readEvents(ctx); err != nil {
 		return w.last, cmp.Or(ctx.Err(), err)
 	}
 	if len(d.Services) > 0 {
@@ -29,24 +29,24 @@ func (c *Client) Watch(ctx context.Context, d *Deployment) (api.WatchEvent, erro
 	return w.last, w.outcomeError()
 }
 
-type watcher struct {
+type deploymentWatcher struct {
 	*Client
 	d      *Deployment
 	last   api.WatchEvent
 	failed *api.Instance // the most recently failed instance, which may be gone from the status by the time the outcome is known
 }
 
-// stream reads a deployment's events until the last one, and reconnects if the connection breaks.
-func (w *watcher) stream(ctx context.Context) (err error) {
-	for broken, again := false, w.newBackoff(nodeReturnTimeout); ; broken = true {
+// readEvents reads a deployment's events until the last one, and reconnects if the connection breaks.
+func (w *deploymentWatcher) readEvents(ctx context.Context) (err error) {
+	for broken, again := false, w.newBackoff(nodeReconnectTimeout); ; broken = true {
 		for ev, watchErr := range w.API.Watch(ctx, w.d.System, w.d.Intent) {
 			if err = watchErr; err != nil {
 				break
 			}
 			if broken {
-				w.note("The node is responding again.")
+				w.showNote("The node is responding again.")
 			}
-			broken, again = false, w.newBackoff(nodeReturnTimeout)
+			broken, again = false, w.newBackoff(nodeReconnectTimeout)
 			if w.handleEvent(ev) {
 				return nil
 			}
@@ -55,7 +55,7 @@ func (w *watcher) stream(ctx context.Context) (err error) {
 			return err
 		}
 		if !broken && ctx.Err() == nil {
-			w.note(asAPIError(err).Message + "; trying again. The deployment continues in the cluster.")
+			w.showNote(asAPIError(err).Message + "; trying again. The deployment continues in the cluster.")
 		}
 		if !again.wait(ctx) {
 			return amendError(err, "; the deployment continues in the cluster", "watch from another node: isonomia status --node SOCKET")
@@ -63,10 +63,10 @@ func (w *watcher) stream(ctx context.Context) (err error) {
 	}
 }
 
-func (w *watcher) handleEvent(ev api.WatchEvent) bool {
+func (w *deploymentWatcher) handleEvent(ev api.WatchEvent) bool {
 	over := ev.Done || w.d.Until != nil && w.d.Until(ev)
 	if len(w.d.Services) > 0 {
-		ev.Status = filterStatus(ev.Status, w.d.Services)
+		ev.Status = filterStatusByServices(ev.Status, w.d.Services)
 		enough, _ := servicesSettled(ev.Status, w.d.Generation)
 		over = over || enough
 	}
@@ -76,11 +76,11 @@ func (w *watcher) handleEvent(ev api.WatchEvent) bool {
 		}
 	}
 	w.last = ev
-	notify(w.Progress.Status, ev)
+	callIfSet(w.Progress.Status, ev)
 	return over
 }
 
-func filterStatus(s api.Status, services []string) api.Status {
+func filterStatusByServices(s api.Status, services []string) api.Status {
 	s.Instances = slices.DeleteFunc(slices.Clone(s.Instances), func(in api.Instance) bool { return !slices.Contains(services, in.Service) })
 	s.Services = slices.DeleteFunc(slices.Clone(s.Services), func(svc api.ServiceStatus) bool { return !slices.Contains(services, svc.Name) })
 	s.Progress = s.Assessed().Progress
@@ -98,7 +98,7 @@ func servicesSettled(s api.Status, generation uint64) (over bool, failed *api.In
 	return !slices.ContainsFunc(s.Services, func(svc api.ServiceStatus) bool { return !svc.Settled }), nil
 }
 
-func (w *watcher) serviceChangeError() error {
+func (w *deploymentWatcher) serviceChangeError() error {
 	_, failed := servicesSettled(w.last.Status, w.d.Generation)
 	if failed == nil {
 		return nil
@@ -113,7 +113,7 @@ func (w *watcher) serviceChangeError() error {
 	return deploymentError(failed, api.CodeFailed, what, "")
 }
 
-func (w *watcher) outcomeError() error {
+func (w *deploymentWatcher) outcomeError() error {
 	last, kind := w.last, cmp.Or(w.d.Kind, api.KindDeploy)
 	switch last.Outcome {
 	case api.OutcomeSettled:
@@ -127,13 +127,13 @@ func (w *watcher) outcomeError() error {
 		}
 		return withUndoHint(deploymentError(w.failed, api.CodeRolledBack, kind+" was rolled back", last.Why), last.WayBack)
 	case api.OutcomeAborted:
-		return &api.Error{Code: api.CodeAborted, Message: withReason("the "+kind+" was aborted", last.Why), Hint: last.WayBack}
+		return &api.Error{Code: api.CodeAborted, Message: appendReason("the "+kind+" was aborted", last.Why), Hint: last.WayBack}
 	case api.OutcomeSuperseded:
-		return &api.Error{Code: api.CodeConflict, Message: withReason("another deployment replaced this one", last.Why), Hint: "see isonomia history"}
+		return &api.Error{Code: api.CodeConflict, Message: appendReason("another deployment replaced this one", last.Why), Hint: "see isonomia history"}
 	case api.OutcomeStuck:
 		return deploymentError(w.failed, api.CodeFailed, kind+" is stuck, and is being retried", last.Why)
 	}
-	return &api.Error{Code: api.CodeFailed, Message: withReason("the "+kind+" ended as "+last.Outcome, last.Why)}
+	return &api.Error{Code: api.CodeFailed, Message: appendReason("the "+kind+" ended as "+last.Outcome, last.Why)}
 }
 
 func withUndoHint(err error, wayBack string) error {
@@ -146,8 +146,8 @@ func withUndoHint(err error, wayBack string) error {
 // deploymentError returns the error of a failed deployment. in is the instance that caused the failure, or nil.
 func deploymentError(in *api.Instance, code, what, why string) error {
 	if in == nil {
-		return &api.Error{Code: code, Message: withReason(what, why), Hint: "see isonomia history, and isonomia events"}
+		return &api.Error{Code: code, Message: appendReason(what, why), Hint: "see isonomia history, and isonomia events"}
 	}
 	return &ServiceError{Service: in.Service, Node: in.Node, Output: in.Output,
-		Err: api.Error{Code: code, Message: withReason(what, cmp.Or(why, in.Reason)), Where: in.Service + " on " + in.Node, Hint: "see isonomia logs " + in.Service}}
+		Err: api.Error{Code: code, Message: appendReason(what, cmp.Or(why, in.Reason)), Where: in.Service + " on " + in.Node, Hint: "see isonomia logs " + in.Service}}
 }

@@ -29,15 +29,15 @@ func chooseWorkerRoute(method, path string, changed bool) workerRoute {
 		return routeLoginFirst
 	case method != http.MethodGet:
 		return routeLoginOnly
-	case changed, path == "/v1/entrance", path == "/v1/logs", path == "/v1/events", path == "/v1/api-tokens": // a worker gives only partial answers to these
+	case changed, path == "/v1/entrance", path == "/v1/logs", path == "/v1/events", path == "/v1/api-tokens": // a worker node gives only partial answers to these requests
 		return routeLoginFirst
 	}
 	return routeSocketFirst
 }
 
-// socketAndLogin is a transport that sends requests to a node's socket. If the node is a worker in the login's cluster, it sends the requests that
+// socketOrLoginTransport is a transport that sends requests to a node's socket. If the node is a worker in the login's cluster, it sends the requests that
 // the worker would refuse to a manager instead.
-type socketAndLogin struct {
+type socketOrLoginTransport struct {
 	socket, login *api.Client
 	cluster       string      // the ID of the login's cluster
 	changed       atomic.Bool // a change was sent with the login
@@ -45,12 +45,12 @@ type socketAndLogin struct {
 
 // needsLogin reports whether the local node refuses to deploy. It asks each time, because a worker without a leader grants everything, and may then
 // become a manager.
-func (t *socketAndLogin) needsLogin(ctx context.Context) bool {
+func (t *socketOrLoginTransport) needsLogin(ctx context.Context) bool {
 	e, err := t.socket.Entrance(ctx)
 	return err == nil && e.Cluster == t.cluster && e.Caller != nil && !e.Caller.MayDeploy
 }
 
-func (t *socketAndLogin) RoundTrip(req *http.Request) (*http.Response, error) {
+func (t *socketOrLoginTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	way := chooseWorkerRoute(req.Method, req.URL.Path, t.changed.Load())
 	switch {
 	case way == routeSocketFirst:
@@ -64,13 +64,13 @@ func (t *socketAndLogin) RoundTrip(req *http.Request) (*http.Response, error) {
 	case way == routeSocketOnly || !t.needsLogin(req.Context()):
 		return t.socket.RoundTrip(req)
 	case way == routeLoginFirst:
-		return t.tryLogin(req)
+		return t.trySendWithLogin(req)
 	}
 	t.changed.Store(true)
 	return t.login.RoundTrip(req)
 }
 
-func (t *socketAndLogin) tryLogin(req *http.Request) (*http.Response, error) {
+func (t *socketOrLoginTransport) trySendWithLogin(req *http.Request) (*http.Response, error) {
 	resp, err := t.login.RoundTrip(req)
 	if err == nil && resp.StatusCode != http.StatusForbidden || req.Body != nil && req.GetBody == nil {
 		return resp, err
@@ -88,7 +88,7 @@ func (t *socketAndLogin) tryLogin(req *http.Request) (*http.Response, error) {
 }
 
 // CloseIdleConnections closes both clients. api.Client.Close calls it.
-func (t *socketAndLogin) CloseIdleConnections() {
+func (t *socketOrLoginTransport) CloseIdleConnections() {
 	t.socket.Close()
 	t.login.Close()
 }

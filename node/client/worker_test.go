@@ -43,7 +43,7 @@ func TestLoginOnAWorker(t *testing.T) {
 		{api.Entrance{Cluster: "another", Caller: &api.Caller{}}, "POST /v1/deploy", "socket"},
 		{api.Entrance{Cluster: "ours", Caller: &api.Caller{MayDeploy: true}}, "POST /v1/deploy", "socket"},
 	} {
-		both := &socketAndLogin{cluster: "ours",
+		both := &socketOrLoginTransport{cluster: "ours",
 			socket: api.NewClientWithTransport("", cannedNode{"socket", "/v1/audit", c.node}),
 			login:  api.NewClientWithTransport("", cannedNode{name: "login", refuses: "/v1/plan"})}
 		method, path, _ := strings.Cut(c.request, " ")

@@ -20,7 +20,7 @@ func (c *Store) Check(ctx context.Context) (api.NodeCheck, error) {
 	if err == nil {
 		names := c.belongsHere(s)
 		var broken []snapshotstore.BrokenTree
-		out.Healed, broken, err = c.cfg.Objects.Heal(ctx, slices.Collect(maps.Keys(names)), c.sources(""))
+		out.Healed, broken, err = c.cfg.Objects.Heal(ctx, slices.Collect(maps.Keys(names)), c.objectSources(""))
 		for _, b := range broken {
 			out.Lost = append(out.Lost, names[b.Root]+": "+b.String())
 		}

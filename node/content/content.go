@@ -68,7 +68,7 @@ type Store struct {
 	unpacked  *rootfs.Store
 	permits   *permits
 	uploads   *uploadTracker
-	wanted    chan roomRequest
+	wanted    chan diskSpaceRequest
 	fetching  sync.Map // api.Transfer by the snapshotstore.ID of its tree
 	receivers sync.Map // the keys are *string: the node of each AskToHold under way
 
@@ -81,7 +81,7 @@ func Open(cfg Config) (*Store, error) {
 	if err := sweep(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("sweep packages: %w", err)
 	}
-	c := &Store{cfg: cfg, permits: newPermits(), uploads: newUploadTracker(), wanted: make(chan roomRequest)}
+	c := &Store{cfg: cfg, permits: newPermits(), uploads: newUploadTracker(), wanted: make(chan diskSpaceRequest)}
 	c.unpacked = &rootfs.Store{Dir: cfg.Dir, Objects: cfg.Objects, Room: c.checkRoomToUnpack, Size: c.packageSize}
 	return c, nil
 }
@@ -118,7 +118,7 @@ func (c *Store) fetch(ctx context.Context, kind api.TransferKind, tree, from str
 		return nil
 	}
 	defer c.treeLocks.Lock(tree)()
-	if err := c.fetchResuming(ctx, kind, id, from, opts); err != nil {
+	if err := c.fetchTreeWithResume(ctx, kind, id, from, opts); err != nil {
 		return fmt.Errorf("fetch %s %.12s: %w", kind, tree, err)
 	}
 	return nil

@@ -65,12 +65,12 @@ func (c *Store) FindLayers(ctx context.Context, pkgs []string, wanted []api.Imag
 	return found
 }
 
-// layerSizes computes the space freed by deleting packages. It counts each shared image layer once, for the last package that uses it.
-type layerSizes struct {
+// freedLayerCounter computes the space freed by deleting packages. It counts each shared image layer once, for the last package that uses it.
+type freedLayerCounter struct {
 	gone, counted []string
 }
 
-func (l *layerSizes) freedBy(images *rootfs.Store, pkg string) (size int64) {
+func (l *freedLayerCounter) bytesFreedByDeleting(images *rootfs.Store, pkg string) (size int64) {
 	l.gone = append(l.gone, pkg)
 	dirs, _ := images.Unused(l.gone...) // Collect reports the same error later
 	for _, dir := range dirs {

@@ -9,27 +9,27 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// locateTimeout limits how long a user waits for the answer of a node that has just died.
-const locateTimeout = 3 * time.Second
+// locateTreesTimeout limits how long a user waits for the answer of a node that has just died.
+const locateTreesTimeout = 3 * time.Second
 
 // Lacking returns the trees that no node has confirmed having, and the names of the nodes that are up but did not answer. It checks only each tree's
 // root object, which eviction deletes, and stores nothing.
 func (c *Store) Lacking(ctx context.Context, trees []string) (lacking, silent []string) {
-	return findTreesMissingFromAll(ctx, c.sources(""), slices.DeleteFunc(slices.Clone(trees), c.hasRoot))
+	return findTreesMissingFromAll(ctx, c.objectSources(""), slices.DeleteFunc(slices.Clone(trees), c.hasTreeRoot))
 }
 
 func findTreesMissingFromAll(ctx context.Context, sources []snapshotstore.Source, trees []string) (lacking, silent []string) {
 	if len(trees) == 0 {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
+	ctx, cancel := context.WithTimeout(ctx, locateTreesTimeout)
 	defer cancel()
 	lacking = slices.Clone(trees)
 	var mu sync.Mutex // guards the results
 	var asking sync.WaitGroup
 	for _, from := range sources {
 		asking.Go(func() {
-			has, err := rootsPresentAt(ctx, from, trees)
+			has, err := treesWithRootAtSource(ctx, from, trees)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -45,7 +45,7 @@ func findTreesMissingFromAll(ctx context.Context, sources []snapshotstore.Source
 	return lacking, silent
 }
 
-func rootsPresentAt(ctx context.Context, from snapshotstore.Source, trees []string) (has []string, _ error) {
+func treesWithRootAtSource(ctx context.Context, from snapshotstore.Source, trees []string) (has []string, _ error) {
 	frames, err := from.Objects(ctx, parseIDs(trees))
 	if err != nil {
 		return nil, err

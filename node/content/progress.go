@@ -17,16 +17,16 @@ import (
 
 // A transfer has no overall time limit. The first two timeouts count from its last progress.
 const (
-	resumeTimeout     = 90 * time.Second // wait for a source that broke off; covers a brief outage or an agent's restart
-	fetchStallTimeout = 10 * time.Minute // wait for a responsive node to fetch; earlier releases never report progress
+	fetchResumeTimeout = 90 * time.Second // how long to wait for a source that broke off; covers a brief outage or an agent's restart
+	fetchStallTimeout  = 10 * time.Minute // how long to wait for a responsive node to fetch; earlier releases never report progress
 
-	resumeRetryDelay           = time.Second
+	fetchResumeRetryDelay      = time.Second
 	fetchProgressCheckInterval = 30 * time.Second
 	progressQueryTimeout       = 2 * time.Second // for asking another node about its progress
 )
 
-// fetchResuming fetches a tree, and retries for a while if a source breaks off midway. If no data arrives at all, it fails at once.
-func (c *Store) fetchResuming(ctx context.Context, kind api.TransferKind, id snapshotstore.ID, from string, opts snapshotstore.FetchOptions) error {
+// fetchTreeWithResume fetches a tree, and retries for a while if a source breaks off midway. If no data arrives at all, it fails at once.
+func (c *Store) fetchTreeWithResume(ctx context.Context, kind api.TransferKind, id snapshotstore.ID, from string, opts snapshotstore.FetchOptions) error {
 	defer c.fetching.Delete(id)
 	var moved time.Time
 	most, interrupted := int64(-1), false
@@ -38,12 +38,12 @@ func (c *Store) fetchResuming(ctx context.Context, kind api.TransferKind, id sna
 		c.fetching.Store(id, api.Transfer{Kind: kind, Of: cmp.Or(opts.Name, id.String()), Done: most, Total: total})
 	}
 	for {
-		err := c.cfg.Objects.Fetch(ctx, id, c.sources(from), opts)
+		err := c.cfg.Objects.Fetch(ctx, id, c.objectSources(from), opts)
 		interrupted = interrupted || isConnectionLost(err) // remembered, because later rounds skip a source that is marked down
-		if !interrupted || !errors.Is(err, snapshotstore.ErrMissing) || time.Since(moved) > resumeTimeout || ctx.Err() != nil {
+		if !interrupted || !errors.Is(err, snapshotstore.ErrMissing) || time.Since(moved) > fetchResumeTimeout || ctx.Err() != nil {
 			return err
 		}
-		wait.For(ctx, resumeRetryDelay)
+		wait.For(ctx, fetchResumeRetryDelay)
 	}
 }
 
@@ -67,7 +67,7 @@ func (c *Store) TransfersTo(ctx context.Context, node string) ([]api.Transfer, e
 	return all, nil
 }
 
-// Receivers returns the nodes for which AskToHold is waiting.
+// Receivers returns the nodes that AskToHold has asked to fetch data, and for which it is still waiting.
 func (c *Store) Receivers() (nodes []string) {
 	for node := range c.receivers.Range {
 		nodes = append(nodes, *node.(*string))
@@ -85,7 +85,7 @@ func (c *Store) keepAvailableForFetch(ctx context.Context, node string, trees []
 			return ctx.Err()
 		}
 		c.permits.ask(node, trees)
-		c.uploads.pin(trees, time.Now())
+		c.uploads.pinTrees(trees, time.Now())
 		for _, id := range parseIDs(trees) {
 			_, _ = c.cfg.Objects.HasTree(ctx, id) // looking objects up protects them from garbage collection
 		}

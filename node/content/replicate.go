@@ -44,7 +44,7 @@ func (c *Store) ReplicateFor(ctx context.Context, system string, pkgs []string) 
 	if len(pkgs) == 0 {
 		return nil
 	}
-	c.uploads.pin(pkgs, time.Now())
+	c.uploads.pinTrees(pkgs, time.Now())
 	return c.copyToOthers(ctx, system, pkgs, copies-1)
 }
 
@@ -136,7 +136,7 @@ func (c *Store) holdDeployed(ctx context.Context) {
 	for ctx.Err() == nil {
 		wait.For(ctx, holdEvery)
 		s := c.cfg.Replica.State()
-		c.uploads.unpin(s)
+		c.uploads.unpinCommittedTrees(s)
 		if ctx.Err() != nil || s.Index == settled || !c.votes() {
 			continue
 		}

@@ -17,13 +17,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// A disk that fills makes history give way. model/plan/internal/snapshots decides what may.
+// When a disk fills up, old packages and snapshots are evicted. model/plan/internal/snapshots decides which of them may go.
 
 const (
 	diskPressureCheckInterval = time.Second
 	bytesToFreeForWrite       = 8 << 20 // more than the store requests for any single write
-	// An eviction round walks all trees. On a disk that stays full, the next one waits restToWorkRatio times as long, within the bounds below.
-	restToWorkRatio                    = 20
+	// An eviction round walks all trees. On a disk that stays full, the next one waits evictionPauseToWorkRatio times as long, within the bounds below.
+	evictionPauseToWorkRatio           = 20
 	minEvictionPause, maxEvictionPause = 5 * time.Second, time.Minute
 	idleEvictionPause                  = collectEvery // pause between rounds while State does not change
 	// makeRoomTimeout limits the wait for an eviction round. It is shorter than the time after which a fetch considers its source stalled.
@@ -33,7 +33,7 @@ const (
 	buildProtectionTime = 30 * time.Minute
 )
 
-type roomRequest struct {
+type diskSpaceRequest struct {
 	bytes int64 // bytes that must fit into the disk's budget
 	free  int64 // bytes that must be free for a second copy of a snapshot
 	done  chan struct{}
@@ -45,18 +45,18 @@ func (c *Store) MakeRoom(ctx context.Context, bytes int64) {
 	if c.cfg.Evict == nil || !disk.IsFull(disk.WithinBudget(c.cfg.Dir, bytes)) {
 		return
 	}
-	c.requestEviction(ctx, roomRequest{bytes: bytes})
+	c.requestEviction(ctx, diskSpaceRequest{bytes: bytes})
 }
 
 // EvictPackages deletes old packages until the given bytes are free, to make room for a second copy of a snapshot. It deletes none if deleting all
 // would not be enough.
 func (c *Store) EvictPackages(ctx context.Context, free int64) {
 	if c.cfg.Evict != nil {
-		c.requestEviction(ctx, roomRequest{free: free})
+		c.requestEviction(ctx, diskSpaceRequest{free: free})
 	}
 }
 
-func (c *Store) requestEviction(ctx context.Context, q roomRequest) {
+func (c *Store) requestEviction(ctx context.Context, q diskSpaceRequest) {
 	ctx, cancel := context.WithTimeout(ctx, makeRoomTimeout)
 	defer cancel()
 	q.done = make(chan struct{})
@@ -122,13 +122,13 @@ func (c *Store) runEviction(ctx context.Context) {
 			close(q.done)
 		case <-look.C:
 			if rested := time.Since(e.ended); rested > idleEvictionPause || rested > e.rest && c.cfg.Replica.State().Index != e.index {
-				e.runEvictionRound(ctx, roomRequest{})
+				e.runEvictionRound(ctx, diskSpaceRequest{})
 			}
 		}
 	}
 }
 
-func (e *evictor) lacksRoom() bool {
+func (e *evictor) lacksDiskSpace() bool {
 	space, err := disk.SpaceAt(e.cfg.Dir)
 	return err == nil && !space.ReadOnly && (space.Budget() < e.wanted || space.Free+e.staged < max(budget.Comfort(space.Size), e.forCopies))
 }
@@ -150,7 +150,7 @@ func (e *evictor) freeTargetIfReachable(s *state.State, free int64) int64 {
 	return free
 }
 
-func (e *evictor) runEvictionRound(ctx context.Context, q roomRequest) {
+func (e *evictor) runEvictionRound(ctx context.Context, q diskSpaceRequest) {
 	s := e.cfg.Replica.State()
 	if s.Index != e.forOthersAt {
 		e.forOthers = e.freeTargetIfReachable(s, facts.FreeToAnnounce(plan.FreeForSecondCopies(s, e.cfg.Node)))
@@ -160,14 +160,14 @@ func (e *evictor) runEvictionRound(ctx context.Context, q roomRequest) {
 		defer e.cfg.AnnounceRoom() // otherwise the second copy waits up to a minute for the next announcement of free space
 	}
 	e.forCopies = max(e.forOthers, e.freeTargetIfReachable(s, q.free))
-	if e.wanted, e.staged = q.bytes, 0; !e.lacksRoom() || e.cfg.Replica.Leader() == "" {
+	if e.wanted, e.staged = q.bytes, 0; !e.lacksDiskSpace() || e.cfg.Replica.Leader() == "" {
 		return
 	}
 	began := time.Now()
 	e.index = s.Index
 	e.staged = disk.Used(ctx, e.cfg.Stages)
-	for _, step := range []func(context.Context, *state.State) error{e.dropUnused, e.evictPackages, e.evictSnapshots} {
-		if !e.lacksRoom() {
+	for _, step := range []func(context.Context, *state.State) error{e.deleteRecreatableData, e.evictPackages, e.evictSnapshots} {
+		if !e.lacksDiskSpace() {
 			break
 		}
 		s, err := e.newestState(ctx)
@@ -178,23 +178,23 @@ func (e *evictor) runEvictionRound(ctx context.Context, q roomRequest) {
 			e.cfg.Log.Warn("freeing disk space failed", "err", err)
 		}
 	}
-	e.ended, e.rest = time.Now(), min(max(restToWorkRatio*time.Since(began), minEvictionPause), maxEvictionPause)
+	e.ended, e.rest = time.Now(), min(max(evictionPauseToWorkRatio*time.Since(began), minEvictionPause), maxEvictionPause)
 }
 
-// dropUnused removes data that can be unpacked or built again, and the leftovers of failed work.
-func (e *evictor) dropUnused(ctx context.Context, s *state.State) error {
-	if _, err := e.collectUnpacked(ctx, s, false); err != nil {
+// deleteRecreatableData removes data that can be unpacked or built again, and the leftovers of failed work.
+func (e *evictor) deleteRecreatableData(ctx context.Context, s *state.State) error {
+	if _, err := e.removeUnusedUnpackedPackages(ctx, s, false); err != nil {
 		return err
 	}
-	if _, err := e.reclaim(ctx, nil); err != nil {
+	if _, err := e.freeUnneededObjects(ctx, nil); err != nil {
 		return err
 	}
-	since, pinned := e.uploads.inProgress(e.cfg.Objects.Now()-snapshotstore.Moment(buildProtectionTime/time.Second), time.Now())
+	since, pinned := e.uploads.oldestUploadAndPinnedTrees(e.cfg.Objects.Now()-snapshotstore.Moment(buildProtectionTime/time.Second), time.Now())
 	s, err := e.newestState(ctx) // read State last, as CollectNow does
 	if err != nil {
 		return err
 	}
-	_, err = e.collectStored(ctx, s, pinned, since, false)
+	_, err = e.removeUnusedStoredPackages(ctx, s, pinned, since, false)
 	return err
 }
 
@@ -205,10 +205,10 @@ func (e *evictor) evictSnapshots(ctx context.Context, s *state.State) error {
 	// Try recently failed snapshots last, so that one damaged snapshot does not block all evictions.
 	slices.SortStableFunc(snaps, func(a, b state.Snapshot) int { return e.failed[a.ID].Compare(e.failed[b.ID]) })
 	for _, snap := range snaps {
-		if !e.lacksRoom() || time.Now().Before(e.remoteAgain) {
+		if !e.lacksDiskSpace() || time.Now().Before(e.remoteAgain) {
 			break
 		}
-		if !e.hasRoot(snap.ID) {
+		if !e.hasTreeRoot(snap.ID) {
 			continue
 		}
 		remote, err := e.cfg.Evict(ctx, snap)
@@ -219,7 +219,7 @@ func (e *evictor) evictSnapshots(ctx context.Context, s *state.State) error {
 			e.failed[snap.ID], e.remoteAgain = time.Now(), time.Now().Add(remoteEvictionRetryDelay)
 			return fmt.Errorf("evict snapshot %d of %s: %w", snap.Generation, snap.Service, err)
 		}
-		freed, err := e.reclaim(ctx, nil)
+		freed, err := e.freeUnneededObjects(ctx, nil)
 		if err != nil {
 			return err
 		}
@@ -235,17 +235,17 @@ func (e *evictor) evictPackages(ctx context.Context, s *state.State) error {
 	}
 	givenUp := map[string]bool{}
 	for _, old := range plan.OldPackages(s) {
-		if !e.lacksRoom() {
+		if !e.lacksDiskSpace() {
 			break
 		}
-		if givenUp[old.Tree] = !slices.Contains(unpacked, old.Tree); !givenUp[old.Tree] || !e.hasRoot(old.Tree) {
+		if givenUp[old.Tree] = !slices.Contains(unpacked, old.Tree); !givenUp[old.Tree] || !e.hasTreeRoot(old.Tree) {
 			continue
 		}
-		freed, err := e.reclaim(ctx, givenUp)
+		freed, err := e.freeUnneededObjects(ctx, givenUp)
 		if err != nil {
 			return err
 		}
-		if !e.hasRoot(old.Tree) {
+		if !e.hasTreeRoot(old.Tree) {
 			e.emitEvictionEvent(old.System, old.Service, freed, "the package of generation %d was deleted from this node; to roll back to that generation, deploy that version again", old.Generation)
 		}
 	}
@@ -257,8 +257,8 @@ func (e *evictor) emitEvictionEvent(system, service string, freed int64, format 
 		Message: fmt.Sprintf("the disk is filling up: %s (%s freed)", fmt.Sprintf(format, args...), units.Bytes(freed))})
 }
 
-// hasRoot reports whether the store has a tree's root object. Unlike HasTree, it does not protect the tree from garbage collection.
-func (c *Store) hasRoot(tree string) bool {
+// hasTreeRoot reports whether the store has a tree's root object. Unlike HasTree, it does not protect the tree from garbage collection.
+func (c *Store) hasTreeRoot(tree string) bool {
 	id, err := snapshotstore.ParseID(tree)
 	if err == nil {
 		_, err = c.cfg.Objects.Info(id)
@@ -266,10 +266,10 @@ func (c *Store) hasRoot(tree string) bool {
 	return err == nil
 }
 
-// reclaim immediately frees the snapshot data that this node need not keep, and those packages in givenUp that are still old.
-func (c *Store) reclaim(ctx context.Context, givenUp map[string]bool) (freed int64, err error) {
+// freeUnneededObjects immediately frees the snapshot data that this node need not keep, and those packages in givenUp that are still old.
+func (c *Store) freeUnneededObjects(ctx context.Context, givenUp map[string]bool) (freed int64, err error) {
 	return c.cfg.Objects.Reclaim(ctx, func() (snapshotstore.Retained, error) {
-		since, pinned := c.uploads.inProgress(c.cfg.Objects.Now(), time.Now())
+		since, pinned := c.uploads.oldestUploadAndPinnedTrees(c.cfg.Objects.Now(), time.Now())
 		s, err := c.newestState(ctx)
 		if err != nil {
 			return snapshotstore.Retained{}, err

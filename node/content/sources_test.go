@@ -21,7 +21,7 @@ func TestLikelySourcesComeFirst(t *testing.T) {
 		"zoned":    "near-voter near1 leader voter near2 far standby",
 		"zoneless": "leader voter near-voter far standby near1 near2",
 	} {
-		if got := sortByLikelihood(s, ids, self, "leader", servers); !slices.Equal(got, strings.Fields(want)) {
+		if got := sortNodesByLikelyHolder(s, ids, self, "leader", servers); !slices.Equal(got, strings.Fields(want)) {
 			t.Errorf("%s asks %v, want %s", self, got, want)
 		}
 	}

@@ -57,13 +57,13 @@ func (c *Store) Hold(ctx context.Context, ids []byte) ([]byte, error) {
 		asker = c.cfg.Asker(ctx)
 	}
 	trees := strings.Fields(string(ids))
-	c.uploads.pin(trees, time.Now())
+	c.uploads.pinTrees(trees, time.Now())
 	for _, tree := range trees {
 		if err := c.holdOne(ctx, tree, asker); err != nil {
 			return nil, err
 		}
 	}
-	c.uploads.pin(trees, time.Now()) // the fetch may have outlasted the first pin
+	c.uploads.pinTrees(trees, time.Now()) // the fetch may have outlasted the first pin
 	return nil, nil
 }
 

@@ -19,17 +19,17 @@ import (
 // CollectNow removes this node's unused packages and build outputs without waiting for the grace period, and returns them. With dryRun, it only lists
 // them.
 func (c *Store) CollectNow(ctx context.Context, dryRun bool) api.CollectedPackages {
-	// Read State last: an upload that has ended by now is in State, and one that starts later is protected by the fence.
+	// Read State last: an upload that has ended by now is in State, and one that starts later is protected by the store's Fence.
 	fence := c.cfg.Objects.Fence()
-	since, pinned := c.uploads.inProgress(fence, time.Now())
+	since, pinned := c.uploads.oldestUploadAndPinnedTrees(fence, time.Now())
 	out := api.CollectedPackages{Node: c.cfg.Replica.State().NodeName(c.cfg.Node), Unused: []api.UnusedPackage{}, Uploading: since < fence}
 	s, err := c.newestState(ctx)
 	if err == nil { // delete directories first: the disk may be full, and shrinking a pack needs space for a copy
-		out.Unused, err = c.collectUnpacked(ctx, s, dryRun)
+		out.Unused, err = c.removeUnusedUnpackedPackages(ctx, s, dryRun)
 	}
 	if err == nil {
 		var stored []api.UnusedPackage
-		stored, err = c.collectStored(ctx, s, pinned, since, dryRun)
+		stored, err = c.removeUnusedStoredPackages(ctx, s, pinned, since, dryRun)
 		out.Unused = append(out.Unused, stored...)
 	}
 	if err != nil {
@@ -56,8 +56,8 @@ func packagesInUseOn(s *state.State, node string) map[string]bool {
 	return pkgs
 }
 
-// collectUnpacked removes the unpacked package directories that no service uses. A rollback unpacks them again from the store.
-func (c *Store) collectUnpacked(ctx context.Context, s *state.State, dryRun bool) ([]api.UnusedPackage, error) {
+// removeUnusedUnpackedPackages removes the unpacked package directories that no service uses. A rollback unpacks them again from the store.
+func (c *Store) removeUnusedUnpackedPackages(ctx context.Context, s *state.State, dryRun bool) ([]api.UnusedPackage, error) {
 	found := []api.UnusedPackage{}
 	pkgs, err := c.laidOut()
 	if err != nil {
@@ -68,7 +68,7 @@ func (c *Store) collectUnpacked(ctx context.Context, s *state.State, dryRun bool
 	for _, inst := range s.Specs.All() {
 		services[inst.Spec.Package] = inst.Service
 	}
-	var layers layerSizes
+	var layers freedLayerCounter
 	for _, id := range parseIDs(pkgs) {
 		pkg := id.String()
 		if running[pkg] {
@@ -79,7 +79,7 @@ func (c *Store) collectUnpacked(ctx context.Context, s *state.State, dryRun bool
 				continue // the directory may be the last copy of the package
 			}
 		}
-		p := api.UnusedPackage{ID: pkg, Kind: api.PackageUnpacked, Service: services[pkg], Size: dirSize(c.path(pkg)) + layers.freedBy(c.unpacked, pkg)}
+		p := api.UnusedPackage{ID: pkg, Kind: api.PackageUnpacked, Service: services[pkg], Size: dirSize(c.path(pkg)) + layers.bytesFreedByDeleting(c.unpacked, pkg)}
 		if !dryRun {
 			if p.Deleted, err = c.removeUnless(pkg, packagesInUseOn); err != nil {
 				return found, fmt.Errorf("remove package %.12s: %w", pkg, err)
@@ -105,9 +105,9 @@ func dirSize(dir string) (size int64) {
 	return size
 }
 
-// collectStored removes from the store the packages that no kept generation uses. A build record does not protect its output, because the build runs
+// removeUnusedStoredPackages removes from the store the packages that no kept generation uses. A build record does not protect its output, because the build runs
 // again if no node has that.
-func (c *Store) collectStored(ctx context.Context, s *state.State, pinned []string, since snapshotstore.Moment, dryRun bool) ([]api.UnusedPackage, error) {
+func (c *Store) removeUnusedStoredPackages(ctx context.Context, s *state.State, pinned []string, since snapshotstore.Moment, dryRun bool) ([]api.UnusedPackage, error) {
 	keep := slices.AppendSeq(pinned, maps.Keys(needed(s)))
 	unused, err := c.cfg.Objects.CollectPackages(ctx, parseIDs(keep), since, dryRun)
 	built := buildOutputs(s)

@@ -84,14 +84,14 @@ func TestUploadsExpire(t *testing.T) {
 	u.end("")
 	u.begin("ann", 2, now)
 	u.begin("ann", 3, now.Add(time.Second))
-	u.pin([]string{"deployed", "refused"}, now)
-	u.unpin(&state.State{Specs: state.Table[state.InstanceSpec]{}.Set("a/1", specOf("a", "deployed"))})
+	u.pinTrees([]string{"deployed", "refused"}, now)
+	u.unpinCommittedTrees(&state.State{Specs: state.Table[state.InstanceSpec]{}.Set("a/1", specOf("a", "deployed"))})
 	for _, step := range []struct {
 		after  time.Duration
 		since  snapshotstore.Moment
 		pinned []string
-	}{{time.Second, 1, []string{"refused"}}, {pinDuration, 1, nil}, {Grace, 2, nil}, {Grace + time.Second, 9, nil}} {
-		if since, pinned := u.inProgress(9, now.Add(step.after)); since != step.since || !slices.Equal(pinned, step.pinned) {
+	}{{time.Second, 1, []string{"refused"}}, {proposedPackagePinDuration, 1, nil}, {Grace, 2, nil}, {Grace + time.Second, 9, nil}} {
+		if since, pinned := u.oldestUploadAndPinnedTrees(9, now.Add(step.after)); since != step.since || !slices.Equal(pinned, step.pinned) {
 			t.Errorf("since %d, pinned %q; want %+v", since, pinned, step)
 		}
 	}

@@ -16,8 +16,8 @@ const (
 	maxClientNameLength = 64
 )
 
-// pinDuration is how long a proposed deployment's packages are protected before they are in State. Copying them to a second node renews it.
-const pinDuration = 2 * fetchStallTimeout
+// proposedPackagePinDuration is how long a proposed deployment's packages are protected before they are in State. Copying them to a second node renews it.
+const proposedPackagePinDuration = 2 * fetchStallTimeout
 
 // uploadTracker records the data that deployments have uploaded but State does not refer to yet, so that CollectNow keeps it. Entries expire after
 // Grace, because a client may die, and clients of earlier releases never report that they are done.
@@ -45,7 +45,7 @@ func (c *Store) EndUpload(client string) { c.uploads.end(client) }
 func (u *uploadTracker) begin(client string, at snapshotstore.Moment, now time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.expire(now)
+	u.expireOldEntries(now)
 	if len(u.clients) >= maxTrackedUploads || len(client) > maxClientNameLength {
 		client = ""
 	}
@@ -63,38 +63,38 @@ func (u *uploadTracker) end(client string) {
 	}
 }
 
-func (u *uploadTracker) pin(trees []string, now time.Time) {
+func (u *uploadTracker) pinTrees(trees []string, now time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.expire(now)
+	u.expireOldEntries(now)
 	for _, tree := range trees {
 		u.pinned[tree] = now
 	}
 }
 
-// unpin forgets the pinned trees that s refers to, because their deployment is now committed.
-func (u *uploadTracker) unpin(s *state.State) {
+// unpinCommittedTrees forgets the pinned trees that s refers to, because their deployment is now committed.
+func (u *uploadTracker) unpinCommittedTrees(s *state.State) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if len(u.pinned) > 0 {
 		kept := needed(s)
 		maps.DeleteFunc(u.pinned, func(tree string, _ time.Time) bool { return kept[tree] })
-		u.expire(time.Now())
+		u.expireOldEntries(time.Now())
 	}
 }
 
-// inProgress returns when the oldest running upload began (at most latest), and the pinned trees.
-func (u *uploadTracker) inProgress(latest snapshotstore.Moment, now time.Time) (snapshotstore.Moment, []string) {
+// oldestUploadAndPinnedTrees returns when the oldest running upload began (at most latest), and the pinned trees.
+func (u *uploadTracker) oldestUploadAndPinnedTrees(latest snapshotstore.Moment, now time.Time) (snapshotstore.Moment, []string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.expire(now)
+	u.expireOldEntries(now)
 	for _, c := range u.clients {
 		latest = min(latest, c.began)
 	}
 	return latest, slices.Collect(maps.Keys(u.pinned))
 }
 
-func (u *uploadTracker) expire(now time.Time) {
+func (u *uploadTracker) expireOldEntries(now time.Time) {
 	maps.DeleteFunc(u.clients, func(_ string, c clientUpload) bool { return now.Sub(c.seen) >= Grace })
-	maps.DeleteFunc(u.pinned, func(_ string, at time.Time) bool { return now.Sub(at) >= pinDuration })
+	maps.DeleteFunc(u.pinned, func(_ string, at time.Time) bool { return now.Sub(at) >= proposedPackagePinDuration })
 }

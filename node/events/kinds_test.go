@@ -18,7 +18,7 @@ import (
 )
 
 // kindArgument lists the functions that record an event, with the position of the kind among their arguments.
-var kindArgument = map[string]int{"emit": 0, "Emit": 0, "emitf": 0, "tell": 0, "begin": 4}
+var kindArgument = map[string]int{"emit": 0, "Emit": 0, "emitf": 0, "emitEvent": 0, "tell": 0, "begin": 4}
 
 // computedKinds lists the values of each expression that gives an api.Event its kind at run time.
 var computedKinds = map[string][]string{

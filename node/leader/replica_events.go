@@ -61,13 +61,13 @@ func replicationEvents(before, s *state.State, component string) (events []api.E
 	}
 	for _, node := range was.Nodes() {
 		if _, kept := now.Replica(node); !kept && node != now.Primary {
-			tell(api.EventReplica, node, "is dropped"+dropReason(s, component, node))
+			tell(api.EventReplica, node, "is dropped"+replicaRemovalReason(s, component, node))
 		}
 	}
 	return events
 }
 
-func dropReason(s *state.State, component, node string) string {
+func replicaRemovalReason(s *state.State, component, node string) string {
 	wanted := s.IsMember(node) && s.PolicyOf(component).Replicas > 0
 	if !wanted || plan.TrustIn(parsed.Model, s).Allows(node, component, plan.HoldReplica) {
 		return ""

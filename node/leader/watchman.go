@@ -57,9 +57,9 @@ func (w *watchman) run(ctx context.Context) {
 		case <-t.C:
 		}
 		v := w.tick()
-		for _, id := range w.silentServers(v) {
+		for _, id := range w.unresponsiveRaftServers(v) {
 			if w.cfg.Reach != nil && w.begin(w.inquiring, id) {
-				probes.Go(func() { w.probeThroughWitnesses(ctx, id, v) })
+				probes.Go(func() { w.probeThroughOtherServers(ctx, id, v) })
 			}
 		}
 		direct := w.watchedDirectly()

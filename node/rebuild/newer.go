@@ -7,18 +7,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-const newerSurveyTimeout = 1500 * time.Millisecond
+const newerStateQueryTimeout = 1500 * time.Millisecond
 
 // Newer returns the newest State that a manager knows to be committed; nil if none that answers knows more than this node.
 func (r *Rebuilder) Newer(ctx context.Context) *state.State {
 	own, _ := r.Known() // with a damaged journal, raft's State is used
 	var managers []string
-	for id := range own.Cluster.Sealed { // the raft servers
+	for id := range own.Cluster.Sealed { // the keys of this map are the ids of the raft servers
 		if id != r.cfg.Node {
 			managers = append(managers, id)
 		}
 	}
-	asking, cancel := context.WithTimeout(ctx, newerSurveyTimeout)
+	asking, cancel := context.WithTimeout(ctx, newerStateQueryTimeout)
 	defer cancel()
 	best, from := Survey{Epoch: own.Cluster.Epoch, Index: own.Index}, ""
 	for id, v := range r.surveyThese(asking, managers) {

@@ -27,7 +27,7 @@ type proxyState struct {
 
 	mu       sync.Mutex // guards the fields below
 	table    routing.Table
-	followed bool // table came from Follow, and not from buildFallbackTable
+	followed bool // table came from Follow, and not from buildFallbackRoutingTable
 	sockets  map[routing.Target]netip.AddrPort
 	agent    string // the HOST:PORT at which the proxy reaches the relay
 }
@@ -76,8 +76,8 @@ func (r *Relay) proxySockets() map[routing.Target]netip.AddrPort {
 	return r.proxy.sockets
 }
 
-// buildFallbackTable builds the routing table from State, until Follow is first called.
-func (r *Relay) buildFallbackTable(s *state.State, needed bool) {
+// buildFallbackRoutingTable builds the routing table from State, until Follow is first called.
+func (r *Relay) buildFallbackRoutingTable(s *state.State, needed bool) {
 	r.proxy.mu.Lock()
 	defer r.proxy.mu.Unlock()
 	if !r.proxy.followed && (needed || len(r.proxy.table.Routes) > 0) {
@@ -86,8 +86,8 @@ func (r *Relay) buildFallbackTable(s *state.State, needed bool) {
 	}
 }
 
-// serveProxy accepts the connections that the local proxy sends through the mesh, and watches the peers' addresses for changes, until ctx ends.
-func (r *Relay) serveProxy(ctx context.Context) {
+// serveLocalProxyConns accepts the connections that the local proxy sends through the mesh, and watches the peers' addresses for changes, until ctx ends.
+func (r *Relay) serveLocalProxyConns(ctx context.Context) {
 	var plain net.ListenConfig
 	plain.SetMultipathTCP(false)
 	if l, err := plain.Listen(ctx, "tcp", "127.0.0.1:0"); err != nil {
@@ -100,15 +100,15 @@ func (r *Relay) serveProxy(ctx context.Context) {
 		r.conns.Go(func() { r.engine.ServeLinks(ctx, l) })
 	}
 	for ; ctx.Err() == nil; wait.For(ctx, addressCheckInterval) {
-		r.probePeers(ctx, r.lastTable())
-		t := r.lastTable()
+		r.probePeers(ctx, r.lastRoutingTable())
+		t := r.lastRoutingTable()
 		if !maps.EqualFunc(t.Peers, r.Complete(t).Peers, haveSameReachability) {
 			notifyNonBlocking(r.proxy.outdated)
 		}
 	}
 }
 
-func (r *Relay) lastTable() routing.Table {
+func (r *Relay) lastRoutingTable() routing.Table {
 	r.proxy.mu.Lock()
 	defer r.proxy.mu.Unlock()
 	return r.proxy.table

@@ -151,7 +151,7 @@ func (r *Relay) Run(ctx context.Context, streams net.Listener) error {
 	defer stop()
 	defer r.engine.Close()
 	if r.cfg.Key != nil {
-		server.Go(func() { r.serveProxy(ctx) })
+		server.Go(func() { r.serveLocalProxyConns(ctx) })
 		if len(forward.SharedTargets(r.cfg.Known())) > 0 { // their clients should not come to the agent meanwhile
 			wait.For(ctx, firstTableWait, r.proxy.changed)
 		}
@@ -202,7 +202,7 @@ func (r *Relay) arrange(ctx context.Context) (again time.Time) {
 	s := r.cfg.Known() // under the lock: never older than the State that Release was called for
 	shared := r.shared.Get(s.Reservations, sharedPorts)
 	wanted, host, sockets := wantedPorts(s, r.cfg.Node, shared), s.ListenHost(r.cfg.Node), r.proxySockets()
-	r.buildFallbackTable(s, len(shared) > 0)
+	r.buildFallbackRoutingTable(s, len(shared) > 0)
 	published := map[string]state.Publication{}
 	for _, p := range plan.FormerPorts(s, r.cfg.Node) {
 		if r.cfg.RouteFormer != nil && sockets[targetOf(p.Reservation)].IsValid() && reconcile.Relays(s, r.cfg.Node, p.Reservation) {

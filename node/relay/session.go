@@ -87,7 +87,7 @@ func (s *tunnelSession) reconnect(ctx context.Context) bool {
 	return false
 }
 
-func (r *Relay) serveSession(c net.Conn, req request) error {
+func (r *Relay) serveTunnelSession(c net.Conn, req request) error {
 	stored, _ := r.sessions.Load(req.tunnel)
 	s, ok := stored.(*tunnelSession)
 	if !ok || s.node != peerNodeID(c) {

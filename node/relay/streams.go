@@ -106,7 +106,7 @@ func (r *Relay) serveStream(ctx context.Context, c net.Conn) error {
 	to := forward.Request{Target: routing.Target{System: req.system, Service: req.service, Port: req.port}, Node: r.cfg.Node, Insist: true}
 	switch req.verb {
 	case verbResume, verbCheck:
-		return r.serveSession(c, req)
+		return r.serveTunnelSession(c, req)
 	case verbRoute:
 		if to, err = forward.ParseRequest(req.route); err != nil {
 			return err

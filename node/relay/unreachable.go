@@ -26,7 +26,7 @@ func (r *Relay) probePeers(ctx context.Context, t routing.Table) {
 		if seen[id] {
 			continue
 		}
-		if seen[id] = true; r.cfg.Alive(id) || r.isExpectedBack(id) {
+		if seen[id] = true; r.cfg.Alive(id) || r.isNodeExpectedBack(id) {
 			r.proxy.unreachable.Delete(id)
 			continue
 		}
@@ -34,7 +34,7 @@ func (r *Relay) probePeers(ctx context.Context, t routing.Table) {
 	}
 }
 
-func (r *Relay) isExpectedBack(id string) bool {
+func (r *Relay) isNodeExpectedBack(id string) bool {
 	n := r.cfg.Known().Nodes.At(id)
 	return n.Away > 0 && !n.Down
 }

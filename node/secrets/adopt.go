@@ -9,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 )
 
-// NewestValue opens a secret with the managers' keys of the cluster that it belongs to.
+// NewestValue decrypts a secret's newest value with the managers' keys of the cluster that it belongs to.
 func NewestValue(secret state.Secret, managers [][]byte) (value []byte, ok bool) {
 	version := secret.Newest()
 	what := purpose(secret.System, secret.Name, version.Number)
@@ -58,7 +58,7 @@ func (v *Vault) AdoptKeys(ctx context.Context, component string, keys [][32]byte
 	return err
 }
 
-// SnapshotKeys returns those keys of a component's snapshots that the managers' keys open. s may be another cluster's.
+// SnapshotKeys returns the encryption keys of a service's snapshots that the managers' keys can decrypt. s may be another cluster's State.
 func SnapshotKeys(s *state.State, managers [][]byte, component string) (all [][32]byte) {
 	for _, k := range s.Keys.At(component).Keys {
 		if key := keyring.Keys(managers).Open(k.Managers, statePurpose(component, k.Number)); len(key) == 32 {

@@ -7,7 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 )
 
-// ValuesOf opens the secrets of an instance with the managers' keys. s may be the State of a backup.
+// ValuesOf decrypts the secrets of an instance with the managers' keys. s may be the State of a backup.
 func ValuesOf(s *state.State, managers [][]byte, r state.InstanceSpec) (map[string][]byte, error) {
 	values := map[string][]byte{}
 	for name, number := range r.Spec.Secrets {

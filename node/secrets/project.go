@@ -12,12 +12,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 )
 
-// A project is stored as JSON, compressed with gzip, and encrypted for the managers. Its purpose names no generation, so a
-// rollback can copy it without a key.
-func projectPurpose(system string) string { return "isonomia project " + system }
+// A Compose project is stored as JSON, compressed with gzip, and encrypted for the managers. The purpose string that is authenticated with it names
+// no generation, so a rollback can copy it without a key.
+func projectEncryptionPurpose(system string) string { return "isonomia project " + system }
 
-// SealProject encrypts a Compose project for state.Source. It returns nil if there is no project, or if State cannot store one
-// yet. Only the leader can.
+// SealProject encrypts a Compose project for state.Source. It returns nil if there is no project, or if State cannot store one yet. It works only on
+// the leader.
 func (v *Vault) SealProject(s *state.State, system string, project *api.Project) ([]byte, error) {
 	if project == nil || s.Version < state.ProjectFilesVersion {
 		return nil, nil
@@ -30,7 +30,7 @@ func (v *Vault) SealProject(s *state.State, system string, project *api.Project)
 	if err := zipper.Close(); err != nil {
 		return nil, err
 	}
-	sealed, err := v.keyring().Seal(packed.Bytes(), projectPurpose(system))
+	sealed, err := v.keyring().Seal(packed.Bytes(), projectEncryptionPurpose(system))
 	if len(sealed) > state.MaxProjectBytes {
 		return nil, &api.Error{Code: api.CodeUsage, Hint: "Move large configs into files of their own.",
 			Message: fmt.Sprintf("the project's YAML files and variables have %d KB when compressed, and the cluster keeps at most %d KB", len(sealed)>>10, state.MaxProjectBytes>>10)}
@@ -43,7 +43,7 @@ func (v *Vault) OpenProject(system string, sealed []byte) (*api.Project, error) 
 	if len(sealed) == 0 {
 		return nil, nil
 	}
-	packed, err := v.keyring().Open(sealed, projectPurpose(system))
+	packed, err := v.keyring().Open(sealed, projectEncryptionPurpose(system))
 	if packed == nil {
 		return nil, err
 	}
@@ -61,9 +61,9 @@ func (v *Vault) OpenProject(system string, sealed []byte) (*api.Project, error) 
 // AdoptProject encrypts a project from the backup of another cluster for this cluster's managers. It returns nil if none of
 // the other cluster's keys opens it.
 func (v *Vault) AdoptProject(system string, sealed []byte, theirKeys [][]byte) ([]byte, error) {
-	packed := keyring.Keys(theirKeys).Open(sealed, projectPurpose(system))
+	packed := keyring.Keys(theirKeys).Open(sealed, projectEncryptionPurpose(system))
 	if packed == nil {
 		return nil, nil
 	}
-	return v.keyring().Seal(packed, projectPurpose(system))
+	return v.keyring().Seal(packed, projectEncryptionPurpose(system))
 }

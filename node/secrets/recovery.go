@@ -11,7 +11,7 @@ import (
 
 // NewRecovery replaces the recovery key. It works only on the leader.
 func (v *Vault) NewRecovery(ctx context.Context, _ struct{}) (out api.RecoveryKey, err error) {
-	out.Index, err = v.setRecovery(ctx, func(s *state.State) (state.Recovery, error) {
+	out.Index, err = v.setRecoveryKeyRecord(ctx, func(s *state.State) (state.Recovery, error) {
 		text, r, err := v.cfg.Recovery(s.Cluster)
 		out.Text = string(text)
 		return r, err
@@ -25,23 +25,23 @@ func (v *Vault) ConfirmRecovery(ctx context.Context, req api.ConfirmRecoveryRequ
 	if err != nil {
 		return out, &api.Error{Code: api.CodeUsage, Message: err.Error()}
 	}
-	out.Index, err = v.setRecovery(ctx, func(s *state.State) (state.Recovery, error) {
-		if err := mayConfirm(s, key); err != nil {
+	out.Index, err = v.setRecoveryKeyRecord(ctx, func(s *state.State) (state.Recovery, error) {
+		if err := checkMayConfirmRecoveryKey(s, key); err != nil {
 			return state.Recovery{}, err
 		}
 		out.PublicKey = key.Recipient
-		return v.confirmedRecovery(s, key)
+		return v.confirmedRecoveryKeyRecord(s, key)
 	})
 	return out, err
 }
 
 // AdoptRecovery sets the cluster's recovery key to one that a user has just supplied. It works only on a raft server.
 func (v *Vault) AdoptRecovery(ctx context.Context, key trust.RecoveryKey) error {
-	_, err := v.setRecovery(ctx, func(s *state.State) (state.Recovery, error) { return v.confirmedRecovery(s, key) })
+	_, err := v.setRecoveryKeyRecord(ctx, func(s *state.State) (state.Recovery, error) { return v.confirmedRecoveryKeyRecord(s, key) })
 	return err
 }
 
-func mayConfirm(s *state.State, key trust.RecoveryKey) error {
+func checkMayConfirmRecoveryKey(s *state.State, key trust.RecoveryKey) error {
 	const makeNew = "Make a new key: isonomia recovery-key FILE"
 	switch r := s.Cluster.Recovery; {
 	case s.Version < state.KeysVersion:
@@ -56,7 +56,7 @@ func mayConfirm(s *state.State, key trust.RecoveryKey) error {
 	return nil
 }
 
-func (v *Vault) confirmedRecovery(s *state.State, key trust.RecoveryKey) (state.Recovery, error) {
+func (v *Vault) confirmedRecoveryKeyRecord(s *state.State, key trust.RecoveryKey) (state.Recovery, error) {
 	r, err := v.cfg.RecoveryOf(s.Cluster, key)
 	r.Confirmed = time.Now().UTC()
 	if was := s.Cluster.Recovery; was.Recipient == r.Recipient {
@@ -65,11 +65,11 @@ func (v *Vault) confirmedRecovery(s *state.State, key trust.RecoveryKey) (state.
 	return r, err
 }
 
-func (v *Vault) setRecovery(ctx context.Context, next func(*state.State) (state.Recovery, error)) (index uint64, err error) {
+func (v *Vault) setRecoveryKeyRecord(ctx context.Context, next func(*state.State) (state.Recovery, error)) (index uint64, err error) {
 	v.recovering.Lock()
 	defer v.recovering.Unlock()
 	s := v.cfg.Replica.State()
-	// Package trust seals the signer of backups with the CA of s. Apply refuses the record if that was replaced meanwhile.
+	// Package trust encrypts the backups' signing key with the CA in s. Apply refuses the record if that CA was replaced meanwhile.
 	if _, err := v.keyring().Ready(); err != nil {
 		return 0, err
 	}

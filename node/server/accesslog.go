@@ -22,33 +22,33 @@ import (
 )
 
 const (
-	accessLogTimeout   = 10 * time.Second      // long, because a search may read a node's whole log
-	accessLogBytes     = 32 << 20              // limit for the entries in one response
-	accessPageBytes    = peer.MaxBody - 64<<10 // limit for the entries from one node
-	cursorStartTimeKey = "_"                   // key of the first request's time in a cursor; no node can have this name
+	accessLogTimeout          = 10 * time.Second      // long, because a search may read a node's whole log
+	maxAccessLogResponseBytes = 32 << 20              // limit for the entries in one response
+	maxAccessLogPageBytes     = peer.MaxBody - 64<<10 // limit for the entries from one node
+	cursorStartTimeKey        = "_"                   // key of the first request's time in a cursor; no node can have this name
 )
 
-type accessQuery struct {
+type accessLogQuery struct {
 	accesslog.Query
 	// Cursors has each node's position by its name, and under cursorStartTimeKey the time of the first request.
 	Cursors url.Values
 }
 
-type accessPage struct {
+type accessLogPage struct {
 	Entries    []accesslog.Entry
 	End        accesslog.Cursor
 	Truncated  bool
 	SlowerThan time.Duration // the filter that the node has applied; earlier releases ignore it
 }
 
-func parseAccessQuery(r *http.Request, s *state.State) (q accessQuery, err error) {
+func parseAccessLogQuery(r *http.Request, s *state.State) (q accessLogQuery, err error) {
 	v := r.URL.Query()
 	if q.System, q.Service = systemOf(v.Get("system")), v.Get("service"); v.Get("all") != "" {
 		if q.System = ""; !access.MaySeeAll(r.Context(), s) {
 			return q, &api.Error{Code: api.CodeDenied, Message: "refused: you have access to only some systems, so you cannot read the access log of all systems", Hint: "Specify a system with --system."}
 		}
 	} else if !s.Systems.Has(q.System) {
-		return q, noIngress(q.System, "")
+		return q, noIngressError(q.System, "")
 	}
 	if text := v.Get("host"); text != "" {
 		if q.Host, err = config.CanonicalHost(text); err != nil {
@@ -72,8 +72,8 @@ func parseAccessQuery(r *http.Request, s *state.State) (q accessQuery, err error
 // getAccessLog asks all nodes, because any of them may have served the system once.
 func (n *Server) getAccessLog(r *http.Request) (any, error) {
 	s, began := n.known.State(), time.Now()
-	q, err := parseAccessQuery(r, s)
-	nodes := presentNodes(s)
+	q, err := parseAccessLogQuery(r, s)
+	nodes := memberNodeIDs(s)
 	if err == nil && r.URL.Query().Get("node") != "" {
 		nodes = make([]string, 1)
 		nodes[0], err = n.nodeParam(r)
@@ -95,7 +95,7 @@ func (n *Server) getAccessLog(r *http.Request) (any, error) {
 	return out, nil
 }
 
-func mergeAccessLogs(s *state.State, q accessQuery, pages map[string]accessPage) api.AccessLog {
+func mergeAccessLogs(s *state.State, q accessLogQuery, pages map[string]accessLogPage) api.AccessLog {
 	out, all := api.AccessLog{Missing: map[string]string{}}, []api.AccessEntry{}
 	for _, id := range state.SortedKeys(pages) {
 		if pages[id].SlowerThan != q.SlowerThan {
@@ -105,37 +105,37 @@ func mergeAccessLogs(s *state.State, q accessQuery, pages map[string]accessPage)
 		q.Cursors.Set(s.NodeName(id), strconv.FormatInt(int64(pages[id].End), 10))
 		out.Truncated = out.Truncated || pages[id].Truncated
 		for _, e := range pages[id].Entries {
-			all = append(all, accessEntry(s, id, e))
+			all = append(all, toAPIAccessLogEntry(s, id, e))
 		}
 	}
 	ended := func(e api.AccessEntry) time.Time { return e.At.Add(time.Duration(e.Seconds * float64(time.Second))) }
 	slices.SortStableFunc(all, func(a, b api.AccessEntry) int { return ended(a).Compare(ended(b)) })
-	out.Entries, out.Cursor = lastThatFit(all[max(0, len(all)-q.Limit):], accessLogBytes), q.Cursors.Encode()
+	out.Entries, out.Cursor = newestEntriesThatFit(all[max(0, len(all)-q.Limit):], maxAccessLogResponseBytes), q.Cursors.Encode()
 	out.Truncated = out.Truncated || len(out.Entries) < len(all)
 	return out
 }
 
-func accessEntry(s *state.State, node string, e accesslog.Entry) api.AccessEntry {
+func toAPIAccessLogEntry(s *state.State, node string, e accesslog.Entry) api.AccessEntry {
 	return api.AccessEntry{At: e.Time, Seconds: e.Duration.Seconds(), Node: s.NodeName(node), ID: e.ID, Client: e.Client.String(), User: e.User,
 		Protocol: e.Protocol, TLS: e.TLS, Method: e.Method, Host: e.Host, Path: e.Path, Status: e.Status, RequestBytes: e.RequestBytes,
 		ResponseBytes: e.ResponseBytes, UserAgent: e.UserAgent, System: e.System, Site: e.Site, Service: e.Service, Upstream: s.NodeName(e.Upstream),
 		Retries: e.Retries, Failure: string(e.Failure), WaitSeconds: e.Wait.Seconds()}
 }
 
-func (n *Server) localAccessLog(_ context.Context, q accessQuery) (accessPage, error) {
+func (n *Server) localAccessLog(_ context.Context, q accessLogQuery) (accessLogPage, error) {
 	if position, err := strconv.ParseUint(q.Cursors.Get(n.cfg.Name), 10, 63); err == nil {
 		q.After = accesslog.Cursor(position)
 	} else if began, err := strconv.ParseInt(q.Cursors.Get(cursorStartTimeKey), 10, 64); err == nil { // the node has no cursor yet, because it has not answered before
 		q.Since = time.UnixMilli(began)
 	}
-	q.Limit = max(q.Limit, 1) // 0 would mean all
+	q.Limit = max(q.Limit, 1) // a limit of 0 would mean all entries
 	entries, end, err := accesslog.Read(proxy.Home(n.cfg.Dir).AccessLog(), q.Query)
-	fitting := lastThatFit(entries, accessPageBytes)
-	return accessPage{fitting, end, len(entries) == q.Limit || len(fitting) < len(entries), q.SlowerThan}, err
+	fitting := newestEntriesThatFit(entries, maxAccessLogPageBytes)
+	return accessLogPage{fitting, end, len(entries) == q.Limit || len(fitting) < len(entries), q.SlowerThan}, err
 }
 
-// lastThatFit returns the newest entries whose JSON fits into limit bytes, so that requests with long paths cannot make a response too large.
-func lastThatFit[T any](entries []T, limit int) []T {
+// newestEntriesThatFit returns the newest entries whose JSON fits into limit bytes, so that requests with long paths cannot make a response too large.
+func newestEntriesThatFit[T any](entries []T, limit int) []T {
 	size := 0
 	for i, e := range slices.Backward(entries) {
 		encoded, _ := json.Marshal(e) // cannot fail, because the entry was decoded from JSON

@@ -32,7 +32,7 @@ func (n *deploys) checkLoginAccounts(ctx context.Context, s *state.State, p *pla
 	var machines []plan.MachineAccounts
 	for _, answer := range peer.Each(nodes, func(id string) ([]rights.Account, error) {
 		if id == n.id.ID {
-			return readAccounts(asking, struct{}{})
+			return readMachineAccounts(asking, struct{}{})
 		}
 		return rpc.Ask(asking, callAccounts, n.nodes.Peers, id, struct{}{})
 	}) {
@@ -40,13 +40,13 @@ func (n *deploys) checkLoginAccounts(ctx context.Context, s *state.State, p *pla
 	}
 	for _, use := range uses {
 		if why := p.NeedsAdmin(s, use.Use, machines, access.MaySeeAll(ctx, s)); why != "" {
-			return refuseUse(why+", and login accounts belong to the admins", "an admin")
+			return resourceUseDeniedError(why+", and login accounts belong to the admins", "an admin")
 		}
 	}
 	return nil
 }
 
-func readAccounts(context.Context, struct{}) (accounts []rights.Account, err error) {
+func readMachineAccounts(context.Context, struct{}) (accounts []rights.Account, err error) {
 	entries, err := user.ParsePasswdFile("/etc/passwd")
 	for _, e := range entries {
 		accounts = append(accounts, rights.Account{Name: e.Name, Home: e.Home, Shell: e.Shell, UID: e.Uid, GID: e.Gid})

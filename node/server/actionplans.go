@@ -36,7 +36,7 @@ func (n *Server) previewDrain(ctx context.Context, req api.DrainRequest) (api.Ac
 	if err != nil {
 		return api.ActionPlan{}, err
 	}
-	return drainPlan(s, req, n.measureMemory(ctx, s), func(system string) bool { return access.MaySee(ctx, s, system) })
+	return drainPlan(s, req, n.fetchMemoryUse(ctx, s), func(system string) bool { return access.MaySee(ctx, s, system) })
 }
 
 func drainPlan(s *state.State, req api.DrainRequest, memory plan.MemoryUse, visible func(system string) bool) (api.ActionPlan, error) {
@@ -44,7 +44,7 @@ func drainPlan(s *state.State, req api.DrainRequest, memory plan.MemoryUse, visi
 	if err != nil {
 		return api.ActionPlan{}, err
 	}
-	plans, err := whatIf(s, then, nil, memory, visible)
+	plans, err := predictWhatIfPlans(s, then, nil, memory, visible)
 	if err != nil {
 		return api.ActionPlan{}, err
 	}
@@ -87,7 +87,7 @@ func (n *Server) previewOnLeaderState(ctx context.Context, system, service strin
 			return api.ActionPlan{}, err
 		}
 		p, err := preview(s)
-		labelActionPlan(&p, view.Labels(s, systemOf(system)))
+		applyLabelsToActionPlan(&p, view.Labels(s, systemOf(system)))
 		return p, err
 	})
 }
@@ -105,7 +105,7 @@ func snapshotPlan(s *state.State, r state.Instance, frozen func(*state.State, st
 		p.stepf("The data is copied while it is in use. Nothing is interrupted.")
 	case freezes:
 		p.stepf("The data is copied while it is in use.")
-		p.stepf("Data that changed during the copy is copied during a pause of %s. Clients wait until the pause ends.", servicesOf(s, writers))
+		p.stepf("Data that changed during the copy is copied during a pause of %s. Clients wait until the pause ends.", serviceNamesOfInstances(s, writers))
 	default:
 		p.stepf("The data is copied while %s runs.", r.Service)
 		p.stepf("%s stops, the data that changed during the copy is copied, and the service starts again.", r.Service)
@@ -114,7 +114,7 @@ func snapshotPlan(s *state.State, r state.Instance, frozen func(*state.State, st
 	return p.ActionPlan
 }
 
-func servicesOf(s *state.State, instances []string) string {
+func serviceNamesOfInstances(s *state.State, instances []string) string {
 	names := map[string]bool{}
 	for _, key := range instances {
 		names[s.Instances.At(key).Service] = true
@@ -128,7 +128,7 @@ func (n *Server) previewRestore(ctx context.Context, req api.RestoreRequest) (ap
 	return n.previewOnLeaderState(ctx, req.System, req.Service, func(s *state.State) (api.ActionPlan, error) {
 		p, err := restorePlan(n.withNomineeOf(ctx, s, req), req)
 		r, _ := reconcile.StateInstance(s, req.System, req.Service) // on an error the plan has no promotion, so r is not used
-		n.warnOfCandidate(ctx, s, r.DataKey(), &p)
+		n.warnAboutPromotionCandidate(ctx, s, r.DataKey(), &p)
 		return p, err
 	})
 }
@@ -144,7 +144,7 @@ func restorePlan(s *state.State, req api.RestoreRequest) (api.ActionPlan, error)
 		return api.ActionPlan{}, err
 	}
 	if d.Method == reconcile.RestoreByPromotion {
-		return promotionPlan(s, d, req.Force)
+		return describeFailoverPromotion(s, d, req.Force)
 	}
 	r, snap := d.Instance, d.Source
 	p := newActionPlan("Restore %s from snapshot %d, taken at %s", r.Service, snap.Generation, snap.At.UTC().Format("2006-01-02 15:04:05 UTC"))
@@ -159,26 +159,26 @@ func restorePlan(s *state.State, req api.RestoreRequest) (api.ActionPlan, error)
 	}
 	switch d.Method {
 	case reconcile.RestoreByTakeOver:
-		err = p.addTakeOver(s, d, req.Force)
+		err = p.addTakeOverSteps(s, d, req.Force)
 	case reconcile.RestoreByDeployment:
 		var c change
-		c, err = planChange(s, restoreDeployment(s, r, snap), nil)
+		c, err = planChange(s, restorePlanRequest(s, r, snap), nil)
 		p.Plans = append(p.Plans, apiPlan(s, c))
-		p.addReplacement(s, d)
+		p.addDataReplacementSteps(s, d)
 	case reconcile.RestoreInPlace:
 		err = checkLoads(s, []state.InstanceSpec{r.InstanceSpec}, []state.Return{plan.ReturnTo(s, snap)})
-		p.addReplacement(s, d)
+		p.addDataReplacementSteps(s, d)
 	}
 	if err == nil && d.Method != reconcile.RestoreByTakeOver {
-		err = p.addGroupMembers(s, snap, req.With)
+		err = p.addSnapshotGroupMembers(s, snap, req.With)
 	}
 	return p.ActionPlan, err
 }
 
-func (p *actionPlan) addReplacement(s *state.State, d reconcile.RestorePlan) {
+func (p *actionPlan) addDataReplacementSteps(s *state.State, d reconcile.RestorePlan) {
 	r := d.Instance
 	if len(d.Stops) > 0 {
-		p.stepf("Services that use %s stop first: %s.", r.Service, servicesOf(s, d.Stops))
+		p.stepf("Services that use %s stop first: %s.", r.Service, serviceNamesOfInstances(s, d.Stops))
 	}
 	if r.Phase == state.Active {
 		p.stepf("%s on %s stops.", r.Service, s.NodeName(r.Node))
@@ -195,7 +195,7 @@ func (p *actionPlan) addReplacement(s *state.State, d reconcile.RestorePlan) {
 	}
 }
 
-func (p *actionPlan) addTakeOver(s *state.State, d reconcile.RestorePlan, force bool) error {
+func (p *actionPlan) addTakeOverSteps(s *state.State, d reconcile.RestorePlan, force bool) error {
 	r, holder := d.Instance, d.Holder
 	if r.OnMirror() && slices.ContainsFunc(s.Carried(r.Carrier), func(other string) bool { return other != r.CustodyKey() }) {
 		p.warnf("%s starts only after the data of all other services on its mirrored disk has been taken over too", r.Service)
@@ -222,7 +222,7 @@ func (p *actionPlan) addTakeOver(s *state.State, d reconcile.RestorePlan, force 
 		p.warnf("%s may still be running on %s: switch that machine off if you can", r.Service, holder.Name)
 	}
 	in, _ := s.Intent(r.System, s.Systems.At(r.System).Intent)
-	moves, err := predictAPIPlan(d.After(s), in, false)
+	moves, err := predictAPIWhatIfPlan(d.After(s), in, false)
 	p.Plans = append(p.Plans, moves)
 	return err
 }

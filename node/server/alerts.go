@@ -21,7 +21,7 @@ func (n *Server) newAlerter() *alerts.Alerter {
 			if n.cfg.Events == nil { // nil in a program that only lists the routes
 				return nil
 			}
-			events, _ := n.cfg.Events.Tail(allLines)
+			events, _ := n.cfg.Events.Tail(tailAllLines)
 			return events
 		},
 		Observe: func(ctx context.Context, s *state.State, patience time.Duration) health.Observations {
@@ -29,7 +29,7 @@ func (n *Server) newAlerter() *alerts.Alerter {
 			for name := range s.Systems.All() {
 				systems = append(systems, name)
 			}
-			seen, _ := n.observe(ctx, s, systems, patience)
+			seen, _ := n.collectNodeObservations(ctx, s, systems, patience)
 			return seen
 		},
 		AskOutage: func(ctx context.Context, node string) (alerts.Outage, error) {
@@ -41,7 +41,7 @@ func (n *Server) getAlerts(r *http.Request) (any, error) {
 	return n.alerts.List(r.Context(), func(system string) bool { return access.MaySee(r.Context(), n.known.State(), system) }), nil
 }
 
-func (n *Server) addReceiver(ctx context.Context, req api.ReceiverRequest) (api.ReceiverAdded, error) {
+func (n *Server) addAlertReceiver(ctx context.Context, req api.ReceiverRequest) (api.ReceiverAdded, error) {
 	req.By = access.Asker(ctx, req.By)
 	added, err := rpc.OnLeader(ctx, callAddReceiver, n.nodes, req, n.alerts.AddReceiver)
 	if err == nil {
@@ -50,15 +50,15 @@ func (n *Server) addReceiver(ctx context.Context, req api.ReceiverRequest) (api.
 	return added, err
 }
 
-func (n *Server) deleteReceiver(r *http.Request) (any, error) {
+func (n *Server) deleteAlertReceiver(r *http.Request) (any, error) {
 	return struct{}{}, n.alerts.ChangeReceiver(r.Context(), state.ConfigureAlerts{RemoveReceiver: r.PathValue("name")})
 }
 
-func (n *Server) muteReceiver(r *http.Request) (any, error) {
+func (n *Server) muteAlertReceiver(r *http.Request) (any, error) {
 	return struct{}{}, n.alerts.ChangeReceiver(r.Context(), state.ConfigureAlerts{Mute: r.PathValue("name")})
 }
 
-func (n *Server) unmuteReceiver(r *http.Request) (any, error) {
+func (n *Server) unmuteAlertReceiver(r *http.Request) (any, error) {
 	return struct{}{}, n.alerts.ChangeReceiver(r.Context(), state.ConfigureAlerts{Unmute: r.PathValue("name")})
 }
 
@@ -73,19 +73,19 @@ func (n *Server) testAlerts(ctx context.Context, req api.AlertTestRequest) ([]ap
 	return rpc.OnLeader(ctx, callTestAlerts, n.nodes, req, send)
 }
 
-func (n *Server) addSilence(ctx context.Context, req api.SilenceRequest) (api.Silence, error) {
-	if err := n.maySilence(ctx, req.System); err != nil {
+func (n *Server) addAlertSilence(ctx context.Context, req api.SilenceRequest) (api.Silence, error) {
+	if err := n.checkMaySilenceAlerts(ctx, req.System); err != nil {
 		return api.Silence{}, err
 	}
 	return n.alerts.AddSilence(ctx, req, access.Asker(ctx, ""))
 }
 
-func (n *Server) deleteSilence(r *http.Request) (any, error) {
-	return struct{}{}, n.alerts.EndSilence(r.Context(), r.PathValue("id"), func(system string) error { return n.maySilence(r.Context(), system) })
+func (n *Server) deleteAlertSilence(r *http.Request) (any, error) {
+	return struct{}{}, n.alerts.EndSilence(r.Context(), r.PathValue("id"), func(system string) error { return n.checkMaySilenceAlerts(r.Context(), system) })
 }
 
-// maySilence allows a deployer to create or end only silences that name one of the deployer's systems.
-func (n *Server) maySilence(ctx context.Context, system string) error {
+// checkMaySilenceAlerts allows a deployer to create or end only silences that name one of the deployer's systems.
+func (n *Server) checkMaySilenceAlerts(ctx context.Context, system string) error {
 	id := access.Person(ctx)
 	if p, known := n.known.State().Principal(id); id == "" || p.Role == state.RoleAdmin || known && system != "" && p.May(system) {
 		return nil

@@ -217,7 +217,7 @@ type Replica struct {
 
 // Read returns State as new as the leader's. If it fails while this node's disk is sick, the error names the disk.
 func (r Replica) Read(ctx context.Context) (*state.State, error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second+min(r.Slack(), maxQuerySlack))
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second+min(r.Slack(), maxQueryTimeoutExtension))
 	defer cancel()
 	s, err := r.Node.Read(ctx)
 	if sick := r.Disk.Sick(); err != nil && sick != "" {

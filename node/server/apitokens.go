@@ -20,7 +20,7 @@ const (
 	maxAPITokenSystems  = 100
 )
 
-func viewAPIToken(t state.APIToken) api.AccessToken {
+func describeAPIToken(t state.APIToken) api.AccessToken {
 	return api.AccessToken{Name: t.Name, Role: t.Role, Systems: t.Systems, Created: t.Created, Expires: t.Expires, By: t.By, Owner: t.Owner}
 }
 
@@ -28,14 +28,14 @@ func (n *Server) getAPITokens(r *http.Request) (any, error) {
 	out, s := []api.AccessToken{}, n.known.State()
 	for _, t := range s.APITokens.All() {
 		if access.MayManage(r.Context(), s, t) {
-			out = append(out, viewAPIToken(t))
+			out = append(out, describeAPIToken(t))
 		}
 	}
 	slices.SortFunc(out, func(a, b api.AccessToken) int { return cmp.Compare(a.Name, b.Name) })
 	return out, nil
 }
 
-func checkAPIToken(req api.AccessTokenRequest) error {
+func checkAPITokenRequest(req api.AccessTokenRequest) error {
 	switch {
 	case !state.ValidSystem(req.Name):
 		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.80q is not a valid name for an API token", req.Name), Hint: config.NameHint}
@@ -61,7 +61,7 @@ func (n *Server) postAPIToken(r *http.Request) (any, error) {
 	ctx := r.Context()
 	req, err := decode[api.AccessTokenRequest](r)
 	req.Role = cmp.Or(req.Role, state.RoleReader)
-	if err := cmp.Or(err, checkAPIToken(req)); err != nil {
+	if err := cmp.Or(err, checkAPITokenRequest(req)); err != nil {
 		return nil, err
 	}
 	s, err := fresh.Read(ctx, n.cfg.Replica, func(string) bool { return false })
@@ -83,7 +83,7 @@ func (n *Server) postAPIToken(r *http.Request) (any, error) {
 	if err := n.Propose(ctx, state.CreateAPIToken{Token: t}); err != nil {
 		return nil, err
 	}
-	out := viewAPIToken(t)
+	out := describeAPIToken(t)
 	out.Owner, out.Token = n.fsm.State().APITokens.At(t.ID).Owner, secret
 	return out, nil
 }
@@ -101,8 +101,8 @@ func (n *Server) deleteAPIToken(r *http.Request) (any, error) {
 	return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("you have no API token called %.80q", r.PathValue("name")), Hint: "See isonomia api-token list."}
 }
 
-// exposedAPITokens returns the names of the tokens that the removal of a node revokes.
-func exposedAPITokens(s *state.State, node state.Node) (names []string) {
+// tokensRevokedByNodeRemoval returns the names of the tokens that the removal of a node revokes.
+func tokensRevokedByNodeRemoval(s *state.State, node state.Node) (names []string) {
 	kept := s.MetricsTokens()
 	for id, t := range s.APITokens.All() {
 		if node.Server && !kept.Has(id) {

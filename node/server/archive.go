@@ -224,13 +224,13 @@ func (n *Server) postCheck(r *http.Request) (any, error) {
 		return here(r.Context(), req)
 	}
 	var all []api.NodeCheck
-	for _, a := range rpc.OnEach(r.Context(), callCheck, n.nodes.Skipping(n.skipReasonIfDown), nodesByName(n.known.State()), req, here) {
+	for _, a := range rpc.OnEach(r.Context(), callCheck, n.nodes.Skipping(n.skipReasonIfDown), nodeIDsSortedByName(n.known.State()), req, here) {
 		why := ""
 		switch {
 		case a.Err == nil && len(a.Value) == 1:
 			all = append(all, a.Value...)
 			continue
-		case errors.Is(a.Err, errIsDown):
+		case errors.Is(a.Err, errNodeIsDown):
 			why = a.Err.Error()
 		default:
 			why = fmt.Sprintf("the node does not answer: %v", a.Err)

@@ -21,8 +21,8 @@ const (
 	maxWatchedWorkers        = 8 // workers whose round-trip times throttle uploads, in addition to the voters
 )
 
-func (n *Server) newBackups() *backup.Manager {
-	return backup.New(backup.Config{Replica: n.cfg.Replica, Keys: n.cfg.Upkeep, Store: n.cfg.Store, RoundTrips: n.roundTrips, NotSharing: n.managersWithoutRemoteDir,
+func (n *Server) newBackupManager() *backup.Manager {
+	return backup.New(backup.Config{Replica: n.cfg.Replica, Keys: n.cfg.Upkeep, Store: n.cfg.Store, RoundTrips: n.peerRoundTripTimes, NotSharing: n.managersWithoutRemoteDir,
 		Emit: n.cfg.Emit, Log: n.cfg.Log,
 		Sources: func(nodes []string) []snapshotstore.Source {
 			n.cfg.States.UseKey(n.fsm.State()) // the store needs the key to verify what those nodes send
@@ -38,7 +38,7 @@ func (n *Server) Depot() backup.Depot {
 	return backup.Depot{Manager: n.backups, Cluster: n.nodes, Dir: n.cfg.Dir}
 }
 
-func (n *Server) roundTrips() map[string]time.Duration {
+func (n *Server) peerRoundTripTimes() map[string]time.Duration {
 	trips, voters := map[string]time.Duration{}, Voters(n.fsm)
 	for id, node := range n.fsm.State().Nodes.Refs("") {
 		if id == n.id.ID || node.Down || len(trips) >= maxWatchedWorkers && !slices.Contains(voters, id) {
@@ -72,7 +72,7 @@ func (n *Server) managersWithoutRemoteDir(ctx context.Context, remote string) (n
 	return names
 }
 
-func (n *Server) handleSharesRemote(ctx context.Context, name rpc.Text) (rpc.None, error) {
+func (n *Server) handleSharesRemoteDir(ctx context.Context, name rpc.Text) (rpc.None, error) {
 	s, err := n.cfg.Replica.Read(ctx)
 	if err != nil {
 		return rpc.None{}, err
@@ -80,7 +80,7 @@ func (n *Server) handleSharesRemote(ctx context.Context, name rpc.Text) (rpc.Non
 	return rpc.None{}, backup.SharesDirectory(ctx, s, string(name))
 }
 
-func (n *Server) getRemotes(*http.Request) (any, error) {
+func (n *Server) getBackupRemotes(*http.Request) (any, error) {
 	out := []api.Remote{}
 	for _, r := range n.known.State().Remotes.All() {
 		out = append(out, backup.Describe(r))
@@ -88,7 +88,7 @@ func (n *Server) getRemotes(*http.Request) (any, error) {
 	return out, nil
 }
 
-func (n *Server) changeRemote(call rpc.Call[api.RemoteRequest, api.RemoteChanged], change rpc.Func[api.RemoteRequest, api.RemoteChanged]) http.HandlerFunc {
+func (n *Server) changeBackupRemote(call rpc.Call[api.RemoteRequest, api.RemoteChanged], change rpc.Func[api.RemoteRequest, api.RemoteChanged]) http.HandlerFunc {
 	return handle(asked(func(ctx context.Context, req api.RemoteRequest) (api.RemoteChanged, error) {
 		out, err := rpc.OnLeader(ctx, call, n.nodes, req, change)
 		if err == nil {
@@ -98,15 +98,15 @@ func (n *Server) changeRemote(call rpc.Call[api.RemoteRequest, api.RemoteChanged
 	}))
 }
 
-func (n *Server) planRemote(ctx context.Context, req api.RemotePlanRequest) (api.RemotePlan, error) {
+func (n *Server) planBackupRemoteChange(ctx context.Context, req api.RemotePlanRequest) (api.RemotePlan, error) {
 	return rpc.OnLeader(ctx, callPlanRemote, n.nodes, req, n.backups.Plan)
 }
 
-func (n *Server) pruneAsPlanned(ctx context.Context, req api.PruneRequest) (api.BackupOutcome, error) {
+func (n *Server) pruneBackupsAsPlanned(ctx context.Context, req api.PruneRequest) (api.BackupOutcome, error) {
 	return rpc.OnLeader(ctx, callPruneAsPlanned, n.nodes, req, n.backups.Prune)
 }
 
-func (n *Server) deleteRemote(r *http.Request) (any, error) {
+func (n *Server) deleteBackupRemote(r *http.Request) (any, error) {
 	s, err := n.cfg.Replica.Read(r.Context())
 	if err != nil {
 		return nil, err

@@ -35,12 +35,12 @@ func (n *Server) postBackupTask(kind state.RemoteTask) http.HandlerFunc {
 		if err != nil {
 			return nil, err
 		}
-		task := taskOf(kind, req)
+		task := backupTaskForRequest(kind, req)
 		s, err := n.cfg.Replica.Read(r.Context())
 		if err != nil {
 			return nil, err
 		}
-		names, err := remotesFor(s, task, req)
+		names, err := remotesForBackupRequest(s, task, req)
 		if err != nil {
 			return nil, err
 		}
@@ -52,19 +52,19 @@ func (n *Server) postBackupTask(kind state.RemoteTask) http.HandlerFunc {
 		}()
 		out := api.BackupReport{Snapshots: []api.BackupOutcome{}}
 		if task == state.TaskBackup {
-			out.Snapshots = n.snapshotAll(r.WithContext(lasting), s, req.System)
+			out.Snapshots = n.snapshotAllForBackup(r.WithContext(lasting), s, req.System)
 		}
-		index, err := n.requestTask(lasting, names, task)
+		index, err := n.requestBackupTask(lasting, names, task)
 		if err != nil {
 			return nil, err
 		}
-		out.Remotes, err = n.awaitTask(r.Context(), names, task, index)
+		out.Remotes, err = n.awaitBackupTask(r.Context(), names, task, index)
 		out.OK = !slices.ContainsFunc(slices.Concat(out.Snapshots, out.Remotes), func(o api.BackupOutcome) bool { return o.Failure != "" })
 		return out, err
 	})
 }
 
-func taskOf(kind state.RemoteTask, req api.BackupRequest) state.RemoteTask {
+func backupTaskForRequest(kind state.RemoteTask, req api.BackupRequest) state.RemoteTask {
 	switch {
 	case kind == state.TaskCheck && req.ReadData:
 		return state.TaskReadData
@@ -74,8 +74,8 @@ func taskOf(kind state.RemoteTask, req api.BackupRequest) state.RemoteTask {
 	return kind
 }
 
-// remotesFor returns the names of the backup remotes that a request applies to. Without an error there is at least one.
-func remotesFor(s *state.State, task state.RemoteTask, req api.BackupRequest) (names []string, err error) {
+// remotesForBackupRequest returns the names of the backup remotes that a request applies to. Without an error there is at least one.
+func remotesForBackupRequest(s *state.State, task state.RemoteTask, req api.BackupRequest) (names []string, err error) {
 	if req.System != "" && !s.Systems.Has(req.System) {
 		return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no system %.80q", req.System), Hint: "See isonomia status --all."}
 	}
@@ -98,8 +98,8 @@ func remotesFor(s *state.State, task state.RemoteTask, req api.BackupRequest) (n
 	return nil, err
 }
 
-// snapshotAll takes a snapshot of each service whose data belongs in a backup. A failure does not stop the other snapshots.
-func (n *Server) snapshotAll(r *http.Request, s *state.State, system string) []api.BackupOutcome {
+// snapshotAllForBackup takes a snapshot of each service whose data belongs in a backup. A failure does not stop the other snapshots.
+func (n *Server) snapshotAllForBackup(r *http.Request, s *state.State, system string) []api.BackupOutcome {
 	states := slices.DeleteFunc(backup.ManagedStates(s), func(inst state.Instance) bool {
 		return system != "" && inst.System != system || s.Policy(inst.System, inst.Service).NotOffsite
 	})
@@ -195,14 +195,14 @@ func (n *Server) snapshotForBackup(r *http.Request, s *state.State, inst state.I
 }
 
 func retryDuringElections(ctx context.Context, try func() error) (err error) {
-	wait.Retry(ctx, electionWaitTimeout, stepRetryDelay, func() bool {
+	wait.Retry(ctx, electionWaitTimeout, sequenceStepRetryDelay, func() bool {
 		err = try()
 		return err == nil || asError(err).Code != api.CodeNoQuorum && !errors.Is(err, raftfsm.ErrUncertain)
 	})
 	return err
 }
 
-func (n *Server) requestTask(ctx context.Context, names []string, task state.RemoteTask) (index uint64, err error) {
+func (n *Server) requestBackupTask(ctx context.Context, names []string, task state.RemoteTask) (index uint64, err error) {
 	var cmds []state.Command
 	for _, name := range names {
 		cmds = append(cmds, state.RequestTask{Name: name, Task: task})
@@ -212,18 +212,18 @@ func (n *Server) requestTask(ctx context.Context, names []string, task state.Rem
 		defer cancel()
 		results, err := n.fsm.Propose(ctx, cmds...)
 		if err == nil {
-			index = results[0].Index // backup.Outcome explains a refusal
+			index = results[0].Index // if the request was refused, backup.Outcome reports why
 		}
 		return err
 	})
 	return index, err
 }
 
-func (n *Server) awaitTask(ctx context.Context, names []string, task state.RemoteTask, requested uint64) ([]api.BackupOutcome, error) {
+func (n *Server) awaitBackupTask(ctx context.Context, names []string, task state.RemoteTask, requested uint64) ([]api.BackupOutcome, error) {
 	changed, stop := n.fsm.Watch()
 	defer stop()
 	out, ended := make([]api.BackupOutcome, len(names)), make([]bool, len(names))
-	for led := time.Now(); ctx.Err() == nil && time.Since(led) < electionWaitTimeout; wait.For(ctx, stepRetryDelay, changed) {
+	for led := time.Now(); ctx.Err() == nil && time.Since(led) < electionWaitTimeout; wait.For(ctx, sequenceStepRetryDelay, changed) {
 		for i, name := range names {
 			if !ended[i] {
 				out[i], ended[i] = backup.Outcome(n.fsm.State(), name, task, requested)

@@ -54,9 +54,9 @@ var (
 	callComponents       = rpc.Call[string, map[string]bool]{Pattern: "POST /components", From: rpc.Managers, Idempotent: true, Timeout: observePatience}
 	callOrphans          = rpc.Call[volumes.Change, []volumes.Orphan]{Pattern: "POST /orphans", From: rpc.Managers, Idempotent: true}
 	callLoginDatabases   = rpc.Call[string, []string]{Pattern: "POST /databases-with-logins", From: rpc.Managers, Idempotent: true, Timeout: observePatience}
-	callRestoreRemarks   = rpc.Call[remarksRequest, api.Restored]{Pattern: "POST /restore-remarks", From: rpc.Managers, Idempotent: true}
+	callRestoreRemarks   = rpc.Call[restoreRemarksRequest, api.Restored]{Pattern: "POST /restore-remarks", From: rpc.Managers, Idempotent: true}
 	callSharesRemote     = rpc.Call[rpc.Text, rpc.None]{Pattern: "POST /shares-remote", From: rpc.Managers, Idempotent: true}
-	callAccessLog        = rpc.Call[accessQuery, accessPage]{Pattern: "POST /access-log", From: rpc.Managers, Idempotent: true, Timeout: accessLogTimeout}
+	callAccessLog        = rpc.Call[accessLogQuery, accessLogPage]{Pattern: "POST /access-log", From: rpc.Managers, Idempotent: true, Timeout: accessLogTimeout}
 	callServiceMetrics   = rpc.Call[rpc.Text, []byte]{Pattern: "POST /service-metrics", From: rpc.Managers, Idempotent: true}
 	callTakenPorts       = rpc.Call[bool, []string]{Pattern: "POST /taken-ports", From: rpc.Managers, Idempotent: true, Timeout: observePatience}
 	callMachineAddresses = rpc.Call[struct{}, []netip.Addr]{Pattern: "POST /machine-addresses", From: rpc.Managers, Idempotent: true, Timeout: observePatience}
@@ -68,7 +68,7 @@ var (
 // callStoreUnused has no Timeout: it takes a snapshot of the component that it names.
 var callStoreUnused = rpc.Call[string, struct{}]{Pattern: "POST /store-unused", From: rpc.Managers, Idempotent: true}
 
-// Leadership, keys and certificates.
+// Calls about Raft leadership, keys and certificates.
 var (
 	callHandover        = rpc.Call[rpc.None, rpc.None]{Pattern: "POST /handover", From: rpc.Managers}
 	callShun            = rpc.Call[rpc.Text, rpc.None]{Pattern: "POST /shun", From: rpc.Managers, Idempotent: true}
@@ -116,26 +116,26 @@ var (
 	callCopy          = sessionCall{Pattern: "POST /v1/cp", From: rpc.AsRoute}
 	callForward       = sessionCall{Pattern: "POST /v1/port-forward", From: rpc.AsRoute}
 	callUpgradeKeeper = rpc.Call[api.UpgradeKeeperRequest, api.KeeperUpgrade]{Pattern: "POST /v1/upgrade-keeper", From: rpc.AsRoute}
-	callLogs          = linesCall{Pattern: "GET /v1/logs", From: rpc.AsRoute, Idempotent: true}
-	callEvents        = linesCall{Pattern: "GET /v1/events", From: rpc.AsRoute, Idempotent: true}
-	callAudit         = linesCall{Pattern: "GET /v1/audit", From: rpc.AsRoute, Idempotent: true}
+	callLogs          = jsonLinesCall{Pattern: "GET /v1/logs", From: rpc.AsRoute, Idempotent: true}
+	callEvents        = jsonLinesCall{Pattern: "GET /v1/events", From: rpc.AsRoute, Idempotent: true}
+	callAudit         = jsonLinesCall{Pattern: "GET /v1/audit", From: rpc.AsRoute, Idempotent: true}
 )
 
-// linesCall is a call between nodes whose response has one JSON value per line.
-type linesCall = rpc.Call[rpc.None, rpc.Stream]
+// jsonLinesCall is a call between nodes whose response has one JSON value per line.
+type jsonLinesCall = rpc.Call[rpc.None, rpc.Stream]
 
-func newCluster(cfg Config, known *localKnowledge) rpc.Cluster {
+func newRPCCluster(cfg Config, known *localStateView) rpc.Cluster {
 	return rpc.Cluster{Self: cfg.Identity.ID, Peers: cfg.Peers, Raft: cfg.Replica, AsError: asError,
 		Name:         func(id string) string { return known.State().NodeName(id) },
 		QueryTimeout: func(lan time.Duration) time.Duration { return queryTimeout(known.fsm, lan) }}
 }
 
-const errIsDown = rpc.AbsentError("it is down")
+const errNodeIsDown = rpc.AbsentError("it is down")
 
 // skipReasonIfDown returns why to skip a node, or "". Unlike skipReasonIfUnresponsive it skips only nodes that are down, for work that may wait.
 func (n *Server) skipReasonIfDown(id string) string {
 	if n.known.State().Nodes.At(id).Down {
-		return errIsDown.Error()
+		return errNodeIsDown.Error()
 	}
 	return ""
 }
@@ -150,14 +150,14 @@ func (n *Server) skipReasonIfUnresponsive(id string) string {
 			return rpc.Silent
 		}
 	case node.Down:
-		return errIsDown.Error()
+		return errNodeIsDown.Error()
 	case node.Away > 0:
 		return "the node's agent is temporarily stopped"
 	}
 	return ""
 }
 
-func nodesByName(s *state.State) (ids []string) {
+func nodeIDsSortedByName(s *state.State) (ids []string) {
 	for id := range s.Nodes.All() {
 		ids = append(ids, id)
 	}

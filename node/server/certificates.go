@@ -35,7 +35,7 @@ func (n *Server) newCertificates() *certificates.Manager {
 		}})
 }
 
-func (n *Server) installChallenges(ctx context.Context, index uint64) (struct{}, error) {
+func (n *Server) installACMEChallenges(ctx context.Context, index uint64) (struct{}, error) {
 	return struct{}{}, n.certificates.Install(ctx, index)
 }
 
@@ -48,7 +48,9 @@ func (n *Server) getCertificates(r *http.Request) (any, error) {
 	return certificates.List(s, time.Now(), func(system string) bool { return access.MaySee(r.Context(), s, system) }), nil
 }
 
-func (n *Server) getLocalRoot(*http.Request) (any, error) { return certificates.Root(n.known.State()) }
+func (n *Server) getLocalRootCertificate(*http.Request) (any, error) {
+	return certificates.Root(n.known.State())
+}
 
 func (n *Server) getCertificateSettings(*http.Request) (any, error) {
 	return certificates.Settings(n.known.State()), nil

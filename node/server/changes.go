@@ -18,9 +18,9 @@ const (
 	minChangeEventInterval = 200 * time.Millisecond // so that a burst of changes becomes one line
 
 	// Health is not in State, so the nodes are polled; those of a large cluster less often.
-	leastPollInterval = 500 * time.Millisecond
-	pollPerNode       = 25 * time.Millisecond
-	pollPerInstance   = 500 * time.Microsecond
+	minHealthPollInterval = 500 * time.Millisecond
+	pollPerNode           = 25 * time.Millisecond
+	pollPerInstance       = 500 * time.Microsecond
 )
 
 // getChanges streams a line whenever the answer to an API query may have changed.
@@ -54,7 +54,7 @@ func (n *Server) changeEvent() api.ChangeEvent {
 	s := n.known.State()
 	ev := api.ChangeEvent{At: time.Now(), Index: s.Index, Leader: s.NodeName(n.fsm.Leader()), Stale: n.known.isStale()}
 	if ev.Stale {
-		ev.AsOf = n.known.asOf()
+		ev.AsOf = n.known.lastKnownCurrentAt()
 	}
 	return ev
 }
@@ -82,8 +82,8 @@ func (n *Server) watchHealth(ctx context.Context) <-chan struct{} {
 	return changed
 }
 
-// healthPoll caches the last health poll of the nodes. Only clients of getChanges renew it, so no polling happens without them.
-type healthPoll struct {
+// healthPollCache caches the last health poll of the nodes. Only clients of getChanges renew it, so no polling happens without them.
+type healthPollCache struct {
 	mu      sync.Mutex // held during a poll
 	digests map[string]uint64
 	expires time.Time
@@ -94,26 +94,26 @@ func (n *Server) pollHealth(ctx context.Context) (digests map[string]uint64, exp
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if s := n.known.State(); !time.Now().Before(p.expires) {
-		p.digests = n.digestHealth(ctx, s)
-		p.expires = time.Now().Add(max(leastPollInterval, time.Duration(s.Nodes.Len())*pollPerNode, time.Duration(s.Instances.Len())*pollPerInstance))
+		p.digests = n.healthDigestsBySystem(ctx, s)
+		p.expires = time.Now().Add(max(minHealthPollInterval, time.Duration(s.Nodes.Len())*pollPerNode, time.Duration(s.Instances.Len())*pollPerInstance))
 	}
 	return p.digests, p.expires
 }
 
-var digestSeed = maphash.MakeSeed()
+var healthDigestSeed = maphash.MakeSeed()
 
-// digestHealth returns, by system, a hash of the visible facts that are not in State; the key "" is the cluster. It omits what changes all the time:
+// healthDigestsBySystem returns, by system, a hash of the visible facts that are not in State; the key "" is the cluster. It omits what changes all the time:
 // round trips, traffic, and the durations in messages.
-func (n *Server) digestHealth(ctx context.Context, s *state.State) map[string]uint64 {
+func (n *Server) healthDigestsBySystem(ctx context.Context, s *state.State) map[string]uint64 {
 	var systems []string
 	for name := range s.Systems.All() {
 		systems = append(systems, name)
 	}
-	seen, observed := n.observe(ctx, s, systems, observePatience)
+	seen, observed := n.collectNodeObservations(ctx, s, systems, observePatience)
 	digests := map[string]uint64{}
-	add := func(system string, facts ...any) { // a sum, so that the order does not count
+	add := func(system string, facts ...any) { // the hashes are summed, so that the order of the facts does not matter
 		var h maphash.Hash
-		h.SetSeed(digestSeed)
+		h.SetSeed(healthDigestSeed)
 		for _, fact := range facts {
 			maphash.WriteComparable(&h, fact)
 		}

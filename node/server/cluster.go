@@ -14,9 +14,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
-func (n *Server) getCluster(*http.Request) (any, error) { return n.cluster(), nil }
+func (n *Server) getCluster(*http.Request) (any, error) { return n.describeCluster(), nil }
 
-func (n *Server) cluster() api.Cluster {
+func (n *Server) describeCluster() api.Cluster {
 	s, pace := n.fsm.State(), n.fsm.Pace()
 	out := api.Cluster{ID: s.Cluster.ID, Node: n.cfg.Name, Voters: []string{}, Settings: api.Settings{Timing: string(pace.Mode), Generations: s.Cluster.KeptGenerations()},
 		Timing: api.Timing{RoundTrip: pace.RoundTrip, LogWrite: pace.Write, Backoff: pace.Backoff,
@@ -31,7 +31,7 @@ func (n *Server) cluster() api.Cluster {
 	return out
 }
 
-func (n *Server) configure(ctx context.Context, to api.Settings) (api.Cluster, error) {
+func (n *Server) configureCluster(ctx context.Context, to api.Settings) (api.Cluster, error) {
 	timing := state.Timing(to.Timing)
 	s := n.fsm.State()
 	if timing != "" && to.Generations == s.Cluster.KeptGenerations() { // a client may send back the unchanged value that it has read
@@ -49,21 +49,21 @@ func (n *Server) configure(ctx context.Context, to api.Settings) (api.Cluster, e
 	if err := n.Propose(ctx, state.Configure{Timing: timing, Generations: to.Generations}); err != nil {
 		return api.Cluster{}, err
 	}
-	return n.cluster(), nil
+	return n.describeCluster(), nil
 }
 
-// handleReach probes a node on behalf of the leader, which cannot reach that node itself.
-func (n *Server) handleReach(ctx context.Context, id rpc.Text) (rpc.None, error) {
+// handleProbeNodeRequest probes a node on behalf of the leader, which cannot reach that node itself.
+func (n *Server) handleProbeNodeRequest(ctx context.Context, id rpc.Text) (rpc.None, error) {
 	const longest = 15 * time.Second // the leader normally cancels sooner
 	ctx, cancel := context.WithTimeout(ctx, longest)
 	defer cancel()
 	return rpc.None{}, n.cfg.Mesh.Probe(ctx, string(id))
 }
 
-// maxQuerySlack keeps a query of several rounds within the 15 s for which a client waits.
-const maxQuerySlack = 4 * time.Second
+// maxQueryTimeoutExtension keeps a query of several rounds within the 15 s for which a client waits.
+const maxQueryTimeoutExtension = 4 * time.Second
 
-// queryTimeout returns how long to wait for the answers of all live nodes, if lan is enough on a LAN.
+// queryTimeout returns how long to wait for the answers of all live nodes. lan is the timeout that would be enough on a LAN.
 func queryTimeout(fsm *raftfsm.Node, lan time.Duration) time.Duration {
 	var live []string
 	for id, node := range fsm.State().Nodes.Refs("") {
@@ -71,5 +71,5 @@ func queryTimeout(fsm *raftfsm.Node, lan time.Duration) time.Duration {
 			live = append(live, id)
 		}
 	}
-	return lan + min(fsm.Slack(live...), maxQuerySlack)
+	return lan + min(fsm.Slack(live...), maxQueryTimeoutExtension)
 }

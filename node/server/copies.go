@@ -12,15 +12,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-// getCopies lists the copies that State knows, and the leftovers of moves on the nodes that answer.
+// getCopies lists the copies of services' data that State records, and those that moves have left on the nodes that answer.
 func (n *Server) getCopies(r *http.Request) (any, error) {
 	s, _, err := n.stateFor(r)
 	if err != nil {
 		return nil, err
 	}
 	system := systemOf(r.URL.Query().Get("system"))
-	all := listableCopies(s, s.AllCopies(system+"/"))
-	out := append(describeCopies(s, all), n.leftoverCopies(r.Context(), s, system, nodesByName(s), all)...)
+	all := withoutContainedCopies(s, s.AllCopies(system+"/"))
+	out := append(describeDataCopies(s, all), n.findLeftoverDataCopies(r.Context(), s, system, nodeIDsSortedByName(s), all)...)
 	if service := r.URL.Query().Get("service"); service != "" {
 		set, _ := s.DataSetCalled(system, service)
 		out = slices.DeleteFunc(out, func(x api.DataCopy) bool {
@@ -32,8 +32,8 @@ func (n *Server) getCopies(r *http.Request) (any, error) {
 	return out, nil
 }
 
-// listableCopies omits copies that others include: a database inside its server, the mirror disk itself, and earlier parts of a WAL chain.
-func listableCopies(s *state.State, all state.Copies) state.Copies {
+// withoutContainedCopies omits copies that others include: a database inside its server, the mirror disk itself, and earlier parts of a WAL chain.
+func withoutContainedCopies(s *state.State, all state.Copies) state.Copies {
 	return all.Where(func(x state.Copy) bool {
 		if x.Kind == state.CopySnapshot {
 			return !plan.Superseded(s, *x.Snapshot)
@@ -42,7 +42,7 @@ func listableCopies(s *state.State, all state.Copies) state.Copies {
 	})
 }
 
-func describeCopies(s *state.State, all state.Copies) []api.DataCopy {
+func describeDataCopies(s *state.State, all state.Copies) []api.DataCopy {
 	type place struct{ node, remote string }
 	asked := map[place]bool{}
 	only := map[state.Copy]bool{}
@@ -54,20 +54,20 @@ func describeCopies(s *state.State, all state.Copies) []api.DataCopy {
 				only[lost] = true
 			}
 		}
-		out = append(out, describeCopy(s, x, only[x]))
+		out = append(out, describeDataCopy(s, x, only[x]))
 	}
 	return out
 }
 
-func describeCopy(s *state.State, x state.Copy, only bool) api.DataCopy {
+func describeDataCopy(s *state.State, x state.Copy, only bool) api.DataCopy {
 	out := api.DataCopy{Kind: api.CopyKind(x.Kind), Node: s.NodeName(x.Node), Remote: x.Remote, At: x.At, InReach: x.InReach, Only: only,
 		Generation: x.Snapshot.Generation, Stray: x.Snapshot.Kind().IsStray(), Current: x.Kind == state.CopyLive || x.Replica.HasAll()}
 	out.System, out.Service, out.Container = state.SplitCustodyKey(x.Component)
 	return out
 }
 
-// leftoverCopies asks the nodes for old copies of data that State does not record.
-func (n *Server) leftoverCopies(ctx context.Context, s *state.State, system string, nodes []string, known state.Copies) (out []api.DataCopy) {
+// findLeftoverDataCopies asks the nodes for old copies of data that State does not record.
+func (n *Server) findLeftoverDataCopies(ctx context.Context, s *state.State, system string, nodes []string, known state.Copies) (out []api.DataCopy) {
 	for _, a := range rpc.OnEach(ctx, callComponents, n.nodes.Skipping(n.skipReasonIfUnresponsive), nodes, system, n.cfg.Agent.Garbage.Components) {
 		for _, component := range state.SortedKeys(a.Value) {
 			isListed := slices.ContainsFunc(known, func(x state.Copy) bool {
@@ -78,20 +78,20 @@ func (n *Server) leftoverCopies(ctx context.Context, s *state.State, system stri
 				continue
 			}
 			old := state.Copy{Kind: state.CopyOld, Component: component, Node: a.Node, InReach: true, At: plan.LastUsed(s, component, a.Node), Snapshot: &state.Snapshot{}}
-			out = append(out, describeCopy(s, old, !a.Value[component]))
+			out = append(out, describeDataCopy(s, old, !a.Value[component]))
 		}
 	}
 	return out
 }
 
-// copiesOnlyOn returns the copies whose data would be lost with the node.
-func (n *Server) copiesOnlyOn(ctx context.Context, s *state.State, node state.Node) (lost []api.DataCopy) {
-	all := listableCopies(s, s.AllCopies(""))
+// dataCopiesOnlyOnNode returns the copies whose data would be lost with the node.
+func (n *Server) dataCopiesOnlyOnNode(ctx context.Context, s *state.State, node state.Node) (lost []api.DataCopy) {
+	all := withoutContainedCopies(s, s.AllCopies(""))
 	for _, x := range all.LostWithout(state.On(node.ID)) {
-		lost = append(lost, describeCopy(s, x, true))
+		lost = append(lost, describeDataCopy(s, x, true))
 	}
 	for _, system := range plan.LackWrites(s, node.ID) { // in other systems, the live data contains everything that moves have left behind
-		files := n.leftoverCopies(ctx, s, system, []string{node.ID}, all)
+		files := n.findLeftoverDataCopies(ctx, s, system, []string{node.ID}, all)
 		lost = append(lost, slices.DeleteFunc(files, func(x api.DataCopy) bool { return !x.Only })...)
 	}
 	slices.SortStableFunc(lost, func(a, b api.DataCopy) int {

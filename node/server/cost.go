@@ -16,9 +16,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
-// plannedCost returns the downtime and data loss that a node failure would cause after a change, with warnings. It also adds a new mirror's size to
+// plannedFailureCost returns the downtime and data loss that a node failure would cause after a change, with warnings. It also adds a new mirror's size to
 // the plan, because that depends on the same choice of nodes.
-func (n *deploys) plannedCost(ctx context.Context, s *state.State, u *change, voters plan.Voters) (*api.FailureCost, []string) {
+func (n *deploys) plannedFailureCost(ctx context.Context, s *state.State, u *change, voters plan.Voters) (*api.FailureCost, []string) {
 	d := u.draft
 	in, isAdjustment := s.Intent(u.plan.System, d.Intent)
 	if !isAdjustment {
@@ -46,8 +46,8 @@ func (n *deploys) plannedCost(ctx context.Context, s *state.State, u *change, vo
 	return cost, append(stakes.Disagreements(in.Source), n.mirrorLatencyWarnings(ctx, s, u.plan, stakes)...)
 }
 
-// keepsProtection reports whether a node failure would cost the same downtime and data after a change as before. after comes from plannedCost.
-func keepsProtection(s *state.State, u change, after *api.FailureCost, voters plan.Voters) bool {
+// keepsFailureCost reports whether a node failure would cost the same downtime and data after a change as before. after comes from plannedFailureCost.
+func keepsFailureCost(s *state.State, u change, after *api.FailureCost, voters plan.Voters) bool {
 	switch u.draft.Kind {
 	case state.KindRestart, state.KindStop, state.KindStart, state.KindRun:
 		return true
@@ -60,18 +60,18 @@ func keepsProtection(s *state.State, u change, after *api.FailureCost, voters pl
 	}
 	unchanged := plan.Plan{System: system}
 	stakes := unchanged.Stakes(s, in, m, voters, time.Now())
-	return stakes != nil && sameProtection(view.FailureCost(s, in, stakes.CostOfAny()), after)
+	return stakes != nil && isSameFailureCost(view.FailureCost(s, in, stakes.CostOfAny()), after)
 }
 
-// sameProtection ignores on which nodes the services are, and how old their copies are at the moment.
-func sameProtection(a, b *api.FailureCost) bool {
+// isSameFailureCost ignores on which nodes the services are, and how old their copies are at the moment.
+func isSameFailureCost(a, b *api.FailureCost) bool {
 	sameDowntime := a.Downtime == b.Downtime && a.DownSeconds == b.DownSeconds && a.QuorumLost == b.QuorumLost && slices.Equal(a.Down, b.Down)
 	sameLoss := a.Loss == b.Loss && a.Copy == b.Copy && a.CopyEverySeconds == b.CopyEverySeconds && slices.Equal(a.Lost, b.Lost)
 	return sameDowntime && sameLoss
 }
 
-// presentCost returns the downtime and data loss if these nodes failed now. Without nodes, it considers the failure of any one node.
-func presentCost(s *state.State, system string, voters plan.Voters, dead ...string) *api.FailureCost {
+// currentFailureCost returns the downtime and data loss if these nodes failed now. Without nodes, it considers the failure of any one node.
+func currentFailureCost(s *state.State, system string, voters plan.Voters, dead ...string) *api.FailureCost {
 	stakes := plan.StakesOf(ParseModel, s, system, voters, time.Now())
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
 	switch {
@@ -83,39 +83,39 @@ func presentCost(s *state.State, system string, voters plan.Voters, dead ...stri
 	return view.FailureCost(s, in, stakes.CostOf(dead...), dead...)
 }
 
-// costCache caches each system's failure cost, so that polling the status does not parse the model each time.
-type costCache struct {
-	bySystem sync.Map // values are cachedCost
+// failureCostCache caches each system's failure cost, so that polling the status does not parse the model each time.
+type failureCostCache struct {
+	bySystem sync.Map // values are cachedFailureCost
 }
 
-type cachedCost struct {
-	inputs costInputs
+type cachedFailureCost struct {
+	inputs failureCostInputs
 	at     time.Time
 	cost   *api.FailureCost
 }
 
-type costInputs struct {
+type failureCostInputs struct {
 	system state.System
 	index  uint64 // State's log index; 0 during a deployment, which changes State all the time
 	voters string
 }
 
-// costCacheTTL bounds the use of a cached cost, because copies grow old without a change of State.
-const costCacheTTL = 10 * time.Second
+// failureCostCacheTTL bounds the use of a cached cost, because copies grow old without a change of State.
+const failureCostCacheTTL = 10 * time.Second
 
-func (c *costCache) of(s *state.State, system string, voters plan.Voters) *api.FailureCost {
+func (c *failureCostCache) costOf(s *state.State, system string, voters plan.Voters) *api.FailureCost {
 	sys, deployed := s.Systems.Get(system)
 	if !deployed {
 		return nil
 	}
-	inputs := costInputs{system: sys, voters: strings.Join(voters.Up, " ")}
+	inputs := failureCostInputs{system: sys, voters: strings.Join(voters.Up, " ")}
 	if in, _ := s.Intent(system, sys.Intent); in.Outcome != state.Running {
 		inputs.index = s.Index
 	}
 	entry, _ := c.bySystem.Load(system)
-	had, _ := entry.(cachedCost)
-	if had.inputs != inputs || time.Since(had.at) > costCacheTTL {
-		had = cachedCost{inputs, time.Now(), presentCost(s, system, voters)}
+	had, _ := entry.(cachedFailureCost)
+	if had.inputs != inputs || time.Since(had.at) > failureCostCacheTTL {
+		had = cachedFailureCost{inputs, time.Now(), currentFailureCost(s, system, voters)}
 		c.bySystem.Store(system, had)
 	}
 	return had.cost
@@ -127,14 +127,14 @@ func (n *deploys) mirrorLatencyWarnings(ctx context.Context, s *state.State, p p
 	if replica == "" || !slices.ContainsFunc(p.Added, state.InstanceSpec.IsMirror) {
 		return nil
 	}
-	trip, err := rpc.On(ctx, callRoundTrip, n.nodes, primary, replica, n.roundTrip)
+	trip, err := rpc.On(ctx, callRoundTrip, n.nodes, primary, replica, n.roundTripTimeTo)
 	if err != nil { // a plan does not fail for a warning
 		return nil
 	}
 	return health.SlowMirror(s.NodeName(primary), s.NodeName(replica), trip)
 }
 
-func (n *deploys) roundTrip(ctx context.Context, node string) (time.Duration, error) {
+func (n *deploys) roundTripTimeTo(ctx context.Context, node string) (time.Duration, error) {
 	if _, known := n.mesh.Sample(node); !known && n.fsm.State().IsMember(node) {
 		ctx, cancel := context.WithTimeout(ctx, latencyProbeTimeout)
 		defer cancel()

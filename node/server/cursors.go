@@ -11,8 +11,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// afterParam is the query parameter that starts a followed stream after a time on the node's own clock. Earlier releases ignore it.
-const afterParam = "after"
+// streamCursorParam is the query parameter that starts a followed stream after a time on the node's own clock. Earlier releases ignore it.
+const streamCursorParam = "after"
 
 // streamCursors has the time of the newest line from each node. A followed stream goes on from there, so that it misses nothing
 // that was written while it was being opened, or was broken.
@@ -22,7 +22,7 @@ type streamCursors struct {
 	began  time.Time            // cursor for nodes that have sent no line; if zero, each node starts at its current time
 }
 
-func newCursors(tail int) *streamCursors {
+func newStreamCursors(tail int) *streamCursors {
 	c := &streamCursors{newest: map[string]time.Time{}}
 	if tail > 0 { // only with a tail: otherwise a node whose clock is ahead would send old lines
 		c.began = time.Now()
@@ -38,38 +38,38 @@ func (c *streamCursors) advance(node string, at time.Time) {
 	}
 }
 
-func (c *streamCursors) of(node string) time.Time {
+func (c *streamCursors) cursorOfNode(node string) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return cmp.Or(c.newest[node], c.began)
 }
 
 // resumeCall returns the call with which to follow a node from its cursor.
-func (c *streamCursors) resumeCall(call linesCall, query url.Values) func(node string) linesCall {
-	return func(node string) linesCall {
+func (c *streamCursors) resumeCall(call jsonLinesCall, query url.Values) func(node string) jsonLinesCall {
+	return func(node string) jsonLinesCall {
 		v := maps.Clone(query)
-		v.Set(afterParam, c.of(node).Format(time.RFC3339Nano))
+		v.Set(streamCursorParam, c.cursorOfNode(node).Format(time.RFC3339Nano))
 		return call.WithQuery(v)
 	}
 }
 
-// trackLines passes lines on, and notes their times.
+// trackLines passes log lines through, and advances each node's cursor to the time of its lines.
 func (c *streamCursors) trackLines(all logLines) logLines {
 	return func(yield func(api.LogLine) bool) {
 		all(func(l api.LogLine) bool { c.advance(l.Node, l.At); return yield(l) })
 	}
 }
 
-// resumeAt returns a cursor, or the present if there is none or it is later.
-func resumeAt(cursor, present time.Time) time.Time {
+// streamResumeTime returns the cursor's time, or the present time if the cursor is zero or in the future.
+func streamResumeTime(cursor, present time.Time) time.Time {
 	if cursor.IsZero() || cursor.After(present) {
 		return present
 	}
 	return cursor
 }
 
-// cursorOf returns the cursor of another node's request; zero if it has none.
-func cursorOf(r *http.Request) time.Time {
-	at, _ := timeParam(r, afterParam)
+// streamCursorOfRequest returns the cursor of another node's request; zero if it has none.
+func streamCursorOfRequest(r *http.Request) time.Time {
+	at, _ := timeParam(r, streamCursorParam)
 	return at
 }

@@ -64,9 +64,9 @@ func planChange(s *state.State, req api.PlanRequest, schemas map[string]state.Sc
 		return planUndeploy(s, system, req.Services)
 	case state.KindRollback:
 		return planEffectiveRollback(s, system, req)
-	case kindRestore:
+	case requestKindRestore:
 		return planRestore(s, system, req)
-	case kindSwitchover:
+	case requestKindSwitchover:
 		return planSwitchover(s, system, req)
 	case state.KindRun:
 		return planRun(s, system, req)
@@ -94,7 +94,7 @@ func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[
 	if err := checkModelFitsMemory(req.Files, confine.AvailableMemory); err != nil {
 		return change{}, err
 	}
-	source, err := sourceOf(s, system, req)
+	source, err := modelSourceOfRequest(s, system, req)
 	if err != nil {
 		return change{}, err
 	}
@@ -128,7 +128,7 @@ func planModel(compose plan.Compose, d plan.Draft) (change, error) {
 	}
 	m, diags := run()
 	if diags.HasErrors() {
-		return change{}, composeError{invalid(plan.WithInstallHints(s, parsed, diags), d.Source)}
+		return change{}, modelPlacementError{invalid(plan.WithInstallHints(s, parsed, diags), d.Source)}
 	}
 	if err := checkLoads(s, m.Instances, m.Returns); err != nil && d.Kind == state.KindDeploy {
 		return change{}, err
@@ -166,7 +166,7 @@ func newChange(s *state.State, system string, m plan.Manifest, d plan.Draft) cha
 	}
 	in, ok := s.Intent(system, s.Systems.At(system).Intent)
 	plan.NameImages(ParseModel, s, u.plan.Changes, in, state.Intent{System: system, Source: d.Source, Packages: d.Packages})
-	sameText := (maps.EqualFunc(in.Source.Files, d.Source.Files, sameFile) || plan.IsSameTranslation(in.Source, d.Source)) && maps.Equal(in.Packages, d.Packages) &&
+	sameText := (maps.EqualFunc(in.Source.Files, d.Source.Files, isSameModelFile) || plan.IsSameTranslation(in.Source, d.Source)) && maps.Equal(in.Packages, d.Packages) &&
 		slices.Equal(in.Excluded, d.Excluded) && (in.Source.Transplant == nil) == (d.Source.Transplant == nil)
 	u.same = u.plan.Empty() && (sameText && ok || !ok && len(m.Instances) == 0) && in.Abort == ""
 	if !u.same {
@@ -441,7 +441,7 @@ func apiPlan(s *state.State, u change) api.Plan {
 	if len(p.Changes)+len(p.Ingress) == 0 && !u.same && !u.changesSecrets {
 		p.Warnings = append(p.Warnings, "only the model's text changed: nothing is started or stopped")
 	}
-	labelPlan(&p, view.Labels(s, p.System, u.draft.Source))
+	applyLabelsToPlan(&p, view.Labels(s, p.System, u.draft.Source))
 	return p
 }
 
@@ -450,7 +450,7 @@ func apiPlan(s *state.State, u change) api.Plan {
 func (n *deploys) postDeploy(r *http.Request) (any, error) {
 	req, err := decode[api.DeployRequest](r)
 	if err == nil {
-		err = decodeFiles(req.Files)
+		err = decodeModelFilesToUTF8(req.Files)
 	}
 	if err != nil {
 		return nil, err
@@ -466,7 +466,7 @@ func (n *deploys) postDeploy(r *http.Request) (any, error) {
 	req.By = access.Asker(r.Context(), req.By)
 	schemas, err := n.schemasToDeploy(r.Context(), req)
 	if err == nil {
-		err = n.recheckVolumes(r.Context(), req, schemas)
+		err = n.recheckPlanAtDeploy(r.Context(), req, schemas)
 	}
 	if err != nil {
 		return nil, err
@@ -524,7 +524,7 @@ func (n *deploys) submit(ctx context.Context, req origin) (api.DeployReply, erro
 // timeToCompose returns how much longer a leader may take because the model is large.
 func timeToCompose(req origin) time.Duration {
 	const perByte, most = 20 * time.Microsecond, 35 * time.Second // a client waits for a minute
-	return min(time.Duration(modelSize(req.Files))*perByte, most)
+	return min(time.Duration(modelSizeBytes(req.Files))*perByte, most)
 }
 
 func (n *deploys) postCompose(r *http.Request) (any, error) {
@@ -557,7 +557,7 @@ func (n *deploys) composeHere(ctx context.Context, req origin) (api.DeployReply,
 	sys := s.Systems.At(system)
 	switch {
 	case u.same:
-		return api.DeployReply{System: system, Generation: sys.Generation, Intent: sys.Intent, Unchanged: true}, n.updateProject(ctx, s, req, u.draft.Source)
+		return api.DeployReply{System: system, Generation: sys.Generation, Intent: sys.Intent, Unchanged: true}, n.updateComposeProject(ctx, s, req, u.draft.Source)
 	case len(u.strangers) > 0 && !req.Replace:
 		return api.DeployReply{}, &api.Error{Code: api.CodeConflict, Where: system,
 			Message: fmt.Sprintf("this deployment has nothing to do with what runs as system %s, and would stop these services: %s", system, strings.Join(u.strangers, ", ")),

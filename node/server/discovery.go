@@ -20,13 +20,13 @@ func (n *Server) getNodeTargets(*http.Request) (any, error) {
 	return metrics.NodeTargets(n.known.State()), nil
 }
 
-func (n *Server) getServiceTargets(r *http.Request) (any, error) {
+func (n *Server) getServiceScrapeTargets(r *http.Request) (any, error) {
 	s := n.known.State()
-	shown := shownSystems(r, s)
+	shown := visibleSystemFilter(r, s)
 	var targets []metrics.Target
 	for system := range s.Systems.All() {
 		if shown(system) {
-			targets = append(targets, metrics.Targets(s, system, n.endpoints.of(s, system))...)
+			targets = append(targets, metrics.Targets(s, system, n.endpoints.endpointsOf(s, system))...)
 		}
 	}
 	if r.URL.Query().Get("agents") != "" {
@@ -49,9 +49,9 @@ func (n *Server) getServiceMetrics(w http.ResponseWriter, r *http.Request, insta
 	switch system, _, _ := strings.Cut(instance, "/"); {
 	case err != nil:
 	case !access.MaySee(ctx, n.known.State(), system):
-		err = noTarget(instance)
+		err = noScrapeTargetError(instance)
 	default:
-		text, err = rpc.On(ctx, callServiceMetrics, n.present, id, rpc.Text(instance), n.ownServiceMetrics)
+		text, err = rpc.On(ctx, callServiceMetrics, n.present, id, rpc.Text(instance), n.scrapeLocalServiceMetrics)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -62,10 +62,10 @@ func (n *Server) getServiceMetrics(w http.ResponseWriter, r *http.Request, insta
 	_, _ = w.Write(text) // Prometheus notices a broken answer
 }
 
-func (n *Server) ownServiceMetrics(ctx context.Context, instance rpc.Text) ([]byte, error) {
+func (n *Server) scrapeLocalServiceMetrics(ctx context.Context, instance rpc.Text) ([]byte, error) {
 	s, name := n.known.State(), string(instance)
 	system, _, _ := strings.Cut(name, "/")
-	for _, t := range metrics.Targets(s, system, n.endpoints.of(s, system)) {
+	for _, t := range metrics.Targets(s, system, n.endpoints.endpointsOf(s, system)) {
 		if t.Instance.Node != n.id.ID || t.Name(s) != name {
 			continue
 		}
@@ -75,29 +75,29 @@ func (n *Server) ownServiceMetrics(ctx context.Context, instance rpc.Text) ([]by
 		}
 		return text, nil
 	}
-	return nil, noTarget(name)
+	return nil, noScrapeTargetError(name)
 }
 
-func noTarget(instance string) error {
+func noScrapeTargetError(instance string) error {
 	return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("the node has no active instance %.200q with metrics", instance), Hint: "See /v1/discovery/services?agents=1."}
 }
 
-// endpointCache caches each system's metrics endpoints, so that service discovery parses a model only once.
-type endpointCache struct {
+// metricsEndpointCache caches each system's metrics endpoints, so that service discovery parses a model only once.
+type metricsEndpointCache struct {
 	mu       sync.Mutex
-	bySystem map[string]cachedEndpoints
+	bySystem map[string]cachedMetricsEndpoints
 }
 
-type cachedEndpoints struct {
+type cachedMetricsEndpoints struct {
 	intent    uint64
 	endpoints []metrics.Endpoint
 }
 
-func (c *endpointCache) of(s *state.State, system string) []metrics.Endpoint {
+func (c *metricsEndpointCache) endpointsOf(s *state.State, system string) []metrics.Endpoint {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if in, _ := s.Intent(system, s.Systems.At(system).Intent); c.bySystem[system].intent != in.Number {
-		found := cachedEndpoints{intent: in.Number}
+		found := cachedMetricsEndpoints{intent: in.Number}
 		if m, _ := plan.StoredModel(ParseModel, s, in); m != nil {
 			found.endpoints = metrics.Endpoints(m)
 		}

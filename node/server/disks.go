@@ -21,7 +21,7 @@ const diskUsageTimeout = 5 * time.Minute
 
 func (n *Server) getDisks(r *http.Request) (any, error) {
 	s := n.known.State()
-	nodes := presentNodes(s)
+	nodes := memberNodeIDs(s)
 	if r.URL.Query().Get("node") != "" {
 		id, err := n.nodeParam(r)
 		if err != nil {
@@ -35,9 +35,9 @@ func (n *Server) getDisks(r *http.Request) (any, error) {
 	for _, id := range nodes {
 		d := disks[id]
 		d.Node, d.Error, d.Services = s.NodeName(id), missing[id], append([]api.ServiceDisk{}, d.Services...)
-		labelDisks(s, d.Services)
+		applyLabelsToDisks(s, d.Services)
 		for _, mirror := range d.Mirrors {
-			labelDisks(s, mirror.Services)
+			applyLabelsToDisks(s, mirror.Services)
 		}
 		all = append(all, d)
 	}
@@ -68,7 +68,7 @@ func (n *Server) localDiskUsage(ctx context.Context, _ struct{}) (api.NodeDisk, 
 		}
 	}
 	for _, layer := range n.cfg.Agent.LayerDisks(ctx) {
-		addLayer(&d, layer)
+		addContainerLayerUsage(&d, layer)
 	}
 	slices.SortStableFunc(d.Services, func(a, b api.ServiceDisk) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	d.Mirrors = n.cfg.Agent.MirrorDisks(ctx)
@@ -76,8 +76,8 @@ func (n *Server) localDiskUsage(ctx context.Context, _ struct{}) (api.NodeDisk, 
 	return d, ctx.Err()
 }
 
-// addLayer counts the writable layer of a container as data of its service.
-func addLayer(d *api.NodeDisk, layer api.ServiceDisk) {
+// addContainerLayerUsage counts the writable layer of a container as data of its service.
+func addContainerLayerUsage(d *api.NodeDisk, layer api.ServiceDisk) {
 	d.Data += layer.Bytes
 	i := slices.IndexFunc(d.Services, func(s api.ServiceDisk) bool { return s.System == layer.System && s.Service == layer.Service })
 	if i < 0 {

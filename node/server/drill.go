@@ -67,10 +67,10 @@ func (n *Server) runOrderedDrill(ctx context.Context, w http.ResponseWriter, ord
 	return nil
 }
 
-// memoryUse returns the bytes that the largest instance of each service uses, as far as its node answers.
-func (n *Server) memoryUse(ctx context.Context, system string) map[string]int64 {
+// memoryUseByService returns the bytes that the largest instance of each service uses, as far as its node answers.
+func (n *Server) memoryUseByService(ctx context.Context, system string) map[string]int64 {
 	s := n.known.State()
-	readings, _ := rpc.OnEach(ctx, callUsage, n.present, presentNodes(s), struct{}{}, n.ownUsage).Split()
+	readings, _ := rpc.OnEach(ctx, callUsage, n.present, memberNodeIDs(s), struct{}{}, n.localUsage).Split()
 	used := map[string]int64{}
 	for r := range s.SystemRefs(system) {
 		if bytes := readings[r.Node].Instances[r.Key].Used.Memory; bytes != nil {

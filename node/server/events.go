@@ -32,7 +32,7 @@ type streams struct {
 	log    *slog.Logger
 	id     *mesh.Identity
 	mesh   *mesh.Mesh
-	known  *localKnowledge
+	known  *localStateView
 	peers  *peer.Client
 	events *events.Log
 	audit  *events.Log // requests to this node, with their senders
@@ -40,11 +40,11 @@ type streams struct {
 
 // merge returns a handler that sends the events of all live nodes, oldest first, and keeps streaming with follow=1.
 // Requests from other nodes get only this node's events.
-func (n *streams) merge(call linesCall, log *events.Log) http.HandlerFunc {
+func (n *streams) merge(call jsonLinesCall, log *events.Log) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) { n.getEvents(w, r, call, log) }
 }
 
-func (n *streams) getEvents(w http.ResponseWriter, r *http.Request, call linesCall, log *events.Log) {
+func (n *streams) getEvents(w http.ResponseWriter, r *http.Request, call jsonLinesCall, log *events.Log) {
 	tail, err := intParam(r, "tail", 100)
 	if err != nil {
 		writeError(w, err)
@@ -52,7 +52,7 @@ func (n *streams) getEvents(w http.ResponseWriter, r *http.Request, call linesCa
 	}
 	v := r.URL.Query()
 	q := api.EventQuery{Tail: tail, Follow: v.Get("follow") != "", System: v.Get("system"), Service: v.Get("service")}
-	own, newest := log.Tail(allLines)
+	own, newest := log.Tail(tailAllLines)
 	if access.Node(r.Context()) == "" {
 		n.mergeEvents(w, r, call, log, own, newest, q)
 		return
@@ -60,21 +60,21 @@ func (n *streams) getEvents(w http.ResponseWriter, r *http.Request, call linesCa
 	out := newLines(w)
 	sendEvents(out, slices.DeleteFunc(own, func(e api.Event) bool { return !q.Matches(e) }), tail)
 	if q.Follow { // the asking node filters these
-		log.Follow(r.Context(), resumeAt(cursorOf(r), newest), func(e api.Event) error { return out.send(e) })
+		log.Follow(r.Context(), streamResumeTime(streamCursorOfRequest(r), newest), func(e api.Event) error { return out.send(e) })
 	}
 }
 
 // sendEvents sends the last events. It sends the header also if there are none.
 func sendEvents(out *lines, events []api.Event, tail int) {
-	_ = sendAll(out, slices.Values(events[max(0, len(events)-tail):])) // the client has gone
+	_ = sendAllLines(out, slices.Values(events[max(0, len(events)-tail):])) // the client has gone
 }
 
-func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, call linesCall, log *events.Log, all []api.Event, newest time.Time, q api.EventQuery) {
+func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, call jsonLinesCall, log *events.Log, all []api.Event, newest time.Time, q api.EventQuery) {
 	ask := url.Values{"tail": {strconv.Itoa(q.Tail)}, "system": {q.System}, "service": {q.Service}}
 	if q.System+q.Service != "" && n.known.State().Version < searchVersion {
-		ask.Set("tail", strconv.Itoa(allLines))
+		ask.Set("tail", strconv.Itoa(tailAllLines))
 	}
-	seen := newCursors(q.Tail)
+	seen := newStreamCursors(q.Tail)
 	for node, events := range n.peerEvents(w, r, call.WithQuery(ask)) {
 		for _, line := range events {
 			var e api.Event
@@ -89,7 +89,7 @@ func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, call lines
 	all = slices.DeleteFunc(all, hidden)
 	slices.SortStableFunc(all, func(a, b api.Event) int { return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Node, b.Node)) })
 	for i := max(0, len(all)-q.Tail); i < len(all); i++ {
-		all[i] = labelEvent(n.known.State(), all[i])
+		all[i] = applyLabelsToEvent(n.known.State(), all[i])
 	}
 	out := newLines(w)
 	sendEvents(out, all, q.Tail)
@@ -111,7 +111,7 @@ func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, call lines
 		case <-r.Context().Done():
 			return
 		case e := <-merged:
-			if !hidden(e) && out.send(labelEvent(n.known.State(), e)) != nil {
+			if !hidden(e) && out.send(applyLabelsToEvent(n.known.State(), e)) != nil {
 				return
 			}
 		}
@@ -144,13 +144,13 @@ const maxGathered = 64 << 20
 // peerEvents asks every other live node for lines, for at most two seconds. A
 // header of the answer names the nodes that did not respond. The result is keyed by node name, because the name within
 // a line could be forged.
-func (n *streams) peerEvents(w http.ResponseWriter, r *http.Request, call linesCall) map[string][]string {
+func (n *streams) peerEvents(w http.ResponseWriter, r *http.Request, call jsonLinesCall) map[string][]string {
 	s, slack := n.known.State(), queryTimeout(n.known.fsm, 0)
 	out := map[string][]string{}
 	var silent []string
 	for _, a := range peer.Each(n.others(s, ""), func(id string) ([]byte, error) {
 		if s.Nodes.At(id).Down {
-			return nil, errIsDown
+			return nil, errNodeIsDown
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), n.patience(id)+slack)
 		defer cancel()
@@ -184,7 +184,7 @@ func (n *streams) others(s *state.State, only string) (ids []string) {
 }
 
 // followPeers passes on the lines of every other node until ctx ends. It asks again after a broken connection.
-func (n *streams) followPeers(ctx context.Context, call func(node string) linesCall, line func(node string, text []byte)) {
+func (n *streams) followPeers(ctx context.Context, call func(node string) jsonLinesCall, line func(node string, text []byte)) {
 	var wg sync.WaitGroup
 	for id := range n.known.State().Nodes.All() {
 		if id == n.id.ID {
@@ -200,7 +200,7 @@ func (n *streams) followPeers(ctx context.Context, call func(node string) linesC
 	wg.Wait()
 }
 
-func (n *streams) followPeer(ctx context.Context, id string, call linesCall, line func(node string, text []byte)) {
+func (n *streams) followPeer(ctx context.Context, id string, call jsonLinesCall, line func(node string, text []byte)) {
 	resp, err := rpc.Open(ctx, call, n.peers, id, rpc.None{})
 	if err != nil {
 		return

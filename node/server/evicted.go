@@ -11,8 +11,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// checkEvicted refuses a rollback whose packages were deleted on all nodes to free disk space. If some node has not answered, it only warns.
-func (n *deploys) checkEvicted(ctx context.Context, s *state.State, u *change) error {
+// checkPackagesNotEvicted refuses a rollback whose packages were deleted on all nodes to free disk space. If some node has not answered, it only warns.
+func (n *deploys) checkPackagesNotEvicted(ctx context.Context, s *state.State, u *change) error {
 	target, _ := s.Intent(u.plan.System, u.draft.Target)
 	lacking, silent := n.content.Lacking(ctx, plan.ReturningPackages(s, u.plan, target))
 	if len(lacking) == 0 {

@@ -47,7 +47,7 @@ func (n *Server) execHere(w http.ResponseWriter, r *http.Request, inst state.Ins
 	ctx := context.Background()
 	if target.PID == 0 { // a command beside a process ends with that process
 		var done func()
-		ctx, done = n.contextWhile(ctx, inst, func(s *state.State) bool { return isActive(s.Instances.At(inst.Key)) })
+		ctx, done = n.contextWhileStateHolds(ctx, inst, func(s *state.State) bool { return isActive(s.Instances.At(inst.Key)) })
 		defer done()
 	}
 	return serveSession(ctx, w, r, req.Terminal, func(ctx context.Context, b process.Beside) (int, error) {
@@ -70,21 +70,21 @@ func (n *Server) postCopy(w http.ResponseWriter, r *http.Request, req api.CopyRe
 	}
 	// An active instance has no process between two restarts.
 	if req.EvenIfStopped && types.Runs(inst.Spec.Type) && (!isActive(inst) || n.cfg.Agent.Observed()[inst.Key].PID == 0) {
-		return n.copyInFreshInstance(w, r, inst, req)
+		return n.copyViaTemporaryInstance(w, r, inst, req)
 	}
 	target, err := n.target(r, inst, req.User, true)
 	if err != nil {
 		return err
 	}
 	n.emitSessionEvent(r, inst, req.User, "cp was run")
-	ctx, done := n.contextWhile(r.Context(), inst, func(s *state.State) bool {
+	ctx, done := n.contextWhileStateHolds(r.Context(), inst, func(s *state.State) bool {
 		return isActive(s.Instances.At(inst.Key)) || isStartingProgram(s.Instances.At(inst.Key))
 	})
 	defer done()
 	return serveSession(ctx, w, r, nil, func(ctx context.Context, b process.Beside) (int, error) {
 		code, err := target.Copy(ctx, b, copyOf(req))
 		if n.cfg.Agent.Observed()[inst.Key].PID != target.PID { // the files may have gone with the process
-			return 0, interruptedError(inst)
+			return 0, sessionInterruptedError(inst)
 		}
 		return code, err
 	})
@@ -97,7 +97,7 @@ func copyOf(req api.CopyRequest) process.Copy {
 // target finds the process of a local instance. withCommand is as in agent.Shell.
 func (n *Server) target(r *http.Request, inst state.Instance, user string, withCommand bool) (t session.Target, err error) {
 	ctx := r.Context()
-	t = session.Target{User: user, MayBeRoot: n.mayBeRoot(r, inst)}
+	t = session.Target{User: user, MayBeRoot: n.maySessionRunAsRoot(r, inst)}
 	observed := func() bool {
 		t.PID = n.cfg.Agent.Observed()[inst.Key].PID
 		return t.PID != 0 || !types.Runs(inst.Spec.Type) && !inst.IsImageServer()

@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-// forecastTimeout is slightly longer than the time that a node spends scanning files for a forecast.
-const forecastTimeout = 5 * time.Second
+// snapshotForecastTimeout is slightly longer than the time that a node spends scanning files for a forecast.
+const snapshotForecastTimeout = 5 * time.Second
 
 // forecastSnapshots returns the plan's warnings about the snapshots before an update: those that will be skipped, and those
 // that cost much. A node that does not answer gives none; the deployment then warns when it gets there.
@@ -26,7 +26,7 @@ func (n *deploys) forecastSnapshots(ctx context.Context, s *state.State, u *chan
 		}
 		asked[r.Node][r.Key] = plan.AllowanceBeforeUpdate(then, r.InstanceSpec)
 	}
-	ctx, cancel := context.WithTimeout(ctx, forecastTimeout)
+	ctx, cancel := context.WithTimeout(ctx, snapshotForecastTimeout)
 	defer cancel()
 	forecasts := map[string]budget.Forecast{}
 	for _, a := range peer.Each(state.SortedKeys(asked), func(id string) (map[string]budget.Forecast, error) {

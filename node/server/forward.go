@@ -21,35 +21,35 @@ const (
 	forwardDialTimeout   = 5 * time.Second
 )
 
-func (n *Server) planForward(_ context.Context, req api.ForwardRequest) (out []api.ForwardPort, err error) {
+func (n *Server) planPortForward(_ context.Context, req api.ForwardRequest) (out []api.ForwardPort, err error) {
 	s := n.known.State()
-	all, err := forwardCandidates(s, n.id.ID, req)
+	all, err := portForwardCandidates(s, n.id.ID, req)
 	if err != nil {
 		return nil, err
 	}
-	ports, err := forwardPorts(s, all[0], req.Port)
+	ports, err := forwardablePorts(s, all[0], req.Port)
 	for _, p := range ports {
 		out = append(out, p.ForwardPort)
 	}
 	return out, err
 }
 
-// postForward forwards one connection. Each connection looks up the service again, so a client follows it when it moves.
-func (n *Server) postForward(w http.ResponseWriter, r *http.Request, req api.ForwardRequest, body []byte) (err error) {
+// postPortForward forwards one connection. Each connection looks up the service again, so a client follows it when it moves.
+func (n *Server) postPortForward(w http.ResponseWriter, r *http.Request, req api.ForwardRequest, body []byte) (err error) {
 	if access.Node(r.Context()) != "" { // the request comes from another node, which has chosen the instance and does the retrying
 		req.Node = n.cfg.Name
-		return n.forwardOnce(w, r, req, body)
+		return n.tryPortForward(w, r, req, body)
 	}
 	wait.Retry(r.Context(), forwardWaitTimeout, forwardRetryInterval, func() bool {
-		err = n.forwardOnce(w, r, req, body)
+		err = n.tryPortForward(w, r, req, body)
 		return api.CodeOf(err) != api.CodeUnreachable
 	})
 	return err
 }
 
-func (n *Server) forwardOnce(w http.ResponseWriter, r *http.Request, req api.ForwardRequest, body []byte) error {
+func (n *Server) tryPortForward(w http.ResponseWriter, r *http.Request, req api.ForwardRequest, body []byte) error {
 	s := n.known.State()
-	all, err := forwardCandidates(s, n.id.ID, req)
+	all, err := portForwardCandidates(s, n.id.ID, req)
 	if err != nil {
 		return err
 	}
@@ -58,12 +58,12 @@ func (n *Server) forwardOnce(w http.ResponseWriter, r *http.Request, req api.For
 		if inst.Halted != "" && !inst.Obsolete {
 			return halted(inst.Service, inst.Halted)
 		}
-		if !takesConnections(s, inst) {
+		if !acceptsConnections(s, inst) {
 			continue
 		}
-		ctx, done := n.contextWhile(r.Context(), inst, func(s *state.State) bool { return mayServe(s, inst) })
+		ctx, done := n.contextWhileStateHolds(r.Context(), inst, func(s *state.State) bool { return mayInstanceServe(s, inst) })
 		if inst.Node == n.id.ID {
-			err = n.forwardHere(ctx, w, r, s, inst, req.Port)
+			err = n.forwardToLocalInstance(ctx, w, r, s, inst, req.Port)
 		} else {
 			err = n.forwardSession(w, r.WithContext(ctx), callForward, inst, body)
 		}
@@ -77,8 +77,8 @@ func (n *Server) forwardOnce(w http.ResponseWriter, r *http.Request, req api.For
 	return err
 }
 
-func (n *Server) forwardHere(ctx context.Context, w http.ResponseWriter, r *http.Request, s *state.State, inst state.Instance, port string) error {
-	ports, err := forwardPorts(s, inst, port)
+func (n *Server) forwardToLocalInstance(ctx context.Context, w http.ResponseWriter, r *http.Request, s *state.State, inst state.Instance, port string) error {
+	ports, err := forwardablePorts(s, inst, port)
 	if err != nil {
 		return err
 	}
@@ -90,14 +90,14 @@ func (n *Server) forwardHere(ctx context.Context, w http.ResponseWriter, r *http
 		return fmt.Errorf("port %s of %s on %s: %w", ports[0].Port, inst.Service, n.cfg.Name, err)
 	}
 	defer conn.Close()
-	caller, err := upgrade(w, r)
+	caller, err := upgradeConnection(w, r)
 	if err == nil {
 		api.Carry(ctx, conn.(*net.TCPConn), caller, api.FrameOutput)
 	}
 	return err
 }
 
-func (n *Server) dialPort(ctx context.Context, inst state.Instance, p forwardPort) (conn net.Conn, err error) {
+func (n *Server) dialPort(ctx context.Context, inst state.Instance, p forwardablePort) (conn net.Conn, err error) {
 	ctx, cancel := context.WithTimeout(ctx, forwardDialTimeout)
 	defer cancel()
 	if len(p.hosts) == 0 {

@@ -12,8 +12,8 @@ import (
 	"strings"
 )
 
-// forwardCandidates returns the instances that could serve a port-forward request, the best first. Without an error there is at least one.
-func forwardCandidates(s *state.State, here string, req api.ForwardRequest) (all []state.Instance, err error) {
+// portForwardCandidates returns the instances that could serve a port-forward request, the best first. Without an error there is at least one.
+func portForwardCandidates(s *state.State, here string, req api.ForwardRequest) (all []state.Instance, err error) {
 	system := systemOf(req.System)
 	if _, err := deployed(s, system, []string{req.Service}, ""); err != nil {
 		return nil, err
@@ -34,40 +34,40 @@ func forwardCandidates(s *state.State, here string, req api.ForwardRequest) (all
 	return all, nil
 }
 
-// mayServe is false once an instance's node is down, or another node owns its data. Open forwarded connections are then reset.
-func mayServe(s *state.State, r state.Instance) bool {
+// mayInstanceServe is false once an instance's node is down, or another node owns its data. Open forwarded connections are then reset.
+func mayInstanceServe(s *state.State, r state.Instance) bool {
 	holder := s.Custody.At(r.DataKey()).Node
 	return s.IsMember(r.Node) && !s.Nodes.At(r.Node).Down && (!r.Managed || holder == "" || holder == r.Node)
 }
 
-// takesConnections reports whether an instance can take a connection. That includes a sleeping one, which the connection wakes.
-func takesConnections(s *state.State, r state.Instance) bool {
-	return mayServe(s, r) && (r.Phase == state.Active || r.Phase == state.Sleeping)
+// acceptsConnections reports whether an instance can take a connection. That includes a sleeping one, which the connection wakes.
+func acceptsConnections(s *state.State, r state.Instance) bool {
+	return mayInstanceServe(s, r) && (r.Phase == state.Active || r.Phase == state.Sleeping)
 }
 
-type forwardPort struct {
+type forwardablePort struct {
 	api.ForwardPort
 	hosts  []string // tried in order; empty if the port is inside a container
 	onNode int
 }
 
-// forwardPorts returns the port with a name or number, or all for "". On the node's network a caller reaches only the service's own.
-func forwardPorts(s *state.State, r state.Instance, asked string) ([]forwardPort, error) {
+// forwardablePorts returns the port with a name or number, or all for "". If the service uses the node's network, only its own ports are allowed.
+func forwardablePorts(s *state.State, r state.Instance, asked string) ([]forwardablePort, error) {
 	all := declaredPorts(s, r)
 	if asked == "" && len(all) > 0 {
 		return all, nil
 	}
 	number, err := strconv.ParseUint(asked, 10, 16)
 	isNumber, inContainer := err == nil && number != 0, r.Spec.Launch.Container.HasGateway() && !r.IsImageServer()
-	i := slices.IndexFunc(all, func(p forwardPort) bool { return p.Port == asked || isNumber && p.Number == int(number) })
+	i := slices.IndexFunc(all, func(p forwardablePort) bool { return p.Port == asked || isNumber && p.Number == int(number) })
 	if i < 0 && isNumber {
-		i = slices.IndexFunc(all, func(p forwardPort) bool { return p.onNode == int(number) })
+		i = slices.IndexFunc(all, func(p forwardablePort) bool { return p.onNode == int(number) })
 	}
 	switch {
 	case i >= 0:
 		return all[i : i+1], nil
 	case isNumber && inContainer:
-		return []forwardPort{{ForwardPort: api.ForwardPort{Port: asked, Number: int(number)}}}, nil
+		return []forwardablePort{{ForwardPort: api.ForwardPort{Port: asked, Number: int(number)}}}, nil
 	}
 	var known []string
 	for _, p := range all {
@@ -80,28 +80,28 @@ func forwardPorts(s *state.State, r state.Instance, asked string) ([]forwardPort
 	return nil, &api.Error{Code: api.CodeNotFound, Where: r.Service, Message: strings.TrimSpace(fmt.Sprintf("%s has no TCP port %.80s", r.Service, asked)), Hint: hint}
 }
 
-func declaredPorts(s *state.State, r state.Instance) (all []forwardPort) {
+func declaredPorts(s *state.State, r state.Instance) (all []forwardablePort) {
 	seen, hosted := plan.Hosted(s, r.InstanceSpec)
 	if types.Of(r.Spec.Type).HasLogin() && !hosted {
-		return machineServerPort(s, r)
+		return hostDatabaseServerPort(s, r)
 	}
 	numbers := seen.Spec.VirtualPorts()
 	for _, name := range state.SortedKeys(numbers) {
 		if !slices.Contains(strings.Split(r.Spec.Launch.Datagrams, ":"), name) {
-			all = append(all, forwardPort{api.ForwardPort{Port: name, Number: numbers[name]}, []string{seen.Spec.Host}, seen.Spec.Ports[name]})
+			all = append(all, forwardablePort{api.ForwardPort{Port: name, Number: numbers[name]}, []string{seen.Spec.Host}, seen.Spec.Ports[name]})
 		}
 	}
 	return all
 }
 
-// machineServerPort returns the port of a database on the machine's own server. It allows only the default port, and only if no service uses it,
+// hostDatabaseServerPort returns the port of a database on the machine's own server. It allows only the default port, and only if no service uses it,
 // because a model's settings could otherwise name another system's closed port.
-func machineServerPort(s *state.State, r state.Instance) []forwardPort {
+func hostDatabaseServerPort(s *state.State, r state.Instance) []forwardablePort {
 	t := types.Of(r.Spec.Type)
 	usual := t.Port(nil)
 	number, _ := strconv.Atoi(usual)
 	if t.Port(r.Spec.Settings) != usual || len(s.NumberHolders("ports", number, r.Node)) > 0 {
 		return nil
 	}
-	return []forwardPort{{api.ForwardPort{Port: usual, Number: number}, []string{s.ListenHost(r.Node), "127.0.0.1"}, number}}
+	return []forwardablePort{{api.ForwardPort{Port: usual, Number: number}, []string{s.ListenHost(r.Node), "127.0.0.1"}, number}}
 }

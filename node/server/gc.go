@@ -72,7 +72,7 @@ func unknownService(s *state.State, req api.GCRequest, found []api.CollectedStat
 
 func (n *Server) askAllForGarbage(r *http.Request, req api.GCRequest) api.GC {
 	out := api.GC{States: []api.CollectedState{}, Unreached: []string{}, Packages: []api.CollectedPackages{}}
-	for _, a := range rpc.OnEach(r.Context(), callGC, n.nodes.Skipping(n.skipReasonIfDown), nodesByName(n.known.State()), req, n.collectHere) {
+	for _, a := range rpc.OnEach(r.Context(), callGC, n.nodes.Skipping(n.skipReasonIfDown), nodeIDsSortedByName(n.known.State()), req, n.collectHere) {
 		out.Packages = append(out.Packages, a.Value.Packages...)
 		out.Kept = append(out.Kept, a.Value.Kept...)
 		if out.States = append(out.States, a.Value.States...); a.Err != nil {

@@ -17,42 +17,42 @@ import (
 // HTTPS has the settings of the optional HTTPS listener.
 type HTTPS = https.Settings
 
-// ServeHTTPS answers holders of API tokens until ctx ends. It reports its failures as events and problems, and tries again.
+// ServeHTTPS serves the API to holders of API tokens until ctx ends. It reports its failures as events and problems, and retries.
 func (n *Server) ServeHTTPS(ctx context.Context, settings HTTPS, start fresh.Start) {
 	if settings.Listen == "" {
 		return
 	}
 	https.Run(ctx, https.Config{Settings: settings, Node: n.id.ID, File: filepath.Join(n.cfg.Dir, "https.pem"), API: start.Hold(n.handler()),
-		State: n.known.State, Read: n.cfg.Replica.Read, Sign: n.issuer().Sign, Emit: n.cfg.Emit, ErrorLog: quietLog(n.cfg.Log),
+		State: n.known.State, Read: n.cfg.Replica.Read, Sign: n.httpsCertificateIssuer().Sign, Emit: n.cfg.Emit, ErrorLog: quietLog(n.cfg.Log),
 		Report: func(l health.Listener) { n.listener.Store(&l) }})
 }
 
-func (n *Server) ownListener(context.Context, struct{}) (health.Listener, error) {
+func (n *Server) localHTTPSListenerStatus(context.Context, struct{}) (health.Listener, error) {
 	if l := n.listener.Load(); l != nil {
 		return *l, nil
 	}
 	return health.Listener{}, nil
 }
 
-func (n *Server) askListeners(ctx context.Context, s *state.State) (listeners map[string]health.Listener, missing map[string]string) {
-	nodes := slices.DeleteFunc(presentNodes(s), func(id string) bool {
+func (n *Server) askHTTPSListenerStatus(ctx context.Context, s *state.State) (listeners map[string]health.Listener, missing map[string]string) {
+	nodes := slices.DeleteFunc(memberNodeIDs(s), func(id string) bool {
 		return s.Nodes.At(id).Attributes[access.AttrHTTPS] == "" || n.skipReasonIfUnresponsive(id) != ""
 	})
 	if len(nodes) == 0 {
 		return nil, nil
 	}
-	return rpc.OnEach(ctx, callListener, n.present, nodes, struct{}{}, n.ownListener).Split()
+	return rpc.OnEach(ctx, callListener, n.present, nodes, struct{}{}, n.localHTTPSListenerStatus).Split()
 }
 
-func (n *Server) issuer() https.Issuer {
+func (n *Server) httpsCertificateIssuer() https.Issuer {
 	return https.Issuer{Node: n.id.ID, State: n.known.State, Leader: n.fsm.Leader, Keys: n.cfg.Upkeep.ManagersKeys, Peers: n.cfg.Peers}
 }
 
-func (n *Server) getAuthorities(r *http.Request) (any, error) {
-	answer, err := n.issuer().Sign(r.Context(), https.Request{})
+func (n *Server) getCertificateAuthorities(r *http.Request) (any, error) {
+	answer, err := n.httpsCertificateIssuer().Sign(r.Context(), https.Request{})
 	return answer.Authorities, err
 }
 
-func (n *Server) signForHTTPS(ctx context.Context, req https.Request) (https.Answer, error) {
-	return n.issuer().SignHere(access.Node(ctx), req)
+func (n *Server) signHTTPSCertificate(ctx context.Context, req https.Request) (https.Answer, error) {
+	return n.httpsCertificateIssuer().SignHere(access.Node(ctx), req)
 }

@@ -40,14 +40,14 @@ func (n *Server) checkImages(ctx context.Context, req api.CheckImagesRequest) ([
 	return images, nil
 }
 
-// listImages returns the images of a system's newest intent, by service and platform.
+// listImages returns the images of a system's newest deployment (intent), by service and platform.
 func (n *Server) listImages(ctx context.Context, s *state.State, system string) []api.ServiceImage {
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
 	images := plan.ImagesOf(ParseModel, s, in)
 	rows := []api.ServiceImage{}
 	for _, key := range state.SortedKeys(images) {
 		service, platform := config.SplitPackageKey(key)
-		if platform == "" || slices.Contains(in.Excluded, service) { // the key without a platform repeats one of the others
+		if platform == "" || slices.Contains(in.Excluded, service) { // skip the entry without a platform, which duplicates one of the others
 			continue
 		}
 		row := api.ServiceImage{ImageVersion: api.ImageVersion(images[key]), Service: service, Platform: platform, Package: in.Packages[key]}

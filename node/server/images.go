@@ -34,10 +34,10 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 	req.System = cmp.Or(req.System, api.DefaultSystem)
 	n.cfg.Content.BeginUpload(r.Header.Get(api.UploadHeader))
 	ctx, s := r.Context(), n.known.State()
-	out, intents := api.ImageReply{Layered: s.Version >= imageLayersStateVersion}, intentsOf(s, req.System)
-	out.Translation = translationOf(s, intents)
+	out, intents := api.ImageReply{Layered: s.Version >= imageLayersStateVersion}, deploymentsOfSystem(s, req.System)
+	out.Translation = composeTranslationOf(s, intents)
 	out.Nodes = containerRights(s, req.System)
-	out.SecondCopy = getsSecondCopy(s, intents)
+	out.SecondCopy = getsSecondCopyByDefault(s, intents)
 	out.KeepsProjects = s.Version >= state.ProjectFilesVersion
 	out.Sidecars = s.Version >= state.SidecarVersion
 	if len(intents) > 0 {
@@ -55,7 +55,7 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 	slices.Sort(pkgs)
 	out.Layers = n.cfg.Content.FindLayers(ctx, slices.Compact(pkgs), req.Layers)
 	if slices.Contains(pkgs, req.Tree) && req.Tree != "" {
-		out.Deployed = n.describeDeployed(ctx, req.System, req.Tree)
+		out.Deployed = n.describeDeployedImage(ctx, req.System, req.Tree)
 	}
 	if req.Reference == "" {
 		return out, nil
@@ -65,7 +65,7 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 	}
 	for system := range s.Systems.All() {
 		if system != req.System && access.MaySee(ctx, s, system) {
-			others := intentsOf(s, system)
+			others := deploymentsOfSystem(s, system)
 			intents = append(intents, others[:min(len(others), 1)]...)
 		}
 	}
@@ -77,8 +77,8 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 	return out, nil
 }
 
-// translationOf returns api.ImageReply.Translation for a system with these intents.
-func translationOf(s *state.State, intents []state.Intent) string {
+// composeTranslationOf returns which rules translate the Compose file of a system with these deployments; see api.ImageReply.Translation.
+func composeTranslationOf(s *state.State, intents []state.Intent) string {
 	if s.Version < state.NodePathsVersion {
 		return ""
 	}
@@ -88,13 +88,14 @@ func translationOf(s *state.State, intents []state.Intent) string {
 	return api.CurrentTranslation
 }
 
-// getsSecondCopy returns api.ImageReply.SecondCopy. It checks all retained intents, because those of an undeploy or an older client lack the mark.
-func getsSecondCopy(s *state.State, intents []state.Intent) bool {
+// getsSecondCopyByDefault computes api.ImageReply.SecondCopy. It checks all retained deployments, because an undeploy's or an older client's lack the
+// mark.
+func getsSecondCopyByDefault(s *state.State, intents []state.Intent) bool {
 	isMarked := func(in state.Intent) bool { return plan.FormatOf(in.Source).SecondCopy }
 	return s.Version >= state.ApplicationVersion && (len(intents) == 0 || slices.ContainsFunc(intents, isMarked))
 }
 
-// containerRights returns api.ImageReply.Nodes.
+// containerRights returns the devices and privileges that each node grants to containers, for api.ImageReply.Nodes.
 func containerRights(s *state.State, system string) (all []api.ContainerRights) {
 	if s.Version < state.SidecarVersion {
 		return nil
@@ -108,8 +109,8 @@ func containerRights(s *state.State, system string) (all []api.ContainerRights) 
 	return all
 }
 
-// intentsOf returns the intents of a system: the settled one, then the others from the newest on.
-func intentsOf(s *state.State, system string) (all []state.Intent) {
+// deploymentsOfSystem returns a system's deployments (intents): the last successful one, then the others, newest first.
+func deploymentsOfSystem(s *state.State, system string) (all []state.Intent) {
 	settled := s.Systems.At(system).Settled
 	for _, in := range s.Intents.All() {
 		if in.System == system && in.Number != settled {
@@ -138,18 +139,18 @@ func (n *Server) deployedImage(ctx context.Context, s *state.State, in state.Int
 	}
 	for _, svc := range services {
 		pkg := in.Packages[config.PackageKey(svc.Name, req.Platform)]
-		if pkg == "" || !slices.ContainsFunc(svc.Packages, func(p config.Package) bool { return n.isImage(ctx, p, pkg, req) }) {
+		if pkg == "" || !slices.ContainsFunc(svc.Packages, func(p config.Package) bool { return n.isRequestedImage(ctx, p, pkg, req) }) {
 			continue
 		}
-		if deployed := n.describeDeployed(ctx, in.System, pkg); deployed != nil {
+		if deployed := n.describeDeployedImage(ctx, in.System, pkg); deployed != nil {
 			return deployed
 		}
 	}
 	return nil
 }
 
-// describeDeployed returns nil if the package is no image, or if no node has it.
-func (n *Server) describeDeployed(ctx context.Context, system, pkg string) *api.DeployedImage {
+// describeDeployedImage returns nil if the package is no image, or if no node has it.
+func (n *Server) describeDeployedImage(ctx context.Context, system, pkg string) *api.DeployedImage {
 	c, ok := n.fetchImageConfig(ctx, pkg)
 	c.Modes = nil
 	raw, err := json.Marshal(c)
@@ -159,8 +160,8 @@ func (n *Server) describeDeployed(ctx context.Context, system, pkg string) *api.
 	return &api.DeployedImage{System: system, Tree: pkg, Config: raw}
 }
 
-// isImage reports whether p, which was deployed as pkg, is the image that a request names.
-func (n *Server) isImage(ctx context.Context, p config.Package, pkg string, req api.ImageRequest) bool {
+// isRequestedImage reports whether p, which was deployed as pkg, is the image that a request names.
+func (n *Server) isRequestedImage(ctx context.Context, p config.Package, pkg string, req api.ImageRequest) bool {
 	if !p.Image || cmp.Or(p.System, req.Platform) != req.Platform {
 		return false
 	}
@@ -172,7 +173,7 @@ func (n *Server) isImage(ctx context.Context, p config.Package, pkg string, req 
 	return c.Digest == digest || p.Registry && strings.HasSuffix(p.Location, "@"+digest)
 }
 
-// fetchImageConfig brings a package here, and returns its configuration if it is an image.
+// fetchImageConfig fetches a package to this node, and returns its configuration if it is an image.
 func (n *Server) fetchImageConfig(ctx context.Context, pkg string) (image.Config, bool) {
 	if n.cfg.Content.Fetch(ctx, pkg) != nil {
 		return image.Config{}, false

@@ -29,12 +29,12 @@ import (
 // An import makes a snapshot for a volume that need not be deployed. A deploy then names it in PlanRequest.Imports.
 
 const (
-	importWindow   = 8 << 20 // the maximum zstd window, in bytes
-	memoryPerEntry = 1 << 10 // estimated bytes of memory per file, because an import keeps all names in memory
-	maxImportBytes = 1 << 50 // bytes, with the holes of sparse files
+	importZstdWindowBytes = 8 << 20 // the maximum zstd window, in bytes
+	importMemoryPerEntry  = 1 << 10 // estimated bytes of memory per file, because an import keeps all names in memory
+	maxImportBytes        = 1 << 50 // bytes, with the holes of sparse files
 )
 
-var importSource = regexp.MustCompile(`^[0-9a-f]{16,64}$`)
+var importSourceIDPattern = regexp.MustCompile(`^[0-9a-f]{16,64}$`)
 
 func (n *Server) getVolumes(r *http.Request) (any, error) {
 	s, _, err := n.stateFor(r)
@@ -48,7 +48,7 @@ func (n *Server) getVolumes(r *http.Request) (any, error) {
 	return out, nil
 }
 
-func importedType(server bool) string {
+func importedServiceType(server bool) string {
 	if server {
 		return types.PostgreSQLServer
 	}
@@ -61,9 +61,9 @@ func (n *Server) postImport(r *http.Request) (any, error) {
 		return nil, err
 	}
 	s := n.fsm.State()
-	snap := state.Snapshot{System: systemOf(req.System), Service: req.Service, Container: importedType(req.Server), Type: importedType(req.Server), Why: "imported " + req.Source}
+	snap := state.Snapshot{System: systemOf(req.System), Service: req.Service, Container: importedServiceType(req.Server), Type: importedServiceType(req.Server), Why: "imported " + req.Source}
 	switch {
-	case !state.ValidSystem(snap.System) || !state.ValidName(snap.Service) || !importSource.MatchString(req.Source):
+	case !state.ValidSystem(snap.System) || !state.ValidName(snap.Service) || !importSourceIDPattern.MatchString(req.Source):
 		return nil, &api.Error{Code: api.CodeUsage, Message: "an import needs the names of a system and a service, and 16 to 64 hexadecimal digits as its source"}
 	case s.Version < state.NodePathsVersion:
 		return nil, &api.Error{Code: api.CodeConflict, Message: "not all nodes support imports yet", Hint: "Upgrade the nodes: isonomia members shows their versions."}
@@ -90,11 +90,11 @@ func (n *Server) putImport(r *http.Request) (any, error) {
 	if err != nil || offset < 0 {
 		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.40q is no offset", q.Get("offset"))}
 	}
-	u := n.imports.Find(state.CustodyKey(systemOf(q.Get("system")), q.Get("service"), importedType(q.Get("server") != "")), q.Get("source"))
+	u := n.imports.Find(state.CustodyKey(systemOf(q.Get("system")), q.Get("service"), importedServiceType(q.Get("server") != "")), q.Get("source"))
 	if u == nil {
 		return nil, n.importError(resumable.ErrBroken)
 	}
-	rest, err := zstd.NewReader(r.Body, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(importWindow))
+	rest, err := zstd.NewReader(r.Body, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(importZstdWindowBytes))
 	if err != nil {
 		return nil, err
 	}
@@ -103,9 +103,9 @@ func (n *Server) putImport(r *http.Request) (any, error) {
 	return api.Import{Received: u.Received(), Snapshot: id}, n.importError(err)
 }
 
-// storeImport completes snap from an archive, and adds it to the catalogue.
+// storeImport stores an uploaded archive as the content of snap, and adds the snapshot to the catalogue.
 func (n *Server) storeImport(ctx context.Context, snap state.Snapshot, from io.Reader) (id string, err error) {
-	entries := uint64(confine.AvailableMemory() / memoryPerEntry)
+	entries := uint64(confine.AvailableMemory() / importMemoryPerEntry)
 	opts := archive.Options{IDs: volumes.ImportedIDs{}, Limits: snapshotstore.Limits{Entries: entries, Files: entries, Bytes: maxImportBytes}}
 	n.cfg.States.UseKey(n.fsm.State())
 	if snap, err = n.cfg.States.Import(ctx, snap, from, opts); err != nil {

@@ -18,14 +18,14 @@ import (
 
 func (n *Server) getIngresses(r *http.Request) (any, error) {
 	s := n.known.State()
-	return n.ingresses(r.Context(), s, shownSystems(r, s)), nil
+	return n.describeIngresses(r.Context(), s, visibleSystemFilter(r, s)), nil
 }
 
-func (n *Server) ingresses(ctx context.Context, s *state.State, shown func(system string) bool) []api.Ingress {
-	all, nodes := []api.Ingress{}, presentNodes(s)
+func (n *Server) describeIngresses(ctx context.Context, s *state.State, shown func(system string) bool) []api.Ingress {
+	all, nodes := []api.Ingress{}, memberNodeIDs(s)
 	slices.SortFunc(nodes, func(a, b string) int { return cmp.Compare(s.NodeName(a), s.NodeName(b)) })
 	seen := n.observeCluster(s)
-	proxies, missing := n.askProxiesOf(ctx, s, nodes)
+	proxies, missing := n.fetchProxyStatusesOf(ctx, s, nodes)
 	seen.Proxies = proxies
 	byHost := map[string]api.Certificate{}
 	for _, c := range certificates.List(s, time.Now(), shown) {
@@ -39,10 +39,10 @@ func (n *Server) ingresses(ctx context.Context, s *state.State, shown func(syste
 			out := api.Ingress{System: sys.Name, Hosts: in.Hosts, URLs: n.ingressURLs(s, sys.Name, in), TLS: string(in.TLS.Mode), Certificates: certificatesOf(in, byHost),
 				Maintenance: sys.InMaintenance(in), Paths: view.IngressPaths(s, sys.Name, in), Nodes: []api.IngressNode{},
 				Plain: view.PlainHosts(sys, in), Losses: health.Losses(s, seen, sys.Name, in),
-				Floating: view.FloatingAddresses(s, sys.Name, in), Records: view.Records(s, sys.Name, in), Faults: steeringFaults(s, sys.Name, in)}
+				Floating: view.FloatingAddresses(s, sys.Name, in), Records: view.Records(s, sys.Name, in), Faults: dnsAndFloatingIPFaults(s, sys.Name, in)}
 			for _, id := range nodes {
 				if node := s.Nodes.At(id); node.Serves(sys.Name, in) {
-					own := listenFault(in, proxies[id])
+					own := ingressListenFault(in, proxies[id])
 					out.Nodes = append(out.Nodes, api.IngressNode{Name: node.Name, Host: node.Host, Unbound: missing[id] == "" && own != "",
 						Fault: cmp.Or(missing[id], own, view.ReportedFault(s, sys, in, id))})
 				}
@@ -63,7 +63,7 @@ func certificatesOf(in state.Ingress, byHost map[string]api.Certificate) []api.C
 	return all
 }
 
-func listenFault(in state.Ingress, p health.Proxy) string {
+func ingressListenFault(in state.Ingress, p health.Proxy) string {
 	listens := p.HTTP != 0 && (p.HTTPS != 0 || in.TLS.Mode == state.TLSOff)
 	if ports := state.SortedKeys(p.Unbound); len(ports) > 0 && (!listens || in.TLS.Mode != state.TLSOff) {
 		return fmt.Sprintf("the ingress cannot listen on port %.20s: %.500s", ports[0], p.Unbound[ports[0]])
@@ -83,7 +83,7 @@ func (n *Server) ingressURLs(s *state.State, system string, in state.Ingress) []
 	return view.IngressURLs(in, plain, secure)
 }
 
-func (n *Server) addURLs(s *state.State, status *api.Status) {
+func (n *Server) addIngressURLs(s *state.State, status *api.Status) {
 	sys := s.Systems.At(status.System)
 	for _, in := range sys.Ingresses() {
 		urls := n.ingressURLs(s, status.System, in)
@@ -105,19 +105,19 @@ func (n *Server) postMaintenance(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return n.ingresses(r.Context(), n.known.State(), func(system string) bool { return system == c.System }), nil
+	return n.describeIngresses(r.Context(), n.known.State(), func(system string) bool { return system == c.System }), nil
 }
 
 // maintenanceCommand refuses a system without an ingress, and so any State that is too old for the command.
 func maintenanceCommand(s *state.State, req api.MaintenanceRequest) (state.SetMaintenance, error) {
 	c := state.SetMaintenance{System: systemOf(req.System), On: req.On}
 	if len(s.Systems.At(c.System).AllIngresses()) == 0 {
-		return c, noIngress(c.System, "")
+		return c, noIngressError(c.System, "")
 	}
 	for _, text := range req.Hosts {
 		host, err := config.CanonicalHost(text)
 		if err != nil || s.HostOwner(host) != c.System {
-			return c, noIngress(c.System, fmt.Sprintf(" for %.100q", text))
+			return c, noIngressError(c.System, fmt.Sprintf(" for %.100q", text))
 		}
 		c.Hosts = append(c.Hosts, host)
 	}
@@ -131,6 +131,6 @@ func maintenanceCommand(s *state.State, req api.MaintenanceRequest) (state.SetMa
 	return c, nil
 }
 
-func noIngress(system, detail string) error {
+func noIngressError(system, detail string) error {
 	return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("system %.80s has no ingress%s", system, detail), Hint: "Name the system with --system. To see the hosts and their systems: isonomia ingress"}
 }

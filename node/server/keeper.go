@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-func oldKeepers(s *state.State) (names []string) {
+func nodesWithOutdatedKeeper(s *state.State) (names []string) {
 	for _, n := range s.Nodes.All() {
 		if n.HasOldKeeper() && !n.Down && !n.Left && !n.Removed {
 			names = append(names, n.Name)

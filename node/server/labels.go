@@ -7,13 +7,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
-// Labels are only for people, so those beyond these limits are dropped, and no deployment is refused.
+// Labels (services' display names) are cosmetic, so those beyond these limits are dropped instead of failing the deployment.
 const (
 	maxLabels     = 256
 	maxLabelBytes = 200
 )
 
-func boundedLabels(requested map[string]string) (labels map[string]string) {
+func labelsWithinLimits(requested map[string]string) (labels map[string]string) {
 	for _, service := range state.SortedKeys(requested) {
 		if len(labels) == maxLabels || len(service) > state.MaxNameLength || len(requested[service]) > maxLabelBytes {
 			continue
@@ -26,14 +26,14 @@ func boundedLabels(requested map[string]string) (labels map[string]string) {
 	return labels
 }
 
-// labelPlan puts a plan into the words of the Compose file that it would deploy.
-func labelPlan(p *api.Plan, labels label.Set) {
-	labelMessages(p.Warnings, labels)
+// applyLabelsToPlan replaces the model's service names in a plan with the names used in the Compose file.
+func applyLabelsToPlan(p *api.Plan, labels label.Set) {
+	applyLabelsToMessages(p.Warnings, labels)
 	for i := range p.Changes {
 		change := &p.Changes[i]
 		change.Label = labels.Services[change.Service]
 		change.Pause = labels.In(change.Pause)
-		labelMessages(change.Reasons, labels)
+		applyLabelsToMessages(change.Reasons, labels)
 	}
 	for _, ports := range [][]api.Reservation{p.Ports, p.Released, p.Public} {
 		for i := range ports {
@@ -51,25 +51,25 @@ func labelPlan(p *api.Plan, labels label.Set) {
 	}
 }
 
-func labelActionPlan(p *api.ActionPlan, labels label.Set) {
+func applyLabelsToActionPlan(p *api.ActionPlan, labels label.Set) {
 	p.Summary = labels.In(p.Summary)
-	labelMessages(p.Steps, labels)
-	labelMessages(p.Warnings, labels)
+	applyLabelsToMessages(p.Steps, labels)
+	applyLabelsToMessages(p.Warnings, labels)
 }
 
-func labelMessages(messages []string, labels label.Set) {
+func applyLabelsToMessages(messages []string, labels label.Set) {
 	for i, message := range messages {
 		messages[i] = labels.In(message)
 	}
 }
 
-func labelDisks(s *state.State, disks []api.ServiceDisk) {
+func applyLabelsToDisks(s *state.State, disks []api.ServiceDisk) {
 	for i, d := range disks {
 		disks[i].Label = view.Labels(s, d.System).Services[d.Service]
 	}
 }
 
-func labelEvent(s *state.State, e api.Event) api.Event {
+func applyLabelsToEvent(s *state.State, e api.Event) api.Event {
 	labels := view.Labels(s, e.System)
 	e.Label = labels.Services[e.Service]
 	if e.By == "" { // the audit log quotes requests as they were sent

@@ -11,28 +11,28 @@ import (
 )
 
 func (n *Server) serveBackupObjects(ctx context.Context, w http.ResponseWriter, q backup.ObjectsRequest) error {
-	return answerWithFrames(ctx, w, q, n.backups.Lend)
+	return streamBackupObjects(ctx, w, q, n.backups.Lend)
 }
 
 func (n *Server) serveDrillObjects(ctx context.Context, w http.ResponseWriter, q drill.ObjectsRequest) error {
-	return answerWithFrames(ctx, w, q, n.drills.Lend)
+	return streamBackupObjects(ctx, w, q, n.drills.Lend)
 }
 
-// answerWithFrames streams objects. It returns an error only if nothing was written yet; a broken stream is recognised by its missing end frame.
-func answerWithFrames[Q any](ctx context.Context, w io.Writer, q Q, lend backup.Lender[Q]) error {
-	out := &framesAnswer{to: w}
+// streamBackupObjects streams objects. It returns an error only if nothing was written yet; a broken stream is recognised by its missing end frame.
+func streamBackupObjects[Q any](ctx context.Context, w io.Writer, q Q, lend backup.Lender[Q]) error {
+	out := &objectStreamWriter{to: w}
 	if err := lend(ctx, out, access.Node(ctx), q); !out.begun {
 		return err
 	}
 	return nil
 }
 
-type framesAnswer struct {
+type objectStreamWriter struct {
 	to    io.Writer
 	begun bool
 }
 
-func (a *framesAnswer) Write(b []byte) (int, error) {
+func (a *objectStreamWriter) Write(b []byte) (int, error) {
 	a.begun = true
 	return a.to.Write(b)
 }

@@ -18,29 +18,29 @@ import (
 )
 
 const (
-	// allLines is the tail with which clients ask for a whole log. Such an answer is passed on line by line, so it may have any size.
-	allLines = math.MaxInt32
-	// maxTailBytes bounds what one node adds to any other tail, which is put together in memory.
+	// tailAllLines is the tail with which clients ask for a whole log. Such an answer is passed on line by line, so it may have any size.
+	tailAllLines = math.MaxInt32
+	// maxTailBytes limits the log bytes that one node contributes to a limited tail, which is assembled in memory.
 	maxTailBytes = 256 << 20
-	// maxLogLine bounds one line as JSON, in which a byte may take six.
-	maxLogLine = 8 * logs.MaxWhole
+	// maxLogLineJSONBytes limits one log line encoded as JSON, in which escaping may turn one byte into six.
+	maxLogLineJSONBytes = 8 * logs.MaxWhole
 
 	logLineTimeout   = 10 * time.Second // how long to wait for a node's next line
-	logSearchTimeout = 2 * time.Minute  // the same for a search, which may read the whole log
+	logSearchTimeout = 2 * time.Minute  // how long to wait for a node's next line during a search, which may read the whole log
 )
 
 type logLines = iter.Seq[api.LogLine]
 
-// peerLogs asks the other nodes for their lines. It calls missing with the name of each node that does not answer, or
+// fetchPeerLogs asks the other nodes for their lines. It calls missing with the name of each node that does not answer, or
 // later stops halfway. The requests end with ctx.
-func (n *streams) peerLogs(ctx context.Context, q logQuery, missing func(node string)) (all []logLines) {
+func (n *streams) fetchPeerLogs(ctx context.Context, q logQuery, missing func(node string)) (all []logLines) {
 	s := n.known.State()
 	q.follow = false
 	for _, a := range peer.Each(n.others(s, q.node), func(id string) (logLines, error) {
 		if s.Nodes.At(id).Down {
-			return nil, errIsDown
+			return nil, errNodeIsDown
 		}
-		return n.peerLog(ctx, id, s.NodeName(id), q, missing)
+		return n.fetchPeerLog(ctx, id, s.NodeName(id), q, missing)
 	}) {
 		if a.Err != nil {
 			n.log.Debug("cannot fetch a service's log from another node", "node", s.NodeName(a.Node), "err", a.Err)
@@ -52,12 +52,12 @@ func (n *streams) peerLogs(ctx context.Context, q logQuery, missing func(node st
 	return all
 }
 
-func (n *streams) peerLog(ctx context.Context, id, name string, q logQuery, missing func(node string)) (logLines, error) {
+func (n *streams) fetchPeerLog(ctx context.Context, id, name string, q logQuery, missing func(node string)) (logLines, error) {
 	lineWithin := logLineTimeout
 	if q.searches() {
 		lineWithin = logSearchTimeout
 		if n.known.State().Nodes.At(id).StateMax < searchVersion {
-			q.tail = allLines
+			q.tail = tailAllLines
 		}
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -70,11 +70,11 @@ func (n *streams) peerLog(ctx context.Context, id, name string, q logQuery, miss
 	return func(yield func(api.LogLine) bool) {
 		defer resp.Body.Close()
 		body := &io.LimitedReader{R: resp.Body, N: math.MaxInt64}
-		if q.tail < allLines {
+		if q.tail < tailAllLines {
 			body.N = maxTailBytes
 		}
 		in := bufio.NewScanner(body)
-		in.Buffer(nil, maxLogLine)
+		in.Buffer(nil, maxLogLineJSONBytes)
 		scan := func() bool { // the timer runs only while reading, so a slow client does not count against the node
 			silence.Reset(lineWithin)
 			defer silence.Stop()
@@ -132,8 +132,8 @@ func lastLines(all logLines, n int) (last []api.LogLine) {
 	return last
 }
 
-// sendAll sends lines that are at hand, without a flush for each. The header goes first: reading them may take a while.
-func sendAll[T any](l *lines, all iter.Seq[T]) error {
+// sendAllLines sends lines that are already available, without flushing each. It sends the HTTP header first: reading the lines may take a while.
+func sendAllLines[T any](l *lines, all iter.Seq[T]) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.rc.Flush(); err != nil {

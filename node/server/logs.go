@@ -82,7 +82,7 @@ func (q logQuery) matches(at time.Time, text string) bool {
 	return (q.until.IsZero() || !at.After(q.until)) && (q.pattern == nil || q.pattern.MatchString(text))
 }
 
-func (q logQuery) call() linesCall { return callLogs.WithQuery(q.values()) }
+func (q logQuery) call() jsonLinesCall { return callLogs.WithQuery(q.values()) }
 
 func (q logQuery) values() url.Values {
 	v := url.Values{"system": {q.system}, "service": {q.service}, "tail": {fmt.Sprint(q.tail)}}
@@ -128,13 +128,13 @@ func (n *streams) getLogs(w http.ResponseWriter, r *http.Request) {
 
 func (n *streams) sendMergedLogs(ctx context.Context, w http.ResponseWriter, q logQuery) {
 	var missing []string
-	seen := newCursors(q.tail)
-	sources := n.peerLogs(ctx, q, func(node string) { missing = append(missing, node) })
+	seen := newStreamCursors(q.tail)
+	sources := n.fetchPeerLogs(ctx, q, func(node string) { missing = append(missing, node) })
 	if q.node == "" || q.node == n.name {
 		sources = append(sources, n.localLogLines(ctx, q))
 	}
 	all := seen.trackLines(mergeLogs(sources))
-	if q.tail < allLines {
+	if q.tail < tailAllLines {
 		all = slices.Values(lastLines(all, q.tail))
 	}
 	if slices.Sort(missing); len(missing) > 0 {
@@ -142,7 +142,7 @@ func (n *streams) sendMergedLogs(ctx context.Context, w http.ResponseWriter, q l
 		missing = nil
 	}
 	out := newLines(w)
-	switch err := sendAll(out, all); {
+	switch err := sendAllLines(out, all); {
 	case err != nil: // the client has gone
 	case len(missing) > 0: // too late for the header
 		_ = out.send(map[string]*api.Error{"error": {Code: api.CodeFailed, Message: "the log stream from " + strings.Join(missing, ", ") + " was interrupted", Hint: "Try again."}})
@@ -191,7 +191,7 @@ func serviceNames(s *state.State, system string) []string {
 // read until there are enough lines.
 func (n *streams) serviceLines(ctx context.Context, q logQuery) logLines {
 	return func(yield func(api.LogLine) bool) {
-		if q.tail >= allLines {
+		if q.tail >= tailAllLines {
 			n.readLines(ctx, q, 0, yield)
 			return
 		}
@@ -227,7 +227,7 @@ func (n *streams) readLines(ctx context.Context, q logQuery, records int, take f
 			n.log.Warn("cannot read the rest of a service's log", "service", q.service, "err", err)
 			break
 		}
-		if line, shown := style.apply(line); shown && q.matches(line.Time, line.Text) && !take(n.apiLine(q, line)) {
+		if line, shown := style.formatLine(line); shown && q.matches(line.Time, line.Text) && !take(n.apiLine(q, line)) {
 			break
 		}
 	}
@@ -242,10 +242,10 @@ func (n *streams) apiLine(q logQuery, l logs.Line) api.LogLine {
 func (n *streams) sendOwnLogs(w http.ResponseWriter, r *http.Request, q logQuery) {
 	out := newLines(w)
 	if !q.follow {
-		_ = sendAll(out, n.localLogLines(r.Context(), q)) // the asking node notices a broken answer
+		_ = sendAllLines(out, n.localLogLines(r.Context(), q)) // the asking node notices a broken answer
 		return
 	}
-	n.followLocalLogs(r.Context(), q, cursorOf(r), func(l api.LogLine) error { return out.send(l) })
+	n.followLocalLogs(r.Context(), q, streamCursorOfRequest(r), func(l api.LogLine) error { return out.send(l) })
 }
 
 // followService passes on the lines of one service after a time.
@@ -258,7 +258,7 @@ func (n *streams) followService(ctx context.Context, q logQuery, after time.Time
 		}
 		shown := true
 		if line.Stream == 'k' { // a deployment may have changed the style since the last such line
-			line, shown = logStyleOf(n.known.State(), q).apply(line)
+			line, shown = logStyleOf(n.known.State(), q).formatLine(line)
 		}
 		if shown && line.Time.After(after) && q.matches(line.Time, line.Text) && send(n.apiLine(q, line)) != nil {
 			return
@@ -269,7 +269,7 @@ func (n *streams) followService(ctx context.Context, q logQuery, after time.Time
 func (n *streams) followLogs(ctx context.Context, out *lines, q logQuery, seen *streamCursors) {
 	merged := make(chan api.LogLine, 64)
 	q.tail = 0
-	go n.followLocalLogs(ctx, q, seen.of(n.name), func(l api.LogLine) error { return sendOrDone(ctx, merged, l) })
+	go n.followLocalLogs(ctx, q, seen.cursorOfNode(n.name), func(l api.LogLine) error { return sendOrDone(ctx, merged, l) })
 	go n.followPeers(ctx, seen.resumeCall(callLogs, q.values()), func(node string, b []byte) {
 		var l api.LogLine
 		if json.Unmarshal(b, &l) == nil && q.matches(l.At, l.Text) {

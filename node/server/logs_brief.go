@@ -14,23 +14,23 @@ import (
 // The keeper writes a line into a service's log when a program starts and when it ends. Those lines are chosen and shortened when
 // they are read, because a keeper outlives upgrades, and a log has the lines of earlier releases.
 
-// lifecycleLine is "started MODULE:ID as pid N" or "ended MODULE:ID: EXIT".
-type lifecycleLine struct {
+// processLifecycleLogLine is "started MODULE:ID as pid N" or "ended MODULE:ID: EXIT".
+type processLifecycleLogLine struct {
 	module string
 	exit   string // how the program exited; empty in a line about a start
 }
 
-func parseLifecycleLine(line logs.Line) (_ lifecycleLine, ok bool) {
+func parseLifecycleLine(line logs.Line) (_ processLifecycleLogLine, ok bool) {
 	verb, rest, _ := strings.Cut(line.Text, " ")
 	id, detail, _ := strings.Cut(rest, " ")
 	module, _, hasModule := strings.Cut(id, ":")
 	switch {
 	case line.Stream != 'k' || !hasModule:
-		return lifecycleLine{}, false
+		return processLifecycleLogLine{}, false
 	case verb == "ended":
-		return lifecycleLine{module: module, exit: detail}, true
+		return processLifecycleLogLine{module: module, exit: detail}, true
 	}
-	return lifecycleLine{module: module}, verb == "started"
+	return processLifecycleLogLine{module: module}, verb == "started"
 }
 
 type logStyle struct {
@@ -48,8 +48,8 @@ func logStyleOf(s *state.State, q logQuery) logStyle {
 	}
 }
 
-// apply returns a line as it is shown, and whether it is shown at all.
-func (style logStyle) apply(line logs.Line) (_ logs.Line, shown bool) {
+// formatLine returns a line as it is shown, and whether it is shown at all.
+func (style logStyle) formatLine(line logs.Line) (_ logs.Line, shown bool) {
 	event, ok := parseLifecycleLine(line)
 	if !ok {
 		return line, true

@@ -31,7 +31,7 @@ func TestLogStyle(t *testing.T) {
 		{brief, 'k', "lost 3 lines: they could not be written", "lost 3 lines: they could not be written"},
 		{brief, 'o', "started job:n/a#1 as pid 7", "started job:n/a#1 as pid 7"},
 	} {
-		line, shown := c.style.apply(logs.Line{Stream: c.stream, Text: c.stored})
+		line, shown := c.style.formatLine(logs.Line{Stream: c.stream, Text: c.stored})
 		if !shown {
 			line.Text = hidden
 		}

@@ -20,7 +20,7 @@ const newLogScanInterval = time.Second
 
 func (q logQuery) isOfOneService() bool { return q.service != "" && !strings.Contains(q.service, ",") }
 
-func (q logQuery) of(service string) logQuery {
+func (q logQuery) forService(service string) logQuery {
 	q.service = service
 	return q
 }
@@ -33,7 +33,7 @@ func (n *streams) checkServicesExist(ctx context.Context, q logQuery) error {
 		return &api.Error{Code: api.CodeNotFound, Message: "nothing is deployed as system " + q.system, Hint: "Specify another system with --system; isonomia status lists the systems."}
 	}
 	for service := range strings.SplitSeq(q.service, ",") {
-		if err := n.knowsService(ctx, q.of(service)); err != nil {
+		if err := n.knowsService(ctx, q.forService(service)); err != nil {
 			return err
 		}
 	}
@@ -55,12 +55,12 @@ func (n *streams) localLogLines(ctx context.Context, q logQuery) logLines {
 	if q.isOfOneService() {
 		return n.serviceLines(ctx, q)
 	}
-	q.until = cmp.Or(q.until, time.Now()) // all logs end at one moment, from which a follower goes on
+	q.until = cmp.Or(q.until, time.Now()) // all logs are cut off at the same time, from which a following client continues
 	var all []logLines
 	for _, service := range n.loggedServices(q) {
-		all = append(all, n.serviceLines(ctx, q.of(service)))
+		all = append(all, n.serviceLines(ctx, q.forService(service)))
 	}
-	if q.tail >= allLines {
+	if q.tail >= tailAllLines {
 		return mergeLogs(all)
 	}
 	return func(yield func(api.LogLine) bool) { slices.Values(lastLines(mergeLogs(all), q.tail))(yield) }
@@ -68,7 +68,7 @@ func (n *streams) localLogLines(ctx context.Context, q logQuery) logLines {
 
 // followLocalLogs passes on the lines after a cursor, or else those that are written from now on. Several goroutines may call send.
 func (n *streams) followLocalLogs(ctx context.Context, q logQuery, cursor time.Time, send func(api.LogLine) error) {
-	after := resumeAt(cursor, time.Now())
+	after := streamResumeTime(cursor, time.Now())
 	if q.isOfOneService() {
 		n.followService(ctx, q, after, send)
 		return
@@ -79,7 +79,7 @@ func (n *streams) followLocalLogs(ctx context.Context, q logQuery, cursor time.T
 		for _, service := range n.loggedServices(q) {
 			if !followed[service] {
 				followed[service] = true
-				followers.Go(func() { n.followService(ctx, q.of(service), after, send) })
+				followers.Go(func() { n.followService(ctx, q.forService(service), after, send) })
 			}
 		}
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-// salvage lists the writes that take-overs (failovers to a snapshot) have lost, recovers files from them, or dismisses the problem.
-func (n *Server) salvage(ctx context.Context, req api.SalvageRequest) (api.Salvage, error) {
+// salvageLostWrites lists the writes that take-overs (failovers to a snapshot) have lost, recovers files from them, or dismisses the problem.
+func (n *Server) salvageLostWrites(ctx context.Context, req api.SalvageRequest) (api.Salvage, error) {
 	req.System = systemOf(req.System)
 	out := api.Salvage{Losses: []string{}, Files: []api.SalvagedFile{}, Generation: req.Generation}
 	if req.Dismiss && len(req.Paths) > 0 {
@@ -41,7 +41,7 @@ func (n *Server) salvage(ctx context.Context, req api.SalvageRequest) (api.Salva
 	}
 	switch {
 	case req.Dismiss:
-		return out, n.dismissLosses(ctx, req, losses)
+		return out, n.dismissLostWrites(ctx, req, losses)
 	case out.Generation == 0 && len(req.Paths) > 0:
 		return out, &api.Error{Code: api.CodeNotFound, Message: "no take-over (failover to a snapshot) has left a saved copy of the old data of " + req.Service,
 			Hint: "To recover files from another snapshot, give its number: see isonomia snapshots " + req.Service + "."}
@@ -56,7 +56,7 @@ func (n *Server) salvage(ctx context.Context, req api.SalvageRequest) (api.Salva
 	return out, err
 }
 
-func (n *Server) dismissLosses(ctx context.Context, req api.SalvageRequest, losses []state.Loss) error {
+func (n *Server) dismissLostWrites(ctx context.Context, req api.SalvageRequest, losses []state.Loss) error {
 	for _, loss := range losses {
 		if err := n.Propose(ctx, state.DismissLoss{Key: loss.Key()}); err != nil {
 			return err
@@ -83,7 +83,7 @@ func (n *Server) salvageFiles(ctx context.Context, s *state.State, req api.Salva
 		req.Paths[i] = path.Join(".", chosen)
 	}
 	return rpc.On(ctx, callSalvage, n.nodes, r.Node, req, func(ctx context.Context, req api.SalvageRequest) (api.Salvage, error) {
-		out, err := n.cfg.Agent.Salvage(ctx, r, takeOverBase(s, stray), stray, req.Paths)
+		out, err := n.cfg.Agent.Salvage(ctx, r, takeOverBaseSnapshot(s, stray), stray, req.Paths)
 		if out.Whole && len(req.Paths) > 0 {
 			err = &api.Error{Code: api.CodeConflict, Message: "recovering individual files would damage the data of " + r.Service,
 				Hint: fmt.Sprintf("Export the whole snapshot, and load it elsewhere: isonomia snapshots export %s@%d", r.Service, stray.Generation)}
@@ -92,8 +92,8 @@ func (n *Server) salvageFiles(ctx context.Context, s *state.State, req api.Salva
 	})
 }
 
-// takeOverBase returns the snapshot from which a service continued when the stray snapshot's data was left behind, or else its newest snapshot.
-func takeOverBase(s *state.State, stray state.Snapshot) state.Snapshot {
+// takeOverBaseSnapshot returns the snapshot from which a service continued when the stray snapshot's data was left behind, or else its newest snapshot.
+func takeOverBaseSnapshot(s *state.State, stray state.Snapshot) state.Snapshot {
 	copies := s.Copies(stray.CustodyKey())
 	for _, loss := range s.LossesOf(stray.CustodyKey()) {
 		if loss.Stray == stray.Generation && copies.Reaches(loss.Base) {
@@ -124,7 +124,7 @@ func (n *Server) postStartEmpty(r *http.Request) (any, error) {
 		if req.DryRun {
 			return p, nil
 		}
-		if err := n.startEmpty(r, s, component); err != nil {
+		if err := n.startWithEmptyData(r, s, component); err != nil {
 			return nil, err
 		}
 		n.cfg.Emit(api.Event{Kind: "restored", System: req.System, Service: req.Service, By: access.Asker(r.Context(), ""), Message: "no data was restored: the service starts with empty data, at a user's request"})
@@ -134,7 +134,7 @@ func (n *Server) postStartEmpty(r *http.Request) (any, error) {
 		Hint: "Data is treated as lost only when its node has been removed and no snapshot is being restored. See isonomia status."}
 }
 
-func (n *Server) startEmpty(r *http.Request, s *state.State, component string) (err error) {
+func (n *Server) startWithEmptyData(r *http.Request, s *state.State, component string) (err error) {
 	if !s.IsLost(component) {
 		if err := n.Propose(r.Context(), state.StartEmpty{Component: component, Epoch: s.Custody.At(component).Epoch}); err != nil {
 			return err
@@ -145,7 +145,7 @@ func (n *Server) startEmpty(r *http.Request, s *state.State, component string) (
 	}
 	// Remove old data on all nodes first, or the service could start on it.
 	system, service, _ := state.SplitCustodyKey(component)
-	for _, a := range rpc.OnEach(r.Context(), callGC, n.nodes.Skipping(n.skipReasonIfDown), nodesByName(s), api.GCRequest{System: system, Services: []string{service}}, n.collectHere) {
+	for _, a := range rpc.OnEach(r.Context(), callGC, n.nodes.Skipping(n.skipReasonIfDown), nodeIDsSortedByName(s), api.GCRequest{System: system, Services: []string{service}}, n.collectHere) {
 		if a.Err != nil && plan.Hosts(s, a.Node, component) {
 			return fmt.Errorf("cannot check %s for old data of %s: %w", s.NodeName(a.Node), service, a.Err)
 		}

@@ -21,7 +21,7 @@ type members struct {
 	id      *mesh.Identity
 	mesh    *mesh.Mesh
 	fsm     *raftfsm.Node
-	known   *localKnowledge
+	known   *localStateView
 	disk    *disk.Watch
 	faultOf func(state.Node, mesh.Member) string
 }

@@ -21,7 +21,7 @@ func (n *Server) getMetrics(w http.ResponseWriter, r *http.Request) {
 		n.getServiceMetrics(w, r, instance)
 		return
 	}
-	families, err := n.scrape(r)
+	families, err := n.gatherRequestedMetrics(r)
 	if err != nil {
 		writeError(w, err)
 		return
@@ -29,23 +29,23 @@ func (n *Server) getMetrics(w http.ResponseWriter, r *http.Request) {
 	promhttp.HandlerFor(families, promhttp.HandlerOpts{}).ServeHTTP(w, r)
 }
 
-func (n *Server) scrape(r *http.Request) (families metrics.Families, err error) {
+func (n *Server) gatherRequestedMetrics(r *http.Request) (families metrics.Families, err error) {
 	id, err := n.nodeParam(r)
 	if err != nil {
 		return nil, err
 	}
 	s, name, cluster := n.known.State(), n.cfg.Name, r.URL.Query().Get("cluster") != ""
 	if id == n.id.ID {
-		families, err = n.ownMetrics(r.Context(), cluster)
+		families, err = n.localMetrics(r.Context(), cluster)
 	} else {
 		name = s.NodeName(id)
-		families, err = n.askMetrics(r.Context(), id, cluster)
+		families, err = n.fetchNodeMetrics(r.Context(), id, cluster)
 	}
 	maySee := func(system string) bool { return access.MaySee(r.Context(), s, system) }
 	return families.Shown(name, id == n.id.ID || s.Nodes.At(id).Server, maySee), err
 }
 
-func (n *Server) askMetrics(ctx context.Context, id string, cluster bool) (metrics.Families, error) {
+func (n *Server) fetchNodeMetrics(ctx context.Context, id string, cluster bool) (metrics.Families, error) {
 	ctx, cancel := context.WithTimeout(ctx, scrapeTimeout)
 	defer cancel()
 	b, err := rpc.On(ctx, callMetrics, n.present, id, cluster, n.handleMetrics)
@@ -55,28 +55,28 @@ func (n *Server) askMetrics(ctx context.Context, id string, cluster bool) (metri
 	return metrics.Decode(b)
 }
 
-// handleMetrics serves the call that askMetrics makes to another node.
+// handleMetrics serves the call that fetchNodeMetrics makes to another node.
 func (n *Server) handleMetrics(ctx context.Context, cluster bool) ([]byte, error) {
-	families, err := n.ownMetrics(ctx, cluster)
+	families, err := n.localMetrics(ctx, cluster)
 	if err != nil {
 		return nil, err
 	}
 	return families.Encode()
 }
 
-// ownMetrics returns this node's metrics. It adds the cluster's metrics if they are requested, or if this node is the one that reports them.
-func (n *Server) ownMetrics(ctx context.Context, cluster bool) (metrics.Families, error) {
+// localMetrics returns this node's metrics. It adds the cluster's metrics if they are requested, or if this node is the one that reports them.
+func (n *Server) localMetrics(ctx context.Context, cluster bool) (metrics.Families, error) {
 	s := n.known.State()
 	alive := func(id string) bool { return id == n.id.ID || n.cfg.Mesh.Status(id) == mesh.StatusAlive }
 	reports := cluster || metrics.Reporter(s, n.fsm.Leader(), alive) == n.id.ID
-	reading, _ := n.ownUsage(ctx, struct{}{})
+	reading, _ := n.localUsage(ctx, struct{}{})
 	node := metrics.Node{ID: n.id.ID, Version: n.cfg.Version, State: s, Usage: reading, Raft: n.fsm.Stats(), Store: n.cfg.Store.Stats()}
 	if n.cfg.Network != nil {
 		brief, cancel := context.WithTimeout(ctx, scrapeTimeout/4)
 		defer cancel()
 		node.Proxy, _ = n.cfg.Network.Stats(brief) // if the proxy does not answer, its metrics are omitted
 	}
-	for _, id := range presentNodes(s) {
+	for _, id := range memberNodeIDs(s) {
 		if id != n.id.ID {
 			sample, _ := n.cfg.Mesh.Sample(id)
 			node.Peers = append(node.Peers, metrics.Peer{Status: n.cfg.Mesh.Status(id), Relayed: n.cfg.Mesh.Via(id) != "", Sample: sample})
@@ -89,6 +89,6 @@ func (n *Server) ownMetrics(ctx context.Context, cluster bool) (metrics.Families
 	for name := range s.Systems.All() {
 		systems = append(systems, name)
 	}
-	seen, _ := n.observe(ctx, s, systems, observePatience)
+	seen, _ := n.collectNodeObservations(ctx, s, systems, observePatience)
 	return metrics.Of(node, &metrics.Cluster{State: s, Seen: seen})
 }

@@ -42,7 +42,7 @@ func (n *Server) getGraph(r *http.Request) (any, error) {
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
 	in.System = system
 	m, diags := plan.StoredModel(ParseModel, s, in)
-	if diags.HasErrors() { // the diagnostics would quote the model to a reader
+	if diags.HasErrors() { // the parser's diagnostics are omitted, because they would quote the model to a user with the reader role
 		return nil, &api.Error{Code: api.CodeInvalidModel, Message: fmt.Sprintf("this node cannot read the model of system %q", system), Hint: "Deploy it again, or ask another node."}
 	}
 	var instances []api.Instance

@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// decodeFiles turns the files of a client's request into plain UTF-8, before a leader of any release reads or stores them.
-func decodeFiles(files map[string][]byte) error {
+// decodeModelFilesToUTF8 turns the files of a client's request into plain UTF-8, before a leader of any release reads or stores them.
+func decodeModelFilesToUTF8(files map[string][]byte) error {
 	for _, name := range state.SortedKeys(files) {
 		isCode := config.IsModelFile(name) || config.IsVarsFile(name) || strings.HasSuffix(name, config.InventorySuffix) || name == config.GivenFile
 		if !isCode && !textfile.IsWide(files[name]) {
@@ -31,15 +31,15 @@ func decodeFiles(files map[string][]byte) error {
 	return nil
 }
 
-func modelSize(files map[string][]byte) (size int) {
+func modelSizeBytes(files map[string][]byte) (size int) {
 	for _, text := range files {
 		size += len(text)
 	}
 	return size
 }
 
-// sameFile reports whether a file of a request is the stored one, which an earlier release may have stored as it was saved.
-func sameFile(stored, sent []byte) bool {
+// isSameModelFile reports whether a request's file equals the stored one, which an earlier release may have stored without converting it to UTF-8.
+func isSameModelFile(stored, sent []byte) bool {
 	if string(stored) == string(sent) {
 		return true
 	}
@@ -53,7 +53,7 @@ const alwaysAllowedModelMemory = 64 << 20
 // checkModelFitsMemory refuses a new model for which the kernel might kill this agent. The limits of models allow texts that take
 // gigabytes to parse, and many nodes have less.
 func checkModelFitsMemory(files map[string][]byte, available func() int64) error {
-	if modelSize(files) > config.MaxSourceBytes {
+	if modelSizeBytes(files) > config.MaxSourceBytes {
 		return nil // the parser refuses an oversized model without reading it
 	}
 	var need int64

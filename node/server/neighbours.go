@@ -11,9 +11,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// checkNewUses refuses a change in which a system starts to use resources of other systems or of the machine, unless the caller has the right. It
+// checkUseOfForeignResources refuses a change in which a system starts to use resources of other systems or of the machine, unless the caller has the right. It
 // warns about what the system will share.
-func (n *deploys) checkNewUses(ctx context.Context, s *state.State, u *change) error {
+func (n *deploys) checkUseOfForeignResources(ctx context.Context, s *state.State, u *change) error {
 	model := u.model
 	if model == nil { // a rollback has no parsed model yet
 		target, _ := s.Intent(u.plan.System, u.draft.Target)
@@ -38,21 +38,21 @@ func (n *deploys) checkNewUses(ctx context.Context, s *state.State, u *change) e
 	return nil
 }
 
-// checkAccessToOtherSystems refuses uses that would lead into a system for which the caller has no right.
+// checkAccessToOtherSystems refuses a change that would give a service access to another system for which the caller has no right.
 func checkAccessToOtherSystems(ctx context.Context, s *state.State, uses []plan.NewUse) error {
 	isForeign := func(system string) bool { return !access.MaySee(ctx, s, system) }
 	for _, use := range uses {
 		if use.ReachesAll != "" && !access.MaySeeAll(ctx, s) {
-			return refuseUse(fmt.Sprintf("%s %s", use, use.ReachesAll), "a user who may deploy all systems")
+			return resourceUseDeniedError(fmt.Sprintf("%s %s", use, use.ReachesAll), "a user who may deploy all systems")
 		}
 		if i := slices.IndexFunc(use.Systems, isForeign); i >= 0 {
-			return refuseUse(fmt.Sprintf("%s belongs to a system that you may not deploy, %s, or overlaps with what that system uses", use, use.Systems[i]), "a user who may deploy both systems")
+			return resourceUseDeniedError(fmt.Sprintf("%s belongs to a system that you may not deploy, %s, or overlaps with what that system uses", use, use.Systems[i]), "a user who may deploy both systems")
 		}
 	}
 	return nil
 }
 
-func refuseUse(why, who string) error {
+func resourceUseDeniedError(why, who string) error {
 	return &api.Error{Code: api.CodeDenied, Message: "refused: " + why,
 		Hint: fmt.Sprintf("Leave that out, or ask %s to run this deployment once. After that you can deploy it yourself.", who)}
 }

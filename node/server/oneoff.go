@@ -23,8 +23,8 @@ func (n *Server) planOneOff(_ context.Context, req api.OneOffRequest) (api.OneOf
 	return api.OneOffPlan{Node: s.NodeName(inst.Node)}, err
 }
 
-// postOneOff serves "isonomia run" in a fresh instance of a service. A database cannot have a second instance, so there it acts like exec.
-func (n *Server) postOneOff(w http.ResponseWriter, r *http.Request, req api.OneOffRequest, body []byte) error {
+// postOneOffCommand serves "isonomia run" in a fresh instance of a service. A database cannot have a second instance, so there it acts like exec.
+func (n *Server) postOneOffCommand(w http.ResponseWriter, r *http.Request, req api.OneOffRequest, body []byte) error {
 	inst, err := oneOffTemplateInstance(n.known.State(), n.id.ID, req.ExecRequest)
 	switch {
 	case err != nil:
@@ -37,28 +37,28 @@ func (n *Server) postOneOff(w http.ResponseWriter, r *http.Request, req api.OneO
 		return n.execHere(w, r, inst, req.ExecRequest)
 	}
 	n.emitSessionEvent(r, inst, req.User, filepath.Base(req.Command[0])+" was run in a fresh instance")
-	ctx, done := n.contextWhile(r.Context(), inst, func(s *state.State) bool { return isStillPlaced(s, inst.Key) })
+	ctx, done := n.contextWhileStateHolds(r.Context(), inst, func(s *state.State) bool { return isInstanceStillOnNode(s, inst.Key) })
 	defer done()
 	return serveSession(ctx, w, r, req.Terminal, func(ctx context.Context, b process.Beside) (code int, err error) {
 		err = n.cfg.Agent.RunOneOff(ctx, inst, func(ctx context.Context, fresh process.OneOff) (err error) {
 			if !req.NoEntrypoint {
 				req.Command = slices.Concat(fresh.Entrypoint, req.Command)
 			}
-			code, err = session.Target{PID: fresh.PID, Given: fresh.Given, User: req.User, MayBeRoot: n.mayBeRoot(r, inst), Env: req.Env, Workdir: req.Workdir}.Exec(ctx, b, req.Command)
+			code, err = session.Target{PID: fresh.PID, Given: fresh.Given, User: req.User, MayBeRoot: n.maySessionRunAsRoot(r, inst), Env: req.Env, Workdir: req.Workdir}.Exec(ctx, b, req.Command)
 			return err
 		})
 		return code, err
 	})
 }
 
-// copyInFreshInstance reaches the volumes of a local service that has no process.
-func (n *Server) copyInFreshInstance(w http.ResponseWriter, r *http.Request, inst state.Instance, req api.CopyRequest) error {
+// copyViaTemporaryInstance copies files to or from the volumes of a local service that has no running process.
+func (n *Server) copyViaTemporaryInstance(w http.ResponseWriter, r *http.Request, inst state.Instance, req api.CopyRequest) error {
 	n.emitSessionEvent(r, inst, req.User, "cp was run in a fresh instance")
-	ctx, done := n.contextWhile(r.Context(), inst, func(s *state.State) bool { return isStillPlaced(s, inst.Key) })
+	ctx, done := n.contextWhileStateHolds(r.Context(), inst, func(s *state.State) bool { return isInstanceStillOnNode(s, inst.Key) })
 	defer done()
 	return serveSession(ctx, w, r, nil, func(ctx context.Context, b process.Beside) (code int, err error) {
 		err = n.cfg.Agent.RunOneOff(ctx, inst, func(ctx context.Context, fresh process.OneOff) (err error) {
-			target := session.Target{PID: fresh.PID, Given: fresh.Given, User: req.User, MayBeRoot: n.mayBeRoot(r, inst)}
+			target := session.Target{PID: fresh.PID, Given: fresh.Given, User: req.User, MayBeRoot: n.maySessionRunAsRoot(r, inst)}
 			code, err = target.Copy(ctx, b, copyOf(req))
 			return err
 		})
@@ -66,14 +66,14 @@ func (n *Server) copyInFreshInstance(w http.ResponseWriter, r *http.Request, ins
 	})
 }
 
-// isStillPlaced reports whether an instance, running or not, still has its packages, its user id and its data on its node.
-func isStillPlaced(s *state.State, key string) bool {
+// isInstanceStillOnNode reports whether an instance, running or not, still has its packages, its user id and its data on its node.
+func isInstanceStillOnNode(s *state.State, key string) bool {
 	r, ok := s.Instances.Get(key)
 	hasData := !r.Managed || s.Custody.At(r.CustodyKey()).IsWith(r.InstanceSpec)
 	return ok && hasData && !r.Moving() && !s.Nodes.At(r.Node).Down && (!r.Obsolete || r.Phase == state.Active)
 }
 
-// oneOffTemplateInstance finds the instance that a fresh one is modelled on: one that runs, or else one that is stopped, sleeps or fails.
+// oneOffTemplateInstance finds the instance to copy for a one-off command: a running one, or else a stopped, sleeping or failing one.
 func oneOffTemplateInstance(s *state.State, here string, req api.ExecRequest) (state.Instance, error) {
 	inst, err := findInstance(s, here, req, isActive)
 	if api.CodeOf(err) != api.CodeConflict {
@@ -86,7 +86,7 @@ func oneOffTemplateInstance(s *state.State, here string, req api.ExecRequest) (s
 	slices.SortStableFunc(all, func(a, b state.Instance) int { return preference(a, here) - preference(b, here) })
 	for _, r := range all {
 		meant := (req.Node == "" || s.NodeName(r.Node) == req.Node) && (req.Index == nil || r.Index == *req.Index)
-		if meant && types.Runs(r.Spec.Type) && isStillPlaced(s, r.Key) {
+		if meant && types.Runs(r.Spec.Type) && isInstanceStillOnNode(s, r.Key) {
 			return r, nil
 		}
 	}

@@ -19,9 +19,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-// checkPaths refuses a plan whose containers would not find their paths of the node, and warns of those that they cannot use.
-func (n *deploys) checkPaths(ctx context.Context, s *state.State, req api.PlanRequest, p *plan.Plan) error {
-	facts := n.askPaths(ctx, s, p.Paths)
+// checkHostPaths refuses a plan whose containers mount host paths that are missing on their node, and warns about paths that they cannot use.
+func (n *deploys) checkHostPaths(ctx context.Context, s *state.State, req api.PlanRequest, p *plan.Plan) error {
+	facts := n.askNodesAboutHostPaths(ctx, s, p.Paths)
 	for _, use := range p.Paths {
 		spec := use.Instance.Spec
 		image, _ := n.content.ImageConfig(ctx, spec.Package) // without the image's configuration, its user is not checked
@@ -37,8 +37,8 @@ func (n *deploys) checkPaths(ctx context.Context, s *state.State, req api.PlanRe
 	return nil
 }
 
-// askPaths returns the facts by path and node. A node is asked only about what it lets services mount.
-func (n *deploys) askPaths(ctx context.Context, s *state.State, uses []plan.PathUse) map[string]map[string]plan.PathFacts {
+// askNodesAboutHostPaths returns the facts about host paths, by path and node. A node is asked only about paths that it lets services mount.
+func (n *deploys) askNodesAboutHostPaths(ctx context.Context, s *state.State, uses []plan.PathUse) map[string]map[string]plan.PathFacts {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, deployedPackageTimeout))
 	defer cancel()
 	facts, asked := map[string]map[string]plan.PathFacts{}, map[string][]string{}
@@ -55,7 +55,7 @@ func (n *deploys) askPaths(ctx context.Context, s *state.State, uses []plan.Path
 	var asking sync.WaitGroup
 	for id, paths := range asked {
 		asking.Go(func() {
-			found, _ := n.pathsOn(ctx, id, paths) // JudgePath handles nodes that do not answer
+			found, _ := n.hostPathFactsOnNode(ctx, id, paths) // JudgePath handles nodes that do not answer
 			mu.Lock()
 			defer mu.Unlock()
 			for _, path := range paths {
@@ -69,21 +69,21 @@ func (n *deploys) askPaths(ctx context.Context, s *state.State, uses []plan.Path
 	return facts
 }
 
-func (n *deploys) pathsOn(ctx context.Context, node string, paths []string) (map[string]plan.PathFacts, error) {
+func (n *deploys) hostPathFactsOnNode(ctx context.Context, node string, paths []string) (map[string]plan.PathFacts, error) {
 	if node == n.id.ID {
-		return n.answerPaths(ctx, paths)
+		return n.inspectLocalHostPaths(ctx, paths)
 	}
 	return rpc.Ask(ctx, callPaths, n.nodes.Peers, node, paths)
 }
 
-// answerPaths inspects paths on this node. It returns when ctx ends, even if a network file system hangs.
-func (n *deploys) answerPaths(ctx context.Context, paths []string) (map[string]plan.PathFacts, error) {
+// inspectLocalHostPaths inspects paths on this node. It returns when ctx ends, even if a network file system hangs.
+func (n *deploys) inspectLocalHostPaths(ctx context.Context, paths []string) (map[string]plan.PathFacts, error) {
 	done := make(chan map[string]plan.PathFacts, 1)
 	go func() {
 		found := map[string]plan.PathFacts{}
 		for _, path := range paths {
-			if f, err := inspectPath(path); err == nil {
-				found[path] = n.withCreatable(path, f)
+			if f, err := inspectHostPath(path); err == nil {
+				found[path] = n.addWhetherPathCreatable(path, f)
 			}
 		}
 		done <- found
@@ -96,8 +96,8 @@ func (n *deploys) answerPaths(ctx context.Context, paths []string) (map[string]p
 	}
 }
 
-// withCreatable adds whether this node would create a path that is missing.
-func (n *deploys) withCreatable(path string, f plan.PathFacts) plan.PathFacts {
+// addWhetherPathCreatable adds to the facts whether this node would create the host path if it is missing.
+func (n *deploys) addWhetherPathCreatable(path string, f plan.PathFacts) plan.PathFacts {
 	if !f.Missing {
 		return f
 	}
@@ -109,8 +109,8 @@ func (n *deploys) withCreatable(path string, f plan.PathFacts) plan.PathFacts {
 	return f
 }
 
-// inspectPath returns the owner and mode of a host path. It follows the same symlinks as a mount would.
-func inspectPath(path string) (plan.PathFacts, error) {
+// inspectHostPath returns the owner and mode of a host path. It follows the same symlinks as a mount would.
+func inspectHostPath(path string) (plan.PathFacts, error) {
 	fd, err := hostpath.Open(path)
 	switch {
 	case err == unix.ELOOP:
@@ -128,14 +128,14 @@ func inspectPath(path string) (plan.PathFacts, error) {
 	f := plan.PathFacts{UID: int(st.Uid), GID: int(st.Gid), Mode: os.FileMode(st.Mode).Perm(), HasData: st.Size > 0}
 	f.Unmapped = hostpath.IsUnmapped(fd)
 	if st.Mode&unix.S_IFMT == unix.S_IFDIR {
-		f.Owners, err = ownersIn(fd)
+		f.Owners, err = ownersOfDirEntries(fd)
 		f.Mode, f.HasData = f.Mode|os.ModeDir, len(f.Owners) > 0
 	}
 	return f, err
 }
 
-// ownersIn returns the owners of a directory's first entries.
-func ownersIn(fd int) (owners []int, err error) {
+// ownersOfDirEntries returns the owners of a directory's first entries.
+func ownersOfDirEntries(fd int) (owners []int, err error) {
 	const sample = 100
 	dir, err := os.Open(fmt.Sprint("/proc/self/fd/", fd))
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 
 const instancesWithFilesTimeout = 2 * time.Second
 
-// confirmPauses asks the nodes for what State cannot tell: which of the instances that a plan replaces have files.
-func (n *deploys) confirmPauses(ctx context.Context, s *state.State, p *plan.Plan) {
+// checkWhichReplacedHaveFiles asks the nodes which of the instances that a plan replaces have data files. State does not record that.
+func (n *deploys) checkWhichReplacedHaveFiles(ctx context.Context, s *state.State, p *plan.Plan) {
 	if !slices.ContainsFunc(p.Changes, func(c plan.Change) bool { return c.Action == plan.ActRestart && c.Pause == "" }) {
 		return
 	}

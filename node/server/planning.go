@@ -21,7 +21,7 @@ import (
 func (n *deploys) postPlan(r *http.Request) (any, error) {
 	req, err := decode[api.PlanRequest](r)
 	if err == nil {
-		err = decodeFiles(req.Files)
+		err = decodeModelFilesToUTF8(req.Files)
 	}
 	if err != nil {
 		return nil, err
@@ -36,22 +36,22 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 		return nil, err
 	}
 	s = withNewSecrets(s, systemOf(req.System), req.NewSecrets)
-	schemas, sql, err := n.readSQL(r.Context(), s, req)
+	schemas, sql, err := n.readSQLPackages(r.Context(), s, req)
 	if err != nil {
 		return nil, err
 	}
 	u, err := planChange(s, req, schemas)
 	byWorker := access.Node(ctx) != "" && s.Nodes.At(access.Node(ctx)).Role() == state.RoleWorker
-	nodesUnfit := errors.As(err, new(composeError)) || len(plan.StrandedServices(s, u.equipment)) > 0
+	nodesUnfit := errors.As(err, new(modelPlacementError)) || len(plan.StrandedServices(s, u.equipment)) > 0
 	if nodesUnfit && !byWorker { // somebody may just have installed what was missing
 		n.probeNodes(ctx, s)
-		if newer, readErr := n.readForPlan(ctx); readErr == nil && !sameAttributes(s, newer) {
+		if newer, readErr := n.readForPlan(ctx); readErr == nil && !haveSameNodeAttributes(s, newer) {
 			s = withNewSecrets(newer, systemOf(req.System), req.NewSecrets)
 			u, err = planChange(s, req, schemas)
 		}
 	}
 	if err == nil && req.Kind == state.KindRollback {
-		err = n.checkEvicted(ctx, s, &u)
+		err = n.checkPackagesNotEvicted(ctx, s, &u)
 	}
 	if err == nil {
 		err = n.checkPlan(r.Context(), s, req, &u)
@@ -59,14 +59,14 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.confirmPauses(ctx, s, &u.plan)
+	n.checkWhichReplacedHaveFiles(ctx, s, &u.plan)
 	for _, stranded := range plan.StrandedServices(s, u.equipment) {
 		u.plan.Warnings = append(u.plan.Warnings, stranded.Warning())
 	}
 	u.plan.Warnings = slices.Concat(u.plan.Warnings, health.Unstoppable(s, u.plan), health.AbandonedWays(s, u.plan), n.takenPorts(ctx, s, u.plan))
 	u.plan.Warnings = append(u.plan.Warnings, skippedMigrationWarnings(sql)...)
 	voters := plan.VotersIn(s, Voters(n.fsm))
-	cost, disagreements := n.plannedCost(ctx, s, &u, voters)
+	cost, disagreements := n.plannedFailureCost(ctx, s, &u, voters)
 	u.plan.Warnings = append(u.plan.Warnings, disagreements...)
 	u.plan.Warnings = append(u.plan.Warnings, n.forecastSnapshots(r.Context(), s, &u)...)
 	if len(req.NewSecrets) > 0 && takesSecrets(s, req) && s.Version >= state.ProjectFilesVersion {
@@ -75,16 +75,16 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	}
 	out := apiPlan(s, u)
 	out.FailureCost = cost
-	out.SameFailureCost = keepsProtection(s, u, cost, voters)
+	out.SameFailureCost = keepsFailureCost(s, u, cost, voters)
 	if out.SQL = sql; req.Kind == state.KindRollback {
-		out.SQL = n.rollbackSQL(ctx, s, u)
+		out.SQL = n.sqlPlansForRollback(ctx, s, u)
 	}
 	out.TakesSecrets = len(req.NewSecrets) > 0 && takesSecrets(s, req)
 	out.SelfContained = u.selfContained && req.IsLarge()
 	if len(req.Explain) > 0 {
 		err = explain(s, req, u, &out)
 	}
-	labelPlan(&out, view.Labels(s, out.System, u.draft.Source)) // for the explanations
+	applyLabelsToPlan(&out, view.Labels(s, out.System, u.draft.Source)) // for the explanations
 	return out, err
 }
 

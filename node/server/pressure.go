@@ -55,18 +55,18 @@ func (n *Server) MemoryUse() plan.MemoryUse {
 	return n.pressures.memory
 }
 
-// measureMemory asks all nodes for their memory use, and returns MemoryUse.
-func (n *Server) measureMemory(ctx context.Context, s *state.State) plan.MemoryUse {
-	n.askPressures(ctx, s, presentNodes(s), observePatience)
+// fetchMemoryUse asks all nodes for their memory use, and returns MemoryUse.
+func (n *Server) fetchMemoryUse(ctx context.Context, s *state.State) plan.MemoryUse {
+	n.fetchPressureReports(ctx, s, memberNodeIDs(s), observePatience)
 	return n.MemoryUse()
 }
 
-func (n *Server) askPressures(ctx context.Context, s *state.State, nodes []string, patience time.Duration) {
-	news, _ := rpc.OnEach(ctx, callPressure.Within(patience), n.present, nodes, struct{}{}, n.ownPressure).Split()
+func (n *Server) fetchPressureReports(ctx context.Context, s *state.State, nodes []string, patience time.Duration) {
+	news, _ := rpc.OnEach(ctx, callPressure.Within(patience), n.present, nodes, struct{}{}, n.localResourcePressure).Split()
 	n.pressures.add(s, news)
 }
 
-func (n *Server) ownPressure(context.Context, struct{}) (health.Pressure, error) {
+func (n *Server) localResourcePressure(context.Context, struct{}) (health.Pressure, error) {
 	return n.meter.Pressure().Brief(), nil
 }
 
@@ -79,7 +79,7 @@ func (n *Server) pollVoterPressure(ctx context.Context) error {
 	)
 	for wait.For(ctx, pause); ctx.Err() == nil; wait.For(ctx, pause) {
 		if voters := Voters(n.fsm); slices.Contains(voters, n.id.ID) && n.fsm.Leader() != n.id.ID {
-			n.askPressures(ctx, n.known.State(), voters, patience)
+			n.fetchPressureReports(ctx, n.known.State(), voters, patience)
 		}
 	}
 	return nil

@@ -12,14 +12,14 @@ import (
 
 var callRefreshNodeFacts = rpc.Call[rpc.None, rpc.None]{Pattern: "POST /look-again", From: rpc.Managers, Idempotent: true, Timeout: 4 * time.Second}
 
-// composeError is the error for a model that parses, but cannot be placed on the nodes as State describes them.
-type composeError struct{ error }
+// modelPlacementError is the error for a model that parses, but cannot be placed on the nodes as State describes them.
+type modelPlacementError struct{ error }
 
-func (e composeError) Unwrap() error { return e.error }
+func (e modelPlacementError) Unwrap() error { return e.error }
 
-// probeNodes makes the nodes refresh their attributes in State. Nodes that do not answer keep their old attributes.
-func (n *Server) probeNodes(ctx context.Context, s *state.State) {
-	up := slices.DeleteFunc(nodesByName(s), func(id string) bool { return !s.Nodes.At(id).Takes() })
+// refreshAllNodeFacts makes the nodes refresh their attributes in State. Nodes that do not answer keep their old attributes.
+func (n *Server) refreshAllNodeFacts(ctx context.Context, s *state.State) {
+	up := slices.DeleteFunc(nodeIDsSortedByName(s), func(id string) bool { return !s.Nodes.At(id).Takes() })
 	rpc.OnEach(ctx, callRefreshNodeFacts, n.present, up, rpc.None{}, n.refreshNodeFacts)
 }
 
@@ -30,7 +30,7 @@ func (n *Server) refreshNodeFacts(ctx context.Context, _ rpc.None) (rpc.None, er
 	return rpc.None{}, n.cfg.LookAgain(ctx)
 }
 
-func sameAttributes(before, after *state.State) bool {
+func haveSameNodeAttributes(before, after *state.State) bool {
 	for id, n := range after.Nodes.All() {
 		if !maps.Equal(n.Attributes, before.Nodes.At(id).Attributes) {
 			return false

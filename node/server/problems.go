@@ -29,20 +29,20 @@ func (n *Server) getSystems(r *http.Request) (any, error) {
 			systems = append(systems, name)
 		}
 	}
-	out := n.overview(r.Context(), s, systems, stale)
+	out := n.buildStatusOverview(r.Context(), s, systems, stale)
 	out.Systems = slices.DeleteFunc(out.Systems, func(st api.Status) bool { // hide undeployed systems
 		return len(st.Instances) == 0 && !slices.ContainsFunc(st.Problems, func(p api.Problem) bool { return p.System != "" })
 	})
 	return out.Assessed(), nil
 }
 
-// observe collects the observations of all nodes, asking each only once for all systems. patience is the timeout on a LAN.
-func (n *Server) observe(ctx context.Context, s *state.State, systems []string, patience time.Duration) (health.Observations, map[string]agent.Observation) {
+// collectNodeObservations collects the observations of all nodes, asking each only once for all systems. patience is the timeout on a LAN.
+func (n *Server) collectNodeObservations(ctx context.Context, s *state.State, systems []string, patience time.Duration) (health.Observations, map[string]agent.Observation) {
 	seen := n.observeCluster(s)
 	var instances []state.Instance
 	for _, system := range systems {
 		instances = append(instances, s.SystemInstances(system)...)
-		seen.Systems[system] = n.wanted.of(s, system)
+		seen.Systems[system] = n.wanted.wantedBySystem(s, system)
 	}
 	only := "" // empty means all systems
 	if len(systems) == 1 {
@@ -51,14 +51,14 @@ func (n *Server) observe(ctx context.Context, s *state.State, systems []string, 
 	var ports sync.WaitGroup
 	ports.Go(func() { seen.Unanswered, seen.Unheard = n.askUnanswered(ctx, s, only, 0, patience) })
 	var silent, silentProxies map[string]string
-	ports.Go(func() { seen.Listeners, silent = n.askListeners(ctx, s) })
-	ports.Go(func() { seen.Proxies, silentProxies = n.askProxies(ctx, s) })
+	ports.Go(func() { seen.Listeners, silent = n.askHTTPSListenerStatus(ctx, s) })
+	ports.Go(func() { seen.Proxies, silentProxies = n.fetchProxyStatuses(ctx, s) })
 	ports.Go(func() { seen.Visits = n.askIngressReachability(ctx, seen.Leader) })
 	var untallied []string
 	ports.Go(func() {
-		seen.Requests, untallied = n.tally(ctx, health.TallyQuery{System: only, Ages: health.RequestAges()}, patience)
+		seen.Requests, untallied = n.sumRequestCounts(ctx, health.TallyQuery{System: only, Ages: health.RequestAges()}, patience)
 	})
-	ports.Go(func() { n.askPressures(ctx, s, presentNodes(s), patience) })
+	ports.Go(func() { n.fetchPressureReports(ctx, s, memberNodeIDs(s), patience) })
 	observed, unheard := n.askObserved(ctx, s, instances, patience)
 	ports.Wait()
 	maps.Copy(seen.Unheard, unheard)
@@ -70,13 +70,13 @@ func (n *Server) observe(ctx context.Context, s *state.State, systems []string, 
 		seen.Instances[key] = health.Instance{Running: o.Running, Unhealthy: o.Health == "degraded", Trouble: o.Trouble, Restarts: o.Restarts, Started: o.Since,
 			SnapshotFailure: o.SnapshotFailure, Done: o.Done, Progressing: o.Progressing, TimesOut: o.TimesOut, Mirror: o.Mirror}
 	}
-	seen.Lags, seen.ReplicaObstacles = view.Lags(s, observed), replicaObstacles(s)
+	seen.Lags, seen.ReplicaObstacles = view.Lags(s, observed), reasonsForMissingReplicas(s)
 	seen.MisplacedReplicas = misplacedReplicas(s)
-	seen.Remedies = remediesOf(s, seen)
+	seen.Remedies = outageRemediesBySystem(s, seen)
 	return seen, observed
 }
 
-func remediesOf(s *state.State, seen health.Observations) map[string][]health.Remedy {
+func outageRemediesBySystem(s *state.State, seen health.Observations) map[string][]health.Remedy {
 	if seen.Leader == "" { // State does not know which nodes are up, and nothing can be changed
 		return nil
 	}
@@ -87,13 +87,13 @@ func remediesOf(s *state.State, seen health.Observations) map[string][]health.Re
 	return bySystem
 }
 
-// overview returns the status and the problems of systems.
-func (n *Server) overview(ctx context.Context, s *state.State, systems []string, stale bool) api.Overview {
-	seen, observed := n.observe(ctx, s, systems, observePatience)
+// buildStatusOverview returns the status and the problems of systems.
+func (n *Server) buildStatusOverview(ctx context.Context, s *state.State, systems []string, stale bool) api.Overview {
+	seen, observed := n.collectNodeObservations(ctx, s, systems, observePatience)
 	problems := health.Problems(s, seen)
 	out := api.Overview{Cluster: s.Cluster.ID, Leader: s.NodeName(seen.Leader), Stale: stale, Systems: []api.Status{}, Problems: view.Problems(s, problems)}
 	if stale {
-		out.AsOf = n.known.asOf()
+		out.AsOf = n.known.lastKnownCurrentAt()
 	}
 	for id := range seen.Unheard {
 		out.Unanswered = append(out.Unanswered, s.NodeName(id))
@@ -106,8 +106,8 @@ func (n *Server) overview(ctx context.Context, s *state.State, systems []string,
 		view.AddOutage(&st, health.OutageOf(s, system, problems))
 		view.AddRemedies(&st, s, seen.Remedies[system])
 		view.AddVersions(&st, ParseModel, s)
-		if seen.Leader != "" { // else State does not know which nodes are up
-			st.FailureCost = n.costs.of(s, system, plan.VotersIn(s, seen.Voters))
+		if seen.Leader != "" { // otherwise State does not know which nodes are up
+			st.FailureCost = n.costs.costOf(s, system, plan.VotersIn(s, seen.Voters))
 		}
 		st.NotAnswering = describeUnanswered(s, system, seen.Unanswered)
 		out.Systems = append(out.Systems, st)
@@ -115,9 +115,9 @@ func (n *Server) overview(ctx context.Context, s *state.State, systems []string,
 	return out
 }
 
-// observeCluster returns what this node knows of the members without asking them.
+// observeCluster returns what this node knows about the other nodes without asking them.
 func (n *Server) observeCluster(s *state.State) health.Observations {
-	seen := health.Observations{Now: time.Now(), Self: n.id.ID, Leader: n.fsm.Leader(), LeaderHeard: n.known.leaderHeard(), Voters: Voters(n.fsm),
+	seen := health.Observations{Now: time.Now(), Self: n.id.ID, Leader: n.fsm.Leader(), LeaderHeard: n.known.lastLeaderContact(), Voters: Voters(n.fsm),
 		Nodes: map[string]health.Node{}, Instances: map[string]health.Instance{}, Systems: map[string]health.Wanted{}}
 	gossip := n.members.gossip()
 	for id, node := range s.Nodes.All() {
@@ -138,29 +138,29 @@ func (n *Server) observeCluster(s *state.State) health.Observations {
 	return seen
 }
 
-// wantedCache keeps status from parsing a model more than once in a generation.
-type wantedCache struct {
+// wantedServicesCache caches what each system's model asks for, so that status parses a model only once per generation.
+type wantedServicesCache struct {
 	mu       sync.Mutex
-	bySystem map[string]wantedCacheEntry
+	bySystem map[string]wantedServicesCacheEntry
 }
 
-type wantedCacheEntry struct {
+type wantedServicesCacheEntry struct {
 	system state.System
 	index  uint64
 	wanted health.Wanted
 }
 
-func (c *wantedCache) of(s *state.State, system string) health.Wanted {
+func (c *wantedServicesCache) wantedBySystem(s *state.State, system string) health.Wanted {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if sys, had := s.Systems.At(system), c.bySystem[system]; had.system != sys || had.wanted.DependsOnNodes() && had.index != s.Index {
-		c.bySystem[system] = wantedCacheEntry{sys, s.Index, health.WantedBy(ParseModel, s, system)}
+		c.bySystem[system] = wantedServicesCacheEntry{sys, s.Index, health.WantedBy(ParseModel, s, system)}
 	}
 	return c.bySystem[system].wanted
 }
 
-// replicaObstacles returns why other nodes cannot hold a replica. That needs the model, so it covers only servers that have too few replicas.
-func replicaObstacles(s *state.State) map[string][]string {
+// reasonsForMissingReplicas returns why other nodes cannot hold a replica. That needs the model, so it covers only servers that have too few replicas.
+func reasonsForMissingReplicas(s *state.State) map[string][]string {
 	found := map[string][]string{}
 	for component, all := range s.Replication.All() {
 		if len(all.Replicas) >= s.PolicyOf(component).Replicas {

@@ -28,7 +28,7 @@ type profileRequest struct {
 }
 
 func (n *Server) getProfile(w http.ResponseWriter, r *http.Request) {
-	b, err := n.profile(r)
+	b, err := n.fetchRequestedProfile(r)
 	if err != nil {
 		writeError(w, err)
 		return
@@ -37,7 +37,7 @@ func (n *Server) getProfile(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(b)
 }
 
-func (n *Server) profile(r *http.Request) ([]byte, error) {
+func (n *Server) fetchRequestedProfile(r *http.Request) ([]byte, error) {
 	id, err := n.nodeParam(r)
 	if err != nil {
 		return nil, err
@@ -58,7 +58,7 @@ func takeProfile(ctx context.Context, req profileRequest) ([]byte, error) {
 	case !slices.Contains(api.ProfileKinds(), req.Kind):
 		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("there is no profile of kind %.40q", req.Kind), Hint: "The kinds are " + strings.Join(api.ProfileKinds(), ", ") + "."}
 	case req.Kind != cpuProfile:
-		runtime.GC() // profiles of memory are as of the last collection
+		runtime.GC() // a memory profile shows the state at the last garbage collection
 		err := pprof.Lookup(req.Kind).WriteTo(&b, 0)
 		return b.Bytes(), err
 	case req.Seconds < 1 || req.Seconds > api.MaxProfileSeconds:

@@ -18,18 +18,18 @@ import (
 // quorum, a manager answers from its own State.
 func (n *Server) deployedProject(ctx context.Context, req api.ProjectRequest) (api.DeployedProject, error) {
 	req.System = systemOf(req.System)
-	out, err := rpc.OnLeader(ctx, callProject, n.nodes, req, n.readProject)
+	out, err := rpc.OnLeader(ctx, callProject, n.nodes, req, n.readComposeProject)
 	if api.CodeOf(err) == api.CodeNoQuorum {
-		if local, localErr := n.readProject(ctx, req); localErr == nil {
+		if local, localErr := n.readComposeProject(ctx, req); localErr == nil {
 			return local, nil
 		}
 	}
 	return out, err
 }
 
-// outlineProject and compareDeployment serve a deployment without handing it a secret or the stored files. So the routes that
-// do hand those out appear in the audit log only when somebody has read them.
-func (n *Server) outlineProject(ctx context.Context, req api.ProjectRequest) (api.DeployedProject, error) {
+// composeProjectOutline and compareDeployment let a client deploy without receiving a secret or the stored files. So the routes that do return those
+// appear in the audit log only when somebody has really read them.
+func (n *Server) composeProjectOutline(ctx context.Context, req api.ProjectRequest) (api.DeployedProject, error) {
 	out, err := n.deployedProject(ctx, req)
 	if api.CodeOf(err) == api.CodeNotFound {
 		return api.DeployedProject{System: systemOf(req.System)}, nil
@@ -63,7 +63,7 @@ func (n *Server) compareDeployment(ctx context.Context, req api.CompareRequest) 
 	return out, nil
 }
 
-func (n *Server) readProject(_ context.Context, req api.ProjectRequest) (api.DeployedProject, error) {
+func (n *Server) readComposeProject(_ context.Context, req api.ProjectRequest) (api.DeployedProject, error) {
 	s := n.known.State()
 	in, _ := plan.LastModel(s, req.System)
 	missing := fmt.Sprintf("no Compose project was deployed as system %s", req.System)
@@ -82,8 +82,8 @@ func (n *Server) readProject(_ context.Context, req api.ProjectRequest) (api.Dep
 		Labels: view.Labels(s, req.System).Services}, err
 }
 
-// sourceOf returns the source files of a deploy request, without the Compose project, which only the leader can encrypt.
-func sourceOf(s *state.State, system string, req api.PlanRequest) (state.Source, error) {
+// modelSourceOfRequest returns the source files of a deploy request, without the Compose project, which only the leader can encrypt.
+func modelSourceOfRequest(s *state.State, system string, req api.PlanRequest) (state.Source, error) {
 	source := state.Source{Files: req.Files}
 	if s.Version < state.ProjectFilesVersion {
 		return source, nil
@@ -97,15 +97,15 @@ func sourceOf(s *state.State, system string, req api.PlanRequest) (state.Source,
 		given[key] = state.ImageVersion(v)
 	}
 	source.Format = plan.FormatOf(source)
-	source.Labels = boundedLabels(req.Labels)
-	if len(given) > 0 { // a client of an earlier release sends none, and then the model gives the names
+	source.Labels = labelsWithinLimits(req.Labels)
+	if len(given) > 0 { // a client of an earlier release sends no image versions; the image names then come from the model
 		source.Images = plan.CompleteImages(s, system, req.Packages, given)
 	}
 	return source, nil
 }
 
-// updateProject stores the Compose files of a deploy that changes nothing else. It works only on the leader.
-func (n *deploys) updateProject(ctx context.Context, s *state.State, req origin, source state.Source) error {
+// updateComposeProject stores the Compose files of a deploy that changes nothing else. It works only on the leader.
+func (n *deploys) updateComposeProject(ctx context.Context, s *state.State, req origin, source state.Source) error {
 	if req.Project == nil || source.Format.Language != state.LanguageCompose {
 		return nil
 	}

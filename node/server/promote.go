@@ -14,8 +14,8 @@ import (
 
 // reconcile.PlanPromotion decides what isonomia promote does. This file shows that plan, and carries it out.
 
-// kindSwitchover is a kind of request only; State records it as a deploy.
-const kindSwitchover = "switchover"
+// requestKindSwitchover is a kind of request only; State records it as a deploy.
+const requestKindSwitchover = "switchover"
 
 func (n *Server) decidePromotion(ctx context.Context, req api.PromoteRequest) (*state.State, reconcile.PromotePlan, error) {
 	s, err := n.cfg.Replica.Read(ctx)
@@ -41,18 +41,18 @@ func (n *Server) previewPromotion(ctx context.Context, req api.PromoteRequest) (
 	if err != nil {
 		return api.ActionPlan{}, err
 	}
-	p, err := promotePlan(s, d, req.Force)
-	n.warnOfCandidate(ctx, s, d.Instance.CustodyKey(), &p)
+	p, err := describePromoteCommand(s, d, req.Force)
+	n.warnAboutPromotionCandidate(ctx, s, d.Instance.CustodyKey(), &p)
 	return p, err
 }
 
-func promotePlan(s *state.State, d reconcile.PromotePlan, force bool) (api.ActionPlan, error) {
+func describePromoteCommand(s *state.State, d reconcile.PromotePlan, force bool) (api.ActionPlan, error) {
 	r, to := d.Instance, s.NodeName(d.Node)
 	if d.By == reconcile.PromoteByFailover {
-		return promotionPlan(s, d.RestorePlan, force)
+		return describeFailoverPromotion(s, d.RestorePlan, force)
 	}
 	p := newActionPlan("Make %s the primary of %s", to, r.Service)
-	switch p.Promotion = apiPromotion(s, r.CustodyKey(), d.Heir); d.By {
+	switch p.Promotion = toAPIPromotion(s, r.CustodyKey(), d.Heir); d.By {
 	case reconcile.PromoteBySwitchover:
 		c, err := planChange(s, switchoverRequest(s, d), nil)
 		p.stepf("%s replicates from %s until it is in sync.", to, d.Holder.Name)
@@ -70,12 +70,12 @@ func promotePlan(s *state.State, d reconcile.PromotePlan, force bool) (api.Actio
 		p.stepf("The primary on %s is demoted: it acknowledges no further %s, and its connections are reset.", d.Holder.Name, plan.WriteNoun(r.CustodyKey()))
 		p.stepf("The replica on %s becomes the primary, with %s: %s.", to, describePromotedData(r), p.Promotion.Loss())
 	}
-	p.warnOfLoss(d.RestorePlan)
+	p.warnOfLostWrites(d.RestorePlan)
 	return p.ActionPlan, nil
 }
 
 func switchoverRequest(s *state.State, d reconcile.PromotePlan) api.PlanRequest {
-	return api.PlanRequest{System: d.Instance.System, Kind: kindSwitchover, Services: []string{d.Instance.Service}, Node: s.NodeName(d.Node)}
+	return api.PlanRequest{System: d.Instance.System, Kind: requestKindSwitchover, Services: []string{d.Instance.Service}, Node: s.NodeName(d.Node)}
 }
 
 // planSwitchover plans the current deployment again, with a server's primary moved to the requested node.
@@ -93,7 +93,7 @@ func planSwitchover(s *state.State, system string, req api.PlanRequest) (change,
 			return change{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s cannot run on %s: %s", r.Service, to.Name, o.Why), Hint: "Choose another node, or see isonomia members."}
 		}
 	}
-	return planMove(s, reconcile.RestorePlan{Instance: r, Node: to.ID}, state.WhySwitchover+r.Service+" on "+to.Name)
+	return planRestoreOnNamedNode(s, reconcile.RestorePlan{Instance: r, Node: to.ID}, state.WhySwitchover+r.Service+" on "+to.Name)
 }
 
 func (n *Server) postPromote(ctx context.Context, req api.PromoteRequest) (out api.Promoted, err error) {
@@ -102,7 +102,7 @@ func (n *Server) postPromote(ctx context.Context, req api.PromoteRequest) (out a
 		return out, err
 	}
 	r := d.Instance
-	out = api.Promoted{Service: r.Service, From: d.Holder.Name, Promotion: *apiPromotion(s, r.CustodyKey(), d.Heir)}
+	out = api.Promoted{Service: r.Service, From: d.Holder.Name, Promotion: *toAPIPromotion(s, r.CustodyKey(), d.Heir)}
 	if d.Heir.Unproven && !req.AcceptLoss {
 		return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the copy of %s on %s was not promoted: %s", r.Service, out.Promotion.Node, out.Promotion.Loss()),
 			Hint: "Review the plan again."}
@@ -114,22 +114,22 @@ func (n *Server) postPromote(ctx context.Context, req api.PromoteRequest) (out a
 		err = n.Propose(ctx, d.Promote(reconcile.LeaseWait{}))
 	default:
 		var done api.Restored
-		if done, err = n.promote(ctx, s, d.RestorePlan, req.Force); err == nil {
+		if done, err = n.promoteReplica(ctx, s, d.RestorePlan, req.Force); err == nil {
 			out.Promotion, out.MayRunOn = *done.Promotion, done.MayRunOn
 		}
 	}
 	if err != nil {
 		return out, err
 	}
-	return out, n.awaitPrimary(ctx, r, out.Promotion.Node)
+	return out, n.awaitPrimaryOnNode(ctx, r, out.Promotion.Node)
 }
 
 func (n *Server) switchOver(ctx context.Context, s *state.State, d reconcile.PromotePlan, by string) error {
-	rep, err := n.beginChange(ctx, switchoverRequest(s, d), by)
+	rep, err := n.planAndDeploy(ctx, switchoverRequest(s, d), by)
 	if err != nil {
 		return err
 	}
-	in, _, err := n.awaitOutcome(ctx, []string{d.Instance.Service}, rep)
+	in, _, err := n.awaitDeploymentOutcome(ctx, []string{d.Instance.Service}, rep)
 	if err == nil && in.Outcome != state.Settled {
 		err = &api.Error{Code: api.CodeRolledBack, Message: fmt.Sprintf("the switchover of %s failed: %s", d.Instance.Service, cmp.Or(in.Reason, string(in.Outcome))),
 			Hint: fmt.Sprintf("See isonomia status --system %s.", d.Instance.System)}
@@ -137,8 +137,8 @@ func (n *Server) switchOver(ctx context.Context, s *state.State, d reconcile.Pro
 	return err
 }
 
-// awaitPrimary returns nil once a server is active on the named node.
-func (n *Server) awaitPrimary(ctx context.Context, server state.Instance, name string) error {
+// awaitPrimaryOnNode waits until a database server is active on the named node.
+func (n *Server) awaitPrimaryOnNode(ctx context.Context, server state.Instance, name string) error {
 	s, err := n.cfg.Replica.Read(ctx)
 	for ; err == nil; s, err = n.fsm.Wait(ctx, s.Index+1) {
 		all := s.Replication.At(server.CustodyKey())

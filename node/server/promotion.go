@@ -12,9 +12,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// A take-over of a server that replicates, or of a database in it, promotes a replica if it can.
+// A failover of a replicated database server, or of a database in it, promotes a replica if it can.
 
-func apiPromotion(s *state.State, component string, heir state.Replica) *api.Promotion {
+func toAPIPromotion(s *state.State, component string, heir state.Replica) *api.Promotion {
 	return &api.Promotion{Node: s.NodeName(heir.Node), Unproven: heir.Unproven, Lagging: heir.Unproven && heir.Status == state.Async,
 		Mirror: state.IsMirror(component), Unconfirmed: heir.Problem == reconcile.Unconfirmed}
 }
@@ -26,8 +26,8 @@ func describePromotedData(r state.Instance) string {
 	return "all databases"
 }
 
-func promotionPlan(s *state.State, d reconcile.RestorePlan, force bool) (api.ActionPlan, error) {
-	r, promotion := d.Instance, apiPromotion(s, d.Instance.CustodyKey(), d.Heir)
+func describeFailoverPromotion(s *state.State, d reconcile.RestorePlan, force bool) (api.ActionPlan, error) {
+	r, promotion := d.Instance, toAPIPromotion(s, d.Instance.CustodyKey(), d.Heir)
 	p := newActionPlan("Promote the replica of %s on %s", r.Service, promotion.Node)
 	p.Promotion = promotion
 	lease, err := refusalAsAPI(d.Lease(s, force))
@@ -38,17 +38,17 @@ func promotionPlan(s *state.State, d reconcile.RestorePlan, force bool) (api.Act
 		p.stepf("The cluster waits until %s can no longer be running on %s: its lease expires within %v.", r.Service, d.Holder.Name, lease.Term)
 	}
 	p.stepf("The replica becomes the primary, with %s: %s.", describePromotedData(r), promotion.Loss())
-	p.warnOfLoss(d)
+	p.warnOfLostWrites(d)
 	if lease.MayRun {
 		p.warnf("%s may still answer clients on %s: switch that machine off if you can", r.Service, d.Holder.Name)
 	}
 	in, _ := s.Intent(r.System, s.Systems.At(r.System).Intent)
-	moves, err := predictAPIPlan(d.After(s), in, false)
+	moves, err := predictAPIWhatIfPlan(d.After(s), in, false)
 	p.Plans = append(p.Plans, moves)
 	return p.ActionPlan, err
 }
 
-func (p *actionPlan) warnOfLoss(d reconcile.RestorePlan) {
+func (p *actionPlan) warnOfLostWrites(d reconcile.RestorePlan) {
 	if d.Heir.Unproven {
 		p.warnf("the services that use %s restart; data that only other nodes have stays on those nodes, or is saved as a stray snapshot when they are online again", d.Instance.Service)
 	}
@@ -57,8 +57,8 @@ func (p *actionPlan) warnOfLoss(d reconcile.RestorePlan) {
 	}
 }
 
-// warnOfCandidate adds to a promotion's plan how recent the candidate replica's data is, and any problem of its node.
-func (n *Server) warnOfCandidate(ctx context.Context, s *state.State, component string, p *api.ActionPlan) {
+// warnAboutPromotionCandidate adds to a promotion's plan how recent the candidate replica's data is, and any problem of its node.
+func (n *Server) warnAboutPromotionCandidate(ctx context.Context, s *state.State, component string, p *api.ActionPlan) {
 	if p.Promotion == nil {
 		return
 	}
@@ -76,13 +76,13 @@ func (n *Server) warnOfCandidate(ctx context.Context, s *state.State, component 
 	if !p.Promotion.Unproven {
 		return
 	}
-	if last := n.cfg.Agent.Replication.Survey(ctx, component, []string{node.ID}, surveyTimeout)[node.ID].LastCommit; !last.IsZero() {
+	if last := n.cfg.Agent.Replication.Survey(ctx, component, []string{node.ID}, replicaPositionTimeout)[node.ID].LastCommit; !last.IsZero() {
 		p.Warnings = append(p.Warnings, fmt.Sprintf("the newest commit on %s is from %s; any later commit is lost", node.Name, last.Format(time.RFC3339)))
 	}
 }
 
-// surveyTimeout is how long a node may take to read to the end of its WAL.
-const surveyTimeout = 20 * time.Second
+// replicaPositionTimeout is how long a node may take to read to the end of its WAL.
+const replicaPositionTimeout = 20 * time.Second
 
 // surveyReplicaPositions asks the nodes that may have a server's data how far their copies reach. A former replica keeps its data until gc.
 func (n *Server) surveyReplicaPositions(ctx context.Context, s *state.State, component string) reconcile.Copies {
@@ -93,11 +93,11 @@ func (n *Server) surveyReplicaPositions(ctx context.Context, s *state.State, com
 			nodes = append(nodes, id)
 		}
 	}
-	return n.cfg.Agent.Replication.Survey(ctx, component, nodes, surveyTimeout)
+	return n.cfg.Agent.Replication.Survey(ctx, component, nodes, replicaPositionTimeout)
 }
 
-// withNominees returns a copy of s, for planning, in which each server whose primary is given up has its best copy as promotion candidate.
-func (n *Server) withNominees(ctx context.Context, s *state.State, givenUp func(component, node string) bool) *state.State {
+// withPromotionCandidates returns a copy of s, for planning, in which each server that loses its primary has its best copy as promotion candidate.
+func (n *Server) withPromotionCandidates(ctx context.Context, s *state.State, givenUp func(component, node string) bool) *state.State {
 	for component, all := range s.Replication.All() {
 		if givenUp(component, all.Primary) {
 			s = reconcile.WithBestCopy(s, component, n.surveyReplicaPositions(ctx, s, component))
@@ -124,8 +124,8 @@ func checkPromotionCandidates(logged, planned *state.State, removed state.Node) 
 	return nil
 }
 
-// nominate records in the log a promotion candidate that only a plan has chosen, and returns the recorded replica.
-func (n *Server) nominate(ctx context.Context, component string, heir state.Replica) (state.Replica, error) {
+// recordPromotionCandidate records in the log a promotion candidate that only a plan has chosen, and returns the recorded replica.
+func (n *Server) recordPromotionCandidate(ctx context.Context, component string, heir state.Replica) (state.Replica, error) {
 	all := n.fsm.State().Replication.At(component)
 	if logged, _ := all.Replica(heir.Node); !heir.Unproven || logged.Unproven {
 		return heir, nil
@@ -140,14 +140,14 @@ func (n *Server) nominate(ctx context.Context, component string, heir state.Repl
 	return heir, err
 }
 
-// promote makes the plan's candidate replica the primary. If the old primary's node is up, it is deposed in the same log entry.
-func (n *Server) promote(ctx context.Context, s *state.State, d reconcile.RestorePlan, force bool) (out api.Restored, err error) {
+// promoteReplica makes the plan's candidate replica the primary. If the old primary's node is up, it is deposed in the same log entry.
+func (n *Server) promoteReplica(ctx context.Context, s *state.State, d reconcile.RestorePlan, force bool) (out api.Restored, err error) {
 	var lease reconcile.LeaseWait
 	if d.Holder.Down {
 		lease, err = n.awaitLeaseExpiry(ctx, d, force)
 	}
 	if err == nil {
-		d.Heir, err = n.nominate(ctx, d.Instance.CustodyKey(), d.Heir)
+		d.Heir, err = n.recordPromotionCandidate(ctx, d.Instance.CustodyKey(), d.Heir)
 	}
 	if err != nil {
 		return out, err
@@ -166,7 +166,7 @@ func (n *Server) promote(ctx context.Context, s *state.State, d reconcile.Restor
 			return out, err
 		}
 	}
-	out = api.Restored{Service: d.Instance.Service, Promotion: apiPromotion(s, d.Instance.CustodyKey(), d.Heir)}
+	out = api.Restored{Service: d.Instance.Service, Promotion: toAPIPromotion(s, d.Instance.CustodyKey(), d.Heir)}
 	if cmd.Forced {
 		out.MayRunOn = d.Holder.Name
 	}

@@ -21,8 +21,8 @@ func (n *Server) ownProxy(ctx context.Context, _ struct{}) (health.Proxy, error)
 	return status, nil
 }
 
-// askProxies asks the nodes that are up, and have instances or serve an ingress.
-func (n *Server) askProxies(ctx context.Context, s *state.State) (proxies map[string]health.Proxy, missing map[string]string) {
+// fetchProxyStatuses asks for the proxy's status on each node that is up, and has instances or serves an ingress.
+func (n *Server) fetchProxyStatuses(ctx context.Context, s *state.State) (proxies map[string]health.Proxy, missing map[string]string) {
 	if s.Version < state.NetworkVersion {
 		return nil, nil
 	}
@@ -32,13 +32,13 @@ func (n *Server) askProxies(ctx context.Context, s *state.State) (proxies map[st
 		}
 		return visitors.Serves(s, id)
 	}
-	nodes := slices.DeleteFunc(presentNodes(s), func(id string) bool { return !concerned(id) || n.skipReasonIfUnresponsive(id) != "" })
-	return n.askProxiesOf(ctx, s, nodes)
+	nodes := slices.DeleteFunc(memberNodeIDs(s), func(id string) bool { return !concerned(id) || n.skipReasonIfUnresponsive(id) != "" })
+	return n.fetchProxyStatusesOf(ctx, s, nodes)
 }
 
-// askProxiesOf asks some nodes. It adds the proxies that serve an ingress without their agents.
-func (n *Server) askProxiesOf(ctx context.Context, s *state.State, nodes []string) (proxies map[string]health.Proxy, missing map[string]string) {
-	gone := slices.DeleteFunc(presentNodes(s), func(id string) bool {
+// fetchProxyStatusesOf asks the given nodes for their proxy's status. It adds the proxies that serve an ingress while their agents are down.
+func (n *Server) fetchProxyStatusesOf(ctx context.Context, s *state.State, nodes []string) (proxies map[string]health.Proxy, missing map[string]string) {
+	gone := slices.DeleteFunc(memberNodeIDs(s), func(id string) bool {
 		node := s.Nodes.At(id)
 		return n.skipReasonIfUnresponsive(id) == "" || node.Off || !node.Down && n.fsm.Leader() != "" || !visitors.Serves(s, id)
 	})

@@ -24,7 +24,7 @@ func (n *Server) getStatus(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	st := n.overview(r.Context(), s, []string{systemOf(r.URL.Query().Get("system"))}, stale).Systems[0]
+	st := n.buildStatusOverview(r.Context(), s, []string{systemOf(r.URL.Query().Get("system"))}, stale).Systems[0]
 	st.DrainedReplicas = drainedReplicas(s, st.System)
 	if r.URL.Query().Get("traffic") != "" {
 		view.AddTraffic(s, st.Instances, n.ways(r.Context(), s))
@@ -35,9 +35,9 @@ func (n *Server) getStatus(r *http.Request) (any, error) {
 // status adds what this node knows of the cluster to the status of a system.
 func (n *Server) status(s *state.State, system string, seen map[string]agent.Observation, stale bool) api.Status {
 	out := view.Status(s, system, seen)
-	n.addURLs(s, &out)
+	n.addIngressURLs(s, &out)
 	out.Stale, out.Warning = stale, cmp.Or(n.members.faults(s, n.members.gossip()), fewNodes(s))
-	out.Sick, out.OldKeepers = n.members.sickNodes(s), oldKeepers(s)
+	out.Sick, out.OldKeepers = n.members.sickNodes(s), nodesWithOutdatedKeeper(s)
 	if l := n.fsm.Leader(); l != "" {
 		out.Leader = s.NodeName(l)
 	}

@@ -24,7 +24,7 @@ func (n *Server) postRecoverSite(w http.ResponseWriter, r *http.Request) {
 	out, begun := newLines(w), false
 	result, err := n.recoverer.Site(r.Context(), req, access.Asker(r.Context(), ""), func(ev api.RecoveryEvent) {
 		begun = true
-		_ = out.send(ev) // a client that has gone ends the context
+		_ = out.send(ev) // a write error can be ignored: a client that disconnects cancels the context
 	})
 	switch {
 	case err == nil:

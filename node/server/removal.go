@@ -45,20 +45,20 @@ func (n *Server) postRemove(r *http.Request) (any, error) {
 	}
 	had := plan.TrustIn(ParseModel, s).ReadableBy(node.ID)
 	logged := s
-	s = n.withNominees(r.Context(), s, func(_, primary string) bool { return primary == node.ID })
+	s = n.withPromotionCandidates(r.Context(), s, func(_, primary string) bool { return primary == node.ID })
 	if err := checkPromotionCandidates(logged, s, node); err != nil {
 		return nil, err
 	}
 	out := api.Removal{Node: node.Name, Up: !node.Down, States: statesOf(s, node.ID), Secrets: append([]string{}, had.Secrets...),
 		Data: had.Data, Certificates: had.Certificates,
-		RecoveryKey: s.Cluster.Recovery.Node == node.ID, APITokens: exposedAPITokens(s, node)}
+		RecoveryKey: s.Cluster.Recovery.Node == node.ID, APITokens: tokensRevokedByNodeRemoval(s, node)}
 	for name, remote := range s.Remotes.All() {
 		if node.Server && remote.LoginCA != "" {
 			out.Remotes = append(out.Remotes, name)
 		}
 	}
 	out.At = time.Now().UTC()
-	out.Lost = n.copiesOnlyOn(r.Context(), s, node)
+	out.Lost = n.dataCopiesOnlyOnNode(r.Context(), s, node)
 	if node.Down {
 		out.Unasked = plan.LackWrites(s, node.ID)
 	}
@@ -75,7 +75,7 @@ func (n *Server) postRemove(r *http.Request) (any, error) {
 		if all.Primary != node.ID {
 			continue
 		}
-		if _, err := n.nominate(r.Context(), component, state.Heir(s, component)); err != nil {
+		if _, err := n.recordPromotionCandidate(r.Context(), component, state.Heir(s, component)); err != nil {
 			return nil, err
 		}
 	}
@@ -176,7 +176,7 @@ func statesOf(s *state.State, id string) []api.RemovedState {
 		}
 		best, _ := s.Successor(source, id)
 		if best.IsReplica() {
-			st.Promotion = apiPromotion(s, source, best.Replica)
+			st.Promotion = toAPIPromotion(s, source, best.Replica)
 		}
 		if !best.InReach {
 			st.DownNode = s.NodeName(best.Node)

@@ -12,7 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
 )
 
-const maxTallyPeriods = 100
+const maxRequestCountPeriods = 100
 
 // Tally adds up the recent request counts of all ingress nodes that answer.
 func (n *Server) Tally(ctx context.Context, q health.TallyQuery) health.Tallies {
@@ -20,21 +20,21 @@ func (n *Server) Tally(ctx context.Context, q health.TallyQuery) health.Tallies 
 	return all
 }
 
-// tallyTimeout is how long to wait for a node's request counts. It is long, because the counts matter most when a node is slow.
-const tallyTimeout = 3 * time.Second
+// requestCountTimeout is how long to wait for a node's request counts. It is long, because the counts matter most when a node is slow.
+const requestCountTimeout = 3 * time.Second
 
 // TallyAll is like Tally, and also reports whether every node that is up has answered.
 func (n *Server) TallyAll(ctx context.Context, q health.TallyQuery) (all health.Tallies, complete bool) {
-	all, unheard := n.tally(ctx, q, tallyTimeout)
+	all, unheard := n.sumRequestCounts(ctx, q, requestCountTimeout)
 	return all, len(unheard) == 0
 }
 
-func (n *Server) tally(ctx context.Context, q health.TallyQuery, patience time.Duration) (_ health.Tallies, unheard []string) {
+func (n *Server) sumRequestCounts(ctx context.Context, q health.TallyQuery, patience time.Duration) (_ health.Tallies, unheard []string) {
 	s, all := n.known.State(), health.Tallies{}
 	serves := func(id, system string) bool {
 		return slices.ContainsFunc(s.Systems.At(system).Ingresses(), func(in state.Ingress) bool { return s.Nodes.At(id).Serves(system, in) })
 	}
-	nodes := slices.DeleteFunc(presentNodes(s), func(id string) bool {
+	nodes := slices.DeleteFunc(memberNodeIDs(s), func(id string) bool {
 		for system := range s.Systems.All() {
 			if (q.System == "" || q.System == system) && serves(id, system) {
 				return false
@@ -42,7 +42,7 @@ func (n *Server) tally(ctx context.Context, q health.TallyQuery, patience time.D
 		}
 		return true
 	})
-	results := rpc.OnEach(ctx, callTally.Within(patience), n.present, nodes, q, n.ownTally)
+	results := rpc.OnEach(ctx, callTally.Within(patience), n.present, nodes, q, n.localRequestCounts)
 	unheard = slices.DeleteFunc(results.Silent(), func(id string) bool { return n.skipReasonIfUnresponsive(id) != "" })
 	answers, _ := results.Split()
 	for id, answer := range answers {
@@ -51,8 +51,8 @@ func (n *Server) tally(ctx context.Context, q health.TallyQuery, patience time.D
 	return all, unheard
 }
 
-func (n *Server) ownTally(ctx context.Context, q health.TallyQuery) (health.Tallies, error) {
-	if len(q.Ages) > maxTallyPeriods {
+func (n *Server) localRequestCounts(ctx context.Context, q health.TallyQuery) (health.Tallies, error) {
+	if len(q.Ages) > maxRequestCountPeriods {
 		return nil, &api.Error{Code: api.CodeUsage, Message: "too many periods"}
 	}
 	return proxy.Home(n.cfg.Dir).Tally(ctx, q)

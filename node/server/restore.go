@@ -64,7 +64,7 @@ func (n *Server) restore(ctx context.Context, req api.RestoreRequest) (api.Resto
 	}
 	source := api.RestoreSource{Generation: p.Source.Generation}
 	if p.Method == reconcile.RestoreByPromotion {
-		source.Promotion = apiPromotion(s, p.Instance.CustodyKey(), p.Heir)
+		source.Promotion = toAPIPromotion(s, p.Instance.CustodyKey(), p.Heir)
 	}
 	if err := checkAsPlanned(req, source); err != nil {
 		return api.Restored{}, err
@@ -72,11 +72,11 @@ func (n *Server) restore(ctx context.Context, req api.RestoreRequest) (api.Resto
 	return rpc.On(ctx, callRestore, n.nodes, cmp.Or(p.LedBy, n.id.ID), req, func(ctx context.Context, req api.RestoreRequest) (api.Restored, error) {
 		switch p.Method {
 		case reconcile.RestoreByPromotion:
-			return n.promote(ctx, s, p, req.Force)
+			return n.promoteReplica(ctx, s, p, req.Force)
 		case reconcile.RestoreByTakeOver:
-			return n.takeOver(ctx, s, p, req)
+			return n.failOverFromSnapshot(ctx, s, p, req)
 		case reconcile.RestoreByDeployment:
-			return n.restoreInOrder(ctx, s, []reconcile.RestorePlan{p}, req.By)
+			return n.restoreAsDeployment(ctx, s, []reconcile.RestorePlan{p}, req.By)
 		default:
 			out, err := n.cfg.Agent.Restore(ctx, p.Instance, p.Source)
 			out.Warning = reconcile.Disagreement(s, []state.Snapshot{p.Source})
@@ -88,7 +88,7 @@ func (n *Server) restore(ctx context.Context, req api.RestoreRequest) (api.Resto
 // withNomineeOf offers a take-over the best copy of a server whose node is down, before any snapshot.
 func (n *Server) withNomineeOf(ctx context.Context, s *state.State, req api.RestoreRequest) *state.State {
 	r, _ := reconcile.StateInstance(s, req.System, reconcile.PresentService(s, req.System, req.Service)) // decideRestore refuses what is not there
-	return n.withNominees(ctx, s, func(component, node string) bool { return component == r.DataKey() && s.Nodes.At(node).Down })
+	return n.withPromotionCandidates(ctx, s, func(component, node string) bool { return component == r.DataKey() && s.Nodes.At(node).Down })
 }
 
 // decideRestore returns the plan of a request, for the restore and for its dry run.

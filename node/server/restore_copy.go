@@ -30,8 +30,8 @@ func (n *Server) postCopySnapshot(r *http.Request) (any, error) {
 	return n.copySnapshot(r, req)
 }
 
-// previewCopySnapshot warns that the passwords of another system come along. The modules of database types set them anew after a
-// restore, but an image sets them only when it fills an empty volume.
+// previewCopySnapshot warns that the copy includes the other system's passwords. The modules of database types reset them after a restore, but an
+// image sets them only when it fills an empty volume.
 func (n *Server) previewCopySnapshot(ctx context.Context, req api.CopySnapshotRequest) (api.ActionPlan, error) {
 	s, err := n.cfg.Replica.Read(ctx)
 	if err != nil {
@@ -91,7 +91,7 @@ func (n *Server) copySnapshot(r *http.Request, req api.CopySnapshotRequest) (out
 	case access.Node(r.Context()) != "":
 		return n.copySnapshotLocally(r, to, req)
 	}
-	stuck := n.archiveNewest(r, s, to, req)
+	stuck := n.archiveNewestWAL(r, s, to, req)
 	// Run on the leader, which always has the keys of the backup remotes, and may know the keys of both systems.
 	out, err = rpc.On(r.Context(), callCopySnapshot, n.nodes, cmp.Or(n.fsm.Leader(), n.id.ID), req, func(context.Context, api.CopySnapshotRequest) (api.Snapshot, error) {
 		return n.copySnapshotLocally(r, to, req)
@@ -107,9 +107,9 @@ func (n *Server) copySnapshot(r *http.Request, req api.CopySnapshotRequest) (out
 	return n.copySnapshot(r, api.CopySnapshotRequest{System: req.System, Service: to.Service, FromCarrier: out.Generation})
 }
 
-// archiveNewest archives the source's newest WAL if the requested time needs it. It also does so before a server is restored to an earlier time, so
+// archiveNewestWAL archives the source's newest WAL if the requested time needs it. It also does so before a server is restored to an earlier time, so
 // that the restore can be undone.
-func (n *Server) archiveNewest(r *http.Request, s *state.State, to state.Instance, req api.CopySnapshotRequest) error {
+func (n *Server) archiveNewestWAL(r *http.Request, s *state.State, to state.Instance, req api.CopySnapshotRequest) error {
 	component := recovery.SourceServer(s, cmp.Or(req.FromSystem, req.System), to.InstanceSpec)
 	chains := plan.Chains(s.ComponentSnapshots(component))
 	if len(chains) == 0 || req.At.IsZero() || req.FromBackup != "" || req.At.After(time.Now()) {
@@ -129,7 +129,7 @@ func (n *Server) archiveNewest(r *http.Request, s *state.State, to state.Instanc
 	return err
 }
 
-// copySnapshotLocally adds the copy to the catalogue. For a carried database that may be a stray snapshot of its server.
+// copySnapshotLocally adds the copied snapshot to the catalogue. For a database inside a server, the copy may be a stray snapshot of that server.
 func (n *Server) copySnapshotLocally(r *http.Request, to state.Instance, req api.CopySnapshotRequest) (api.Snapshot, error) {
 	s, err := n.cfg.Replica.Read(r.Context())
 	if err != nil {
@@ -162,7 +162,7 @@ func (n *Server) extractDatabaseFromServerSnapshot(r *http.Request, s *state.Sta
 	})
 }
 
-// describeListedSnapshot returns a snapshot as lists show it. The newest one of a chain stands for the chain.
+// describeListedSnapshot returns a snapshot as lists show it. The newest snapshot of a WAL chain represents the whole chain.
 func (n *Server) describeListedSnapshot(s *state.State, snap state.Snapshot) api.Snapshot {
 	head := plan.LastOfChain(s, snap, func(state.Snapshot) bool { return true })
 	if judged := plan.ChainVerdict(s, head); head.Generation == snap.Generation && snap.Verification.Verdict == "" {

@@ -18,8 +18,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-// kindRestore is a kind of request only; State records it as a deploy.
-const kindRestore = "restore"
+// requestKindRestore is a kind of request only; State records it as a deploy.
+const requestKindRestore = "restore"
 
 // planRestore plans the current deployment again, with a service placed on the requested node and restored from a snapshot.
 func planRestore(s *state.State, system string, req api.PlanRequest) (change, error) {
@@ -54,10 +54,10 @@ func planRestore(s *state.State, system string, req api.PlanRequest) (change, er
 		p.With = append(p.With, mate.Source)
 		why += fmt.Sprintf(", with %s@%d", store.Service, mate.Source.Generation)
 	}
-	return planMove(s, p, why)
+	return planRestoreOnNamedNode(s, p, why)
 }
 
-func planMove(s *state.State, p reconcile.RestorePlan, why string) (change, error) {
+func planRestoreOnNamedNode(s *state.State, p reconcile.RestorePlan, why string) (change, error) {
 	system, name, to := p.Instance.System, p.Instance.Service, s.Nodes.At(p.Node)
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
 	m, diags := p.Compose(ParseModel, s, in)
@@ -72,9 +72,9 @@ func planMove(s *state.State, p reconcile.RestorePlan, why string) (change, erro
 		Origin: in.Origin, Why: why}), checkLoads(s, m.Instances, m.Returns)
 }
 
-// restoreInOrder restores the data of several services in place, as one deployment. The services that use the data stop first, and their clients
+// restoreAsDeployment restores the data of several services in place, as one deployment. The services that use the data stop first, and their clients
 // wait. If one restore fails, all are rolled back.
-func (n *Server) restoreInOrder(ctx context.Context, s *state.State, plans []reconcile.RestorePlan, by string) (api.Restored, error) {
+func (n *Server) restoreAsDeployment(ctx context.Context, s *state.State, plans []reconcile.RestorePlan, by string) (api.Restored, error) {
 	began := time.Now().UTC()
 	var sources []state.Snapshot
 	for _, p := range plans {
@@ -87,20 +87,20 @@ func (n *Server) restoreInOrder(ctx context.Context, s *state.State, plans []rec
 			return api.Restored{}, err
 		}
 	}
-	req := restoreDeployment(n.fsm.State(), plans[0].Instance, sources[0])
+	req := restorePlanRequest(n.fsm.State(), plans[0].Instance, sources[0])
 	for _, source := range sources[1:] {
 		req.With = append(req.With, api.Store{Service: source.Service, Generation: source.Generation})
 	}
-	rep, err := n.beginChange(ctx, req, by)
+	rep, err := n.planAndDeploy(ctx, req, by)
 	if err != nil {
 		return api.Restored{}, err
 	}
-	in, pause, err := n.awaitOutcome(ctx, servicesStoppedByRestores(s, plans), rep)
+	in, pause, err := n.awaitDeploymentOutcome(ctx, servicesStoppedByRestores(s, plans), rep)
 	if err != nil {
 		return api.Restored{}, err
 	}
 	if in.Outcome != state.Settled {
-		return api.Restored{}, failedRestore(n.fsm.State(), in, sources)
+		return api.Restored{}, failedRestoreError(n.fsm.State(), in, sources)
 	}
 	var all []api.Restored
 	for _, p := range plans {
@@ -120,8 +120,8 @@ func (n *Server) restoreInOrder(ctx context.Context, s *state.State, plans []rec
 	return all[0], nil
 }
 
-// failedRestore says what has become of the data in a deployment that did not settle.
-func failedRestore(s *state.State, in state.Intent, sources []state.Snapshot) error {
+// failedRestoreError says what has happened to the data in a restore whose deployment did not succeed.
+func failedRestoreError(s *state.State, in state.Intent, sources []state.Snapshot) error {
 	var services, numbers []string
 	for _, snap := range sources {
 		if s.Custody.At(snap.CustodyKey()).Node == "" && in.Outcome == state.Stuck {
@@ -135,12 +135,12 @@ func failedRestore(s *state.State, in state.Intent, sources []state.Snapshot) er
 		Message: fmt.Sprintf("the data of %s is unchanged: restoring snapshot %s failed: %s", strings.Join(services, " and "), strings.Join(numbers, " and "), cmp.Or(in.Reason, string(in.Outcome)))}
 }
 
-func restoreDeployment(s *state.State, r state.Instance, snap state.Snapshot) api.PlanRequest {
-	return api.PlanRequest{System: r.System, Kind: kindRestore, Services: []string{r.Service}, Node: s.NodeName(r.Node), Snapshot: snap.Generation}
+func restorePlanRequest(s *state.State, r state.Instance, snap state.Snapshot) api.PlanRequest {
+	return api.PlanRequest{System: r.System, Kind: requestKindRestore, Services: []string{r.Service}, Node: s.NodeName(r.Node), Snapshot: snap.Generation}
 }
 
-// beginChange plans and deploys a request. It retries if the plan has become stale.
-func (n *Server) beginChange(ctx context.Context, req api.PlanRequest, by string) (rep api.DeployReply, err error) {
+// planAndDeploy plans and deploys a request. It retries if the plan has become stale.
+func (n *Server) planAndDeploy(ctx context.Context, req api.PlanRequest, by string) (rep api.DeployReply, err error) {
 	for attempt := 1; ; attempt++ {
 		s, err := n.cfg.Replica.Read(ctx)
 		if err != nil {
@@ -170,8 +170,8 @@ func servicesStoppedByRestores(s *state.State, plans []reconcile.RestorePlan) (s
 	return services
 }
 
-// awaitOutcome waits until a deployment has ended, and returns for how long some of the services were not active.
-func (n *Server) awaitOutcome(ctx context.Context, services []string, rep api.DeployReply) (in state.Intent, away time.Duration, err error) {
+// awaitDeploymentOutcome waits until a deployment has ended, and returns for how long some of the services were not active.
+func (n *Server) awaitDeploymentOutcome(ctx context.Context, services []string, rep api.DeployReply) (in state.Intent, away time.Duration, err error) {
 	if _, err := n.fsm.Wait(ctx, rep.Index); err != nil {
 		return in, 0, err
 	}
@@ -200,8 +200,8 @@ func (n *Server) awaitOutcome(ctx context.Context, services []string, rep api.De
 	}
 }
 
-// remarksRequest asks a service's node which data its restore has set aside or omitted.
-type remarksRequest struct {
+// restoreRemarksRequest asks a service's node which data its restore has set aside or omitted.
+type restoreRemarksRequest struct {
 	System, Service string
 	Age             time.Duration // time since the restore began; relative because clocks differ
 }
@@ -211,7 +211,7 @@ func (n *Server) fetchRestoreRemarks(ctx context.Context, r state.Instance, bega
 	if r.Node == n.id.ID {
 		return n.localRestoreRemarks(ctx, r, began)
 	}
-	out, err := rpc.Ask(ctx, callRestoreRemarks, n.cfg.Peers, r.Node, remarksRequest{System: r.System, Service: r.Service, Age: time.Since(began)})
+	out, err := rpc.Ask(ctx, callRestoreRemarks, n.cfg.Peers, r.Node, restoreRemarksRequest{System: r.System, Service: r.Service, Age: time.Since(began)})
 	if err != nil {
 		n.cfg.Log.Warn("cannot ask the node that restored the data whether the restore left anything out", "service", r.Service, "err", err)
 	}
@@ -222,7 +222,7 @@ func (n *Server) localRestoreRemarks(ctx context.Context, r state.Instance, bega
 	return api.Restored{SetAside: n.cfg.Agent.SetAside(ctx, r), Omitted: n.cfg.Agent.Omitted(r, began)}
 }
 
-func (n *Server) handleRemarks(ctx context.Context, req remarksRequest) (api.Restored, error) {
+func (n *Server) handleRestoreRemarks(ctx context.Context, req restoreRemarksRequest) (api.Restored, error) {
 	r, err := stateInstance(n.fsm.State(), req.System, req.Service)
 	if err != nil {
 		return api.Restored{}, err

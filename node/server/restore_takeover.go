@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/leader"
 )
 
-// takeOver restarts a service whose node is down on another node, from a snapshot, at an operator's request.
-func (n *Server) takeOver(ctx context.Context, s *state.State, p reconcile.RestorePlan, req api.RestoreRequest) (out api.Restored, err error) {
+// failOverFromSnapshot restarts a service whose node is down on another node, from a snapshot, at an operator's request.
+func (n *Server) failOverFromSnapshot(ctx context.Context, s *state.State, p reconcile.RestorePlan, req api.RestoreRequest) (out api.Restored, err error) {
 	lease, err := n.awaitLeaseExpiry(ctx, p, req.Force)
 	if err != nil {
 		return out, err
@@ -19,7 +19,7 @@ func (n *Server) takeOver(ctx context.Context, s *state.State, p reconcile.Resto
 	cmd := p.TakeOver(s, lease, req.Generation != 0, time.Now().UTC())
 	if err := n.Propose(ctx, cmd); err == nil {
 		n.cfg.Emit(leader.Event(n.fsm.State(), cmd))
-	} else if !n.wasTakenOverFrom(ctx, p.Instance, p.Source) { // the leader waits for the same lease to expire, and may have done the take-over first
+	} else if !n.hasFailedOverToSnapshot(ctx, p.Instance, p.Source) { // the leader waits for the same lease to expire, and may have done the take-over first
 		return out, err
 	}
 	out = api.Restored{Service: p.Instance.Service, Generation: p.Source.Generation, Size: p.Source.Size}
@@ -29,14 +29,14 @@ func (n *Server) takeOver(ctx context.Context, s *state.State, p reconcile.Resto
 	return out, nil
 }
 
-// wasTakenOverFrom reports whether r's service has continued from this snapshot since r was composed.
-func (n *Server) wasTakenOverFrom(ctx context.Context, r state.Instance, snap state.Snapshot) bool {
+// hasFailedOverToSnapshot reports whether r's service has failed over and continued from this snapshot since r was planned.
+func (n *Server) hasFailedOverToSnapshot(ctx context.Context, r state.Instance, snap state.Snapshot) bool {
 	s, err := n.cfg.Replica.Read(ctx)
 	if err != nil {
 		return false
 	}
 	line := s.Custody.At(r.CustodyKey()).Timeline
-	again, _ := s.SnapshotByID(r.CustodyKey(), snap.ID) // a timeline begins with a new entry for its snapshot
+	again, _ := s.SnapshotByID(r.CustodyKey(), snap.ID) // a new timeline begins with a new catalogue entry for the restored snapshot
 	return line != r.Spec.Timeline && again.Timeline == line
 }
 

@@ -15,7 +15,7 @@ func TestRestoreStartsNoStoppedUser(t *testing.T) {
 	web.Halted = "ann"
 	c.S.Instances = c.S.Instances.Set(web.Key, web)
 	snap := c.AddSnapshot("db", state.Snapshot{ID: "old"})
-	u, err := planChange(c.S, restoreDeployment(c.S, c.Instance("db"), snap), nil)
+	u, err := planChange(c.S, restorePlanRequest(c.S, c.Instance("db"), snap), nil)
 	if err != nil || !slices.ContainsFunc(u.plan.Added, func(r state.InstanceSpec) bool { return r.Service == "web" && r.Halted != "" }) {
 		t.Errorf("%+v, %v", u.plan.Changes, err)
 	}

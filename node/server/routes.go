@@ -23,7 +23,7 @@ func getOpenAPI(w http.ResponseWriter, _ *http.Request) {
 	_, _ = w.Write(openAPI)
 }
 
-// Routes returns the public API by the right that each request needs.
+// Routes returns the routes of the public API, grouped by the access right that each needs.
 func (n *Server) Routes() map[access.Right]access.Routes {
 	byRight := map[access.Right]access.Routes{}
 	for _, group := range n.routeGroups() {
@@ -55,7 +55,7 @@ func (n *Server) routeGroups() []route.Group {
 	}
 }
 
-// Parts that several routes share.
+// Parameters and other parts of descriptions that several API routes share.
 var (
 	systemParam     = route.Query[string]("system", "The system. Default: `default`.")
 	serviceParam    = route.Query[string]("service", "The service.").Required()
@@ -98,7 +98,7 @@ func (n *Server) statusRoutes() []route.Route {
 		Details: "A line with `changed` is sent whenever the cluster state, members, health or problems change. A heartbeat is sent after 5 seconds without a change.",
 		Answer:  route.Stream[api.ChangeEvent](),
 	}, {
-		Pattern: "GET /v1/ports", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getPorts),
+		Pattern: "GET /v1/ports", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getPorts),
 		ID: "listPorts", Summary: "List the reserved ports",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Reservation](),
@@ -139,12 +139,12 @@ func (n *Server) deploymentRoutes() []route.Route {
 		ID: "abort", Summary: "Abort the running deployment",
 		Body: route.JSON[api.AbortRequest](), Answer: route.JSON[api.DeployReply](),
 	}, {
-		Pattern: "GET /v1/graph", Right: access.Look, Handler: n.known.query(n.getGraph),
+		Pattern: "GET /v1/graph", Right: access.Look, Handler: n.known.handlerWithStaleHeader(n.getGraph),
 		ID: "getGraph", Summary: "Describe a system's services, dependencies and placement",
 		Params: route.Params{systemParam, consistentParam, staleHeader},
 		Answer: route.JSON[api.Graph](),
 	}, {
-		Pattern: "GET /v1/history", Right: access.Look, Handler: n.known.query(n.getHistory),
+		Pattern: "GET /v1/history", Right: access.Look, Handler: n.known.handlerWithStaleHeader(n.getHistory),
 		ID: "listHistory", Summary: "List the deployed versions (generations) of a system",
 		Params: route.Params{systemParam, consistentParam, route.Query[bool]("changes", "Add `diff` and `failure`."),
 			route.Query[uint64]("generation", "Only this generation, with none of its changes omitted."), staleHeader},
@@ -155,7 +155,7 @@ func (n *Server) deploymentRoutes() []route.Route {
 		Details: "The steps run in order until one fails. Each step requires the same role as its own route.",
 		Body:    route.JSON[api.SequenceRequest]("steps"), Answer: route.Stream[api.StepResult](),
 	}, {
-		Pattern: "GET /v1/model", Right: access.Deploy, Handler: n.known.query(n.getModel),
+		Pattern: "GET /v1/model", Right: access.Deploy, Handler: n.known.handlerWithStaleHeader(n.getModel),
 		ID: "getModel", Summary: "Get the files of the deployed model",
 		Params: route.Params{systemParam, route.Query[uint64]("generation", "Default: the newest deployment that has succeeded."), consistentParam, staleHeader},
 		Answer: route.JSON[api.Model](),
@@ -164,7 +164,7 @@ func (n *Server) deploymentRoutes() []route.Route {
 		ID: "readProject", Summary: "Read the Compose files of a deployment",
 		Body: route.JSON[api.ProjectRequest](), Answer: route.JSON[api.DeployedProject](),
 	}, {
-		Pattern: "POST /v1/project/outline", Right: access.Deploy, Handler: handle(asked(n.outlineProject)),
+		Pattern: "POST /v1/project/outline", Right: access.Deploy, Handler: handle(asked(n.composeProjectOutline)),
 		ID: "outlineProject", Summary: "Read a Compose deployment without its files and values",
 		Details: "`model` is empty if no Compose project was deployed as the system.",
 		Body:    route.JSON[api.ProjectRequest](), Answer: route.JSON[api.DeployedProject](),
@@ -173,7 +173,7 @@ func (n *Server) deploymentRoutes() []route.Route {
 		ID: "compareDeployment", Summary: "Find which secrets and Compose files a deployment would change",
 		Body: route.JSON[api.CompareRequest](), Answer: route.JSON[api.Differences](),
 	}, {
-		Pattern: "GET /v1/images", Right: access.Look, Handler: n.known.query(n.getImages),
+		Pattern: "GET /v1/images", Right: access.Look, Handler: n.known.handlerWithStaleHeader(n.getImages),
 		ID: "listImages", Summary: "List the images that a system's services run",
 		Params: route.Params{systemParam, consistentParam, staleHeader},
 		Answer: route.JSON[[]api.ServiceImage](),
@@ -196,7 +196,7 @@ func (n *Server) deploymentRoutes() []route.Route {
 		ID: "planRun", Summary: "Show where a one-off command would run",
 		Body: route.JSON[api.OneOffRequest]("service"), Answer: route.JSON[api.OneOffPlan](),
 	}, {
-		Pattern: "POST /v1/run", Right: access.Deploy, Handler: upgradeHandler(n.postOneOff),
+		Pattern: "POST /v1/run", Right: access.Deploy, Handler: upgradeHandler(n.postOneOffCommand),
 		ID: "run", Summary: "Run a command in a fresh instance of a service",
 		Details: "The frames have the same format as in `exec`.",
 		Params:  upgradeHeaders, Body: route.JSON[api.OneOffRequest]("service"), Answer: sessionFrames,
@@ -206,11 +206,11 @@ func (n *Server) deploymentRoutes() []route.Route {
 		Details: "The frames have the same format as in `exec`, with a tar archive as input or output. The archive is complete only if the exit code is 0.",
 		Params:  upgradeHeaders, Body: route.JSON[api.CopyRequest]("service", "path"), Answer: sessionFrames,
 	}, {
-		Pattern: "POST /v1/port-forward/plan", Right: access.Deploy, Handler: handle(asked(n.planForward)),
+		Pattern: "POST /v1/port-forward/plan", Right: access.Deploy, Handler: handle(asked(n.planPortForward)),
 		ID: "planForward", Summary: "List the ports of a service that can be forwarded",
 		Body: route.JSON[api.ForwardRequest]("service"), Answer: route.JSON[[]api.ForwardPort](),
 	}, {
-		Pattern: "POST /v1/port-forward", Right: access.Deploy, Handler: upgradeHandler(n.postForward),
+		Pattern: "POST /v1/port-forward", Right: access.Deploy, Handler: upgradeHandler(n.postPortForward),
 		ID: "forward", Summary: "Connect to a port of a service",
 		Details: "The frames have the same format as in `exec`. An empty frame closes that direction of the connection. See node/api/forward.go.",
 		Params:  upgradeHeaders, Body: route.JSON[api.ForwardRequest]("service"), Answer: sessionFrames,
@@ -222,7 +222,7 @@ func (n *Server) deploymentRoutes() []route.Route {
 
 func (n *Server) ingressRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "GET /v1/ingress", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getIngresses),
+		Pattern: "GET /v1/ingress", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getIngresses),
 		ID: "listIngresses", Summary: "List the active ingresses",
 		Params: route.Params{onlySystemParam, staleHeader},
 		Answer: route.JSON[[]api.Ingress](),
@@ -241,20 +241,20 @@ func (n *Server) ingressRoutes() []route.Route {
 		ID: "setMaintenance", Summary: "Turn a system's maintenance page on or off",
 		Body: route.JSON[api.MaintenanceRequest](), Answer: route.JSON[[]api.Ingress](),
 	}, {
-		Pattern: "POST /v1/ingress/adopt", Right: access.Deploy, Handler: handle(asked(n.adoptRecords)),
+		Pattern: "POST /v1/ingress/adopt", Right: access.Deploy, Handler: handle(asked(n.adoptDNSRecords)),
 		ID: "adoptRecords", Summary: "Replace a host's DNS records that the cluster did not create",
 		Body: route.JSON[api.AdoptRequest]("host"), Answer: route.JSON[api.Adopted](),
 	}, {
-		Pattern: "GET /v1/addresses", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getAddresses),
+		Pattern: "GET /v1/addresses", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getPublicAddresses),
 		ID: "listAddresses", Summary: "List the floating addresses, and the public addresses of nodes",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Address](),
 	}, {
-		Pattern: "POST /v1/addresses", Right: access.Operate, Handler: handle(asked(n.addAddress)),
+		Pattern: "POST /v1/addresses", Right: access.Operate, Handler: handle(asked(n.addPublicAddress)),
 		ID: "addAddress", Summary: "Add a floating IP address, or a node's public address",
 		Body: route.JSON[api.AddressRequest]("address"), Answer: route.JSON[[]api.Address](),
 	}, {
-		Pattern: "DELETE /v1/addresses/{address}", Right: access.Operate, Handler: handle(n.deleteAddress),
+		Pattern: "DELETE /v1/addresses/{address}", Right: access.Operate, Handler: handle(n.deletePublicAddress),
 		ID: "removeAddress", Summary: "Remove an address",
 		Params: route.Params{route.Path("address", "The IP address.")},
 		Answer: route.JSON[[]api.Address](),
@@ -298,17 +298,17 @@ func (n *Server) packageRoutes() []route.Route {
 
 func (n *Server) snapshotRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "GET /v1/snapshots", Right: access.Look, Handler: n.known.query(n.getSnapshots),
+		Pattern: "GET /v1/snapshots", Right: access.Look, Handler: n.known.handlerWithStaleHeader(n.getSnapshots),
 		ID: "listSnapshots", Summary: "List snapshots",
 		Params: route.Params{systemParam, route.Query[string]("service", "Return only entries for this service."), consistentParam, staleHeader},
 		Answer: route.JSON[[]api.Snapshot](),
 	}, {
-		Pattern: "GET /v1/copies", Right: access.Look, Handler: n.known.query(n.getCopies),
+		Pattern: "GET /v1/copies", Right: access.Look, Handler: n.known.handlerWithStaleHeader(n.getCopies),
 		ID: "listCopies", Summary: "List all copies of services' data",
 		Params: route.Params{systemParam, route.Query[string]("service", "Return only entries for this service."), consistentParam, staleHeader},
 		Answer: route.JSON[[]api.DataCopy](),
 	}, {
-		Pattern: "POST /v1/snapshots/salvage", Right: access.Deploy, Handler: handle(asked(n.salvage)),
+		Pattern: "POST /v1/snapshots/salvage", Right: access.Deploy, Handler: handle(asked(n.salvageLostWrites)),
 		ID: "salvage", Summary: "List or recover the files that were lost in a failover",
 		Body: route.JSON[api.SalvageRequest]("service"), Answer: route.JSON[api.Salvage](),
 	}, {
@@ -398,13 +398,13 @@ func (n *Server) backupRoutes() []route.Route {
 		Params: route.Params{route.Query[string]("remote", "Only the backups on this remote.")},
 		Answer: route.JSON[[]api.Backup](),
 	}, {
-		Pattern: "GET /v1/timeline", Right: access.See, OfNoSystem: true, Handler: n.known.query(n.getTimeline),
+		Pattern: "GET /v1/timeline", Right: access.See, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getTimeline),
 		ID: "listTimeline", Summary: "List snapshots, backups and restore drills, newest first",
 		Details: "No backup remote is contacted. Backups cover the whole cluster, so the filters never exclude them.",
 		Params:  route.Params{onlySystemParam, onlyServiceParam, route.Query[uint]("tail", "The number of most recent entries to return. Default: 1000."), staleHeader},
 		Answer:  route.JSON[[]api.TimelineEntry](),
 	}, {
-		Pattern: "GET /v1/backup/status", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getBackupStatus),
+		Pattern: "GET /v1/backup/status", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getBackupStatus),
 		ID: "listBackupStatus", Summary: "Show the age of each service's snapshots and backups",
 		Params: route.Params{route.Query[string]("system", "Only this system. Default: all."), staleHeader},
 		Answer: route.JSON[[]api.BackupStatus](),
@@ -413,20 +413,20 @@ func (n *Server) backupRoutes() []route.Route {
 		ID: "listBackupProgress", Summary: "Show the running backups",
 		Answer: route.JSON[[]api.BackupProgress](),
 	}, {
-		Pattern: "GET /v1/backup/remotes", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getRemotes),
+		Pattern: "GET /v1/backup/remotes", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getBackupRemotes),
 		ID: "listRemotes", Summary: "List remotes",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Remote](),
 	}, {
-		Pattern: "POST /v1/backup/remotes", Right: access.Operate, OfNoSystem: true, Handler: n.changeRemote(callAddRemote, n.backups.Add),
+		Pattern: "POST /v1/backup/remotes", Right: access.Operate, OfNoSystem: true, Handler: n.changeBackupRemote(callAddRemote, n.backups.Add),
 		ID: "addRemote", Summary: "Add a remote",
 		Body: route.JSON[api.RemoteRequest]("name"), Answer: route.JSON[api.RemoteChanged](),
 	}, {
-		Pattern: "POST /v1/backup/remotes/set", Right: access.Operate, Handler: n.changeRemote(callSetRemote, n.backups.Set),
+		Pattern: "POST /v1/backup/remotes/set", Right: access.Operate, Handler: n.changeBackupRemote(callSetRemote, n.backups.Set),
 		ID: "changeRemote", Summary: "Change a remote",
 		Body: route.JSON[api.RemoteRequest]("name"), Answer: route.JSON[api.RemoteChanged](),
 	}, {
-		Pattern: "DELETE /v1/backup/remotes/{name}", Right: access.Operate, Handler: handle(n.deleteRemote),
+		Pattern: "DELETE /v1/backup/remotes/{name}", Right: access.Operate, Handler: handle(n.deleteBackupRemote),
 		ID: "removeRemote", Summary: "Remove a remote",
 		Params: route.Params{route.Path("name", "The remote."), route.Query[bool]("drop_snapshots", "Discard the snapshots that exist only on this remote."),
 			route.Query[string]("seal", "The `seal` of a plan. Only the snapshots listed in that plan are discarded.")},
@@ -441,11 +441,11 @@ func (n *Server) backupRoutes() []route.Route {
 		ID: "pruneBackups", Summary: "Delete expired backups",
 		Body: route.JSON[api.BackupRequest](), Answer: route.JSON[api.BackupReport](),
 	}, {
-		Pattern: "POST /v1/backup/plan", Right: access.Operate, Handler: handle(asked(n.planRemote)),
+		Pattern: "POST /v1/backup/plan", Right: access.Operate, Handler: handle(asked(n.planBackupRemoteChange)),
 		ID: "planRemote", Summary: "Show what changing, removing or pruning a backup remote would discard",
 		Body: route.JSON[api.RemotePlanRequest](), Answer: route.JSON[api.RemotePlan](),
 	}, {
-		Pattern: "POST /v1/backup/prune-planned", Right: access.Operate, Handler: handle(asked(n.pruneAsPlanned)),
+		Pattern: "POST /v1/backup/prune-planned", Right: access.Operate, Handler: handle(asked(n.pruneBackupsAsPlanned)),
 		ID: "pruneAsPlanned", Summary: "Delete the backups that a prune plan lists",
 		Body: route.JSON[api.PruneRequest]("name"), Answer: route.JSON[api.BackupOutcome](),
 	}, {
@@ -490,7 +490,7 @@ func (n *Server) recoveryRoutes() []route.Route {
 
 func (n *Server) secretRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "GET /v1/secrets", Right: access.See, Handler: n.known.query(n.getSecrets),
+		Pattern: "GET /v1/secrets", Right: access.See, Handler: n.known.handlerWithStaleHeader(n.getSecrets),
 		ID: "listSecrets", Summary: "List secrets, without values",
 		Params: route.Params{systemParam, staleHeader},
 		Answer: route.JSON[[]api.Secret](),
@@ -516,7 +516,7 @@ func (n *Server) secretRoutes() []route.Route {
 
 func (n *Server) certificateRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "GET /v1/certificates", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getCertificates),
+		Pattern: "GET /v1/certificates", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getCertificates),
 		ID: "listCertificates", Summary: "List the certificates",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Certificate](),
@@ -526,12 +526,12 @@ func (n *Server) certificateRoutes() []route.Route {
 		Details: "The attempt has ended when the list no longer shows the host as `renewing`.",
 		Body:    route.JSON[api.RenewRequest]("name"), Answer: route.JSON[api.Certificate](),
 	}, {
-		Pattern: "GET /v1/certificates/root", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getLocalRoot),
+		Pattern: "GET /v1/certificates/root", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getLocalRootCertificate),
 		ID: "getLocalRoot", Summary: "Get the root certificate of the local CA",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[api.LocalRoot](),
 	}, {
-		Pattern: "GET /v1/certificates/settings", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getCertificateSettings),
+		Pattern: "GET /v1/certificates/settings", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getCertificateSettings),
 		ID: "getCertificateSettings", Summary: "Show the CA and the DNS hooks",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[api.CertificateSettings](),
@@ -553,36 +553,36 @@ func (n *Server) certificateRoutes() []route.Route {
 
 func (n *Server) alertRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "GET /v1/alerts", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getAlerts),
+		Pattern: "GET /v1/alerts", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getAlerts),
 		ID: "getAlerts", Summary: "Show alerts, receivers, silences and timing",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[api.Alerts](),
 	}, {
-		Pattern: "POST /v1/alerts/silences", Right: access.Deploy, Handler: handle(asked(n.addSilence)),
+		Pattern: "POST /v1/alerts/silences", Right: access.Deploy, Handler: handle(asked(n.addAlertSilence)),
 		ID: "addSilence", Summary: "Silence alerts",
 		Details: "A request without a system requires the admin role.",
 		Body:    route.JSON[api.SilenceRequest]("for"), Answer: route.JSON[api.Silence](),
 	}, {
-		Pattern: "DELETE /v1/alerts/silences/{id}", Right: access.Deploy, Handler: handle(n.deleteSilence),
+		Pattern: "DELETE /v1/alerts/silences/{id}", Right: access.Deploy, Handler: handle(n.deleteAlertSilence),
 		ID: "endSilence", Summary: "End a silence",
 		Params: route.Params{route.Path("id", "The silence."), systemParam},
 		Answer: route.Empty(),
 	}, {
-		Pattern: "POST /v1/alerts/receivers", Right: access.Operate, Handler: handle(asked(n.addReceiver)),
+		Pattern: "POST /v1/alerts/receivers", Right: access.Operate, Handler: handle(asked(n.addAlertReceiver)),
 		ID: "addReceiver", Summary: "Add a receiver",
 		Body: route.JSON[api.ReceiverRequest]("name", "kind", "endpoint"), Answer: route.JSON[api.ReceiverAdded](),
 	}, {
-		Pattern: "DELETE /v1/alerts/receivers/{name}", Right: access.Operate, Handler: handle(n.deleteReceiver),
+		Pattern: "DELETE /v1/alerts/receivers/{name}", Right: access.Operate, Handler: handle(n.deleteAlertReceiver),
 		ID: "removeReceiver", Summary: "Remove a receiver",
 		Params: route.Params{receiverParam},
 		Answer: route.Empty(),
 	}, {
-		Pattern: "POST /v1/alerts/receivers/{name}/mute", Right: access.Operate, Handler: handle(n.muteReceiver),
+		Pattern: "POST /v1/alerts/receivers/{name}/mute", Right: access.Operate, Handler: handle(n.muteAlertReceiver),
 		ID: "muteReceiver", Summary: "Mute a receiver",
 		Params: route.Params{receiverParam},
 		Answer: route.Empty(),
 	}, {
-		Pattern: "POST /v1/alerts/receivers/{name}/unmute", Right: access.Operate, Handler: handle(n.unmuteReceiver),
+		Pattern: "POST /v1/alerts/receivers/{name}/unmute", Right: access.Operate, Handler: handle(n.unmuteAlertReceiver),
 		ID: "unmuteReceiver", Summary: "Unmute a receiver",
 		Params: route.Params{receiverParam},
 		Answer: route.Empty(),
@@ -602,23 +602,23 @@ func (n *Server) metricsRoutes() []route.Route {
 	onlySystem := route.Query[string]("system", "Only this system. Default: all that the caller may see.")
 	ofNode := route.Query[string]("node", "The node. Default: the node that receives the request.")
 	return []route.Route{{
-		Pattern: "GET /v1/usage", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getUsage),
+		Pattern: "GET /v1/usage", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getUsage),
 		ID: "getUsage", Summary: "Show the current resource usage of nodes and instances",
 		Params: route.Params{onlySystem, staleHeader},
 		Answer: route.JSON[api.Usage](),
 	}, {
-		Pattern: "GET /v1/disks", Right: access.Operate, OfNoSystem: true, Handler: n.known.query(n.getDisks),
+		Pattern: "GET /v1/disks", Right: access.Operate, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getDisks),
 		ID: "getDisks", Summary: "Show what uses the space on each node's disk",
 		Params: route.Params{route.Query[string]("node", "Only this node."), staleHeader},
 		Answer: route.JSON[[]api.NodeDisk](),
 	}, {
-		Pattern: "GET /v1/usage/history", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getUsageHistory),
+		Pattern: "GET /v1/usage/history", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getUsageHistory),
 		ID: "getUsageHistory", Summary: "Show a service's or node's resource usage in the last hour",
 		Params: route.Params{systemParam, route.Query[string]("service", "The service. Without a service, the usage of the machine in `node` is returned."),
 			route.Query[string]("node", "Only this node."), staleHeader},
 		Answer: route.JSON[api.UsageHistory](),
 	}, {
-		Pattern: "GET /v1/usage/report", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getUsageReport),
+		Pattern: "GET /v1/usage/report", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getUsageReport),
 		ID: "getUsageReport", Summary: "Show resource usage, stalls and response times within the last week",
 		Params: route.Params{route.Query[time.Time]("since", "Default: `last` before `until`."), route.Query[time.Time]("until", "Default: now."),
 			route.Query[string]("last", "A duration, such as `24h`. Default: `1h`."),
@@ -632,12 +632,12 @@ func (n *Server) metricsRoutes() []route.Route {
 			route.Query[string]("instance", "Scrape the service instance on that node that has this label in the service discovery response.")},
 		Answer: route.Raw("Prometheus metrics", "text/plain"),
 	}, {
-		Pattern: "GET /v1/discovery/nodes", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getNodeTargets),
+		Pattern: "GET /v1/discovery/nodes", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getNodeTargets),
 		ID: "discoverNodes", Summary: "List the nodes as targets for Prometheus", Details: alsoForScrapers,
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.TargetGroup](),
 	}, {
-		Pattern: "GET /v1/discovery/services", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getServiceTargets),
+		Pattern: "GET /v1/discovery/services", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getServiceScrapeTargets),
 		ID: "discoverServices", Summary: "List the instances that serve metrics of their own", Details: alsoForScrapers,
 		Params: route.Params{onlySystem, route.Query[bool]("agents", "List all instances, with the agents' HTTPS listeners as targets, instead of only the instances that have their own public address."), staleHeader},
 		Answer: route.JSON[[]api.TargetGroup](),
@@ -664,16 +664,16 @@ func (n *Server) clusterRoutes() []route.Route {
 		ID: "getCluster", Summary: "Show the settings, and the timeouts of this node",
 		Answer: route.JSON[api.Cluster](),
 	}, {
-		Pattern: "POST /v1/cluster", Right: access.Operate, OfNoSystem: true, Handler: handle(asked(n.configure)),
+		Pattern: "POST /v1/cluster", Right: access.Operate, OfNoSystem: true, Handler: handle(asked(n.configureCluster)),
 		ID: "configureCluster", Summary: "Change the settings",
 		Body: route.JSON[api.Settings](), Answer: route.JSON[api.Cluster](),
 	}, {
-		Pattern: "GET /v1/members", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getMembers),
+		Pattern: "GET /v1/members", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getMembers),
 		ID: "getMembers", Summary: "Show the nodes",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[api.Members](),
 	}, {
-		Pattern: "GET /v1/infrastructure", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.members.getInfrastructure),
+		Pattern: "GET /v1/infrastructure", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.members.getInfrastructure),
 		ID: "listInventory", Summary: "List the nodes and attributes that a system's model can use",
 		Params: route.Params{systemParam, staleHeader},
 		Answer: route.JSON[[]api.InventoryNode](),
@@ -711,7 +711,7 @@ func (n *Server) accessRoutes() []route.Route {
 		ID: "getEntrance", Summary: "Show the managers' addresses, and the caller's role",
 		Answer: route.JSON[api.Entrance](),
 	}, {
-		Pattern: "GET /v1/api-tokens", Right: access.See, OfNoSystem: true, Handler: n.known.query(n.getAPITokens),
+		Pattern: "GET /v1/api-tokens", Right: access.See, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getAPITokens),
 		ID: "listAPITokens", Summary: "List the API tokens that the caller may revoke",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.AccessToken](),
@@ -725,11 +725,11 @@ func (n *Server) accessRoutes() []route.Route {
 		Params: route.Params{route.Path("name", "The token's name.")},
 		Answer: route.Empty(),
 	}, {
-		Pattern: "GET /v1/ca", Right: access.See, OfNoSystem: true, Handler: handle(n.getAuthorities),
+		Pattern: "GET /v1/ca", Right: access.See, OfNoSystem: true, Handler: handle(n.getCertificateAuthorities),
 		ID: "getAuthorities", Summary: "Get the CAs of the HTTPS listeners",
 		Answer: route.JSON[api.Authorities](),
 	}, {
-		Pattern: "GET /v1/people", Right: access.See, OfNoSystem: true, Handler: n.known.query(n.getPeople),
+		Pattern: "GET /v1/people", Right: access.See, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getPeople),
 		ID: "listPeople", Summary: "List users and invitations",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Person](),
@@ -743,7 +743,7 @@ func (n *Server) accessRoutes() []route.Route {
 		Params: route.Params{route.Path("name", "The person.")},
 		Answer: route.Empty(),
 	}, {
-		Pattern: "GET /v1/tokens", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getTokens),
+		Pattern: "GET /v1/tokens", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getTokens),
 		ID: "listJoinTokens", Summary: "List the tokens with which nodes join",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Token](),

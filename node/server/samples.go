@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	maxNodesProbedPerRequest = 4 // nodes that one request probes, because each probe may cost a handshake
+	maxNodesProbedPerRequest = 4 // the most nodes that one request probes, because each probe may cost a handshake
 	latencyProbeTimeout      = time.Second
 )
 
-// addSamples fills in the round trips and clock offsets. Gossip has measured them, unless a node is new or very far away.
-func (n *members) addSamples(ctx context.Context, list []api.Member) {
+// addRoundTripsAndClockOffsets fills in the round trips and clock offsets. Gossip has measured them, unless a node is new or very far away.
+func (n *members) addRoundTripsAndClockOffsets(ctx context.Context, list []api.Member) {
 	ctx, cancel := context.WithTimeout(ctx, latencyProbeTimeout)
 	defer cancel()
 	var unknown []string

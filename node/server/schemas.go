@@ -17,8 +17,8 @@ import (
 // deployedPackageTimeout is how long a plan waits for a database's currently deployed package. The nodes that store it may be gone.
 const deployedPackageTimeout = 5 * time.Second
 
-// readSQL reads the packages of the databases in a deploy. It returns their schemas by service, and what will run.
-func (n *deploys) readSQL(ctx context.Context, s *state.State, req api.PlanRequest) (schemas map[string]state.Schema, plans []api.SQLPlan, err error) {
+// readSQLPackages reads the packages of the databases in a deploy. It returns their schemas by service, and what will run.
+func (n *deploys) readSQLPackages(ctx context.Context, s *state.State, req api.PlanRequest) (schemas map[string]state.Schema, plans []api.SQLPlan, err error) {
 	if len(req.Packages) == 0 {
 		return nil, nil, nil
 	}
@@ -30,7 +30,7 @@ func (n *deploys) readSQL(ctx context.Context, s *state.State, req api.PlanReque
 	if diags.HasErrors() {
 		return nil, nil, nil // the errors are reported when the model is composed
 	}
-	if err := n.fetchAll(ctx, req.Packages); err != nil {
+	if err := n.fetchPlanPackages(ctx, req.Packages); err != nil {
 		return nil, nil, err
 	}
 	schemas = map[string]state.Schema{}
@@ -43,7 +43,7 @@ func (n *deploys) readSQL(ctx context.Context, s *state.State, req api.PlanReque
 		if err != nil {
 			return nil, nil, fmt.Errorf("the package of %s: %w", db.Service, err)
 		}
-		schemas[db.Service], plans = f.Schema, appendSQL(plans, db.Service, f)
+		schemas[db.Service], plans = f.Schema, appendSQLPlan(plans, db.Service, f)
 	}
 	if s.Version < migration.ToolVersion {
 		schemas, err = n.content.Schemas(ctx, req.Packages)
@@ -51,8 +51,8 @@ func (n *deploys) readSQL(ctx context.Context, s *state.State, req api.PlanReque
 	return schemas, plans, err
 }
 
-// fetchAll makes sure that a plan has its packages.
-func (n *deploys) fetchAll(ctx context.Context, packages map[string]string) error {
+// fetchPlanPackages makes sure that this node has the packages that a plan needs.
+func (n *deploys) fetchPlanPackages(ctx context.Context, packages map[string]string) error {
 	here := map[string]bool{} // many services may share one package
 	for _, service := range state.SortedKeys(packages) {
 		if here[packages[service]] {
@@ -88,12 +88,12 @@ func (n *deploys) schemasToDeploy(ctx context.Context, req api.DeployRequest) (s
 			return nil, err
 		}
 	}
-	schemas, _, err = n.readSQL(ctx, s, req.PlanRequest)
+	schemas, _, err = n.readSQLPackages(ctx, s, req.PlanRequest)
 	return schemas, err
 }
 
-// rollbackSQL returns what a rollback runs on the databases that keep their data. Nothing here may prevent the rollback.
-func (n *deploys) rollbackSQL(ctx context.Context, s *state.State, u change) (plans []api.SQLPlan) {
+// sqlPlansForRollback returns the SQL that a rollback runs on the databases that keep their data. No error here may prevent the rollback.
+func (n *deploys) sqlPlansForRollback(ctx context.Context, s *state.State, u change) (plans []api.SQLPlan) {
 	target, _ := s.Intent(u.plan.System, u.draft.Target)
 	model, diags := plan.StoredModel(ParseModel, s, target)
 	if diags.HasErrors() {
@@ -107,7 +107,7 @@ func (n *deploys) rollbackSQL(ctx context.Context, s *state.State, u change) (pl
 			continue
 		}
 		if f, err := n.forecastMigrations(ctx, s, db, target.Schemas[db.Service]); err == nil && len(f.Run) > 0 {
-			plans = appendSQL(plans, db.Service, f)
+			plans = appendSQLPlan(plans, db.Service, f)
 		}
 	}
 	return plans
@@ -118,7 +118,7 @@ func (n *deploys) forecastMigrations(ctx context.Context, s *state.State, db pla
 	if pkg.Files, err = n.content.Files(ctx, db.Package); err != nil {
 		return f, err
 	}
-	had := n.deployedSQL(ctx, db)
+	had := n.deployedSQLPackage(ctx, db)
 	if had != nil && db.Deployed == db.Package {
 		if f.Schema = db.Schema; db.Schema.Layout == migration.PlainLayout {
 			f.Left, err = had.Waiting()
@@ -136,8 +136,8 @@ func (n *deploys) forecastMigrations(ctx context.Context, s *state.State, db pla
 	return pkg.Forecast(had, rules)
 }
 
-// deployedSQL returns the package that a database has now; nil if there is none to be had.
-func (n *deploys) deployedSQL(ctx context.Context, db plan.Database) *migration.Deployed {
+// deployedSQLPackage returns the SQL package that is currently deployed for a database, or nil if there is none or it is unavailable.
+func (n *deploys) deployedSQLPackage(ctx context.Context, db plan.Database) *migration.Deployed {
 	fetching, cancel := context.WithTimeout(ctx, deployedPackageTimeout)
 	defer cancel()
 	if !db.Known || db.Deployed != "" && n.content.Fetch(fetching, db.Deployed) != nil {
@@ -150,7 +150,7 @@ func (n *deploys) deployedSQL(ctx context.Context, db plan.Database) *migration.
 	return &migration.Deployed{Package: migration.Package{Files: files, Dialect: migration.Dialect(db.Type)}, Schema: db.Schema}
 }
 
-func appendSQL(plans []api.SQLPlan, service string, f migration.Forecast) []api.SQLPlan {
+func appendSQLPlan(plans []api.SQLPlan, service string, f migration.Forecast) []api.SQLPlan {
 	if len(f.Run)+len(f.Left) == 0 {
 		return plans
 	}

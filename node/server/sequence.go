@@ -19,18 +19,18 @@ import (
 // A sequence is a list of ordinary requests that outlives its client. Each step goes through the API as the caller's own
 // request would, so it needs the same right, and is audited.
 
-const stepRetryDelay = time.Second
+const sequenceStepRetryDelay = time.Second
 
-// precondition reports whether a step of a sequence may begin, or returns an error if it never can.
-type precondition func(*state.State) (bool, *api.Error)
+// stepPrecondition reports whether a step of a sequence may begin, or returns an error if it never can.
+type stepPrecondition func(*state.State) (bool, *api.Error)
 
-// stepRoutes has the routes of steps. The function, if any, makes the next step's precondition from the route's answer.
-var stepRoutes = map[api.StepRoute]func(answer []byte) precondition{
+// nextPreconditionByStepRoute lists the routes allowed in a sequence. The function, if any, makes the next step's precondition from the answer.
+var nextPreconditionByStepRoute = map[api.StepRoute]func(answer []byte) stepPrecondition{
 	api.StepDeploy: deploySettledPrecondition, api.StepDrain: nodeDrainedPrecondition,
 	api.StepGC: nil, api.StepLeave: nil, api.StepPromote: nil, api.StepRemove: nil, api.StepRestore: nil, api.StepSnapshot: nil, api.StepUpgradeKeeper: nil,
 }
 
-func deploySettledPrecondition(answer []byte) precondition {
+func deploySettledPrecondition(answer []byte) stepPrecondition {
 	var reply api.DeployReply
 	_ = json.Unmarshal(answer, &reply) // cannot fail, because this node encoded it
 	return func(s *state.State) (bool, *api.Error) {
@@ -42,7 +42,7 @@ func deploySettledPrecondition(answer []byte) precondition {
 	}
 }
 
-func nodeDrainedPrecondition(answer []byte) precondition {
+func nodeDrainedPrecondition(answer []byte) stepPrecondition {
 	var drained api.Node
 	_ = json.Unmarshal(answer, &drained) // cannot fail, because this node encoded it
 	return func(s *state.State) (bool, *api.Error) {
@@ -55,12 +55,12 @@ func nodeDrainedPrecondition(answer []byte) precondition {
 	}
 }
 
-func checkSteps(steps []api.Step) error {
+func checkSequenceSteps(steps []api.Step) error {
 	if len(steps) == 0 {
 		return &api.Error{Code: api.CodeUsage, Message: "the sequence of requests has no steps"}
 	}
 	for i, step := range steps {
-		if _, ok := stepRoutes[step.Route]; !ok {
+		if _, ok := nextPreconditionByStepRoute[step.Route]; !ok {
 			return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("step %d: %.80q cannot be part of a sequence", i+1, step.Route), Hint: "Send that request separately."}
 		}
 	}
@@ -71,7 +71,7 @@ func checkSteps(steps []api.Step) error {
 func (n *Server) postSequence(w http.ResponseWriter, r *http.Request) {
 	req, err := decode[api.SequenceRequest](r)
 	if err == nil {
-		err = checkSteps(req.Steps)
+		err = checkSequenceSteps(req.Steps)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -84,13 +84,13 @@ func (n *Server) postSequence(w http.ResponseWriter, r *http.Request) {
 		cancel()
 	}()
 	out, handler := newLines(w), n.handler()
-	var ready precondition
+	var ready stepPrecondition
 	for i, step := range req.Steps {
-		result := n.whenReady(ctx, ready, func() api.StepResult { return performStep(handler, r.Clone(ctx), step) })
+		result := n.performStepWhenReady(ctx, ready, func() api.StepResult { return performSequenceStep(handler, r.Clone(ctx), step) })
 		if result.Failure != nil && ctx.Err() != nil {
 			result.Failure = &api.Error{Code: api.CodeUnreachable, Message: "the agent of " + n.cfg.Name + " has stopped", Hint: "Run the command again."}
 		}
-		_ = out.send(result) // the client may be gone
+		_ = out.send(result) // a write error is ignored, because the client may have disconnected
 		if result.Failure != nil {
 			if r.Context().Err() != nil {
 				n.cfg.Log.Warn("a step of a command failed after the client had disconnected, so any later steps were not run", "step", i+1, "of", len(req.Steps), "route", step.Route, "reason", result.Failure.Message)
@@ -98,14 +98,14 @@ func (n *Server) postSequence(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		ready = nil
-		if after := stepRoutes[step.Route]; after != nil {
+		if after := nextPreconditionByStepRoute[step.Route]; after != nil {
 			ready = after(result.Answer)
 		}
 	}
 }
 
-// whenReady performs a step once its precondition holds, and again while the cluster has no leader.
-func (n *Server) whenReady(ctx context.Context, ready precondition, perform func() api.StepResult) api.StepResult {
+// performStepWhenReady performs a step once its precondition holds, and again while the cluster has no leader.
+func (n *Server) performStepWhenReady(ctx context.Context, ready stepPrecondition, perform func() api.StepResult) api.StepResult {
 	if ready == nil {
 		return perform()
 	}
@@ -116,16 +116,16 @@ func (n *Server) whenReady(ctx context.Context, ready precondition, perform func
 			wait.Until(ctx, time.Time{}, changed)
 			continue
 		}
-		if result, final := n.tryStep(ctx, ready, perform); final {
+		if result, final := n.trySequenceStep(ctx, ready, perform); final {
 			return result
 		}
-		wait.For(ctx, stepRetryDelay)
+		wait.For(ctx, sequenceStepRetryDelay)
 	}
 	return api.StepResult{Failure: asError(ctx.Err())}
 }
 
-// tryStep checks the precondition on the leader's State, because this node's copy may lag, and performs the step.
-func (n *Server) tryStep(ctx context.Context, ready precondition, perform func() api.StepResult) (result api.StepResult, final bool) {
+// trySequenceStep checks the precondition on the leader's State, because this node's copy may lag, and performs the step.
+func (n *Server) trySequenceStep(ctx context.Context, ready stepPrecondition, perform func() api.StepResult) (result api.StepResult, final bool) {
 	s, err := n.cfg.Replica.Read(ctx)
 	if err != nil {
 		return result, false
@@ -140,11 +140,11 @@ func (n *Server) tryStep(ctx context.Context, ready precondition, perform func()
 	return result, still && !slices.Contains([]string{api.CodeNoQuorum, api.CodeUnreachable}, result.Failure.Code)
 }
 
-// performStep turns r, a copy of the sequence's request, into that of a step, and has it answered.
-func performStep(handler http.Handler, r *http.Request, step api.Step) api.StepResult {
+// performSequenceStep turns r, a copy of the sequence's request, into the request of one step, and passes it to the API handler.
+func performSequenceStep(handler http.Handler, r *http.Request, step api.Step) api.StepResult {
 	body := mustJSON(step.Body)
 	r.URL.Path, r.Body, r.ContentLength = string(step.Route), io.NopCloser(bytes.NewReader(body)), int64(len(body))
-	var answer bufferedAnswer
+	var answer bufferedResponseWriter
 	handler.ServeHTTP(&answer, r)
 	if answer.status < http.StatusBadRequest {
 		return api.StepResult{Answer: answer.Bytes()}
@@ -154,10 +154,10 @@ func performStep(handler http.Handler, r *http.Request, step api.Step) api.StepR
 	return api.StepResult{Failure: failure}
 }
 
-type bufferedAnswer struct {
+type bufferedResponseWriter struct {
 	bytes.Buffer
 	status int
 }
 
-func (*bufferedAnswer) Header() http.Header      { return http.Header{} }
-func (a *bufferedAnswer) WriteHeader(status int) { a.status = status }
+func (*bufferedResponseWriter) Header() http.Header      { return http.Header{} }
+func (a *bufferedResponseWriter) WriteHeader(status int) { a.status = status }

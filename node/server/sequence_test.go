@@ -35,7 +35,7 @@ func TestUndoneDrainCancelsTheLeave(t *testing.T) {
 func TestSequenceRefusesOtherRoutes(t *testing.T) {
 	t.Parallel()
 	for _, steps := range [][]api.Step{nil, {{Route: "/v1/sequence"}}, {{Route: api.StepGC}, {Route: "/v1/exec"}}} {
-		if err := checkSteps(steps); api.CodeOf(err) != api.CodeUsage {
+		if err := checkSequenceSteps(steps); api.CodeOf(err) != api.CodeUsage {
 			t.Errorf("%v: %v", steps, err)
 		}
 	}

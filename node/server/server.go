@@ -91,9 +91,9 @@ type Config struct {
 // Server answers the API, for people and for other nodes.
 type Server struct {
 	cfg     Config
-	known   *localKnowledge
-	wanted  *wantedCache
-	costs   costCache
+	known   *localStateView
+	wanted  *wantedServicesCache
+	costs   failureCostCache
 	members *members
 	deploys *deploys
 	drills  *drill.Service
@@ -109,9 +109,9 @@ type Server struct {
 
 	meter     *usage.Meter
 	pressures pressureReports
-	endpoints endpointCache
+	endpoints metricsEndpointCache
 	recoverer *recovery.Recoverer
-	poll      healthPoll
+	poll      healthPollCache
 	imports   resumable.Uploads
 	listener  atomic.Pointer[health.Listener] // for HTTPS
 
@@ -126,23 +126,23 @@ type Server struct {
 // New returns a Server that answers nothing before Serve.
 func New(cfg Config) *Server {
 	id, fsm := cfg.Identity, cfg.Replica.Node
-	known := &localKnowledge{fsm: fsm, journal: cfg.Journal, recall: cfg.Known}
-	nodes := newCluster(cfg, known)
-	n := &Server{cfg: cfg, nodes: nodes, id: id, fsm: fsm, known: known, wanted: &wantedCache{bySystem: map[string]wantedCacheEntry{}},
+	known := &localStateView{fsm: fsm, journal: cfg.Journal, recall: cfg.Known}
+	nodes := newRPCCluster(cfg, known)
+	n := &Server{cfg: cfg, nodes: nodes, id: id, fsm: fsm, known: known, wanted: &wantedServicesCache{bySystem: map[string]wantedServicesCacheEntry{}},
 		members: &members{id: id, mesh: cfg.Mesh, fsm: fsm, known: known, disk: cfg.Replica.Disk, faultOf: cfg.FaultOf},
 		deploys: &deploys{dir: cfg.Dir, id: id, fsm: fsm, mesh: cfg.Mesh, nodes: nodes, content: cfg.Content, vault: cfg.Vault, emit: cfg.Emit, hasFiles: cfg.Agent.HasFiles, checkNewPath: cfg.Agent.CheckNewPath, snapshotCosts: cfg.Agent.HandleForecast},
 		streams: &streams{dir: cfg.Dir, name: cfg.Name, log: cfg.Log, id: id, mesh: cfg.Mesh, known: known, peers: cfg.Peers, events: cfg.Events, audit: cfg.Audit}}
 	n.present = nodes.Skipping(n.skipReasonIfUnresponsive)
 	n.recoverer = newRecoverer(cfg)
-	n.meter, n.endpoints.bySystem = n.newMeter(), map[string]cachedEndpoints{}
+	n.meter, n.endpoints.bySystem = n.newUsageMeter(), map[string]cachedMetricsEndpoints{}
 	n.alerts = n.newAlerter()
 	n.door = vaultDoor{fsm, nodes, cfg.Vault, n.Propose}
 	n.drills = drill.New(drill.Config{Node: id.ID, Replica: fsm, Peers: cfg.Peers, Store: cfg.Store, ManagersKeys: cfg.Upkeep.ManagersKeys,
-		Run: cfg.Agent.Drill, MemoryUse: n.memoryUse, Emit: cfg.Emit, Log: cfg.Log})
-	n.backups = n.newBackups()
-	n.visitors, n.deploys.takenPorts = n.newReachabilityWatch(), n.takenPortWarnings
+		Run: cfg.Agent.Drill, MemoryUse: n.memoryUseByService, Emit: cfg.Emit, Log: cfg.Log})
+	n.backups = n.newBackupManager()
+	n.visitors, n.deploys.takenPorts = n.newReachabilityWatch(), n.occupiedPortWarnings
 	n.certificates, n.steering = n.newCertificates(), n.newSteering()
-	n.deploys.probeNodes = n.probeNodes
+	n.deploys.probeNodes = n.refreshAllNodeFacts
 	return n
 }
 

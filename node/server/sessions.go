@@ -17,9 +17,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/session"
 )
 
-// This file has what exec, run, cp and port-forward share: a connection that is upgraded, on the node of an instance.
+// This file has what exec, run, cp and port-forward share: an upgraded HTTP connection (a session) to the node of an instance.
 
-// sessionCall passes on the body of a request as the client sent it.
+// sessionCall is the RPC that forwards a session request to another node, with the body exactly as the client sent it.
 type sessionCall = rpc.Call[[]byte, rpc.Stream]
 
 // upgradeHandler adapts a session handler to HTTP. The handler may return an error only before it has upgraded the connection.
@@ -37,23 +37,23 @@ func upgradeHandler[Q any](serve func(w http.ResponseWriter, r *http.Request, re
 	}
 }
 
-// askerHeader names the original caller of a forwarded connection.
-const askerHeader = "Isonomia-Asker"
+// originalCallerHeader names the original caller of a forwarded connection.
+const originalCallerHeader = "Isonomia-Asker"
 
-// limitedHeader is "true" if the original caller of a forwarded connection may deploy only some systems.
-const limitedHeader = "Isonomia-Limited"
+// limitedCallerHeader is "true" if the original caller of a forwarded connection may deploy only some systems.
+const limitedCallerHeader = "Isonomia-Limited"
 
-func (n *Server) isLimited(r *http.Request) bool {
+func (n *Server) isCallerLimitedToSomeSystems(r *http.Request) bool {
 	if access.Node(r.Context()) != "" {
-		return r.Header.Get(limitedHeader) == "true"
+		return r.Header.Get(limitedCallerHeader) == "true"
 	}
 	return !access.MaySeeAll(r.Context(), n.known.State())
 }
 
-// mayBeRoot reports whether a session may act as the node's root, or as another of its accounts. That gives access to all
+// maySessionRunAsRoot reports whether a session may act as the node's root, or as another of its accounts. That gives access to all
 // systems, so a limited caller may do it only in a service that has such access anyway.
-func (n *Server) mayBeRoot(r *http.Request, inst state.Instance) bool {
-	return n.cfg.AllowRoot && (!n.isLimited(r) || rights.Of(inst.Spec).Root)
+func (n *Server) maySessionRunAsRoot(r *http.Request, inst state.Instance) bool {
+	return n.cfg.AllowRoot && (!n.isCallerLimitedToSomeSystems(r) || rights.Of(inst.Spec).Root)
 }
 
 // forwardSession forwards a session to the instance's node. A session that another node has forwarded is refused, to avoid loops.
@@ -65,7 +65,7 @@ func (n *Server) forwardSession(w http.ResponseWriter, r *http.Request, call ses
 	if knowsSessionLinks := n.fsm.State().Nodes.At(inst.Node).StateMax >= state.ComparisonVersion; knowsSessionLinks {
 		nodes = nodes.ForSession()
 	}
-	caller := http.Header{askerHeader: {access.Asker(r.Context(), "")}, limitedHeader: {strconv.FormatBool(n.isLimited(r))}}
+	caller := http.Header{originalCallerHeader: {access.Asker(r.Context(), "")}, limitedCallerHeader: {strconv.FormatBool(n.isCallerLimitedToSomeSystems(r))}}
 	return rpc.Proxy(call, w, r, nodes, inst.Node, body, caller)
 }
 
@@ -73,7 +73,7 @@ func (n *Server) notRunningError(inst state.Instance) error {
 	return &api.Error{Code: api.CodeConflict, Where: inst.Service, Message: fmt.Sprintf("%s is not running on %s at the moment", inst.Service, n.cfg.Name), Hint: "See isonomia status."}
 }
 
-func interruptedError(inst state.Instance) error {
+func sessionInterruptedError(inst state.Instance) error {
 	return &api.Error{Code: api.CodeConflict, Where: inst.Service, Message: fmt.Sprintf("interrupted: %s was stopped, replaced or moved", inst.Service), Hint: "See isonomia status, and try again."}
 }
 
@@ -82,11 +82,11 @@ func (n *Server) emitSessionEvent(r *http.Request, inst state.Instance, user, wh
 	if user != "" {
 		what += fmt.Sprintf(" as %.80s", user)
 	}
-	n.cfg.Emit(api.Event{Kind: "exec", System: inst.System, Service: inst.Service, Message: what + ", by " + access.Asker(r.Context(), r.Header.Get(askerHeader))})
+	n.cfg.Emit(api.Event{Kind: "exec", System: inst.System, Service: inst.Service, Message: what + ", by " + access.Asker(r.Context(), r.Header.Get(originalCallerHeader))})
 }
 
-// contextWhile returns a context that is cancelled as soon as holds is false for the current State.
-func (n *Server) contextWhile(ctx context.Context, inst state.Instance, holds func(*state.State) bool) (_ context.Context, done func()) {
+// contextWhileStateHolds returns a context that is cancelled as soon as holds is false for the current State.
+func (n *Server) contextWhileStateHolds(ctx context.Context, inst state.Instance, holds func(*state.State) bool) (_ context.Context, done func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	changed, stop := n.fsm.Watch()
 	go func() {
@@ -98,7 +98,7 @@ func (n *Server) contextWhile(ctx context.Context, inst state.Instance, holds fu
 				return
 			}
 		}
-		cancel(interruptedError(inst))
+		cancel(sessionInterruptedError(inst))
 	}()
 	return ctx, func() { cancel(nil) }
 }
@@ -108,7 +108,7 @@ type upgradedConn struct {
 	io.WriteCloser
 }
 
-func upgrade(w http.ResponseWriter, r *http.Request) (upgradedConn, error) {
+func upgradeConnection(w http.ResponseWriter, r *http.Request) (upgradedConn, error) {
 	conn, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		return upgradedConn{}, err
@@ -119,13 +119,13 @@ func upgrade(w http.ResponseWriter, r *http.Request) (upgradedConn, error) {
 	return upgradedConn{buffered, conn}, nil
 }
 
-// execLinger bounds the wait for the caller to close an ended session. If this node closed first, input that is still on its way would
+// sessionCloseTimeout bounds the wait for the caller to close an ended session. If this node closed first, input that is still on its way would
 // be refused. A node that passes the session on would then drop the output that it has not delivered yet.
-const execLinger = time.Minute
+const sessionCloseTimeout = time.Minute
 
-// serveSession does work on the connection of a request.
+// serveSession upgrades a request's connection, and runs the session's work on it.
 func serveSession(ctx context.Context, w http.ResponseWriter, r *http.Request, terminal *api.TerminalSize, work session.Work) error {
-	conn, err := upgrade(w, r)
+	conn, err := upgradeConnection(w, r)
 	if err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ func serveSession(ctx context.Context, w http.ResponseWriter, r *http.Request, t
 	_ = frames.SendJSON(api.FrameEnd, end)
 	select {
 	case <-gone:
-	case <-time.After(execLinger):
+	case <-time.After(sessionCloseTimeout):
 	}
 	return nil
 }

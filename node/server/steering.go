@@ -20,7 +20,7 @@ import (
 
 func (n *Server) newSteering() *steering.Manager {
 	return steering.New(steering.Config{Node: n.id.ID, AllowRoot: n.cfg.AllowRoot, Log: n.cfg.Log, Emit: n.cfg.Emit,
-		Changes: n.cfg.Replica.Watch, Known: n.known.State, Read: n.cfg.Replica.Read, Propose: n.Propose, Secret: n.managersSecret,
+		Changes: n.cfg.Replica.Watch, Known: n.known.State, Read: n.cfg.Replica.Read, Propose: n.Propose, Secret: n.decryptSecretAsManager,
 		HasLeader: func() bool { return n.fsm.Leader() != "" }, Answers: visitors.AnswersNow,
 		Knocks: func() serving.Findings { return n.visitors.Visits().Doors }, Knocked: n.visitors.Knocked(),
 		SetFloating: func(ctx context.Context, claims floating.Claims) (map[netip.Addr]floating.Status, error) {
@@ -31,7 +31,7 @@ func (n *Server) newSteering() *steering.Manager {
 		}})
 }
 
-func (n *Server) managersSecret(s *state.State, system, name string) ([]byte, error) {
+func (n *Server) decryptSecretAsManager(s *state.State, system, name string) ([]byte, error) {
 	keys, err := n.cfg.Upkeep.ManagersKeys(s.Cluster)
 	if err != nil {
 		return nil, err
@@ -43,25 +43,25 @@ func (n *Server) managersSecret(s *state.State, system, name string) ([]byte, er
 	return value, nil
 }
 
-func (n *Server) getAddresses(*http.Request) (any, error) {
+func (n *Server) getPublicAddresses(*http.Request) (any, error) {
 	return view.Addresses(n.known.State()), nil
 }
 
-func (n *Server) addAddress(ctx context.Context, req api.AddressRequest) ([]api.Address, error) {
+func (n *Server) addPublicAddress(ctx context.Context, req api.AddressRequest) ([]api.Address, error) {
 	err := n.steering.AddAddress(ctx, req)
 	return view.Addresses(n.known.State()), err
 }
 
-func (n *Server) deleteAddress(r *http.Request) (any, error) {
+func (n *Server) deletePublicAddress(r *http.Request) (any, error) {
 	err := n.steering.RemoveAddress(r.Context(), r.PathValue("address"))
 	return view.Addresses(n.known.State()), err
 }
 
-func (n *Server) adoptRecords(ctx context.Context, req api.AdoptRequest) (api.Adopted, error) {
+func (n *Server) adoptDNSRecords(ctx context.Context, req api.AdoptRequest) (api.Adopted, error) {
 	return n.steering.Adopt(ctx, systemOf(req.System), req.Host, req.Confirmed)
 }
 
-func steeringFaults(s *state.State, system string, in state.Ingress) (faults []string) {
+func dnsAndFloatingIPFaults(s *state.State, system string, in state.Ingress) (faults []string) {
 	for _, p := range health.SteeringProblems(s, system, in) {
 		if p.Hint != "isonomia ingress" { // the user is already running that command
 			p.Message += ". Next: " + p.Hint

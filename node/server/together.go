@@ -37,8 +37,8 @@ func (n *Server) snapshotGroupMembers(s *state.State, r state.Instance, asked *a
 	return mates
 }
 
-// checkCanGroup refuses a request that names more stores than can go with its service.
-func checkCanGroup(service string, asked, can *api.Stores) error {
+// checkCanSnapshotTogether refuses a request that names volumes or databases that cannot be in one snapshot group with its service.
+func checkCanSnapshotTogether(service string, asked, can *api.Stores) error {
 	apart := slices.DeleteFunc(asked.Services(), func(name string) bool { return name == service || slices.Contains(can.Services(), name) })
 	if len(apart) == 0 {
 		return nil
@@ -48,7 +48,7 @@ func checkCanGroup(service string, asked, can *api.Stores) error {
 }
 
 func (n *Server) snapshotTogether(ctx context.Context, s *state.State, r state.Instance, req api.SnapshotRequest) (api.SnapshotTaken, error) {
-	if err := checkCanGroup(r.Service, req.With, new(n.snapshotGroupMembers(s, r, req.With))); err != nil {
+	if err := checkCanSnapshotTogether(r.Service, req.With, new(n.snapshotGroupMembers(s, r, req.With))); err != nil {
 		return api.SnapshotTaken{}, err
 	}
 	all, err := n.cfg.Agent.TakeTogether(ctx, s, plan.AskedCut(s, r, req.With.Services(), time.Now()), req.Why)
@@ -89,7 +89,7 @@ func resolveSnapshotGroup(s *state.State, req api.RestoreRequest) (api.RestoreRe
 	return req, nil
 }
 
-// restoreTogether refuses before anything stops if one of the stores cannot be restored.
+// restoreTogether restores several volumes and databases at once. If one of them cannot be restored, it refuses before any service stops.
 func (n *Server) restoreTogether(r *http.Request, asked api.RestoreRequest) (out api.Restored, _ error) {
 	if !asked.At.IsZero() || asked.TakeOver {
 		return out, &api.Error{Code: api.CodeUsage, Message: "a take-over or a point-in-time restore works for only one service at a time", Hint: "Leave out \"with\"."}
@@ -102,7 +102,7 @@ func (n *Server) restoreTogether(r *http.Request, asked api.RestoreRequest) (out
 	if err != nil {
 		return out, err
 	}
-	if err := checkCanGroup(req.Service, asked.With, req.With); err != nil {
+	if err := checkCanSnapshotTogether(req.Service, asked.With, req.With); err != nil {
 		return out, err
 	}
 	var plans []reconcile.RestorePlan
@@ -121,11 +121,11 @@ func (n *Server) restoreTogether(r *http.Request, asked api.RestoreRequest) (out
 		}
 		plans = append(plans, p)
 	}
-	return n.restoreInOrder(r.Context(), s, plans, req.By)
+	return n.restoreAsDeployment(r.Context(), s, plans, req.By)
 }
 
-// addGroupMembers adds the services that are restored together with source, and warns if the snapshots are from different times.
-func (p *actionPlan) addGroupMembers(s *state.State, source state.Snapshot, mates *api.Stores) error {
+// addSnapshotGroupMembers adds the services that are restored together with source, and warns if the snapshots are from different times.
+func (p *actionPlan) addSnapshotGroupMembers(s *state.State, source state.Snapshot, mates *api.Stores) error {
 	sources := []state.Snapshot{source}
 	for _, store := range mates.All() {
 		then, one, _ := resolveFormerName(s, api.RestoreRequest{System: source.System, Service: store.Service, Generation: store.Generation})

@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-// getTransfers asks the nodes that take a copy of this node's packages, and those where an instance of the system waits
-// for its package or its state. A node that does not answer is left out, and so are the transfers of other systems.
+// getTransfers asks the nodes that are copying this node's packages, and those where an instance of the system waits for its package or its data. A
+// node that does not answer is left out, and so are the transfers of other systems.
 func (n *Server) getTransfers(r *http.Request) (any, error) {
 	s, nodes := n.fsm.State(), n.cfg.Content.Receivers()
 	system := systemOf(r.URL.Query().Get("system"))
@@ -55,7 +55,7 @@ func (n *Server) transfersTo(ctx context.Context, node string) ([]api.Transfer, 
 	if node == n.id.ID {
 		all = append(all, n.cfg.Agent.LocalCopies()...)
 		for _, c := range n.cfg.Agent.Replication.Clones() {
-			all = append(all, api.Transfer{Kind: api.TransferSnapshot, Of: c.Component, Done: c.Done, Total: c.Total}) // a base backup
+			all = append(all, api.Transfer{Kind: api.TransferSnapshot, Of: c.Component, Done: c.Done, Total: c.Total}) // a replica's clone is shown as a snapshot transfer, because it copies a base backup
 		}
 	}
 	return all, err

@@ -20,11 +20,11 @@ import (
 )
 
 const (
-	usageReportTimeout = 20 * time.Second // a node may read a whole week
-	defaultPeriods     = 60
+	usageReportTimeout        = 20 * time.Second // long, because a node may read a whole week of samples
+	defaultUsageReportPeriods = 60
 )
 
-func (n *Server) newMeter() *usage.Meter {
+func (n *Server) newUsageMeter() *usage.Meter {
 	return usage.New(usage.Config{Node: n.id.ID, State: n.known.State, Measure: n.cfg.Agent.Measure, Dir: filepath.Join(n.cfg.Dir, "samples"), Log: n.cfg.Log,
 		Disk: func() (size, free int64) {
 			space := n.cfg.Replica.Disk.Space()
@@ -36,7 +36,7 @@ func (n *Server) newMeter() *usage.Meter {
 		}})
 }
 
-func presentNodes(s *state.State) (ids []string) {
+func memberNodeIDs(s *state.State) (ids []string) {
 	for id, node := range s.Nodes.All() {
 		if !node.Left && !node.Removed {
 			ids = append(ids, id)
@@ -58,7 +58,7 @@ func (n *Server) nodeParam(r *http.Request) (string, error) {
 	return node.ID, nil
 }
 
-func shownSystems(r *http.Request, s *state.State) func(system string) bool {
+func visibleSystemFilter(r *http.Request, s *state.State) func(system string) bool {
 	only := r.URL.Query().Get("system")
 	return func(system string) bool {
 		return cmp.Or(only, system) == system && access.MaySee(r.Context(), s, system)
@@ -67,8 +67,8 @@ func shownSystems(r *http.Request, s *state.State) func(system string) bool {
 
 func (n *Server) getUsage(r *http.Request) (any, error) {
 	s := n.known.State()
-	readings, missing := rpc.OnEach(r.Context(), callUsage, n.present, presentNodes(s), struct{}{}, n.ownUsage).Split()
-	out := usage.Join(s, readings, missing, shownSystems(r, s))
+	readings, missing := rpc.OnEach(r.Context(), callUsage, n.present, memberNodeIDs(s), struct{}{}, n.localUsage).Split()
+	out := usage.Join(s, readings, missing, visibleSystemFilter(r, s))
 	out.At = time.Now().UTC()
 	for i, in := range out.Instances {
 		out.Instances[i].Label = view.Labels(s, in.System).Services[in.Service]
@@ -76,7 +76,7 @@ func (n *Server) getUsage(r *http.Request) (any, error) {
 	return out, nil
 }
 
-func (n *Server) ownUsage(ctx context.Context, _ struct{}) (usage.Reading, error) {
+func (n *Server) localUsage(ctx context.Context, _ struct{}) (usage.Reading, error) {
 	ctx, cancel := context.WithTimeout(ctx, observePatience/2) // an older reading is better than a late one
 	defer cancel()
 	return n.meter.Read(ctx), nil
@@ -85,7 +85,7 @@ func (n *Server) ownUsage(ctx context.Context, _ struct{}) (usage.Reading, error
 // getUsageHistory asks all nodes about a service, because it may have run on any of them.
 func (n *Server) getUsageHistory(r *http.Request) (any, error) {
 	s := n.known.State()
-	of, nodes, err := n.historySubject(r, s)
+	of, nodes, err := n.usageHistorySubject(r, s)
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +94,7 @@ func (n *Server) getUsageHistory(r *http.Request) (any, error) {
 	}
 	out := api.UsageHistory{Times: usage.Times(time.Now()), Series: []api.UsageSeries{}, Missing: map[string]string{}}
 	query := usage.Query{Of: of, Ago: time.Since(time.Unix(out.Times[usage.Points-1], 0))}
-	answers, missing := rpc.OnEach(r.Context(), callUsageHistory, n.present, nodes, query, n.ownUsageHistory).Split()
+	answers, missing := rpc.OnEach(r.Context(), callUsageHistory, n.present, nodes, query, n.localUsageHistory).Split()
 	for id, series := range answers {
 		if series.Node = s.NodeName(id); usage.Fits(series) {
 			out.Series = append(out.Series, series)
@@ -110,8 +110,8 @@ func (n *Server) getUsageHistory(r *http.Request) (any, error) {
 	return out, nil
 }
 
-// historySubject returns whose history a request asks for, and the nodes that may have it.
-func (n *Server) historySubject(r *http.Request, s *state.State) (of usage.Service, nodes []string, err error) {
+// usageHistorySubject returns whose history a request asks for, and the nodes that may have it.
+func (n *Server) usageHistorySubject(r *http.Request, s *state.State) (of usage.Service, nodes []string, err error) {
 	q := r.URL.Query()
 	if q.Get("service") != "" {
 		of = usage.Service{System: systemOf(q.Get("system")), Name: q.Get("service")}
@@ -123,42 +123,42 @@ func (n *Server) historySubject(r *http.Request, s *state.State) (of usage.Servi
 		id, err := n.nodeParam(r)
 		return of, []string{id}, err
 	}
-	return of, presentNodes(s), nil
+	return of, memberNodeIDs(s), nil
 }
 
-func (n *Server) ownUsageHistory(_ context.Context, q usage.Query) (api.UsageSeries, error) {
+func (n *Server) localUsageHistory(_ context.Context, q usage.Query) (api.UsageSeries, error) {
 	return n.meter.History(q), nil
 }
 
 func (n *Server) getUsageReport(r *http.Request) (any, error) {
 	s := n.known.State()
-	of, nodes, err := n.historySubject(r, s)
+	of, nodes, err := n.usageHistorySubject(r, s)
 	if err != nil {
 		return nil, err
 	}
-	q, err := parseReportTime(r, time.Now())
+	q, err := parseUsageReportRange(r, time.Now())
 	if err != nil {
 		return nil, err
 	}
 	only := r.URL.Query().Get("system") // listed explicitly, because the system may have been undeployed
-	shown := shownSystems(r, s)
+	shown := visibleSystemFilter(r, s)
 	q.Of = of
 	q.All = only == "" && access.MaySeeAll(r.Context(), s)
 	for system := range s.Systems.All() {
 		q.Systems = append(q.Systems, system)
 	}
 	q.Systems = slices.DeleteFunc(append(q.Systems, only), func(system string) bool { return system == "" || !shown(system) })
-	reports, missing := rpc.OnEach(r.Context(), callUsageReport, n.present, nodes, q, n.ownUsageReport).Split()
+	reports, missing := rpc.OnEach(r.Context(), callUsageReport, n.present, nodes, q, n.localUsageReport).Split()
 	return usage.JoinReports(s, q, reports, missing), nil
 }
 
-func (n *Server) ownUsageReport(ctx context.Context, q usage.ReportQuery) (usage.Report, error) {
-	_, _ = n.ownUsage(ctx, struct{}{}) // takes a fresh measurement, so that the report extends to now
+func (n *Server) localUsageReport(ctx context.Context, q usage.ReportQuery) (usage.Report, error) {
+	_, _ = n.localUsage(ctx, struct{}{}) // takes a fresh measurement, so that the report extends to now
 	return n.meter.Report(ctx, q)
 }
 
-// parseReportTime parses a usage report's time range, and limits it to the period for which nodes keep samples.
-func parseReportTime(r *http.Request, now time.Time) (usage.ReportQuery, error) {
+// parseUsageReportRange parses a usage report's time range, and limits it to the period for which nodes keep samples.
+func parseUsageReportRange(r *http.Request, now time.Time) (usage.ReportQuery, error) {
 	since, badSince := timeParam(r, "since")
 	until, badUntil := timeParam(r, "until")
 	periods, badPeriods := intParam(r, "periods", 0)
@@ -182,5 +182,5 @@ func parseReportTime(r *http.Request, now time.Time) (usage.ReportQuery, error) 
 	case since.Before(oldest):
 		since = oldest
 	}
-	return usage.NewReportQuery(since, until, cmp.Or(periods, defaultPeriods)), nil
+	return usage.NewReportQuery(since, until, cmp.Or(periods, defaultUsageReportPeriods)), nil
 }

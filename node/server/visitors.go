@@ -25,7 +25,7 @@ func (n *Server) newReachabilityWatch() *visitors.Watch {
 			return append(obstacles, n.steering.Obstacles()...), known
 		},
 		Addresses: func(ctx context.Context, s *state.State) map[string][]netip.Addr {
-			found, _ := rpc.OnEach(ctx, callMachineAddresses, n.present, presentNodes(s), struct{}{}, machineAddresses).Split() // Attribute allows for silent nodes
+			found, _ := rpc.OnEach(ctx, callMachineAddresses, n.present, memberNodeIDs(s), struct{}{}, machineAddresses).Split() // nodes that do not answer are left out, which Attribute tolerates
 			return found
 		},
 		Knock: func(ctx context.Context, nodes []string, addresses []netip.AddrPort) map[string][]netip.AddrPort {
@@ -49,17 +49,17 @@ func machineAddresses(context.Context, struct{}) ([]netip.Addr, error) {
 	return visitors.MachineAddresses()
 }
 
-func (n *Server) ownTakenPorts(ctx context.Context, tls bool) ([]string, error) {
+func (n *Server) localOccupiedIngressPorts(ctx context.Context, tls bool) ([]string, error) {
 	if n.cfg.Network == nil {
 		return nil, nil
 	}
 	return n.cfg.Network.TakenPorts(ctx, n.known.State(), tls), nil
 }
 
-// takenPortWarnings warns of the nodes on which other programs have the ports that a plan's ingresses need.
-func (n *Server) takenPortWarnings(ctx context.Context, s *state.State, p plan.Plan) (warnings []string) {
+// occupiedPortWarnings warns of the nodes on which other programs have the ports that a plan's ingresses need.
+func (n *Server) occupiedPortWarnings(ctx context.Context, s *state.State, p plan.Plan) (warnings []string) {
 	needsTLS := map[string]bool{} // by the id of each serving node
-	for _, id := range presentNodes(s) {
+	for _, id := range memberNodeIDs(s) {
 		for _, in := range p.Ingresses {
 			if s.Nodes.At(id).Serves(p.System, in) {
 				needsTLS[id] = needsTLS[id] || in.TLS.Mode != state.TLSOff
@@ -68,7 +68,7 @@ func (n *Server) takenPortWarnings(ctx context.Context, s *state.State, p plan.P
 	}
 	for _, tls := range []bool{false, true} {
 		nodes := slices.DeleteFunc(state.SortedKeys(needsTLS), func(id string) bool { return needsTLS[id] != tls })
-		found, _ := rpc.OnEach(ctx, callTakenPorts, n.present, nodes, tls, n.ownTakenPorts).Split() // nodes that do not answer are reported at the end of the deploy
+		found, _ := rpc.OnEach(ctx, callTakenPorts, n.present, nodes, tls, n.localOccupiedIngressPorts).Split() // nodes that do not answer are reported at the end of the deploy
 		for id, ports := range found {
 			for _, taken := range ports[:min(len(ports), 2)] {
 				warnings = append(warnings, fmt.Sprintf("on %s, %.300s: clients reach that program instead of the ingress. Stop the program, or run the ingress on other nodes", s.NodeName(id), taken))

@@ -20,23 +20,23 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-// checkPlan runs the checks that composing cannot do: of the caller's rights, and of what the nodes have on their disks.
+// checkPlan runs the checks that planning from State cannot do: of the caller's rights, and of what the nodes have on their disks.
 func (n *deploys) checkPlan(ctx context.Context, s *state.State, req api.PlanRequest, u *change) error {
 	p := &u.plan
 	if kind := cmp.Or(req.Kind, state.KindDeploy); kind == state.KindDeploy || kind == state.KindRollback {
-		if err := n.checkNewUses(ctx, s, u); err != nil {
+		if err := n.checkUseOfForeignResources(ctx, s, u); err != nil {
 			return err
 		}
 	}
-	if err := n.checkPaths(ctx, s, req, p); err != nil {
+	if err := n.checkHostPaths(ctx, s, req, p); err != nil {
 		return err
 	}
-	return n.checkVolumes(ctx, s, req, p)
+	return n.checkNoVolumeDataAbandoned(ctx, s, req, p)
 }
 
-// checkVolumes refuses a plan that would leave data in a volume behind, or with AbandonVolumes warns of it. Automatic
-// rollbacks and adaptations do not come here: nobody could answer.
-func (n *deploys) checkVolumes(ctx context.Context, s *state.State, req api.PlanRequest, p *plan.Plan) error {
+// checkNoVolumeDataAbandoned refuses a plan that would leave a volume's data behind, or with AbandonVolumes only warns. Automatic rollbacks and
+// adaptations skip this check, because no user could confirm.
+func (n *deploys) checkNoVolumeDataAbandoned(ctx context.Context, s *state.State, req api.PlanRequest, p *plan.Plan) error {
 	changes := p.ImageChanges(s)
 	if len(changes) == 0 {
 		return nil
@@ -62,7 +62,7 @@ func (n *deploys) checkVolumes(ctx context.Context, s *state.State, req api.Plan
 				change.Others = append(change.Others, binds...)
 			}
 		}
-		for _, o := range n.askOrphans(ctx, s, c.Node, change) {
+		for _, o := range n.fetchOrphanedVolumes(ctx, s, c.Node, change) {
 			problem, wayOut := o.Describe(c.New.Service)
 			if req.Kind == state.KindRollback {
 				wayOut = "deploy the earlier model instead, and " + wayOut
@@ -79,9 +79,9 @@ func (n *deploys) checkVolumes(ctx context.Context, s *state.State, req api.Plan
 	return nil
 }
 
-// recheckVolumes is checkPlan for a deploy request. Its digest proves nothing here: the plan may have been asked for with
+// recheckPlanAtDeploy is checkPlan for a deploy request. Its digest proves nothing here: the plan may have been asked for with
 // AbandonVolumes, or while a volume was empty. The leader does not check, since it may lack the packages.
-func (n *deploys) recheckVolumes(ctx context.Context, req api.DeployRequest, schemas map[string]state.Schema) error {
+func (n *deploys) recheckPlanAtDeploy(ctx context.Context, req api.DeployRequest, schemas map[string]state.Schema) error {
 	system, kind := systemOf(req.System), cmp.Or(req.Kind, state.KindDeploy)
 	mayLoseData, limited := !req.AbandonVolumes && plan.HadImages(n.fsm.State(), system), !access.IsAdmin(ctx, n.fsm.State())
 	if kind != state.KindDeploy && kind != state.KindRollback || !mayLoseData && !limited {
@@ -90,7 +90,7 @@ func (n *deploys) recheckVolumes(ctx context.Context, req api.DeployRequest, sch
 	reading, cancel := context.WithTimeout(ctx, n.fsm.CommitTimeout(20*time.Second))
 	defer cancel()
 	s, err := n.fsm.Read(reading)
-	if err == nil && req.Base > s.Systems.At(system).Generation { // it could be the newest by the time that the leader looks
+	if err == nil && req.Base > s.Systems.At(system).Generation { // refuse now: that generation could become the newest before the leader checks the request
 		return &api.Error{Code: api.CodeStale, Message: fmt.Sprintf("system %q has no generation %d", system, req.Base), Hint: "Plan again."}
 	}
 	if err != nil || s.Systems.At(system).Generation != req.Base { // the plan is stale, or already deployed; the leader reports which
@@ -123,10 +123,10 @@ func (n *deploys) volumesOf(ctx context.Context, spec state.Spec) ([]state.Bind,
 	return volumes.Of(spec.Launch, c.Volumes), err
 }
 
-// askOrphans asks the node that has the data. Without an answer, every volume counts as full.
-func (n *deploys) askOrphans(ctx context.Context, s *state.State, node string, c volumes.Change) []volumes.Orphan {
+// fetchOrphanedVolumes asks the data's node which volumes a change would leave behind. Without an answer, every volume is assumed to have data.
+func (n *deploys) fetchOrphanedVolumes(ctx context.Context, s *state.State, node string, c volumes.Change) []volumes.Orphan {
 	if node == n.id.ID {
-		return n.orphansHere(c)
+		return n.localOrphanedVolumes(c)
 	}
 	if holder, ok := s.Nodes.Get(node); ok && !holder.Down {
 		ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, deployedPackageTimeout))
@@ -138,14 +138,14 @@ func (n *deploys) askOrphans(ctx context.Context, s *state.State, node string, c
 	return c.Orphans(c.Assumed())
 }
 
-func (n *deploys) orphansHere(c volumes.Change) []volumes.Orphan {
+func (n *deploys) localOrphanedVolumes(c volumes.Change) []volumes.Orphan {
 	s := n.fsm.State()
 	mirrored := map[string]bool{}
 	for _, component := range s.Carried(state.MirrorKey(c.System)) {
 		_, service, _ := state.SplitCustodyKey(component)
 		mirrored[service] = true
 	}
-	for _, binds := range [][]state.Bind{c.Old, c.New, c.Others} { // where their files are now
+	for _, binds := range [][]state.Bind{c.Old, c.New, c.Others} { // mark the volumes whose files are currently on the mirror
 		for i := range binds {
 			binds[i].Mirrored = mirrored[binds[i].Shared]
 		}
@@ -157,12 +157,12 @@ func (n *deploys) orphansHere(c volumes.Change) []volumes.Orphan {
 	return c.Orphans(volumes.StateDir(filepath.Join(n.dir, dir)))
 }
 
-func (n *deploys) answerOrphans(_ context.Context, c volumes.Change) ([]volumes.Orphan, error) {
-	return n.orphansHere(c), nil
+func (n *deploys) handleOrphanedVolumes(_ context.Context, c volumes.Change) ([]volumes.Orphan, error) {
+	return n.localOrphanedVolumes(c), nil
 }
 
-// volumesToCompareForReplicas returns the volumes to compare if an image gets replicas. Only a shared one is converted, and scripts for a new
-// database are no data.
+// volumesToCompareForReplicas returns the volumes to compare if an image gets replicas. Only a shared volume is converted, and the scripts that
+// initialise a new database do not count as data.
 func volumesToCompareForReplicas(was, now []state.Bind) (_, _ []state.Bind) {
 	return slices.DeleteFunc(was, func(b state.Bind) bool { return database.HasInitScripts(b.At) }), slices.DeleteFunc(now, func(b state.Bind) bool { return b.Shared == "" })
 }

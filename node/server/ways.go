@@ -51,7 +51,7 @@ func hasAddress(s *state.State, node string) bool {
 // getMembers lists the members, and says which of them relay connections.
 func (n *Server) getMembers(r *http.Request) (any, error) {
 	out := n.members.list()
-	n.members.addSamples(r.Context(), out.Members)
+	n.members.addRoundTripsAndClockOffsets(r.Context(), out.Members)
 	ways := n.ways(r.Context(), n.known.State())
 	for i, m := range out.Members {
 		out.Members[i].Relays = view.Relayed(ways[m.ID])

@@ -13,8 +13,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// postWhatIf answers what would happen if nodes were down or drained. It composes on a State in which they are, with the
-// leader's own code, unless there would be no leader.
+// postWhatIf predicts what would happen if nodes were down or drained. It plans on a State in which they are, with the leader's own code, unless
+// there would be no leader.
 func (n *Server) postWhatIf(r *http.Request) (any, error) {
 	req, err := decode[api.WhatIfRequest](r)
 	if err != nil {
@@ -41,12 +41,12 @@ func (n *Server) postWhatIf(r *http.Request) (any, error) {
 		quorum = &api.Quorum{Voters: q.Voters, Up: q.Up, Lost: q.Spare() < 0, Message: q.Forecast()}
 	}
 	visible := func(system string) bool { return access.MaySee(r.Context(), s, system) }
-	plans, err := whatIf(s, then, quorum, n.measureMemory(r.Context(), s), visible)
+	plans, err := predictWhatIfPlans(s, then, quorum, n.fetchMemoryUse(r.Context(), s), visible)
 	if err != nil || req.Drained || len(ids) == 0 {
 		return plans, err
 	}
 	for i, p := range plans {
-		cost := presentCost(s, p.System, plan.VotersIn(s, Voters(n.fsm)), ids...)
+		cost := currentFailureCost(s, p.System, plan.VotersIn(s, Voters(n.fsm)), ids...)
 		if isAffected := cost != nil && len(cost.Down)+len(cost.Lost) > 0; isAffected && visible(p.System) {
 			plans[i].FailureCost = cost
 		}
@@ -54,8 +54,8 @@ func (n *Server) postWhatIf(r *http.Request) (any, error) {
 	return plans, nil
 }
 
-// whatIf returns a plan for each visible system. then is s with the requested nodes marked as down or drained.
-func whatIf(s, then *state.State, quorum *api.Quorum, memory plan.MemoryUse, visible func(system string) bool) ([]api.Plan, error) {
+// predictWhatIfPlans returns a plan for each visible system. then is s with the requested nodes marked as down or drained.
+func predictWhatIfPlans(s, then *state.State, quorum *api.Quorum, memory plan.MemoryUse, visible func(system string) bool) ([]api.Plan, error) {
 	lost := quorum != nil && quorum.Lost
 	if !lost {
 		then = serving.Steered(plan.WithTakeOvers(then, time.Now()))
@@ -66,14 +66,14 @@ func whatIf(s, then *state.State, quorum *api.Quorum, memory plan.MemoryUse, vis
 		if !ok || !visible(name) {
 			continue
 		}
-		p, err := predictPlan(then, in, lost, memory)
+		p, err := predictWhatIfPlan(then, in, lost, memory)
 		if err != nil {
 			return nil, err
 		}
 		p.Warnings = append(p.Warnings, health.ForecastHosts(s, then, p)...)
 		p.Warnings = append(p.Warnings, memory.Warnings(then, p)...)
 		memory = memory.After(p)
-		plans = append(plans, apiForecast(then, p, lost))
+		plans = append(plans, toAPIWhatIfPlan(then, p, lost))
 	}
 	if lost && len(plans) == 0 { // the response is a list of plans, so reporting the lost quorum needs one
 		plans = append(plans, api.Plan{System: api.DefaultSystem, Empty: true, Changes: []api.Change{}})
@@ -87,16 +87,16 @@ func whatIf(s, then *state.State, quorum *api.Quorum, memory plan.MemoryUse, vis
 	return plans, nil
 }
 
-func predictAPIPlan(then *state.State, in state.Intent, quorumLost bool) (api.Plan, error) {
-	p, err := predictPlan(then, in, quorumLost, nil)
+func predictAPIWhatIfPlan(then *state.State, in state.Intent, quorumLost bool) (api.Plan, error) {
+	p, err := predictWhatIfPlan(then, in, quorumLost, nil)
 	if err != nil {
 		return api.Plan{}, err
 	}
-	return apiForecast(then, p, quorumLost), nil
+	return toAPIWhatIfPlan(then, p, quorumLost), nil
 }
 
-// predictPlan returns what becomes of the instances of an intent.
-func predictPlan(then *state.State, in state.Intent, quorumLost bool, memory plan.MemoryUse) (plan.Plan, error) {
+// predictWhatIfPlan returns what would happen to the instances of a deployment in the hypothetical State.
+func predictWhatIfPlan(then *state.State, in state.Intent, quorumLost bool, memory plan.MemoryUse) (plan.Plan, error) {
 	if quorumLost {
 		return health.WithoutQuorum(then, in.System), nil
 	}
@@ -112,10 +112,10 @@ func predictPlan(then *state.State, in state.Intent, quorumLost bool, memory pla
 	return p, nil
 }
 
-func apiForecast(then *state.State, p plan.Plan, quorumLost bool) api.Plan {
+func toAPIWhatIfPlan(then *state.State, p plan.Plan, quorumLost bool) api.Plan {
 	out := apiPlan(then, change{plan: p, same: quorumLost || p.Empty()})
 	if quorumLost {
-		out.Outlook, out.Changes = out.Changes, []api.Change{} // no leader makes these changes
+		out.Outlook, out.Changes = out.Changes, []api.Change{} // without a quorum, there is no leader to make these changes
 	}
 	return out
 }

@@ -13,20 +13,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Target is the instance in which a session works.
+// Target is the service instance in which an exec or cp session runs.
 type Target struct {
-	PID   int // 0: the service has no process, and Shell says where its data are
+	PID   int // 0 if the service has no process; Shell then says where its data is
 	Given *process.Environment
 	Shell runner.Command
 
 	User      string // overrides the service's own user
-	MayBeRoot bool   // the node allows that, and the caller may deploy all systems
+	MayBeRoot bool   // the node allows sessions as root, and the caller may deploy all systems
 
 	Env     []string // as in api.ExecRequest
 	Workdir string
 }
 
-// Exec runs a command, or the shell if there is none.
+// Exec runs a command in the instance, or a shell if no command is given.
 func (t Target) Exec(ctx context.Context, b process.Beside, command []string) (int, error) {
 	b, err := t.applyUserAndEnv(b)
 	if err != nil {
@@ -56,7 +56,7 @@ func (t Target) checkOptions() error {
 	return nil
 }
 
-// Copy sends or receives files.
+// Copy copies files into or out of the instance.
 func (t Target) Copy(ctx context.Context, b process.Beside, c process.Copy) (int, error) {
 	b, err := t.applyUserAndEnv(b)
 	if err != nil {

@@ -32,7 +32,7 @@ func NewRecovery(ca *mesh.CA) (text []byte, r state.Recovery, err error) {
 	}
 	held, err := recoveryKeyOf(key)
 	if err == nil {
-		r, err = held.record(ca)
+		r, err = held.toStateRecord(ca)
 	}
 	if err != nil {
 		return nil, r, err

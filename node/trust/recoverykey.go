@@ -13,11 +13,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Anybody can encrypt to the public half of a recovery key, so backups are signed too. The signing key is derived from the
-// recovery key: the one line that a person keeps both opens a backup and proves who wrote it.
+// Anybody can encrypt to the public half of a recovery key, so backups are signed too. The signing key is derived from the recovery key, so the one
+// line of text that a user keeps both decrypts a backup and proves who wrote it.
 
-// signerPurpose is the HKDF label of the backup signing key. It is part of the stored backup format, so it must not change.
-const signerPurpose = "isonomia signer of backups"
+// backupSigningKeyLabel is the HKDF label of the backup signing key. It is part of the stored backup format, so it must not change.
+const backupSigningKeyLabel = "isonomia signer of backups"
 
 // RecoveryKey is the private key that a user stores outside the cluster. It decrypts and authenticates backups.
 type RecoveryKey struct {
@@ -46,19 +46,19 @@ func ParseRecoveryKey(text string) (RecoveryKey, error) {
 }
 
 func recoveryKeyOf(key *age.X25519Identity) (RecoveryKey, error) {
-	seed, err := hkdf.Key(sha256.New, []byte(key.String()), nil, signerPurpose, ed25519.SeedSize)
+	seed, err := hkdf.Key(sha256.New, []byte(key.String()), nil, backupSigningKeyLabel, ed25519.SeedSize)
 	if err != nil {
 		return RecoveryKey{}, err
 	}
 	return RecoveryKey{Identity: key, Recipient: key.Recipient().String(), Signer: ed25519.NewKeyFromSeed(seed)}, nil
 }
 
-// record returns what State keeps of the key.
-func (k RecoveryKey) record(ca *mesh.CA) (state.Recovery, error) {
+// toStateRecord returns what State keeps of the key.
+func (k RecoveryKey) toStateRecord(ca *mesh.CA) (state.Recovery, error) {
 	r := state.Recovery{Recipient: k.Recipient}
 	managers, err := managersKey(ca)
 	if err == nil {
-		r.Signer, err = Encrypt(managers, k.Signer.Seed(), signerPurpose)
+		r.Signer, err = Encrypt(managers, k.Signer.Seed(), backupSigningKeyLabel)
 	}
 	if err == nil {
 		r.Sealed, err = sealToRecovery(ca, k.Recipient)
@@ -66,16 +66,16 @@ func (k RecoveryKey) record(ca *mesh.CA) (state.Recovery, error) {
 	return r, err
 }
 
-// RecoveryOf returns the record that makes a key the cluster's recovery key. It needs the CA's key.
+// RecoveryOf returns the State record that makes a key the cluster's recovery key. It needs the private key of the cluster's CA.
 func (u *Upkeep) RecoveryOf(c state.Cluster, key RecoveryKey) (state.Recovery, error) {
 	ca, err := u.openCA(c)
 	if err != nil {
 		return state.Recovery{}, err
 	}
-	return key.record(ca)
+	return key.toStateRecord(ca)
 }
 
-// RecoveryRecipients returns the keys that must open a new backup, the present one first. It needs the CA's key.
+// RecoveryRecipients returns the recovery keys that must be able to decrypt a new backup, the current one first. It needs the CA's private key.
 func (u *Upkeep) RecoveryRecipients(c state.Cluster) ([]RecoveryRecipient, error) {
 	r := c.Recovery
 	if r.Recipient == "" {
@@ -85,15 +85,15 @@ func (u *Upkeep) RecoveryRecipients(c state.Cluster) ([]RecoveryRecipient, error
 	if err != nil {
 		return nil, err
 	}
-	all := []RecoveryRecipient{{Recipient: r.Recipient, Signer: openSigner(managers, r.Signer)}}
+	all := []RecoveryRecipient{{Recipient: r.Recipient, Signer: decryptBackupSigningKey(managers, r.Signer)}}
 	if r.Replaced.Recipient != "" {
-		all = append(all, RecoveryRecipient{Recipient: r.Replaced.Recipient, Signer: openSigner(managers, r.Replaced.Signer)})
+		all = append(all, RecoveryRecipient{Recipient: r.Replaced.Recipient, Signer: decryptBackupSigningKey(managers, r.Replaced.Signer)})
 	}
 	return all, nil
 }
 
-func openSigner(managers [][]byte, sealed []byte) ed25519.PrivateKey {
-	if seed := DecryptWithAny(managers, sealed, signerPurpose); len(seed) == ed25519.SeedSize {
+func decryptBackupSigningKey(managers [][]byte, sealed []byte) ed25519.PrivateKey {
+	if seed := DecryptWithAny(managers, sealed, backupSigningKeyLabel); len(seed) == ed25519.SeedSize {
 		return ed25519.NewKeyFromSeed(seed)
 	}
 	return nil

@@ -10,11 +10,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Addresses returns the addresses that an admin has added.
+// Addresses returns the public IP addresses that an admin has added for ingress clients.
 func Addresses(s *state.State) []api.Address {
 	all := []api.Address{}
 	for _, a := range s.Addresses.All() {
-		all = append(all, describeAddress(s, a))
+		all = append(all, describePublicAddress(s, a))
 	}
 	return all
 }
@@ -24,14 +24,14 @@ func FloatingAddresses(s *state.State, system string, in state.Ingress) (all []a
 	for _, ip := range in.Floating {
 		out := api.Address{Address: ip, Floating: true}
 		if a := s.Addresses.At(ip); a.FloatsFor(system) {
-			out = describeAddress(s, a)
+			out = describePublicAddress(s, a)
 		}
 		all = append(all, out)
 	}
 	return all
 }
 
-func describeAddress(s *state.State, a state.Address) api.Address {
+func describePublicAddress(s *state.State, a state.Address) api.Address {
 	out := api.Address{Address: a.IP, Floating: a.Floating != nil}
 	if node := a.LeadsTo(); node != "" {
 		out.Node = s.NodeName(node)

@@ -45,12 +45,12 @@ func FailureCost(s *state.State, in state.Intent, cost plan.Cost, dead ...string
 		premise += ", at worst"
 	}
 	downtime := addDowntime(out, cost.Down)
-	loss := addLoss(out, cost.Lost)
+	loss := addDataLoss(out, cost.Lost)
 	labels := Labels(s, in.System, in.Source)
 	out.Message = labels.In(premise + ": " + downtime + "; " + loss + ".")
 	if r := cost.Remedy; r.Kind != "" {
 		message, paste := describeRemedy(r, plan.IsComposeProject(in.Source))
-		out.Remedy = &api.Remedy{Kind: string(r.Kind), Message: labels.In(message), Paste: withSystem(s, in.System, paste)}
+		out.Remedy = &api.Remedy{Kind: string(r.Kind), Message: labels.In(message), Paste: addSystemFlagToCommands(s, in.System, paste)}
 	}
 	return out
 }
@@ -81,8 +81,8 @@ func addDowntime(out *api.FailureCost, down []plan.Fate) string {
 	return text + " " + units.Duration(worst.Wait)
 }
 
-// addLoss fills in the fields about lost data, and returns their text.
-func addLoss(out *api.FailureCost, lost []plan.Fate) string {
+// addDataLoss fills in the fields about lost data, and returns their text.
+func addDataLoss(out *api.FailureCost, lost []plan.Fate) string {
 	if len(lost) == 0 {
 		return "no data is lost"
 	}
@@ -143,7 +143,7 @@ func describeRemedy(r plan.Remedy, isCompose bool) (message, paste string) {
 	case plan.RemedyReplicas:
 		return "To reduce this risk, set in " + services + ":", fmt.Sprintf(either("x-isonomia: {database: {replicas: %d}}", "replicas = %d"), r.Count)
 	case plan.RemedyMirror:
-		return whereToPaste(r, isCompose), either("x-isonomia: {mirror: true}", "mirror = true")
+		return whereToPasteRemedy(r, isCompose), either("x-isonomia: {mirror: true}", "mirror = true")
 	case plan.RemedySync:
 		return "This risk remains until the mirror is in sync.", ""
 	case plan.RemedyInstances:
@@ -157,13 +157,13 @@ func describeRemedy(r plan.Remedy, isCompose bool) (message, paste string) {
 		settings = append(settings, either("take_over: never", `take_over = "never"`))
 	}
 	if !isCompose { // HCL takes only one attribute on a line
-		return whereToPaste(r, isCompose), fmt.Sprintf("copies = %d\n%s", r.Count, strings.Join(settings, "\n"))
+		return whereToPasteRemedy(r, isCompose), fmt.Sprintf("copies = %d\n%s", r.Count, strings.Join(settings, "\n"))
 	}
-	return whereToPaste(r, isCompose), fmt.Sprintf("x-isonomia: {copies: %d, backups: {%s}}", r.Count, strings.Join(settings, ", "))
+	return whereToPasteRemedy(r, isCompose), fmt.Sprintf("x-isonomia: {copies: %d, backups: {%s}}", r.Count, strings.Join(settings, ", "))
 }
 
-// whereToPaste returns the sentence that says where a remedy's settings go in the user's file.
-func whereToPaste(r plan.Remedy, isCompose bool) string {
+// whereToPasteRemedy returns the sentence that says where a remedy's settings go in the user's file.
+func whereToPasteRemedy(r plan.Remedy, isCompose bool) string {
 	switch {
 	case !isCompose:
 		return "To reduce this risk, set in the state block of " + joinNamesBriefly(r.Services) + ":"

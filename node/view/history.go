@@ -10,13 +10,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// GenerationDiff returns what a generation changed, with at most limit changes; nil if that is no longer known.
+// GenerationDiff returns what a generation changed, with at most limit changes. It returns nil if that is no longer known.
 func GenerationDiff(s *state.State, g state.Generation, limit int) *api.GenerationDiff {
 	changes, ok := plan.ChangesOf(s, g)
 	if !ok {
 		return nil
 	}
-	out := &api.GenerationDiff{Summary: countChanges(changes), Changes: []api.Change{}, Omitted: max(0, len(changes)-limit)}
+	out := &api.GenerationDiff{Summary: formatChangeCounts(changes), Changes: []api.Change{}, Omitted: max(0, len(changes)-limit)}
 	if out.Ingress = IngressChanges(g.Ingress); len(out.Ingress) > 0 {
 		out.Summary = strings.TrimPrefix(out.Summary+", ingress changed", ", ")
 	}
@@ -32,7 +32,7 @@ func GenerationDiff(s *state.State, g state.Generation, limit int) *api.Generati
 	return out
 }
 
-func countChanges(changes []plan.Change) string {
+func formatChangeCounts(changes []plan.Change) string {
 	counts := map[plan.Action]int{}
 	for _, c := range changes {
 		counts[c.Action]++
@@ -49,7 +49,7 @@ func countChanges(changes []plan.Change) string {
 	return strings.Join(parts, ", ")
 }
 
-// DeployFailure returns the instance for which a generation was rolled back; nil if there is none.
+// DeployFailure returns the failed instance that caused a generation to be rolled back, or nil if there is none.
 func DeployFailure(s *state.State, g state.Generation) *api.DeployFailure {
 	in, _ := s.Intent(g.System, g.Intent)
 	if in.Failed.Service == "" || g.Number != in.Last {

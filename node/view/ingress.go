@@ -12,7 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// IngressURLs returns a URL for each host, at a node with these ports; 0 = the usual one.
+// IngressURLs returns a URL for each host of an ingress, at a node with these ports. A port of 0 means the standard port.
 func IngressURLs(in state.Ingress, httpPort, httpsPort int) (urls []string) {
 	scheme, port, usual, suffix := "https://", httpsPort, state.HTTPSPort, ""
 	if in.TLS.Mode == state.TLSOff {
@@ -27,7 +27,7 @@ func IngressURLs(in state.Ingress, httpPort, httpsPort int) (urls []string) {
 	return urls
 }
 
-// IngressPaths joins the paths of an ingress with the nodes of their services.
+// IngressPaths describes the paths of an ingress, with the nodes on which their services run.
 func IngressPaths(s *state.State, system string, in state.Ingress) []api.IngressPath {
 	paths := []api.IngressPath{}
 	for _, p := range in.Paths {
@@ -46,7 +46,7 @@ func IngressPaths(s *state.State, system string, in state.Ingress) []api.Ingress
 			total += b.Weight
 		}
 		for _, b := range p.Backends {
-			out.Backends = append(out.Backends, api.IngressBackend{Service: b.Service, Port: b.Port, Share: float64(b.Weight) / float64(total), Upstreams: answeringNodes(s, system, b.Service),
+			out.Backends = append(out.Backends, api.IngressBackend{Service: b.Service, Port: b.Port, Share: float64(b.Weight) / float64(total), Upstreams: nodesServingService(s, system, b.Service),
 				ContainerPort: Labels(s, system).ContainerPort(b.Port)})
 		}
 		paths = append(paths, out)
@@ -55,7 +55,7 @@ func IngressPaths(s *state.State, system string, in state.Ingress) []api.Ingress
 	return paths
 }
 
-func answeringNodes(s *state.State, system, service string) []string {
+func nodesServingService(s *state.State, system, service string) []string {
 	nodes := []string{}
 	for _, r := range s.ServiceInstances(system, service) {
 		if r.Answers() || r.Serves() && r.Halted == "" {
@@ -76,7 +76,7 @@ func PlainHosts(sys state.System, in state.Ingress) (hosts []string) {
 	return hosts
 }
 
-// ReportedFault says why a node cannot serve one of the hosts of an ingress, by its last report; "" if it can.
+// ReportedFault says why a node cannot serve one of an ingress's hosts, according to the node's last report. It returns "" if the node can.
 func ReportedFault(s *state.State, sys state.System, in state.Ingress, node string) string {
 	if why := serving.WhyForbidden(s, s.Nodes.At(node), sys.Name, in); why != "" {
 		return why
@@ -91,7 +91,7 @@ func ReportedFault(s *state.State, sys state.System, in state.Ingress, node stri
 	return ""
 }
 
-// IngressChanges converts the changes of a plan or a generation.
+// IngressChanges converts the ingress changes of a plan or a generation to their API form.
 func IngressChanges(changes []state.IngressChange) (out []api.IngressChange) {
 	for _, c := range changes {
 		out = append(out, api.IngressChange{Action: string(c.Action), Host: c.Name, Reasons: append([]string{}, c.Reasons...)})

@@ -12,13 +12,13 @@ func Labels(s *state.State, system string, planned ...state.Source) label.Set {
 	var labels label.Set
 	for number := s.Systems.At(system).Intent; ; number-- {
 		in, kept := s.Intent(system, number)
-		if !kept || isHCL(in.Source) {
+		if !kept || isHCLSource(in.Source) {
 			break
 		}
 		labels = labelsOf(in.Source).With(labels)
 	}
 	for _, source := range planned {
-		if isHCL(source) {
+		if isHCLSource(source) {
 			return label.Set{}
 		}
 		labels = labels.With(labelsOf(source))
@@ -26,14 +26,16 @@ func Labels(s *state.State, system string, planned ...state.Source) label.Set {
 	return labels
 }
 
-// isHCL is false for the empty source of an undeploy.
-func isHCL(source state.Source) bool { return len(source.Files) > 0 && !plan.IsComposeProject(source) }
+// isHCLSource is false for the empty source of an undeploy.
+func isHCLSource(source state.Source) bool {
+	return len(source.Files) > 0 && !plan.IsComposeProject(source)
+}
 
 func labelsOf(source state.Source) label.Set {
 	return label.Set{Compose: plan.IsComposeProject(source), Services: source.Labels}
 }
 
-// containerPorts returns the numbers inside the container for the ports of an instance; nil outside a Compose project.
+// containerPorts returns the port numbers inside the container for an instance's ports. It returns nil outside a Compose project.
 func containerPorts(labels label.Set, ports map[string]int) (numbers map[string]int) {
 	for name := range ports {
 		if number := labels.ContainerPort(name); number != 0 {

@@ -16,7 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Reach returns who can connect to a reserved port, and by which names. It is nil if no instance has it as a network port.
+// Reach returns who can connect to a reserved port, and by which names. It returns nil if no instance uses the reservation as a network port.
 func Reach(s *state.State, res state.Reservation) *api.Reach {
 	if res.Resource != "ports" {
 		return nil
@@ -49,7 +49,7 @@ func publishedHosts(s *state.State, port state.Reservation) (hosts []string) {
 	return hosts
 }
 
-func closedPorts(r state.InstanceSpec) map[string]int {
+func virtualPortsOfClosedPorts(r state.InstanceSpec) map[string]int {
 	if r.Network == nil {
 		return nil
 	}
@@ -62,7 +62,7 @@ func closedPorts(r state.InstanceSpec) map[string]int {
 	return ports
 }
 
-// LeftBehind returns the former ports that lead to a port, on the nodes that are up, in the order of their names.
+// LeftBehind returns the old ports of a moved service that still forward to a port, on the nodes that are up, sorted by node name.
 func LeftBehind(s *state.State, port state.Reservation) (all []plan.FormerPort) {
 	if port.Scope != state.PortFixed {
 		return nil

@@ -32,7 +32,7 @@ func describeProblem(s *state.State, p health.Problem) api.Problem {
 	return out
 }
 
-// AddRemedies adds to a status what brings back the services that wait for a node.
+// AddRemedies adds to a status the steps that would bring back the services that are waiting for a node.
 func AddRemedies(status *api.Status, s *state.State, remedies []health.Remedy) {
 	for _, r := range remedies {
 		status.Remedies = append(status.Remedies, api.OutageRemedy{Action: api.RemedyAction(r.Action), Services: r.Services, Nodes: r.Nodes,
@@ -71,12 +71,12 @@ func Hinted(s *state.State, system, text string) string {
 	if text == "" {
 		return ""
 	}
-	return withSystem(s, system, Labels(s, system).In(wording.Plain(text)))
+	return addSystemFlagToCommands(s, system, Labels(s, system).In(wording.Plain(text)))
 }
 
-// withSystem adds --system to the commands in a text. The default system is named only if there are others, because
+// addSystemFlagToCommands adds --system to the commands in a text. The default system is named only if there are others, because
 // some commands then insist on a name.
-func withSystem(s *state.State, system, text string) string {
+func addSystemFlagToCommands(s *state.State, system, text string) string {
 	if system == api.DefaultSystem && s.Systems.Len() <= 1 {
 		return text
 	}

@@ -44,7 +44,7 @@ func systemReplicas(s *state.State, system string, seen map[string]agent.Observa
 	return out
 }
 
-// observedMirror returns nil if a component is no mirror, or its primary said nothing.
+// observedMirror returns a mirror's status as its primary reported it. It returns nil if the data is not a mirror, or there is no report.
 func observedMirror(s *state.State, component string, seen map[string]agent.Observation) *health.Mirror {
 	system, service, _ := state.SplitCustodyKey(component)
 	for _, r := range s.ServiceInstances(system, service) {
@@ -88,8 +88,8 @@ func describeReplica(s *state.State, component string, x state.Replica, lags hea
 	return out
 }
 
-// waitsForPrimary explains what will happen to a lost instance whose data is in a replicated server. It returns "" if no replica is involved.
-func waitsForPrimary(s *state.State, r state.Instance) string {
+// describeWaitForPrimary explains what will happen to a lost instance whose data is in a replicated server. It returns "" if no replica is involved.
+func describeWaitForPrimary(s *state.State, r state.Instance) string {
 	switch all := s.Replication.At(r.CustodyKey()); {
 	case r.Carrier != "":
 		_, server, _ := state.SplitCustodyKey(r.Carrier)

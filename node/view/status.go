@@ -37,7 +37,7 @@ func Status(s *state.State, system string, seen map[string]agent.Observation) ap
 	return out
 }
 
-// Listed returns the instances of a system that people see. It omits those that State only remembers for the return of their node.
+// Listed returns the instances of a system that are shown to users. It omits those that State keeps only in case their node comes back.
 func Listed(s *state.State, system string) []state.Instance {
 	return slices.DeleteFunc(s.SystemInstances(system), func(r state.Instance) bool { return r.IsDisplaced() && !state.MustSave(s, r) })
 }

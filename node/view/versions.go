@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-const shortIDLength = 12
+const shortPackageIDLength = 12
 
 // AddVersions adds to a status the current deployment and each instance's version. It parses models only if there are images.
 func AddVersions(status *api.Status, parse config.Parser, s *state.State) {
@@ -40,7 +40,7 @@ func currentDeployment(s *state.State, system string) *api.Deployed {
 
 // versionLabel returns an instance's version for display. It includes the package id, because a tag such as latest does not identify the content.
 func versionLabel(spec state.Spec, image string) string {
-	id := fmt.Sprintf("%.*s", shortIDLength, spec.Package)
+	id := fmt.Sprintf("%.*s", shortPackageIDLength, spec.Package)
 	switch major := types.PostgreSQLVersion.In(spec.Settings); {
 	case spec.Type == types.PostgreSQLServer && major != "":
 		return types.ProductPostgreSQL + " " + major
@@ -52,14 +52,14 @@ func versionLabel(spec state.Spec, image string) string {
 
 type servicePackage struct{ service, tree string }
 
-// imageNames returns the names of the images from registries that the newest and the settled model have.
+// imageNames returns the registry names of the images in the newest deployment and in the last successful one.
 func imageNames(parse config.Parser, s *state.State, system string) map[servicePackage]string {
 	names, sys := map[servicePackage]string{}, s.Systems.At(system)
 	for _, number := range []uint64{sys.Settled, sys.Intent} {
 		in, _ := s.Intent(system, number)
 		for key, version := range plan.ImagesOf(parse, s, in) {
 			service, _ := config.SplitPackageKey(key)
-			name, _, _ := strings.Cut(version.Name, "@") // a digest would fill the line
+			name, _, _ := strings.Cut(version.Name, "@") // omit the digest, which is too long to show
 			names[servicePackage{service, in.Packages[key]}] = name
 		}
 	}

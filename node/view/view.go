@@ -45,7 +45,7 @@ func Systems(s *state.State) []string {
 func Instance(s *state.State, r state.Instance, seen map[string]agent.Observation) api.Instance {
 	i := api.Instance{System: r.System, Service: r.Service, Node: s.NodeName(r.Node), Address: s.AnnouncedHost(r.InstanceSpec), Container: r.Container,
 		Phase: string(r.Phase), Reason: r.Reason, Generation: s.InstanceGeneration(r), Ports: r.Spec.Ports, Sockets: r.Spec.Sockets, Since: r.At, Row: r.Key, Index: r.ShownIndex(),
-		Obsolete: r.Obsolete, Managed: r.HasSnapshots(), Mirrored: r.Mirrored, Attempts: r.Attempts, Output: r.Output, ClosedPorts: closedPorts(r.InstanceSpec),
+		Obsolete: r.Obsolete, Managed: r.HasSnapshots(), Mirrored: r.Mirrored, Attempts: r.Attempts, Output: r.Output, ClosedPorts: virtualPortsOfClosedPorts(r.InstanceSpec),
 		Published: publishedPorts(s, r.InstanceSpec)}
 	if i.Ports == nil {
 		i.Ports = map[string]int{}
@@ -157,7 +157,7 @@ func waitsForNode(s *state.State, r state.Instance) string {
 	if r.Phase != state.Lost || r.Obsolete || !r.Managed {
 		return ""
 	}
-	if why := waitsForPrimary(s, r); why != "" {
+	if why := describeWaitForPrimary(s, r); why != "" {
 		return why
 	}
 	_, wait, why := plan.TakeOverOf(s, r.CustodyKey(), time.Now())
@@ -205,7 +205,7 @@ func HistoryEntry(s *state.State, g state.Generation) api.HistoryEntry {
 	} else if in.Reason != "" && !strings.Contains(e.Why, in.Reason) {
 		e.Why = strings.TrimPrefix(fmt.Sprintf("%s; %s", e.Why, in.Reason), "; ")
 	}
-	e.Why = withSystem(s, g.System, e.Why) // not reworded: programs read the same history after an upgrade
+	e.Why = addSystemFlagToCommands(s, g.System, e.Why) // not reworded: programs read the same history after an upgrade
 	if shown := Labels(s, g.System).In(e.Why); shown != e.Why {
 		e.ShownWhy = shown
 	}

@@ -13,12 +13,12 @@ import (
 const (
 	minCloneBytes = 8 << 20 // cloning waits for the file's dirty pages, so reading a smaller file is faster
 	maxClones     = 512     // each clone holds a file descriptor
-	// noCopyOnWrite is the file attribute C of chattr. btrfs clones only between files that both have it or both lack it.
-	noCopyOnWrite = 0x00800000
+	// noCopyOnWriteFileFlag is the file attribute C of chattr. btrfs clones only between files that both have it or both lack it.
+	noCopyOnWriteFileFlag = 0x00800000
 )
 
-// cloneSet holds reflink copies of files, which share the originals' blocks. They are unnamed, so the kernel frees them after any crash.
-type cloneSet struct {
+// reflinkCloneSet holds reflink copies of files, which share the originals' blocks. They are unnamed, so the kernel frees them after any crash.
+type reflinkCloneSet struct {
 	dir    string
 	enough uint64 // free bytes that suffice for any number of clones
 
@@ -29,23 +29,23 @@ type cloneSet struct {
 	unsupported bool
 }
 
-func newCloneSet(of string, opts ScanOptions) *cloneSet {
-	return &cloneSet{dir: filepath.Dir(of), enough: cmp.Or(opts.RoomToClone, math.MaxUint64)} // use the parent, because a program may watch the directory itself for new files
+func newCloneSet(of string, opts ScanOptions) *reflinkCloneSet {
+	return &reflinkCloneSet{dir: filepath.Dir(of), enough: cmp.Or(opts.RoomToClone, math.MaxUint64)} // use the parent, because a program may watch the directory itself for new files
 }
 
-// hasRoomFor reports whether one more file may be cloned. onDisk is any open file on the same file system.
-func (c *cloneSet) hasRoomFor(onDisk *os.File, st *fileStat) bool {
+// hasRoomForClone reports whether one more file may be cloned. onDisk is any open file on the same file system.
+func (c *reflinkCloneSet) hasRoomForClone(onDisk *os.File, st *fileStat) bool {
 	return !c.unsupported && c.count < maxClones && hasFreeSpace(onDisk, min(c.bytes+st.allocated, c.enough))
 }
 
 // tryClone returns a reflink clone of a file, or nil if the file must be read instead. It always returns nil if c is nil.
-func (c *cloneSet) tryClone(f *os.File, st *fileStat) *os.File {
+func (c *reflinkCloneSet) tryClone(f *os.File, st *fileStat) *os.File {
 	if c == nil || st.allocated < minCloneBytes {
 		return nil
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.hasRoomFor(f, st) {
+	if !c.hasRoomForClone(f, st) {
 		return nil
 	}
 	clone, err := os.OpenFile(c.dir, unix.O_TMPFILE|unix.O_RDWR|unix.O_EXCL, 0o600)
@@ -65,8 +65,8 @@ func (c *cloneSet) tryClone(f *os.File, st *fileStat) *os.File {
 }
 
 func reflinkFile(to, from int) error {
-	if flags, err := unix.IoctlGetUint32(from, unix.FS_IOC_GETFLAGS); err == nil && flags&noCopyOnWrite != 0 {
-		_ = unix.IoctlSetPointerInt(to, unix.FS_IOC_SETFLAGS, noCopyOnWrite) // the clone fails unless both files have this flag
+	if flags, err := unix.IoctlGetUint32(from, unix.FS_IOC_GETFLAGS); err == nil && flags&noCopyOnWriteFileFlag != 0 {
+		_ = unix.IoctlSetPointerInt(to, unix.FS_IOC_SETFLAGS, noCopyOnWriteFileFlag) // the clone fails unless both files have this flag
 	}
 	return retry(func() error { return unix.IoctlFileClone(to, from) })
 }
@@ -78,7 +78,7 @@ func hasFreeSpace(f *os.File, bytes uint64) bool {
 	return unix.Fstatfs(int(f.Fd()), &disk) == nil && disk.Bavail*uint64(disk.Bsize) > bytes
 }
 
-func (c *cloneSet) close() {
+func (c *reflinkCloneSet) close() {
 	for _, f := range c.files {
 		f.Close()
 	}

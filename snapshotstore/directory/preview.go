@@ -17,9 +17,9 @@ import (
 const (
 	// recentWriteWindow is how recently a file must have changed to count as being actively written.
 	recentWriteWindow = 5 * time.Second
-	// A Workload keeps between maxSamples/2 and maxSamples sample positions, unless it is small.
-	maxSamples  = 8
-	sampleBytes = 4 << 20
+	// A Workload keeps between maxReadSpeedSamples/2 and maxReadSpeedSamples sample positions, unless it is small.
+	maxReadSpeedSamples = 8
+	sampleBytes         = 4 << 20
 )
 
 // Preview estimates how much a snapshot of a directory would have to read.
@@ -76,10 +76,10 @@ type previewWalk struct {
 	maxEntries uint64
 	deadline   time.Time
 	busySince  tree.Time
-	clones     *cloneSet
+	clones     *reflinkCloneSet
 }
 
-func (p *previewWalk) add(dir *os.File, rel string, x *item) error {
+func (p *previewWalk) countEntry(dir *os.File, rel string, x *item) error {
 	if p.Entries++; p.Entries > p.maxEntries || p.Entries%atOnce == 0 && time.Now().After(p.deadline) {
 		return errPreviewLimitReached
 	}
@@ -89,7 +89,7 @@ func (p *previewWalk) add(dir *os.File, rel string, x *item) error {
 	if p.Bytes += min(x.stat.size, x.stat.allocated); x.known != nil {
 		return nil
 	}
-	p.Changed.add(rel, &x.stat)
+	p.Changed.countFile(rel, &x.stat)
 	grown := min(x.stat.size, x.stat.allocated)
 	if x.earlier != nil {
 		grown -= min(x.earlier.Entry.Size, grown)
@@ -98,23 +98,23 @@ func (p *previewWalk) add(dir *os.File, rel string, x *item) error {
 	if p.clones.wouldClone(dir, &x.stat) {
 		return nil
 	}
-	p.Uncloned.add(rel, &x.stat)
+	p.Uncloned.countFile(rel, &x.stat)
 	if !x.stat.ctime.Before(p.busySince) {
-		p.Busy.add(rel, &x.stat)
+		p.Busy.countFile(rel, &x.stat)
 	}
 	return nil
 }
 
-// add counts a file, and picks sample positions at equal byte intervals. When there are too many samples, it doubles the interval.
-func (w *Workload) add(path string, st *fileStat) {
+// countFile counts a file, and picks sample positions at equal byte intervals. When there are too many samples, it doubles the interval.
+func (w *Workload) countFile(path string, st *fileStat) {
 	w.Files++
 	w.Bytes += min(st.size, st.allocated)
 	for ; w.next < w.Bytes; w.next += w.stride {
-		if len(w.samples) == maxSamples {
-			for i := range maxSamples / 2 {
+		if len(w.samples) == maxReadSpeedSamples {
+			for i := range maxReadSpeedSamples / 2 {
 				w.samples[i] = w.samples[2*i]
 			}
-			w.samples = w.samples[:maxSamples/2]
+			w.samples = w.samples[:maxReadSpeedSamples/2]
 			w.stride *= 2
 		}
 		// Use a random offset, because a fixed one would be in the page cache and hide a slow disk.
@@ -138,11 +138,11 @@ func (w *Workload) Sample(each func(io.Reader)) {
 }
 
 // wouldClone reports whether tryClone would clone the file, and counts it against the same limits without cloning it.
-func (c *cloneSet) wouldClone(dir *os.File, st *fileStat) bool {
-	if st.allocated < minCloneBytes || !c.hasRoomFor(dir, st) {
+func (c *reflinkCloneSet) wouldClone(dir *os.File, st *fileStat) bool {
+	if st.allocated < minCloneBytes || !c.hasRoomForClone(dir, st) {
 		return false
 	}
-	if c.count == 0 && !canClone(c.dir) {
+	if c.count == 0 && !supportsReflinks(c.dir) {
 		c.unsupported = true
 		return false
 	}
@@ -151,8 +151,8 @@ func (c *cloneSet) wouldClone(dir *os.File, st *fileStat) bool {
 	return true
 }
 
-// canClone reports whether dir's file system supports reflinks. It tests with empty files, because cloning a real file waits for its dirty pages.
-func canClone(dir string) bool {
+// supportsReflinks reports whether dir's file system supports reflinks. It tests with empty files, because cloning a real file waits for its dirty pages.
+func supportsReflinks(dir string) bool {
 	var pair [2]int
 	for i := range pair {
 		f, err := os.OpenFile(dir, unix.O_TMPFILE|unix.O_RDWR|unix.O_EXCL, 0o600)

@@ -160,9 +160,9 @@ type scan struct {
 	unchanged uint64
 	skipped   uint64
 	left      []string
-	clones    *cloneSet    // nil unless it is a Capture
-	listed    *paged.Log   // the same: see listing
-	preview   *previewWalk // nil unless it is PreviewOf
+	clones    *reflinkCloneSet // nil unless it is a Capture
+	listed    *paged.Log       // the same: see listing
+	preview   *previewWalk     // nil unless it is PreviewOf
 
 	read, changed atomic.Uint64
 	isRecent      atomic.Bool // some entry has changed after settled
@@ -475,7 +475,7 @@ func (d *scanDir) add(x *item) error {
 	d.noteTime(&x.stat)
 	rel := tree.Join(d.rel, x.Name)
 	if d.preview != nil {
-		return d.preview.add(d.f, rel, x)
+		return d.preview.countEntry(d.f, rel, x)
 	}
 	if d.opts.Visit != nil {
 		if err := d.opts.Visit(Visited{In: d.f, Path: rel, Kind: x.stat.kind, Size: x.stat.size, Unchanged: x.known != nil}); err != nil {

@@ -22,11 +22,11 @@ const (
 	magic     = "ISOSCAN1"
 	headerLen = 16
 	tagLen    = 4 + 32         // length and keyed hash before each block
-	endLen    = tagLen + 17    // the last block
-	fullBlock = 64 << 10       // bytes after which a block of records ends
-	maxBlock  = 1 << 20        // bytes of a block
-	maxSize   = int64(1) << 30 // bytes of a cache: further files are not recorded
-	maxCaches = 1024           // per directory: Trim removes the oldest
+	endLen    = tagLen + 17    // size of the last block, which ends a cache
+	fullBlock = 64 << 10       // a block of records is closed once it has this many bytes
+	maxBlock  = 1 << 20        // size limit of one block
+	maxSize   = int64(1) << 30 // size limit of one cache; further files are not recorded
+	maxCaches = 1024           // beyond this number of caches in a directory, Trim removes the oldest
 
 	kindRecords = 'E'
 	kindIndex   = 'I'

@@ -22,7 +22,7 @@ type FileWriter struct {
 	size uint64
 	at   uint64 // the offset in the file of the first byte in buf
 
-	earlier *previousVersion // may be nil
+	earlier *previousFileVersion // may be nil
 }
 
 // File returns a FileWriter.

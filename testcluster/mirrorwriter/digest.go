@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// printDigest prints a line for each 16 MiB of an image that are not all zeros. It shares no code with the product's comparison.
-func printDigest(path string) error {
+// printDiskImageDigest prints a line for each 16 MiB of an image that are not all zeros. It shares no code with the product's comparison.
+func printDiskImageDigest(path string) error {
 	const partSize, blockSize = 16 << 20, 4096
 	image, err := os.OpenFile(path, os.O_RDONLY|unix.O_DIRECT, 0)
 	if err != nil {

@@ -32,7 +32,7 @@ const uploads = "/data/uploads/"
 
 func main() {
 	if len(os.Args) == 2 {
-		if err := printDigest(os.Args[1]); err != nil {
+		if err := printDiskImageDigest(os.Args[1]); err != nil {
 			log.Fatal(err)
 		}
 		return
@@ -49,45 +49,47 @@ func main() {
 	if _, err := db.ExecContext(ctx, "CREATE TABLE IF NOT EXISTS t (n INTEGER PRIMARY KEY)"); err != nil {
 		log.Fatal(err)
 	}
-	var maria session
-	store("upload", func(n int) error { return os.WriteFile(fmt.Sprint(uploads, n), content(fmt.Sprint(n)), 0o644) })
-	store("sqlite", func(n int) error {
+	var maria mariaDBSession
+	handleStoreRequests("upload", func(n int) error { return os.WriteFile(fmt.Sprint(uploads, n), uploadContent(fmt.Sprint(n)), 0o644) })
+	handleStoreRequests("sqlite", func(n int) error {
 		_, err := db.ExecContext(ctx, "REPLACE INTO t VALUES (?)", n)
 		return err
 	})
-	store("mariadb", func(n int) error {
-		_, err := maria.ask(fmt.Sprintf("REPLACE INTO d.t VALUES (%d); SELECT 1", n))
+	handleStoreRequests("mariadb", func(n int) error {
+		_, err := maria.queryOneLine(fmt.Sprintf("REPLACE INTO d.t VALUES (%d); SELECT 1", n))
 		return err
 	})
-	store("fill", func(mb int) error {
+	handleStoreRequests("fill", func(mb int) error {
 		return exec.CommandContext(ctx, "sh", "-ec", fmt.Sprintf(": >/data/fill; busybox fallocate -l %d /data/fill", mb<<20+1)).Run()
 	})
-	store("write", func(mb int) error {
+	handleStoreRequests("write", func(mb int) error {
 		return os.WriteFile("/data/big", bytes.Repeat([]byte(rand.Text()[:16]), mb<<16), 0o644)
 	})
-	serve("/upload", wholeUploads)
-	serve("/sqlite", func(*http.Request) (list string, err error) {
+	handleTextRequests("/upload", listCompleteUploads)
+	handleTextRequests("/sqlite", func(*http.Request) (list string, err error) {
 		err = db.QueryRowContext(ctx, "SELECT group_concat(n, ' ') FROM t WHERE (SELECT * FROM pragma_integrity_check) = 'ok'").Scan(&list)
 		return list, err
 	})
-	serve("/mariadb", func(*http.Request) (string, error) { return maria.ask("SELECT GROUP_CONCAT(n SEPARATOR ' ') FROM d.t") })
-	serve("/{$}", func(*http.Request) (string, error) { return process, nil })
+	handleTextRequests("/mariadb", func(*http.Request) (string, error) {
+		return maria.queryOneLine("SELECT GROUP_CONCAT(n SEPARATOR ' ') FROM d.t")
+	})
+	handleTextRequests("/{$}", func(*http.Request) (string, error) { return processName, nil })
 	log.Fatal((&http.Server{Addr: ":80", ReadHeaderTimeout: time.Minute}).ListenAndServe())
 }
 
-var process = rand.Text()
+var processName = rand.Text()
 
-func store(kind string, put func(n int) error) {
-	serve("/"+kind+"/{n}", func(r *http.Request) (string, error) {
+func handleStoreRequests(kind string, put func(n int) error) {
+	handleTextRequests("/"+kind+"/{n}", func(r *http.Request) (string, error) {
 		n, err := strconv.Atoi(r.PathValue("n"))
 		if err != nil {
 			return "", err
 		}
-		return process, put(n)
+		return processName, put(n)
 	})
 }
 
-func serve(pattern string, answer func(*http.Request) (string, error)) {
+func handleTextRequests(pattern string, answer func(*http.Request) (string, error)) {
 	http.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		text, err := answer(r)
 		if err != nil {
@@ -98,10 +100,10 @@ func serve(pattern string, answer func(*http.Request) (string, error)) {
 	})
 }
 
-func content(name string) []byte { return bytes.Repeat([]byte(name+"\n"), 1000) }
+func uploadContent(name string) []byte { return bytes.Repeat([]byte(name+"\n"), 1000) }
 
-// wholeUploads lists those from the number in the query "from" on.
-func wholeUploads(r *http.Request) (string, error) {
+// listCompleteUploads lists the complete uploads, starting at the number in the query parameter "from".
+func listCompleteUploads(r *http.Request) (string, error) {
 	from, _ := strconv.Atoi(r.FormValue("from"))
 	entries, err := os.ReadDir(uploads)
 	var whole []string
@@ -109,27 +111,27 @@ func wholeUploads(r *http.Request) (string, error) {
 		if n, _ := strconv.Atoi(e.Name()); n < from {
 			continue
 		}
-		if text, err := os.ReadFile(uploads + e.Name()); err == nil && bytes.Equal(text, content(e.Name())) {
+		if text, err := os.ReadFile(uploads + e.Name()); err == nil && bytes.Equal(text, uploadContent(e.Name())) {
 			whole = append(whole, e.Name())
 		}
 	}
 	return strings.Join(whole, " "), err
 }
 
-// session is MariaDB's own client, which ends at its first error.
-type session struct {
+// mariaDBSession is a running MariaDB command-line client, which exits at its first error.
+type mariaDBSession struct {
 	mu     sync.Mutex
-	client *exec.Cmd // nil: none runs
+	client *exec.Cmd // nil if no client is running
 	in     io.Writer
 	out    *bufio.Reader
 }
 
-// ask runs statements that print one line.
-func (s *session) ask(statements string) (string, error) {
+// queryOneLine runs statements that print one line.
+func (s *mariaDBSession) queryOneLine(statements string) (string, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.client == nil {
-		if err := s.open(); err != nil {
+		if err := s.startClient(); err != nil {
 			return "", err
 		}
 	}
@@ -142,7 +144,7 @@ func (s *session) ask(statements string) (string, error) {
 	return line, err
 }
 
-func (s *session) open() error {
+func (s *mariaDBSession) startClient() error {
 	client := exec.CommandContext(context.Background(), "mariadb", "--socket=/tmp/socket", "--user=root", "--unbuffered", "--skip-column-names", "--connect-timeout=5")
 	client.Stderr = os.Stderr
 	in, inErr := client.StdinPipe()

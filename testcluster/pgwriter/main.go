@@ -21,15 +21,15 @@ import (
 
 const (
 	create = `CREATE TABLE IF NOT EXISTS commits (session text, number int, at timestamptz DEFAULT clock_timestamp(), PRIMARY KEY (session, number))`
-	// A server names itself by its timeline and the time of its start.
+	// The statement returns the server's timeline and start time, which identify the server.
 	insert = `INSERT INTO commits VALUES ($1, $2) RETURNING left(pg_walfile_name(pg_current_wal_insert_lsn()), 8) || ' ' || pg_postmaster_start_time()`
 
 	undefinedTable = "42P01"
 	reportPause    = 100 * time.Millisecond
 )
 
-// attempt has either Server or Failure.
-type attempt struct {
+// commitAttempt is the outcome of one attempt to commit a row. Either Server or Failure is set.
+type commitAttempt struct {
 	Node, Boot, Kind string
 	Number           int
 	Server, Failure  string
@@ -45,15 +45,15 @@ func main() {
 	}
 	boot, unpooled := rand.Text()[:8], sql.OpenDB(connector)
 	unpooled.SetMaxIdleConns(0)
-	go write(unpooled, attempt{Node: node, Boot: boot, Kind: "new"}, fresh)
-	write(sql.OpenDB(connector), attempt{Node: node, Boot: boot, Kind: "kept"}, kept)
+	go commitRowsForever(unpooled, commitAttempt{Node: node, Boot: boot, Kind: "new"}, fresh)
+	commitRowsForever(sql.OpenDB(connector), commitAttempt{Node: node, Boot: boot, Kind: "kept"}, kept)
 }
 
-func write(db *sql.DB, session attempt, pause time.Duration) {
+func commitRowsForever(db *sql.DB, session commitAttempt, pause time.Duration) {
 	for ; ; time.Sleep(pause) {
 		session.Number++
 		a := session
-		server, err := commit(db, a)
+		server, err := commitRow(db, a)
 		if refusal, ok := errors.AsType[*pq.Error](err); ok && refusal.Code == undefinedTable {
 			_, creating := db.Exec(create)
 			err = errors.Join(err, creating)
@@ -63,25 +63,25 @@ func write(db *sql.DB, session attempt, pause time.Duration) {
 		} else {
 			a.Failure = err.Error()
 		}
-		for report(a) != nil {
+		for reportAttempt(a) != nil {
 			time.Sleep(reportPause)
 		}
 	}
 }
 
-func commit(db *sql.DB, a attempt) (server string, err error) {
+func commitRow(db *sql.DB, a commitAttempt) (server string, err error) {
 	tx, err := db.Begin()
 	if err != nil {
 		return "", err
 	}
-	defer func() { _ = tx.Rollback() }() // fails after a commit
+	defer func() { _ = tx.Rollback() }() // the rollback fails harmlessly after a commit
 	if err := tx.QueryRow(insert, a.Node+"/"+a.Boot+"/"+a.Kind, a.Number).Scan(&server); err != nil {
 		return "", err
 	}
 	return server, tx.Commit()
 }
 
-func report(a attempt) error {
+func reportAttempt(a commitAttempt) error {
 	body, err := json.Marshal(a)
 	if err != nil {
 		return err

@@ -30,13 +30,13 @@ type Volume struct {
 
 // Note is the marker file of a volume on which no program has become ready yet.
 type Note struct {
-	Starts []string `json:"starts,omitempty"` // the keeper's ids of the programs that may have written
-	// Package has the first files of a shared volume. They belong to Owner until a program takes them over.
+	Starts []string `json:"starts,omitempty"` // the keeper's ids of the program runs that may have written to the volume
+	// Package holds the initial files of a shared volume. They belong to Owner until a program takes them over.
 	Package string          `json:"package,omitempty"`
 	Owner   *statedir.Owner `json:"owner,omitempty"`
 }
 
-// Noted returns a service's own volumes that have a note.
+// Noted returns those of a service's own volumes that are marked with a Note, because no program has become ready on them yet.
 func Noted(in volumes.StateDir) (all []Volume, err error) {
 	entries, err := os.ReadDir(in.Notes())
 	for _, e := range entries {
@@ -74,7 +74,7 @@ func (v Volume) Dir() string {
 	return cmp.Or(dir, statedir.Place(v.In).Live())
 }
 
-// Check refuses a shared volume whose place a service may have changed: root would follow its links.
+// Check rejects a shared volume whose directory a service may have changed, because the agent would follow its symlinks as root.
 func (v Volume) Check() (err error) {
 	if v.Own == "" {
 		_, _, err = statedir.Place(v.In).Find()
@@ -82,7 +82,7 @@ func (v Volume) Check() (err error) {
 	return err
 }
 
-// Note returns the volume's note, or nil.
+// Note returns the marker that says that no program has become ready on the volume yet, or nil if there is none.
 func (v Volume) Note() (*Note, error) {
 	raw, err := os.ReadFile(v.In.Note(v.Own))
 	if err != nil {
@@ -95,7 +95,7 @@ func (v Volume) Note() (*Note, error) {
 	return n, nil
 }
 
-// Write stores the note durably.
+// Write durably stores the volume's first-start marker (its Note).
 func (v Volume) Write(n Note) error {
 	raw, err := json.Marshal(n)
 	above := filepath.Dir(v.In.Notes())
@@ -105,7 +105,7 @@ func (v Volume) Write(n Note) error {
 	return durable.WriteFile(v.In.Note(v.Own), raw, 0o600)
 }
 
-// Forget removes the note durably.
+// Forget durably removes the volume's first-start marker (its Note).
 func (v Volume) Forget() error {
 	if err := os.Remove(v.In.Note(v.Own)); err != nil {
 		return ignoreNotExist(err)
@@ -117,7 +117,7 @@ func (v Volume) Forget() error {
 	return nil
 }
 
-// Complete makes the volume's files durable, and then removes its note.
+// Complete ends the volume's first start: it syncs the volume's files to disk, and then removes the marker (its Note).
 func (v Volume) Complete() error {
 	err := statedir.SyncTree(v.Dir())
 	if errors.Is(err, fs.ErrNotExist) { // the program has removed a file meanwhile
@@ -198,7 +198,7 @@ func (n Note) Fill(dir string) error {
 		if err != nil {
 			return err
 		}
-		if e.IsDir() || info.Mode()&0o100 != 0 { // whatever the umask
+		if e.IsDir() || info.Mode()&0o100 != 0 { // set the mode explicitly, regardless of the umask
 			return os.Chmod(path, 0o755)
 		}
 		return os.Chmod(path, 0o644)

@@ -18,19 +18,19 @@ import (
 // bundlesDir is on a tmpfs, because a container's configuration contains its environment, including secrets.
 const bundlesDir = "/run/isonomia-containers"
 
-// Names in a Bundle.
+// The names of the files and directories inside an OCI bundle directory.
 const (
-	configFile  = "config.json"
-	runtimeLink = "runtime"
-	cgroupLink  = "cgroup"
-	usersLink   = "userns"
-	stageDir    = "stage"
-	stateDir    = "state"
-	logFile     = "log"
-	pidFile     = "pid"
-	consoleFile = "console"
+	configFile        = "config.json"
+	runtimeLink       = "runtime"
+	cgroupLink        = "cgroup"
+	userNamespaceLink = "userns"
+	stageDir          = "stage"
+	stateDir          = "state"
+	logFile           = "log"
+	pidFile           = "pid"
+	consoleFile       = "console"
 
-	containerID = "container" // can be constant, because each container has its own stateDir
+	containerID = "container" // the container id can be constant, because each container has its own runtime state directory
 )
 
 // Bundle is the OCI bundle directory of one start of a container. It is named after the start's cgroup v2.
@@ -76,25 +76,25 @@ func (b Bundle) Make(c Config, root confine.Root, owners confine.Owners, version
 		root.Binds = append(root.Binds, confine.Bind{From: dir, At: filepath.Join(cgroupMount, controller), ReadOnly: true})
 	}
 	var staged confine.Staged
-	_, group := splitCgroup(b.Cgroup)
+	_, group := splitCgroupPath(b.Cgroup)
 	err = ownthread.Run(func() (err error) {
 		if staged, err = root.Stage(b.path(stageDir), owners); err != nil {
 			return err
 		}
 		for _, m := range staged.Binds {
-			mounts = append(mounts, bind(m.From, m.At))
+			mounts = append(mounts, bindMount(m.From, m.At))
 		}
-		devices, err := c.stageDevices(b.path(stageDir))
+		devices, err := c.createDeviceMounts(b.path(stageDir))
 		if err != nil {
 			return err
 		}
 		if err := b.writeConfig(c, staged.Root, append(mounts, devices...)); err != nil {
 			return err
 		}
-		if err := showOnlyCgroup2(b.Cgroup); err != nil {
+		if err := hideCgroupV1Mounts(b.Cgroup); err != nil {
 			return err
 		}
-		if err := keepHomeJoinable(group); err != nil {
+		if err := keepAgentCgroupJoinable(group); err != nil {
 			return err
 		}
 		view, err = os.Open("/proc/thread-self/ns/mnt")
@@ -103,7 +103,7 @@ func (b Bundle) Make(c Config, root confine.Root, owners confine.Owners, version
 	if err != nil {
 		return nil, err
 	}
-	if err := os.Mkdir(staged.Root, 0o700); err != nil { // runc exec changes to it, outside the view
+	if err := os.Mkdir(staged.Root, 0o700); err != nil { // runc exec changes to this directory, outside the container's mount namespace
 		view.Close()
 		return nil, err
 	}
@@ -144,19 +144,19 @@ func (b Bundle) MakeEmpty() error {
 // writeConfig must run in the mount namespace in which root and mounts are staged.
 func (b Bundle) writeConfig(c Config, root string, mounts []specs.Mount) error {
 	// runc takes any path below /proc/PID for the user namespace of that process, and compares its id maps with ours.
-	if err := os.Symlink(c.UserNamespace, b.path(usersLink)); err != nil {
+	if err := os.Symlink(c.UserNamespace, b.path(userNamespaceLink)); err != nil {
 		return err
 	}
-	c.UserNamespace = b.path(usersLink)
-	_, cgroup := splitCgroup(b.Cgroup)
-	spec, err := c.spec(root, cgroup, mounts)
+	c.UserNamespace = b.path(userNamespaceLink)
+	_, cgroup := splitCgroupPath(b.Cgroup)
+	spec, err := c.buildRuntimeSpec(root, cgroup, mounts)
 	if err != nil {
 		return err
 	}
-	if err := resolveLinks(spec); err != nil {
+	if err := resolveMountPointSymlinks(spec); err != nil {
 		return err
 	}
-	spec.Process.OOMScoreAdj = new(max(confine.Score(), c.Score)) // the agent's score may be lower, so that it outlives services
+	spec.Process.OOMScoreAdj = new(max(confine.Score(), c.Score)) // the agent's own oom_score_adj may be lower, so that the kernel kills services first
 	text, err := json.Marshal(spec)
 	if err != nil {
 		return err
@@ -164,8 +164,8 @@ func (b Bundle) writeConfig(c Config, root string, mounts []specs.Mount) error {
 	return os.WriteFile(b.path(configFile), text, 0o600)
 }
 
-// command returns a command line of the runtime that has made the container, whichever was installed since.
-func (b Bundle) command(log string, args ...string) []string {
+// runtimeCommand returns a command line of the runtime that has made the container, whichever was installed since.
+func (b Bundle) runtimeCommand(log string, args ...string) []string {
 	runtime, _ := os.Readlink(b.path(runtimeLink))
 	return slices.Concat([]string{runtime, "--root", b.path(stateDir), "--log", log, "--log-format", "json"}, args, []string{containerID})
 }
@@ -174,8 +174,8 @@ type runtimeError string
 
 func (e runtimeError) Error() string { return string(e) }
 
-// loggedError returns the last error in a log of the runtime, or nil.
-func loggedError(log string) (err error) {
+// lastErrorInRuntimeLog returns the last error in a log of the runtime, or nil.
+func lastErrorInRuntimeLog(log string) (err error) {
 	text, _ := os.ReadFile(log)
 	for line := range bytes.Lines(text) {
 		var entry struct{ Level, Msg string }
@@ -186,7 +186,7 @@ func loggedError(log string) (err error) {
 	return err
 }
 
-func readNumber(path string) (int, error) {
+func readNumberFile(path string) (int, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return 0, err

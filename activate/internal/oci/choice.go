@@ -22,14 +22,14 @@ var ErrRuntimeFails = errors.New("fails")
 // transientErrors come from a machine that is overloaded or faulty, and say nothing about the runtime.
 var transientErrors = []error{os.ErrDeadlineExceeded, unix.ENOSPC, unix.EDQUOT, unix.EIO, unix.EROFS, unix.ENOMEM, unix.EAGAIN, unix.EMFILE, unix.ENFILE}
 
-// reportsShortage reports whether a runtime has run out of room or memory. It tells that only in words.
-func reportsShortage(err error) bool {
+// isOutOfSpaceOrMemory reports whether an OCI runtime ran out of disk space or memory. Only the text of its error tells that.
+func isOutOfSpaceOrMemory(err error) bool {
 	said := strings.ToLower(err.Error())
 	return strings.Contains(said, unix.ENOSPC.Error()) || strings.Contains(said, unix.ENOMEM.Error())
 }
 
-// failedChoiceTTL is how long a Choice without a runtime is cached. A successful one is cached until the installed runtimes change.
-const failedChoiceTTL = 30 * time.Second
+// noRuntimeCacheTTL is how long a Choice without a runtime is cached. A successful one is cached until the installed runtimes change.
+const noRuntimeCacheTTL = 30 * time.Second
 
 // Choice is the result of trying the installed runtimes in turn.
 type Choice struct {
@@ -51,7 +51,7 @@ type runtimeTrial struct {
 	ended    time.Time
 }
 
-var defaultChooser = runtimeChooser{try: testRuntime}
+var defaultRuntimeChooser = runtimeChooser{try: testRuntime}
 
 // Choose finds a runtime that works, by running a test container in dir. If ctx ends, the test continues for the next caller.
 func Choose(ctx context.Context, dir string) Choice {
@@ -59,13 +59,13 @@ func Choose(ctx context.Context, dir string) Choice {
 	if err != nil {
 		return Choice{Err: err}
 	}
-	return defaultChooser.choose(ctx, runtimes, dir)
+	return defaultRuntimeChooser.choose(ctx, runtimes, dir)
 }
 
 func (c *runtimeChooser) choose(ctx context.Context, runtimes []string, dir string) Choice {
 	programs := fingerprintPrograms(runtimes)
 	for {
-		t := c.current(runtimes, programs, dir)
+		t := c.currentOrNewTrial(runtimes, programs, dir)
 		select {
 		case <-ctx.Done():
 			return Choice{Err: fmt.Errorf("%w: %w", ErrUndecided, ctx.Err())}
@@ -77,8 +77,8 @@ func (c *runtimeChooser) choose(ctx context.Context, runtimes []string, dir stri
 	}
 }
 
-// current returns the trial that runs or still holds, or else begins one.
-func (c *runtimeChooser) current(runtimes []string, programs, dir string) *runtimeTrial {
+// currentOrNewTrial returns the runtime test that is running or whose result is still valid, or else starts a new test.
+func (c *runtimeChooser) currentOrNewTrial(runtimes []string, programs, dir string) *runtimeTrial {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.last != nil && !c.last.isOutdated(programs) {
@@ -88,7 +88,7 @@ func (c *runtimeChooser) current(runtimes []string, programs, dir string) *runti
 	c.last = t
 	go func() {
 		defer close(t.done)
-		t.choice = c.tryEach(runtimes, dir)
+		t.choice = c.tryEachRuntime(runtimes, dir)
 		t.ended = time.Now()
 	}()
 	return t
@@ -97,21 +97,21 @@ func (c *runtimeChooser) current(runtimes []string, programs, dir string) *runti
 func (t *runtimeTrial) isOutdated(programs string) bool {
 	select {
 	case <-t.done:
-		retryDue := t.choice.Runtime == "" && time.Since(t.ended) >= failedChoiceTTL
+		retryDue := t.choice.Runtime == "" && time.Since(t.ended) >= noRuntimeCacheTTL
 		return retryDue || t.programs != programs
 	default:
 		return false
 	}
 }
 
-func (c *runtimeChooser) tryEach(runtimes []string, dir string) (choice Choice) {
+func (c *runtimeChooser) tryEachRuntime(runtimes []string, dir string) (choice Choice) {
 	for _, runtime := range runtimes {
 		err := c.try(runtime, dir)
 		if err == nil {
 			choice.Runtime = runtime
 			break
 		}
-		isShortage := slices.ContainsFunc(transientErrors, func(shortage error) bool { return errors.Is(err, shortage) }) || reportsShortage(err)
+		isShortage := slices.ContainsFunc(transientErrors, func(shortage error) bool { return errors.Is(err, shortage) }) || isOutOfSpaceOrMemory(err)
 		if isShortage && !errors.Is(err, ErrUndecided) {
 			err = fmt.Errorf("%w: %w", ErrUndecided, err)
 		}

@@ -52,7 +52,7 @@ func TestChoice(t *testing.T) {
 		expect("the disk is full", "", 2, ErrUndecided)
 		faults[crun] = nil
 		expect("at once", "", 0, ErrUndecided)
-		time.Sleep(failedChoiceTTL)
+		time.Sleep(noRuntimeCacheTTL)
 		expect("later", crun, 2, ErrRuntimeFails)
 		install(runc, unix.EINVAL)
 		expect("the machine is at fault", "", 1, unix.EINVAL)

@@ -35,12 +35,12 @@ type Config struct {
 }
 
 const (
-	specVersion    = "1.0.2" // the newest that all supported runtimes know
+	specVersion    = "1.0.2" // the newest OCI specification version that all supported runtimes know
 	defaultShmSize = 64 << 20
-	bindType       = "bind"
+	bindMountType  = "bind"
 )
 
-// Images are made for Docker, so these are its defaults.
+// Images are made for Docker, so containers get Docker's default restrictions.
 var (
 	defaultCapabilities = []string{"AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD", "NET_BIND_SERVICE", "NET_RAW",
 		"SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT"}
@@ -53,20 +53,20 @@ func nonEmptyLines(list string) []string {
 	return strings.FieldsFunc(list, func(r rune) bool { return r == '\n' })
 }
 
-// spec returns the runtime's configuration. more are mounts beside the usual ones.
-func (c Config) spec(root, cgroup string, more []specs.Mount) (s *specs.Spec, err error) {
-	granted := capabilities(c.Options)
+// buildRuntimeSpec returns the OCI runtime's configuration. more lists the mounts to add to the standard ones.
+func (c Config) buildRuntimeSpec(root, cgroup string, more []specs.Mount) (s *specs.Spec, err error) {
+	granted := grantedCapabilities(c.Options)
 	s = &specs.Spec{
 		Version: specVersion, Hostname: c.Hostname, Mounts: c.mounts(more),
 		Root: &specs.Root{Path: root, Readonly: c.Options.ReadOnly},
 		Process: &specs.Process{
 			Args: c.Argv, Env: c.Env, Cwd: c.Dir, Terminal: c.Options.TTY, NoNewPrivileges: c.Options.NoNewPrivileges,
-			User:         specs.User{UID: c.user().UID, GID: c.user().GID, AdditionalGids: c.Groups, Umask: &c.Umask},
+			User:         specs.User{UID: c.containerUser().UID, GID: c.containerUser().GID, AdditionalGids: c.Groups, Umask: &c.Umask},
 			Capabilities: &specs.LinuxCapabilities{Bounding: granted, Permitted: granted, Effective: granted}, // after execve only root keeps these capabilities
-			Rlimits:      rlimits(c.Options.Ulimits, hardLimit),
+			Rlimits:      parseRlimits(c.Options.Ulimits, ownHardRlimit),
 		},
 		Linux: &specs.Linux{
-			CgroupsPath: cgroup, UIDMappings: c.UIDs.forSpec(), GIDMappings: c.GIDs.forSpec(), Sysctl: c.sysctls(),
+			CgroupsPath: cgroup, UIDMappings: c.UIDs.toSpecIDMappings(), GIDMappings: c.GIDs.toSpecIDMappings(), Sysctl: c.sysctls(),
 			MaskedPaths: maskedPaths, ReadonlyPaths: readOnlyPaths, Resources: c.deviceRules(),
 			Namespaces: []specs.LinuxNamespace{{Type: specs.UserNamespace, Path: c.UserNamespace}, {Type: specs.MountNamespace},
 				{Type: specs.PIDNamespace}, {Type: specs.UTSNamespace}, {Type: specs.IPCNamespace}, {Type: specs.CgroupNamespace}},
@@ -87,23 +87,23 @@ func (c Config) spec(root, cgroup string, more []specs.Mount) (s *specs.Spec, er
 	return s, err
 }
 
-// user returns the ids that the program has inside the container.
-func (c Config) user() confine.User {
+// containerUser returns the ids that the program has inside the container.
+func (c Config) containerUser() confine.User {
 	if c.User != nil {
 		return *c.User
 	}
 	return confine.User{UID: c.UIDs.Main, GID: c.GIDs.Main}
 }
 
-func (m Mapping) forSpec() (list []specs.LinuxIDMapping) {
+func (m Mapping) toSpecIDMappings() (list []specs.LinuxIDMapping) {
 	for _, e := range m.Extents(0) {
 		list = append(list, specs.LinuxIDMapping{ContainerID: uint32(e.ContainerID), HostID: uint32(e.HostID), Size: uint32(e.Size)})
 	}
 	return list
 }
 
-// capabilities combines the lists as Docker does: a named capability overrides "ALL", and adding overrides dropping.
-func capabilities(o state.Container) (granted []string) {
+// grantedCapabilities combines the lists as Docker does: a named capability overrides "ALL", and adding overrides dropping.
+func grantedCapabilities(o state.Container) (granted []string) {
 	add, drop := nonEmptyLines(o.Capabilities), nonEmptyLines(o.DropCapabilities)
 	for _, name := range rights.Capabilities {
 		usual := slices.Contains(add, state.AllCapabilities) || slices.Contains(defaultCapabilities, name) && !slices.Contains(drop, state.AllCapabilities)
@@ -116,7 +116,7 @@ func capabilities(o state.Container) (granted []string) {
 
 func (c Config) sysctls() map[string]string {
 	all := map[string]string{}
-	if c.NetNamespace != "" && c.Options.NetworkOf == "" { // a neighbour keeps the settings of the network's owner
+	if c.NetNamespace != "" && c.Options.NetworkOf == "" { // a container that joins another's network keeps that network's sysctls
 		all["net.ipv4.ip_unprivileged_port_start"] = "0"
 		// The kernel compares the node's ids, of which the main group has the lowest.
 		all["net.ipv4.ping_group_range"] = fmt.Sprintf("%d %d", c.GIDs.Main, IDs-1)
@@ -124,7 +124,7 @@ func (c Config) sysctls() map[string]string {
 	for _, line := range nonEmptyLines(c.Options.Sysctls) {
 		name, value, _ := strings.Cut(line, "=")
 		if all[name] = value; name == "net.ipv4.ping_group_range" {
-			all[name] = c.GIDs.pingRange(value)
+			all[name] = c.GIDs.adaptPingGroupRange(value)
 		}
 	}
 	return all
@@ -139,11 +139,11 @@ func kernelFSMount(kind, at string, options ...string) specs.Mount {
 	return specs.Mount{Type: kind, Source: kind, Destination: at, Options: options}
 }
 
-func bind(from, at string) specs.Mount {
-	return specs.Mount{Type: bindType, Source: from, Destination: at, Options: []string{"rbind"}}
+func bindMount(from, at string) specs.Mount {
+	return specs.Mount{Type: bindMountType, Source: from, Destination: at, Options: []string{"rbind"}}
 }
 
-// mounts returns all mounts, each after those above it.
+// mounts returns all mounts of the container, ordered so that a parent directory is mounted before the paths below it.
 func (c Config) mounts(more []specs.Mount) []specs.Mount {
 	all := []specs.Mount{
 		kernelFSMount("proc", "/proc"),
@@ -152,7 +152,7 @@ func (c Config) mounts(more []specs.Mount) []specs.Mount {
 		kernelFSMount("tmpfs", "/dev/shm", "mode=1777", fmt.Sprint("size=", cmp.Or(c.Options.ShmSize, defaultShmSize))),
 		kernelFSMount("mqueue", "/dev/mqueue"),
 	}
-	if c.NetNamespace != "" { // only the owner of a network namespace may mount it
+	if c.NetNamespace != "" { // only the owner of a network namespace may mount sysfs
 		all = append(all, kernelFSMount("sysfs", "/sys", "ro"))
 	}
 	for _, line := range nonEmptyLines(c.Options.Tmpfs) {
@@ -171,17 +171,17 @@ var rlimitsByName = map[string]int{"as": unix.RLIMIT_AS, "core": unix.RLIMIT_COR
 	"nice": unix.RLIMIT_NICE, "nofile": unix.RLIMIT_NOFILE, "nproc": unix.RLIMIT_NPROC, "rss": unix.RLIMIT_RSS, "rtprio": unix.RLIMIT_RTPRIO,
 	"rttime": unix.RLIMIT_RTTIME, "sigpending": unix.RLIMIT_SIGPENDING, "stack": unix.RLIMIT_STACK}
 
-func hardLimit(name string) uint64 {
+func ownHardRlimit(name string) uint64 {
 	var l unix.Rlimit
 	_ = unix.Getrlimit(rlimitsByName[name], &l)
 	return l.Max
 }
 
-// defaultOpenFiles is below the billion of some systems: programs close all possible descriptors, or size tables by them.
+// defaultOpenFiles is far below some systems' limit of a billion, because programs close every possible descriptor, or size tables by it.
 const defaultOpenFiles = "nofile 1048576 1048576"
 
-// rlimits parses the model's ulimits, and caps them at the keeper's own, because a higher limit would be a privilege on the node.
-func rlimits(ulimits string, most func(name string) uint64) (list []specs.POSIXRlimit) {
+// parseRlimits parses the model's ulimits, and caps them at the keeper's own, because a higher limit would be a privilege on the node.
+func parseRlimits(ulimits string, most func(name string) uint64) (list []specs.POSIXRlimit) {
 	seen := map[string]bool{}
 	for _, line := range append(nonEmptyLines(ulimits), defaultOpenFiles) {
 		var name string
@@ -194,13 +194,13 @@ func rlimits(ulimits string, most func(name string) uint64) (list []specs.POSIXR
 	return list
 }
 
-// pingRange adapts a value of net.ipv4.ping_group_range to a mapping of groups. The kernel refuses an end that is not mapped, and
+// adaptPingGroupRange adapts a value of net.ipv4.ping_group_range to a mapping of groups. The kernel refuses an end that is not mapped, and
 // compares the node's ids. The main group has the lowest of those, so a range that contains it must begin with it. Such a range
 // then also admits the groups below its written start.
-func (m Mapping) pingRange(written string) string {
+func (m Mapping) adaptPingGroupRange(written string) string {
 	var first, last uint32
 	if _, err := fmt.Sscan(written, &first, &last); err != nil {
-		return written // the kernel reports the mistake
+		return written // the kernel will reject the invalid value
 	}
 	if last = min(last, IDs-1); first <= m.Main && m.Main <= last {
 		first = m.Main

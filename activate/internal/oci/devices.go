@@ -20,7 +20,7 @@ import (
 // Device is one device file of the node that a container gets.
 type Device struct {
 	rights.Device
-	mode, group uint32 // of the device file on the node
+	mode, group uint32 // mode and group are those of the device file on the node
 	number      uint64
 }
 
@@ -40,7 +40,7 @@ const (
 // Find returns the device files of a container. The caller has checked that the node allows the paths which the container names.
 func (r DeviceRights) Find(c state.Container) (all []Device, err error) {
 	for _, asked := range rights.Devices(c) {
-		found, err := r.find(asked)
+		found, err := r.findDevices(asked)
 		if err != nil {
 			return nil, fmt.Errorf("give the container the device %s: %w", asked.From, err)
 		}
@@ -51,7 +51,7 @@ func (r DeviceRights) Find(c state.Container) (all []Device, err error) {
 	}
 	for _, name := range append([]string{rights.TunDevice}, r.Allowed...) {
 		name = filepath.Clean(name)
-		found, _ := r.find(rights.Device{From: name, At: name, Access: "rw"}) // the container did not name it, so it may be missing
+		found, _ := r.findDevices(rights.Device{From: name, At: name, Access: "rw"}) // the container did not name it, so it may be missing
 		for _, d := range found {
 			if !slices.ContainsFunc(all, func(other Device) bool { return other.At == d.At }) {
 				all = append(all, d)
@@ -61,8 +61,8 @@ func (r DeviceRights) Find(c state.Container) (all []Device, err error) {
 	return all, nil
 }
 
-// find returns the device at a path, or all devices below it.
-func (r DeviceRights) find(asked rights.Device) (found []Device, err error) {
+// findDevices returns the device at a path, or all devices below it.
+func (r DeviceRights) findDevices(asked rights.Device) (found []Device, err error) {
 	if asked.From == rights.TunDevice { // the node may lack the file; opening the device loads its module
 		return []Device{{Device: asked, mode: unix.S_IFCHR | 0o666, number: unix.Mkdev(miscMajor, tunMinor)}}, nil
 	}
@@ -76,7 +76,7 @@ func (r DeviceRights) find(asked rights.Device) (found []Device, err error) {
 		}
 		d.At, d.Access = filepath.Join(asked.At, strings.TrimPrefix(name, asked.From)), asked.Access
 		found = append(found, d)
-		return r.check(d, asked.From)
+		return r.checkDeviceAllowed(d, asked.From)
 	})
 	if errors.Is(err, fs.ErrNotExist) || err == nil && len(found) == 0 {
 		err = errors.New("this node has no device at that path; connect the device, or pin the service to a node that has it")
@@ -98,8 +98,8 @@ func statDevice(name string) (d Device, isDevice bool) {
 	return d, d.isBlock() || st.Mode&unix.S_IFMT == unix.S_IFCHR
 }
 
-// check returns an error if the container may not have device d, which was found under the path named.
-func (r DeviceRights) check(d Device, named string) error {
+// checkDeviceAllowed returns an error if the container may not have device d, which was found under the path named.
+func (r DeviceRights) checkDeviceAllowed(d Device, named string) error {
 	switch {
 	case d.isPseudoTerminal() && strings.HasPrefix(d.At, "/dev/pts/"):
 		return fmt.Errorf("the container has its own /dev/pts; choose another path in the container, as in %s:/dev/ttyUSB0", d.From)
@@ -107,7 +107,7 @@ func (r DeviceRights) check(d Device, named string) error {
 		return nil
 	case !r.DisksAndMemory:
 		return fmt.Errorf("%s gives access to a disk or to memory, which this node does not allow (isonomia agent --allow-root)", d.From)
-	case !rights.IsDiskOrMemory(named): // the plan has neither warned of it, nor asked for the right to deploy all systems
+	case !rights.IsDiskOrMemory(named): // the deployment's plan neither warned of this device, nor required the right to deploy all systems
 		return fmt.Errorf("%s gives access to a disk or to memory; name the device by its usual path, such as one below /dev/disk or /dev/mapper", d.From)
 	}
 	return nil
@@ -135,13 +135,13 @@ func (d Device) isDiskOrMemory() bool {
 	case miscMajor:
 		return slices.Contains([]uint32{144, 231, 234, 236, 237}, minor) // nvram, snapshot, and the controls of btrfs, mapper and loop
 	}
-	subsystem, _ := os.Readlink(fmt.Sprintf("/sys/dev/char/%d:%d/subsystem", major, minor)) // not every device has one
+	subsystem, _ := os.Readlink(fmt.Sprintf("/sys/dev/char/%d:%d/subsystem", major, minor)) // not every device has a subsystem
 	return slices.Contains(storageSubsystems, filepath.Base(subsystem))
 }
 
-// stageDevices makes the container's device files in dir, and returns their mounts. A runtime in a user namespace would mount the
+// createDeviceMounts makes the container's device files in dir, and returns their mounts. A runtime in a user namespace would mount the
 // node's own files, whose owners the container does not have.
-func (c Config) stageDevices(dir string) (mounts []specs.Mount, err error) {
+func (c Config) createDeviceMounts(dir string) (mounts []specs.Mount, err error) {
 	for i, d := range c.Devices {
 		file := filepath.Join(dir, fmt.Sprint("device", i))
 		if d.isPseudoTerminal() {
@@ -152,7 +152,7 @@ func (c Config) stageDevices(dir string) (mounts []specs.Mount, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("give the container the device %s: %w", d.From, err)
 		}
-		mounts = append(mounts, bind(file, d.At))
+		mounts = append(mounts, bindMount(file, d.At))
 	}
 	return mounts, nil
 }
@@ -174,7 +174,7 @@ func (c Config) sharePseudoTerminal(d Device) error {
 	if d.mode&0o006 == 0o006 {
 		return nil
 	}
-	return cmp.Or(os.Chown(d.From, -1, int(c.GIDs.Outside(c.user().GID))), unix.Chmod(d.From, d.mode&0o666|0o060))
+	return cmp.Or(os.Chown(d.From, -1, int(c.GIDs.Outside(c.containerUser().GID))), unix.Chmod(d.From, d.mode&0o666|0o060))
 }
 
 // deviceRules returns the rules for the container's control group, to which the runtime adds the usual devices such as /dev/null.

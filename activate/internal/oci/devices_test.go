@@ -17,13 +17,13 @@ func TestDisksAndMemoryAreKnownByTheirNumbers(t *testing.T) {
 	}
 	withRoot := DeviceRights{DisksAndMemory: true}
 	for _, d := range []Device{device(unix.S_IFBLK, 8, 0), device(unix.S_IFCHR, 1, 1), device(unix.S_IFCHR, 10, 237)} {
-		if err := (DeviceRights{}).check(d, "/dev/disk/by-id/a"); err == nil || !strings.Contains(err.Error(), "--allow-root") {
+		if err := (DeviceRights{}).checkDeviceAllowed(d, "/dev/disk/by-id/a"); err == nil || !strings.Contains(err.Error(), "--allow-root") {
 			t.Errorf("%+v without root: %v", d, err)
 		}
-		if withRoot.check(d, "/dev/harmless") == nil {
+		if withRoot.checkDeviceAllowed(d, "/dev/harmless") == nil {
 			t.Errorf("%+v passes under a name of which no plan warns", d)
 		}
-		if err := withRoot.check(d, "/dev/disk/by-id/a"); err != nil {
+		if err := withRoot.checkDeviceAllowed(d, "/dev/disk/by-id/a"); err != nil {
 			t.Error(err)
 		}
 	}

@@ -44,46 +44,46 @@ func (b Bundle) Exec(ctx context.Context, e Exec) (int, error) {
 	}
 	defer os.RemoveAll(dir)
 	process, log, pid := filepath.Join(dir, configFile), filepath.Join(dir, logFile), filepath.Join(dir, pidFile)
-	for b.frozen() && ctx.Err() == nil { // the container is frozen for a snapshot, and the runtime would refuse to exec
+	for b.isFrozen() && ctx.Err() == nil { // the container is frozen for a snapshot, and the runtime would refuse to exec
 		wait.For(ctx, thawPollInterval)
 	}
-	if err := cmp.Or(b.writeProcess(process, e), showOnlyCgroup2(b.Cgroup)); err != nil {
+	if err := cmp.Or(b.writeExecProcessSpec(process, e), hideCgroupV1Mounts(b.Cgroup)); err != nil {
 		return 0, err
 	}
-	for _, f := range []*os.File{e.Stdin, e.Stdout, e.Stderr} { // crun passes them on, and any user may open /dev/stdout
+	for _, f := range []*os.File{e.Stdin, e.Stdout, e.Stderr} { // crun passes these descriptors on to the command, which may open /dev/stdout as any user
 		if info, err := f.Stat(); err == nil && info.Mode()&os.ModeNamedPipe != 0 {
 			_ = f.Chmod(0o666)
 		}
 	}
-	b.enterProfile()
-	argv := b.command(log, "exec", "--process", process, "--pid-file", pid)
+	b.enterAppArmorProfile()
+	argv := b.runtimeCommand(log, "exec", "--process", process, "--pid-file", pid)
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env, cmd.Dir = []string{"PATH=" + Path}, "/"
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = e.Stdin, e.Stdout, e.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: e.Terminal, Pdeathsig: syscall.SIGHUP} // the runtime forwards signals
-	cmd.Cancel, cmd.WaitDelay = func() error { b.signal(pid, syscall.SIGHUP); return nil }, hangUpGrace
+	cmd.Cancel, cmd.WaitDelay = func() error { b.signalExecCommand(pid, syscall.SIGHUP); return nil }, hangUpGrace
 	if err := cmd.Run(); cmd.ProcessState == nil {
 		return 0, fmt.Errorf("run %q: %w", e.Argv[0], err)
 	}
 	if status, _ := cmd.ProcessState.Sys().(syscall.WaitStatus); status.Signaled() {
-		b.signal(pid, syscall.SIGKILL)
+		b.signalExecCommand(pid, syscall.SIGKILL)
 		return exitCode(status), nil
 	}
 	if _, err := os.Stat(pid); err != nil {
-		return 0, fmt.Errorf("run %q: %w", e.Argv[0], cmp.Or(loggedError(log), err))
+		return 0, fmt.Errorf("run %q: %w", e.Argv[0], cmp.Or(lastErrorInRuntimeLog(log), err))
 	}
 	return cmd.ProcessState.ExitCode(), nil
 }
 
-// enterProfile gives the calling thread the container's AppArmor profile, which a command then inherits from the runtime. A container that
+// enterAppArmorProfile gives the calling thread the container's AppArmor profile, which a command then inherits from the runtime. A container that
 // began without that profile may have one of the machine's, which lets only an unconfined runtime enter its namespaces.
-func (b Bundle) enterProfile() {
-	if pid, err := readNumber(b.path(pidFile)); err == nil {
+func (b Bundle) enterAppArmorProfile() {
+	if pid, err := readNumberFile(b.path(pidFile)); err == nil {
 		apparmor.EnterLike(filepath.Join("/proc", strconv.Itoa(pid)))
 	}
 }
 
-func (b Bundle) frozen() bool {
+func (b Bundle) isFrozen() bool {
 	text, _ := os.ReadFile(filepath.Join(b.Cgroup, "cgroup.freeze"))
 	return bytes.HasPrefix(text, []byte("1"))
 }
@@ -98,7 +98,7 @@ func (b Bundle) Process() (specs.Process, error) {
 	return config.Process, err
 }
 
-func (b Bundle) writeProcess(path string, e Exec) error {
+func (b Bundle) writeExecProcessSpec(path string, e Exec) error {
 	p, err := b.Process()
 	if err != nil {
 		return err
@@ -115,9 +115,9 @@ func (b Bundle) writeProcess(path string, e Exec) error {
 	return os.WriteFile(path, text, 0o600)
 }
 
-// signal signals the process group of a command, if its pid is still one of the container.
-func (b Bundle) signal(pidFile string, sig syscall.Signal) {
-	pid, _ := readNumber(pidFile)
+// signalExecCommand signals the process group of a command, if its pid is still one of the container.
+func (b Bundle) signalExecCommand(pidFile string, sig syscall.Signal) {
+	pid, _ := readNumberFile(pidFile)
 	if group, err := confine.Of(strconv.Itoa(pid)); err == nil && filepath.Base(group) == filepath.Base(b.Cgroup) {
 		_ = syscall.Kill(-pid, sig)
 	}

@@ -23,7 +23,7 @@ const (
 // Mapping maps the ids of a container to those of the node: Main is the service's own id, and any other N is Base+N.
 type Mapping struct{ Main, Service, Base uint32 }
 
-// Outside returns the node's id for one of the container.
+// Outside maps a user or group id of the container to the corresponding id on the node.
 func (m Mapping) Outside(id uint32) uint32 {
 	if id == m.Main {
 		return m.Service
@@ -44,10 +44,10 @@ func (m Mapping) Extents(first int) []syscall.SysProcIDMap {
 // Ranges gives each service with a running container a range of ids. The zero value is ready to use.
 type Ranges struct {
 	mu   sync.Mutex
-	held map[uint32]rangeHolder // keyed by the first id of the range
+	held map[uint32]idRangeOwner // keyed by the first id of the range
 }
 
-type rangeHolder struct {
+type idRangeOwner struct {
 	service uint32
 	starts  int
 }
@@ -58,7 +58,7 @@ func (r *Ranges) Take(service, wanted uint32) (uint32, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.held == nil {
-		r.held = map[uint32]rangeHolder{}
+		r.held = map[uint32]idRangeOwner{}
 	}
 	first := service
 	if wanted != 0 {
@@ -67,19 +67,19 @@ func (r *Ranges) Take(service, wanted uint32) (uint32, error) {
 	for i := range uint32(idRangeCount) {
 		base := firstIDRangeBase + (first+i)%idRangeCount*IDs
 		if h := r.held[base]; (h.starts == 0 || h.service == service) && service/IDs != base/IDs {
-			r.held[base] = rangeHolder{service, h.starts + 1}
+			r.held[base] = idRangeOwner{service, h.starts + 1}
 			return base, nil
 		}
 	}
 	return 0, errors.New("all ranges of user ids for containers are in use")
 }
 
-// Release undoes one Take.
+// Release gives back the id range that one call of Take has reserved.
 func (r *Ranges) Release(base uint32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if h := r.held[base]; h.starts > 1 {
-		r.held[base] = rangeHolder{h.service, h.starts - 1}
+		r.held[base] = idRangeOwner{h.service, h.starts - 1}
 	} else {
 		delete(r.held, base)
 	}

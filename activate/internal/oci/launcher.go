@@ -46,21 +46,21 @@ func (l Launch) Create(tty bool) (pid int, terminal *os.File, err error) {
 	args := []string{"create", "--bundle", l.path(""), "--pid-file", l.path(pidFile)}
 	if tty {
 		socket := l.path(consoleFile)
-		terminal, err = receiveTerminal(socket, func() error { return l.run(append(args, "--console-socket", socket)...) })
+		terminal, err = receiveTerminal(socket, func() error { return l.runRuntime(append(args, "--console-socket", socket)...) })
 	} else {
-		err = l.run(args...)
+		err = l.runRuntime(args...)
 	}
 	if err == nil {
-		pid, err = readNumber(l.path(pidFile))
+		pid, err = readNumberFile(l.path(pidFile))
 	}
 	return pid, terminal, err
 }
 
 // Start lets process 1 execute the program.
-func (l Launch) Start() error { return l.run("start") }
+func (l Launch) Start() error { return l.runRuntime("start") }
 
-// run has the launcher run the runtime, and waits for its exit status.
-func (l Launch) run(args ...string) error {
+// runRuntime has the launcher run the runtime, and waits for its exit status.
+func (l Launch) runRuntime(args ...string) error {
 	answer, status, err := os.Pipe()
 	if err != nil {
 		return err
@@ -75,7 +75,7 @@ func (l Launch) run(args ...string) error {
 	for name, f := range map[string]*os.File{"status": status, "view": l.View, "out": l.Stdout, "err": l.Stderr} {
 		err = cmp.Or(err, os.Symlink(PathOf(f), dir+"/"+name))
 	}
-	words := l.command(l.path(logFile), args...)
+	words := l.runtimeCommand(l.path(logFile), args...)
 	for i, w := range words {
 		words[i] = shellword.Quote(w)
 	}
@@ -91,10 +91,10 @@ func (l Launch) run(args ...string) error {
 	}
 	code, err := bufio.NewReader(answer).ReadString('\n')
 	if err != nil {
-		return fmt.Errorf("wait for %s %s: %w", words[0], args[0], cmp.Or(errors.Unwrap(err), err)) // without the name of the pipe
+		return fmt.Errorf("wait for %s %s: %w", words[0], args[0], cmp.Or(errors.Unwrap(err), err)) // omit the pipe's name from the error
 	}
 	if code = strings.TrimSpace(code); code != "0" {
-		return cmp.Or(loggedError(l.path(logFile)), fmt.Errorf("%s %s: exit status %s", words[0], args[0], code))
+		return cmp.Or(lastErrorInRuntimeLog(l.path(logFile)), fmt.Errorf("%s %s: exit status %s", words[0], args[0], code))
 	}
 	return nil
 }

@@ -52,8 +52,8 @@ func TestMountPointsAreResolved(t *testing.T) {
 		{"/top", "/", refused}, {"/data/top", "/", refused}, {"/devices", "/", refused}, {"/top/proc", "/", refused}, {"/loop", "/", refused},
 		{"/srv", "/fds", refused}, {"/srv", "/devices/fd/7", refused},
 	} {
-		s := &specs.Spec{Root: &specs.Root{Path: image}, Process: &specs.Process{Cwd: c.dir}, Mounts: []specs.Mount{bind(volume, "/data"), kernelFSMount("tmpfs", c.at)}}
-		err := resolveLinks(s)
+		s := &specs.Spec{Root: &specs.Root{Path: image}, Process: &specs.Process{Cwd: c.dir}, Mounts: []specs.Mount{bindMount(volume, "/data"), kernelFSMount("tmpfs", c.at)}}
+		err := resolveMountPointSymlinks(s)
 		if got := s.Mounts[1].Destination; (err != nil) != (c.want == refused) || err == nil && got != c.want {
 			t.Errorf("%+v: %s, %v", c, got, err)
 		}
@@ -86,7 +86,7 @@ func TestLinksOfAnImageLeadNoRuntimeOutside(t *testing.T) {
 		{layer: "data>/", volume: "dev>OUTSIDE", mountAgainAt: "/data", refusal: "nothing can be mounted at /data"},
 	} {
 		for _, runtime := range runtimes {
-			root, err := trialRoot(filepath.Join(t.TempDir(), trialDir))
+			root, err := makeTrialRootFS(filepath.Join(t.TempDir(), trialDir))
 			testkit.Check(t, err)
 			volume := root.Binds[0].From
 			addFiles(t, root.Files, strings.ReplaceAll(c.image, "OUTSIDE", outside))
@@ -95,7 +95,7 @@ func TestLinksOfAnImageLeadNoRuntimeOutside(t *testing.T) {
 			if c.mountAgainAt != "" {
 				root.Binds = append(root.Binds, confine.Bind{From: volume, At: c.mountAgainAt, Volume: true})
 			}
-			err = tryRoot(runtime, root)
+			err = runTrialInRoot(runtime, root)
 			if (err != nil) != (c.refusal != "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
 				t.Errorf("%s with %+v: %v", runtime, c, err)
 			}

@@ -51,7 +51,7 @@ func (c *Config) addIDMapNamespaces(n Namespaces, service confine.User, unshare 
 		n.Upper, _, err = unshare(append(c.UIDs.Extents(DiskBase), only(0, 0)...), append(c.GIDs.Extents(DiskBase), only(0, 0)...), false)
 	}
 	if err == nil {
-		n.Kept, _, err = unshare(only(service.UID, c.UIDs.Outside(c.user().UID)), only(service.GID, c.GIDs.Outside(c.user().GID)), false)
+		n.Kept, _, err = unshare(only(service.UID, c.UIDs.Outside(c.containerUser().UID)), only(service.GID, c.GIDs.Outside(c.containerUser().GID)), false)
 	}
 	if err != nil {
 		n.Close()

@@ -51,7 +51,7 @@ func TestCapabilities(t *testing.T) {
 		{"CHOWN", "ALL", "CHOWN", "SETUID"},
 		{"ALL", "CHOWN", "SYS_ADMIN", "CHOWN"},
 	} {
-		got := capabilities(state.Container{Capabilities: c.add, DropCapabilities: c.drop})
+		got := grantedCapabilities(state.Container{Capabilities: c.add, DropCapabilities: c.drop})
 		if !slices.Contains(got, "CAP_"+c.has) || slices.Contains(got, "CAP_"+c.lacks) {
 			t.Errorf("%+v: %v", c, got)
 		}
@@ -75,14 +75,14 @@ func TestUlimitsStayBelowTheKeepers(t *testing.T) {
 		"memlock -1 -1":  "[{RLIMIT_MEMLOCK 500 500} {RLIMIT_NOFILE 500 500}]",
 		"nofile 10 9000": "[{RLIMIT_NOFILE 500 10}]",
 	} {
-		if got := fmt.Sprint(rlimits(given, func(string) uint64 { return 500 })); got != want {
+		if got := fmt.Sprint(parseRlimits(given, func(string) uint64 { return 500 })); got != want {
 			t.Errorf("%s: %s", given, got)
 		}
 	}
 }
 
 func TestATmpfsInsideAVolume(t *testing.T) {
-	all := Config{Options: state.Container{Tmpfs: "/srv/data/cache/:exec,size=1m"}}.mounts([]specs.Mount{bind("/from", "/srv/data")})
+	all := Config{Options: state.Container{Tmpfs: "/srv/data/cache/:exec,size=1m"}}.mounts([]specs.Mount{bindMount("/from", "/srv/data")})
 	if last := all[len(all)-1]; last.Destination != "/srv/data/cache" || strings.Join(last.Options, ",") != "exec,size=1m,nosuid,nodev" {
 		t.Errorf("%+v", all)
 	}

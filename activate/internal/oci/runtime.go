@@ -49,11 +49,11 @@ func Installed() ([]string, error) {
 	return runtimes, nil
 }
 
-// kernelPassed caches a successful checkKernel. A failure is not cached, because the administrator may fix it.
-var kernelPassed atomic.Bool
+// kernelCheckPassed caches a successful checkKernel. A failure is not cached, because the administrator may fix it.
+var kernelCheckPassed atomic.Bool
 
 func checkKernel() error {
-	if kernelPassed.Load() {
+	if kernelCheckPassed.Load() {
 		return nil
 	}
 	allowed, missing := os.ReadFile("/proc/sys/user/max_user_namespaces")
@@ -69,7 +69,7 @@ func checkKernel() error {
 	case err != nil || unix.Access(group, unix.W_OK) != nil:
 		return errors.New("there is no writable cgroup v2")
 	}
-	kernelPassed.Store(true)
+	kernelCheckPassed.Store(true)
 	return nil
 }
 
@@ -80,17 +80,17 @@ func isCgroup2(dir string) bool {
 	return unix.Statfs(dir, &st) == nil && st.Type == unix.CGROUP2_SUPER_MAGIC
 }
 
-func splitCgroup(dir string) (mount, path string) {
+func splitCgroupPath(dir string) (mount, path string) {
 	for mount = dir; isCgroup2(filepath.Dir(mount)); {
 		mount = filepath.Dir(mount)
 	}
 	return mount, strings.TrimPrefix(dir, mount)
 }
 
-// showOnlyCgroup2 hides the hierarchies of version 1 from the calling thread, which must end afterwards. They are the
+// hideCgroupV1Mounts hides the hierarchies of version 1 from the calling thread, which must end afterwards. They are the
 // keeper's business: a runtime would make groups of its own in all of them.
-func showOnlyCgroup2(group string) error {
-	mount, _ := splitCgroup(group)
+func hideCgroupV1Mounts(group string) error {
+	mount, _ := splitCgroupPath(group)
 	if mount == cgroupMount {
 		return nil
 	}
@@ -100,10 +100,10 @@ func showOnlyCgroup2(group string) error {
 	return os.NewSyscallError("mount cgroup2", unix.Mount(mount, cgroupMount, "", unix.MS_BIND, ""))
 }
 
-// keepHomeJoinable keeps a runtime from enabling controllers in the group above the keeper's, if that enables none. It is
+// keepAgentCgroupJoinable keeps a runtime from enabling controllers in the group above the keeper's, if that enables none. It is
 // then the agent's own, and would admit no agent any more. path is the start's group below cgroupMount.
 // The calling thread must have its own mounts.
-func keepHomeJoinable(path string) error {
+func keepAgentCgroupJoinable(path string) error {
 	control := filepath.Join(cgroupMount, filepath.Dir(filepath.Dir(path)), "cgroup.subtree_control")
 	if enabled, err := os.ReadFile(control); err != nil || strings.TrimSpace(string(enabled)) != "" {
 		return err

@@ -20,45 +20,45 @@ import (
 const (
 	trialDir            = "container-trial"
 	trialTimeout        = 30 * time.Second       // timeout of each step
-	trialRange          = firstIDRangeBase - IDs // no service's container has these ids
-	trialAnswer         = "it works"
-	trialScript         = ": >/file && : >/volume/file && echo " + trialAnswer
+	trialIDRangeBase    = firstIDRangeBase - IDs // no service's container has these ids
+	trialExpectedOutput = "it works"
+	trialScript         = ": >/file && : >/volume/file && echo " + trialExpectedOutput
 	maxTrialOutputBytes = 1000
 )
 
-// shellDirs have the machine's shell and its libraries. The trial's image is empty.
-var shellDirs = []string{"/bin", "/etc", "/lib", "/lib64", "/nix", "/usr"}
+// hostShellDirs have the machine's shell and its libraries. The trial's image is empty.
+var hostShellDirs = []string{"/bin", "/etc", "/lib", "/lib64", "/nix", "/usr"}
 
 // testRuntime runs a test container the way a keeper would. Its layer and volume are in dir, because the file system matters.
 func testRuntime(runtime, dir string) error {
 	scratch := filepath.Join(dir, trialDir)
 	defer os.RemoveAll(scratch)
-	root, err := trialRoot(scratch)
+	root, err := makeTrialRootFS(scratch)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrUndecided, err)
 	}
-	return tryRoot(runtime, root)
+	return runTrialInRoot(runtime, root)
 }
 
-// tryRoot runs the trial's script in a root directory.
-func tryRoot(runtime string, root confine.Root) error {
-	return inScratchGroup(func(ofLauncher *os.File) error {
-		return inScratchGroup(func(group *os.File) error {
+// runTrialInRoot runs the trial's script in a root directory.
+func runTrialInRoot(runtime string, root confine.Root) error {
+	return withTemporaryCgroup(func(ofLauncher *os.File) error {
+		return withTemporaryCgroup(func(group *os.File) error {
 			argv := LauncherCommand(filepath.Dir(group.Name()))
 			launcher, err := startShell(argv, &syscall.SysProcAttr{Setsid: true, UseCgroupFD: true, CgroupFD: int(ofLauncher.Fd())})
 			if err != nil {
 				return err
 			}
-			defer launcher.end()
-			return runTrial(Launch{Bundle: Bundle{Cgroup: group.Name()}, Launcher: launcher.input, timeout: trialTimeout}, runtime, root)
+			defer launcher.closeAndWait()
+			return runTrialContainer(Launch{Bundle: Bundle{Cgroup: group.Name()}, Launcher: launcher.input, timeout: trialTimeout}, runtime, root)
 		})
 	})
 }
 
-func trialRoot(scratch string) (confine.Root, error) {
+func makeTrialRootFS(scratch string) (confine.Root, error) {
 	volume := confine.Bind{From: filepath.Join(scratch, "volume"), At: "/volume", Volume: true}
 	root := confine.Root{Files: filepath.Join(scratch, "image"), Work: scratch, Layer: filepath.Join(scratch, "changes"), Binds: []confine.Bind{volume}}
-	for _, dir := range shellDirs {
+	for _, dir := range hostShellDirs {
 		if resolved, err := filepath.EvalSymlinks(dir); err == nil {
 			root.Binds = append(root.Binds, confine.Bind{From: resolved, At: dir, ReadOnly: true})
 		}
@@ -74,27 +74,27 @@ func trialRoot(scratch string) (confine.Root, error) {
 	return root, cmp.Or(os.Chown(volume.From, DiskBase, DiskBase), MakeLayer(root.Layer))
 }
 
-// sweeperScript waits for the end of its input. Then it kills what is in the group $1, and removes that, its parent and their bundles $2.
-const sweeperScript = `read -r line; echo 1 >"$1/cgroup.kill"
+// cgroupCleanupScript waits for the end of its input. Then it kills what is in the group $1, and removes that, its parent and their bundles $2.
+const cgroupCleanupScript = `read -r line; echo 1 >"$1/cgroup.kill"
 for pause in 0.01 0.1 1 1 1; do rmdir "$1"; rmdir "${1%/*}" && break; sleep $pause; done
 exec rm -rf "$2"`
 
-// inScratchGroup calls use with a temporary cgroup, which is removed afterwards even if this process is killed.
-func inScratchGroup(use func(group *os.File) error) error {
+// withTemporaryCgroup calls use with a temporary cgroup, which is removed afterwards even if this process is killed.
+func withTemporaryCgroup(use func(group *os.File) error) error {
 	var used error
 	err := confine.TryGroup(func(group *os.File) {
-		argv := []string{"/bin/sh", "-c", sweeperScript, "isonomia-sweeper", group.Name(), keeperBundlesDir(filepath.Dir(group.Name()))}
-		var sweeper shell
+		argv := []string{"/bin/sh", "-c", cgroupCleanupScript, "isonomia-sweeper", group.Name(), keeperBundlesDir(filepath.Dir(group.Name()))}
+		var sweeper helperShell
 		if sweeper, used = startShell(argv, &syscall.SysProcAttr{Setsid: true}); used == nil {
-			defer sweeper.end()
+			defer sweeper.closeAndWait()
 			used = use(group)
 		}
 	})
 	return cmp.Or(err, used)
 }
 
-func runTrial(l Launch, runtime string, root confine.Root) error {
-	ids := Mapping{Service: trialRange, Base: trialRange}
+func runTrialContainer(l Launch, runtime string, root confine.Root) error {
+	ids := Mapping{Service: trialIDRangeBase, Base: trialIDRangeBase}
 	config := Config{Runtime: runtime, Hostname: "trial", Argv: []string{"/bin/sh", "-c", trialScript}, Env: []string{"PATH=" + Path}, Dir: "/", UIDs: ids, GIDs: ids}
 	spaces, err := config.MakeNamespaces(unshareByShell)
 	if err != nil {
@@ -125,13 +125,13 @@ func runTrial(l Launch, runtime string, root confine.Root) error {
 // checkTrialOutput returns nil if the trial's script has run to its end. Otherwise it adds the output to the error of the launch.
 func checkTrialOutput(output *os.File, launchErr error) error {
 	patience := trialTimeout
-	if launchErr != nil { // what is left of the runtime may hold the pipe
+	if launchErr != nil { // leftover processes of the runtime may keep the pipe open
 		patience = 100 * time.Millisecond
 	}
-	_ = output.SetReadDeadline(time.Now().Add(patience)) // pipes have deadlines
+	_ = output.SetReadDeadline(time.Now().Add(patience)) // cannot fail, because pipes support deadlines
 	text, err := io.ReadAll(io.LimitReader(output, maxTrialOutputBytes))
 	said := strings.Join(strings.Fields(string(text)), " ")
-	if launchErr == nil && strings.HasSuffix(said, trialAnswer) {
+	if launchErr == nil && strings.HasSuffix(said, trialExpectedOutput) {
 		return nil
 	}
 	err = cmp.Or(launchErr, err, errors.New("a test container was started, but the program in it failed"))
@@ -141,27 +141,27 @@ func checkTrialOutput(output *os.File, launchErr error) error {
 	return fmt.Errorf("%w: %s", err, said)
 }
 
-// shell is a helper process that exits when its stdin closes, and so when this process dies.
-type shell struct {
+// helperShell is a helper process that exits when its stdin closes, and so when this process dies.
+type helperShell struct {
 	cmd   *exec.Cmd
 	input io.WriteCloser
 }
 
-func startShell(argv []string, attr *syscall.SysProcAttr) (shell, error) {
+func startShell(argv []string, attr *syscall.SysProcAttr) (helperShell, error) {
 	cmd := &exec.Cmd{Path: argv[0], Args: argv, Env: []string{"PATH=" + Path}, Dir: "/", SysProcAttr: attr}
 	input, err := cmd.StdinPipe()
 	if err != nil {
-		return shell{}, err
+		return helperShell{}, err
 	}
-	return shell{cmd, input}, cmd.Start()
+	return helperShell{cmd, input}, cmd.Start()
 }
 
-func (s shell) end() {
+func (s helperShell) closeAndWait() {
 	s.input.Close()
 	_ = s.cmd.Wait() // the exit status is irrelevant
 }
 
-// unshareByShell is an Unshare for a process that is no keeper.
+// unshareByShell implements Unshare with a helper shell, for callers other than the keeper (process supervisor).
 func unshareByShell(uids, gids []syscall.SysProcIDMap, network bool) (user, net *os.File, err error) {
 	attr := &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWUSER, UidMappings: uids, GidMappings: gids, GidMappingsEnableSetgroups: true}
 	if network {
@@ -171,7 +171,7 @@ func unshareByShell(uids, gids []syscall.SysProcIDMap, network bool) (user, net 
 	if err != nil {
 		return nil, nil, err
 	}
-	defer holder.end()
+	defer holder.closeAndWait()
 	spaces := fmt.Sprintf("/proc/%d/ns/", holder.cmd.Process.Pid)
 	if user, err = os.Open(spaces + "user"); err == nil && network {
 		net, err = os.Open(spaces + "net")

@@ -15,25 +15,25 @@ type Service struct {
 	Database       bool
 }
 
-// databaseDiscount divides a database's memory use above its reservation, so that it is killed only if it dwarfs all other services.
-const databaseDiscount = 8
+// databaseExcessDivisor divides a database's memory use above its reservation, so that it is killed only if it dwarfs all other services.
+const databaseExcessDivisor = 8
 
-func (s Service) excess() int64 { return s.Use - s.Reserved }
+func (s Service) memoryAboveReservation() int64 { return s.Use - s.Reserved }
 
-func (s Service) weightedExcess() int64 {
-	if s.Database && s.excess() > 0 {
-		return s.excess() / databaseDiscount
+func (s Service) weightedExcessMemory() int64 {
+	if s.Database && s.memoryAboveReservation() > 0 {
+		return s.memoryAboveReservation() / databaseExcessDivisor
 	}
-	return s.excess()
+	return s.memoryAboveReservation()
 }
 
-// Largest returns the service that is furthest beyond its reservation; the zero Service if there are none.
+// Largest returns the service whose memory use most exceeds its reservation, or the zero Service if there are no services.
 func Largest(all []Service) Service {
 	if len(all) == 0 {
 		return Service{}
 	}
 	return slices.MaxFunc(all, func(a, b Service) int {
-		return cmp.Or(cmp.Compare(a.weightedExcess(), b.weightedExcess()), cmp.Compare(a.ID, b.ID))
+		return cmp.Or(cmp.Compare(a.weightedExcessMemory(), b.weightedExcessMemory()), cmp.Compare(a.ID, b.ID))
 	})
 }
 
@@ -49,7 +49,7 @@ func RemedyFor(m Machine, before Baseline, all []Service) Remedy {
 		return Remedy{Chores: true}
 	}
 	culprit := Largest(all)
-	if !m.IsShort() || before.BlamesOutside(m) || culprit.excess() < m.Reserve()/2 {
+	if !m.IsShort() || before.BlamesOutside(m) || culprit.memoryAboveReservation() < m.Reserve()/2 {
 		return Remedy{}
 	}
 	return Remedy{Service: culprit.ID}
@@ -69,9 +69,9 @@ const (
 	OwnScore   = -500 // score of agent, keeper and proxy, as in the systemd unit
 	ChoreScore = 1000
 
-	maxScore            = 900
-	minScoreAboveKeeper = 100 // a service's score is at least this much above the keeper's
-	reservationBonus    = 100 // the most that an unused reservation lowers a score
+	maxServiceOOMScore       = 900
+	minScoreAboveKeeper      = 100 // a service's score is at least this much above the keeper's
+	maxReservationScoreBonus = 100 // the most that an unused reservation lowers a score
 )
 
 // Scores are values of oom_score_adj.
@@ -86,13 +86,13 @@ func Rank(m Machine, before Baseline, all []Service, own int) Scores {
 	lowest := min(own+minScoreAboveKeeper, ChoreScore)
 	thousandth := max((m.Ceiling+m.Swap)/1000, 1)
 	correction := func(s Service) int {
-		return int(max(s.weightedExcess()/thousandth, -reservationBonus) - s.LargestProcess/thousandth)
+		return int(max(s.weightedExcessMemory()/thousandth, -maxReservationScoreBonus) - s.LargestProcess/thousandth)
 	}
 	base := max(lowest, 0)
 	for _, s := range all {
 		base = max(base, lowest-correction(s))
 	}
-	highest := max(maxScore, lowest)
+	highest := max(maxServiceOOMScore, lowest)
 	if before.BlamesOutside(m) {
 		highest = lowest
 	}

@@ -7,14 +7,14 @@ import "time"
 const (
 	minReserve = 64 << 20
 	maxReserve = 256 << 20
-	// maxReclaimableAllowance bounds what comes off the ceiling for memory that may yield to pressure, as the cache of ZFS does.
-	maxReclaimableAllowance = 512 << 20
+	// maxReclaimableMemoryDeduction caps how much memory that may be freed under pressure, such as ZFS's cache, lowers the services' limit.
+	maxReclaimableMemoryDeduction = 512 << 20
 )
 
 // Use is an amount of memory that the kernel cannot simply drop, so it excludes the page cache.
 type Use struct{ Resident, Swapped int64 }
 
-// Total is what would be resident without swap.
+// Total returns the sum of resident and swapped memory.
 func (u Use) Total() int64 { return u.Resident + u.Swapped }
 
 // Machine is the memory of a node at one moment.
@@ -22,10 +22,10 @@ type Machine struct {
 	Size, Swap            int64
 	All, Services, Chores Use
 	Kernel                int64 // the part of All that belongs to no process
-	// Unswappable is how much the services may come to use that the ceiling could not push into swap.
+	// Unswappable is how much memory the services may come to use that their common limit (Ceiling) could not force into swap.
 	Unswappable int64
 	Ceiling     int64 // the current memory limit of all services and background tasks
-	// Inherited is what the services had when this keeper took them over. It still fits after they have restarted.
+	// Inherited is the services' memory use when this keeper took them over. That amount still fits after they have restarted.
 	Inherited int64
 }
 
@@ -48,7 +48,7 @@ func (m Machine) NextCeiling() int64 {
 	if m.Swap > 0 {
 		yielding = outside
 	}
-	wanted := m.Size - m.Reserve() - (outside - yielding) - min(yielding, m.Size/3, maxReclaimableAllowance)
+	wanted := m.Size - m.Reserve() - (outside - yielding) - min(yielding, m.Size/3, maxReclaimableMemoryDeduction)
 	if m.Swap > 0 {
 		wanted = max(wanted, min(m.Unswappable+m.Reserve(), m.Size))
 	}
@@ -68,16 +68,18 @@ func (m Machine) ChoreLimit() int64 {
 func (m Machine) freeSwap() int64 { return max(m.Swap-m.All.Swapped, 0) }
 func (m Machine) canSwap() bool   { return m.freeSwap() > m.Reserve() }
 
-// pageCacheRoom is what is left for the services' cached files.
-func (m Machine) pageCacheRoom() int64 {
+// memoryLeftForPageCache is what is left for the services' cached files.
+func (m Machine) memoryLeftForPageCache() int64 {
 	return min(m.Ceiling-m.Services.Resident, m.Size-m.All.Resident-m.Reserve()/2)
 }
 
 // UntilKill returns how much more memory the services can use before the OOM killer runs.
-func (m Machine) UntilKill() int64 { return max(m.pageCacheRoom(), 0) + m.freeSwap() }
+func (m Machine) UntilKill() int64 { return max(m.memoryLeftForPageCache(), 0) + m.freeSwap() }
 
 // IsShort reports whether too little memory would remain to cache the services' programs if none of their memory were swapped out.
-func (m Machine) IsShort() bool { return m.pageCacheRoom()-m.Services.Swapped < m.Reserve()*3/4 }
+func (m Machine) IsShort() bool {
+	return m.memoryLeftForPageCache()-m.Services.Swapped < m.Reserve()*3/4
+}
 
 // ChoresAreShort reports whether background tasks have reached their memory limit, and cannot swap.
 func (m Machine) ChoresAreShort() bool {
@@ -95,8 +97,8 @@ type Waits struct {
 	MajorFaults int64
 }
 
-// majorFaultCost is the assumed time to read a page from a slow disk.
-const majorFaultCost = 10 * time.Millisecond
+// assumedMajorFaultTime is the assumed time to read a page from a slow disk.
+const assumedMajorFaultTime = 10 * time.Millisecond
 
 // Since returns for how long they have waited for memory. The kernel counts only a part of the time in which programs read
 // their evicted pages again. So major faults count too, unless they may come from a fast swap.
@@ -105,14 +107,14 @@ func (w Waits) Since(before Waits, m Machine) time.Duration {
 	if m.canSwap() {
 		return stalled
 	}
-	return max(stalled, time.Duration(w.MajorFaults-before.MajorFaults)*majorFaultCost)
+	return max(stalled, time.Duration(w.MajorFaults-before.MajorFaults)*assumedMajorFaultTime)
 }
 
 // Stall is the accumulated time in which processes have waited for memory. Periods without waiting reduce it.
 type Stall time.Duration
 
-// stallRule returns from which share of waiting a span counts, and when a stall is lasting. Swapping is often over by itself.
-func (m Machine) stallRule() (share float64, lasting Stall) {
+// memoryStallThresholds returns the fraction of time spent waiting that counts as a stall, and when a stall is lasting. Swapping often ends soon.
+func (m Machine) memoryStallThresholds() (share float64, lasting Stall) {
 	if m.canSwap() {
 		return 0.5, Stall(30 * time.Second)
 	}
@@ -122,7 +124,7 @@ func (m Machine) stallRule() (share float64, lasting Stall) {
 // After returns the stall after a further span in which processes waited for the given time. One span alone never makes a stall lasting, because the
 // machine may have been paused.
 func (s Stall) After(m Machine, span, waited time.Duration) Stall {
-	share, lasting := m.stallRule()
+	share, lasting := m.memoryStallThresholds()
 	if waited.Seconds() < share*span.Seconds() {
 		return max(s-Stall(span), 0)
 	}
@@ -131,16 +133,16 @@ func (s Stall) After(m Machine, span, waited time.Duration) Stall {
 
 // IsLasting reports whether the stall has lasted so long that something must be killed.
 func (s Stall) IsLasting(m Machine) bool {
-	_, lasting := m.stallRule()
+	_, lasting := m.memoryStallThresholds()
 	return s >= lasting
 }
 
 // Baseline is the memory use of services and other programs shortly before the machine ran short.
 type Baseline struct{ services, outside int64 }
 
-const baselineLag = 10 * time.Second
+const memoryBaselineLag = 10 * time.Second
 
-// After returns the baseline when a span has passed.
+// After returns the updated memory baseline after the given time has passed.
 func (b Baseline) After(m Machine, span time.Duration) Baseline {
 	now := Baseline{m.Services.Total(), m.OtherPrograms()}
 	if b == (Baseline{}) {
@@ -149,7 +151,7 @@ func (b Baseline) After(m Machine, span time.Duration) Baseline {
 	if m.IsShort() {
 		return b
 	}
-	weight := min(span.Seconds()/baselineLag.Seconds(), 1)
+	weight := min(span.Seconds()/memoryBaselineLag.Seconds(), 1)
 	follow := func(from, to int64) int64 { return from + int64(weight*float64(to-from)) }
 	return Baseline{follow(b.services, now.services), follow(b.outside, now.outside)}
 }

@@ -14,16 +14,16 @@ type Allowance struct {
 
 // The defaults keep 100,000 lines of 1 KiB, even right after other output and a rotation.
 const (
-	defaultRate  = 10_000
-	defaultBurst = 200_000
-	defaultSize  = 128 << 20
+	defaultLinesPerSecond = 10_000
+	defaultBurstLines     = 200_000
+	defaultLogBytes       = 128 << 20
 
-	minSize = 1 << 20 // each file must hold several of the longest records
+	minLogBytes = 1 << 20 // each file must hold several of the longest records
 )
 
 // WithDefaults fills in the fields that are not set.
 func (a Allowance) WithDefaults() Allowance {
-	return Allowance{Rate: cmp.Or(a.Rate, defaultRate), Burst: cmp.Or(a.Burst, defaultBurst), Size: cmp.Or(a.Size, defaultSize)}
+	return Allowance{Rate: cmp.Or(a.Rate, defaultLinesPerSecond), Burst: cmp.Or(a.Burst, defaultBurstLines), Size: cmp.Or(a.Size, defaultLogBytes)}
 }
 
 // Check returns an error that names the agent's flag if a value cannot work.
@@ -33,8 +33,8 @@ func (a Allowance) Check() error {
 		return fmt.Errorf("a service must be allowed to log at least 1 line a second, not %d (--service-log-rate)", a.Rate)
 	case a.Burst < 0:
 		return fmt.Errorf("a service must be allowed to log at least 1 line in a burst, not %d (--service-log-burst)", a.Burst)
-	case a.Size < minSize:
-		return fmt.Errorf("the log of a service needs at least %dMiB, not %d bytes (--service-log-size)", minSize>>20, a.Size)
+	case a.Size < minLogBytes:
+		return fmt.Errorf("the log of a service needs at least %dMiB, not %d bytes (--service-log-size)", minLogBytes>>20, a.Size)
 	}
 	return nil
 }

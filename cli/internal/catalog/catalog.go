@@ -21,10 +21,10 @@ import (
 
 // HTML returns the page that documents the services in g. The same input always gives the same bytes.
 func HTML(g api.Graph, assets dashboard.CatalogAssets) string {
-	p := newPage(g)
+	p := newHTMLPage(g)
 	p.writeHead(assets)
-	p.printf(`<body data-folded="%v">`, p.isCollapsed())
-	p.writeContents(assets.Mark)
+	p.printf(`<body data-folded="%v">`, p.overviewShowsOnlyGroups())
+	p.writeTableOfContents(assets.Mark)
 	p.printf(`<main>`)
 	p.writeOverview()
 	for _, group := range p.groups {
@@ -36,8 +36,8 @@ func HTML(g api.Graph, assets dashboard.CatalogAssets) string {
 	return p.out.String()
 }
 
-// page builds the HTML document. A service's diagram ID is also its anchor; all other anchors contain a dot, so they cannot clash.
-type page struct {
+// htmlPage builds the HTML document. A service's diagram ID is also its anchor; all other anchors contain a dot, so they cannot clash.
+type htmlPage struct {
 	out     strings.Builder
 	graph   api.Graph
 	groups  []string                      // sorted by name, with the unnamed group last
@@ -45,8 +45,8 @@ type page struct {
 	edges   map[string][]api.GraphEdge    // each service's incoming and outgoing edges
 }
 
-func newPage(g api.Graph) *page {
-	p := &page{graph: g, members: map[string][]api.GraphService{}, edges: map[string][]api.GraphEdge{}}
+func newHTMLPage(g api.Graph) *htmlPage {
+	p := &htmlPage{graph: g, members: map[string][]api.GraphService{}, edges: map[string][]api.GraphEdge{}}
 	for _, s := range g.Services {
 		p.members[s.Group] = append(p.members[s.Group], s)
 	}
@@ -65,7 +65,7 @@ func newPage(g api.Graph) *page {
 type trustedHTML string
 
 // printf writes a line of HTML. It escapes all arguments except trustedHTML.
-func (p *page) printf(markup string, args ...any) {
+func (p *htmlPage) printf(markup string, args ...any) {
 	for i, arg := range args {
 		if _, ok := arg.(trustedHTML); !ok {
 			args[i] = html.EscapeString(strings.Map(diagram.Harmless, fmt.Sprint(arg)))
@@ -74,7 +74,7 @@ func (p *page) printf(markup string, args ...any) {
 	fmt.Fprintf(&p.out, markup+"\n", args...)
 }
 
-func (p *page) writeHead(assets dashboard.CatalogAssets) {
+func (p *htmlPage) writeHead(assets dashboard.CatalogAssets) {
 	sum := sha256.Sum256([]byte(assets.Script))
 	p.printf(`<!doctype html><html lang="en"><head><meta charset="utf-8"/>`)
 	p.printf(`<meta name="viewport" content="width=device-width, initial-scale=1"/>`)
@@ -84,7 +84,7 @@ func (p *page) writeHead(assets dashboard.CatalogAssets) {
 	p.printf(`<style>%s</style></head>`, trustedHTML(assets.Style))
 }
 
-func (p *page) writeContents(mark string) {
+func (p *htmlPage) writeTableOfContents(mark string) {
 	p.printf(`<nav aria-label="Contents"><a class="brand" href="#page.top"><img src="%s" alt=""/>%s</a>`, mark, p.graph.System)
 	if len(p.groups) > 0 {
 		p.printf(`<input type="search" placeholder="Find a service" aria-label="Find a service" hidden=""/>`)
@@ -102,27 +102,27 @@ func (p *page) writeContents(mark string) {
 	p.printf(`</nav>`)
 }
 
-func (p *page) writeServiceLink(s api.GraphService) {
+func (p *htmlPage) writeServiceLink(s api.GraphService) {
 	p.printf(`<a href="#%s" data-shape="%s">%s</a>`, diagram.ServiceID(s.Name), diagram.ShapeOf(s), s.Name)
 }
 
-func (p *page) groupTitle(group string) string {
+func (p *htmlPage) groupTitle(group string) string {
 	if group == "" && len(p.groups) == 1 {
 		return "Services"
 	}
 	return diagram.GroupTitle(group)
 }
 
-// isCollapsed reports whether the overview diagram shows only groups, each of which then gets its own diagram.
-func (p *page) isCollapsed() bool {
+// overviewShowsOnlyGroups reports whether the overview diagram shows only groups, each of which then gets its own diagram.
+func (p *htmlPage) overviewShowsOnlyGroups() bool {
 	return len(p.graph.Services) > diagram.Readable && len(p.groups) > 1
 }
 
-func (p *page) hasInstances() bool {
+func (p *htmlPage) hasInstances() bool {
 	return slices.ContainsFunc(p.graph.Services, func(s api.GraphService) bool { return len(s.Instances) > 0 })
 }
 
-func (p *page) writeOverview() {
+func (p *htmlPage) writeOverview() {
 	g, origin := p.graph, "as its model describes it"
 	if g.Generation > 0 {
 		origin = fmt.Sprintf("as deployed in generation %d", g.Generation)
@@ -134,30 +134,30 @@ func (p *page) writeOverview() {
 	}
 	p.printf(`<p>%s and %s, %s.</p></header>`, words.Count(len(g.Services), "service"), words.Count(len(g.Edges), "relation"), origin)
 	p.printf(`<p class="nothing" role="status"></p><noscript><p class="nothing">The pictures need JavaScript.</p></noscript>`)
-	p.printf(`<figure class="matches" data-diagram="%s" hidden=""></figure>`, asJSON(diagram.ByDependency(g))) // a hidden full diagram, which the search box uses
-	if p.isCollapsed() {
+	p.printf(`<figure class="matches" data-diagram="%s" hidden=""></figure>`, diagramJSON(diagram.ByDependency(g))) // a hidden full diagram, which the search box uses
+	if p.overviewShowsOnlyGroups() {
 		p.writeDiagram(diagram.ByGroup(g))
 	} else {
 		p.writeDiagram(diagram.ByDependency(g))
 	}
 }
 
-func asJSON(d diagram.Diagram) string {
+func diagramJSON(d diagram.Diagram) string {
 	data, _ := json.Marshal(d) // marshalling these plain structs cannot fail
 	return string(data)
 }
 
-func (p *page) writeDiagram(d diagram.Diagram) {
-	p.printf(`<figure data-diagram="%s" hidden=""><figcaption>`, asJSON(d))
+func (p *htmlPage) writeDiagram(d diagram.Diagram) {
+	p.printf(`<figure data-diagram="%s" hidden=""><figcaption>`, diagramJSON(d))
 	for _, r := range d.Legend() {
 		p.printf(`<span data-kind="%s">%s</span>`, r.Kind, r.Forward)
 	}
 	p.printf(`</figcaption></figure>`)
 }
 
-func (p *page) writeGroupSection(group string) {
+func (p *htmlPage) writeGroupSection(group string) {
 	p.printf(`<section id="%s"><h2>%s <small>%s</small></h2>`, diagram.GroupID(group), p.groupTitle(group), words.Count(len(p.members[group]), "service"))
-	if p.isCollapsed() {
+	if p.overviewShowsOnlyGroups() {
 		p.writeDiagram(diagram.OfGroup(p.graph, group))
 	}
 	for _, s := range p.members[group] {
@@ -166,7 +166,7 @@ func (p *page) writeGroupSection(group string) {
 	p.printf(`</section>`)
 }
 
-func (p *page) writeServiceEntry(s api.GraphService) {
+func (p *htmlPage) writeServiceEntry(s api.GraphService) {
 	p.printf(`<article id="%[1]s" data-shape="%[2]s"><div class="about"><h3><a href="#%[1]s">%[3]s</a> <small>%[4]s</small></h3>`,
 		diagram.ServiceID(s.Name), diagram.ShapeOf(s), diagram.Title(s), cmp.Or(s.ShownType, s.Type))
 	if s.Obsolete {
@@ -195,7 +195,7 @@ func (p *page) writeServiceEntry(s api.GraphService) {
 	p.printf(`</article>`)
 }
 
-func (p *page) writeRelations(service string) {
+func (p *htmlPage) writeRelations(service string) {
 	needs, neededBy := map[api.EdgeKind][]relatedService{}, map[api.EdgeKind][]relatedService{}
 	for _, e := range p.edges[service] {
 		if e.From == service {
@@ -219,7 +219,7 @@ type relatedService struct {
 	aliases []string
 }
 
-func (p *page) writeRelatedServices(relation string, list []relatedService) {
+func (p *htmlPage) writeRelatedServices(relation string, list []relatedService) {
 	if len(list) == 0 {
 		return
 	}
@@ -234,7 +234,7 @@ func (p *page) writeRelatedServices(relation string, list []relatedService) {
 	p.printf(`</dd>`)
 }
 
-func (p *page) writeMachines() {
+func (p *htmlPage) writeMachines() {
 	if !p.hasInstances() {
 		return
 	}

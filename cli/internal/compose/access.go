@@ -31,13 +31,13 @@ func (p *Project) TranslateForNodes(images map[string]image.Config) *Model {
 		return plain
 	}
 	for _, name := range p.spec.ServiceNames() {
-		p.changed[name] = p.Retranslates || !p.isDeployedAs(plain, modelName(name))
+		p.changed[name] = p.Retranslates || !p.matchesDeployedService(plain, toValidModelName(name))
 	}
 	return p.Translate(images)
 }
 
-// isDeployedAs reports whether the deployed service has the same image and inner blocks as the service of that name in m.
-func (p *Project) isDeployedAs(m *Model, service string) bool {
+// matchesDeployedService reports whether the deployed service has the same image and inner blocks as the service of that name in m.
+func (p *Project) matchesDeployedService(m *Model, service string) bool {
 	deployed := imageAndBlockLines(p.deployed.Model, service)
 	return len(deployed) > 0 && slices.Equal(deployed, imageAndBlockLines(string(m.Source.Files[ModelFile]), service))
 }
@@ -65,8 +65,8 @@ func (t *translator) someNodeAllows(s *service, has func(api.ContainerRights) bo
 	})
 }
 
-// shouldApplyOptional reports whether an optional setting takes effect: a node must allow it, and the service must be new or changed.
-func (t *translator) shouldApplyOptional(s *service, has func(api.ContainerRights) bool) bool {
+// shouldApplyOptionalSetting reports whether an optional setting takes effect: a node must allow it, and the service must be new or changed.
+func (t *translator) shouldApplyOptionalSetting(s *service, has func(api.ContainerRights) bool) bool {
 	if !t.someNodeAllows(s, has) {
 		return false
 	}
@@ -86,8 +86,8 @@ func (t *translator) optionalSettingHint(s *service, has func(api.ContainerRight
 	return "To get this setting, start the agent of a node with " + flag + "."
 }
 
-// networkOwner follows the chain of network_mode: service:NAME, and returns the service at its end, which may be s itself.
-func (t *translator) networkOwner(s *service) *service {
+// resolveNetworkOwner follows the chain of network_mode: service:NAME, and returns the service at its end, which may be s itself.
+func (t *translator) resolveNetworkOwner(s *service) *service {
 	for range t.services { // the loop is bounded in case of a cycle, which the model's parser reports
 		next := t.serviceInNetworkMode(s)
 		if next == nil {
@@ -114,37 +114,37 @@ func (t *translator) serviceInNetworkMode(s *service) *service {
 
 // resolveNetworkMode decides whether a service uses its own network, the host's or another service's.
 func (t *translator) resolveNetworkMode(s *service) {
-	at, owner := s.at.in("network_mode"), t.networkOwner(s)
+	at, owner := s.at.withKeys("network_mode"), t.resolveNetworkOwner(s)
 	switch mode := s.NetworkMode; {
 	case mode == "" || mode == "bridge" || mode == "default":
-	case owner.NetworkMode == "host" && !owner.isReplicatedPostgres() && t.shouldApplyOptional(owner, allowsHostNetwork):
+	case owner.NetworkMode == "host" && !owner.isReplicatedPostgres() && t.shouldApplyOptionalSetting(owner, allowsHostNetwork):
 		s.hostNetwork = true
 	case mode == "host":
-		t.warn(at, t.optionalSettingHint(s, allowsHostNetwork, "--allow-host-network")+
+		t.addWarning(at, t.optionalSettingHint(s, allowsHostNetwork, "--allow-host-network")+
 			" Until then, list any other ports under ports, and call other services by name. localhost is the container itself, and broadcasts do not reach the container.",
 			"%s keeps a network of its own despite network_mode: host; the ports that it or its image expose are published", s.Name)
 	case t.serviceInNetworkMode(s) != nil:
 		s.networkOwner = owner
 	case strings.HasPrefix(mode, types.ContainerPrefix) || strings.HasPrefix(mode, types.ServicePrefix):
-		t.fail(at, "Put both services into one project, and write network_mode: service:NAME.", "network_mode %q names no container that this project runs", mode)
+		t.addError(at, "Put both services into one project, and write network_mode: service:NAME.", "network_mode %q names no container that this project runs", mode)
 	default:
-		t.fail(at, "Remove network_mode, or write bridge, host or service:NAME.", "network_mode cannot be %q", mode)
+		t.addError(at, "Remove network_mode, or write bridge, host or service:NAME.", "network_mode cannot be %q", mode)
 	}
 }
 
 // writeHostNetworkPorts declares the ports of a host-network container that are reachable by the service's name or through an ingress.
 func (t *translator) writeHostNetworkPorts(s *service) {
 	if len(s.Ports) > 0 {
-		t.warn(s.at.in("ports"), "The program's own ports are open on the node. To reach a port by the service's name, list the port under expose.", "ports has no effect with network_mode: host, as under Docker")
+		t.addWarning(s.at.withKeys("ports"), "The program's own ports are open on the node. To reach a port by the service's name, list the port under expose.", "ports has no effect with network_mode: host, as under Docker")
 	}
 	ports := t.ingressPorts(s)
 	for _, number := range portNumbers(s.Expose) {
-		ports[number] = s.at.in("expose")
+		ports[number] = s.at.withKeys("expose")
 	}
 	for _, number := range slices.Sorted(maps.Keys(ports)) {
 		t.writeBlock(ports[number], "port", portName(number), func() {
-			t.set(ports[number], "assign", number)
-			t.set(ports[number], "expose", config.ExposePublic)
+			t.writeAttribute(ports[number], "assign", number)
+			t.writeAttribute(ports[number], "expose", config.ExposePublic)
 		})
 	}
 }
@@ -160,8 +160,8 @@ func (t *translator) convertDeviceMount(s *service, m mount) bool {
 	allows := func(n api.ContainerRights) bool {
 		return device.From == rights.TunDevice || rights.Mount{From: device.From}.Within(n.Devices...)
 	}
-	if !t.shouldApplyOptional(s, allows) {
-		t.warn(m.at, t.optionalSettingHint(s, allows, "--allow-device "+device.From), "%s is mounted like a file, so the container cannot use it as a device", device.From)
+	if !t.shouldApplyOptionalSetting(s, allows) {
+		t.addWarning(m.at, t.optionalSettingHint(s, allows, "--allow-device "+device.From), "%s is mounted like a file, so the container cannot use it as a device", device.From)
 		return false
 	}
 	s.devices = append(s.devices, device.String())
@@ -176,26 +176,26 @@ func isSeccompUnconfined(option string) bool {
 func (t *translator) writeHostAccess(s *service) {
 	for _, d := range s.Devices {
 		if !path.IsAbs(d.Source) {
-			t.fail(s.at.in("devices"), gpuHint, "%s is not the path of a device, and CDI names are not supported", d.Source)
+			t.addError(s.at.withKeys("devices"), gpuHint, "%s is not the path of a device, and CDI names are not supported", d.Source)
 			continue
 		}
 		s.devices = append(s.devices, d.Source+":"+cmp.Or(d.Target, d.Source)+":"+cmp.Or(d.Permissions, "rw"))
 	}
-	t.setIfNonZero(t.eitherKey(s, "devices", "volumes"), "devices", s.devices)
-	t.setIfNonZero(s.at.in("privileged"), "privileged", s.Privileged)
+	t.writeAttributeIfNonZero(t.pathOfKeyOrAlternative(s, "devices", "volumes"), "devices", s.devices)
+	t.writeAttributeIfNonZero(s.at.withKeys("privileged"), "privileged", s.Privileged)
 	if i := slices.IndexFunc(s.SecurityOpt, isSeccompUnconfined); i >= 0 && !s.Privileged {
-		if at := s.at.in("security_opt", s.SecurityOpt[i]); t.shouldApplyOptional(s, allowsPrivileged) {
-			t.set(at, "seccomp", false)
+		if at := s.at.withKeys("security_opt", s.SecurityOpt[i]); t.shouldApplyOptionalSetting(s, allowsPrivileged) {
+			t.writeAttribute(at, "seccomp", false)
 		} else {
-			t.warn(at, t.optionalSettingHint(s, allowsPrivileged, "--allow-privileged"), "%s has no effect here", s.SecurityOpt[i])
+			t.addWarning(at, t.optionalSettingHint(s, allowsPrivileged, "--allow-privileged"), "%s has no effect here", s.SecurityOpt[i])
 		}
 	}
-	t.setIfNonZero(s.at.in("network_mode"), "host_network", s.hostNetwork)
+	t.writeAttributeIfNonZero(s.at.withKeys("network_mode"), "host_network", s.hostNetwork)
 	if s.networkOwner != nil {
-		t.set(s.at.in("network_mode"), "network_of", s.networkOwner.name)
+		t.writeAttribute(s.at.withKeys("network_mode"), "network_of", s.networkOwner.name)
 	}
 	if s.isReplicatedPostgres() && (len(s.Devices) > 0 || s.Privileged) {
-		t.fail(t.eitherKey(s, "devices", "privileged"), "Remove this key, or the replicas.", "a database with replicas is no container, so it cannot have devices or be privileged")
+		t.addError(t.pathOfKeyOrAlternative(s, "devices", "privileged"), "Remove this key, or the replicas.", "a database with replicas is no container, so it cannot have devices or be privileged")
 	}
 }
 

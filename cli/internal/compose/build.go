@@ -34,8 +34,8 @@ type Build struct {
 	dockerfile string   // the text of an inline Dockerfile
 }
 
-func (t *translator) writeImage(s *service) {
-	at, name := t.eitherKey(s, "build", "image"), s.Image
+func (t *translator) writeImageAttribute(s *service) {
+	at, name := t.pathOfKeyOrAlternative(s, "build", "image"), s.Image
 	maker := s
 	for _, other := range t.services {
 		if maker.Build == nil && other.Build != nil && strings.TrimSuffix(t.imageTag(other), ":latest") == strings.TrimSuffix(name, ":latest") {
@@ -53,39 +53,39 @@ func (t *translator) writeImage(s *service) {
 	case strings.HasPrefix(name, "."):
 		t.keepImageIfArchiveMissing(s, resolvePath(t.project.Dir, name))
 	}
-	t.KeepImages[s.name] = t.imageKeepDuration(s)
+	t.KeepImages[s.name] = t.imageTagRefreshInterval(s)
 	if s.Platform == "" {
-		t.set(at, "image", name)
+		t.writeAttribute(at, "image", name)
 		return
 	}
 	system, arch, _ := strings.Cut(s.Platform, "/")
 	arch, _, _ = strings.Cut(arch, "/")
 	switch {
 	case system != "linux":
-		t.fail(s.at.in("platform"), "Use an image for Linux, such as linux/amd64.", "nodes cannot run the platform %s", s.Platform)
+		t.addError(s.at.withKeys("platform"), "Use an image for Linux, such as linux/amd64.", "nodes cannot run the platform %s", s.Platform)
 	case arch == "":
-		t.set(at, "image", name)
+		t.writeAttribute(at, "image", name)
 	default:
-		t.set(at, "image", map[string]any{"linux/" + normalizeArchitecture(arch): name})
+		t.writeAttribute(at, "image", map[string]any{"linux/" + normalizeArchitecture(arch): name})
 	}
 }
 
-// keepsDeployedImage reports whether s keeps its deployed image, instead of getting maker's image from the local builder.
+// keepsDeployedImage reports whether s keeps its deployed image, instead of getting the image that is built locally for the service maker.
 func (t *translator) keepsDeployedImage(s, maker *service) bool {
 	p, c := t.project, maker.Build
 	wanted := c != nil && p.KeepsBuilds && maker.PullPolicy != types.PullPolicyBuild
-	lacksSources := c != nil && !isRemoteURL(c.Context) && (p.isMissing(c.Context) || c.DockerfileInline == "" && !isFile(dockerfilePath(c)))
+	lacksSources := c != nil && !isRemoteURL(c.Context) && (p.isFileMissingLocally(c.Context) || c.DockerfileInline == "" && !isFile(dockerfilePath(c)))
 	isDeployed := p.deployed.Builds[s.name] == t.imageTag(maker)
 	switch {
 	case (wanted || lacksSources || p.fromCluster) && isDeployed && t.keepDeployedPackages(s.name):
 	case p.fromCluster:
-		t.fail(s.at, needsCheckoutHint, "service %s has no deployed image, and the image cannot be built from the copy of the project that the cluster stores", s.Name)
+		t.addError(s.at, needsCheckoutHint, "service %s has no deployed image, and the image cannot be built from the copy of the project that the cluster stores", s.Name)
 		return true
 	default:
 		return false
 	}
 	if lacksSources {
-		t.warnOfKeptPath(maker.at.in("build"), t.displayPath(dockerfilePath(c)), "image")
+		t.warnMissingPathKeepsContent(maker.at.withKeys("build"), t.displayPath(dockerfilePath(c)), "image")
 	} else if wanted {
 		t.KeptBuilds = append(t.KeptBuilds, s.Name)
 	}
@@ -94,19 +94,19 @@ func (t *translator) keepsDeployedImage(s, maker *service) bool {
 
 // keepImageIfArchiveMissing makes a service keep its deployed image if the image's archive file is missing locally.
 func (t *translator) keepImageIfArchiveMissing(s *service, archive string) {
-	t.recordPathKind(archive) // records the path for the next deployment
-	if _, isKept := t.project.deployedPath(archive); isKept && t.keepDeployedPackages(s.name) {
-		t.warnOfKeptPath(s.at.in("image"), s.Image, "image")
+	t.recordPathKind(archive) // this call also records the path for the next deployment
+	if _, isKept := t.project.deployedRecordOfMissingPath(archive); isKept && t.keepDeployedPackages(s.name) {
+		t.warnMissingPathKeepsContent(s.at.withKeys("image"), s.Image, "image")
 	} else if t.project.fromCluster {
-		t.fail(s.at.in("image"), needsCheckoutHint, "service %s has no deployed image", s.Name)
+		t.addError(s.at.withKeys("image"), needsCheckoutHint, "service %s has no deployed image", s.Name)
 	}
 }
 
 // ForEver is the entry of Model.KeepImages for an image whose tag is never looked up again.
 const ForEver = time.Duration(math.MaxInt64)
 
-// imageKeepDuration returns how long the service's pull_policy keeps a deployed image before its tag is resolved again.
-func (t *translator) imageKeepDuration(s *service) time.Duration {
+// imageTagRefreshInterval returns how long the service's pull_policy keeps a deployed image before its tag is resolved again.
+func (t *translator) imageTagRefreshInterval(s *service) time.Duration {
 	if t.project.KeepsImages && s.PullPolicy == "" {
 		// Keep only an image name that is deployed. For a new name, the cluster might still have an outdated image, such as one that failed.
 		if strings.Contains(t.project.deployed.Model, hcltext.Quote(s.Image)) {
@@ -123,12 +123,12 @@ func (t *translator) imageKeepDuration(s *service) time.Duration {
 			return ForEver
 		}
 		if s.Build == nil {
-			t.warn(s.at.in("pull_policy"), "To stay on one version of the image, write that version's tag instead of latest.", "each deploy looks up the tag latest, as the Compose specification says")
+			t.addWarning(s.at.withKeys("pull_policy"), "To stay on one version of the image, write that version's tag instead of latest.", "each deploy looks up the tag latest, as the Compose specification says")
 		}
 	}
 	_, every, err := s.GetPullPolicy()
 	if err != nil {
-		t.warn(s.at.in("pull_policy"), "Write a pull_policy such as every_12h.", "pull_policy has no effect: %v", err)
+		t.addWarning(s.at.withKeys("pull_policy"), "Write a pull_policy such as every_12h.", "pull_policy has no effect: %v", err)
 	}
 	return every
 }
@@ -138,15 +138,15 @@ func (t *translator) imageTag(s *service) string {
 }
 
 func (t *translator) newBuild(s *service) *Build {
-	c, at := s.Build, s.at.in("build")
+	c, at := s.Build, s.at.withKeys("build")
 	b := &Build{Tag: t.requireNoPassword(at, t.imageTag(s))}
 	if strings.HasPrefix(b.Tag, "-") {
-		t.fail(s.at.in("image"), "", "%q is not the name of an image", b.Tag)
+		t.addError(s.at.withKeys("image"), "", "%q is not the name of an image", b.Tag)
 	}
 	if c == nil {
 		return b
 	}
-	b.Context, b.dockerfile = t.requireNoPassword(at, c.Context), t.variables.reveal(c.DockerfileInline)
+	b.Context, b.dockerfile = t.requireNoPassword(at, c.Context), t.variables.revealPasswords(c.DockerfileInline)
 	flag := func(name string, values ...string) {
 		for _, value := range slices.Sorted(slices.Values(values)) {
 			if value != "" {
@@ -168,9 +168,9 @@ func (t *translator) newBuild(s *service) *Build {
 	}
 	for _, arg := range c.Args.ToMapping().Values() {
 		if t.variables.token.MatchString(arg) {
-			b.env = append(b.env, t.variables.reveal(arg))
+			b.env = append(b.env, t.variables.revealPasswords(arg))
 			arg, _, _ = strings.Cut(arg, "=")
-			t.warn(at.in("args", arg), "Pass the password to the build with build.secrets instead of build.args.", "the built image may contain the password from the build argument %s", arg)
+			t.addWarning(at.withKeys("args", arg), "Pass the password to the build with build.secrets instead of build.args.", "the built image may contain the password from the build argument %s", arg)
 		}
 		flag("build-arg", arg)
 	}
@@ -178,9 +178,9 @@ func (t *translator) newBuild(s *service) *Build {
 		secret, variable := t.project.spec.Secrets[ref.Source], fmt.Sprintf("BUILD_SECRET_%d", i)
 		from := "src=" + secret.File
 		if secret.External {
-			t.fail(at.in("secrets"), "Define the secret with file or environment instead of external.", "a build cannot read the external secret %s", ref.Source)
+			t.addError(at.withKeys("secrets"), "Define the secret with file or environment instead of external.", "a build cannot read the external secret %s", ref.Source)
 		} else if secret.File == "" {
-			from, b.env = "env="+variable, append(b.env, variable+"="+t.variables.reveal(t.secretText(ref.Source)))
+			from, b.env = "env="+variable, append(b.env, variable+"="+t.variables.revealPasswords(t.placeholderForSecret(ref.Source)))
 		}
 		flag("secret", "id="+cmp.Or(ref.Target, ref.Source)+","+from)
 	}
@@ -191,7 +191,7 @@ func (t *translator) newBuild(s *service) *Build {
 func (t *translator) checkBuildInputs(at keyPath, c *types.BuildConfig) string {
 	for _, name := range state.SortedKeys(c.AdditionalContexts) {
 		if strings.HasPrefix(c.AdditionalContexts[name], types.ServicePrefix) {
-			t.fail(at.in("additional_contexts", name), "Use a stage of the same Dockerfile instead of the other service.", "additional_contexts cannot use another service as a build context")
+			t.addError(at.withKeys("additional_contexts", name), "Use a stage of the same Dockerfile instead of the other service.", "additional_contexts cannot use another service as a build context")
 		}
 	}
 	if c.DockerfileInline != "" || isRemoteURL(c.Context) {
@@ -199,7 +199,7 @@ func (t *translator) checkBuildInputs(at keyPath, c *types.BuildConfig) string {
 	}
 	file := dockerfilePath(c)
 	if !isFile(file) {
-		t.fail(at, "Correct the path in build.context or build.dockerfile.", "%s does not exist", t.displayPath(file))
+		t.addError(at, "Correct the path in build.context or build.dockerfile.", "%s does not exist", t.displayPath(file))
 	}
 	return file
 }

@@ -17,24 +17,24 @@ func (t *translator) writeDatabase(s *service) {
 		return
 	}
 	if !s.database.has("replicas") {
-		t.fail(s.database.at, "Write database: {replicas: 1}.", "the database setting has no replicas key")
+		t.addError(s.database.at, "Write database: {replicas: 1}.", "the database setting has no replicas key")
 	}
 	for _, word := range slices.Concat([]string(s.Command), s.image.Cmd) {
 		if engine := database.EngineOf(word); engine != "" && engine != state.EnginePostgreSQL {
-			t.fail(s.database.at, "Replace the database setting with mirror: true.", "only PostgreSQL can have replicas, not %s", word)
+			t.addError(s.database.at, "Replace the database setting with mirror: true.", "only PostgreSQL can have replicas, not %s", word)
 			break
 		}
 	}
-	t.set(s.database.at, "database", string(state.EnginePostgreSQL))
+	t.writeAttribute(s.database.at, "database", string(state.EnginePostgreSQL))
 	t.copyAttributes(s.database, "replicas", "strict")
 	const why = "With replicas, the database server does not run in a container. It runs as an unprivileged process that uses its node's network."
 	for _, key := range []string{"extra_hosts", "read_only", "sysctls", "ulimits"} {
-		if t.docs.exactNode(s.at.in(key)) != nil {
-			t.warn(s.at.in(key), why, "%s has no effect on %s", key, s.Name)
+		if t.docs.exactNode(s.at.withKeys(key)) != nil {
+			t.addWarning(s.at.withKeys(key), why, "%s has no effect on %s", key, s.Name)
 		}
 	}
-	if t.isInternal(s) {
-		t.warn(s.at.in("networks"), why, "%s can connect to the outside, although its networks are internal", s.Name)
+	if t.hasOnlyInternalNetworks(s) {
+		t.addWarning(s.at.withKeys("networks"), why, "%s can connect to the outside, although its networks are internal", s.Name)
 	}
 }
 

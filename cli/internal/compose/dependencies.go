@@ -27,15 +27,15 @@ func (t *translator) writeDependencies(s *service) {
 			plain = append(plain, other.name)
 		}
 	}
-	t.setIfNonZero(s.at.in("depends_on"), "depends_on", names)
+	t.writeAttributeIfNonZero(s.at.withKeys("depends_on"), "depends_on", names)
 	if t.project.StartIfUnready && !t.project.FirstTranslation {
-		t.setIfNonZero(s.at.in("depends_on"), attrStartIfUnready, plain)
+		t.writeAttributeIfNonZero(s.at.withKeys("depends_on"), attrStartIfUnready, plain)
 	}
 }
 
-// omitNewStartIfUnready removes start_if_unready from the model if that is its only difference from the deployed model. So redeploying unchanged
+// omitStartIfUnreadyIfOnlyDiff removes start_if_unready from the model if that is its only difference from the deployed model. So redeploying unchanged
 // files changes nothing in a project that an earlier release deployed.
-func (t *translator) omitNewStartIfUnready() {
+func (t *translator) omitStartIfUnreadyIfOnlyDiff() {
 	deployed := t.project.deployed
 	if deployed.Model == "" || deployed.Down {
 		return

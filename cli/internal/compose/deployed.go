@@ -36,8 +36,8 @@ type Deployed struct {
 // lastDeployment is a Deployed with its stored inputs decoded. The zero value means that the project was never deployed.
 type lastDeployment struct {
 	Deployed
-	storedInputs
-	parsed *config.Model // the deployed model, which bindsOf parses on first use
+	storedTranslationInputs
+	parsed *config.Model // the deployed model, which mountsOfDeployedService parses on first use
 }
 
 func (p *Project) setLastDeployment(d *Deployed) {
@@ -48,8 +48,8 @@ func (p *Project) setLastDeployment(d *Deployed) {
 	if d.Project == nil || len(d.Project.Inputs) == 0 {
 		return
 	}
-	if err := json.Unmarshal(d.Project.Inputs, &p.deployed.storedInputs); err != nil {
-		p.add(config.SeverityWarning, config.Range{}, "", fmt.Sprintf("the variables of generation %d cannot be read: %v", d.Generation, err))
+	if err := json.Unmarshal(d.Project.Inputs, &p.deployed.storedTranslationInputs); err != nil {
+		p.addDiagnostic(config.SeverityWarning, config.Range{}, "", fmt.Sprintf("the variables of generation %d cannot be read: %v", d.Generation, err))
 	}
 }
 
@@ -65,7 +65,7 @@ func (p *Project) fetchDeployedValues() {
 		err = errors.New("the cluster does not have them any more")
 	}
 	if err != nil { // continuing would deploy the variables with empty values
-		p.fail(nil, "Try again.", "the variables of generation %d cannot be read: %v", d.Generation, err)
+		p.addError(nil, "Try again.", "the variables of generation %d cannot be read: %v", d.Generation, err)
 		return
 	}
 	d.Project, d.Whole = whole, nil
@@ -73,7 +73,7 @@ func (p *Project) fetchDeployedValues() {
 	p.setLastDeployment(&d)
 }
 
-func (in *storedInputs) replacePasswords(value storedValue, with func(storedPassword) string) string {
+func (in *storedTranslationInputs) replacePasswords(value valueWithPasswordRefs, with func(storedPassword) string) string {
 	return storedPasswordPattern().ReplaceAllStringFunc(string(value), func(token string) string {
 		i, _ := strconv.Atoi(strings.Trim(token, "\x00")) // the pattern matches only valid integers
 		if i >= len(in.Passwords) {
@@ -83,18 +83,18 @@ func (in *storedInputs) replacePasswords(value storedValue, with func(storedPass
 	})
 }
 
-// restoreValue returns a deployed value with its passwords replaced by tokens. A password that is also set in the shell gets the shell's value.
-func (p *Project) restoreValue(value storedValue, shell types.Mapping) string {
+// restoreDeployedValue returns a deployed value with its passwords replaced by tokens. A password that is also set in the shell gets the shell's value.
+func (p *Project) restoreDeployedValue(value valueWithPasswordRefs, shell types.Mapping) string {
 	return p.deployed.replacePasswords(value, func(stored storedPassword) string {
 		pw := password{stored.Scope, stored.Name, string(stored.Value)}
 		if own, isSet := shell[stored.Name]; isSet && stored.Scope == "" {
-			return p.variables.conceal("", stored.Name, own)
+			return p.variables.concealIfPassword("", stored.Name, own)
 		}
 		if stored.Secret != "" {
 			pw.value = p.deployedSecret(stored.Secret)
 		}
 		if pw.value == "" {
-			p.fail(nil, "Set "+stored.Name+", or restore the file that defines this variable.", "the secret %s of the last deployment does not exist any more", stored.Secret)
+			p.addError(nil, "Set "+stored.Name+", or restore the file that defines this variable.", "the secret %s of the last deployment does not exist any more", stored.Secret)
 		}
 		return p.variables.addPassword(pw)
 	})
@@ -106,22 +106,22 @@ func (p *Project) deployedSecret(name string) string {
 	}
 	value, err := p.deployed.Secret(name)
 	if err != nil { // continuing would overwrite the deployed password
-		p.fail(nil, "Try again.", "the secret %s cannot be read: %v", name, err)
+		p.addError(nil, "Try again.", "the secret %s cannot be read: %v", name, err)
 	}
 	p.secrets[name] = strings.TrimRight(value, "\r\n")
 	return p.secrets[name]
 }
 
-// isMissing reports whether a file of the project is missing locally. For a project loaded from the cluster, every file counts as missing, so that a
+// isFileMissingLocally reports whether a file of the project is missing locally. For a project loaded from the cluster, every file counts as missing, so that a
 // stored project cannot make the CLI upload arbitrary local files.
-func (p *Project) isMissing(path string) bool {
+func (p *Project) isFileMissingLocally(path string) bool {
 	_, err := os.Stat(path)
 	return p.fromCluster || os.IsNotExist(err)
 }
 
 // deployedEnvFile returns the deployed variables of an env file that is missing locally. service is "" unless use is envFileForService.
 func (p *Project) deployedEnvFile(path string, use envFileUse, service string) (kept storedEnvFile, ok bool) {
-	if !p.isMissing(path) {
+	if !p.isFileMissingLocally(path) {
 		return kept, false
 	}
 	isThisFile := func(file storedEnvFile) bool { return file.Path == p.storedPathKey(path) && file.Use == use }
@@ -134,7 +134,7 @@ func (p *Project) deployedEnvFile(path string, use envFileUse, service string) (
 		}
 	}
 	if ok && !p.fromCluster && len(kept.Values) > 0 {
-		p.add(config.SeverityWarning, config.Range{}, "To deploy without these variables, create the env file as an empty file.",
+		p.addDiagnostic(config.SeverityWarning, config.Range{}, "To deploy without these variables, create the env file as an empty file.",
 			fmt.Sprintf("the env file %s is missing here, so its variables keep the values that were deployed in generation %d", kept.Path, p.deployed.Generation))
 	}
 	return kept, ok
@@ -148,7 +148,7 @@ func (p *Project) withMissingEnvFiles(files []string, named bool) []string {
 	var all []string
 	for _, file := range p.deployed.EnvFiles {
 		path := resolvePath(p.Dir, filepath.FromSlash(file.Path))
-		if file.Use == envFileForProject && p.isMissing(path) {
+		if file.Use == envFileForProject && p.isFileMissingLocally(path) {
 			all = append(all, path)
 		}
 	}
@@ -166,17 +166,17 @@ func (p *Project) warnOfMissingOverride() {
 	}
 	for _, name := range p.deployed.Project.Main {
 		if slices.Contains(overrideFileNames, name) && firstExistingFile(p.Dir, overrideFileNames) == "" {
-			p.add(config.SeverityWarning, config.Range{}, "To keep these settings, get the file back from the cluster with the command config show.",
+			p.addDiagnostic(config.SeverityWarning, config.Range{}, "To keep these settings, get the file back from the cluster with the command config show.",
 				fmt.Sprintf("the override file %s is missing here, so the settings that it added to generation %d no longer apply", name, p.deployed.Generation))
 		}
 	}
 }
 
-// restoreEnv returns a copy of earlier, plus the deployed variables of one env file.
-func (p *Project) restoreEnv(values storedValues, shell, earlier types.Mapping) types.Mapping {
+// restoreDeployedEnvFile returns a copy of earlier, plus the deployed variables of one env file.
+func (p *Project) restoreDeployedEnvFile(values valuesWithPasswordRefs, shell, earlier types.Mapping) types.Mapping {
 	env := earlier.Clone()
 	for _, name := range state.SortedKeys(values) {
-		env[name] = p.restoreValue(values[name], shell)
+		env[name] = p.restoreDeployedValue(values[name], shell)
 		p.variables.used[name] = true // other variables of the file may have been derived from this one
 	}
 	return env
@@ -213,34 +213,34 @@ func (p *Project) restoreUnsetPasswords(env types.Mapping) types.Mapping {
 		if !isLacking(name) {
 			continue
 		}
-		kept[name] = p.restoreValue(value, nil)
-		p.warnUnset(config.Range{}, "To make the variable empty, write "+name+"= into .env.", fmt.Sprintf("the variable %s is not set, so it keeps its deployed value", name))
+		kept[name] = p.restoreDeployedValue(value, nil)
+		p.warnOfUnsetVariable(config.Range{}, "To make the variable empty, write "+name+"= into .env.", fmt.Sprintf("the variable %s is not set, so it keeps its deployed value", name))
 	}
 	return kept
 }
 
 // deployedPasswords returns the project's variables that were passwords in the last deployment.
-func (p *Project) deployedPasswords(required map[string]bool) storedValues {
-	d, all := &p.deployed, storedValues{}
+func (p *Project) deployedPasswords(required map[string]bool) valuesWithPasswordRefs {
+	d, all := &p.deployed, valuesWithPasswordRefs{}
 	if d.Project == nil { // deployed by an earlier release, which stored no project and named each secret after its variable
 		for _, found := range secretReferencePattern().FindAllStringSubmatch(d.Model, -1) {
 			if name := found[1]; required[name] || d.setsVariableFromSecret(name, name) {
 				d.Passwords = append(d.Passwords, storedPassword{Name: name, Secret: name})
-				all[name] = storedValue(fmt.Sprintf("\x00%d\x00", len(d.Passwords)-1))
+				all[name] = valueWithPasswordRefs(fmt.Sprintf("\x00%d\x00", len(d.Passwords)-1))
 			}
 		}
 		return all
 	}
 	all = d.projectVariables()
-	maps.DeleteFunc(all, func(name string, value storedValue) bool {
+	maps.DeleteFunc(all, func(name string, value valueWithPasswordRefs) bool {
 		return !storedPasswordPattern().MatchString(string(value)) && !slices.Contains(d.Hidden, name)
 	})
 	return all
 }
 
 // projectVariables returns the variables of the shell and of the project's own env files.
-func (in *storedInputs) projectVariables() storedValues {
-	all := storedValues{}
+func (in *storedTranslationInputs) projectVariables() valuesWithPasswordRefs {
+	all := valuesWithPasswordRefs{}
 	for _, file := range in.EnvFiles {
 		if file.Use == envFileForProject {
 			maps.Copy(all, file.Values)
@@ -258,30 +258,30 @@ func (d *lastDeployment) setsVariableFromSecret(variable, secretPattern string) 
 // checkNoPasswordIsEmptied fails if an unset variable would erase a password that an earlier release deployed. That release stored no variables, so
 // an unset variable can keep its value only if a secret has the same name.
 func (t *translator) checkNoPasswordIsEmptied(s *service, variable string) {
-	d, at := &t.project.deployed, s.at.in("environment", variable)
+	d, at := &t.project.deployed, s.at.withKeys("environment", variable)
 	written := t.docs.exactNode(at)
 	if d.Project != nil || d.Model == "" || written == nil || t.variables.token.MatchString(*s.Environment[variable]) {
 		return
 	}
 	for _, name := range variablesWithoutDefault(written.Value) {
 		if t.variables.unset[name] && d.setsVariableFromSecret(variable, `\w+`) {
-			t.fail(at, "Deploy once from the checkout that has the .env file; from then on the cluster keeps the values. To make the variable empty, write "+name+"= into .env.",
+			t.addError(at, "Deploy once from the checkout that has the .env file; from then on the cluster keeps the values. To make the variable empty, write "+name+"= into .env.",
 				"the variable %s is not set, so %s would lose its deployed password", name, variable)
 		}
 	}
 }
 
-// includedValue returns the deployed value of a variable that was set only by an included project's env file, which is now missing.
-func (p *Project) includedValue(name string) (value string, ok bool) {
+// deployedIncludeVariable returns the deployed value of a variable that was set only by an included project's env file, which is now missing.
+func (p *Project) deployedIncludeVariable(name string) (value string, ok bool) {
 	for _, path := range p.includedEnvFiles {
 		file, kept := p.deployedEnvFile(path, envFileForInclude, "")
 		stored, has := file.Values[name]
 		if !kept || !has || p.fromCluster { // for a project from the cluster, the loader has already read these env files
 			continue
 		}
-		next := p.restoreValue(stored, nil)
+		next := p.restoreDeployedValue(stored, nil)
 		if ok && next != value {
-			p.fail(nil, "Restore the missing env files, or run isonomia up --system NAME outside this directory.", "the missing env files of several included projects had different values for %s", name)
+			p.addError(nil, "Restore the missing env files, or run isonomia up --system NAME outside this directory.", "the missing env files of several included projects had different values for %s", name)
 		}
 		value, ok = cmp.Or(value, next), true
 	}
@@ -289,7 +289,7 @@ func (p *Project) includedValue(name string) (value string, ok bool) {
 }
 
 // replaceMissingEnvFiles returns a YAML file's text with /dev/null in place of the missing env files of its includes, which the loader would reject.
-// The loader skips /dev/null on every operating system, and includedValue then supplies the variables.
+// The loader skips /dev/null on every operating system, and deployedIncludeVariable then supplies the variables.
 func (p *Project) replaceMissingEnvFiles(file string, text []byte) []byte {
 	nodes := p.missingIncludeEnvs[file]
 	if len(nodes) == 0 {
@@ -307,16 +307,16 @@ func (p *Project) replaceMissingEnvFiles(file string, text []byte) []byte {
 	return []byte(strings.Join(lines, "\n"))
 }
 
-// readIncludedEnvs reads the env files of included projects. The Compose loader reads them too, but does not return their variables.
-func (p *Project) readIncludedEnvs() (all []loadedEnvFile) {
+// readIncludedEnvFiles reads the env files of included projects. The Compose loader reads them too, but does not return their variables.
+func (p *Project) readIncludedEnvFiles() (all []loadedEnvFile) {
 	for _, path := range p.includedEnvFiles {
 		file := loadedEnvFile{path: path, use: envFileForInclude}
 		if kept, ok := p.deployedEnvFile(path, envFileForInclude, ""); ok {
-			file.values = p.restoreEnv(kept.Values, nil, types.Mapping{})
-		} else if text, err := readText(path); err == nil && !p.fromCluster {
+			file.values = p.restoreDeployedEnvFile(kept.Values, nil, types.Mapping{})
+		} else if text, err := readTextFile(path); err == nil && !p.fromCluster {
 			file.values = p.parseEnv(envFile{path: path, text: text}, p.spec.Environment, types.Mapping{})
 			for name, value := range file.values {
-				file.values[name] = p.variables.conceal("", name, value)
+				file.values[name] = p.variables.concealIfPassword("", name, value)
 			}
 		} else {
 			continue

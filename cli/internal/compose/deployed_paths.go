@@ -8,21 +8,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// recordedPath is a file or a directory that a translation has looked at.
+// recordedPath is a file or directory that was examined while translating the Compose project into a model.
 type recordedPath struct {
 	kind    pathKind
 	content string // with tokens in place of passwords; empty unless the file became a secret or part of the model
 }
 
-// deployedPath returns the last deployment's record of a path, if the path is now missing locally.
-func (p *Project) deployedPath(path string) (kept storedPath, ok bool) {
+// deployedRecordOfMissingPath returns the last deployment's record of a path, if the path is now missing locally.
+func (p *Project) deployedRecordOfMissingPath(path string) (kept storedPath, ok bool) {
 	kept, ok = p.deployed.Paths[p.storedPathKey(path)]
-	return kept, ok && p.isMissing(path)
+	return kept, ok && p.isFileMissingLocally(path)
 }
 
 // recordPathKind returns and records whether a path is a file or a directory. A missing path keeps its kind from the last deployment.
 func (t *translator) recordPathKind(path string) (kind pathKind) {
-	kept, isKept := t.project.deployedPath(path)
+	kept, isKept := t.project.deployedRecordOfMissingPath(path)
 	switch info, err := os.Stat(path); {
 	case isKept:
 		kind = kept.Kind
@@ -44,15 +44,15 @@ func (t *translator) isFile(path string) bool { return t.recordPathKind(path) ==
 // readSmallFile returns the content of a file that becomes a secret or part of the model. If the file is missing locally, it returns the deployed
 // content without calling read.
 func (t *translator) readSmallFile(at keyPath, path string, read func(string) ([]byte, error)) (string, error) {
-	if kept, ok := t.project.deployedPath(path); ok && kept.Kind == filePath {
+	if kept, ok := t.project.deployedRecordOfMissingPath(path); ok && kept.Kind == filePath {
 		known := len(t.project.diagnostics)
 		t.project.fetchDeployedValues()
 		t.diagnostics = append(t.diagnostics, t.project.diagnostics[known:]...)
 	}
-	if kept, ok := t.project.deployedPath(path); ok && kept.Content != "" {
-		t.warnOfKeptPath(at, t.displayPath(path), "content")
+	if kept, ok := t.project.deployedRecordOfMissingPath(path); ok && kept.Content != "" {
+		t.warnMissingPathKeepsContent(at, t.displayPath(path), "content")
 		known := len(t.project.diagnostics)
-		content := t.variables.reveal(t.project.restoreValue(kept.Content, nil))
+		content := t.variables.revealPasswords(t.project.restoreDeployedValue(kept.Content, nil))
 		t.diagnostics = append(t.diagnostics, t.project.diagnostics[known:]...)
 		return content, nil
 	}
@@ -85,9 +85,9 @@ func (t *translator) keepDeployedPackages(service string) bool {
 	return len(trees) > 0
 }
 
-// warnOfKeptPath warns that a missing path keeps its deployed content. It is silent for a project from the cluster, which has no local files.
-func (t *translator) warnOfKeptPath(at keyPath, missing, what string) {
+// warnMissingPathKeepsContent warns that a missing path keeps its deployed content. It is silent for a project from the cluster, which has no local files.
+func (t *translator) warnMissingPathKeepsContent(at keyPath, missing, what string) {
 	if !t.project.fromCluster {
-		t.add(config.SeverityWarning, t.docs.position(at), "", fmt.Sprintf("%s is missing here, so the %s that was deployed in generation %d is kept", missing, what, t.project.deployed.Generation))
+		t.addDiagnostic(config.SeverityWarning, t.docs.sourcePosition(at), "", fmt.Sprintf("%s is missing here, so the %s that was deployed in generation %d is kept", missing, what, t.project.deployed.Generation))
 	}
 }

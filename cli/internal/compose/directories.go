@@ -22,36 +22,36 @@ const (
 	useHostPathHint   = "To share files with a node's own programs, mount an absolute path outside the project."
 )
 
-// warnOfDirectory warns that the container gets only a copy of a mounted directory. Non-empty read-only directories need no warning.
-func (t *translator) warnOfDirectory(s *storageService) {
+// warnDirectoryIsCopied warns that the container gets only a copy of a mounted directory. Non-empty read-only directories need no warning.
+func (t *translator) warnDirectoryIsCopied(s *storageService) {
 	if s.path == "" || isFile(s.path) {
 		return
 	}
 	shown := t.displayPath(s.path)
 	switch empty := hasNoFiles(s.path); {
 	case s.isVolume && empty:
-		t.warn(s.at, useHostPathHint+t.copyCommands(s.path), copiedOnceWarning, shown)
+		t.addWarning(s.at, useHostPathHint+t.directoryCopyCommandsHint(s.path), copiedOnceWarning, shown)
 	case s.isVolume: // suggest no command that copies the whole directory, because it would overwrite newer files
-		t.warn(s.at, "If no service writes to this directory, add :ro wherever it is mounted. Each deploy then brings your edits to the cluster. "+
+		t.addWarning(s.at, "If no service writes to this directory, add :ro wherever it is mounted. Each deploy then brings your edits to the cluster. "+
 			"Otherwise each deploy offers to copy the edited files that git tracks, and isonomia cp copies any file. "+useHostPathHint, copiedOnceWarning, shown)
 	case empty:
-		t.warn(s.at, useHostPathHint, "the mounted directory %s has no files, and files that you add to it arrive in the container only with the next deploy", shown)
+		t.addWarning(s.at, useHostPathHint, "the mounted directory %s has no files, and files that you add to it arrive in the container only with the next deploy", shown)
 	}
 }
 
 // fileNamePattern matches what is usually the name of a file, such as nginx.conf or Caddyfile, but not conf.d.
 var fileNamePattern = lazyRegexp(`(?i)(\.\w{2,}|file)$`)
 
-// meansEmptyDirectory reports whether a read-only mount of a missing path should get an empty directory, as under Docker. It should not if the path
+// shouldMountEmptyDirectory reports whether a read-only mount of a missing path should get an empty directory, as under Docker. It should not if the path
 // looks like a file, or if the deployed service may have files there; both are errors.
-func (t *translator) meansEmptyDirectory(s *service, m mount) bool {
+func (t *translator) shouldMountEmptyDirectory(s *service, m mount) bool {
 	p := t.project
 	if p.fromCluster { // without a checkout, repeat the decision of the last deployment
 		return t.recordPathKind(m.Source) == missingPath && strings.Contains(p.deployed.Model, strconv.Quote(formatTmpfs(m)))
 	}
 	mayLoseFiles := p.MayBeDeployed || p.deployed.hasMountAt(s.name, m.Target)
 	isLikeFile := fileNamePattern().MatchString(m.Source) || fileNamePattern().MatchString(m.Target)
-	return t.recordPathKind(m.Source) == missingPath && p.isMissing(m.Source) && !mayLoseFiles && !isLikeFile
+	return t.recordPathKind(m.Source) == missingPath && p.isFileMissingLocally(m.Source) && !mayLoseFiles && !isLikeFile
 }
 
 // hasNoFiles reports whether a directory is missing, or contains only subdirectories and placeholder files such as .gitkeep.
@@ -69,14 +69,14 @@ func hasNoFiles(dir string) bool {
 	})
 }
 
-// copyCommands returns a hint with cp commands that copy a directory out of a container and back, or "" if no service is suitable.
-func (t *translator) copyCommands(dir string) string {
+// directoryCopyCommandsHint returns a hint with cp commands that copy a directory out of a container and back, or "" if no service is suitable.
+func (t *translator) directoryCopyCommandsHint(dir string) string {
 	local := dir
 	if absPath(".") == t.project.Dir {
 		local = t.displayPath(dir)
 	}
 	command := func(from, to string) string {
-		return fmt.Sprintf("\n  isonomia cp --system %s %s %s", modelName(t.project.spec.Name), shellword.Quote(from+"/."), shellword.Quote(to))
+		return fmt.Sprintf("\n  isonomia cp --system %s %s %s", toValidModelName(t.project.spec.Name), shellword.Quote(from+"/."), shellword.Quote(to))
 	}
 	for _, s := range t.services {
 		for _, m := range t.mountsOf(s) {

@@ -29,8 +29,8 @@ func isBinary(file string) bool {
 	return slices.Contains(head, 0)
 }
 
-// impliedFileName is the file name that messages use for the generated Compose text in Options.Implied.
-const impliedFileName = "(the implied compose.yaml)"
+// generatedComposeFileName is the file name that messages use for the generated Compose text in Options.Implied.
+const generatedComposeFileName = "(the implied compose.yaml)"
 
 // ForDockerfile returns a Compose file that builds and runs the Dockerfile in the project directory. It publishes port, unless port is 0.
 func ForDockerfile(port int) string {
@@ -42,8 +42,8 @@ func ForDockerfile(port int) string {
 }
 
 func (p *Project) readComposeText(file string) ([]byte, error) {
-	if file == impliedFileName {
+	if file == generatedComposeFileName {
 		return []byte(p.impliedText), nil
 	}
-	return readText(file)
+	return readTextFile(file)
 }

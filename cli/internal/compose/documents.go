@@ -30,8 +30,8 @@ const (
 // keyPath is a path of YAML keys in a project. A list item is identified by part of its value, such as a mount's target.
 type keyPath []string
 
-func (at keyPath) in(keys ...string) keyPath { return slices.Concat(at, keys) }
-func (at keyPath) String() string            { return strings.Join(at, ".") }
+func (at keyPath) withKeys(keys ...string) keyPath { return slices.Concat(at, keys) }
+func (at keyPath) String() string                  { return strings.Join(at, ".") }
 
 // yamlDocuments holds the project's YAML syntax trees, to find source positions, which the Compose loader discards.
 type yamlDocuments struct {
@@ -44,14 +44,14 @@ type yamlDocument struct {
 	root *yaml.Node
 }
 
-// pathMatch is the longest prefix of a keyPath that one YAML document contains.
-type pathMatch struct {
+// keyPathMatch is the longest prefix of a keyPath that one YAML document contains.
+type keyPathMatch struct {
 	file       string
 	key, value *yaml.Node
 	depth      int
 }
 
-func readText(file string) ([]byte, error) {
+func readTextFile(file string) ([]byte, error) {
 	text, err := readRegularFile(file, maxFileBytes)
 	if err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func (p *Project) readDocument(file, dir string, env types.Mapping) []byte {
 	}
 	text, err := p.readComposeText(file)
 	if err != nil {
-		p.add(config.SeverityError, config.Range{}, "", err.Error())
+		p.addDiagnostic(config.SeverityError, config.Range{}, "", err.Error())
 		return nil
 	}
 	p.Source.Files[file] = text
@@ -82,11 +82,11 @@ func (p *Project) readDocument(file, dir string, env types.Mapping) []byte {
 		case errors.Is(err, io.EOF):
 			return text
 		case err != nil:
-			p.add(config.SeverityError, errorPosition(file, err), "Indent with spaces, and quote values with special characters.", err.Error())
+			p.addDiagnostic(config.SeverityError, errorPosition(file, err), "Indent with spaces, and quote values with special characters.", err.Error())
 		case max(len(p.docs.all), len(p.Source.Files)) > maxDocuments:
-			p.add(config.SeverityError, sourceRange(file, &doc), "Merge some of the YAML files or documents.", fmt.Sprintf("the project has more than %d YAML documents", maxDocuments))
-		case expandedSize(&doc, map[*yaml.Node]int{}) > maxExpandedBytes:
-			p.add(config.SeverityError, sourceRange(file, &doc), "Use fewer nested YAML aliases, and no alias that refers to itself.", fmt.Sprintf("with its YAML aliases, the file expands to more than %d MiB", maxExpandedBytes>>20))
+			p.addDiagnostic(config.SeverityError, sourceRange(file, &doc), "Merge some of the YAML files or documents.", fmt.Sprintf("the project has more than %d YAML documents", maxDocuments))
+		case sizeWithAliasesExpanded(&doc, map[*yaml.Node]int{}) > maxExpandedBytes:
+			p.addDiagnostic(config.SeverityError, sourceRange(file, &doc), "Use fewer nested YAML aliases, and no alias that refers to itself.", fmt.Sprintf("with its YAML aliases, the file expands to more than %d MiB", maxExpandedBytes>>20))
 		case len(doc.Content) > 0:
 			p.addDocumentWithIncludes(yamlDocument{file, doc.Content[0]}, dir, env)
 		}
@@ -97,22 +97,22 @@ func (p *Project) readDocument(file, dir string, env types.Mapping) []byte {
 // addDocumentWithIncludes reads the files that doc includes or extends, and then adds doc itself.
 func (p *Project) addDocumentWithIncludes(doc yamlDocument, dir string, env types.Mapping) {
 	var names []*yaml.Node
-	for _, item := range yamlItems(p.docs.value(doc.root, "include")) {
-		paths := yamlItems(cmp.Or(p.docs.value(item, "path"), item))
+	for _, item := range yamlItems(p.docs.valueAtSteps(doc.root, "include")) {
+		paths := yamlItems(cmp.Or(p.docs.valueAtSteps(item, "path"), item))
 		names = append(names, paths...)
 		p.noteIncludedEnvFiles(doc, item, paths, dir, env)
 	}
-	if services := p.docs.value(doc.root, "services"); services != nil {
+	if services := p.docs.valueAtSteps(doc.root, "services"); services != nil {
 		for _, s := range services.Content {
-			names = append(names, yamlItems(p.docs.value(s, "extends", "file"))...)
+			names = append(names, yamlItems(p.docs.valueAtSteps(s, "extends", "file"))...)
 		}
 	}
 	for _, n := range names {
 		name, _ := template.Substitute(n.Value, env.Resolve) // the Compose loader reports substitution errors and missing files
 		if file := resolvePath(dir, name); isRemoteURL(name) {
-			p.add(config.SeverityError, sourceRange(doc.file, n), "Download the file into the project directory, and include that copy.", "only local files can be included")
-		} else if !p.mayInclude(file) {
-			p.add(config.SeverityError, sourceRange(doc.file, n), needsCheckoutHint, "a project that is deployed from the files stored in the cluster cannot include a file by its absolute path")
+			p.addDiagnostic(config.SeverityError, sourceRange(doc.file, n), "Download the file into the project directory, and include that copy.", "only local files can be included")
+		} else if !p.mayLoaderReadFile(file) {
+			p.addDiagnostic(config.SeverityError, sourceRange(doc.file, n), needsCheckoutHint, "a project that is deployed from the files stored in the cluster cannot include a file by its absolute path")
 		} else if name != "" && isFile(file) {
 			p.readDocument(file, filepath.Dir(file), env)
 		}
@@ -129,13 +129,13 @@ func (p *Project) noteIncludedEnvFiles(doc yamlDocument, item *yaml.Node, paths 
 		return absPath(resolvePath(dir, name))
 	}
 	var files []string
-	for _, n := range yamlItems(p.docs.value(item, "env_file")) {
+	for _, n := range yamlItems(p.docs.valueAtSteps(item, "env_file")) {
 		files = append(files, path(n))
 		if _, isKept := p.deployedEnvFile(path(n), envFileForInclude, ""); isKept && !p.fromCluster {
 			p.missingIncludeEnvs[doc.file] = append(p.missingIncludeEnvs[doc.file], n)
 		}
 	}
-	switch own := p.docs.value(item, "project_directory"); {
+	switch own := p.docs.valueAtSteps(item, "project_directory"); {
 	case len(files) > 0:
 	case own != nil:
 		files = append(files, filepath.Join(path(own), ".env"))
@@ -143,8 +143,8 @@ func (p *Project) noteIncludedEnvFiles(doc yamlDocument, item *yaml.Node, paths 
 		files = append(files, filepath.Join(filepath.Dir(path(paths[0])), ".env"))
 	}
 	for _, file := range files {
-		if !p.mayInclude(file) {
-			p.add(config.SeverityError, sourceRange(doc.file, item), needsCheckoutHint, "a project that is deployed from the files stored in the cluster cannot include an env file by its absolute path")
+		if !p.mayLoaderReadFile(file) {
+			p.addDiagnostic(config.SeverityError, sourceRange(doc.file, item), needsCheckoutHint, "a project that is deployed from the files stored in the cluster cannot include an env file by its absolute path")
 		} else if !slices.Contains(p.includedEnvFiles, file) {
 			p.includedEnvFiles = append(p.includedEnvFiles, file)
 		}
@@ -155,7 +155,7 @@ func isRemoteURL(name string) bool {
 	return strings.Contains(name, "://") || strings.HasPrefix(name, "git@")
 }
 
-func expandedSize(n *yaml.Node, known map[*yaml.Node]int) int {
+func sizeWithAliasesExpanded(n *yaml.Node, known map[*yaml.Node]int) int {
 	n = cmp.Or(n.Alias, n)
 	if size, ok := known[n]; ok {
 		return size
@@ -163,7 +163,7 @@ func expandedSize(n *yaml.Node, known map[*yaml.Node]int) int {
 	known[n] = maxExpandedBytes + 1 // a node that contains itself then exceeds the limit
 	size := yamlNodeOverheadBytes + len(n.Value)
 	for _, inner := range n.Content {
-		size = min(size+expandedSize(inner, known), maxExpandedBytes+1)
+		size = min(size+sizeWithAliasesExpanded(inner, known), maxExpandedBytes+1)
 	}
 	known[n] = size
 	return size
@@ -188,8 +188,8 @@ func (d *yamlDocuments) interpolatedText(n *yaml.Node) string {
 	return cmp.Or(d.interpolated[n.Value], n.Value)
 }
 
-// child returns the entry of a YAML mapping, or the item of a YAML list, that step identifies.
-func (d *yamlDocuments) child(n *yaml.Node, step string) (key, value *yaml.Node) {
+// findChild returns the entry of a YAML mapping, or the item of a YAML list, that step identifies.
+func (d *yamlDocuments) findChild(n *yaml.Node, step string) (key, value *yaml.Node) {
 	n = cmp.Or(n.Alias, n)
 	if n.Kind == yaml.SequenceNode {
 		return d.findListItem(n, step)
@@ -201,7 +201,7 @@ func (d *yamlDocuments) child(n *yaml.Node, step string) (key, value *yaml.Node)
 		case "<<":
 			for _, merged := range yamlItems(pair[1]) {
 				if key == nil {
-					key, value = d.child(merged, step)
+					key, value = d.findChild(merged, step)
 				}
 			}
 		}
@@ -216,7 +216,7 @@ func (d *yamlDocuments) findListItem(list *yaml.Node, step string) (key, value *
 	}
 	for _, item := range list.Content {
 		item = cmp.Or(item.Alias, item)
-		if key, value = d.child(item, step); key != nil {
+		if key, value = d.findChild(item, step); key != nil {
 			return key, value
 		}
 		if names(item) || slices.ContainsFunc(item.Content, names) {
@@ -226,10 +226,10 @@ func (d *yamlDocuments) findListItem(list *yaml.Node, step string) (key, value *
 	return nil, nil
 }
 
-func (d *yamlDocuments) value(n *yaml.Node, steps ...string) *yaml.Node {
+func (d *yamlDocuments) valueAtSteps(n *yaml.Node, steps ...string) *yaml.Node {
 	for _, step := range steps {
 		if n != nil {
-			_, n = d.child(n, step)
+			_, n = d.findChild(n, step)
 		}
 	}
 	return n
@@ -237,15 +237,15 @@ func (d *yamlDocuments) value(n *yaml.Node, steps ...string) *yaml.Node {
 
 func (d *yamlDocuments) valuesAt(at ...string) (texts []string) {
 	for _, doc := range d.all {
-		for _, n := range yamlItems(d.value(doc.root, at...)) {
+		for _, n := range yamlItems(d.valueAtSteps(doc.root, at...)) {
 			texts = append(texts, d.interpolatedText(n))
 		}
 	}
 	return texts
 }
 
-// find returns the YAML node of a key path, or of its longest prefix that exists. It follows extends.
-func (d *yamlDocuments) find(at keyPath) (best pathMatch) {
+// findLongestPathMatch returns the YAML node of a key path, or of its longest prefix that exists. It follows extends.
+func (d *yamlDocuments) findLongestPathMatch(at keyPath) (best keyPathMatch) {
 	for range maxExtendsDepth {
 		base := ""
 		for _, doc := range slices.Backward(d.all) {
@@ -253,40 +253,40 @@ func (d *yamlDocuments) find(at keyPath) (best pathMatch) {
 				best = h
 			}
 			if len(at) > 2 {
-				extends := d.value(doc.root, at[0], at[1], "extends")
-				base = cmp.Or(base, d.interpolatedText(cmp.Or(d.value(extends, "service"), extends)))
+				extends := d.valueAtSteps(doc.root, at[0], at[1], "extends")
+				base = cmp.Or(base, d.interpolatedText(cmp.Or(d.valueAtSteps(extends, "service"), extends)))
 			}
 		}
 		if base == "" || best.depth == len(at) {
 			break
 		}
-		at = keyPath{at[0], base}.in(at[2:]...)
+		at = keyPath{at[0], base}.withKeys(at[2:]...)
 	}
 	return best
 }
 
-func (d *yamlDocuments) matchPath(doc yamlDocument, at keyPath) pathMatch {
-	h := pathMatch{doc.file, doc.root, doc.root, 0}
+func (d *yamlDocuments) matchPath(doc yamlDocument, at keyPath) keyPathMatch {
+	h := keyPathMatch{doc.file, doc.root, doc.root, 0}
 	for _, step := range at {
-		key, value := d.child(h.value, step)
+		key, value := d.findChild(h.value, step)
 		if key == nil {
 			break
 		}
-		h = pathMatch{doc.file, key, value, h.depth + 1}
+		h = keyPathMatch{doc.file, key, value, h.depth + 1}
 	}
 	return h
 }
 
 // exactNode returns the YAML value at exactly this key path, or nil.
 func (d *yamlDocuments) exactNode(at keyPath) *yaml.Node {
-	if h := d.find(at); h.depth == len(at) {
+	if h := d.findLongestPathMatch(at); h.depth == len(at) {
 		return h.value
 	}
 	return nil
 }
 
-func (d *yamlDocuments) position(at keyPath) config.Range {
-	h := d.find(at)
+func (d *yamlDocuments) sourcePosition(at keyPath) config.Range {
+	h := d.findLongestPathMatch(at)
 	return sourceRange(h.file, h.key)
 }
 

@@ -28,13 +28,13 @@ func (t *translator) convertFileSystemVolume(m mount, given types.Options) mount
 	at := keyPath{"volumes", m.Source, "driver_opts"}
 	switch {
 	case given["type"] == "" || given["type"] == "none" || given["device"] == "":
-		t.fail(at, "Remove driver_opts to get an ordinary volume. To use a path of the node, write o: bind and device: PATH.", "the driver_opts of the volume %s name neither a path to bind nor a file system", m.Source)
+		t.addError(at, "Remove driver_opts to get an ordinary volume. To use a path of the node, write o: bind and device: PATH.", "the driver_opts of the volume %s name neither a path to bind nor a file system", m.Source)
 	case given["type"] != "tmpfs":
-		t.fail(at, mountOnNodesHint(m, given), "the volume %s is a file system of the type %s, which Isonomia does not mount", m.Source, given["type"])
+		t.addError(at, mountOnNodesHint(m, given), "the volume %s is a file system of the type %s, which Isonomia does not mount", m.Source, given["type"])
 	case t.countMounts(m.Source) > 1:
-		t.fail(at, "Remove driver_opts to get an ordinary volume, which is on disk and keeps its files.", "the volume %s is a tmpfs, which cannot be shared between mounts", m.Source)
+		t.addError(at, "Remove driver_opts to get an ordinary volume, which is on disk and keeps its files.", "the volume %s is a tmpfs, which cannot be shared between mounts", m.Source)
 	default:
-		t.warn(at, "If the program needs the files that its image has at that path, remove driver_opts.", "the volume %s is a tmpfs, which is empty at each start", m.Source)
+		t.addWarning(at, "If the program needs the files that its image has at that path, remove driver_opts.", "the volume %s is a tmpfs, which is empty at each start", m.Source)
 		m.Type, m.Source, m.tmpfsOptions = types.VolumeTypeTmpfs, "", strings.Fields(strings.ReplaceAll(given["o"], ",", " "))
 	}
 	return m
@@ -62,7 +62,7 @@ var cifsLoginOption = lazyRegexp(`(?i)(^|,) *(user(name)?|pass(word)?2?|dom(ain)
 
 // mountOnNodesHint says how to mount a volume's file system on the nodes, and what to write instead of the volume.
 func mountOnNodesHint(m mount, given types.Options) string {
-	kind, device, dir := given["type"], given["device"], "/mnt/"+modelName(m.Source)
+	kind, device, dir := given["type"], given["device"], "/mnt/"+toValidModelName(m.Source)
 	var options []string
 	for _, option := range strings.Fields(strings.ReplaceAll(cifsLoginOption().ReplaceAllString(given["o"], ""), ",", " ")) {
 		address, isAddress := strings.CutPrefix(option, "addr=")
@@ -77,7 +77,7 @@ func mountOnNodesHint(m mount, given types.Options) string {
 	}
 	login := ""
 	if cifsLoginOption().MatchString(given["o"]) {
-		file := "/root/" + modelName(m.Source) + ".credentials"
+		file := "/root/" + toValidModelName(m.Source) + ".credentials"
 		options = append(options, "credentials="+file)
 		login = " Write the lines username=NAME and password=PASSWORD into " + file + "."
 	}

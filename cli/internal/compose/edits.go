@@ -24,12 +24,12 @@ import (
 
 // A writable directory of the project becomes a volume, which only the first deploy fills. This file detects later local edits of its files.
 
-// maxTrackedFiles keeps the encoded trackedFiles far below the size limit of a stored project.
+// maxTrackedFiles keeps the encoded trackedFileHashes far below the size limit of a stored project.
 const maxTrackedFiles = 5000
 
-// trackedFiles records, for each file that git tracks, a hash of the content that was last copied to its volume. An edit that was not copied leaves
+// trackedFileHashes records, for each file that git tracks, a hash of the content that was last copied to its volume. An edit that was not copied leaves
 // the record unchanged, so the next deploy finds it again. This is a stored format.
-type trackedFiles struct {
+type trackedFileHashes struct {
 	// Revision increases with each change. It identifies the newest record after a rollback, which restores an older record but not the files.
 	Revision int `json:"revision"`
 	// Volumes maps a volume's service name, and then the hash of a file's name, to the hash of the file's content.
@@ -58,7 +58,7 @@ type Edit struct {
 	// Service mounts the file's directory for writing, at Target. IsMounted is true if the deployed service already has that mount.
 	Service, Target string
 	IsMounted       bool
-	// Users are the services that see the file.
+	// Users are the services that mount the file.
 	Users []string
 
 	volume, dir  string
@@ -70,7 +70,7 @@ type Edit struct {
 func (t *translator) findWritableDirs() {
 	t.directories = map[string]*writableDir{}
 	for _, dir := range t.writable {
-		if s := t.stores[t.pathVolumeName(dir)]; s != nil && s.path == dir {
+		if s := t.stores[t.volumeNameForPath(dir)]; s != nil && s.path == dir {
 			t.directories[s.name] = &writableDir{path: dir, shown: t.displayPath(dir), mounts: t.mountsOfDirectory(dir),
 				omissions: func() (Omissions, error) { return t.findOmittedFiles(dir) }}
 		}
@@ -118,8 +118,8 @@ func (m *Model) HasDirectories() bool { return len(m.directories) > 0 && !m.proj
 // reports whether a volume keeps its data, rather than being filled by this deploy. undone is the project of a later deployment that was rolled back,
 // or nil. hints suggests cp commands for directories whose files git cannot list.
 func (m *Model) FindEdits(ctx context.Context, keepsData func(volume string) bool, undone *api.Project) (edits []Edit, hints []string) {
-	last := m.project.deployed.newestTrackedFiles(undone)
-	m.tracked = &trackedFiles{Revision: last.Revision, Volumes: map[string]map[string]string{}}
+	last := m.project.deployed.newestTrackedFileHashes(undone)
+	m.tracked = &trackedFileHashes{Revision: last.Revision, Volumes: map[string]map[string]string{}}
 	maps.Copy(m.tracked.Volumes, last.Volumes)
 	room := maxTrackedFiles
 	for _, volume := range state.SortedKeys(m.directories) {
@@ -139,7 +139,7 @@ func (m *Model) FindEdits(ctx context.Context, keepsData func(volume string) boo
 			room -= len(names)
 			edits = append(edits, m.findEditsInVolume(volume, names, keepsData(volume))...)
 		case keepsData(volume):
-			hints = append(hints, m.copyHint(volume, err)...)
+			hints = append(hints, m.modifiedFilesCopyHint(volume, err)...)
 		}
 	}
 	if !maps.EqualFunc(m.tracked.Volumes, last.Volumes, maps.Equal) {
@@ -148,9 +148,9 @@ func (m *Model) FindEdits(ctx context.Context, keepsData func(volume string) boo
 	return edits, hints
 }
 
-func (d *lastDeployment) newestTrackedFiles(undone *api.Project) trackedFiles {
-	current := *cmp.Or(d.Tracked, &trackedFiles{})
-	var other storedInputs
+func (d *lastDeployment) newestTrackedFileHashes(undone *api.Project) trackedFileHashes {
+	current := *cmp.Or(d.Tracked, &trackedFileHashes{})
+	var other storedTranslationInputs
 	if undone != nil && json.Unmarshal(undone.Inputs, &other) == nil && other.Tracked != nil && other.Tracked.Revision > current.Revision {
 		return *other.Tracked
 	}
@@ -166,7 +166,7 @@ func (m *Model) deploysService(service string) bool {
 	return m.Config.Service(service) != nil && (len(m.Selected) == 0 || slices.Contains(m.Selected, service))
 }
 
-func nameHash(name string) string { return fmt.Sprintf("%.5x", sha256.Sum256([]byte(name))) }
+func fileNameHash(name string) string { return fmt.Sprintf("%.5x", sha256.Sum256([]byte(name))) }
 
 // findEditsInVolume returns the edited files of one directory, and records the hashes of its other files. Earlier releases stored no hashes, so for
 // their volumes it uses modification times.
@@ -175,13 +175,13 @@ func (m *Model) findEditsInVolume(volume string, names []string, keepsData bool)
 	last, hasRecord := m.tracked.Volumes[volume]
 	record := map[string]string{}
 	m.tracked.Volumes[volume] = record
-	isOmitted := d.omissionFilter()
+	isOmitted := d.uploadExclusionFilter()
 	for _, name := range names {
-		key := nameHash(name)
+		key := fileNameHash(name)
 		digest, info, err := fileDigest(d.path, name)
 		isEdited := err == nil && keepsData && digest != last[key] && (hasRecord || info.ModTime().After(m.project.deployed.At))
 		if isEdited && !isOmitted(name) {
-			if edit, ok := m.newEdit(volume, name); ok {
+			if edit, ok := m.newFileEdit(volume, name); ok {
 				edit.digest = digest
 				edits = append(edits, edit)
 			}
@@ -194,9 +194,9 @@ func (m *Model) findEditsInVolume(volume string, names []string, keepsData bool)
 	return edits
 }
 
-// omissionFilter returns a function that reports whether a file is excluded from uploads, by the rules of the first deployment. That function walks
+// uploadExclusionFilter returns a function that reports whether a file is excluded from uploads, by the rules of the first deployment. That function walks
 // the directory on its first call.
-func (d *writableDir) omissionFilter() func(name string) bool {
+func (d *writableDir) uploadExclusionFilter() func(name string) bool {
 	omissions := sync.OnceValues(d.omissions)
 	return func(name string) bool {
 		o, err := omissions()
@@ -209,8 +209,8 @@ func (d *writableDir) omissionFilter() func(name string) bool {
 	}
 }
 
-// newEdit returns the Edit for a file, with the services that mount it. ok is false if no service can write the file.
-func (m *Model) newEdit(volume, name string) (edit Edit, ok bool) {
+// newFileEdit returns the Edit for a file, with the services that mount it. ok is false if no service can write the file.
+func (m *Model) newFileEdit(volume, name string) (edit Edit, ok bool) {
 	d, deployed := m.directories[volume], &m.project.deployed
 	edit = Edit{Shown: strings.TrimSuffix(d.shown, "/") + "/" + name, volume: volume, dir: d.path, name: name}
 	for _, mount := range d.mounts {
@@ -226,26 +226,26 @@ func (m *Model) newEdit(volume, name string) (edit Edit, ok bool) {
 			return b.Shared == volume && b.At == mount.target && cmp.Or(b.Subpath, ".") == mount.subpath && !b.ReadOnly
 		}
 		edit.Service, edit.Target, edit.pathInTarget = mount.service, mount.target, rel
-		edit.IsMounted = !deployed.Down && !slices.Contains(deployed.Undeployed, mount.service) && slices.ContainsFunc(deployed.bindsOf(mount.service), isSame)
+		edit.IsMounted = !deployed.Down && !slices.Contains(deployed.Undeployed, mount.service) && slices.ContainsFunc(deployed.mountsOfDeployedService(mount.service), isSame)
 	}
 	return edit, edit.Service != ""
 }
 
-// Settle records edits as handled, so that the next deploy does not offer to copy them again.
+// Settle records edited files as handled, so that the next deploy does not offer to copy them again.
 func (m *Model) Settle(edits []Edit) {
 	for _, e := range edits {
-		m.tracked.Volumes[e.volume][nameHash(e.name)] = e.digest
+		m.tracked.Volumes[e.volume][fileNameHash(e.name)] = e.digest
 	}
 	if len(edits) > 0 {
 		m.tracked.Revision++
 	}
 }
 
-// copyHint returns a hint with cp commands for the files modified since the last deployment, or nil if there are none.
-func (m *Model) copyHint(volume string, why error) []string {
+// modifiedFilesCopyHint returns a hint with cp commands for the files modified since the last deployment, or nil if there are none.
+func (m *Model) modifiedFilesCopyHint(volume string, why error) []string {
 	const mostEntries, mostCommands = 10_000, 5 // limits are needed, because the directory may contain all of a service's data
 	d, entries := m.directories[volume], 0
-	isOmitted := d.omissionFilter()
+	isOmitted := d.uploadExclusionFilter()
 	var commands []string
 	_ = fs.WalkDir(os.DirFS(d.path), ".", func(name string, entry fs.DirEntry, err error) error { // ignore errors: an unreadable file cannot be copied anyway
 		if entries++; entries > mostEntries || len(commands) > mostCommands {
@@ -254,7 +254,7 @@ func (m *Model) copyHint(volume string, why error) []string {
 		if isNew := err == nil && m.isModifiedSinceDeploy(entry); !isNew || isOmitted(name) {
 			return nil
 		}
-		if e, ok := m.newEdit(volume, name); ok {
+		if e, ok := m.newFileEdit(volume, name); ok {
 			commands = append(commands, fmt.Sprintf("\n  isonomia cp --system %s %s %s", m.Config.System,
 				shellword.Quote(m.project.pathForCommand(filepath.Join(d.path, name))), shellword.Quote(e.Service+":"+path.Join(e.Target, e.pathInTarget))))
 		}

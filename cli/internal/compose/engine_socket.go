@@ -36,7 +36,7 @@ func (t *translator) skipEngineSocket(s *service, m mount) bool {
 	if !wasRefused && t.project.deployed.hasMountAt(s.name, m.Target) { // an earlier release deployed this mount as an ordinary path, so keep it
 		return false
 	}
-	t.warn(m.at, noDockerHint, "%s is not mounted into %s, so whatever the service does with that socket will not work", name, s.Name)
+	t.addWarning(m.at, noDockerHint, "%s is not mounted into %s, so whatever the service does with that socket will not work", name, s.Name)
 	return true
 }
 

@@ -20,13 +20,13 @@ type servicePort struct {
 func (t *translator) resolveIngressReferences(e *ingressEntry) {
 	e.values = maps.Clone(e.values)
 	if dir, ok := e.values["files"].(string); ok {
-		e.values["files"] = t.addStaticFilesPackage(e.at.in("files"), filepath.Clean(resolvePath(t.project.Dir, dir)))
+		e.values["files"] = t.addStaticFilesPackage(e.at.withKeys("files"), filepath.Clean(resolvePath(t.project.Dir, dir)))
 	}
 	if file, ok := e.values["upstream_ca"].(string); ok && !strings.Contains(file, "-----BEGIN") {
 		path := resolvePath(t.project.Dir, file)
-		text, err := t.readSmallFile(e.at.in("upstream_ca"), path, func(path string) ([]byte, error) { return textfile.ReadFile(path, textfile.MaxSetting) })
+		text, err := t.readSmallFile(e.at.withKeys("upstream_ca"), path, func(path string) ([]byte, error) { return textfile.ReadFile(path, textfile.MaxSetting) })
 		if err != nil {
-			t.fail(e.at.in("upstream_ca"), "Set upstream_ca to a file that contains certificates in PEM format.", "%v", err)
+			t.addError(e.at.withKeys("upstream_ca"), "Set upstream_ca to a file that contains certificates in PEM format.", "%v", err)
 		}
 		e.values["upstream_ca"] = t.recordFileContent(path, text)
 	}
@@ -38,15 +38,15 @@ func (t *translator) resolveIngressReferences(e *ingressEntry) {
 func (t *translator) addStaticFilesPackage(at keyPath, dir string) string {
 	shown := t.displayPath(dir)
 	if t.recordPathKind(dir) != directoryPath {
-		t.fail(at, "Name a directory of the project, as in files: ./public. To publish files from a volume or an image, run a service that serves them.", "%s is not a directory", shown)
+		t.addError(at, "Name a directory of the project, as in files: ./public. To publish files from a volume or an image, run a service that serves them.", "%s is not a directory", shown)
 		return ""
 	}
 	if _, hasProject := relativeInside(dir, t.project.Dir); hasProject {
-		t.fail(at, "Move the website's files into a subdirectory, and name that directory in files.", "serving %s would publish the whole project", shown)
+		t.addError(at, "Move the website's files into a subdirectory, and name that directory in files.", "serving %s would publish the whole project", shown)
 	}
 	for _, volume := range t.writable {
 		if _, inside := relativeInside(volume, dir); inside {
-			t.warn(at, "To publish files that services write, run a service that serves this directory.", "the ingress serves a deployed copy of the files, so clients do not see what services write to %s", shown)
+			t.addWarning(at, "To publish files that services write, run a service that serves this directory.", "the ingress serves a deployed copy of the files, so clients do not see what services write to %s", shown)
 			break
 		}
 	}
@@ -70,7 +70,7 @@ func (t *translator) resolveForwardAuth(e *ingressEntry, address string) {
 		port = declared[0]
 	}
 	if port <= 0 {
-		t.fail(e.at.in("forward_auth"), fmt.Sprintf("Write %s:80/%s, with the port inside the container.", name, path), "forward_auth does not say which port of the service to use")
+		t.addError(e.at.withKeys("forward_auth"), fmt.Sprintf("Write %s:80/%s, with the port inside the container.", name, path), "forward_auth does not say which port of the service to use")
 		return
 	}
 	e.auth, e.values["forward_auth"] = servicePort{s.name, port}, fmt.Sprintf("%s:%s/%s", s.name, portName(port), path)

@@ -17,20 +17,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// storedInputs records everything that a translation read besides the YAML files. The cluster stores it as api.Project.Inputs, so that a later
+// storedTranslationInputs records everything that a translation read besides the YAML files. The cluster stores it as api.Project.Inputs, so that a later
 // translation works even if files are missing locally. This is a stored format: only add fields. With a checkout, the CLI first fetches only the
 // fields that api.Project.Outline keeps; fetchDeployedValues gets the rest.
 //
 // Paths are relative to the project's directory, with slashes.
-type storedInputs struct {
+type storedTranslationInputs struct {
 	Name     string   `json:"name"`
 	Dir      string   `json:"dir"`  // the project's absolute directory on the machine that deployed it
 	Home     string   `json:"home"` // the home directory on that machine, to which ~ was expanded
 	Profiles []string `json:"profiles,omitempty"`
 
 	// Shell and EnvFiles have only the variables that the project uses.
-	Shell    storedValues    `json:"shell,omitempty"`
-	EnvFiles []storedEnvFile `json:"env_files,omitempty"`
+	Shell    valuesWithPasswordRefs `json:"shell,omitempty"`
+	EnvFiles []storedEnvFile        `json:"env_files,omitempty"`
 	// Hidden names the variables that must not be displayed, because their value is a password or part of one although their name is harmless.
 	Hidden []string `json:"hidden,omitempty"`
 
@@ -42,15 +42,15 @@ type storedInputs struct {
 	// Warnings holds the warningID of each warning about the Compose files that the user has already seen.
 	Warnings []string `json:"warnings,omitempty"`
 	// Tracked has hashes of the files that were copied into the volumes of the project's directories.
-	Tracked *trackedFiles `json:"tracked,omitempty"`
+	Tracked *trackedFileHashes `json:"tracked,omitempty"`
 
 	usedSecrets map[string]bool // the secrets that the model refers to; only used while these inputs are being built
 }
 
-// storedValue is a string in which each password is replaced by its index in storedInputs.Passwords, between two NUL characters.
-type storedValue string
+// valueWithPasswordRefs is a string in which each password is replaced by its index in storedTranslationInputs.Passwords, between two NUL characters.
+type valueWithPasswordRefs string
 
-type storedValues map[string]storedValue
+type valuesWithPasswordRefs map[string]valueWithPasswordRefs
 
 var storedPasswordPattern = lazyRegexp("\x00(\\d{1,9})\x00")
 
@@ -72,10 +72,10 @@ const (
 )
 
 type storedEnvFile struct {
-	Path    string       `json:"path"`
-	Use     envFileUse   `json:"use"`
-	Service string       `json:"service,omitempty"`
-	Values  storedValues `json:"values,omitempty"`
+	Path    string                 `json:"path"`
+	Use     envFileUse             `json:"use"`
+	Service string                 `json:"service,omitempty"`
+	Values  valuesWithPasswordRefs `json:"values,omitempty"`
 }
 
 type pathKind string
@@ -88,8 +88,8 @@ const (
 
 // storedPath records a file or directory that the project refers to. Its content is in Content, or else in a deployed package.
 type storedPath struct {
-	Kind    pathKind    `json:"kind"`
-	Content storedValue `json:"content,omitempty"` // set only for a file that became a secret or part of the model
+	Kind    pathKind              `json:"kind"`
+	Content valueWithPasswordRefs `json:"content,omitempty"` // set only for a file that became a secret or part of the model
 }
 
 // loadedEnvFile is an env file that has been read, with its variables. Passwords in the values are replaced by tokens.
@@ -100,7 +100,7 @@ type loadedEnvFile struct {
 	values  types.Mapping
 }
 
-// storedPathKey converts a local path to the form that storedInputs uses: relative to the project, with slashes.
+// storedPathKey converts a local path to the form that storedTranslationInputs uses: relative to the project, with slashes.
 func (p *Project) storedPathKey(path string) string {
 	rel, _ := relativeInside(p.Dir, absPath(path))
 	return cmp.Or(rel, filepath.ToSlash(path))
@@ -112,7 +112,7 @@ func (m *Model) Stored() *api.Project {
 	out := &api.Project{Files: map[string]string{}}
 	name := func(file string) string {
 		switch {
-		case file == impliedFileName:
+		case file == generatedComposeFileName:
 			return composeFileNames[0]
 		case p.fromCluster:
 			return file
@@ -125,29 +125,29 @@ func (m *Model) Stored() *api.Project {
 	for _, file := range p.mainFiles {
 		out.Main = append(out.Main, name(file))
 	}
-	out.Inputs, _ = json.Marshal(m.collectInputs()) // marshalling these plain structs cannot fail
+	out.Inputs, _ = json.Marshal(m.collectTranslationInputs()) // marshalling these plain structs cannot fail
 	return out
 }
 
-func (m *Model) collectInputs() *storedInputs {
+func (m *Model) collectTranslationInputs() *storedTranslationInputs {
 	p := m.project
-	in := &storedInputs{Name: p.spec.Name, Dir: filepath.ToSlash(p.Dir), Profiles: p.profiles, Builds: m.builtTags, Unapplied: m.unapplied, Paths: map[string]storedPath{}}
+	in := &storedTranslationInputs{Name: p.spec.Name, Dir: filepath.ToSlash(p.Dir), Profiles: p.profiles, Builds: m.builtTags, Unapplied: m.unapplied, Paths: map[string]storedPath{}}
 	home, _ := os.UserHomeDir() // if there is no home directory, the Compose loader has not expanded ~ either
 	if in.Home = filepath.ToSlash(home); p.fromCluster {
 		in.Dir, in.Home = p.deployed.Dir, p.deployed.Home
 	}
 	in.usedSecrets = referencedSecrets(string(m.Source.Files[ModelFile]))
 	used := p.usedVariables()
-	in.Shell = m.storeValues(in, p.shell, used)
-	for _, file := range slices.Concat(p.loadedEnvFiles, p.readIncludedEnvs()) {
+	in.Shell = m.toStoredValues(in, p.shell, used)
+	for _, file := range slices.Concat(p.loadedEnvFiles, p.readIncludedEnvFiles()) {
 		only := used
 		if file.use == envFileForService {
 			only = nil
 		}
-		in.EnvFiles = append(in.EnvFiles, storedEnvFile{Path: p.storedPathKey(file.path), Use: file.use, Service: file.service, Values: m.storeValues(in, file.values, only)})
+		in.EnvFiles = append(in.EnvFiles, storedEnvFile{Path: p.storedPathKey(file.path), Use: file.use, Service: file.service, Values: m.toStoredValues(in, file.values, only)})
 	}
 	for _, path := range state.SortedKeys(m.paths) {
-		in.Paths[path] = storedPath{Kind: m.paths[path].kind, Content: m.storeValue(in, m.paths[path].content)}
+		in.Paths[path] = storedPath{Kind: m.paths[path].kind, Content: m.toStoredValue(in, m.paths[path].content)}
 	}
 	if in.Tracked = cmp.Or(m.tracked, p.deployed.Tracked); in.Tracked != nil && in.Tracked.Revision == 0 {
 		in.Tracked = nil
@@ -192,14 +192,14 @@ func (p *Project) inheritedVariables(entries types.MappingWithEquals) map[string
 	return names
 }
 
-// storeValues converts the variables named in only, or all variables if only is nil, to their stored form.
-func (m *Model) storeValues(in *storedInputs, values types.Mapping, only map[string]bool) storedValues {
-	out := storedValues{}
+// toStoredValues converts the variables named in only, or all variables if only is nil, to their stored form.
+func (m *Model) toStoredValues(in *storedTranslationInputs, values types.Mapping, only map[string]bool) valuesWithPasswordRefs {
+	out := valuesWithPasswordRefs{}
 	for _, name := range state.SortedKeys(values) {
 		if only != nil && !only[name] {
 			continue
 		}
-		out[name] = m.storeValue(in, values[name])
+		out[name] = m.toStoredValue(in, values[name])
 		const shortest = 4 // a shorter value could be part of a password by chance
 		value := values[name]
 		isPart := func(pw password) bool {
@@ -212,9 +212,9 @@ func (m *Model) storeValues(in *storedInputs, values types.Mapping, only map[str
 	return out
 }
 
-func (m *Model) storeValue(in *storedInputs, text string) storedValue {
+func (m *Model) toStoredValue(in *storedTranslationInputs, text string) valueWithPasswordRefs {
 	v := m.project.variables
-	return storedValue(v.token.ReplaceAllStringFunc(text, func(token string) string {
+	return valueWithPasswordRefs(v.token.ReplaceAllStringFunc(text, func(token string) string {
 		pw := v.passwordForToken(token)
 		stored := storedPassword{Scope: pw.scope, Name: pw.name, Value: []byte(pw.value)}
 		if secret := m.secretNames[pw]; secret != "" && in.usedSecrets[secret] {
@@ -228,12 +228,12 @@ func (m *Model) storeValue(in *storedInputs, text string) storedValue {
 // DescribeVariables returns a line NAME=VALUE for each variable of a stored project, below a line that says where it came from.
 // Passwords appear only as the names of their secrets.
 func DescribeVariables(project *api.Project) string {
-	var in storedInputs
+	var in storedTranslationInputs
 	if json.Unmarshal(project.Inputs, &in) != nil {
 		return ""
 	}
 	var b strings.Builder
-	describe := func(origin string, values storedValues) {
+	describe := func(origin string, values valuesWithPasswordRefs) {
 		if len(values) > 0 {
 			fmt.Fprintf(&b, "from %s:\n", origin)
 		}
@@ -248,7 +248,7 @@ func DescribeVariables(project *api.Project) string {
 	return b.String()
 }
 
-func (in *storedInputs) describeValue(name string, value storedValue) string {
+func (in *storedTranslationInputs) describeValue(name string, value valueWithPasswordRefs) string {
 	const hidden = "(a password)"
 	if slices.Contains(in.Hidden, name) {
 		return hidden

@@ -10,26 +10,26 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/suggest"
 )
 
-type keySupport string
+type composeKeySupport string
 
 const (
-	keyWorks       keySupport = "works"
-	keyHasNoEffect keySupport = "no effect here"
-	keyIsRefused   keySupport = "refused"
+	keyWorks       composeKeySupport = "works"
+	keyHasNoEffect composeKeySupport = "no effect here"
+	keyIsRefused   composeKeySupport = "refused"
 )
 
-// keyRule is one row of the table in docs/appendix/COMPOSE-KEYS.md. A rule for unsupported keys also covers all keys nested in them.
-type keyRule struct {
+// composeKeyRule is one row of the table in docs/appendix/COMPOSE-KEYS.md. A rule for unsupported keys also covers all keys nested in them.
+type composeKeyRule struct {
 	parent         string // the parent's key path, ending in a dot; * matches any name
 	keys           string
-	verdict        keySupport
+	verdict        composeKeySupport
 	note           string // an explanation, or what the user should do instead
 	harmlessValues string // space-separated values that are accepted silently, because Isonomia behaves that way anyway
 }
 
 const serviceKeyPrefix = "services.*."
 
-var keyRules = []keyRule{
+var composeKeyRules = []composeKeyRule{
 	{"", "name version services volumes networks secrets configs include", keyWorks, "`name` is the name of the deployed system. `version` is ignored, as in Docker.", ""},
 	{"", "jobs", keyIsRefused, "Define the job as a service. Give that service a schedule in its x-isonomia, or make it a dependency that must complete.", ""},
 	{"", "models", keyIsRefused, "Run the server for the AI model as an ordinary service.", ""},
@@ -122,10 +122,10 @@ var keyRules = []keyRule{
 	{"configs.*.", "external template_driver", keyIsRefused, "Define the config with file, environment or content instead.", "false"},
 }
 
-// rulesByKey indexes keyRules by full key path, such as "services.*.ports".
-var rulesByKey = sync.OnceValue(func() map[string]keyRule {
-	out := map[string]keyRule{}
-	for _, r := range keyRules {
+// composeRulesByKeyPath indexes composeKeyRules by full key path, such as "services.*.ports".
+var composeRulesByKeyPath = sync.OnceValue(func() map[string]composeKeyRule {
+	out := map[string]composeKeyRule{}
+	for _, r := range composeKeyRules {
 		for key := range strings.FieldsSeq(r.keys) {
 			out[r.parent+key] = r
 		}
@@ -134,22 +134,22 @@ var rulesByKey = sync.OnceValue(func() map[string]keyRule {
 })
 
 func hasKeyRules(parent string) bool {
-	return slices.ContainsFunc(keyRules, func(r keyRule) bool { return r.parent == parent })
+	return slices.ContainsFunc(composeKeyRules, func(r composeKeyRule) bool { return r.parent == parent })
 }
 
 func allKeyNames() (names []string) {
-	for _, r := range keyRules {
+	for _, r := range composeKeyRules {
 		names = append(names, strings.Fields(r.keys)...)
 	}
 	return names
 }
 
 type unsupportedKey struct {
-	keyRule
+	composeKeyRule
 	at keyPath
 }
 
-// findUnsupportedKeys walks a merged project recursively. parent is the key path at, written in the form of keyRule.parent.
+// findUnsupportedKeys walks a merged project recursively. parent is the key path at, written in the form of composeKeyRule.parent.
 func findUnsupportedKeys(value any, at keyPath, parent string) (found []unsupportedKey) {
 	if list, ok := value.([]any); ok {
 		for _, item := range list {
@@ -159,17 +159,17 @@ func findUnsupportedKeys(value any, at keyPath, parent string) (found []unsuppor
 	entries, _ := value.(map[string]any)
 	named := hasKeyRules(parent + "*.")
 	for _, key := range state.SortedKeys(entries) {
-		switch r, known := rulesByKey()[parent+key]; {
+		switch r, known := composeRulesByKeyPath()[parent+key]; {
 		case named:
-			found = append(found, findUnsupportedKeys(entries[key], at.in(key), parent+"*.")...)
+			found = append(found, findUnsupportedKeys(entries[key], at.withKeys(key), parent+"*.")...)
 		case r.verdict == keyWorks:
-			found = append(found, findUnsupportedKeys(entries[key], at.in(key), parent+key+".")...)
+			found = append(found, findUnsupportedKeys(entries[key], at.withKeys(key), parent+key+".")...)
 		case known && !slices.Contains(append(strings.Fields(r.harmlessValues), "", "<nil>", "[]", "map[]"), fmt.Sprint(entries[key])):
-			found = append(found, unsupportedKey{r, at.in(key)})
+			found = append(found, unsupportedKey{r, at.withKeys(key)})
 		case key == extensionKey && !slices.Contains([]string{"", serviceKeyPrefix, "volumes.*."}, parent):
-			found = append(found, unsupportedKey{keyRule{verdict: keyIsRefused, note: "Move x-isonomia to the top level of the file, into a service, or into a volume."}, at.in(key)})
+			found = append(found, unsupportedKey{composeKeyRule{verdict: keyIsRefused, note: "Move x-isonomia to the top level of the file, into a service, or into a volume."}, at.withKeys(key)})
 		case key != extensionKey && strings.HasPrefix(key, "x-") && suggest.Name(key, []string{extensionKey}) != "":
-			found = append(found, unsupportedKey{keyRule{verdict: keyHasNoEffect, note: "Did you mean " + extensionKey + "?"}, at.in(key)})
+			found = append(found, unsupportedKey{composeKeyRule{verdict: keyHasNoEffect, note: "Did you mean " + extensionKey + "?"}, at.withKeys(key)})
 		}
 	}
 	return found
@@ -185,11 +185,11 @@ func (p *Project) reportUnsupportedKeys(found []unsupportedKey) {
 		case (key == "name" || key == "restart") && p.docs.exactNode(f.at) == nil: // the Compose loader added this key, not the user
 		case key == "labels" && f.at[0] == "services" && readTraefikLabels(new(p.spec.Services[f.at[1]])).hasRouters(): // the translation of Traefik's labels has its own warnings
 		case key == "pid" && p.spec.Services[f.at[1]].Pid == "host" && isNodeExporter(p.spec.Services[f.at[1]]):
-			p.warn(f.at, "The node exporter still reports the machine's figures, but counts only the container's processes.", "pid: host has no effect here")
+			p.addWarning(f.at, "The node exporter still reports the machine's figures, but counts only the container's processes.", "pid: host has no effect here")
 		case f.verdict == keyIsRefused:
-			p.fail(f.at, f.note, "%s is not supported", key)
+			p.addError(f.at, f.note, "%s is not supported", key)
 		default:
-			p.warn(f.at, f.note, "%s has no effect here", key)
+			p.addWarning(f.at, f.note, "%s has no effect here", key)
 		}
 	}
 }

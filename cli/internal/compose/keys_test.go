@@ -35,7 +35,7 @@ func schemaKeys(node any, parent string, definitions map[string]any, found map[s
 			}
 		case "properties":
 			for key, inner := range entries {
-				if found[parent+key] = true; rulesByKey()[parent+key].verdict == keyWorks {
+				if found[parent+key] = true; composeRulesByKeyPath()[parent+key].verdict == keyWorks {
 					schemaKeys(inner, parent+key+".", definitions, found)
 				}
 			}
@@ -51,11 +51,11 @@ func TestEveryKeyHasARule(t *testing.T) {
 	found := map[string]bool{}
 	schemaKeys(root, "", definitions, found)
 	for key := range found {
-		if _, ok := rulesByKey()[key]; !ok {
+		if _, ok := composeRulesByKeyPath()[key]; !ok {
 			t.Errorf("%s has no rule", key)
 		}
 	}
-	for key, r := range rulesByKey() {
+	for key, r := range composeRulesByKeyPath() {
 		if !found[key] || r.verdict != keyWorks && r.note == "" {
 			t.Errorf("%s is not in the schema, or has no way out", key)
 		}
@@ -66,7 +66,7 @@ func TestKeysAreDocumented(t *testing.T) {
 	t.Parallel()
 	var want strings.Builder
 	want.WriteString("| in | keys | | note |\n|---|---|---|---|\n")
-	for _, r := range keyRules {
+	for _, r := range composeKeyRules {
 		in, note := map[string]string{"": "the file", serviceKeyPrefix: "a service"}[r.parent], r.note
 		if in == "" {
 			in = "`" + strings.TrimRight(strings.Replace(r.parent, serviceKeyPrefix, "SERVICE.", 1), ".*") + "`"

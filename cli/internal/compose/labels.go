@@ -2,8 +2,8 @@ package compose
 
 import "github.com/isonomia-mesh/isonomia/internal/text/label"
 
-// composeLabels maps the model's name of each volume and mount to a display name based on the Compose file.
-func (t *translator) composeLabels() map[string]string {
+// volumeDisplayNames maps the model's name of each volume and mount to a display name based on the Compose file.
+func (t *translator) volumeDisplayNames() map[string]string {
 	labels := map[string]string{}
 	for name, s := range t.stores {
 		if s.path == "" {

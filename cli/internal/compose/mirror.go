@@ -18,7 +18,7 @@ const (
 )
 
 // parseBool reads a boolean setting in any spelling that Compose accepts, such as yes or on. A missing key is false.
-func (t *translator) parseBool(s extensionMap, key string) bool {
+func (t *translator) parseBool(s xIsonomiaMapping, key string) bool {
 	switch strings.ToLower(fmt.Sprint(s.values[key])) {
 	case "true", "yes", "y", "on":
 		return true
@@ -26,28 +26,28 @@ func (t *translator) parseBool(s extensionMap, key string) bool {
 		return false
 	}
 	if s.has(key) {
-		t.fail(s.at.in(key), "Write "+key+": true.", "%s must be true or false", key)
+		t.addError(s.at.withKeys(key), "Write "+key+": true.", "%s must be true or false", key)
 	}
 	return false
 }
 
 // writeMirror writes the mirror attributes of a state block. own is layers without the project's defaults, which do not apply to unmanaged data.
-func (t *translator) writeMirror(own, layers []extensionMap) {
+func (t *translator) writeMirror(own, layers []xIsonomiaMapping) {
 	if isUnmanaged := parseScalar(firstLayerWithKey(own, "managed").values["managed"]) == false; isUnmanaged {
 		layers = own
 	}
 	asked := firstLayerWithKey(layers, keyMirror)
 	if !asked.has(keyMirror) {
-		t.refuseWithoutMirror(own)
+		t.rejectMirrorKeysWithoutMirror(own)
 		return
 	}
 	isMirrored := t.parseBool(asked, keyMirror)
-	t.set(asked.at.in(keyMirror), keyMirror, isMirrored)
+	t.writeAttribute(asked.at.withKeys(keyMirror), keyMirror, isMirrored)
 	if strict := firstLayerWithKey(layers, keyStrict); t.parseBool(strict, keyStrict) && isMirrored {
-		t.set(strict.at.in(keyStrict), keyStrict, true)
+		t.writeAttribute(strict.at.withKeys(keyStrict), keyStrict, true)
 	}
 	if free := firstLayerWithKey(layers, keyMirrorFree); free.has(keyMirrorFree) && isMirrored {
-		t.set(free.at.in(keyMirrorFree), keyMirrorFree, normalizeSize(free.values[keyMirrorFree]))
+		t.writeAttribute(free.at.withKeys(keyMirrorFree), keyMirrorFree, normalizeSize(free.values[keyMirrorFree]))
 	}
 }
 
@@ -60,12 +60,12 @@ func normalizeSize(value any) string {
 	return formatSize(bytes)
 }
 
-func (t *translator) refuseWithoutMirror(layers []extensionMap) {
+func (t *translator) rejectMirrorKeysWithoutMirror(layers []xIsonomiaMapping) {
 	if free := firstLayerWithKey(layers, keyMirrorFree); free.has(keyMirrorFree) {
-		t.fail(free.at.in(keyMirrorFree), "Add mirror: true.", "mirror_free sets the free space on a mirror's disk, but there is no mirror")
+		t.addError(free.at.withKeys(keyMirrorFree), "Add mirror: true.", "mirror_free sets the free space on a mirror's disk, but there is no mirror")
 	}
 	if strict := firstLayerWithKey(layers, keyStrict); t.parseBool(strict, keyStrict) {
-		t.fail(strict.at.in(keyStrict), "Add mirror: true. To make PostgreSQL wait for its replicas instead, write database: {replicas: 1, strict: true}.", "strict makes writes wait for a mirror, but there is no mirror")
+		t.addError(strict.at.withKeys(keyStrict), "Add mirror: true. To make PostgreSQL wait for its replicas instead, write database: {replicas: 1, strict: true}.", "strict makes writes wait for a mirror, but there is no mirror")
 	}
 }
 
@@ -74,12 +74,12 @@ func (t *translator) warnOfUnusedMirror() {
 		needsVolume = "Mount a named volume at the path where the service keeps its data. Volumes that an image declares are mirrored too, but config check cannot see them."
 		hasReplicas = "Remove mirror: this data is already protected by the replicas in the database setting."
 	)
-	inVain := func(extension extensionMap, hint, format string, args ...any) {
-		layers := t.policyLayers(extension)
+	inVain := func(extension xIsonomiaMapping, hint, format string, args ...any) {
+		layers := t.dataPolicyLayers(extension)
 		if asked := firstLayerWithKey(layers, keyMirror); !asked.has(keyMirror) {
-			t.refuseWithoutMirror(layers)
+			t.rejectMirrorKeysWithoutMirror(layers)
 		} else if t.parseBool(asked, keyMirror) {
-			t.warn(asked.at.in(keyMirror), hint, format, args...)
+			t.addWarning(asked.at.withKeys(keyMirror), hint, format, args...)
 		}
 	}
 	if !slices.ContainsFunc(t.Config.Services, (*config.Service).IsMirror) {
@@ -95,8 +95,8 @@ func (t *translator) warnOfUnusedMirror() {
 	}
 	for name, volume := range t.project.spec.Volumes {
 		values, _ := volume.Extensions[extensionKey].(map[string]any)
-		extension := extensionMap{keyPath{"volumes", name, extensionKey}, values}
-		switch store := t.stores[modelName(namedVolumePrefix+name)]; {
+		extension := xIsonomiaMapping{keyPath{"volumes", name, extensionKey}, values}
+		switch store := t.stores[toValidModelName(namedVolumePrefix+name)]; {
 		case !extension.has(keyMirror):
 		case store == nil:
 			inVain(extension, "Only a volume that a service mounts, and that has no driver_opts, can be mirrored.", "mirror has no effect on the volume %s", name)
@@ -108,7 +108,7 @@ func (t *translator) warnOfUnusedMirror() {
 
 var hclBoolAttributePattern = lazyRegexp(`\b(mirror|strict|managed) = (true|false)\b`)
 
-// switchesToYAML rewrites a state block's boolean attributes in a message from HCL (mirror = true) to YAML (mirror: true).
-func switchesToYAML(text string) string {
+// hclBooleansToYAML rewrites a state block's boolean attributes in a message from HCL (mirror = true) to YAML (mirror: true).
+func hclBooleansToYAML(text string) string {
 	return hclBoolAttributePattern().ReplaceAllString(text, "$1: $2")
 }

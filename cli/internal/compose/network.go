@@ -23,12 +23,12 @@ func (t *translator) writeNetworks(s *service) {
 	t.resolveNetworkMode(s)
 	networks := state.SortedKeys(s.Networks)
 	if !slices.Equal(networks, []string{"default"}) {
-		t.setIfNonZero(s.at.in("networks"), "networks", networks)
+		t.writeAttributeIfNonZero(s.at.withKeys("networks"), "networks", networks)
 	}
-	t.setIfNonZero(s.at.in("networks"), "shared_networks", t.sharedNetworks(s))
-	t.setIfNonZero(s.at.in("networks"), "internal", t.isInternal(s))
+	t.writeAttributeIfNonZero(s.at.withKeys("networks"), "shared_networks", t.sharedNetworks(s))
+	t.writeAttributeIfNonZero(s.at.withKeys("networks"), "internal", t.hasOnlyInternalNetworks(s))
 	if !s.isJob {
-		t.setIfNonZero(s.at, "aliases", t.hostAliases(s))
+		t.writeAttributeIfNonZero(s.at, "aliases", t.hostAliases(s))
 	}
 }
 
@@ -37,24 +37,24 @@ func (t *translator) sharedNetworks(s *service) (names []string) {
 	for _, key := range state.SortedKeys(s.Networks) {
 		n := t.project.spec.Networks[key]
 		isOwn := !bool(n.External) && n.Name == t.project.spec.Name+"_"+key
-		if n.Name != "" && !isOwn && t.allowsNewerSetting(keyPath{"networks", key}, "the network %s has only this project's services", key) {
+		if n.Name != "" && !isOwn && t.mayTranslateNewerSetting(keyPath{"networks", key}, "the network %s has only this project's services", key) {
 			names = append(names, n.Name)
 		}
 	}
 	return names
 }
 
-// isInternal reports whether all of a service's networks are internal, so that it cannot connect to the outside.
-func (t *translator) isInternal(s *service) bool {
+// hasOnlyInternalNetworks reports whether all of a service's networks are internal, so that it cannot connect to the outside.
+func (t *translator) hasOnlyInternalNetworks(s *service) bool {
 	keys := state.SortedKeys(s.Networks)
 	leadsOut := func(key string) bool { return !t.project.spec.Networks[key].Internal }
-	return len(keys) > 0 && !slices.ContainsFunc(keys, leadsOut) && t.allowsNewerSetting(keyPath{"networks", keys[0], "internal"}, "internal has no effect")
+	return len(keys) > 0 && !slices.ContainsFunc(keys, leadsOut) && t.mayTranslateNewerSetting(keyPath{"networks", keys[0], "internal"}, "internal has no effect")
 }
 
 var hostNamePattern = lazyRegexp(`^([a-z0-9]([\w-]{0,61}[a-z0-9])?(\.\b|$))+$`)
 
 func (t *translator) hostAliases(s *service) (aliases []string) {
-	add := func(at keyPath, name string) { // at is nil for an implicit name, which gets no warnings
+	add := func(at keyPath, name string) { // at is nil for a name that the user did not write, which gets no warnings
 		lower := strings.ToLower(name)
 		_, parent, _ := strings.Cut(lower, ".")
 		switch owner := t.nameOwners[lower]; {
@@ -63,22 +63,22 @@ func (t *translator) hostAliases(s *service) (aliases []string) {
 			t.nameOwners[lower], aliases = s.Name, append(aliases, name)
 		case at == nil:
 		case owner != "":
-			t.warn(at, "A host name resolves to the same service in all networks, so two services cannot share a name or alias.", "the host name %s resolves to the service %s, not to %s", name, owner, s.Name)
+			t.addWarning(at, "A host name resolves to the same service in all networks, so two services cannot share a name or alias.", "the host name %s resolves to the service %s, not to %s", name, owner, s.Name)
 		default:
-			t.warn(at, "To reach the service, use the name "+s.name+".", "%s is reserved or is not a valid host name, so it does not resolve to the service", name)
+			t.addWarning(at, "To reach the service, use the name "+s.name+".", "%s is reserved or is not a valid host name, so it does not resolve to the service", name)
 		}
 	}
 	add(s.at, s.Name)
-	add(s.at.in("container_name"), s.ContainerName)
+	add(s.at.withKeys("container_name"), s.ContainerName)
 	for _, network := range state.SortedKeys(s.Networks) {
 		for _, alias := range cmp.Or(s.Networks[network], &types.ServiceNetworkConfig{}).Aliases {
-			add(s.at.in("networks", network, "aliases", alias), alias)
+			add(s.at.withKeys("networks", network, "aliases", alias), alias)
 		}
 	}
 	for _, other := range t.services {
 		for _, link := range other.Links {
 			if target, alias, _ := strings.Cut(link, ":"); target == s.Name {
-				add(other.at.in("links", link), alias)
+				add(other.at.withKeys("links", link), alias)
 			}
 		}
 	}
@@ -94,7 +94,7 @@ type portBlock struct {
 	number     int // the port number on the node; 0 means any free port
 	public     bool
 	endpoints  []string // the value of the model's publish attribute
-	hasAddress bool     // the endpoints have host addresses that Project.FirstTranslation's release did not accept
+	hasAddress bool     // the endpoints have host addresses, which release a471ed3 did not accept; see Project.FirstTranslation
 }
 
 func portName(target int) string { return label.Port(target) }
@@ -108,17 +108,17 @@ func (t *translator) writePorts(s *service) {
 	ports := map[int]portBlock{}
 	for _, p := range s.Ports {
 		if t.addPublishedPort(s, p, ports); len(ports) > maxPublishedPorts {
-			t.fail(s.at.in("ports"), "Publish a smaller range of ports.", "%s publishes more than %d ports", s.Name, maxPublishedPorts)
+			t.addError(s.at.withKeys("ports"), "Publish a smaller range of ports.", "%s publishes more than %d ports", s.Name, maxPublishedPorts)
 			return
 		}
 	}
 	if s.NetworkMode == "host" {
 		for _, n := range portNumbers(slices.Concat(s.Expose, s.image.Ports)) {
-			ports[n] = portBlock{at: s.at.in("network_mode"), number: n, public: true, endpoints: []string{"tcp", "udp"}}
+			ports[n] = portBlock{at: s.at.withKeys("network_mode"), number: n, public: true, endpoints: []string{"tcp", "udp"}}
 		}
 	}
 	if exposed := portNumbers(s.Expose); s.isReplicatedPostgres() && len(ports) == 0 && len(exposed) > 0 { // a replicated database is reachable only at a declared port
-		ports[exposed[0]] = portBlock{at: s.at.in("expose")}
+		ports[exposed[0]] = portBlock{at: s.at.withKeys("expose")}
 	}
 	for target, at := range t.ingressPorts(s) {
 		if _, published := ports[target]; !published {
@@ -128,11 +128,11 @@ func (t *translator) writePorts(s *service) {
 	for _, target := range slices.Sorted(maps.Keys(ports)) {
 		p := ports[target]
 		t.writeBlock(p.at, "port", portName(target), func() {
-			t.setIfNonZero(p.at, "assign", p.number)
-			t.set(p.at, "to", target)
-			t.set(p.at, "expose", map[bool]string{true: config.ExposePublic, false: config.ExposeCluster}[p.public])
-			if len(p.endpoints) > 0 && (p.hasAddress || t.allowsNewerSetting(keyPath{"services"}, "published ports are open for TCP at all addresses, and for UDP at the node's host")) {
-				t.set(p.at, "publish", p.endpoints)
+			t.writeAttributeIfNonZero(p.at, "assign", p.number)
+			t.writeAttribute(p.at, "to", target)
+			t.writeAttribute(p.at, "expose", map[bool]string{true: config.ExposePublic, false: config.ExposeCluster}[p.public])
+			if len(p.endpoints) > 0 && (p.hasAddress || t.mayTranslateNewerSetting(keyPath{"services"}, "published ports are open for TCP at all addresses, and for UDP at the node's host")) {
+				t.writeAttribute(p.at, "publish", p.endpoints)
 			}
 		})
 	}
@@ -140,24 +140,24 @@ func (t *translator) writePorts(s *service) {
 
 func (t *translator) addPublishedPort(s *service, given types.ServicePortConfig, ports map[int]portBlock) {
 	target := int(given.Target)
-	p := portBlock{at: s.at.in("ports", strconv.Itoa(target))}
+	p := portBlock{at: s.at.withKeys("ports", strconv.Itoa(target))}
 	first, _, _ := strings.Cut(cmp.Or(given.Published, "0"), "-") // if one container port is published on a range, use the range's first port
 	var err error
 	if p.number, err = strconv.Atoi(first); err != nil {
-		t.fail(p.at, "Set published to a port number or a range of ports.", "%q cannot be published", given.Published)
+		t.addError(p.at, "Set published to a port number or a range of ports.", "%q cannot be published", given.Published)
 	}
 	protocol := strings.ToLower(given.Protocol)
 	if protocol != "tcp" && protocol != "udp" {
-		t.fail(p.at, "Use the protocol tcp or udp.", "a port cannot have the protocol %q", given.Protocol)
+		t.addError(p.at, "Use the protocol tcp or udp.", "a port cannot have the protocol %q", given.Protocol)
 	}
 	address := strings.Trim(given.HostIP, "[]")
 	host, _ := netip.ParseAddr(address) // the model's parser reports an invalid address
 	other, twice := ports[target]
 	if twice && other.number != p.number {
-		t.fail(p.at, "Publish both entries for this container port on the same port number of the node.", "port %d of %s is published in two ways, with different port numbers on the node", target, s.Name)
+		t.addError(p.at, "Publish both entries for this container port on the same port number of the node.", "port %d of %s is published in two ways, with different port numbers on the node", target, s.Name)
 	}
-	if t.isInternal(s) {
-		t.warn(p.at, "To publish the port, add the service to a network that is not internal.", "other machines cannot reach port %d, because all networks of %s are internal", target, s.Name)
+	if t.hasOnlyInternalNetworks(s) {
+		t.addWarning(p.at, "To publish the port, add the service to a network that is not internal.", "other machines cannot reach port %d, because all networks of %s are internal", target, s.Name)
 	} else {
 		p.public, p.endpoints = other.public || !host.IsLoopback(), append(other.endpoints, strings.TrimPrefix(address+"/"+protocol, "/"))
 		p.hasAddress = other.hasAddress || address != "" && !host.IsLoopback() && !host.IsUnspecified() || twice && other.public == host.IsLoopback()

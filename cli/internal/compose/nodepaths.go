@@ -24,7 +24,7 @@ func (t *translator) applyDriverOptions(m mount) mount {
 	if binds := slices.Contains(options, "bind") || slices.Contains(options, "rbind"); !binds || device == "" {
 		return t.convertFileSystemVolume(m, given)
 	}
-	if m.device = t.docs.interpolatedText(t.docs.exactNode(at.in("device"))); !path.IsAbs(device) && !filepath.IsAbs(device) {
+	if m.device = t.docs.interpolatedText(t.docs.exactNode(at.withKeys("device"))); !path.IsAbs(device) && !filepath.IsAbs(device) {
 		device = filepath.Join(t.project.Dir, device)
 	}
 	m.Type, m.Source = types.VolumeTypeBind, filepath.Join(device, cmp.Or(m.Volume, &types.ServiceVolumeVolume{}).Subpath)
@@ -37,15 +37,15 @@ func isTimeZoneFile(file string) bool { return file == "/etc/localtime" || file 
 func (t *translator) addHostPathMount(s *service, m mount) {
 	switch source := path.Clean(filepath.ToSlash(m.Source)); {
 	case isTimeZoneFile(source) && isTimeZoneFile(m.Target):
-		s.localTime = t.allowsNewerSetting(m.at, "%s is not mounted", source)
+		s.localTime = t.mayTranslateNewerSetting(m.at, "%s is not mounted", source)
 	case isTimeZoneFile(source):
-		t.warn(m.at, "Mount the time zone file at the same path in the container as on the node, or set TZ in environment.", "%s is not mounted", source)
+		t.addWarning(m.at, "Mount the time zone file at the same path in the container as on the node, or set TZ in environment.", "%s is not mounted", source)
 	default:
 		lack := "neither move nor get snapshots"
-		if !m.ReadOnly && t.parseBool(firstLayerWithKey(t.policyLayers(s.extension, t.defaults), keyMirror), keyMirror) {
+		if !m.ReadOnly && t.parseBool(firstLayerWithKey(t.dataPolicyLayers(s.extension, t.defaults), keyMirror), keyMirror) {
 			lack = "are not mirrored, and " + s.Name + " cannot fail over unless all nodes share them"
 		}
-		t.warn(m.at, fmt.Sprintf("Start the node's agent with --allow-owners %s, or use a named volume. (--allow-path also permits the mount, but gives the container other user ids in that path.)", source),
+		t.addWarning(m.at, fmt.Sprintf("Start the node's agent with --allow-owners %s, or use a named volume. (--allow-path also permits the mount, but gives the container other user ids in that path.)", source),
 			"%s is a path of the node: its files %s", source, lack)
 		s.nodeMounts = append(s.nodeMounts, source+":"+m.Target+map[bool]string{true: ":ro"}[m.ReadOnly])
 		if t.createsHostPath(s, m) && !slices.Contains(s.createPaths, source) {
@@ -60,30 +60,30 @@ func (t *translator) createsHostPath(s *service, m mount) bool {
 }
 
 func (t *translator) writeHostPaths(s *service) {
-	t.setIfNonZero(s.at.in("volumes"), "local_time", s.localTime)
-	if t.setIfNonZero(s.at.in("volumes"), "mounts", s.nodeMounts); len(s.nodeMounts) == 0 {
+	t.writeAttributeIfNonZero(s.at.withKeys("volumes"), "local_time", s.localTime)
+	if t.writeAttributeIfNonZero(s.at.withKeys("volumes"), "mounts", s.nodeMounts); len(s.nodeMounts) == 0 {
 		return
 	}
-	t.setIfNonZero(s.at.in("volumes"), "create_paths", s.createPaths)
-	nearest := func(key string) extensionMap {
+	t.writeAttributeIfNonZero(s.at.withKeys("volumes"), "create_paths", s.createPaths)
+	nearest := func(key string) xIsonomiaMapping {
 		if s.extension.has(key) {
 			return s.extension
 		}
 		return t.defaults
 	}
 	shared := nearest("shared_paths")
-	t.setIfNonZero(shared.at.in("shared_paths"), "shared_paths", asList(shared.values["shared_paths"]))
+	t.writeAttributeIfNonZero(shared.at.withKeys("shared_paths"), "shared_paths", asList(shared.values["shared_paths"]))
 	t.copyAttributes(nearest("path_owners"), "path_owners")
 }
 
-// mountsNullDevice takes a bind mount of /dev/null, which hides a file or discards a log, as a device. It reports whether it has
-// done so. A service that is deployed with a mount at that path keeps the mount until the service changes.
-func (t *translator) mountsNullDevice(s *service, m mount) bool {
+// tryMountNullDevice translates a bind mount of /dev/null (used to hide a file or discard a log) into a device entry, and reports whether it did. A
+// service already deployed with a mount at that path keeps the mount until the service changes.
+func (t *translator) tryMountNullDevice(s *service, m mount) bool {
 	device, ok := rights.ParseDevice(m.Source + ":" + m.Target)
 	if !ok || device.From != "/dev/null" || !t.project.WritableFiles || s.isReplicatedPostgres() {
 		return false
 	}
-	if t.project.deployed.hasMountAt(s.name, m.Target) && !t.shouldApplyOptional(s, func(api.ContainerRights) bool { return true }) {
+	if t.project.deployed.hasMountAt(s.name, m.Target) && !t.shouldApplyOptionalSetting(s, func(api.ContainerRights) bool { return true }) {
 		return false
 	}
 	s.devices = append(s.devices, device.String())

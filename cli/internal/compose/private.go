@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/ignore"
 )
 
-// privateFiles returns the project's env files and secret files, which may contain passwords.
-func (t *translator) privateFiles() []string {
+// envAndSecretFiles returns the project's env files and secret files, which may contain passwords.
+func (t *translator) envAndSecretFiles() []string {
 	files := slices.Clone(t.project.envFiles)
 	for _, s := range t.project.spec.Secrets {
 		files = append(files, s.File)
@@ -32,7 +32,7 @@ type Omissions struct {
 
 func (t *translator) findOmittedFiles(dir string) (Omissions, error) {
 	lines := []string{"/.git", ".env", ".env.*", "!.env.example", "!.env.sample", "!.env.dist"}
-	for _, file := range t.privateFiles() {
+	for _, file := range t.envAndSecretFiles() {
 		if rel, inside := relativeInside(dir, file); inside {
 			lines = append(lines, "/"+strings.NewReplacer("[", `\[`, "*", `\*`, "?", `\?`).Replace(rel))
 		}
@@ -55,12 +55,12 @@ func (o Omissions) Warning(dir string) (text, hint string) {
 func (t *translator) omitPrivateFiles(s *storageService) {
 	o, err := t.findOmittedFiles(s.path)
 	if err != nil {
-		t.fail(s.at, "", "%v", err)
+		t.addError(s.at, "", "%v", err)
 	}
 	if t.skips[filepath.Clean(s.path)] = o.Skips; len(o.Private) > 0 {
 		t.manualSteps = append(t.manualSteps, fmt.Sprintf("list %q in %q", o.Private, t.displayPath(s.path)+"/"+ignore.File))
 		text, hint := o.Warning(t.displayPath(s.path))
-		t.warn(s.at, hint, "%s", text)
+		t.addWarning(s.at, hint, "%s", text)
 	}
 }
 

@@ -48,7 +48,7 @@ type Options struct {
 // Project is a loaded Compose project, with the settings that control its translation.
 type Project struct {
 	impliedText string // a copy of Options.Implied
-	// FirstTranslation reproduces the model that release a471ed3 generated, for the files which that release accepted.
+	// FirstTranslation makes Translate generate the same model as the earlier release a471ed3 did, for Compose files that release accepted.
 	FirstTranslation bool
 	// StartIfUnready is true if the cluster supports start_if_unready, to which a depends_on without a health condition is translated.
 	StartIfUnready bool
@@ -66,12 +66,12 @@ type Project struct {
 	KeepsImages, KeepsBuilds bool
 	// Nodes lists the rights that each node grants to containers. It is empty until all nodes support devices, privileges and shared networks.
 	Nodes []api.ContainerRights
-	// Retranslates applies the optional settings that Nodes allow even to services that are deployed and unchanged.
+	// Retranslates gives unchanged, deployed services the optional container settings that the nodes allow, as new services get them.
 	Retranslates bool
-	// Selection says which services the model takes from the files. The others stay as they are deployed.
+	// Selection says which services are deployed from the Compose files. All other services stay as they are currently deployed.
 	Selection Selection
 
-	unsetWarnings []string // the summaries of the warnings about variables that are not set
+	unsetWarnings []string // the text of each warning about an unset variable
 
 	diagnosticReport
 	Dir    string       // the project's absolute directory
@@ -92,7 +92,7 @@ type Project struct {
 	withoutReplicas    []string                // the services with a scale of 0
 
 	changed         map[string]bool // the new or changed services, which get their optional settings (see access.go)
-	skippedOptional bool            // an optional setting that a node allows was left out of some service
+	skippedOptional bool            // some service was translated without an optional container setting, although a node allows that setting
 
 	deployed    lastDeployment
 	secrets     map[string]string // a cache of the secrets read from the cluster, by name
@@ -118,7 +118,7 @@ func Load(ctx context.Context, opts Options) *Project {
 	if len(opts.Files) > 0 {
 		opts.Dir = filepath.Dir(opts.Files[0])
 	}
-	p.read(ctx, opts)
+	p.readProjectFiles(ctx, opts)
 	return p
 }
 
@@ -130,25 +130,25 @@ func newProject(deployed *Deployed) *Project {
 	return p
 }
 
-func (p *Project) read(ctx context.Context, opts Options) {
+func (p *Project) readProjectFiles(ctx context.Context, opts Options) {
 	defer func() {
 		if cause := recover(); cause != nil { // the Compose loader panics on some values of the wrong type
-			p.fail(nil, "Look for a value of the wrong kind, such as a list in place of a mapping.", "the project cannot be read: %v", cause)
+			p.addError(nil, "Look for a value of the wrong kind, such as a list in place of a mapping.", "the project cannot be read: %v", cause)
 		}
 	}()
 	p.Dir = absPath(opts.Dir)
 	if p.impliedText = opts.Implied; p.impliedText != "" {
-		opts.Files = []string{impliedFileName}
+		opts.Files = []string{generatedComposeFileName}
 	}
 	if opts.NamesSystem && SystemName(p.deployed.Name) != SystemName(filepath.Base(p.Dir)) {
-		p.deployed.Name = "" // reusing the deployed project name would select a different system
+		p.deployed.Name = "" // keeping the deployed project's name here would make the command act on another system
 	}
 	p.namedEnvFiles = opts.EnvFiles
 	if dotEnv := firstExistingFile(opts.Dir, []string{".env"}); len(opts.EnvFiles) == 0 && dotEnv != "" && !p.fromCluster {
 		opts.EnvFiles = []string{dotEnv}
 	}
 	opts.EnvFiles = p.withMissingEnvFiles(opts.EnvFiles, len(p.namedEnvFiles) > 0)
-	details := types.ConfigDetails{WorkingDir: p.Dir, Environment: p.environment(opts, false)}
+	details := types.ConfigDetails{WorkingDir: p.Dir, Environment: p.projectVariables(opts, false)}
 	p.givenName = details.Environment[consts.ComposeProjectName]
 	p.mainFiles, p.profiles = p.composeFiles(opts, details.Environment), opts.Profiles
 	for _, file := range p.mainFiles {
@@ -160,8 +160,8 @@ func (p *Project) read(ctx context.Context, opts Options) {
 	}
 	p.warnOfMissingOverride()
 	p.variables.secret, p.variables.plain = p.docs.valuesAt(extensionKey, "secrets"), p.docs.valuesAt(extensionKey, "plain")
-	details.Environment = p.environment(opts, true)
-	if err := p.load(ctx, details, opts.Profiles, opts.Services); err != nil {
+	details.Environment = p.projectVariables(opts, true)
+	if err := p.runComposeLoader(ctx, details, opts.Profiles, opts.Services); err != nil {
 		p.reportLoaderError(err)
 	}
 }
@@ -169,7 +169,7 @@ func (p *Project) read(ctx context.Context, opts Options) {
 // System returns the name of the system that the project deploys. The name is often known even if the project has errors or unset variables.
 func (p *Project) System() (name string, known bool) {
 	if p.spec != nil {
-		return modelName(p.spec.Name), true
+		return toValidModelName(p.spec.Name), true
 	}
 	name = cmp.Or(p.givenName, p.docs.interpolatedText(p.docs.exactNode(keyPath{"name"})), filepath.Base(p.Dir))
 	return SystemName(name), !strings.Contains(name, "$")
@@ -181,7 +181,7 @@ func (p *Project) composeFiles(opts Options, env types.Mapping) (files []string)
 	switch {
 	case len(opts.Files) > 0:
 		if len(opts.Files) == 1 && override != "" && filepath.Clean(opts.Files[0]) == FileIn(opts.Dir) {
-			p.add(config.SeverityWarning, config.Range{}, "To use the override file, name the project's directory, or name both files with -f.", override+" is not read")
+			p.addDiagnostic(config.SeverityWarning, config.Range{}, "To use the override file, name the project's directory, or name both files with -f.", override+" is not read")
 		}
 		return opts.Files
 	case env[consts.ComposeFilePath] != "":
@@ -195,7 +195,7 @@ func (p *Project) composeFiles(opts Options, env types.Mapping) (files []string)
 	return []string{FileIn(opts.Dir)}
 }
 
-func (p *Project) load(ctx context.Context, details types.ConfigDetails, profiles, services []string) error {
+func (p *Project) runComposeLoader(ctx context.Context, details types.ConfigDetails, profiles, services []string) error {
 	if len(profiles) == 0 {
 		profiles = strings.Fields(strings.ReplaceAll(details.Environment[consts.ComposeProfiles], ",", " "))
 	}
@@ -207,36 +207,36 @@ func (p *Project) load(ctx context.Context, details types.ConfigDetails, profile
 	var used *loader.Options
 	merged, err := loader.LoadModelWithContext(ctx, details, func(o *loader.Options) {
 		o.SetProjectName(cmp.Or(loader.NormalizeProjectName(cmp.Or(name, p.deployed.Name, filepath.Base(p.Dir))), "default"), name != "")
-		o.Profiles, o.SkipResolveEnvironment, o.SkipResolveLabels, o.Interpolate.Substitute = profiles, true, true, p.substitute
+		o.Profiles, o.SkipResolveEnvironment, o.SkipResolveLabels, o.Interpolate.Substitute = profiles, true, true, p.substituteVariables
 		used = o
 	})
 	if err != nil {
 		return err
 	}
-	found := findUnsupportedKeys(merged, nil, "") // must run before ModelToProject modifies the map
+	found := findUnsupportedKeys(merged, nil, "") // this must run before ModelToProject modifies the merged YAML map
 	if p.spec, err = loader.ModelToProject(merged, used, details); err != nil {
 		return err
 	}
 	if written := p.docs.interpolatedText(p.docs.exactNode(keyPath{"name"})); name == "" && strings.ContainsFunc(written, func(r rune) bool { return r > unicode.MaxASCII }) {
-		p.warn(keyPath{"name"}, "Write the project's name with only the letters a to z, digits and hyphens.", "non-ASCII letters are removed from project names, so the project is called %q", p.spec.Name)
+		p.addWarning(keyPath{"name"}, "Write the project's name with only the letters a to z, digits and hyphens.", "non-ASCII letters are removed from project names, so the project is called %q", p.spec.Name)
 	}
 	for _, profile := range profiles {
 		if profile != "*" && !slices.Contains(p.spec.AllServices().GetProfiles(), profile) {
-			p.warn(keyPath{"services"}, "Check the spelling of the profile.", "no service has the profile %q", profile)
+			p.addWarning(keyPath{"services"}, "Check the spelling of the profile.", "no service has the profile %q", profile)
 		}
 	}
 	for _, name := range state.SortedKeys(p.spec.Services) {
 		s := p.spec.Services[name]
 		if s.GetScale() == 0 {
 			delete(p.spec.Services, name)
-			p.withoutReplicas = append(p.withoutReplicas, modelName(name))
+			p.withoutReplicas = append(p.withoutReplicas, toValidModelName(name))
 			continue
 		}
 		s.Environment = p.serviceEnvironment(&s)
 		p.spec.Services[name] = s
 	}
 	if len(p.spec.Services) == 0 {
-		p.fail(keyPath{"services"}, "Add a service, or enable services with --profile. To stop all services, undeploy the system.", "the project has no service to run")
+		p.addError(keyPath{"services"}, "Add a service, or enable services with --profile. To stop all services, undeploy the system.", "the project has no service to run")
 	}
 	p.reportUnsupportedKeys(found)
 	return nil

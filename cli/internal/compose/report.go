@@ -18,24 +18,24 @@ const maxDiagnostics = 1000
 type diagnosticReport struct {
 	docs        *yamlDocuments
 	diagnostics config.Diagnostics
-	// fileWarnings has the summaries of the warnings about the Compose files' content, but not of those about locally missing files.
+	// fileWarnings holds the text of each warning about the Compose files' content. Warnings about locally missing files are left out.
 	fileWarnings []string
 }
 
-func (r *diagnosticReport) fail(at keyPath, hint, format string, args ...any) {
-	r.add(config.SeverityError, r.docs.position(at), hint, fmt.Sprintf(format, args...))
+func (r *diagnosticReport) addError(at keyPath, hint, format string, args ...any) {
+	r.addDiagnostic(config.SeverityError, r.docs.sourcePosition(at), hint, fmt.Sprintf(format, args...))
 }
 
-func (r *diagnosticReport) warn(at keyPath, hint, format string, args ...any) {
+func (r *diagnosticReport) addWarning(at keyPath, hint, format string, args ...any) {
 	summary := fmt.Sprintf(format, args...)
-	r.add(config.SeverityWarning, r.docs.position(at), hint, summary)
+	r.addDiagnostic(config.SeverityWarning, r.docs.sourcePosition(at), hint, summary)
 	if len(r.fileWarnings) < maxDiagnostics {
 		r.fileWarnings = append(r.fileWarnings, summary)
 	}
 }
 
-func (p *Project) warnUnset(at config.Range, hint, summary string) {
-	p.add(config.SeverityWarning, at, hint, summary)
+func (p *Project) warnOfUnsetVariable(at config.Range, hint, summary string) {
+	p.addDiagnostic(config.SeverityWarning, at, hint, summary)
 	p.unsetWarnings = append(p.unsetWarnings, summary)
 }
 
@@ -43,7 +43,7 @@ func (p *Project) warnUnset(at config.Range, hint, summary string) {
 func (m *Model) Failures() config.Diagnostics {
 	isUnset := map[string]bool{}
 	for _, summary := range m.project.unsetWarnings {
-		isUnset[m.project.variables.tokensToNames(summary)] = true
+		isUnset[m.project.variables.replaceTokensWithVariableNames(summary)] = true
 	}
 	failures := slices.DeleteFunc(slices.Clone(m.Diagnostics), func(d config.Diagnostic) bool {
 		return d.Severity == config.SeverityWarning && !isUnset[d.Summary]
@@ -52,7 +52,7 @@ func (m *Model) Failures() config.Diagnostics {
 	return failures
 }
 
-func (r *diagnosticReport) add(severity config.Severity, at config.Range, hint, summary string) {
+func (r *diagnosticReport) addDiagnostic(severity config.Severity, at config.Range, hint, summary string) {
 	full := len(r.diagnostics) >= maxDiagnostics && (severity == config.SeverityWarning || r.diagnostics.HasErrors())
 	if !full && !slices.ContainsFunc(r.diagnostics, func(d config.Diagnostic) bool { return d.Subject == at && d.Summary == summary }) {
 		r.diagnostics = append(r.diagnostics, config.Diagnostic{Severity: severity, Subject: at, Summary: summary, Hint: hint})
@@ -96,9 +96,9 @@ func (p *Project) reportLoaderError(err error) {
 		at = strings.FieldsFunc(found[1], func(r rune) bool { return strings.ContainsRune(".[]", r) })
 	} else if found := errorServicePattern().FindStringSubmatch(text); found != nil {
 		if at = (keyPath{"services", found[1]}); found[2] == "service" {
-			at, hint = at.in("depends_on", found[3]), "Check the name of the service. If that service has a profile, enable the profile with --profile."
+			at, hint = at.withKeys("depends_on", found[3]), "Check the name of the service. If that service has a profile, enable the profile with --profile."
 		} else if found[2] != "" {
-			at, hint = at.in(found[2]+"s", found[3]), fmt.Sprintf("Add the missing declaration under %ss at the top of the Compose file.", found[2])
+			at, hint = at.withKeys(found[2]+"s", found[3]), fmt.Sprintf("Add the missing declaration under %ss at the top of the Compose file.", found[2])
 		}
 	}
 	switch found := errorUnknownKeyPattern().FindStringSubmatch(text); {
@@ -109,16 +109,16 @@ func (p *Project) reportLoaderError(err error) {
 		if hint = "Check the spelling and indentation of the key."; suggest.Name(found[1], allKeyNames()) != "" && !slices.Contains(allKeyNames(), found[1]) {
 			hint = suggest.WayOut(found[1], allKeyNames(), "")
 		}
-		p.fail(at.in(found[1]), hint, "Compose has no key %s", at.in(found[1]))
+		p.addError(at.withKeys(found[1]), hint, "Compose has no key %s", at.withKeys(found[1]))
 	case at != nil:
-		p.fail(at, hint, "%s", text)
+		p.addError(at, hint, "%s", text)
 	default:
-		p.add(config.SeverityError, p.guessPosition(err, text), "", text)
+		p.addDiagnostic(config.SeverityError, p.guessErrorPosition(err, text), "", text)
 	}
 }
 
-// guessPosition returns the file and line that an error mentions, or else the position of the YAML value at the end of its text.
-func (p *Project) guessPosition(err error, text string) config.Range {
+// guessErrorPosition returns the file and line that an error mentions, or else the position of the YAML value at the end of its text.
+func (p *Project) guessErrorPosition(err error, text string) config.Range {
 	for _, doc := range p.docs.all {
 		if strings.Contains(text, absPath(doc.file)) && errorLinePattern().MatchString(text) {
 			return errorPosition(doc.file, err)
@@ -127,7 +127,7 @@ func (p *Project) guessPosition(err error, text string) config.Range {
 	last := strings.Trim(text[strings.LastIndexByte(text, ' ')+1:], `"'`)
 	return cmp.Or(p.docs.findValuePosition(func(value string) bool {
 		return strings.Contains(text, "/"+strings.TrimLeft(value, "./")+":") || strings.Contains(value, last)
-	}), p.docs.position(nil))
+	}), p.docs.sourcePosition(nil))
 }
 
 var (
@@ -140,7 +140,7 @@ func (m *Model) yamlPosition(line int) config.Range {
 	if line < 1 || line > len(m.origins) {
 		return config.Range{}
 	}
-	return m.project.docs.position(m.origins[line-1])
+	return m.project.docs.sourcePosition(m.origins[line-1])
 }
 
 // Relocate rewrites a message about the generated model, so that its positions and quoted lines refer to the Compose file.

@@ -42,18 +42,18 @@ func ParseSecrets(raw []byte) (map[string]string, error) {
 	for _, name := range state.SortedKeys(env) {
 		switch value := env[name]; {
 		case strings.Contains(value, unset):
-			return nil, fmt.Errorf("line %d uses a variable that the file does not set: %s", lineThatSets(text, name), remedy)
+			return nil, fmt.Errorf("line %d uses a variable that the file does not set: %s", lineNumberOfAssignment(text, name), remedy)
 		case !state.ValidSecret(name):
-			return nil, fmt.Errorf("line %d: the name of a secret must begin with a letter, and have at most %d letters, digits, hyphens and underscores", lineThatSets(text, name), state.MaxNameLength)
+			return nil, fmt.Errorf("line %d: the name of a secret must begin with a letter, and have at most %d letters, digits, hyphens and underscores", lineNumberOfAssignment(text, name), state.MaxNameLength)
 		case len(value) > state.MaxSecret:
-			return nil, fmt.Errorf("line %d: the value of a secret can have at most %d KB", lineThatSets(text, name), state.MaxSecret>>10)
+			return nil, fmt.Errorf("line %d: the value of a secret can have at most %d KB", lineNumberOfAssignment(text, name), state.MaxSecret>>10)
 		}
 	}
 	return env, nil
 }
 
-// lineThatSets returns the number of the last line of an env file that assigns the named variable.
-func lineThatSets(text []byte, name string) (number int) {
+// lineNumberOfAssignment returns the number of the last line of an env file that assigns the named variable.
+func lineNumberOfAssignment(text []byte, name string) (number int) {
 	for i, line := range strings.Split(string(text), "\n") {
 		key := strings.TrimPrefix(strings.TrimSpace(line), "export ")
 		if key != "" && strings.TrimSpace(key[:strings.IndexAny(key+"=", "=:")]) == name {

@@ -27,7 +27,7 @@ type modelBlock struct {
 	lines   []string
 	origins []keyPath // the YAML key that each line came from; nil for a block of the deployed model
 	needs   []string  // the names of the model's services that this block refers to
-	// isComposeService is false for volumes and files. It is true for a database with replicas, although that is no container.
+	// isComposeService is true for the block of a Compose service (even a replicated database), and false for volumes and files.
 	isComposeService bool
 	isDeployed       bool // the block comes from the deployed model, not from the new translation
 }
@@ -38,7 +38,7 @@ type modelBlocks struct {
 	services, ingresses []*modelBlock
 }
 
-func blockNamed(all []*modelBlock, name string) *modelBlock {
+func findBlockByName(all []*modelBlock, name string) *modelBlock {
 	if i := slices.IndexFunc(all, func(b *modelBlock) bool { return b.name == name }); i >= 0 {
 		return all[i]
 	}
@@ -55,7 +55,7 @@ func splitModel(text string, origins []keyPath, m *config.Model) (out modelBlock
 		}
 		b := &modelBlock{name: s.Name, needs: slices.Concat(slices.Collect(maps.Values(s.DependsOn)), s.Uses), isComposeService: s.HasImage()}
 		starts[s.Range.Start.Line-2] = b
-		if volume := s.DataVolume(); s.IsImageServer() && volume != "" { // the parser has merged the volume into the server
+		if volume := s.DataVolume(); s.IsImageServer() && volume != "" { // the parser has merged the data volume into its database server's service
 			b.needs = append(b.needs, volume)
 			starts[slices.Index(lines, "service "+strconv.Quote(volume)+" {")-1] = &modelBlock{name: volume}
 		}
@@ -116,7 +116,7 @@ func (t *translator) applySelection() {
 	if t.diagnostics.HasErrors() || isAllNew(services, s.next.services) && isAllNew(ingresses, s.next.ingresses) {
 		return
 	}
-	s.recordUnapplied()
+	s.recordUndeployedChanges()
 	s.writeModel(slices.Concat(sortBlocks(services), sortBlocks(ingresses)))
 }
 
@@ -128,8 +128,8 @@ func sortBlocks(blocks []*modelBlock) []*modelBlock {
 	})
 }
 
-// recordUnapplied records the services whose definition in the Compose files differs from the one that will be deployed.
-func (s *blockSelector) recordUnapplied() {
+// recordUndeployedChanges records the services whose definition in the Compose files differs from the one that will be deployed.
+func (s *blockSelector) recordUndeployedChanges() {
 	for _, b := range s.next.services {
 		if chosen := s.chosen[b.name]; b.isComposeService && (chosen == nil || !slices.Equal(chosen.lines, b.lines)) {
 			s.unapplied = append(s.unapplied, b.name)
@@ -137,11 +137,11 @@ func (s *blockSelector) recordUnapplied() {
 	}
 }
 
-// hasWithheldChanges reports whether the files stored in the cluster have undeployed changes to a service, which must stay undeployed. A user without
+// hasUndeployedStoredChanges reports whether the files stored in the cluster have undeployed changes to a service, which must stay undeployed. A user without
 // a checkout applies such changes only by naming the service.
-func (s *blockSelector) hasWithheldChanges(name string) bool {
+func (s *blockSelector) hasUndeployedStoredChanges(name string) bool {
 	d := &s.project.deployed
-	return s.project.fromCluster && !d.Down && slices.Contains(d.Unapplied, name) && !s.isNamed(name)
+	return s.project.fromCluster && !d.Down && slices.Contains(d.Unapplied, name) && !s.isNamedOnCommandLine(name)
 }
 
 func (t *translator) deployedBlocks() modelBlocks {
@@ -151,7 +151,7 @@ func (t *translator) deployedBlocks() modelBlocks {
 	}
 	m, diags := config.ParseKnown(state.Source{Files: map[string][]byte{ModelFile: []byte(d.Model)}})
 	if diags.HasErrors() {
-		t.fail(nil, "Deploy the whole Compose file with the command deploy.", "the deployed model cannot be read: %v", diags)
+		t.addError(nil, "Deploy the whole Compose file with the command deploy.", "the deployed model cannot be read: %v", diags)
 		return modelBlocks{}
 	}
 	old := splitModel(d.Model, nil, m)
@@ -170,45 +170,45 @@ func (s *blockSelector) chooseSelectedServices() {
 		}
 		s.chosen[b.name] = b
 		for _, name := range b.needs {
-			needed := blockNamed(s.next.services, name)
+			needed := findBlockByName(s.next.services, name)
 			if needed == nil {
 				continue
 			}
-			if stays := needed.isComposeService && (s.NoDeps || s.hasWithheldChanges(name)) && blockNamed(s.old.services, name) != nil; !stays {
+			if stays := needed.isComposeService && (s.NoDeps || s.hasUndeployedStoredChanges(name)) && findBlockByName(s.old.services, name) != nil; !stays {
 				take(needed)
 			}
 		}
 	}
 	for _, b := range s.next.services {
 		switch {
-		case !b.isComposeService || len(s.Services) > 0 && !s.isNamed(b.name):
-		case s.hasWithheldChanges(b.name):
-			s.add(config.SeverityWarning, config.Range{}, "To apply these changes, name the service in the command.", "the Compose files stored in the cluster have changes of "+b.name+" that were not deployed, so that service stays as it is")
+		case !b.isComposeService || len(s.Services) > 0 && !s.isNamedOnCommandLine(b.name):
+		case s.hasUndeployedStoredChanges(b.name):
+			s.addDiagnostic(config.SeverityWarning, config.Range{}, "To apply these changes, name the service in the command.", "the Compose files stored in the cluster have changes of "+b.name+" that were not deployed, so that service stays as it is")
 		default:
 			take(b)
 		}
 	}
 	for _, name := range s.Services {
-		if s.chosen[modelName(name)] == nil && !slices.Contains(s.project.withoutReplicas, modelName(name)) {
+		if s.chosen[toValidModelName(name)] == nil && !slices.Contains(s.project.withoutReplicas, toValidModelName(name)) {
 			known := s.project.spec.ServiceNames()
-			s.fail(keyPath{"services"}, cmp.Or(config.Suggestion(name, known), "The project has "+strings.Join(known, ", ")+"."), "the project has no service %s", strconv.Quote(name))
+			s.addError(keyPath{"services"}, cmp.Or(config.Suggestion(name, known), "The project has "+strings.Join(known, ", ")+"."), "the project has no service %s", strconv.Quote(name))
 		}
 	}
 }
 
-func (s *blockSelector) isNamed(name string) bool {
-	return slices.ContainsFunc(s.Services, func(given string) bool { return modelName(given) == name })
+func (s *blockSelector) isNamedOnCommandLine(name string) bool {
+	return slices.ContainsFunc(s.Services, func(given string) bool { return toValidModelName(given) == name })
 }
 
 // chooseUnchangedServices takes the blocks of the services that stay unchanged from the deployed model.
 func (s *blockSelector) chooseUnchangedServices() {
 	inFiles := slices.Clone(s.project.withoutReplicas)
 	for name := range s.project.spec.AllServices() {
-		inFiles = append(inFiles, modelName(name))
+		inFiles = append(inFiles, toValidModelName(name))
 	}
 	var orphans []string
 	for _, b := range s.old.services {
-		isScaledToZero := slices.Contains(s.project.withoutReplicas, b.name) && (len(s.Services) == 0 || s.isNamed(b.name))
+		isScaledToZero := slices.Contains(s.project.withoutReplicas, b.name) && (len(s.Services) == 0 || s.isNamedOnCommandLine(b.name))
 		switch {
 		case !b.isComposeService || s.chosen[b.name] != nil || isScaledToZero:
 		case slices.Contains(inFiles, b.name):
@@ -219,7 +219,7 @@ func (s *blockSelector) chooseUnchangedServices() {
 		}
 	}
 	if len(orphans) > 0 {
-		s.add(config.SeverityWarning, config.Range{}, "To stop these services, add --remove-orphans.", "these services are no longer in the Compose file, and keep running: "+strings.Join(orphans, ", "))
+		s.addDiagnostic(config.SeverityWarning, config.Range{}, "To stop these services, add --remove-orphans.", "these services are no longer in the Compose file, and keep running: "+strings.Join(orphans, ", "))
 	}
 }
 
@@ -232,19 +232,19 @@ func (s *blockSelector) chooseIngresses() (chosen []*modelBlock) {
 		})
 	}
 	isLeftOut := func(name string) bool {
-		old := blockNamed(s.old.services, name)
+		old := findBlockByName(s.old.services, name)
 		return old != nil && old.isComposeService && s.chosen[name] == nil
 	}
 	for _, b := range s.next.ingresses {
 		owner := b.origins[0] // a key path that starts with services.NAME
-		isOwned := len(owner) > 1 && s.chosen[modelName(owner[1])] != nil && !s.chosen[modelName(owner[1])].isDeployed
-		if isOwned || leadsTo(b, false) || leadsTo(blockNamed(s.old.ingresses, b.name), false) {
+		isOwned := len(owner) > 1 && s.chosen[toValidModelName(owner[1])] != nil && !s.chosen[toValidModelName(owner[1])].isDeployed
+		if isOwned || leadsTo(b, false) || leadsTo(findBlockByName(s.old.ingresses, b.name), false) {
 			chosen = append(chosen, b)
 		}
 	}
 	for _, b := range s.old.ingresses {
 		stays := len(s.Services) > 0 || leadsTo(b, true)
-		if stays && blockNamed(chosen, b.name) == nil && !leadsTo(b, false) && !slices.ContainsFunc(b.needs, isLeftOut) {
+		if stays && findBlockByName(chosen, b.name) == nil && !leadsTo(b, false) && !slices.ContainsFunc(b.needs, isLeftOut) {
 			chosen = append(chosen, b)
 		}
 	}
@@ -254,7 +254,7 @@ func (s *blockSelector) chooseIngresses() (chosen []*modelBlock) {
 // addDependencies adds the missing services that b needs. It prefers their deployed blocks if b is deployed, and their new blocks otherwise.
 func (s *blockSelector) addDependencies(b *modelBlock) {
 	for _, name := range b.needs {
-		next, old := blockNamed(s.next.services, name), blockNamed(s.old.services, name)
+		next, old := findBlockByName(s.next.services, name), findBlockByName(s.old.services, name)
 		needed := cmp.Or(next, old)
 		if b.isDeployed {
 			needed = cmp.Or(old, next)
@@ -286,7 +286,7 @@ func (s *blockSelector) writeModel(blocks []*modelBlock) {
 	maps.DeleteFunc(s.Secrets, func(name, _ string) bool { return !usedSecrets[name] })
 	maps.DeleteFunc(s.Data, func(name string, _ Data) bool { return isOther(name) })
 	maps.DeleteFunc(s.builtTags, func(name, _ string) bool { return isOther(name) })
-	s.KeptBuilds = slices.DeleteFunc(s.KeptBuilds, func(name string) bool { return isOther(modelName(name)) })
+	s.KeptBuilds = slices.DeleteFunc(s.KeptBuilds, func(name string) bool { return isOther(toValidModelName(name)) })
 	for _, name := range state.SortedKeys(s.chosen) {
 		switch b := s.chosen[name]; {
 		case b.isDeployed:

@@ -29,9 +29,9 @@ type service struct {
 	at             keyPath
 	name           string // the service's name in the model
 	image          image.Config
-	extension      extensionMap
-	placement      extensionMap
-	database       extensionMap // the database key of x-isonomia, if its value is a mapping
+	extension      xIsonomiaMapping
+	placement      xIsonomiaMapping
+	database       xIsonomiaMapping // the database key of x-isonomia, if its value is a mapping
 	isJob          bool
 	hasReplicas    bool // the service has more than one instance
 	ingressEntries []ingressEntry
@@ -51,11 +51,11 @@ type service struct {
 }
 
 func (t *translator) addService(c *types.ServiceConfig, images map[string]image.Config) {
-	s := &service{ServiceConfig: c, at: keyPath{"services", c.Name}, name: modelName(c.Name), tmpfs: slices.Clone(c.Tmpfs)}
+	s := &service{ServiceConfig: c, at: keyPath{"services", c.Name}, name: toValidModelName(c.Name), tmpfs: slices.Clone(c.Tmpfs)}
 	s.image, s.Deploy = images[s.name], cmp.Or(c.Deploy, &types.DeployConfig{})
 	_, s.imageIsKnown = images[s.name]
 	s.traefik = readTraefikLabels(c)
-	s.extension = t.parseExtension(s.at, c.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "ingress", "placement", "on_demand", "schedule", "start_deadline", "database", "shared_paths", "path_owners", keyTraefikLabels)
+	s.extension = t.parseXIsonomia(s.at, c.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "ingress", "placement", "on_demand", "schedule", "start_deadline", "database", "shared_paths", "path_owners", keyTraefikLabels)
 	s.placement = t.parseNestedMapping(s.extension, "placement", "nodes", "instances", "constraints", "spread", "apart_from")
 	if _, mapping := s.extension.values["database"].(map[string]any); mapping {
 		s.database = t.parseNestedMapping(s.extension, "database", "replicas", "strict")
@@ -65,20 +65,20 @@ func (t *translator) addService(c *types.ServiceConfig, images map[string]image.
 		s.isJob = s.isJob || other.DependsOn[c.Name].Condition == types.ServiceConditionCompletedSuccessfully
 	}
 	t.backupSettings(s.extension)
-	t.reserveName(s.at, s.name, c.Name)
+	t.reserveServiceName(s.at, s.name, c.Name)
 	t.services, t.byName[c.Name] = append(t.services, s), s
 }
 
 func (t *translator) writeService(s *service) {
 	t.writeBlock(s.at, "service", s.name, func() {
-		t.set(s.at, "type", map[bool]string{true: "job", false: "image"}[s.isJob])
-		t.writeImage(s)
-		t.set(s.at, "isolation", "container")
+		t.writeAttribute(s.at, "type", map[bool]string{true: "job", false: "image"}[s.isJob])
+		t.writeImageAttribute(s)
+		t.writeAttribute(s.at, "isolation", "container")
 		t.writeDependencies(s)
 		t.writeNetworks(s)
 		t.copyAttributes(s.extension, "schedule")
 		t.writeDatabase(s)
-		t.writeInstances(s)
+		t.writeReplicaSettings(s)
 		if s.isJob {
 			t.warnOfKeysIgnoredInJob(s)
 		} else {
@@ -87,9 +87,9 @@ func (t *translator) writeService(s *service) {
 			t.writeUpdateConfig(s)
 		}
 		t.writeMounts(s)
-		t.writeBlock(s.at, "run", "", func() { t.writeProcessSettings(s); t.writeSandboxSettings(s); t.writeLimits(s) })
-		t.writeReservations(s)
-		t.writeConstraints(s)
+		t.writeBlock(s.at, "run", "", func() { t.writeProcessSettings(s); t.writeSandboxSettings(s); t.writeResourceLimits(s) })
+		t.writeResourceReservations(s)
+		t.writePlacementConstraints(s)
 		if s.extension.has("on_demand") {
 			onDemand := t.parseNestedMapping(s.extension, "on_demand", blockAttributeNames("on_demand")...)
 			t.writeBlock(onDemand.at, "on_demand", "", func() { t.copyAttributes(onDemand, blockAttributeNames("on_demand")...) })
@@ -99,18 +99,18 @@ func (t *translator) writeService(s *service) {
 
 func (t *translator) warnOfKeysIgnoredInJob(s *service) {
 	for _, key := range []keyPath{{"ports"}, {"healthcheck"}, {"restart"}, {"deploy", "restart_policy"}, {"deploy", "update_config"}, {extensionKey, "ingress"}} {
-		if n := t.docs.exactNode(s.at.in(key...)); n != nil && n.Value != types.RestartPolicyNo {
-			t.warn(s.at.in(key...), "A job runs once until it exits, so settings for long-running services do not apply to it.", "%s has no effect, because %s is a job", key, s.Name)
+		if n := t.docs.exactNode(s.at.withKeys(key...)); n != nil && n.Value != types.RestartPolicyNo {
+			t.addWarning(s.at.withKeys(key...), "A job runs once until it exits, so settings for long-running services do not apply to it.", "%s has no effect, because %s is a job", key, s.Name)
 		}
 	}
 }
 
-// writeInstances translates replicas. They all run on one node unless the file says how to spread them, so that any cluster can run them.
-func (t *translator) writeInstances(s *service) {
-	at, total, nodes := t.eitherKey(s, "scale", "deploy", "replicas"), s.GetScale(), 1
+// writeReplicaSettings translates replicas. They all run on one node unless the file says how to spread them, so that any cluster can run them.
+func (t *translator) writeReplicaSettings(s *service) {
+	at, total, nodes := t.pathOfKeyOrAlternative(s, "scale", "deploy", "replicas"), s.GetScale(), 1
 	if s.Deploy.Mode == "global" {
 		s.hasReplicas = true
-		t.set(s.at.in("deploy", "mode"), "instances", "all")
+		t.writeAttribute(s.at.withKeys("deploy", "mode"), "instances", "all")
 		return
 	}
 	if most := int(min(s.Deploy.Placement.MaxReplicas, state.MaxPerNode)); most > 0 {
@@ -120,74 +120,74 @@ func (t *translator) writeInstances(s *service) {
 		nodes = total / most
 	}
 	if s.placement.has("instances") {
-		at = s.placement.at.in("instances")
+		at = s.placement.at.withKeys("instances")
 		if nodes, _ = parseScalar(s.placement.values["instances"]).(int); nodes < 1 || total > 1 && total%nodes != 0 {
-			t.fail(at, "Set instances to a number of nodes among which the replicas can be divided equally.", "the instances setting does not fit %d replicas: every node must run the same number of replicas", total)
+			t.addError(at, "Set instances to a number of nodes among which the replicas can be divided equally.", "the instances setting does not fit %d replicas: every node must run the same number of replicas", total)
 			return
 		}
 	}
 	if s.hasReplicas = max(nodes, total) > 1; nodes > 1 {
-		t.set(at, "instances", nodes)
+		t.writeAttribute(at, "instances", nodes)
 	}
 	if total > nodes {
-		t.set(at, "per_node", total/nodes)
-		t.set(at, "exclusive", false) // as in Docker, replicas share their volumes
+		t.writeAttribute(at, "per_node", total/nodes)
+		t.writeAttribute(at, "exclusive", false) // as in Docker, replicas share their volumes
 	}
 }
 
 func (t *translator) writeProcessSettings(s *service) {
 	if s.Entrypoint != nil {
-		t.set(s.at.in("entrypoint"), "entrypoint", false)
+		t.writeAttribute(s.at.withKeys("entrypoint"), "entrypoint", false)
 	}
-	t.writeCommand(s.at.in("command"), slices.Concat(slices.DeleteFunc(slices.Clone(s.Entrypoint), func(word string) bool { return word == "" && len(s.Entrypoint) == 1 }), s.Command))
-	t.setIfNonZero(s.at.in("working_dir"), "dir", s.WorkingDir)
-	t.setIfNonZero(s.at.in("user"), "user", strings.Trim(s.User, ":"))
-	t.setIfNonZero(s.at.in("group_add"), "groups", s.GroupAdd)
-	t.setIfNonZero(s.at.in("hostname"), "hostname", s.Hostname)
-	t.setIfNonZero(s.at.in("init"), "init", s.Init != nil && *s.Init)
-	t.setIfNonZero(s.at.in("tty"), "tty", s.Tty)
+	t.writeCommand(s.at.withKeys("command"), slices.Concat(slices.DeleteFunc(slices.Clone(s.Entrypoint), func(word string) bool { return word == "" && len(s.Entrypoint) == 1 }), s.Command))
+	t.writeAttributeIfNonZero(s.at.withKeys("working_dir"), "dir", s.WorkingDir)
+	t.writeAttributeIfNonZero(s.at.withKeys("user"), "user", strings.Trim(s.User, ":"))
+	t.writeAttributeIfNonZero(s.at.withKeys("group_add"), "groups", s.GroupAdd)
+	t.writeAttributeIfNonZero(s.at.withKeys("hostname"), "hostname", s.Hostname)
+	t.writeAttributeIfNonZero(s.at.withKeys("init"), "init", s.Init != nil && *s.Init)
+	t.writeAttributeIfNonZero(s.at.withKeys("tty"), "tty", s.Tty)
 	if s.Umask != nil {
-		t.set(s.at.in("umask"), "umask", fmt.Sprintf("%04o", *s.Umask))
+		t.writeAttribute(s.at.withKeys("umask"), "umask", fmt.Sprintf("%04o", *s.Umask))
 	}
 	t.writeStopSettings(s)
 	if !s.isJob && !s.extension.has("on_demand") {
-		t.set(t.eitherKey(s, "restart", "deploy", "restart_policy"), "restart", restartPolicy(s))
+		t.writeAttribute(t.pathOfKeyOrAlternative(s, "restart", "deploy", "restart_policy"), "restart", restartPolicy(s))
 	}
 	if t.copyAttributes(s.extension, "start_deadline"); !s.extension.has("start_deadline") && !s.isJob && !s.hasHealthCheck() {
-		t.set(s.at, "start_deadline", defaultStartDeadline)
+		t.writeAttribute(s.at, "start_deadline", defaultStartDeadline)
 	}
 	env := map[string]hclExpression{}
 	for _, name := range state.SortedKeys(s.Environment) {
 		t.checkNoPasswordIsEmptied(s, name)
-		env[name] = t.withSecrets(s.at.in("environment", name), *s.Environment[name])
+		env[name] = t.expressionWithSecretRefs(s.at.withKeys("environment", name), *s.Environment[name])
 	}
-	setMap(t, s.at.in("environment"), "env", env)
+	writeMapAttribute(t, s.at.withKeys("environment"), "env", env)
 }
 
 func (t *translator) writeCommand(at keyPath, words []string) {
 	var list []any
 	for _, word := range words {
-		list = append(list, t.withSecrets(at, word))
+		list = append(list, t.expressionWithSecretRefs(at, word))
 		if token := t.variables.token.FindString(word); token != "" {
-			t.warn(at, "If the program can read the password from an environment variable, pass it in environment instead of on the command line.", "the users of a node can see %s in the list of processes, as under Docker", token)
+			t.addWarning(at, "If the program can read the password from an environment variable, pass it in environment instead of on the command line.", "the users of a node can see %s in the list of processes, as under Docker", token)
 		}
 	}
-	t.setIfNonZero(at, "command", list)
+	t.writeAttributeIfNonZero(at, "command", list)
 }
 
 func (t *translator) writeStopSettings(s *service) {
 	const shortest = 100 * time.Millisecond
 	numbered := map[string]string{"1": "HUP", "2": "INT", "3": "QUIT", "9": "KILL", "10": "USR1", "12": "USR2", "15": "TERM", "28": "WINCH"}
-	signal := cmp.Or(numbered[s.StopSignal], strings.TrimPrefix(strings.ToUpper(t.requireNoPassword(s.at.in("stop_signal"), s.StopSignal)), "SIG"))
+	signal := cmp.Or(numbered[s.StopSignal], strings.TrimPrefix(strings.ToUpper(t.requireNoPassword(s.at.withKeys("stop_signal"), s.StopSignal)), "SIG"))
 	if signal == "KILL" {
-		t.set(s.at.in("stop_signal"), "grace", shortest)
+		t.writeAttribute(s.at.withKeys("stop_signal"), "grace", shortest)
 		return
 	}
 	if signal != "" {
-		t.set(s.at.in("stop_signal"), "stop_signal", "SIG"+signal)
+		t.writeAttribute(s.at.withKeys("stop_signal"), "stop_signal", "SIG"+signal)
 	}
 	if s.StopGracePeriod != nil {
-		t.set(s.at.in("stop_grace_period"), "grace", max(time.Duration(*s.StopGracePeriod), shortest))
+		t.writeAttribute(s.at.withKeys("stop_grace_period"), "grace", max(time.Duration(*s.StopGracePeriod), shortest))
 	}
 }
 
@@ -210,16 +210,16 @@ func restartPolicy(s *service) string {
 }
 
 func (t *translator) writeSandboxSettings(s *service) {
-	t.setIfNonZero(s.at.in("read_only"), "read_only", s.ReadOnly)
-	t.setIfNonZero(t.eitherKey(s, "tmpfs", "volumes"), "tmpfs", s.tmpfs)
+	t.writeAttributeIfNonZero(s.at.withKeys("read_only"), "read_only", s.ReadOnly)
+	t.writeAttributeIfNonZero(t.pathOfKeyOrAlternative(s, "tmpfs", "volumes"), "tmpfs", s.tmpfs)
 	t.writeHostPaths(s)
-	t.setIfNonZero(s.at.in("extra_hosts"), "extra_hosts", s.extraHosts())
+	t.writeAttributeIfNonZero(s.at.withKeys("extra_hosts"), "extra_hosts", s.extraHosts())
 	t.writeHostAccess(s)
-	t.setIfNonZero(s.at.in("cap_add"), "capabilities", s.CapAdd)
-	t.setIfNonZero(s.at.in("cap_drop"), "drop_capabilities", s.CapDrop)
+	t.writeAttributeIfNonZero(s.at.withKeys("cap_add"), "capabilities", s.CapAdd)
+	t.writeAttributeIfNonZero(s.at.withKeys("cap_drop"), "drop_capabilities", s.CapDrop)
 	for _, name := range s.CapAdd {
 		if slices.Contains([]string{"SYS_MODULE", "SYS_TIME", "SYS_RAWIO", "SYS_BOOT"}, strings.TrimPrefix(strings.ToUpper(name), "CAP_")) {
-			t.warn(s.at.in("cap_add", name), "Load kernel modules and set the clock on the nodes themselves, not from a container.", "%s has no effect here: a container has no privileges on the machine that runs it", name)
+			t.addWarning(s.at.withKeys("cap_add", name), "Load kernel modules and set the clock on the nodes themselves, not from a container.", "%s has no effect here: a container has no privileges on the machine that runs it", name)
 		}
 	}
 	noNewPrivileges := false
@@ -227,63 +227,63 @@ func (t *translator) writeSandboxSettings(s *service) {
 		if value, ok := strings.CutPrefix(option, "no-new-privileges"); ok {
 			noNewPrivileges = strings.TrimLeft(value, ":=") != "false"
 		} else if !isSeccompUnconfined(option) {
-			t.warn(s.at.in("security_opt", option), "Containers cannot choose their own seccomp profile or security labels.", "%s has no effect here", option)
+			t.addWarning(s.at.withKeys("security_opt", option), "Containers cannot choose their own seccomp profile or security labels.", "%s has no effect here", option)
 		}
 	}
-	t.setIfNonZero(s.at.in("security_opt"), "no_new_privileges", noNewPrivileges)
-	setMap(t, s.at.in("sysctls"), "sysctls", s.Sysctls)
+	t.writeAttributeIfNonZero(s.at.withKeys("security_opt"), "no_new_privileges", noNewPrivileges)
+	writeMapAttribute(t, s.at.withKeys("sysctls"), "sysctls", s.Sysctls)
 }
 
-// eitherKey returns the key path of a setting that Compose accepts under two keys: key if the file has it, and otherwise other.
-func (t *translator) eitherKey(s *service, key string, other ...string) keyPath {
-	if t.docs.exactNode(s.at.in(key)) != nil {
-		return s.at.in(key)
+// pathOfKeyOrAlternative returns the key path of a setting that Compose accepts under two keys: key if the file has it, and otherwise other.
+func (t *translator) pathOfKeyOrAlternative(s *service, key string, other ...string) keyPath {
+	if t.docs.exactNode(s.at.withKeys(key)) != nil {
+		return s.at.withKeys(key)
 	}
-	return s.at.in(other...)
+	return s.at.withKeys(other...)
 }
 
 func (s *service) resourceLimits() types.Resource {
-	const defaultPeriod = 100_000 // microseconds
+	const defaultPeriod = 100_000 // in microseconds
 	l := cmp.Or(s.Deploy.Resources.Limits, &types.Resource{})
 	quota := float32(max(s.CPUQuota, 0)) / float32(cmp.Or(s.CPUPeriod, defaultPeriod))
 	return types.Resource{NanoCPUs: cmp.Or(l.NanoCPUs, types.NanoCPUs(cmp.Or(s.CPUS, quota))), MemoryBytes: cmp.Or(l.MemoryBytes, s.MemLimit), Pids: cmp.Or(l.Pids, s.PidsLimit)}
 }
 
-func (t *translator) writeLimits(s *service) {
+func (t *translator) writeResourceLimits(s *service) {
 	const mostTasks = 1 << 22
 	limit := s.resourceLimits()
 	if limit.Pids < 0 {
 		limit.Pids = mostTasks
 	}
-	t.setIfNonZero(t.eitherKey(s, "mem_limit", "deploy", "resources", "limits", "memory"), "memory_limit", formatSize(limit.MemoryBytes))
-	t.setIfNonZero(t.eitherKey(s, "cpus", "deploy", "resources", "limits", "cpus"), "cores_limit", float32(limit.NanoCPUs))
-	t.setIfNonZero(t.eitherKey(s, "pids_limit", "deploy", "resources", "limits", "pids"), "tasks", limit.Pids)
-	t.setIfNonZero(s.at.in("shm_size"), "shm_size", formatSize(s.ShmSize))
+	t.writeAttributeIfNonZero(t.pathOfKeyOrAlternative(s, "mem_limit", "deploy", "resources", "limits", "memory"), "memory_limit", formatSize(limit.MemoryBytes))
+	t.writeAttributeIfNonZero(t.pathOfKeyOrAlternative(s, "cpus", "deploy", "resources", "limits", "cpus"), "cores_limit", float32(limit.NanoCPUs))
+	t.writeAttributeIfNonZero(t.pathOfKeyOrAlternative(s, "pids_limit", "deploy", "resources", "limits", "pids"), "tasks", limit.Pids)
+	t.writeAttributeIfNonZero(s.at.withKeys("shm_size"), "shm_size", formatSize(s.ShmSize))
 	ulimits := map[string]string{}
 	for name, u := range s.Ulimits {
 		ulimits[name] = fmt.Sprintf("%d:%d", cmp.Or(u.Single, u.Soft), cmp.Or(u.Single, u.Hard))
 	}
-	setMap(t, s.at.in("ulimits"), "ulimits", ulimits)
+	writeMapAttribute(t, s.at.withKeys("ulimits"), "ulimits", ulimits)
 }
 
-func (t *translator) writeReservations(s *service) {
-	at, limit, reserved := s.at.in("deploy", "resources", "reservations"), s.resourceLimits(), *cmp.Or(s.Deploy.Resources.Reservations, &types.Resource{})
-	memoryAt := t.eitherKey(s, "mem_reservation", at.in("memory")[len(s.at):]...)
+func (t *translator) writeResourceReservations(s *service) {
+	at, limit, reserved := s.at.withKeys("deploy", "resources", "reservations"), s.resourceLimits(), *cmp.Or(s.Deploy.Resources.Reservations, &types.Resource{})
+	memoryAt := t.pathOfKeyOrAlternative(s, "mem_reservation", at.withKeys("memory")[len(s.at):]...)
 	unlimited := func(at keyPath) { // without a limit, the model would treat the reservation as the limit
-		t.warn(at, "A reservation affects the choice of a node only together with a limit, so add a limit.", "a resource reservation without a limit has no effect here")
+		t.addWarning(at, "A reservation affects the choice of a node only together with a limit, so add a limit.", "a resource reservation without a limit has no effect here")
 	}
 	if reserved.MemoryBytes = cmp.Or(reserved.MemoryBytes, s.MemReservation); reserved.MemoryBytes > 0 && limit.MemoryBytes <= 0 {
 		unlimited(memoryAt)
 		reserved.MemoryBytes = 0
 	}
 	if reserved.NanoCPUs > 0 && limit.NanoCPUs == 0 {
-		unlimited(at.in("cpus"))
+		unlimited(at.withKeys("cpus"))
 		reserved.NanoCPUs = 0
 	}
 	if reserved.MemoryBytes > 0 || reserved.NanoCPUs > 0 {
 		t.writeBlock(at, "resources", "", func() {
-			t.setIfNonZero(memoryAt, "memory", formatSize(reserved.MemoryBytes))
-			t.setIfNonZero(at.in("cpus"), "cores", float32(reserved.NanoCPUs))
+			t.writeAttributeIfNonZero(memoryAt, "memory", formatSize(reserved.MemoryBytes))
+			t.writeAttributeIfNonZero(at.withKeys("cpus"), "cores", float32(reserved.NanoCPUs))
 		})
 	}
 }
@@ -299,25 +299,25 @@ func formatSize(bytes types.UnitBytes) string {
 }
 
 func (t *translator) writeHealthCheck(s *service) {
-	h, at := s.HealthCheck, s.at.in("healthcheck")
+	h, at := s.HealthCheck, s.at.withKeys("healthcheck")
 	if h == nil {
 		return
 	}
 	t.writeBlock(at, "health", "", func() {
 		if h.Disable || slices.Index(h.Test, "NONE") == 0 {
-			t.set(at, "disabled", true)
+			t.writeAttribute(at, "disabled", true)
 			return
 		}
 		var base image.Health // if the file sets no test, the node takes all unset values from the image
 		if len(h.Test) > 0 {
 			base = *cmp.Or(s.image.Health, &base)
 			base.Interval, base.Timeout, base.Retries = cmp.Or(base.Interval, defaultHealthInterval), cmp.Or(base.Timeout, defaultHealthTimeout), cmp.Or(base.Retries, defaultHealthRetries)
-			t.writeCommand(at.in("test"), s.healthCommand())
+			t.writeCommand(at.withKeys("test"), s.healthCommand())
 		}
-		t.setIfNonZero(at.in("interval"), "interval", cmp.Or(durationOrZero(h.Interval), base.Interval))
-		t.setIfNonZero(at.in("timeout"), "timeout", cmp.Or(durationOrZero(h.Timeout), base.Timeout))
-		t.setIfNonZero(at.in("retries"), "retries", cmp.Or(*cmp.Or(h.Retries, new(uint64)), uint64(base.Retries)))
-		t.setIfNonZero(at.in("start_period"), "start_period", cmp.Or(durationOrZero(h.StartPeriod), base.StartPeriod))
+		t.writeAttributeIfNonZero(at.withKeys("interval"), "interval", cmp.Or(durationOrZero(h.Interval), base.Interval))
+		t.writeAttributeIfNonZero(at.withKeys("timeout"), "timeout", cmp.Or(durationOrZero(h.Timeout), base.Timeout))
+		t.writeAttributeIfNonZero(at.withKeys("retries"), "retries", cmp.Or(*cmp.Or(h.Retries, new(uint64)), uint64(base.Retries)))
+		t.writeAttributeIfNonZero(at.withKeys("start_period"), "start_period", cmp.Or(durationOrZero(h.StartPeriod), base.StartPeriod))
 	})
 }
 
@@ -345,15 +345,15 @@ func durationOrZero(d *types.Duration) time.Duration {
 }
 
 func (t *translator) writeUpdateConfig(s *service) {
-	u, at := s.Deploy.UpdateConfig, s.at.in("deploy", "update_config")
+	u, at := s.Deploy.UpdateConfig, s.at.withKeys("deploy", "update_config")
 	if u == nil {
 		return
 	}
 	t.writeBlock(at, "update", "", func() {
-		t.setIfNonZero(at.in("order"), "order", u.Order)
-		t.setIfNonZero(at.in("monitor"), "steady", time.Duration(u.Monitor))
+		t.writeAttributeIfNonZero(at.withKeys("order"), "order", u.Order)
+		t.writeAttributeIfNonZero(at.withKeys("monitor"), "steady", time.Duration(u.Monitor))
 		if u.Parallelism != nil {
-			t.set(at.in("parallelism"), "at_once", cmp.Or(*u.Parallelism, uint64(s.GetScale())))
+			t.writeAttribute(at.withKeys("parallelism"), "at_once", cmp.Or(*u.Parallelism, uint64(s.GetScale())))
 		}
 	})
 }

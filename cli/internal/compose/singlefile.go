@@ -16,20 +16,20 @@ func (t *translator) mountProjectFile(s *service, m mount) {
 	isCopied := !m.ReadOnly && t.project.WritableFiles && !t.project.FirstTranslation && !s.isReplicatedPostgres()
 	switch {
 	case private && isCopied:
-		t.warn(m.at, "Add :ro to the mount. If the program must write to the file, mount the file's directory instead.", "%s is stored as a secret, so the program's changes to the file are lost when the container restarts", shown)
+		t.addWarning(m.at, "Add :ro to the mount. If the program must write to the file, mount the file's directory instead.", "%s is stored as a secret, so the program's changes to the file are lost when the container restarts", shown)
 	case private && !m.ReadOnly:
-		t.warn(m.at, "Add :ro to the mount. If the program must write to the file, mount the file's directory instead.", "%s is mounted read-only, and each deploy copies your edits of the file to the cluster", shown)
+		t.addWarning(m.at, "Add :ro to the mount. If the program must write to the file, mount the file's directory instead.", "%s is mounted read-only, and each deploy copies your edits of the file to the cluster", shown)
 	case !private && t.isDataFile(m.Source):
-		if t.allowsNewerSetting(m.at, "%s is mounted read-only", shown) {
-			t.warn(m.at, "If no service writes to this file, add :ro wherever it is mounted. Each deploy then brings your edits to the cluster.", copiedOnceWarning, shown)
+		if t.mayTranslateNewerSetting(m.at, "%s is mounted read-only", shown) {
+			t.addWarning(m.at, "If no service writes to this file, add :ro wherever it is mounted. Each deploy then brings your edits to the cluster.", copiedOnceWarning, shown)
 			t.mountDataFile(s, m)
 			return
 		}
 	case !m.ReadOnly && !isCopied:
-		t.warn(m.at, "Add :ro to the mount, or :rw if the program must write to the file.", "%s is mounted read-only, and each deploy copies your edits of the file to the cluster", shown)
+		t.addWarning(m.at, "Add :ro to the mount, or :rw if the program must write to the file.", "%s is mounted read-only, and each deploy copies your edits of the file to the cluster", shown)
 	}
 	if isCopied && !private {
-		t.warnOfSeparateCopies(s, m)
+		t.warnIfDependentMountsSameFile(s, m)
 	}
 	t.mountLocalFiles(m.at, m.Source, m.Target, isCopied)
 }
@@ -48,34 +48,34 @@ func (t *translator) isDataFile(file string) bool {
 func (t *translator) isExplicitlyWritable(m mount) bool {
 	item := t.docs.exactNode(m.at)
 	short := t.docs.interpolatedText(item)
-	return t.docs.value(item, "read_only") != nil || slices.Contains(strings.Split(short[strings.LastIndex(short, ":")+1:], ","), "rw")
+	return t.docs.valueAtSteps(item, "read_only") != nil || slices.Contains(strings.Split(short[strings.LastIndex(short, ":")+1:], ","), "rw")
 }
 
 func (t *translator) mountDataFile(s *service, m mount) {
 	holder, subpath := m.Source, filepath.Base(m.Source)
-	for _, dir := range t.writable { // outer directories come first
+	for _, dir := range t.writable { // parent directories are listed before their subdirectories
 		if rel, inside := relativeInside(dir, m.Source); inside {
 			holder, subpath = dir, rel
 			break
 		}
 	}
-	t.writeVolumeMount(s, m, t.addStorageService(t.displayPath(holder), &storageService{at: m.at, name: t.pathVolumeName(holder), path: holder, isVolume: true}), subpath)
+	t.writeVolumeMount(s, m, t.addStorageService(t.displayPath(holder), &storageService{at: m.at, name: t.volumeNameForPath(holder), path: holder, isVolume: true}), subpath)
 }
 
-// warnOfSeparateCopies warns if a service that waits for writer mounts the same file, because writer may be there to fill that file.
-func (t *translator) warnOfSeparateCopies(writer *service, m mount) {
+// warnIfDependentMountsSameFile warns if a service that depends on writer mounts the same file: each gets its own copy, so writer's changes are not seen.
+func (t *translator) warnIfDependentMountsSameFile(writer *service, m mount) {
 	isSameFile := func(other mount) bool { return other.Type == types.VolumeTypeBind && other.Source == m.Source }
 	for _, reader := range t.services {
-		if reader != writer && slices.ContainsFunc(t.mountsOf(reader), isSameFile) && t.waitsFor(reader, writer) {
-			t.warn(m.at, "If "+writer.Name+" writes to the file, add :rw to this mount, so that the services share one file. Otherwise add :ro.",
+		if reader != writer && slices.ContainsFunc(t.mountsOf(reader), isSameFile) && t.dependsOnTransitively(reader, writer) {
+			t.addWarning(m.at, "If "+writer.Name+" writes to the file, add :rw to this mount, so that the services share one file. Otherwise add :ro.",
 				"%s gets its own copy of %s, so %s does not see what %s writes to it", writer.Name, t.displayPath(m.Source), reader.Name, writer.Name)
 			return
 		}
 	}
 }
 
-// waitsFor reports whether s depends on another service, directly or through others.
-func (t *translator) waitsFor(s, dependency *service) bool {
+// dependsOnTransitively reports whether s depends on another service, directly or through others.
+func (t *translator) dependsOnTransitively(s, dependency *service) bool {
 	reached := []*service{s}
 	for i := 0; i < len(reached); i++ {
 		for name := range reached[i].DependsOn {

@@ -30,8 +30,8 @@ type storageService struct {
 	name          string
 	path          string // the local path of its files; empty for a named volume
 	isVolume      bool
-	isForPostgres bool           // the volume holds the data of a replicated PostgreSQL server
-	policy        []extensionMap // the x-isonomia settings of the volume, followed by those of the services that mount it
+	isForPostgres bool               // the volume holds the data of a replicated PostgreSQL server
+	policy        []xIsonomiaMapping // the x-isonomia settings of the volume, followed by those of the services that mount it
 	data          Data
 }
 
@@ -50,12 +50,12 @@ func (t *translator) mountsOf(s *service) []mount {
 	}
 	s.mounts = []mount{}
 	for _, v := range s.Volumes {
-		at := s.at.in("volumes", v.Target)
+		at := s.at.withKeys("volumes", v.Target)
 		t.requireNoPassword(at, v.Source)
 		v.ReadOnly = v.ReadOnly || s.isInitScriptMount(v)
 		m := t.applyDriverOptions(mount{ServiceVolumeConfig: v, at: at})
 		if m.Type == types.VolumeTypeBind {
-			m.Source = t.project.resolveAsInCheckout(m.Source, t.writtenSource(m))
+			m.Source = t.project.resolveMountInOriginalCheckout(m.Source, t.mountSourceAsWritten(m))
 		}
 		if !t.skipEngineSocket(s, m) {
 			s.mounts = append(s.mounts, m)
@@ -63,9 +63,9 @@ func (t *translator) mountsOf(s *service) []mount {
 	}
 	for _, from := range s.VolumesFrom {
 		name, mode, _ := strings.Cut(from, ":")
-		other, at := t.byName[name], s.at.in("volumes_from", from)
+		other, at := t.byName[name], s.at.withKeys("volumes_from", from)
 		if other == nil || len(t.unmountedImageVolumes(other)) > 0 || slices.ContainsFunc(other.Volumes, isAnonymousVolume) {
-			t.fail(at, "Mount a named volume in both services.", "only the named volumes and paths of another service can be shared, so volumes_from cannot share all of %s", from)
+			t.addError(at, "Mount a named volume in both services.", "only the named volumes and paths of another service can be shared, so volumes_from cannot share all of %s", from)
 			continue
 		}
 		for _, m := range t.mountsOf(other) {
@@ -96,13 +96,13 @@ func (t *translator) unmountedImageVolumes(s *service) []string {
 // isProjectMount reports whether a bind mount refers to local files of the project, rather than to a path on the node.
 func (t *translator) isProjectMount(m mount) bool {
 	_, inside := relativeInside(t.project.Dir, m.Source)
-	return strings.HasPrefix(t.writtenSource(m), ".") || inside && filepath.Dir(t.project.Dir) != t.project.Dir
+	return strings.HasPrefix(t.mountSourceAsWritten(m), ".") || inside && filepath.Dir(t.project.Dir) != t.project.Dir
 }
 
-// writtenSource returns a bind mount's source as the Compose file spells it. In the short syntax, the target and options follow.
-func (t *translator) writtenSource(m mount) string {
+// mountSourceAsWritten returns a bind mount's source as the Compose file spells it. In the short syntax, the target and options follow.
+func (t *translator) mountSourceAsWritten(m mount) string {
 	item := t.docs.exactNode(m.at)
-	return cmp.Or(m.device, t.docs.interpolatedText(cmp.Or(t.docs.value(item, "source"), item)))
+	return cmp.Or(m.device, t.docs.interpolatedText(cmp.Or(t.docs.valueAtSteps(item, "source"), item)))
 }
 
 func isFile(path string) bool { return firstExistingFile("", []string{path}) != "" }
@@ -130,8 +130,8 @@ func (t *translator) writeMounts(s *service) {
 		case m.Type == types.VolumeTypeTmpfs:
 			s.tmpfs = append(s.tmpfs, formatTmpfs(m))
 		case m.Type != types.VolumeTypeBind:
-			t.fail(m.at, "Use the mount type volume, bind or tmpfs.", "a mount cannot have the type %q", m.Type)
-		case t.mountsNullDevice(s, m), t.convertDeviceMount(s, m):
+			t.addError(m.at, "Use the mount type volume, bind or tmpfs.", "a mount cannot have the type %q", m.Type)
+		case t.tryMountNullDevice(s, m), t.convertDeviceMount(s, m):
 		case t.isProjectMount(m):
 			t.mountProjectPath(s, m)
 		default:
@@ -139,10 +139,10 @@ func (t *translator) writeMounts(s *service) {
 		}
 	}
 	for _, ref := range s.Secrets {
-		t.writeSecretMount(s.at.in("secrets", ref.Source), types.FileReferenceConfig(ref))
+		t.writeSecretMount(s.at.withKeys("secrets", ref.Source), types.FileReferenceConfig(ref))
 	}
 	for _, ref := range s.Configs {
-		t.writeConfigMount(s.at.in("configs", ref.Source), types.FileReferenceConfig(ref))
+		t.writeConfigMount(s.at.withKeys("configs", ref.Source), types.FileReferenceConfig(ref))
 	}
 	if s.isReplicatedPostgres() && s.sharesVolume { // the data is in a named volume, which has its own state block
 		return
@@ -152,9 +152,9 @@ func (t *translator) writeMounts(s *service) {
 	}
 	switch {
 	case len(own) > 0 && s.hasReplicas:
-		t.warn(s.at, "To have this data moved and included in snapshots, mount a named volume at that path.", "the replicas of %s on a node share %s, which Isonomia neither moves to other nodes nor snapshots", s.Name, strings.Join(own, " and "))
+		t.addWarning(s.at, "To have this data moved and included in snapshots, mount a named volume at that path.", "the replicas of %s on a node share %s, which Isonomia neither moves to other nodes nor snapshots", s.Name, strings.Join(own, " and "))
 	case len(own) > 0 && !s.isJob:
-		t.writeBlock(s.at, "state", "", func() { t.writeStatePolicy(s.isReplicatedPostgres(), s.extension) })
+		t.writeBlock(s.at, "state", "", func() { t.writeDataPolicy(s.isReplicatedPostgres(), s.extension) })
 	}
 }
 
@@ -176,15 +176,15 @@ func (t *translator) addNamedVolume(name string) *storageService {
 	at := keyPath{"volumes", name}
 	given := t.project.spec.Volumes[name]
 	if bool(given.External) && t.project.FirstTranslation {
-		t.fail(at.in("external"), "To get the current behaviour, upgrade all nodes, and then plan and deploy with --retranslate.", "this project is still translated as under the earlier release, in which external is not supported")
+		t.addError(at.withKeys("external"), "To get the current behaviour, upgrade all nodes, and then plan and deploy with --retranslate.", "this project is still translated as under the earlier release, in which external is not supported")
 	}
-	own := t.parseExtension(at, given.Extensions, "copies", "mirror", "mirror_free", "strict", "backups")
-	return t.addStorageService("the volume "+name, &storageService{at: at, name: t.volumeNames[label.Volume(name)], isVolume: true, policy: []extensionMap{own},
+	own := t.parseXIsonomia(at, given.Extensions, "copies", "mirror", "mirror_free", "strict", "backups")
+	return t.addStorageService("the volume "+name, &storageService{at: at, name: t.volumeNames[label.Volume(name)], isVolume: true, policy: []xIsonomiaMapping{own},
 		data: Data{Docker: given.Name, External: bool(given.External)}})
 }
 
 func (t *translator) addStorageService(owner string, s *storageService) *storageService {
-	t.reserveName(s.at, s.name, owner)
+	t.reserveServiceName(s.at, s.name, owner)
 	t.stores[s.name] = cmp.Or(t.stores[s.name], s)
 	return t.stores[s.name]
 }
@@ -195,22 +195,22 @@ var volumeLabelPattern = lazyRegexp(`^\w[\w.%-]{0,199}$`)
 func (t *translator) writeVolumeMount(s *service, m mount, from *storageService, subpath string) {
 	label := image.VolumeDir(m.Target) // use the same name as for an image's VOLUME, so that the data is kept if the image declares this path
 	if !volumeLabelPattern().MatchString(label) {
-		label = withHashSuffix(modelName(m.Target), m.Target)
+		label = withHashSuffix(toValidModelName(m.Target), m.Target)
 	}
 	options := cmp.Or(m.Volume, &types.ServiceVolumeVolume{})
 	t.writeBlock(m.at, "volume", label, func() {
-		if t.set(m.at, "path", m.Target); from != nil {
+		if t.writeAttribute(m.at, "path", m.Target); from != nil {
 			from.policy = append(from.policy, s.extension)
 			s.sharesVolume = true
 			from.isForPostgres = from.isForPostgres || s.isReplicatedPostgres()
 			from.data.ForUser = from.data.ForUser || !m.ReadOnly && !s.startsAsRoot()
-			t.set(m.at, "from", from.name)
+			t.writeAttribute(m.at, "from", from.name)
 		}
 		if subpath = path.Join(".", subpath, options.Subpath); subpath != "." {
-			t.set(m.at, "subpath", subpath)
+			t.writeAttribute(m.at, "subpath", subpath)
 		}
-		if t.setIfNonZero(m.at, "read_only", m.ReadOnly); options.NoCopy || m.Type == types.VolumeTypeBind {
-			t.set(m.at, "seed", false)
+		if t.writeAttributeIfNonZero(m.at, "read_only", m.ReadOnly); options.NoCopy || m.Type == types.VolumeTypeBind {
+			t.writeAttribute(m.at, "seed", false)
 		}
 	})
 }
@@ -225,7 +225,7 @@ func (t *translator) displayPath(file string) string {
 }
 
 func (t *translator) storageServiceName(prefix, file string) string {
-	return modelName(prefix + cmp.Or(strings.TrimLeft(t.displayPath(file), "./"), "project"))
+	return toValidModelName(prefix + cmp.Or(strings.TrimLeft(t.displayPath(file), "./"), "project"))
 }
 
 func (t *translator) mountProjectPath(s *service, m mount) {
@@ -236,21 +236,21 @@ func (t *translator) mountProjectPath(s *service, m mount) {
 	}
 	switch missing := t.recordPathKind(m.Source) == missingPath; {
 	case missing && m.Bind != nil && !bool(m.Bind.CreateHostPath):
-		t.fail(m.at, "Create the missing file or directory, or correct the path.", "%s does not exist", shown)
+		t.addError(m.at, "Create the missing file or directory, or correct the path.", "%s does not exist", shown)
 	case missing && !m.ReadOnly && len(path.Ext(shown)) > len(".d") && path.Ext(shown) == path.Ext(m.Target):
-		t.warn(m.at, "If you meant to mount a file, create the file before you deploy.", "%s does not exist, and is mounted as an empty directory", shown)
+		t.addWarning(m.at, "If you meant to mount a file, create the file before you deploy.", "%s does not exist, and is mounted as an empty directory", shown)
 	}
-	for _, dir := range t.writable { // outer directories come first
+	for _, dir := range t.writable { // parent directories are listed before their subdirectories
 		if subpath, inside := relativeInside(dir, m.Source); inside {
-			t.writeVolumeMount(s, m, t.addStorageService(t.displayPath(dir), &storageService{at: m.at, name: t.pathVolumeName(dir), path: dir, isVolume: true}), subpath)
+			t.writeVolumeMount(s, m, t.addStorageService(t.displayPath(dir), &storageService{at: m.at, name: t.volumeNameForPath(dir), path: dir, isVolume: true}), subpath)
 			return
 		}
 		if _, inside := relativeInside(m.Source, dir); inside {
-			t.warn(m.at, "To see what services write, also mount the directory that they write to in this service.", "the read-only mount %s does not show what services write to %s", shown, t.displayPath(dir))
+			t.addWarning(m.at, "To see what services write, also mount the directory that they write to in this service.", "the read-only mount %s does not show what services write to %s", shown, t.displayPath(dir))
 		}
 	}
-	if t.meansEmptyDirectory(s, m) {
-		t.warn(m.at, "If the service needs files there, create the directory or correct the path.", "%s does not exist, and is mounted as an empty directory", shown)
+	if t.shouldMountEmptyDirectory(s, m) {
+		t.addWarning(m.at, "If the service needs files there, create the directory or correct the path.", "%s does not exist, and is mounted as an empty directory", shown)
 		s.tmpfs = append(s.tmpfs, formatTmpfs(m))
 		return
 	}
@@ -261,14 +261,14 @@ func (t *translator) mountProjectPath(s *service, m mount) {
 func (t *translator) mountLocalFiles(at keyPath, source, target string, writable bool) {
 	shown := t.displayPath(source)
 	if t.recordPathKind(source) == missingPath {
-		t.fail(at, "Create the missing file or directory, or correct the path.", "%s does not exist", shown)
+		t.addError(at, "Create the missing file or directory, or correct the path.", "%s does not exist", shown)
 		return
 	}
 	if raw, private := t.readPrivateFile(at, source); private {
-		text := t.withSecrets(at, t.recordFileContent(source, t.variables.tokenFor(fileSecretPrefix, strings.TrimLeft(shown, "./"), raw)))
+		text := t.expressionWithSecretRefs(at, t.recordFileContent(source, t.variables.placeholderForPassword(fileSecretPrefix, strings.TrimLeft(shown, "./"), raw)))
 		t.writeBlock(at, "mount", target, func() {
-			t.set(at, "content", text)
-			t.setIfNonZero(at, "writable", writable)
+			t.writeAttribute(at, "content", text)
+			t.writeAttributeIfNonZero(at, "writable", writable)
 		})
 		return
 	}
@@ -281,24 +281,24 @@ func (t *translator) mountLocalFiles(at keyPath, source, target string, writable
 		inside += hcltext.Escape("/" + filepath.Base(source))
 	}
 	t.writeBlock(at, "mount", target, func() {
-		t.set(at, "source", hclExpression(`"`+inside+`"`))
-		t.setIfNonZero(at, "writable", writable)
+		t.writeAttribute(at, "source", hclExpression(`"`+inside+`"`))
+		t.writeAttributeIfNonZero(at, "writable", writable)
 	})
 }
 
 // readPrivateFile reads a file, and reports whether it may contain passwords or keys, and so must be deployed as a secret.
 func (t *translator) readPrivateFile(at keyPath, file string) (raw string, private bool) {
 	raw, err := t.readSmallFile(at, file, readSecretFile)
-	_, isKept := t.project.deployedPath(file) // the content of a missing file was stored only if the file was private
-	return raw, err == nil && (isKept || slices.Contains(t.privateFiles(), file) || strings.HasPrefix(filepath.Base(file), ".env") || strings.Contains(raw, "PRIVATE KEY-----"))
+	_, isKept := t.project.deployedRecordOfMissingPath(file) // a locally missing file counts as private if the cluster has its content, because only private files are stored that way
+	return raw, err == nil && (isKept || slices.Contains(t.envAndSecretFiles(), file) || strings.HasPrefix(filepath.Base(file), ".env") || strings.Contains(raw, "PRIVATE KEY-----"))
 }
 
 const fileSecretPrefix = "file"
 
 func (t *translator) writeContentMount(at keyPath, target string, text hclExpression, mode *types.FileMode) {
 	t.writeBlock(at, "mount", target, func() {
-		if t.set(at, "content", text); mode != nil {
-			t.set(at.in("mode"), "mode", fmt.Sprintf("%04o", int64(*mode)))
+		if t.writeAttribute(at, "content", text); mode != nil {
+			t.writeAttribute(at.withKeys("mode"), "mode", fmt.Sprintf("%04o", int64(*mode)))
 		}
 	})
 }
@@ -308,25 +308,25 @@ func (t *translator) writeSecretMount(at keyPath, ref types.FileReferenceConfig)
 	if !path.IsAbs(target) {
 		target = path.Join("/run/secrets", target)
 	}
-	t.writeContentMount(at, target, t.withSecrets(at, t.secretText(ref.Source)), ref.Mode)
+	t.writeContentMount(at, target, t.expressionWithSecretRefs(at, t.placeholderForSecret(ref.Source)), ref.Mode)
 }
 
-// secretText returns the password token for an entry of the Compose file's top-level secrets.
-func (t *translator) secretText(name string) string {
+// placeholderForSecret returns the placeholder token that stands for the value of a secret in the Compose file's top-level secrets section.
+func (t *translator) placeholderForSecret(name string) string {
 	s, at := t.project.spec.Secrets[name], keyPath{"secrets", name}
 	switch {
 	case bool(s.External):
 		return t.variables.addPassword(password{name: t.requireNoPassword(at, s.Name)})
 	case s.File != "":
-		raw, err := t.readSmallFile(at.in("file"), s.File, readSecretFile)
+		raw, err := t.readSmallFile(at.withKeys("file"), s.File, readSecretFile)
 		if err != nil {
-			t.fail(at.in("file"), "Correct the secret's file or its path, or write external: true and set the secret in the cluster.", "%v", err)
+			t.addError(at.withKeys("file"), "Correct the secret's file or its path, or write external: true and set the secret in the cluster.", "%v", err)
 		}
-		return t.recordFileContent(s.File, t.variables.tokenFor("", name, raw))
+		return t.recordFileContent(s.File, t.variables.placeholderForPassword("", name, raw))
 	case s.Content == "":
-		t.fail(at.in("environment"), "Set the variable in .env.", "the variable %s is not set", s.Environment)
+		t.addError(at.withKeys("environment"), "Set the variable in .env.", "the variable %s is not set", s.Environment)
 	}
-	return t.variables.tokenFor("", name, s.Content)
+	return t.variables.placeholderForPassword("", name, s.Content)
 }
 
 func (t *translator) writeConfigMount(at keyPath, ref types.FileReferenceConfig) {
@@ -334,39 +334,39 @@ func (t *translator) writeConfigMount(at keyPath, ref types.FileReferenceConfig)
 	switch {
 	case c.File != "":
 		if t.mountLocalFiles(at, c.File, target, false); ref.Mode != nil {
-			t.warn(at.in("mode"), "All users in the container can read a config that comes from a file. They can also execute it if you can execute the original file.", "mode has no effect on a config from a file")
+			t.addWarning(at.withKeys("mode"), "All users in the container can read a config that comes from a file. They can also execute it if you can execute the original file.", "mode has no effect on a config from a file")
 		}
 	case c.Environment != "" && c.Content == "":
-		t.fail(keyPath{"configs", ref.Source, "environment"}, "Set the variable in .env.", "the variable %s is not set", c.Environment)
+		t.addError(keyPath{"configs", ref.Source, "environment"}, "Set the variable in .env.", "the variable %s is not set", c.Environment)
 	case c.Environment != "":
-		t.writeContentMount(at, target, t.withSecrets(at, t.variables.conceal("", c.Environment, c.Content)), ref.Mode)
+		t.writeContentMount(at, target, t.expressionWithSecretRefs(at, t.variables.concealIfPassword("", c.Environment, c.Content)), ref.Mode)
 	default:
-		t.writeContentMount(at, target, t.withSecrets(at, c.Content), ref.Mode)
+		t.writeContentMount(at, target, t.expressionWithSecretRefs(at, c.Content), ref.Mode)
 	}
 }
 
 func (t *translator) writeStorageService(s *storageService) {
 	t.writeBlock(s.at, "service", s.name, func() {
-		t.set(s.at, "type", map[bool]string{true: "volume", false: "package"}[s.isVolume])
-		if _, isKept := t.project.deployedPath(s.path); s.path != "" && (isKept || t.project.fromCluster) {
-			t.storeDeployedFiles(s)
+		t.writeAttribute(s.at, "type", map[bool]string{true: "volume", false: "package"}[s.isVolume])
+		if _, isKept := t.project.deployedRecordOfMissingPath(s.path); s.path != "" && (isKept || t.project.fromCluster) {
+			t.reuseDeployedPackage(s)
 		} else {
 			t.storeLocalFiles(s)
 		}
 		if s.isVolume {
-			t.writeBlock(s.at, "state", "", func() { t.writeStatePolicy(s.isForPostgres, s.policy...) })
+			t.writeBlock(s.at, "state", "", func() { t.writeDataPolicy(s.isForPostgres, s.policy...) })
 		}
 	})
 }
 
 func (t *translator) storeLocalFiles(s *storageService) {
-	t.warnOfDirectory(s)
+	t.warnDirectoryIsCopied(s)
 	entries, err := os.ReadDir(s.path)
 	switch imported := t.project.Imports && s.isVolume && !isFile(s.path); {
 	case imported:
 		t.recordExistingData(s, len(entries) > 0 || os.IsPermission(err))
 	case os.IsPermission(err):
-		t.fail(s.at, "Deploy as a user who has permission to read this path.", "%v", err)
+		t.addError(s.at, "Deploy as a user who has permission to read this path.", "%v", err)
 	case isFile(s.path):
 		t.writePackage(s)
 	case len(entries) > 0 || !s.isVolume:
@@ -375,18 +375,18 @@ func (t *translator) storeLocalFiles(s *storageService) {
 	}
 }
 
-// storeDeployedFiles is like storeLocalFiles, but reuses the deployed package, because the path is missing locally.
-func (t *translator) storeDeployedFiles(s *storageService) {
+// reuseDeployedPackage is like storeLocalFiles, but reuses the deployed package, because the path is missing locally.
+func (t *translator) reuseDeployedPackage(s *storageService) {
 	switch {
 	case t.project.Imports && s.isVolume && !t.isFile(s.path):
 		t.recordExistingData(s, false)
 	case t.keepDeployedPackages(s.name):
 		t.writePackage(s)
 		if !s.isVolume {
-			t.warnOfKeptPath(s.at, t.displayPath(s.path), "content")
+			t.warnMissingPathKeepsContent(s.at, t.displayPath(s.path), "content")
 		}
 	case !s.isVolume || t.isFile(s.path):
-		t.fail(s.at, "Create the missing file or directory, or correct the path.", "%s does not exist", t.displayPath(s.path))
+		t.addError(s.at, "Create the missing file or directory, or correct the path.", "%s does not exist", t.displayPath(s.path))
 	}
 }
 
@@ -396,7 +396,7 @@ func (t *translator) writePackage(s *storageService) {
 		location = path.Join(s.name, filepath.Base(s.path))
 		t.Outside[location] = s.path
 	}
-	if t.set(s.at, "package", t.displayPath(filepath.Join(t.project.Dir, location))); t.isFile(s.path) {
-		t.set(s.at, "unpack", false)
+	if t.writeAttribute(s.at, "package", t.displayPath(filepath.Join(t.project.Dir, location))); t.isFile(s.path) {
+		t.writeAttribute(s.at, "unpack", false)
 	}
 }

@@ -27,7 +27,7 @@ func LoadStored(ctx context.Context, opts Options) *Project {
 		opts.Dir, err = p.writeStoredFiles(root)
 	}
 	if err != nil {
-		p.add(config.SeverityError, config.Range{}, "", fmt.Sprintf("the stored Compose files cannot be read: %v", err))
+		p.addDiagnostic(config.SeverityError, config.Range{}, "", fmt.Sprintf("the stored Compose files cannot be read: %v", err))
 		return p
 	}
 	opts.Files, opts.Environ = nil, nil
@@ -37,8 +37,8 @@ func LoadStored(ctx context.Context, opts Options) *Project {
 	if len(opts.Profiles) == 0 {
 		opts.Profiles = p.deployed.Profiles
 	}
-	p.read(ctx, opts)
-	p.useStoredNames()
+	p.readProjectFiles(ctx, opts)
+	p.restoreOriginalFileNames()
 	return p
 }
 
@@ -76,17 +76,17 @@ func (p *Project) writeStoredFiles(root string) (dir string, err error) {
 	return filepath.Join(root, filepath.FromSlash(dir)), nil
 }
 
-func (p *Project) envFileText(values storedValues) string {
+func (p *Project) envFileText(values valuesWithPasswordRefs) string {
 	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`, `$`, `$$`, "\n", `\n`, "\r", `\r`)
 	var b strings.Builder
 	for _, name := range state.SortedKeys(values) {
-		fmt.Fprintf(&b, "%s=\"%s\"\n", name, escape.Replace(p.variables.reveal(p.restoreValue(values[name], nil))))
+		fmt.Fprintf(&b, "%s=\"%s\"\n", name, escape.Replace(p.variables.revealPasswords(p.restoreDeployedValue(values[name], nil))))
 	}
 	return b.String()
 }
 
-// useStoredNames replaces the temporary paths of a stored project's files with their original names, for use in messages.
-func (p *Project) useStoredNames() {
+// restoreOriginalFileNames replaces the temporary paths of a stored project's files with their original names, for use in messages.
+func (p *Project) restoreOriginalFileNames() {
 	files := map[string][]byte{}
 	for file, text := range p.Source.Files {
 		files[p.storedPathKey(file)] = text
@@ -105,15 +105,15 @@ func (p *Project) useStoredNames() {
 	}
 }
 
-// mayInclude reports whether the Compose loader may read a file. A project from the cluster must not read local files outside itself.
-func (p *Project) mayInclude(file string) bool {
+// mayLoaderReadFile reports whether the Compose loader may read a file. A project from the cluster must not read local files outside itself.
+func (p *Project) mayLoaderReadFile(file string) bool {
 	_, isStored := relativeInside(p.storedRoot, file)
 	return !p.fromCluster || isStored
 }
 
-// resolveAsInCheckout resolves a stored project's bind mount source as on the machine that deployed it. An absolute path into that checkout, such as
+// resolveMountInOriginalCheckout resolves a stored project's bind mount source as on the machine that deployed it. An absolute path into that checkout, such as
 // ${PWD}/data, is a project file, and ~ is the home directory on that machine.
-func (p *Project) resolveAsInCheckout(source, written string) string {
+func (p *Project) resolveMountInOriginalCheckout(source, written string) string {
 	if !p.fromCluster {
 		return source
 	}

@@ -18,18 +18,18 @@ import (
 
 const keyTraefikLabels = "traefik_labels"
 
-// traefikMark is a comment line in the model of a project whose Traefik labels apply by default. If a project was deployed without it, redeploying
+// traefikDefaultMarkerComment is a comment line in the model of a project whose Traefik labels apply by default. If a project was deployed without it, redeploying
 // the same files must not publish its routes.
-const traefikMark = "# Traefik's labels apply by default"
+const traefikDefaultMarkerComment = "# Traefik's labels apply by default"
 
 const (
-	enableLabelsHint  = "write " + extensionKey + ": {" + keyTraefikLabels + ": true} at the top of the Compose file"
-	disableLabelsHint = "write " + extensionKey + ": {" + keyTraefikLabels + ": false} at the top of the Compose file"
+	enableTraefikLabelsHint = "write " + extensionKey + ": {" + keyTraefikLabels + ": true} at the top of the Compose file"
+	disableLabelsHint       = "write " + extensionKey + ": {" + keyTraefikLabels + ": false} at the top of the Compose file"
 )
 
 // HasTraefikMark reports whether the deployed project's Traefik labels are translated to ingresses by default.
 func (d *Deployed) HasTraefikMark() bool {
-	return slices.Contains(strings.Split(d.Model, "\n"), traefikMark)
+	return slices.Contains(strings.Split(d.Model, "\n"), traefikDefaultMarkerComment)
 }
 
 // readTraefikRoutes adds ingress entries for the services' Traefik labels. Call it after readIngressEntries.
@@ -37,9 +37,9 @@ func (t *translator) readTraefikRoutes() {
 	var routers []*traefikRouter
 	applies := map[*service]bool{}
 	for _, s := range t.services {
-		applies[s] = t.shouldApplyLabels(s)
+		applies[s] = t.shouldApplyTraefikLabels(s)
 		for _, name := range state.SortedKeys(s.traefik.routers) {
-			routers = append(routers, t.readRouter(s, name))
+			routers = append(routers, t.readTraefikRouter(s, name))
 		}
 	}
 	hosts := map[string]bool{}
@@ -48,7 +48,7 @@ func (t *translator) readTraefikRoutes() {
 			if !r.mayRestrictClients() {
 				r.matches = nil
 			}
-			r.markUnpublishable("its labels are not applied") // it stays in the list, so that no other router takes over the paths that it protects
+			r.markUnpublishable("its labels are not applied") // an unpublishable router stays in the list, so that no other router exposes the paths that it protects
 			continue
 		}
 		for _, m := range r.matches {
@@ -57,11 +57,11 @@ func (t *translator) readTraefikRoutes() {
 			}
 		}
 		if r.problem != "" && !r.isRedundantHTTPRouter(routers) {
-			t.warnOfRouter(r, "", r.problem)
+			t.warnOfUnpublishedRouter(r, "", r.problem)
 		}
 	}
 	for _, host := range state.SortedKeys(hosts) {
-		t.publishHost(host, routers)
+		t.publishTraefikRoutesOfHost(host, routers)
 	}
 }
 
@@ -71,27 +71,27 @@ func (r *traefikRouter) isRedundantHTTPRouter(all []*traefikRouter) bool {
 	return r.onlyHTTP && (r.redirects || slices.ContainsFunc(all, hasSameRule))
 }
 
-// shouldApplyLabels reports whether a service's Traefik labels are translated. If not, it warns, unless the Compose file turned them off.
-func (t *translator) shouldApplyLabels(s *service) bool {
-	setting := firstLayerWithKey([]extensionMap{s.extension, t.defaults}, keyTraefikLabels)
+// shouldApplyTraefikLabels reports whether a service's Traefik labels are translated. If not, it warns, unless the Compose file turned them off.
+func (t *translator) shouldApplyTraefikLabels(s *service) bool {
+	setting := firstLayerWithKey([]xIsonomiaMapping{s.extension, t.defaults}, keyTraefikLabels)
 	wanted, isGiven := parseScalar(setting.values[keyTraefikLabels]).(bool)
 	if setting.has(keyTraefikLabels) && !isGiven {
-		t.fail(setting.at.in(keyTraefikLabels), "Write true or false.", "%s cannot be %q", keyTraefikLabels, fmt.Sprint(setting.values[keyTraefikLabels]))
+		t.addError(setting.at.withKeys(keyTraefikLabels), "Write true or false.", "%s cannot be %q", keyTraefikLabels, fmt.Sprint(setting.values[keyTraefikLabels]))
 	}
 	if !s.traefik.hasRouters() || isGiven && !wanted {
 		return false
 	}
-	why, hint := t.reasonToIgnoreLabels(s, wanted)
-	at := t.eitherKey(s, "labels", "deploy", "labels")
+	why, hint := t.reasonToIgnoreTraefikLabels(s, wanted)
+	at := t.pathOfKeyOrAlternative(s, "labels", "deploy", "labels")
 	if why != "" {
-		t.warn(at, hint, "Traefik's labels of %s are not applied, because %s", s.Name, why)
+		t.addWarning(at, hint, "Traefik's labels of %s are not applied, because %s", s.Name, why)
 	} else if s.traefik.hasOtherRouters {
-		t.warn(at, "Publish the port under ports.", "Traefik's TCP and UDP routers of %s have no effect here", s.Name)
+		t.addWarning(at, "Publish the port under ports.", "Traefik's TCP and UDP routers of %s have no effect here", s.Name)
 	}
 	return why == ""
 }
 
-func (t *translator) reasonToIgnoreLabels(s *service, wanted bool) (why, hint string) {
+func (t *translator) reasonToIgnoreTraefikLabels(s *service, wanted bool) (why, hint string) {
 	const silence = " To end this warning, " + disableLabelsHint + "."
 	if s.extension.has("ingress") {
 		return "the service has an ingress of its own", "Remove the labels or the ingress." + silence
@@ -108,7 +108,7 @@ func (t *translator) reasonToIgnoreLabels(s *service, wanted bool) (why, hint st
 	}
 	switch {
 	case t.project.IgnoresTraefik && !wanted:
-		return "the project or its nodes are from a release that ignored them", "To publish the routes, " + enableLabelsHint + "." + silence
+		return "the project or its nodes are from a release that ignored them", "To publish the routes, " + enableTraefikLabelsHint + "." + silence
 	case t.labelsError != "":
 		return "their ingress would be invalid: " + t.labelsError, "Correct the labels, or give each service an ingress in " + extensionKey + "." + silence
 	}
@@ -141,14 +141,14 @@ func setsMiddlewareOfEntryPoint(c *types.ServiceConfig) bool {
 	return slices.ContainsFunc(slices.Concat(c.Command, c.Entrypoint, state.SortedKeys(c.Environment)), entryPointMiddlewarePattern().MatchString)
 }
 
-func (t *translator) warnOfRouter(r *traefikRouter, where, why string) {
-	t.warn(r.at, fmt.Sprintf("To publish the route, give %s an ingress in %s, with basic_auth, forward_auth or allow if the route needs protection.", r.owner.Name, extensionKey),
+func (t *translator) warnOfUnpublishedRouter(r *traefikRouter, where, why string) {
+	t.addWarning(r.at, fmt.Sprintf("To publish the route, give %s an ingress in %s, with basic_auth, forward_auth or allow if the route needs protection.", r.owner.Name, extensionKey),
 		"Traefik's router %s is not published%s: %s", r.name, where, why)
 }
 
-// publishHost adds ingress entries for the Traefik routes of one host, and warns about the routes that cannot be published.
-func (t *translator) publishHost(host string, routers []*traefikRouter) {
-	own := t.explicitEntries(host)
+// publishTraefikRoutesOfHost adds ingress entries for the Traefik routes of one host, and warns about the routes that cannot be published.
+func (t *translator) publishTraefikRoutesOfHost(host string, routers []*traefikRouter) {
+	own := t.explicitIngressEntries(host)
 	var all []traefikRoute
 	for _, r := range routers {
 		for _, m := range r.matches {
@@ -161,12 +161,12 @@ func (t *translator) publishHost(host string, routers []*traefikRouter) {
 			}
 		}
 	}
-	chosen := chooseRoutes(host, all)
+	chosen := chooseRoutesToPublish(host, all)
 	for _, r := range chosen.withheld {
-		t.warnOfRouter(r.traefikRouter, " at "+r.String(), r.withheld)
+		t.warnOfUnpublishedRouter(r.traefikRouter, " at "+r.String(), r.withheld)
 	}
 	for _, r := range chosen.published {
-		e := ingressEntry{extensionMap: extensionMap{r.at, chosen.settingsOf(r)}, service: r.backend.service, port: r.backend.port, host: host, path: r.prefix()}
+		e := ingressEntry{xIsonomiaMapping: xIsonomiaMapping{r.at, chosen.ingressSettingsForRoute(r)}, service: r.backend.service, port: r.backend.port, host: host, path: r.ingressPathPrefix()}
 		if len(own) == 0 && chosen.tls != "auto" {
 			e.values["tls"] = chosen.tls
 		}
@@ -176,8 +176,8 @@ func (t *translator) publishHost(host string, routers []*traefikRouter) {
 	}
 }
 
-// explicitEntries returns the ingress entries for a host that are written in x-isonomia, rather than derived from labels.
-func (t *translator) explicitEntries(host string) (own []ingressEntry) {
+// explicitIngressEntries returns the ingress entries for a host that are written in x-isonomia, rather than derived from labels.
+func (t *translator) explicitIngressEntries(host string) (own []ingressEntry) {
 	for _, s := range t.services {
 		for _, e := range s.ingressEntries {
 			if s.extension.has("ingress") && strings.EqualFold(e.host, host) {
@@ -200,14 +200,14 @@ func (t *translator) reportPublishedRoute(r traefikRoute, chosen hostRoutes, cho
 	if r.values[keyForwardAuth] != nil {
 		audience += ", behind a login"
 	}
-	t.warn(r.at, "The built-in ingress does Traefik's work, on the nodes' ports 80 and 443. To ignore the labels, "+disableLabelsHint+".",
+	t.addWarning(r.at, "The built-in ingress does Traefik's work, on the nodes' ports 80 and 443. To ignore the labels, "+disableLabelsHint+".",
 		"Traefik's labels publish %s at %s for %s", r.backend.service, address, audience)
 	if r.portIsAGuess {
 		t.manualSteps = append(t.manualSteps, fmt.Sprintf("check that %s serves %s on port %d", r.backend.service, r, r.backend.port))
 	}
 	isWider := func(other traefikRoute) bool { return !other.hasSamePrefix(r) && other.includesPathsOf(r.requestMatch) }
 	if r.mayRestrictClients() && !r.exact && !strings.HasSuffix(r.path, "/") && slices.ContainsFunc(chosen.published, isWider) {
-		t.warn(r.at, "An ingress compares whole segments of a path. Add each longer path that needs this protection to the rule.",
+		t.addWarning(r.at, "An ingress compares whole segments of a path. Add each longer path that needs this protection to the rule.",
 			"the router %s protects %s and the paths below it, but unlike in Traefik not paths such as %[2]s.php", r.name, r.path)
 	}
 }

@@ -21,7 +21,7 @@ func (o traefikOptions) isTrue(key string) bool {
 	return value
 }
 
-func (o traefikOptions) list(key string) []string {
+func (o traefikOptions) listValue(key string) []string {
 	return strings.Fields(strings.ReplaceAll(o[key], ",", " "))
 }
 
@@ -119,9 +119,9 @@ var (
 	httpsEntryPointPattern = lazyRegexp(`(?i)^(https|ssl|tls|(web[-_]?)?secured?)([-_](ext|external|public))?$`)
 )
 
-func (t *translator) readRouter(s *service, name string) *traefikRouter {
+func (t *translator) readTraefikRouter(s *service, name string) *traefikRouter {
 	o := s.traefik.routers[name]
-	r := &traefikRouter{name: name, owner: s, at: t.eitherKey(s, "labels", "deploy", "labels").in(s.traefik.firstKeys[name]), values: map[string]any{}}
+	r := &traefikRouter{name: name, owner: s, at: t.pathOfKeyOrAlternative(s, "labels", "deploy", "labels").withKeys(s.traefik.firstKeys[name]), values: map[string]any{}}
 	if o["rule"] == "" {
 		r.markUnpublishable("it has no rule")
 		return r
@@ -142,10 +142,10 @@ func (t *translator) readRouter(s *service, name string) *traefikRouter {
 	if len(s.LabelFiles) > 0 {
 		r.markUnpublishable("label_file is not read, and may add a middleware")
 	}
-	for _, middleware := range o.list("middlewares") {
-		t.readMiddleware(r, middleware)
+	for _, middleware := range o.listValue("middlewares") {
+		t.readTraefikMiddleware(r, middleware)
 	}
-	t.readBackend(r, o["service"])
+	t.readRouterBackend(r, o["service"])
 	if t.variables.token.MatchString(fmt.Sprint(o["rule"], r.values)) {
 		r.markUnpublishable("its labels contain a password, which an ingress cannot keep secret")
 	}
@@ -153,7 +153,7 @@ func (t *translator) readRouter(s *service, name string) *traefikRouter {
 }
 
 func (r *traefikRouter) readEntryPoints(o traefikOptions) {
-	names := o.list("entrypoints")
+	names := o.listValue("entrypoints")
 	hasHTTP, hasHTTPS := slices.ContainsFunc(names, httpEntryPointPattern().MatchString), slices.ContainsFunc(names, httpsEntryPointPattern().MatchString)
 	if len(names) > 0 && !hasHTTP && !hasHTTPS {
 		r.markUnpublishable("its entry point %s may not be meant for the public", names[0])
@@ -181,8 +181,8 @@ func (t *translator) findTraefikDefinition(reference string, section func(traefi
 	return found, owner, count
 }
 
-// readBackend finds the container and the port that get the requests of a router.
-func (t *translator) readBackend(r *traefikRouter, reference string) {
+// readRouterBackend finds the container and the port that get the requests of a router.
+func (t *translator) readRouterBackend(r *traefikRouter, reference string) {
 	own := r.owner.traefik.services
 	if reference == "" && len(own) > 1 {
 		r.markUnpublishable("it does not say which of several services gets the requests")
@@ -204,7 +204,7 @@ func (t *translator) readBackend(r *traefikRouter, reference string) {
 		r.markUnpublishable("%s is a job", target.Name)
 	}
 	r.readLoadBalancer(o)
-	r.backend = servicePort{target.name, r.readPort(o, target)}
+	r.backend = servicePort{target.name, r.readBackendPort(o, target)}
 }
 
 func (r *traefikRouter) readLoadBalancer(o traefikOptions) {
@@ -227,8 +227,8 @@ func (r *traefikRouter) readLoadBalancer(o traefikOptions) {
 	}
 }
 
-// readPort returns the backend port that the labels set, or else, as in Traefik, the lowest port that the container exposes.
-func (r *traefikRouter) readPort(o traefikOptions, target *service) int {
+// readBackendPort returns the backend port that the labels set, or else, as in Traefik, the lowest port that the container exposes.
+func (r *traefikRouter) readBackendPort(o traefikOptions, target *service) int {
 	const usual = 80
 	if text, isGiven := o["loadbalancer.server.port"]; isGiven {
 		port, err := strconv.ParseUint(text, 10, 16)

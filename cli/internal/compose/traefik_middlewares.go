@@ -19,8 +19,8 @@ const (
 	keyRequestHeaders = "request_headers"
 )
 
-// readMiddleware adds a Traefik middleware to a router's settings. An unknown middleware might be a login, so the router is then not published.
-func (t *translator) readMiddleware(r *traefikRouter, name string) {
+// readTraefikMiddleware adds a Traefik middleware to a router's settings. An unknown middleware might be a login, so the router is then not published.
+func (t *translator) readTraefikMiddleware(r *traefikRouter, name string) {
 	all, _, _ := t.findTraefikDefinition(name, func(l traefikLabels) map[string]traefikOptions { return l.middlewares })
 	if all == nil {
 		r.markUnpublishable("the labels of this project do not define its middleware %s, which may be a login", name)
@@ -38,7 +38,7 @@ func (t *translator) readMiddleware(r *traefikRouter, name string) {
 		r.redirects = r.redirects || understood
 	case "stripprefix":
 		understood = o.firstUnknownKey("prefixes", "forceslash") == "" && r.strippedPrefixes == nil
-		r.strippedPrefixes = o.list("prefixes")
+		r.strippedPrefixes = o.listValue("prefixes")
 	case "compress":
 		understood = o.firstUnknownKey(kind, "excludedcontenttypes", "includedcontenttypes", "minresponsebodybytes", "encodings", "defaultencoding") == ""
 		r.values["compress"] = o[kind] != "false"
@@ -59,7 +59,7 @@ func (t *translator) readMiddleware(r *traefikRouter, name string) {
 }
 
 func (r *traefikRouter) readAllowList(o traefikOptions) (understood bool) {
-	ranges := o.list("sourcerange")
+	ranges := o.listValue("sourcerange")
 	for _, text := range ranges {
 		_, notNetwork := netip.ParsePrefix(text)
 		if _, notAddress := netip.ParseAddr(text); notNetwork != nil && notAddress != nil {
@@ -91,7 +91,7 @@ func (t *translator) readForwardAuth(r *traefikRouter, o traefikOptions) (unders
 		return false
 	}
 	r.values[keyForwardAuth] = server.Name + ":" + port + cmp.Or(address.EscapedPath(), "/")
-	if names := o.list("authresponseheaders"); len(names) > 0 {
+	if names := o.listValue("authresponseheaders"); len(names) > 0 {
 		r.values["forward_auth_headers"] = names
 	}
 	return o.firstUnknownKey("address", "trustforwardheader", "authresponseheaders", "maxresponsebodysize") == ""
@@ -99,7 +99,7 @@ func (t *translator) readForwardAuth(r *traefikRouter, o traefikOptions) (unders
 
 // Options of Traefik's headers middleware that set one response header: to a fixed value if the option is true, or to the option's value.
 var (
-	fixedHeaders = map[string][2]string{
+	fixedValueHeaderOptions = map[string][2]string{
 		"framedeny":          {"x-frame-options", "DENY"},
 		"contenttypenosniff": {"x-content-type-options", "nosniff"},
 		"browserxssfilter":   {"x-xss-protection", "1; mode=block"},
@@ -117,7 +117,7 @@ var (
 
 func (r *traefikRouter) readHeaders(o traefikOptions) (understood bool) {
 	known := []string{"customrequestheaders.", "customresponseheaders.", "stsseconds", "stsincludesubdomains", "stspreload", "forcestsheader", "sslredirect", "sslproxyheaders."}
-	for option, header := range fixedHeaders {
+	for option, header := range fixedValueHeaderOptions {
 		if known = append(known, option); o.isTrue(option) {
 			r.setHeader(keyHeaders, header[0], header[1])
 		}

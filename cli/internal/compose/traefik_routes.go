@@ -15,12 +15,12 @@ type traefikRoute struct {
 	withheld string // why this route is not published, although its router is valid
 }
 
-func (r traefikRoute) isRefused() bool { return r.problem != "" || r.withheld != "" }
+func (r traefikRoute) isUnpublishable() bool { return r.problem != "" || r.withheld != "" }
 
 func (r traefikRoute) String() string { return r.host + strings.TrimSuffix(r.path, "/") }
 
-// prefix returns the route's path in the form of an ingress, which treats /api/ and /api as the same prefix.
-func (r traefikRoute) prefix() string {
+// ingressPathPrefix returns the route's path in the form of an ingress, which treats /api/ and /api as the same prefix.
+func (r traefikRoute) ingressPathPrefix() string {
 	if r.exact {
 		return r.path
 	}
@@ -28,7 +28,7 @@ func (r traefikRoute) prefix() string {
 }
 
 func (r traefikRoute) hasSamePrefix(other traefikRoute) bool {
-	return r.prefix() == other.prefix() && r.exact == other.exact
+	return r.ingressPathPrefix() == other.ingressPathPrefix() && r.exact == other.exact
 }
 
 // outranks reports whether Traefik would prefer r to other for a request that both match. An HTTP router never outranks an HTTPS router.
@@ -46,17 +46,17 @@ type hostRoutes struct {
 	published, withheld []traefikRoute
 }
 
-// chooseRoutes decides which of the routes that match a host are published. An ingress has one set of paths for HTTP and HTTPS, and
+// chooseRoutesToPublish decides which of the routes that match a host are published. An ingress has one set of paths for HTTP and HTTPS, and
 // prefers the longest path, whereas Traefik has two sets and goes by priority.
-func chooseRoutes(host string, all []traefikRoute) hostRoutes {
+func chooseRoutesToPublish(host string, all []traefikRoute) hostRoutes {
 	out := hostRoutes{tls: chooseTLSMode(host, all)}
 	all = out.withoutHTTPRoutes(host, all)
 	for again := true; again; { // repeat, because withholding one route can force a wider route to be withheld too
 		again = false
 		for i, r := range all {
-			if !r.isRefused() {
-				all[i].withheld = reasonToWithhold(r, all)
-				again = again || all[i].isRefused()
+			if !r.isUnpublishable() {
+				all[i].withheld = reasonNotToPublishRoute(r, all)
+				again = again || all[i].isUnpublishable()
 			}
 		}
 	}
@@ -65,7 +65,7 @@ func chooseRoutes(host string, all []traefikRoute) hostRoutes {
 		case r.problem != "":
 		case r.withheld != "":
 			out.withheld = append(out.withheld, r)
-		case !isShadowed(r, all) && !slices.ContainsFunc(out.published, r.hasSamePrefix):
+		case !isShadowedByOtherRouter(r, all) && !slices.ContainsFunc(out.published, r.hasSamePrefix):
 			out.published = append(out.published, r)
 		}
 	}
@@ -112,17 +112,17 @@ func (h *hostRoutes) withoutHTTPRoutes(host string, all []traefikRoute) (rest []
 	return rest
 }
 
-// reasonToWithhold returns why a route must not be published although an ingress can express it, or "" if it may be published.
-func reasonToWithhold(r traefikRoute, all []traefikRoute) string {
+// reasonNotToPublishRoute returns why a route must not be published although an ingress can express it, or "" if it may be published.
+func reasonNotToPublishRoute(r traefikRoute, all []traefikRoute) string {
 	if r.acceptsHTTPS && isIPAddress(r.host) {
 		return "HTTPS needs a DNS name"
 	}
 	for _, other := range all {
 		isWider, isNarrower := other.includesPathsOf(r.requestMatch), r.includesPathsOf(other.requestMatch)
 		switch {
-		case other.traefikRouter == r.traefikRouter && !other.isRefused():
-		case other.isRefused() && isWider && (r.outranks(other) || other.onlyHTTP && r.acceptsHTTPS):
-		case other.isRefused() && (isWider || isNarrower):
+		case other.traefikRouter == r.traefikRouter && !other.isUnpublishable():
+		case other.isUnpublishable() && isWider && (r.outranks(other) || other.onlyHTTP && r.acceptsHTTPS):
+		case other.isUnpublishable() && (isWider || isNarrower):
 			return "it would also answer requests of the router " + other.name + ", which is not published"
 		case r.hasSamePrefix(other) && r.path != other.path && !r.hasSameEffect(other):
 			return "an ingress cannot tell its path from that of the router " + other.name
@@ -136,8 +136,8 @@ func reasonToWithhold(r traefikRoute, all []traefikRoute) string {
 	return ""
 }
 
-// isShadowed reports whether Traefik would give all requests of a route to another router.
-func isShadowed(r traefikRoute, all []traefikRoute) bool {
+// isShadowedByOtherRouter reports whether Traefik would give all requests of a route to another router.
+func isShadowedByOtherRouter(r traefikRoute, all []traefikRoute) bool {
 	return slices.ContainsFunc(all, func(other traefikRoute) bool { return other.outranks(r) && other.includesPathsOf(r.requestMatch) })
 }
 
@@ -157,8 +157,8 @@ func (r traefikRoute) stripsItsPrefix() (strips, ok bool) {
 	return false, true
 }
 
-// settingsOf returns the ingress settings of a published route.
-func (h *hostRoutes) settingsOf(r traefikRoute) map[string]any {
+// ingressSettingsForRoute returns the ingress settings of a published route.
+func (h *hostRoutes) ingressSettingsForRoute(r traefikRoute) map[string]any {
 	values := maps.Clone(r.values)
 	if strips, _ := r.stripsItsPrefix(); strips {
 		values["strip_prefix"] = true
@@ -168,14 +168,14 @@ func (h *hostRoutes) settingsOf(r traefikRoute) map[string]any {
 	}
 	for _, outer := range h.published {
 		if !outer.hasSamePrefix(r) && outer.includesPathsOf(r.requestMatch) {
-			undoInheritance(values, outer.values)
+			resetInheritedPathSettings(values, outer.values)
 		}
 	}
 	return values
 }
 
-// undoInheritance resets the settings that an ingress path would inherit from the wider path outer, because Traefik routers inherit nothing.
-func undoInheritance(values, outer map[string]any) {
+// resetInheritedPathSettings resets the settings that an ingress path would inherit from the wider path outer, because Traefik routers inherit nothing.
+func resetInheritedPathSettings(values, outer map[string]any) {
 	defaults := map[string]any{keyAllow: []string{"all"}, keyForwardAuth: "off", "compress": false, "protocol": "http", "affinity": "off", "max_body": "unlimited"}
 	for key, value := range defaults {
 		if outer[key] != nil && values[key] == nil {

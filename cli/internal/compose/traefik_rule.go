@@ -60,21 +60,21 @@ func (m requestMatch) intersect(other requestMatch) (both requestMatch, ok bool)
 	return both, true
 }
 
-// ruleReader parses a Traefik router's rule, which has the syntax of a Go expression in Traefik 2 and 3.
-type ruleReader struct {
+// traefikRuleParser parses a Traefik router's rule, which has the syntax of a Go expression in Traefik 2 and 3.
+type traefikRuleParser struct {
 	problem string
 }
 
 // readTraefikRule returns the requests that a rule matches. If an ingress cannot express the rule, problem says why, and the
 // matches include at least those requests.
 func readTraefikRule(rule string) (matches []requestMatch, problem string) {
-	r := &ruleReader{}
+	r := &traefikRuleParser{}
 	if len(rule) > maxRuleBytes {
 		matches = r.failAndMatchAll("its rule is too long")
 	} else if expr, err := parser.ParseExpr(strings.ReplaceAll(rule, "\n", " ")); err != nil {
 		matches = r.failAndMatchAll("its rule cannot be read")
 	} else {
-		matches = r.read(expr)
+		matches = r.parseExpression(expr)
 	}
 	for i, m := range matches {
 		if m.host == "" {
@@ -90,23 +90,23 @@ func readTraefikRule(rule string) (matches []requestMatch, problem string) {
 	return matches, r.problem
 }
 
-func (r *ruleReader) recordProblem(problem string) {
+func (r *traefikRuleParser) recordProblem(problem string) {
 	if r.problem == "" {
 		r.problem = problem
 	}
 }
 
-func (r *ruleReader) failAndMatchAll(problem string) []requestMatch {
+func (r *traefikRuleParser) failAndMatchAll(problem string) []requestMatch {
 	r.recordProblem(problem)
 	return []requestMatch{{}}
 }
 
-func (r *ruleReader) read(expr ast.Expr) (matches []requestMatch) {
+func (r *traefikRuleParser) parseExpression(expr ast.Expr) (matches []requestMatch) {
 	switch e := ast.Unparen(expr).(type) {
 	case *ast.CallExpr:
 		matches = r.readMatcher(e)
 	case *ast.BinaryExpr:
-		matches = r.combine(e.Op, r.read(e.X), r.read(e.Y))
+		matches = r.applyBooleanOperator(e.Op, r.parseExpression(e.X), r.parseExpression(e.Y))
 	case *ast.UnaryExpr:
 		return r.failAndMatchAll("an ingress cannot negate a matcher")
 	default:
@@ -118,7 +118,7 @@ func (r *ruleReader) read(expr ast.Expr) (matches []requestMatch) {
 	return matches
 }
 
-func (r *ruleReader) combine(operator token.Token, left, right []requestMatch) (matches []requestMatch) {
+func (r *traefikRuleParser) applyBooleanOperator(operator token.Token, left, right []requestMatch) (matches []requestMatch) {
 	if operator == token.LOR {
 		return append(left, right...)
 	}
@@ -136,7 +136,7 @@ func (r *ruleReader) combine(operator token.Token, left, right []requestMatch) (
 }
 
 // readMatcher parses a call such as Host(`a`). In Traefik 2, several arguments are alternatives.
-func (r *ruleReader) readMatcher(call *ast.CallExpr) (matches []requestMatch) {
+func (r *traefikRuleParser) readMatcher(call *ast.CallExpr) (matches []requestMatch) {
 	name, isName := call.Fun.(*ast.Ident)
 	if !isName || len(call.Args) == 0 {
 		return r.failAndMatchAll("its rule cannot be read")
@@ -162,7 +162,7 @@ func (r *ruleReader) readMatcher(call *ast.CallExpr) (matches []requestMatch) {
 	return matches
 }
 
-func (r *ruleReader) readHost(text string) requestMatch {
+func (r *traefikRuleParser) readHost(text string) requestMatch {
 	if strings.HasPrefix(text, "*") {
 		r.recordProblem("a wildcard host needs a certificate that labels cannot describe")
 		return matchHostRegexp(regexp.QuoteMeta(text[1:]) + "$")
@@ -186,7 +186,7 @@ func matchHostRegexp(expr string) requestMatch {
 
 var plainPathPattern = lazyRegexp(`^/([\w~@:,+=-][\w~@:,+=.-]*/?|\.[\w-][\w.-]*/?)*$`)
 
-func (r *ruleReader) readPath(text string, exact bool) requestMatch {
+func (r *traefikRuleParser) readPath(text string, exact bool) requestMatch {
 	if plainPathPattern().MatchString(text) {
 		return requestMatch{path: text, exact: exact}
 	}

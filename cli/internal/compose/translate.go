@@ -42,7 +42,7 @@ type Model struct {
 	Outside map[string]string // the local paths of packages outside the project's directory
 
 	skips       map[string]func(rel string, isDir bool) bool // for each package directory, which files are excluded
-	manualSteps []string                                     // manual steps that a user of the generated model must take; see Text
+	manualSteps []string                                     // steps that the user must do by hand to deploy the generated HCL directly; Text lists them
 	project     *Project
 	origins     []keyPath // the YAML key that each line of the model came from
 
@@ -51,13 +51,13 @@ type Model struct {
 
 	directories map[string]*writableDir // the project's writable directories, by their volume's service name
 
-	// The remaining fields record the translation's inputs for Stored.
+	// The remaining fields record the translation's inputs, which the method Stored returns for storing in the cluster.
 	paths       map[string]recordedPath
 	builtTags   map[string]string
 	secretNames map[password]string
 	unapplied   []string
 	warnings    []string
-	tracked     *trackedFiles // nil unless FindEdits was called
+	tracked     *trackedFileHashes // nil unless FindEdits was called
 }
 
 type translator struct {
@@ -70,9 +70,9 @@ type translator struct {
 	stores     map[string]*storageService // volumes and packages, by their names in the model
 	writable   []string                   // the project's directories that a service may write to, sorted
 	nameOwners map[string]string          // maps each service name and alias in use to its owner, to detect clashes
-	defaults   extensionMap               // the top-level x-isonomia settings
+	defaults   xIsonomiaMapping           // the top-level x-isonomia settings
 
-	labelsError string            // the error of a first attempt with Traefik's labels, which makes this attempt ignore them
+	labelsError string            // why a first translation with Traefik's labels failed; if set, this translation ignores the labels
 	volumeNames map[string]string // each volume's name in the model, by its display label
 }
 
@@ -108,11 +108,11 @@ func (p *Project) translate(images map[string]image.Config, labelsError string) 
 		t.applySelection()
 	}
 	for _, d := range t.diagnostics {
-		d.Summary, d.Hint = p.variables.tokensToNames(d.Summary), p.variables.tokensToNames(d.Hint)
+		d.Summary, d.Hint = p.variables.replaceTokensWithVariableNames(d.Summary), p.variables.replaceTokensWithVariableNames(d.Hint)
 		m.Diagnostics = append(m.Diagnostics, d)
 	}
 	for _, summary := range t.diagnosticReport.fileWarnings {
-		m.warnings = append(m.warnings, warningID(p.variables.tokensToNames(summary)))
+		m.warnings = append(m.warnings, warningID(p.variables.replaceTokensWithVariableNames(summary)))
 	}
 	slices.SortFunc(m.Diagnostics, func(a, b config.Diagnostic) int {
 		return cmp.Or(cmp.Compare(a.Subject.File, b.Subject.File), a.Subject.Line-b.Subject.Line, cmp.Compare(a.Summary, b.Summary))
@@ -122,7 +122,7 @@ func (p *Project) translate(images map[string]image.Config, labelsError string) 
 
 func (t *translator) writeProject(images map[string]image.Config) {
 	spec := t.project.spec
-	t.defaults = t.parseExtension(nil, spec.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "secrets", "plain", "shared_paths", "path_owners", keyTraefikLabels)
+	t.defaults = t.parseXIsonomia(nil, spec.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "secrets", "plain", "shared_paths", "path_owners", keyTraefikLabels)
 	for _, name := range state.SortedKeys(spec.Services) {
 		t.addService(new(spec.Services[name]), images)
 	}
@@ -142,9 +142,9 @@ func (t *translator) writeProject(images map[string]image.Config) {
 		t.writeLine(nil, api.SecondCopyMark)
 	}
 	if !t.project.IgnoresTraefik {
-		t.writeLine(nil, traefikMark)
+		t.writeLine(nil, traefikDefaultMarkerComment)
 	}
-	t.set(keyPath{"name"}, "system", modelName(t.requireNoPassword(keyPath{"name"}, spec.Name)))
+	t.writeAttribute(keyPath{"name"}, "system", toValidModelName(t.requireNoPassword(keyPath{"name"}, spec.Name)))
 	for _, s := range t.services {
 		t.writeService(s)
 	}
@@ -153,13 +153,13 @@ func (t *translator) writeProject(images map[string]image.Config) {
 	}
 	t.writeIngresses()
 	t.findWritableDirs()
-	t.omitNewStartIfUnready()
+	t.omitStartIfUnreadyIfOnlyDiff()
 }
 
-// allowsNewerSetting reports whether to translate a setting that the first release ignored. Under FirstTranslation it warns, and returns false.
-func (t *translator) allowsNewerSetting(at keyPath, format string, args ...any) bool {
+// mayTranslateNewerSetting reports whether to translate a Compose key that early releases ignored. With FirstTranslation set, it warns and says no.
+func (t *translator) mayTranslateNewerSetting(at keyPath, format string, args ...any) bool {
 	if t.project.FirstTranslation {
-		t.warn(at, "To get the current behaviour, upgrade all nodes, and then plan and deploy with --retranslate.", "as under the earlier release that first deployed this project, "+format, args...)
+		t.addWarning(at, "To get the current behaviour, upgrade all nodes, and then plan and deploy with --retranslate.", "as under the earlier release that first deployed this project, "+format, args...)
 	}
 	return !t.project.FirstTranslation
 }
@@ -167,12 +167,12 @@ func (t *translator) allowsNewerSetting(at keyPath, format string, args ...any) 
 // parseModel formats the generated text, and validates it as a node will.
 func (t *translator) parseModel() {
 	t.Source = state.Source{Files: map[string][]byte{ModelFile: syntax.Format([]byte(t.text.String()))}}
-	t.Source.Labels = t.composeLabels()
+	t.Source.Labels = t.volumeDisplayNames()
 	parsed, diags := config.ParseKnown(t.Source)
 	for _, d := range diags {
 		d.Subject = t.yamlPosition(d.Subject.Line)
-		d.Summary = switchesToYAML(d.Summary)
-		d.Hint = switchesToYAML(d.Hint)
+		d.Summary = hclBooleansToYAML(d.Summary)
+		d.Hint = hclBooleansToYAML(d.Hint)
 		for i, related := range d.Related {
 			d.Related[i] = t.yamlPosition(related.Line)
 			d.Related[i].Note = related.Note
@@ -200,8 +200,8 @@ func (m *Model) Text() string {
 
 var invalidNameCharPattern = lazyRegexp(`[^a-z0-9]`)
 
-// modelName converts a Compose name to a valid model name. It must depend only on its argument, because volumes' data is looked up by that name.
-func modelName(name string) string {
+// toValidModelName converts a Compose name to a valid model name. It must depend only on its argument, because volumes' data is looked up by that name.
+func toValidModelName(name string) string {
 	out := strings.Trim(invalidNameCharPattern().ReplaceAllString(strings.ToLower(name), "-"), "-")
 	if out == "" || len(out) > state.MaxNameLength {
 		return withHashSuffix(out, name)
@@ -210,11 +210,11 @@ func modelName(name string) string {
 }
 
 // ServiceName returns the name that a service of a Compose file has in the cluster.
-func ServiceName(written string) string { return modelName(written) }
+func ServiceName(written string) string { return toValidModelName(written) }
 
 // SystemName returns the name of the system that a Compose project with the given name deploys.
 func SystemName(project string) string {
-	return modelName(cmp.Or(loader.NormalizeProjectName(project), "default"))
+	return toValidModelName(cmp.Or(loader.NormalizeProjectName(project), "default"))
 }
 
 func withHashSuffix(name, of string) string {
@@ -222,10 +222,10 @@ func withHashSuffix(name, of string) string {
 	return strings.TrimPrefix(name[:min(len(name), state.MaxNameLength-len(suffix))]+suffix, "-")
 }
 
-// reserveName assigns a service name in the model to owner, and reports an error if another owner already has it.
-func (t *translator) reserveName(at keyPath, name, owner string) {
+// reserveServiceName assigns a service name in the model to owner, and reports an error if another owner already has it.
+func (t *translator) reserveServiceName(at keyPath, name, owner string) {
 	if other := t.nameOwners[name]; other != "" && other != owner {
-		t.fail(at, "Rename one of the two, so that their names differ.", "%s and %s would both be called %q", other, owner, name)
+		t.addError(at, "Rename one of the two, so that their names differ.", "%s and %s would both be called %q", other, owner, name)
 		return
 	}
 	t.nameOwners[name] = owner
@@ -251,31 +251,31 @@ func (t *translator) writeBlock(at keyPath, kind, label string, body func()) {
 	t.writeLine(at, "}")
 }
 
-func (t *translator) set(at keyPath, name string, value any) {
+func (t *translator) writeAttribute(at keyPath, name string, value any) {
 	t.writeLine(at, name+" = "+t.formatValue(at, value))
 }
 
-func (t *translator) setIfNonZero(at keyPath, name string, value any) {
+func (t *translator) writeAttributeIfNonZero(at keyPath, name string, value any) {
 	if text := t.formatValue(at, value); !slices.Contains([]string{`""`, `"0s"`, "0", "false", "[]", "{}", "null"}, text) {
-		t.set(at, name, hclExpression(text))
+		t.writeAttribute(at, name, hclExpression(text))
 	}
 }
 
-// setMap writes a map attribute with one line per entry. It writes nothing for an empty map.
-func setMap[V any](t *translator, at keyPath, name string, entries map[string]V) {
+// writeMapAttribute writes a map attribute with one line per entry. It writes nothing for an empty map.
+func writeMapAttribute[V any](t *translator, at keyPath, name string, entries map[string]V) {
 	if len(entries) > 0 {
 		t.writeBlock(at, name+" =", "", func() {
 			for _, key := range state.SortedKeys(entries) {
-				t.set(at.in(key), t.formatKey(at, key), entries[key])
+				t.writeAttribute(at.withKeys(key), t.formatKey(at, key), entries[key])
 			}
 		})
 	}
 }
 
-var bareKeyPattern = lazyRegexp(`^[A-Z][A-Z0-9_]*$`) // no HCL keyword matches, so such keys need no quotes
+var unquotedHCLKeyPattern = lazyRegexp(`^[A-Z][A-Z0-9_]*$`) // no HCL keyword matches, so such keys need no quotes
 
 func (t *translator) formatKey(at keyPath, key string) string {
-	if bareKeyPattern().MatchString(key) {
+	if unquotedHCLKeyPattern().MatchString(key) {
 		return key
 	}
 	return t.formatValue(at, key)
@@ -311,14 +311,14 @@ func (t *translator) formatValue(at keyPath, value any) string {
 func (t *translator) requireNoPassword(at keyPath, text string) string {
 	if token := t.variables.token.FindString(text); token != "" {
 		name := t.variables.passwordForToken(token).name
-		t.fail(at, fmt.Sprintf("If the value is not a password, write %s: {plain: [%s]} at the top of the Compose file.", extensionKey, name),
+		t.addError(at, fmt.Sprintf("If the value is not a password, write %s: {plain: [%s]} at the top of the Compose file.", extensionKey, name),
 			"%s looks like a password, and cannot be kept secret in this setting", name)
 	}
 	return text
 }
 
-// withSecrets returns text as an HCL expression, in which each password token is replaced by a reference to a secret.
-func (t *translator) withSecrets(at keyPath, text string) hclExpression {
+// expressionWithSecretRefs returns text as an HCL expression, in which each password token is replaced by a reference to a secret.
+func (t *translator) expressionWithSecretRefs(at keyPath, text string) hclExpression {
 	tokens, between := t.variables.token.FindAllString(text, -1), t.variables.token.Split(text, -1)
 	if len(tokens) == 1 && tokens[0] == text {
 		return hclExpression(t.secretReference(at, text))
@@ -336,12 +336,12 @@ func (t *translator) withSecrets(at keyPath, text string) hclExpression {
 func (t *translator) secretReference(at keyPath, token string) string {
 	pw := t.variables.passwordForToken(token)
 	if pw.value == "" {
-		return "secret." + secretName(pw.name)
+		return "secret." + toValidSecretName(pw.name)
 	}
 	if len(pw.value) > state.MaxSecret {
-		t.fail(at, "Mount the value as a file instead.", "%s is larger than the %d KiB that a secret may have", pw.name, state.MaxSecret>>10)
+		t.addError(at, "Mount the value as a file instead.", "%s is larger than the %d KiB that a secret may have", pw.name, state.MaxSecret>>10)
 	}
-	first := secretName(strings.TrimPrefix(pw.scope+"-"+pw.name, "-"))
+	first := toValidSecretName(strings.TrimPrefix(pw.scope+"-"+pw.name, "-"))
 	name := first
 	for n := 2; t.isExternalSecret(name) || t.Secrets[name] != "" && t.Secrets[name] != pw.value; n++ {
 		name = fmt.Sprintf("%s-%d", first, n)
@@ -353,7 +353,7 @@ func (t *translator) secretReference(at keyPath, token string) string {
 
 func (t *translator) isExternalSecret(name string) bool {
 	for _, s := range t.project.spec.Secrets {
-		if bool(s.External) && secretName(s.Name) == name {
+		if bool(s.External) && toValidSecretName(s.Name) == name {
 			return true
 		}
 	}

@@ -22,11 +22,11 @@ import (
 var (
 	passwordNamePattern = lazyRegexp(`(?i)PASSWORD|PASSWD|PASSPHRASE|SECRET|TOKEN($|_)|(API|ACCESS|PRIVATE|AUTH|MASTER|ENCRYPTION)KEY|(DB|ROOT|ADMIN|USER|REQUIRE)(PASS|PW)$|` +
 		`(^|[_.-])(PASS|PW|SALT|PEPPER|CREDENTIALS?|KEYS?|PSK|DSN|WEBHOOK)($|[_.-])|_PWD$`)
-	// harmlessNamePattern matches variable names that describe a password but do not hold one, such as DB_PASSWORD_FILE.
-	harmlessNamePattern     = lazyRegexp(`(?i)_(FILE|PATH|DIR|NAME|USER|HOST|PORT|TYPE|MODE|LENGTH|SIZE|TTL|TIMEOUT|EXPIRY|ENABLED|VERSION|TAG|IMAGE)$|PUBLIC_?KEY`)
-	harmlessValuePattern    = lazyRegexp(`^(?i:true|false|yes|no|on|off|0|1)$|^(\.\.?|~)/[\w./-]*$|^/(etc|run|var|srv|opt|home|usr|mnt|data|tmp|root|Users)/[\w./-]+$`)
-	embeddedPasswordPattern = lazyRegexp(`(?i)://[^/@:\s]*:[^@\s]+@|^\w+:\S+@tcp\(|(password|passwd|pwd|secret|token|api_?key)=[^\s;&]|PRIVATE KEY-----`)
-	plainVariablePattern    = lazyRegexp(`\$\$|\$(\w+)|\$\{(\w+)\}`)
+	// nonPasswordVariablePattern matches variable names that describe a password but do not hold one, such as DB_PASSWORD_FILE.
+	nonPasswordVariablePattern = lazyRegexp(`(?i)_(FILE|PATH|DIR|NAME|USER|HOST|PORT|TYPE|MODE|LENGTH|SIZE|TTL|TIMEOUT|EXPIRY|ENABLED|VERSION|TAG|IMAGE)$|PUBLIC_?KEY`)
+	harmlessValuePattern       = lazyRegexp(`^(?i:true|false|yes|no|on|off|0|1)$|^(\.\.?|~)/[\w./-]*$|^/(etc|run|var|srv|opt|home|usr|mnt|data|tmp|root|Users)/[\w./-]+$`)
+	embeddedPasswordPattern    = lazyRegexp(`(?i)://[^/@:\s]*:[^@\s]+@|^\w+:\S+@tcp\(|(password|passwd|pwd|secret|token|api_?key)=[^\s;&]|PRIVATE KEY-----`)
+	plainVariablePattern       = lazyRegexp(`\$\$|\$(\w+)|\$\{(\w+)\}`)
 )
 
 // password is a value that must not appear in the model. If value is empty, it refers to an external secret that the cluster already has.
@@ -56,20 +56,20 @@ func (v *variableTracker) isPassword(name, value string) bool {
 	case slices.Contains(v.secret, name) || embeddedPasswordPattern().MatchString(v.token.ReplaceAllString(value, " ")):
 		return true
 	}
-	return passwordNamePattern().MatchString(name) && !harmlessNamePattern().MatchString(name) && !harmlessValuePattern().MatchString(value)
+	return passwordNamePattern().MatchString(name) && !nonPasswordVariablePattern().MatchString(name) && !harmlessValuePattern().MatchString(value)
 }
 
-// conceal returns a token if the variable looks like a password, and otherwise the value itself.
-func (v *variableTracker) conceal(scope, name, value string) string {
+// concealIfPassword returns a random placeholder token if the variable looks like a password, and otherwise the value itself.
+func (v *variableTracker) concealIfPassword(scope, name, value string) string {
 	if !v.isPassword(name, value) {
 		return value
 	}
-	return v.tokenFor(scope, name, value)
+	return v.placeholderForPassword(scope, name, value)
 }
 
-// tokenFor returns a token for a password. Trailing newlines stay outside the token, because a node strips them from secrets.
-func (v *variableTracker) tokenFor(scope, name, value string) string {
-	value = v.reveal(value)
+// placeholderForPassword returns a placeholder token for a password. Trailing newlines stay outside the token, because a node strips them from secrets.
+func (v *variableTracker) placeholderForPassword(scope, name, value string) string {
+	value = v.revealPasswords(value)
 	pw := password{scope, name, strings.TrimRight(value, "\r\n")}
 	if pw.value == "" {
 		return value
@@ -90,40 +90,40 @@ func (v *variableTracker) passwordForToken(token string) password {
 	return v.passwords[i]
 }
 
-func (v *variableTracker) reveal(text string) string {
+func (v *variableTracker) revealPasswords(text string) string {
 	return v.token.ReplaceAllStringFunc(text, func(token string) string { return v.passwordForToken(token).value })
 }
 
-// tokensToNames replaces each password token with ${NAME}, for use in messages.
-func (v *variableTracker) tokensToNames(text string) string {
+// replaceTokensWithVariableNames replaces each password token with ${NAME}, for use in messages.
+func (v *variableTracker) replaceTokensWithVariableNames(text string) string {
 	return v.token.ReplaceAllStringFunc(text, func(token string) string { return "${" + v.passwordForToken(token).name + "}" })
 }
 
-// limitExpansion counts a variable's value towards maxExpandedBytes, because variables that refer to each other can grow exponentially.
-func (p *Project) limitExpansion(value string) string {
+// enforceExpansionLimit counts a variable's value towards maxExpandedBytes, because variables that refer to each other can grow exponentially.
+func (p *Project) enforceExpansionLimit(value string) string {
 	if p.variables.expanded += len(value); p.variables.expanded > maxExpandedBytes {
-		p.fail(nil, "Nest fewer variables.", "the variables expand to more than %d MiB", maxExpandedBytes>>20)
+		p.addError(nil, "Nest fewer variables.", "the variables expand to more than %d MiB", maxExpandedBytes>>20)
 		return ""
 	}
 	return value
 }
 
-// substitute expands variables for the Compose loader. It conceals passwords too, because an included project's variables have no tokens yet.
-func (p *Project) substitute(text string, lookup template.Mapping) (string, error) {
+// substituteVariables expands variables for the Compose loader. It conceals passwords too, because an included project's variables have no tokens yet.
+func (p *Project) substituteVariables(text string, lookup template.Mapping) (string, error) {
 	unset := map[string]bool{}
 	out, err := template.Substitute(text, func(name string) (string, bool) {
 		value, ok := lookup(name)
 		if !ok {
-			value, ok = p.includedValue(name)
+			value, ok = p.deployedIncludeVariable(name)
 		}
 		unset[name] = !ok
 		p.variables.used[name] = true
-		return p.variables.conceal("", name, p.limitExpansion(value)), ok
+		return p.variables.concealIfPassword("", name, p.enforceExpansionLimit(value)), ok
 	})
 	for _, name := range variablesWithoutDefault(text) {
 		p.variables.unset[name] = unset[name]
 		if unset[name] && len(p.diagnostics) < maxDiagnostics {
-			p.warnUnset(p.docs.findValuePosition(func(value string) bool { return value == text }),
+			p.warnOfUnsetVariable(p.docs.findValuePosition(func(value string) bool { return value == text }),
 				"Set the variable in .env, or write $$ for a literal dollar sign.", fmt.Sprintf("the variable %s is not set, so it is empty", name))
 		}
 	}
@@ -138,24 +138,24 @@ func variablesWithoutDefault(text string) (names []string) {
 	return names
 }
 
-// environment returns the project's variables. The shell's variables override those of env files.
-func (p *Project) environment(opts Options, concealed bool) types.Mapping {
+// projectVariables returns the project's variables. The shell's variables override those of env files.
+func (p *Project) projectVariables(opts Options, concealed bool) types.Mapping {
 	shell, env := types.NewMapping(opts.Environ), types.Mapping{}
 	for name, value := range shell {
 		if concealed {
-			shell[name] = p.variables.conceal("", name, value)
+			shell[name] = p.variables.concealIfPassword("", name, value)
 		}
 	}
 	if p.fromCluster {
-		shell = p.restoreEnv(p.deployed.Shell, nil, shell)
+		shell = p.restoreDeployedEnvFile(p.deployed.Shell, nil, shell)
 	}
 	for _, path := range opts.EnvFiles {
 		before := env
 		isNewFile := p.fromCluster && slices.Contains(p.namedEnvFiles, path)
 		if kept, ok := p.deployedEnvFile(path, envFileForProject, ""); ok && !isNewFile {
-			env = p.restoreEnv(kept.Values, shell, env)
+			env = p.restoreDeployedEnvFile(kept.Values, shell, env)
 		} else if file := p.readEnvFile(nil, path); concealed {
-			env = p.concealedEnv(file, shell, env)
+			env = p.parseEnvConcealingPasswords(file, shell, env)
 		} else {
 			env = p.parseEnv(file, shell, env)
 		}
@@ -190,9 +190,9 @@ type envFile struct {
 }
 
 func (p *Project) readEnvFile(at keyPath, path string) envFile {
-	text, err := readText(path)
+	text, err := readTextFile(path)
 	if err != nil {
-		p.fail(at, "", "%v", err)
+		p.addError(at, "", "%v", err)
 	}
 	p.envFiles = append(p.envFiles, absPath(path))
 	return envFile{path: path, text: text}
@@ -220,37 +220,37 @@ func (p *Project) parseEnv(file envFile, outer, earlier types.Mapping) types.Map
 		}
 		unset[name] = unset[name] || !ok
 		p.variables.used[name] = true
-		return p.limitExpansion(value), ok
+		return p.enforceExpansionLimit(value), ok
 	}, "")
 	if err != nil {
-		p.add(config.SeverityError, errorPosition(file.path, err), "Write NAME=VALUE, close all quotes, and put a value with a dollar sign in single quotes.", "this env file cannot be read")
+		p.addDiagnostic(config.SeverityError, errorPosition(file.path, err), "Write NAME=VALUE, close all quotes, and put a value with a dollar sign in single quotes.", "this env file cannot be read")
 	}
 	for i, line := range lines {
 		if !strings.HasPrefix(line, "#") && slices.ContainsFunc(variablesWithoutDefault(line), func(name string) bool { return unset[name] }) {
-			p.warnUnset(config.Range{File: file.path, Line: i + 1, Column: 1}, "If the dollar sign is part of the value, put the value in single quotes.",
+			p.warnOfUnsetVariable(config.Range{File: file.path, Line: i + 1, Column: 1}, "If the dollar sign is part of the value, put the value in single quotes.",
 				"this line uses a variable that is not set")
 		}
 	}
 	return env
 }
 
-// concealedEnv is like parseEnv, but replaces passwords with tokens. A second pass puts the tokens into values derived from passwords.
-func (p *Project) concealedEnv(file envFile, outer, earlier types.Mapping) types.Mapping {
+// parseEnvConcealingPasswords is like parseEnv, but replaces passwords with tokens. A second pass puts the tokens into values derived from passwords.
+func (p *Project) parseEnvConcealingPasswords(file envFile, outer, earlier types.Mapping) types.Mapping {
 	v, env, tokens := p.variables, p.parseEnv(file, outer, earlier), types.Mapping{}
 	if v.expanded > maxExpandedBytes {
 		return earlier
 	}
 	for name, value := range env {
 		if v.isPassword(name, value) {
-			tokens[name] = v.tokenFor(file.scope, name, value)
+			tokens[name] = v.placeholderForPassword(file.scope, name, value)
 		}
 	}
 	again := p.parseEnv(file, outer.Clone().Merge(tokens), earlier)
 	for name, value := range env {
-		if v.reveal(again[name]) == v.reveal(value) {
-			env[name] = v.conceal(file.scope, name, again[name])
+		if v.revealPasswords(again[name]) == v.revealPasswords(value) {
+			env[name] = v.concealIfPassword(file.scope, name, again[name])
 		} else { // the value uses a password that a later line redefines, so conceal all of it
-			env[name] = v.tokenFor(file.scope, name, value)
+			env[name] = v.placeholderForPassword(file.scope, name, value)
 		}
 	}
 	return env
@@ -265,22 +265,22 @@ func (p *Project) serviceEnvironment(s *types.ServiceConfig) types.MappingWithEq
 			continue
 		}
 		// Conceal the value unless it is a literal in the YAML file: it may come from a variable whose name does not look like a password.
-		if n := p.docs.exactNode(at.in("environment", name)); n == nil || n.Value == name || n.Value == "" || p.docs.interpolatedText(n) != strings.ReplaceAll(n.Value, "$$", "$") {
-			given[name] = p.variables.tokenFor(s.Name, name, value)
+		if n := p.docs.exactNode(at.withKeys("environment", name)); n == nil || n.Value == name || n.Value == "" || p.docs.interpolatedText(n) != strings.ReplaceAll(n.Value, "$$", "$") {
+			given[name] = p.variables.placeholderForPassword(s.Name, name, value)
 		}
 	}
 	for _, f := range s.EnvFiles {
 		before := env
 		switch kept, isKept := p.deployedEnvFile(f.Path, envFileForService, s.Name); {
 		case isKept:
-			env = p.restoreEnv(kept.Values, p.shell, env)
+			env = p.restoreDeployedEnvFile(kept.Values, p.shell, env)
 			p.envFiles = append(p.envFiles, f.Path)
 		case !bool(f.Required) && (p.fromCluster || !isFile(f.Path)):
 			continue
 		case p.fromCluster:
-			p.fail(at.in("env_file"), "Deploy from a checkout of the project that has this env file.", "the last deployment did not read %s, so the cluster has no copy of that env file", p.storedPathKey(f.Path))
+			p.addError(at.withKeys("env_file"), "Deploy from a checkout of the project that has this env file.", "the last deployment did not read %s, so the cluster has no copy of that env file", p.storedPathKey(f.Path))
 		default:
-			env = p.concealedEnv(p.serviceEnvFile(s, f), p.spec.Environment.Clone().Merge(given), env)
+			env = p.parseEnvConcealingPasswords(p.serviceEnvFile(s, f), p.spec.Environment.Clone().Merge(given), env)
 		}
 		p.loadedEnvFiles = append(p.loadedEnvFiles, loadedEnvFile{path: f.Path, use: envFileForService, service: s.Name, values: changedValues(before, env)})
 	}
@@ -292,7 +292,7 @@ func (p *Project) serviceEnvFile(s *types.ServiceConfig, f types.EnvFile) envFil
 	at := keyPath{"services", s.Name, "env_file"}
 	file := p.readEnvFile(at, f.Path)
 	if file.raw = f.Format == "raw"; !file.raw && f.Format != "" {
-		p.fail(at.in("format"), "Write format: raw, or remove format.", "an env file cannot have the format %q", f.Format)
+		p.addError(at.withKeys("format"), "Write format: raw, or remove format.", "an env file cannot have the format %q", f.Format)
 	}
 	if f.Path != filepath.Join(p.Dir, ".env") {
 		file.scope = s.Name
@@ -302,8 +302,8 @@ func (p *Project) serviceEnvFile(s *types.ServiceConfig, f types.EnvFile) envFil
 
 var invalidSecretCharPattern = lazyRegexp(`^[^A-Za-z]+|[^\w-]+`)
 
-// secretName converts name to a valid secret name, short enough to take a numeric suffix.
-func secretName(name string) string {
+// toValidSecretName converts name to a valid secret name, short enough to take a numeric suffix.
+func toValidSecretName(name string) string {
 	const room = 6
 	if state.ValidSecret(name) && len(name) <= state.MaxNameLength-room {
 		return name

@@ -16,7 +16,7 @@ import (
 // name, and the others get it with a hash appended. Data is looked up by name, so a deployed volume must keep its name when other volumes are added
 // or removed.
 
-// volumeNameClaim is a volume that maps to a given model name, possibly in competition with other volumes.
+// volumeNameClaim is a Compose volume that wants a certain name in the model. Several volumes may want the same name.
 type volumeNameClaim struct {
 	label  string
 	at     keyPath
@@ -29,7 +29,7 @@ func (t *translator) nameVolumes() {
 	claims := t.volumeNameClaims()
 	for _, name := range state.SortedKeys(claims) {
 		rivals := slices.DeleteFunc(slices.Clone(claims[name]), func(c *volumeNameClaim) bool { return t.project.deployed.hasVolume(withHashSuffix(name, c.label)) })
-		owner := t.ownerOfName(name, rivals)
+		owner := t.volumeGettingUnsuffixedName(name, rivals)
 		for _, c := range claims[name] {
 			if t.volumeNames[c.label] = name; c.label != owner {
 				t.volumeNames[c.label] = withHashSuffix(name, c.label)
@@ -60,12 +60,12 @@ func (t *translator) volumeNameClaims() map[string][]*volumeNameClaim {
 // preferredVolumeName returns the preferred model name and the label of a mount's volume, or "" if the mount has no shareable volume.
 func (t *translator) preferredVolumeName(m mount) (name, written string) {
 	if m.Type == types.VolumeTypeVolume && m.Source != "" {
-		return modelName(namedVolumePrefix + m.Source), label.Volume(m.Source)
+		return toValidModelName(namedVolumePrefix + m.Source), label.Volume(m.Source)
 	}
 	if m.Type != types.VolumeTypeBind || !t.isProjectMount(m) {
 		return "", ""
 	}
-	for _, dir := range t.writable { // outer directories come first
+	for _, dir := range t.writable { // parent directories are listed before their subdirectories
 		if _, inside := relativeInside(dir, m.Source); inside {
 			return t.storageServiceName(directoryVolumePrefix, dir), label.Mount(t.displayPath(dir))
 		}
@@ -76,12 +76,12 @@ func (t *translator) preferredVolumeName(m mount) (name, written string) {
 	return "", ""
 }
 
-func (t *translator) pathVolumeName(file string) string {
+func (t *translator) volumeNameForPath(file string) string {
 	return t.volumeNames[label.Mount(t.displayPath(file))]
 }
 
-// ownerOfName returns the label of the volume among rivals that gets name without a hash suffix.
-func (t *translator) ownerOfName(name string, rivals []*volumeNameClaim) string {
+// volumeGettingUnsuffixedName chooses which of several volumes that map to the same model name gets it without a hash suffix, and returns its label.
+func (t *translator) volumeGettingUnsuffixedName(name string, rivals []*volumeNameClaim) string {
 	if len(rivals) == 0 {
 		return ""
 	}
@@ -95,7 +95,7 @@ func (t *translator) ownerOfName(name string, rivals []*volumeNameClaim) string 
 	}
 	mounted := slices.DeleteFunc(slices.Clone(rivals), func(c *volumeNameClaim) bool { return !d.mountsVolume(name, c.mounts) })
 	if len(mounted) != 1 {
-		t.fail(rivals[1].at, "Rename one of the two. Or deploy the project once with only the volume that has the data, on nodes of this release, and add the other volume afterwards.",
+		t.addError(rivals[1].at, "Rename one of the two. Or deploy the project once with only the volume that has the data, on nodes of this release, and add the other volume afterwards.",
 			"%s and %s would both be called %q, and it is not known whose data the cluster has under that name", rivals[0].label, rivals[1].label, name)
 		return rivals[0].label
 	}
@@ -113,11 +113,11 @@ func (d *lastDeployment) hasVolume(name string) bool {
 // mountsVolume reports whether the deployed model has the volume at one of these mounts. This identifies volumes of releases that stored no labels.
 func (d *lastDeployment) mountsVolume(name string, mounts [][2]string) bool {
 	return slices.ContainsFunc(mounts, func(m [2]string) bool {
-		return slices.ContainsFunc(d.bindsOf(m[0]), func(b state.Bind) bool { return b.Shared == name && b.At == m[1] })
+		return slices.ContainsFunc(d.mountsOfDeployedService(m[0]), func(b state.Bind) bool { return b.Shared == name && b.At == m[1] })
 	})
 }
 
-func (d *lastDeployment) bindsOf(service string) []state.Bind {
+func (d *lastDeployment) mountsOfDeployedService(service string) []state.Bind {
 	if d.parsed == nil {
 		parsed, _ := config.ParseKnown(state.Source{Files: map[string][]byte{ModelFile: []byte(d.Model)}}) // an invalid model mounts nothing
 		d.parsed = cmp.Or(parsed, &config.Model{})

@@ -23,12 +23,12 @@ type Diagram struct {
 
 // Box is one node of a diagram: a service, an instance or a group of services.
 type Box struct {
-	ID      string   `json:"id"` // needs no escaping between quotes or in a URL
+	ID      string   `json:"id"` // contains no character that needs escaping in a quoted string or a URL
 	Title   string   `json:"title"`
 	Note    string   `json:"note"`
 	Text    string   `json:"text"`
 	Shape   Shape    `json:"shape"`
-	Outside bool     `json:"outside"` // the box is only context for the selected group, or its service is being removed
+	Outside bool     `json:"outside"` // the box only shows the surroundings of the selected group, or its service is being removed
 	Broken  bool     `json:"-"`
 	Frames  []string `json:"-"` // titles of the frames around it, the outermost first
 }
@@ -110,7 +110,7 @@ func serviceBox(s api.GraphService) Box {
 
 func hasFailed(r api.GraphInstance) bool { return r.Phase == string(state.Failed) }
 
-func groupBoxFunc(g api.Graph) func(api.GraphService) Box {
+func serviceToGroupBoxMapper(g api.Graph) func(api.GraphService) Box {
 	sizes := map[string]int{}
 	for _, s := range g.Services {
 		sizes[s.Group]++
@@ -124,12 +124,12 @@ func groupBoxFunc(g api.Graph) func(api.GraphService) Box {
 func ByDependency(g api.Graph) Diagram { return buildDiagram(g, serviceBox) }
 
 // ByGroup returns a diagram with one box for each group of services.
-func ByGroup(g api.Graph) Diagram { return buildDiagram(g, groupBoxFunc(g)) }
+func ByGroup(g api.Graph) Diagram { return buildDiagram(g, serviceToGroupBoxMapper(g)) }
 
 // OfGroup returns a diagram of the services in a group and its subgroups, plus a box for each other group that they are connected to. The diagram has
 // no boxes if the group does not exist.
 func OfGroup(g api.Graph, group string) Diagram {
-	inside, connected, groupBox := map[string]bool{}, map[string]bool{}, groupBoxFunc(g)
+	inside, connected, groupBox := map[string]bool{}, map[string]bool{}, serviceToGroupBoxMapper(g)
 	for _, s := range g.Services {
 		inside[s.Name] = strings.HasPrefix(s.Group+"/", group+"/")
 	}

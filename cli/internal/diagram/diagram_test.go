@@ -22,9 +22,9 @@ import (
 // outline writes frames as brackets.
 type outline struct{ parts []string }
 
-func (o *outline) open(_ int, title string) { o.parts = append(o.parts, title+"[") }
-func (o *outline) box(_ int, b Box)         { o.parts = append(o.parts, b.ID+"("+b.Note+")") }
-func (o *outline) close(int)                { o.parts = append(o.parts, "]") }
+func (o *outline) openFrame(_ int, title string) { o.parts = append(o.parts, title+"[") }
+func (o *outline) writeBox(_ int, b Box)         { o.parts = append(o.parts, b.ID+"("+b.Note+")") }
+func (o *outline) closeFrame(int)                { o.parts = append(o.parts, "]") }
 
 func TestViews(t *testing.T) {
 	t.Parallel()
@@ -104,8 +104,8 @@ func FuzzDot_Long(f *testing.F) {
 		text = text[:min(len(text), 200)] // no name or group is longer
 		d := everywhere(text)
 		var want []string
-		if shown := printable(text); shown != "" {
-			want = append(slices.Repeat([]string{shown}, 4), d.Boxes[0].summary()...)
+		if shown := toPrintableLine(text); shown != "" {
+			want = append(slices.Repeat([]string{shown}, 4), d.Boxes[0].descriptionLines()...)
 		}
 		got, _ := drawn(t, d)
 		if diff := cmp.Diff(want, got); diff != "" {
@@ -159,7 +159,7 @@ func FuzzMermaid(f *testing.F) {
 			code, _ := strconv.Atoi(strings.Trim(e, "#;"))
 			return string(rune(code))
 		})
-		if shown != printable(text) {
+		if shown != toPrintableLine(text) {
 			t.Errorf("%q is shown as %q", text, shown)
 		}
 	})

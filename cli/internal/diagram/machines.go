@@ -9,8 +9,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// noNode is the node name used for a service that has no instances.
-const noNode = ""
+// nodeNameIfNoInstances is the node name used for a service that has no instances.
+const nodeNameIfNoInstances = ""
 
 // ByMachine returns a diagram with a frame for each node, and a box for each service on it. An arrow points to the dependency on the same node if
 // there is one, as the connection does, and otherwise to every instance.
@@ -19,14 +19,14 @@ func ByMachine(g api.Graph) Diagram {
 	for _, s := range g.Services {
 		instances := OnePerNode(s)
 		if len(instances) == 0 {
-			instances = []api.GraphInstance{{Node: noNode}}
+			instances = []api.GraphInstance{{Node: nodeNameIfNoInstances}}
 		}
 		for _, r := range instances {
 			on[r.Node], nodesOf[s.Name] = append(on[r.Node], instanceBox(s, r)), append(nodesOf[s.Name], r.Node)
 		}
 	}
-	for _, n := range append(slices.Clone(g.Nodes), api.GraphNode{Name: noNode}) {
-		if len(on[n.Name]) == 0 && n.Name != noNode {
+	for _, n := range append(slices.Clone(g.Nodes), api.GraphNode{Name: nodeNameIfNoInstances}) {
+		if len(on[n.Name]) == 0 && n.Name != nodeNameIfNoInstances {
 			on[n.Name] = []Box{{ID: instanceID("", n.Name), Note: "no services", Shape: ShapeRemark}}
 		}
 		for _, b := range on[n.Name] {
@@ -73,7 +73,7 @@ func CountOn(s api.GraphService, node string) (n int) {
 // NodeTitle returns a node's name, with a note if the node is down or drained.
 func NodeTitle(n api.GraphNode) string {
 	switch {
-	case n.Name == noNode:
+	case n.Name == nodeNameIfNoInstances:
 		return "not placed"
 	case n.Down:
 		return n.Name + " (down)"

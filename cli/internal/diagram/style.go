@@ -26,8 +26,8 @@ var Relations = []Relation{
 	{api.EdgeUses, "uses files of", "gives files to", "#b13587", "──○", ", arrowhead=odot", "--o|uses files of|"},
 }
 
-// relationOf returns the style of an edge kind. An unknown kind, from a later release, is drawn as a plain dependency.
-func relationOf(kind api.EdgeKind) Relation {
+// styleOfEdgeKind returns the style of an edge kind. An unknown kind, from a later release, is drawn as a plain dependency.
+func styleOfEdgeKind(kind api.EdgeKind) Relation {
 	return Relations[max(0, slices.IndexFunc(Relations, func(r Relation) bool { return r.Kind == kind }))]
 }
 
@@ -73,30 +73,30 @@ func (b Box) style() boxStyle {
 
 // The largest part of a service's description that fits in its box.
 const (
-	summaryColumns = 30
-	summaryLines   = 3
+	maxDescriptionColumns = 30
+	maxDescriptionLines   = 3
 )
 
-func (b Box) summary() []string {
-	text := printable(b.Text)
+func (b Box) descriptionLines() []string {
+	text := toPrintableLine(b.Text)
 	if text == "" {
 		return nil
 	}
 	var lines []string
-	for _, line := range words.Fold(text, summaryColumns) {
-		for part := range slices.Chunk([]rune(line), summaryColumns) {
+	for _, line := range words.Fold(text, maxDescriptionColumns) {
+		for part := range slices.Chunk([]rune(line), maxDescriptionColumns) {
 			lines = append(lines, string(part))
 		}
 	}
-	if len(lines) > summaryLines {
-		lines = lines[:summaryLines]
-		lines[summaryLines-1] += "…"
+	if len(lines) > maxDescriptionLines {
+		lines = lines[:maxDescriptionLines]
+		lines[maxDescriptionLines-1] += "…"
 	}
 	return lines
 }
 
-// printable returns text as a single line without control characters.
-func printable(text string) string {
+// toPrintableLine returns text as a single line without control characters.
+func toPrintableLine(text string) string {
 	return strings.Map(Harmless, strings.Join(strings.Fields(text), " "))
 }
 
@@ -113,29 +113,29 @@ func Harmless(r rune) rune {
 }
 
 type frameWriter interface {
-	open(depth int, title string)
-	box(depth int, b Box)
-	close(depth int)
+	openFrame(depth int, title string)
+	writeBox(depth int, b Box)
+	closeFrame(depth int)
 }
 
 func (d Diagram) writeFrames(w frameWriter) {
 	if len(d.Boxes) == 0 {
-		w.box(0, Box{ID: "empty", Note: "no services", Shape: ShapeRemark})
+		w.writeBox(0, Box{ID: "empty", Note: "no services", Shape: ShapeRemark})
 	}
 	var open []string
 	enter := func(frames []string) {
 		for len(open) > len(frames) || !slices.Equal(open, frames[:len(open)]) {
 			open = open[:len(open)-1]
-			w.close(len(open))
+			w.closeFrame(len(open))
 		}
 		for _, title := range frames[len(open):] {
-			w.open(len(open), title)
+			w.openFrame(len(open), title)
 			open = append(open, title)
 		}
 	}
 	for _, b := range slices.SortedStableFunc(slices.Values(d.Boxes), func(a, b Box) int { return slices.Compare(a.Frames, b.Frames) }) {
 		enter(b.Frames)
-		w.box(len(open), b)
+		w.writeBox(len(open), b)
 	}
 	enter(nil)
 }
@@ -146,12 +146,12 @@ type sourceBuilder struct {
 	frames int
 }
 
-func (s *sourceBuilder) linef(depth int, format string, args ...any) {
+func (s *sourceBuilder) writeIndentedLine(depth int, format string, args ...any) {
 	fmt.Fprintf(s, strings.Repeat("  ", depth+1)+format+"\n", args...)
 }
 
-// isCrowded reports whether the diagram has too many boxes to show descriptions. It is then laid out from left to right, which is more compact.
-func (d Diagram) isCrowded() bool { return len(d.Boxes) > Readable }
+// hasTooManyBoxesForText reports whether the diagram has too many boxes to show descriptions. It is then laid out from left to right, which is more compact.
+func (d Diagram) hasTooManyBoxesForText() bool { return len(d.Boxes) > Readable }
 
 // Readable is the largest number of boxes with which a diagram is still easy to read.
 const Readable = 30

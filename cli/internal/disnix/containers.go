@@ -7,34 +7,34 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// settingsLocation says which block of the model holds the Disnix container settings of one service type. A node's or provider's block applies to all
+// containerSettingsLocation says which block of the model holds the Disnix container settings of one service type. A node's or provider's block applies to all
 // services of that type, so it is used only if it suits them all.
-type settingsLocation int
+type containerSettingsLocation int
 
 const (
-	inServiceBlock settingsLocation = iota
-	inNodeBlock
-	inProviderBlock
+	settingsInServiceBlock containerSettingsLocation = iota
+	settingsInNodeBlock
+	settingsInProviderBlock
 )
 
-func (m serviceMapping) settingsLocation() settingsLocation {
+func (m serviceMapping) settingsLocation() containerSettingsLocation {
 	switch {
 	case !types.Of(m.service.module).HasLogin() || m.provider != m.service.mappings[0].provider:
-		return inServiceBlock
+		return settingsInServiceBlock
 	case m.provider != nil && len(m.provider.provides) == 1 && m.container == m.service.module:
-		return inProviderBlock
+		return settingsInProviderBlock
 	case m.provider == nil && m.container == m.service.module:
-		return inNodeBlock
+		return settingsInNodeBlock
 	}
-	return inServiceBlock
+	return settingsInServiceBlock
 }
 
-func (s *disnixSystem) chooseSettingsLocations() map[string]settingsLocation {
-	homes := map[string]settingsLocation{}
+func (s *disnixSystem) chooseSettingsLocations() map[string]containerSettingsLocation {
+	homes := map[string]containerSettingsLocation{}
 	for _, svc := range s.services {
 		for _, m := range svc.mappings {
 			if h, known := homes[svc.module]; known && h != m.settingsLocation() {
-				homes[svc.module] = inServiceBlock
+				homes[svc.module] = settingsInServiceBlock
 			} else {
 				homes[svc.module] = m.settingsLocation()
 			}
@@ -47,25 +47,25 @@ func (s *disnixSystem) chooseSettingsLocations() map[string]settingsLocation {
 func (c *converter) supportedSettings(subject, typ string, settings map[string]string) map[string]string {
 	out, t := map[string]string{}, types.Of(typ)
 	for name, value := range sortedEntries(settings) {
-		// The type dysnomia accepts any setting except its own, which would not reach the module.
+		// The service type dysnomia accepts any setting except those that the type itself defines, which would not reach the Dysnomia module.
 		if slices.Contains(t.SettingNames(), name) != t.Any && envNamePattern.MatchString(name) {
 			out[name] = value
 		} else {
-			c.note(LeftOut, subject, "the container's setting %s, which type %s does not support", name, typ)
+			c.addNote(LeftOut, subject, "the container's setting %s, which type %s does not support", name, typ)
 		}
 	}
 	return out
 }
 
-func (c *converter) nodeContainers(t *target) (text string) {
+func (c *converter) nodeContainerSettingsHCL(t *targetMachine) (text string) {
 	for typ, settings := range sortedEntries(t.containers) {
-		if c.settingsLocations[typ] != inNodeBlock {
+		if c.settingsLocations[typ] != settingsInNodeBlock {
 			continue
 		}
 		settings = c.supportedSettings(t.name, typ, settings)
 		for name, value := range sortedEntries(settings) {
 			if isSecret(name, value) {
-				c.note(Changed, t.name, "%s is now set in each service of type %s on this node, because a node block cannot have secrets", name, typ)
+				c.addNote(Changed, t.name, "%s is now set in each service of type %s on this node, because a node block cannot have secrets", name, typ)
 				delete(settings, name)
 			}
 		}
@@ -74,15 +74,15 @@ func (c *converter) nodeContainers(t *target) (text string) {
 	return text
 }
 
-func (c *converter) providedContainers(s *service) (text string) {
+func (c *converter) providedContainersHCL(s *service) (text string) {
 	for _, module := range c.listStoreDir(s.pkg + "/libexec/dysnomia") {
-		c.note(LeftOut, s.name, "the service's own Dysnomia module %s: the services in its containers use Isonomia's type, or the module on the node", module)
+		c.addNote(LeftOut, s.name, "the service's own Dysnomia module %s: the services in its containers use Isonomia's type, or the module on the node", module)
 	}
 	for name, settings := range sortedEntries(s.provides) {
-		if c.settingsLocations[name] == inProviderBlock {
+		if c.settingsLocations[name] == settingsInProviderBlock {
 			text += hclBlock("provides_container", name, hclMapAttribute("settings", c.toHCLExpressions(s.name, c.supportedSettings(s.name, name, settings))))
 		} else {
-			c.note(Changed, s.name, "the service has no block for its container %s: any services in that container get the container's settings directly", name)
+			c.addNote(Changed, s.name, "the service has no block for its container %s: any services in that container get the container's settings directly", name)
 		}
 	}
 	return text
@@ -90,20 +90,20 @@ func (c *converter) providedContainers(s *service) (text string) {
 
 // serviceSettings returns HCL expressions for the Disnix container settings that must be written in the service's own block.
 func (c *converter) serviceSettings(s *service, typ string) map[string]string {
-	if len(s.mappings) == 0 || c.settingsLocations[s.module] == inProviderBlock {
+	if len(s.mappings) == 0 || c.settingsLocations[s.module] == settingsInProviderBlock {
 		return map[string]string{}
 	}
 	of := func(m serviceMapping) map[string]string {
 		own := maps.Clone(m.settings())
 		maps.DeleteFunc(own, func(name, value string) bool {
-			return c.settingsLocations[s.module] == inNodeBlock && !isSecret(name, value)
+			return c.settingsLocations[s.module] == settingsInNodeBlock && !isSecret(name, value)
 		})
 		return own
 	}
 	first := s.mappings[0]
 	for _, m := range s.mappings[1:] {
 		if !maps.Equal(of(m), of(first)) {
-			c.note(ToDo, s.name, "the service got the settings of %s on %s, but the settings of %s on %s differ. Split the service into two services", first.container, first.target.name, m.container, m.target.name)
+			c.addNote(ToDo, s.name, "the service got the settings of %s on %s, but the settings of %s on %s differ. Split the service into two services", first.container, first.target.name, m.container, m.target.name)
 		}
 	}
 	owner := first.target.name
@@ -125,8 +125,8 @@ func (c *converter) noteUnusedContainers() {
 	}
 	for _, t := range sortedEntries(c.targets) {
 		for name := range sortedEntries(t.containers) {
-			if !used[serviceMapping{target: t, container: name}] && c.settingsLocations[name] != inNodeBlock {
-				c.note(LeftOut, t.name, "container %s, which no service uses", name)
+			if !used[serviceMapping{target: t, container: name}] && c.settingsLocations[name] != settingsInNodeBlock {
+				c.addNote(LeftOut, t.name, "container %s, which no service uses", name)
 			}
 		}
 	}

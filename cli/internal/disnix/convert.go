@@ -26,7 +26,7 @@ const (
 	ToDo    Kind = "to_do"
 )
 
-// Note is a difference between the manifest and the model.
+// Note tells the user about a difference between the Disnix manifest and the model generated from it.
 type Note struct {
 	Kind    Kind   `json:"kind"`
 	Subject string `json:"subject"`
@@ -58,7 +58,7 @@ type converter struct {
 	*disnixSystem
 	store             nix.Store
 	numbers           ids.Resources
-	settingsLocations map[string]settingsLocation // where each service type's container settings go
+	settingsLocations map[string]containerSettingsLocation // where each service type's container settings go
 	notes             []Note
 	noted             map[Note]bool
 	secrets           map[[3]string]string // secret names, by owner, setting and value
@@ -86,14 +86,14 @@ func Convert(manifest []byte, store nix.Store, numbers ids.Resources) (Model, er
 	var services, machines []string
 	pins := map[string]string{}
 	for _, s := range sortedEntries(c.services) {
-		if services = append(services, c.serviceBlock(s)); len(s.mappings) > 0 {
+		if services = append(services, c.formatServiceBlock(s)); len(s.mappings) > 0 {
 			pins[s.name] = hclStringList(nodeNames(s.mappings))
 		}
 	}
 	for _, t := range sortedEntries(c.targets) {
-		machines = append(machines, c.nodeBlock(t))
+		machines = append(machines, c.formatNodeBlock(t))
 	}
-	c.noteUnconverted(root)
+	c.noteUnconvertedElements(root)
 	return Model{Notes: c.notes, Files: map[string][]byte{
 		"services.hcl":       config.Format([]byte(strings.Join(services, "\n"))),
 		"infrastructure.hcl": config.Format([]byte(strings.Join(machines, "\n"))),
@@ -102,7 +102,7 @@ func Convert(manifest []byte, store nix.Store, numbers ids.Resources) (Model, er
 	}}, nil
 }
 
-func (c *converter) note(kind Kind, subject, format string, args ...any) {
+func (c *converter) addNote(kind Kind, subject, format string, args ...any) {
 	if n := (Note{kind, subject, fmt.Sprintf(format, args...)}); !c.noted[n] {
 		c.noted[n], c.notes = true, append(c.notes, n)
 	}
@@ -110,49 +110,49 @@ func (c *converter) note(kind Kind, subject, format string, args ...any) {
 
 func (c *converter) noteRename(what, was, name string) string {
 	if name != ModelName(was) {
-		c.note(Changed, name, "this was the %s %s in Disnix; the name %s was already in use", what, was, ModelName(was))
+		c.addNote(Changed, name, "this was the %s %s in Disnix; the name %s was already in use", what, was, ModelName(was))
 	} else if name != was {
-		c.note(Changed, name, "this was the %s %s in Disnix", what, was)
+		c.addNote(Changed, name, "this was the %s %s in Disnix", what, was)
 	}
 	return name
 }
 
-func (c *converter) nodeBlock(t *target) string {
+func (c *converter) formatNodeBlock(t *targetMachine) string {
 	properties := map[string]string{}
 	for name, value := range sortedEntries(t.properties) {
 		switch {
 		case isSecret(name, value):
-			c.note(LeftOut, t.name, "property %s, which seems to contain a password", name)
+			c.addNote(LeftOut, t.name, "property %s, which seems to contain a password", name)
 		case name == "name" || !hclIdentifierPattern.MatchString(name) || slices.Contains(state.FactNames(), name):
-			c.note(LeftOut, t.name, "property %s: the name is reserved or not valid", name)
+			c.addNote(LeftOut, t.name, "property %s: the name is reserved or not valid", name)
 		default:
 			properties[name] = hcltext.Quote(value)
 		}
 	}
-	return hclBlock("node", t.name, hclMapAttribute("properties", properties)+c.nodeContainers(t))
+	return hclBlock("node", t.name, hclMapAttribute("properties", properties)+c.nodeContainerSettingsHCL(t))
 }
 
-// noteUnconverted adds notes for the parts of the manifest that were not carried over into the model.
-func (c *converter) noteUnconverted(root *xmlElement) {
+// noteUnconvertedElements adds notes for the parts of the manifest that were not carried over into the model.
+func (c *converter) noteUnconvertedElements(root *xmlElement) {
 	c.noteUnusedContainers()
 	if len(root.child("profiles").readAllChildren()) > 0 {
-		c.note(LeftOut, "profiles", "the packages that a Disnix packages model installs. Add a service of type %q for each such package", types.Package)
+		c.addNote(LeftOut, "profiles", "the packages that a Disnix packages model installs. Add a service of type %q for each such package", types.Package)
 	}
-	c.note(LeftOut, "targets", "%s, which only Disnix needs", strings.Join(coordinatorOnlyTags, ", "))
-	c.note(ToDo, "targets", "name each node as in infrastructure.hcl (isonomia agent --name), or change the names in the model")
+	c.addNote(LeftOut, "targets", "%s, which only Disnix needs", strings.Join(disnixConnectionTags, ", "))
+	c.addNote(ToDo, "targets", "name each node as in infrastructure.hcl (isonomia agent --name), or change the names in the model")
 	for resource, r := range sortedEntries(c.numbers) {
 		if !isPortResource(resource) || len(r.Assigned) == 0 {
-			c.note(LeftOut, "ids", "the numbers that are assigned for the resource %s. Convert them with isonomia ids import", resource)
+			c.addNote(LeftOut, "ids", "the numbers that are assigned for the resource %s. Convert them with isonomia ids import", resource)
 			continue
 		}
 		for was := range sortedEntries(r.Assigned) {
 			if c.services[was] == nil {
-				c.note(LeftOut, "ids", "the port of %s, which is not in the manifest", was)
+				c.addNote(LeftOut, "ids", "the port of %s, which is not in the manifest", was)
 			}
 		}
 	}
 	for _, e := range root.unreadElements() {
-		c.note(LeftOut, e.path(), "this element is a nested set, is repeated, or is unknown")
+		c.addNote(LeftOut, e.path(), "this element is a nested set, is repeated, or is unknown")
 	}
 }
 

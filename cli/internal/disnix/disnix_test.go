@@ -154,7 +154,7 @@ func FuzzConvert(f *testing.F) {
 	}
 	store := nix.Store{Root: f.TempDir()}
 	f.Fuzz(func(t *testing.T, text string) {
-		for _, parse := range []func(string) (processSpec, error){parseUnit, parseManagedProcess} {
+		for _, parse := range []func(string) (processSpec, error){parseSystemdServiceUnit, parseManagedProcess} {
 			if p, err := parse(text); err == nil && len(p.command) == 0 {
 				t.Error("a program without a command")
 			}

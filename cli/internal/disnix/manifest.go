@@ -80,7 +80,7 @@ func (e *xmlElement) path() string {
 	if e.parent == nil {
 		return ""
 	}
-	return fmt.Sprintf("%s/%.64s", e.parent.path(), e.key())
+	return fmt.Sprintf("%s/%.64s", e.parent.path(), e.nixAttributeName())
 }
 
 func (e *xmlElement) attr(name string) string {
@@ -90,8 +90,8 @@ func (e *xmlElement) attr(name string) string {
 	return ""
 }
 
-// key returns the element's name in the Nix attribute set that contains it.
-func (e *xmlElement) key() string { return cmp.Or(e.attr("name"), e.tag) }
+// nixAttributeName returns the element's name in the Nix attribute set that contains it.
+func (e *xmlElement) nixAttributeName() string { return cmp.Or(e.attr("name"), e.tag) }
 
 // child returns the first child with a tag, or an empty element.
 func (e *xmlElement) child(tag string) *xmlElement {
@@ -104,7 +104,9 @@ func (e *xmlElement) child(tag string) *xmlElement {
 	return &xmlElement{}
 }
 
-func (e *xmlElement) text(tag string) string { return strings.TrimSpace(string(e.child(tag).chars)) }
+func (e *xmlElement) childText(tag string) string {
+	return strings.TrimSpace(string(e.child(tag).chars))
+}
 
 func (e *xmlElement) readAllChildren() []*xmlElement {
 	for _, c := range e.children {
@@ -113,23 +115,23 @@ func (e *xmlElement) readAllChildren() []*xmlElement {
 	return e.children
 }
 
-// values flattens a Nix attribute set as Dysnomia does for a module's environment, joining lists with separator. Nested sets are left unread.
-func (e *xmlElement) values(separator string) map[string]string {
+// flattenAttributeSet flattens a Nix attribute set as Dysnomia does for a module's environment, joining lists with separator. Nested sets are left unread.
+func (e *xmlElement) flattenAttributeSet(separator string) map[string]string {
 	out := map[string]string{}
 	for _, c := range e.children {
-		if _, twice := out[c.key()]; !twice && c.attr("type") != "attrs" {
-			out[c.key()], c.read = c.value(separator), true
+		if _, twice := out[c.nixAttributeName()]; !twice && c.attr("type") != "attrs" {
+			out[c.nixAttributeName()], c.read = c.flattenToString(separator), true
 		}
 	}
 	return out
 }
 
-func (e *xmlElement) value(separator string) string {
+func (e *xmlElement) flattenToString(separator string) string {
 	switch e.attr("type") {
 	case "list":
 		var parts []string
 		for _, c := range e.readAllChildren() {
-			parts = append(parts, c.value(separator))
+			parts = append(parts, c.flattenToString(separator))
 		}
 		return strings.Join(parts, separator)
 	case "bool":

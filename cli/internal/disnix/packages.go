@@ -55,7 +55,7 @@ func (c *converter) readStoreFile(p string) (string, error) {
 	return string(text), err
 }
 
-// readProcessSpec finds out from a service's package how to run it. An error explains why a run block cannot do the same.
+// readProcessSpec reads from a service's Nix package how to run its program. An error explains why the model's run block cannot express that.
 func (c *converter) readProcessSpec(s *service) (processSpec, error) {
 	if _, err := c.store.Find(s.pkg); err != nil {
 		return processSpec{}, err
@@ -87,9 +87,9 @@ func (c *converter) readLegacyProcessSpec(s *service) (processSpec, error) {
 	p := processSpec{command: []string{"bin/" + path.Base(programs[0])}}
 	p.others = slices.DeleteFunc([]string{"dysnomia-support", "etc/process_config", "etc/systemd-config"}, func(name string) bool { return !has(name) })
 	if has("etc/socket") {
-		return c.withSockets(p, s.pkg+"/etc/socket")
+		return c.addSocketsFromUnit(p, s.pkg+"/etc/socket")
 	}
-	c.note(ToDo, s.name, "%s must stay in the foreground. If it becomes a daemon, add the option that prevents that", p.command[0])
+	c.addNote(ToDo, s.name, "%s must stay in the foreground. If it becomes a daemon, add the option that prevents that", p.command[0])
 	return p, nil
 }
 
@@ -111,7 +111,7 @@ func parseManagedProcess(text string) (processSpec, error) {
 	if err := d.Decode(&fields); err != nil {
 		return processSpec{}, fmt.Errorf("its JSON file: %w", err)
 	}
-	take := func(name string) []string { defer delete(fields, name); return nixStrings(fields[name]) }
+	take := func(name string) []string { defer delete(fields, name); return nixValueToStrings(fields[name]) }
 	one := func(name string) string { return strings.Join(take(name), " ") }
 	process, args := one("process"), append(take("args"), take("foregroundProcessExtraArgs")...)
 	if _, given := fields["foregroundProcess"]; given {
@@ -126,28 +126,28 @@ func parseManagedProcess(text string) (processSpec, error) {
 	p := processSpec{command: append([]string{process}, args...), env: map[string]string{}, dir: one("directory"), umask: one("umask"), user: one("user")}
 	env, _ := fields["environment"].(map[string]any)
 	for name, value := range env {
-		p.env[name] = strings.Join(nixStrings(value), " ")
+		p.env[name] = strings.Join(nixValueToStrings(value), " ")
 	}
 	for _, pkg := range slices.Backward(take("path")) {
 		p.env["PATH"] = pkg + "/bin:" + cmp.Or(p.env["PATH"], "/usr/bin:/bin")
 	}
 	for name, value := range sortedEntries(fields) {
-		if strings.Join(nixStrings(value), "") != "" && !slices.Contains([]string{"environment", "name", "instanceName"}, name) {
+		if strings.Join(nixValueToStrings(value), "") != "" && !slices.Contains([]string{"environment", "name", "instanceName"}, name) {
 			p.others = append(p.others, name)
 		}
 	}
 	return p, nil
 }
 
-// nixStrings converts a value, or each element of a list, to a string as Nix's toString does.
-func nixStrings(value any) (out []string) {
+// nixValueToStrings converts a value, or each element of a list, to a string as Nix's toString does.
+func nixValueToStrings(value any) (out []string) {
 	switch v := value.(type) {
 	case nil:
 	case bool:
 		return []string{map[bool]string{true: "1"}[v]}
 	case []any:
 		for _, x := range v {
-			out = append(out, nixStrings(x)...)
+			out = append(out, nixValueToStrings(x)...)
 		}
 	default:
 		return []string{fmt.Sprint(v)}
@@ -160,7 +160,7 @@ var (
 	unitQuotedPattern = regexp.MustCompile(`'([^']*)'|"([^"]*)"`)
 )
 
-func unitSettings(text string) iter.Seq2[string, string] {
+func systemdUnitSettings(text string) iter.Seq2[string, string] {
 	return func(yield func(key, value string) bool) {
 		for line := range strings.Lines(strings.ReplaceAll(text, "\\\n", " ")) {
 			key, value, _ := strings.Cut(line, "=")
@@ -171,11 +171,11 @@ func unitSettings(text string) iter.Seq2[string, string] {
 	}
 }
 
-// parseUnit parses a systemd unit that runs one plain command in the foreground.
-func parseUnit(text string) (processSpec, error) {
+// parseSystemdServiceUnit parses a systemd unit that runs one plain command in the foreground.
+func parseSystemdServiceUnit(text string) (processSpec, error) {
 	p := processSpec{env: map[string]string{}}
 	plain := map[string]*string{"WorkingDirectory": &p.dir, "UMask": &p.umask, "User": &p.user}
-	for key, value := range unitSettings(text) {
+	for key, value := range systemdUnitSettings(text) {
 		words := unitWordPattern.FindAllString(value, -1)
 		for i, word := range words {
 			words[i] = unitQuotedPattern.ReplaceAllString(word, "$1$2")
@@ -210,13 +210,13 @@ func parseUnit(text string) (processSpec, error) {
 	return p, nil
 }
 
-func (c *converter) runBlock(s *service, p processSpec) string {
+func (c *converter) formatRunBlock(s *service, p processSpec) string {
 	if s.module != types.Process {
-		c.note(Changed, s.name, "the service was a %s, and is now a process with the command and environment from its package", s.module)
+		c.addNote(Changed, s.name, "the service was a %s, and is now a process with the command and environment from its package", s.module)
 	}
-	c.note(Changed, s.name, "the service runs as a user of its own instead of %s, and can write to $STATE_DIRECTORY", cmp.Or(p.user, "root"))
+	c.addNote(Changed, s.name, "the service runs as a user of its own instead of %s, and can write to $STATE_DIRECTORY", cmp.Or(p.user, "root"))
 	if len(p.others) > 0 {
-		c.note(LeftOut, s.name, "of its package: %s", strings.Join(p.others, ", "))
+		c.addNote(LeftOut, s.name, "of its package: %s", strings.Join(p.others, ", "))
 	}
 	text := "run {\ncommand = " + hclStringList(c.withoutPasswords(s, p.command)) + "\n"
 	for name, value := range sortedEntries(map[string]string{"dir": p.dir, "umask": p.umask}) {
@@ -259,6 +259,6 @@ func (c *converter) convertFileset(s *service) (convertedService, error) {
 	if dir, err := c.readStoreFile(s.pkg + "/.dysnomia-targetdir"); err == nil {
 		f.settings[types.FilesetTargetDir.String()] = strings.TrimSpace(dir)
 	}
-	c.note(ToDo, s.name, "the service's targetDir must not exist, because it becomes a link to all files of the package. A service that writes there needs dep.%s.path", s.name)
+	c.addNote(ToDo, s.name, "the service's targetDir must not exist, because it becomes a link to all files of the package. A service that writes there needs dep.%s.path", s.name)
 	return f, nil
 }

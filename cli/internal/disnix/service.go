@@ -26,30 +26,30 @@ type convertedService struct {
 	program       processSpec
 }
 
-func (c *converter) serviceBlock(s *service) string {
+func (c *converter) formatServiceBlock(s *service) string {
 	f := c.convertService(s)
 	text := "type = " + hcltext.Quote(f.typ) + "\n" + c.packageAttribute(s, f)
 	switch n := len(nodeNames(s.mappings)); {
 	case n == 0:
-		c.note(ToDo, s.name, "the manifest does not say where the service is deployed. Pin the service to a node, or remove it")
+		c.addNote(ToDo, s.name, "the manifest does not say where the service is deployed. Pin the service to a node, or remove it")
 	case n > 1:
 		text += fmt.Sprintf("instances = %d\n", n)
 	}
 	if len(nodeNames(s.mappings)) < len(s.mappings) {
-		c.note(ToDo, s.name, "the service was in several containers of one target, and is now in only one. Add a service for each of the other containers")
+		c.addNote(ToDo, s.name, "the service was in several containers of one target, and is now in only one. Add a service for each of the other containers")
 	}
-	if c.settingsLocations[s.module] == inProviderBlock && len(s.mappings) > 0 {
+	if c.settingsLocations[s.module] == settingsInProviderBlock && len(s.mappings) > 0 {
 		text += "container = " + hcltext.Quote(s.mappings[0].provider.name) + "\n"
 	}
 	settings := c.serviceSettings(s, f.typ)
 	for name, value := range f.settings {
 		settings[name] = cmp.Or(settings[name], hcltext.Quote(value))
 	}
-	text += c.dependencyAttributes(s, f) + hclMapAttribute("settings", settings) + c.portBlocks(s, f)
+	text += c.dependencyAttributes(s, f) + hclMapAttribute("settings", settings) + c.formatPortBlocks(s, f)
 	if f.typ == types.Process {
-		text += c.runBlock(s, f.program)
+		text += c.formatRunBlock(s, f.program)
 	}
-	return hclBlock("service", s.name, text+c.stateBlock(s, f)+c.providedContainers(s))
+	return hclBlock("service", s.name, text+c.formatStateBlock(s, f)+c.providedContainersHCL(s))
 }
 
 func (c *converter) convertService(s *service) convertedService {
@@ -58,7 +58,7 @@ func (c *converter) convertService(s *service) convertedService {
 	var why error
 	switch s.module {
 	case types.Package:
-		c.note(Changed, s.name, "the package's programs find their Nix closure only in services that have uses = [%q]", s.name)
+		c.addNote(Changed, s.name, "the package's programs find their Nix closure only in services that have uses = [%q]", s.name)
 		return convertedService{typ: s.module}
 	case types.Echo:
 		return convertedService{typ: s.module}
@@ -67,7 +67,7 @@ func (c *converter) convertService(s *service) convertedService {
 	case types.MySQL:
 		return c.convertDatabase(s, "mysql-databases", ".sql", map[string]string{types.MySQLDatabase.String(): component})
 	case types.Subversion:
-		c.note(Changed, s.name, "the repository is no longer below svnBaseDir; its clients find it at dep.%s.path", s.name)
+		c.addNote(Changed, s.name, "the repository is no longer below svnBaseDir; its clients find it at dep.%s.path", s.name)
 		return c.convertDatabase(s, "subversion-repositories", ".dump", nil)
 	case types.Fileset:
 		f, why = c.convertFileset(s)
@@ -78,7 +78,7 @@ func (c *converter) convertService(s *service) convertedService {
 		return c.keepDysnomiaModule(s)
 	}
 	if why != nil {
-		c.note(Changed, s.name, "the service is still run by Dysnomia's module: %v", why)
+		c.addNote(Changed, s.name, "the service is still run by Dysnomia's module: %v", why)
 		return c.keepDysnomiaModule(s)
 	}
 	return f
@@ -90,9 +90,9 @@ func (c *converter) keepDysnomiaModule(s *service) convertedService {
 	if s.module != types.Wrapper {
 		needs += " and Dysnomia's module " + s.module + ". If the module passes the package to a server, that server cannot see the package's Nix closure at /nix/store"
 	}
-	c.note(ToDo, s.name, "its nodes need %s", needs)
+	c.addNote(ToDo, s.name, "its nodes need %s", needs)
 	if component := storepath.Name(s.pkg); component != s.name && s.module != types.Wrapper {
-		c.note(Changed, s.name, "if the service's module creates a database, the database is now named after the service. Update clients and snapshots that use the old name %s", component)
+		c.addNote(Changed, s.name, "if the service's module creates a database, the database is now named after the service. Update clients and snapshots that use the old name %s", component)
 	}
 	return convertedService{typ: types.Dysnomia, settings: map[string]string{types.DysnomiaModule.String(): s.module}}
 }
@@ -103,14 +103,14 @@ func (c *converter) convertDatabase(s *service, dir, suffix string, settings map
 	files := c.listStoreDir(path.Join(s.pkg, dir))
 	for _, file := range files {
 		if path.Ext(file) != suffix {
-			c.note(LeftOut, s.name, "%s: only *%s files are loaded", path.Base(file), suffix)
+			c.addNote(LeftOut, s.name, "%s: only *%s files are loaded", path.Base(file), suffix)
 		}
 	}
 	_, absent := c.store.Find(s.pkg)
 	if absent != nil {
-		c.note(ToDo, s.name, "%v", absent)
+		c.addNote(ToDo, s.name, "%v", absent)
 	} else if len(files) == 0 {
-		c.note(LeftOut, s.name, "the service's package, which has nothing in %s", dir)
+		c.addNote(LeftOut, s.name, "the service's package, which has nothing in %s", dir)
 	}
 	return convertedService{typ: s.module, packageSubdir: dir, settings: settings, noFiles: absent == nil && len(files) == 0}
 }
@@ -120,7 +120,7 @@ func (c *converter) packageAttribute(s *service, f convertedService) string {
 	for _, m := range s.mappings {
 		pkg, platform := hcltext.Quote(path.Join(m.pkg, f.packageSubdir)), nixPlatforms[m.target.system]
 		if platform == "" && m.target.system != "" {
-			c.note(ToDo, s.name, "the service's target %s has the platform %s, which no node can have. Build the service for Linux", m.target.name, m.target.system)
+			c.addNote(ToDo, s.name, "the service's target %s has the platform %s, which no node can have. Build the service for Linux", m.target.name, m.target.system)
 		} else if platform != "" {
 			byPlatform[platform], differs = pkg, differs || m.pkg != s.pkg
 		}
@@ -131,7 +131,7 @@ func (c *converter) packageAttribute(s *service, f convertedService) string {
 	case !differs:
 		return "package = " + hcltext.Quote(path.Join(s.pkg, f.packageSubdir)) + "\n"
 	case f.typ == types.Process && s.module != types.Process:
-		c.note(ToDo, s.name, "the service's run block has the store paths of %s. Choose the paths for the other platforms by node.arch", s.pkg)
+		c.addNote(ToDo, s.name, "the service's run block has the store paths of %s. Choose the paths for the other platforms by node.arch", s.pkg)
 	}
 	return hclMapAttribute("package", byPlatform)
 }
@@ -147,11 +147,11 @@ func (c *converter) dependencyAttributes(s *service, f convertedService) (text s
 		for name, bound := range sortedEntries(byName) {
 			other := bound[0].service
 			if other == s || f.typ == types.Package {
-				c.note(LeftOut, s.name, "its dependency on %s", name)
+				c.addNote(LeftOut, s.name, "its dependency on %s", name)
 				continue
 			}
 			if !slices.Equal(nodeNames(bound), nodeNames(other.mappings)) {
-				c.note(Changed, s.name, "the service now depends on all instances of %s, not only on those on %s", name, strings.Join(nodeNames(bound), ", "))
+				c.addNote(Changed, s.name, "the service now depends on all instances of %s, not only on those on %s", name, strings.Join(nodeNames(bound), ", "))
 			}
 			if !seen[other] {
 				seen[other], names = true, append(names, name)
@@ -162,7 +162,7 @@ func (c *converter) dependencyAttributes(s *service, f convertedService) (text s
 		}
 	}
 	if len(s.dependsOn) > 0 {
-		c.note(Changed, "dependencies", "a Disnix manifest does not distinguish activatesAfter from dependsOn, so both become depends_on")
+		c.addNote(Changed, "dependencies", "a Disnix manifest does not distinguish activatesAfter from dependsOn, so both become depends_on")
 	}
 	return text
 }
@@ -171,10 +171,10 @@ func isPortResource(resource string) bool {
 	return strings.HasSuffix(strings.ToLower(resource), "ports")
 }
 
-// portBlocks returns port blocks for the ports that a service is known to use. The numbers are fixed, because packages have them built in.
-func (c *converter) portBlocks(s *service, f convertedService) (text string) {
+// formatPortBlocks returns port blocks for the ports that a service is known to use. The numbers are fixed, because packages have them built in.
+func (c *converter) formatPortBlocks(s *service, f convertedService) (text string) {
 	if len(f.program.activation.sockets) > 0 {
-		return c.onDemandBlocks(s, f.program)
+		return c.formatOnDemandBlocks(s, f.program)
 	}
 	seen, taken := map[int]bool{}, uniqueNames{}
 	add := func(name, value, source string) {
@@ -183,11 +183,11 @@ func (c *converter) portBlocks(s *service, f convertedService) (text string) {
 			return
 		}
 		if seen[n] = true; f.typ != types.Process {
-			c.note(LeftOut, s.name, "port %d: a service of type %s reserves no ports", n, f.typ)
+			c.addNote(LeftOut, s.name, "port %d: a service of type %s reserves no ports", n, f.typ)
 			return
 		}
-		c.note(Changed, s.name, "the service is treated as ready when it listens on port %d; this number is from %s", n, source)
-		text += hclBlock("port", taken.add(cmp.Or(name, "main")), fmt.Sprintf("assign = %d\nlisten = \"service\"\n", n))
+		c.addNote(Changed, s.name, "the service is treated as ready when it listens on port %d; this number is from %s", n, source)
+		text += hclBlock("port", taken.allocateName(cmp.Or(name, "main")), fmt.Sprintf("assign = %d\nlisten = \"service\"\n", n))
 	}
 	for resource, r := range sortedEntries(c.numbers) {
 		if isPortResource(resource) {
@@ -203,27 +203,27 @@ func (c *converter) portBlocks(s *service, f convertedService) (text string) {
 		}
 	}
 	if f.typ == types.Process && text == "" {
-		c.note(ToDo, s.name, "no port is known for the service. If it listens on a port, add a port block, or import with --ids")
+		c.addNote(ToDo, s.name, "no port is known for the service. If it listens on a port, add a port block, or import with --ids")
 	}
 	return text
 }
 
-func (c *converter) stateBlock(s *service, f convertedService) string {
+func (c *converter) formatStateBlock(s *service, f convertedService) string {
 	stateful := types.Of(f.typ).Stateful && (f.typ != types.Fileset || f.settings[types.FilesetStateDirs.String()] != "")
 	switch {
 	case !stateful && !s.deployState:
 	case !stateful && (f.typ != types.Dysnomia || slices.Contains(modulesWithoutSnapshots, s.module)):
-		c.note(LeftOut, s.name, "deployState, because Dysnomia takes no snapshots of this service")
+		c.addNote(LeftOut, s.name, "deployState, because Dysnomia takes no snapshots of this service")
 	case len(nodeNames(s.mappings)) > 1:
-		c.note(Changed, s.name, "the service's data is not managed, because the service has several instances. To get snapshots, make each instance a separate service")
+		c.addNote(Changed, s.name, "the service's data is not managed, because the service has several instances. To get snapshots, make each instance a separate service")
 		if stateful {
 			return "state {\nmanaged = false\n}\n"
 		}
 	case !stateful:
-		c.note(ToDo, s.name, "remove the service's state block if its Dysnomia module takes no snapshots")
+		c.addNote(ToDo, s.name, "remove the service's state block if its Dysnomia module takes no snapshots")
 		return "state {}\n"
 	case !s.deployState:
-		c.note(Changed, s.name, "the service's data is now managed, and moves with the service, although Disnix had no deployState for it")
+		c.addNote(Changed, s.name, "the service's data is now managed, and moves with the service, although Disnix had no deployState for it")
 	}
 	return ""
 }

@@ -59,13 +59,13 @@ func Snapshots(stateDir string) (map[string][]Snapshot, error) {
 	return all, nil
 }
 
-func (s Snapshot) pathIn(part string) string {
+func (s Snapshot) pathInStateSubdir(part string) string {
 	return filepath.Join(s.stateDir, part, s.Component, s.id)
 }
 
-// dumpFiles has, for each type, the name of Dysnomia's compressed dump, and the name that Isonomia's module expects for its content. If the second is
+// dumpFileNamesByType has, for each type, the name of Dysnomia's compressed dump, and the name that Isonomia's module expects for its content. If the second is
 // empty, the content is already a tar archive.
-var dumpFiles = map[string]struct{ theirs, ours string }{
+var dumpFileNamesByType = map[string]struct{ theirs, ours string }{
 	types.PostgreSQL: {"dump.pgsql.xz", "dump.sql"},
 	types.MySQL:      {"dump.sql.xz", "dump.sql"},
 	types.Subversion: {"dump.xz", "repository.dump"},
@@ -83,7 +83,7 @@ type Archive struct {
 
 // For validates the snapshot, and returns it as an Archive for a service of type typ.
 func (s Snapshot) For(typ string) (Archive, error) {
-	a, payload := Archive{dir: s.pathIn("snapshots")}, dumpFiles[typ]
+	a, payload := Archive{dir: s.pathInStateSubdir("snapshots")}, dumpFileNamesByType[typ]
 	entries, err := os.ReadDir(a.dir)
 	if err != nil {
 		return a, err
@@ -111,13 +111,13 @@ func (s Snapshot) For(typ string) (Archive, error) {
 
 // verifyChecksum checks a single-file snapshot against Dysnomia's checksum. With several files, the checksum depends on their order on disk.
 func (s Snapshot) verifyChecksum(name string) error {
-	want, err := textfile.ReadFile(s.pathIn("checksums"), textfile.MaxSetting)
+	want, err := textfile.ReadFile(s.pathInStateSubdir("checksums"), textfile.MaxSetting)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return err
 	}
-	f, err := os.Open(filepath.Join(s.pathIn("snapshots"), name))
+	f, err := os.Open(filepath.Join(s.pathInStateSubdir("snapshots"), name))
 	if err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (s Snapshot) verifyChecksum(name string) error {
 		return err
 	}
 	if strings.TrimSpace(string(want)) != "sha256:"+hex.EncodeToString(sum.Sum(nil)) {
-		return fmt.Errorf("%s is damaged: it does not match %s", name, s.pathIn("checksums"))
+		return fmt.Errorf("%s is damaged: it does not match %s", name, s.pathInStateSubdir("checksums"))
 	}
 	return nil
 }

@@ -29,15 +29,15 @@ func (c *converter) readUnitProcessSpec(s *service) (processSpec, error) {
 	if len(files) == 2 && files[1] == strings.TrimSuffix(files[0], ".service")+".socket" {
 		socketFile, files = files[1], files[:1]
 	}
-	p, err := c.parseSingleFile(files, ".service", parseUnit)
+	p, err := c.parseSingleFile(files, ".service", parseSystemdServiceUnit)
 	if err != nil || socketFile == "" {
 		return p, err
 	}
-	return c.withSockets(p, socketFile)
+	return c.addSocketsFromUnit(p, socketFile)
 }
 
-// withSockets returns p with the sockets from a systemd socket unit file.
-func (c *converter) withSockets(p processSpec, file string) (processSpec, error) {
+// addSocketsFromUnit returns p with the sockets from a systemd socket unit file.
+func (c *converter) addSocketsFromUnit(p processSpec, file string) (processSpec, error) {
 	text, err := c.readStoreFile(file)
 	if err != nil {
 		return p, err
@@ -53,7 +53,7 @@ func (c *converter) withSockets(p processSpec, file string) (processSpec, error)
 }
 
 func parseSocketUnit(text string) (u socketUnit, _ error) {
-	for key, value := range unitSettings(text) {
+	for key, value := range systemdUnitSettings(text) {
 		switch {
 		case strings.HasPrefix(key, "Listen") && value == "":
 			u.sockets = nil
@@ -63,7 +63,7 @@ func parseSocketUnit(text string) (u socketUnit, _ error) {
 			}
 		case key == "FileDescriptorName":
 			u.name = value
-		case strings.HasPrefix(key, "Listen"), key == "Service", key == "BindToDevice", key == "Accept" && isYes(value):
+		case strings.HasPrefix(key, "Listen"), key == "Service", key == "BindToDevice", key == "Accept" && isSystemdTrue(value):
 			return u, fmt.Errorf("the service's socket unit has %s=%s", key, value)
 		case key != "Accept" && key != "Description" && key != "WantedBy":
 			u.others = append(u.others, key)
@@ -77,7 +77,7 @@ func parseSocketUnit(text string) (u socketUnit, _ error) {
 
 // addListener adds the socket of a ListenStream or ListenDatagram setting. The same port for IPv4 and IPv6 becomes one socket.
 func (u *socketUnit) addListener(key, address string) error {
-	port, ok := portAtAllAddresses(address)
+	port, ok := parseWildcardListenPort(address)
 	if !ok { // clients have this address built in, and a port block would expose the port more widely
 		return fmt.Errorf("%s=%s in the service's socket unit is not a port at all addresses", key, address)
 	}
@@ -91,16 +91,16 @@ func (u *socketUnit) addListener(key, address string) error {
 	return nil
 }
 
-func isYes(value string) bool {
+func isSystemdTrue(value string) bool {
 	return slices.Contains([]string{"1", "yes", "y", "true", "t", "on"}, strings.ToLower(value))
 }
 
-func portAtAllAddresses(address string) (port int, ok bool) {
+func parseWildcardListenPort(address string) (port int, ok bool) {
 	port, err := strconv.Atoi(strings.TrimPrefix(strings.TrimPrefix(address, "0.0.0.0:"), "[::]:"))
 	return port, err == nil && port >= 1 && port <= math.MaxUint16
 }
 
-func (c *converter) onDemandBlocks(s *service, p processSpec) (text string) {
+func (c *converter) formatOnDemandBlocks(s *service, p processSpec) (text string) {
 	taken := uniqueNames{}
 	for _, socket := range p.activation.sockets {
 		body := fmt.Sprintf("assign = %d\n", socket.port)
@@ -112,12 +112,12 @@ func (c *converter) onDemandBlocks(s *service, p processSpec) (text string) {
 		if socket.udp {
 			body += "protocol = \"udp\"\n"
 		}
-		name := taken.add(cmp.Or(p.activation.name, "main"))
+		name := taken.allocateName(cmp.Or(p.activation.name, "main"))
 		if p.activation.name != "" && name != p.activation.name {
-			c.note(Changed, s.name, "the name of port %d in LISTEN_FDNAMES is now %s instead of %s", socket.port, name, p.activation.name)
+			c.addNote(Changed, s.name, "the name of port %d in LISTEN_FDNAMES is now %s instead of %s", socket.port, name, p.activation.name)
 		}
 		text += hclBlock("port", name, body)
 	}
-	c.note(Changed, s.name, "the service's socket unit became on_demand. Unlike systemd, Isonomia also stops the program while it is unused; on_demand.idle sets after how long")
+	c.addNote(Changed, s.name, "the service's socket unit became on_demand. Unlike systemd, Isonomia also stops the program while it is unused; on_demand.idle sets after how long")
 	return text + "on_demand {}\n"
 }

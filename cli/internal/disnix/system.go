@@ -14,8 +14,8 @@ import (
 // containerSettings maps the name of a Disnix container (a server that hosts services) to its settings.
 type containerSettings map[string]map[string]string
 
-// target is a machine in Disnix's infrastructure model. It becomes a node.
-type target struct {
+// targetMachine is a machine in Disnix's infrastructure model. It becomes a node.
+type targetMachine struct {
 	disnixName, name string // the name in Disnix, and the name in the model
 	system           string // the Nix system, such as x86_64-linux
 	properties       map[string]string
@@ -36,7 +36,7 @@ type service struct {
 type serviceMapping struct {
 	service   *service
 	pkg       string
-	target    *target
+	target    *targetMachine
 	container string
 	provider  *service // the service that provides the container, or nil if the target itself does
 }
@@ -50,19 +50,19 @@ func (m serviceMapping) settings() map[string]string {
 
 // disnixSystem holds the targets and services of a Disnix manifest, keyed by their Disnix names.
 type disnixSystem struct {
-	targets  map[string]*target
+	targets  map[string]*targetMachine
 	services map[string]*service
 	entries  map[string]serviceMapping // each manifest entry's service and package, by the entry's hash
 }
 
 func readSystem(root *xmlElement) (*disnixSystem, error) {
-	s := &disnixSystem{map[string]*target{}, map[string]*service{}, map[string]serviceMapping{}}
+	s := &disnixSystem{map[string]*targetMachine{}, map[string]*service{}, map[string]serviceMapping{}}
 	for _, e := range root.child("infrastructure").readAllChildren() {
-		if s.targets[e.key()] != nil {
-			return nil, e.errorf("target %q appears twice in the manifest", e.key())
+		if s.targets[e.nixAttributeName()] != nil {
+			return nil, e.errorf("target %q appears twice in the manifest", e.nixAttributeName())
 		}
-		s.targets[e.key()] = &target{disnixName: e.key(), system: e.text("system"), properties: e.child("properties").values(","), containers: readContainers(e.child("containers"))}
-		for _, tag := range coordinatorOnlyTags {
+		s.targets[e.nixAttributeName()] = &targetMachine{disnixName: e.nixAttributeName(), system: e.childText("system"), properties: e.child("properties").flattenAttributeSet(","), containers: readContainers(e.child("containers"))}
+		for _, tag := range disnixConnectionTags {
 			e.child(tag)
 		}
 	}
@@ -77,56 +77,56 @@ func readSystem(root *xmlElement) (*disnixSystem, error) {
 	}
 	var err error
 	for _, e := range entries {
-		svc := s.entries[e.key()].service
+		svc := s.entries[e.nixAttributeName()].service
 		err = cmp.Or(err,
-			s.eachMapping(e.child("dependsOn"), func(m serviceMapping) { svc.dependsOn = append(svc.dependsOn, m) }),
-			s.eachMapping(e.child("connectsTo"), func(m serviceMapping) { svc.connectsTo = append(svc.connectsTo, m) }))
+			s.forEachServiceMapping(e.child("dependsOn"), func(m serviceMapping) { svc.dependsOn = append(svc.dependsOn, m) }),
+			s.forEachServiceMapping(e.child("connectsTo"), func(m serviceMapping) { svc.connectsTo = append(svc.connectsTo, m) }))
 	}
 	return s, cmp.Or(err,
-		s.eachMapping(root.child("serviceMappings"), func(m serviceMapping) { m.service.mappings = append(m.service.mappings, m) }),
-		s.eachMapping(root.child("snapshotMappings"), func(m serviceMapping) { m.service.deployState = true }))
+		s.forEachServiceMapping(root.child("serviceMappings"), func(m serviceMapping) { m.service.mappings = append(m.service.mappings, m) }),
+		s.forEachServiceMapping(root.child("snapshotMappings"), func(m serviceMapping) { m.service.deployState = true }))
 }
 
-// coordinatorOnlyTags are the XML elements of a target that only tell Disnix how to reach it, and that are not converted.
-var coordinatorOnlyTags = []string{"clientInterface", "numOfCores", "targetProperty"}
+// disnixConnectionTags are the XML elements of a target that only tell Disnix how to reach it, and that are not converted.
+var disnixConnectionTags = []string{"clientInterface", "numOfCores", "targetProperty"}
 
 func readContainers(e *xmlElement) containerSettings {
 	out := containerSettings{}
 	for _, c := range e.children {
-		if out[c.key()] == nil {
-			out[c.key()], c.read = c.values(" "), true
+		if out[c.nixAttributeName()] == nil {
+			out[c.nixAttributeName()], c.read = c.flattenAttributeSet(" "), true
 		}
 	}
 	return out
 }
 
 func (s *disnixSystem) addService(e *xmlElement) error {
-	svc := &service{disnixName: e.text("name"), module: e.text("type"), pkg: e.text("pkg"), provides: readContainers(e.child("providesContainers"))}
+	svc := &service{disnixName: e.childText("name"), module: e.childText("type"), pkg: e.childText("pkg"), provides: readContainers(e.child("providesContainers"))}
 	first := cmp.Or(s.services[svc.disnixName], svc)
 	switch {
 	case svc.disnixName == "" || svc.module == "":
 		return e.errorf("a service needs a <name> and a <type>")
 	case storepath.Entry(svc.pkg) == "":
 		return e.errorf("the <pkg> of service %q, %q, is not a path in %s", svc.disnixName, svc.pkg, storepath.Dir)
-	case s.entries[e.key()].service != nil || first.module != svc.module:
+	case s.entries[e.nixAttributeName()].service != nil || first.module != svc.module:
 		return e.errorf("service %q appears twice in the manifest", svc.disnixName)
 	}
-	s.services[svc.disnixName], s.entries[e.key()] = first, serviceMapping{service: first, pkg: svc.pkg}
+	s.services[svc.disnixName], s.entries[e.nixAttributeName()] = first, serviceMapping{service: first, pkg: svc.pkg}
 	return nil
 }
 
-func (s *disnixSystem) eachMapping(list *xmlElement, do func(serviceMapping)) error {
+func (s *disnixSystem) forEachServiceMapping(list *xmlElement, do func(serviceMapping)) error {
 	for _, e := range list.readAllChildren() {
-		m, provider := s.entries[e.text("service")], e.text("containerProvidedByService")
-		m.target, m.container, m.provider = s.targets[e.text("target")], e.text("container"), s.entries[provider].service
-		e.child("component") // mark it as read; the component's name follows from the package
+		m, provider := s.entries[e.childText("service")], e.childText("containerProvidedByService")
+		m.target, m.container, m.provider = s.targets[e.childText("target")], e.childText("container"), s.entries[provider].service
+		e.child("component") // mark the XML element as read; the component's name follows from the package
 		switch {
 		case m.service == nil:
-			return e.errorf("there is no service %q", e.text("service"))
+			return e.errorf("there is no service %q", e.childText("service"))
 		case m.provider == nil && provider != "":
 			return e.errorf("there is no service %q", provider)
 		case m.target == nil:
-			return e.errorf("there is no target %q", e.text("target"))
+			return e.errorf("there is no target %q", e.childText("target"))
 		}
 		do(m)
 	}
@@ -154,7 +154,7 @@ func ModelName(was string) string {
 // uniqueNames hands out distinct model names. It maps each name in use to the last numeric suffix tried for it.
 type uniqueNames map[string]int
 
-func (taken uniqueNames) add(was string) string {
+func (taken uniqueNames) allocateName(was string) string {
 	base := ModelName(was)
 	name := base
 	for taken[name] > 0 {
@@ -172,7 +172,7 @@ func assignModelNames[V any](m map[string]V) map[string]string {
 	for _, valid := range []bool{true, false} {
 		for _, was := range state.SortedKeys(m) {
 			if valid == (ModelName(was) == was) {
-				out[was] = taken.add(was)
+				out[was] = taken.allocateName(was)
 			}
 		}
 	}

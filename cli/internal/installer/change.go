@@ -26,39 +26,39 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// applyChange runs the steps of an installation or upgrade, undoes them if one fails, and returns the machine's new facts.
-func (i *installer) applyChange(ctx context.Context, req provision.Request) (provision.Facts, error) {
+// applyInstallOrUpgrade runs the steps of an installation or upgrade, undoes them if one fails, and returns the machine's new facts.
+func (i *installer) applyInstallOrUpgrade(ctx context.Context, req provision.Request) (provision.Facts, error) {
 	if i.echo != nil {
 		i.echo.Close()
 	}
-	if i.isMember() != (i.facts.Cluster != "") {
+	if i.isClusterMember() != (i.facts.Cluster != "") {
 		return i.facts, provision.Failf("repeat the command", "somebody else changed this machine while this command was running")
 	}
-	apply := i.setUp
+	apply := i.setUpNodeOrUndo
 	if req.Op == provision.OpUpgrade {
-		apply = i.upgrade
+		apply = i.upgradeProgram
 	}
 	if err := apply(ctx, req); err != nil {
 		return i.facts, err
 	}
-	return i.inspect(ctx)
+	return i.inspectMachine(ctx)
 }
 
 func (i *installer) runSteps(ctx context.Context, req provision.Request) (err error) {
 	for _, step := range req.Steps {
 		switch step {
 		case provision.StepInstall:
-			err = i.install(ctx)
+			err = i.installProgram(ctx)
 		case provision.StepConfigure:
-			err = i.configure(ctx)
+			err = i.writeConfiguration(ctx)
 		case provision.StepCloseNodePorts:
-			err = i.closeNodePorts()
+			err = i.enableCloseNodePortsSetting()
 		case provision.StepBootstrap, provision.StepJoin:
 			err = i.prepareFirstStart(ctx, step, req)
 		case provision.StepStart:
-			err = i.start(ctx)
+			err = i.startAgent(ctx)
 		case provision.StepRestart:
-			err = i.restart(ctx)
+			err = i.restartAgent(ctx)
 		default:
 			err = fmt.Errorf("Isonomia %s does not know this installation step", node.Version)
 		}
@@ -69,17 +69,17 @@ func (i *installer) runSteps(ctx context.Context, req provision.Request) (err er
 	return nil
 }
 
-const journalHint = "see journalctl -u isonomia on that machine"
+const journalctlHint = "see journalctl -u isonomia on that machine"
 
-// setUp installs a node, and undoes that on failure. It keeps the node's key, because the cluster may already have admitted it, and would reject
+// setUpNodeOrUndo installs a node, and undoes that on failure. It keeps the node's key, because the cluster may already have admitted it, and would reject
 // another key under the same name.
-func (i *installer) setUp(ctx context.Context, req provision.Request) error {
+func (i *installer) setUpNodeOrUndo(ctx context.Context, req provision.Request) error {
 	err := i.runSteps(ctx, req)
 	if err == nil {
 		return nil
 	}
-	if i.isMember() {
-		return provision.Failf(journalHint, "%v\nThe machine is already a member of the cluster, so the installation is kept.", err)
+	if i.isClusterMember() {
+		return provision.Failf(journalctlHint, "%v\nThe machine is already a member of the cluster, so the installation is kept.", err)
 	}
 	var left error
 	for _, undo := range slices.Backward(i.undo) {
@@ -91,8 +91,8 @@ func (i *installer) setUp(ctx context.Context, req provision.Request) error {
 	return provision.Failf("", "%v\nThe installation was undone.", err)
 }
 
-// upgrade installs the new program, and restores the previous one if the new agent does not start.
-func (i *installer) upgrade(ctx context.Context, req provision.Request) error {
+// upgradeProgram installs the new program, and restores the previous one if the new agent does not start.
+func (i *installer) upgradeProgram(ctx context.Context, req provision.Request) error {
 	i.pid = node.FindAgent(i.cfg.Dir).PID
 	former, err := os.Open(executableOfProcess(i.pid))
 	if err != nil {
@@ -103,7 +103,7 @@ func (i *installer) upgrade(ctx context.Context, req provision.Request) error {
 		return nil
 	}
 	var back error
-	hint := journalHint
+	hint := journalctlHint
 	if identifyProgram(ctx, i.Installed) != i.facts.Running {
 		if back = replaceFile(i.Installed, former, 0o755); i.Format != provision.Plain {
 			hint += "; the machine's package manager may list the new version until an upgrade succeeds"
@@ -118,7 +118,7 @@ func (i *installer) upgrade(ctx context.Context, req provision.Request) error {
 	return provision.Failf(hint, "%v\nThe node runs version %s, as before.", err, i.facts.Running.Version)
 }
 
-func (i *installer) install(ctx context.Context) (err error) {
+func (i *installer) installProgram(ctx context.Context) (err error) {
 	if i.Format == provision.Plain {
 		program, err := os.Open(i.Offered)
 		if err != nil {
@@ -146,7 +146,7 @@ func (i *installer) install(ctx context.Context) (err error) {
 	return err
 }
 
-func (i *installer) configure(ctx context.Context) error {
+func (i *installer) writeConfiguration(ctx context.Context) error {
 	text, err := textfile.ReadFile(configFile, textfile.MaxSetting)
 	missing := errors.Is(err, fs.ErrNotExist)
 	if missing {
@@ -165,7 +165,7 @@ func (i *installer) configure(ctx context.Context) error {
 	return i.writeFileWithUndo(unitFile, strings.NewReader(printed), 0o644)
 }
 
-func (i *installer) closeNodePorts() error {
+func (i *installer) enableCloseNodePortsSetting() error {
 	text, err := textfile.ReadFile(configFile, textfile.MaxSetting)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -192,12 +192,12 @@ func (i *installer) prepareFirstStart(ctx context.Context, step provision.Step, 
 			return err
 		}
 	}
-	i.undo = append(i.undo, func() error { return os.RemoveAll(i.dataPath("next-start.json")) })
+	i.undo = append(i.undo, func() error { return os.RemoveAll(i.pathInDataDir("next-start.json")) })
 	_, err := commandOutput(ctx, req.Token, i.Installed, args...)
 	return err
 }
 
-func (i *installer) start(ctx context.Context) error {
+func (i *installer) startAgent(ctx context.Context) error {
 	if err := runCommand(ctx, "systemctl", "enable", unitName); err != nil { // enable also reloads the unit files
 		return err
 	}
@@ -205,8 +205,8 @@ func (i *installer) start(ctx context.Context) error {
 	return i.startUnitAndWait(ctx, "start")
 }
 
-func (i *installer) restart(ctx context.Context) error {
-	u, err := unitState(ctx)
+func (i *installer) restartAgent(ctx context.Context) error {
+	u, err := systemdUnitProperties(ctx)
 	if err != nil {
 		return err
 	}
@@ -222,11 +222,11 @@ func (i *installer) startUnitAndWait(ctx context.Context, verb string) error {
 	if err := runCommand(ctx, "systemctl", verb, unitName); err != nil {
 		return err
 	}
-	u, err := unitState(ctx)
+	u, err := systemdUnitProperties(ctx)
 	if err != nil {
 		return err
 	}
-	client := api.NewClient(i.dataPath(locate.SocketName))
+	client := api.NewClient(i.pathInDataDir(locate.SocketName))
 	defer client.Close()
 	wait.Retry(ctx, agentStartTimeout, pollInterval, func() bool {
 		_, err = client.Version(ctx)

@@ -26,7 +26,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/trust"
 )
 
-func unitState(ctx context.Context) (map[string]string, error) {
+func systemdUnitProperties(ctx context.Context) (map[string]string, error) {
 	out, err := commandOutput(ctx, "", "systemctl", "show", "--property=LoadState,UnitFileState,MainPID,KillMode,ExecStart", unitName)
 	properties := map[string]string{}
 	for line := range strings.Lines(out) {
@@ -51,8 +51,8 @@ func agentCommandLine(u map[string]string) []string {
 	return nil
 }
 
-func (i *installer) inspect(ctx context.Context) (f provision.Facts, err error) {
-	u, err := unitState(ctx)
+func (i *installer) inspectMachine(ctx context.Context) (f provision.Facts, err error) {
+	u, err := systemdUnitProperties(ctx)
 	if err != nil {
 		return f, err
 	}
@@ -63,7 +63,7 @@ func (i *installer) inspect(ctx context.Context) (f provision.Facts, err error) 
 		return f, err
 	}
 	agent := node.FindAgent(i.cfg.Dir)
-	f = provision.Facts{Dir: i.cfg.Dir, Left: exists(i.dataPath("left")), HasUnit: u["LoadState"] == "loaded", Enabled: u["UnitFileState"] == "enabled",
+	f = provision.Facts{Dir: i.cfg.Dir, Left: exists(i.pathInDataDir("left")), HasUnit: u["LoadState"] == "loaded", Enabled: u["UnitFileState"] == "enabled",
 		Runs: agent.Runs, ByHand: agent.Runs && strconv.Itoa(agent.PID) != u["MainPID"],
 		StopsServices: i.cfg.StopServices || i.cfg.BackWithin == 0 || u["KillMode"] != "process",
 		Offered:       identifyProgram(ctx, i.Offered), Installed: identifyProgram(ctx, i.Installed), Running: identifyProgram(ctx, executableOfProcess(agent.PID))}
@@ -71,7 +71,7 @@ func (i *installer) inspect(ctx context.Context) (f provision.Facts, err error) 
 	if f.Offered.Version == "" {
 		return f, errors.New("the program to install does not report its version")
 	}
-	if err := i.readIdentity(&f); err != nil {
+	if err := i.readNodeIdentity(&f); err != nil {
 		return f, err
 	}
 	if f.Cluster == "" {
@@ -107,20 +107,20 @@ func identifyProgram(ctx context.Context, path string) (p provision.Program) {
 	return p
 }
 
-func (i *installer) isMember() bool { return exists(i.dataPath("cluster.json")) }
+func (i *installer) isClusterMember() bool { return exists(i.pathInDataDir("cluster.json")) }
 
-func (i *installer) readIdentity(f *provision.Facts) error {
-	if key := i.dataPath("node.key"); exists(key) {
+func (i *installer) readNodeIdentity(f *provision.Facts) error {
+	if key := i.pathInDataDir("node.key"); exists(key) {
 		id, err := mesh.LoadIdentityFile(key)
 		if err != nil {
 			return err
 		}
 		f.NodeID = id.ID
 	}
-	if !i.isMember() {
+	if !i.isClusterMember() {
 		return nil
 	}
-	cluster, err := trust.Load(i.dataPath("cluster.json"))
+	cluster, err := trust.Load(i.pathInDataDir("cluster.json"))
 	if err == nil {
 		f.Cluster, f.Name = cluster.Get().ID, cluster.Get().Name
 	}

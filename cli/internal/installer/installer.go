@@ -64,7 +64,7 @@ type installer struct {
 
 // Serve answers JSON requests from in until it ends. Each line that it writes begins with mark, to set it apart from other output.
 func Serve(ctx context.Context, in io.Reader, out io.Writer, mark string, parse ParseAgent) error {
-	ctx = context.WithoutCancel(ctx) // finish or undo a change even if the ssh session ends
+	ctx = context.WithoutCancel(ctx) // ignore these signals, so that an installation is finished or undone even if the ssh session ends
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	i := &installer{parse: parse}
 	fmt.Fprintf(out, "\n%s%s\n", mark, provision.Greeting)
@@ -96,15 +96,15 @@ func (i *installer) handleRequest(ctx context.Context, req provision.Request) (r
 	switch req.Op {
 	case provision.OpFacts:
 		i.Settings = req.Settings
-		reply.Facts, err = i.inspect(ctx)
+		reply.Facts, err = i.inspectMachine(ctx)
 	case provision.OpDoctor:
 		reply.Findings, err = i.runDoctor(ctx, req.Peers)
 	case provision.OpEcho:
-		err = i.startEcho()
+		err = i.startUDPEchoServer()
 	case provision.OpPing:
 		reply.Silent = provision.Ping(ctx, req.Peers)
 	case provision.OpSetUp, provision.OpUpgrade:
-		reply.Facts, err = i.applyChange(ctx, req)
+		reply.Facts, err = i.applyInstallOrUpgrade(ctx, req)
 	case provision.OpPackages:
 		err = installPackages(ctx, req.Packages)
 	case provision.OpUninstall:
@@ -112,12 +112,12 @@ func (i *installer) handleRequest(ctx context.Context, req provision.Request) (r
 	case provision.OpInvite:
 		reply.Secret, err = i.inviteAdmin(ctx, req.Person)
 	case provision.OpReadKey:
-		if key := i.dataPath("recovery.key"); exists(key) {
+		if key := i.pathInDataDir("recovery.key"); exists(key) {
 			text, err := os.ReadFile(key)
 			return provision.Reply{Secret: string(text)}, err
 		}
 	case provision.OpRemoveKey:
-		err = cmp.Or(os.Remove(i.dataPath("recovery.key")), durable.SyncDir(i.cfg.Dir))
+		err = cmp.Or(os.Remove(i.pathInDataDir("recovery.key")), durable.SyncDir(i.cfg.Dir))
 	default:
 		err = fmt.Errorf("Isonomia %s does not know the installer request %q", node.Version, req.Op)
 	}
@@ -136,8 +136,8 @@ func lockInstaller() (unlock func(), err error) {
 	return func() { f.Close() }, nil
 }
 
-// startEcho answers UDP probes on the agent's port. It frees the port after a timeout, because sshd may take hours to notice a lost connection.
-func (i *installer) startEcho() error {
+// startUDPEchoServer answers UDP probes on the agent's port. It frees the port after a timeout, because sshd may take hours to notice a lost connection.
+func (i *installer) startUDPEchoServer() error {
 	conn, err := net.ListenPacket("udp", i.cfg.Bind)
 	if err != nil {
 		return err
@@ -165,7 +165,7 @@ func (i *installer) runDoctor(ctx context.Context, peers []string) ([]doctor.Fin
 }
 
 func (i *installer) inviteAdmin(ctx context.Context, person string) (token string, err error) {
-	client := api.NewClient(i.dataPath(locate.SocketName))
+	client := api.NewClient(i.pathInDataDir(locate.SocketName))
 	defer client.Close()
 	var created api.TokenCreated
 	wait.Retry(ctx, agentStartTimeout, pollInterval, func() bool { // retry, because a new cluster may have no leader yet
@@ -175,7 +175,7 @@ func (i *installer) inviteAdmin(ctx context.Context, person string) (token strin
 	return created.Token, err
 }
 
-func (i *installer) dataPath(name string) string { return filepath.Join(i.cfg.Dir, name) }
+func (i *installer) pathInDataDir(name string) string { return filepath.Join(i.cfg.Dir, name) }
 
 func exists(path string) bool {
 	_, err := os.Lstat(path)

@@ -26,7 +26,7 @@ func (i *installer) uninstall(ctx context.Context, steps []provision.Step) error
 	if slices.Contains(steps, provision.StepLeave) { // wait until the agent has recorded that it left, so that it cannot restart as a member
 		wait.Retry(ctx, agentStartTimeout, pollInterval, func() bool { return !node.FindAgent(i.cfg.Dir).Runs })
 	}
-	if err := i.stopAll(ctx); err != nil {
+	if err := i.stopAgentAndServices(ctx); err != nil {
 		return fmt.Errorf("stop the node: %w", err)
 	}
 	purge := slices.Contains(steps, provision.StepDeleteData)
@@ -41,15 +41,15 @@ func (i *installer) uninstall(ctx context.Context, steps []provision.Step) error
 	return runCommand(ctx, "systemctl", "daemon-reload")
 }
 
-// stopAll stops the agent as at a machine shutdown, so that it stops its services in order. It then stops any keeper (process supervisor) left
+// stopAgentAndServices stops the agent as at a machine shutdown, so that it stops its services in order. It then stops any keeper (process supervisor) left
 // without an agent.
-func (i *installer) stopAll(ctx context.Context) error {
+func (i *installer) stopAgentAndServices(ctx context.Context) error {
 	const dropIn = "/run/systemd/system/" + unitName + ".d/uninstall.conf"
 	if i.facts.HasUnit {
 		if err := i.writeFileWithUndo(dropIn, strings.NewReader("[Service]\nKillSignal=SIGPWR\nTimeoutStopSec=150\n"), 0o644); err != nil {
 			return err
 		}
-		defer os.Remove(filepath.Dir(dropIn)) // succeeds only if the directory is empty
+		defer os.Remove(filepath.Dir(dropIn)) // removing the directory succeeds only if it is empty
 		defer os.Remove(dropIn)
 		if err := runCommand(ctx, "systemctl", "disable", "--now", unitName); err != nil { // disable reloads the unit files first, so the drop-in applies
 			return err
@@ -61,7 +61,7 @@ func (i *installer) stopAll(ctx context.Context) error {
 	if err := node.CloseMirrors(i.cfg.Dir); err != nil {
 		return err
 	}
-	_ = os.Unsetenv("XDG_RUNTIME_DIR") // the variable belongs to this ssh login; the agent ran without it
+	_ = os.Unsetenv("XDG_RUNTIME_DIR") // this environment variable comes from the ssh login; the agent ran without it
 	return node.ForgetSecrets(i.cfg.Dir)
 }
 
@@ -84,12 +84,12 @@ func (i *installer) removeProgram(ctx context.Context, purge bool) (err error) {
 			return err
 		}
 	}
-	_ = os.Remove(filepath.Dir(configFile)) // succeeds only if the directory is empty
+	_ = os.Remove(filepath.Dir(configFile)) // removing the directory succeeds only if it is empty
 	return nil
 }
 
-// sharedDirs contain other programs' files, so they are never deleted, even if one was given as --data.
-var sharedDirs = strings.Fields("/ /etc /home /mnt /opt /root /srv /tmp /usr /usr/local /var /var/lib")
+// undeletableSystemDirs contain other programs' files, so they are never deleted, even if one was given as --data.
+var undeletableSystemDirs = strings.Fields("/ /etc /home /mnt /opt /root /srv /tmp /usr /usr/local /var /var/lib")
 
 // reasonToKeepDataDir returns why a data directory must not be deleted, or "" if it may be.
 func reasonToKeepDataDir(dir string) string {
@@ -100,7 +100,7 @@ func reasonToKeepDataDir(dir string) string {
 	switch {
 	case err != nil:
 		return err.Error()
-	case slices.Contains(sharedDirs, dir) || filepath.Dir(dir) == "/home":
+	case slices.Contains(undeletableSystemDirs, dir) || filepath.Dir(dir) == "/home":
 		return "other programs or users may also keep files in the directory"
 	case !exists(filepath.Join(dir, "node.key")):
 		return "the directory has no node.key, so it may not be a node's data directory"
@@ -120,7 +120,7 @@ func reasonToKeepDataDir(dir string) string {
 	return ""
 }
 
-// isMirrorMount reports whether a mount point belongs to a mirror's disk, which stopAll unmounts.
+// isMirrorMount reports whether a mount point belongs to a mirror's disk, which stopAgentAndServices unmounts.
 func isMirrorMount(mountPoint string) bool {
 	return strings.HasSuffix(mountPoint, "/"+filepath.Dir(types.MirroredStates))
 }

@@ -34,12 +34,12 @@ type AddOptions struct {
 }
 
 const (
-	nodeAliveTimeout  = time.Minute
-	incompleteOutcome = "some steps are not finished; run the same command again to continue"
-	udpHint           = "allow UDP to the node's port in firewalls and security groups, or choose another address with --advertise HOST=ADDRESS"
+	nodeAliveTimeout       = time.Minute
+	unfinishedStepsMessage = "some steps are not finished; run the same command again to continue"
+	udpHint                = "allow UDP to the node's port in firewalls and security groups, or choose another address with --advertise HOST=ADDRESS"
 )
 
-type addRun struct {
+type addNodesCommand struct {
 	commandRun
 	opts    AddOptions
 	cluster clusterInfo
@@ -48,8 +48,8 @@ type addRun struct {
 
 // Add turns the targets into nodes of the client's cluster, or of a new cluster. It checks all machines before it changes any.
 func Add(ctx context.Context, o AddOptions) (Report, error) {
-	a := &addRun{commandRun: commandRun{Options: o.Options}, opts: o}
-	err := a.plan(ctx)
+	a := &addNodesCommand{commandRun: commandRun{Options: o.Options}, opts: o}
+	err := a.planSetupSteps(ctx)
 	if err == nil {
 		err = a.choosePackages()
 	}
@@ -57,13 +57,13 @@ func Add(ctx context.Context, o AddOptions) (Report, error) {
 		err = a.checkMachines(ctx)
 	}
 	if err == nil {
-		err = a.apply(ctx)
+		err = a.setUpAllMachines(ctx)
 	}
 	a.report.Cluster = a.cluster.id
-	return a.finish(ctx, err)
+	return a.closeAndBuildReport(ctx, err)
 }
 
-func (a *addRun) plan(ctx context.Context) (err error) {
+func (a *addNodesCommand) planSetupSteps(ctx context.Context) (err error) {
 	if a.known, err = readKnownMachines(a.Dir); err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (a *addRun) plan(ctx context.Context) (err error) {
 	if len(a.opts.Packages) > 0 || a.opts.Runtime {
 		a.Targets = resolveNodeNames(a.Targets, a.cluster.members, a.known.Nodes)
 	}
-	if err := a.inspect(ctx, true); err != nil {
+	if err := a.connectAndInspectMachines(ctx, true); err != nil {
 		return err
 	}
 	for _, m := range a.machines {
@@ -98,23 +98,23 @@ func (a *addRun) plan(ctx context.Context) (err error) {
 		a.founder = a.machines[0]
 	}
 	for i, m := range a.machines {
-		m.steps, m.err = addSteps(m, a.machines[:i], a.cluster)
+		m.steps, m.err = stepsToAddMachine(m, a.machines[:i], a.cluster)
 		if m.err == nil {
 			a.decideCloseNodePorts(m)
 		}
 	}
-	return cmp.Or(a.combinedError(unchangedOutcome), a.checkKeyFile())
+	return cmp.Or(a.combinedError(unchangedOutcome), a.checkRecoveryKeyFileWritable())
 }
 
-func (a *addRun) decideCloseNodePorts(m *machine) {
+func (a *addNodesCommand) decideCloseNodePorts(m *machine) {
 	var note string
-	m.steps, note = withClosedPorts(m.steps, m.facts, a.opts.CloseNodePorts)
+	m.steps, note = withCloseNodePortsStep(m.steps, m.facts, a.opts.CloseNodePorts)
 	if note != "" {
-		a.sayf(m, "%s", note)
+		a.printProgressf(m, "%s", note)
 	}
 }
 
-func (a *addRun) loadClusterInfo(ctx context.Context) error {
+func (a *addNodesCommand) loadClusterInfo(ctx context.Context) error {
 	c, err := fetchClusterInfo(ctx, a.Client)
 	if err == nil {
 		a.cluster = c
@@ -135,7 +135,7 @@ func fetchClusterInfo(ctx context.Context, client *api.Client) (clusterInfo, err
 	return clusterInfo{e.Cluster, members.Members}, err
 }
 
-func (a *addRun) managerAddresses() (addresses []string) {
+func (a *addNodesCommand) managerAddresses() (addresses []string) {
 	for _, n := range a.cluster.members {
 		if isAlive(n) && n.Role != state.RoleWorker {
 			addresses = append(addresses, n.Address)
@@ -145,16 +145,16 @@ func (a *addRun) managerAddresses() (addresses []string) {
 }
 
 // checkMachines runs doctor on the new machines, and tests UDP connectivity between them, and from this computer to them.
-func (a *addRun) checkMachines(ctx context.Context) error {
+func (a *addNodesCommand) checkMachines(ctx context.Context) error {
 	fresh := slices.DeleteFunc(slices.Clone(a.machines), func(m *machine) bool { return m.facts.Cluster != "" })
 	err := a.forEachMachine(fresh, unchangedOutcome, func(m *machine) error {
-		a.sayf(m, "checking %s at %s", m.facts.Name, m.facts.Address)
-		reply, err := m.call(Request{Op: OpDoctor, Peers: a.managerAddresses()})
+		a.printProgressf(m, "checking %s at %s", m.facts.Name, m.facts.Address)
+		reply, err := m.callInstaller(Request{Op: OpDoctor, Peers: a.managerAddresses()})
 		if includesContainerRuntime(m.packages) { // checkContainerRuntime repeats this check once the runtime is installed
-			reply.Findings = slices.DeleteFunc(reply.Findings, isAboutContainers)
+			reply.Findings = slices.DeleteFunc(reply.Findings, isContainerFinding)
 		}
-		if err = cmp.Or(err, a.reportFindings(m, reply.Findings)); err == nil && !m.facts.Runs {
-			_, err = m.call(Request{Op: OpEcho})
+		if err = cmp.Or(err, a.reportDoctorFindings(m, reply.Findings)); err == nil && !m.facts.Runs {
+			_, err = m.callInstaller(Request{Op: OpEcho})
 		}
 		return err
 	})
@@ -170,7 +170,7 @@ func (a *addRun) checkMachines(ctx context.Context) error {
 	fromHere := sync.OnceValue(func() []string { return Ping(ctx, echoes) })
 	go fromHere()
 	return a.forEachMachine(a.machines, unchangedOutcome, func(m *machine) error {
-		reply, err := m.call(Request{Op: OpPing, Peers: slices.DeleteFunc(slices.Clone(echoes), func(e string) bool { return e == m.facts.Address })})
+		reply, err := m.callInstaller(Request{Op: OpPing, Peers: slices.DeleteFunc(slices.Clone(echoes), func(e string) bool { return e == m.facts.Address })})
 		var findings []doctor.Finding
 		silence := func(status doctor.Status, text string) {
 			findings = append(findings, doctor.Finding{Code: doctor.CodePeerUDP, Status: status, Message: text, Remedy: udpHint})
@@ -178,7 +178,7 @@ func (a *addRun) checkMachines(ctx context.Context) error {
 		if len(reply.Silent) > 0 {
 			silence(doctor.Failure, "this node gets no answer over UDP from "+strings.Join(reply.Silent, ", "))
 		}
-		outside := sync.OnceValue(func() string { return m.externalAddress(ctx) }) // computed only once, because it runs ssh
+		outside := sync.OnceValue(func() string { return m.externalAddress(ctx) }) // the result is computed only once, because computing it runs ssh
 		answersOutside := func() bool { return outside() != m.facts.Address && answersPing(ctx, outside()) }
 		switch text := "this computer gets no answer over UDP from " + m.facts.Address; {
 		case !slices.Contains(fromHere(), m.facts.Address):
@@ -192,44 +192,44 @@ func (a *addRun) checkMachines(ctx context.Context) error {
 		default:
 			silence(doctor.Warning, text+", so commands from this computer must go through other managers")
 		}
-		return cmp.Or(err, a.reportFindings(m, findings))
+		return cmp.Or(err, a.reportDoctorFindings(m, findings))
 	})
 }
 
-func (a *addRun) reportFindings(m *machine, findings []doctor.Finding) error {
-	warnings, err := classifyFindings(findings, a.opts.Ignore)
+func (a *addNodesCommand) reportDoctorFindings(m *machine, findings []doctor.Finding) error {
+	warnings, err := classifyDoctorFindings(findings, a.opts.Ignore)
 	for _, text := range warnings {
-		a.warn(m, text)
+		a.addMachineWarning(m, text)
 	}
 	return err
 }
 
-func (a *addRun) apply(ctx context.Context) error {
+func (a *addNodesCommand) setUpAllMachines(ctx context.Context) error {
 	if a.DryRun {
 		for _, m := range a.machines {
-			a.sayf(m, "planned: %s", describeSteps(m.allSteps()))
+			a.printProgressf(m, "planned: %s", describeSteps(m.stepsIncludingPackages()))
 		}
 		return nil
 	}
-	if err := a.forEachMachine(a.machines, incompleteOutcome, a.installPackages); err != nil {
+	if err := a.forEachMachine(a.machines, unfinishedStepsMessage, a.installPackages); err != nil {
 		return err
 	}
 	if m := a.founder; m != nil {
 		if m.err = a.createCluster(ctx, m); m.err != nil {
-			return a.combinedError(incompleteOutcome)
+			return a.combinedError(unfinishedStepsMessage)
 		}
 	}
-	defer a.refreshLogin(ctx)
+	defer a.addNewManagersToLogin(ctx)
 	// Start existing members before new ones join, because a join needs their quorum.
 	for _, joining := range []bool{false, true} {
 		group := slices.DeleteFunc(slices.Clone(a.machines), func(m *machine) bool { return slices.Contains(m.steps, StepJoin) != joining })
-		err := a.forEachMachine(group, incompleteOutcome, func(m *machine) error {
+		err := a.forEachMachine(group, unfinishedStepsMessage, func(m *machine) error {
 			if m != a.founder {
-				if err := a.setUp(ctx, m); err != nil {
+				if err := a.setUpMachine(ctx, m); err != nil {
 					return err
 				}
 			}
-			return a.awaitAlive(ctx, m)
+			return a.waitUntilNodeIsAlive(ctx, m)
 		})
 		if err = cmp.Or(err, a.saveKnownMachines()); err != nil {
 			return err
@@ -238,8 +238,8 @@ func (a *addRun) apply(ctx context.Context) error {
 	return nil
 }
 
-// refreshLogin adds the new managers to the user's login, because the only manager that it knows may be down at the next command.
-func (a *addRun) refreshLogin(ctx context.Context) {
+// addNewManagersToLogin adds the new managers to the user's login, because the only manager that it knows may be down at the next command.
+func (a *addNodesCommand) addNewManagersToLogin(ctx context.Context) {
 	if a.Login == nil || ctx.Err() != nil {
 		return
 	}
@@ -250,33 +250,33 @@ func (a *addRun) refreshLogin(ctx context.Context) {
 		}
 	}
 	if err := a.Login.Refresh(ctx, outside); err != nil {
-		a.warn(a.machines[0], "your login could not be updated, and will learn of the new managers with your next command: "+err.Error())
+		a.addMachineWarning(a.machines[0], "your login could not be updated, and will learn of the new managers with your next command: "+err.Error())
 	}
 }
 
-func (a *addRun) setUp(ctx context.Context, m *machine) (err error) {
+func (a *addNodesCommand) setUpMachine(ctx context.Context, m *machine) (err error) {
 	if m.steps == nil && m.packages != nil {
 		return nil
 	}
-	if a.sayf(m, "%s", describeSteps(m.steps)); m.steps == nil {
+	if a.printProgressf(m, "%s", describeSteps(m.steps)); m.steps == nil {
 		return nil
 	}
 	req := Request{Op: OpSetUp, Steps: m.steps}
 	var token api.TokenCreated
 	if slices.Contains(m.steps, StepJoin) {
-		if token, err = a.Client.CreateTokenFor(ctx, api.TokenRequest{Role: a.opts.Role, TTL: requestTimeout}, a.opts.Systems); err != nil {
+		if token, err = a.Client.CreateTokenFor(ctx, api.TokenRequest{Role: a.opts.Role, TTL: installerRequestTimeout}, a.opts.Systems); err != nil {
 			return err
 		}
 		req.Token, req.Peers = token.Token, a.managerAddresses()
 	}
-	reply, err := m.call(req)
+	reply, err := m.callInstaller(req)
 	if reply.Error != nil && token.ID != "" { // revoke the token only after an error reply; without any reply, the machine may still be joining
 		_ = a.Client.RevokeToken(ctx, token.ID) // ignore errors, because the token expires soon anyway
 	}
 	return err
 }
 
-func (a *addRun) awaitAlive(ctx context.Context, m *machine) error {
+func (a *addNodesCommand) waitUntilNodeIsAlive(ctx context.Context, m *machine) error {
 	m.done = wait.Retry(ctx, nodeAliveTimeout, pollInterval, func() bool {
 		all, _ := a.Client.Members(ctx) // ignore errors; the hint below tells the user how to find the cause
 		return slices.ContainsFunc(all.Members, func(n api.Member) bool { return n.ID == m.facts.NodeID && isAlive(n) })
@@ -284,6 +284,6 @@ func (a *addRun) awaitAlive(ctx context.Context, m *machine) error {
 	if !m.done {
 		return Failf("run isonomia members on this computer, and isonomia doctor on that machine", "the agent runs, but the cluster does not see node %s as alive", m.facts.Name)
 	}
-	a.sayf(m, "node %s is up, version %s", m.facts.Name, m.facts.Running.Version)
+	a.printProgressf(m, "node %s is up, version %s", m.facts.Name, m.facts.Running.Version)
 	return nil
 }

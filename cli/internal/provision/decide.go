@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// checkSuitable returns an error if a machine's survey shows that it cannot be a node, or that it is the same machine as an earlier target.
-func checkSuitable(m *machine, earlier []*machine) error {
+// checkMachineCanBeNode returns an error if a machine's inspection shows that it cannot be a node, or that it was already listed under another name.
+func checkMachineCanBeNode(m *machine, earlier []*machine) error {
 	switch {
 	case m.survey.os != "linux":
 		return Failf("", "a node needs Linux, and this machine runs %s", m.survey.os)
@@ -36,8 +36,8 @@ type clusterInfo struct {
 	members []api.Member
 }
 
-// addSteps returns the steps that make a machine a running node of c. earlier holds the machines named before it on the command line.
-func addSteps(m *machine, earlier []*machine, c clusterInfo) (steps []Step, err error) {
+// stepsToAddMachine returns the steps that make a machine a running node of c. earlier holds the machines named before it on the command line.
+func stepsToAddMachine(m *machine, earlier []*machine, c clusterInfo) (steps []Step, err error) {
 	f := m.facts
 	if err := cmp.Or(checkMayJoin(f, c), checkUniqueNameAndAddress(m, earlier, c)); err != nil {
 		return nil, err
@@ -62,9 +62,9 @@ func addSteps(m *machine, earlier []*machine, c clusterInfo) (steps []Step, err 
 	return steps, nil
 }
 
-// withClosedPorts adds StepCloseNodePorts for a new node if the user chose it, or, if choice is nil, if the machine has an active firewall. note is a
+// withCloseNodePortsStep adds StepCloseNodePorts for a new node if the user chose it, or, if choice is nil, if the machine has an active firewall. note is a
 // message for the user, or "".
-func withClosedPorts(steps []Step, f Facts, choice *bool) (_ []Step, note string) {
+func withCloseNodePortsStep(steps []Step, f Facts, choice *bool) (_ []Step, note string) {
 	const effect = "containers will reach this machine's own ports only through host-gateway"
 	chosen, declined := choice != nil && *choice, choice != nil && !*choice
 	switch {
@@ -85,7 +85,7 @@ func checkMayJoin(f Facts, c clusterInfo) error {
 	switch {
 	case f.Cluster != "" && f.Cluster != c.id:
 		return Failf("to add nodes to that cluster, use isonomia login first; "+wipe, "this machine is node %s of another cluster (%.8s)", f.Name, f.Cluster)
-	case f.Left || slices.ContainsFunc(c.members, func(n api.Member) bool { return n.ID == f.NodeID && hasLeft(n) }):
+	case f.Left || slices.ContainsFunc(c.members, func(n api.Member) bool { return n.ID == f.NodeID && hasLeftCluster(n) }):
 		return Failf("to bring back a node that has left, run isonomia agent --prepare --rejoin on it and start its systemd unit; "+wipe, "node %s has left the cluster, or was removed", f.Name)
 	case f.ByHand && f.Cluster == "":
 		return Failf("stop that agent", "an Isonomia agent that systemd did not start is using the data directory %s", f.Dir)
@@ -98,7 +98,7 @@ func checkUniqueNameAndAddress(m *machine, earlier []*machine, c clusterInfo) er
 	f := m.facts
 	switch {
 	case !state.ValidName(f.Name):
-		return Failf(nameHint, "%q cannot be the name of a node", f.Name)
+		return Failf(invalidNodeNameHint, "%q cannot be the name of a node", f.Name)
 	case m.Name != "" && m.Name != f.Name:
 		return Failf("leave out "+m.Name+"=", "the node on this machine already has the name %s", f.Name)
 	}
@@ -118,8 +118,8 @@ func checkUniqueNameAndAddress(m *machine, earlier []*machine, c clusterInfo) er
 	return nil
 }
 
-// classifyFindings turns doctor's findings for a new machine into warnings, and an error for the failures that are not ignored.
-func classifyFindings(findings []doctor.Finding, ignored []string) (warnings []string, err error) {
+// classifyDoctorFindings turns doctor's findings for a new machine into warnings, and an error for the failures that are not ignored.
+func classifyDoctorFindings(findings []doctor.Finding, ignored []string) (warnings []string, err error) {
 	var failures, remedies []string
 	for _, f := range findings {
 		text := fmt.Sprintf("%s (%s)", f.Message, f.Code)

@@ -52,12 +52,12 @@ func TestAddSteps(t *testing.T) {
 		"cannot be the name":              func(f *Facts) { f.Name = "a_b" },
 		"another node with the name":      func(f *Facts) { f.Cluster, f.NodeID = "", "" },
 	} {
-		steps, err := addSteps(runningNode(change), earlier, c)
+		steps, err := stepsToAddMachine(runningNode(change), earlier, c)
 		wantSteps(t, steps, err, want)
 	}
-	steps, err := addSteps(&machine{facts: Facts{Name: "a"}}, nil, clusterInfo{})
+	steps, err := stepsToAddMachine(&machine{facts: Facts{Name: "a"}}, nil, clusterInfo{})
 	wantSteps(t, steps, err, "install, configure, bootstrap, start")
-	_, err = addSteps(runningNode(func(*Facts) {}), nil, clusterInfo{})
+	_, err = stepsToAddMachine(runningNode(func(*Facts) {}), nil, clusterInfo{})
 	wantError(t, err, "another cluster")
 }
 
@@ -80,7 +80,7 @@ func TestUpgradeSteps(t *testing.T) {
 		{"85000fe", "0.1.0", "downgrade"}, {"0.9.0", "0.10.0", "downgrade"},
 		{"85000fe", "1ccab31", "not known"}, {"0.1.0", "0.1.0", "not known"}, {"0.1.0-dev.9.ga", "v0.0.0-20260101000000-abc", "not known"},
 	} {
-		wantError(t, checkNewer(tc[0], tc[1]), tc[2])
+		wantError(t, checkNotDowngrade(tc[0], tc[1]), tc[2])
 	}
 }
 
@@ -103,17 +103,17 @@ func TestRollout(t *testing.T) {
 		wantError(t, v.checkRestartKeepsQuorum(strconv.Itoa(id)), want)
 	}
 	worse := clusterView{v.members, []api.Problem{{Code: string(health.RecoveryKeyUnconfirmed)}, {Code: string(health.InstanceCrashing), Message: "web"}}}
-	wantError(t, worse.checkUpgraded(all[1].facts, v), "new problem: web")
-	wantError(t, worse.checkUpgraded(all[1].facts, worse), "")
-	wantError(t, v.checkUpgraded(all[2].facts, v), "away")
+	wantError(t, worse.checkHealthyAfterUpgrade(all[1].facts, v), "new problem: web")
+	wantError(t, worse.checkHealthyAfterUpgrade(all[1].facts, worse), "")
+	wantError(t, v.checkHealthyAfterUpgrade(all[2].facts, v), "away")
 }
 
 func TestJudge(t *testing.T) {
 	t.Parallel()
 	findings := []doctor.Finding{{Code: doctor.CodePeerUDP, Status: doctor.Failure, Message: "silence"}, {Status: doctor.OK}}
-	_, err := classifyFindings(findings, nil)
+	_, err := classifyDoctorFindings(findings, nil)
 	wantError(t, err, "silence (peer_udp)")
-	if warnings, err := classifyFindings(findings, []string{"peer_udp"}); err != nil || len(warnings) != 1 {
+	if warnings, err := classifyDoctorFindings(findings, []string{"peer_udp"}); err != nil || len(warnings) != 1 {
 		t.Error(warnings, err)
 	}
 }
@@ -133,7 +133,7 @@ func TestOnlyNewNodesCloseTheirPorts(t *testing.T) {
 		{Facts{Firewall: "ufw"}, nil, open, "stays as it is"},
 		{Facts{Cluster: "c"}, new(true), open, "stays as it is"},
 	} {
-		steps, note := withClosedPorts([]Step{StepConfigure, StepJoin}, c.facts, c.choice)
+		steps, note := withCloseNodePortsStep([]Step{StepConfigure, StepJoin}, c.facts, c.choice)
 		if describeSteps(steps) != c.steps || (note == "") != (c.note == "") || !strings.Contains(note, c.note) {
 			t.Errorf("%+v: got %v, %q", c, steps, note)
 		}

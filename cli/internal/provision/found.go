@@ -20,16 +20,16 @@ import (
 )
 
 // createCluster creates the cluster on m, logs the user in, and moves the recovery key to this computer. It skips the parts that are already done.
-func (a *addRun) createCluster(ctx context.Context, m *machine) error {
+func (a *addNodesCommand) createCluster(ctx context.Context, m *machine) error {
 	a.known.Founder = m.survey.machine
 	if err := a.saveKnownMachines(); err != nil {
 		return err
 	}
-	if err := a.setUp(ctx, m); err != nil {
+	if err := a.setUpMachine(ctx, m); err != nil {
 		return err
 	}
 	if a.Client == nil {
-		invitation, err := m.call(Request{Op: OpInvite, Person: a.opts.Person})
+		invitation, err := m.callInstaller(Request{Op: OpInvite, Person: a.opts.Person})
 		if err != nil {
 			return err
 		}
@@ -55,43 +55,43 @@ func (a *addRun) createCluster(ctx context.Context, m *machine) error {
 	return a.saveKnownMachines()
 }
 
-const keyFileHint = "give a new file in a directory that exists: --recovery-key-file FILE"
+const recoveryKeyFileHint = "give a new file in a directory that exists: --recovery-key-file FILE"
 
-// checkKeyFile checks, before a new cluster is created, that the file for its recovery key can be written.
-func (a *addRun) checkKeyFile() error {
+// checkRecoveryKeyFileWritable checks, before a new cluster is created, that the file for its recovery key can be written.
+func (a *addNodesCommand) checkRecoveryKeyFileWritable() error {
 	if a.opts.KeyFile == "" || a.cluster.id != "" {
 		return nil
 	}
 	f, err := os.OpenFile(a.opts.KeyFile, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
-		return usagef(keyFileHint, "the recovery key could not be stored: %v", err)
+		return usageErrorf(recoveryKeyFileHint, "the recovery key could not be stored: %v", err)
 	}
 	return errors.Join(f.Close(), os.Remove(f.Name()))
 }
 
 // fetchRecoveryKey moves the recovery key from the node to a local file. It deletes the node's copy only after the cluster has confirmed the key.
-func (a *addRun) fetchRecoveryKey(ctx context.Context, m *machine) error {
-	reply, err := m.call(Request{Op: OpReadKey})
+func (a *addNodesCommand) fetchRecoveryKey(ctx context.Context, m *machine) error {
+	reply, err := m.callInstaller(Request{Op: OpReadKey})
 	if err != nil || reply.Secret == "" {
 		return err
 	}
 	file := cmp.Or(a.opts.KeyFile, filepath.Join(a.Dir, fmt.Sprintf("recovery-%.8s.key", url.PathEscape(a.cluster.id))))
 	if err := storeRecoveryKey(file, reply.Secret); err != nil {
-		return Failf(keyFileHint, "the recovery key could not be saved on this computer, and stays on the node: %v", err)
+		return Failf(recoveryKeyFileHint, "the recovery key could not be saved on this computer, and stays on the node: %v", err)
 	}
 	wait.Retry(ctx, nodeAliveTimeout, pollInterval, func() bool { // retry, because a new cluster takes a moment to upgrade to the newest State version
 		_, err = a.Client.ConfirmRecoveryKey(ctx, api.ConfirmRecoveryRequest{RecoveryKey: reply.Secret})
 		return err == nil || Explain(err).Code == api.CodeUsage
 	})
 	if err != nil && Explain(err).Code == api.CodeUsage {
-		a.warn(m, "the recovery key on the node and in "+file+" is out of date: the cluster now has a newer recovery key")
+		a.addMachineWarning(m, "the recovery key on the node and in "+file+" is out of date: the cluster now has a newer recovery key")
 		return nil
 	}
 	if err != nil {
 		return err
 	}
 	a.report.RecoveryKey = file
-	_, err = m.call(Request{Op: OpRemoveKey})
+	_, err = m.callInstaller(Request{Op: OpRemoveKey})
 	return err
 }
 

@@ -23,12 +23,12 @@ func TestParseTargets(t *testing.T) {
 
 func FuzzInput(f *testing.F) {
 	f.Add("n=u@h")
-	f.Add(checksum(nil) + "  isonomia_1_linux_amd64.deb")
+	f.Add(sha256Hex(nil) + "  isonomia_1_linux_amd64.deb")
 	f.Fuzz(func(t *testing.T, text string) {
 		if targets, err := ParseTargets([]string{text}, nil, nil); err == nil && targets[0].Destination[0] == '-' {
 			t.Error("a destination looks like an option")
 		}
-		for _, file := range parseSums("dist", text) {
+		for _, file := range parseChecksumFile("dist", text) {
 			if filepath.Dir(file.path) != "dist" {
 				t.Error(file.path)
 			}
@@ -41,7 +41,7 @@ func TestSource(t *testing.T) {
 	dir, sums := t.TempDir(), ""
 	for _, name := range []string{"amd64.deb", "amd64.tar.gz", "arm64.rpm"} {
 		os.WriteFile(filepath.Join(dir, "isonomia_1.0_linux_"+name), []byte("changed"), 0o600)
-		sums += checksum(nil) + "  isonomia_1.0_linux_" + name + "\r\n"
+		sums += sha256Hex(nil) + "  isonomia_1.0_linux_" + name + "\r\n"
 	}
 	_, err := OpenSource(dir)
 	wantError(t, err, "cannot be verified")
@@ -57,7 +57,7 @@ func TestSource(t *testing.T) {
 		"arch=aarch64":                        "cannot install",
 		"arch=riscv64":                        "wrong architecture",
 	} {
-		file, err := source.choose(parseSurvey("os=Linux\n" + strings.ReplaceAll(output, " ", "\n")))
+		file, err := source.chooseReleaseFile(parseSurveyScriptOutput("os=Linux\n" + strings.ReplaceAll(output, " ", "\n")))
 		if err == nil {
 			_, err = file.load()
 		}
@@ -82,7 +82,7 @@ func TestShellDoesNotRunData(t *testing.T) {
 		data := bytes.Repeat([]byte(": >"+shellword.Quote(dir+"/ran")+"\n"), 10000)
 		wantError(t, s.uploadFile(dir+"/it's", data), "")
 		wantError(t, s.uploadFile(dir+"/missing/file", data), "missing/file")
-		_, err = s.run("true")
+		_, err = s.runScript("true")
 		wantError(t, err, "connection broke")
 		if _, err := os.Stat(dir + "/ran"); err == nil {
 			t.Error("the data ran")

@@ -18,8 +18,8 @@ import (
 //go:embed survey.sh
 var surveyScript string
 
-// machineSurvey holds the basic facts about a machine that the script survey.sh prints.
-type machineSurvey struct {
+// basicMachineInfo holds the basic facts about a machine that the script survey.sh prints.
+type basicMachineInfo struct {
 	os, arch  string // as in GOOS and GOARCH
 	instance  string // an ID that differs between any two running machines
 	machine   string // an ID that stays the same across reboots
@@ -30,13 +30,13 @@ type machineSurvey struct {
 	packaged  bool   // the installed program belongs to a deb or rpm package
 }
 
-func parseSurvey(output string) machineSurvey {
+func parseSurveyScriptOutput(output string) basicMachineInfo {
 	v := map[string]string{}
 	for line := range strings.Lines(output) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		v[key] = value
 	}
-	return machineSurvey{os: strings.ToLower(v["os"]), arch: cmp.Or(map[string]string{"x86_64": "amd64", "aarch64": "arm64"}[v["arch"]], v["arch"]),
+	return basicMachineInfo{os: strings.ToLower(v["os"]), arch: cmp.Or(map[string]string{"x86_64": "amd64", "aarch64": "arm64"}[v["arch"]], v["arch"]),
 		instance: v["instance"], machine: v["machine"], systemd: v["systemd"] != "", format: Format(v["format"]),
 		installed: v["installed"], sha256: v["sha256"], packaged: v["packaged"] != ""}
 }
@@ -46,20 +46,20 @@ func parseSurvey(output string) machineSurvey {
 const makeStagingDirScript = `find /var/lib -maxdepth 1 -name '.isonomia-stage.*' -mtime +0 -exec rm -rf {} +
 stage=$(mktemp -d /var/lib/.isonomia-stage.XXXXXX) && trap 'rm -rf "$stage"' EXIT && trap 'exit 1' HUP PIPE TERM && cd "$stage" && chmod 755 .`
 
-// unpackCommands has, for each format, the shell command that extracts ./usr/bin/isonomia from an uploaded file.
-var unpackCommands = map[Format]string{
+// unpackCommandByFormat has, for each format, the shell command that extracts ./usr/bin/isonomia from an uploaded file.
+var unpackCommandByFormat = map[Format]string{
 	Plain: "mkdir -p usr/bin && gzip -dc <%s >usr/bin/isonomia && chmod 755 usr/bin/isonomia",
 	Deb:   "dpkg-deb -x %s .",
 	RPM:   "if command -v cpio; then rpm2cpio %[1]s | cpio -id --no-absolute-filenames; else rpm2archive - <%[1]s | tar -xzf -; fi",
 }
 
-// requestTimeout ends the wait for a machine that hangs while its sshd still answers. It is longer than the installer's own timeouts.
-const requestTimeout = 15 * time.Minute
+// installerRequestTimeout ends the wait for a machine that hangs while its sshd still answers. It is longer than the installer's own timeouts.
+const installerRequestTimeout = 15 * time.Minute
 
 type machine struct {
 	Target
-	shell    *shell
-	survey   machineSurvey
+	shell    *remoteShell
+	survey   basicMachineInfo
 	facts    Facts
 	steps    []Step
 	packages []string // the distribution packages to install
@@ -68,14 +68,14 @@ type machine struct {
 	err      error
 }
 
-// connect opens a root shell on the machine over ssh, and runs survey.sh there.
-func (m *machine) connect(ctx context.Context, password func(destination string, again bool) (string, error)) (err error) {
+// connectOverSSH opens a root shell on the machine over ssh, and runs survey.sh there.
+func (m *machine) connectOverSSH(ctx context.Context, password func(destination string, again bool) (string, error)) (err error) {
 	if m.shell, err = startShell(ctx, "ssh", sshArguments(m.Target, password != nil)...); err != nil {
 		return err
 	}
-	uid, err := m.shell.run("id -u")
+	uid, err := m.shell.runScript("id -u")
 	if err == nil && uid != "0" {
-		err = m.shell.sudo(func(again bool) (string, error) {
+		err = m.shell.becomeRootWithSudo(func(again bool) (string, error) {
 			if password == nil {
 				return "", Failf("run this command in a terminal, connect as root, or give the SSH user NOPASSWD in sudoers", "sudo asks for a password, and there is no terminal to ask on")
 			}
@@ -85,15 +85,15 @@ func (m *machine) connect(ctx context.Context, password func(destination string,
 	if err != nil {
 		return err
 	}
-	output, err := m.shell.run(surveyScript)
-	m.survey = parseSurvey(output)
+	output, err := m.shell.runScript(surveyScript)
+	m.survey = parseSurveyScriptOutput(output)
 	return err
 }
 
 // startInstaller uploads p, starts the installer on the machine, and reads its facts. If p is nil, it uses the program that is already installed.
-func (m *machine) startInstaller(p *payload) error {
+func (m *machine) startInstaller(p *programUpload) error {
 	s := Settings{Installed: m.survey.installed, Offered: m.survey.installed, Name: m.Name, Advertise: m.Advertise}
-	if _, err := m.shell.run(makeStagingDirScript); err != nil {
+	if _, err := m.shell.runScript(makeStagingDirScript); err != nil {
 		return err
 	}
 	if p != nil {
@@ -101,17 +101,17 @@ func (m *machine) startInstaller(p *payload) error {
 		if err := m.shell.uploadFile(s.Package, p.data()); err != nil {
 			return fmt.Errorf("send %s: %w", p.name, err)
 		}
-		if _, err := m.shell.run(fmt.Sprintf(unpackCommands[p.format], s.Package) + " && " + s.Offered + " help >/dev/null"); err != nil {
+		if _, err := m.shell.runScript(fmt.Sprintf(unpackCommandByFormat[p.format], s.Package) + " && " + s.Offered + " help >/dev/null"); err != nil {
 			return fmt.Errorf("%s does not run on that machine: %w", p.name, err)
 		}
 	}
-	// The first releases have no installer command, so a downgrade to one of them uses the installed program's.
+	// Early releases have no installer command, so a downgrade to one of them runs the installer of the program that is already installed.
 	m.shell.startScript(fmt.Sprintf(`for program in %s %s ""; do "$program" help node installer >/dev/null 2>&1 && break; done
 if [ "$program" ]; then "$program" node installer %s; else ! echo "that release cannot be installed over SSH"; fi`, shellword.Quote(s.Offered), shellword.Quote(s.Installed), shellword.Quote(m.shell.mark)))
 	if _, err := m.shell.expectMarker(Greeting); err != nil {
 		return err
 	}
-	_, err := m.call(Request{Op: OpFacts, Settings: s})
+	_, err := m.callInstaller(Request{Op: OpFacts, Settings: s})
 	return err
 }
 
@@ -127,14 +127,14 @@ func (m *machine) externalAddress(ctx context.Context) string {
 	return net.JoinHostPort(host, port)
 }
 
-// call sends a request to the machine's installer, and updates m.facts from the reply.
-func (m *machine) call(req Request) (reply Reply, err error) {
+// callInstaller sends a request to the machine's installer, and updates m.facts from the reply.
+func (m *machine) callInstaller(req Request) (reply Reply, err error) {
 	line, err := json.Marshal(req)
 	if err != nil {
 		return reply, err
 	}
-	defer time.AfterFunc(requestTimeout, m.shell.close).Stop()
-	m.shell.send(string(line))
+	defer time.AfterFunc(installerRequestTimeout, m.shell.close).Stop()
+	m.shell.sendLine(string(line))
 	answer, output, err := m.shell.readUntilMarker()
 	switch {
 	case err != nil:

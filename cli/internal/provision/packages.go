@@ -10,7 +10,7 @@ import (
 )
 
 // choosePackages decides which distribution packages to install on each machine: only those that the user requested or agreed to.
-func (a *addRun) choosePackages() (err error) {
+func (a *addNodesCommand) choosePackages() (err error) {
 	var offered []string
 	for _, m := range a.machines {
 		if f := m.facts; f.LacksRuntime && f.Cluster == "" && f.PackageManager != "" {
@@ -31,7 +31,7 @@ func (a *addRun) choosePackages() (err error) {
 		}
 		switch {
 		case (m.packages != nil || wantsRuntime) && !m.facts.Maintains:
-			m.err = tooOldError(m.facts)
+			m.err = installerTooOldError(m.facts)
 		case m.packages != nil && m.facts.PackageManager == "":
 			m.err = Failf("install "+strings.Join(m.packages, ", ")+" there yourself", "this machine has neither apt-get nor dnf")
 		}
@@ -39,7 +39,7 @@ func (a *addRun) choosePackages() (err error) {
 	return a.combinedError(unchangedOutcome)
 }
 
-func tooOldError(f Facts) error {
+func installerTooOldError(f Facts) error {
 	return Failf("upgrade the node first: isonomia node upgrade", "the node's version %s does not support this command", f.Offered.Version)
 }
 
@@ -47,14 +47,14 @@ func includesContainerRuntime(packages []string) bool {
 	return slices.Contains(packages, ospackage.Runtime) || slices.Contains(packages, "crun")
 }
 
-func isAboutContainers(f doctor.Finding) bool { return f.Code == doctor.CodeContainers }
+func isContainerFinding(f doctor.Finding) bool { return f.Code == doctor.CodeContainers }
 
-func (a *addRun) installPackages(m *machine) error {
+func (a *addNodesCommand) installPackages(m *machine) error {
 	if m.packages == nil {
 		return nil
 	}
-	a.sayf(m, "installing %s with %s", strings.Join(m.packages, ", "), m.facts.PackageManager)
-	_, err := m.call(Request{Op: OpPackages, Packages: m.packages})
+	a.printProgressf(m, "installing %s with %s", strings.Join(m.packages, ", "), m.facts.PackageManager)
+	_, err := m.callInstaller(Request{Op: OpPackages, Packages: m.packages})
 	if err == nil && slices.Contains(m.packages, "drbd-utils") {
 		err = a.checkMirrorSupport(m)
 	}
@@ -64,25 +64,25 @@ func (a *addRun) installPackages(m *machine) error {
 	return a.checkContainerRuntime(m)
 }
 
-func (a *addRun) checkMirrorSupport(m *machine) error {
-	reply, err := m.call(Request{Op: OpDoctor})
+func (a *addNodesCommand) checkMirrorSupport(m *machine) error {
+	reply, err := m.callInstaller(Request{Op: OpDoctor})
 	for _, f := range reply.Findings {
 		if f.Code == doctor.CodeMirror && f.Status != doctor.OK {
-			a.warn(m, f.Message)
+			a.addMachineWarning(m, f.Message)
 		}
 	}
 	return err
 }
 
-func (a *addRun) checkContainerRuntime(m *machine) error {
-	reply, err := m.call(Request{Op: OpDoctor})
-	if i := slices.IndexFunc(reply.Findings, isAboutContainers); i >= 0 {
-		return a.reportFindings(m, reply.Findings[i:i+1])
+func (a *addNodesCommand) checkContainerRuntime(m *machine) error {
+	reply, err := m.callInstaller(Request{Op: OpDoctor})
+	if i := slices.IndexFunc(reply.Findings, isContainerFinding); i >= 0 {
+		return a.reportDoctorFindings(m, reply.Findings[i:i+1])
 	}
 	return err
 }
 
-func (m *machine) allSteps() []Step {
+func (m *machine) stepsIncludingPackages() []Step {
 	if m.packages == nil {
 		return append([]Step{}, m.steps...)
 	}

@@ -14,7 +14,7 @@ import (
 
 const (
 	pingPrefix   = "isonomia ping "
-	pingSize     = 1200 // the smallest UDP payload with which QUIC can connect
+	pingSize     = 1200 // the smallest UDP payload that a network must carry for QUIC to connect
 	pingInterval = 250 * time.Millisecond
 	pingTimeout  = 4 * time.Second
 )
@@ -28,14 +28,14 @@ func Echo(conn net.PacketConn) {
 			return
 		}
 		if bytes.HasPrefix(packet[:n], []byte(pingPrefix)) {
-			packet[0] = 0                         // break the prefix, so that two echoes cannot answer each other forever
+			packet[0] = 0                         // alter the packet's prefix, so that two echo servers cannot answer each other forever
 			_, _ = conn.WriteTo(packet[:n], from) // if this fails, the sender retries
 		}
 	}
 }
 
-// Ping returns the peers at which no Echo answers. It does not send from the agent's port, so that it cannot open a firewall for the test in the
-// opposite direction.
+// Ping sends UDP probes, and returns the peers whose Echo server did not answer. It does not send from the agent's port, because that could open a
+// stateful firewall for the test in the opposite direction.
 func Ping(ctx context.Context, peers []string) (silent []string) {
 	silent = slices.Clone(peers)
 	var wg sync.WaitGroup

@@ -16,7 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Greeting is the installer's first line. A request sent before it might be consumed by the shell instead.
+// Greeting is the first line that the remote installer prints. A request sent earlier might be consumed by the shell instead.
 const Greeting = "installer"
 
 // Op is the kind of a request to the installer. The two ends may be of different releases, so only add to the types in this file.
@@ -26,7 +26,7 @@ type Op string
 const (
 	OpFacts     Op = "facts"      // inspect the machine; uses Settings, and must be the first request
 	OpDoctor    Op = "doctor"     // run doctor; uses Peers
-	OpEcho      Op = "echo"       // answer Ping on the agent's port, until OpSetUp
+	OpEcho      Op = "echo"       // run a UDP echo server on the agent's port, until OpSetUp is requested
 	OpPing      Op = "ping"       // test UDP connectivity to Peers
 	OpSetUp     Op = "set_up"     // install a node; uses Steps, and Peers and Token for StepJoin
 	OpUpgrade   Op = "upgrade"    // upgrade the node; uses Steps
@@ -77,7 +77,7 @@ type Request struct {
 	Op       Op       `json:"op"`
 	Settings Settings `json:"settings,omitzero"`
 	Steps    []Step   `json:"steps,omitempty"`
-	Peers    []string `json:"peers,omitempty"` // HOST:PORT
+	Peers    []string `json:"peers,omitempty"` // each in the form HOST:PORT
 	Token    string   `json:"token,omitempty"`
 	Person   string   `json:"person,omitempty"`
 	Packages []string `json:"packages,omitempty"` // packages of the Linux distribution
@@ -105,7 +105,7 @@ type Reply struct {
 // Facts describe the node on a machine, or the node that an installation would create there.
 type Facts struct {
 	Name    string `json:"name"`
-	Address string `json:"address"` // HOST:PORT
+	Address string `json:"address"` // in the form HOST:PORT
 	Dir     string `json:"dir"`
 	NodeID  string `json:"node_id"` // empty if the machine has no node key yet
 	Cluster string `json:"cluster"` // the cluster's ID; empty if the machine is not a member
@@ -142,7 +142,7 @@ func Failf(hint, format string, args ...any) error {
 	return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf(format, args...), Hint: hint}
 }
 
-func usagef(hint, format string, args ...any) error {
+func usageErrorf(hint, format string, args ...any) error {
 	return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf(format, args...), Hint: hint}
 }
 

@@ -22,12 +22,12 @@ const (
 	roleVoter      = "voter"
 )
 
-func isAlive(n api.Member) bool { return n.Status == statusAlive || n.Status == statusDraining }
-func hasLeft(n api.Member) bool { return n.Status == statusLeft || n.Status == statusRemoved }
-func isVoter(n api.Member) bool { return n.Role == roleLeader || n.Role == roleVoter }
+func isAlive(n api.Member) bool        { return n.Status == statusAlive || n.Status == statusDraining }
+func hasLeftCluster(n api.Member) bool { return n.Status == statusLeft || n.Status == statusRemoved }
+func isVoter(n api.Member) bool        { return n.Role == roleLeader || n.Role == roleVoter }
 
-// upgradeTargets fills in the given targets with the ssh destinations remembered for their nodes. If none is given, it returns all members.
-func upgradeTargets(given []Target, options []string, members []api.Member, known map[string]Target) ([]Target, error) {
+// resolveUpgradeTargets fills in the given targets with the ssh destinations remembered for their nodes. If none is given, it returns all members.
+func resolveUpgradeTargets(given []Target, options []string, members []api.Member, known map[string]Target) ([]Target, error) {
 	targets := slices.Clone(given)
 	var unknown []string
 	for _, n := range members {
@@ -37,7 +37,7 @@ func upgradeTargets(given []Target, options []string, members []api.Member, know
 		}
 		i := slices.IndexFunc(given, func(t Target) bool { return t.Destination == n.Name || t.Destination == way.Destination })
 		switch {
-		case hasLeft(n):
+		case hasLeftCluster(n):
 		case ok && i >= 0:
 			targets[i] = way
 		case ok && given == nil:
@@ -47,12 +47,12 @@ func upgradeTargets(given []Target, options []string, members []api.Member, know
 		}
 	}
 	if unknown != nil {
-		return nil, usagef("give the SSH addresses once, and this computer remembers them: isonomia node upgrade USER@HOST...", "no SSH address is known for %s", strings.Join(unknown, ", "))
+		return nil, usageErrorf("give the SSH addresses once, and this computer remembers them: isonomia node upgrade USER@HOST...", "no SSH address is known for %s", strings.Join(unknown, ", "))
 	}
 	return targets, nil
 }
 
-// upgradeSteps returns the steps that make a node of c run the offered program.
+// upgradeSteps returns the steps needed to make a node of cluster c run the new version of the program.
 func upgradeSteps(m *machine, c clusterInfo, allowDowngrade bool) ([]Step, error) {
 	f := m.facts
 	switch {
@@ -72,7 +72,7 @@ func upgradeSteps(m *machine, c clusterInfo, allowDowngrade bool) ([]Step, error
 		return nil, Failf("drain the node, and upgrade it by hand", "a restart of the agent would stop the node's services: its systemd unit has --stop-services or --back-within 0, or lacks KillMode=process")
 	}
 	if has := cmp.Or(f.Running, f.Installed); has != f.Offered && !allowDowngrade {
-		if err := checkNewer(f.Offered.Version, has.Version); err != nil {
+		if err := checkNotDowngrade(f.Offered.Version, has.Version); err != nil {
 			return nil, err
 		}
 	}
@@ -82,9 +82,9 @@ func upgradeSteps(m *machine, c clusterInfo, allowDowngrade bool) ([]Step, error
 	return []Step{StepInstall, StepRestart}, nil
 }
 
-// checkNewer returns an error if offered is, or may be, older than has. The first releases use a commit hash as their version, and count as older
+// checkNotDowngrade returns an error if offered is, or may be, older than has. The first releases use a commit hash as their version, and count as older
 // than all numbered ones.
-func checkNewer(offered, has string) error {
+func checkNotDowngrade(offered, has string) error {
 	const hint = "add --allow-downgrade to install this version anyway"
 	numbered := func(version string) string {
 		if !strings.Contains(version, ".") { // a commit hash, even if it has only digits
@@ -109,7 +109,7 @@ type clusterView struct {
 	problems []api.Problem
 }
 
-func (v clusterView) member(id string) api.Member {
+func (v clusterView) memberByID(id string) api.Member {
 	if i := slices.IndexFunc(v.members, func(n api.Member) bool { return n.ID == id }); i >= 0 {
 		return v.members[i]
 	}
@@ -119,7 +119,7 @@ func (v clusterView) member(id string) api.Member {
 // nextToUpgrade returns the pending machine that the cluster needs least: nodes that are down come first, and the leader last.
 func (v clusterView) nextToUpgrade(pending []*machine) *machine {
 	need := func(m *machine) int {
-		n := v.member(m.facts.NodeID)
+		n := v.memberByID(m.facts.NodeID)
 		if !isAlive(n) {
 			return -1
 		}
@@ -138,20 +138,20 @@ func (v clusterView) checkRestartKeepsQuorum(id string) error {
 			}
 		}
 	}
-	if n := v.member(id); isVoter(n) && isAlive(n) && len(absent) > 0 && voters-len(absent)-1 <= voters/2 {
+	if n := v.memberByID(id); isVoter(n) && isAlive(n) && len(absent) > 0 && voters-len(absent)-1 <= voters/2 {
 		return Failf("first bring the absent voters back online, or remove them from the cluster", "a restart of %s would lose the quorum, because voters are absent: %s", n.Name, strings.Join(absent, ", "))
 	}
 	return nil
 }
 
-// upgradeBlockingProblems stop a rolling upgrade if they are new. Other new problems, such as an unconfirmed key, may just be newly detected.
+// upgradeBlockingProblems are the health problems whose appearance stops a rolling upgrade. Others may just be detected by the new release.
 var upgradeBlockingProblems = []health.Code{health.NoQuorum, health.NodeDown, health.NodeUnreachable, health.NodeAway, health.NodeSick, health.NodeFaulty,
 	health.ServiceUnavailable, health.InstancesMissing, health.InstanceCrashing, health.InstanceUnhealthy, health.InstanceFailed, health.PortUnanswered,
 	health.Unprotected, health.WritesBlocked, health.ReplicasMissing, health.ReplicaFailing}
 
-// checkUpgraded returns nil if a node is back with the offered version, and the cluster has no serious problem that before lacks.
-func (v clusterView) checkUpgraded(f Facts, before clusterView) error {
-	if n := v.member(f.NodeID); !isAlive(n) || n.Version != f.Offered.Version {
+// checkHealthyAfterUpgrade returns nil if a node is running again with the new version, and the cluster has gained no serious problem since the view before.
+func (v clusterView) checkHealthyAfterUpgrade(f Facts, before clusterView) error {
+	if n := v.memberByID(f.NodeID); !isAlive(n) || n.Version != f.Offered.Version {
 		return fmt.Errorf("the cluster sees node %s as %s, with version %s", f.Name, n.Status, n.Version)
 	}
 	for _, p := range v.problems {

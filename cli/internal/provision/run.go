@@ -67,27 +67,27 @@ type commandRun struct {
 	progressMu sync.Mutex // serializes calls to Progress
 }
 
-func (r *commandRun) sayf(m *machine, format string, args ...any) {
+func (r *commandRun) printProgressf(m *machine, format string, args ...any) {
 	r.progressMu.Lock()
 	defer r.progressMu.Unlock()
 	r.Progress(m.Destination, fmt.Sprintf(format, args...))
 }
 
-func (r *commandRun) warn(m *machine, text string) {
+func (r *commandRun) addMachineWarning(m *machine, text string) {
 	m.warnings = append(m.warnings, text)
-	r.sayf(m, "warning: %s", text)
+	r.printProgressf(m, "warning: %s", text)
 }
 
-// inspect connects to the targets and reads their facts. With keepPackages, it uploads nothing to machines that have the deb or rpm.
-func (r *commandRun) inspect(ctx context.Context, keepPackages bool) error {
+// connectAndInspectMachines connects to the targets and reads their facts. With keepPackages, it uploads nothing to machines that have the deb or rpm.
+func (r *commandRun) connectAndInspectMachines(ctx context.Context, keepPackages bool) error {
 	for _, t := range r.Targets { // connect one at a time, because ssh and sudo may prompt the user
 		m := &machine{Target: t}
-		r.sayf(m, "connecting")
-		if m.err = m.connect(ctx, r.Password); m.err == nil {
-			m.err = checkSuitable(m, r.machines)
+		r.printProgressf(m, "connecting")
+		if m.err = m.connectOverSSH(ctx, r.Password); m.err == nil {
+			m.err = checkMachineCanBeNode(m, r.machines)
 		}
 		if m.err == nil && !(keepPackages && m.survey.packaged) {
-			_, m.err = r.Source.choose(m.survey)
+			_, m.err = r.Source.chooseReleaseFile(m.survey)
 		}
 		if r.machines = append(r.machines, m); ctx.Err() != nil {
 			return ctx.Err()
@@ -98,10 +98,10 @@ func (r *commandRun) inspect(ctx context.Context, keepPackages bool) error {
 	}
 	return r.forEachMachine(r.machines, unchangedOutcome, func(m *machine) error {
 		if keepPackages && m.survey.packaged {
-			r.sayf(m, "using the installed package")
+			r.printProgressf(m, "using the installed package")
 			return m.startInstaller(nil)
 		}
-		file, _ := r.Source.choose(m.survey) // the same call succeeded above
+		file, _ := r.Source.chooseReleaseFile(m.survey) // the error is ignored, because the same call already succeeded above
 		p, err := file.load()
 		if err != nil {
 			return err
@@ -109,7 +109,7 @@ func (r *commandRun) inspect(ctx context.Context, keepPackages bool) error {
 		if p.format == Plain && p.sha256 == m.survey.sha256 {
 			return m.startInstaller(nil)
 		}
-		r.sayf(m, "sending %s (%s)", p.name, words.ByteSize(int64(len(p.data()))))
+		r.printProgressf(m, "sending %s (%s)", p.name, words.ByteSize(int64(len(p.data()))))
 		return m.startInstaller(p)
 	})
 }
@@ -160,7 +160,7 @@ func (r *commandRun) saveKnownMachines() error {
 	return r.known.write(r.Dir)
 }
 
-func (r *commandRun) finish(ctx context.Context, err error) (Report, error) {
+func (r *commandRun) closeAndBuildReport(ctx context.Context, err error) (Report, error) {
 	var closing sync.WaitGroup
 	defer closing.Wait()
 	r.report.Machines = []MachineReport{}
@@ -169,7 +169,7 @@ func (r *commandRun) finish(ctx context.Context, err error) (Report, error) {
 			closing.Go(m.shell.close)
 		}
 		line := MachineReport{Destination: m.Destination, Node: m.facts.Name, Address: m.facts.Address, Version: m.facts.Running.Version,
-			Steps: m.allSteps(), Packages: m.packages, Done: m.done, Warnings: m.warnings}
+			Steps: m.stepsIncludingPackages(), Packages: m.packages, Done: m.done, Warnings: m.warnings}
 		if m.err != nil {
 			line.Error = Explain(m.err)
 		}

@@ -27,9 +27,9 @@ const (
 	shellCloseTimeout  = 5 * time.Second
 )
 
-// shell is a POSIX shell on a machine, driven through ssh's stdin and stdout. Shells read ahead, so data is sent only after the command that reads it
+// remoteShell is a POSIX shell on a machine, driven through ssh's stdin and stdout. Shells read ahead, so data is sent only after the command that reads it
 // has printed a marker line.
-type shell struct {
+type remoteShell struct {
 	cmd          *exec.Cmd
 	in           io.WriteCloser
 	out          *bufio.Scanner
@@ -52,8 +52,8 @@ func sshArguments(t Target, canAsk bool) []string {
 	return append(args, "--", t.Destination, "sh")
 }
 
-func startShell(ctx context.Context, program string, args ...string) (s *shell, err error) {
-	s = &shell{cmd: exec.CommandContext(ctx, program, args...), mark: "isonomia-" + rand.Text() + " "}
+func startShell(ctx context.Context, program string, args ...string) (s *remoteShell, err error) {
+	s = &remoteShell{cmd: exec.CommandContext(ctx, program, args...), mark: "isonomia-" + rand.Text() + " "}
 	s.cmd.Stderr, s.cmd.WaitDelay = &s.stderr, time.Second // WaitDelay is needed because a ControlMaster outlives ssh, and keeps its stderr open
 	if s.in, err = s.cmd.StdinPipe(); err != nil {
 		return nil, err
@@ -68,12 +68,12 @@ func startShell(ctx context.Context, program string, args ...string) (s *shell, 
 	if err := s.cmd.Start(); err != nil {
 		return nil, Failf("install OpenSSH's client", "%v", err)
 	}
-	_, err = s.run("exec 2>&1")
+	_, err = s.runScript("exec 2>&1")
 	return s, err
 }
 
 // close closes the shell's input, and waits for the shell to clean up and exit.
-func (s *shell) close() {
+func (s *remoteShell) close() {
 	s.closed.Do(func() {
 		s.in.Close()
 		defer time.AfterFunc(shellCloseTimeout, func() { _ = s.cmd.Process.Kill() }).Stop()
@@ -81,14 +81,16 @@ func (s *shell) close() {
 	})
 }
 
-// send writes a line to the shell. It ignores errors, because the next readUntilMarker reports why the connection ended.
-func (s *shell) send(line string) { _, _ = io.WriteString(s.in, line+"\n") }
+// sendLine writes a line to the shell. It ignores errors, because the next readUntilMarker reports why the connection ended.
+func (s *remoteShell) sendLine(line string) { _, _ = io.WriteString(s.in, line+"\n") }
 
 // markerCommand returns a shell command that prints a marker line, which makes readUntilMarker return word.
-func (s *shell) markerCommand(word string) string { return `printf '\n%s\n' "` + s.mark + word + `"` }
+func (s *remoteShell) markerCommand(word string) string {
+	return `printf '\n%s\n' "` + s.mark + word + `"`
+}
 
 // readUntilMarker returns the word of the next marker line, and the last lines of output before it.
-func (s *shell) readUntilMarker() (signal, output string, err error) {
+func (s *remoteShell) readUntilMarker() (signal, output string, err error) {
 	var lines []string
 	for s.out.Scan() {
 		if word, ok := strings.CutPrefix(s.out.Text(), s.mark); ok {
@@ -108,11 +110,11 @@ func (s *shell) readUntilMarker() (signal, output string, err error) {
 
 // startScript sends a script inside braces, so that it does not run if it is truncated. A failure exits the shell, which would otherwise execute
 // unread data as commands.
-func (s *shell) startScript(script string) {
-	s.send("{ {\n" + script + "\n} && " + s.markerCommand("ok") + " || { " + s.markerCommand("failed") + "; exit 1; }; }")
+func (s *remoteShell) startScript(script string) {
+	s.sendLine("{ {\n" + script + "\n} && " + s.markerCommand("ok") + " || { " + s.markerCommand("failed") + "; exit 1; }; }")
 }
 
-func (s *shell) expectMarker(want string) (output string, err error) {
+func (s *remoteShell) expectMarker(want string) (output string, err error) {
 	got, output, err := s.readUntilMarker()
 	if err == nil && got != want {
 		err = errors.New(cmp.Or(words.OneLine(output), "a command failed without a message"))
@@ -120,27 +122,27 @@ func (s *shell) expectMarker(want string) (output string, err error) {
 	return output, err
 }
 
-func (s *shell) run(script string) (output string, err error) {
+func (s *remoteShell) runScript(script string) (output string, err error) {
 	s.startScript(script)
 	return s.expectMarker("ok")
 }
 
-func (s *shell) uploadFile(name string, data []byte) error {
+func (s *remoteShell) uploadFile(name string, data []byte) error {
 	s.startScript(fmt.Sprintf("%s && head -c %d | { cat >%[3]s || ! cat >/dev/null; } && sha256sum <%[3]s", s.markerCommand("ready"), len(data), shellword.Quote(name)))
 	if _, err := s.expectMarker("ready"); err != nil {
 		return err
 	}
 	_, _ = s.in.Write(data) // a write error is reported by the next read
 	sum, err := s.expectMarker("ok")
-	if err == nil && !strings.HasPrefix(sum, checksum(data)) {
+	if err == nil && !strings.HasPrefix(sum, sha256Hex(data)) {
 		return errors.New("the file was damaged while it was copied to the machine")
 	}
 	return err
 }
 
-// sudo replaces the shell with a root shell. It sends a password only when sudo asks for one.
-func (s *shell) sudo(password func(again bool) (string, error)) error {
-	s.send("{ sudo -S -p " + shellword.Quote("\n"+s.mark+"password\n") + " sh -c " + shellword.Quote(s.markerCommand("ok")+"; exec sh") + "; " + s.markerCommand("failed") + "; exit; }")
+// becomeRootWithSudo replaces the shell with a root shell. It sends a password only when sudo asks for one.
+func (s *remoteShell) becomeRootWithSudo(password func(again bool) (string, error)) error {
+	s.sendLine("{ sudo -S -p " + shellword.Quote("\n"+s.mark+"password\n") + " sh -c " + shellword.Quote(s.markerCommand("ok")+"; exec sh") + "; " + s.markerCommand("failed") + "; exit; }")
 	for again := false; ; again = true {
 		signal, output, err := s.readUntilMarker()
 		if err != nil || signal == "ok" {
@@ -153,8 +155,8 @@ func (s *shell) sudo(password func(again bool) (string, error)) error {
 		if err != nil {
 			return err
 		}
-		s.send(typed)
+		s.sendLine(typed)
 	}
 }
 
-func checksum(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(data)) }
+func sha256Hex(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(data)) }

@@ -32,16 +32,16 @@ const (
 // Source is a set of release files (executables, archives or packages) from which Isonomia can be installed on machines.
 type Source struct {
 	name  string
-	files []sourceFile
+	files []releaseFile
 }
 
-type sourceFile struct {
+type releaseFile struct {
 	path, platform string
 	format         Format
-	load           func() (*payload, error)
+	load           func() (*programUpload, error)
 }
 
-type payload struct {
+type programUpload struct {
 	name   string
 	format Format
 	sha256 string        // the program's hash, if the format is Plain
@@ -52,31 +52,31 @@ type payload struct {
 func OpenSource(from string) (*Source, error) {
 	if from == "" {
 		exe, err := os.Executable()
-		return &Source{name: "this program", files: []sourceFile{newSourceFile(exe, runtime.GOOS+"/"+runtime.GOARCH, Plain, "")}}, err
+		return &Source{name: "this program", files: []releaseFile{newReleaseFile(exe, runtime.GOOS+"/"+runtime.GOARCH, Plain, "")}}, err
 	}
 	info, err := os.Stat(from)
 	if err != nil {
-		return nil, usagef(fromFlagHint, "--from: %v", err)
+		return nil, usageErrorf(fromFlagHint, "--from: %v", err)
 	}
 	s, dir := &Source{name: from}, from
 	if !info.IsDir() {
 		if arch := programArch(from, info); arch != "" {
-			s.files = []sourceFile{newSourceFile(from, "linux/"+arch, Plain, "")}
+			s.files = []releaseFile{newReleaseFile(from, "linux/"+arch, Plain, "")}
 			return s, nil
 		}
 		dir = filepath.Dir(from)
 	}
 	sums, err := textfile.ReadFile(filepath.Join(dir, sumsFile), textfile.MaxSetting)
 	if err != nil {
-		return nil, usagef("archives and packages need the "+sumsFile+" file from make dist in the same directory", "--from %s cannot be verified: %v", from, err)
+		return nil, usageErrorf("archives and packages need the "+sumsFile+" file from make dist in the same directory", "--from %s cannot be verified: %v", from, err)
 	}
-	for _, f := range parseSums(dir, string(sums)) {
+	for _, f := range parseChecksumFile(dir, string(sums)) {
 		if _, err := os.Stat(f.path); err == nil && (info.IsDir() || f.path == filepath.Clean(from)) {
 			s.files = append(s.files, f)
 		}
 	}
 	if s.files == nil {
-		return nil, usagef(fromFlagHint, "--from %s has no archive or package that %s lists", from, sumsFile)
+		return nil, usageErrorf(fromFlagHint, "--from %s has no archive or package that %s lists", from, sumsFile)
 	}
 	return s, nil
 }
@@ -94,22 +94,22 @@ func programArch(path string, info fs.FileInfo) string {
 	return cmp.Or(map[elf.Machine]string{elf.EM_X86_64: "amd64", elf.EM_AARCH64: "arm64"}[f.Machine], f.Machine.String())
 }
 
-func parseSums(dir, text string) (files []sourceFile) {
+func parseChecksumFile(dir, text string) (files []releaseFile) {
 	line := regexp.MustCompile(`(?m)^([0-9a-f]{64}) [ *](?:\./)?(isonomia_[\w.+~-]+_([a-z]+)_([a-z0-9]+)\.(tar\.gz|deb|rpm))\r?$`)
 	for _, m := range line.FindAllStringSubmatch(text, -1) {
-		files = append(files, newSourceFile(filepath.Join(dir, m[2]), m[3]+"/"+m[4], Format(strings.TrimSuffix(m[5], archiveExt)), m[1]))
+		files = append(files, newReleaseFile(filepath.Join(dir, m[2]), m[3]+"/"+m[4], Format(strings.TrimSuffix(m[5], archiveExt)), m[1]))
 	}
 	return files
 }
 
-func newSourceFile(path, platform string, format Format, sum string) sourceFile {
-	return sourceFile{path, platform, format, sync.OnceValues(func() (*payload, error) { return loadPayload(path, format, sum) })}
+func newReleaseFile(path, platform string, format Format, sum string) releaseFile {
+	return releaseFile{path, platform, format, sync.OnceValues(func() (*programUpload, error) { return loadProgramUpload(path, format, sum) })}
 }
 
-// choose returns the release file for a machine. An existing installation keeps its format; a new one prefers a deb or rpm package.
-func (s *Source) choose(m machineSurvey) (sourceFile, error) {
+// chooseReleaseFile returns the release file for a machine. An existing installation keeps its format; a new one prefers a deb or rpm package.
+func (s *Source) chooseReleaseFile(m basicMachineInfo) (releaseFile, error) {
 	var platforms []string
-	fitting := map[Format][]sourceFile{}
+	fitting := map[Format][]releaseFile{}
 	for _, f := range s.files {
 		if platforms = append(platforms, f.platform); f.platform == m.os+"/"+m.arch {
 			fitting[f.format] = append(fitting[f.format], f)
@@ -117,7 +117,7 @@ func (s *Source) choose(m machineSurvey) (sourceFile, error) {
 	}
 	if len(fitting) == 0 {
 		slices.Sort(platforms)
-		return sourceFile{}, Failf(fromFlagHint, "wrong architecture: the machine is %s/%s, and %s is for %s", m.os, m.arch, s.name, strings.Join(slices.Compact(platforms), ", "))
+		return releaseFile{}, Failf(fromFlagHint, "wrong architecture: the machine is %s/%s, and %s is for %s", m.os, m.arch, s.name, strings.Join(slices.Compact(platforms), ", "))
 	}
 	format := Plain
 	if m.packaged || m.installed == "" && fitting[m.format] != nil {
@@ -127,23 +127,23 @@ func (s *Source) choose(m machineSurvey) (sourceFile, error) {
 	case len(files) == 1:
 		return files[0], nil
 	case len(files) > 1:
-		return sourceFile{}, Failf("choose one of these files with --from", "both %s and %s fit", files[0].path, files[1].path)
+		return releaseFile{}, Failf("choose one of these files with --from", "both %s and %s fit", files[0].path, files[1].path)
 	case m.packaged:
-		return sourceFile{}, Failf(fromFlagHint, "%s was installed by the package manager, and %s has no %s", m.installed, s.name, format)
+		return releaseFile{}, Failf(fromFlagHint, "%s was installed by the package manager, and %s has no %s", m.installed, s.name, format)
 	case m.installed != "":
-		return sourceFile{}, Failf("give a tar.gz archive with --from", "%s was installed without the package manager, and %s has only deb or rpm packages", m.installed, s.name)
+		return releaseFile{}, Failf("give a tar.gz archive with --from", "%s was installed without the package manager, and %s has only deb or rpm packages", m.installed, s.name)
 	}
-	return sourceFile{}, Failf("give a tar.gz archive with --from", "the machine's package manager cannot install %s", s.name)
+	return releaseFile{}, Failf("give a tar.gz archive with --from", "the machine's package manager cannot install %s", s.name)
 }
 
-func loadPayload(path string, format Format, sum string) (*payload, error) {
+func loadProgramUpload(path string, format Format, sum string) (*programUpload, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
 	data, err := readPayload(f)
-	if err == nil && sum != "" && checksum(data) != sum {
+	if err == nil && sum != "" && sha256Hex(data) != sum {
 		return nil, Failf("copy or build the file again", "%s does not have the checksum that %s lists", path, sumsFile)
 	}
 	if err == nil && strings.HasSuffix(path, archiveExt) {
@@ -152,9 +152,9 @@ func loadPayload(path string, format Format, sum string) (*payload, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", path, err)
 	}
-	p := &payload{name: filepath.Base(path), format: format, data: func() []byte { return data }}
+	p := &programUpload{name: filepath.Base(path), format: format, data: func() []byte { return data }}
 	if format == Plain {
-		p.sha256, p.data = checksum(data), sync.OnceValue(func() []byte { return compress(data) })
+		p.sha256, p.data = sha256Hex(data), sync.OnceValue(func() []byte { return gzipBytes(data) })
 	}
 	return p, nil
 }
@@ -184,7 +184,7 @@ func extractProgram(archive []byte) ([]byte, error) {
 	}
 }
 
-func compress(data []byte) []byte {
+func gzipBytes(data []byte) []byte {
 	var out bytes.Buffer
 	w, _ := gzip.NewWriterLevel(&out, gzip.BestSpeed) // fails only for an invalid level
 	_, _ = w.Write(data)                              // writing to a bytes.Buffer cannot fail

@@ -24,7 +24,7 @@ type Target struct {
 	Advertise   string   `json:"-"`
 }
 
-const nameHint = "a node's name may have only lower-case letters, digits and inner hyphens; give a name as NAME=USER@HOST"
+const invalidNodeNameHint = "a node's name may have only lower-case letters, digits and inner hyphens; give a name as NAME=USER@HOST"
 
 // ParseTargets parses arguments of the form [NAME=][USER@]HOST. advertise maps a target's name or host to the address that its node advertises.
 func ParseTargets(args, options []string, advertise map[string]string) ([]Target, error) {
@@ -33,22 +33,22 @@ func ParseTargets(args, options []string, advertise map[string]string) ([]Target
 		t := Target{Destination: arg, Options: options}
 		if name, rest, named := strings.Cut(arg, "="); named {
 			if t.Name, t.Destination = name, rest; !state.ValidName(name) {
-				return nil, usagef(nameHint, "%q cannot be the name of a node", name)
+				return nil, usageErrorf(invalidNodeNameHint, "%q cannot be the name of a node", name)
 			}
 		}
 		odd := func(r rune) bool { return r == ' ' || r == ',' || !unicode.IsPrint(r) }
 		if t.host() == "" || strings.ContainsAny(t.Destination[:1], "-@") || strings.ContainsFunc(t.Destination, odd) {
-			return nil, usagef("write a destination such as root@10.0.0.1, or the name of a Host in ~/.ssh/config", "%q is not USER@HOST", arg)
+			return nil, usageErrorf("write a destination such as root@10.0.0.1, or the name of a Host in ~/.ssh/config", "%q is not USER@HOST", arg)
 		}
 		if strings.Count(t.host(), ":") == 1 && !strings.HasPrefix(t.Destination, "ssh://") {
-			return nil, usagef("write ssh://"+t.Destination, "ssh does not accept a port in the form %q", arg)
+			return nil, usageErrorf("write ssh://"+t.Destination, "ssh does not accept a port in the form %q", arg)
 		}
 		targets = append(targets, t)
 	}
 	for key, address := range advertise {
 		i := slices.IndexFunc(targets, func(t Target) bool { return key == t.Name || key == t.host() || key == t.Destination })
 		if i < 0 || key == "" || address == "" {
-			return nil, usagef("for example n1=root@203.0.113.7 --advertise n1=203.0.113.7", "--advertise %s=%s must name one of the given machines, and an address for it", key, address)
+			return nil, usageErrorf("for example n1=root@203.0.113.7 --advertise n1=203.0.113.7", "--advertise %s=%s must name one of the given machines, and an address for it", key, address)
 		}
 		targets[i].Advertise = address
 	}
@@ -60,8 +60,8 @@ func (t Target) host() string { return t.Destination[strings.LastIndex(t.Destina
 // knownMachines is the content of machines.json, in which the node commands remember machines. The file is stored next to the logins.
 type knownMachines struct {
 	Nodes map[string]Target `json:"nodes"` // by node ID
-	// Founder is the ID of the machine on which this computer began to create a cluster, until the recovery key is saved. It lets a repeated command
-	// tell that cluster from somebody else's.
+	// Founder is the ID of the machine on which this computer began to create a cluster. It is kept until the recovery key is saved, so that a
+	// repeated command can tell this half-created cluster from somebody else's.
 	Founder string `json:"founder,omitempty"`
 	// Closed lists the IDs of clusters whose last node was uninstalled from this computer, and which are therefore not expected to answer.
 	Closed []string `json:"closed,omitempty"`

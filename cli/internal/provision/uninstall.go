@@ -26,7 +26,7 @@ type Removal struct {
 // Uninstall takes a machine out of its cluster, stops everything that Isonomia runs there, and removes the program.
 func Uninstall(ctx context.Context, o UninstallOptions) (Report, error) {
 	r := &commandRun{Options: o.Options}
-	return r.finish(ctx, r.uninstall(ctx, o))
+	return r.closeAndBuildReport(ctx, r.uninstall(ctx, o))
 }
 
 func (r *commandRun) uninstall(ctx context.Context, o UninstallOptions) (err error) {
@@ -43,12 +43,12 @@ func (r *commandRun) uninstall(ctx context.Context, o UninstallOptions) (err err
 		}
 	}
 	r.report.Cluster, r.Targets = c.id, resolveNodeNames(r.Targets, c.members, r.known.Nodes)
-	if err := r.inspect(ctx, true); err != nil {
+	if err := r.connectAndInspectMachines(ctx, true); err != nil {
 		return err
 	}
 	m := r.machines[0]
 	var removal Removal
-	if removal, m.err = planRemoval(m, c, o.DeleteData); m.err != nil {
+	if removal, m.err = planUninstall(m, c, o.DeleteData); m.err != nil {
 		return r.combinedError(unchangedOutcome)
 	}
 	onMachine := []Step{StepStop, StepUninstall}
@@ -70,28 +70,28 @@ func (r *commandRun) uninstall(ctx context.Context, o UninstallOptions) (err err
 	if err != nil {
 		return err
 	}
-	r.sayf(m, "%s", describeSteps(onMachine))
-	_, m.err = m.call(Request{Op: OpUninstall, Steps: m.steps})
+	r.printProgressf(m, "%s", describeSteps(onMachine))
+	_, m.err = m.callInstaller(Request{Op: OpUninstall, Steps: m.steps})
 	m.done = m.err == nil
-	return r.combinedError(incompleteOutcome)
+	return r.combinedError(unfinishedStepsMessage)
 }
 
-// planRemoval decides how to uninstall a machine, and refuses if a cluster may still depend on it. c is zero if no cluster answers.
-func planRemoval(m *machine, c clusterInfo, deleteData bool) (Removal, error) {
+// planUninstall decides how to uninstall a machine, and refuses if a cluster may still depend on it. c is zero if no cluster answers.
+func planUninstall(m *machine, c clusterInfo, deleteData bool) (Removal, error) {
 	f := m.facts
 	r := Removal{Node: f.Name, Dir: f.Dir}
-	others := slices.DeleteFunc(slices.Clone(c.members), func(n api.Member) bool { return n.ID == f.NodeID || hasLeft(n) })
+	others := slices.DeleteFunc(slices.Clone(c.members), func(n api.Member) bool { return n.ID == f.NodeID || hasLeftCluster(n) })
 	self := slices.IndexFunc(c.members, func(n api.Member) bool { return n.ID == f.NodeID })
 	switch {
 	case m.Name != "" && m.Name != f.Name:
 		return r, Failf("name the machine as USER@HOST", "this machine is node %s, not %s", f.Name, m.Name)
 	case !f.Maintains:
-		return r, tooOldError(f)
+		return r, installerTooOldError(f)
 	case f.ByHand:
 		return r, Failf("stop that agent", "an Isonomia agent that systemd did not start is using the data directory %s", f.Dir)
 	case deleteData && f.KeepData != "":
 		return r, Failf("fix the cause, or leave out --delete-data", "%s is not deleted: %s", f.Dir, f.KeepData)
-	case f.Cluster == "" || f.Left || self >= 0 && hasLeft(c.members[self]):
+	case f.Cluster == "" || f.Left || self >= 0 && hasLeftCluster(c.members[self]):
 	case self < 0 && (f.Runs || f.Enabled):
 		return r, Failf("log in to that cluster; or, to uninstall without leaving the cluster properly, run systemctl disable --now isonomia on the machine, and repeat this command",
 			"this machine is node %s of a cluster (%.8s) that you cannot reach from here", f.Name, f.Cluster)

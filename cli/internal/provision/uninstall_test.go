@@ -36,7 +36,7 @@ func TestPlanRemoval(t *testing.T) {
 	} {
 		m := &machine{Target: Target{Name: "a"}, facts: Facts{Name: "a", NodeID: "a", Cluster: "c", Runs: true, Enabled: true, Maintains: true}}
 		c.change(&m.facts)
-		r, err := planRemoval(m, clusterInfo{"c", c.members}, true)
+		r, err := planUninstall(m, clusterInfo{"c", c.members}, true)
 		if got := fmt.Sprintf("%+v %v", r, err); !strings.Contains(got, c.want) {
 			t.Errorf("%+v in %+v: got %s, want %s", m.facts, c.members, got, c.want)
 		}

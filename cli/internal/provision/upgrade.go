@@ -22,8 +22,8 @@ type UpgradeOptions struct {
 }
 
 const (
-	nodeStableTime      = 2 * time.Second // how long an upgraded node must stay healthy before the next is upgraded
-	clusterQueryTimeout = 5 * time.Second // short, because the queried manager may be the one that is restarting
+	minHealthyTimeAfterUpgrade = 2 * time.Second // how long an upgraded node must stay healthy before the next is upgraded
+	clusterQueryTimeout        = 5 * time.Second // short, because the queried manager may be the one that is restarting
 )
 
 type upgradeRun struct {
@@ -34,14 +34,14 @@ type upgradeRun struct {
 // Upgrade installs the source's program on the targets, or on all members, one node at a time. It stops at the first problem.
 func Upgrade(ctx context.Context, o UpgradeOptions) (Report, error) {
 	u := &upgradeRun{commandRun: commandRun{Options: o.Options}, opts: o}
-	err := u.plan(ctx)
+	err := u.planUpgradeSteps(ctx)
 	if err == nil {
-		err = u.apply(ctx)
+		err = u.upgradeAllNodes(ctx)
 	}
-	return u.finish(ctx, err)
+	return u.closeAndBuildReport(ctx, err)
 }
 
-func (u *upgradeRun) plan(ctx context.Context) (err error) {
+func (u *upgradeRun) planUpgradeSteps(ctx context.Context) (err error) {
 	if u.known, err = readKnownMachines(u.Dir); err != nil {
 		return err
 	}
@@ -54,10 +54,10 @@ func (u *upgradeRun) plan(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if u.Targets, err = upgradeTargets(u.Targets, u.opts.SSHOptions, all.Members, u.known.Nodes); err != nil {
+	if u.Targets, err = resolveUpgradeTargets(u.Targets, u.opts.SSHOptions, all.Members, u.known.Nodes); err != nil {
 		return err
 	}
-	if err := u.inspect(ctx, false); err != nil {
+	if err := u.connectAndInspectMachines(ctx, false); err != nil {
 		return err
 	}
 	for _, m := range u.machines {
@@ -69,32 +69,32 @@ func (u *upgradeRun) plan(ctx context.Context) (err error) {
 	return u.saveKnownMachines()
 }
 
-func (u *upgradeRun) apply(ctx context.Context) error {
+func (u *upgradeRun) upgradeAllNodes(ctx context.Context) error {
 	var pending, finished []*machine
 	for _, m := range u.machines {
 		switch {
 		case m.steps == nil:
 			m.done, finished = true, append(finished, m)
-			u.sayf(m, "%s runs %s already", m.facts.Name, m.facts.Running.Version)
+			u.printProgressf(m, "%s runs %s already", m.facts.Name, m.facts.Running.Version)
 		case u.DryRun:
-			u.sayf(m, "planned: %s", describeUpgrade(m))
+			u.printProgressf(m, "planned: %s", describeUpgrade(m))
 		default:
 			pending = append(pending, m)
 		}
 	}
 	for len(pending) > 0 {
 		m := pending[0]
-		before, err := u.awaitStable(ctx, 0, func(v clusterView) error {
+		before, err := u.waitUntilClusterIsStable(ctx, 0, func(v clusterView) error {
 			m = v.nextToUpgrade(pending)
-			for _, earlier := range finished { // includes nodes upgraded by an earlier run, which may have stopped because of one of them
-				if err := v.checkUpgraded(earlier.facts, v); err != nil {
+			for _, earlier := range finished { // also check nodes upgraded by an earlier run of this command, which may have stopped because one of them was unhealthy
+				if err := v.checkHealthyAfterUpgrade(earlier.facts, v); err != nil {
 					return err
 				}
 			}
 			return v.checkRestartKeepsQuorum(m.facts.NodeID)
 		})
 		if err == nil {
-			err = u.upgrade(ctx, m, before)
+			err = u.upgradeNode(ctx, m, before)
 		}
 		if m.err = err; err != nil {
 			return u.combinedError(fmt.Sprintf("the upgrade has stopped, with %d of %s done", len(finished), words.Count(len(u.machines), "node")))
@@ -110,20 +110,20 @@ func describeUpgrade(m *machine) string {
 	return fmt.Sprintf("%s from %s to %s: %s", f.Name, cmp.Or(f.Running, f.Installed).Version, f.Offered.Version, describeSteps(m.steps))
 }
 
-func (u *upgradeRun) upgrade(ctx context.Context, m *machine, before clusterView) error {
-	u.sayf(m, "%s", describeUpgrade(m))
-	if _, err := m.call(Request{Op: OpUpgrade, Steps: m.steps}); err != nil {
+func (u *upgradeRun) upgradeNode(ctx context.Context, m *machine, before clusterView) error {
+	u.printProgressf(m, "%s", describeUpgrade(m))
+	if _, err := m.callInstaller(Request{Op: OpUpgrade, Steps: m.steps}); err != nil {
 		return err
 	}
-	if _, err := u.awaitStable(ctx, nodeStableTime, func(v clusterView) error { return v.checkUpgraded(m.facts, before) }); err != nil {
+	if _, err := u.waitUntilClusterIsStable(ctx, minHealthyTimeAfterUpgrade, func(v clusterView) error { return v.checkHealthyAfterUpgrade(m.facts, before) }); err != nil {
 		return Failf("see isonomia status --all; run the same command again to continue with the other nodes", "node %s runs the new version, but %s", m.facts.Name, Explain(err).Message)
 	}
-	u.sayf(m, "%s is well", m.facts.Name)
+	u.printProgressf(m, "%s is well", m.facts.Name)
 	return nil
 }
 
-// awaitStable polls the cluster until it has had a leader, and good has returned nil, continuously for the time steady.
-func (u *upgradeRun) awaitStable(ctx context.Context, steady time.Duration, good func(clusterView) error) (v clusterView, err error) {
+// waitUntilClusterIsStable polls the cluster until, for the whole duration steady, it has had a leader and the callback good has returned nil.
+func (u *upgradeRun) waitUntilClusterIsStable(ctx context.Context, steady time.Duration, good func(clusterView) error) (v clusterView, err error) {
 	var since time.Time
 	last := errors.New("the cluster answers too slowly")
 	if wait.Retry(ctx, u.opts.Timeout+steady, pollInterval, func() bool {
@@ -146,7 +146,7 @@ func (u *upgradeRun) fetchClusterView(ctx context.Context) (clusterView, error) 
 	ctx, cancel := context.WithTimeout(ctx, clusterQueryTimeout)
 	defer cancel()
 	overview, err := u.Client.Overview(ctx, true)
-	if err != nil && Explain(err).Code == api.CodeNotFound { // release 85000fe has no overview, and so reports no problems
+	if err != nil && Explain(err).Code == api.CodeNotFound { // the old release 85000fe has no overview endpoint, and so reports no problems
 		_, err = u.Client.Status(ctx, "", true)
 	}
 	if err != nil {

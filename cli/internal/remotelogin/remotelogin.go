@@ -54,20 +54,20 @@ func (f *Flags) Read(ctx context.Context, text string, getenv func(string) strin
 	case u.Scheme != remote.SFTP && (f.sshKeyFile != "" || f.passwordFile != "" || len(f.hostKeys) > 0):
 		err = errors.New("--ssh-key-file, --password-file and --host-key are only for sftp:// remotes")
 	case u.Scheme == remote.S3:
-		if u, err = completeS3(u, getenv); err == nil {
-			login, err = f.readS3(getenv)
+		if u, err = completeS3URLFromEnv(u, getenv); err == nil {
+			login, err = f.readS3Credentials(getenv)
 		}
 	case u.Scheme == remote.SFTP:
 		u.User = cmp.Or(u.User, getenv("USER"))
-		if login, err = f.readSFTP(u, getenv); err == nil {
+		if login, err = f.readSFTPCredentials(u, getenv); err == nil {
 			err = f.pinHostKeys(ctx, &login, u, cmp.Or(getenv("HOME"), getenv("USERPROFILE")), notices)
 		}
 	}
 	return u, login, err
 }
 
-// completeS3 copies the AWS endpoint and region from the environment into the URL, because the cluster's nodes do not have this environment.
-func completeS3(u remote.URL, getenv func(string) string) (_ remote.URL, err error) {
+// completeS3URLFromEnv copies the AWS endpoint and region from the environment into the URL, because the cluster's nodes do not have this environment.
+func completeS3URLFromEnv(u remote.URL, getenv func(string) string) (_ remote.URL, err error) {
 	for _, name := range []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"} {
 		if value := strings.TrimSpace(getenv(name)); value != "" && u.Endpoint == "" {
 			if u.Endpoint, err = remote.ParseEndpoint(value); err != nil {
@@ -82,7 +82,7 @@ func completeS3(u remote.URL, getenv func(string) string) (_ remote.URL, err err
 	return u, nil
 }
 
-func (f *Flags) readS3(getenv func(string) string) (login remote.Login, err error) {
+func (f *Flags) readS3Credentials(getenv func(string) string) (login remote.Login, err error) {
 	login.AccessKey = strings.TrimSpace(getenv("AWS_ACCESS_KEY_ID"))
 	login.SecretKey = strings.TrimSpace(getenv("AWS_SECRET_ACCESS_KEY"))
 	login.SessionToken = strings.TrimSpace(getenv("AWS_SESSION_TOKEN"))
@@ -90,13 +90,13 @@ func (f *Flags) readS3(getenv func(string) string) (login remote.Login, err erro
 		return login, errors.New("an S3 remote needs a login: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (sudo keeps them only with -E)")
 	}
 	if file := cmp.Or(f.caFile, getenv("AWS_CA_BUNDLE")); file != "" {
-		login.CA, err = readCA(file)
+		login.CA, err = readCACertificates(file)
 	}
 	return login, err
 }
 
-// readCA returns the PEM certificates in a file. If the file is too large to store, it keeps only those that the system does not already trust.
-func readCA(file string) (string, error) {
+// readCACertificates returns the PEM certificates in a file. If the file is too large to store, it keeps only those that the system does not already trust.
+func readCACertificates(file string) (string, error) {
 	text, err := textfile.ReadFile(file, maxCABundleBytes)
 	if err != nil {
 		return "", fmt.Errorf("the CA file: %w", err)
@@ -105,7 +105,7 @@ func readCA(file string) (string, error) {
 	found := false
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if certificate, err := x509.ParseCertificate(block.Bytes); err == nil {
-			if found = true; len(text) <= maxCredentialBytes || !systemTrusts(certificate) {
+			if found = true; len(text) <= maxCredentialBytes || !isTrustedBySystem(certificate) {
 				kept = append(kept, pem.EncodeToMemory(block)...)
 			}
 		}
@@ -116,7 +116,7 @@ func readCA(file string) (string, error) {
 	return string(kept), nil
 }
 
-func systemTrusts(c *x509.Certificate) bool {
+func isTrustedBySystem(c *x509.Certificate) bool {
 	_, err := c.Verify(x509.VerifyOptions{CurrentTime: c.NotBefore})
 	return err == nil
 }

@@ -20,14 +20,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
 )
 
-// readSFTP reads an SFTP password or key. It never takes a key from ~/.ssh by default, because the cluster would then store the user's personal key.
-func (f *Flags) readSFTP(u remote.URL, getenv func(string) string) (login remote.Login, err error) {
+// readSFTPCredentials reads an SFTP password or key. It never takes a key from ~/.ssh by default, because the cluster would then store the user's personal key.
+func (f *Flags) readSFTPCredentials(u remote.URL, getenv func(string) string) (login remote.Login, err error) {
 	if u.User == "" {
 		return login, errors.New("an SFTP remote needs a user: sftp://USER@HOST/PATH")
 	}
 	login.Password = getenv("ISONOMIA_SFTP_PASSWORD")
 	if f.passwordFile != "" {
-		text, err := readSecret("--password-file", f.passwordFile)
+		text, err := readSecretFile("--password-file", f.passwordFile)
 		if err != nil {
 			return login, err
 		}
@@ -43,8 +43,8 @@ func (f *Flags) readSFTP(u remote.URL, getenv func(string) string) (login remote
 	return login, err
 }
 
-// readSecret reads a file with a secret. Its errors omit the file's name, because the user may have passed the secret itself as the name.
-func readSecret(flag, file string) (string, error) {
+// readSecretFile reads a file with a secret. Its errors omit the file's name, because the user may have passed the secret itself as the name.
+func readSecretFile(flag, file string) (string, error) {
 	text, err := textfile.ReadFile(file, maxCredentialBytes)
 	if failed, ok := errors.AsType[*fs.PathError](err); ok {
 		err = failed.Err
@@ -56,7 +56,7 @@ func readSecret(flag, file string) (string, error) {
 }
 
 func readPrivateKey(file string) (string, error) {
-	text, err := readSecret("--ssh-key-file", file)
+	text, err := readSecretFile("--ssh-key-file", file)
 	if err != nil {
 		return "", err
 	}
@@ -71,7 +71,7 @@ func readPrivateKey(file string) (string, error) {
 
 // pinHostKeys sets the SSH host key fingerprints to accept from now on: the trusted ones, or else the one that the server presents.
 func (f *Flags) pinHostKeys(ctx context.Context, login *remote.Login, u remote.URL, home string, notices io.Writer) (err error) {
-	if login.HostKeys, err = f.trustedKeys(u, home); err != nil || len(login.HostKeys) > 0 {
+	if login.HostKeys, err = f.trustedHostKeyFingerprints(u, home); err != nil || len(login.HostKeys) > 0 {
 		return err
 	}
 	shown, err := remote.ScanHostKey(ctx, u)
@@ -83,8 +83,8 @@ func (f *Flags) pinHostKeys(ctx context.Context, login *remote.Login, u remote.U
 	return nil
 }
 
-// trustedKeys returns the fingerprints from --host-key, or else from known_hosts.
-func (f *Flags) trustedKeys(u remote.URL, home string) (pins []string, _ error) {
+// trustedHostKeyFingerprints returns the fingerprints from --host-key, or else from known_hosts.
+func (f *Flags) trustedHostKeyFingerprints(u remote.URL, home string) (pins []string, _ error) {
 	for _, text := range f.hostKeys {
 		pin, err := parseHostKey(text)
 		if err != nil {
@@ -140,7 +140,7 @@ func knownHostFingerprints(file, address string) (pins []string, _ error) {
 		return nil, nil
 	}
 	for _, known := range refusal.Want {
-		if err = check(address, &net.TCPAddr{}, known.Key); err == nil { // skips revoked keys
+		if err = check(address, &net.TCPAddr{}, known.Key); err == nil { // this check skips host keys that known_hosts marks as revoked
 			pins = append(pins, ssh.FingerprintSHA256(known.Key))
 		}
 	}

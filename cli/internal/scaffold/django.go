@@ -23,20 +23,20 @@ func (g Guess) Settings() []byte {
 	return []byte(strings.Replace(djangoSettings, "PROJECT_SETTINGS", g.settings, 1))
 }
 
-// configureDjango completes the guess for a Django project. It returns extra packages for pip, and the final commands of the build.
+// configureDjango adds Django's settings to the detected project g. It returns extra packages for pip, and the final commands of the build.
 func (p project) configureDjango(g *Guess, wsgi string) (install, finish []string) {
 	g.Found = "a Django project (" + wsgi + ")"
-	g.settings = firstSubmatch(`setdefault\(\s*["']DJANGO_SETTINGS_MODULE["'],\s*["']([\w.]+)["']`, p.read(wsgi))
+	g.settings = firstSubmatch(`setdefault\(\s*["']DJANGO_SETTINGS_MODULE["'],\s*["']([\w.]+)["']`, p.readFileOrEmpty(wsgi))
 	if g.settings == "" {
 		g.addNote(wsgi + " names no default settings module. Your Django settings must list the application's hosts in ALLOWED_HOSTS.")
 		return nil, nil
 	}
-	g.health, g.leaveOut = djangoHealthPath(p.read(path.Join(path.Dir(wsgi), "urls.py"))), append(g.leaveOut, "/db.sqlite3")
+	g.health, g.leaveOut = djangoHealthPath(p.readFileOrEmpty(path.Join(path.Dir(wsgi), "urls.py"))), append(g.leaveOut, "/db.sqlite3")
 	g.addNote(SettingsFile + " extends your Django settings. It turns DEBUG off, so there is no welcome page. It takes the hosts and the database from the model, and sets up static files.")
 	file := strings.ReplaceAll(g.settings, ".", "/")
 	var settings string
-	for _, name := range p.find(file+".py", file+"/*.py", path.Dir(file)+"/base.py") {
-		settings += p.read(name)
+	for _, name := range p.globRegularFiles(file+".py", file+"/*.py", path.Dir(file)+"/base.py") {
+		settings += p.readFileOrEmpty(name)
 	}
 	if strings.Contains(settings, "django-insecure-") {
 		g.addNote("SECRET_KEY is still the key for development. Add SECRET_KEY = secret.django-key to env in the model, and set that secret: see isonomia secret --help")
@@ -51,7 +51,7 @@ func (p project) configureDjango(g *Guess, wsgi string) (install, finish []strin
 		finish = []string{"$out/.venv/bin/python3 $out/manage.py collectstatic --noinput --settings " + djangoSettingsModule}
 	}
 	install = []string{"whitenoise"}
-	if p.opts.Database && !strings.Contains(p.read("requirements.txt")+p.read("pyproject.toml"), "psycopg") {
+	if p.opts.Database && !strings.Contains(p.readFileOrEmpty("requirements.txt")+p.readFileOrEmpty("pyproject.toml"), "psycopg") {
 		install = append(install, "psycopg2-binary")
 	}
 	return install, finish

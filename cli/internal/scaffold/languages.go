@@ -14,12 +14,12 @@ import (
 const copySourceCommand = "cp -a . $out"
 
 func (p project) detectGo() *Guess {
-	if !p.has("go.mod") {
+	if !p.hasPath("go.mod") {
 		return nil
 	}
-	sources := p.find("*.go", "cmd/"+p.name+"/*.go", "cmd/*serve*/*.go", "cmd/web/*.go", "cmd/api/*.go", "cmd/*/*.go", "*/main.go")
+	sources := p.globRegularFiles("*.go", "cmd/"+p.name+"/*.go", "cmd/*serve*/*.go", "cmd/web/*.go", "cmd/api/*.go", "cmd/*/*.go", "*/main.go")
 	i := slices.IndexFunc(sources, func(name string) bool {
-		text := p.read(name)
+		text := p.readFileOrEmpty(name)
 		return strings.Contains(text, "\nfunc main()") && !strings.Contains(text, "//go:build ignore") && !strings.HasSuffix(name, "_test.go")
 	})
 	if i < 0 {
@@ -29,34 +29,34 @@ func (p project) detectGo() *Guess {
 	if len(p.processes) > 0 {
 		build = "go build -o $out/bin/ ./..."
 	}
-	return &Guess{Kind: Go, Found: "a Go program (" + sources[i] + ")", build: p.withAssets(build), bin: "bin", command: "bin/" + p.name,
-		network: strings.Contains(p.read("go.mod"), "require") && !p.has("vendor"), fixedPort: detectFixedPort(p.read(sources[i])),
-		health: detectHealthPath(p.read(sources[i])), Packages: []string{ospackage.Of("go")}}
+	return &Guess{Kind: Go, Found: "a Go program (" + sources[i] + ")", build: p.buildCommandsWithAssets(build), bin: "bin", command: "bin/" + p.name,
+		network: strings.Contains(p.readFileOrEmpty("go.mod"), "require") && !p.hasPath("vendor"), fixedPort: detectFixedPort(p.readFileOrEmpty(sources[i])),
+		health: detectHealthPath(p.readFileOrEmpty(sources[i])), Packages: []string{ospackage.Of("go")}}
 }
 
 func (p project) detectRust() *Guess {
-	manifest := p.read("Cargo.toml")
+	manifest := p.readFileOrEmpty("Cargo.toml")
 	const name = `.*\n(?:[^\[\n].*\n|\n)*?\s*name\s*=\s*["']([\w-]+)` // matches a name key in the same TOML table
 	program := firstSubmatch(`(?m)^\[\[bin\]\]`+name, manifest)
-	if program == "" && p.has("src/main.rs") {
+	if program == "" && p.hasPath("src/main.rs") {
 		program = firstSubmatch(`(?m)^\[package\]`+name, manifest)
 	}
 	if program == "" {
 		return nil
 	}
 	build := "cargo install --no-track --path . --root $out"
-	if p.has("Cargo.lock") {
+	if p.hasPath("Cargo.lock") {
 		build += " --locked"
 	}
-	return &Guess{Kind: Rust, Found: "a Rust program (Cargo.toml)", build: p.withAssets(build), network: true, bin: "bin", command: "bin/" + program,
-		fixedPort: detectFixedPort(p.read("src/main.rs")), leaveOut: []string{"/target/"},
-		health: detectHealthPath(p.read("src/main.rs")), Packages: []string{ospackage.Of("cargo")},
+	return &Guess{Kind: Rust, Found: "a Rust program (Cargo.toml)", build: p.buildCommandsWithAssets(build), network: true, bin: "bin", command: "bin/" + program,
+		fixedPort: detectFixedPort(p.readFileOrEmpty("src/main.rs")), leaveOut: []string{"/target/"},
+		health: detectHealthPath(p.readFileOrEmpty("src/main.rs")), Packages: []string{ospackage.Of("cargo")},
 		Notes: []string{"The node that builds the project needs cargo in /usr/bin or /usr/local/bin."}}
 }
 
-// withAssets returns the build commands: compile, and a copy of the directories that programs usually read at run time, such as templates.
-func (p project) withAssets(compile string) []string {
-	dirs := slices.DeleteFunc([]string{"assets", "migrations", "public", "static", "templates", "views"}, func(dir string) bool { return !p.has(dir) })
+// buildCommandsWithAssets returns the build commands: compile, and a copy of the directories that programs usually read at run time, such as templates.
+func (p project) buildCommandsWithAssets(compile string) []string {
+	dirs := slices.DeleteFunc([]string{"assets", "migrations", "public", "static", "templates", "views"}, func(dir string) bool { return !p.hasPath(dir) })
 	if len(dirs) == 0 {
 		return []string{compile}
 	}
@@ -65,9 +65,9 @@ func (p project) withAssets(compile string) []string {
 
 func (p project) detectPython() *Guess {
 	var install []string
-	if p.has("requirements.txt") {
+	if p.hasPath("requirements.txt") {
 		install = []string{"-r", "requirements.txt"}
-	} else if p.has("setup.py") || firstSubmatch(`(?m)^\[(project|tool\.poetry)\]`, p.read("pyproject.toml")) != "" {
+	} else if p.hasPath("setup.py") || firstSubmatch(`(?m)^\[(project|tool\.poetry)\]`, p.readFileOrEmpty("pyproject.toml")) != "" {
 		install = []string{"."}
 	}
 	app := p.findPythonApp()
@@ -82,8 +82,8 @@ func (p project) detectPython() *Guess {
 		install = append(install, app.server)
 	}
 	g := &Guess{Kind: Python, Found: "a Python program (" + cmp.Or(app.file, "its requirements") + ")", requires: "python3", command: app.command,
-		leaveOut: []string{"__pycache__/", "/.venv", "/venv/"}, health: detectHealthPath(p.read(app.file)), migrate: p.pythonMigration(app), Packages: []string{ospackage.Of("python3")}}
-	if app.framework == "fastapi" && strings.Contains(p.read(app.file), "FastAPI()") { // only without arguments, which could move the OpenAPI page
+		leaveOut: []string{"__pycache__/", "/.venv", "/venv/"}, health: detectHealthPath(p.readFileOrEmpty(app.file)), migrate: p.pythonMigrationCommand(app), Packages: []string{ospackage.Of("python3")}}
+	if app.framework == "fastapi" && strings.Contains(p.readFileOrEmpty(app.file), "FastAPI()") { // only if the app is created without arguments, because arguments could move the OpenAPI page
 		g.health = cmp.Or(g.health, "/openapi.json")
 	}
 	g.wsgi = app.server == "gunicorn"
@@ -97,7 +97,7 @@ func (p project) detectPython() *Guess {
 		g.addNote("There is no requirements.txt, so each build installs the newest " + app.framework + ". To choose versions or add packages, edit the pip install command in the model.")
 	}
 	if app.server == "" {
-		g.fixedPort = detectFixedPort(p.read(app.file))
+		g.fixedPort = detectFixedPort(p.readFileOrEmpty(app.file))
 	}
 	if install != nil {
 		g.build = append([]string{copySourceCommand, "python3 -m venv $out/.venv", "$out/.venv/bin/pip install " + strings.Join(install, " ")}, finish...)
@@ -110,14 +110,14 @@ func (p project) detectPython() *Guess {
 	return g
 }
 
-func (p project) pythonMigration(app pythonApp) string {
+func (p project) pythonMigrationCommand(app pythonApp) string {
 	switch {
 	case !p.opts.Database:
 	case app.framework == "django":
 		return ".venv/bin/python3 manage.py migrate --noinput"
-	case p.has("alembic.ini"):
+	case p.hasPath("alembic.ini"):
 		return "alembic upgrade head"
-	case app.framework == "flask" && p.has("migrations/alembic.ini"):
+	case app.framework == "flask" && p.hasPath("migrations/alembic.ini"):
 		return "flask --app " + shellword.Quote(app.file) + " db upgrade"
 	}
 	return ""
@@ -129,12 +129,12 @@ type pythonApp struct{ file, framework, server, command string }
 func (p project) findPythonApp() pythonApp {
 	const gunicorn, uvicorn = "gunicorn --bind $LISTEN ", "uvicorn --host $HOST --port $PORT "
 	module := strings.NewReplacer("/__init__.py", "", ".py", "", "/", ".").Replace
-	if wsgi := p.find("*/wsgi.py"); len(wsgi) > 0 && p.has("manage.py") {
+	if wsgi := p.globRegularFiles("*/wsgi.py"); len(wsgi) > 0 && p.hasPath("manage.py") {
 		return pythonApp{wsgi[0], "django", "gunicorn", gunicorn + shellword.Quote(module(wsgi[0]))}
 	}
-	scripts := p.find("app.py", "main.py", "server.py")
-	for _, file := range slices.Concat(scripts, p.find("*.py", "*/main.py", "*/app.py", "*/__init__.py")) {
-		text := p.read(file)
+	scripts := p.globRegularFiles("app.py", "main.py", "server.py")
+	for _, file := range slices.Concat(scripts, p.globRegularFiles("*.py", "*/main.py", "*/app.py", "*/__init__.py")) {
+		text := p.readFileOrEmpty(file)
 		if app := firstSubmatch(`(?m)^(\w+)(?:: \w+)? *= *(?:fastapi\.)?FastAPI\(`, text); app != "" {
 			return pythonApp{file, "fastapi", "uvicorn", uvicorn + shellword.Quote(module(file)+":"+app)}
 		}
@@ -158,27 +158,27 @@ func (p project) detectNodeJS() *Guess {
 		Scripts                       struct{ Start, Build, Migrate string }
 		Dependencies, DevDependencies map[string]any
 	}
-	if json.Unmarshal([]byte(p.read("package.json")), &manifest) != nil && !p.has("server.js") {
+	if json.Unmarshal([]byte(p.readFileOrEmpty("package.json")), &manifest) != nil && !p.hasPath("server.js") {
 		return nil
 	}
 	g := &Guess{Kind: Node, Found: "a Node.js program", requires: "node", command: manifest.Scripts.Start, leaveOut: []string{"node_modules/"}}
-	mains := p.find("server.js")
-	if !p.has("index.html") { // next to an index.html, these files would be browser scripts
-		mains = p.find("server.js", path.Clean(manifest.Main), "app.js", "index.js")
+	mains := p.globRegularFiles("server.js")
+	if !p.hasPath("index.html") { // next to an index.html, these files would be browser scripts
+		mains = p.globRegularFiles("server.js", path.Clean(manifest.Main), "app.js", "index.js")
 	}
 	if g.command == "" && len(mains) > 0 {
 		g.command = "node " + shellword.Quote(mains[0])
 	}
-	source := p.read(path.Clean(firstSubmatch(`\bnode (\S+)`, g.command)))
+	source := p.readFileOrEmpty(path.Clean(firstSubmatch(`\bnode (\S+)`, g.command)))
 	g.fixedPort, g.Packages = detectFixedPort(g.command+"\n"+source), []string{ospackage.Of("node")}
 	if strings.Contains(source, "require('../app')") { // Express's project generator puts the routes into app.js
-		source = p.read("app.js")
+		source = p.readFileOrEmpty("app.js")
 	}
-	if g.health = detectHealthPath(source); len(p.find("app/page.*", "src/app/page.*", "pages/index.*", "src/pages/index.*")) > 0 {
+	if g.health = detectHealthPath(source); len(p.globRegularFiles("app/page.*", "src/app/page.*", "pages/index.*", "src/pages/index.*")) > 0 {
 		g.health = cmp.Or(g.health, "/")
 	}
 	if p.opts.Database {
-		if g.migrate = manifest.Scripts.Migrate; p.has("prisma/migrations") { // the migrate script of a Prisma project is often only for development
+		if g.migrate = manifest.Scripts.Migrate; p.hasPath("prisma/migrations") { // the migrate script of a Prisma project is often only for development
 			g.migrate = "prisma migrate deploy"
 		}
 	}
@@ -187,15 +187,15 @@ func (p project) detectNodeJS() *Guess {
 	}
 	g.build, g.network, g.bin = []string{"npm install"}, true, "node_modules/.bin"
 	g.Packages = append(g.Packages, ospackage.Of("npm"))
-	if p.has("package-lock.json") {
+	if p.hasPath("package-lock.json") {
 		g.build = []string{"npm ci"}
-	} else if locks := p.find("pnpm-lock.yaml", "bun.lock*"); len(locks) > 0 {
+	} else if locks := p.globRegularFiles("pnpm-lock.yaml", "bun.lock*"); len(locks) > 0 {
 		g.addNote("npm does not read " + locks[0] + ". If the nodes have your package manager, change the model's build command to use it.")
 	}
 	if manifest.Scripts.Build != "" {
 		g.build = append(g.build, "npm run build")
 	}
-	if g.command == "" && len(p.processes) == 0 && manifest.Scripts.Build != "" && p.has("index.html") {
+	if g.command == "" && len(p.processes) == 0 && manifest.Scripts.Build != "" && p.hasPath("index.html") {
 		g.build = append(g.build, "cp -a dist/. $out")
 		return p.asStaticSite(g, "a static site that npm builds into dist")
 	}

@@ -38,7 +38,7 @@ func (p project) detectProcfile() *Guess {
 
 const maxProcfileWorkers = 20
 
-func (g *Guess) useProcfile(all []procfileEntry) {
+func (g *Guess) applyProcfileEntries(all []procfileEntry) {
 	if len(all) == 0 {
 		return
 	}
@@ -72,13 +72,13 @@ func ExposedPort(files fs.FS) (port int, found bool) {
 }
 
 func (p project) detectDockerfile() *Guess {
-	files := p.find("Dockerfile", "dockerfile", "Containerfile")
+	files := p.globRegularFiles("Dockerfile", "dockerfile", "Containerfile")
 	if len(files) == 0 {
 		return nil
 	}
 	const usualPort = 8080
-	lastStage := firstSubmatch(`(?ims).*^\s*FROM\s(.*)`, p.read(files[0]))
-	exposed := portNumber(firstSubmatch(`(?im)^\s*EXPOSE\s+(\d+)`, lastStage))
+	lastStage := firstSubmatch(`(?ims).*^\s*FROM\s(.*)`, p.readFileOrEmpty(files[0]))
+	exposed := parsePortNumber(firstSubmatch(`(?im)^\s*EXPOSE\s+(\d+)`, lastStage))
 	g := &Guess{Kind: Dockerfile, Found: "a Dockerfile", fixedPort: cmp.Or(exposed, usualPort), exposed: exposed, dockerfile: files[0],
 		imageCheck: firstSubmatch(`(?im)^\s*HEALTHCHECK\s+(--|CMD)`, lastStage) != ""}
 	if exposed == 0 {
@@ -89,7 +89,7 @@ func (p project) detectDockerfile() *Guess {
 }
 
 func (p project) detectStaticSite() *Guess {
-	pages := p.find("dist/index.html", "_site/index.html", "build/index.html", "index.html", "public/index.html")
+	pages := p.globRegularFiles("dist/index.html", "_site/index.html", "build/index.html", "index.html", "public/index.html")
 	if len(pages) == 0 {
 		return nil
 	}
@@ -108,7 +108,7 @@ func (p project) asStaticSite(g *Guess, found string) *Guess {
 }
 
 func (p project) detectExecutable() *Guess {
-	programs := slices.DeleteFunc(p.find("*", "bin/*"), func(name string) bool { return !p.isLinuxExecutable(name) })
+	programs := slices.DeleteFunc(p.globRegularFiles("*", "bin/*"), func(name string) bool { return !p.isLinuxExecutable(name) })
 	if len(programs) != 1 {
 		return nil
 	}

@@ -23,8 +23,8 @@ func Private(files fs.FS) []string {
 	key := regexp.MustCompile(`(?m)(\A|"private_key": *")-----BEGIN [A-Z ]*PRIVATE KEY|^AGE-SECRET-KEY-|^//\S+:_auth(Token)?=[^$]`)
 	special := regexp.MustCompile(`[^\w./-]`)
 	p := project{files: files}
-	for _, name := range p.find("*", "*/*") {
-		if key.MatchString(p.read(name)) {
+	for _, name := range p.globRegularFiles("*", "*/*") {
+		if key.MatchString(p.readFileOrEmpty(name)) {
 			lines = append(lines, "/"+special.ReplaceAllString(name, "?"))
 		}
 	}

@@ -68,33 +68,33 @@ replicas = %d # standbys on other nodes; a standby takes over if the server's no
 `
 )
 
-// modelVariables maps the shell variables that a command may use to model expressions, so that the command needs no shell.
-var modelVariables = map[string]string{"$PORT": "self.port.http", "$HOST": "self.host", "$LISTEN": "hostport(self.host, self.port.http)"}
+// shellVariableToModelExpr maps the shell variables that a command may use to model expressions, so that the command needs no shell.
+var shellVariableToModelExpr = map[string]string{"$PORT": "self.port.http", "$HOST": "self.host", "$LISTEN": "hostport(self.host, self.port.http)"}
 
-// Model returns the text of ModelFile.
+// Model returns the HCL text of the generated model file (ModelFile).
 func (g Guess) Model() []byte {
 	var body, rest string
 	switch {
 	case g.onlyFiles:
-		body = g.typeAndPackageAttributes(types.Package) + g.buildBlock()
+		body = g.typeAndPackageAttributes(types.Package) + g.buildBlockHCL()
 	case g.Kind == Example:
 		body = fmt.Sprintf(exampleServiceTemplate, g.sharedPortAttributes())
 	case g.Kind == Dockerfile:
-		body = fmt.Sprintf(imageServiceTemplate, g.dependsOn(), g.sharedPortAttributes(), g.fixedPort, g.envObject(fmt.Sprint("PORT = ", g.fixedPort)))
+		body = fmt.Sprintf(imageServiceTemplate, g.dependsOnAttribute(), g.sharedPortAttributes(), g.fixedPort, g.envVariablesHCL(fmt.Sprint("PORT = ", g.fixedPort)))
 		rest = fmt.Sprintf(imageVariableTemplate, g.dockerfile)
 	default:
-		body = g.serviceBody(types.Process, "")
+		body = g.serviceBlockBody(types.Process, "")
 	}
 	if !g.onlyFiles {
-		body += g.healthBlock() + "\n# instances = 2 # each instance runs on a different node\n"
+		body += g.healthBlockHCL() + "\n# instances = 2 # each instance runs on a different node\n"
 	}
 	if g.opts.Host != "" {
-		rest += fmt.Sprintf(ingressTemplate, hclString(g.opts.Host), g.ingressBody())
+		rest += fmt.Sprintf(ingressTemplate, hclString(g.opts.Host), g.ingressBlockBody())
 	}
-	return config.Format([]byte(fmt.Sprintf(modelTemplate, g.Service, body) + rest + g.additionalServices()))
+	return config.Format([]byte(fmt.Sprintf(modelTemplate, g.Service, body) + rest + g.additionalServiceBlocks()))
 }
 
-func (g Guess) ingressBody() string {
+func (g Guess) ingressBlockBody() string {
 	const uploads = "buffer_uploads = true # slow clients do not block a worker; remove this if the program needs request bodies as they arrive\n"
 	name := hclString(g.Service)
 	switch {
@@ -110,18 +110,18 @@ func (g Guess) typeAndPackageAttributes(typ string) string {
 	return fmt.Sprintf("type = %q\npackage = %q # the files that .isonomiaignore lists are left out\n", typ, withDotSlash(g.PackageDir()))
 }
 
-// serviceBody returns the body of a service block that runs g's command. more holds additional attributes.
-func (g Guess) serviceBody(typ, more string) string {
+// serviceBlockBody returns the body of a service block that runs g's command. more holds additional attributes.
+func (g Guess) serviceBlockBody(typ, more string) string {
 	body := g.typeAndPackageAttributes(typ)
 	if g.requires != "" {
 		body += fmt.Sprintf("requires = [%q] # the service runs only on nodes that have this program\n", g.requires)
 	}
-	return body + g.dependsOn() + more + "\n" + g.buildBlock() + g.portBlock() + g.runBlock()
+	return body + g.dependsOnAttribute() + more + "\n" + g.buildBlockHCL() + g.portBlockHCL() + g.runBlockHCL()
 }
 
 type serviceNames map[string]bool
 
-func (taken serviceNames) reserve(wanted string) string {
+func (taken serviceNames) reserveUniqueName(wanted string) string {
 	name := Name(wanted)
 	for i := 2; taken[name]; i++ {
 		name = fmt.Sprintf("%.50s%d", Name(wanted), i)
@@ -130,31 +130,31 @@ func (taken serviceNames) reserve(wanted string) string {
 	return name
 }
 
-func (g Guess) databaseName() string { return serviceNames{g.Service: true}.reserve("db") }
+func (g Guess) databaseName() string { return serviceNames{g.Service: true}.reserveUniqueName("db") }
 
-// additionalServices returns the blocks of the services besides the main one: workers, the migration job and the database.
-func (g Guess) additionalServices() (text string) {
+// additionalServiceBlocks returns the blocks of the services besides the main one: workers, the migration job and the database.
+func (g Guess) additionalServiceBlocks() (text string) {
 	taken, users := serviceNames{g.Service: true, g.databaseName(): true}, []string{hclString(g.Service)}
 	add := func(comment, name, typ, command, more string) {
 		other := g
 		other.command, other.noPort = command, true
-		text += fmt.Sprintf("\n# %s\nservice %q {\n%s}\n", comment, name, other.serviceBody(typ, more))
+		text += fmt.Sprintf("\n# %s\nservice %q {\n%s}\n", comment, name, other.serviceBlockBody(typ, more))
 	}
 	for _, worker := range g.workers {
-		name := taken.reserve(worker.name)
+		name := taken.reserveUniqueName(worker.name)
 		add("This service comes from a line of the Procfile.", name, types.Process, worker.command, "")
 		users = append(users, hclString(name))
 	}
 	if g.migrate != "" {
-		add("This job runs before each new version starts. If the job fails, the old version keeps running.", taken.reserve("migrate"), types.Job, g.migrate, "before = ["+strings.Join(users, ", ")+"]\n")
+		add("This job runs before each new version starts. If the job fails, the old version keeps running.", taken.reserveUniqueName("migrate"), types.Job, g.migrate, "before = ["+strings.Join(users, ", ")+"]\n")
 	}
 	if g.opts.Database {
-		text += fmt.Sprintf(databaseTemplate, g.databaseName(), taken.reserve("postgres"), g.opts.Replicas)
+		text += fmt.Sprintf(databaseTemplate, g.databaseName(), taken.reserveUniqueName("postgres"), g.opts.Replicas)
 	}
 	return text
 }
 
-func (g Guess) dependsOn() string {
+func (g Guess) dependsOnAttribute() string {
 	if !g.opts.Database {
 		return ""
 	}
@@ -179,9 +179,9 @@ func (g Guess) lacksHealthCheck() bool {
 	return g.health == "" && !g.noPort && !g.imageCheck && !g.onlyFiles && g.Kind != Example
 }
 
-// healthBlock returns the service's health block. It writes none that only checks the port: that is the default, and an explicit block would disable
-// the comparison of a published service's new and old versions.
-func (g Guess) healthBlock() string {
+// healthBlockHCL returns the service's HCL health block. It omits a block that would only check the port: that is the default, and an explicit block
+// would stop updates from comparing the responses of a published service's new and old versions.
+func (g Guess) healthBlockHCL() string {
 	const why = "# A new version gets requests only after this path answers with a status below 400.\n"
 	switch {
 	case g.lacksHealthCheck():
@@ -194,8 +194,8 @@ func (g Guess) healthBlock() string {
 	return why + "health {\nhttp = " + hclString(g.health) + "\n}\n"
 }
 
-// envObject returns an HCL object with the given variables and those that all of the project's services get, or "" if there are none.
-func (g Guess) envObject(all ...string) string {
+// envVariablesHCL returns an HCL object with the given variables and those that all of the project's services get, or "" if there are none.
+func (g Guess) envVariablesHCL(all ...string) string {
 	if setting := map[Kind]string{Node: `NODE_ENV = "production"`, Python: `PYTHONUNBUFFERED = "1"`}[g.Kind]; setting != "" {
 		all = append(all, setting)
 	}
@@ -226,7 +226,7 @@ func (g Guess) Listening() string {
 	return "The program must listen on $PORT. If it does not, see the model's port block."
 }
 
-func (g Guess) buildBlock() string {
+func (g Guess) buildBlockHCL() string {
 	if g.build == nil {
 		return ""
 	}
@@ -238,7 +238,7 @@ func (g Guess) buildBlock() string {
 	return text + "}\n"
 }
 
-func (g Guess) portBlock() string {
+func (g Guess) portBlockHCL() string {
 	switch {
 	case g.noPort:
 		return ""
@@ -252,7 +252,7 @@ func (g Guess) portBlock() string {
 	return "port \"http\" {\n" + g.sharedPortAttributes() + "}\n"
 }
 
-func (g Guess) runBlock() string {
+func (g Guess) runBlockHCL() string {
 	command := g.commandExpression()
 	var env []string
 	if !g.noPort && g.Kind != Static {
@@ -263,11 +263,11 @@ func (g Guess) runBlock() string {
 	}
 	for _, variable := range []string{"$HOST", "$LISTEN"} {
 		if !g.noPort && strings.Contains(command, variable) {
-			env = append(env, variable[1:]+" = "+modelVariables[variable])
+			env = append(env, variable[1:]+" = "+shellVariableToModelExpr[variable])
 		}
 	}
 	text := "# The package is read-only. Keep data in $STATE_DIRECTORY, and add state {} to have it backed up.\nrun {\ncommand = " + command + "\n"
-	if object := g.envObject(env...); object != "" {
+	if object := g.envVariablesHCL(env...); object != "" {
 		text += "env = " + object + "\n"
 	}
 	if g.build == nil {
@@ -280,10 +280,12 @@ func (g Guess) runBlock() string {
 func (g Guess) commandExpression() string {
 	words := strings.Fields(g.command)
 	simple := len(words) > 0 && !strings.Contains(words[0], "=") && !strings.ContainsAny(g.command, ";&|(\n")
-	needsShell := func(word string) bool { return !shellword.IsPlain(word) && (g.noPort || modelVariables[word] == "") }
+	needsShell := func(word string) bool {
+		return !shellword.IsPlain(word) && (g.noPort || shellVariableToModelExpr[word] == "")
+	}
 	if simple && !slices.ContainsFunc(words, needsShell) && (g.bin == "" || words[0] == "node" || strings.HasPrefix(words[0], g.bin+"/")) {
 		for i, word := range words {
-			words[i] = cmp.Or(modelVariables[word], hclString(word))
+			words[i] = cmp.Or(shellVariableToModelExpr[word], hclString(word))
 		}
 		return "[" + strings.Join(words, ", ") + "]"
 	}

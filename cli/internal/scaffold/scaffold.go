@@ -79,16 +79,16 @@ type Guess struct {
 // Detect examines the project in files, and guesses how to run it. The service is named after dirName.
 func Detect(files fs.FS, dirName string, opts Options) Guess {
 	p := project{files: files, name: Name(dirName), opts: opts}
-	p.processes = parseProcfile(p.read("Procfile"))
-	g := p.guess()
+	p.processes = parseProcfile(p.readFileOrEmpty("Procfile"))
+	g := p.detectHowToRun()
 	g.Service, g.opts, g.health = p.name, opts, cmp.Or(opts.Health, g.health)
 	if g.Kind != Dockerfile && p.detectDockerfile() != nil {
 		g.addNote("The Dockerfile is not used. To run its image, delete " + ModelFile + " and repeat this command with --dockerfile.")
 	}
-	for _, file := range p.find("*compose*.yaml", "*compose*.yml") {
+	for _, file := range p.globRegularFiles("*compose*.yaml", "*compose*.yml") {
 		g.addNote("The model does not use " + file + ". To run that Compose file instead, deploy the file by its name.")
 	}
-	if p.has(".env") && g.PackageDir() != "" {
+	if p.hasPath(".env") && g.PackageDir() != "" {
 		g.addNote(".env stays on this computer. Put its settings into env in the model, and its passwords into secrets: see isonomia secret --help")
 	}
 	if g.lacksHealthCheck() {
@@ -107,7 +107,7 @@ func Detect(files fs.FS, dirName string, opts Options) Guess {
 	return *g
 }
 
-func (p project) guess() *Guess {
+func (p project) detectHowToRun() *Guess {
 	if g := p.detectDockerfile(); g != nil && p.opts.Dockerfile {
 		return g
 	}
@@ -117,7 +117,7 @@ func (p project) guess() *Guess {
 		if g == nil {
 			continue
 		}
-		if g.useProcfile(p.processes); g.command != "" || g.Kind == Dockerfile {
+		if g.applyProcfileEntries(p.processes); g.command != "" || g.Kind == Dockerfile {
 			return g
 		}
 	}
@@ -165,7 +165,7 @@ type project struct {
 	processes []procfileEntry
 }
 
-func (p project) has(name string) bool {
+func (p project) hasPath(name string) bool {
 	_, err := fs.Stat(p.files, name)
 	return err == nil
 }
@@ -176,8 +176,8 @@ func (p project) isFile(name string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// read returns the text of a file, or "" if there is none.
-func (p project) read(name string) string {
+// readFileOrEmpty returns the text of a file, or "" if there is none.
+func (p project) readFileOrEmpty(name string) string {
 	if !p.isFile(name) {
 		return ""
 	}
@@ -190,8 +190,8 @@ func (p project) read(name string) string {
 	return string(text)
 }
 
-// find returns the regular files that match the glob patterns, in the order of the patterns.
-func (p project) find(patterns ...string) (names []string) {
+// globRegularFiles returns the regular files that match the glob patterns, in the order of the patterns.
+func (p project) globRegularFiles(patterns ...string) (names []string) {
 	for _, pattern := range patterns {
 		matches, _ := fs.Glob(p.files, pattern)
 		for _, name := range matches[:min(len(matches), maxGlobMatches)] {
@@ -211,7 +211,7 @@ func firstSubmatch(pattern, text string) string {
 	return ""
 }
 
-func portNumber(text string) int {
+func parsePortNumber(text string) int {
 	n, err := strconv.ParseUint(text, 10, 16)
 	if err != nil {
 		return 0
@@ -224,12 +224,12 @@ func detectFixedPort(source string) int {
 	if firstSubmatch(`(["'.${]PORT\b|\bPORT\b.*process\.env)`, source) != "" {
 		return 0
 	}
-	return portNumber(firstSubmatch(`(?i)(?:\blisten\(|\bport\s*:?=\s*|--port |"(?:0\.0\.0\.0)?:|\(\(["'](?:0\.0\.0\.0)?["'], *)(\d{4,5})\b`, source))
+	return parsePortNumber(firstSubmatch(`(?i)(?:\blisten\(|\bport\s*:?=\s*|--port |"(?:0\.0\.0\.0)?:|\(\(["'](?:0\.0\.0\.0)?["'], *)(\d{4,5})\b`, source))
 }
 
 const healthRoutePattern = `(?:api/)?(?:healthz?|healthcheck|livez|up|ping)/?`
 
-// detectHealthPath returns a path that the program's main source file has a route for, or "". A blind guess could fail the first deploy.
+// detectHealthPath returns a health-check URL path that the program's main source file has a route for, or "". A blind guess could fail a deploy.
 func detectHealthPath(source string) string {
 	const route = `(?m)^[ \t]*(?:@\w+|app|fastify|http|mux|[re])?\.(?i:get|route|handle|handlefunc)\(\s*["'](?:GET )?`
 	if path := firstSubmatch(route+`(/`+healthRoutePattern+`)["']`, source); path != "" {

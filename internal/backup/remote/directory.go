@@ -13,7 +13,7 @@ import (
 
 type localFiles struct{}
 
-var errnoCauses = map[syscall.Errno]error{
+var remoteErrorByErrno = map[syscall.Errno]error{
 	syscall.ENOSPC: ErrFull, syscall.EDQUOT: ErrFull,
 	syscall.EACCES: ErrDenied, syscall.EPERM: ErrDenied, syscall.EROFS: ErrDenied,
 	// Network file systems return these errors when their server is unreachable.
@@ -21,10 +21,10 @@ var errnoCauses = map[syscall.Errno]error{
 	syscall.ENOTCONN: ErrUnavailable, syscall.EHOSTDOWN: ErrUnavailable, syscall.EAGAIN: ErrUnavailable,
 }
 
-func (l localFiles) withFileSystem(_ *attempt, op func(fileSystem) error) error {
+func (l localFiles) withFileSystem(_ *operationAttempt, op func(fileSystem) error) error {
 	err := op(l)
-	if errno, ok := errors.AsType[syscall.Errno](err); ok && errnoCauses[errno] != nil {
-		return fmt.Errorf("%w: %w", errnoCauses[errno], err)
+	if errno, ok := errors.AsType[syscall.Errno](err); ok && remoteErrorByErrno[errno] != nil {
+		return fmt.Errorf("%w: %w", remoteErrorByErrno[errno], err)
 	}
 	return err
 }
@@ -40,7 +40,7 @@ func (localFiles) writeFile(path string, content io.Reader) error {
 	return errors.Join(err, f.Close())
 }
 
-func (localFiles) readRange(t *attempt, path string, offset, length int64) ([]byte, error) {
+func (localFiles) readRange(t *operationAttempt, path string, offset, length int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -50,10 +50,10 @@ func (localFiles) readRange(t *attempt, path string, offset, length int64) ([]by
 	if err != nil {
 		return nil, err
 	}
-	return readParts(t, f, offset, min(length, info.Size()-offset), 1<<20, 1)
+	return readRangeInParallel(t, f, offset, min(length, info.Size()-offset), 1<<20, 1)
 }
 
-func (localFiles) readDir(t *attempt, path string) (entries []fs.FileInfo, _ error) {
+func (localFiles) readDir(t *operationAttempt, path string) (entries []fs.FileInfo, _ error) {
 	dir, err := os.Open(path)
 	if err != nil {
 		return nil, err

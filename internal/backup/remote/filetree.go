@@ -17,41 +17,41 @@ import (
 )
 
 const (
-	// incomingDir holds files while they are written. Only create makes it, so writes fail on a mount point whose disk is not mounted.
-	incomingDir = ".incoming"
-	// abandonedFileAge is the age at which a file in incomingDir is assumed to be left over from a killed writer.
+	// unfinishedUploadsDir holds files while they are written. It is made only when the remote is created, so writes fail if the disk is not mounted.
+	unfinishedUploadsDir = ".incoming"
+	// abandonedFileAge is the age at which a file in unfinishedUploadsDir is assumed to be left over from a killed writer.
 	abandonedFileAge = 24 * time.Hour
-	// parallelDirs is how many directories are listed at once. Over SFTP each takes four round trips.
-	parallelDirs = 32
+	// maxParallelDirListings is how many directories are listed at once. Over SFTP each takes four round trips.
+	maxParallelDirListings = 32
 )
 
 // fileSystemProvider gives access to a local file system, or to a remote one over SFTP.
 type fileSystemProvider interface {
 	// withFileSystem calls op, and wraps its error in the matching cause, such as ErrFull or ErrUnavailable.
-	withFileSystem(t *attempt, op func(fileSystem) error) error
+	withFileSystem(t *operationAttempt, op func(fileSystem) error) error
 	close() error
 }
 
 type fileSystem interface {
 	// writeFile creates a file and syncs it to disk.
 	writeFile(path string, content io.Reader) error
-	readRange(t *attempt, path string, offset, length int64) ([]byte, error)
-	readDir(t *attempt, path string) ([]fs.FileInfo, error)
+	readRange(t *operationAttempt, path string, offset, length int64) ([]byte, error)
+	readDir(t *operationAttempt, path string) ([]fs.FileInfo, error)
 	mkdir(path string) error
 	syncDir(path string) error
 	rename(from, to string) error
 	remove(path string) error
 }
 
-// fileTree is the backend that keeps each object as a file below root.
-type fileTree struct {
+// fileBackend is the backend that keeps each object as a file below root.
+type fileBackend struct {
 	fileSystemProvider
 	root  string
 	swept atomic.Int64 // Unix time at which abandoned files were last removed
 }
 
-func (f *fileTree) create(t *attempt) error {
-	return f.withFileSystem(t, func(files fileSystem) error { return makeDirs(files, path.Join(f.root, incomingDir), "") })
+func (f *fileBackend) create(t *operationAttempt) error {
+	return f.withFileSystem(t, func(files fileSystem) error { return makeDirs(files, path.Join(f.root, unfinishedUploadsDir), "") })
 }
 
 // makeDirs creates dir and its missing parents below top, and syncs them to disk.
@@ -72,13 +72,13 @@ func makeDirs(files fileSystem, dir, top string) error {
 	return files.syncDir(parent)
 }
 
-func (f *fileTree) put(t *attempt, name string, data *putBody) error {
+func (f *fileBackend) put(t *operationAttempt, name string, data *sharedUploadBuffer) error {
 	return f.withFileSystem(t, func(files fileSystem) error {
 		f.removeAbandonedFiles(t, files)
-		temporary := path.Join(f.root, incomingDir, rand.Text())
+		temporary := path.Join(f.root, unfinishedUploadsDir, rand.Text())
 		err := files.writeFile(temporary, t.uploadReader(data))
 		if errors.Is(err, fs.ErrNotExist) {
-			return f.missingRemoteError("has no directory " + incomingDir)
+			return f.missingRemoteError("has no directory " + unfinishedUploadsDir)
 		}
 		if err == nil {
 			err = f.renameIntoPlace(t, files, temporary, path.Join(f.root, name))
@@ -90,7 +90,7 @@ func (f *fileTree) put(t *attempt, name string, data *putBody) error {
 	})
 }
 
-func (f *fileTree) renameIntoPlace(t *attempt, files fileSystem, temporary, final string) error {
+func (f *fileBackend) renameIntoPlace(t *operationAttempt, files fileSystem, temporary, final string) error {
 	if err := t.ctx.Err(); err != nil {
 		return err
 	}
@@ -108,26 +108,26 @@ func (f *fileTree) renameIntoPlace(t *attempt, files fileSystem, temporary, fina
 }
 
 // removeAbandonedFiles deletes old temporary files, at most once a day. Errors are ignored, because such files only waste space.
-func (f *fileTree) removeAbandonedFiles(t *attempt, files fileSystem) {
+func (f *fileBackend) removeAbandonedFiles(t *operationAttempt, files fileSystem) {
 	last := f.swept.Load()
 	if time.Since(time.Unix(last, 0)) < abandonedFileAge || !f.swept.CompareAndSwap(last, time.Now().Unix()) {
 		return
 	}
-	entries, _ := files.readDir(t, path.Join(f.root, incomingDir))
+	entries, _ := files.readDir(t, path.Join(f.root, unfinishedUploadsDir))
 	for _, e := range entries {
 		if time.Since(e.ModTime()) > abandonedFileAge {
-			_ = files.remove(path.Join(f.root, incomingDir, e.Name()))
+			_ = files.remove(path.Join(f.root, unfinishedUploadsDir, e.Name()))
 			t.reportProgress()
 		}
 	}
 }
 
-func (f *fileTree) get(t *attempt, name string, offset, length int64) (data []byte, err error) {
+func (f *fileBackend) get(t *operationAttempt, name string, offset, length int64) (data []byte, err error) {
 	err = f.withFileSystem(t, func(files fileSystem) error {
 		if data, err = files.readRange(t, path.Join(f.root, name), offset, length); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		if err := f.checkPresent(t, files); err != nil {
+		if err := f.checkRootIsMounted(t, files); err != nil {
 			return err
 		}
 		return ErrNotFound
@@ -135,11 +135,11 @@ func (f *fileTree) get(t *attempt, name string, offset, length int64) (data []by
 	return data, err
 }
 
-func (f *fileTree) delete(t *attempt, name string) error {
+func (f *fileBackend) delete(t *operationAttempt, name string) error {
 	return f.withFileSystem(t, func(files fileSystem) error {
 		file := path.Join(f.root, name)
 		if err := files.remove(file); errors.Is(err, fs.ErrNotExist) {
-			return f.checkPresent(t, files)
+			return f.checkRootIsMounted(t, files)
 		} else if err != nil {
 			return err
 		}
@@ -147,10 +147,10 @@ func (f *fileTree) delete(t *attempt, name string) error {
 	})
 }
 
-func (f *fileTree) list(t *attempt, prefix string) (objects []Object, err error) {
+func (f *fileBackend) list(t *operationAttempt, prefix string) (objects []Object, err error) {
 	err = f.withFileSystem(t, func(files fileSystem) error {
 		for dirs := []string{path.Dir(prefix)}; len(dirs) > 0; {
-			found, below, err := f.listLevel(t, files, dirs, prefix)
+			found, below, err := f.listDirectoryLevel(t, files, dirs, prefix)
 			if err != nil {
 				return err
 			}
@@ -158,16 +158,16 @@ func (f *fileTree) list(t *attempt, prefix string) (objects []Object, err error)
 				return errEndlessListing
 			}
 		}
-		return f.checkPresent(t, files) // checked last, in case the disk was unmounted during the listing
+		return f.checkRootIsMounted(t, files) // checked last, in case the disk was unmounted during the listing
 	})
 	return objects, err
 }
 
-// listLevel returns the files and the directories in dirs that match prefix.
-func (f *fileTree) listLevel(t *attempt, files fileSystem, dirs []string, prefix string) (objects []Object, below []string, _ error) {
+// listDirectoryLevel returns the files and the directories in dirs that match prefix.
+func (f *fileBackend) listDirectoryLevel(t *operationAttempt, files fileSystem, dirs []string, prefix string) (objects []Object, below []string, _ error) {
 	var mu sync.Mutex
 	var group errgroup.Group
-	group.SetLimit(parallelDirs)
+	group.SetLimit(maxParallelDirListings)
 	for _, dir := range dirs {
 		group.Go(func() error {
 			entries, err := files.readDir(t, path.Join(f.root, dir))
@@ -178,7 +178,7 @@ func (f *fileTree) listLevel(t *attempt, files fileSystem, dirs []string, prefix
 			defer mu.Unlock()
 			for _, e := range entries {
 				switch name := path.Join(dir, e.Name()); {
-				case !validName(name) || !strings.HasPrefix(name, prefix):
+				case !isValidObjectName(name) || !strings.HasPrefix(name, prefix):
 				case e.IsDir():
 					below = append(below, name)
 				case e.Mode().IsRegular():
@@ -192,27 +192,29 @@ func (f *fileTree) listLevel(t *attempt, files fileSystem, dirs []string, prefix
 	return objects, below, err
 }
 
-// checkPresent returns ErrMissing if the root looks like an empty mount point. Any subdirectory will do, so that a copied bucket can be read.
-func (f *fileTree) checkPresent(t *attempt, files fileSystem) error {
+// checkRootIsMounted returns ErrMissing if the root looks like an empty mount point. Any subdirectory will do, so that a copied bucket can be read.
+func (f *fileBackend) checkRootIsMounted(t *operationAttempt, files fileSystem) error {
 	entries, err := files.readDir(t, f.root)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return f.missingRemoteError("does not exist")
 	case err != nil:
 		return err
-	case !slices.ContainsFunc(entries, func(e fs.FileInfo) bool { return e.IsDir() && (e.Name() == incomingDir || validName(e.Name())) }):
+	case !slices.ContainsFunc(entries, func(e fs.FileInfo) bool {
+		return e.IsDir() && (e.Name() == unfinishedUploadsDir || isValidObjectName(e.Name()))
+	}):
 		return f.missingRemoteError("holds no backups")
 	}
 	return nil
 }
 
-func (f *fileTree) missingRemoteError(how string) error {
+func (f *fileBackend) missingRemoteError(how string) error {
 	return fmt.Errorf("%w: %s %s; is the path right, and its disk mounted?", ErrMissing, f.root, how)
 }
 
-// readParts reads a range of a file in parts, several at once.
-func readParts(t *attempt, file io.ReaderAt, offset, length int64, partSize, parallel int) ([]byte, error) {
-	data, err := newBuffer(length)
+// readRangeInParallel reads a range of a file in parts, several at once.
+func readRangeInParallel(t *operationAttempt, file io.ReaderAt, offset, length int64, partSize, parallel int) ([]byte, error) {
+	data, err := newSizeLimitedBuffer(length)
 	if err != nil {
 		return nil, err
 	}

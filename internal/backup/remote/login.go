@@ -18,7 +18,7 @@ type Login struct {
 	Scanned bool `json:"scanned,omitempty"`
 }
 
-// Replacing returns l as the replacement for an old login to the same server. It keeps the old CA and host keys unless l explicitly sets new ones.
+// Replacing returns the credentials l, completed with the CA and host keys of the old credentials for the same server, unless l sets new ones.
 func (l Login) Replacing(old Login) Login {
 	l.CA = cmp.Or(l.CA, old.CA)
 	if l.Scanned && len(old.HostKeys) > 0 {

@@ -43,12 +43,12 @@ func teeResponseBody(answer *http.Response, w io.Writer) {
 	}{io.TeeReader(answer.Body, w), answer.Body}
 }
 
-type meteredFiles struct {
+type meteredFileBackend struct {
 	backend
 	meter *Meter
 }
 
-func (f meteredFiles) put(t *attempt, name string, data *putBody) error {
+func (f meteredFileBackend) put(t *operationAttempt, name string, data *sharedUploadBuffer) error {
 	err := f.backend.put(t, name, data)
 	if err == nil {
 		f.meter.countRequest(data.size, 0)
@@ -56,18 +56,18 @@ func (f meteredFiles) put(t *attempt, name string, data *putBody) error {
 	return err
 }
 
-func (f meteredFiles) get(t *attempt, name string, offset, length int64) ([]byte, error) {
+func (f meteredFileBackend) get(t *operationAttempt, name string, offset, length int64) ([]byte, error) {
 	data, err := f.backend.get(t, name, offset, length)
 	f.meter.countRequest(0, int64(len(data)))
 	return data, err
 }
 
-func (f meteredFiles) list(t *attempt, prefix string) ([]Object, error) {
+func (f meteredFileBackend) list(t *operationAttempt, prefix string) ([]Object, error) {
 	f.meter.countRequest(0, 0)
 	return f.backend.list(t, prefix)
 }
 
-func (f meteredFiles) delete(t *attempt, name string) error {
+func (f meteredFileBackend) delete(t *operationAttempt, name string) error {
 	f.meter.countRequest(0, 0)
 	return f.backend.delete(t, name)
 }

@@ -19,14 +19,14 @@ const (
 	probeRetryDuration = 3 * time.Second // short, because a user is waiting
 )
 
-// Report is what Probe has found.
+// Report describes the features of a backup remote that Probe has detected.
 type Report struct {
 	Versioned  bool     `json:"versioned"`          // the bucket keeps old versions of overwritten and deleted objects
 	ObjectLock bool     `json:"object_lock"`        // Options.Lock was set, and the bucket enforced a lock
 	Warnings   []string `json:"warnings,omitempty"` // to show to the user who adds the remote
 }
 
-func (r *Report) warn(text string) { r.Warnings = append(r.Warnings, text) }
+func (r *Report) addWarning(text string) { r.Warnings = append(r.Warnings, text) }
 
 // Probe creates the directory or bucket if it is missing, and tests every operation that backups need on a test object. With Options.Lock, it fails
 // unless the bucket really enforces object lock.
@@ -41,47 +41,47 @@ func Probe(ctx context.Context, u URL, login Login, options Options) (Report, er
 		return Report{}, err
 	}
 	defer s.Close()
-	p := &probe{store: s, name: ProbePrefix + rand.Text(), data: make([]byte, probeObjectBytes)}
-	_, _ = rand.Read(p.data) // never fails
-	if err := p.run(ctx); err != nil {
+	p := &remoteProbe{retryingStore: s, name: ProbePrefix + rand.Text(), data: make([]byte, probeObjectBytes)}
+	_, _ = rand.Read(p.data) // this call never returns an error
+	if err := p.testAllOperations(ctx); err != nil {
 		return Report{}, fmt.Errorf("probe %s: %w", u, err)
 	}
 	if login.SessionToken != "" {
-		p.report.warn("the S3 login has a session token; backups will stop when the token expires")
+		p.report.addWarning("the S3 login has a session token; backups will stop when the token expires")
 	}
 	return p.report, nil
 }
 
-type probe struct {
-	*store
+type remoteProbe struct {
+	*retryingStore
 	name   string
 	data   []byte
 	report Report
 }
 
-func (p *probe) run(ctx context.Context) (err error) {
-	b, isBucket := p.backend.(*bucket)
+func (p *remoteProbe) testAllOperations(ctx context.Context) (err error) {
+	b, isBucket := p.backend.(*s3Backend)
 	if isBucket {
-		if p.report, err = retry(ctx, p.store, b.checkSettings); err != nil {
+		if p.report, err = retryWhileUnavailable(ctx, p.retryingStore, b.checkVersioningAndLifecycle); err != nil {
 			return err
 		}
 	}
-	p.deleteLeftovers(ctx)
+	p.deleteOldTestObjects(ctx)
 	if err := p.Put(ctx, p.name, p.data); err != nil {
 		return err
 	}
-	if err := p.readBack(ctx); err != nil || p.options.Lock <= 0 {
-		return cmp.Or(err, p.checkDelete(ctx))
+	if err := p.checkTestObjectReadable(ctx); err != nil || p.options.Lock <= 0 {
+		return cmp.Or(err, p.checkTestObjectDeletable(ctx))
 	}
-	if err := p.checkLock(ctx, b); err != nil {
+	if err := p.checkObjectLockEnforced(ctx, b); err != nil {
 		return fmt.Errorf("the bucket does not enforce object lock: %w", err)
 	}
 	p.report.ObjectLock = true
 	return nil
 }
 
-// deleteLeftovers deletes the test objects that earlier probes had locked. Errors are ignored, because such objects only waste space.
-func (p *probe) deleteLeftovers(ctx context.Context) {
+// deleteOldTestObjects deletes the test objects that earlier probes had locked. Errors are ignored, because such objects only waste space.
+func (p *remoteProbe) deleteOldTestObjects(ctx context.Context) {
 	objects, _ := p.List(ctx, ProbePrefix)
 	for _, o := range objects {
 		if o.Size == probeObjectBytes && time.Since(o.Modified) > 2*probeLockDuration {
@@ -90,13 +90,13 @@ func (p *probe) deleteLeftovers(ctx context.Context) {
 	}
 }
 
-func (p *probe) checkDelete(ctx context.Context) error {
+func (p *remoteProbe) checkTestObjectDeletable(ctx context.Context) error {
 	switch err := p.Delete(ctx, p.name); {
 	case errors.Is(err, ErrLocked):
-		p.report.warn("the bucket locks new objects automatically; unless you add the remote with object lock, Isonomia does not extend the locks of old objects that new backups still use")
+		p.report.addWarning("the bucket locks new objects automatically; unless you add the remote with object lock, Isonomia does not extend the locks of old objects that new backups still use")
 		return nil
 	case errors.Is(err, ErrDenied):
-		p.report.warn("the login for the backup remote may not delete objects, so old backups cannot be pruned")
+		p.report.addWarning("the login for the backup remote may not delete objects, so old backups cannot be pruned")
 		return nil
 	case err != nil:
 		return err
@@ -107,8 +107,8 @@ func (p *probe) checkDelete(ctx context.Context) error {
 	return nil
 }
 
-// readBack checks that the test object is listed, and can be read both whole and in part.
-func (p *probe) readBack(ctx context.Context) error {
+// checkTestObjectReadable checks that the test object is listed, and can be read both whole and in part.
+func (p *remoteProbe) checkTestObjectReadable(ctx context.Context) error {
 	listed, err := p.List(ctx, p.name)
 	if err != nil {
 		return err

@@ -22,19 +22,19 @@ import (
 
 const awsEndpoint = "https://s3.amazonaws.com"
 
-// bucket is the S3 backend.
-type bucket struct {
+// s3Backend is the S3 backend.
+type s3Backend struct {
 	url       URL
 	prefix    string // empty, or ending in a slash
 	lock      time.Duration
 	client    *minio.Client
 	transport *http.Transport
 
-	hasVersions atomic.Pointer[bool] // nil until the server has been asked
+	hasVersions atomic.Pointer[bool] // nil until the server has been asked whether the bucket is versioned
 	oldest      sync.Map             // cache of oldestVersion, by object name
 }
 
-func newBucket(u URL, login Login, options Options) (*bucket, error) {
+func newS3Backend(u URL, login Login, options Options) (*s3Backend, error) {
 	if login.AccessKey == "" || login.SecretKey == "" {
 		return nil, fmt.Errorf("%w: S3 needs an access key and its secret", ErrLogin)
 	}
@@ -42,7 +42,7 @@ func newBucket(u URL, login Login, options Options) (*bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &bucket{url: u, prefix: strings.TrimPrefix(u.Path+"/", "/"), lock: options.Lock}
+	b := &s3Backend{url: u, prefix: strings.TrimPrefix(u.Path+"/", "/"), lock: options.Lock}
 	// Use HTTP/1 only: each parallel transfer gets its own TCP window, and aborting a stalled transfer closes its connection.
 	b.transport = &http.Transport{
 		Proxy:               http.ProxyFromEnvironment,
@@ -63,7 +63,7 @@ func newBucket(u URL, login Login, options Options) (*bucket, error) {
 	b.client, err = minio.New(host, &minio.Options{
 		Creds:        credentials.NewStaticV4(login.AccessKey, login.SecretKey, login.SessionToken),
 		Secure:       protocol == "https",
-		Transport:    lifecycleCopier{transport},
+		Transport:    lifecycleBodyCapturer{transport},
 		Region:       u.Region,
 		BucketLookup: map[Addressing]minio.BucketLookupType{PathStyle: minio.BucketLookupPath, HostStyle: minio.BucketLookupDNS}[u.Addressing],
 		MaxRetries:   1, // a single attempt, because the store does the retries
@@ -86,12 +86,12 @@ func trustedRoots(ca string) (*x509.CertPool, error) {
 	return roots, nil
 }
 
-func (b *bucket) close() error {
+func (b *s3Backend) close() error {
 	b.transport.CloseIdleConnections()
 	return nil
 }
 
-func (b *bucket) create(t *attempt) error {
+func (b *s3Backend) create(t *operationAttempt) error {
 	// Test with a listing, because the response to a HEAD request has no body that could explain an error.
 	if _, err := b.listVersions(t, ProbePrefix, false); !errors.Is(err, ErrMissing) {
 		return err
@@ -106,7 +106,7 @@ func (b *bucket) create(t *attempt) error {
 	return nil
 }
 
-func (b *bucket) put(t *attempt, name string, data *putBody) error {
+func (b *s3Backend) put(t *operationAttempt, name string, data *sharedUploadBuffer) error {
 	// Content-MD5 is the only checksum that all providers accept; some mishandle chunked signatures and trailers.
 	sum := md5.New()
 	if _, err := io.Copy(sum, data.reader()); err != nil {
@@ -114,7 +114,7 @@ func (b *bucket) put(t *attempt, name string, data *putBody) error {
 	}
 	options := minio.PutObjectOptions{DisableContentSha256: true}
 	if b.lock > 0 {
-		if err := b.checkLockable(t); err != nil {
+		if err := b.checkSupportsObjectLock(t); err != nil {
 			return err
 		}
 		options.Mode, options.RetainUntilDate = minio.Compliance, roundUpToSecond(time.Now().Add(b.lock))
@@ -125,7 +125,7 @@ func (b *bucket) put(t *attempt, name string, data *putBody) error {
 	return b.classifyError(err)
 }
 
-func (b *bucket) get(t *attempt, name string, offset, length int64) (data []byte, err error) {
+func (b *s3Backend) get(t *operationAttempt, name string, offset, length int64) (data []byte, err error) {
 	err = b.withOldestVersion(t, name, func(version string) error {
 		data, err = b.getVersion(t, name, version, offset, min(length, maxReadBytes+1))
 		return err
@@ -133,7 +133,7 @@ func (b *bucket) get(t *attempt, name string, offset, length int64) (data []byte
 	return data, err
 }
 
-func (b *bucket) getVersion(t *attempt, name, version string, offset, length int64) ([]byte, error) {
+func (b *s3Backend) getVersion(t *operationAttempt, name, version string, offset, length int64) ([]byte, error) {
 	options := minio.GetObjectOptions{VersionID: version}
 	if err := options.SetRange(offset, offset+length-1); err != nil {
 		return nil, err
@@ -153,7 +153,7 @@ func (b *bucket) getVersion(t *attempt, name, version string, offset, length int
 		data, err := io.ReadAll(content)
 		return data, b.classifyError(err)
 	}
-	data, err := newBuffer(min(info.Size, length))
+	data, err := newSizeLimitedBuffer(min(info.Size, length))
 	if err != nil {
 		return nil, err
 	}
@@ -161,7 +161,7 @@ func (b *bucket) getVersion(t *attempt, name, version string, offset, length int
 	return data, b.classifyError(err)
 }
 
-func (b *bucket) list(t *attempt, prefix string) (objects []Object, _ error) {
+func (b *s3Backend) list(t *operationAttempt, prefix string) (objects []Object, _ error) {
 	versioned, err := b.isVersioned(t)
 	if err != nil {
 		return nil, err
@@ -169,8 +169,8 @@ func (b *bucket) list(t *attempt, prefix string) (objects []Object, _ error) {
 	// List a whole directory, because SeaweedFS loses entries between pages if the prefix ends inside a name.
 	entries, err := b.listVersions(t, prefix[:strings.LastIndex(prefix, "/")+1], versioned)
 	for name, all := range entries {
-		if oldest, ok := all.oldest(); ok {
-			objects = append(objects, Object{Name: name, Size: oldest.size, Modified: oldest.modified, Hidden: all.hidesVersion(oldest)})
+		if oldest, ok := all.oldestDataVersion(); ok {
+			objects = append(objects, Object{Name: name, Size: oldest.size, Modified: oldest.modified, Hidden: all.isVersionSuperseded(oldest)})
 			if versioned {
 				b.oldest.Store(name, oldestVersion{oldest.id, len(all) == 1})
 			}
@@ -180,7 +180,7 @@ func (b *bucket) list(t *attempt, prefix string) (objects []Object, _ error) {
 }
 
 // listVersions fetches all pages of a listing, and groups the object versions by name.
-func (b *bucket) listVersions(t *attempt, prefix string, withVersions bool) (map[string]versionHistory, error) {
+func (b *s3Backend) listVersions(t *operationAttempt, prefix string, withVersions bool) (map[string]versionHistory, error) {
 	found, count := map[string]versionHistory{}, 0
 	options := minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true, WithVersions: withVersions}
 	for o := range b.client.ListObjectsIter(t.ctx, b.url.Bucket, options) {
@@ -201,7 +201,7 @@ func (b *bucket) listVersions(t *attempt, prefix string, withVersions bool) (map
 	return found, nil
 }
 
-func (b *bucket) delete(t *attempt, name string) error {
+func (b *s3Backend) delete(t *operationAttempt, name string) error {
 	versioned, err := b.isVersioned(t)
 	if err != nil {
 		return err
@@ -212,7 +212,7 @@ func (b *bucket) delete(t *attempt, name string) error {
 	return b.remove(t, name, minio.RemoveObjectOptions{})
 }
 
-func (b *bucket) remove(t *attempt, name string, options minio.RemoveObjectOptions) error {
+func (b *s3Backend) remove(t *operationAttempt, name string, options minio.RemoveObjectOptions) error {
 	defer t.reportProgress()
 	if err := b.classifyError(b.client.RemoveObject(t.ctx, b.url.Bucket, b.prefix+name, options)); !errors.Is(err, ErrNotFound) {
 		return err

@@ -25,18 +25,18 @@ func DeleteBulk(ctx context.Context, s Store, names []string) (gone map[string]b
 	return nil
 }
 
-func (s *store) DeleteBulk(ctx context.Context, names []string) map[string]bool {
-	b, isBucket := s.backend.(*bucket)
+func (s *retryingStore) DeleteBulk(ctx context.Context, names []string) map[string]bool {
+	b, isBucket := s.backend.(*s3Backend)
 	if !isBucket || s.options.ReadOnly {
 		return nil
 	}
-	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !validName(name) })
-	gone, _ := runAttempt(ctx, s, cmp.Or(s.options.Timeout, defaultTimeout), func(t *attempt) (map[string]bool, error) { return b.deleteBulk(t, names) })
+	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !isValidObjectName(name) })
+	gone, _ := runAttempt(ctx, s, cmp.Or(s.options.Timeout, defaultTimeout), func(t *operationAttempt) (map[string]bool, error) { return b.deleteBulk(t, names) })
 	return gone
 }
 
 // deleteBulk deletes objects with one request. It skips names that may have several versions, because those must be deleted in order.
-func (b *bucket) deleteBulk(t *attempt, names []string) (map[string]bool, error) {
+func (b *s3Backend) deleteBulk(t *operationAttempt, names []string) (map[string]bool, error) {
 	versioned, err := b.isVersioned(t)
 	if err != nil {
 		return nil, err

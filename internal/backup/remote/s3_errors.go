@@ -20,7 +20,7 @@ import (
 const maxClockSkew = 15 * time.Minute
 
 // classifyError wraps an error of the S3 library in the matching cause, such as ErrLogin, and adds advice for the user.
-func (b *bucket) classifyError(err error) error {
+func (b *s3Backend) classifyError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -63,7 +63,7 @@ func causeOfS3Error(answer minio.ErrorResponse) error {
 		return ErrLogin
 	case "RequestTimeTooSkewed":
 		return ErrClockSkew
-	case "RequestTimeout", "SlowDown", "OperationAborted", "BadDigest", "IncompleteBody": // the last two mean corruption in transit
+	case "RequestTimeout", "SlowDown", "OperationAborted", "BadDigest", "IncompleteBody": // the last two error codes mean that the data was corrupted in transit
 		return ErrUnavailable
 	}
 	text := strings.ToLower(answer.Code + " " + answer.Message)
@@ -94,7 +94,7 @@ func mentionsTrafficCap(text string) bool {
 	return isLimit && slices.ContainsFunc([]string{"download", "bandwidth", "egress", "traffic", "transaction"}, has)
 }
 
-func (b *bucket) adviceForError(cause error, answer minio.ErrorResponse) string {
+func (b *s3Backend) adviceForError(cause error, answer minio.ErrorResponse) string {
 	switch {
 	case errors.Is(cause, ErrLogin) && b.url.Endpoint == "":
 		return "; the request went to AWS: for another provider add ?endpoint=https://HOST to the URL"
@@ -104,13 +104,13 @@ func (b *bucket) adviceForError(cause error, answer minio.ErrorResponse) string 
 		return "; raise the cap at the provider, or wait until it is reset"
 	case errors.Is(cause, ErrClockSkew):
 		return "; set the clock, and keep it synchronised with NTP"
-	case errors.Is(cause, errRefused) && validName(answer.Region) && answer.Region != cmp.Or(b.url.Region, answer.Region):
+	case errors.Is(cause, errRefused) && isValidObjectName(answer.Region) && answer.Region != cmp.Or(b.url.Region, answer.Region):
 		return "; the bucket needs region=" + answer.Region + " in the URL"
 	}
 	return ""
 }
 
-func isRefusal(err error) bool {
+func isRejectedByServer(err error) bool {
 	return errors.Is(err, ErrDenied) || errors.Is(err, ErrUnsupported) || errors.Is(err, errRefused)
 }
 

@@ -16,15 +16,15 @@ import (
 
 // CheckLifecycle returns ErrLifecycle if a bucket has a rule that expires or archives objects. If the login may not read the rules, it returns nil.
 func CheckLifecycle(ctx context.Context, opened Store) error {
-	s, ok := opened.(*store)
+	s, ok := opened.(*retryingStore)
 	if !ok {
 		return nil
 	}
-	b, ok := s.backend.(*bucket)
+	b, ok := s.backend.(*s3Backend)
 	if !ok {
 		return nil
 	}
-	_, err := retry(ctx, s, func(t *attempt) (struct{}, error) { return struct{}{}, b.checkLifecycle(t) })
+	_, err := retryWhileUnavailable(ctx, s, func(t *operationAttempt) (struct{}, error) { return struct{}{}, b.checkLifecycle(t) })
 	if errors.Is(err, ErrDenied) {
 		return nil
 	}
@@ -42,7 +42,7 @@ func (t lifecycleTransitions) movesToArchiveStorage() bool {
 	return slices.ContainsFunc(slices.Concat(t.Current, t.Old), func(class string) bool { return class == "GLACIER" || class == "DEEP_ARCHIVE" })
 }
 
-func (b *bucket) checkLifecycle(t *attempt) error {
+func (b *s3Backend) checkLifecycle(t *operationAttempt) error {
 	var text bytes.Buffer
 	config, err := b.client.GetBucketLifecycle(context.WithValue(t.ctx, lifecycleBufferKey{}, &text), b.url.Bucket)
 	switch err = b.classifyError(err); {
@@ -59,25 +59,25 @@ func (b *bucket) checkLifecycle(t *attempt) error {
 	}
 	for i, r := range config.Rules {
 		expires := !r.Expiration.IsDaysNull() || !r.Expiration.IsDateNull()
-		if ruleAppliesTo(r, b.prefix) && (expires || whole.Rules[i].movesToArchiveStorage()) {
+		if lifecycleRuleCoversPrefix(r, b.prefix) && (expires || whole.Rules[i].movesToArchiveStorage()) {
 			return fmt.Errorf("the bucket's lifecycle rule %.80q %w; remove the rule, or choose a prefix that it does not cover", r.ID, ErrLifecycle)
 		}
 	}
 	return nil
 }
 
-func ruleAppliesTo(r lifecycle.Rule, prefix string) bool {
+func lifecycleRuleCoversPrefix(r lifecycle.Rule, prefix string) bool {
 	scope := cmp.Or(r.RuleFilter.And.Prefix, r.RuleFilter.Prefix, r.Prefix)
 	tagged := !r.RuleFilter.Tag.IsEmpty() || len(r.RuleFilter.And.Tags) > 0 // backup objects have no tags, so rules that filter by tag do not apply
 	return r.Status == "Enabled" && !tagged && (strings.HasPrefix(prefix, scope) || strings.HasPrefix(scope, prefix))
 }
 
-// lifecycleBufferKey is the context key of a buffer into which lifecycleCopier copies the raw body of the last response.
+// lifecycleBufferKey is the context key of a buffer into which lifecycleBodyCapturer copies the raw body of the last response.
 type lifecycleBufferKey struct{}
 
-type lifecycleCopier struct{ next http.RoundTripper }
+type lifecycleBodyCapturer struct{ next http.RoundTripper }
 
-func (c lifecycleCopier) RoundTrip(request *http.Request) (*http.Response, error) {
+func (c lifecycleBodyCapturer) RoundTrip(request *http.Request) (*http.Response, error) {
 	answer, err := c.next.RoundTrip(request)
 	if text, wanted := request.Context().Value(lifecycleBufferKey{}).(*bytes.Buffer); wanted && err == nil {
 		text.Reset()

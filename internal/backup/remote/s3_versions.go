@@ -19,8 +19,8 @@ type objectVersion struct {
 // versionHistory holds the versions of one object, in the order of the listing.
 type versionHistory []objectVersion
 
-// oldest returns the oldest version that is not a delete marker. Equal times are resolved by the listing's order, which is newest first.
-func (h versionHistory) oldest() (oldest objectVersion, found bool) {
+// oldestDataVersion returns the oldest version that is not a delete marker. Equal times are resolved by the listing's order, which is newest first.
+func (h versionHistory) oldestDataVersion() (oldest objectVersion, found bool) {
 	for _, v := range h {
 		if !v.marker && (!found || oldest.latest || !v.latest && !v.modified.After(oldest.modified)) {
 			oldest, found = v, true
@@ -29,15 +29,15 @@ func (h versionHistory) oldest() (oldest objectVersion, found bool) {
 	return oldest, found
 }
 
-// hidesVersion reports whether a read without a version id would return something other than v's content. A repeated Put hides nothing.
-func (h versionHistory) hidesVersion(v objectVersion) bool {
+// isVersionSuperseded reports whether a read without a version id would return something other than v's content. A repeated Put hides nothing.
+func (h versionHistory) isVersionSuperseded(v objectVersion) bool {
 	return slices.ContainsFunc(h, func(top objectVersion) bool {
 		return top.latest && (top.marker || top.size != v.size || top.etag != v.etag)
 	})
 }
 
 // isVersioned reports whether the bucket may contain object versions, and the login may list them.
-func (b *bucket) isVersioned(t *attempt) (bool, error) {
+func (b *s3Backend) isVersioned(t *operationAttempt) (bool, error) {
 	if known := b.hasVersions.Load(); known != nil {
 		return *known, nil
 	}
@@ -47,7 +47,7 @@ func (b *bucket) isVersioned(t *attempt) (bool, error) {
 		_, err = b.listVersions(t, ProbePrefix, true)
 		versioned = err == nil
 	}
-	if isRefusal(err) || isUnexpectedXML(err) {
+	if isRejectedByServer(err) || isUnexpectedXML(err) {
 		_, err = b.listVersions(t, ProbePrefix, false) // if the login cannot list at all, the refusal says nothing about versioning
 	}
 	if err != nil {
@@ -64,14 +64,14 @@ type oldestVersion struct {
 	alone bool // there was no other version, and no delete marker
 }
 
-func (b *bucket) cachedOldestVersion(name string) (oldestVersion, bool) {
+func (b *s3Backend) cachedOldestVersion(name string) (oldestVersion, bool) {
 	found, _ := b.oldest.Load(name)
 	v, ok := found.(oldestVersion)
 	return v, ok
 }
 
 // withOldestVersion calls op with the ID of an object's oldest version, or with "" if the bucket is not versioned.
-func (b *bucket) withOldestVersion(t *attempt, name string, op func(version string) error) error {
+func (b *s3Backend) withOldestVersion(t *operationAttempt, name string, op func(version string) error) error {
 	if versioned, err := b.isVersioned(t); err != nil {
 		return err
 	} else if !versioned {
@@ -87,7 +87,7 @@ func (b *bucket) withOldestVersion(t *attempt, name string, op func(version stri
 	if err != nil {
 		return err
 	}
-	oldest, ok := entries[name].oldest()
+	oldest, ok := entries[name].oldestDataVersion()
 	if !ok {
 		return ErrNotFound
 	}
@@ -96,20 +96,20 @@ func (b *bucket) withOldestVersion(t *attempt, name string, op func(version stri
 }
 
 // deleteVersions deletes all versions of an object, the oldest last, so that a newer version never becomes the one that is read.
-func (b *bucket) deleteVersions(t *attempt, name string) error {
+func (b *s3Backend) deleteVersions(t *operationAttempt, name string) error {
 	entries, err := b.listVersions(t, name, true)
 	if err != nil {
 		return err
 	}
 	all := entries[name]
-	if oldest, ok := all.oldest(); ok {
+	if oldest, ok := all.oldestDataVersion(); ok {
 		all = append(slices.DeleteFunc(all, func(v objectVersion) bool { return v.id == oldest.id }), oldest)
 	}
 	b.oldest.Delete(name)
 	for _, v := range all {
 		err := b.remove(t, name, minio.RemoveObjectOptions{VersionID: v.id})
-		if isRefusal(err) { // ask for the lock, because providers report a locked object in different ways
-			if _, until, askErr := b.retention(t, name, v.id); errors.Is(askErr, ErrUnavailable) {
+		if isRejectedByServer(err) { // ask for the lock, because providers report a locked object in different ways
+			if _, until, askErr := b.getObjectRetention(t, name, v.id); errors.Is(askErr, ErrUnavailable) {
 				return askErr
 			} else if time.Since(until) < maxClockSkew {
 				return fmt.Errorf("%w until %s", ErrLocked, until.UTC().Format(time.RFC3339))
@@ -122,8 +122,8 @@ func (b *bucket) deleteVersions(t *attempt, name string) error {
 	return nil
 }
 
-// checkLockable fails for an unversioned bucket, whose server might ignore a lock request or store it as the object's content.
-func (b *bucket) checkLockable(t *attempt) error {
+// checkSupportsObjectLock fails for an unversioned bucket, whose server might ignore a lock request or store it as the object's content.
+func (b *s3Backend) checkSupportsObjectLock(t *operationAttempt) error {
 	versioned, err := b.isVersioned(t)
 	if err == nil && !versioned {
 		return fmt.Errorf("object lock is %w: bucket %s keeps no versions, or the login may not list them; use a bucket that was created with object lock",
@@ -132,14 +132,14 @@ func (b *bucket) checkLockable(t *attempt) error {
 	return err
 }
 
-func (b *bucket) extendLock(t *attempt, name string, until time.Time) error {
-	if err := b.checkLockable(t); err != nil {
+func (b *s3Backend) extendLock(t *operationAttempt, name string, until time.Time) error {
+	if err := b.checkSupportsObjectLock(t); err != nil {
 		return err
 	}
 	return b.withOldestVersion(t, name, func(version string) error {
 		err := b.setRetention(t, name, version, until)
-		if isRefusal(err) { // a refusal is expected if the object is already locked for longer
-			if _, present, askErr := b.retention(t, name, version); errors.Is(askErr, ErrUnavailable) || !present.Before(until) {
+		if isRejectedByServer(err) { // a refusal is expected if the object is already locked for longer
+			if _, present, askErr := b.getObjectRetention(t, name, version); errors.Is(askErr, ErrUnavailable) || !present.Before(until) {
 				return askErr
 			}
 		}
@@ -147,13 +147,13 @@ func (b *bucket) extendLock(t *attempt, name string, until time.Time) error {
 	})
 }
 
-func (b *bucket) setRetention(t *attempt, name, version string, until time.Time) error {
+func (b *s3Backend) setRetention(t *operationAttempt, name, version string, until time.Time) error {
 	defer t.reportProgress()
 	return b.classifyError(b.client.PutObjectRetention(t.ctx, b.url.Bucket, b.prefix+name,
 		minio.PutObjectRetentionOptions{Mode: new(minio.Compliance), RetainUntilDate: new(roundUpToSecond(until)), VersionID: version}))
 }
 
-func (b *bucket) retention(t *attempt, name, version string) (minio.RetentionMode, time.Time, error) {
+func (b *s3Backend) getObjectRetention(t *operationAttempt, name, version string) (minio.RetentionMode, time.Time, error) {
 	defer t.reportProgress()
 	mode, until, err := b.client.GetObjectRetention(t.ctx, b.url.Bucket, b.prefix+name, version)
 	if err != nil || mode == nil || until == nil {

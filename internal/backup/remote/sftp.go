@@ -34,11 +34,11 @@ func (s sftpFiles) writeFile(name string, content io.Reader) error {
 		}
 		err = cmp.Or(err, f.Close())
 	}
-	return s.writeError(name, err)
+	return s.explainWriteError(name, err)
 }
 
-// writeError explains a failed write. SFTP reports a full disk only as "failure", so it asks the server for its free space.
-func (s sftpFiles) writeError(name string, err error) error {
+// explainWriteError explains a failed write. SFTP reports a full disk only as "failure", so it asks the server for its free space.
+func (s sftpFiles) explainWriteError(name string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -52,7 +52,7 @@ func (s sftpFiles) writeError(name string, err error) error {
 	return fmt.Errorf("in %s: %w; the disk or the user's quota may be full, or the disk may be read-only", dir, err)
 }
 
-func (s sftpFiles) readRange(t *attempt, name string, offset, length int64) ([]byte, error) {
+func (s sftpFiles) readRange(t *operationAttempt, name string, offset, length int64) ([]byte, error) {
 	// Get the size concurrently and close in the background, so that neither costs an extra round trip.
 	var info fs.FileInfo
 	stat := make(chan error, 1)
@@ -69,10 +69,10 @@ func (s sftpFiles) readRange(t *attempt, name string, offset, length int64) ([]b
 	if err := <-stat; err != nil {
 		return nil, err
 	}
-	return readParts(t, f, offset, min(length, info.Size()-offset), sftpPacketBytes, sftpPacketsInFlight)
+	return readRangeInParallel(t, f, offset, min(length, info.Size()-offset), sftpPacketBytes, sftpPacketsInFlight)
 }
 
-func (s sftpFiles) readDir(t *attempt, name string) ([]fs.FileInfo, error) {
+func (s sftpFiles) readDir(t *operationAttempt, name string) ([]fs.FileInfo, error) {
 	return s.client.ReadDirContext(t.ctx, name)
 }
 
@@ -89,7 +89,7 @@ func (s sftpFiles) mkdir(name string) error {
 	if _, statErr := s.client.Stat(path.Dir(name)); errors.Is(statErr, fs.ErrNotExist) {
 		err = statErr
 	}
-	return s.writeError(name, err)
+	return s.explainWriteError(name, err)
 }
 
 // syncDir syncs a directory if possible, and ignores errors: SFTP does not guarantee that a directory can be opened as a file.

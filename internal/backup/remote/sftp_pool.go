@@ -22,30 +22,30 @@ type sftpPool struct {
 	dialer  sshDialer
 	dialing chan struct{} // capacity 1: full while a connection is being opened
 
-	mu          sync.Mutex // guards the fields below, and each connection's tries
+	mu          sync.Mutex // guards the fields below, and each connection's set of running attempts
 	connections []*sftpConn
 	atLimit     bool // the server has refused an additional connection
 	closed      bool
 }
 
-func newSFTP(u URL, login Login) (*fileTree, error) {
+func newSFTPBackend(u URL, login Login) (*fileBackend, error) {
 	dialer, err := newSSHDialer(u, login)
-	return &fileTree{root: u.Path, fileSystemProvider: &sftpPool{dialer: dialer, dialing: make(chan struct{}, 1)}}, err
+	return &fileBackend{root: u.Path, fileSystemProvider: &sftpPool{dialer: dialer, dialing: make(chan struct{}, 1)}}, err
 }
 
-func (p *sftpPool) withFileSystem(t *attempt, op func(fileSystem) error) error {
-	c, err := p.acquire(t)
+func (p *sftpPool) withFileSystem(t *operationAttempt, op func(fileSystem) error) error {
+	c, err := p.acquireConnection(t)
 	if err != nil {
 		return err
 	}
-	defer p.release(c, t)
+	defer p.releaseConnection(c, t)
 	defer context.AfterFunc(t.ctx, func() {
 		if errors.Is(context.Cause(t.ctx), errStalled) {
 			c.Close()
 		}
 	})()
 	switch err = op(sftpFiles{c.client}); {
-	case c.lost.Load(): // even without an error: the library mistakes a closed connection for the end of a listing
+	case c.lost.Load(): // report a lost connection even if op returned no error: the SFTP library mistakes a closed connection for the end of a listing
 		return fmt.Errorf("%w: the connection to %s was lost", ErrUnavailable, p.dialer.address)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("%w for user %s: %w", ErrDenied, p.dialer.user, err)
@@ -53,11 +53,11 @@ func (p *sftpPool) withFileSystem(t *attempt, op func(fileSystem) error) error {
 	return err
 }
 
-func (p *sftpPool) acquire(t *attempt) (*sftpConn, error) {
+func (p *sftpPool) acquireConnection(t *operationAttempt) (*sftpConn, error) {
 	select {
 	case p.dialing <- struct{}{}:
 	default:
-		if c := p.takeLeastBusy(t, true); c != nil {
+		if c := p.takeLeastBusyConnection(t, true); c != nil {
 			return c, nil
 		}
 		select {
@@ -67,11 +67,11 @@ func (p *sftpPool) acquire(t *attempt) (*sftpConn, error) {
 		}
 	}
 	defer func() { <-p.dialing }()
-	if c := p.takeLeastBusy(t, false); c != nil {
+	if c := p.takeLeastBusyConnection(t, false); c != nil {
 		return c, nil
 	}
 	err := p.addConnection(t)
-	if c := p.takeLeastBusy(t, true); c != nil {
+	if c := p.takeLeastBusyConnection(t, true); c != nil {
 		return c, nil
 	}
 	if err == nil {
@@ -80,8 +80,8 @@ func (p *sftpPool) acquire(t *attempt) (*sftpConn, error) {
 	return nil, err
 }
 
-// takeLeastBusy assigns t to the least busy connection. Unless evenBusy is set, it returns nil if opening a new connection would be better.
-func (p *sftpPool) takeLeastBusy(t *attempt, evenBusy bool) *sftpConn {
+// takeLeastBusyConnection assigns t to the least busy connection. Unless evenBusy is set, it returns nil if opening a new connection would be better.
+func (p *sftpPool) takeLeastBusyConnection(t *operationAttempt, evenBusy bool) *sftpConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.connections = slices.DeleteFunc(p.connections, func(c *sftpConn) bool { return c.lost.Load() }); len(p.connections) == 0 {
@@ -96,13 +96,13 @@ func (p *sftpPool) takeLeastBusy(t *attempt, evenBusy bool) *sftpConn {
 	return c
 }
 
-func (p *sftpPool) release(c *sftpConn, t *attempt) {
+func (p *sftpPool) releaseConnection(c *sftpConn, t *operationAttempt) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(c.tries, t)
 }
 
-func (p *sftpPool) addConnection(t *attempt) error {
+func (p *sftpPool) addConnection(t *operationAttempt) error {
 	c, err := p.connect(t.ctx)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -122,9 +122,9 @@ func (p *sftpPool) connect(ctx context.Context) (*sftpConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &sftpConn{pool: p, ssh: client, tries: map[*attempt]bool{}}
+	c := &sftpConn{pool: p, ssh: client, tries: map[*operationAttempt]bool{}}
 	defer context.AfterFunc(ctx, func() { c.Close() })()
-	if err := c.start(); err != nil {
+	if err := c.startSFTPClient(); err != nil {
 		c.Close()
 		return nil, fmt.Errorf("%w: %s accepts the login, but SFTP does not start: %w", ErrUnavailable, p.dialer.address, err)
 	}
@@ -149,10 +149,10 @@ type sftpConn struct {
 	requests io.Writer
 	answers  io.Reader
 	lost     atomic.Bool
-	tries    map[*attempt]bool
+	tries    map[*operationAttempt]bool
 }
 
-func (c *sftpConn) start() error {
+func (c *sftpConn) startSFTPClient() error {
 	session, err := c.ssh.NewSession()
 	if err != nil {
 		return err

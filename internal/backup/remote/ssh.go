@@ -13,8 +13,8 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-// hostKeyKinds lists the algorithms for each type of SSH host key. A fingerprint does not reveal its key's type, so the types are tried in turn.
-var hostKeyKinds = [][]string{
+// hostKeyAlgorithmGroups lists the algorithms for each type of SSH host key. A fingerprint does not reveal its key's type, so the types are tried in turn.
+var hostKeyAlgorithmGroups = [][]string{
 	{ssh.KeyAlgoED25519}, {ssh.KeyAlgoECDSA256}, {ssh.KeyAlgoECDSA384}, {ssh.KeyAlgoECDSA521}, {ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256, ssh.KeyAlgoRSA},
 }
 
@@ -28,7 +28,7 @@ func (u URL) SSHAddress() string {
 func ScanHostKey(ctx context.Context, u URL) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	_, key, err := sshDialer{address: u.SSHAddress()}.handshake(ctx, hostKeyKinds)
+	_, key, err := sshDialer{address: u.SSHAddress()}.handshake(ctx, hostKeyAlgorithmGroups)
 	if key == nil {
 		return "", err
 	}
@@ -65,7 +65,7 @@ func newSSHDialer(u URL, login Login) (sshDialer, error) {
 // dial connects and logs in, but only if the server has one of the pinned host keys.
 func (d sshDialer) dial(ctx context.Context) (*ssh.Client, error) {
 	var mismatch error
-	for kinds := slices.Clone(hostKeyKinds); len(kinds) > 0; {
+	for kinds := slices.Clone(hostKeyAlgorithmGroups); len(kinds) > 0; {
 		client, key, err := d.handshake(ctx, kinds)
 		if errors.Is(err, ErrUnsupported) && mismatch != nil {
 			break // the server has no other host key

@@ -20,9 +20,11 @@ type scripted struct {
 	do func(content io.Reader) error
 }
 
-func (s scripted) put(t *attempt, _ string, data *putBody) error { return s.do(t.uploadReader(data)) }
+func (s scripted) put(t *operationAttempt, _ string, data *sharedUploadBuffer) error {
+	return s.do(t.uploadReader(data))
+}
 
-func scriptedStore(t *testing.T, options Options, do func(io.Reader) error) *store {
+func scriptedStore(t *testing.T, options Options, do func(io.Reader) error) *retryingStore {
 	s, err := open(t.Context(), URL{Scheme: Directory}, Login{}, options)
 	testkit.Check(t, err)
 	s.backend = scripted{do: do}
@@ -129,11 +131,11 @@ func TestOldestVersion(t *testing.T) {
 		"in one second": {latest(at("c", 1)), at("b", 1), at("ours", 1)},
 		"oldest first":  {at("ours", 1), at("b", 2), latest(at("c", 3))},
 	} {
-		if v, _ := h.oldest(); v.id != "ours" || h.hidesVersion(v) == slices.Contains([]string{"alone", "written twice"}, name) {
-			t.Errorf("%s: got %q, hidden: %v", name, v.id, h.hidesVersion(v))
+		if v, _ := h.oldestDataVersion(); v.id != "ours" || h.isVersionSuperseded(v) == slices.Contains([]string{"alone", "written twice"}, name) {
+			t.Errorf("%s: got %q, hidden: %v", name, v.id, h.isVersionSuperseded(v))
 		}
 	}
-	if _, ok := (versionHistory{latest(marker)}).oldest(); ok {
+	if _, ok := (versionHistory{latest(marker)}).oldestDataVersion(); ok {
 		t.Error("a delete marker counts as content")
 	}
 }

@@ -19,23 +19,23 @@ const maxThrottleStepBytes = 32 << 10
 
 var errStalled = errors.New("no progress")
 
-// attempt is one try at an operation on the remote. Its context is cancelled if progress is not called within the timeout.
-type attempt struct {
+// operationAttempt is one try at an operation on the backup remote. Its context is cancelled unless reportProgress is called within the timeout.
+type operationAttempt struct {
 	ctx      context.Context
 	up, down rateLimit
 	timeout  time.Duration
 	watchdog *time.Timer
-	waiting  atomic.Bool // blocked by a rate limit
+	waiting  atomic.Bool // the attempt is currently blocked by a rate limit
 }
 
 // runAttempt runs op in a goroutine, and returns when the attempt's context ends even if op hangs: a call to a dead NFS server cannot be interrupted.
-func runAttempt[T any](ctx context.Context, s *store, timeout time.Duration, op func(*attempt) (T, error)) (none T, _ error) {
+func runAttempt[T any](ctx context.Context, s *retryingStore, timeout time.Duration, op func(*operationAttempt) (T, error)) (none T, _ error) {
 	if ctx.Err() != nil {
 		return none, ctx.Err()
 	}
 	tryCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	t := &attempt{ctx: tryCtx, up: s.up, down: s.down, timeout: timeout}
+	t := &operationAttempt{ctx: tryCtx, up: s.up, down: s.down, timeout: timeout}
 	t.watchdog = time.AfterFunc(timeout, func() {
 		if !t.waiting.Load() {
 			cancel(errStalled)
@@ -63,10 +63,10 @@ func runAttempt[T any](ctx context.Context, s *store, timeout time.Duration, op 
 	return none, fmt.Errorf("%w: %w for %v", ErrUnavailable, errStalled, timeout)
 }
 
-func (t *attempt) reportProgress() { t.watchdog.Reset(t.timeout) }
+func (t *operationAttempt) reportProgress() { t.watchdog.Reset(t.timeout) }
 
 // countTransfer counts n bytes as progress, and waits for the rate limit. That wait does not count as a stall.
-func (t *attempt) countTransfer(l rateLimit, n int) error {
+func (t *operationAttempt) countTransfer(l rateLimit, n int) error {
 	t.waiting.Store(true)
 	defer t.waiting.Store(false)
 	defer t.reportProgress()
@@ -103,21 +103,21 @@ func (l rateLimit) wait(ctx context.Context, n int) error {
 	return ctx.Err()
 }
 
-// putBody shares the data of a Put with its attempts, which may still be running after Put has returned.
-type putBody struct {
+// sharedUploadBuffer shares the data of a Put with its attempts, which may still be running after Put has returned.
+type sharedUploadBuffer struct {
 	size int64
 
 	mu   sync.RWMutex
 	data []byte // nil once Put has returned
 }
 
-func (u *putBody) release() {
+func (u *sharedUploadBuffer) release() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.data = nil
 }
 
-func (u *putBody) ReadAt(p []byte, offset int64) (int, error) {
+func (u *sharedUploadBuffer) ReadAt(p []byte, offset int64) (int, error) {
 	u.mu.RLock()
 	defer u.mu.RUnlock()
 	if u.data == nil {
@@ -126,11 +126,11 @@ func (u *putBody) ReadAt(p []byte, offset int64) (int, error) {
 	return copy(p, u.data[offset:]), nil
 }
 
-func (u *putBody) reader() io.Reader { return io.NewSectionReader(u, 0, u.size) }
+func (u *sharedUploadBuffer) reader() io.Reader { return io.NewSectionReader(u, 0, u.size) }
 
 type meteredReader struct {
 	source  io.Reader
-	attempt *attempt
+	attempt *operationAttempt
 	limit   rateLimit
 }
 
@@ -142,10 +142,12 @@ func (r meteredReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (t *attempt) uploadReader(u *putBody) io.Reader { return meteredReader{u.reader(), t, t.up} }
+func (t *operationAttempt) uploadReader(u *sharedUploadBuffer) io.Reader {
+	return meteredReader{u.reader(), t, t.up}
+}
 
-// newBuffer allocates a buffer of a size that the remote has reported, and refuses implausibly large sizes.
-func newBuffer(size int64) ([]byte, error) {
+// newSizeLimitedBuffer allocates a buffer of a size that the remote has reported, and refuses implausibly large sizes.
+func newSizeLimitedBuffer(size int64) ([]byte, error) {
 	if size > maxReadBytes {
 		return nil, fmt.Errorf("the remote reports a size of %d bytes, which is more than Isonomia reads in one request", size)
 	}

@@ -81,7 +81,7 @@ func parseURL(text string) (URL, error) {
 	if strings.HasPrefix(text, "/") {
 		text = URL{Scheme: Directory, Path: text}.String()
 	}
-	if hasPassword(text) {
+	if urlContainsPassword(text) {
 		return URL{}, errSecretInURL
 	}
 	// Accept restic's form, s3:https://HOST/BUCKET.
@@ -97,9 +97,9 @@ func parseURL(text string) (URL, error) {
 	}
 	switch Scheme(parsed.Scheme) {
 	case S3, "s3+http", "s3+https":
-		return parseS3(parsed)
+		return parseS3URL(parsed)
 	case SFTP:
-		return parseSFTP(parsed)
+		return parseSFTPURL(parsed)
 	case Directory:
 		if parsed.Host != "" && parsed.Host != "localhost" || parsed.User != nil || parsed.RawQuery != "" || len(path.Clean(parsed.Path)) < 2 {
 			return URL{}, errors.New("the URL of a directory needs three slashes and an absolute path, and takes no parameters: file:///mnt/backup")
@@ -109,8 +109,8 @@ func parseURL(text string) (URL, error) {
 	return URL{}, errors.New("unknown kind of remote; " + urlSyntaxHint)
 }
 
-// hasPassword checks the raw text, because url.Parse would mistake a password containing '/', '?' or '#' for a port and a path.
-func hasPassword(text string) bool {
+// urlContainsPassword checks the raw text, because url.Parse would mistake a password containing '/', '?' or '#' for a port and a path.
+func urlContainsPassword(text string) bool {
 	_, rest, _ := strings.Cut(text, "://")
 	at := strings.LastIndex(rest, "@")
 	return at >= 0 && rest[0] != '/' && strings.Contains(rest[:at], ":")
@@ -123,10 +123,10 @@ func isPrintable(s string) bool {
 func validHost(u *url.URL) bool {
 	port, err := strconv.ParseUint(cmp.Or(u.Port(), "1"), 10, 16)
 	isIPv6 := strings.HasPrefix(u.Host, "[") && net.ParseIP(u.Hostname()) != nil
-	return err == nil && port > 0 && !strings.HasSuffix(u.Host, ":") && (isIPv6 || validName(u.Hostname()))
+	return err == nil && port > 0 && !strings.HasSuffix(u.Host, ":") && (isIPv6 || isValidObjectName(u.Hostname()))
 }
 
-func parseSFTP(parsed *url.URL) (URL, error) {
+func parseSFTPURL(parsed *url.URL) (URL, error) {
 	parsed.Host = strings.TrimSuffix(parsed.Host, ":") // accept scp's form, HOST:/PATH
 	u := URL{Scheme: SFTP, User: parsed.User.Username(), Host: parsed.Host, Path: path.Clean(parsed.Path)}
 	if !validHost(parsed) || parsed.Path == "" || parsed.RawQuery != "" {
@@ -138,7 +138,7 @@ func parseSFTP(parsed *url.URL) (URL, error) {
 	return u, nil
 }
 
-func parseS3(parsed *url.URL) (URL, error) {
+func parseS3URL(parsed *url.URL) (URL, error) {
 	if parsed.User != nil {
 		return URL{}, errSecretInURL
 	}
@@ -161,7 +161,7 @@ func parseS3(parsed *url.URL) (URL, error) {
 		}
 		u.Bucket, u.Path, _ = strings.Cut(u.Path, "/")
 	}
-	if s3utils.CheckValidBucketName(u.Bucket) != nil || !validName(u.Bucket) || strings.HasSuffix(u.Bucket, ".amazonaws.com") {
+	if s3utils.CheckValidBucketName(u.Bucket) != nil || !isValidObjectName(u.Bucket) || strings.HasSuffix(u.Bucket, ".amazonaws.com") {
 		return URL{}, errors.New("the URL needs a bucket name of 3 to 63 letters, digits, dots and hyphens: s3://BUCKET/PREFIX or s3://HOST:PORT/BUCKET/PREFIX")
 	}
 	return u, nil
@@ -195,7 +195,7 @@ func (u *URL) setParameter(key, value string) (err error) {
 	case "endpoint", "endpointurl":
 		u.Endpoint, err = ParseEndpoint(value)
 	case "region":
-		if u.Region = value; !validName(value) || strings.Contains(value, "/") {
+		if u.Region = value; !isValidObjectName(value) || strings.Contains(value, "/") {
 			return errors.New("region must be a name such as eu-central-1")
 		}
 	case "pathstyle", "forcepathstyle", "s3forcepathstyle", "usepathstyle":
@@ -245,6 +245,6 @@ func (u URL) String() string {
 		}
 		out.Host, out.RawQuery = u.Bucket, strings.Join(query, "&")
 	}
-	out.RawPath = strings.ReplaceAll(out.EscapedPath(), "@", "%40") // so that hasPassword does not mistake the path for a login
+	out.RawPath = strings.ReplaceAll(out.EscapedPath(), "@", "%40") // escape the path, so that urlContainsPassword does not mistake it for credentials
 	return out.String()
 }

@@ -18,7 +18,7 @@ type BackupRef struct {
 	Time     time.Time // when the backup was committed: UTC, in whole seconds
 }
 
-func (b BackupRef) name() string {
+func (b BackupRef) objectName() string {
 	return fmt.Sprintf("%s%010d-%s-%s", backupsDir, b.Sequence, b.Time.UTC().Format(timeLayout), b.ID)
 }
 
@@ -30,9 +30,9 @@ func compareNewestFirst(a, b BackupRef) int {
 func withoutBackups(refs, drop []BackupRef) []BackupRef {
 	names := set[string]{}
 	for _, ref := range drop {
-		names[ref.name()] = true
+		names[ref.objectName()] = true
 	}
-	return slices.DeleteFunc(slices.Clone(refs), func(ref BackupRef) bool { return names[ref.name()] })
+	return slices.DeleteFunc(slices.Clone(refs), func(ref BackupRef) bool { return names[ref.objectName()] })
 }
 
 // Backup is the record that lists a backup's contents. It is written after all data, and depends on no other backup.
@@ -62,7 +62,7 @@ type itemDocument struct {
 	Meta  []byte             `cbor:"3,keyasint,omitempty"`
 }
 
-func (b Backup) document() backupDocument {
+func (b Backup) toDocument() backupDocument {
 	doc := backupDocument{Sequence: b.Sequence, Time: b.Time.Unix(), Writer: b.Writer}
 	for _, item := range b.Items {
 		doc.Items = append(doc.Items, itemDocument(item))
@@ -70,7 +70,7 @@ func (b Backup) document() backupDocument {
 	return doc
 }
 
-func (doc backupDocument) items() (all []Item) {
+func (doc backupDocument) toItems() (all []Item) {
 	for _, item := range doc.Items {
 		all = append(all, Item(item))
 	}
@@ -82,7 +82,7 @@ type scopedRoot struct {
 	root  snapshotstore.ID
 }
 
-func rootsOf(items []Item) (roots []scopedRoot) {
+func treeRootsOfItems(items []Item) (roots []scopedRoot) {
 	for _, item := range items {
 		for _, root := range item.Roots {
 			roots = append(roots, scopedRoot{item.Scope, root})
@@ -111,17 +111,17 @@ func LastSequence(ctx context.Context, rem remote.Store) (uint32, error) {
 
 // Backup downloads and decrypts the record of one backup.
 func (r *Repository) Backup(ctx context.Context, ref BackupRef) (Backup, error) {
-	if _, ok := parseBackupName(ref.name()); !ok {
+	if _, ok := parseBackupName(ref.objectName()); !ok {
 		return Backup{}, fmt.Errorf("%.40q is not the ID of a backup", ref.ID)
 	}
 	var doc backupDocument
-	if err := r.getDocument(ctx, ref.name(), backupEnvelope, &doc); err != nil {
+	if err := r.downloadAndDecodeDocument(ctx, ref.objectName(), encryptedBackupKind, &doc); err != nil {
 		return Backup{}, err
 	}
 	if doc.Sequence != ref.Sequence || doc.Time != ref.Time.Unix() {
-		return Backup{}, fmt.Errorf("%s: %w: this file on the remote was renamed, or overwritten with a copy of another file", ref.name(), ErrDamaged)
+		return Backup{}, fmt.Errorf("%s: %w: this file on the remote was renamed, or overwritten with a copy of another file", ref.objectName(), ErrDamaged)
 	}
-	return Backup{BackupRef: ref, Writer: doc.Writer, Items: doc.items()}, nil
+	return Backup{BackupRef: ref, Writer: doc.Writer, Items: doc.toItems()}, nil
 }
 
 // Newest returns the newest backup whose record is readable. The caller should show why newer ones were skipped.
@@ -131,7 +131,7 @@ func (r *Repository) Newest(ctx context.Context) (b Backup, skipped []error, err
 		return Backup{}, nil, err
 	}
 	for _, ref := range refs {
-		if b, err = r.Backup(ctx, ref); !isUnreadable(err) {
+		if b, err = r.Backup(ctx, ref); !isPermanentObjectError(err) {
 			return b, skipped, err
 		}
 		skipped = append(skipped, err)

@@ -63,7 +63,7 @@ func TestIndexIsRebuilt(t *testing.T) {
 	s.verify(refs...)
 	wantError(t, errors.Join(must(s.r.Check(t.Context(), CheckOptions{})).Problems...), ErrDamaged, indexes[1])
 	s.pruneDaily(1)
-	if v := must(s.reader().refresh(t.Context())); len(v.unindexed)+len(v.unreadable) > 0 || len(s.names("packs/x")) != 1 {
+	if v := must(s.reader().refreshRemoteView(t.Context())); len(v.unindexed)+len(v.unreadable) > 0 || len(s.names("packs/x")) != 1 {
 		t.Errorf("%d packs without an index; unreadable: %v", len(v.unindexed), v.unreadable)
 	}
 	s.verify(refs...)
@@ -75,15 +75,15 @@ func TestNewest(t *testing.T) {
 	first := s.save(nil)
 	s.pass(-time.Hour)
 	second, spoiled := s.save(nil), s.save(nil)
-	s.flip(spoiled.name(), versionOffset)
+	s.flip(spoiled.objectName(), versionOffset)
 	renamed := first
 	renamed.Sequence = 9
-	s.objects[renamed.name()] = s.objects[first.name()]
+	s.objects[renamed.objectName()] = s.objects[first.objectName()]
 	b, skipped, err := s.reader().Newest(t.Context())
 	if err != nil || b.BackupRef != second || len(skipped) != 2 {
 		t.Fatalf("%v, %v, %v", b, skipped, err)
 	}
-	wantError(t, skipped[1], ErrDamaged, spoiled.name())
+	wantError(t, skipped[1], ErrDamaged, spoiled.objectName())
 }
 
 func TestOutageIsNoDamage(t *testing.T) {

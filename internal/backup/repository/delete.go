@@ -9,9 +9,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 )
 
-// deleteUnlocked deletes the items' objects, and returns the items that were deleted, even after an error. object returns an item's name and the
+// deleteUnlockedObjects deletes the items' objects, and returns the items that were deleted, even after an error. object returns an item's name and the
 // earliest time at which it can have been locked; objects whose lock must still hold are skipped without a request.
-func deleteUnlocked[T any](ctx context.Context, r *Repository, items []T, object func(T) (name string, locked time.Time)) (deleted []T, err error) {
+func deleteUnlockedObjects[T any](ctx context.Context, r *Repository, items []T, object func(T) (name string, locked time.Time)) (deleted []T, err error) {
 	var names []string
 	byName := map[string]T{}
 	for _, item := range items {

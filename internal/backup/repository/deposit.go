@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// depositIDPrefix starts the ID of a placeholder BackupRef, which lets a deposit keep its trees alive like a backup does.
+	// depositIDPrefix starts the ID of a placeholder BackupRef, which protects a deposit (trees kept outside any backup) from pruning.
 	depositIDPrefix       = "deposit:"
-	parallelReadBacks     = 2    // low, because each read-back holds a pack in memory twice
+	parallelReadBacks     = 2    // low, because verifying an uploaded pack file holds it in memory twice
 	objectsPerListRequest = 1000 // objects that S3 lists with one request
 )
 
@@ -55,7 +55,7 @@ func (u *Upload) Deposit(ctx context.Context, trust time.Duration) error {
 		case trusted && relist:
 			return nil
 		case trusted:
-			return u.r.probePack(ctx, p)
+			return u.r.checkPackExists(ctx, p)
 		}
 		err := u.r.verifyPack(ctx, p)
 		if err == nil {
@@ -73,33 +73,33 @@ func (u *Upload) usedPacks() []*pack {
 	return slices.Collect(maps.Keys(used))
 }
 
-// probePack checks with one tiny read that a pack exists and has the expected size.
-func (r *Repository) probePack(ctx context.Context, p *pack) error {
-	end, err := r.remote.Get(ctx, p.name(), int64(p.size-1), 2)
+// checkPackExists checks with one tiny read that a pack exists and has the expected size.
+func (r *Repository) checkPackExists(ctx context.Context, p *pack) error {
+	end, err := r.remote.Get(ctx, p.objectName(), int64(p.size-1), 2)
 	if err == nil && len(end) != 1 {
 		err = fmt.Errorf("%w: this file on the remote no longer has the size that it had when it was uploaded", ErrDamaged)
 	}
 	if isDamagedOrMissing(err) {
 		r.suspects.Store(p.digest, true)
 	}
-	return withObjectName(p.name(), err)
+	return withObjectName(p.objectName(), err)
 }
 
-func (r *Repository) currentDeposits(ctx context.Context) ([]Deposit, error) {
+func (r *Repository) treesKeptOutsideBackups(ctx context.Context) ([]Deposit, error) {
 	if r.opts.Deposits == nil {
 		return nil, nil
 	}
 	return r.opts.Deposits(ctx)
 }
 
-func (all backupsByRoot) addDeposits(deposits []Deposit, now time.Time) {
+func (all backupsByRoot) addDepositedTrees(deposits []Deposit, now time.Time) {
 	for _, d := range deposits {
 		all.add(&BackupRef{ID: depositIDPrefix + d.Name, Time: now}, []Item{{Scope: d.Scope, Roots: d.Roots}})
 	}
 }
 
-// splitBroken returns the broken backups, newest first, and the names of the broken deposits.
-func splitBroken(broken set[BackupRef]) (backups []BackupRef, deposits []string) {
+// splitBrokenBackupsAndDeposits separates the broken entries into real backups, newest first, and the names of deposits (trees kept outside any backup).
+func splitBrokenBackupsAndDeposits(broken set[BackupRef]) (backups []BackupRef, deposits []string) {
 	for _, ref := range slices.SortedFunc(maps.Keys(broken), compareNewestFirst) {
 		if name, ok := strings.CutPrefix(ref.ID, depositIDPrefix); ok {
 			deposits = append(deposits, name)
@@ -126,7 +126,7 @@ func (r *Repository) Find(ctx context.Context, groups []Deposit) (map[string]Pre
 	if len(groups) == 0 {
 		return found, nil
 	}
-	v, err := r.refresh(ctx)
+	v, err := r.refreshRemoteView(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -134,11 +134,11 @@ func (r *Repository) Find(ctx context.Context, groups []Deposit) (map[string]Pre
 	if err != nil {
 		return nil, err
 	}
-	_, names := splitBroken(broken)
+	_, names := splitBrokenBackupsAndDeposits(broken)
 	for _, g := range groups {
 		if !slices.Contains(names, g.Name) {
 			found[g.Name] = Whole
-		} else if len(v.findCopies(g.Scope, objectKey{nodeKind, g.Roots[0]})) > 0 {
+		} else if len(v.findObjectCopies(g.Scope, objectKey{nodeKind, g.Roots[0]})) > 0 {
 			found[g.Name] = Partial
 		}
 	}

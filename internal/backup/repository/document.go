@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	maxDocument     = 32 << 20 // bytes, before compression
+	maxDocument     = 32 << 20 // in bytes, before compression
 	minPaddedBytes  = 4 << 10
 	lengthFieldSize = 4
 )
@@ -44,7 +44,7 @@ func paddedLength(n int) int {
 	return (n + mask) &^ mask
 }
 
-func appendDocument(body []byte, document any) ([]byte, error) {
+func appendCompressedCBOR(body []byte, document any) ([]byte, error) {
 	encoded, err := cbor.Marshal(document)
 	if err != nil {
 		return nil, err
@@ -58,17 +58,17 @@ func appendDocument(body []byte, document any) ([]byte, error) {
 	return append(append(body, make([]byte, paddedLength(size)-size)...), tail...), nil
 }
 
-// documentSize returns how many bytes at the end of an object's plaintext parseDocument needs.
-func documentSize(end []byte) int {
+// trailingDocumentSize returns how many bytes at the end of an object's plaintext decodeTrailingCBOR needs.
+func trailingDocumentSize(end []byte) int {
 	if len(end) < lengthFieldSize {
 		return lengthFieldSize
 	}
 	return lengthFieldSize + int(min(binary.BigEndian.Uint32(end[len(end)-lengthFieldSize:]), maxObject))
 }
 
-// parseDocument decodes the document at the end of an object's plaintext. It ignores unknown fields.
-func parseDocument(plain []byte, into any) error {
-	size := documentSize(plain)
+// decodeTrailingCBOR decodes the document at the end of an object's plaintext. It ignores unknown fields.
+func decodeTrailingCBOR(plain []byte, into any) error {
+	size := trailingDocumentSize(plain)
 	if size > len(plain) {
 		return fmt.Errorf("%w: this file on the remote is too short for the metadata that it should contain", ErrDamaged)
 	}

@@ -27,15 +27,15 @@ const (
 	maxObject = 64 << 20 // size limit for any object on a remote
 )
 
-// envelopeKind is the object type in an encrypted object's header. It prevents one type of object from being passed off as another.
-type envelopeKind byte
+// encryptedObjectKind is the object type in an encrypted object's header. It prevents one type of object from being passed off as another.
+type encryptedObjectKind byte
 
 const (
-	packEnvelope        envelopeKind = 'P'
-	indexEnvelope       envelopeKind = 'I'
-	backupEnvelope      envelopeKind = 'B'
-	lockReceiptEnvelope envelopeKind = 'L'
-	inventoryEnvelope   envelopeKind = 'D'
+	encryptedPackKind   encryptedObjectKind = 'P'
+	encryptedIndexKind  encryptedObjectKind = 'I'
+	encryptedBackupKind encryptedObjectKind = 'B'
+	lockReceiptEnvelope encryptedObjectKind = 'L'
+	inventoryEnvelope   encryptedObjectKind = 'D'
 )
 
 // keySet holds the encryption keys of a KeyRing, indexed by key id.
@@ -46,7 +46,7 @@ type keySet struct {
 
 func deriveKey(key, salt []byte, purpose string) []byte {
 	out, err := hkdf.Key(sha256.New, key, salt, "isonomia remote 1 "+purpose, keySize)
-	if err != nil { // hkdf.Key fails only for other key lengths
+	if err != nil { // hkdf.Key fails only for an excessive key length, and this length is fixed
 		panic(err)
 	}
 	return out
@@ -58,7 +58,7 @@ type objectCipher struct {
 	size int // size of the encrypted object
 }
 
-func (k *keySet) envelope(kind envelopeKind, header []byte, size int) (objectCipher, error) {
+func (k *keySet) cipherForObject(kind encryptedObjectKind, header []byte, size int) (objectCipher, error) {
 	if len(header) < headerSize || !bytes.HasPrefix(header, []byte(envelopeMagic)) {
 		return objectCipher{}, fmt.Errorf("%w: bad header", ErrDamaged)
 	}
@@ -66,7 +66,7 @@ func (k *keySet) envelope(kind envelopeKind, header []byte, size int) (objectCip
 	switch {
 	case header[versionOffset] > formatVersion:
 		return objectCipher{}, ErrFormat
-	case envelopeKind(header[kindOffset]) != kind || !isValidEncryptedSize(size):
+	case encryptedObjectKind(header[kindOffset]) != kind || !isValidEncryptedSize(size):
 		return objectCipher{}, fmt.Errorf("%w: the header or the size of this file is wrong for a backup file with this name", ErrDamaged)
 	case key == nil:
 		return objectCipher{}, ErrUnknownKey
@@ -80,56 +80,56 @@ func (k *keySet) envelope(kind envelopeKind, header []byte, size int) (objectCip
 }
 
 func isValidEncryptedSize(size int) bool {
-	return size > headerSize+tagSize && size <= maxObject && sealedSize(plainSize(size)) == size
+	return size > headerSize+tagSize && size <= maxObject && encryptedSize(plaintextSize(size)) == size
 }
 
-func segmentCount(plain int) int { return (plain + segmentSize - 1) / segmentSize }
-func sealedSize(plain int) int   { return headerSize + plain + segmentCount(plain)*tagSize }
+func segmentCount(plain int) int  { return (plain + segmentSize - 1) / segmentSize }
+func encryptedSize(plain int) int { return headerSize + plain + segmentCount(plain)*tagSize }
 
-func plainSize(sealed int) int {
+func plaintextSize(sealed int) int {
 	sealed -= headerSize
 	return sealed - (sealed+encryptedSegmentSize-1)/encryptedSegmentSize*tagSize
 }
 
-// offset returns where a segment begins in the encrypted object, or the object's size for a segment past its end.
-func (e objectCipher) offset(segment int) int {
+// segmentOffset returns where a segment begins in the encrypted object, or the object's size for a segment past its end.
+func (e objectCipher) segmentOffset(segment int) int {
 	return min(headerSize+segment*encryptedSegmentSize, e.size)
 }
 
-// nonce includes the object's size, so that a truncated object does not decrypt.
-func (e objectCipher) nonce(segment int) []byte {
+// segmentNonce includes the object's size, so that a truncated object does not decrypt.
+func (e objectCipher) segmentNonce(segment int) []byte {
 	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(make([]byte, 0, 12), uint64(e.size)), uint32(segment))
 }
 
-// seal encrypts body, followed by a metadata document, into one object. It reuses the memory of body.
-func (k *keySet) seal(kind envelopeKind, body []byte, document any) ([]byte, error) {
-	plain, err := appendDocument(body, document)
+// encryptObject encrypts body, followed by a metadata document, into one object. It reuses the memory of body.
+func (k *keySet) encryptObject(kind encryptedObjectKind, body []byte, document any) ([]byte, error) {
+	plain, err := appendCompressedCBOR(body, document)
 	if err != nil {
 		return nil, err
 	}
 	header := slices.Concat([]byte(envelopeMagic), []byte{formatVersion, byte(kind)}, k.current[:], randomBytes(headerSize-saltOffset))
-	e, err := k.envelope(kind, header, sealedSize(len(plain)))
+	e, err := k.cipherForObject(kind, header, encryptedSize(len(plain)))
 	if err != nil {
 		return nil, err
 	}
 	object := slices.Grow(plain, e.size-len(plain))[:e.size]
 	for i := segmentCount(len(plain)) - 1; i >= 0; i-- { // work backwards, because the header and tags move each segment to a higher offset
-		segment := object[e.offset(i) : e.offset(i+1)-tagSize]
+		segment := object[e.segmentOffset(i) : e.segmentOffset(i+1)-tagSize]
 		copy(segment, object[i*segmentSize:])
-		e.aead.Seal(segment[:0], e.nonce(i), segment, nil)
+		e.aead.Seal(segment[:0], e.segmentNonce(i), segment, nil)
 	}
 	copy(object, header)
 	return object, nil
 }
 
-// open decrypts a whole object in place.
-func (k *keySet) open(kind envelopeKind, object []byte) ([]byte, error) {
-	e, err := k.envelope(kind, object, len(object))
+// decryptObject decrypts a whole object in place.
+func (k *keySet) decryptObject(kind encryptedObjectKind, object []byte) ([]byte, error) {
+	e, err := k.cipherForObject(kind, object, len(object))
 	if err != nil {
 		return nil, err
 	}
-	size := plainSize(e.size)
-	return e.decrypt(object[headerSize:], 0, segmentCount(size)).slice(0, size)
+	size := plaintextSize(e.size)
+	return e.decrypt(object[headerSize:], 0, segmentCount(size)).plaintextBetween(0, size)
 }
 
 type decryptedRange struct {
@@ -142,9 +142,9 @@ type decryptedRange struct {
 func (e objectCipher) decrypt(sealed []byte, first, end int) decryptedRange {
 	out := decryptedRange{first: first, data: sealed}
 	for i := first; i < end; i++ {
-		from, to := e.offset(i)-e.offset(first), e.offset(i+1)-e.offset(first)
+		from, to := e.segmentOffset(i)-e.segmentOffset(first), e.segmentOffset(i+1)-e.segmentOffset(first)
 		if to <= len(sealed) {
-			if plain, err := e.aead.Open(sealed[from:from], e.nonce(i), sealed[from:to], nil); err == nil {
+			if plain, err := e.aead.Open(sealed[from:from], e.segmentNonce(i), sealed[from:to], nil); err == nil {
 				copy(sealed[(i-first)*segmentSize:], plain)
 				continue
 			}
@@ -154,8 +154,8 @@ func (e objectCipher) decrypt(sealed []byte, first, end int) decryptedRange {
 	return out
 }
 
-// slice returns the plaintext between two offsets of the object. Both must lie within the decrypted range.
-func (p decryptedRange) slice(from, to int) ([]byte, error) {
+// plaintextBetween returns the plaintext between two offsets of the object. Both must lie within the decrypted range.
+func (p decryptedRange) plaintextBetween(from, to int) ([]byte, error) {
 	for _, i := range p.bad {
 		if from/segmentSize <= i && i < segmentCount(to) {
 			return nil, fmt.Errorf("%w: the segment at byte %d cannot be decrypted", ErrDamaged, headerSize+i*encryptedSegmentSize)
@@ -166,6 +166,6 @@ func (p decryptedRange) slice(from, to int) ([]byte, error) {
 
 func randomBytes(n int) []byte {
 	b := make([]byte, n)
-	_, _ = rand.Read(b) // never fails
+	_, _ = rand.Read(b) // crypto/rand's Read never fails
 	return b
 }

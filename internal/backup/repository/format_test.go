@@ -102,14 +102,14 @@ func FuzzEnvelope(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, size, at uint16, change byte) {
 		body := noise(1, int(size))
-		sealed := must(keys.seal(packEnvelope, bytes.Clone(body), "document"))
-		if !bytes.HasPrefix(must(keys.open(packEnvelope, bytes.Clone(sealed))), body) {
+		sealed := must(keys.encryptObject(encryptedPackKind, bytes.Clone(body), "document"))
+		if !bytes.HasPrefix(must(keys.decryptObject(encryptedPackKind, bytes.Clone(sealed))), body) {
 			t.Fatal("another body")
 		}
 		cut := bytes.Clone(sealed[:int(at)%len(sealed)])
 		sealed[len(cut)] ^= max(change, 1)
 		for _, bad := range [][]byte{cut, sealed} {
-			if _, err := keys.open(packEnvelope, bad); !isUnreadable(err) {
+			if _, err := keys.decryptObject(encryptedPackKind, bad); !isPermanentObjectError(err) {
 				t.Fatalf("got %v", err)
 			}
 		}
@@ -119,12 +119,12 @@ func FuzzEnvelope(f *testing.F) {
 // FuzzDocuments feeds the parsers behind the encryption. An accepted table must be safe to read by.
 func FuzzDocuments(f *testing.F) {
 	ring := NewKeyRing()
-	sealed := must(must(ring.keySet()).seal(packEnvelope, make([]byte, 20_000), nil))
+	sealed := must(must(ring.keySet()).encryptObject(encryptedPackKind, make([]byte, 20_000), nil))
 	p := &pack{header: sealed[:headerSize], size: len(sealed), kind: nodeKind}
-	f.Add(must(cbor.Marshal(indexDocument{[]packTable{p.tableOf([]packEntry{{end: 10}, {end: 20_000}})}, []string{BackupRef{ID: "0123456789abcdef"}.name()}, []digest{{}}})))
-	f.Add(must(cbor.Marshal(Backup{Items: []Item{{"a", []tree.ID{{}}, []byte("b")}}}.document())))
-	f.Add(must(cbor.Marshal(keyFile{must(cbor.Marshal(keyContent{ring.Repository, ring.Keys, nil, 1})), make([]byte, ed25519.SignatureSize)})))
-	r := must(Open(f.Context(), &bucket{objects: map[string]bucketObject{p.name(): {data: sealed}}}, ring, Options{}))
+	f.Add(must(cbor.Marshal(indexDocument{[]packTableOfContents{p.tableOfContentsWithEntries([]packEntry{{end: 10}, {end: 20_000}})}, []string{BackupRef{ID: "0123456789abcdef"}.objectName()}, []digest{{}}})))
+	f.Add(must(cbor.Marshal(Backup{Items: []Item{{"a", []tree.ID{{}}, []byte("b")}}}.toDocument())))
+	f.Add(must(cbor.Marshal(keyFile{must(cbor.Marshal(keyFileContent{ring.Repository, ring.Keys, nil, 1})), make([]byte, ed25519.SignatureSize)})))
+	r := must(Open(f.Context(), &bucket{objects: map[string]bucketObject{p.objectName(): {data: sealed}}}, ring, Options{}))
 	verifier := newRecoveryKey().signer.Public().(ed25519.PublicKey)
 	f.Fuzz(func(t *testing.T, data []byte) {
 		framed := compressor().EncodeAll(data, nil)
@@ -132,18 +132,18 @@ func FuzzDocuments(f *testing.F) {
 			if _, signed, _ := parseKeyFile(plain, verifier); signed {
 				t.Fatal("a false signature passes")
 			}
-			if err := parseDocument(plain, &backupDocument{}); err != nil {
+			if err := decodeTrailingCBOR(plain, &backupDocument{}); err != nil {
 				wantError(t, err, ErrDamaged, "")
 			}
 			var doc indexDocument
-			parseDocument(plain, &doc)
+			decodeTrailingCBOR(plain, &doc)
 			x, err := doc.toIndex(indexRef{}, nil, newPackTableStore())
 			if err != nil {
 				continue
 			}
 			for _, p := range x.packs {
 				for i := range p.entries.length {
-					check(t, r.readCopies(t.Context(), []objectLocation{{p, i}}, func(object, error) error { return nil }))
+					check(t, r.readObjectsAtLocations(t.Context(), []objectLocation{{p, i}}, func(object, error) error { return nil }))
 				}
 			}
 		}
@@ -151,9 +151,9 @@ func FuzzDocuments(f *testing.F) {
 }
 
 func FuzzNode(f *testing.F) {
-	f.Add(appendNode(nil, []childReference{{objectKey{chunkKind, tree.ID{1}}, 5}}, []byte("stored")))
+	f.Add(appendTreeNode(nil, []childReference{{objectKey{chunkKind, tree.ID{1}}, 5}}, []byte("stored")))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if refs, stored, err := parseNode(data); err == nil && !bytes.Equal(appendNode(nil, refs, stored), data) {
+		if refs, stored, err := parseTreeNode(data); err == nil && !bytes.Equal(appendTreeNode(nil, refs, stored), data) {
 			t.Fatal("it encodes differently")
 		}
 	})

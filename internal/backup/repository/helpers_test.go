@@ -286,10 +286,10 @@ func (s *site) pruneDaily(days int, drop ...BackupRef) (result PruneResult) {
 
 // packsOf returns the names of the usable packs of a kind, oldest first.
 func (s *site) packsOf(kind objectKind) (names []string) {
-	v := must(s.reader().refresh(s.t.Context()))
+	v := must(s.reader().refreshRemoteView(s.t.Context()))
 	for _, p := range v.catalogs[testScope].packs {
-		if p.kind == kind && v.condition(p) == packUsable {
-			names = append(names, p.name())
+		if p.kind == kind && v.healthOfPack(p) == packUsable {
+			names = append(names, p.objectName())
 		}
 	}
 	return names

@@ -8,19 +8,19 @@ import (
 )
 
 const (
-	// maxIndexWeight is the weight at which an index is full. A weight approximates the encoded size in bytes.
-	maxIndexWeight = 2 << 20
-	// indexMergeBudget is the total weight of old indexes that a backup may rewrite in order to merge them, even if it has no new data.
-	indexMergeBudget = 40 << 10
-	// minMergeCount is the smallest number of small indexes or packs that is worth merging.
-	minMergeCount = 8
+	// maxEstimatedIndexBytes is the estimated encoded size, in bytes, at which an index file is full.
+	maxEstimatedIndexBytes = 2 << 20
+	// maxIndexBytesToMerge is the estimated total size in bytes of old index files that a backup may merge, even if it has no new data.
+	maxIndexBytesToMerge = 40 << 10
+	// minFilesWorthMerging is the smallest number of small indexes or packs that is worth merging.
+	minFilesWorthMerging = 8
 
-	indexWeightPerPack = 100
-	indexWeightPerName = 18
+	estimatedIndexBytesPerPack = 100
+	indexWeightPerName         = 18
 )
 
-// index holds copies of many packs' tables of contents, so that these need not be read one by one. Losing an index loses no data.
-type index struct {
+// packIndex holds copies of many packs' tables of contents, so that these need not be read one by one. Losing an index loses no data.
+type packIndex struct {
 	indexRef
 	packs    []*pack
 	backups  []BackupRef // lets Prune notice a listing that omits a backup
@@ -28,14 +28,14 @@ type index struct {
 }
 
 type indexDocument struct {
-	Packs    []packTable `cbor:"1,keyasint,omitempty"`
-	Backups  []string    `cbor:"2,keyasint,omitempty"`
-	Replaces []digest    `cbor:"3,keyasint,omitempty"`
+	Packs    []packTableOfContents `cbor:"1,keyasint,omitempty"`
+	Backups  []string              `cbor:"2,keyasint,omitempty"`
+	Replaces []digest              `cbor:"3,keyasint,omitempty"`
 }
 
 // toIndex converts a decoded document to an index. It reuses the packs in known, to save memory.
-func (d indexDocument) toIndex(ref indexRef, known map[digest]*pack, in *packTableStore) (*index, error) {
-	x := &index{indexRef: ref, replaces: d.Replaces}
+func (d indexDocument) toIndex(ref indexRef, known map[digest]*pack, in *packTableStore) (*packIndex, error) {
+	x := &packIndex{indexRef: ref, replaces: d.Replaces}
 	for _, table := range d.Packs {
 		p := known[table.Digest]
 		if p == nil {
@@ -56,12 +56,12 @@ func (d indexDocument) toIndex(ref indexRef, known map[digest]*pack, in *packTab
 	return x, nil
 }
 
-func packTableWeight(entries int) int { return indexWeightPerPack + entries*entrySize }
+func estimatedPackTableBytes(entries int) int { return estimatedIndexBytesPerPack + entries*entrySize }
 
-func (x *index) weight() int {
+func (x *packIndex) estimatedBytes() int {
 	sum := indexWeightPerName * (len(x.backups) + len(x.replaces))
 	for _, p := range x.packs {
-		sum += packTableWeight(p.entries.length)
+		sum += estimatedPackTableBytes(p.entries.length)
 	}
 	return sum
 }
@@ -76,9 +76,9 @@ func (v *remoteView) indexedBackups() set[BackupRef] {
 	return all
 }
 
-// nextIndex returns a new index with all packs and backups that are not indexed yet, plus the contents of the indexes that it replaces.
-func (v *remoteView) nextIndex(replace []*index) *index {
-	next := &index{packs: slices.Clone(v.unindexed)}
+// buildNextIndex returns a new index with all packs and backups that are not indexed yet, plus the contents of the indexes that it replaces.
+func (v *remoteView) buildNextIndex(replace []*packIndex) *packIndex {
+	next := &packIndex{packs: slices.Clone(v.unindexed)}
 	indexed := v.indexedBackups()
 	for _, ref := range v.listed.backups {
 		if !indexed[ref] {
@@ -105,26 +105,26 @@ func (v *remoteView) nextIndex(replace []*index) *index {
 	return next
 }
 
-// smallIndexes returns the smallest indexes whose total weight fits the budget, or nil if there are too few to be worth merging.
-func (v *remoteView) smallIndexes(budget int) []*index {
-	weights := map[*index]int{}
+// smallIndexesToMerge returns the smallest indexes whose total weight fits the budget, or nil if there are too few to be worth merging.
+func (v *remoteView) smallIndexesToMerge(budget int) []*packIndex {
+	weights := map[*packIndex]int{}
 	for _, x := range v.indexes {
-		weights[x] = x.weight()
+		weights[x] = x.estimatedBytes()
 	}
-	var small []*index
-	for _, x := range slices.SortedFunc(slices.Values(v.indexes), func(a, b *index) int { return weights[a] - weights[b] }) {
+	var small []*packIndex
+	for _, x := range slices.SortedFunc(slices.Values(v.indexes), func(a, b *packIndex) int { return weights[a] - weights[b] }) {
 		if budget -= weights[x]; budget >= 0 {
 			small = append(small, x)
 		}
 	}
-	if len(small) < minMergeCount {
+	if len(small) < minFilesWorthMerging {
 		return nil
 	}
 	return small
 }
 
 // putIndex uploads an index, split into several objects if it is large. Only the last object names the indexes that it replaces.
-func (r *Repository) putIndex(ctx context.Context, v *remoteView, x *index) error {
+func (r *Repository) putIndex(ctx context.Context, v *remoteView, x *packIndex) error {
 	var ref indexRef
 	if len(v.indexes) > 0 {
 		ref.generation = saturatingIncrement(v.indexes[0].generation)
@@ -133,18 +133,18 @@ func (r *Repository) putIndex(ctx context.Context, v *remoteView, x *index) erro
 		if err := v.tableStoreErr(); err != nil {
 			return err
 		}
-		sealed, err := r.keys.seal(indexEnvelope, nil, doc)
+		sealed, err := r.keys.encryptObject(encryptedIndexKind, nil, doc)
 		if err != nil {
 			return err
 		}
 		ref.digest = digestOf(sealed)
-		return r.remote.Put(ctx, ref.name(), sealed)
+		return r.remote.Put(ctx, ref.objectName(), sealed)
 	}
 	var doc indexDocument
 	weight := 0
 	for _, p := range x.packs {
-		doc.Packs = append(doc.Packs, p.table())
-		if weight += packTableWeight(p.entries.length); weight >= maxIndexWeight {
+		doc.Packs = append(doc.Packs, p.tableOfContents())
+		if weight += estimatedPackTableBytes(p.entries.length); weight >= maxEstimatedIndexBytes {
 			if err := put(doc); err != nil {
 				return err
 			}
@@ -152,7 +152,7 @@ func (r *Repository) putIndex(ctx context.Context, v *remoteView, x *index) erro
 		}
 	}
 	for _, backup := range x.backups {
-		doc.Backups = append(doc.Backups, backup.name())
+		doc.Backups = append(doc.Backups, backup.objectName())
 	}
 	doc.Replaces = x.replaces
 	return put(doc)
@@ -160,6 +160,6 @@ func (r *Repository) putIndex(ctx context.Context, v *remoteView, x *index) erro
 
 // deleteIndexes deletes the given indexes, except for those under an object lock.
 func (r *Repository) deleteIndexes(ctx context.Context, v *remoteView, refs []indexRef) error {
-	_, err := deleteUnlocked(ctx, r, refs, func(ref indexRef) (string, time.Time) { return ref.name(), v.listed.written[ref.name()] })
+	_, err := deleteUnlockedObjects(ctx, r, refs, func(ref indexRef) (string, time.Time) { return ref.objectName(), v.listed.written[ref.objectName()] })
 	return err
 }

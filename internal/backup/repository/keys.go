@@ -65,11 +65,11 @@ type Recipient struct {
 }
 
 type keyFile struct {
-	Content   []byte `cbor:"1,keyasint"` // an encoded keyContent
+	Content   []byte `cbor:"1,keyasint"` // an encoded keyFileContent
 	Signature []byte `cbor:"2,keyasint,omitempty"`
 }
 
-type keyContent struct {
+type keyFileContent struct {
 	Repository string   `cbor:"1,keyasint"`
 	Keys       [][]byte `cbor:"2,keyasint"`
 	Secret     []byte   `cbor:"3,keyasint"`
@@ -101,13 +101,13 @@ func (r *Repository) PublishKeys(ctx context.Context, to []Recipient, secret []b
 	if claimed {
 		return nil
 	}
-	return r.remote.Put(ctx, versionName(r.ring.Repository), fmt.Appendf(nil, "isonomia remote %d\n", formatVersion))
+	return r.remote.Put(ctx, formatVersionObjectName(r.ring.Repository), fmt.Appendf(nil, "isonomia remote %d\n", formatVersion))
 }
 
 // publishKeyFiles uploads key files for one recipient. The writer cannot decrypt them, so it recognises existing ones by a tag in their names. The
 // tag covers the file's hash, so nobody without the key ring can forge one.
 func (r *Repository) publishKeyFiles(ctx context.Context, listed []string, to Recipient, secret []byte) error {
-	content := keyContent{Repository: r.ring.Repository, Keys: r.ring.Keys, Secret: secret}
+	content := keyFileContent{Repository: r.ring.Repository, Keys: r.ring.Keys, Secret: secret}
 	subject, err := cbor.Marshal([]any{content, to.Recipient, to.Signer != nil})
 	if err != nil {
 		return err
@@ -120,7 +120,7 @@ func (r *Repository) publishKeyFiles(ctx context.Context, listed []string, to Re
 		if _, hash, _ := strings.Cut(name, "-"); nameOf(hash) != name {
 			continue
 		}
-		if _, err := getVerified(ctx, r.remote, name); err == nil {
+		if _, err := downloadAndVerifyHash(ctx, r.remote, name); err == nil {
 			copies++
 		} else if !isDamagedOrMissing(err) {
 			return err
@@ -131,14 +131,14 @@ func (r *Repository) publishKeyFiles(ctx context.Context, listed []string, to Re
 		if err != nil {
 			return err
 		}
-		if err := r.putVerified(ctx, nameOf(digestOf(file).String()), file); err != nil {
+		if err := r.uploadAndReadBack(ctx, nameOf(digestOf(file).String()), file); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func encryptKeyFile(content keyContent, to Recipient) ([]byte, error) {
+func encryptKeyFile(content keyFileContent, to Recipient) ([]byte, error) {
 	recipient, err := age.ParseX25519Recipient(to.Recipient)
 	if err != nil {
 		return nil, err
@@ -150,7 +150,7 @@ func encryptKeyFile(content keyContent, to Recipient) ([]byte, error) {
 	if to.Signer != nil {
 		file.Signature = ed25519.Sign(to.Signer, append([]byte(signatureContext), file.Content...))
 	}
-	plain, err := appendDocument(nil, file)
+	plain, err := appendCompressedCBOR(nil, file)
 	if err != nil {
 		return nil, err
 	}
@@ -175,9 +175,9 @@ func decryptKeyFile(data []byte, identity age.Identity) ([]byte, error) {
 	return data, nil
 }
 
-func parseKeyFile(plain []byte, verifier ed25519.PublicKey) (content keyContent, signed bool, err error) {
+func parseKeyFile(plain []byte, verifier ed25519.PublicKey) (content keyFileContent, signed bool, err error) {
 	var file keyFile
-	if err := parseDocument(plain, &file); err != nil {
+	if err := decodeTrailingCBOR(plain, &file); err != nil {
 		return content, false, err
 	}
 	if err := decoder().Unmarshal(file.Content, &content); err != nil {
@@ -206,7 +206,7 @@ func Unlock(ctx context.Context, rem remote.Store, identity age.Identity, verifi
 	if err != nil {
 		return Unlocked{}, err
 	}
-	bySigned := map[bool][]keyContent{}
+	bySigned := map[bool][]keyFileContent{}
 	var wrongKey, damage error
 	for _, name := range l.keys {
 		switch content, signed, err := readKeyFile(ctx, rem, name, identity, verifier); {
@@ -223,7 +223,7 @@ func Unlock(ctx context.Context, rem remote.Store, identity age.Identity, verifi
 	switch signed, unsigned := bySigned[true], bySigned[false]; {
 	case len(signed) > 0:
 		ring := mergeKeyFiles(signed, claims, true).Ring
-		unsigned = slices.DeleteFunc(unsigned, func(file keyContent) bool { return !file.extendsRing(ring) })
+		unsigned = slices.DeleteFunc(unsigned, func(file keyFileContent) bool { return !file.extendsKeyRing(ring) })
 		return mergeKeyFiles(slices.Concat(signed, unsigned), claims, true), nil
 	case allowUnsigned && len(unsigned) > 0:
 		return mergeKeyFiles(unsigned, claims, false), nil
@@ -240,26 +240,26 @@ func Unlock(ctx context.Context, rem remote.Store, identity age.Identity, verifi
 	return Unlocked{}, cmp.Or(errors.Join(wrongKey, damage), absent)
 }
 
-// extendsRing reports whether the key file adds keys to the ring. Its author then knew the ring, and so could write backups anyway.
-func (c keyContent) extendsRing(ring KeyRing) bool {
+// extendsKeyRing reports whether a key file has all keys of the key ring plus new ones. Its author knew the ring, so could write backups anyway.
+func (c keyFileContent) extendsKeyRing(ring KeyRing) bool {
 	n := len(ring.Keys)
 	return c.Repository == ring.Repository && len(c.Keys) > n && slices.EqualFunc(c.Keys[:n], ring.Keys, bytes.Equal)
 }
 
-func readKeyFile(ctx context.Context, rem remote.Store, name string, identity age.Identity, verifier ed25519.PublicKey) (keyContent, bool, error) {
-	data, err := getVerified(ctx, rem, name)
+func readKeyFile(ctx context.Context, rem remote.Store, name string, identity age.Identity, verifier ed25519.PublicKey) (keyFileContent, bool, error) {
+	data, err := downloadAndVerifyHash(ctx, rem, name)
 	if err == nil {
 		data, err = decryptKeyFile(data, identity)
 	}
 	if err != nil {
-		return keyContent{}, false, err
+		return keyFileContent{}, false, err
 	}
 	return parseKeyFile(data, verifier)
 }
 
 // mergeKeyFiles combines the keys and secrets of all files, so that a file uploaded late by a former writer cannot hide any.
-func mergeKeyFiles(files []keyContent, claims *remoteListing, signed bool) Unlocked {
-	slices.SortStableFunc(files, func(a, b keyContent) int {
+func mergeKeyFiles(files []keyFileContent, claims *remoteListing, signed bool) Unlocked {
+	slices.SortStableFunc(files, func(a, b keyFileContent) int {
 		return cmp.Or(len(claims.versions[b.Repository])-len(claims.versions[a.Repository]), len(b.Keys)-len(a.Keys), cmp.Compare(b.Sequence, a.Sequence))
 	})
 	out := Unlocked{Ring: KeyRing{Repository: files[0].Repository}, Signed: signed}

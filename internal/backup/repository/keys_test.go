@@ -24,7 +24,7 @@ func TestNewestRecoveryKeyOpensAllBackups(t *testing.T) {
 		t.Errorf("%d bytes after a rotation", uploaded)
 	}
 	_, err := deposed.Prune(t.Context(), nil)
-	wantError(t, err, ErrUnknownKey, newest.name())
+	wantError(t, err, ErrUnknownKey, newest.objectName())
 
 	found := must(next.unlock(s, false))
 	if !slices.EqualFunc(found.Ring.Keys, s.ring.Keys, bytes.Equal) || fmt.Sprintf("%s", found.Secrets) != "[new late]" || !found.Signed {
@@ -36,7 +36,7 @@ func TestNewestRecoveryKeyOpensAllBackups(t *testing.T) {
 	s.ring = must(s.key.unlock(s, false)).Ring
 	b, skipped, err := s.reader().Newest(t.Context())
 	check(t, err)
-	wantError(t, errors.Join(skipped...), ErrUnknownKey, newest.name())
+	wantError(t, errors.Join(skipped...), ErrUnknownKey, newest.objectName())
 	s.verify(b.BackupRef)
 }
 
@@ -50,7 +50,7 @@ func TestKeyFiles(t *testing.T) {
 
 	for range keyFileCopies + 1 { // one damaged copy does no harm, and is replaced
 		names := s.names(keysDir)
-		s.flip(names[slices.IndexFunc(names, func(name string) bool { _, err := getVerified(t.Context(), s, name); return err == nil })], 300)
+		s.flip(names[slices.IndexFunc(names, func(name string) bool { _, err := downloadAndVerifyHash(t.Context(), s, name); return err == nil })], 300)
 		must(s.key.unlock(s, false))
 		check(t, s.r.PublishKeys(t.Context(), s.key.recipients(), []byte("canary secret")))
 	}

@@ -54,26 +54,26 @@ func parseDigest(text string) (d digest) {
 
 func packName(d digest) string { return packsDir + d.String() }
 
-func versionName(repository string) string {
+func formatVersionObjectName(repository string) string {
 	return fmt.Sprintf("%s%d-%s", versionDir, formatVersion, repository)
 }
 
-// markReason says why new backups must not use a pack.
-type markReason string
+// packExclusionReason says why new backups must not use a pack.
+type packExclusionReason string
 
 const (
-	markUnused  markReason = "unused"
-	markDamaged markReason = "damaged"
+	reasonPackUnused  packExclusionReason = "unused"
+	reasonPackDamaged packExclusionReason = "damaged"
 )
 
-// packMark flags a pack as unused or damaged. All its fields are in its object's name, so a listing shows it, and it cannot be corrupted.
-type packMark struct {
+// unusablePackMarker is a marker object that flags a pack file as unused or damaged. All its fields are encoded in its name, so a listing shows them.
+type unusablePackMarker struct {
 	pack   digest
 	time   time.Time
-	reason markReason
+	reason packExclusionReason
 }
 
-func (m packMark) name() string {
+func (m unusablePackMarker) objectName() string {
 	return fmt.Sprintf("%s%s-%s-%s", marksDir, m.pack, m.time.UTC().Format(timeLayout), m.reason)
 }
 
@@ -83,17 +83,19 @@ type indexRef struct {
 	digest     digest
 }
 
-func (x indexRef) name() string { return fmt.Sprintf("%s%010d-%s", indexDir, x.generation, x.digest) }
+func (x indexRef) objectName() string {
+	return fmt.Sprintf("%s%010d-%s", indexDir, x.generation, x.digest)
+}
 
 type remoteListing struct {
 	versions    map[string][]uint32 // format versions, by repository id
 	keys        []string
 	receipts    []string
-	backups     []BackupRef // newest first
-	indexes     []indexRef  // newest first
-	inventories []inventoryRef
+	backups     []BackupRef // sorted with the newest backup first
+	indexes     []indexRef  // sorted with the newest index first
+	inventories []inventoryFileRef
 	packs       map[digest]int64
-	marks       map[digest][]packMark
+	marks       map[digest][]unusablePackMarker
 	written     map[string]time.Time // upload times of backups, indexes and inventories, by name
 	objects     int
 	bytes       int64
@@ -108,9 +110,9 @@ func listRemote(ctx context.Context, rem remote.Store, prefix string) (*remoteLi
 }
 
 func parseListing(objects []remote.Object) *remoteListing {
-	l := &remoteListing{versions: map[string][]uint32{}, packs: map[digest]int64{}, marks: map[digest][]packMark{}, written: map[string]time.Time{}}
+	l := &remoteListing{versions: map[string][]uint32{}, packs: map[digest]int64{}, marks: map[digest][]unusablePackMarker{}, written: map[string]time.Time{}}
 	for _, o := range objects {
-		l.add(o)
+		l.addListedObject(o)
 		l.objects++
 		l.bytes += o.Size
 	}
@@ -119,8 +121,8 @@ func parseListing(objects []remote.Object) *remoteListing {
 	return l
 }
 
-// add records an object only if its parsed name formats back to the same text. Other objects belong to somebody else, and are ignored.
-func (l *remoteListing) add(o remote.Object) {
+// addListedObject records an object only if its parsed name formats back to the same text. Other objects belong to somebody else, and are ignored.
+func (l *remoteListing) addListedObject(o remote.Object) {
 	dir, base := path.Split(o.Name)
 	var fields [3]string
 	copy(fields[:], strings.Split(base, "-"))
@@ -133,7 +135,7 @@ func (l *remoteListing) add(o remote.Object) {
 		}
 	case marksDir:
 		at, _ := time.Parse(timeLayout, fields[1])
-		if m := (packMark{first, at, markReason(fields[2])}); m.name() == o.Name {
+		if m := (unusablePackMarker{first, at, packExclusionReason(fields[2])}); m.objectName() == o.Name {
 			l.marks[first] = append(l.marks[first], m)
 		}
 	case backupsDir:
@@ -141,11 +143,11 @@ func (l *remoteListing) add(o remote.Object) {
 			l.backups, l.written[o.Name] = append(l.backups, ref), o.Modified
 		}
 	case indexDir:
-		if x := (indexRef{uint32(number), second}); x.name() == o.Name {
+		if x := (indexRef{uint32(number), second}); x.objectName() == o.Name {
 			l.indexes, l.written[o.Name] = append(l.indexes, x), o.Modified
 		}
 	case depositsDir:
-		if x := (inventoryRef{second, uint32(number), parseDigest(fields[2])}); x.name() == o.Name {
+		if x := (inventoryFileRef{second, uint32(number), parseDigest(fields[2])}); x.objectName() == o.Name {
 			l.inventories = append(l.inventories, x)
 			l.written[o.Name] = o.Modified
 		}
@@ -171,7 +173,7 @@ func parseBackupName(name string) (BackupRef, bool) {
 	at, _ := time.Parse(timeLayout, fields[1])
 	id, _ := hex.DecodeString(fields[2])
 	ref := BackupRef{ID: hex.EncodeToString(id), Sequence: uint32(sequence), Time: at}
-	return ref, len(ref.ID) == backupIDDigits && ref.name() == name
+	return ref, len(ref.ID) == backupIDDigits && ref.objectName() == name
 }
 
 // belongsToRepository reports whether the remote has the repository's version object. A newer format version is an error only for writers.
@@ -193,8 +195,8 @@ func (l *remoteListing) hasPack(d digest) bool {
 	return ok
 }
 
-func (l *remoteListing) hasMark(d digest, reason markReason) bool {
-	return slices.ContainsFunc(l.marks[d], func(m packMark) bool { return m.reason == reason })
+func (l *remoteListing) hasUnusablePackMarker(d digest, reason packExclusionReason) bool {
+	return slices.ContainsFunc(l.marks[d], func(m unusablePackMarker) bool { return m.reason == reason })
 }
 
 // saturatingIncrement returns n+1 without wrapping around, because others may have put any number into names on the remote.

@@ -9,11 +9,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 )
 
-// PutLock returns the object lock duration for new objects, given Options.Lock. It adds a quarter, during which no lock needs extending.
+// PutLock returns the S3 object lock duration for new objects: Options.Lock plus a quarter, so that locks need no extending for that quarter.
 func PutLock(period time.Duration) time.Duration { return period + period/4 }
 
-// lockReceipt is a file on the remote which records that all objects in use were locked until the given time.
-type lockReceipt struct {
+// objectLockRecord is a file on the remote which records that all objects in use were locked until the given time.
+type objectLockRecord struct {
 	Until int64 `cbor:"1,keyasint"`
 }
 
@@ -24,15 +24,15 @@ func (r *Repository) ExtendLocks(ctx context.Context, drop []BackupRef) (extende
 		return 0, nil
 	}
 	now := r.opts.Now()
-	if locked, err := r.isLockedUntil(ctx, now.Add(r.opts.Lock)); locked || err != nil {
+	if locked, err := r.areObjectsLockedUntil(ctx, now.Add(r.opts.Lock)); locked || err != nil {
 		return 0, err
 	}
-	v, err := r.viewForWriting(ctx)
+	v, err := r.refreshViewForWriting(ctx)
 	if err != nil {
 		return 0, err
 	}
 	until := now.Add(PutLock(r.opts.Lock))
-	names := append(v.objectsInUse(drop), versionName(r.ring.Repository))
+	names := append(v.objectsInUse(drop), formatVersionObjectName(r.ring.Repository))
 	err = inParallel(ctx, parallelRequests, names, func(ctx context.Context, _ int, name string) error {
 		if err := r.remote.ExtendLock(ctx, name, until); !errors.Is(err, remote.ErrNotFound) {
 			return err
@@ -42,7 +42,7 @@ func (r *Repository) ExtendLocks(ctx context.Context, drop []BackupRef) (extende
 	if err != nil {
 		return 0, err
 	}
-	sealed, err := r.keys.seal(lockReceiptEnvelope, nil, lockReceipt{until.Unix()})
+	sealed, err := r.keys.encryptObject(lockReceiptEnvelope, nil, objectLockRecord{until.Unix()})
 	if err != nil {
 		return 0, err
 	}
@@ -50,22 +50,22 @@ func (r *Repository) ExtendLocks(ctx context.Context, drop []BackupRef) (extende
 		return 0, err
 	}
 	for _, name := range v.listed.receipts {
-		_ = r.remote.Delete(ctx, name) // most old receipts are still locked, and are deleted in a later run
+		_ = r.remote.Delete(ctx, name) // most old lock receipt files are still under object lock, and are deleted in a later run
 	}
 	return len(names), nil
 }
 
-func (r *Repository) isLockedUntil(ctx context.Context, t time.Time) (bool, error) {
+func (r *Repository) areObjectsLockedUntil(ctx context.Context, t time.Time) (bool, error) {
 	l, err := listRemote(ctx, r.remote, locksDir)
 	if err != nil {
 		return false, err
 	}
 	for _, name := range l.receipts {
-		var doc lockReceipt
-		if err := r.getDocument(ctx, name, lockReceiptEnvelope, &doc); err != nil && !isUnreadable(err) {
+		var doc objectLockRecord
+		if err := r.downloadAndDecodeDocument(ctx, name, lockReceiptEnvelope, &doc); err != nil && !isPermanentObjectError(err) {
 			return false, err
 		}
-		// Ignore a receipt written with a wrong clock or a longer lock period: it does not cover the objects that were written since.
+		// Ignore a lock receipt written with a wrong clock or a longer lock period: it does not cover the objects that were written since.
 		if spare := time.Unix(doc.Until, 0).Sub(t); spare >= 0 && spare <= PutLock(r.opts.Lock)-r.opts.Lock {
 			return true, nil
 		}
@@ -73,17 +73,17 @@ func (r *Repository) isLockedUntil(ctx context.Context, t time.Time) (bool, erro
 	return false, nil
 }
 
-// objectsInUse returns the objects that kept backups use or the next may reuse. It omits marked packs, from which Prune copies what is needed.
+// objectsInUse returns the objects that kept backups use, or that the next backup may reuse. It omits packs marked as unused or damaged.
 func (v *remoteView) objectsInUse(drop []BackupRef) []string {
 	names := slices.Clone(v.listed.keys)
 	for _, ref := range withoutBackups(v.listed.backups, drop) {
-		names = append(names, ref.name())
+		names = append(names, ref.objectName())
 	}
-	for _, ref := range v.listed.currentInventories() {
-		names = append(names, ref.name())
+	for _, ref := range v.listed.newestInventoryPerCluster() {
+		names = append(names, ref.objectName())
 	}
 	for _, x := range v.indexes {
-		names = append(names, x.name())
+		names = append(names, x.objectName())
 	}
 	for d := range v.listed.packs {
 		if len(v.listed.marks[d]) == 0 {

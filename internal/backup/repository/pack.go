@@ -40,8 +40,8 @@ type pack struct {
 	size    int
 	scope   Scope
 	kind    objectKind
-	created time.Time    // a repacked pack keeps the time of its oldest source pack
-	entries *storedTable // nil until the pack is encrypted for upload
+	created time.Time          // a repacked pack keeps the time of its oldest source pack
+	entries *packTableLocation // nil until the pack is encrypted for upload
 }
 
 // packEntry locates one object in a pack. The object starts where the previous entry ends.
@@ -50,18 +50,18 @@ type packEntry struct {
 	end uint32
 }
 
-func (p *pack) name() string { return packName(p.digest) }
+func (p *pack) objectName() string { return packName(p.digest) }
 
-// offset returns the plaintext offset of entry i. If i is the number of entries, it returns their total size.
-func (p *pack) offset(i int) int {
+// entryOffset returns the plaintext offset of entry i. If i is the number of entries, it returns their total size.
+func (p *pack) entryOffset(i int) int {
 	if i == 0 {
 		return 0
 	}
-	return int(p.entry(i - 1).end)
+	return int(p.entryAtIndex(i - 1).end)
 }
 
-// packTable is the table of contents at the end of a pack. The last three fields are set only in its copy in an index.
-type packTable struct {
+// packTableOfContents is the table of contents at the end of a pack. The last three fields are set only in its copy in an index.
+type packTableOfContents struct {
 	Scope   Scope      `cbor:"1,keyasint"`
 	Kind    objectKind `cbor:"2,keyasint"`
 	Created int64      `cbor:"3,keyasint"`
@@ -71,27 +71,27 @@ type packTable struct {
 	Size    int        `cbor:"7,keyasint,omitempty"`
 }
 
-func (p *pack) table() packTable {
+func (p *pack) tableOfContents() packTableOfContents {
 	entries := make([]packEntry, p.entries.length)
 	for i := range entries {
-		entries[i] = p.entry(i)
+		entries[i] = p.entryAtIndex(i)
 	}
-	return p.tableOf(entries)
+	return p.tableOfContentsWithEntries(entries)
 }
 
-func (p *pack) tableOf(entries []packEntry) packTable {
+func (p *pack) tableOfContentsWithEntries(entries []packEntry) packTableOfContents {
 	encoded := make([]byte, 0, len(entries)*entrySize)
 	var start uint32
 	for _, e := range entries {
 		encoded = binary.BigEndian.AppendUint32(append(encoded, e.id[:]...), e.end-start)
 		start = e.end
 	}
-	return packTable{p.scope, p.kind, p.created.Unix(), encoded, p.digest, p.header, p.size}
+	return packTableOfContents{p.scope, p.kind, p.created.Unix(), encoded, p.digest, p.header, p.size}
 }
 
 var errBadPackTable = fmt.Errorf("%w: bad table of contents", ErrDamaged)
 
-func (t packTable) toPack(in *packTableStore) (*pack, error) {
+func (t packTableOfContents) toPack(in *packTableStore) (*pack, error) {
 	count := len(t.Entries) / entrySize
 	if t.Kind != chunkKind && t.Kind != nodeKind || len(t.Header) != headerSize || !isValidEncryptedSize(t.Size) ||
 		count*entrySize != len(t.Entries) || count > maxPackEntries {
@@ -102,38 +102,38 @@ func (t packTable) toPack(in *packTableStore) (*pack, error) {
 	var end uint32
 	for raw := range slices.Chunk(t.Entries, entrySize) {
 		length := binary.BigEndian.Uint32(raw[idSize:])
-		if end += length; length == 0 || length > maxPackEntryBytes || int(end) > plainSize(t.Size) {
+		if end += length; length == 0 || length > maxPackEntryBytes || int(end) > plaintextSize(t.Size) {
 			return nil, errBadPackTable
 		}
 		entries = append(entries, packEntry{tree.ID(raw), end})
 	}
-	in.store(p, entries)
+	in.storeEntries(p, entries)
 	return p, nil
 }
 
-// readTable downloads the table of contents of a pack that is in no index.
-func (r *Repository) readTable(ctx context.Context, d digest, size int64, in *packTableStore) (*pack, error) {
+// downloadPackTable downloads the table of contents of a pack that is in no index.
+func (r *Repository) downloadPackTable(ctx context.Context, d digest, size int64, in *packTableStore) (*pack, error) {
 	header, err := r.remote.Get(ctx, packName(d), 0, headerSize)
 	if err != nil {
 		return nil, err
 	}
 	p := &pack{digest: d, header: bytes.Clone(header), size: int(min(size, maxObject+1))}
 	readTail := func(length int) ([]byte, error) {
-		to := plainSize(p.size)
+		to := plaintextSize(p.size)
 		from := max(0, to-length)
 		plain, err := r.readRange(ctx, p, from, to)
 		if err != nil {
 			return nil, err
 		}
-		return plain.slice(from, to)
+		return plain.plaintextBetween(from, to)
 	}
 	tail, err := readTail(segmentSize)
-	if err == nil && documentSize(tail) > len(tail) {
-		tail, err = readTail(documentSize(tail))
+	if err == nil && trailingDocumentSize(tail) > len(tail) {
+		tail, err = readTail(trailingDocumentSize(tail))
 	}
-	var table packTable
+	var table packTableOfContents
 	if err == nil {
-		err = parseDocument(tail, &table)
+		err = decodeTrailingCBOR(tail, &table)
 	}
 	if err != nil {
 		return nil, err
@@ -152,9 +152,9 @@ const (
 	maxReferencedBytes = 1 << 50
 )
 
-// appendNode encodes a tree node as a pack entry. It repeats the references outside the node's encrypted form, so that Prune can follow them even
+// appendTreeNode encodes a tree node as a pack entry. It repeats the references outside the node's encrypted form, so that Prune can follow them even
 // after the snapshot's key is gone.
-func appendNode(dst []byte, refs []childReference, stored []byte) []byte {
+func appendTreeNode(dst []byte, refs []childReference, stored []byte) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(len(refs)))
 	for _, ref := range refs {
 		dst = append(append(dst, byte(ref.kind)), ref.id[:]...)
@@ -165,7 +165,7 @@ func appendNode(dst []byte, refs []childReference, stored []byte) []byte {
 
 var errBadNodeReferences = fmt.Errorf("%w: the object's list of the other backup objects that it needs cannot be decoded", ErrDamaged)
 
-func parseNode(data []byte) (refs []childReference, stored []byte, err error) {
+func parseTreeNode(data []byte) (refs []childReference, stored []byte, err error) {
 	if len(data) < lengthFieldSize || binary.BigEndian.Uint32(data) > uint32((len(data)-lengthFieldSize)/referenceSize) {
 		return nil, nil, errBadNodeReferences
 	}

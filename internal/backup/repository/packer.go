@@ -20,13 +20,13 @@ const (
 	packsPerIndex = 64
 )
 
-// packer collects objects into packs and uploads them in the background. It is not safe for concurrent use. A failed upload fails all later calls.
-type packer struct {
+// packWriter collects objects into packs and uploads them in the background. It is not safe for concurrent use. A failed upload fails all later calls.
+type packWriter struct {
 	r        *Repository
 	view     *remoteView
 	ctx      context.Context
 	fail     context.CancelCauseFunc
-	open     map[objectKind]*openPack
+	open     map[objectKind]*unfinishedPack
 	buffers  chan []byte // one free buffer for each upload that may start
 	puts     sync.WaitGroup
 	target   atomic.Int64
@@ -37,14 +37,14 @@ type packer struct {
 	written []*pack
 }
 
-type openPack struct {
+type unfinishedPack struct {
 	*pack // nil while body is empty
 	body  []byte
 	added []packEntry
 }
 
-func (r *Repository) newPacker(ctx context.Context, v *remoteView) *packer {
-	w := &packer{r: r, view: v, open: map[objectKind]*openPack{chunkKind: {}, nodeKind: {}}, buffers: make(chan []byte, parallelPuts)}
+func (r *Repository) newPackWriter(ctx context.Context, v *remoteView) *packWriter {
+	w := &packWriter{r: r, view: v, open: map[objectKind]*unfinishedPack{chunkKind: {}, nodeKind: {}}, buffers: make(chan []byte, parallelPuts)}
 	w.ctx, w.fail = context.WithCancelCause(ctx)
 	w.target.Store(minPackBytes)
 	for range parallelPuts {
@@ -53,18 +53,18 @@ func (r *Repository) newPacker(ctx context.Context, v *remoteView) *packer {
 	return w
 }
 
-// add copies an object into an open pack, and returns that pack. The pack's digest is set once flush has returned.
-func (w *packer) add(ctx context.Context, scope Scope, o object, created time.Time) (*pack, error) {
+// addObject copies an object into an open pack, and returns that pack. The pack's digest is set once flush has returned.
+func (w *packWriter) addObject(ctx context.Context, scope Scope, o object, created time.Time) (*pack, error) {
 	p, target := w.open[o.kind], int(w.target.Load())
 	if o.kind == nodeKind { // tree nodes are few, and would tie up a large buffer for the whole upload
 		target = minPackBytes
 	}
 	size := len(p.body) + lengthFieldSize + len(o.refs)*referenceSize + len(o.stored)
-	if p.pack != nil && (p.scope != scope || size+packTableWeight(len(p.added)) > target || len(p.added) == maxPackEntries) {
+	if p.pack != nil && (p.scope != scope || size+estimatedPackTableBytes(len(p.added)) > target || len(p.added) == maxPackEntries) {
 		if err := w.startUpload(ctx, p); err != nil {
 			return nil, err
 		}
-	} else if room := sealedSize(paddedLength(target)); size > minPackBytes/2 && cap(p.body) < room {
+	} else if room := encryptedSize(paddedLength(target)); size > minPackBytes/2 && cap(p.body) < room {
 		p.body = append(make([]byte, 0, room), p.body...) // allocate the full size at once, because gradual growth leaves much garbage
 		if w.release == nil {
 			w.release = lowerGCPercent()
@@ -75,7 +75,7 @@ func (w *packer) add(ctx context.Context, scope Scope, o object, created time.Ti
 	}
 	p.created = time.Unix(min(p.created.Unix(), created.Unix()), 0)
 	if o.kind == nodeKind {
-		p.body = appendNode(p.body, o.refs, o.stored)
+		p.body = appendTreeNode(p.body, o.refs, o.stored)
 	} else {
 		p.body = append(p.body, o.stored...)
 	}
@@ -84,19 +84,19 @@ func (w *packer) add(ctx context.Context, scope Scope, o object, created time.Ti
 }
 
 // startUpload starts uploading a full pack in the background, and resets p for the next pack.
-func (w *packer) startUpload(ctx context.Context, p *openPack) error {
+func (w *packWriter) startUpload(ctx context.Context, p *unfinishedPack) error {
 	full := *p
 	select {
 	case buffer := <-w.buffers:
 		if full.kind == nodeKind { // copy the data, so that the pack of nodes keeps its small buffer
 			full.body, buffer = append(buffer, full.body...), full.body[:0]
 		}
-		*p = openPack{body: buffer}
+		*p = unfinishedPack{body: buffer}
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	w.puts.Go(func() {
-		if err := w.put(full); err != nil {
+		if err := w.encryptAndUploadPack(full); err != nil {
 			w.fail(err)
 		}
 		w.buffers <- full.body[:0]
@@ -104,15 +104,15 @@ func (w *packer) startUpload(ctx context.Context, p *openPack) error {
 	return nil
 }
 
-func (w *packer) put(p openPack) error {
-	sealed, err := w.r.keys.seal(packEnvelope, p.body, p.tableOf(p.added))
+func (w *packWriter) encryptAndUploadPack(p unfinishedPack) error {
+	sealed, err := w.r.keys.encryptObject(encryptedPackKind, p.body, p.tableOfContentsWithEntries(p.added))
 	if err != nil {
 		return err
 	}
 	p.digest, p.header, p.size = digestOf(sealed), bytes.Clone(sealed[:headerSize]), len(sealed)
-	w.view.tables.store(p.pack, p.added)
+	w.view.tables.storeEntries(p.pack, p.added)
 	began := time.Now()
-	if err := w.r.remote.Put(w.ctx, p.name(), sealed); err != nil {
+	if err := w.r.remote.Put(w.ctx, p.objectName(), sealed); err != nil {
 		return err
 	}
 	if p.size > minPackBytes/2 { // the upload time of a small pack shows only latency, not speed
@@ -124,7 +124,7 @@ func (w *packer) put(p openPack) error {
 	written := w.written
 	w.mu.Unlock()
 	if len(written)%packsPerIndex == 0 {
-		return w.r.putIndex(w.ctx, w.view, &index{packs: written[len(written)-packsPerIndex:]})
+		return w.r.putIndex(w.ctx, w.view, &packIndex{packs: written[len(written)-packsPerIndex:]})
 	}
 	return nil
 }
@@ -139,7 +139,7 @@ func nextPackSize(size int, took time.Duration) int64 {
 }
 
 // flush waits until all added objects are on the remote, and returns every pack written so far.
-func (w *packer) flush(ctx context.Context) ([]*pack, error) {
+func (w *packWriter) flush(ctx context.Context) ([]*pack, error) {
 	defer context.AfterFunc(ctx, func() { w.fail(ctx.Err()) })()
 	for _, p := range w.open {
 		if p.pack != nil {
@@ -157,7 +157,7 @@ func (w *packer) flush(ctx context.Context) ([]*pack, error) {
 	return w.written, context.Cause(w.ctx)
 }
 
-func (w *packer) close() {
+func (w *packWriter) close() {
 	w.fail(nil)
 	w.puts.Wait()
 	if w.release != nil {
@@ -165,27 +165,27 @@ func (w *packer) close() {
 	}
 }
 
-// packingGCPercent is the GOGC value while packs are written. The heap then consists mostly of pack buffers, which are free to scan, and Go's default
+// gcPercentWhileWritingPacks is the GOGC value while packs are written. The heap then consists mostly of pack buffers, which are free to scan, and Go's default
 // would let it grow to twice their size.
-const packingGCPercent = 20
+const gcPercentWhileWritingPacks = 20
 
-var gcOverride struct {
+var gcPercentOverride struct {
 	sync.Mutex
 	packers      int
 	usualPercent int
 }
 
 func lowerGCPercent() (release func()) {
-	gcOverride.Lock()
-	defer gcOverride.Unlock()
-	if gcOverride.packers++; gcOverride.packers == 1 {
-		gcOverride.usualPercent = debug.SetGCPercent(packingGCPercent)
+	gcPercentOverride.Lock()
+	defer gcPercentOverride.Unlock()
+	if gcPercentOverride.packers++; gcPercentOverride.packers == 1 {
+		gcPercentOverride.usualPercent = debug.SetGCPercent(gcPercentWhileWritingPacks)
 	}
 	return sync.OnceFunc(func() {
-		gcOverride.Lock()
-		defer gcOverride.Unlock()
-		if gcOverride.packers--; gcOverride.packers == 0 {
-			debug.SetGCPercent(gcOverride.usualPercent)
+		gcPercentOverride.Lock()
+		defer gcPercentOverride.Unlock()
+		if gcPercentOverride.packers--; gcPercentOverride.packers == 0 {
+			debug.SetGCPercent(gcPercentOverride.usualPercent)
 		}
 	})
 }

@@ -30,26 +30,26 @@ func (r *Repository) Prune(ctx context.Context, drop []BackupRef) (PruneResult, 
 	return r.prune(ctx, drop, false)
 }
 
-// PruneFull is Prune for a remote that is too full even for a mark. It deletes unused packs at once, so no upload may run meanwhile.
+// PruneFull is Prune for a remote too full to store even a marker file. It deletes unused packs at once, so no upload may run meanwhile.
 func (r *Repository) PruneFull(ctx context.Context, drop []BackupRef) (PruneResult, error) {
 	return r.prune(ctx, drop, true)
 }
 
 func (r *Repository) prune(ctx context.Context, drop []BackupRef, full bool) (PruneResult, error) {
 	p := &pruneRun{r: r, dropped: set[BackupRef]{}, full: full}
-	if err := p.makePlan(ctx, drop); err != nil {
+	if err := p.makePrunePlan(ctx, drop); err != nil {
 		return p.result, fmt.Errorf("nothing was pruned: %w", err)
 	}
-	if err := p.deleteRecords(ctx); err != nil {
+	if err := p.deleteDroppedBackupRecords(ctx); err != nil {
 		return p.result, err
 	}
-	if p.result.Dropped < len(p.drop) && (r.opts.Lock == 0 || full) { // some records are locked and a mark might expire first, so plan again with those backups kept
-		if err := p.makePlan(ctx, nil); err != nil {
+	if p.result.Dropped < len(p.drop) && (r.opts.Lock == 0 || full) { // some backup records are locked, and could outlast a pack's deletion marker, so plan again with those backups kept
+		if err := p.makePrunePlan(ctx, nil); err != nil {
 			return p.result, err
 		}
 	}
 	// Delete before writing, because the remote may be full.
-	for _, step := range []func(context.Context) error{p.deletePacks, p.deleteMarks, p.deleteOldInventories, p.markUnused, p.repackAll, p.compactIndexes, r.RecordDeposits} {
+	for _, step := range []func(context.Context) error{p.deletePacks, p.deleteMarkersOfDeletedPacks, p.deleteOldInventories, p.markUnusedPacks, p.repackLiveObjects, p.compactIndexes, r.RecordDeposits} {
 		if err := step(ctx); full && errors.Is(err, remote.ErrFull) && p.result.Deleted == len(p.remove) { // the remaining steps only tidy up, and can wait for the next prune
 			p.result.Stored = p.view.listed.bytes - p.result.Freed
 			break
@@ -63,7 +63,7 @@ func (r *Repository) prune(ctx context.Context, drop []BackupRef, full bool) (Pr
 type pruneRun struct {
 	prunePlan
 	r        *Repository
-	earlier  *remoteListing // the listing taken before the view's own listing
+	earlier  *remoteListing // a listing of the remote taken before the one that the plan's view is based on
 	drop     []BackupRef
 	written  []*pack
 	full     bool
@@ -74,13 +74,13 @@ type pruneRun struct {
 	result  PruneResult
 }
 
-func (p *pruneRun) makePlan(ctx context.Context, drop []BackupRef) error {
-	// Listings are not atomic. So list three times, to see the marks before the backup records, and the records before their packs.
-	first, err := p.r.viewForWriting(ctx)
+func (p *pruneRun) makePrunePlan(ctx context.Context, drop []BackupRef) error {
+	// Listings are not atomic. So list three times, to see the packs' deletion markers before the backup records, and the records before their packs.
+	first, err := p.r.refreshViewForWriting(ctx)
 	if err != nil {
 		return err
 	}
-	if p.deposits, err = p.r.currentDeposits(ctx); err != nil { // like the records, deposits must be read between the two views
+	if p.deposits, err = p.r.treesKeptOutsideBackups(ctx); err != nil { // like the backup records, the deposits must be read between the first and the last listing of the remote
 		return err
 	}
 	p.r.opts.Forget()
@@ -89,7 +89,7 @@ func (p *pruneRun) makePlan(ctx context.Context, drop []BackupRef) error {
 		return err
 	}
 	p.r.opts.Forget()
-	v, err := p.r.viewForWriting(ctx)
+	v, err := p.r.refreshViewForWriting(ctx)
 	if err != nil {
 		return err
 	}
@@ -101,30 +101,30 @@ func (p *pruneRun) makePlan(ctx context.Context, drop []BackupRef) error {
 			p.due[d] = true
 		}
 	}
-	if err := v.checkComplete(); err != nil {
+	if err := v.checkFullyLoaded(); err != nil {
 		return err
 	}
-	unlisted, err := p.findUnlisted(ctx, first, records)
+	unlisted, err := p.findBackupsMissingFromListing(ctx, first, records)
 	if err != nil {
 		return err
 	}
 	if hidden := withoutBackups(unlisted, v.listed.backups); len(hidden) > 0 {
-		return fmt.Errorf("%w: it lacks %s", ErrListing, hidden[0].name())
+		return fmt.Errorf("%w: it lacks %s", ErrListing, hidden[0].objectName())
 	}
 	kept := withoutBackups(records, drop)
 	p.drop = withoutBackups(records, kept)
 	return p.planForKeptBackups(ctx, append(kept, unlisted...))
 }
 
-// findUnlisted returns the backups that the first view knows and that still exist, although the later listing of records omits them.
-func (p *pruneRun) findUnlisted(ctx context.Context, first *remoteView, records []BackupRef) (unlisted []BackupRef, err error) {
+// findBackupsMissingFromListing returns the backups that were seen in the first listing and still exist, although the later listing of backup records omits them.
+func (p *pruneRun) findBackupsMissingFromListing(ctx context.Context, first *remoteView, records []BackupRef) (unlisted []BackupRef, err error) {
 	known := first.indexedBackups()
 	for _, ref := range first.listed.backups {
 		known[ref] = true
 	}
 	doubtful := withoutBackups(slices.Collect(maps.Keys(known)), records)
 	err = inParallel(ctx, parallelRequests, doubtful, func(ctx context.Context, _ int, ref BackupRef) error {
-		_, err := p.r.remote.Get(ctx, ref.name(), 0, 1)
+		_, err := p.r.remote.Get(ctx, ref.objectName(), 0, 1)
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if errors.Is(err, remote.ErrNotFound) {
@@ -152,8 +152,8 @@ func (p *pruneRun) planForKeptBackups(ctx context.Context, kept []BackupRef) err
 			p.newest = ref.Time
 		}
 	}
-	all.addDeposits(p.deposits, p.now)
-	if err := p.protectForeignDeposits(ctx, all); err != nil {
+	all.addDepositedTrees(p.deposits, p.now)
+	if err := p.keepOtherClustersDeposits(ctx, all); err != nil {
 		return err
 	}
 	for scope := range p.view.catalogs {
@@ -162,27 +162,29 @@ func (p *pruneRun) planForKeptBackups(ctx context.Context, kept []BackupRef) err
 		}
 	}
 	for scope, roots := range all {
-		u, err := p.r.findUsage(ctx, p.view, scope, roots)
+		u, err := p.r.findLiveObjects(ctx, p.view, scope, roots)
 		if err != nil {
 			return err
 		}
-		p.addScope(scope, u)
+		p.planForScope(scope, u)
 		if err := u.err(p.view); err != nil { // stop, because objects that were not found would look unused
 			return err
 		}
 	}
-	p.addUnreadable()
-	p.result.Broken, _ = splitBroken(p.broken)
+	p.planDeletingUnreadablePacks()
+	p.result.Broken, _ = splitBrokenBackupsAndDeposits(p.broken)
 	if len(p.result.Broken) == len(kept) && len(p.drop) > 0 {
-		p.r.markSuspects(ctx, p.view.listed)
+		p.r.markFailedPacksAsDamaged(ctx, p.view.listed)
 		return errors.New("no complete backup would remain after pruning; make a new backup first")
 	}
 	return nil
 }
 
-// deleteRecords deletes the dropped backups' records, except locked ones. Their packs survive, because a mark takes effect only after a lock period.
-func (p *pruneRun) deleteRecords(ctx context.Context) error {
-	deleted, err := deleteUnlocked(ctx, p.r, p.drop, func(ref BackupRef) (string, time.Time) { return ref.name(), p.view.listed.written[ref.name()] })
+// deleteDroppedBackupRecords deletes the dropped backups' records, except locked ones. Their packs survive: a pack is deleted only a lock period after marking.
+func (p *pruneRun) deleteDroppedBackupRecords(ctx context.Context) error {
+	deleted, err := deleteUnlockedObjects(ctx, p.r, p.drop, func(ref BackupRef) (string, time.Time) {
+		return ref.objectName(), p.view.listed.written[ref.objectName()]
+	})
 	for _, ref := range deleted {
 		p.dropped[ref] = true
 		p.result.Dropped++
@@ -198,14 +200,14 @@ func (p *pruneRun) deletePacks(ctx context.Context) error {
 			if _, verified := verdicts[other]; !verified {
 				verdicts[other] = p.r.verifyPack(ctx, other)
 			}
-			if err := verdicts[other]; isUnreadable(err) {
+			if err := verdicts[other]; isPermanentObjectError(err) {
 				delete(p.remove, d)
 			} else if err != nil {
 				return err
 			}
 		}
 	}
-	deleted, err := deleteUnlocked(ctx, p.r, slices.Collect(maps.Keys(p.remove)), func(d digest) (string, time.Time) { return packName(d), time.Time{} })
+	deleted, err := deleteUnlockedObjects(ctx, p.r, slices.Collect(maps.Keys(p.remove)), func(d digest) (string, time.Time) { return packName(d), time.Time{} })
 	for _, d := range deleted {
 		p.result.Deleted++
 		p.result.Freed += p.view.listed.packs[d]
@@ -213,23 +215,25 @@ func (p *pruneRun) deletePacks(ctx context.Context) error {
 	return err
 }
 
-// deleteMarks deletes only the marks of packs that an earlier Prune has deleted, so that no listing shows a pack without its mark.
-func (p *pruneRun) deleteMarks(ctx context.Context) error {
-	var marks []packMark
+// deleteMarkersOfDeletedPacks deletes the marker objects of packs that an earlier Prune deleted, so that no listing shows a marked pack without its marker.
+func (p *pruneRun) deleteMarkersOfDeletedPacks(ctx context.Context) error {
+	var marks []unusablePackMarker
 	for d := range p.due {
 		if !p.earlier.hasPack(d) && !p.view.listed.hasPack(d) {
 			marks = append(marks, p.view.listed.marks[d]...)
 		}
 	}
-	_, err := deleteUnlocked(ctx, p.r, marks, func(m packMark) (string, time.Time) { return m.name(), m.time })
+	_, err := deleteUnlockedObjects(ctx, p.r, marks, func(m unusablePackMarker) (string, time.Time) { return m.objectName(), m.time })
 	return err
 }
 
-func (p *pruneRun) markUnused(ctx context.Context) error { return p.markPacks(ctx, p.mark) }
+func (p *pruneRun) markUnusedPacks(ctx context.Context) error {
+	return p.markPacksForDeletion(ctx, p.mark)
+}
 
-func (p *pruneRun) markPacks(ctx context.Context, packs []*pack) error {
+func (p *pruneRun) markPacksForDeletion(ctx context.Context, packs []*pack) error {
 	err := inParallel(ctx, parallelRequests, packs, func(ctx context.Context, _ int, old *pack) error {
-		return p.r.putMark(ctx, old.digest, markUnused)
+		return p.r.uploadUnusablePackMarker(ctx, old.digest, reasonPackUnused)
 	})
 	if err == nil {
 		p.result.Marked += len(packs)
@@ -237,14 +241,14 @@ func (p *pruneRun) markPacks(ctx context.Context, packs []*pack) error {
 	return err
 }
 
-// repackAll copies live objects into new packs. An unreadable object stays where it is; its pack is marked, but not deleted.
-func (p *pruneRun) repackAll(ctx context.Context) error {
-	w := p.r.newPacker(ctx, p.view)
+// repackLiveObjects copies live objects into new packs. An unreadable object stays where it is; its pack is marked, but not deleted.
+func (p *pruneRun) repackLiveObjects(ctx context.Context) error {
+	w := p.r.newPackWriter(ctx, p.view)
 	defer w.close()
 	for _, job := range p.repack {
 		_, err := p.r.readObjects(ctx, p.view, job.scope, job.objects, func(o object) error {
-			from, _ := p.view.bestCopy(job.scope, o.objectKey)
-			_, err := w.add(ctx, job.scope, o, from.created)
+			from, _ := p.view.packWithBestCopy(job.scope, o.objectKey)
+			_, err := w.addObject(ctx, job.scope, o, from.created)
 			return err
 		})
 		if err != nil {
@@ -254,7 +258,7 @@ func (p *pruneRun) repackAll(ctx context.Context) error {
 			return err
 		}
 		p.result.Copied = w.uploaded.Load()
-		if err := p.markPacks(ctx, job.packs); err != nil {
+		if err := p.markPacksForDeletion(ctx, job.packs); err != nil {
 			return err
 		}
 	}
@@ -262,7 +266,7 @@ func (p *pruneRun) repackAll(ctx context.Context) error {
 }
 
 func (p *pruneRun) compactIndexes(ctx context.Context) error {
-	v, err := p.r.viewForWriting(ctx, p.written...)
+	v, err := p.r.refreshViewForWriting(ctx, p.written...)
 	if err != nil {
 		return err
 	}
@@ -270,13 +274,13 @@ func (p *pruneRun) compactIndexes(ctx context.Context) error {
 		if err := p.r.putIndex(ctx, v, x); err != nil {
 			return err
 		}
-		if v, err = p.r.viewForWriting(ctx); err != nil { // refreshing the view reads the new index back
+		if v, err = p.r.refreshViewForWriting(ctx); err != nil { // refreshing the view of the remote downloads the new index, which verifies it
 			return err
 		}
 	}
 	useless := slices.Clone(v.replaced)
 	for _, ref := range v.listed.indexes {
-		if errors.Is(v.unreadable[ref.name()], ErrDamaged) {
+		if errors.Is(v.unreadable[ref.objectName()], ErrDamaged) {
 			useless = append(useless, ref)
 		}
 	}

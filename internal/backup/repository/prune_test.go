@@ -130,11 +130,11 @@ func TestPruneRefuses(t *testing.T) {
 		refuses(omitting{s, func(name string) bool { return name >= cut }}, ErrListing, "")
 	}
 	for _, ref := range []BackupRef{kept, newest} {
-		refuses(omitting{s, func(name string) bool { return name == ref.name() }}, ErrListing, ref.name())
+		refuses(omitting{s, func(name string) bool { return name == ref.objectName() }}, ErrListing, ref.objectName())
 	}
 	refuses(s, nil, "no complete backup", kept, newest)
-	s.flip(kept.name(), 100)
-	refuses(s, ErrDamaged, kept.name())
+	s.flip(kept.objectName(), 100)
+	refuses(s, ErrDamaged, kept.objectName())
 	s.pruneDaily(1, kept)
 }
 

@@ -20,13 +20,13 @@ const (
 
 // readRange downloads and decrypts the segments of a pack that hold the plaintext between two offsets.
 func (r *Repository) readRange(ctx context.Context, p *pack, from, to int) (plain decryptedRange, _ error) {
-	e, err := r.keys.envelope(packEnvelope, p.header, p.size)
+	e, err := r.keys.cipherForObject(encryptedPackKind, p.header, p.size)
 	if err != nil {
 		return plain, err
 	}
 	first, end := from/segmentSize, segmentCount(to)
 	for range readTries {
-		sealed, err := r.remote.Get(ctx, p.name(), int64(e.offset(first)), int64(e.offset(end)-e.offset(first)))
+		sealed, err := r.remote.Get(ctx, p.objectName(), int64(e.segmentOffset(first)), int64(e.segmentOffset(end)-e.segmentOffset(first)))
 		if err != nil {
 			return plain, err
 		}
@@ -50,10 +50,10 @@ func groupIntoRangeReads(all []objectLocation) (spans [][]objectLocation) {
 	return spans
 }
 
-func (p decryptedRange) object(at objectLocation) (o object, err error) {
+func (p decryptedRange) extractObject(at objectLocation) (o object, err error) {
 	o.objectKey = at.key()
-	if o.stored, err = p.slice(at.startOffset(), at.endOffset()); err == nil && o.kind == nodeKind {
-		o.refs, o.stored, err = parseNode(o.stored)
+	if o.stored, err = p.plaintextBetween(at.startOffset(), at.endOffset()); err == nil && o.kind == nodeKind {
+		o.refs, o.stored, err = parseTreeNode(o.stored)
 	}
 	return o, err
 }
@@ -68,14 +68,14 @@ func (r *Repository) readObjects(ctx context.Context, v *remoteView, scope Scope
 	for nth := 0; ; nth++ {
 		var next []objectLocation
 		for k := range lost {
-			if copies := v.findCopies(scope, k); nth < len(copies) {
+			if copies := v.findObjectCopies(scope, k); nth < len(copies) {
 				next = append(next, copies[nth])
 			}
 		}
 		if len(next) == 0 {
 			return lost, v.tableStoreErr()
 		}
-		err := r.readCopies(ctx, next, func(o object, fault error) error {
+		err := r.readObjectsAtLocations(ctx, next, func(o object, fault error) error {
 			if fault == nil {
 				delete(lost, o.objectKey)
 				return use(o)
@@ -91,21 +91,21 @@ func (r *Repository) readObjects(ctx context.Context, v *remoteView, scope Scope
 	}
 }
 
-// readCopies reads the objects at the locations, and calls each for one at a time. A pack that fails to read is noted as suspect.
-func (r *Repository) readCopies(ctx context.Context, locations []objectLocation, each func(o object, fault error) error) error {
+// readObjectsAtLocations reads the objects at the locations, and calls each for one at a time. A pack that fails to read is noted as suspect.
+func (r *Repository) readObjectsAtLocations(ctx context.Context, locations []objectLocation, each func(o object, fault error) error) error {
 	var mu sync.Mutex
 	return inParallel(ctx, parallelRangeReads, groupIntoRangeReads(locations), func(ctx context.Context, _ int, span []objectLocation) error {
 		p := span[0].pack
 		plain, err := r.readRange(ctx, p, span[0].startOffset(), span[len(span)-1].endOffset())
-		if err != nil && !isUnreadable(err) {
-			return withObjectName(p.name(), err)
+		if err != nil && !isPermanentObjectError(err) {
+			return withObjectName(p.objectName(), err)
 		}
 		mu.Lock()
 		defer mu.Unlock()
 		for _, at := range span {
 			o, fault := object{objectKey: at.key()}, err
 			if err == nil {
-				o, fault = plain.object(at)
+				o, fault = plain.extractObject(at)
 			}
 			if err := p.entries.in.err(); err != nil { // the local table cache has failed, so the pack is not to blame
 				return err
@@ -113,7 +113,7 @@ func (r *Repository) readCopies(ctx context.Context, locations []objectLocation,
 			if isDamagedOrMissing(fault) {
 				r.suspects.Store(p.digest, true)
 			}
-			if err := each(o, withObjectName(p.name(), fault)); err != nil {
+			if err := each(o, withObjectName(p.objectName(), fault)); err != nil {
 				return err
 			}
 		}
@@ -121,18 +121,18 @@ func (r *Repository) readCopies(ctx context.Context, locations []objectLocation,
 	})
 }
 
-// readByID reads chunks or tree nodes, and returns the IDs that no pack has. The cached view may predate a backup or a Prune, so after a failure it
+// readObjectsByID reads chunks or tree nodes, and returns the IDs that no pack has. The cached view may predate a backup or a Prune, so after a failure it
 // refreshes the view and retries, until a refresh brings nothing new.
-func (r *Repository) readByID(ctx context.Context, scope Scope, ids []tree.ID, use func(object) error) (absent []tree.ID, err error) {
+func (r *Repository) readObjectsByID(ctx context.Context, scope Scope, ids []tree.ID, use func(object) error) (absent []tree.ID, err error) {
 	v := cmp.Or(r.view.Load(), &remoteView{})
 	for again := true; ; {
-		lost, err := r.readObjects(ctx, v, scope, v.keysOf(scope, ids), use)
+		lost, err := r.readObjects(ctx, v, scope, v.objectKeysForIDs(scope, ids), use)
 		if err != nil {
 			return nil, err
 		}
 		if len(lost) == 0 {
-			if r.hasNewSuspects(v) {
-				_, _ = r.refresh(ctx) // refreshing marks the suspect packs; the read itself succeeded with other copies
+			if r.hasNewlyFailedPacks(v) {
+				_, _ = r.refreshRemoteView(ctx) // refreshing the view marks the packs that failed to read as damaged; the read itself succeeded with other copies
 			}
 			return nil, nil
 		}
@@ -147,24 +147,24 @@ func (r *Repository) readByID(ctx context.Context, scope Scope, ids []tree.ID, u
 			return ids, cmp.Or(fault, v.unreadablePackError())
 		}
 		old := v
-		if v, err = r.refresh(ctx); err != nil { // refreshing also marks the packs that were found damaged
+		if v, err = r.refreshRemoteView(ctx); err != nil { // refreshing also marks the packs that were found damaged
 			return nil, errors.Join(fault, err)
 		}
-		again = slices.ContainsFunc(v.keysOf(scope, ids), func(k objectKey) bool {
-			was, _ := old.bestCopy(scope, k)
-			now, condition := v.bestCopy(scope, k)
+		again = slices.ContainsFunc(v.objectKeysForIDs(scope, ids), func(k objectKey) bool {
+			was, _ := old.packWithBestCopy(scope, k)
+			now, condition := v.packWithBestCopy(scope, k)
 			return now != was && condition < packDamaged
 		})
 	}
 }
 
-// keysOf returns the object key for each ID. If an ID exists both as a chunk and as a tree node, it picks the kind with the better copy.
-func (v *remoteView) keysOf(scope Scope, ids []tree.ID) []objectKey {
+// objectKeysForIDs returns the object key for each ID. If an ID exists both as a chunk and as a tree node, it picks the kind with the better copy.
+func (v *remoteView) objectKeysForIDs(scope Scope, ids []tree.ID) []objectKey {
 	keys := make([]objectKey, len(ids))
 	for i, id := range ids {
 		keys[i] = objectKey{chunkKind, id}
-		if node, asNode := v.bestCopy(scope, objectKey{nodeKind, id}); node != nil {
-			if _, asChunk := v.bestCopy(scope, keys[i]); asNode <= asChunk {
+		if node, asNode := v.packWithBestCopy(scope, objectKey{nodeKind, id}); node != nil {
+			if _, asChunk := v.packWithBestCopy(scope, keys[i]); asNode <= asChunk {
 				keys[i].kind = nodeKind
 			}
 		}

@@ -69,9 +69,9 @@ type Repository struct {
 	refreshing *semaphore.Weighted // held while view is replaced
 	recording  *semaphore.Weighted // held while the inventory is replaced
 	view       atomic.Pointer[remoteView]
-	suspects   sync.Map                                 // digests of packs that failed a read, and are not yet marked as damaged
-	readBack   sync.Map                                 // when each pack was last read back for a deposit, by digest
-	committed  atomic.Pointer[map[scopedRoot]treePacks] // the packs that each tree of the last backup uses
+	suspects   sync.Map                                   // digests of packs that failed a read, and are not yet marked as damaged
+	readBack   sync.Map                                   // when each pack was last downloaded and verified for Upload.Deposit, by digest
+	committed  atomic.Pointer[map[scopedRoot]packsOfTree] // the packs that each tree of the last backup uses
 }
 
 // Open opens a repository without writing to it; the remote may be empty. It returns ErrForeign if the remote belongs to another key ring.
@@ -88,7 +88,7 @@ func Open(ctx context.Context, rem remote.Store, ring KeyRing, opts Options) (*R
 		opts.Forget = func() {}
 	}
 	r := &Repository{remote: rem, ring: ring, keys: keys, opts: opts, refreshing: semaphore.NewWeighted(1), recording: semaphore.NewWeighted(1)}
-	r.committed.Store(&map[scopedRoot]treePacks{})
+	r.committed.Store(&map[scopedRoot]packsOfTree{})
 	if _, err := r.isInitialized(ctx); err != nil {
 		return nil, err
 	}
@@ -103,24 +103,24 @@ func (r *Repository) isInitialized(ctx context.Context) (bool, error) {
 	return l.belongsToRepository(r.ring.Repository, r.opts.ReadOnly)
 }
 
-// viewForWriting refreshes the view, and fails if the listing lacks the version object. That sorts last, so this detects a truncated listing.
-func (r *Repository) viewForWriting(ctx context.Context, written ...*pack) (*remoteView, error) {
+// refreshViewForWriting lists the remote again, and fails if the version object is missing. Its name sorts last, so this detects a truncated listing.
+func (r *Repository) refreshViewForWriting(ctx context.Context, written ...*pack) (*remoteView, error) {
 	if r.opts.ReadOnly {
 		return nil, ErrReadOnly
 	}
-	v, err := r.refresh(ctx, written...)
+	v, err := r.refreshRemoteView(ctx, written...)
 	if err != nil {
 		return nil, err
 	}
 	claimed, err := v.listed.belongsToRepository(r.ring.Repository, false)
 	if err == nil && !claimed {
-		err = fmt.Errorf("%w, or the remote was emptied: the listing lacks the file %s, which marks the remote as this cluster's", ErrListing, versionName(r.ring.Repository))
+		err = fmt.Errorf("%w, or the remote was emptied: the listing lacks the file %s, which marks the remote as this cluster's", ErrListing, formatVersionObjectName(r.ring.Repository))
 	}
 	return v, err
 }
 
-// getVerified downloads a whole object, and verifies it against the hash at the end of its name.
-func getVerified(ctx context.Context, rem remote.Store, name string) ([]byte, error) {
+// downloadAndVerifyHash downloads a whole object, and verifies it against the hash at the end of its name.
+func downloadAndVerifyHash(ctx context.Context, rem remote.Store, name string) ([]byte, error) {
 	for range readTries {
 		data, err := rem.Get(ctx, name, 0, maxObject)
 		if err != nil {
@@ -138,22 +138,22 @@ func Matches(name string, data []byte) bool {
 	return strings.HasPrefix(digestOf(data).String(), name[strings.LastIndexAny(name, "/-")+1:])
 }
 
-// putVerified stores an object and reads it back.
-func (r *Repository) putVerified(ctx context.Context, name string, data []byte) error {
+// uploadAndReadBack stores an object and reads it back.
+func (r *Repository) uploadAndReadBack(ctx context.Context, name string, data []byte) error {
 	if err := r.remote.Put(ctx, name, data); err != nil {
 		return err
 	}
-	_, err := getVerified(ctx, r.remote, name)
+	_, err := downloadAndVerifyHash(ctx, r.remote, name)
 	return err
 }
 
-func (r *Repository) getDocument(ctx context.Context, name string, kind envelopeKind, into any) error {
-	data, err := getVerified(ctx, r.remote, name)
+func (r *Repository) downloadAndDecodeDocument(ctx context.Context, name string, kind encryptedObjectKind, into any) error {
+	data, err := downloadAndVerifyHash(ctx, r.remote, name)
 	if err == nil {
-		data, err = r.keys.open(kind, data)
+		data, err = r.keys.decryptObject(kind, data)
 	}
 	if err == nil {
-		err = parseDocument(data, into)
+		err = decodeTrailingCBOR(data, into)
 	}
 	return withObjectName(name, err)
 }
@@ -165,7 +165,7 @@ func withObjectName(name string, err error) error {
 	return fmt.Errorf("%s: %w", name, err)
 }
 
-func isUnreadable(err error) bool {
+func isPermanentObjectError(err error) bool {
 	return isDamagedOrMissing(err) || errors.Is(err, ErrUnknownKey) || errors.Is(err, ErrFormat)
 }
 

@@ -13,10 +13,10 @@ const parallelFetchBatches = 3
 // Source returns a source of the objects in a scope. It may send nothing for a long time, so use it with FetchOptions.Patient. If a pack cannot be
 // read, the stream ends with an error that names the pack.
 func (r *Repository) Source(scope Scope) snapshotstore.Source {
-	return r.source(scope, func(error) {})
+	return r.objectSourceForScope(scope, func(error) {})
 }
 
-func (r *Repository) source(scope Scope, failed func(error)) snapshotstore.Source {
+func (r *Repository) objectSourceForScope(scope Scope, failed func(error)) snapshotstore.Source {
 	return Sender{Name: "remote", Send: func(ctx context.Context, w io.Writer, ids []snapshotstore.ID) error {
 		return r.Send(ctx, w, scope, ids, func(err error) error {
 			failed(err)
@@ -25,12 +25,12 @@ func (r *Repository) source(scope Scope, failed func(error)) snapshotstore.Sourc
 	}}
 }
 
-// Send writes the objects to w as a stream of frames. An error from the remote is passed to judge. If judge returns nil, the objects that could not
-// be read are reported as missing.
+// Send writes the objects to w as a stream of frames. It passes an error from the remote to the callback judge. If that returns nil, the objects that
+// could not be read are reported as missing.
 func (r *Repository) Send(ctx context.Context, w io.Writer, scope Scope, ids []snapshotstore.ID, judge func(error) error) error {
 	return snapshotstore.WriteFrames(w, func(yield func(snapshotstore.Frame, error) bool) {
 		open, sent := true, set[snapshotstore.ID]{}
-		_, err := r.readByID(ctx, scope, ids, func(o object) error {
+		_, err := r.readObjectsByID(ctx, scope, ids, func(o object) error {
 			if open = open && yield(snapshotstore.Frame{ID: o.id, Stored: o.stored}, nil); !open {
 				return io.ErrClosedPipe
 			}
@@ -90,7 +90,7 @@ func (r *Repository) Fetch(ctx context.Context, store *snapshotstore.Store, scop
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	opts.Patient, opts.Authenticated = true, true
-	err := store.Fetch(ctx, root, slices.Repeat([]snapshotstore.Source{r.source(scope, fail)}, parallelFetchBatches), opts)
+	err := store.Fetch(ctx, root, slices.Repeat([]snapshotstore.Source{r.objectSourceForScope(scope, fail)}, parallelFetchBatches), opts)
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}

@@ -23,19 +23,19 @@ type packTableStore struct {
 	mu      sync.Mutex
 	entries *paged.File // stored in blocks, each of which belongs to one pack
 	hash    *paged.Hash // maps object ids to positions in entries
-	blocks  []blockOwner
+	blocks  []tableBlockOwner
 	free    []uint32 // indexes of unused blocks
 }
 
-type storedTable struct {
+type packTableLocation struct {
 	in     *packTableStore
 	blocks []uint32
 	length int
 }
 
-// blockOwner names the pack table that a block belongs to, and the index of the block's first entry in that table.
-type blockOwner struct {
-	table *storedTable
+// tableBlockOwner names the pack table that a block belongs to, and the index of the block's first entry in that table.
+type tableBlockOwner struct {
+	table *packTableLocation
 	first int
 }
 
@@ -54,26 +54,26 @@ func (t *packTableStore) err() error {
 	return nil
 }
 
-// store saves a pack's entries. They are freed when the pack is garbage collected.
-func (t *packTableStore) store(p *pack, entries []packEntry) {
+// storeEntries saves a pack's entries. They are freed when the pack is garbage collected.
+func (t *packTableStore) storeEntries(p *pack, entries []packEntry) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p.entries = &storedTable{in: t, length: len(entries)}
+	p.entries = &packTableLocation{in: t, length: len(entries)}
 	var encoded [entrySize]byte
 	for i, e := range entries {
 		if i%entriesPerBlock == 0 {
-			p.entries.blocks = append(p.entries.blocks, t.allocateBlock(blockOwner{p.entries, i}))
+			p.entries.blocks = append(p.entries.blocks, t.allocateBlock(tableBlockOwner{p.entries, i}))
 		}
 		copy(encoded[:], e.id[:])
 		binary.LittleEndian.PutUint32(encoded[idSize:], e.end)
-		position := p.entries.position(i)
+		position := p.entries.entryPosition(i)
 		t.entries.WriteAt(encoded[:], int64(position)*int64(entrySize))
 		t.hash.InsertLater(paged.NewPair(paged.KeyOf(e.id), position))
 	}
-	runtime.AddCleanup(p, t.remove, p.entries)
+	runtime.AddCleanup(p, t.freeTable, p.entries)
 }
 
-func (t *packTableStore) allocateBlock(owner blockOwner) uint32 {
+func (t *packTableStore) allocateBlock(owner tableBlockOwner) uint32 {
 	if len(t.free) == 0 {
 		t.blocks = append(t.blocks, owner)
 		return uint32(len(t.blocks) - 1)
@@ -84,20 +84,20 @@ func (t *packTableStore) allocateBlock(owner blockOwner) uint32 {
 	return block
 }
 
-func (t *packTableStore) remove(x *storedTable) {
+func (t *packTableStore) freeTable(x *packTableLocation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i := range x.length {
-		position := x.position(i)
+		position := x.entryPosition(i)
 		t.hash.Delete(paged.NewPair(paged.KeyOf(t.entryAt(position).id), position))
 	}
 	for _, block := range x.blocks {
-		t.blocks[block] = blockOwner{}
+		t.blocks[block] = tableBlockOwner{}
 	}
 	t.free = append(t.free, x.blocks...)
 }
 
-func (x *storedTable) position(i int) uint32 {
+func (x *packTableLocation) entryPosition(i int) uint32 {
 	return x.blocks[i/entriesPerBlock]*entriesPerBlock + uint32(i%entriesPerBlock)
 }
 
@@ -107,16 +107,16 @@ func (t *packTableStore) entryAt(position uint32) packEntry {
 	return packEntry{tree.ID(encoded[:]), binary.LittleEndian.Uint32(encoded[idSize:])}
 }
 
-func (p *pack) entry(i int) packEntry {
+func (p *pack) entryAtIndex(i int) packEntry {
 	t := p.entries.in
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	defer runtime.KeepAlive(p)
-	return t.entryAt(p.entries.position(i))
+	return t.entryAt(p.entries.entryPosition(i))
 }
 
-// find returns the locations of an object ID within the given packs.
-func (t *packTableStore) find(id tree.ID, among map[*storedTable]*pack) (found []objectLocation) {
+// findObjectLocations returns the locations of an object ID within the given packs.
+func (t *packTableStore) findObjectLocations(id tree.ID, among map[*packTableLocation]*pack) (found []objectLocation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for position := range t.hash.Positions(paged.KeyOf(id)) {

@@ -44,7 +44,7 @@ type Upload struct {
 	done, total atomic.Int64
 
 	mu     sync.Mutex // during Add, guards the fields below and each tree's set of packs
-	packer *packer
+	packer *packWriter
 	packed map[Scope]*packedObjects // objects packed since view was refreshed
 }
 
@@ -72,21 +72,21 @@ func (o *packedObjects) packOf(k objectKey) *pack {
 	return nil
 }
 
-// treePacks is a set of packs that together contain all objects of one file tree.
-type treePacks struct {
+// packsOfTree is a set of packs that together contain all objects of one file tree.
+type packsOfTree struct {
 	packs set[*pack]
 	bytes int64
 }
 
 type addedTree struct {
-	treePacks
-	upload func(context.Context) (treePacks, error)
+	packsOfTree
+	upload func(context.Context) (packsOfTree, error)
 }
 
 // findUnusablePack returns one of a tree's packs that a new backup must not rely on, or nil if all are usable.
-func (v *remoteView) findUnusablePack(c treePacks) *pack {
+func (v *remoteView) findUnusablePack(c packsOfTree) *pack {
 	for p := range c.packs {
-		if v.condition(p) != packUsable {
+		if v.healthOfPack(p) != packUsable {
 			return p
 		}
 	}
@@ -95,13 +95,13 @@ func (v *remoteView) findUnusablePack(c treePacks) *pack {
 
 // Begin starts a backup; call PublishKeys first. ctx applies to the whole upload. The caller must call Close.
 func (r *Repository) Begin(ctx context.Context, opts UploadOptions) (*Upload, error) {
-	v, err := r.viewForWriting(ctx)
+	v, err := r.refreshViewForWriting(ctx)
 	if err != nil {
 		return nil, err
 	}
 	u := &Upload{r: r, opts: opts, sequence: 1, view: v, trees: map[scopedRoot]*addedTree{},
-		packer: r.newPacker(ctx, v), packed: map[Scope]*packedObjects{}}
-	if len(v.listed.backups) > 0 { // chosen at the start, so that a stalled writer's backup cannot sort after its successor's
+		packer: r.newPackWriter(ctx, v), packed: map[Scope]*packedObjects{}}
+	if len(v.listed.backups) > 0 { // choose the sequence number at the start, so that a stalled writer's backup cannot sort after the backup of the writer that replaced it
 		u.sequence = saturatingIncrement(v.listed.backups[0].Sequence)
 	}
 	return u, nil
@@ -128,12 +128,12 @@ func (u *Upload) addProgress(done, total int64) {
 // Add uploads the parts of a file tree that the remote lacks. A tree that is complete on the remote needs no source and no key. Commit may use the
 // sources again. If the tree cannot be read, other trees can still be added; if the remote fails, Commit fails too.
 func (u *Upload) Add(ctx context.Context, scope Scope, root snapshotstore.ID, sources []snapshotstore.Source) error {
-	return u.add(ctx, scopedRoot{scope, root}, func(ctx context.Context) (treePacks, error) {
+	return u.addTree(ctx, scopedRoot{scope, root}, func(ctx context.Context) (packsOfTree, error) {
 		return u.uploadTree(ctx, scope, root, sources)
 	})
 }
 
-func (u *Upload) add(ctx context.Context, at scopedRoot, upload func(context.Context) (treePacks, error)) (err error) {
+func (u *Upload) addTree(ctx context.Context, at scopedRoot, upload func(context.Context) (packsOfTree, error)) (err error) {
 	if u.trees[at] != nil {
 		return nil
 	}
@@ -148,14 +148,14 @@ func (u *Upload) add(ctx context.Context, at scopedRoot, upload func(context.Con
 }
 
 // tryReuseObject reports whether an object is already in a usable pack. If so, it adds that pack to c.
-func (u *Upload) tryReuseObject(c treePacks, scope Scope, k objectKey) bool {
+func (u *Upload) tryReuseObject(c packsOfTree, scope Scope, k objectKey) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.reuseLocked(c, scope, k)
+	return u.tryReuseObjectLocked(c, scope, k)
 }
 
-func (u *Upload) reuseLocked(c treePacks, scope Scope, k objectKey) bool {
-	p, condition := u.view.bestCopy(scope, k)
+func (u *Upload) tryReuseObjectLocked(c packsOfTree, scope Scope, k objectKey) bool {
+	p, condition := u.view.packWithBestCopy(scope, k)
 	if condition != packUsable {
 		p = u.packed[scope].packOf(k)
 	}
@@ -165,18 +165,18 @@ func (u *Upload) reuseLocked(c treePacks, scope Scope, k objectKey) bool {
 	return p != nil
 }
 
-// store puts the objects that the remote lacks next to each other into packs, and adds the packs of all the objects to c.
-func (u *Upload) store(ctx context.Context, c treePacks, scope Scope, objects ...object) error {
+// packMissingObjects adds those of the objects that the remote lacks to packs, keeping them adjacent, and records in c the pack of every object.
+func (u *Upload) packMissingObjects(ctx context.Context, c packsOfTree, scope Scope, objects ...object) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.packed[scope] == nil {
 		u.packed[scope] = &packedObjects{objectSet: newObjectSet()}
 	}
 	for _, o := range objects {
-		if u.reuseLocked(c, scope, o.objectKey) {
+		if u.tryReuseObjectLocked(c, scope, o.objectKey) {
 			continue
 		}
-		p, err := u.packer.add(ctx, scope, o, u.r.opts.Now())
+		p, err := u.packer.addObject(ctx, scope, o, u.r.opts.Now())
 		if err != nil {
 			return err
 		}
@@ -198,7 +198,7 @@ func (u *Upload) CommitMinor(ctx context.Context, items []Item) (Backup, error) 
 }
 
 func (u *Upload) commit(ctx context.Context, items []Item, minor bool) (Backup, error) {
-	roots := rootsOf(items)
+	roots := treeRootsOfItems(items)
 	for _, at := range roots {
 		if u.trees[at] == nil {
 			return Backup{}, fmt.Errorf("the backup is incomplete, because some of its data was not uploaded (object %s of %q)", at.root, at.scope)
@@ -207,26 +207,26 @@ func (u *Upload) commit(ctx context.Context, items []Item, minor bool) (Backup, 
 	if err := u.ensureTreesStored(ctx, roots); err != nil {
 		return Backup{}, err
 	}
-	b, err := u.putRecord(ctx, items, minor && len(u.view.unindexed) < packsPerIndex)
+	b, err := u.uploadBackupRecord(ctx, items, minor && len(u.view.unindexed) < packsPerIndex)
 	if err != nil {
 		return Backup{}, err
 	}
-	// Prune writes its marks before it reads the records. So either Prune sees this record, or the check below sees Prune's marks.
+	// Prune marks packs as unused before it reads the backup records. So either Prune sees this record, or the check below sees the marked packs.
 	if err := u.ensureTreesStored(ctx, roots); err != nil {
 		return Backup{}, err
 	}
 	if !slices.Contains(u.view.listed.backups, b.BackupRef) {
-		return Backup{}, fmt.Errorf("%w: the listing lacks %s, which was just written", ErrListing, b.name())
+		return Backup{}, fmt.Errorf("%w: the listing lacks %s, which was just written", ErrListing, b.objectName())
 	}
-	committed := map[scopedRoot]treePacks{}
+	committed := map[scopedRoot]packsOfTree{}
 	for _, at := range roots {
-		committed[at] = u.trees[at].treePacks
+		committed[at] = u.trees[at].packsOfTree
 	}
 	u.r.committed.Store(&committed)
 	u.addProgress(0, 0)
 	if u.r.opts.Lock == 0 {
 		replaced := u.view.replaced
-		_ = u.r.deleteIndexes(ctx, u.view, replaced[:min(len(replaced), 4*minMergeCount)]) // if this fails, Prune deletes them
+		_ = u.r.deleteIndexes(ctx, u.view, replaced[:min(len(replaced), 4*minFilesWorthMerging)]) // if deleting the replaced indexes fails, Prune deletes them later
 	}
 	return b, nil
 }
@@ -238,7 +238,7 @@ func (u *Upload) ensureTreesStored(ctx context.Context, roots []scopedRoot) erro
 		if err != nil {
 			return err
 		}
-		v, err := u.r.viewForWriting(ctx, written...)
+		v, err := u.r.refreshViewForWriting(ctx, written...)
 		if err != nil {
 			return err
 		}
@@ -250,34 +250,34 @@ func (u *Upload) ensureTreesStored(ctx context.Context, roots []scopedRoot) erro
 				continue
 			}
 			t := u.trees[at]
-			p := v.findUnusablePack(t.treePacks)
+			p := v.findUnusablePack(t.packsOfTree)
 			if p == nil {
 				continue
 			}
 			if settled = false; try == maxReuploadRounds {
-				return fmt.Errorf("uploaded objects keep disappearing from the backup remote: after several attempts, %s is still missing, changed or marked for deletion", p.name())
+				return fmt.Errorf("uploaded objects keep disappearing from the backup remote: after several attempts, %s is still missing, changed or marked for deletion", p.objectName())
 			}
 			again, err := t.upload(ctx)
 			if err != nil {
-				return fmt.Errorf("replace %s: %w", p.name(), err)
+				return fmt.Errorf("replace %s: %w", p.objectName(), err)
 			}
-			t.treePacks = again
+			t.packsOfTree = again
 		}
 	}
 	return nil
 }
 
-func (u *Upload) putRecord(ctx context.Context, items []Item, minor bool) (Backup, error) {
+func (u *Upload) uploadBackupRecord(ctx context.Context, items []Item, minor bool) (Backup, error) {
 	b := Backup{BackupRef{Sequence: u.sequence, Time: time.Unix(u.r.opts.Now().Unix(), 0).UTC()}, u.opts.Writer, items}
-	sealed, err := u.r.keys.seal(backupEnvelope, nil, b.document())
+	sealed, err := u.r.keys.encryptObject(encryptedBackupKind, nil, b.toDocument())
 	if err != nil {
 		return Backup{}, err
 	}
 	b.ID = digestOf(sealed).String()[:backupIDDigits]
 	if minor {
-		err = u.r.remote.Put(ctx, b.name(), sealed)
-	} else if err = u.putIndexFor(ctx, b.BackupRef); err == nil {
-		err = u.r.putVerified(ctx, b.name(), sealed)
+		err = u.r.remote.Put(ctx, b.objectName(), sealed)
+	} else if err = u.uploadIndexForBackup(ctx, b.BackupRef); err == nil {
+		err = u.r.uploadAndReadBack(ctx, b.objectName(), sealed)
 	}
 	if err != nil {
 		return Backup{}, err
@@ -286,9 +286,9 @@ func (u *Upload) putRecord(ctx context.Context, items []Item, minor bool) (Backu
 	return b, nil
 }
 
-// putIndexFor writes the index for a new backup. The more data was uploaded, the more old indexes it merges into the new one.
-func (u *Upload) putIndexFor(ctx context.Context, ref BackupRef) error {
-	x := u.view.nextIndex(u.view.smallIndexes(int(min(max(indexMergeBudget, u.packer.uploaded.Load()/4), maxIndexWeight))))
+// uploadIndexForBackup writes the index for a new backup. The more data was uploaded, the more old indexes it merges into the new one.
+func (u *Upload) uploadIndexForBackup(ctx context.Context, ref BackupRef) error {
+	x := u.view.buildNextIndex(u.view.smallIndexesToMerge(int(min(max(maxIndexBytesToMerge, u.packer.uploaded.Load()/4), maxEstimatedIndexBytes))))
 	x.backups = append(x.backups, ref)
 	return u.r.putIndex(ctx, u.view, x)
 }

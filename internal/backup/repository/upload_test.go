@@ -178,9 +178,9 @@ func TestAMonthOfRecords_Long(t *testing.T) {
 	for range 30 * 288 {
 		s.pass(5 * time.Minute)
 		b.Sequence, b.Time = b.Sequence+1, s.now()
-		sealed := must(s.r.keys.seal(backupEnvelope, nil, b.document()))
+		sealed := must(s.r.keys.encryptObject(encryptedBackupKind, nil, b.toDocument()))
 		b.ID = digestOf(sealed).String()[:backupIDDigits]
-		s.Put(t.Context(), b.name(), sealed)
+		s.Put(t.Context(), b.objectName(), sealed)
 	}
 	s.pruneDaily(1)
 	s.r = s.open(s)

@@ -24,21 +24,21 @@ const (
 
 	maxSourceFailures = 3
 	sourceRetryDelay  = 200 * time.Millisecond
-	sourceTimeout     = 30 * time.Second // without receiving a byte
+	sourceTimeout     = 30 * time.Second // how long a source may go without sending a byte
 )
 
 // treeUpload uploads one file tree. It walks all tree nodes, because a node on the remote does not prove that its children are there too. It reads
 // only the chunks that the remote lacks.
 type treeUpload struct {
 	*Upload
-	treePacks
+	packsOfTree
 	scope   Scope
 	sources []snapshotstore.Source
 	dropped sync.Map // errors of the sources that are no longer asked, by index in sources
 }
 
-func (u *Upload) uploadTree(ctx context.Context, scope Scope, root tree.ID, sources []snapshotstore.Source) (treePacks, error) {
-	t := &treeUpload{Upload: u, treePacks: treePacks{packs: set[*pack]{}}, scope: scope, sources: sources}
+func (u *Upload) uploadTree(ctx context.Context, scope Scope, root tree.ID, sources []snapshotstore.Source) (packsOfTree, error) {
+	t := &treeUpload{Upload: u, packsOfTree: packsOfTree{packs: set[*pack]{}}, scope: scope, sources: sources}
 	group, ctx := errgroup.WithContext(ctx)
 	batches := make(chan []childReference)
 	for range parallelBatches {
@@ -55,7 +55,7 @@ func (u *Upload) uploadTree(ctx context.Context, scope Scope, root tree.ID, sour
 	}
 	group.Go(func() error {
 		defer close(batches)
-		return t.walk(ctx, root, func(chunks []childReference) {
+		return t.walkAndUploadTreeNodes(ctx, root, func(chunks []childReference) {
 			select {
 			case batches <- chunks:
 			case <-ctx.Done():
@@ -64,13 +64,13 @@ func (u *Upload) uploadTree(ctx context.Context, scope Scope, root tree.ID, sour
 	})
 	if err := group.Wait(); err != nil {
 		u.addProgress(0, u.done.Load()-u.total.Load())
-		return treePacks{}, fmt.Errorf("upload tree %.12s: %w", root, err)
+		return packsOfTree{}, fmt.Errorf("upload tree %.12s: %w", root, err)
 	}
-	return t.treePacks, nil
+	return t.packsOfTree, nil
 }
 
-// walk uploads the tree's nodes, and passes the chunks that the remote lacks to send, in batches.
-func (t *treeUpload) walk(ctx context.Context, root tree.ID, send func([]childReference)) error {
+// walkAndUploadTreeNodes uploads the tree's nodes, and passes the chunks that the remote lacks to send, in batches.
+func (t *treeUpload) walkAndUploadTreeNodes(ctx context.Context, root tree.ID, send func([]childReference)) error {
 	var b objectBatch
 	var chunks []childReference
 	seen := newObjectSet()
@@ -89,7 +89,7 @@ func (t *treeUpload) walk(ctx context.Context, root tree.ID, send func([]childRe
 		}
 		for _, node := range b.objects {
 			for _, ref := range node.refs {
-				if ref.kind == chunkKind && t.tryReuseObject(t.treePacks, t.scope, ref.objectKey) || !seen.add(ref.objectKey) {
+				if ref.kind == chunkKind && t.tryReuseObject(t.packsOfTree, t.scope, ref.objectKey) || !seen.add(ref.objectKey) {
 					continue
 				}
 				if done -= ref.bytes; ref.kind == nodeKind {
@@ -137,8 +137,8 @@ func (b *objectBatch) addObject(o object) error {
 	return nil
 }
 
-// addVerified adds the object that read returns to the batch. For a tree node, it also extracts the references.
-func (b *objectBatch) addVerified(id tree.ID, read func(tree.ID, *tree.Scratch) (stored, plain []byte, err error)) error {
+// addVerifiedObject adds the object that read returns to the batch. For a tree node, it also extracts the references.
+func (b *objectBatch) addVerifiedObject(id tree.ID, read func(tree.ID, *tree.Scratch) (stored, plain []byte, err error)) error {
 	scratch := tree.NewScratch()
 	defer scratch.Release()
 	stored, plain, err := read(id, scratch)
@@ -147,14 +147,14 @@ func (b *objectBatch) addVerified(id tree.ID, read func(tree.ID, *tree.Scratch) 
 	}
 	o := object{objectKey: objectKey{b.kind, id}, stored: stored}
 	if b.kind == nodeKind {
-		if o.refs, err = referencesOf(plain); err != nil {
+		if o.refs, err = childReferencesOfNode(plain); err != nil {
 			return fmt.Errorf("object %s: %w", id, err)
 		}
 	}
 	return b.addObject(o)
 }
 
-func referencesOf(plain []byte) (refs []childReference, err error) {
+func childReferencesOfNode(plain []byte) (refs []childReference, err error) {
 	node, err := tree.Decode(plain)
 	if err != nil {
 		return nil, err
@@ -180,12 +180,12 @@ func (t *treeUpload) transferBatch(ctx context.Context, b *objectBatch, refs []c
 	var reasons []error
 	if t.opts.Store != nil {
 		for _, id := range b.ids {
-			if err := b.addVerified(id, t.opts.Store.ReadObject); err != nil && !errors.Is(err, snapshotstore.ErrMissing) {
+			if err := b.addVerifiedObject(id, t.opts.Store.ReadObject); err != nil && !errors.Is(err, snapshotstore.ErrMissing) {
 				reasons = []error{err}
 			}
 		}
 		for i := range t.sources {
-			reasons = append(reasons, t.askSource(ctx, b, i))
+			reasons = append(reasons, t.fetchMissingFromSource(ctx, b, i))
 		}
 	}
 	if err := ctx.Err(); err != nil {
@@ -205,11 +205,11 @@ func (t *treeUpload) transferBatch(ctx context.Context, b *objectBatch, refs []c
 	for _, fault := range lost {
 		return fmt.Errorf("no node has a good copy of the data to upload: %w", errors.Join(append(reasons, fault)...))
 	}
-	return t.store(ctx, t.treePacks, t.scope, b.objects...)
+	return t.packMissingObjects(ctx, t.packsOfTree, t.scope, b.objects...)
 }
 
-// askSource requests a batch's missing objects from one source. A source that stalls, sends wrong objects or keeps failing is not asked again.
-func (t *treeUpload) askSource(ctx context.Context, b *objectBatch, i int) error {
+// fetchMissingFromSource requests a batch's missing objects from one source. A source that stalls, sends wrong objects or keeps failing is not asked again.
+func (t *treeUpload) fetchMissingFromSource(ctx context.Context, b *objectBatch, i int) error {
 	for failures := 0; len(b.wanted) > 0; {
 		if why, dropped := t.dropped.Load(i); dropped {
 			return why.(error)
@@ -250,7 +250,7 @@ func (t *treeUpload) requestFromSource(ctx context.Context, b *objectBatch, src 
 		case !b.wanted[f.ID] || !answered.add(f.ID):
 			err = &snapshotstore.CorruptError{ID: f.ID, Reason: "the node that stores the snapshot sent this object twice, or although it was not requested"}
 		case f.Stored != nil:
-			err = b.addVerified(f.ID, func(id tree.ID, in *tree.Scratch) (stored, plain []byte, err error) {
+			err = b.addVerifiedObject(f.ID, func(id tree.ID, in *tree.Scratch) (stored, plain []byte, err error) {
 				plain, err = t.opts.Store.VerifyObject(id, f.Stored, in)
 				return f.Stored, plain, err
 			})

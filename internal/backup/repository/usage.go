@@ -14,7 +14,7 @@ import (
 type backupsByRoot map[Scope]map[tree.ID][]*BackupRef
 
 func (all backupsByRoot) add(user *BackupRef, items []Item) {
-	for _, at := range rootsOf(items) {
+	for _, at := range treeRootsOfItems(items) {
 		if all[at.scope] == nil {
 			all[at.scope] = map[tree.ID][]*BackupRef{}
 		}
@@ -30,7 +30,7 @@ func (r *Repository) readBackupRoots(ctx context.Context, refs []BackupRef) (all
 		b, err := r.Backup(ctx, ref)
 		mu.Lock()
 		defer mu.Unlock()
-		if isUnreadable(err) {
+		if isPermanentObjectError(err) {
 			unreadable[ref] = err
 			return nil
 		}
@@ -40,8 +40,8 @@ func (r *Repository) readBackupRoots(ctx context.Context, refs []BackupRef) (all
 	return all, unreadable, err
 }
 
-// scopeUsage describes which objects of a scope a set of backups needs, and which of those are lost.
-type scopeUsage struct {
+// scopeLiveObjects describes which objects of a scope a set of backups needs, and which of those are lost.
+type scopeLiveObjects struct {
 	live   objectSet
 	lost   map[objectKey]error // needed objects without a readable copy
 	broken set[BackupRef]
@@ -49,9 +49,9 @@ type scopeUsage struct {
 	blind time.Time
 }
 
-// findUsage walks the trees level by level to find all needed objects. It reads a chunk only if its pack is damaged or missing.
-func (r *Repository) findUsage(ctx context.Context, v *remoteView, scope Scope, roots map[tree.ID][]*BackupRef) (*scopeUsage, error) {
-	u := &scopeUsage{live: newObjectSet(), lost: map[objectKey]error{}, broken: set[BackupRef]{}}
+// findLiveObjects walks the trees level by level to find all needed objects. It reads a chunk only if its pack is damaged or missing.
+func (r *Repository) findLiveObjects(ctx context.Context, v *remoteView, scope Scope, roots map[tree.ID][]*BackupRef) (*scopeLiveObjects, error) {
+	u := &scopeLiveObjects{live: newObjectSet(), lost: map[objectKey]error{}, broken: set[BackupRef]{}}
 	parents := map[objectKey][]objectKey{} // the parents of each object that is read
 	var next []objectKey
 	for root := range roots {
@@ -63,7 +63,7 @@ func (r *Repository) findUsage(ctx context.Context, v *remoteView, scope Scope, 
 	visit := func(o object) error {
 		for _, ref := range o.refs {
 			if u.live.add(ref.objectKey) {
-				if _, condition := v.bestCopy(scope, ref.objectKey); ref.kind == nodeKind || condition >= packDamaged {
+				if _, condition := v.packWithBestCopy(scope, ref.objectKey); ref.kind == nodeKind || condition >= packDamaged {
 					next, parents[ref.objectKey] = append(next, ref.objectKey), nil
 				}
 			}
@@ -88,10 +88,10 @@ func (r *Repository) findUsage(ctx context.Context, v *remoteView, scope Scope, 
 }
 
 // err returns an error if the local temporary files behind the usage have lost data.
-func (u *scopeUsage) err(v *remoteView) error { return cmp.Or(u.live.Err(), v.tableStoreErr()) }
+func (u *scopeLiveObjects) err(v *remoteView) error { return cmp.Or(u.live.Err(), v.tableStoreErr()) }
 
 // markBrokenBackups marks the backups that need a lost object of the given kind as broken, and returns the time of the newest.
-func (u *scopeUsage) markBrokenBackups(kind objectKind, parents map[objectKey][]objectKey, roots map[tree.ID][]*BackupRef) (newest time.Time) {
+func (u *scopeLiveObjects) markBrokenBackups(kind objectKind, parents map[objectKey][]objectKey, roots map[tree.ID][]*BackupRef) (newest time.Time) {
 	queue := slices.DeleteFunc(slices.Collect(maps.Keys(u.lost)), func(k objectKey) bool { return k.kind != kind })
 	for seen := (set[objectKey]{}); len(queue) > 0; queue = queue[1:] {
 		k := queue[0]

@@ -16,7 +16,7 @@ const maxRefreshReadFailures = 2
 // remoteView is an immutable picture of the whole remote: one listing, plus the contents of each pack.
 type remoteView struct {
 	listed     *remoteListing
-	indexes    []*index
+	indexes    []*packIndex
 	replaced   []indexRef       // indexes that still exist, but were replaced by a newer one
 	packs      map[digest]*pack // includes packs that an index names but the listing lacks
 	unindexed  []*pack
@@ -26,21 +26,21 @@ type remoteView struct {
 	tables     *packTableStore // the packs' entries, shared with later views
 }
 
-// packCondition says how reliable a pack is. Lower values are better.
-type packCondition int
+// packHealth says how reliable a pack is. Lower values are better.
+type packHealth int
 
 const (
-	packUsable       packCondition = iota // new backups may rely on the pack
-	packMarkedUnused                      // marked as unused, but believed intact
+	packUsable       packHealth = iota // new backups may rely on the pack
+	packMarkedUnused                   // marked as unused, but believed intact
 	packDamaged
 	packMissing
 )
 
-func (v *remoteView) condition(p *pack) packCondition {
+func (v *remoteView) healthOfPack(p *pack) packHealth {
 	switch size, listed := v.listed.packs[p.digest]; {
 	case !listed:
 		return packMissing
-	case size != int64(p.size) || v.suspects[p.digest] || v.listed.hasMark(p.digest, markDamaged):
+	case size != int64(p.size) || v.suspects[p.digest] || v.listed.hasUnusablePackMarker(p.digest, reasonPackDamaged):
 		return packDamaged
 	case len(v.listed.marks[p.digest]) > 0:
 		return packMarkedUnused
@@ -48,8 +48,8 @@ func (v *remoteView) condition(p *pack) packCondition {
 	return packUsable
 }
 
-// refresh lists the remote, and reads the indexes and pack tables that are new. The tables of the packs in written are already known.
-func (r *Repository) refresh(ctx context.Context, written ...*pack) (*remoteView, error) {
+// refreshRemoteView lists the remote, and reads the indexes and pack tables that are new. The tables of the packs in written are already known.
+func (r *Repository) refreshRemoteView(ctx context.Context, written ...*pack) (*remoteView, error) {
 	if err := r.refreshing.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func (r *Repository) refresh(ctx context.Context, written ...*pack) (*remoteView
 	if old == nil || old.tables.err() != nil {
 		old = &remoteView{tables: newPackTableStore()}
 	}
-	l := &viewLoader{r: r, old: old, known: map[digest]*pack{},
+	l := &remoteViewLoader{r: r, old: old, known: map[digest]*pack{},
 		remoteView: &remoteView{listed: listed, packs: map[digest]*pack{}, unreadable: map[string]error{}, tables: old.tables}}
 	for _, p := range written {
 		if p.entries.in == l.tables {
@@ -73,16 +73,16 @@ func (r *Repository) refresh(ctx context.Context, written ...*pack) (*remoteView
 	if err := l.loadIndexes(ctx); err != nil {
 		return nil, err
 	}
-	if err := l.loadUnindexed(ctx); err != nil {
+	if err := l.loadUnindexedPackTables(ctx); err != nil {
 		return nil, err
 	}
-	l.catalogs = catalogsOf(l.packs)
-	l.suspects = r.markSuspects(ctx, listed)
+	l.catalogs = packCatalogsByScope(l.packs)
+	l.suspects = r.markFailedPacksAsDamaged(ctx, listed)
 	r.view.Store(l.remoteView)
 	return l.remoteView, nil
 }
 
-type viewLoader struct {
+type remoteViewLoader struct {
 	r     *Repository
 	old   *remoteView
 	known map[digest]*pack
@@ -93,14 +93,14 @@ type viewLoader struct {
 }
 
 // recordReadResult records whether reading an object failed. It returns an error only if the refresh must stop.
-func (l *viewLoader) recordReadResult(ctx context.Context, name string, err error) error {
+func (l *remoteViewLoader) recordReadResult(ctx context.Context, name string, err error) error {
 	if err = withObjectName(name, err); err == nil {
 		return nil
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.unreadable[name] = err
-	if !isUnreadable(err) {
+	if !isPermanentObjectError(err) {
 		if l.failures++; l.failures > maxRefreshReadFailures || ctx.Err() != nil {
 			return err
 		}
@@ -109,8 +109,8 @@ func (l *viewLoader) recordReadResult(ctx context.Context, name string, err erro
 }
 
 // loadIndexes reads the indexes newest first, so that it can skip most replaced indexes, which object locks may preserve.
-func (l *viewLoader) loadIndexes(ctx context.Context) error {
-	cached, replaced := map[indexRef]*index{}, set[digest]{}
+func (l *remoteViewLoader) loadIndexes(ctx context.Context) error {
+	cached, replaced := map[indexRef]*packIndex{}, set[digest]{}
 	for _, x := range l.old.indexes {
 		cached[x.indexRef] = x
 	}
@@ -148,15 +148,15 @@ func (l *viewLoader) loadIndexes(ctx context.Context) error {
 }
 
 // readIndexes reads indexes in parallel into the given map. An unreadable index gets a nil entry.
-func (l *viewLoader) readIndexes(ctx context.Context, refs []indexRef, into map[indexRef]*index) error {
-	read := make([]*index, len(refs))
+func (l *remoteViewLoader) readIndexes(ctx context.Context, refs []indexRef, into map[indexRef]*packIndex) error {
+	read := make([]*packIndex, len(refs))
 	err := inParallel(ctx, parallelRequests, refs, func(ctx context.Context, i int, ref indexRef) error {
 		var doc indexDocument
-		err := l.r.getDocument(ctx, ref.name(), indexEnvelope, &doc)
+		err := l.r.downloadAndDecodeDocument(ctx, ref.objectName(), encryptedIndexKind, &doc)
 		if err == nil {
 			read[i], err = doc.toIndex(ref, l.known, l.tables)
 		}
-		return l.recordReadResult(ctx, ref.name(), err)
+		return l.recordReadResult(ctx, ref.objectName(), err)
 	})
 	for i, ref := range refs {
 		into[ref] = read[i]
@@ -164,8 +164,8 @@ func (l *viewLoader) readIndexes(ctx context.Context, refs []indexRef, into map[
 	return err
 }
 
-// loadUnindexed reads the tables of packs that no index lists, because their upload was interrupted or their index is lost.
-func (l *viewLoader) loadUnindexed(ctx context.Context) error {
+// loadUnindexedPackTables reads the tables of packs that no index lists, because their upload was interrupted or their index is lost.
+func (l *remoteViewLoader) loadUnindexedPackTables(ctx context.Context) error {
 	var digests []digest
 	for d := range l.listed.packs {
 		if l.packs[d] == nil {
@@ -177,7 +177,7 @@ func (l *viewLoader) loadUnindexed(ctx context.Context) error {
 		if read[i] = l.known[d]; read[i] != nil {
 			return nil
 		}
-		if read[i], err = l.r.readTable(ctx, d, l.listed.packs[d], l.tables); errors.Is(err, ErrDamaged) {
+		if read[i], err = l.r.downloadPackTable(ctx, d, l.listed.packs[d], l.tables); errors.Is(err, ErrDamaged) {
 			l.r.suspects.Store(d, true)
 		}
 		return l.recordReadResult(ctx, packName(d), err)
@@ -190,41 +190,41 @@ func (l *viewLoader) loadUnindexed(ctx context.Context) error {
 	return err
 }
 
-// markSuspects uploads a "damaged" mark for each listed pack that failed a read, so that all writers avoid it. It returns those packs.
-func (r *Repository) markSuspects(ctx context.Context, l *remoteListing) set[digest] {
+// markFailedPacksAsDamaged uploads a "damaged" mark for each listed pack that failed a read, so that all writers avoid it. It returns those packs.
+func (r *Repository) markFailedPacksAsDamaged(ctx context.Context, l *remoteListing) set[digest] {
 	found, writable := set[digest]{}, !r.opts.ReadOnly
 	for suspect := range r.suspects.Range {
 		d := suspect.(digest)
-		if !l.hasPack(d) || l.hasMark(d, markDamaged) {
+		if !l.hasPack(d) || l.hasUnusablePackMarker(d, reasonPackDamaged) {
 			r.suspects.Delete(d)
 			continue
 		}
 		found[d] = true
-		writable = writable && r.putMark(ctx, d, markDamaged) == nil // after a failure, the next refresh tries again
+		writable = writable && r.uploadUnusablePackMarker(ctx, d, reasonPackDamaged) == nil // after a failure, the next refresh tries again
 	}
 	return found
 }
 
-func (r *Repository) hasNewSuspects(v *remoteView) bool {
+func (r *Repository) hasNewlyFailedPacks(v *remoteView) bool {
 	for suspect := range r.suspects.Range {
-		if p := v.packs[suspect.(digest)]; p != nil && v.condition(p) == packUsable {
+		if p := v.packs[suspect.(digest)]; p != nil && v.healthOfPack(p) == packUsable {
 			return true
 		}
 	}
 	return false
 }
 
-func (r *Repository) putMark(ctx context.Context, d digest, reason markReason) error {
-	return r.remote.Put(ctx, packMark{d, r.opts.Now(), reason}.name(), []byte{'\n'})
+func (r *Repository) uploadUnusablePackMarker(ctx context.Context, d digest, reason packExclusionReason) error {
+	return r.remote.Put(ctx, unusablePackMarker{d, r.opts.Now(), reason}.objectName(), []byte{'\n'})
 }
 
-// checkComplete returns an error if a failed request may have left the view incomplete. Such a view must not be used to declare a backup broken.
-func (v *remoteView) checkComplete() error {
+// checkFullyLoaded returns an error if a failed request may have left the view incomplete. Such a view must not be used to declare a backup broken.
+func (v *remoteView) checkFullyLoaded() error {
 	if len(v.listed.versions) == 0 && len(v.listed.backups) > 0 {
 		return fmt.Errorf("%w: it lacks %s", ErrListing, versionDir)
 	}
 	for _, err := range v.unreadable {
-		if !isUnreadable(err) {
+		if !isPermanentObjectError(err) {
 			return err
 		}
 	}

@@ -9,14 +9,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// shortOptions are those of postgres that stand for a setting and take a value.
-var shortOptions = map[byte]string{'B': "shared_buffers", 'D': "data_directory", 'h': "listen_addresses", 'k': "unix_socket_directories",
+// postgresSettingByShortOption maps the single-letter options of the postgres command that take a value to the settings that they set.
+var postgresSettingByShortOption = map[byte]string{'B': "shared_buffers", 'D': "data_directory", 'h': "listen_addresses", 'k': "unix_socket_directories",
 	'N': "max_connections", 'p': "port", 'S': "work_mem"}
 
-// Arguments returns the server's program and its options.
+// Arguments returns the database server's command line: its program and options.
 func (s Server) Arguments() []string { return slices.Clone(s.args) }
 
-// PostgreSQLSettings returns the settings in the command, by their names in lower case. The command must do nothing else.
+// PostgreSQLSettings returns the settings given on the server's command line, by lower-case name. The command must contain nothing else.
 func (s Server) PostgreSQLSettings() (map[string]string, error) {
 	if s.scripted || len(s.args) == 0 || EngineOf(s.args[0]) != state.EnginePostgreSQL {
 		return nil, errors.New("with replicas, the service's command must be postgres followed by options, not a script")
@@ -31,7 +31,7 @@ func (s Server) PostgreSQLSettings() (map[string]string, error) {
 		if value == "" && len(args) > 1 {
 			value, args = args[1], args[1:]
 		}
-		name, ok := shortOptions[option]
+		name, ok := postgresSettingByShortOption[option]
 		if option == 'c' || option == '-' {
 			name, value, ok = strings.Cut(value, "=")
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Program is what a service runs, with the defaults of its image.
+// Program is the command, environment and volumes of a container, with the defaults of its image filled in.
 type Program struct {
 	Named      state.Engine // the engine that the model names, if any
 	Entrypoint []string
@@ -27,7 +27,7 @@ type Program struct {
 	Volumes    []state.Bind
 }
 
-// Server is a database server in an image.
+// Server describes a database server that runs from a container image.
 type Server struct {
 	Engine  state.Engine
 	DataDir string     // the path inside the container
@@ -39,23 +39,23 @@ type Server struct {
 	dir      string
 }
 
-// engine is what differs between the families of servers.
-type engine interface {
-	servers() []string
-	usualPort() int
+// databaseEngine is the behaviour that differs between PostgreSQL, MySQL and Redis servers.
+type databaseEngine interface {
+	serverProgramNames() []string
+	defaultPort() int
 	dataDir(Server) string
-	// whyUnopenable returns "" unless the server is known not to open the data.
-	whyUnopenable(Server, Files) string
+	// reasonCannotOpenData returns why the server cannot open the existing data, or "" unless that is known for certain.
+	reasonCannotOpenData(Server, Files) string
 	ping(context.Context, Session) Answer
-	flush(context.Context, Session) error
-	readAll(context.Context, Session) error
-	// damageSigns are parts of the messages about damaged data, in lower case.
-	damageSigns() []string
+	flushToDisk(context.Context, Session) error
+	verifyByReadingAllData(context.Context, Session) error
+	// corruptionMessages returns lower-case substrings of the server's error messages that indicate damaged data.
+	corruptionMessages() []string
 }
 
-var engines = map[state.Engine]engine{state.EnginePostgreSQL: postgreSQL{}, state.EngineMySQL: mySQL{}, state.EngineRedis: redis{}}
+var engines = map[state.Engine]databaseEngine{state.EnginePostgreSQL: postgreSQL{}, state.EngineMySQL: mySQL{}, state.EngineRedis: redis{}}
 
-// Recognise returns the server of a program whose command starts one, and whose data lie in a volume. A named one needs only a volume.
+// Recognise detects a container that starts a database server and keeps its data in a volume. If the model names the engine, a volume suffices.
 func Recognise(p Program) (s Server, ok bool) {
 	words := p.effectiveCommand()
 	s = Server{Engine: p.Named, scripted: len(p.Command) > 0 && isShell(p.Command[0]), args: words, env: p.Env, dir: p.Dir}
@@ -80,28 +80,28 @@ func Recognise(p Program) (s Server, ok bool) {
 	return s, true
 }
 
-// PlaceInVolume returns the path of the data directory in the whole volume, if it lies there.
+// PlaceInVolume returns the path of the database's data directory relative to the root of its volume, if it lies in that volume.
 func (s Server) PlaceInVolume() (place string, inside bool) {
 	i, below := VolumeAt([]state.Bind{s.Volume}, s.DataDir)
 	return path.Join(s.Volume.Subpath, below), i == 0
 }
 
-// HasInitScripts reports whether a path is where entry points look for what fills a new database. They only read there.
+// HasInitScripts reports whether a path is where database images look for scripts that initialise a new database. They only read there.
 func HasInitScripts(at string) bool {
 	return strings.HasPrefix(path.Clean(at)+"/", "/docker-entrypoint-initdb.d/")
 }
 
-// EngineOf returns the engine of a server's program; "" for another program.
+// EngineOf returns the database engine that a program name belongs to, or "" if the program is no known database server.
 func EngineOf(program string) state.Engine {
 	for name, e := range engines {
-		if slices.Contains(e.servers(), path.Base(program)) {
+		if slices.Contains(e.serverProgramNames(), path.Base(program)) {
 			return name
 		}
 	}
 	return ""
 }
 
-// VolumeAt returns the index of the innermost volume that has a clean path, and the path below that volume; -1 if none has it.
+// VolumeAt returns the index of the innermost volume that contains a cleaned path, or -1 if none does, and the path relative to that volume.
 func VolumeAt(volumes []state.Bind, at string) (index int, below string) {
 	index = -1
 	for i, v := range volumes {
@@ -119,7 +119,7 @@ func (p Program) effectiveCommand() []string {
 		words = slices.Concat(p.Entrypoint, words)
 	}
 	if len(words) > 2 && isShell(words[0]) && strings.HasSuffix(words[1], "c") {
-		words = lastCommand(words[2], p.Env)
+		words = lastCommandOfScript(words[2], p.Env)
 	}
 	for len(words) > 0 && (words[0] == "exec" || path.Base(words[0]) == "docker-entrypoint.sh") {
 		words = words[1:]
@@ -138,14 +138,14 @@ func isConfigFile(word string) bool { return strings.HasSuffix(word, ".conf") }
 
 const maxScriptBytes = 16 << 10
 
-var shellWord = regexp.MustCompile(`"[^"]*"|'[^']*'|&&|[;\n]|[^\s;]+`)
+var shellWordPattern = regexp.MustCompile(`"[^"]*"|'[^']*'|&&|[;\n]|[^\s;]+`)
 
-// lastCommand returns the words with which a simple shell script ends. It knows variables, and quotes around whole words.
-func lastCommand(script string, env map[string]string) (words []string) {
+// lastCommandOfScript returns the words of the last command in a simple shell script. It handles variables, and quotes around whole words.
+func lastCommandOfScript(script string, env map[string]string) (words []string) {
 	if len(script) > maxScriptBytes {
 		return nil
 	}
-	for _, word := range shellWord.FindAllString(strings.ReplaceAll(strings.TrimRight(script, "; \t\n"), "\\\n", " "), -1) {
+	for _, word := range shellWordPattern.FindAllString(strings.ReplaceAll(strings.TrimRight(script, "; \t\n"), "\\\n", " "), -1) {
 		switch {
 		case word == "&&" || word == ";" || word == "\n":
 			words = nil
@@ -161,8 +161,8 @@ func lastCommand(script string, env map[string]string) (words []string) {
 	return words
 }
 
-// option returns the last value of an argument that is written as NAME VALUE or NAME=VALUE.
-func (s Server) option(names ...string) (value string) {
+// commandLineOption returns the last value of an argument that is written as NAME VALUE or NAME=VALUE.
+func (s Server) commandLineOption(names ...string) (value string) {
 	for i, arg := range s.args {
 		if end := strings.IndexAny(arg, "= "); end > 0 && slices.Contains(names, arg[:end]) {
 			value = arg[end+1:]
@@ -175,7 +175,7 @@ func (s Server) option(names ...string) (value string) {
 
 // ShowsDamage reports whether the output of the server or its programs says that data are damaged.
 func (s Server) ShowsDamage(output string) bool {
-	return containsAnyFold(output, engines[s.Engine].damageSigns()...)
+	return containsAnyFold(output, engines[s.Engine].corruptionMessages()...)
 }
 
 func containsAnyFold(text string, signs ...string) bool {

@@ -42,7 +42,7 @@ func TestRecognise(t *testing.T) {
 		{named(state.EnginePostgreSQL, official("/run.sh", "PGDATA=/elsewhere")), "postgresql data"},
 	} {
 		s, _ := Recognise(test.program)
-		if got := strings.TrimSpace(fmt.Sprintln(s.Engine, s.Volume.Own, s.option("--requirepass"))); got != test.want {
+		if got := strings.TrimSpace(fmt.Sprintln(s.Engine, s.Volume.Own, s.commandLineOption("--requirepass"))); got != test.want {
 			t.Errorf("%q with %v: %q, want %q", test.program.Command, test.program.Env, got, test.want)
 		}
 	}
@@ -152,8 +152,8 @@ func FuzzForeignText(f *testing.F) {
 		if s, ok := Recognise(official("postgres", "", strings.Split(script, " ")...)); ok {
 			_, _ = s.PostgreSQLSettings()
 		}
-		_ = firstCheckError(text)
-		for _, table := range quotedTables(text) {
+		_ = firstTableCheckError(text)
+		for _, table := range quotedTableNames(text) {
 			if strings.Count(table, "`")%2 != 0 {
 				t.Errorf("%q has an open quote", table)
 			}

@@ -18,13 +18,13 @@ var ErrNoAccess = errors.New("no access")
 
 const pollInterval = 200 * time.Millisecond
 
-// Command is a program of the image. Passwords go into Env.
+// Command is a program to run inside the database's container. Passwords must be passed in Env, not in Argv.
 type Command struct {
 	Argv, Env []string
 	Discard   bool // discard standard output, which may be large
 }
 
-// Result is how a command has ended.
+// Result holds the output and exit code of a finished Command.
 type Result struct {
 	Stdout, Stderr string
 	Code           int
@@ -45,38 +45,38 @@ type Answer int
 
 // The possible results of Ping.
 const (
-	Unknown  Answer = iota // the image has no program to ask with
+	Unknown  Answer = iota // the image has no client program with which to ping the server
 	Silent                 // the server accepts no connection
 	Starting               // the server is recovering or loading its data
 	Serving                // the server answers, even if it refuses the login
 )
 
-// Ping asks whether the server takes clients.
+// Ping checks whether the database server accepts client connections.
 func (s Session) Ping(ctx context.Context) Answer { return engines[s.Engine].ping(ctx, s) }
 
 // Flush makes the server write everything that a clean shutdown would save, so that pausing it is enough for a consistent copy.
-func (s Session) Flush(ctx context.Context) error { return engines[s.Engine].flush(ctx, s) }
+func (s Session) Flush(ctx context.Context) error { return engines[s.Engine].flushToDisk(ctx, s) }
 
 // ReadAll makes the server read all its data, to detect damage. It may change the data, so use it only on a temporary server.
 func (s Session) ReadAll(ctx context.Context) error {
 	for s.Ping(ctx) == Starting && ctx.Err() == nil {
 		wait.For(ctx, pollInterval)
 	}
-	if err := engines[s.Engine].readAll(ctx, s); ctx.Err() == nil {
+	if err := engines[s.Engine].verifyByReadingAllData(ctx, s); ctx.Err() == nil {
 		return err
 	}
 	return context.Cause(ctx)
 }
 
 func (s Session) port() string {
-	if usual := engines[s.Engine].usualPort(); len(s.Ports) == 0 || slices.Contains(s.Ports, usual) {
+	if usual := engines[s.Engine].defaultPort(); len(s.Ports) == 0 || slices.Contains(s.Ports, usual) {
 		return strconv.Itoa(usual)
 	}
 	return strconv.Itoa(slices.Min(s.Ports))
 }
 
-// run runs the first of some programs that the image has. c.Argv has only the arguments.
-func (s Session) run(ctx context.Context, c Command, programs ...string) (res Result, err error) {
+// runFirstAvailableProgram runs the first of the given programs that exists in the image. c.Argv holds only the arguments.
+func (s Session) runFirstAvailableProgram(ctx context.Context, c Command, programs ...string) (res Result, err error) {
 	args := c.Argv
 	for _, program := range programs {
 		c.Argv = append([]string{program}, args...)
@@ -91,7 +91,7 @@ func (s Session) run(ctx context.Context, c Command, programs ...string) (res Re
 	return Result{}, fmt.Errorf("%w: %w", ErrNoAccess, err)
 }
 
-// loginError returns the error for a server that took no login. Damage can be the reason for that, too.
+// loginError returns the error to report when the server accepted no login, which may also be caused by damaged data.
 func (s Session) loginError(err error) error {
 	if errors.Is(err, ErrNoAccess) || s.ShowsDamage(err.Error()) {
 		return err
@@ -99,25 +99,25 @@ func (s Session) loginError(err error) error {
 	return fmt.Errorf("%w: %w", ErrNoAccess, err)
 }
 
-// variable returns the first of some variables that is set. As for the entry points, NAME_FILE may name a file with the value.
-func (s Session) variable(ctx context.Context, names ...string) string {
+// lookupEnvOrFile returns the value of the first named environment variable that is set. As in the images, NAME_FILE may name a file with the value.
+func (s Session) lookupEnvOrFile(ctx context.Context, names ...string) string {
 	for _, name := range names {
-		if value := cmp.Or(s.env[name], s.file(ctx, s.env[name+"_FILE"])); value != "" {
+		if value := cmp.Or(s.env[name], s.readContainerFile(ctx, s.env[name+"_FILE"])); value != "" {
 			return value
 		}
 	}
 	return ""
 }
 
-func (s Session) file(ctx context.Context, name string) string {
+func (s Session) readContainerFile(ctx context.Context, name string) string {
 	if name == "" {
 		return ""
 	}
-	res, _ := s.run(ctx, Command{Argv: []string{"--", name}}, "cat") // on an error the login fails later, which is reported
+	res, _ := s.runFirstAvailableProgram(ctx, Command{Argv: []string{"--", name}}, "cat") // on an error the login fails later, which is reported
 	return strings.TrimRight(res.Stdout, "\n")
 }
 
-func (c Command) with(args ...string) Command {
+func (c Command) withArgs(args ...string) Command {
 	c.Argv = slices.Concat(c.Argv, args)
 	return c
 }

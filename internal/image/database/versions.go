@@ -9,9 +9,9 @@ import (
 // Files returns the beginning of a file in a volume, given the path at which the server would see it. It returns "" for a missing file.
 type Files func(path string) string
 
-// CheckData returns an error if the server is known not to open the data. Its version is in the variables of the official images.
+// CheckData returns an error if the server's version is known to be unable to open the data. Official images state their version in variables.
 func (s Server) CheckData(files Files) error {
-	why := engines[s.Engine].whyUnopenable(s, files)
+	why := engines[s.Engine].reasonCannotOpenData(s, files)
 	if why == "" {
 		return nil
 	}
@@ -19,26 +19,26 @@ func (s Server) CheckData(files Files) error {
 		`If the image converts the data itself, write database = "none" (in a Compose file, x-isonomia: {database: none})`, why)
 }
 
-// releaseSeries is the first two numbers of a version. The zero value is unknown.
-type releaseSeries struct{ major, minor int }
+// majorMinorVersion is the first two numbers of a version. The zero value is unknown.
+type majorMinorVersion struct{ major, minor int }
 
-var seriesPattern = regexp.MustCompile(`^(?:\d:)?(\d{1,3})(?:\.(\d{1,3}))?`) // Debian's versions begin with an epoch
+var majorMinorPattern = regexp.MustCompile(`^(?:\d:)?(\d{1,3})(?:\.(\d{1,3}))?`) // Debian's versions begin with an epoch
 
-func parseSeries(version string) (s releaseSeries) {
-	if found := seriesPattern.FindStringSubmatch(version); found != nil {
+func parseMajorMinor(version string) (s majorMinorVersion) {
+	if found := majorMinorPattern.FindStringSubmatch(version); found != nil {
 		s.major, _ = strconv.Atoi(found[1])
 		s.minor, _ = strconv.Atoi(found[2])
 	}
 	return s
 }
 
-func (s releaseSeries) known() bool { return s.major > 0 }
+func (s majorMinorVersion) isKnown() bool { return s.major > 0 }
 
-func (s releaseSeries) before(other releaseSeries) bool {
-	return s.known() && (s.major < other.major || s.major == other.major && s.minor < other.minor)
+func (s majorMinorVersion) isOlderThan(other majorMinorVersion) bool {
+	return s.isKnown() && (s.major < other.major || s.major == other.major && s.minor < other.minor)
 }
 
-func (s releaseSeries) String() string {
+func (s majorMinorVersion) String() string {
 	if s.minor == 0 {
 		return strconv.Itoa(s.major)
 	}

@@ -17,25 +17,25 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/rights"
 )
 
-// IDs are a user and a group of the node.
+// IDs holds a numeric user ID and group ID on the host.
 type IDs struct{ UID, GID int }
 
 // Owner is the owner of a new directory, on a file system with idmapped mounts and on one without.
 type Owner struct{ Mapped, Unmapped IDs }
 
-// Creator creates missing paths. It records on disk which paths were ever mounted on this node, and never creates those: they had
-// data, so their disk is probably not mounted.
+// Creator creates missing host directories for bind mounts. It never creates a path that was mounted on this node before (it records those on disk):
+// that path had data, so its disk is probably not mounted.
 type Creator struct {
-	Record  string   // the file with the paths, one on each line
+	Record  string   // the file that lists the previously mounted paths, one per line
 	Allowed []string // the directories below which paths may be created
-	// AsRoot are those of Allowed in which containers may act as the node's root anyway.
+	// AsRoot lists the directories of Allowed in which containers may act as the host's root user anyway.
 	AsRoot []string
 
 	mu      sync.Mutex      // guards mounted
 	mounted map[string]bool // nil until Record has been read
 }
 
-func (c *Creator) load() error {
+func (c *Creator) loadMountedPaths() error {
 	if c.mounted != nil {
 		return nil
 	}
@@ -50,11 +50,11 @@ func (c *Creator) load() error {
 	return nil
 }
 
-// NoteMounted records that services use the paths.
+// NoteMounted records on disk that services have mounted these host paths, so that they are never created again if missing.
 func (c *Creator) NoteMounted(paths ...string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.load(); err != nil {
+	if err := c.loadMountedPaths(); err != nil {
 		return err
 	}
 	var lines []string
@@ -70,21 +70,21 @@ func (c *Creator) NoteMounted(paths ...string) error {
 		lines = append(lines, path)
 	}
 	slices.Sort(lines)
-	c.mounted = nil // the next call reads what has reached the disk
+	c.mounted = nil // drop the cache, so that the next call reads what was actually written to disk
 	return durable.WriteFile(c.Record, []byte(strings.Join(slices.Compact(lines), "\n")+"\n"), 0o600)
 }
 
-// Check returns why Create would refuse a missing path, in words that can follow "because".
+// Check returns why Create would refuse to create a missing host path, as a phrase that can follow "because".
 func (c *Creator) Check(path string) error {
-	parent, _, err := c.openParent(path)
+	parent, _, err := c.openDeepestExistingDir(path)
 	if err != nil {
 		return err
 	}
 	return unix.Close(parent)
 }
 
-// openParent opens the deepest directory of a path that exists, and returns the names that are missing below it.
-func (c *Creator) openParent(path string) (parent int, missing []string, err error) {
+// openDeepestExistingDir opens the deepest directory of a path that exists, and returns the names that are missing below it.
+func (c *Creator) openDeepestExistingDir(path string) (parent int, missing []string, err error) {
 	dir := filepath.Clean(path)
 	for parent, err = Open(dir); errors.Is(err, unix.ENOENT) && dir != "/"; parent, err = Open(dir) {
 		missing = slices.Insert(missing, 0, filepath.Base(dir))
@@ -94,7 +94,7 @@ func (c *Creator) openParent(path string) (parent int, missing []string, err err
 		return -1, nil, fmt.Errorf("%s cannot be opened as a directory without symbolic links: %w", dir, err)
 	}
 	if len(missing) > 0 {
-		if err := c.checkMissing(path, filepath.Join(dir, missing[0])); err != nil {
+		if err := c.checkMayCreate(path, filepath.Join(dir, missing[0])); err != nil {
 			unix.Close(parent)
 			return -1, nil, err
 		}
@@ -102,17 +102,17 @@ func (c *Creator) openParent(path string) (parent int, missing []string, err err
 	return parent, missing, nil
 }
 
-// checkMissing returns an error if a missing path must not be created. top is its first missing directory.
-func (c *Creator) checkMissing(path, top string) error {
+// checkMayCreate returns an error if a missing path must not be created. top is its first missing directory.
+func (c *Creator) checkMayCreate(path, top string) error {
 	if !IsWithin(filepath.Dir(top), c.Allowed) {
 		return errors.New("the directory that the node allows does not exist either")
 	}
-	if !IsWithin(filepath.Dir(top), c.AsRoot) && mayConfigureMachine(path, top) {
+	if !IsWithin(filepath.Dir(top), c.AsRoot) && couldEscalatePrivileges(path, top) {
 		return errors.New("the operating system or a user's programs may take their settings from that place")
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.load(); err != nil {
+	if err := c.loadMountedPaths(); err != nil {
 		return err
 	}
 	wanted := rights.Mount{From: rights.CanonicalPath(path)}
@@ -125,20 +125,20 @@ func (c *Creator) checkMissing(path, top string) error {
 	return nil
 }
 
-// systemDirs have the programs and settings of a machine.
+// systemDirs are the directories that hold the host's programs and configuration.
 var systemDirs = []string{"/boot", "/etc", "/nix", "/root", "/run", "/snap", "/usr", "/var"}
 
-// mayConfigureMachine reports whether owning a new directory could give a service the rights of others. An owner who allows /etc
-// for reading must not thereby give away /etc/systemd/system/ssh.service.d. top is the first directory of the path that is missing.
-func mayConfigureMachine(path, top string) bool {
+// couldEscalatePrivileges reports whether owning a new directory could let a service escalate its privileges. For example, allowing /etc for reading must
+// not give away /etc/systemd/system/ssh.service.d. top is the first missing directory of the path.
+func couldEscalatePrivileges(path, top string) bool {
 	m := rights.Mount{From: rights.CanonicalPath(path)}
-	mayBeReadAtLogin := strings.Contains(path, "/.") || strings.Contains(path+"/", "/bin/") // as ~/.config and ~/bin are
+	mayBeReadAtLogin := strings.Contains(path, "/.") || strings.Contains(path+"/", "/bin/") // for example, ~/.config and ~/bin are read when a user logs in
 	return mayBeReadAtLogin || filepath.Dir(top) == "/" || m.Within(systemDirs...) && !m.Within("/var/www", "/var/tmp")
 }
 
 // Create makes a directory unless it exists. Missing directories above it belong to root, as under Docker.
 func (c *Creator) Create(path string, owner Owner) error {
-	fd, missing, err := c.openParent(path)
+	fd, missing, err := c.openDeepestExistingDir(path)
 	if err != nil {
 		return fmt.Errorf("%s is not created because %w", path, err)
 	}
@@ -161,7 +161,7 @@ func (c *Creator) Create(path string, owner Owner) error {
 	return nil
 }
 
-// makeDirAt makes and opens a directory. isNew is false if another start was quicker.
+// makeDirAt creates and opens a directory. isNew is false if a concurrently starting container created it first.
 func makeDirAt(parent *os.File, name string) (dir *os.File, isNew bool, err error) {
 	made := unix.Mkdirat(int(parent.Fd()), name, 0o755)
 	if made != nil && !errors.Is(made, unix.EEXIST) {

@@ -11,11 +11,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/rights"
 )
 
-// Resolve replaces a link of the operating system at the beginning of a path, such as /lib, if this machine has that link and it
-// leads to its usual target. Other links stay in the path, and the mount refuses them.
-func Resolve(path string) string { return resolveBelow("/", path) }
+// Resolve resolves a well-known system symlink at the start of a path, such as /lib, if it exists on this machine and has its usual target. Other
+// symlinks stay in the path, and the mount refuses them.
+func Resolve(path string) string { return resolveSystemSymlinkUnder("/", path) }
 
-func resolveBelow(root, path string) string {
+func resolveSystemSymlinkUnder(root, path string) string {
 	link, usual := rights.SystemLink(path)
 	if link == "" {
 		return path
@@ -36,16 +36,16 @@ func IsWithin(path string, dirs []string) bool {
 	return slices.ContainsFunc(dirs, func(dir string) bool { return resolved.Within(Resolve(dir)) })
 }
 
-// Open returns a descriptor with O_PATH. The error is unix.ELOOP if the path has a link that Resolve leaves.
+// Open opens a host path with O_PATH. The error is unix.ELOOP if the path contains a symlink other than the system ones that Resolve handles.
 func Open(path string) (int, error) {
 	return unix.Openat2(unix.AT_FDCWD, Resolve(path), &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS})
 }
 
-// unmappedFileSystems have no idmapped mounts. FUSE has them only if its server asks, which few do.
-var unmappedFileSystems = []uint32{unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.FUSE_SUPER_MAGIC, unix.V9FS_MAGIC, unix.OVERLAYFS_SUPER_MAGIC}
+// fileSystemsWithoutIDMapping lists file systems that do not support idmapped mounts. FUSE does only if its server opts in, which few do.
+var fileSystemsWithoutIDMapping = []uint32{unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.FUSE_SUPER_MAGIC, unix.V9FS_MAGIC, unix.OVERLAYFS_SUPER_MAGIC}
 
 // IsUnmapped reports whether the file system of an open file is known to lack idmapped mounts.
 func IsUnmapped(fd int) bool {
 	var system unix.Statfs_t
-	return unix.Fstatfs(fd, &system) == nil && slices.Contains(unmappedFileSystems, uint32(system.Type))
+	return unix.Fstatfs(fd, &system) == nil && slices.Contains(fileSystemsWithoutIDMapping, uint32(system.Type))
 }

@@ -18,7 +18,7 @@ func TestOnlyUsualSystemLinksAreResolved(t *testing.T) {
 		os.Symlink("/etc", root+"/var/lock"), os.Symlink("/usr/lib", root+"/srv"))
 	testkit.Check(t, err)
 	for path, want := range map[string]string{"/lib/modules": "/usr/lib/modules", "/var/run": "/run", "/var/lock/a": "/var/lock/a", "/sbin/a": "/sbin/a", "/srv/a": "/srv/a"} {
-		if got := resolveBelow(root, path); got != want {
+		if got := resolveSystemSymlinkUnder(root, path); got != want {
 			t.Errorf("%s is resolved to %s, want %s", path, got, want)
 		}
 	}

@@ -19,16 +19,16 @@ import (
 var (
 	// ErrInUse means that the source is being written to, so a copy would not be consistent.
 	ErrInUse = errors.New("the source data is being written")
-	// ErrOwner means that no container could have the owner of a file.
+	// ErrOwner means that a file's user or group ID is outside the range that a container can have.
 	ErrOwner = errors.New("user and group ids in a container cannot be above 65535")
 )
 
 // Source is a directory, or a tar archive with or without gzip.
 type Source struct {
 	Path string
-	Skip func(rel string, isDir bool) bool // optional
-	// ForUser means that a service which writes the volume does not start as root. It could not use the deploying user's files, so it becomes their
-	// owner.
+	Skip func(rel string, isDir bool) bool // optional; reports whether to leave out a file or directory
+	// ForUser means that a service that writes the volume does not start as root. It could not use the deploying user's files, so it gets to own
+	// them.
 	ForUser bool
 }
 
@@ -36,17 +36,17 @@ type Source struct {
 type Survey struct {
 	Bytes       int64
 	Room        int64  // bytes on disk
-	Fingerprint string // changes with any entry
+	Fingerprint string // a hash that changes when any file or directory of the source changes
 
 	source             Source
 	isArchive, unowned bool
 }
 
-// Survey looks at all entries, and reads no file.
+// Survey computes the size and fingerprint of the source from its files' metadata, without reading their contents.
 func (s Source) Survey(ctx context.Context) (Survey, error) {
 	v, sum, writers := Survey{source: s}, sha256.New(), openForWriting()
 	allOwn, beyond := true, error(nil)
-	err := s.walk(ctx, func(e entry) error {
+	err := s.walk(ctx, func(e sourceEntry) error {
 		h := e.header
 		if program, open := writers[e.file]; open {
 			return fmt.Errorf("%w: %s has %s open", ErrInUse, program, e.name)
@@ -67,17 +67,17 @@ func (s Source) Survey(ctx context.Context) (Survey, error) {
 	return v, err
 }
 
-// WriteTar writes the surveyed data. If a directory has changed since, its archive gets no end mark.
+// WriteTar writes the source as a tar archive. If a source directory has changed since Survey, the archive's end marker is left out.
 func (v Survey) WriteTar(ctx context.Context, w io.Writer) error {
 	if v.isArchive {
 		return copyArchive(w, v.source.Path)
 	}
 	out := tar.NewWriter(w)
-	err := v.source.walk(ctx, func(e entry) error {
+	err := v.source.walk(ctx, func(e sourceEntry) error {
 		if v.unowned {
 			e.header.Uid, e.header.Gid = volumes.Unowned, volumes.Unowned
 		}
-		return e.write(out)
+		return e.writeToTar(out)
 	})
 	if err != nil {
 		return err

@@ -24,8 +24,8 @@ func inodeOf(info fs.FileInfo) inode {
 	return inode{file: fileID{st.Dev, st.Ino}, changed: st.Ctim.Nano(), room: st.Blocks * blockSize, linked: st.Nlink > 1}
 }
 
-// openForWriting names a writer of each regular file that has one. An idle database changes nothing, but shows here.
-// Only root sees the processes of others.
+// openForWriting maps each regular file that is open for writing to a process that has it open. This detects even an idle database, whose files do
+// not change. Only root sees other users' processes.
 func openForWriting() map[fileID]string {
 	writers := map[fileID]string{}
 	descriptors, _ := filepath.Glob("/proc/[0-9]*/fd/*")
@@ -33,10 +33,10 @@ func openForWriting() map[fileID]string {
 		if link, err := os.Lstat(fd); err != nil || link.Mode()&0o200 == 0 {
 			continue
 		}
-		var st unix.Statx_t // from the cache, since a file server may hang
+		var st unix.Statx_t // use cached attributes, since a network file server may hang
 		if unix.Statx(unix.AT_FDCWD, fd, unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE|unix.STATX_INO, &st) == nil && st.Mode&unix.S_IFMT == unix.S_IFREG {
 			process := filepath.Dir(filepath.Dir(fd))
-			name, _ := os.ReadFile(filepath.Join(process, "comm")) // it may have ended
+			name, _ := os.ReadFile(filepath.Join(process, "comm")) // the process may have exited meanwhile
 			writers[fileID{unix.Mkdev(st.Dev_major, st.Dev_minor), st.Ino}] = fmt.Sprintf("%s (process %s)", bytes.TrimSpace(name), filepath.Base(process))
 		}
 	}
@@ -45,7 +45,7 @@ func openForWriting() map[fileID]string {
 
 // userAttributes returns the extended attributes user.* as PAX records.
 func userAttributes(f *os.File) (map[string]string, error) {
-	const mostBytes = 64 << 10 // of a list or a value, in Linux
+	const mostBytes = 64 << 10 // Linux's size limit for a list of extended attributes, and for one value
 	fd := int(f.Fd())
 	if size, err := unix.Flistxattr(fd, nil); size == 0 || errors.Is(err, unix.ENOTSUP) {
 		return nil, nil

@@ -9,11 +9,11 @@ import (
 	"runtime"
 )
 
-// hasOwners is false because containers run in a virtual machine here, and see other owners than the disk has.
+// hasOwners is false because on this OS containers run in a virtual machine, and see different file owners than the disk has.
 const hasOwners = false
 
 func modeOf(h *tar.Header) int64 {
-	if runtime.GOOS == "windows" { // any file may be a program
+	if runtime.GOOS == "windows" { // Windows has no execute bits, so any file may be a program
 		return 0o755
 	}
 	return h.Mode

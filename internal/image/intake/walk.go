@@ -24,33 +24,33 @@ type inode struct {
 	linked        bool
 }
 
-type entry struct {
+type sourceEntry struct {
 	inode
 	header *tar.Header
 	dir    *os.Root // nil for a source that is a file
-	name   string   // in dir
+	name   string   // the file's name within dir
 }
 
-// numericOwners keeps archive/tar from looking up names.
-type numericOwners struct{ fs.FileInfo }
+// fileInfoWithoutOwnerNames wraps a FileInfo so that archive/tar does not look up user and group names.
+type fileInfoWithoutOwnerNames struct{ fs.FileInfo }
 
-func (numericOwners) Uname() (string, error) { return "", nil }
-func (numericOwners) Gname() (string, error) { return "", nil }
+func (fileInfoWithoutOwnerNames) Uname() (string, error) { return "", nil }
+func (fileInfoWithoutOwnerNames) Gname() (string, error) { return "", nil }
 
-type walker struct {
+type sourceWalker struct {
 	Source
-	visit func(entry) error
-	first map[fileID]string // the paths of files with several names
+	visit func(sourceEntry) error
+	first map[fileID]string // the first path seen for each hard-linked file
 }
 
-func (s Source) walk(ctx context.Context, visit func(entry) error) error {
-	w := walker{s, visit, map[fileID]string{}}
+func (s Source) walk(ctx context.Context, visit func(sourceEntry) error) error {
+	w := sourceWalker{s, visit, map[fileID]string{}}
 	info, err := os.Stat(s.Path)
 	switch {
 	case err != nil:
 		return err
 	case info.Mode().IsRegular():
-		return w.visitEntry(entry{name: info.Name()}, info.Name(), info)
+		return w.visitEntry(sourceEntry{name: info.Name()}, info.Name(), info)
 	case !info.IsDir():
 		return errors.New("the source is neither a directory nor a file")
 	}
@@ -65,7 +65,7 @@ func (s Source) walk(ctx context.Context, visit func(entry) error) error {
 	return err
 }
 
-func (w walker) walkTree(ctx context.Context, parent *os.Root, name, rel string) error {
+func (w sourceWalker) walkTree(ctx context.Context, parent *os.Root, name, rel string) error {
 	info, err := parent.Lstat(name)
 	if err = cmp.Or(ctx.Err(), err); err != nil {
 		return err
@@ -73,7 +73,7 @@ func (w walker) walkTree(ctx context.Context, parent *os.Root, name, rel string)
 	if skipped := w.Skip != nil && rel != "." && w.Skip(rel, info.IsDir()); skipped || info.Mode()&(fs.ModeSocket|fs.ModeDevice) != 0 {
 		return nil
 	}
-	if err := w.visitEntry(entry{dir: parent, name: name}, rel, info); err != nil || !info.IsDir() {
+	if err := w.visitEntry(sourceEntry{dir: parent, name: name}, rel, info); err != nil || !info.IsDir() {
 		return err
 	}
 	dir, err := parent.OpenRoot(name)
@@ -81,7 +81,7 @@ func (w walker) walkTree(ctx context.Context, parent *os.Root, name, rel string)
 		return err
 	}
 	defer dir.Close()
-	names, err := namesIn(dir)
+	names, err := listDirectoryNames(dir)
 	for _, child := range names {
 		if err := w.walkTree(ctx, dir, child, path.Join(rel, child)); err != nil {
 			return err
@@ -90,7 +90,7 @@ func (w walker) walkTree(ctx context.Context, parent *os.Root, name, rel string)
 	return err
 }
 
-func namesIn(dir *os.Root) ([]string, error) {
+func listDirectoryNames(dir *os.Root) ([]string, error) {
 	f, err := dir.Open(".")
 	if err != nil {
 		return nil, err
@@ -101,18 +101,18 @@ func namesIn(dir *os.Root) ([]string, error) {
 	return names, err
 }
 
-func (w walker) visitEntry(e entry, rel string, info fs.FileInfo) (err error) {
+func (w sourceWalker) visitEntry(e sourceEntry, rel string, info fs.FileInfo) (err error) {
 	target := ""
 	if info.Mode()&fs.ModeSymlink != 0 {
 		if target, err = e.dir.Readlink(e.name); err != nil {
 			return err
 		}
 	}
-	h, err := tar.FileInfoHeader(numericOwners{info}, filepath.ToSlash(target))
+	h, err := tar.FileInfoHeader(fileInfoWithoutOwnerNames{info}, filepath.ToSlash(target))
 	if err != nil {
 		return fmt.Errorf("%s: %w", rel, err)
 	}
-	// Reading changes the time of access, so that stays out.
+	// Leave out the access time, because reading the file changes it.
 	h = &tar.Header{Format: tar.FormatPAX, Typeflag: h.Typeflag, Name: rel, Linkname: h.Linkname, Size: h.Size, Mode: modeOf(h), Uid: h.Uid, Gid: h.Gid, ModTime: h.ModTime}
 	e.header, e.inode = h, inodeOf(info)
 	if first, again := w.first[e.file]; again {
@@ -123,12 +123,12 @@ func (w walker) visitEntry(e entry, rel string, info fs.FileInfo) (err error) {
 	return w.visit(e)
 }
 
-func (e entry) write(out *tar.Writer) error {
+func (e sourceEntry) writeToTar(out *tar.Writer) error {
 	h := e.header
 	if h.Typeflag != tar.TypeReg && h.Typeflag != tar.TypeDir {
 		return out.WriteHeader(h)
 	}
-	f, err := e.dir.OpenFile(e.name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a pipe
+	f, err := e.dir.OpenFile(e.name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // the file may have been replaced by a named pipe meanwhile, on which open would block
 	if err != nil {
 		return err
 	}

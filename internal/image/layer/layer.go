@@ -21,7 +21,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// Names in the package.
+// Names of the directory and files in which a package stores an image's layers.
 const (
 	Dir       = ".isonomia-layers"
 	IndexFile = "index"
@@ -32,16 +32,16 @@ const (
 const (
 	MaxEntries = 1_000_000
 	MaxBytes   = 16 << 30
-	MaxIndex   = 256 << 20 // bytes of IndexFile
+	MaxIndex   = 256 << 20 // the maximum size of a layer's IndexFile, in bytes
 
-	maxPath   = 3072 // fits into PATH_MAX with a prefix
-	maxName   = 255
-	maxTarget = 4095
+	maxPathBytes       = 3072 // leaves room for a directory prefix within PATH_MAX
+	maxFileNameBytes   = 255
+	maxLinkTargetBytes = 4095
 )
 
 var (
-	errEntries = fmt.Errorf("the image has more than %d files and directories", MaxEntries)
-	errBytes   = fmt.Errorf("the image has more than %d GiB", MaxBytes>>30)
+	errTooManyEntries = fmt.Errorf("the image has more than %d files and directories", MaxEntries)
+	errImageTooLarge  = fmt.Errorf("the image has more than %d GiB", MaxBytes>>30)
 )
 
 // Kind is the type of an entry. Its values are part of the format.
@@ -54,17 +54,17 @@ const (
 	Symlink   Kind = 'l'
 	HardLink  Kind = 'h'
 	Fifo      Kind = 'p'
-	Absent    Kind = '-' // hides what lower layers have at its path
+	Absent    Kind = '-' // a whiteout: it hides whatever lower layers have at its path
 )
 
-// Entry is a header of a layer's archive.
+// Entry is the metadata of one file in an image layer, taken from its tar header.
 type Entry struct {
 	Path   string  `cbor:"1,keyasint"` // clean, and relative to the root
 	Kind   Kind    `cbor:"2,keyasint"`
-	Mode   uint32  `cbor:"3,keyasint,omitempty"` // as chmod(2) takes it
+	Mode   uint32  `cbor:"3,keyasint,omitempty"` // the permission bits, in the form that chmod(2) takes
 	UID    uint32  `cbor:"4,keyasint,omitempty"`
 	GID    uint32  `cbor:"5,keyasint,omitempty"`
-	Sec    int64   `cbor:"6,keyasint,omitempty"` // of the last modification
+	Sec    int64   `cbor:"6,keyasint,omitempty"` // the modification time, in Unix seconds
 	Nsec   int64   `cbor:"7,keyasint,omitempty"`
 	Size   int64   `cbor:"8,keyasint,omitempty"`
 	Target string  `cbor:"9,keyasint,omitempty"`
@@ -77,16 +77,16 @@ type Xattr struct {
 	Value []byte `cbor:"2,keyasint"`
 }
 
-// kinds maps the types of tar. Devices are never created: a service gets its /dev from the node.
-var kinds = map[byte]Kind{
+// kindByTarTypeFlag maps tar type flags to entry kinds. Device files are never created: a service gets its /dev from the node.
+var kindByTarTypeFlag = map[byte]Kind{
 	tar.TypeReg: File, tar.TypeGNUSparse: File, tar.TypeCont: File, tar.TypeDir: Directory, tar.TypeSymlink: Symlink,
 	tar.TypeLink: HardLink, tar.TypeFifo: Fifo, tar.TypeChar: Absent, tar.TypeBlock: Absent,
 }
 
-// Name returns the name in Dir of the layer with a digest.
+// Name returns the name of the subdirectory of Dir that stores the layer with the given digest.
 func Name(digest string) string { return strings.TrimPrefix(digest, "sha256:") }
 
-// Split reads a tar archive, writes the DataFile, and returns the IndexFile.
+// Split converts a layer's tar archive: it writes the concatenated file contents (DataFile), and returns the encoded metadata (IndexFile).
 func Split(archive io.Reader, data io.Writer) ([]byte, error) {
 	var index bytes.Buffer
 	out, in, room := cbor.NewEncoder(&index), tar.NewReader(archive), int64(MaxBytes)
@@ -98,12 +98,12 @@ func Split(archive io.Reader, data io.Writer) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		if h.Typeflag == tar.TypeXGlobalHeader || clean(h.Name) == "" {
+		if h.Typeflag == tar.TypeXGlobalHeader || cleanEntryPath(h.Name) == "" {
 			continue
 		}
-		e, err := entryOf(h)
+		e, err := entryFromTarHeader(h)
 		if room -= e.Size; room < 0 {
-			return nil, errBytes
+			return nil, errImageTooLarge
 		}
 		if err == nil {
 			_, err = io.CopyN(data, in, e.Size)
@@ -112,16 +112,16 @@ func Split(archive io.Reader, data io.Writer) ([]byte, error) {
 			return nil, fmt.Errorf("%.200q: %w", h.Name, err)
 		}
 	}
-	return nil, errEntries
+	return nil, errTooManyEntries
 }
 
-func clean(name string) string { return path.Clean("/" + name)[1:] }
+func cleanEntryPath(name string) string { return path.Clean("/" + name)[1:] }
 
-func entryOf(h *tar.Header) (Entry, error) {
+func entryFromTarHeader(h *tar.Header) (Entry, error) {
 	if min(h.Uid, h.Gid) < 0 || int64(max(h.Uid, h.Gid)) >= math.MaxUint32 {
 		return Entry{}, fmt.Errorf("the entry's owner %d:%d is out of range", h.Uid, h.Gid)
 	}
-	e := Entry{Path: clean(h.Name), Kind: kinds[h.Typeflag], Mode: uint32(h.Mode & 0o7777), UID: uint32(h.Uid), GID: uint32(h.Gid),
+	e := Entry{Path: cleanEntryPath(h.Name), Kind: kindByTarTypeFlag[h.Typeflag], Mode: uint32(h.Mode & 0o7777), UID: uint32(h.Uid), GID: uint32(h.Gid),
 		Sec: h.ModTime.Unix(), Nsec: int64(h.ModTime.Nanosecond())}
 	switch e.Kind {
 	case File:
@@ -129,7 +129,7 @@ func entryOf(h *tar.Header) (Entry, error) {
 	case Symlink:
 		e.Target = h.Linkname
 	case HardLink:
-		e.Target = clean(h.Linkname)
+		e.Target = cleanEntryPath(h.Linkname)
 	case Directory, Fifo, Absent:
 	}
 	for key, value := range h.PAXRecords {
@@ -138,22 +138,22 @@ func entryOf(h *tar.Header) (Entry, error) {
 		}
 	}
 	slices.SortFunc(e.Xattrs, func(a, b Xattr) int { return strings.Compare(a.Name, b.Name) })
-	return e, e.check()
+	return e, e.validate()
 }
 
-// allowsXattr reports whether an extended attribute is kept. Others could steer the overlay or a security module.
+// allowsXattr reports whether an extended attribute is safe to keep. The others could manipulate overlayfs or a Linux security module.
 func (e Entry) allowsXattr(xattr string) bool {
 	ofUser := strings.HasPrefix(xattr, "user.") && !strings.HasPrefix(xattr, "user.overlay.")
 	return e.Kind == File && xattr == "security.capability" || ofUser && (e.Kind == File || e.Kind == Directory)
 }
 
-func (e Entry) check() error {
+func (e Entry) validate() error {
 	switch {
 	case !slices.Contains([]Kind{File, Directory, Symlink, HardLink, Fifo, Absent}, e.Kind):
 		return errors.New("the entry is neither a file nor a directory nor a link")
-	case e.Path == "" || e.Path != clean(e.Path) || strings.ContainsRune(e.Path+e.Target, 0):
+	case e.Path == "" || e.Path != cleanEntryPath(e.Path) || strings.ContainsRune(e.Path+e.Target, 0):
 		return errors.New("the entry's name is invalid")
-	case len(e.Path) > maxPath || len(e.Target) > maxTarget:
+	case len(e.Path) > maxPathBytes || len(e.Target) > maxLinkTargetBytes:
 		return errLongPath
 	case (e.Kind == Symlink || e.Kind == HardLink) == (e.Target == ""):
 		return errors.New("the entry's link target is invalid")
@@ -167,7 +167,7 @@ func (e Entry) check() error {
 
 // ParseIndex reads an IndexFile, which is untrusted input.
 func ParseIndex(raw []byte) ([]Entry, error) {
-	mode, err := cbor.DecOptions{UTF8: cbor.UTF8DecodeInvalid}.DecMode() // a name may have any bytes
+	mode, err := cbor.DecOptions{UTF8: cbor.UTF8DecodeInvalid}.DecMode() // file names need not be valid UTF-8
 	if err != nil {
 		return nil, err
 	}
@@ -177,11 +177,11 @@ func ParseIndex(raw []byte) ([]Entry, error) {
 		if raw, err = mode.UnmarshalFirst(raw, &e); err != nil {
 			return nil, fmt.Errorf("read the index: %w", err)
 		}
-		if err := e.check(); err != nil {
+		if err := e.validate(); err != nil {
 			return nil, fmt.Errorf("%.200q: %w", e.Path, err)
 		}
 		if all = append(all, e); len(all) > MaxEntries {
-			return nil, errEntries
+			return nil, errTooManyEntries
 		}
 	}
 	return all, nil

@@ -14,7 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// Package emits the objects that make a package of an image.ConfigFile and the trees of its layers, by digest.
+// Package writes the snapshot store objects of an image's package, from its image.ConfigFile and its layers' file trees, keyed by digest.
 func Package(config io.Reader, layers map[string]tree.Ref, emit tree.Emit) (tree.ID, error) {
 	objects := tree.NewPackage(1, emit)
 	named := map[string]tree.Ref{}
@@ -53,12 +53,12 @@ func writeDir(objects *tree.Writer, entries ...tree.Entry) (tree.Ref, error) {
 	return ref, err
 }
 
-// Ref refers to the tree of a layer whose two files have size bytes.
+// Ref returns a reference to a layer's file tree, whose index and data files total size bytes.
 func Ref(id tree.ID, size int64) tree.Ref {
 	return tree.Ref{ID: id, Totals: tree.Totals{Entries: 2, Files: 2, Bytes: uint64(size)}}
 }
 
-// Find returns the tree of a layer in a package of snapshotstore.
+// Find returns the file tree of one image layer within a package in the snapshot store.
 func Find(pkg fs.FS, digest string) (tree.ID, error) {
 	info, err := fs.Stat(pkg, path.Join(Dir, Name(digest)))
 	if err != nil {
@@ -71,7 +71,7 @@ func Find(pkg fs.FS, digest string) (tree.ID, error) {
 	return e.Dir.ID, nil
 }
 
-// Read returns the layers of a package of snapshotstore.
+// Read returns the image layers of a package in the snapshot store.
 func Read(pkg fs.FS, digests []string) ([]Layer, error) {
 	if len(digests) == 0 {
 		return nil, errors.New("the image has no layers")
@@ -84,7 +84,7 @@ func Read(pkg fs.FS, digests []string) ([]Layer, error) {
 			return nil, err
 		}
 		dir := path.Join(Dir, Name(digest))
-		// A link would lead to content that the id does not cover.
+		// Refuse symlinks, which would lead to content that the layer's ID (its hash) does not cover.
 		if files, err := fs.ReadDir(pkg, dir); err != nil || slices.ContainsFunc(files, func(f fs.DirEntry) bool { return !f.Type().IsRegular() }) {
 			return nil, cmp.Or(err, fmt.Errorf("layer %q contains entries that are not regular files", digest))
 		}
@@ -98,7 +98,7 @@ func Read(pkg fs.FS, digests []string) ([]Layer, error) {
 	return all, nil
 }
 
-// ReadConfig returns the configuration of the image in a package, flat or not.
+// ReadConfig returns the configuration of the image in a package, whether its layers are flattened or separate.
 func ReadConfig(pkg fs.FS) (image.Config, error) {
 	raw, err := ReadFile(pkg, image.ConfigFile, image.MaxConfig)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"syscall"
 )
 
-// MaxStacked is the most directories that an image has in its overlay, as in Docker. Lower layers share one.
+// MaxStacked is the most lower directories in an image's overlay mount, as in Docker. Any excess lowest layers are merged into one.
 const MaxStacked = 127
 
 // Whiteouts are names in a layer that delete files of lower layers (image-spec, layer.md).
@@ -19,17 +19,17 @@ const (
 	opaqueWhiteout = ".wh..wh..opq" // deletes the directory's whole content
 )
 
-const maxLinks = 40 // on the way to a file, as on Linux
+const maxSymlinksFollowed = 40 // the most symlinks followed while resolving one path, as on Linux
 
 var errLongPath = errors.New("the entry's path is too long")
 
-// Layer is the index of a layer.
+// Layer is one image layer: its ID and its encoded list of files.
 type Layer struct {
-	ID    string // names its DataFile
+	ID    string // identifies the layer's DataFile, which holds its files' contents
 	Index []byte
 }
 
-// Change is an entry of a Diff.
+// Change is one file in a Diff: its metadata, and where its content is stored.
 type Change struct {
 	Entry
 	// The content of a File is in the DataFile of this layer, at this offset.
@@ -37,50 +37,50 @@ type Change struct {
 	Offset int64
 }
 
-// Diff is the content of one directory of an overlay. Each path occurs once and after its parent, which is a Directory.
-// The target of a HardLink is an earlier File. So whoever creates the entries in an empty directory follows no link.
+// Diff lists the files of one lower directory of an overlay mount. Each path occurs once, after its parent Directory, and the target of a HardLink is
+// an earlier File. So creating the entries in an empty directory never follows a symlink.
 type Diff []Change
 
-// node is an entry of the merged file tree. Each layer copies the directories that it changes, so the trees of earlier layers stay unchanged.
-type node struct {
-	*Change  // hard links share it
-	children map[string]*node
+// mergedTreeNode is an entry of the merged file tree. Each layer copies the directories that it changes, so the trees of earlier layers stay unchanged.
+type mergedTreeNode struct {
+	*Change  // hard links to one file share the same Change
+	children map[string]*mergedTreeNode
 	layer    int // the last layer that added this entry, or something below it
 }
 
-type merger struct {
-	root    *node
+type layerMerger struct {
+	root    *mergedTreeNode
 	layer   int
 	entries int
 	bytes   int64
 }
 
-// Stack applies layers, the lowest first, and returns the directories of an overlay that shows the result, in the same order.
+// Stack merges image layers, the lowest first, and returns the contents of the overlay mount's lower directories, in the same order.
 func Stack(layers []Layer) ([]Diff, error) {
-	m := &merger{root: newImplicitDir()}
+	m := &layerMerger{root: newImplicitDir()}
 	var diffs []Diff
 	below := m.root
 	for i, l := range layers {
 		m.layer = i + 1
-		if err := m.apply(l); err != nil {
+		if err := m.applyLayer(l); err != nil {
 			return nil, fmt.Errorf("layer %d: %w", m.layer, err)
 		}
 		if len(layers)-i <= MaxStacked {
-			diffs = append(diffs, m.diff(nil, "", below.children, m.root.children, map[*Change]string{}))
+			diffs = append(diffs, m.appendDirDiff(nil, "", below.children, m.root.children, map[*Change]string{}))
 			below = m.root
 		}
 		if m.bytes > MaxBytes {
-			return nil, errBytes
+			return nil, errImageTooLarge
 		}
 	}
 	return diffs, nil
 }
 
-func newImplicitDir() *node {
-	return &node{Change: &Change{Entry: Entry{Kind: Directory, Mode: 0o755}}, children: map[string]*node{}}
+func newImplicitDir() *mergedTreeNode {
+	return &mergedTreeNode{Change: &Change{Entry: Entry{Kind: Directory, Mode: 0o755}}, children: map[string]*mergedTreeNode{}}
 }
 
-func (m *merger) apply(l Layer) error {
+func (m *layerMerger) applyLayer(l Layer) error {
 	entries, err := ParseIndex(l.Index)
 	if err != nil {
 		return err
@@ -92,18 +92,18 @@ func (m *merger) apply(l Layer) error {
 			c.Layer, c.Offset = l.ID, offset
 			offset += e.Size
 		}
-		if err := m.add(c); err != nil {
+		if err := m.applyChange(c); err != nil {
 			return fmt.Errorf("%.200q: %w", e.Path, err)
 		}
 		if m.entries++; m.entries > MaxEntries {
-			return errEntries
+			return errTooManyEntries
 		}
 	}
 	return nil
 }
 
-func (m *merger) add(c *Change) error {
-	dir, name, err := m.parent(c.Path)
+func (m *layerMerger) applyChange(c *Change) error {
+	dir, name, err := m.writableParentDir(c.Path)
 	if err != nil {
 		return err
 	}
@@ -111,40 +111,40 @@ func (m *merger) add(c *Change) error {
 	switch {
 	case name == opaqueWhiteout:
 		for name := range dir.children {
-			m.hide(dir, name)
+			m.applyWhiteout(dir, name)
 		}
 	case strings.HasPrefix(name, whiteoutPrefix):
-		m.hide(dir, strings.TrimPrefix(name, whiteoutPrefix))
+		m.applyWhiteout(dir, strings.TrimPrefix(name, whiteoutPrefix))
 	case c.Kind == Absent:
 		delete(dir.children, name)
 	case c.Kind == HardLink:
-		return m.link(dir, name, c.Target)
+		return m.addHardLink(dir, name, c.Target)
 	case c.Kind == Directory:
 		if old == nil || old.Kind != Directory {
 			old = newImplicitDir()
 		}
-		dir.children[name] = m.copyForLayer(old)
+		dir.children[name] = m.copyDirOnWrite(old)
 		dir.children[name].Change = c
 	default:
-		dir.children[name] = &node{Change: c, layer: m.layer}
+		dir.children[name] = &mergedTreeNode{Change: c, layer: m.layer}
 	}
 	return nil
 }
 
-// hide removes what lower layers have at a name. What this layer has added stays, wherever the whiteout stands in it.
-func (m *merger) hide(dir *node, name string) {
+// applyWhiteout applies a whiteout: it removes what lower layers have under name. Files that this layer adds stay, even if they precede the whiteout.
+func (m *layerMerger) applyWhiteout(dir *mergedTreeNode, name string) {
 	n := dir.children[name]
 	if n == nil || n.layer != m.layer {
 		delete(dir.children, name)
 		return
 	}
 	for name := range n.children {
-		m.hide(n, name)
+		m.applyWhiteout(n, name)
 	}
 }
 
-func (m *merger) link(dir *node, name, target string) error {
-	from, base, err := m.parent(target)
+func (m *layerMerger) addHardLink(dir *mergedTreeNode, name, target string) error {
+	from, base, err := m.writableParentDir(target)
 	if err != nil {
 		return err
 	}
@@ -152,36 +152,36 @@ func (m *merger) link(dir *node, name, target string) error {
 	if n == nil || n.Kind == Directory {
 		return fmt.Errorf("the entry is a hard link to %.200q, which is not a file", target)
 	}
-	from.children[base] = new(*n) // a link cannot lead to another directory of the overlay, so the target counts as changed
-	dir.children[name] = &node{Change: n.Change, layer: m.layer}
+	from.children[base] = new(*n) // a hard link cannot point into another lower directory of the overlay, so its target counts as changed in this layer
+	dir.children[name] = &mergedTreeNode{Change: n.Change, layer: m.layer}
 	return nil
 }
 
-// copyForLayer returns a directory that the present layer may change.
-func (m *merger) copyForLayer(dir *node) *node {
+// copyDirOnWrite returns a copy-on-write version of a directory, which the layer being applied may modify.
+func (m *layerMerger) copyDirOnWrite(dir *mergedTreeNode) *mergedTreeNode {
 	if dir.layer == m.layer {
 		return dir
 	}
-	return &node{Change: dir.Change, children: maps.Clone(dir.children), layer: m.layer}
+	return &mergedTreeNode{Change: dir.Change, children: maps.Clone(dir.children), layer: m.layer}
 }
 
-// parent returns the directory that a path is in, ready for a change, and the name in it.
-func (m *merger) parent(at string) (dir *node, name string, err error) {
+// writableParentDir returns a modifiable version of a path's parent directory, and the path's last element.
+func (m *layerMerger) writableParentDir(at string) (dir *mergedTreeNode, name string, err error) {
 	above, name := path.Split(at)
-	way, _, err := Resolve(m.root, above, func(dir *node, name string) (*node, string, error) {
+	way, _, err := Resolve(m.root, above, func(dir *mergedTreeNode, name string) (*mergedTreeNode, string, error) {
 		if n := dir.children[name]; n != nil {
 			return n, n.Target, nil
 		}
-		return &node{}, "", nil
+		return &mergedTreeNode{}, "", nil
 	})
 	if err != nil {
 		return nil, "", err
 	}
-	if all := append(slices.Clip(way), name); len(strings.Join(all, "/")) > maxPath ||
-		slices.ContainsFunc(all, func(name string) bool { return len(strings.TrimPrefix(name, whiteoutPrefix)) > maxName }) {
+	if all := append(slices.Clip(way), name); len(strings.Join(all, "/")) > maxPathBytes ||
+		slices.ContainsFunc(all, func(name string) bool { return len(strings.TrimPrefix(name, whiteoutPrefix)) > maxFileNameBytes }) {
 		return nil, "", errLongPath
 	}
-	m.root = m.copyForLayer(m.root)
+	m.root = m.copyDirOnWrite(m.root)
 	dir = m.root
 	for _, part := range way {
 		next := dir.children[part]
@@ -194,14 +194,14 @@ func (m *merger) parent(at string) (dir *node, name string, err error) {
 		if next.layer != m.layer {
 			m.entries++
 		}
-		dir.children[part] = m.copyForLayer(next)
+		dir.children[part] = m.copyDirOnWrite(next)
 		dir = dir.children[part]
 	}
 	return dir, name, nil
 }
 
-// diff appends what turns one directory into another. first has the path at which each file was seen.
-func (m *merger) diff(out Diff, dir string, before, after map[string]*node, first map[*Change]string) Diff {
+// appendDirDiff appends to out the changes that turn the directory before into after. first maps each file to its first path, to detect hard links.
+func (m *layerMerger) appendDirDiff(out Diff, dir string, before, after map[string]*mergedTreeNode, first map[*Change]string) Diff {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(before)), maps.Keys(after))
 	names = slices.DeleteFunc(names, func(name string) bool { return before[name] == after[name] })
 	slices.Sort(names)
@@ -217,22 +217,22 @@ func (m *merger) diff(out Diff, dir string, before, after map[string]*node, firs
 			c.Path, first[n.Change] = at, at
 			m.bytes += c.Size
 			if out = append(out, c); n.Kind == Directory {
-				out = m.diff(out, at, before[name].listing(), n.children, first)
+				out = m.appendDirDiff(out, at, before[name].childrenOrNil(), n.children, first)
 			}
 		}
 	}
 	return out
 }
 
-func (n *node) listing() map[string]*node {
+func (n *mergedTreeNode) childrenOrNil() map[string]*mergedTreeNode {
 	if n == nil {
 		return nil
 	}
 	return n.children
 }
 
-// Resolve walks a path as a process with this root would, and returns the names on the way without links, and the end.
-// step looks a name up in a directory; for a symbolic link it returns the target.
+// Resolve resolves a path inside a root directory, as a chrooted process would. It returns the symlink-free path elements and the final file. The
+// callback step looks a name up in a directory; for a symlink it returns the target.
 func Resolve[N any](root N, name string, step func(dir N, name string) (N, string, error)) (way []string, end N, err error) {
 	nodes, rest := []N{root}, strings.Split(name, "/")
 	for links := 0; len(rest) > 0; {
@@ -253,7 +253,7 @@ func Resolve[N any](root N, name string, step func(dir N, name string) (N, strin
 			nodes = append(nodes[:len(way)], next)
 			continue
 		}
-		if links++; links > maxLinks {
+		if links++; links > maxSymlinksFollowed {
 			return nil, end, syscall.ELOOP
 		}
 		if rest = append(strings.Split(target, "/"), rest...); path.IsAbs(target) {

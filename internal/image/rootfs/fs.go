@@ -18,7 +18,7 @@ import (
 // FS reads an image's files as its overlay shows them, without mounting it. Names may begin with a slash, and no link
 // leads out of the image. Read directories with fs.ReadDir.
 type FS struct {
-	Dirs []string // the lower directories, the top one first
+	Dirs []string // the overlay's lower directories (image layers), the topmost first
 }
 
 // layerPaths are the paths on disk that make up a file or a merged directory, top layer first. The first supplies the attributes.
@@ -26,8 +26,8 @@ type layerPaths []string
 
 func isWhiteout(mode fs.FileMode) bool { return mode&fs.ModeCharDevice != 0 }
 
-// child looks a name up in a directory, and returns the target too if it is a symbolic link.
-func (p layerPaths) child(name string) (found layerPaths, target string, err error) {
+// lookUpChild looks a name up in a merged directory of the image. For a symlink it also returns the target.
+func (p layerPaths) lookUpChild(name string) (found layerPaths, target string, err error) {
 	for _, dir := range p {
 		at := filepath.Join(dir, name)
 		info, err := os.Lstat(at)
@@ -54,14 +54,14 @@ func (p layerPaths) child(name string) (found layerPaths, target string, err err
 	return found, "", err
 }
 
-func (f *FS) find(name string, follow bool) (layerPaths, error) {
+func (f *FS) resolvePath(name string, follow bool) (layerPaths, error) {
 	dir, last := path.Split(name)
 	if follow || last == "" || last == "." || last == ".." {
 		dir, last = name, ""
 	}
-	_, found, err := layer.Resolve(layerPaths(f.Dirs), dir, layerPaths.child)
+	_, found, err := layer.Resolve(layerPaths(f.Dirs), dir, layerPaths.lookUpChild)
 	if err == nil && last != "" {
-		found, _, err = found.child(last)
+		found, _, err = found.lookUpChild(last)
 	}
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: err}
@@ -69,18 +69,18 @@ func (f *FS) find(name string, follow bool) (layerPaths, error) {
 	return found, nil
 }
 
-// Open opens a file. It does not wait for the writer of a fifo.
+// Open opens a file of the image. It does not block on a named pipe.
 func (f *FS) Open(name string) (fs.File, error) {
-	at, err := f.find(name, true)
+	at, err := f.resolvePath(name, true)
 	if err != nil {
 		return nil, err
 	}
 	return os.OpenFile(at[0], os.O_RDONLY|syscall.O_NONBLOCK, 0)
 }
 
-// Stat describes a file.
+// Stat returns information about a file of the image, following symlinks.
 func (f *FS) Stat(name string) (fs.FileInfo, error) {
-	at, err := f.find(name, true)
+	at, err := f.resolvePath(name, true)
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +89,7 @@ func (f *FS) Stat(name string) (fs.FileInfo, error) {
 
 // Lstat describes a file, or the symbolic link at name.
 func (f *FS) Lstat(name string) (fs.FileInfo, error) {
-	at, err := f.find(name, false)
+	at, err := f.resolvePath(name, false)
 	if err != nil {
 		return nil, err
 	}
@@ -98,7 +98,7 @@ func (f *FS) Lstat(name string) (fs.FileInfo, error) {
 
 // ReadLink returns the target of a symbolic link.
 func (f *FS) ReadLink(name string) (string, error) {
-	at, err := f.find(name, false)
+	at, err := f.resolvePath(name, false)
 	if err != nil {
 		return "", err
 	}
@@ -107,14 +107,14 @@ func (f *FS) ReadLink(name string) (string, error) {
 
 // ReadDir lists a directory in the order of names.
 func (f *FS) ReadDir(name string) ([]fs.DirEntry, error) {
-	at, err := f.find(name, true)
+	at, err := f.resolvePath(name, true)
 	if err != nil {
 		return nil, err
 	}
-	return at.list()
+	return at.listMergedDirectory()
 }
 
-func (p layerPaths) list() (all []fs.DirEntry, err error) {
+func (p layerPaths) listMergedDirectory() (all []fs.DirEntry, err error) {
 	for _, dir := range p {
 		some, err := os.ReadDir(dir)
 		if err != nil {
@@ -127,11 +127,10 @@ func (p layerPaths) list() (all []fs.DirEntry, err error) {
 	return slices.DeleteFunc(all, func(e fs.DirEntry) bool { return isWhiteout(e.Type()) }), nil
 }
 
-// CopyTo fills the empty directory to, which only root may reach yet, from a directory of the image: with modes, times,
-// links, and owners to which shift is added. Files lose their capabilities and set-id bits, for the copy is on the
-// node's file system. If the image has no such directory, it does nothing.
+// CopyTo copies a directory of the image, if it exists, into the empty directory to, which must so far be accessible only to root. It keeps modes,
+// times and links, and adds shift to the owner IDs. It drops capabilities and set-id bits, because the copy is on the host's file system.
 func (f *FS) CopyTo(to, from string, shift uint32) error {
-	at, err := f.find(from, true)
+	at, err := f.resolvePath(from, true)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return nil
 	}
@@ -141,27 +140,27 @@ func (f *FS) CopyTo(to, from string, shift uint32) error {
 	if info, err := os.Lstat(at[0]); err != nil || !info.IsDir() {
 		return err
 	}
-	return copier{shift, map[uint64]string{}}.copy(to, at, "")
+	return imageTreeCopier{shift, map[uint64]string{}}.copyEntry(to, at, "")
 }
 
-type copier struct {
+type imageTreeCopier struct {
 	shift uint32
-	first map[uint64]string // the copy of each inode
+	first map[uint64]string // the path of each inode's first copy, to recreate hard links
 }
 
-func (c copier) copy(to string, from layerPaths, target string) (err error) {
+func (c imageTreeCopier) copyEntry(to string, from layerPaths, target string) (err error) {
 	var st syscall.Stat_t
 	if err := syscall.Lstat(from[0], &st); err != nil {
 		return err
 	}
 	e := layer.Entry{Mode: st.Mode & 0o777, UID: st.Uid + c.shift, GID: st.Gid + c.shift, Target: target}
 	e.Sec, e.Nsec = st.Mtim.Unix()
-	if c.shift > 0 { // an id beyond the range would be somebody else's
-		e.UID, e.GID = min(st.Uid, nobody)+c.shift, min(st.Gid, nobody)+c.shift
+	if c.shift > 0 { // clamp the IDs, because one beyond the container's range would belong to another user of the host
+		e.UID, e.GID = min(st.Uid, nobodyUID)+c.shift, min(st.Gid, nobodyUID)+c.shift
 	}
 	switch st.Mode & syscall.S_IFMT {
 	case syscall.S_IFDIR:
-		e.Mode, err = st.Mode&0o7777, c.directory(to, from)
+		e.Mode, err = st.Mode&0o7777, c.copyDirectory(to, from)
 	case syscall.S_IFLNK:
 		e.Kind, err = layer.Symlink, os.Symlink(target, to)
 	case syscall.S_IFIFO:
@@ -178,17 +177,17 @@ func (c copier) copy(to string, from layerPaths, target string) (err error) {
 	return setAttributes(to, e)
 }
 
-const nobody = 65534
+const nobodyUID = 65534
 
-func (c copier) directory(to string, from layerPaths) error {
-	entries, err := from.list()
+func (c imageTreeCopier) copyDirectory(to string, from layerPaths) error {
+	entries, err := from.listMergedDirectory()
 	if err = cmp.Or(err, os.MkdirAll(to, 0o700)); err != nil {
 		return err
 	}
 	for _, e := range entries {
-		at, target, err := from.child(e.Name())
+		at, target, err := from.lookUpChild(e.Name())
 		if err == nil {
-			err = c.copy(filepath.Join(to, e.Name()), at, target)
+			err = c.copyEntry(filepath.Join(to, e.Name()), at, target)
 		}
 		if err != nil {
 			return err

@@ -27,7 +27,7 @@ type Owners string
 const (
 	// ImageOwners keeps the owners, modes and capabilities of the image.
 	ImageOwners Owners = "image"
-	// OneOwner gives all files to root, whom a mount can map to the service's user. It cannot map several users to one.
+	// OneOwner makes root own all files, so that an idmapped mount can map them to the service's user. It cannot map several users to one.
 	OneOwner Owners = "one"
 )
 
@@ -39,13 +39,13 @@ func OwnersFor(user string, l state.Launch) Owners {
 	return OneOwner
 }
 
-// Open returns the files of the image in a package's directory. A flat package has one layer, with OneOwner.
+// Open returns the files of the image in a package's directory. A package with a flattened image counts as one layer owned by root (OneOwner).
 func Open(pkg string, owners Owners) (*FS, error) {
 	flat := filepath.Join(pkg, image.Root)
 	if info, err := os.Lstat(flat); err == nil && info.IsDir() {
 		return &FS{Dirs: []string{flat}}, nil
 	}
-	names, err := readList(pkg, owners)
+	names, err := readLayerList(pkg, owners)
 	if err != nil {
 		return nil, fmt.Errorf("find the layers of the image: %w", err)
 	}
@@ -60,16 +60,16 @@ func stackLayers(packages string, names []string) *FS {
 	return files
 }
 
-// listMode tells a list from a file of the same name in an ordinary package, where nothing is writable.
-const listMode fs.FileMode = 0o600
+// layerListFileMode is the mode of the file that lists an image's layers. Ordinary packages have no writable files, so none can imitate that list.
+const layerListFileMode fs.FileMode = 0o600
 
-func readList(pkg string, owners Owners) ([]string, error) {
+func readLayerList(pkg string, owners Owners) ([]string, error) {
 	path := filepath.Join(pkg, listPrefix+string(owners))
 	info, err := os.Lstat(path)
 	if err != nil {
 		return nil, err
 	}
-	if info.Mode() != listMode {
+	if info.Mode() != layerListFileMode {
 		return nil, fs.ErrNotExist
 	}
 	text, err := os.ReadFile(path)

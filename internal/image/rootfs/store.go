@@ -26,33 +26,33 @@ import (
 
 const maxPasswd = 1 << 20
 
-// ErrUnusable means that another try to unpack an image would fail too.
+// ErrUnusable means that unpacking an image failed permanently, so a retry would fail too.
 var ErrUnusable = errors.New("the image cannot be used")
 
-// Objects has the packages: see snapshotstore.Store.
+// Objects is the storage from which packages are read. snapshotstore.Store implements it.
 type Objects interface {
 	PackageFS(ctx context.Context, root tree.ID) (fs.FS, error)
 	Materialise(ctx context.Context, root tree.ID, dest string) error
 }
 
-// Store unpacks packages into Dir, and each layer of their images once.
+// Store unpacks packages into Dir. A layer that several images share is unpacked only once.
 type Store struct {
 	Dir     string
 	Objects Objects
-	// Room is asked before a layer or a package of so many bytes is written. Optional.
+	// Room, if set, is called before a layer or package of the given size is written, and returns an error if the disk lacks the space.
 	Room func(bytes int64) error
-	// Size returns the bytes of the files of a package, for Room.
+	// Size returns the total size in bytes of a package's files, which is passed to Room.
 	Size func(tree.ID) int64
 
 	unlisted sync.RWMutex // read-locked while a new layer may not be in any package's list yet
-	making   locks.ByName // by layer
+	making   locks.ByName // one lock per layer, held while it is unpacked
 }
 
-// Unpack lays a package out, whole or not at all. owners matters only for an image with layers; another call adds the
-// other form. Calls for one package must not overlap.
+// Unpack atomically extracts a package to disk. owners matters only for a layered image; a second call can add the other ownership mode. Calls for
+// one package must not overlap.
 func (s *Store) Unpack(ctx context.Context, id tree.ID, owners Owners) error {
 	dir := filepath.Join(s.Dir, id.String())
-	if _, err := readList(dir, owners); err == nil {
+	if _, err := readLayerList(dir, owners); err == nil {
 		return nil
 	}
 	pkg, err := s.Objects.PackageFS(ctx, id)
@@ -60,7 +60,7 @@ func (s *Store) Unpack(ctx context.Context, id tree.ID, owners Owners) error {
 		return err
 	}
 	if _, err := fs.Stat(pkg, layer.Dir); errors.Is(err, fs.ErrNotExist) {
-		return s.unpackFlat(ctx, id, dir)
+		return s.unpackFlatPackage(ctx, id, dir)
 	}
 	if err := s.unpackImage(pkg, dir, owners); err != nil {
 		return fmt.Errorf("unpack the image: %w", err)
@@ -68,7 +68,7 @@ func (s *Store) Unpack(ctx context.Context, id tree.ID, owners Owners) error {
 	return nil
 }
 
-func (s *Store) unpackFlat(ctx context.Context, id tree.ID, dir string) error {
+func (s *Store) unpackFlatPackage(ctx context.Context, id tree.ID, dir string) error {
 	if _, err := os.Lstat(dir); err != nil && s.Room != nil {
 		if err := s.Room(s.Size(id)); err != nil {
 			return err
@@ -91,7 +91,7 @@ func (s *Store) unpackImage(pkg fs.FS, dir string, owners Owners) error {
 	if err != nil {
 		return err
 	}
-	passwd, _ := layer.ReadFile(stackLayers(s.Dir, names), "etc/passwd", maxPasswd) // an image need not have one
+	passwd, _ := layer.ReadFile(stackLayers(s.Dir, names), "etc/passwd", maxPasswd) // errors are ignored, because an image need not have this file
 	c.User, c.Home = image.LookupUser(string(passwd), c.RunAs)
 	config, err := json.Marshal(c)
 	if err == nil {
@@ -102,10 +102,10 @@ func (s *Store) unpackImage(pkg fs.FS, dir string, owners Owners) error {
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(filepath.Join(dir, listPrefix+string(owners)), []byte(strings.Join(names, "\n")), listMode)
+	return durable.WriteFile(filepath.Join(dir, listPrefix+string(owners)), []byte(strings.Join(names, "\n")), layerListFileMode)
 }
 
-// unpackLayers returns the names of an image's directories, the top one first.
+// unpackLayers unpacks an image's layers, and returns the names of their directories, the topmost first.
 func (s *Store) unpackLayers(pkg fs.FS, digests []string, owners Owners) (names []string, err error) {
 	layers, err := layer.Read(pkg, digests)
 	if err != nil {
@@ -124,13 +124,13 @@ func (s *Store) unpackLayers(pkg fs.FS, digests []string, owners Owners) (names 
 	}
 	for _, diff := range slices.Backward(diffs) {
 		if owners == OneOwner {
-			giveToRoot(diff)
+			makeRootOwnAllFiles(diff)
 		}
 		name, err := s.unpackLayer(diff, open)
 		if err != nil {
 			return nil, err
 		}
-		if !slices.Contains(names, name) { // overlayfs refuses a directory twice, and the upper one covers the lower
+		if !slices.Contains(names, name) { // overlayfs refuses to mount the same directory twice, and the upper occurrence hides the lower one anyway
 			names = append(names, name)
 		}
 	}
@@ -149,7 +149,7 @@ func (s *Store) unpackLayer(diff layer.Diff, open func(id string) (fs.File, erro
 		if err := s.checkDiskSpace(diff); err != nil {
 			return err
 		}
-		return writeDiff(fresh, diff, open)
+		return writeLayerFiles(fresh, diff, open)
 	})
 }
 
@@ -166,8 +166,8 @@ func (s *Store) checkDiskSpace(diff layer.Diff) error {
 	return s.Room(bytes)
 }
 
-// giveToRoot converts to OneOwner, with the modes of a flat package: the owner may do everything, and nobody else may write.
-func giveToRoot(diff layer.Diff) {
+// makeRootOwnAllFiles makes root the owner of all files of a layer. As in a flattened image, the owner may do everything, and nobody else may write.
+func makeRootOwnAllFiles(diff layer.Diff) {
 	for i := range diff {
 		c := &diff[i]
 		if c.Kind == layer.Directory || c.Mode&0o111 != 0 {
@@ -219,7 +219,7 @@ func (s *Store) Unused(without ...string) ([]string, error) {
 			continue
 		}
 		for _, owners := range []Owners{ImageOwners, OneOwner} {
-			used, err := readList(filepath.Join(s.Dir, pkg.Name()), owners)
+			used, err := readLayerList(filepath.Join(s.Dir, pkg.Name()), owners)
 			if err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return nil, err
 			}
@@ -233,9 +233,9 @@ func (s *Store) Unused(without ...string) ([]string, error) {
 	return dirs, nil
 }
 
-// Collect removes the unused layers, and what a killed agent left of others. While an image is unpacked it does nothing.
+// Collect deletes unused layers, and partial ones left by a killed agent. It does nothing while an image is being unpacked.
 func (s *Store) Collect() error {
-	if !s.unlisted.TryLock() { // a waiting writer would hold up all other images
+	if !s.unlisted.TryLock() { // do not wait for the write lock, because a waiting writer would block the unpacking of all other images
 		return nil
 	}
 	defer s.unlisted.Unlock()

@@ -20,8 +20,8 @@ import (
 // maxFilesSyncedSingly is the most entries that are fsynced one by one. Larger layers use syncfs, which also waits for other programs' writes.
 const maxFilesSyncedSingly = 48
 
-// writeDiff creates a Diff in an empty directory, durably. open returns the DataFile of a layer.
-func writeDiff(dir string, diff layer.Diff, open func(id string) (fs.File, error)) error {
+// writeLayerFiles writes a layer's files into an empty directory, and syncs them to disk. open returns the file with a layer's contents.
+func writeLayerFiles(dir string, diff layer.Diff, open func(id string) (fs.File, error)) error {
 	contents := map[string]layer.Diff{}
 	for _, c := range diff {
 		if c.Size > 0 {
@@ -39,7 +39,7 @@ func writeDiff(dir string, diff layer.Diff, open func(id string) (fs.File, error
 			return err
 		}
 	}
-	for _, c := range slices.Backward(diff) { // a new entry would change the time of its directory
+	for _, c := range slices.Backward(diff) { // go backwards, because creating an entry changes the modification time of its directory
 		var err error
 		if at := filepath.Join(dir, c.Path); c.Kind == layer.HardLink {
 			err = os.Link(filepath.Join(dir, c.Target), at)
@@ -50,7 +50,7 @@ func writeDiff(dir string, diff layer.Diff, open func(id string) (fs.File, error
 			return fmt.Errorf("%q: %w", c.Path, err)
 		}
 	}
-	return syncDiff(dir, diff)
+	return syncLayerFiles(dir, diff)
 }
 
 func createEmptyEntry(at string, e layer.Entry) error {
@@ -64,7 +64,7 @@ func createEmptyEntry(at string, e layer.Entry) error {
 	case layer.Fifo:
 		return unix.Mkfifo(at, 0o600)
 	case layer.Absent:
-		return unix.Mknod(at, unix.S_IFCHR, 0) // the whiteout of overlayfs; no driver has this number
+		return unix.Mknod(at, unix.S_IFCHR, 0) // overlayfs represents a whiteout as the character device 0:0, which no driver uses
 	case layer.HardLink: // created later, after its target
 	}
 	return nil
@@ -89,7 +89,7 @@ func writeFileContents(dir string, files layer.Diff, data io.Reader) error {
 	return nil
 }
 
-// setAttributes begins with the owner, because a change of it clears set-id bits and capabilities.
+// setAttributes sets a file's metadata, the owner first, because changing the owner clears set-id bits and capabilities.
 func setAttributes(at string, e layer.Entry) error {
 	if err := os.Lchown(at, int(e.UID), int(e.GID)); err != nil {
 		return err
@@ -108,7 +108,7 @@ func setAttributes(at string, e layer.Entry) error {
 	return cmp.Or(err, unix.UtimesNanoAt(unix.AT_FDCWD, at, []unix.Timespec{when, when}, unix.AT_SYMLINK_NOFOLLOW))
 }
 
-func syncDiff(dir string, diff layer.Diff) error {
+func syncLayerFiles(dir string, diff layer.Diff) error {
 	top, err := os.Open(dir)
 	if err != nil {
 		return err

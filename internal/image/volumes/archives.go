@@ -9,13 +9,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// An archive has the owners that a container sees, and a snapshot has those of the disk.
+// An exported or imported archive has the owner IDs that a container sees, whereas a snapshot has the IDs stored on the host's disk.
 
-// setIDBits would give a container's program the rights of an account of the machine that unpacks it.
+// setIDBits are the setuid and setgid bits. They would give a container's program the rights of an account on the machine that unpacks it.
 const setIDBits = 0o6000
 
-// Owners maps the user and group ids in an archive to the ids stored on disk. None becomes an account of the machine: files stored with id 0 are
-// given to the service when they are loaded.
+// Owners maps the user and group IDs in an archive to the IDs stored on disk. No ID maps to an account of the host: files stored with ID 0 are given
+// to the service when they are loaded.
 type Owners struct{ shared, container bool }
 
 // OwnersFor returns the id mapping for an instance's data.
@@ -23,7 +23,7 @@ func OwnersFor(r state.InstanceSpec) Owners {
 	return Owners{shared: r.Container == types.Volume, container: r.Spec.Launch.Container.Enabled}
 }
 
-// Stored implements archive.OwnerMap.
+// Stored returns the owner ID to store on disk for an ID in an archive. It implements archive.OwnerMap.
 func (o Owners) Stored(id, top uint32) uint32 {
 	hasOwnVolumes := o.container && top >= IDs // the archive is the export of a service's whole data directory
 	switch inside := idInsideContainer(int(id)); {
@@ -42,7 +42,7 @@ func idInsideContainer(id int) int {
 	return id
 }
 
-// Export copies a snapshot's tar archive, which the function stored writes, to w, with the owners that containers see.
+// Export copies a snapshot's tar archive (written by the callback stored) to w, and converts the owner IDs to those that containers see.
 func Export(of state.Snapshot, w io.Writer, stored func(io.Writer) error) error {
 	if of.Container != types.Volume && !types.Runs(of.Type) {
 		return stored(w)
@@ -52,7 +52,7 @@ func Export(of state.Snapshot, w io.Writer, stored func(io.Writer) error) error 
 	defer writing.Wait()
 	writing.Go(func() { to.CloseWithError(stored(to)) })
 	err := copyTarWithContainerIDs(tar.NewWriter(w), tar.NewReader(from))
-	if err == nil { // drain the pipe, because stored may still fail
+	if err == nil { // drain the pipe, because the callback that writes the archive may still fail
 		_, err = io.Copy(io.Discard, from)
 	}
 	from.CloseWithError(err)
@@ -91,7 +91,7 @@ const (
 	// Unowned is the id of imported files that go to the volume's first writer.
 	Unowned = DiskBase - 1
 
-	nobody = 65534
+	nobodyUID = 65534
 )
 
 // ImportedIDs maps the owners in an imported archive to the ids that a volume stores.
@@ -108,5 +108,5 @@ func (ImportedIDs) Stored(id uint32) uint32 {
 	case id >= Unowned && id < DiskBase+IDs: // as in the export of a snapshot
 		return id
 	}
-	return DiskBase + nobody
+	return DiskBase + nobodyUID
 }

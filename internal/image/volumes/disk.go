@@ -14,7 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// NoteSuffix ends the name of a file that marks a volume as new: see activate/internal/firststart.
+// NoteSuffix is the suffix of a marker file which says that a volume's first start is unfinished: see activate/internal/firststart.
 const NoteSuffix = ".new"
 
 // StateDir is the path of a service's data directory on this node. It implements Disk.
@@ -32,7 +32,7 @@ func (d StateDir) Holder(v state.Bind) StateDir {
 	return StateDir(filepath.Join(states, v.Shared))
 }
 
-// Notes returns the directory for notes about first starts, which is in no snapshot.
+// Notes returns the directory for the files that mark volumes as new (first start unfinished). It is not part of any snapshot.
 func (d StateDir) Notes() string { return string(d) + ".first-start" }
 
 // Note returns the path of the first-start marker of the service's volume named own. If own is "", d itself is a shared volume.
@@ -40,20 +40,20 @@ func (d StateDir) Note(own string) string {
 	return filepath.Join(d.Notes(), cmp.Or(own, "volume")+NoteSuffix)
 }
 
-// Exists implements Disk. A new volume does not count: it may be set aside at any start.
+// Exists implements Disk. A volume whose first start is unfinished does not count, because any start may move its files aside.
 func (d StateDir) Exists(dir string) bool {
 	_, err := os.Lstat(filepath.Join(string(d), dir))
-	return !errors.Is(err, fs.ErrNotExist) && !d.isNew(dir)
+	return !errors.Is(err, fs.ErrNotExist) && !d.isFirstStartUnfinished(dir)
 }
 
-func (d StateDir) isNew(own string) bool {
+func (d StateDir) isFirstStartUnfinished(own string) bool {
 	_, err := os.Lstat(d.Note(own))
 	return err == nil
 }
 
-// HasData implements Disk. What an unfinished first start has left does not count.
+// HasData implements Disk. Files left by a service's unfinished first start do not count as data.
 func (d StateDir) HasData(v state.Bind, below string, except []string) bool {
-	if d = d.Holder(v); d.isNew(v.Own) {
+	if d = d.Holder(v); d.isFirstStartUnfinished(v.Own) {
 		return false
 	}
 	has := func(dir string) bool {

@@ -13,22 +13,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Of returns the volumes of a model, and those that its image declares and the model does not replace.
+// Of returns a container's volumes: those in its model, plus those that its image declares and the model does not override.
 func Of(l state.Launch, declared []string) []state.Bind {
-	binds := mounts(l)
+	binds := allMountsOf(l)
 	all := slices.DeleteFunc(slices.Clone(binds), func(b state.Bind) bool { return !b.IsVolume() })
 	for _, at := range declared {
-		if !slices.ContainsFunc(binds, func(b state.Bind) bool { return replaces(b, at) }) {
+		if !slices.ContainsFunc(binds, func(b state.Bind) bool { return overridesImageVolume(b, at) }) {
 			all = append(all, state.Bind{At: at, Own: image.VolumeDir(at)})
 		}
 	}
 	return all
 }
 
-// Covers returns the mounts that are no volumes, and may hide a part of one. A file whose content is in the model is
-// meant to replace what is there.
+// Covers returns the non-volume mounts, which may hide part of a volume. It omits files defined in the model, which hide data on purpose.
 func Covers(l state.Launch) (all []state.Bind) {
-	for _, b := range mounts(l) {
+	for _, b := range allMountsOf(l) {
 		if !b.IsVolume() && b.File == "" {
 			all = append(all, state.Bind{At: path.Clean(b.At)})
 		}
@@ -36,7 +35,7 @@ func Covers(l state.Launch) (all []state.Bind) {
 	return all
 }
 
-func mounts(l state.Launch) []state.Bind {
+func allMountsOf(l state.Launch) []state.Bind {
 	binds := l.Binds.List()
 	for _, m := range rights.Mounts(l) {
 		binds = append(binds, state.Bind{At: m.At})
@@ -48,9 +47,9 @@ func mounts(l state.Launch) []state.Bind {
 	return binds
 }
 
-// replaces reports whether b replaces a volume that the image declares. A volume at a parent path does too, because users expect it to hold all data
+// overridesImageVolume reports whether b replaces a volume that the image declares. A volume at a parent path does too, because users expect it to hold all data
 // below it.
-func replaces(b state.Bind, declared string) bool {
+func overridesImageVolume(b state.Bind, declared string) bool {
 	return b.At == declared || b.IsVolume() && !b.ReadOnly && !b.NoSeed && strings.HasPrefix(declared, b.At+"/")
 }
 
@@ -69,8 +68,7 @@ func Check(all []state.Bind) error {
 	return nil
 }
 
-// Locate returns the volumes with Own as the name of their directory. A volume that has none yet takes over the one that an
-// image has made for the same path.
+// Locate returns the volumes with Own set to their directory's name. A volume without a directory reuses that of an image's VOLUME at the same path.
 func Locate(all []state.Bind, exists func(dir string) bool) []state.Bind {
 	out := slices.Clone(all)
 	for i, v := range all {

@@ -9,53 +9,53 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Change is the volumes of a service before and after a deployment.
+// Change describes a service's volumes before and after a deployment.
 type Change struct {
 	System  string       `json:"system"`
 	Service string       `json:"service"`
 	Old     []state.Bind `json:"old"`
 	New     []state.Bind `json:"new"`
-	// OldCovers and NewCovers are the results of Covers.
+	// OldCovers and NewCovers are the non-volume mounts that may hide part of a volume (see Covers), before and after the deployment.
 	OldCovers []state.Bind `json:"old_covers,omitempty"`
 	NewCovers []state.Bind `json:"new_covers,omitempty"`
-	// Others are the shared volumes that other services have afterwards.
+	// Others are the shared volumes that other services mount after the deployment.
 	Others []state.Bind `json:"others"`
-	// Mounted names the shared volumes of all services. Release a471ed3 has it in place of Others, which is then nil.
+	// Mounted names the shared volumes of all services. Only the old release a471ed3 sends it, instead of Others, which is then nil.
 	Mounted []string `json:"mounted,omitempty"`
 }
 
 // Disk reports which of a service's volumes exist and contain data.
 type Disk interface {
-	// Exists reports whether the service's own state has this directory.
+	// Exists reports whether this directory exists in the service's own data directory.
 	Exists(dir string) bool
-	// HasData reports whether a volume has files below a relative path, apart from those below the excepted ones.
+	// HasData reports whether a volume has any files under the relative path below, ignoring the paths in except.
 	HasData(v state.Bind, below string, except []string) bool
 }
 
 // Orphan is existing volume data that a service would no longer see after a deployment.
 type Orphan struct {
 	Volume state.Bind `json:"volume"`
-	// Cover is the path of a new mount that would hide a part of Volume; "" = nothing mounts Volume any more.
+	// Cover is the path of a new mount that would hide a part of Volume. It is empty if Volume would no longer be mounted at all.
 	Cover string `json:"cover,omitempty"`
 }
 
-// Orphans returns the data that the program sees before the change, and would miss afterwards.
+// Orphans returns the volume data that the container can see before the deployment, but could no longer see afterwards.
 func (c Change) Orphans(d Disk) (found []Orphan) {
-	x := mountComparison{before: append(Locate(c.Old, d.Exists), c.OldCovers...), after: append(Locate(c.New, d.Exists), c.NewCovers...), others: c.others()}
+	x := mountComparison{before: append(Locate(c.Old, d.Exists), c.OldCovers...), after: append(Locate(c.New, d.Exists), c.NewCovers...), others: c.mountsOfOtherServices()}
 	all := slices.Concat(x.before, x.after, x.others)
 	for _, old := range x.before {
 		if readsOthersData := old.Shared != "" && old.ReadOnly; readsOthersData || !old.IsVolume() {
 			continue
 		}
-		borders := all.borders(old)
+		borders := all.visibilityBoundaries(old)
 		for i, below := range borders {
-			p := sourceOf(old, below)
-			if top, _ := x.before.resolve(path.Join(old.At, below)); top != old || x.staysVisible(old, p) {
+			p := volumePathSeenThrough(old, below)
+			if top, _ := x.before.resolveContainerPath(path.Join(old.At, below)); top != old || x.filesStayVisible(old, p) {
 				continue
 			}
 			o := Orphan{Volume: old}
-			if next, ok := x.successor(old); ok {
-				cover, _ := x.after.resolve(path.Join(next.At, below))
+			if next, ok := x.mountAfterDeployment(old); ok {
+				cover, _ := x.after.resolveContainerPath(path.Join(next.At, below))
 				o = Orphan{next, cover.At}
 			}
 			if !slices.Contains(found, o) && d.HasData(old, below, slices.Concat(borders[:i], borders[i+1:])) {
@@ -66,7 +66,7 @@ func (c Change) Orphans(d Disk) (found []Orphan) {
 	return found
 }
 
-func (c Change) others() (all mountSet) {
+func (c Change) mountsOfOtherServices() (all mountSet) {
 	if c.Others != nil {
 		return c.Others
 	}
@@ -78,20 +78,20 @@ func (c Change) others() (all mountSet) {
 
 type mountComparison struct{ before, after, others mountSet }
 
-// staysVisible reports whether the files at p, which the program saw through the mount old, are still reachable after the change.
-func (x mountComparison) staysVisible(old state.Bind, p volumePath) bool {
-	if x.after.shows(old, p) {
+// filesStayVisible reports whether the files at p, which the program saw through the mount old, are still reachable after the change.
+func (x mountComparison) filesStayVisible(old state.Bind, p volumePath) bool {
+	if x.after.exposesVolumePath(old, p) {
 		return true
 	}
-	if next, ok := x.successor(old); ok {
-		return x.after.shows(next, p)
+	if next, ok := x.mountAfterDeployment(old); ok {
+		return x.after.exposesVolumePath(next, p)
 	}
 	replaces := func(m state.Bind) bool { return m.At == old.At }
-	shows := func(m state.Bind) bool { return x.after.shows(m, p) }
-	isNewPart := func(m state.Bind) bool { return sameVolume(m, old) && !x.before.has(m) }
-	contains := func(m state.Bind) bool { _, ok := p.within(m); return ok }
+	shows := func(m state.Bind) bool { return x.after.exposesVolumePath(m, p) }
+	isNewPart := func(m state.Bind) bool { return sameVolume(m, old) && !x.before.containsSameMount(m) }
+	contains := func(m state.Bind) bool { _, ok := p.relativeToMountSource(m); return ok }
 	switch {
-	case slices.ContainsFunc(x.after, replaces): // the program still looks there, whatever it could find elsewhere
+	case slices.ContainsFunc(x.after, replaces): // the program still looks for the files at the old path, so it does not help that they are mounted elsewhere
 		return false
 	case slices.ContainsFunc(x.after, shows):
 		return true
@@ -99,15 +99,15 @@ func (x mountComparison) staysVisible(old state.Bind, p volumePath) bool {
 	return !slices.ContainsFunc(x.after, isNewPart) && slices.ContainsFunc(x.others, contains) // another service still mounts the files
 }
 
-// successor returns the mount that has the directory of old afterwards: at the same path, or at a new one. If the old path
-// gets another part of the volume, that is no move.
-func (x mountComparison) successor(old state.Bind) (next state.Bind, ok bool) {
+// mountAfterDeployment returns the mount that provides the directory of old after the deployment, at the same or a new path. If the old path gets another part
+// of the volume, the directory does not count as moved.
+func (x mountComparison) mountAfterDeployment(old state.Bind) (next state.Bind, ok bool) {
 	for _, m := range x.after {
-		same := sourceOf(m, ".") == sourceOf(old, ".")
+		same := volumePathSeenThrough(m, ".") == volumePathSeenThrough(old, ".")
 		if m.At == old.At && sameVolume(m, old) {
 			return m, same
 		}
-		if same && !x.before.has(m) {
+		if same && !x.before.containsSameMount(m) {
 			next, ok = m, true
 		}
 	}
@@ -117,17 +117,17 @@ func (x mountComparison) successor(old state.Bind) (next state.Bind, ok bool) {
 func sameVolume(a, b state.Bind) bool { return a.Own == b.Own && a.Shared == b.Shared }
 
 // Assumed returns a Disk for a node that cannot be asked. It assumes that all old volumes exist and contain data.
-func (c Change) Assumed() Disk { return assumedFullDisk(c.Old) }
+func (c Change) Assumed() Disk { return diskAssumedToHaveData(c.Old) }
 
-type assumedFullDisk []state.Bind
+type diskAssumedToHaveData []state.Bind
 
-func (a assumedFullDisk) Exists(dir string) bool {
+func (a diskAssumedToHaveData) Exists(dir string) bool {
 	return slices.ContainsFunc(a, func(v state.Bind) bool { return v.Own == dir })
 }
 
-func (assumedFullDisk) HasData(state.Bind, string, []string) bool { return true }
+func (diskAssumedToHaveData) HasData(state.Bind, string, []string) bool { return true }
 
-// Describe says what would happen to a service, and how its model can avoid that.
+// Describe explains to the user which data a deployment would hide from a service, and how to change the model to avoid that.
 func (o Orphan) Describe(service string) (problem, wayOut string) {
 	v := o.Volume
 	problem = fmt.Sprintf("%s has data in its volume at %s, which the service would no longer see", service, v.At)

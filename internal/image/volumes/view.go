@@ -15,52 +15,54 @@ type volumePath struct {
 	path        string // begins with a slash
 }
 
-// sourceOf returns the place that a mount shows at a path relative to it.
-func sourceOf(m state.Bind, below string) volumePath {
+// volumePathSeenThrough returns the location in a volume that is visible at the relative path below under the mount m.
+func volumePathSeenThrough(m state.Bind, below string) volumePath {
 	return volumePath{m.Own, m.Shared, path.Join("/", m.Subpath, below)}
 }
 
-// within returns where p is relative to a mount, if it is in what that mounts.
-func (p volumePath) within(m state.Bind) (below string, ok bool) {
-	below, ok = relative(path.Join("/", m.Subpath), p.path)
+// relativeToMountSource returns p's path relative to the source of mount m, if p lies inside that source.
+func (p volumePath) relativeToMountSource(m state.Bind) (below string, ok bool) {
+	below, ok = relativePathIfInside(path.Join("/", m.Subpath), p.path)
 	return below, ok && m.Own == p.own && m.Shared == p.shared
 }
 
-// relative returns name relative to dir, if it is dir or below it. Both are absolute and clean.
-func relative(dir, name string) (string, bool) {
+// relativePathIfInside returns name relative to dir, if it is dir or below it. Both are absolute and clean.
+func relativePathIfInside(dir, name string) (string, bool) {
 	rest, ok := strings.CutPrefix(name+"/", strings.TrimSuffix(dir, "/")+"/")
 	return path.Join(".", rest), ok
 }
 
-// resolve returns the innermost mount that has a path of the program, and what is seen there.
-func (v mountSet) resolve(at string) (top state.Bind, seen volumePath) {
+// resolveContainerPath returns the innermost mount that covers a path in the container, and the volume location that is visible at that path.
+func (v mountSet) resolveContainerPath(at string) (top state.Bind, seen volumePath) {
 	for _, m := range v {
-		if below, ok := relative(m.At, at); ok && len(m.At) > len(top.At) {
-			top, seen = m, sourceOf(m, below)
+		if below, ok := relativePathIfInside(m.At, at); ok && len(m.At) > len(top.At) {
+			top, seen = m, volumePathSeenThrough(m, below)
 		}
 	}
 	return top, seen
 }
 
-// shows reports whether the program finds p where the mount m would have it.
-func (v mountSet) shows(m state.Bind, p volumePath) bool {
-	below, ok := p.within(m)
-	_, seen := v.resolve(path.Join(m.At, below))
+// exposesVolumePath reports whether the volume location p is visible in the container at the path where the mount m would put it.
+func (v mountSet) exposesVolumePath(m state.Bind, p volumePath) bool {
+	below, ok := p.relativeToMountSource(m)
+	_, seen := v.resolveContainerPath(path.Join(m.At, below))
 	return ok && seen == p
 }
 
-// has reports whether the same directory is mounted at the path of m.
-func (v mountSet) has(m state.Bind) bool {
-	return slices.ContainsFunc(v, func(o state.Bind) bool { return o.At == m.At && sourceOf(o, ".") == sourceOf(m, ".") })
+// containsSameMount reports whether the set mounts the same directory as m, at the same path.
+func (v mountSet) containsSameMount(m state.Bind) bool {
+	return slices.ContainsFunc(v, func(o state.Bind) bool {
+		return o.At == m.At && volumePathSeenThrough(o, ".") == volumePathSeenThrough(m, ".")
+	})
 }
 
-// borders returns the paths, relative to m, at which any mount starts or stops showing m's files. Between two borders, all files are visible or none.
-func (v mountSet) borders(m state.Bind) []string {
+// visibilityBoundaries returns the paths, relative to m, at which any mount starts or stops showing m's files. Between two borders, all files are visible or none.
+func (v mountSet) visibilityBoundaries(m state.Bind) []string {
 	found := map[string]bool{}
 	for _, outer := range v {
 		for _, inner := range v {
-			if below, ok := relative(outer.At, inner.At); ok {
-				if border, ok := sourceOf(outer, below).within(m); ok {
+			if below, ok := relativePathIfInside(outer.At, inner.At); ok {
+				if border, ok := volumePathSeenThrough(outer, below).relativeToMountSource(m); ok {
 					found[border] = true
 				}
 			}

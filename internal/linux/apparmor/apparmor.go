@@ -28,19 +28,19 @@ import (
 var profiles string
 
 const (
-	imageProfile = "isonomia-image"
-	resetProfile = "isonomia-reset"
+	imageProfileName = "isonomia-image"
+	resetProfileName = "isonomia-reset"
 
-	thisThread  = "/proc/thread-self"
-	currentFile = "attr/apparmor/current" // has the profile of a thread
-	execFile    = "attr/apparmor/exec"    // has the profile that a thread gets at its next exec
+	threadSelfProcDir   = "/proc/thread-self"
+	currentFile         = "attr/apparmor/current" // this file holds a thread's current AppArmor profile
+	execProfileAttrPath = "attr/apparmor/exec"    // this file holds the AppArmor profile that a thread gets at its next exec
 
-	parserDirs    = "/usr/local/sbin:/usr/sbin:/sbin:/usr/bin:/run/current-system/sw/bin"
-	parserTimeout = time.Minute
+	appArmorParserSearchPath = "/usr/local/sbin:/usr/sbin:/sbin:/usr/bin:/run/current-system/sw/bin"
+	parserTimeout            = time.Minute
 )
 
-// ShellCommand makes a shell enter the profile. The shell goes on silently if that fails.
-const ShellCommand = "echo changeprofile " + imageProfile + " 2>/dev/null >/proc/self/" + currentFile
+// ShellCommand is a shell command that switches the shell to the images' AppArmor profile. The shell continues silently if that fails.
+const ShellCommand = "echo changeprofile " + imageProfileName + " 2>/dev/null >/proc/self/" + currentFile
 
 // profileOf returns the profile of a process or thread, given by its directory in /proc. Without AppArmor the name is "".
 func profileOf(dir string) (name string, unconfined bool) {
@@ -50,7 +50,7 @@ func profileOf(dir string) (name string, unconfined bool) {
 }
 
 func writeThreadAttribute(file, command, profile string) error {
-	f, err := os.OpenFile(filepath.Join(thisThread, file), os.O_WRONLY, 0)
+	f, err := os.OpenFile(filepath.Join(threadSelfProcDir, file), os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
@@ -62,23 +62,23 @@ func changeProfile(name string) error {
 	return writeThreadAttribute(currentFile, "changeprofile", name)
 }
 
-// Needed reports whether the machine's profiles can attach to the programs that the calling thread starts.
+// Needed reports whether the host's AppArmor profiles could attach to programs that the calling thread starts, so that ours is needed.
 func Needed() bool {
-	_, unconfined := profileOf(thisThread)
+	_, unconfined := profileOf(threadSelfProcDir)
 	return unconfined
 }
 
-// loading keeps concurrent starts from running one parser each.
-var loading sync.Mutex
+// profileLoadMutex keeps concurrently starting containers from each running apparmor_parser.
+var profileLoadMutex sync.Mutex
 
-// Load loads the profiles into the kernel, unless they are there already or are not needed.
+// Load loads Isonomia's AppArmor profiles into the kernel, unless they are already loaded or are not needed.
 func Load() error {
-	loading.Lock()
-	defer loading.Unlock()
+	profileLoadMutex.Lock()
+	defer profileLoadMutex.Unlock()
 	if !Needed() || testProfileChange() == nil {
 		return nil
 	}
-	parser, err := findParser()
+	parser, err := findAppArmorParser()
 	if err != nil {
 		return err
 	}
@@ -92,8 +92,8 @@ func Load() error {
 	return testProfileChange()
 }
 
-func findParser() (string, error) {
-	for _, dir := range filepath.SplitList(parserDirs) {
+func findAppArmorParser() (string, error) {
+	for _, dir := range filepath.SplitList(appArmorParserSearchPath) {
 		if path, err := exec.LookPath(filepath.Join(dir, "apparmor_parser")); err == nil {
 			return path, nil
 		}
@@ -101,51 +101,51 @@ func findParser() (string, error) {
 	return "", errors.New("apparmor_parser is not installed")
 }
 
-// testProfileChange takes the steps of EnterAtExec on a thread that ends afterwards, because a thread on which they fail may keep the wrong profile.
+// testProfileChange tries the steps of EnterAtExec on a throwaway thread, because a thread on which they fail may keep the wrong profile.
 func testProfileChange() error {
 	return ownthread.Run(func() error {
-		if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil { // as on the keeper's forking thread
+		if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil { // the thread from which the keeper (process supervisor) forks services has the same setting
 			return os.NewSyscallError("prctl", err)
 		}
-		if err := cmp.Or(writeThreadAttribute(execFile, "exec", imageProfile), cancelExecRequest()); err != nil {
+		if err := cmp.Or(writeThreadAttribute(execProfileAttrPath, "exec", imageProfileName), cancelProfileChangeAtExec()); err != nil {
 			return fmt.Errorf("the kernel refuses a change of the profile: %w", err)
 		}
 		return nil
 	})
 }
 
-// cancelExecRequest undoes a request to execFile. The kernel has no command for that, but it forgets the request when the
+// cancelProfileChangeAtExec undoes a request to execProfileAttrPath. The kernel has no command for that, but it forgets the request when the
 // thread changes from one unconfined profile to another.
-func cancelExecRequest() error {
-	own, _ := profileOf(thisThread)
-	if err := changeProfile(resetProfile); err != nil {
+func cancelProfileChangeAtExec() error {
+	own, _ := profileOf(threadSelfProcDir)
+	if err := changeProfile(resetProfileName); err != nil {
 		return err
 	}
 	return changeProfile(own)
 }
 
-// Usable reports whether the profile is needed and loaded.
+// Usable reports whether the AppArmor profile for images is needed and loaded.
 func Usable() bool { return Needed() && testProfileChange() == nil }
 
-// Enter gives the profile to the calling thread, and so to the programs that it starts. The thread must be locked, and end afterwards.
+// Enter switches the calling thread, and the programs that it starts, to the images' profile. The thread must be locked, and exit afterwards.
 func Enter() {
 	if Needed() {
-		_ = changeProfile(imageProfile) // doctor reports why the profile is missing
+		_ = changeProfile(imageProfileName) // ignore the error; "isonomia doctor" reports why the profile is missing
 	}
 }
 
-// EnterLike calls Enter if a process has the profile. The process is given by its directory in /proc.
+// EnterLike switches the calling thread to the images' profile if another process, given by its directory in /proc, has that profile.
 func EnterLike(process string) {
-	if name, _ := profileOf(process); name == imageProfile {
+	if name, _ := profileOf(process); name == imageProfileName {
 		Enter()
 	}
 }
 
-// EnterAtExec is Enter for a locked thread that lives on: only the programs that it starts before cancel get the profile.
-// The kernel clears the parent-death signal of those programs. Check Usable first.
+// EnterAtExec is like Enter for a locked thread that keeps running: only programs that it starts before calling cancel get the AppArmor profile. The
+// kernel clears the parent-death signal of those programs. Check Usable first.
 func EnterAtExec() (cancel func()) {
-	if writeThreadAttribute(execFile, "exec", imageProfile) != nil {
+	if writeThreadAttribute(execProfileAttrPath, "exec", imageProfileName) != nil {
 		return func() {}
 	}
-	return func() { _ = cancelExecRequest() } // fails only if the profiles were unloaded meanwhile
+	return func() { _ = cancelProfileChangeAtExec() } // fails only if the profiles were unloaded meanwhile
 }

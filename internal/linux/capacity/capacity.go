@@ -32,16 +32,16 @@ func Around(controller string) (groups Groups) {
 		dir, err = cgroup.Locate("self", "")
 	}
 	for ; err == nil && unix.Access(dir+"/cgroup.procs", unix.F_OK) == nil; dir = filepath.Dir(dir) {
-		if !isKeepersRoot(dir) {
+		if !isServicesParentCgroup(dir) {
 			groups = append(groups, dir)
 		}
 	}
 	return groups
 }
 
-// isKeepersRoot reports whether dir is the cgroup that contains a keeper's services. Its limit is the services' memory budget, which the proxy must
+// isServicesParentCgroup reports whether dir is the cgroup that contains a keeper's services. Its limit is the services' memory budget, which the proxy must
 // not mistake for the machine's size.
-func isKeepersRoot(dir string) bool {
+func isServicesParentCgroup(dir string) bool {
 	is, _ := filepath.Match(cgroup.KeeperGlob, filepath.Base(dir))
 	return is
 }
@@ -72,7 +72,7 @@ func (g Groups) lowestLimit(machine float64, limitOf func(dir string) float64) L
 
 // memoryLimit returns a cgroup's memory limit, or 0 if it has none. In cgroup v1 this includes the limits of ancestors that a container cannot see.
 func memoryLimit(dir string) (bytes float64) {
-	if scanNumbers(dir+"/memory.max", &bytes) {
+	if scanNumbersFromFile(dir+"/memory.max", &bytes) {
 		return bytes
 	}
 	var buf [2048]byte
@@ -83,16 +83,16 @@ func memoryLimit(dir string) (bytes float64) {
 // cpuQuota returns a cgroup's CPU limit in cores, or 0 or less if it has none.
 func cpuQuota(dir string) float64 {
 	var allowed, period float64
-	if scanNumbers(dir+"/cpu.max", &allowed, &period) {
+	if scanNumbersFromFile(dir+"/cpu.max", &allowed, &period) {
 		return allowed / period
 	}
-	if scanNumbers(dir+"/cpu.cfs_quota_us", &allowed) && scanNumbers(dir+"/cpu.cfs_period_us", &period) {
+	if scanNumbersFromFile(dir+"/cpu.cfs_quota_us", &allowed) && scanNumbersFromFile(dir+"/cpu.cfs_period_us", &period) {
 		return allowed / period
 	}
 	return 0
 }
 
-func scanNumbers(path string, numbers ...any) bool {
+func scanNumbersFromFile(path string, numbers ...any) bool {
 	var buf [64]byte
 	_, err := fmt.Sscan(string(procfile.Read(buf[:], path)), numbers...)
 	return err == nil

@@ -28,15 +28,15 @@ func Locate(pid, controller string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	dir := findDirectory(string(mounts), string(own), controller)
+	dir := findCgroupDirectory(string(mounts), string(own), controller)
 	if dir == "" {
 		return "", fmt.Errorf("no %s is mounted on this machine", map[bool]string{false: "cgroup file system with the controller " + controller, true: "cgroup v2 file system"}[controller == ""])
 	}
 	return dir, nil
 }
 
-// findDirectory finds a process's cgroup directory from the contents of /proc/self/mountinfo and /proc/PID/cgroup. It returns "" if there is none.
-func findDirectory(mounts, own, controller string) string {
+// findCgroupDirectory finds a process's cgroup directory from the contents of /proc/self/mountinfo and /proc/PID/cgroup. It returns "" if there is none.
+func findCgroupDirectory(mounts, own, controller string) string {
 	path := Member(own, controller)
 	if path == "" || strings.Contains(path, "..") {
 		return ""

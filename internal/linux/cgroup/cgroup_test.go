@@ -21,7 +21,7 @@ func TestDirectory(t *testing.T) {
 		{mounts, "0::/\n", "memory", ""},
 		{inner, "4:memory:/a\n0::/docker/x/y\n", "memory", ""},
 	} {
-		if got := findDirectory(c.mounts, c.own, c.controller); got != c.want {
+		if got := findCgroupDirectory(c.mounts, c.own, c.controller); got != c.want {
 			t.Errorf("%q, %q: %q, want %q", c.own, c.controller, got, c.want)
 		}
 	}
@@ -31,5 +31,5 @@ func TestDirectory(t *testing.T) {
 func FuzzDirectory(f *testing.F) {
 	f.Add("41 31 0:38 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n", "0::/a\n", "")
 	f.Add("30 23 0:26 / /sys/fs/cgroup/cpu rw - cgroup cgroup rw,cpu\n", "2:cpu:/a\n", "cpu")
-	f.Fuzz(func(_ *testing.T, mounts, own, controller string) { findDirectory(mounts, own, controller) })
+	f.Fuzz(func(_ *testing.T, mounts, own, controller string) { findCgroupDirectory(mounts, own, controller) })
 }

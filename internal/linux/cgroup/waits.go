@@ -8,16 +8,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
 )
 
-// Extent says how many tasks of a group wait during a stall.
+// Extent selects a line of a cgroup's pressure (PSI) file: whether some or all of the group's tasks were stalled.
 type Extent string
 
-// The lines of a pressure file.
+// The two kinds of lines in a pressure stall (PSI) file.
 const (
 	Some Extent = "some"
 	Full Extent = "full"
 )
 
-// Stall returns for how long a group of version 2 has waited for "cpu", "memory" or "io". procfs reads only the machine's files.
+// Stall returns how long a cgroup v2 has stalled on "cpu", "memory" or "io". The procfs library reads only the machine-wide PSI files.
 func Stall(dir, resource string, extent Extent) (time.Duration, bool) {
 	var buf [256]byte
 	for line := range bytes.Lines(procfile.Read(buf[:], dir+"/"+resource+".pressure")) {
@@ -30,7 +30,7 @@ func Stall(dir, resource string, extent Extent) (time.Duration, bool) {
 	return 0, false
 }
 
-// Throttling is how a group's own quota has held it back.
+// Throttling holds the counters of how much a cgroup's own CPU quota has slowed it down.
 type Throttling struct {
 	Time               time.Duration // summed over all processors
 	Periods, Exhausted int64         // quota periods in which the group ran, and in which it used up its quota

@@ -16,15 +16,15 @@ import (
 )
 
 const (
-	sampleInterval = 3 * time.Second
-	minBurstBytes  = 4 << 20 // allocating less than this between two samples leaves too little garbage to matter
-	quietFraction  = 4       // a burst is over when the allocation rate has fallen to a quarter of its peak
+	sampleInterval      = 3 * time.Second
+	minBurstBytes       = 4 << 20 // allocating less than this between two samples leaves too little garbage to matter
+	burstEndRateDivisor = 4       // a burst is over when the allocation rate has fallen to a quarter of its peak
 )
 
 // Release frees the garbage on the heap, which the Go runtime would return only after minutes, and unmaps the program's own file.
 func Release() {
 	debug.FreeOSMemory()
-	unmapProgram()
+	dropExecutablePages()
 }
 
 // ReleaseAfterBursts calls Release each time that a burst of allocations has ended, until ctx ends. The start of the process counts as
@@ -33,7 +33,7 @@ func ReleaseAfterBursts(ctx context.Context) {
 	ticker := time.NewTicker(sampleInterval)
 	defer ticker.Stop()
 	allocated := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
-	var bursts burstDetector
+	var bursts allocationBurstDetector
 	for {
 		select {
 		case <-ctx.Done():
@@ -41,37 +41,37 @@ func ReleaseAfterBursts(ctx context.Context) {
 		case <-ticker.C:
 		}
 		metrics.Read(allocated)
-		if bursts.hasEnded(allocated[0].Value.Uint64()) {
+		if bursts.hasBurstEnded(allocated[0].Value.Uint64()) {
 			Release()
 		}
 	}
 }
 
-// burstDetector finds the ends of bursts in regular samples of the number of bytes that the process has allocated so far.
-type burstDetector struct {
+// allocationBurstDetector finds the ends of bursts in regular samples of the number of bytes that the process has allocated so far.
+type allocationBurstDetector struct {
 	lastTotal uint64
 	peak      uint64 // the most bytes that were allocated between two samples since the last burst ended
 }
 
-func (b *burstDetector) hasEnded(total uint64) bool {
+func (b *allocationBurstDetector) hasBurstEnded(total uint64) bool {
 	recent := total - b.lastTotal
 	b.lastTotal = total
 	b.peak = max(b.peak, recent)
-	if b.peak < minBurstBytes || recent > b.peak/quietFraction {
+	if b.peak < minBurstBytes || recent > b.peak/burstEndRateDivisor {
 		return false
 	}
 	b.peak = 0
 	return true
 }
 
-// unmapProgram drops the pages of the executable file from this process. The initialisation of all packages touches tens of megabytes
+// dropExecutablePages drops the pages of the executable file from this process. The initialisation of all packages touches tens of megabytes
 // that are never used again. The pages stay in the page cache until the kernel needs the memory, and the next access maps them again.
-func unmapProgram() {
+func dropExecutablePages() {
 	program, err := os.Readlink("/proc/self/exe")
 	if err != nil {
 		return
 	}
-	smaps, _ := os.ReadFile("/proc/self/smaps") // without the list, nothing is unmapped
+	smaps, _ := os.ReadFile("/proc/self/smaps") // if smaps cannot be read, nothing is unmapped
 	var header []byte
 	for line := range bytes.Lines(smaps) {
 		name, value, _ := bytes.Cut(line, []byte(" "))

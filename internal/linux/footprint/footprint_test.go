@@ -16,12 +16,12 @@ func TestOnlyTheEndOfABurstReleasesMemory(t *testing.T) {
 		"a burst beside load": {[]uint64{5, 80, 60, 5, 5, 5}, []uint64{3}},
 		"two bursts":          {[]uint64{20, 1, 1, 20, 1}, []uint64{1, 4}},
 	} {
-		var bursts burstDetector
+		var bursts allocationBurstDetector
 		var total uint64
 		var got []uint64
 		for i, megabytes := range c.megabytes {
 			total += megabytes << 20
-			if bursts.hasEnded(total) {
+			if bursts.hasBurstEnded(total) {
 				got = append(got, uint64(i))
 			}
 		}

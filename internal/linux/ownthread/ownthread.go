@@ -14,7 +14,7 @@ func Run(f func() error) error {
 		runtime.LockOSThread()
 		if syscall.Gettid() != syscall.Getpid() {
 			done <- f()
-			return // without UnlockOSThread the thread ends
+			return // the goroutine does not call UnlockOSThread, so Go terminates the thread when it returns
 		}
 		defer runtime.UnlockOSThread()
 		done <- Run(f)

@@ -1,4 +1,4 @@
-// Package procfile reads figures from the files of /proc and of control groups, cheaply enough to do so all day.
+// Package procfile reads numbers from files in /proc and in cgroups, cheaply enough for constant polling.
 package procfile
 
 import (
@@ -12,8 +12,7 @@ import (
 // Tick is the unit of processor times in /proc: USER_HZ is 100 on all architectures that Go supports.
 const Tick = 10 * time.Millisecond
 
-// Read returns as much of a file of the kernel as fits into buf; nil if it cannot be read. It takes three system
-// calls, where os.ReadFile takes ten.
+// Read reads as much of a /proc or cgroup file as fits into buf, or returns nil on an error. It needs three system calls; os.ReadFile needs ten.
 func Read(buf []byte, path string) []byte {
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -27,7 +26,7 @@ func Read(buf []byte, path string) []byte {
 	return buf[:n]
 }
 
-// Figure returns the number of the line "NAME NUMBER ..." in a file of the kernel.
+// Figure returns NUMBER from the line "NAME NUMBER ..." in the content of a /proc or cgroup file.
 func Figure(text []byte, name string) (int64, bool) {
 	for line := range bytes.Lines(text) {
 		if rest, ok := bytes.CutPrefix(line, []byte(name)); ok && len(rest) > 0 && (rest[0] == ' ' || rest[0] == '\t') {
@@ -39,15 +38,15 @@ func Figure(text []byte, name string) (int64, bool) {
 	return 0, false
 }
 
-// Number returns the content of a file that has one number.
+// Number parses a /proc or cgroup file that contains a single number.
 func Number(path string) (int64, bool) {
 	var buf [32]byte
 	n, err := strconv.ParseInt(string(bytes.TrimSpace(Read(buf[:], path))), 10, 64)
 	return n, err == nil
 }
 
-// DiskBytes returns what the process or thread with that directory has read from and written to disks. A process
-// inherits the counts of the children that it has waited for.
+// DiskBytes returns the bytes that a process or thread, given by its /proc directory, has read from and written to disks. A process inherits the
+// counts of the children that it has waited for.
 func DiskBytes(dir string) int64 {
 	var buf [256]byte
 	text := Read(buf[:], dir+"/io")

@@ -91,7 +91,7 @@ func SumFile(path string, part Part) (Sums, error) {
 	return sums, nil
 }
 
-// Look returns the checksums of the same Part from both copies. It fails unless the copies are connected and in sync.
+// Look is a function that returns the checksums of one disk range on both nodes. It fails unless the two copies are connected and in sync.
 type Look func(context.Context) (own, peer Sums, _ error)
 
 // Differences returns how many blocks differ permanently. A write in progress may have reached only one copy, so a block counts only if it stays

@@ -43,14 +43,14 @@ type processStatus struct {
 
 var executableID = sync.OnceValue(func() string { return fileID(selfExecutable) })
 
-// Ensure sends an order to the helper process. If the process is missing, hangs or runs another executable, Ensure first starts this executable with
-// args. Calls for one Socket must not overlap.
+// Ensure sends a configuration (order) to the helper process. If the process is missing, hangs or runs another executable, Ensure first starts this
+// executable with args. Calls for one Socket must not overlap.
 func (s Socket) Ensure(ctx context.Context, order any, args ...string) error {
-	now, err := s.sendOrder(ctx, order)
+	now, err := s.sendConfiguration(ctx, order)
 	if os.IsTimeout(err) { // retry once, because the caller itself may have stalled
 		brief, cancel := context.WithTimeout(ctx, retryReplyTimeout)
 		defer cancel()
-		now, err = s.sendOrder(brief, order)
+		now, err = s.sendConfiguration(brief, order)
 	}
 	if err == nil && now.Program == executableID() {
 		return nil
@@ -58,21 +58,21 @@ func (s Socket) Ensure(ctx context.Context, order any, args ...string) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if err := startProcess(ctx, args); err != nil {
+	if err := startHelperProcess(ctx, args); err != nil {
 		return fmt.Errorf("start %s: %w", args[0], err)
 	}
-	_, err = s.sendOrder(ctx, order)
+	_, err = s.sendConfiguration(ctx, order)
 	return err
 }
 
 // Trouble returns the problem that the helper process reports, or "" if it has none.
 func (s Socket) Trouble(ctx context.Context) (string, error) {
-	now, err := s.sendOrder(ctx, nil)
+	now, err := s.sendConfiguration(ctx, nil)
 	return now.Trouble, err
 }
 
-func (s Socket) sendOrder(ctx context.Context, order any) (answer processStatus, err error) {
-	c, err := s.dial(orderConnectionByte)
+func (s Socket) sendConfiguration(ctx context.Context, order any) (answer processStatus, err error) {
+	c, err := s.dialWithPurposeByte(orderConnectionByte)
 	if err != nil {
 		return answer, err
 	}
@@ -86,7 +86,7 @@ func (s Socket) sendOrder(ctx context.Context, order any) (answer processStatus,
 	return answer, err
 }
 
-func startProcess(ctx context.Context, args []string) error {
+func startHelperProcess(ctx context.Context, args []string) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	output, theirs, err := os.Pipe()
@@ -119,7 +119,7 @@ func startProcess(ctx context.Context, args []string) error {
 func (s Socket) Kill() error {
 	c, err := s.connect()
 	if err == nil {
-		err = killPeer(c)
+		err = killProcessBehindSocket(c)
 		c.Close()
 	}
 	if err != nil && !errors.Is(err, ErrNotRunning) {
@@ -141,7 +141,7 @@ func KillAll(dir string) (err error) {
 	return err
 }
 
-func killPeer(c *net.UnixConn) error {
+func killProcessBehindSocket(c *net.UnixConn) error {
 	peer, err := unixnet.PeerOf(c)
 	if err != nil {
 		return err

@@ -38,8 +38,8 @@ type Service[Order any] interface {
 func Run[Order any](s Socket, service Service[Order]) error {
 	runtime.MemProfileRate = 0
 	signal.Reset(unix.SIGTERM, unix.SIGINT)
-	_ = os.WriteFile("/proc/self/comm", []byte("isonomia-"+s.Kind), 0)                       // otherwise top shows "exe"
-	_ = os.WriteFile("/proc/self/oom_score_adj", []byte(strconv.Itoa(oomScoreNeverKill)), 0) // if this fails, the process keeps the agent's score
+	_ = os.WriteFile("/proc/self/comm", []byte("isonomia-"+s.Kind), 0)                       // set the process name, or top would show "exe"
+	_ = os.WriteFile("/proc/self/oom_score_adj", []byte(strconv.Itoa(oomScoreNeverKill)), 0) // if this fails, the process keeps the OOM score that it inherited from the agent
 	l, err := s.killPredecessorAndListen()
 	if err != nil {
 		return err

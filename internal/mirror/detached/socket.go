@@ -33,17 +33,17 @@ type Socket struct {
 	Tag  Tag
 }
 
-func (s Socket) name() string { return hex.EncodeToString(s.Tag[:]) + "." + s.Kind }
+func (s Socket) fileName() string { return hex.EncodeToString(s.Tag[:]) + "." + s.Kind }
 
 // Path returns the socket's file.
-func (s Socket) Path() string { return filepath.Join(s.Dir, s.name()) }
+func (s Socket) Path() string { return filepath.Join(s.Dir, s.fileName()) }
 
-// addresses returns a short path of the socket, and the abstract name to use if the disk accepts no new file. Any user can take an abstract name, so
+// pathAndAbstractAddresses returns a short path of the socket, and the abstract name to use if the disk accepts no new file. Any user can take an abstract name, so
 // it is only the fallback.
-func (s Socket) addresses(dir *os.File) []*net.UnixAddr {
+func (s Socket) pathAndAbstractAddresses(dir *os.File) []*net.UnixAddr {
 	return []*net.UnixAddr{
-		{Name: fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), s.name())},
-		{Name: "@isonomia/" + fileID(s.Dir) + "/" + s.name()},
+		{Name: fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), s.fileName())},
+		{Name: "@isonomia/" + fileID(s.Dir) + "/" + s.fileName()},
 	}
 }
 
@@ -56,10 +56,10 @@ func fileID(path string) string {
 	return fmt.Sprintf("%x-%x", st.Dev, st.Ino)
 }
 
-// Dial connects to the helper process's own service. Nothing sent on this connection is treated as an order.
-func (s Socket) Dial() (*net.UnixConn, error) { return s.dial(serviceConnectionByte) }
+// Dial connects to the service that the helper process offers. Nothing sent on this connection is treated as a configuration message.
+func (s Socket) Dial() (*net.UnixConn, error) { return s.dialWithPurposeByte(serviceConnectionByte) }
 
-func (s Socket) dial(purpose byte) (*net.UnixConn, error) {
+func (s Socket) dialWithPurposeByte(purpose byte) (*net.UnixConn, error) {
 	c, err := s.connect()
 	if err != nil {
 		return nil, err
@@ -80,7 +80,7 @@ func (s Socket) connect() (*net.UnixConn, error) {
 		return nil, err
 	}
 	defer dir.Close()
-	for _, address := range s.addresses(dir) {
+	for _, address := range s.pathAndAbstractAddresses(dir) {
 		c, err := net.DialUnix("unix", nil, address)
 		switch {
 		case errors.Is(err, unix.ENOENT), errors.Is(err, unix.ECONNREFUSED), errors.Is(err, unix.EAGAIN):
@@ -97,7 +97,7 @@ func (s Socket) connect() (*net.UnixConn, error) {
 
 func (s Socket) listen(dir *os.File) (l *net.UnixListener, err error) {
 	defer unix.Umask(unix.Umask(0o111)) // the directory's mode keeps out everybody but the proxy
-	for _, address := range s.addresses(dir) {
+	for _, address := range s.pathAndAbstractAddresses(dir) {
 		if l, err = net.ListenUnix("unix", address); err == nil {
 			l.SetUnlinkOnClose(false) // by then, the file may belong to a successor process
 			break

@@ -35,7 +35,7 @@ func Check(ctx context.Context) error {
 	if err := Installed(); err != nil {
 		return err
 	}
-	if !exists(underFakeRoot(procFile)) || !exists("/sys/fs/xfs") { // load them now, so that a failover does not have to
+	if !exists(underFakeRoot(procDRBDPath)) || !exists("/sys/fs/xfs") { // load the kernel modules now, so that a failover does not have to
 		if err := runProgram(ctx, "modprobe", "--all", "loop", "xfs", "drbd"); err != nil {
 			return err
 		}
@@ -57,7 +57,7 @@ func MissingPackages() (missing []string) {
 }
 
 func checkKernel() error {
-	if proc, err := os.ReadFile(underFakeRoot(procFile)); err == nil {
+	if proc, err := os.ReadFile(underFakeRoot(procDRBDPath)); err == nil {
 		if !bytes.HasPrefix(proc, []byte("version: 8.4.")) {
 			return errors.New("the node has loaded a DRBD module other than the kernel's own 8.4, and DRBD 9 is not supported: remove its package, such as drbd-dkms, and reboot")
 		}
@@ -67,11 +67,11 @@ func checkKernel() error {
 	if err := unix.Uname(&name); err != nil {
 		return err
 	}
-	return checkModules(unix.ByteSliceToString(name.Release[:]), bytes.Contains(name.Version[:], []byte("Ubuntu")))
+	return checkDRBDKernelModule(unix.ByteSliceToString(name.Release[:]), bytes.Contains(name.Version[:], []byte("Ubuntu")))
 }
 
-// checkModules returns an error if modprobe would not load the kernel's own DRBD 8.4 module.
-func checkModules(release string, isUbuntu bool) error {
+// checkDRBDKernelModule returns an error if modprobe would not load the kernel's own DRBD 8.4 module.
+func checkDRBDKernelModule(release string, isUbuntu bool) error {
 	for _, modules := range []string{"/lib/modules/", "/run/booted-system/kernel-modules/lib/modules/"} { // the second path is for NixOS
 		dir := underFakeRoot(modules + release)
 		for _, pattern := range []string{"/updates/drbd.ko*", "/updates/*/drbd.ko*", "/extra/drbd.ko*", "/extra/*/drbd.ko*", "/weak-updates/*/drbd.ko*"} {

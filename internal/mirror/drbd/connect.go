@@ -24,22 +24,22 @@ const (
 	attrHMAC          = 2
 	attrChecksums     = 5
 	attrProtocol      = 6
-	attrConnectPause  = 7  // seconds
-	attrPingInterval  = 9  // seconds
-	attrPingTimeout   = 10 // tenths of a second
+	attrConnectPause  = 7  // in seconds
+	attrPingInterval  = 9  // in seconds
+	attrPingTimeout   = 10 // in tenths of a second
 	attrBuffers       = 14 // in pages; half of them limit how much a resynchronisation checks per tenth of a second
 	attrDiscardMyData = 25
-	attrSocketCheck   = 34 // tenths of a second
+	attrSocketCheck   = 34 // in tenths of a second
 
 	protocolC = 3
 )
 
-// connect tells DRBD to connect to its peer through the relay. The split-brain policies keep their default, which is to disconnect. DRBD refuses a
+// connectToPeer tells DRBD to connect to its peer through the relay. The split-brain policies keep their default, which is to disconnect. DRBD refuses a
 // peer with different hash algorithms, so no release may change them.
-func (s slot) connect(ctx context.Context, secret string, follows bool) error {
+func (s deviceSlot) connectToPeer(ctx context.Context, secret string, follows bool) error {
 	secret = fmt.Sprintf("%.24x", sha256.Sum256([]byte("drbd "+secret))) // DRBD accepts a secret of at most 63 bytes
-	if isFake() {
-		return drbdsetup(ctx, "connect", s.minor(), secret, strconv.FormatBool(follows))
+	if usesFakeDRBD() {
+		return runDrbdsetup(ctx, "connect", s.minorNumber(), secret, strconv.FormatBool(follows))
 	}
 	_ = s.restrictPortToRoot() // without nftables, only the secret protects the port
 	var discard byte
@@ -52,17 +52,17 @@ func (s slot) connect(ctx context.Context, secret string, follows bool) error {
 	}
 	noMinor := nativeEndian.AppendUint32(nativeEndian.AppendUint32(nil, math.MaxUint32), 0)
 	answer, err := genericNetlinkRequest(family, commandConnect, noMinor,
-		nestedAttribute(attrContext, stringAttribute(attrResource, s.resource()), sockaddrAttribute(attrLocalAddr, s.listenAddr()), sockaddrAttribute(attrPeerAddr, s.relayAddr())),
+		nestedAttribute(attrContext, stringAttribute(attrResource, s.resourceName()), sockaddrAttribute(attrLocalAddr, s.listenAddr()), sockaddrAttribute(attrPeerAddr, s.relayAddr())),
 		nestedAttribute(attrNet, uint32Attribute(attrProtocol, protocolC), stringAttribute(attrSecret, secret), stringAttribute(attrHMAC, "sha256"),
 			stringAttribute(attrChecksums, "md5"), // checksums avoid sending equal blocks, such as unused ones; under emulation, SHA-1 takes six times as long as MD5
 			uint32Attribute(attrPingInterval, 1), uint32Attribute(attrPingTimeout, 40), uint32Attribute(attrConnectPause, 1), uint32Attribute(attrSocketCheck, 1),
 			uint32Attribute(attrBuffers, 16384), netlinkAttribute(attrDiscardMyData, []byte{discard})))
 	if err != nil {
-		return fmt.Errorf("connect %s: %w", s.resource(), err)
+		return fmt.Errorf("connect %s: %w", s.resourceName(), err)
 	}
 	// Codes below codeNoError are results of a state change, and only the positive ones mean success.
 	if code := int32(nativeEndian.Uint32(answer[4:])); code <= 0 || code > codeNoError {
-		return fmt.Errorf("connect %s: DRBD refuses with code %d (see dmesg for details)", s.resource(), code)
+		return fmt.Errorf("connect %s: DRBD refuses with code %d (see dmesg for details)", s.resourceName(), code)
 	}
 	return nil
 }

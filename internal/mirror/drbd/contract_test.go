@@ -76,7 +76,7 @@ func (p *pair) create() {
 
 	runProgram(p.ctx, "fstrim", d.MountPoint())
 	var image unix.Stat_t
-	if p.ok(unix.Stat(d.dataFile(), &image)); image.Blocks*sectorSize < firstSize {
+	if p.ok(unix.Stat(d.dataImagePath(), &image)); image.Blocks*sectorSize < firstSize {
 		p.Fatalf("only %d bytes are reserved", image.Blocks*sectorSize)
 	}
 }
@@ -184,7 +184,7 @@ func (p *pair) readAndDelete() {
 	p.twice(p.secondary.Close)
 	p.is(p.secondary, "closed", func(s Status) bool { return s.Exists && !s.Claimed })
 	if *onKernel {
-		p.ok(runProgram(p.ctx, "cmp", p.primary.dataFile(), p.secondary.dataFile()))
+		p.ok(runProgram(p.ctx, "cmp", p.primary.dataImagePath(), p.secondary.dataImagePath()))
 	}
 	p.ok(p.secondary.Read(p.ctx, func(stateDir string) error {
 		p.has(stateDir, "acknowledged", "by the heir")
@@ -208,10 +208,10 @@ func (p *pair) readAndDelete() {
 
 func (p *pair) setDamagedAside() {
 	d := p.primary
-	p.ok(runProgram(p.ctx, "xfs_io", "-c", "pwrite -q -S 0x58 0 4096", "-c", "fsync", d.dataFile()))
+	p.ok(runProgram(p.ctx, "xfs_io", "-c", "pwrite -q -S 0x58 0 4096", "-c", "fsync", d.dataImagePath()))
 	p.refused(d.Read(p.ctx, func(string) error { return nil }), ErrDamaged)
-	before := p.checksum(d.dataFile())
-	p.ok(runProgram(p.ctx, "xfs_io", "-c", "fadvise -d 0 1g", d.dataFile())) // cached zeros count as data
+	before := p.checksum(d.dataImagePath())
+	p.ok(runProgram(p.ctx, "xfs_io", "-c", "fadvise -d 0 1g", d.dataImagePath())) // cached zeros count as data
 	aside := filepath.Join(filepath.Dir(d.Dir), "aside", "old.img")
 	p.ok(d.SetAside(p.ctx, aside))
 	var image unix.Stat_t

@@ -32,13 +32,13 @@ var (
 
 const (
 	pollInterval = 50 * time.Millisecond
-	// lastUserTimeout is how long to wait for the last user of a mount or a device to close it, such as a process that is being killed.
-	lastUserTimeout = 5 * time.Second
-	// peerNoticeDelay gives the primary time to notice that its peer's disk has failed, before that peer disconnects.
-	peerNoticeDelay = 2 * time.Second
+	// deviceBusyTimeout is how long to wait for the last user of a mount or a device to close it, such as a process that is being killed.
+	deviceBusyTimeout = 5 * time.Second
+	// failedDiskDisconnectDelay gives the primary time to notice that its peer's disk has failed, before that peer disconnects.
+	failedDiskDisconnectDelay = 2 * time.Second
 )
 
-var attachOptions = []string{
+var drbdAttachOptions = []string{
 	fencingOn, "--on-io-error=detach",
 	// A write outside the activity log's 4 MiB extents first waits for a metadata flush. After Abandon, these extents are resynchronised.
 	"--al-extents=6433", // the maximum for the default activity log
@@ -46,31 +46,31 @@ var attachOptions = []string{
 	"--c-plan-ahead=10", "--c-fill-target=1M", "--resync-rate=10M", "--c-min-rate=32M", "--c-max-rate=200M",
 }
 
-func (d Disk) dataFile() string { return filepath.Join(d.Dir, "data.img") }
-func (d Disk) metaFile() string { return filepath.Join(d.Dir, "meta.img") }
+func (d Disk) dataImagePath() string     { return filepath.Join(d.Dir, "data.img") }
+func (d Disk) metadataImagePath() string { return filepath.Join(d.Dir, "meta.img") }
 
 // MountPoint returns the directory where the primary mounts the XFS file system.
 func (d Disk) MountPoint() string { return filepath.Join(d.Dir, "mount") }
 
 // Claim reserves ports and a DRBD minor for the disk until the next boot, which makes Status.Claimed true. Call Check first.
 func (d Disk) Claim() error {
-	_, err := d.claimSlot()
+	_, err := d.reserveDeviceSlot()
 	return err
 }
 
 // Up attaches the disk to DRBD as a disconnected (StandAlone) secondary with fencing on. It does nothing if the disk is already up.
 func (d Disk) Up(ctx context.Context) error {
 	return d.withLock(ctx, func() error {
-		if _, err := d.device(); !errors.Is(err, ErrDown) {
+		if _, err := d.currentDeviceStatus(); !errors.Is(err, ErrDown) {
 			return err
 		}
 		if err := Check(ctx); err != nil {
 			return err
 		}
-		if err := d.downLocked(ctx); err != nil { // cleans up after a crash
+		if err := d.takeDownLocked(ctx); err != nil { // this cleans up what a crash may have left
 			return err
 		}
-		s, err := d.claimSlot()
+		s, err := d.reserveDeviceSlot()
 		if err != nil {
 			return err
 		}
@@ -80,40 +80,40 @@ func (d Disk) Up(ctx context.Context) error {
 		if err := d.installShutdownHook(ctx, s); err != nil {
 			return err
 		}
-		return d.attach(ctx, s)
+		return d.attachBackingFiles(ctx, s)
 	})
 }
 
-func (d Disk) attach(ctx context.Context, s slot) error {
-	data, err := openLoop(d.dataFile())
+func (d Disk) attachBackingFiles(ctx context.Context, s deviceSlot) error {
+	data, err := createLoopDevice(d.dataImagePath())
 	if err != nil {
 		return err
 	}
 	defer data.Close()
-	meta, err := openLoop(d.metaFile())
+	meta, err := createLoopDevice(d.metadataImagePath())
 	if err != nil {
 		return err
 	}
 	defer meta.Close()
-	if err := s.drbdmeta(ctx, meta, "apply-al"); err != nil {
+	if err := s.runDrbdmeta(ctx, meta, "apply-al"); err != nil {
 		return err
 	}
-	if err := s.setMarker(markCreated); err != nil {
+	if err := s.setMarker(resourceCreatedMarker); err != nil {
 		return err
 	}
-	if err := drbdsetup(ctx, "new-resource", s.resource()); err != nil {
+	if err := runDrbdsetup(ctx, "new-resource", s.resourceName()); err != nil {
 		return err
 	}
-	if err := drbdsetup(ctx, "new-minor", s.resource(), s.minor(), "0"); err != nil {
+	if err := runDrbdsetup(ctx, "new-minor", s.resourceName(), s.minorNumber(), "0"); err != nil {
 		return err
 	}
-	args := append([]string{"attach", s.minor(), data.Name(), meta.Name(), "flexible"}, attachOptions...)
-	return runWithFiles(ctx, []*os.File{data, meta}, "drbdsetup", args...)
+	args := append([]string{"attach", s.minorNumber(), data.Name(), meta.Name(), "flexible"}, drbdAttachOptions...)
+	return runProgramWithFiles(ctx, []*os.File{data, meta}, "drbdsetup", args...)
 }
 
 // Ends returns the loopback addresses at which DRBD listens and dials its peer. They may differ after the next Up.
 func (d Disk) Ends() (own, relay netip.AddrPort, err error) {
-	s, err := d.slot()
+	s, err := d.findDeviceSlot()
 	if err != nil {
 		return own, relay, err
 	}
@@ -124,41 +124,41 @@ func (d Disk) Ends() (own, relay netip.AddrPort, err error) {
 // must be primary. DRBD returns to StandAlone if the follower is too small, or has unrelated data.
 func (d Disk) Connect(ctx context.Context, secret string, follows bool) error {
 	return d.withLock(ctx, func() error {
-		dev, err := d.device()
+		dev, err := d.currentDeviceStatus()
 		if err != nil || dev.link != StandAlone {
 			return err
 		}
 		if err := dev.writeDrbdadmConfig(); err != nil {
 			return err
 		}
-		return dev.connect(ctx, secret, follows)
+		return dev.connectToPeer(ctx, secret, follows)
 	})
 }
 
 // Disconnect breaks the DRBD connection by force. Neither side becomes Outdated, and a primary with fencing on blocks its writes.
 func (d Disk) Disconnect(ctx context.Context) error {
-	dev, err := d.device()
+	dev, err := d.currentDeviceStatus()
 	if err != nil {
 		return ignoreErrDown(err)
 	}
 	return dev.disconnect(ctx)
 }
 
-func (dev device) disconnect(ctx context.Context) error {
+func (dev deviceStatus) disconnect(ctx context.Context) error {
 	if dev.link == StandAlone {
 		return nil
 	}
-	err := drbdsetup(ctx, "disconnect", dev.listenAddr().String(), dev.relayAddr().String(), "--force")
+	err := runDrbdsetup(ctx, "disconnect", dev.listenAddr().String(), dev.relayAddr().String(), "--force")
 	if now, readErr := dev.readDeviceStatus(); errors.Is(readErr, ErrDown) || readErr == nil && now.link == StandAlone {
 		return nil // DRBD may have disconnected by itself meanwhile
 	}
 	return err
 }
 
-// Promote makes the disk primary, mounts it, and applies the setting of the last Hold. It disconnects unless the peer is a connected secondary.
+// Promote makes the disk DRBD primary, mounts it, and applies the last setting of Hold. It disconnects unless the peer is a connected secondary.
 func (d Disk) Promote(ctx context.Context) error {
 	return d.withLock(ctx, func() error {
-		dev, err := d.device()
+		dev, err := d.currentDeviceStatus()
 		if err != nil {
 			return err
 		}
@@ -174,17 +174,17 @@ func (d Disk) Promote(ctx context.Context) error {
 		if err := dev.becomePrimary(ctx); err != nil {
 			return err
 		}
-		if err := d.mount(dev.slot); err != nil {
+		if err := d.mount(dev.deviceSlot); err != nil {
 			return err
 		}
-		if err := d.enforceHoldSetting(ctx); err != nil {
+		if err := d.enforceWaitForPeerSetting(ctx); err != nil {
 			return err
 		}
-		return dev.setMarker(markMounted)
+		return dev.setMarker(mountedMarker)
 	})
 }
 
-func (dev device) becomePrimary(ctx context.Context) error {
+func (dev deviceStatus) becomePrimary(ctx context.Context) error {
 	if dev.primary {
 		return dev.resumeIO(ctx)
 	}
@@ -194,19 +194,19 @@ func (dev device) becomePrimary(ctx context.Context) error {
 		}
 	}
 	if dev.disk == Outdated { // use --force only here, because it forgets the data generation that the peer has
-		return drbdsetup(ctx, "primary", dev.minor(), "--force")
+		return runDrbdsetup(ctx, "primary", dev.minorNumber(), "--force")
 	}
-	return drbdsetup(ctx, "primary", dev.minor())
+	return runDrbdsetup(ctx, "primary", dev.minorNumber())
 }
 
 // Demote unmounts the disk and makes it secondary, keeping the connection. It fails while a file is open or writes are blocked.
 func (d Disk) Demote(ctx context.Context) error {
-	dev, err := d.device()
+	dev, err := d.currentDeviceStatus()
 	if err != nil || !dev.primary {
 		return ignoreErrDown(err)
 	}
-	d.lock().unmounting.Store(true)
-	defer d.lock().unmounting.Store(false)
+	d.lockForDisk().unmounting.Store(true)
+	defer d.lockForDisk().unmounting.Store(false)
 	err = d.withLock(ctx, func() error {
 		if dev.areWritesBlocked() {
 			return ErrHeld
@@ -217,23 +217,23 @@ func (d Disk) Demote(ctx context.Context) error {
 		return err
 	}
 	// Unmount without the lock: if the peer is lost now, the unmount hangs until a call of Hold releases the writes.
-	if err := d.unmountEvictingUsers(ctx, dev.slot); err != nil {
+	if err := d.unmountEvictingUsers(ctx, dev.deviceSlot); err != nil {
 		return err
 	}
-	return retryWhileBusy(ctx, func() error { return drbdsetup(ctx, "secondary", dev.minor()) })
+	return retryWhileBusy(ctx, func() error { return runDrbdsetup(ctx, "secondary", dev.minorNumber()) })
 }
 
-// Down disconnects a secondary by force, and removes its DRBD device. A copy whose disk has failed is not Claimed afterwards.
+// Down disconnects a secondary by force, and removes its DRBD device. If its disk has failed, Status.Claimed becomes false.
 func (d Disk) Down(ctx context.Context) error {
-	return d.withLock(ctx, func() error { return d.downLocked(ctx) })
+	return d.withLock(ctx, func() error { return d.takeDownLocked(ctx) })
 }
 
-func (d Disk) downLocked(ctx context.Context) error {
-	reapAbandoned(ctx)
+func (d Disk) takeDownLocked(ctx context.Context) error {
+	removeAbandonedDevices(ctx)
 	if err := d.unmountAfterRead(ctx); err != nil {
 		return err
 	}
-	s, err := d.slot()
+	s, err := d.findDeviceSlot()
 	if err != nil {
 		return ignoreErrDown(err)
 	}
@@ -246,10 +246,10 @@ func (d Disk) downLocked(ctx context.Context) error {
 	case dev.primary:
 		return fmt.Errorf("take %s down: the DRBD device is still primary", d.Name)
 	case dev.disk == Diskless && dev.link == Connected:
-		wait.For(ctx, peerNoticeDelay)
+		wait.For(ctx, failedDiskDisconnectDelay)
 	}
 	if dev.disk == Diskless {
-		if err := s.setMarker(markFailed); err != nil {
+		if err := s.setMarker(diskFailedMarker); err != nil {
 			return err
 		}
 	}
@@ -259,12 +259,12 @@ func (d Disk) downLocked(ctx context.Context) error {
 	return d.removeDevice(ctx, s)
 }
 
-// removeDevice removes the DRBD device. If the disk has failed, it also releases the slot, so that the copy is no longer Claimed.
-func (d Disk) removeDevice(ctx context.Context, s slot) error {
-	if err := s.remove(ctx); err != nil || !s.hasMarker(markFailed) {
+// removeDevice removes the DRBD device. If the disk has failed, it also releases the disk's reserved ports and DRBD minor.
+func (d Disk) removeDevice(ctx context.Context, s deviceSlot) error {
+	if err := s.removeDRBDResource(ctx); err != nil || !s.hasMarker(diskFailedMarker) {
 		return err
 	}
-	return d.releaseSlot()
+	return d.releaseDeviceSlot()
 }
 
 func ignoreErrDown(err error) error {
@@ -275,7 +275,7 @@ func ignoreErrDown(err error) error {
 }
 
 func retryWhileBusy(ctx context.Context, step func() error) (err error) {
-	wait.Retry(ctx, lastUserTimeout, 4*pollInterval, func() bool {
+	wait.Retry(ctx, deviceBusyTimeout, 4*pollInterval, func() bool {
 		err = step()
 		return err == nil
 	})

@@ -22,24 +22,24 @@ func TestParse(t *testing.T) {
 	const foreign = "version: 8.4.11 (api:1/proto:86-101)\n\n147700: cs:Connected ro:Primary/Secondary ds:UpToDate/UpToDate C r-----" + counters
 	for _, c := range []struct {
 		line  string
-		want  device
+		want  deviceStatus
 		alone bool
 	}{
-		{"StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   s-----", device{primary: true, disk: UpToDate, suspended: true}, false},
-		{"WFConnection ro:Primary/Unknown ds:UpToDate/Inconsistent C r----s", device{primary: true, disk: UpToDate, link: Connecting}, true},
-		{"Connected ro:Primary/Secondary ds:UpToDate/Failed C r-----", device{primary: true, peerSecondary: true, disk: UpToDate, peerDisk: Diskless, link: Connected}, true},
-		{"Connected ro:Primary/Secondary ds:Diskless/UpToDate C r-----", device{primary: true, peerSecondary: true, disk: Diskless, peerDisk: UpToDate, link: Connected}, false},
-		{"WFBitMapT ro:Secondary/Primary ds:Outdated/UpToDate C r-----", device{disk: Outdated, peerDisk: UpToDate, link: Syncing}, false},
+		{"StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   s-----", deviceStatus{primary: true, disk: UpToDate, suspended: true}, false},
+		{"WFConnection ro:Primary/Unknown ds:UpToDate/Inconsistent C r----s", deviceStatus{primary: true, disk: UpToDate, link: Connecting}, true},
+		{"Connected ro:Primary/Secondary ds:UpToDate/Failed C r-----", deviceStatus{primary: true, peerSecondary: true, disk: UpToDate, peerDisk: Diskless, link: Connected}, true},
+		{"Connected ro:Primary/Secondary ds:Diskless/UpToDate C r-----", deviceStatus{primary: true, peerSecondary: true, disk: Diskless, peerDisk: UpToDate, link: Connected}, false},
+		{"WFBitMapT ro:Secondary/Primary ds:Outdated/UpToDate C r-----", deviceStatus{disk: Outdated, peerDisk: UpToDate, link: Syncing}, false},
 	} {
-		c.want.slot = firstSlot
+		c.want.deviceSlot = firstSlotPort
 		c.want.outOfSync = 4096
 		c.want.traffic = Traffic{Sent: 3592, Completed: 2084 + 259752, AtPeer: 2, AtDisk: 1}
-		if got, err := firstSlot.parseDeviceStatus(foreign + "47700: cs:" + c.line + counters); err != nil || got != c.want || got.writesAlone() != c.alone {
+		if got, err := firstSlotPort.parseDeviceStatus(foreign + "47700: cs:" + c.line + counters); err != nil || got != c.want || got.isWritingWithoutPeer() != c.alone {
 			t.Errorf("%s: %+v, %v", c.line, got, err)
 		}
 	}
 	for _, proc := range []string{"", foreign, foreign + "47700: cs:Unconfigured\n"} {
-		if _, err := firstSlot.parseDeviceStatus(proc); !errors.Is(err, ErrDown) {
+		if _, err := firstSlotPort.parseDeviceStatus(proc); !errors.Is(err, ErrDown) {
 			t.Errorf("%q: %v", proc, err)
 		}
 	}
@@ -51,7 +51,7 @@ func TestKernelIsRefused(t *testing.T) {
 		t.Errorf("without the module: %v", err)
 	}
 	os.Mkdir(underFakeRoot("/proc"), 0o755)
-	os.WriteFile(underFakeRoot(procFile), []byte("version: 9.2.8 (api:2/proto:86-122)\n"), 0o644)
+	os.WriteFile(underFakeRoot(procDRBDPath), []byte("version: 9.2.8 (api:2/proto:86-122)\n"), 0o644)
 	if err := checkKernel(); err == nil || !strings.Contains(err.Error(), "a DRBD module other than") {
 		t.Errorf("with DRBD 9: %v", err)
 	}
@@ -73,7 +73,7 @@ func TestModulesThatAreNotLoadedYet(t *testing.T) {
 			path := underFakeRoot("/lib/modules/" + c.release + file)
 			testkit.Check(t, os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, nil, 0o644))
 		}
-		if err := checkModules(c.release, true); !strings.Contains(fmt.Sprint(err), c.want) {
+		if err := checkDRBDKernelModule(c.release, true); !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s with %q: %v", c.release, c.files, err)
 		}
 	}
@@ -99,7 +99,7 @@ func TestOnlyRootReachesThePort(t *testing.T) {
 	reaches := func(uid int, patience time.Duration) bool {
 		unix.Setfsuid(uid) // of this thread; it is the owner of new sockets
 		defer unix.Setfsuid(0)
-		c, err := net.DialTimeout("tcp", firstSlot.listenAddr().String(), patience)
+		c, err := net.DialTimeout("tcp", firstSlotPort.listenAddr().String(), patience)
 		return err == nil && c.Close() == nil
 	}
 	err := ownthread.Run(func() error {
@@ -109,17 +109,17 @@ func TestOnlyRootReachesThePort(t *testing.T) {
 		if err := exec.Command("ip", "link", "set", "lo", "up").Run(); err != nil {
 			return err
 		}
-		listener, err := net.Listen("tcp", firstSlot.listenAddr().String())
+		listener, err := net.Listen("tcp", firstSlotPort.listenAddr().String())
 		if err != nil {
 			return err
 		}
 		defer listener.Close()
 		for range 2 {
-			if err := firstSlot.restrictPortToRoot(); err != nil || !reaches(0, time.Minute) || reaches(nobody, 100*time.Millisecond) {
+			if err := firstSlotPort.restrictPortToRoot(); err != nil || !reaches(0, time.Minute) || reaches(nobody, 100*time.Millisecond) {
 				t.Errorf("the closed port is not root's alone: %v", err)
 			}
 		}
-		if err := firstSlot.removePortRestriction(); err != nil || !reaches(nobody, time.Minute) {
+		if err := firstSlotPort.removePortRestriction(); err != nil || !reaches(nobody, time.Minute) {
 			t.Errorf("the port stays closed: %v", err)
 		}
 		return nil

@@ -31,7 +31,7 @@ func metadataSize(size int64) int64 { return mebibyte + roundUpToMiB(size/dataBy
 
 // Create atomically creates a disk with an empty XFS, unless it exists. All sizes are rounded up to whole MiB.
 func (d Disk) Create(ctx context.Context, size int64) error {
-	if _, err := os.Stat(d.dataFile()); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(d.dataImagePath()); !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	// DRBD's generation identifiers: the current one, three earlier ones, and the flags "consistent" and "was up to date".
@@ -39,7 +39,7 @@ func (d Disk) Create(ctx context.Context, size int64) error {
 	if err := d.createMetadata(ctx, size, generation); err != nil {
 		return err
 	}
-	return d.replacePreallocated(d.dataFile(), size, func(path string) error { return makeXFS(ctx, path, roundUpToMiB(size)) })
+	return d.replacePreallocated(d.dataImagePath(), size, func(path string) error { return makeXFS(ctx, path, roundUpToMiB(size)) })
 }
 
 // Blank creates a copy without DRBD history, or resets a secondary to one, and leaves it down. Old blocks stay, so that equal ones are not sent.
@@ -55,12 +55,12 @@ func (d Disk) Blank(ctx context.Context, size int64) error {
 		return err
 	}
 	if status.Reserved > roundUpToMiB(size) { // Grow assumes that the added part is equal on both nodes, so no old blocks may remain there
-		return os.Truncate(d.dataFile(), roundUpToMiB(size))
+		return os.Truncate(d.dataImagePath(), roundUpToMiB(size))
 	}
 	if status.Exists {
 		return d.Reserve(ctx, size)
 	}
-	return d.replacePreallocated(d.dataFile(), size, func(string) error { return nil })
+	return d.replacePreallocated(d.dataImagePath(), size, func(string) error { return nil })
 }
 
 func (d Disk) createMetadata(ctx context.Context, size int64, generation string) error {
@@ -70,21 +70,21 @@ func (d Disk) createMetadata(ctx context.Context, size int64, generation string)
 	if err := makeMountPoint(d.MountPoint()); err != nil {
 		return err
 	}
-	s, err := d.claimSlot()
+	s, err := d.reserveDeviceSlot()
 	if err != nil {
 		return err
 	}
-	return d.replacePreallocated(d.metaFile(), metadataSize(size), func(path string) error {
-		loop, err := openLoop(path)
+	return d.replacePreallocated(d.metadataImagePath(), metadataSize(size), func(path string) error {
+		loop, err := createLoopDevice(path)
 		if err != nil {
 			return err
 		}
 		defer loop.Close()
-		if err := s.drbdmeta(ctx, loop, "create-md"); err != nil {
+		if err := s.runDrbdmeta(ctx, loop, "create-md"); err != nil {
 			return err
 		}
 		if generation != "" {
-			if err := s.drbdmeta(ctx, loop, "set-gi", generation); err != nil {
+			if err := s.runDrbdmeta(ctx, loop, "set-gi", generation); err != nil {
 				return err
 			}
 		}
@@ -159,30 +159,30 @@ func growFile(path string, size int64) error {
 // Reserve grows this node's backing files, whether the disk is up or down. Without enough space, it returns ENOSPC and leaves data.img unchanged.
 func (d Disk) Reserve(ctx context.Context, size int64) error {
 	return runUntilCanceled(ctx, func() error {
-		if err := growFile(d.metaFile(), metadataSize(size)); err != nil {
+		if err := growFile(d.metadataImagePath(), metadataSize(size)); err != nil {
 			return err
 		}
-		if err := growFile(d.dataFile(), size); err != nil {
+		if err := growFile(d.dataImagePath(), size); err != nil {
 			return err
 		}
-		return d.resizeLoops()
+		return d.resizeLoopDevices()
 	})
 }
 
-func (d Disk) resizeLoops() error {
+func (d Disk) resizeLoopDevices() error {
 	resize := func(fd int) error {
 		return os.NewSyscallError("resize a loop device", unix.IoctlSetInt(fd, unix.LOOP_SET_CAPACITY, 0))
 	}
-	if err := forEachLoopDevice(d.metaFile(), resize); err != nil {
+	if err := forEachLoopDevice(d.metadataImagePath(), resize); err != nil {
 		return err
 	}
-	return forEachLoopDevice(d.dataFile(), resize)
+	return forEachLoopDevice(d.dataImagePath(), resize)
 }
 
 // Grow enlarges a primary's DRBD device and XFS to the size that both nodes have reserved, or this node if it is disconnected. During a
 // resynchronisation, the device keeps its size.
 func (d Disk) Grow(ctx context.Context) error {
-	dev, err := d.device()
+	dev, err := d.currentDeviceStatus()
 	switch {
 	case err != nil:
 		return err
@@ -197,23 +197,23 @@ func (d Disk) Grow(ctx context.Context) error {
 	return runProgram(ctx, "xfs_growfs", "-d", d.MountPoint())
 }
 
-func (d Disk) growDevice(ctx context.Context, dev device) error {
-	file, err := os.Stat(d.dataFile())
-	before := dev.size()
+func (d Disk) growDevice(ctx context.Context, dev deviceStatus) error {
+	file, err := os.Stat(d.dataImagePath())
+	before := dev.deviceSizeBytes()
 	if err != nil || file.Size() <= before || dev.link == Syncing {
 		return err
 	}
-	if err := d.resizeLoops(); err != nil {
+	if err := d.resizeLoopDevices(); err != nil {
 		return err
 	}
 	assumption := "--assume-peer-has-space"
 	if dev.link == Connected {
 		assumption = "--assume-clean" // no need to synchronise the new part: XFS reads only blocks that it has written
 	}
-	if err := drbdsetup(ctx, "resize", dev.minor(), assumption); err != nil {
+	if err := runDrbdsetup(ctx, "resize", dev.minorNumber(), assumption); err != nil {
 		return err
 	}
-	wait.Retry(ctx, peerNoticeDelay, pollInterval, func() bool { return dev.size() > before }) // the size changes once the peer has answered
+	wait.Retry(ctx, failedDiskDisconnectDelay, pollInterval, func() bool { return dev.deviceSizeBytes() > before }) // the size changes once the peer has answered
 	return nil
 }
 
@@ -221,7 +221,7 @@ func (d Disk) growDevice(ctx context.Context, dev device) error {
 // to a preallocated block is durable only once the host file system's journal has committed.
 func (d Disk) Flush(ctx context.Context) error {
 	return runUntilCanceled(ctx, func() error {
-		for _, path := range []string{d.dataFile(), d.metaFile()} {
+		for _, path := range []string{d.dataImagePath(), d.metadataImagePath()} {
 			file, err := os.Open(path)
 			if err != nil {
 				return err
@@ -242,7 +242,7 @@ func (d Disk) SetAside(ctx context.Context, path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	if err := os.Rename(d.dataFile(), path); err != nil {
+	if err := os.Rename(d.dataImagePath(), path); err != nil {
 		return err
 	}
 	if err := errors.Join(durable.SyncDir(filepath.Dir(path)), durable.SyncDir(d.Dir)); err != nil {
@@ -275,12 +275,12 @@ func freeUnwrittenSpace(path string) error {
 
 // Sums returns the block checksums of a part of this copy. It works in either role, and while the disk is in use.
 func (d Disk) Sums(ctx context.Context, part blocksum.Part) (blocksum.Sums, error) {
-	if isFake() { // the fake DRBD copies data to the secondary only when the nodes disconnect
+	if usesFakeDRBD() { // the fake DRBD copies data to the secondary only when the nodes disconnect
 		return nil, nil
 	}
 	sums := make(chan blocksum.Sums, 1)
 	err := runUntilCanceled(ctx, func() error {
-		read, err := blocksum.SumFile(d.dataFile(), part)
+		read, err := blocksum.SumFile(d.dataImagePath(), part)
 		sums <- read
 		return err
 	})
@@ -295,22 +295,22 @@ func (d Disk) Delete(ctx context.Context) error {
 	if err := d.Down(ctx); err != nil {
 		return err
 	}
-	if err := d.releaseSlot(); err != nil {
+	if err := d.releaseDeviceSlot(); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(d.dataFile()); err != nil { // remove this file first, because its presence means that the disk exists
+	if err := os.RemoveAll(d.dataImagePath()); err != nil { // remove this file first, because its presence means that the disk exists
 		return err
 	}
 	return os.RemoveAll(d.Dir)
 }
 
-func (d Disk) releaseSlot() error {
-	s, err := d.slot()
+func (d Disk) releaseDeviceSlot() error {
+	s, err := d.findDeviceSlot()
 	if err != nil {
 		return ignoreErrDown(err)
 	}
 	if err := os.Remove(d.slotLinkPath()); err != nil {
 		return err
 	}
-	return os.RemoveAll(s.dir())
+	return os.RemoveAll(s.runtimeDir())
 }

@@ -12,14 +12,14 @@ import (
 // from joining the two DRBDs, and sitting between them. In the words of nft, which need not be installed:
 //
 //	table ip RESOURCE { chain output { type filter hook output priority 0; ip daddr 127.0.0.1 tcp dport OWN meta skuid != 0 drop; }; }
-func (s slot) restrictPortToRoot() error {
+func (s deviceSlot) restrictPortToRoot() error {
 	const (
 		chain         = "output"
-		addressOffset = 16 // of the destination address in the IPv4 header
-		portOffset    = 2  // of the destination port in the TCP header
+		addressOffset = 16 // byte offset of the destination address in the IPv4 header
+		portOffset    = 2  // byte offset of the destination port in the TCP header
 		verdictDrop   = 0
 	)
-	table := stringAttribute(unix.NFTA_TABLE_NAME, s.resource()) // chains and rules use the same attribute number for their table's name
+	table := stringAttribute(unix.NFTA_TABLE_NAME, s.resourceName()) // chains and rules use the same attribute number for their table's name
 	return sendNftablesBatch(
 		nftablesMessage(unix.NFT_MSG_NEWTABLE, table),
 		nftablesMessage(unix.NFT_MSG_NEWCHAIN, table, stringAttribute(unix.NFTA_CHAIN_NAME, chain), stringAttribute(unix.NFTA_CHAIN_TYPE, "filter"),
@@ -34,8 +34,8 @@ func (s slot) restrictPortToRoot() error {
 				nestedAttribute(unix.NFTA_IMMEDIATE_DATA, nestedAttribute(unix.NFTA_DATA_VERDICT, bigEndianAttribute(unix.NFTA_VERDICT_CODE, verdictDrop)))))))
 }
 
-func (s slot) removePortRestriction() error {
-	return sendNftablesBatch(nftablesMessage(unix.NFT_MSG_DELTABLE, stringAttribute(unix.NFTA_TABLE_NAME, s.resource())))
+func (s deviceSlot) removePortRestriction() error {
+	return sendNftablesBatch(nftablesMessage(unix.NFT_MSG_DELTABLE, stringAttribute(unix.NFTA_TABLE_NAME, s.resourceName())))
 }
 
 func sendNftablesBatch(messages ...[]byte) error {

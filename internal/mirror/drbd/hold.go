@@ -22,31 +22,31 @@ const (
 // With false, writes complete without the peer, now and after a later loss. If the kernel had blocked writes, the disk ends up StandAlone.
 func (d Disk) Hold(ctx context.Context, hold bool) error {
 	return d.withLock(ctx, func() error {
-		dev, err := d.device()
+		dev, err := d.currentDeviceStatus()
 		if err != nil {
 			return ignoreErrDown(err)
 		}
 		if hold {
-			err = dev.clearMarker(markMayWriteAlone)
+			err = dev.clearMarker(mayWriteWithoutPeerMarker)
 		} else {
-			err = dev.setMarker(markMayWriteAlone)
+			err = dev.setMarker(mayWriteWithoutPeerMarker)
 		}
 		if err != nil {
 			return err
 		}
-		return ignoreErrDown(d.enforceHoldSetting(ctx))
+		return ignoreErrDown(d.enforceWaitForPeerSetting(ctx))
 	})
 }
 
-func (d Disk) enforceHoldSetting(ctx context.Context) error {
-	dev, err := d.device()
+func (d Disk) enforceWaitForPeerSetting(ctx context.Context) error {
+	dev, err := d.currentDeviceStatus()
 	switch {
 	case err != nil:
 		return err
-	case dev.hasMarker(markMayWriteAlone):
+	case dev.hasMarker(mayWriteWithoutPeerMarker):
 		return d.allowWritesWithoutPeer(ctx, dev)
-	case dev.writesAlone():
-		return d.freeze(ctx, dev)
+	case dev.isWritingWithoutPeer():
+		return d.freezeFileSystem(ctx, dev)
 	}
 	if err := dev.enableFencing(ctx); err != nil {
 		return err
@@ -55,56 +55,56 @@ func (d Disk) enforceHoldSetting(ctx context.Context) error {
 	switch {
 	case err != nil || dev.suspended:
 		return err
-	case dev.writesAlone():
-		return d.freeze(ctx, dev)
+	case dev.isWritingWithoutPeer():
+		return d.freezeFileSystem(ctx, dev)
 	}
-	return d.thaw(dev.slot)
+	return d.thawFileSystem(dev.deviceSlot)
 }
 
-func (d Disk) allowWritesWithoutPeer(ctx context.Context, dev device) error {
+func (d Disk) allowWritesWithoutPeer(ctx context.Context, dev deviceStatus) error {
 	if err := dev.disableFencing(ctx); err != nil {
 		return err
 	}
 	if err := dev.resumeIO(ctx); err != nil {
 		return err
 	}
-	return d.thaw(dev.slot)
+	return d.thawFileSystem(dev.deviceSlot)
 }
 
 // enableFencing makes the kernel block writes when it loses its peer. A device without a local disk neither has nor needs that option.
-func (dev device) enableFencing(ctx context.Context) error {
-	if dev.disk == Diskless || !dev.hasMarker(markMayBeUnfenced) {
+func (dev deviceStatus) enableFencing(ctx context.Context) error {
+	if dev.disk == Diskless || !dev.hasMarker(fencingMayBeOffMarker) {
 		return nil
 	}
-	if err := dev.clearMarker(markUnfenced); err != nil {
+	if err := dev.clearMarker(fencingOffMarker); err != nil {
 		return err
 	}
 	if err := dev.setFencing(ctx, fencingOn); err != nil {
 		return err
 	}
-	return dev.clearMarker(markMayBeUnfenced)
+	return dev.clearMarker(fencingMayBeOffMarker)
 }
 
-func (dev device) disableFencing(ctx context.Context) error {
-	if dev.disk == Diskless || dev.hasMarker(markUnfenced) {
+func (dev deviceStatus) disableFencing(ctx context.Context) error {
+	if dev.disk == Diskless || dev.hasMarker(fencingOffMarker) {
 		return nil
 	}
-	if err := dev.setMarker(markMayBeUnfenced); err != nil {
+	if err := dev.setMarker(fencingMayBeOffMarker); err != nil {
 		return err
 	}
 	if err := dev.setFencing(ctx, fencingOff); err != nil {
 		return err
 	}
-	return dev.setMarker(markUnfenced)
+	return dev.setMarker(fencingOffMarker)
 }
 
-func (s slot) setFencing(ctx context.Context, option string) error {
-	return s.drbdsetupSerialized(ctx, "disk-options", s.minor(), option)
+func (s deviceSlot) setFencing(ctx context.Context, option string) error {
+	return s.runDrbdsetupUnderLock(ctx, "disk-options", s.minorNumber(), option)
 }
 
 // resumeIO completes the writes that the kernel has blocked. It disconnects first, because during a connection loss or a handshake DRBD could miss
 // the new data generation, or leave writes blocked forever.
-func (s slot) resumeIO(ctx context.Context) error {
+func (s deviceSlot) resumeIO(ctx context.Context) error {
 	dev, err := s.readDeviceStatus()
 	if err != nil || !dev.suspended {
 		return err
@@ -112,13 +112,13 @@ func (s slot) resumeIO(ctx context.Context) error {
 	if err := dev.disconnect(ctx); err != nil {
 		return err
 	}
-	return s.drbdsetupSerialized(ctx, "resume-io", s.minor())
+	return s.runDrbdsetupUnderLock(ctx, "resume-io", s.minorNumber())
 }
 
-// freeze blocks writes, by freezing XFS, on a primary that DRBD lets write alone. DRBD's own suspend-io would not work: writes that it catches in
+// freezeFileSystem blocks writes, by freezing XFS, on a primary that DRBD lets write alone. DRBD's own suspend-io would not work: writes that it catches in
 // flight never complete once the peer is back.
-func (d Disk) freeze(ctx context.Context, dev device) error {
-	if d.lock().unmounting.Load() {
+func (d Disk) freezeFileSystem(ctx context.Context, dev deviceStatus) error {
+	if d.lockForDisk().unmounting.Load() {
 		return nil // a frozen file system would stay alive after its last unmount
 	}
 	if err := dev.disableFencing(ctx); err != nil { // freezing writes to the disk, so writes must not be blocked
@@ -132,50 +132,50 @@ func (d Disk) freeze(ctx context.Context, dev device) error {
 	if now, err := dev.readDeviceStatus(); err != nil || now.suspended {
 		return err
 	}
-	if err := dev.setMarker(markFrozen); err != nil {
+	if err := dev.setMarker(xfsFrozenMarker); err != nil {
 		return err
 	}
-	err := d.ioctlOnRoot(dev.slot, ioctlFreeze)
+	err := d.ioctlOnRoot(dev.deviceSlot, ioctlFreeze)
 	switch {
 	case errors.Is(err, unix.EBUSY): // already frozen
 		return nil
 	case isUnmountedOrShutDown(err):
-		return dev.clearMarker(markFrozen)
+		return dev.clearMarker(xfsFrozenMarker)
 	}
 	return err
 }
 
-func (d Disk) thaw(s slot) error {
-	if !s.hasMarker(markFrozen) {
+func (d Disk) thawFileSystem(s deviceSlot) error {
+	if !s.hasMarker(xfsFrozenMarker) {
 		return nil
 	}
 	err := d.ioctlOnRoot(s, ioctlThaw)
 	if notFrozen := errors.Is(err, unix.EINVAL); err != nil && !notFrozen && !isUnmountedOrShutDown(err) {
 		return err
 	}
-	return s.clearMarker(markFrozen)
+	return s.clearMarker(xfsFrozenMarker)
 }
 
 func isUnmountedOrShutDown(err error) bool {
 	return errors.Is(err, errNotMounted) || errors.Is(err, unix.EIO)
 }
 
-// diskLock keeps Hold and Abandon from interfering with the other methods of the same Disk.
+// diskLock is the per-disk lock that keeps the methods Hold and Abandon, which may be called at any time, from interfering with the others.
 type diskLock struct {
 	held       chan struct{} // capacity 1; its holder must never wait for a blocked write
 	unmounting atomic.Bool
 }
 
-var diskLocks sync.Map // *diskLock by Disk.Name
+var diskLocks sync.Map // maps Disk.Name to *diskLock
 
-func (d Disk) lock() *diskLock {
+func (d Disk) lockForDisk() *diskLock {
 	g, _ := diskLocks.LoadOrStore(d.Name, &diskLock{held: make(chan struct{}, 1)})
 	return g.(*diskLock)
 }
 
 // withLock runs f under the disk's lock. If ctx ends while f is in a system call, withLock returns, but f keeps the lock until it finishes.
 func (d Disk) withLock(ctx context.Context, f func() error) error {
-	turn := d.lock().held
+	turn := d.lockForDisk().held
 	select {
 	case turn <- struct{}{}:
 	case <-ctx.Done():

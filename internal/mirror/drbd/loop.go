@@ -16,16 +16,16 @@ const (
 	sectorSize      = 512
 )
 
-// openLoop creates a loop device for a file. The kernel frees it when its last user closes it, so a crash leaks none.
-func openLoop(path string) (*os.File, error) {
+// createLoopDevice creates a loop device for a file. The kernel frees it when its last user closes it, so a crash leaks none.
+func createLoopDevice(path string) (*os.File, error) {
 	file, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
-	loop, err := takeFreeLoop(file)
+	loop, err := attachFreeLoopDevice(file)
 	for try := 1; errors.Is(err, unix.EBUSY) && try < maxLoopAttempts; try++ {
-		loop, err = takeFreeLoop(file)
+		loop, err = attachFreeLoopDevice(file)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("create a loop device for %s: %w", path, err)
@@ -41,7 +41,7 @@ func openLoop(path string) (*os.File, error) {
 	return loop, nil
 }
 
-func takeFreeLoop(file *os.File) (*os.File, error) {
+func attachFreeLoopDevice(file *os.File) (*os.File, error) {
 	control, err := os.Open(loopControl)
 	if err != nil {
 		return nil, err

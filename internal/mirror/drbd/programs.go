@@ -16,9 +16,9 @@ import (
 // then looked up below that directory.
 const fakeRootEnvVar = "ISONOMIA_TEST_DRBD_ROOT"
 
-const procFile = "/proc/drbd"
+const procDRBDPath = "/proc/drbd"
 
-func isFake() bool { return os.Getenv(fakeRootEnvVar) != "" }
+func usesFakeDRBD() bool { return os.Getenv(fakeRootEnvVar) != "" }
 
 func underFakeRoot(path string) string { return os.Getenv(fakeRootEnvVar) + path }
 
@@ -36,11 +36,11 @@ func lookPath(program string) (string, error) {
 }
 
 func runProgram(ctx context.Context, program string, args ...string) error {
-	return runWithFiles(ctx, nil, program, args...)
+	return runProgramWithFiles(ctx, nil, program, args...)
 }
 
-// runWithFiles runs a program that inherits the files, so they stay open even if this process dies. An error includes the program's output.
-func runWithFiles(ctx context.Context, files []*os.File, program string, args ...string) error {
+// runProgramWithFiles runs a program that inherits the files, so they stay open even if this process dies. An error includes the program's output.
+func runProgramWithFiles(ctx context.Context, files []*os.File, program string, args ...string) error {
 	path, err := lookPath(program)
 	if err != nil {
 		return err
@@ -74,24 +74,24 @@ func runUntilCanceled(ctx context.Context, f func() error) error {
 	}
 }
 
-func drbdsetup(ctx context.Context, args ...string) error {
+func runDrbdsetup(ctx context.Context, args ...string) error {
 	return runProgram(ctx, "drbdsetup", args...)
 }
 
-// drbdsetupSerialized runs drbdsetup under a file lock, so that a dead agent's child cannot turn fencing off after a new agent has turned it on.
-func (s slot) drbdsetupSerialized(ctx context.Context, args ...string) error {
-	lock, err := os.Open(s.dir())
+// runDrbdsetupUnderLock runs drbdsetup under a file lock, so that a dead agent's child cannot turn fencing off after a new agent has turned it on.
+func (s deviceSlot) runDrbdsetupUnderLock(ctx context.Context, args ...string) error {
+	lock, err := os.Open(s.runtimeDir())
 	if err != nil {
 		return err
 	}
 	defer lock.Close()
 	if err := retryWhileBusy(ctx, func() error { return unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB) }); err != nil {
-		return fmt.Errorf("cannot configure DRBD resource %s, because an earlier drbdsetup command is still running and holds the lock (%w)", s.resource(), err)
+		return fmt.Errorf("cannot configure DRBD resource %s, because an earlier drbdsetup command is still running and holds the lock (%w)", s.resourceName(), err)
 	}
-	return runWithFiles(ctx, []*os.File{lock}, "drbdsetup", args...)
+	return runProgramWithFiles(ctx, []*os.File{lock}, "drbdsetup", args...)
 }
 
-func (s slot) drbdmeta(ctx context.Context, loop *os.File, command ...string) error {
-	args := append([]string{"--force", s.minor(), "v08", loop.Name(), "flex-external"}, command...)
-	return runWithFiles(ctx, []*os.File{loop}, "drbdmeta", args...)
+func (s deviceSlot) runDrbdmeta(ctx context.Context, loop *os.File, command ...string) error {
+	args := append([]string{"--force", s.minorNumber(), "v08", loop.Name(), "flex-external"}, command...)
+	return runProgramWithFiles(ctx, []*os.File{loop}, "drbdmeta", args...)
 }

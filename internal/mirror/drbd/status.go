@@ -54,7 +54,7 @@ type Status struct {
 	Size           int64 // size of the DRBD device in bytes
 	Reserved       int64 // size of data.img in bytes
 	OutOfSync      int64 // bytes left to compare or copy
-	// Claimed means that the running kernel has had the copy since Claim, Create or Blank, without a disk fault. A reboot clears it.
+	// Claimed means that this copy has stayed reserved since Claim, Create or Blank, without a reboot or a disk fault.
 	Claimed bool
 	Traffic Traffic
 }
@@ -73,13 +73,13 @@ func (t Traffic) PeerAdvanced(earlier Traffic) bool {
 // Status reads the disk's status. It starts no process and does not touch the XFS, so it works while writes are blocked.
 func (d Disk) Status() (Status, error) {
 	var status Status
-	file, fileErr := os.Stat(d.dataFile())
+	file, fileErr := os.Stat(d.dataImagePath())
 	if fileErr == nil {
 		status.Exists = true
 		status.Reserved = file.Size()
 		status.Claimed = exists(d.slotLinkPath())
 	}
-	dev, err := d.device()
+	dev, err := d.currentDeviceStatus()
 	if errors.Is(err, ErrDown) {
 		return status, ignoreNotExist(fileErr)
 	}
@@ -89,13 +89,13 @@ func (d Disk) Status() (Status, error) {
 	return Status{ // even if the backing file cannot be read, so that the caller learns of a failed disk
 		Exists: true, Up: true, Primary: dev.primary, Mounted: dev.isMounted(), Held: dev.areWritesBlocked(),
 		Disk: dev.disk, PeerDisk: dev.peerDisk, Link: dev.link,
-		Size: dev.size(), Reserved: status.Reserved, OutOfSync: dev.outOfSync, Claimed: true, Traffic: dev.traffic,
+		Size: dev.deviceSizeBytes(), Reserved: status.Reserved, OutOfSync: dev.outOfSync, Claimed: true, Traffic: dev.traffic,
 	}, nil
 }
 
-// device is the status of a slot's DRBD device, as read from /proc/drbd at one moment.
-type device struct {
-	slot
+// deviceStatus is the status of a slot's DRBD device, as read from /proc/drbd at one moment.
+type deviceStatus struct {
+	deviceSlot
 	primary, peerSecondary bool
 	suspended              bool
 	disk, peerDisk         DiskState
@@ -104,29 +104,31 @@ type device struct {
 	traffic                Traffic
 }
 
-func (dev device) areWritesBlocked() bool { return dev.suspended || dev.hasMarker(markFrozen) }
-
-func (dev device) isMounted() bool {
-	return dev.primary && dev.hasMarker(markMounted) && len(dev.mountPoints()) > 0
+func (dev deviceStatus) areWritesBlocked() bool {
+	return dev.suspended || dev.hasMarker(xfsFrozenMarker)
 }
 
-// writesAlone reports whether DRBD is completing writes without replicating them to the peer.
-func (dev device) writesAlone() bool {
+func (dev deviceStatus) isMounted() bool {
+	return dev.primary && dev.hasMarker(mountedMarker) && len(dev.mountPoints()) > 0
+}
+
+// isWritingWithoutPeer reports whether DRBD is completing writes without replicating them to the peer.
+func (dev deviceStatus) isWritingWithoutPeer() bool {
 	return dev.primary && !dev.suspended && dev.disk != Diskless && dev.peerDisk <= Diskless
 }
 
-func (d Disk) device() (device, error) {
-	s, err := d.slot()
+func (d Disk) currentDeviceStatus() (deviceStatus, error) {
+	s, err := d.findDeviceSlot()
 	if err != nil {
-		return device{}, err
+		return deviceStatus{}, err
 	}
 	return s.readDeviceStatus()
 }
 
-func (s slot) readDeviceStatus() (device, error) {
-	text, err := os.ReadFile(underFakeRoot(procFile))
+func (s deviceSlot) readDeviceStatus() (deviceStatus, error) {
+	text, err := os.ReadFile(underFakeRoot(procDRBDPath))
 	if ignoreNotExist(err) != nil {
-		return device{}, err
+		return deviceStatus{}, err
 	}
 	return s.parseDeviceStatus(string(text))
 }
@@ -141,23 +143,23 @@ var (
 )
 
 // findProcEntry returns the text after "cs:" in the slot's entry in /proc/drbd.
-func (s slot) findProcEntry(proc string) (entry string, found bool) {
-	_, entry, found = strings.Cut(proc, "\n"+s.minor()+": cs:")
+func (s deviceSlot) findProcEntry(proc string) (entry string, found bool) {
+	_, entry, found = strings.Cut(proc, "\n"+s.minorNumber()+": cs:")
 	return entry, found
 }
 
-func (s slot) parseDeviceStatus(proc string) (device, error) {
+func (s deviceSlot) parseDeviceStatus(proc string) (deviceStatus, error) {
 	entry, found := s.findProcEntry(proc)
 	if !found || strings.HasPrefix(entry, "Unconfigured") {
-		return device{}, ErrDown
+		return deviceStatus{}, ErrDown
 	}
 	field := procEntryPattern.FindStringSubmatch(entry)
 	if field == nil {
-		return device{}, fmt.Errorf("%s has an unknown format: %.80q", procFile, entry)
+		return deviceStatus{}, fmt.Errorf("%s has an unknown format: %.80q", procDRBDPath, entry)
 	}
 	counters := parseCounters(field[7])
-	dev := device{
-		slot: s, link: parseLinkState(field[1]), primary: field[2] == "Primary", peerSecondary: field[3] == "Secondary",
+	dev := deviceStatus{
+		deviceSlot: s, link: parseLinkState(field[1]), primary: field[2] == "Primary", peerSecondary: field[3] == "Secondary",
 		disk: diskStates[field[4]], suspended: field[6] == "s", outOfSync: counters["oos"] << 10,
 		traffic: Traffic{Sent: counters["ns"], Completed: counters["dw"] + counters["dr"], AtPeer: counters["pe"], AtDisk: counters["lo"]},
 	}
@@ -189,8 +191,8 @@ func parseLinkState(name string) LinkState {
 	return Connecting
 }
 
-// size returns the DRBD device's size in bytes, or 0 if the device has just been removed.
-func (s slot) size() int64 {
+// deviceSizeBytes returns the DRBD device's size in bytes, or 0 if the device has just been removed.
+func (s deviceSlot) deviceSizeBytes() int64 {
 	text, _ := os.ReadFile("/sys/dev/block/" + s.deviceNumber() + "/size")
 	sectors, _ := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
 	return sectors * sectorSize

@@ -19,8 +19,8 @@ type mountUser struct {
 
 func (u mountUser) String() string { return fmt.Sprintf("%q (process %d)", u.name, u.pid) }
 
-// findMountUsers returns the processes that use the mount points. It reads the links in /proc without following them, since a file system may hang.
-func findMountUsers(points []string) (users []mountUser) {
+// findProcessesUsingMounts returns the processes that use the mount points. It reads the links in /proc without following them, since a file system may hang.
+func findProcessesUsingMounts(points []string) (users []mountUser) {
 	leadsInside := func(link string) bool {
 		target, _ := os.Readlink(link)
 		return slices.ContainsFunc(points, func(point string) bool { return strings.HasPrefix(target+"/", point+"/") })
@@ -38,19 +38,19 @@ func findMountUsers(points []string) (users []mountUser) {
 }
 
 // unmountEvictingUsers unmounts a disk whose services have stopped. It sends SIGHUP to other users, or a forgotten shell would block a restart.
-func (d Disk) unmountEvictingUsers(ctx context.Context, s slot) error {
+func (d Disk) unmountEvictingUsers(ctx context.Context, s deviceSlot) error {
 	unmount := func() error { return d.unmount(ctx, s) }
 	if err := retryWhileBusy(ctx, unmount); err == nil || ctx.Err() != nil {
 		return err
 	}
-	for _, u := range findMountUsers(s.mountPoints()) {
+	for _, u := range findProcessesUsingMounts(s.mountPoints()) {
 		isOurs := u.pid == os.Getpid() || strings.HasPrefix(u.name, "isonomia")
 		if !isOurs && u.pid > 1 {
-			_ = unix.Kill(u.pid, unix.SIGHUP) // the error below names a process that remains
+			_ = unix.Kill(u.pid, unix.SIGHUP) // if a process survives, the error returned below names it
 		}
 	}
 	err := retryWhileBusy(ctx, unmount)
-	if users := findMountUsers(s.mountPoints()); err != nil && len(users) > 0 {
+	if users := findProcessesUsingMounts(s.mountPoints()); err != nil && len(users) > 0 {
 		return fmt.Errorf("the mirrored disk cannot be unmounted while a process uses it: kill %v (%w)", users[0], err)
 	}
 	return err

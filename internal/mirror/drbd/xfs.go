@@ -15,8 +15,8 @@ import (
 const (
 	stateDirName = "state"
 
-	ioctlFreeze = 0xC0045877 // FIFREEZE
-	ioctlThaw   = 0xC0045878 // FITHAW
+	ioctlFreeze = 0xC0045877 // the ioctl FIFREEZE
+	ioctlThaw   = 0xC0045878 // the ioctl FITHAW
 
 	// XFS grows in allocation groups of the first group's size, and needs at least two. So the first group gets nearly all of a small disk.
 	minAllocationGroupBytes = 32 * mebibyte
@@ -63,7 +63,7 @@ func mountXFS(device, dir string, flags uintptr) error {
 	}
 }
 
-func (d Disk) mount(s slot) error {
+func (d Disk) mount(s deviceSlot) error {
 	if len(s.mountPoints()) == 0 {
 		if err := os.MkdirAll(d.MountPoint(), 0o755); err != nil {
 			return err
@@ -72,7 +72,7 @@ func (d Disk) mount(s slot) error {
 			return err
 		}
 	}
-	if err := d.thaw(s); err != nil { // a Hold after an interrupted Promote may have frozen the file system
+	if err := d.thawFileSystem(s); err != nil { // a call of Hold after an interrupted Promote may have frozen the file system
 		return err
 	}
 	state := filepath.Join(d.MountPoint(), stateDirName)
@@ -85,7 +85,7 @@ func (d Disk) mount(s slot) error {
 var unescapeMountPoint = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 
 // mountPoints returns where the slot's device, or a directory on it, is mounted in this mount namespace.
-func (s slot) mountPoints() (points []string) {
+func (s deviceSlot) mountPoints() (points []string) {
 	number := s.deviceNumber()
 	table, _ := os.ReadFile("/proc/thread-self/mountinfo")
 	for line := range strings.Lines(string(table)) {
@@ -98,14 +98,14 @@ func (s slot) mountPoints() (points []string) {
 
 // unmount unmounts the disk by running umount, so that no thread of the agent writes. A thread blocked in a write would keep a killed agent from
 // exiting, and the next one from starting.
-func (d Disk) unmount(ctx context.Context, s slot, options ...string) error {
+func (d Disk) unmount(ctx context.Context, s deviceSlot, options ...string) error {
 	for _, point := range slices.Backward(s.mountPoints()) {
 		err := runProgram(ctx, "umount", slices.Concat(options, []string{"--no-canonicalize", "--no-mtab", point})...)
 		if err != nil && slices.Contains(s.mountPoints(), point) {
 			return err
 		}
 	}
-	if err := s.clearMarker(markMounted); err != nil {
+	if err := s.clearMarker(mountedMarker); err != nil {
 		return err
 	}
 	_ = d.replaceMountPoint(ctx) // fails on a full or failed disk, which matters only if the device then stays open
@@ -132,8 +132,8 @@ func (d Disk) replaceMountPoint(ctx context.Context) error {
 	return remove(other)
 }
 
-// openRoot opens the root of the mounted XFS, and never the directory underneath the mount. If XFS has shut down, the error is EIO.
-func (d Disk) openRoot(s slot, flags int) (int, error) {
+// openMountedRootDir opens the root of the mounted XFS, and never the directory underneath the mount. If XFS has shut down, the error is EIO.
+func (d Disk) openMountedRootDir(s deviceSlot, flags int) (int, error) {
 	fd, err := unix.Open(d.MountPoint(), flags|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return -1, &os.PathError{Op: "open", Path: d.MountPoint(), Err: err}
@@ -150,8 +150,8 @@ func (d Disk) openRoot(s slot, flags int) (int, error) {
 	return fd, nil
 }
 
-func (d Disk) ioctlOnRoot(s slot, request uint) error {
-	fd, err := d.openRoot(s, unix.O_RDONLY)
+func (d Disk) ioctlOnRoot(s deviceSlot, request uint) error {
+	fd, err := d.openMountedRootDir(s, unix.O_RDONLY)
 	if err != nil {
 		return err
 	}
@@ -161,11 +161,11 @@ func (d Disk) ioctlOnRoot(s slot, request uint) error {
 
 // Usage returns the used and free bytes of the mounted XFS, without any I/O. If XFS has shut itself down, the error is EIO.
 func (d Disk) Usage() (used, free int64, err error) {
-	s, err := d.slot()
+	s, err := d.findDeviceSlot()
 	if err != nil {
 		return 0, 0, err
 	}
-	fd, err := d.openRoot(s, unix.O_PATH)
+	fd, err := d.openMountedRootDir(s, unix.O_PATH)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -175,42 +175,42 @@ func (d Disk) Usage() (used, free int64, err error) {
 	return int64(stat.Blocks-stat.Bfree) * int64(stat.Bsize), int64(stat.Bavail) * int64(stat.Bsize), err
 }
 
-func (d Disk) readMountPoint() string { return filepath.Join(d.Dir, "read") }
+func (d Disk) mountPointForRead() string { return filepath.Join(d.Dir, "read") }
 
-// Read mounts a copy that is down without DRBD, and calls use. Mounting changes blocks unknown to DRBD, so only Blank or Delete may follow.
+// Read mounts a detached copy of the disk without DRBD, and calls use. Mounting changes blocks unknown to DRBD, so only Blank or Delete may follow.
 func (d Disk) Read(ctx context.Context, use func(stateDir string) error) error {
-	if _, err := d.device(); !errors.Is(err, ErrDown) {
+	if _, err := d.currentDeviceStatus(); !errors.Is(err, ErrDown) {
 		return errors.Join(fmt.Errorf("cannot read this node's copy of mirrored disk %s while its DRBD device is up", d.Name), err)
 	}
 	if err := d.unmountAfterRead(ctx); err != nil {
 		return err
 	}
-	if err := os.Mkdir(d.readMountPoint(), 0o700); err != nil {
+	if err := os.Mkdir(d.mountPointForRead(), 0o700); err != nil {
 		return err
 	}
-	loop, err := openLoop(d.dataFile())
+	loop, err := createLoopDevice(d.dataImagePath())
 	if err != nil {
 		return err
 	}
-	err = mountXFS(loop.Name(), d.readMountPoint(), unix.MS_NOSUID)
+	err = mountXFS(loop.Name(), d.mountPointForRead(), unix.MS_NOSUID)
 	loop.Close()
 	if err == nil {
-		err = use(filepath.Join(d.readMountPoint(), stateDirName))
+		err = use(filepath.Join(d.mountPointForRead(), stateDirName))
 	}
 	return errors.Join(err, d.unmountAfterRead(context.WithoutCancel(ctx)))
 }
 
 func (d Disk) unmountAfterRead(ctx context.Context) error {
-	if _, err := os.Lstat(d.readMountPoint()); errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Lstat(d.mountPointForRead()); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
 	// Do not unmount lazily: a lingering mount could write into the next copy.
 	err := retryWhileBusy(ctx, func() error {
-		if err := unix.Unmount(d.readMountPoint(), 0); errors.Is(err, unix.EBUSY) {
-			return &os.PathError{Op: "unmount", Path: d.readMountPoint(), Err: err}
+		if err := unix.Unmount(d.mountPointForRead(), 0); errors.Is(err, unix.EBUSY) {
+			return &os.PathError{Op: "unmount", Path: d.mountPointForRead(), Err: err}
 		}
 		return nil
 	})
-	os.Remove(d.readMountPoint())
+	os.Remove(d.mountPointForRead())
 	return err
 }

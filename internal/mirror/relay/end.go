@@ -25,14 +25,14 @@ const (
 	maxHandshakes  = 32 // concurrent incoming handshakes; one more cancels the oldest
 )
 
-// endpoint is this node's relay for one mirror. It connects to the other node's relay, and carries DRBD's traffic, reconnecting when needed.
-type endpoint struct {
+// relayEndpoint is this node's relay for one mirror. It connects to the other node's relay, and carries DRBD's traffic, reconnecting when needed.
+type relayEndpoint struct {
 	pair       Pair
-	peer       atomic.Pointer[[]string] // the latest Pair.Peer
+	peer       atomic.Pointer[[]string] // the other node's addresses, from the latest configuration (Pair.Peer)
 	trouble    atomic.Pointer[string]
-	tieBreaker tieBreaker
+	tieBreaker leaderElectionNonce
 	tls        *tls.Config
-	links      chan *link
+	links      chan *peerRelayConn
 	life       context.Context
 	stop       context.CancelFunc
 
@@ -40,26 +40,26 @@ type endpoint struct {
 	handshakes [maxHandshakes]atomic.Pointer[context.CancelFunc]
 }
 
-func startEndpoint(p Pair) *endpoint {
-	e := &endpoint{pair: p, links: make(chan *link)}
+func startEndpoint(p Pair) *relayEndpoint {
+	e := &relayEndpoint{pair: p, links: make(chan *peerRelayConn)}
 	e.life, e.stop = context.WithCancel(context.Background())
 	e.peer.Store(&p.Peer)
-	_, _ = rand.Read(e.tieBreaker[:]) // never fails
+	_, _ = rand.Read(e.tieBreaker[:]) // this call never returns an error
 	var err error
 	if e.tls, err = tlsConfig(p); err != nil {
 		e.stop()
 	}
-	e.setTrouble(err)
+	e.setReportedError(err)
 	go e.run()
 	return e
 }
 
-func (e *endpoint) matchesConfig(p Pair) bool {
+func (e *relayEndpoint) matchesConfig(p Pair) bool {
 	return p.Secret == e.pair.Secret && p.Own == e.pair.Own && p.Relay == e.pair.Relay && p.Simulated == e.pair.Simulated
 }
 
-// setTrouble stores the error that Trouble reports; nil clears it.
-func (e *endpoint) setTrouble(err error) {
+// setReportedError stores the error that Trouble reports; nil clears it.
+func (e *relayEndpoint) setReportedError(err error) {
 	text := ""
 	if err != nil {
 		text = err.Error()
@@ -67,29 +67,29 @@ func (e *endpoint) setTrouble(err error) {
 	e.trouble.Store(&text)
 }
 
-func (e *endpoint) run() {
-	var next *link
+func (e *relayEndpoint) run() {
+	var next *peerRelayConn
 	for e.life.Err() == nil {
-		var both linkPair
+		var both peerRelayConnPair
 		if next != nil {
 			both.add(next)
 		}
-		if e.establishLinks(&both); both.hasBothLinks() {
-			e.setTrouble(nil)
-			next = e.relayStream(both)
+		if e.establishPeerConnections(&both); both.hasBothLinks() {
+			e.setReportedError(nil)
+			next = e.relayUntilSessionEnds(both)
 		}
 		both.close()
 	}
 	next.close()
 }
 
-// establishLinks dials the other relay until both of DRBD's connections have a link. Links that the other relay has dialled count too.
-func (e *endpoint) establishLinks(both *linkPair) {
+// establishPeerConnections dials the other node's relay until there is a TLS connection for each of DRBD's two. Incoming connections count too.
+func (e *relayEndpoint) establishPeerConnections(both *peerRelayConnPair) {
 	var calling sync.WaitGroup
 	defer calling.Wait()
 	ctx, cancel := context.WithCancel(e.life)
 	defer cancel()
-	for range laneCount {
+	for range drbdConnectionCount {
 		calling.Go(func() { e.keepDialingPeer(ctx) })
 	}
 	for !both.hasBothLinks() {
@@ -102,9 +102,9 @@ func (e *endpoint) establishLinks(both *linkPair) {
 	}
 }
 
-// relayStream relays DRBD's traffic until the stream ends. If the leading relay starts a new stream, it returns that stream's first link.
-func (e *endpoint) relayStream(both linkPair) *link {
-	s := startStream(e.life, drbdConnector{e.pair, e.setTrouble}, both)
+// relayUntilSessionEnds relays DRBD's traffic until the session ends. If the leading relay starts a new session, it returns that one's first TLS connection.
+func (e *relayEndpoint) relayUntilSessionEnds(both peerRelayConnPair) *peerRelayConn {
+	s := startRelaySession(e.life, drbdConnector{e.pair, e.setReportedError}, both)
 	defer s.close()
 	for {
 		select {
@@ -119,7 +119,7 @@ func (e *endpoint) relayStream(both linkPair) *link {
 	}
 }
 
-func (e *endpoint) keepDialingPeer(ctx context.Context) {
+func (e *relayEndpoint) keepDialingPeer(ctx context.Context) {
 	for pause := (wait.Backoff{First: minRedialDelay, Most: maxRedialDelay}); ctx.Err() == nil; wait.For(ctx, pause.Next()) {
 		addresses := *e.peer.Load()
 		failures := make([]error, len(addresses))
@@ -128,13 +128,13 @@ func (e *endpoint) keepDialingPeer(ctx context.Context) {
 			calls.Go(func() { failures[i] = e.dialPeer(ctx, address) })
 		}
 		if calls.Wait(); len(failures) > 0 && ctx.Err() == nil {
-			e.setTrouble(failures[0])
+			e.setReportedError(failures[0])
 		}
 	}
 }
 
 // dialPeer connects to the other relay. Its error texts stay the same while their cause does, because they may be stored in the Raft log.
-func (e *endpoint) dialPeer(ctx context.Context, address string) error {
+func (e *relayEndpoint) dialPeer(ctx context.Context, address string) error {
 	dialer := net.Dialer{Timeout: dialTimeout, Control: func(_, _ string, c syscall.RawConn) error {
 		setTCPOption(c, unix.TCP_MAXSEG, tcpSegmentSize)
 		return nil
@@ -143,8 +143,8 @@ func (e *endpoint) dialPeer(ctx context.Context, address string) error {
 	if err != nil {
 		return fmt.Errorf("TCP does not reach %s: if that node is up, open the port in its firewall", address)
 	}
-	_, _ = c.Write(preamble(detached.TagOf(e.pair.Name))) // a write error recurs in the handshake
-	switch err := e.handshakeAndQueue(ctx, &link{Conn: tls.Client(c, e.tls), socket: c.(*net.TCPConn)}); {
+	_, _ = c.Write(encodePreamble(detached.TagOf(e.pair.Name))) // a write error is ignored here, because the handshake reports it again
+	switch err := e.handshakeAndQueue(ctx, &peerRelayConn{Conn: tls.Client(c, e.tls), socket: c.(*net.TCPConn)}); {
 	case err == nil, errors.Is(err, errLinkNotNeeded):
 		return nil
 	case errors.Is(err, errWrongSecret), errors.Is(err, errConnectedToSelf):
@@ -154,7 +154,7 @@ func (e *endpoint) dialPeer(ctx context.Context, address string) error {
 }
 
 // acceptIncoming authenticates a connection that the proxy has accepted. It may come from anybody.
-func (e *endpoint) acceptIncoming(c *net.TCPConn) {
+func (e *relayEndpoint) acceptIncoming(c *net.TCPConn) {
 	if e.life.Err() != nil {
 		c.Close()
 		return
@@ -164,11 +164,11 @@ func (e *endpoint) acceptIncoming(c *net.TCPConn) {
 	if oldest := e.handshakes[e.callers.Add(1)%maxHandshakes].Swap(&cancel); oldest != nil {
 		(*oldest)()
 	}
-	_ = e.handshakeAndQueue(ctx, &link{Conn: tls.Server(c, e.tls), socket: c}) // a stranger's failed handshake is not a problem of the mirror
+	_ = e.handshakeAndQueue(ctx, &peerRelayConn{Conn: tls.Server(c, e.tls), socket: c}) // the error is not reported, because anybody can connect and fail the handshake
 }
 
-// handshakeAndQueue completes a link's handshake and passes the link to run. On failure, it closes the link.
-func (e *endpoint) handshakeAndQueue(ctx context.Context, l *link) error {
+// handshakeAndQueue completes the handshake with the other relay, and hands the connection to the main loop. On failure, it closes it.
+func (e *relayEndpoint) handshakeAndQueue(ctx context.Context, l *peerRelayConn) error {
 	if err := l.handshake(ctx, e.tieBreaker); err != nil {
 		l.close()
 		return err

@@ -35,8 +35,8 @@ func (k drbdConnector) listen(ctx context.Context) (*net.TCPListener, error) {
 	return nil, ctx.Err()
 }
 
-// acceptOne waits for one connection from DRBD, rejecting all others, and then closes the listener.
-func (k drbdConnector) acceptOne(ctx context.Context, door *net.TCPListener) (*net.TCPConn, error) {
+// acceptDRBDConnection waits for one connection from DRBD, rejecting all others, and then closes the listener.
+func (k drbdConnector) acceptDRBDConnection(ctx context.Context, door *net.TCPListener) (*net.TCPConn, error) {
 	defer door.Close()
 	defer context.AfterFunc(ctx, func() { door.Close() })()
 	for {
@@ -77,7 +77,7 @@ func (k drbdConnector) isDRBDListening() bool {
 	return err == nil
 }
 
-// checkSocketIsDRBD returns an error unless a socket belongs to the kernel. Being root's is not enough: the keeper and agent connect for others.
+// checkSocketIsDRBD returns an error unless a socket belongs to the kernel. Being root's is not enough: root daemons connect on behalf of others.
 func (k drbdConnector) checkSocketIsDRBD(local, remote netip.AddrPort, state uint8) error {
 	switch o, err := lookUpSocketOwner(local, remote); {
 	case err != nil:

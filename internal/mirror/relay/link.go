@@ -19,18 +19,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Inside TLS, each relay first sends its random tie-breaker. The relay with the higher one leads: it sends one byte with the link's lane number, or
-// closes a link that it does not need. DRBD's data follows.
+// Inside TLS, each relay first sends a random number. The relay with the higher one leads: it sends one byte that says which of DRBD's two
+// connections (the lane) this one carries, or closes it if it is not needed. DRBD's data follows.
 
 const (
 	handshakeTimeout = 10 * time.Second // long, because the other node may have to start its proxy
-	ackTimeout       = 5 * time.Second  // TCP user timeout, until DRBD monitors the link itself
+	tcpUserTimeout   = 5 * time.Second  // TCP user timeout, until DRBD monitors the link itself
 	tcpSegmentSize   = 1220             // TCP segment size, the same as between proxies
 	maxQueuedBytes   = 256 << 10        // per socket, so that a commit does not wait behind megabytes of resynchronisation data
 )
 
-// keepAlive quickly detects that the other node has forgotten a connection. It tolerates long silence, because DRBD decides when a peer is dead.
-var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: 2 * time.Second, Count: 120}
+// tcpKeepAliveConfig quickly detects that the other node has forgotten a connection. It tolerates long silence, because DRBD decides when a peer is dead.
+var tcpKeepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: 2 * time.Second, Count: 120}
 
 var (
 	errWrongSecret     = errors.New("the mirror's relay on the other node has a different secret")
@@ -38,15 +38,15 @@ var (
 	errLinkNotNeeded   = errors.New("the mirror's relay on the other node does not need this connection")
 )
 
-// tieBreaker is a random value that each relay draws. The relay with the higher value leads.
-type tieBreaker [16]byte
+// leaderElectionNonce is a random value that each of a mirror's two relays draws. The one with the higher value assigns their connections.
+type leaderElectionNonce [16]byte
 
-// link is a TLS connection to the other relay, which has proved that it knows the mirror's secret.
-type link struct {
+// peerRelayConn is a TLS connection to the other relay, which has proved that it knows the mirror's secret.
+type peerRelayConn struct {
 	*tls.Conn
 	socket *net.TCPConn
-	theirs tieBreaker
-	leads  bool // this relay leads
+	theirs leaderElectionNonce
+	leads  bool // this relay drew the higher random number, and so assigns the connections
 	lane   byte
 }
 
@@ -76,14 +76,14 @@ func tlsConfig(p Pair) (*tls.Config, error) {
 	}, nil
 }
 
-// handshake exchanges the tie-breakers over TLS. If the other relay leads, it also waits for the link's lane number.
-func (l *link) handshake(ctx context.Context, own tieBreaker) error {
+// handshake exchanges random numbers over TLS to elect the leading relay. If the other relay wins, it waits for that relay's lane assignment.
+func (l *peerRelayConn) handshake(ctx context.Context, own leaderElectionNonce) error {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, l.close)()
-	_ = l.socket.SetKeepAliveConfig(keepAlive)
+	_ = l.socket.SetKeepAliveConfig(tcpKeepAliveConfig)
 	l.setTCPOption(unix.TCP_NOTSENT_LOWAT, maxQueuedBytes)
-	l.setTCPOption(unix.TCP_USER_TIMEOUT, int(ackTimeout.Milliseconds()))
+	l.setTCPOption(unix.TCP_USER_TIMEOUT, int(tcpUserTimeout.Milliseconds()))
 	if _, err := l.Write(own[:]); err != nil {
 		return err
 	}
@@ -97,7 +97,7 @@ func (l *link) handshake(ctx context.Context, own tieBreaker) error {
 		return nil
 	}
 	var lane [1]byte
-	if _, err := io.ReadFull(l, lane[:]); err != nil || lane[0] >= laneCount {
+	if _, err := io.ReadFull(l, lane[:]); err != nil || lane[0] >= drbdConnectionCount {
 		return errLinkNotNeeded
 	}
 	l.lane = lane[0]
@@ -105,14 +105,14 @@ func (l *link) handshake(ctx context.Context, own tieBreaker) error {
 }
 
 // close closes the TCP socket directly, because closing the TLS connection could block. l may be nil.
-func (l *link) close() {
+func (l *peerRelayConn) close() {
 	if l != nil {
 		_ = l.socket.SetLinger(0) // discard unsent data, so that none of an old stream arrives after a partition heals
 		l.socket.Close()
 	}
 }
 
-func (l *link) setTCPOption(option, value int) {
+func (l *peerRelayConn) setTCPOption(option, value int) {
 	if raw, err := l.socket.SyscallConn(); err == nil {
 		setTCPOption(raw, option, value)
 	}

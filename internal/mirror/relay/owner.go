@@ -65,7 +65,7 @@ func querySockDiag(r sockDiagRequest) ([]byte, error) {
 	}
 	defer unix.Close(fd)
 	buf := make([]byte, 1024)
-	n, _ := binary.Encode(buf, binary.NativeEndian, r) // the buffer is large enough
+	n, _ := binary.Encode(buf, binary.NativeEndian, r) // encoding cannot fail, because the buffer is large enough
 	if _, err := unix.Write(fd, buf[:n]); err != nil {
 		return nil, err
 	}

@@ -16,7 +16,7 @@ const preambleMagic = "isonomia-mirror/1\n"
 
 var errBadPreamble = errors.New("the connection does not come from the relay of a mirrored disk")
 
-func preamble(pair detached.Tag) []byte { return append([]byte(preambleMagic), pair[:]...) }
+func encodePreamble(pair detached.Tag) []byte { return append([]byte(preambleMagic), pair[:]...) }
 
 func readPreamble(r io.Reader) (pair detached.Tag, err error) {
 	var b [len(preambleMagic) + len(pair)]byte
@@ -36,7 +36,7 @@ func Calls(c *net.TCPConn) bool {
 		return false
 	}
 	var first [1]byte
-	_ = raw.Read(func(fd uintptr) bool { // an error recurs for the next reader
+	_ = raw.Read(func(fd uintptr) bool { // an error is ignored here, because the next reader of the connection gets it again
 		_, _, err := unix.Recvfrom(int(fd), first[:], unix.MSG_PEEK)
 		return err != unix.EAGAIN
 	})
@@ -53,7 +53,7 @@ func HandOver(proxyDir string, c *net.TCPConn) error {
 	if err != nil {
 		return err
 	}
-	relay, err := socket(proxyDir, pair).Dial()
+	relay, err := relaySocketForTag(proxyDir, pair).Dial()
 	if err != nil {
 		return err
 	}

@@ -11,14 +11,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/mirror/detached"
 )
 
-// Main runs the relay process for a mirror. It waits for Ensure to send it its Pair.
+// Main runs the relay process for a mirrored disk. It waits for the agent to send its configuration (a Pair) with Ensure.
 func Main(dataDir, name string) error {
-	protectMemory()
-	return detached.Run(socketOf(dataDir, name), &relayProcess{})
+	lockMemoryAndSetIOFlusher()
+	return detached.Run(relaySocketForMirror(dataDir, name), &relayProcess{})
 }
 
-// protectMemory locks the relay's memory and marks it as an I/O flusher, if allowed. It must never wait for memory that only its own work can free.
-func protectMemory() {
+// lockMemoryAndSetIOFlusher locks the relay's memory and marks it as an I/O flusher, if allowed. It must never wait for memory that only its own work can free.
+func lockMemoryAndSetIOFlusher() {
 	_, _, _ = syscall.AllThreadsSyscall6(unix.SYS_PRCTL, unix.PR_SET_IO_FLUSHER, 1, 0, 0, 0, 0)
 	_ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)
 	_ = unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0)
@@ -29,7 +29,7 @@ func protectMemory() {
 // relayProcess is the state of a running relay. It runs one endpoint, for the latest Pair that it was sent.
 type relayProcess struct {
 	mu  sync.Mutex
-	end *endpoint // nil until the first Pair arrives
+	end *relayEndpoint // nil until the first configuration (Pair) arrives
 }
 
 func (p *relayProcess) Obey(pair Pair) {
@@ -45,7 +45,7 @@ func (p *relayProcess) Obey(pair Pair) {
 	p.end = startEndpoint(pair)
 }
 
-func (p *relayProcess) currentEndpoint() *endpoint {
+func (p *relayProcess) currentEndpoint() *relayEndpoint {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.end

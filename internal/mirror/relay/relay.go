@@ -29,12 +29,12 @@ type Pair struct {
 	Simulated bool
 }
 
-func socket(proxyDir string, pair detached.Tag) detached.Socket {
+func relaySocketForTag(proxyDir string, pair detached.Tag) detached.Socket {
 	return detached.Socket{Dir: proxyDir, Kind: "relay", Tag: pair}
 }
 
-func socketOf(dataDir, name string) detached.Socket {
-	return socket(handoff.Dir(dataDir), detached.TagOf(name))
+func relaySocketForMirror(dataDir, name string) detached.Socket {
+	return relaySocketForTag(handoff.Dir(dataDir), detached.TagOf(name))
 }
 
 // Ensure starts or reconfigures the relay of a mirror. Changing only Peer does not interrupt an established connection.
@@ -46,19 +46,19 @@ func Ensure(ctx context.Context, p Pair) error {
 	if err != nil {
 		return err
 	}
-	return socketOf(dir, p.Name).Ensure(ctx, p, Command, dir, p.Name)
+	return relaySocketForMirror(dir, p.Name).Ensure(ctx, p, Command, dir, p.Name)
 }
 
 func isIPv4Loopback(end netip.AddrPort) bool { return end.Addr().Is4() && end.Addr().IsLoopback() }
 
 // Stop kills the relay of a mirror, if it is running.
-func Stop(dataDir, name string) error { return socketOf(dataDir, name).Kill() }
+func Stop(dataDir, name string) error { return relaySocketForMirror(dataDir, name).Kill() }
 
 // Trouble returns why the relay cannot reach its peer, or "" if it can or has not tried.
 func Trouble(dataDir, name string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), statusQueryTimeout)
 	defer cancel()
-	trouble, err := socketOf(dataDir, name).Trouble(ctx)
+	trouble, err := relaySocketForMirror(dataDir, name).Trouble(ctx)
 	if err != nil && !errors.Is(err, detached.ErrNotRunning) {
 		return "the relay process of the mirrored disk does not answer"
 	}

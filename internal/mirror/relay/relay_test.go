@@ -277,7 +277,7 @@ func TestOtherUsersAreNoEnd(t *testing.T) {
 	c.Close() // now it has no owner
 	must(t, dial())
 	defer c.Close()
-	taken, err := k.acceptOne(t.Context(), door)
+	taken, err := k.acceptDRBDConnection(t.Context(), door)
 	must(t, err)
 	defer taken.Close()
 	if taken.RemoteAddr().String() != c.LocalAddr().String() || len(refusals) != 2 {
@@ -296,14 +296,14 @@ func TestOtherUsersAreNoEnd(t *testing.T) {
 }
 
 func FuzzPreamble(f *testing.F) {
-	f.Add(append(preamble(detached.TagOf("shop")), 22, 3, 1))
+	f.Add(append(encodePreamble(detached.TagOf("shop")), 22, 3, 1))
 	f.Add([]byte(preambleMagic + "../../keeper.sock"))
 	f.Add([]byte(preambleMagic))
 	f.Fuzz(func(t *testing.T, input []byte) {
 		r := bytes.NewReader(input)
 		pair, err := readPreamble(r)
 		read := input[:len(input)-r.Len()]
-		if len(read) > len(preamble(pair)) || (err == nil) != bytes.Equal(read, preamble(pair)) {
+		if len(read) > len(encodePreamble(pair)) || (err == nil) != bytes.Equal(read, encodePreamble(pair)) {
 			t.Fatalf("read %q as %x, %v", read, pair, err)
 		}
 	})
@@ -324,7 +324,7 @@ func BenchmarkWrite(b *testing.B) {
 				_, err := io.ReadFull(x[1], got[:32])
 				must(b, err)
 			}
-			c, err := socketOf(one.DataDir, one.Name).Dial()
+			c, err := relaySocketForMirror(one.DataDir, one.Name).Dial()
 			must(b, err)
 			defer c.Close()
 			relay, _ := unixnet.PeerOf(c)

@@ -10,14 +10,14 @@ import (
 )
 
 const (
-	laneCount  = 2 // DRBD has one connection for data, and one for acknowledgements
-	bufferSize = 64 << 10
+	drbdConnectionCount = 2 // DRBD has one connection for data, and one for acknowledgements
+	bufferSize          = 64 << 10
 )
 
-// linkPair holds the two links of a stream. The leading relay's DRBD dials through the first, and the other node's DRBD through the second.
-type linkPair [laneCount]*link
+// peerRelayConnPair holds the two TLS connections between the relays. The leading relay's DRBD dials through the first, the other DRBD through the second.
+type peerRelayConnPair [drbdConnectionCount]*peerRelayConn
 
-func (both *linkPair) add(l *link) {
+func (both *peerRelayConnPair) add(l *peerRelayConn) {
 	for _, earlier := range *both {
 		if earlier != nil && earlier.theirs != l.theirs {
 			both.close()
@@ -27,32 +27,32 @@ func (both *linkPair) add(l *link) {
 		if both[0] != nil {
 			l.lane = 1
 		}
-		_, _ = l.Write([]byte{l.lane}) // a write error recurs in the stream
+		_, _ = l.Write([]byte{l.lane}) // a write error is ignored here, because relaying the traffic reports it again
 	}
 	both[l.lane].close()
 	both[l.lane] = l
 }
 
-func (both *linkPair) hasBothLinks() bool { return both[0] != nil && both[1] != nil }
+func (both *peerRelayConnPair) hasBothLinks() bool { return both[0] != nil && both[1] != nil }
 
-func (both *linkPair) close() {
+func (both *peerRelayConnPair) close() {
 	for _, l := range both {
 		l.close()
 	}
 	clear(both[:])
 }
 
-// stream connects two links to the local DRBD. If any of its four connections ends, all are closed.
-type stream struct {
+// relaySession relays the two TLS connections from the other node to the local DRBD. If any of these four connections ends, all are closed.
+type relaySession struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	work   sync.WaitGroup
 }
 
-func startStream(ctx context.Context, k drbdConnector, both linkPair) *stream {
-	s := &stream{}
+func startRelaySession(ctx context.Context, k drbdConnector, both peerRelayConnPair) *relaySession {
+	s := &relaySession{}
 	s.ctx, s.cancel = context.WithCancel(ctx)
-	first, second := s.newLane(both[0]), s.newLane(both[1])
+	first, second := s.newRelayChannel(both[0]), s.newRelayChannel(both[1])
 	connect := s.connectAsFollower
 	if both[0].leads {
 		connect = s.connectAsLeader
@@ -70,23 +70,23 @@ func startStream(ctx context.Context, k drbdConnector, both linkPair) *stream {
 	return s
 }
 
-func (s *stream) close() {
+func (s *relaySession) close() {
 	s.cancel()
 	s.work.Wait()
 }
 
 // connectAsLeader accepts one connection from the local DRBD, and then forwards the other DRBD's connection to it.
-func (s *stream) connectAsLeader(k drbdConnector, first, second *lane) error {
+func (s *relaySession) connectAsLeader(k drbdConnector, first, second *pendingRelayChannel) error {
 	door, err := k.listen(s.ctx)
 	if err != nil {
 		return err
 	}
-	c, err := k.acceptOne(s.ctx, door)
+	c, err := k.acceptDRBDConnection(s.ctx, door)
 	if err != nil {
 		return err
 	}
 	s.attachLocalConn(first, c)
-	if c, err = s.dialWhenPeerCalls(k, second); err != nil {
+	if c, err = s.dialDRBDOnFirstPeerData(k, second); err != nil {
 		return err
 	}
 	s.attachLocalConn(second, c)
@@ -95,8 +95,8 @@ func (s *stream) connectAsLeader(k drbdConnector, first, second *lane) error {
 
 // connectAsFollower forwards the leader's connection to the local DRBD, and then accepts DRBD's own. DRBD dials as soon as it has read the first
 // packet, and must not get through earlier.
-func (s *stream) connectAsFollower(k drbdConnector, first, second *lane) error {
-	c, err := s.dialWhenPeerCalls(k, first)
+func (s *relaySession) connectAsFollower(k drbdConnector, first, second *pendingRelayChannel) error {
+	c, err := s.dialDRBDOnFirstPeerData(k, first)
 	if err != nil {
 		return err
 	}
@@ -106,15 +106,15 @@ func (s *stream) connectAsFollower(k drbdConnector, first, second *lane) error {
 		return err
 	}
 	s.attachLocalConn(first, c)
-	if c, err = k.acceptOne(s.ctx, door); err != nil {
+	if c, err = k.acceptDRBDConnection(s.ctx, door); err != nil {
 		return err
 	}
 	s.attachLocalConn(second, c)
 	return nil
 }
 
-// dialWhenPeerCalls connects to the local DRBD once data from the other DRBD has arrived on a lane.
-func (s *stream) dialWhenPeerCalls(k drbdConnector, l *lane) (*net.TCPConn, error) {
+// dialDRBDOnFirstPeerData connects to the local DRBD once data from the other DRBD has arrived on a lane.
+func (s *relaySession) dialDRBDOnFirstPeerData(k drbdConnector, l *pendingRelayChannel) (*net.TCPConn, error) {
 	select {
 	case <-l.called:
 		return k.dial(s.ctx)
@@ -123,16 +123,16 @@ func (s *stream) dialWhenPeerCalls(k drbdConnector, l *lane) (*net.TCPConn, erro
 	}
 }
 
-// lane is a link to the other relay that is waiting for its local connection to DRBD.
-type lane struct {
-	link   *link
+// pendingRelayChannel is a TLS connection from the other relay that is waiting to be paired with a local connection to DRBD.
+type pendingRelayChannel struct {
+	link   *peerRelayConn
 	called chan struct{} // closed when the first bytes have arrived
 	local  chan *net.TCPConn
 }
 
-// newLane starts reading the link at once, so that a closed link is noticed early.
-func (s *stream) newLane(from *link) *lane {
-	l := &lane{link: from, called: make(chan struct{}), local: make(chan *net.TCPConn, 1)}
+// newRelayChannel starts reading from the other relay's connection at once, so that its closing is noticed early.
+func (s *relaySession) newRelayChannel(from *peerRelayConn) *pendingRelayChannel {
+	l := &pendingRelayChannel{link: from, called: make(chan struct{}), local: make(chan *net.TCPConn, 1)}
 	context.AfterFunc(s.ctx, from.close)
 	s.work.Go(func() {
 		defer s.cancel()
@@ -153,7 +153,7 @@ func (s *stream) newLane(from *link) *lane {
 	return l
 }
 
-func (s *stream) attachLocalConn(l *lane, c *net.TCPConn) {
+func (s *relaySession) attachLocalConn(l *pendingRelayChannel, c *net.TCPConn) {
 	_ = c.SetReadBuffer(maxQueuedBytes)
 	_ = c.SetLinger(0)
 	context.AfterFunc(s.ctx, func() { c.Close() })

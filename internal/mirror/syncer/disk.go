@@ -13,7 +13,7 @@ import (
 
 const (
 	drbdMajor           = 147
-	sectorsWrittenField = 6 // index of that counter in a block device's stat file
+	sectorsWrittenField = 6 // the index of the sectors-written counter in the stat file of a block device
 )
 
 // mountedDisk is an open handle on a mounted file system. It stays open because syncfs reports only the write errors since it was opened.
@@ -25,7 +25,7 @@ type mountedDisk struct {
 }
 
 func openDisk(mount string) (*mountedDisk, error) {
-	dir, err := os.OpenFile(filepath.Join(mount, "state"), os.O_RDONLY|unix.O_DIRECTORY, 0) // fails while nothing is mounted, because state is then a file
+	dir, err := os.OpenFile(filepath.Join(mount, "state"), os.O_RDONLY|unix.O_DIRECTORY, 0) // this fails while nothing is mounted, because "state" is then a placeholder file instead of a directory
 	if err != nil {
 		return nil, err
 	}
@@ -93,11 +93,11 @@ func (d *mountedDisk) isIOSuspended() bool {
 		return false
 	}
 	text, _ := os.ReadFile("/proc/drbd")
-	return isSuspended(string(text), unix.Minor(d.number))
+	return parseIOSuspendedFlag(string(text), unix.Minor(d.number))
 }
 
-// isSuspended reads a device's suspend flag from /proc/drbd lines like " 7: cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C s-----".
-func isSuspended(procDRBD string, minor uint32) bool {
+// parseIOSuspendedFlag reads a device's suspend flag from /proc/drbd lines like " 7: cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C s-----".
+func parseIOSuspendedFlag(procDRBD string, minor uint32) bool {
 	for line := range strings.Lines(procDRBD) {
 		if f := strings.Fields(line); len(f) > 0 && f[0] == fmt.Sprint(minor, ":") {
 			return f[len(f)-1][0] == 's'

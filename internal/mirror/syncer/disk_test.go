@@ -11,7 +11,7 @@ func TestSuspendedDevices(t *testing.T) {
 11: cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   s-----
 `
 	for minor, want := range map[uint32]bool{0: false, 1: false, 2: false, 11: true} {
-		if got := isSuspended(text, minor); got != want {
+		if got := parseIOSuspendedFlag(text, minor); got != want {
 			t.Errorf("device %d: suspended = %v", minor, got)
 		}
 	}

@@ -22,17 +22,17 @@ const (
 
 // Main runs the syncer process for a system's mirror. It waits for Ensure to send it the mount point.
 func Main(dataDir, system string) error {
-	s := socket(handoff.Dir(dataDir), system)
-	return detached.Run(s, &syncerProcess{record: sinceFileOf(s), ordered: make(chan struct{})})
+	s := syncerSocket(handoff.Dir(dataDir), system)
+	return detached.Run(s, &syncerProcess{record: lastWriteLossFileFor(s), ordered: make(chan struct{})})
 }
 
 // syncerProcess is the state of a running syncer. All its times are durations since boot, as returned by uptime.
 type syncerProcess struct {
-	record  sinceFile
+	record  lastWriteLossFile
 	begin   sync.Once
 	ordered chan struct{} // closed once mount and since are set
 	mount   string
-	since   time.Duration // since when the mount has lost no write; only sync rounds change it
+	since   time.Duration // the time from which on no write to the mount has been lost; only syncOnce changes it
 
 	rounds         wait.Coalesced[time.Duration]
 	disk           atomic.Pointer[mountedDisk]
@@ -42,12 +42,12 @@ type syncerProcess struct {
 	lastHeld       atomic.Int64
 }
 
-func (p *syncerProcess) Obey(o mountOrder) {
+func (p *syncerProcess) Obey(o syncerConfig) {
 	p.begin.Do(func() {
 		p.mount = o.Mount
 		var known bool
 		if p.since, known = p.record.read(); !known {
-			p.resetConfirmedSince()
+			p.stopConfirmingEarlierWrites()
 		}
 		close(p.ordered)
 		go p.syncPeriodically()
@@ -58,7 +58,7 @@ func (p *syncerProcess) Obey(o mountOrder) {
 // Trouble implements detached.Service. The syncer has no problems to report beyond those that DRBD shows.
 func (p *syncerProcess) Trouble() string { return "" }
 
-func (p *syncerProcess) resetConfirmedSince() {
+func (p *syncerProcess) stopConfirmingEarlierWrites() {
 	p.since = uptime()
 	p.record.write(p.since)
 }
@@ -73,13 +73,13 @@ func (p *syncerProcess) syncPeriodically() {
 func (p *syncerProcess) syncOnce() (since time.Duration, err error) {
 	p.began.Store(int64(uptime()))
 	defer p.began.Store(0)
-	if err = p.sync(); err != nil {
-		p.resetConfirmedSince()
+	if err = p.syncMountedDisk(); err != nil {
+		p.stopConfirmingEarlierWrites()
 	}
 	return p.since, err
 }
 
-func (p *syncerProcess) sync() error {
+func (p *syncerProcess) syncMountedDisk() error {
 	if p.disk.Load() == nil {
 		d, err := openDisk(p.mount)
 		if err != nil {
@@ -87,7 +87,7 @@ func (p *syncerProcess) sync() error {
 		}
 		p.disk.Store(d)
 	}
-	return p.disk.Load().sync(p.waitingClients.Load() > 0) // flush if a client is waiting: a deposed primary must confirm nothing, even if it is idle
+	return p.disk.Load().sync(p.waitingClients.Load() > 0) // flush the device if a client is waiting, so that a node that is no longer primary confirms nothing, even if it is idle
 }
 
 func (p *syncerProcess) watchForBlockedWrites() {
@@ -126,7 +126,7 @@ func (p *syncerProcess) Serve(c *net.UnixConn) {
 		case question[0] == requestSync:
 			err = p.syncAndReply(c)
 		case question[0] == requestLastBlocked:
-			err = sendReply(c, reply{replyNotBlockedFor, p.timeSinceWritesBlocked()})
+			err = sendReply(c, syncerReply{replyTimeSinceBlocked, p.timeSinceWritesBlocked()})
 		default:
 			return
 		}
@@ -141,12 +141,12 @@ func (p *syncerProcess) syncAndReply(c net.Conn) error {
 	defer p.waitingClients.Add(-1)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	result := make(chan reply, 1)
+	result := make(chan syncerReply, 1)
 	go func() {
 		if since, err := p.rounds.Join(ctx, p.syncOnce); err == nil {
-			result <- reply{replySynced, uptime() - since}
+			result <- syncerReply{replySynced, uptime() - since}
 		} else {
-			result <- reply{Kind: replyFailed}
+			result <- syncerReply{Kind: replyFailed}
 		}
 	}()
 	for {
@@ -154,11 +154,11 @@ func (p *syncerProcess) syncAndReply(c net.Conn) error {
 		case r := <-result:
 			return sendReply(c, r)
 		case <-time.After(heartbeatInterval):
-			if err := sendReply(c, reply{Kind: replyWaiting}); err != nil {
+			if err := sendReply(c, syncerReply{Kind: replyWaiting}); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-func sendReply(c net.Conn, r reply) error { return binary.Write(c, binary.BigEndian, r) }
+func sendReply(c net.Conn, r syncerReply) error { return binary.Write(c, binary.BigEndian, r) }

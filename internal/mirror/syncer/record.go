@@ -13,13 +13,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/mirror/detached"
 )
 
-// sinceFile is the path of a file that tells a restarted syncer since when the mount has lost no write. It holds the boot id and an uptime. Without
+// lastWriteLossFile is the path of a file that tells a restarted syncer since when the mount has lost no write. It holds the boot id and an uptime. Without
 // it, the new syncer counts from its own start, which is safe.
-type sinceFile string
+type lastWriteLossFile string
 
-func sinceFileOf(s detached.Socket) sinceFile { return sinceFile(s.Path() + ".since") }
+func lastWriteLossFileFor(s detached.Socket) lastWriteLossFile {
+	return lastWriteLossFile(s.Path() + ".since")
+}
 
-func (r sinceFile) read() (since time.Duration, ok bool) {
+func (r lastWriteLossFile) read() (since time.Duration, ok bool) {
 	text, _ := os.ReadFile(string(r))
 	digits, sameBoot := bytes.CutPrefix(text, bootID())
 	digits, whole := bytes.CutSuffix(digits, []byte("\n"))
@@ -27,11 +29,11 @@ func (r sinceFile) read() (since time.Duration, ok bool) {
 	return time.Duration(n), sameBoot && whole && err == nil
 }
 
-func (r sinceFile) write(since time.Duration) {
+func (r lastWriteLossFile) write(since time.Duration) {
 	_ = os.WriteFile(string(r), fmt.Appendf(bootID(), "%d\n", since), 0o600)
 }
 
-func (r sinceFile) remove() error {
+func (r lastWriteLossFile) remove() error {
 	// Ignore EROFS: once the disk has turned read-only, no mirror is mounted again before a reboot.
 	if err := os.Remove(string(r)); !errors.Is(err, os.ErrNotExist) && !errors.Is(err, unix.EROFS) {
 		return err

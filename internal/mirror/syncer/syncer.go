@@ -16,11 +16,11 @@ import (
 // Command is the name of the hidden isonomia subcommand that calls Main with its two arguments.
 const Command = "mirror-syncer"
 
-type mountOrder struct {
+type syncerConfig struct {
 	Mount string `json:"mount"`
 }
 
-func socket(proxyDir, system string) detached.Socket {
+func syncerSocket(proxyDir, system string) detached.Socket {
 	return detached.Socket{Dir: proxyDir, Kind: "syncer", Tag: detached.TagOf(system)}
 }
 
@@ -33,20 +33,20 @@ func Ensure(ctx context.Context, dataDir, system, mount string) error {
 	if mount, err = filepath.Abs(mount); err != nil {
 		return err
 	}
-	return socket(handoff.Dir(dataDir), system).Ensure(ctx, mountOrder{mount}, Command, dataDir, system)
+	return syncerSocket(handoff.Dir(dataDir), system).Ensure(ctx, syncerConfig{mount}, Command, dataDir, system)
 }
 
 // Kill kills the syncer without waiting. No write made before is confirmed afterwards, not even by a later syncer. Call it before every unmount, even
 // if no syncer is running.
 func Kill(dataDir, system string) error {
-	s := socket(handoff.Dir(dataDir), system)
+	s := syncerSocket(handoff.Dir(dataDir), system)
 	killErr := s.Kill() // remove the file even if the kill failed, so that no earlier write is confirmed
-	return errors.Join(sinceFileOf(s).remove(), killErr)
+	return errors.Join(lastWriteLossFileFor(s).remove(), killErr)
 }
 
-// Dial connects to the syncer of a system on this node, for Sync and Held.
+// Dial connects to the process that syncs a system's mirrored disk on this node. Pass the connection to Sync or Held.
 func Dial(proxyDir, system string) (net.Conn, error) {
-	c, err := socket(proxyDir, system).Dial()
+	c, err := syncerSocket(proxyDir, system).Dial()
 	if err != nil {
 		return nil, err
 	}

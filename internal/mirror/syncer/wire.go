@@ -13,17 +13,17 @@ const (
 	requestSync        = 's'
 	requestLastBlocked = 'h'
 
-	replyWaiting       = '.' // sent at each heartbeat, until replySynced or replyFailed follows
-	replySynced        = '+' // carries how long the mount has lost no write
-	replyFailed        = '-'
-	replyNotBlockedFor = 'f' // carries how long writes have not been blocked
+	replyWaiting          = '.' // sent at each heartbeat, until replySynced or replyFailed follows
+	replySynced           = '+' // its duration says for how long no write to the mount has been lost
+	replyFailed           = '-'
+	replyTimeSinceBlocked = 'f' // its duration says how long ago writes were last blocked
 
 	heartbeatInterval = 500 * time.Millisecond
 	// maxReplySilence detects a syncer that was killed while blocked on the disk, because its connections then stay open.
 	maxReplySilence = 5 * time.Second
 )
 
-type reply struct {
+type syncerReply struct {
 	Kind byte
 	For  time.Duration
 }
@@ -33,19 +33,21 @@ var ErrFailed = errors.New("the mirrored disk could not be synced")
 
 // Sync waits for a sync that starts after this call, for as long as the syncer is alive. It confirms the writes made between since and the call.
 // Earlier writes may have gone to another mount, or been lost in a failure.
-func Sync(c net.Conn) (since time.Time, err error) { return request(c, requestSync, replySynced) }
+func Sync(c net.Conn) (since time.Time, err error) {
+	return requestTimeFromSyncer(c, requestSync, replySynced)
+}
 
 // Held returns when writes to the disk were last blocked: now if they still are, and long ago if they never were.
 func Held(c net.Conn) (last time.Time, err error) {
-	return request(c, requestLastBlocked, replyNotBlockedFor)
+	return requestTimeFromSyncer(c, requestLastBlocked, replyTimeSinceBlocked)
 }
 
-// request sends a request, and converts the reply's duration to a local time. So no clocks are compared, and a delay only makes the result later.
-func request(c net.Conn, question, expected byte) (time.Time, error) {
+// requestTimeFromSyncer sends a request, and converts the reply's duration to a local time. So no clocks are compared, and a delay only makes the result later.
+func requestTimeFromSyncer(c net.Conn, question, expected byte) (time.Time, error) {
 	if _, err := c.Write([]byte{question}); err != nil {
 		return time.Time{}, err
 	}
-	r := reply{Kind: replyWaiting}
+	r := syncerReply{Kind: replyWaiting}
 	for r.Kind == replyWaiting {
 		_ = c.SetReadDeadline(time.Now().Add(maxReplySilence))
 		if err := binary.Read(c, binary.BigEndian, &r); err != nil {

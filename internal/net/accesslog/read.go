@@ -46,7 +46,7 @@ func Read(dir string, q Query) (entries []Entry, end Cursor, err error) {
 	for _, n := range slices.Backward(numbers) {
 		start := Cursor(n) << cursorOffsetBits
 		from := max(start, q.After)
-		lines, written, err := readLines(dir, n, int64(from-start))
+		lines, written, err := readSegmentLines(dir, n, int64(from-start))
 		if errors.Is(err, fs.ErrNotExist) { // a writer has just deleted this old segment
 			break
 		} else if err != nil {
@@ -56,7 +56,7 @@ func Read(dir string, q Query) (entries []Entry, end Cursor, err error) {
 		if written.Add(time.Second).Before(q.Since) { // one second of slack, because file timestamps are coarse
 			break
 		}
-		if entries = q.appendMatches(entries, lines); len(entries) == q.Limit || q.After >= start {
+		if entries = q.appendMatchingEntries(entries, lines); len(entries) == q.Limit || q.After >= start {
 			break
 		}
 	}
@@ -64,8 +64,8 @@ func Read(dir string, q Query) (entries []Entry, end Cursor, err error) {
 	return entries, end, nil
 }
 
-// readLines returns the complete lines of a segment from offset onwards, and the segment's modification time.
-func readLines(dir string, n int, offset int64) ([]byte, time.Time, error) {
+// readSegmentLines returns the complete lines of a segment from offset onwards, and the segment's modification time.
+func readSegmentLines(dir string, n int, offset int64) ([]byte, time.Time, error) {
 	f, err := os.OpenInRoot(dir, segmentPath("", n)) // follows no symlink out of dir, because the reader has more privileges than the writer
 	if err != nil {
 		return nil, time.Time{}, err
@@ -82,8 +82,8 @@ func readLines(dir string, n int, offset int64) ([]byte, time.Time, error) {
 	return data[:bytes.LastIndexByte(data, '\n')+1], info.ModTime(), nil
 }
 
-// appendMatches appends the entries in lines that match q, newest first. It skips lines that a crash or a full disk has truncated.
-func (q Query) appendMatches(entries []Entry, lines []byte) []Entry {
+// appendMatchingEntries appends the entries in lines that match q, newest first. It skips lines that a crash or a full disk has truncated.
+func (q Query) appendMatchingEntries(entries []Entry, lines []byte) []Entry {
 	system, host, service := []byte(q.System), []byte(q.Host), []byte(q.Service)
 	for len(lines) > 0 && len(entries) < q.Limit {
 		start := bytes.LastIndexByte(lines[:len(lines)-1], '\n') + 1

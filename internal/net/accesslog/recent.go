@@ -16,17 +16,17 @@ type (
 )
 
 const (
-	// bucketDuration is the time resolution of Recent. It is fine because an update's observation period may see only a second or two of requests.
+	// bucketDuration is the time resolution of the recent request counts. It is short because a new version may be judged on a second of requests.
 	bucketDuration = 250 * time.Millisecond
-	// A client that disconnects after abandonThreshold or later counts as unanswered, and also as failed if it has reached no instance.
-	abandonThreshold = 2 * time.Second
+	// A client that disconnects after clientGaveUpThreshold or later counts as unanswered, and also as failed if it has reached no instance.
+	clientGaveUpThreshold = 2 * time.Second
 )
 
 // Recent counts the outcomes of the requests of the last health.TallySpan, and tracks the requests that still wait. The zero value is ready to use.
 type Recent struct {
 	mu      sync.Mutex
-	buckets map[tallyKey][]tallyBucket // oldest first; only buckets that had requests
-	waiting map[Waiter]tallyKey
+	buckets map[requestCountKey][]requestCountBucket // oldest first; only buckets that had requests
+	waiting map[Waiter]requestCountKey
 }
 
 // Waiter is a request whose response has not begun.
@@ -39,26 +39,26 @@ type Waiter interface {
 	IsPage() bool
 }
 
-type tallyKey struct{ system, service, upstream string }
+type requestCountKey struct{ system, service, upstream string }
 
-type tallyBucket struct {
+type requestCountBucket struct {
 	began time.Time
 	health.Tally
 }
 
 // Count records a request that has just ended.
 func (r *Recent) Count(e *Entry, now time.Time) {
-	stranded := e.Status == StatusClientLeft && e.Upstream == "" && e.Duration >= abandonThreshold
+	stranded := e.Status == StatusClientLeft && e.Upstream == "" && e.Duration >= clientGaveUpThreshold
 	if e.Service == "" || e.Status == StatusClientLeft && !stranded {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	last := r.currentBucket(tallyKey{e.System, e.Service, e.Upstream}, now)
-	last.Tally = last.Plus(tallyOf(e, stranded))
+	last := r.currentBucket(requestCountKey{e.System, e.Service, e.Upstream}, now)
+	last.Tally = last.Plus(countsForFinishedRequest(e, stranded))
 }
 
-func tallyOf(e *Entry, stranded bool) health.Tally {
+func countsForFinishedRequest(e *Entry, stranded bool) health.Tally {
 	t := health.Tally{Requests: 1}
 	isLate := e.Wait >= health.SlowAfter && !e.MayWait
 	switch {
@@ -91,7 +91,7 @@ func isStaticFile(name string) bool {
 	return false
 }
 
-func unansweredTally(w Waiter) health.Tally {
+func countsForUnansweredRequest(w Waiter) health.Tally {
 	if w.IsPage() {
 		return health.Tally{Unanswered: 1, HungPages: 1}
 	}
@@ -103,49 +103,49 @@ func (r *Recent) Begin(w Waiter, system, service string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.waiting == nil {
-		r.waiting = map[Waiter]tallyKey{}
+		r.waiting = map[Waiter]requestCountKey{}
 	}
-	r.waiting[w] = tallyKey{system: system, service: service}
+	r.waiting[w] = requestCountKey{system: system, service: service}
 }
 
 // End records that a request has stopped waiting. left means that its client has disconnected.
 func (r *Recent) End(w Waiter, left bool, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if left && w.Waited() >= abandonThreshold {
+	if left && w.Waited() >= clientGaveUpThreshold {
 		last := r.currentBucket(r.waiting[w], now)
-		last.Tally = last.Plus(unansweredTally(w))
+		last.Tally = last.Plus(countsForUnansweredRequest(w))
 	}
 	delete(r.waiting, w)
 }
 
-// NoVerdict records that the forward-auth server gave no decision on a request for service. left means that the client has disconnected.
+// NoVerdict records that the forward-auth server did not decide whether to allow a request. left means that the client has disconnected.
 func (r *Recent) NoVerdict(e *Entry, service string, left bool, now time.Time) {
-	if wasImpatient := left && now.Sub(e.Time) < abandonThreshold; wasImpatient || service == "" {
+	if wasImpatient := left && now.Sub(e.Time) < clientGaveUpThreshold; wasImpatient || service == "" {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.currentBucket(tallyKey{system: e.System, service: service}, now).NoVerdict++
+	r.currentBucket(requestCountKey{system: e.System, service: service}, now).NoVerdict++
 }
 
 // currentBucket returns the bucket in which to count a request that ends now. The caller must hold r.mu.
-func (r *Recent) currentBucket(to tallyKey, now time.Time) *tallyBucket {
+func (r *Recent) currentBucket(to requestCountKey, now time.Time) *requestCountBucket {
 	steps, known := r.buckets[to]
 	if !known {
-		r.dropExpired(now)
+		r.dropExpiredBuckets(now)
 	}
 	if len(steps) == 0 || now.Sub(steps[len(steps)-1].began) >= bucketDuration {
-		steps = append(unexpiredBuckets(steps, now), tallyBucket{began: now})
+		steps = append(unexpiredBuckets(steps, now), requestCountBucket{began: now})
 		r.buckets[to] = steps
 	}
 	return &steps[len(steps)-1]
 }
 
-// dropExpired deletes the destinations that have had no request within health.TallySpan. The caller must hold r.mu.
-func (r *Recent) dropExpired(now time.Time) {
+// dropExpiredBuckets deletes the counts of the backends that have had no request within health.TallySpan. The caller must hold r.mu.
+func (r *Recent) dropExpiredBuckets(now time.Time) {
 	if r.buckets == nil {
-		r.buckets = map[tallyKey][]tallyBucket{}
+		r.buckets = map[requestCountKey][]requestCountBucket{}
 	}
 	for to, steps := range r.buckets {
 		if len(unexpiredBuckets(steps[len(steps)-1:], now)) == 0 {
@@ -154,7 +154,7 @@ func (r *Recent) dropExpired(now time.Time) {
 	}
 }
 
-func unexpiredBuckets(steps []tallyBucket, now time.Time) []tallyBucket {
+func unexpiredBuckets(steps []requestCountBucket, now time.Time) []requestCountBucket {
 	for len(steps) > 0 && now.Sub(steps[0].began) > health.TallySpan {
 		steps = steps[1:]
 	}
@@ -166,11 +166,11 @@ func (r *Recent) Tally(q TallyQuery, now time.Time) Tallies {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	matches := func(wanted, have string) bool { return wanted == "" || wanted == have }
-	asked := func(to tallyKey) bool {
+	asked := func(to requestCountKey) bool {
 		return matches(q.System, to.system) && matches(q.Service, to.service) && matches(q.Upstream, to.upstream)
 	}
 	all := Tallies{}
-	add := func(to tallyKey, age time.Duration, t health.Tally) {
+	add := func(to requestCountKey, age time.Duration, t health.Tally) {
 		if period, _ := slices.BinarySearch(q.Ages, age); period < len(q.Ages) {
 			all.Add(to.system, to.service, len(q.Ages), period, t)
 		}
@@ -185,7 +185,7 @@ func (r *Recent) Tally(q TallyQuery, now time.Time) Tallies {
 	}
 	for w, to := range r.waiting {
 		if overdue := w.Waited() - health.HangsAfter; overdue >= 0 && asked(to) {
-			add(to, overdue, unansweredTally(w))
+			add(to, overdue, countsForUnansweredRequest(w))
 		}
 		if w.Occupying() >= health.SlowAfter && asked(to) {
 			add(to, 0, health.Tally{SlowUploads: 1})
@@ -196,5 +196,5 @@ func (r *Recent) Tally(q TallyQuery, now time.Time) Tallies {
 
 // IsAbandoned reports whether the client gave up after a long wait for the service.
 func (e *Entry) IsAbandoned() bool {
-	return e.Status == StatusClientLeft && e.Wait >= abandonThreshold && !e.MayWait
+	return e.Status == StatusClientLeft && e.Wait >= clientGaveUpThreshold && !e.MayWait
 }

@@ -35,7 +35,7 @@ func TestRecent(t *testing.T) {
 			t.Errorf("upstream %q: %+v, want %+v", upstream, all, want)
 		}
 	}
-	if _, kept := r.buckets[tallyKey{"shop", "gone", "n1"}]; kept {
+	if _, kept := r.buckets[requestCountKey{"shop", "gone", "n1"}]; kept {
 		t.Error("a service without requests is remembered")
 	}
 }
@@ -62,7 +62,7 @@ func TestUnanswered(t *testing.T) {
 	begin(time.Minute)
 	r.End(begin(time.Minute), false, now)
 	r.End(begin(time.Second), true, now)
-	r.End(begin(abandonThreshold), true, now)
+	r.End(begin(clientGaveUpThreshold), true, now)
 
 	got := r.Tally(TallyQuery{Ages: []time.Duration{10 * time.Second, time.Hour}}, now).Of("shop", "web", 2)
 	if want := []health.Tally{{Unanswered: 2, HungPages: 2}, {Unanswered: 1, HungPages: 1}}; !slices.Equal(got, want) {
@@ -87,7 +87,7 @@ func TestKindsOfAnswers(t *testing.T) {
 		"no room":                {Entry{Page: true, Status: 503, Failure: Overloaded}, health.Tally{Failed: 1, Refused: 1}},
 	} {
 		test.want.Requests = 1
-		if got := tallyOf(&test.entry, false); got != test.want {
+		if got := countsForFinishedRequest(&test.entry, false); got != test.want {
 			t.Errorf("%s: %+v, want %+v", name, got, test.want)
 		}
 	}

@@ -10,19 +10,19 @@ type Stats struct {
 	Held        int                `json:"held"`        // requests that wait for an instance
 	Dropped     uint64             `json:"dropped"`     // entries that the log lost, because the disk was slow or full
 	Failures    map[Failure]uint64 `json:"failures,omitempty"`
-	Sites       []SiteStats        `json:"sites,omitempty"` // sorted
+	Sites       []SiteStats        `json:"sites,omitempty"` // sorted, so that the order is stable
 }
 
 // SiteStats counts the finished requests of one site to one service.
 type SiteStats struct {
 	System        string    `json:"system"`   // empty for requests to unknown hosts
-	Site          string    `json:"site"`     // see Entry.Site
+	Site          string    `json:"site"`     // the first host name of the ingress that served the requests
 	Service       string    `json:"service"`  // empty for redirects and refused requests
 	Requests      [5]uint64 `json:"requests"` // by status class, 1xx to 5xx
 	RequestBytes  uint64    `json:"request_bytes"`
 	ResponseBytes uint64    `json:"response_bytes"`
 	Retries       uint64    `json:"retries"`
-	Abandoned     uint64    `json:"abandoned,omitempty"` // see Entry.IsAbandoned
+	Abandoned     uint64    `json:"abandoned,omitempty"` // requests whose client gave up after a long wait (see Entry.IsAbandoned)
 	// Latency is a non-cumulative histogram of the time until the response began. Its buckets end at LatencyBounds; the last is unbounded.
 	Latency    [len(LatencyBounds) + 1]uint64 `json:"latency"`
 	LatencySum time.Duration                  `json:"latency_sum"`

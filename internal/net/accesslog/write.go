@@ -77,7 +77,7 @@ func (w *Writer) Flush() {
 		w.lines.Reset()
 		n := 0
 		for ; n < len(rest) && w.lines.Len() < batchBytes; n++ {
-			_ = encoder.Encode(&rest[n]) // fails only after the year 9999
+			_ = encoder.Encode(&rest[n]) // encoding fails only for a time after the year 9999
 		}
 		err := appendLines(w.dir, w.lines.Bytes())
 		if err != nil {

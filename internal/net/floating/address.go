@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// The kernel removes an address that is not renewed within addressLifetime, so a keeper that dies or hangs leaves none behind.
+	// The kernel removes a floating IP that is not renewed within addressLifetime, so a keeper process that dies or hangs leaves none behind.
 	addressLifetime = 9 * time.Second
 	renewInterval   = 3 * time.Second
 
@@ -23,15 +23,15 @@ const (
 	queryTimeout            = 200 * time.Millisecond
 	// The first pause lets another node release the address on request. An unrelated machine that keeps the address is queried less and less often.
 	minQueryPause, maxQueryPause = 50 * time.Millisecond, 2 * time.Second
-	// yieldPeriod is how long a node stays quiet after releasing the address, so that the requesting node can take it.
-	yieldPeriod = 3 * time.Second
+	// quietTimeAfterRelease is how long a node stays quiet after releasing the address, so that the requesting node can take it.
+	quietTimeAfterRelease = 3 * time.Second
 
 	initialAnnouncements = 3 // sent in quick succession, because one may be lost
 	announcePause        = 300 * time.Millisecond
 )
 
-// addressManager takes, defends and releases one floating IP address on this machine, as its claim says.
-type addressManager struct {
+// floatingIPManager acquires, defends and releases one floating IP address on this machine, as the cluster has assigned it.
+type floatingIPManager struct {
 	serving.Claim
 	log       *slog.Logger
 	isCurrent func() bool
@@ -39,7 +39,7 @@ type addressManager struct {
 	status    atomic.Pointer[Status]
 }
 
-func (a *addressManager) run(ctx context.Context) {
+func (a *floatingIPManager) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		if err := a.reconcileOnce(ctx); err != nil && ctx.Err() == nil {
 			a.status.Store(&Status{Unable: err.Error()})
@@ -48,21 +48,21 @@ func (a *addressManager) run(ctx context.Context) {
 	}
 }
 
-// reconcileOnce takes and holds the address, or removes it, as the claim says. It returns when the network interfaces should be checked again.
-func (a *addressManager) reconcileOnce(ctx context.Context) error {
-	at, err := findPlacement(a.IP, a.Routed)
+// reconcileOnce acquires and holds the floating IP, or removes it, as assigned. It returns when the network interfaces should be checked again.
+func (a *floatingIPManager) reconcileOnce(ctx context.Context) error {
+	at, err := findInterfaceForIP(a.IP, a.Routed)
 	if err != nil {
 		return err
 	}
 	if !a.Hold || at.permanent {
 		if at.present {
-			at.remove()
+			at.removeIP()
 		}
 		a.status.Store(&Status{Held: at.permanent})
 		wait.For(ctx, interfaceCheckInterval)
 		return nil
 	}
-	var net neighbourProtocol = providerRouted{}
+	var net neighbourProtocol = noopNeighbourProtocol{}
 	if !a.Routed {
 		if net, err = openNeighbourProtocol(at.link, a.IP); err != nil {
 			return err
@@ -70,50 +70,50 @@ func (a *addressManager) reconcileOnce(ctx context.Context) error {
 	}
 	defer net.close()
 	if !at.present { // if it is present, this keeper acquired the address before an in-place upgrade
-		if err := a.awaitFree(ctx, net); err != nil {
+		if err := a.waitUntilIPIsUnused(ctx, net); err != nil {
 			return err
 		}
 	}
-	err = a.hold(ctx, at, net)
-	at.remove()
+	err = a.keepRenewingAndAnnouncing(ctx, at, net)
+	at.removeIP()
 	a.status.Store(&Status{})
 	if a.log.Info("this node has released the floating address", "err", err); err == nil {
-		wait.For(ctx, yieldPeriod)
+		wait.For(ctx, quietTimeAfterRelease)
 	}
 	return err
 }
 
-// awaitFree returns once no other machine answers for the address. It asks the holder to release the address only if this node's claim is up to date.
-func (a *addressManager) awaitFree(ctx context.Context, net neighbourProtocol) error {
+// waitUntilIPIsUnused waits until no other machine answers for the floating IP. It asks the holder to release it only if this node's assignment is current.
+func (a *floatingIPManager) waitUntilIPIsUnused(ctx context.Context, net neighbourProtocol) error {
 	pauses := wait.Backoff{First: minQueryPause, Most: maxQueryPause}
 	for unanswered := 0; unanswered < unansweredQueriesNeeded; unanswered++ {
-		if err := net.ask(a.isCurrent()); err != nil {
+		if err := net.queryIPHolder(a.isCurrent()); err != nil {
 			return err
 		}
-		rival, err := awaitOtherHolder(ctx, net)
+		rival, err := awaitMACOfOtherHolder(ctx, net)
 		if err != nil {
 			return err
 		}
 		if rival != "" {
 			a.status.Store(&Status{TakenBy: rival})
 			wait.For(ctx, pauses.Next())
-			for unanswered = -1; len(net.received()) > 0; {
-				<-net.received()
+			for unanswered = -1; len(net.incomingMessages()) > 0; {
+				<-net.incomingMessages()
 			}
 		}
 	}
 	return nil
 }
 
-// awaitOtherHolder returns the MAC address of another machine that answers for the IP address, or "" if none answers in time.
-func awaitOtherHolder(ctx context.Context, net neighbourProtocol) (string, error) {
+// awaitMACOfOtherHolder returns the MAC address of another machine that answers for the IP address, or "" if none answers in time.
+func awaitMACOfOtherHolder(ctx context.Context, net neighbourProtocol) (string, error) {
 	for timeout := time.After(queryTimeout); ; {
 		select {
 		case <-ctx.Done():
 			return "", ctx.Err()
 		case <-timeout:
 			return "", nil
-		case w := <-net.received():
+		case w := <-net.incomingMessages():
 			if !w.asksRelease {
 				return w.from, w.err
 			}
@@ -121,8 +121,8 @@ func awaitOtherHolder(ctx context.Context, net neighbourProtocol) (string, error
 	}
 }
 
-// hold keeps renewing and announcing the address, until ctx ends or this node yields to another machine.
-func (a *addressManager) hold(ctx context.Context, at addressPlacement, net neighbourProtocol) error {
+// keepRenewingAndAnnouncing keeps renewing and announcing the floating IP, until ctx ends or this node gives it up to another machine.
+func (a *floatingIPManager) keepRenewingAndAnnouncing(ctx context.Context, at floatingIPInterface, net neighbourProtocol) error {
 	a.log.Info("this node has taken the floating address", "interface", at.link.Name)
 	var rival neighbourMessage
 	var renewed, contested time.Time
@@ -130,7 +130,7 @@ func (a *addressManager) hold(ctx context.Context, at addressPlacement, net neig
 		select {
 		case <-ctx.Done():
 			return nil
-		case w := <-net.received():
+		case w := <-net.incomingMessages():
 			if w.err != nil || !a.isCurrent() {
 				return w.err
 			}
@@ -138,10 +138,10 @@ func (a *addressManager) hold(ctx context.Context, at addressPlacement, net neig
 				rival, contested, due = w, time.Now(), time.After(time.Until(renewed.Add(announcePause)))
 			}
 		case <-due:
-			if err := at.add(); err != nil {
+			if err := at.addOrRenewIP(); err != nil {
 				return err
 			}
-			if err := net.announce(); err != nil {
+			if err := net.announceIP(); err != nil {
 				return err
 			}
 			if renewed = time.Now(); time.Since(contested) > addressLifetime {

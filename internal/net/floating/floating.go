@@ -14,14 +14,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/serving"
 )
 
-// claimFreshness is how long claims count as up to date after the agent has confirmed them. The agent confirms them every second.
-const claimFreshness = 3 * time.Second
+// assignmentValidFor is how long floating IP assignments count as current after the agent has confirmed them, which it does every second.
+const assignmentValidFor = 3 * time.Second
 
 // Claims says which floating addresses a node should hold or stand by for, according to the State with the given Epoch and Index.
 type Claims struct {
 	Epoch uint64 `json:"epoch"`
 	Index uint64 `json:"index"`
-	// Current means that the agent is in contact with a leader. Otherwise the claims may be outdated, and the node yields to any other claimant.
+	// Current means that the agent is in contact with the Raft leader. Otherwise the assignments may be stale, so other nodes win any conflict.
 	Current   bool            `json:"current,omitempty"`
 	Addresses []serving.Claim `json:"addresses,omitempty"`
 }
@@ -36,20 +36,20 @@ type Status struct {
 // Set manages all floating addresses of this machine.
 type Set struct {
 	log       *slog.Logger
-	confirmed atomic.Pointer[time.Time] // when the claims were last confirmed as Current; nil if they are not Current
+	confirmed atomic.Pointer[time.Time] // when the agent last confirmed that the address assignments are current; nil if they are not
 
 	mu           sync.Mutex // guards the fields below
 	epoch, index uint64
-	addresses    map[serving.Claim]*addressManager
+	addresses    map[serving.Claim]*floatingIPManager
 	closed       bool
 }
 
 // NewSet returns an empty Set. It runs no goroutines until it has addresses.
 func NewSet(log *slog.Logger) *Set {
-	return &Set{log: log, addresses: map[serving.Claim]*addressManager{}}
+	return &Set{log: log, addresses: map[serving.Claim]*floatingIPManager{}}
 }
 
-// Follow replaces the claims and returns each address's status. It ignores claims from an older State, with which a restarted agent begins.
+// Follow applies new floating IP assignments, and returns each address's status. It ignores older ones, which a restarted agent sends at first.
 func (s *Set) Follow(c Claims) map[netip.Addr]Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -58,7 +58,7 @@ func (s *Set) Follow(c Claims) map[netip.Addr]Status {
 	}
 	if older := c.Epoch < s.epoch || c.Epoch == s.epoch && c.Index < s.index; !older && !s.closed {
 		s.epoch, s.index = c.Epoch, c.Index
-		s.replaceClaims(c.Addresses)
+		s.replaceIPAssignments(c.Addresses)
 	}
 	statuses := map[netip.Addr]Status{}
 	for claim, a := range s.addresses {
@@ -72,10 +72,10 @@ func (s *Set) Close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closed = true
-	s.replaceClaims(nil)
+	s.replaceIPAssignments(nil)
 }
 
-func (s *Set) replaceClaims(claims []serving.Claim) {
+func (s *Set) replaceIPAssignments(claims []serving.Claim) {
 	for claim, a := range s.addresses {
 		if !slices.Contains(claims, claim) {
 			a.stop()
@@ -84,21 +84,21 @@ func (s *Set) replaceClaims(claims []serving.Claim) {
 	}
 	for _, claim := range claims {
 		if s.addresses[claim] == nil {
-			s.addresses[claim] = s.start(claim)
+			s.addresses[claim] = s.startManagingIP(claim)
 		}
 	}
 }
 
-func (s *Set) start(claim serving.Claim) *addressManager {
+func (s *Set) startManagingIP(claim serving.Claim) *floatingIPManager {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	a := &addressManager{Claim: claim, log: s.log.With("address", claim.IP), isCurrent: s.isCurrent, stop: func() { cancel(); running.Wait() }}
+	a := &floatingIPManager{Claim: claim, log: s.log.With("address", claim.IP), isCurrent: s.areAssignmentsCurrent, stop: func() { cancel(); running.Wait() }}
 	a.status.Store(&Status{})
 	running.Go(func() { a.run(ctx) })
 	return a
 }
 
-func (s *Set) isCurrent() bool {
+func (s *Set) areAssignmentsCurrent() bool {
 	at := s.confirmed.Load()
-	return at != nil && time.Since(*at) < claimFreshness
+	return at != nil && time.Since(*at) < assignmentValidFor
 }

@@ -17,16 +17,16 @@ const (
 	ethernetAddrBytes = 6
 )
 
-// addressPlacement says on which network interface a floating address belongs, and whether it is already there.
-type addressPlacement struct {
+// floatingIPInterface says on which network interface a floating address belongs, and whether it is already there.
+type floatingIPInterface struct {
 	ip        netip.Addr
 	link      *net.Interface
-	present   bool // a keeper has added the address
+	present   bool // the address is on the interface, and was added by a keeper (Isonomia's process supervisor)
 	permanent bool // something else has configured the address, which is acceptable for a provider-routed address
 }
 
-// findPlacement finds the interface whose network contains ip. An address that the hosting provider routes belongs on the loopback device.
-func findPlacement(ip netip.Addr, routed bool) (p addressPlacement, err error) {
+// findInterfaceForIP finds the interface whose network contains ip. An address that the hosting provider routes belongs on the loopback device.
+func findInterfaceForIP(ip netip.Addr, routed bool) (p floatingIPInterface, err error) {
 	family := netlink.FAMILY_V6
 	if ip.Is4() {
 		family = netlink.FAMILY_V4
@@ -37,9 +37,9 @@ func findPlacement(ip netip.Addr, routed bool) (p addressPlacement, err error) {
 	}
 	for _, a := range assigned {
 		if a.IP.Equal(ip.AsSlice()) {
-			p.present, p.permanent = wasAddedByKeeper(a), p.permanent || !wasAddedByKeeper(a)
+			p.present, p.permanent = wasAddedAsFloatingIP(a), p.permanent || !wasAddedAsFloatingIP(a)
 		}
-		if !routed && a.Broadcast.Equal(ip.AsSlice()) && !wasAddedByKeeper(a) {
+		if !routed && a.Broadcast.Equal(ip.AsSlice()) && !wasAddedAsFloatingIP(a) {
 			return p, errors.New("the floating address is the broadcast address of its network")
 		}
 	}
@@ -66,15 +66,15 @@ func findPlacement(ip netip.Addr, routed bool) (p addressPlacement, err error) {
 }
 
 // checkLink returns an error if the interface is down or has no carrier.
-func (p addressPlacement) checkLink() error {
+func (p floatingIPInterface) checkLink() error {
 	if now, err := net.InterfaceByIndex(p.link.Index); err == nil && p.link.Index != loopbackIndex && now.Flags&net.FlagRunning == 0 {
 		return fmt.Errorf("%s has no link", p.link.Name)
 	}
 	return nil
 }
 
-// wasAddedByKeeper recognises an address by the mask, flags and lifetime that addressPlacement.add gives it.
-func wasAddedByKeeper(a netlink.Addr) bool {
+// wasAddedAsFloatingIP recognises an address by the mask, flags and lifetime that floatingIPInterface.add gives it.
+func wasAddedAsFloatingIP(a netlink.Addr) bool {
 	ones, bits := a.Mask.Size()
 	return ones == bits && a.Flags&unix.IFA_F_DEPRECATED != 0 && a.ValidLft <= int(addressLifetime/time.Second)
 }
@@ -101,14 +101,14 @@ func onLinkInterfaceIndex(ip netip.Addr, family int) (int, error) {
 
 // netlinkAddr describes the address as a single host, deprecated from the start. So the kernel never uses it as a source address, and the node never
 // chooses it as its own.
-func (p addressPlacement) netlinkAddr() (netlink.Link, *netlink.Addr) {
+func (p floatingIPInterface) netlinkAddr() (netlink.Link, *netlink.Addr) {
 	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: p.link.Index, Name: p.link.Name}},
 		&netlink.Addr{IPNet: &net.IPNet{IP: p.ip.AsSlice(), Mask: net.CIDRMask(p.ip.BitLen(), p.ip.BitLen())},
 			ValidLft: int(addressLifetime / time.Second), Flags: unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE}
 }
 
-// add assigns the address to the interface, or renews its lifetime.
-func (p addressPlacement) add() error {
+// addOrRenewIP assigns the address to the interface, or renews its lifetime.
+func (p floatingIPInterface) addOrRenewIP() error {
 	if err := p.checkLink(); err != nil {
 		return err
 	}
@@ -118,6 +118,6 @@ func (p addressPlacement) add() error {
 	return nil
 }
 
-func (p addressPlacement) remove() {
+func (p floatingIPInterface) removeIP() {
 	_ = netlink.AddrDel(p.netlinkAddr()) // if this fails, the address expires by itself
 }

@@ -13,11 +13,11 @@ import (
 
 // neighbourProtocol queries and announces one IP address on the local network, by ARP or NDP.
 type neighbourProtocol interface {
-	// ask makes the machine that holds the address answer. With letGo, a keeper whose claim is outdated releases the address.
-	ask(letGo bool) error
-	// announce tells the neighbours to send the address's packets to this machine.
-	announce() error
-	received() <-chan neighbourMessage
+	// queryIPHolder sends an ARP or NDP query, which the holder of the IP answers. With letGo, a node whose assignment is outdated releases the IP.
+	queryIPHolder(letGo bool) error
+	// announceIP tells the neighbours to send the address's packets to this machine.
+	announceIP() error
+	incomingMessages() <-chan neighbourMessage
 	close()
 }
 
@@ -28,19 +28,19 @@ type neighbourMessage struct {
 	err         error  // reading has failed, and no more messages will come
 }
 
-type messageListener struct {
+type neighbourMessageListener struct {
 	messages chan neighbourMessage
 	closed   chan struct{}
 }
 
-func newMessageListener() messageListener {
-	return messageListener{make(chan neighbourMessage, 1), make(chan struct{})}
+func newMessageListener() neighbourMessageListener {
+	return neighbourMessageListener{make(chan neighbourMessage, 1), make(chan struct{})}
 }
 
-func (e messageListener) received() <-chan neighbourMessage { return e.messages }
+func (e neighbourMessageListener) incomingMessages() <-chan neighbourMessage { return e.messages }
 
 // listen calls read until the listener is closed. It drops this machine's own messages, because two of its interfaces may be on the same network.
-func (e messageListener) listen(read func() (w neighbourMessage, concerns bool)) {
+func (e neighbourMessageListener) listen(read func() (w neighbourMessage, concerns bool)) {
 	for {
 		w, concerns := read()
 		if w.err == nil && (!concerns || isOwnMAC(w.from)) {
@@ -71,17 +71,17 @@ func openNeighbourProtocol(link *net.Interface, ip netip.Addr) (s neighbourProto
 	return s, nil
 }
 
-// providerRouted is the no-op neighbourProtocol for an address that the hosting provider routes, which needs no ARP or NDP.
-type providerRouted struct{}
+// noopNeighbourProtocol is the no-op neighbourProtocol for an address that the hosting provider routes, which needs no ARP or NDP.
+type noopNeighbourProtocol struct{}
 
-func (providerRouted) ask(bool) error                    { return nil }
-func (providerRouted) announce() error                   { return nil }
-func (providerRouted) received() <-chan neighbourMessage { return nil }
-func (providerRouted) close()                            {}
+func (noopNeighbourProtocol) queryIPHolder(bool) error                  { return nil }
+func (noopNeighbourProtocol) announceIP() error                         { return nil }
+func (noopNeighbourProtocol) incomingMessages() <-chan neighbourMessage { return nil }
+func (noopNeighbourProtocol) close()                                    {}
 
 // arpProtocol implements neighbourProtocol for IPv4. A release request is an ARP probe (RFC 5227), which has no sender IP address.
 type arpProtocol struct {
-	messageListener
+	neighbourMessageListener
 	client *arp.Client
 	ip     netip.Addr
 }
@@ -92,11 +92,11 @@ func dialARP(link *net.Interface, ip netip.Addr) (neighbourProtocol, error) {
 		return nil, err
 	}
 	s := arpProtocol{newMessageListener(), client, ip}
-	go s.listen(s.read)
+	go s.listen(s.readMessage)
 	return s, nil
 }
 
-func (s arpProtocol) read() (w neighbourMessage, concerns bool) {
+func (s arpProtocol) readMessage() (w neighbourMessage, concerns bool) {
 	p, _, err := s.client.Read()
 	if err != nil {
 		if _, ofSocket := errors.AsType[*net.OpError](err); ofSocket { // any other error only means one malformed packet
@@ -108,16 +108,16 @@ func (s arpProtocol) read() (w neighbourMessage, concerns bool) {
 	return w, w.asksRelease || p.SenderIP == s.ip
 }
 
-func (s arpProtocol) ask(letGo bool) error {
+func (s arpProtocol) queryIPHolder(letGo bool) error {
 	if letGo {
-		return s.request(netip.IPv4Unspecified())
+		return s.sendARPRequest(netip.IPv4Unspecified())
 	}
 	return s.client.Request(s.ip)
 }
 
-func (s arpProtocol) announce() error { return s.request(s.ip) }
+func (s arpProtocol) announceIP() error { return s.sendARPRequest(s.ip) }
 
-func (s arpProtocol) request(sender netip.Addr) error {
+func (s arpProtocol) sendARPRequest(sender netip.Addr) error {
 	p, err := arp.NewPacket(arp.OperationRequest, s.client.HardwareAddr(), sender, make(net.HardwareAddr, ethernetAddrBytes), s.ip)
 	if err != nil {
 		return err
@@ -132,7 +132,7 @@ func (s arpProtocol) close() {
 
 // ndpProtocol implements neighbourProtocol for IPv6. A release request is a neighbour solicitation with a nonce (RFC 7527).
 type ndpProtocol struct {
-	messageListener
+	neighbourMessageListener
 	conn     *ndp.Conn
 	hardware net.HardwareAddr
 	ip       netip.Addr
@@ -144,11 +144,11 @@ func dialNDP(link *net.Interface, ip netip.Addr) (neighbourProtocol, error) {
 		return nil, err
 	}
 	s := ndpProtocol{newMessageListener(), conn, link.HardwareAddr, ip}
-	go s.listen(s.read)
+	go s.listen(s.readMessage)
 	return s, nil
 }
 
-func (s ndpProtocol) read() (w neighbourMessage, concerns bool) {
+func (s ndpProtocol) readMessage() (w neighbourMessage, concerns bool) {
 	message, _, from, err := s.conn.ReadFrom()
 	var options []ndp.Option
 	switch m := message.(type) {
@@ -167,7 +167,7 @@ func (s ndpProtocol) read() (w neighbourMessage, concerns bool) {
 	return w, concerns
 }
 
-func (s ndpProtocol) ask(letGo bool) error {
+func (s ndpProtocol) queryIPHolder(letGo bool) error {
 	group, err := ndp.SolicitedNodeMulticast(s.ip)
 	if err != nil {
 		return err
@@ -179,7 +179,7 @@ func (s ndpProtocol) ask(letGo bool) error {
 	return s.conn.WriteTo(&ndp.NeighborSolicitation{TargetAddress: s.ip, Options: options}, nil, group)
 }
 
-func (s ndpProtocol) announce() error {
+func (s ndpProtocol) announceIP() error {
 	return s.conn.WriteTo(&ndp.NeighborAdvertisement{Override: true, TargetAddress: s.ip,
 		Options: []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Target, Addr: s.hardware}}}, nil, netip.IPv6LinkLocalAllNodes())
 }

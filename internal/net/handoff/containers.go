@@ -22,7 +22,7 @@ import (
 // request is an Entry as JSON. The answer is one byte, an errno; 0 comes with the connected socket's descriptor.
 const ContainersName = "containers"
 
-const maxEntryBytes = 32 << 10
+const maxConnectRequestBytes = 32 << 10
 
 // Entry is a request to the keeper for a connection, either to a port inside one of several containers, or to one of the instances behind an address.
 type Entry struct {
@@ -35,7 +35,7 @@ type Entry struct {
 	Index   int    `json:"index,omitempty"`
 	// Visitor, if set, is the client IP address that the container behind Address should see as the source.
 	Visitor netip.Addr `json:"visitor,omitzero"`
-	// Probe asks only whether an instance listens behind Address. The answer is ErrHolds or ErrPasses.
+	// Probe only asks whether an instance listens behind Address, without connecting. The answer is ErrPasses if so, and otherwise ErrHolds.
 	Probe bool `json:"probe,omitempty"`
 	// Question, if set, asks only who opened the given connection. The answer is the byte 0, followed by a routing.Sender.
 	Question routing.Connection `json:"question,omitzero"`
@@ -47,31 +47,31 @@ const (
 	ErrPasses = syscall.EISCONN
 )
 
-// probeTimeout is short, because the kernel keeps serving an address even while the keeper hangs.
-const probeTimeout = 250 * time.Millisecond
+// listenerProbeTimeout limits asking the keeper whether an instance listens. It is short, because the kernel forwards connections even if the keeper hangs.
+const listenerProbeTimeout = 250 * time.Millisecond
 
-// Holds asks the keeper whether a client of address would have to wait now, because no instance listens behind it.
+// Holds asks the keeper (process supervisor) whether a client of address would have to wait now, because no instance listens behind it.
 func Holds(dir, address string) bool {
-	c, err := requestConnection(dir, Entry{Address: address, Probe: true}, probeTimeout)
+	c, err := requestConnection(dir, Entry{Address: address, Probe: true}, listenerProbeTimeout)
 	if err == nil { // a keeper of an earlier release ignores Probe, and connects
 		c.Close()
 	}
 	return errors.Is(err, ErrHolds)
 }
 
-// Enter asks the keeper whose socket is in dir for a connection. The error is ECONNREFUSED only if a container runs but does not listen.
+// Enter asks the keeper (process supervisor) in dir to connect to an instance. ECONNREFUSED means that a container runs but does not listen.
 func Enter(dir string, e Entry) (net.Conn, error) { return requestConnection(dir, e, sendTimeout) }
 
 const (
-	senderLookupTimeout = 3 * time.Second // a hanging keeper delays connections from its machine to an ingress by this long
-	senderRetryPause    = 50 * time.Millisecond
+	connOwnerLookupTimeout    = 3 * time.Second // a hanging keeper delays connections from its machine to an ingress by this long
+	connOwnerLookupRetryDelay = 50 * time.Millisecond
 )
 
-// AskSender asks the keeper whose socket is in dir who opened a connection.
+// AskSender asks the keeper (process supervisor), whose socket is in dir, which local service or process opened a connection.
 func AskSender(dir string, about routing.Connection) routing.Sender {
-	sender, giveUp := routing.SenderUnknown, time.Now().Add(senderLookupTimeout)
-	wait.Retry(context.Background(), senderLookupTimeout, senderRetryPause, func() bool { // retry, because the keeper's socket is briefly closed during an upgrade
-		answer, err := askSender(dir, about, time.Until(giveUp))
+	sender, giveUp := routing.SenderUnknown, time.Now().Add(connOwnerLookupTimeout)
+	wait.Retry(context.Background(), connOwnerLookupTimeout, connOwnerLookupRetryDelay, func() bool { // retry, because the keeper's socket is briefly closed during an upgrade
+		answer, err := askWhoOpenedConnection(dir, about, time.Until(giveUp))
 		if err == nil {
 			sender = answer
 		}
@@ -80,8 +80,8 @@ func AskSender(dir string, about routing.Connection) routing.Sender {
 	return sender
 }
 
-func askSender(dir string, about routing.Connection, timeout time.Duration) (routing.Sender, error) {
-	c, err := sendEntry(dir, Entry{Question: about}, timeout)
+func askWhoOpenedConnection(dir string, about routing.Connection, timeout time.Duration) (routing.Sender, error) {
+	c, err := sendRequestToKeeper(dir, Entry{Question: about}, timeout)
 	if errors.Is(err, os.ErrNotExist) { // no keeper that supports this request has ever run here
 		return routing.SenderMachine, nil
 	}
@@ -101,7 +101,7 @@ func askSender(dir string, about routing.Connection, timeout time.Duration) (rou
 	return routing.Sender(answer[1:n]), nil
 }
 
-func sendEntry(dir string, e Entry, timeout time.Duration) (*net.UnixConn, error) {
+func sendRequestToKeeper(dir string, e Entry, timeout time.Duration) (*net.UnixConn, error) {
 	d, err := os.Open(dir)
 	if err != nil {
 		return nil, err
@@ -119,7 +119,7 @@ func sendEntry(dir string, e Entry, timeout time.Duration) (*net.UnixConn, error
 }
 
 func requestConnection(dir string, e Entry, timeout time.Duration) (net.Conn, error) {
-	c, err := sendEntry(dir, e, timeout)
+	c, err := sendRequestToKeeper(dir, e, timeout)
 	if err != nil { // not wrapped, because callers would mistake ECONNREFUSED for the container's answer
 		return nil, errors.New("ask the keeper process for a connection to a container: " + err.Error())
 	}
@@ -139,18 +139,18 @@ func requestConnection(dir string, e Entry, timeout time.Duration) (net.Conn, er
 	return nil, fmt.Errorf("port %d of the container: %w", e.Port, syscall.Errno(errno[0]))
 }
 
-// Keeper holds the functions with which the keeper process answers an Entry.
+// Keeper holds the callbacks with which the keeper (process supervisor) answers a connection request (Entry).
 type Keeper struct {
 	Dial   func(Entry) (net.Conn, error)
 	Sender func(routing.Connection) routing.Sender
 }
 
-// AnswerEntry serves one request of Enter, Holds or AskSender in the keeper process. It closes c.
+// AnswerEntry runs in the keeper (process supervisor), and serves one request sent by Enter, Holds or AskSender. It closes c.
 func AnswerEntry(c *net.UnixConn, keeper Keeper) {
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(sendTimeout))
 	var e Entry
-	request := make([]byte, maxEntryBytes)
+	request := make([]byte, maxConnectRequestBytes)
 	if n, err := c.Read(request); err != nil || json.Unmarshal(request[:n], &e) != nil {
 		return
 	}

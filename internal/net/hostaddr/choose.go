@@ -50,8 +50,8 @@ func (c Choice) Sound(all []Address) bool {
 	return ok && !a.Impaired
 }
 
-// Next returns the address to use, given the machine's current addresses. unsound is how long c has not been Sound. The loopback address is chosen
-// only without any network: if there has never been another address, or if Patience has passed and loopbackWillDo is set.
+// Next returns the IP address that the node should use, given the machine's current addresses. unsound is how long the chosen address has been
+// unusable. Loopback is chosen only without any network: if there never was another address, or after the timeout Patience if loopbackWillDo is set.
 func (c Choice) Next(all []Address, unsound time.Duration, loopbackWillDo bool) Choice {
 	if !c.Home.IsValid() {
 		if a, ok := bestAddress(all, func(Address) bool { return true }); ok {
@@ -66,11 +66,11 @@ func (c Choice) Next(all []Address, unsound time.Duration, loopbackWillDo bool) 
 	return c
 }
 
-// fallbackAddress returns the address to use while Home is missing or impaired.
+// fallbackAddress returns the IP address to use while the node's originally chosen address (Home) is missing or unusable.
 func (c Choice) fallbackAddress(all []Address, unsound time.Duration, loopbackWillDo bool) netip.Addr {
 	now, assigned := findAddress(all, c.IP)
 	assigned = assigned && !c.IP.IsLoopback()
-	if a, ok := bestAddress(all, func(a Address) bool { return !a.Impaired && c.resemblesHome(a) }); ok && (!assigned || !c.resemblesHome(now)) {
+	if a, ok := bestAddress(all, func(a Address) bool { return !a.Impaired && c.resemblesOriginalAddress(a) }); ok && (!assigned || !c.resemblesOriginalAddress(now)) {
 		return a.IP // the network has given this machine a new address
 	}
 	if !c.IP.IsLoopback() && unsound < Patience {
@@ -89,8 +89,8 @@ func (c Choice) fallbackAddress(all []Address, unsound time.Duration, loopbackWi
 	return c.IP
 }
 
-// resemblesHome reports whether a has the interface, family and scope of Home. IPv6 has private and global addresses side by side.
-func (c Choice) resemblesHome(a Address) bool {
+// resemblesOriginalAddress reports whether a has the same interface, family and scope (private or global) as the node's originally chosen address.
+func (c Choice) resemblesOriginalAddress(a Address) bool {
 	sameKind := a.IP.Is4() == c.Home.Is4() && (a.IP.Is4() || a.IP.IsPrivate() == c.Home.IsPrivate())
 	return a.IP == c.Home || sameKind && !a.Temporary && (a.Link == c.Link || c.Link == "" && a.Default)
 }
@@ -106,15 +106,15 @@ func findAddress(all []Address, ip netip.Addr) (Address, bool) {
 func bestAddress(all []Address, fits func(Address) bool) (found Address, ok bool) {
 	for _, a := range all {
 		reachable := a.IP.IsGlobalUnicast() && (!a.Internal || a.Default || a.ToPeer)
-		if reachable && fits(a) && (!ok || a.rank() > found.rank()) {
+		if reachable && fits(a) && (!ok || a.preferenceScore() > found.preferenceScore()) {
 			found, ok = a, true
 		}
 	}
 	return found, ok
 }
 
-// rank scores an address; higher is better. The criteria are listed from most to least important.
-func (a Address) rank() (rank int) {
+// preferenceScore scores an address; higher is better. The criteria are listed from most to least important.
+func (a Address) preferenceScore() (rank int) {
 	for _, merit := range []bool{!a.Temporary, !a.Impaired || a.Default, a.LikePeer, !a.Tunnel || a.ToPeer, a.Default, a.ToPeer, a.IP.Is4()} {
 		if rank *= 2; merit {
 			rank++

@@ -20,8 +20,8 @@ func List(peer netip.Addr) ([]Address, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list this machine's addresses: %w", err)
 	}
-	default4, default6 := routeSource(all, netip.MustParseAddr(defaultRouteProbeIPv4)), routeSource(all, netip.MustParseAddr(defaultRouteProbeIPv6))
-	toPeer := routeSource(all, peer)
+	default4, default6 := sourceAddressForRoute(all, netip.MustParseAddr(defaultRouteProbeIPv4)), sourceAddressForRoute(all, netip.MustParseAddr(defaultRouteProbeIPv6))
+	toPeer := sourceAddressForRoute(all, peer)
 	for i := range all {
 		a := &all[i]
 		a.Default, a.ToPeer = default4.Contains(a.IP) || default6.Contains(a.IP), toPeer.Contains(a.IP)
@@ -30,9 +30,9 @@ func List(peer netip.Addr) ([]Address, error) {
 	return all, nil
 }
 
-// routeSource returns the source address that the kernel uses to reach to, or its subnet if that address is temporary. Connecting a UDP socket only
+// sourceAddressForRoute returns the source address that the kernel uses to reach to, or its subnet if that address is temporary. Connecting a UDP socket only
 // looks up the route.
-func routeSource(all []Address, to netip.Addr) netip.Prefix {
+func sourceAddressForRoute(all []Address, to netip.Addr) netip.Prefix {
 	if !to.IsValid() {
 		return netip.Prefix{}
 	}

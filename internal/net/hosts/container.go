@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// ForContainer returns a container's hosts file. It is like ForImage, but own comes first, and the machine's loopback entries are omitted.
+// ForContainer returns a container's hosts file. Unlike ForImage, it puts the entries in own first, and omits the machine's loopback entries.
 func (f *Files) ForContainer(system, own string) string {
 	return mergeContainerHosts(own, f.ForImage(system))
 }
@@ -14,14 +14,14 @@ func mergeContainerHosts(own, others string) string {
 	var text strings.Builder
 	taken := map[string]bool{}
 	for _, line := range splitLines("127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n" + own) {
-		_, names := parseLine(strings.ToLower(line))
+		_, names := parseHostsLine(strings.ToLower(line))
 		for _, name := range names {
 			taken[name] = true
 		}
 		text.WriteString(line)
 	}
-	for _, line := range splitLines(removeNames(others, taken)) {
-		address, _ := parseLine(line)
+	for _, line := range splitLines(removeHostNames(others, taken)) {
+		address, _ := parseHostsLine(line)
 		if ip, err := netip.ParseAddr(address); err == nil && !ip.IsLoopback() {
 			text.WriteString(line)
 		}
@@ -42,7 +42,7 @@ func ContainerResolvConf(machine string) string {
 func timeoutOptions(resolvConf string) string {
 	var kept strings.Builder
 	for line := range strings.Lines(resolvConf) {
-		keyword, options := parseLine(line)
+		keyword, options := parseHostsLine(line)
 		for _, option := range options {
 			if name, _, _ := strings.Cut(option, ":"); keyword == "options" && (name == "timeout" || name == "attempts") {
 				kept.WriteString(" " + option)

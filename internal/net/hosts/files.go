@@ -29,7 +29,7 @@ const (
 	linkSuffix  = ".link"
 )
 
-// Write stores the service names for the keeper of a data directory. New services see them at once, and running services soon after.
+// Write stores the service names from which the keeper generates hosts files. New services see them at once, and running services soon after.
 func Write(dataDir string, names []routing.Name) error {
 	text, err := json.Marshal(names)
 	if err != nil {
@@ -62,36 +62,36 @@ type Files struct {
 	dir string
 
 	mu                       sync.Mutex // guards the fields below
-	machine, nsswitch, table sourceFile
+	machine, nsswitch, table cachedSourceFile
 	names                    []routing.Name
-	version                  sourceVersion
-	systems                  map[string]systemFiles
+	version                  sourceChangeCounters
+	systems                  map[string]generatedFilesOfSystem
 }
 
-// sourceVersion counts the changes of all source files, and separately those of the machine's own files.
-type sourceVersion struct{ all, machine uint64 }
+// sourceChangeCounters counts the changes of all source files, and separately those of the machine's own files.
+type sourceChangeCounters struct{ all, machine uint64 }
 
-type systemFiles struct {
+type generatedFilesOfSystem struct {
 	version uint64
 	links   map[string]string
 }
 
-// sourceFile is a cached file from which the hosts files are generated. A missing file counts as empty.
-type sourceFile struct {
+// cachedSourceFile is a cached file from which the hosts files are generated. A missing file counts as empty.
+type cachedSourceFile struct {
 	path, text string
-	stamp      fileStamp
+	stamp      fileChangeStamp
 	fresh      bool
 }
 
-// fileStamp detects changes of a file, and of the symbolic link that may lead to it.
-type fileStamp [2]struct {
+// fileChangeStamp detects changes of a file, and of the symbolic link that may lead to it.
+type fileChangeStamp [2]struct {
 	inode   uint64
 	size    int64
 	changed unix.Timespec
 }
 
-func (s *sourceFile) reload() bool {
-	var now fileStamp
+func (s *cachedSourceFile) reload() bool {
+	var now fileChangeStamp
 	for i, stat := range []func(string, *unix.Stat_t) error{unix.Lstat, unix.Stat} {
 		if st := new(unix.Stat_t); stat(s.path, st) == nil {
 			now[i].inode, now[i].size, now[i].changed = st.Ino, st.Size, st.Ctim
@@ -111,12 +111,12 @@ func (s *sourceFile) reload() bool {
 // New returns the Files for a node's data directory.
 func New(dataDir string) *Files {
 	dir := filepath.Join(dataDir, dirName)
-	return &Files{dir: dir, systems: map[string]systemFiles{},
-		machine: sourceFile{path: Path}, nsswitch: sourceFile{path: NSSwitchPath}, table: sourceFile{path: filepath.Join(dir, namesFile)}}
+	return &Files{dir: dir, systems: map[string]generatedFilesOfSystem{},
+		machine: cachedSourceFile{path: Path}, nsswitch: cachedSourceFile{path: NSSwitchPath}, table: cachedSourceFile{path: filepath.Join(dir, namesFile)}}
 }
 
-// reload re-reads the changed source files. The caller must hold f.mu.
-func (f *Files) reload() {
+// reloadSourceFiles re-reads the changed source files. The caller must hold f.mu.
+func (f *Files) reloadSourceFiles() {
 	if hosts, nsswitch := f.machine.reload(), f.nsswitch.reload(); hosts || nsswitch {
 		f.version.machine++
 		f.version.all++
@@ -132,7 +132,7 @@ func (f *Files) reload() {
 func (f *Files) ForImage(system string) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.reload()
+	f.reloadSourceFiles()
 	return Compose(f.machine.text, f.names, system, ServicesFirst)
 }
 
@@ -141,7 +141,7 @@ func (f *Files) ForImage(system string) string {
 func (f *Files) Links(system string) (map[string]string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.reload()
+	f.reloadSourceFiles()
 	last := f.systems[system]
 	if last.version == f.version.all {
 		return last.links, nil
@@ -154,7 +154,7 @@ func (f *Files) Links(system string) (map[string]string, error) {
 	if f.nsswitch.text != "" && order != f.nsswitch.text {
 		links[NSSwitchPath] = nsswitch + linkSuffix
 	}
-	f.systems[system] = systemFiles{f.version.all, links}
+	f.systems[system] = generatedFilesOfSystem{f.version.all, links}
 	return links, nil
 }
 

@@ -42,7 +42,7 @@ func FuzzCompose(f *testing.F) {
 	f.Fuzz(func(t *testing.T, machine string) {
 		found := ""
 		for line := range strings.Lines(Compose(machine, names, "shop", ServicesFirst)) {
-			address, called := parseLine(line)
+			address, called := parseHostsLine(line)
 			for _, name := range called {
 				if strings.EqualFold(name, "db") {
 					found += address

@@ -12,7 +12,7 @@ import (
 // Precedence says which entry wins if the machine's hosts file and a service have the same name.
 type Precedence int
 
-// Processes use MachineFirst, because they were configured for their machine. Images, built for a container network, use ServicesFirst.
+// Plain processes prefer the machine's hosts entries, for which they were configured. Container images prefer the service names.
 const (
 	MachineFirst Precedence = iota
 	ServicesFirst
@@ -23,7 +23,7 @@ func Compose(machine string, names []routing.Name, system string, first Preceden
 	taken, given := map[string]bool{}, map[string]bool{}
 	if first == MachineFirst {
 		for line := range strings.Lines(strings.ToLower(machine)) {
-			_, called := parseLine(line)
+			_, called := parseHostsLine(line)
 			for _, name := range called {
 				taken[name] = true
 			}
@@ -39,10 +39,10 @@ func Compose(machine string, names []routing.Name, system string, first Preceden
 			fmt.Fprintf(&ours, "%s %s\n", n.Address, strings.Join(pair, " "))
 		}
 	}
-	return removeNames(machine, given) + ours.String()
+	return removeHostNames(machine, given) + ours.String()
 }
 
-func parseLine(line string) (address string, names []string) {
+func parseHostsLine(line string) (address string, names []string) {
 	line, _, _ = strings.Cut(line, "#")
 	if fields := strings.Fields(line); len(fields) > 0 {
 		return fields[0], fields[1:]
@@ -50,10 +50,10 @@ func parseLine(line string) (address string, names []string) {
 	return "", nil
 }
 
-func removeNames(text string, names map[string]bool) string {
+func removeHostNames(text string, names map[string]bool) string {
 	var rest strings.Builder
 	for _, line := range splitLines(text) {
-		address, all := parseLine(line)
+		address, all := parseHostsLine(line)
 		switch kept := slices.DeleteFunc(all, func(name string) bool { return names[strings.ToLower(name)] }); {
 		case len(kept) == len(all):
 			rest.WriteString(line)
@@ -72,7 +72,7 @@ func splitLines(text string) []string {
 	return slices.Collect(strings.Lines(text))
 }
 
-// Merge does a three-way merge of hosts files: it applies the change from base to next to edited, a copy of base that a program may have modified.
+// Merge does a three-way merge of hosts files: it applies the difference between base and next to edited, a copy that a program may have changed.
 func Merge(base, edited, next string) string {
 	if edited == base {
 		return next
@@ -115,7 +115,7 @@ func FilesFirst(nsswitch string) string {
 func SearchDomains(resolvConf, hostname string) string {
 	_, domains, _ := strings.Cut(hostname, ".")
 	for line := range strings.Lines(resolvConf) {
-		if keyword, values := parseLine(line); keyword == "search" || keyword == "domain" {
+		if keyword, values := parseHostsLine(line); keyword == "search" || keyword == "domain" {
 			domains = strings.Join(values, " ")
 		}
 	}

@@ -51,7 +51,7 @@ type Socket struct {
 	RemotePort             uint16 // 0 if the socket is not connected
 	// Cgroup is the id of the control group in which the socket was created. It is 0 for a closed connection that lingers, as in TIME_WAIT.
 	Cgroup   uint64
-	Priority uint32 // SO_PRIORITY
+	Priority uint32 // the socket's SO_PRIORITY option
 }
 
 // ErrNotFound means that there is no such socket, or that the kernel lacks the sock_diag module for the protocol.

@@ -26,7 +26,7 @@ type serviceInstances struct {
 	instances    []*state.Instance
 }
 
-type tableBuilder struct {
+type routingTableBuilder struct {
 	s        *state.State
 	local    Local
 	table    Table
@@ -35,7 +35,7 @@ type tableBuilder struct {
 	down     []string // ids of the nodes that are down
 	claims   map[netip.AddrPort]redirectClaim
 	named    map[netip.Addr]bool
-	slots    map[Slot]bool // the slots that the previous table used
+	slots    map[Slot]bool // the listener slots (numbers of AnyPort routes) that the previous routing table used
 	lastSlot Slot
 	networks map[string]map[string][]string // the networks that containers have joined, by system and service
 	members  map[string][]string            // the systems in each container network
@@ -45,7 +45,7 @@ type tableBuilder struct {
 
 // Build computes a node's routing table from State. Routes keep the ids that they have in the previous table.
 func Build(s *state.State, local Local, previous Table) Table {
-	b := tableBuilder{
+	b := routingTableBuilder{
 		s: s.Still(), local: local, table: Table{Node: local.Node, Peers: map[string]Peer{}, LastRoute: previous.LastRoute, Draining: !s.IsMember(local.Node) || s.Nodes.At(local.Node).Draining},
 		previous: map[Target]Route{}, used: map[RouteID]bool{}, claims: map[netip.AddrPort]redirectClaim{}, named: map[netip.Addr]bool{}, slots: map[Slot]bool{},
 	}
@@ -61,8 +61,8 @@ func Build(s *state.State, local Local, previous Table) Table {
 		}
 	}
 	b.hasContainers = nodeHasContainers(s, local.Node)
-	services := namedServices(s)
-	b.collectNetworks(services)
+	services := servicesWithNetworkName(s)
+	b.collectContainerNetworks(services)
 	for _, v := range services { // reserve the services' addresses first, so that no per-node name takes one
 		b.named[v.virtualAddress()] = true
 	}
@@ -72,10 +72,10 @@ func Build(s *state.State, local Local, previous Table) Table {
 	b.addCrossSystemNames()
 	b.addClosedPorts()
 	b.addClosedReplicaPorts()
-	b.addHosts()
-	b.addPublished()
-	b.addHairpins()
-	b.addMirrors()
+	b.addNodeIPAddresses()
+	b.addPublicNodeAddresses()
+	b.addLocalNamesForPublicHosts()
+	b.addMirroredDiskLocations()
 	for _, from := range slices.SortedFunc(maps.Keys(b.claims), netip.AddrPort.Compare) {
 		if c := b.claims[from]; !c.contested {
 			b.table.Redirects = append(b.table.Redirects, c.Redirect)
@@ -84,10 +84,10 @@ func Build(s *state.State, local Local, previous Table) Table {
 	return b.table
 }
 
-func namedServices(s *state.State) []serviceInstances {
+func servicesWithNetworkName(s *state.State) []serviceInstances {
 	instances := map[[2]string][]*state.Instance{}
 	for _, r := range s.Instances.Refs("") {
-		if r = withServerPort(s, r); r.Spec.HasName() {
+		if r = withHostingServerPort(s, r); r.Spec.HasName() {
 			key := [2]string{r.System, r.Service}
 			instances[key] = append(instances[key], r)
 		}
@@ -107,7 +107,7 @@ func (v serviceInstances) virtualAddress() netip.Addr {
 }
 
 // addService adds the names, routes and redirects for a service as a whole, and for its instances on each node (NODE.SERVICE).
-func (b *tableBuilder) addService(v serviceInstances) {
+func (b *routingTableBuilder) addService(v serviceInstances) {
 	short := []string{v.name}
 	for _, r := range v.instances {
 		if r.Network != nil {
@@ -116,18 +116,18 @@ func (b *tableBuilder) addService(v serviceInstances) {
 	}
 	slices.Sort(short[1:])
 	whole := Name{Address: v.virtualAddress(), System: v.system, Service: v.name, Full: state.FullName(v.system, v.name), Short: slices.Compact(short)}
-	b.addName(whole, v.instances)
+	b.addServiceName(whole, v.instances)
 	for _, here := range groupByNode(v.instances) {
 		node := here[0].Node
 		label := cmp.Or(b.s.Nodes.At(node).Name, node) + "." + v.name
 		full := state.FullName(v.system, label)
-		b.addName(Name{Address: b.allocateVirtualAddress(full), System: v.system, Service: v.name, Node: node, Full: full, Short: []string{label}}, here)
+		b.addServiceName(Name{Address: b.allocateVirtualAddress(full), System: v.system, Service: v.name, Node: node, Full: full, Short: []string{label}}, here)
 	}
 }
 
 // allocateVirtualAddress returns an unused virtual address for a per-node name. No service's settings contain that address, so it may change after a
 // hash collision.
-func (b *tableBuilder) allocateVirtualAddress(name string) netip.Addr {
+func (b *routingTableBuilder) allocateVirtualAddress(name string) netip.Addr {
 	address := state.VirtualAddress(name)
 	for b.named[address] {
 		name += "+"
@@ -137,7 +137,7 @@ func (b *tableBuilder) allocateVirtualAddress(name string) netip.Addr {
 	return address
 }
 
-func (b *tableBuilder) addName(name Name, instances []*state.Instance) {
+func (b *routingTableBuilder) addServiceName(name Name, instances []*state.Instance) {
 	b.table.Names = append(b.table.Names, name)
 	firstRoute := len(b.table.Routes)
 	byPort := map[string][]*state.Instance{}
@@ -152,18 +152,18 @@ func (b *tableBuilder) addName(name Name, instances []*state.Instance) {
 		route := b.buildRoute(Target{System: name.System, Service: name.Service, Port: port, Node: name.Node}, byPort[port])
 		b.table.Routes = append(b.table.Routes, route)
 		b.addRedirects(name.Address, route, byPort[port])
-		b.addReadPort(name, route, byPort[port])
+		b.addReadReplicaRoute(name, route, byPort[port])
 	}
 	if containers := filterInstances(instances, hasOwnNetwork); len(containers) > 0 {
-		b.addAnyPort(name, containers)
+		b.addUndeclaredPortRoute(name, containers)
 	}
 	if b.hasContainers {
-		b.addPresence(name, instances, b.table.Routes[firstRoute:])
+		b.addPingPresence(name, instances, b.table.Routes[firstRoute:])
 	}
 }
 
 // routeID returns the id of a target's route. New ids count upwards, so that a connection in flight never reaches a different target.
-func (b *tableBuilder) routeID(target Target) RouteID {
+func (b *routingTableBuilder) routeID(target Target) RouteID {
 	if route, known := b.previous[target]; known {
 		return route.ID
 	}

@@ -32,7 +32,7 @@ type Challenge struct {
 // ChallengePath, followed by a Challenge's token, is the URL path of that challenge. The ingress answers it for every host and every client.
 const ChallengePath = "/.well-known/acme-challenge/"
 
-// NodeBeacon returns a permanent HTTP challenge whose answer shows which node an IP address leads to. All nodes use the same Token.
+// NodeBeacon returns a permanent ACME-style HTTP challenge whose answer shows which node an IP address leads to. All nodes use the same Token.
 func NodeBeacon(s *state.State, node string) Challenge {
 	digest := func(text string) string { return fmt.Sprintf("%.16x", sha256.Sum256([]byte(s.Cluster.ID+"/"+text))) }
 	return Challenge{Token: "isonomia-node-" + digest(""), Answer: digest(node)}

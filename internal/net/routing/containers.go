@@ -23,8 +23,8 @@ var (
 	RepeatSource = netip.AddrFrom4([4]byte{127, 0, 255, 2})
 )
 
-// Slot numbers the AnyPort routes, from 1. The proxy's main listener (front) encodes only a route id in its address, so these routes get their own
-// listeners, where the address is 127.SLOT.PORT.PORT.
+// Slot numbers the routes to containers' undeclared ports (AnyPort), from 1. The address of the proxy's main listener encodes only a route ID, so
+// these routes get their own listeners, whose address 127.SLOT.PORT.PORT also encodes the port.
 type Slot int
 
 const slotsPerListener = 254
@@ -47,34 +47,34 @@ func SlotAt(front int, at netip.Addr) (_ Slot, port uint16, ok bool) {
 // hasOwnNetwork reports whether r is a container with its own network. A container on the host network is reached like a plain process.
 func hasOwnNetwork(r *state.Instance) bool { return r.Spec.Launch.Container.HasGateway() }
 
-func (b *tableBuilder) addAnyPort(name Name, containers []*state.Instance) {
+func (b *routingTableBuilder) addUndeclaredPortRoute(name Name, containers []*state.Instance) {
 	route := b.buildRoute(Target{System: name.System, Service: name.Service, Port: AnyPort, Node: name.Node}, containers)
-	route.Systems, route.Slot = append(Systems{name.System}, b.systemsSharingNetwork(name.System, name.Service)...), b.allocateSlot(route.Target)
+	route.Systems, route.Slot = append(Systems{name.System}, b.systemsSharingNetwork(name.System, name.Service)...), b.allocateListenerSlot(route.Target)
 	for _, r := range containers {
 		known := slices.ContainsFunc(route.Upstreams, func(u Upstream) bool { return u.Node == r.Node })
 		if !known && isStartingWithoutPredecessor(r, containers) && !slices.Contains(route.Fenced, r.Node) {
-			route.Upstreams = append(route.Upstreams, Upstream{Node: r.Node, Distance: b.distance(r.Node), LastResort: true})
+			route.Upstreams = append(route.Upstreams, Upstream{Node: r.Node, Distance: b.distanceToNode(r.Node), LastResort: true})
 		}
 	}
 	here, best := filterInstances(containers, func(r *state.Instance) bool { return r.Node == b.local.Node }), fitnessNotServing
 	for _, r := range here {
-		best = min(best, b.fitnessOf(r))
+		best = min(best, b.routingFitness(r))
 	}
 	for _, r := range here {
-		if b.fitnessOf(r) == best {
+		if b.routingFitness(r) == best {
 			route.Instances = append(route.Instances, r.Key)
 		}
 	}
 	b.table.Routes = append(b.table.Routes, route)
-	redirect := Redirect{Route: route.ID, Systems: route.Systems, Slot: route.Slot, Apart: b.isolatedContainers(containers, AnyPort)}
+	redirect := Redirect{Route: route.ID, Systems: route.Systems, Slot: route.Slot, Apart: b.containersDeniedAccess(containers, AnyPort)}
 	if b.canBypassProxy(route, containers) {
 		redirect.Instances = route.Instances
 	}
 	b.claimRedirect(redirect, name.Address, 0, 0)
 }
 
-// allocateSlot returns the slot that target had in the previous table, or else the next slot that the previous table did not use.
-func (b *tableBuilder) allocateSlot(target Target) Slot {
+// allocateListenerSlot returns the slot that target had in the previous table, or else the next slot that the previous table did not use.
+func (b *routingTableBuilder) allocateListenerSlot(target Target) Slot {
 	if slot := b.previous[target].Slot; slot != 0 {
 		return slot
 	}

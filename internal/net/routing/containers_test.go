@@ -29,10 +29,10 @@ func TestContainersWithoutACommonNetworkAreApart(t *testing.T) {
 		return serviceInstances{r.System, name, []*state.Instance{r}}
 	}
 	all := []serviceInstances{of("db", true, "back"), of("api", true, "back", "default"), of("web", true), of("process", false)}
-	var b tableBuilder
-	b.collectNetworks(all)
+	var b routingTableBuilder
+	b.collectContainerNetworks(all)
 	for i, want := range [][]string{{"web.shop.internal"}, nil, {"db.shop.internal"}, nil} {
-		if got := b.isolatedContainers(all[i].instances, AnyPort); !slices.Equal(got, want) {
+		if got := b.containersDeniedAccess(all[i].instances, AnyPort); !slices.Equal(got, want) {
 			t.Errorf("%s: %v", all[i].name, got)
 		}
 	}
@@ -40,7 +40,7 @@ func TestContainersWithoutACommonNetworkAreApart(t *testing.T) {
 
 func TestNeighboursTakeNoName(t *testing.T) {
 	t.Parallel()
-	var b tableBuilder
+	var b routingTableBuilder
 	var all []serviceInstances
 	for _, system := range []string{"blog", "front", "shop"} {
 		r := &state.Instance{}
@@ -48,7 +48,7 @@ func TestNeighboursTakeNoName(t *testing.T) {
 		all = append(all, serviceInstances{system, "web", []*state.Instance{r}})
 		b.table.Names = append(b.table.Names, Name{System: system, Service: "web", Short: []string{"web", system, system + ".org"}})
 	}
-	b.collectNetworks(all)
+	b.collectContainerNetworks(all)
 	b.addCrossSystemNames()
 	if blog := b.table.Names[0]; !slices.Equal(blog.In("front"), []string{"blog"}) || len(blog.In("bank")) > 0 {
 		t.Error(blog.Abroad)

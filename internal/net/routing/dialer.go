@@ -13,7 +13,7 @@ type Dialer interface {
 	// DialUpstream connects to one upstream, on this node or through the proxy of another. After an error no instance has seen the
 	// connection, so another upstream may be tried.
 	DialUpstream(ctx context.Context, target Target, upstream Upstream) (net.Conn, error)
-	// Entrance calls Table.Entrance with the current table and the known reachability of other nodes. It does not wait for an unresponsive node.
+	// Entrance says whether outside clients of the sites should use this node (see Table.Entrance). It does not wait for an unresponsive node.
 	Entrance(ctx context.Context, sites []Site) Entrance
 }
 

@@ -17,11 +17,11 @@ func IngressDrain(s *state.State, r state.Instance) time.Duration {
 		return 0
 	case removed || slices.ContainsFunc(siblings, func(other state.Instance) bool { return other.Node != r.Node && other.Answers() }):
 		return r.Update.Drain
-	case !r.Obsolete: // the route may stay unchanged, and then pooled connections keep sending for PoolAge
-		return min(r.Update.Drain, PoolAge+soleInstanceDrain)
+	case !r.Obsolete: // the route may stay unchanged, and then the ingress keeps sending requests over pooled connections for PoolAge
+		return min(r.Update.Drain, PoolAge+drainTimeOfSoleInstance)
 	}
-	return min(r.Update.Drain, soleInstanceDrain)
+	return min(r.Update.Drain, drainTimeOfSoleInstance)
 }
 
-// soleInstanceDrain is the drain time if no other node serves the service. It is short, because new requests wait meanwhile.
-const soleInstanceDrain = 2 * PoolAge
+// drainTimeOfSoleInstance is the drain time if no other node serves the service. It is short, because new requests wait meanwhile.
+const drainTimeOfSoleInstance = 2 * PoolAge

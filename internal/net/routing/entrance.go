@@ -14,15 +14,15 @@ const HealthPath = "/.well-known/isonomia/health"
 // Entrance says whether outside clients should connect through a node. Its values are the response bodies at HealthPath.
 type Entrance string
 
-// The fixed values of Entrance. Unhindered builds further values from obstacles.
+// The fixed responses at HealthPath. Unhindered builds further ones from the problems that keep a node from serving a site.
 const (
 	EntranceOpen    Entrance = "ok"
 	EntranceDrained Entrance = "this node is drained"
 	EntranceCutOff  Entrance = "this node does not reach the instances"
 )
 
-// Unhindered returns the sites that a node can serve despite its obstacles, for the given host name, or for any of their names if host is empty. If
-// no site is left, verdict says why.
+// Unhindered returns the sites that a node can serve despite its current problems (obstacles), for the given host name, or for any of their names if
+// host is empty. If no site is left, verdict says why.
 func Unhindered(sites []Site, host string, obstacles []state.Obstacle) (open []Site, verdict Entrance) {
 	verdict = EntranceOpen
 	for _, site := range sites {
@@ -50,7 +50,7 @@ func (s Site) servingHost(name string) serving.Host {
 	return serving.Host{Name: name, Ingress: s.Hosts[0], Plain: s.TLS == state.TLSOff || s.Plain[name] != ""}
 }
 
-// KeyObstacles returns one obstacle for each host whose certificate key the node lacks.
+// KeyObstacles returns a reason not to serve (an obstacle) for each host name whose TLS private key the node lacks.
 func KeyObstacles(hosts []string) (obstacles []state.Obstacle) {
 	for _, host := range hosts {
 		obstacles = append(obstacles, state.Obstacle{Kind: state.ObstacleKey, Host: host})
@@ -62,7 +62,7 @@ func KeyObstacles(hosts []string) (obstacles []state.Obstacle) {
 // is ignored, because no other node would do better. reachesAny reports whether any of the given node ids is reachable.
 func (t Table) Entrance(sites []Site, reachesAny func(nodes []string) bool) Entrance {
 	verdict := t.checkBackendsReachable(sites, reachesAny)
-	if verdict == EntranceOpen && t.Draining { // a draining node still serves the clients that come
+	if verdict == EntranceOpen && t.Draining { // a draining node still serves the clients that connect to it anyway
 		return EntranceDrained
 	}
 	return verdict

@@ -12,11 +12,11 @@ import (
 // AllNames returns the names for the hosts files and the DNS resolver: service names, and public host names that resolve locally (hairpins).
 func (t Table) AllNames() []Name { return slices.Concat(t.Names, t.Hairpins) }
 
-// addHairpins makes a system's public host names resolve directly to a node. Only that system sees them, because it can claim any host name.
-func (b *tableBuilder) addHairpins() {
+// addLocalNamesForPublicHosts makes a system's public host names resolve directly to a node. Only that system sees them, because it can claim any host name.
+func (b *routingTableBuilder) addLocalNamesForPublicHosts() {
 	for system, sys := range b.s.Systems.Refs("") {
 		for _, in := range sys.Ingresses() {
-			hosts := slices.DeleteFunc(slices.Clone(in.Hosts), func(host string) bool { return !b.needsHairpin(in, host) })
+			hosts := slices.DeleteFunc(slices.Clone(in.Hosts), func(host string) bool { return !b.shouldResolveHostLocally(in, host) })
 			if len(hosts) == 0 {
 				continue
 			}
@@ -29,7 +29,7 @@ func (b *tableBuilder) addHairpins() {
 	}
 }
 
-func (b *tableBuilder) needsHairpin(in state.Ingress, host string) bool {
+func (b *routingTableBuilder) shouldResolveHostLocally(in state.Ingress, host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil || strings.HasPrefix(host, "*") {
 		return false
 	}
@@ -46,7 +46,7 @@ func (b *tableBuilder) needsHairpin(in state.Ingress, host string) bool {
 }
 
 // nearestIngressAddress returns an IPv4 address at which the ingress listens on ports 80 and 443, preferring this node's own.
-func (b *tableBuilder) nearestIngressAddress(system string, in state.Ingress) (netip.Addr, bool) {
+func (b *routingTableBuilder) nearestIngressAddress(system string, in state.Ingress) (netip.Addr, bool) {
 	var own, others []netip.Addr
 	for id, n := range b.s.Nodes.Refs("") {
 		report := b.s.Entrances.At(id)

@@ -9,19 +9,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// NodeTagBit is set in every NodeTag, and is its highest bit.
+// NodeTagBit is set in every SO_PRIORITY value that NodeTag returns, and is the highest bit of those values.
 const NodeTagBit = 1 << 29
 
 // NodeTag returns the SO_PRIORITY value that marks a connection to an instance as coming from a service on the given node. The kernel then shows the
 // instance that node's IP address as the client address.
 func NodeTag(id string) uint32 { return NodeTagBit | crc32.ChecksumIEEE([]byte(id))%NodeTagBit }
 
-// OwnTag is the SO_PRIORITY of all other connections from the agent and the proxy to instances. Like a NodeTag, it gives access to ports that admit
-// only services. Setting it requires privileges.
+// OwnTag is the SO_PRIORITY of connections that the agent and proxy open to instances without a NodeTag. Like a NodeTag, it gives access to ports
+// that admit only services. Setting it requires privileges.
 const OwnTag = NodeTagBit
 
-// addHosts fills Table.Hosts with the nodes' IP addresses. It omits loopback addresses, which servers may trust.
-func (b *tableBuilder) addHosts() {
+// addNodeIPAddresses fills Table.Hosts with the nodes' IP addresses. It omits loopback addresses, which servers may trust.
+func (b *routingTableBuilder) addNodeIPAddresses() {
 	if len(b.table.Routes) == 0 {
 		return
 	}
@@ -37,8 +37,8 @@ func (b *tableBuilder) addHosts() {
 	}
 }
 
-// addPublished fills Peer.Published, because a node with a private and a public IP address uses the public one when it connects to a public address.
-func (b *tableBuilder) addPublished() {
+// addPublicNodeAddresses records each node's public IP, because a node that also has a private IP uses the public one to reach public addresses.
+func (b *routingTableBuilder) addPublicNodeAddresses() {
 	for _, arrival := range b.s.Arrivals.All() {
 		for _, text := range state.SortedKeys(arrival.Nodes) {
 			address, err := netip.ParseAddr(text)
@@ -53,6 +53,6 @@ func (b *tableBuilder) addPublished() {
 
 // seesClientAddresses reports whether the kernel can show an instance the real addresses of proxied clients. An instance that cannot see them would
 // take all clients for local, so its public addresses are not redirected.
-func (b *tableBuilder) seesClientAddresses(r *state.Instance) bool {
+func (b *routingTableBuilder) seesClientAddresses(r *state.Instance) bool {
 	return b.s.Nodes.At(r.Node).Redirects() && r.Spec.Type != types.SystemdUnit
 }

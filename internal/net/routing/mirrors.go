@@ -7,7 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// SyncTarget returns the target of the process that flushes a system's mirrored disk. It has no route, so only proxies can reach it.
+// SyncTarget returns the routing target of the process that flushes a system's mirrored disk. It has no route, so only proxies can reach it.
 func SyncTarget(system string) Target {
 	return Target{System: system, Service: state.MirrorService, Port: ":sync"}
 }
@@ -29,7 +29,7 @@ type Mirrors interface {
 	LastHeld(ctx context.Context, system string) time.Time
 }
 
-func (b *tableBuilder) addMirrors() {
+func (b *routingTableBuilder) addMirroredDiskLocations() {
 	for system := range b.s.Systems.All() {
 		key := state.MirrorKey(system)
 		held, exists := b.s.Custody.Get(key)
@@ -39,7 +39,7 @@ func (b *tableBuilder) addMirrors() {
 		if _, follows := b.s.Replication.At(key).Replica(b.local.Node); follows || held.Node == b.local.Node {
 			b.table.HasMirror = true
 		}
-		if !mirrorInUse(b.s, system) {
+		if !isMirroredDiskInUse(b.s, system) {
 			continue
 		}
 		if b.table.Mirrors == nil {
@@ -49,8 +49,8 @@ func (b *tableBuilder) addMirrors() {
 	}
 }
 
-// mirrorInUse reports whether the mirrored disk holds the data of a service that still has instances.
-func mirrorInUse(s *state.State, system string) bool {
+// isMirroredDiskInUse reports whether the mirrored disk holds the data of a service that still has instances.
+func isMirroredDiskInUse(s *state.State, system string) bool {
 	for _, component := range s.Carried(state.MirrorKey(system)) {
 		if _, service, _ := state.SplitCustodyKey(component); len(s.ServiceInstances(system, service)) > 0 {
 			return true

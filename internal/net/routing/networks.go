@@ -7,8 +7,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// collectNetworks records which container networks each service has joined. During a deployment, both the old and the new version count.
-func (b *tableBuilder) collectNetworks(services []serviceInstances) {
+// collectContainerNetworks records which container networks each service has joined. During a deployment, both the old and the new version count.
+func (b *routingTableBuilder) collectContainerNetworks(services []serviceInstances) {
 	b.networks, b.members = map[string]map[string][]string{}, map[string][]string{}
 	for _, v := range services {
 		containers := filterInstances(v.instances, func(r *state.Instance) bool { return r.HasNetworks() && (!r.Obsolete || r.Phase.Alive()) })
@@ -35,7 +35,7 @@ func addToSortedSet(names []string, name string) []string {
 	return names
 }
 
-func (b *tableBuilder) systemsSharingNetwork(system, service string) (others []string) {
+func (b *routingTableBuilder) systemsSharingNetwork(system, service string) (others []string) {
 	for _, network := range b.networks[system][service] {
 		for _, member := range b.members[network] {
 			if member != system {
@@ -46,9 +46,9 @@ func (b *tableBuilder) systemsSharingNetwork(system, service string) (others []s
 	return others
 }
 
-// isolatedContainers returns the full names of the containers that must not connect to a service's port because they share no network with it. It
+// containersDeniedAccess returns the full names of the containers that must not connect to a service's port because they share no network with it. It
 // considers the service's own system, and the systems that only a shared network admits to the port.
-func (b *tableBuilder) isolatedContainers(instances []*state.Instance, port string) (names []string) {
+func (b *routingTableBuilder) containersDeniedAccess(instances []*state.Instance, port string) (names []string) {
 	system, service := instances[0].System, instances[0].Service
 	own := b.networks[system][service]
 	guests := slices.DeleteFunc(b.systemsSharingNetwork(system, service), func(guest string) bool {
@@ -65,19 +65,19 @@ func (b *tableBuilder) isolatedContainers(instances []*state.Instance, port stri
 	return names
 }
 
-// isolatedFromImageServer returns isolatedContainers for the real addresses of a replicated database image, which has one port. It returns nil for
+// containersDeniedDatabaseAccess returns containersDeniedAccess for the real addresses of a replicated database image, which has one port. It returns nil for
 // other services.
-func (b *tableBuilder) isolatedFromImageServer(instances []*state.Instance) []string {
+func (b *routingTableBuilder) containersDeniedDatabaseAccess(instances []*state.Instance) []string {
 	for _, r := range instances {
 		if ports := state.SortedKeys(r.Spec.Ports); r.IsImageServer() && len(ports) > 0 {
-			return b.isolatedContainers([]*state.Instance{r}, ports[0])
+			return b.containersDeniedAccess([]*state.Instance{r}, ports[0])
 		}
 	}
 	return nil
 }
 
 // addCrossSystemNames makes a service's short names resolve in the other systems that share a network with it, unless they are ambiguous there.
-func (b *tableBuilder) addCrossSystemNames() {
+func (b *routingTableBuilder) addCrossSystemNames() {
 	if !slices.ContainsFunc(b.table.Names, func(n Name) bool { return len(b.systemsSharingNetwork(n.System, n.Service)) > 0 }) {
 		return
 	}

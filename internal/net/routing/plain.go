@@ -20,13 +20,13 @@ func KeepPlain(sites, previous []Site, secure func(host string) bool) {
 		site := &sites[i]
 		for _, host := range site.Hosts {
 			if plain[owned{site.System, host}] && !site.servingHost(host).Plain && !secure(host) {
-				site.setPlain(host, state.PlainPublic) // not password-protected paths, whose passwords may be new and must not be sent in clear text
+				site.allowPlainHTTP(host, state.PlainPublic) // password-protected paths are excluded, because their passwords may be new and must not be sent in clear text
 			}
 		}
 	}
 }
 
-func (s *Site) setPlain(host string, access state.PlainAccess) {
+func (s *Site) allowPlainHTTP(host string, access state.PlainAccess) {
 	if access == "" || s.TLS == state.TLSOff {
 		return
 	}
@@ -36,7 +36,7 @@ func (s *Site) setPlain(host string, access state.PlainAccess) {
 	s.Plain[host] = access
 }
 
-// LacksHTTPS reports whether a node's obstacles say that it could not bind its HTTPS port.
+// LacksHTTPS reports whether the problems that a node has reported (its obstacles) include a failure to bind its HTTPS port.
 func LacksHTTPS(obstacles []state.Obstacle) bool {
 	return slices.ContainsFunc(obstacles, func(o state.Obstacle) bool { return o.Kind == state.ObstacleHTTPSPort })
 }

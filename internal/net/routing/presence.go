@@ -14,13 +14,13 @@ type Presence struct {
 	Containers []string `json:"containers,omitempty"`
 	// Nodes has the ids of the nodes on which, according to State, any other instance of the service is running.
 	Nodes []string `json:"nodes,omitempty"`
-	// Systems and Apart say who may reach at least one port of the service; see Redirect.
+	// Systems lists the systems that may reach at least one port of the service, and Apart the containers that are excluded; see Redirect.
 	Systems Systems  `json:"systems,omitempty"`
 	Apart   []string `json:"apart,omitempty"`
 }
 
-// addPresence records where the instances behind a name run, for answering pings. routes are the routes of that name.
-func (b *tableBuilder) addPresence(name Name, instances []*state.Instance, routes []Route) {
+// addPingPresence records where the instances behind a service's DNS name run, for answering pings. routes are the routes of that name.
+func (b *routingTableBuilder) addPingPresence(name Name, instances []*state.Instance, routes []Route) {
 	p := Presence{Address: name.Address}
 	for _, r := range instances {
 		switch {
@@ -40,7 +40,7 @@ func (b *tableBuilder) addPresence(name Name, instances []*state.Instance, route
 			}
 		}
 	}
-	p.Apart = b.isolatedContainers(instances, AnyPort)
+	p.Apart = b.containersDeniedAccess(instances, AnyPort)
 	b.table.Presences = append(b.table.Presences, p)
 }
 

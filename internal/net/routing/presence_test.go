@@ -18,9 +18,9 @@ func TestOnlyRunningServicesArePresent(t *testing.T) {
 		{state.Stopped, Peer{}, false}, {state.Prepared, Peer{}, false}, {state.Failed, Peer{}, false}, {state.Lost, Peer{}, false},
 		{state.Active, Peer{Down: true}, false}, {state.Active, Peer{Unreachable: true}, false},
 	} {
-		b := tableBuilder{local: Local{Node: "here"}, table: Table{Peers: map[string]Peer{"there": row.peer}}}
+		b := routingTableBuilder{local: Local{Node: "here"}, table: Table{Peers: map[string]Peer{"there": row.peer}}}
 		r := &state.Instance{Phase: row.phase, InstanceSpec: state.InstanceSpec{System: "shop", Service: "db", Node: "there"}}
-		b.addPresence(Name{}, []*state.Instance{r}, []Route{{Systems: Systems{"shop"}}})
+		b.addPingPresence(Name{}, []*state.Instance{r}, []Route{{Systems: Systems{"shop"}}})
 		runsForShopOnly := func(p Presence) bool { return len(p.Nodes) > 0 && p.Systems.Admit("shop") && !p.Systems.Admit("blog") }
 		if live := b.table.LivePresences(); slices.ContainsFunc(live, runsForShopOnly) != row.present {
 			t.Errorf("%+v: %+v", row, live)

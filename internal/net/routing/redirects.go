@@ -16,20 +16,20 @@ import (
 // redirectClaim is one route's bid for a redirect address. During a deployment several routes may want one address; the highest priority wins.
 type redirectClaim struct {
 	Redirect
-	priority  claimPriority
+	priority  redirectPriority
 	contested bool // two routes tie, so neither gets the redirect: none is better than one to the wrong service
 }
 
-// claimPriority is the sum of the flags below, and ranks competing redirectClaims.
-type claimPriority int
+// redirectPriority is the sum of the flags below, and ranks competing redirectClaims.
+type redirectPriority int
 
 const (
-	priorityWanted claimPriority = 1 << iota
-	priorityRunning
+	priorityWantedInstance redirectPriority = 1 << iota
+	priorityRunningInstance
 	priorityVirtualPort
 )
 
-func (b *tableBuilder) claimRedirect(redirect Redirect, host netip.Addr, port int, by claimPriority) {
+func (b *routingTableBuilder) claimRedirect(redirect Redirect, host netip.Addr, port int, by redirectPriority) {
 	redirect.From = netip.AddrPortFrom(host, uint16(port))
 	switch held, taken := b.claims[redirect.From]; {
 	case !taken || by > held.priority:
@@ -41,15 +41,15 @@ func (b *tableBuilder) claimRedirect(redirect Redirect, host netip.Addr, port in
 }
 
 // addRedirects redirects the ports of a virtual address to a route. For a route to a single node, it also redirects the instances' real address.
-func (b *tableBuilder) addRedirects(virtual netip.Addr, route Route, instances []*state.Instance) {
-	redirect := Redirect{Route: route.ID, Systems: route.Systems, Direct: b.directAddress(route, instances), Apart: b.isolatedContainers(instances, route.Port)}
+func (b *routingTableBuilder) addRedirects(virtual netip.Addr, route Route, instances []*state.Instance) {
+	redirect := Redirect{Route: route.ID, Systems: route.Systems, Direct: b.proxyBypassAddress(route, instances), Apart: b.containersDeniedAccess(instances, route.Port)}
 	for _, r := range instances {
-		var by claimPriority
+		var by redirectPriority
 		if !r.Obsolete {
-			by += priorityWanted
+			by += priorityWantedInstance
 		}
 		if r.Phase.Alive() {
-			by += priorityRunning
+			by += priorityRunningInstance
 		}
 		if !b.sharesPortNumber(r, route.Port) { // otherwise the port is treated as undeclared, so that both TCP and UDP reach the container
 			b.claimRedirect(redirect, virtual, r.Spec.VirtualPorts()[route.Port], by+priorityVirtualPort)
@@ -74,23 +74,23 @@ func (b *tableBuilder) addRedirects(virtual netip.Addr, route Route, instances [
 }
 
 // sharesPortNumber reports whether another service publishes the same port number as this container, for the other protocol (TCP or UDP).
-func (b *tableBuilder) sharesPortNumber(r *state.Instance, port string) bool {
+func (b *routingTableBuilder) sharesPortNumber(r *state.Instance, port string) bool {
 	return hasOwnNetwork(r) && r.Spec.Scopes[port] == state.PortFixed && len(b.s.NumberHolders("ports", r.Spec.Ports[port], r.Node)) > 1
 }
 
-// canBypassProxy reports whether connections may go straight to a local instance. They may not if the instance is leaving the node, because its
-// address would hold them for a successor that never comes.
-func (b *tableBuilder) canBypassProxy(route Route, instances []*state.Instance) bool {
+// canBypassProxy reports whether connections may go straight to a local instance. They may not if the instance is leaving the node, because they
+// would wait at its address for a replacement that never starts there.
+func (b *routingTableBuilder) canBypassProxy(route Route, instances []*state.Instance) bool {
 	if len(route.Upstreams) == 0 || route.Upstreams[0].Node != b.local.Node {
 		return false
 	}
 	here := filterInstances(instances, func(r *state.Instance) bool { return r.Node == b.local.Node })
-	holds := len(route.Upstreams) == 1 && !slices.ContainsFunc(here, isReplicated) // a replicated server binds its port itself, so the keeper cannot hold connections for it
-	return route.Node != "" || !allObsolete(here) && (!route.Upstreams[0].LastResort || holds)
+	holds := len(route.Upstreams) == 1 && !slices.ContainsFunc(here, isReplicated) // a replicated server binds its port itself, so the keeper (process supervisor) cannot queue connections for it
+	return route.Node != "" || !allInstancesObsolete(here) && (!route.Upstreams[0].LastResort || holds)
 }
 
-// directAddress returns the local instance's address if connections may bypass the proxy, and otherwise the zero value.
-func (b *tableBuilder) directAddress(route Route, instances []*state.Instance) netip.AddrPort {
+// proxyBypassAddress returns the local instance's address if connections may bypass the proxy, and otherwise the zero value.
+func (b *routingTableBuilder) proxyBypassAddress(route Route, instances []*state.Instance) netip.AddrPort {
 	if !b.canBypassProxy(route, instances) {
 		return netip.AddrPort{}
 	}
@@ -102,7 +102,7 @@ func (b *tableBuilder) directAddress(route Route, instances []*state.Instance) n
 	return netip.AddrPort{}
 }
 
-func (b *tableBuilder) resolveHost(host string) []netip.Addr {
+func (b *routingTableBuilder) resolveHost(host string) []netip.Addr {
 	if address, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{address.Unmap()}
 	}
@@ -111,7 +111,7 @@ func (b *tableBuilder) resolveHost(host string) []netip.Addr {
 
 // addClosedPorts lists the ports of this node that only certain systems may connect to. It covers local instances, shared ports, and the ports of
 // services that have moved away.
-func (b *tableBuilder) addClosedPorts() {
+func (b *routingTableBuilder) addClosedPorts() {
 	type address struct {
 		host string
 		port int
@@ -129,17 +129,17 @@ func (b *tableBuilder) addClosedPorts() {
 		}
 	}
 	for _, at := range slices.SortedFunc(maps.Keys(holders), func(x, y address) int { return cmp.Or(x.port-y.port, cmp.Compare(x.host, y.host)) }) {
-		if systems := b.admittedSystems(holders[at], func(r *state.Instance) string { return state.PortName(*r, at.port) }); systems != nil {
-			b.table.Closed = append(b.table.Closed, ClosedPort{Host: at.host, Port: at.port, Systems: systems, Apart: b.isolatedFromImageServer(holders[at])})
+		if systems := b.systemsAllowedToConnect(holders[at], func(r *state.Instance) string { return state.PortName(*r, at.port) }); systems != nil {
+			b.table.Closed = append(b.table.Closed, ClosedPort{Host: at.host, Port: at.port, Systems: systems, Apart: b.containersDeniedDatabaseAccess(holders[at])})
 		}
 	}
 }
 
-// admittedSystems returns the systems that may connect to a port of several instances; nil means everybody. The running instances decide, so that a
+// systemsAllowedToConnect returns the systems that may connect to a port of several instances; nil means everybody. The running instances decide, so that a
 // failed deployment locks out no client. If none runs, the wanted instances decide.
-func (b *tableBuilder) admittedSystems(instances []*state.Instance, port func(*state.Instance) string) Systems {
+func (b *routingTableBuilder) systemsAllowedToConnect(instances []*state.Instance, port func(*state.Instance) string) Systems {
 	deciding := filterInstances(instances, func(r *state.Instance) bool { return r.Phase.Alive() })
-	if len(deciding) == 0 && !allObsolete(instances) {
+	if len(deciding) == 0 && !allInstancesObsolete(instances) {
 		deciding = filterInstances(instances, func(r *state.Instance) bool { return !r.Obsolete })
 	} else if len(deciding) == 0 {
 		deciding = instances
@@ -155,9 +155,9 @@ func (b *tableBuilder) admittedSystems(instances []*state.Instance, port func(*s
 	return slices.Compact(systems)
 }
 
-// withServerPort gives a database inside a server service that server's port, so that the database gets its own route. The server's route is not
+// withHostingServerPort gives a database inside a server service that server's port, so that the database gets its own route. The server's route is not
 // enough: during a move, the new server runs before the database has arrived.
-func withServerPort(s *state.State, r *state.Instance) *state.Instance {
+func withHostingServerPort(s *state.State, r *state.Instance) *state.Instance {
 	if r.Guest == "" {
 		return r
 	}

@@ -10,12 +10,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// readPortSuffix is appended to a Target's Port for the route to read-only replicas. No user-defined port name contains it.
-const readPortSuffix = ":read"
+// readReplicaPortSuffix is appended to a Target's Port for the route to read-only replicas. No user-defined port name contains it.
+const readReplicaPortSuffix = ":read"
 
 func isReplicated(r *state.Instance) bool { return r.IsReplicable() }
 
-func hasReadPort(r *state.Instance) bool {
+func hasReadReplicaPort(r *state.Instance) bool {
 	if !isReplicated(r) {
 		return false
 	}
@@ -23,7 +23,7 @@ func hasReadPort(r *state.Instance) bool {
 	return types.Of(server).ReadPort
 }
 
-func (b *tableBuilder) serverInstancesOn(component, node string) (here []*state.Instance) {
+func (b *routingTableBuilder) serverInstancesOn(component, node string) (here []*state.Instance) {
 	system, service, _ := state.SplitCustodyKey(component)
 	for _, r := range b.s.ServiceInstances(system, service) {
 		if r.Node == node && r.CustodyKey() == component {
@@ -34,20 +34,20 @@ func (b *tableBuilder) serverInstancesOn(component, node string) (here []*state.
 }
 
 // hostServerFitness returns the fitness of the server that stores r's data, because a database is never healthier than its server.
-func (b *tableBuilder) hostServerFitness(r *state.Instance) instanceFitness {
+func (b *routingTableBuilder) hostServerFitness(r *state.Instance) instanceFitness {
 	if r.Carrier == "" {
 		return fitnessHealthy
 	}
 	best := fitnessNotServing
 	for _, server := range b.serverInstancesOn(r.Carrier, r.Node) {
-		best = min(best, b.ownFitness(server))
+		best = min(best, b.fitnessIgnoringHostServer(server))
 	}
 	return best
 }
 
 // primaryNode returns the only node that may serve a replicated service. It returns "" for other services, and while the data moves. The result
 // changes with the promotion in State, before any instance does.
-func (b *tableBuilder) primaryNode(instances []*state.Instance) string {
+func (b *routingTableBuilder) primaryNode(instances []*state.Instance) string {
 	if len(filterInstances(instances, isReplicated)) != len(instances) {
 		return ""
 	}
@@ -58,23 +58,23 @@ func (b *tableBuilder) primaryNode(instances []*state.Instance) string {
 	return node
 }
 
-// addReadPort routes a second port of a replicated service to its in-sync replicas, with the primary as the last resort. Connections always go
+// addReadReplicaRoute routes a second port of a replicated service to its in-sync replicas, with the primary as the last resort. Connections always go
 // through the proxy, which tries the next upstream if a replica has stopped.
-func (b *tableBuilder) addReadPort(name Name, write Route, instances []*state.Instance) {
-	if instances = filterInstances(instances, hasReadPort); name.Node != "" || len(instances) == 0 {
+func (b *routingTableBuilder) addReadReplicaRoute(name Name, write Route, instances []*state.Instance) {
+	if instances = filterInstances(instances, hasReadReplicaPort); name.Node != "" || len(instances) == 0 {
 		return
 	}
 	read := Route{Target: write.Target, Expected: write.Expected, Systems: write.Systems}
-	read.Port += readPortSuffix
+	read.Port += readReplicaPortSuffix
 	read.ID = b.routeID(read.Target)
-	best := slices.MinFunc(instances, func(x, y *state.Instance) int { return cmp.Compare(b.fitnessOf(x), b.fitnessOf(y)) })
+	best := slices.MinFunc(instances, func(x, y *state.Instance) int { return cmp.Compare(b.routingFitness(x), b.routingFitness(y)) })
 	all := b.s.Replication.At(best.DataKey())
 	for _, replica := range all.Replicas {
 		// Replicas would expose a half-finished restore, so they serve only while the primary does.
-		if b.fitnessOf(best) != fitnessNotServing && replica.Status == state.Sync && replica.Port != 0 {
+		if b.routingFitness(best) != fitnessNotServing && replica.Status == state.Sync && replica.Port != 0 {
 			read.Upstreams = append(read.Upstreams, Upstream{
 				Node: replica.Node, Address: net.JoinHostPort(b.s.ListenHost(replica.Node), strconv.Itoa(replica.Port)),
-				Distance: b.distance(replica.Node), LastResort: b.s.Nodes.At(replica.Node).Down, Version: strconv.FormatUint(replica.Revision, 36),
+				Distance: b.distanceToNode(replica.Node), LastResort: b.s.Nodes.At(replica.Node).Down, Version: strconv.FormatUint(replica.Revision, 36),
 			})
 		}
 	}
@@ -90,12 +90,12 @@ func (b *tableBuilder) addReadPort(name Name, write Route, instances []*state.In
 	})
 	b.table.Routes = append(b.table.Routes, read)
 	for _, r := range instances {
-		b.claimRedirect(Redirect{Route: read.ID, Systems: read.Systems, Apart: b.isolatedContainers(instances, write.Port)}, name.Address, types.ReadPort(r.Spec.VirtualPorts()[write.Port]), priorityVirtualPort)
+		b.claimRedirect(Redirect{Route: read.ID, Systems: read.Systems, Apart: b.containersDeniedAccess(instances, write.Port)}, name.Address, types.ReadPort(r.Spec.VirtualPorts()[write.Port]), priorityVirtualPort)
 	}
 }
 
 // addClosedReplicaPorts restricts the ports of this node's replicas to the systems that their primaries admit.
-func (b *tableBuilder) addClosedReplicaPorts() {
+func (b *routingTableBuilder) addClosedReplicaPorts() {
 	for component, all := range b.s.Replication.All() {
 		replica, _ := all.Replica(b.local.Node)
 		system, service, _ := state.SplitCustodyKey(component)
@@ -107,7 +107,7 @@ func (b *tableBuilder) addClosedReplicaPorts() {
 			systems = b.table.Routes[i].Systems
 		}
 		if systems != nil {
-			apart := b.isolatedFromImageServer(b.serverInstancesOn(component, all.Primary))
+			apart := b.containersDeniedDatabaseAccess(b.serverInstancesOn(component, all.Primary))
 			b.table.Closed = append(b.table.Closed, ClosedPort{Host: b.s.ListenHost(b.local.Node), Port: replica.Port, Systems: systems, Apart: apart})
 		}
 	}

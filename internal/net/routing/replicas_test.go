@@ -7,6 +7,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -64,5 +65,52 @@ func TestSwitchoverHoldsClientsAndKeepsTheStream(t *testing.T) {
 	}
 	if got := fmt.Sprint(slices.Compact(ways), slices.Compact(saving)); got != "[n1 held direct] [held n1? false]" {
 		t.Errorf("the way of clients; theirs, the stream's and its refusal during the shutdown: %s", got)
+	}
+}
+
+func TestEveryNodeKnowsWhoSyncsAMirror(t *testing.T) {
+	c, primary, replica := modeltest.NewMirrored(t, "")
+	system, _, _ := state.SplitCustodyKey(modeltest.Mirror)
+	tableOf := func(node string) routing.Table { return routing.Build(c.S, routing.Local{Node: node}, routing.Table{}) }
+	for id, n := range c.S.Nodes.All() {
+		if got := tableOf(id); got.Mirrors[system] != "id-"+primary || got.HasMirror != (n.Name == primary || n.Name == replica) {
+			t.Errorf("%s: mirrors %v, has one: %v", n.Name, got.Mirrors, got.HasMirror)
+		}
+	}
+	c.Fenced(primary)
+	promote, _, _ := reconcile.Promotion(c.S, modeltest.Mirror, "id-"+replica)
+	c.Must(promote)
+	if got := tableOf(thisNode).Mirrors; got[system] != "id-"+replica {
+		t.Errorf("with the promotion: %v", got)
+	}
+
+	c, _, _ = modeltest.NewMirrored(t, "")
+	c.Run(modeltest.Mirrored(""))
+	if got := tableOf(thisNode).Mirrors; got != nil {
+		t.Errorf("without the line: %v", got)
+	}
+}
+
+func TestAHostedDatabaseIsReachedOnlyWhereItIsActive(t *testing.T) {
+	t.Parallel()
+	const model = "expose = \"cluster\"\n" + modeltest.HostedDatabase
+	c := running(t, model+modeltest.Pin(`db = ["n2"]`))
+	c.Deploy(model + modeltest.Pin(`db = ["n3"]`))
+	var ways []string
+	var table routing.Table
+	for range 20 {
+		for _, r := range c.S.SystemInstances("default") {
+			table = routing.Build(c.S, routing.Local{Node: thisNode}, table)
+			ways = append(ways, way(table, "db", 5432), way(table, "db", 3000))
+			c.Advance(r)
+		}
+	}
+	if ways = slices.Compact(ways); !slices.Equal(ways, []string{"n2", "held", "n3"}) || way(table, "10.0.0.3", 3000) != "n3" {
+		t.Errorf("db: %q; its server: %s", ways, way(table, "10.0.0.3", 3000))
+	}
+	for _, route := range table.Routes {
+		if route.Systems.Admit("other") {
+			t.Errorf("%+v is public", route.Target)
+		}
 	}
 }

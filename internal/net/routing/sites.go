@@ -105,7 +105,7 @@ type SecretReader func(system, name string) []byte
 func Sites(s *state.State, self string, secret SecretReader) []Site {
 	var sites []Site
 	for _, sys := range s.Systems.All() {
-		reserved := authHeaders(sys)
+		reserved := forwardAuthHeaders(sys)
 		for _, in := range sys.Ingresses() {
 			if !s.Nodes.At(self).Serves(sys.Name, in) {
 				continue
@@ -113,7 +113,7 @@ func Sites(s *state.State, self string, secret SecretReader) []Site {
 			site := Site{System: sys.Name, Hosts: in.Hosts, TLS: in.TLS.Mode, TrustedProxies: parsePrefixes(in.TrustedProxies), ProxyProtocol: in.ProxyProtocol,
 				Maintenance: sys.InMaintenance(in), MaintenancePage: in.Maintenance.Page, MaintenanceAllow: parsePrefixes(in.Maintenance.Allow), AuthHeaders: reserved}
 			for _, p := range in.Paths {
-				path := sitePath(sys.Name, p, secret)
+				path := buildSitePath(sys.Name, p, secret)
 				if len(p.Upstreams()) > 0 {
 					path.applyUpstreamPolicy(serving.Outward(s, s.Nodes.At(self), serving.NetworksOf(s, sys.Name), p))
 				}
@@ -123,7 +123,7 @@ func Sites(s *state.State, self string, secret SecretReader) []Site {
 				site.Paths = append(site.Paths, path)
 			}
 			for _, host := range in.Hosts {
-				site.setPlain(host, sys.PlainAccess(host))
+				site.allowPlainHTTP(host, sys.PlainAccess(host))
 			}
 			sites = append(sites, site)
 		}
@@ -131,11 +131,11 @@ func Sites(s *state.State, self string, secret SecretReader) []Site {
 	return sites
 }
 
-func authHeaders(sys state.System) (names []string) {
+func forwardAuthHeaders(sys state.System) (names []string) {
 	for _, in := range sys.AllIngresses() {
 		for _, p := range in.Paths {
 			if p.Auth != nil {
-				names = append(append(names, p.Auth.Headers...), "Remote-User") // keeps the list non-empty, which makes all sites drop the common identity headers too
+				names = append(append(names, p.Auth.Headers...), "Remote-User") // this entry keeps the list of auth headers non-empty, which makes all sites strip the common identity headers too
 			}
 		}
 	}
@@ -167,7 +167,7 @@ func IsPublished(s *state.State, system, service string) bool {
 	})
 }
 
-func sitePath(system string, p state.IngressPath, secret SecretReader) Path {
+func buildSitePath(system string, p state.IngressPath, secret SecretReader) Path {
 	path := Path{Prefix: p.Prefix, StripPrefix: p.StripPrefix, Protocol: p.Protocol, Redirect: p.Redirect, RedirectStatus: p.RedirectStatus,
 		Allow: parsePrefixes(p.Allow), Headers: p.Headers, MaxBody: p.MaxBody, IdleTimeout: p.IdleTimeout,
 		Exact: p.Exact, Affinity: p.Affinity, Compress: p.Compress, BufferRequests: p.BufferRequests, RequestHeaders: p.RequestHeaders,

@@ -26,7 +26,8 @@ type Table struct {
 	Internal []string `json:"internal,omitempty"`
 	// Presences say which virtual addresses answer a ping. They are set only on a node that runs containers.
 	Presences []Presence `json:"presences,omitempty"`
-	// Hairpins resolve a system's public host names, for its own services, to a node that serves them. They have real addresses and no Full name.
+	// Hairpins resolve a system's public host names, for its own services, to a node that serves those hosts. They have real IP addresses and no Full
+	// name.
 	Hairpins []Name `json:"hairpins,omitempty"`
 	// Mirrors has an entry for each system whose services use a mirrored disk: the id of the node that owns the disk, or "" if none does.
 	Mirrors map[string]string `json:"mirrors,omitempty"`
@@ -76,7 +77,7 @@ type Route struct {
 	Siblings map[string][]int `json:"siblings,omitempty"`
 	// Expected means that connections wait while no upstream accepts them. Otherwise the service is stopped or has failed, and they are refused.
 	Expected bool `json:"expected,omitempty"`
-	// Vacant marks a route to a single node on which no instance runs or is expected.
+	// Vacant marks a route that targets a single node, when no instance runs or is expected to run on that node.
 	Vacant bool `json:"vacant,omitempty"`
 	// Exclusive marks a published single-instance service that may fail over to another node. The ingress then holds requests itself: a request that
 	// waits at a stopped instance's address counts as sent, and could not be retried on the new node.
@@ -88,7 +89,7 @@ type Route struct {
 	// ShowsVisitors means that the instances must see the real IP addresses of the clients at the Shared port.
 	ShowsVisitors bool    `json:"shows_visitors,omitempty"`
 	Systems       Systems `json:"systems,omitempty"`
-	// Only a route with AnyPort has these: its Slot, and the keys of the healthiest Instances on this node.
+	// Only a route for a container's undeclared ports (AnyPort) has a Slot, and the keys of the healthiest Instances on this node.
 	Slot      Slot     `json:"slot,omitempty"`
 	Instances []string `json:"instances,omitempty"`
 }
@@ -134,7 +135,7 @@ type Redirect struct {
 	// Apart has the full names of the containers that may not connect, although their system is in Systems.
 	Apart []string `json:"apart,omitempty"`
 
-	// If Slot is set, From has port 0 and stands for all undeclared ports of a container. FrontPort, set by the agent, is the slot's proxy port.
+	// If Slot is set, From has port 0 and stands for all undeclared ports of a container. FrontPort, set by the agent, is the proxy's port for them.
 	Slot      Slot   `json:"slot,omitempty"`
 	FrontPort uint16 `json:"front_port,omitempty"`
 	// Instances replaces Direct in a redirect with a Slot. It has the keys of the local containers that other containers reach without the proxy.
@@ -157,7 +158,7 @@ type Name struct {
 	Node    string     `json:"node,omitempty"` // if set, the name selects only the instances on the node with this id
 	Full    string     `json:"full"`           // the fully qualified name, which resolves in every system
 	Short   []string   `json:"short"`          // names that resolve only in System
-	// Abroad has, by system, the names from Short that also resolve in another system that shares a network.
+	// Abroad lists, for each other system that shares a network, the host names from Short that also resolve in that system.
 	Abroad map[string][]string `json:"abroad,omitempty"`
 }
 

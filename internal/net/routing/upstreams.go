@@ -19,16 +19,16 @@ type instanceFitness int
 const (
 	fitnessHealthy  instanceFitness = iota
 	fitnessObsolete                 // healthy, but about to be replaced
-	fitnessOnTrial
+	fitnessUnderObservation
 	fitnessDoubtful // unhealthy, on an unresponsive node, or waiting for its peers
 	fitnessNotServing
 )
 
-func (b *tableBuilder) fitnessOf(r *state.Instance) instanceFitness {
-	return max(b.ownFitness(r), b.hostServerFitness(r))
+func (b *routingTableBuilder) routingFitness(r *state.Instance) instanceFitness {
+	return max(b.fitnessIgnoringHostServer(r), b.hostServerFitness(r))
 }
 
-func (b *tableBuilder) ownFitness(r *state.Instance) instanceFitness {
+func (b *routingTableBuilder) fitnessIgnoringHostServer(r *state.Instance) instanceFitness {
 	switch {
 	case r.HasPeers && r.Phase == state.Starting, r.IsUnready():
 		return fitnessDoubtful
@@ -37,7 +37,7 @@ func (b *tableBuilder) ownFitness(r *state.Instance) instanceFitness {
 	case !r.Answers() || b.local.Ill[r.Key] != "":
 		return fitnessDoubtful
 	case r.Trial:
-		return fitnessOnTrial
+		return fitnessUnderObservation
 	case r.Obsolete:
 		return fitnessObsolete
 	}
@@ -45,29 +45,29 @@ func (b *tableBuilder) ownFitness(r *state.Instance) instanceFitness {
 }
 
 // buildRoute returns the route to the given instances, which must all have the target's port.
-func (b *tableBuilder) buildRoute(target Target, instances []*state.Instance) Route {
+func (b *routingTableBuilder) buildRoute(target Target, instances []*state.Instance) Route {
 	port := state.Reservation{System: target.System, Service: target.Service, Name: target.Port}
-	route := Route{ID: b.routeID(target), Target: target, Fenced: b.fencedNodes(target, instances)}
-	route.Systems = b.admittedSystems(instances, func(*state.Instance) string { return target.Port })
+	route := Route{ID: b.routeID(target), Target: target, Fenced: b.failedOverNodes(target, instances)}
+	route.Systems = b.systemsAllowedToConnect(instances, func(*state.Instance) string { return target.Port })
 	// A route to a single node refuses connections in the same cases as a direct connection would.
 	route.Expected = reconcile.Expected(b.s, port) &&
 		(target.Node == "" || slices.ContainsFunc(instances, func(r *state.Instance) bool { return r.Spec.Floating && !r.Obsolete }))
-	route.Vacant = target.Node != "" && !route.Expected && !slices.ContainsFunc(instances, func(r *state.Instance) bool { return mayBeListening(r, target.Port) })
-	staysAwakeAlone := func(r *state.Instance) bool { return r.Exclusive && r.OnDemand == nil } // on-demand services are excluded, because only a client that waits at the address wakes them
+	route.Vacant = target.Node != "" && !route.Expected && !slices.ContainsFunc(instances, func(r *state.Instance) bool { return instanceMayBeListening(r, target.Port) })
+	staysAwakeAlone := func(r *state.Instance) bool { return r.Exclusive && r.OnDemand == nil } // on-demand services are excluded, because they start only when a client waits at their own address
 	route.Exclusive = len(b.table.Peers) > 0 && len(filterInstances(instances, staysAwakeAlone)) == len(instances) && IsPublished(b.s, target.System, target.Service)
-	replaced := slices.ContainsFunc(instances, func(r *state.Instance) bool { return b.fitnessOf(r) == fitnessHealthy })
+	replaced := slices.ContainsFunc(instances, func(r *state.Instance) bool { return b.routingFitness(r) == fitnessHealthy })
 	primary := b.primaryNode(instances)
 	for _, here := range groupByNode(instances) {
-		best := slices.MinFunc(reconcile.Reachable(b.s, here), func(x, y *state.Instance) int { return cmp.Compare(b.fitnessOf(x), b.fitnessOf(y)) })
-		fitness := b.fitnessOf(best)
+		best := slices.MinFunc(reconcile.Reachable(b.s, here), func(x, y *state.Instance) int { return cmp.Compare(b.routingFitness(x), b.routingFitness(y)) })
+		fitness := b.routingFitness(best)
 		if fitness == fitnessNotServing && target.Node == "" || slices.Contains(route.Fenced, best.Node) || primary != "" && best.Node != primary {
 			continue
 		}
 		route.Upstreams = append(route.Upstreams, Upstream{
 			Node: best.Node, Address: net.JoinHostPort(best.Spec.Host, strconv.Itoa(best.Spec.Ports[target.Port])),
-			Distance: b.distance(best.Node), LastResort: fitness > fitnessObsolete || replaced && allObsolete(here), Version: hashInstanceStates(here),
+			Distance: b.distanceToNode(best.Node), LastResort: fitness > fitnessObsolete || replaced && allInstancesObsolete(here), Version: hashInstanceStates(here),
 		})
-		b.addSiblings(&route, here)
+		b.addServingInstanceIndexes(&route, here)
 		if target.Node == "" && route.Shared == 0 {
 			b.markRelayedPort(&route, best)
 		}
@@ -76,18 +76,18 @@ func (b *tableBuilder) buildRoute(target Target, instances []*state.Instance) Ro
 	return route
 }
 
-// markRelayedPort sets route.Shared if this node listens on the route's port number and forwards its connections to the instance to.
-func (b *tableBuilder) markRelayedPort(route *Route, to *state.Instance) {
+// markRelayedPort sets route.Shared if this node listens on the route's port number and forwards those connections to the given instance.
+func (b *routingTableBuilder) markRelayedPort(route *Route, to *state.Instance) {
 	port := state.Reservation{System: to.System, Service: to.Service, Name: route.Port, Scope: to.Spec.Scopes[route.Port], Number: to.Spec.Ports[route.Port]}
 	if b.isPortOpenLocally(to, route.Port) && reconcile.Relays(b.s, b.local.Node, port) {
 		route.Shared = port.Number
-		// Such connections bypass the instance's address, so an on-demand service would wrongly seem idle.
+		// Connections that keep the client's IP bypass the instance's address, so an on-demand service would wrongly seem idle.
 		route.ShowsVisitors = port.Scope == state.PortFixed && hasOwnNetwork(to) && to.OnDemand == nil
 	}
 }
 
 // isPortOpenLocally reports whether this node listens on an instance's port number, wherever the instance runs.
-func (b *tableBuilder) isPortOpenLocally(r *state.Instance, port string) bool {
+func (b *routingTableBuilder) isPortOpenLocally(r *state.Instance, port string) bool {
 	if scope := r.Spec.Scopes[port]; scope != state.PortFixed {
 		return scope == state.PortShared
 	}
@@ -95,8 +95,8 @@ func (b *tableBuilder) isPortOpenLocally(r *state.Instance, port string) bool {
 	return ok && former.System == r.System && former.Service == r.Service
 }
 
-// addSiblings lists the serving instances on one node. It uses only State, so that all nodes send a client with affinity to the same instance.
-func (b *tableBuilder) addSiblings(route *Route, here []*state.Instance) {
+// addServingInstanceIndexes lists the serving instances on one node. It uses only State, so that all nodes send a client with affinity to the same instance.
+func (b *routingTableBuilder) addServingInstanceIndexes(route *Route, here []*state.Instance) {
 	var indexes []int
 	for _, r := range here {
 		if r.PerNode && r.Answers() {
@@ -135,7 +135,7 @@ const (
 	numDistances
 )
 
-func (b *tableBuilder) upstreamSortKey(u Upstream) int {
+func (b *routingTableBuilder) upstreamSortKey(u Upstream) int {
 	switch {
 	case b.table.Peers[u.Node].Down:
 		return u.Distance + 2*numDistances
@@ -145,7 +145,7 @@ func (b *tableBuilder) upstreamSortKey(u Upstream) int {
 	return u.Distance
 }
 
-func (b *tableBuilder) distance(node string) int {
+func (b *routingTableBuilder) distanceToNode(node string) int {
 	switch {
 	case node == b.local.Node:
 		return distanceSameNode
@@ -155,8 +155,8 @@ func (b *tableBuilder) distance(node string) int {
 	return distanceOtherZone
 }
 
-// allObsolete reports whether all given instances of one node are to be stopped, so that they have no successor there.
-func allObsolete(here []*state.Instance) bool {
+// allInstancesObsolete reports whether all given instances of one node are to be stopped, so that they have no successor there.
+func allInstancesObsolete(here []*state.Instance) bool {
 	return !slices.ContainsFunc(here, func(r *state.Instance) bool { return !r.Obsolete })
 }
 
@@ -168,8 +168,8 @@ func hashInstanceStates(here []*state.Instance) string {
 	return strconv.FormatUint(sum.Sum64(), 36)
 }
 
-// fencedNodes returns the nodes on which an exclusive service may still be running although it has failed over to another node.
-func (b *tableBuilder) fencedNodes(target Target, instances []*state.Instance) []string {
+// failedOverNodes returns the nodes on which an exclusive service may still be running although it has failed over to another node.
+func (b *routingTableBuilder) failedOverNodes(target Target, instances []*state.Instance) []string {
 	if !slices.ContainsFunc(instances, func(r *state.Instance) bool { return r.Exclusive }) {
 		return nil
 	}
@@ -184,7 +184,7 @@ func (b *tableBuilder) fencedNodes(target Target, instances []*state.Instance) [
 }
 
 // nodesWithPossibleConns returns the sorted ids of the nodes to which connections for a target may still be open.
-func (b *tableBuilder) nodesWithPossibleConns(target Target) []string {
+func (b *routingTableBuilder) nodesWithPossibleConns(target Target) []string {
 	before := b.previous[target] // the previous table also knows the nodes that State has already removed
 	nodes := slices.Concat(b.down, before.Fenced)
 	for _, u := range before.Upstreams {
@@ -199,9 +199,10 @@ func (r Route) LeadsTo(node string) bool {
 	return slices.ContainsFunc(r.Upstreams, func(u Upstream) bool { return u.Node == node })
 }
 
-// Refuses reports whether connect(2) itself must fail for a route. A client then tries its next host, which few clients do after a reset.
+// Refuses reports whether connect(2) itself must fail for a route. After a refused connection a client tries its next host, but few clients do so
+// after a reset.
 func (t Table) Refuses(r Route) bool { return r.Vacant || t.Peers[r.Node].Unreachable }
 
-func mayBeListening(r *state.Instance, port string) bool {
+func instanceMayBeListening(r *state.Instance, port string) bool {
 	return r.Phase.Alive() || r.Phase == state.Lost || reconcile.Serves(*r) || r.Spec.Scopes[port] == state.PortShared
 }

@@ -35,8 +35,8 @@ func (p *pipe) close() {
 }
 
 type (
-	connPair [2]pairSide
-	pairSide struct {
+	connPair   [2]pooledConn
+	pooledConn struct {
 		*End
 		raw    syscall.RawConn
 		unsent *pipe // data that waits to be written to this side; nil if there is none
@@ -50,15 +50,15 @@ func NewPool() *Pool {
 
 // Join is like the package's function Join, but runs in the background and calls done when both directions have ended.
 func (p *Pool) Join(ctx context.Context, a, b *net.TCPConn, done func()) {
-	p.run(ctx, &connPair{newPairSide(a), newPairSide(b)}, done)
+	p.startForwarding(ctx, &connPair{newPooledConn(a), newPooledConn(b)}, done)
 }
 
-func newPairSide(c *net.TCPConn) pairSide {
+func newPooledConn(c *net.TCPConn) pooledConn {
 	raw, _ := c.SyscallConn() // fails only for a nil connection
-	return pairSide{End: NewEnd(c), raw: raw}
+	return pooledConn{End: NewEnd(c), raw: raw}
 }
 
-func (p *Pool) run(ctx context.Context, both *connPair, done func()) {
+func (p *Pool) startForwarding(ctx context.Context, both *connPair, done func()) {
 	p.mu.Lock()
 	p.pairs[both] = struct{}{}
 	p.mu.Unlock()
@@ -71,11 +71,11 @@ func (p *Pool) run(ctx context.Context, both *connPair, done func()) {
 		back.Go(func() { p.copyDirection(ctx, a, b, doneA, doneB) })
 		p.copyDirection(ctx, b, a, doneB, doneA)
 		back.Wait()
-		p.remove(both)
+		p.removePair(both)
 	}()
 }
 
-func (p *Pool) remove(both *connPair) {
+func (p *Pool) removePair(both *connPair) {
 	p.freezeMu.RLock()
 	defer p.freezeMu.RUnlock()
 	for _, s := range both {
@@ -88,8 +88,8 @@ func (p *Pool) remove(both *connPair) {
 	delete(p.pairs, both)
 }
 
-func (p *Pool) copyDirection(ctx context.Context, to, from *pairSide, done chan<- struct{}, other <-chan struct{}) {
-	err := p.copy(to, from)
+func (p *Pool) copyDirection(ctx context.Context, to, from *pooledConn, done chan<- struct{}, other <-chan struct{}) {
+	err := p.copyThroughPipe(to, from)
 	close(done)
 	if err == nil && !from.wasReset() {
 		p.freezeMu.RLock()
@@ -100,7 +100,7 @@ func (p *Pool) copyDirection(ctx context.Context, to, from *pairSide, done chan<
 	PassEnd(ctx, to.End, from.End, cmp.Or(err, error(syscall.ECONNRESET)), other)
 }
 
-func (p *Pool) copy(to, from *pairSide) error {
+func (p *Pool) copyThroughPipe(to, from *pooledConn) error {
 	var failed error
 	fill := func(fd uintptr) bool { failed = p.fillPipe(to, int(fd)); return !errors.Is(failed, unix.EAGAIN) }
 	flush := func(fd uintptr) bool { failed = p.drainPipe(to, int(fd)); return !errors.Is(failed, unix.EAGAIN) }
@@ -116,7 +116,7 @@ func (p *Pool) copy(to, from *pairSide) error {
 	}
 }
 
-func (p *Pool) fillPipe(to *pairSide, from int) (err error) {
+func (p *Pool) fillPipe(to *pooledConn, from int) (err error) {
 	p.freezeMu.RLock()
 	defer p.freezeMu.RUnlock()
 	if to.unsent, err = p.takePipe(); err == nil {
@@ -126,7 +126,7 @@ func (p *Pool) fillPipe(to *pairSide, from int) (err error) {
 	return err
 }
 
-func (p *Pool) drainPipe(to *pairSide, fd int) error {
+func (p *Pool) drainPipe(to *pooledConn, fd int) error {
 	p.freezeMu.RLock()
 	defer p.freezeMu.RUnlock()
 	n, err := spliceNonBlocking(fd, to.unsent.r)
@@ -157,7 +157,7 @@ func (p *Pool) takePipe() (*pipe, error) {
 	return &pipe{r: ends[0], w: ends[1]}, nil
 }
 
-func (p *Pool) releasePipeIfEmpty(s *pairSide) {
+func (p *Pool) releasePipeIfEmpty(s *pooledConn) {
 	if s.unsent.filled > 0 {
 		return
 	}
@@ -183,7 +183,8 @@ func (p *Pool) Freeze() (thaw func()) {
 	return p.freezeMu.Unlock
 }
 
-// Keep describes the connections of a frozen Pool, for Adopt. inherit duplicates a descriptor so that it survives an exec.
+// Keep describes the connections of a frozen Pool, so that Adopt can resume them after an exec. inherit duplicates a descriptor so that it survives
+// the exec.
 func (p *Pool) Keep(inherit func(fd int) (int, error)) (kept [][2]KeptSide, failed error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -192,14 +193,14 @@ func (p *Pool) Keep(inherit func(fd int) (int, error)) (kept [][2]KeptSide, fail
 		failed = cmp.Or(failed, err)
 		return fd
 	}
-	describe := func(s pairSide, socket int) KeptSide {
+	describe := func(s pooledConn, socket int) KeptSide {
 		k := KeptSide{Socket: dup(socket), Shut: s.shut.Load()}
 		if s.unsent != nil {
 			k.Pipe, k.Unsent = [2]int{dup(s.unsent.r), dup(s.unsent.w)}, s.unsent.filled
 		}
 		return k
 	}
-	for both := range p.pairs { // skips a pair with a closed side: it is being reset, and the exec completes that
+	for both := range p.pairs { // skip a connection pair with a closed side: it is being reset, and the exec completes the reset
 		both[0].withFD(func(a int) {
 			both[1].withFD(func(b int) { kept = append(kept, [2]KeptSide{describe(both[0], a), describe(both[1], b)}) })
 		})
@@ -217,11 +218,11 @@ func (p *Pool) Adopt(ctx context.Context, kept [2]KeptSide) error {
 		if err != nil {
 			return err
 		}
-		both[i] = newPairSide(c.(*net.TCPConn))
+		both[i] = newPooledConn(c.(*net.TCPConn))
 		if both[i].shut.Store(k.Shut); k.Unsent > 0 {
 			both[i].unsent = &pipe{k.Pipe[0], k.Pipe[1], k.Unsent}
 		}
 	}
-	p.run(ctx, &both, func() {})
+	p.startForwarding(ctx, &both, func() {})
 	return nil
 }

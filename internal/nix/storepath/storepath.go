@@ -1,4 +1,4 @@
-// Package storepath knows the paths of a Nix store, and where a package keeps them.
+// Package storepath parses Nix store paths, and defines where an Isonomia package keeps them.
 package storepath
 
 import (
@@ -7,11 +7,11 @@ import (
 )
 
 const (
-	// Dir is the store as programs see it.
+	// Dir is the path of the Nix store, as programs see it.
 	Dir = "/nix/store"
-	// InPackage is the directory of a package that has the closure. The package's other entries are links into it.
+	// InPackage is the directory of a package that contains the Nix closure. The package's other entries are symlinks into it.
 	InPackage = ".isonomia-nix"
-	// RootLink leads from Dir to "/". A package can have no absolute link, so links that leave the store go through this one.
+	// RootLink is a symlink from Dir to "/". A package cannot contain absolute symlinks, so links that leave the Nix store go through RootLink.
 	RootLink = ".root"
 
 	hashLength = 32

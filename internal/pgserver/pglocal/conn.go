@@ -36,7 +36,7 @@ func (d existingConnDialer) DialTimeout(_, _ string, _ time.Duration) (net.Conn,
 
 // Connect opens a session on a database of the server whose socket is in dir.
 func Connect(ctx context.Context, dir, database string) (*Conn, error) {
-	at, socket, err := dialSocketIn(ctx, dir)
+	at, socket, err := dialSocketInDir(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func Connect(ctx context.Context, dir, database string) (*Conn, error) {
 	}
 	connector.Dialer(existingConnDialer{socket})
 	c := &Conn{socket: socket, db: sql.OpenDB(connector)}
-	err = c.runOrClose(ctx, func(ctx context.Context) (err error) {
+	err = c.runClosingOnCancel(ctx, func(ctx context.Context) (err error) {
 		c.session, err = c.db.Conn(ctx)
 		return err
 	})
@@ -59,7 +59,7 @@ func Connect(ctx context.Context, dir, database string) (*Conn, error) {
 	return c, nil
 }
 
-func dialSocketIn(ctx context.Context, dir string) (Socket, net.Conn, error) {
+func dialSocketInDir(ctx context.Context, dir string) (Socket, net.Conn, error) {
 	at, err := FindSocket(dir)
 	if err != nil {
 		return at, nil, err
@@ -71,8 +71,9 @@ func dialSocketIn(ctx context.Context, dir string) (Socket, net.Conn, error) {
 	return at, socket, err
 }
 
-// runOrClose runs call, and closes the socket if ctx ends. The driver must not see the cancellation, or it would wait for a server that may hang.
-func (c *Conn) runOrClose(ctx context.Context, call func(context.Context) error) error {
+// runClosingOnCancel runs call, and closes the socket if ctx ends. The driver must not see the cancellation, or it would wait for a server that may
+// hang.
+func (c *Conn) runClosingOnCancel(ctx context.Context, call func(context.Context) error) error {
 	defer context.AfterFunc(ctx, func() { _ = c.socket.Close() })()
 	if err := call(context.WithoutCancel(ctx)); err != nil {
 		return cmp.Or(context.Cause(ctx), err)
@@ -90,7 +91,7 @@ func (c *Conn) Close() {
 
 // Exec runs a statement with the parameters $1, $2 and so on, or several statements without any.
 func (c *Conn) Exec(ctx context.Context, statement string, args ...any) error {
-	return c.runOrClose(ctx, func(ctx context.Context) error {
+	return c.runClosingOnCancel(ctx, func(ctx context.Context) error {
 		_, err := c.session.ExecContext(ctx, statement, args...)
 		return err
 	})
@@ -98,7 +99,7 @@ func (c *Conn) Exec(ctx context.Context, statement string, args ...any) error {
 
 // Query returns all rows as text. NULL is "", and a boolean is "true" or "false".
 func (c *Conn) Query(ctx context.Context, query string, args ...any) (all [][]string, err error) {
-	err = c.runOrClose(ctx, func(ctx context.Context) error {
+	err = c.runClosingOnCancel(ctx, func(ctx context.Context) error {
 		rows, err := c.session.QueryContext(ctx, query, args...)
 		if err != nil {
 			return err
@@ -141,7 +142,7 @@ func Ask(ctx context.Context, dir, query string, args ...any) ([][]string, error
 	return c.Query(ctx, query, args...)
 }
 
-// IsBusy reports whether a running server has refused a session because it has too many.
+// IsBusy reports whether a running server has refused a session because it has too many connections.
 func IsBusy(err error) bool {
 	var refusal *pq.Error
 	return errors.As(err, &refusal) && refusal.Code == "53300"

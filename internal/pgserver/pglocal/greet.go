@@ -19,7 +19,7 @@ func AskTLS(ctx context.Context, conn io.ReadWriteCloser) (offered bool, err err
 
 // Greet returns nil if the server whose socket is in dir accepts a connection and answers. That needs no free session slot, lock or data.
 func Greet(ctx context.Context, dir string) error {
-	_, socket, err := dialSocketIn(ctx, dir)
+	_, socket, err := dialSocketInDir(ctx, dir)
 	if err != nil {
 		return err
 	}

@@ -28,7 +28,7 @@ func SessionOptions(major int) string {
 	return Unhurried(major) + ` -c synchronous_commit=local -c default_transaction_isolation=read\ committed -c standard_conforming_strings=on -c role=none`
 }
 
-// Names in a server's state directory.
+// Names of the files and directories in a server's state directory.
 const (
 	DataName    = "live"
 	SocketsName = "run"
@@ -37,7 +37,7 @@ const (
 
 // ServerMajor returns the major version of the server whose socket is in dir; 0 if it is unknown.
 func ServerMajor(dir string) int {
-	const maxVersion = 16 // bytes
+	const maxVersion = 16 // the size limit, in bytes
 	text, _ := statedir.ReadFile(filepath.Join(filepath.Dir(dir), DataName, VersionFile), maxVersion)
 	return Major(string(text))
 }

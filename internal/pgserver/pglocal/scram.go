@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// Verifier returns the SCRAM verifier of a password (RFC 5802, RFC 7677), so that no statement log contains the password itself. If has is already a
-// verifier of that password, it is returned unchanged.
+// Verifier returns the SCRAM verifier of a password (RFC 5802, RFC 7677), so that no statement log contains the password itself. If the argument has
+// is already a verifier of that password, it is returned unchanged.
 func Verifier(password []byte, has string) string {
 	b64 := base64.StdEncoding
 	rounds, salt := 4096, make([]byte, 16)

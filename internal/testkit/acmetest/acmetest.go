@@ -29,7 +29,7 @@ import (
 	"github.com/letsencrypt/pebble/v2/wfe"
 )
 
-// PathNewOrder is where pebble takes orders.
+// PathNewOrder is the URL path at which pebble accepts new certificate orders.
 const PathNewOrder = "/order-plz"
 
 const (
@@ -40,20 +40,20 @@ const (
 
 // Config describes a CA. Only Dial is required.
 type Config struct {
-	Host   string                   // to listen on; default: loopback
+	Host   string                   // the address to listen on; the default is loopback
 	Inside func(func() error) error // runs a function in the network namespace of Host
 	// Dial reaches port 80 of the addresses that SetHost was given.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	EAB  map[string]string // keys by id, one of which an account then needs
+	EAB  map[string]string // external account binding keys, by id; if any are set, a new account needs one of them
 	Zone []string          // further records of the name server, as in a zone file
 }
 
 // CA is a running pebble.
 type CA struct {
-	Directory     string         // URL
+	Directory     string         // URL of the ACME directory
 	DirectoryRoot string         // PEM, for the connection to Directory
 	Resolver      string         // IP:PORT of the name server
-	Roots         *x509.CertPool // of the certificates that it issues
+	Roots         *x509.CertPool // root certificates for verifying the certificates that the CA issues
 	// Records is a directory with a file for each name that has TXT records, one a line. The name ends with a dot.
 	Records string
 
@@ -62,7 +62,7 @@ type CA struct {
 	dnsFails  atomic.Bool
 	findTexts atomic.Pointer[func(name string) []string]
 
-	mu        sync.Mutex // guards what follows
+	mu        sync.Mutex // guards the following fields
 	hosts     map[string][]netip.Addr
 	log       strings.Builder
 	intercept func(http.ResponseWriter, *http.Request, http.Handler)
@@ -72,7 +72,7 @@ type CA struct {
 func Start(t testing.TB, cfg Config) *CA {
 	t.Helper()
 	for name, value := range map[string]string{"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0", "PEBBLE_AUTHZREUSE": "0"} {
-		check(t, os.Setenv(name, value)) //nolint:usetesting // parallel tests all set the same values
+		failOnError(t, os.Setenv(name, value)) //nolint:usetesting // parallel tests all set the same values
 	}
 	if cfg.Inside == nil {
 		cfg.Inside = func(f func() error) error { return f() }
@@ -80,36 +80,36 @@ func Start(t testing.TB, cfg Config) *CA {
 	cfg.Host = cmp.Or(cfg.Host, loopback)
 	c := &CA{cfg: cfg, store: db.NewMemoryStore(), hosts: map[string][]netip.Addr{}, Roots: x509.NewCertPool()}
 	for id, key := range cfg.EAB {
-		check(t, c.store.AddExternalAccountKeyByID(id, key))
+		failOnError(t, c.store.AddExternalAccountKeyByID(id, key))
 	}
 	visits, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.ParseIP(loopback)})
-	check(t, err)
-	serve(t, visits, c.forwardChallenge)
+	failOnError(t, err)
+	serveHTTPUntilTestEnds(t, visits, c.forwardChallenge)
 
 	logger := log.New(logWriter{c}, "", 0)
 	issuer := ca.New(logger, c.store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {ValidityPeriod: certificateLifetimeSeconds}})
 	c.Roots.AddCert(issuer.GetRootCert(0).Cert)
 	validator := va.New(logger, int(netip.MustParseAddrPort(visits.Addr().String()).Port()), 0, false, c.serveDNS(t), c.store)
 	front := wfe.New(logger, c.store, validator, issuer, []string{"pebble.test"}, false, len(cfg.EAB) > 0, 0, 0)
-	c.serveDirectory(t, front.Handler())
+	c.serveACMEDirectory(t, front.Handler())
 	return c
 }
 
-func (c *CA) serveDirectory(t testing.TB, pebble http.Handler) {
+func (c *CA) serveACMEDirectory(t testing.TB, pebble http.Handler) {
 	t.Helper()
 	public, key, err := ed25519.GenerateKey(nil)
-	check(t, err)
+	failOnError(t, err)
 	template := &x509.Certificate{NotAfter: time.Now().AddDate(2, 0, 0), IPAddresses: []net.IP{net.ParseIP(c.cfg.Host)}}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, public, key)
-	check(t, err)
+	failOnError(t, err)
 	var l net.Listener
-	check(t, c.cfg.Inside(func() (err error) {
+	failOnError(t, c.cfg.Inside(func() (err error) {
 		l, err = tls.Listen("tcp4", c.cfg.Host+":0", &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}})
 		return err
 	}))
 	c.Directory = "https://" + l.Addr().String() + wfe.DirectoryPath
 	c.DirectoryRoot = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
-	serve(t, l, func(w http.ResponseWriter, r *http.Request) {
+	serveHTTPUntilTestEnds(t, l, func(w http.ResponseWriter, r *http.Request) {
 		c.mu.Lock()
 		intercept := c.intercept
 		c.mu.Unlock()
@@ -121,18 +121,18 @@ func (c *CA) serveDirectory(t testing.TB, pebble http.Handler) {
 	})
 }
 
-// Intercept gives all requests to f from now on; nil ends that.
+// Intercept passes all later requests to f instead of the CA. Passing nil ends the interception.
 func (c *CA) Intercept(f func(w http.ResponseWriter, r *http.Request, pebble http.Handler)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.intercept = f
 }
 
-// forwardChallenge passes pebble's request for a challenge to every address of the host. All that are up must give the same answer.
+// forwardChallengeRequest passes pebble's HTTP challenge request to every address of the host. All reachable addresses must give the same answer.
 func (c *CA) forwardChallenge(w http.ResponseWriter, r *http.Request) {
 	host, _, _ := net.SplitHostPort(r.Host)
 	answers := map[string]bool{}
-	for _, address := range c.addresses(host) {
+	for _, address := range c.hostAddresses(host) {
 		transport := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
 			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 			defer cancel()
@@ -180,14 +180,14 @@ func (w logWriter) Write(line []byte) (int, error) {
 	return w.ca.log.Write(line)
 }
 
-func serve(t testing.TB, l net.Listener, handler http.HandlerFunc) {
+func serveHTTPUntilTestEnds(t testing.TB, l net.Listener, handler http.HandlerFunc) {
 	t.Helper()
 	server := &http.Server{Handler: handler, ReadHeaderTimeout: time.Minute, ErrorLog: log.New(io.Discard, "", 0)}
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(func() { _ = server.Close() })
 }
 
-func check(t testing.TB, err error) {
+func failOnError(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

@@ -20,13 +20,13 @@ func (c *CA) SetHost(name string, addresses ...netip.Addr) {
 	c.hosts[dns.Fqdn(name)] = addresses
 }
 
-// FailDNS makes every query fail, as at a resolver that reaches no name server of the zone, or ends that.
+// FailDNS switches on or off the failure of every DNS query, as at a resolver that reaches no name server of the zone.
 func (c *CA) FailDNS(fail bool) { c.dnsFails.Store(fail) }
 
-// FindTextsAt has f give the TXT records of a name, in place of Records.
+// FindTextsAt makes the name server get the TXT records of a name from f, instead of from the directory Records.
 func (c *CA) FindTextsAt(f func(name string) []string) { c.findTexts.Store(&f) }
 
-func (c *CA) texts(name string) []string {
+func (c *CA) txtRecords(name string) []string {
 	if f := c.findTexts.Load(); f != nil {
 		return (*f)(name)
 	}
@@ -34,33 +34,33 @@ func (c *CA) texts(name string) []string {
 	return strings.Fields(string(text))
 }
 
-func (c *CA) addresses(name string) []netip.Addr {
+func (c *CA) hostAddresses(name string) []netip.Addr {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.hosts[dns.Fqdn(name)]
 }
 
-// serveDNS starts the Resolver. It returns the address of a second one for pebble, in which all hosts lead to visit.
+// serveDNS starts the Resolver. It returns the address of a second name server for pebble, which resolves all hosts to forwardChallengeRequest.
 func (c *CA) serveDNS(t testing.TB) string {
 	t.Helper()
 	c.Records = testkit.OpenDir(t)
-	check(t, os.Chmod(c.Records, 0o777)) // hooks run as nobody
+	failOnError(t, os.Chmod(c.Records, 0o777)) // DNS hook commands run as the user nobody
 	var packets net.PacketConn
-	check(t, c.cfg.Inside(func() (err error) {
+	failOnError(t, c.cfg.Inside(func() (err error) {
 		packets, err = net.ListenPacket("udp4", c.cfg.Host+":0")
 		return err
 	}))
 	streams, err := net.Listen("tcp4", loopback+":0")
-	check(t, err)
+	failOnError(t, err)
 	t.Cleanup(func() { _, _ = packets.Close(), streams.Close() })
 	toVisit := func(string) []netip.Addr { return []netip.Addr{netip.MustParseAddr(loopback)} }
-	go func() { _ = dns.ActivateAndServe(nil, packets, c.zone(c.addresses)) }()
-	go func() { _ = dns.ActivateAndServe(streams, nil, c.zone(toVisit)) }()
+	go func() { _ = dns.ActivateAndServe(nil, packets, c.dnsHandler(c.hostAddresses)) }()
+	go func() { _ = dns.ActivateAndServe(streams, nil, c.dnsHandler(toVisit)) }()
 	c.Resolver = packets.LocalAddr().String()
 	return streams.Addr().String()
 }
 
-func (c *CA) zone(addresses func(name string) []netip.Addr) dns.HandlerFunc {
+func (c *CA) dnsHandler(addresses func(name string) []netip.Addr) dns.HandlerFunc {
 	return func(w dns.ResponseWriter, query *dns.Msg) {
 		if c.dnsFails.Load() {
 			_ = w.WriteMsg(new(dns.Msg).SetRcode(query, dns.RcodeServerFailure))
@@ -80,7 +80,7 @@ func (c *CA) zone(addresses func(name string) []netip.Addr) dns.HandlerFunc {
 				reply.Answer = append(reply.Answer, &dns.A{Hdr: header, A: address.AsSlice()})
 			}
 		case dns.TypeTXT:
-			for _, value := range c.texts(q.Name) {
+			for _, value := range c.txtRecords(q.Name) {
 				reply.Answer = append(reply.Answer, &dns.TXT{Hdr: header, Txt: []string{value}})
 			}
 		}

@@ -78,9 +78,9 @@ func forbidUndeclared(ref *openapi3.SchemaRef) {
 // valid successful answer.
 func (d *Document) Check(r *Recorder) (unseen []string, err error) {
 	left := maps.Clone(d.operations)
-	for _, e := range r.exchanges() {
+	for _, e := range r.parseExchanges() {
 		_, pattern := d.mux.Handler(e.request)
-		if problem := d.check(d.operations[pattern], e); problem != nil {
+		if problem := d.checkExchange(d.operations[pattern], e); problem != nil {
 			err = errors.Join(err, fmt.Errorf("%s %s: %w", e.request.Method, e.request.URL, problem))
 		} else if status := e.answer.StatusCode; status == http.StatusSwitchingProtocols || status == http.StatusOK && len(e.answerBody) > 0 {
 			delete(left, pattern)
@@ -89,16 +89,16 @@ func (d *Document) Check(r *Recorder) (unseen []string, err error) {
 	return slices.Sorted(maps.Keys(left)), err
 }
 
-func (d *Document) check(op *openapi3.Operation, e exchange) error {
+func (d *Document) checkExchange(op *openapi3.Operation, e httpExchange) error {
 	switch status := e.answer.StatusCode; {
 	case status >= http.StatusBadRequest: // the request may be wrong on purpose
-		return checkAnswer(d.failure, e)
+		return checkResponse(d.failure, e)
 	case op == nil:
 		return errors.New("undeclared route")
 	case op.Responses.Status(status) == nil:
 		return fmt.Errorf("undeclared status %d", status)
 	default:
-		return errors.Join(checkParameters(op.Parameters, e.request), checkRequestBody(op.RequestBody, e), checkAnswer(op.Responses.Status(status).Value, e))
+		return errors.Join(checkParameters(op.Parameters, e.request), checkRequestBody(op.RequestBody, e), checkResponse(op.Responses.Status(status).Value, e))
 	}
 }
 
@@ -109,7 +109,7 @@ func checkParameters(declared openapi3.Parameters, r *http.Request) error {
 			return fmt.Errorf("undeclared parameter %s", name)
 		}
 		for _, text := range values {
-			if err := checkText(cmp.Or(p.Schema.Value.Items, p.Schema).Value, text); err != nil {
+			if err := checkTextAgainstSchema(cmp.Or(p.Schema.Value.Items, p.Schema).Value, text); err != nil {
 				return fmt.Errorf("parameter %s: %w", name, err)
 			}
 		}
@@ -122,7 +122,7 @@ func checkParameters(declared openapi3.Parameters, r *http.Request) error {
 	return nil
 }
 
-func checkText(schema *openapi3.Schema, text string) error {
+func checkTextAgainstSchema(schema *openapi3.Schema, text string) error {
 	switch {
 	case schema.Type.Is(openapi3.TypeString):
 		return schema.VisitJSON(text)
@@ -133,7 +133,7 @@ func checkText(schema *openapi3.Schema, text string) error {
 	return checkJSON(schema, []byte(text))
 }
 
-func checkRequestBody(declared *openapi3.RequestBodyRef, e exchange) error {
+func checkRequestBody(declared *openapi3.RequestBodyRef, e httpExchange) error {
 	if declared != nil {
 		return checkBody("request", declared.Value.Content, e.request.Header, e.requestBody)
 	}
@@ -143,7 +143,7 @@ func checkRequestBody(declared *openapi3.RequestBodyRef, e exchange) error {
 	return nil
 }
 
-func checkAnswer(declared *openapi3.Response, e exchange) error {
+func checkResponse(declared *openapi3.Response, e httpExchange) error {
 	for name := range e.answer.Header {
 		if strings.HasPrefix(name, "Isonomia-") && declared.Headers[name] == nil {
 			return fmt.Errorf("undeclared header %s", name)
@@ -157,7 +157,7 @@ func checkAnswer(declared *openapi3.Response, e exchange) error {
 
 func checkBody(what string, declared openapi3.Content, header http.Header, body []byte) error {
 	var values [][]byte
-	media := mediaOf(header)
+	media := mediaType(header)
 	switch {
 	case declared[media] == nil:
 		return fmt.Errorf("%s: undeclared media type %s", what, media)
@@ -174,7 +174,7 @@ func checkBody(what string, declared openapi3.Content, header http.Header, body 
 	return nil
 }
 
-func mediaOf(header http.Header) string {
+func mediaType(header http.Header) string {
 	media, _, _ := strings.Cut(header.Get("Content-Type"), ";")
 	return cmp.Or(media, mediaJSON)
 }
@@ -187,7 +187,7 @@ func checkJSON(schema *openapi3.Schema, text []byte) error {
 	return schema.VisitJSON(value, openapi3.SetSchemaErrorMessageCustomizer(errorWithoutSchema))
 }
 
-// errorWithoutSchema words an error. The default would print the whole schema.
+// formatErrorWithoutSchema formats a validation error. The default format would print the whole schema.
 func errorWithoutSchema(err *openapi3.SchemaError) string {
 	text := "/" + strings.Join(err.JSONPointer(), "/") + ": " + err.Reason
 	if err.Origin != nil {

@@ -32,38 +32,38 @@ type recordedConn struct {
 }
 
 func (c *recordedConn) Write(p []byte) (int, error) {
-	c.keep(&c.sent, p)
+	c.recordBytes(&c.sent, p)
 	return c.Conn.Write(p)
 }
 
 func (c *recordedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	c.keep(&c.received, p[:n])
+	c.recordBytes(&c.received, p[:n])
 	return n, err
 }
 
-func (c *recordedConn) keep(to *[]byte, p []byte) {
+func (c *recordedConn) recordBytes(to *[]byte, p []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	*to = append(*to, p...)
 }
 
-type exchange struct {
+type httpExchange struct {
 	request                 *http.Request
 	answer                  *http.Response
 	requestBody, answerBody []byte
 	truncated               bool // the answer was not read to its end; answerBody has only the whole lines of a stream
 }
 
-func (r *Recorder) exchanges() []exchange {
+func (r *Recorder) parseExchanges() []httpExchange {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var all []exchange
+	var all []httpExchange
 	for _, c := range r.conns {
 		sent, received := bufio.NewReader(bytes.NewReader(c.sent)), bufio.NewReader(bytes.NewReader(c.received))
 		for {
 			e, err := readExchange(sent, received)
-			if err != nil { // the end, a request without an answer, or another protocol
+			if err != nil { // stop at the end of the recording, at a request without a response, or at another protocol
 				break
 			}
 			all = append(all, e)
@@ -72,7 +72,7 @@ func (r *Recorder) exchanges() []exchange {
 	return all
 }
 
-func readExchange(sent, received *bufio.Reader) (e exchange, err error) {
+func readExchange(sent, received *bufio.Reader) (e httpExchange, err error) {
 	if e.request, err = http.ReadRequest(sent); err != nil {
 		return e, err
 	}
@@ -88,7 +88,7 @@ func readExchange(sent, received *bufio.Reader) (e exchange, err error) {
 	e.answer, e.truncated = answer, err != nil
 	if !e.truncated {
 		e.answerBody = body
-	} else if mediaOf(answer.Header) == mediaStream {
+	} else if mediaType(answer.Header) == mediaStream {
 		e.answerBody = body[:bytes.LastIndexByte(body, '\n')+1]
 	}
 	return e, nil

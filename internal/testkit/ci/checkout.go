@@ -23,8 +23,8 @@ const (
 // A checkout is the root directory of the repository.
 type checkout string
 
-// rotation returns the number in .ci/rotation, which selects the tests of this CI run.
-func (c checkout) rotation() (int, error) {
+// readRotationNumber returns the number in .ci/rotation, which selects the tests of this CI run.
+func (c checkout) readRotationNumber() (int, error) {
 	text, err := os.ReadFile(filepath.Join(string(c), rotationFile))
 	if err != nil {
 		return 0, err
@@ -36,13 +36,13 @@ func (c checkout) rotation() (int, error) {
 	return rotation, nil
 }
 
-// longTests reads the tests from the working tree, including files that are not committed yet.
-func (c checkout) longTests() ([]longTest, error) {
-	files, err := c.git("grep", "-lz", "--untracked", "-e", `^func Test.*`+longSuffix+`(`, "-e", "^"+partMarkerPrefix, "--", "*_test.go")
+// readLongTests reads the tests from the working tree, including files that are not committed yet.
+func (c checkout) readLongTests() ([]longTest, error) {
+	files, err := c.runGit("grep", "-lz", "--untracked", "-e", `^func Test.*`+longSuffix+`(`, "-e", "^"+partMarkerPrefix, "--", "*_test.go")
 	if err != nil {
 		return nil, err
 	}
-	base := c.beforeThisRotation()
+	base := c.commitBeforeRotation()
 	var all []longTest
 	for file := range strings.SplitSeq(strings.TrimSuffix(files, "\x00"), "\x00") {
 		text, err := os.ReadFile(filepath.Join(string(c), file))
@@ -51,7 +51,7 @@ func (c checkout) longTests() ([]longTest, error) {
 		}
 		former := string(text)
 		if base != "" {
-			former, _ = c.git("show", base+":"+file) // a new file had no text
+			former, _ = c.runGit("show", base+":"+file) // a new file has no earlier version to compare with
 		}
 		tests, err := parseLongTests(file, string(text), former)
 		if err != nil {
@@ -62,15 +62,15 @@ func (c checkout) longTests() ([]longTest, error) {
 	return all, nil
 }
 
-// beforeThisRotation returns the parent of the commit that last changed .ci/rotation. It returns "" if the history does not reach that far, and then
+// commitBeforeRotation returns the parent of the commit that last changed .ci/rotation. It returns "" if the history does not reach that far, and then
 // no test counts as changed.
-func (c checkout) beforeThisRotation() string {
-	parents, _ := c.git("log", "-1", "--format=%P", "--", rotationFile)
+func (c checkout) commitBeforeRotation() string {
+	parents, _ := c.runGit("log", "-1", "--format=%P", "--", rotationFile)
 	first, _, _ := strings.Cut(strings.TrimSpace(parents), " ")
 	return first
 }
 
-func (c checkout) git(args ...string) (string, error) {
+func (c checkout) runGit(args ...string) (string, error) {
 	var stderr strings.Builder
 	cmd := exec.Command("git", args...)
 	cmd.Dir = string(c)
@@ -95,15 +95,15 @@ func parseLongTests(file, text, former string) ([]longTest, error) {
 		if !ok || !strings.HasPrefix(function.Name.Name, "Test") {
 			continue
 		}
-		test := longTest{dir: path.Dir(file), name: function.Name.Name, marked: markedParts(function.Doc)}
-		if err := checkMarks(test); err != nil {
+		test := longTest{dir: path.Dir(file), name: function.Name.Name, markedParts: partsFromCIDirectives(function.Doc)}
+		if err := checkCIDirectives(test); err != nil {
 			return nil, fmt.Errorf("%s: %w", positions.Position(function.Pos()), err)
 		}
 		switch own := text[function.Pos()-parsed.FileStart : function.End()-parsed.FileStart]; {
 		case !strings.Contains(former, own):
-			test.edit = testEdited
+			test.editKind = testEdited
 		case former != text:
-			test.edit = fileEdited
+			test.editKind = fileEdited
 		}
 		if strings.HasSuffix(test.name, longSuffix) {
 			tests = append(tests, test)
@@ -112,7 +112,7 @@ func parseLongTests(file, text, former string) ([]longTest, error) {
 	return tests, nil
 }
 
-func markedParts(doc *ast.CommentGroup) (parts []ciPart) {
+func partsFromCIDirectives(doc *ast.CommentGroup) (parts []ciPart) {
 	if doc == nil {
 		return nil
 	}
@@ -124,9 +124,9 @@ func markedParts(doc *ast.CommentGroup) (parts []ciPart) {
 	return parts
 }
 
-// checkMarks refuses a mark that would take a test out of CI unnoticed.
-func checkMarks(test longTest) error {
-	for _, p := range test.marked {
+// checkCIDirectives rejects a //ci: directive that would silently exclude a test from CI.
+func checkCIDirectives(test longTest) error {
+	for _, p := range test.markedParts {
 		if !strings.HasSuffix(test.name, longSuffix) {
 			return fmt.Errorf("%s is marked %s%s, so its name must end in %s", test.name, partMarkerPrefix, p, longSuffix)
 		}

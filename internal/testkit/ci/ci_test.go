@@ -24,7 +24,7 @@ func names(tests []longTest) (all []string) {
 // Only the tests of older releases may wait for make ci-full.
 func TestARoundOfSharesRunsEveryLongTest(t *testing.T) {
 	testkit.NeedPrograms(t, "git")
-	all, err := thisRepository.longTests()
+	all, err := thisRepository.readLongTests()
 	if err != nil || len(all) < 200 {
 		t.Fatalf("%d long tests: %v", len(all), err)
 	}
@@ -32,18 +32,18 @@ func TestARoundOfSharesRunsEveryLongTest(t *testing.T) {
 	for _, test := range all {
 		runs := 0
 		for rotation := first; rotation < first+shareCount; rotation++ {
-			if test.isIn(partsOfARun(rotation)) {
+			if test.isInAnyPart(partsForRotation(rotation)) {
 				runs++
 			}
 		}
 		want := 1
-		if test.isIn([]ciPart{core}) {
+		if test.isInAnyPart([]ciPart{partCore}) {
 			want = shareCount
-		} else if slices.Equal(test.marked, []ciPart{releases}) {
+		} else if slices.Equal(test.markedParts, []ciPart{partReleases}) {
 			want = 0
 		}
-		if runs != want || !test.isIn(allParts()) {
-			t.Errorf("%s is in %v, and in %d of %d runs; want %d", test.name, test.parts(), runs, shareCount, want)
+		if runs != want || !test.isInAnyPart(allParts()) {
+			t.Errorf("%s is in %v, and in %d of %d runs; want %d", test.name, test.ciParts(), runs, shareCount, want)
 		}
 	}
 }
@@ -51,7 +51,7 @@ func TestARoundOfSharesRunsEveryLongTest(t *testing.T) {
 // A part that the script does not know would pass without running anything.
 func TestEveryPartRunsSomething(t *testing.T) {
 	testkit.NeedPrograms(t, "git")
-	all, err := thisRepository.longTests()
+	all, err := thisRepository.readLongTests()
 	testkit.Check(t, err)
 	script, err := os.ReadFile("run")
 	testkit.Check(t, err)
@@ -63,20 +63,20 @@ func TestEveryPartRunsSomething(t *testing.T) {
 }
 
 func TestChangedTestsAreLimited(t *testing.T) {
-	all := []longTest{{name: "TestCore_Long", marked: []ciPart{core}, edit: testEdited}, {name: "TestUntouched_Long"}}
+	all := []longTest{{name: "TestCore_Long", markedParts: []ciPart{partCore}, editKind: testEdited}, {name: "TestUntouched_Long"}}
 	for i := range 3 * maxChangedTests {
-		all = append(all, longTest{name: fmt.Sprintf("TestNeighbour%d_Long", i), edit: fileEdited})
+		all = append(all, longTest{name: fmt.Sprintf("TestNeighbour%d_Long", i), editKind: fileEdited})
 	}
-	all = append(all, longTest{name: "TestEdited_Long", edit: testEdited})
+	all = append(all, longTest{name: "TestEdited_Long", editKind: testEdited})
 
-	got := names(selectLongTests(all, []ciPart{core, changed}, 1))
+	got := names(selectLongTests(all, []ciPart{partCore, partChangedTests}, 1))
 	if len(got) != 1+maxChangedTests || got[0] != "TestCore_Long" || got[1] != "TestEdited_Long" || slices.Contains(got, "TestUntouched_Long") {
 		t.Errorf("core and changed have %v", got)
 	}
-	if next := names(selectLongTests(all, []ciPart{core, changed}, 2)); slices.Equal(next, got) {
+	if next := names(selectLongTests(all, []ciPart{partCore, partChangedTests}, 2)); slices.Equal(next, got) {
 		t.Errorf("the next rotation has the same neighbours: %v", next)
 	}
-	if got := names(selectLongTests(all, []ciPart{core}, 1)); len(got) != 1 {
+	if got := names(selectLongTests(all, []ciPart{partCore}, 1)); len(got) != 1 {
 		t.Errorf("the core alone has %v", got)
 	}
 }

@@ -22,7 +22,7 @@ func main() {
 }
 
 func runCommand(out io.Writer, root checkout, args []string) error {
-	rotation, err := root.rotation()
+	rotation, err := root.readRotationNumber()
 	if err != nil {
 		return err
 	}
@@ -30,7 +30,7 @@ func runCommand(out io.Writer, root checkout, args []string) error {
 	case slices.Equal(args, []string{"parts"}):
 		fmt.Fprintln(out, joinParts(allParts()))
 	case slices.Equal(args, []string{"due"}):
-		fmt.Fprintln(out, joinParts(partsOfARun(rotation)))
+		fmt.Fprintln(out, joinParts(partsForRotation(rotation)))
 	case len(args) > 1 && args[0] == "tests":
 		return listTests(out, root, args[1:], rotation)
 	default:
@@ -42,19 +42,19 @@ func runCommand(out io.Writer, root checkout, args []string) error {
 func listTests(out io.Writer, root checkout, names []string, rotation int) error {
 	var parts []ciPart
 	for _, name := range names {
-		if ciPart(name) != changed && !slices.Contains(allParts(), ciPart(name)) {
-			return fmt.Errorf("there is no part %q, only: %s %s", name, joinParts(allParts()), changed)
+		if ciPart(name) != partChangedTests && !slices.Contains(allParts(), ciPart(name)) {
+			return fmt.Errorf("there is no part %q, only: %s %s", name, joinParts(allParts()), partChangedTests)
 		}
 		parts = append(parts, ciPart(name))
 	}
-	all, err := root.longTests()
+	all, err := root.readLongTests()
 	if err != nil {
 		return err
 	}
 	for _, test := range selectLongTests(all, parts, rotation) {
-		in := test.parts()
-		if !test.isIn(parts) {
-			in = []ciPart{changed}
+		in := test.ciParts()
+		if !test.isInAnyPart(parts) {
+			in = []ciPart{partChangedTests}
 		}
 		fmt.Fprintf(out, "./%s %s %s\n", test.dir, test.name, joinParts(in))
 	}

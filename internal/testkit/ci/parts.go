@@ -8,49 +8,48 @@ import (
 	"slices"
 )
 
-// A part is a set of checks that can run by itself. The script run, beside this file, knows what a part does besides its
-// long tests.
+// A ciPart is a set of CI checks that can run by itself. The script run, beside this file, defines what a part does besides its long tests.
 type ciPart string
 
 const (
-	readme   ciPart = "readme"   // make demo and make test
-	lint     ciPart = "lint"     // make lint
-	core     ciPart = "core"     // the long tests of every run
-	changed  ciPart = "changed"  // some long tests from files that have changed
-	releases ciPart = "releases" // the tests of compatibility, against every release
-	examples ciPart = "examples" // the tests of the examples
-	dist     ciPart = "dist"     // make dist-check
+	partReadme       ciPart = "readme"   // make demo and make test
+	partLint         ciPart = "lint"     // make lint
+	partCore         ciPart = "core"     // the long tests that every CI run includes
+	partChangedTests ciPart = "changed"  // some long tests from files that have changed
+	partReleases     ciPart = "releases" // the tests of compatibility, against every release
+	partExamples     ciPart = "examples" // the tests of the examples
+	partDist         ciPart = "dist"     // make dist-check
 
-	container ciPart = "container" // the part readme under Docker
+	partContainer ciPart = "container" // runs the checks of the part readme under Docker
 )
 
 const (
-	// shareCount is the number of test groups (shares) that take turns in CI. Long tests that name no part are hashed into the first hashedShares.
-	shareCount   = 9
-	hashedShares = 6
+	// shareCount is the number of test groups (shares) that take turns in CI. Long tests that name no part are hashed into the first hashedShardCount.
+	shareCount       = 9
+	hashedShardCount = 6
 
-	// maxChangedTests limits the part changed, so that a wide refactoring does not run every test.
+	// maxChangedTests limits how many long tests run because their files changed, so that a wide refactoring does not run every test.
 	maxChangedTests = 8
 )
 
-func share(number int) ciPart { return ciPart(fmt.Sprintf("share-%d", number)) }
+func shardPart(number int) ciPart { return ciPart(fmt.Sprintf("share-%d", number)) }
 
-// partsOfARun returns what CI runs for the number in .ci/rotation, which counts from 1.
-func partsOfARun(rotation int) []ciPart {
-	return []ciPart{readme, lint, core, changed, share((rotation-1)%shareCount + 1)}
+// partsForRotation returns what CI runs for the number in .ci/rotation, which counts from 1.
+func partsForRotation(rotation int) []ciPart {
+	return []ciPart{partReadme, partLint, partCore, partChangedTests, shardPart((rotation-1)%shareCount + 1)}
 }
 
-// allParts returns what make ci-full runs. It needs no part changed, because every long test is in one of these.
+// allParts returns the CI parts that make ci-full runs. It omits the part for changed tests, because every long test is in another part.
 func allParts() []ciPart {
-	return slices.Concat([]ciPart{readme, lint}, partsWithLongTests(), []ciPart{examples, dist, container})
+	return slices.Concat([]ciPart{partReadme, partLint}, partsWithLongTests(), []ciPart{partExamples, partDist, partContainer})
 }
 
 func partsWithLongTests() []ciPart {
-	parts := []ciPart{core}
+	parts := []ciPart{partCore}
 	for number := range shareCount {
-		parts = append(parts, share(number+1))
+		parts = append(parts, shardPart(number+1))
 	}
-	return append(parts, releases)
+	return append(parts, partReleases)
 }
 
 // editKind says how a test has changed since .ci/rotation was last raised.
@@ -59,27 +58,27 @@ type editKind int
 const (
 	unchanged editKind = iota
 	fileEdited
-	testEdited // its own text differs, or it is new
+	testEdited // the test's own source differs, or the test is new
 )
 
 // A longTest is a test whose name ends in _Long.
 type longTest struct {
-	dir    string // of its package, from the root of the repository
-	name   string
-	marked []ciPart // by a line such as "//ci:core" above it
-	edit   editKind
+	dir         string // directory of the test's package, relative to the root of the repository
+	name        string
+	markedParts []ciPart // the CI parts named by a line such as "//ci:core" above the test
+	editKind    editKind
 }
 
-// parts returns the CI parts that run the test. An unmarked test is assigned by a hash of its name, so it keeps its share when other tests change.
-func (t longTest) parts() []ciPart {
-	if len(t.marked) > 0 {
-		return t.marked
+// ciParts returns the CI parts that run the test. An unmarked test is assigned by a hash of its name, so it keeps its share when other tests change.
+func (t longTest) ciParts() []ciPart {
+	if len(t.markedParts) > 0 {
+		return t.markedParts
 	}
-	return []ciPart{share(int(hash(t.name)%hashedShares) + 1)}
+	return []ciPart{shardPart(int(hash(t.name)%hashedShardCount) + 1)}
 }
 
-func (t longTest) isIn(parts []ciPart) bool {
-	return slices.ContainsFunc(t.parts(), func(p ciPart) bool { return slices.Contains(parts, p) })
+func (t longTest) isInAnyPart(parts []ciPart) bool {
+	return slices.ContainsFunc(t.ciParts(), func(p ciPart) bool { return slices.Contains(parts, p) })
 }
 
 func hash(text string) uint64 {
@@ -87,21 +86,21 @@ func hash(text string) uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// selectLongTests returns the long tests of some parts. The part changed adds only tests that the other parts lack. It prefers
-// those that were edited themselves, and the number of the rotation decides among equals.
+// selectLongTests returns the long tests of the given CI parts. The part "changed" adds only tests that the other parts lack. It prefers tests that
+// were edited themselves, and the rotation number breaks ties.
 func selectLongTests(all []longTest, parts []ciPart, rotation int) []longTest {
 	var chosen, candidates []longTest
 	for _, test := range all {
 		switch {
-		case test.isIn(parts):
+		case test.isInAnyPart(parts):
 			chosen = append(chosen, test)
-		case test.edit != unchanged && slices.Contains(parts, changed):
+		case test.editKind != unchanged && slices.Contains(parts, partChangedTests):
 			candidates = append(candidates, test)
 		}
 	}
 	rank := func(t longTest) uint64 { return hash(fmt.Sprint(t.name, rotation)) }
 	slices.SortStableFunc(candidates, func(a, b longTest) int {
-		return cmp.Or(cmp.Compare(b.edit, a.edit), cmp.Compare(rank(a), rank(b)))
+		return cmp.Or(cmp.Compare(b.editKind, a.editKind), cmp.Compare(rank(a), rank(b)))
 	})
 	return append(chosen, candidates[:min(len(candidates), maxChangedTests)]...)
 }

@@ -12,20 +12,20 @@ import (
 	"sync"
 )
 
-// Token is the API token that Cloudflare takes.
+// Token is the API token that the fake Cloudflare accepts.
 const Token = "test-token-of-the-stand-in"
 
 const (
 	zoneID       = "zone-1"
 	automaticTTL = 1
-	leastTTL     = 60
+	minTTL       = 60
 )
 
 // CloudflareRecord is a record as the API has it.
 type CloudflareRecord struct {
 	ID      string `json:"id"`
 	Type    string `json:"type"`
-	Name    string `json:"name"` // in full
+	Name    string `json:"name"` // the fully qualified name
 	Content string `json:"content"`
 	TTL     int    `json:"ttl"`
 	Proxied bool   `json:"proxied"`
@@ -36,7 +36,7 @@ type CloudflareRecord struct {
 type Cloudflare struct {
 	mux *http.ServeMux
 
-	mu        sync.Mutex // guards what follows
+	mu        sync.Mutex // guards the following fields
 	records   []CloudflareRecord
 	ids       int
 	writes    int
@@ -47,15 +47,15 @@ type Cloudflare struct {
 func NewCloudflare(records ...CloudflareRecord) *Cloudflare {
 	c := &Cloudflare{mux: http.NewServeMux()}
 	for _, r := range records {
-		c.store(r)
+		c.storeRecord(r)
 	}
 	const zone = "api.cloudflare.com/client/v4/zones"
 	c.mux.HandleFunc("GET "+zone, listZones)
-	c.mux.HandleFunc("GET "+zone+"/"+zoneID+"/dns_records", c.list)
-	c.mux.HandleFunc("POST "+zone+"/"+zoneID+"/dns_records", c.create)
-	c.mux.HandleFunc("POST "+zone+"/"+zoneID+"/dns_records/batch", c.batch)
-	c.mux.HandleFunc("PATCH "+zone+"/"+zoneID+"/dns_records/{id}", c.change)
-	c.mux.HandleFunc("DELETE "+zone+"/"+zoneID+"/dns_records/{id}", c.change)
+	c.mux.HandleFunc("GET "+zone+"/"+zoneID+"/dns_records", c.handleListRecords)
+	c.mux.HandleFunc("POST "+zone+"/"+zoneID+"/dns_records", c.handleCreateRecord)
+	c.mux.HandleFunc("POST "+zone+"/"+zoneID+"/dns_records/batch", c.handleBatch)
+	c.mux.HandleFunc("PATCH "+zone+"/"+zoneID+"/dns_records/{id}", c.handleChangeRecord)
+	c.mux.HandleFunc("DELETE "+zone+"/"+zoneID+"/dns_records/{id}", c.handleChangeRecord)
 	return c
 }
 
@@ -75,7 +75,7 @@ func (c *Cloudflare) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// Intercept gives all requests to f from now on; nil ends that.
+// Intercept passes all later requests to f instead of the fake API. Passing nil ends the interception.
 func (c *Cloudflare) Intercept(f http.HandlerFunc) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -106,7 +106,7 @@ func (c *Cloudflare) Writes() int {
 	return c.writes
 }
 
-func (c *Cloudflare) store(r CloudflareRecord) CloudflareRecord {
+func (c *Cloudflare) storeRecord(r CloudflareRecord) CloudflareRecord {
 	c.ids++
 	if r.ID = strconv.Itoa(c.ids); r.Proxied || r.TTL == 0 {
 		r.TTL = automaticTTL
@@ -123,7 +123,7 @@ func listZones(w http.ResponseWriter, r *http.Request) {
 	writePage(w, r, zones)
 }
 
-func (c *Cloudflare) list(w http.ResponseWriter, r *http.Request) {
+func (c *Cloudflare) handleListRecords(w http.ResponseWriter, r *http.Request) {
 	differs := func(parameter, value string) bool {
 		return r.FormValue(parameter) != "" && !strings.EqualFold(r.FormValue(parameter), value)
 	}
@@ -132,13 +132,13 @@ func (c *Cloudflare) list(w http.ResponseWriter, r *http.Request) {
 	}))
 }
 
-func (c *Cloudflare) create(w http.ResponseWriter, r *http.Request) {
+func (c *Cloudflare) handleCreateRecord(w http.ResponseWriter, r *http.Request) {
 	var next CloudflareRecord
 	if json.NewDecoder(r.Body).Decode(&next) != nil || next.Proxied && next.Type == "TXT" {
 		writeError(w, http.StatusBadRequest, 1004, "DNS Validation Error")
 		return
 	}
-	if refusesTTL(w, next) {
+	if rejectIfInvalidTTL(w, next) {
 		return
 	}
 	if !strings.HasSuffix(next.Name, Zone) {
@@ -156,10 +156,10 @@ func (c *Cloudflare) create(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	c.writes++
-	writeSuccess(w, map[string]any{"result": c.store(next)})
+	writeSuccess(w, map[string]any{"result": c.storeRecord(next)})
 }
 
-func (c *Cloudflare) change(w http.ResponseWriter, r *http.Request) {
+func (c *Cloudflare) handleChangeRecord(w http.ResponseWriter, r *http.Request) {
 	i := slices.IndexFunc(c.records, func(x CloudflareRecord) bool { return x.ID == r.PathValue("id") })
 	if i < 0 {
 		writeError(w, http.StatusNotFound, 81044, "Record does not exist.")
@@ -172,15 +172,15 @@ func (c *Cloudflare) change(w http.ResponseWriter, r *http.Request) {
 	}
 	var patch CloudflareRecord
 	_ = json.NewDecoder(r.Body).Decode(&patch)
-	if refusesTTL(w, patch) {
+	if rejectIfInvalidTTL(w, patch) {
 		return
 	}
 	c.records[i].TTL, c.records[i].Content = patch.TTL, patch.Content
 	writeSuccess(w, map[string]any{"result": c.records[i]})
 }
 
-// batch handles a batch request, which succeeds or fails as a whole.
-func (c *Cloudflare) batch(w http.ResponseWriter, r *http.Request) {
+// handleBatch handles a batch request, which succeeds or fails as a whole.
+func (c *Cloudflare) handleBatch(w http.ResponseWriter, r *http.Request) {
 	var steps map[string][]CloudflareRecord
 	_ = json.NewDecoder(r.Body).Decode(&steps)
 	before := slices.Clone(c.records)
@@ -200,8 +200,8 @@ func (c *Cloudflare) batch(w http.ResponseWriter, r *http.Request) {
 	writeSuccess(w, map[string]any{"result": steps})
 }
 
-func refusesTTL(w http.ResponseWriter, r CloudflareRecord) bool {
-	isTooShort := r.TTL > automaticTTL && r.TTL < leastTTL
+func rejectIfInvalidTTL(w http.ResponseWriter, r CloudflareRecord) bool {
+	isTooShort := r.TTL > automaticTTL && r.TTL < minTTL
 	if isTooShort {
 		writeError(w, http.StatusBadRequest, 1004, "DNS Validation Error", map[string]any{"code": 9021, "message": "Invalid TTL"})
 	}

@@ -67,9 +67,9 @@ zone:
 
 // KnotConfig describes a name server. All of it is optional.
 type KnotConfig struct {
-	Host    string                   // to listen on; default: loopback
+	Host    string                   // the address to listen on; the default is loopback
 	Inside  func(func() error) error // runs a function in the network namespace of Host
-	Records []string                 // as in a zone file
+	Records []string                 // DNS records, in zone file syntax
 }
 
 // Knot is a running name server that takes dynamic updates.
@@ -92,7 +92,7 @@ func StartKnot(t testing.TB, cfg KnotConfig) *Knot {
 		cfg.Inside = func(f func() error) error { return f() }
 	}
 	k := &Knot{t: t, cfg: cfg, dir: testkit.OpenDir(t)}
-	k.check(cfg.Inside(func() error {
+	k.failOnError(cfg.Inside(func() error {
 		l, err := net.Listen("tcp4", cmp.Or(cfg.Host, "127.0.0.1")+":0")
 		if err != nil {
 			return err
@@ -100,14 +100,14 @@ func StartKnot(t testing.TB, cfg KnotConfig) *Knot {
 		k.Server = l.Addr().String()
 		return l.Close()
 	}))
-	k.check(os.WriteFile(filepath.Join(k.dir, "knot.conf"), fmt.Appendf(nil, knotConfig, k.dir, strings.Replace(k.Server, ":", "@", 1)), 0o600))
-	k.check(os.WriteFile(filepath.Join(k.dir, "zone"), []byte(zoneHead+strings.Join(cfg.Records, "\n")+"\n"), 0o600))
+	k.failOnError(os.WriteFile(filepath.Join(k.dir, "knot.conf"), fmt.Appendf(nil, knotConfig, k.dir, strings.Replace(k.Server, ":", "@", 1)), 0o600))
+	k.failOnError(os.WriteFile(filepath.Join(k.dir, "zone"), []byte(zoneHead+strings.Join(cfg.Records, "\n")+"\n"), 0o600))
 	t.Cleanup(k.Stop)
 	k.Start()
 	return k
 }
 
-func (k *Knot) check(err error) {
+func (k *Knot) failOnError(err error) {
 	if k.t.Helper(); err != nil {
 		k.t.Fatal(err)
 	}
@@ -116,15 +116,15 @@ func (k *Knot) check(err error) {
 // Start starts a server that was stopped.
 func (k *Knot) Start() {
 	k.t.Helper()
-	// It ends with its standard input, so also when the test is killed.
+	// The server exits when its standard input closes, so it also ends when the test is killed.
 	k.cmd = exec.CommandContext(context.Background(), "/bin/sh", "-c", `"$0" -c "$1" </dev/null & read -r _; kill $!; wait`, knotd, filepath.Join(k.dir, "knot.conf"))
 	k.cmd.Stderr, k.cmd.SysProcAttr = k.t.Output(), &syscall.SysProcAttr{Setpgid: true}
 	input, err := k.cmd.StdinPipe()
-	k.check(err)
+	k.failOnError(err)
 	k.cmd.Cancel = input.Close
-	k.check(k.cfg.Inside(k.cmd.Start))
+	k.failOnError(k.cfg.Inside(k.cmd.Start))
 	testkit.Await(k.t, time.Minute, "the name server", func() string {
-		if answer, err := k.ask(Zone, dns.TypeSOA); err != nil || len(answer) == 0 {
+		if answer, err := k.queryRecords(Zone, dns.TypeSOA); err != nil || len(answer) == 0 {
 			return fmt.Sprint("no SOA: ", err)
 		}
 		return ""
@@ -140,7 +140,7 @@ func (k *Knot) Stop() {
 	k.cmd = nil
 }
 
-func (k *Knot) ask(name string, kind uint16) (records []dns.RR, err error) {
+func (k *Knot) queryRecords(name string, kind uint16) (records []dns.RR, err error) {
 	err = k.cfg.Inside(func() error {
 		answer, _, err := (&dns.Client{Net: "tcp", Timeout: queryTimeout}).Exchange(new(dns.Msg).SetQuestion(dns.Fqdn(name), kind), k.Server)
 		if err == nil {
@@ -154,7 +154,7 @@ func (k *Knot) ask(name string, kind uint16) (records []dns.RR, err error) {
 // Records returns the records that clients and CAs get for a name, as sorted lines of "TTL TYPE VALUE".
 func (k *Knot) Records(name string) (lines []string) {
 	for _, kind := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeTXT} {
-		records, err := k.ask(name, kind)
+		records, err := k.queryRecords(name, kind)
 		if err != nil {
 			return []string{err.Error()}
 		}

@@ -17,7 +17,7 @@ const (
 	ioctlFreeze   = 0xC0045877 // FIFREEZE
 	ioctlThaw     = 0xC0045878 // FITHAW
 	ioctlShutDown = 0x8004587D // XFS_IOC_GOINGDOWN
-	noLogFlush    = 2          // its argument, which the others ignore
+	noLogFlush    = 2          // the argument of XFS_IOC_GOINGDOWN; the other ioctls ignore it
 )
 
 func (d *device) size() int64 {
@@ -33,7 +33,7 @@ func (d *device) isMounted() bool {
 	return errors.Is(err, unix.EBUSY)
 }
 
-// ioctlXFS sends requests to the device's XFS, through a second mount that is attached nowhere.
+// sendXFSIoctls sends ioctl requests to the device's XFS, through a second, detached mount.
 func (d *device) ioctlXFS(requests ...uint) error {
 	if !d.isMounted() {
 		return unix.EINVAL
@@ -65,21 +65,23 @@ func (d *device) ioctlXFS(requests ...uint) error {
 	return err
 }
 
-func (d *device) image() string {
+func (d *device) imagePath() string {
 	path, _ := os.ReadFile("/sys/block/" + filepath.Base(d.data.Name()) + "/loop/backing_file")
 	return d.machine.outside(strings.TrimSuffix(string(path), "\n"))
 }
 
-func (d *device) copyTo(peer *device) { d.machine.world.check(copyImage(d.image(), peer.image())) }
+func (d *device) copyTo(peer *device) {
+	d.machine.world.failOnError(copyImage(d.imagePath(), peer.imagePath()))
+}
 
-// copyImage reads only what has been written, and keeps the target's size and room.
+// copyImage copies only the written ranges of a disk image, and keeps the target's size and allocated space.
 func copyImage(source, target string) error {
 	from, err := os.Open(source)
 	if err != nil {
 		return err
 	}
 	defer from.Close()
-	_ = unix.Fadvise(int(from.Fd()), 0, 0, unix.FADV_RANDOM) // what is read ahead counts as data
+	_ = unix.Fadvise(int(from.Fd()), 0, 0, unix.FADV_RANDOM) // pages that the kernel reads ahead would count as written data
 	to, err := os.OpenFile(target, os.O_WRONLY, 0)
 	if err != nil {
 		return err

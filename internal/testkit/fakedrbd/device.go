@@ -18,7 +18,7 @@ const (
 	consistent   diskState = "Consistent"
 	upToDate     diskState = "UpToDate"
 
-	fencing          = "--fencing=resource-and-stonith"
+	fencingFlag      = "--fencing=resource-and-stonith"
 	consistentMarker = "whole" // written at the start of a consistent copy's metadata
 )
 
@@ -60,7 +60,7 @@ func (d *device) String() string {
 
 func (m *Machine) runCommand(args []string) error {
 	switch args[0] {
-	case "--force": // drbdmeta --force MINOR v08 DEVICE flex-external COMMAND
+	case "--force": // empty in DRBD's connection state StandAlone
 		if args[5] == "set-gi" {
 			return os.WriteFile(args[3], []byte(consistentMarker), 0)
 		}
@@ -68,7 +68,7 @@ func (m *Machine) runCommand(args []string) error {
 	case "new-resource", "new-minor", "resize":
 		return nil
 	case "attach":
-		return m.attach(args[1], args[2], args[3], slices.Contains(args, fencing))
+		return m.attachDisk(args[1], args[2], args[3], slices.Contains(args, fencingFlag))
 	}
 	for minor, d := range m.devices {
 		if port := minor[len(minor)-3:]; strings.HasSuffix(args[1], port) { // the minor number, resource name and address all end in these digits
@@ -81,7 +81,7 @@ func (m *Machine) runCommand(args []string) error {
 	return errors.New("unknown device")
 }
 
-func (m *Machine) attach(minor, data, meta string, fenced bool) (err error) {
+func (m *Machine) attachDisk(minor, data, meta string, fenced bool) (err error) {
 	d := &device{machine: m, minor: minor, disk: inconsistent, fenced: fenced}
 	m.devices[minor] = d
 	if d.data, err = os.Open(data); err != nil {
@@ -113,9 +113,9 @@ func (d *device) runCommand(command string, args []string) error {
 		d.secret = ""
 		d.disconnectPeer()
 	case "disk-options":
-		d.fenced = args[0] == fencing
+		d.fenced = args[0] == fencingFlag
 	case "resume-io":
-		d.resume()
+		d.resumeIO()
 	case "detach":
 		d.disk = diskless
 	case "primary":
@@ -138,7 +138,7 @@ func (d *device) runCommand(command string, args []string) error {
 	return nil
 }
 
-// pairDevices pairs two devices once one of them is primary.
+// connectDevices pairs two DRBD devices once one of them is primary.
 func pairDevices(source, target *device) {
 	if target.primary {
 		source, target = target, source
@@ -155,11 +155,11 @@ func pairDevices(source, target *device) {
 	target.peer = source
 	target.disk = upToDate
 	_, err := target.meta.WriteAt([]byte(consistentMarker), 0)
-	source.machine.world.check(err)
-	source.resume()
+	source.machine.world.failOnError(err)
+	source.resumeIO()
 }
 
-// disconnectPeer ends a link, and leaves the secondary with all that the primary has written.
+// disconnectPeer ends the replication link, and leaves the secondary with all that the primary has written.
 func (d *device) disconnectPeer() {
 	peer := d.peer
 	switch {
@@ -179,14 +179,14 @@ func (d *device) disconnectPeer() {
 	peer.peer = nil
 }
 
-func (d *device) resume() {
+func (d *device) resumeIO() {
 	if d.suspended {
 		d.suspended = false
 		_ = d.ioctlXFS(ioctlThaw) // it may not be mounted
 	}
 }
 
-func (d *device) crash() { _ = d.ioctlXFS(ioctlShutDown, ioctlThaw) }
+func (d *device) simulateCrash() { _ = d.ioctlXFS(ioctlShutDown, ioctlThaw) }
 
 func (d *device) remove() {
 	os.Remove(d.path())

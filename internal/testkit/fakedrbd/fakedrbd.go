@@ -24,7 +24,7 @@ import (
 // RootVariable tells the driver where a Machine's directory is.
 const RootVariable = "ISONOMIA_TEST_DRBD_ROOT"
 
-// fakeToolScript is drbdsetup and drbdmeta. It passes its arguments on, and gets a line that is empty or an error.
+// drbdToolScript stands in for drbdsetup and drbdmeta. It sends its arguments to the test process, which replies with an empty line or an error.
 const fakeToolScript = `#!/bin/sh
 root=${0%/usr/sbin/*}
 mkfifo "$root/run/$$" && exec 9<>"$root/run/$$" || exit
@@ -42,13 +42,13 @@ type World struct {
 	machines []*Machine
 }
 
-// Machine is one kernel.
+// Machine simulates the DRBD driver of one machine's kernel.
 type Machine struct {
 	world    *World
 	root     string
 	requests *os.File
 	outside  func(path string) string
-	devices  map[string]*device // by minor
+	devices  map[string]*device // keyed by the device's minor number
 }
 
 // New skips the test if this machine cannot run the fake.
@@ -80,26 +80,26 @@ func (w *World) close() {
 	}
 }
 
-// Add makes a machine in the directory root. outside says where this process sees a file of that machine.
+// Add creates a fake machine in the directory root. outside maps a path of that machine to the path at which this process sees the file.
 func (w *World) Add(root string, outside func(path string) string) *Machine {
 	w.t.Helper()
 	m := &Machine{world: w, root: root, outside: outside, devices: map[string]*device{}}
-	requests, err := m.install()
+	requests, err := m.installFakeTools()
 	if err != nil {
 		w.t.Fatalf("make a fake of DRBD: %v", err)
 	}
-	w.change(func() { w.machines = append(w.machines, m) })
+	w.updateAndReconcile(func() { w.machines = append(w.machines, m) })
 	m.requests = requests
 	w.serving.Go(func() {
 		for lines := bufio.NewScanner(requests); lines.Scan(); {
 			words := strings.Fields(lines.Text())
-			m.answer(words[0], words[1:])
+			m.handleToolRequest(words[0], words[1:])
 		}
 	})
 	return m
 }
 
-func (m *Machine) install() (requests *os.File, err error) {
+func (m *Machine) installFakeTools() (requests *os.File, err error) {
 	for _, dir := range []string{"usr/sbin", "proc", "dev", "run"} {
 		if err := os.MkdirAll(filepath.Join(m.root, dir), 0o755); err != nil {
 			return nil, err
@@ -116,10 +116,10 @@ func (m *Machine) install() (requests *os.File, err error) {
 	return os.OpenFile(m.root+"/requests", os.O_RDWR, 0)
 }
 
-func (m *Machine) answer(caller string, args []string) {
+func (m *Machine) handleToolRequest(caller string, args []string) {
 	var refusal string
 	pipe := filepath.Join(m.root, "run", caller)
-	m.world.change(func() {
+	m.world.updateAndReconcile(func() {
 		if _, err := os.Stat(pipe); err != nil {
 			return // the request was sent before a power cut
 		}
@@ -134,12 +134,12 @@ func (m *Machine) answer(caller string, args []string) {
 	}
 }
 
-// CutPower ends the machine's devices. kill, which ends its processes, runs when none of them waits for a device.
+// CutPower simulates a power cut of the machine's devices. It calls kill to end the machine's processes, once none of them waits for a device.
 func (m *Machine) CutPower(kill func()) {
-	m.world.change(func() {
+	m.world.updateAndReconcile(func() {
 		for _, d := range m.devices {
 			d.disconnectPeer()
-			d.crash()
+			d.simulateCrash()
 		}
 		kill()
 		for _, d := range m.devices {
@@ -147,17 +147,17 @@ func (m *Machine) CutPower(kill func()) {
 		}
 		left, _ := filepath.Glob(m.root + "/run/*")
 		for _, path := range left {
-			m.world.check(os.RemoveAll(path))
+			m.world.failOnError(os.RemoveAll(path))
 		}
 	})
 }
 
-// change runs f, pairs the devices that look for each other, and shows the result in each /proc/drbd.
-func (w *World) change(f func()) {
+// updateAndReconcile runs f, connects the devices that are waiting for each other, and writes the result to each machine's /proc/drbd.
+func (w *World) updateAndReconcile(f func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	f()
-	waiting := map[string]*device{} // by secret
+	waiting := map[string]*device{} // keyed by the shared secret of a device pair
 	for _, m := range w.machines {
 		for _, d := range m.devices {
 			if d.secret == "" || d.peer != nil {
@@ -174,13 +174,13 @@ func (w *World) change(f func()) {
 		for _, d := range m.devices {
 			text += d.String()
 		}
-		w.check(os.WriteFile(m.root+"/proc/next", []byte(text), 0o644))
-		w.check(os.Rename(m.root+"/proc/next", m.root+"/proc/drbd"))
+		w.failOnError(os.WriteFile(m.root+"/proc/next", []byte(text), 0o644))
+		w.failOnError(os.Rename(m.root+"/proc/next", m.root+"/proc/drbd"))
 	}
 }
 
-func (w *World) check(err error) {
-	if err != nil && !errors.Is(err, os.ErrNotExist) { // a test may wipe a machine
+func (w *World) failOnError(err error) {
+	if err != nil && !errors.Is(err, os.ErrNotExist) { // a test may have deleted a machine's directory
 		w.t.Errorf("the fake of DRBD: %v", err)
 	}
 }

@@ -16,7 +16,7 @@ import (
 //go:embed disk.sh
 var script string
 
-// Kind is what runs the machine. It decides which kernel the disk has modules for.
+// Kind is the emulator that runs the virtual machine. It decides which kernel's modules the disk contains.
 type Kind string
 
 const (
@@ -26,11 +26,11 @@ const (
 
 // Network is a machine's address configuration in a /16 network.
 type Network struct {
-	Card             string // as the machine's kernel names it
+	Card             string // the network interface's name in the guest kernel
 	Address, Gateway string
 }
 
-// Make puts the files disk and key into dir; key logs root in. It returns the directory that has the kernel, and for Qemu the initrd.
+// Make writes a disk image and root's SSH key into dir, as the files disk and key. It returns the directory with the kernel, and for Qemu the initrd.
 func Make(t testing.TB, kind Kind, release, dir string, network Network) (kernelDir string) {
 	t.Helper()
 	testkit.NeedPrograms(t, "mmdebstrap", "unxz", "mkfs.ext4")

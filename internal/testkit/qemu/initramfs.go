@@ -16,8 +16,8 @@ import (
 
 // The modes of entries, as in stat(2).
 const (
-	executable = 0o100755
-	directory  = 0o040755
+	modeExecutable = 0o100755
+	modeDirectory  = 0o040755
 )
 
 // Initramfs is a file system as the kernel takes it at its start (cpio, newc). Names have no leading slash.
@@ -29,22 +29,22 @@ type Initramfs struct {
 // Dirs adds empty directories.
 func (i *Initramfs) Dirs(names ...string) {
 	for _, name := range names {
-		i.add(name, directory, nil)
+		i.addEntry(name, modeDirectory, nil)
 	}
 }
 
 // File adds an executable file.
-func (i *Initramfs) File(name, content string) { i.add(name, executable, []byte(content)) }
+func (i *Initramfs) File(name, content string) { i.addEntry(name, modeExecutable, []byte(content)) }
 
 // Copy adds a file of this machine, or the files of a directory.
 func (i *Initramfs) Copy(t testing.TB, from, name string) {
 	t.Helper()
-	check(t, filepath.WalkDir(from, func(file string, entry fs.DirEntry, err error) error {
+	failOnError(t, filepath.WalkDir(from, func(file string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
 		}
 		content, err := os.ReadFile(file)
-		i.add(name+strings.TrimPrefix(file, from), executable, content)
+		i.addEntry(name+strings.TrimPrefix(file, from), modeExecutable, content)
 		return err
 	}))
 }
@@ -62,24 +62,24 @@ func (i *Initramfs) Program(t testing.TB, from, name string) {
 // Finish writes the archive, and returns its path.
 func (i *Initramfs) Finish(t testing.TB) string {
 	t.Helper()
-	i.add("TRAILER!!!", 0, nil)
+	i.addEntry("TRAILER!!!", 0, nil)
 	file := filepath.Join(t.TempDir(), "initrd")
-	check(t, os.WriteFile(file, i.archive.Bytes(), 0o600))
+	failOnError(t, os.WriteFile(file, i.archive.Bytes(), 0o600))
 	return file
 }
 
-func (i *Initramfs) add(name string, mode uint32, data []byte) {
+func (i *Initramfs) addEntry(name string, mode uint32, data []byte) {
 	if name == "." || slices.Contains(i.names, name) {
 		return
 	}
 	i.Dirs(path.Dir(name))
 	i.names = append(i.names, name)
 	fmt.Fprintf(&i.archive, "070701%08x%08x%08x%08x%08x%08x%08x%08x%08x%08x%08x%08x%08x", len(i.names), mode, 0, 0, 1, 0, len(data), 0, 0, 0, 0, len(name)+1, 0)
-	i.padded([]byte(name + "\x00"))
-	i.padded(data)
+	i.writePadded([]byte(name + "\x00"))
+	i.writePadded(data)
 }
 
-func (i *Initramfs) padded(data []byte) {
+func (i *Initramfs) writePadded(data []byte) {
 	i.archive.Write(data)
 	i.archive.Write(make([]byte, (4-i.archive.Len()%4)%4))
 }

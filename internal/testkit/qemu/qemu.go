@@ -22,7 +22,7 @@ const (
 	ARM64 Arch = "arm64"
 )
 
-var boards = map[Arch]struct {
+var emulatorsByArch = map[Arch]struct {
 	emulator, console string
 	flags             []string
 }{
@@ -30,7 +30,7 @@ var boards = map[Arch]struct {
 	ARM64: {"qemu-system-aarch64", "ttyAMA0", []string{"-machine", "virt", "-cpu", "cortex-a72"}},
 }
 
-// Machine says what to boot.
+// Machine describes a virtual machine for qemu to boot.
 type Machine struct {
 	Arch           Arch
 	Kernel, Initrd string
@@ -41,7 +41,7 @@ type Machine struct {
 // Command returns the emulator, whose output is the console. It ends when the kernel panics.
 func (m Machine) Command(ctx context.Context, t testing.TB) *exec.Cmd {
 	t.Helper()
-	board := boards[m.Arch]
+	board := emulatorsByArch[m.Arch]
 	testkit.NeedPrograms(t, board.emulator)
 	common := []string{ // with random addresses, qemu would translate the libraries anew for each process
 		"-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio", "-kernel", m.Kernel, "-initrd", m.Initrd,
@@ -56,7 +56,7 @@ var kernelScript string
 // Kernel returns a directory with kernel, a static busybox, and the drivers of virtio in modules/.
 func Kernel(t testing.TB, arch Arch) string {
 	t.Helper()
-	testkit.NeedPrograms(t, boards[arch].emulator, "apt-get")
+	testkit.NeedPrograms(t, emulatorsByArch[arch].emulator, "apt-get")
 	return testkit.CachedDir(t, "kernel", kernelScript, string(arch))
 }
 
@@ -71,7 +71,7 @@ const (
 // Debian returns an AMD64 machine in a /16 network. It writes the files disk and key (root's SSH key) into dir.
 func Debian(t testing.TB, release Release, dir, hostname, address, gateway string) Machine {
 	t.Helper()
-	testkit.NeedPrograms(t, boards[AMD64].emulator)
+	testkit.NeedPrograms(t, emulatorsByArch[AMD64].emulator)
 	made := guestdisk.Make(t, guestdisk.Qemu, string(release), dir, guestdisk.Network{Card: "eth0", Address: address, Gateway: gateway})
 	return Machine{
 		Arch: AMD64, Kernel: made + "/kernel", Initrd: made + "/initrd",
@@ -86,7 +86,7 @@ func Hardware(megabytes int, tap, hardwareAddress string) []string {
 		"-netdev", "tap,id=lan,script=no,downscript=no,ifname=" + tap, "-device", "virtio-net-pci,netdev=lan,romfile=,mac=" + hardwareAddress}
 }
 
-func check(t testing.TB, err error) {
+func failOnError(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

@@ -24,18 +24,18 @@ var (
 	}
 )
 
-// cacheKey changes with the edits, so that nothing is used that was cached with other libraries.
+// cacheKey identifies a release's cache entry. It changes with the go.mod edits, so that builds with other library versions are not reused.
 func (r Release) cacheKey() string {
 	return fmt.Sprintf("%s-%.4x", r, sha256.Sum256(fmt.Append(nil, goModEdits)))
 }
 
-// repin rewrites go.mod and go.sum in the release's source tree, without the network. root is this checkout.
-func (r Release) repin(root, source string) error {
+// rewriteGoMod rewrites go.mod and go.sum in the release's source tree, without the network. root is this checkout.
+func (r Release) rewriteGoMod(root, source string) error {
 	if !slices.Contains(releasesWithReplacedLibraries, r) {
 		return nil
 	}
-	mod, errMod := run(root, "git", "show", string(Third)+":go.mod")
-	sums, errSums := run(root, "git", "show", string(r)+":go.sum", string(Third)+":go.sum", "HEAD:go.sum")
+	mod, errMod := runCommand(root, "git", "show", string(Third)+":go.mod")
+	sums, errSums := runCommand(root, "git", "show", string(r)+":go.sum", string(Third)+":go.sum", "HEAD:go.sum")
 	if err := errors.Join(errMod, errSums); err != nil {
 		return err
 	}
@@ -44,6 +44,6 @@ func (r Release) repin(root, source string) error {
 			return err
 		}
 	}
-	_, err := run(source, append([]string{"go", "mod", "edit"}, goModEdits...)...)
+	_, err := runCommand(source, append([]string{"go", "mod", "edit"}, goModEdits...)...)
 	return err
 }

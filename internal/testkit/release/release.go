@@ -34,8 +34,8 @@ const (
 // All returns the releases, oldest first.
 func All() []Release { return []Release{First, Second, Third, Fourth, Fifth} }
 
-// Selected returns the releases against which compatibility is tested. That is the latest, which has passed the same tests
-// against those before it. In the soak, and with ISONOMIA_TEST_RELEASES=all as in make ci-releases, it is all of them.
+// Selected returns the releases against which compatibility is tested. Normally that is only the latest, which has passed the same tests against its
+// predecessors. In soak tests, and with ISONOMIA_TEST_RELEASES=all as in make ci-releases, it is all releases.
 func Selected() []Release {
 	if soak.On() || os.Getenv("ISONOMIA_TEST_RELEASES") == "all" {
 		return All()
@@ -61,18 +61,18 @@ func (r Release) IsBefore(other Release) bool {
 // Source returns the directory of the release's source tree. Tests share it, and must not change it.
 func (r Release) Source(t testing.TB) string {
 	t.Helper()
-	return r.cached(t, "src", func(path string) {
-		root, err := run("", "git", "rev-parse", "--show-toplevel")
+	return r.ensureCacheEntry(t, "src", func(path string) {
+		root, err := runCommand("", "git", "rev-parse", "--show-toplevel")
 		if err == nil {
-			_, err = run(root, "git", "archive", "--prefix=src/", "-o", path+".tar", string(r))
+			_, err = runCommand(root, "git", "archive", "--prefix=src/", "-o", path+".tar", string(r))
 		}
 		if err != nil {
 			testkit.Missing(t, "release %s needs git and the whole history of this repository: %v", r, err)
 		}
-		if _, err := run(filepath.Dir(path), "tar", "-xf", path+".tar"); err != nil {
+		if _, err := runCommand(filepath.Dir(path), "tar", "-xf", path+".tar"); err != nil {
 			t.Fatalf("unpack release %s: %v", r, err)
 		}
-		if err := r.repin(root, path); err != nil {
+		if err := r.rewriteGoMod(root, path); err != nil {
 			t.Fatalf("choose the libraries of release %s: %v", r, err)
 		}
 	})
@@ -82,16 +82,16 @@ func (r Release) Source(t testing.TB) string {
 func (r Release) Program(t testing.TB) string {
 	t.Helper()
 	source := r.Source(t)
-	return r.cached(t, "isonomia", func(path string) {
-		if _, err := run(source, "go", "build", "-trimpath", "-buildvcs=false", "-o", path, "."); err != nil {
+	return r.ensureCacheEntry(t, "isonomia", func(path string) {
+		if _, err := runCommand(source, "go", "build", "-trimpath", "-buildvcs=false", "-o", path, "."); err != nil {
 			t.Fatalf("build release %s: %v", r, err)
 		}
 	})
 }
 
-// cached returns the path of an entry of the cache. If it is missing, one test process calls create with a path of the
+// ensureCacheEntry returns the path of an entry of the cache. If it is missing, one test process calls create with a path of the
 // same name in a scratch directory, and the others wait.
-func (r Release) cached(t testing.TB, name string, create func(path string)) string {
+func (r Release) ensureCacheEntry(t testing.TB, name string, create func(path string)) string {
 	t.Helper()
 	check := func(err error) {
 		if err != nil {
@@ -119,7 +119,7 @@ func (r Release) cached(t testing.TB, name string, create func(path string)) str
 	return path
 }
 
-func run(dir string, command ...string) (string, error) {
+func runCommand(dir string, command ...string) (string, error) {
 	var stderr strings.Builder
 	cmd := exec.Command(command[0], command[1:]...)
 	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(os.Environ(), "CGO_ENABLED=0"), &stderr

@@ -41,13 +41,13 @@ func Only(t testing.TB) {
 	}
 }
 
-// Count is Pick for a number of rounds, seeds or crash points. ISONOMIA_SOAK_ROUNDS overrides it.
+// Count picks a number of rounds, seeds or crash points for CI, the quick soak or the full soak. ISONOMIA_SOAK_ROUNDS overrides it.
 func Count(t testing.TB, usual, quick, full int) int {
 	t.Helper()
 	return envOverride(t, roundsEnv, strconv.Atoi, Pick(usual, quick, full))
 }
 
-// Length is Pick for a time. ISONOMIA_SOAK_FOR overrides it.
+// Length picks a duration for CI, the quick soak or the full soak. ISONOMIA_SOAK_FOR overrides it.
 func Length(t testing.TB, usual, quick, full time.Duration) time.Duration {
 	t.Helper()
 	return envOverride(t, lengthEnv, time.ParseDuration, Pick(usual, quick, full))
@@ -66,7 +66,7 @@ func envOverride[T int | time.Duration](t testing.TB, name string, parse func(st
 	return value
 }
 
-// Late reports whether the full soak is too near its timeout to begin another round. So a slow machine does fewer.
+// Late reports whether the full soak run is too near its timeout to begin another round. A slow machine thus runs fewer rounds.
 func Late(t *testing.T) bool {
 	deadline, limited := t.Deadline()
 	return Pick(false, false, limited) && time.Until(deadline) < lastRoundReserve
@@ -80,7 +80,7 @@ func SkipIfLate(t *testing.T) {
 	}
 }
 
-// Rounds counts from 0 to Count, or until it is Late. It always yields the usual rounds.
+// Rounds yields round numbers from 0 up to Count, and stops early near the soak's timeout. It always yields the rounds of a normal run.
 func Rounds(t *testing.T, usual, quick, full int) iter.Seq[int] {
 	t.Helper()
 	rounds := Count(t, usual, quick, full)

@@ -10,14 +10,14 @@ import (
 
 const (
 	maxListedTests   = 15
-	maxMessageLength = 300 // characters
+	maxMessageLength = 300 // in characters
 )
 
 // printSummary repeats the name of each failure, because a failed cluster has printed hundreds of lines before.
-func printSummary(out io.Writer, results []*result) {
-	count := map[action]int{}
-	skips := map[string]int{} // by reason
-	var failures []*result
+func printSummary(out io.Writer, results []*testResult) {
+	count := map[testAction]int{}
+	skips := map[string]int{} // keyed by the reason for skipping
+	var failures []*testResult
 	for _, r := range results {
 		switch {
 		case r.test == "":
@@ -47,20 +47,20 @@ func printSummary(out io.Writer, results []*result) {
 	fmt.Fprintf(out, "%d passed, %d failed, %d skipped\n", count[passed], len(failures), count[skipped])
 }
 
-func isFailure(r *result) bool { return r.outcome == failed || r.outcome == unfinished }
+func isFailure(r *testResult) bool { return r.outcome == failed || r.outcome == unfinished }
 
-func hasFailedTest(results []*result, pkg string) bool {
-	return slices.ContainsFunc(results, func(r *result) bool { return r.pkg == pkg && r.test != "" && isFailure(r) })
+func hasFailedTest(results []*testResult, pkg string) bool {
+	return slices.ContainsFunc(results, func(r *testResult) bool { return r.pkg == pkg && r.test != "" && isFailure(r) })
 }
 
-func printTimes(out io.Writer, results []*result) {
-	tests := slices.DeleteFunc(slices.Clone(results), func(r *result) bool { return r.test == "" })
-	printLargest(out, "Slowest tests, in seconds", tests, func(r *result) float64 { return r.seconds })
-	printLargest(out, "Heaviest clusters, in seconds of processor time", tests, func(r *result) float64 { return r.processorSeconds })
+func printTimes(out io.Writer, results []*testResult) {
+	tests := slices.DeleteFunc(slices.Clone(results), func(r *testResult) bool { return r.test == "" })
+	printSlowestTests(out, "Slowest tests, in seconds", tests, func(r *testResult) float64 { return r.seconds })
+	printSlowestTests(out, "Heaviest clusters, in seconds of processor time", tests, func(r *testResult) float64 { return r.processorSeconds })
 }
 
-func printLargest(out io.Writer, title string, tests []*result, seconds func(*result) float64) {
-	slices.SortStableFunc(tests, func(a, b *result) int { return cmp.Compare(seconds(b), seconds(a)) })
+func printSlowestTests(out io.Writer, title string, tests []*testResult, seconds func(*testResult) float64) {
+	slices.SortStableFunc(tests, func(a, b *testResult) int { return cmp.Compare(seconds(b), seconds(a)) })
 	for i, r := range tests[:min(len(tests), maxListedTests)] {
 		if seconds(r) == 0 {
 			return

@@ -10,20 +10,20 @@ import (
 )
 
 // An action is a kind of event of go test -json.
-type action string
+type testAction string
 
 const (
-	started action = "run"
-	passed  action = "pass"
-	failed  action = "fail"
-	skipped action = "skip"
-	output  action = "output"
+	started testAction = "run"
+	passed  testAction = "pass"
+	failed  testAction = "fail"
+	skipped testAction = "skip"
+	output  testAction = "output"
 
-	unfinished action = "" // the outcome of a test that did not end, as after a timeout
+	unfinished testAction = "" // the outcome of a test that did not end, as after a timeout
 )
 
-type event struct {
-	Action  action
+type testEvent struct {
+	Action  testAction
 	Package string
 	Test    string
 	Output  string
@@ -31,31 +31,31 @@ type event struct {
 }
 
 // A result tells how a test or a subtest ended. Without the name of a test, it is about a whole package.
-type result struct {
+type testResult struct {
 	pkg, test        string
-	outcome          action
+	outcome          testAction
 	seconds          float64
 	processorSeconds float64 // CPU time of the test's clusters
 	place, message   string  // source position and text of the test's last log line
 }
 
-func (r *result) name() string { return strings.TrimSpace(r.pkg + " " + r.test) }
+func (r *testResult) name() string { return strings.TrimSpace(r.pkg + " " + r.test) }
 
 const modulePrefix = "github.com/isonomia-mesh/isonomia/"
 
 var (
-	logLinePattern = regexp.MustCompile(`^ +(\w+\.go:\d+): (.*)`)
-	processorTime  = regexp.MustCompile(`^processor time: ([0-9.]+) s`)
-	// A cluster logs these after its test has ended, so they say nothing about why it ended.
-	clusterReport = regexp.MustCompile(`^(=== |processor time|what happened)`)
+	logLinePattern       = regexp.MustCompile(`^ +(\w+\.go:\d+): (.*)`)
+	processorTimePattern = regexp.MustCompile(`^processor time: ([0-9.]+) s`)
+	// A test cluster logs these lines after its test has ended, so they say nothing about why the test ended.
+	clusterReportPattern = regexp.MustCompile(`^(=== |processor time|what happened)`)
 )
 
 // readResults returns the results in the order in which the tests began.
-func readResults(events io.Reader) ([]*result, error) {
-	var all []*result
-	running := map[[2]string]*result{}
+func readResults(events io.Reader) ([]*testResult, error) {
+	var all []*testResult
+	running := map[[2]string]*testResult{}
 	for decoder := json.NewDecoder(events); decoder.More(); {
-		var e event
+		var e testEvent
 		if err := decoder.Decode(&e); err != nil {
 			return nil, fmt.Errorf("read the events of go test: %w", err)
 		}
@@ -65,13 +65,13 @@ func readResults(events io.Reader) ([]*result, error) {
 		key := [2]string{e.Package, e.Test}
 		r := running[key]
 		if r == nil || e.Action == started { // with -count, a test runs several times
-			r = &result{pkg: strings.TrimPrefix(e.Package, modulePrefix), test: e.Test}
+			r = &testResult{pkg: strings.TrimPrefix(e.Package, modulePrefix), test: e.Test}
 			running[key] = r
 			all = append(all, r)
 		}
 		switch e.Action {
 		case output:
-			r.read(e.Output)
+			r.parseOutputLine(e.Output)
 		case passed, failed, skipped:
 			r.outcome = e.Action
 			r.seconds = e.Elapsed
@@ -80,16 +80,16 @@ func readResults(events io.Reader) ([]*result, error) {
 	return all, nil
 }
 
-func (r *result) read(line string) {
+func (r *testResult) parseOutputLine(line string) {
 	match := logLinePattern.FindStringSubmatch(line)
 	if match == nil {
 		return
 	}
-	if used := processorTime.FindStringSubmatch(match[2]); used != nil {
+	if used := processorTimePattern.FindStringSubmatch(match[2]); used != nil {
 		seconds, _ := strconv.ParseFloat(used[1], 64) // the pattern admits only digits and points
 		r.processorSeconds += seconds
 	}
-	if !clusterReport.MatchString(match[2]) {
+	if !clusterReportPattern.MatchString(match[2]) {
 		r.place = match[1]
 		r.message = match[2]
 	}

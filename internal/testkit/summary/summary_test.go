@@ -12,13 +12,13 @@ import (
 func TestSummary(t *testing.T) {
 	const cluster, broken, hung = modulePrefix + "testcluster", modulePrefix + "broken", modulePrefix + "hung"
 	var events bytes.Buffer
-	test := func(pkg, name string, outcome action, seconds float64, lines ...string) {
-		all := []event{{Action: started, Package: pkg, Test: name}}
+	test := func(pkg, name string, outcome testAction, seconds float64, lines ...string) {
+		all := []testEvent{{Action: started, Package: pkg, Test: name}}
 		for _, line := range lines {
-			all = append(all, event{Action: output, Package: pkg, Test: name, Output: line + "\n"})
+			all = append(all, testEvent{Action: output, Package: pkg, Test: name, Output: line + "\n"})
 		}
 		if outcome != unfinished {
-			all = append(all, event{Action: outcome, Package: pkg, Test: name, Elapsed: seconds})
+			all = append(all, testEvent{Action: outcome, Package: pkg, Test: name, Elapsed: seconds})
 		}
 		for _, e := range all {
 			testkit.Check(t, json.NewEncoder(&events).Encode(e))

@@ -18,17 +18,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/testkit/guestdisk"
 )
 
-// release is the oldest supported Debian, because its kernel is linked with this machine's C library.
-const release = "bookworm"
+// debianRelease is the oldest supported Debian, because its kernel is linked with this machine's C library.
+const debianRelease = "bookworm"
 
-// mountMemoryScript mounts the file system that holds the machine's memory. On a disk, this machine would keep writing that memory out.
+// mountMemoryScript mounts a tmpfs for the guest's memory file. On a disk, the host would keep writing that memory out.
 const mountMemoryScript = `mkdir -p "$0"; mount -t tmpfs memory "$0"; TMPDIR=$0 exec "$@" uml_dir="$0"`
 
-// Machine says what to boot.
+// Machine describes a User-Mode Linux guest to boot.
 type Machine struct {
-	Dir                        string // gets the disk, and root's SSH key as key
+	Dir                        string // the directory that receives the disk image, and root's SSH key as the file key
 	Hostname, Address, Gateway string
-	TAP, HardwareAddress       string // of the network card
+	TAP, HardwareAddress       string // the TAP device and MAC address of the guest's network card
 	Megabytes                  int
 	Number                     int      // machines with consecutive numbers use different processors
 	Parameters                 []string // the kernel's command line
@@ -41,10 +41,10 @@ func (m Machine) Prepare(t testing.TB) []string {
 	if runtime.GOARCH != "amd64" {
 		t.Skip("Debian has User-Mode Linux only for amd64")
 	}
-	kernelDir := guestdisk.Make(t, guestdisk.UserMode, release, m.Dir, guestdisk.Network{Card: "vec0", Address: m.Address, Gateway: m.Gateway})
+	kernelDir := guestdisk.Make(t, guestdisk.UserMode, debianRelease, m.Dir, guestdisk.Network{Card: "vec0", Address: m.Address, Gateway: m.Gateway})
 	testkit.NeedPrograms(t, "taskset", "unshare")
 	return slices.Concat(
-		[]string{"taskset", "--cpu-list", strconv.Itoa(m.processor(t))}, // each system call switches between two processes, which is slow across processors
+		[]string{"taskset", "--cpu-list", strconv.Itoa(m.chooseCPU(t))}, // each system call switches between two processes, which is slow across processors
 		[]string{"unshare", "--mount", "--propagation", "slave", "sh", "-ec", mountMemoryScript, m.Dir + "/memory"},
 		[]string{kernelDir + "/kernel", fmt.Sprintf("mem=%dM", m.Megabytes), "ubd0=" + m.Dir + "/disk", "root=/dev/ubda", "rw", "quiet",
 			"con=null", "con0=null,fd:1", "systemd.hostname=" + m.Hostname,
@@ -52,8 +52,8 @@ func (m Machine) Prepare(t testing.TB) []string {
 		m.Parameters)
 }
 
-// processor chooses one of the CPUs that this process may use.
-func (m Machine) processor(t testing.TB) int {
+// chooseCPU chooses one of the CPUs that this process may use.
+func (m Machine) chooseCPU(t testing.TB) int {
 	t.Helper()
 	var allowed unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &allowed); err != nil {

@@ -1,6 +1,6 @@
-// Package label shows a Compose project in the words of its file. The translation into a model gives volumes, mounts and ports
-// names of its own, such as volume-db-data, files-localsettings-php and p80. State, JSON keys and suggested commands keep those
-// names, because data is found by them.
+// Package label maps internal service names back to the names in a project's Compose file. Translating that file gives volumes, mounts and ports
+// generated names, such as volume-db-data, files-localsettings-php and p80. State, JSON keys and suggested commands keep the generated names, because
+// they identify the data.
 package label
 
 import (
@@ -40,7 +40,7 @@ func (s Set) With(newer Set) Set {
 // Of returns the label of a service, or else its name.
 func (s Set) Of(service string) string { return cmp.Or(s.Services[service], service) }
 
-// Find returns the service of the volume or the mount that a person has typed as the Compose file spells it; "" if there is none.
+// Find returns the internal service name of a volume or mount, given its name in the Compose file. It returns "" if there is none.
 func (s Set) Find(typed string) string {
 	mount := path.Clean(typed)
 	if strings.HasPrefix(typed, "./") && mount != "." {

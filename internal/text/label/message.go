@@ -5,15 +5,15 @@ import (
 	"strings"
 )
 
-// separators end a word. A path, a quoted name and NAME@3 are single words, so they never equal a name of the model.
-const separators = " \n,;:()"
+// wordSeparators end a word. A path, a quoted name and NAME@3 are single words, so they never equal a name of the model.
+const wordSeparators = " \n,;:()"
 
 // In returns a message with labels in place of the model's names. It looks up whole words, and leaves suggested commands alone.
 func (s Set) In(message string) string {
 	if !s.Compose {
 		return message
 	}
-	message, output, hasOutput := strings.Cut(message, quotedOutput)
+	message, output, hasOutput := strings.Cut(message, quotedOutputPrefix)
 	var out, previous string
 	inCommand := false
 	for message != "" {
@@ -30,21 +30,21 @@ func (s Set) In(message string) string {
 		message = rest
 	}
 	if hasOutput {
-		return out + quotedOutput + output
+		return out + quotedOutputPrefix + output
 	}
 	return out
 }
 
-// quotedOutput precedes the lines of a program, which end a message.
-const quotedOutput = "last output: "
+// quotedOutputPrefix precedes a program's quoted output at the end of a message.
+const quotedOutputPrefix = "last output: "
 
 func nextWord(text string) (word, separator, rest string) {
-	end := strings.IndexAny(text, separators)
+	end := strings.IndexAny(text, wordSeparators)
 	if end < 0 {
 		end = len(text)
 	}
 	word = strings.TrimRight(text[:end], ".?")
-	rest = strings.TrimLeft(text[end:], separators)
+	rest = strings.TrimLeft(text[end:], wordSeparators)
 	return word, text[len(word) : len(text)-len(rest)], rest
 }
 
@@ -55,7 +55,7 @@ func endsClause(separator string) bool {
 // appendWord adds a word or its label to a message whose last word is previous.
 func (s Set) appendWord(message, previous, word string) string {
 	if label := s.Services[word]; label != "" {
-		if previous == "volume" || previous == "package" || previous == "service" { // the label begins with the right noun
+		if previous == "volume" || previous == "package" || previous == "service" { // drop the preceding noun, because the label already begins with the right one
 			message = strings.TrimSuffix(message, previous+" ")
 		}
 		return message + label

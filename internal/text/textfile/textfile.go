@@ -24,7 +24,7 @@ var ErrTooLarge = errors.New("the text is too large")
 
 const (
 	byteOrderMark = "\ufeff"
-	// maxRawBytesPerTextByte is how many bytes of a file may become one of text: CRLF in UTF-32.
+	// maxRawBytesPerTextByte is the most bytes of a file that decode to one byte of text. The worst case is CRLF in UTF-32.
 	maxRawBytesPerTextByte = 8
 )
 
@@ -42,7 +42,7 @@ var (
 
 // detectWideEncoding recognizes an encoding by its mark, and UTF-16 also by two ASCII characters at the start.
 func detectWideEncoding(raw []byte) (wideEncoding, bool) {
-	for _, w := range []wideEncoding{utf32LE, utf32BE, utf16LE, utf16BE} { // one mark of UTF-32 begins with one of UTF-16
+	for _, w := range []wideEncoding{utf32LE, utf32BE, utf16LE, utf16BE} { // the byte order mark of UTF-32LE begins with that of UTF-16LE
 		if bytes.HasPrefix(raw, []byte(w.mark)) {
 			return w, true
 		}
@@ -80,11 +80,11 @@ func Decode(raw []byte) ([]byte, error) {
 		}
 		text = bytes.TrimLeft(decoded, byteOrderMark)
 	}
-	return unixLines(text), nil
+	return normalizeLineEnds(text), nil
 }
 
-// unixLines drops every CR before an LF. A lone CR ends a line only in a text that has no LF.
-func unixLines(text []byte) []byte {
+// normalizeLineEnds drops every CR before an LF. A lone CR ends a line only in a text that has no LF.
+func normalizeLineEnds(text []byte) []byte {
 	switch {
 	case bytes.IndexByte(text, '\r') < 0:
 		return text
@@ -122,8 +122,8 @@ func IsWide(raw []byte) bool {
 	return err == nil
 }
 
-// Describe names what an editor does not show of a text, to follow its name: "has CRLF line ends". It returns "" for
-// clean text and for binary data.
+// Describe names a text's invisible properties, as a phrase to follow its file name: "has CRLF line ends". It returns "" for clean text and for
+// binary data.
 func Describe(raw []byte) string {
 	w, _ := detectWideEncoding(raw)
 	switch isWide := IsWide(raw); {

@@ -1,4 +1,4 @@
-// Package units writes measured sizes and times for people. model/quantity writes those of a model, exactly.
+// Package units formats measured sizes and durations for people. model/quantity formats the exact quantities of a configuration.
 package units
 
 import (
@@ -30,14 +30,14 @@ func Duration(d time.Duration) string {
 	case d < time.Minute:
 		return fmt.Sprintf("%ds", seconds)
 	case d < time.Hour:
-		return twoUnits(minutes, "m", seconds%60, "s")
+		return formatTwoUnits(minutes, "m", seconds%60, "s")
 	case d < 48*time.Hour:
-		return twoUnits(hours, "h", minutes%60, "m")
+		return formatTwoUnits(hours, "h", minutes%60, "m")
 	}
 	return fmt.Sprintf("%dd", hours/24)
 }
 
-func twoUnits(large int, unit string, small int, smallUnit string) string {
+func formatTwoUnits(large int, unit string, small int, smallUnit string) string {
 	if large >= 10 || small == 0 {
 		return fmt.Sprintf("%d%s", large, unit)
 	}

@@ -1,7 +1,7 @@
 package wording
 
-// phrases has each stored phrase, in which %s stands for one word, and what is shown for it, in which $1 is the first such word.
-var phrases = []struct{ stored, shown string }{
+// phraseRewordings pairs each stored phrase with the text shown for it. In the phrase, %s matches one word; in the text, $1 is the first such word.
+var phraseRewordings = []struct{ stored, shown string }{
 	// Why an update interrupts a service.
 	{"it has a state", "only one instance may use its data"},
 	{"its type works like that", "its type cannot run two instances at once"},
@@ -150,7 +150,7 @@ var phrases = []struct{ stored, shown string }{
 	{"those data are not lost any more", "the service's data is no longer lost"},
 	{"the mirror does not mount, and gets a new disk", "the mirrored disk cannot be mounted, so it is replaced by a new one"},
 
-	// Problems, which alerts store.
+	// Descriptions of cluster problems, as stored in alerts.
 	{"no instance of %s is known to serve", "$1 appears to be down"},
 	{"%s is without its agent for a while", "the agent of $1 is temporarily stopped"},
 	{"nobody has confirmed to have the recovery key", "nobody has confirmed saving the recovery key"},

@@ -10,36 +10,36 @@ import (
 	"sync"
 )
 
-// Only whole clauses are replaced, so that the same words within a sentence of a person or a program stay.
+// Only whole clauses are replaced, so that the same words stay unchanged inside a user's or a program's own sentence.
 const (
-	clauseStart = `(^|[:;] |\()`
-	clauseEnd   = `($|[:;,.] |\.$| \(|\))`
-	word        = `([^\s;,()]+?)`
+	clauseStartPattern = `(^|[:;] |\()`
+	clauseEndPattern   = `($|[:;,.] |\.$| \(|\))`
+	wordPattern        = `([^\s;,()]+?)`
 )
 
-type rule struct {
+type rewordingRule struct {
 	literal  string // a substring of every match, checked first to skip the regular expression
 	pattern  func() *regexp.Regexp
 	template string
 }
 
-var rules = sync.OnceValue(func() (all []rule) {
-	for _, p := range phrases {
-		all = append(all, newRule(p.stored, p.shown))
+var rewordingRules = sync.OnceValue(func() (all []rewordingRule) {
+	for _, p := range phraseRewordings {
+		all = append(all, newRewordingRule(p.stored, p.shown))
 	}
 	return all
 })
 
-func newRule(stored, shown string) rule {
+func newRewordingRule(stored, shown string) rewordingRule {
 	literals := strings.Split(stored, "%s")
 	group := func(n int) string { return "${" + strconv.Itoa(n) + "}" }
-	for n := 1; n < len(literals); n++ { // the first group is clauseStart
+	for n := 1; n < len(literals); n++ { // the first group is clauseStartPattern
 		shown = strings.ReplaceAll(shown, "$"+strconv.Itoa(n), group(n+1))
 	}
-	return rule{
+	return rewordingRule{
 		literal: slices.MaxFunc(literals, func(a, b string) int { return len(a) - len(b) }),
 		pattern: sync.OnceValue(func() *regexp.Regexp {
-			return regexp.MustCompile(clauseStart + strings.ReplaceAll(regexp.QuoteMeta(stored), "%s", word) + clauseEnd)
+			return regexp.MustCompile(clauseStartPattern + strings.ReplaceAll(regexp.QuoteMeta(stored), "%s", wordPattern) + clauseEndPattern)
 		}),
 		template: group(1) + shown + group(len(literals)+1),
 	}
@@ -50,9 +50,9 @@ func Plain(text string) string {
 	if text == "" {
 		return ""
 	}
-	for _, r := range rules() {
+	for _, r := range rewordingRules() {
 		if strings.Contains(text, r.literal) {
-			for range 2 { // neighbouring clauses share a separator, so one pass finds only every other
+			for range 2 { // neighbouring clauses share a separator, so one pass replaces only every second match
 				text = r.pattern().ReplaceAllString(text, r.template)
 			}
 		}

@@ -30,7 +30,7 @@ func TestWordsWithinASentenceStay(t *testing.T) {
 
 // A text may pass through several nodes and the command line, so what is shown must not be reworded again.
 func TestNoPhraseHidesAnother(t *testing.T) {
-	for _, p := range phrases {
+	for _, p := range phraseRewordings {
 		stored := p.stored
 		for _, w := range []string{"one", "two", "three", "four"} {
 			stored = strings.Replace(stored, "%s", w, 1)

@@ -2,8 +2,8 @@ package language
 
 import "slices"
 
-// requestAttributes lists the attributes that are allowed both in an ingress block and in its path blocks.
-var requestAttributes = []Attribute{
+// ingressAndPathAttributes lists the attributes that are allowed both in an ingress block and in its path blocks.
+var ingressAndPathAttributes = []Attribute{
 	{"service", "the service that gets the requests", `"api"`, ""},
 	{"port", "the name of the service's port that gets the requests", `"admin"`, "the service's only port, or `\"http\"`"},
 	{"weights", "instead of `service`: several services that share the requests, each in proportion to its weight", `{ api = 90, next = 10 }`, ""},
@@ -31,7 +31,7 @@ var requestAttributes = []Attribute{
 	{"idle_timeout", "the longest time for which a request or its response may transfer no data", `"1h"`, "1 minute for a client; 5 minutes until a response begins; no limit after that"},
 }
 
-var ingressBlock = Block{Name: "ingress", Label: "HOST", Blocks: []string{"path", "dns"}, Attributes: slices.Concat(requestAttributes, []Attribute{
+var ingressBlock = Block{Name: "ingress", Label: "HOST", Blocks: []string{"path", "dns"}, Attributes: slices.Concat(ingressAndPathAttributes, []Attribute{
 	{"hosts", "more host names of this ingress. If the block's label has no dot, the label is only a name, and this list gives all hosts", `["www.example.org"]`, ""},
 	{"nodes", "the nodes that serve this ingress", `["n1", "n2"]`, "all"},
 	{"floating_addresses", "[IP addresses that move](../guides/INGRESS.md#a-floating-address) to a node which can serve this ingress", `["192.168.1.50"]`, "none"},
@@ -48,7 +48,7 @@ var ingressBlock = Block{Name: "ingress", Label: "HOST", Blocks: []string{"path"
 	{"maintenance_allow", "the addresses of clients that can still reach the services during maintenance", `["192.0.2.7"]`, "none"},
 })}
 
-var ingressPathBlock = Block{Name: "path", Label: "/PREFIX", Attributes: slices.Concat(requestAttributes, []Attribute{
+var ingressPathBlock = Block{Name: "path", Label: "/PREFIX", Attributes: slices.Concat(ingressAndPathAttributes, []Attribute{
 	{"exact", "whether the block matches only this exact path, and no paths below it", `true`, "`false`"},
 	{"strip_prefix", "whether to remove the block's path prefix from a request before the service gets it", `true`, "`false`"},
 })}

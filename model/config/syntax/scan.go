@@ -14,9 +14,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
 )
 
-// bytesAfterSyntaxError is how much text the parser gets after a syntax error. HCL's parsers continue after an error and may skip a closing bracket,
+// maxBytesParsedAfterError is how much text the parser gets after a syntax error. HCL's parsers continue after an error and may skip a closing bracket,
 // so they recurse deeper than the brackets suggest: a long list of [-] overflows the stack.
-const bytesAfterSyntaxError = 2 << 10
+const maxBytesParsedAfterError = 2 << 10
 
 // lexer is one of the HCL library's lexers: for files, expressions or templates.
 type lexer func([]byte, string, hcl.Pos) (hclsyntax.Tokens, hcl.Diagnostics)
@@ -30,7 +30,7 @@ func safePrefixToParse(text []byte, name string, start hcl.Pos, lex lexer, outer
 	for _, n := range []int{len(text) / 256, len(text) / 16, len(text)} {
 		sure := n // tokens near the end of a truncated prefix may be wrong
 		if n < len(text) {
-			if sure -= bytesAfterSyntaxError; sure <= 0 {
+			if sure -= maxBytesParsedAfterError; sure <= 0 {
 				continue
 			}
 		}
@@ -47,11 +47,11 @@ func safePrefixToParse(text []byte, name string, start hcl.Pos, lex lexer, outer
 		}
 		for _, at := range oneLiners { // any error in a one-line block makes the parser skip its closing brace
 			if _, diags := hclsyntax.ParseConfig(append([]byte("block"), at.SliceBytes(text)...), name, start); diags.HasErrors() {
-				return text[:min(len(text), at.End.Byte+bytesAfterSyntaxError)], nil
+				return text[:min(len(text), at.End.Byte+maxBytesParsedAfterError)], nil
 			}
 		}
 		if wrong < len(tokens) {
-			return text[:min(len(text), tokens[wrong].Range.Start.Byte-start.Byte+bytesAfterSyntaxError)], nil
+			return text[:min(len(text), tokens[wrong].Range.Start.Byte-start.Byte+maxBytesParsedAfterError)], nil
 		}
 	}
 	return text, nil
@@ -69,7 +69,7 @@ func endsLine(t hclsyntax.Token) bool {
 type bracketContext int
 
 const (
-	inBrackets bracketContext = iota // line ends are ignored
+	inBrackets bracketContext = iota // inside these brackets, line ends are ignored
 	inObject
 	inBody
 	inOneLineBody
@@ -141,7 +141,7 @@ func findMisplacedToken(tokens hclsyntax.Tokens, outer bracketContext) (wrong in
 			if last == hclsyntax.TokenOBrace && top.place == inObject && string(t.Bytes) == "for" {
 				top.place = inBrackets
 			}
-			at = at.afterToken(t, last, top.place)
+			at = at.stateAfterToken(t, last, top.place)
 			if closer, ok := closingTokenFor[kind]; ok {
 				open = append(open, openBracket{closer, inBrackets, i})
 			}
@@ -151,8 +151,8 @@ func findMisplacedToken(tokens hclsyntax.Tokens, outer bracketContext) (wrong in
 	return len(tokens), oneLiners
 }
 
-// afterToken returns the state after t, which must not be a separator, a brace or a closing bracket.
-func (at parseState) afterToken(t hclsyntax.Token, last hclsyntax.TokenType, in bracketContext) parseState {
+// stateAfterToken returns the state after t, which must not be a separator, a brace or a closing bracket.
+func (at parseState) stateAfterToken(t hclsyntax.Token, last hclsyntax.TokenType, in bracketContext) parseState {
 	switch t.Type {
 	case hclsyntax.TokenIdent:
 		keyword := string(t.Bytes) == "in" || string(t.Bytes) == "if"

@@ -98,7 +98,7 @@ func JSON(text []byte, name string) (*hcl.File, hcl.Diagnostics, *limits.Excess)
 	if too != nil {
 		return nil, nil, too
 	}
-	safe := text[:min(len(text), validJSONPrefixLength(text)+bytesAfterSyntaxError)]
+	safe := text[:min(len(text), validJSONPrefixLength(text)+maxBytesParsedAfterError)]
 	f, diags := hcljson.Parse(safe, name)
 	return f, withoutCut(diags, len(safe) < len(text), name), nil
 }

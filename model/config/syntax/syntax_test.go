@@ -16,13 +16,13 @@ func TestParsersStopSoonAfterAnError(t *testing.T) {
 		{"", "a {\nb = { c = }\n}\n"}, {"", "a {\nb = 1 }\n"}, {"", "a {\nb { c }\n}\n"}, {"", "/* "},
 	} {
 		f, diags, too := File([]byte(x.head+strings.Repeat(x.unit, 100_000)), "a.hcl")
-		if too != nil || !diags.HasErrors() || len(f.Bytes) > 2*bytesAfterSyntaxError {
+		if too != nil || !diags.HasErrors() || len(f.Bytes) > 2*maxBytesParsedAfterError {
 			t.Errorf("%q: limit %v, errors %v", x.unit, too, diags)
 		}
 	}
 	for _, text := range []string{strings.Repeat("[},", 100_000), "[\"\u0600\",\"," + strings.Repeat("[", 100_000) + `"]`} {
 		f, diags, too := JSON([]byte(text), "a.json")
-		if too != nil || !diags.HasErrors() || len(f.Bytes) > 2*bytesAfterSyntaxError {
+		if too != nil || !diags.HasErrors() || len(f.Bytes) > 2*maxBytesParsedAfterError {
 			t.Errorf("%.10q: limit %v, errors %v", text, too, diags)
 		}
 	}
@@ -35,7 +35,7 @@ func FuzzEntrances(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, head string) {
-		text := []byte(head + "\n" + strings.Repeat(" ", 2*bytesAfterSyntaxError))
+		text := []byte(head + "\n" + strings.Repeat(" ", 2*maxBytesParsedAfterError))
 		if _, got, too := File(text, "a"); too == nil {
 			if _, want := hclsyntax.ParseConfig(text, "a", hcl.InitialPos); got.HasErrors() != want.HasErrors() {
 				t.Errorf("as a file: %v, want %v", got, want)

@@ -15,11 +15,11 @@ func Elements(v cty.Value) iter.Seq2[cty.Value, cty.Value] {
 	if len(marks) == 0 {
 		return bare.Elements()
 	}
-	spellings := map[string]cty.ValueMarks{} // keyed by unsignedText
+	spellings := map[string]cty.ValueMarks{} // keyed by the number's text without its sign
 	for m := range marks {
 		text, _ := m.(as)
 		if number, err := cty.ParseNumberVal(string(text)); err == nil {
-			key := unsignedText(number)
+			key := numberTextWithoutSign(number)
 			if spellings[key] == nil {
 				spellings[key] = cty.ValueMarks{}
 			}
@@ -30,7 +30,7 @@ func Elements(v cty.Value) iter.Seq2[cty.Value, cty.Value] {
 		for key, element := range bare.Elements() {
 			own := cty.ValueMarks{}
 			for _, part := range cty.DeepValues(element) {
-				maps.Copy(own, spellings[unsignedText(part)])
+				maps.Copy(own, spellings[numberTextWithoutSign(part)])
 			}
 			if !yield(key, element.WithMarks(own)) {
 				return
@@ -39,8 +39,8 @@ func Elements(v cty.Value) iter.Seq2[cty.Value, cty.Value] {
 	}
 }
 
-// unsignedText returns a number or string as text without a leading minus sign, and "" for other values.
-func unsignedText(v cty.Value) string {
+// numberTextWithoutSign returns a number or string as text without a leading minus sign, and "" for other values.
+func numberTextWithoutSign(v cty.Value) string {
 	v, _ = v.Unmark()
 	switch {
 	case v.IsNull() || !v.IsKnown():

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// placeSetsTogether places the given items that belong to a set in Problem.Together on as few nodes as it can. It moves no placed item.
-func (s *Solver) placeSetsTogether(items []int) {
+// placeAffinityGroups places the given items that belong to a set in Problem.Together on as few nodes as it can. It moves no placed item.
+func (s *Solver) placeAffinityGroups(items []int) {
 	if len(s.p.Together) == 0 {
 		return
 	}

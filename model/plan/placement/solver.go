@@ -102,7 +102,7 @@ func (s *Solver) Notes() []string { return s.notes }
 func (s *Solver) Place(items []int) {
 	evicted := s.keep(items)
 	s.everywhere(items)
-	s.placeSetsTogether(items)
+	s.placeAffinityGroups(items)
 	s.fill(items)
 	switch {
 	case s.p.Strategy == Optimal:

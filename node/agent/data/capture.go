@@ -22,7 +22,7 @@ type Finish = func(context.Context) (Dumped, error)
 // wait. The pause is short if Dump has just made a warm copy.
 func (d *Store) Capture(ctx context.Context, s *state.State, t Target) (Finish, error) {
 	unlock := d.stages.Lock(string(t.dumpStage()))
-	finish, err := d.capture(ctx, s, t)
+	finish, err := d.captureData(ctx, s, t)
 	if err != nil {
 		unlock()
 		return nil, err
@@ -37,7 +37,7 @@ func (d *Store) Capture(ctx context.Context, s *state.State, t Target) (Finish, 
 	}, nil
 }
 
-func (d *Store) capture(ctx context.Context, s *state.State, t Target) (Finish, error) {
+func (d *Store) captureData(ctx context.Context, s *state.State, t Target) (Finish, error) {
 	warm, isWarm := d.warmCopyOf(t.Spec.CustodyKey())
 	if !isWarm {
 		d.UseKey(s)
@@ -53,7 +53,7 @@ func (d *Store) capture(ctx context.Context, s *state.State, t Target) (Finish, 
 	if !from.Live { // the module has made its own copy, so storing it can wait
 		return func(ctx context.Context) (Dumped, error) {
 			defer d.releaseDump(from)
-			return d.storeOrStream(ctx, s, t, from, Running, false)
+			return d.storeLocallyOrOnRemote(ctx, s, t, from, Running, false)
 		}, nil
 	}
 	defer d.releaseDump(from)
@@ -71,10 +71,10 @@ func (d *Store) captureFiles(ctx context.Context, s *state.State, t Target, from
 	known, _ := knownRoots(s, component)
 	opts := snapshotstore.StateOptions{Name: component, Known: known, Key: warm.key, Over: warm.outline, JustPut: time.Since(warm.snapshot.At) < warmCopyTrustPeriod}
 	if t.Mirror != nil {
-		opts.CacheDir = t.scanCache()
+		opts.CacheDir = t.scanCacheDir()
 		opts.RoomToClone = freeSpaceToClone
 	}
-	opts.Visit = from.beginSurvey(warm.survey)
+	opts.Visit = from.beginGatheringFileFacts(warm.survey)
 	files, err := d.cfg.Objects.CaptureState(ctx, from.Dir, opts)
 	if err != nil {
 		return nil, err
@@ -91,12 +91,12 @@ func (d *Store) captureFiles(ctx context.Context, s *state.State, t Target, from
 		if err != nil {
 			return Dumped{}, cmp.Or(context.Cause(reading), err)
 		}
-		out, err := d.describe(ctx, s, t, from.payload(), info, warm.key, "")
+		out, err := d.describe(ctx, s, t, from.payloadWithFacts(), info, warm.key, "")
 		if err != nil {
 			return Dumped{}, err
 		}
 		out.Snapshot.Remote = warm.snapshot.Remote
-		return d.finishPut(ctx, out, warmCopy{})
+		return d.finishStoringSnapshot(ctx, out, warmCopy{})
 	}, nil
 }
 

@@ -30,7 +30,7 @@ func (d *Store) Extend(ctx context.Context, s *state.State, server engine.ChainS
 	if !state.HeldByOther(s, head, "") {
 		return head, fmt.Errorf("%w: no node that is up has snapshot %d", engine.ErrGap, head.Generation)
 	}
-	if err := d.fetchChain(ctx, s, head); err != nil {
+	if err := d.fetchWALChain(ctx, s, head); err != nil {
 		return head, err
 	}
 	next, err := d.extendWithFiles(ctx, head, wal)
@@ -41,8 +41,8 @@ func (d *Store) Extend(ctx context.Context, s *state.State, server engine.ChainS
 	return next, err
 }
 
-// fetchChain brings a chain's newest snapshot into the local store, unless the chain is extended directly on a backup remote.
-func (d *Store) fetchChain(ctx context.Context, s *state.State, head state.Snapshot) error {
+// fetchWALChain brings a chain's newest snapshot into the local store, unless the chain is extended directly on a backup remote.
+func (d *Store) fetchWALChain(ctx context.Context, s *state.State, head state.Snapshot) error {
 	if d.UseKey(s); plan.GrowsOnRemote(s, head) {
 		return nil
 	}
@@ -69,9 +69,9 @@ func (d *Store) BaseBackup(ctx context.Context, s *state.State, t Target, server
 func (d *Store) BaseBackupAcrossGap(ctx context.Context, s *state.State, t Target, server engine.ChainSource, after engine.Cut, unreached state.Archive) (snap state.Snapshot, end engine.Cut, err error) {
 	d.UseKey(s)
 	var bridges string
-	out, err := d.putStream(ctx, stream{after: newestSnapshotOrStub(s, t), fill: func(draft *snapshotstore.Draft, key *[32]byte) (_ Dumped, err error) {
+	out, err := d.storeStreamedSnapshot(ctx, snapshotStream{after: newestSnapshotOrStub(s, t), fill: func(draft *snapshotstore.Draft, key *[32]byte) (_ Dumped, err error) {
 		var info snapshotstore.StateInfo
-		if info, end, err = copyServer(ctx, draft, server, after); err != nil {
+		if info, end, err = copyServerIntoDraft(ctx, draft, server, after); err != nil {
 			return Dumped{}, err
 		}
 		if unreached.Chain != "" {
@@ -89,8 +89,8 @@ func (d *Store) BaseBackupAcrossGap(ctx context.Context, s *state.State, t Targe
 	return out.Snapshot, end, err
 }
 
-// copyServer adds a base backup to a draft snapshot, followed by the WAL that the server wrote meanwhile.
-func copyServer(ctx context.Context, draft *snapshotstore.Draft, server engine.ChainSource, after engine.Cut) (info snapshotstore.StateInfo, end engine.Cut, err error) {
+// copyServerIntoDraft adds a base backup to a draft snapshot, followed by the WAL that the server wrote meanwhile.
+func copyServerIntoDraft(ctx context.Context, draft *snapshotstore.Draft, server engine.ChainSource, after engine.Cut) (info snapshotstore.StateInfo, end engine.Cut, err error) {
 	if _, err = draft.AddTar(ctx, func(w io.Writer) error { return server.BaseBackup(ctx, w) }); err != nil {
 		return info, end, err
 	}
@@ -153,7 +153,7 @@ func (d *Store) extendWithFiles(ctx context.Context, of state.Snapshot, files fu
 	if err != nil {
 		return of, err
 	}
-	st := stream{after: of, kind: streamOfWAL, fill: func(draft *snapshotstore.Draft, key *[32]byte) (Dumped, error) {
+	st := snapshotStream{after: of, kind: streamOfWAL, fill: func(draft *snapshotstore.Draft, key *[32]byte) (Dumped, error) {
 		if err := draft.BeginWith(ctx, base, func(w io.Writer) error { return d.Export(ctx, of, "", w) }); err != nil {
 			return Dumped{}, err
 		}
@@ -162,27 +162,27 @@ func (d *Store) extendWithFiles(ctx context.Context, of state.Snapshot, files fu
 		return Dumped{Snapshot: state.Snapshot{System: of.System, Service: of.Service, Container: of.Container, Type: of.Type, Facts: of.Facts, Server: of.Server, Schema: of.Schema, Archive: of.Archive,
 			ID: info.Root.String(), Size: int64(info.Bytes), Stored: int64(info.Stored), Files: int64(info.Files), Node: d.cfg.Node, At: now, Checked: now, Encrypted: key != nil}}, err
 	}}
-	out, err := d.putChainExtension(ctx, st)
+	out, err := d.storeChainExtension(ctx, st)
 	return out.Snapshot, err
 }
 
-func (d *Store) putChainExtension(ctx context.Context, st stream) (Dumped, error) {
+func (d *Store) storeChainExtension(ctx context.Context, st snapshotStream) (Dumped, error) {
 	of := st.after
 	if of.Remote == "" {
-		return d.putStream(ctx, st)
+		return d.storeStreamedSnapshot(ctx, st)
 	}
 	if _, err := d.Key(ctx, of.CustodyKey()); err != nil {
 		return Dumped{}, err
 	}
 	if slices.Contains(of.Holders, d.cfg.Node) {
 		if whole, _ := d.Has(ctx, of); whole { // the fetch below reports the error of Has
-			return d.putStream(ctx, st)
+			return d.storeStreamedSnapshot(ctx, st)
 		}
 	}
 	if err := d.fetchTree(ctx, of, of.ID, snapshotstore.FetchOptions{Outline: true}); err != nil {
 		return Dumped{}, err
 	}
-	return d.runStreamAttempt(ctx, &streamAttempt{stream: st, remote: of.Remote, isSpilling: true})
+	return d.runStreamAttempt(ctx, &streamAttempt{snapshotStream: st, remote: of.Remote, isSpilling: true})
 }
 
 // Extract dumps one database from a snapshot of its server, by starting a temporary server. Both targets must be temporary (scratch) instances.

@@ -12,14 +12,14 @@ import (
 
 const copyRefusalDuration = time.Hour
 
-// copyRefusal records the last attempt to fetch a copy of a service's snapshot that failed for lack of disk space.
-type copyRefusal struct {
+// snapshotCopyRefusal records the last attempt to fetch a copy of a service's snapshot that failed for lack of disk space.
+type snapshotCopyRefusal struct {
 	why  error
 	at   time.Time
 	free int64 // free disk space before the attempt
 }
 
-func (r copyRefusal) stillApplies(free int64) bool {
+func (r snapshotCopyRefusal) stillApplies(free int64) bool {
 	return time.Since(r.at) < copyRefusalDuration && free <= r.free+budget.Small
 }
 
@@ -33,11 +33,11 @@ func (d *Store) FetchCopy(ctx context.Context, s *state.State, snap state.Snapsh
 		return err
 	}
 	found, _ := d.refused.Load(snap.CustodyKey())
-	if last, _ := found.(copyRefusal); last.stillApplies(space.Free) {
+	if last, _ := found.(snapshotCopyRefusal); last.stillApplies(space.Free) {
 		return last.why
 	}
 	if err = d.fetchWithinBudget(ctx, s, snap, dataDir); disk.IsFull(err) {
-		d.refused.Store(snap.CustodyKey(), copyRefusal{err, time.Now(), space.Free})
+		d.refused.Store(snap.CustodyKey(), snapshotCopyRefusal{err, time.Now(), space.Free})
 	} else if err == nil {
 		d.refused.Delete(snap.CustodyKey())
 	}
@@ -45,19 +45,19 @@ func (d *Store) FetchCopy(ctx context.Context, s *state.State, snap state.Snapsh
 }
 
 func (d *Store) fetchWithinBudget(ctx context.Context, s *state.State, snap state.Snapshot, dataDir string) error {
-	need, err := d.roomForCopy(ctx, s, snap)
+	need, err := d.estimateSpaceForCopy(ctx, s, snap)
 	if err != nil {
 		return err
 	}
 	if err := d.reserveSpace(ctx, dataDir, need); err != nil {
 		return err
 	}
-	return withinBudget(ctx, dataDir, nil, func(ctx context.Context) error { return d.Fetch(ctx, s, snap) })
+	return runWithinDiskBudget(ctx, dataDir, nil, func(ctx context.Context) error { return d.Fetch(ctx, s, snap) })
 }
 
-// roomForCopy estimates the disk space for a snapshot's copy. The estimate is low, except where a failed attempt would waste a download from a
+// estimateSpaceForCopy estimates the disk space for a snapshot's copy. The estimate is low, except where a failed attempt would waste a download from a
 // remote.
-func (d *Store) roomForCopy(ctx context.Context, s *state.State, snap state.Snapshot) (int64, error) {
+func (d *Store) estimateSpaceForCopy(ctx context.Context, s *state.State, snap state.Snapshot) (int64, error) {
 	if snap.Remote == "" {
 		return snap.Stored, nil
 	}

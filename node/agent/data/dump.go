@@ -83,9 +83,9 @@ func (d *Store) dump(ctx context.Context, s *state.State, t Target, users Users,
 	}
 	defer d.releaseDump(from)
 	if to != "" {
-		return d.put(ctx, s, t, from, users, destination{node: to})
+		return d.put(ctx, s, t, from, users, snapshotDestination{node: to})
 	}
-	return d.storeOrStream(ctx, s, t, from, users, false)
+	return d.storeLocallyOrOnRemote(ctx, s, t, from, users, false)
 }
 
 // DumpRaw puts the state of a target that is stopped into the store as raw gives it, as far as its disk can read it.
@@ -96,7 +96,7 @@ func (d *Store) DumpRaw(ctx context.Context, s *state.State, t Target, raw func(
 	if err != nil {
 		return Dumped{}, err
 	}
-	return d.storeOrStream(ctx, s, t, dumpSource{Payload: p}, Ended, true)
+	return d.storeLocallyOrOnRemote(ctx, s, t, dumpSource{Payload: p}, Ended, true)
 }
 
 // keep puts a directory of a component into the store of a node; "": this one.
@@ -129,14 +129,14 @@ func (d *Store) Taken(component string) bool {
 }
 
 // put stores a payload at a destination.
-func (d *Store) put(ctx context.Context, s *state.State, t Target, p dumpSource, users Users, to destination) (Dumped, error) {
+func (d *Store) put(ctx context.Context, s *state.State, t Target, p dumpSource, users Users, to snapshotDestination) (Dumped, error) {
 	r, final := t.Spec, users == Ended
 	known, _ := knownRoots(s, r.CustodyKey())
 	key, err := d.Key(ctx, r.CustodyKey())
 	if err != nil {
 		return Dumped{}, err
 	}
-	opts := snapshotstore.StateOptions{Name: r.CustodyKey(), CacheDir: t.scanCache(), Known: known, Quiet: final, Key: key, Salvage: to.salvage, Visit: p.beginSurvey(nil)}
+	opts := snapshotstore.StateOptions{Name: r.CustodyKey(), CacheDir: t.scanCacheDir(), Known: known, Quiet: final, Key: key, Salvage: to.salvage, Visit: p.beginGatheringFileFacts(nil)}
 	var info snapshotstore.StateInfo
 	var outline *snapshotstore.Outline
 	if to.remote == "" {
@@ -153,14 +153,14 @@ func (d *Store) put(ctx context.Context, s *state.State, t Target, p dumpSource,
 		d.cfg.Objects.Settle(info.Root)
 		return Dumped{}, otherWriterError(r)
 	}
-	out, err := d.describe(ctx, s, t, p.payload(), info, key, to.node)
+	out, err := d.describe(ctx, s, t, p.payloadWithFacts(), info, key, to.node)
 	if err != nil {
 		return Dumped{}, err
 	}
 	out.Live, out.Snapshot.Remote = live, to.remote
 	newest, _ := s.NewestSnapshot(r.CustodyKey(), nil)
 	out.Unchanged = info.AtRest && newest.ID == out.Snapshot.ID && newest.Remote == to.remote
-	return d.finishPut(ctx, out, warmCopy{outline: outline, key: key, survey: p.survey})
+	return d.finishStoringSnapshot(ctx, out, warmCopy{outline: outline, key: key, survey: p.survey})
 }
 
 // describe returns the snapshot of a payload whose files are stored, and puts its facts beside them.

@@ -19,7 +19,7 @@ func (d *Store) Import(ctx context.Context, snap state.Snapshot, from io.Reader,
 		return snap, err
 	}
 	defer draft.Close()
-	err = withinBudget(ctx, d.cfg.Objects.Dir(), nil, func(ctx context.Context) error {
+	err = runWithinDiskBudget(ctx, d.cfg.Objects.Dir(), nil, func(ctx context.Context) error {
 		info, err := draft.Import(ctx, from, opts)
 		snap.ID, snap.Size, snap.Stored, snap.Files = info.Root.String(), int64(info.Bytes), int64(info.Stored), int64(info.Files)
 		if err == nil { // read to the end, because the sender may still report a wrong checksum

@@ -19,13 +19,13 @@ import (
 // written. The directory is missing meanwhile, so no service can start on half-restored data.
 
 const (
-	inPlaceFile = "in-place"
-	warmDir     = ".state.warm" // the directory in which the snapshot store keeps the warm copy of STAGE/state
+	inPlaceRestoreMarkerFile = "in-place"
+	warmCopyDirName          = ".state.warm" // the directory in which the snapshot store keeps the warm copy of STAGE/state
 )
 
 // InPlace reports whether an unfinished in-place restore has taken the service's files. In that case there is no previous data to return to.
 func (s Stage) InPlace() bool {
-	_, err := os.Lstat(filepath.Join(string(s), inPlaceFile))
+	_, err := os.Lstat(filepath.Join(string(s), inPlaceRestoreMarkerFile))
 	return err == nil
 }
 
@@ -33,7 +33,7 @@ func (s Stage) InPlace() bool {
 func (t Target) resumeInPlaceFiles() {
 	if t.Stage.InPlace() {
 		for _, dir := range []string{filepath.Join(string(t.Stage), "state"), statedir.Incoming(t.Instance.StateDir, !types.Runs(t.Instance.Type))} {
-			_ = os.Rename(dir, filepath.Join(string(t.Stage), warmDir)) // usually the directory does not exist
+			_ = os.Rename(dir, filepath.Join(string(t.Stage), warmCopyDirName)) // usually the directory does not exist
 		}
 	}
 }
@@ -70,7 +70,7 @@ func (d *Store) needsInPlaceRestore(ctx context.Context, t Target, snap state.Sn
 	if types.HasPlainFiles(t.Instance.Type) && disk.Same(t.Instance.StateDir, stage) {
 		present = disk.Used(ctx, t.Instance.StateDir)
 	}
-	d.makeRoom(ctx, need-present)
+	d.makeRoomOnDisk(ctx, need-present)
 	if disk.RoomFor(stage, need) == nil {
 		return false, nil
 	}
@@ -83,9 +83,9 @@ func (d *Store) needsInPlaceRestore(ctx context.Context, t Target, snap state.Sn
 	return true, nil
 }
 
-// beginInPlaceIfNeeded begins an in-place restore if there is no space for two copies. Before that, it makes sure that the whole snapshot is
+// beginInPlaceRestoreIfNeeded begins an in-place restore if there is no space for two copies. Before that, it makes sure that the whole snapshot is
 // readable.
-func (d *Store) beginInPlaceIfNeeded(ctx context.Context, t Target, snap state.Snapshot) error {
+func (d *Store) beginInPlaceRestoreIfNeeded(ctx context.Context, t Target, snap state.Snapshot) error {
 	whole, _ := d.readThrough.LoadAndDelete(t.Stage)
 	dir, err := t.Stage.path("state")
 	if err != nil {
@@ -95,7 +95,7 @@ func (d *Store) beginInPlaceIfNeeded(ctx context.Context, t Target, snap state.S
 	if hasWarmCopy(dir) && (whole != snap.ID || t.Stage.InPlace()) {
 		return nil
 	}
-	warm := filepath.Join(string(t.Stage), warmDir)
+	warm := filepath.Join(string(t.Stage), warmCopyDirName)
 	for _, left := range []string{warm, dir} {
 		if err := statedir.Remove(left); err != nil {
 			return err
@@ -118,14 +118,14 @@ func (d *Store) beginInPlaceIfNeeded(ctx context.Context, t Target, snap state.S
 
 // adoptAsWarmCopy moves a service's data directory into the stage, where it becomes the warm copy of an in-place restore.
 func (s Stage) adoptAsWarmCopy(files string) error {
-	warm, begun := filepath.Join(string(s), warmDir), s.InPlace()
-	if err := durable.WriteFile(filepath.Join(string(s), inPlaceFile), nil, 0o600); err != nil {
+	warm, begun := filepath.Join(string(s), warmCopyDirName), s.InPlace()
+	if err := durable.WriteFile(filepath.Join(string(s), inPlaceRestoreMarkerFile), nil, 0o600); err != nil {
 		return err
 	}
 	if err := os.Rename(files, warm); err != nil && begun {
 		return err
 	} else if err != nil {
-		return errors.Join(err, s.endInPlace())
+		return errors.Join(err, s.endInPlaceRestore())
 	}
 	if err := errors.Join(durable.SyncDir(string(s)), durable.SyncDir(filepath.Dir(files))); err != nil {
 		return err
@@ -133,16 +133,16 @@ func (s Stage) adoptAsWarmCopy(files string) error {
 	return statedir.Unmark(warm)
 }
 
-func (s Stage) endInPlace() error {
-	if err := os.Remove(filepath.Join(string(s), inPlaceFile)); err != nil {
+func (s Stage) endInPlaceRestore() error {
+	if err := os.Remove(filepath.Join(string(s), inPlaceRestoreMarkerFile)); err != nil {
 		return err
 	}
 	return durable.SyncDir(string(s))
 }
 
-// endInPlace completes an in-place Load, whose first attempt returned l and err.
-func (d *Store) endInPlace(ctx context.Context, t Target, snap state.Snapshot, l Loaded, err error) (Loaded, error) {
-	warm := filepath.Join(string(t.Stage), warmDir)
+// endInPlaceRestore completes an in-place Load, whose first attempt returned l and err.
+func (d *Store) endInPlaceRestore(ctx context.Context, t Target, snap state.Snapshot, l Loaded, err error) (Loaded, error) {
+	warm := filepath.Join(string(t.Stage), warmCopyDirName)
 	defer t.resumeInPlaceFiles()
 	if disk.IsFull(err) || errors.Is(err, os.ErrPermission) { // new files were written before old ones were deleted, or a file is protected
 		if err = d.checkChunkHashes(ctx, snap); err == nil {
@@ -153,7 +153,7 @@ func (d *Store) endInPlace(ctx context.Context, t Target, snap state.Snapshot, l
 		}
 	}
 	if err == nil {
-		err = t.Stage.endInPlace()
+		err = t.Stage.endInPlaceRestore()
 	}
 	if err != nil {
 		return Loaded{Replaced: true}, fmt.Errorf("%w; the restore has already changed some files, which are kept in %s until the restore can continue", err, warm)

@@ -31,7 +31,7 @@ func (d *Store) Load(ctx context.Context, t Target, snap state.Snapshot) (Loaded
 		return Loaded{}, fmt.Errorf("snapshot %d is an intermediate copy of a database server's snapshot: restore the original snapshot instead", snap.Generation)
 	}
 	defer d.stages.Lock(string(t.Stage))()
-	err := d.beginInPlaceIfNeeded(ctx, t, snap)
+	err := d.beginInPlaceRestoreIfNeeded(ctx, t, snap)
 	var l Loaded
 	if err == nil {
 		l, err = d.load(ctx, t, snap)
@@ -39,7 +39,7 @@ func (d *Store) Load(ctx context.Context, t Target, snap state.Snapshot) (Loaded
 	if !t.Stage.InPlace() {
 		return l, err
 	}
-	return d.endInPlace(ctx, t, snap, l, err)
+	return d.endInPlaceRestore(ctx, t, snap, l, err)
 }
 
 func (d *Store) load(ctx context.Context, t Target, snap state.Snapshot) (Loaded, error) {
@@ -140,7 +140,7 @@ func (d *Store) Room(ctx context.Context, snap state.Snapshot) int64 {
 
 // hasWarmCopy reports whether the store has prepared a directory beside dir.
 func hasWarmCopy(dir string) bool {
-	_, err := os.Lstat(filepath.Join(filepath.Dir(dir), warmDir))
+	_, err := os.Lstat(filepath.Join(filepath.Dir(dir), warmCopyDirName))
 	return err == nil
 }
 
@@ -172,7 +172,7 @@ func (d *Store) restore(ctx context.Context, snap state.Snapshot, dir string, in
 }
 
 func (d *Store) write(ctx context.Context, snap state.Snapshot, dir string, opts snapshotstore.RestoreOptions) (info snapshotstore.RestoreInfo, err error) {
-	err = d.read(ctx, snap, func(from snapshotstore.Contents, root snapshotstore.ID) (err error) {
+	err = d.readSnapshot(ctx, snap, func(from snapshotstore.Contents, root snapshotstore.ID) (err error) {
 		info, err = from.RestoreState(ctx, root, dir, opts)
 		return err
 	})
@@ -199,7 +199,7 @@ func (d *Store) warmWith(ctx context.Context, s *state.State, snap state.Snapsho
 		return err
 	}
 	if disk.Same(string(stage), d.cfg.Objects.Dir()) {
-		d.makeRoom(ctx, need)
+		d.makeRoomOnDisk(ctx, need)
 	}
 	if err := disk.RoomFor(string(stage), need); err != nil {
 		return err

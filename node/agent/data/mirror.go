@@ -44,7 +44,7 @@ func (t Target) growMirrorFor(ctx context.Context, bytes, files int64) error {
 	return t.Mirror.MakeRoom(ctx, bytes+files*fileOverhead+budget.NodeReserve(space.Size+bytes)-disk.Used(ctx, string(t.Stage)))
 }
 
-// WarmFor is like Warm, but also works for a target on a mirror, and for a snapshot that this node took itself.
+// WarmFor unpacks a snapshot ahead of a load, like Warm, but also for a target on a mirror, and for a snapshot that this node took itself.
 func (d *Store) WarmFor(ctx context.Context, s *state.State, snap state.Snapshot, t Target) error {
 	if t.Mirror == nil && snap.Node != d.cfg.Node {
 		return d.Warm(ctx, s, snap, t.Stage)
@@ -67,9 +67,9 @@ func (d *Store) SweepStage(stage Stage) error {
 // ForgetScans deletes the scan cache of a stage on a mirror, so that the next dump reads every file.
 func (s Stage) ForgetScans() error { return os.RemoveAll(filepath.Join(string(s), scansDir)) }
 
-// scanCache returns the directory for snapshotstore.StateOptions.CacheDir. It is on the mirror, so that after a failover the next node need not read
+// scanCacheDir returns the directory for snapshotstore.StateOptions.CacheDir. It is on the mirror, so that after a failover the next node need not read
 // all files.
-func (t Target) scanCache() string {
+func (t Target) scanCacheDir() string {
 	if t.Mirror == nil || !types.HasPlainFiles(t.Instance.Type) {
 		return ""
 	}

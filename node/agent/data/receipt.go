@@ -12,23 +12,23 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 )
 
-// receiptFile records up to which snapshot this node's copy of the data is saved. It is in the stage, so that an older release, which would not
+// snapshotReceiptFile records up to which snapshot this node's copy of the data is saved. It is in the stage, so that an older release, which would not
 // update it, deletes it before starting any service.
-const receiptFile = "receipt.json"
+const snapshotReceiptFile = "receipt.json"
 
-// Receipt returns the record of which snapshot contains this node's copy of the data. A missing or damaged file gives a receipt that covers nothing.
+// Receipt returns the record of which snapshot contains this node's copy of the data. A missing or damaged file gives a record of no snapshot.
 func (s Stage) Receipt() reconcile.Receipt {
 	var x reconcile.Receipt
-	text, err := os.ReadFile(filepath.Join(string(s), receiptFile))
+	text, err := os.ReadFile(filepath.Join(string(s), snapshotReceiptFile))
 	if err != nil || json.Unmarshal(text, &x) != nil {
 		return reconcile.Receipt{}
 	}
 	return x
 }
 
-// PutReceipt replaces the receipt.
+// PutReceipt replaces the record of which snapshot contains this node's copy of the data.
 func (s Stage) PutReceipt(x reconcile.Receipt) error {
-	path, err := s.path(receiptFile)
+	path, err := s.path(snapshotReceiptFile)
 	if err != nil {
 		return err
 	}
@@ -39,9 +39,9 @@ func (s Stage) PutReceipt(x reconcile.Receipt) error {
 	return durable.WriteFile(path, text, 0o600)
 }
 
-// DiscardReceipt durably removes the receipt, if there is one.
+// DiscardReceipt durably removes the record of which snapshot contains this node's copy of the data, if there is one.
 func (s Stage) DiscardReceipt() error {
-	path := filepath.Join(string(s), receiptFile)
+	path := filepath.Join(string(s), snapshotReceiptFile)
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) || statedir.Place(s).IsAway() { // check first, because Remove would fail on a read-only disk
 		return nil
 	}

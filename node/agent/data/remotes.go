@@ -52,15 +52,15 @@ func (d *Store) warmCopyOf(component string) (warmCopy, bool) {
 	return warm, ok
 }
 
-// destination says where put sends a snapshot. The zero value means this node's store.
-type destination struct {
+// snapshotDestination says where put sends a snapshot. The zero value means this node's store.
+type snapshotDestination struct {
 	node    string
 	remote  string
 	salvage bool
 }
 
-// storeOrStream puts dumped data into the local store, or streams it to a backup remote if it would fill the disk too much.
-func (d *Store) storeOrStream(ctx context.Context, s *state.State, t Target, p dumpSource, users Users, salvage bool) (Dumped, error) {
+// storeLocallyOrOnRemote puts dumped data into the local store, or streams it to a backup remote if it would fill the disk too much.
+func (d *Store) storeLocallyOrOnRemote(ctx context.Context, s *state.State, t Target, p dumpSource, users Users, salvage bool) (Dumped, error) {
 	component := t.Spec.CustodyKey()
 	warm, _ := d.warmCopyOf(component)
 	space, err := disk.SpaceAt(string(t.dumpStage()))
@@ -75,15 +75,15 @@ func (d *Store) storeOrStream(ctx context.Context, s *state.State, t Target, p d
 	case remote != "":
 		places = space.Disk().Places(d.estimateStoreGrowth(ctx, s, component, space, p.Dir), hurried)
 	case users == Running && !space.Disk().Admits(d.estimateStoreGrowth(ctx, s, component, space, p.Dir)):
-		if err := d.roomForFiles(ctx, t, space, p.Dir); err != nil {
+		if err := d.reserveSpaceForFiles(ctx, t, space, p.Dir); err != nil {
 			return Dumped{}, err
 		}
 	}
-	return d.tryPlaces(ctx, places, func(at budget.Place) (Dumped, error) {
+	return d.tryStoragePlaces(ctx, places, func(at budget.Place) (Dumped, error) {
 		if at == budget.Store {
-			return d.putLocally(ctx, s, t, p, users, destination{salvage: salvage})
+			return d.storeDumpLocally(ctx, s, t, p, users, snapshotDestination{salvage: salvage})
 		}
-		return d.put(ctx, s, t, p, users, destination{salvage: salvage, remote: remote})
+		return d.put(ctx, s, t, p, users, snapshotDestination{salvage: salvage, remote: remote})
 	})
 }
 
@@ -95,8 +95,8 @@ func (d *Store) remoteFor(component string) string {
 	return d.remotes.RemoteFor(component)
 }
 
-// tryPlaces calls put for each storage place in turn, moving to the next if the disk is full or the remote fails.
-func (d *Store) tryPlaces(ctx context.Context, places []budget.Place, put func(budget.Place) (Dumped, error)) (Dumped, error) {
+// tryStoragePlaces calls put for each storage place in turn, moving to the next if the disk is full or the remote fails.
+func (d *Store) tryStoragePlaces(ctx context.Context, places []budget.Place, put func(budget.Place) (Dumped, error)) (Dumped, error) {
 	var here, there error = syscall.ENOSPC, nil
 	for _, at := range places {
 		switch out, err := put(at); {
@@ -104,18 +104,18 @@ func (d *Store) tryPlaces(ctx context.Context, places []budget.Place, put func(b
 			there = err
 		case disk.IsFull(err) && at == budget.Store:
 			here = err
-			d.makeRoom(ctx, budget.Small) // frees what the failed attempt left in the store
+			d.makeRoomOnDisk(ctx, budget.Small) // frees what the failed attempt left in the store
 		default:
 			return out, err
 		}
 	}
 	if there == nil {
-		return Dumped{}, withRemoteHint(here)
+		return Dumped{}, addBackupRemoteHint(here)
 	}
 	return Dumped{}, fmt.Errorf("a second copy of the data does not fit on the disk (%w), and cannot be sent to %w", here, there)
 }
 
-func withRemoteHint(full error) error {
+func addBackupRemoteHint(full error) error {
 	return fmt.Errorf("%w; a snapshot needs no local disk space if it can be sent to a backup remote on another disk", full)
 }
 
@@ -151,9 +151,9 @@ func (d *Store) wrapRemoteError(snap state.Snapshot, err error) error {
 	return err
 }
 
-// finishPut completes a put. An outline is uploaded to its remote now, while its files still exist; changes on top of an outline are uploaded later,
+// finishStoringSnapshot completes a put. An outline is uploaded to its remote now, while its files still exist; changes on top of an outline are uploaded later,
 // in Record. If out is a warm copy, next is remembered as the current one.
-func (d *Store) finishPut(ctx context.Context, out Dumped, next warmCopy) (Dumped, error) {
+func (d *Store) finishStoringSnapshot(ctx context.Context, out Dumped, next warmCopy) (Dumped, error) {
 	snap := out.Snapshot
 	if next.outline != nil {
 		sent, err := d.remotes.Deposit(ctx, snap, out.Live)
@@ -168,7 +168,7 @@ func (d *Store) finishPut(ctx context.Context, out Dumped, next warmCopy) (Dumpe
 	if out.Live {
 		next.snapshot = snap
 	}
-	d.replaceWarm(snap.CustodyKey(), next)
+	d.replaceWarmCopy(snap.CustodyKey(), next)
 	return out, nil
 }
 
@@ -186,7 +186,7 @@ func (d *Store) CompleteWarmCopy(ctx context.Context, s *state.State, t Target, 
 		return sent, err
 	}
 	defer d.releaseDump(from)
-	info, err := d.cfg.Objects.PutState(ctx, from.Dir, snapshotstore.StateOptions{Name: component, CacheDir: t.scanCache(), Key: warm.key, Over: warm.outline})
+	info, err := d.cfg.Objects.PutState(ctx, from.Dir, snapshotstore.StateOptions{Name: component, CacheDir: t.scanCacheDir(), Key: warm.key, Over: warm.outline})
 	if err != nil {
 		return sent, err
 	}
@@ -225,8 +225,8 @@ func (d *Store) Settle(snap state.Snapshot) {
 	}
 }
 
-// replaceWarm releases the current warm copy of a service's data, and remembers next instead, unless that is empty.
-func (d *Store) replaceWarm(component string, next warmCopy) {
+// replaceWarmCopy releases the current warm copy of a service's data, and remembers next instead, unless that is empty.
+func (d *Store) replaceWarmCopy(component string, next warmCopy) {
 	if was, ok := d.warm.LoadAndDelete(component); ok {
 		d.Settle(was.(warmCopy).snapshot)
 	}
@@ -247,8 +247,8 @@ func (d *Store) fetchTree(ctx context.Context, snap state.Snapshot, tree string,
 	return d.wrapRemoteError(snap, d.cfg.Objects.Fetch(ctx, root, d.remotes.Sources(snap), snapshotstore.FetchOptions{Outline: opts.Outline, Patient: true}))
 }
 
-// read calls use with the contents of a snapshot, which cannot be evicted meanwhile. Call Reach first.
-func (d *Store) read(ctx context.Context, snap state.Snapshot, use func(from snapshotstore.Contents, root snapshotstore.ID) error) error {
+// readSnapshot calls use with the contents of a snapshot, which cannot be evicted meanwhile. Call Reach first.
+func (d *Store) readSnapshot(ctx context.Context, snap state.Snapshot, use func(from snapshotstore.Contents, root snapshotstore.ID) error) error {
 	root, err := snapshotstore.ParseID(snap.ID)
 	if err != nil {
 		return err
@@ -257,7 +257,7 @@ func (d *Store) read(ctx context.Context, snap state.Snapshot, use func(from sna
 		return use(d.cfg.Objects, root)
 	}
 	defer d.cfg.Objects.Hold().Release()
-	_, _ = d.cfg.Objects.HasTree(ctx, root) // this puts the tree under the hold; use reports any error
+	_, _ = d.cfg.Objects.HasTree(ctx, root) // fetching protects the tree from deletion while it is read; use reports any error
 	if !d.isOnRemote(snap) {
 		return use(d.cfg.Objects, root)
 	}
@@ -272,13 +272,13 @@ func (d *Store) read(ctx context.Context, snap state.Snapshot, use func(from sna
 
 // Export writes a file or directory of a snapshot as a tar archive, or everything if path is "". Call Reach first.
 func (d *Store) Export(ctx context.Context, snap state.Snapshot, path string, w io.Writer) error {
-	return d.read(ctx, snap, func(from snapshotstore.Contents, root snapshotstore.ID) error {
+	return d.readSnapshot(ctx, snap, func(from snapshotstore.Contents, root snapshotstore.ID) error {
 		return from.ExportPart(ctx, root, path, w)
 	})
 }
 
 func (d *Store) checkChunkHashes(ctx context.Context, snap state.Snapshot) error {
-	return d.read(ctx, snap, func(from snapshotstore.Contents, root snapshotstore.ID) error {
+	return d.readSnapshot(ctx, snap, func(from snapshotstore.Contents, root snapshotstore.ID) error {
 		return from.ReadThrough(ctx, root, nil)
 	})
 }

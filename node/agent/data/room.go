@@ -24,9 +24,9 @@ const (
 	minDiskCheckInterval, maxDiskCheckInterval = 5 * time.Millisecond, 250 * time.Millisecond
 )
 
-// withinBudget cancels work before it uses the disk space at dir that is reserved for services. wrote, if not nil, reports whether this work is what
+// runWithinDiskBudget cancels work before it uses the disk space at dir that is reserved for services. wrote, if not nil, reports whether this work is what
 // fills the disk.
-func withinBudget(ctx context.Context, dir string, wrote func() bool, work func(context.Context) error) error {
+func runWithinDiskBudget(ctx context.Context, dir string, wrote func() bool, work func(context.Context) error) error {
 	before, err := disk.SpaceAt(dir)
 	if err != nil {
 		return err
@@ -62,7 +62,7 @@ func (d *Store) reserveSpace(ctx context.Context, dir string, bytes int64) error
 		return err
 	}
 	if bytes <= d.budgetWithEmptyStore(space) {
-		d.makeRoom(ctx, bytes)
+		d.makeRoomOnDisk(ctx, bytes)
 	}
 	if err := disk.WithinBudget(dir, bytes); err != nil {
 		return fmt.Errorf("at least %w; see isonomia df", err)
@@ -74,19 +74,19 @@ func (d *Store) budgetWithEmptyStore(space disk.Space) int64 {
 	return max(space.Budget()+d.cfg.Objects.Stats().Disk, budget.Small)
 }
 
-// roomForFiles is like reserveSpace, for the snapshot of a directory that fits only if it compresses well. It measures the compressed size first.
-func (d *Store) roomForFiles(ctx context.Context, t Target, space disk.Space, dir string) error {
+// reserveSpaceForFiles is like reserveSpace, for the snapshot of a directory that fits only if it compresses well. It measures the compressed size first.
+func (d *Store) reserveSpaceForFiles(ctx context.Context, t Target, space disk.Space, dir string) error {
 	component := t.Spec.CustodyKey()
 	key, err := d.Key(ctx, component)
 	if err != nil {
 		return err
 	}
-	need, err := d.cfg.Objects.Measure(ctx, dir, snapshotstore.StateOptions{Name: component, CacheDir: t.scanCache(), Key: key}, d.budgetWithEmptyStore(space))
+	need, err := d.cfg.Objects.Measure(ctx, dir, snapshotstore.StateOptions{Name: component, CacheDir: t.scanCacheDir(), Key: key}, d.budgetWithEmptyStore(space))
 	if err != nil {
 		return err
 	}
 	if err := d.reserveSpace(ctx, d.cfg.Objects.Dir(), need); err != nil {
-		return withRemoteHint(fmt.Errorf("a second copy of the data (%s) does not fit on the disk: %w", units.Bytes(disk.Used(ctx, dir)), err))
+		return addBackupRemoteHint(fmt.Errorf("a second copy of the data (%s) does not fit on the disk: %w", units.Bytes(disk.Used(ctx, dir)), err))
 	}
 	return nil
 }
@@ -98,9 +98,9 @@ func (d *Store) dumpWithinBudget(ctx context.Context, s *state.State, t Target, 
 		}
 	}
 	if last, ok := s.NewestSnapshot(t.Spec.CustodyKey(), nil); ok && !types.HasPlainFiles(last.Type) {
-		d.makeRoom(ctx, last.Size)
+		d.makeRoomOnDisk(ctx, last.Size)
 	}
-	err = withinBudget(ctx, dir, func() bool { return hasFiles(dir) }, func(ctx context.Context) (err error) {
+	err = runWithinDiskBudget(ctx, dir, func() bool { return hasFiles(dir) }, func(ctx context.Context) (err error) {
 		p, err = t.Module.Dump(ctx, t.Instance, dir, false)
 		return err
 	})
@@ -109,29 +109,29 @@ func (d *Store) dumpWithinBudget(ctx context.Context, s *state.State, t Target, 
 
 // DumpUnhurried is like Dump, for stopped data that no service is waiting for. It does not use the disk space that is reserved for services.
 func (d *Store) DumpUnhurried(ctx context.Context, s *state.State, t Target) (out Dumped, err error) {
-	err = withinBudget(ctx, d.cfg.Objects.Dir(), nil, func(ctx context.Context) (err error) {
+	err = runWithinDiskBudget(ctx, d.cfg.Objects.Dir(), nil, func(ctx context.Context) (err error) {
 		out, err = d.Dump(ctx, s, t, Ended)
 		return err
 	})
 	if disk.IsFull(err) {
-		d.makeRoom(ctx, budget.Small) // frees what the failed attempt left in the store
+		d.makeRoomOnDisk(ctx, budget.Small) // frees what the failed attempt left in the store
 	}
 	return out, err
 }
 
-// putLocally calls put for this node's store. Stopped data may use the space reserved for services, because a move or a restore is waiting for it.
-func (d *Store) putLocally(ctx context.Context, s *state.State, t Target, p dumpSource, users Users, here destination) (out Dumped, err error) {
+// storeDumpLocally calls put for this node's store. Stopped data may use the space reserved for services, because a move or a restore is waiting for it.
+func (d *Store) storeDumpLocally(ctx context.Context, s *state.State, t Target, p dumpSource, users Users, here snapshotDestination) (out Dumped, err error) {
 	if users == Ended {
 		return d.put(ctx, s, t, p, users, here)
 	}
-	err = withinBudget(ctx, string(t.dumpStage()), nil, func(ctx context.Context) (err error) {
+	err = runWithinDiskBudget(ctx, string(t.dumpStage()), nil, func(ctx context.Context) (err error) {
 		out, err = d.put(ctx, s, t, p, users, here)
 		return err
 	})
 	return out, err
 }
 
-func (d *Store) makeRoom(ctx context.Context, bytes int64) {
+func (d *Store) makeRoomOnDisk(ctx context.Context, bytes int64) {
 	if d.cfg.MakeRoom != nil {
 		d.cfg.MakeRoom(ctx, bytes)
 	}

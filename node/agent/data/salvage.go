@@ -53,7 +53,7 @@ func (d *Store) Salvage(ctx context.Context, s *state.State, t Target, base, str
 		if f.Status != api.SalvageMissing || !slices.ContainsFunc(paths, func(chosen string) bool { return isBelow(f.Path, chosen) }) {
 			continue
 		}
-		switch err := d.addFile(ctx, stray, f.Path, root); {
+		switch err := d.restoreSnapshotFile(ctx, stray, f.Path, root); {
 		case errors.Is(err, fs.ErrExist):
 			f.Status = api.SalvageTaken
 		case err != nil:
@@ -105,8 +105,8 @@ func (d *Store) changedFiles(ctx context.Context, s *state.State, base, stray st
 	return files, err
 }
 
-// addFile copies one file of a snapshot into root, and creates its parent directories.
-func (d *Store) addFile(ctx context.Context, snap state.Snapshot, file string, root *os.Root) error {
+// restoreSnapshotFile copies one file of a snapshot into root, and creates its parent directories.
+func (d *Store) restoreSnapshotFile(ctx context.Context, snap state.Snapshot, file string, root *os.Root) error {
 	r, w := io.Pipe()
 	var exporting sync.WaitGroup
 	defer exporting.Wait()

@@ -15,7 +15,7 @@ type dumpSource struct {
 	activate.Payload
 	stageDir string            // the directory in the stage that the module dumped into, or ""
 	describe statedir.Describe // nil if Payload already has the facts
-	survey   *statedir.Survey  // the input for describe
+	survey   *statedir.Survey  // information about the scanned files, from which describe computes the facts
 }
 
 // dumpFromModule makes a module dump the target's data. The caller must release the result.
@@ -50,9 +50,9 @@ func (d *Store) releaseDump(from dumpSource) {
 	}
 }
 
-// beginSurvey returns the function that gathers facts about each file during one scan. warm is the survey of the scan that wrote the cache, or nil.
+// beginGatheringFileFacts returns the function that gathers facts about each file during one scan. warm is the survey of the scan that wrote the cache, or nil.
 // It stays valid for unchanged files, because setting a mark or a capability changes a file's ctime.
-func (f *dumpSource) beginSurvey(warm *statedir.Survey) func(directory.Visited) error {
+func (f *dumpSource) beginGatheringFileFacts(warm *statedir.Survey) func(directory.Visited) error {
 	if f.describe == nil {
 		return nil
 	}
@@ -68,8 +68,8 @@ func (f *dumpSource) beginSurvey(warm *statedir.Survey) func(directory.Visited) 
 	}
 }
 
-// payload returns the dump with its facts filled in. Call it after the scan.
-func (f *dumpSource) payload() activate.Payload {
+// payloadWithFacts returns the dump with its facts filled in. Call it after the scan.
+func (f *dumpSource) payloadWithFacts() activate.Payload {
 	p := f.Payload
 	if f.describe != nil {
 		p.Facts, p.Left = f.describe(f.survey)

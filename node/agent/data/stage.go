@@ -49,7 +49,7 @@ func (s Stage) Sweep() error {
 	}
 	entries, err := os.ReadDir(string(s))
 	for _, e := range entries {
-		if e.Name() != restoringFile && e.Name() != receiptFile && e.Name() != scansDir {
+		if e.Name() != restoringFile && e.Name() != snapshotReceiptFile && e.Name() != scansDir {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(string(s), e.Name())))
 		}
 	}

@@ -18,15 +18,15 @@ import (
 
 type streamKind int
 
-// The kinds of streams. All except streamOfRunning may use the disk space that is reserved for services.
+// The kinds of streams. All except streamOfRunningServer may use the disk space that is reserved for services.
 const (
-	streamOfRunning streamKind = iota
-	streamOfStopped            // a move or a restore waits for this stream
-	streamOfWAL                // adds WAL to the files of the previous snapshot; WAL takes more space in the spool than in the store
+	streamOfRunningServer streamKind = iota
+	streamOfStoppedServer            // a move or a restore waits for this stream
+	streamOfWAL                      // adds WAL to the files of the previous snapshot; WAL takes more space in the spool than in the store
 )
 
-// stream describes a snapshot that is being read from a database server.
-type stream struct {
+// snapshotStream describes a snapshot that is being read from a database server.
+type snapshotStream struct {
 	// after is the newest snapshot of the same data. If there is none, only its system, service and container are set.
 	after state.Snapshot
 	kind  streamKind
@@ -34,46 +34,46 @@ type stream struct {
 	fill func(draft *snapshotstore.Draft, key *[32]byte) (Dumped, error)
 }
 
-// putStream stores a streamed snapshot, and returns once it is complete in the local store or on a remote.
-func (d *Store) putStream(ctx context.Context, st stream) (Dumped, error) {
+// storeStreamedSnapshot stores a streamed snapshot, and returns once it is complete in the local store or on a remote.
+func (d *Store) storeStreamedSnapshot(ctx context.Context, st snapshotStream) (Dumped, error) {
 	remote, places := d.remoteFor(st.after.CustodyKey()), []budget.Place{budget.Store}
 	if remote != "" {
 		places = []budget.Place{budget.Remote, budget.Store}
 	}
-	return d.tryPlaces(ctx, places, func(at budget.Place) (Dumped, error) {
+	return d.tryStoragePlaces(ctx, places, func(at budget.Place) (Dumped, error) {
 		if at == budget.Store {
-			return d.runStreamAttempt(ctx, &streamAttempt{stream: st})
+			return d.runStreamAttempt(ctx, &streamAttempt{snapshotStream: st})
 		}
 		if st.kind != streamOfWAL && st.after.Remote == remote {
-			if out, err := d.runStreamAttempt(ctx, &streamAttempt{stream: st, remote: remote, remoteBase: st.after.ID}); !errors.Is(err, snapshotstore.ErrMissing) {
+			if out, err := d.runStreamAttempt(ctx, &streamAttempt{snapshotStream: st, remote: remote, remoteBase: st.after.ID}); !errors.Is(err, snapshotstore.ErrMissing) {
 				return out, err
 			}
 		}
-		return d.runStreamAttempt(ctx, &streamAttempt{stream: st, remote: remote})
+		return d.runStreamAttempt(ctx, &streamAttempt{snapshotStream: st, remote: remote})
 	})
 }
 
 type streamAttempt struct {
-	stream
+	snapshotStream
 	remote     string // "" if the stream must stay in the local store
 	remoteBase string // the ID of a snapshot that the remote is assumed to have, or ""
 	isSpilling bool
 	sent       int64
 }
 
-// shouldSpill reports whether the stream must now overflow from the disk at dir to the remote. It implements snapshotstore.Spill.Begins.
-func (p *streamAttempt) shouldSpill(dir string, stored int64, staged func() int64) (bool, error) {
+// shouldSpillToRemote reports whether the stream must now overflow from the disk at dir to the remote. It implements snapshotstore.Spill.Begins.
+func (p *streamAttempt) shouldSpillToRemote(dir string, stored int64, staged func() int64) (bool, error) {
 	space, err := disk.SpaceAt(dir)
 	if p.kind == streamOfWAL {
 		stored += p.after.Size
 	}
 	switch {
 	case err != nil || p.isSpilling:
-	case p.remote != "" && p.kind == streamOfStopped:
+	case p.remote != "" && p.kind == streamOfStoppedServer:
 		p.isSpilling = space.Disk().MustSpill(stored)
 	case p.remote != "":
 		p.isSpilling = space.Disk().Spills(stored, 0) && space.Disk().Spills(stored, staged()) // the first, cheap check often avoids walking the stages
-	case p.kind == streamOfRunning && space.Disk().Overdrawn(stored):
+	case p.kind == streamOfRunningServer && space.Disk().Overdrawn(stored):
 		err = overBudgetError(stored, space.Free+stored)
 	}
 	return p.isSpilling, err
@@ -91,7 +91,7 @@ func (d *Store) runStreamAttempt(ctx context.Context, p *streamAttempt) (Dumped,
 	defer draft.Close()
 	staged := sync.OnceValue(func() int64 { return disk.Used(ctx, d.cfg.Stages) })
 	to := snapshotstore.Spill{
-		Begins: func(stored int64) (bool, error) { return p.shouldSpill(d.cfg.Objects.Dir(), stored, staged) },
+		Begins: func(stored int64) (bool, error) { return p.shouldSpillToRemote(d.cfg.Objects.Dir(), stored, staged) },
 		Send: func(parcel snapshotstore.ID) error {
 			return d.uploadToRemote(ctx, p, state.Snapshot{System: p.after.System, Service: p.after.Service, Container: p.after.Container, ID: parcel.String()}, true)
 		},
@@ -127,11 +127,11 @@ func newestSnapshotOrStub(s *state.State, t Target) state.Snapshot {
 
 // dumpStream is like dump, for a module that streams its dump into the store and so needs no temporary disk space.
 func (d *Store) dumpStream(ctx context.Context, s *state.State, t Target, module activate.StreamDumper, users Users) (Dumped, error) {
-	kind := streamOfRunning
+	kind := streamOfRunningServer
 	if users == Ended {
-		kind = streamOfStopped
+		kind = streamOfStoppedServer
 	}
-	return d.putStream(ctx, stream{after: newestSnapshotOrStub(s, t), kind: kind, fill: func(draft *snapshotstore.Draft, key *[32]byte) (Dumped, error) {
+	return d.storeStreamedSnapshot(ctx, snapshotStream{after: newestSnapshotOrStub(s, t), kind: kind, fill: func(draft *snapshotstore.Draft, key *[32]byte) (Dumped, error) {
 		dir, err := t.Stage.empty("dump")
 		if err != nil {
 			return Dumped{}, err

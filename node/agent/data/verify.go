@@ -58,7 +58,7 @@ func (s Stage) Try(ctx context.Context, need int64, test func(context.Context) e
 	if err := checkSpaceForTest(s, need); err != nil {
 		return activate.Untried(err)
 	}
-	err := withinBudget(ctx, string(s), nil, test)
+	err := runWithinDiskBudget(ctx, string(s), nil, test)
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:

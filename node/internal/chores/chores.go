@@ -21,8 +21,8 @@ const KillEvent = "out-of-memory"
 
 // CPU weights, relative to 100 for all services together. Builds get more, because a user waits for them.
 const (
-	buildWeight   = 100
-	scratchWeight = 10
+	buildCPUWeight       = 100
+	testRestoreCPUWeight = 10
 )
 
 // Set tracks the background tasks that run on a node. A nil Set runs them without limits.
@@ -30,7 +30,7 @@ type Set struct {
 	dir  string
 	emit func(api.Event)
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	running []*backgroundTask
 	killed  []*backgroundTask // the newest first
 }
@@ -109,9 +109,9 @@ func (s *Set) finishTask(c *backgroundTask) {
 // cpuWeight returns the CPU weight for all running tasks together. Called with mu held.
 func (s *Set) cpuWeight() int64 {
 	if slices.ContainsFunc(s.running, func(c *backgroundTask) bool { return c.Work == health.BuildWork }) {
-		return buildWeight
+		return buildCPUWeight
 	}
-	return scratchWeight
+	return testRestoreCPUWeight
 }
 
 // Usage is the resource use of a running background task.

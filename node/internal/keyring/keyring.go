@@ -37,7 +37,7 @@ func New(current func() *state.State, keys func(state.Cluster) ([][]byte, error)
 	return Keyring{current, keys}
 }
 
-// Seal encrypts for the present managers. purpose binds the box to its place in State.
+// Seal encrypts data with the present managers' key. purpose binds the ciphertext to its place in State.
 func (r Keyring) Seal(plain []byte, purpose string) ([]byte, error) {
 	keys, err := r.Ready()
 	if err != nil {

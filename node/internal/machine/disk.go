@@ -33,7 +33,7 @@ func TryDisk(ctx context.Context, dir string, m *doctor.Machine) *doctor.Disk {
 	abandoned := make(chan struct{})
 	defer close(abandoned)
 	go func() {
-		d, scratch := tryDisk(dir)
+		d, scratch := probeDisk(dir)
 		select {
 		case measured <- result{d, scratch}:
 		case <-abandoned:
@@ -44,7 +44,7 @@ func TryDisk(ctx context.Context, dir string, m *doctor.Machine) *doctor.Disk {
 	case r := <-measured:
 		defer os.RemoveAll(r.scratch)
 		if r.disk.WriteErr == nil {
-			tryImages(ctx, r.scratch, m)
+			probeImageSupport(ctx, r.scratch, m)
 		}
 		return &r.disk
 	case <-time.After(doctor.Timeout):
@@ -52,21 +52,21 @@ func TryDisk(ctx context.Context, dir string, m *doctor.Machine) *doctor.Disk {
 	}
 }
 
-// tryImages has no timeout: unmounting flushes the disk, and a busy disk is not a broken one.
-func tryImages(ctx context.Context, scratch string, m *doctor.Machine) {
+// probeImageSupport has no timeout: unmounting flushes the disk, and a busy disk is not a broken one.
+func probeImageSupport(ctx context.Context, scratch string, m *doctor.Machine) {
 	if err, tried := m.Features[doctor.CodeMounts]; !tried || err != nil {
 		return
 	}
-	m.Features[doctor.CodeOverlay] = tryOverlay(scratch)
+	m.Features[doctor.CodeOverlay] = probeOverlayMount(scratch)
 	if m.Containers == nil {
 		runtime, err := keeper.TryContainer(ctx, scratch)
 		m.Containers = &doctor.Containers{Runtime: runtime, Err: err, RuntimeFails: errors.Is(err, keeper.ErrRuntimeFails)}
 	}
 }
 
-// tryDisk also returns its temporary directory, if it could make one.
-func tryDisk(dir string) (d doctor.Disk, scratch string) {
-	d.Path = nearestExisting(dir)
+// probeDisk also returns its temporary directory, if it could make one.
+func probeDisk(dir string) (d doctor.Disk, scratch string) {
+	d.Path = nearestExistingAncestor(dir)
 	d.InMemory = disk.InMemory(d.Path)
 	if s, err := disk.SpaceAt(d.Path); err == nil {
 		d.Size, d.Free, d.Inodes, d.InodesFree = s.Size, s.Free, s.Inodes, s.InodesFree
@@ -82,12 +82,12 @@ func tryDisk(dir string) (d doctor.Disk, scratch string) {
 	if d.WriteErr = cmp.Or(os.Mkdir(a, 0o700), os.Mkdir(b, 0o700), os.WriteFile(program, nil, 0o700)); d.WriteErr == nil {
 		d.ExecErr = unix.Access(program, unix.X_OK)
 		d.ExchangeErr = unix.Renameat2(unix.AT_FDCWD, a, unix.AT_FDCWD, b, unix.RENAME_EXCHANGE)
-		d.Sync, d.WriteErr = medianSync(scratch)
+		d.Sync, d.WriteErr = medianFsyncDuration(scratch)
 	}
 	return d, scratch
 }
 
-func nearestExisting(path string) string {
+func nearestExistingAncestor(path string) string {
 	for ; ; path = filepath.Dir(path) {
 		if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) || path == filepath.Dir(path) {
 			return path
@@ -105,7 +105,7 @@ func untraversableDirs(path string) (closed []string) {
 	return closed
 }
 
-func medianSync(dir string) (time.Duration, error) {
+func medianFsyncDuration(dir string) (time.Duration, error) {
 	var times []time.Duration
 	for total := time.Duration(0); len(times) < maxSyncSamples && total < syncBudget; total += times[len(times)-1] {
 		began := time.Now()
@@ -118,8 +118,8 @@ func medianSync(dir string) (time.Duration, error) {
 	return times[(len(times)-1)/2], nil
 }
 
-// tryOverlay makes the root directory of an empty image.
-func tryOverlay(scratch string) error {
+// probeOverlayMount tests overlay mounts, by making the root directory of an empty image.
+func probeOverlayMount(scratch string) error {
 	root := confine.Root{Files: filepath.Join(scratch, "image"), Tmp: filepath.Join(scratch, "tmp"), Work: scratch, Dir: "/"}
 	if err := cmp.Or(os.Mkdir(root.Files, 0o755), os.Mkdir(root.Tmp, 0o755)); err != nil {
 		return err

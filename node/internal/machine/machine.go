@@ -25,10 +25,10 @@ import (
 // TryKernel runs all tests that need no data directory. agent is the pid whose resource limits are reported, or 0 for this process.
 func TryKernel(agent int) *doctor.Machine {
 	m := &doctor.Machine{Root: os.Geteuid() == 0, UDPBuffer: maxUDPBufferSize(), Features: map[doctor.Code]error{
-		doctor.CodePidfd: tryPidfd(), doctor.CodeNamespaces: errRefusedUnless(runner.CanIsolate()), doctor.CodeBPF: address.TryKernel(), doctor.CodeSecrets: trySecrets()}}
+		doctor.CodePidfd: probePidfd(), doctor.CodeNamespaces: errRefusedUnless(runner.CanIsolate()), doctor.CodeBPF: address.TryKernel(), doctor.CodeSecrets: probeSecretsDir()}}
 	if m.Root {
 		m.Features[doctor.CodeMounts] = errRefusedUnless(confine.CanView())
-		m.Features[doctor.CodeMirror] = tryMirror()
+		m.Features[doctor.CodeMirror] = probeDRBD()
 		if apparmor.Needed() {
 			m.Features[doctor.CodeAppArmor] = apparmor.Load()
 		}
@@ -62,13 +62,13 @@ func TryKernel(agent int) *doctor.Machine {
 	m.Kernel = unix.ByteSliceToString(name.Release[:])
 	var clock unix.Timex
 	_, m.ClockErr = unix.Adjtimex(&clock)
-	m.ClockSynchronised = clock.Maxerror < unknownClockError
+	m.ClockSynchronised = clock.Maxerror < unsyncedClockErrorMicros
 	return m
 }
 
-// unknownClockError is the kernel's estimate of the clock's error, in microseconds, while nothing synchronises the clock. The flag STA_UNSYNC would
+// unsyncedClockErrorMicros is the kernel's estimate of the clock's error, in microseconds, while nothing synchronises the clock. The flag STA_UNSYNC would
 // mislead, because chrony leaves it set unless the kernel is to set the hardware clock.
-const unknownClockError = 16_000_000
+const unsyncedClockErrorMicros = 16_000_000
 
 func errRefusedUnless(works bool) error {
 	if works {
@@ -77,7 +77,7 @@ func errRefusedUnless(works bool) error {
 	return doctor.ErrRefused
 }
 
-func tryPidfd() error {
+func probePidfd() error {
 	self, err := unix.PidfdOpen(os.Getpid(), 0)
 	if err != nil {
 		return err
@@ -90,7 +90,7 @@ func tryPidfd() error {
 	return cmp.Or(unix.Close(fd), unix.PidfdSendSignal(self, 0, nil, 0))
 }
 
-func trySecrets() error {
+func probeSecretsDir() error {
 	memory := disk.Memory{Data: rand.Text()} // a random name, so that the agent's own secrets directory is not touched
 	defer memory.Leave()
 	_, err := memory.Find()
@@ -114,8 +114,8 @@ func maxUDPBufferSize() int {
 	return min(enlarge(unix.SO_RCVBUF, unix.SO_RCVBUFFORCE), enlarge(unix.SO_SNDBUF, unix.SO_SNDBUFFORCE))
 }
 
-// tryMirror tests whether DRBD works. If DRBD's programs are installed, it leaves the kernel modules loaded.
-func tryMirror() error {
+// probeDRBD tests whether DRBD works. If DRBD's programs are installed, it leaves the kernel modules loaded.
+func probeDRBD() error {
 	ctx, cancel := context.WithTimeout(context.Background(), doctor.Timeout)
 	defer cancel()
 	return drbd.Check(ctx)

@@ -69,7 +69,7 @@ func AskKeeper(ctx context.Context, dir string) doctor.Keeper {
 	return doctor.Keeper{Runs: true, PID: k.PID(), Err: err}
 }
 
-// OtherOwner returns the owner of a file as sudo names users; "" if it is this user, or there is no file.
+// OtherOwner returns the owner of a file, in the form in which sudo takes a user. It returns "" if that is the current user, or there is no file.
 func OtherOwner(path string) string {
 	var st unix.Stat_t
 	if unix.Stat(path, &st) != nil || int(st.Uid) == os.Geteuid() {

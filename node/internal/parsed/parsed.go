@@ -12,15 +12,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// The model of a deploy is parsed by the node that plans, by the leader that composes, and again when nodes change.
-// Most deploys change little or nothing. So the models that were parsed last are kept.
+// A deploy's model is parsed by the node that plans, by the leader that builds the generation, and again when nodes change. Most deploys change
+// little or nothing, so the most recently parsed models are cached.
 
 const (
-	maxCachedModels = 4
-	maxParsedBytes  = 1 << 19 // total size of the sources; a parsed model takes ten times as much
+	maxCachedModels      = 4
+	maxCachedSourceBytes = 1 << 19 // total size of the sources; a parsed model takes ten times as much
 )
 
-var cache struct {
+var parsedModelCache struct {
 	sync.Mutex
 	last []cacheEntry // oldest first
 }
@@ -32,32 +32,32 @@ type cacheEntry struct {
 	diags  config.Diagnostics
 }
 
-// Model is config.ParseKnown, called once for each content. Callers must not change the model.
+// Model is config.ParseKnown with a cache, keyed by the files' content. Callers must not change the model.
 func Model(src state.Source) (*config.Model, config.Diagnostics) {
-	sum, size := sourceSum(src)
-	cache.Lock()
-	defer cache.Unlock() // held while parsing: a second caller with the same source waits
-	i := slices.IndexFunc(cache.last, func(p cacheEntry) bool { return p.source == sum })
+	sum, size := sourceDigest(src)
+	parsedModelCache.Lock()
+	defer parsedModelCache.Unlock() // held while parsing: a second caller with the same source waits
+	i := slices.IndexFunc(parsedModelCache.last, func(p cacheEntry) bool { return p.source == sum })
 	p := cacheEntry{source: sum, size: size}
 	if i >= 0 {
-		p = cache.last[i]
-		cache.last = slices.Delete(cache.last, i, i+1)
+		p = parsedModelCache.last[i]
+		parsedModelCache.last = slices.Delete(parsedModelCache.last, i, i+1)
 	} else {
 		p.model, p.diags = config.ParseKnown(src)
 	}
-	cache.last = append(cache.last, p)
+	parsedModelCache.last = append(parsedModelCache.last, p)
 	total := 0
-	for i, p := range slices.Backward(cache.last) {
-		if total += p.size; total > maxParsedBytes || len(cache.last)-i > maxCachedModels {
-			cache.last = slices.Delete(cache.last, 0, i+1)
+	for i, p := range slices.Backward(parsedModelCache.last) {
+		if total += p.size; total > maxCachedSourceBytes || len(parsedModelCache.last)-i > maxCachedModels {
+			parsedModelCache.last = slices.Delete(parsedModelCache.last, 0, i+1)
 			break
 		}
 	}
 	return p.model, p.diags
 }
 
-// sourceSum returns a digest of the names and contents of a source's files, and their size.
-func sourceSum(src state.Source) (sum [sha256.Size]byte, size int) {
+// sourceDigest returns a digest of the names and contents of a source's files, and their size.
+func sourceDigest(src state.Source) (sum [sha256.Size]byte, size int) {
 	h := sha256.New()
 	for _, name := range state.SortedKeys(src.Files) {
 		text := src.Files[name]

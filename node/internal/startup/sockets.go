@@ -14,11 +14,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 )
 
-// sockets yields the "tcp" or "udp" sockets in the network of a process, each with the port of its peer, or 0.
-func sockets(pid int, protocol string) iter.Seq2[activate.Socket, int] {
+// socketsOfProcessNetwork yields the "tcp" or "udp" sockets in the network of a process, each with the port of its peer, or 0.
+func socketsOfProcessNetwork(pid int, protocol string) iter.Seq2[activate.Socket, int] {
 	return func(yield func(activate.Socket, int) bool) {
 		for _, table := range []string{protocol, protocol + "6"} {
-			text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", pid, table)) // a process that has ended has none
+			text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", pid, table)) // a process that has ended has no sockets
 			for line := range strings.Lines(string(text)) {
 				s, ok := activate.ParseSocket(line)
 				if !ok {
@@ -33,10 +33,10 @@ func sockets(pid int, protocol string) iter.Seq2[activate.Socket, int] {
 	}
 }
 
-// Listeners returns the ports that are bound in the network of a process.
+// Listeners returns the ports that are bound in the network namespace of a process.
 func Listeners(pid int) (ports health.Ports) {
 	for _, protocol := range []string{"tcp", "udp"} {
-		for s, peer := range sockets(pid, protocol) {
+		for s, peer := range socketsOfProcessNetwork(pid, protocol) {
 			list := &ports.Open
 			if s.Local.Addr().IsLoopback() {
 				list = &ports.Loopback
@@ -51,9 +51,9 @@ func Listeners(pid int) (ports health.Ports) {
 	return ports
 }
 
-// PeerPorts returns the far ports of the TCP connections in the network of a process, also of those that it has just closed.
+// PeerPorts returns the remote ports of the TCP connections in a process's network namespace, including connections that were just closed.
 func PeerPorts(pid int) (ports []int) {
-	for _, peer := range sockets(pid, "tcp") {
+	for _, peer := range socketsOfProcessNetwork(pid, "tcp") {
 		if peer != 0 {
 			ports = append(ports, peer)
 		}

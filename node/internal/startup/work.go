@@ -15,7 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 )
 
-// Dir is a directory with data.
+// Dir is a data directory in which a starting program's progress is watched.
 type Dir struct {
 	Path   string
 	Shared bool // other programs may be writing there
@@ -24,27 +24,27 @@ type Dir struct {
 // Work finds out when a program last changed a data file, or read further in one. Without samples it sees only the changes
 // in directories that are not shared.
 type Work struct {
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	written int64      // bytes written to any file on a disk
 	wroteAt time.Time
-	offsets map[inode]fileOffset
+	offsets map[inode]furthestFileOffset
 }
 
 // inode is a file's number. The device is left out, which a mount may show differently.
 type inode uint64
 
-type fileOffset struct {
+type furthestFileOffset struct {
 	bytes    int64
 	advanced time.Time // zero if the position has not advanced yet
 }
 
-// Sample looks at a process and its descendants. It reads only /proc, so a stalled disk does not hold it up.
+// Sample records the write counts and file positions of a process and its descendants. It reads only /proc, so a stalled disk cannot block it.
 func (w *Work) Sample(pid int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var buf [512]byte
 	var written int64
-	offsets := map[inode]fileOffset{}
+	offsets := map[inode]furthestFileOffset{}
 	for _, proc := range processTreeDirs(pid) {
 		n, _ := procfile.Figure(procfile.Read(buf[:], proc+"/io"), "write_bytes:")
 		written += n
@@ -53,7 +53,7 @@ func (w *Work) Sample(pid int) {
 			info := procfile.Read(buf[:], file)
 			position, _ := procfile.Figure(info, "pos:")
 			if number, known := procfile.Figure(info, "ino:"); known && position > offsets[inode(number)].bytes {
-				offsets[inode(number)] = fileOffset{bytes: position}
+				offsets[inode(number)] = furthestFileOffset{bytes: position}
 			}
 		}
 	}
@@ -63,7 +63,7 @@ func (w *Work) Sample(pid int) {
 	w.written = written
 	for file, was := range w.offsets {
 		if now, isOpen := offsets[file]; now.bytes > was.bytes {
-			offsets[file] = fileOffset{now.bytes, time.Now()}
+			offsets[file] = furthestFileOffset{now.bytes, time.Now()}
 		} else if isOpen || !was.advanced.IsZero() {
 			offsets[file] = was
 		}
@@ -86,34 +86,34 @@ func processTreeDirs(pid int) []string {
 }
 
 const (
-	// searchTimeout bounds the search of directories that are huge, or on a disk that hangs.
-	searchTimeout = 20 * time.Second
-	// recentProgressAge ends the search early: progress that is this recent is as good as any.
+	// dataDirSearchTimeout bounds the search of directories that are huge, or on a disk that hangs.
+	dataDirSearchTimeout = 20 * time.Second
+	// recentProgressAge ends the search early: once progress this recent is found, looking for newer progress is pointless.
 	recentProgressAge = time.Second
 )
 
-// LastProgress returns the time of the last progress in the directories; zero: none. If they cannot be searched in time, any
+// LastProgress returns when the program last made progress on files in the directories, or zero if never. If they cannot be searched in time, any
 // write of the program counts.
 func (w *Work) LastProgress(ctx context.Context, dirs []Dir) time.Time {
 	searching, cancel := context.WithCancel(ctx)
 	defer cancel()
 	found := make(chan time.Time, 1)
-	go func() { found <- w.search(searching, dirs) }()
+	go func() { found <- w.searchForLastProgress(searching, dirs) }()
 	select {
 	case last := <-found:
 		return last
 	case <-ctx.Done():
-	case <-time.After(searchTimeout):
+	case <-time.After(dataDirSearchTimeout):
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.wroteAt
 }
 
-func (w *Work) search(ctx context.Context, dirs []Dir) (last time.Time) {
+func (w *Work) searchForLastProgress(ctx context.Context, dirs []Dir) (last time.Time) {
 	for _, dir := range dirs {
 		top, _ := filepath.EvalSymlinks(dir.Path)
-		// Files come and go meanwhile, so errors are passed over.
+		// Errors are ignored, because files are created and deleted during the walk.
 		_ = filepath.WalkDir(top, func(path string, entry fs.DirEntry, err error) error {
 			if ctx.Err() != nil || time.Since(last) < recentProgressAge {
 				return fs.SkipAll
@@ -122,7 +122,7 @@ func (w *Work) search(ctx context.Context, dirs []Dir) (last time.Time) {
 				return nil
 			}
 			if info, err := entry.Info(); err == nil {
-				last = later(last, w.progressIn(info.Sys().(*syscall.Stat_t), dir.Shared))
+				last = laterTime(last, w.lastProgressInFile(info.Sys().(*syscall.Stat_t), dir.Shared))
 			}
 			return nil
 		})
@@ -130,8 +130,8 @@ func (w *Work) search(ctx context.Context, dirs []Dir) (last time.Time) {
 	return last
 }
 
-// progressIn goes by ctime: a copy may keep the mtime of its original, and a change of owner is work too.
-func (w *Work) progressIn(file *syscall.Stat_t, shared bool) time.Time {
+// lastProgressInFile uses the ctime, because a copy may keep the mtime of its original, and a change of owner also counts as progress.
+func (w *Work) lastProgressInFile(file *syscall.Stat_t, shared bool) time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	changed := time.Unix(file.Ctim.Unix())
@@ -141,10 +141,10 @@ func (w *Work) progressIn(file *syscall.Stat_t, shared bool) time.Time {
 	case shared && changed.After(w.wroteAt):
 		changed = w.wroteAt
 	}
-	return later(changed, w.offsets[inode(file.Ino)].advanced)
+	return laterTime(changed, w.offsets[inode(file.Ino)].advanced)
 }
 
-func later(a, b time.Time) time.Time {
+func laterTime(a, b time.Time) time.Time {
 	if a.Before(b) {
 		return b
 	}

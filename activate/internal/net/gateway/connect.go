@@ -19,15 +19,15 @@ import (
 
 const (
 	connectTimeout    = 2 * time.Minute // about as long as the container's kernel retransmits its SYN
-	proxyConfirmation = "+\n"           // the line that the proxy sends once an instance has accepted
+	proxyAcceptedLine = "+\n"           // the line that the proxy sends once an instance has accepted
 )
 
 // upstreamKeepAlive replaces the program's own TCP keep-alives, which reach only the gateway.
 var upstreamKeepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: 30 * time.Second, Count: 20}
 
-func (g *Gateway) connect(datagrams bool, asked netip.AddrPort) (c net.Conn, err error) {
-	way, allowed := g.route(asked)
-	if !allowed || !g.mayReach(localsock.ProtocolOf(datagrams), asked, way) {
+func (g *Gateway) dialDestination(datagrams bool, asked netip.AddrPort) (c net.Conn, err error) {
+	way, allowed := g.routeConnection(asked)
+	if !allowed || !g.mayReachNodePort(localsock.ProtocolOf(datagrams), asked, way) {
 		return nil, syscall.ECONNREFUSED
 	}
 	ctx, cancel := context.WithTimeout(g.ctx, connectTimeout)
@@ -42,11 +42,11 @@ func (g *Gateway) connect(datagrams bool, asked netip.AddrPort) (c net.Conn, err
 	switch {
 	case err == nil:
 	case datagrams:
-		return taggedDialer(way).DialContext(ctx, "udp4", way.To.String())
+		return systemTaggedDialer(way).DialContext(ctx, "udp4", way.To.String())
 	case way.Front:
-		c, err = dialProxy(ctx, way, g.set.hasListened(asked))
+		c, err = dialProxy(ctx, way, g.set.hasAcceptedBefore(asked))
 	default:
-		c, err = taggedDialer(way).DialContext(ctx, "tcp4", way.To.String())
+		c, err = systemTaggedDialer(way).DialContext(ctx, "tcp4", way.To.String())
 		// Clear the low bits of the socket priority, which network devices act on. For a local destination the full tag stays, because a
 		// listener with a full queue also filters later packets.
 		if err == nil && !g.isMachineAddress(way.To.Addr()) {
@@ -56,7 +56,7 @@ func (g *Gateway) connect(datagrams bool, asked netip.AddrPort) (c net.Conn, err
 		}
 	}
 	if err == nil && way.Front && !datagrams {
-		g.set.noteListened(asked)
+		g.set.recordAcceptedAddress(asked)
 	}
 	return c, err
 }
@@ -69,18 +69,18 @@ func (g *Gateway) isMachineAddress(address netip.Addr) bool {
 	return local
 }
 
-// route decides where a container's connection goes, and whether it is allowed. The gateway's address means the machine. Loopback and link-local
+// routeConnection decides where a container's connection goes, and whether it is allowed. The gateway's address means the machine. Loopback and link-local
 // addresses (cloud metadata) are blocked here, because firewall rules for forwarded packets do not see the keeper's connections.
-func (g *Gateway) route(asked netip.AddrPort) (sockhook.Way, bool) {
+func (g *Gateway) routeConnection(asked netip.AddrPort) (sockhook.Way, bool) {
 	switch to := asked.Addr(); {
-	case !g.mayConnect():
+	case !g.mayOpenConnections():
 		return sockhook.Way{}, false
 	case to == routing.GatewayAddress:
 		if way, allowed := g.set.rules.Route(g.System, g.Name, asked); way.Redirected {
 			return way, allowed
 		}
-		return g.route(netip.AddrPortFrom(machineAddress(g.Host), asked.Port()))
-	case subnet.Contains(to), !to.IsGlobalUnicast():
+		return g.routeConnection(netip.AddrPortFrom(machineAddress(g.Host), asked.Port()))
+	case containerSubnet.Contains(to), !to.IsGlobalUnicast():
 		return sockhook.Way{}, false
 	}
 	return g.set.rules.Route(g.System, g.Name, asked)
@@ -88,7 +88,7 @@ func (g *Gateway) route(asked netip.AddrPort) (sockhook.Way, bool) {
 
 // machineAddress returns an IPv4 address of this machine that a container may reach, preferring the node's host. It is zero if there is none.
 func machineAddress(host string) netip.Addr {
-	usable := func(a netip.Addr) bool { return a.Is4() && a.IsGlobalUnicast() && !subnet.Contains(a) }
+	usable := func(a netip.Addr) bool { return a.Is4() && a.IsGlobalUnicast() && !containerSubnet.Contains(a) }
 	if own, _ := netip.ParseAddr(host); usable(own) {
 		return own
 	}
@@ -101,14 +101,14 @@ func machineAddress(host string) netip.Addr {
 	return netip.Addr{}
 }
 
-// taggedDialer returns a dialer whose socket priority identifies the container's system, so that closed ports can admit it.
-func taggedDialer(way sockhook.Way) *net.Dialer {
+// systemTaggedDialer returns a dialer whose socket priority identifies the container's system, so that closed ports can admit it.
+func systemTaggedDialer(way sockhook.Way) *net.Dialer {
 	return &net.Dialer{KeepAliveConfig: upstreamKeepAlive, Control: setSocketOptions(optBindAddressNoPort, socketOption{unix.SOL_SOCKET, unix.SO_PRIORITY, way.Priority})}
 }
 
 // dialProxy connects through the node's proxy, and returns once the proxy confirms that an instance has accepted.
 func dialProxy(ctx context.Context, way sockhook.Way, hasListened bool) (net.Conn, error) {
-	dialer, source := taggedDialer(way), routing.FirstSource
+	dialer, source := systemTaggedDialer(way), routing.FirstSource
 	if hasListened {
 		source = routing.RepeatSource
 	}
@@ -118,7 +118,7 @@ func dialProxy(ctx context.Context, way sockhook.Way, hasListened bool) (net.Con
 		return nil, err
 	}
 	defer context.AfterFunc(ctx, func() { c.Close() })()
-	if _, err := io.ReadFull(c, make([]byte, len(proxyConfirmation))); err != nil {
+	if _, err := io.ReadFull(c, make([]byte, len(proxyAcceptedLine))); err != nil {
 		c.Close()
 		return nil, err
 	}

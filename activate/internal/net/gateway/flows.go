@@ -59,7 +59,7 @@ func (g *Gateway) forwardFirstDatagram() error {
 			return
 		}
 		if to, err := unix.ParseOrigDstAddr(&messages[0]); err == nil {
-			if f := g.getOrOpenFlow(endpoints{addrPort(from), addrPort(to)}); f != nil {
+			if f := g.getOrOpenUDPFlow(endpointPair{addrPort(from), addrPort(to)}); f != nil {
 				f.forwardDatagram(f.destinationConn, &f.sent, data)
 			}
 		}
@@ -71,24 +71,24 @@ func addrPort(a unix.Sockaddr) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4(at.Addr), uint16(at.Port))
 }
 
-// getOrOpenFlow returns the flow between two endpoints, or nil if it cannot be opened or the limit is reached.
-func (g *Gateway) getOrOpenFlow(e endpoints) *udpFlow {
+// getOrOpenUDPFlow returns the flow between two endpoints, or nil if it cannot be opened or the limit is reached.
+func (g *Gateway) getOrOpenUDPFlow(e endpointPair) *udpFlow {
 	g.mu.Lock()
 	f := g.flows[e]
 	g.mu.Unlock()
 	if f != nil || !g.set.flows.tryAcquire(g) {
 		return f
 	}
-	f, err := g.openFlow(e)
+	f, err := g.openUDPFlow(e)
 	if err != nil {
 		g.set.flows.release(g)
 	}
 	return f
 }
 
-func (g *Gateway) openFlow(e endpoints) (_ *udpFlow, err error) {
+func (g *Gateway) openUDPFlow(e endpointPair) (_ *udpFlow, err error) {
 	f := &udpFlow{isDNS: e.to.Port() == dnsPort}
-	if f.destinationConn, err = g.connect(true, e.to); err != nil {
+	if f.destinationConn, err = g.dialDestination(true, e.to); err != nil {
 		return nil, err
 	}
 	if f.containerConn, err = g.dialFromGatewayNamespace(g.ctx, true, e.to, e.from); err != nil {

@@ -47,16 +47,16 @@ type Gateway struct {
 	ctx context.Context
 	end context.CancelFunc
 
-	inner, outer *os.File // the network namespaces of the container and of the gateway
-	steering     *os.File // the BPF link that steers traffic for all ports to the listeners tcp and udp
-	tcp          *net.TCPListener
-	udp          *net.UDPConn
-	raw          *net.IPConn // captures the container's SYNs, and re-injects them
-	icmp         *net.IPConn // receives ping requests, and sends their replies
+	inner, outer     *os.File // the network namespaces of the container and of the gateway
+	socketLookupLink *os.File // the BPF link that steers traffic for all ports to the listeners tcp and udp
+	tcp              *net.TCPListener
+	udp              *net.UDPConn
+	raw              *net.IPConn // captures the container's SYNs, and re-injects them
+	icmp             *net.IPConn // receives ping requests, and sends their replies
 
 	mu      sync.Mutex // guards the fields below
-	pending map[endpoints]*pendingConn
-	flows   map[endpoints]*udpFlow
+	pending map[endpointPair]*pendingConn
+	flows   map[endpointPair]*udpFlow
 	pings   map[pingKey]*pingSession
 
 	reported      map[string]bool // the refused ports that have already been logged
@@ -66,7 +66,7 @@ type Gateway struct {
 	ownerRuns  atomic.Pointer[func() bool] // nil unless other programs share the container's network
 }
 
-type endpoints struct{ from, to netip.AddrPort }
+type endpointPair struct{ from, to netip.AddrPort }
 
 func (g *Gateway) setUpNetwork(container *os.File) (err error) {
 	if g.inner, err = dupFile(int(container.Fd())); err != nil {
@@ -78,7 +78,7 @@ func (g *Gateway) setUpNetwork(container *os.File) (err error) {
 	if err := connectNamespaces(g.inner, g.outer); err != nil {
 		return err
 	}
-	if err := inNamespace(g.outer, g.listen); err != nil {
+	if err := inNamespace(g.outer, g.openListeners); err != nil {
 		return err
 	}
 	if err := g.attachSocketLookup(); err != nil {
@@ -95,7 +95,7 @@ func dupFile(fd int) (*os.File, error) {
 	return os.NewFile(uintptr(fd), "gateway"), nil
 }
 
-func (g *Gateway) listen() error {
+func (g *Gateway) openListeners() error {
 	how := net.ListenConfig{Control: setSocketOptions(optTransparent, socketOption{unix.SOL_SOCKET, unix.SO_MARK, sockhook.ExemptMark}, socketOption{unix.IPPROTO_IP, unix.IP_RECVORIGDSTADDR, 1})}
 	how.SetMultipathTCP(false)
 	tcp, err := how.Listen(g.ctx, "tcp4", "127.0.0.1:0")
@@ -117,7 +117,7 @@ func (g *Gateway) listen() error {
 	for _, c := range []syscall.Conn{g.raw, g.udp} { // enlarge the receive buffers, for bursts
 		_ = withFD(c, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 1<<20) })
 	}
-	return cmp.Or(filterSYNs(g.tcp, 0, dropPacket, keepPacket), filterSYNs(g.raw, ipHeaderBytes, keepPacket, dropPacket))
+	return cmp.Or(filterSYNs(g.tcp, 0, filterDropPacket, filterKeepPacket), filterSYNs(g.raw, ipHeaderBytes, filterKeepPacket, filterDropPacket))
 }
 
 // attachSocketLookup attaches a BPF program that delivers packets for any address and port to the gateway's listeners.
@@ -150,7 +150,7 @@ func (g *Gateway) attachSocketLookup() error {
 		return err
 	}
 	defer attached.Close()
-	g.steering, err = dupFile(attached.FD())
+	g.socketLookupLink, err = dupFile(attached.FD())
 	return err
 }
 
@@ -165,7 +165,7 @@ func (g *Gateway) loopUntilClosed(step func() error) {
 // close stops the gateway, but lets open connections end by themselves. The namespaces disappear with the last connection.
 func (g *Gateway) close() {
 	g.end()
-	g.steering.Close()
+	g.socketLookupLink.Close()
 	g.tcp.Close()
 	if g.udp != nil {
 		g.udp.Close()
@@ -184,7 +184,7 @@ func (g *Gateway) Inside(f func()) {
 
 // Dial connects to a port of the container, which sees client as the source address, or the gateway's address if it could not reply to client.
 func (g *Gateway) Dial(ctx context.Context, datagrams bool, client netip.Addr, port uint16) (net.Conn, error) {
-	if client = client.Unmap(); !client.Is4() || !client.IsGlobalUnicast() || subnet.Contains(client) {
+	if client = client.Unmap(); !client.Is4() || !client.IsGlobalUnicast() || containerSubnet.Contains(client) {
 		client = routing.GatewayAddress
 	}
 	return g.dialFromGatewayNamespace(ctx, datagrams, netip.AddrPortFrom(client, 0), netip.AddrPortFrom(routing.ContainerAddress, port))

@@ -132,7 +132,7 @@ func TestNoRouteLeadsToTheMachinesLoopback(t *testing.T) {
 	t.Parallel()
 	g := &Gateway{set: NewSet(sockhook.New(), nil), Owner: Owner{Host: "192.0.2.1"}}
 	for asked, want := range map[string]string{"127.0.0.1:80": "", "0.0.0.0:80": "", "224.0.0.1:80": "", "172.29.254.249:80": "192.0.2.1:80", "192.0.2.9:80": "192.0.2.9:80"} {
-		if way, ok := g.route(netip.MustParseAddrPort(asked)); ok != (want != "") || ok && way.To.String() != want {
+		if way, ok := g.routeConnection(netip.MustParseAddrPort(asked)); ok != (want != "") || ok && way.To.String() != want {
 			t.Errorf("%s: %v, %v", asked, way.To, ok)
 		}
 	}
@@ -142,7 +142,7 @@ func TestNoRouteLeadsToLinkLocalAddresses(t *testing.T) {
 	t.Parallel()
 	g := &Gateway{set: NewSet(toLoopback{}, nil)}
 	for asked, want := range map[string]bool{"169.254.0.1:80": false, "169.254.255.254:53": false, "[::ffff:169.254.3.4]:80": false, "10.0.0.1:80": true} {
-		if _, allowed := g.route(netip.MustParseAddrPort(asked)); allowed != want {
+		if _, allowed := g.routeConnection(netip.MustParseAddrPort(asked)); allowed != want {
 			t.Errorf("%s is allowed: %v", asked, allowed)
 		}
 	}
@@ -151,9 +151,9 @@ func TestNoRouteLeadsToLinkLocalAddresses(t *testing.T) {
 func FuzzRefusal(f *testing.F) {
 	f.Add([]byte("E123456789abcdefghijklmnopqrstuvwxyzABCDEFG"))
 	f.Fuzz(func(t *testing.T, packet []byte) {
-		if syn := tcpPacket(packet); syn.valid() {
-			r := syn.resetReply()
-			if r.setChecksum(); r.endpoints() != (endpoints{syn.endpoints().to, syn.endpoints().from}) {
+		if syn := tcpPacket(packet); syn.isValid() {
+			r := syn.buildRSTReply()
+			if r.setChecksum(); r.endpoints() != (endpointPair{syn.endpoints().to, syn.endpoints().from}) {
 				t.Errorf("%v answers %v", r.endpoints(), syn.endpoints())
 			}
 		}

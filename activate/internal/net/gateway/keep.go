@@ -13,11 +13,11 @@ import (
 
 // Kept is the state of a Set that survives an in-place upgrade of the keeper. UDP flows restart, and containers retransmit unanswered SYNs.
 type Kept struct {
-	Gateways []keptGateway        `json:"gateways,omitempty"`
+	Gateways []gatewayHandover    `json:"gateways,omitempty"`
 	Pairs    [][2]splice.KeptSide `json:"pairs,omitempty"`
 }
 
-type keptGateway struct {
+type gatewayHandover struct {
 	Owner
 	Files map[string]int `json:"files"`
 }
@@ -47,17 +47,17 @@ func (s *Set) Freeze() (busy string, thaw func()) {
 	return "", func() { resume(); s.arriving.Unlock() }
 }
 
-// Keep describes a frozen Set, for Adopt. inherit duplicates a descriptor so that it survives an exec.
+// Keep describes a frozen Set, so that Adopt can restore it after the keeper's upgrade. inherit duplicates a descriptor to survive an exec.
 func (s *Set) Keep(inherit func(fd int) (int, error)) (k Kept, err error) {
 	k.Pairs, err = s.pool.Keep(inherit)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, g := range s.byStart {
 		files := map[string]int{}
-		for name, c := range map[string]syscall.Conn{"inner": g.inner, "outer": g.outer, "steering": g.steering, "tcp": g.tcp, "udp": g.udp, "raw": g.raw} {
+		for name, c := range map[string]syscall.Conn{"inner": g.inner, "outer": g.outer, "steering": g.socketLookupLink, "tcp": g.tcp, "udp": g.udp, "raw": g.raw} {
 			err = cmp.Or(err, withFD(c, func(fd int) (err error) { files[name], err = inherit(fd); return err }))
 		}
-		k.Gateways = append(k.Gateways, keptGateway{g.Owner, files})
+		k.Gateways = append(k.Gateways, gatewayHandover{g.Owner, files})
 	}
 	return k, err
 }
@@ -69,18 +69,18 @@ func (s *Set) Adopt(k Kept, hostGateway map[string]bool) (failed error) {
 	}
 	for _, kept := range k.Gateways {
 		kept.HostGateway = hostGateway[kept.Start]
-		_, err := s.add(kept.Owner, kept.restore)
+		_, err := s.addGateway(kept.Owner, kept.restore)
 		failed = errors.Join(failed, err)
 	}
 	return failed
 }
 
-func (k keptGateway) restore(g *Gateway) error {
+func (k gatewayHandover) restore(g *Gateway) error {
 	files := map[string]*os.File{}
 	for name, fd := range k.Files {
 		files[name] = os.NewFile(uintptr(fd), name)
 	}
-	g.inner, g.outer, g.steering = files["inner"], files["outer"], files["steering"]
+	g.inner, g.outer, g.socketLookupLink = files["inner"], files["outer"], files["steering"]
 	tcp, tcpErr := net.FileListener(files["tcp"])
 	udp, udpErr := net.FilePacketConn(files["udp"])
 	raw, rawErr := net.FilePacketConn(files["raw"])

@@ -28,7 +28,7 @@ const (
 	congestionControl = "reno"
 )
 
-var subnet = netip.PrefixFrom(routing.GatewayAddress, subnetBits)
+var containerSubnet = netip.PrefixFrom(routing.GatewayAddress, subnetBits)
 
 // inNamespace calls f on a thread that has entered the network namespace ns. Sockets that f opens stay in that namespace.
 func inNamespace(ns *os.File, f func() error) error {

@@ -16,8 +16,8 @@ const (
 	maxLoggedRefusals  = 8
 )
 
-// mayReach enforces the node's setting close_node_ports. Connections that were redirected to a service have already passed the rules.
-func (g *Gateway) mayReach(protocol localsock.Protocol, asked netip.AddrPort, way sockhook.Way) bool {
+// mayReachNodePort enforces the node's setting close_node_ports. Connections that were redirected to a service have already passed the rules.
+func (g *Gateway) mayReachNodePort(protocol localsock.Protocol, asked netip.AddrPort, way sockhook.Way) bool {
 	if way.Redirected || asked.Addr() == routing.GatewayAddress && g.HostGateway {
 		return true
 	}

@@ -26,9 +26,9 @@ const (
 
 // pingSession relays the echo requests with one ICMP identifier from the container to one real address.
 type pingSession struct {
-	far  net.Conn // a raw socket in the machine's network
-	id   uint16   // the ICMP identifier that is used on that socket
-	idle *time.Timer
+	destinationConn net.Conn // a raw socket in the machine's network
+	id              uint16   // the ICMP identifier that is used on that socket
+	idle            *time.Timer
 }
 
 type pingKey struct {
@@ -58,9 +58,9 @@ func (g *Gateway) handleNextPing() error {
 			return
 		}
 		// Check the rules for each request, so that a long-running ping follows their changes.
-		switch way, allowed := g.route(netip.AddrPortFrom(request.to, 0)); {
+		switch way, allowed := g.routeConnection(netip.AddrPortFrom(request.to, 0)); {
 		case g.isRunningService(request.to):
-			g.answerPing(request.to, request.rewrite(echoReply, request.id()))
+			g.answerPing(request.to, request.withTypeAndID(echoReply, request.id()))
 		case allowed && !way.Redirected:
 			g.relayPing(request, way.To.Addr())
 		}
@@ -92,22 +92,22 @@ func (g *Gateway) relayPing(request echoPacket, to netip.Addr) {
 			return
 		}
 		var err error
-		if p, err = g.openPing(key, to); err != nil {
+		if p, err = g.openPingSession(key, to); err != nil {
 			g.set.pings.release(g)
 			return
 		}
 	}
 	p.idle.Reset(pingIdleTimeout)
-	_ = p.far.SetWriteDeadline(time.Now().Add(errorPause)) // a full socket must not delay the pings to other addresses
-	_, _ = p.far.Write(request.rewrite(echoRequest, p.id)) // on error, the container sees a lost packet
+	_ = p.destinationConn.SetWriteDeadline(time.Now().Add(errorPause))       // a full socket must not delay the pings to other addresses
+	_, _ = p.destinationConn.Write(request.withTypeAndID(echoRequest, p.id)) // on error, the container sees a lost packet
 }
 
-func (g *Gateway) openPing(key pingKey, to netip.Addr) (*pingSession, error) {
+func (g *Gateway) openPingSession(key pingKey, to netip.Addr) (*pingSession, error) {
 	far, err := g.set.dialICMP(g.ctx, to)
 	if err != nil {
 		return nil, err
 	}
-	p := &pingSession{far: far, id: g.set.allocatePingID()}
+	p := &pingSession{destinationConn: far, id: g.set.allocatePingID()}
 	ctx, end := context.WithCancel(g.ctx)
 	p.idle = time.AfterFunc(pingIdleTimeout, end)
 	g.mu.Lock()
@@ -122,7 +122,7 @@ func (g *Gateway) openPing(key pingKey, to netip.Addr) (*pingSession, error) {
 		g.set.releasePingID(p.id)
 		g.set.pings.release(g)
 	})
-	if err := keepOnlyReplies(far.(syscall.Conn), p.id); err != nil {
+	if err := attachEchoReplyFilter(far.(syscall.Conn), p.id); err != nil {
 		end()
 	}
 	go func() {
@@ -130,7 +130,7 @@ func (g *Gateway) openPing(key pingKey, to netip.Addr) (*pingSession, error) {
 		for err := error(nil); err == nil; {
 			err = receiveDatagram(far, nil, func(packet, _ []byte, _ unix.Sockaddr) {
 				if reply, ok := parseEcho(packet, echoReply); ok && reply.id() == p.id {
-					g.answerPing(key.to, reply.rewrite(echoReply, key.id))
+					g.answerPing(key.to, reply.withTypeAndID(echoReply, key.id))
 				}
 			})
 		}
@@ -161,15 +161,15 @@ func (s *Set) releasePingID(id uint16) {
 	delete(s.pingIDs, id)
 }
 
-func keepOnlyReplies(c syscall.Conn, id uint16) error {
+func attachEchoReplyFilter(c syscall.Conn, id uint16) error {
 	return attachFilter(c, []unix.SockFilter{
 		{Code: unix.BPF_LDX | unix.BPF_B | unix.BPF_MSH}, // loads the length of the IP header
 		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_IND},
 		{Code: unix.BPF_JMP | unix.BPF_JEQ, K: echoReply, Jf: 3},
 		{Code: unix.BPF_LD | unix.BPF_H | unix.BPF_IND, K: echoIDOffset},
 		{Code: unix.BPF_JMP | unix.BPF_JEQ, K: uint32(id), Jf: 1},
-		{Code: unix.BPF_RET, K: keepPacket},
-		{Code: unix.BPF_RET, K: dropPacket},
+		{Code: unix.BPF_RET, K: filterKeepPacket},
+		{Code: unix.BPF_RET, K: filterDropPacket},
 	})
 }
 
@@ -194,14 +194,14 @@ func parseEcho(packet []byte, kind byte) (e echoPacket, ok bool) {
 	if headerLength < ipHeaderBytes || len(packet) < headerLength+echoHeaderBytes {
 		return echoPacket{}, false
 	}
-	e = echoPacket{netip.AddrFrom4([4]byte(packet[ipDestination:])), packet[headerLength:]}
+	e = echoPacket{netip.AddrFrom4([4]byte(packet[ipDestinationOffset:])), packet[headerLength:]}
 	return e, e.message[0] == kind && e.message[1] == 0 && checksum(0, e.message) == 0
 }
 
 func (e echoPacket) id() uint16 { return binary.BigEndian.Uint16(e.message[echoIDOffset:]) }
 
-// rewrite changes the message's type and identifier in place, updates its checksum, and returns it.
-func (e echoPacket) rewrite(kind byte, id uint16) []byte {
+// withTypeAndID changes the message's type and identifier in place, updates its checksum, and returns it.
+func (e echoPacket) withTypeAndID(kind byte, id uint16) []byte {
 	e.message[0] = kind
 	binary.BigEndian.PutUint16(e.message[echoIDOffset:], id)
 	clear(e.message[echoChecksumOffset:echoIDOffset])

@@ -56,7 +56,7 @@ func openForPings(t *testing.T) (*Gateway, *net.IPConn) {
 		return netlink.AddrAdd(loopback, &netlink.Addr{IPNet: &net.IPNet{IP: net.ParseIP(livingHost), Mask: net.CIDRMask(32, 32)}})
 	}))
 	set := NewSet(pingRules{}, nil)
-	set.pings = fairLimit{free: 4}
+	set.pings = fairShareLimiter{free: 4}
 	set.dialICMP = func(ctx context.Context, to netip.Addr) (c net.Conn, err error) {
 		err = inNamespace(machine, func() (err error) { c, err = dialICMP(ctx, to); return err })
 		return c, err
@@ -76,7 +76,7 @@ func openForPings(t *testing.T) (*Gateway, *net.IPConn) {
 
 func sendPing(t *testing.T, socket *net.IPConn, to string, id uint16, size int) []byte {
 	t.Helper()
-	request := echoPacket{message: bytes.Repeat([]byte{0, 0, 7}, size)[:size]}.rewrite(echoRequest, id)
+	request := echoPacket{message: bytes.Repeat([]byte{0, 0, 7}, size)[:size]}.withTypeAndID(echoRequest, id)
 	_, err := socket.WriteTo(request, &net.IPAddr{IP: net.ParseIP(to)})
 	check(t, err)
 	return request
@@ -122,10 +122,10 @@ func TestPingsAreBounded(t *testing.T) {
 }
 
 func FuzzEcho(f *testing.F) {
-	f.Add(append([]byte("E123456789abcdefghij"), echoPacket{message: make([]byte, 9)}.rewrite(echoRequest, 1)...))
+	f.Add(append([]byte("E123456789abcdefghij"), echoPacket{message: make([]byte, 9)}.withTypeAndID(echoRequest, 1)...))
 	f.Fuzz(func(t *testing.T, packet []byte) {
 		if request, ok := parseEcho(packet, echoRequest); ok && len(packet) <= unix.IP_MAXPACKET {
-			if reply := request.rewrite(echoReply, 7); checksum(0, reply) != 0 || binary.BigEndian.Uint16(reply[echoIDOffset:]) != 7 {
+			if reply := request.withTypeAndID(echoReply, 7); checksum(0, reply) != 0 || binary.BigEndian.Uint16(reply[echoIDOffset:]) != 7 {
 				t.Errorf("the reply is %x", reply)
 			}
 		}

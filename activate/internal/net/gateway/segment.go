@@ -12,15 +12,15 @@ import (
 
 // Sizes of the IP and TCP headers without options, offsets of their fields, and TCP flags.
 const (
-	ipHeaderBytes, tcpHeaderBytes                      = 20, 20
-	ipSource, ipDestination                            = 12, 16
-	tcpSequence, tcpAck, tcpLength, tcpFlags, tcpCheck = 4, 8, 12, 13, 16
-	flagSYN, flagRST, flagACK                          = 0x02, 0x04, 0x10
-	plainIPv4                                          = 0x45 // the first byte of an IPv4 packet without options
+	ipHeaderBytes, tcpHeaderBytes                                  = 20, 20
+	ipSourceOffset, ipDestinationOffset                            = 12, 16
+	tcpSequenceOffset, tcpAckOffset, tcpLength, tcpFlags, tcpCheck = 4, 8, 12, 13, 16
+	flagSYN, flagRST, flagACK                                      = 0x02, 0x04, 0x10
+	plainIPv4                                                      = 0x45 // the first byte of an IPv4 packet without options
 )
 
 // Return values of a classic BPF socket filter.
-const dropPacket, keepPacket = 0, math.MaxUint32
+const filterDropPacket, filterKeepPacket = 0, math.MaxUint32
 
 // filterSYNs attaches a socket filter that returns syn for the container's SYNs, and other for all other packets. SYNs that the gateway re-injects
 // are marked, and count as other.
@@ -45,20 +45,20 @@ func attachFilter(c syscall.Conn, code []unix.SockFilter) error {
 
 type tcpPacket []byte
 
-func (s tcpPacket) valid() bool { return len(s) >= ipHeaderBytes+tcpHeaderBytes && s[0] == plainIPv4 }
+func (s tcpPacket) isValid() bool { return len(s) >= ipHeaderBytes+tcpHeaderBytes && s[0] == plainIPv4 }
 
-func (s tcpPacket) endpoints() endpoints {
+func (s tcpPacket) endpoints() endpointPair {
 	at := func(address, port int) netip.AddrPort {
 		return netip.AddrPortFrom(netip.AddrFrom4([4]byte(s[address:])), binary.BigEndian.Uint16(s[port:]))
 	}
-	return endpoints{at(ipSource, ipHeaderBytes), at(ipDestination, ipHeaderBytes+2)}
+	return endpointPair{at(ipSourceOffset, ipHeaderBytes), at(ipDestinationOffset, ipHeaderBytes+2)}
 }
 
-func (s tcpPacket) resetReply() tcpPacket {
+func (s tcpPacket) buildRSTReply() tcpPacket {
 	syn := s[ipHeaderBytes:]
-	r := slices.Concat(s[:ipSource], s[ipDestination:ipHeaderBytes], s[ipSource:ipDestination], syn[2:4], syn[:2], make(tcpPacket, tcpHeaderBytes-4))
+	r := slices.Concat(s[:ipSourceOffset], s[ipDestinationOffset:ipHeaderBytes], s[ipSourceOffset:ipDestinationOffset], syn[2:4], syn[:2], make(tcpPacket, tcpHeaderBytes-4))
 	tcp := r[ipHeaderBytes:]
-	binary.BigEndian.PutUint32(tcp[tcpAck:], binary.BigEndian.Uint32(syn[tcpSequence:])+1)
+	binary.BigEndian.PutUint32(tcp[tcpAckOffset:], binary.BigEndian.Uint32(syn[tcpSequenceOffset:])+1)
 	tcp[tcpLength], tcp[tcpFlags] = tcpHeaderBytes/4<<4, flagRST|flagACK
 	return r
 }
@@ -67,7 +67,7 @@ func (s tcpPacket) resetReply() tcpPacket {
 func (s tcpPacket) setChecksum() {
 	check := s[ipHeaderBytes+tcpCheck:][:2]
 	clear(check)
-	binary.BigEndian.PutUint16(check, checksum(uint32(unix.IPPROTO_TCP+len(s)-ipHeaderBytes), s[ipSource:]))
+	binary.BigEndian.PutUint16(check, checksum(uint32(unix.IPPROTO_TCP+len(s)-ipHeaderBytes), s[ipSourceOffset:]))
 }
 
 // checksum returns the internet checksum (RFC 1071) of at most 64 KiB of data, starting from the partial sum given.

@@ -40,8 +40,8 @@ type Set struct {
 	rules          Rules
 	log            func(start, line string)
 	pool           *splice.Pool
-	streams, flows fairLimit
-	pings          fairLimit
+	streams, flows fairShareLimiter
+	pings          fairShareLimiter
 	dialICMP       func(context.Context, netip.Addr) (net.Conn, error)
 	arriving       sync.RWMutex // read-locked while a TCP handshake is started; Freeze takes the write lock
 	handshakes     atomic.Int64 // connections that a container may see as established, but that pool does not relay yet
@@ -59,17 +59,17 @@ func NewSet(rules Rules, log func(start, line string)) *Set {
 	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &files) // cannot fail
 	affordable := files.Cur / 8
 	return &Set{rules: rules, log: log, pool: splice.NewPool(), byStart: map[string]*Gateway{}, byInstance: map[string]*Gateway{}, listened: map[netip.AddrPort]bool{},
-		streams: fairLimit{free: int(min(maxStreams, affordable))}, flows: fairLimit{free: int(min(maxFlows, affordable/2))},
-		pings: fairLimit{free: int(min(maxPings, affordable/4))}, pingIDs: map[uint16]bool{}, dialICMP: dialICMP}
+		streams: fairShareLimiter{free: int(min(maxStreams, affordable))}, flows: fairShareLimiter{free: int(min(maxFlows, affordable/2))},
+		pings: fairShareLimiter{free: int(min(maxPings, affordable/4))}, pingIDs: map[uint16]bool{}, dialICMP: dialICMP}
 }
 
 // Open creates a gateway that connects a container's network namespace.
 func (s *Set) Open(o Owner, namespace *os.File) (*Gateway, error) {
-	return s.add(o, func(g *Gateway) error { return g.setUpNetwork(namespace) })
+	return s.addGateway(o, func(g *Gateway) error { return g.setUpNetwork(namespace) })
 }
 
-func (s *Set) add(o Owner, fill func(*Gateway) error) (*Gateway, error) {
-	g := &Gateway{Owner: o, set: s, pending: map[endpoints]*pendingConn{}, flows: map[endpoints]*udpFlow{}, pings: map[pingKey]*pingSession{}}
+func (s *Set) addGateway(o Owner, fill func(*Gateway) error) (*Gateway, error) {
+	g := &Gateway{Owner: o, set: s, pending: map[endpointPair]*pendingConn{}, flows: map[endpointPair]*udpFlow{}, pings: map[pingKey]*pingSession{}}
 	g.ctx, g.end = context.WithCancel(context.Background())
 	if err := fill(g); err != nil {
 		g.close()
@@ -84,7 +84,7 @@ func (s *Set) add(o Owner, fill func(*Gateway) error) (*Gateway, error) {
 	defer s.mu.Unlock()
 	s.byStart[o.Start], s.byInstance[o.Instance] = g, g
 	go g.watchSYNs()
-	go g.loopUntilClosed(g.accept)
+	go g.loopUntilClosed(g.acceptTCPConn)
 	go g.loopUntilClosed(g.forwardFirstDatagram)
 	return g, nil
 }
@@ -127,13 +127,13 @@ func (s *Set) Enter(ctx context.Context, e handoff.Entry) (c net.Conn, err error
 	return c, err
 }
 
-func (s *Set) hasListened(at netip.AddrPort) bool {
+func (s *Set) hasAcceptedBefore(at netip.AddrPort) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.listened[at]
 }
 
-func (s *Set) noteListened(at netip.AddrPort) {
+func (s *Set) recordAcceptedAddress(at netip.AddrPort) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.listened) >= maxRememberedListeners {
@@ -142,14 +142,14 @@ func (s *Set) noteListened(at netip.AddrPort) {
 	s.listened[at] = true
 }
 
-// fairLimit limits the open connections, flows or pings. A container may hold only as many as are still free, so none starves the others.
-type fairLimit struct {
+// fairShareLimiter limits the open connections, flows or pings. A container may hold only as many as are still free, so none starves the others.
+type fairShareLimiter struct {
 	mu    sync.Mutex // guards the fields below
 	free  int
 	taken map[*Gateway]int
 }
 
-func (b *fairLimit) tryAcquire(g *Gateway) bool {
+func (b *fairShareLimiter) tryAcquire(g *Gateway) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.taken[g] >= b.free {
@@ -163,7 +163,7 @@ func (b *fairLimit) tryAcquire(g *Gateway) bool {
 	return true
 }
 
-func (b *fairLimit) release(g *Gateway) {
+func (b *fairShareLimiter) release(g *Gateway) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.free++

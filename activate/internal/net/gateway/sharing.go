@@ -49,7 +49,7 @@ func (g *Gateway) AddNeighbour(instance string, ownerRuns func() bool) {
 
 // RemoveNeighbour undoes AddNeighbour. If the owner has ended, the gateway keeps refusing connections, because packets may still be queued.
 func (g *Gateway) RemoveNeighbour(instance string) {
-	isOpen := g.mayConnect()
+	isOpen := g.mayOpenConnections()
 	g.set.mu.Lock()
 	defer g.set.mu.Unlock()
 	if g.set.byInstance[instance] == g {
@@ -60,8 +60,8 @@ func (g *Gateway) RemoveNeighbour(instance string) {
 	}
 }
 
-// mayConnect reports whether the gateway may open new connections. It may not after the owner of a shared network has ended.
-func (g *Gateway) mayConnect() bool {
+// mayOpenConnections reports whether the gateway may open new connections. It may not after the owner of a shared network has ended.
+func (g *Gateway) mayOpenConnections() bool {
 	ownerRuns := g.ownerRuns.Load()
 	return ownerRuns == nil || (*ownerRuns)()
 }

@@ -12,7 +12,7 @@ func TestGatewayClosesWhenTheOwnerOfANeighbourEnds(t *testing.T) {
 	g, ownerRuns := &Gateway{set: NewSet(sockhook.New(), nil)}, true
 	expect := func(want bool, when string) {
 		t.Helper()
-		if _, allowed := g.route(netip.MustParseAddrPort("192.0.2.1:80")); allowed != want {
+		if _, allowed := g.routeConnection(netip.MustParseAddrPort("192.0.2.1:80")); allowed != want {
 			t.Errorf("%s, a connection is allowed: %v", when, allowed)
 		}
 	}

@@ -17,9 +17,9 @@ const (
 
 // pendingConn is a TCP connection that the container has requested, and whose handshake is not complete. Gateway.mu guards it.
 type pendingConn struct {
-	syn     tcpPacket
-	far     net.Conn    // the connection to the destination; nil while it is being dialed
-	expires *time.Timer // set together with far
+	syn             tcpPacket
+	destinationConn net.Conn    // the connection to the destination; nil while it is being dialed
+	expires         *time.Timer // set together with far
 }
 
 // watchSYNs intercepts the container's SYNs, and answers each only after the destination has, so that connect(2) returns the real result.
@@ -27,7 +27,7 @@ func (g *Gateway) watchSYNs() {
 	buf := make(tcpPacket, maxSYNBytes)
 	g.loopUntilClosed(func() error {
 		n, err := g.raw.Read(buf)
-		if err == nil && buf[:n].valid() {
+		if err == nil && buf[:n].isValid() {
 			g.handleSYN(slices.Clone(buf[:n]))
 		}
 		return err
@@ -38,7 +38,7 @@ func (g *Gateway) handleSYN(syn tcpPacket) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch a := g.pending[syn.endpoints()]; {
-	case a != nil && a.far != nil:
+	case a != nil && a.destinationConn != nil:
 		g.injectPacket(syn)
 	case a != nil:
 		a.syn = syn
@@ -49,8 +49,8 @@ func (g *Gateway) handleSYN(syn tcpPacket) {
 	}
 }
 
-func (g *Gateway) dialAndAnswerSYN(e endpoints, a *pendingConn) {
-	far, err := g.connect(false, e.to)
+func (g *Gateway) dialAndAnswerSYN(e endpointPair, a *pendingConn) {
+	far, err := g.dialDestination(false, e.to)
 	g.set.arriving.RLock()
 	defer g.set.arriving.RUnlock()
 	g.mu.Lock()
@@ -58,11 +58,11 @@ func (g *Gateway) dialAndAnswerSYN(e endpoints, a *pendingConn) {
 	if err != nil {
 		delete(g.pending, e)
 		g.set.streams.release(g)
-		g.injectPacket(a.syn.resetReply())
+		g.injectPacket(a.syn.buildRSTReply())
 		return
 	}
 	g.set.handshakes.Add(1)
-	a.far, a.expires = far, time.AfterFunc(handshakeTimeout, func() {
+	a.destinationConn, a.expires = far, time.AfterFunc(handshakeTimeout, func() {
 		if far := g.takePendingConn(e); far != nil {
 			splice.Reset(far)
 			g.set.streams.release(g)
@@ -78,24 +78,24 @@ func (g *Gateway) injectPacket(s tcpPacket) {
 }
 
 // takePendingConn removes a successfully dialed pendingConn, and returns its connection to the destination. It returns nil if there is none.
-func (g *Gateway) takePendingConn(e endpoints) net.Conn {
+func (g *Gateway) takePendingConn(e endpointPair) net.Conn {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	a := g.pending[e]
-	if a == nil || a.far == nil {
+	if a == nil || a.destinationConn == nil {
 		return nil
 	}
 	delete(g.pending, e)
 	a.expires.Stop()
-	return a.far
+	return a.destinationConn
 }
 
-func (g *Gateway) accept() error {
+func (g *Gateway) acceptTCPConn() error {
 	near, err := g.tcp.AcceptTCP()
 	if err != nil {
 		return err
 	}
-	e := endpoints{near.RemoteAddr().(*net.TCPAddr).AddrPort(), near.LocalAddr().(*net.TCPAddr).AddrPort()}
+	e := endpointPair{near.RemoteAddr().(*net.TCPAddr).AddrPort(), near.LocalAddr().(*net.TCPAddr).AddrPort()}
 	release := func() { g.set.streams.release(g) }
 	switch far := g.takePendingConn(e); {
 	case far != nil:
@@ -103,7 +103,7 @@ func (g *Gateway) accept() error {
 		g.set.handshakes.Add(-1)
 	case g.set.streams.tryAcquire(g): // the pendingConn has expired because the machine stalled, so dial again
 		go func() {
-			if far, err := g.connect(false, e.to); err == nil {
+			if far, err := g.dialDestination(false, e.to); err == nil {
 				g.Join(context.Background(), near, far, release)
 				return
 			}

@@ -32,16 +32,16 @@ type Way struct {
 func (h *Hooks) Route(system, caller string, asked netip.AddrPort) (w Way, allowed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	own := h.stamps.stampFor(system)
+	own := h.stamps.stampForSystem(system)
 	w = Way{To: asked, Priority: int(own)}
 	for _, at := range []netip.AddrPort{asked, netip.AddrPortFrom(asked.Addr(), 0)} {
 		for _, by := range []systemStamp{own, 0} {
 			k := destinationKey(at)
 			k.Stamp = by
 			if v, found := h.written[k]; found {
-				w.Instances, w.To = h.containers[at].Instances, v.apply(system, asked)
+				w.Instances, w.To = h.containers[at].Instances, v.redirectDestination(system, asked)
 				w.Redirected = w.To != asked
-				w.Front = w.To.Addr().IsLoopback() && h.written[ruleKey{Kind: kindPort, Port: v.Port}].Action == actionCheckProxyRules
+				w.Front = w.To.Addr().IsLoopback() && h.written[ruleKey{Kind: ruleKindTablePort, Port: v.Port}].Action == actionCheckProxyRules
 				return w, v.Action != actionDeny && !slices.Contains(h.containers[at].Apart, caller)
 			}
 		}
@@ -49,13 +49,13 @@ func (h *Hooks) Route(system, caller string, asked netip.AddrPort) (w Way, allow
 	return w, !slices.Contains(h.internal, caller) && !slices.Contains(h.containers[asked].Apart, caller)
 }
 
-// apply returns the destination to which the rule redirects asked. It mirrors the BPF code of rewriteDestination.
-func (v ruleValue) apply(system string, asked netip.AddrPort) netip.AddrPort {
+// redirectDestination returns the destination to which the rule redirects asked. It mirrors the BPF code of rewriteDestination.
+func (v ruleValue) redirectDestination(system string, asked netip.AddrPort) netip.AddrPort {
 	switch v.Action {
 	case actionRedirect, actionRefuseTCP: // for actionRefuseTCP, the proxy refuses the connection itself
 	case actionRedirectDNS:
 		v.Addr = routing.ResolverAddress(system).As4()
-	case actionRedirectToSlot:
+	case actionRedirectPortInAddr:
 		binary.BigEndian.PutUint16(v.Addr[2:], asked.Port())
 	default:
 		return asked
@@ -90,7 +90,7 @@ func (t Table) containerRedirects() map[netip.AddrPort]routing.Redirect {
 // binding port 53 itself.
 func GiveNameServer(group string) error {
 	out, back := [2]netip.AddrPort{dockerNameServer, containerNameServer}, [2]netip.AddrPort{containerNameServer, dockerNameServer}
-	return new(bpfState).attach([]string{group},
+	return new(bpfState).attachHooks([]string{group},
 		ip4.addressSwapHook(ebpf.AttachCGroupInet4Connect, out), ip6.addressSwapHook(ebpf.AttachCGroupInet6Connect, out), ip4.addressSwapHook(ebpf.AttachCGroupUDP4Sendmsg, out),
 		ip4.addressSwapHook(ebpf.AttachCGroupUDP4Recvmsg, back), ip6.addressSwapHook(ebpf.AttachCGroupUDP6Recvmsg, back),
 		ip4.addressSwapHook(ebpf.AttachCgroupInet4GetPeername, back), ip6.addressSwapHook(ebpf.AttachCgroupInet6GetPeername, back))
@@ -100,12 +100,12 @@ func GiveNameServer(group string) error {
 func (f ipFamily) addressSwapHook(at ebpf.AttachType, addresses [2]netip.AddrPort) bpfHook {
 	word := func(a netip.AddrPort) int32 { return int32(binary.NativeEndian.Uint32(a.Addr().AsSlice())) }
 	port := portBytes(addresses[0].Port())
-	return bpfHook{ebpf.CGroupSockAddr, at, func(p *programBuilder) {
-		f.readAddress(p, stackPeer)
-		p.jumpIf(stackReg, stackPeer+keyPort, asm.Half, asm.JNE, int32(binary.NativeEndian.Uint16(port[:])), labelPass)
-		p.jumpIf(stackReg, stackPeer+keyIP4-4, asm.Word, asm.JNE, ipv4MappedPrefix, labelPass)
-		p.jumpIf(stackReg, stackPeer+keyIP4, asm.Word, asm.JNE, word(addresses[0]), labelPass)
-		p.storeConst(stackReg, stackPeer+keyIP4, word(addresses[1]), asm.Word)
-		f.writeAddress(p, stackReg, stackPeer)
+	return bpfHook{ebpf.CGroupSockAddr, at, func(p *bpfBuilder) {
+		f.readAddress(p, stackPeerOffset)
+		p.jumpIf(stackReg, stackPeerOffset+keyPortOffset, asm.Half, asm.JNE, int32(binary.NativeEndian.Uint16(port[:])), labelPass)
+		p.jumpIf(stackReg, stackPeerOffset+keyIP4Offset-4, asm.Word, asm.JNE, ipv4MappedPrefix, labelPass)
+		p.jumpIf(stackReg, stackPeerOffset+keyIP4Offset, asm.Word, asm.JNE, word(addresses[0]), labelPass)
+		p.storeConst(stackReg, stackPeerOffset+keyIP4Offset, word(addresses[1]), asm.Word)
+		f.writeAddress(p, stackReg, stackPeerOffset)
 	}}
 }

@@ -30,27 +30,27 @@ type Hooks struct {
 	mu      sync.Mutex // guards the fields below
 	kernel  *bpfState  // nil until the programs are loaded
 	hasIPv6 bool       // ip6Hook is attached
-	stamps  stampTable
+	stamps  systemStampTable
 	written ruleSet            // the Table's rules that are currently in the kernel
 	starts  map[uint64]ruleSet // the rules of each Start, by cgroup id
 
 	containers     map[netip.AddrPort]routing.Redirect // see Table.containerRedirects
 	internal       []string                            // see Table.Internal
 	closeNodePorts bool                                // see Table.CloseNodePorts
-	presences      map[netip.Addr]routing.Presence     // see Table.presencesByAddress
+	presences      map[netip.Addr]routing.Presence     // see Table.serviceLocationsByIP
 }
 
 // New returns the Hooks for the given cgroup v2 directories, which must contain the keeper and all processes that it starts.
 func New(groups ...string) *Hooks {
-	return &Hooks{groups: groups, resolvConf: "/etc/resolv.conf", stamps: stampTable{}, written: ruleSet{}, starts: map[uint64]ruleSet{}}
+	return &Hooks{groups: groups, resolvConf: "/etc/resolv.conf", stamps: systemStampTable{}, written: ruleSet{}, starts: map[uint64]ruleSet{}}
 }
 
-// load creates the BPF maps, or adopts the inherited ones, and attaches the programs, unless that is done already. The caller must hold h.mu.
-func (h *Hooks) load(inherited map[string]int) error {
+// loadBPFPrograms creates the BPF maps, or adopts the inherited ones, and attaches the programs, unless that is done already. The caller must hold h.mu.
+func (h *Hooks) loadBPFPrograms(inherited map[string]int) error {
 	if h.kernel != nil {
 		return nil
 	}
-	k, err := openMaps(maxRules, inherited)
+	k, err := openBPFMaps(maxRules, inherited)
 	if err != nil {
 		return err
 	}
@@ -58,10 +58,10 @@ func (h *Hooks) load(inherited map[string]int) error {
 		err = cmp.Or(err, k.putRules(own))
 	}
 	if err == nil {
-		err = k.attach([]string{filepath.Join(h.groups[0], proxyGroup)}, proxyHook)
+		err = k.attachHooks([]string{filepath.Join(h.groups[0], proxyCgroupName)}, proxyHook)
 	}
 	if err == nil {
-		err = k.attach(h.groups, commonHooks...)
+		err = k.attachHooks(h.groups, commonHooks...)
 	}
 	if err != nil {
 		k.close()
@@ -91,7 +91,7 @@ func (k *bpfState) deleteRule(at ruleKey) error {
 func (h *Hooks) Set(t Table) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	want := t.rules(h.stamps)
+	want := t.toBPFRules(h.stamps)
 	if h.machineHasNameServer() {
 		delete(want, destinationKey(dockerNameServer))
 	}
@@ -99,15 +99,15 @@ func (h *Hooks) Set(t Table) error {
 		return fmt.Errorf("the services' ports need %d rules in the kernel, and the limit is %d", len(want), maxTableRules)
 	}
 	h.containers, h.internal, h.closeNodePorts = t.containerRedirects(), t.Internal, t.CloseNodePorts
-	h.presences = t.presencesByAddress()
+	h.presences = t.serviceLocationsByIP()
 	if len(want) == 0 && h.kernel == nil {
 		return nil
 	}
-	if err := h.load(nil); err != nil {
+	if err := h.loadBPFPrograms(nil); err != nil {
 		return err
 	}
 	if !h.hasIPv6 && t.hasIPv6() {
-		if err := h.kernel.attach(h.groups, ip6Hook); err != nil {
+		if err := h.kernel.attachHooks(h.groups, ip6Hook); err != nil {
 			return err
 		}
 		h.hasIPv6 = true
@@ -157,12 +157,12 @@ func (h *Hooks) machineHasNameServer() bool {
 func (h *Hooks) Add(group uint64, st Start) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.starts[group] = st.rules(group, h.stamps)
+	h.starts[group] = st.toBPFRules(group, h.stamps)
 	switch {
 	case h.kernel != nil:
 		return h.kernel.putRules(h.starts[group])
 	case st.closesAnyPort():
-		return h.load(nil)
+		return h.loadBPFPrograms(nil)
 	}
 	return nil
 }
@@ -176,13 +176,13 @@ func (h *Hooks) Remove(group uint64) (err error) {
 		return nil
 	}
 	for at := range own {
-		err = errors.Join(err, h.releaseRule(at))
+		err = errors.Join(err, h.deleteRuleIfUnshared(at))
 	}
 	return err
 }
 
-// releaseRule removes a Start's rule from the kernel, unless another Start has a rule for the same port. The caller must hold h.mu.
-func (h *Hooks) releaseRule(at ruleKey) error {
+// deleteRuleIfUnshared removes a Start's rule from the kernel, unless another Start has a rule for the same port. The caller must hold h.mu.
+func (h *Hooks) deleteRuleIfUnshared(at ruleKey) error {
 	for _, other := range h.starts {
 		if v, shared := other[at]; shared {
 			return h.kernel.putRules(ruleSet{at: v})
@@ -194,14 +194,14 @@ func (h *Hooks) releaseRule(at ruleKey) error {
 // Kept is the state of the Hooks that is handed to the keeper's new binary in an in-place upgrade.
 type Kept struct {
 	Maps           map[string]int                      `json:"maps,omitempty"` // file descriptors of the BPF maps, by name
-	Stamps         stampTable                          `json:"stamps,omitempty"`
+	Stamps         systemStampTable                    `json:"stamps,omitempty"`
 	Containers     map[netip.AddrPort]routing.Redirect `json:"containers,omitempty"`
 	Internal       []string                            `json:"internal,omitempty"`
 	CloseNodePorts bool                                `json:"close_node_ports,omitempty"`
 	Presences      map[netip.Addr]routing.Presence     `json:"presences,omitempty"`
 }
 
-// Keep describes the hooks, for Adopt. inherit duplicates a descriptor so that it survives an exec.
+// Keep describes the hooks, so that Adopt can restore them after the keeper's upgrade. inherit duplicates a descriptor to survive an exec.
 func (h *Hooks) Keep(inherit func(fd int) (int, error)) (kept Kept, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -210,7 +210,7 @@ func (h *Hooks) Keep(inherit func(fd int) (int, error)) (kept Kept, err error) {
 	}
 	kept = Kept{Maps: map[string]int{}, Stamps: maps.Clone(h.stamps), Containers: h.containers, Internal: h.internal, CloseNodePorts: h.closeNodePorts}
 	kept.Presences = h.presences
-	for name, m := range h.kernel.maps() {
+	for name, m := range h.kernel.mapsByName() {
 		if kept.Maps[name], err = inherit((*m).FD()); err != nil {
 			return Kept{}, err
 		}
@@ -228,14 +228,14 @@ func (h *Hooks) Adopt(kept Kept) error {
 	maps.Copy(h.stamps, kept.Stamps)
 	h.containers, h.internal, h.closeNodePorts = kept.Containers, kept.Internal, kept.CloseNodePorts
 	h.presences = kept.Presences
-	if err := h.load(kept.Maps); err != nil {
+	if err := h.loadBPFPrograms(kept.Maps); err != nil {
 		return err
 	}
 	var at ruleKey
 	var v ruleValue
 	entries := h.kernel.rules.Iterate()
 	for entries.Next(&at, &v) {
-		if at.Kind != kindStart && at.Kind != kindStartPort {
+		if at.Kind != ruleKindCgroup && at.Kind != ruleKindCgroupPort {
 			h.written[at] = v
 		}
 	}

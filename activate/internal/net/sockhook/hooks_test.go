@@ -248,10 +248,10 @@ func TestTry(t *testing.T) {
 
 func TestSystemsWithOneHashGetTwoStamps(t *testing.T) {
 	const a, b = "plumless", "buckeroo"
-	if (stampTable{}).stampFor(a) != (stampTable{}).stampFor(b) {
+	if (systemStampTable{}).stampForSystem(a) != (systemStampTable{}).stampForSystem(b) {
 		t.Fatal("the names do not collide")
 	}
-	if s := (stampTable{}); s.stampFor(a) == s.stampFor(b) {
+	if s := (systemStampTable{}); s.stampForSystem(a) == s.stampForSystem(b) {
 		t.Errorf("stamps: %v", s)
 	}
 }

@@ -18,10 +18,10 @@ const (
 )
 
 type bpfState struct {
-	rules   *ebpf.Map
-	notes   *ebpf.Map // per-socket storage
-	asked   *ebpf.Map // for each redirected UDP flow, the endpoint that the program asked for
-	replies *ebpf.Map // for each flow of a closed UDP socket, until when the peer may send, or flowStartedByPeer
+	rules              *ebpf.Map
+	socketStorage      *ebpf.Map // per-socket storage
+	requestedEndpoints *ebpf.Map // for each redirected UDP flow, the endpoint that the program asked for
+	replies            *ebpf.Map // for each flow of a closed UDP socket, until when the peer may send, or flowStartedByPeer
 
 	namespace uint64 // the cookie of the keeper's network namespace
 	v6Only    bool   // the machine's default for IPV6_V6ONLY
@@ -30,65 +30,65 @@ type bpfState struct {
 type bpfHook struct {
 	typ   ebpf.ProgramType
 	at    ebpf.AttachType
-	write func(*programBuilder)
+	write func(*bpfBuilder)
 }
 
 // commonHooks are attached in this order, so that a running service never sees a redirect without the hooks that hide it.
 var commonHooks = []bpfHook{
-	{ebpf.CGroupSKB, ebpf.AttachCGroupInetEgress, stampPacket},
-	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet4GetPeername, ip4.getPeerName},
-	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet6GetPeername, ip6.getPeerName},
-	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet4GetSockname, ip4.getSockName},
-	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet6GetSockname, ip6.getSockName},
-	{ebpf.CGroupSockAddr, ebpf.AttachCGroupUDP4Recvmsg, ip4.restoreAskedAddress},
-	{ebpf.CGroupSockAddr, ebpf.AttachCGroupUDP6Recvmsg, ip6.restoreAskedAddress},
-	{ebpf.CGroupSockAddr, ebpf.AttachCGroupInet4Connect, ip4.connect},
-	{ebpf.CGroupSockAddr, ebpf.AttachCGroupInet6Connect, ip6.connect},
-	{ebpf.CGroupSockAddr, ebpf.AttachCGroupUDP4Sendmsg, ip4.sendMsg},
-	{ebpf.CGroupSockAddr, ebpf.AttachCGroupUDP6Sendmsg, ip6.sendMsg},
+	{ebpf.CGroupSKB, ebpf.AttachCGroupInetEgress, tagPacketWithSystem},
+	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet4GetPeername, ip4.buildGetpeernameHook},
+	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet6GetPeername, ip6.buildGetpeernameHook},
+	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet4GetSockname, ip4.buildGetsocknameHook},
+	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet6GetSockname, ip6.buildGetsocknameHook},
+	{ebpf.CGroupSockAddr, ebpf.AttachCGroupUDP4Recvmsg, ip4.showOriginalAddress},
+	{ebpf.CGroupSockAddr, ebpf.AttachCGroupUDP6Recvmsg, ip6.showOriginalAddress},
+	{ebpf.CGroupSockAddr, ebpf.AttachCGroupInet4Connect, ip4.buildConnectHook},
+	{ebpf.CGroupSockAddr, ebpf.AttachCGroupInet6Connect, ip6.buildConnectHook},
+	{ebpf.CGroupSockAddr, ebpf.AttachCGroupUDP4Sendmsg, ip4.buildSendmsgHook},
+	{ebpf.CGroupSockAddr, ebpf.AttachCGroupUDP6Sendmsg, ip6.buildSendmsgHook},
 	{ebpf.CGroupSKB, ebpf.AttachCGroupInetIngress, filterIncomingPacket},
 }
 
 // ip6Hook slows down every setsockopt call, so it is attached only once an IPv6 address is redirected.
 var ip6Hook = bpfHook{ebpf.CGroupSockopt, ebpf.AttachCGroupSetsockopt, recordV6Only}
 
-// proxyHook is attached only to proxyGroup, in which the keeper and its proxy run.
+// proxyHook is attached only to proxyCgroupName, in which the keeper and its proxy run.
 var proxyHook = bpfHook{ebpf.CGroupSockopt, ebpf.AttachCGroupSetsockopt, recordNodeTag}
 
-const proxyGroup = "keeper" // a subdirectory of the first of Hooks.groups
+const proxyCgroupName = "keeper" // a subdirectory of the first of Hooks.groups
 
 // Try returns an error if the hooks cannot work on this machine. It attaches them to an empty control group, which the caller must then remove.
 func Try(group *os.File) error {
-	k, err := openMaps(1, nil)
+	k, err := openBPFMaps(1, nil)
 	if err != nil {
 		return err
 	}
 	defer k.close()
-	return k.attach([]string{group.Name()}, append([]bpfHook{ip6Hook, proxyHook}, commonHooks...)...)
+	return k.attachHooks([]string{group.Name()}, append([]bpfHook{ip6Hook, proxyHook}, commonHooks...)...)
 }
 
-// maps returns the BPF maps by the names under which an upgraded keeper inherits them. A map whose layout changes needs a new name.
-func (k *bpfState) maps() map[string]**ebpf.Map {
-	return map[string]**ebpf.Map{"isonomia_rules": &k.rules, "isonomia_notes": &k.notes, "isonomia_named": &k.asked, "isonomia_reply": &k.replies}
+// mapsByName returns the BPF maps by the names under which an upgraded keeper inherits them. A map whose layout changes needs a new name.
+func (k *bpfState) mapsByName() map[string]**ebpf.Map {
+	return map[string]**ebpf.Map{"isonomia_rules": &k.rules, "isonomia_notes": &k.socketStorage, "isonomia_named": &k.requestedEndpoints, "isonomia_reply": &k.replies}
 }
 
-// openMaps adopts the inherited BPF maps, and creates the others with at most the given number of entries.
-func openMaps(entries uint32, inherited map[string]int) (_ *bpfState, err error) {
+// openBPFMaps adopts the inherited BPF maps, and creates the others with at most the given number of entries.
+func openBPFMaps(entries uint32, inherited map[string]int) (_ *bpfState, err error) {
 	k := &bpfState{}
-	if k.namespace, err = namespaceCookie(); err != nil {
+	if k.namespace, err = netNamespaceCookie(); err != nil {
 		return nil, fmt.Errorf("identify the network namespace, which needs Linux 5.14: %w", err)
 	}
 	setting, _ := os.ReadFile("/proc/sys/net/ipv6/bindv6only") // the file is missing if the kernel has no IPv6
 	k.v6Only = bytes.HasPrefix(setting, []byte("1"))
 	word := &btf.Int{Name: "int", Size: 4, Encoding: btf.Signed}
 	specs := map[**ebpf.Map]ebpf.MapSpec{
-		&k.rules:   {Type: ebpf.Hash, KeySize: keySize, ValueSize: valueSize, MaxEntries: entries, Flags: unix.BPF_F_NO_PREALLOC},
-		&k.asked:   {Type: ebpf.LRUHash, KeySize: flowSize, ValueSize: keySize, MaxEntries: min(entries, maxFlows)},
-		&k.replies: {Type: ebpf.LRUHash, KeySize: flowSize, ValueSize: 8, MaxEntries: min(entries, maxFlows)},
-		&k.notes: {Type: ebpf.SkStorage, KeySize: 4, ValueSize: noteSize, Flags: unix.BPF_F_NO_PREALLOC,
-			Key: word, Value: &btf.Array{Index: word, Type: word, Nelems: noteSize / 4}},
+		&k.rules:              {Type: ebpf.Hash, KeySize: keySize, ValueSize: valueSize, MaxEntries: entries, Flags: unix.BPF_F_NO_PREALLOC},
+		&k.requestedEndpoints: {Type: ebpf.LRUHash, KeySize: flowKeySize, ValueSize: keySize, MaxEntries: min(entries, maxFlows)},
+		&k.replies:            {Type: ebpf.LRUHash, KeySize: flowKeySize, ValueSize: 8, MaxEntries: min(entries, maxFlows)},
+		&k.socketStorage: {Type: ebpf.SkStorage, KeySize: 4, ValueSize: socketStorageSize, Flags: unix.BPF_F_NO_PREALLOC,
+			Key: word, Value: &btf.Array{Index: word, Type: word, Nelems: socketStorageSize / 4}},
 	}
-	for name, m := range k.maps() {
+	for name, m := range k.mapsByName() {
 		spec := specs[m]
 		if spec.Name = name; inherited[name] > 0 {
 			*m, err = ebpf.NewMapFromFD(inherited[name])
@@ -103,7 +103,7 @@ func openMaps(entries uint32, inherited map[string]int) (_ *bpfState, err error)
 	return k, nil
 }
 
-func namespaceCookie() (uint64, error) {
+func netNamespaceCookie() (uint64, error) {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return 0, err
@@ -113,14 +113,14 @@ func namespaceCookie() (uint64, error) {
 }
 
 func (k *bpfState) close() {
-	for _, m := range k.maps() {
+	for _, m := range k.mapsByName() {
 		(*m).Close()
 	}
 }
 
-// attach attaches hooks to control groups, for as long as the groups exist. It uses no BPF link, which would end with a killed keeper and so open the
+// attachHooks attaches hooks to control groups, for as long as the groups exist. It uses no BPF link, which would end with a killed keeper and so open the
 // ports of the surviving processes.
-func (k *bpfState) attach(groups []string, hooks ...bpfHook) error {
+func (k *bpfState) attachHooks(groups []string, hooks ...bpfHook) error {
 	for _, h := range hooks {
 		p, err := ebpf.NewProgram(&ebpf.ProgramSpec{Name: programName, Type: h.typ, AttachType: h.at, License: "GPL", Instructions: k.assemble(h.write)})
 		for i := 0; err == nil && i < len(groups); i++ {

@@ -16,18 +16,18 @@ import (
 // LetBind lets the programs in a container's control group bind their service's virtual address. The kernel binds the container's own address
 // instead, at which all connections to that service arrive.
 func LetBind(group string, virtual netip.Addr) error {
-	return new(bpfState).attach([]string{group}, ip4.bindRewriteHook(ebpf.AttachCGroupInet4Bind, virtual), ip6.bindRewriteHook(ebpf.AttachCGroupInet6Bind, virtual))
+	return new(bpfState).attachHooks([]string{group}, ip4.bindRewriteHook(ebpf.AttachCGroupInet4Bind, virtual), ip6.bindRewriteHook(ebpf.AttachCGroupInet6Bind, virtual))
 }
 
 // bindRewriteHook returns a hook that replaces the virtual address with routing.ContainerAddress in bind(2), and keeps the port.
 func (f ipFamily) bindRewriteHook(at ebpf.AttachType, virtual netip.Addr) bpfHook {
 	word := func(a netip.Addr) int32 { return int32(binary.NativeEndian.Uint32(a.AsSlice())) }
-	return bpfHook{ebpf.CGroupSockAddr, at, func(p *programBuilder) {
-		f.readAddress(p, stackPeer)
-		p.jumpIf(stackReg, stackPeer+keyIP4-4, asm.Word, asm.JNE, ipv4MappedPrefix, labelPass)
-		p.jumpIf(stackReg, stackPeer+keyIP4, asm.Word, asm.JNE, word(virtual), labelPass)
-		p.storeConst(stackReg, stackPeer+keyIP4, word(routing.ContainerAddress), asm.Word)
-		f.writeAddress(p, stackReg, stackPeer)
+	return bpfHook{ebpf.CGroupSockAddr, at, func(p *bpfBuilder) {
+		f.readAddress(p, stackPeerOffset)
+		p.jumpIf(stackReg, stackPeerOffset+keyIP4Offset-4, asm.Word, asm.JNE, ipv4MappedPrefix, labelPass)
+		p.jumpIf(stackReg, stackPeerOffset+keyIP4Offset, asm.Word, asm.JNE, word(virtual), labelPass)
+		p.storeConst(stackReg, stackPeerOffset+keyIP4Offset, word(routing.ContainerAddress), asm.Word)
+		f.writeAddress(p, stackReg, stackPeerOffset)
 	}}
 }
 
@@ -41,7 +41,7 @@ func (h *Hooks) Presence(system, caller string, virtual netip.Addr) routing.Pres
 	return routing.Presence{}
 }
 
-func (t Table) presencesByAddress() map[netip.Addr]routing.Presence {
+func (t Table) serviceLocationsByIP() map[netip.Addr]routing.Presence {
 	all := make(map[netip.Addr]routing.Presence, len(t.Presences))
 	for _, p := range t.Presences {
 		all[p.Address] = p

@@ -27,7 +27,7 @@ func (h *Hooks) Sender(c routing.Connection) routing.Sender {
 	protocol := localsock.ProtocolOf(c.Datagrams)
 	if !c.Datagrams {
 		if s, err := localsock.Find(protocol, c.From, c.To); err == nil && !s.Listening {
-			return h.ownerOf(s)
+			return h.socketOwner(s)
 		}
 	}
 	// Search by port alone, because a UDP socket need not be connected, and a NAT may have changed the addresses.
@@ -44,7 +44,7 @@ func (h *Hooks) Sender(c routing.Connection) routing.Sender {
 		if !fits || s.Listening || s.Cgroup == 0 {
 			continue
 		}
-		switch owner := h.ownerOf(s); {
+		switch owner := h.socketOwner(s); {
 		case sender == routing.SenderAbsent, sender == routing.SenderMachine:
 			sender = owner
 		case owner != sender && owner != routing.SenderMachine:
@@ -54,8 +54,8 @@ func (h *Hooks) Sender(c routing.Connection) routing.Sender {
 	return sender
 }
 
-// ownerOf identifies a process's socket by its control group, and a container's socket by the priority that its gateway has set.
-func (h *Hooks) ownerOf(s localsock.Socket) routing.Sender {
+// socketOwner identifies a process's socket by its control group, and a container's socket by the priority that its gateway has set.
+func (h *Hooks) socketOwner(s localsock.Socket) routing.Sender {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	own, isStart := h.starts[s.Cgroup]
@@ -64,20 +64,20 @@ func (h *Hooks) ownerOf(s localsock.Socket) routing.Sender {
 		return routing.SenderUnknown
 	case isStart:
 		return h.stamps.systemForStamp(own[cgroupKey(s.Cgroup)].Stamp)
-	case s.Priority >= stampBit:
+	case s.Priority >= systemStampBit:
 		return h.stamps.systemForStamp(systemStamp(s.Priority))
 	}
 	return routing.SenderMachine
 }
 
 func cgroupKey(group uint64) ruleKey {
-	k := ruleKey{Kind: kindStart}
+	k := ruleKey{Kind: ruleKindCgroup}
 	binary.NativeEndian.PutUint64(k.Addr[:], group)
 	return k
 }
 
 // systemForStamp returns the system that has the given stamp, ignoring queuePriorityBits. It returns SenderUnknown unless exactly one matches.
-func (s stampTable) systemForStamp(wanted systemStamp) routing.Sender {
+func (s systemStampTable) systemForStamp(wanted systemStamp) routing.Sender {
 	var systems []string
 	for system, given := range s {
 		if given&^queuePriorityBits == wanted&^queuePriorityBits {
@@ -104,7 +104,7 @@ const (
 // connection, because a service and another program can use the same port at different addresses or protocols.
 func (h *Hooks) NodePort(protocol localsock.Protocol, to netip.AddrPort, host string) NodePort {
 	h.mu.Lock()
-	closes, rule := h.closeNodePorts, h.written[ruleKey{Kind: kindPort, Port: portBytes(to.Port())}].Action
+	closes, rule := h.closeNodePorts, h.written[ruleKey{Kind: ruleKindTablePort, Port: portBytes(to.Port())}].Action
 	h.mu.Unlock()
 	isDeclared := protocol == localsock.TCP && to.Addr().String() == host && (rule == actionAllow || rule == actionDeny) // declared ports include those of systemd units
 	if !closes || isDeclared {
@@ -117,19 +117,19 @@ func (h *Hooks) NodePort(protocol localsock.Protocol, to netip.AddrPort, host st
 	switch {
 	case err != nil:
 		return PortUnused
-	case h.isOwnGroup(listener.Cgroup):
+	case h.isServiceOrKeeperCgroup(listener.Cgroup):
 		return PortOpen
 	}
 	return PortClosed
 }
 
-// isOwnGroup reports whether a control group belongs to a service, or to the keeper, which holds the service addresses and the proxy's sockets.
-func (h *Hooks) isOwnGroup(group uint64) bool {
+// isServiceOrKeeperCgroup reports whether a control group belongs to a service, or to the keeper, which holds the service addresses and the proxy's sockets.
+func (h *Hooks) isServiceOrKeeperCgroup(group uint64) bool {
 	h.mu.Lock()
 	_, isStart := h.starts[group]
 	h.mu.Unlock()
 	return isStart || slices.ContainsFunc(h.groups, func(root string) bool {
 		var dir unix.Stat_t
-		return unix.Stat(filepath.Join(root, proxyGroup), &dir) == nil && uint32(dir.Ino) == uint32(group) // the upper half of a cgroup id may be a generation number
+		return unix.Stat(filepath.Join(root, proxyCgroupName), &dir) == nil && uint32(dir.Ino) == uint32(group) // the upper half of a cgroup id may be a generation number
 	})
 }

@@ -16,7 +16,7 @@ import (
 type Table struct {
 	Redirects []routing.Redirect   `json:"redirects,omitempty"`
 	Closed    []routing.ClosedPort `json:"closed,omitempty"`
-	// Open lists the public ports. It overrides a running Start from a time when the port was closed.
+	// Open lists the public ports. It overrides the rules of a program that was started while the port was still closed.
 	Open    []uint16     `json:"open,omitempty"`
 	Virtual []netip.Addr `json:"virtual,omitempty"` // virtual addresses; their ports refuse connections unless they have a Redirect
 	// FrontPort and DNSPort are the ports of the proxy's main listener and DNS server, or 0 if it has none.
@@ -72,26 +72,26 @@ type ruleKind uint16
 
 // The kinds of rules, each with the key fields that it uses. A rule without a stamp applies to all systems that have no rule of their own.
 const (
-	kindStart       ruleKind = iota + 1 // key: a cgroup id in Addr. Says which system the processes belong to.
-	kindStartPort                       // key: Port. Says whether a Start opens or closes this local port.
-	kindPort                            // key: Port, Stamp. Says whether the Table opens or closes this local port.
-	kindFront                           // key: Addr, Stamp, and Port for a slot. Says who may use this address of the proxy.
-	kindDestination                     // key: Addr, Port (0 for all other ports), Stamp. Says where a connection goes.
-	kindHost                            // key: family and offset in Port, a node's tag in Stamp. Holds one word of that node's address.
+	ruleKindCgroup       ruleKind = iota + 1 // key: a cgroup id in Addr. Says which system the processes belong to.
+	ruleKindCgroupPort                       // key: Port. Says whether a Start opens or closes this local port.
+	ruleKindTablePort                        // key: Port, Stamp. Says whether the Table opens or closes this local port.
+	ruleKindProxyAddress                     // key: Addr, Stamp, and Port for a slot. Says who may use this address of the proxy.
+	ruleKindDestination                      // key: Addr, Port (0 for all other ports), Stamp. Says where a connection goes.
+	ruleKindNodeAddress                      // key: family and offset in Port, a node's tag in Stamp. Holds one word of that node's address.
 )
 
 type ruleAction uint16
 
 const (
 	actionAllow           ruleAction = iota + 1
-	actionDeny                       // in the rule of a cgroup, this closes all its ports
+	actionDeny                       // in a cgroup's rule, this action closes all ports of that cgroup
 	actionRedirect                   // redirect to Addr and Port
 	actionRedirectDNS                // redirect a DNS query to Port, at the Addr of the caller's cgroup rule
 	actionLocalOnly                  // the port is open to everybody on this machine
-	actionCheckProxyRules            // a port of the proxy, for which the rules of kindFront decide
+	actionCheckProxyRules            // a port of the proxy, for which the rules of ruleKindProxyAddress decide
 	actionExempt
-	actionRefuseTCP      // refuse TCP, but redirect UDP
-	actionRedirectToSlot // redirect, with the requested port as the last two bytes of Addr
+	actionRefuseTCP          // refuse TCP, but redirect UDP
+	actionRedirectPortInAddr // redirect, with the requested port as the last two bytes of Addr
 )
 
 // ruleKey and ruleValue are the entries of the BPF map of rules. Addresses and ports are in network byte order.
@@ -113,21 +113,21 @@ type (
 
 // Field offsets and sizes of ruleKey and ruleValue.
 const (
-	keyIP4, keyPort, keyKind, keyStamp, keySize   = 12, 16, 18, 20, 24
-	valuePort, valueAction, valueStamp, valueSize = 4, 6, 8, 12
+	keyIP4Offset, keyPortOffset, keyKindOffset, keyStampOffset, keySize = 12, 16, 18, 20, 24
+	valuePortOffset, valueActionOffset, valueStampOffset, valueSize     = 4, 6, 8, 12
 )
 
 // A systemStamp is a number that identifies a system. Loopback packets carry it as their priority, which only privileged programs can set that high.
 type systemStamp uint32
 
-const stampBit = 1 << 30
+const systemStampBit = 1 << 30
 
-type stampTable map[string]systemStamp
+type systemStampTable map[string]systemStamp
 
-// stampFor returns a system's stamp. A new stamp starts from a hash of the name, so that several keepers on one machine agree.
-func (s stampTable) stampFor(system string) systemStamp {
+// stampForSystem returns a system's stamp. A new stamp starts from a hash of the name, so that several keepers on one machine agree.
+func (s systemStampTable) stampForSystem(system string) systemStamp {
 	for n := systemStamp(crc32.ChecksumIEEE([]byte(system))); s[system] == 0; n++ {
-		if next := stampBit | n%stampBit; !slices.Contains(slices.Collect(maps.Values(s)), next) {
+		if next := systemStampBit | n%systemStampBit; !slices.Contains(slices.Collect(maps.Values(s)), next) {
 			s[system] = next
 		}
 	}
@@ -137,35 +137,35 @@ func (s stampTable) stampFor(system string) systemStamp {
 func portBytes[T int | uint16](port T) [2]byte { return [2]byte{byte(port >> 8), byte(port)} }
 
 func destinationKey(at netip.AddrPort) ruleKey {
-	return ruleKey{Kind: kindDestination, Addr: at.Addr().As16(), Port: portBytes(at.Port())}
+	return ruleKey{Kind: ruleKindDestination, Addr: at.Addr().As16(), Port: portBytes(at.Port())}
 }
 
-// refuseRule redirects to port 0, where nothing can listen, so that the caller gets ECONNREFUSED. A hook itself can only return EPERM.
-var refuseRule = ruleValue{Action: actionRedirect, Addr: [4]byte{127, 0, 0, 1}}
+// connectionRefusedRule redirects to port 0, where nothing can listen, so that the caller gets ECONNREFUSED. A hook itself can only return EPERM.
+var connectionRefusedRule = ruleValue{Action: actionRedirect, Addr: [4]byte{127, 0, 0, 1}}
 
-// rules translates the table into entries of the BPF map. Later rules replace earlier ones.
-func (t Table) rules(s stampTable) ruleSet {
+// toBPFRules translates the table into entries of the BPF map. Later rules replace earlier ones.
+func (t Table) toBPFRules(s systemStampTable) ruleSet {
 	all := ruleSet{}
 	t.addHostRules(all)
 	only := func(systems routing.Systems, k ruleKey, v ruleValue) {
 		all[k] = ruleValue{Action: actionDeny}
 		for _, system := range systems {
-			k.Stamp = s.stampFor(system)
+			k.Stamp = s.stampForSystem(system)
 			all[k] = v
 		}
 	}
 	for _, addr := range t.Virtual {
-		all[destinationKey(netip.AddrPortFrom(addr, 0))] = refuseRule
+		all[destinationKey(netip.AddrPortFrom(addr, 0))] = connectionRefusedRule
 	}
 	for _, r := range t.Redirects {
 		to, ok := t.redirectRule(r)
 		if t.Refused[r.Route] && !r.Direct.IsValid() && r.Slot == 0 {
 			to.Action = actionRefuseTCP
 		}
-		front := ruleKey{Kind: kindFront, Addr: r.Route.Front().As16()}
+		front := ruleKey{Kind: ruleKindProxyAddress, Addr: r.Route.Front().As16()}
 		if r.Slot > 0 && ok {
 			front.Addr, front.Port = r.Slot.Address(0).As16(), to.Port
-			all[ruleKey{Kind: kindPort, Port: to.Port}] = ruleValue{Action: actionCheckProxyRules, Port: to.Port}
+			all[ruleKey{Kind: ruleKindTablePort, Port: to.Port}] = ruleValue{Action: actionCheckProxyRules, Port: to.Port}
 		}
 		switch {
 		case !ok:
@@ -177,10 +177,10 @@ func (t Table) rules(s stampTable) ruleSet {
 		}
 	}
 	for _, port := range t.Open {
-		all[ruleKey{Kind: kindPort, Port: portBytes(port)}] = ruleValue{Action: actionAllow}
+		all[ruleKey{Kind: ruleKindTablePort, Port: portBytes(port)}] = ruleValue{Action: actionAllow}
 	}
 	for _, c := range t.Closed {
-		only(c.Systems, ruleKey{Kind: kindPort, Port: portBytes(c.Port)}, ruleValue{Action: actionAllow})
+		only(c.Systems, ruleKey{Kind: ruleKindTablePort, Port: portBytes(c.Port)}, ruleValue{Action: actionAllow})
 		// The packet filter drops silently. This rule gives other systems an error instead, if they use the port's usual address.
 		host, err := netip.ParseAddr(c.Host)
 		if k := destinationKey(netip.AddrPortFrom(host, uint16(c.Port))); err == nil && all[k] == (ruleValue{}) {
@@ -188,10 +188,10 @@ func (t Table) rules(s stampTable) ruleSet {
 		}
 	}
 	if t.FrontPort != 0 {
-		all[ruleKey{Kind: kindPort, Port: portBytes(t.FrontPort)}] = ruleValue{Action: actionCheckProxyRules}
+		all[ruleKey{Kind: ruleKindTablePort, Port: portBytes(t.FrontPort)}] = ruleValue{Action: actionCheckProxyRules}
 	}
 	if t.DNSPort != 0 {
-		all[ruleKey{Kind: kindPort, Port: portBytes(t.DNSPort)}] = ruleValue{Action: actionLocalOnly}
+		all[ruleKey{Kind: ruleKindTablePort, Port: portBytes(t.DNSPort)}] = ruleValue{Action: actionLocalOnly}
 		all[destinationKey(dockerNameServer)] = ruleValue{Action: actionRedirectDNS, Port: portBytes(t.DNSPort)}
 		all[destinationKey(containerNameServer)] = all[destinationKey(dockerNameServer)]
 	}
@@ -204,7 +204,7 @@ var dockerNameServer = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 11}
 // redirectRule returns the rule for a redirect. Its destination is always an IPv4 address, which sockets of both families can reach.
 func (t Table) redirectRule(r routing.Redirect) (to ruleValue, ok bool) {
 	if r.Slot > 0 {
-		return ruleValue{Action: actionRedirectToSlot, Addr: r.Slot.Address(0).As4(), Port: portBytes(r.FrontPort)}, r.FrontPort != 0
+		return ruleValue{Action: actionRedirectPortInAddr, Addr: r.Slot.Address(0).As4(), Port: portBytes(r.FrontPort)}, r.FrontPort != 0
 	}
 	if direct := r.Direct.Addr().Unmap(); direct.Is4() {
 		return ruleValue{Action: actionRedirect, Addr: direct.As4(), Port: portBytes(r.Direct.Port())}, true
@@ -221,12 +221,12 @@ var servicesOnlyFlag = portBytes(1)
 
 func (st Start) closesAnyPort() bool { return !st.Exempt && (st.CloseAll || len(st.Closed) > 0) }
 
-func (st Start) rules(group uint64, s stampTable) ruleSet {
+func (st Start) toBPFRules(group uint64, s systemStampTable) ruleSet {
 	self := cgroupKey(group)
 	if st.Exempt {
-		return ruleSet{self: {Action: actionExempt, Stamp: s.stampFor(st.System)}}
+		return ruleSet{self: {Action: actionExempt, Stamp: s.stampForSystem(st.System)}}
 	}
-	own := ruleValue{Action: actionAllow, Stamp: s.stampFor(st.System), Addr: routing.ResolverAddress(st.System).As4()}
+	own := ruleValue{Action: actionAllow, Stamp: s.stampForSystem(st.System), Addr: routing.ResolverAddress(st.System).As4()}
 	if st.CloseAll {
 		own.Action = actionDeny
 	}
@@ -235,10 +235,10 @@ func (st Start) rules(group uint64, s stampTable) ruleSet {
 	}
 	all := ruleSet{self: own}
 	for _, port := range st.Open {
-		all[ruleKey{Kind: kindStartPort, Port: portBytes(port)}] = ruleValue{Action: actionAllow}
+		all[ruleKey{Kind: ruleKindCgroupPort, Port: portBytes(port)}] = ruleValue{Action: actionAllow}
 	}
 	for _, port := range st.Closed {
-		all[ruleKey{Kind: kindStartPort, Port: portBytes(port)}] = ruleValue{Action: actionDeny, Stamp: own.Stamp}
+		all[ruleKey{Kind: ruleKindCgroupPort, Port: portBytes(port)}] = ruleValue{Action: actionDeny, Stamp: own.Stamp}
 	}
 	return all
 }

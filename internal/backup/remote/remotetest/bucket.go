@@ -22,7 +22,7 @@ func (s Server) Wipe(t testing.TB) int {
 	ctx, client, bucket := t.Context(), s.Client(t), s.URL.Bucket
 	versions := s.Versions(t)
 	for i, v := range versions {
-		_ = client.RemoveObject(ctx, bucket, v.Key, minio.RemoveObjectOptions{VersionID: v.VersionID, GovernanceBypass: true}) // fails for a locked version
+		_ = client.RemoveObject(ctx, bucket, v.Key, minio.RemoveObjectOptions{VersionID: v.VersionID, GovernanceBypass: true}) // deleting fails for a version that is under object lock
 		_, err := client.PutObject(ctx, bucket, v.Key, strings.NewReader("junk"), 4, minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true})
 		must(t, err)
 		if i%2 == 0 {

@@ -39,7 +39,7 @@ func NewProxy(t testing.TB, s Server) *Proxy {
 	p.Set(nil)
 	server := httptest.NewServer(p)
 	t.Cleanup(func() {
-		server.Config.Close() // ends stalled requests
+		server.Config.Close() // this ends the requests that the Stall fault is blocking
 		server.Close()
 	})
 	p.URL.Endpoint = server.URL
@@ -80,7 +80,7 @@ func (f Fault) Times(n int64) Fault {
 	return f.When(func(*http.Request) bool { return seen.Add(1) <= n })
 }
 
-// Every limits a fault to the first of each n requests.
+// Every injects a fault into one request out of every n, starting with the first.
 func (f Fault) Every(n int64) Fault {
 	var seen atomic.Int64
 	return f.When(func(*http.Request) bool { return (seen.Add(1)-1)%n == 0 })

@@ -90,7 +90,7 @@ func RcloneS3(t testing.TB) Server {
 	return s3ServerAt(loopback + ":" + port)
 }
 
-// RcloneSFTP starts an SFTP server that uses a password and cannot sync files. For long tests only.
+// RcloneSFTP starts an SFTP test server that uses password login and has no fsync. For long tests only.
 func RcloneSFTP(t testing.TB) Server {
 	t.Helper()
 	dir, port := t.TempDir(), reservePort(t)

@@ -13,24 +13,24 @@ import (
 // Work is counted in steps rather than time, so that all nodes get the same result. A step is one value that a subexpression yields, or
 // stringBytesPerStep bytes of a string.
 const (
-	maxSteps      = 2_000_000  // per evaluation
-	maxTotalSteps = 20_000_000 // per Budget
-	maxValueDepth = 100        // nesting of lists and maps, which locals can build up
+	maxSteps      = 2_000_000  // step limit for one evaluation
+	maxTotalSteps = 20_000_000 // step limit for all evaluations that share one Budget
+	maxValueDepth = 100        // deepest nesting of lists and maps, which a chain of local values can build up
 	maxDigits     = 1000       // digits of a computed number before the decimal point, or leading zeros after it
 
-	// maxDeployedSteps replaces maxSteps for an already deployed model. It exceeds what any release could evaluate within a deploy's timeout.
-	maxDeployedSteps = 100 * maxSteps
+	// maxStepsForDeployedModel replaces maxSteps for an already deployed model. It exceeds what any release could evaluate within a deploy's timeout.
+	maxStepsForDeployedModel = 100 * maxSteps
 
-	stringBytesPerStep = 32
-	typePairsPerStep   = 50 // pairs of types that the library compares in the time of one step
-	stepsPerFraction   = 16 // fractions are costly, because the library compares them as decimal text
-	stepsPerError      = 4  // errors are costly, because they are copied at each level of the expression
-	setCostFactor      = 16 // sets are costly, because the library sorts a set whenever it reads it
+	stringBytesPerStep       = 32
+	typePairsPerStep         = 50 // how many pairs of types the cty library compares in the time of one evaluation step
+	stepsPerFractionalNumber = 16 // fractions are costly, because the library compares them as decimal text
+	stepsPerError            = 4  // errors are costly, because they are copied at each level of the expression
+	setCostFactor            = 16 // sets are costly, because the library sorts a set whenever it reads it
 )
 
 // Budget counts the steps of all evaluations of one model or one plan. The zero value is ready for use.
 type Budget struct {
-	// Unlimited removes the limit on the total, and raises the limit per evaluation to maxDeployedSteps. It is for models that are already deployed.
+	// Unlimited removes the limit on the total, and raises the limit per evaluation to maxStepsForDeployedModel. It is for models that are already deployed.
 	Unlimited bool
 	spent     int
 }
@@ -40,7 +40,7 @@ func (b *Budget) Spend(steps int) { b.spent += steps }
 
 // SpendOn charges the budget for one more use of the value v, according to its size.
 func (b *Budget) SpendOn(v cty.Value) error {
-	return b.runMetered(func(m *stepMeter) { m.spendOnValue(v) })
+	return b.runMetered(func(m *stepMeter) { m.chargeForValueSize(v) })
 }
 
 // Err returns an error once the budget is used up.
@@ -69,7 +69,7 @@ func (b *Budget) runMetered(work func(*stepMeter)) (err error) {
 	}
 	m := &stepMeter{limit: maxSteps}
 	if b.Unlimited {
-		m.limit = maxDeployedSteps
+		m.limit = maxStepsForDeployedModel
 	}
 	defer func() {
 		b.Spend(min(m.steps, maxSteps))
@@ -90,57 +90,57 @@ func errorToDiagnostics(err error, at hcl.Range) hcl.Diagnostics {
 	return hcl.Diagnostics{{Severity: hcl.DiagError, Summary: err.Error(), Subject: &at, Extra: err}}
 }
 
-func (m *stepMeter) spend(steps int) {
+func (m *stepMeter) chargeSteps(steps int) {
 	if m.steps += steps; m.steps > m.limit {
 		panic(newLimitError("the expression takes more than %d steps", m.limit))
 	}
 }
 
-// spendQuadratic charges in advance for a library call that compares each of n items with all the others.
-func (m *stepMeter) spendQuadratic(n int) { m.spend(n * n / typePairsPerStep) }
+// chargeQuadraticSteps charges in advance for a library call that compares each of n items with all the others.
+func (m *stepMeter) chargeQuadraticSteps(n int) { m.chargeSteps(n * n / typePairsPerStep) }
 
-// spendOnValue charges for the size of a value, checks its depth and its numbers, and returns the steps charged.
-func (m *stepMeter) spendOnValue(v cty.Value) int {
+// chargeForValueSize charges for the size of a value, checks its depth and its numbers, and returns the steps charged.
+func (m *stepMeter) chargeForValueSize(v cty.Value) int {
 	before := m.steps
-	m.spendOnNestedValue(v, 0, 1)
+	m.chargeForNestedValue(v, 0, 1)
 	return m.steps - before
 }
 
-func (m *stepMeter) spendOnNestedValue(v cty.Value, depth, factor int) {
+func (m *stepMeter) chargeForNestedValue(v cty.Value, depth, factor int) {
 	v, marks := v.Unmark()
-	m.spend(factor + len(marks))
+	m.chargeSteps(factor + len(marks))
 	switch t := v.Type(); {
 	case v.IsNull() || !v.IsKnown():
-		m.spend(typeSize(t) - 1)
+		m.chargeSteps(countNestedTypes(t) - 1)
 	case t == cty.String:
-		m.spend(len(v.AsString()) / stringBytesPerStep)
+		m.chargeSteps(len(v.AsString()) / stringBytesPerStep)
 	case t == cty.Number:
 		f := v.AsBigFloat()
 		if checkNumberSize(f); !f.IsInt() {
-			m.spend(stepsPerFraction)
+			m.chargeSteps(stepsPerFractionalNumber)
 		}
 	case t == cty.Bool:
 	case depth == maxValueDepth:
 		panic(newLimitError("the value has more than %d lists and maps inside each other", maxValueDepth))
 	case v.LengthInt() == 0:
-		m.spend(typeSize(t) - 1)
+		m.chargeSteps(countNestedTypes(t) - 1)
 	default:
 		if t.IsSetType() {
 			factor *= setCostFactor
 		}
 		for key, element := range v.Elements() {
 			if isMapping(t) {
-				m.spend(len(key.AsString()) / stringBytesPerStep)
+				m.chargeSteps(len(key.AsString()) / stringBytesPerStep)
 			}
-			m.spendOnNestedValue(element, depth+1, factor)
+			m.chargeForNestedValue(element, depth+1, factor)
 		}
 	}
 }
 
-func typeSize(t cty.Type) int {
+func countNestedTypes(t cty.Type) int {
 	n := 1
 	for _, inner := range elementTypes(t) {
-		n += typeSize(inner)
+		n += countNestedTypes(inner)
 	}
 	return n
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/zclconf/go-cty/cty/function"
 )
 
-// prepareCall evaluates, converts and charges for the arguments of a function call. It leaves invalid calls for the library to report.
-func (m *stepMeter) prepareCall(e hclsyntax.FunctionCallExpr, ctx *hcl.EvalContext) hcl.Expression {
+// prepareFunctionCall evaluates, converts and charges for the arguments of a function call. It leaves invalid calls for the library to report.
+func (m *stepMeter) prepareFunctionCall(e hclsyntax.FunctionCallExpr, ctx *hcl.EvalContext) hcl.Expression {
 	f, ok := lookUpFunction(e.Name, ctx)
 	if !ok {
 		return &e
@@ -52,7 +52,7 @@ func (m *stepMeter) expandFinalArgument(args []*evaluatedExpr) ([]*evaluatedExpr
 	if last.diags.HasErrors() || !isKnownAndNotNull(list) || !isSequence(list.Type()) {
 		return args, false
 	}
-	m.spend(list.LengthInt() * len(marks))
+	m.chargeSteps(list.LengthInt() * len(marks))
 	args = args[:len(args)-1]
 	for _, v := range list.Elements() {
 		args = append(args, &evaluatedExpr{Expression: last.Expression, value: v.WithMarks(marks)})
@@ -73,7 +73,7 @@ func (m *stepMeter) convertArguments(f function.Function, args []*evaluatedExpr)
 			param = &params[i]
 		}
 		if !param.AllowMarked && a.value.ContainsMarked() {
-			m.spend(len(args) / typePairsPerStep) // the library copies all arguments once for each marked argument
+			m.chargeSteps(len(args) / typePairsPerStep) // the library copies all arguments once for each marked argument
 		}
 		v, err := m.convert(a.value, param.Type)
 		if err == nil {
@@ -88,13 +88,13 @@ func (m *stepMeter) convertArguments(f function.Function, args []*evaluatedExpr)
 func (m *stepMeter) chargeCostlyFunction(name string, args []*evaluatedExpr) []*evaluatedExpr {
 	switch name {
 	case "replace":
-		m.spend(strings.Count(stringOrEmpty(args[0].value), stringOrEmpty(args[1].value)) * len(stringOrEmpty(args[2].value)) / stringBytesPerStep)
+		m.chargeSteps(strings.Count(stringOrEmpty(args[0].value), stringOrEmpty(args[1].value)) * len(stringOrEmpty(args[2].value)) / stringBytesPerStep)
 	case "split":
-		m.spend(strings.Count(stringOrEmpty(args[1].value), stringOrEmpty(args[0].value)))
+		m.chargeSteps(strings.Count(stringOrEmpty(args[1].value), stringOrEmpty(args[0].value)))
 	case "join":
 		for _, a := range args[1:] {
 			if list, _ := a.value.Unmark(); isKnownAndNotNull(list) {
-				m.spend(list.LengthInt() * len(stringOrEmpty(args[0].value)) / stringBytesPerStep)
+				m.chargeSteps(list.LengthInt() * len(stringOrEmpty(args[0].value)) / stringBytesPerStep)
 			}
 		}
 	case "format":
@@ -128,7 +128,7 @@ func (m *stepMeter) chargeFormatCall(args []*evaluatedExpr) {
 		return int(n)
 	}
 	format, i := stringOrEmpty(args[0].value), 0
-	m.spend(strings.Count(format, "%"))
+	m.chargeSteps(strings.Count(format, "%"))
 	for _, verb := range formatVerbPattern.FindAllStringSubmatch(format, -1) {
 		if verb[0] == "%%" {
 			continue
@@ -139,8 +139,8 @@ func (m *stepMeter) chargeFormatCall(args []*evaluatedExpr) {
 		if i >= len(args) {
 			return
 		}
-		m.spend(number(verb[1])/stringBytesPerStep + number(verb[2])/stringBytesPerStep)
-		m.spendOnValue(args[i].value)
+		m.chargeSteps(number(verb[1])/stringBytesPerStep + number(verb[2])/stringBytesPerStep)
+		m.chargeForValueSize(args[i].value)
 		if !strings.Contains("vtsq", verb[4]) {
 			checkNumericString(args[i].value)
 		}
@@ -164,7 +164,7 @@ func (m *stepMeter) concatenateLists(args []*evaluatedExpr) []*evaluatedExpr {
 	marks := make([]cty.ValueMarks, len(args))
 	for i, a := range args {
 		if !isKnownAndNotNull(a.value) {
-			m.spendQuadratic(len(args))
+			m.chargeQuadraticSteps(len(args))
 			return args
 		}
 		var list cty.Value

@@ -20,7 +20,7 @@ var errNoCommonType = errors.New("the elements have no common type")
 func (b *Budget) Convert(v cty.Value, want cty.Type) (out cty.Value, err error) {
 	if limit := b.runMetered(func(m *stepMeter) {
 		if out, err = m.convert(v, want); err == nil {
-			m.spendOnValue(out)
+			m.chargeForValueSize(out)
 		}
 	}); limit != nil {
 		return cty.NilVal, limit
@@ -29,22 +29,22 @@ func (b *Budget) Convert(v cty.Value, want cty.Type) (out cty.Value, err error) 
 }
 
 func (m *stepMeter) convert(v cty.Value, want cty.Type) (cty.Value, error) {
-	out, err := m.convertEach(v, want)
+	out, err := m.convertElementwise(v, want)
 	if err == nil {
 		return out, nil
 	}
 	if errors.Is(err, errNoCommonType) {
-		m.spendQuadratic(maxTypeWidth(v.Type()))
+		m.chargeQuadraticSteps(maxTypeWidth(v.Type()))
 		return convert.Convert(v, want)
 	}
 	return cty.NilVal, err
 }
 
-func (m *stepMeter) convertEach(v cty.Value, want cty.Type) (cty.Value, error) {
+func (m *stepMeter) convertElementwise(v cty.Value, want cty.Type) (cty.Value, error) {
 	if want == cty.DynamicPseudoType || v.Type().Equals(want) {
 		return v, nil
 	}
-	m.spend(1)
+	m.chargeSteps(1)
 	bare, marks := v.Unmark()
 	out, err := m.convertUnmarked(bare, want)
 	if err != nil {
@@ -59,29 +59,29 @@ func (m *stepMeter) convertUnmarked(v cty.Value, want cty.Type) (cty.Value, erro
 		checkNumericString(v)
 	case !isKnownAndNotNull(v):
 		if want.HasDynamicTypes() {
-			m.spendQuadratic(maxTypeWidth(t))
+			m.chargeQuadraticSteps(maxTypeWidth(t))
 		}
 	case isMapping(t) && want.IsObjectType():
-		return m.toObject(v, want)
+		return m.convertToObject(v, want)
 	case t.IsTupleType() && want.IsTupleType() && t.Length() == want.Length():
 		values := v.AsValueSlice()
 		for i, inner := range want.TupleElementTypes() {
 			var err error
-			if values[i], err = m.convertEach(values[i], inner); err != nil {
+			if values[i], err = m.convertElementwise(values[i], inner); err != nil {
 				return cty.NilVal, fmt.Errorf("element %d: %w", i, err)
 			}
 		}
 		return cty.TupleVal(values), nil
 	case isSequence(t) && (want.IsListType() || want.IsSetType()), isMapping(t) && want.IsMapType():
 		if v.Length().IsKnown() && v.LengthInt() > 0 {
-			return m.toCollection(v, want)
+			return m.convertToCollection(v, want)
 		}
 	}
-	m.spend(typeSize(want))
+	m.chargeSteps(countNestedTypes(want))
 	return convert.Convert(v, want)
 }
 
-func (m *stepMeter) toObject(v cty.Value, want cty.Type) (cty.Value, error) {
+func (m *stepMeter) convertToObject(v cty.Value, want cty.Type) (cty.Value, error) {
 	given, out := v.AsValueMap(), map[string]cty.Value{}
 	for _, name := range attributeNames(want) {
 		x, ok := given[name]
@@ -92,18 +92,18 @@ func (m *stepMeter) toObject(v cty.Value, want cty.Type) (cty.Value, error) {
 			x = cty.NullVal(cty.DynamicPseudoType)
 		}
 		var err error
-		if out[name], err = m.convertEach(x, want.AttributeType(name)); err != nil {
+		if out[name], err = m.convertElementwise(x, want.AttributeType(name)); err != nil {
 			return cty.NilVal, fmt.Errorf("attribute %q: %w", name, err)
 		}
 	}
 	return cty.ObjectVal(out), nil
 }
 
-func (m *stepMeter) toCollection(v cty.Value, want cty.Type) (cty.Value, error) {
+func (m *stepMeter) convertToCollection(v cty.Value, want cty.Type) (cty.Value, error) {
 	var names []string
 	var values []cty.Value
 	for key, x := range v.Elements() {
-		x, err := m.convertEach(x, want.ElementType())
+		x, err := m.convertElementwise(x, want.ElementType())
 		switch {
 		case err != nil && want.IsMapType():
 			return cty.NilVal, fmt.Errorf("element %q: %w", key.AsString(), err)
@@ -121,7 +121,7 @@ func (m *stepMeter) toCollection(v cty.Value, want cty.Type) (cty.Value, error) 
 	case want.IsListType():
 		return cty.ListVal(values), nil
 	case want.IsSetType():
-		return m.toSet(values), nil
+		return m.buildSet(values), nil
 	}
 	byName := make(map[string]cty.Value, len(values))
 	for i, name := range names {
@@ -130,13 +130,13 @@ func (m *stepMeter) toCollection(v cty.Value, want cty.Type) (cty.Value, error) 
 	return cty.MapVal(byName), nil
 }
 
-// toSet builds a set, and charges for hash collisions, which the library compares pairwise. The library hashes only ten digits of a number.
-func (m *stepMeter) toSet(values []cty.Value) cty.Value {
+// buildSet builds a set, and charges for hash collisions, which the library compares pairwise. The library hashes only ten digits of a number.
+func (m *stepMeter) buildSet(values []cty.Value) cty.Value {
 	seen, colliding := map[string]bool{}, map[int]int{}
 	for _, v := range values {
 		v, _ = v.UnmarkDeep()
-		weight, hash := m.spendOnValue(v), v.Hash()
-		m.spend(weight * colliding[hash])
+		weight, hash := m.chargeForValueSize(v), v.Hash()
+		m.chargeSteps(weight * colliding[hash])
 		if key := Key(v); !seen[key] {
 			seen[key] = true
 			colliding[hash]++
@@ -156,7 +156,7 @@ func (m *stepMeter) unifyOperands(operands []*evaluatedExpr) bool {
 	}
 	width := maxTypeWidth(cty.TupleVal(values).Type())
 	if width <= maxCheapUnifyTypes || !m.unifyValues(values) {
-		m.spendQuadratic(width)
+		m.chargeQuadraticSteps(width)
 		return false
 	}
 	for i, x := range operands {
@@ -170,7 +170,7 @@ func (m *stepMeter) unifyValues(values []cty.Value) bool {
 	common, ok := m.unifyTypes(cty.TupleVal(values).Type().TupleElementTypes())
 	for i := 0; ok && i < len(values); i++ {
 		var err error
-		values[i], err = m.convertEach(values[i], common)
+		values[i], err = m.convertElementwise(values[i], common)
 		ok = err == nil && values[i].Type().Equals(common)
 	}
 	return ok
@@ -181,7 +181,7 @@ func (m *stepMeter) unifyTypes(types []cty.Type) (cty.Type, bool) {
 	if len(types) == 0 {
 		return cty.NilType, false
 	}
-	m.spend(len(types))
+	m.chargeSteps(len(types))
 	first := types[0]
 	all := func(is func(cty.Type) bool) bool {
 		return !slices.ContainsFunc(types, func(t cty.Type) bool { return !is(t) })
@@ -195,12 +195,12 @@ func (m *stepMeter) unifyTypes(types []cty.Type) (cty.Type, bool) {
 		common, _ := convert.UnifyUnsafe(occurring)
 		return common, common.IsPrimitiveType()
 	case all(func(t cty.Type) bool { return t.IsTupleType() && t.Length() == first.Length() }):
-		columns, ok := m.unifyColumns(types)
+		columns, ok := m.unifyTypesByPosition(types)
 		return cty.Tuple(columns), ok
 	case all(func(t cty.Type) bool {
 		return t.IsObjectType() && slices.Equal(attributeNames(t), attributeNames(first))
 	}):
-		columns, ok := m.unifyColumns(types)
+		columns, ok := m.unifyTypesByPosition(types)
 		attributes := map[string]cty.Type{}
 		for i, name := range attributeNames(first) {
 			attributes[name] = columns[i]
@@ -216,8 +216,8 @@ func (m *stepMeter) unifyTypes(types []cty.Type) (cty.Type, bool) {
 	return cty.NilType, false
 }
 
-// unifyColumns unifies the first elements of tuples or objects of one shape, then the second ones, and so on.
-func (m *stepMeter) unifyColumns(types []cty.Type) (common []cty.Type, ok bool) {
+// unifyTypesByPosition unifies the first elements of tuples or objects of one shape, then the second ones, and so on.
+func (m *stepMeter) unifyTypesByPosition(types []cty.Type) (common []cty.Type, ok bool) {
 	cells := elementTypes(types...)
 	common, column := make([]cty.Type, len(cells)/len(types)), make([]cty.Type, len(types))
 	for i := range common {

@@ -54,26 +54,26 @@ func (m *stepMeter) evaluateOperand(e hclsyntax.Expression, ctx *hcl.EvalContext
 
 // evaluateCollection evaluates the collection in an index expression without charging for its size. Only the selected element is charged.
 func (m *stepMeter) evaluateCollection(e hclsyntax.Expression, ctx *hcl.EvalContext) *evaluatedExpr {
-	v, diags := m.instrument(e, ctx).Value(ctx)
+	v, diags := m.copyWithMeteredChildren(e, ctx).Value(ctx)
 	return &evaluatedExpr{e, v, diags}
 }
 
 func (m *stepMeter) evaluate(e hcl.Expression, ctx *hcl.EvalContext) (cty.Value, hcl.Diagnostics) {
-	v, diags := m.instrument(e, ctx).Value(ctx)
-	m.spendOnValue(v)
-	m.spend(stepsPerError * len(diags))
+	v, diags := m.copyWithMeteredChildren(e, ctx).Value(ctx)
+	m.chargeForValueSize(v)
+	m.chargeSteps(stepsPerError * len(diags))
 	return v, diags
 }
 
-// instrument returns a copy of a syntax node whose children are metered. The original tree is shared between evaluations, so it is not modified.
-func (m *stepMeter) instrument(e hcl.Expression, ctx *hcl.EvalContext) hcl.Expression {
+// copyWithMeteredChildren returns a copy of a syntax node whose children are metered. The original tree is shared between evaluations, so it is not modified.
+func (m *stepMeter) copyWithMeteredChildren(e hcl.Expression, ctx *hcl.EvalContext) hcl.Expression {
 	switch e := e.(type) {
 	case *hclsyntax.ParenthesesExpr:
-		m.spend(1)
-		return m.instrument(e.Expression, ctx)
+		m.chargeSteps(1)
+		return m.copyWithMeteredChildren(e.Expression, ctx)
 	case *hclsyntax.TemplateWrapExpr:
-		m.spend(1)
-		return m.instrument(e.Wrapped, ctx)
+		m.chargeSteps(1)
+		return m.copyWithMeteredChildren(e.Wrapped, ctx)
 	case *hclsyntax.TemplateExpr:
 		if !e.IsStringLiteral() {
 			return &hclsyntax.TemplateExpr{Parts: m.wrapExprs(e.Parts), SrcRange: e.SrcRange}
@@ -95,7 +95,7 @@ func (m *stepMeter) instrument(e hcl.Expression, ctx *hcl.EvalContext) hcl.Expre
 		switch e.Wrapped.(type) {
 		case *hclsyntax.ScopeTraversalExpr, *hclsyntax.LiteralValueExpr: // leave the key unwrapped, because it may be a bare name
 		default:
-			return m.instrument(e.Wrapped, ctx)
+			return m.copyWithMeteredChildren(e.Wrapped, ctx)
 		}
 	case *hclsyntax.ForExpr:
 		c := *e
@@ -134,7 +134,7 @@ func (m *stepMeter) instrument(e hcl.Expression, ctx *hcl.EvalContext) hcl.Expre
 		c.Condition, c.TrueResult, c.FalseResult = m.wrapExpr(e.Condition), yes, no
 		return &c
 	case *hclsyntax.FunctionCallExpr:
-		return m.prepareCall(*e, ctx)
+		return m.prepareFunctionCall(*e, ctx)
 	}
 	return e
 }
@@ -149,7 +149,7 @@ func (m *stepMeter) evaluateOperatorOperand(op *hclsyntax.Operation, e hclsyntax
 
 // checkIndexKeys checks the size of the numeric strings that a traversal of v uses as list indexes.
 func (m *stepMeter) checkIndexKeys(v cty.Value, steps hcl.Traversal) {
-	m.spend(len(steps))
+	m.chargeSteps(len(steps))
 	for i, step := range steps {
 		if index, ok := step.(hcl.TraverseIndex); ok && isSequence(v.Type()) {
 			checkNumericString(index.Key)

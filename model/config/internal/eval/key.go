@@ -7,9 +7,9 @@ import (
 )
 
 // Key returns a string that two known, unmarked values of one type share only if they are equal.
-func Key(v cty.Value) string { return string(appendKey(nil, v)) }
+func Key(v cty.Value) string { return string(appendEqualityKey(nil, v)) }
 
-func appendKey(key []byte, v cty.Value) []byte {
+func appendEqualityKey(key []byte, v cty.Value) []byte {
 	switch t := v.Type(); {
 	case !isKnownAndNotNull(v):
 		return append(key, '~')
@@ -28,9 +28,9 @@ func appendKey(key []byte, v cty.Value) []byte {
 	key = append(key, '[')
 	for name, element := range v.Elements() {
 		if v.Type().IsMapType() {
-			key = appendKey(key, name)
+			key = appendEqualityKey(key, name)
 		}
-		key = append(appendKey(key, element), ',')
+		key = append(appendEqualityKey(key, element), ',')
 	}
 	return append(key, ']')
 }

@@ -23,7 +23,7 @@ func (b *Budget) Type(e hclsyntax.Expression) (cty.Type, *typeexpr.Defaults, hcl
 		}
 		return nil
 	})
-	for _, call := range slices.Backward(optional) { // innermost calls first
+	for _, call := range slices.Backward(optional) { // process the innermost optional() calls first
 		t, _, diags := typeexpr.TypeConstraintWithDefaults(call.Args[0])
 		var v cty.Value
 		if !diags.HasErrors() {
@@ -64,10 +64,10 @@ func (m *stepMeter) chargeForDefaults(v cty.Value, d *typeexpr.Defaults) {
 		return
 	}
 	if v.Type().IsCollectionType() {
-		m.spendQuadratic(v.LengthInt())
+		m.chargeQuadraticSteps(v.LengthInt())
 	}
 	for name, fallback := range d.DefaultValues {
-		m.spendOnValue(fallback)
+		m.chargeForValueSize(fallback)
 		m.chargeForDefaults(fallback, d.Children[name])
 	}
 	for key, element := range v.Elements() {

@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// harmlessCapability is the only Linux capability that gives a process no power over other processes, their files or their traffic.
-const harmlessCapability = "NET_BIND_SERVICE"
+// harmlessLinuxCapability is the only Linux capability that gives a process no power over other processes, their files or their traffic.
+const harmlessLinuxCapability = "NET_BIND_SERVICE"
 
 // WhyReachesAll returns why a resource can give access to every system, or "" if it cannot. own has the same system's other resources.
 func WhyReachesAll(s *state.State, u Use, own []Use) string {
@@ -21,7 +21,7 @@ func WhyReachesAll(s *state.State, u Use, own []Use) string {
 	switch {
 	case u.Kind == UseAccount && u.Name == RootAccount:
 		return "has full control of a node"
-	case u.Kind == UseCapability && u.Name != harmlessCapability:
+	case u.Kind == UseCapability && u.Name != harmlessLinuxCapability:
 		return "applies to the whole node, because the service is not a container"
 	case u.Kind == UseMode && u.Name == modeHostNetwork:
 		return "reaches the node's own servers, and can take the ports of any system"
@@ -41,7 +41,7 @@ func WhyReachesAll(s *state.State, u Use, own []Use) string {
 		return "is on a node, where the ingress can reach the closed ports of all systems"
 	case u.Kind == UsePath && pathExposesAllSystems(s, u.Name):
 		return "contains or is part of a directory with the processes or the data of all systems"
-	case u.Kind == UsePath && needsAllowRoot(s, u):
+	case u.Kind == UsePath && isSystemPathNotAllowed(s, u):
 		return "is part of the operating system, and only --allow-root permits its use"
 	case u.IsLink && slices.ContainsFunc(own, leadsThrough):
 		return "lies in a directory in which the system can put symbolic links to other places"
@@ -52,9 +52,9 @@ func WhyReachesAll(s *state.State, u Use, own []Use) string {
 // systemDirs hold the programs, settings and sockets of a machine. Access to them can be enough to become root.
 var systemDirs = []string{"/bin", "/boot", "/dev", "/etc", "/lib", "/lib64", "/opt", "/root", "/run", "/sbin", "/sys", "/usr", "/var"}
 
-// needsAllowRoot reports whether a host path lies in systemDirs, and no node's operator has explicitly allowed that path.
-func needsAllowRoot(s *state.State, u Use) bool {
-	isHarmless := IsWithin(u.Name, "/var/www") || u.ReadOnly && IsWithin(u.Name, publicPaths...) || u.IsLink && IsWithin(u.Name, rights.LinkDirs...)
+// isSystemPathNotAllowed reports whether a host path lies in systemDirs, and no node's operator has explicitly allowed that path.
+func isSystemPathNotAllowed(s *state.State, u Use) bool {
+	isHarmless := IsWithin(u.Name, "/var/www") || u.ReadOnly && IsWithin(u.Name, commonMachineInfoPaths...) || u.IsLink && IsWithin(u.Name, rights.LinkDirs...)
 	if isHarmless || !IsWithin(u.Name, systemDirs...) {
 		return false
 	}

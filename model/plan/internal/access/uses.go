@@ -45,7 +45,7 @@ type Use struct {
 
 func (u Use) String() string { return string(u.Kind) + " " + u.Name }
 
-// Includes reports whether the use u already gives all the access that other would give.
+// Includes reports whether access to the outside resource u, such as a host path, already includes access to the resource other.
 func Includes(u, other Use) bool {
 	if u.isMount() && other.isMount() {
 		return IsWithin(other.Name, u.Name) && (other.ReadOnly || !u.ReadOnly)
@@ -205,29 +205,29 @@ func DistinctUses(uses []Use) []Use {
 	return uses
 }
 
-// OwningSystems returns the sorted names of the other systems whose data or traffic a use gives access to.
+// OwningSystems returns the sorted names of the other systems whose data or traffic is exposed by using an outside resource, such as a host path.
 func OwningSystems(use Use, others map[string][]Use) (systems []string) {
 	for _, system := range state.SortedKeys(others) {
-		if slices.ContainsFunc(others[system], use.overlaps) {
+		if slices.ContainsFunc(others[system], use.exposesDataOfOtherUse) {
 			systems = append(systems, system)
 		}
 	}
 	return systems
 }
 
-// publicPaths are host paths with general information about the machine and its programs. A system that reads them does not own them.
-var publicPaths = []string{"/etc/localtime", "/etc/timezone", "/etc/os-release", "/etc/hostname", "/etc/hosts", "/etc/resolv.conf", "/etc/machine-id",
+// commonMachineInfoPaths are host paths with general information about the machine and its programs. A system that reads them does not own them.
+var commonMachineInfoPaths = []string{"/etc/localtime", "/etc/timezone", "/etc/os-release", "/etc/hostname", "/etc/hosts", "/etc/resolv.conf", "/etc/machine-id",
 	"/etc/passwd", "/etc/group", "/etc/ssl/certs", "/usr/share", "/usr/lib", "/usr/bin", "/lib/modules", "/sys"}
 
-// overlaps reports whether the use u gives access to the data or traffic behind another system's use, theirs.
-func (u Use) overlaps(theirs Use) bool {
+// exposesDataOfOtherUse reports whether the use u gives access to the data or traffic behind another system's use, theirs.
+func (u Use) exposesDataOfOtherUse(theirs Use) bool {
 	if u.Kind != theirs.Kind {
 		return false
 	}
 	switch u.Kind {
 	case UsePath:
-		// A monitoring system that reads the whole machine does not own it.
-		isObserver := theirs.Name == "/" || IsWithin(theirs.Name, publicPaths...) && (theirs.ReadOnly || u.ReadOnly)
+		// A monitoring system that reads the whole machine does not count as the owner of the machine's paths.
+		isObserver := theirs.Name == "/" || IsWithin(theirs.Name, commonMachineInfoPaths...) && (theirs.ReadOnly || u.ReadOnly)
 		return !isObserver && (IsWithin(u.Name, theirs.Name) || IsWithin(theirs.Name, u.Name))
 	case UseDevice:
 		return IsWithin(u.Name, theirs.Name) || IsWithin(theirs.Name, u.Name)

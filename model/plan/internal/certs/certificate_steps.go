@@ -92,11 +92,11 @@ func (k CertificateCase) dnsCheckInterval(ordering bool) time.Duration {
 
 func (k CertificateCase) needsNewCertificate() bool {
 	c := k.Have
-	return c.Issued.Origin != k.Need.Origin || k.KeyLost || k.isSignedInTheFuture() || c.Requested || c.Failure.Count > 0 || !c.Issued.RenewAt.IsZero() && !k.Now.Before(c.Issued.RenewAt)
+	return c.Issued.Origin != k.Need.Origin || k.KeyLost || k.wasSignedWithClockAhead() || c.Requested || c.Failure.Count > 0 || !c.Issued.RenewAt.IsZero() && !k.Now.Before(c.Issued.RenewAt)
 }
 
-// isSignedInTheFuture reports whether the local CA signed the certificate while the cluster's clock was ahead. Other CAs have their own clocks.
-func (k CertificateCase) isSignedInTheFuture() bool {
+// wasSignedWithClockAhead reports whether the local CA signed the certificate while the cluster's clock was ahead. Other CAs have their own clocks.
+func (k CertificateCase) wasSignedWithClockAhead() bool {
 	return k.Have.Issued.Source == state.FromLocalCA && ClockWasAhead(k.Have.Issued.NotBefore, k.Now)
 }
 

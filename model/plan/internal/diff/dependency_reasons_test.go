@@ -9,8 +9,8 @@ import (
 
 func TestReasonOfAJobThatOutlivedItsDependency(t *testing.T) {
 	done, next := state.InstanceSpec{DependsOn: []string{"n1/failed"}}, state.InstanceSpec{DependsOn: []string{"n2/promoted"}}
-	running := specs{"n2/promoted": {Service: "db"}}
-	if got := dependencyReasons(done, next, running, running); !slices.Equal(got, []string{"db, which it depends on, is replaced"}) {
+	running := instanceSpecsByKey{"n2/promoted": {Service: "db"}}
+	if got := describeDependencyChanges(done, next, running, running); !slices.Equal(got, []string{"db, which it depends on, is replaced"}) {
 		t.Errorf("%q", got)
 	}
 }

@@ -17,8 +17,8 @@ type FormerPort struct {
 	Publish state.Publication
 }
 
-// loopbackOnly publishes a port for the node itself, and for no other machine.
-const loopbackOnly state.Publication = "127.0.0.1/tcp 127.0.0.1/udp"
+// loopbackOnlyPublication publishes a port for the node itself, and for no other machine.
+const loopbackOnlyPublication state.Publication = "127.0.0.1/tcp 127.0.0.1/udp"
 
 // FormerPorts returns the published ports that a node relays to services that have moved away. An empty node selects all nodes.
 func FormerPorts(s *state.State, node string) (all []FormerPort) {
@@ -39,7 +39,7 @@ func FormerPortAt(s *state.State, node string, number int) (FormerPort, bool) {
 	if !ok || !s.IsMember(node) {
 		return FormerPort{}, false
 	}
-	r := publisherOnOtherNode(s, known)
+	r := findInstancePublishingElsewhere(s, known)
 	if r == nil {
 		return FormerPort{}, false
 	}
@@ -54,15 +54,15 @@ func FormerPortAt(s *state.State, node string, number int) (FormerPort, bool) {
 	host, err := netip.ParseAddr(s.ListenHost(node))
 	switch {
 	case known.Closed || r.Closes(name):
-		p.Publish = loopbackOnly
+		p.Publish = loopbackOnlyPublication
 	case r.IsImageServer() && err == nil: // A database server from an image has only ever listened on the node's own address.
 		p.Publish = state.Publication(host.String() + "/tcp")
 	}
 	return p, true
 }
 
-// publisherOnOtherNode returns an instance that publishes the port on another node, preferably a serving one. It returns nil if there is none.
-func publisherOnOtherNode(s *state.State, p state.KnownPort) (found *state.Instance) {
+// findInstancePublishingElsewhere returns an instance that publishes the port on another node, preferably a serving one. It returns nil if there is none.
+func findInstancePublishingElsewhere(s *state.State, p state.KnownPort) (found *state.Instance) {
 	for _, r := range s.ServiceInstances(p.System, p.Service) {
 		switch {
 		case r.Node == p.Node || r.PublishedAt(p.Number) == "":
@@ -94,7 +94,7 @@ func isPortUsedByOther(s *state.State, port state.Reservation) bool {
 }
 
 // relayedPortWarnings names the published ports that stay open on a node as relays, although the plan releases them there.
-func (p *Plan) relayedPortWarnings(s *state.State, wanted specs) (warnings []string) {
+func (p *Plan) relayedPortWarnings(s *state.State, wanted instanceSpecsByKey) (warnings []string) {
 	if s.Version < state.ApplicationVersion || len(p.Release) == 0 {
 		return nil
 	}

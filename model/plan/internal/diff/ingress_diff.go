@@ -68,7 +68,7 @@ func describeIngressPathChanges(old, wanted []state.IngressPath) (out []string) 
 		was, had := gone[p.Label()]
 		delete(gone, p.Label())
 		if !had || !slices.Equal(was.Backends, p.Backends) || was.Redirect != p.Redirect || was.Upstream != p.Upstream {
-			out = append(out, p.Label()+" "+describeDestination(p))
+			out = append(out, p.Label()+" "+describeIngressDestination(p))
 		}
 		was.Backends, was.Redirect, was.Upstream = p.Backends, p.Redirect, p.Upstream
 		if names := changedFields(was, p); had && len(names) > 0 {
@@ -81,7 +81,7 @@ func describeIngressPathChanges(old, wanted []state.IngressPath) (out []string) 
 	return out
 }
 
-func describeDestination(p state.IngressPath) string {
+func describeIngressDestination(p state.IngressPath) string {
 	switch {
 	case p.Redirect != "":
 		return "redirects to " + p.Redirect
@@ -116,13 +116,13 @@ func changedFields[T any](a, b T) []string {
 	return query.ChangedKeys(fields(a), fields(b))
 }
 
-func (s *splitter) addIngresses(p Plan) {
+func (s *planPartSplitter) addIngressChanges(p Plan) {
 	for _, in := range p.Ingresses {
-		s.room(query.EncodedSize(in))
+		s.reserveBytesInPart(query.EncodedSize(in))
 		s.cur.Ingresses = append(s.cur.Ingresses, in)
 	}
 	for _, c := range p.IngressChanges {
-		s.room(query.EncodedSize(c))
+		s.reserveBytesInPart(query.EncodedSize(c))
 		s.cur.IngressChanges = append(s.cur.IngressChanges, c)
 	}
 }

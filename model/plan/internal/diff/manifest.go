@@ -16,7 +16,7 @@ type Manifest struct {
 	Counters  map[string]int
 	Policies  map[string]state.StatePolicy // by service name, for the services with managed data
 	Returns   []state.Return
-	Moves     int // how many instances change their node, as in Distribution
+	Moves     int // number of instances that move to another node
 	Warnings  []string
 	Digest    string
 	// Moved has the reason why a service leaves a node. MovedKey makes its keys.

@@ -57,9 +57,9 @@ func (p *Plan) sharedNetworkWarnings(s *state.State) (warnings []string) {
 	return warnings
 }
 
-// lostLoginServiceWarnings warns if another system's ingress loses its login service: it is removed, leaves the network, or its name becomes
+// lostAuthServiceWarnings warns if another system's ingress loses its login service: it is removed, leaves the network, or its name becomes
 // ambiguous.
-func (p *Plan) lostLoginServiceWarnings(s *state.State, m Manifest) (warnings []string) {
+func (p *Plan) lostAuthServiceWarnings(s *state.State, m Manifest) (warnings []string) {
 	before := serving.Guarded(s, p.System)
 	if len(before) == 0 {
 		return nil

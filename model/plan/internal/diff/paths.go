@@ -55,7 +55,7 @@ func (p *Plan) JudgePath(s *state.State, u PathUse, facts map[string]PathFacts, 
 				Hint: fmt.Sprintf("Copy the data first, or pin the service to %[1]s. In a Compose file: x-isonomia: {placement: {nodes: [%[1]s]}}.", s.NodeName(id))}
 		}
 	}
-	if rival := p.otherCreatorOf(u); willBeCreated && rival != "" {
+	if rival := p.otherServiceCreatingPath(u); willBeCreated && rival != "" {
 		return PathProblem{Text: fmt.Sprintf("%s does not exist, and will be created as an empty directory that %s cannot write to if %s starts first", where, service, rival),
 			Hint: fmt.Sprintf("To share the directory, start that node's agent with --allow-owners %s before you deploy, or use a named volume. If that path should have data already, mount its disk first.", u.From)}
 	}
@@ -135,13 +135,13 @@ type PathUse struct {
 	Former, Choices []string
 }
 
-// otherCreatorOf returns another service that may create the path to which u writes, or "". A new directory belongs to the service
+// otherServiceCreatingPath returns another service that may create the path to which u writes, or "". A new directory belongs to the service
 // that starts first, and two services have different ids there unless both use the node's.
-func (p *Plan) otherCreatorOf(u PathUse) string {
+func (p *Plan) otherServiceCreatingPath(u PathUse) string {
 	if u.ReadOnly || slices.Contains(rights.NodeOwners(u.Instance.Spec.Launch), u.From) {
 		return ""
 	}
-	idsOf := func(r state.InstanceSpec) string { return cmp.Or(r.Spec.Launch.Container.NetworkOf, r.Service) } // a shared network has shared ids
+	idsOf := func(r state.InstanceSpec) string { return cmp.Or(r.Spec.Launch.Container.NetworkOf, r.Service) } // containers that share a network namespace also share their user ids
 	for _, other := range p.Paths {
 		if r := other.Instance; r.Node == u.Instance.Node && idsOf(r) != idsOf(u.Instance) && slices.Contains(r.NewPaths, u.From) {
 			return r.Service

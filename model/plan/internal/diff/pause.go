@@ -25,7 +25,7 @@ func (p *Plan) ExplainPauses(s *state.State, hasFiles map[string]bool) {
 		from := state.Slot{Service: c.Service, Node: cmp.Or(c.From, c.Node), Index: SiblingIndex(*c)}
 		r := instanceReplacement{c, f.gone[from], f.added[state.Slot{Service: c.Service, Node: c.Node, Index: from.Index}]}
 		if c.Pause = f.reasonToStopFirst(r, hasFiles[r.old.Key]); c.Pause != "" && !r.next.Job && !r.next.IsJob() {
-			f.markBlocked(c.Service, c.Service)
+			f.markServiceAndWaitersBlocked(c.Service, c.Service)
 		}
 		replacements = append(replacements, r)
 	}
@@ -61,7 +61,7 @@ type downtimeFinder struct {
 func newDowntimeFinder(s *state.State, p *Plan) *downtimeFinder {
 	f := &downtimeFinder{s: s, gone: map[state.Slot]*state.Instance{}, added: map[state.Slot]*state.InstanceSpec{}, stoppingDependencies: map[string]string{},
 		newPortUsers: map[nodePort]string{}, waitingServices: map[string][]string{}, blockedBy: map[string]string{}}
-	changed := specs{}
+	changed := instanceSpecsByKey{}
 	for _, key := range p.Gone {
 		r := s.Instances.Ref(key)
 		f.gone[r.Slot()], f.stoppingDependencies[key], changed[key] = r, r.Service, &r.InstanceSpec
@@ -92,14 +92,14 @@ func newDowntimeFinder(s *state.State, p *Plan) *downtimeFinder {
 	return f
 }
 
-// markBlocked records that a service, and every service that waits for it, has to wait for the interrupted service cause.
-func (f *downtimeFinder) markBlocked(service, cause string) {
+// markServiceAndWaitersBlocked records that a service, and every service that waits for it, has to wait for the interrupted service cause.
+func (f *downtimeFinder) markServiceAndWaitersBlocked(service, cause string) {
 	if f.blockedBy[service] != "" {
 		return
 	}
 	f.blockedBy[service] = cause
 	for _, waiter := range f.waitingServices[service] {
-		f.markBlocked(waiter, cause)
+		f.markServiceAndWaitersBlocked(waiter, cause)
 	}
 }
 
@@ -109,7 +109,7 @@ func (f *downtimeFinder) reasonToStopFirst(r instanceReplacement, hasFiles bool)
 	switch {
 	case f.s.Nodes.At(r.old.Node).Down:
 		return "its node is down"
-	case f.hasServingSibling(r):
+	case f.hasOtherServingInstance(r):
 	case alone != "" && (r.Action == ActRestart || r.next.Managed || r.next.Exclusive || r.next.Update == nil):
 		return alone
 	case hasFiles && r.Action == ActRestart:
@@ -136,8 +136,8 @@ func (f *downtimeFinder) reasonToStopFirst(r instanceReplacement, hasFiles bool)
 	return ""
 }
 
-// hasServingSibling reports whether another instance of the service keeps serving on the node, because not all are replaced at once.
-func (f *downtimeFinder) hasServingSibling(r instanceReplacement) bool {
+// hasOtherServingInstance reports whether another instance of the service keeps serving on the node, because not all are replaced at once.
+func (f *downtimeFinder) hasOtherServingInstance(r instanceReplacement) bool {
 	if !r.old.PerNode || !r.next.PerNode {
 		return false
 	}

@@ -24,27 +24,27 @@ const (
 	ActRestart Action = "restart"
 	ActMove    Action = "move"
 	ActRetry   Action = "retry"
-	ActKeep    Action = "keep"   // only in a forecast
-	ActChange  Action = "change" // it keeps running
+	ActKeep    Action = "keep"   // appears only in a forecast, not in a plan that is deployed
+	ActChange  Action = "change" // the instance is changed, but keeps running
 )
 
 // Change is one instance's line in a plan, with the reasons for it.
 type Change struct {
 	Action  Action
 	Service string
-	Node    string // id: where it will be, or was for a stop
-	From    string // id, for a move
-	Index   *int   // among its siblings; nil without per_node
+	Node    string // id of the node that will run the instance, or that ran it if the instance is stopped
+	From    string // id of the node that the instance leaves, if it moves
+	Index   *int   // the instance's index among those of its service on the node; nil without per_node
 	Reasons []string
 	// Pause says why a restart or a move interrupts the service; "" if it does not, and for other actions.
 	Pause string
-	// PolicyOnly says that nothing changes but the policy of its snapshots.
+	// PolicyOnly is set if only the service's snapshot policy changes.
 	PolicyOnly bool
-	// Image says how its container image changes, as in "1.39.16 → 1.39.17". NameImages sets it.
+	// Image describes the change of the service's container image, as in "1.39.16 → 1.39.17". NameImages sets it.
 	Image string
 }
 
-// SiblingIndex returns the index of a changed instance among its siblings, or 0 if it has none.
+// SiblingIndex returns the index of a changed instance among the instances of its service on the same node, or 0 if it has no index.
 func SiblingIndex(c Change) int {
 	if c.Index == nil {
 		return 0
@@ -57,7 +57,7 @@ type Plan struct {
 	System    string
 	Base      uint64
 	Digest    string
-	Changes   []Change // in order of service and node
+	Changes   []Change // sorted by service and node
 	Added     []state.InstanceSpec
 	Gone      []string
 	Retry     []string
@@ -69,18 +69,18 @@ type Plan struct {
 	Reserve   []state.Reservation
 	Release   []state.Reservation
 	Counters  map[string]int
-	Policies  map[string]state.StatePolicy // that change
+	Policies  map[string]state.StatePolicy // only the entries that the plan changes
 	Returns   []state.Return
-	Moves     int // as in Distribution
+	Moves     int // number of instances that move to another node
 	Warnings  []string
-	Moved     map[string]string // as in Manifest
-	// Placements say why services are where they are, if that was asked for.
+	Moved     map[string]string // the reason why a service leaves a node, by MovedKey
+	// Placements explain why each service runs on its nodes, if the user asked for that.
 	Placements []Placement
-	// Ingresses replace those of the system if there are IngressChanges.
+	// Ingresses replace the system's current ingresses if IngressChanges is not empty.
 	Ingresses      []state.Ingress
 	IngressChanges []state.IngressChange
 	Reloads        []state.Reload
-	// Paths are for their nodes to check: see JudgePath.
+	// Paths lists the host paths that nodes must check before containers mount them: see JudgePath.
 	Paths []PathUse
 }
 
@@ -92,10 +92,10 @@ func (p Plan) KeepsServices() bool {
 	return len(p.Added)+len(p.Gone)+len(p.Retry)+len(p.Order)+len(p.Halts)+len(p.Demands)+len(p.StopRules)+len(p.Rewires)+len(p.Reloads)+len(p.Reserve)+len(p.Release)+len(p.Policies)+len(p.Returns) == 0
 }
 
-// specs has the instances of a generation by their keys. Its values must not be changed.
-type specs map[string]*state.InstanceSpec
+// instanceSpecsByKey has the instances of a generation by their keys. Its values must not be changed.
+type instanceSpecsByKey map[string]*state.InstanceSpec
 
-func (all specs) services() map[string]bool {
+func (all instanceSpecsByKey) serviceNames() map[string]bool {
 	names := make(map[string]bool, len(all))
 	for _, r := range all {
 		names[r.Service] = true
@@ -106,7 +106,7 @@ func (all specs) services() map[string]bool {
 // Diff returns the plan from the newest generation of a system to a manifest.
 func Diff(s *state.State, system string, m Manifest) Plan {
 	p := Plan{System: system, Base: s.Systems.At(system).Generation, Digest: m.Digest, Reserve: m.Reserve, Returns: m.Returns, Moves: m.Moves, Warnings: m.Warnings, Moved: m.Moved, Placements: m.Placements, Paths: m.Paths}
-	now, wanted := make(specs, len(m.Instances)), make(specs, len(m.Instances))
+	now, wanted := make(instanceSpecsByKey, len(m.Instances)), make(instanceSpecsByKey, len(m.Instances))
 	for i := range m.Instances {
 		wanted[m.Instances[i].Key] = &m.Instances[i]
 	}
@@ -125,7 +125,7 @@ func Diff(s *state.State, system string, m Manifest) Plan {
 		if now[r.Key] == nil {
 			p.Added = append(p.Added, r)
 		} else {
-			p.keep(s, s.Instances.Ref(r.Key), r)
+			p.addChangesOfKeptInstance(s, s.Instances.Ref(r.Key), r)
 		}
 	}
 	for _, k := range m.Release {
@@ -139,15 +139,15 @@ func Diff(s *state.State, system string, m Manifest) Plan {
 	if p.IngressChanges = diffIngresses(s.Systems.At(system).WantedIngresses(), m.Ingresses); len(p.IngressChanges) > 0 {
 		p.Ingresses = m.Ingresses
 	}
-	p.explain(s, now, wanted)
+	p.fillChangesWithReasons(s, now, wanted)
 	p.ExplainPauses(s, nil)
 	p.Warnings = append(p.Warnings, p.hostGatewayWarnings(s)...)
-	p.Warnings = slices.Concat(p.Warnings, p.tellMoves(wanted), p.idleSnapshotWarnings(s, wanted), p.specialRightsWarnings(s), p.databaseAdoptionWarnings(s), sqlRightsWarnings(s, wanted), p.unenforcedLimitWarnings(s), p.plaintextPasswordWarnings(s), p.unclosablePortWarnings(s, wanted), p.ingressWarnings(s), p.missingStaticFilesWarnings(s, m), p.sharedNetworkWarnings(s), p.lostLoginServiceWarnings(s, m), p.relayedPortWarnings(s, wanted), p.reassignedPortWarnings(s))
+	p.Warnings = slices.Concat(p.Warnings, p.tooManyDataMovesWarnings(wanted), p.idleSnapshotWarnings(s, wanted), p.specialRightsWarnings(s), p.databaseAdoptionWarnings(s), sqlRightsWarnings(s, wanted), p.unenforcedLimitWarnings(s), p.plaintextPasswordWarnings(s), p.unclosablePortWarnings(s, wanted), p.ingressWarnings(s), p.missingStaticFilesWarnings(s, m), p.sharedNetworkWarnings(s), p.lostAuthServiceWarnings(s, m), p.relayedPortWarnings(s, wanted), p.reassignedPortWarnings(s))
 	return p
 }
 
-// keep records what changes for an instance that is in both generations.
-func (p *Plan) keep(s *state.State, old *state.Instance, r state.InstanceSpec) {
+// addChangesOfKeptInstance records what changes for an instance that is in both generations.
+func (p *Plan) addChangesOfKeptInstance(s *state.State, old *state.Instance, r state.InstanceSpec) {
 	if why, failed := old.Failure(); failed {
 		p.Retry = append(p.Retry, r.Key)
 		p.Changes = append(p.Changes, Change{Action: ActRetry, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{"it failed: " + why}})
@@ -156,7 +156,7 @@ func (p *Plan) keep(s *state.State, old *state.Instance, r state.InstanceSpec) {
 		p.Order = append(p.Order, state.Order{Instance: r.Key, After: r.After, StartIfUnready: r.StartIfUnready})
 	}
 	if (old.Halted != "") != (r.Halted != "") {
-		p.addStopOrStart(r)
+		p.addRequestedStopOrStart(r)
 	}
 	if !query.SameJSON(old.OnDemand, r.OnDemand) {
 		p.addOnDemandChange(r)
@@ -168,8 +168,8 @@ func (p *Plan) keep(s *state.State, old *state.Instance, r state.InstanceSpec) {
 	p.addSettingsReload(old.InstanceSpec, r)
 }
 
-// tellMoves returns a warning if more states move than the budget of moves allows at once.
-func (p *Plan) tellMoves(wanted specs) []string {
+// tooManyDataMovesWarnings returns a warning if the plan moves the data of more services than may move at the same time.
+func (p *Plan) tooManyDataMovesWarnings(wanted instanceSpecsByKey) []string {
 	moves, to := 0, map[string]int{}
 	stateful := map[string]bool{}
 	for _, r := range wanted {
@@ -208,9 +208,9 @@ func changedPolicies(s *state.State, system string, wanted map[string]state.Stat
 	return out
 }
 
-// explain fills p.Changes. It pairs removed with added instances of the same service, and gives the reason for each change.
-func (p *Plan) explain(s *state.State, now, wanted specs) {
-	had, has := now.services(), wanted.services()
+// fillChangesWithReasons fills p.Changes. It pairs removed with added instances of the same service, and gives the reason for each change.
+func (p *Plan) fillChangesWithReasons(s *state.State, now, wanted instanceSpecsByKey) {
+	had, has := now.serviceNames(), wanted.serviceNames()
 	gone := map[string][]*state.InstanceSpec{}
 	for _, k := range p.Gone {
 		gone[now[k].Service] = append(gone[now[k].Service], now[k])
@@ -224,21 +224,21 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 		c := Change{Service: r.Service, Node: r.Node, Index: r.ShownIndex()}
 		switch {
 		case !paired && r.OnDemand != nil:
-			c.Action, c.Reasons = ActStart, []string{p.describeInitialData(s, r), describeOnDemand(r.OnDemand)}
+			c.Action, c.Reasons = ActStart, []string{p.describeInitialData(s, r), describeWhenInstanceRuns(r.OnDemand)}
 		case !paired:
 			c.Action, c.Reasons = ActStart, []string{p.describeInitialData(s, r)}
 			if had[r.Service] {
 				c.Reasons = []string{"one more instance"}
 			}
 		case old.Node == r.Node:
-			c.Action, c.Reasons = ActRestart, p.differences(s, *old, r, now, wanted)
+			c.Action, c.Reasons = ActRestart, p.describeInstanceDifferences(s, *old, r, now, wanted)
 		default:
 			c.Action, c.From, c.Reasons = ActMove, old.Node, []string{p.ReasonForLeaving(s, old.Service, old.Node)}
-			if how := describeDataMove(s, *old, r); how != "" && (r.Replicates || r.Carrier != "") && c.Reasons[0] == mayNotStay(s, old.Node) {
-				c.Reasons[0] = how // a person, or a failure of the server, may have moved it
+			if how := describeDataMove(s, *old, r); how != "" && (r.Replicates || r.Carrier != "") && c.Reasons[0] == nodeNotAllowedReason(s, old.Node) {
+				c.Reasons[0] = how // a user or a failover may have moved the server
 			} else if how != "" {
 				c.Reasons = append(c.Reasons, how)
-			} else if r.Mirrored && c.Reasons[0] == mayNotStay(s, old.Node) {
+			} else if r.Mirrored && c.Reasons[0] == nodeNotAllowedReason(s, old.Node) {
 				c.Reasons[0] = "it moves with the mirrored disk that stores its data"
 			}
 			if old.Spec.Timeline != r.Spec.Timeline || s.Custody.At(r.CustodyKey()).TakingOver() {
@@ -254,7 +254,7 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 		p.Changes = append(p.Changes, c)
 	}
 	for _, service := range state.SortedKeys(gone) {
-		why := notInModel
+		why := reasonRemovedFromModel
 		if has[service] {
 			why = "one instance less"
 		} else if i := slices.IndexFunc(p.Added, func(r state.InstanceSpec) bool { return r.DataVolume() == service }); i >= 0 {
@@ -273,7 +273,8 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 	})
 }
 
-// TakePredecessor takes the old instance that r replaces: the one in its slot, else one with its index whose own slot is not refilled.
+// TakePredecessor removes and returns the old instance that r replaces: the one with r's node and index, or else one with r's index that has no
+// successor.
 func TakePredecessor(gone map[string][]*state.InstanceSpec, r state.InstanceSpec, refilled map[state.Slot]bool) (*state.InstanceSpec, bool) {
 	instances := gone[r.Service]
 	i := slices.IndexFunc(instances, func(o *state.InstanceSpec) bool { return o.Slot() == r.Slot() })
@@ -304,36 +305,36 @@ func (p *Plan) ReasonForLeaving(s *state.State, service, node string) string {
 	if why := p.Moved[MovedKey(service, node)]; why != "" {
 		return fmt.Sprintf("it cannot stay on %s: %s", n.Name, why)
 	}
-	return mayNotStay(s, node)
+	return nodeNotAllowedReason(s, node)
 }
 
-func mayNotStay(s *state.State, node string) string {
+func nodeNotAllowedReason(s *state.State, node string) string {
 	return fmt.Sprintf("node %s may not run the service any more", s.NodeName(node))
 }
 
-// notInModel is the default reason for stopping all instances of a service: see StopsBecause.
-const notInModel = "the service is not in the model any more"
+// reasonRemovedFromModel is the default reason for stopping all instances of a service: see StopsBecause.
+const reasonRemovedFromModel = "the service is not in the model any more"
 
 // StopsBecause replaces the reason of each change that stops a service completely.
 func (p *Plan) StopsBecause(why func(Change) string) {
 	for i, c := range p.Changes {
-		if c.Action == ActStop && slices.Equal(c.Reasons, []string{notInModel}) {
+		if c.Action == ActStop && slices.Equal(c.Reasons, []string{reasonRemovedFromModel}) {
 			p.Changes[i].Reasons = []string{why(c)}
 		}
 	}
 }
 
-// otherDifference stands for the fields without a text of their own.
-const otherDifference = "its runtime settings changed"
+// reasonOtherSettingsChanged is the reason shown in a plan for changes of instance fields that have no message of their own.
+const reasonOtherSettingsChanged = "its runtime settings changed"
 
-func (p *Plan) differences(s *state.State, a, b state.InstanceSpec, now, wanted specs) []string {
-	if named := p.namedDifferences(s, a, b, now, wanted); len(named) > 0 {
+func (p *Plan) describeInstanceDifferences(s *state.State, a, b state.InstanceSpec, now, wanted instanceSpecsByKey) []string {
+	if named := p.describeKnownFieldChanges(s, a, b, now, wanted); len(named) > 0 {
 		return named
 	}
-	return []string{otherDifference}
+	return []string{reasonOtherSettingsChanged}
 }
 
-func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wanted specs) []string {
+func (p *Plan) describeKnownFieldChanges(s *state.State, a, b state.InstanceSpec, now, wanted instanceSpecsByKey) []string {
 	var out []string
 	add := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
 	x, y := query.SpecWithoutCarrierSettings(a), query.SpecWithoutCarrierSettings(b)
@@ -351,7 +352,7 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 		add(PackageChanged)
 	}
 	for _, k := range query.ChangedKeys(x.Uses, y.Uses) {
-		out = append(out, describeUse(s, b.System, k, x.Uses[k], y.Uses[k]))
+		out = append(out, describeUsedPackageChange(s, b.System, k, x.Uses[k], y.Uses[k]))
 	}
 	if !slices.Equal(x.Command, y.Command) {
 		add("its command changed")
@@ -377,7 +378,7 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 		add("secret %s changed", k)
 	}
 	for _, k := range query.ChangedKeys(x.Ports, y.Ports) {
-		add("port %s: %s", k, fromTo(x.Ports[k], y.Ports[k]))
+		add("port %s: %s", k, describePortNumberChange(x.Ports[k], y.Ports[k]))
 	}
 	if !slices.Equal(x.IDs, y.IDs) {
 		add("its ids changed")
@@ -395,7 +396,7 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 		add("the user ids that the container uses in mounted host paths changed")
 		x.Launch.Container.NodeOwners = y.Launch.Container.NodeOwners
 	}
-	for _, reason := range takeAccessChanges(&x.Launch.Container, y.Launch.Container) {
+	for _, reason := range describeAndCopyAccessChanges(&x.Launch.Container, y.Launch.Container) {
 		add("%s", reason)
 	}
 	if a.Mirrored != b.Mirrored {
@@ -410,7 +411,7 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 	isRecreated := x.Launch.Container.Layer != y.Launch.Container.Layer
 	x.Launch.Container.Layer = y.Launch.Container.Layer
 	if x.User != y.User || x.UID != y.UID || x.Dir != y.Dir || x.Grace != y.Grace || x.StartWait != y.StartWait || x.Launch != y.Launch || a.Managed != b.Managed {
-		add(otherDifference)
+		add(reasonOtherSettingsChanged)
 	}
 	if a.Exclusive != b.Exclusive && a.Managed == b.Managed {
 		add("exclusive changed to %v", b.Exclusive)
@@ -430,7 +431,7 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 	case x.Timeline != y.Timeline:
 		out = append(out, p.describeReplacedData(s, a, b))
 	}
-	if out = append(out, dependencyReasons(a, b, now, wanted)...); len(out) == 0 && x.Restarted != y.Restarted {
+	if out = append(out, describeDependencyChanges(a, b, now, wanted)...); len(out) == 0 && x.Restarted != y.Restarted {
 		out = []string{"it is restarted"}
 		if isRecreated {
 			out = []string{"the container is recreated, without the files that it has outside its volumes"}
@@ -439,9 +440,9 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 	return append(out, describeNetworkChanges(a, b)...)
 }
 
-// describeUse says how a package that an instance uses has changed, from one tree to another. In a Compose project such a package
+// describeUsedPackageChange says how a package that an instance uses has changed, from one tree to another. In a Compose project such a package
 // is a read-only mount, which people see under its label.
-func describeUse(s *state.State, system, name, from, to string) string {
+func describeUsedPackageChange(s *state.State, system, name, from, to string) string {
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
 	switch {
 	case !query.IsComposeProject(in.Source):
@@ -454,7 +455,7 @@ func describeUse(s *state.State, system, name, from, to string) string {
 	return "the package " + name + " changed"
 }
 
-func fromTo(a, b int) string {
+func describePortNumberChange(a, b int) string {
 	switch {
 	case a == 0:
 		return fmt.Sprintf("new, %d", b)
@@ -464,7 +465,7 @@ func fromTo(a, b int) string {
 	return fmt.Sprintf("%d instead of %d", b, a)
 }
 
-func dependencyReasons(a, b state.InstanceSpec, now, wanted specs) []string {
+func describeDependencyChanges(a, b state.InstanceSpec, now, wanted instanceSpecsByKey) []string {
 	a.DependsOn, b.DependsOn = dependenciesToCompare(a, b, now), dependenciesToCompare(b, a, wanted)
 	was := func(on string) string { return query.DependencyService(on, now[on]) }
 	is := func(on string) string { return query.DependencyService(on, wanted[on]) }
@@ -478,7 +479,7 @@ func dependencyReasons(a, b state.InstanceSpec, now, wanted specs) []string {
 			continue
 		}
 		dep := is(on)
-		if had[dep] || had[""] { // a job that is done may name an instance that has gone since
+		if had[dep] || had[""] { // a finished job may depend on an instance that no longer exists
 			out = append(out, fmt.Sprintf("%s, which it depends on, is replaced", dep))
 		} else {
 			out = append(out, "it depends on "+dep+" now")
@@ -495,14 +496,14 @@ func dependencyReasons(a, b state.InstanceSpec, now, wanted specs) []string {
 
 // Draft has what a generation needs besides its plan: its author, its reason and its source.
 type Draft struct {
-	ID       string // of the proposal
+	ID       string // identifies the proposed generation in the Raft log
 	Kind     string
 	Source   state.Source
 	Packages map[string]string
 	Schemas  map[string]state.Schema // see Compose
 	Excluded []string
-	Target   uint64 // rollback: the intent gone back to
-	Intent   uint64 // adapt, and adjustments by an operator: the intent it belongs to
+	Target   uint64 // for a rollback: the number of the deployment (intent) to return to
+	Intent   uint64 // for an automatic adaptation or an operator's adjustment: the deployment (intent) that it belongs to
 	Scaled   map[string]int
 	By, Why  string
 	At       time.Time
@@ -510,7 +511,7 @@ type Draft struct {
 	Ending   state.Outcome
 	Reason   string
 	Failed   state.Fault
-	// Recovered are the states that a generation of state.KindRecover brings along.
+	// Recovered lists the volumes and databases that a recovery (state.KindRecover) restores from a backup.
 	Recovered []state.RecoveredState
 	// Secrets and WithdrawsSecrets are as in state.Part and state.Begin.
 	Secrets          []state.SetSecret
@@ -520,55 +521,55 @@ type Draft struct {
 	KeepsRunning    bool
 }
 
-// PartBytes bounds a Part's encoding.
+// PartBytes limits the encoded size of a state.Part, which is one Raft log entry of a deployment.
 const PartBytes = 256 << 10
 
-// Commands returns begin, as many parts as needed to keep each below PartBytes, and commit.
+// Commands returns the Raft commands that deploy the plan: a Begin, enough Parts to keep each below PartBytes, and a Commit.
 func (p Plan) Commands(pr Draft) []state.Command {
 	begin := state.Begin{Proposal: pr.ID, System: p.System, Base: p.Base, Kind: pr.Kind, Excluded: pr.Excluded,
 		Target: pr.Target, Intent: pr.Intent, By: pr.By, Why: pr.Why, At: pr.At, Origin: pr.Origin, Digest: p.Digest,
 		Ending: pr.Ending, Reason: pr.Reason, Failed: pr.Failed, Moves: p.Moves, Scaled: pr.Scaled, Transplant: pr.Source.Transplant,
 		WithdrawsSecrets: pr.WithdrawsSecrets, RestoresSecrets: pr.RestoresSecrets, KeepsRunning: pr.KeepsRunning,
 		Format: pr.Source.Format, Project: pr.Source.Project, Labels: pr.Source.Labels}
-	s := splitter{id: pr.ID, cur: state.Part{Proposal: pr.ID}}
-	s.changes(p)
-	s.addIngresses(p)
+	s := planPartSplitter{id: pr.ID, cur: state.Part{Proposal: pr.ID}}
+	s.addPlanChanges(p)
+	s.addIngressChanges(p)
 	for _, name := range state.SortedKeys(pr.Source.Files) {
-		s.file(name, pr.Source.Files[name])
+		s.addSourceFile(name, pr.Source.Files[name])
 	}
 	for _, name := range state.SortedKeys(pr.Packages) {
-		s.pack(name, pr.Packages[name])
+		s.addPackage(name, pr.Packages[name])
 	}
 	for _, name := range state.SortedKeys(pr.Source.Images) {
-		s.image(name, pr.Source.Images[name])
+		s.addImageVersion(name, pr.Source.Images[name])
 	}
 	for _, name := range state.SortedKeys(pr.Schemas) {
-		s.room(query.EncodedSize(pr.Schemas[name]) + len(name))
+		s.reserveBytesInPart(query.EncodedSize(pr.Schemas[name]) + len(name))
 		if s.cur.Schemas == nil {
 			s.cur.Schemas = map[string]state.Schema{}
 		}
 		s.cur.Schemas[name] = pr.Schemas[name]
 	}
 	for _, name := range state.SortedKeys(p.Policies) {
-		s.policy(name, p.Policies[name])
+		s.addDataPolicy(name, p.Policies[name])
 	}
 	for _, c := range pr.Secrets {
-		s.room(query.EncodedSize(c))
+		s.reserveBytesInPart(query.EncodedSize(c))
 		s.cur.Secrets = append(s.cur.Secrets, c)
 	}
 	for _, r := range pr.Recovered {
-		s.room(query.EncodedSize(r))
+		s.reserveBytesInPart(query.EncodedSize(r))
 		s.cur.Recovered = append(s.cur.Recovered, r)
 	}
 	for _, r := range p.Returns {
-		s.room(query.EncodedSize(r))
+		s.reserveBytesInPart(query.EncodedSize(r))
 		s.cur.Returns = append(s.cur.Returns, r)
 	}
 	for _, r := range p.Added {
-		s.room(query.EncodedSize(r))
+		s.reserveBytesInPart(query.EncodedSize(r))
 		s.cur.Added = append(s.cur.Added, r)
 	}
-	s.flush()
+	s.finishCurrentPart()
 	out := []state.Command{begin}
 	for _, part := range s.parts {
 		out = append(out, part)
@@ -576,68 +577,68 @@ func (p Plan) Commands(pr Draft) []state.Command {
 	return append(out, state.Commit{Proposal: pr.ID, Parts: len(s.parts)})
 }
 
-// splitter fills parts up to PartBytes.
-type splitter struct {
+// planPartSplitter distributes a plan over state.Part commands of at most PartBytes each.
+type planPartSplitter struct {
 	id    string
 	parts []state.Part
 	cur   state.Part
 	size  int
 }
 
-// partSlack is left free in a part for its own fields and for an estimate that was too low.
-const partSlack = 4 << 10
+// partSizeMarginBytes is left free in each state.Part, for its fixed fields and for size estimates that are too low.
+const partSizeMarginBytes = 4 << 10
 
-func (s *splitter) room(n int) {
-	if s.size > 0 && s.size+n > PartBytes-partSlack {
-		s.flush()
+func (s *planPartSplitter) reserveBytesInPart(n int) {
+	if s.size > 0 && s.size+n > PartBytes-partSizeMarginBytes {
+		s.finishCurrentPart()
 	}
 	s.size += n
 }
 
-// changes adds everything that a plan changes, except the new instances, policies and returns.
-func (s *splitter) changes(p Plan) {
+// addPlanChanges adds all of a plan's changes to the Part commands, except new instances, data policies and snapshot restores.
+func (s *planPartSplitter) addPlanChanges(p Plan) {
 	for _, k := range p.Gone {
-		s.room(len(k) + 4)
+		s.reserveBytesInPart(len(k) + 4)
 		s.cur.Gone = append(s.cur.Gone, k)
 	}
 	for _, k := range p.Retry {
-		s.room(len(k) + 4)
+		s.reserveBytesInPart(len(k) + 4)
 		s.cur.Retry = append(s.cur.Retry, k)
 	}
 	for _, o := range p.Order {
-		s.room(query.EncodedSize(o))
+		s.reserveBytesInPart(query.EncodedSize(o))
 		s.cur.Order = append(s.cur.Order, o)
 	}
 	for _, h := range p.Halts {
-		s.room(query.EncodedSize(h))
+		s.reserveBytesInPart(query.EncodedSize(h))
 		s.cur.Halts = append(s.cur.Halts, h)
 	}
 	for _, d := range p.Demands {
-		s.room(query.EncodedSize(d))
+		s.reserveBytesInPart(query.EncodedSize(d))
 		s.cur.Demands = append(s.cur.Demands, d)
 	}
 	for _, r := range p.StopRules {
-		s.room(query.EncodedSize(r))
+		s.reserveBytesInPart(query.EncodedSize(r))
 		s.cur.StopRules = append(s.cur.StopRules, r)
 	}
 	for _, w := range p.Rewires {
-		s.room(query.EncodedSize(w))
+		s.reserveBytesInPart(query.EncodedSize(w))
 		s.cur.Rewires = append(s.cur.Rewires, w)
 	}
 	for _, r := range p.Reloads {
-		s.room(query.EncodedSize(r))
+		s.reserveBytesInPart(query.EncodedSize(r))
 		s.cur.Reloads = append(s.cur.Reloads, r)
 	}
 	for _, r := range p.Release {
-		s.room(len(r.Key()) + 4)
+		s.reserveBytesInPart(len(r.Key()) + 4)
 		s.cur.Release = append(s.cur.Release, r.Key())
 	}
 	for _, r := range p.Reserve {
-		s.room(query.EncodedSize(r))
+		s.reserveBytesInPart(query.EncodedSize(r))
 		s.cur.Reserve = append(s.cur.Reserve, r)
 	}
 	for _, k := range state.SortedKeys(p.Counters) {
-		s.room(len(k) + 16)
+		s.reserveBytesInPart(len(k) + 16)
 		if s.cur.Counters == nil {
 			s.cur.Counters = map[string]int{}
 		}
@@ -645,13 +646,13 @@ func (s *splitter) changes(p Plan) {
 	}
 }
 
-// file puts a file in, in pieces that fit; a part has at most one piece of it, and Apply joins them in order.
-func (s *splitter) file(name string, content []byte) {
+// addSourceFile splits a file into pieces that fit into Part commands, at most one piece per Part. State.Apply joins the pieces in order.
+func (s *planPartSplitter) addSourceFile(name string, content []byte) {
 	for first := true; first || len(content) > 0; first = false {
 		n := min(len(content), PartBytes/2)
-		s.room(len(name) + n + 16)
+		s.reserveBytesInPart(len(name) + n + 16)
 		if _, have := s.cur.Files[name]; have {
-			s.flush()
+			s.finishCurrentPart()
 			s.size = len(name) + n + 16
 		}
 		if s.cur.Files == nil {
@@ -661,37 +662,37 @@ func (s *splitter) file(name string, content []byte) {
 	}
 }
 
-func (s *splitter) pack(service, tree string) {
-	s.room(len(service) + len(tree) + 8)
+func (s *planPartSplitter) addPackage(service, tree string) {
+	s.reserveBytesInPart(len(service) + len(tree) + 8)
 	if s.cur.Packages == nil {
 		s.cur.Packages = map[string]string{}
 	}
 	s.cur.Packages[service] = tree
 }
 
-func (s *splitter) image(key string, version state.ImageVersion) {
-	s.room(len(key) + query.EncodedSize(version))
+func (s *planPartSplitter) addImageVersion(key string, version state.ImageVersion) {
+	s.reserveBytesInPart(len(key) + query.EncodedSize(version))
 	if s.cur.Images == nil {
 		s.cur.Images = map[string]state.ImageVersion{}
 	}
 	s.cur.Images[key] = version
 }
 
-func (s *splitter) policy(service string, p state.StatePolicy) {
-	s.room(len(service) + len(p.Verify) + 40)
+func (s *planPartSplitter) addDataPolicy(service string, p state.StatePolicy) {
+	s.reserveBytesInPart(len(service) + len(p.Verify) + 40)
 	if s.cur.Policies == nil {
 		s.cur.Policies = map[string]state.StatePolicy{}
 	}
 	s.cur.Policies[service] = p
 }
 
-func (s *splitter) flush() {
+func (s *planPartSplitter) finishCurrentPart() {
 	s.cur.Number = len(s.parts)
 	s.parts = append(s.parts, s.cur)
 	s.cur, s.size = state.Part{Proposal: s.id}, 0
 }
 
-// describeTakeOver describes the data that instance r starts with, if they are taken over from a fenced node.
+// describeTakeOver describes the data that instance r starts with, if r takes over from a failed (fenced) node.
 func describeTakeOver(s *state.State, r state.InstanceSpec, from string) (string, bool) {
 	c := s.Custody.At(r.CustodyKey())
 	if !r.Managed || c.Snapshot == "" || c.Timeline != r.Spec.Timeline || !state.WasTakenOver(c.Timeline) {
@@ -704,7 +705,8 @@ func describeTakeOver(s *state.State, r state.InstanceSpec, from string) (string
 	return snapshots.GoesOnFrom(s, snap, from), true
 }
 
-// PastChange compares only the specs, because nodes and custodies have changed since. old may be nil.
+// PastChange describes an instance's change in an earlier generation. It compares only specs, since nodes and data owners have changed. old may be
+// nil.
 func PastChange(s *state.State, old *state.InstanceSpec, r state.InstanceSpec) Change {
 	if old == nil {
 		return Change{Action: ActStart, Service: r.Service, Node: r.Node, Index: r.ShownIndex()}
@@ -721,13 +723,13 @@ func PastChange(s *state.State, old *state.InstanceSpec, r state.InstanceSpec) C
 		c.Reasons = []string{"the service continues with different data, for example from a snapshot"}
 	}
 	before.Spec.Timeline = r.Spec.Timeline
-	dependencies := specs{}
+	dependencies := instanceSpecsByKey{}
 	for _, key := range slices.Concat(old.DependsOn, r.DependsOn) {
 		dependencies[key] = s.Specs.Ref(key)
 	}
-	c.Reasons = append(c.Reasons, new(Plan).namedDifferences(s, before, r, dependencies, dependencies)...)
+	c.Reasons = append(c.Reasons, new(Plan).describeKnownFieldChanges(s, before, r, dependencies, dependencies)...)
 	if len(c.Reasons) == 0 && c.Action == ActRestart {
-		c.Reasons = []string{otherDifference}
+		c.Reasons = []string{reasonOtherSettingsChanged}
 	}
 	return c
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-func (p *Plan) unclosablePortWarnings(s *state.State, wanted specs) (warnings []string) {
+func (p *Plan) unclosablePortWarnings(s *state.State, wanted instanceSpecsByKey) (warnings []string) {
 	var changed []*state.InstanceSpec
 	for i := range p.Added {
 		changed = append(changed, &p.Added[i])

@@ -13,7 +13,7 @@ import (
 )
 
 // addPolicyChanges adds the changes of snapshot and replication policies to the plan. They restart no instance.
-func (p *Plan) addPolicyChanges(s *state.State, wanted specs) {
+func (p *Plan) addPolicyChanges(s *state.State, wanted instanceSpecsByKey) {
 	if len(p.Policies) == 0 {
 		return
 	}
@@ -49,7 +49,7 @@ func (p *Plan) addPolicyChanges(s *state.State, wanted specs) {
 }
 
 // movesDataOffMirror reports whether any wanted instance has its data on the mirrored disk now, and will no longer have it there.
-func movesDataOffMirror(s *state.State, wanted specs) bool {
+func movesDataOffMirror(s *state.State, wanted instanceSpecsByKey) bool {
 	for _, r := range wanted {
 		if s.Policy(r.System, r.Service).Mirror && !r.OnMirror() {
 			return true

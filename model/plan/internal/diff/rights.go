@@ -107,8 +107,8 @@ func describeContainerAccess(c state.Container, nodes string) (out []string) {
 	return out
 }
 
-// takeAccessChanges describes changes of a container's devices, privileges and network sharing. It also copies these fields from now to old.
-func takeAccessChanges(old *state.Container, now state.Container) (reasons []string) {
+// describeAndCopyAccessChanges describes changes of a container's devices, privileges and network sharing. It also copies these fields from now to old.
+func describeAndCopyAccessChanges(old *state.Container, now state.Container) (reasons []string) {
 	if old.Devices != now.Devices {
 		reasons = append(reasons, "its devices changed")
 	}
@@ -129,7 +129,7 @@ func OldKeeperReason(node string) string {
 }
 
 // sqlRightsWarnings warns of each service whose SQL files have rights on the whole database server, although its model does not ask for that.
-func sqlRightsWarnings(s *state.State, wanted specs) (out []string) {
+func sqlRightsWarnings(s *state.State, wanted instanceSpecsByKey) (out []string) {
 	if len(s.Cluster.ServerSQL) == 0 {
 		return nil
 	}

@@ -57,13 +57,13 @@ type SecretsOfRollback struct {
 // SecretsToRestore decides which version each secret gets in a rollback to target. s must not have secret versions that are still on trial.
 func SecretsToRestore(s *state.State, target state.Intent) SecretsOfRollback {
 	out := SecretsOfRollback{Restored: map[string]uint64{}}
-	then := secretVersionsOfIntent(s, target)
+	then := secretVersionsOfDeployment(s, target)
 	for _, name := range state.SortedKeys(then) {
 		secret := s.Secrets.At(state.SecretKey(target.System, name))
 		wanted := versionAfterRollback(secret, then[name])
 		version, _ := secret.Version(wanted)
 		switch present := secret.Newest(); {
-		case len(secret.Versions) == 0: // The secret was removed. Composing the model reports that.
+		case len(secret.Versions) == 0: // The secret was removed. That error is reported later, when the instances are built from the model.
 		case present.Number == wanted && wanted != then[name]:
 			out.SetByHand = append(out.SetByHand, name)
 		case present.Number == wanted:
@@ -89,8 +89,8 @@ func versionAfterRollback(secret state.Secret, then uint64) uint64 {
 	return wanted
 }
 
-// secretVersionsOfIntent returns the secret versions that a deployment used. Before State version 22, only its instances recorded them.
-func secretVersionsOfIntent(s *state.State, in state.Intent) map[string]uint64 {
+// secretVersionsOfDeployment returns the secret versions that a deployment used. Before State version 22, only its instances recorded them.
+func secretVersionsOfDeployment(s *state.State, in state.Intent) map[string]uint64 {
 	if len(in.Secrets) > 0 {
 		return in.Secrets
 	}

@@ -14,12 +14,12 @@ import (
 
 func (p *Plan) addOnDemandChange(r state.InstanceSpec) {
 	p.Demands = append(p.Demands, state.Demand{Instance: r.Key, OnDemand: r.OnDemand})
-	why := describeOnDemand(r.OnDemand)
+	why := describeWhenInstanceRuns(r.OnDemand)
 	p.Changes = append(p.Changes, Change{Action: ActChange, Service: r.Service, Node: r.Node, Reasons: []string{why}})
 }
 
 // idleSnapshotWarnings warns of each new or changed instance with on_idle = "snapshot", because its clients must wait for a restore.
-func (p *Plan) idleSnapshotWarnings(s *state.State, wanted specs) (lines []string) {
+func (p *Plan) idleSnapshotWarnings(s *state.State, wanted instanceSpecsByKey) (lines []string) {
 	var changed []*state.InstanceSpec
 	for i := range p.Added {
 		changed = append(changed, &p.Added[i])
@@ -40,8 +40,8 @@ func (p *Plan) idleSnapshotWarnings(s *state.State, wanted specs) (lines []strin
 	return lines
 }
 
-// describeOnDemand tells the user when an instance runs: always, on a schedule, or when a client connects.
-func describeOnDemand(d *state.OnDemand) string {
+// describeWhenInstanceRuns tells the user when an instance runs: always, on a schedule, or when a client connects.
+func describeWhenInstanceRuns(d *state.OnDemand) string {
 	switch {
 	case d == nil:
 		return "the service runs all the time"
@@ -59,7 +59,7 @@ func describeOnDemand(d *state.OnDemand) string {
 	return text
 }
 
-func (p *Plan) addStopOrStart(r state.InstanceSpec) {
+func (p *Plan) addRequestedStopOrStart(r state.InstanceSpec) {
 	p.Halts = append(p.Halts, state.Halt{Instance: r.Key, On: r.Halted != ""})
 	c := Change{Action: ActStart, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{"the service was stopped, and starts again"}}
 	if r.Halted != "" {
@@ -106,7 +106,7 @@ func describeNetworkChanges(old, r state.InstanceSpec) (reasons []string) {
 
 // dependenciesToCompare returns r.DependsOn, normalised so that it differs from that of other, r's predecessor or successor, only where the
 // difference causes a restart. generation has the instances of r's generation.
-func dependenciesToCompare(r, other state.InstanceSpec, generation specs) []string {
+func dependenciesToCompare(r, other state.InstanceSpec, generation instanceSpecsByKey) []string {
 	r.Follows = query.Intersect(r.Follows, other.Follows)
 	entries := slices.Clone(r.FixedDependencies())
 	for i, on := range entries {

@@ -9,7 +9,7 @@ import (
 // Strangers returns the services that a manifest would stop, if the manifest has nothing in common with the running system.
 // The model is then probably meant for another system, or is incomplete. It returns nil if any running service continues.
 func Strangers(s *state.State, system string, m Manifest) []string {
-	wanted := map[string][]*state.InstanceSpec{} // by service
+	wanted := map[string][]*state.InstanceSpec{} // indexed by service name
 	for i := range m.Instances {
 		r := &m.Instances[i]
 		wanted[r.Service] = append(wanted[r.Service], r)
@@ -20,15 +20,15 @@ func Strangers(s *state.State, system string, m Manifest) []string {
 		case old.Obsolete:
 		case wanted[old.Service] == nil:
 			stops[old.Service] = true
-		case slices.ContainsFunc(wanted[old.Service], func(r *state.InstanceSpec) bool { return goesOnWith(r, &old.InstanceSpec) }):
+		case slices.ContainsFunc(wanted[old.Service], func(r *state.InstanceSpec) bool { return isVersionOfSameService(r, &old.InstanceSpec) }):
 			return nil
 		}
 	}
 	return state.SortedKeys(stops)
 }
 
-// goesOnWith reports whether instance r is o, or another version of it. The name is not enough: two systems may both have a "web".
-func goesOnWith(r, o *state.InstanceSpec) bool {
+// isVersionOfSameService reports whether instance r is o, or another version of it. The name is not enough: two systems may both have a "web".
+func isVersionOfSameService(r, o *state.InstanceSpec) bool {
 	return r.Key == o.Key || (r.Spec.Type == o.Spec.Type || r.Spec.Launch.Image && o.Spec.Launch.Image) &&
 		(r.Spec.Package != "" && r.Spec.Package == o.Spec.Package || len(o.Spec.Command) > 0 && slices.Equal(r.Spec.Command, o.Spec.Command))
 }

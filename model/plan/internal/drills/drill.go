@@ -13,7 +13,7 @@ import (
 
 const failedDrillRetryDelay = time.Hour // a new backup may have repaired the remote by then
 
-// DrillSubject returns the instance of a service whose data a restore drill restores and tests.
+// DrillSubject returns the instance of a service whose data a restore drill (a test restore of a backup) restores and tests.
 func DrillSubject(s *state.State, system, service string) (state.InstanceSpec, bool) {
 	all := slices.DeleteFunc(slices.Clone(s.ServiceInstances(system, service)), func(r state.Instance) bool { return !r.HasSnapshots() || r.IsSaver() })
 	if len(all) == 0 {
@@ -125,7 +125,7 @@ func NextDrill(s *state.State, now time.Time) (next ScheduledDrill, ok bool) {
 func AfterDrill(record state.Drills, d state.Drill, amounts state.Amounts) (state.Drills, state.Drill) {
 	begun := record.Begun
 	if amounts != nil && d.Verdict != state.DrillUntried && (!d.Taken.Before(record.Measured) || record.Measured.After(d.At)) {
-		record.Latest, record.Measured, record.Peak = amounts, d.Taken, updatePeakAmounts(record.Peak, amounts)
+		record.Latest, record.Measured, record.Peak = amounts, d.Taken, updatePeakDataSizes(record.Peak, amounts)
 		if shrink := Shrink(record); shrink != "" && d.Verdict == state.DrillPassed {
 			d.Verdict, d.Reason = state.DrillShrunk, shrink
 		}

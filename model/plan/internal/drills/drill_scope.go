@@ -75,21 +75,21 @@ func representativeInstance(s *state.State, system, service string) (best state.
 	return best, found
 }
 
-// Own returns the instances that the drill always starts: the subject and the services that it needs.
+// Own returns the instances that a restore drill always starts: the service under test and the services that it needs.
 func (d DrillScope) Own() []state.InstanceSpec { return d.parts[0].members }
 
-// IsOwn reports whether a service is the drill's subject, or is needed by the subject.
+// IsOwn reports whether a service is the one that a restore drill tests, or is needed by that service.
 func (d DrillScope) IsOwn(service string) bool { return containsService(d.Own(), service) }
 
 // Members returns one instance of each service in the drill, in start order. The instances of Own come first.
 func (d DrillScope) Members() (all []state.InstanceSpec) {
 	for _, part := range d.parts {
-		all = append(all, part.membersNotIn(all)...)
+		all = append(all, part.instancesNotIn(all)...)
 	}
 	return all
 }
 
-func (p serviceWithDependencies) membersNotIn(taken []state.InstanceSpec) []state.InstanceSpec {
+func (p serviceWithDependencies) instancesNotIn(taken []state.InstanceSpec) []state.InstanceSpec {
 	return slices.DeleteFunc(slices.Clone(p.members), func(r state.InstanceSpec) bool { return containsService(taken, r.Service) })
 }
 
@@ -107,14 +107,14 @@ func (d DrillScope) Verifier(store string) string {
 	return ""
 }
 
-// omitParts leaves out each part for which against returns a reason. against gets the instances taken so far, and those that the part would add.
-func (d DrillScope) omitParts(against func(service string, taken, added []state.InstanceSpec) string) DrillScope {
+// omitServicesByReason leaves out each part for which against returns a reason. against gets the instances taken so far, and those that the part would add.
+func (d DrillScope) omitServicesByReason(against func(service string, taken, added []state.InstanceSpec) string) DrillScope {
 	kept := d
 	kept.parts = slices.Clone(d.parts[:1])
 	kept.LeftOut = maps.Clone(d.LeftOut)
 	taken := slices.Clone(d.Own())
 	for _, part := range d.parts[1:] {
-		added := part.membersNotIn(taken)
+		added := part.instancesNotIn(taken)
 		if why := against(part.service, taken, added); why != "" && len(added) > 0 {
 			kept.LeftOut[part.service] = why
 			continue
@@ -127,7 +127,7 @@ func (d DrillScope) omitParts(against func(service string, taken, added []state.
 
 // Without leaves out of the drill the services in reasons, and all services that need them.
 func (d DrillScope) Without(reasons map[string]string) DrillScope {
-	return d.omitParts(func(service string, _, added []state.InstanceSpec) string {
+	return d.omitServicesByReason(func(service string, _, added []state.InstanceSpec) string {
 		for _, r := range added {
 			if why := reasons[r.Service]; why != "" && reasons[service] == "" {
 				return "the service needs " + r.Service
@@ -137,14 +137,14 @@ func (d DrillScope) Without(reasons map[string]string) DrillScope {
 	})
 }
 
-// OnlyOwn limits the drill to its subject and the services that the subject needs, and records why for all others.
+// OnlyOwn limits a restore drill to the service under test and the services that it needs, and records why all others are left out.
 func (d DrillScope) OnlyOwn(why string) DrillScope {
-	return d.omitParts(func(string, []state.InstanceSpec, []state.InstanceSpec) string { return why })
+	return d.omitServicesByReason(func(string, []state.InstanceSpec, []state.InstanceSpec) string { return why })
 }
 
 // WithoutRefused leaves out each service for whose instances refusal returns a reason. then is the backup's State.
 func (d DrillScope) WithoutRefused(refusal func(then *state.State, members []state.InstanceSpec) string) DrillScope {
-	return d.omitParts(func(_ string, _, added []state.InstanceSpec) string { return refusal(d.backupState, added) })
+	return d.omitServicesByReason(func(_ string, _, added []state.InstanceSpec) string { return refusal(d.backupState, added) })
 }
 
 // DrillRoom has a node's free disk space and memory for a restore drill, and what each service needs of them, all in bytes.
@@ -158,12 +158,12 @@ type DrillRoom struct {
 
 // Within leaves out of the drill the services that do not fit into a node's free disk space and memory.
 func (d DrillScope) Within(room DrillRoom) DrillScope {
-	return d.omitParts(func(_ string, taken, added []state.InstanceSpec) string {
-		return room.describeShortage(slices.Concat(taken, added))
+	return d.omitServicesByReason(func(_ string, taken, added []state.InstanceSpec) string {
+		return room.describeDiskOrMemoryShortage(slices.Concat(taken, added))
 	})
 }
 
-func (room DrillRoom) describeShortage(members []state.InstanceSpec) string {
+func (room DrillRoom) describeDiskOrMemoryShortage(members []state.InstanceSpec) string {
 	const short = "with this service, the restore drill needs %d MiB of %s, but %s has only %d MiB available"
 	var disk, memory int64
 	counted := map[string]bool{}

@@ -70,10 +70,10 @@ func JudgeDrill(s *state.State, scope DrillScope, found DrillFindings) DrillOutc
 	}
 	untested := map[string]bool{}
 	for _, f := range slices.SortedStableFunc(slices.Values(found.Faults), byCause) {
-		switch excuse, excused := j.explainFaultWithoutData(f); {
+		switch excuse, excused := j.findCauseOtherThanBadData(f); {
 		case !excused:
 			out.recordWorseVerdict(state.DrillFailed, f.Service, f.Reason)
-		case j.leavesSubjectUntested(f):
+		case j.preventsTestOfMainService(f):
 			out.recordWorseVerdict(state.DrillUntried, f.Service, excuse+f.Reason)
 		default:
 			out.LeftOut[f.Service] = state.BriefReason(excuse + f.Reason)
@@ -138,17 +138,17 @@ func (j *drillEvaluator) isCausedByFailedDependency(f DrillFault) bool {
 	return slices.ContainsFunc(j.Faults, func(other DrillFault) bool { return slices.Contains(needed, other.Service) })
 }
 
-// leavesSubjectUntested reports whether a fault prevents the drill from testing its subject.
-func (j *drillEvaluator) leavesSubjectUntested(f DrillFault) bool {
+// preventsTestOfMainService reports whether a fault prevents a restore drill from testing the service that the drill is for.
+func (j *drillEvaluator) preventsTestOfMainService(f DrillFault) bool {
 	if f.Kind == DrillNotVerified {
 		return f.Service == j.Subject.Service
 	}
 	return f.Kind != DrillNotServing && j.IsOwn(f.Service)
 }
 
-// explainFaultWithoutData returns a possible cause of a fault other than bad data, worded as the start of a sentence. excused is false if there is
+// findCauseOtherThanBadData returns a possible cause of a fault other than bad data, worded as the start of a sentence. excused is false if there is
 // none.
-func (j *drillEvaluator) explainFaultWithoutData(f DrillFault) (_ string, excused bool) {
+func (j *drillEvaluator) findCauseOtherThanBadData(f DrillFault) (_ string, excused bool) {
 	switch lacking := j.possiblyNeededAbsentServices(f); {
 	case f.Kind == DrillHindered:
 		return "", true
@@ -156,13 +156,13 @@ func (j *drillEvaluator) explainFaultWithoutData(f DrillFault) (_ string, excuse
 		return "", false
 	case len(lacking) > 0:
 		return "the service may need " + strings.Join(lacking, ", ") + ", which the restore drill left out; the service failed with: ", true
-	case j.leavesSubjectUntested(f):
+	case j.preventsTestOfMainService(f):
 		return "", false
-	case j.isExemptFromFailing(f.Service):
+	case j.isFailureToleratedAsNew(f.Service):
 		return "the service has not worked in any restore drill yet, so the backup may not be the cause of its failure: ", true
 	case !f.Program:
 		return "", false
-	case j.Outside != "" && f.Kind != DrillNotVerified: // A verify command is written for the sandbox, so it gets no such excuse.
+	case j.Outside != "" && f.Kind != DrillNotVerified: // A verify command is written for the sandbox, so its failure is never blamed on a service that is absent there.
 		return fmt.Sprintf("the service may need %.100s, which a restore drill cannot reach; the service failed with: ", j.Outside), true
 	case len(j.servicesWithoutData) > 0:
 		return "the service may need the data of " + strings.Join(j.servicesWithoutData, ", ") + ", which the restore drill did not restore; the service failed with: ", true
@@ -189,8 +189,8 @@ func (j *drillEvaluator) workedInSameSetup(service string) bool {
 	})
 }
 
-// isExemptFromFailing reports whether drills passed before they ever ran this service. Then an upgrade that adds it must not make them fail.
-func (j *drillEvaluator) isExemptFromFailing(service string) bool {
+// isFailureToleratedAsNew reports whether restore drills passed before they included this service. An upgrade that adds it must not make them fail.
+func (j *drillEvaluator) isFailureToleratedAsNew(service string) bool {
 	return slices.ContainsFunc(j.records, func(d state.Drills) bool {
 		_, passed := d.LastPassed()
 		return passed && d.Baseline.Setup == "" || slices.Contains(d.Baseline.Exempt, service)
@@ -205,7 +205,7 @@ func (j *drillEvaluator) baselineForNextDrill(leftOut map[string]string) state.D
 		}
 	}
 	for _, service := range state.SortedKeys(leftOut) {
-		if j.isExemptFromFailing(service) {
+		if j.isFailureToleratedAsNew(service) {
 			b.Exempt = append(b.Exempt, service)
 		}
 	}

@@ -13,9 +13,9 @@ import (
 
 // The keys of state.Amounts, the sizes that drills compare to detect lost data.
 const (
-	amountKeyBytes      = "bytes"
-	amountKeyFiles      = "files"
-	amountKeyPrefixRows = "rows." // followed by the name of a table
+	sizeKeyBytes      = "bytes"
+	sizeKeyFiles      = "files"
+	sizeKeyPrefixRows = "rows." // followed by the name of a table
 )
 
 // An amount has shrunk if less than half of it is left, and the loss is at least this large. An amount that drops to zero has always shrunk, unless
@@ -25,34 +25,34 @@ const (
 	minLostItemsToReport = 10
 )
 
-const peakOfExemptTable = -1
+const tableMayShrinkMarker = -1
 
 const (
-	maxAmountNameLength      = 160
+	maxSizeMetricNameLength  = 160
 	maxShrunkTablesInMessage = 3
 	maxTablesInMessage       = 20
 )
 
 // AmountsOf returns the size, file count and row counts of a snapshot, which drills compare to detect lost data.
 func AmountsOf(snap state.Snapshot, facts map[string]string) state.Amounts {
-	all := state.Amounts{amountKeyBytes: snap.Size}
+	all := state.Amounts{sizeKeyBytes: snap.Size}
 	if snap.Ownership { // Otherwise the snapshot is a database dump, whose number of files means nothing.
-		all[amountKeyFiles] = snap.Files
+		all[sizeKeyFiles] = snap.Files
 	}
 	for _, name := range state.SortedKeys(facts) {
 		n, err := strconv.ParseInt(facts[name], 10, 64)
-		if err == nil && n >= 0 && strings.HasPrefix(name, amountKeyPrefixRows) && len(name) <= maxAmountNameLength && len(all) < state.MaxAmounts {
+		if err == nil && n >= 0 && strings.HasPrefix(name, sizeKeyPrefixRows) && len(name) <= maxSizeMetricNameLength && len(all) < state.MaxAmounts {
 			all[name] = n
 		}
 	}
 	return all
 }
 
-func updatePeakAmounts(peak, by state.Amounts) state.Amounts {
+func updatePeakDataSizes(peak, by state.Amounts) state.Amounts {
 	out := state.Amounts{}
 	maps.Copy(out, peak)
 	for _, name := range state.SortedKeys(by) {
-		if was, known := out[name]; by[name] > was && was != peakOfExemptTable && (known || len(out) < state.MaxAmounts) {
+		if was, known := out[name]; by[name] > was && was != tableMayShrinkMarker && (known || len(out) < state.MaxAmounts) {
 			out[name] = by[name]
 		}
 	}
@@ -62,16 +62,16 @@ func updatePeakAmounts(peak, by state.Amounts) state.Amounts {
 // Shrink describes how much smaller the last drilled snapshot is than earlier ones. It returns "" if the data has not shrunk significantly.
 func Shrink(d state.Drills) string {
 	var tables, others []string
-	hasRows := slices.ContainsFunc(state.SortedKeys(d.Latest), func(name string) bool { return strings.HasPrefix(name, amountKeyPrefixRows) && d.Latest[name] > 0 })
+	hasRows := slices.ContainsFunc(state.SortedKeys(d.Latest), func(name string) bool { return strings.HasPrefix(name, sizeKeyPrefixRows) && d.Latest[name] > 0 })
 	hasExempt := len(ExemptTables(d)) > 0
 	for _, name := range state.SortedKeys(d.Peak) {
 		was, least := d.Peak[name], int64(minLostItemsToReport)
 		is, exists := d.Latest[name]
-		if name == amountKeyBytes {
+		if name == sizeKeyBytes {
 			least = minLostBytesToReport
 		}
-		switch table, rows := strings.CutPrefix(name, amountKeyPrefixRows); {
-		case was == peakOfExemptTable, name == amountKeyBytes && hasExempt: // An exempt table may account for most of the size.
+		switch table, rows := strings.CutPrefix(name, sizeKeyPrefixRows); {
+		case was == tableMayShrinkMarker, name == sizeKeyBytes && hasExempt: // A table that is allowed to shrink may account for most of the lost size.
 		case is >= was-is, was-is < least && (is > 0 || rows && exists && hasRows):
 		case rows && !exists:
 			tables = append(tables, fmt.Sprintf("table %s no longer exists (rows before: %d)", table, was))
@@ -90,16 +90,16 @@ func Shrink(d state.Drills) string {
 // AcceptShrink returns the drill record with the latest sizes as the reference for later drills, so that they no longer count as shrunk.
 func AcceptShrink(d state.Drills) state.Drills {
 	kept := maps.Clone(d.Peak)
-	maps.DeleteFunc(kept, func(_ string, peak int64) bool { return peak != peakOfExemptTable })
-	d.Peak = updatePeakAmounts(kept, d.Latest)
+	maps.DeleteFunc(kept, func(_ string, peak int64) bool { return peak != tableMayShrinkMarker })
+	d.Peak = updatePeakDataSizes(kept, d.Latest)
 	return markShrunkDrillsPassed(d)
 }
 
 // ExemptTables returns the names of the database tables that may shrink without failing a drill.
 func ExemptTables(d state.Drills) (tables []string) {
 	for _, name := range state.SortedKeys(d.Peak) {
-		if d.Peak[name] == peakOfExemptTable {
-			tables = append(tables, strings.TrimPrefix(name, amountKeyPrefixRows))
+		if d.Peak[name] == tableMayShrinkMarker {
+			tables = append(tables, strings.TrimPrefix(name, sizeKeyPrefixRows))
 		}
 	}
 	return tables
@@ -107,21 +107,21 @@ func ExemptTables(d state.Drills) (tables []string) {
 
 // Exempt returns the drill record in which a table is allowed to shrink. If may is false, the table is compared again, from its latest row count.
 func Exempt(d state.Drills, table string, may bool) (state.Drills, error) {
-	name := amountKeyPrefixRows + table
+	name := sizeKeyPrefixRows + table
 	rows, counted := d.Latest[name]
 	_, known := d.Peak[name]
 	if !known && (!counted || len(d.Peak) >= state.MaxAmounts) {
 		var tables []string
 		for _, name := range state.SortedKeys(d.Latest) {
-			if table, is := strings.CutPrefix(name, amountKeyPrefixRows); is && len(tables) < maxTablesInMessage {
+			if table, is := strings.CutPrefix(name, sizeKeyPrefixRows); is && len(tables) < maxTablesInMessage {
 				tables = append(tables, table)
 			}
 		}
 		return d, fmt.Errorf("no restore drill has counted the rows of a table %.200q; the last drill counted these tables: %s", table, cmp.Or(strings.Join(tables, ", "), "none"))
 	}
-	if d.Peak = updatePeakAmounts(d.Peak, nil); may {
-		d.Peak[name] = peakOfExemptTable
-	} else if d.Peak[name] == peakOfExemptTable {
+	if d.Peak = updatePeakDataSizes(d.Peak, nil); may {
+		d.Peak[name] = tableMayShrinkMarker
+	} else if d.Peak[name] == tableMayShrinkMarker {
 		d.Peak[name] = rows
 	}
 	if Shrink(d) == "" {

@@ -60,8 +60,8 @@ func (e Equipment) missingPackagesOn(n state.Node) (packages []string) {
 	return packages
 }
 
-// checkNodes returns the eligible nodes that have the required software, and the command that installs it on the rest, or "" if none lacks it.
-func (e Equipment) checkNodes(s *state.State) (equipped []string, install string) {
+// findNodesWithSoftware returns the eligible nodes that have the required software, and the command that installs it on the rest, or "" if none lacks it.
+func (e Equipment) findNodesWithSoftware(s *state.State) (equipped []string, install string) {
 	var packages, nodes []string
 	for _, n := range s.Nodes.All() {
 		if !n.Takes() || len(n.Systems) > 0 && !slices.Contains(e.pins, n.Name) || e.pins != nil && !slices.Contains(e.pins, n.Name) {
@@ -89,7 +89,7 @@ func WithInstallHints(s *state.State, m *config.Model, diags config.Diagnostics)
 		if i < 0 {
 			continue
 		}
-		if _, install := requiredSoftwareOf(m, svc).checkNodes(s); install != "" {
+		if _, install := requiredSoftwareOf(m, svc).findNodesWithSoftware(s); install != "" {
 			diags[i].Hint = strings.TrimSpace(diags[i].Hint + " " + installHintPrefix + install)
 		}
 	}
@@ -106,7 +106,7 @@ type Stranded struct {
 // StrandedServices returns the services that cannot fail over for lack of software, grouped by their node and the missing packages.
 func StrandedServices(s *state.State, needs []Equipment) (all []Stranded) {
 	for _, e := range needs {
-		equipped, install := e.checkNodes(s)
+		equipped, install := e.findNodesWithSoftware(s)
 		if len(equipped) != 1 || install == "" {
 			continue
 		}

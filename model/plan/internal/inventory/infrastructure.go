@@ -12,24 +12,24 @@ import (
 // Provenance says where an attribute of a node comes from.
 type Provenance string
 
-// Provenances, the weakest first.
+// Sources of a node attribute's value, from the lowest precedence to the highest.
 const (
 	FromNode      Provenance = "announced"
 	FromGenerator Provenance = "generator"
 	FromModel     Provenance = "model"
 )
 
-// Value is an attribute, or a setting of a container, with its provenance.
+// Value is the value of a node attribute or of a container setting, together with its source.
 type Value struct {
 	Text string
 	From Provenance
 }
 
-// NodeInfo is what is known of a node.
+// NodeInfo has a node's name, attributes and container settings.
 type NodeInfo struct {
 	ID, Name   string
 	Attributes map[string]Value
-	Containers map[string]map[string]Value // by container: its settings
+	Containers map[string]map[string]Value // the settings of each container, by container name
 }
 
 // Infrastructure returns the attributes and container settings of each member, in name order. The model m, which may be
@@ -55,15 +55,15 @@ func NewNodeInfo(m *config.Model, n state.Node) NodeInfo {
 	delete(info.Attributes, AttrNoMirror)
 	delete(info.Attributes, types.AttrPostgreSQL)
 	if m != nil {
-		info.add(m.Inventory[n.Name], FromGenerator)
+		info.mergeNodeDecl(m.Inventory[n.Name], FromGenerator)
 		if i, found := slices.BinarySearchFunc(m.Nodes, n.Name, func(d *config.NodeDecl, name string) int { return strings.Compare(d.Name, name) }); found {
-			info.add(m.Nodes[i], FromModel)
+			info.mergeNodeDecl(m.Nodes[i], FromModel)
 		}
 	}
 	return info
 }
 
-func (info NodeInfo) add(d *config.NodeDecl, from Provenance) {
+func (info NodeInfo) mergeNodeDecl(d *config.NodeDecl, from Provenance) {
 	if d == nil {
 		return
 	}
@@ -80,7 +80,7 @@ func (info NodeInfo) add(d *config.NodeDecl, from Provenance) {
 	}
 }
 
-// PlainValues returns values without their provenance.
+// PlainValues returns the texts of attribute values, without the record of where each came from.
 func PlainValues(m map[string]Value) map[string]string {
 	out := make(map[string]string, len(m))
 	for k, v := range m {

@@ -16,20 +16,20 @@ import (
 // != and is_not_set.
 func ConstraintViolation(k *config.Constraint, n NodeInfo, budget *config.Budget) string {
 	if k.Expr != nil {
-		return exprViolated(k, n, budget)
+		return checkConstraintExpression(k, n, budget)
 	}
 	v, has := n.Attributes[k.Attribute]
-	if k.Attribute == "name" { // not what a node announces under that name
+	if k.Attribute == "name" { // use the node's real name, not an attribute of that name which the node announces
 		v, has = Value{Text: n.Name}, true
 	}
 	if k.Operator == config.OpNotSet || !has && k.Operator == config.OpNotEqual {
 		if !has {
 			return ""
 		}
-		return because(k, fmt.Sprintf("the node's %s is %q", k.Attribute, v.Text))
+		return formatConstraintViolation(k, fmt.Sprintf("the node's %s is %q", k.Attribute, v.Text))
 	}
 	if !has {
-		return because(k, "the node has no "+k.Attribute)
+		return formatConstraintViolation(k, "the node has no "+k.Attribute)
 	}
 	ok, why := true, fmt.Sprintf("the node's %s is %q", k.Attribute, v.Text)
 	switch k.Operator {
@@ -44,24 +44,24 @@ func ConstraintViolation(k *config.Constraint, n NodeInfo, budget *config.Budget
 		}
 		ok = !slices.ContainsFunc(k.Values, func(want string) bool { return !slices.Contains(list, want) })
 	case config.OpLess, config.OpAtMost, config.OpMore, config.OpAtLeast:
-		ok, why = compares(k, v.Text, why)
+		ok, why = checkNumericConstraint(k, v.Text, why)
 	}
 	if ok {
 		return ""
 	}
-	return because(k, why)
+	return formatConstraintViolation(k, why)
 }
 
-func because(k *config.Constraint, why string) string {
+func formatConstraintViolation(k *config.Constraint, why string) string {
 	return fmt.Sprintf("constraint %s: %s", k.Text, why)
 }
 
-func compares(k *config.Constraint, text, why string) (bool, string) {
+func checkNumericConstraint(k *config.Constraint, text, why string) (bool, string) {
 	have, err := quantity.Parse(text)
 	if err != nil {
 		return false, why + ", which is not a number"
 	}
-	want, _ := quantity.Parse(k.Values[0]) // checked when the model was parsed
+	want, _ := quantity.Parse(k.Values[0]) // cannot fail: the number was validated when the model was parsed
 	switch k.Operator {
 	case config.OpLess:
 		return have < want, why
@@ -73,7 +73,7 @@ func compares(k *config.Constraint, text, why string) (bool, string) {
 	return have >= want, why
 }
 
-func exprViolated(k *config.Constraint, n NodeInfo, budget *config.Budget) string {
+func checkConstraintExpression(k *config.Constraint, n NodeInfo, budget *config.Budget) string {
 	holds, known := false, false
 	scope := config.Scope{Node: n.Name, NodeAttrs: PlainValues(n.Attributes), Budget: budget}
 	diags := config.Evaluate(k.Expr, scope, func(ctx *hcl.EvalContext, rep *config.Reporter) {
@@ -83,11 +83,11 @@ func exprViolated(k *config.Constraint, n NodeInfo, budget *config.Budget) strin
 	})
 	switch {
 	case diags.HasErrors():
-		return because(k, diags[0].Summary)
+		return formatConstraintViolation(k, diags[0].Summary)
 	case !known:
-		return because(k, "the expression is neither true nor false on this node")
+		return formatConstraintViolation(k, "the expression is neither true nor false on this node")
 	case !holds:
-		return because(k, "the expression is false on this node")
+		return formatConstraintViolation(k, "the expression is false on this node")
 	}
 	return ""
 }

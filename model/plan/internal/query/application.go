@@ -54,7 +54,7 @@ func StoresOf(s *state.State, system, service string) (stores []state.Instance) 
 	return stores
 }
 
-// OfOneMoment replaces each snapshot in first, the best of its volume or database, so that as far as possible all are from one snapshot group.
+// OfOneMoment replaces the snapshots in first, one per volume or database, so that as many as possible were taken at the same moment.
 func OfOneMoment(s *state.State, first []state.Snapshot) []state.Snapshot {
 	stores := make([]state.Candidates, len(first))
 	for i, snap := range first {

@@ -63,16 +63,16 @@ func HasNothingToGoBackTo(s *state.State, system string) bool {
 }
 
 var (
-	// newerAttributeLines matches the lines that the translation of a Compose file only contains since state.SidecarVersion.
-	newerAttributeLines       = regexp.MustCompile(`(?m)^ *(writable|create_paths) *= .*\n`)
-	attributeAlignmentPattern = regexp.MustCompile(`(?m)^( *\w+) +=`)
+	// newerComposeAttributesPattern matches the lines that the translation of a Compose file only contains since state.SidecarVersion.
+	newerComposeAttributesPattern = regexp.MustCompile(`(?m)^ *(writable|create_paths) *= .*\n`)
+	attributeAlignmentPattern     = regexp.MustCompile(`(?m)^( *\w+) +=`)
 )
 
 // IsSameTranslation reports whether two translated Compose projects differ only in attributes that take effect when a container is replaced. If no
 // container is replaced, deploying b after a changes nothing.
 func IsSameTranslation(a, b state.Source) bool {
 	essence := func(source state.Source) string {
-		return attributeAlignmentPattern.ReplaceAllString(newerAttributeLines.ReplaceAllString(string(source.Files[ComposeModelFile]), ""), "$1 =")
+		return attributeAlignmentPattern.ReplaceAllString(newerComposeAttributesPattern.ReplaceAllString(string(source.Files[ComposeModelFile]), ""), "$1 =")
 	}
 	return IsComposeProject(a) && IsComposeProject(b) && essence(a) == essence(b)
 }

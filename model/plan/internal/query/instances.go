@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// CarrierName returns, for messages, the name of the server with the custody key carrier.
+// CarrierName returns, for messages, the name of the server that hosts a database, given the server's key in State.Custody.
 func CarrierName(carrier string) string {
 	_, server, _ := state.SplitCustodyKey(carrier)
 	return cmp.Or(server, "another server")

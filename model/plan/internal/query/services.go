@@ -7,7 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 )
 
-// FilterServices returns the services for which such is true.
+// FilterServices returns the services for which the predicate such returns true.
 func FilterServices(all []*config.Service, such func(*config.Service) bool) []*config.Service {
 	return slices.DeleteFunc(slices.Clone(all), func(s *config.Service) bool { return !such(s) })
 }

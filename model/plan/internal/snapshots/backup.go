@@ -50,7 +50,8 @@ func BackupSnapshots(snaps []state.Snapshot) (chosen []state.Snapshot) {
 
 func isVerified(snap state.Snapshot) bool { return !snap.Proven.IsZero() }
 
-// CopyOf returns the record of an offsite copy for a result of BackupSnapshots. The upload time is not set.
+// CopyOf returns the record that State keeps of a component's snapshots on a backup remote, given a result of BackupSnapshots. The upload time is not
+// set.
 func CopyOf(snaps []state.Snapshot) (c state.OffsiteCopy) {
 	if len(snaps) > 0 {
 		c = state.OffsiteCopy{Generation: snaps[0].Generation, ID: snaps[0].ID, Taken: snaps[0].At}
@@ -111,7 +112,7 @@ func BackupPackages(s *state.State, previous []string) map[string]string {
 	return packages
 }
 
-// SetupDigest hashes everything that a recovery needs except new snapshots: deployments, secrets, logins and so on. A change calls for a backup.
+// SetupDigest hashes everything that a recovery needs except new snapshots: deployments, secrets, logins and so on. A new hash triggers a backup.
 func SetupDigest(s *state.State) string {
 	h := sha256.New()
 	fmt.Fprintln(h, KeyHolders(s.Cluster), len(s.Cluster.Recovery.Signer))
@@ -191,14 +192,14 @@ func UsableSnapshots(snaps []state.Snapshot, component string) (usable []state.S
 	return usable
 }
 
-// maxSharedStateAge is how long new backups may reuse the cluster State that an earlier backup saved.
-const maxSharedStateAge = time.Hour
+// maxReusedClusterStateAge is how long new backups may reuse the cluster State that an earlier backup saved.
+const maxReusedClusterStateAge = time.Hour
 
 // MayBeMinor reports whether a backup of these snapshots may reuse the cluster State that was saved at the time saved. The caller must also check
 // that WithoutChains shows no difference.
 func MayBeMinor(r state.Remote, snaps []state.Snapshot, saved, now time.Time) bool {
 	sound := r.Damage.Cause == "" && r.Tasks[state.TaskBackup].Failure.Cause == ""
-	return sound && slices.ContainsFunc(snaps, state.Snapshot.IsChain) && !hasElapsed(maxSharedStateAge, saved, now)
+	return sound && slices.ContainsFunc(snaps, state.Snapshot.IsChain) && !hasElapsed(maxReusedClusterStateAge, saved, now)
 }
 
 // WithoutChains returns s without the fields that change when PostgreSQL's write-ahead log (WAL) is archived and backed up. Recoveries and drills do

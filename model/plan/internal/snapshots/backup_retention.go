@@ -61,10 +61,10 @@ func (k KeepReason) Irreplaceable() bool {
 // So neither a clock jump nor a month of failed backups makes any backup expire.
 func RetainBackups(s *state.State, r state.Remote, backups []StoredBackup) map[string]KeepReason {
 	kept, periods := map[string]KeepReason{}, map[string]bool{}
-	last := lastCopyFinder{backedUpComponents: BackedUp(s, r.Name), verified: map[string]bool{}}
+	last := newestBackupCopyFinder{backedUpComponents: BackedUp(s, r.Name), verified: map[string]bool{}}
 	drilled := s.DrilledBackups(r.Name)
 	newest := slices.IndexFunc(backups, func(b StoredBackup) bool { return !b.Broken })
-	chains := chainEndFinder{until: map[string]time.Time{}}
+	chains := walChainEndFinder{until: map[string]time.Time{}}
 	var age time.Duration
 	for i, b := range backups {
 		if gap := backups[max(i-1, 0)].At.Sub(b.At); gap > 0 && gap <= maxGapBetweenBackups+age {
@@ -108,13 +108,13 @@ func retentionPeriodOf(b StoredBackup, age time.Duration) (KeepReason, string) {
 	return KeptMonthly, at.Format("2006-01")
 }
 
-// lastCopyFinder finds the backups with the newest copy, and the newest verified copy, of each component. It must see the backups newest first.
-type lastCopyFinder struct {
+// newestBackupCopyFinder finds the backups with the newest copy, and the newest verified copy, of each component. It must see the backups newest first.
+type newestBackupCopyFinder struct {
 	backedUpComponents []string        // the components that are still backed up, sorted; the copies of others expire by age
 	verified           map[string]bool // has an entry for each component seen so far, true once a verified copy was seen
 }
 
-func (l lastCopyFinder) visitBackup(b StoredBackup, young bool) (why KeepReason) {
+func (l newestBackupCopyFinder) visitBackup(b StoredBackup, young bool) (why KeepReason) {
 	for component, verified := range b.States {
 		before, seen := l.verified[component]
 		if !b.Broken {
@@ -131,14 +131,14 @@ func (l lastCopyFinder) visitBackup(b StoredBackup, young bool) (why KeepReason)
 	return why
 }
 
-// chainEndFinder finds the backups that hold the end of a WAL chain. It must see the backups newest first.
-type chainEndFinder struct {
+// walChainEndFinder finds the backups that hold the end of a WAL chain. It must see the backups newest first.
+type walChainEndFinder struct {
 	until map[string]time.Time
 	newer StoredBackup // the last backup seen that is not broken
 }
 
 // visitBackup reports whether b has WAL that no newer backup has, and whether a newer backup of the same hour differs only by more WAL.
-func (c *chainEndFinder) visitBackup(b StoredBackup) (ends, superseded bool) {
+func (c *walChainEndFinder) visitBackup(b StoredBackup) (ends, superseded bool) {
 	for chain, until := range b.Chains {
 		ends = ends || until.After(c.until[chain])
 		if !b.Broken {

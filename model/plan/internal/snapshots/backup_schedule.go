@@ -12,7 +12,7 @@ import (
 const BackupEvery = 24 * time.Hour
 
 const (
-	minTaskInterval          = 5 * time.Second
+	minRemoteTaskInterval    = 5 * time.Second
 	maxSnapshotBatchWindow   = time.Minute     // new snapshots wait at most this long, so that several share one backup
 	WALBatchWindow           = 2 * time.Minute // how long new write-ahead log (WAL) waits for a backup, if nothing else is new
 	maxBackupRetryDelay      = 5 * time.Minute
@@ -52,9 +52,9 @@ func timeUntilBackup(s *state.State, r state.Remote, now time.Time) time.Duratio
 	case last.Failure.Cause != "":
 		return remainingWait(retryDelayAfterFailure(last.At, last.Failure, min(pace/2, maxBackupRetryDelay)), last.At, now)
 	case newSetup && !isAnySystemDeploying(s):
-		return remainingWait(minTaskInterval, last.At, now)
+		return remainingWait(minRemoteTaskInterval, last.At, now)
 	case newSetup || hasSnapshotsToUpload(s, r.Name, false):
-		return remainingWait(min(max(pace/4, minTaskInterval), maxSnapshotBatchWindow), last.At, now)
+		return remainingWait(min(max(pace/4, minRemoteTaskInterval), maxSnapshotBatchWindow), last.At, now)
 	case hasSnapshotsToUpload(s, r.Name, true):
 		return remainingWait(WALBatchWindow, last.At, now)
 	}
@@ -68,7 +68,7 @@ func timeUntilPruneOrCheck(r state.Remote, task state.RemoteTask, now time.Time)
 	case task == state.TaskPrune && backup.Failure.Cause == state.CauseFull:
 		return remainingWait(maxMaintenanceRetryDelay, last, now)
 	case task == state.TaskPrune && r.Damage.Cause == state.CauseDamaged && last.Before(r.Damage.Since) && r.Tasks[state.TaskCheck].At.After(r.Damage.Since):
-		return remainingWait(minTaskInterval, last, now) // a prune repairs a damaged index, which no backup does
+		return remainingWait(minRemoteTaskInterval, last, now) // a prune repairs a damaged index, which no backup does
 	case task == state.TaskCheck && r.Damage.Cause != "": // Check again, because a backup may have repaired the damage.
 		return remainingWait(retryDelayAfterFailure(checked, r.Damage, BackupEvery), checked, now)
 	case last.IsZero():
@@ -77,9 +77,9 @@ func timeUntilPruneOrCheck(r state.Remote, task state.RemoteTask, now time.Time)
 	return remainingWait(BackupEvery, last, now)
 }
 
-// retryDelayAfterFailure returns half of the time for which a task has been failing, but at least minTaskInterval, and otherwise no more than most.
+// retryDelayAfterFailure returns half of the time for which a task has been failing, but at least minRemoteTaskInterval, and otherwise no more than most.
 func retryDelayAfterFailure(last time.Time, f state.RemoteFailure, most time.Duration) time.Duration {
-	return max(min(last.Sub(f.Since)/2, most), minTaskInterval)
+	return max(min(last.Sub(f.Since)/2, most), minRemoteTaskInterval)
 }
 
 // remainingWait returns how much of d is left after since. As in hasElapsed, a since that lies d or more in the future causes no wait.

@@ -15,8 +15,8 @@ import (
 const (
 	// ArchiveEvery is how often a PostgreSQL server's write-ahead log (WAL) is added to its chain (base backup plus WAL) while there are writes.
 	ArchiveEvery = time.Minute
-	// minBadChainAge is the minimum age at which a bad WAL chain is replaced, because a damaged server produces one bad chain after another.
-	minBadChainAge = time.Hour
+	// minAgeToReplaceBadWALChain is the minimum age at which a bad WAL chain is replaced, because a damaged server produces one bad chain after another.
+	minAgeToReplaceBadWALChain = time.Hour
 	// failingRemoteTimeout is how long new WAL waits for the remote that stores its chain. Starting a new chain elsewhere leaves a gap.
 	failingRemoteTimeout = time.Hour
 	// A snapshot that was made for one point-in-time restore is kept this long, and at most maxPointInTimeSnapshots of them are kept.
@@ -80,7 +80,7 @@ func ChainStranded(failingSince, now time.Time) bool {
 func BaseBackupDue(s *state.State, head state.Snapshot, now time.Time) bool {
 	every := cmp.Or(s.Policy(head.System, head.Service).Every, BackupEvery)
 	if ChainVerdict(s, head).Bad() {
-		every = min(every, minBadChainAge)
+		every = min(every, minAgeToReplaceBadWALChain)
 	}
 	return hasElapsed(every, head.Archive.From, now)
 }
@@ -228,9 +228,9 @@ func ClosedChains(snaps, chosen []state.Snapshot, uploaded uint64) []state.Snaps
 	})
 }
 
-// retainedChainSnapshots returns the snapshot numbers that a policy keeps for a component with WAL chains. The policy counts three groups separately:
+// retainedWALChainSnapshots returns the snapshot numbers that a policy keeps for a component with WAL chains. The policy counts three groups separately:
 // chains, requested snapshots within chains, and copies of the stopped server.
-func retainedChainSnapshots(s *state.State, component string, p state.StatePolicy) map[uint64]bool {
+func retainedWALChainSnapshots(s *state.State, component string, p state.StatePolicy) map[uint64]bool {
 	all := slices.DeleteFunc(s.ComponentSnapshots(component), func(x state.Snapshot) bool { return x.Kind().IsStray() })
 	heads := Chains(all)
 	kept := p.Keeps(slices.DeleteFunc(slices.Clone(heads), func(x state.Snapshot) bool { return ChainVerdict(s, x).Bad() }))

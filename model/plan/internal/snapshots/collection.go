@@ -20,7 +20,7 @@ func (c Collection) selectsService(service string) bool {
 	return len(c.Services) == 0 || slices.Contains(c.Services, service)
 }
 
-func (c Collection) dropsAllUndeployed() bool { return c.Keep != nil && *c.Keep == 0 }
+func (c Collection) deletesAllUndeployedSnapshots() bool { return c.Keep != nil && *c.Keep == 0 }
 
 // Erases reports whether gc deletes every snapshot of a component, even one that this run takes. Snapshots under the former name of data that is
 // still in use are kept, unless the user names that service.
@@ -30,7 +30,7 @@ func (c Collection) Erases(s *state.State, component string) bool {
 		keepsFiles := s.Custody.Has(name) && !slices.Contains(c.Ending, name)
 		return keepsFiles || isDeployed(s, name)
 	}
-	if !c.dropsAllUndeployed() || !c.selectsService(service) || goesOn(component) {
+	if !c.deletesAllUndeployedSnapshots() || !c.selectsService(service) || goesOn(component) {
 		return false
 	}
 	isNamed := len(c.Services) > 0
@@ -47,7 +47,7 @@ func isDeployed(s *state.State, component string) bool {
 func (c Collection) Forgets(s *state.State) (components []string) {
 	for component := range s.Custody.Refs(c.System + "/") {
 		_, service, _ := state.SplitCustodyKey(component)
-		asked := c.selectsService(service) && (c.dropsAllUndeployed() || len(c.Services) > 0)
+		asked := c.selectsService(service) && (c.deletesAllUndeployedSnapshots() || len(c.Services) > 0)
 		ends := asked && s.IsLost(component) || c.selectsService(service) && s.IsOnlyStored(component)
 		if ends && !isDeployed(s, component) && !s.AwaitsConversion(component) {
 			components = append(components, component)
@@ -66,7 +66,7 @@ func (c Collection) Snapshots(s, before *state.State) (dropped []state.Snapshot)
 	for key, snap := range s.Snapshots.Prefix(c.System + "/") {
 		component := snap.CustodyKey()
 		isSeenStray := c.Strays && snap.Kind().IsStray() && before.Snapshots.Has(key) && !s.Custody.At(component).Restores(snap) && !HasLostWrites(s, snap)
-		isTrimmed := slices.Contains(surplus, key) && (!c.dropsAllUndeployed() || isDeployed(s, component))
+		isTrimmed := slices.Contains(surplus, key) && (!c.deletesAllUndeployedSnapshots() || isDeployed(s, component))
 		if c.selectsService(snap.Service) && (isSeenStray || isTrimmed || c.Erases(s, component)) {
 			dropped = append(dropped, snap)
 		}

@@ -10,16 +10,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// secondHolderVersion is the version of State from which every node fetches what NeedsSecondHolder asks for.
-const secondHolderVersion = 12
+// stateVersionOfTwoNodeRestores is the first State version in which every node fetches the snapshots that NeedsSecondHolder wants on two nodes.
+const stateVersionOfTwoNodeRestores = 12
 
-// NeedsSecondHolder reports whether the source of a component's restore must be on two nodes. That is so for a server with replicas
-// and for its databases, because the restore has to go on after a failover.
+// NeedsSecondHolder reports whether a snapshot that is being restored must be stored on two nodes. That applies to a server with replicas and to its
+// databases, because the restore has to continue after a failover.
 func NeedsSecondHolder(s *state.State, component string) bool {
-	return s.Version >= secondHolderVersion && len(s.Replication.At(cmp.Or(s.Custody.At(component).Carrier, component)).Replicas) > 0
+	return s.Version >= stateVersionOfTwoNodeRestores && len(s.Replication.At(cmp.Or(s.Custody.At(component).Carrier, component)).Replicas) > 0
 }
 
-// Hosts reports whether a node has the state of a component, or is to have it.
+// Hosts reports whether a node stores the data of a volume or database (component), or is about to receive it.
 func Hosts(s *state.State, node, component string) bool {
 	system, service, container := state.SplitCustodyKey(component)
 	_, replicates := s.Replication.At(component).Replica(node)
@@ -27,8 +27,8 @@ func Hosts(s *state.State, node, component string) bool {
 		slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool { return r.Node == node && r.Container == container })
 }
 
-// Garbage returns why a component's state on a node is no longer needed; "" if it must stay. last reports whether it is
-// the only copy. That is so for an undeployed service, but not for a copy that a move left behind.
+// Garbage returns why a service's data on a node is no longer needed, or "" if it must stay. last reports whether it is the only copy, which is true
+// for an undeployed service, but not for a copy that a move left behind.
 func Garbage(s *state.State, node, system, service, container string) (why string, last bool) {
 	instances := s.ServiceInstances(system, service)
 	for _, r := range instances {
@@ -43,25 +43,25 @@ func Garbage(s *state.State, node, system, service, container string) (why strin
 	switch {
 	case !held:
 		return "no service uses this data any more", false
-	case c.Attempt.From == node: // the take-over may yet fail
+	case c.Attempt.From == node: // keep the old data, because the failover to another node may still fail
 		return "", false
 	case c.Node != node && c.From != node && c.Node != "":
 		return fmt.Sprintf("the service's data is on %s now", s.NodeName(c.Node)), false
-	case c.Node != node && c.From != node: // it is moving from another node
+	case c.Node != node && c.From != node: // the data is being moved from another node
 		return "the service's data is moving to another node", false
 	case len(instances) > 0 || s.AwaitsConversion(state.CustodyKey(system, service, container)):
-		return "", false // it must still be saved, or is needed if the move fails
+		return "", false // the data must still be snapshotted, or is needed if the move fails
 	}
 	return "the service is not deployed", true
 }
 
-// RendezvousRank ranks a node for a service: the same on every machine, spread evenly, stable when nodes come and go.
+// RendezvousRank ranks a node for a service by rendezvous hashing: equal on every machine, evenly spread, and stable when nodes join or leave.
 func RendezvousRank(service, node string) string {
 	sum := sha256.Sum256([]byte(service + "\x00" + node))
 	return string(sum[:8])
 }
 
-// LastUsed returns when a service last left a node, as far as the history goes; else zero.
+// LastUsed returns when a service last left a node, or the zero time if the deployment history does not show that.
 func LastUsed(s *state.State, component, node string) time.Time {
 	system, _, _ := state.SplitCustodyKey(component)
 	wasThere := func(key string) bool {
@@ -77,8 +77,8 @@ func LastUsed(s *state.State, component, node string) time.Time {
 	return last
 }
 
-// LackWrites returns the systems with writes that are lost or out of reach, other than those on a node. What a move or a replica has
-// left on that node may then be their last copy, and State does not list it.
+// LackWrites returns the systems that have lost or unreachable writes, apart from those on the given node. Files that a move or a replica left on
+// that node may then be the last copy of those writes, although State does not list them.
 func LackWrites(s *state.State, node string) []string {
 	systems := map[string]bool{}
 	note := func(component string) {

@@ -15,13 +15,13 @@ import (
 // CutPart is one volume or database in a snapshot group (cut).
 type CutPart struct {
 	Key string // key of the instance
-	// Wanted reports that the store would get a snapshot now even without the group. Only then may its program be stopped for the snapshot.
+	// Wanted is set if this volume or database is due for a snapshot even without the group. Only then may its program be stopped for the snapshot.
 	Wanted bool
 	Kind   state.SnapshotKind
 }
 
-// groupLeaderGracePeriod is how long a node lets a higher-ranked node start a due snapshot group. That node checks twice in this time.
-const groupLeaderGracePeriod = 11 * time.Second
+// snapshotGroupStartGracePeriod is how long a node lets a higher-ranked node start a due snapshot group. That node checks twice in this time.
+const snapshotGroupStartGracePeriod = 11 * time.Second
 
 // IsArchiving reports whether an instance continuously archives its write-ahead log, so that a snapshot of it needs no pause.
 func IsArchiving(r state.Instance) bool {
@@ -48,56 +48,56 @@ func CutMates(s *state.State, r state.Instance) []state.Instance {
 // AskedCut returns the snapshot group for a user's snapshot of r and of the services named in with. r comes first. Stores with copies or a schedule
 // are added, because a take-over would otherwise skip this snapshot in favour of the last complete group.
 func AskedCut(s *state.State, r state.Instance, with []string, now time.Time) []CutPart {
-	parts := []CutPart{requestedSnapshotPart(r)}
+	parts := []CutPart{requestedSnapshotGroupMember(r)}
 	mates := CutMates(s, r)
 	for _, mate := range mates {
 		if slices.Contains(with, mate.Service) {
-			parts = append(parts, requestedSnapshotPart(mate))
+			parts = append(parts, requestedSnapshotGroupMember(mate))
 		}
 	}
-	parts = withCoWrittenVolumes(s, parts, now)
+	parts = addVolumesOfSameWriters(s, parts, now)
 	for _, mate := range mates {
 		standsForSchedule := AskedInterval(s, mate.System, mate.Service) > 0 && CountsAsScheduled(s, mate, now)
 		isProtected := s.Policy(mate.System, mate.Service).Copies > 1 || SnapshotInterval(s, mate.System, mate.Service) > 0
 		switch {
-		case groupContainsInstance(parts, mate) || !MayLeadCutOf(s, r.Node, mate):
+		case snapshotGroupHasInstance(parts, mate) || !MayLeadCutOf(s, r.Node, mate):
 		case IsArchiving(mate) || standsForSchedule:
-			parts = append(parts, accompanyingPart(s, mate, now))
+			parts = append(parts, consistencyOnlyGroupMember(s, mate, now))
 		case isProtected:
 			parts = append(parts, CutPart{Key: mate.Key, Kind: state.SnapshotBystander})
 		}
 	}
-	return withCoWrittenVolumes(s, parts, now)
+	return addVolumesOfSameWriters(s, parts, now)
 }
 
-// GroupCut returns the smallest snapshot group for r: r and the volumes that the same programs write to.
+// GroupCut returns the smallest set of volumes that must be snapshotted together with r: r and the volumes that the same programs write to.
 func GroupCut(s *state.State, r state.Instance, now time.Time) []CutPart {
-	return withCoWrittenVolumes(s, []CutPart{requestedSnapshotPart(r)}, now)
+	return addVolumesOfSameWriters(s, []CutPart{requestedSnapshotGroupMember(r)}, now)
 }
 
-func groupContainsInstance(parts []CutPart, r state.Instance) bool {
+func snapshotGroupHasInstance(parts []CutPart, r state.Instance) bool {
 	return slices.ContainsFunc(parts, func(p CutPart) bool { return p.Key == r.Key })
 }
 
 // BackupCut returns the snapshot group of r's application for a backup that a user has requested.
 func BackupCut(s *state.State, r state.Instance, now time.Time) []CutPart {
-	parts := []CutPart{requestedSnapshotPart(r)}
+	parts := []CutPart{requestedSnapshotGroupMember(r)}
 	for _, mate := range CutMates(s, r) {
 		switch {
 		case s.Policy(mate.System, mate.Service).NotOffsite:
 		case IsArchiving(mate):
-			parts = append(parts, accompanyingPart(s, mate, now))
+			parts = append(parts, consistencyOnlyGroupMember(s, mate, now))
 		default:
-			parts = append(parts, requestedSnapshotPart(mate))
+			parts = append(parts, requestedSnapshotGroupMember(mate))
 		}
 	}
-	return withCoWrittenVolumes(s, parts, now)
+	return addVolumesOfSameWriters(s, parts, now)
 }
 
 // ScheduledCut returns the snapshot group for a due snapshot of r. It includes the stores that are snapshotted at least as often. So each snapshot of
 // the least frequent store is consistent with all others, and a schedule that a manual snapshot has shifted realigns.
 func ScheduledCut(s *state.State, r state.Instance, now time.Time) []CutPart {
-	parts := []CutPart{requestedSnapshotPart(r)}
+	parts := []CutPart{requestedSnapshotGroupMember(r)}
 	own := SnapshotInterval(s, r.System, r.Service)
 	for _, mate := range CutMates(s, r) {
 		every := SnapshotInterval(s, mate.System, mate.Service)
@@ -107,22 +107,22 @@ func ScheduledCut(s *state.State, r state.Instance, now time.Time) []CutPart {
 		switch {
 		case !MayLeadCutOf(s, r.Node, mate):
 		case scheduled && due.Sub(now) <= min(every/10, time.Minute):
-			parts = append(parts, requestedSnapshotPart(mate))
+			parts = append(parts, requestedSnapshotGroupMember(mate))
 		case IsArchiving(mate) || isAsFrequent || leavesWithIt:
-			parts = append(parts, accompanyingPart(s, mate, now))
+			parts = append(parts, consistencyOnlyGroupMember(s, mate, now))
 		}
 	}
-	return withCoWrittenVolumes(s, parts, now)
+	return addVolumesOfSameWriters(s, parts, now)
 }
 
 // CutDelay returns how long r's node postpones a due snapshot group, because another node is about to start the same group.
 func CutDelay(s *state.State, r state.Instance, now time.Time) time.Duration {
 	for _, mate := range CutMates(s, r) {
 		due, scheduled := NextSnapshot(s, mate)
-		isDueToo := scheduled && due.Sub(now) < groupLeaderGracePeriod && now.Sub(due) < 2*groupLeaderGracePeriod
+		isDueToo := scheduled && due.Sub(now) < snapshotGroupStartGracePeriod && now.Sub(due) < 2*snapshotGroupStartGracePeriod
 		goesFirst := mate.Node < r.Node || !MayLeadCutOf(s, r.Node, mate)
 		if isDueToo && mate.Node != r.Node && goesFirst && MayLeadCutOf(s, mate.Node, r) {
-			return groupLeaderGracePeriod
+			return snapshotGroupStartGracePeriod
 		}
 	}
 	return 0
@@ -138,7 +138,7 @@ func AheadCut(s *state.State, r state.Instance, now time.Time) []CutPart {
 		switch {
 		case s.Policy(mate.System, mate.Service).NotAtUpgrade:
 		case IsArchiving(mate):
-			parts = append(parts, accompanyingPart(s, mate, now))
+			parts = append(parts, consistencyOnlyGroupMember(s, mate, now))
 		case mate.Node != r.Node || !canPause:
 		case endangered[mate.Service]:
 			parts = append(parts, CutPart{Key: mate.Key, Kind: state.SnapshotIncidental})
@@ -146,7 +146,7 @@ func AheadCut(s *state.State, r state.Instance, now time.Time) []CutPart {
 			parts = append(parts, CutPart{Key: mate.Key, Kind: state.SnapshotBystander})
 		}
 	}
-	return withCoWrittenVolumes(s, parts, now)
+	return addVolumesOfSameWriters(s, parts, now)
 }
 
 func servicesWrittenByNewInstances(s *state.State, system string) map[string]bool {
@@ -204,12 +204,13 @@ func TakesOverBySchedule(s *state.State, r state.Instance) bool {
 	return ever && policy.Every > 0
 }
 
-func requestedSnapshotPart(r state.Instance) CutPart {
+func requestedSnapshotGroupMember(r state.Instance) CutPart {
 	return CutPart{Key: r.Key, Wanted: true, Kind: state.SnapshotRegular}
 }
 
-// accompanyingPart returns the part for a store that is only included for consistency. Its snapshot must not push out the store's own history.
-func accompanyingPart(s *state.State, r state.Instance, now time.Time) CutPart {
+// consistencyOnlyGroupMember describes a volume or database that is in a snapshot group only for consistency. Its snapshot must not displace older
+// ones.
+func consistencyOnlyGroupMember(s *state.State, r state.Instance, now time.Time) CutPart {
 	switch {
 	case IsArchiving(r):
 		return CutPart{Key: r.Key, Kind: state.SnapshotRoutine}
@@ -219,12 +220,12 @@ func accompanyingPart(s *state.State, r state.Instance, now time.Time) CutPart {
 	return CutPart{Key: r.Key, Kind: state.SnapshotIncidental}
 }
 
-// withCoWrittenVolumes adds to parts the volumes that must be copied at the same instant as each part: see SnapshotGroup.
-func withCoWrittenVolumes(s *state.State, parts []CutPart, now time.Time) []CutPart {
+// addVolumesOfSameWriters adds to parts the volumes that must be copied at the same instant as each part: see SnapshotGroup.
+func addVolumesOfSameWriters(s *state.State, parts []CutPart, now time.Time) []CutPart {
 	for _, part := range slices.Clone(parts) {
 		for _, volume := range SnapshotGroup(s, s.Instances.At(part.Key)) {
-			if volume.Managed && !groupContainsInstance(parts, volume) {
-				parts = append(parts, accompanyingPart(s, volume, now))
+			if volume.Managed && !snapshotGroupHasInstance(parts, volume) {
+				parts = append(parts, consistencyOnlyGroupMember(s, volume, now))
 			}
 		}
 	}

@@ -38,7 +38,7 @@ func WholeCut(s *state.State, components []string, such func(state.Snapshot) boo
 	for _, cut := range cuts {
 		var whole []state.Snapshot
 		for _, snaps := range stores {
-			if i := slices.IndexFunc(snaps, func(x state.Snapshot) bool { return coversGroupMoment(x, cut) }); i >= 0 {
+			if i := slices.IndexFunc(snaps, func(x state.Snapshot) bool { return showsDataAtSnapshotGroupTime(x, cut) }); i >= 0 {
 				whole = append(whole, snaps[i])
 			}
 		}
@@ -49,15 +49,15 @@ func WholeCut(s *state.State, components []string, such func(state.Snapshot) boo
 	return nil, false
 }
 
-// coversGroupMoment reports whether the snapshot x shows its store as it was at the moment of a snapshot group, even if x is not in that group.
-func coversGroupMoment(x state.Snapshot, cut state.Cut) bool {
+// showsDataAtSnapshotGroupTime reports whether the snapshot x shows its store as it was at the moment of a snapshot group, even if x is not in that group.
+func showsDataAtSnapshotGroupTime(x state.Snapshot, cut state.Cut) bool {
 	return !cut.At.IsZero() && state.Cut{At: cut.At, Stores: []string{x.Service}}.Includes(x)
 }
 
-// spareNewestGroups removes from surplus, the keys of expired snapshots, those that belong to the newest snapshot group of any store. Older groups
+// keepNewestSnapshotGroups removes from surplus, the keys of expired snapshots, those that belong to the newest snapshot group of any store. Older groups
 // stay complete only as long as each store's own retention allows. A position in a WAL chain is also spared while that chain stays, because it takes
 // no space.
-func spareNewestGroups(s *state.State, system string, surplus []string) []string {
+func keepNewestSnapshotGroups(s *state.State, system string, surplus []string) []string {
 	newest := map[string]state.Cut{} // each service's newest snapshot group
 	var kept []state.Cut
 	keptChains := map[string]bool{}
@@ -136,7 +136,7 @@ func CutsForBackup(s *state.State, remote string) map[string]bool {
 func OutOfStep(s *state.State, chosen map[string]state.Snapshot, snap state.Snapshot) (services []string) {
 	for _, mate := range query.StoresOf(s, snap.System, snap.Service) {
 		other, comes := chosen[mate.CustodyKey()]
-		agrees := coversGroupMoment(other, snap.Cut) || coversGroupMoment(snap, other.Cut)
+		agrees := showsDataAtSnapshotGroupTime(other, snap.Cut) || showsDataAtSnapshotGroupTime(snap, other.Cut)
 		if comes && !agrees && mate.Service != snap.Service {
 			services = append(services, mate.Service)
 		}

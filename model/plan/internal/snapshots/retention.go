@@ -22,12 +22,12 @@ func Surplus(s *state.State, system string, policyOf func(service string) state.
 		p := policyOf(service)
 		kept := retainedSnapshots(s, component, p)
 		if slices.ContainsFunc(s.ComponentSnapshots(component), state.Snapshot.IsChain) {
-			kept, p = retainedChainSnapshots(s, component, p), state.StatePolicy{}
+			kept, p = retainedWALChainSnapshots(s, component, p), state.StatePolicy{}
 		}
-		keepLatestVerified(s, component, kept)
-		keepForFailoverAndLosses(s, component, kept)
+		keepLatestVerifiedSnapshots(s, component, kept)
+		keepFailoverAndLossSnapshots(s, component, kept)
 		keys = append(keys, expiredPointInTimeSnapshots(s, component)...)
-		keys = append(keys, expiredRedundantStrays(s, component)...)
+		keys = append(keys, expiredRedundantStraySnapshots(s, component)...)
 		keys = append(keys, expiredSecondCopies(s, component, p, kept)...)
 		for _, key := range state.Expired(s, system, service, p) {
 			if snap := s.Snapshots.At(key); snap.Container == container && !snap.SecondCopy && !kept[snap.Generation] {
@@ -37,7 +37,7 @@ func Surplus(s *state.State, system string, policyOf func(service string) state.
 	}
 	var inTheWay []string
 	for key, snap := range s.Snapshots.Refs(system + "/") {
-		if shouldDeleteForSpace(s, *snap) {
+		if shouldDeleteSnapshotForSpace(s, *snap) {
 			inTheWay = append(inTheWay, key)
 		}
 	}
@@ -46,7 +46,7 @@ func Surplus(s *state.State, system string, policyOf func(service string) state.
 	}
 	needed := snapshotsNeededByRollback(s, system)
 	keys = slices.DeleteFunc(keys, func(key string) bool { return needed[key] || slices.Contains(inTheWay, key) })
-	return append(spareNewestGroups(s, system, keys), inTheWay...)
+	return append(keepNewestSnapshotGroups(s, system, keys), inTheWay...)
 }
 
 func isIncidentalSnapshot(x state.Snapshot) bool { return x.Kind().Expiry() == state.ExpiresApart }
@@ -59,8 +59,8 @@ func retainedSnapshots(s *state.State, component string, p state.StatePolicy) ma
 	return kept
 }
 
-// keepLatestVerified adds to kept the newest snapshots that have passed a verification, are being verified, or have any verdict.
-func keepLatestVerified(s *state.State, component string, kept map[uint64]bool) {
+// keepLatestVerifiedSnapshots adds to kept the newest snapshots that have passed a verification, are being verified, or have any verdict.
+func keepLatestVerifiedSnapshots(s *state.State, component string, kept map[uint64]bool) {
 	system, service, _ := state.SplitCustodyKey(component)
 	copies := s.Policy(system, service).Copies
 	for _, such := range []func(state.Snapshot) bool{
@@ -79,9 +79,9 @@ func keepLatestVerified(s *state.State, component string, kept map[uint64]bool) 
 	}
 }
 
-// keepForFailoverAndLosses adds to kept the snapshots from which a service could continue without its node, and those that show what a data loss has
+// keepFailoverAndLossSnapshots adds to kept the snapshots from which a service could continue without its node, and those that show what a data loss has
 // lost.
-func keepForFailoverAndLosses(s *state.State, component string, kept map[uint64]bool) {
+func keepFailoverAndLossSnapshots(s *state.State, component string, kept map[uint64]bool) {
 	copies := s.Copies(component).Where(func(x state.Copy) bool { return x.Loads() && !x.Wanted })
 	if best, ok := copies.Best(state.Copy.Loads); ok && !isDataOwnerUp(s, component) {
 		kept[best.Snapshot.Generation] = true
@@ -111,20 +111,20 @@ func isDataOwnerUp(s *state.State, component string) bool {
 
 // A stray snapshot without unique writes is kept until another snapshot is this much newer, and only this many are kept.
 const (
-	redundantStrayLifetime     = 7 * oneDay
-	maxRedundantStraySnapshots = 3
+	redundantStraySnapshotLifetime = 7 * oneDay
+	maxRedundantStraySnapshots     = 3
 )
 
-// expiredRedundantStrays returns the keys of expired stray snapshots without unique writes. None expires while the current data is unreachable, or
+// expiredRedundantStraySnapshots returns the keys of expired stray snapshots without unique writes. None expires while the current data is unreachable, or
 // while a data loss is recorded.
-func expiredRedundantStrays(s *state.State, component string) (keys []string) {
+func expiredRedundantStraySnapshots(s *state.State, component string) (keys []string) {
 	if !isDataOwnerUp(s, component) || len(s.LossesOf(component)) > 0 {
 		return nil
 	}
-	return expiredStraySnapshots(s, component, func(x state.Snapshot) bool { return x.Worth == state.WorthSpare }, maxRedundantStraySnapshots, redundantStrayLifetime)
+	return expiredStraySnapshots(s, component, func(x state.Snapshot) bool { return x.Worth == state.WorthSpare }, maxRedundantStraySnapshots, redundantStraySnapshotLifetime)
 }
 
-// newestIncidentalSnapshots returns the numbers of the n newest incidental snapshots whose contents no other kept snapshot has.
+// newestIncidentalSnapshots returns the numbers of the n newest snapshots taken for a restore, upgrade or move whose data no other kept snapshot has.
 func newestIncidentalSnapshots(snaps []state.Snapshot, kept map[uint64]bool, n int) map[uint64]bool {
 	contents := map[string]bool{}
 	for _, snap := range snaps {

@@ -19,10 +19,10 @@ const (
 	secondCopyInterval = time.Hour
 	// firstSecondCopyDelay gives a new service time to set up its data before the first snapshot.
 	firstSecondCopyDelay = 30 * time.Second
-	// runTimePerPauseTime is the minimum ratio between undisturbed running time and the pause that a snapshot causes.
-	runTimePerPauseTime = 1000
-	// keptSecondCopies is 2, so that one complete snapshot group remains while the next is being transferred.
-	keptSecondCopies = 2
+	// minRunTimeToPauseRatio is the minimum ratio between undisturbed running time and the pause that a snapshot causes.
+	minRunTimeToPauseRatio = 1000
+	// secondCopySnapshotsToKeep is 2, so that one complete snapshot group remains while the next is being transferred.
+	secondCopySnapshotsToKeep = 2
 )
 
 // WhySecondCopy is the reason that is recorded for a snapshot which is taken only for the default second copy.
@@ -31,7 +31,7 @@ const WhySecondCopy = "for the second copy"
 // SnapshotInterval returns the time between a service's scheduled snapshots, or 0 if it has no schedule.
 func SnapshotInterval(s *state.State, system, service string) time.Duration {
 	asked := AskedInterval(s, system, service)
-	if !schedulesSecondCopy(s, system, service) {
+	if !takesSecondCopySnapshots(s, system, service) {
 		return asked
 	}
 	every := max(secondCopyInterval, RestAfter(longestRecentSnapshotPause(s, system)))
@@ -49,10 +49,10 @@ func AskedInterval(s *state.State, system, service string) time.Duration {
 
 // RestAfter returns the minimum time, in whole minutes, between a snapshot that caused this pause and the next one for the second copy.
 func RestAfter(pause time.Duration) time.Duration {
-	return (runTimePerPauseTime * pause).Truncate(time.Minute) + time.Minute
+	return (minRunTimeToPauseRatio * pause).Truncate(time.Minute) + time.Minute
 }
 
-func schedulesSecondCopy(s *state.State, system, service string) bool {
+func takesSecondCopySnapshots(s *state.State, system, service string) bool {
 	p := s.Policy(system, service)
 	if !p.SecondCopy || p.Every > 0 || !p.Freeze { // without Freeze, a snapshot could restart the program
 		return false
@@ -82,7 +82,7 @@ func componentsWithSecondCopy(s *state.State, system string) (components []strin
 
 // firstSecondCopyDue returns when a store should get the first snapshot for its second copy. ok is false if no first snapshot is pending.
 func firstSecondCopyDue(s *state.State, r state.Instance) (due time.Time, ok bool) {
-	if !schedulesSecondCopy(s, r.System, r.Service) {
+	if !takesSecondCopySnapshots(s, r.System, r.Service) {
 		return due, false
 	}
 	_, hasOne := s.NewestOwn(r.CustodyKey(), AnySnapshot)
@@ -106,7 +106,7 @@ func WhyScheduled(s *state.State, r state.Instance, now time.Time) string {
 	isForBackup := func() bool {
 		return asked > 0 && (r.Phase != state.Active || slices.ContainsFunc(componentsWithSecondCopy(s, r.System), awaitsBackup))
 	}
-	if schedulesSecondCopy(s, r.System, r.Service) && !isForBackup() {
+	if takesSecondCopySnapshots(s, r.System, r.Service) && !isForBackup() {
 		return WhySecondCopy
 	}
 	return "every " + asked.String()
@@ -148,7 +148,7 @@ func MayHoldSecondCopies(n state.Node) bool { return n.Server && !n.Left && !n.R
 
 func dataNodeOf(s *state.State, system, service string) string {
 	r, isDeployed := query.WantedInstance(s, system, service)
-	if !isDeployed { // The State from which a first plan is forecast has data owners, but no instances.
+	if !isDeployed { // The simulated State that predicts a first deployment records which nodes own data, but has no instances.
 		for _, held := range s.Custody.Refs(state.CustodyKey(system, service, "")) {
 			return held.Node
 		}
@@ -206,7 +206,7 @@ func hasSecondCopy(s *state.State, r state.Instance) bool {
 
 // expiredSecondCopies returns the keys of a component's second copies that may be deleted. kept has the snapshot numbers that other rules keep.
 func expiredSecondCopies(s *state.State, component string, p state.StatePolicy, kept map[uint64]bool) (keys []string) {
-	most := min(max(p.Keep, 1), keptSecondCopies)
+	most := min(max(p.Keep, 1), secondCopySnapshotsToKeep)
 	system, service, _ := state.SplitCustodyKey(component)
 	home := s.Custody.At(component).Node
 	newer := 0
@@ -232,8 +232,8 @@ func expiredSecondCopies(s *state.State, component string, p state.StatePolicy, 
 	return keys
 }
 
-// shouldDeleteForSpace reports whether an optional snapshot takes disk space that services need. With a backup remote, it is evicted instead.
-func shouldDeleteForSpace(s *state.State, snap state.Snapshot) bool {
+// shouldDeleteSnapshotForSpace reports whether an optional snapshot takes disk space that services need. With a backup remote, it is evicted instead.
+func shouldDeleteSnapshotForSpace(s *state.State, snap state.Snapshot) bool {
 	component := snap.CustodyKey()
 	p := s.PolicyOf(component)
 	if !s.CanDoWithout(snap) || p.Copies > 1 || len(HoldingRemotes(s, component)) > 0 || !snap.SecondCopy && isSystemDeploying(s, snap.System) {
@@ -264,7 +264,7 @@ func FreeForSecondCopies(s *state.State, node string) (free int64) {
 		}
 		size, lacking := secondCopyBytes(s, system, held.Node, node)
 		if needed := budget.Comfort(disk.Size) + lacking; !disk.Spares(size, lacking) && (free == 0 || needed < free) {
-			free = needed // report the smallest need, because a larger one may be impossible to meet
+			free = needed // report the smallest required free space, because a larger amount may be impossible to free
 		}
 	}
 	return free

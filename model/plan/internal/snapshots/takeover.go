@@ -7,8 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// DefaultTakeOver is how long a node must have been fenced before another node continues from a copy of its state. It
-// is longer than a reboot takes.
+// DefaultTakeOver is how long a failed node must have been fenced before another node resumes from a copy of its data. It is longer than a reboot.
 const DefaultTakeOver = 2 * time.Minute
 
 // DefaultPromotion is how long a primary's node must have been down before a replica is promoted.
@@ -25,7 +24,7 @@ func TakeOverDelay(p state.StatePolicy) (wait time.Duration, ok bool) {
 	return 0, false
 }
 
-// GoesOnFrom returns a text that says from which snapshot a service continues, and that later writes are on the given node only.
+// GoesOnFrom returns a message that names the snapshot from which a service resumes, and says that later writes exist only on the given node.
 func GoesOnFrom(s *state.State, snap state.Snapshot, node string) string {
 	if node == "" {
 		return fmt.Sprintf("its state goes on from snapshot %d of the backup, of %s", snap.Generation, snap.At.UTC().Format(time.RFC3339))
@@ -37,8 +36,7 @@ func GoesOnFrom(s *state.State, snap state.Snapshot, node string) string {
 		snap.Generation, snap.At.UTC().Format(time.RFC3339), s.NodeName(node))
 }
 
-// SavesAtShutdown reports whether another node could go on from a snapshot that r's node takes as it shuts down, and would
-// otherwise lack writes.
+// SavesAtShutdown reports whether r's node should take a snapshot as it shuts down, so that another node can take over without losing writes.
 func SavesAtShutdown(s *state.State, r state.Instance) bool {
 	isCopied := s.Policy(r.System, r.Service).Copies > 1 || hasSecondCopy(s, r)
 	held := s.Custody.At(r.CustodyKey())

@@ -13,8 +13,8 @@ const (
 	InconclusiveRetryDelay = 10 * time.Minute
 	// remoteVerificationInterval applies to snapshots that must be downloaded from a backup remote, which providers charge for.
 	remoteVerificationInterval = 7 * verificationInterval
-	// After a verification, wait verificationRestFactor times its duration. Otherwise frequent schema changes would cause constant verifications.
-	verificationRestFactor = 10
+	// After a verification, wait verificationCooldownFactor times its duration. Otherwise frequent schema changes would cause constant verifications.
+	verificationCooldownFactor = 10
 	// verificationDelayAfterStart keeps a verification from competing with the deployment that has just started the service.
 	verificationDelayAfterStart = 10 * time.Second
 )
@@ -38,18 +38,18 @@ func DueVerification(s *state.State, r state.Instance, now time.Time) (state.Sna
 	}
 	snaps := slices.DeleteFunc(s.ComponentSnapshots(r.CustodyKey()), func(snap state.Snapshot) bool { return snap.Kind().IsStray() })
 	if len(snaps) == 0 || slices.ContainsFunc(snaps, func(snap state.Snapshot) bool {
-		return !hasElapsed(min(verificationRestFactor*snap.Verification.Took, verificationInterval), snap.Verification.At, now)
+		return !hasElapsed(min(verificationCooldownFactor*snap.Verification.Took, verificationInterval), snap.Verification.At, now)
 	}) {
 		return state.Snapshot{}, false
 	}
 	for _, snap := range snaps {
-		if snap.Verification.Verdict == state.VerdictRunning { // This verification was interrupted.
+		if snap.Verification.Verdict == state.VerdictRunning { // This snapshot's verification was interrupted, so repeat it.
 			return snap, true
 		}
 	}
 	newest := snaps[len(snaps)-1]
 	judged, ok := LastJudged(s, r.CustodyKey())
-	if !ok || hasElapsed(verdictValidity(judged, newest), judged.Verification.At, now) {
+	if !ok || hasElapsed(verificationResultLifetime(judged, newest), judged.Verification.At, now) {
 		return newest, true
 	}
 	good, ok := s.NewestSnapshot(r.CustodyKey(), func(snap state.Snapshot) bool { return !snap.Bad() })
@@ -65,8 +65,8 @@ func hasJustBegunDeploying(s *state.State, system string, now time.Time) bool {
 	return in.Outcome == state.Running && !hasElapsed(atMost, g.At, now)
 }
 
-// verdictValidity returns how long the verification result of the snapshot judged also counts for the newest snapshot.
-func verdictValidity(judged, newest state.Snapshot) time.Duration {
+// verificationResultLifetime returns how long the verification result of the snapshot judged also counts for the newest snapshot.
+func verificationResultLifetime(judged, newest state.Snapshot) time.Duration {
 	imported := judged.Kind() == state.SnapshotImported || newest.Kind() == state.SnapshotImported
 	switch {
 	case !Verifiable(newest.Type):

@@ -22,15 +22,15 @@ func AllowanceBeforeUpdate(s *state.State, store state.InstanceSpec) budget.Allo
 	isStore := func(r state.InstanceSpec) bool { return r.CustodyKey() == store.CustodyKey() }
 	for _, key := range g.Added {
 		added := s.Specs.At(key)
-		if g.Kind == state.KindDeploy && hasNewProgram(s, g, added) && slices.ContainsFunc(StoresSavedBefore(s, added), isStore) {
+		if g.Kind == state.KindDeploy && hasNewPackageOrImage(s, g, added) && slices.ContainsFunc(StoresSavedBefore(s, added), isStore) {
 			return budget.BeforeNewProgram()
 		}
 	}
 	return budget.BeforeOtherChange()
 }
 
-// hasNewProgram reports whether an instance that the generation g adds has a package or an image that its service did not have before.
-func hasNewProgram(s *state.State, g state.Generation, added state.InstanceSpec) bool {
+// hasNewPackageOrImage reports whether an instance that the generation g adds has a package or an image that its service did not have before.
+func hasNewPackageOrImage(s *state.State, g state.Generation, added state.InstanceSpec) bool {
 	isSame := func(r state.InstanceSpec) bool {
 		return r.Service == added.Service && r.Spec.Package == added.Spec.Package
 	}
@@ -41,7 +41,7 @@ func hasNewProgram(s *state.State, g state.Generation, added state.InstanceSpec)
 	return !wasReplaced && !hasOlderSibling
 }
 
-// EndangeredStores returns the instances with managed data that the new instance r endangers directly: r itself and its dependencies.
+// EndangeredStores returns the instances with managed data that the new instance r could damage directly: r itself and its dependencies.
 func EndangeredStores(s *state.State, r state.InstanceSpec) (stores []state.InstanceSpec) {
 	for _, on := range append([]string{r.Key}, r.DependsOn...) {
 		used := s.Specs.At(on)

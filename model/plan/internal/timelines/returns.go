@@ -9,9 +9,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// ChooseReturns finds the snapshots to restore in a rollback to an intent. It covers the services with managed state
-// that an operator has changed since, or that a changed service uses: see touchedSince. Each gets its newest snapshot from the
-// time of the intent or earlier. lack names the services without such a snapshot.
+// ChooseReturns finds the snapshots to restore in a rollback to an earlier deployment (intent). It covers the services with managed data that an
+// operator has changed since, and those that a changed service uses. Each gets its newest snapshot from the time of that deployment or earlier. lack
+// names the services without such a snapshot.
 func ChooseReturns(s *state.State, system string, target state.Intent) (returns []state.Return, lack []string) {
 	snaps, lack := RollbackSnapshots(s, system, target)
 	for _, snap := range snaps {
@@ -20,16 +20,16 @@ func ChooseReturns(s *state.State, system string, target state.Intent) (returns 
 	return returns, lack
 }
 
-// RollbackSnapshots returns the snapshots of ChooseReturns.
+// RollbackSnapshots returns the snapshots that a rollback with data would restore, as chosen by ChooseReturns.
 func RollbackSnapshots(s *state.State, system string, target state.Intent) (snaps []state.Snapshot, lack []string) {
 	keys, _ := s.Manifest(system, target.Last)
-	touched, upgraded := touchedSince(s, system, target.Last), upgradedSince(s, keys)
+	touched, upgraded := servicesChangedSinceGeneration(s, system, target.Last), serversWithChangedMajorVersion(s, keys)
 	for _, k := range keys {
 		r := s.Specs.At(k)
-		if query.HostsDatabases(r) { // it would take all its databases back
+		if query.HostsDatabases(r) { // restoring a whole server would roll back all its databases, so do that only after a major upgrade
 			touched[r.Service] = upgraded[r.CustodyKey()]
 		} else if upgraded[r.Carrier] && query.SameJSON(r.Spec.Schema, query.NewestInstance(s, r.CustodyKey()).Spec.Schema) {
-			continue // the server's snapshot has its data
+			continue // the snapshot of the hosting server contains this database's data
 		}
 		if !touched[r.Service] || !r.HasSnapshots() {
 			continue
@@ -45,10 +45,10 @@ func RollbackSnapshots(s *state.State, system string, target state.Intent) (snap
 	return snaps, slices.Compact(lack)
 }
 
-// VolumesOfDependencies returns the volumes that ChooseReturns leaves alone, although a changed service may have changed
-// them through their writer, such as the image of a database.
+// VolumesOfDependencies returns the volumes that a rollback does not restore, although a changed service may have modified them indirectly, for
+// example through a database container.
 func VolumesOfDependencies(s *state.State, system string, target state.Intent) []string {
-	touched, left := touchedSince(s, system, target.Last), map[string]bool{}
+	touched, left := servicesChangedSinceGeneration(s, system, target.Last), map[string]bool{}
 	for r := range s.SystemRefs(system) {
 		for _, b := range r.Spec.Launch.Binds.List() {
 			if touched[r.Service] && !r.Replicates && b.Shared != "" && !b.ReadOnly && !touched[b.Shared] {
@@ -59,16 +59,16 @@ func VolumesOfDependencies(s *state.State, system string, target state.Intent) [
 	return state.SortedKeys(left)
 }
 
-// ReturnTo returns the Return that restores a snapshot in the system's next generation.
+// ReturnTo returns the instruction (Return) that makes the system's next generation restore a snapshot.
 func ReturnTo(s *state.State, snap state.Snapshot) state.Return {
 	line := fmt.Sprintf("%d from %d", s.Systems.At(snap.System).Generation+1, snap.Generation)
 	return state.Return{Service: snap.Service, Container: snap.Container, Snapshot: snap.ID, Timeline: line}
 }
 
-// touchedSince returns the services that operators changed since a generation, their direct dependencies, and the
-// StatesBehind them that were saved for that change. An older snapshot of those would drop more than the change has written.
-// Adaptations do not count: a node that went down or came back is no reason to distrust data.
-func touchedSince(s *state.State, system string, generation uint64) map[string]bool {
+// servicesChangedSinceGeneration returns the services that operators changed since a generation, their direct dependencies, and the indirect ones
+// that were snapshotted for that change. Restoring an older snapshot of those would lose more than the change wrote. Automatic adaptations to a
+// failed or returning node do not count, because they do not damage data.
+func servicesChangedSinceGeneration(s *state.State, system string, generation uint64) map[string]bool {
 	touched := map[string]bool{}
 	for n := generation + 1; n <= s.Systems.At(system).Generation; n++ {
 		g, ok := s.Generation(system, n)
@@ -85,7 +85,7 @@ func touchedSince(s *state.State, system string, generation uint64) map[string]b
 		for _, k := range slices.Concat(g.Added, g.Gone) {
 			r := s.Specs.At(k)
 			if programs[r.Service+" "+query.ProgramText(query.SpecWithoutCarrierSettings(r))] == 0 {
-				continue // only restarted or moved
+				continue // the service was only restarted or moved, and its program is unchanged
 			}
 			touched[r.Service] = true
 			for _, d := range query.StatesBehind(s, r) {
@@ -95,7 +95,7 @@ func touchedSince(s *state.State, system string, generation uint64) map[string]b
 			}
 			for _, on := range r.DependsOn {
 				if query.MountsReadOnly(r, s.Specs.At(on)) {
-					continue // a reader has changed nothing, and no snapshot was taken for it
+					continue // a service that only reads the data has not changed it, and no snapshot was taken for that service
 				}
 				if s.Specs.At(on).CustodyKey() != r.Carrier { // the server's other databases keep their data
 					touched[query.DependencyService(on, s.Specs.Ref(on))] = true
@@ -103,13 +103,13 @@ func touchedSince(s *state.State, system string, generation uint64) map[string]b
 			}
 		}
 	}
-	touchCutMates(s, system, generation, touched)
+	markSnapshotGroupPeersChanged(s, system, generation, touched)
 	return touched
 }
 
-// touchCutMates adds the stores that were cut with a touched one ahead of the change, since most Compose files do not say which
-// program uses which database. Only stores with the newer defaults follow: for the others a rollback means what it has meant.
-func touchCutMates(s *state.State, system string, generation uint64, touched map[string]bool) {
+// markSnapshotGroupPeersChanged adds to touched the volumes and databases snapshotted together with a changed one before the update, since Compose
+// files rarely say who uses which database. Data deployed with the older defaults is not added.
+func markSnapshotGroupPeersChanged(s *state.State, system string, generation uint64, touched map[string]bool) {
 	ahead := map[string]bool{}
 	for _, x := range s.Snapshots.Refs(system + "/") {
 		if x.Of <= generation && x.Before > generation && !x.Cut.At.IsZero() {
@@ -124,23 +124,23 @@ func touchCutMates(s *state.State, system string, generation uint64, touched map
 	}
 }
 
-// UndoReturns returns the Returns that an automatic rollback needs, so that the given instances find their old data. Data that
-// have left their timeline return to the snapshot taken at that moment. Data with a new schema stay once clients have used them.
-// A restore or a migration that has not begun is cancelled.
+// UndoReturns returns the snapshot restores that an automatic rollback needs, so that the given instances find their old data. Data that has changed
+// its timeline returns to the snapshot taken at that moment. Data with a new schema stays once clients have used it. A restore or a migration that
+// has not begun is cancelled.
 func UndoReturns(s *state.State, instances []state.InstanceSpec) (returns []state.Return) {
 	for _, r := range instances {
 		c := s.Custody.At(r.CustodyKey())
 		if !r.Managed || r.Spec.Timeline == c.NextTimeline() || s.ConversionSource(r) != "" {
 			continue
 		}
-		back := state.Return{Service: r.Service, Container: r.Container, Timeline: afterTakeOvers(s, r)}
+		back := state.Return{Service: r.Service, Container: r.Container, Timeline: timelineAfterFailovers(s, r)}
 		if back.Timeline == c.NextTimeline() {
 			continue
 		}
 		if c.Timeline != back.Timeline {
 			snap, ok := s.NewestOwn(r.CustodyKey(), func(x state.Snapshot) bool { return x.Timeline == back.Timeline })
 			if !ok || c.Used {
-				continue // the instance is composed for the present data
+				continue // the instance is planned to use the current data
 			}
 			back.Snapshot = snap.ID
 		}
@@ -149,9 +149,9 @@ func UndoReturns(s *state.State, instances []state.InstanceSpec) (returns []stat
 	return returns
 }
 
-// afterTakeOvers returns the timeline that continues an instance's data. A takeover is no part of a deployment, so a rollback
-// must not undo it: that would drop all writes since. Each takeover begins its timeline with a snapshot.
-func afterTakeOvers(s *state.State, r state.InstanceSpec) string {
+// timelineAfterFailovers returns the timeline (data history) on which an instance's data continues. A failover is not part of a deployment, so a
+// rollback must not undo it: that would lose all writes since. Each failover begins its timeline with a snapshot.
+func timelineAfterFailovers(s *state.State, r state.InstanceSpec) string {
 	line, onLine := r.Spec.Timeline, false
 	for _, snap := range s.ComponentSnapshots(r.CustodyKey()) {
 		if !snap.Kind().ServesTakeOver() {
@@ -165,7 +165,7 @@ func afterTakeOvers(s *state.State, r state.InstanceSpec) string {
 	return line
 }
 
-// DescribeReturn returns what data instance r begins with, for a plan.
+// DescribeReturn returns the text in a plan that says which data the instance r starts with.
 func DescribeReturn(s *state.State, r state.InstanceSpec, returns []state.Return) string {
 	for _, back := range returns {
 		if back.Service != r.Service || back.Container != r.Container {
@@ -183,8 +183,8 @@ func DescribeReturn(s *state.State, r state.InstanceSpec, returns []state.Return
 	return "its state is as it was before"
 }
 
-// upgradedSince returns the components of the servers whose major version is no longer that of their instance among keys.
-func upgradedSince(s *state.State, keys []string) map[string]bool {
+// serversWithChangedMajorVersion returns the data keys (components) of the database servers whose major version differs from their instance in keys.
+func serversWithChangedMajorVersion(s *state.State, keys []string) map[string]bool {
 	upgraded := map[string]bool{}
 	for _, k := range keys {
 		if r := s.Specs.At(k); query.MajorVersion(r) != 0 && query.MajorVersion(query.NewestInstance(s, r.CustodyKey())) > query.MajorVersion(r) {

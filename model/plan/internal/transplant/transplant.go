@@ -52,7 +52,7 @@ func Model(m *config.Model, t state.Transplant) *config.Model {
 		out.Services = append(out.Services, new(*s))
 	}
 	for _, w := range t.Waived {
-		removeWaivedRule(&out, w)
+		removeWaivedPlacementRule(&out, w)
 	}
 	return &out
 }
@@ -62,7 +62,7 @@ func IsAnnounced(attribute string) bool {
 	return slices.Contains(state.FactNames(), attribute) || attribute == state.AttrLacks || strings.HasPrefix(attribute, "isonomia_")
 }
 
-func removeWaivedRule(m *config.Model, w state.Waiver) {
+func removeWaivedPlacementRule(m *config.Model, w state.Waiver) {
 	s := m.Service(w.Service)
 	if s == nil {
 		return

@@ -17,7 +17,7 @@ type perClientLimitListener struct {
 	open map[netip.Prefix]int
 }
 
-func limitClients(l net.Listener, limit int) *perClientLimitListener {
+func limitConnectionsPerClient(l net.Listener, limit int) *perClientLimitListener {
 	return &perClientLimitListener{Listener: l, limit: limit, open: map[netip.Prefix]int{}}
 }
 

@@ -30,7 +30,7 @@ func (a *arrival) RemoteAddr() net.Addr {
 
 func TestOneClientLeavesRoom(t *testing.T) {
 	t.Parallel()
-	l := limitClients(nil, 1)
+	l := limitConnectionsPerClient(nil, 1)
 	var open []net.Conn
 	for _, step := range []struct {
 		from    string

@@ -26,14 +26,14 @@ import (
 )
 
 const (
-	eventKind            = "https"
-	maxConnections       = 512                    // further connections wait, so that the agent does not run out of file descriptors
-	maxPerClient         = 128                    // further connections are closed, so that one client leaves room for others
-	firstCheckDelay      = 50 * time.Millisecond  // short, because a new node soon learns that it is a member
-	checkInterval        = 5 * time.Second        // how often to check the certificate, and to retry a busy port
-	tokenRecheckInterval = 500 * time.Millisecond // how often the token of a running request is validated again
-	catchUpTimeout       = 2 * time.Second
-	catchUpPause         = 50 * time.Millisecond // limits the reads from the leader that requests with unknown tokens can cause
+	eventKind                  = "https"
+	maxConnections             = 512                    // further connections wait, so that the agent does not run out of file descriptors
+	maxPerClient               = 128                    // further connections are closed, so that one client leaves room for others
+	firstCertificateCheckDelay = 50 * time.Millisecond  // short, because a new node soon learns that it is a member
+	certificateCheckInterval   = 5 * time.Second        // how often to check the certificate, and to retry a busy port
+	tokenRecheckInterval       = 500 * time.Millisecond // how often the token of a running request is validated again
+	leaderCatchUpTimeout       = 2 * time.Second
+	catchUpPause               = 50 * time.Millisecond // limits the reads from the leader that requests with unknown tokens can cause
 )
 
 // Config holds the settings and dependencies of Run.
@@ -63,7 +63,7 @@ func Run(ctx context.Context, cfg Config) {
 	l := &apiListener{Config: cfg}
 	var server sync.WaitGroup
 	defer server.Wait()
-	pause := wait.Backoff{First: firstCheckDelay, Most: checkInterval}
+	pause := wait.Backoff{First: firstCertificateCheckDelay, Most: certificateCheckInterval}
 	for reported := ""; ctx.Err() == nil; wait.For(ctx, pause.Next()) {
 		err := l.refreshCertificate(ctx, time.Now())
 		if l.cert.Load() != nil && !l.serving.Load() {
@@ -105,7 +105,7 @@ func (l *apiListener) listen(ctx context.Context, server *sync.WaitGroup) error 
 	if err != nil {
 		return err
 	}
-	port = netutil.LimitListener(limitClients(port, maxPerClient), maxConnections)
+	port = netutil.LimitListener(limitConnectionsPerClient(port, maxPerClient), maxConnections)
 	config := &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"},
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return l.cert.Load(), nil }}
 	l.serving.Store(true)
@@ -134,7 +134,7 @@ func (l *apiListener) authenticate(ctx context.Context, secret, from string) (co
 	id := access.TokenID(secret)
 	if strings.HasPrefix(secret, api.APITokenPrefix) && !l.State().APITokens.Has(id) { // another node may have just created the token, so catch up with the leader
 		_, _ = l.catchUp.Join(ctx, func() (*state.State, error) {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), catchUpTimeout)
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaderCatchUpTimeout)
 			defer cancel()
 			wait.For(ctx, catchUpPause)
 			return l.Read(ctx)

@@ -28,10 +28,10 @@ import (
 // managers' key, so they need no storage, and change when that key does.
 
 const (
-	certificateLifetime = 90 * 24 * time.Hour
-	caValidityYears     = 100
-	notBeforeMargin     = time.Hour // certificates start this much in the past, for clients whose clocks are behind
-	signTimeout         = 5 * time.Second
+	certificateLifetime       = 90 * 24 * time.Hour
+	caValidityYears           = 100
+	certificateBackdateMargin = time.Hour // certificates start this much in the past, for clients whose clocks are behind
+	certificateSignTimeout    = 5 * time.Second
 )
 
 // Request asks for a listener's certificate. Without Key, it asks only for the CA certificates.
@@ -63,7 +63,7 @@ func (i Issuer) Sign(ctx context.Context, req Request) (Answer, error) {
 	answer, err := i.SignHere(i.Node, req)
 	for _, node := range append([]string{i.Leader()}, state.SortedKeys(i.State().Cluster.Sealed)...) {
 		if err != nil && node != "" && node != i.Node {
-			try, cancel := context.WithTimeout(ctx, signTimeout)
+			try, cancel := context.WithTimeout(ctx, certificateSignTimeout)
 			answer, err = rpc.Ask(try, CallSign, i.Peers, node, req)
 			cancel()
 		}
@@ -122,7 +122,7 @@ func deriveAuthority(secret []byte, c state.Cluster, role string, now time.Time)
 	name := authorityName(c, role)
 	id := sha256.Sum256([]byte(name))
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, SubjectKeyId: id[:20],
-		NotBefore: c.Created.Add(-notBeforeMargin), NotAfter: c.Created.UTC().AddDate(caValidityYears, 0, 0),
+		NotBefore: c.Created.Add(-certificateBackdateMargin), NotAfter: c.Created.UTC().AddDate(caValidityYears, 0, 0),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
 	if plan.ClockWasAhead(template.NotBefore, now) { // the cluster was created with a clock in the future, so clients would reject the usual certificate; name and key stay the same
 		template.NotBefore, template.SerialNumber = time.Unix(0, 0), big.NewInt(2)
@@ -136,10 +136,10 @@ func deriveAuthority(secret []byte, c state.Cluster, role string, now time.Time)
 
 func (ca certificateAuthority) sign(node string, req Request, now time.Time) (string, error) {
 	key, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), req.Key)
-	if err != nil || len(req.Names) == 0 || len(req.Names) > maxNames || slices.ContainsFunc(req.Names, isInvalidName) {
-		return "", &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a certificate needs a P-256 key, and 1 to %d host names or IP addresses", maxNames)}
+	if err != nil || len(req.Names) == 0 || len(req.Names) > maxCertificateNames || slices.ContainsFunc(req.Names, isInvalidCertificateName) {
+		return "", &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a certificate needs a P-256 key, and 1 to %d host names or IP addresses", maxCertificateNames)}
 	}
-	template := &x509.Certificate{Subject: pkix.Name{CommonName: node}, NotBefore: now.Add(-notBeforeMargin), NotAfter: now.Add(certificateLifetime),
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: node}, NotBefore: now.Add(-certificateBackdateMargin), NotAfter: now.Add(certificateLifetime),
 		BasicConstraintsValid: true, KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
 	for _, name := range req.Names {
 		if ip := net.ParseIP(name); ip != nil {

@@ -22,14 +22,14 @@ type Settings struct {
 }
 
 const (
-	maxExtraNames = 50
-	maxNames      = 2 * maxExtraNames // in one certificate
-	maxNameLength = 253
+	maxExtraCertificateNames = 50
+	maxCertificateNames      = 2 * maxExtraCertificateNames // in one certificate
+	maxNameLength            = 253
 )
 
 var dnsNamePattern = regexp.MustCompile(`^[\w-]+(\.[\w-]+)*$`)
 
-func isInvalidName(name string) bool {
+func isInvalidCertificateName(name string) bool {
 	return net.ParseIP(name) == nil && (len(name) > maxNameLength || !dnsNamePattern.MatchString(name))
 }
 
@@ -37,7 +37,7 @@ func isInvalidName(name string) bool {
 func (s Settings) Check() error {
 	_, port, _ := net.SplitHostPort(s.Listen)
 	number, err := strconv.ParseUint(port, 10, 16)
-	switch invalid := slices.IndexFunc(s.Names, isInvalidName); {
+	switch invalid := slices.IndexFunc(s.Names, isInvalidCertificateName); {
 	case s.Listen == "" && (len(s.Names) > 0 || s.CertFile != "" || s.KeyFile != ""):
 		return errors.New("--https-name, --https-cert and --https-key need --https")
 	case s.Listen != "" && (err != nil || number == 0):
@@ -46,8 +46,8 @@ func (s Settings) Check() error {
 		return errors.New("--https-cert and --https-key must be given together")
 	case invalid >= 0:
 		return fmt.Errorf("%q is not a host name or an IP address (--https-name)", s.Names[invalid])
-	case len(s.Names) > maxExtraNames:
-		return fmt.Errorf("a node can have at most %d additional host names (--https-name)", maxExtraNames)
+	case len(s.Names) > maxExtraCertificateNames:
+		return fmt.Errorf("a node can have at most %d additional host names (--https-name)", maxExtraCertificateNames)
 	}
 	return nil
 }
@@ -73,5 +73,5 @@ func (s Settings) certificateNames(n state.Node) []string {
 		}
 	}
 	slices.Sort(names)
-	return slices.Compact(slices.DeleteFunc(names, isInvalidName))
+	return slices.Compact(slices.DeleteFunc(names, isInvalidCertificateName))
 }

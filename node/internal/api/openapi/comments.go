@@ -21,7 +21,7 @@ type literalConstant struct {
 	name, typeName, value, comment string
 }
 
-func readSource(dir string) (*packageSource, error) {
+func readPackageSource(dir string) (*packageSource, error) {
 	s := &packageSource{comments: map[string]string{}}
 	paths, err := filepath.Glob(filepath.Join(dir, "*.go"))
 	if err != nil {
@@ -37,14 +37,14 @@ func readSource(dir string) (*packageSource, error) {
 		}
 		for _, decl := range file.Decls {
 			if decl, ok := decl.(*ast.GenDecl); ok {
-				s.add(decl)
+				s.addDeclaration(decl)
 			}
 		}
 	}
 	return s, nil
 }
 
-func (s *packageSource) add(decl *ast.GenDecl) {
+func (s *packageSource) addDeclaration(decl *ast.GenDecl) {
 	for _, spec := range decl.Specs {
 		switch decl.Tok {
 		case token.TYPE:

@@ -60,11 +60,11 @@ func Document(ctx context.Context, cfg Config) ([]byte, error) {
 		if responses[rt.Pattern] != nil {
 			s.failf("%s is there twice", rt.Pattern)
 		}
-		responses[rt.Pattern] = s.responses(rt)
+		responses[rt.Pattern] = s.buildResponses(rt)
 	}
 	s.inRequest = true
 	for tag, rt := range publicRoutes(cfg.Groups...) {
-		op := s.operation(rt)
+		op := s.buildOperation(rt)
 		op.Tags, op.Responses = []string{tag}, responses[rt.Pattern]
 		method, path, _ := strings.Cut(rt.Pattern, " ")
 		doc.AddOperation(path, method, op)
@@ -92,7 +92,7 @@ func publicRoutes(groups ...route.Group) iter.Seq2[string, route.Route] {
 	}
 }
 
-func (s *schemas) newDocument() *openapi3.T {
+func (s *schemaBuilder) newDocument() *openapi3.T {
 	bearer := &openapi3.SecurityScheme{Type: "http", Scheme: "bearer", Description: "An API token, or the token in the URL that `isonomia ui` prints."}
 	doc := &openapi3.T{
 		OpenAPI:  "3.0.3",
@@ -111,7 +111,7 @@ func (s *schemas) newDocument() *openapi3.T {
 	return doc
 }
 
-func (s *schemas) errorResponse() *openapi3.Response {
+func (s *schemaBuilder) errorResponse() *openapi3.Response {
 	t := reflect.TypeFor[api.Error]()
 	text := "The request failed. The status is 401 if the token is missing or not valid, and otherwise follows from the `code`:\n"
 	for _, c := range s.sourceOf(t).constants {
@@ -119,10 +119,10 @@ func (s *schemas) errorResponse() *openapi3.Response {
 			text += fmt.Sprintf("\n- `%s`: %d", c.value, status)
 		}
 	}
-	return openapi3.NewResponse().WithDescription(text + "\n- any other: 500").WithJSONSchemaRef(s.of(t))
+	return openapi3.NewResponse().WithDescription(text + "\n- any other: 500").WithJSONSchemaRef(s.schemaOf(t))
 }
 
-func (s *schemas) operation(rt route.Route) *openapi3.Operation {
+func (s *schemaBuilder) buildOperation(rt route.Route) *openapi3.Operation {
 	role := minimumRoleByRight[rt.Right]
 	if role == "" || rt.ID == "" || rt.Summary == "" || rt.Answer.Media == nil && !rt.Answer.Upgrades {
 		s.failf("%s needs a Right, an ID, a Summary and an Answer", rt.Pattern)
@@ -131,18 +131,18 @@ func (s *schemas) operation(rt route.Route) *openapi3.Operation {
 		Description: strings.TrimSpace(rt.Details + "\n\nNeeds the role `" + role + "`.")}
 	for _, p := range rt.Params {
 		if p.In != route.InAnswerHeader {
-			op.AddParameter(&openapi3.Parameter{Name: p.Name, In: string(p.In), Description: p.Description, Required: p.IsRequired, Schema: s.of(p.Type)})
+			op.AddParameter(&openapi3.Parameter{Name: p.Name, In: string(p.In), Description: p.Description, Required: p.IsRequired, Schema: s.schemaOf(p.Type)})
 		}
 	}
 	if rt.Body.Media != nil {
-		op.RequestBody = &openapi3.RequestBodyRef{Value: &openapi3.RequestBody{Required: true, Description: rt.Body.Description, Content: s.content(rt.Body)}}
+		op.RequestBody = &openapi3.RequestBodyRef{Value: &openapi3.RequestBody{Required: true, Description: rt.Body.Description, Content: s.buildContent(rt.Body)}}
 		s.markRequiredFields(rt.Body)
 	}
 	return op
 }
 
 // markRequiredFields marks a request body's required fields in its schema, which all routes with that body type share.
-func (s *schemas) markRequiredFields(body route.Content) {
+func (s *schemaBuilder) markRequiredFields(body route.Content) {
 	for _, name := range body.Required {
 		schema := s.components[body.Type.Name()].Value
 		if schema.Properties[name] == nil {
@@ -153,7 +153,7 @@ func (s *schemas) markRequiredFields(body route.Content) {
 	}
 }
 
-func (s *schemas) responses(rt route.Route) *openapi3.Responses {
+func (s *schemaBuilder) buildResponses(rt route.Route) *openapi3.Responses {
 	status, description := http.StatusOK, "Success."
 	if rt.Answer.Upgrades {
 		status = http.StatusSwitchingProtocols
@@ -163,10 +163,10 @@ func (s *schemas) responses(rt route.Route) *openapi3.Responses {
 	} else if slices.Contains(rt.Answer.Media, route.MediaStream) {
 		description = "A stream with one JSON object per line. The schema describes a line."
 	}
-	success := &openapi3.Response{Description: &description, Content: s.content(rt.Answer), Headers: openapi3.Headers{}}
+	success := &openapi3.Response{Description: &description, Content: s.buildContent(rt.Answer), Headers: openapi3.Headers{}}
 	for _, p := range rt.Params {
 		if p.In == route.InAnswerHeader {
-			success.Headers[p.Name] = &openapi3.HeaderRef{Value: &openapi3.Header{Parameter: openapi3.Parameter{Description: p.Description, Schema: s.of(p.Type)}}}
+			success.Headers[p.Name] = &openapi3.HeaderRef{Value: &openapi3.Header{Parameter: openapi3.Parameter{Description: p.Description, Schema: s.schemaOf(p.Type)}}}
 		}
 	}
 	all := openapi3.NewResponses(openapi3.WithStatus(status, &openapi3.ResponseRef{Value: success}))
@@ -176,16 +176,16 @@ func (s *schemas) responses(rt route.Route) *openapi3.Responses {
 	return all
 }
 
-func (s *schemas) content(c route.Content) openapi3.Content {
+func (s *schemaBuilder) buildContent(c route.Content) openapi3.Content {
 	if c.Media == nil {
 		return nil
 	}
 	schema := openapi3.NewStringSchema().WithFormat("binary").NewRef()
 	if c.Type != nil {
-		schema = s.of(c.Type)
+		schema = s.schemaOf(c.Type)
 	}
 	if c.MayFail {
-		schema = (&openapi3.Schema{OneOf: openapi3.SchemaRefs{schema, s.of(reflect.TypeFor[StreamError]())}}).NewRef()
+		schema = (&openapi3.Schema{OneOf: openapi3.SchemaRefs{schema, s.schemaOf(reflect.TypeFor[StreamError]())}}).NewRef()
 	}
 	return openapi3.NewContentWithSchemaRef(schema, c.Media)
 }

@@ -35,7 +35,7 @@ type tree struct {
 func TestSchemasFollowEncodingJSON(t *testing.T) {
 	t.Parallel()
 	s := newSchemas(Config{Root: root})
-	s.of(reflect.TypeFor[tree]())
+	s.schemaOf(reflect.TypeFor[tree]())
 	schema := s.components["tree"].Value
 	for name, want := range map[string]string{
 		"id":       `{"type":"string"}`,

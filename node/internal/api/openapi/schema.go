@@ -21,8 +21,8 @@ const (
 	extensibleEnumKey = "x-extensible-enum"
 )
 
-// schemas derives OpenAPI schemas from Go types, as encoding/json writes them.
-type schemas struct {
+// schemaBuilder derives OpenAPI schemas from Go types, as encoding/json writes them.
+type schemaBuilder struct {
 	Config
 	components openapi3.Schemas
 	types      map[string]reflect.Type   // the Go type of each component, by name
@@ -33,35 +33,35 @@ type schemas struct {
 	inRequest bool
 }
 
-func newSchemas(cfg Config) *schemas {
-	return &schemas{Config: cfg, components: openapi3.Schemas{}, types: map[string]reflect.Type{}, sources: map[string]*packageSource{}}
+func newSchemas(cfg Config) *schemaBuilder {
+	return &schemaBuilder{Config: cfg, components: openapi3.Schemas{}, types: map[string]reflect.Type{}, sources: map[string]*packageSource{}}
 }
 
-func (s *schemas) failf(format string, args ...any) {
+func (s *schemaBuilder) failf(format string, args ...any) {
 	s.errs = append(s.errs, fmt.Errorf(format, args...))
 }
 
 // sourceOf returns the comments and constants of t's package. They are empty for types from other modules.
-func (s *schemas) sourceOf(t reflect.Type) *packageSource {
+func (s *schemaBuilder) sourceOf(t reflect.Type) *packageSource {
 	dir, ours := strings.CutPrefix(t.PkgPath(), modulePathPrefix)
 	if !ours {
 		return &packageSource{}
 	}
 	if s.sources[dir] == nil {
-		src, err := readSource(filepath.Join(s.Root, dir))
+		src, err := readPackageSource(filepath.Join(s.Root, dir))
 		s.sources[dir], s.errs = src, append(s.errs, err)
 	}
 	return s.sources[dir]
 }
 
-func (s *schemas) of(t reflect.Type) *openapi3.SchemaRef {
+func (s *schemaBuilder) schemaOf(t reflect.Type) *openapi3.SchemaRef {
 	switch {
 	case t.Kind() == reflect.Pointer:
-		return s.of(t.Elem())
+		return s.schemaOf(t.Elem())
 	case t == reflect.TypeFor[time.Time]():
 		return openapi3.NewDateTimeSchema().NewRef()
 	case t == reflect.TypeFor[time.Duration]():
-		return s.component(t, func() *openapi3.Schema {
+		return s.componentRef(t, func() *openapi3.Schema {
 			schema := openapi3.NewInt64Schema()
 			schema.Description = "A duration in nanoseconds."
 			return schema
@@ -74,12 +74,12 @@ func (s *schemas) of(t reflect.Type) *openapi3.SchemaRef {
 	case reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.TextMarshaler]()):
 		return openapi3.NewStringSchema().NewRef()
 	case t.PkgPath() != "":
-		return s.component(t, func() *openapi3.Schema { return s.namedTypeSchema(t) })
+		return s.componentRef(t, func() *openapi3.Schema { return s.namedTypeSchema(t) })
 	}
 	return s.underlyingSchema(t).NewRef()
 }
 
-func (s *schemas) component(t reflect.Type, build func() *openapi3.Schema) *openapi3.SchemaRef {
+func (s *schemaBuilder) componentRef(t reflect.Type, build func() *openapi3.Schema) *openapi3.SchemaRef {
 	name := t.Name()
 	if other, known := s.types[name]; !known {
 		s.types[name] = t // register the name before building, because t may be recursive
@@ -90,16 +90,16 @@ func (s *schemas) component(t reflect.Type, build func() *openapi3.Schema) *open
 	return openapi3.NewSchemaRef("#/components/schemas/"+name, nil)
 }
 
-func (s *schemas) namedTypeSchema(t reflect.Type) *openapi3.Schema {
+func (s *schemaBuilder) namedTypeSchema(t reflect.Type) *openapi3.Schema {
 	schema, src := s.underlyingSchema(t), s.sourceOf(t)
 	schema.Description = src.replaceGoNames(src.comments[t.Name()], t, "")
 	if t.Kind() == reflect.String {
-		addKnownValues(schema, src.constantsWhere(func(c literalConstant) bool { return c.typeName == t.Name() }))
+		addKnownEnumValues(schema, src.constantsWhere(func(c literalConstant) bool { return c.typeName == t.Name() }))
 	}
 	return schema
 }
 
-func addKnownValues(schema *openapi3.Schema, constants []literalConstant) {
+func addKnownEnumValues(schema *openapi3.Schema, constants []literalConstant) {
 	if len(constants) == 0 {
 		return
 	}
@@ -112,7 +112,7 @@ func addKnownValues(schema *openapi3.Schema, constants []literalConstant) {
 	schema.Extensions = map[string]any{extensibleEnumKey: values}
 }
 
-func (s *schemas) underlyingSchema(t reflect.Type) *openapi3.Schema {
+func (s *schemaBuilder) underlyingSchema(t reflect.Type) *openapi3.Schema {
 	switch kind, zero := t.Kind(), reflect.Zero(t); {
 	case kind == reflect.String:
 		return openapi3.NewStringSchema()
@@ -144,11 +144,11 @@ func (s *schemas) underlyingSchema(t reflect.Type) *openapi3.Schema {
 }
 
 // elementSchema returns the schema of the values in a list or map. In a request they are not nullable, because clients would then generate pointers.
-func (s *schemas) elementSchema(container reflect.Type) *openapi3.SchemaRef {
-	return annotate(s.of(container.Elem()), "", canBeNil(container.Elem()) && !s.inRequest)
+func (s *schemaBuilder) elementSchema(container reflect.Type) *openapi3.SchemaRef {
+	return annotateSchemaRef(s.schemaOf(container.Elem()), "", canBeNil(container.Elem()) && !s.inRequest)
 }
 
-func (s *schemas) addFields(schema *openapi3.Schema, t reflect.Type, required bool) {
+func (s *schemaBuilder) addFields(schema *openapi3.Schema, t reflect.Type, required bool) {
 	var embedded []reflect.Type
 	for field := range t.Fields() {
 		name, omitted := jsonTag(field)
@@ -156,7 +156,7 @@ func (s *schemas) addFields(schema *openapi3.Schema, t reflect.Type, required bo
 		case field.Anonymous && field.Tag.Get("json") == "":
 			embedded = append(embedded, field.Type)
 		case field.IsExported() && name != "-" && schema.Properties[name] == nil:
-			schema.Properties[name] = s.property(t, field, !omitted && canBeNil(field.Type))
+			schema.Properties[name] = s.buildProperty(t, field, !omitted && canBeNil(field.Type))
 			if required && !omitted {
 				schema.Required = append(schema.Required, name)
 			}
@@ -174,21 +174,21 @@ func (s *schemas) addFields(schema *openapi3.Schema, t reflect.Type, required bo
 // enumCommentPattern matches the comment of a string field whose values are the constants with a common name prefix.
 var enumCommentPattern = regexp.MustCompile(`^one of the (\w+) constants$`)
 
-func (s *schemas) property(owner reflect.Type, field reflect.StructField, nullable bool) *openapi3.SchemaRef {
+func (s *schemaBuilder) buildProperty(owner reflect.Type, field reflect.StructField, nullable bool) *openapi3.SchemaRef {
 	src, key := s.sourceOf(owner), owner.Name()+"."+field.Name
 	if actual := s.RawFields[key]; actual != nil {
-		return annotate(s.of(actual), "", nullable)
+		return annotateSchemaRef(s.schemaOf(actual), "", nullable)
 	}
-	ref := s.of(field.Type)
+	ref := s.schemaOf(field.Type)
 	if m := enumCommentPattern.FindStringSubmatch(src.comments[key]); m != nil && ref.Value != nil {
-		addKnownValues(ref.Value, src.constantsWhere(func(c literalConstant) bool { return strings.HasPrefix(c.name, m[1]) }))
+		addKnownEnumValues(ref.Value, src.constantsWhere(func(c literalConstant) bool { return strings.HasPrefix(c.name, m[1]) }))
 		return ref
 	}
-	return annotate(ref, src.replaceGoNames(src.comments[key], owner, field.Name), nullable)
+	return annotateSchemaRef(ref, src.replaceGoNames(src.comments[key], owner, field.Name), nullable)
 }
 
-// annotate adds a description and nullability to one use of a schema. A $ref is wrapped in allOf, because OpenAPI 3.0 ignores its siblings.
-func annotate(ref *openapi3.SchemaRef, description string, nullable bool) *openapi3.SchemaRef {
+// annotateSchemaRef adds a description and nullability to one use of a schema. A $ref is wrapped in allOf, because OpenAPI 3.0 ignores its siblings.
+func annotateSchemaRef(ref *openapi3.SchemaRef, description string, nullable bool) *openapi3.SchemaRef {
 	if description == "" && !nullable {
 		return ref
 	}

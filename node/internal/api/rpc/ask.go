@@ -19,12 +19,12 @@ const askRetryPause = 200 * time.Millisecond
 
 // Ask sends a call to a node once, and returns its response. If the node refuses, the error is the node's *api.Error.
 func Ask[Q, A any](ctx context.Context, c Call[Q, A], peers *peer.Client, node string, q Q) (answer A, err error) {
-	err = Spec(c).ask(ctx, peers, node, q, &answer)
+	err = Spec(c).sendAndDecode(ctx, peers, node, q, &answer)
 	return answer, err
 }
 
-func (s Spec) ask(ctx context.Context, peers *peer.Client, node string, q, answer any) error {
-	resp, err := s.open(ctx, peers, node, q) //nolint:bodyclose // peer.Read closes it
+func (s Spec) sendAndDecode(ctx context.Context, peers *peer.Client, node string, q, answer any) error {
+	resp, err := s.openResponseStream(ctx, peers, node, q) //nolint:bodyclose // peer.Read closes it
 	if err != nil {
 		return err
 	}
@@ -32,7 +32,7 @@ func (s Spec) ask(ctx context.Context, peers *peer.Client, node string, q, answe
 	if err != nil {
 		return err
 	}
-	if err := s.decode(body, answer); err != nil {
+	if err := s.decodeBody(body, answer); err != nil {
 		return fmt.Errorf("decode the answer of node %.8s: %w", node, err)
 	}
 	return nil
@@ -40,11 +40,11 @@ func (s Spec) ask(ctx context.Context, peers *peer.Client, node string, q, answe
 
 // Open is like Ask, for a call whose response is a Stream. The caller must close the response body.
 func Open[Q, A any](ctx context.Context, c Call[Q, A], peers *peer.Client, node string, q Q) (*http.Response, error) {
-	return Spec(c).open(ctx, peers, node, q)
+	return Spec(c).openResponseStream(ctx, peers, node, q)
 }
 
-func (s Spec) open(ctx context.Context, peers *peer.Client, node string, q any) (*http.Response, error) {
-	body, err := s.encode(q)
+func (s Spec) openResponseStream(ctx context.Context, peers *peer.Client, node string, q any) (*http.Response, error) {
+	body, err := s.encodeBody(q)
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", s.Pattern, err)
 	}

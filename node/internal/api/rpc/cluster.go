@@ -58,7 +58,7 @@ func On[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, node string, q 
 	if Spec(c).wasForwarded(ctx) { // do not forward twice, or two nodes with different States would pass the call back and forth
 		return answer, &api.Error{Code: api.CodeConflict, Message: "the service has just moved to another node", Hint: "Try again."}
 	}
-	answer, err = askUnlessAbsent(ctx, c, cl, node, q)
+	answer, err = askUnlessNodeSkipped(ctx, c, cl, node, q)
 	return answer, cl.toUserError(node, err)
 }
 
@@ -73,7 +73,7 @@ func OnEach[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, nodes []str
 		if node == cl.Self {
 			return here(ctx, q)
 		}
-		answer, err := askUnlessAbsent(ctx, c, cl, node, q)
+		answer, err := askUnlessNodeSkipped(ctx, c, cl, node, q)
 		if transport, silent := errors.AsType[*url.Error](err); silent { // drop the internal URL, which means nothing to users
 			err = fmt.Errorf("%s: %w", Silent, transport.Err)
 		}
@@ -81,7 +81,7 @@ func OnEach[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, nodes []str
 	})
 }
 
-func askUnlessAbsent[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, node string, q Q) (answer A, err error) {
+func askUnlessNodeSkipped[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, node string, q Q) (answer A, err error) {
 	if cl.skipReason != nil {
 		if why := cl.skipReason(node); why != "" {
 			return answer, AbsentError(why)
@@ -93,7 +93,7 @@ func askUnlessAbsent[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, no
 // Proxy forwards r to a node as the given call, and copies the response or the upgraded connection to w. If it returns an error, nothing has been
 // written.
 func Proxy[Q, A any](c Call[Q, A], w http.ResponseWriter, r *http.Request, cl Cluster, node string, q Q, header http.Header) error {
-	body, err := Spec(c).encode(q)
+	body, err := Spec(c).encodeBody(q)
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", c.Pattern, err)
 	}

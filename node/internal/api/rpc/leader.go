@@ -36,18 +36,18 @@ type Raft interface {
 // be repeated. A call without a Timeout is tried once, with no time limit.
 func OnLeader[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, q Q, here Func[Q, A]) (A, error) {
 	if c.Timeout == 0 {
-		answer, _, err := tryLeader(ctx, c, cl, q, here)
+		answer, _, err := tryCallOnLeader(ctx, c, cl, q, here)
 		return answer, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, cl.Raft.CommitTimeout(c.Timeout))
 	defer cancel()
 	for {
-		answer, again, err := tryLeader(ctx, c, cl, q, here)
+		answer, again, err := tryCallOnLeader(ctx, c, cl, q, here)
 		if err == nil || !again {
 			return answer, err
 		}
 		if errors.Is(err, context.DeadlineExceeded) {
-			c.FirstTry *= 3 // with the same limit, a busy leader would start over and be too late again
+			c.FirstTry *= 3 // with the same timeout, a busy leader would start the call over and answer too late again
 		}
 		if wait.For(ctx, leaderRetryPause); ctx.Err() != nil {
 			return answer, err
@@ -55,8 +55,8 @@ func OnLeader[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, q Q, here
 	}
 }
 
-// tryLeader makes one attempt of OnLeader. again reports whether a retry is both safe and useful.
-func tryLeader[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, q Q, here Func[Q, A]) (answer A, again bool, err error) {
+// tryCallOnLeader makes one attempt of OnLeader. again reports whether a retry is both safe and useful.
+func tryCallOnLeader[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, q Q, here Func[Q, A]) (answer A, again bool, err error) {
 	if onlyTry := !c.Idempotent || c.Timeout == 0; onlyTry {
 		if _, err := cl.Raft.Read(ctx); err != nil { // Read waits out an election, so that the only attempt is not wasted on a dead leader
 			return answer, true, err

@@ -78,7 +78,7 @@ func (s Spec) methodAndURI() (method, uri string) {
 	return method, uri
 }
 
-func (s Spec) encode(v any) ([]byte, error) {
+func (s Spec) encodeBody(v any) ([]byte, error) {
 	switch v := v.(type) {
 	case None:
 		return nil, nil
@@ -93,7 +93,7 @@ func (s Spec) encode(v any) ([]byte, error) {
 	return json.Marshal(v)
 }
 
-func (s Spec) decode(body []byte, into any) error {
+func (s Spec) decodeBody(body []byte, into any) error {
 	switch v := into.(type) {
 	case *None:
 	case *[]byte:

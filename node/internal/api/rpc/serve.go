@@ -41,15 +41,17 @@ func (g Gate) Mux(handlers []Handler, public http.Handler) (short, bulk http.Han
 		})
 	}
 	shortMux.HandleFunc("/v1/", func(w http.ResponseWriter, r *http.Request) {
-		public.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), forwardedKey{}, r.Method+" "+r.URL.Path)))
+		public.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), forwardedCallContextKey{}, r.Method+" "+r.URL.Path)))
 	})
 	return shortMux, bulkMux
 }
 
-type forwardedKey struct{}
+type forwardedCallContextKey struct{}
 
 // wasForwarded reports whether ctx belongs to this same call, received from another node.
-func (s Spec) wasForwarded(ctx context.Context) bool { return ctx.Value(forwardedKey{}) == s.Pattern }
+func (s Spec) wasForwarded(ctx context.Context) bool {
+	return ctx.Value(forwardedCallContextKey{}) == s.Pattern
+}
 
 func (g Gate) authorize(ctx context.Context, from Callers, request any) error {
 	switch about, named := request.(serviceScopedRequest); {
@@ -69,21 +71,21 @@ func (g Gate) authorize(ctx context.Context, from Callers, request any) error {
 
 // Serve returns a Handler that serves the call with f.
 func Serve[Q, A any](c Call[Q, A], f Func[Q, A]) Handler {
-	return serveBody(c, func(ctx context.Context, q Q, _ []byte) ([]byte, error) {
+	return newEncodedBodyHandler(c, func(ctx context.Context, q Q, _ []byte) ([]byte, error) {
 		answer, err := f(ctx, q)
 		if err != nil {
 			return nil, err
 		}
-		return Spec(c).encode(answer)
+		return Spec(c).encodeBody(answer)
 	})
 }
 
 // ServeEncoded is like Serve, for a function whose released signature takes and returns the encoded bodies.
 func ServeEncoded[Q, A any](c Call[Q, A], f Func[[]byte, []byte]) Handler {
-	return serveBody(c, func(ctx context.Context, _ Q, body []byte) ([]byte, error) { return f(ctx, body) })
+	return newEncodedBodyHandler(c, func(ctx context.Context, _ Q, body []byte) ([]byte, error) { return f(ctx, body) })
 }
 
-func serveBody[Q, A any](c Call[Q, A], f func(context.Context, Q, []byte) ([]byte, error)) Handler {
+func newEncodedBodyHandler[Q, A any](c Call[Q, A], f func(context.Context, Q, []byte) ([]byte, error)) Handler {
 	return Handler{Spec(c), func(g Gate, w http.ResponseWriter, r *http.Request) error {
 		var q Q
 		body, err := Spec(c).authorizeAndRead(g, w, r, &q)
@@ -142,7 +144,7 @@ func (s Spec) readRequest(w http.ResponseWriter, r *http.Request, q any) ([]byte
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	omitted := r.Method == http.MethodGet && len(body) == 0 // earlier releases send some GETs without a body
 	if err == nil && !omitted {
-		err = s.decode(body, q)
+		err = s.decodeBody(body, q)
 	}
 	if err != nil {
 		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("read the request %s: %v", s.Pattern, err)}

@@ -265,9 +265,9 @@ func TestOnlyManagersReadTheLoginOfARemote(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		stored := s.far().RemoteConfig
 		managers, _ := s.ManagersKeys(s.State().Cluster)
-		_, err := openCredentials(stored, managers)
+		_, err := decryptCredentials(stored, managers)
 		must(t, err)
-		_, err = openCredentials(stored, [][]byte{[]byte(strings.Repeat("x", managersKeySize))})
+		_, err = decryptCredentials(stored, [][]byte{[]byte(strings.Repeat("x", managersKeySize))})
 		if !errors.Is(err, errCredentialsLost) || strings.Contains(string(stored.Secret), `"login"`) {
 			t.Errorf("the login and the keys are readable without the managers' key: %q, %v", stored.Secret, err)
 		}

@@ -27,18 +27,18 @@ type credentials struct {
 	Seen      uint32 `json:"seen,omitempty"`
 }
 
-func credentialsPurpose(name string) string { return "isonomia remote " + name }
+func credentialsEncryptionPurpose(name string) string { return "isonomia remote " + name }
 
 func (c credentials) encrypt(name string, managers keyring.Keyring) ([]byte, error) {
 	plain, err := json.Marshal(c)
 	if err != nil {
 		return nil, err
 	}
-	return managers.Seal(plain, credentialsPurpose(name))
+	return managers.Seal(plain, credentialsEncryptionPurpose(name))
 }
 
-func openCredentials(cfg state.RemoteConfig, managers keyring.Keys) (c credentials, err error) {
-	plain := managers.Open(cfg.Secret, credentialsPurpose(cfg.Name))
+func decryptCredentials(cfg state.RemoteConfig, managers keyring.Keys) (c credentials, err error) {
+	plain := managers.Open(cfg.Secret, credentialsEncryptionPurpose(cfg.Name))
 	if plain == nil {
 		return c, errCredentialsLost
 	}
@@ -46,8 +46,8 @@ func openCredentials(cfg state.RemoteConfig, managers keyring.Keys) (c credentia
 	return c, err
 }
 
-// joinKeys concatenates lists of keys, keeping their order and dropping duplicates.
-func joinKeys(lists ...[][]byte) (all [][]byte) {
+// mergeKeyLists concatenates lists of keys, keeping their order and dropping duplicates.
+func mergeKeyLists(lists ...[][]byte) (all [][]byte) {
 	for _, key := range slices.Concat(lists...) {
 		if !slices.ContainsFunc(all, func(have []byte) bool { return bytes.Equal(have, key) }) {
 			all = append(all, key)

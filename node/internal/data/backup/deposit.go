@@ -21,19 +21,19 @@ import (
 // This file has the leader's side of Depot: it uploads snapshots that nodes want to keep on a backup remote instead of their own disks.
 
 const (
-	workerWaitTimeout  = 10 * time.Second // covers a leader election, the setup of a new remote, or the end of a running backup
-	workerPollInterval = 20 * time.Millisecond
-	// pendingDepositLifetime is how long an uploaded snapshot is protected from pruning while it is not yet recorded in State.
-	pendingDepositLifetime = plan.BackupEvery
+	remoteWorkerWaitTimeout = 10 * time.Second // covers a leader election, the setup of a new remote, or the end of a running backup
+	workerPollInterval      = 20 * time.Millisecond
+	// unrecordedUploadLifetime is how long an uploaded snapshot is protected from pruning while it is not yet recorded in State.
+	unrecordedUploadLifetime = plan.BackupEvery
 	// Before local data is deleted, its packs on the remote must have been read back successfully within these periods.
 	evictionReadBackMaxAge = 7 * plan.BackupEvery
 	lastCopyReadBackMaxAge = 6 * time.Hour
 )
 
-// withRemote waits for the worker of a backup remote and calls f with it. The context of f is cancelled when the worker stops.
-func (m *Manager) withRemote(ctx context.Context, name string, f func(context.Context, *remoteWorker, *Reader) error) error {
+// withRemoteWorker waits for the worker of a backup remote and calls f with it. The context of f is cancelled when the worker stops.
+func (m *Manager) withRemoteWorker(ctx context.Context, name string, f func(context.Context, *remoteWorker, *Reader) error) error {
 	var w *remoteWorker
-	if !wait.Retry(ctx, workerWaitTimeout, workerPollInterval, func() bool {
+	if !wait.Retry(ctx, remoteWorkerWaitTimeout, workerPollInterval, func() bool {
 		found, _ := m.workers.Load(name)
 		w, _ = found.(*remoteWorker)
 		return w != nil && !w.isOutdated(m.cfg.Replica.State())
@@ -69,7 +69,7 @@ func (m *Manager) Deposit(ctx context.Context, node string, q DepositRequest) (s
 	if err != nil {
 		return 0, err
 	}
-	m.expirePendingDeposits(s) // do this often: a WAL snapshot stays in State only until the next one replaces it
+	m.expireUnrecordedUploads(s) // do this often: a WAL snapshot stays in State only until the next one replaces it
 	name, kept := q.Snapshot.Remote, s.Snapshots.At(q.Snapshot.Key())
 	switch {
 	case !slices.ContainsFunc(plan.HoldingRemotes(s, q.Snapshot.CustodyKey()), func(r state.Remote) bool { return r.Name == name }):
@@ -77,7 +77,7 @@ func (m *Manager) Deposit(ctx context.Context, node string, q DepositRequest) (s
 	case q.Purpose == depositForEviction && (kept.ID != q.Snapshot.ID || kept.Facts != q.Snapshot.Facts || !plan.MayEvict(s, node, kept)):
 		return 0, &api.Error{Code: api.CodeStale, Message: "the snapshot cannot be moved to the backup remote: it must stay on its node, or has been deleted"}
 	}
-	err = m.withRemote(ctx, name, func(ctx context.Context, w *remoteWorker, r *Reader) (err error) {
+	err = m.withRemoteWorker(ctx, name, func(ctx context.Context, w *remoteWorker, r *Reader) (err error) {
 		w.uploading.RLock()
 		sent, err = w.uploadSnapshot(ctx, r, s, node, q)
 		if isPermanentReadError(err) { // reading back found a damaged pack; the second attempt replaces it
@@ -89,13 +89,13 @@ func (m *Manager) Deposit(ctx context.Context, node string, q DepositRequest) (s
 			m.pendingDeposits.Store(&q.Snapshot, time.Now())
 		}
 		w.uploading.RUnlock()
-		if err == nil && needsInventory(s, q) {
+		if err == nil && needsRemoteInventoryEntry(s, q) {
 			err = r.repo.RecordDeposits(withListingCache(ctx, r))
 		}
 		if err != nil || q.Purpose != depositForEviction {
 			return err
 		}
-		if !wait.Retry(ctx, workerWaitTimeout, workerPollInterval, w.backingUp.TryLock) { // do not wait longer: the node has other ways to free disk space
+		if !wait.Retry(ctx, remoteWorkerWaitTimeout, workerPollInterval, w.backingUp.TryLock) { // do not wait longer: the node has other ways to free disk space
 			return &api.Error{Code: api.CodeConflict, Message: "a long-running backup is in progress"}
 		}
 		defer w.backingUp.Unlock()
@@ -114,7 +114,7 @@ func (w *remoteWorker) uploadSnapshot(ctx context.Context, r *Reader, s *state.S
 			return 0, fmt.Errorf("the remote's directory is not visible on %s: mount it on all managers", joinTruncated(others, maxNamesShown, ", "))
 		}
 	}
-	d, err := depositOf(q.Snapshot)
+	d, err := toRepositoryDeposit(q.Snapshot)
 	if err != nil {
 		return 0, err
 	}
@@ -122,10 +122,10 @@ func (w *remoteWorker) uploadSnapshot(ctx context.Context, r *Reader, s *state.S
 		return 0, err
 	}
 	ctx = withListingCache(ctx, r)
-	if err := w.assertOwnerCached(ctx, r); err != nil {
+	if err := w.checkClusterIsWriterCached(ctx, r); err != nil {
 		return 0, err
 	}
-	if err := w.publishKeys(ctx, r, s); err != nil {
+	if err := w.uploadKeysForRecovery(ctx, r, s); err != nil {
 		return 0, err
 	}
 	const progressOfDeposits = "/deposit" // a separate key from the progress of a regular backup
@@ -154,15 +154,15 @@ func (w *remoteWorker) uploadSnapshot(ctx context.Context, r *Reader, s *state.S
 	return u.Progress().Uploaded, w.confirmWriteAccess(ctx, r)
 }
 
-// needsInventory reports whether a deposited snapshot must be added to the remote's inventory immediately. WAL snapshots need not be: they arrive
+// needsRemoteInventoryEntry reports whether a deposited snapshot must be added to the remote's inventory immediately. WAL snapshots need not be: they arrive
 // every minute, and backups keep the newest.
-func needsInventory(s *state.State, q DepositRequest) bool {
+func needsRemoteInventoryEntry(s *state.State, q DepositRequest) bool {
 	newest, _ := s.NewestSnapshot(q.Snapshot.CustodyKey(), nil)
 	return q.Purpose == depositForEviction || q.Purpose == depositForSnapshot && !newest.IsChain()
 }
 
-func depositOf(snap state.Snapshot) (repository.Deposit, error) {
-	roots, err := parseRoots(snap.ID, snap.Facts)
+func toRepositoryDeposit(snap state.Snapshot) (repository.Deposit, error) {
+	roots, err := parseTreeIDs(snap.ID, snap.Facts)
 	if err != nil {
 		return repository.Deposit{}, err
 	}
@@ -170,18 +170,18 @@ func depositOf(snap state.Snapshot) (repository.Deposit, error) {
 	return repository.Deposit{Name: snap.Key(), Scope: ScopeOf(snap.CustodyKey()), Roots: roots, Meta: meta}, err
 }
 
-func depositsOf(snaps []state.Snapshot) (all []repository.Deposit) {
+func toRepositoryDeposits(snaps []state.Snapshot) (all []repository.Deposit) {
 	for _, snap := range snaps {
-		if d, err := depositOf(snap); err == nil { // a snapshot with an invalid id refers to no data
+		if d, err := toRepositoryDeposit(snap); err == nil { // a snapshot with an invalid id refers to no data
 			all = append(all, d)
 		}
 	}
 	return all
 }
 
-// depositsToKeep returns the deposited snapshots that the remote must keep in addition to its backups.
-func (w *remoteWorker) depositsToKeep(ctx context.Context) ([]repository.Deposit, error) {
-	w.expirePendingDeposits(w.cfg.Replica.State())
+// offloadedSnapshotsToKeep returns the deposited snapshots that the remote must keep in addition to its backups.
+func (w *remoteWorker) offloadedSnapshotsToKeep(ctx context.Context) ([]repository.Deposit, error) {
+	w.expireUnrecordedUploads(w.cfg.Replica.State())
 	var snaps []state.Snapshot
 	for key := range w.pendingDeposits.Range { // before reading State, so that a deposit that stops being pending meanwhile is found in State
 		if snap := key.(*state.Snapshot); snap.Remote == w.remote.Name {
@@ -194,21 +194,21 @@ func (w *remoteWorker) depositsToKeep(ctx context.Context) ([]repository.Deposit
 	}
 	snaps = append(snaps, s.OnRemote(w.remote.Name)...)
 	slices.SortStableFunc(snaps, func(a, b state.Snapshot) int { return strings.Compare(a.Key()+a.ID, b.Key()+b.ID) })
-	return depositsOf(snaps), nil
+	return toRepositoryDeposits(snaps), nil
 }
 
-// expirePendingDeposits forgets the uploaded snapshots that are now recorded in State, or are too old ever to be recorded.
-func (m *Manager) expirePendingDeposits(s *state.State) {
+// expireUnrecordedUploads forgets the uploaded snapshots that are now recorded in State, or are too old ever to be recorded.
+func (m *Manager) expireUnrecordedUploads(s *state.State) {
 	for key, at := range m.pendingDeposits.Range {
 		snap := key.(*state.Snapshot)
-		if recorded, _ := s.SnapshotByID(snap.CustodyKey(), snap.ID); recorded.Remote == snap.Remote || time.Since(at.(time.Time)) > pendingDepositLifetime {
+		if recorded, _ := s.SnapshotByID(snap.CustodyKey(), snap.ID); recorded.Remote == snap.Remote || time.Since(at.(time.Time)) > unrecordedUploadLifetime {
 			m.pendingDeposits.Delete(key)
 		}
 	}
 }
 
-// writeOffSnapshots records in State that the remote no longer holds the given snapshots, because its copies are damaged or incomplete.
-func (m *Manager) writeOffSnapshots(ctx context.Context, name string, snaps []state.Snapshot) (index uint64, err error) {
+// recordSnapshotsLostOnRemote records in State that the remote no longer holds the given snapshots, because its copies are damaged or incomplete.
+func (m *Manager) recordSnapshotsLostOnRemote(ctx context.Context, name string, snaps []state.Snapshot) (index uint64, err error) {
 	for part := range slices.Chunk(snaps, maxCopiesPerLogEntry) {
 		cmd := state.WriteOffSnapshots{Remote: name}
 		for _, snap := range part {

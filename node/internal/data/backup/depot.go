@@ -24,15 +24,15 @@ var (
 // DepositRequest asks the leader to copy a snapshot from the calling node to the remote Snapshot.Remote. Only missing objects are copied.
 type DepositRequest struct {
 	Snapshot state.Snapshot
-	Purpose  depositPurpose
+	Purpose  snapshotUploadPurpose
 }
 
-type depositPurpose string
+type snapshotUploadPurpose string
 
 const (
-	depositForWarmCopy depositPurpose = "warm"     // an advance copy of files that are in use, so chunks may be missing
-	depositForSnapshot depositPurpose = "snapshot" // a new snapshot, which the caller then records in State
-	depositForEviction depositPurpose = "eviction" // an existing snapshot; the leader records that the remote holds it instead of the node
+	depositForWarmCopy snapshotUploadPurpose = "warm"     // an advance copy of files that are in use, so chunks may be missing
+	depositForSnapshot snapshotUploadPurpose = "snapshot" // a new snapshot, which the caller then records in State
+	depositForEviction snapshotUploadPurpose = "eviction" // an existing snapshot; the leader records that the remote holds it instead of the node
 )
 
 // ObjectsRequest asks the leader for objects of a service's snapshots from a backup remote.
@@ -71,9 +71,9 @@ func (d Depot) Holding(snap state.Snapshot) string {
 // Deposit uploads a new snapshot to snap.Remote. For a warm copy (an advance copy of data in use), it skips data that has changed meanwhile.
 func (d Depot) Deposit(ctx context.Context, snap state.Snapshot, warm bool) (sent int64, err error) {
 	if warm {
-		return d.requestDeposit(ctx, DepositRequest{snap, depositForWarmCopy})
+		return d.requestSnapshotUpload(ctx, DepositRequest{snap, depositForWarmCopy})
 	}
-	return d.requestDeposit(ctx, DepositRequest{snap, depositForSnapshot})
+	return d.requestSnapshotUpload(ctx, DepositRequest{snap, depositForSnapshot})
 }
 
 // Evict moves a snapshot from this node to a backup remote. It returns the remote's name, or "" if no remote can hold the snapshot.
@@ -81,11 +81,11 @@ func (d Depot) Evict(ctx context.Context, snap state.Snapshot) (string, error) {
 	if snap.Remote = d.RemoteFor(snap.CustodyKey()); snap.Remote == "" {
 		return "", nil
 	}
-	_, err := d.requestDeposit(ctx, DepositRequest{snap, depositForEviction})
+	_, err := d.requestSnapshotUpload(ctx, DepositRequest{snap, depositForEviction})
 	return snap.Remote, err
 }
 
-func (d Depot) requestDeposit(ctx context.Context, q DepositRequest) (int64, error) {
+func (d Depot) requestSnapshotUpload(ctx context.Context, q DepositRequest) (int64, error) {
 	sent, err := rpc.OnLeader(ctx, CallDeposit, d.Cluster, q, func(ctx context.Context, q DepositRequest) (int64, error) {
 		return d.Manager.Deposit(ctx, d.Cluster.Self, q)
 	})

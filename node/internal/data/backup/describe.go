@@ -118,7 +118,7 @@ func (m *Manager) listBackups(ctx context.Context, s *state.State, remote state.
 		return nil, err
 	}
 	out, all := make([]api.Backup, len(refs)), make([]plan.StoredBackup, len(refs))
-	err = r.eachBackup(ctx, refs, func(i int, b Backup, damage error) {
+	err = r.forEachBackup(ctx, refs, func(i int, b Backup, damage error) {
 		out[i], all[i] = describeBackup(remote.Name, b, damage), summarizeForRetention(b, damage)
 	})
 	if err != nil || !remote.Writable() {

@@ -59,7 +59,7 @@ func (m *Manager) Lend(ctx context.Context, w io.Writer, node string, q ObjectsR
 }
 
 func (m *Manager) sendObjects(ctx context.Context, w io.Writer, q ObjectsRequest) error {
-	return m.withRemote(ctx, q.Remote, func(ctx context.Context, _ *remoteWorker, r *Reader) error {
+	return m.withRemoteWorker(ctx, q.Remote, func(ctx context.Context, _ *remoteWorker, r *Reader) error {
 		return r.Lend(ctx, w, ScopeOf(q.Component), q.IDs, func(err error) {
 			m.cfg.Log.Warn("cannot read a snapshot from a backup remote", "remote", q.Remote, "of", q.Component, "err", err)
 		})

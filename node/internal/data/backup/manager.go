@@ -63,7 +63,7 @@ type Manager struct {
 // New returns a Manager. Its workers start only with Lead.
 func New(cfg Config) *Manager { return &Manager{cfg: cfg, now: time.Now} }
 
-func (m *Manager) keyring() keyring.Keyring {
+func (m *Manager) managersKeyring() keyring.Keyring {
 	return keyring.New(m.cfg.Replica.State, m.cfg.Keys.ManagersKeys)
 }
 

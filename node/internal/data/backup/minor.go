@@ -17,11 +17,11 @@ import (
 
 type lastBackup struct {
 	backup Backup
-	saved  savedState
+	saved  backedUpClusterState
 }
 
-// savedState is the cluster State stored in a backup, and when it was first uploaded.
-type savedState struct {
+// backedUpClusterState is the cluster State stored in a backup, and when it was first uploaded.
+type backedUpClusterState struct {
 	*state.State
 	at time.Time
 }
@@ -40,7 +40,7 @@ func sameState(a, b *state.State) bool {
 }
 
 // cacheBackup remembers a backup that was just made, so that the next backup and retention need not read its record from the remote.
-func (w *remoteWorker) cacheBackup(record repository.Backup, saved savedState) error {
+func (w *remoteWorker) cacheBackup(record repository.Backup, saved backedUpClusterState) error {
 	b, err := parseBackup(record)
 	if err != nil {
 		return err

@@ -20,54 +20,54 @@ import (
 // puts a marker object named writers/TURN-CLUSTER.RANDOM-EPOCH, and the greatest name wins. A take-over increments TURN. EPOCH lets a cluster that
 // was rebuilt on its own machines lock out the voters that it has abandoned.
 const (
-	markerPrefix         = "writers/"
-	epochFormat          = "-%020d"
-	markerSequenceDigits = 8
-	writeAccessCacheTime = time.Second
-	ownershipCacheTime   = 5 * time.Minute // longer than the interval between two WAL backups
+	writerMarkerPrefix         = "writers/"
+	writerMarkerEpochFormat    = "-%020d"
+	writerMarkerSequenceDigits = 8
+	writeAccessCacheTime       = time.Second
+	ownershipCacheTime         = 5 * time.Minute // the cache time is longer than the interval between two WAL backups
 )
 
 var (
-	markerName = regexp.MustCompile(`^writers/[0-8]\d{7}-[\w.-]+-\d{20}$`)
+	writerMarkerPattern = regexp.MustCompile(`^writers/[0-8]\d{7}-[\w.-]+-\d{20}$`)
 
-	errTakenOver          = errors.New("another cluster has taken over this backup remote")
+	errRemoteTakenOver    = errors.New("another cluster has taken over this backup remote")
 	errTakeOverIncomplete = errors.New("this cluster was interrupted while taking over the backup remote, or a clone of this cluster writes to it")
 	errClaimEnded         = errors.New("this cluster's permission to write to the backup remote has ended")
 	errRemoteEmptied      = fmt.Errorf("%w: the remote no longer contains any data of this cluster", remote.ErrMissing)
 )
 
 func writerMarkerName(owner string, epoch uint64) string {
-	return markerPrefix + owner + fmt.Sprintf(epochFormat, epoch)
+	return writerMarkerPrefix + owner + fmt.Sprintf(writerMarkerEpochFormat, epoch)
 }
 
-func putMarker(ctx context.Context, store remote.Store, name string) error {
+func putWriterMarker(ctx context.Context, store remote.Store, name string) error {
 	return store.Put(ctx, name, []byte(name+"\n"))
 }
 
-// lastMarker returns the greatest writer marker, which identifies the remote's current writer, or "" if there is none.
-func lastMarker(ctx context.Context, store remote.Store) (string, error) {
-	objects, err := store.List(ctx, markerPrefix)
+// lastWriterMarker returns the greatest writer marker, which identifies the remote's current writer, or "" if there is none.
+func lastWriterMarker(ctx context.Context, store remote.Store) (string, error) {
+	objects, err := store.List(ctx, writerMarkerPrefix)
 	for _, o := range slices.Backward(objects) {
-		if markerName.MatchString(o.Name) {
+		if writerMarkerPattern.MatchString(o.Name) {
 			return o.Name, err
 		}
 	}
 	return "", err
 }
 
-func clusterTag(c state.Cluster) string { return fmt.Sprintf("-%.8s.", c.ID) }
+func writerMarkerClusterTag(c state.Cluster) string { return fmt.Sprintf("-%.8s.", c.ID) }
 
-// nextOwner returns a new writer name whose markers sort after last.
-func nextOwner(last string, c state.Cluster) string {
-	digits, _, _ := strings.Cut(strings.TrimPrefix(last, markerPrefix), "-")
+// nextWriterName returns a new writer name whose markers sort after last.
+func nextWriterName(last string, c state.Cluster) string {
+	digits, _, _ := strings.Cut(strings.TrimPrefix(last, writerMarkerPrefix), "-")
 	turn, _ := strconv.Atoi(digits) // 0 if there is no marker yet
-	return fmt.Sprintf("%0*d%s%.10s", markerSequenceDigits, turn+1, clusterTag(c), rand.Text())
+	return fmt.Sprintf("%0*d%s%.10s", writerMarkerSequenceDigits, turn+1, writerMarkerClusterTag(c), rand.Text())
 }
 
-// assertOwner returns nil if this cluster is the remote's writer.
-func (w *remoteWorker) assertOwner(ctx context.Context, r *Reader) error {
+// checkClusterIsWriter returns nil if this cluster is the remote's writer.
+func (w *remoteWorker) checkClusterIsWriter(ctx context.Context, r *Reader) error {
 	own := writerMarkerName(w.remote.Owner, w.cluster.Epoch)
-	last, err := lastMarker(ctx, r.store)
+	last, err := lastWriterMarker(ctx, r.store)
 	switch {
 	case err != nil:
 		return err
@@ -87,24 +87,24 @@ func (w *remoteWorker) assertOwner(ctx context.Context, r *Reader) error {
 			return errRemoteEmptied
 		}
 	}
-	return putMarker(ctx, r.store, own)
+	return putWriterMarker(ctx, r.store, own)
 }
 
-// assertOwnerCached is assertOwner for use before an upload, where it only avoids useless work, because confirmWriteAccess follows. So it accepts a
+// checkClusterIsWriterCached is checkClusterIsWriter for use before an upload, where it only avoids useless work, because confirmWriteAccess follows. So it accepts a
 // recent result, unless the remote is about to be listed again: an emptied remote would then be claimed anew.
-func (w *remoteWorker) assertOwnerCached(ctx context.Context, r *Reader) error {
+func (w *remoteWorker) checkClusterIsWriterCached(ctx context.Context, r *Reader) error {
 	if recent := time.Since(time.Unix(w.owned.Load(), 0)).Abs() < ownershipCacheTime; recent && w.cache.hasListing(ctx) {
 		return nil
 	}
-	return w.assertOwner(ctx, r)
+	return w.checkClusterIsWriter(ctx, r)
 }
 
-// ownershipLostError returns errTakenOver for another cluster's marker, and errTakeOverIncomplete for this cluster's marker that State lacks.
+// ownershipLostError returns errRemoteTakenOver for another cluster's marker, and errTakeOverIncomplete for this cluster's marker that State lacks.
 func (w *remoteWorker) ownershipLostError(last string) error {
-	if strings.Contains(last, clusterTag(w.cluster)) && strings.HasSuffix(last, fmt.Sprintf(epochFormat, w.cluster.Epoch)) {
+	if strings.Contains(last, writerMarkerClusterTag(w.cluster)) && strings.HasSuffix(last, fmt.Sprintf(writerMarkerEpochFormat, w.cluster.Epoch)) {
 		return errTakeOverIncomplete
 	}
-	return errTakenOver
+	return errRemoteTakenOver
 }
 
 // confirmWriteAccess returns nil if a quorum has just confirmed this worker's claim, and the remote's marker still names this cluster.
@@ -113,7 +113,7 @@ func (w *remoteWorker) confirmWriteAccess(ctx context.Context, r *Reader) error 
 	if err != nil || s.Remotes.At(w.remote.Name).Claim != w.claim {
 		return errors.Join(errClaimEnded, err)
 	}
-	return w.assertOwner(ctx, r)
+	return w.checkClusterIsWriter(ctx, r)
 }
 
 // fencedStore refuses deletions once this node is no longer the remote's writer. Uploads by a former writer are harmless, so they are not checked.
@@ -126,20 +126,20 @@ type fencedStore struct {
 }
 
 func (f *fencedStore) Delete(ctx context.Context, name string) error {
-	if err := f.checkFence(ctx); err != nil {
+	if err := f.checkStillWriter(ctx); err != nil {
 		return err
 	}
 	return f.Store.Delete(ctx, name)
 }
 
 func (f *fencedStore) DeleteBulk(ctx context.Context, names []string) map[string]bool {
-	if f.checkFence(ctx) != nil {
+	if f.checkStillWriter(ctx) != nil {
 		return nil
 	}
 	return remote.DeleteBulk(ctx, f.Store, names)
 }
 
-func (f *fencedStore) checkFence(ctx context.Context) error {
+func (f *fencedStore) checkStillWriter(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := time.Now().Round(0) // use the wall clock, because the monotonic clock misses a pause of the machine

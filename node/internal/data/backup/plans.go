@@ -17,7 +17,7 @@ import (
 func (m *Manager) Plan(ctx context.Context, req api.RemotePlanRequest) (api.RemotePlan, error) {
 	switch {
 	case req.Set != nil:
-		return m.planSet(ctx, *req.Set)
+		return m.planRemoteChange(ctx, *req.Set)
 	case req.Prune != nil:
 		return m.planPrune(ctx, *req.Prune)
 	case req.Remove == "":
@@ -25,10 +25,10 @@ func (m *Manager) Plan(ctx context.Context, req api.RemotePlanRequest) (api.Remo
 	}
 	s := m.cfg.Replica.State()
 	_, err := Named(s, req.Remove)
-	return planRemoval(s, req.Remove), err
+	return planRemoteRemoval(s, req.Remove), err
 }
 
-func planRemoval(s *state.State, name string) api.RemotePlan {
+func planRemoteRemoval(s *state.State, name string) api.RemotePlan {
 	p := api.RemotePlan{Remote: name, Snapshots: toAPISnapshots(s.OnlyOnRemote(name)), LeftBehind: toAPISnapshots(newestBackedUpSnapshots(s, name))}
 	h := sha256.New()
 	for _, snap := range p.Snapshots {
@@ -40,7 +40,7 @@ func planRemoval(s *state.State, name string) api.RemotePlan {
 
 // Removal returns the command that removes a remote. seal is the digest of the plan that the user has confirmed, or "".
 func Removal(s *state.State, name string, dropSnapshots bool, seal string) (state.RemoveRemote, error) {
-	p := planRemoval(s, name)
+	p := planRemoteRemoval(s, name)
 	cmd := state.RemoveRemote{Name: name, DropSnapshots: len(p.Snapshots) > 0}
 	switch {
 	case !cmd.DropSnapshots:

@@ -79,7 +79,7 @@ func (s *site) recovered() *site {
 	r, err := Unlock(s.t.Context(), remote.URL{Scheme: remote.Directory, Path: s.dir}, remote.Login{}, key, false)
 	must(s.t, err)
 	defer r.Close()
-	remotes, err := r.Recovered(s.State(), other.keyring(), time.Now())
+	remotes, err := r.Recovered(s.State(), other.managersKeyring(), time.Now())
 	must(s.t, err)
 	_, err = other.propose(s.t.Context(), state.SetRemote{Config: remotes[0]})
 	must(s.t, err)

@@ -65,7 +65,7 @@ func (m *Manager) withWritableRemote(ctx context.Context, name string, f func(co
 	if !r.Writable() {
 		return ReadOnlyError(r)
 	}
-	return m.withRemote(ctx, name, f)
+	return m.withRemoteWorker(ctx, name, f)
 }
 
 // ReadOnlyError returns the error for a task that would write to a read-only remote.
@@ -77,7 +77,7 @@ func inventorySnapshots(all ...repository.Inventory) (shown []api.RemoteSnapshot
 	for _, inv := range all {
 		for _, item := range inv.Items {
 			snap := api.RemoteSnapshot{Service: string(item.Scope)}
-			_ = json.Unmarshal(item.Meta, &snap) // without metadata, the scope serves as the service's name
+			_ = json.Unmarshal(item.Meta, &snap) // without metadata, the name of the backup scope (object namespace) serves as the service's name
 			shown = append(shown, snap)
 		}
 	}
@@ -113,11 +113,11 @@ func (w *remoteWorker) findPrunable(ctx context.Context, r *Reader, req api.Prun
 // from the remote: they are not damaged, and may be intact at the remote's previous location.
 func (p *pruneSet) restrictToPlan(ctx context.Context, r *Reader, agreed *api.RemotePlan) error {
 	if agreed == nil {
-		present, err := r.repo.Find(ctx, depositsOf(p.damaged))
-		p.keepLastCopies(func(snap state.Snapshot) bool { return present[snap.Key()] != repository.Partial })
+		present, err := r.repo.Find(ctx, toRepositoryDeposits(p.damaged))
+		p.spareLastSnapshotCopies(func(snap state.Snapshot) bool { return present[snap.Key()] != repository.Partial })
 		return err
 	}
-	p.keepLastCopies(func(snap state.Snapshot) bool { return !containsAllSnapshots(agreed.Snapshots, toAPISnapshot(snap)) })
+	p.spareLastSnapshotCopies(func(snap state.Snapshot) bool { return !containsAllSnapshots(agreed.Snapshots, toAPISnapshot(snap)) })
 	p.backups = slices.DeleteFunc(p.backups, func(b plan.StoredBackup) bool { return !slices.Contains(agreed.Backups, b.ID) })
 	p.foreign = slices.DeleteFunc(p.foreign, func(inv repository.Inventory) bool {
 		return !containsAllSnapshots(agreed.Foreign, inventorySnapshots(inv)...)
@@ -125,7 +125,7 @@ func (p *pruneSet) restrictToPlan(ctx context.Context, r *Reader, agreed *api.Re
 	return nil
 }
 
-func (p *pruneSet) keepLastCopies(such func(state.Snapshot) bool) {
+func (p *pruneSet) spareLastSnapshotCopies(such func(state.Snapshot) bool) {
 	before := len(p.damaged)
 	p.damaged = slices.DeleteFunc(p.damaged, func(snap state.Snapshot) bool {
 		return such(snap) && containsAllSnapshots(p.lastCopies, toAPISnapshot(snap))
@@ -133,7 +133,7 @@ func (p *pruneSet) keepLastCopies(such func(state.Snapshot) bool) {
 	p.sparedLast = before - len(p.damaged)
 }
 
-func (p *pruneSet) droppedRefs() []repository.BackupRef {
+func (p *pruneSet) droppedBackupRefs() []repository.BackupRef {
 	dropped := map[string]bool{}
 	for _, b := range p.backups {
 		dropped[b.ID] = true
@@ -159,7 +159,7 @@ func (w *remoteWorker) prune(ctx context.Context, r *Reader, req api.PruneReques
 	if err := p.restrictToPlan(ctx, r, req.Plan); err != nil {
 		return taskOutcome{}, err
 	}
-	if _, err := w.writeOffSnapshots(ctx, w.remote.Name, p.damaged); err != nil {
+	if _, err := w.recordSnapshotsLostOnRemote(ctx, w.remote.Name, p.damaged); err != nil {
 		return taskOutcome{}, err
 	}
 	for _, inv := range p.foreign {
@@ -167,7 +167,7 @@ func (w *remoteWorker) prune(ctx context.Context, r *Reader, req api.PruneReques
 			return taskOutcome{}, err
 		}
 	}
-	drop := p.droppedRefs()
+	drop := p.droppedBackupRefs()
 	pruned, err := w.dropBackups(ctx, r, drop)
 	if err != nil {
 		return taskOutcome{}, err

@@ -37,7 +37,7 @@ type Reader struct {
 
 // Open opens one of the cluster's backup remotes. managers is the result of trust.Upkeep.ManagersKeys.
 func Open(ctx context.Context, cfg state.RemoteConfig, managers keyring.Keys) (*Reader, error) {
-	r, err := dial(ctx, cfg, managers, remote.Options{})
+	r, err := dialRemote(ctx, cfg, managers, remote.Options{})
 	if err != nil {
 		return nil, err
 	}
@@ -51,16 +51,16 @@ func repositoryOptions(cfg state.RemoteConfig) repository.Options {
 	return repository.Options{ReadOnly: !cfg.Writable(), Lock: cfg.Lock}
 }
 
-// dial connects to a remote, and returns a Reader whose repository is not opened yet.
-func dial(ctx context.Context, cfg state.RemoteConfig, managers keyring.Keys, opts remote.Options) (r *Reader, err error) {
+// dialRemote connects to a remote, and returns a Reader whose repository is not opened yet.
+func dialRemote(ctx context.Context, cfg state.RemoteConfig, managers keyring.Keys, opts remote.Options) (r *Reader, err error) {
 	r = &Reader{}
-	if r.creds, err = openCredentials(cfg, managers); err != nil {
+	if r.creds, err = decryptCredentials(cfg, managers); err != nil {
 		return nil, err
 	}
 	if r.url, err = remote.ParseURL(cfg.URL); err != nil {
 		return nil, err
 	}
-	r.ManagersKeys = joinKeys(managers, r.creds.Inherited)
+	r.ManagersKeys = mergeKeyLists(managers, r.creds.Inherited)
 	opts.ReadOnly, opts.Lock, opts.UploadRate, opts.RetryFor = !cfg.Writable(), repository.PutLock(cfg.Lock), cfg.Rate, remoteRetryDuration
 	r.store, err = remote.Open(ctx, r.url, r.creds.Login, opts)
 	return r, err
@@ -90,7 +90,7 @@ func UnlockAsOf(ctx context.Context, url remote.URL, login remote.Login, key tru
 	}
 	r := &Reader{url: url, store: store, Unsigned: !found.Signed}
 	for _, secret := range found.Secrets {
-		r.ManagersKeys = joinKeys(r.ManagersKeys, slices.Collect(slices.Chunk(secret, managersKeySize)))
+		r.ManagersKeys = mergeKeyLists(r.ManagersKeys, slices.Collect(slices.Chunk(secret, managersKeySize)))
 	}
 	r.creds = credentials{Login: login, Ring: found.Ring, Inherited: r.ManagersKeys, Seen: seen}
 	if r.repo, err = repository.Open(ctx, store, found.Ring, repository.Options{ReadOnly: true}); err != nil {
@@ -175,7 +175,7 @@ func (r *Reader) NameIn(s *state.State) string {
 func (r *Reader) Recovered(s *state.State, managers keyring.Keyring, now time.Time) (all []state.RemoteConfig, err error) {
 	for name, old := range s.Remotes.All() {
 		cfg := old.RemoteConfig
-		creds, err := openCredentials(cfg, r.ManagersKeys)
+		creds, err := decryptCredentials(cfg, r.ManagersKeys)
 		if err != nil {
 			continue // the original cluster could not use this remote either
 		}
@@ -184,7 +184,7 @@ func (r *Reader) Recovered(s *state.State, managers keyring.Keyring, now time.Ti
 			cfg.URL, creds = r.url.String(), r.creds
 		}
 		creds.Recovered = true
-		creds.Inherited = joinKeys(creds.Inherited, r.ManagersKeys)
+		creds.Inherited = mergeKeyLists(creds.Inherited, r.ManagersKeys)
 		if cfg.Secret, err = creds.encrypt(name, managers); err != nil {
 			return nil, err
 		}

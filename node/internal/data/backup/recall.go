@@ -24,7 +24,7 @@ const (
 )
 
 // cachingStore saves requests to a remote for its only writer. It caches the last listing, updated with the writer's own changes, and small objects
-// that were read. Only calls with a context from withCaching use the cache. Any failure clears it.
+// that were read. Only calls with a context from withRemoteCaching use the cache. Any failure clears it.
 type cachingStore struct {
 	remote.Store
 
@@ -39,7 +39,7 @@ type cachingStore struct {
 
 type cachingContextKey struct{}
 
-func withCaching(ctx context.Context) context.Context {
+func withRemoteCaching(ctx context.Context) context.Context {
 	return context.WithValue(ctx, cachingContextKey{}, true)
 }
 

@@ -31,7 +31,7 @@ func TestBackupDoesNotListTheBucket(t *testing.T) {
 	var requests, listings atomic.Int64
 	before := s.far().Traffic
 	bucket.Set(func(w http.ResponseWriter, r *http.Request, server http.Handler) {
-		if requests.Add(1); r.URL.Query().Has("prefix") && !strings.HasSuffix(r.URL.Query().Get("prefix"), markerPrefix) {
+		if requests.Add(1); r.URL.Query().Has("prefix") && !strings.HasSuffix(r.URL.Query().Get("prefix"), writerMarkerPrefix) {
 			listings.Add(1)
 		}
 		server.ServeHTTP(w, r)
@@ -71,7 +71,7 @@ func (o overtaken) List(ctx context.Context, prefix string) ([]remote.Object, er
 func TestRecalledListingHasWhatOvertookIt(t *testing.T) {
 	t.Parallel()
 	var s cachingStore
-	ctx, listings := withCaching(t.Context()), 0
+	ctx, listings := withRemoteCaching(t.Context()), 0
 	s.Store = overtaken{remotetest.Directory(t).Open(t, remote.Options{}), func() {
 		listings++
 		must(t, s.Put(ctx, "marks/new", []byte("x")))

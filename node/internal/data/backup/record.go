@@ -39,7 +39,7 @@ func (b Backup) SnapshotsOf(component string) []state.Snapshot {
 	return slices.DeleteFunc(slices.Clone(b.Snapshots), func(snap state.Snapshot) bool { return snap.CustodyKey() != component })
 }
 
-func parseRoots(trees ...string) (roots []snapshotstore.ID, err error) {
+func parseTreeIDs(trees ...string) (roots []snapshotstore.ID, err error) {
 	for _, tree := range trees {
 		if tree == "" {
 			continue
@@ -54,14 +54,14 @@ func parseRoots(trees ...string) (roots []snapshotstore.ID, err error) {
 }
 
 func (b Backup) repositoryItems() ([]repository.Item, error) {
-	packages, err := parseRoots(b.Packages...)
+	packages, err := parseTreeIDs(b.Packages...)
 	if err != nil {
 		return nil, err
 	}
 	items := []repository.Item{{Scope: StateScope, Roots: []snapshotstore.ID{b.checkpoint}, Meta: []byte(strconv.Quote(b.setup))}, {Scope: PackagesScope, Roots: packages}}
 	for _, snap := range b.Snapshots {
 		item := repository.Item{Scope: ScopeOf(snap.CustodyKey())}
-		if item.Roots, err = parseRoots(snap.ID, snap.Facts); err != nil {
+		if item.Roots, err = parseTreeIDs(snap.ID, snap.Facts); err != nil {
 			return nil, err
 		}
 		if item.Meta, err = json.Marshal(snap); err != nil {

@@ -51,7 +51,7 @@ func (m *Manager) Add(ctx context.Context, req api.RemoteRequest) (out api.Remot
 	switch {
 	case s.Version < state.RemotesVersion:
 		return out, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support backup remotes", Hint: "Upgrade every node first; isonomia members shows their versions."}
-	case !state.ValidName(req.Name): // it may be a URL with a password
+	case !state.ValidName(req.Name): // the invalid value is not quoted, because it may be a URL with a password
 		return out, &api.Error{Code: api.CodeUsage, Message: "that is not a valid name for a backup remote", Hint: "Use lower-case letters, digits and hyphens: isonomia backup remote add NAME URL"}
 	case s.Remotes.Has(req.Name):
 		return out, &api.Error{Code: api.CodeConflict, Message: "there is a remote " + req.Name + " already", Hint: "To change it, see isonomia backup remote set --help."}
@@ -88,7 +88,7 @@ func (m *Manager) newRemoteChange(req api.RemoteRequest) (c *remoteChange, err e
 	if err != nil {
 		return nil, err
 	}
-	if c.creds, err = openCredentials(c.RemoteConfig, managers); err != nil && req.RecoveryKey == "" {
+	if c.creds, err = decryptCredentials(c.RemoteConfig, managers); err != nil && req.RecoveryKey == "" {
 		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("remote %s: %v", c.Name, err),
 			Hint: "Provide the credentials and the key again with --login and --recovery-key-file FILE, or remove the remote and add one at another location."}
 	}
@@ -99,7 +99,7 @@ func (m *Manager) applyRemoteChange(ctx context.Context, c *remoteChange) (out a
 	if err := c.parseRequest(); err != nil {
 		return out, err
 	}
-	_, err = m.keyring().Ready() // check this before anything is written to the remote
+	_, err = m.managersKeyring().Ready() // check this before anything is written to the remote
 	if err == nil && c.requestsWriteAccess() {
 		_, err = m.cfg.Keys.RecoveryRecipients(c.s.Cluster)
 	}
@@ -110,7 +110,7 @@ func (m *Manager) applyRemoteChange(ctx context.Context, c *remoteChange) (out a
 	if err != nil {
 		return out, err
 	}
-	if c.Secret, err = c.creds.encrypt(c.Name, m.keyring()); err != nil {
+	if c.Secret, err = c.creds.encrypt(c.Name, m.managersKeyring()); err != nil {
 		return out, err
 	}
 	if out.Index, err = m.commitRemoteChange(ctx, c, found); err != nil {
@@ -199,11 +199,11 @@ func (c *remoteChange) parseSettings() error {
 }
 
 // tryNewSettings tests changed settings against the remote. It leaves a writer marker there only if the change is permitted.
-func (m *Manager) tryNewSettings(ctx context.Context, c *remoteChange) (found changeImpact, err error) {
+func (m *Manager) tryNewSettings(ctx context.Context, c *remoteChange) (found remoteChangeImpact, err error) {
 	if err := c.unlockWithRecoveryKey(ctx); err != nil {
 		return found, c.toAPIError(err)
 	}
-	if err := c.probe(ctx); err != nil {
+	if err := c.probeRemote(ctx); err != nil {
 		return found, c.toAPIError(err)
 	}
 	if found, err = c.assessImpact(ctx, m.cfg.Replica.State()); err != nil {
@@ -222,7 +222,7 @@ func (c *remoteChange) needsRemoteAccess() bool {
 	return c.req.URL != "" || c.req.Login != nil || c.req.Lock != nil || c.req.RecoveryKey != "" || c.requestsWriteAccess()
 }
 
-func (c *remoteChange) probe(ctx context.Context) error {
+func (c *remoteChange) probeRemote(ctx context.Context) error {
 	if !c.needsRemoteAccess() || !c.Writable() {
 		return nil
 	}
@@ -245,13 +245,13 @@ func (c *remoteChange) claimLocation(ctx context.Context) error {
 	if err != nil || !c.Writable() {
 		return err
 	}
-	last, err := lastMarker(ctx, store)
+	last, err := lastWriterMarker(ctx, store)
 	switch owned := last == writerMarkerName(c.Owner, c.s.Cluster.Epoch); {
 	case err != nil:
 	case owned && c.req.Login != nil && c.url.Scheme == remote.S3:
-		c.Owner = nextOwner(last, c.s.Cluster) // a new login gets a new marker (see checkTampering); the worker uploads it
+		c.Owner = nextWriterName(last, c.s.Cluster) // a new login gets a new marker (see checkTampering); the worker uploads it
 	case !owned && c.requestsWriteAccess():
-		err = c.takeOver(ctx, store, repo, last)
+		err = c.takeOverAsWriter(ctx, store, repo, last)
 	}
 	return err
 }
@@ -269,16 +269,16 @@ func (c *remoteChange) unlockWithRecoveryKey(ctx context.Context) error {
 		return err
 	}
 	if c.creds.Ring.Repository == r.creds.Ring.Repository { // keep the known keys too, because the recovery key may unlock only older ones
-		r.creds.Ring.Keys = joinKeys(c.creds.Ring.Keys, r.creds.Ring.Keys)
+		r.creds.Ring.Keys = mergeKeyLists(c.creds.Ring.Keys, r.creds.Ring.Keys)
 	}
-	c.creds.Ring, c.creds.Inherited, c.KeyHolders = r.creds.Ring, joinKeys(c.creds.Inherited, r.ManagersKeys), ""
+	c.creds.Ring, c.creds.Inherited, c.KeyHolders = r.creds.Ring, mergeKeyLists(c.creds.Inherited, r.ManagersKeys), ""
 	return r.Close()
 }
 
-// takeOver makes this cluster the remote's writer, replacing the writer whose marker is last.
-func (c *remoteChange) takeOver(ctx context.Context, store remote.Store, repo *repository.Repository, last string) error {
+// takeOverAsWriter makes this cluster the remote's writer, replacing the writer whose marker is last.
+func (c *remoteChange) takeOverAsWriter(ctx context.Context, store remote.Store, repo *repository.Repository, last string) error {
 	switch {
-	case c.Revision == 0 && last != "" && !strings.Contains(last, clusterTag(c.s.Cluster)):
+	case c.Revision == 0 && last != "" && !strings.Contains(last, writerMarkerClusterTag(c.s.Cluster)):
 		return repository.ErrForeign // another cluster is still making its first backup there
 	case c.Revision > 0:
 		_, skipped, err := repo.Newest(ctx)
@@ -290,8 +290,8 @@ func (c *remoteChange) takeOver(ctx context.Context, store remote.Store, repo *r
 	if c.url.Scheme != remote.Directory {
 		c.LoginCA = cmp.Or(c.LoginCA, plan.Managers(c.s.Cluster))
 	}
-	c.Owner = nextOwner(last, c.s.Cluster)
-	return putMarker(ctx, store, writerMarkerName(c.Owner, c.s.Cluster.Epoch))
+	c.Owner = nextWriterName(last, c.s.Cluster)
+	return putWriterMarker(ctx, store, writerMarkerName(c.Owner, c.s.Cluster.Epoch))
 }
 
 func (c *remoteChange) toAPIError(err error) error {

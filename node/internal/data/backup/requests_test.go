@@ -42,7 +42,7 @@ func billOf(bucket *remotetest.Proxy, page int, f func()) bill {
 	b := bill{}
 	bucket.Set(func(w http.ResponseWriter, r *http.Request, server http.Handler) {
 		kind := r.Method
-		if query := r.URL.Query(); strings.HasSuffix(query.Get("prefix"), markerPrefix) {
+		if query := r.URL.Query(); strings.HasSuffix(query.Get("prefix"), writerMarkerPrefix) {
 			kind = fences
 		} else if query.Has("prefix") {
 			kind = listings
@@ -78,7 +78,7 @@ func (s *site) stream(root snapshotstore.ID) (node string, snap state.Snapshot) 
 		c.S.Nodes = c.S.Nodes.Set(r.Node, n)
 	})
 	snap = state.Snapshot{System: r.System, Service: r.Service, Container: r.Container, ID: root.String(), Remote: "far"}
-	for _, purpose := range []depositPurpose{depositForWarmCopy, depositForSnapshot} {
+	for _, purpose := range []snapshotUploadPurpose{depositForWarmCopy, depositForSnapshot} {
 		_, err := s.Deposit(s.t.Context(), r.Node, DepositRequest{snap, purpose})
 		must(s.t, err)
 	}
@@ -214,7 +214,7 @@ func TestBackupOfWALIsFenced(t *testing.T) {
 	t.Parallel()
 	for failure, meanwhile := range map[string]func(*testing.T, remote.Store){
 		"taken it over": func(t *testing.T, store remote.Store) {
-			must(t, putMarker(t.Context(), store, writerMarkerName("00000009-other.x", 1)))
+			must(t, putWriterMarker(t.Context(), store, writerMarkerName("00000009-other.x", 1)))
 		},
 		"no longer contains any data": func(t *testing.T, store remote.Store) {
 			all, err := store.List(t.Context(), "")

@@ -14,13 +14,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-type changeImpact struct {
+type remoteChangeImpact struct {
 	api.RemotePlan
 	released []state.Snapshot             // snapshots that the remote will no longer hold
 	copies   map[string]state.OffsiteCopy // the entries of State.Offsite that change
 }
 
-func (m *Manager) planSet(ctx context.Context, req api.RemoteRequest) (api.RemotePlan, error) {
+func (m *Manager) planRemoteChange(ctx context.Context, req api.RemoteRequest) (api.RemotePlan, error) {
 	c, err := m.newRemoteChange(req)
 	if err != nil {
 		return api.RemotePlan{}, err
@@ -35,7 +35,7 @@ func (m *Manager) planSet(ctx context.Context, req api.RemoteRequest) (api.Remot
 	if err != nil {
 		return api.RemotePlan{}, c.toAPIError(err)
 	}
-	c.findExpiring(ctx, &found.RemotePlan)
+	c.addExpiringBackupsToPlan(ctx, &found.RemotePlan)
 	return found.RemotePlan, nil
 }
 
@@ -55,8 +55,8 @@ func (c *remoteChange) openNewLocation(ctx context.Context) (r *Reader, err erro
 }
 
 // assessImpact compares what the remote's new location contains with what s says the remote has.
-func (c *remoteChange) assessImpact(ctx context.Context, s *state.State) (changeImpact, error) {
-	found := changeImpact{RemotePlan: api.RemotePlan{Remote: c.Name}}
+func (c *remoteChange) assessImpact(ctx context.Context, s *state.State) (remoteChangeImpact, error) {
+	found := remoteChangeImpact{RemotePlan: api.RemotePlan{Remote: c.Name}}
 	if isNew := c.Revision == 0; isNew || !c.changesURL() && !c.requestsWriteAccess() {
 		return found, nil
 	}
@@ -72,21 +72,21 @@ func (c *remoteChange) assessImpact(ctx context.Context, s *state.State) (change
 		return found, err
 	}
 	if wasEmptied := len(refs) == 0; wasEmptied || c.changesURL() {
-		present, err := r.repo.Find(ctx, depositsOf(slices.Concat(s.OnRemote(c.Name), s.OnlyOnRemote(c.Name), newestBackedUpSnapshots(s, c.Name))))
+		present, err := r.repo.Find(ctx, toRepositoryDeposits(slices.Concat(s.OnRemote(c.Name), s.OnlyOnRemote(c.Name), newestBackedUpSnapshots(s, c.Name))))
 		if err != nil {
 			return found, err
 		}
 		found = impactOfMissingSnapshots(s, c.Name, present)
 	}
-	last, err := lastMarker(ctx, r.store)
+	last, err := lastWriterMarker(ctx, r.store)
 	found.Writer = c.displacedWriter(last, refs)
 	return found, err
 }
 
-func impactOfMissingSnapshots(s *state.State, name string, present map[string]repository.Presence) changeImpact {
+func impactOfMissingSnapshots(s *state.State, name string, present map[string]repository.Presence) remoteChangeImpact {
 	isWhole := func(snap state.Snapshot) bool { return present[snap.Key()] == repository.Whole }
 	last := toAPISnapshots(slices.DeleteFunc(s.OnlyOnRemote(name), isWhole))
-	found := changeImpact{RemotePlan: api.RemotePlan{Remote: name, Snapshots: last}, copies: map[string]state.OffsiteCopy{}}
+	found := remoteChangeImpact{RemotePlan: api.RemotePlan{Remote: name, Snapshots: last}, copies: map[string]state.OffsiteCopy{}}
 	found.released = slices.DeleteFunc(s.OnRemote(name), func(snap state.Snapshot) bool {
 		hasLastFiles := present[snap.Key()] == repository.Partial && containsAllSnapshots(last, toAPISnapshot(snap))
 		return isWhole(snap) || hasLastFiles
@@ -101,7 +101,7 @@ func impactOfMissingSnapshots(s *state.State, name string, present map[string]re
 // displacedWriter returns the other cluster whose backups the change would stop, if any. last and refs are the remote's marker and backups.
 func (c *remoteChange) displacedWriter(last string, refs []repository.BackupRef) *api.DisplacedWriter {
 	before := c.currentRemote()
-	isForeign := last != "" && (!strings.Contains(last, clusterTag(c.s.Cluster)) || before.ReadOnly == state.ReadOnlyTakenOver)
+	isForeign := last != "" && (!strings.Contains(last, writerMarkerClusterTag(c.s.Cluster)) || before.ReadOnly == state.ReadOnlyTakenOver)
 	outranks := c.requestsWriteAccess() || c.Writable() && last < writerMarkerName(c.Owner, c.s.Cluster.Epoch)
 	if !isForeign || !outranks {
 		return nil
@@ -118,8 +118,8 @@ func (c *remoteChange) displacedWriter(last string, refs []repository.BackupRef)
 	return &api.DisplacedWriter{LastBackup: &newest.Time, SinceRecovery: recovered && isNewer}
 }
 
-// findExpiring adds to the plan the backups that the new settings would expire. It never fails, so --keep can be set while a remote is unreachable.
-func (c *remoteChange) findExpiring(ctx context.Context, p *api.RemotePlan) {
+// addExpiringBackupsToPlan adds to the plan the backups that the new settings would expire. It never fails, so --keep can be set while a remote is unreachable.
+func (c *remoteChange) addExpiringBackupsToPlan(ctx context.Context, p *api.RemotePlan) {
 	before := c.currentRemote()
 	if prunesMore := c.Writable() && (c.Keep < before.Keep || !before.Writable()); !prunesMore {
 		return
@@ -143,11 +143,11 @@ func (c *remoteChange) storedBackups(ctx context.Context) ([]plan.StoredBackup, 
 		return nil, err
 	}
 	all := make([]plan.StoredBackup, len(refs))
-	return all, r.eachBackup(ctx, refs, func(i int, b Backup, damage error) { all[i] = summarizeForRetention(b, damage) })
+	return all, r.forEachBackup(ctx, refs, func(i int, b Backup, damage error) { all[i] = summarizeForRetention(b, damage) })
 }
 
 // checkLossesAccepted returns an error unless the request has accepted everything that the change would discard.
-func (c *remoteChange) checkLossesAccepted(ctx context.Context, found changeImpact) error {
+func (c *remoteChange) checkLossesAccepted(ctx context.Context, found remoteChangeImpact) error {
 	for _, snap := range found.released {
 		if c.s.Custody.At(snap.CustodyKey()).Restores(snap) && containsAllSnapshots(found.Snapshots, toAPISnapshot(snap)) {
 			return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s does not contain snapshot %d, which %s needs", c.URL, snap.Generation, snap.Service),
@@ -156,7 +156,7 @@ func (c *remoteChange) checkLossesAccepted(ctx context.Context, found changeImpa
 	}
 	switch {
 	case c.req.Plan != nil:
-		c.findExpiring(ctx, &found.RemotePlan)
+		c.addExpiringBackupsToPlan(ctx, &found.RemotePlan)
 		if exceedsAgreedPlan(found.RemotePlan, *c.req.Plan) {
 			return stalePlanError(c.Name)
 		}
@@ -173,7 +173,7 @@ func (c *remoteChange) checkLossesAccepted(ctx context.Context, found changeImpa
 
 // commitRemoteChange stores a changed remote in State. If the leader dies midway, State lists either too few copies, which the next backup records
 // again, or too many snapshots, which the next check reports.
-func (m *Manager) commitRemoteChange(ctx context.Context, c *remoteChange, found changeImpact) (index uint64, err error) {
+func (m *Manager) commitRemoteChange(ctx context.Context, c *remoteChange, found remoteChangeImpact) (index uint64, err error) {
 	if err := m.clearOffsiteCopies(ctx, c.currentRemote(), found.copies); err != nil {
 		return 0, err
 	}
@@ -183,7 +183,7 @@ func (m *Manager) commitRemoteChange(ctx context.Context, c *remoteChange, found
 	if len(found.released) == 0 {
 		return index, nil
 	}
-	return m.writeOffSnapshots(ctx, c.Name, found.released)
+	return m.recordSnapshotsLostOnRemote(ctx, c.Name, found.released)
 }
 
 // clearOffsiteCopies updates State.Offsite under a new claim on the remote, so that a backup still running to the old location cannot undo it.
@@ -195,7 +195,7 @@ func (m *Manager) clearOffsiteCopies(ctx context.Context, r state.Remote, copies
 	if err != nil {
 		return err
 	}
-	rest, err := m.recordCopies(ctx, state.RecordTask{Name: r.Name, Claim: claim}, copies)
+	rest, err := m.recordOffsiteCopies(ctx, state.RecordTask{Name: r.Name, Claim: claim}, copies)
 	if err != nil {
 		return err
 	}

@@ -19,19 +19,19 @@ import (
 )
 
 const (
-	checkSampleBytes  = 256 << 20 // limited because providers charge for downloads
-	parallelReads     = 8
-	maxDamageMessages = 3
+	checkSampleBytes    = 256 << 20 // limited because providers charge for downloads
+	parallelBackupReads = 8
+	maxDamageMessages   = 3
 )
 
 func isPermanentReadError(err error) bool {
 	return errors.Is(err, repository.ErrDamaged) || errors.Is(err, repository.ErrUnknownKey) || errors.Is(err, remote.ErrNotFound)
 }
 
-// eachBackup reads the backups concurrently, and calls found for each. For an unreadable backup, damage is the reason.
-func (r *Reader) eachBackup(ctx context.Context, refs []repository.BackupRef, found func(i int, b Backup, damage error)) error {
+// forEachBackup reads the backups concurrently, and calls found for each. For an unreadable backup, damage is the reason.
+func (r *Reader) forEachBackup(ctx context.Context, refs []repository.BackupRef, found func(i int, b Backup, damage error)) error {
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(parallelReads)
+	g.SetLimit(parallelBackupReads)
 	for i, ref := range refs {
 		g.Go(func() error {
 			b, err := r.Backup(ctx, ref)
@@ -64,7 +64,7 @@ func summarizeForRetention(b Backup, damage error) plan.StoredBackup {
 // ReadAll returns the table of contents of each backup. A damaged backup gets an empty one.
 func (r *Reader) ReadAll(ctx context.Context, refs []repository.BackupRef) ([]Backup, error) {
 	all := make([]Backup, len(refs))
-	return all, r.eachBackup(ctx, refs, func(i int, b Backup, _ error) { all[i] = b })
+	return all, r.forEachBackup(ctx, refs, func(i int, b Backup, _ error) { all[i] = b })
 }
 
 // retentionResult lists all backups on a remote, and the reason for keeping each backup that has not expired.
@@ -83,7 +83,7 @@ func (w *remoteWorker) applyRetentionPolicy(ctx context.Context, r *Reader, brok
 	}
 	unread := slices.DeleteFunc(slices.Clone(refs), func(ref repository.BackupRef) bool { return w.contents[ref.ID].ID != "" })
 	read := make([]plan.StoredBackup, len(unread))
-	if err := r.eachBackup(ctx, unread, func(i int, b Backup, damage error) { read[i] = summarizeForRetention(b, damage) }); err != nil {
+	if err := r.forEachBackup(ctx, unread, func(i int, b Backup, damage error) { read[i] = summarizeForRetention(b, damage) }); err != nil {
 		return retentionResult{}, err
 	}
 	all, contents := make([]plan.StoredBackup, len(refs)), map[string]plan.StoredBackup{}
@@ -104,7 +104,7 @@ func containsBackup(refs []repository.BackupRef, ref repository.BackupRef) bool 
 	return slices.ContainsFunc(refs, func(r repository.BackupRef) bool { return r.ID == ref.ID })
 }
 
-func (w *remoteWorker) extendLocks(ctx context.Context, r *Reader) error {
+func (w *remoteWorker) extendObjectLocks(ctx context.Context, r *Reader) error {
 	if w.remote.Lock == 0 {
 		return nil
 	}

@@ -11,11 +11,11 @@ import (
 // On a slow uplink, TCP fills the router's queue, and heartbeats to other nodes wait in it. So uploads slow down when the round-trip times to those
 // nodes grow, as transfers between nodes do.
 const (
-	targetQueueDelay         = 60 * time.Millisecond // the delay that uploads may add, on top of a quarter of the usual round-trip time
-	rateAdjustInterval       = 100 * time.Millisecond
-	maxCatchUpTime           = 10 * time.Millisecond // a sender that woke up late may catch up by this much
-	unmeasuredGrowthInterval = time.Second           // without a new round-trip measurement, the rate grows only this often
-	pacerIdleTimeout         = 10 * time.Second      // after this long without uploads, the rate is reset
+	targetQueueDelay             = 60 * time.Millisecond // the delay that uploads may add, on top of a quarter of the usual round-trip time
+	rateAdjustInterval           = 100 * time.Millisecond
+	maxCatchUpTime               = 10 * time.Millisecond // a sender that woke up late may catch up by this much
+	unmeasuredRateGrowthInterval = time.Second           // without a new round-trip measurement, the rate grows only this often
+	pacerIdleTimeout             = 10 * time.Second      // after this long without uploads, the rate is reset
 
 	minPacedBytesPerSecond     = 16 << 10
 	initialPacedBytesPerSecond = 128 << 10
@@ -40,7 +40,7 @@ type uploadPacer struct {
 // wait blocks until n more bytes may be sent.
 func (l *uploadPacer) wait(ctx context.Context, n int) error {
 	for n > 0 && ctx.Err() == nil {
-		granted, pause := l.reserve(time.Now(), n)
+		granted, pause := l.reserveBytes(time.Now(), n)
 		if n -= granted; pause > 0 {
 			wait.For(ctx, pause)
 		}
@@ -48,8 +48,8 @@ func (l *uploadPacer) wait(ctx context.Context, n int) error {
 	return ctx.Err()
 }
 
-// reserve returns how many of the wanted bytes may be sent next, and how long to pause before sending them.
-func (l *uploadPacer) reserve(now time.Time, want int) (n int, pause time.Duration) {
+// reserveBytes returns how many of the wanted bytes may be sent next, and how long to pause before sending them.
+func (l *uploadPacer) reserveBytes(now time.Time, want int) (n int, pause time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if now.Sub(l.began) > pacerIdleTimeout {
@@ -78,7 +78,7 @@ func (l *uploadPacer) adjustRate(now time.Time) {
 	case l.sent < rate*now.Sub(l.began).Seconds()/2: // something other than the pacer limits the upload, so keep the rate
 	case delay > l.target-targetQueueDelay/2:
 		rate, l.starting = rate*1.02, false
-	case !measured && now.Sub(l.changed) < unmeasuredGrowthInterval:
+	case !measured && now.Sub(l.changed) < unmeasuredRateGrowthInterval:
 	case l.starting:
 		rate *= 1.25
 	default:

@@ -24,7 +24,7 @@ func send(bytesPerSecond float64, trip func(elapsed, queue time.Duration) time.D
 	}}
 	for now.Sub(began) < time.Minute {
 		for left := slice; left > 0; {
-			n, pause := l.reserve(now, left)
+			n, pause := l.reserveBytes(now, left)
 			now, left = now.Add(max(pause, time.Microsecond)), left-n
 		}
 		queue := max(drained.Sub(now), 0) + time.Duration(slice/bytesPerSecond*float64(time.Second))

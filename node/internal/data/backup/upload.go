@@ -21,8 +21,8 @@ const (
 	maxGapMessages = 3
 	// maxSnapshotFetchFailures is how many of a service's snapshots may fail to be fetched from nodes before only data already on the remote is used.
 	maxSnapshotFetchFailures = 2
-	// maxSnapshotSwitches limits how often a running backup switches to a service's newer snapshots. Each switch leaves less to upload.
-	maxSnapshotSwitches = 10
+	// maxSwitchesToNewerSnapshot limits how often a running backup switches to a service's newer snapshots. Each switch leaves less to upload.
+	maxSwitchesToNewerSnapshot = 10
 )
 
 type backupRun struct {
@@ -55,7 +55,7 @@ func (w *remoteWorker) backUp(ctx context.Context, r *Reader, s *state.State) (t
 		err = r.repo.RecordDeposits(ctx)
 	}
 	if err == nil {
-		err = w.extendLocks(ctx, r)
+		err = w.extendObjectLocks(ctx, r)
 	}
 	if err == nil && len(u.gaps) > 0 {
 		err = fmt.Errorf("%w %s", errBackupIncomplete, joinTruncated(u.gaps, maxGapMessages, "; "))
@@ -63,7 +63,7 @@ func (w *remoteWorker) backUp(ctx context.Context, r *Reader, s *state.State) (t
 	return out, err
 }
 
-func (w *remoteWorker) publishKeys(ctx context.Context, r *Reader, s *state.State) error {
+func (w *remoteWorker) uploadKeysForRecovery(ctx context.Context, r *Reader, s *state.State) error {
 	keys, err := w.cfg.Keys.RecoveryRecipients(s.Cluster)
 	if err != nil {
 		return err
@@ -76,7 +76,7 @@ func (w *remoteWorker) publishKeys(ctx context.Context, r *Reader, s *state.Stat
 }
 
 func (w *remoteWorker) beginBackup(ctx context.Context, r *Reader, s *state.State) (_ *backupRun, err error) {
-	if err := w.publishKeys(ctx, r, s); err != nil {
+	if err := w.uploadKeysForRecovery(ctx, r, s); err != nil {
 		return nil, err
 	}
 	u := &backupRun{remoteWorker: w, from: s, cuts: plan.CutsForBackup(s, w.remote.Name)}
@@ -122,7 +122,7 @@ func (u *backupRun) run(ctx context.Context) (taskOutcome, error) {
 func (u *backupRun) addServiceSnapshots(ctx context.Context, component string) []state.Snapshot {
 	candidates := u.from.ComponentSnapshots(component)
 	newest := plan.CopyOf(plan.BackupSnapshots(candidates))
-	if u.from.Offsite.Has(state.OffsiteKey(u.remote.Name, component)) { // without such an entry, the previous backup may belong to another cluster
+	if u.from.Offsite.Has(state.OffsiteKey(u.remote.Name, component)) { // without an entry in State.Offsite, the previous backup may belong to another cluster
 		for _, snap := range u.previous.SnapshotsOf(component) {
 			if !u.from.Snapshots.Has(snap.Key()) && (newest.ID == "" || snap.Generation < newest.Generation) {
 				candidates = append(candidates, snap)
@@ -156,7 +156,7 @@ func (u *backupRun) addServiceSnapshots(ctx context.Context, component string) [
 		}
 		candidates = slices.DeleteFunc(candidates, func(c state.Snapshot) bool { return c.Generation == snap.Generation })
 		// Switch to newer snapshots: an upload may take hours, but nodes replace a WAL snapshot every minute and delete the old data.
-		if now := u.cfg.Replica.State(); known.Snapshots.Has(snap.Key()) && !now.Snapshots.Has(snap.Key()) && caughtUp < maxSnapshotSwitches && u.fatal == nil {
+		if now := u.cfg.Replica.State(); known.Snapshots.Has(snap.Key()) && !now.Snapshots.Has(snap.Key()) && caughtUp < maxSwitchesToNewerSnapshot && u.fatal == nil {
 			candidates = appendNewerSnapshots(candidates, now.ComponentSnapshots(component))
 			wanted = plan.CopyOf(plan.BackupSnapshots(candidates))
 			known = now
@@ -206,7 +206,7 @@ func (u *backupRun) addTrees(ctx context.Context, scope repository.Scope, source
 	if u.fatal != nil {
 		return u.fatal
 	}
-	roots, err := parseRoots(trees...)
+	roots, err := parseTreeIDs(trees...)
 	for _, root := range roots {
 		if err := u.to.Add(ctx, scope, root, sources); err != nil {
 			if ctx.Err() != nil || isRemoteWideFailure(err) {
@@ -258,7 +258,7 @@ func (u *backupRun) isIdenticalRetry(copies map[string]state.OffsiteCopy) bool {
 }
 
 func (u *backupRun) commit(ctx context.Context) (made repository.Backup, err error) {
-	saved, commit := savedState{u.from, u.now()}, u.to.Commit
+	saved, commit := backedUpClusterState{u.from, u.now()}, u.to.Commit
 	if u.isWALOnlyBackup() {
 		saved, commit = u.lastBackup.saved, u.to.CommitMinor
 	}

@@ -66,7 +66,7 @@ type taskOutcome struct {
 
 func (w *remoteWorker) run(ctx context.Context) (err error) {
 	if w.remote.Writable() && w.remote.KeyHolders != plan.KeyHolders(w.cluster) {
-		if err := w.rotateKey(ctx); !errors.Is(err, errCredentialsLost) { // lost credentials are reported by the first task
+		if err := w.rotateBackupKey(ctx); !errors.Is(err, errCredentialsLost) { // lost credentials are reported by the first task
 			return err
 		}
 	}
@@ -84,10 +84,10 @@ func (w *remoteWorker) run(ctx context.Context) (err error) {
 	err = g.Wait()
 	w.workers.Delete(w.remote.Name)
 	w.close()
-	if errors.Is(err, errTakenOver) {
+	if errors.Is(err, errRemoteTakenOver) {
 		cfg := w.remote.RemoteConfig
 		cfg.ReadOnly, cfg.Since = state.ReadOnlyTakenOver, time.Now().UTC()
-		w.emit(api.EventBackupFailed, "%v; this cluster now treats the remote as read-only", err)
+		w.emitEvent(api.EventBackupFailed, "%v; this cluster now treats the remote as read-only", err)
 		_, err = w.propose(ctx, state.SetRemote{Config: cfg, Revision: w.remote.Revision})
 	}
 	return err
@@ -99,21 +99,21 @@ func (w *remoteWorker) isOutdated(s *state.State) bool {
 		plan.KeyHolders(s.Cluster) != plan.KeyHolders(w.cluster)
 }
 
-func (w *remoteWorker) rotateKey(ctx context.Context) error {
+func (w *remoteWorker) rotateBackupKey(ctx context.Context) error {
 	managers, err := w.cfg.Keys.ManagersKeys(w.cluster)
 	if err != nil {
 		return err
 	}
 	cfg := w.remote.RemoteConfig
-	creds, err := openCredentials(cfg, managers)
+	creds, err := decryptCredentials(cfg, managers)
 	if err != nil {
 		return err
 	}
 	creds.Ring, cfg.KeyHolders = creds.Ring.Rotated(), plan.KeyHolders(w.cluster)
-	if cfg.Secret, err = creds.encrypt(cfg.Name, w.keyring()); err != nil {
+	if cfg.Secret, err = creds.encrypt(cfg.Name, w.managersKeyring()); err != nil {
 		return err
 	}
-	w.emit(api.EventBackup, "future backups are encrypted with a new key")
+	w.emitEvent(api.EventBackup, "future backups are encrypted with a new key")
 	_, err = w.propose(ctx, state.SetRemote{Config: cfg, Revision: w.remote.Revision})
 	return err
 }
@@ -157,7 +157,7 @@ func (w *remoteWorker) runAndRecordTask(ctx context.Context, s *state.State, tas
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
-	case errors.Is(err, errTakenOver) || errors.Is(err, errClaimEnded):
+	case errors.Is(err, errRemoteTakenOver) || errors.Is(err, errClaimEnded):
 		return err
 	case failureCauseOf(err) == state.CauseMissing && w.remote.Writable(): // not offered as a ready hint: following it blindly would fill an unmounted mount point
 		err = fmt.Errorf("%w (if you want to write to this remote anyway: %s)", err, health.TakeOverHint(w.remote.Name))
@@ -190,9 +190,9 @@ func (w *remoteWorker) runTask(ctx context.Context, s *state.State, task state.R
 // prepareTask checks that this cluster is the remote's writer. For a prune or a check, it also fetches one fresh listing for all steps.
 func (w *remoteWorker) prepareTask(ctx context.Context, r *Reader, task state.RemoteTask) error {
 	if task == state.TaskBackup {
-		return w.assertOwnerCached(ctx, r)
+		return w.checkClusterIsWriterCached(ctx, r)
 	}
-	if err := w.assertOwner(ctx, r); err != nil {
+	if err := w.checkClusterIsWriter(ctx, r); err != nil {
 		return err
 	}
 	_, err := w.cache.listAll(ctx)
@@ -210,12 +210,12 @@ func (w *remoteWorker) openReader(ctx context.Context) (*Reader, error) {
 		return nil, err
 	}
 	line := &uploadPacer{roundTrips: w.cfg.RoundTrips}
-	r, err := dial(ctx, w.remote.RemoteConfig, managers, remote.Options{Throttle: line.wait, Meter: &w.meter})
+	r, err := dialRemote(ctx, w.remote.RemoteConfig, managers, remote.Options{Throttle: line.wait, Meter: &w.meter})
 	if err != nil {
 		return nil, err
 	}
 	options := repositoryOptions(w.remote.RemoteConfig)
-	options.Deposits, options.Forget, options.Now = w.depositsToKeep, w.cache.invalidate, w.now
+	options.Deposits, options.Forget, options.Now = w.offloadedSnapshotsToKeep, w.cache.invalidate, w.now
 	options.Depositor = w.cluster.ID
 	w.cache.Store = &fencedStore{Store: r.store, fence: func(ctx context.Context) error { return w.confirmWriteAccess(ctx, r) }}
 	if r.repo, err = repository.Open(ctx, &w.cache, r.creds.Ring, options); err != nil {
@@ -238,7 +238,7 @@ func withListingCache(ctx context.Context, r *Reader) context.Context {
 	if r.url.Scheme == remote.Directory {
 		return ctx
 	}
-	return withCaching(ctx)
+	return withRemoteCaching(ctx)
 }
 
 func (w *remoteWorker) recordTask(ctx context.Context, task state.RemoteTask, record state.TaskRecord, out taskOutcome) error {
@@ -246,7 +246,7 @@ func (w *remoteWorker) recordTask(ctx context.Context, task state.RemoteTask, re
 	defer w.recording.Unlock()
 	name := w.remote.Name
 	before := w.cfg.Replica.State().Remotes.At(name)
-	c, err := w.recordCopies(ctx, state.RecordTask{Name: name, Claim: w.claim}, out.copies)
+	c, err := w.recordOffsiteCopies(ctx, state.RecordTask{Name: name, Claim: w.claim}, out.copies)
 	if err != nil {
 		return err
 	}
@@ -269,8 +269,8 @@ func (w *remoteWorker) recordTask(ctx context.Context, task state.RemoteTask, re
 	return nil
 }
 
-// recordCopies commits the offsite copies in batches that fit a Raft log entry. It returns c with the last batch, for the caller to commit.
-func (m *Manager) recordCopies(ctx context.Context, c state.RecordTask, copies map[string]state.OffsiteCopy) (state.RecordTask, error) {
+// recordOffsiteCopies commits the offsite copies in batches that fit a Raft log entry. It returns c with the last batch, for the caller to commit.
+func (m *Manager) recordOffsiteCopies(ctx context.Context, c state.RecordTask, copies map[string]state.OffsiteCopy) (state.RecordTask, error) {
 	for components := range slices.Chunk(state.SortedKeys(copies), maxCopiesPerLogEntry) {
 		if c.Copies != nil {
 			if _, err := m.propose(ctx, c); err != nil {
@@ -290,12 +290,12 @@ func (w *remoteWorker) emitIfFailureChanged(before, now state.RemoteFailure, bad
 	switch now.Cause {
 	case before.Cause:
 	case "":
-		w.emit(api.EventBackup, "%s", good)
+		w.emitEvent(api.EventBackup, "%s", good)
 	default:
-		w.emit(api.EventBackupFailed, "%s: %s", bad, now.Message)
+		w.emitEvent(api.EventBackupFailed, "%s: %s", bad, now.Message)
 	}
 }
 
-func (w *remoteWorker) emit(kind, format string, args ...any) {
+func (w *remoteWorker) emitEvent(kind, format string, args ...any) {
 	w.cfg.Emit(api.Event{Kind: kind, Message: "remote " + w.remote.Name + ": " + fmt.Sprintf(format, args...)})
 }

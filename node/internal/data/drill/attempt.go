@@ -21,7 +21,7 @@ var errIncompleteBackup = errors.New("the backup is incomplete")
 
 type drillRun struct {
 	*Service
-	request
+	queuedDrill
 	began time.Time
 
 	reader       *backup.Reader
@@ -51,25 +51,25 @@ func (a *drillRun) run(ctx context.Context) {
 		err = a.chooseBackup(ctx)
 	}
 	if err == nil {
-		err = a.tryNodes(ctx)
+		err = a.tryDrillOnNodes(ctx)
 	}
 	if err == nil {
 		return
 	}
 	a.outcome.Verdict = state.DrillUntried
 	a.outcome.Reason = err.Error()
-	if isDamage(err) || errors.Is(err, errIncompleteBackup) {
+	if isBackupDamage(err) || errors.Is(err, errIncompleteBackup) {
 		a.outcome.Verdict = state.DrillFailed
 	}
 	// Reading a whole remote is expensive, so request that check only if the remote is not already known to be damaged.
-	if isDamage(err) && a.cfg.Replica.State().Remotes.At(a.begun.Remote).Damage.Cause == "" {
+	if isBackupDamage(err) && a.cfg.Replica.State().Remotes.At(a.begun.Remote).Damage.Cause == "" {
 		if a.propose(ctx, state.RequestTask{Name: a.begun.Remote, Task: state.TaskReadData}) == nil {
 			a.addNote("remote %s is being checked, and repaired as far as the cluster still has the data", a.begun.Remote)
 		}
 	}
 }
 
-func isDamage(err error) bool {
+func isBackupDamage(err error) bool {
 	return errors.Is(err, repository.ErrDamaged) || errors.Is(err, remote.ErrNotFound)
 }
 
@@ -81,8 +81,8 @@ func (a *drillRun) openRemote(ctx context.Context) error {
 	s := a.cfg.Replica.State()
 	subject, deployed := plan.DrillSubject(s, a.subject.System, a.subject.Service)
 	switch {
-	case a.begun.Attempts > maxAttempts:
-		return fmt.Errorf("the restore drill was interrupted %d times", maxAttempts)
+	case a.begun.Attempts > maxInterruptedDrillAttempts:
+		return fmt.Errorf("the restore drill was interrupted %d times", maxInterruptedDrillAttempts)
 	case !deployed || subject.CustodyKey() != a.subject.CustodyKey() || !s.Remotes.Has(a.begun.Remote):
 		return errors.New("the service or the backup remote no longer exists")
 	case !plan.Verifiable(subject.Spec.Type):
@@ -132,7 +132,7 @@ func (a *drillRun) chooseBackup(ctx context.Context) error {
 			return err
 		}
 		if r, deployed := plan.DrillSubject(a.backupState, a.subject.System, a.subject.Service); deployed && r.CustodyKey() == component {
-			return a.collectMembers(b, r)
+			return a.collectApplicationServices(b, r)
 		}
 	}
 	a.backup = ""

@@ -13,17 +13,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/secrets"
 )
 
-// A drill's timeout is baseTimeout plus one second per minBytesPerSecond bytes of data, and at most maxTimeout.
+// A drill's timeout is baseDrillTimeout plus one second per minRestoreBytesPerSecond bytes of data, and at most maxDrillTimeout.
 const (
-	baseTimeout       = time.Hour
-	maxTimeout        = 24 * time.Hour
-	minBytesPerSecond = 1 << 20
+	baseDrillTimeout         = time.Hour
+	maxDrillTimeout          = 24 * time.Hour
+	minRestoreBytesPerSecond = 1 << 20
 )
 
 // NewOrder returns an empty drill order for a system. Add puts the system's services into it.
 func NewOrder(s *state.State, system string) Order {
 	c := s.Cluster
-	o := Order{ID: rand.Text(), Version: s.Version, Cluster: state.Cluster{ID: c.ID, StoreKey: c.StoreKey, ServerSQL: c.ServerSQL}, Timeout: baseTimeout}
+	o := Order{ID: rand.Text(), Version: s.Version, Cluster: state.Cluster{ID: c.ID, StoreKey: c.StoreKey, ServerSQL: c.ServerSQL}, Timeout: baseDrillTimeout}
 	o.Names = slices.DeleteFunc(routing.Build(s, routing.Local{}, routing.Table{}).Names, func(n routing.Name) bool {
 		return n.Node != "" && n.System != system // leave out other systems' per-node names, to keep the order small
 	})
@@ -33,7 +33,7 @@ func NewOrder(s *state.State, system string) Order {
 // Add appends a service to the order, and extends the timeout by the time needed to restore its data.
 func (o *Order) Add(m Member) {
 	o.Members = append(o.Members, m)
-	o.Timeout = min(o.Timeout+time.Duration(m.Snapshot.Size/minBytesPerSecond)*time.Second, maxTimeout)
+	o.Timeout = min(o.Timeout+time.Duration(m.Snapshot.Size/minRestoreBytesPerSecond)*time.Second, maxDrillTimeout)
 }
 
 // NewMember describes a service instance for a drill order. The caller adds its snapshot and secrets.
@@ -47,8 +47,8 @@ func NewMember(s *state.State, r state.InstanceSpec) Member {
 	return m
 }
 
-// collectMembers finds the services that made up the tested service's application when the backup was made.
-func (a *drillRun) collectMembers(b backup.Backup, subject state.InstanceSpec) error {
+// collectApplicationServices finds the services that made up the tested service's application when the backup was made.
+func (a *drillRun) collectApplicationServices(b backup.Backup, subject state.InstanceSpec) error {
 	var services []string
 	if a.whole = a.cfg.Replica.State().Version >= state.ApplicationVersion; a.whole {
 		services = plan.ApplicationOf(a.backupState, subject.System, subject.Service)
@@ -57,7 +57,7 @@ func (a *drillRun) collectMembers(b backup.Backup, subject state.InstanceSpec) e
 	a.members = map[string]Member{}
 	incomplete := map[string]string{}
 	for _, r := range a.scope.Members() {
-		m, err := a.memberFromBackup(b, r)
+		m, err := a.serviceFromBackup(b, r)
 		switch {
 		case err != nil && a.scope.IsOwn(r.Service):
 			return fmt.Errorf("%w: %w", errIncompleteBackup, err)
@@ -72,7 +72,7 @@ func (a *drillRun) collectMembers(b backup.Backup, subject state.InstanceSpec) e
 	return a.chooseSnapshotGroup(b)
 }
 
-func (a *drillRun) orderFor(scope plan.DrillScope) Order {
+func (a *drillRun) buildDrillOrder(scope plan.DrillScope) Order {
 	o := NewOrder(a.backupState, a.subject.System)
 	o.Whole = a.whole
 	members := scope.Members()
@@ -103,7 +103,7 @@ func (a *drillRun) verifyCommandFor(r state.InstanceSpec) state.Argv {
 	return then
 }
 
-func (a *drillRun) memberFromBackup(b backup.Backup, r state.InstanceSpec) (m Member, err error) {
+func (a *drillRun) serviceFromBackup(b backup.Backup, r state.InstanceSpec) (m Member, err error) {
 	m = NewMember(a.backupState, r)
 	m.After = append(a.scope.Prerequisites(r.Service), r.Guest)
 	m.Visits = a.backupState.Systems.At(r.System).Visits(r.Service)

@@ -23,10 +23,10 @@ import (
 )
 
 const (
-	// maxAttempts limits how often an interrupted drill is repeated, because the drill itself may be what crashes the leader.
-	maxAttempts       = 3
-	pollInterval      = time.Second // minimum time between two checks for due drills
-	maxBufferedEvents = 64          // progress events buffered for a slow client
+	// maxInterruptedDrillAttempts limits how often an interrupted drill is repeated, because the drill itself may be what crashes the leader.
+	maxInterruptedDrillAttempts = 3
+	dueDrillPollInterval        = time.Second // minimum time between two checks for due drills
+	maxBufferedEvents           = 64          // progress events buffered for a slow client
 )
 
 // Config holds the dependencies of a Service.
@@ -45,12 +45,12 @@ type Config struct {
 // Service coordinates restore drills, one at a time, while this node is the leader. On any node, it also runs the drills that the leader orders.
 type Service struct {
 	cfg         Config
-	requests    chan request
-	activeGrant atomic.Pointer[readGrant]
+	requests    chan queuedDrill
+	activeGrant atomic.Pointer[backupReadGrant]
 	recording   sync.Mutex // held from reading a drill record until the updated record is applied
 }
 
-type request struct {
+type queuedDrill struct {
 	subject state.InstanceSpec
 	begun   state.BegunDrill
 	node    string              // id of the node that must run the drill; empty for any node
@@ -58,7 +58,7 @@ type request struct {
 	last    chan api.DrillEvent // receives the final event; capacity 1
 }
 
-func (r request) sendProgress(ev api.DrillEvent) {
+func (r queuedDrill) sendProgress(ev api.DrillEvent) {
 	select {
 	case r.steps <- ev:
 	default:
@@ -66,48 +66,48 @@ func (r request) sendProgress(ev api.DrillEvent) {
 }
 
 // New returns a Service.
-func New(cfg Config) *Service { return &Service{cfg: cfg, requests: make(chan request)} }
+func New(cfg Config) *Service { return &Service{cfg: cfg, requests: make(chan queuedDrill)} }
 
 // Lead runs requested, interrupted and scheduled restore drills until ctx ends. Only the leader calls it.
 func (d *Service) Lead(ctx context.Context, _ uint64) {
 	changed, stop := d.cfg.Replica.Watch()
 	defer stop()
-	look, wake := time.NewTimer(pollInterval), changed
+	look, wake := time.NewTimer(dueDrillPollInterval), changed
 	defer look.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case req := <-d.requests:
-			req.last <- d.runAndRecord(ctx, req)
-			look.Reset(pollInterval)
+			req.last <- d.runAndRecordDrill(ctx, req)
+			look.Reset(dueDrillPollInterval)
 		case <-wake:
 			wake = nil
-			look.Reset(pollInterval)
+			look.Reset(dueDrillPollInterval)
 		case <-look.C:
 			wake = changed
 			req, due, ok := nextDrill(d.cfg.Replica.State(), time.Now())
 			if ok && !due.After(time.Now()) {
-				d.runAndRecord(ctx, req)
+				d.runAndRecordDrill(ctx, req)
 			}
 			if ok {
-				look.Reset(max(time.Until(due), pollInterval))
+				look.Reset(max(time.Until(due), dueDrillPollInterval))
 			}
 		}
 	}
 }
 
 // nextDrill returns a drill that was interrupted, or else the next scheduled drill.
-func nextDrill(s *state.State, now time.Time) (_ request, due time.Time, ok bool) {
+func nextDrill(s *state.State, now time.Time) (_ queuedDrill, due time.Time, ok bool) {
 	for component, record := range s.Drills.All() {
 		if record.Begun.Attempts > 0 && s.Custody.Has(component) {
 			var r state.InstanceSpec
 			r.System, r.Service, r.Container = state.SplitCustodyKey(component)
-			return request{subject: r, begun: record.Begun}, now, true
+			return queuedDrill{subject: r, begun: record.Begun}, now, true
 		}
 	}
 	scheduled, ok := plan.NextDrill(s, now)
-	return request{subject: scheduled.Subject, begun: state.BegunDrill{Remote: scheduled.Remote}}, scheduled.Due, ok
+	return queuedDrill{subject: scheduled.Subject, begun: state.BegunDrill{Remote: scheduled.Remote}}, scheduled.Due, ok
 }
 
 // Drill runs a restore drill on the leader, and passes its progress and result to tell. Once started, the drill continues even if ctx ends.
@@ -129,7 +129,7 @@ func (d *Service) Drill(ctx context.Context, asked api.DrillRequest, tell func(a
 			}
 			tell(ev)
 			return nil
-		case <-time.After(pollInterval):
+		case <-time.After(dueDrillPollInterval):
 			if queue != nil && !d.cfg.Replica.IsLeader() {
 				return peer.ErrNoLeader
 			} else if queue != nil {
@@ -154,7 +154,7 @@ func findServiceToDrill(s *state.State, asked api.DrillRequest) (state.InstanceS
 	return r, nil
 }
 
-func newDrillRequest(s *state.State, asked api.DrillRequest) (request, error) {
+func newDrillRequest(s *state.State, asked api.DrillRequest) (queuedDrill, error) {
 	subject, err := findServiceToDrill(s, asked)
 	remotes := remotesByDrillPriority(s, subject.CustodyKey())
 	node, known := s.NodeByName(asked.Node)
@@ -168,10 +168,10 @@ func newDrillRequest(s *state.State, asked api.DrillRequest) (request, error) {
 	case asked.Node != "" && !known:
 		err = &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no node %q", asked.Node), Hint: "See isonomia members."}
 	default:
-		return request{subject: subject, node: node.ID, begun: state.BegunDrill{Remote: cmp.Or(asked.Remote, remotes[0]), Random: asked.Random},
+		return queuedDrill{subject: subject, node: node.ID, begun: state.BegunDrill{Remote: cmp.Or(asked.Remote, remotes[0]), Random: asked.Random},
 			steps: make(chan api.DrillEvent, maxBufferedEvents), last: make(chan api.DrillEvent, 1)}, nil
 	}
-	return request{}, err
+	return queuedDrill{}, err
 }
 
 // remotesByDrillPriority sorts the backup remotes by how urgently a service needs a drill from them. Remotes that have its data but have not passed
@@ -209,10 +209,10 @@ func (d *Service) Accept(ctx context.Context, asked api.DrillRequest) (api.Accep
 	return out, err
 }
 
-// runAndRecord records the start of a drill in the Raft log, runs the drill, records its result, and returns the final event.
-func (d *Service) runAndRecord(ctx context.Context, req request) api.DrillEvent {
+// runAndRecordDrill records the start of a drill in the Raft log, runs the drill, records its result, and returns the final event.
+func (d *Service) runAndRecordDrill(ctx context.Context, req queuedDrill) api.DrillEvent {
 	req.begun.At, req.begun.Attempts = time.Now().UTC(), req.begun.Attempts+1
-	a := &drillRun{Service: d, request: req, began: time.Now()}
+	a := &drillRun{Service: d, queuedDrill: req, began: time.Now()}
 	err := a.recordDrillStart(ctx)
 	if err == nil {
 		a.run(ctx)
@@ -262,7 +262,7 @@ func (d *Service) propose(ctx context.Context, c state.Command) error {
 func (d *Service) contextWhileNodeUp(ctx context.Context, node string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
-		for ; ctx.Err() == nil; wait.For(ctx, pollInterval) {
+		for ; ctx.Err() == nil; wait.For(ctx, dueDrillPollInterval) {
 			if s := d.cfg.Replica.State(); s.Nodes.At(node).Down || !s.IsMember(node) {
 				cancel(errors.New("it went down"))
 			}

@@ -16,13 +16,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// packageCopies is the number of copies of each package that a drill keeps on disk: one in its store, and one unpacked.
-const packageCopies = 2
+// packageCopiesOnDisk is the number of copies of each package that a drill keeps on disk: one in its store, and one unpacked.
+const packageCopiesOnDisk = 2
 
-// surveyTimeout limits the wait for an unresponsive node to report its free resources.
-const surveyTimeout = 30 * time.Second
+// freeResourcesQueryTimeout limits the wait for an unresponsive node to report its free resources.
+const freeResourcesQueryTimeout = 30 * time.Second
 
-type nodePlan struct {
+type nodeDrillPlan struct {
 	node     string // node id
 	scope    plan.DrillScope
 	asStream bool
@@ -43,19 +43,19 @@ func (a *drillRun) candidateNodes() ([]string, error) {
 }
 
 // planForNode asks a node for its free resources, and selects the services of the application that fit there.
-func (a *drillRun) planForNode(ctx context.Context, node string) nodePlan {
+func (a *drillRun) planForNode(ctx context.Context, node string) nodeDrillPlan {
 	s := a.cfg.Replica.State()
 	name := s.NodeName(node)
 	scope := a.scope.AllowedOn(s, s.Nodes.At(node))
 	if hasNoExtraServices(scope) {
-		return nodePlan{node: node, scope: scope}
+		return nodeDrillPlan{node: node, scope: scope}
 	}
-	order := a.orderFor(scope)
+	order := a.buildDrillOrder(scope)
 	order.Survey = true
-	order.Timeout = surveyTimeout
-	report, err := a.runOn(ctx, node, order, func(Message) {})
+	order.Timeout = freeResourcesQueryTimeout
+	report, err := a.runOrderOnNode(ctx, node, order, func(Message) {})
 	if err != nil || report.Verdict != state.DrillPassed {
-		return nodePlan{node: node, scope: scope.OnlyOwn(state.BriefReason("on " + name + ": " + report.Reason))}
+		return nodeDrillPlan{node: node, scope: scope.OnlyOwn(state.BriefReason("on " + name + ": " + report.Reason))}
 	}
 	for service, why := range report.Refused {
 		report.Refused[service] = state.BriefReason("on " + name + ": " + why)
@@ -64,7 +64,7 @@ func (a *drillRun) planForNode(ctx context.Context, node string) nodePlan {
 	room.Node = name
 	room.Used = a.memory
 	room.Packages = a.packageDiskSpace(order)
-	return nodePlan{node: node, scope: scope.Without(report.Refused).Within(room)}
+	return nodeDrillPlan{node: node, scope: scope.Without(report.Refused).Within(room)}
 }
 
 // packageDiskSpace returns the disk space that each of the order's packages needs. It omits packages that the cluster no longer has.
@@ -73,15 +73,15 @@ func (a *drillRun) packageDiskSpace(o Order) map[string]int64 {
 	for _, tree := range o.Packages() {
 		root, _ := snapshotstore.ParseID(tree) // an invalid id is reported when the package is fetched
 		if info, err := a.cfg.Store.Info(root); err == nil {
-			room[tree] = packageCopies * int64(info.Bytes)
+			room[tree] = packageCopiesOnDisk * int64(info.Bytes)
 		}
 	}
 	return room
 }
 
-// tryNodes runs the drill until it passes or fails. It first tries as much of the application as a node can run, then only the tested service's own
+// tryDrillOnNodes runs the drill until it passes or fails. It first tries as much of the application as a node can run, then only the tested service's own
 // part, and finally only reads that service's files. It returns an error only if reading the backup remote fails.
-func (a *drillRun) tryNodes(ctx context.Context) error {
+func (a *drillRun) tryDrillOnNodes(ctx context.Context) error {
 	nodes, err := a.candidateNodes()
 	if err != nil {
 		return err
@@ -90,12 +90,12 @@ func (a *drillRun) tryNodes(ctx context.Context) error {
 	if !hasNoExtraServices(a.scope) {
 		a.memory = a.cfg.MemoryUse(ctx, a.subject.System)
 	}
-	var queue []nodePlan
+	var queue []nodeDrillPlan
 	for _, node := range nodes {
 		queue = append(queue, a.planForNode(ctx, node))
 	}
-	slices.SortStableFunc(queue, func(x, y nodePlan) int { return len(y.scope.Members()) - len(x.scope.Members()) })
-	var streams []nodePlan
+	slices.SortStableFunc(queue, func(x, y nodeDrillPlan) int { return len(y.scope.Members()) - len(x.scope.Members()) })
+	var streams []nodeDrillPlan
 	for ; len(queue) > 0 && ctx.Err() == nil; queue = queue[1:] {
 		t := queue[0]
 		report, err := a.tryOnNode(ctx, t)
@@ -106,9 +106,9 @@ func (a *drillRun) tryNodes(ctx context.Context) error {
 			return a.retryOnProductionNode(ctx, t.node)
 		case !wasUnableToRun(t, report): // a needed service was missing, so running fewer services would not help
 		case !hasNoExtraServices(t.scope):
-			queue = append(queue, nodePlan{node: t.node, scope: t.scope.OnlyOwn(state.BriefReason(a.outcome.Reason))})
+			queue = append(queue, nodeDrillPlan{node: t.node, scope: t.scope.OnlyOwn(state.BriefReason(a.outcome.Reason))})
 		case report.NoRoom && types.HasPlainFiles(a.subject.Spec.Type):
-			streams = append(streams, nodePlan{node: t.node, scope: t.scope, asStream: true})
+			streams = append(streams, nodeDrillPlan{node: t.node, scope: t.scope, asStream: true})
 		}
 	}
 	if len(streams) > 0 {
@@ -117,7 +117,7 @@ func (a *drillRun) tryNodes(ctx context.Context) error {
 	return err
 }
 
-func wasUnableToRun(t nodePlan, r Report) bool {
+func wasUnableToRun(t nodeDrillPlan, r Report) bool {
 	return r.Verdict == state.DrillUntried || slices.ContainsFunc(r.Faults, func(f plan.DrillFault) bool {
 		return f.Kind == plan.DrillHindered && t.scope.IsOwn(f.Service)
 	})
@@ -138,11 +138,11 @@ func (a *drillRun) retryOnProductionNode(ctx context.Context, failedOn string) e
 	return err
 }
 
-func (a *drillRun) tryOnNode(ctx context.Context, t nodePlan) (Report, error) {
+func (a *drillRun) tryOnNode(ctx context.Context, t nodeDrillPlan) (Report, error) {
 	name := a.cfg.Replica.State().NodeName(t.node)
-	order := a.orderFor(t.scope)
+	order := a.buildDrillOrder(t.scope)
 	order.AsStream = t.asStream
-	report, err := a.runOn(ctx, t.node, order, func(m Message) {
+	report, err := a.runOrderOnNode(ctx, t.node, order, func(m Message) {
 		a.sendProgress(api.DrillEvent{Step: fmt.Sprintf("%s: %s %s", name, m.Stage, m.What), Done: m.Done, Total: m.Total})
 	})
 	outcome := a.evaluateReport(t, report)
@@ -160,7 +160,7 @@ func (a *drillRun) tryOnNode(ctx context.Context, t nodePlan) (Report, error) {
 	return report, nil
 }
 
-func (a *drillRun) evaluateReport(t nodePlan, r Report) plan.DrillOutcome {
+func (a *drillRun) evaluateReport(t nodeDrillPlan, r Report) plan.DrillOutcome {
 	if !a.whole && r.Verdict == state.DrillFailed && r.Stage != Restoring { // a node that does not understand Order.Whole reports only its first fault
 		r.Faults = []plan.DrillFault{{Service: a.subject.Service, Kind: plan.DrillNotStarted, Reason: r.Reason, Program: true}}
 		r.Verdict = state.DrillPassed

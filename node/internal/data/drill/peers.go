@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	maxResponseBytes   = 64 << 20    // limit in bytes for all progress messages of one drill
-	timeoutGracePeriod = time.Minute // extra wait after an order's timeout, so that the node can report the timeout itself
+	maxResponseBytes        = 64 << 20    // limit in bytes for all progress messages of one drill
+	orderTimeoutGracePeriod = time.Minute // extra wait after an order's timeout, so that the node can report the timeout itself
 )
 
 var (
@@ -33,8 +33,8 @@ var (
 	CallObjects = rpc.Call[ObjectsRequest, rpc.Stream]{Pattern: "POST /drill-objects", From: rpc.Concerned, Idempotent: true, Bulk: true}
 )
 
-// readGrant describes which objects of a backup remote one node may read during one drill.
-type readGrant struct {
+// backupReadGrant describes which objects of a backup remote one node may read during one drill.
+type backupReadGrant struct {
 	node     string
 	order    Order
 	reader   *backup.Reader
@@ -49,9 +49,9 @@ type ObjectsRequest struct {
 	IDs       []snapshotstore.ID
 }
 
-// runOn runs the drill order on a node. It returns an error only if reading the backup remote fails.
-func (a *drillRun) runOn(ctx context.Context, node string, o Order, tell func(Message)) (Report, error) {
-	ctx, cancel := context.WithTimeout(ctx, o.Timeout+timeoutGracePeriod)
+// runOrderOnNode runs the drill order on a node. It returns an error only if reading the backup remote fails.
+func (a *drillRun) runOrderOnNode(ctx context.Context, node string, o Order, tell func(Message)) (Report, error) {
+	ctx, cancel := context.WithTimeout(ctx, o.Timeout+orderTimeoutGracePeriod)
 	defer cancel()
 	ctx, stop := a.contextWhileNodeUp(ctx, node)
 	defer stop()
@@ -78,8 +78,8 @@ func (a *drillRun) runOn(ctx context.Context, node string, o Order, tell func(Me
 	return r, nil
 }
 
-func (a *drillRun) newReadGrant(ctx context.Context, node string, o Order) (*readGrant, error) {
-	l := &readGrant{node: node, order: o, reader: a.reader}
+func (a *drillRun) newReadGrant(ctx context.Context, node string, o Order) (*backupReadGrant, error) {
+	l := &backupReadGrant{node: node, order: o, reader: a.reader}
 	if a.cfg.Replica.State().Nodes.At(node).Server {
 		return l, nil
 	}
@@ -164,7 +164,7 @@ func (d *Service) Lend(ctx context.Context, w io.Writer, node string, req Object
 	return l.reader.Lend(ctx, w, scope, req.IDs, func(err error) { l.failure.Store(&err) })
 }
 
-func (l *readGrant) allows(node string, req ObjectsRequest) bool {
+func (l *backupReadGrant) allows(node string, req ObjectsRequest) bool {
 	switch {
 	case node != l.node || req.Order != l.order.ID:
 		return false

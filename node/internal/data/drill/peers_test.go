@@ -11,7 +11,7 @@ import (
 func TestALoanCoversOnlyItsOrder(t *testing.T) {
 	t.Parallel()
 	own, foreign := snapshotstore.ID{1}, snapshotstore.ID{2}
-	l := &readGrant{node: "worker", packages: map[snapshotstore.ID]struct{}{own: {}},
+	l := &backupReadGrant{node: "worker", packages: map[snapshotstore.ID]struct{}{own: {}},
 		order: Order{ID: "order", Members: []Member{{Spec: state.InstanceSpec{System: "s", Service: "db", Container: "redis"}}}}}
 	for _, test := range []struct {
 		node string

@@ -20,8 +20,8 @@ func (a *drillRun) recordResults(ctx context.Context) ([]api.Drill, error) {
 	summary := make([]api.DrilledStore, len(stores))
 	ended := time.Now()
 	for i, r := range slices.Backward(stores) {
-		d := a.resultFor(r.Service, ended)
-		if err := a.updateDrillRecord(ctx, r.CustodyKey(), func(record *state.Drills) { d = a.updateRecord(record, r.Service, d) }); err != nil {
+		d := a.resultForService(r.Service, ended)
+		if err := a.updateDrillRecord(ctx, r.CustodyKey(), func(record *state.Drills) { d = a.addResultToDrillRecord(record, r.Service, d) }); err != nil {
 			return nil, err
 		}
 		results[i] = a.describeResult(r.Service, d)
@@ -49,7 +49,7 @@ func (a *drillRun) testedServices() []state.InstanceSpec {
 	return all
 }
 
-func (a *drillRun) resultFor(store string, ended time.Time) state.Drill {
+func (a *drillRun) resultForService(store string, ended time.Time) state.Drill {
 	source := a.snapshotOwner(a.members[store])
 	d := state.Drill{Verdict: a.outcome.Verdict, Reason: state.BriefReason(a.outcome.Reason), At: ended.UTC(), Took: ended.Sub(a.began), Node: a.ranOn,
 		Backup: a.backup, Generation: source.Snapshot.Generation, Taken: cmp.Or(source.Target, source.Snapshot.At), Target: source.Target}
@@ -76,8 +76,8 @@ func (a *drillRun) dataAmountsOf(store string) state.Amounts {
 	return a.report.OtherAmounts[store]
 }
 
-// updateRecord adds a result to a service's drill record, and returns the result after comparing the amount of data with earlier drills.
-func (a *drillRun) updateRecord(record *state.Drills, store string, d state.Drill) state.Drill {
+// addResultToDrillRecord adds a result to a service's drill record, and returns the result after comparing the amount of data with earlier drills.
+func (a *drillRun) addResultToDrillRecord(record *state.Drills, store string, d state.Drill) state.Drill {
 	isSubject := store == a.subject.Service
 	record.Incidental = !isSubject && (record.Incidental || record.Revision == 0)
 	if a.whole && d.Verdict == state.DrillPassed && (!a.begun.Random || record.Baseline.Setup == "") {

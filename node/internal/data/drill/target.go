@@ -26,12 +26,12 @@ func (a *drillRun) chooseSnapshotGroup(b backup.Backup) error {
 	}
 	chosen := state.OfOneMoment(candidates)
 	for i, m := range stores {
-		if isCoveredByChain(m.Snapshot, chosen[i]) {
+		if isCoveredByWALChain(m.Snapshot, chosen[i]) {
 			m.Snapshot.Cut = chosen[i].Cut
 		} else {
 			m.Snapshot = chosen[i]
 		}
-		m.Target = a.recoveryTargetIn(chosen[i].Archive, len(stores) == 1)
+		m.Target = a.recoveryTimeInWALChain(chosen[i].Archive, len(stores) == 1)
 		a.members[m.Spec.Service] = m
 		for _, database := range a.databasesNewerThan(m.Snapshot) {
 			err := fmt.Errorf("the remote has no WAL since %s started; isonomia backup run sends it", database)
@@ -49,10 +49,10 @@ func earlierChainSnapshots(head state.Snapshot, catalogues ...*state.State) (ste
 	for _, s := range catalogues {
 		steps = append(steps, s.ComponentSnapshots(head.CustodyKey())...)
 	}
-	return slices.DeleteFunc(steps, func(x state.Snapshot) bool { return !isCoveredByChain(head, x) })
+	return slices.DeleteFunc(steps, func(x state.Snapshot) bool { return !isCoveredByWALChain(head, x) })
 }
 
-func isCoveredByChain(head, x state.Snapshot) bool {
+func isCoveredByWALChain(head, x state.Snapshot) bool {
 	return x.Archive.Chain == head.Archive.Chain && head.Archive.Covers(x.Archive.Until)
 }
 
@@ -92,9 +92,9 @@ func (a *drillRun) databasesNewerThan(snap state.Snapshot) (databases []string) 
 	return databases
 }
 
-// recoveryTargetIn returns the time to recover to: the end of the WAL chain, where lost data would show. A random drill picks any time in the chain,
+// recoveryTimeInWALChain returns the time to recover to: the end of the WAL chain, where lost data would show. A random drill picks any time in the chain,
 // unless other services' data must match that time.
-func (a *drillRun) recoveryTargetIn(chain state.Archive, isOnlyStore bool) time.Time {
+func (a *drillRun) recoveryTimeInWALChain(chain state.Archive, isOnlyStore bool) time.Time {
 	if chain.Chain == "" {
 		return time.Time{}
 	}

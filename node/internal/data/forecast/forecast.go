@@ -24,8 +24,8 @@ const (
 	dumpBytesPerSecond     = 50 << 20             // bytes per second that a database dumps
 )
 
-// correctionLifetime is how long the error of one forecast is applied to later forecasts. It expires because the machine may just have been busy.
-const correctionLifetime = 6 * time.Hour
+// forecastCorrectionLifetime is how long the error of one forecast is applied to later forecasts. It expires because the machine may just have been busy.
+const forecastCorrectionLifetime = 6 * time.Hour
 
 // Refusal is the error for a snapshot that was not started, or was aborted, because it would exceed a limit.
 type Refusal struct {
@@ -106,7 +106,7 @@ func (c *Forecaster) NotePause(component string, f budget.Forecast, took time.Du
 	}
 	c.updateMeasurements(component, func(l *pastMeasurements) {
 		l.slowness = max(slowness, 1)
-		l.correctedUntil = time.Now().Add(correctionLifetime)
+		l.correctedUntil = time.Now().Add(forecastCorrectionLifetime)
 		l.hopeless = wasBrokenOff
 	})
 }
@@ -131,8 +131,8 @@ func (c *Forecaster) BeforeCopy(ctx context.Context, s *state.State, t data.Targ
 	added := int64(p.Grown)
 	f := budget.Forecast{
 		Entries: int64(p.Entries), Bytes: int64(p.Bytes), Partial: p.Partial,
-		Walk:      l.applySlowness(min(p.Walk, time.Duration(p.Entries)*perEntry)), // this first scan may have waited for the disk, so its time is capped
-		BusyBytes: int64(p.Busy.Bytes), BusyRead: l.applySlowness(estimateReadCost(&p.Busy, nil).read),
+		Walk:      l.scaleByMeasuredSlowness(min(p.Walk, time.Duration(p.Entries)*perEntry)), // this first scan may have waited for the disk, so its time is capped
+		BusyBytes: int64(p.Busy.Bytes), BusyRead: l.scaleByMeasuredSlowness(estimateReadCost(&p.Busy, nil).read),
 		NewBytes: int64(p.Changed.Bytes), Copy: p.Walk + changed.read + transferTime(added, storeBytesPerSecond),
 		Growth: int64(float64(added) * changed.compression),
 	}
@@ -153,7 +153,7 @@ func (c *Forecaster) AfterWarmCopy(ctx context.Context, s *state.State, t data.T
 	component := t.Spec.CustodyKey()
 	l := c.measurementsOf(component)
 	f = budget.Forecast{Entries: int64(p.Entries), Bytes: int64(p.Bytes), Partial: p.Partial,
-		Walk: l.applySlowness(p.Walk), BusyBytes: int64(p.Uncloned.Bytes), BusyRead: l.applySlowness(estimateReadCost(&p.Uncloned, nil).read)}
+		Walk: l.scaleByMeasuredSlowness(p.Walk), BusyBytes: int64(p.Uncloned.Bytes), BusyRead: l.scaleByMeasuredSlowness(estimateReadCost(&p.Uncloned, nil).read)}
 	c.updateMeasurements(component, func(l *pastMeasurements) {
 		l.hopeless = budget.RequiredSnapshot().Obstacle(f) == budget.LongPause
 		if !f.IsSmall() {
@@ -164,7 +164,7 @@ func (c *Forecaster) AfterWarmCopy(ctx context.Context, s *state.State, t data.T
 	return f, f.Walk + time.Duration(busyShare*float64(f.BusyRead)), nil
 }
 
-func (l pastMeasurements) applySlowness(d time.Duration) time.Duration {
+func (l pastMeasurements) scaleByMeasuredSlowness(d time.Duration) time.Duration {
 	return time.Duration(l.slowness * float64(d))
 }
 

@@ -17,8 +17,8 @@ const (
 	// maxSamplingTime limits how long samples are read on a slow disk.
 	maxSamplingTime = 500 * time.Millisecond
 
-	assumedReadRate = 500 << 20 // bytes per second
-	timePerFile     = 30 * time.Microsecond
+	assumedReadRate     = 500 << 20 // bytes per second
+	readOverheadPerFile = 30 * time.Microsecond
 )
 
 type readCost struct {
@@ -61,5 +61,5 @@ func estimateReadCost(files *directory.Workload, storedSize func([]byte) int) re
 	if plain > 0 {
 		compression = float64(stored) / float64(plain)
 	}
-	return readCost{transferTime(int64(files.Bytes), rate) + time.Duration(files.Files)*timePerFile, compression}
+	return readCost{transferTime(int64(files.Bytes), rate) + time.Duration(files.Files)*readOverheadPerFile, compression}
 }

@@ -58,7 +58,7 @@ func (v Saver) Save(ctx context.Context, s *state.State, t data.Target, occasion
 		return d, failure
 	}
 	isLost := errors.As(failure, new(*activate.LostError))
-	files, err := rawFiles(ctx, t, failure, occasion)
+	files, err := rawFilesAfterFailedDump(ctx, t, failure, occasion)
 	switch {
 	case (isLost || hasMissingFiles(t)) && (err != nil || isEmptyDir(files.Dir)):
 		return data.Dumped{}, nil
@@ -98,8 +98,8 @@ func IsDamage(err error) bool {
 
 var errNoFiles = errors.New("the old data has no files that could be saved instead of a dump")
 
-// rawFiles returns the directory to save file by file, after the normal dump of the data has failed.
-func rawFiles(ctx context.Context, t data.Target, failure error, occasion Occasion) (activate.Payload, error) {
+// rawFilesAfterFailedDump returns the directory to save file by file, after the normal dump of the data has failed.
+func rawFilesAfterFailedDump(ctx context.Context, t data.Target, failure error, occasion Occasion) (activate.Payload, error) {
 	in := t.Instance
 	module, validates := t.Module.(activate.FileState)
 	_, replicates := t.Module.(activate.Replicator)

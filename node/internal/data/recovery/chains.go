@@ -31,8 +31,8 @@ type pointInTimeSearch struct {
 	seen      []state.Snapshot
 }
 
-// fetchChainCovering copies a WAL chain that covers req.At into the local store, from the cluster or else from a backup remote.
-func (r *Recoverer) fetchChainCovering(ctx context.Context, s *state.State, component string, to state.InstanceSpec, key *[32]byte, req api.CopySnapshotRequest) (state.Snapshot, error) {
+// fetchWALChainForTime copies a WAL chain that covers req.At into the local store, from the cluster or else from a backup remote.
+func (r *Recoverer) fetchWALChainForTime(ctx context.Context, s *state.State, component string, to state.InstanceSpec, key *[32]byte, req api.CopySnapshotRequest) (state.Snapshot, error) {
 	q, trouble := &pointInTimeSearch{Recoverer: r, req: req, component: component, set: s.DataSetOf(component)}, ""
 	q.set.Volume = cmp.Or(q.set.Volume, to.DataVolume()) // the source system may exist only in the backups
 	if req.FromBackup == "" {
@@ -68,7 +68,7 @@ func (r *Recoverer) fetchChainCovering(ctx context.Context, s *state.State, comp
 			return snap, nil
 		}
 	}
-	return state.Snapshot{}, q.notCoveredError(trouble)
+	return state.Snapshot{}, q.timeNotCoveredError(trouble)
 }
 
 // searchRemote downloads a chain that covers the time from one remote. If there is none, it returns a zero snapshot and no error.
@@ -78,7 +78,7 @@ func (q *pointInTimeSearch) searchRemote(ctx context.Context, s *state.State, re
 		return none, err
 	}
 	defer src.close()
-	refs, _ := selectBackups(src.all, q.req.FromBackup) // the same call has just succeeded in openBackup
+	refs, _ := selectBackups(src.all, q.req.FromBackup) // no error is expected here: openBackup has just made the same call successfully
 	backups, err := src.reader.ReadAll(ctx, refs)
 	if err != nil {
 		return none, err
@@ -101,10 +101,10 @@ func (q *pointInTimeSearch) searchRemote(ctx context.Context, s *state.State, re
 	if src.state, err = src.reader.State(ctx, src.backup); err != nil {
 		return none, err
 	}
-	return q.download(ctx, src, snap, key, nil)
+	return q.downloadSnapshot(ctx, src, snap, key, nil)
 }
 
-func (q *pointInTimeSearch) notCoveredError(trouble string) error {
+func (q *pointInTimeSearch) timeNotCoveredError(trouble string) error {
 	system, service, _ := state.SplitCustodyKey(q.component)
 	code, what := api.CodeNotFound, "is not in"
 	if q.req.At.After(time.Now()) {

@@ -26,8 +26,8 @@ func clusterSnapshotCatalog(s *state.State, system string) snapshotCatalog {
 	return o
 }
 
-// choose returns the snapshot that a request selects for an instance in s. The result's Why holds a remark to append to the copy's Why.
-func (o snapshotCatalog) choose(s *state.State, to state.InstanceSpec, req api.CopySnapshotRequest) (state.Snapshot, error) {
+// chooseSnapshot returns the snapshot that a request selects for an instance in s. The result's Why holds a remark to append to the copy's Why.
+func (o snapshotCatalog) chooseSnapshot(s *state.State, to state.InstanceSpec, req api.CopySnapshotRequest) (state.Snapshot, error) {
 	if req.WholeSystem {
 		if err := o.checkCoversWholeSystem(s, req); err != nil {
 			return state.Snapshot{}, err

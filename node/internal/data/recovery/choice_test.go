@@ -22,7 +22,7 @@ func TestWholeSystemLeavesOutOnlyYoungerStores(t *testing.T) {
 		from          snapshotCatalog
 		service, want string
 	}{{before, "old", "copied"}, {before, "new", "left out"}, {after, "old", "refused"}, {after, "new", "refused"}} {
-		_, err := tc.from.choose(c.S, c.Instance(tc.service).InstanceSpec, api.CopySnapshotRequest{System: "default", Service: tc.service, WholeSystem: true})
+		_, err := tc.from.chooseSnapshot(c.S, c.Instance(tc.service).InstanceSpec, api.CopySnapshotRequest{System: "default", Service: tc.service, WholeSystem: true})
 		got := "copied"
 		if e := new(api.Error); errors.As(err, &e) && e.Where == tc.service {
 			got = "left out"

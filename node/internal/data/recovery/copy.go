@@ -33,11 +33,11 @@ func (r *Recoverer) Copy(ctx context.Context, s *state.State, to state.InstanceS
 	var snap state.Snapshot
 	switch {
 	case !req.At.IsZero():
-		snap, err = r.fetchChainCovering(ctx, s, SourceServer(s, system, to), to, key, req)
+		snap, err = r.fetchWALChainForTime(ctx, s, SourceServer(s, system, to), to, key, req)
 	case req.FromBackup != "":
 		snap, err = r.fetchFromBackup(ctx, s, to, key, req)
 	default:
-		if snap, err = clusterSnapshotCatalog(s, system).choose(s, to, req); err == nil {
+		if snap, err = clusterSnapshotCatalog(s, system).chooseSnapshot(s, to, req); err == nil {
 			snap.Remote, err = "", r.cfg.FetchSnapshot(ctx, s, s.WithBackup(snap))
 		}
 	}
@@ -96,7 +96,7 @@ func (r *Recoverer) fetchFromBackup(ctx context.Context, s *state.State, to stat
 		return snap, &api.Error{Code: api.CodeConflict, Message: src.warnings[0],
 			Hint: fmt.Sprintf("The next readable backup is from %s: --from-backup %s", formatTimestamp(src.backup.Time), src.backup.ID)}
 	}
-	if snap, err = (snapshotCatalog{src.state, src.backup.Snapshots, "backup " + src.backup.ID}).choose(s, to, req); err != nil {
+	if snap, err = (snapshotCatalog{src.state, src.backup.Snapshots, "backup " + src.backup.ID}).chooseSnapshot(s, to, req); err != nil {
 		return snap, err
 	}
 	component := snap.CustodyKey()
@@ -112,7 +112,7 @@ func (r *Recoverer) fetchFromBackup(ctx context.Context, s *state.State, to stat
 		snap.Remote = name
 		return snap, nil
 	}
-	return r.download(ctx, src, snap, key, nil)
+	return r.downloadSnapshot(ctx, src, snap, key, nil)
 }
 
 func (r *Recoverer) openBackup(ctx context.Context, s *state.State, cfg state.RemoteConfig, selector string) (*openedBackup, error) {
@@ -141,10 +141,10 @@ func remoteNamed(s *state.State, name string) (state.RemoteConfig, error) {
 	return state.RemoteConfig{}, usageError(fmt.Errorf("--remote must be one of %s", strings.Join(names, ", ")))
 }
 
-// download copies a snapshot from a backup into this node's store. An unencrypted snapshot is encrypted with key, which changes its ids.
-func (r *Recoverer) download(ctx context.Context, src *openedBackup, snap state.Snapshot, key *[32]byte, progress func(done, total int64)) (_ state.Snapshot, err error) {
+// downloadSnapshot copies a snapshot from a backup into this node's store. An unencrypted snapshot is encrypted with key, which changes its ids.
+func (r *Recoverer) downloadSnapshot(ctx context.Context, src *openedBackup, snap state.Snapshot, key *[32]byte, progress func(done, total int64)) (_ state.Snapshot, err error) {
 	if snap.Encrypted {
-		return snap, src.fetch(ctx, r.cfg.Store, snap, progress)
+		return snap, src.fetchSnapshot(ctx, r.cfg.Store, snap, progress)
 	}
 	r.scratch.Lock()
 	defer r.scratch.Unlock()
@@ -153,7 +153,7 @@ func (r *Recoverer) download(ctx context.Context, src *openedBackup, snap state.
 		return snap, err
 	}
 	defer func() { err = errors.Join(err, store.Close(), os.RemoveAll(r.cfg.Scratch)) }()
-	err = src.fetch(ctx, store, snap, progress)
+	err = src.fetchSnapshot(ctx, store, snap, progress)
 	for _, root := range []*string{&snap.ID, &snap.Facts} {
 		if err == nil && *root != "" {
 			*root, err = reencryptTree(ctx, store, r.cfg.Store, *root, snapshotstore.ImportOptions{Key: key})

@@ -115,26 +115,26 @@ func (o *Offline) ExportPart(ctx context.Context, of api.BackedUpSnapshot, path,
 	fitsTwice := !disk.IsFull(disk.RoomFor(scratch, 2*snap.Size))
 	if path != "" || !fitsTwice { // stream only in these cases, because streaming needs more requests
 		if path == "" && progress != nil {
-			w = &countingWriter{Writer: w, total: snap.Size, progress: progress}
+			w = &exportProgressWriter{Writer: w, total: snap.Size, progress: progress}
 		}
-		return o.src.stream(ctx, store, snap, func(from snapshotstore.Contents, root snapshotstore.ID) error {
+		return o.src.streamSnapshot(ctx, store, snap, func(from snapshotstore.Contents, root snapshotstore.ID) error {
 			return volumes.Export(snap, w, func(w io.Writer) error { return from.ExportPart(ctx, root, path, w) })
 		})
 	}
 	snap.Facts = "" // a tar archive contains no Facts, so damage to them must not fail the export
-	if err := o.src.fetch(ctx, store, snap, progress); err != nil {
+	if err := o.src.fetchSnapshot(ctx, store, snap, progress); err != nil {
 		return err
 	}
 	return volumes.Export(snap, w, func(w io.Writer) error { return store.ExportTar(ctx, root, w) })
 }
 
-type countingWriter struct {
+type exportProgressWriter struct {
 	io.Writer
 	done, total int64
 	progress    func(done, total int64)
 }
 
-func (w *countingWriter) Write(b []byte) (int, error) {
+func (w *exportProgressWriter) Write(b []byte) (int, error) {
 	n, err := w.Writer.Write(b)
 	w.done += int64(n)
 	w.progress(min(w.done, w.total), w.total) // capped, because tar headers make the archive larger than the snapshot

@@ -56,7 +56,7 @@ func TestPickTakesABadSnapshotOnlyByNumber(t *testing.T) {
 
 func TestAnOutageIsNoDamage(t *testing.T) {
 	for cause, want := range map[error]bool{remote.ErrUnavailable: false, remote.ErrLogin: false, snapshotstore.ErrNoKey: false, repository.ErrDamaged: true} {
-		if err := errors.Join(&snapshotstore.SourceError{Err: cause}, &snapshotstore.MissingError{}); isDamage(err) != want {
+		if err := errors.Join(&snapshotstore.SourceError{Err: cause}, &snapshotstore.MissingError{}); isBackupDamage(err) != want {
 			t.Errorf("%v: %t", cause, !want)
 		}
 	}
@@ -83,7 +83,7 @@ func TestDownloadOfAnUnencryptedSnapshot(t *testing.T) {
 	store := must(snapshotstore.Open(t.TempDir(), snapshotstore.Options{Keys: [][32]byte{{2}}}))
 	defer store.Close()
 	r := New(Config{Store: store, Scratch: filepath.Join(t.TempDir(), "stage", "scratch")})
-	snap := must(r.download(ctx, src, state.Snapshot{System: "s", Service: "db", Container: "t", ID: fmt.Sprint(root)}, &[32]byte{3}, nil))
+	snap := must(r.downloadSnapshot(ctx, src, state.Snapshot{System: "s", Service: "db", Container: "t", ID: fmt.Sprint(root)}, &[32]byte{3}, nil))
 	var was, is bytes.Buffer
 	if err := errors.Join(old.ExportTar(ctx, root, &was), store.ExportTar(ctx, must(snapshotstore.ParseID(snap.ID)), &is)); err != nil || !bytes.Equal(was.Bytes(), is.Bytes()) {
 		t.Errorf("the copy differs: %v", err)

@@ -8,7 +8,7 @@ import (
 )
 
 // certificateCommands returns the commands that restore the TLS certificates. They run before the systems, which would otherwise order new ones.
-func (t *siteRecovery) certificateCommands(s *state.State) ([]state.Command, error) {
+func (t *clusterRecovery) certificateCommands(s *state.State) ([]state.Command, error) {
 	var systems []string
 	for _, sys := range t.out.Systems {
 		if sys.Action == api.RecoveryCreate {
@@ -19,17 +19,17 @@ func (t *siteRecovery) certificateCommands(s *state.State) ([]state.Command, err
 	if own := certificates.Settings(s).Directory; s.Cluster.Issuers.Settings.Revision != 0 && old.Certificates.Len() > 0 {
 		t.warn("this cluster keeps its own DNS hooks and certificate settings, with the ACME directory %s", own)
 	}
-	return certificates.Recovered(old, s, t.src.reader.ManagersKeys, t.keyring(), systems)
+	return certificates.Recovered(old, s, t.src.reader.ManagersKeys, t.managersKeyring(), systems)
 }
 
 // alertReceiverCommands returns the commands that restore the backup's alert receivers, muted. A trial recovery must not page anybody, or send the
 // original cluster's heartbeat.
-func (t *siteRecovery) alertReceiverCommands(s *state.State) (cmds []state.Command, _ error) {
+func (t *clusterRecovery) alertReceiverCommands(s *state.State) (cmds []state.Command, _ error) {
 	if timing := t.src.state.Cluster.AlertTiming; s.Cluster.AlertTiming == (state.AlertTiming{}) && timing != s.Cluster.AlertTiming {
 		cmds = append(cmds, state.ConfigureAlerts{Timing: timing})
 	}
 	for name, old := range t.src.state.Receivers.All() {
-		switch r, err := alerts.Recovered(old, t.src.reader.ManagersKeys, t.keyring()); {
+		switch r, err := alerts.Recovered(old, t.src.reader.ManagersKeys, t.managersKeyring()); {
 		case s.Receivers.Has(name):
 		case api.CodeOf(err) == api.CodeNoQuorum: // temporary: the receiver's secret can be encrypted once there is a quorum
 			return nil, err

@@ -52,7 +52,7 @@ type Recoverer struct {
 // New returns a Recoverer.
 func New(cfg Config) *Recoverer { return &Recoverer{cfg: cfg, running: make(chan struct{}, 1)} }
 
-type siteRecovery struct {
+type clusterRecovery struct {
 	*Recoverer
 	req      api.SiteRecoveryRequest
 	by       string
@@ -71,7 +71,7 @@ func (r *Recoverer) Site(ctx context.Context, req api.SiteRecoveryRequest, by st
 			return api.SiteRecovery{}, ctx.Err()
 		}
 	}
-	t := &siteRecovery{Recoverer: r, req: req, by: by, progress: progress}
+	t := &clusterRecovery{Recoverer: r, req: req, by: by, progress: progress}
 	err := t.run(ctx)
 	return t.out, err
 }
@@ -79,7 +79,7 @@ func (r *Recoverer) Site(ctx context.Context, req api.SiteRecoveryRequest, by st
 // managerKeysTimeout is how long a recovery waits for a newly joined manager to receive the cluster's keys.
 const managerKeysTimeout = 15 * time.Second
 
-func (t *siteRecovery) run(ctx context.Context) error {
+func (t *clusterRecovery) run(ctx context.Context) error {
 	s, err := t.cfg.Replica.Read(ctx)
 	if err != nil {
 		return err
@@ -96,7 +96,7 @@ func (t *siteRecovery) run(ctx context.Context) error {
 		return err
 	}
 	defer t.src.close()
-	if err := t.preview(s); err != nil {
+	if err := t.planAllSystems(s); err != nil {
 		return err
 	}
 	setup, err := t.clusterSetupCommands(s)
@@ -120,15 +120,15 @@ func (t *siteRecovery) run(ctx context.Context) error {
 	return nil
 }
 
-func (t *siteRecovery) keyring() keyring.Keyring {
+func (t *clusterRecovery) managersKeyring() keyring.Keyring {
 	return keyring.New(t.cfg.Replica.State, t.cfg.ManagersKeys)
 }
 
-func (t *siteRecovery) checkCanEncryptSecrets(s *state.State) error {
+func (t *clusterRecovery) checkCanEncryptSecrets(s *state.State) error {
 	if s.Version < state.RecoverVersion {
 		return &api.Error{Code: api.CodeConflict, Message: "a node runs an older release that cannot recover from a backup", Hint: "Upgrade every node first."}
 	}
-	if _, err := t.keyring().Ready(); err != nil {
+	if _, err := t.managersKeyring().Ready(); err != nil {
 		return &api.Error{Code: api.CodeConflict, Message: "this node cannot encrypt secrets: " + err.Error(), Hint: "Try again on the leader; see isonomia members."}
 	}
 	return nil
@@ -148,8 +148,8 @@ func sourceBackupIDs(s *state.State) (ids []string) {
 	return ids
 }
 
-// preview plans the recovery of each system, against the State that recovering the earlier systems would produce.
-func (t *siteRecovery) preview(s *state.State) (err error) {
+// planAllSystems plans the recovery of each system, against the State that recovering the earlier systems would produce.
+func (t *clusterRecovery) planAllSystems(s *state.State) (err error) {
 	old := t.src.state
 	if old.Cluster.ID == s.Cluster.ID {
 		return &api.Error{Code: api.CodeConflict, Message: "that is a backup of this cluster, and recover --from is for a new cluster",
@@ -166,7 +166,7 @@ func (t *siteRecovery) preview(s *state.State) (err error) {
 		switch {
 		case sourceBackupID(s, name) == t.src.backup.ID:
 			sys.Action, sys.Services = api.RecoveryResume, incompleteServices(s, old, name)
-			t.addObstacles(s, &sys)
+			t.recordPlacementObstacles(s, &sys)
 		case s.Systems.Has(name):
 			sys.Action, sys.Reason = api.RecoveryRefuse, "this cluster already has a system of that name, which is left unchanged"
 		default:
@@ -204,12 +204,12 @@ func chosenSystems(old *state.State, named []string) ([]string, error) {
 
 // clusterSetupCommands returns the commands that restore cluster-wide settings, such as remotes and certificates. They run before the first system is
 // created. A repeated recovery that creates no system skips them, and so keeps the operator's later changes.
-func (t *siteRecovery) clusterSetupCommands(s *state.State) ([]state.Command, error) {
+func (t *clusterRecovery) clusterSetupCommands(s *state.State) ([]state.Command, error) {
 	if len(t.out.Systems) > 0 && !slices.ContainsFunc(t.out.Systems, func(sys api.RecoveredSystem) bool { return sys.Action == api.RecoveryCreate }) {
 		return nil, nil
 	}
 	old := t.src.state
-	if t.out.AdoptsKey = !needsOwnKey(s); !t.out.AdoptsKey && s.Cluster.Recovery.Recipient != t.src.key.Recipient {
+	if t.out.AdoptsKey = !isRecoveryKeyInUse(s); !t.out.AdoptsKey && s.Cluster.Recovery.Recipient != t.src.key.Recipient {
 		t.warn("this cluster is in use, and keeps its own recovery key: keep both that key and the backup's key")
 	}
 	if t.src.key.Recipient == old.Cluster.Recovery.Replaced.Recipient {
@@ -221,7 +221,7 @@ func (t *siteRecovery) clusterSetupCommands(s *state.State) ([]state.Command, er
 	if n := old.APITokens.Len(); n > 0 {
 		t.warn("the API tokens (%d) are not recovered: create new ones", n)
 	}
-	remotes, err := t.src.reader.Recovered(old, t.keyring(), time.Now().UTC())
+	remotes, err := t.src.reader.Recovered(old, t.managersKeyring(), time.Now().UTC())
 	if err != nil {
 		return nil, err
 	}
@@ -244,8 +244,8 @@ func (t *siteRecovery) clusterSetupCommands(s *state.State) ([]state.Command, er
 	return cmds, nil
 }
 
-// needsOwnKey reports whether the cluster's current recovery key is already in use, and so must not be replaced by the backup's key.
-func needsOwnKey(s *state.State) bool {
+// isRecoveryKeyInUse reports whether the cluster's current recovery key is already in use, and so must not be replaced by the backup's key.
+func isRecoveryKeyInUse(s *state.State) bool {
 	for _, r := range s.Remotes.All() {
 		if r.Writable() {
 			return true
@@ -254,12 +254,12 @@ func needsOwnKey(s *state.State) bool {
 	return s.Systems.Len() > 0 && !s.Cluster.Recovery.Confirmed.IsZero()
 }
 
-func (t *siteRecovery) warn(format string, args ...any) {
+func (t *clusterRecovery) warn(format string, args ...any) {
 	t.out.Warnings = append(t.out.Warnings, fmt.Sprintf(format, args...))
 }
 
 // propose commits the commands, and waits until this node's State reflects them.
-func (t *siteRecovery) propose(ctx context.Context, cmds ...state.Command) error {
+func (t *clusterRecovery) propose(ctx context.Context, cmds ...state.Command) error {
 	if len(cmds) == 0 {
 		return nil
 	}

@@ -95,7 +95,7 @@ func selectAndReadBackup(ctx context.Context, reader *backup.Reader, selector st
 		if src.backup, err = reader.Backup(ctx, ref); err == nil {
 			src.state, err = reader.State(ctx, src.backup)
 		}
-		if !isDamage(err) && !errors.Is(err, repository.ErrUnknownKey) {
+		if !isBackupDamage(err) && !errors.Is(err, repository.ErrUnknownKey) {
 			break
 		}
 		src.warnings = append(src.warnings, fmt.Sprintf("backup %s of %s is skipped: %v", ref.ID, formatTimestamp(ref.Time), err))
@@ -132,8 +132,8 @@ func selectBackups(all []repository.BackupRef, selector string) ([]repository.Ba
 	return found, nil
 }
 
-// isDamage reports whether the remote is reachable but the requested data is damaged or missing. Only then may older data be used instead.
-func isDamage(err error) bool {
+// isBackupDamage reports whether the remote is reachable but the requested data is damaged or missing. Only then may older data be used instead.
+func isBackupDamage(err error) bool {
 	if errors.Is(err, remote.ErrUnavailable) || errors.Is(err, remote.ErrCapped) || errors.Is(err, remote.ErrMissing) {
 		return false
 	}
@@ -184,8 +184,8 @@ func (s *openedBackup) openStore(dir string) (*snapshotstore.Store, error) {
 	return snapshotstore.Open(dir, opts)
 }
 
-// fetch copies a snapshot into a store. progress may be nil.
-func (s *openedBackup) fetch(ctx context.Context, into *snapshotstore.Store, snap state.Snapshot, progress func(done, total int64)) error {
+// fetchSnapshot copies a snapshot into a store. progress may be nil.
+func (s *openedBackup) fetchSnapshot(ctx context.Context, into *snapshotstore.Store, snap state.Snapshot, progress func(done, total int64)) error {
 	keys := s.reader.SnapshotKeys(s.state, snap.CustodyKey())
 	if err := into.UseStateKeys(keys...); err != nil {
 		return err

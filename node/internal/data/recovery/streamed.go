@@ -23,8 +23,8 @@ func (r *Recoverer) remoteToKeepSnapshotOn(src *openedBackup, snap state.Snapsho
 	return src.reader.NameIn(s)
 }
 
-// stream calls use with a snapshot whose file contents are read directly from the remote. Only its directory structure is put into the store.
-func (s *openedBackup) stream(ctx context.Context, store *snapshotstore.Store, snap state.Snapshot, use func(snapshotstore.Contents, snapshotstore.ID) error) error {
+// streamSnapshot calls use with a snapshot whose file contents are read directly from the remote. Only its directory structure is put into the store.
+func (s *openedBackup) streamSnapshot(ctx context.Context, store *snapshotstore.Store, snap state.Snapshot, use func(snapshotstore.Contents, snapshotstore.ID) error) error {
 	root, err := snapshotstore.ParseID(snap.ID)
 	if err != nil {
 		return err
@@ -43,15 +43,15 @@ func (s *openedBackup) stream(ctx context.Context, store *snapshotstore.Store, s
 }
 
 // downloadOrVerify downloads a snapshot for a recovery. If it does not fit, it is only read, so that damage shows before its system is created.
-func (t *siteRecovery) downloadOrVerify(ctx context.Context, snap state.Snapshot, key *[32]byte, progress func(done, total int64)) (state.Snapshot, error) {
+func (t *clusterRecovery) downloadOrVerify(ctx context.Context, snap state.Snapshot, key *[32]byte, progress func(done, total int64)) (state.Snapshot, error) {
 	var all int64
 	for _, other := range t.src.backup.Snapshots {
 		all += other.Size
 	}
 	if snap.Remote = t.remoteToKeepSnapshotOn(t.src, snap, all); snap.Remote == "" {
-		return t.download(ctx, t.src, snap, key, progress)
+		return t.downloadSnapshot(ctx, t.src, snap, key, progress)
 	}
-	return snap, t.src.stream(ctx, t.cfg.Store, snap, func(from snapshotstore.Contents, root snapshotstore.ID) error {
+	return snap, t.src.streamSnapshot(ctx, t.cfg.Store, snap, func(from snapshotstore.Contents, root snapshotstore.ID) error {
 		return from.ReadThrough(ctx, root, func(done int64) { progress(done, snap.Size) })
 	})
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // planSystem describes a system's recovery in sys, and returns the commands that perform it, or none if the recovery is refused.
-func (t *siteRecovery) planSystem(s *state.State, sys *api.RecoveredSystem, snaps []state.Snapshot) []state.Command {
+func (t *clusterRecovery) planSystem(s *state.State, sys *api.RecoveredSystem, snaps []state.Snapshot) []state.Command {
 	p, diags := plan.Recovery{State: s, Old: t.src.state, System: sys.Name, Backup: t.src.backup.ID, Snapshots: snaps, Nodes: t.out.Nodes,
 		Holder: t.cfg.Node, AllowEmpty: t.req.AllowEmpty, Parse: t.cfg.Parse, At: time.Now().UTC()}.Run()
 	if diags.HasErrors() {
@@ -29,7 +29,7 @@ func (t *siteRecovery) planSystem(s *state.State, sys *api.RecoveredSystem, snap
 	values, warnings := t.secretsToRestore(s, sys.Name)
 	sys.Services, sys.Secrets, sys.Warnings = []api.RecoveredService{}, len(values), slices.Concat(sys.Warnings, p.Warnings, warnings, t.warnAboutLostUndeployedData(sys.Name, p.Services))
 	for _, service := range p.Services {
-		service.Notes = append(service.Notes, drillNotes(t.src.state.Drills.At(state.CustodyKey(sys.Name, service.Name, service.Type)))...)
+		service.Notes = append(service.Notes, failedDrillNotes(t.src.state.Drills.At(state.CustodyKey(sys.Name, service.Name, service.Type)))...)
 		sys.Services = append(sys.Services, describeService(s, service))
 	}
 	for _, name := range state.SortedKeys(p.Draft.Packages) {
@@ -45,12 +45,12 @@ func (t *siteRecovery) planSystem(s *state.State, sys *api.RecoveredSystem, snap
 	p.Draft.ID, p.Draft.By = rand.Text(), t.by
 	cmds := append(buildRecordCommands(t.src.state, p.Draft.Packages), p.Plan.Commands(p.Draft)...)
 	then, _ := state.Apply(s, s.Index+1, cmds)
-	t.addObstacles(then, sys)
+	t.recordPlacementObstacles(then, sys)
 	return cmds
 }
 
-// addObstacles records in sys which of its services cannot be placed, or cannot commit writes, on the nodes of s.
-func (t *siteRecovery) addObstacles(s *state.State, sys *api.RecoveredSystem) {
+// recordPlacementObstacles records in sys which of its services cannot be placed, or cannot commit writes, on the nodes of s.
+func (t *clusterRecovery) recordPlacementObstacles(s *state.State, sys *api.RecoveredSystem) {
 	unplaced, blocked := plan.Unplaced(t.cfg.Parse, s, sys.Name), plan.CannotCommit(t.cfg.Parse, s, sys.Name)
 	for _, name := range state.SortedKeys(blocked) {
 		if !slices.ContainsFunc(sys.Services, func(x api.RecoveredService) bool { return x.Name == name }) { // a repeated recovery lists only incomplete services, so add this one
@@ -75,7 +75,7 @@ func describeService(s *state.State, of plan.RecoveredService) api.RecoveredServ
 	return out
 }
 
-func (t *siteRecovery) warnAboutLostUndeployedData(system string, deployed []plan.RecoveredService) (warnings []string) {
+func (t *clusterRecovery) warnAboutLostUndeployedData(system string, deployed []plan.RecoveredService) (warnings []string) {
 	for component := range t.src.state.Custody.Prefix(system + "/") {
 		_, name, _ := state.SplitCustodyKey(component)
 		if !state.IsMirror(component) && len(t.src.backup.SnapshotsOf(plan.BackedUpIn(t.src.state, component))) == 0 && !slices.ContainsFunc(deployed, func(s plan.RecoveredService) bool { return s.Name == name }) {
@@ -104,8 +104,8 @@ func incompleteServices(s, old *state.State, system string) []api.RecoveredServi
 	return lacking
 }
 
-// drillNotes describes a service's failed restore drills. Such data may load and still be wrong, which only the user can judge.
-func drillNotes(d state.Drills) (notes []string) {
+// failedDrillNotes describes a service's failed restore drills. Such data may load and still be wrong, which only the user can judge.
+func failedDrillNotes(d state.Drills) (notes []string) {
 	for _, remote := range state.SortedKeys(d.Remotes) {
 		last, passed := d.Remotes[remote].Judged, d.Remotes[remote].Passed
 		if last.Verdict != state.DrillFailed && last.Verdict != state.DrillShrunk {
@@ -135,7 +135,7 @@ func buildRecordCommands(old *state.State, packages map[string]string) (cmds []s
 const secretsAuthor = "isonomia recover"
 
 // secretsToRestore returns a system's secret values from the backup, except for secrets that a user has already set in s.
-func (t *siteRecovery) secretsToRestore(s *state.State, system string) (values []api.SecretRequest, warnings []string) {
+func (t *clusterRecovery) secretsToRestore(s *state.State, system string) (values []api.SecretRequest, warnings []string) {
 	for key, secret := range t.src.state.Secrets.Prefix(state.SecretKey(system, "")) {
 		if have, set := s.Secrets.Get(key); set && have.Newest().By != secretsAuthor {
 			warnings = append(warnings, fmt.Sprintf("secret %s keeps the value that it has in this cluster", secret.Name))
@@ -148,10 +148,10 @@ func (t *siteRecovery) secretsToRestore(s *state.State, system string) (values [
 	return values, warnings
 }
 
-func (t *siteRecovery) recoverSystem(ctx context.Context, sys *api.RecoveredSystem) (err error) {
+func (t *clusterRecovery) recoverSystem(ctx context.Context, sys *api.RecoveredSystem) (err error) {
 	switch sys.Action {
 	case api.RecoveryCreate:
-		sys.Warnings = nil // create plans again, with the data that was really downloaded
+		sys.Warnings = nil // createSystem plans again, with the data that was really downloaded
 		err = t.createSystem(ctx, sys)
 	case api.RecoveryResume:
 		err = t.resumeSystem(ctx, sys)
@@ -164,7 +164,7 @@ func (t *siteRecovery) recoverSystem(ctx context.Context, sys *api.RecoveredSyst
 }
 
 // createSystem downloads all data and packages of a system, and only then commits the system to the Raft log.
-func (t *siteRecovery) createSystem(ctx context.Context, sys *api.RecoveredSystem) error {
+func (t *clusterRecovery) createSystem(ctx context.Context, sys *api.RecoveredSystem) error {
 	var snaps []state.Snapshot
 	for component := range t.src.state.Custody.Prefix(sys.Name + "/") {
 		got, err := t.fetchServiceSnapshots(ctx, sys, component)
@@ -193,7 +193,7 @@ func (t *siteRecovery) createSystem(ctx context.Context, sys *api.RecoveredSyste
 	return err
 }
 
-func (t *siteRecovery) setSecrets(ctx context.Context, system string) (*state.State, error) {
+func (t *clusterRecovery) setSecrets(ctx context.Context, system string) (*state.State, error) {
 	for values, _ := t.secretsToRestore(t.cfg.Replica.State(), system); ; values = values[1:] {
 		s, err := t.cfg.Replica.Read(ctx)
 		switch {
@@ -211,7 +211,7 @@ func (t *siteRecovery) setSecrets(ctx context.Context, system string) (*state.St
 }
 
 // fetchServiceSnapshots downloads a service's usable snapshots, and returns its snapshots in the backup except for those found damaged.
-func (t *siteRecovery) fetchServiceSnapshots(ctx context.Context, sys *api.RecoveredSystem, component string) ([]state.Snapshot, error) {
+func (t *clusterRecovery) fetchServiceSnapshots(ctx context.Context, sys *api.RecoveredSystem, component string) ([]state.Snapshot, error) {
 	snaps, fetched := t.src.backup.SnapshotsOf(component), map[uint64]bool{}
 	if len(snaps) == 0 {
 		return nil, nil
@@ -232,7 +232,7 @@ func (t *siteRecovery) fetchServiceSnapshots(ctx context.Context, sys *api.Recov
 		i := slices.IndexFunc(snaps, func(x state.Snapshot) bool { return x.Generation == next.Generation })
 		fetched[next.Generation] = true
 		snaps[i], err = t.downloadOrVerify(ctx, next, key, t.startProgressReport(fmt.Sprintf("snapshot %d of %s/%s", next.Generation, sys.Name, next.Service)))
-		if isDamage(err) {
+		if isBackupDamage(err) {
 			snaps, sys.Warnings = slices.Delete(snaps, i, i+1), append(sys.Warnings, "left out: "+err.Error())
 		} else if err != nil {
 			return nil, err
@@ -241,7 +241,7 @@ func (t *siteRecovery) fetchServiceSnapshots(ctx context.Context, sys *api.Recov
 }
 
 // fetchPackages downloads a system's packages. A damaged package is only a warning: unlike data, a new deploy can replace it.
-func (t *siteRecovery) fetchPackages(ctx context.Context, sys *api.RecoveredSystem, in state.Intent) error {
+func (t *clusterRecovery) fetchPackages(ctx context.Context, sys *api.RecoveredSystem, in state.Intent) error {
 	seen := map[string]bool{}
 	for _, name := range state.SortedKeys(in.Packages) {
 		tree := in.Packages[name]
@@ -250,7 +250,7 @@ func (t *siteRecovery) fetchPackages(ctx context.Context, sys *api.RecoveredSyst
 		}
 		seen[tree] = true
 		err := t.src.reader.Fetch(ctx, t.cfg.Store, backup.PackagesScope, tree, snapshotstore.FetchOptions{Progress: t.startProgressReport("the package of " + sys.Name + "/" + name)})
-		if isDamage(err) {
+		if isBackupDamage(err) {
 			sys.Warnings = append(sys.Warnings, fmt.Sprintf("the package of %s is damaged, so deploy it again: %v", name, err))
 		} else if err != nil {
 			return fmt.Errorf("the package of %s: %w", name, err)
@@ -260,7 +260,7 @@ func (t *siteRecovery) fetchPackages(ctx context.Context, sys *api.RecoveredSyst
 }
 
 // resumeSystem downloads again the data that has not reached its services yet, because the node that first downloaded it may be gone.
-func (t *siteRecovery) resumeSystem(ctx context.Context, sys *api.RecoveredSystem) error {
+func (t *clusterRecovery) resumeSystem(ctx context.Context, sys *api.RecoveredSystem) error {
 	s := t.cfg.Replica.State()
 	in, _ := s.Intent(sys.Name, s.Systems.At(sys.Name).Intent)
 	if err := t.fetchPackages(ctx, sys, in); err != nil {
@@ -284,7 +284,7 @@ func (t *siteRecovery) resumeSystem(ctx context.Context, sys *api.RecoveredSyste
 	return nil
 }
 
-func (t *siteRecovery) startProgressReport(what string) func(done, total int64) {
+func (t *clusterRecovery) startProgressReport(what string) func(done, total int64) {
 	t.progress(api.RecoveryEvent{Fetching: what})
 	return func(done, total int64) { t.progress(api.RecoveryEvent{Fetching: what, Done: done, Total: total}) }
 }

@@ -91,7 +91,7 @@ func (s *site) newFake(node string, role engine.Role) *fake {
 		}
 		return map[string]*fake{"id-n1": s.n1, "id-n2": s.n2}[to].manager.Answer(ctx, node, q)
 	}
-	f.replica = &replicaLoop{controlLoop: f.manager.newLoop(s.component)}
+	f.replica = &replicaLoop{controlLoop: f.manager.newControlLoop(s.component)}
 	return f
 }
 

@@ -14,9 +14,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/disk"
 )
 
-// repair asks the primary for its history, diagnoses why the replica's data is not in sync, and applies the remedy.
-func (r *replicaLoop) repair(ctx context.Context, s *state.State, standby engine.Server, seen engine.Symptoms) error {
-	offer, err := r.requestOffer(ctx, s, seen)
+// repairReplica asks the primary for its history, diagnoses why the replica's data is not in sync, and applies the remedy.
+func (r *replicaLoop) repairReplica(ctx context.Context, s *state.State, standby engine.Server, seen engine.Symptoms) error {
+	offer, err := r.requestPrimaryHistory(ctx, s, seen)
 	if err != nil || r.cfg.Offline() { // a lack of progress is not the standby's fault while the primary is unreachable
 		r.history.progress.Since = time.Now()
 	}
@@ -34,8 +34,8 @@ func (r *replicaLoop) repair(ctx context.Context, s *state.State, standby engine
 		r.history.misreads = 0
 	}
 	switch {
-	case d.Remedy == engine.Follow && r.history.misreads >= maxFailures: // the standby may be running from its cache; a restart shows whether the data is damaged
-		return cmp.Or(r.stop(ctx), fmt.Errorf("the replica's data cannot be read: %w", d.Unreadable))
+	case d.Remedy == engine.Follow && r.history.misreads >= maxStandbyFailuresUnreported: // the standby may be running from its cache; a restart shows whether the data is damaged
+		return cmp.Or(r.stopStandby(ctx), fmt.Errorf("the replica's data cannot be read: %w", d.Unreadable))
 	case d.Remedy == engine.Follow && seen.Replay.Streaming:
 		r.problem = ""
 		return nil
@@ -43,9 +43,9 @@ func (r *replicaLoop) repair(ctx context.Context, s *state.State, standby engine
 		up := r.primaryAddress(s)
 		return transientError{fmt.Errorf("the replica receives no WAL stream from %s, at %s port %d: check the firewalls, and the replica's log", s.NodeName(r.task.primary), up.Host, up.Port)}
 	case d.Remedy == engine.Follow: // the standby is replaying WAL that it has already received
-		r.history.errorStreak = errorStreak{}
+		r.history.errorStreak = transientErrorStreak{}
 		return nil
-	case d.Unreadable != nil && r.history.misreads < maxFailures: // one failed read is no proof of damage
+	case d.Unreadable != nil && r.history.misreads < maxStandbyFailuresUnreported: // one failed read is no proof of damage
 		return transientError{d.Unreadable}
 	case d.Remedy == engine.Rewind && !r.history.checkpointed:
 		// pg_rewind reads the primary's timeline from its last checkpoint. A checkpoint may delete WAL, so diagnose again afterwards.
@@ -55,7 +55,7 @@ func (r *replicaLoop) repair(ctx context.Context, s *state.State, standby engine
 		r.history.checkpointed = true
 		return nil
 	case d.Broken && r.history.cloned && d.Related:
-		if r.history.crashes >= maxFailures {
+		if r.history.crashes >= maxStandbyFailuresUnreported {
 			return nil // the error from the standby's crash is more informative
 		}
 		_, service, _ := state.SplitCustodyKey(r.component)
@@ -63,11 +63,11 @@ func (r *replicaLoop) repair(ctx context.Context, s *state.State, standby engine
 	case time.Now().Before(r.history.copyAfter):
 		return nil
 	default:
-		return r.backOffAfterFailure(r.rebuild(ctx, s, standby, seen.Role, offer.Lineage, d))
+		return r.backOffAfterFailure(r.rebuildReplicaData(ctx, s, standby, seen.Role, offer.Lineage, d))
 	}
 }
 
-func (r *replicaLoop) requestOffer(ctx context.Context, s *state.State, seen engine.Symptoms) (engine.Offer, error) {
+func (r *replicaLoop) requestPrimaryHistory(ctx context.Context, s *state.State, seen engine.Symptoms) (engine.Offer, error) {
 	var a Answer
 	err := errors.New("the primary is not running")
 	if server, _ := reconcile.ReplicatedServer(s, r.component); server.Node == r.task.primary && server.Phase == state.Active {
@@ -89,16 +89,16 @@ func (r *replicaLoop) backOffAfterFailure(err error) error {
 		return err
 	}
 	r.history.failures++
-	r.history.copyAfter = time.Now().Add(min(reconcile.Backoff(r.history.failures), maxCopyBackoff))
-	if r.history.failures < maxFailures && !disk.IsFull(err) {
+	r.history.copyAfter = time.Now().Add(min(reconcile.Backoff(r.history.failures), maxCloneOrRewindBackoff))
+	if r.history.failures < maxStandbyFailuresUnreported && !disk.IsFull(err) {
 		r.cfg.Log.Info("making a replica of a database server failed", "server", r.component, "err", err)
 		return transientError{err}
 	}
 	return err
 }
 
-// rebuild demotes, rewinds or clones the data. It changes the data only after the Raft log has confirmed that this node is a replica and not in sync.
-func (r *replicaLoop) rebuild(ctx context.Context, s *state.State, standby engine.Server, role engine.Role, lineage string, d engine.Diagnosis) error {
+// rebuildReplicaData demotes, rewinds or clones the data. It changes the data only after the Raft log has confirmed that this node is a replica and not in sync.
+func (r *replicaLoop) rebuildReplicaData(ctx context.Context, s *state.State, standby engine.Server, role engine.Role, lineage string, d engine.Diagnosis) error {
 	if d.Remedy == engine.Clone {
 		if err := r.checkDiskSpaceForClone(ctx, standby); err != nil {
 			return err
@@ -107,7 +107,7 @@ func (r *replicaLoop) rebuild(ctx context.Context, s *state.State, standby engin
 			return transientError{fmt.Errorf("the replica's node cannot get the encryption key for the snapshots: %w", err)}
 		}
 	}
-	if err := r.stopAndMarkAsync(ctx, s); err != nil {
+	if err := r.stopAndMarkOutOfSync(ctx, s); err != nil {
 		return err
 	}
 	r.reportPortAndProblem(ctx)
@@ -140,11 +140,11 @@ func valueOfOldData(d engine.Diagnosis) Worth {
 }
 
 func (r *replicaLoop) checkDiskSpaceForClone(ctx context.Context, standby engine.Server) error {
-	a, err := r.ask(ctx, r.task.primary, checkpointTimeout, Question{Kind: askSize, Component: r.component})
+	a, err := r.ask(ctx, r.task.primary, checkpointTimeout, Question{Kind: askDataSize, Component: r.component})
 	if err != nil {
 		return transientError{fmt.Errorf("the primary did not report the size of its data: %w", err)}
 	}
-	if err := r.stop(ctx); err != nil { // a clone started before the agent restarted may still be writing
+	if err := r.stopStandby(ctx); err != nil { // a clone started before the agent restarted may still be writing
 		return err
 	}
 	if err := standby.DropCopy(); err != nil {
@@ -160,8 +160,8 @@ func (r *replicaLoop) checkDiskSpaceForClone(ctx context.Context, standby engine
 func (r *replicaLoop) cloneOrRewind(ctx context.Context, s *state.State, standby engine.Server, lineage string, d engine.Diagnosis) error {
 	progress := func(done, total int64) {
 		r.withLock(func() { r.clone = Clone{r.component, done, total} })
-		if done > 0 && r.history.errorStreak != (errorStreak{}) { // without this reset, a long copy would be reported as stalled
-			r.history.errorStreak = errorStreak{}
+		if done > 0 && r.history.errorStreak != (transientErrorStreak{}) { // without this reset, a long copy would be reported as stalled
+			r.history.errorStreak = transientErrorStreak{}
 			r.reportPortAndProblem(ctx)
 		}
 	}
@@ -176,6 +176,6 @@ func (r *replicaLoop) cloneOrRewind(ctx context.Context, s *state.State, standby
 		return fmt.Errorf("the replica cannot be %s: %w", did, err)
 	}
 	r.history, r.problem = repairHistory{since: time.Now(), rewound: true, cloned: d.Remedy == engine.Clone}, ""
-	r.emit(kind, r.component, "the replica on %s was %s from %s in %v: %s", s.NodeName(r.cfg.Node), did, s.NodeName(r.task.primary), time.Since(began).Round(time.Millisecond), d.Why)
+	r.emitEvent(kind, r.component, "the replica on %s was %s from %s in %v: %s", s.NodeName(r.cfg.Node), did, s.NodeName(r.task.primary), time.Since(began).Round(time.Millisecond), d.Why)
 	return nil
 }

@@ -42,12 +42,12 @@ type MirrorConfig struct {
 }
 
 const (
-	pairRecordFile    = "pair.json"
-	pairRecordVersion = 1
+	mirrorCopyRecordFile    = "pair.json"
+	mirrorCopyRecordVersion = 1
 )
 
-// pairRecord is what a node stores on disk about its copy of a mirror, in the file pairRecordFile.
-type pairRecord struct {
+// mirrorCopyRecord is what a node stores on disk about its copy of a mirror, in the file mirrorCopyRecordFile.
+type mirrorCopyRecord struct {
 	Version int `json:"version"`
 	reconcile.MirrorNotes
 	// Secret is generated anew for each partner node. If two copies have the same secret, DRBD knows which of their blocks differ.
@@ -67,10 +67,10 @@ type mirror struct {
 	inUse sync.RWMutex // read-locked by Keep, to postpone the disk's deletion
 
 	pairRecordMu sync.Mutex
-	cachedRecord atomic.Pointer[pairRecord] // nil until the file has been read
+	cachedRecord atomic.Pointer[mirrorCopyRecord] // nil until the file has been read
 
 	writeGuard
-	followerState
+	mirrorRetryState
 	room       atomic.Pointer[Room]
 	comparison atomic.Pointer[health.Comparison] // nil if no comparison is running
 	mountError atomic.Pointer[string]            // the error, if the last mount attempt found the disk damaged or missing
@@ -83,7 +83,7 @@ func (m *Manager) mirrorFor(component string) *mirror {
 	if m.mirrors[component] == nil {
 		system, _, _ := state.SplitCustodyKey(component)
 		disk := drbd.Disk{Dir: m.cfg.StateDir(component), Name: hashedResourceName(m.cfg.Node, system)}
-		m.mirrors[component] = &mirror{controlLoop: m.newLoop(component), system: system, disk: disk}
+		m.mirrors[component] = &mirror{controlLoop: m.newControlLoop(component), system: system, disk: disk}
 	}
 	return m.mirrors[component]
 }
@@ -129,7 +129,7 @@ func (x *mirror) run(ctx context.Context) {
 	tasks.Go(func() { x.watchPrimary(ctx) })
 	tasks.Go(func() { x.prefetchPackages(ctx) })
 	tasks.Go(func() { x.runComparisons(ctx) })
-	go x.monitorFreeSpace(ctx) // not waited for: blocked writes could keep it from ever returning
+	go x.monitorFreeSpace(ctx) // nothing waits for this goroutine: blocked writes could keep it from ever returning
 	for ctx.Err() == nil {
 		x.reportProblem(ctx, x.reconcileOnce(ctx))
 		wait.For(ctx, idlePollInterval, x.wake)
@@ -156,7 +156,7 @@ func (x *mirror) reconcileOnce(ctx context.Context) error {
 	}
 }
 
-var diskStates = map[drbd.DiskState]reconcile.DiskState{
+var diskStateByDRBDState = map[drbd.DiskState]reconcile.DiskState{
 	drbd.Unknown: reconcile.DiskPartial, drbd.Diskless: reconcile.DiskFailed, drbd.Inconsistent: reconcile.DiskPartial,
 	drbd.Outdated: reconcile.DiskWhole, drbd.Consistent: reconcile.DiskWhole, drbd.UpToDate: reconcile.DiskCurrent,
 }
@@ -167,14 +167,14 @@ func (x *mirror) observeCopy() (reconcile.MirrorCopy, error) {
 }
 
 func (x *mirror) observeCopyAndTraffic() (reconcile.MirrorCopy, drbd.Traffic, error) {
-	n, err := x.readPairRecord()
+	n, err := x.readCopyRecord()
 	if err != nil {
 		return reconcile.MirrorCopy{}, drbd.Traffic{}, err
 	}
 	status, err := x.disk.Status()
 	own := reconcile.MirrorCopy{MirrorNotes: n.MirrorNotes, Primary: status.Primary, Mounted: status.Mounted, Link: linkStateOf(status)}
 	if status.Up {
-		own.Disk = diskStates[status.Disk]
+		own.Disk = diskStateByDRBDState[status.Disk]
 	} else if status.Exists {
 		own.Disk = reconcile.DiskDown
 	}
@@ -193,12 +193,12 @@ func linkStateOf(status drbd.Status) reconcile.LinkState {
 	return reconcile.LinkUp
 }
 
-func (x *mirror) readPairRecord() (pairRecord, error) {
+func (x *mirror) readCopyRecord() (mirrorCopyRecord, error) {
 	if known := x.cachedRecord.Load(); known != nil {
 		return *known, nil
 	}
-	var n pairRecord
-	path := filepath.Join(x.disk.Dir, pairRecordFile)
+	var n mirrorCopyRecord
+	path := filepath.Join(x.disk.Dir, mirrorCopyRecordFile)
 	raw, err := os.ReadFile(path)
 	if err == nil {
 		err = json.Unmarshal(raw, &n)
@@ -206,27 +206,27 @@ func (x *mirror) readPairRecord() (pairRecord, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return n, fmt.Errorf("read %s: %w", path, err)
 	}
-	if n.Version > pairRecordVersion {
+	if n.Version > mirrorCopyRecordVersion {
 		return n, fmt.Errorf("%s was written by a later release: upgrade this node", path)
 	}
 	x.cachedRecord.CompareAndSwap(nil, &n)
 	return *x.cachedRecord.Load(), nil
 }
 
-func (x *mirror) updatePairRecord(change func(*pairRecord)) error {
+func (x *mirror) updateCopyRecord(change func(*mirrorCopyRecord)) error {
 	x.pairRecordMu.Lock()
 	defer x.pairRecordMu.Unlock()
-	n, err := x.readPairRecord()
+	n, err := x.readCopyRecord()
 	if err != nil {
 		return err
 	}
-	n.Version = pairRecordVersion
+	n.Version = mirrorCopyRecordVersion
 	change(&n)
 	raw, err := json.Marshal(n)
 	if err != nil {
 		return err
 	}
-	if err := durable.WriteFile(filepath.Join(x.disk.Dir, pairRecordFile), raw, 0o600); err != nil {
+	if err := durable.WriteFile(filepath.Join(x.disk.Dir, mirrorCopyRecordFile), raw, 0o600); err != nil {
 		return err
 	}
 	x.cachedRecord.Store(&n)
@@ -234,23 +234,23 @@ func (x *mirror) updatePairRecord(change func(*pairRecord)) error {
 }
 
 // recordRuleAndLineage copies the mirror's commit rule and lineage from s into the record, so that no older State can later decide about this copy.
-func (x *mirror) recordRuleAndLineage(n *pairRecord, s *state.State) {
+func (x *mirror) recordRuleAndLineage(n *mirrorCopyRecord, s *state.State) {
 	if rule := state.CommitRuleOf(s, x.component, x.cfg.Node); !rule.OlderThan(n.Rule) {
 		n.Rule = rule
 		n.Lineage = s.Replication.At(x.component).Lineage()
 	}
 }
 
-func (x *mirror) pairName() string { return hashedResourceName("", x.system) }
+func (x *mirror) nameOnBothNodes() string { return hashedResourceName("", x.system) }
 
-func (x *mirror) ensureRelay(ctx context.Context) error {
+func (x *mirror) ensureRelayProcess(ctx context.Context) error {
 	x.helperProcessMu.Lock()
 	defer x.helperProcessMu.Unlock()
-	n, err := x.readPairRecord()
+	n, err := x.readCopyRecord()
 	if err != nil {
 		return err
 	}
-	pair := relay.Pair{DataDir: x.cfg.Mirror.DataDir, Name: x.pairName(), Secret: n.Secret, Peer: x.cfg.Mirror.Addresses(n.Partner)}
+	pair := relay.Pair{DataDir: x.cfg.Mirror.DataDir, Name: x.nameOnBothNodes(), Secret: n.Secret, Peer: x.cfg.Mirror.Addresses(n.Partner)}
 	if pair.Own, pair.Relay, err = x.disk.Ends(); err != nil {
 		return err
 	}
@@ -258,26 +258,28 @@ func (x *mirror) ensureRelay(ctx context.Context) error {
 }
 
 func (x *mirror) connectToPeer(ctx context.Context, secret string, follows bool) error {
-	if err := x.ensureRelay(ctx); err != nil {
+	if err := x.ensureRelayProcess(ctx); err != nil {
 		return fmt.Errorf("start the relay: %w", err)
 	}
 	return x.disk.Connect(ctx, secret, follows)
 }
 
 func (x *mirror) disconnectFromPeer(ctx context.Context) error {
-	return errors.Join(x.disk.Disconnect(ctx), x.stopRelay())
+	return errors.Join(x.disk.Disconnect(ctx), x.stopRelayProcess())
 }
 
 func (x *mirror) detachDisk(ctx context.Context) error {
-	return errors.Join(x.disk.Down(ctx), x.stopRelay())
+	return errors.Join(x.disk.Down(ctx), x.stopRelayProcess())
 }
 
-func (x *mirror) stopRelay() error { return relay.Stop(x.cfg.Mirror.DataDir, x.pairName()) }
+func (x *mirror) stopRelayProcess() error {
+	return relay.Stop(x.cfg.Mirror.DataDir, x.nameOnBothNodes())
+}
 
-func (x *mirror) remove(ctx context.Context) error {
+func (x *mirror) removeLocalCopy(ctx context.Context) error {
 	x.pairRecordMu.Lock()
 	defer x.pairRecordMu.Unlock()
-	if err := errors.Join(x.disk.Delete(ctx), x.stopRelay()); err != nil {
+	if err := errors.Join(x.disk.Delete(ctx), x.stopRelayProcess()); err != nil {
 		return err
 	}
 	defer x.cachedRecord.Store(nil)

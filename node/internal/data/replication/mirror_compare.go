@@ -56,8 +56,8 @@ func (c *mirrorComparer) compareNextPart(ctx context.Context) bool {
 		return false
 	}
 	size := c.diskStatus(c.system).Size
-	n, err := c.readPairRecord()
-	if err != nil || size == 0 { // the guard loop logs this error
+	n, err := c.readCopyRecord()
+	if err != nil || size == 0 { // the write guard's loop logs this error
 		return false
 	}
 	if last := s.Replication.At(c.component).Compared; n.Secret != c.secret || !last.Equal(c.after) {
@@ -93,7 +93,7 @@ func (c *mirrorComparer) checksumBothCopies(ctx context.Context, replica state.R
 	if own, err = c.disk.Sums(reading, part); err != nil {
 		return nil, nil, fmt.Errorf("read the primary's disk: %w", err)
 	}
-	a, err := c.ask(ctx, replica.Node, checksumTimeout, Question{Kind: askChecksums, Component: c.component, Part: part, Digest: digestOf(own)})
+	a, err := c.ask(ctx, replica.Node, checksumTimeout, Question{Kind: askChecksums, Component: c.component, Part: part, Digest: digestOfChecksums(own)})
 	if err != nil {
 		return nil, nil, fmt.Errorf("read the replica's disk: %w", err)
 	}
@@ -121,10 +121,10 @@ func (c *mirrorComparer) reportResult(ctx context.Context, replica state.Replica
 	}
 	s := c.cfg.Cluster.State()
 	if result.Differs {
-		c.emit(api.EventReplica, c.component, "the mirror's copies on %s and %s differ, first in the %d KiB after byte %d: the data on %[2]s is saved as stray snapshots, and then overwritten",
+		c.emitEvent(api.EventReplica, c.component, "the mirror's copies on %s and %s differ, first in the %d KiB after byte %d: the data on %[2]s is saved as stray snapshots, and then overwritten",
 			s.NodeName(c.cfg.Node), s.NodeName(replica.Node), differing*blocksum.BlockSize>>10, part.Offset)
 	} else {
-		c.emit(api.EventReplica, c.component, "the mirror's copies on %s and %s were compared, and are equal", s.NodeName(c.cfg.Node), s.NodeName(replica.Node))
+		c.emitEvent(api.EventReplica, c.component, "the mirror's copies on %s and %s were compared, and are equal", s.NodeName(c.cfg.Node), s.NodeName(replica.Node))
 	}
 	return nil
 }
@@ -142,8 +142,8 @@ func (c *mirrorComparer) publishProgress(err error) {
 	c.comparison.Store(&now)
 }
 
-// digestOf hashes a part's block checksums, so that they need to cross the network only if the digests differ.
-func digestOf(sums blocksum.Sums) []byte {
+// digestOfChecksums hashes a part's block checksums, so that they need to cross the network only if the digests differ.
+func digestOfChecksums(sums blocksum.Sums) []byte {
 	digest := sha256.Sum256(sums)
 	return digest[:]
 }
@@ -154,7 +154,7 @@ func (x *mirror) handleChecksumRequest(ctx context.Context, q Question) (Answer,
 	if err != nil {
 		return Answer{}, err
 	}
-	if bytes.Equal(digestOf(sums), q.Digest) {
+	if bytes.Equal(digestOfChecksums(sums), q.Digest) {
 		return Answer{SameSums: true}, nil
 	}
 	return Answer{Sums: sums}, nil

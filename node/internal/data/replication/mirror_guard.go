@@ -20,8 +20,8 @@ import (
 const (
 	guardPollInterval = 250 * time.Millisecond
 	abandonTimeout    = time.Minute
-	// maxUnansweredRounds is the number of guard rounds for which a connected replica may acknowledge no write. DRBD alone would wait for 42 s.
-	maxUnansweredRounds = int(8 * time.Second / guardPollInterval)
+	// maxGuardRoundsWithoutAck is the number of guard rounds for which a connected replica may acknowledge no write. DRBD alone would wait for 42 s.
+	maxGuardRoundsWithoutAck = int(8 * time.Second / guardPollInterval)
 	// maxShutdownDelay is how long blocked writes to a mirror may delay the machine's shutdown.
 	maxShutdownDelay = 3 * reconcile.ReplicaTimeout
 )
@@ -46,7 +46,7 @@ func (x *mirror) runWriteGuard(ctx context.Context) {
 	var aside sync.WaitGroup // a separate goroutine, so that a hung helper process does not delay the guard
 	defer aside.Wait()
 	aside.Go(func() { x.runPeriodically(ctx, streamingPollInterval, x.ensureRelayAndSyncer) })
-	x.runPeriodically(ctx, guardPollInterval, x.runGuardRound)
+	x.runPeriodically(ctx, guardPollInterval, x.runWriteGuardRound)
 }
 
 func (x *mirror) runPeriodically(ctx context.Context, every time.Duration, step func(context.Context) error) {
@@ -58,7 +58,7 @@ func (x *mirror) runPeriodically(ctx context.Context, every time.Duration, step 
 	}
 }
 
-func (x *mirror) runGuardRound(ctx context.Context) error {
+func (x *mirror) runWriteGuardRound(ctx context.Context) error {
 	x.roundMu.Lock()
 	defer x.roundMu.Unlock()
 	own, traffic, err := x.observeCopyAndTraffic()
@@ -66,7 +66,7 @@ func (x *mirror) runGuardRound(ctx context.Context) error {
 		return err
 	}
 	s := x.cfg.Cluster.State() // read after the disk's status: an older State could lack a promotion that the disk already shows
-	x.countUnansweredRounds(own, traffic)
+	x.countRoundsWithoutAck(own, traffic)
 	if s == x.idleState && own.Link == reconcile.LinkInSync && x.usable.Load() && !x.isReplicaUnresponsive() {
 		return nil
 	}
@@ -81,7 +81,7 @@ func (x *mirror) runGuardRound(ctx context.Context) error {
 	}
 }
 
-func (x *mirror) countUnansweredRounds(own reconcile.MirrorCopy, traffic drbd.Traffic) {
+func (x *mirror) countRoundsWithoutAck(own reconcile.MirrorCopy, traffic drbd.Traffic) {
 	earlier := x.traffic
 	x.traffic = traffic
 	x.unansweredRounds++
@@ -90,7 +90,7 @@ func (x *mirror) countUnansweredRounds(own reconcile.MirrorCopy, traffic drbd.Tr
 	}
 }
 
-func (x *mirror) isReplicaUnresponsive() bool { return x.unansweredRounds >= maxUnansweredRounds }
+func (x *mirror) isReplicaUnresponsive() bool { return x.unansweredRounds >= maxGuardRoundsWithoutAck }
 
 func (x *mirror) enforceCommitRule(ctx context.Context, s *state.State, own reconcile.MirrorCopy) error {
 	alone := reconcile.WritesAlone(s, x.component, x.cfg.Node)
@@ -104,9 +104,9 @@ func (x *mirror) enforceCommitRule(ctx context.Context, s *state.State, own reco
 		if err := x.disconnectFromPeer(ctx); err != nil {
 			return err
 		}
-		x.emit(api.EventReplica, x.component, "the mirror continues without %s, whose disk does not answer", s.NodeName(own.Partner))
+		x.emitEvent(api.EventReplica, x.component, "the mirror continues without %s, whose disk does not answer", s.NodeName(own.Partner))
 	}
-	unstored := x.storeRule(s)
+	unstored := x.storeCommitRule(s)
 	own, err := x.observeCopy()
 	if err != nil {
 		return err
@@ -141,14 +141,14 @@ func (x *mirror) enforceCommitRule(ctx context.Context, s *state.State, own reco
 	return unstored
 }
 
-// storeRule saves the commit rule at every revision, even if it is unchanged. Otherwise an outdated State could replace the rule after a reboot.
-func (x *mirror) storeRule(s *state.State) error {
+// storeCommitRule saves the commit rule at every revision, even if it is unchanged. Otherwise an outdated State could replace the rule after a reboot.
+func (x *mirror) storeCommitRule(s *state.State) error {
 	all := s.Replication.At(x.component)
 	now := fmt.Sprint(s.Cluster.Epoch, all.Revision, reconcile.WritesAlone(s, x.component, x.cfg.Node), all.Promoting)
 	if now == x.storedRule {
 		return nil
 	}
-	err := x.updatePairRecord(func(n *pairRecord) {
+	err := x.updateCopyRecord(func(n *mirrorCopyRecord) {
 		x.recordRuleAndLineage(n, s)
 		n.Ahead = false
 	})
@@ -168,25 +168,25 @@ func (x *mirror) recordIfAheadOfPrimary(own reconcile.MirrorCopy) error {
 	if err != nil || !standsIn {
 		return err
 	}
-	return x.updatePairRecord(func(n *pairRecord) { n.Ahead = true })
+	return x.updateCopyRecord(func(n *mirrorCopyRecord) { n.Ahead = true })
 }
 
 func (x *mirror) ensureRelayAndSyncer(ctx context.Context) (err error) {
 	if linkStateOf(x.diskStatus(x.system)) != reconcile.Unlinked {
-		err = x.ensureRelay(ctx)
+		err = x.ensureRelayProcess(ctx)
 	}
 	staysMounted := func() bool { return !x.unmounting.Load() && x.diskStatus(x.system).Mounted }
 	if !staysMounted() {
 		return err
 	}
-	err = errors.Join(err, x.ensureSyncer(ctx))
+	err = errors.Join(err, x.ensureSyncerProcess(ctx))
 	if !staysMounted() {
 		return syncer.Kill(x.cfg.Mirror.DataDir, x.system)
 	}
 	return err
 }
 
-func (x *mirror) ensureSyncer(ctx context.Context) error {
+func (x *mirror) ensureSyncerProcess(ctx context.Context) error {
 	x.helperProcessMu.Lock()
 	defer x.helperProcessMu.Unlock()
 	return syncer.Ensure(ctx, x.cfg.Mirror.DataDir, x.system, x.disk.MountPoint())
@@ -216,10 +216,10 @@ func (x *mirror) abandonLocked(ctx context.Context, why string) error {
 		return err
 	}
 	x.cfg.Mirror.Kill(ctx, x.system)
-	if err := errors.Join(x.disk.Abandon(ctx), x.stopRelay()); err != nil {
+	if err := errors.Join(x.disk.Abandon(ctx), x.stopRelayProcess()); err != nil {
 		return err
 	}
-	x.emit(api.EventReplica, x.component, "the services that use the mirror on this node were killed, and the mirrored disk was closed: %s", why)
+	x.emitEvent(api.EventReplica, x.component, "the services that use the mirror on this node were killed, and the mirrored disk was closed: %s", why)
 	return nil
 }
 
@@ -248,7 +248,7 @@ func (x *mirror) shutDown(ctx context.Context) error {
 	s := x.cfg.Cluster.State()
 	me, named := s.Replication.At(x.component).Replica(x.cfg.Node)
 	if named && own.Link == reconcile.LinkInSync && !s.PolicyOf(x.component).Strict {
-		_ = x.markAsync(ctx, x.component, me) // if this fails, the primary marks the replica itself
+		_ = x.markReplicaOutOfSync(ctx, x.component, me) // if this fails, the primary marks the replica itself
 	}
 	if own.Primary {
 		if err := x.demote(ctx); err != nil {

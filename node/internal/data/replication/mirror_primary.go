@@ -35,7 +35,7 @@ func (m *Manager) PrepareMirror(ctx context.Context, system string, bytes int64)
 		return x.awaitSync(ctx)
 	}
 	defer m.Exclude(x.component)()
-	return x.mount(ctx, bytes)
+	return x.mountAsPrimary(ctx, bytes)
 }
 
 // AwaitMirror waits until a system's mirror is mounted on this node and services may use it.
@@ -47,15 +47,15 @@ func (m *Manager) AwaitMirror(ctx context.Context, system string) error {
 	return nil
 }
 
-// mount mounts the mirrored disk as primary. For a mirror without data, it creates a disk with room for the given bytes. The caller holds Exclude.
-func (x *mirror) mount(ctx context.Context, bytes int64) error {
+// mountAsPrimary mounts the mirrored disk as primary. For a mirror without data, it creates a disk with room for the given bytes. The caller holds Exclude.
+func (x *mirror) mountAsPrimary(ctx context.Context, bytes int64) error {
 	err := x.tryMount(ctx, bytes)
 	switch {
 	case errors.Is(err, drbd.ErrDamaged): // a damaged copy must not overwrite the other copy, or later count as identical to it
 		x.mountError.Store(new(err.Error()))
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonTimeout)
 		defer cancel()
-		return errors.Join(err, x.disk.Close(ctx), x.stopRelay())
+		return errors.Join(err, x.disk.Close(ctx), x.stopRelayProcess())
 	case errors.Is(err, errDiskGone):
 		x.mountError.Store(new(err.Error()))
 	case ctx.Err() == nil:
@@ -78,7 +78,7 @@ func (x *mirror) tryMount(ctx context.Context, bytes int64) error {
 	case own.Disk == reconcile.NoDisk && len(s.Carried(x.component)) > 0:
 		return fmt.Errorf("%w from %s", errDiskGone, x.disk.Dir)
 	case own.Disk == reconcile.NoDisk, !exists && own.Lineage != "":
-		err = x.create(ctx, s, own, budget.MirrorSizeWith(bytes, s.PolicyOf(x.component).MirrorFree))
+		err = x.createDisk(ctx, s, own, budget.MirrorSizeWith(bytes, s.PolicyOf(x.component).MirrorFree))
 	case own.Mounted:
 		return nil
 	case own.Disk != reconcile.DiskCurrent:
@@ -87,7 +87,7 @@ func (x *mirror) tryMount(ctx context.Context, bytes int64) error {
 	if err != nil {
 		return err
 	}
-	return x.promote(ctx, !exists || all.Promoting)
+	return x.promoteToPrimary(ctx, !exists || all.Promoting)
 }
 
 // checkReplicaIsNotAhead returns nil if a primary whose disk was down may keep using it, because the replica has no better copy.
@@ -111,12 +111,12 @@ func (x *mirror) checkReplicaIsNotAhead(ctx context.Context, own reconcile.Mirro
 	return err
 }
 
-func (x *mirror) create(ctx context.Context, s *state.State, former reconcile.MirrorCopy, size int64) error {
+func (x *mirror) createDisk(ctx context.Context, s *state.State, former reconcile.MirrorCopy, size int64) error {
 	if former.Disk != reconcile.NoDisk {
 		if err := x.Abandon(ctx, x.system, "the cluster no longer uses this copy of the mirror, so a new mirror is created in its place"); err != nil {
 			return err
 		}
-		if err := x.saveAndRemove(ctx, former); err != nil {
+		if err := x.snapshotAndRemoveCopy(ctx, former); err != nil {
 			return err
 		}
 	}
@@ -126,14 +126,14 @@ func (x *mirror) create(ctx context.Context, s *state.State, former reconcile.Mi
 	if err := x.disk.Create(ctx, size); err != nil {
 		return err
 	}
-	return x.updatePairRecord(func(n *pairRecord) {
-		*n = pairRecord{Version: pairRecordVersion}
+	return x.updateCopyRecord(func(n *mirrorCopyRecord) {
+		*n = mirrorCopyRecord{Version: mirrorCopyRecordVersion}
 		x.recordRuleAndLineage(n, s)
 	})
 }
 
-// promote makes this copy DRBD's primary and mounts it. Writes stay blocked until the guard releases them, unless no service can be running yet.
-func (x *mirror) promote(ctx context.Context, isUnused bool) error {
+// promoteToPrimary makes this copy DRBD's primary and mounts it. Writes stay blocked until the guard releases them, unless no service can be running yet.
+func (x *mirror) promoteToPrimary(ctx context.Context, isUnused bool) error {
 	x.usable.Store(false)
 	x.mounting.Store(true)
 	defer x.cfg.Mirror.Changed()
@@ -148,7 +148,7 @@ func (x *mirror) promote(ctx context.Context, isUnused bool) error {
 	if err := x.disk.Promote(ctx); err != nil {
 		return err
 	}
-	return x.ensureSyncer(ctx)
+	return x.ensureSyncerProcess(ctx)
 }
 
 func (x *mirror) attachDisk(ctx context.Context) error {
@@ -180,7 +180,7 @@ func (x *mirror) maintainUnusedDisk(ctx context.Context, s *state.State, own rec
 		return nil
 	}
 	if !reconcile.IsMirrorSpent(s, x.component) {
-		return x.mount(ctx, 0)
+		return x.mountAsPrimary(ctx, 0)
 	}
 	if !x.inUse.TryLock() {
 		return nil
@@ -191,7 +191,7 @@ func (x *mirror) maintainUnusedDisk(ctx context.Context, s *state.State, own rec
 			return err
 		}
 	}
-	if err := x.remove(ctx); err != nil {
+	if err := x.removeLocalCopy(ctx); err != nil {
 		return err
 	}
 	_, _ = x.ask(ctx, own.Partner, requestTimeout, Question{Kind: askDeleteCopy, Component: x.component}) // if this fails, the replica saves its copy before deleting it
@@ -204,8 +204,8 @@ type MirrorOffer struct {
 	Size   int64  `json:"size"`
 }
 
-// offerConnection makes DRBD accept a replica. It first marks the replica as Async in the Raft log, which also proves that this node is the primary.
-func (x *mirror) offerConnection(ctx context.Context, replica state.Replica) (MirrorOffer, error) {
+// acceptReplicaConnection makes DRBD accept a replica. It first marks the replica as Async in the Raft log, which also proves that this node is the primary.
+func (x *mirror) acceptReplicaConnection(ctx context.Context, replica state.Replica) (MirrorOffer, error) {
 	own, err := x.observeCopy()
 	if err != nil || !own.IsSource() {
 		return MirrorOffer{}, errors.Join(errPrimaryUnavailable, err)
@@ -215,7 +215,7 @@ func (x *mirror) offerConnection(ctx context.Context, replica state.Replica) (Mi
 			return MirrorOffer{}, err
 		}
 		own.Link = reconcile.Unlinked
-		err = x.updatePairRecord(func(n *pairRecord) {
+		err = x.updateCopyRecord(func(n *mirrorCopyRecord) {
 			n.Partner = replica.Node
 			n.Secret = rand.Text()
 		})
@@ -224,7 +224,7 @@ func (x *mirror) offerConnection(ctx context.Context, replica state.Replica) (Mi
 	if err != nil || own.Link != reconcile.Unlinked {
 		return offer, err
 	}
-	if err := x.markAsync(ctx, x.component, replica); err != nil {
+	if err := x.markReplicaOutOfSync(ctx, x.component, replica); err != nil {
 		return offer, err
 	}
 	return offer, x.connectToPeer(ctx, offer.Secret, false)
@@ -240,7 +240,7 @@ func (m *Manager) HandOverMirror(ctx context.Context, r state.Instance) (to stri
 		if to == m.cfg.Node || s.Replication.At(x.component).Primary != m.cfg.Node {
 			return to, nil
 		}
-		done, err := x.tryHandOver(ctx, to != "")
+		done, err := x.tryHandOverToReplica(ctx, to != "")
 		if done || err != nil {
 			return to, err
 		}
@@ -251,11 +251,11 @@ func (m *Manager) HandOverMirror(ctx context.Context, r state.Instance) (to stri
 	return "", errors.New("the mirror's replica on the destination node is not in sync, so the mirror cannot move there yet")
 }
 
-// tryHandOver unmounts the disk if the replica is in sync and the Raft log agrees. Otherwise it keeps the disk mounted, so the replica can catch up.
-func (x *mirror) tryHandOver(ctx context.Context, logAgrees bool) (done bool, _ error) {
+// tryHandOverToReplica unmounts the disk if the replica is in sync and the Raft log agrees. Otherwise it keeps the disk mounted, so the replica can catch up.
+func (x *mirror) tryHandOverToReplica(ctx context.Context, logAgrees bool) (done bool, _ error) {
 	defer x.Exclude(x.component)()
 	if !logAgrees || linkStateOf(x.diskStatus(x.system)) != reconcile.LinkInSync {
-		return false, x.mount(ctx, 0)
+		return false, x.mountAsPrimary(ctx, 0)
 	}
 	err := x.demote(ctx)
 	return linkStateOf(x.diskStatus(x.system)) == reconcile.LinkInSync, err
@@ -279,7 +279,7 @@ func (x *mirror) checkPrimaryHealth(_ context.Context, r state.Instance) state.V
 		return state.Vitals{Fault: "the mirrored disk cannot be opened: " + r.Reason}
 	case status.Up && status.Disk == drbd.Diskless:
 		return state.Vitals{Fault: diskFaultMessage, Cause: reconcile.MirrorDiskFails}
-	case status.Traffic.AtDisk > 0 && status.Traffic.AtPeer == 0 && !status.Held: // only then is the local disk at fault: other requests may be waiting for the replica
+	case status.Traffic.AtDisk > 0 && status.Traffic.AtPeer == 0 && !status.Held: // the local disk is at fault only in this case: other requests may be waiting for the replica
 		return state.Vitals{Stall: diskStallMessage, Progress: fmt.Sprint(status.Traffic.Completed), Cause: reconcile.MirrorDiskFails}
 	case x.isDiskFailing():
 		return state.Vitals{Fault: diskFaultMessage, Cause: reconcile.MirrorDiskFails}

@@ -14,18 +14,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// offerTimeout gives the primary time to commit a Raft proposal and start its relay before it answers.
-const offerTimeout = 4 * requestTimeout
+// connectionParamsTimeout gives the primary time to commit a Raft proposal and start its relay before it answers.
+const connectionParamsTimeout = 4 * requestTimeout
 
 var (
-	errCopyUnconfirmed    = errors.New(reconcile.Unconfirmed)
-	errPrimaryUnavailable = errors.New("the mirror's primary is not available")
+	errMirrorCopyUnconfirmed = errors.New(reconcile.Unconfirmed)
+	errPrimaryUnavailable    = errors.New("the mirror's primary is not available")
 )
 
-// followerState holds the errors and retry time that a mirror's control loop remembers between iterations.
-type followerState struct {
+// mirrorRetryState holds the errors and retry time that a mirror's control loop remembers between iterations.
+type mirrorRetryState struct {
 	problem     string
-	errorStreak errorStreak
+	errorStreak transientErrorStreak
 	retryAfter  time.Time // earliest time for the next attempt to save an old copy
 }
 
@@ -42,9 +42,9 @@ func (x *mirror) stepAsFollower(ctx context.Context, s *state.State, step reconc
 		promote, _, _ := reconcile.Promotion(s, x.component, x.cfg.Node)
 		return asTransient(x.propose(ctx, promote))
 	case reconcile.MirrorDecline:
-		return errCopyUnconfirmed
+		return errMirrorCopyUnconfirmed
 	case reconcile.MirrorWithdraw:
-		return asTransient(x.markAsync(ctx, x.component, me))
+		return asTransient(x.markReplicaOutOfSync(ctx, x.component, me))
 	case reconcile.MirrorFollow:
 		return x.followPrimary(ctx, s, own)
 	case reconcile.MirrorSave:
@@ -55,9 +55,9 @@ func (x *mirror) stepAsFollower(ctx context.Context, s *state.State, step reconc
 		}
 		return x.detachDisk(ctx)
 	case reconcile.MirrorSalvage:
-		return x.saveAndRemove(ctx, own)
+		return x.snapshotAndRemoveCopy(ctx, own)
 	case reconcile.MirrorDelete:
-		return x.remove(ctx)
+		return x.removeLocalCopy(ctx)
 	default:
 		return nil
 	}
@@ -76,13 +76,13 @@ func (x *mirror) followPrimary(ctx context.Context, s *state.State, own reconcil
 	if err := x.checkCleanStop(ctx); err != nil {
 		return err
 	}
-	offer, err := x.requestOffer(ctx, all.Primary, own)
+	offer, err := x.requestConnectionParams(ctx, all.Primary, own)
 	if err != nil {
 		return transientError{err}
 	}
 	isKnown := own.Disk != reconcile.NoDisk && offer.Secret == x.cachedRecord.Load().Secret
 	if isReady := isKnown && !own.MustBeSaved() && offer.Size <= x.diskStatus(x.system).Reserved; isReady && own.Link != reconcile.Unlinked {
-		return transientError{fmt.Errorf("the replica cannot reach the primary: %s", cmp.Or(relay.Trouble(x.cfg.Mirror.DataDir, x.pairName()), "DRBD does not connect"))}
+		return transientError{fmt.Errorf("the replica cannot reach the primary: %s", cmp.Or(relay.Trouble(x.cfg.Mirror.DataDir, x.nameOnBothNodes()), "DRBD does not connect"))}
 	}
 
 	s = x.cfg.Cluster.State() // read State again: the primary may have changed the replica's status
@@ -91,16 +91,16 @@ func (x *mirror) followPrimary(ctx context.Context, s *state.State, own reconcil
 	if now.Lineage() != all.Lineage() || now.Primary != all.Primary || reconcile.NextForMirror(s, x.component, x.cfg.Node, own) != reconcile.MirrorFollow {
 		return nil
 	}
-	if err := x.markAsync(ctx, x.component, me); err != nil {
+	if err := x.markReplicaOutOfSync(ctx, x.component, me); err != nil {
 		return transientError{err}
 	}
 	if own.MustBeSaved() {
-		return x.saveAndRemove(ctx, own)
+		return x.snapshotAndRemoveCopy(ctx, own)
 	}
 	if err := x.resizeToMatchPrimary(ctx, offer.Size, isKnown); err != nil {
 		return err
 	}
-	err = x.updatePairRecord(func(n *pairRecord) {
+	err = x.updateCopyRecord(func(n *mirrorCopyRecord) {
 		x.recordRuleAndLineage(n, s)
 		n.Partner = all.Primary
 		n.Secret = offer.Secret
@@ -117,8 +117,8 @@ func (x *mirror) followPrimary(ctx context.Context, s *state.State, own reconcil
 	return transientError{errors.New("the replica cannot reach the primary: DRBD has ended the connection")} // reported only if the copy is still not connected after several attempts
 }
 
-// requestOffer asks the primary for connection parameters. It stops once this node has another task, so a dead primary cannot delay a promotion.
-func (x *mirror) requestOffer(ctx context.Context, primary string, own reconcile.MirrorCopy) (MirrorOffer, error) {
+// requestConnectionParams asks the primary for connection parameters. It stops once this node has another task, so a dead primary cannot delay a promotion.
+func (x *mirror) requestConnectionParams(ctx context.Context, primary string, own reconcile.MirrorCopy) (MirrorOffer, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
@@ -127,7 +127,7 @@ func (x *mirror) requestOffer(ctx context.Context, primary string, own reconcile
 			wait.For(ctx, guardPollInterval)
 		}
 	}()
-	a, err := x.ask(ctx, primary, offerTimeout, Question{Kind: askConnectionOffer, Component: x.component})
+	a, err := x.ask(ctx, primary, connectionParamsTimeout, Question{Kind: askConnectionOffer, Component: x.component})
 	return a.Mirror, err
 }
 
@@ -156,8 +156,8 @@ func (x *mirror) observeAfterAttach(ctx context.Context, own reconcile.MirrorCop
 	return x.observeCopy()
 }
 
-// inspect reports whether a user could promote this copy of the mirror, and whether it has writes that the primary's disk lacks.
-func (x *mirror) inspect(ctx context.Context) (state.ServerCopy, error) {
+// inspectLocalCopy reports whether a user could promote this copy of the mirror, and whether it has writes that the primary's disk lacks.
+func (x *mirror) inspectLocalCopy(ctx context.Context) (state.ServerCopy, error) {
 	own, err := x.observeCopy()
 	if err == nil && own.Disk == reconcile.DiskDown { // lock only in this case: the lock's holder may be waiting for the primary that is asking
 		defer x.Exclude(x.component)()
@@ -191,9 +191,9 @@ func (x *mirror) reportProblem(ctx context.Context, err error) {
 		x.problem = x.stableProblemText(x.problem, err)
 	case !x.cfg.Offline() && s.Replication.At(x.component).Failure == "":
 		x.problem = ""
-		x.errorStreak = errorStreak{}
+		x.errorStreak = transientErrorStreak{}
 	}
-	x.reportReplica(ctx, 0, cmp.Or(x.problem, x.errorStreak.problem))
+	x.reportReplicaStatus(ctx, 0, cmp.Or(x.problem, x.errorStreak.problem))
 }
 
 func (x *mirror) awaitSync(ctx context.Context) error {
@@ -226,7 +226,7 @@ func (x *mirror) handlePeerRequest(ctx context.Context, from string, q Question)
 	switch {
 	case err != nil:
 	case q.Kind == askConnectionOffer && isReplica && all.Primary == x.cfg.Node:
-		a.Mirror, err = x.offerConnection(ctx, asker)
+		a.Mirror, err = x.acceptReplicaConnection(ctx, asker)
 	case q.Kind == askReserveSpace && isOurPrimary:
 		err = x.reserveDiskSpace(ctx, q.Size)
 	case q.Kind == askFlush && isOurPrimary:
@@ -234,7 +234,7 @@ func (x *mirror) handlePeerRequest(ctx context.Context, from string, q Question)
 	case q.Kind == askChecksums && isOurPrimary:
 		a, err = x.handleChecksumRequest(ctx, q)
 	case q.Kind == askDeleteCopy && isOurPrimary && reconcile.IsMirrorSpent(s, x.component):
-		err = x.remove(ctx)
+		err = x.removeLocalCopy(ctx)
 	default:
 		err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("%s does not share the mirror of %s with this node", s.NodeName(from), x.system)}
 	}

@@ -30,7 +30,7 @@ type Room struct {
 
 // monitorFreeSpace grows a mounted mirror before it is full. It also closes a disk whose file system has failed; the instance's repair remounts it.
 func (x *mirror) monitorFreeSpace(ctx context.Context) {
-	var attempts growthAttempts
+	var attempts mirrorGrowthBackoff
 	for filled := int64(0); ctx.Err() == nil; wait.For(ctx, freeSpacePollInterval) {
 		if !x.usable.Load() {
 			continue
@@ -39,7 +39,7 @@ func (x *mirror) monitorFreeSpace(ctx context.Context) {
 		if status.Held {
 			continue
 		}
-		if status.Size != filled && x.finishGrowth(ctx) == nil {
+		if status.Size != filled && x.finishInterruptedGrowth(ctx) == nil {
 			filled = status.Size
 		}
 		used, free, err := x.disk.Usage()
@@ -55,19 +55,19 @@ func (x *mirror) monitorFreeSpace(ctx context.Context) {
 	}
 }
 
-// growthAttempts remembers a failed attempt to grow a mirror, so that it is not repeated immediately.
-type growthAttempts struct {
+// mirrorGrowthBackoff remembers a failed attempt to grow a mirror, so that it is not repeated immediately.
+type mirrorGrowthBackoff struct {
 	reason     budget.GrowthReason
 	retryAfter time.Time
 	complaint  string
 }
 
 // tryGrow grows the mirror. If that fails, it returns the message to show to the user.
-func (a *growthAttempts) tryGrow(ctx context.Context, x *mirror, growth budget.Growth) (complaint string) {
+func (a *mirrorGrowthBackoff) tryGrow(ctx context.Context, x *mirror, growth budget.Growth) (complaint string) {
 	if growth.Reason == a.reason && time.Now().Before(a.retryAfter) {
 		return a.complaint
 	}
-	*a = growthAttempts{reason: growth.Reason}
+	*a = mirrorGrowthBackoff{reason: growth.Reason}
 	isInSync := linkStateOf(x.diskStatus(x.system)) == reconcile.LinkInSync
 	var err error
 	switch {
@@ -90,8 +90,8 @@ func (a *growthAttempts) tryGrow(ctx context.Context, x *mirror, growth budget.G
 	return a.complaint
 }
 
-// finishGrowth grows the file system to the size of its device, in case a crash interrupted an earlier growth.
-func (x *mirror) finishGrowth(ctx context.Context) error {
+// finishInterruptedGrowth grows the file system to the size of its device, in case a crash interrupted an earlier growth.
+func (x *mirror) finishInterruptedGrowth(ctx context.Context) error {
 	defer x.Exclude(x.component)()
 	ctx, cancel := context.WithTimeout(ctx, growTimeout)
 	defer cancel()
@@ -130,7 +130,7 @@ func (x *mirror) grow(ctx context.Context, least, wanted int64) (err error) {
 	if err := x.disk.Grow(ctx); err != nil {
 		return err
 	}
-	x.emit(api.EventReplica, x.component, "the mirrored disk has grown from %s to %s", units.Bytes(was), units.Bytes(x.diskStatus(x.system).Size))
+	x.emitEvent(api.EventReplica, x.component, "the mirrored disk has grown from %s to %s", units.Bytes(was), units.Bytes(x.diskStatus(x.system).Size))
 	return nil
 }
 
@@ -144,7 +144,7 @@ func (x *mirror) reserveSpaceOnBothNodes(ctx context.Context, size int64) error 
 	}
 	switch {
 	case own.Link == reconcile.LinkInSync:
-		_, err = x.ask(ctx, own.Partner, offerTimeout, Question{Kind: askReserveSpace, Component: x.component, Size: size})
+		_, err = x.ask(ctx, own.Partner, connectionParamsTimeout, Question{Kind: askReserveSpace, Component: x.component, Size: size})
 	case reconcile.WritesAlone(x.cfg.Cluster.State(), x.component, x.cfg.Node):
 		err = x.disk.Disconnect(ctx) // DRBD cannot grow during a resynchronisation; the replica learns the new size when it reconnects
 	default:

@@ -17,19 +17,19 @@ import (
 
 // This file saves the data on a node's copy of a mirror before that copy is deleted or overwritten.
 
-// saveAndRemove snapshots a copy of the mirror that may have writes that no other copy has, and then deletes it.
-func (x *mirror) saveAndRemove(ctx context.Context, own reconcile.MirrorCopy) error {
-	if err := x.saveWithBackoff(ctx, own); err != nil {
+// snapshotAndRemoveCopy snapshots a copy of the mirror that may have writes that no other copy has, and then deletes it.
+func (x *mirror) snapshotAndRemoveCopy(ctx context.Context, own reconcile.MirrorCopy) error {
+	if err := x.snapshotWithBackoff(ctx, own); err != nil {
 		return err
 	}
-	return x.remove(ctx)
+	return x.removeLocalCopy(ctx)
 }
 
 // saveDifferingCopy snapshots a replica that differs from its primary, and then lets the primary overwrite it. The snapshot is needed because a
 // comparison cannot tell which copy is right. The replica keeps its blocks, so that only the differences are sent.
 func (x *mirror) saveDifferingCopy(ctx context.Context, me state.Replica) error {
 	if x.diskStatus(x.system).Exists {
-		err := x.updatePairRecord(func(n *pairRecord) {
+		err := x.updateCopyRecord(func(n *mirrorCopyRecord) {
 			n.Differs = true
 			n.forgetPartner()
 		})
@@ -40,23 +40,23 @@ func (x *mirror) saveDifferingCopy(ctx context.Context, me state.Replica) error 
 		if err != nil {
 			return err
 		}
-		if err := x.saveWithBackoff(ctx, own); err != nil {
+		if err := x.snapshotWithBackoff(ctx, own); err != nil {
 			return err
 		}
 	}
-	if err := x.updatePairRecord(func(n *pairRecord) { n.Differs = false }); err != nil && !errors.Is(err, fs.ErrNotExist) { // a user may have deleted the copy
+	if err := x.updateCopyRecord(func(n *mirrorCopyRecord) { n.Differs = false }); err != nil && !errors.Is(err, fs.ErrNotExist) { // a user may have deleted the copy
 		return err
 	}
 	return asTransient(x.propose(ctx, state.ReportCopySaved{Component: x.component, Node: x.cfg.Node, Base: me.Revision}))
 }
 
-// saveWithBackoff snapshots the services' data on this copy. After a failure, it refuses to try again for a while.
-func (x *mirror) saveWithBackoff(ctx context.Context, own reconcile.MirrorCopy) error {
+// snapshotWithBackoff snapshots the services' data on this copy. After a failure, it refuses to try again for a while.
+func (x *mirror) snapshotWithBackoff(ctx context.Context, own reconcile.MirrorCopy) error {
 	if time.Now().Before(x.retryAfter) {
 		return errors.New(cmp.Or(x.problem, "the node's old copy of the mirror has not been saved yet as a snapshot"))
 	}
 	if err := x.snapshotServiceData(ctx, own); err != nil {
-		x.retryAfter = time.Now().Add(maxCopyBackoff)
+		x.retryAfter = time.Now().Add(maxCloneOrRewindBackoff)
 		return fmt.Errorf("the node's old copy of the mirror has not been saved yet as a snapshot: %w", err)
 	}
 	return nil
@@ -87,6 +87,6 @@ func (x *mirror) keepDamagedImage(ctx context.Context) error {
 	if err := x.disk.SetAside(ctx, path); err != nil {
 		return err
 	}
-	x.emit(api.EventReplica, x.component, "the old copy of the mirror on %s cannot be mounted, and is kept there as %s until you run isonomia gc", x.cfg.Cluster.State().NodeName(x.cfg.Node), path)
+	x.emitEvent(api.EventReplica, x.component, "the old copy of the mirror on %s cannot be mounted, and is kept there as %s until you run isonomia gc", x.cfg.Cluster.State().NodeName(x.cfg.Node), path)
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 // bitmap is trusted only if the disk has stayed attached to the running kernel, or if the Raft log confirms a clean stop.
 
 // forgetPartner makes the next DRBD connection compare all blocks, whether this copy is the primary or the replica.
-func (n *pairRecord) forgetPartner() {
+func (n *mirrorCopyRecord) forgetPartner() {
 	n.Partner = ""
 	n.Secret = ""
 }
@@ -29,7 +29,7 @@ func (x *mirror) checkCleanStop(ctx context.Context) error {
 	if err := drbd.Check(ctx); err != nil { // claiming the disk needs the DRBD kernel module
 		return err
 	}
-	before, err := x.readPairRecord()
+	before, err := x.readCopyRecord()
 	if err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func (x *mirror) checkCleanStop(ctx context.Context) error {
 	if err != nil {
 		return transientError{fmt.Errorf("check whether the mirror's copy was stopped cleanly: %w", err)}
 	}
-	err = x.updatePairRecord(func(n *pairRecord) {
+	err = x.updateCopyRecord(func(n *mirrorCopyRecord) {
 		n.Token = ""
 		if !isTrusted {
 			n.forgetPartner()
@@ -47,7 +47,7 @@ func (x *mirror) checkCleanStop(ctx context.Context) error {
 		return err
 	}
 	if !isTrusted && before.Partner != "" {
-		x.emit(api.EventReplica, x.component, "the mirror's copy on %s is not known to have been stopped cleanly, so both disks are read in full before the mirror can fail over again",
+		x.emitEvent(api.EventReplica, x.component, "the mirror's copy on %s is not known to have been stopped cleanly, so both disks are read in full before the mirror can fail over again",
 			x.cfg.Cluster.State().NodeName(x.cfg.Node))
 	}
 	return x.disk.Claim()
@@ -70,7 +70,7 @@ func (x *mirror) recordCleanStop(ctx context.Context) error {
 	defer x.Exclude(x.component)()
 	s := x.cfg.Cluster.State()
 	status := x.diskStatus(x.system)
-	n, err := x.readPairRecord()
+	n, err := x.readCopyRecord()
 	if err != nil || !status.Claimed || status.Up || n.Partner == "" || s.Version < state.ComparisonVersion {
 		return err
 	}
@@ -81,7 +81,7 @@ func (x *mirror) recordCleanStop(ctx context.Context) error {
 		return err
 	}
 	stop := state.StopCopy{Component: x.component, Node: x.cfg.Node, Epoch: s.Nodes.At(x.cfg.Node).Epoch, Token: rand.Text()}
-	if err := x.updatePairRecord(func(n *pairRecord) { n.Token = stop.Token }); err != nil {
+	if err := x.updateCopyRecord(func(n *mirrorCopyRecord) { n.Token = stop.Token }); err != nil {
 		return err
 	}
 	if err := x.propose(ctx, stop); err != nil {

@@ -14,17 +14,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// replicaSurveyInterval is how often a starting primary asks its replicas how much data they have, while it waits for an answer.
-const replicaSurveyInterval = 250 * time.Millisecond
+// replicaDataPollInterval is how often a starting primary asks its replicas how much data they have, while it waits for an answer.
+const replicaDataPollInterval = 250 * time.Millisecond
 
 // BeforeStart decides on which timeline a primary starts. It fails if a replica has data that this node lacks. The caller holds Exclude.
 func (m *Manager) BeforeStart(ctx context.Context, component string, in activate.Instance) error {
 	if state.IsMirror(component) {
-		return m.mirrorFor(component).mount(ctx, 0)
+		return m.mirrorFor(component).mountAsPrimary(ctx, 0)
 	}
 	s := m.cfg.Cluster.State()
 	all := s.Replication.At(component)
-	role, err := m.localMember(component).Role()
+	role, err := m.localServerCopy(component).Role()
 	if err != nil || role == engine.NoData || s.Version < state.DeposalVersion || all.Primary != m.cfg.Node {
 		return nil //nolint:nilerr // the start says what is wrong with the data
 	}
@@ -56,7 +56,7 @@ func (m *Manager) compareWithReplicas(ctx context.Context, component string, ins
 	if err != nil {
 		return 0, ctx.Err() // the server's start reports what is wrong with the data
 	}
-	for began := time.Now(); ctx.Err() == nil; wait.For(ctx, replicaSurveyInterval) {
+	for began := time.Now(); ctx.Err() == nil; wait.For(ctx, replicaDataPollInterval) {
 		s := m.cfg.Cluster.State()
 		all := s.Replication.At(component)
 		if all.Primary != m.cfg.Node {
@@ -67,12 +67,12 @@ func (m *Manager) compareWithReplicas(ctx context.Context, component string, ins
 		case yields(s, copies):
 			if all.Cause != reconcile.MirrorYields {
 				report := state.ReportPrimary{Component: component, Cause: reconcile.MirrorYields, Failure: "the primary's copy has crashed or failed, whereas the replica has stayed up"}
-				_ = m.reportPrimary(ctx, s, report) // retried in the next round
+				_ = m.reportPrimaryHealth(ctx, s, report) // retried in the next round
 			}
 		case opening == reconcile.Open, opening == reconcile.OpenUnchecked && state.IsMirror(component): // a mirror's replica that has more writes saves them as a snapshot
 			return 0, nil
 		case opening == reconcile.OpenUnchecked:
-			m.emit(api.EventReplica, component, "the primary restarts on a new timeline after its crash, because no replica that is in sync responds")
+			m.emitEvent(api.EventReplica, component, "the primary restarts on a new timeline after its crash, because no replica that is in sync responds")
 			return own.Timeline, nil
 		case opening == reconcile.StandBack:
 			lost := "WAL"
@@ -81,10 +81,10 @@ func (m *Manager) compareWithReplicas(ctx context.Context, component string, ins
 			}
 			failure := fmt.Sprintf("the primary's disk has lost %s that the replica on %s has", lost, s.NodeName(ahead))
 			report := state.ReportPrimary{Component: component, Cause: state.PrimaryFaulty, Failure: failure, Ahead: ahead}
-			return 0, errors.Join(errors.New(failure), m.reportPrimary(ctx, s, report))
+			return 0, errors.Join(errors.New(failure), m.reportPrimaryHealth(ctx, s, report))
 		case time.Since(began) > reconcile.ComparePatience && !reconcile.WaitsForAReplica(all):
 			report := state.ReportPrimary{Component: component, Cause: state.PrimaryCompares, Failure: reconcile.AwaitsComparison}
-			_ = m.reportPrimary(ctx, s, report) // retried in the next round
+			_ = m.reportPrimaryHealth(ctx, s, report) // retried in the next round
 		}
 	}
 	return 0, ctx.Err()

@@ -33,7 +33,7 @@ type primarySession struct {
 	engine.Senders
 	streams        streamTracker
 	slotsCheckedAt uint64          // the revision at which unused replication slots were last dropped
-	barrier        walBarrier      // the most recent barrier
+	barrier        walBarrier      // the most recent barrier: a WAL record written after the current commit rule took effect
 	pending        chan walBarrier // receives the barrier being written; nil if there is none
 }
 
@@ -46,7 +46,7 @@ func (p *primaryLoop) run(ctx context.Context) {
 	for complaint := ""; ctx.Err() == nil; {
 		s := p.cfg.Cluster.State()
 		all := s.Replication.At(p.component)
-		err := p.applyRule(s)
+		err := p.applyCommitRule(s)
 		if all.Primary != p.cfg.Node {
 			return // safe even if the new rule was not stored: the old rule makes commits wait for the promoted replica
 		}
@@ -90,10 +90,10 @@ func (p *primaryLoop) disconnect() {
 	p.withLock(func() { p.lags = nil })
 }
 
-// applyRule saves the commit rule at every revision, even if it is unchanged. Otherwise an outdated State could replace the rule after a reboot.
-func (p *primaryLoop) applyRule(s *state.State) error {
+// applyCommitRule saves the commit rule at every revision, even if it is unchanged. Otherwise an outdated State could replace the rule after a reboot.
+func (p *primaryLoop) applyCommitRule(s *state.State) error {
 	all, exists := s.Replication.Get(p.component)
-	rule, l := state.CommitRuleOf(s, p.component, p.cfg.Node), p.localMember(p.component)
+	rule, l := state.CommitRuleOf(s, p.component, p.cfg.Node), p.localServerCopy(p.component)
 	now := fmt.Sprint(rule.Blocked, rule.Nodes, rule.Epoch, all.Revision)
 	if !exists || now == p.storedRule {
 		return nil
@@ -112,7 +112,7 @@ func (p *primaryLoop) applyRule(s *state.State) error {
 func (p *primaryLoop) checkReplicas(ctx context.Context, s *state.State) error {
 	brief, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	all, l := s.Replication.At(p.component), p.localMember(p.component)
+	all, l := s.Replication.At(p.component), p.localServerCopy(p.component)
 	if p.session == nil {
 		c, err := l.Senders(brief, engine.Primary)
 		if err != nil {
@@ -133,7 +133,7 @@ func (p *primaryLoop) checkReplicas(ctx context.Context, s *state.State) error {
 	if c.slotsCheckedAt != all.Revision && c.Dismiss(brief, func() []string { return p.cfg.Cluster.State().Replication.At(p.component).Nodes() }) == nil {
 		c.slotsCheckedAt = all.Revision
 	}
-	p.renewBarrier(ctx, s)
+	p.renewWALBarrier(ctx, s)
 	sample, err := c.Sample(brief)
 	if err != nil {
 		return err
@@ -151,8 +151,8 @@ func (p *primaryLoop) checkReplicas(ctx context.Context, s *state.State) error {
 	return nil
 }
 
-// renewBarrier writes a barrier (a WAL record after the current commit rule took effect) if a replica that is catching up needs one.
-func (p *primaryLoop) renewBarrier(ctx context.Context, s *state.State) {
+// renewWALBarrier writes a barrier (a WAL record after the current commit rule took effect) if a replica that is catching up needs one.
+func (p *primaryLoop) renewWALBarrier(ctx context.Context, s *state.State) {
 	c, all := p.session, s.Replication.At(p.component)
 	select {
 	case c.barrier = <-c.pending:
@@ -167,7 +167,7 @@ func (p *primaryLoop) renewBarrier(ctx context.Context, s *state.State) {
 	c.pending = result
 	p.tasks.Go(func() {
 		defer close(result)
-		position, err := p.localMember(p.component).Barrier(ctx, state.CommitRuleOf(s, p.component, p.cfg.Node))
+		position, err := p.localServerCopy(p.component).Barrier(ctx, state.CommitRuleOf(s, p.component, p.cfg.Node))
 		if err != nil {
 			p.cfg.Log.Info("the setting for synchronous replication is not in effect yet", "server", p.component, "err", err)
 			wait.For(ctx, idlePollInterval)
@@ -178,17 +178,17 @@ func (p *primaryLoop) renewBarrier(ctx context.Context, s *state.State) {
 	})
 }
 
-// resetAlteredSettings undoes settings that a client has changed. It first marks the replicas as out of sync, as the file is the only evidence.
+// resetAlteredSettings undoes settings that a client has changed. It first marks the replicas as out of sync, as only that file shows the change.
 func (p *primaryLoop) resetAlteredSettings(ctx context.Context, s *state.State, file string) error {
 	if err := p.Distrust(ctx, p.component); err != nil {
 		return err
 	}
-	server, err := p.localServer(ctx, s, p.component)
+	server, err := p.localDatabaseServer(ctx, s, p.component)
 	if err == nil {
 		err = server.ResetAltered()
 	}
 	if err == nil {
-		p.emit(api.EventReplica, p.component, "%s was emptied: put PostgreSQL settings into the model instead", file)
+		p.emitEvent(api.EventReplica, p.component, "%s was emptied: put PostgreSQL settings into the model instead", file)
 	}
 	return err
 }
@@ -197,7 +197,7 @@ func (p *primaryLoop) resetAlteredSettings(ctx context.Context, s *state.State, 
 func (m *Manager) Distrust(ctx context.Context, component string) error {
 	if all := m.cfg.Cluster.State().Replication.At(component); all.Primary == m.cfg.Node {
 		for _, r := range all.Replicas {
-			if err := m.markAsync(ctx, component, r); err != nil {
+			if err := m.markReplicaOutOfSync(ctx, component, r); err != nil {
 				return fmt.Errorf("record that the replicas are out of date: %w", err)
 			}
 		}
@@ -205,7 +205,7 @@ func (m *Manager) Distrust(ctx context.Context, component string) error {
 	return nil
 }
 
-func (m *Manager) localServer(ctx context.Context, s *state.State, component string) (engine.Server, error) {
+func (m *Manager) localDatabaseServer(ctx context.Context, s *state.State, component string) (engine.Server, error) {
 	server, _ := reconcile.ReplicatedServer(s, component)
 	if server.Key == "" {
 		return nil, errors.New("the database server is not deployed")

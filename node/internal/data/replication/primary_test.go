@@ -62,7 +62,7 @@ func TestFormerPrimaryBlocksCommits(t *testing.T) {
 	s.Sync("n2")
 	s.Fenced("n1")
 	s.Promote("n2")
-	p := &primaryLoop{controlLoop: s.n1.manager.newLoop(s.component)}
+	p := &primaryLoop{controlLoop: s.n1.manager.newControlLoop(s.component)}
 	if p.run(t.Context()); !s.n1.rule.Blocked {
 		t.Errorf("its rule: %+v", s.n1.rule)
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// candidateSurveyTimeout limits how long a failover compares its promotion candidates. Any of them is safe: each has every acknowledged commit.
-const candidateSurveyTimeout = time.Second
+// promotionCandidatePollTimeout limits how long a failover compares its promotion candidates. Any of them is safe: each has every acknowledged commit.
+const promotionCandidatePollTimeout = time.Second
 
 // checkPromotion returns the result of reconcile.PromotionAmong. When a promotion first becomes due, it notes the time and surveys the candidates.
 func (r *replicaLoop) checkPromotion(ctx context.Context, s *state.State) (_ state.Promote, delay time.Duration, due bool) {
@@ -22,17 +22,17 @@ func (r *replicaLoop) checkPromotion(ctx context.Context, s *state.State) (_ sta
 		r.promotionDueSince, r.candidates = time.Time{}, nil
 	} else if r.promotionDueSince.IsZero() {
 		if nodes := reconcile.BestCopies(s, r.component, nil); len(nodes) > 1 {
-			r.candidates = r.Survey(ctx, r.component, nodes, candidateSurveyTimeout)
+			r.candidates = r.Survey(ctx, r.component, nodes, promotionCandidatePollTimeout)
 		}
 		r.promotionDueSince = time.Now()
 	}
 	return reconcile.PromotionAmong(s, r.component, r.cfg.Node, r.candidates)
 }
 
-// promote stops streaming, and proposes this replica as the new primary. If the Raft log refuses, streaming resumes in a later iteration.
-func (r *replicaLoop) promote(ctx context.Context, s *state.State, standby engine.Server, role engine.Role, c state.Promote) error {
+// promoteThisReplica stops streaming, and proposes this replica as the new primary. If the Raft log refuses, streaming resumes in a later iteration.
+func (r *replicaLoop) promoteThisReplica(ctx context.Context, s *state.State, standby engine.Server, role engine.Role, c state.Promote) error {
 	err := standby.CheckPromotion(ctx)
-	if err != nil && role == engine.Replica && standby.Runs() && r.stop(ctx) == nil { // the standby's shutdown writes out what it has in memory
+	if err != nil && role == engine.Replica && standby.Runs() && r.stopStandby(ctx) == nil { // the standby's shutdown writes out what it has in memory
 		err = standby.CheckPromotion(ctx)
 	}
 	if err != nil { // keep the replica's in-sync status: the cause may be temporary, and no other copy may be left
@@ -48,7 +48,7 @@ func (r *replicaLoop) promote(ctx context.Context, s *state.State, standby engin
 			return err == nil && !replay.Streaming
 		}
 		if err != nil || !wait.Retry(ctx, time.Second, 10*time.Millisecond, detached) {
-			if err := r.stop(ctx); err != nil {
+			if err := r.stopStandby(ctx); err != nil {
 				return err
 			}
 		}
@@ -71,7 +71,7 @@ func (m *Manager) reserveWALForPeers(ctx context.Context, s *state.State, compon
 	})
 	all := s.Replication.At(component)
 	others := slices.DeleteFunc(append(all.Nodes(), all.Primary), func(node string) bool { return node == m.cfg.Node })
-	err := withSenders(ctx, m.localMember(component), engine.Replica, func(ctx context.Context, c engine.Senders) error { return c.Reserve(ctx, others...) })
+	err := withReplicationSession(ctx, m.localServerCopy(component), engine.Replica, func(ctx context.Context, c engine.Senders) error { return c.Reserve(ctx, others...) })
 	if err != nil {
 		m.cfg.Log.Info("cannot reserve WAL for the other replicas", "server", component, "err", err)
 	}

@@ -15,28 +15,28 @@ import (
 
 const (
 	checkpointTimeout = 10 * time.Minute
-	// staleSessionAge is the minimum age of a session that is closed when its replica reports having no connection. A younger one may be new.
-	staleSessionAge = 2 * time.Second
+	// staleReplicationSessionAge is the minimum age of a session that is closed when its replica reports having no connection. A younger one may be new.
+	staleReplicationSessionAge = 2 * time.Second
 )
 
-type questionKind string
+type peerRequestKind string
 
 // Requests about a database server. A replica sends the first four to its primary.
 const (
-	askConnectionOffer questionKind = "offer"
-	askSize            questionKind = "size"
-	askCheckpoint      questionKind = "checkpoint"
-	askSwitchover      questionKind = "switchover" // prepare for a switchover, and write a checkpoint
-	askConfirmShutdown questionKind = "confirm"    // has the replica received the primary's shutdown record?
-	askDataPosition    questionKind = "copy"       // how much data does the node have? Managers may also ask this.
+	askConnectionOffer peerRequestKind = "offer"
+	askDataSize        peerRequestKind = "size"
+	askCheckpoint      peerRequestKind = "checkpoint"
+	askSwitchover      peerRequestKind = "switchover" // prepare for a switchover, and write a checkpoint
+	askConfirmShutdown peerRequestKind = "confirm"    // has the replica received the primary's shutdown record?
+	askDataPosition    peerRequestKind = "copy"       // how much data does the node have? Managers may also ask this.
 )
 
 // Requests that a mirror's primary sends to its replica.
 const (
-	askReserveSpace questionKind = "reserve" // enlarge the copy to the given size
-	askDeleteCopy   questionKind = "retire"  // delete the copy, because no service's data is left on it
-	askFlush        questionKind = "flush"   // flush the copy, so that it survives a power cut
-	askChecksums    questionKind = "sums"    // compute the checksums of a part of the copy
+	askReserveSpace peerRequestKind = "reserve" // enlarge the copy to the given size
+	askDeleteCopy   peerRequestKind = "retire"  // delete the copy, because no service's data is left on it
+	askFlush        peerRequestKind = "flush"   // flush the copy, so that it survives a power cut
+	askChecksums    peerRequestKind = "sums"    // compute the checksums of a part of the copy
 )
 
 // Call is the RPC between the node of a primary and the nodes of its replicas.
@@ -44,7 +44,7 @@ var Call = rpc.Call[Question, Answer]{Pattern: "POST /replication", From: rpc.Co
 
 // Question is the request of Call.
 type Question struct {
-	Kind      questionKind    `json:"kind"`
+	Kind      peerRequestKind `json:"kind"`
 	Component string          `json:"component"`
 	Detached  bool            `json:"detached,omitempty"` // the replica has no streaming connection
 	Lineage   string          `json:"lineage,omitempty"`
@@ -79,7 +79,7 @@ func (m *Manager) Answer(ctx context.Context, from string, q Question) (a Answer
 	}
 	all, exists := s.Replication.Get(q.Component)
 	if _, named := all.Replica(from); q.Kind == askDataPosition && exists && (m.moduleFor(q.Component) != nil || state.IsMirror(q.Component)) && (named || from == all.Primary || s.Nodes.At(from).Server) {
-		return m.inspect(ctx, q.Component)
+		return m.inspectLocalData(ctx, q.Component)
 	}
 	if exists && state.IsMirror(q.Component) {
 		return m.mirrorFor(q.Component).handlePeerRequest(ctx, from, q)
@@ -90,7 +90,7 @@ func (m *Manager) Answer(ctx context.Context, from string, q Question) (a Answer
 	if q.Kind == askConfirmShutdown {
 		return a, m.confirmShutdownReceived(ctx, s, q)
 	}
-	c, err := m.localMember(q.Component).Senders(ctx, engine.Primary)
+	c, err := m.localServerCopy(q.Component).Senders(ctx, engine.Primary)
 	if err != nil {
 		return a, err
 	}
@@ -98,9 +98,9 @@ func (m *Manager) Answer(ctx context.Context, from string, q Question) (a Answer
 	switch q.Kind {
 	case askConnectionOffer:
 		if a.Offer, err = c.Admit(ctx, from); err == nil && q.Detached {
-			err = c.Disconnect(ctx, from, staleSessionAge)
+			err = c.Disconnect(ctx, from, staleReplicationSessionAge)
 		}
-	case askSize:
+	case askDataSize:
 		a.Size, err = c.Size(ctx)
 	case askSwitchover:
 		server, _ := reconcile.ReplicatedServer(s, q.Component)

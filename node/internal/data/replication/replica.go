@@ -19,10 +19,10 @@ import (
 const (
 	// streamingPollInterval is short enough that a dead standby is restarted before the primary marks it as out of sync.
 	streamingPollInterval = 2 * time.Second
-	// maxFailures is the number of consecutive standby crashes, or failed clones or rewinds, after which a problem is reported.
-	maxFailures = 3
-	// maxCopyBackoff is the longest pause after a failed clone or rewind. The pause exists because each attempt puts load on the primary.
-	maxCopyBackoff = 30 * time.Second
+	// maxStandbyFailuresUnreported is the number of consecutive standby crashes, or failed clones or rewinds, after which a problem is reported.
+	maxStandbyFailuresUnreported = 3
+	// maxCloneOrRewindBackoff is the longest pause after a failed clone or rewind. The pause exists because each attempt puts load on the primary.
+	maxCloneOrRewindBackoff = 30 * time.Second
 )
 
 // replicaLoop is the control loop that keeps a database standby running on this node. Each iteration works from one version of State.
@@ -52,7 +52,7 @@ type repairHistory struct {
 	checkpointed      bool // the primary has written the checkpoint that a rewind needs
 	misreads          int  // consecutive iterations that could not read the data
 	progress          engine.Progress
-	errorStreak       errorStreak
+	errorStreak       transientErrorStreak
 }
 
 // replicaAssignment is what State requires of a replica's node. When it changes, the replica loop's current iteration is cancelled.
@@ -75,7 +75,7 @@ func (r *replicaLoop) run(ctx context.Context) {
 	for ctx.Err() == nil && r.cfg.Booting() {
 		wait.For(ctx, busyPollInterval)
 	}
-	_ = r.localMember(r.component).Reread() // the previous agent may have died after writing a configuration but before signalling the server
+	_ = r.localServerCopy(r.component).Reread() // the previous agent may have died after writing a configuration but before signalling the server
 	for ctx.Err() == nil && !r.reconcileOnce(ctx) {
 		pause := streamingPollInterval
 		if since := cmp.Or(r.promotionDueSince, r.history.since); !since.IsZero() {
@@ -126,10 +126,10 @@ func (l *controlLoop) stableProblemText(was string, err error) string {
 }
 
 func (r *replicaLoop) reportPortAndProblem(ctx context.Context) {
-	r.reportReplica(ctx, r.port, cmp.Or(r.problem, r.history.errorStreak.problem))
+	r.reportReplicaStatus(ctx, r.port, cmp.Or(r.problem, r.history.errorStreak.problem))
 }
 
-func (l *controlLoop) reportReplica(ctx context.Context, port int, problem string) {
+func (l *controlLoop) reportReplicaStatus(ctx context.Context, port int, problem string) {
 	me, named := l.cfg.Cluster.State().Replication.At(l.component).Replica(l.cfg.Node)
 	if named && (me.Port != port || me.Problem != problem) && !l.cfg.Offline() {
 		_ = l.propose(ctx, state.ReportReplica{Component: l.component, Node: l.cfg.Node, Port: port, Problem: problem}) // retried in the next iteration
@@ -142,10 +142,10 @@ func (r *replicaLoop) stopIfUnassigned(ctx context.Context, s *state.State) (ove
 	if _, runs := reconcile.ReplicatedServer(s, r.component); runs && all.Promoting && all.Primary == r.cfg.Node {
 		return false
 	}
-	return !r.cfg.Offline() && r.stop(ctx) == nil // while offline, the local State may be older than the standby
+	return !r.cfg.Offline() && r.stopStandby(ctx) == nil // while offline, the local State may be older than the standby
 }
 
-func (r *replicaLoop) stop(ctx context.Context) error {
+func (r *replicaLoop) stopStandby(ctx context.Context) error {
 	r.port = 0
 	return r.StopStandby(ctx, r.component)
 }
@@ -154,11 +154,11 @@ func (r *replicaLoop) stop(ctx context.Context) error {
 func (r *replicaLoop) maintainStandby(ctx context.Context, s *state.State) error {
 	promote, delay, due := r.checkPromotion(ctx, s)
 	if !r.task.runs && !due {
-		return r.stop(ctx)
+		return r.stopStandby(ctx)
 	}
-	standby, err := r.localServer(ctx, s, r.component)
+	standby, err := r.localDatabaseServer(ctx, s, r.component)
 	if errors.As(err, &Refusal{}) {
-		return cmp.Or(r.stop(ctx), err)
+		return cmp.Or(r.stopStandby(ctx), err)
 	} else if err != nil {
 		return err // do not stop a running standby: commits may be waiting for it
 	}
@@ -171,9 +171,9 @@ func (r *replicaLoop) maintainStandby(ctx context.Context, s *state.State) error
 	me, _ := s.Replication.At(r.component).Replica(r.cfg.Node)
 	switch {
 	case role != engine.Replica && me.Status != state.Async, role == engine.NoData && me.Whole:
-		return r.stopAndMarkAsync(ctx, s)
+		return r.stopAndMarkOutOfSync(ctx, s)
 	case due && time.Since(r.promotionDueSince) >= delay:
-		return r.promote(ctx, s, standby, role, promote)
+		return r.promoteThisReplica(ctx, s, standby, role, promote)
 	case !r.task.runs, s.Replication.At(r.component).Promoting: // the new primary is not running yet
 		return nil
 	case role == engine.Replica && standby.CanFollow():
@@ -181,8 +181,8 @@ func (r *replicaLoop) maintainStandby(ctx context.Context, s *state.State) error
 			return nil
 		}
 	}
-	d.Dying = err != nil && r.history.crashes >= maxFailures
-	mendErr := r.repair(ctx, s, standby, d)
+	d.Dying = err != nil && r.history.crashes >= maxStandbyFailuresUnreported
+	mendErr := r.repairReplica(ctx, s, standby, d)
 	if d.Dying && (mendErr == nil || errors.As(mendErr, &transientError{})) {
 		return err
 	}
@@ -218,17 +218,17 @@ func (r *replicaLoop) runStandby(ctx context.Context, s *state.State, standby en
 	me, _ := s.Replication.At(r.component).Replica(r.cfg.Node)
 	cannotConnect := replay.HeldUp && !replay.Streaming && me.Status == state.Async // a standby connects only after it has replayed all local WAL
 	if replay.Paused || cannotConnect {                                             // a restart adopts the primary's limits, and ends the queries that block replay
-		return engine.Replay{}, r.stop(ctx)
+		return engine.Replay{}, r.stopStandby(ctx)
 	}
 	return replay, nil
 }
 
 // confirmStreaming records that the standby is connected. It returns false while the primary still marks the replica as Async.
 func (r *replicaLoop) confirmStreaming(ctx context.Context, s *state.State, standby engine.Server) bool {
-	r.history.errorStreak = errorStreak{}
+	r.history.errorStreak = transientErrorStreak{}
 	var slotless bool
 	if r.withLock(func() { slotless, r.unansweredSince = r.slotless, time.Time{} }); !slotless && r.promotionDueSince.IsZero() {
-		slotless = withSenders(ctx, standby, engine.Replica, func(ctx context.Context, c engine.Senders) error { return c.Unreserve(ctx) }) == nil
+		slotless = withReplicationSession(ctx, standby, engine.Replica, func(ctx context.Context, c engine.Senders) error { return c.Unreserve(ctx) }) == nil
 		r.withLock(func() { r.slotless = slotless })
 	}
 	if me, _ := s.Replication.At(r.component).Replica(r.cfg.Node); me.Status == state.Async {
@@ -238,20 +238,20 @@ func (r *replicaLoop) confirmStreaming(ctx context.Context, s *state.State, stan
 	return true
 }
 
-// stopAndMarkAsync stops the standby and marks it as out of sync. The Raft log accepts that only if s is up to date about this replica.
-func (r *replicaLoop) stopAndMarkAsync(ctx context.Context, s *state.State) error {
-	if err := r.stop(ctx); err != nil {
+// stopAndMarkOutOfSync stops the standby and marks it as out of sync. The Raft log accepts that only if s is up to date about this replica.
+func (r *replicaLoop) stopAndMarkOutOfSync(ctx context.Context, s *state.State) error {
+	if err := r.stopStandby(ctx); err != nil {
 		return err
 	}
 	me, _ := s.Replication.At(r.component).Replica(r.cfg.Node)
-	if err := r.markAsync(ctx, r.component, me); err != nil {
+	if err := r.markReplicaOutOfSync(ctx, r.component, me); err != nil {
 		return transientError{err}
 	}
 	return nil
 }
 
-// withSenders opens a temporary database session for managing replication, and calls work with a short timeout.
-func withSenders(ctx context.Context, l engine.Member, role engine.Role, work func(context.Context, engine.Senders) error) error {
+// withReplicationSession opens a temporary database session for managing replication, and calls work with a short timeout.
+func withReplicationSession(ctx context.Context, l engine.Member, role engine.Role, work func(context.Context, engine.Senders) error) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	c, err := l.Senders(ctx, role)
@@ -262,23 +262,23 @@ func withSenders(ctx context.Context, l engine.Member, role engine.Role, work fu
 	return work(ctx, c)
 }
 
-// stallReportDelay is how long transient errors may keep a replica from streaming before they are reported as the replica's problem.
-const stallReportDelay = 30 * time.Second
+// replicaStallReportDelay is how long transient errors may keep a replica from streaming before they are reported as the replica's problem.
+const replicaStallReportDelay = 30 * time.Second
 
-// errorStreak is a series of transient errors during which the replica has made no progress.
-type errorStreak struct {
+// transientErrorStreak is a series of transient errors during which the replica has made no progress.
+type transientErrorStreak struct {
 	since   time.Time
-	problem string // empty until the errors have lasted for stallReportDelay
+	problem string // empty until the errors have lasted for replicaStallReportDelay
 }
 
 // recordTransientError adds an error to the streak, and turns it into a reported problem once the streak has lasted long enough.
-func (l *controlLoop) recordTransientError(h *errorStreak, s *state.State, err error) {
+func (l *controlLoop) recordTransientError(h *transientErrorStreak, s *state.State, err error) {
 	if l.cfg.Offline() || !reconcile.ShouldCatchUp(s, l.component, l.cfg.Node) {
-		*h = errorStreak{}
+		*h = transientErrorStreak{}
 		return
 	}
 	h.since = cmp.Or(h.since, time.Now())
-	if time.Since(h.since) > stallReportDelay {
+	if time.Since(h.since) > replicaStallReportDelay {
 		h.problem = l.stableProblemText(h.problem, err)
 	}
 }

@@ -115,7 +115,7 @@ func TestReplicaSaysWhyItDoesNotStream(t *testing.T) {
 			}
 			c.arrange(s)
 			check("at first", "")
-			time.Sleep(stallReportDelay + time.Second)
+			time.Sleep(replicaStallReportDelay + time.Second)
 			check("later", c.want)
 			s.n2.streaming = true
 			check("once it streams", "")

@@ -23,9 +23,9 @@ import (
 )
 
 const (
-	busyPollInterval = 100 * time.Millisecond // while a change is expected soon
+	busyPollInterval = 100 * time.Millisecond // the poll interval while a change of a replica's status is expected soon
 	idlePollInterval = time.Second
-	requestTimeout   = 5 * time.Second // for a Raft proposal, a database query, or a request to another node
+	requestTimeout   = 5 * time.Second // timeout for a Raft proposal, a database query, or a request to another node
 )
 
 // Cluster gives access to this node's copy of State, and proposes changes to it.
@@ -113,7 +113,7 @@ func (m *Manager) moduleFor(component string) activate.Replicator {
 	return m.cfg.Modules[typ]
 }
 
-func (m *Manager) localMember(component string) engine.Member {
+func (m *Manager) localServerCopy(component string) engine.Member {
 	return m.moduleFor(component).Member(m.cfg.StateDir(component))
 }
 
@@ -132,7 +132,7 @@ type controlLoop struct {
 	seen      string        // the relevant parts of the last State, to detect changes; guarded by mu
 }
 
-func (m *Manager) newLoop(component string) controlLoop {
+func (m *Manager) newControlLoop(component string) controlLoop {
 	return controlLoop{Manager: m, component: component, wake: make(chan struct{}, 1)}
 }
 
@@ -188,13 +188,13 @@ func (m *Manager) startAndWakeLoops(ctx context.Context, loops *sync.WaitGroup, 
 			standbys = append(standbys, component)
 		}
 		if all.Primary == m.cfg.Node && m.primaries[component] == nil {
-			m.primaries[component] = &primaryLoop{controlLoop: m.newLoop(component)}
+			m.primaries[component] = &primaryLoop{controlLoop: m.newControlLoop(component)}
 			start(m.primaries[component].run, func() { delete(m.primaries, component) })
 		}
 	}
 	for _, component := range standbys {
 		if m.replicas[component] == nil {
-			m.replicas[component] = &replicaLoop{controlLoop: m.newLoop(component), cancel: func() {}}
+			m.replicas[component] = &replicaLoop{controlLoop: m.newControlLoop(component), cancel: func() {}}
 			start(m.replicas[component].run, func() { delete(m.replicas, component) })
 		}
 	}
@@ -246,7 +246,7 @@ func (m *Manager) minimalInstance(component string) activate.Instance {
 	return activate.Instance{System: system, Service: service, Container: container, StateDir: m.cfg.StateDir(component), Spec: activate.Spec{Grace: server.Spec.Grace}}
 }
 
-func (m *Manager) emit(kind, component, format string, args ...any) {
+func (m *Manager) emitEvent(kind, component, format string, args ...any) {
 	system, service, _ := state.SplitCustodyKey(component)
 	m.cfg.Emit(api.Event{Kind: kind, System: system, Service: service, Message: fmt.Sprintf(format, args...)})
 }
@@ -265,8 +265,8 @@ func (m *Manager) propose(ctx context.Context, c state.Command) error {
 	return res[0].Err()
 }
 
-// markAsync marks a replica as out of sync in the Raft log. It fails if the replica's entry has changed since r was read.
-func (m *Manager) markAsync(ctx context.Context, component string, r state.Replica) error {
+// markReplicaOutOfSync marks a replica as out of sync in the Raft log. It fails if the replica's entry has changed since r was read.
+func (m *Manager) markReplicaOutOfSync(ctx context.Context, component string, r state.Replica) error {
 	return m.propose(ctx, state.MarkReplica{Component: component, Node: m.cfg.Node, Replica: r.Node, Base: r.Revision, Status: state.Async})
 }
 

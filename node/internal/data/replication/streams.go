@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// maxLagBytesToJoin is the largest lag at which commits may start to wait for a replica.
-	maxLagBytesToJoin = 32 << 20
+	// maxLagBytesToBecomeSync is the largest lag at which commits may start to wait for a replica.
+	maxLagBytesToBecomeSync = 32 << 20
 	// maxSampleInterval caps the stall time that one sample adds to a replica. A longer gap between samples means that this node itself was stalled.
 	maxSampleInterval = 2 * idlePollInterval
 )
@@ -38,7 +38,7 @@ func (t streamTracker) withSample(all state.Replication, sample engine.Sample, b
 		if was, known := t.observed[r.Node]; known && (!streaming || streamed && sender.Flushed <= before.Flushed && sender.Flushed < t.last.Flushed) {
 			stream.Stalled = was.Stalled + min(now.Sub(t.at), maxSampleInterval)
 		}
-		stream.Near = streaming && stream.Stalled == 0 && sender.Flushed+maxLagBytesToJoin >= sample.Flushed
+		stream.Near = streaming && stream.Stalled == 0 && sender.Flushed+maxLagBytesToBecomeSync >= sample.Flushed
 		if streaming && r.Status == state.CatchingUp && b.revision >= r.Revision && sender.Flushed >= b.position {
 			stream.CaughtUp = r.Revision
 		}

@@ -27,8 +27,8 @@ func TestStreams(t *testing.T) {
 		{"idle, past the barrier of an older rule", time.Second, 100, 100, walBarrier{6, 90}, reconcile.Stream{Near: true}},
 		{"WAL in flight", time.Second, 200, 100, walBarrier{7, 150}, reconcile.Stream{Near: true}},
 		{"a ghost", time.Second, 200, 100, walBarrier{7, 150}, reconcile.Stream{Stalled: time.Second}},
-		{"slow", time.Second, 200 + maxLagBytesToJoin, 149, walBarrier{7, 150}, reconcile.Stream{}},
-		{"past the barrier", time.Second, 200 + maxLagBytesToJoin, 200, walBarrier{7, 150}, reconcile.Stream{Near: true, CaughtUp: 7}},
+		{"slow", time.Second, 200 + maxLagBytesToBecomeSync, 149, walBarrier{7, 150}, reconcile.Stream{}},
+		{"past the barrier", time.Second, 200 + maxLagBytesToBecomeSync, 200, walBarrier{7, 150}, reconcile.Stream{Near: true, CaughtUp: 7}},
 	} {
 		sample := engine.Sample{Flushed: step.primary}
 		if step.replica != 0 {
@@ -39,7 +39,7 @@ func TestStreams(t *testing.T) {
 			t.Errorf("%s: %+v, want %+v", step.name, seen.observed["b"], step.want)
 		}
 	}
-	if lags := seen.lags("c"); len(lags) != 1 || lags[0] != (Lag{Component: "c", Node: "b", Streaming: true, Bytes: maxLagBytesToJoin}) {
+	if lags := seen.lags("c"); len(lags) != 1 || lags[0] != (Lag{Component: "c", Node: "b", Streaming: true, Bytes: maxLagBytesToBecomeSync}) {
 		t.Errorf("lags: %+v", lags)
 	}
 }

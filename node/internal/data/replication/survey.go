@@ -20,7 +20,7 @@ func (m *Manager) Survey(ctx context.Context, component string, nodes []string, 
 		}
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		return m.inspect(ctx, component)
+		return m.inspectLocalData(ctx, component)
 	}) {
 		if a.Err == nil {
 			copies[a.Node] = a.Value.Copy
@@ -29,14 +29,14 @@ func (m *Manager) Survey(ctx context.Context, component string, nodes []string, 
 	return copies
 }
 
-// inspect describes this node's copy of a server's data. Errors are reported in Copy.Fault; it fails only if ctx ends.
-func (m *Manager) inspect(ctx context.Context, component string) (Answer, error) {
+// inspectLocalData describes this node's copy of a server's data. Errors are reported in Copy.Fault; it fails only if ctx ends.
+func (m *Manager) inspectLocalData(ctx context.Context, component string) (Answer, error) {
 	var c state.ServerCopy
 	var err error
 	if state.IsMirror(component) {
-		c, err = m.mirrorFor(component).inspect(ctx)
+		c, err = m.mirrorFor(component).inspectLocalCopy(ctx)
 	} else {
-		c, err = m.localMember(component).Inspect(ctx)
+		c, err = m.localServerCopy(component).Inspect(ctx)
 	}
 	if err != nil {
 		c = state.ServerCopy{Fault: fmt.Sprintf("%.300s", strings.ToValidUTF8(err.Error(), "?"))}

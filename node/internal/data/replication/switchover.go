@@ -37,7 +37,7 @@ func (m *Manager) AwaitSync(ctx context.Context, component string) error {
 		case !reconcile.MaySwitchOver(s, component, m.cfg.Node):
 			return nil
 		case me.Status == state.Sync:
-			if err := m.checkpointBoth(ctx, all.Primary, component); err != nil {
+			if err := m.checkpointPrimaryAndReplica(ctx, all.Primary, component); err != nil {
 				m.cfg.Log.Info("cannot write a checkpoint before a switchover", "server", component, "err", err) // without the checkpoint, the switchover only takes longer
 			}
 			return ctx.Err()
@@ -50,14 +50,14 @@ func (m *Manager) AwaitSync(ctx context.Context, component string) error {
 	return ctx.Err()
 }
 
-// checkpointBoth checkpoints primary and replica, so that they shut down quickly. A second round writes what arrived during the first.
-func (m *Manager) checkpointBoth(ctx context.Context, primary, component string) error {
+// checkpointPrimaryAndReplica checkpoints primary and replica, so that they shut down quickly. A second round writes what arrived during the first.
+func (m *Manager) checkpointPrimaryAndReplica(ctx context.Context, primary, component string) error {
 	ctx, cancel := context.WithTimeout(ctx, checkpointTimeout)
 	defer cancel()
-	for _, kind := range []questionKind{askSwitchover, askCheckpoint} {
+	for _, kind := range []peerRequestKind{askSwitchover, askCheckpoint} {
 		a, err := m.ask(ctx, primary, checkpointTimeout, Question{Kind: kind, Component: component})
 		if err == nil {
-			err = m.localMember(component).CheckpointAt(ctx, a.Checkpoint)
+			err = m.localServerCopy(component).CheckpointAt(ctx, a.Checkpoint)
 		}
 		if err != nil {
 			return err
@@ -68,7 +68,7 @@ func (m *Manager) checkpointBoth(ctx context.Context, primary, component string)
 
 // confirmShutdownReceived returns nil if this node's replica has all WAL of a primary that was shut down.
 func (m *Manager) confirmShutdownReceived(ctx context.Context, s *state.State, q Question) error {
-	l := m.localMember(q.Component)
+	l := m.localServerCopy(q.Component)
 	if lineage, err := l.Lineage(); err != nil || lineage != q.Lineage {
 		return errors.Join(errors.New("the replica does not have the same data as the primary"), err)
 	}
@@ -96,12 +96,12 @@ func (m *Manager) Successor(ctx context.Context, r state.Instance, in activate.I
 			return to, false
 		case keepsData && canBeDeposed && (unclean != nil || all.Behind):
 			if all.Failure == "" {
-				_ = m.reportPrimary(ctx, s, state.ReportPrimary{Component: r.CustodyKey(), Cause: state.PrimaryFaulty, Failure: "it was stopped to hand over to a replica, but was not shut down cleanly"}) // retried in the next round
+				_ = m.reportPrimaryHealth(ctx, s, state.ReportPrimary{Component: r.CustodyKey(), Cause: state.PrimaryFaulty, Failure: "it was stopped to hand over to a replica, but was not shut down cleanly"}) // retried in the next round
 			}
 		case !keepsData || !named && !s.Nodes.At(target).Down:
 			return "", false
 		case unclean != nil || time.Since(began) > switchoverConfirmTimeout:
-			m.emit(api.EventReplica, r.CustodyKey(), "the database server moves to %s through a snapshot instead of a switchover: %v", s.NodeName(target), cmp.Or(unclean, err, errors.New("the replica on that node is not in sync")))
+			m.emitEvent(api.EventReplica, r.CustodyKey(), "the database server moves to %s through a snapshot instead of a switchover: %v", s.NodeName(target), cmp.Or(unclean, err, errors.New("the replica on that node is not in sync")))
 			return "", false
 		case to != "":
 			if _, err = m.ask(ctx, to, requestTimeout/2, q); err == nil {
@@ -131,12 +131,12 @@ func (m *Manager) HandedOver(ctx context.Context, component string, in activate.
 	if to == m.cfg.Node {
 		return
 	}
-	if err := m.demote(ctx, component, in, to); err != nil { // the replica loop demotes it later, or gc saves it as a stray snapshot
+	if err := m.demoteFormerPrimary(ctx, component, in, to); err != nil { // the replica loop demotes it later, or gc saves it as a stray snapshot
 		m.cfg.Log.Info("cannot demote a former primary", "server", component, "err", err)
 	}
 }
 
-func (m *Manager) demote(ctx context.Context, component string, in activate.Instance, successor string) error {
+func (m *Manager) demoteFormerPrimary(ctx context.Context, component string, in activate.Instance, successor string) error {
 	defer m.Exclude(component)()
 	s := m.cfg.Cluster.State()
 	if s.Replication.At(component).Primary != successor {

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// healthTick is the unit in which a primary's failure is timed. Counting ticks instead of reading the clock ignores pauses of the whole machine.
-	healthTick = 500 * time.Millisecond
-	// A healthy primary is checked every ticksBetweenChecks. A check that takes ticksUntilStuck is assumed to be blocked on the disk.
-	ticksBetweenChecks, ticksUntilStuck = 4, 30
+	// primaryHealthTickInterval is the unit in which a primary's failure is timed. Counting ticks instead of reading the clock ignores pauses of the whole machine.
+	primaryHealthTickInterval = 500 * time.Millisecond
+	// A healthy primary is checked every ticksBetweenHealthChecks. A check that takes ticksUntilHealthCheckStuck is assumed to be blocked on the disk.
+	ticksBetweenHealthChecks, ticksUntilHealthCheckStuck = 4, 30
 	// failureReportInterval is the minimum time between equal failure reports. A node with a failing disk never sees its own report arrive in State.
 	failureReportInterval = 10 * time.Second
 	// minFreeBytes is the free disk space below which a database server's writes fail.
@@ -28,7 +28,7 @@ const (
 
 // monitorPrimaryHealth reports to the Raft log when the primary fails, and when it recovers. It works even if the local disk does not.
 func (l *controlLoop) monitorPrimaryHealth(ctx context.Context, vitals func(context.Context, state.Instance) state.Vitals, falters *atomic.Bool) {
-	ticker := time.NewTicker(healthTick)
+	ticker := time.NewTicker(primaryHealthTickInterval)
 	defer ticker.Stop()
 	var pulse reconcile.Pulse
 	var look chan state.Vitals // result of the running health check; nil if none is running
@@ -47,7 +47,7 @@ func (l *controlLoop) monitorPrimaryHealth(ctx context.Context, vitals func(cont
 		all := s.Replication.At(l.component)
 		r, watched := reconcile.WatchedPrimary(s, l.component, l.cfg.Node)
 		matters := s.Version >= state.DeposalVersion && (len(all.Replicas) > 0 || all.Failure != "" || state.IsMirror(l.component))
-		// Being offline or starting is no excuse if the disk is failing, because the disk may be the cause.
+		// A failing disk is reported even while the node is offline or the server is starting, because the disk may be the cause.
 		excused := (l.cfg.Offline() || l.cfg.Starts(r.Key)) && !l.cfg.Sick()
 		switch {
 		case !watched || !matters || l.cfg.Booting() || excused:
@@ -55,30 +55,30 @@ func (l *controlLoop) monitorPrimaryHealth(ctx context.Context, vitals func(cont
 			beats = 0
 			continue
 		case seen != nil:
-			step := time.Duration(beats) * healthTick
+			step := time.Duration(beats) * primaryHealthTickInterval
 			if !pulse.Ails() && seen.Fault != "" { // the fault may have started only just now
 				step = 0
 			}
 			pulse, beats = pulse.After(*seen, step), 0
-		case look != nil && beats >= ticksUntilStuck:
-			pulse = pulse.After(state.Vitals{Stall: diskStallMessage}, healthTick)
-		case look == nil && (pulse.Ails() || beats >= ticksBetweenChecks):
+		case look != nil && beats >= ticksUntilHealthCheckStuck:
+			pulse = pulse.After(state.Vitals{Stall: diskStallMessage}, primaryHealthTickInterval)
+		case look == nil && (pulse.Ails() || beats >= ticksBetweenHealthChecks):
 			result := make(chan state.Vitals, 1)
 			look = result
 			go func() { result <- vitals(ctx, r) }() // a hung disk may block this check forever
 		}
 		falters.Store(pulse.Falters())
-		mountHasChanged := (pulse.Cause() == state.MirrorDoesNotMount) != (all.Cause == state.MirrorDoesNotMount) // this cause decides whether a take-over may start
+		mountHasChanged := (pulse.Cause() == state.MirrorDoesNotMount) != (all.Cause == state.MirrorDoesNotMount) // the reported cause of the failure decides whether a take-over may start
 		switch failure := pulse.Failure(s.PolicyOf(l.component)); {
-		case seen == nil && beats < ticksUntilStuck: // no fresh check: the recorded failure may predate a successful start
+		case seen == nil && beats < ticksUntilHealthCheckStuck: // no fresh check: the recorded failure may predate a successful start
 		case failure != "" && (all.Failure == "" || mountHasChanged && !all.Behind) && time.Since(failedAt) > failureReportInterval:
 			failedAt = time.Now()
-			err := l.reportPrimary(ctx, s, state.ReportPrimary{Component: l.component, Cause: pulse.Cause(), Failure: failure})
+			err := l.reportPrimaryHealth(ctx, s, state.ReportPrimary{Component: l.component, Cause: pulse.Cause(), Failure: failure})
 			if refused := new(state.ResultError); errors.As(err, &refused) {
 				return // this primary has been replaced
 			}
 		case seen != nil && pulse.Steady() && all.Failure != "" && !all.Behind:
-			_ = l.reportPrimary(ctx, s, state.ReportPrimary{Component: l.component}) // retried at the next check
+			_ = l.reportPrimaryHealth(ctx, s, state.ReportPrimary{Component: l.component}) // retried at the next check
 		}
 	}
 }
@@ -90,7 +90,7 @@ func (p *primaryLoop) checkHealth(ctx context.Context, r state.Instance) state.V
 	if r.Phase == state.Failed {
 		return state.Vitals{Fault: "the database server does not start: " + r.Reason}
 	}
-	v := p.localMember(p.component).Vitals(ctx)
+	v := p.localServerCopy(p.component).Vitals(ctx)
 	// A server blocked on its disk may report no wait, or a wait for a lock. The directory sync below then hangs too, which reveals the stall.
 	if seemsWell := v == (state.Vitals{}); seemsWell && p.isDiskFailing() {
 		v.Fault = diskFaultMessage
@@ -102,8 +102,8 @@ func (l *controlLoop) isDiskFailing() bool {
 	return l.cfg.Sick() && errors.Is(l.syncDir(l.cfg.StateDir(l.component)), syscall.EIO)
 }
 
-// reportPrimary proposes a report on the primary's health. It does not wait for the local State to update, which a failing disk would block.
-func (m *Manager) reportPrimary(ctx context.Context, s *state.State, report state.ReportPrimary) error {
+// reportPrimaryHealth proposes a report on the primary's health. It does not wait for the local State to update, which a failing disk would block.
+func (m *Manager) reportPrimaryHealth(ctx context.Context, s *state.State, report state.ReportPrimary) error {
 	report.Node = m.cfg.Node
 	report.Epoch = s.Custody.At(report.Component).Epoch
 	if s.Version < state.CopiesVersion {

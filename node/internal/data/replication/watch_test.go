@@ -22,7 +22,7 @@ func TestWatchReportsWhatLasts(t *testing.T) {
 		s.Sync("n2")
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		p := &primaryLoop{controlLoop: s.n1.manager.newLoop(s.component)}
+		p := &primaryLoop{controlLoop: s.n1.manager.newControlLoop(s.component)}
 		go p.monitorPrimaryHealth(ctx, p.checkHealth, &p.unhealthy)
 		for _, step := range []struct {
 			fault string
@@ -56,7 +56,7 @@ func TestWatchTriesASickDiskItself(t *testing.T) {
 			s.Sync("n2")
 			s.n1.manager.cfg.Sick = func() bool { return true }
 			s.n1.manager.syncDir = func(string) error { wait.For(t.Context(), c.takes); return c.err }
-			p := &primaryLoop{controlLoop: s.n1.manager.newLoop(s.component)}
+			p := &primaryLoop{controlLoop: s.n1.manager.newControlLoop(s.component)}
 			go p.monitorPrimaryHealth(t.Context(), p.checkHealth, &p.unhealthy)
 			time.Sleep(30 * time.Second)
 			if got := s.n1.State().Replication.At(s.component).Failure; got != c.want {
@@ -109,9 +109,9 @@ func TestReplicaWithUnreadableDataIsRestarted(t *testing.T) {
 	s := newSite(t)
 	s.Sync("n2")
 	s.n2.diagnosis = engine.Diagnosis{Remedy: engine.Follow, Unreadable: errInjected}
-	for pass := 1; pass <= maxFailures; pass++ {
+	for pass := 1; pass <= maxStandbyFailuresUnreported; pass++ {
 		steps, problem := s.n2.pass(), s.record().Replicas[0].Problem
-		if proven := pass == maxFailures; strings.HasSuffix(steps, "stop") != proven || (problem != "") != proven {
+		if proven := pass == maxStandbyFailuresUnreported; strings.HasSuffix(steps, "stop") != proven || (problem != "") != proven {
 			t.Errorf("pass %d: %q, with the problem %q", pass, steps, problem)
 		}
 	}

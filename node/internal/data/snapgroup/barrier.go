@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-// errLeftOut says that the other nodes of a snapshot group have continued without this node.
-var errLeftOut = errors.New("this node is too late for the snapshot group: the application's other volumes and databases are snapshotted without waiting for it")
+// errLeftOutOfGroup says that the other nodes of a snapshot group have continued without this node.
+var errLeftOutOfGroup = errors.New("this node is too late for the snapshot group: the application's other volumes and databases are snapshotted without waiting for it")
 
 // barrier makes the nodes of a snapshot group take each step together. A node that fails or is late is left out from then on.
 type barrier struct {
@@ -28,11 +28,11 @@ type barrier struct {
 	stepDone chan struct{}   // closed when the current step ends
 }
 
-// meet waits until all nodes have reached a step. apart names the node's volumes and databases that drop out of the snapshot group.
-func (b *barrier) meet(ctx context.Context, node string, step rpc.CutStep, apart []string) (state.Cut, error) {
-	passed, inTime := b.arrive(node, step, apart)
+// waitForAllNodes waits until all nodes have reached a step. apart names the node's volumes and databases that drop out of the snapshot group.
+func (b *barrier) waitForAllNodes(ctx context.Context, node string, step rpc.CutStep, apart []string) (state.Cut, error) {
+	passed, inTime := b.recordArrival(node, step, apart)
 	if !inTime {
-		return state.Cut{}, errLeftOut
+		return state.Cut{}, errLeftOutOfGroup
 	}
 	if patience := b.timeout(node, step); patience > 0 {
 		defer time.AfterFunc(patience, func() { b.dropLateNodes(step) }).Stop()
@@ -40,18 +40,18 @@ func (b *barrier) meet(ctx context.Context, node string, step rpc.CutStep, apart
 	select {
 	case <-passed:
 	case <-ctx.Done():
-		b.leave(node)
+		b.removeNode(node)
 		return state.Cut{}, context.Cause(ctx)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if _, takesPart := b.arrived[node]; !takesPart {
-		return state.Cut{}, errLeftOut
+		return state.Cut{}, errLeftOutOfGroup
 	}
 	return b.cut, nil
 }
 
-func (b *barrier) arrive(node string, step rpc.CutStep, apart []string) (passed <-chan struct{}, inTime bool) {
+func (b *barrier) recordArrival(node string, step rpc.CutStep, apart []string) (passed <-chan struct{}, inTime bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if _, takesPart := b.arrived[node]; !takesPart || step != b.step {
@@ -60,15 +60,15 @@ func (b *barrier) arrive(node string, step rpc.CutStep, apart []string) (passed 
 	b.arrived[node] = true
 	b.cut.Stores = slices.DeleteFunc(slices.Clone(b.cut.Stores), func(service string) bool { return slices.Contains(apart, service) })
 	passed = b.stepDone
-	b.advance()
+	b.endStepIfAllArrived()
 	return passed, true
 }
 
-func (b *barrier) leave(node string) {
+func (b *barrier) removeNode(node string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.arrived, node)
-	b.advance()
+	b.endStepIfAllArrived()
 }
 
 func (b *barrier) dropLateNodes(step rpc.CutStep) {
@@ -76,12 +76,12 @@ func (b *barrier) dropLateNodes(step rpc.CutStep) {
 	defer b.mu.Unlock()
 	if b.step == step {
 		maps.DeleteFunc(b.arrived, func(_ string, isThere bool) bool { return !isThere })
-		b.advance()
+		b.endStepIfAllArrived()
 	}
 }
 
-// advance ends the current step if all remaining nodes have reached it. The caller holds b.mu.
-func (b *barrier) advance() {
+// endStepIfAllArrived ends the current step if all remaining nodes have reached it. The caller holds b.mu.
+func (b *barrier) endStepIfAllArrived() {
 	for _, isThere := range b.arrived {
 		if !isThere {
 			return

@@ -17,19 +17,19 @@ func TestBarrierLeavesOutALateNode(t *testing.T) {
 		began := time.Now()
 		slow := make(chan error)
 		time.AfterFunc(time.Second, func() {
-			_, err := b.meet(t.Context(), "slow", rpc.CutWarm, nil)
-			b.leave("slow")
+			_, err := b.waitForAllNodes(t.Context(), "slow", rpc.CutWarm, nil)
+			b.removeNode("slow")
 			slow <- err
 		})
 		for _, step := range []rpc.CutStep{rpc.CutWarm, rpc.CutHeld} {
-			if _, err := b.meet(t.Context(), "quick", step, nil); err != nil || time.Since(began) != time.Minute {
+			if _, err := b.waitForAllNodes(t.Context(), "quick", step, nil); err != nil || time.Since(began) != time.Minute {
 				t.Errorf("step %d ended after %v: %v", step, time.Since(began), err)
 			}
 		}
 		if err := <-slow; err != nil {
 			t.Errorf("the node that came in time: %v", err)
 		}
-		if _, err := b.meet(t.Context(), "hung", rpc.CutFrozen, nil); !errors.Is(err, errLeftOut) {
+		if _, err := b.waitForAllNodes(t.Context(), "hung", rpc.CutFrozen, nil); !errors.Is(err, errLeftOutOfGroup) {
 			t.Errorf("the late node: %v", err)
 		}
 	})

@@ -24,24 +24,24 @@ const (
 	planForecastTimeout = 3 * time.Second
 )
 
-// updateSnapshot is what this node has found out about the snapshot of one volume or database before a generation is deployed.
-type updateSnapshot struct {
+// preUpdateSnapshotStatus is what this node has found out about the snapshot of one volume or database before a generation is deployed.
+type preUpdateSnapshotStatus struct {
 	generation uint64
 	refusal    error           // why the snapshot is skipped, or nil
 	forecast   budget.Forecast // predicted cost of the dump after the program has stopped
 }
 
-func (m *Manager) updateSnapshotOf(component string, generation uint64) updateSnapshot {
+func (m *Manager) preUpdateSnapshotStatusOf(component string, generation uint64) preUpdateSnapshotStatus {
 	known, _ := m.updateSnapshots.Load(component)
-	if found, _ := known.(updateSnapshot); found.generation == generation {
+	if found, _ := known.(preUpdateSnapshotStatus); found.generation == generation {
 		return found
 	}
-	return updateSnapshot{generation: generation}
+	return preUpdateSnapshotStatus{generation: generation}
 }
 
 // RefusalBefore returns why an instance's data gets no snapshot before a generation, or nil if no snapshot has been refused.
 func (m *Manager) RefusalBefore(r state.Instance, generation uint64) error {
-	return m.updateSnapshotOf(r.CustodyKey(), generation).refusal
+	return m.preUpdateSnapshotStatusOf(r.CustodyKey(), generation).refusal
 }
 
 // IsOverBudget reports whether a snapshot failed because it needs too much time or disk space, so that a retry is pointless.
@@ -56,20 +56,20 @@ func (m *Manager) WithinAllowance(ctx context.Context, s *state.State, r state.I
 		return err
 	}
 	allowed := plan.AllowanceBeforeUpdate(s, r.InstanceSpec)
-	err := m.checkBeforeCopy(ctx, s, r, allowed)
+	err := m.checkCostBeforeCopy(ctx, s, r, allowed)
 	if limit := allowed.DelayLimit(); err == nil && limit > 0 {
 		tooLong := forecast.Refusal{Obstacle: budget.LongDelay, Reason: fmt.Sprintf("copying the data did not finish within %v", limit)}
 		err = runWithDeadline(ctx, time.Now().Add(limit), tooLong, work)
 	} else if err == nil {
 		err = work(ctx)
 	}
-	m.recordRefusal(s, r, generation, err)
+	m.recordSnapshotRefusal(s, r, generation, err)
 	return err
 }
 
-func (m *Manager) recordRefusal(s *state.State, r state.Instance, generation uint64, err error) {
+func (m *Manager) recordSnapshotRefusal(s *state.State, r state.Instance, generation uint64, err error) {
 	if IsOverBudget(err) && !state.RequiresSnapshot(s, r.InstanceSpec) {
-		m.updateSnapshots.Store(r.CustodyKey(), updateSnapshot{generation: generation, refusal: err})
+		m.updateSnapshots.Store(r.CustodyKey(), preUpdateSnapshotStatus{generation: generation, refusal: err})
 	}
 }
 
@@ -88,9 +88,9 @@ func pauseTooLongError(limit time.Duration) forecast.Refusal {
 		Reason: fmt.Sprintf("the latest changes to the data could not be copied within %v, the longest time for which the services that use it may be paused", limit)}
 }
 
-// checkBeforeCopy refuses a snapshot of data in use, before reading that data, if its predicted cost is too high. This early prediction is rough, so
+// checkCostBeforeCopy refuses a snapshot of data in use, before reading that data, if its predicted cost is too high. This early prediction is rough, so
 // a required snapshot is refused only if its last attempt also took too long.
-func (m *Manager) checkBeforeCopy(ctx context.Context, s *state.State, r state.Instance, allowed budget.Allowance) error {
+func (m *Manager) checkCostBeforeCopy(ctx context.Context, s *state.State, r state.Instance, allowed budget.Allowance) error {
 	if allowed.Required && !m.forecasts.IsHopeless(r.CustodyKey()) {
 		return nil
 	}
@@ -112,9 +112,9 @@ func (m *Manager) forecastBeforeCopy(ctx context.Context, s *state.State, r stat
 	return f, err == nil
 }
 
-// warmCopy copies data that is in use, and predicts the pause needed to complete the snapshot. It copies again if that would halve a long pause, as
+// takeWarmCopy copies data that is in use, and predicts the pause needed to complete the snapshot. It copies again if that would halve a long pause, as
 // after a first copy that took hours. mayBeLast says that no pause follows if the data has not changed.
-func (m *Manager) warmCopy(ctx context.Context, s *state.State, r state.Instance, mayBeLast bool) (d data.Dumped, f budget.Forecast, err error) {
+func (m *Manager) takeWarmCopy(ctx context.Context, s *state.State, r state.Instance, mayBeLast bool) (d data.Dumped, f budget.Forecast, err error) {
 	for round := 1; ; round++ {
 		stored := d.Snapshot.Stored
 		if d, err = m.cfg.Dump(ctx, s, r, data.Running); err != nil || !d.Live || mayBeLast && isLargeAndUnchanged(d) {
@@ -155,19 +155,19 @@ func (m *Manager) WarmBeforeStop(ctx context.Context, s *state.State, old state.
 		return err
 	}
 	return m.WithinAllowance(ctx, s, old, generation, func(ctx context.Context) error {
-		_, f, err := m.warmCopy(ctx, s, old, false)
+		_, f, err := m.takeWarmCopy(ctx, s, old, false)
 		if err != nil {
 			return err
 		}
 		f.Walk *= 2 // the module also walks the files of a stopped service
-		m.updateSnapshots.Store(old.CustodyKey(), updateSnapshot{generation: generation, forecast: f})
+		m.updateSnapshots.Store(old.CustodyKey(), preUpdateSnapshotStatus{generation: generation, forecast: f})
 		return forecast.Judge(plan.AllowanceBeforeUpdate(s, old.InstanceSpec), f)
 	})
 }
 
 // DumpAfterStop takes the optional snapshot of an instance that has stopped for an update, within the time for which it may be paused.
 func (m *Manager) DumpAfterStop(ctx context.Context, s *state.State, r state.Instance) (d data.Dumped, err error) {
-	known := m.updateSnapshotOf(r.CustodyKey(), s.Systems.At(r.System).Generation)
+	known := m.preUpdateSnapshotStatusOf(r.CustodyKey(), s.Systems.At(r.System).Generation)
 	if err = known.refusal; err == nil {
 		began := time.Now()
 		limit := plan.AllowanceBeforeUpdate(s, r.InstanceSpec).PauseLimit(known.forecast)

@@ -19,11 +19,11 @@ import (
 
 // This file drops a volume or database from a snapshot group if its snapshot would pause the services for too long, or fill the disk.
 
-// forecastValidity is how long a prediction of the pause is used before the files are measured again.
-const forecastValidity = 5 * time.Second
+// pauseForecastValidity is how long a prediction of the pause is used before the files are measured again.
+const pauseForecastValidity = 5 * time.Second
 
-// allowanceFor returns how much delay and pause the snapshot of one volume or database may cause.
-func allowanceFor(s *state.State, q rpc.CutRequest, r state.Instance, why string) budget.Allowance {
+// snapshotCostLimitsFor returns how much delay and pause the snapshot of one volume or database may cause.
+func snapshotCostLimitsFor(s *state.State, q rpc.CutRequest, r state.Instance, why string) budget.Allowance {
 	switch {
 	case q.Before > 0:
 		return plan.AllowanceBeforeUpdate(s, r.InstanceSpec)
@@ -33,32 +33,32 @@ func allowanceFor(s *state.State, q rpc.CutRequest, r state.Instance, why string
 	return budget.RequiredSnapshot()
 }
 
-// withinAllowance runs the warm copy of a volume or database, unless its pause would be too long anyway or an update would wait too long.
-func (c *localGroup) withinAllowance(ctx context.Context, s *state.State, x *groupStore, work func(context.Context) error) error {
+// runWithinCostLimits runs the warm copy of a volume or database, unless its pause would be too long anyway or an update would wait too long.
+func (c *localGroup) runWithinCostLimits(ctx context.Context, s *state.State, x *groupStore, work func(context.Context) error) error {
 	_, freezes := c.manager.cfg.Writers(s, x.instance)
 	switch {
 	case plan.IsArchiving(x.instance):
 	case c.request.Before > 0:
 		return c.manager.WithinAllowance(ctx, s, x.instance, c.request.Before, work)
-	case c.request.Every == 0 && x.part.Wanted: // a user asks, who may have removed the cause of earlier refusals
+	case c.request.Every == 0 && x.part.Wanted: // a user has asked for this snapshot, and may have removed the cause of earlier refusals
 		c.manager.forecasts.Forget(x.instance.CustodyKey())
 	case freezes && x.instance.Phase == state.Active:
-		if err := c.manager.checkBeforeCopy(ctx, s, x.instance, x.allowed); err != nil {
+		if err := c.manager.checkCostBeforeCopy(ctx, s, x.instance, x.allowed); err != nil {
 			return x.wrapError(err)
 		}
 	}
 	return work(ctx)
 }
 
-// limitPause drops each volume or database whose capture would end too late, given that the quicker ones are captured first.
-func (c *localGroup) limitPause(ctx context.Context) {
+// dropStoresExceedingPause drops each volume or database whose capture would end too late, given that the quicker ones are captured first.
+func (c *localGroup) dropStoresExceedingPause(ctx context.Context) {
 	frozen := c.storesWithMethod(captureByFreeze)
 	for _, x := range frozen {
-		if time.Since(x.forecastAt) > forecastValidity {
+		if time.Since(x.forecastAt) > pauseForecastValidity {
 			x.forecast, _ = c.manager.forecastPause(ctx, c.manager.cfg.Cluster.State(), x.instance, x.dumped.Snapshot)
 		}
 	}
-	slices.SortStableFunc(frozen, compareByPause)
+	slices.SortStableFunc(frozen, compareByPredictedPause)
 	var before time.Duration
 	for _, x := range frozen {
 		withOthers := x.forecast
@@ -69,7 +69,7 @@ func (c *localGroup) limitPause(ctx context.Context) {
 	}
 }
 
-func compareByPause(x, y *groupStore) int {
+func compareByPredictedPause(x, y *groupStore) int {
 	return cmp.Or(cmp.Compare(x.forecast.Pause(), y.forecast.Pause()), cmp.Compare(x.dumped.Snapshot.Size, y.dumped.Snapshot.Size))
 }
 

@@ -23,12 +23,12 @@ const (
 	maxWarmStepTimeout = 15 * time.Minute
 	reserveStepTimeout = 15 * time.Second
 	frozenStepTimeout  = 3 * time.Second
-	// remoteRecordTimeout is how long the leading node waits for the other nodes to store their snapshots, if no user is waiting for them.
-	remoteRecordTimeout = 2 * time.Second
+	// otherNodesSnapshotTimeout is how long the leading node waits for the other nodes to store their snapshots, if no user is waiting for them.
+	otherNodesSnapshotTimeout = 2 * time.Second
 )
 
-// timeoutAt returns how long any node waits for the others at a step, or 0 for no limit.
-func timeoutAt(step rpc.CutStep) time.Duration {
+// barrierTimeoutAtStep returns how long any node waits for the others at a step, or 0 for no limit.
+func barrierTimeoutAtStep(step rpc.CutStep) time.Duration {
 	switch {
 	case step > rpc.CutHeld:
 		return frozenStepTimeout
@@ -38,8 +38,8 @@ func timeoutAt(step rpc.CutStep) time.Duration {
 	return 0
 }
 
-// meetFunc waits at the snapshot group's barrier on behalf of one node; see barrier.meet.
-type meetFunc func(ctx context.Context, step rpc.CutStep, apart []string) (state.Cut, error)
+// barrierWaitFunc waits at the snapshot group's barrier on behalf of one node; see barrier.meet.
+type barrierWaitFunc func(ctx context.Context, step rpc.CutStep, apart []string) (state.Cut, error)
 
 type storeResult struct {
 	Taken
@@ -58,7 +58,7 @@ func (m *Manager) Take(ctx context.Context, s *state.State, q rpc.CutRequest) (T
 func (m *Manager) leadGroup(ctx context.Context, s *state.State, q rpc.CutRequest) storeResults {
 	q.Lead = m.cfg.Node
 	b, nodes := m.newBarrier(s, q)
-	defer b.leave(m.cfg.Node)
+	defer b.removeNode(m.cfg.Node)
 	all := storeResults{}
 	answers := make(chan storeResults, len(nodes))
 	others := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return node == m.cfg.Node })
@@ -70,14 +70,14 @@ func (m *Manager) leadGroup(ctx context.Context, s *state.State, q rpc.CutReques
 		asked.Go(func() { answers <- m.askNodeToJoin(asking, s, node, b, q) })
 	}
 	if len(others) < len(nodes) {
-		all = m.takeLocalPart(ctx, s, q, b.meetFuncFor(m.cfg.Node))
+		all = m.takeLocalSnapshots(ctx, s, q, b.waitFuncForNode(m.cfg.Node))
 		if !q.ForAll && all[q.Parts[0].Key].err != nil {
 			return all
 		}
-		b.leave(m.cfg.Node)
+		b.removeNode(m.cfg.Node)
 	}
 	if !q.ForAll {
-		defer time.AfterFunc(remoteRecordTimeout, stop).Stop()
+		defer time.AfterFunc(otherNodesSnapshotTimeout, stop).Stop()
 	}
 	for range others {
 		maps.Copy(all, <-answers)
@@ -98,22 +98,22 @@ func (m *Manager) newBarrier(s *state.State, q rpc.CutRequest) (_ *barrier, node
 		if step == rpc.CutWarm && node == m.cfg.Node && !q.ForAll {
 			return min(max(q.Every/2, minWarmStepTimeout), maxWarmStepTimeout)
 		}
-		return timeoutAt(step)
+		return barrierTimeoutAtStep(step)
 	}
 	return b, state.SortedKeys(b.arrived)
 }
 
-func (b *barrier) meetFuncFor(node string) meetFunc {
+func (b *barrier) waitFuncForNode(node string) barrierWaitFunc {
 	return func(ctx context.Context, step rpc.CutStep, apart []string) (state.Cut, error) {
-		return b.meet(ctx, node, step, apart)
+		return b.waitForAllNodes(ctx, node, step, apart)
 	}
 }
 
 // askNodeToJoin makes another node take part in a snapshot group. The random ticket in the request gives that node access to the barrier.
 func (m *Manager) askNodeToJoin(ctx context.Context, s *state.State, node string, b *barrier, q rpc.CutRequest) storeResults {
-	defer b.leave(node)
+	defer b.removeNode(node)
 	q.Ticket = rand.Text()
-	m.barriers.Store(q.Ticket, b.meetFuncFor(node))
+	m.barriers.Store(q.Ticket, b.waitFuncForNode(node))
 	defer m.barriers.Delete(q.Ticket)
 	var answers map[string]rpc.CutAnswer
 	err := errors.New("it is down")
@@ -144,9 +144,9 @@ func (m *Manager) askNodeToJoin(ctx context.Context, s *state.State, node string
 func (m *Manager) HandleMeet(ctx context.Context, q rpc.MeetRequest) (state.Cut, error) {
 	meet, leads := m.barriers.Load(q.Ticket)
 	if !leads {
-		return state.Cut{}, errLeftOut
+		return state.Cut{}, errLeftOutOfGroup
 	}
-	return meet.(meetFunc)(ctx, q.Step, q.Apart)
+	return meet.(barrierWaitFunc)(ctx, q.Step, q.Apart)
 }
 
 // HandleCut takes part in a snapshot group that another node leads. q.Lead must be the node that sent the request.
@@ -168,7 +168,7 @@ func (m *Manager) HandleCut(ctx context.Context, q rpc.CutRequest) (map[string]r
 	lasting, cancel := m.detachFromRequest(ctx)
 	defer cancel()
 	answers := map[string]rpc.CutAnswer{}
-	for key, got := range m.takeLocalPart(lasting, s, q, meet) {
+	for key, got := range m.takeLocalSnapshots(lasting, s, q, meet) {
 		answer := rpc.CutAnswer{Snapshot: got.Snapshot, New: got.New, Pause: got.Pause, Left: got.Left}
 		if got.err != nil {
 			answer = rpc.CutAnswer{Failure: got.err.Error()}

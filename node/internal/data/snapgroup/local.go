@@ -28,18 +28,18 @@ import (
 type captureMethod int
 
 const (
-	captureByFreeze   captureMethod = iota
-	captureByStop                   // its own program is stopped
-	captureByArchive                // its WAL archive records a position
-	captureByDump                   // its dump was consistent without a pause, but shows a different moment
-	captureSeparately               // it gets a separate snapshot afterwards, if one was requested
+	captureByFreeze      captureMethod = iota
+	captureByStop                      // the program that owns the data is stopped for the snapshot
+	captureByWALPosition               // the database server's WAL archive records a position
+	captureByDump                      // the data's dump was consistent without a pause, but shows a different moment than the rest of the group
+	captureSeparately                  // the data gets a separate snapshot afterwards, if one was requested
 )
 
-// captureTries is how often a capture is attempted, because a process outside the cluster may also write to the files.
-const captureTries = 3
+// maxCaptureAttempts is how often a capture is attempted, because a process outside the cluster may also write to the files.
+const maxCaptureAttempts = 3
 
-// archiveTimeout limits the wait for a WAL archive, which may be busy with a base backup.
-const archiveTimeout = 10 * time.Second
+// walArchiveWaitTimeout limits the wait for a WAL archive, which may be busy with a base backup.
+const walArchiveWaitTimeout = 10 * time.Second
 
 // warmCopyMaxAge is the age after which a warm copy is renewed, to keep the pause short.
 const warmCopyMaxAge = 10 * time.Second
@@ -52,7 +52,7 @@ type groupStore struct {
 	method     captureMethod
 	dumped     data.Dumped
 	allowed    budget.Allowance
-	forecast   budget.Forecast // its predicted share of the pause
+	forecast   budget.Forecast // this volume's or database's predicted share of the services' pause
 	forecastAt time.Time       // when the forecast was made
 	position   *wal.Position
 	finish     func(context.Context) (data.Dumped, error)
@@ -62,7 +62,7 @@ type groupStore struct {
 type localGroup struct {
 	manager    *Manager
 	request    rpc.CutRequest
-	meetOthers meetFunc
+	meetOthers barrierWaitFunc
 	stores     []*groupStore // sorted by instance key
 	moment     state.Cut
 	isLate     bool // the other nodes have continued without this one
@@ -71,7 +71,7 @@ type localGroup struct {
 	checkSpace func() error
 }
 
-func (m *Manager) takeLocalPart(ctx context.Context, s *state.State, q rpc.CutRequest, meet meetFunc) storeResults {
+func (m *Manager) takeLocalSnapshots(ctx context.Context, s *state.State, q rpc.CutRequest, meet barrierWaitFunc) storeResults {
 	c := &localGroup{manager: m, request: q, meetOthers: meet}
 	all := storeResults{}
 	for _, part := range q.Parts {
@@ -81,7 +81,7 @@ func (m *Manager) takeLocalPart(ctx context.Context, s *state.State, q rpc.CutRe
 			all[part.Key] = storeResult{err: m.cfg.Changing(r)}
 		case r.Node == m.cfg.Node:
 			why := snapshotReason(s, q, part)
-			c.stores = append(c.stores, &groupStore{part: part, instance: r, why: why, allowed: allowanceFor(s, q, r, why)})
+			c.stores = append(c.stores, &groupStore{part: part, instance: r, why: why, allowed: snapshotCostLimitsFor(s, q, r, why)})
 		}
 	}
 	slices.SortFunc(c.stores, func(x, y *groupStore) int { return cmp.Compare(x.part.Key, y.part.Key) })
@@ -92,9 +92,9 @@ func (m *Manager) takeLocalPart(ctx context.Context, s *state.State, q rpc.CutRe
 			x.Taken, x.err = c.takeSeparateSnapshot(ctx, s, x)
 		}
 		if q.Before > 0 {
-			m.recordRefusal(s, x.instance, q.Before, x.err)
+			m.recordSnapshotRefusal(s, x.instance, q.Before, x.err)
 		}
-		c.emitSideFailure(ctx, x)
+		c.emitUnrequestedStoreFailure(ctx, x)
 		all[x.part.Key] = x.storeResult
 	}
 	return all
@@ -108,25 +108,25 @@ func (c *localGroup) run(ctx context.Context) {
 	}()
 	// With several stores, none is reserved while the others are copied, because that may take hours.
 	if c.hasSingleStore() {
-		c.forEachStore(ctx, c.reserve)
-		c.forEachStore(ctx, c.warmUp)
+		c.forEachStore(ctx, c.reserveInstance)
+		c.forEachStore(ctx, c.chooseMethodAndPrecopy)
 	} else {
-		c.forEachStore(ctx, c.warmUpUnreserved)
+		c.forEachStore(ctx, c.precopyWithoutReserving)
 	}
 	if c.shouldAbandon() {
 		return
 	}
-	c.meet(ctx, rpc.CutWarm)
+	c.waitAtBarrier(ctx, rpc.CutWarm)
 	if !c.hasSingleStore() {
-		c.forEachStore(ctx, c.reserve)
+		c.forEachStore(ctx, c.reserveInstance)
 		c.forEachStore(ctx, c.renewWarmCopy)
 	}
-	c.limitPause(ctx)
+	c.dropStoresExceedingPause(ctx)
 	if c.shouldAbandon() {
 		return
 	}
 	c.flushMirror()
-	c.whileStopped(ctx, c.storesWithMethod(captureByStop), c.freezeAndCapture)
+	c.runWhileStopped(ctx, c.storesWithMethod(captureByStop), c.freezeAndCapture)
 	at := time.Now().UTC()
 	for _, x := range c.stores {
 		c.finishCapture(ctx, x)
@@ -172,8 +172,8 @@ func (x *groupStore) wrapError(err error) error {
 	return fmt.Errorf("snapshot of %s: %w", x.instance.Service, err)
 }
 
-// meet waits until the other nodes have reached a step. If that fails, this node continues alone.
-func (c *localGroup) meet(ctx context.Context, step rpc.CutStep) {
+// waitAtBarrier waits until the other nodes have reached a step. If that fails, this node continues alone.
+func (c *localGroup) waitAtBarrier(ctx context.Context, step rpc.CutStep) {
 	if c.isLate {
 		return
 	}
@@ -185,7 +185,7 @@ func (c *localGroup) meet(ctx context.Context, step rpc.CutStep) {
 			}
 		}
 	}
-	if patience := timeoutAt(step); patience > 0 { // the leading node may die while programs are paused
+	if patience := barrierTimeoutAtStep(step); patience > 0 { // the leading node may die while programs are paused
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, patience+time.Second)
 		defer cancel()
@@ -197,8 +197,8 @@ func (c *localGroup) meet(ctx context.Context, step rpc.CutStep) {
 	}
 }
 
-// warmUp chooses a store's capture method, and copies as much as possible before the pause.
-func (c *localGroup) warmUp(ctx context.Context, x *groupStore) error {
+// chooseMethodAndPrecopy chooses a store's capture method, and copies as much as possible before the pause.
+func (c *localGroup) chooseMethodAndPrecopy(ctx context.Context, x *groupStore) error {
 	s := c.manager.cfg.Cluster.State()
 	r := x.instance
 	hasOnlyDefaults := s.PolicyOf(r.CustodyKey()).Copies == 1 && plan.AskedInterval(s, r.System, r.Service) == 0
@@ -208,16 +208,16 @@ func (c *localGroup) warmUp(ctx context.Context, x *groupStore) error {
 			return err
 		}
 	}
-	return c.withinAllowance(ctx, s, x, func(ctx context.Context) error { return c.copyWhileInUse(ctx, s, x) })
+	return c.runWithinCostLimits(ctx, s, x, func(ctx context.Context) error { return c.copyWhileInUse(ctx, s, x) })
 }
 
 func (c *localGroup) copyWhileInUse(ctx context.Context, s *state.State, x *groupStore) (err error) {
 	r := x.instance
-	if x.method = c.chooseMethod(ctx, s, x); x.method == captureByArchive || x.method == captureSeparately {
+	if x.method = c.chooseCaptureMethod(ctx, s, x); x.method == captureByWALPosition || x.method == captureSeparately {
 		return nil
 	}
 	if r.Phase == state.Active {
-		x.dumped, x.forecast, err = c.manager.warmCopy(ctx, s, r, c.hasSingleStore())
+		x.dumped, x.forecast, err = c.manager.takeWarmCopy(ctx, s, r, c.hasSingleStore())
 		x.forecastAt = time.Now()
 	} else { // the service is not running, and new clients wait
 		x.dumped, err = c.manager.cfg.Dump(ctx, s, r, data.Ended)
@@ -238,10 +238,10 @@ func (c *localGroup) copyWhileInUse(ctx context.Context, s *state.State, x *grou
 	return nil
 }
 
-// warmUpUnreserved is warmUp without reserving the instance. It waits for other snapshot groups of the store, whose pause it would lengthen.
-func (c *localGroup) warmUpUnreserved(ctx context.Context, x *groupStore) error {
+// precopyWithoutReserving is chooseMethodAndPrecopy without reserving the instance. It waits for other snapshot groups of the store, whose pause it would lengthen.
+func (c *localGroup) precopyWithoutReserving(ctx context.Context, x *groupStore) error {
 	defer c.manager.storeLocks.Lock(x.part.Key)()
-	return c.warmUp(ctx, x)
+	return c.chooseMethodAndPrecopy(ctx, x)
 }
 
 // renewWarmCopy repeats a warm copy that has waited long for the other stores, or that another snapshot group has used up.
@@ -259,10 +259,10 @@ func (c *localGroup) renewWarmCopy(ctx context.Context, x *groupStore) (err erro
 	return x.wrapError(err)
 }
 
-func (c *localGroup) chooseMethod(ctx context.Context, s *state.State, x *groupStore) captureMethod {
+func (c *localGroup) chooseCaptureMethod(ctx context.Context, s *state.State, x *groupStore) captureMethod {
 	r := x.instance
 	if plan.IsArchiving(r) {
-		return captureByArchive
+		return captureByWALPosition
 	}
 	_, freezes := c.manager.cfg.Writers(s, r)
 	if flushed := c.manager.cfg.FlushDatabases(ctx, s, r.InstanceSpec); !flushed && r.Spec.Type != types.Volume { // only a stop makes these databases save their data
@@ -281,10 +281,10 @@ func (c *localGroup) chooseMethod(ctx context.Context, s *state.State, x *groupS
 	return captureSeparately
 }
 
-// reserve keeps the agent loop and other snapshot groups away from a store.
-func (c *localGroup) reserve(ctx context.Context, x *groupStore) error {
-	if x.method == captureByArchive {
-		brief, cancel := context.WithTimeout(ctx, archiveTimeout)
+// reserveInstance keeps the agent loop and other snapshot groups away from a store.
+func (c *localGroup) reserveInstance(ctx context.Context, x *groupStore) error {
+	if x.method == captureByWALPosition {
+		brief, cancel := context.WithTimeout(ctx, walArchiveWaitTimeout)
 		defer cancel()
 		var isOpen bool
 		if x.position, isOpen = c.manager.cfg.Archives.Reserve(brief, x.instance); isOpen {
@@ -312,8 +312,8 @@ func (c *localGroup) flushMirror() {
 	}
 }
 
-// whileStopped runs f once, while the programs of the given stores are stopped.
-func (c *localGroup) whileStopped(ctx context.Context, stores []*groupStore, f func(context.Context)) {
+// runWhileStopped runs f once, while the programs of the given stores are stopped.
+func (c *localGroup) runWhileStopped(ctx context.Context, stores []*groupStore, f func(context.Context)) {
 	if len(stores) == 0 {
 		f(ctx)
 		return
@@ -322,7 +322,7 @@ func (c *localGroup) whileStopped(ctx context.Context, stores []*groupStore, f f
 	hasStopped := false
 	pause, err := c.manager.cfg.WhileStopped(ctx, x.instance, func(ctx context.Context) error {
 		hasStopped = true
-		c.whileStopped(ctx, stores[1:], f)
+		c.runWhileStopped(ctx, stores[1:], f)
 		var failed error
 		x.finish, failed = c.dumpStopped(ctx, x)
 		return failed
@@ -330,14 +330,14 @@ func (c *localGroup) whileStopped(ctx context.Context, stores []*groupStore, f f
 	x.Pause = pause
 	x.err = x.wrapError(err)
 	if !hasStopped {
-		c.whileStopped(ctx, stores[1:], f)
+		c.runWhileStopped(ctx, stores[1:], f)
 	}
 }
 
 func (c *localGroup) dumpStopped(ctx context.Context, x *groupStore) (func(context.Context) (data.Dumped, error), error) {
 	if r := x.instance; r.OnMirror() { // its large files are only cloned now, and are read after it has restarted
 		defer c.manager.cfg.ExcludeOneOffs(r.System, r.Service)()
-		return c.manager.capture(ctx, c.manager.cfg.Cluster.State(), r)
+		return c.manager.capturePausedData(ctx, c.manager.cfg.Cluster.State(), r)
 	}
 	dumped, err := c.manager.cfg.Dump(ctx, c.manager.cfg.Cluster.State(), x.instance, data.Ended)
 	return func(context.Context) (data.Dumped, error) { return dumped, nil }, err
@@ -345,15 +345,15 @@ func (c *localGroup) dumpStopped(ctx context.Context, x *groupStore) (func(conte
 
 // freezeAndCapture freezes the stores' writers, and captures the data at the moment that all nodes share.
 func (c *localGroup) freezeAndCapture(ctx context.Context) {
-	c.meet(ctx, rpc.CutHeld)
+	c.waitAtBarrier(ctx, rpc.CutHeld)
 	frozen := c.storesWithMethod(captureByFreeze)
-	slices.SortStableFunc(frozen, compareByPause) // if time runs out, the largest stores get no snapshot
-	archives := c.storesWithMethod(captureByArchive)
+	slices.SortStableFunc(frozen, compareByPredictedPause) // if time runs out, the largest stores get no snapshot
+	archives := c.storesWithMethod(captureByWALPosition)
 	pause, err := c.manager.cfg.WhileFrozen(ctx, instancesOf(frozen), c.writersOf(frozen), func(frozenAt time.Time) {
 		var meeting sync.WaitGroup
-		meeting.Go(func() { c.markArchivePositions(ctx, archives) })
+		meeting.Go(func() { c.markWALPositions(ctx, archives) })
 		for _, x := range frozen {
-			x.err = x.wrapError(c.capture(ctx, x, frozenAt))
+			x.err = x.wrapError(c.captureStore(ctx, x, frozenAt))
 		}
 		meeting.Wait()
 	})
@@ -382,15 +382,15 @@ func (c *localGroup) writersOf(stores []*groupStore) []string {
 			writers[key] = true
 		}
 	}
-	for _, x := range c.storesWithMethod(captureByStop, captureByArchive) { // a database server must keep running to record its WAL position
+	for _, x := range c.storesWithMethod(captureByStop, captureByWALPosition) { // a database server must keep running to record its WAL position
 		delete(writers, x.part.Key)
 	}
 	return state.SortedKeys(writers)
 }
 
-// markArchivePositions makes the WAL archives record their positions while all nodes are frozen.
-func (c *localGroup) markArchivePositions(ctx context.Context, archives []*groupStore) {
-	c.meet(ctx, rpc.CutFrozen)
+// markWALPositions makes the WAL archives record their positions while all nodes are frozen.
+func (c *localGroup) markWALPositions(ctx context.Context, archives []*groupStore) {
+	c.waitAtBarrier(ctx, rpc.CutFrozen)
 	brief, cancel := context.WithTimeout(ctx, frozenStepTimeout/2)
 	defer cancel()
 	for _, x := range archives {
@@ -399,15 +399,15 @@ func (c *localGroup) markArchivePositions(ctx context.Context, archives []*group
 			x.method = captureSeparately
 		}
 	}
-	c.meet(ctx, rpc.CutMarked)
+	c.waitAtBarrier(ctx, rpc.CutMarked)
 }
 
-func (c *localGroup) capture(ctx context.Context, x *groupStore, frozenAt time.Time) error {
+func (c *localGroup) captureStore(ctx context.Context, x *groupStore, frozenAt time.Time) error {
 	began := time.Now()
 	limit := x.allowed.PauseLimit(x.forecast)
 	err := runWithDeadline(ctx, frozenAt.Add(limit), pauseTooLongError(limit), func(ctx context.Context) (err error) {
-		for try := 0; try < captureTries && x.finish == nil && ctx.Err() == nil; try++ {
-			x.finish, err = c.manager.capture(ctx, c.manager.cfg.Cluster.State(), x.instance)
+		for try := 0; try < maxCaptureAttempts && x.finish == nil && ctx.Err() == nil; try++ {
+			x.finish, err = c.manager.capturePausedData(ctx, c.manager.cfg.Cluster.State(), x.instance)
 		}
 		if x.finish == nil {
 			return cmp.Or(err, ctx.Err())
@@ -438,7 +438,7 @@ func (c *localGroup) addToCatalogue(ctx context.Context, x *groupStore, at time.
 	if !c.isLate && len(c.moment.Stores) > 1 && x.method != captureByDump {
 		cut = c.moment
 	}
-	if x.method == captureByArchive {
+	if x.method == captureByWALPosition {
 		x.New = true
 		x.Snapshot, err = x.position.Record(ctx, func(snap *state.Snapshot) {
 			snap.Cut = cut
@@ -479,15 +479,15 @@ func snapshotReason(s *state.State, q rpc.CutRequest, part plan.CutPart) string 
 
 func (c *localGroup) takeSeparateSnapshot(ctx context.Context, s *state.State, x *groupStore) (Taken, error) {
 	if plan.IsArchiving(x.instance) {
-		return c.manager.snapshotArchive(ctx, x.instance, c.request.Why)
+		return c.manager.takeWALSnapshot(ctx, x.instance, c.request.Why)
 	}
 	alone := c.request
 	alone.Parts = []plan.CutPart{x.part}
 	return c.manager.Take(ctx, s, alone)
 }
 
-// emitSideFailure emits an event for a failed store that was only included for another store's sake, because no caller reports that failure.
-func (c *localGroup) emitSideFailure(ctx context.Context, x *groupStore) {
+// emitUnrequestedStoreFailure emits an event for a failed store that was only included for another store's sake, because no caller reports that failure.
+func (c *localGroup) emitUnrequestedStoreFailure(ctx context.Context, x *groupStore) {
 	gaveWay := errors.Is(x.err, activate.ErrBusy) || c.manager.cfg.IsChanging(x.err)
 	if x.err != nil && !gaveWay && !c.isRequestedStore(x) && ctx.Err() == nil {
 		c.manager.cfg.Emit("state-failed", x.instance.InstanceSpec, "this service's data is not included in the snapshot of %s: %v", c.request.Service, x.err)

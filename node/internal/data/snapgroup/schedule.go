@@ -23,12 +23,12 @@ const (
 	retryPauseWhenBusy     = 30 * time.Second
 	retryPauseAfterRefusal = 15 * time.Minute // long, because each attempt scans all files
 
-	// Scheduled snapshots run one after another, but none waits longer than maxStartDelay for the previous one.
-	maxStartDelay       = 2 * time.Second
-	maxRunningScheduled = 16
+	// Scheduled snapshots run one after another, but none waits longer than maxScheduledStartDelay for the previous one.
+	maxScheduledStartDelay = 2 * time.Second
+	maxRunningScheduled    = 16
 )
 
-type schedule struct {
+type snapshotSchedule struct {
 	mu      sync.Mutex
 	running map[*rpc.CutRequest]bool // scheduled snapshot groups with a part on this node, whichever node leads them
 	failed  map[string]missedSnapshot
@@ -50,7 +50,7 @@ func (m *Manager) Run(ctx context.Context) {
 		due, scheduled := plan.NextSnapshot(s, r)
 		every := plan.SnapshotInterval(s, r.System, r.Service)
 		now := time.Now()
-		if !scheduled || !plan.SnapshotIsDue(due, every, now) || !m.schedule.mayBegin(s, r.Key, due, every) {
+		if !scheduled || !plan.SnapshotIsDue(due, every, now) || !m.schedule.mayBeginSnapshot(s, r.Key, due, every) {
 			return
 		}
 		if overdue := now.Sub(due); overdue.Abs() < plan.CutDelay(s, r, now) {
@@ -58,7 +58,7 @@ func (m *Manager) Run(ctx context.Context) {
 		}
 		q := rpc.CutRequest{System: r.System, Service: r.Service, Parts: plan.ScheduledCut(s, r, now), Every: every}
 		uncover := m.schedule.markRunning(q)
-		ahead, done := context.WithTimeout(ctx, maxStartDelay)
+		ahead, done := context.WithTimeout(ctx, maxScheduledStartDelay)
 		taking.Go(func() {
 			defer done()
 			defer uncover()
@@ -73,7 +73,7 @@ func (m *Manager) takeDueSnapshot(ctx context.Context, s *state.State, r state.I
 	isSecondCopy := plan.WhyScheduled(s, r, time.Now()) == plan.WhySecondCopy
 	if isSecondCopy {
 		if err := m.checkSpaceForSecondCopy(ctx, s, r); err != nil {
-			return &missedSnapshot{due: due, retry: time.Now().Add(retryPauseAfterFailure), why: describeWithRemedy(s, r, err, budget.NoRoom)}
+			return &missedSnapshot{due: due, retry: time.Now().Add(retryPauseAfterFailure), why: describeFailureWithRemedy(s, r, err, budget.NoRoom)}
 		}
 	}
 	taken, err := m.Take(ctx, s, q)
@@ -92,17 +92,17 @@ func (m *Manager) takeDueSnapshot(ctx context.Context, s *state.State, r state.I
 	}
 	why := state.BriefReason(err.Error())
 	if refusal, ok := errors.AsType[forecast.Refusal](err); ok {
-		why = describeWithRemedy(s, r, refusal, refusal.Obstacle)
+		why = describeFailureWithRemedy(s, r, refusal, refusal.Obstacle)
 		pause = max(pause, min(q.Every, retryPauseAfterRefusal))
 	}
 	return &missedSnapshot{due: due, retry: time.Now().Add(pause), why: why}
 }
 
-func describeWithRemedy(s *state.State, r state.Instance, err error, obstacle budget.Obstacle) string {
+func describeFailureWithRemedy(s *state.State, r state.Instance, err error, obstacle budget.Obstacle) string {
 	return state.BriefReason(err.Error()) + ". " + plan.RemedyForObstacle(s, r.InstanceSpec, obstacle)
 }
 
-func (sc *schedule) recordFailure(key string, missed *missedSnapshot) {
+func (sc *snapshotSchedule) recordFailure(key string, missed *missedSnapshot) {
 	sc.mu.Lock()
 	defer sc.mu.Unlock()
 	if missed != nil {
@@ -110,8 +110,8 @@ func (sc *schedule) recordFailure(key string, missed *missedSnapshot) {
 	}
 }
 
-// mayBegin reports whether a due snapshot may be taken now. A long-running snapshot group of a much rarer schedule does not block it.
-func (sc *schedule) mayBegin(s *state.State, key string, due time.Time, every time.Duration) bool {
+// mayBeginSnapshot reports whether a due snapshot may be taken now. A long-running snapshot group of a much rarer schedule does not block it.
+func (sc *snapshotSchedule) mayBeginSnapshot(s *state.State, key string, due time.Time, every time.Duration) bool {
 	sc.mu.Lock()
 	defer sc.mu.Unlock()
 	maps.DeleteFunc(sc.failed, func(key string, _ missedSnapshot) bool { return !s.Instances.Has(key) })
@@ -127,7 +127,7 @@ func (sc *schedule) mayBegin(s *state.State, key string, due time.Time, every ti
 	return !rests && len(sc.running) < maxRunningScheduled
 }
 
-func (sc *schedule) markRunning(q rpc.CutRequest) (done func()) {
+func (sc *snapshotSchedule) markRunning(q rpc.CutRequest) (done func()) {
 	sc.mu.Lock()
 	defer sc.mu.Unlock()
 	sc.running[&q] = true

@@ -73,17 +73,17 @@ type Instances struct {
 type Manager struct {
 	cfg             Config
 	forecasts       *forecast.Forecaster
-	schedule        schedule
+	schedule        snapshotSchedule
 	storeLocks      locks.ByName  // held, by instance key, while a snapshot group works on a store
-	barriers        sync.Map      // a meetFunc by ticket, for the snapshot groups that this node leads
-	updateSnapshots sync.Map      // an updateSnapshot by custody key
+	barriers        sync.Map      // a barrierWaitFunc by ticket, for the snapshot groups that this node leads
+	updateSnapshots sync.Map      // an preUpdateSnapshotStatus by custody key
 	ended           chan struct{} // closed when Run ends
 }
 
 // New returns a Manager that takes no scheduled snapshots before Run.
 func New(cfg Config) *Manager {
 	return &Manager{cfg: cfg, forecasts: forecast.New(cfg.Node, cfg.States), ended: make(chan struct{}),
-		schedule: schedule{running: map[*rpc.CutRequest]bool{}, failed: map[string]missedSnapshot{}}}
+		schedule: snapshotSchedule{running: map[*rpc.CutRequest]bool{}, failed: map[string]missedSnapshot{}}}
 }
 
 // Taken describes a snapshot that was just taken and recorded in the catalogue.
@@ -97,7 +97,7 @@ type Taken struct {
 // TakeOne takes a requested snapshot of one instance's data.
 func (m *Manager) TakeOne(ctx context.Context, r state.Instance, why string) (Taken, error) {
 	if plan.IsArchiving(r) {
-		return m.snapshotArchive(ctx, r, why)
+		return m.takeWALSnapshot(ctx, r, why)
 	}
 	s := m.cfg.Cluster.State()
 	return m.Take(ctx, s, rpc.CutRequest{System: r.System, Service: r.Service, Parts: plan.AskedCut(s, r, nil, time.Now()), Why: why})
@@ -121,13 +121,13 @@ func (m *Manager) TakeTogether(ctx context.Context, s *state.State, parts []plan
 	return taken, err
 }
 
-func (m *Manager) snapshotArchive(ctx context.Context, r state.Instance, why string) (Taken, error) {
+func (m *Manager) takeWALSnapshot(ctx context.Context, r state.Instance, why string) (Taken, error) {
 	snap, err := m.cfg.Archives.Snapshot(ctx, r, func(x *state.Snapshot) { x.Why, x.Archive.Routine = why, why == wal.WhyRoutine })
 	return Taken{Snapshot: snap, New: true}, err
 }
 
-// capture pins the present data of r, whose writers are paused. The caller resumes them, and then calls finish once.
-func (m *Manager) capture(ctx context.Context, s *state.State, r state.Instance) (finish func(context.Context) (data.Dumped, error), err error) {
+// capturePausedData pins the present data of r, whose writers are paused. The caller resumes them, and then calls finish once.
+func (m *Manager) capturePausedData(ctx context.Context, s *state.State, r state.Instance) (finish func(context.Context) (data.Dumped, error), err error) {
 	t, err := m.cfg.Target(s, r)
 	if err != nil {
 		return nil, err

@@ -34,7 +34,7 @@ const redisMemoryFactor = 4
 // snapshot that is marked bad is never used for a take-over. unread says why a database could not be read.
 func (v *Verifier) verifyDatabases(ctx context.Context, s *state.State, r state.InstanceSpec, snap state.Snapshot) (unread string, err error) {
 	for _, db := range v.cfg.Databases(s, r) {
-		err := v.drillFromStore(ctx, s, db, snap)
+		err := v.runDrillFromLocalStore(ctx, s, db, snap)
 		if ctx.Err() != nil {
 			return "", activate.Untried(context.Cause(ctx))
 		}
@@ -51,7 +51,7 @@ func (v *Verifier) verifyDatabases(ctx context.Context, s *state.State, r state.
 	return unread, nil
 }
 
-func (v *Verifier) drillFromStore(ctx context.Context, s *state.State, db Database, snap state.Snapshot) error {
+func (v *Verifier) runDrillFromLocalStore(ctx context.Context, s *state.State, db Database, snap state.Snapshot) error {
 	if db.Engine == state.EngineRedis && redisMemoryFactor*snap.Size > confine.AvailableMemory() {
 		return errors.New("there is not enough memory for a second database server")
 	}

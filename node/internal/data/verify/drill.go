@@ -88,7 +88,7 @@ func (d *drillRun) reportCapacity(ctx context.Context) drill.Report {
 		Room: plan.DrillRoom{Disk: space.Budget(), Memory: confine.AvailableMemory(), Data: map[string]int64{}}}
 	for _, m := range d.input.Members {
 		report.Room.Data[m.Spec.Service] = d.cfg.States.RoomForDrill(ctx, m.Snapshot)
-		err := d.checkMember(ctx, m)
+		err := d.checkCanRunService(ctx, m)
 		for _, mount := range rights.Mounts(m.Spec.Spec.Launch) {
 			if err == nil {
 				_, err = os.Stat(mount.From)
@@ -125,7 +125,7 @@ func (d *drillRun) runAsBackgroundTask(ctx context.Context, work health.Work, fr
 
 func (d *drillRun) run(ctx context.Context, from drill.Sources) error {
 	d.began = time.Now()
-	if err := cmp.Or(sandbox.Available(), d.checkMembers(ctx)); err != nil {
+	if err := cmp.Or(sandbox.Available(), d.checkCanRunServices(ctx)); err != nil {
 		return activate.Untried(err)
 	}
 	if err := cmp.Or(d.cfg.Scratch.Reset(), os.Mkdir(d.cfg.Scratch.drillDataDir(), 0o700), os.Chmod(d.cfg.Scratch.drillDataDir(), 0o755)); err != nil {
@@ -141,7 +141,7 @@ func (d *drillRun) run(ctx context.Context, from drill.Sources) error {
 	d.cfg.States.MakeRoomForTest(ctx, data.Stage(d.cfg.Scratch.dir), need)
 	return data.Stage(d.cfg.Scratch.dir).Try(ctx, need, func(ctx context.Context) error {
 		return d.withTemporaryServers(ctx, d.input.Members, func(ctx context.Context) error {
-			if err := d.fetch(ctx, from); err != nil {
+			if err := d.fetchSnapshotsAndPackages(ctx, from); err != nil {
 				return err
 			}
 			return d.runSandbox(ctx)
@@ -149,12 +149,12 @@ func (d *drillRun) run(ctx context.Context, from drill.Sources) error {
 	})
 }
 
-// checkMembers returns an error if this node lacks the rights, programs or memory for the drill's services. It runs before anything is fetched.
-func (d *drillRun) checkMembers(ctx context.Context) error {
+// checkCanRunServices returns an error if this node lacks the rights, programs or memory for the drill's services. It runs before anything is fetched.
+func (d *drillRun) checkCanRunServices(ctx context.Context) error {
 	var memory int64
 	for _, m := range d.input.Members {
 		memory += m.Spec.Needs[state.AttrMemory] / 1000
-		if err := d.checkMember(ctx, m); err != nil {
+		if err := d.checkCanRunService(ctx, m); err != nil {
 			return fmt.Errorf("%s: %w", m.Spec.Service, err)
 		}
 	}
@@ -164,7 +164,7 @@ func (d *drillRun) checkMembers(ctx context.Context) error {
 	return nil
 }
 
-func (d *drillRun) checkMember(ctx context.Context, m drill.Member) error {
+func (d *drillRun) checkCanRunService(ctx context.Context, m drill.Member) error {
 	spec := m.Spec.Spec
 	spec.Settings = inside.Settings(m)
 	err := d.cfg.CheckRights(spec)
@@ -202,7 +202,7 @@ func (d *drillRun) withTemporaryServers(ctx context.Context, members []drill.Mem
 	err = server.ServeScratch(ctx, in, m.Snapshot.Server, dir, func(ctx context.Context, settings map[string]string) error {
 		sockets := sandbox.Shared{From: filepath.Dir(server.ServerFile(settings)), At: filepath.Join(sandbox.Own, name)}
 		d.shared, served = append(d.shared, sockets), true
-		d.input.StandIns[inside.ServerKey(m.Spec)] = changedSettings(in.Settings, settings, sockets)
+		d.input.StandIns[inside.ServerKey(m.Spec)] = temporaryServerSettings(in.Settings, settings, sockets)
 		if result = d.withTemporaryServers(ctx, members[1:], use); d.report.Stage == drill.Restoring {
 			return result
 		}
@@ -214,8 +214,8 @@ func (d *drillRun) withTemporaryServers(ctx context.Context, members []drill.Mem
 	return cmp.Or(err, result)
 }
 
-// changedSettings returns the settings that differ for a temporary database server, with socket paths as seen from the sandbox.
-func changedSettings(live, scratch map[string]string, sockets sandbox.Shared) map[string]string {
+// temporaryServerSettings returns the settings that differ for a temporary database server, with socket paths as seen from the sandbox.
+func temporaryServerSettings(live, scratch map[string]string, sockets sandbox.Shared) map[string]string {
 	changed := maps.Clone(scratch)
 	maps.DeleteFunc(changed, func(name, value string) bool { return live[name] == value })
 	for name, value := range changed {
@@ -224,9 +224,9 @@ func changedSettings(live, scratch map[string]string, sockets sandbox.Shared) ma
 	return changed
 }
 
-// fetch copies the snapshots and packages of the drill's services into an empty store. Using the node's own store would prove nothing about the
+// fetchSnapshotsAndPackages copies the snapshots and packages of the drill's services into an empty store. Using the node's own store would prove nothing about the
 // remote.
-func (d *drillRun) fetch(ctx context.Context, from drill.Sources) (err error) {
+func (d *drillRun) fetchSnapshotsAndPackages(ctx context.Context, from drill.Sources) (err error) {
 	store, err := inside.OpenStore(d.cfg.Scratch.drillDataDir(), d.input.Order)
 	if err != nil {
 		return err
@@ -252,14 +252,14 @@ func (d *drillRun) fetchTrees(ctx context.Context, store *snapshotstore.Store, f
 			err = store.Fetch(ctx, root, slices.Repeat([]snapshotstore.Source{from}, concurrentFetches), snapshotstore.FetchOptions{Patient: true, Progress: progress})
 		}
 		if err != nil {
-			return fmt.Errorf("%s: %w", what, untriedIfUnreached(err))
+			return fmt.Errorf("%s: %w", what, markUntriedIfUnreachable(err))
 		}
 	}
 	return nil
 }
 
-// untriedIfUnreached marks the error of an unreachable source as activate.ErrUntried. The leader then decides whether the remote is to blame.
-func untriedIfUnreached(err error) error {
+// markUntriedIfUnreachable marks the error of an unreachable source as activate.ErrUntried. The leader then decides whether the remote is to blame.
+func markUntriedIfUnreachable(err error) error {
 	if errors.As(err, new(*snapshotstore.SourceError)) && !errors.As(err, new(*snapshotstore.CorruptError)) && !errors.Is(err, snapshotstore.ErrNoKey) {
 		return activate.Untried(err)
 	}
@@ -286,7 +286,7 @@ func (d *drillRun) checkHashesOnly(ctx context.Context, from drill.Sources) (err
 	if err == nil {
 		d.report.Amounts = plan.AmountsOf(m.Snapshot, nil)
 	}
-	return untriedIfUnreached(err)
+	return markUntriedIfUnreachable(err)
 }
 
 func (d *drillRun) newProgressReporter(what string) func(done, total int64) {

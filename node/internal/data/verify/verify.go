@@ -77,7 +77,7 @@ func (v *Verifier) Run(ctx context.Context) {
 				return
 			}
 			if snap, due := plan.DueVerification(s, s.Instances.At(r.Key), time.Now()); due {
-				v.verify(ctx, s, r, snap)
+				v.verifySnapshot(ctx, s, r, snap)
 			}
 		})
 	})
@@ -91,7 +91,7 @@ func (v *Verifier) Newest(ctx context.Context) (all []api.TestRestore) {
 			snap, ok := s.NewestSnapshot(component, nil)
 			if node, r := plan.Verifier(s, snap); ok && node == v.cfg.Node {
 				all = append(all, api.TestRestore{System: snap.System, Service: snap.Service, Generation: snap.Generation,
-					Unverifiable: checkVerifiable(r, snap) != nil, Verification: Describe(s, v.verify(ctx, s, r, snap))})
+					Unverifiable: checkVerifiable(r, snap) != nil, Verification: Describe(s, v.verifySnapshot(ctx, s, r, snap))})
 			}
 		})
 	}
@@ -103,8 +103,8 @@ func Describe(s *state.State, result state.Verification) api.Verification {
 	return api.Verification{Verdict: api.Verdict(result.Verdict), Node: s.NodeName(result.Node), At: result.At, Took: result.Took, Reason: result.Reason}
 }
 
-// verify restores a snapshot into a temporary instance like r, and records the result.
-func (v *Verifier) verify(ctx context.Context, s *state.State, r state.Instance, snap state.Snapshot) state.Verification {
+// verifySnapshot restores a snapshot into a temporary instance like r, and records the result.
+func (v *Verifier) verifySnapshot(ctx context.Context, s *state.State, r state.Instance, snap state.Snapshot) state.Verification {
 	began := time.Now()
 	result := state.Verification{Verdict: state.VerdictRunning, Node: v.cfg.Node, At: began.UTC()}
 	// A node other than the service's own may have different programs, so its result is returned but not recorded.

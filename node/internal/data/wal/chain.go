@@ -33,8 +33,8 @@ const (
 	archiveWithBaseBackup
 )
 
-// addToChain adds the newest WAL to the server's chain. It then takes a new base backup if no chain can be continued, or if the mode asks for it.
-func (m *Manager) addToChain(ctx context.Context, ar *archiver, r state.Instance, how archiveMode, label func(*state.Snapshot)) (state.Snapshot, error) {
+// archiveWALToChain adds the newest WAL to the server's chain. It then takes a new base backup if no chain can be continued, or if the mode asks for it.
+func (m *Manager) archiveWALToChain(ctx context.Context, ar *archiver, r state.Instance, how archiveMode, label func(*state.Snapshot)) (state.Snapshot, error) {
 	w, base := &archiveRun{Manager: m, stranded: plan.ChainStranded(ar.wal.since, time.Now()) && time.Now().After(ar.base.retry)}, how == archiveWithBaseBackup
 	err := w.connectAndMarkWALEnd(ctx, r, how)
 	if err == nil && base {
@@ -56,13 +56,13 @@ func (m *Manager) addToChain(ctx context.Context, ar *archiver, r state.Instance
 }
 
 func (w *archiveRun) connectAndMarkWALEnd(ctx context.Context, r state.Instance, how archiveMode) error {
-	if err := w.connect(ctx, r); err != nil {
+	if err := w.connectToServer(ctx, r); err != nil {
 		return err
 	}
 	return w.markWALEnd(ctx, how)
 }
 
-func (w *archiveRun) connect(ctx context.Context, r state.Instance) (err error) {
+func (w *archiveRun) connectToServer(ctx context.Context, r state.Instance) (err error) {
 	if w.state, err = w.cfg.Cluster.Read(ctx); err != nil { // without a quorum, the snapshot could not be recorded
 		return err
 	}

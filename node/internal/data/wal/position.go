@@ -23,7 +23,7 @@ func (m *Manager) Reserve(ctx context.Context, r state.Instance) (_ *Position, o
 	case <-ctx.Done():
 		return nil, false
 	}
-	if p.work.connect(ctx, r) == nil { // on an error, the regular archiving run reports the cause
+	if p.work.connectToServer(ctx, r) == nil { // on an error, the regular archiving run reports the cause
 		newest, _ := p.work.state.NewestSnapshot(r.CustodyKey(), nil)
 		ok = newest.IsChain() && !plan.ChainVerdict(p.work.state, newest).Bad()
 	}
@@ -41,7 +41,7 @@ func (p *Position) Mark(ctx context.Context) error {
 	if err := p.work.markWALEnd(ctx, archivePartialSegment); err != nil {
 		return err
 	}
-	return p.checkChain()
+	return p.checkChainContinuable()
 }
 
 // Record adds the WAL up to the mark to the chain.
@@ -49,7 +49,7 @@ func (p *Position) Record(ctx context.Context, label func(*state.Snapshot)) (sta
 	if err := p.work.extendChain(ctx, label); err != nil {
 		return state.Snapshot{}, err
 	}
-	if err := p.checkChain(); err != nil {
+	if err := p.checkChainContinuable(); err != nil {
 		return state.Snapshot{}, err
 	}
 	p.archiver.cut = p.work.cut
@@ -57,7 +57,7 @@ func (p *Position) Record(ctx context.Context, label func(*state.Snapshot)) (sta
 	return p.work.head, nil
 }
 
-func (p *Position) checkChain() error {
+func (p *Position) checkChainContinuable() error {
 	if p.work.head.ID == "" {
 		return errors.New("the WAL archive needs a new base backup first, before it can be continued")
 	}

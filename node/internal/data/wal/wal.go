@@ -68,16 +68,16 @@ type archiver struct {
 	cut              engine.Cut    // the WAL position up to which a snapshot was last recorded
 	lastChecked      time.Time     // when the server was last checked for new writes
 	replicaSyncIndex uint64        // the result of lastReplicaSyncIndex when WAL was last archived
-	wal              archiveFailure
-	base             archiveFailure
+	wal              archiveFailureTracker
+	base             archiveFailureTracker
 }
 
-type archiveFailure struct {
+type archiveFailureTracker struct {
 	why          atomic.Pointer[string] // set from the second failure on, because a server restart can cause a single failure
 	since, retry time.Time
 }
 
-func (f *archiveFailure) recordResult(err error, longestPause time.Duration) {
+func (f *archiveFailureTracker) recordResult(err error, longestPause time.Duration) {
 	switch now := time.Now(); {
 	case err == nil:
 		f.since, f.retry = time.Time{}, time.Time{}
@@ -144,14 +144,14 @@ func (m *Manager) archiveIfDue(ctx context.Context, ar *archiver, component stri
 		ar.base.recordResult(nil, 0)
 		return
 	}
-	lineage, _ := l.Lineage() // an error here recurs and is reported in addToChain
+	lineage, _ := l.Lineage() // an error here recurs and is reported in archiveWALToChain
 	head, open := plan.OpenChain(s, component, lineage)
 	base := (!open || plan.BaseBackupDue(s, head, now) && !r.Obsolete) && now.After(ar.base.retry)
 	joined := ar.replicaSyncIndex < lastReplicaSyncIndex(s, component) // a new replica lacks the WAL from before it was cloned
 	// Archive soon after a database starts, because a restore drill needs a recoverable time at which the database was running.
 	due := spooled >= maxSpooledSegments || !ar.wal.since.IsZero() || plan.StartedSince(s, r, head.Archive.Until, now) || plan.LacksDatabase(s, head)
 	if !due && now.Sub(ar.lastChecked) >= plan.ArchiveEvery {
-		activity, _ := l.Activity(ctx) // an error here also recurs in addToChain
+		activity, _ := l.Activity(ctx) // an error here also recurs in archiveWALToChain
 		ar.lastChecked, due = now, spooled > 0 || activity != ar.cut.Activity
 	}
 	calm := now.Sub(r.At).Abs() >= archiveCheckInterval && now.Sub(ar.cut.At).Abs() >= archiveCheckInterval // archiving delays commits, and many are waiting just after a switchover
@@ -163,7 +163,7 @@ func (m *Manager) archiveIfDue(ctx context.Context, ar *archiver, component stri
 		} else if joined {
 			how = archiveWholeSegment
 		}
-		if _, err := m.addToChain(ctx, ar, r, how, nil); err != nil && ctx.Err() == nil {
+		if _, err := m.archiveWALToChain(ctx, ar, r, how, nil); err != nil && ctx.Err() == nil {
 			m.cfg.Log.Warn("archiving a database's WAL failed", "service", service, "err", err)
 		}
 	}
@@ -190,9 +190,9 @@ func (m *Manager) Snapshot(ctx context.Context, r state.Instance, label func(*st
 	s := m.cfg.Cluster.State()
 	newest, _ := s.NewestSnapshot(r.CustodyKey(), nil)
 	if label != nil && plan.ChainVerdict(s, newest).Bad() {
-		return m.addToChain(ctx, ar, r, archiveWithBaseBackup, label)
+		return m.archiveWALToChain(ctx, ar, r, archiveWithBaseBackup, label)
 	}
-	return m.addToChain(ctx, ar, r, archiveWholeSegment, label)
+	return m.archiveWALToChain(ctx, ar, r, archiveWholeSegment, label)
 }
 
 // Failures returns the error of each server whose archiving keeps failing, by the server's custody key.

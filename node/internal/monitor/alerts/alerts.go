@@ -97,13 +97,13 @@ func (a *Alerter) Run(ctx context.Context) error {
 			wait.Until(ctx, a.emitProblemEventsIfDue(ctx, s), changed)
 			continue
 		}
-		a.recordFinishedAttempts(ctx)
-		if time.Since(checked) >= checkInterval(s) {
+		a.recordFinishedDeliveries(ctx)
+		if time.Since(checked) >= alertCheckInterval(s) {
 			checked = time.Now()
 			a.checkAlerts(ctx, checked)
 			a.emitProblemEventsIfDue(ctx, s)
 		}
-		wait.Until(ctx, checked.Add(checkInterval(s)), changed, a.finished)
+		wait.Until(ctx, checked.Add(alertCheckInterval(s)), changed, a.finished)
 	}
 	return nil
 }
@@ -111,12 +111,12 @@ func (a *Alerter) Run(ctx context.Context) error {
 // HasKeys reports whether this node can decrypt the receivers' secrets. Only raft servers can.
 func (a *Alerter) HasKeys(s *state.State) bool { return s.Cluster.Sealed[a.cfg.Node] != nil }
 
-func checkInterval(s *state.State) time.Duration {
+func alertCheckInterval(s *state.State) time.Duration {
 	return max(health.AlertTiming(s).Check, time.Duration(s.Nodes.Len())*checkIntervalPerNode)
 }
 
-func observeTimeout(s *state.State) time.Duration {
-	return min(max(checkInterval(s)/3, minObserveTimeout), maxObserveTimeout)
+func healthObservationTimeout(s *state.State) time.Duration {
+	return min(max(alertCheckInterval(s)/3, minObserveTimeout), maxObserveTimeout)
 }
 
 func (a *Alerter) checkAlerts(ctx context.Context, now time.Time) {
@@ -147,14 +147,14 @@ func (a *Alerter) checkWithQuorum(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	seen := a.cfg.Observe(ctx, s, observeTimeout(s))
+	seen := a.cfg.Observe(ctx, s, healthObservationTimeout(s))
 	if seen.Leader != a.cfg.Node || a.cfg.Replica.Leader() != a.cfg.Node {
 		return peer.ErrNoLeader
 	}
 	if a.leadingSince.IsZero() {
 		a.leadingSince = now
 	}
-	present := newCheckResult(s, health.Problems(s, seen))
+	present := newProblemCheckResult(s, health.Problems(s, seen))
 	a.emitProblemEvents(s, seen, present)
 	al := health.Alerting{State: a.cfg.Known(), Now: now, Watching: a.leadingSince}
 	if err := a.proposeAlerts(ctx, al.Track(present.alerts, health.Hidden(s, seen, present.alerts))); err != nil {

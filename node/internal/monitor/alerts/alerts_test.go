@@ -87,13 +87,13 @@ func (w *site) propose(_ context.Context, c state.Command) error {
 
 // run lets time pass in which the named servers check, and know that leader.
 func (w *site) run(d time.Duration, leader string, ids ...string) {
-	for end := w.now.Add(d); w.now.Before(end); w.now = w.now.Add(checkInterval(w.s)) {
+	for end := w.now.Add(d); w.now.Before(end); w.now = w.now.Add(alertCheckInterval(w.s)) {
 		for _, id := range ids {
 			n := w.servers[id]
 			n.leader = leader
 			n.checkAlerts(w.t.Context(), w.now)
 			n.senders.Wait()
-			n.recordFinishedAttempts(w.t.Context())
+			n.recordFinishedDeliveries(w.t.Context())
 		}
 	}
 }
@@ -166,10 +166,10 @@ func TestOnlyManagersReadAReceiver(t *testing.T) {
 	t.Parallel()
 	w := newSite(t)
 	r := w.s.Receivers.At("ops")
-	if plain, err := decrypt(r, w.servers["a"].keys); err != nil || !bytes.Contains(plain, []byte("http://")) {
+	if plain, err := decryptEndpoint(r, w.servers["a"].keys); err != nil || !bytes.Contains(plain, []byte("http://")) {
 		t.Errorf("a manager reads %q: %v", plain, err)
 	}
-	_, err := decrypt(r, keyring.Keys{bytes.Repeat([]byte{1}, 32)})
+	_, err := decryptEndpoint(r, keyring.Keys{bytes.Repeat([]byte{1}, 32)})
 	if stored := fmt.Sprint(r) + string(r.Box); err == nil || strings.Contains(stored, "http://") {
 		t.Errorf("the receiver's URL is readable without the managers' key: %q, %v", stored, err)
 	}

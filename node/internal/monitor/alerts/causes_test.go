@@ -31,7 +31,7 @@ func TestConsequenceNamesItsCauseToEveryReceiver(t *testing.T) {
 		apply(state.ConfigureAlerts{SetReceiver: &c.receiver})
 		apply(state.ConfigureAlerts{AddSilence: state.Silence{ID: "s", Node: c.silenced, Until: al.Now.Add(time.Hour)}})
 		timing := health.AlertTiming(al.State)
-		after := func(present checkResult, steps ...time.Duration) api.Notification {
+		after := func(present problemCheckResult, steps ...time.Duration) api.Notification {
 			for _, d := range steps {
 				al.Now = al.Now.Add(d)
 				apply(al.Track(present.alerts, func(state.Alert) bool { return false }))
@@ -40,11 +40,11 @@ func TestConsequenceNamesItsCauseToEveryReceiver(t *testing.T) {
 			apply(al.Delivered(notice, ""))
 			return buildNotification(al.State, notice, present)
 		}
-		n := after(newCheckResult(al.State, problems), 0, timing.Delay, timing.Group)
+		n := after(newProblemCheckResult(al.State, problems), 0, timing.Delay, timing.Group)
 		if len(n.Alerts) != c.alerts || n.Alerts[0].Cause == nil || n.Alerts[0].Cause.Message != dead.Message {
 			t.Errorf("%s: %+v", name, n)
 		}
-		n = after(newCheckResult(al.State, nil), 0, timing.Resolve, timing.Group)
+		n = after(newProblemCheckResult(al.State, nil), 0, timing.Resolve, timing.Group)
 		if len(n.Alerts) != c.alerts || n.Status != api.AlertResolved || n.Alerts[0].Cause != nil {
 			t.Errorf("%s, at the end: %+v", name, n)
 		}
@@ -54,7 +54,7 @@ func TestConsequenceNamesItsCauseToEveryReceiver(t *testing.T) {
 func TestDeadNodeNamesItsSystemOnlyToThoseWhoMaySeeIt(t *testing.T) {
 	t.Parallel()
 	s := &state.State{Cluster: state.Cluster{ID: "c"}}
-	present := newCheckResult(s, []health.Problem{{Code: health.NodeDown, Node: "n3", Hint: "isonomia restore --take-over", HintSystem: "shop"}})
+	present := newProblemCheckResult(s, []health.Problem{{Code: health.NodeDown, Node: "n3", Hint: "isonomia restore --take-over", HintSystem: "shop"}})
 	fired := present.alerts[0]
 	fired.Fired = modeltest.Epoch
 	fired.Hint = "isonomia doctor" // no take-over was possible when the alert fired

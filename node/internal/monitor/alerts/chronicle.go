@@ -29,7 +29,7 @@ func (a *Alerter) loadOpenProblems() {
 
 // emitProblemEventsIfDue checks for problems that have begun or ended, unless an alert check has just done so. It returns when it is next due.
 func (a *Alerter) emitProblemEventsIfDue(ctx context.Context, s *state.State) time.Time {
-	if due := a.openUpdatedAt.Add(checkInterval(s)); time.Now().Before(due) {
+	if due := a.openUpdatedAt.Add(alertCheckInterval(s)); time.Now().Before(due) {
 		return due
 	}
 	a.openUpdatedAt = time.Now()
@@ -41,15 +41,15 @@ func (a *Alerter) emitProblemEventsIfDue(ctx context.Context, s *state.State) ti
 	case leader == "" && isNoElection && a.HasKeys(s):
 		seen = a.cfg.ObserveCluster(s)
 	case leader == a.cfg.Node, leader != "" && len(a.open) > 0:
-		seen = a.cfg.Observe(ctx, s, observeTimeout(s))
+		seen = a.cfg.Observe(ctx, s, healthObservationTimeout(s))
 	}
 	if hasLooked := seen.Self != ""; hasLooked && seen.Leader == leader && ctx.Err() == nil {
-		a.emitProblemEvents(s, seen, newCheckResult(s, health.Problems(s, seen)))
+		a.emitProblemEvents(s, seen, newProblemCheckResult(s, health.Problems(s, seen)))
 	}
-	return a.openUpdatedAt.Add(checkInterval(s))
+	return a.openUpdatedAt.Add(alertCheckInterval(s))
 }
 
-func (a *Alerter) emitProblemEvents(s *state.State, seen health.Observations, present checkResult) {
+func (a *Alerter) emitProblemEvents(s *state.State, seen health.Observations, present problemCheckResult) {
 	emit := func(kind string, p state.Alert, message string) {
 		a.cfg.Emit(api.Event{Kind: kind, Code: p.Code, Alert: p.ID, System: p.System, Service: p.Service, Message: message})
 	}

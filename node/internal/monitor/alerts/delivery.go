@@ -13,8 +13,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-// maxRetryIntervals is the longest pause after a failed delivery, as a multiple of the check interval.
-const maxRetryIntervals = 4
+// maxRetryPauseInCheckIntervals is the longest pause after a failed delivery, as a multiple of the check interval.
+const maxRetryPauseInCheckIntervals = 4
 
 // receiverState tracks the deliveries to one alert receiver. Only one attempt runs at a time, so messages stay in order.
 type receiverState struct {
@@ -37,7 +37,7 @@ func (at *deliveryAttempt) isDelivered() bool {
 	return at.err == nil || failed && e.Partial
 }
 
-func (at *deliveryAttempt) result(al health.Alerting) state.RecordAlerts {
+func (at *deliveryAttempt) resultCommand(al health.Alerting) state.RecordAlerts {
 	switch {
 	case at.err == nil:
 		return al.Delivered(at.notice, "")
@@ -48,7 +48,7 @@ func (at *deliveryAttempt) result(al health.Alerting) state.RecordAlerts {
 }
 
 // startDueDeliveries starts sending the notifications that are due. present supplies the newest message of each problem.
-func (a *Alerter) startDueDeliveries(ctx context.Context, al health.Alerting, present checkResult) {
+func (a *Alerter) startDueDeliveries(ctx context.Context, al health.Alerting, present problemCheckResult) {
 	maps.DeleteFunc(a.receivers, func(name string, l *receiverState) bool { return !al.State.Receivers.At(name).At.Equal(l.added) })
 	for name, r := range al.State.Receivers.All() {
 		if a.receivers[name] == nil {
@@ -64,10 +64,10 @@ func (a *Alerter) startDueDeliveries(ctx context.Context, al health.Alerting, pr
 	}
 }
 
-func (a *Alerter) startDelivery(ctx context.Context, al health.Alerting, notice health.Notice, present checkResult) *deliveryAttempt {
+func (a *Alerter) startDelivery(ctx context.Context, al health.Alerting, notice health.Notice, present problemCheckResult) *deliveryAttempt {
 	at := &deliveryAttempt{notice: notice, began: al.Now}
 	a.senders.Go(func() {
-		at.err = a.send(ctx, al.State, notice.Receiver, buildNotification(al.State, notice, present))
+		at.err = a.sendNotification(ctx, al.State, notice.Receiver, buildNotification(al.State, notice, present))
 		at.ended.Store(true)
 		select {
 		case a.finished <- struct{}{}:
@@ -77,15 +77,15 @@ func (a *Alerter) startDelivery(ctx context.Context, al health.Alerting, notice 
 	return at
 }
 
-// recordFinishedAttempts records the results of finished deliveries. A result that cannot be committed yet is kept, so that an election causes no
+// recordFinishedDeliveries records the results of finished deliveries. A result that cannot be committed yet is kept, so that an election causes no
 // repeated message.
-func (a *Alerter) recordFinishedAttempts(ctx context.Context) {
+func (a *Alerter) recordFinishedDeliveries(ctx context.Context) {
 	for name, l := range a.receivers {
 		at := l.attempt
 		if at == nil || !at.ended.Load() {
 			continue
 		}
-		if err := a.recordAttempt(ctx, at); err != nil {
+		if err := a.recordDeliveryAttempt(ctx, at); err != nil {
 			a.cfg.Log.Debug("cannot record that an alert was sent to an alert receiver", "receiver", name, "err", err)
 			return
 		}
@@ -96,18 +96,18 @@ func (a *Alerter) recordFinishedAttempts(ctx context.Context) {
 		if l.failures++; l.failures == 1 {
 			a.cfg.Log.Warn("delivering alerts failed", "receiver", name, "err", at.err)
 		}
-		l.retry = at.began.Add(time.Duration(min(l.failures, maxRetryIntervals)) * checkInterval(a.cfg.Known()))
+		l.retry = at.began.Add(time.Duration(min(l.failures, maxRetryPauseInCheckIntervals)) * alertCheckInterval(a.cfg.Known()))
 		if e, ok := errors.AsType[*notify.Error](at.err); ok && e.RetryAfter > 0 {
 			l.retry = time.Now().Add(e.RetryAfter)
 		}
 	}
 }
 
-func (a *Alerter) recordAttempt(ctx context.Context, at *deliveryAttempt) error {
+func (a *Alerter) recordDeliveryAttempt(ctx context.Context, at *deliveryAttempt) error {
 	al := health.Alerting{State: a.cfg.Known(), Now: time.Now()}
 	if kept := a.outage.Load(); kept != nil {
 		al.State = stateWithOnlyAlert(al.State, *kept)
-		for _, alert := range at.result(al).Set {
+		for _, alert := range at.resultCommand(al).Set {
 			a.saveOutageAlert(&alert)
 		}
 		return nil
@@ -115,5 +115,5 @@ func (a *Alerter) recordAttempt(ctx context.Context, at *deliveryAttempt) error 
 	if a.cfg.Replica.Leader() == "" {
 		return peer.ErrNoLeader
 	}
-	return a.proposeAlerts(ctx, at.result(al))
+	return a.proposeAlerts(ctx, at.resultCommand(al))
 }

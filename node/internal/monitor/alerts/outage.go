@@ -43,12 +43,12 @@ func (a *Alerter) checkWithoutQuorum(ctx context.Context, now time.Time, cause e
 		kept = *own
 	}
 	al := health.Alerting{Now: now, Watching: a.logLostAt}
-	for _, other := range a.askOtherServers(ctx, s, seen) {
+	for _, other := range a.askServersAboutOutage(ctx, s, seen) {
 		if other.Value.HasLeader {
 			return // only this node is cut off, and the leader reports that
 		}
 		if other.Node < a.cfg.Node {
-			al.Standby += 2*checkInterval(s) + notify.Timeout
+			al.Standby += 2*alertCheckInterval(s) + notify.Timeout
 		}
 		if theirs := other.Value.Alert; theirs != nil && theirs.Firing() && theirs.Fired.After(a.logLastSeenAt) { // an older alert belongs to an earlier outage
 			kept = health.MergeAlerts(kept, *theirs)
@@ -65,7 +65,7 @@ func (a *Alerter) checkWithoutQuorum(ctx context.Context, now time.Time, cause e
 }
 
 // noQuorumAlert builds the no_quorum alert. A leader that cannot write the log, as on a full disk, counts as no leader.
-func noQuorumAlert(s *state.State, seen health.Observations, cause error) checkResult {
+func noQuorumAlert(s *state.State, seen health.Observations, cause error) problemCheckResult {
 	seen.Leader = ""
 	problems := slices.DeleteFunc(health.Problems(s, seen), func(p health.Problem) bool { return p.Code != health.NoQuorum })
 	p := &problems[0]
@@ -76,10 +76,10 @@ func noQuorumAlert(s *state.State, seen health.Observations, cause error) checkR
 		p.Message += "; " + sick
 	}
 	p.Message = s.NodeName(seen.Self) + " reports: " + p.Message
-	return newCheckResult(s, problems)
+	return newProblemCheckResult(s, problems)
 }
 
-func (a *Alerter) askOtherServers(ctx context.Context, s *state.State, seen health.Observations) []peer.Answer[Outage] {
+func (a *Alerter) askServersAboutOutage(ctx context.Context, s *state.State, seen health.Observations) []peer.Answer[Outage] {
 	ctx, cancel := context.WithTimeout(ctx, maxObserveTimeout)
 	defer cancel()
 	others := slices.DeleteFunc(slices.Sorted(maps.Keys(s.Cluster.Sealed)), func(id string) bool { return id == a.cfg.Node || seen.Nodes[id].Silent })

@@ -33,12 +33,12 @@ func (a *Alerter) AddReceiver(ctx context.Context, req api.ReceiverRequest) (api
 	if err := cmp.Or(checkReceiver(r), notify.Target{Kind: r.Kind, Endpoint: req.Endpoint, AllowRoot: a.cfg.AllowRoot}.Check()); err != nil {
 		return api.ReceiverAdded{}, usageError("See isonomia alerts receiver add --help.", "%v", err)
 	}
-	err := a.proposeConfiguration(ctx, func(s *state.State) (c state.ConfigureAlerts, err error) {
+	err := a.proposeAlertSettings(ctx, func(s *state.State) (c state.ConfigureAlerts, err error) {
 		if old, exists := s.Receivers.Get(r.Name); exists && (!req.Replace || old.Kind != r.Kind) {
 			return c, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("an alert receiver %s of the kind %s already exists", r.Name, old.Kind),
 				Hint: "Remove it first, or give --replace and the same kind."}
 		}
-		r.Box, err = a.encrypt(r.Name, req.Endpoint)
+		r.Box, err = a.encryptEndpoint(r.Name, req.Endpoint)
 		return state.ConfigureAlerts{SetReceiver: &r}, err
 	})
 	added.Index = a.cfg.Known().Index
@@ -58,7 +58,7 @@ func checkReceiver(r state.Receiver) error {
 	return nil
 }
 
-func (a *Alerter) encrypt(name string, e api.Endpoint) ([]byte, error) {
+func (a *Alerter) encryptEndpoint(name string, e api.Endpoint) ([]byte, error) {
 	plain, err := json.Marshal(e)
 	if err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func (a *Alerter) encrypt(name string, e api.Endpoint) ([]byte, error) {
 	return keyring.New(a.cfg.Known, a.cfg.Keys).Seal(plain, encryptionPurpose(name))
 }
 
-func decrypt(r state.Receiver, keys keyring.Keys) ([]byte, error) {
+func decryptEndpoint(r state.Receiver, keys keyring.Keys) ([]byte, error) {
 	if plain := keys.Open(r.Box, encryptionPurpose(r.Name)); plain != nil {
 		return plain, nil
 	}
@@ -76,7 +76,7 @@ func decrypt(r state.Receiver, keys keyring.Keys) ([]byte, error) {
 // Recovered re-encrypts a backup's alert receiver from oldKeys to ring, for a new cluster. The receiver is muted, so that a trial recovery pages
 // nobody and does not call the original cluster's heartbeat.
 func Recovered(r state.Receiver, oldKeys keyring.Keys, ring keyring.Keyring) (state.Receiver, error) {
-	plain, err := decrypt(r, oldKeys)
+	plain, err := decryptEndpoint(r, oldKeys)
 	if err == nil {
 		r.Box, err = ring.Seal(plain, encryptionPurpose(r.Name))
 	}
@@ -84,9 +84,9 @@ func Recovered(r state.Receiver, oldKeys keyring.Keys, ring keyring.Keyring) (st
 	return r, err
 }
 
-func (a *Alerter) send(ctx context.Context, s *state.State, r state.Receiver, n api.Notification) error {
+func (a *Alerter) sendNotification(ctx context.Context, s *state.State, r state.Receiver, n api.Notification) error {
 	keys, noKeys := a.cfg.Keys(s.Cluster)
-	plain, err := decrypt(r, keys)
+	plain, err := decryptEndpoint(r, keys)
 	if err != nil {
 		return cmp.Or(noKeys, err)
 	}
@@ -99,7 +99,7 @@ func (a *Alerter) send(ctx context.Context, s *state.State, r state.Receiver, n 
 
 // ChangeReceiver removes, mutes or unmutes an existing alert receiver.
 func (a *Alerter) ChangeReceiver(ctx context.Context, c state.ConfigureAlerts) error {
-	return a.proposeConfiguration(ctx, func(s *state.State) (state.ConfigureAlerts, error) {
+	return a.proposeAlertSettings(ctx, func(s *state.State) (state.ConfigureAlerts, error) {
 		return c, checkReceiverExists(s, cmp.Or(c.RemoveReceiver, c.Mute, c.Unmute))
 	})
 }
@@ -147,9 +147,9 @@ func (a *Alerter) sendTestMessage(ctx context.Context, s *state.State, r state.R
 	now, id := time.Now(), newID()
 	notice := health.Notice{ID: id, Receiver: r, Alerts: []state.Alert{{ID: id, Code: "test", Severity: r.Severity, Started: now, Fired: now,
 		Message: "this is a test of the receiver " + r.Name + ", sent by " + s.NodeName(a.cfg.Node)}}}
-	n := buildNotification(s, notice, checkResult{})
+	n := buildNotification(s, notice, problemCheckResult{})
 	n.Test = true
-	err := a.send(ctx, s, r, n)
+	err := a.sendNotification(ctx, s, r, n)
 	if e, ok := errors.AsType[*notify.Error](err); ok && e.Stderr != "" {
 		return e.Reason + ": " + e.Stderr
 	} else if err != nil {

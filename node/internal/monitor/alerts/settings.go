@@ -20,7 +20,7 @@ func usageError(hint, format string, args ...any) error {
 	return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf(format, args...), Hint: hint}
 }
 
-func (a *Alerter) proposeConfiguration(ctx context.Context, decide func(*state.State) (state.ConfigureAlerts, error)) error {
+func (a *Alerter) proposeAlertSettings(ctx context.Context, decide func(*state.State) (state.ConfigureAlerts, error)) error {
 	s, err := a.cfg.Replica.Read(ctx)
 	if err != nil {
 		return err
@@ -49,7 +49,7 @@ func (a *Alerter) SetTiming(ctx context.Context, t api.AlertTiming) (api.AlertTi
 			return t, usageError("", "%s is %v, and must be from %v to %v", limit.name, limit.value, limit.least, limit.most)
 		}
 	}
-	return t, a.proposeConfiguration(ctx, func(*state.State) (state.ConfigureAlerts, error) {
+	return t, a.proposeAlertSettings(ctx, func(*state.State) (state.ConfigureAlerts, error) {
 		return state.ConfigureAlerts{Timing: state.AlertTiming(t)}, nil
 	})
 }
@@ -59,7 +59,7 @@ func (a *Alerter) AddSilence(ctx context.Context, req api.SilenceRequest, by str
 	now := time.Now()
 	silence := state.Silence{ID: newID(), Alert: req.Alert, Code: req.Code, System: req.System, Service: req.Service, Node: req.Node,
 		Until: now.Add(req.For), Why: health.PlainText(req.Why, maxReasonBytes), By: by, At: now}
-	return viewSilence(silence), a.proposeConfiguration(ctx, func(s *state.State) (state.ConfigureAlerts, error) {
+	return toAPISilence(silence), a.proposeAlertSettings(ctx, func(s *state.State) (state.ConfigureAlerts, error) {
 		return state.ConfigureAlerts{AddSilence: silence}, checkSilence(s, req)
 	})
 }
@@ -94,9 +94,9 @@ func hasService(s *state.State, system, service string) bool {
 	return false
 }
 
-// EndSilence deletes a silence, unless permit returns an error for the silence's system.
+// EndSilence deletes a silence, unless the authorisation callback permit returns an error for the silence's system.
 func (a *Alerter) EndSilence(ctx context.Context, id string, permit func(system string) error) error {
-	return a.proposeConfiguration(ctx, func(s *state.State) (state.ConfigureAlerts, error) {
+	return a.proposeAlertSettings(ctx, func(s *state.State) (state.ConfigureAlerts, error) {
 		silence, ok := s.Silences.Get(id)
 		if !ok {
 			return state.ConfigureAlerts{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no silence %.70q", id), Hint: "See isonomia alerts silence list."}

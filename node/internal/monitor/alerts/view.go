@@ -14,7 +14,7 @@ import (
 
 const notificationVersion = 1
 
-func viewAlert(s *state.State, a state.Alert) api.Alert {
+func toAPIAlert(s *state.State, a state.Alert) api.Alert {
 	out := api.Alert{ID: a.ID, Status: api.AlertResolved, Subject: a.Subject, Resolved: a.Resolved.UTC(), Flapping: health.Flapping(a),
 		Problem: api.Problem{Code: a.Code, Severity: a.Severity, System: a.System, Service: a.Service, Node: a.Node, Since: a.Started.UTC(),
 			Message: view.Hinted(s, a.System, a.Message), Hint: view.Hinted(s, a.System, a.Hint)}}
@@ -24,8 +24,8 @@ func viewAlert(s *state.State, a state.Alert) api.Alert {
 	return out
 }
 
-// checkResult holds the problems that one check has found. State has only the messages from when the alerts fired, and no causes.
-type checkResult struct {
+// problemCheckResult holds the problems that one check has found. State has only the messages from when the alerts fired, and no causes.
+type problemCheckResult struct {
 	alerts []state.Alert          // as returned by health.AlertsOf
 	byID   map[string]state.Alert // the same alerts, by id
 	causes map[string]string      // see health.CausesOf
@@ -33,8 +33,8 @@ type checkResult struct {
 	hintSystems map[string]string
 }
 
-func newCheckResult(s *state.State, problems []health.Problem) checkResult {
-	l := checkResult{alerts: health.AlertsOf(s, problems), byID: map[string]state.Alert{}, causes: health.CausesOf(s, problems), hintSystems: map[string]string{}}
+func newProblemCheckResult(s *state.State, problems []health.Problem) problemCheckResult {
+	l := problemCheckResult{alerts: health.AlertsOf(s, problems), byID: map[string]state.Alert{}, causes: health.CausesOf(s, problems), hintSystems: map[string]string{}}
 	for _, p := range problems {
 		if p.HintSystem != "" {
 			l.hintSystems[p.Node] = p.HintSystem
@@ -46,16 +46,16 @@ func newCheckResult(s *state.State, problems []health.Problem) checkResult {
 	return l
 }
 
-// viewFor is viewAlert for a user who may see only some systems. For a dead node, it adds a visible system to the hint's recovery command.
-func (l checkResult) viewFor(s *state.State, a state.Alert, visible func(system string) bool) api.Alert {
-	shown := viewAlert(s, a)
+// toAPIAlertForUser is toAPIAlert for a user who may see only some systems. For a dead node, it adds a visible system to the hint's recovery command.
+func (l problemCheckResult) toAPIAlertForUser(s *state.State, a state.Alert, visible func(system string) bool) api.Alert {
+	shown := toAPIAlert(s, a)
 	if system := l.hintSystems[a.Node]; health.Code(a.Code) == health.NodeDown && system != "" && visible(system) {
 		shown.Hint = view.Hinted(s, system, a.Hint)
 	}
 	return shown
 }
 
-func (l checkResult) causeOf(s *state.State, id string, visible func(system string) bool) *api.Problem {
+func (l problemCheckResult) rootCauseOf(s *state.State, id string, visible func(system string) bool) *api.Problem {
 	cause, ok := l.byID[l.causes[id]]
 	if !ok {
 		return nil
@@ -63,10 +63,10 @@ func (l checkResult) causeOf(s *state.State, id string, visible func(system stri
 	if known := s.Alerts.At(cause.ID); known.Firing() {
 		cause.Started = known.Started
 	}
-	return new(l.viewFor(s, cause, visible).Problem)
+	return new(l.toAPIAlertForUser(s, cause, visible).Problem)
 }
 
-func buildNotification(s *state.State, notice health.Notice, present checkResult) api.Notification {
+func buildNotification(s *state.State, notice health.Notice, present problemCheckResult) api.Notification {
 	n := api.Notification{Version: notificationVersion, ID: notice.ID, Cluster: s.Cluster.ID, Receiver: notice.Receiver.Name, Status: api.AlertResolved, Reminder: notice.Reminder}
 	visible := func(system string) bool {
 		return len(notice.Receiver.Systems) == 0 || slices.Contains(notice.Receiver.Systems, system)
@@ -77,16 +77,16 @@ func buildNotification(s *state.State, notice health.Notice, present checkResult
 			n.Status = api.AlertFiring
 			a.Message = cmp.Or(present.byID[a.ID].Message, a.Message)
 			a.Hint = cmp.Or(present.byID[a.ID].Hint, a.Hint)
-			cause = present.causeOf(s, a.ID, visible)
+			cause = present.rootCauseOf(s, a.ID, visible)
 		}
-		shown := present.viewFor(s, a, visible)
+		shown := present.toAPIAlertForUser(s, a, visible)
 		shown.Cause = cause
 		n.Alerts = append(n.Alerts, shown)
 	}
 	return n
 }
 
-func viewSilence(s state.Silence) api.Silence {
+func toAPISilence(s state.Silence) api.Silence {
 	return api.Silence{ID: s.ID, Until: s.Until.UTC(), Why: s.Why, By: s.By,
 		AlertMatch: api.AlertMatch{Alert: s.Alert, Code: s.Code, System: s.System, Service: s.Service, Node: s.Node}}
 }
@@ -107,7 +107,7 @@ func (a *Alerter) List(ctx context.Context, visible func(system string) bool) ap
 	}
 	for _, silence := range s.Silences.All() {
 		if al.Now.Before(silence.Until) && visible(silence.System) {
-			out.Silences = append(out.Silences, viewSilence(silence))
+			out.Silences = append(out.Silences, toAPISilence(silence))
 		}
 	}
 	return out
@@ -116,20 +116,20 @@ func (a *Alerter) List(ctx context.Context, visible func(system string) bool) ap
 // listAlerts returns the current problems, followed by the ended alerts whose resolution has not reached every receiver.
 func listAlerts(al health.Alerting, problems []health.Problem, visible func(system string) bool) []api.Alert {
 	list, listed := []api.Alert{}, map[string]bool{}
-	present := newCheckResult(al.State, problems)
+	present := newProblemCheckResult(al.State, problems)
 	for _, p := range present.alerts {
 		if a := al.State.Alerts.At(p.ID); a.Firing() {
 			p.Started, p.Fired, p.Appearances, p.Deliveries = a.Started, a.Fired, a.Appearances, a.Deliveries
 		} else if p.Started.IsZero() && a.Gone.IsZero() {
 			p.Started = a.Came
 		}
-		shown := withDeliveryStatus(al, p, present.viewFor(al.State, p, visible))
-		shown.Cause = present.causeOf(al.State, p.ID, visible)
+		shown := withDeliveryStatus(al, p, present.toAPIAlertForUser(al.State, p, visible))
+		shown.Cause = present.rootCauseOf(al.State, p.ID, visible)
 		list, listed[p.ID] = append(list, shown), true
 	}
 	for id, a := range al.State.Alerts.All() {
 		if !listed[id] && (a.Firing() || len(a.Deliveries) > 0) {
-			list = append(list, withDeliveryStatus(al, a, viewAlert(al.State, a)))
+			list = append(list, withDeliveryStatus(al, a, toAPIAlert(al.State, a)))
 		}
 	}
 	return list

@@ -63,14 +63,14 @@ func (t *Target) Name(s *state.State) string {
 	return t.Instance.System + "/" + t.Instance.Label() + ":" + t.Port + "@" + s.NodeName(t.Instance.Node)
 }
 
-func (t *Target) labels(s *state.State) map[string]string {
+func (t *Target) scrapeLabels(s *state.State) map[string]string {
 	return map[string]string{labelSystem: t.Instance.System, labelService: t.Service, labelNode: s.NodeName(t.Instance.Node), "instance": t.Name(s)}
 }
 
 // Group returns the target at the service's address, in Prometheus's service discovery format. ok is false if only its agent can scrape it.
 func (t *Target) Group(s *state.State) (_ api.TargetGroup, ok bool) {
 	path, query, _ := strings.Cut(t.Path, "?")
-	labels := t.labels(s)
+	labels := t.scrapeLabels(s)
 	labels["__metrics_path__"] = path
 	params, _ := url.ParseQuery(query) // cannot fail: the configuration parser has validated the query
 	for name := range params {
@@ -89,7 +89,7 @@ func ThroughAgents(s *state.State, targets []Target) []api.TargetGroup {
 	for _, t := range targets {
 		if g, ok := nodes[s.NodeName(t.Instance.Node)]; ok {
 			g.Labels = maps.Clone(g.Labels)
-			maps.Copy(g.Labels, t.labels(s))
+			maps.Copy(g.Labels, t.scrapeLabels(s))
 			g.Labels["__param_instance"] = t.Name(s)
 			groups = append(groups, g)
 		}

@@ -35,7 +35,7 @@ func (n *Node) collect(c *collector) {
 	n.collectServices(c)
 	n.collectMachine(c)
 	n.collectRaft(c)
-	n.collectMesh(c)
+	n.collectPeerConnectionMetrics(c)
 	n.collectProxy(c)
 	c.defineMetric("store_objects", "Number of objects in the node's package and snapshot store.")(float64(n.Store.Objects))
 	c.defineMetric("store_damaged_objects", "Number of stored objects that were found damaged and are not replaced yet.")(float64(n.Store.Damaged))
@@ -115,8 +115,8 @@ func (n *Node) collectRaft(c *collector) {
 	}
 }
 
-// collectMesh aggregates over all peers, because one series per peer would grow with the square of the cluster's size.
-func (n *Node) collectMesh(c *collector) {
+// collectPeerConnectionMetrics aggregates over all peers, because one series per peer would grow with the square of the cluster's size.
+func (n *Node) collectPeerConnectionMetrics(c *collector) {
 	byStatus, relayed := map[mesh.Status]float64{mesh.StatusAlive: 0, mesh.StatusSuspect: 0, mesh.StatusFailed: 0}, 0.0
 	var trips, offsets []float64
 	for _, p := range n.Peers {

@@ -11,15 +11,15 @@ import (
 // collectProxy defines the proxy's metrics, but adds series only while a proxy runs.
 func (n *Node) collectProxy(c *collector) {
 	before := len(c.samples)
-	n.collectForward(c)
+	n.collectForwardingMetrics(c)
 	n.collectIngress(c)
-	n.collectSites(c)
+	n.collectIngressSiteMetrics(c)
 	if n.Proxy.Ingress.Since.IsZero() {
 		c.samples = c.samples[:before]
 	}
 }
 
-func (n *Node) collectForward(c *collector) {
+func (n *Node) collectForwardingMetrics(c *collector) {
 	f := n.Proxy.Forward
 	c.defineMetric("proxy_open_connections", "Connections and UDP flows between services that the proxy carries.")(float64(f.Open))
 	c.defineMetric("proxy_held_connections", "Open connections and UDP flows that are waiting for an instance to become available.")(float64(f.Held))
@@ -50,7 +50,7 @@ func (n *Node) collectIngress(c *collector) {
 	}
 }
 
-func (n *Node) collectSites(c *collector) {
+func (n *Node) collectIngressSiteMetrics(c *collector) {
 	const latencyName, latencyHelp = metricPrefix + "ingress_response_seconds", "Histogram of the time until a response begins."
 	var (
 		names    = []string{labelSystem, "host", labelService}

@@ -37,9 +37,9 @@ func (t Target) Check() error {
 	}
 	switch t.Kind {
 	case state.ReceiverCommand:
-		return t.checkCommand()
+		return t.checkCommandSettings()
 	case state.ReceiverMail:
-		return t.checkMail()
+		return t.checkMailSettings()
 	case state.ReceiverAlertmanager:
 		return t.checkURLs(maxAlertmanagerInstances, "https", "http")
 	case state.ReceiverWebhook:
@@ -77,7 +77,7 @@ func validPort(port string) bool {
 	return port == "" || err == nil && number > 0
 }
 
-func (t Target) checkMail() error {
+func (t Target) checkMailSettings() error {
 	if err := t.checkURLs(1, schemeSTARTTLS, schemeTLS, schemePlain); err != nil {
 		return err
 	}
@@ -97,7 +97,7 @@ func (t Target) checkMail() error {
 	return nil
 }
 
-func (t Target) checkCommand() error {
+func (t Target) checkCommandSettings() error {
 	switch {
 	case len(t.URLs) > 0 || t.CA != "":
 		return errors.New("a command receiver accepts no URL and no --ca-file")

@@ -27,7 +27,7 @@ func (t Target) runCommand(ctx context.Context, n api.Notification) error {
 	err = runner.Run(ctx, runner.Command{Program: t.Command[0], Args: t.Command[1:], User: as, Stdin: bytes.NewReader(append(payload, '\n')),
 		Env: []string{"ISONOMIA_ALERT_ID=" + n.ID, "ISONOMIA_ALERT_STATUS=" + n.Status, "ISONOMIA_ALERT_TITLE=" + n.Title, "ISONOMIA_ALERT_SECRET=" + t.Secret}})
 	if failed, ok := errors.AsType[*runner.Error](err); ok && ctx.Err() == nil {
-		return &Error{Reason: "the command failed: " + failed.Err.Error(), Stderr: t.redact(failed.Stderr)}
+		return &Error{Reason: "the command failed: " + failed.Err.Error(), Stderr: t.redactSecrets(failed.Stderr)}
 	}
 	return err
 }

@@ -87,11 +87,11 @@ func (t Target) redactedError(ctx context.Context, err error) *Error {
 	} else if e, ok := errors.AsType[*url.Error](err); ok {
 		err = e.Err
 	}
-	return &Error{Reason: t.redact(err.Error())}
+	return &Error{Reason: t.redactSecrets(err.Error())}
 }
 
-// redact hides the receiver's secrets in text, such as the output of a server or a program.
-func (t Target) redact(text string) string {
+// redactSecrets hides the receiver's secrets in text, such as the output of a server or a program.
+func (t Target) redactSecrets(text string) string {
 	const shortest = 4 // shorter strings would match ordinary words
 	secrets := append([]string{t.Secret}, t.Command[min(1, len(t.Command)):]...)
 	for _, raw := range t.URLs {

@@ -20,8 +20,8 @@ type messageEntry struct {
 	heading   string // usually the severity; a root cause gets the severity of its most urgent consequence
 }
 
-// orderedEntries returns the alerts of a notification, each root cause before its consequences, and the resolved alerts last.
-func orderedEntries(n api.Notification) (all []messageEntry) {
+// alertsInMessageOrder returns the alerts of a notification, each root cause before its consequences, and the resolved alerts last.
+func alertsInMessageOrder(n api.Notification) (all []messageEntry) {
 	var problems []api.Problem
 	var firing []api.Alert
 	var resolved []messageEntry
@@ -49,7 +49,7 @@ func orderedEntries(n api.Notification) (all []messageEntry) {
 
 // formatTitle builds a notification's title. Titles go into headers, so it uses only names and codes, and no text that a service wrote.
 func formatTitle(label string, n api.Notification) string {
-	all := orderedEntries(n)
+	all := alertsInMessageOrder(n)
 	if len(all) == 0 {
 		return ""
 	}
@@ -64,7 +64,7 @@ func formatTitle(label string, n api.Notification) string {
 	return health.PlainText(text, maxTitleBytes)
 }
 
-func formatEntry(a messageEntry) string {
+func formatAlertEntry(a messageEntry) string {
 	text := strings.TrimSpace(a.heading+" "+a.System) + ": " + a.Message + "\n"
 	since := a.Since.UTC().Format(timeLayout)
 	switch {
@@ -90,12 +90,12 @@ func formatBody(n api.Notification, limit int, escape func(string) string) strin
 	)
 	limit -= len(rest) + digits
 	var b strings.Builder
-	all := orderedEntries(n)
+	all := alertsInMessageOrder(n)
 	for i, a := range all {
-		text := escape(formatEntry(a))
+		text := escape(formatAlertEntry(a))
 		for len(text) > limit/2 && len(a.Message) > shortest {
 			a.Message = health.PlainText(a.Message, len(a.Message)/2)
-			text = escape(formatEntry(a))
+			text = escape(formatAlertEntry(a))
 		}
 		if i > 0 && a.Cause == nil {
 			text = "\n" + text

@@ -19,12 +19,12 @@ const (
 	// Retention is how long a node keeps its resource usage samples.
 	Retention = 7 * 24 * time.Hour
 
-	maxRecordBytes    = 6 << 10
-	maxSegmentBytes   = 64 * maxRecordBytes // an hour of records, plus the partial minutes that restarts add
-	maxSegments       = int(Retention/time.Hour) + 2
-	maxPendingBytes   = 2 << 20 // records that may wait in memory while the disk is full or hangs
-	maxReaders        = 2
-	segmentNameLayout = "2006-01-02T15" // a segment file is named after the UTC hour in which its samples end
+	maxRecordBytes            = 6 << 10
+	maxSegmentBytes           = 64 * maxRecordBytes // an hour of records, plus the partial minutes that restarts add
+	maxHourlySegmentFiles     = int(Retention/time.Hour) + 2
+	maxPendingBytes           = 2 << 20 // records that may wait in memory while the disk is full or hangs
+	maxConcurrentArchiveReads = 2
+	segmentNameLayout         = "2006-01-02T15" // a segment file is named after the UTC hour in which its samples end
 
 	finalWriteTimeout = 2 * time.Second
 )
@@ -45,7 +45,7 @@ type pendingRecord struct {
 }
 
 func newSampleArchive(dir string) *sampleArchive {
-	return &sampleArchive{dir: dir, added: make(chan struct{}, 1), readers: make(chan struct{}, maxReaders)}
+	return &sampleArchive{dir: dir, added: make(chan struct{}, 1), readers: make(chan struct{}, maxConcurrentArchiveReads)}
 }
 
 func (a *sampleArchive) segmentPath(hour time.Time) string {
@@ -118,7 +118,7 @@ func (a *sampleArchive) flush() (failure error) {
 		if a.segmentPath(r.end) == failedAt {
 			continue
 		}
-		if err := a.write(r); err != nil {
+		if err := a.appendRecord(r); err != nil {
 			failure = err
 			failedAt = a.segmentPath(r.end)
 			continue
@@ -130,8 +130,8 @@ func (a *sampleArchive) flush() (failure error) {
 	return failure
 }
 
-// write appends a record to its segment file. It does not fsync, so a power cut may lose the last minute.
-func (a *sampleArchive) write(r *pendingRecord) error {
+// appendRecord appends a record to its segment file. It does not fsync, so a power cut may lose the last minute.
+func (a *sampleArchive) appendRecord(r *pendingRecord) error {
 	flags := os.O_WRONLY | os.O_CREATE | os.O_APPEND
 	info, err := os.Stat(a.segmentPath(r.end))
 	if err != nil {
@@ -155,8 +155,8 @@ func (a *sampleArchive) deleteOldSegments(now time.Time) error {
 	if err := os.Mkdir(a.dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	hours, err := a.listHours()
-	for err == nil && len(hours) >= maxSegments {
+	hours, err := a.listSegmentHours()
+	for err == nil && len(hours) >= maxHourlySegmentFiles {
 		farAhead := slices.IndexFunc(hours, now.Add(Retention).Before)
 		victim := max(farAhead, 0)
 		err = os.RemoveAll(a.segmentPath(hours[victim]))
@@ -165,7 +165,7 @@ func (a *sampleArchive) deleteOldSegments(now time.Time) error {
 	return err
 }
 
-func (a *sampleArchive) listHours() (hours []time.Time, err error) {
+func (a *sampleArchive) listSegmentHours() (hours []time.Time, err error) {
 	files, err := os.ReadDir(a.dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -178,15 +178,15 @@ func (a *sampleArchive) listHours() (hours []time.Time, err error) {
 	return hours, err
 }
 
-// read calls visit for the samples that end between since and until, and for some just outside. It returns when ctx ends even if the disk hangs, so
+// readSamples calls visit for the samples that end between since and until, and for some just outside. It returns when ctx ends even if the disk hangs, so
 // visit may still be called after an error.
-func (a *sampleArchive) read(ctx context.Context, since, until time.Time, choose rowSelector, visit func(usageSample)) error {
+func (a *sampleArchive) readSamples(ctx context.Context, since, until time.Time, choose rowSelector, visit func(usageSample)) error {
 	done := make(chan struct{})
 	select {
 	case a.readers <- struct{}{}:
 		go func() {
 			defer close(done)
-			a.scan(ctx, since, until, choose, visit)
+			a.scanSamples(ctx, since, until, choose, visit)
 			<-a.readers
 		}()
 	case <-ctx.Done():
@@ -198,14 +198,14 @@ func (a *sampleArchive) read(ctx context.Context, since, until time.Time, choose
 	return ctx.Err()
 }
 
-// scan does the work of read. It holds one segment in memory at a time, and skips whatever it cannot read.
-func (a *sampleArchive) scan(ctx context.Context, since, until time.Time, choose rowSelector, visit func(usageSample)) {
+// scanSamples does the work of read. It holds one segment in memory at a time, and skips whatever it cannot read.
+func (a *sampleArchive) scanSamples(ctx context.Context, since, until time.Time, choose rowSelector, visit func(usageSample)) {
 	pending := a.pendingRecords()
 	isPending := map[int64]bool{} // a pending record may be written to disk during the scan, and must not count twice
 	for _, r := range pending {
 		isPending[r.end.UnixMilli()] = true
 	}
-	hours, _ := a.listHours()
+	hours, _ := a.listSegmentHours()
 	for _, hour := range hours {
 		if ctx.Err() != nil {
 			return

@@ -61,7 +61,7 @@ func store(t testing.TB, a *sampleArchive, samples ...usageSample) {
 }
 
 func storedMinutes(a *sampleArchive) (minutes []int) {
-	a.read(context.Background(), midnight, midnight.Add(2*Retention), selectAllRows, func(s usageSample) { minutes = append(minutes, int(s.minute().Sub(midnight).Minutes())) })
+	a.readSamples(context.Background(), midnight, midnight.Add(2*Retention), selectAllRows, func(s usageSample) { minutes = append(minutes, int(s.minuteStart().Sub(midnight).Minutes())) })
 	return minutes
 }
 
@@ -118,7 +118,7 @@ func TestAReportEndsThoughTheDiskHangs(t *testing.T) {
 	testkit.Check(t, syscall.Mkfifo(m.archive.segmentPath(midnight), 0o600))
 	silent, _ := os.OpenFile(m.archive.segmentPath(midnight), os.O_RDWR, 0)
 	defer silent.Close()
-	for range maxReaders + 1 {
+	for range maxConcurrentArchiveReads + 1 {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 		if _, err := m.Report(ctx, NewReportQuery(midnight, midnight.Add(time.Hour), 1)); err == nil {
 			t.Error("it passes for complete")
@@ -135,8 +135,8 @@ func TestAWrongClockCostsOnlyItsHours(t *testing.T) {
 		store(t, a, quietMinute(hour*60))
 	}
 	store(t, a, quietMinute(-50*year), quietMinute(year), quietMinute(200*60))
-	hours, _ := a.listHours()
-	if got := storedMinutes(a); len(hours) != maxSegments || len(got) != maxSegments || got[0] != 31*60 {
+	hours, _ := a.listSegmentHours()
+	if got := storedMinutes(a); len(hours) != maxHourlySegmentFiles || len(got) != maxHourlySegmentFiles || got[0] != 31*60 {
 		t.Errorf("%d segments have %v", len(hours), got)
 	}
 	for range 100 {
@@ -197,7 +197,7 @@ func TestALongSampleIsSpread(t *testing.T) {
 	u := newReportBuilder(NewReportQuery(midnight, midnight.Add(time.Hour), 60))
 	u.add(usageSample{midnight.Add(5 * time.Minute), 3 * time.Minute, usageRows{wholeMachine: values{memoryStall: 90}.figures(), web.subject(): values{oomKills: 1}.figures()}})
 	var got []any
-	for _, p := range u.report().Periods {
+	for _, p := range u.buildReport().Periods {
 		got = append(got, []any{p.At.Minute(), p.Stalls.Memory, p.Kills})
 	}
 	wantJSON(t, "minutes", got, "[[2,0.5,0],[3,0.5,0],[4,0.5,1]]")
@@ -214,7 +214,7 @@ func FuzzRecords(f *testing.F) {
 			last = s.end
 			u.add(s)
 		}
-		if _, err := json.Marshal(u.report()); err != nil || !last.Equal(quietMinute(7).end) {
+		if _, err := json.Marshal(u.buildReport()); err != nil || !last.Equal(quietMinute(7).end) {
 			t.Errorf("the last sample ends at %v: %v", last, err)
 		}
 	})
@@ -236,7 +236,7 @@ func BenchmarkWeek(b *testing.B) {
 				m.Report(b.Context(), q)
 			}
 			size := 0
-			hours, _ := m.archive.listHours()
+			hours, _ := m.archive.listSegmentHours()
 			for _, hour := range hours {
 				size += len(m.archive.readSegment(hour))
 			}

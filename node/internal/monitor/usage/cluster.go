@@ -44,7 +44,7 @@ func Join(s *state.State, readings map[string]Reading, missing map[string]string
 		return cmp.Or(cmp.Compare(a.System, b.System), cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), api.CompareIndexes(a.Index, b.Index))
 	})
 	slices.SortStableFunc(out.Others, func(a, b api.ConsumerUsage) int { return cmp.Compare(a.Node, b.Node) })
-	out.Sites = joinSites(sites, shown)
+	out.Sites = mergeSiteUsage(sites, shown)
 	return out
 }
 
@@ -62,7 +62,7 @@ func JoinReports(s *state.State, q ReportQuery, reports map[string]Report, missi
 	}
 	slices.SortFunc(out.Nodes, func(a, b api.NodeReport) int { return cmp.Compare(a.Node, b.Node) })
 	slices.SortStableFunc(out.Consumers, func(a, b api.ConsumerUsage) int { return cmp.Compare(a.Node, b.Node) })
-	out.Sites = joinSites(sites, q.isSystemVisible)
+	out.Sites = mergeSiteUsage(sites, q.isSystemVisible)
 	return out
 }
 
@@ -76,7 +76,7 @@ func visibleConsumers(all []api.ConsumerUsage, node string, shown func(system st
 	return out
 }
 
-func joinSites(all []Site, shown func(system string) bool) []api.SiteUsage {
+func mergeSiteUsage(all []Site, shown func(system string) bool) []api.SiteUsage {
 	sums := map[usageSubject]Histogram{}
 	for _, site := range all {
 		if shown(site.System) {
@@ -86,7 +86,7 @@ func joinSites(all []Site, shown func(system string) bool) []api.SiteUsage {
 	}
 	out := []api.SiteUsage{}
 	for _, who := range slices.SortedFunc(maps.Keys(sums), usageSubject.compare) {
-		out = append(out, api.SiteUsage{System: who.System, Service: who.Name, Responses: sums[who].responses()})
+		out = append(out, api.SiteUsage{System: who.System, Service: who.Name, Responses: sums[who].toAPIResponses()})
 	}
 	return out
 }

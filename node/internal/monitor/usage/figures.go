@@ -20,7 +20,7 @@ const (
 	sentBytes
 	oomKills
 	diskUsedBytes // bytes of disk space in use at the end of the sample
-	cpuStall      // seconds; the next three measures are too
+	cpuStall      // time stalled for CPU, in seconds; the next three measures are in seconds too
 	memoryStall
 	diskStall
 	cpuSteal
@@ -75,8 +75,8 @@ func (f *measureValues) addAll(other *measureValues) {
 	}
 }
 
-// extend merges in the values of the following period: counters are summed, the peak is the maximum, and gauges take the later value.
-func (f *measureValues) extend(later *measureValues) {
+// mergeFollowingPeriod merges in the values of the following period: counters are summed, the peak is the maximum, and gauges take the later value.
+func (f *measureValues) mergeFollowingPeriod(later *measureValues) {
 	for m := range numMeasures {
 		switch {
 		case !later.has(m):
@@ -90,8 +90,8 @@ func (f *measureValues) extend(later *measureValues) {
 	}
 }
 
-// since returns how much the counters have grown since before. Gauges are returned unchanged.
-func (f measureValues) since(before measureValues) measureValues {
+// increaseSince returns how much the counters have grown since before. Gauges are returned unchanged.
+func (f measureValues) increaseSince(before measureValues) measureValues {
 	for m := range numMeasures {
 		if !m.isGauge() {
 			f[m] = max(0, f[m]-before[m])

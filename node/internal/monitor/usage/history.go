@@ -13,12 +13,12 @@ const stepsInMinute = int(time.Minute / Step)
 // recentHistory sums measurements into steps of 15 seconds and into minutes. Steps are numbered on the monotonic clock, from a full minute.
 type recentHistory struct {
 	origin       time.Time
-	number       int            // number of the last finished step
-	step, minute usageSample    // the current, unfinished step and minute
-	closed       []finishedStep // the finished steps of the last hour, oldest first
+	number       int                   // number of the last finished step
+	step, minute usageSample           // the current, unfinished step and minute
+	closed       []finishedHistoryStep // the finished steps of the last hour, oldest first
 }
 
-type finishedStep struct {
+type finishedHistoryStep struct {
 	number int
 	record []byte
 	stalls health.Stalls
@@ -37,14 +37,14 @@ func (h *recentHistory) currentStepEnd() time.Time {
 // add merges in a measurement. If that completes a minute, it returns the minute's sample, and otherwise an empty one. A step sums all of its
 // measurements, however many were requested.
 func (h *recentHistory) add(s usageSample) (minute usageSample) {
-	h.step.extend(s)
-	h.minute.extend(s)
+	h.step.mergeFollowingSample(s)
+	h.minute.mergeFollowingSample(s)
 	number := int(s.end.Sub(h.origin) / Step)
 	if number <= h.number {
 		return usageSample{}
 	}
-	h.closed = slices.DeleteFunc(h.closed, func(c finishedStep) bool { return c.number <= number-Points })
-	h.closed = append(h.closed, finishedStep{number, encodeSample(h.step), h.step.stalls()})
+	h.closed = slices.DeleteFunc(h.closed, func(c finishedHistoryStep) bool { return c.number <= number-Points })
+	h.closed = append(h.closed, finishedHistoryStep{number, encodeSample(h.step), h.step.stalls()})
 	h.step = newSample()
 	if number/stepsInMinute > h.number/stepsInMinute {
 		minute = h.closeMinute()
@@ -59,17 +59,17 @@ func (h *recentHistory) closeMinute() usageSample {
 	return minute
 }
 
-// lastMinute returns the sum of the unfinished step and the steps of the minute before it.
-func (h *recentHistory) lastMinute() usageSample {
+// sumOfLastMinute returns the sum of the unfinished step and the steps of the minute before it.
+func (h *recentHistory) sumOfLastMinute() usageSample {
 	all := newSample()
 	for _, c := range h.closed {
 		if c.number > h.number-stepsInMinute {
 			for s := range decodeRecords(c.record, selectAllRows) {
-				all.extend(s)
+				all.mergeFollowingSample(s)
 			}
 		}
 	}
-	all.extend(h.step)
+	all.mergeFollowingSample(h.step)
 	return all
 }
 
@@ -90,7 +90,7 @@ func (h *recentHistory) seriesEndingAt(name Service, end time.Time) (out api.Usa
 		if c.number < first || c.number >= first+Points {
 			continue
 		}
-		rates := c.rates(name.subject())
+		rates := c.ratesOf(name.subject())
 		for m, list := range lists {
 			if !rates.has(m) {
 				continue
@@ -104,7 +104,7 @@ func (h *recentHistory) seriesEndingAt(name Service, end time.Time) (out api.Usa
 	return out
 }
 
-func (c finishedStep) rates(of usageSubject) measureValues {
+func (c finishedHistoryStep) ratesOf(of usageSubject) measureValues {
 	for s := range decodeRecords(c.record, func(who usageSubject) (usageSubject, bool) { return who, who == of }) {
 		return s.rates(of)
 	}

@@ -88,38 +88,38 @@ type usageLedger struct {
 	last         usageSample   // the complete last measurement
 	others       usageRows     // the consumers in the last measurement that are not instances
 	kills        []health.Kill // out-of-memory kills; their ages are relative to the keeper's last answer
-	services     map[Service]*serviceAccount
-	instances    map[string]*instanceAccount
-	starts       map[string]lastSeenStart
+	services     map[Service]*serviceUsageTotals
+	instances    map[string]*instanceUsageTotals
+	starts       map[string]lastSeenProgramRun
 	ports        map[int]api.Traffic
 }
 
-// serviceAccount accumulates what a service has used on this node, across the replacement of its instances.
-type serviceAccount struct {
+// serviceUsageTotals accumulates what a service has used on this node, across the replacement of its instances.
+type serviceUsageTotals struct {
 	seen     time.Time
 	total    measureValues
 	last     measureValues // counter increases and gauges of the last measurement
 	restarts int
 }
 
-type instanceAccount struct {
+type instanceUsageTotals struct {
 	seen     time.Time
-	account  *serviceAccount
+	account  *serviceUsageTotals
 	last     measureValues
 	restarts int // -1 if unknown
 }
 
-type lastSeenStart struct {
+type lastSeenProgramRun struct {
 	seen time.Time
 	Start
 }
 
-// startRetention is how long a program run is remembered after the keeper last reported it, so that its CPU time is not counted twice.
-const startRetention = time.Minute
+// programRunRetention is how long a program run is remembered after the keeper last reported it, so that its CPU time is not counted twice.
+const programRunRetention = time.Minute
 
 func newUsageLedger(node string, now time.Time) *usageLedger {
 	return &usageLedger{node: node, began: now, at: now, keeperAnsweredAt: now, machine: machineCounters{totals: unknownValues}, machineTotal: unknownValues,
-		services: map[Service]*serviceAccount{}, instances: map[string]*instanceAccount{}, starts: map[string]lastSeenStart{}, ports: map[int]api.Traffic{}}
+		services: map[Service]*serviceUsageTotals{}, instances: map[string]*instanceUsageTotals{}, starts: map[string]lastSeenProgramRun{}, ports: map[int]api.Traffic{}}
 }
 
 func (l *usageLedger) add(s *state.State, c Counters, m machineCounters, now time.Time) {
@@ -127,7 +127,7 @@ func (l *usageLedger) add(s *state.State, c Counters, m machineCounters, now tim
 	l.at = now
 	l.others = usageRows{}
 	l.last = usageSample{now, l.span, usageRows{}}
-	owners := make(map[int]*serviceAccount, len(l.ports))
+	owners := make(map[int]*serviceUsageTotals, len(l.ports))
 	for key, r := range s.Instances.Refs(l.node + "/") {
 		in := l.beginInstance(r)
 		if n, observed := c.Restarts[key]; observed && r.Phase == state.Active {
@@ -139,31 +139,31 @@ func (l *usageLedger) add(s *state.State, c Counters, m machineCounters, now tim
 			}
 		}
 	}
-	var w programWaits
+	var w programStallSeconds
 	if c.Measured {
-		w = l.addStarts(c.Starts)
-		l.addKills(c.Kills)
+		w = l.addProgramRuns(c.Starts)
+		l.addOOMKills(c.Kills)
 		l.addTraffic(c.Traffic, owners)
 		l.hasBaseline, l.answeredInARow = true, l.answeredInARow+1
 	} else {
 		l.answeredInARow = 0
 	}
-	maps.DeleteFunc(l.instances, func(_ string, in *instanceAccount) bool { return !in.seen.Equal(now) })
-	maps.DeleteFunc(l.services, func(_ Service, a *serviceAccount) bool { return !a.seen.Equal(now) })
+	maps.DeleteFunc(l.instances, func(_ string, in *instanceUsageTotals) bool { return !in.seen.Equal(now) })
+	maps.DeleteFunc(l.services, func(_ Service, a *serviceUsageTotals) bool { return !a.seen.Equal(now) })
 	l.completeSample(m, w)
 }
 
 // completeSample fills in the last sample: each consumer, the whole machine, and the remainder, which is attributed to foreign programs.
-func (l *usageLedger) completeSample(m machineCounters, w programWaits) {
+func (l *usageLedger) completeSample(m machineCounters, w programStallSeconds) {
 	for name, a := range l.services {
-		l.last.getOrCreate(name.subject()).addAll(new(l.validIncreases(a.last)))
+		l.last.getOrCreate(name.subject()).addAll(new(l.discardUntimedIncreases(a.last)))
 	}
 	for who, f := range l.others {
-		*f = l.validIncreases(*f)
+		*f = l.discardUntimedIncreases(*f)
 		l.last.getOrCreate(who).addAll(f)
 	}
 	consumed := l.last.sumOfConsumers()
-	whole := m.since(l.machine, l.span, w)
+	whole := m.usageSince(l.machine, l.span, w)
 	if !m.shared && l.answeredInARow > 0 {
 		for _, used := range []measure{cpuSeconds, memoryBytes, diskIOBytes} {
 			l.others.getOrCreate(foreignProcesses)[used] = max(0, whole[used]-consumed[used])
@@ -185,11 +185,11 @@ func (l *usageLedger) completeSample(m machineCounters, w programWaits) {
 		}
 	}
 	l.machine = m
-	l.machineTotal.extend(&whole)
+	l.machineTotal.mergeFollowingPeriod(&whole)
 }
 
-// addKills records the new out-of-memory kills. A victim may have grown and died between two measurements, so its size counts as a memory peak.
-func (l *usageLedger) addKills(all []health.Kill) {
+// addOOMKills records the new out-of-memory kills. A victim may have grown and died between two measurements, so its size counts as a memory peak.
+func (l *usageLedger) addOOMKills(all []health.Kill) {
 	for _, k := range all {
 		if k.Age < l.at.Sub(l.keeperAnsweredAt) {
 			f := l.last.getOrCreate(usageSubject{cmp.Or(k.Victim.Work, health.ForeignWork), Service{k.Victim.System, k.Victim.Service}})
@@ -202,13 +202,13 @@ func (l *usageLedger) addKills(all []health.Kill) {
 }
 
 // beginInstance creates or resets the entries of an instance and its service for a new measurement.
-func (l *usageLedger) beginInstance(r *state.Instance) *instanceAccount {
+func (l *usageLedger) beginInstance(r *state.Instance) *instanceUsageTotals {
 	name := Service{r.System, r.Service}
 	if l.services[name] == nil {
-		l.services[name] = &serviceAccount{total: unknownValues}
+		l.services[name] = &serviceUsageTotals{total: unknownValues}
 	}
 	if l.instances[r.Key] == nil {
-		l.instances[r.Key] = &instanceAccount{account: l.services[name], restarts: -1}
+		l.instances[r.Key] = &instanceUsageTotals{account: l.services[name], restarts: -1}
 	}
 	in := l.instances[r.Key]
 	in.seen, in.last, in.account.seen, in.account.last = l.at, unknownValues, l.at, unknownValues
@@ -216,7 +216,7 @@ func (l *usageLedger) beginInstance(r *state.Instance) *instanceAccount {
 }
 
 // countRestarts adds new restarts to the service's total. n is the instance's own count, which restarts at zero whenever it becomes active.
-func (in *instanceAccount) countRestarts(n int, youngerThanAgent bool) {
+func (in *instanceUsageTotals) countRestarts(n int, youngerThanAgent bool) {
 	switch {
 	case in.restarts >= 0 && n >= in.restarts:
 		in.account.restarts += n - in.restarts
@@ -226,7 +226,7 @@ func (in *instanceAccount) countRestarts(n int, youngerThanAgent bool) {
 	in.restarts = n
 }
 
-func (l *usageLedger) addIncrease(a *serviceAccount, m measure, before, now float64) {
+func (l *usageLedger) addIncrease(a *serviceUsageTotals, m measure, before, now float64) {
 	more := max(0, now-before) // a counter can fall if a new keeper resumes from saved counts
 	if !l.hasBaseline {
 		more = 0
@@ -235,14 +235,14 @@ func (l *usageLedger) addIncrease(a *serviceAccount, m measure, before, now floa
 	a.last.add(m, more)
 }
 
-func (l *usageLedger) addStarts(starts []Start) (w programWaits) {
+func (l *usageLedger) addProgramRuns(starts []Start) (w programStallSeconds) {
 	for _, st := range starts {
 		before := l.starts[st.ID].Start
 		if !l.hasBaseline {
 			before = st
 		}
 		w.add(before, st)
-		used := st.since(before)
+		used := st.increaseSince(before)
 		if in := l.instances[st.Instance]; in != nil {
 			in.last.addAll(&used)
 			in.account.last.addAll(&used)
@@ -250,13 +250,13 @@ func (l *usageLedger) addStarts(starts []Start) (w programWaits) {
 		} else {
 			l.others.getOrCreate(usageSubject{cmp.Or(st.Work, health.ServiceWork), Service{st.System, st.Service}}).addAll(&used)
 		}
-		l.starts[st.ID] = lastSeenStart{l.at, st}
+		l.starts[st.ID] = lastSeenProgramRun{l.at, st}
 	}
-	maps.DeleteFunc(l.starts, func(_ string, st lastSeenStart) bool { return l.at.Sub(st.seen) > startRetention })
+	maps.DeleteFunc(l.starts, func(_ string, st lastSeenProgramRun) bool { return l.at.Sub(st.seen) > programRunRetention })
 	return w
 }
 
-func (st Start) since(before Start) measureValues {
+func (st Start) increaseSince(before Start) measureValues {
 	f := unknownValues
 	f[cpuSeconds] = max(0, st.CPU-before.CPU).Seconds() // CPU time can fall if an orphaned process exits outside a control group
 	f[diskIOBytes] = float64(max(0, st.IO-before.IO))
@@ -266,7 +266,7 @@ func (st Start) since(before Start) measureValues {
 	return f
 }
 
-func (l *usageLedger) addTraffic(ports map[int]api.Traffic, owners map[int]*serviceAccount) {
+func (l *usageLedger) addTraffic(ports map[int]api.Traffic, owners map[int]*serviceUsageTotals) {
 	for port, now := range ports {
 		if a, before := owners[port], l.ports[port]; a != nil {
 			l.addIncrease(a, connectionCount, float64(before.Connections), float64(now.Connections))
@@ -278,16 +278,16 @@ func (l *usageLedger) addTraffic(ports map[int]api.Traffic, owners map[int]*serv
 	maps.Copy(l.ports, ports)
 }
 
-// validIncreases marks the counter increases as unknown if the previous measurement failed, because the time that they cover is unknown.
-func (l *usageLedger) validIncreases(last measureValues) measureValues {
+// discardUntimedIncreases marks the counter increases as unknown if the previous measurement failed, because the time that they cover is unknown.
+func (l *usageLedger) discardUntimedIncreases(last measureValues) measureValues {
 	if l.answeredInARow < 2 {
-		return last.since(unknownValues)
+		return last.increaseSince(unknownValues)
 	}
 	return last
 }
 
 func (l *usageLedger) rates(last measureValues) measureValues {
-	return l.validIncreases(last).perSecond(l.span)
+	return l.discardUntimedIncreases(last).perSecond(l.span)
 }
 
 func toAPIResources(f measureValues) api.Resources {

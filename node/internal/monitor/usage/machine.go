@@ -47,7 +47,7 @@ func newKernelReader() kernelReader {
 
 // read returns the machine's current counters. The caller provides the disk's size and free space.
 func (k kernelReader) read(size, free int64) machineCounters {
-	m := machineCounters{totals: k.readHost(), cores: k.cpuGroups.Cores(), memory: k.memoryGroups.Memory(), shared: k.shared}
+	m := machineCounters{totals: k.readHostCounters(), cores: k.cpuGroups.Cores(), memory: k.memoryGroups.Memory(), shared: k.shared}
 	m.hostCPU = roundedOrNil(m.totals[cpuSeconds])
 	if size > 0 {
 		m.totals[diskUsedBytes] = float64(size - free)
@@ -69,7 +69,7 @@ func (k kernelReader) read(size, free int64) machineCounters {
 	return m
 }
 
-func (k kernelReader) readHost() measureValues {
+func (k kernelReader) readHostCounters() measureValues {
 	f := unknownValues
 	proc, err := procfs.NewFS(k.proc)
 	if err != nil {

@@ -19,13 +19,13 @@ import (
 
 const (
 	// Step is the time between two points of the history.
-	Step         = 15 * time.Second
-	proxyTimeout = 2 * time.Second
+	Step              = 15 * time.Second
+	proxyStatsTimeout = 2 * time.Second
 	// Points is the number of points in the history, which covers one hour.
 	Points = int(time.Hour / Step)
 
-	minSampleSpan = time.Second // shortest time over which a rate is computed, because /proc counts in hundredths of a second
-	keeperTimeout = 5 * time.Second
+	minSampleSpan         = time.Second // shortest time over which a rate is computed, because /proc counts in hundredths of a second
+	keeperCountersTimeout = 5 * time.Second
 )
 
 // Config holds the settings and data sources of a Meter.
@@ -84,13 +84,13 @@ func (m *Meter) Run(ctx context.Context) error {
 }
 
 func (m *Meter) fetchProxyStats(ctx context.Context) accesslog.Stats {
-	ctx, cancel := context.WithTimeout(ctx, proxyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, proxyStatsTimeout)
 	defer cancel()
 	return m.cfg.Ingress(ctx)
 }
 
 func (m *Meter) measure(ctx context.Context, requests accesslog.Stats) time.Time {
-	ctx, cancel := context.WithTimeout(ctx, keeperTimeout)
+	ctx, cancel := context.WithTimeout(ctx, keeperCountersTimeout)
 	defer cancel()
 	counters := m.cfg.Measure(ctx)
 	counters.Starts = append(counters.Starts, measureOwnProcesses(counters.Own)...)
@@ -123,9 +123,9 @@ func (m *Meter) Read(ctx context.Context) Reading {
 		return Reading{}
 	}
 	reading := m.ledger.currentReading()
-	minute := m.history.lastMinute()
+	minute := m.history.sumOfLastMinute()
 	reading.Stalls = toAPIStalls(minute.rates(wholeMachine))
-	reading.Sites = minute.sites()
+	reading.Sites = minute.ingressSites()
 	return reading
 }
 

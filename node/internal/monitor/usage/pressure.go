@@ -14,7 +14,7 @@ type timestampedPressure struct {
 
 func computePressure(l *usageLedger, h *recentHistory) *timestampedPressure {
 	p := health.Pressure{Cores: l.machine.cores.Amount, Memory: int64(l.machine.memory.Amount), Stalls: h.recentStalls(), Kills: l.kills}
-	minute := h.lastMinute()
+	minute := h.sumOfLastMinute()
 	swapped := map[usageSubject]int64{} // swap counts as memory, because most of a leak ends up there
 	for _, st := range l.starts {
 		if st.seen.Equal(l.keeperAnsweredAt) {

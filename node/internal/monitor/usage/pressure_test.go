@@ -59,21 +59,21 @@ func TestOnlyTheMachinesShortageIsAStall(t *testing.T) {
 	for what, c := range map[string]struct {
 		totals values
 		group  string
-		waits  programWaits
+		waits  programStallSeconds
 		want   string // of 10 s
 	}{
-		"a service at its quota":         {values{cpuSeconds: 5, cpuStall: 5}, "", programWaits{throttled: 5}, `{"cpu":0}`},
-		"the same on a busy machine":     {values{cpuSeconds: 10, cpuStall: 8}, "", programWaits{throttled: 5}, `{"cpu":8}`},
-		"a foreign program at its quota": {values{cpuSeconds: 1, cpuStall: 9}, "", programWaits{}, `{"cpu":1}`},
-		"a service at its memory limit":  {values{memoryStall: 6, diskStall: 7}, "", programWaits{atMemoryLimit: 6}, `{"memory":0,"disk":1}`},
-		"a container on a busy host":     {values{}, "group", programWaits{forCPU: 9}, `{"cpu":9,"memory":0}`},
-		"a container of version 1":       {values{}, "group", programWaits{forMemory: 3}, `{"cpu":8,"memory":3}`},
+		"a service at its quota":         {values{cpuSeconds: 5, cpuStall: 5}, "", programStallSeconds{throttled: 5}, `{"cpu":0}`},
+		"the same on a busy machine":     {values{cpuSeconds: 10, cpuStall: 8}, "", programStallSeconds{throttled: 5}, `{"cpu":8}`},
+		"a foreign program at its quota": {values{cpuSeconds: 1, cpuStall: 9}, "", programStallSeconds{}, `{"cpu":1}`},
+		"a service at its memory limit":  {values{memoryStall: 6, diskStall: 7}, "", programStallSeconds{atMemoryLimit: 6}, `{"memory":0,"disk":1}`},
+		"a container on a busy host":     {values{}, "group", programStallSeconds{forCPU: 9}, `{"cpu":9,"memory":0}`},
+		"a container of version 1":       {values{}, "group", programStallSeconds{forMemory: 3}, `{"cpu":8,"memory":3}`},
 	} {
 		before := machineCounters{cores: capacity.Limit{Amount: 1, Group: c.group}, memory: capacity.Limit{Group: c.group}}
 		now := before
 		now.totals = *c.totals.figures()
 		now.throttling = cgroup.Throttling{Time: 14 * time.Second, Periods: 100, Exhausted: 80}
-		wantJSON(t, what, toAPIStalls(now.since(before, 10*time.Second, c.waits)), c.want)
+		wantJSON(t, what, toAPIStalls(now.usageSince(before, 10*time.Second, c.waits)), c.want)
 	}
 }
 
@@ -126,7 +126,7 @@ func TestEachRequestCountsOnce(t *testing.T) {
 	}{{old, 900, 0}, {old, 905, 5}, {time.Time{}, 0, 0}, {old, 907, 2}, {young, 3, 3}} {
 		got := usageRows{}
 		l.add(accesslog.Stats{Since: step.proxy, Sites: []accesslog.SiteStats{{System: "shop", Service: "web", Latency: [numLatencyBuckets]uint64{4: step.total}}}}, got)
-		if n := histogramOf(got.getOrCreate(web.subject())).requests(); n != step.want {
+		if n := histogramOf(got.getOrCreate(web.subject())).requestCount(); n != step.want {
 			t.Errorf("answer %d counts %v", i, n)
 		}
 	}

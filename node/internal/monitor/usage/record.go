@@ -76,7 +76,7 @@ func encodeWithinLimit(s usageSample, limit int) []byte {
 	if len(record) <= limit {
 		return record
 	}
-	least := s.smallestFirst()
+	least := s.servicesSmallestFirst()
 	for len(record) > limit && len(least) > 0 {
 		for excess := len(record) - limit; excess > 0 && len(least) > 0; least = least[1:] {
 			excess -= len(appendRow(nil, least[0], s.usageRows[least[0]]))
@@ -88,8 +88,8 @@ func encodeWithinLimit(s usageSample, limit int) []byte {
 	return record
 }
 
-// smallestFirst sorts the named services by their largest share of any measure, in ascending order.
-func (r usageRows) smallestFirst() []usageSubject {
+// servicesSmallestFirst sorts the named services by their largest share of any measure, in ascending order.
+func (r usageRows) servicesSmallestFirst() []usageSubject {
 	all := r.sumOfConsumers()
 	shares := make(map[usageSubject]float64, len(r))
 	for who, f := range r {
@@ -119,7 +119,7 @@ func decodeRecords(data []byte, choose rowSelector) iter.Seq[usageSample] {
 				continue
 			}
 			rest = after
-			if s, ok := decodeBody(body, choose); ok && !yield(s) {
+			if s, ok := decodeRecordBody(body, choose); ok && !yield(s) {
 				return
 			}
 		}
@@ -141,7 +141,7 @@ func cutRecordBody(b []byte) (body, after []byte, whole bool) {
 	return b[:size], b[size:], crc32.ChecksumIEEE(b[:size]) == sum
 }
 
-func decodeBody(body []byte, choose rowSelector) (usageSample, bool) {
+func decodeRecordBody(body []byte, choose rowSelector) (usageSample, bool) {
 	in := recordReader{rest: body}
 	s := newSample()
 	s.end = time.UnixMilli(int64(in.readUvarint()))

@@ -16,9 +16,9 @@ const (
 	// MaxPeriods is the maximum number of periods into which a report divides its time range.
 	MaxPeriods = 1500
 
-	maxConsumers      = 2000      // listed in one node's report
-	maxSampleSpread   = time.Hour // a long sample is spread over at most this much time
-	notableStallShare = 0.1       // a stall below this share of the time does not affect which consumer is blamed
+	maxConsumersPerReport = 2000      // the most resource consumers that one node's report lists
+	maxLongSampleSpread   = time.Hour // a long sample is spread over at most this much time
+	notableStallShare     = 0.1       // a stall below this share of the time does not affect which consumer is blamed
 )
 
 // ReportQuery asks a node about its past usage. The times refer to that node's clock.
@@ -69,7 +69,7 @@ func (m *Meter) Report(ctx context.Context, q ReportQuery) (Report, error) {
 		return Report{}, errors.New("the query has too many periods: choose a shorter time range or longer steps")
 	}
 	sum := newReportBuilder(q)
-	if err := m.archive.read(ctx, q.Since, q.Until.Add(maxSampleSpread), q.selectRow, sum.add); err != nil {
+	if err := m.archive.readSamples(ctx, q.Since, q.Until.Add(maxLongSampleSpread), q.selectRow, sum.add); err != nil {
 		return Report{}, err
 	}
 	m.mu.Lock()
@@ -78,7 +78,7 @@ func (m *Meter) Report(ctx context.Context, q ReportQuery) (Report, error) {
 	for s := range decodeRecords(open, q.selectRow) {
 		sum.add(s)
 	}
-	return sum.report(), nil
+	return sum.buildReport(), nil
 }
 
 // reportBuilder aggregates samples into a Report. Its memory grows with the number of periods plus the number of services, not with their product.
@@ -128,8 +128,8 @@ func (u *reportBuilder) add(s usageSample) {
 			f[oomKills] = killed
 		}
 	}
-	for range min(parts, int(maxSampleSpread/time.Minute)) {
-		if at := s.minute(); !at.Before(u.query.Since) && at.Before(u.query.Until) {
+	for range min(parts, int(maxLongSampleSpread/time.Minute)) {
+		if at := s.minuteStart(); !at.Before(u.query.Since) && at.Before(u.query.Until) {
 			u.addMinute(s)
 		}
 		s.end = s.end.Add(-s.span)
@@ -140,8 +140,8 @@ func (u *reportBuilder) add(s usageSample) {
 }
 
 func (u *reportBuilder) addMinute(s usageSample) {
-	at := s.minute()
-	u.whole.extend(s)
+	at := s.minuteStart()
+	u.whole.mergeFollowingSample(s)
 	for who, f := range s.usageRows {
 		p := u.peaks[who]
 		p.cpu.updateIfHigher(f[cpuSeconds]/max(s.span, Step).Seconds(), at)
@@ -160,11 +160,11 @@ func (p *reportPeriod) add(s usageSample, q ReportQuery) {
 	var killed float64
 	for who, f := range s.usageRows {
 		if who == q.Of.subject() || who == ownProcesses {
-			p.getOrCreate(who).extend(f)
+			p.getOrCreate(who).mergeFollowingPeriod(f)
 		}
 		killed += f.orZero(oomKills)
 		if f.has(latencySum) && q.isSystemVisible(who.System) {
-			p.addSite(Site{who.Service, histogramOf(f)})
+			p.addIngressSite(Site{who.Service, histogramOf(f)})
 		}
 	}
 	p.kills += killed
@@ -177,16 +177,16 @@ func (p *reportPeriod) add(s usageSample, q ReportQuery) {
 			p.stalls[m] = min(1, max(p.stalls.orZero(m), rates[m]))
 		}
 	}
-	if how, scarce := rateMinute(rates, killed); how.compare(p.worst) >= 0 {
+	if how, scarce := minuteSeverityOf(rates, killed); how.compare(p.worst) >= 0 {
 		if who, found := s.largestConsumer(scarce); found {
 			p.worst = how
-			p.worstAt = s.minute()
+			p.worstAt = s.minuteStart()
 			p.largest = new(toConsumerUsage(who, s.usageRows[who], s.span))
 		}
 	}
 }
 
-func (p *reportPeriod) addSite(site Site) {
+func (p *reportPeriod) addIngressSite(site Site) {
 	p.requests.add(site.Histogram)
 	if site.Seconds > p.slowest.Seconds {
 		p.slowest = site
@@ -200,8 +200,8 @@ func (s minuteSeverity) compare(o minuteSeverity) int {
 	return cmp.Or(cmp.Compare(s.kills, o.kills), cmp.Compare(s.stall, o.stall), cmp.Compare(s.cores, o.cores))
 }
 
-// rateMinute returns how bad a minute was for the machine, and which resource was scarcest.
-func rateMinute(rates measureValues, killed float64) (_ minuteSeverity, scarce measure) {
+// minuteSeverityOf returns how bad a minute was for the machine, and which resource was scarcest.
+func minuteSeverityOf(rates measureValues, killed float64) (_ minuteSeverity, scarce measure) {
 	var longest float64
 	scarce = cpuSeconds
 	if isIdle := rates[cpuSeconds] < 0.1; isIdle {
@@ -221,14 +221,14 @@ func rateMinute(rates measureValues, killed float64) (_ minuteSeverity, scarce m
 	return minuteSeverity{killed, longest, rates.orZero(cpuSeconds)}, scarce
 }
 
-func (u *reportBuilder) report() (out Report) {
+func (u *reportBuilder) buildReport() (out Report) {
 	for _, begin := range slices.Sorted(maps.Keys(u.periods)) {
 		if p := u.periods[begin]; len(p.usageRows) > 0 {
 			out.Periods = append(out.Periods, p.toAPIPeriod(time.Unix(begin, 0).UTC(), u.query.Of.subject()))
 		}
 	}
-	least := u.whole.smallestFirst()
-	for _, who := range least[:max(0, len(least)-maxConsumers)] {
+	least := u.whole.servicesSmallestFirst()
+	for _, who := range least[:max(0, len(least)-maxConsumersPerReport)] {
 		delete(u.whole.usageRows, who)
 	}
 	for _, who := range u.whole.sortedSubjects() {
@@ -242,14 +242,14 @@ func (u *reportBuilder) report() (out Report) {
 			out.Consumers = append(out.Consumers, c)
 		}
 	}
-	out.Sites = u.whole.sites()
+	out.Sites = u.whole.ingressSites()
 	return out
 }
 
 func (p *reportPeriod) toAPIPeriod(at time.Time, of usageSubject) api.UsagePeriod {
 	rates := p.rates(of)
 	out := api.UsagePeriod{At: at, Seconds: math.Round(p.span.Seconds()), Used: peakResources(rates), Own: peakResources(p.rates(ownProcesses)),
-		Stalls: toAPIStalls(p.stalls), Responses: p.requests.responses(), Kills: int(p.kills), Largest: p.largest}
+		Stalls: toAPIStalls(p.stalls), Responses: p.requests.toAPIResponses(), Kills: int(p.kills), Largest: p.largest}
 	if p.worst.kills > 0 || p.worst.stall > 0 {
 		out.WorstAt = p.worstAt
 	}
@@ -257,7 +257,7 @@ func (p *reportPeriod) toAPIPeriod(at time.Time, of usageSubject) api.UsagePerio
 		out.Traffic = &api.TrafficRate{Connections: rates[connectionCount], Received: rates.orZero(receivedBytes), Sent: rates.orZero(sentBytes)}
 	}
 	if p.slowest.Seconds > 0 {
-		out.Slowest = &api.SiteUsage{System: p.slowest.System, Service: p.slowest.Name, Responses: p.slowest.responses()}
+		out.Slowest = &api.SiteUsage{System: p.slowest.System, Service: p.slowest.Name, Responses: p.slowest.toAPIResponses()}
 	}
 	return out
 }

@@ -12,10 +12,10 @@ import (
 type requestLedger struct {
 	began time.Time // when the agent started
 	proxy time.Time // start time of the proxy that answered last
-	last  map[siteKey]measureValues
+	last  map[ingressSiteKey]measureValues
 }
 
-type siteKey struct {
+type ingressSiteKey struct {
 	Service
 	host string
 }
@@ -31,11 +31,11 @@ func (l *requestLedger) add(stats accesslog.Stats, into usageRows) {
 		before = nil
 	}
 	l.proxy = stats.Since
-	l.last = make(map[siteKey]measureValues, len(stats.Sites))
+	l.last = make(map[ingressSiteKey]measureValues, len(stats.Sites))
 	for _, s := range stats.Sites {
-		key := siteKey{Service{s.System, s.Service}, s.Site}
-		l.last[key] = siteTotals(s)
-		more := l.last[key].since(before[key])
+		key := ingressSiteKey{Service{s.System, s.Service}, s.Site}
+		l.last[key] = ingressRequestTotals(s)
+		more := l.last[key].increaseSince(before[key])
 		if onlyBase || s.Service == "" {
 			continue
 		}
@@ -47,7 +47,7 @@ func (l *requestLedger) add(stats accesslog.Stats, into usageRows) {
 	}
 }
 
-func siteTotals(s accesslog.SiteStats) (f measureValues) {
+func ingressRequestTotals(s accesslog.SiteStats) (f measureValues) {
 	f[failedRequests] = float64(s.Requests[len(s.Requests)-1] + s.Abandoned)
 	f[latencySum] = s.LatencySum.Seconds()
 	for i, n := range s.Latency {
@@ -79,15 +79,15 @@ func (h *Histogram) add(other Histogram) {
 	}
 }
 
-func (h Histogram) requests() (sum float64) {
+func (h Histogram) requestCount() (sum float64) {
 	for _, n := range h.Buckets {
 		sum += n
 	}
 	return sum
 }
 
-func (h Histogram) responses() api.Responses {
-	all := h.requests()
+func (h Histogram) toAPIResponses() api.Responses {
+	all := h.requestCount()
 	mean := roundedOrNil(h.Seconds / all)
 	if mean == nil {
 		return api.Responses{}
@@ -110,9 +110,9 @@ type Site struct {
 	Histogram
 }
 
-func (r usageRows) sites() (sites []Site) {
+func (r usageRows) ingressSites() (sites []Site) {
 	for _, who := range r.sortedSubjects() {
-		if h := histogramOf(r[who]); h.requests() > 0 {
+		if h := histogramOf(r[who]); h.requestCount() > 0 {
 			sites = append(sites, Site{who.Service, h})
 		}
 	}

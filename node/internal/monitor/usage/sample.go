@@ -83,11 +83,11 @@ type usageSample struct {
 
 func newSample() usageSample { return usageSample{usageRows: usageRows{}} }
 
-func (s *usageSample) extend(later usageSample) {
+func (s *usageSample) mergeFollowingSample(later usageSample) {
 	s.end = later.end
 	s.span += later.span
 	for who, f := range later.usageRows {
-		s.getOrCreate(who).extend(f)
+		s.getOrCreate(who).mergeFollowingPeriod(f)
 	}
 }
 
@@ -95,5 +95,7 @@ func (s usageSample) rates(who usageSubject) measureValues {
 	return cmp.Or(s.usageRows[who], &unknownValues).perSecond(s.span)
 }
 
-// minute returns the start of the minute that contains the middle of s.
-func (s usageSample) minute() time.Time { return s.end.Add(-s.span / 2).UTC().Truncate(time.Minute) }
+// minuteStart returns the start of the minute that contains the middle of s.
+func (s usageSample) minuteStart() time.Time {
+	return s.end.Add(-s.span / 2).UTC().Truncate(time.Minute)
+}

@@ -10,14 +10,14 @@ import (
 // saturatedCPUShare is the CPU utilisation at which a machine counts as having no idle processor.
 const saturatedCPUShare = 0.9
 
-type programWaits struct {
+type programStallSeconds struct {
 	throttled     float64 // total time throttled by their own CPU quotas
 	atMemoryLimit float64 // total memory stall of the programs at their own memory limit
 	forMemory     float64 // longest memory stall of a program below its memory limit
 	forCPU        float64 // longest CPU stall of a program that was not throttled
 }
 
-func (w *programWaits) add(before, now Start) {
+func (w *programStallSeconds) add(before, now Start) {
 	w.throttled += max(0, now.Throttled-before.Throttled).Seconds()
 	if now.Throttled == before.Throttled {
 		w.forCPU = max(w.forCPU, (now.CPUStall - before.CPUStall).Seconds())
@@ -30,14 +30,14 @@ func (w *programWaits) add(before, now Start) {
 	}
 }
 
-// since returns the machine's usage and stalls since before. The kernel counts a service that waits at its own limit as a stall of the machine, so
+// usageSince returns the machine's usage and stalls since before. The kernel counts a service that waits at its own limit as a stall of the machine, so
 // that time is subtracted.
-func (m machineCounters) since(before machineCounters, span time.Duration, w programWaits) measureValues {
+func (m machineCounters) usageSince(before machineCounters, span time.Duration, w programStallSeconds) measureValues {
 	sameSources := m.cores.Group == before.cores.Group && m.memory.Group == before.memory.Group
 	if !sameSources {
-		return m.totals.since(unknownValues)
+		return m.totals.increaseSince(unknownValues)
 	}
-	f := m.totals.since(before.totals)
+	f := m.totals.increaseSince(before.totals)
 	busy := f[cpuSeconds]/m.cores.Amount + f.orZero(cpuSteal)
 	if busy < saturatedCPUShare*span.Seconds() {
 		// While a processor is idle, programs wait only because of a CPU quota, which may also belong to a foreign program.

@@ -13,21 +13,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// ensureAccount sets the cluster's ACME account on the client, and registers or updates the account if needed. The account key is committed to State
+// ensureACMEAccount sets the cluster's ACME account on the client, and registers or updates the account if needed. The account key is committed to State
 // before the CA sees it, so a retry finds the same account.
-func (m *Manager) ensureAccount(ctx context.Context, c *acmeClient) error {
+func (m *Manager) ensureACMEAccount(ctx context.Context, c *acmeClient) error {
 	m.registering.Lock()
 	defer m.registering.Unlock()
 	s := m.cfg.Known()
-	keys, err := m.keyring().Ready()
+	keys, err := m.managersKeyring().Ready()
 	if err != nil {
 		return err
 	}
 	have, settings := s.Cluster.Issuers.Account, s.Cluster.Issuers.Settings
-	key := openKey(keys, have.Key, purposeAccountKey)
+	key := decryptPrivateKey(keys, have.Key, purposeAccountKey)
 	if key == nil {
 		have = state.ACMEAccount{Revision: have.Revision}
-		if key, have.Key, err = m.newKey(purposeAccountKey); err != nil {
+		if key, have.Key, err = m.newEncryptedPrivateKey(purposeAccountKey); err != nil {
 			return err
 		}
 		if err := m.propose(ctx, state.SetIssuers{Account: &have}); err != nil {
@@ -41,7 +41,7 @@ func (m *Manager) ensureAccount(ctx context.Context, c *acmeClient) error {
 	}
 	switch {
 	case have.URL == "" || have.Directory != c.Directory:
-		err = m.register(ctx, c, acme.EAB{KeyID: settings.EABKeyID, MACKey: string(keys.Open(settings.EABKey, purposeExternalAccountKey))})
+		err = m.registerACMEAccount(ctx, c, acme.EAB{KeyID: settings.EABKeyID, MACKey: string(keys.Open(settings.EABKey, purposeExternalAccountKey))})
 	case have.Email != settings.Email:
 		_, err = c.UpdateAccount(ctx, c.account)
 	default:
@@ -54,7 +54,7 @@ func (m *Manager) ensureAccount(ctx context.Context, c *acmeClient) error {
 	return m.propose(ctx, state.SetIssuers{Account: &have})
 }
 
-func (m *Manager) register(ctx context.Context, c *acmeClient, eab acme.EAB) error {
+func (m *Manager) registerACMEAccount(ctx context.Context, c *acmeClient, eab acme.EAB) error {
 	directory, err := c.GetDirectory(ctx)
 	if err != nil {
 		return err
@@ -78,8 +78,8 @@ func (m *Manager) register(ctx context.Context, c *acmeClient, eab acme.EAB) err
 	return nil
 }
 
-// forgetAccount clears the ACME account's URL, so that the next attempt registers again. A private CA may have lost its database.
-func (m *Manager) forgetAccount(ctx context.Context) error {
+// forgetACMEAccount clears the ACME account's URL, so that the next attempt registers again. A private CA may have lost its database.
+func (m *Manager) forgetACMEAccount(ctx context.Context) error {
 	have := m.cfg.Known().Cluster.Issuers.Account
 	have.URL = ""
 	return m.propose(ctx, state.SetIssuers{Account: &have})

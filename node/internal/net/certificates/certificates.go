@@ -49,7 +49,7 @@ type Config struct {
 // Manager installs certificates on one node, and also obtains them while that node is the leader.
 type Manager struct {
 	cfg        Config
-	lagTimeout time.Duration // defaultLagTimeout, except in tests
+	lagTimeout time.Duration // defaultCALagTimeout, except in tests
 
 	registering sync.Mutex   // held while the ACME account is registered or updated
 	signing     sync.Mutex   // held while the local CA is created or renewed
@@ -62,10 +62,10 @@ type Manager struct {
 }
 
 // New returns a Manager, which stays idle until Run or Lead is called.
-func New(cfg Config) *Manager { return &Manager{cfg: cfg, lagTimeout: defaultLagTimeout} }
+func New(cfg Config) *Manager { return &Manager{cfg: cfg, lagTimeout: defaultCALagTimeout} }
 
-// stateInputs are the parts of State that certificates depend on. Most log entries change none of them.
-type stateInputs struct {
+// certificateStateInputs are the parts of State that certificates depend on. Most log entries change none of them.
+type certificateStateInputs struct {
 	systems         state.Table[state.System]
 	certificates    state.Table[state.Certificate]
 	secrets         state.Table[state.Secret]
@@ -73,16 +73,16 @@ type stateInputs struct {
 	settings, local uint64
 }
 
-func stateInputsOf(s *state.State) stateInputs {
-	return stateInputs{s.Systems, s.Certificates, s.Secrets, s.Nodes, s.Cluster.Issuers.Settings.Revision, s.Cluster.Issuers.Local.Revision}
+func stateInputsOf(s *state.State) certificateStateInputs {
+	return certificateStateInputs{s.Systems, s.Certificates, s.Secrets, s.Nodes, s.Cluster.Issuers.Settings.Revision, s.Cluster.Issuers.Local.Revision}
 }
 
-// errInterrupted marks a failure of the cluster rather than of the CA. The step is retried, and does not count as a failed attempt.
-var errInterrupted = errors.New("interrupted")
+// errStepInterrupted marks a failure of the cluster rather than of the CA. The step is retried, and does not count as a failed attempt.
+var errStepInterrupted = errors.New("interrupted")
 
 func (m *Manager) propose(ctx context.Context, c state.Command) error {
 	if err := m.cfg.Propose(ctx, c); err != nil {
-		return fmt.Errorf("%w: %w", errInterrupted, err)
+		return fmt.Errorf("%w: %w", errStepInterrupted, err)
 	}
 	return nil
 }

@@ -75,7 +75,7 @@ func TestKeysReachOnlyServingNodesAndLast(t *testing.T) {
 	cfg.File = t.TempDir() // which cannot be written
 	full := New(cfg)
 	_ = full.syncCertificates(t.Context())
-	if _, err := full.install(t.Context(), nil); err == nil || len(published.Certificates) != 1 {
+	if _, err := full.installCertificates(t.Context(), nil); err == nil || len(published.Certificates) != 1 {
 		t.Errorf("with a file that cannot be written: %d certificates, %v", len(published.Certificates), err)
 	}
 
@@ -321,7 +321,7 @@ func TestBadSettings(t *testing.T) {
 	for want, hook := range map[string]api.DNSHook{
 		"absolute": {Name: "a", Command: []string{"true"}}, "root": {Name: "a", Command: program, User: "root"}, "only the name": {Name: "a", Command: program, Env: []string{"A=b"}},
 	} {
-		if err := checkHook(hook, false); !strings.Contains(fmt.Sprint(err), want) {
+		if err := checkDNSHook(hook, false); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: %v", want, err)
 		}
 	}

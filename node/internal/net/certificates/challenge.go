@@ -23,21 +23,21 @@ import (
 )
 
 const (
-	installWaitLimit      = 30 * time.Second // how long to wait for a node to install a challenge, unless the node is marked down
-	installRequestTimeout = 5 * time.Second  // timeout of one install request to a node
-	installRetryPause     = 250 * time.Millisecond
-	maxChallengeBytes     = 256 // bytes of an ACME challenge response
+	installWaitLimit           = 30 * time.Second // how long to wait for a node to install a challenge, unless the node is marked down
+	challengeInstallTimeout    = 5 * time.Second  // timeout of one install request to a node
+	challengeInstallRetryPause = 250 * time.Millisecond
+	maxChallengeBytes          = 256 // size limit in bytes for an ACME challenge response
 )
 
-// authorize completes an ACME challenge, which proves to the CA that the cluster controls the host name.
-func (j *hostJob) authorize(ctx context.Context, c *acmeClient, location string) error {
+// completeACMEChallenge completes an ACME challenge, which proves to the CA that the cluster controls the host name.
+func (j *hostCertificateJob) completeACMEChallenge(ctx context.Context, c *acmeClient, location string) error {
 	authz, err := c.GetAuthorization(ctx, c.account, location)
 	if err != nil {
 		return err
 	}
-	kind, present, doubt := acme.ChallengeTypeHTTP01, j.presentHTTP, ""
+	kind, present, doubt := acme.ChallengeTypeHTTP01, j.publishHTTP01Challenge, ""
 	if !j.Need.ByHTTP() {
-		kind, present = acme.ChallengeTypeDNS01, j.presentDNS
+		kind, present = acme.ChallengeTypeDNS01, j.publishDNS01Challenge
 		defer j.txtLocks.Lock(challengeRecordName(j.host))()
 	}
 	switch i := slices.IndexFunc(authz.Challenges, func(ch acme.Challenge) bool { return ch.Type == kind && len(ch.KeyAuthorization) <= maxChallengeBytes }); {
@@ -58,39 +58,39 @@ func (j *hostJob) authorize(ctx context.Context, c *acmeClient, location string)
 	if err = simplifyACMEError(err); err != nil && doubt != "" {
 		err = fmt.Errorf("%s, and %w", doubt, err)
 	}
-	return cmp.Or(j.cleanUp(ctx), withFailureKind(plan.SetbackValidation, err))
+	return cmp.Or(j.withdrawACMEChallenge(ctx), withFailureKind(plan.SetbackValidation, err))
 }
 
-// recordChallenge commits a challenge to State before anything acts on it, so that any later leader can clean it up.
-func (j *hostJob) recordChallenge(ctx context.Context, ch state.ACMEChallenge) error {
+// recordACMEChallenge commits a challenge to State before anything acts on it, so that any later leader can clean it up.
+func (j *hostCertificateJob) recordACMEChallenge(ctx context.Context, ch state.ACMEChallenge) error {
 	if have := j.Have.Challenge; have.Answer != ch.Answer || have.Hook != ch.Hook || !reflect.DeepEqual(have.Provider, ch.Provider) {
-		if err := j.cleanUp(ctx); err != nil {
+		if err := j.withdrawACMEChallenge(ctx); err != nil {
 			return err
 		}
 	}
 	next := j.Have
 	next.Challenge = ch
-	return j.commit(ctx, next)
+	return j.commitCertificateRecord(ctx, next)
 }
 
-// cleanUp withdraws the ACME challenge. A leftover TXT record is harmless, so a failure to delete it is only reported.
-func (j *hostJob) cleanUp(ctx context.Context) error {
+// withdrawACMEChallenge withdraws the ACME challenge. A leftover TXT record is harmless, so a failure to delete it is only reported.
+func (j *hostCertificateJob) withdrawACMEChallenge(ctx context.Context) error {
 	next := j.Have
 	if record := next.Challenge.Record; record != "" {
-		if err := j.writeRecord(ctx, (*dnsprovider.Name).CleanUp); err != nil && ctx.Err() == nil {
+		if err := j.writeTXTRecord(ctx, (*dnsprovider.Name).CleanUp); err != nil && ctx.Err() == nil {
 			j.emitf(api.EventCertificateFailed, "the TXT record %s may not have been deleted: %v", record, err)
 		}
 	}
 	next.Challenge = state.ACMEChallenge{}
-	return j.commit(ctx, next)
+	return j.commitCertificateRecord(ctx, next)
 }
 
-// presentHTTP publishes an HTTP-01 challenge, and returns when the CA may validate it. doubt says why the validation might fail.
-func (j *hostJob) presentHTTP(ctx context.Context, ch acme.Challenge) (doubt string, err error) {
-	if err := j.recordChallenge(ctx, state.ACMEChallenge{Token: ch.Token, Answer: ch.KeyAuthorization}); err != nil {
+// publishHTTP01Challenge publishes an HTTP-01 challenge, and returns when the CA may validate it. doubt says why the validation might fail.
+func (j *hostCertificateJob) publishHTTP01Challenge(ctx context.Context, ch acme.Challenge) (doubt string, err error) {
+	if err := j.recordACMEChallenge(ctx, state.ACMEChallenge{Token: ch.Token, Answer: ch.KeyAuthorization}); err != nil {
 		return "", err
 	}
-	ready, lacking := j.awaitNodes(ctx)
+	ready, lacking := j.awaitProxiesUpToDate(ctx)
 	if ready == 0 {
 		return "", errors.New("no node that serves the host can answer the CA's HTTP challenge")
 	} else if len(lacking) == 0 {
@@ -108,8 +108,8 @@ func (j *hostJob) presentHTTP(ctx context.Context, ch acme.Challenge) (doubt str
 	return doubt, nil
 }
 
-// awaitNodes waits until the proxies that serve the host have applied the current State. lacking names the nodes that did not confirm it.
-func (j *hostJob) awaitNodes(ctx context.Context) (ready int, lacking []string) {
+// awaitProxiesUpToDate waits until the proxies that serve the host have applied the current State. lacking names the nodes that did not confirm it.
+func (j *hostCertificateJob) awaitProxiesUpToDate(ctx context.Context) (ready int, lacking []string) {
 	s := j.cfg.Known()
 	var serving []string
 	for id, n := range s.Nodes.All() {
@@ -117,7 +117,7 @@ func (j *hostJob) awaitNodes(ctx context.Context) (ready int, lacking []string) 
 			serving = append(serving, id)
 		}
 	}
-	for _, answer := range peer.Each(serving, func(id string) (bool, error) { return j.awaitNode(ctx, id, s.Index), nil }) {
+	for _, answer := range peer.Each(serving, func(id string) (bool, error) { return j.awaitNodeProxyAtIndex(ctx, id, s.Index), nil }) {
 		if answer.Value {
 			ready++
 		} else {
@@ -127,20 +127,20 @@ func (j *hostJob) awaitNodes(ctx context.Context) (ready int, lacking []string) 
 	return ready, lacking
 }
 
-func (m *Manager) awaitNode(ctx context.Context, id string, index uint64) bool {
+func (m *Manager) awaitNodeProxyAtIndex(ctx context.Context, id string, index uint64) bool {
 	ctx, giveUp := context.WithCancel(ctx)
 	var watch sync.WaitGroup
 	defer watch.Wait()
 	defer giveUp()
 	watch.Go(func() {
 		defer giveUp()
-		wait.Retry(ctx, installWaitLimit, installRetryPause, func() bool { return m.cfg.Known().Nodes.At(id).Down })
+		wait.Retry(ctx, installWaitLimit, challengeInstallRetryPause, func() bool { return m.cfg.Known().Nodes.At(id).Down })
 	})
-	return wait.Retry(ctx, installWaitLimit, installRetryPause, func() bool {
+	return wait.Retry(ctx, installWaitLimit, challengeInstallRetryPause, func() bool {
 		if id == m.cfg.Node {
 			return m.Install(ctx, index) == nil
 		}
-		ctx, cancel := context.WithTimeout(ctx, installRequestTimeout)
+		ctx, cancel := context.WithTimeout(ctx, challengeInstallTimeout)
 		defer cancel()
 		return m.cfg.AskInstall(ctx, id, index) == nil
 	})

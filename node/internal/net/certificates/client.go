@@ -25,7 +25,7 @@ import (
 
 const (
 	requestTimeout   = 30 * time.Second
-	maxResponseBytes = 1 << 20 // bytes of a response from the CA
+	maxResponseBytes = 1 << 20 // size limit in bytes for a response from the CA
 	maxOrderLookups  = 200     // limits the pages and orders that findOrder requests
 )
 
@@ -45,7 +45,7 @@ type acmeClient struct {
 	issued       bool                 // the CA has said that the order is valid
 }
 
-func newClient(directory, roots string) *acmeClient {
+func newACMEClient(directory, roots string) *acmeClient {
 	c := &acmeClient{transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{}}}
 	c.firstMisses = map[string]time.Time{}
 	if roots != "" {
@@ -71,7 +71,7 @@ func (c *acmeClient) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	c.status, c.header, resp.Body = resp.StatusCode, resp.Header, io.NopCloser(bytes.NewReader(c.body))
-	c.noteLag(req.URL.String())
+	c.recordPossibleCALag(req.URL.String())
 	return resp, nil
 }
 
@@ -106,7 +106,7 @@ func simplifyACMEError(err error) error {
 		}
 		return said
 	}
-	if e, ok := errors.AsType[*url.Error](err); ok && !errors.Is(err, errInterrupted) {
+	if e, ok := errors.AsType[*url.Error](err); ok && !errors.Is(err, errStepInterrupted) {
 		return fmt.Errorf("the CA cannot be reached: %w", e)
 	}
 	return err

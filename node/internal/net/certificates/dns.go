@@ -57,17 +57,17 @@ func LookUp(ctx context.Context, s *state.State, host string) ([]netip.Addr, err
 }
 
 // checkDNS records in State whether the host name resolves to the cluster. If the lookup itself fails, nothing is recorded.
-func (j *hostJob) checkDNS(ctx context.Context) error {
+func (j *hostCertificateJob) checkDNS(ctx context.Context) error {
 	if addresses, err := LookUp(ctx, j.s, j.host); err != nil {
 		j.cfg.Log.Warn("cannot check the DNS record of a host", "host", j.host, "err", err)
-	} else if err := j.commit(ctx, j.WithDNS(j.describeDNSProblem(ctx, addresses))); err != nil {
+	} else if err := j.commitCertificateRecord(ctx, j.WithDNS(j.describeDNSProblem(ctx, addresses))); err != nil {
 		return err
 	}
 	j.DNSChecked = time.Now()
 	return nil
 }
 
-func (j *hostJob) describeDNSProblem(ctx context.Context, addresses []netip.Addr) string {
+func (j *hostCertificateJob) describeDNSProblem(ctx context.Context, addresses []netip.Addr) string {
 	if len(addresses) == 0 {
 		return j.host + " has no A or AAAA record"
 	}
@@ -86,9 +86,9 @@ func (j *hostJob) describeDNSProblem(ctx context.Context, addresses []netip.Addr
 		return ""
 	}
 	if j.Have.DNS.Fault == "" { // the nodes may not know this host name yet
-		j.awaitNodes(ctx)
+		j.awaitProxiesUpToDate(ctx)
 	}
-	switch found := j.probeAddresses(ctx, addresses, hostBeacon(j.s, j.host)); {
+	switch found := j.probeAddresses(ctx, addresses, permanentProbeChallenge(j.s, j.host)); {
 	case len(found[probeWrongResponse]) > 0:
 		return fmt.Sprintf("%s points to %s, where another server answers", j.host, strings.Join(found[probeWrongResponse], ", "))
 	case len(found[probeNoResponse]) > 0:
@@ -97,8 +97,8 @@ func (j *hostJob) describeDNSProblem(ctx context.Context, addresses []netip.Addr
 	return ""
 }
 
-// hostBeacon returns a permanent HTTP challenge, which the leader requests to recognise a host's nodes behind a load balancer or NAT.
-func hostBeacon(s *state.State, host string) routing.Challenge {
+// permanentProbeChallenge returns a permanent HTTP challenge, which the leader requests to recognise a host's nodes behind a load balancer or NAT.
+func permanentProbeChallenge(s *state.State, host string) routing.Challenge {
 	sum := sha256.Sum256([]byte(s.Cluster.ID + " " + host))
 	return routing.Challenge{Token: fmt.Sprintf("isonomia-%x", sum[:16]), Answer: base64.RawURLEncoding.EncodeToString(sum[16:])}
 }
@@ -111,7 +111,7 @@ const (
 	probeCorrectResponse
 )
 
-func (j *hostJob) probeAddresses(ctx context.Context, addresses []netip.Addr, ch routing.Challenge) map[probeResult][]string {
+func (j *hostCertificateJob) probeAddresses(ctx context.Context, addresses []netip.Addr, ch routing.Challenge) map[probeResult][]string {
 	findings := make([]probeResult, len(addresses))
 	var visits sync.WaitGroup
 	for i, address := range addresses {
@@ -127,7 +127,7 @@ func (j *hostJob) probeAddresses(ctx context.Context, addresses []netip.Addr, ch
 
 // probeAddress requests an HTTP challenge from one IP address. A deployer controls where the host name points, so the probe refuses link-local
 // addresses and follows only a redirect of the same URL to HTTPS. Like a CA, it accepts any certificate there.
-func (j *hostJob) probeAddress(ctx context.Context, address netip.Addr, ch routing.Challenge) probeResult {
+func (j *hostCertificateJob) probeAddress(ctx context.Context, address netip.Addr, ch routing.Challenge) probeResult {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	place := j.host + routing.ChallengePath + ch.Token
@@ -162,7 +162,7 @@ func (j *hostJob) probeAddress(ctx context.Context, address netip.Addr, ch routi
 }
 
 // isTXTPropagated reports whether the configured resolver returns the TXT record. Without one, it asks every name server of the zone.
-func (j *hostJob) isTXTPropagated(ctx context.Context, record, value string) bool {
+func (j *hostCertificateJob) isTXTPropagated(ctx context.Context, record, value string) bool {
 	ctx, cancel := context.WithTimeout(ctx, lookUpTimeout)
 	defer cancel()
 	servers := []string{j.s.Cluster.Issuers.Settings.Resolver}

@@ -18,7 +18,7 @@ func TestVisitFollowsOnlyTheRedirectToHTTPS(t *testing.T) {
 	for origin, want := range map[string]probeResult{shop: probeCorrectResponse, shop + ":443": probeCorrectResponse, shop + ":8443": probeWrongResponse, "other.test": probeWrongResponse} {
 		plain := httptest.NewServer(http.RedirectHandler("https://"+origin+routing.ChallengePath+"token", http.StatusMovedPermanently))
 		defer plain.Close()
-		j := hostJob{host: shop, Manager: &Manager{cfg: Config{Dial: func(_ context.Context, network, to string) (net.Conn, error) {
+		j := hostCertificateJob{host: shop, Manager: &Manager{cfg: Config{Dial: func(_ context.Context, network, to string) (net.Conn, error) {
 			if to == balancerIP.String()+":80" {
 				return net.Dial(network, plain.Listener.Addr().String())
 			}

@@ -25,8 +25,8 @@ import (
 )
 
 const (
-	hostsPerRequest = 32 // small enough that the largest certificates fit into one response
-	askKeysTimeout  = 10 * time.Second
+	hostsPerRequest         = 32 // small enough that the largest certificates fit into one response
+	fetchPrivateKeysTimeout = 10 * time.Second
 )
 
 // installedCertificates is the content of Config.File.
@@ -42,7 +42,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	changed, stop := m.cfg.Replica.Watch()
 	defer stop()
 	pauses := wait.Backoff{First: 100 * time.Millisecond, Most: 30 * time.Second}
-	var seen stateInputs
+	var seen certificateStateInputs
 	var retry, failing time.Time
 	for ; ctx.Err() == nil; wait.Until(ctx, retry, changed) {
 		s, began := m.cfg.Known(), time.Now()
@@ -64,15 +64,15 @@ func (m *Manager) Run(ctx context.Context) error {
 
 // syncCertificates installs what the node already has before it fetches missing keys, so that an unresponsive manager delays no challenge.
 func (m *Manager) syncCertificates(ctx context.Context) error {
-	lacking, err := m.install(ctx, nil)
+	lacking, err := m.installCertificates(ctx, nil)
 	if len(lacking) == 0 {
 		return err
 	}
 	fetched := map[string]routing.Certificate{}
 	for hosts := range slices.Chunk(lacking, hostsPerRequest) {
-		maps.Copy(fetched, m.fetchKeys(ctx, hosts))
+		maps.Copy(fetched, m.fetchPrivateKeys(ctx, hosts))
 	}
-	if lacking, err = m.install(ctx, fetched); err == nil && len(lacking) > 0 {
+	if lacking, err = m.installCertificates(ctx, fetched); err == nil && len(lacking) > 0 {
 		return fmt.Errorf("no manager has sent this node the certificate key for %s", lacking[0])
 	}
 	return err
@@ -83,19 +83,19 @@ func (m *Manager) Install(ctx context.Context, index uint64) error {
 	if _, err := m.cfg.Replica.Wait(ctx, index); err != nil {
 		return err
 	}
-	_, err := m.install(ctx, nil)
+	_, err := m.installCertificates(ctx, nil)
 	if err == nil && !m.cfg.Listens(ctx) { // another web server may still have the port, and would answer the CA's challenge wrongly
 		return errors.New("the ingress does not listen yet")
 	}
 	return err
 }
 
-// install saves the node's certificates and sends them to the proxy. It returns the hosts that lack their newest key, and keep the old one.
-func (m *Manager) install(ctx context.Context, fetched map[string]routing.Certificate) (lacking []string, err error) {
+// installCertificates saves the node's certificates and sends them to the proxy. It returns the hosts that lack their newest key, and keep the old one.
+func (m *Manager) installCertificates(ctx context.Context, fetched map[string]routing.Certificate) (lacking []string, err error) {
 	m.installing.Lock()
 	defer m.installing.Unlock()
 	if m.installed == nil {
-		m.installed = m.loadInstalled()
+		m.installed = m.loadInstalledCertificates()
 	}
 	s := m.cfg.Known()
 	if s.Cluster.ID == "" || cmp.Or(cmp.Compare(s.Cluster.Epoch, m.installed.Epoch), cmp.Compare(s.Index, m.installed.Index)) < 0 {
@@ -110,7 +110,7 @@ func (m *Manager) install(ctx context.Context, fetched map[string]routing.Certif
 	for _, host := range state.SortedKeys(needs) {
 		c, have := s.Certificates.At(host), m.installed.Hosts[host]
 		if needs[host].ByHTTP() {
-			challenges = append(challenges, hostBeacon(s, host))
+			challenges = append(challenges, permanentProbeChallenge(s, host))
 		}
 		if c.Challenge.Token != "" {
 			challenges = append(challenges, routing.Challenge{Token: c.Challenge.Token, Answer: c.Challenge.Answer})
@@ -124,12 +124,12 @@ func (m *Manager) install(ctx context.Context, fetched map[string]routing.Certif
 			next.Hosts[host] = have
 		}
 	}
-	keepUnderWildcards(s, m.cfg.Node, m.installed.Hosts, next.Hosts)
-	return lacking, errors.Join(m.saveInstalled(next), m.publishToProxy(ctx, next.Hosts, challenges, lacking))
+	keepUntilWildcardIsIssued(s, m.cfg.Node, m.installed.Hosts, next.Hosts)
+	return lacking, errors.Join(m.saveInstalledCertificates(next), m.publishToProxy(ctx, next.Hosts, challenges, lacking))
 }
 
-// keepUnderWildcards keeps a host's certificate after a wildcard host of the same system has replaced it, until the wildcard has a certificate.
-func keepUnderWildcards(s *state.State, node string, had, next map[string]routing.Certificate) {
+// keepUntilWildcardIsIssued keeps a host's certificate after a wildcard host of the same system has replaced it, until the wildcard has a certificate.
+func keepUntilWildcardIsIssued(s *state.State, node string, had, next map[string]routing.Certificate) {
 	needs := plan.CertificateNeeds(s)
 	for host, c := range had {
 		wildcard := needs[state.Wildcard(host)]
@@ -161,7 +161,7 @@ func (m *Manager) publishToProxy(ctx context.Context, hosts map[string]routing.C
 	return nil
 }
 
-func (m *Manager) loadInstalled() *installedCertificates {
+func (m *Manager) loadInstalledCertificates() *installedCertificates {
 	durable.Sweep(m.cfg.File)
 	var h installedCertificates
 	text, err := os.ReadFile(m.cfg.File)
@@ -174,7 +174,7 @@ func (m *Manager) loadInstalled() *installedCertificates {
 	return &h
 }
 
-func (m *Manager) saveInstalled(next *installedCertificates) error {
+func (m *Manager) saveInstalledCertificates(next *installedCertificates) error {
 	if !m.unsaved && maps.EqualFunc(next.Hosts, m.installed.Hosts, func(a, b routing.Certificate) bool { return a.Chain == b.Chain }) {
 		return nil
 	}
@@ -187,12 +187,12 @@ func (m *Manager) saveInstalled(next *installedCertificates) error {
 	return err
 }
 
-// fetchKeys gets private keys from any raft server, so it needs no leader. It asks all servers at once, because some may be dead or behind.
-func (m *Manager) fetchKeys(ctx context.Context, hosts []string) map[string]routing.Certificate {
+// fetchPrivateKeys gets private keys from any raft server, so it needs no leader. It asks all servers at once, because some may be dead or behind.
+func (m *Manager) fetchPrivateKeys(ctx context.Context, hosts []string) map[string]routing.Certificate {
 	if own, err := m.KeysFor(m.cfg.Node, hosts); err == nil {
 		return own
 	}
-	ctx, done := context.WithTimeout(ctx, askKeysTimeout)
+	ctx, done := context.WithTimeout(ctx, fetchPrivateKeysTimeout)
 	defer done()
 	s, found := m.cfg.Known(), map[string]routing.Certificate{}
 	for _, answer := range peer.Each(state.SortedKeys(s.Cluster.Sealed), func(id string) (map[string]routing.Certificate, error) {
@@ -218,7 +218,7 @@ func (m *Manager) KeysFor(node string, hosts []string) (map[string]routing.Certi
 	served, found := hostsServedBy(s, node), map[string]routing.Certificate{}
 	for _, host := range hosts[:min(len(hosts), hostsPerRequest)] {
 		issued := s.Certificates.At(host).Issued
-		if key := keyring.Keys(keys).Open(issued.Key, hostKeyPurpose(host)); key != nil && served[host].Host != "" {
+		if key := keyring.Keys(keys).Open(issued.Key, hostKeyEncryptionPurpose(host)); key != nil && served[host].Host != "" {
 			found[host] = routing.Certificate{Hosts: []string{host}, Chain: issued.Chain, Key: string(key)}
 		}
 	}

@@ -17,9 +17,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/secrets"
 )
 
-const maxReasonBytes = 600 // bytes of a failure reason
+const maxReasonBytes = 600 // size limit in bytes for the reason of a failure
 
-type hostJob struct {
+type hostCertificateJob struct {
 	*Manager
 	plan.CertificateCase
 	host   string
@@ -47,23 +47,23 @@ func withFailureKind(kind plan.Setback, err error) error {
 	return &attemptError{kind: kind, err: err}
 }
 
-func (j *hostJob) waitsForExternalService() bool {
+func (j *hostCertificateJob) waitsForExternalService() bool {
 	return j.Need.Source == state.FromACME && j.step != plan.CertificateTidy
 }
 
-func (j *hostJob) run(ctx context.Context) error {
+func (j *hostCertificateJob) run(ctx context.Context) error {
 	switch j.step {
 	case plan.CertificateTidy:
-		return j.commit(ctx, j.Tidied())
+		return j.commitCertificateRecord(ctx, j.Tidied())
 	case plan.CertificateDrop:
 		return j.propose(ctx, state.RecordCertificate{Certificate: j.Have, Drop: true})
 	case plan.CertificateCleanUp:
 		defer j.txtLocks.Lock(challengeRecordName(j.host))()
-		return j.cleanUp(ctx)
+		return j.withdrawACMEChallenge(ctx)
 	case plan.CertificateCheckDNS:
 		return j.checkDNS(ctx)
 	case plan.CertificateObtain:
-		return j.obtain(ctx)
+		return j.obtainCertificate(ctx)
 	case plan.CertificateAsk:
 		return j.fetchRenewalWindow(ctx)
 	case plan.CertificateWait:
@@ -71,8 +71,8 @@ func (j *hostJob) run(ctx context.Context) error {
 	return nil
 }
 
-// commit writes the host's certificate record to State. It fails if anybody else has changed the record, which stops a deposed leader's step.
-func (j *hostJob) commit(ctx context.Context, c state.Certificate) error {
+// commitCertificateRecord writes the host's certificate record to State. It fails if anybody else has changed the record, which stops a deposed leader's step.
+func (j *hostCertificateJob) commitCertificateRecord(ctx context.Context, c state.Certificate) error {
 	if ctx.Err() != nil || reflect.DeepEqual(c, j.Have) {
 		return ctx.Err()
 	}
@@ -80,53 +80,53 @@ func (j *hostJob) commit(ctx context.Context, c state.Certificate) error {
 		return err
 	}
 	if j.Have = j.cfg.Known().Certificates.At(j.host); j.Have.Revision == c.Revision {
-		return errInterrupted // this node's State does not show the change yet
+		return errStepInterrupted // this node's State does not show the change yet
 	}
 	return nil
 }
 
-// obtain makes one attempt to get a certificate, and records the result in State.
-func (j *hostJob) obtain(ctx context.Context) error {
+// obtainCertificate makes one attempt to get a certificate, and records the result in State.
+func (j *hostCertificateJob) obtainCertificate(ctx context.Context) error {
 	var issued state.IssuedCertificate
 	var err error
 	switch j.Need.Source {
 	case state.FromACME:
 		issued, err = j.orderFromCA(ctx)
 	case state.FromLocalCA:
-		issued, err = j.signLocally(ctx)
+		issued, err = j.signWithLocalCA(ctx)
 	case state.FromSecrets:
-		issued, err = j.readSecrets()
+		issued, err = j.readCertificateFromSecrets()
 	}
 	j.Now = time.Now()
-	if errors.Is(err, errInterrupted) {
+	if errors.Is(err, errStepInterrupted) {
 		return err
 	} else if err != nil {
 		return j.recordFailure(ctx, err)
 	}
-	if err := j.commit(ctx, j.WithIssued(issued)); err != nil {
+	if err := j.commitCertificateRecord(ctx, j.WithIssued(issued)); err != nil {
 		return err
 	}
 	j.emitf(api.EventCertificate, "%s has a certificate from %s, valid until %s", j.host, issued.Issuer, formatTime(issued.NotAfter))
 	return nil
 }
 
-func (j *hostJob) recordFailure(ctx context.Context, cause error) error {
+func (j *hostCertificateJob) recordFailure(ctx context.Context, cause error) error {
 	setback, _ := errors.AsType[*attemptError](withFailureKind(plan.SetbackPassing, cause))
 	reason := health.PlainText(cause.Error(), maxReasonBytes)
-	if err := j.commit(ctx, j.WithFailure(setback.kind, reason, setback.until)); err != nil {
+	if err := j.commitCertificateRecord(ctx, j.WithFailure(setback.kind, reason, setback.until)); err != nil {
 		return err
 	}
 	j.emitf(api.EventCertificateFailed, "no new certificate could be obtained for %s: %s", j.host, reason)
 	return nil
 }
 
-func (j *hostJob) emitf(kind, format string, args ...any) {
+func (j *hostCertificateJob) emitf(kind, format string, args ...any) {
 	j.cfg.Emit(api.Event{Kind: kind, System: j.Have.System, Message: fmt.Sprintf(format, args...)})
 }
 
-// validateAndSeal prepares a certificate for State; certificates of every source pass through it. It re-encodes chain and key, because a chain file
+// validateAndEncryptKeyPair prepares a certificate for State; certificates of every source pass through it. It re-encodes chain and key, because a chain file
 // may also contain the key, and every node can read the chain.
-func (j *hostJob) validateAndSeal(chain, key []byte) (issued state.IssuedCertificate, err error) {
+func (j *hostCertificateJob) validateAndEncryptKeyPair(chain, key []byte) (issued state.IssuedCertificate, err error) {
 	pair, err := validateKeyPair(j.host, chain, key, time.Now())
 	if err != nil {
 		return issued, err
@@ -138,24 +138,24 @@ func (j *hostJob) validateAndSeal(chain, key []byte) (issued state.IssuedCertifi
 	issued = state.IssuedCertificate{Source: j.Need.Source, Origin: j.Need.Origin, Chain: chainPEM(pair.Certificate...), Serial: leaf.SerialNumber.Text(16),
 		Issuer:    health.PlainText(strings.Join(leaf.Issuer.Organization, " ")+" "+leaf.Issuer.CommonName, state.MaxNameLength),
 		NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter}
-	issued.Key, err = j.seal(key, hostKeyPurpose(j.host))
+	issued.Key, err = j.encryptForManagers(key, hostKeyEncryptionPurpose(j.host))
 	return issued, err
 }
 
-func (j *hostJob) readSecrets() (issued state.IssuedCertificate, err error) {
+func (j *hostCertificateJob) readCertificateFromSecrets() (issued state.IssuedCertificate, err error) {
 	names := j.Need.Ingress.TLS
-	chain, noChain := j.secret(names.Certificate)
-	key, noKey := j.secret(names.Key)
+	chain, noChain := j.readSecret(names.Certificate)
+	key, noKey := j.readSecret(names.Key)
 	if err := cmp.Or(noChain, noKey); err != nil {
 		return issued, err
 	}
-	if issued, err = j.validateAndSeal(chain, key); err != nil {
+	if issued, err = j.validateAndEncryptKeyPair(chain, key); err != nil {
 		return issued, withFailureKind(plan.SetbackInput, fmt.Errorf("secrets %s and %s: %w", names.Certificate, names.Key, err))
 	}
 	return issued, nil
 }
 
-func (j *hostJob) secret(name string) ([]byte, error) {
+func (j *hostCertificateJob) readSecret(name string) ([]byte, error) {
 	value, ok := secrets.NewestValue(j.s.Secrets.At(state.SecretKey(j.Have.System, name)), j.keys)
 	if !ok {
 		return nil, withFailureKind(plan.SetbackInput, fmt.Errorf("secret %s is not set, or cannot be read any more", name))

@@ -21,32 +21,32 @@ const (
 	purposeLocalCAKey         = "isonomia local CA"
 )
 
-func hostKeyPurpose(host string) string { return "isonomia certificate of " + host }
+func hostKeyEncryptionPurpose(host string) string { return "isonomia certificate of " + host }
 
-func (m *Manager) keyring() keyring.Keyring { return keyring.New(m.cfg.Known, m.cfg.Keys) }
+func (m *Manager) managersKeyring() keyring.Keyring { return keyring.New(m.cfg.Known, m.cfg.Keys) }
 
-func (m *Manager) seal(plain []byte, purpose string) ([]byte, error) {
-	box, err := m.keyring().Seal(plain, purpose)
+func (m *Manager) encryptForManagers(plain []byte, purpose string) ([]byte, error) {
+	box, err := m.managersKeyring().Seal(plain, purpose)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errInterrupted, err)
+		return nil, fmt.Errorf("%w: %w", errStepInterrupted, err)
 	}
 	return box, nil
 }
 
-// newKey generates a private key, and also returns it as encrypted PEM.
-func (m *Manager) newKey(purpose string) (key *ecdsa.PrivateKey, box []byte, err error) {
+// newEncryptedPrivateKey generates a private key, and also returns it as encrypted PEM.
+func (m *Manager) newEncryptedPrivateKey(purpose string) (key *ecdsa.PrivateKey, box []byte, err error) {
 	if key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); err != nil {
 		return nil, nil, err
 	}
 	text, err := keyPEM(key)
 	if err == nil {
-		box, err = m.seal(text, purpose)
+		box, err = m.encryptForManagers(text, purpose)
 	}
 	return key, box, err
 }
 
-// openKey decrypts a key that newKey encrypted. It returns nil if the key cannot be decrypted.
-func openKey(keys keyring.Keys, box []byte, purpose string) *ecdsa.PrivateKey {
+// decryptPrivateKey decrypts a key that newEncryptedPrivateKey encrypted. It returns nil if the key cannot be decrypted.
+func decryptPrivateKey(keys keyring.Keys, box []byte, purpose string) *ecdsa.PrivateKey {
 	block, _ := pem.Decode(keys.Open(box, purpose))
 	if block == nil {
 		return nil

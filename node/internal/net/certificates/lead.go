@@ -18,22 +18,22 @@ const (
 // leaderTerm holds the leader's in-memory bookkeeping. Losing it at a leader change costs only a repeated DNS check.
 type leaderTerm struct {
 	*Manager
-	running    map[string]*hostJob // by host
+	running    map[string]*hostCertificateJob // by host
 	dnsChecked map[string]time.Time
-	finished   chan *hostJob
+	finished   chan *hostCertificateJob
 }
 
 // Lead obtains and renews certificates until ctx ends. It sets no timer while the cluster has no certificates.
 func (m *Manager) Lead(ctx context.Context, _ uint64) {
 	changed, stop := m.cfg.Replica.Watch()
 	defer stop()
-	t := &leaderTerm{Manager: m, running: map[string]*hostJob{}, dnsChecked: map[string]time.Time{}, finished: make(chan *hostJob, 2*maxSteps)}
-	var seen stateInputs
+	t := &leaderTerm{Manager: m, running: map[string]*hostCertificateJob{}, dnsChecked: map[string]time.Time{}, finished: make(chan *hostCertificateJob, 2*maxSteps)}
+	var seen certificateStateInputs
 	var alarm <-chan time.Time
 	for again := true; ctx.Err() == nil; {
 		if s, began := m.cfg.Known(), time.Now(); again || stateInputsOf(s) != seen {
 			seen, alarm, again = stateInputsOf(s), nil, false
-			if wake := t.startSteps(ctx, s); !wake.IsZero() {
+			if wake := t.startDueCertificateSteps(ctx, s); !wake.IsZero() {
 				alarm = time.After(min(time.Until(wake), 5*time.Minute)) // capped, because a timer does not notice a system suspend or a change of the clock
 			}
 			wait.Rest(ctx, began)
@@ -55,7 +55,7 @@ func (m *Manager) Lead(ctx context.Context, _ uint64) {
 	}
 }
 
-func (t *leaderTerm) removeFinishedJob(j *hostJob) {
+func (t *leaderTerm) removeFinishedJob(j *hostCertificateJob) {
 	j.cancel()
 	delete(t.running, j.host)
 	if t.dnsChecked[j.host] = j.DNSChecked; !j.Need.ByHTTP() {
@@ -63,13 +63,13 @@ func (t *leaderTerm) removeFinishedJob(j *hostJob) {
 	}
 }
 
-// startSteps starts the certificate steps that are due, and returns when the next step will be due.
-func (t *leaderTerm) startSteps(ctx context.Context, s *state.State) (wake time.Time) {
-	needs, now := allNeeds(s), time.Now()
+// startDueCertificateSteps starts the certificate steps that are due, and returns when the next step will be due.
+func (t *leaderTerm) startDueCertificateSteps(ctx context.Context, s *state.State) (wake time.Time) {
+	needs, now := certificateNeedsWithUnused(s), time.Now()
 	if len(needs) == 0 {
 		return time.Time{}
 	}
-	keys, err := t.keyring().Ready()
+	keys, err := t.managersKeyring().Ready()
 	if err != nil {
 		t.cfg.Log.Debug("certificates wait for the managers' keys", "err", err)
 		return now.Add(stepRetryPause)
@@ -82,21 +82,21 @@ func (t *leaderTerm) startSteps(ctx context.Context, s *state.State) (wake time.
 	}
 	for host, need := range needs {
 		have := s.Certificates.At(host)
-		j := &hostJob{Manager: t.Manager, host: host, s: s, keys: keys, CertificateCase: plan.CertificateCase{Need: need, Have: have, Now: now,
-			KeyLost: keys.Open(have.Issued.Key, hostKeyPurpose(host)) == nil, DNSChecked: t.dnsChecked[host]}}
+		j := &hostCertificateJob{Manager: t.Manager, host: host, s: s, keys: keys, CertificateCase: plan.CertificateCase{Need: need, Have: have, Now: now,
+			KeyLost: keys.Open(have.Issued.Key, hostKeyEncryptionPurpose(host)) == nil, DNSChecked: t.dnsChecked[host]}}
 		var at time.Time
 		if j.step, at = j.Next(); !at.IsZero() && (wake.IsZero() || at.Before(wake)) {
 			wake = at
 		}
 		if j.step != plan.CertificateWait && t.running[host] == nil && busy[j.waitsForExternalService()] < maxSteps {
 			busy[j.waitsForExternalService()]++
-			t.start(ctx, j)
+			t.startJob(ctx, j)
 		}
 	}
 	return wake
 }
 
-func (t *leaderTerm) start(ctx context.Context, j *hostJob) {
+func (t *leaderTerm) startJob(ctx context.Context, j *hostCertificateJob) {
 	ctx, j.cancel = context.WithCancel(ctx)
 	t.running[j.host] = j
 	go func() {
@@ -108,8 +108,8 @@ func (t *leaderTerm) start(ctx context.Context, j *hostJob) {
 	}()
 }
 
-// allNeeds is like plan.CertificateNeeds, but adds an empty entry for each host whose certificate is no longer used.
-func allNeeds(s *state.State) map[string]plan.CertificateNeed {
+// certificateNeedsWithUnused is like plan.CertificateNeeds, but adds an empty entry for each host whose certificate is no longer used.
+func certificateNeedsWithUnused(s *state.State) map[string]plan.CertificateNeed {
 	needs := plan.CertificateNeeds(s)
 	for host := range s.Certificates.Refs("") {
 		if _, needed := needs[host]; !needed {

@@ -17,42 +17,42 @@ import (
 )
 
 const (
-	orderTimeout      = maxHookWait + 15*time.Minute // without it, the CA's Retry-After could make polling last for ever
+	orderTimeout      = maxHookWait + 15*time.Minute // without this timeout, the CA's Retry-After could make polling last for ever
 	orderPollInterval = time.Second
 )
 
 // orderFromCA gets a certificate by ACME. It starts a new order, or continues the order recorded in State from its status at the CA.
-func (j *hostJob) orderFromCA(ctx context.Context) (issued state.IssuedCertificate, err error) {
+func (j *hostCertificateJob) orderFromCA(ctx context.Context) (issued state.IssuedCertificate, err error) {
 	if by, _ := j.Need.Ingress.Challenger(); !j.Need.ByHTTP() {
-		if _, err := j.openRecord(by, challengeRecordName(j.host)); err != nil {
+		if _, err := j.openTXTRecord(by, challengeRecordName(j.host)); err != nil {
 			return issued, err
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
 	defer cancel()
-	c := newClient(j.Need.Origin, j.s.Cluster.Issuers.Settings.Roots)
+	c := newACMEClient(j.Need.Origin, j.s.Cluster.Issuers.Settings.Roots)
 	defer c.close()
-	chain, err := j.fetchChainDespiteLag(ctx, c)
+	chain, err := j.fetchChainRetryingCALag(ctx, c)
 	if p, _ := errors.AsType[acme.Problem](err); p.Type == acme.ProblemTypeAccountDoesNotExist {
-		return issued, cmp.Or(j.forgetAccount(ctx), simplifyACMEError(err))
+		return issued, cmp.Or(j.forgetACMEAccount(ctx), simplifyACMEError(err))
 	}
 	if err != nil && j.mustKeepOrder(c) {
-		return issued, markOrderKept(c.classifyError(err))
+		return issued, markACMEOrderResumable(c.classifyError(err))
 	}
 	if err != nil {
 		return issued, c.classifyError(err)
 	}
-	issued, err = j.validateAndSeal(chain, j.keys.Open(j.Have.Order.Key, hostKeyPurpose(j.host)))
+	issued, err = j.validateAndEncryptKeyPair(chain, j.keys.Open(j.Have.Order.Key, hostKeyEncryptionPurpose(j.host)))
 	return issued, withFailureKind(plan.SetbackRejected, err)
 }
 
-func (j *hostJob) fetchChain(ctx context.Context, c *acmeClient) ([]byte, error) {
+func (j *hostCertificateJob) fetchCertificateChain(ctx context.Context, c *acmeClient) ([]byte, error) {
 	o, err := j.resumeOrCreateOrder(ctx, c)
 	for last := ""; err == nil && o.Status != acme.StatusValid; {
 		if o.Status == last {
 			wait.For(ctx, orderPollInterval)
 		}
-		if last, err = o.Status, j.advanceOrder(ctx, c, o); err == nil {
+		if last, err = o.Status, j.advanceACMEOrder(ctx, c, o); err == nil {
 			o, err = c.GetOrder(ctx, c.account, o)
 		}
 	}
@@ -67,16 +67,16 @@ func (j *hostJob) fetchChain(ctx context.Context, c *acmeClient) ([]byte, error)
 	return chains[0].ChainPEM, nil
 }
 
-func (j *hostJob) advanceOrder(ctx context.Context, c *acmeClient, o acme.Order) error {
+func (j *hostCertificateJob) advanceACMEOrder(ctx context.Context, c *acmeClient, o acme.Order) error {
 	switch o.Status {
 	case acme.StatusProcessing:
 		c.finalized = true
 		return nil
 	case acme.StatusReady:
-		return j.finalize(ctx, c, o)
+		return j.finalizeACMEOrder(ctx, c, o)
 	}
 	for _, location := range o.Authorizations { // also for an invalid order, whose authorizations contain the reason for the failure
-		if err := j.authorize(ctx, c, location); err != nil {
+		if err := j.completeACMEChallenge(ctx, c, location); err != nil {
 			return err
 		}
 	}
@@ -86,39 +86,39 @@ func (j *hostJob) advanceOrder(ctx context.Context, c *acmeClient, o acme.Order)
 	return withFailureKind(plan.SetbackRejected, simplifyACMEError(*cmp.Or(o.Error, &acme.Problem{Type: o.Status, Detail: "the certificate order has ended"})))
 }
 
-func (j *hostJob) resumeOrCreateOrder(ctx context.Context, c *acmeClient) (o acme.Order, err error) {
+func (j *hostCertificateJob) resumeOrCreateOrder(ctx context.Context, c *acmeClient) (o acme.Order, err error) {
 	switch next := j.Have; {
-	case next.Order.Account != c.account.Location || j.keys.Open(next.Order.Key, hostKeyPurpose(j.host)) == nil:
+	case next.Order.Account != c.account.Location || j.keys.Open(next.Order.Key, hostKeyEncryptionPurpose(j.host)) == nil:
 		next.Order = state.CertificateOrder{Account: c.account.Location}
-		if _, next.Order.Key, err = j.newKey(hostKeyPurpose(j.host)); err == nil {
-			err = j.commit(ctx, next)
+		if _, next.Order.Key, err = j.newEncryptedPrivateKey(hostKeyEncryptionPurpose(j.host)); err == nil {
+			err = j.commitCertificateRecord(ctx, next)
 		}
 	case next.Order.URL == "":
 		o, err = c.findOrder(ctx, dnsIdentifier(j.host))
 	default:
 		o, err = c.GetOrder(ctx, c.account, acme.Order{Location: next.Order.URL})
-		isGone := c.status == http.StatusNotFound && !j.shouldRetryForLag(c) && !j.mustKeepOrder(c)
+		isGone := c.status == http.StatusNotFound && !j.shouldRetryForCALag(c) && !j.mustKeepOrder(c)
 		if isGone || !o.Expires.IsZero() && o.Expires.Before(j.Now) {
 			o, err = acme.Order{}, nil
 			c.finalized, c.issued = false, false
 		}
 	}
 	if err == nil && o.Location == "" {
-		o, err = j.newOrder(ctx, c)
+		o, err = j.createACMEOrder(ctx, c)
 	}
 	if err != nil {
 		return o, err
 	}
 	next := j.Have
 	next.Order.URL = o.Location
-	return o, j.commit(ctx, next)
+	return o, j.commitCertificateRecord(ctx, next)
 }
 
 func dnsIdentifier(host string) acme.Identifier {
 	return acme.Identifier{Type: "dns", Value: host}
 }
 
-func (j *hostJob) newOrder(ctx context.Context, c *acmeClient) (acme.Order, error) {
+func (j *hostCertificateJob) createACMEOrder(ctx context.Context, c *acmeClient) (acme.Order, error) {
 	o := acme.Order{Identifiers: []acme.Identifier{dnsIdentifier(j.host)}}
 	directory, err := c.GetDirectory(ctx)
 	if err != nil {
@@ -135,10 +135,10 @@ func (j *hostJob) newOrder(ctx context.Context, c *acmeClient) (acme.Order, erro
 	return made, err
 }
 
-func (j *hostJob) finalize(ctx context.Context, c *acmeClient, o acme.Order) error {
-	key := openKey(j.keys, j.Have.Order.Key, hostKeyPurpose(j.host))
+func (j *hostCertificateJob) finalizeACMEOrder(ctx context.Context, c *acmeClient, o acme.Order) error {
+	key := decryptPrivateKey(j.keys, j.Have.Order.Key, hostKeyEncryptionPurpose(j.host))
 	if key == nil {
-		return errInterrupted // the managers' encryption key has changed since the step began
+		return errStepInterrupted // the managers' encryption key has changed since the step began
 	}
 	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{DNSNames: []string{j.host}}, key)
 	if err != nil {
@@ -152,8 +152,8 @@ func (j *hostJob) finalize(ctx context.Context, c *acmeClient, o acme.Order) err
 }
 
 // fetchRenewalWindow asks the CA when to renew (ACME Renewal Information). If the CA does not answer, the renewal time is unchanged.
-func (j *hostJob) fetchRenewalWindow(ctx context.Context) error {
-	c := newClient(j.Need.Origin, j.s.Cluster.Issuers.Settings.Roots)
+func (j *hostCertificateJob) fetchRenewalWindow(ctx context.Context) error {
+	c := newACMEClient(j.Need.Origin, j.s.Cluster.Issuers.Settings.Roots)
 	defer c.close()
 	leaf, err := parseLeafCertificate(j.Have.Issued.Chain)
 	if err != nil {
@@ -163,5 +163,5 @@ func (j *hostJob) fetchRenewalWindow(ctx context.Context) error {
 	if err != nil && !errors.Is(err, acme.ErrUnsupported) && ctx.Err() == nil {
 		j.cfg.Log.Warn("cannot ask the CA when to renew a certificate", "host", j.host, "err", err)
 	}
-	return j.commit(ctx, j.WithWindow(info.SuggestedWindow.Start, info.SuggestedWindow.End, *cmp.Or(info.RetryAfter, &time.Time{})))
+	return j.commitCertificateRecord(ctx, j.WithWindow(info.SuggestedWindow.Start, info.SuggestedWindow.End, *cmp.Or(info.RetryAfter, &time.Time{})))
 }

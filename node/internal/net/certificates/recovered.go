@@ -30,7 +30,7 @@ func Recovered(old, s *state.State, oldKeys keyring.Keys, ring keyring.Keyring, 
 	}
 	from.Settings.Revision, from.Account.Revision, from.Local.Revision = 0, 0, 0
 	for host, c := range old.Certificates.All() {
-		if slices.Contains(systems, c.System) && !s.Certificates.Has(host) && reseal(&c.Issued.Key, hostKeyPurpose(host)) {
+		if slices.Contains(systems, c.System) && !s.Certificates.Has(host) && reseal(&c.Issued.Key, hostKeyEncryptionPurpose(host)) {
 			cmds = append(cmds, state.RecordCertificate{Certificate: state.Certificate{Host: host, System: c.System, Issued: c.Issued,
 				DNS: state.DNSFinding{Harmless: c.DNS.Harmless}, Refusals: c.Refusals, Issues: c.Issues}})
 		}

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	maxProposeAttempts = 5 // attempts of a change that conflicts with the leader's change of the same record
+	maxProposeAttempts = 5 // how often a change is attempted if it conflicts with the leader's change of the same record
 	maxHooks           = 32
 )
 
@@ -52,7 +52,7 @@ func (m *Manager) Renew(ctx context.Context, host string, may func(system string
 		case !needed || !may(need.System):
 			return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no ingress that you have access to serves HTTPS for %.260q", host), Hint: "See isonomia certificates."}
 		case need.Source == state.FromSecrets:
-			return nil, &api.Error{Code: api.CodeConflict, Message: "the certificate of " + host + " comes from secrets", Hint: "To replace the certificate, set the secrets: " + hintFor(need)}
+			return nil, &api.Error{Code: api.CodeConflict, Message: "the certificate of " + host + " comes from secrets", Hint: "To replace the certificate, set the secrets: " + certificateFailureHint(need)}
 		case earliest.After(k.Now):
 			return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the CA's rate limits allow no attempt for %s before %s", host, formatTime(earliest)),
 				Hint: "Certificates that are due for renewal are retried automatically."}
@@ -75,7 +75,7 @@ func (m *Manager) Configure(ctx context.Context, req api.CertificateSettingsRequ
 			return nil, &api.Error{Code: api.CodeUsage, Message: err.Error(), Hint: "See isonomia certificates settings --help."}
 		}
 		if eabKey != "" {
-			settings.EABKey, err = m.seal([]byte(eabKey), purposeExternalAccountKey)
+			settings.EABKey, err = m.encryptForManagers([]byte(eabKey), purposeExternalAccountKey)
 		}
 		c := state.SetIssuers{Settings: &settings}
 		if req.NewAccount {
@@ -91,8 +91,8 @@ func (m *Manager) Configure(ctx context.Context, req api.CertificateSettingsRequ
 
 // SetHook adds or replaces a DNS hook, which is a program that edits DNS records.
 func (m *Manager) SetHook(ctx context.Context, h api.DNSHook) (api.CertificateSettings, error) {
-	return m.changeHooks(ctx, func(_ *state.State, hooks map[string]state.DNSHook) error {
-		if err := checkHook(h, m.cfg.AllowRoot); err != nil {
+	return m.changeDNSHooks(ctx, func(_ *state.State, hooks map[string]state.DNSHook) error {
+		if err := checkDNSHook(h, m.cfg.AllowRoot); err != nil {
 			return &api.Error{Code: api.CodeUsage, Message: err.Error(), Hint: "See isonomia certificates hook set --help."}
 		}
 		hooks[h.Name] = state.DNSHook{Command: h.Command, User: h.User, Env: h.Env, Systems: h.Systems, Wait: cmp.Or(h.Wait, defaultHookWait)}
@@ -105,7 +105,7 @@ func (m *Manager) SetHook(ctx context.Context, h api.DNSHook) (api.CertificateSe
 
 // RemoveHook removes a DNS hook. It refuses while the hook is in use, because the mistake would otherwise show only when a renewal fails.
 func (m *Manager) RemoveHook(ctx context.Context, name string) (api.CertificateSettings, error) {
-	return m.changeHooks(ctx, func(s *state.State, hooks map[string]state.DNSHook) error {
+	return m.changeDNSHooks(ctx, func(s *state.State, hooks map[string]state.DNSHook) error {
 		if _, known := hooks[name]; !known {
 			return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no DNS hook %.70q", name), Hint: "See isonomia certificates settings."}
 		}
@@ -121,7 +121,7 @@ func (m *Manager) RemoveHook(ctx context.Context, name string) (api.CertificateS
 	})
 }
 
-func (m *Manager) changeHooks(ctx context.Context, edit func(*state.State, map[string]state.DNSHook) error) (api.CertificateSettings, error) {
+func (m *Manager) changeDNSHooks(ctx context.Context, edit func(*state.State, map[string]state.DNSHook) error) (api.CertificateSettings, error) {
 	err := m.proposeWithRetry(ctx, func(s *state.State) (state.Command, error) {
 		settings := s.Cluster.Issuers.Settings
 		settings.Hooks = maps.Collect(maps.All(settings.Hooks))

@@ -18,7 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/notify"
 )
 
-const maxSettingBytes = 2 << 10 // bytes of one certificate setting or DNS hook
+const maxSettingBytes = 2 << 10 // size limit in bytes for one certificate setting or DNS hook
 
 // applySettingsRequest validates req and applies it to s. A new external account (EAB) key is returned separately, for the caller to encrypt.
 func applySettingsRequest(s state.ACMESettings, req api.CertificateSettingsRequest) (_ state.ACMESettings, eabKey string, err error) {
@@ -31,10 +31,10 @@ func applySettingsRequest(s state.ACMESettings, req api.CertificateSettingsReque
 		}
 	}
 	former := s.Directory
-	if set(&s.Directory, req.Directory, parseDirectory); s.Directory != former {
+	if set(&s.Directory, req.Directory, parseACMEDirectoryURL); s.Directory != former {
 		s.Roots, s.EABKeyID, s.EABKey = "", "", nil // these settings belonged to the previous CA
 	}
-	set(&s.Roots, req.CA, parseRoots)
+	set(&s.Roots, req.CA, parseRootCertificates)
 	set(&s.Email, req.Email, parseEmail)
 	set(&s.Resolver, req.Resolver, parseResolver)
 	set(&eabKey, &req.EABKey, parseEABKey)
@@ -51,7 +51,7 @@ func applySettingsRequest(s state.ACMESettings, req api.CertificateSettingsReque
 	return s, eabKey, err
 }
 
-func parseDirectory(text string) (string, error) {
+func parseACMEDirectoryURL(text string) (string, error) {
 	switch text {
 	case "letsencrypt":
 		return plan.LetsEncrypt, nil
@@ -66,7 +66,7 @@ func parseDirectory(text string) (string, error) {
 	return text, nil
 }
 
-func parseRoots(text string) (string, error) {
+func parseRootCertificates(text string) (string, error) {
 	switch {
 	case len(text) > state.MaxSecret:
 		return "", fmt.Errorf("the CA file has more than %d KiB: give only the root of this CA", state.MaxSecret>>10)
@@ -105,7 +105,7 @@ func parseEABKey(text string) (string, error) {
 	return text, nil
 }
 
-func checkHook(h api.DNSHook, allowRoot bool) error {
+func checkDNSHook(h api.DNSHook, allowRoot bool) error {
 	switch {
 	case !state.ValidName(h.Name):
 		return fmt.Errorf("the name of a DNS hook must consist of at most %d lower-case letters, digits and inner hyphens", state.MaxNameLength)

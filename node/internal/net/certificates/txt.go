@@ -26,16 +26,16 @@ func challengeRecordName(host string) string {
 	return "_acme-challenge." + strings.TrimPrefix(host, "*.") + "."
 }
 
-// presentDNS publishes a DNS-01 challenge, and waits for the TXT record to appear. A timeout only sets doubt and is not an error, because a firewall
+// publishDNS01Challenge publishes a DNS-01 challenge, and waits for the TXT record to appear. A timeout only sets doubt and is not an error, because a firewall
 // may hide the name servers from the cluster.
-func (j *hostJob) presentDNS(ctx context.Context, ch acme.Challenge) (doubt string, err error) {
+func (j *hostCertificateJob) publishDNS01Challenge(ctx context.Context, ch acme.Challenge) (doubt string, err error) {
 	by, _ := j.Need.Ingress.Challenger()
 	record, value := challengeRecordName(j.host), ch.DNS01KeyAuthorization()
 	written := j.Have.Challenge.Answer == value && j.isTXTPropagated(ctx, record, value)
-	if err := j.recordChallenge(ctx, state.DNSChallenge(record, value, by)); err != nil || written {
+	if err := j.recordACMEChallenge(ctx, state.DNSChallenge(record, value, by)); err != nil || written {
 		return "", err
 	}
-	if err := j.writeRecord(ctx, (*dnsprovider.Name).Present); err != nil {
+	if err := j.writeTXTRecord(ctx, (*dnsprovider.Name).Present); err != nil {
 		return "", err
 	}
 	patience := cmp.Or(j.s.Cluster.Issuers.Settings.Hooks[by.Hook].Wait, defaultHookWait)
@@ -48,18 +48,18 @@ func (j *hostJob) presentDNS(ctx context.Context, ch acme.Challenge) (doubt stri
 	return "", nil
 }
 
-func (j *hostJob) openRecord(by state.DNSProvider, record string) (*dnsprovider.Name, error) {
-	name, err := dnsprovider.Open(dnsprovider.Config{State: j.s, System: j.Have.System, Node: j.cfg.Node, Secret: j.secret, AllowRoot: j.cfg.AllowRoot}, by, record)
+func (j *hostCertificateJob) openTXTRecord(by state.DNSProvider, record string) (*dnsprovider.Name, error) {
+	name, err := dnsprovider.Open(dnsprovider.Config{State: j.s, System: j.Have.System, Node: j.cfg.Node, Secret: j.readSecret, AllowRoot: j.cfg.AllowRoot}, by, record)
 	if errors.Is(err, dnsprovider.ErrHookUser) {
 		return nil, err
 	}
 	return name, withFailureKind(plan.SetbackInput, err)
 }
 
-// writeRecord calls write, which creates or deletes the TXT record of the challenge that State records.
-func (j *hostJob) writeRecord(ctx context.Context, write func(*dnsprovider.Name, context.Context, string) error) error {
+// writeTXTRecord calls write, which creates or deletes the TXT record of the challenge that State records.
+func (j *hostCertificateJob) writeTXTRecord(ctx context.Context, write func(*dnsprovider.Name, context.Context, string) error) error {
 	ch := j.Have.Challenge
-	name, err := j.openRecord(ch.Writer(), ch.Record)
+	name, err := j.openTXTRecord(ch.Writer(), ch.Record)
 	if err == nil {
 		err = write(name, ctx, ch.Answer)
 	}

@@ -13,7 +13,7 @@ import (
 
 // List describes the certificates of the systems that the caller may see, sorted by host.
 func List(s *state.State, now time.Time, maySee func(system string) bool) []api.Certificate {
-	needs, all := allNeeds(s), []api.Certificate{}
+	needs, all := certificateNeedsWithUnused(s), []api.Certificate{}
 	for _, host := range state.SortedKeys(needs) {
 		c := describeCertificate(s, plan.CertificateCase{Need: needs[host], Have: s.Certificates.At(host), Now: now})
 		if maySee(c.System) && (c.State != api.CertificateUnused || c.Serial != "") {
@@ -45,12 +45,12 @@ func describeCertificate(s *state.State, k plan.CertificateCase) api.Certificate
 		out.DNS = c.DNS.Fault + "; " + health.DNSAdvice(s, k.Need)
 	}
 	if out.Failure != "" || out.DNS != "" || out.State == api.CertificateExpired {
-		out.Hint = hintFor(k.Need)
+		out.Hint = certificateFailureHint(k.Need)
 	}
 	return out
 }
 
-func hintFor(need plan.CertificateNeed) string {
+func certificateFailureHint(need plan.CertificateNeed) string {
 	if need.System == api.DefaultSystem {
 		return health.CertificateHint(need)
 	}

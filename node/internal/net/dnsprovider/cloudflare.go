@@ -86,9 +86,9 @@ type cloudflareError struct {
 	Causes  []cloudflareError `json:"error_chain"`
 }
 
-func describeErrors(all []cloudflareError) (text string) {
+func describeCloudflareErrors(all []cloudflareError) (text string) {
 	for _, e := range all {
-		text += fmt.Sprintf(": %s (%d)%s", e.Message, e.Code, describeErrors(e.Causes))
+		text += fmt.Sprintf(": %s (%d)%s", e.Message, e.Code, describeCloudflareErrors(e.Causes))
 	}
 	return text
 }
@@ -102,7 +102,7 @@ func (c *cloudflareBackend) Do(req *http.Request) (*http.Response, error) {
 		req.URL.RawQuery = query.Encode()
 	}
 	if req.Method == http.MethodPost && c.proxied {
-		if err := setProxied(req); err != nil {
+		if err := enableCloudflareProxy(req); err != nil {
 			return nil, err
 		}
 	}
@@ -142,7 +142,7 @@ func (c *cloudflareBackend) send(req *http.Request) (resp *http.Response, answer
 	if json.Unmarshal(body, &answer) == nil && resp.StatusCode == http.StatusOK && len(answer.Errors) == 0 {
 		return resp, answer, nil
 	}
-	failure := &Error{text: "Cloudflare answers " + strconv.Itoa(resp.StatusCode) + describeErrors(answer.Errors)}
+	failure := &Error{text: "Cloudflare answers " + strconv.Itoa(resp.StatusCode) + describeCloudflareErrors(answer.Errors)}
 	malformedToken := resp.StatusCode == http.StatusBadRequest && strings.HasSuffix(req.URL.Path, "/zones")
 	switch {
 	case resp.StatusCode == http.StatusUnauthorized, resp.StatusCode == http.StatusForbidden, malformedToken:
@@ -154,7 +154,7 @@ func (c *cloudflareBackend) send(req *http.Request) (resp *http.Response, answer
 	return nil, answer, failure
 }
 
-func setProxied(req *http.Request) error {
+func enableCloudflareProxy(req *http.Request) error {
 	var record map[string]any
 	if err := json.NewDecoder(req.Body).Decode(&record); err != nil {
 		return err

@@ -29,7 +29,7 @@ type cloudflareRecord struct {
 
 func (c *cloudflareBackend) replaceAlias(ctx context.Context, _ string, alias, addresses []libdns.Record) error {
 	var b cloudflareBatch
-	for _, r := range c.findListed(alias) {
+	for _, r := range c.findInLastLookup(alias) {
 		b.Deletes = append(b.Deletes, cloudflareRecord{ID: r.ID})
 	}
 	for _, address := range addresses {
@@ -40,14 +40,14 @@ func (c *cloudflareBackend) replaceAlias(ctx context.Context, _ string, alias, a
 }
 
 func (c *cloudflareBackend) setTTL(ctx context.Context, _ string, records []libdns.Record) error {
-	patches := c.findListed(records)
+	patches := c.findInLastLookup(records)
 	for i := range patches {
 		patches[i].TTL = int(records[0].RR().TTL / time.Second)
 	}
 	return c.sendBatch(ctx, cloudflareBatch{Patches: patches})
 }
 
-func (c *cloudflareBackend) findListed(records []libdns.Record) (found []cloudflareRecord) {
+func (c *cloudflareBackend) findInLastLookup(records []libdns.Record) (found []cloudflareRecord) {
 	for _, record := range records {
 		for _, have := range c.listed {
 			if r := record.RR(); have.Type == r.Type && strings.EqualFold(have.Content, strings.TrimSuffix(r.Data, ".")) {

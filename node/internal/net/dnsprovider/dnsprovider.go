@@ -196,11 +196,11 @@ func (n *Name) redactedError(err error) error {
 	if inner, ok := errors.AsType[*Error](err); ok {
 		e = *inner
 	}
-	e.text, e.Output = health.PlainText(n.redact(err.Error()), maxReasonBytes), health.PlainText(n.redact(e.Output), state.MaxOutput)
+	e.text, e.Output = health.PlainText(n.redactSecrets(err.Error()), maxReasonBytes), health.PlainText(n.redactSecrets(e.Output), state.MaxOutput)
 	return &e
 }
 
-func (n *Name) redact(text string) string {
+func (n *Name) redactSecrets(text string) string {
 	for name, value := range n.secrets {
 		for word := range strings.FieldsSeq(string(value)) {
 			for _, form := range state.TextForms(word) {

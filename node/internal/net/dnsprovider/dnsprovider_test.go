@@ -251,7 +251,7 @@ func FuzzParseListing(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, output string) {
-		records, err := parseListing(output)
+		records, err := parseHookListOutput(output)
 		for _, r := range records {
 			if _, bad := r.Parse(); err != nil || bad != nil || strings.ContainsAny(r.Data, " \n") || r.Type == typeCNAME && len(records) > 1 {
 				t.Errorf("%+v, %v, %v", records, err, bad)

@@ -78,14 +78,14 @@ func (h *hookBackend) lookUp(ctx context.Context) (zone string, records []libdns
 	if err != nil {
 		return "", nil, err
 	}
-	if records, err = parseListing(output); err != nil {
+	if records, err = parseHookListOutput(output); err != nil {
 		return "", nil, &Error{text: fmt.Sprintf("%s: %v; isonomia events has its output", h.errorPrefix, err), Output: output}
 	}
 	return "", records, nil
 }
 
-// parseListing parses the output of a hook's list command: one IP address or CNAME target per line, as dig +short prints them.
-func parseListing(output string) (records []libdns.RR, err error) {
+// parseHookListOutput parses the output of a hook's list command: one IP address or CNAME target per line, as dig +short prints them.
+func parseHookListOutput(output string) (records []libdns.RR, err error) {
 	for line := range strings.Lines(output) {
 		value := strings.TrimSpace(line)
 		switch ip, err := netip.ParseAddr(value); {
@@ -107,16 +107,16 @@ func isValidHostName(text string) bool {
 }
 
 func (h *hookBackend) AppendRecords(ctx context.Context, _ string, records []libdns.Record) ([]libdns.Record, error) {
-	return h.write(ctx, records, hookPresent, func(r libdns.RR) []string {
+	return h.writeRecords(ctx, records, hookPresent, func(r libdns.RR) []string {
 		return []string{hookAdd, r.Type, r.Data, strconv.Itoa(int(r.TTL / time.Second))}
 	})
 }
 
 func (h *hookBackend) DeleteRecords(ctx context.Context, _ string, records []libdns.Record) ([]libdns.Record, error) {
-	return h.write(ctx, records, hookCleanUp, func(r libdns.RR) []string { return []string{hookDelete, r.Type, r.Data} })
+	return h.writeRecords(ctx, records, hookCleanUp, func(r libdns.RR) []string { return []string{hookDelete, r.Type, r.Data} })
 }
 
-func (h *hookBackend) write(ctx context.Context, records []libdns.Record, textVerb string, call func(libdns.RR) []string) ([]libdns.Record, error) {
+func (h *hookBackend) writeRecords(ctx context.Context, records []libdns.Record, textVerb string, call func(libdns.RR) []string) ([]libdns.Record, error) {
 	for _, record := range records {
 		args := call(record.RR())
 		if text, is := record.(libdns.TXT); is {

@@ -32,9 +32,9 @@ func newRFC2136Backend(p state.DNSProvider, key, name string) (*rfc2136Backend, 
 		client: dns.Client{Net: "tcp", Timeout: requestTimeout, TsigSecret: map[string]string{dns.Fqdn(p.KeyName): key}}}, nil
 }
 
-// exchange sends a signed message, and accepts a signed reply whose code is success or is listed in also. Even queries are signed, because a server
+// exchangeSignedMessage sends a signed message, and accepts a signed reply whose code is success or is listed in also. Even queries are signed, because a server
 // may choose its view by the key.
-func (u *rfc2136Backend) exchange(ctx context.Context, m *dns.Msg, also ...int) (*dns.Msg, error) {
+func (u *rfc2136Backend) exchangeSignedMessage(ctx context.Context, m *dns.Msg, also ...int) (*dns.Msg, error) {
 	m.RecursionDesired = false
 	answer, _, err := u.client.ExchangeContext(ctx, m.SetTsig(dns.Fqdn(u.KeyName), dns.Fqdn(u.Algorithm), tsigFudgeSeconds, time.Now().Unix()), u.Server)
 	switch {
@@ -64,9 +64,9 @@ func (u *rfc2136Backend) describeErrorCode(code int) string {
 	return fmt.Sprintf("%s (%s)", why, dns.RcodeToString[code])
 }
 
-// query returns the authoritative records of one type that belong to name itself, not to a CNAME's target.
-func (u *rfc2136Backend) query(ctx context.Context, name string, kind uint16) ([]dns.RR, error) {
-	answer, err := u.exchange(ctx, new(dns.Msg).SetQuestion(name, kind), dns.RcodeNameError, dns.RcodeRefused)
+// queryRecords returns the authoritative records of one type that belong to name itself, not to a CNAME's target.
+func (u *rfc2136Backend) queryRecords(ctx context.Context, name string, kind uint16) ([]dns.RR, error) {
+	answer, err := u.exchangeSignedMessage(ctx, new(dns.Msg).SetQuestion(name, kind), dns.RcodeNameError, dns.RcodeRefused)
 	if err != nil || !answer.Authoritative {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func (u *rfc2136Backend) query(ctx context.Context, name string, kind uint16) ([
 
 func (u *rfc2136Backend) findZone(ctx context.Context) (string, error) {
 	for _, zone := range candidateZones(u.name) {
-		if found, err := u.query(ctx, zone, dns.TypeSOA); err != nil || len(found) > 0 {
+		if found, err := u.queryRecords(ctx, zone, dns.TypeSOA); err != nil || len(found) > 0 {
 			return zone, err
 		}
 	}
@@ -92,11 +92,11 @@ func (u *rfc2136Backend) lookUp(ctx context.Context) (zone string, records []lib
 	// Test whether the name exists with an empty update, which also tests the key's rights. A query would return a wildcard's records instead.
 	probe := new(dns.Msg).SetUpdate(zone)
 	probe.NameUsed([]dns.RR{&dns.ANY{Hdr: dns.RR_Header{Name: u.name}}})
-	if answer, err := u.exchange(ctx, probe, dns.RcodeNameError); err != nil || answer.Rcode == dns.RcodeNameError {
+	if answer, err := u.exchangeSignedMessage(ctx, probe, dns.RcodeNameError); err != nil || answer.Rcode == dns.RcodeNameError {
 		return zone, nil, err
 	}
 	for _, kind := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeCNAME, dns.TypeTXT} {
-		found, err := u.query(ctx, u.name, kind)
+		found, err := u.queryRecords(ctx, u.name, kind)
 		if err != nil {
 			return "", nil, err
 		}
@@ -109,27 +109,27 @@ func (u *rfc2136Backend) lookUp(ctx context.Context) (zone string, records []lib
 }
 
 func (u *rfc2136Backend) AppendRecords(ctx context.Context, zone string, records []libdns.Record) ([]libdns.Record, error) {
-	return records, u.update(ctx, zone, nil, records)
+	return records, u.sendDynamicUpdate(ctx, zone, nil, records)
 }
 
 func (u *rfc2136Backend) DeleteRecords(ctx context.Context, zone string, records []libdns.Record) ([]libdns.Record, error) {
-	return records, u.update(ctx, zone, records, nil)
+	return records, u.sendDynamicUpdate(ctx, zone, records, nil)
 }
 
 // setTTL deletes and re-adds the records in one dynamic update, which is atomic.
 func (u *rfc2136Backend) setTTL(ctx context.Context, zone string, records []libdns.Record) error {
-	return u.update(ctx, zone, records, records)
+	return u.sendDynamicUpdate(ctx, zone, records, records)
 }
 
 func (u *rfc2136Backend) replaceAlias(ctx context.Context, zone string, alias, addresses []libdns.Record) error {
-	return u.update(ctx, zone, alias, addresses)
+	return u.sendDynamicUpdate(ctx, zone, alias, addresses)
 }
 
-func (u *rfc2136Backend) update(ctx context.Context, zone string, remove, insert []libdns.Record) error {
+func (u *rfc2136Backend) sendDynamicUpdate(ctx context.Context, zone string, remove, insert []libdns.Record) error {
 	m := new(dns.Msg).SetUpdate(zone)
 	m.Remove(u.toResourceRecords(remove))
 	m.Insert(u.toResourceRecords(insert))
-	_, err := u.exchange(ctx, m)
+	_, err := u.exchangeSignedMessage(ctx, m)
 	return err
 }
 

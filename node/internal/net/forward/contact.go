@@ -11,8 +11,8 @@ import (
 
 const (
 	reachabilityCacheTTL = time.Second // how long a probe's result is cached, because anybody can request the health path at any rate
-	// reachabilityWait is how long a health check waits for a node that seems unreachable. Load balancers give up after a second or two.
-	reachabilityWait = 500 * time.Millisecond
+	// unreachableNodeWait is how long a health check waits for a node that seems unreachable. Load balancers give up after a second or two.
+	unreachableNodeWait = 500 * time.Millisecond
 )
 
 // reachability caches whether another node's proxy or agent answers. The node is probed only while health checks ask for the result.
@@ -25,19 +25,19 @@ type reachability struct {
 
 // Entrance implements routing.Dialer.
 func (f *Forwarder) Entrance(ctx context.Context, sites []routing.Site) routing.Entrance {
-	ctx, cancel := context.WithTimeout(ctx, reachabilityWait)
+	ctx, cancel := context.WithTimeout(ctx, unreachableNodeWait)
 	defer cancel()
 	t := f.table.Load()
 	return t.Entrance(sites, func(nodes []string) bool {
 		const poll = 20 * time.Millisecond
-		return wait.Retry(ctx, reachabilityWait, poll, func() bool { return f.reachesAny(t, nodes) })
+		return wait.Retry(ctx, unreachableNodeWait, poll, func() bool { return f.isAnyNodeReachable(t, nodes) })
 	})
 }
 
-// reachesAny reports whether any of the nodes is reachable. It probes the other nodes, all at once, only if the first is unreachable.
-func (f *Forwarder) reachesAny(t *indexedTable, nodes []string) (reached bool) {
+// isAnyNodeReachable reports whether any of the nodes is reachable. It probes the other nodes, all at once, only if the first is unreachable.
+func (f *Forwarder) isAnyNodeReachable(t *indexedRoutingTable, nodes []string) (reached bool) {
 	for i, node := range nodes {
-		if reached = f.peer(node).isReachable(t.Peers[node].Unreachable) || reached; reached && i == 0 {
+		if reached = f.peerByID(node).isReachable(t.Peers[node].Unreachable) || reached; reached && i == 0 {
 			break
 		}
 	}
@@ -52,7 +52,7 @@ func (p *peer) isReachable(unreachable bool) bool {
 	age := time.Since(c.checked)
 	if age > reachabilityCacheTTL && !c.calling {
 		c.calling = true
-		p.f.goBackground(p.probeReachability)
+		p.f.runInBackground(p.probeReachability)
 	}
 	return !c.lost && (!unreachable || age < failurePenaltyPeriod)
 }
@@ -60,7 +60,7 @@ func (p *peer) isReachable(unreachable bool) bool {
 // probeReachability connects to the node as a client would, but names no route, so that it wakes no sleeping service. A refusal proves that the node
 // is reachable.
 func (p *peer) probeReachability() {
-	l, err := p.open(p.f.life, Request{Node: p.id})
+	l, err := p.openConnection(p.f.life, Request{Node: p.id})
 	if err == nil {
 		l.Reset()
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// destination is what a redirected client connection was aimed at: a route id, a container's slot and port, or the target of a shared port.
-type destination struct {
+// redirectDestination is what a redirected client connection was aimed at: a route id, a container's slot and port, or the target of a shared port.
+type redirectDestination struct {
 	id     routing.RouteID
 	slot   routing.Slot
 	number uint16
@@ -20,24 +20,24 @@ type destination struct {
 }
 
 // addressDecoder decodes the destination from the local address at which a redirected connection arrives.
-type addressDecoder func(netip.Addr) (destination, bool)
+type addressDecoder func(netip.Addr) (redirectDestination, bool)
 
-func decodeRouteAddress(at netip.Addr) (d destination, ok bool) {
+func decodeRouteAddress(at netip.Addr) (d redirectDestination, ok bool) {
 	d.id, ok = routing.RouteAt(at)
 	return d, ok
 }
 
-func slotAddressDecoder(index int) addressDecoder {
-	return func(at netip.Addr) (d destination, ok bool) {
+func containerAddressDecoder(index int) addressDecoder {
+	return func(at netip.Addr) (d redirectDestination, ok bool) {
 		d.slot, d.number, ok = routing.SlotAt(index, at)
 		return d, ok
 	}
 }
 
-func (d destination) isShared() bool { return d.target != routing.Target{} }
+func (d redirectDestination) isSharedPort() bool { return d.target != routing.Target{} }
 
-func (d destination) route(t *indexedTable) *route {
-	if d.isShared() {
+func (d redirectDestination) route(t *indexedRoutingTable) *route {
+	if d.isSharedPort() {
 		return t.byTarget[d.target]
 	}
 	if d.slot != 0 {
@@ -48,12 +48,12 @@ func (d destination) route(t *indexedTable) *route {
 
 // ServeSlots is like ServeFront, for the listener with the given index that receives connections to any port of a container (a routing.Slot).
 func (f *Forwarder) ServeSlots(ctx context.Context, l net.Listener, index int) {
-	f.serveFront(ctx, l, slotAddressDecoder(index))
+	f.serveRedirectedConns(ctx, l, containerAddressDecoder(index))
 }
 
 // ServeSlotDatagrams is like ServeSlots, for UDP.
 func (f *Forwarder) ServeSlotDatagrams(ctx context.Context, socket *net.UDPConn, index int) {
-	f.serveDatagrams(ctx, socket, slotAddressDecoder(index))
+	f.serveDatagrams(ctx, socket, containerAddressDecoder(index))
 }
 
 func (f *Forwarder) dialContainerPort(req Request) (net.Conn, error) {

@@ -12,12 +12,12 @@ import (
 )
 
 const (
-	chunkBytes       = 128 << 10      // the most bytes that are read at once
-	tlsOverheadBytes = 4 << 10        // more than TLS adds to one chunk of data
-	maxUnsentBytes   = 2 * chunkBytes // without this limit, a stalled reader would tie up megabytes of kernel memory
+	copyChunkBytes   = 128 << 10          // the most bytes that are read at once
+	tlsOverheadBytes = 4 << 10            // more than TLS adds to one chunk of data
+	maxUnsentBytes   = 2 * copyChunkBytes // without this limit, a stalled reader would tie up megabytes of kernel memory
 )
 
-type copyBuffer [chunkBytes + tlsOverheadBytes]byte
+type copyBuffer [copyChunkBytes + tlsOverheadBytes]byte
 
 var copyBufferPool = sync.Pool{New: func() any { return new(copyBuffer) }}
 
@@ -36,7 +36,7 @@ func newLazyBufferReader(c syscall.Conn) *lazyBufferReader {
 	r.try = func(fd uintptr) bool {
 		r.buf = copyBufferPool.Get().(*copyBuffer)
 		for r.err = syscall.EINTR; r.err == syscall.EINTR; {
-			r.n, r.err = syscall.Read(int(fd), r.buf[:chunkBytes])
+			r.n, r.err = syscall.Read(int(fd), r.buf[:copyChunkBytes])
 		}
 		if r.n <= 0 {
 			r.release()

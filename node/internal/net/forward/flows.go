@@ -26,7 +26,7 @@ const (
 type flowKey struct {
 	client netip.AddrPort
 	to     netip.Addr // the address to which the client sent; invalid for IPv6
-	route  destination
+	route  redirectDestination
 }
 
 type udpFlow struct {
@@ -56,7 +56,7 @@ func (f *Forwarder) ServeDatagrams(ctx context.Context, socket *net.UDPConn) {
 
 // ServeSharedDatagrams is like ServeShared, for UDP: it forwards all datagrams to target.
 func (f *Forwarder) ServeSharedDatagrams(ctx context.Context, socket *net.UDPConn, target routing.Target) {
-	f.serveDatagrams(ctx, socket, func(netip.Addr) (destination, bool) { return destination{target: target}, true })
+	f.serveDatagrams(ctx, socket, func(netip.Addr) (redirectDestination, bool) { return redirectDestination{target: target}, true })
 }
 
 func (f *Forwarder) serveDatagrams(ctx context.Context, socket *net.UDPConn, read addressDecoder) {
@@ -71,7 +71,7 @@ func (f *Forwarder) serveDatagrams(ctx context.Context, socket *net.UDPConn, rea
 	}
 	for buf, control := make([]byte, maxDatagramBytes), ipv4.NewControlMessage(ipv4.FlagDst); ; {
 		n, controlBytes, _, client, err := socket.ReadMsgUDPAddrPort(buf, control)
-		if err != nil && !isTemporary(err) {
+		if err != nil && !isTemporaryAcceptError(err) {
 			return
 		}
 		var header ipv4.ControlMessage
@@ -132,7 +132,7 @@ func (all *udpFlowTable) openFlow(ctx context.Context, key flowKey) *udpFlow {
 	all.work.Go(func() {
 		client := all.flowAsConn(ctx, fl)
 		var open sync.WaitGroup
-		all.f.serveRoute(ctx, key.route, upstreamSearch{datagrams: true, shared: key.route.isShared()}, client, &open)
+		all.f.serveRoute(ctx, key.route, upstreamSearch{datagrams: true, shared: key.route.isSharedPort()}, client, &open)
 		open.Wait()
 		client.close()
 		fl.idle.Stop()

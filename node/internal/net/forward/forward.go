@@ -41,10 +41,10 @@ type Stream interface {
 type Forwarder struct {
 	cfg      Config
 	identity *tlsIdentity
-	table    atomic.Pointer[indexedTable]
+	table    atomic.Pointer[indexedRoutingTable]
 	slots    connLimiter
 	counts   trafficCounters
-	parking  func() *idlePoller // created at the first connection
+	parking  func() *idleSocketPoller // created at the first connection
 
 	life context.Context // context of background work that outlasts its caller: dials, probes and spare connections
 	end  context.CancelFunc
@@ -52,14 +52,14 @@ type Forwarder struct {
 
 	mu      sync.Mutex // guards the fields below, and calls of work.Go
 	peers   map[string]*peer
-	syncers map[syncerKey]*syncerClient
+	syncers map[mirrorSyncerKey]*mirrorSyncerClient
 	watches map[*watchedConn]struct{}
 }
 
 var _ routing.Dialer = (*Forwarder)(nil)
 
-// indexedTable is a routing.Table with lookup maps. It is immutable.
-type indexedTable struct {
+// indexedRoutingTable is a routing.Table with lookup maps. It is immutable.
+type indexedRoutingTable struct {
 	routing.Table
 	byID     map[routing.RouteID]*route
 	bySlot   map[routing.Slot]*route
@@ -82,7 +82,7 @@ func New(cfg Config) (*Forwarder, error) {
 	if cfg.MaxConnections == 0 {
 		cfg.MaxConnections = defaultMaxConnections()
 	}
-	f := &Forwarder{cfg: cfg, peers: map[string]*peer{}, syncers: map[syncerKey]*syncerClient{}, watches: map[*watchedConn]struct{}{}, slots: connLimiter{free: cfg.MaxConnections, taken: map[[2]string]int{}}}
+	f := &Forwarder{cfg: cfg, peers: map[string]*peer{}, syncers: map[mirrorSyncerKey]*mirrorSyncerClient{}, watches: map[*watchedConn]struct{}{}, slots: connLimiter{free: cfg.MaxConnections, taken: map[[2]string]int{}}}
 	if cfg.Credentials != nil {
 		var err error
 		if f.identity, err = parseCredentials(cfg.Credentials); err != nil {
@@ -91,7 +91,7 @@ func New(cfg Config) (*Forwarder, error) {
 	}
 	f.life, f.end = context.WithCancel(context.Background())
 	f.parking = sync.OnceValue(f.newIdlePoller)
-	f.table.Store(&indexedTable{replaced: make(chan struct{})})
+	f.table.Store(&indexedRoutingTable{replaced: make(chan struct{})})
 	return f, nil
 }
 
@@ -103,8 +103,8 @@ func (f *Forwarder) Close() {
 	f.work.Wait()
 }
 
-// goBackground runs work in a goroutine that Close waits for. After Close, work still runs, but finds f.life cancelled.
-func (f *Forwarder) goBackground(work func()) {
+// runInBackground runs work in a goroutine that Close waits for. After Close, work still runs, but finds f.life cancelled.
+func (f *Forwarder) runInBackground(work func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.life.Err() != nil {
@@ -126,7 +126,7 @@ func (f *Forwarder) SetTable(next routing.Table) {
 			delete(f.peers, id) // the cached health and connections of this node are out of date
 		}
 	}
-	maps.DeleteFunc(f.syncers, func(k syncerKey, _ *syncerClient) bool { return t.Mirrors[k.system] != k.node })
+	maps.DeleteFunc(f.syncers, func(k mirrorSyncerKey, _ *mirrorSyncerClient) bool { return t.Mirrors[k.system] != k.node })
 	var ended []*watchedConn
 	for w := range f.watches {
 		if w.forbidden(t) {
@@ -139,8 +139,8 @@ func (f *Forwarder) SetTable(next routing.Table) {
 	}
 }
 
-func newIndexedTable(of routing.Table, old *indexedTable) *indexedTable {
-	t := &indexedTable{Table: of, byID: map[routing.RouteID]*route{}, bySlot: map[routing.Slot]*route{}, byTarget: map[routing.Target]*route{}, sources: map[string]bool{}, nodesAt: nodesByAddress(of), replaced: make(chan struct{})}
+func newIndexedTable(of routing.Table, old *indexedRoutingTable) *indexedRoutingTable {
+	t := &indexedRoutingTable{Table: of, byID: map[routing.RouteID]*route{}, bySlot: map[routing.Slot]*route{}, byTarget: map[routing.Target]*route{}, sources: map[string]bool{}, nodesAt: nodesByAddress(of), replaced: make(chan struct{})}
 	for _, given := range of.Routes {
 		r := &route{given, new(atomic.Uint32)}
 		if before := old.byTarget[r.Target]; before != nil {
@@ -161,20 +161,20 @@ func hostOf(address string) string {
 	return host
 }
 
-func (t *indexedTable) isMember(node string) bool {
+func (t *indexedRoutingTable) isMember(node string) bool {
 	_, peer := t.Peers[node]
 	return peer || node == t.Node
 }
 
 // linkAddresses returns the addresses at which a node accepts links (TLS connections). A link to this node itself goes to its agent.
-func (t *indexedTable) linkAddresses(node string) []string {
+func (t *indexedRoutingTable) linkAddresses(node string) []string {
 	if node == t.Node && t.Agent != "" {
 		return []string{t.Agent}
 	}
 	return t.Peers[node].Addresses
 }
 
-func (t *indexedTable) upstreamOnNode(target routing.Target, node string) (routing.Upstream, bool) {
+func (t *indexedRoutingTable) upstreamOnNode(target routing.Target, node string) (routing.Upstream, bool) {
 	if r := t.byTarget[target]; r != nil {
 		for _, u := range r.Upstreams {
 			if u.Node == node {
@@ -186,14 +186,14 @@ func (t *indexedTable) upstreamOnNode(target routing.Target, node string) (routi
 }
 
 // mustResetConns reports whether open connections to a target on a node must be reset, because the node is fenced or no longer a member.
-func (t *indexedTable) mustResetConns(target routing.Target, node string) bool {
+func (t *indexedRoutingTable) mustResetConns(target routing.Target, node string) bool {
 	r := t.byTarget[target]
 	return !t.isMember(node) || r != nil && slices.Contains(r.Fenced, node)
 }
 
 // hasFailedOver reports whether a target has left a dead node and now runs on another. Its old connections must then be reset: a client that only
 // waits for data, like a queue worker, would not notice, because its TCP keep-alives are answered on its own node.
-func (t *indexedTable) hasFailedOver(target routing.Target, node string) bool {
+func (t *indexedRoutingTable) hasFailedOver(target routing.Target, node string) bool {
 	r, peer := t.byTarget[target], t.Peers[node]
 	if r == nil || !peer.Down || !peer.Unreachable {
 		return false
@@ -204,7 +204,7 @@ func (t *indexedTable) hasFailedOver(target routing.Target, node string) bool {
 
 // isPresumedDead reports whether to stop waiting for responses from a node. Without a quorum no node is marked down, so an unreachable node also
 // counts if the route has a reachable upstream.
-func (t *indexedTable) isPresumedDead(target routing.Target, node string) bool {
+func (t *indexedRoutingTable) isPresumedDead(target routing.Target, node string) bool {
 	r, peer := t.byTarget[target], t.Peers[node]
 	reachable := func(u routing.Upstream) bool { return !t.Peers[u.Node].Unreachable }
 	return peer.Unreachable && (peer.Down || r != nil && slices.ContainsFunc(r.Upstreams, reachable))
@@ -219,8 +219,8 @@ func (f *Forwarder) Route(target routing.Target) (routing.Route, bool, <-chan st
 	return routing.Route{}, false, t.replaced
 }
 
-// awaitTable waits for a routing table that satisfies ready, because the requesting node may have a newer table. It returns nil after the timeout.
-func (f *Forwarder) awaitTable(ctx context.Context, patience time.Duration, ready func(*indexedTable) bool) *indexedTable {
+// awaitRoutingTable waits for a routing table that satisfies ready, because the requesting node may have a newer table. It returns nil after the timeout.
+func (f *Forwarder) awaitRoutingTable(ctx context.Context, patience time.Duration, ready func(*indexedRoutingTable) bool) *indexedRoutingTable {
 	for end := time.Now().Add(patience); ; {
 		t := f.table.Load()
 		if ready(t) {
@@ -235,12 +235,12 @@ func (f *Forwarder) awaitTable(ctx context.Context, patience time.Duration, read
 
 // watchedConn is an open connection that must be reset if a later routing table forbids it.
 type watchedConn struct {
-	forbidden func(*indexedTable) bool
+	forbidden func(*indexedRoutingTable) bool
 	reset     func()
 }
 
 // resetWhenForbidden calls reset for each routing table that forbids a connection, starting with the current table, until stop is called.
-func (f *Forwarder) resetWhenForbidden(forbidden func(*indexedTable) bool, reset func()) (stop func()) {
+func (f *Forwarder) resetWhenForbidden(forbidden func(*indexedRoutingTable) bool, reset func()) (stop func()) {
 	w := &watchedConn{forbidden, reset}
 	f.mu.Lock()
 	f.watches[w] = struct{}{}

@@ -108,7 +108,7 @@ func TestLinkThatBreaksOffIsAReset(t *testing.T) {
 	setAll(to(u), a, b)
 	c := must(a.DialUpstream(t.Context(), web, u))
 	io.WriteString(c, "half an upload")
-	c.(*link).Conn.Close() // as when the proxy is killed
+	c.(*proxyTLSLink).Conn.Close() // as when the proxy is killed
 	isReset(t, must(instance.Accept()), "half an upload")
 }
 
@@ -226,7 +226,7 @@ func TestSilentNodeIsAvoided(t *testing.T) {
 	far.Distance = 2
 	setAll(to(silent.runs(greets("silent")), far), a, b, silent)
 	a.reaches("b")
-	if a.peer(silent.id).history.health() == upstreamHealthy {
+	if a.peerByID(silent.id).history.health() == upstreamHealthy {
 		t.Error("the next client would wait for the silent node again")
 	}
 }
@@ -347,12 +347,12 @@ func TestOnlyMembersGetThrough(t *testing.T) {
 		t.Error("a certificate that only names a member's key was accepted")
 	}
 
-	l := must(a.peer(b.id).dial(t.Context(), b.address, time.Minute))
+	l := must(a.peerByID(b.id).dial(t.Context(), b.address, time.Minute))
 	defer l.Reset()
 	if !l.tls.ConnectionState().DidResume {
 		t.Error("the session was not resumed")
 	}
-	if b.set(r); a.peer(b.id).probeAddress(t.Context(), 0) {
+	if b.set(r); a.peerByID(b.id).probeAddress(t.Context(), 0) {
 		t.Error("a removed node has resumed its session")
 	}
 }

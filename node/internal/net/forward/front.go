@@ -24,10 +24,10 @@ const (
 // ServeFront forwards the connections that the kernel redirects to the proxy; their local address identifies the route. It returns when l is closed
 // and all connections have ended. When ctx ends, it closes l and resets them.
 func (f *Forwarder) ServeFront(ctx context.Context, l net.Listener) {
-	f.serveFront(ctx, l, decodeRouteAddress)
+	f.serveRedirectedConns(ctx, l, decodeRouteAddress)
 }
 
-func (f *Forwarder) serveFront(ctx context.Context, l net.Listener, read addressDecoder) {
+func (f *Forwarder) serveRedirectedConns(ctx context.Context, l net.Listener, read addressDecoder) {
 	var conns sync.WaitGroup
 	defer conns.Wait()
 	acceptLoop(ctx, l, func(c net.Conn) {
@@ -46,10 +46,10 @@ func (f *Forwarder) serveFront(ctx context.Context, l net.Listener, read address
 func (f *Forwarder) Serve(ctx context.Context, id routing.RouteID, client net.Conn) {
 	var open sync.WaitGroup
 	defer open.Wait()
-	f.serveRoute(ctx, destination{id: id}, upstreamSearch{}, client, &open)
+	f.serveRoute(ctx, redirectDestination{id: id}, upstreamSearch{}, client, &open)
 }
 
-func (f *Forwarder) serveRoute(ctx context.Context, to destination, s upstreamSearch, client net.Conn, open *sync.WaitGroup) {
+func (f *Forwarder) serveRoute(ctx context.Context, to redirectDestination, s upstreamSearch, client net.Conn, open *sync.WaitGroup) {
 	if r := f.awaitRoute(ctx, client, to.route); r != nil {
 		s.target, s.number = r.Target, to.number
 		f.forwardClient(ctx, s, client, open)
@@ -75,12 +75,12 @@ func (f *Forwarder) ServeShared(ctx context.Context, l net.Listener, target rout
 	defer conns.Wait()
 	acceptLoop(ctx, l, func(c net.Conn) {
 		conns.Go(func() {
-			r := f.awaitRoute(ctx, c, func(t *indexedTable) *route { return t.byTarget[target] })
+			r := f.awaitRoute(ctx, c, func(t *indexedRoutingTable) *route { return t.byTarget[target] })
 			if r == nil {
 				return
 			}
 			if len(r.Systems) > 0 && !isFromThisMachine(c) {
-				f.refuse(c)
+				f.resetClient(c)
 				return
 			}
 			if r.Shared == 0 { // the keeper may send the connection back here, so slow down that loop
@@ -102,23 +102,23 @@ func isFromThisMachine(c net.Conn) bool {
 
 // awaitRoute returns a client's route, waiting briefly if it is unknown. If none appears, it resets the client and returns nil. All waiting clients
 // share one service's connection limit.
-func (f *Forwarder) awaitRoute(ctx context.Context, client net.Conn, find func(*indexedTable) *route) *route {
+func (f *Forwarder) awaitRoute(ctx context.Context, client net.Conn, find func(*indexedRoutingTable) *route) *route {
 	splice.Guard(client)
 	if r := find(f.table.Load()); r != nil {
 		return r
 	}
 	if release, ok := f.slots.tryAcquire("", ""); ok {
 		defer release()
-		if t := f.awaitTable(ctx, unknownRouteWait, func(t *indexedTable) bool { return find(t) != nil }); t != nil {
+		if t := f.awaitRoutingTable(ctx, unknownRouteWait, func(t *indexedRoutingTable) bool { return find(t) != nil }); t != nil {
 			return find(t)
 		}
 	}
-	f.refuse(client)
+	f.resetClient(client)
 	return nil
 }
 
-// refuse resets a client connection, because an orderly close would look like an empty response.
-func (f *Forwarder) refuse(client net.Conn) {
+// resetClient resets a client connection, because an orderly close would look like an empty response.
+func (f *Forwarder) resetClient(client net.Conn) {
 	f.counts.refused.Add(1)
 	splice.Reset(client)
 }
@@ -141,18 +141,18 @@ func (f *Forwarder) forwardClient(ctx context.Context, s upstreamSearch, client 
 		splice.Reset(client)
 		return
 	}
-	o := f.connect(ctx, s)
+	o := f.connectToAnyUpstream(ctx, s)
 	if o.err != nil {
 		f.cfg.Log.Debug("no upstream took a client", "service", s.target.Service, "port", s.target.Port, "err", o.err)
 		release()
-		f.refuse(client)
+		f.resetClient(client)
 		return
 	}
 	if s.confirm {
 		Agree(client)
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	unwatch := f.resetWhenForbidden(func(t *indexedTable) bool {
+	unwatch := f.resetWhenForbidden(func(t *indexedRoutingTable) bool {
 		if s.datagrams { // end a UDP flow when its instance leaves the route, because UDP has no close
 			now, _ := t.upstreamOnNode(s.target, o.upstream.Node)
 			return now.Address != o.upstream.Address || now.LastResort && !o.upstream.LastResort
@@ -160,7 +160,7 @@ func (f *Forwarder) forwardClient(ctx context.Context, s upstreamSearch, client 
 		return t.mustResetConns(s.target, o.upstream.Node) || !s.shared && t.hasFailedOver(s.target, o.upstream.Node)
 	}, func() { splice.Reset(client); cancel() })
 	open.Add(1)
-	f.join(ctx, o.stream, client, func() { unwatch(); cancel(); release(); open.Done() })
+	f.copyBothDirections(ctx, o.stream, client, func() { unwatch(); cancel(); release(); open.Done() })
 }
 
 // acceptLoop accepts connections until the listener fails or ctx ends. It then closes the listener, so that no client waits in its backlog.
@@ -171,7 +171,7 @@ func acceptLoop(ctx context.Context, l net.Listener, take func(net.Conn)) {
 		switch c, err := l.Accept(); {
 		case err == nil:
 			take(c)
-		case isTemporary(err):
+		case isTemporaryAcceptError(err):
 			wait.For(ctx, acceptRetryPause)
 		default:
 			return
@@ -179,7 +179,7 @@ func acceptLoop(ctx context.Context, l net.Listener, take func(net.Conn)) {
 	}
 }
 
-func isTemporary(err error) bool {
+func isTemporaryAcceptError(err error) bool {
 	for _, e := range []error{syscall.ECONNABORTED, syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.EINTR} {
 		if errors.Is(err, e) {
 			return true

@@ -12,29 +12,29 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 )
 
-// parkAfterIdle is the minimum time that an idle direction of a connection keeps its goroutine.
-const parkAfterIdle = 100 * time.Millisecond
+// idleTimeBeforeParking is the minimum time that an idle direction of a connection keeps its goroutine.
+const idleTimeBeforeParking = 100 * time.Millisecond
 
-// connPair copies between two connections like splice.Join, but without goroutines while idle. Their stacks would be half of its memory.
-type connPair struct {
+// connPairCopier copies between two connections like splice.Join, but without goroutines while idle. Their stacks would be half of its memory.
+type connPairCopier struct {
 	ctx     context.Context
-	parking *idlePoller
+	parking *idleSocketPoller
 	ends    [2]*splice.End
-	tickets [2]int32         // each direction's id in the idlePoller, indexed by the end that it reads
+	tickets [2]int32         // each direction's id in the idleSocketPoller, indexed by the end that it reads
 	ended   [2]chan struct{} // closed when the direction that reads this end has finished
 	left    atomic.Int32     // number of unfinished directions
 	done    func()
 }
 
-// join copies data between a stream and its client in both directions, and then calls done. It may return before done is called.
-func (f *Forwarder) join(ctx context.Context, stream Stream, client net.Conn, done func()) {
+// copyBothDirections copies data between a stream and its client in both directions, and then calls done. It may return before done is called.
+func (f *Forwarder) copyBothDirections(ctx context.Context, stream Stream, client net.Conn, done func()) {
 	plain, _ := stream.(Plain)
-	if !isParkable(plain.Conn) || !isParkable(client) {
+	if !canWaitWithEpoll(plain.Conn) || !canWaitWithEpoll(client) {
 		defer done()
 		stream.Join(ctx, client)
 		return
 	}
-	j := &connPair{ctx: ctx, parking: f.parking()}
+	j := &connPairCopier{ctx: ctx, parking: f.parking()}
 	for i, c := range []net.Conn{client, plain.Conn} {
 		j.ends[i], j.tickets[i], j.ended[i] = splice.NewEnd(c), j.parking.tickets.Add(1), make(chan struct{})
 		j.ends[i].LimitUnsent(maxUnsentBytes)
@@ -52,25 +52,25 @@ func (f *Forwarder) join(ctx context.Context, stream Stream, client net.Conn, do
 	j.copyDirection(0)
 }
 
-// isParkable reports whether c buffers no data of its own after a read timeout, so that epoll on its socket can tell when to read again.
-func isParkable(c net.Conn) bool {
+// canWaitWithEpoll reports whether c buffers no data of its own after a read timeout, so that epoll on its socket can tell when to read again.
+func canWaitWithEpoll(c net.Conn) bool {
 	switch c.(type) {
-	case *net.TCPConn, *link:
+	case *net.TCPConn, *proxyTLSLink:
 		return true
 	}
 	return false
 }
 
-func (j *connPair) copyDirection(i int) {
+func (j *connPairCopier) copyDirection(i int) {
 	from, to := j.ends[i], j.ends[1-i]
 	err := os.ErrDeadlineExceeded
 	for n := int64(1); errors.Is(err, os.ErrDeadlineExceeded); {
 		if n == 0 {
-			j.parking.park(j.tickets[i], from.Conn.(syscall.Conn), func() { j.copyDirection(i) })
+			j.parking.resumeWhenReadable(j.tickets[i], from.Conn.(syscall.Conn), func() { j.copyDirection(i) })
 			return
 		}
-		_ = from.SetReadDeadline(time.Now().Add(parkAfterIdle))
-		if l, ok := from.Conn.(*link); ok {
+		_ = from.SetReadDeadline(time.Now().Add(idleTimeBeforeParking))
+		if l, ok := from.Conn.(*proxyTLSLink); ok {
 			n, err = l.WriteTo(to.Conn)
 		} else {
 			n, err = copyFromSocket(to.Conn, from.Conn.(syscall.Conn))

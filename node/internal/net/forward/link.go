@@ -19,24 +19,24 @@ import (
 // linkKeepAlive keeps NAT mappings alive, and gives up after 15 minutes, as TCP retransmissions do.
 var linkKeepAlive = net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 30 * time.Second, Count: 30}
 
-// link is a TLS connection between two proxies for one client connection or UDP flow. A close_notify is a half-close; any other end is a reset.
-type link struct {
+// proxyTLSLink is a TLS connection between two proxies for one client connection or UDP flow. A close_notify is a half-close; any other end is a reset.
+type proxyTLSLink struct {
 	net.Conn // the TCP socket; used only for addresses and deadlines
 	tls      *tls.Conn
-	records  *recordBatcher
+	records  *tlsRecordBatcher
 	writing  sync.Mutex
 	onClose  atomic.Pointer[func()]
 }
 
 // newLink wraps a TCP connection in TLS. side is tls.Client or tls.Server.
-func (f *Forwarder) newLink(c *net.TCPConn, side func(net.Conn, *tls.Config) *tls.Conn, cfg *tls.Config) *link {
+func (f *Forwarder) newLink(c *net.TCPConn, side func(net.Conn, *tls.Config) *tls.Conn, cfg *tls.Config) *proxyTLSLink {
 	_ = c.SetKeepAliveConfig(linkKeepAlive)
-	r := &recordBatcher{TCPConn: c, in: newLazyBufferReader(c), counts: &f.counts}
-	return &link{Conn: c, tls: side(r, cfg), records: r}
+	r := &tlsRecordBatcher{TCPConn: c, in: newLazyBufferReader(c), counts: &f.counts}
+	return &proxyTLSLink{Conn: c, tls: side(r, cfg), records: r}
 }
 
 // Read waits for one TLS record, and also returns the records that have already arrived behind it.
-func (l *link) Read(b []byte) (int, error) {
+func (l *proxyTLSLink) Read(b []byte) (int, error) {
 	n, err := l.tls.Read(b)
 	if err == nil {
 		n += l.readBuffered(b[n:])
@@ -45,7 +45,7 @@ func (l *link) Read(b []byte) (int, error) {
 }
 
 // readBuffered decrypts the records that have already been received, without blocking. crypto/tls keeps any real error for the next read.
-func (l *link) readBuffered(b []byte) (total int) {
+func (l *proxyTLSLink) readBuffered(b []byte) (total int) {
 	l.records.nonBlocking = true
 	for err := error(nil); err == nil && total < len(b); {
 		var n int
@@ -57,7 +57,7 @@ func (l *link) readBuffered(b []byte) (total int) {
 }
 
 // WriteTo copies the link's data to w, and holds no buffer while it waits.
-func (l *link) WriteTo(w io.Writer) (total int64, err error) {
+func (l *proxyTLSLink) WriteTo(w io.Writer) (total int64, err error) {
 	for first := make([]byte, 1); ; {
 		if _, err := io.ReadFull(l.tls, first); err == io.EOF {
 			return total, nil
@@ -75,11 +75,11 @@ func (l *link) WriteTo(w io.Writer) (total int64, err error) {
 }
 
 // Write encrypts b, and sends all TLS records of each chunk with one system call.
-func (l *link) Write(b []byte) (total int, err error) {
+func (l *proxyTLSLink) Write(b []byte) (total int, err error) {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	for total < len(b) {
-		end := min(len(b), total+chunkBytes)
+		end := min(len(b), total+copyChunkBytes)
 		l.records.beginBatch()
 		for at := total; at < end && err == nil; at += tlsRecordBytes {
 			_, err = l.tls.Write(b[at:min(end, at+tlsRecordBytes)])
@@ -95,14 +95,14 @@ func (l *link) Write(b []byte) (total int, err error) {
 	return total, nil
 }
 
-func (l *link) CloseWrite() error {
+func (l *proxyTLSLink) CloseWrite() error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	return l.tls.CloseWrite()
 }
 
 // Close shuts the link down cleanly, unless a write is in progress; then the other end sees a reset.
-func (l *link) Close() error {
+func (l *proxyTLSLink) Close() error {
 	if l.writing.TryLock() {
 		_ = l.SetWriteDeadline(time.Now().Add(splice.FlushTimeout))
 		_ = l.tls.CloseWrite() // if this fails, the other end sees a reset
@@ -114,14 +114,14 @@ func (l *link) Close() error {
 	return l.Conn.Close()
 }
 
-func (l *link) Reset() { splice.Reset(l.Conn) }
+func (l *proxyTLSLink) Reset() { splice.Reset(l.Conn) }
 
 // SyscallConn exposes the TCP socket, so that package splice can inspect its state.
-func (l *link) SyscallConn() (syscall.RawConn, error) { return l.records.SyscallConn() }
+func (l *proxyTLSLink) SyscallConn() (syscall.RawConn, error) { return l.records.SyscallConn() }
 
 // setAckTimeout makes the kernel close the link if sent data stays unacknowledged for that long; 0 restores the default. Unlike a deadline, this does
 // not mistake a busy proxy for a broken network.
-func (l *link) setAckTimeout(within time.Duration) {
+func (l *proxyTLSLink) setAckTimeout(within time.Duration) {
 	trySetSockopt(l.records.in.socket, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(within.Milliseconds()))
 }
 
@@ -130,8 +130,8 @@ func trySetSockopt(c syscall.RawConn, level, option, value int) {
 	_ = c.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), level, option, value) })
 }
 
-// recordBatcher is the net.Conn below crypto/tls. It reads and writes many TLS records per system call.
-type recordBatcher struct {
+// tlsRecordBatcher is the net.Conn below crypto/tls. It reads and writes many TLS records per system call.
+type tlsRecordBatcher struct {
 	*net.TCPConn
 	counts *trafficCounters
 
@@ -153,7 +153,7 @@ const (
 )
 
 // consumeRecordBytes returns how many bytes of next belong to the current TLS record, and counts them as read.
-func (r *recordBatcher) consumeRecordBytes(next []byte) (n int) {
+func (r *tlsRecordBatcher) consumeRecordBytes(next []byte) (n int) {
 	for ; r.header < tlsRecordHeaderBytes && n < len(next); n, r.header = n+1, r.header+1 {
 		r.rest = r.rest<<8 | uint16(next[n])
 	}
@@ -164,7 +164,7 @@ func (r *recordBatcher) consumeRecordBytes(next []byte) (n int) {
 	return n + body
 }
 
-func (r *recordBatcher) Read(b []byte) (n int, err error) {
+func (r *tlsRecordBatcher) Read(b []byte) (n int, err error) {
 	if len(r.unread) == 0 {
 		if r.nonBlocking {
 			return 0, os.ErrDeadlineExceeded
@@ -182,7 +182,7 @@ func (r *recordBatcher) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
-func (r *recordBatcher) Write(b []byte) (int, error) {
+func (r *tlsRecordBatcher) Write(b []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.counts.bytesSent.Add(uint64(len(b)))
@@ -193,14 +193,14 @@ func (r *recordBatcher) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (r *recordBatcher) beginBatch() {
+func (r *tlsRecordBatcher) beginBatch() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.out = copyBufferPool.Get().(*copyBuffer)
 	r.gathered = r.out[:0]
 }
 
-func (r *recordBatcher) flush() error {
+func (r *tlsRecordBatcher) flush() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	_, err := r.TCPConn.Write(r.gathered)
@@ -210,4 +210,4 @@ func (r *recordBatcher) flush() error {
 }
 
 // SetWriteDeadline ignores the five seconds that crypto/tls allows for close_notify. A half-close must wait for a slow reader, as data does.
-func (r *recordBatcher) SetWriteDeadline(time.Time) error { return nil }
+func (r *tlsRecordBatcher) SetWriteDeadline(time.Time) error { return nil }

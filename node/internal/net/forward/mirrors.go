@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	syncerRetryTimeout = 15 * time.Second // how long to retry while the syncer process is being replaced
-	syncerIdleTimeout  = 10 * time.Second // an idle connection to a syncer is closed after this time
+	syncerRetryTimeout      = 15 * time.Second // how long to retry while the syncer process is being replaced
+	mirrorSyncerIdleTimeout = 10 * time.Second // an idle connection to a syncer is closed after this time
 )
 
 var (
@@ -25,25 +25,25 @@ var (
 
 var _ routing.Mirrors = (*Forwarder)(nil)
 
-type syncerKey struct{ system, node string }
+type mirrorSyncerKey struct{ system, node string }
 
-func (k syncerKey) hasMirrorMoved(t *indexedTable) bool {
+func (k mirrorSyncerKey) hasMirrorMoved(t *indexedRoutingTable) bool {
 	return cmp.Or(t.Mirrors[k.system], k.node) != k.node
 }
 
-// syncerClient talks to one syncer (the process that flushes a mirrored disk), and merges concurrent requests into one call.
-type syncerClient struct {
-	syncerKey
+// mirrorSyncerClient talks to one syncer (the process that flushes a mirrored disk), and merges concurrent requests into one call.
+type mirrorSyncerClient struct {
+	mirrorSyncerKey
 	f            *Forwarder
 	syncs, holds wait.Coalesced[time.Time]
 	idle         chan net.Conn // idle connections; unbuffered, because a goroutine holds and offers each one
 }
 
-func (f *Forwarder) syncerClientFor(key syncerKey) *syncerClient {
+func (f *Forwarder) syncerClientFor(key mirrorSyncerKey) *mirrorSyncerClient {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.syncers[key] == nil {
-		f.syncers[key] = &syncerClient{syncerKey: key, f: f, idle: make(chan net.Conn)}
+		f.syncers[key] = &mirrorSyncerClient{mirrorSyncerKey: key, f: f, idle: make(chan net.Conn)}
 	}
 	return f.syncers[key]
 }
@@ -57,7 +57,7 @@ func (f *Forwarder) Mirror(system string) (node string, mirrored bool) {
 // LastHeld implements routing.Mirrors.
 func (f *Forwarder) LastHeld(ctx context.Context, system string) (last time.Time) {
 	if node, _ := f.Mirror(system); node != "" {
-		s := f.syncerClientFor(syncerKey{system, node})
+		s := f.syncerClientFor(mirrorSyncerKey{system, node})
 		last, _ = s.holds.Join(ctx, func() (time.Time, error) { return s.call(syncer.Held) })
 	}
 	return last
@@ -69,7 +69,7 @@ func (f *Forwarder) AwaitSync(ctx context.Context, w routing.Write) error {
 	for pause := (wait.Backoff{First: minRetryDelay, Most: maxRetryDelay}); ; {
 		t := f.table.Load()
 		w.Node = cmp.Or(w.Node, t.Mirrors[w.System])
-		key := syncerKey{w.System, w.Node}
+		key := mirrorSyncerKey{w.System, w.Node}
 		if key.hasMirrorMoved(t) {
 			return errMirrorMoved
 		}
@@ -89,7 +89,7 @@ func (f *Forwarder) AwaitSync(ctx context.Context, w routing.Write) error {
 	}
 }
 
-func (s *syncerClient) call(question func(net.Conn) (time.Time, error)) (time.Time, error) {
+func (s *mirrorSyncerClient) call(question func(net.Conn) (time.Time, error)) (time.Time, error) {
 	c, err := s.connect()
 	if err != nil {
 		return time.Time{}, err
@@ -100,11 +100,11 @@ func (s *syncerClient) call(question func(net.Conn) (time.Time, error)) (time.Ti
 		c.Close()
 		return answer, err
 	}
-	s.f.goBackground(func() { s.offerIdleConn(c) })
+	s.f.runInBackground(func() { s.offerIdleConn(c) })
 	return answer, nil
 }
 
-func (s *syncerClient) connect() (net.Conn, error) {
+func (s *mirrorSyncerClient) connect() (net.Conn, error) {
 	select {
 	case c := <-s.idle:
 		return c, nil
@@ -116,14 +116,14 @@ func (s *syncerClient) connect() (net.Conn, error) {
 	case s.f.table.Load().Node:
 		return syncer.Dial(s.f.cfg.Dir, s.system)
 	}
-	return s.f.peer(s.node).open(s.f.life, Request{Target: routing.SyncTarget(s.system), Node: s.node})
+	return s.f.peerByID(s.node).openConnection(s.f.life, Request{Target: routing.SyncTarget(s.system), Node: s.node})
 }
 
-func (s *syncerClient) offerIdleConn(c net.Conn) {
+func (s *mirrorSyncerClient) offerIdleConn(c net.Conn) {
 	select {
 	case s.idle <- c:
 		return
-	case <-time.After(syncerIdleTimeout):
+	case <-time.After(mirrorSyncerIdleTimeout):
 	case <-s.f.life.Done():
 	}
 	c.Close()

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// idlePoller waits for many idle sockets with one goroutine and one epoll instance. A spurious wake-up is harmless.
-type idlePoller struct {
+// idleSocketPoller waits for many idle sockets with one goroutine and one epoll instance. A spurious wake-up is harmless.
+type idleSocketPoller struct {
 	tickets atomic.Int32
 
 	mu     sync.Mutex // guards the fields below
@@ -19,8 +19,8 @@ type idlePoller struct {
 	parked map[int32]func()
 }
 
-func (f *Forwarder) newIdlePoller() *idlePoller {
-	p := &idlePoller{parked: map[int32]func(){}}
+func (f *Forwarder) newIdlePoller() *idleSocketPoller {
+	p := &idleSocketPoller{parked: map[int32]func(){}}
 	var err error
 	if p.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		f.cfg.Log.Warn("the proxy cannot suspend idle connections, so they will take more memory", "err", err)
@@ -30,7 +30,7 @@ func (f *Forwarder) newIdlePoller() *idlePoller {
 	file := os.NewFile(uintptr(p.epoll), "epoll")
 	shut := sync.OnceFunc(func() { p.close(); _ = file.Close() })
 	context.AfterFunc(f.life, shut)
-	f.goBackground(func() {
+	f.runInBackground(func() {
 		defer shut()
 		p.run(file)
 	})
@@ -38,7 +38,7 @@ func (f *Forwarder) newIdlePoller() *idlePoller {
 }
 
 // run resumes each parked socket that becomes readable, until the epoll file is closed.
-func (p *idlePoller) run(epoll *os.File) {
+func (p *idleSocketPoller) run(epoll *os.File) {
 	raw, _ := epoll.SyscallConn() // fails only for a nil file
 	events := make([]unix.EpollEvent, 128)
 	_ = raw.Read(func(fd uintptr) bool {
@@ -54,8 +54,8 @@ func (p *idlePoller) run(epoll *os.File) {
 	})
 }
 
-// park calls resume in a new goroutine once c is readable. Whoever closes c before then must call wake with the same ticket.
-func (p *idlePoller) park(ticket int32, c syscall.Conn, resume func()) {
+// resumeWhenReadable calls resume in a new goroutine once c is readable. Whoever closes c before then must call wake with the same ticket.
+func (p *idleSocketPoller) resumeWhenReadable(ticket int32, c syscall.Conn, resume func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	raw, err := c.SyscallConn()
@@ -71,7 +71,7 @@ func (p *idlePoller) park(ticket int32, c syscall.Conn, resume func()) {
 	p.parked[ticket] = resume
 }
 
-func (p *idlePoller) wake(ticket int32) {
+func (p *idleSocketPoller) wake(ticket int32) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if resume := p.parked[ticket]; resume != nil {
@@ -80,7 +80,7 @@ func (p *idlePoller) wake(ticket int32) {
 	}
 }
 
-func (p *idlePoller) close() {
+func (p *idleSocketPoller) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, resume := range p.parked {

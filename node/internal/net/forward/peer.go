@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	minAckTimeout     = 600 * time.Millisecond // for a TCP acknowledgement from the other machine; raised to four round trips if that is more
+	minAckTimeout     = 600 * time.Millisecond // how long to wait for a TCP acknowledgement from the other machine; raised to four round trips if that is more
 	handshakeTimeout  = 3 * time.Second        // long enough for the other node to start its proxy
 	linkAnswerTimeout = dialTimeout + 2*time.Second
 	maxHandshakes     = 32 // concurrent handshakes per node, so that a burst queues on this side instead of timing out on the other
 	maxSpareLinks     = 8
 	spareLinkLifetime = 25 * time.Second // must be less than requestTimeout, after which the other node closes an unused link
 	minProbeInterval  = time.Second
-	probeHeadStart    = 20 * time.Millisecond // how long a TCP probe may run before the connection falls back to the mesh
+	tcpProbeHeadStart = 20 * time.Millisecond // how long a TCP probe may run before the connection falls back to the mesh
 	tcpSegmentBytes   = 1220                  // TCP segment size that fits an MTU of 1,280, as the mesh's packets do
 )
 
@@ -39,10 +39,10 @@ type peer struct {
 	history   dialHistory
 	contact   reachability
 
-	handshakes chan struct{} // semaphore for the running handshakes
-	spares     chan *link    // pre-opened links; unbuffered, because the goroutine that opened each one holds and offers it
-	spareCount atomic.Int32  // number of goroutines that open or hold a spare link
-	preferred  atomic.Int32  // index of the address that worked last
+	handshakes chan struct{}      // semaphore for the running handshakes
+	spares     chan *proxyTLSLink // pre-opened links; unbuffered, because the goroutine that opened each one holds and offers it
+	spareCount atomic.Int32       // number of goroutines that open or hold a spare link
+	preferred  atomic.Int32       // index of the address that worked last
 	roundTrip  atomic.Int64
 	blocked    atomic.Bool // TCP to this node has failed, and no probe has succeeded since
 
@@ -51,26 +51,26 @@ type peer struct {
 	nextProbe time.Time
 }
 
-func (f *Forwarder) peer(id string) *peer {
+func (f *Forwarder) peerByID(id string) *peer {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.peers[id] == nil {
 		f.peers[id] = &peer{f: f, id: id, addresses: f.table.Load().linkAddresses(id),
 			tls:        f.identity.tlsConfig(func(node string) bool { return node == id }),
-			handshakes: make(chan struct{}, maxHandshakes), spares: make(chan *link)}
+			handshakes: make(chan struct{}, maxHandshakes), spares: make(chan *proxyTLSLink)}
 	}
 	return f.peers[id]
 }
 
-// open asks the node for a connection, directly over TCP if possible, and otherwise through the agents' QUIC mesh.
-func (p *peer) open(ctx context.Context, req Request) (*link, error) {
+// openConnection asks the node for a connection, directly over TCP if possible, and otherwise through the agents' QUIC mesh.
+func (p *peer) openConnection(ctx context.Context, req Request) (*proxyTLSLink, error) {
 	l, err := p.openOverTCP(ctx, req)
 	if nodeAnswered(err) {
 		return l, err
 	}
-	probing, began := p.startProbe()
+	probing, began := p.startTCPProbe()
 	if began {
-		wait.For(ctx, probeHeadStart, probing.Done())
+		wait.For(ctx, tcpProbeHeadStart, probing.Done())
 	}
 	if p.blocked.Load() {
 		if l, err = p.openOverMesh(ctx, req, probing); nodeAnswered(err) {
@@ -83,8 +83,8 @@ func (p *peer) open(ctx context.Context, req Request) (*link, error) {
 	return p.openOverTCP(ctx, req)
 }
 
-func (p *peer) openOverTCP(ctx context.Context, req Request) (*link, error) {
-	l, err := p.request(ctx, req)
+func (p *peer) openOverTCP(ctx context.Context, req Request) (*proxyTLSLink, error) {
+	l, err := p.sendConnectRequest(ctx, req)
 	if err == nil {
 		p.f.counts.tcp.Add(1)
 	}
@@ -95,7 +95,7 @@ func (p *peer) openOverTCP(ctx context.Context, req Request) (*link, error) {
 }
 
 // openOverMesh connects through the agents. It gives up once the probe finds that TCP works: the mesh takes seconds to notice a missing agent.
-func (p *peer) openOverMesh(ctx context.Context, req Request, probing context.Context) (*link, error) {
+func (p *peer) openOverMesh(ctx context.Context, req Request, probing context.Context) (*proxyTLSLink, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(probing, func() {
@@ -103,17 +103,17 @@ func (p *peer) openOverMesh(ctx context.Context, req Request, probing context.Co
 			cancel()
 		}
 	})()
-	l, err := p.f.peer(p.f.table.Load().Node).request(ctx, req)
+	l, err := p.f.peerByID(p.f.table.Load().Node).sendConnectRequest(ctx, req)
 	if err == nil {
 		p.f.counts.mesh.Add(1)
 	}
 	return l, err
 }
 
-// request sends req on a spare link, or on a new link if there is none. Each success opens another spare, so the pool grows with demand.
-func (p *peer) request(ctx context.Context, req Request) (*link, error) {
+// sendConnectRequest sends req on a spare link, or on a new link if there is none. Each success opens another spare, so the pool grows with demand.
+func (p *peer) sendConnectRequest(ctx context.Context, req Request) (*proxyTLSLink, error) {
 	for !p.blocked.Load() {
-		var l *link
+		var l *proxyTLSLink
 		var err error
 		spare := false
 		select {
@@ -124,7 +124,7 @@ func (p *peer) request(ctx context.Context, req Request) (*link, error) {
 			}
 		}
 		if err = p.sendRequestLine(ctx, l, req.String()); err == nil {
-			p.f.goBackground(p.openSpareLink)
+			p.f.runInBackground(p.openSpareLink)
 			return l, nil
 		}
 		if closed := errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE); !spare || !closed {
@@ -135,7 +135,7 @@ func (p *peer) request(ctx context.Context, req Request) (*link, error) {
 }
 
 // sendRequestLine sends a request and reads the answer. It resets the link unless the request is accepted.
-func (p *peer) sendRequestLine(ctx context.Context, l *link, line string) error {
+func (p *peer) sendRequestLine(ctx context.Context, l *proxyTLSLink, line string) error {
 	stop := context.AfterFunc(ctx, l.Reset)
 	_ = l.SetDeadline(time.Now().Add(linkAnswerTimeout))
 	err := Ask(l, line)
@@ -168,8 +168,8 @@ func (p *peer) openSpareLink() {
 	l.Reset()
 }
 
-// dropSpares closes the spare links after an outage, because each dead one could cost a client another timeout.
-func (p *peer) dropSpares() {
+// closeSpareLinks closes the spare links after an outage, because each dead one could cost a client another timeout.
+func (p *peer) closeSpareLinks() {
 	for {
 		select {
 		case l := <-p.spares:
@@ -184,7 +184,7 @@ func (p *peer) ackTimeout() time.Duration {
 	return min(max(minAckTimeout, 4*time.Duration(p.roundTrip.Load())), handshakeTimeout)
 }
 
-func (p *peer) dialWithHandshakeLimit(ctx context.Context) (*link, error) {
+func (p *peer) dialWithHandshakeLimit(ctx context.Context) (*proxyTLSLink, error) {
 	select {
 	case p.handshakes <- struct{}{}:
 		defer func() { <-p.handshakes }()
@@ -200,7 +200,7 @@ func (p *peer) dialWithHandshakeLimit(ctx context.Context) (*link, error) {
 	return p.dial(ctx, p.addresses[p.preferred.Load()], p.ackTimeout())
 }
 
-func (p *peer) dial(ctx context.Context, address string, timeout time.Duration) (*link, error) {
+func (p *peer) dial(ctx context.Context, address string, timeout time.Duration) (*proxyTLSLink, error) {
 	dialer := net.Dialer{Timeout: timeout, KeepAlive: -1, Control: func(_, _ string, c syscall.RawConn) error {
 		trySetSockopt(c, unix.IPPROTO_TCP, unix.TCP_MAXSEG, tcpSegmentBytes)
 		return nil
@@ -221,8 +221,8 @@ func (p *peer) dial(ctx context.Context, address string, timeout time.Duration) 
 	return l, nil
 }
 
-// startProbe tests in the background whether TCP reaches the node, unless a probe is running or has just run. The context ends with the probe.
-func (p *peer) startProbe() (probing context.Context, began bool) {
+// startTCPProbe tests in the background whether TCP reaches the node, unless a probe is running or has just run. The context ends with the probe.
+func (p *peer) startTCPProbe() (probing context.Context, began bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.probing != nil && (p.probing.Err() == nil || time.Now().Before(p.nextProbe)) {
@@ -230,7 +230,7 @@ func (p *peer) startProbe() (probing context.Context, began bool) {
 	}
 	probing, end := context.WithCancel(p.f.life)
 	p.probing, p.nextProbe = probing, time.Now().Add(minProbeInterval)
-	p.f.goBackground(func() {
+	p.f.runInBackground(func() {
 		defer end()
 		var tries sync.WaitGroup
 		defer tries.Wait()
@@ -255,7 +255,7 @@ func (p *peer) probeAddress(ctx context.Context, i int) bool {
 	if !nodeAnswered(p.sendRequestLine(ctx, l, "")) {
 		return false
 	}
-	p.dropSpares()
+	p.closeSpareLinks()
 	p.preferred.Store(int32(i))
 	if p.blocked.Swap(false) {
 		p.f.cfg.Log.Info("TCP reaches a node", "node", p.id, "address", p.addresses[i])

@@ -26,7 +26,7 @@ const (
 	unknownUpstreamWait        = 250 * time.Millisecond // how long to wait for an unknown upstream, because the requesting node may have a newer table
 )
 
-var errHandedOver = errors.New("the connection was handed over to a mirror's replication relay")
+var errHandedToMirrorRelay = errors.New("the connection was handed over to a mirror's replication relay")
 
 type linkServer struct {
 	f         *Forwarder
@@ -34,16 +34,16 @@ type linkServer struct {
 	strangers *rate.Limiter
 	conns     sync.WaitGroup
 
-	mu      sync.Mutex         // guards the fields below
-	waiting map[string][]*link // links without a request yet, oldest first; keyed by node id, by a member's IP address, or by "" for unknown addresses
-	seenAt  map[string]string  // by node id: the IP address from which the node last connected, which may be a NAT's
-	proven  map[string]bool    // the set of the addresses in seenAt
+	mu      sync.Mutex                 // guards the fields below
+	waiting map[string][]*proxyTLSLink // links without a request yet, oldest first; keyed by node id, by a member's IP address, or by "" for unknown addresses
+	seenAt  map[string]string          // by node id: the IP address from which the node last connected, which may be a NAT's
+	proven  map[string]bool            // the set of the addresses in seenAt
 }
 
 // ServeLinks accepts connections from other nodes' proxies, and connects them to local instances. It returns and ends like ServeFront.
 func (f *Forwarder) ServeLinks(ctx context.Context, listener net.Listener) {
 	s := &linkServer{f: f, strangers: rate.NewLimiter(unknownSourceHandshakeRate, maxPendingLinks),
-		waiting: map[string][]*link{}, seenAt: map[string]string{}, proven: map[string]bool{},
+		waiting: map[string][]*proxyTLSLink{}, seenAt: map[string]string{}, proven: map[string]bool{},
 		tls: f.identity.tlsConfig(func(node string) bool { return f.table.Load().isMember(node) })}
 	admitting, stop := context.WithCancel(ctx)
 	defer stop()
@@ -80,12 +80,12 @@ func (s *linkServer) knownSourceHost(c net.Conn) string {
 }
 
 // handshakeAndReadRequest authenticates a link, and returns its node and request. A mirror's replication connection goes to its relay instead.
-func (s *linkServer) handshakeAndReadRequest(ctx context.Context, l *link, source string) (node, line string, err error) {
+func (s *linkServer) handshakeAndReadRequest(ctx context.Context, l *proxyTLSLink, source string) (node, line string, err error) {
 	defer context.AfterFunc(ctx, l.Reset)()
-	leave := s.trackPending(source, l, 2*handshakeTimeout)
+	leave := s.trackPendingLink(source, l, 2*handshakeTimeout)
 	if relay.Calls(l.records.TCPConn) {
 		defer leave()
-		return "", "", cmp.Or(relay.HandOver(s.f.cfg.Dir, l.records.TCPConn), errHandedOver)
+		return "", "", cmp.Or(relay.HandOver(s.f.cfg.Dir, l.records.TCPConn), errHandedToMirrorRelay)
 	}
 	err = l.tls.Handshake()
 	if leave(); err != nil {
@@ -98,15 +98,15 @@ func (s *linkServer) handshakeAndReadRequest(ctx context.Context, l *link, sourc
 	delete(s.proven, s.seenAt[node])
 	s.seenAt[node], s.proven[host] = host, true
 	s.mu.Unlock()
-	defer s.trackPending(node, l, requestTimeout)()
+	defer s.trackPendingLink(node, l, requestTimeout)()
 	line, err = ReadLine(l)
 	return node, line, err
 }
 
-// trackPending adds a link to a bounded queue of links without a request. A full queue resets its oldest, so silent links lock nobody out.
-func (s *linkServer) trackPending(queue string, l *link, timeout time.Duration) (leave func()) {
+// trackPendingLink adds a link to a bounded queue of links without a request. A full queue resets its oldest, so silent links lock nobody out.
+func (s *linkServer) trackPendingLink(queue string, l *proxyTLSLink, timeout time.Duration) (leave func()) {
 	_ = l.SetDeadline(time.Now().Add(timeout))
-	var oldest *link
+	var oldest *proxyTLSLink
 	s.mu.Lock()
 	if s.waiting[queue] = append(s.waiting[queue], l); len(s.waiting[queue]) > maxPendingLinks {
 		oldest, s.waiting[queue] = s.waiting[queue][0], s.waiting[queue][1:]
@@ -118,24 +118,24 @@ func (s *linkServer) trackPending(queue string, l *link, timeout time.Duration) 
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.waiting[queue] = slices.DeleteFunc(s.waiting[queue], func(other *link) bool { return other == l }); len(s.waiting[queue]) == 0 {
+		if s.waiting[queue] = slices.DeleteFunc(s.waiting[queue], func(other *proxyTLSLink) bool { return other == l }); len(s.waiting[queue]) == 0 {
 			delete(s.waiting, queue)
 		}
 	}
 }
 
 // serveLinkRequest serves the request of an authenticated link. open counts the connection until it ends.
-func (f *Forwarder) serveLinkRequest(ctx context.Context, l *link, from, line string, open *sync.WaitGroup) {
+func (f *Forwarder) serveLinkRequest(ctx context.Context, l *proxyTLSLink, from, line string, open *sync.WaitGroup) {
 	req, err := ParseRequest(line)
 	switch {
 	case err != nil:
 	case f.cfg.Mesh != nil && from == f.table.Load().Node:
-		err = f.passToMesh(ctx, l, req)
+		err = f.forwardOverQUICMesh(ctx, l, req)
 	default:
 		err = f.Receive(ctx, from, req, func(ctx context.Context, instance net.Conn, done func()) {
 			Agree(l)
 			open.Add(1)
-			f.join(ctx, Plain{instance}, l, func() { done(); open.Done() })
+			f.copyBothDirections(ctx, Plain{instance}, l, func() { done(); open.Done() })
 		})
 	}
 	if err != nil {
@@ -143,8 +143,8 @@ func (f *Forwarder) serveLinkRequest(ctx context.Context, l *link, from, line st
 	}
 }
 
-// passToMesh runs in the agent, and forwards a request of the local proxy to another node over the QUIC mesh.
-func (f *Forwarder) passToMesh(ctx context.Context, l *link, req Request) error {
+// forwardOverQUICMesh runs in the agent, and forwards a request of the local proxy to another node over the QUIC mesh.
+func (f *Forwarder) forwardOverQUICMesh(ctx context.Context, l *proxyTLSLink, req Request) error {
 	release, err := f.acquireConnSlot(req.Target)
 	if err != nil {
 		return err
@@ -166,15 +166,15 @@ func (f *Forwarder) passToMesh(ctx context.Context, l *link, req Request) error 
 // ends if the other node is removed or this node is fenced. join must call done when the connection has ended.
 func (f *Forwarder) Receive(ctx context.Context, from string, req Request, join func(ctx context.Context, instance net.Conn, done func())) error {
 	if req.Question.From.IsValid() && f.table.Load().isMember(from) {
-		return f.answerSenderQuestion(req.Question)
+		return f.answerWhoOpenedConn(req.Question)
 	}
-	t := f.awaitTable(ctx, unknownUpstreamWait, func(t *indexedTable) bool {
+	t := f.awaitRoutingTable(ctx, unknownUpstreamWait, func(t *indexedRoutingTable) bool {
 		_, ok := t.upstreamOnNode(req.Target, t.Node)
 		ok = ok && t.Peers[from].MayUse(t.byTarget[req.Target].Route)
-		return (ok || req.isForSyncer()) && req.Node == t.Node && t.isMember(from)
+		return (ok || req.isForMirrorSyncer()) && req.Node == t.Node && t.isMember(from)
 	})
 	if t == nil {
-		return fmt.Errorf(noInstancePrefix+"%s/%s on this node serves port %q", req.Target.System, req.Target.Service, req.Target.Port)
+		return fmt.Errorf(noInstanceRefusalPrefix+"%s/%s on this node serves port %q", req.Target.System, req.Target.Service, req.Target.Port)
 	}
 	u, _ := t.upstreamOnNode(req.Target, t.Node)
 	if u.LastResort && !req.Insist && len(t.byTarget[req.Target].Upstreams) > 1 {
@@ -187,14 +187,14 @@ func (f *Forwarder) Receive(ctx context.Context, from string, req Request, join 
 	if req.OwnClient {
 		req.clientTag = routing.NodeTag(from)
 	}
-	instance, err := f.dialLocal(ctx, u, req)
+	instance, err := f.dialLocalUpstream(ctx, u, req)
 	if err != nil {
 		release()
 		return err
 	}
 	f.counts.received.Add(1)
 	ctx, cancel := context.WithCancel(ctx)
-	unwatch := f.resetWhenForbidden(func(t *indexedTable) bool { return !t.isMember(from) || t.mustResetConns(req.Target, t.Node) }, cancel)
+	unwatch := f.resetWhenForbidden(func(t *indexedRoutingTable) bool { return !t.isMember(from) || t.mustResetConns(req.Target, t.Node) }, cancel)
 	join(ctx, instance, func() { unwatch(); cancel(); release() })
 	return nil
 }

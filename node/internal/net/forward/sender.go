@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// senderAnswerPrefix starts the answer to a Request with a Question. The answer is sent as a refusal, because no connection follows.
-	senderAnswerPrefix  = "sender: "
-	senderLookupTimeout = 5 * time.Second
+	// connOpenerAnswerPrefix starts the answer to a Request with a Question. The answer is sent as a refusal, because no connection follows.
+	connOpenerAnswerPrefix = "sender: "
+	senderLookupTimeout    = 5 * time.Second
 )
 
 var _ routing.Senders = (*Forwarder)(nil)
@@ -38,7 +38,7 @@ func (f *Forwarder) Sender(ctx context.Context, c routing.Connection) routing.Se
 	defer cancel()
 	sender := routing.SenderAbsent
 	for _, node := range nodes {
-		switch answer := f.askSender(ctx, node, c); answer {
+		switch answer := f.askNodeWhoOpenedConn(ctx, node, c); answer {
 		case routing.SenderAbsent:
 		case routing.SenderMachine:
 			sender = answer
@@ -58,9 +58,9 @@ func isConnectionClosed(c routing.Connection) bool {
 	return err == nil && !own.Established // if the connection was reset, Find returns the listening socket instead
 }
 
-func (f *Forwarder) askSender(ctx context.Context, node string, c routing.Connection) routing.Sender {
-	p := f.peer(node)
-	l, err := p.open(ctx, Request{Node: node, Question: c})
+func (f *Forwarder) askNodeWhoOpenedConn(ctx context.Context, node string, c routing.Connection) routing.Sender {
+	p := f.peerByID(node)
+	l, err := p.openConnection(ctx, Request{Node: node, Question: c})
 	if err == nil {
 		l.Reset()
 	}
@@ -68,18 +68,18 @@ func (f *Forwarder) askSender(ctx context.Context, node string, c routing.Connec
 	if !refused || !nodeAnswered(err) {
 		return routing.SenderUnknown
 	}
-	f.goBackground(p.openSpareLink)
-	if sender, ok := strings.CutPrefix(string(refusal), senderAnswerPrefix); ok {
+	f.runInBackground(p.openSpareLink)
+	if sender, ok := strings.CutPrefix(string(refusal), connOpenerAnswerPrefix); ok {
 		return routing.Sender(sender)
 	}
-	if strings.HasPrefix(string(refusal), noInstancePrefix) || refusal == ErrMalformed { // the node runs an earlier release, which does not know this question
+	if strings.HasPrefix(string(refusal), noInstanceRefusalPrefix) || refusal == ErrMalformed { // the node runs an earlier release, which does not know this question
 		return routing.SenderMachine
 	}
 	return routing.SenderUnknown
 }
 
-func (f *Forwarder) answerSenderQuestion(c routing.Connection) Refusal {
-	return Refusal(senderAnswerPrefix + handoff.AskSender(f.cfg.Dir, c))
+func (f *Forwarder) answerWhoOpenedConn(c routing.Connection) Refusal {
+	return Refusal(connOpenerAnswerPrefix + handoff.AskSender(f.cfg.Dir, c))
 }
 
 // nodesByAddress maps each IP address to the ids of the other nodes that use it. It omits nodes that are known to be off, because other machines may

@@ -50,12 +50,12 @@ type upstreamSearch struct {
 }
 
 // untriedUpstreams returns the route's upstreams that the search has not tried in this round, with their health.
-func (f *Forwarder) untriedUpstreams(t *indexedTable, r *route, s *upstreamSearch) (left []candidateUpstream) {
+func (f *Forwarder) untriedUpstreams(t *indexedRoutingTable, r *route, s *upstreamSearch) (left []candidateUpstream) {
 	for _, u := range r.Upstreams {
 		if s.pending[u.Node] || s.failed[u.Node] || s.shared && r.Shared != 0 && u.Node == t.Node {
 			continue
 		}
-		c := candidateUpstream{u, f.peer(u.Node).history.health()}
+		c := candidateUpstream{u, f.peerByID(u.Node).history.health()}
 		if c.LastResort = u.LastResort || s.declined[u.Node]; c.LastResort {
 			c.health += upstreamLastResort
 		}
@@ -67,9 +67,9 @@ func (f *Forwarder) untriedUpstreams(t *indexedTable, r *route, s *upstreamSearc
 	return left
 }
 
-// connect finds an upstream that accepts a client, and waits if the route expects an instance to appear. Attempts overlap, so an unresponsive node
+// connectToAnyUpstream finds an upstream that accepts a client, and waits if the route expects an instance to appear. Attempts overlap, so an unresponsive node
 // delays a client only briefly.
-func (f *Forwarder) connect(ctx context.Context, s upstreamSearch) dialResult {
+func (f *Forwarder) connectToAnyUpstream(ctx context.Context, s upstreamSearch) dialResult {
 	f.counts.held.Add(1)
 	defer f.counts.held.Add(-1)
 	ctx, cancel := context.WithTimeout(ctx, upstreamWaitTimeout)
@@ -98,7 +98,7 @@ func (f *Forwarder) connect(ctx context.Context, s upstreamSearch) dialResult {
 			if !next.LastResort {
 				patientUntil = time.Now().Add(lastResortDelay)
 			}
-			trying = &f.peer(next.Node).history
+			trying = &f.peerByID(next.Node).history
 			s.pending[next.Node], delay = true, trying.hedgeDelay()
 			f.startDial(ctx, Request{Target: s.target, Number: s.number, Datagrams: s.datagrams, OwnClient: s.ownClient, Visitor: s.visitor}, next.Upstream, results)
 		}
@@ -136,7 +136,7 @@ func (s *upstreamSearch) recordFailure(o dialResult) {
 // startDial tries an upstream in the background. The attempt continues after ctx ends, so that later clients benefit from its result.
 func (f *Forwarder) startDial(ctx context.Context, req Request, u routing.Upstream, results chan<- dialResult) {
 	req.Node, req.Insist = u.Node, u.LastResort
-	f.goBackground(func() {
+	f.runInBackground(func() {
 		o := dialResult{upstream: u}
 		o.stream, o.err = f.connectToUpstream(u, req)
 		select {
@@ -150,11 +150,11 @@ func (f *Forwarder) startDial(ctx context.Context, req Request, u routing.Upstre
 }
 
 func (f *Forwarder) connectToUpstream(u routing.Upstream, req Request) (stream Stream, err error) {
-	p, began := f.peer(u.Node), time.Now()
+	p, began := f.peerByID(u.Node), time.Now()
 	switch {
 	case u.Node == f.table.Load().Node:
 		var c net.Conn
-		if c, err = f.dialLocal(f.life, u, req); err != nil {
+		if c, err = f.dialLocalUpstream(f.life, u, req); err != nil {
 			return nil, err
 		}
 		f.counts.local.Add(1)
@@ -162,8 +162,8 @@ func (f *Forwarder) connectToUpstream(u routing.Upstream, req Request) (stream S
 	case f.cfg.Mesh != nil:
 		stream, err = f.cfg.Mesh(f.life, req)
 	default:
-		var l *link
-		if l, err = p.open(f.life, req); err == nil && req.Datagrams {
+		var l *proxyTLSLink
+		if l, err = p.openConnection(f.life, req); err == nil && req.Datagrams {
 			l.setAckTimeout(flowAckTimeout)
 		}
 		stream = Plain{l}
@@ -188,7 +188,7 @@ func (f *Forwarder) DialUpstream(ctx context.Context, target routing.Target, u r
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	_, offered := f.table.Load().upstreamOnNode(target, u.Node)
-	defer f.resetWhenForbidden(func(t *indexedTable) bool {
+	defer f.resetWhenForbidden(func(t *indexedRoutingTable) bool {
 		_, stays := t.upstreamOnNode(target, u.Node)
 		return offered && !stays || t.mustResetConns(target, u.Node)
 	}, func() { giveUp(errUpstreamRemoved) })()
@@ -202,9 +202,9 @@ func (f *Forwarder) DialUpstream(ctx context.Context, target routing.Target, u r
 			return nil, o.err
 		}
 		c := o.stream.(Plain).Conn
-		if l, ok := c.(*link); ok {
+		if l, ok := c.(*proxyTLSLink); ok {
 			disproved := f.table.Load().isPresumedDead(target, u.Node) // the node has just answered, so the table is wrong; it may stay wrong while no agent runs
-			l.onClose.Store(new(f.resetWhenForbidden(func(t *indexedTable) bool {
+			l.onClose.Store(new(f.resetWhenForbidden(func(t *indexedRoutingTable) bool {
 				return t.mustResetConns(target, u.Node) || !disproved && t.isPresumedDead(target, u.Node)
 			}, l.Reset)))
 		}
@@ -212,10 +212,10 @@ func (f *Forwarder) DialUpstream(ctx context.Context, target routing.Target, u r
 	}
 }
 
-// dialLocal connects to this node's own upstream, and then checks that the table still lists it. The agent removes an instance from its address only
+// dialLocalUpstream connects to this node's own upstream, and then checks that the table still lists it. The agent removes an instance from its address only
 // after the table has dropped it, so the connection cannot be left waiting at an address without an instance.
-func (f *Forwarder) dialLocal(ctx context.Context, u routing.Upstream, req Request) (net.Conn, error) {
-	if req.isForSyncer() {
+func (f *Forwarder) dialLocalUpstream(ctx context.Context, u routing.Upstream, req Request) (net.Conn, error) {
+	if req.isForMirrorSyncer() {
 		return syncer.Dial(f.cfg.Dir, req.Target.System)
 	}
 	if req.Target.Port == routing.AnyPort {
@@ -241,7 +241,7 @@ func (f *Forwarder) dialAddress(ctx context.Context, address string, req Request
 	if (req.Sibling != 0 || req.Visitor.IsValid()) && !req.Datagrams {
 		entry := handoff.Entry{Address: address, Index: req.Sibling.Index(), Visitor: req.Visitor}
 		if req.Sibling == 0 {
-			entry.Index = rand.Int() // any instance will do
+			entry.Index = rand.Int() // no particular instance is wanted, so any instance of the service will do
 		}
 		if c, err := handoff.Enter(f.cfg.Dir, entry); err == nil {
 			return c, nil

@@ -44,7 +44,7 @@ type Request struct {
 	clientTag uint32 // set by the receiving node; see routing.NodeTag
 }
 
-func (r Request) isForSyncer() bool { return r.Target == routing.SyncTarget(r.Target.System) }
+func (r Request) isForMirrorSyncer() bool { return r.Target == routing.SyncTarget(r.Target.System) }
 
 // Refusal is the reason why a node rejected a Request. The texts of the constants below are part of the wire protocol.
 type Refusal string
@@ -58,8 +58,8 @@ const (
 	errMeshUnreachable     Refusal = "the mesh does not reach the node"
 )
 
-// noInstancePrefix starts the refusal of a request for a route that the node does not serve.
-const noInstancePrefix = "no instance of "
+// noInstanceRefusalPrefix starts the refusal of a request for a route that the node does not serve.
+const noInstanceRefusalPrefix = "no instance of "
 
 func (r Refusal) Error() string { return string(r) }
 
@@ -107,7 +107,7 @@ func ParseRequest(line string) (Request, error) {
 	if sibling, err := strconv.ParseUint(v.Get("sibling"), 10, 16); err == nil {
 		r.Sibling = routing.Sibling(sibling)
 	}
-	r.Visitor, _ = netip.ParseAddr(v.Get("visitor")) // most requests have no such key
+	r.Visitor, _ = netip.ParseAddr(v.Get("visitor")) // most requests have no key "from"
 	if from, err := netip.ParseAddrPort(v.Get("from")); err == nil {
 		to, _ := netip.ParseAddrPort(v.Get("to")) // if "to" is invalid, the source port alone is enough to answer
 		r.Question = routing.Connection{From: from, To: to, Datagrams: r.Datagrams}

@@ -16,7 +16,7 @@ import (
 // It is a hash and not an address, so a client can select only among the route's instances.
 type instanceID uint64
 
-const cookieValueRadix = 36
+const affinityCookieRadix = 36
 
 func hashOf(parts ...any) uint64 {
 	sum := sha256.Sum256(fmt.Appendln(nil, parts...))
@@ -33,14 +33,14 @@ func affinityCookieName(t routing.Target) string {
 }
 
 // chooseBackend picks which of the rule's services gets the request. With session affinity, a client keeps the same service as long as it runs.
-func (x *exchange) chooseBackend(r *pathRule, s *upstreamSelection) {
+func (x *httpExchange) chooseBackend(r *pathRule, s *upstreamSelection) {
 	dialer := x.server.balancer.dialer
 	s.affinity, s.target, s.pinned = r.Affinity, routing.Target{}, 0
 	switch r.Affinity {
 	case state.AffinityCookie:
 		s.target, s.pinned = backendByCookie(r.liveBackends(dialer), x.request)
 	case state.AffinityAddress:
-		s.target = backendByHash(r.liveBackends(dialer), hashOf(clientKey(s.client)))
+		s.target = backendByHash(r.liveBackends(dialer), hashOf(clientAddressForQuota(s.client)))
 	}
 	if s.target.Service == "" {
 		s.target = r.nextBackend(dialer)
@@ -49,13 +49,13 @@ func (x *exchange) chooseBackend(r *pathRule, s *upstreamSelection) {
 }
 
 func (r *pathRule) liveBackends(dialer routing.Dialer) []routing.Backend {
-	return slices.DeleteFunc(slices.Clone(r.Backends), func(b routing.Backend) bool { return isStopped(dialer, b.Target) })
+	return slices.DeleteFunc(slices.Clone(r.Backends), func(b routing.Backend) bool { return isServiceStopped(dialer, b.Target) })
 }
 
 func backendByCookie(backends []routing.Backend, r *http.Request) (routing.Target, instanceID) {
 	for _, b := range backends {
 		if cookie, err := r.Cookie(affinityCookieName(b.Target)); err == nil {
-			id, _ := strconv.ParseUint(cookie.Value, cookieValueRadix, 64) // a malformed cookie simply matches no instance
+			id, _ := strconv.ParseUint(cookie.Value, affinityCookieRadix, 64) // a malformed cookie simply matches no instance
 			return b.Target, instanceID(id)
 		}
 	}
@@ -81,17 +81,17 @@ func (s *upstreamSelection) affinityRank(u routing.Upstream, otherwise int) int 
 	const toInt32 = 33
 	switch id := instanceIDOf(u.Node, u.Sibling); {
 	case s.affinity == state.AffinityAddress:
-		return int(hashOf(clientKey(s.client), id) >> toInt32)
+		return int(hashOf(clientAddressForQuota(s.client), id) >> toInt32)
 	case s.pinned == id:
 		return -1
 	case s.pinned != 0:
-		return int(hashOf(clientKey(s.client), s.pinned, id) >> toInt32)
+		return int(hashOf(clientAddressForQuota(s.client), s.pinned, id) >> toInt32)
 	}
 	return otherwise
 }
 
 // setAffinityCookie sets the cookie only when the instance has changed, because caches do not store a response that sets a cookie.
-func (x *exchange) setAffinityCookie(s *upstreamSelection) {
+func (x *httpExchange) setAffinityCookie(s *upstreamSelection) {
 	if s.affinity != state.AffinityCookie {
 		return
 	}
@@ -100,7 +100,7 @@ func (x *exchange) setAffinityCookie(s *upstreamSelection) {
 	if id == s.pinned {
 		return
 	}
-	cookie := http.Cookie{Name: affinityCookieName(s.target), Value: strconv.FormatUint(uint64(id), cookieValueRadix), Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode}
+	cookie := http.Cookie{Name: affinityCookieName(s.target), Value: strconv.FormatUint(uint64(id), affinityCookieRadix), Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode}
 	if x.client.https { // SameSite=None is safe because the cookie grants no access, and needed because another site's page may poll this site
 		cookie.Secure, cookie.SameSite = true, http.SameSiteNoneMode
 	}

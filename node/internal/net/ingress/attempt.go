@@ -25,7 +25,7 @@ type upstreamAttempt struct {
 	releaseSlot func() // frees the request's slot under max_requests; nil without that limit
 }
 
-func (a *upstreamAttempt) freeSlot() {
+func (a *upstreamAttempt) freeRequestSlot() {
 	if a.releaseSlot != nil {
 		a.releaseSlot()
 	}
@@ -75,8 +75,8 @@ func (b attemptFailure) retryPolicy() retryPolicy {
 }
 
 // sendWithRetries sends a request to an instance. It retries only if processing the request twice can do no harm.
-func (x *exchange) sendWithRetries(r *http.Request, s *upstreamSelection, connect func(context.Context, *upstreamSelection) (*upstreamAttempt, error)) (*http.Response, error) {
-	if s.outside != "" && !addLoopMarker(r.Header) {
+func (x *httpExchange) sendWithRetries(r *http.Request, s *upstreamSelection, connect func(context.Context, *upstreamSelection) (*upstreamAttempt, error)) (*http.Response, error) {
+	if s.outside != "" && !addCDNLoopHeader(r.Header) {
 		return nil, errLoop
 	}
 	b, ctx := x.server.balancer, r.Context()
@@ -88,7 +88,7 @@ func (x *exchange) sendWithRetries(r *http.Request, s *upstreamSelection, connec
 		x.wait.markConnected()
 		s.node = a.pool.node
 		if s.mayWrite {
-			x.noteWrite()
+			x.recordPossibleMirrorWrite()
 		}
 		writes, began := a.socket.writes.Load(), time.Now()
 		var response *http.Response
@@ -100,14 +100,14 @@ func (x *exchange) sendWithRetries(r *http.Request, s *upstreamSelection, connec
 		}
 		broke := attemptFailure{
 			unsent:     a.socket.writes.Load() == writes && !x.upload.touched.Load(),
-			repeatable: s.repeatable, socketErr: a.socket.firstError(), replaced: !b.isStillRouted(a.upstreamConn), resetBefore: resetBefore,
+			repeatable: s.repeatable, socketErr: a.socket.firstError(), replaced: !b.isUpstreamStillInRoute(a.upstreamConn), resetBefore: resetBefore,
 			racedIdleClose: a.reused && time.Since(began) < b.limits.crossing+a.dialTook,
 		}
 		resetBefore = resetBefore || broke.wasReset() && !a.reused
 		switch broke.retryPolicy() {
 		case retryNever:
 		case retrySameInstance:
-			if a, err = b.redial(ctx, x.upstream.Swap(nil)); err == nil {
+			if a, err = b.redialSameInstance(ctx, x.upstream.Swap(nil)); err == nil {
 				s.failedNodes = append(s.failedNodes, s.node)
 			}
 		case retryAnyInstance:
@@ -120,13 +120,13 @@ func (x *exchange) sendWithRetries(r *http.Request, s *upstreamSelection, connec
 	return nil, err
 }
 
-func (b *balancer) isStillRouted(c *upstreamConn) bool {
-	route, _, _ := b.route(c.pool.destination)
+func (b *balancer) isUpstreamStillInRoute(c *upstreamConn) bool {
+	route, _, _ := b.route(c.pool.upstreamDestination)
 	return slices.ContainsFunc(route.Upstreams, c.isConnectedTo)
 }
 
-// redial replaces an attempt with a new connection to the same instance. It fails if that instance has crashed.
-func (b *balancer) redial(ctx context.Context, old *upstreamAttempt) (*upstreamAttempt, error) {
+// redialSameInstance replaces an attempt with a new connection to the same instance. It fails if that instance has crashed.
+func (b *balancer) redialSameInstance(ctx context.Context, old *upstreamAttempt) (*upstreamAttempt, error) {
 	b.mu.Lock()
 	old.pool.inFlight++
 	b.mu.Unlock()
@@ -136,7 +136,7 @@ func (b *balancer) redial(ctx context.Context, old *upstreamAttempt) (*upstreamA
 	u.MustListen = true
 	c, err := b.dial(ctx, old.pool, u)
 	if err != nil {
-		old.freeSlot()
+		old.freeRequestSlot()
 		return nil, err
 	}
 	return &upstreamAttempt{upstreamConn: c, releaseSlot: old.releaseSlot}, nil
@@ -144,7 +144,7 @@ func (b *balancer) redial(ctx context.Context, old *upstreamAttempt) (*upstreamA
 
 // roundTrip keeps a request that holds a max_requests slot running after its client has left. Few programs notice a closed connection, so only the
 // response shows that the instance has room for the next request.
-func (x *exchange) roundTrip(a *upstreamAttempt, r *http.Request) (*http.Response, error) {
+func (x *httpExchange) roundTrip(a *upstreamAttempt, r *http.Request) (*http.Response, error) {
 	if a.releaseSlot == nil || a.pool.h2c || x.ctx.Err() != nil { // HTTP/2 servers do notice a cancelled request, and stop their work
 		return a.RoundTrip(r)
 	}
@@ -175,7 +175,7 @@ func (x *exchange) roundTrip(a *upstreamAttempt, r *http.Request) (*http.Respons
 	return nil, x.ctx.Err()
 }
 
-func (x *exchange) releaseUpstream() {
+func (x *httpExchange) releaseUpstream() {
 	if a := x.upstream.Swap(nil); a != nil {
 		x.server.balancer.finishAttempt(a)
 	}
@@ -184,7 +184,7 @@ func (x *exchange) releaseUpstream() {
 // finishAttempt releases the connection before the slot, so that the next queued request can reuse the connection.
 func (b *balancer) finishAttempt(a *upstreamAttempt) {
 	b.release(a.upstreamConn)
-	a.freeSlot()
+	a.freeRequestSlot()
 }
 
 func (c *upstreamConn) isConnectedTo(u routing.Upstream) bool {

@@ -18,8 +18,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// maxAuthBodyBytes is how much of a successful forward-auth response is read and discarded, so that its connection can be reused.
-const maxAuthBodyBytes = 64 << 10
+// maxForwardAuthBodyBytes is how much of a successful forward-auth response is read and discarded, so that its connection can be reused.
+const maxForwardAuthBodyBytes = 64 << 10
 
 var (
 	// commonIdentityHeaders are set by popular authentication servers. A service may trust them even if the configuration lists none.
@@ -35,7 +35,7 @@ var (
 
 // dropIdentityHeaders removes the headers that only the authentication server may set. Authorization and Cookie stay, because clients send them; they
 // may be replaced later.
-func (x *exchange) dropIdentityHeaders(h http.Header) {
+func (x *httpExchange) dropIdentityHeaders(h http.Header) {
 	if len(x.site.AuthHeaders) == 0 && !slices.ContainsFunc(x.site.rules, func(r *pathRule) bool { return r.Auth != nil }) {
 		return
 	}
@@ -48,15 +48,15 @@ func (x *exchange) dropIdentityHeaders(h http.Header) {
 
 // authenticate asks the forward-auth server of each matching rule, the longest path prefix last. If a server denies the request, its response has
 // been sent to the client.
-func (x *exchange) authenticate() (admitted bool, _ *requestError) {
+func (x *httpExchange) authenticate() (admitted bool, _ *requestError) {
 	var last *state.ForwardAuth
 	for _, guard := range slices.Backward(x.match.guards) {
 		if guard.Auth == nil || reflect.DeepEqual(guard.Auth, last) {
 			continue
 		}
 		last = guard.Auth
-		switch q := (authRequest{exchange: x, auth: guard.Auth, login: guard.Login}); {
-		case !x.tryStartWaiting():
+		switch q := (forwardAuthRequest{exchange: x, auth: guard.Auth, login: guard.Login}); {
+		case !x.tryAcquireWaitingQuota():
 			return false, errOverloaded
 		case q.isAllowed():
 		case x.entry.Status == 0:
@@ -70,13 +70,13 @@ func (x *exchange) authenticate() (admitted bool, _ *requestError) {
 	return true, nil
 }
 
-type authRequest struct {
-	exchange *exchange
+type forwardAuthRequest struct {
+	exchange *httpExchange
 	auth     *state.ForwardAuth
 	login    *routing.Login
 }
 
-func (q authRequest) isAllowed() (admitted bool) {
+func (q forwardAuthRequest) isAllowed() (admitted bool) {
 	x := q.exchange
 	ctx, cancel := context.WithTimeout(x.ctx, x.server.limits.auth)
 	defer cancel()
@@ -91,7 +91,7 @@ func (q authRequest) isAllowed() (admitted bool) {
 	return admitted
 }
 
-func (q authRequest) rewrite(r *httputil.ProxyRequest) {
+func (q forwardAuthRequest) rewrite(r *httputil.ProxyRequest) {
 	x, out := q.exchange, r.Out
 	x.setForwardedHeaders(out.Header)
 	for _, name := range headersNotSentToAuth {
@@ -110,19 +110,19 @@ func (q authRequest) rewrite(r *httputil.ProxyRequest) {
 		out.Host = strings.TrimSuffix(q.auth.Upstream, map[bool]string{false: ":80", true: ":443"}[q.auth.HTTPS])
 	}
 	path, query, _ := strings.Cut(q.auth.URI, "?")
-	*out.URL = url.URL{Scheme: "http", Host: out.Host, Path: unescape(path), RawPath: path, RawQuery: query}
+	*out.URL = url.URL{Scheme: "http", Host: out.Host, Path: unescapeLeniently(path), RawPath: path, RawQuery: query}
 }
 
 // RoundTrip returns a response only if it is a denial (3xx or 4xx) to pass on to the client. Only a 2xx status yields errAuthAllowed.
-func (q authRequest) RoundTrip(r *http.Request) (*http.Response, error) {
+func (q forwardAuthRequest) RoundTrip(r *http.Request) (*http.Response, error) {
 	x := q.exchange
 	target := routing.Target{System: x.site.System, Service: q.auth.Service, Port: q.auth.Port}
-	s := upstreamSelection{destination: destination{target: target, outside: q.auth.Upstream, https: q.auth.HTTPS}, quotaAccount: x.holder}
+	s := upstreamSelection{upstreamDestination: upstreamDestination{target: target, outside: q.auth.Upstream, https: q.auth.HTTPS}, quotaAccount: x.holder}
 	if l := q.login; l != nil {
 		s.target = routing.Target{System: l.System, Service: l.Service, Port: cmp.Or(l.Port, routing.AnyPort)}
 		s.number = l.Number
 	}
-	response, err := x.sendWithRetries(r, &s, x.server.balancer.connect)
+	response, err := x.sendWithRetries(r, &s, x.server.balancer.connectToInstance)
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +133,7 @@ func (q authRequest) RoundTrip(r *http.Request) (*http.Response, error) {
 	if response.StatusCode < http.StatusOK || response.StatusCode >= http.StatusMultipleChoices {
 		return nil, errAuthFailed
 	}
-	_, _ = io.CopyN(io.Discard, response.Body, maxAuthBodyBytes)
+	_, _ = io.CopyN(io.Discard, response.Body, maxForwardAuthBodyBytes)
 	if x.identity == nil {
 		x.identity = http.Header{}
 	}

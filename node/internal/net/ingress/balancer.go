@@ -18,8 +18,8 @@ import (
 
 const (
 	dialTimeout = 10 * time.Second
-	// unreachablePenalty is how long an upstream that could not be reached is ranked after the others.
-	unreachablePenalty = 3 * time.Second
+	// unreachablePenaltyPeriod is how long an upstream that could not be reached is ranked after the others.
+	unreachablePenaltyPeriod = 3 * time.Second
 	// unknownRouteWait is how long a request waits for a missing route, because a site may be configured just before the routing table.
 	unknownRouteWait = time.Second
 	minRedialDelay   = 25 * time.Millisecond
@@ -30,7 +30,7 @@ type balancer struct {
 	dialer  routing.Dialer
 	limits  limits
 	held    *fairQuota
-	queues  slotQueues
+	queues  requestSlotQueues
 	log     *slog.Logger
 	warning rate.Sometimes // rate-limits the warnings, because any client can trigger one
 
@@ -41,12 +41,12 @@ type balancer struct {
 
 func newBalancer(dialer routing.Dialer, l limits, log *slog.Logger) *balancer {
 	return &balancer{dialer: dialer, limits: l, log: log, warning: rate.Sometimes{Interval: time.Second}, held: newFairQuota(l.held),
-		pools: map[poolKey]*connPool{}, queues: slotQueues{all: map[queueKey]*slotQueue{}}}
+		pools: map[poolKey]*connPool{}, queues: requestSlotQueues{all: map[requestSlotQueueKey]*requestSlotQueue{}}}
 }
 
 // upstreamSelection holds one request's requirements for an instance, and what the request has tried so far.
 type upstreamSelection struct {
-	destination
+	upstreamDestination
 	quotaAccount
 	affinity    state.Affinity
 	pinned      instanceID // the instance named by the client's affinity cookie; 0 if there is none
@@ -64,11 +64,11 @@ type upstreamSelection struct {
 	outage      bool // the request has found the service unreachable at least once
 }
 
-// connect returns a connection with room for one request; the caller must release it. If no instance is reachable but one is expected, connect waits.
-func (b *balancer) connect(ctx context.Context, s *upstreamSelection) (*upstreamAttempt, error) {
+// connectToInstance returns a connection with room for one request; the caller must release it. If no instance is reachable but one is expected, connect waits.
+func (b *balancer) connectToInstance(ctx context.Context, s *upstreamSelection) (*upstreamAttempt, error) {
 	var heldSince time.Time
 	for pause := minRedialDelay; ; pause = min(2*pause, maxRedialDelay) {
-		route, known, changed := b.route(s.destination)
+		route, known, changed := b.route(s.upstreamDestination)
 		s.exclusive = route.Exclusive
 		if s.affinity != "" || s.maxRequests > 0 {
 			route.Upstreams = route.EachInstance()
@@ -110,7 +110,7 @@ func (b *balancer) tryUpstreams(ctx context.Context, s *upstreamSelection, upstr
 	for len(upstreams) > 0 && ctx.Err() == nil {
 		a, choice := &upstreamAttempt{}, upstreams
 		if s.maxRequests > 0 {
-			u, release, err := b.takeSlot(ctx, s, upstreams, changed)
+			u, release, err := b.acquireRequestSlot(ctx, s, upstreams, changed)
 			if err != nil {
 				return nil, err
 			}
@@ -128,7 +128,7 @@ func (b *balancer) tryUpstreams(ctx context.Context, s *upstreamSelection, upstr
 			a.upstreamConn = c
 			return a, nil
 		}
-		a.freeSlot()
+		a.freeRequestSlot()
 		upstreams = slices.DeleteFunc(slices.Clone(upstreams), func(u routing.Upstream) bool { return u == choice[i] })
 	}
 	return nil, nil
@@ -143,7 +143,7 @@ func (b *balancer) pickUpstream(s *upstreamSelection, upstreams []routing.Upstre
 	var bestPool *connPool
 	var bestRank upstreamRank
 	for i, u := range upstreams {
-		p := b.poolFor(poolKey{s.destination, u.Node, u.Sibling})
+		p := b.poolFor(poolKey{s.upstreamDestination, u.Node, u.Sibling})
 		r := s.rank(i, u, p.inFlight, now.Before(p.avoidUntil))
 		switch order := r.compare(bestRank); {
 		case i == 0 || order < 0:

@@ -73,7 +73,7 @@ func (b *spoolBudget) newBlockStore(h quotaAccount) *blockStore {
 		return nil
 	}
 	s := &blockStore{budget: b, holder: h, inMemory: 1}
-	if !s.growMemory() {
+	if !s.addMemoryBlock() {
 		s.close()
 		return nil
 	}
@@ -83,17 +83,17 @@ func (b *spoolBudget) newBlockStore(h quotaAccount) *blockStore {
 // allocate returns an empty block, or nil if the budget has no room.
 func (s *blockStore) allocate() *spoolBlock {
 	switch {
-	case len(s.freeMemory) > 0, s.inMemory <= maxMemoryBlocks && s.growMemory():
-		return pop(&s.freeMemory)
-	case !s.diskFailed && (len(s.freeDisk) > 0 || s.growFile()):
-		return pop(&s.freeDisk)
-	case s.onDisk < s.budget.memory.limit && s.growMemory(): // fall back to memory only for a small body; it would hardly help a large one
-		return pop(&s.freeMemory)
+	case len(s.freeMemory) > 0, s.inMemory <= maxMemoryBlocks && s.addMemoryBlock():
+		return popBlock(&s.freeMemory)
+	case !s.diskFailed && (len(s.freeDisk) > 0 || s.addFileBlock()):
+		return popBlock(&s.freeDisk)
+	case s.onDisk < s.budget.memory.limit && s.addMemoryBlock(): // fall back to memory only for a small body; it would hardly help a large one
+		return popBlock(&s.freeMemory)
 	}
 	return nil
 }
 
-func pop(blocks *[]*spoolBlock) *spoolBlock {
+func popBlock(blocks *[]*spoolBlock) *spoolBlock {
 	b := (*blocks)[0]
 	*blocks = (*blocks)[1:]
 	return b
@@ -107,7 +107,7 @@ func (s *blockStore) recycle(b *spoolBlock) {
 	}
 }
 
-func (s *blockStore) growMemory() bool {
+func (s *blockStore) addMemoryBlock() bool {
 	if !s.budget.memory.tryAcquire(s.holder) {
 		return false
 	}
@@ -116,7 +116,7 @@ func (s *blockStore) growMemory() bool {
 	return true
 }
 
-func (s *blockStore) growFile() bool {
+func (s *blockStore) addFileBlock() bool {
 	if s.onDisk%blocksPerDiskCheck == 0 && !s.budget.diskHasRoom() {
 		return false
 	}

@@ -8,7 +8,7 @@ import (
 
 // requestBody counts and limits the bytes that the client sends. The HTTP transport or a spool reads it from another goroutine.
 type requestBody struct {
-	exchange *exchange
+	exchange *httpExchange
 	source   io.Reader
 	limit    int64
 	ended    atomic.Bool

@@ -43,8 +43,8 @@ func (s *Server) SetCertificates(all []routing.Certificate) error {
 // SetChallenges replaces the responses to ACME HTTP-01 challenges.
 func (s *Server) SetChallenges(all []routing.Challenge) { s.challenges.Store(&all) }
 
-// challengeAnswer returns the response to the ACME challenge at path. It returns "" for unknown tokens, which may be a service's own challenges.
-func (s *Server) challengeAnswer(path string) string {
+// acmeChallengeResponse returns the response to the ACME challenge at path. It returns "" for unknown tokens, which may be a service's own challenges.
+func (s *Server) acmeChallengeResponse(path string) string {
 	if token, ok := strings.CutPrefix(path, routing.ChallengePath); ok {
 		for _, c := range *s.challenges.Load() {
 			if c.Token == token {

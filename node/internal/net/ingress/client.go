@@ -18,7 +18,7 @@ type connOrigin struct {
 	sender  func() routing.Sender // identifies the service that opened the connection, if any; looked up at the first call
 }
 
-func (s *Server) newOrigin(c routing.Connection) connOrigin {
+func (s *Server) newConnOrigin(c routing.Connection) connOrigin {
 	return connOrigin{peer: c.From.Addr(), sender: sync.OnceValue(func() routing.Sender { return s.senders.Sender(s.running, c) })}
 }
 
@@ -48,22 +48,22 @@ func (s *site) identifyClient(from connOrigin, h http.Header) clientInfo {
 	// Each proxy appends its peer's address, so read from the right: everything left of the first untrusted address may be forged.
 	for hops := strings.Join(h["X-Forwarded-For"], ","); hops != "" && prefixesContain(s.TrustedProxies, c.address); {
 		var hop string
-		hops, hop = cutLast(hops)
-		c.address = parseHop(hop)
+		hops, hop = cutLastListItem(hops)
+		c.address = parseForwardedForEntry(hop)
 	}
-	if _, scheme := cutLast(strings.Join(h["X-Forwarded-Proto"], ",")); scheme != "" {
+	if _, scheme := cutLastListItem(strings.Join(h["X-Forwarded-Proto"], ",")); scheme != "" {
 		c.https = strings.EqualFold(scheme, "https") || strings.EqualFold(scheme, "wss")
 	}
 	return c
 }
 
-func cutLast(list string) (rest, last string) {
+func cutLastListItem(list string) (rest, last string) {
 	i := strings.LastIndexByte(list, ',')
 	return list[:max(i, 0)], strings.TrimSpace(list[i+1:])
 }
 
-// parseHop parses one X-Forwarded-For entry. An invalid entry yields 0.0.0.0 and not the proxy's own address, which might be on an allow list.
-func parseHop(text string) netip.Addr {
+// parseForwardedForEntry parses one X-Forwarded-For entry. An invalid entry yields 0.0.0.0 and not the proxy's own address, which might be on an allow list.
+func parseForwardedForEntry(text string) netip.Addr {
 	a, err := netip.ParseAddr(text)
 	if err != nil {
 		withPort, err := netip.ParseAddrPort(text)
@@ -85,7 +85,7 @@ func (c clientInfo) dropUntrustedHeaders(h http.Header) {
 	for written := range h {
 		name := normalizeHeaderName(written)
 		isVouchedFor := c.headersTrusted && written == name
-		if isAlwaysDropped(name) || isProxyHeader(name) && !isVouchedFor {
+		if isAlwaysDroppedHeader(name) || isProxyHeader(name) && !isVouchedFor {
 			delete(h, written)
 		}
 	}
@@ -112,9 +112,9 @@ func normalizeHeaderName(name string) string {
 	}, name))
 }
 
-// isAlwaysDropped reports whether a header is dangerous and passes through trusted proxies unchecked. X-Original-Url and X-Rewrite-Url override the
+// isAlwaysDroppedHeader reports whether a header is dangerous and passes through trusted proxies unchecked. X-Original-Url and X-Rewrite-Url override the
 // path that was authorised, and Proxy becomes the variable HTTP_PROXY.
-func isAlwaysDropped(name string) bool {
+func isAlwaysDroppedHeader(name string) bool {
 	return name == "Forwarded" || name == "X-Original-Url" || name == "X-Rewrite-Url" || name == "Proxy"
 }
 

@@ -13,13 +13,13 @@ var withCompression = sync.OnceValue(func() func(http.Handler) http.HandlerFunc 
 	return wrap
 })
 
-// respond calls write to produce the response, and compresses it if the matched rule asks for that.
-func (x *exchange) respond(write func(http.ResponseWriter)) {
+// respondWithCompression calls write to produce the response, and compresses it if the matched rule asks for that.
+func (x *httpExchange) respondWithCompression(write func(http.ResponseWriter)) {
 	if !x.match.rule.Compress {
 		write(x)
 		return
 	}
-	w := &compressingWriter{exchange: x}
+	w := &compressingWriter{httpExchange: x}
 	defer w.release()
 	withCompression()(http.HandlerFunc(func(encoder http.ResponseWriter, _ *http.Request) {
 		x.Header().Del("Vary") // gzhttp sets Vary before it knows whether the response is compressible
@@ -30,7 +30,7 @@ func (x *exchange) respond(write func(http.ResponseWriter)) {
 
 // compressingWriter sends only compressible responses through gzhttp, which would delay the headers of an event stream until its first byte.
 type compressingWriter struct {
-	*exchange
+	*httpExchange
 	encoder http.ResponseWriter
 	encodes bool
 }
@@ -42,19 +42,21 @@ func (c *compressingWriter) WriteHeader(status int) {
 		}
 		c.encodes = c.server.compressing.tryAcquire(c.holder)
 	}
-	c.next().WriteHeader(status)
+	c.targetWriter().WriteHeader(status)
 }
 
-func (c *compressingWriter) next() http.ResponseWriter {
+func (c *compressingWriter) targetWriter() http.ResponseWriter {
 	if c.encodes {
 		return c.encoder
 	}
-	return c.exchange
+	return c.httpExchange
 }
 
-func (c *compressingWriter) Write(b []byte) (int, error) { return c.next().Write(b) }
+func (c *compressingWriter) Write(b []byte) (int, error) { return c.targetWriter().Write(b) }
 
-func (c *compressingWriter) FlushError() error { return http.NewResponseController(c.next()).Flush() }
+func (c *compressingWriter) FlushError() error {
+	return http.NewResponseController(c.targetWriter()).Flush()
+}
 
 func (c *compressingWriter) release() {
 	if c.encodes {
@@ -62,7 +64,7 @@ func (c *compressingWriter) release() {
 	}
 }
 
-type gzipOutputWriter struct{ *exchange }
+type gzipOutputWriter struct{ *httpExchange }
 
 func (e gzipOutputWriter) WriteHeader(status int) {
 	if h := e.Header(); h.Get("Content-Encoding") != "" {
@@ -71,7 +73,7 @@ func (e gzipOutputWriter) WriteHeader(status int) {
 			h.Set("Etag", "W/"+tag) // a weak ETag, unlike one with a suffix, is still recognised by the service in If-None-Match
 		}
 	}
-	e.exchange.WriteHeader(status)
+	e.httpExchange.WriteHeader(status)
 }
 
 // Write drops the compression trailer that gzhttp appends to an aborted response. With it, the partial body would decode as if it were complete.
@@ -79,7 +81,7 @@ func (e gzipOutputWriter) Write(b []byte) (int, error) {
 	if err := e.ctx.Err(); err != nil {
 		return 0, err
 	}
-	return e.exchange.Write(b)
+	return e.httpExchange.Write(b)
 }
 
 // Flush implements http.Flusher, which gzhttp looks for. Its error can be ignored, because the next Write fails too.

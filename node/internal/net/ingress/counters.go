@@ -26,8 +26,8 @@ func newCounters() *requestCounters {
 	return &requestCounters{since: time.Now(), failures: map[accesslog.Failure]uint64{}}
 }
 
-// resetSeries creates a metric series for each site and service, and drops all others. Starting at zero lets a rate include the first request.
-func (c *requestCounters) resetSeries(sites []routing.Site) {
+// resetMetricSeries creates a metric series for each site and service, and drops all others. Starting at zero lets a rate include the first request.
+func (c *requestCounters) resetMetricSeries(sites []routing.Site) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	kept := map[metricSeriesKey]*accesslog.SiteStats{}
@@ -55,7 +55,7 @@ func (c *requestCounters) countRefusal(why accesslog.Failure) {
 	c.failures[why]++
 }
 
-func (c *requestCounters) count(e *accesslog.Entry, latency time.Duration) {
+func (c *requestCounters) countRequest(e *accesslog.Entry, latency time.Duration) {
 	bucket, _ := slices.BinarySearch(accesslog.LatencyBounds[:], latency)
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -17,8 +17,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// destination identifies an upstream service or server, and the protocol to use. Requests share connections only if their destinations are equal.
-type destination struct {
+// upstreamDestination identifies an upstream service or server, and the protocol to use. Requests share connections only if their destinations are equal.
+type upstreamDestination struct {
 	target  routing.Target
 	number  uint16 // the port number, used if target.Port is routing.AnyPort
 	outside string // HOST:PORT of a server outside the cluster, used instead of target
@@ -27,14 +27,14 @@ type destination struct {
 	tls     state.UpstreamTLS
 }
 
-func (b *balancer) route(d destination) (route routing.Route, known bool, changed <-chan struct{}) {
+func (b *balancer) route(d upstreamDestination) (route routing.Route, known bool, changed <-chan struct{}) {
 	if d.outside != "" {
 		return routing.Route{Upstreams: []routing.Upstream{{Address: d.outside}}}, true, nil
 	}
 	return b.dialer.Route(d.target)
 }
 
-func (b *balancer) dialDestination(ctx context.Context, d destination, u routing.Upstream) (c net.Conn, err error) {
+func (b *balancer) dialDestination(ctx context.Context, d upstreamDestination, u routing.Upstream) (c net.Conn, err error) {
 	host := d.target.Service
 	if d.outside == "" {
 		u.Number = d.number
@@ -80,8 +80,8 @@ func isPermanentTLSError(err error) bool {
 	return untrusted || noTLS || ok && op.Op == "remote error" // a TLS alert from the peer, which has no exported error type
 }
 
-// addLoopMarker adds a CDN-Loop entry (RFC 8586) to a request for an outside server. It returns false if the request is looping.
-func addLoopMarker(h http.Header) bool {
+// addCDNLoopHeader adds a CDN-Loop entry (RFC 8586) to a request for an outside server. It returns false if the request is looping.
+func addCDNLoopHeader(h http.Header) bool {
 	const header, mark, maxHops = "Cdn-Loop", "isonomia", 4
 	h.Add(header, mark)
 	return strings.Count(strings.Join(h[header], ","), mark) <= maxHops

@@ -13,8 +13,8 @@ const (
 	maxReadAhead        = 256 << 20
 )
 
-// isStream reports whether a response is an open-ended stream. Streams are not buffered, so that the sender feels the client's back-pressure.
-func isStream(r *http.Response) bool {
+// isOpenEndedStream reports whether a response is an open-ended stream. Streams are not buffered, so that the sender feels the client's back-pressure.
+func isOpenEndedStream(r *http.Response) bool {
 	media := strings.ToLower(r.Header.Get("Content-Type"))
 	return r.StatusCode == http.StatusSwitchingProtocols || strings.HasPrefix(media, "text/event-stream") ||
 		strings.HasPrefix(media, "application/grpc") || strings.HasPrefix(media, "multipart/x-mixed-replace")
@@ -32,19 +32,19 @@ type responseBody struct {
 	started    chan *spool // receives the spool that the timer started, or nil if the buffer budget is used up
 }
 
-func (x *exchange) newResponseBody(r *http.Response) *responseBody {
-	return &responseBody{source: upstreamBody{r.Body, x}, waitBudget: slowClientThreshold, maySpool: !isStream(r) && r.ContentLength <= maxReadAhead}
+func (x *httpExchange) newResponseBody(r *http.Response) *responseBody {
+	return &responseBody{source: upstreamBody{r.Body, x}, waitBudget: slowClientThreshold, maySpool: !isOpenEndedStream(r) && r.ContentLength <= maxReadAhead}
 }
 
 func (d *responseBody) Read(p []byte) (n int, err error) {
-	if d.stopTimer(); d.spool != nil {
+	if d.stopSlowClientTimer(); d.spool != nil {
 		n, err = d.spool.Read(p)
 	} else {
 		n, err = d.source.Read(p)
 	}
 	switch x := d.source.exchange; {
 	case err == nil && d.maySpool:
-		d.setTimer()
+		d.startSlowClientTimer()
 	case err != nil && err != io.EOF:
 		x.broken = true
 		x.cancel(errUpstreamFailed)
@@ -52,7 +52,7 @@ func (d *responseBody) Read(p []byte) (n int, err error) {
 	return n, err
 }
 
-func (d *responseBody) setTimer() {
+func (d *responseBody) startSlowClientTimer() {
 	d.lastReadAt = time.Now()
 	if d.timer != nil {
 		d.timer.Reset(d.waitBudget)
@@ -62,7 +62,7 @@ func (d *responseBody) setTimer() {
 	d.timer = time.AfterFunc(d.waitBudget, d.readAhead)
 }
 
-func (d *responseBody) stopTimer() {
+func (d *responseBody) stopSlowClientTimer() {
 	if d.lastReadAt.IsZero() {
 		return
 	}
@@ -83,7 +83,7 @@ func (d *responseBody) readAhead() {
 }
 
 func (d *responseBody) Close() error {
-	d.stopTimer()
+	d.stopSlowClientTimer()
 	d.spool.close()
 	return d.source.Close()
 }
@@ -91,7 +91,7 @@ func (d *responseBody) Close() error {
 // upstreamBody releases the connection to the instance as soon as the whole response has been read.
 type upstreamBody struct {
 	io.ReadCloser
-	exchange *exchange
+	exchange *httpExchange
 }
 
 func (b upstreamBody) Read(p []byte) (int, error) {

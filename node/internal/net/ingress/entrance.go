@@ -19,7 +19,7 @@ func (s *Server) SetUnbound(ports []state.Obstacle) { s.unbound.Store(&ports) }
 // SetLacking tells the server which hosts have a certificate in the cluster that this node does not have yet.
 func (s *Server) SetLacking(hosts []string) { s.lacking.Store(new(routing.KeyObstacles(hosts))) }
 
-func (x *exchange) replyHealth() {
+func (x *httpExchange) answerHealthCheck() {
 	index, status := x.server.sites.Load(), http.StatusOK
 	sites, host := index.all, ""
 	if found, name := index.find(x.entry.Host); found != nil {
@@ -36,7 +36,7 @@ func (x *exchange) replyHealth() {
 	x.reply(status, plainTextContentType, string(verdict)+"\n")
 }
 
-// CutOff returns an obstacle for each site whose health check fails because this node cannot reach the site's instances.
+// CutOff describes each site whose health check fails because this node cannot reach the site's instances.
 func (s *Server) CutOff(ctx context.Context) (obstacles []state.Obstacle) {
 	sites := s.sites.Load().all
 	verdicts := make([]routing.Entrance, len(sites))

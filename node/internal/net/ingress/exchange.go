@@ -23,8 +23,8 @@ const (
 	bodyDrainTimeout = time.Second
 )
 
-// exchange holds the state of one HTTP request and its response. It is also the http.ResponseWriter through which everything reaches the client.
-type exchange struct {
+// httpExchange holds the state of one HTTP request and its response. It is also the http.ResponseWriter through which everything reaches the client.
+type httpExchange struct {
 	server               *Server
 	request              *http.Request
 	writer               http.ResponseWriter
@@ -47,7 +47,7 @@ type exchange struct {
 	cookies  []string                        // Set-Cookie values to add to the response, whichever code writes it
 	upstream atomic.Pointer[upstreamAttempt] // atomic, because a spool's goroutine may release it
 	watchdog idleWatchdog
-	wait     upstreamWait
+	wait     upstreamWaitTimer
 	write    routing.Write // zero unless a service has received a request that may write to a mirrored disk
 	length   int64         // the Content-Length of the service's response, if it has one
 	broken   bool          // the response has begun, but cannot be completed
@@ -55,9 +55,9 @@ type exchange struct {
 	sent     atomic.Int64
 }
 
-func (s *Server) newExchange(w http.ResponseWriter, r *http.Request) *exchange {
+func (s *Server) newExchange(w http.ResponseWriter, r *http.Request) *httpExchange {
 	from, authority := r.Context().Value(connOriginKey{}).(*connOrigin), url.URL{Host: r.Host}
-	x := &exchange{server: s, request: r, writer: w, port: authority.Port(), client: clientInfo{address: from.peer, https: from.tls}}
+	x := &httpExchange{server: s, request: r, writer: w, port: authority.Port(), client: clientInfo{address: from.peer, https: from.tls}}
 	x.ctx, x.cancel = context.WithCancelCause(r.Context())
 	x.body.exchange, x.body.source, x.body.limit = x, r.Body, math.MaxInt64
 	x.entry = accesslog.Entry{
@@ -87,17 +87,17 @@ func (s *Server) newExchange(w http.ResponseWriter, r *http.Request) *exchange {
 	return x
 }
 
-func (x *exchange) responseController() *http.ResponseController {
+func (x *httpExchange) responseController() *http.ResponseController {
 	return http.NewResponseController(x.writer)
 }
 
 // hasUnreadBody reports whether unread body bytes of this HTTP/1 request block the next request on the connection.
-func (x *exchange) hasUnreadBody() bool {
+func (x *httpExchange) hasUnreadBody() bool {
 	return x.request.ProtoMajor == 1 && x.request.ContentLength != 0 && !x.body.ended.Load()
 }
 
 // finish sends the error response, if any, releases all resources and logs the request. panicked is the handler's recovered panic, or nil.
-func (x *exchange) finish(panicked any) {
+func (x *httpExchange) finish(panicked any) {
 	if panicked != nil {
 		x.broken = true
 		if err, _ := panicked.(error); !errors.Is(err, http.ErrAbortHandler) {
@@ -107,7 +107,7 @@ func (x *exchange) finish(panicked any) {
 	}
 	x.releaseUpstream()
 	x.upload.spool.close()
-	x.stopWaiting()
+	x.releaseWaitingQuota()
 	upgraded := x.entry.Status == http.StatusSwitchingProtocols
 	if cause, own := errors.AsType[*requestError](context.Cause(x.ctx)); x.entry.Status == 0 || x.broken || upgraded && own {
 		x.fail(cmp.Or(cause, errClientLeft))
@@ -126,7 +126,7 @@ func (x *exchange) finish(panicked any) {
 	}
 }
 
-func (x *exchange) fail(cause *requestError) {
+func (x *httpExchange) fail(cause *requestError) {
 	x.entry.Failure = cause.failure
 	if cause.failure == accesslog.Overloaded && x.entry.Service == "" {
 		x.entry.Service = x.intendedService()
@@ -141,24 +141,24 @@ func (x *exchange) fail(cause *requestError) {
 }
 
 // intendedService returns the service that a request would have gone to, had it not been refused first.
-func (x *exchange) intendedService() string {
+func (x *httpExchange) intendedService() string {
 	if x.site == nil || !strings.HasPrefix(x.entry.Path, "/") {
 		return ""
 	}
-	m, _ := x.site.match(x.entry.Path)
+	m, _ := x.site.matchPathRules(x.entry.Path)
 	if m.rule == nil || len(m.rule.Backends) == 0 {
 		return ""
 	}
 	return m.rule.nextBackend(x.server.balancer.dialer).Service
 }
 
-// tryStartWaiting counts the request in the quota of requests that wait for an upstream, and reports whether that quota had room.
-func (x *exchange) tryStartWaiting() bool {
+// tryAcquireWaitingQuota counts the request in the quota of requests that wait for an upstream, and reports whether that quota had room.
+func (x *httpExchange) tryAcquireWaitingQuota() bool {
 	x.isWaiting = x.isWaiting || x.server.waiting.tryAcquire(x.holder)
 	return x.isWaiting
 }
 
-func (x *exchange) stopWaiting() {
+func (x *httpExchange) releaseWaitingQuota() {
 	if x.isWaiting {
 		x.isWaiting = false
 		x.server.waiting.release(x.holder)
@@ -166,7 +166,7 @@ func (x *exchange) stopWaiting() {
 }
 
 // setFinalDeadlines limits the reads and writes that net/http does after the handler returns. Setting a deadline fails only on a closed connection.
-func (x *exchange) setFinalDeadlines() {
+func (x *httpExchange) setFinalDeadlines() {
 	control, now := x.responseController(), time.Now()
 	if x.request.ProtoMajor != 2 || x.sent.Load() > 0 && x.length >= 0 && !x.broken { // in HTTP/2, only unflushed data can block on the client
 		_ = control.SetWriteDeadline(now.Add(x.server.limits.client))
@@ -180,21 +180,21 @@ func (x *exchange) setFinalDeadlines() {
 	}
 }
 
-func (x *exchange) logAndCount() {
+func (x *httpExchange) logAndCount() {
 	e := x.entry
 	if e.Path == HealthPath && e.Failure == "" {
 		return
 	}
 	e.Time, e.Duration = e.Time.UTC(), time.Since(e.Time)
 	e.Client, e.RequestBytes, e.ResponseBytes = x.client.address, x.received.Load(), x.sent.Load()
-	x.server.counters.count(&e, x.latency)
+	x.server.counters.countRequest(&e, x.latency)
 	x.server.counters.recent.Count(&e, time.Now())
 	x.server.accessLog.Add(e)
 }
 
-func (x *exchange) Header() http.Header { return x.writer.Header() }
+func (x *httpExchange) Header() http.Header { return x.writer.Header() }
 
-func (x *exchange) WriteHeader(status int) {
+func (x *httpExchange) WriteHeader(status int) {
 	if status >= http.StatusOK {
 		h := x.Header()
 		x.beginResponse(status, h)
@@ -211,10 +211,10 @@ func (x *exchange) WriteHeader(status int) {
 	x.writer.WriteHeader(status)
 }
 
-func (x *exchange) beginResponse(status int, h http.Header) {
+func (x *httpExchange) beginResponse(status int, h http.Header) {
 	x.entry.Status, x.latency = status, time.Since(x.entry.Time)
 	x.watchdog.beginActivity(activityResponding)
-	x.stopWaiting()
+	x.releaseWaitingQuota()
 	h[requestIDHeader] = []string{x.entry.ID}
 	if altSvc := x.server.altSvc.Load(); altSvc != nil && x.entry.TLS && !x.client.viaTrustedProxy {
 		if h["Alt-Svc"] = []string{*altSvc}; x.port == "" {
@@ -235,7 +235,7 @@ func (x *exchange) beginResponse(status int, h http.Header) {
 }
 
 // Write flushes each part of a response of known length. ReverseProxy flushes responses of unknown length, and net/http flushes the last part.
-func (x *exchange) Write(b []byte) (int, error) {
+func (x *httpExchange) Write(b []byte) (int, error) {
 	x.watchdog.beginActivity(activityWriting)
 	defer x.watchdog.endActivity(activityWriting)
 	n, err := x.writer.Write(b)
@@ -249,7 +249,7 @@ func (x *exchange) Write(b []byte) (int, error) {
 	return n, err
 }
 
-func (x *exchange) FlushError() error {
+func (x *httpExchange) FlushError() error {
 	x.watchdog.beginActivity(activityWriting)
 	defer x.watchdog.endActivity(activityWriting)
 	return x.responseController().Flush()

@@ -199,7 +199,7 @@ func TestHeadersAreBounded(t *testing.T) {
 func TestOnlySilenceCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(Config{})
-		begin := func() *exchange {
+		begin := func() *httpExchange {
 			return s.newExchange(httptest.NewRecorder(), order().WithContext(context.WithValue(t.Context(), connOriginKey{}, &connOrigin{sender: func() routing.Sender { return routing.SenderMachine }})))
 		}
 		upload, stream := begin(), begin()

@@ -32,7 +32,7 @@ var extraMIMETypes = map[string]string{
 }
 
 // serveFile serves a static file from a deployed package. Every file is opened through an os.Root, so no name or symlink can escape the package.
-func (x *exchange) serveFile(r *pathRule) *requestError {
+func (x *httpExchange) serveFile(r *pathRule) *requestError {
 	if x.request.Method != http.MethodGet && x.request.Method != http.MethodHead {
 		return errReadOnly
 	}
@@ -64,13 +64,13 @@ func (x *exchange) serveFile(r *pathRule) *requestError {
 	// The ETag comes from the package's hash. Modification times would not work: after a rollback, the right file is the older one.
 	h.Set("Etag", fmt.Sprintf(`"%x"`, hashOf(tree, *r.Files, name)))
 	h.Set("Cache-Control", "no-cache")
-	x.respond(func(w http.ResponseWriter) { http.ServeContent(w, x.request, "", time.Time{}, file) })
+	x.respondWithCompression(func(w http.ResponseWriter) { http.ServeContent(w, x.request, "", time.Time{}, file) })
 	return nil
 }
 
 // fallbackFiles returns the files to try if the requested file is missing, in order of preference.
-func (x *exchange) fallbackFiles(r *pathRule, name string) (names []string) {
-	page, _ := x.site.match(x.entry.Path + pageExtension)
+func (x *httpExchange) fallbackFiles(r *pathRule, name string) (names []string) {
+	page, _ := x.site.matchPathRules(x.entry.Path + pageExtension)
 	isGuardedAlike := !slices.ContainsFunc(page.guards, func(g *pathRule) bool { return !slices.Contains(x.match.guards, g) })
 	if name != "." && !strings.HasSuffix(x.entry.Path, "/") && path.Base(name)+pageExtension != indexFile && isGuardedAlike {
 		names = append(names, name+pageExtension)
@@ -82,7 +82,7 @@ func (x *exchange) fallbackFiles(r *pathRule, name string) (names []string) {
 	return names
 }
 
-func (x *exchange) serveNotFound(pkg *os.Root, root string) *requestError {
+func (x *httpExchange) serveNotFound(pkg *os.Root, root string) *requestError {
 	page, _ := findFile(pkg, root, notFoundFile)
 	if page == nil {
 		return errNoFile
@@ -98,7 +98,7 @@ func (x *exchange) serveNotFound(pkg *os.Root, root string) *requestError {
 }
 
 // bypassesAccessRule reports whether an index page is also reachable under another path, whose access rule this request has not passed.
-func (x *exchange) bypassesAccessRule(served *pathRule, byDirectory bool) bool {
+func (x *httpExchange) bypassesAccessRule(served *pathRule, byDirectory bool) bool {
 	dir := strings.TrimSuffix(x.entry.Path, "/")
 	if !byDirectory {
 		dir = dir[:max(0, strings.LastIndexByte(dir, '/'))]
@@ -109,7 +109,7 @@ func (x *exchange) bypassesAccessRule(served *pathRule, byDirectory bool) bool {
 		return namesPage && r.Files != nil && (r.Auth != nil || len(r.Users)+len(r.Allow) > 0) && !same && !slices.Contains(x.match.guards, r)
 	}
 	return slices.ContainsFunc([]string{cmp.Or(dir, "/"), dir + "/", dir + "/" + indexFile}, func(other string) bool {
-		m, _ := x.site.match(other)
+		m, _ := x.site.matchPathRules(other)
 		return slices.ContainsFunc(m.guards, unpassed)
 	})
 }
@@ -120,7 +120,7 @@ func fileNameForPath(requested, prefix string) (name string, ok bool) {
 	segments := strings.Split(strings.TrimSuffix(requested, "/"), "/")
 	segments = segments[min(len(segments), 1+strings.Count(strings.TrimSuffix(prefix, "/"), "/")):]
 	for i, written := range segments {
-		segments[i] = unescape(written)
+		segments[i] = unescapeLeniently(written)
 		hidden := strings.HasPrefix(segments[i], ".") && segments[i] != ".well-known"
 		if hidden || written == "" || strings.ContainsAny(segments[i], "/\\\x00") {
 			return "", false
@@ -145,26 +145,26 @@ func findFile(pkg *os.Root, root, name string, substitutes ...string) (_ *os.Fil
 	dir, err := pkg.OpenRoot(root)
 	if err != nil {
 		if name == "." {
-			return openRegular(pkg, root), false
+			return openRegularFile(pkg, root), false
 		}
 		return nil, false
 	}
 	defer dir.Close()
-	if file := openRegular(dir, name); file != nil {
+	if file := openRegularFile(dir, name); file != nil {
 		return file, false
 	}
-	if file := openRegular(dir, path.Join(name, indexFile)); file != nil {
+	if file := openRegularFile(dir, path.Join(name, indexFile)); file != nil {
 		return file, true
 	}
 	for _, other := range substitutes {
-		if file := openRegular(dir, other); file != nil {
+		if file := openRegularFile(dir, other); file != nil {
 			return file, false
 		}
 	}
 	return nil, false
 }
 
-func openRegular(dir *os.Root, name string) *os.File {
+func openRegularFile(dir *os.Root, name string) *os.File {
 	if info, err := dir.Stat(name); err != nil || !info.Mode().IsRegular() {
 		return nil
 	}

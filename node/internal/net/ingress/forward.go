@@ -12,9 +12,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-func (x *exchange) forward(w http.ResponseWriter) {
+func (x *httpExchange) forward(w http.ResponseWriter) {
 	proxy := httputil.ReverseProxy{
-		Rewrite: x.rewrite, Transport: x, BufferPool: &copyBuffers, ErrorLog: discardLog,
+		Rewrite: x.rewriteUpstreamRequest, Transport: x, BufferPool: &copyBuffers, ErrorLog: discardLog,
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, err error) {
 			cause, _ := errors.AsType[*requestError](err)
 			x.cancel(cmp.Or(cause, errUpstreamFailed))
@@ -23,8 +23,8 @@ func (x *exchange) forward(w http.ResponseWriter) {
 	proxy.ServeHTTP(w, x.request.WithContext(x.ctx))
 }
 
-// rewrite builds the request for the service. It keeps the host, path and query exactly as the client wrote them, except for a stripped prefix.
-func (x *exchange) rewrite(r *httputil.ProxyRequest) {
+// rewriteUpstreamRequest builds the request for the service. It keeps the host, path and query exactly as the client wrote them, except for a stripped prefix.
+func (x *httpExchange) rewriteUpstreamRequest(r *httputil.ProxyRequest) {
 	out, path := r.Out, x.entry.Path
 	x.setForwardedHeaders(out.Header)
 	if rule := x.match.rule; rule.StripPrefix && rule.escaped != "" {
@@ -33,7 +33,7 @@ func (x *exchange) rewrite(r *httputil.ProxyRequest) {
 	}
 	*out.URL = url.URL{Scheme: "http", Host: r.In.Host, Opaque: path, RawQuery: r.In.URL.RawQuery, ForceQuery: r.In.URL.ForceQuery}
 	if strings.HasPrefix(path, "//") { // in URL.Opaque, a leading "//" would be read as a host name
-		out.URL.Opaque, out.URL.Path, out.URL.RawPath = "", unescape(path), path
+		out.URL.Opaque, out.URL.Path, out.URL.RawPath = "", unescapeLeniently(path), path
 	}
 	if upgrade := out.Header["Upgrade"]; upgrade != nil && (isHTTPUpgrade(upgrade[0]) || out.Body != nil) {
 		delete(out.Header, "Upgrade")
@@ -41,12 +41,12 @@ func (x *exchange) rewrite(r *httputil.ProxyRequest) {
 	}
 	delete(out.Header, "Expect") // net/http sends "100 Continue" itself when the body is first read
 	out.Trailer = nil            // drop trailers, because some services merge them into the headers
-	x.upload.attach(out)
-	x.setHeaders(out)
+	x.upload.attachToRequest(out)
+	x.setUpstreamRequestHeaders(out)
 }
 
-// setHeaders sets the rule's configured request headers, and then the identity headers from the forward-auth server.
-func (x *exchange) setHeaders(out *http.Request) {
+// setUpstreamRequestHeaders sets the rule's configured request headers, and then the identity headers from the forward-auth server.
+func (x *httpExchange) setUpstreamRequestHeaders(out *http.Request) {
 	for name, value := range x.match.rule.RequestHeaders {
 		if dropHeader(out.Header, name); name == "Host" {
 			out.Host = cmp.Or(value, out.Host)
@@ -61,7 +61,7 @@ func (x *exchange) setHeaders(out *http.Request) {
 	}
 }
 
-func (x *exchange) setForwardedHeaders(h http.Header) {
+func (x *httpExchange) setForwardedHeaders(h http.Header) {
 	x.client.dropUntrustedHeaders(h)
 	x.dropIdentityHeaders(h)
 	scheme, address := "http", []string{x.client.address.String()}
@@ -81,10 +81,10 @@ func isSafeMethod(method string) bool {
 }
 
 // RoundTrip sends the request to the service or outside server of the matched rule.
-func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
+func (x *httpExchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	rule := x.match.rule
 	s := upstreamSelection{quotaAccount: x.holder, maxRequests: rule.MaxRequests, upload: &x.upload,
-		destination: destination{outside: rule.Upstream, h2c: rule.Protocol == state.UpstreamH2C && r.Header["Upgrade"] == nil}}
+		upstreamDestination: upstreamDestination{outside: rule.Upstream, h2c: rule.Protocol == state.UpstreamH2C && r.Header["Upgrade"] == nil}}
 	if rule.UpstreamTLS != nil {
 		s.https, s.tls = true, *rule.UpstreamTLS
 	}
@@ -99,11 +99,11 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	x.setAffinityCookie(&s)
-	if s.maxRequests > 0 && isStream(response) { // a stream frees its max_requests slot early, or a few open browser tabs would take all slots
-		x.upstream.Load().freeSlot()
+	if s.maxRequests > 0 && isOpenEndedStream(response) { // a stream frees its max_requests slot early, or a few open browser tabs would take all slots
+		x.upstream.Load().freeRequestSlot()
 	}
 	if s.mayWrite {
-		if err := x.holdForSync(response); err != nil {
+		if err := x.delayUntilMirrorSynced(response); err != nil {
 			response.Body.Close()
 			return nil, err
 		}
@@ -111,7 +111,7 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	return x.wrapResponse(response)
 }
 
-func (x *exchange) wrapResponse(response *http.Response) (*http.Response, error) {
+func (x *httpExchange) wrapResponse(response *http.Response) (*http.Response, error) {
 	switch {
 	case response.StatusCode == http.StatusSwitchingProtocols:
 	case response.StatusCode < http.StatusOK || response.StatusCode > 999:

@@ -25,9 +25,9 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 }
 
 // dispatch answers a request, or returns the error response to send.
-func (x *exchange) dispatch() *requestError {
+func (x *httpExchange) dispatch() *requestError {
 	r := x.request
-	switch answer := x.server.challengeAnswer(x.entry.Path); {
+	switch answer := x.server.acmeChallengeResponse(x.entry.Path); {
 	case !x.admitted:
 		return errOverloaded
 	case r.Method == http.MethodConnect:
@@ -35,7 +35,7 @@ func (x *exchange) dispatch() *requestError {
 	case !strings.HasPrefix(x.entry.Path, "/") || !isValidForHTTP1(r):
 		return errBadTarget
 	case x.entry.Path == HealthPath:
-		x.replyHealth()
+		x.answerHealthCheck()
 	case answer != "":
 		x.reply(http.StatusOK, plainTextContentType, answer)
 	case x.site == nil:
@@ -56,7 +56,7 @@ func isValidForHTTP1(r *http.Request) bool {
 }
 
 // isMisdirected reports whether the TLS handshake named a different site than the request. After status 421, a browser retries on a new connection.
-func (x *exchange) isMisdirected() bool {
+func (x *httpExchange) isMisdirected() bool {
 	if x.request.TLS == nil {
 		return x.entry.TLS && !x.client.headersTrusted // net/http leaves Request.TLS nil if an HTTP/2 request has the scheme http
 	}
@@ -69,7 +69,7 @@ func (x *exchange) isMisdirected() bool {
 }
 
 // httpsAuthority returns the host and port for a redirect to HTTPS. A client that used port 80 gets 443, even if a router remaps these ports.
-func (x *exchange) httpsAuthority() string {
+func (x *httpExchange) httpsAuthority() string {
 	port := "443"
 	if own := x.server.tlsPort.Load(); own != 0 && x.port != "" && x.port != "80" && !x.client.viaTrustedProxy {
 		port = strconv.Itoa(int(own))
@@ -77,9 +77,9 @@ func (x *exchange) httpsAuthority() string {
 	return strings.TrimSuffix(net.JoinHostPort(x.entry.Host, port), ":443")
 }
 
-func (x *exchange) serveSite() *requestError {
+func (x *httpExchange) serveSite() *requestError {
 	var ok bool
-	if x.match, ok = x.site.match(x.entry.Path); !ok {
+	if x.match, ok = x.site.matchPathRules(x.entry.Path); !ok {
 		return errDotSegment
 	}
 	if refused := x.checkAccessRules(); refused != nil {
@@ -100,7 +100,7 @@ func (x *exchange) serveSite() *requestError {
 	return x.serveRule(x.match.rule)
 }
 
-func (x *exchange) serveRule(rule *pathRule) *requestError {
+func (x *httpExchange) serveRule(rule *pathRule) *requestError {
 	switch {
 	case rule.Redirect != "":
 		if x.redirectInternally(x.match.redirectLocation()) {
@@ -112,18 +112,18 @@ func (x *exchange) serveRule(rule *pathRule) *requestError {
 		return x.serveFile(rule)
 	case len(rule.Backends) == 0 && rule.Upstream == "":
 		return errUnavailable
-	case !x.tryStartWaiting():
+	case !x.tryAcquireWaitingQuota():
 		return errOverloaded
 	}
 	if refused := x.upload.bufferIfConfigured(rule); refused != nil {
 		return refused
 	}
-	x.respond(x.forward)
+	x.respondWithCompression(x.forward)
 	return nil
 }
 
 // checkAccessRules enforces allow lists, basic authentication and body limits. Addresses come first, so a blocked client cannot guess passwords.
-func (x *exchange) checkAccessRules() *requestError {
+func (x *httpExchange) checkAccessRules() *requestError {
 	for _, guard := range x.match.guards {
 		if len(guard.Allow) > 0 && !prefixesContain(guard.Allow, x.client.address) {
 			return errNotAllowed
@@ -152,7 +152,7 @@ func (x *exchange) checkAccessRules() *requestError {
 
 // mayServeWithoutTLS reports whether to serve a plain HTTP request instead of redirecting it, because its host has just switched to HTTPS and HTTPS
 // does not work on this node yet.
-func (x *exchange) mayServeWithoutTLS() bool {
+func (x *httpExchange) mayServeWithoutTLS() bool {
 	if len(x.site.Plain) == 0 {
 		return false
 	}
@@ -162,7 +162,7 @@ func (x *exchange) mayServeWithoutTLS() bool {
 	if c != nil && time.Now().Before(c.Leaf.NotAfter) && !routing.LacksHTTPS(*x.server.unbound.Load()) {
 		return false
 	}
-	match, _ := x.site.match(x.entry.Path)
+	match, _ := x.site.matchPathRules(x.entry.Path)
 	access := x.site.Plain[host]
 	return access == state.PlainAll || access == state.PlainPublic && !match.requiresLogin()
 }
@@ -173,7 +173,7 @@ func (m pathMatch) requiresLogin() bool {
 
 // redirectInternally serves a redirect's target directly, if that is an HTTPS host of the same system that has no certificate yet. A browser would
 // cache the redirect to a TLS error. The service still sees the Host header that the client sent.
-func (x *exchange) redirectInternally(location string) bool {
+func (x *httpExchange) redirectInternally(location string) bool {
 	to, err := url.Parse(location)
 	if err != nil || x.redirectedInternally || to.Scheme != "https" || cmp.Or(to.Port(), "443") != "443" {
 		return false
@@ -187,7 +187,7 @@ func (x *exchange) redirectInternally(location string) bool {
 	if !needsCertificate || x.server.findCertificate(index, host) != nil {
 		return false
 	}
-	if match, _ := target.match(path); match.requiresLogin() && !x.client.https {
+	if match, _ := target.matchPathRules(path); match.requiresLogin() && !x.client.https {
 		return false
 	}
 	x.redirectedInternally = true

@@ -163,11 +163,11 @@ func FuzzGuards(f *testing.F) {
 	for _, seed := range spellingsOfAdmin {
 		f.Add(seed[1:])
 	}
-	s := &site{rules: []*pathRule{newRule(to("/admin/public", "")), newRule(to("/admin", "")), newRule(to("/", ""))}}
+	s := &site{rules: []*pathRule{newPathRule(to("/admin/public", "")), newPathRule(to("/admin", "")), newPathRule(to("/", ""))}}
 	decode := func(p string) string { p, _ = url.PathUnescape(p); return p }
 	habits := []func(string) string{decode, strings.NewReplacer(`\`, "/").Replace, path.Clean, strings.ToLower}
 	f.Fuzz(func(t *testing.T, rest string) {
-		if m, ok := s.match("/" + rest); !ok || slices.Contains(m.guards, s.rules[1]) {
+		if m, ok := s.matchPathRules("/" + rest); !ok || slices.Contains(m.guards, s.rules[1]) {
 			return
 		}
 		for combination := range 1 << len(habits) {

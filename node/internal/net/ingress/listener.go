@@ -36,7 +36,7 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		}
 		s, peer := l.server, normalizedAddrPort(c.RemoteAddr()).Addr()
 		if s.connections.tryAcquire(quotaAccount{client: peer}) {
-			from := s.newOrigin(routing.Connection{From: normalizedAddrPort(c.RemoteAddr()), To: normalizedAddrPort(c.LocalAddr())})
+			from := s.newConnOrigin(routing.Connection{From: normalizedAddrPort(c.RemoteAddr()), To: normalizedAddrPort(c.LocalAddr())})
 			return &clientConn{Conn: c, origin: from, quota: s.connections, proxySites: s.sites.Load()}, nil
 		}
 		s.counters.countRefusal(accesslog.TooManyConnections)

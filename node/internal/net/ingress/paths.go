@@ -13,12 +13,12 @@ type pathMatch struct {
 	guards []*pathRule
 }
 
-// match finds the rules for a raw request path. ok is false if the path contains "..", which could escape from one rule to another.
-func (s *site) match(path string) (m pathMatch, ok bool) {
-	if len(s.rules) == 1 && s.rules[0].ignoresPath() {
+// matchPathRules finds the rules for a raw request path. ok is false if the path contains "..", which could escape from one rule to another.
+func (s *site) matchPathRules(path string) (m pathMatch, ok bool) {
+	if len(s.rules) == 1 && s.rules[0].treatsAllPathsAlike() {
 		return pathMatch{s.rules[0], path, s.rules}, true
 	}
-	readings, ok := lenientParses(path)
+	readings, ok := lenientPathParses(path)
 	if !ok {
 		return pathMatch{}, false
 	}
@@ -29,7 +29,7 @@ func (s *site) match(path string) (m pathMatch, ok bool) {
 				m.rule, m.rest = r, rest
 			}
 			if r.Exact && path == r.escaped+r.trailingSlash() {
-				certain = len(r.loose) + 1 // one more, because it is also certain that no segment follows
+				certain = len(r.loose) + 1 // count one more segment, because it is also certain that no segment follows
 				break
 			}
 			if path[:len(path)-len(rest)] == r.escaped {
@@ -53,7 +53,7 @@ func (r *pathRule) cutPrefix(path string) (rest string, found bool) {
 			return "", false
 		}
 		segment, _, _ := strings.Cut(path[1:], "/")
-		if unescape(segment) != want {
+		if unescapeLeniently(segment) != want {
 			return "", false
 		}
 		path = path[1+len(segment):]
@@ -64,8 +64,8 @@ func (r *pathRule) cutPrefix(path string) (rest string, found bool) {
 	return path, true
 }
 
-// ignoresPath reports whether the rule treats all paths alike. A rule with forward auth does not, because the auth server may have per-path rules.
-func (r *pathRule) ignoresPath() bool { return r.escaped == "" && !r.Exact && r.Auth == nil }
+// treatsAllPathsAlike reports whether the rule treats all paths alike. A rule with forward auth does not, because the auth server may have per-path rules.
+func (r *pathRule) treatsAllPathsAlike() bool { return r.escaped == "" && !r.Exact && r.Auth == nil }
 
 func (r *pathRule) trailingSlash() string {
 	if strings.HasSuffix(r.Prefix, "/") {
@@ -81,8 +81,8 @@ func (r *pathRule) matchesSegments(reading []string) bool {
 	return len(reading) >= len(r.loose) && slices.Equal(reading[:len(r.loose)], r.loose)
 }
 
-// lenientParses returns each list of segments into which a lenient service might parse a path. ok is false if any contains "..".
-func lenientParses(path string) (readings [][]string, ok bool) {
+// lenientPathParses returns each list of segments into which a lenient service might parse a path. ok is false if any contains "..".
+func lenientPathParses(path string) (readings [][]string, ok bool) {
 	spellings := []string{path}
 	if strings.Contains(path, ";") { // servlet containers drop ";" parameters before they decode the path
 		segments := strings.Split(path, "/")
@@ -99,7 +99,7 @@ func lenientParses(path string) (readings [][]string, ok bool) {
 		}
 	}
 	for _, spelling := range spellings {
-		segments, ok := lenientSegments(spelling)
+		segments, ok := lenientPathSegments(spelling)
 		if !ok {
 			return nil, false
 		}
@@ -108,10 +108,10 @@ func lenientParses(path string) (readings [][]string, ok bool) {
 	return readings, true
 }
 
-// lenientSegments splits a path as a very lenient server would: it decodes twice, splits at "/" and "\", and ignores case, parameters, padding and
+// lenientPathSegments splits a path as a very lenient server would: it decodes twice, splits at "/" and "\", and ignores case, parameters, padding and
 // empty segments.
-func lenientSegments(path string) (segments []string, ok bool) {
-	path = strings.ToLower(strings.ToUpper(unescape(unescape(path))))
+func lenientPathSegments(path string) (segments []string, ok bool) {
+	path = strings.ToLower(strings.ToUpper(unescapeLeniently(unescapeLeniently(path))))
 	for segment := range strings.FieldsFuncSeq(path, func(r rune) bool { return r == '/' || r == '\\' }) {
 		if i := strings.IndexAny(segment, ";?#\x00"); i >= 0 {
 			segment = segment[:i]
@@ -126,8 +126,8 @@ func lenientSegments(path string) (segments []string, ok bool) {
 	return segments, true
 }
 
-// unescape decodes percent escapes, and leaves invalid escapes as they are.
-func unescape(text string) string {
+// unescapeLeniently decodes percent escapes, and leaves invalid escapes as they are.
+func unescapeLeniently(text string) string {
 	if !strings.Contains(text, "%") {
 		return text
 	}

@@ -22,7 +22,7 @@ const (
 )
 
 type poolKey struct {
-	destination
+	upstreamDestination
 	node    string
 	sibling routing.Sibling
 }
@@ -158,7 +158,7 @@ func (b *balancer) dial(ctx context.Context, p *connPool, u routing.Upstream) (*
 		DialContext: func(ctx context.Context, _, _ string) (_ net.Conn, err error) {
 			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 			defer cancel()
-			c.socket.Conn, err = b.dialDestination(ctx, p.destination, u)
+			c.socket.Conn, err = b.dialDestination(ctx, p.upstreamDestination, u)
 			return c.socket, err
 		},
 	}
@@ -174,7 +174,7 @@ func (b *balancer) dial(ctx context.Context, p *connPool, u routing.Upstream) (*
 	b.scheduleCleanup()
 	if err != nil {
 		if p.inFlight--; ctx.Err() == nil {
-			p.avoidUntil = time.Now().Add(unreachablePenalty)
+			p.avoidUntil = time.Now().Add(unreachablePenaltyPeriod)
 		}
 		return nil, err
 	}
@@ -208,7 +208,7 @@ func (b *balancer) closeStaleConns() {
 	b.cleanupScheduled = false
 	now := time.Now()
 	for key, p := range b.pools {
-		route, _, _ := b.route(p.destination)
+		route, _, _ := b.route(p.upstreamDestination)
 		p.open = slices.DeleteFunc(p.open, func(c *upstreamConn) bool {
 			if !slices.ContainsFunc(route.Upstreams, func(u routing.Upstream) bool { return c.isReusableFor(u, now) }) {
 				c.closeWhenIdle()

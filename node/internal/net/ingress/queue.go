@@ -14,14 +14,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// lifoPeriod is how long a queue serves its newest request first, after its oldest request has timed out. In arrival order, an overloaded service
+// overloadLIFOPeriod is how long a queue serves its newest request first, after its oldest request has timed out. In arrival order, an overloaded service
 // would work only for clients that are about to give up, even after the spike.
-const lifoPeriod = time.Second
+const overloadLIFOPeriod = time.Second
 
 var errRouteChanged = errors.New("the route has changed")
 
-// queueKey identifies the requests that share one max_requests limit, regardless of their host and path.
-type queueKey struct {
+// requestSlotQueueKey identifies the requests that share one max_requests limit, regardless of their host and path.
+type requestSlotQueueKey struct {
 	target  routing.Target
 	outside string
 	limit   int
@@ -34,14 +34,14 @@ type instanceKey struct {
 	version string
 }
 
-// slotQueue counts the max_requests slots in use at each instance of a service, and holds the requests that wait for a slot.
-type slotQueue struct {
+// requestSlotQueue counts the max_requests slots in use at each instance of a service, and holds the requests that wait for a slot.
+type requestSlotQueue struct {
 	taken       map[instanceKey]int
 	waiting     []*slotRequest // oldest first
 	lastTimeout time.Time
 }
 
-// slotRequest is a request's place in a slotQueue. It accepts a slot at any of the listed instances.
+// slotRequest is a request's place in a requestSlotQueue. It accepts a slot at any of the listed instances.
 type slotRequest struct {
 	instances []instanceKey // best first
 	since     time.Time
@@ -49,19 +49,19 @@ type slotRequest struct {
 	got       int // index into instances of the granted slot; valid once called is closed
 }
 
-// slotQueues enforces max_requests. Each proxy counts only its own requests.
-type slotQueues struct {
+// requestSlotQueues enforces max_requests. Each proxy counts only its own requests.
+type requestSlotQueues struct {
 	mu  sync.Mutex
-	all map[queueKey]*slotQueue // only the queues in which a slot is taken
+	all map[requestSlotQueueKey]*requestSlotQueue // only the queues in which a slot is taken
 }
 
 // acquireOrEnqueue takes a free slot for t and returns true. Otherwise it queues t, and the caller must later call dequeue.
-func (qs *slotQueues) acquireOrEnqueue(key queueKey, t *slotRequest) bool {
+func (qs *requestSlotQueues) acquireOrEnqueue(key requestSlotQueueKey, t *slotRequest) bool {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	q := qs.all[key]
 	if q == nil {
-		q = &slotQueue{taken: map[instanceKey]int{}}
+		q = &requestSlotQueue{taken: map[instanceKey]int{}}
 		qs.all[key] = q
 	}
 	t.got = slices.IndexFunc(t.instances, func(in instanceKey) bool { return q.taken[in] < key.limit })
@@ -76,7 +76,7 @@ func (qs *slotQueues) acquireOrEnqueue(key queueKey, t *slotRequest) bool {
 }
 
 // dequeue stops t from waiting, and reports whether t was granted a slot meanwhile.
-func (qs *slotQueues) dequeue(key queueKey, t *slotRequest, givesUp bool, now time.Time) bool {
+func (qs *requestSlotQueues) dequeue(key requestSlotQueueKey, t *slotRequest, givesUp bool, now time.Time) bool {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	if t.got >= 0 {
@@ -92,12 +92,12 @@ func (qs *slotQueues) dequeue(key queueKey, t *slotRequest, givesUp bool, now ti
 }
 
 // release hands a slot to a request that waits for this instance, or frees the slot if none waits.
-func (qs *slotQueues) release(key queueKey, in instanceKey, now time.Time) {
+func (qs *requestSlotQueues) release(key requestSlotQueueKey, in instanceKey, now time.Time) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	q := qs.all[key]
 	order := slices.All(q.waiting)
-	if now.Sub(q.lastTimeout) < lifoPeriod {
+	if now.Sub(q.lastTimeout) < overloadLIFOPeriod {
 		order = slices.Backward(q.waiting)
 	}
 	for place, t := range order {
@@ -112,12 +112,12 @@ func (qs *slotQueues) release(key queueKey, in instanceKey, now time.Time) {
 	}
 }
 
-// takeSlot waits for a max_requests slot at one of the best upstreams, and returns that upstream. release may be called more than once.
-func (b *balancer) takeSlot(ctx context.Context, s *upstreamSelection, upstreams []routing.Upstream, changed <-chan struct{}) (_ routing.Upstream, release func(), _ error) {
+// acquireRequestSlot waits for a max_requests slot at one of the best upstreams, and returns that upstream. release may be called more than once.
+func (b *balancer) acquireRequestSlot(ctx context.Context, s *upstreamSelection, upstreams []routing.Upstream, changed <-chan struct{}) (_ routing.Upstream, release func(), _ error) {
 	if s.queuedSince.IsZero() {
 		s.queuedSince = time.Now()
 	}
-	key := queueKey{s.target, s.outside, s.maxRequests}
+	key := requestSlotQueueKey{s.target, s.outside, s.maxRequests}
 	best, unreachable := b.acceptableUpstreams(s, upstreams)
 	t := &slotRequest{since: s.queuedSince}
 	for _, u := range best {
@@ -157,7 +157,7 @@ func (b *balancer) acceptableUpstreams(s *upstreamSelection, upstreams []routing
 	unreachable = true
 	b.mu.Lock()
 	for i, u := range upstreams {
-		p := b.poolFor(poolKey{s.destination, u.Node, u.Sibling})
+		p := b.poolFor(poolKey{s.upstreamDestination, u.Node, u.Sibling})
 		avoided := now.Before(p.avoidUntil)
 		ranks[u] = s.rank(i, u, p.inFlight, avoided)
 		unreachable = unreachable && avoided

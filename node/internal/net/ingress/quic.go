@@ -19,9 +19,9 @@ import (
 
 const (
 	initialPacketSize = 1200 // quic-go's default packet size does not fit through tunnels such as Tailscale
-	// Once 1/unverifiedConnDivisor of the connection limit is in use, new QUIC clients must prove their source address, which could be forged.
-	unverifiedConnDivisor = 32
-	defaultAltSvc         = `h3=":443"`
+	// Once 1/quicAddressCheckDivisor of the connection limit is in use, new QUIC clients must prove their source address, which could be forged.
+	quicAddressCheckDivisor = 32
+	defaultAltSvc           = `h3=":443"`
 )
 
 // ServeQUIC serves HTTP/3 until socket is closed, or until Shutdown has drained its connections.
@@ -32,9 +32,9 @@ func (s *Server) ServeQUIC(socket net.PacketConn) error {
 	transport := &quic.Transport{
 		Conn: socket,
 		ConnContext: func(ctx context.Context, client *quic.ClientInfo) (context.Context, error) {
-			return s.admitQUIC(ctx, client, normalizedAddrPort(socket.LocalAddr()))
+			return s.admitQUICConn(ctx, client, normalizedAddrPort(socket.LocalAddr()))
 		},
-		VerifySourceAddress: func(net.Addr) bool { return s.connections.used() > s.limits.connections/unverifiedConnDivisor },
+		VerifySourceAddress: func(net.Addr) bool { return s.connections.used() > s.limits.connections/quicAddressCheckDivisor },
 	}
 	defer transport.Close()
 	window := uint64(s.limits.window)
@@ -50,7 +50,7 @@ func (s *Server) ServeQUIC(socket net.PacketConn) error {
 	s.altSvc.Store(&altSvc)
 	defer s.altSvc.CompareAndSwap(&altSvc, nil)
 
-	server := &http3.Server{Handler: http.HandlerFunc(s.handleQUIC), MaxHeaderBytes: maxHeaderBytes, ConnContext: s.afterHandshake}
+	server := &http3.Server{Handler: http.HandlerFunc(s.handleQUIC), MaxHeaderBytes: maxHeaderBytes, ConnContext: s.startQUICSenderLookup}
 	defer context.AfterFunc(s.accepting, func() { ln.Close() })()
 	err = server.ServeListener(ln)
 
@@ -60,26 +60,26 @@ func (s *Server) ServeQUIC(socket net.PacketConn) error {
 	return ignoreClosedError(err)
 }
 
-func (s *Server) admitQUIC(ctx context.Context, client *quic.ClientInfo, local netip.AddrPort) (context.Context, error) {
+func (s *Server) admitQUICConn(ctx context.Context, client *quic.ClientInfo, local netip.AddrPort) (context.Context, error) {
 	peer := normalizedAddrPort(client.RemoteAddr).Addr()
 	if !s.connections.tryAcquire(quotaAccount{client: peer}) {
 		s.counters.countRefusal(accesslog.TooManyConnections)
 		return nil, errors.New("too many connections")
 	}
 	context.AfterFunc(ctx, func() { s.connections.release(quotaAccount{client: peer}) })
-	from := s.newOrigin(routing.Connection{From: normalizedAddrPort(client.RemoteAddr), To: local, Datagrams: true})
+	from := s.newConnOrigin(routing.Connection{From: normalizedAddrPort(client.RemoteAddr), To: local, Datagrams: true})
 	from.tls = true
 	return context.WithValue(ctx, connOriginKey{}, &from), nil
 }
 
-// afterHandshake starts looking up which service opened the QUIC connection, because by the first request it may have moved to another socket.
-func (s *Server) afterHandshake(ctx context.Context, c *quic.Conn) context.Context {
+// startQUICSenderLookup starts looking up which service opened the QUIC connection, because by the first request it may have moved to another socket.
+func (s *Server) startQUICSenderLookup(ctx context.Context, c *quic.Conn) context.Context {
 	go ctx.Value(connOriginKey{}).(*connOrigin).sender()
 	return s.withIdleTimer(ctx, c)
 }
 
-// idleTimer closes an HTTP/3 connection that has no running request. The http3 package's own timer is stopped by a stream whose headers never end.
-type idleTimer struct {
+// http3IdleTimer closes an HTTP/3 connection that has no running request. The http3 package's own timer is stopped by a stream whose headers never end.
+type http3IdleTimer struct {
 	mu       sync.Mutex
 	timer    *time.Timer
 	requests int
@@ -90,10 +90,10 @@ type idleTimerKey struct{}
 func (s *Server) withIdleTimer(ctx context.Context, c *quic.Conn) context.Context {
 	timer := time.AfterFunc(s.limits.keepAlive, func() { _ = c.CloseWithError(quic.ApplicationErrorCode(http3.ErrCodeNoError), "idle") })
 	context.AfterFunc(ctx, func() { timer.Stop() })
-	return context.WithValue(ctx, idleTimerKey{}, &idleTimer{timer: timer})
+	return context.WithValue(ctx, idleTimerKey{}, &http3IdleTimer{timer: timer})
 }
 
-func (t *idleTimer) add(requests int, timeout time.Duration) {
+func (t *http3IdleTimer) addRunningRequests(requests int, timeout time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.requests += requests; t.requests == 0 {
@@ -104,8 +104,8 @@ func (t *idleTimer) add(requests int, timeout time.Duration) {
 }
 
 func (s *Server) handleQUIC(w http.ResponseWriter, r *http.Request) {
-	idle := r.Context().Value(idleTimerKey{}).(*idleTimer)
-	idle.add(1, s.limits.keepAlive)
-	defer idle.add(-1, s.limits.keepAlive)
+	idle := r.Context().Value(idleTimerKey{}).(*http3IdleTimer)
+	idle.addRunningRequests(1, s.limits.keepAlive)
+	defer idle.addRunningRequests(-1, s.limits.keepAlive)
 	s.handle(w, r)
 }

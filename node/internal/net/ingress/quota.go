@@ -22,15 +22,15 @@ type fairQuota struct {
 	byClient map[quotaAccount]int
 }
 
-// A client counts as using little while it holds at most 1/lightClientDivisor of a quota.
-const lightClientDivisor = 256
+// A client counts as using little while it holds at most 1/lightClientQuotaDivisor of a quota.
+const lightClientQuotaDivisor = 256
 
 func newFairQuota(limit int) *fairQuota {
 	return &fairQuota{limit: limit, bySite: map[string]int{}, byClient: map[quotaAccount]int{}}
 }
 
 func (q *fairQuota) tryAcquire(h quotaAccount) bool {
-	h.client = clientKey(h.client)
+	h.client = clientAddressForQuota(h.client)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	taken := q.bySite[h.site]
@@ -38,7 +38,7 @@ func (q *fairQuota) tryAcquire(h quotaAccount) bool {
 	if h.shares {
 		share -= share / 4
 	}
-	if q.byClient[h] > q.limit/lightClientDivisor {
+	if q.byClient[h] > q.limit/lightClientQuotaDivisor {
 		share -= share / 8
 	}
 	if taken >= share {
@@ -53,7 +53,7 @@ func (q *fairQuota) tryAcquire(h quotaAccount) bool {
 func (q *fairQuota) release(h quotaAccount) { q.releaseMany(h, 1) }
 
 func (q *fairQuota) releaseMany(h quotaAccount, n int) {
-	h.client = clientKey(h.client)
+	h.client = clientAddressForQuota(h.client)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.total -= n
@@ -75,8 +75,8 @@ func (q *fairQuota) used() int {
 	return q.total
 }
 
-// clientKey reduces an IPv6 address to its /64 network, because a single client usually controls the whole network.
-func clientKey(a netip.Addr) netip.Addr {
+// clientAddressForQuota reduces an IPv6 address to its /64 network, because a single client usually controls the whole network.
+func clientAddressForQuota(a netip.Addr) netip.Addr {
 	if a.Is6() {
 		return netip.PrefixFrom(a, 64).Masked().Addr()
 	}

@@ -60,7 +60,7 @@ const (
 `
 )
 
-func (x *exchange) sendError(r *requestError) {
+func (x *httpExchange) sendError(r *requestError) {
 	h := x.Header()
 	h.Set("Cache-Control", "no-store")
 	switch r.status {
@@ -84,7 +84,7 @@ func (x *exchange) sendError(r *requestError) {
 	x.reply(r.status, plainTextContentType, fmt.Sprintf("%d %s\n%s\n", r.status, http.StatusText(r.status), r.text))
 }
 
-func (x *exchange) redirect(status int, location string) {
+func (x *httpExchange) redirect(status int, location string) {
 	if query := x.request.URL.RawQuery; query != "" {
 		location += "?" + query
 	}
@@ -92,7 +92,7 @@ func (x *exchange) redirect(status int, location string) {
 	x.reply(status, plainTextContentType, "")
 }
 
-func (x *exchange) reply(status int, contentType, body string) {
+func (x *httpExchange) reply(status int, contentType, body string) {
 	x.Header().Set("Content-Type", contentType)
 	x.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	x.WriteHeader(status)

@@ -101,7 +101,7 @@ var discardLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)
 // SetSites replaces the sites (host names and their path rules) that the server publishes.
 func (s *Server) SetSites(all []routing.Site) {
 	s.sites.Store(indexSites(all))
-	s.counters.resetSeries(all)
+	s.counters.resetMetricSeries(all)
 }
 
 // ServePlain serves HTTP until ln is closed. Established connections stay open.

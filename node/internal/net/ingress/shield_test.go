@@ -42,7 +42,7 @@ func TestSpoolKeepsEveryByte(t *testing.T) {
 		"a write fails":      {8, 1000, true, nil},
 	} {
 		budget := &spoolBudget{dir: t.TempDir(), memory: newFairQuota(c.memory), disk: newFairQuota(c.disk)}
-		s := (&exchange{server: &Server{spooling: budget}}).newSpool(unlimitedSpoolSize)
+		s := (&httpExchange{server: &Server{spooling: budget}}).newSpool(unlimitedSpoolSize)
 		if c.brokenFile {
 			s.store.file = must(os.Open(budget.dir))
 		}
@@ -195,7 +195,7 @@ func TestStreamsKeepNoSlot(t *testing.T) {
 
 func TestOverloadedQueueServesTheNewest(t *testing.T) {
 	t.Parallel()
-	qs, key, now := slotQueues{all: map[queueKey]*slotQueue{}}, queueKey{limit: 1}, time.Now()
+	qs, key, now := requestSlotQueues{all: map[requestSlotQueueKey]*requestSlotQueue{}}, requestSlotQueueKey{limit: 1}, time.Now()
 	var tickets []*slotRequest
 	for i := range 6 {
 		tickets = append(tickets, &slotRequest{instances: []instanceKey{{}}, since: now.Add(time.Duration(i))})
@@ -206,7 +206,7 @@ func TestOverloadedQueueServesTheNewest(t *testing.T) {
 	qs.dequeue(key, tickets[2], true, now)
 	qs.release(key, instanceKey{}, now)
 	equal(t, "the newest, after a loss", tickets[5].got, 0)
-	qs.release(key, instanceKey{}, now.Add(lifoPeriod))
+	qs.release(key, instanceKey{}, now.Add(overloadLIFOPeriod))
 	equal(t, "the oldest again", tickets[3].got, 0)
 }
 

@@ -36,7 +36,7 @@ func indexSites(all []routing.Site) *siteIndex {
 	for _, given := range all {
 		s := &site{Site: given}
 		for _, p := range given.Paths {
-			s.rules = append(s.rules, newRule(p))
+			s.rules = append(s.rules, newPathRule(p))
 		}
 		for _, host := range s.Hosts {
 			index.byHost[host] = s
@@ -48,10 +48,10 @@ func indexSites(all []routing.Site) *siteIndex {
 	return index
 }
 
-func newRule(p routing.Path) *pathRule {
-	prefix := unescape(strings.TrimSuffix(p.Prefix, "/"))
+func newPathRule(p routing.Path) *pathRule {
+	prefix := unescapeLeniently(strings.TrimSuffix(p.Prefix, "/"))
 	r := &pathRule{Path: p, escaped: (&url.URL{Path: prefix}).EscapedPath(), segments: strings.Split(prefix, "/")[1:], credit: make([]int, len(p.Backends))}
-	r.loose, _ = lenientSegments(prefix)
+	r.loose, _ = lenientPathSegments(prefix)
 	return r
 }
 
@@ -85,7 +85,7 @@ func (r *pathRule) nextBackend(dialer routing.Dialer) routing.Target {
 	defer r.mu.Unlock()
 	best, total := 0, 0
 	for i, b := range r.Backends {
-		if isStopped(dialer, b.Target) {
+		if isServiceStopped(dialer, b.Target) {
 			continue
 		}
 		if r.credit[i] += b.Weight; total == 0 || r.credit[i] > r.credit[best] {
@@ -97,7 +97,7 @@ func (r *pathRule) nextBackend(dialer routing.Dialer) routing.Target {
 	return r.Backends[best].Target
 }
 
-func isStopped(dialer routing.Dialer, t routing.Target) bool {
+func isServiceStopped(dialer routing.Dialer, t routing.Target) bool {
 	route, _, _ := dialer.Route(t)
 	return !route.Expected && len(route.Upstreams) == 0
 }

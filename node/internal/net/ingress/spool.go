@@ -21,7 +21,7 @@ type spool struct {
 }
 
 // newSpool returns a body buffer, or nil if the memory budget has no room. The caller must run fill, and call close.
-func (x *exchange) newSpool(size int) *spool {
+func (x *httpExchange) newSpool(size int) *spool {
 	store := x.server.spooling.newBlockStore(x.holder)
 	if store == nil {
 		return nil
@@ -31,7 +31,7 @@ func (x *exchange) newSpool(size int) *spool {
 	return s
 }
 
-func (s *spool) update(change func()) {
+func (s *spool) updateUnderLock(change func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	change()
@@ -57,7 +57,7 @@ func (s *spool) fill(source io.Reader) {
 			}
 		}
 		if err != nil {
-			s.update(func() { s.end = err })
+			s.updateUnderLock(func() { s.end = err })
 			return
 		}
 	}
@@ -67,7 +67,7 @@ func (s *spool) fill(source io.Reader) {
 func (s *spool) write(b *spoolBlock, p []byte) (n int, sealed bool) {
 	n, err := b.writeAt(p[:min(len(p), blockSize-b.written)], b.written)
 	sealed = err != nil || b.written+n == blockSize
-	s.update(func() {
+	s.updateUnderLock(func() {
 		b.written += n
 		b.sealed = sealed
 		if err != nil {
@@ -115,7 +115,7 @@ func (s *spool) Read(p []byte) (int, error) {
 		return 0, err
 	}
 	n, err := b.readAt(p[:min(len(p), available)], b.read)
-	s.update(func() { b.read += n })
+	s.updateUnderLock(func() { b.read += n })
 	return n, err
 }
 
@@ -148,7 +148,7 @@ func (s *spool) close() {
 	if s == nil {
 		return
 	}
-	s.update(func() {
+	s.updateUnderLock(func() {
 		s.closed = true
 		s.store.close()
 	})

@@ -9,11 +9,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// Responses of up to maxSingleSyncBytes are read completely before the mirrored disk is synced, so they need one sync instead of two.
-const maxSingleSyncBytes = 16 << 10
+// Responses of up to maxBodyBytesForOneMirrorSync are read completely before the mirrored disk is synced, so they need one sync instead of two.
+const maxBodyBytesForOneMirrorSync = 16 << 10
 
-// noteWrite records the mirrored disk's node and the time, before each attempt to send a request that may write data.
-func (x *exchange) noteWrite() {
+// recordPossibleMirrorWrite records the mirrored disk's node and the time, before each attempt to send a request that may write data.
+func (x *httpExchange) recordPossibleMirrorWrite() {
 	x.write = routing.Write{System: x.entry.System}
 	if node, mirrored := x.server.mirrors.Mirror(x.write.System); mirrored {
 		x.write.Node = node
@@ -21,20 +21,20 @@ func (x *exchange) noteWrite() {
 	}
 }
 
-// holdForSync delays a response's headers until the request's writes are synced to the mirrored disk. A long body's end waits for a second sync.
-func (x *exchange) holdForSync(r *http.Response) error {
+// delayUntilMirrorSynced delays a response's headers until the request's writes are synced to the mirrored disk. A long body's end waits for a second sync.
+func (x *httpExchange) delayUntilMirrorSynced(r *http.Response) error {
 	if _, mirrored := x.server.mirrors.Mirror(x.write.System); !mirrored {
 		return nil
 	}
 	if x.write.Sent.IsZero() { // the service moved onto the mirrored disk while the request was waiting
-		x.noteWrite()
+		x.recordPossibleMirrorWrite()
 	}
 	if r.StatusCode == http.StatusSwitchingProtocols {
 		return x.awaitMirrorSync()
 	}
-	body := &syncedBody{Reader: r.Body, Closer: r.Body, exchange: x, left: r.ContentLength}
+	body := &mirrorSyncedBody{Reader: r.Body, Closer: r.Body, exchange: x, left: r.ContentLength}
 	r.Body = body
-	if r.ContentLength >= 0 && r.ContentLength <= maxSingleSyncBytes {
+	if r.ContentLength >= 0 && r.ContentLength <= maxBodyBytesForOneMirrorSync {
 		beyondEnd := int(r.ContentLength) + 1
 		whole := bufio.NewReaderSize(body.Reader, beyondEnd)
 		if _, err := whole.Peek(beyondEnd); err != io.EOF {
@@ -47,7 +47,7 @@ func (x *exchange) holdForSync(r *http.Response) error {
 	return x.awaitMirrorSync()
 }
 
-func (x *exchange) awaitMirrorSync() error {
+func (x *httpExchange) awaitMirrorSync() error {
 	x.watchdog.beginActivity(activitySyncing)
 	defer x.watchdog.endActivity(activitySyncing)
 	err := x.server.mirrors.AwaitSync(x.ctx, x.write)
@@ -61,16 +61,16 @@ func (x *exchange) awaitMirrorSync() error {
 	return errNotSynced
 }
 
-// syncedBody withholds the end of a response body until the mirrored disk is synced, so that the client cannot take the response as complete earlier.
-type syncedBody struct {
+// mirrorSyncedBody withholds the end of a response body until the mirrored disk is synced, so that the client cannot take the response as complete earlier.
+type mirrorSyncedBody struct {
 	io.Reader
 	io.Closer
-	exchange *exchange
+	exchange *httpExchange
 	left     int64 // bytes left of the Content-Length; negative if the length is unknown
 	synced   bool
 }
 
-func (b *syncedBody) Read(p []byte) (int, error) {
+func (b *mirrorSyncedBody) Read(p []byte) (int, error) {
 	n, err := b.Reader.Read(p)
 	b.left -= int64(n)
 	if complete := err == io.EOF || b.left == 0; complete && !b.synced {

@@ -51,7 +51,7 @@ func TestNoAnswerIsCompleteWithoutItsSync(t *testing.T) {
 	shapes := []struct {
 		handler     http.HandlerFunc
 		size, syncs int
-	}{{sized(0), 0, 1}, {sized(maxSingleSyncBytes), maxSingleSyncBytes, 1}, {sized(200_000), 200_000, 2}, {echoes, len("order"), 2}}
+	}{{sized(0), 0, 1}, {sized(maxBodyBytesForOneMirrorSync), maxBodyBytesForOneMirrorSync, 1}, {sized(200_000), 200_000, 2}, {echoes, len("order"), 2}}
 	eachProtocol(t, func(t *testing.T, protocol string) {
 		for _, upstream := range []state.UpstreamProtocol{"", state.UpstreamH2C} {
 			for _, shape := range shapes {

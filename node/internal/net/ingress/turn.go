@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// upstreamWait measures the time from choosing an instance until the response begins. It implements accesslog.Waiter.
-type upstreamWait struct {
-	exchange   *exchange
+// upstreamWaitTimer measures the time from choosing an instance until the response begins. It implements accesslog.Waiter.
+type upstreamWaitTimer struct {
+	exchange   *httpExchange
 	began      time.Time
 	readBefore time.Duration
 	watched    bool
@@ -16,62 +16,62 @@ type upstreamWait struct {
 	readBeforeConnect atomic.Pointer[time.Duration]
 }
 
-func (t *upstreamWait) begin(x *exchange) {
+func (t *upstreamWaitTimer) begin(x *httpExchange) {
 	slowIsUsual := x.match.rule.IdleTimeout > x.server.limits.response
 	x.entry.MayWait = slowIsUsual
-	x.entry.Page = isNavigation(x.request.Header)
-	*t = upstreamWait{exchange: x, began: time.Now(), readBefore: x.watchdog.timeReading(), watched: !slowIsUsual && x.entry.Service != ""}
+	x.entry.Page = isBrowserNavigation(x.request.Header)
+	*t = upstreamWaitTimer{exchange: x, began: time.Now(), readBefore: x.watchdog.timeReadingRequestBody(), watched: !slowIsUsual && x.entry.Service != ""}
 	if t.watched {
 		x.server.counters.recent.Begin(t, x.entry.System, x.entry.Service)
 	}
 }
 
-func (t *upstreamWait) end() {
+func (t *upstreamWaitTimer) end() {
 	x := t.exchange
 	now := time.Now()
-	x.entry.Wait = max(0, now.Sub(t.began)-t.timeReading())
+	x.entry.Wait = max(0, now.Sub(t.began)-t.timeReadingRequestBody())
 	x.entry.Occupied = t.instanceTimeSpentOnUpload()
 	if t.watched {
 		x.server.counters.recent.End(t, x.request.Context().Err() != nil, now)
 	}
 }
 
-func (t *upstreamWait) timeReading() time.Duration {
-	return t.exchange.watchdog.timeReading() - t.readBefore
+func (t *upstreamWaitTimer) timeReadingRequestBody() time.Duration {
+	return t.exchange.watchdog.timeReadingRequestBody() - t.readBefore
 }
 
-func (t *upstreamWait) instanceTimeSpentOnUpload() time.Duration {
+func (t *upstreamWaitTimer) instanceTimeSpentOnUpload() time.Duration {
 	alone := t.readBeforeConnect.Load()
 	if alone == nil {
 		return 0
 	}
-	return max(0, t.timeReading()-*alone)
+	return max(0, t.timeReadingRequestBody()-*alone)
 }
 
 // markConnected records that the request has reached an instance. Before begin, as in a forward-auth request, it does nothing.
-func (t *upstreamWait) markConnected() {
-	if t.exchange != nil && t.exchange.upload.maySpool() {
-		t.readBeforeConnect.Store(new(t.timeReading()))
+func (t *upstreamWaitTimer) markConnected() {
+	if t.exchange != nil && t.exchange.upload.mayBuffer() {
+		t.readBeforeConnect.Store(new(t.timeReadingRequestBody()))
 	}
 }
 
-func (t *upstreamWait) Waited() time.Duration {
+func (t *upstreamWaitTimer) Waited() time.Duration {
 	if w := &t.exchange.watchdog; w.doing.Load() == 0 {
 		return w.idleTime()
 	}
 	return 0
 }
 
-func (t *upstreamWait) Occupying() time.Duration {
+func (t *upstreamWaitTimer) Occupying() time.Duration {
 	if t.exchange.body.ended.Load() {
 		return 0
 	}
 	return t.instanceTimeSpentOnUpload()
 }
 
-func (t *upstreamWait) IsPage() bool { return t.exchange.entry.Page }
+func (t *upstreamWaitTimer) IsPage() bool { return t.exchange.entry.Page }
 
-func isNavigation(h http.Header) bool {
+func isBrowserNavigation(h http.Header) bool {
 	if mode := h.Get("Sec-Fetch-Mode"); mode != "" { // browsers send Sec-Fetch-Mode only over HTTPS
 		return mode == "navigate"
 	}

@@ -26,11 +26,11 @@ func isHTTPUpgrade(upgrade string) bool {
 type upgradedConn struct {
 	net.Conn
 	ahead    *bufio.Reader // bytes that the client sent right after the upgrade request
-	exchange *exchange
+	exchange *httpExchange
 }
 
 // Hijack implements http.Hijacker. ReverseProxy calls it once the service has switched protocols.
-func (x *exchange) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+func (x *httpExchange) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	c, buffers, err := x.responseController().Hijack()
 	if err != nil {
 		return nil, nil, err

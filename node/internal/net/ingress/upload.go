@@ -10,14 +10,14 @@ import (
 
 // uploadBody is the request body that is sent to the service, either buffered or straight from the client.
 type uploadBody struct {
-	exchange *exchange
+	exchange *httpExchange
 	spool    *spool // nil while the body comes straight from the client
 	whole    bool   // the whole body has arrived, so its length is known
 	touched  atomic.Bool
 }
 
-// maySpool reports whether the request has a body that may be buffered. Bodies for h2c upstreams are not, because gRPC streams may never end.
-func (u *uploadBody) maySpool() bool {
+// mayBuffer reports whether the request has a body that may be buffered. Bodies for h2c upstreams are not, because gRPC streams may never end.
+func (u *uploadBody) mayBuffer() bool {
 	x := u.exchange
 	return x.request.ContentLength != 0 && x.match.rule.Protocol != state.UpstreamH2C
 }
@@ -26,13 +26,13 @@ func (u *uploadBody) bufferIfConfigured(r *pathRule) *requestError {
 	x := u.exchange
 	chunked := x.request.ContentLength < 0
 	needsLength := chunked && r.BufferRequests > 0
-	if wanted := needsLength || r.BufferUploads; !wanted || !u.maySpool() {
+	if wanted := needsLength || r.BufferUploads; !wanted || !u.mayBuffer() {
 		return nil
 	}
 	if needsLength {
 		x.body.limit = min(x.body.limit, r.BufferRequests)
 	}
-	if chunked && x.body.isEmpty() { // most HTTP/3 requests look like this, and they must not depend on the buffer budget
+	if chunked && x.body.isEmpty() { // most HTTP/3 requests have an empty body of unknown length, and they must not depend on the buffer budget
 		x.body.ended.Store(true)
 		u.whole = true
 		return nil
@@ -55,7 +55,7 @@ func (u *uploadBody) bufferIfConfigured(r *pathRule) *requestError {
 // readAhead starts buffering the body. A queued request needs that too: with an unread body, HTTP/1 cannot notice that the client has left, and
 // HTTP/2 stalls the connection's other uploads.
 func (u *uploadBody) readAhead() {
-	if u.spool != nil || u.whole || !u.maySpool() {
+	if u.spool != nil || u.whole || !u.mayBuffer() {
 		return
 	}
 	if u.spool = u.exchange.newSpool(unlimitedSpoolSize); u.spool != nil {
@@ -63,7 +63,7 @@ func (u *uploadBody) readAhead() {
 	}
 }
 
-func (u *uploadBody) attach(out *http.Request) {
+func (u *uploadBody) attachToRequest(out *http.Request) {
 	x := u.exchange
 	mayBeEmpty := out.ContentLength < 0 && isSafeMethod(out.Method) // HTTP/3 headers do not say whether a body follows
 	if mayBeEmpty && u.spool == nil && x.body.isEmpty() {

@@ -18,7 +18,7 @@ const (
 
 // idleWatchdog aborts a request that makes no progress for too long. It does not limit the total duration.
 type idleWatchdog struct {
-	exchange *exchange
+	exchange *httpExchange
 	began    time.Time
 	doing    atomic.Uint32
 	last     atomic.Int64 // time from began until the last progress
@@ -29,7 +29,7 @@ type idleWatchdog struct {
 	timeout time.Duration // the rule's configured idle timeout; 0 if there is none
 }
 
-func (w *idleWatchdog) start(x *exchange) {
+func (w *idleWatchdog) start(x *httpExchange) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.exchange, w.began = x, x.entry.Time
@@ -56,8 +56,8 @@ func (w *idleWatchdog) idleTime() time.Duration {
 	return time.Since(w.began) - time.Duration(w.last.Load())
 }
 
-// timeReading returns how long the request has waited for its client to send the body.
-func (w *idleWatchdog) timeReading() time.Duration {
+// timeReadingRequestBody returns how long the request has waited for its client to send the body.
+func (w *idleWatchdog) timeReadingRequestBody() time.Duration {
 	total := time.Duration(w.read.Load())
 	if w.doing.Load()&activityReading != 0 {
 		total += w.idleTime()

@@ -66,7 +66,7 @@ type appliedConfig struct {
 	names    lastSent[[]routing.Name]
 }
 
-type applier struct {
+type networkConfigApplier struct {
 	appliedConfig
 	cfg           Config
 	files         *proxyFiles
@@ -78,8 +78,8 @@ type applier struct {
 	builtVersion  uint64 // the desiredConfig.version from which stored was built
 }
 
-func (n *Network) newApplier() *applier {
-	a := &applier{cfg: n.cfg, files: n.files, ports: n.ports, canServeHTTPS: n.canServeHTTPS, hosts: newHostAddressCache()}
+func (n *Network) newConfigApplier() *networkConfigApplier {
+	a := &networkConfigApplier{cfg: n.cfg, files: n.files, ports: n.ports, canServeHTTPS: n.canServeHTTPS, hosts: newHostAddressCache()}
 	content, err := a.files.home.Read(proxy.FileRoutes)
 	if a.inUse = err == nil; json.Unmarshal(content, &a.stored) != nil {
 		a.stored = routesFile{} // the file is missing, or was torn by a power cut; then no connection depends on the old routes
@@ -89,7 +89,7 @@ func (n *Network) newApplier() *applier {
 
 // apply configures the proxy, its sockets, the kernel and the hosts files, and reports whether nothing needs a retry. In this order, each of them
 // knows a route before the next sends clients to it. If one fails, the others are still configured.
-func (a *applier) apply(ctx context.Context, in desiredConfig) (status health.Proxy, complete bool) {
+func (a *networkConfigApplier) apply(ctx context.Context, in desiredConfig) (status health.Proxy, complete bool) {
 	if a.keeper != in.keeper {
 		a.appliedConfig = appliedConfig{keeper: in.keeper}
 	}
@@ -102,13 +102,13 @@ func (a *applier) apply(ctx context.Context, in desiredConfig) (status health.Pr
 	}
 	a.inUse = true
 	filesErr := a.publishRoutes(ctx)
-	status, socketsErr := a.setSockets(ctx, in.state)
+	status, socketsErr := a.setProxySockets(ctx, in.state)
 	if filesErr == nil && socketsErr == nil {
 		a.stored.Unbound = status.Obstacles
 		filesErr = a.publishRoutes(ctx)
 	}
-	shared := a.sharedSockets(in.state)
-	keeperErr := errors.Join(socketsErr, a.setRules(ctx, shared), a.setNames(ctx))
+	shared := a.sharedPortSockets(in.state)
+	keeperErr := errors.Join(socketsErr, a.setKernelRedirectRules(ctx, shared), a.writeServiceNamesToHosts(ctx))
 	a.cfg.Relay.Follow(a.stored.Table, shared)
 
 	err := errors.Join(filesErr, keeperErr)
@@ -124,14 +124,14 @@ func (a *applier) apply(ctx context.Context, in desiredConfig) (status health.Pr
 	return status, err == nil && len(a.held.Failed) == 0
 }
 
-func (a *applier) publishRoutes(ctx context.Context) error {
-	return a.routes.sendIfChanged(a.stored.Routes, func() error { return a.files.publish(ctx, proxy.FileRoutes, a.stored) })
+func (a *networkConfigApplier) publishRoutes(ctx context.Context) error {
+	return a.routes.sendIfChanged(a.stored.Routes, func() error { return a.files.writeAndSendToProxy(ctx, proxy.FileRoutes, a.stored) })
 }
 
-// unsyncedAnswersEnvVar makes the ingress respond without first syncing mirrored disks. A test uses it to show that uploads are lost then.
-const unsyncedAnswersEnvVar = "ISONOMIA_TEST_UNSYNCED_ANSWERS"
+// skipMirrorSyncEnvVar makes the ingress respond without first syncing mirrored disks. A test uses it to show that uploads are lost then.
+const skipMirrorSyncEnvVar = "ISONOMIA_TEST_UNSYNCED_ANSWERS"
 
-func (a *applier) buildRoutes(ctx context.Context, in desiredConfig) {
+func (a *networkConfigApplier) buildRoutes(ctx context.Context, in desiredConfig) {
 	s, before := in.state, a.hosts.known
 	local := routing.Local{Node: a.cfg.Node, Ill: in.ill, Hosts: a.hosts.resolve(ctx, s), Ingress: a.cfg.Address, OtherPorts: !a.cfg.Ports.areDefault()}
 	if (a.builtVersion != in.version || !maps.EqualFunc(before, local.Hosts, slices.Equal)) && !a.stored.isNewerThan(in) {
@@ -139,15 +139,15 @@ func (a *applier) buildRoutes(ctx context.Context, in desiredConfig) {
 		routing.KeepPlain(sites, a.stored.Sites, a.canServeHTTPS)
 		a.stored = routesFile{proxy.Routes{Table: routing.Build(s, local, a.stored.Table), Sites: sites, Unbound: a.stored.Unbound}, in.keeper, s.Cluster.Epoch, s.Index}
 		a.builtVersion = in.version
-		if os.Getenv(unsyncedAnswersEnvVar) != "" {
+		if os.Getenv(skipMirrorSyncEnvVar) != "" {
 			a.stored.Table.Mirrors = nil
 		}
 	}
 	a.stored.Table = a.cfg.Relay.Complete(a.stored.Table)
 }
 
-func (a *applier) setSockets(ctx context.Context, s *state.State) (status health.Proxy, err error) {
-	wanted := wantedSockets(s, a.stored.Routes, a.cfg, a.ports)
+func (a *networkConfigApplier) setProxySockets(ctx context.Context, s *state.State) (status health.Proxy, err error) {
+	wanted := wantedProxySockets(s, a.stored.Routes, a.cfg, a.ports)
 	sockets, failed := maps.Clone(wanted), map[string]string{}
 	for name, socket := range wanted {
 		if service := serviceUsingPort(s, a.cfg.Node, socket.Port); service != "" {
@@ -169,7 +169,7 @@ func (a *applier) setSockets(ctx context.Context, s *state.State) (status health
 		switch why := failed[name]; name {
 		case proxy.SocketHTTP, proxy.SocketHTTPS:
 			status.Unbound[fmt.Sprintf("%d/tcp", wanted[name].Port)] = why
-			status.Obstacles = append(status.Obstacles, portObstacle(s, a.cfg.Node, name, wanted[name].Port, why)...)
+			status.Obstacles = append(status.Obstacles, unboundPortObstacle(s, a.cfg.Node, name, wanted[name].Port, why)...)
 		case proxy.SocketHTTP3:
 			status.Unbound[fmt.Sprintf("%d/udp", wanted[name].Port)] = why
 		case proxy.SocketFront, proxy.SocketDNS: // a failure of any other socket is no error, because the agent can serve that traffic itself
@@ -179,16 +179,18 @@ func (a *applier) setSockets(ctx context.Context, s *state.State) (status health
 	return status, err
 }
 
-func (a *applier) socketAddress(socket string) netip.AddrPort {
+func (a *networkConfigApplier) socketAddress(socket string) netip.AddrPort {
 	address, _ := netip.ParseAddrPort(a.held.Listening[socket]) // invalid if the keeper does not hold this socket
 	return address
 }
 
-func (a *applier) socketPort(socket string) int { return int(a.socketAddress(socket).Port()) }
+func (a *networkConfigApplier) socketPort(socket string) int {
+	return int(a.socketAddress(socket).Port())
+}
 
-func (a *applier) sharedSockets(s *state.State) map[routing.Target]netip.AddrPort {
+func (a *networkConfigApplier) sharedPortSockets(s *state.State) map[routing.Target]netip.AddrPort {
 	shared := map[routing.Target]netip.AddrPort{}
-	for target := range relaySockets(s, a.cfg.Node) {
+	for target := range sharedAndMovedPortSockets(s, a.cfg.Node) {
 		if address := a.socketAddress(proxy.SharedSocket(target)); address.IsValid() {
 			shared[target] = address
 		}
@@ -196,9 +198,9 @@ func (a *applier) sharedSockets(s *state.State) map[routing.Target]netip.AddrPor
 	return shared
 }
 
-// setRules sends the redirect rules to the kernel. It also blocks direct access to the proxy's sockets behind shared ports and the ports of moved
+// setKernelRedirectRules sends the redirect rules to the kernel. It also blocks direct access to the proxy's sockets behind shared ports and the ports of moved
 // services, because clients must use the service's address.
-func (a *applier) setRules(ctx context.Context, shared map[routing.Target]netip.AddrPort) error {
+func (a *networkConfigApplier) setKernelRedirectRules(ctx context.Context, shared map[routing.Target]netip.AddrPort) error {
 	r := kernelRules{a.stored.Table, a.socketPort(proxy.SocketFront), a.socketPort(proxy.SocketDNS)}
 	r.table.CloseNodePorts = a.cfg.CloseNodePorts
 	r.table.Closed = slices.Clip(r.table.Closed)
@@ -216,8 +218,8 @@ func (a *applier) setRules(ctx context.Context, shared map[routing.Target]netip.
 	return a.rules.sendIfChanged(r, func() error { return a.cfg.Keeper.SetNetwork(ctx, r.table, r.front, r.dns) })
 }
 
-// setNames writes the service names to the hosts files. It writes none if the kernel cannot redirect their virtual addresses.
-func (a *applier) setNames(ctx context.Context) error {
+// writeServiceNamesToHosts writes the service names to the hosts files. It writes none if the kernel cannot redirect their virtual addresses.
+func (a *networkConfigApplier) writeServiceNamesToHosts(ctx context.Context) error {
 	names := a.stored.Table.AllNames()
 	return a.names.sendIfChanged(names, func() error {
 		redirects, err := a.cfg.Keeper.Redirects(ctx)

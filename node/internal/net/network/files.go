@@ -23,16 +23,16 @@ func newProxyFiles(home proxy.Home, credentials []byte) *proxyFiles {
 	return &proxyFiles{home: home, credentials: credentials}
 }
 
-// publish replaces a configuration file, and sends its content to the running proxies even if writing to the disk fails.
-func (f *proxyFiles) publish(ctx context.Context, name proxy.File, value any) error {
+// writeAndSendToProxy replaces a configuration file, and sends its content to the running proxies even if writing to the disk fails.
+func (f *proxyFiles) writeAndSendToProxy(ctx context.Context, name proxy.File, value any) error {
 	content, err := json.Marshal(value)
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.prepare(), f.write(name, content), f.home.Load(ctx, name, content))
+	return errors.Join(f.prepareDirectory(), f.write(name, content), f.home.Load(ctx, name, content))
 }
 
-func (f *proxyFiles) prepare() error {
+func (f *proxyFiles) prepareDirectory() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.prepared {

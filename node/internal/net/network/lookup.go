@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	maxLookupWait  = time.Second // how long a route update waits for the DNS lookup of a new node name
-	lookupTimeout  = 30 * time.Second
-	lookupInterval = time.Minute
+	maxLookupWait     = time.Second // how long a route update waits for the DNS lookup of a new node name
+	hostLookupTimeout = 30 * time.Second
+	lookupInterval    = time.Minute
 )
 
 type hostAddressCache struct {
@@ -80,7 +80,7 @@ func (h *hostAddressCache) startLookup(ctx context.Context, host string) <-chan 
 }
 
 func lookUpHost(ctx context.Context, host string) []netip.Addr {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, hostLookupTimeout)
 	defer cancel()
 	addresses, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	for i, a := range addresses {

@@ -32,7 +32,7 @@ type Config struct {
 	Bind        string // HOST:PORT on which the node listens for cluster traffic
 	Ports       Ports
 	Address     netip.Addr // the IP address on which the ingress listens; if invalid, ingressHost chooses
-	Credentials []byte     // with which the proxy authenticates its connections to other nodes
+	Credentials []byte     // the key and certificate with which the proxy authenticates its connections to other nodes
 	Keeper      *keeper.Client
 	Relay       Relay
 	Secret      func(s *state.State, system, name string) []byte
@@ -133,8 +133,8 @@ func notifyNonBlocking(c chan<- struct{}) {
 
 const (
 	// Applying costs time for each route. So Run pauses afterwards, unless Await is waiting, and a burst of changes is applied in one go.
-	pausePerRoute = 200 * time.Microsecond
-	maxApplyPause = time.Second
+	applyPausePerRoute = 200 * time.Microsecond
+	maxApplyPause      = time.Second
 
 	minRetryDelay = 20 * time.Millisecond
 	maxRetryDelay = 5 * time.Second
@@ -143,7 +143,7 @@ const (
 // Run applies each State passed to Follow, until ctx ends. The network configuration stays in effect after Run returns.
 func (n *Network) Run(ctx context.Context) error {
 	defer close(n.ended)
-	a, retry := n.newApplier(), wait.Backoff{First: minRetryDelay, Most: maxRetryDelay}
+	a, retry := n.newConfigApplier(), wait.Backoff{First: minRetryDelay, Most: maxRetryDelay}
 	for wait.Until(ctx, time.Time{}, n.changed); ctx.Err() == nil; {
 		n.mu.Lock()
 		in := n.wanted
@@ -160,7 +160,7 @@ func (n *Network) Run(ctx context.Context) error {
 		if !complete {
 			next = time.Now().Add(retry.Next())
 		}
-		wait.For(ctx, min(time.Duration(len(a.stored.Table.Routes))*pausePerRoute, maxApplyPause), n.awaited)
+		wait.For(ctx, min(time.Duration(len(a.stored.Table.Routes))*applyPausePerRoute, maxApplyPause), n.awaited)
 		wait.Until(ctx, next, n.changed, n.cfg.Relay.Outdated(), a.hosts.answered)
 	}
 	return nil
@@ -200,7 +200,7 @@ func (n *Network) Stats(ctx context.Context) (proxy.Stats, error) { return n.fil
 
 // SetCertificates sends TLS certificates and ACME challenges to the proxy. A proxy that is not running loads them when it starts.
 func (n *Network) SetCertificates(ctx context.Context, c routing.Certificates) error {
-	err := n.files.publish(ctx, proxy.FileCertificates, c)
+	err := n.files.writeAndSendToProxy(ctx, proxy.FileCertificates, c)
 	if err == nil {
 		n.mu.Lock()
 		n.certificates = c

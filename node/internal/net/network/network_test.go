@@ -34,7 +34,7 @@ func TestOnlyNeededPortsArePublic(t *testing.T) {
 		if c.tls != "" {
 			routes.Sites = []routing.Site{{TLS: c.tls}}
 		}
-		got := wantedSockets(s, routes, Config{Bind: "10.0.0.1:7878"}, func() Ports { return Ports{81, 444} })
+		got := wantedProxySockets(s, routes, Config{Bind: "10.0.0.1:7878"}, func() Ports { return Ports{81, 444} })
 		if maps.DeleteFunc(got, func(_ string, s keeper.ProxySocket) bool { return s.Loopback }); !maps.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
@@ -48,13 +48,13 @@ func (noRelay) Complete(t routing.Table) routing.Table { return t }
 func TestStaleStateKeepsTheRoutes(t *testing.T) {
 	files := newProxyFiles(proxy.Home(t.TempDir()), nil)
 	table := routing.Table{Routes: []routing.Route{{ID: 7}}, LastRoute: 7}
-	testkit.Check(t, files.publish(t.Context(), proxy.FileRoutes, routesFile{Routes: proxy.Routes{Table: table}, Keeper: "k", Index: 10}))
+	testkit.Check(t, files.writeAndSendToProxy(t.Context(), proxy.FileRoutes, routesFile{Routes: proxy.Routes{Table: table}, Keeper: "k", Index: 10}))
 	for name, c := range map[string]struct {
 		keeper       string
 		epoch, index uint64
 		routes       int
 	}{"an old journal": {"k", 0, 9, 1}, "a newer State": {"k", 0, 11, 0}, "a recovered cluster": {"k", 1, 2, 0}, "a reboot": {"next", 0, 9, 0}} {
-		a := (&Network{cfg: Config{Relay: noRelay{}}, files: files}).newApplier()
+		a := (&Network{cfg: Config{Relay: noRelay{}}, files: files}).newConfigApplier()
 		a.buildRoutes(t.Context(), desiredConfig{version: 1, keeper: c.keeper, state: &state.State{Index: c.index, Cluster: state.Cluster{Epoch: c.epoch}}})
 		if got := a.stored.Table; len(got.Routes) != c.routes || got.LastRoute != table.LastRoute {
 			t.Errorf("after %s: %+v", name, got)

@@ -36,8 +36,8 @@ func (n *Network) canServeHTTPS(host string) bool {
 	return n.status.HTTPS != 0 && slices.ContainsFunc(n.certificates.Certificates, func(c routing.Certificate) bool { return slices.Contains(c.Hosts, host) })
 }
 
-// portObstacle describes a port that the ingress could not bind. It returns nil if an obsolete service is about to release the port.
-func portObstacle(s *state.State, node, socket string, port int, why string) []state.Obstacle {
+// unboundPortObstacle describes a port that the ingress could not bind. It returns nil if an obsolete service is about to release the port.
+func unboundPortObstacle(s *state.State, node, socket string, port int, why string) []state.Obstacle {
 	for r := range s.PortHolders(node, port) {
 		if r.Obsolete {
 			return nil

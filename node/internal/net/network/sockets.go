@@ -53,7 +53,7 @@ func (p Ports) withDefaults(ctx context.Context) Ports {
 	return Ports{orUsual(p.HTTP, state.HTTPPort), orUsual(p.HTTPS, state.HTTPSPort)}
 }
 
-func wantedSockets(s *state.State, routes proxy.Routes, cfg Config, ports func() Ports) map[string]keeper.ProxySocket {
+func wantedProxySockets(s *state.State, routes proxy.Routes, cfg Config, ports func() Ports) map[string]keeper.ProxySocket {
 	table, sockets := routes.Table, map[string]keeper.ProxySocket{}
 	if len(table.Routes) > 0 {
 		sockets[proxy.SocketFront] = keeper.ProxySocket{TCP: true, UDP: true, Loopback: true}
@@ -71,7 +71,7 @@ func wantedSockets(s *state.State, routes proxy.Routes, cfg Config, ports func()
 		if port, _ := strconv.Atoi(digits); port != 0 && isCalled {
 			sockets[proxy.SocketLink] = keeper.ProxySocket{Host: linkHost, Port: port, TCP: true}
 		}
-		for target, socket := range relaySockets(s, table.Node) {
+		for target, socket := range sharedAndMovedPortSockets(s, table.Node) {
 			sockets[proxy.SharedSocket(target)] = socket
 		}
 	}
@@ -86,8 +86,8 @@ func wantedSockets(s *state.State, routes proxy.Routes, cfg Config, ports func()
 	return sockets
 }
 
-// relaySockets returns the proxy sockets for shared ports (open on every node), and for the ports of services that have moved off this node.
-func relaySockets(s *state.State, node string) map[routing.Target]keeper.ProxySocket {
+// sharedAndMovedPortSockets returns the proxy sockets for shared ports (open on every node), and for the ports of services that have moved off this node.
+func sharedAndMovedPortSockets(s *state.State, node string) map[routing.Target]keeper.ProxySocket {
 	sockets := map[routing.Target]keeper.ProxySocket{}
 	host := s.ListenHost(node)
 	for _, target := range forward.SharedTargets(s) {

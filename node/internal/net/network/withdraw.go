@@ -11,7 +11,7 @@ import (
 // Withdraw makes this node's instances the last resort of their routes, so that the proxy sends clients to other nodes. Call it after Run has
 // returned, when the machine shuts down: State shows the shutdown only after the instances have stopped.
 func (n *Network) Withdraw(ctx context.Context) {
-	routes := n.newApplier().stored
+	routes := n.newConfigApplier().stored
 	if len(routes.Table.Routes) == 0 {
 		return
 	}
@@ -24,7 +24,7 @@ func (n *Network) Withdraw(ctx context.Context) {
 			}
 		}
 	}
-	if err := n.files.publish(ctx, proxy.FileRoutes, routes); err != nil {
+	if err := n.files.writeAndSendToProxy(ctx, proxy.FileRoutes, routes); err != nil {
 		n.cfg.Log.Warn("cannot redirect clients to other nodes", "err", err)
 	}
 }

@@ -39,7 +39,7 @@ func (p *proxyProcess) controlHandler() http.Handler {
 	mux.HandleFunc("PUT /files/{name}", func(w http.ResponseWriter, r *http.Request) {
 		content, err := io.ReadAll(r.Body)
 		if err == nil {
-			err = p.loadFile(File(r.PathValue("name")), content)
+			err = p.loadConfigFile(File(r.PathValue("name")), content)
 		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)

@@ -38,7 +38,7 @@ func Main(dataDir string) error {
 	if err := os.Chdir(handoff.Dir(dataDir)); err != nil {
 		return err
 	}
-	if err := dropRoot(); err != nil {
+	if err := dropRootPrivileges(); err != nil {
 		return fmt.Errorf("become user %d: %w", handoff.UID, err)
 	}
 	p, err := newProxyProcess(log)
@@ -55,7 +55,7 @@ func Main(dataDir string) error {
 	return p.run(channel)
 }
 
-func dropRoot() error {
+func dropRootPrivileges() error {
 	if os.Geteuid() != 0 {
 		return nil
 	}
@@ -90,14 +90,14 @@ const (
 // runs constantly.
 func tuneGC(memory int64) {
 	debug.SetMemoryLimit(memory / 2)
-	limitGarbage(uint64(min(maxGarbageBytes, memory/garbageMemoryDivisor)))
+	limitGarbageByTuningGOGC(uint64(min(maxGarbageBytes, memory/garbageMemoryDivisor)))
 }
 
-// limitGarbage resets GOGC after each collection, so that garbage stays near allowance bytes. A large heap is mostly buffers of idle connections, and
+// limitGarbageByTuningGOGC resets GOGC after each collection, so that garbage stays near allowance bytes. A large heap is mostly buffers of idle connections, and
 // Go's default would double it.
-func limitGarbage(allowance uint64) {
+func limitGarbageByTuningGOGC(allowance uint64) {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(live)
 	debug.SetGCPercent(int(max(minGCPercent, 100*allowance/max(allowance, live[0].Value.Uint64()))))
-	runtime.AddCleanup(new(*byte), func(struct{}) { limitGarbage(allowance) }, struct{}{})
+	runtime.AddCleanup(new(*byte), func(struct{}) { limitGarbageByTuningGOGC(allowance) }, struct{}{})
 }

@@ -51,7 +51,7 @@ func newProxyProcess(log *slog.Logger) (*proxyProcess, error) {
 	for _, name := range []File{FileRoutes, FileCertificates} {
 		content, err := os.ReadFile(string(name))
 		if err == nil {
-			err = p.loadFile(name, content)
+			err = p.loadConfigFile(name, content)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			log.Error("reading a configuration file of the proxy failed", "file", name, "err", err)
@@ -60,8 +60,8 @@ func newProxyProcess(log *slog.Logger) (*proxyProcess, error) {
 	return p, nil
 }
 
-// loadFile applies the content of a configuration file. It ignores unknown file names, which come from later releases.
-func (p *proxyProcess) loadFile(name File, content []byte) error {
+// loadConfigFile applies the content of a configuration file. It ignores unknown file names, which come from later releases.
+func (p *proxyProcess) loadConfigFile(name File, content []byte) error {
 	switch name {
 	case FileRoutes:
 		var r Routes
@@ -89,7 +89,9 @@ func (p *proxyProcess) loadFile(name File, content []byte) error {
 	return nil
 }
 
-func (p *proxyProcess) systemAt(local netip.Addr) string { return (*p.systems.Load())[local] }
+func (p *proxyProcess) systemAtLocalAddress(local netip.Addr) string {
+	return (*p.systems.Load())[local]
+}
 
 // run serves the sockets that the keeper sends, until the keeper closes the channel. It then waits for the open connections to end.
 func (p *proxyProcess) run(channel *net.UnixConn) error {
@@ -141,8 +143,8 @@ func (p *proxyProcess) serveSocket(ctx context.Context, s handoff.Socket) {
 	case SocketLink:
 		p.serving.Go(func() { p.forward.ServeLinks(ctx, s.TCP) })
 	case SocketDNS:
-		logged(func() error { return p.resolver.Serve(s.TCP, p.systemAt) })
-		logged(func() error { return p.resolver.ServePacket(s.UDP, p.systemAt) })
+		logged(func() error { return p.resolver.Serve(s.TCP, p.systemAtLocalAddress) })
+		logged(func() error { return p.resolver.ServePacket(s.UDP, p.systemAtLocalAddress) })
 	case SocketHTTP:
 		logged(func() error { return p.ingress.ServePlain(s.TCP) })
 	case SocketHTTPS:

@@ -19,7 +19,7 @@ const (
 	maxForwards       = 256              // queries of one system that may wait for an upstream server at the same time
 	maxUpstreams      = 3                // the same limit as in glibc
 	upstreamTimeout   = 15 * time.Second // longer than DNS clients usually wait
-	nextUpstreamAfter = 2 * time.Second
+	nextUpstreamDelay = 2 * time.Second
 	maxDatagramBytes  = 4096
 )
 
@@ -68,12 +68,12 @@ func (r *Resolver) handleQuery(system, network string, message []byte, send func
 	}
 	if reply := r.answerLocally(system, query); reply != nil {
 		send(packReply(network, query, reply))
-	} else if !r.tryAddForwards(system, 1) {
+	} else if !r.tryCountForwardedQueries(system, 1) {
 		send(packReply(network, query, newReply(query, dns.RcodeServerFailure)))
 	} else {
 		go func() {
-			reply := r.forward(network, query)
-			r.tryAddForwards(system, -1)
+			reply := r.forwardQuery(network, query)
+			r.tryCountForwardedQueries(system, -1)
 			send(packReply(network, query, reply))
 		}()
 	}
@@ -129,8 +129,8 @@ func packReply(network string, query, reply *dns.Msg) []byte {
 	return message
 }
 
-// tryAddForwards adds by to a system's count of forwarded queries. It returns false, and adds nothing, if that would exceed the limit.
-func (r *Resolver) tryAddForwards(system string, by int) bool {
+// tryCountForwardedQueries adds by to a system's count of forwarded queries. It returns false, and adds nothing, if that would exceed the limit.
+func (r *Resolver) tryCountForwardedQueries(system string, by int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.forwards[system]+by > maxForwards {
@@ -142,9 +142,9 @@ func (r *Resolver) tryAddForwards(system string, by int) bool {
 	return true
 }
 
-// forward tries the upstream servers in turn; a slow server may still answer while the next is tried. It uses the client's own protocol, so a UDP
+// forwardQuery tries the upstream servers in turn; a slow server may still answer while the next is tried. It uses the client's own protocol, so a UDP
 // client sees a truncated reply and retries over TCP.
-func (r *Resolver) forward(network string, query *dns.Msg) *dns.Msg {
+func (r *Resolver) forwardQuery(network string, query *dns.Msg) *dns.Msg {
 	ctx, cancel := context.WithTimeout(context.Background(), upstreamTimeout)
 	defer cancel()
 	servers := r.upstreams()
@@ -162,7 +162,7 @@ func (r *Resolver) forward(network string, query *dns.Msg) *dns.Msg {
 				return reply
 			}
 			failed++
-		case <-time.After(nextUpstreamAfter):
+		case <-time.After(nextUpstreamDelay):
 		}
 	}
 	return newReply(query, dns.RcodeServerFailure)

@@ -100,7 +100,7 @@ func TestASlowUpstreamStillAnswers(t *testing.T) {
 	at := serve(t, origin, "udp")
 	slow, failing := New(func() []string { <-nextAsked; return []string{at} }), New(func() []string { close(nextAsked); return nil })
 	upstreams := []string{serve(t, slow, "udp"), serve(t, failing, "udp")}
-	if got := summary(New(func() []string { return upstreams }).forward("udp", new(dns.Msg).SetQuestion("db.", dns.TypeA))); got != "NOERROR 240.0.0.1" {
+	if got := summary(New(func() []string { return upstreams }).forwardQuery("udp", new(dns.Msg).SetQuestion("db.", dns.TypeA))); got != "NOERROR 240.0.0.1" {
 		t.Error(got)
 	}
 }

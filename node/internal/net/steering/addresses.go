@@ -31,17 +31,17 @@ func (m *Manager) LeadAddresses(ctx context.Context, _ uint64) {
 			}
 		}
 		return addresses
-	}, func() stepFunc[string] { return (&addressMover{Manager: m}).step })
+	}, func() stepFunc[string] { return (&floatingAddressMover{Manager: m}).reconcileAddress })
 }
 
-type addressMover struct {
+type floatingAddressMover struct {
 	*Manager
 	routesWhenUp routingInputs // the routing inputs when the address's node was last seen up
 	retries      retrySchedule // attempts of the hook. Each new leader runs the hook once, because the previous leader may have died while running it
 	begun        bool
 }
 
-func (v *addressMover) step(ctx context.Context, ip string) (wake time.Time) {
+func (v *floatingAddressMover) reconcileAddress(ctx context.Context, ip string) (wake time.Time) {
 	s := v.cfg.Known()
 	a, known := s.Addresses.Get(ip)
 	if !s.Nodes.At(a.Node).Down {
@@ -49,7 +49,7 @@ func (v *addressMover) step(ctx context.Context, ip string) (wake time.Time) {
 	}
 	if isRouted := a.HasHook() && a.Routed == a.Node && a.Fault.Reason == ""; isRouted && !v.begun {
 		// Delay the hook: the address's node may be the leader that has just died, and a slow hook call for it would delay the move.
-		v.retries.recordSuccess(hookFingerprint(a), time.Now().Add(firstCheckDelay))
+		v.retries.recordSuccess(addressHookFingerprint(a), time.Now().Add(firstDNSRecordCheckDelay))
 	}
 	v.begun = true
 	var err error
@@ -60,9 +60,9 @@ func (v *addressMover) step(ctx context.Context, ip string) (wake time.Time) {
 	case next != a.Node && next != "" && v.servesWithoutAgent(ctx, s, a.Node):
 		return time.Now().Add(holderProbeInterval)
 	case next != a.Node:
-		err = v.move(ctx, s, a, next)
+		err = v.moveAddress(ctx, s, a, next)
 	case a.HasHook() && a.Node != "":
-		wake, err = v.routeToHolder(ctx, a)
+		wake, err = v.runHookForHolder(ctx, a)
 	}
 	if err != nil {
 		v.cfg.Log.Debug("a step for a floating address is repeated", "address", ip, "err", err)
@@ -72,12 +72,12 @@ func (v *addressMover) step(ctx context.Context, ip string) (wake time.Time) {
 }
 
 // servesWithoutAgent reports whether a node's agent is down while its proxy still serves, and the routes have not changed since then.
-func (v *addressMover) servesWithoutAgent(ctx context.Context, s *state.State, holder string) bool {
+func (v *floatingAddressMover) servesWithoutAgent(ctx context.Context, s *state.State, holder string) bool {
 	n := s.Nodes.At(holder)
 	return n.Down && !n.Off && !n.Draining && s.IsMember(holder) && v.routesWhenUp == stateInputsOf(s).routingInputs && v.cfg.Answers(ctx, s, holder)
 }
 
-func (v *addressMover) move(ctx context.Context, s *state.State, a state.Address, to string) error {
+func (v *floatingAddressMover) moveAddress(ctx context.Context, s *state.State, a state.Address, to string) error {
 	if a.Node = to; to == "" {
 		a.Routed, a.Fault, v.retries = "", state.ProviderFault{}, retrySchedule{}
 	}
@@ -88,11 +88,11 @@ func (v *addressMover) move(ctx context.Context, s *state.State, a state.Address
 	return err
 }
 
-func hookFingerprint(a state.Address) string { return fmt.Sprint(a.Node, *a.Floating) }
+func addressHookFingerprint(a state.Address) string { return fmt.Sprint(a.Node, *a.Floating) }
 
-// routeToHolder runs the hook that tells the hosting provider to send the address's packets to the node that holds it.
-func (v *addressMover) routeToHolder(ctx context.Context, a state.Address) (wake time.Time, err error) {
-	goal := hookFingerprint(a)
+// runHookForHolder runs the hook that tells the hosting provider to send the address's packets to the node that holds it.
+func (v *floatingAddressMover) runHookForHolder(ctx context.Context, a state.Address) (wake time.Time, err error) {
+	goal := addressHookFingerprint(a)
 	if !v.retries.isDue(goal) {
 		return v.retries.next, nil
 	}
@@ -124,7 +124,7 @@ func (v *addressMover) routeToHolder(ctx context.Context, a state.Address) (wake
 }
 
 // runHook returns the hook's output separately from the error, because the error is stored in State, where every node can read it.
-func (v *addressMover) runHook(ctx context.Context, s *state.State, a state.Address) (output string, err error) {
+func (v *floatingAddressMover) runHook(ctx context.Context, s *state.State, a state.Address) (output string, err error) {
 	user, err := notify.CommandUser(a.Floating.User, v.cfg.AllowRoot)
 	if err == nil {
 		err = runner.Run(ctx, runner.Command{Program: a.Floating.Hook[0], Args: slices.Concat(a.Floating.Hook[1:], []string{a.IP, s.NodeName(a.Node)}), User: user, Timeout: hookTimeout})

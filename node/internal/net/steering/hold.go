@@ -13,14 +13,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// claimRefreshInterval is how often the agent confirms this node's floating addresses to the keeper (process supervisor).
-const claimRefreshInterval = time.Second
+// addressClaimRefreshInterval is how often the agent confirms this node's floating addresses to the keeper (process supervisor).
+const addressClaimRefreshInterval = time.Second
 
 // Hold tells the keeper (process supervisor) which floating addresses this node should hold, until ctx ends. Without any, it sets no timer.
 func (m *Manager) Hold(ctx context.Context) error {
 	changed, stop := m.cfg.Changes()
 	defer stop()
-	var seen stateInputs
+	var seen steeringStateInputs
 	var claims []serving.Claim
 	for next := time.Now(); ctx.Err() == nil; wait.Until(ctx, next, changed) {
 		s, before := m.cfg.Known(), claims
@@ -30,15 +30,15 @@ func (m *Manager) Hold(ctx context.Context) error {
 		if slices.Equal(claims, before) && (next.IsZero() || time.Now().Before(next)) {
 			continue
 		}
-		if next = time.Now().Add(claimRefreshInterval); m.sendClaims(ctx, s, claims) && len(claims) == 0 {
+		if next = time.Now().Add(addressClaimRefreshInterval); m.sendFloatingAddressClaims(ctx, s, claims) && len(claims) == 0 {
 			next = time.Time{}
 		}
 	}
 	return nil
 }
 
-// sendClaims sends this node's floating address claims to the keeper process, and reports whether they need not be sent again.
-func (m *Manager) sendClaims(ctx context.Context, s *state.State, claims []serving.Claim) bool {
+// sendFloatingAddressClaims sends this node's floating address claims to the keeper process, and reports whether they need not be sent again.
+func (m *Manager) sendFloatingAddressClaims(ctx context.Context, s *state.State, claims []serving.Claim) bool {
 	current := m.cfg.HasLeader() && !s.Nodes.At(m.cfg.Node).Down
 	statuses, err := m.cfg.SetFloating(ctx, floating.Claims{Epoch: s.Cluster.Epoch, Index: s.Index, Current: current, Addresses: claims})
 	tooOld := errors.Is(err, keeper.ErrUnknownOp)

@@ -20,17 +20,17 @@ import (
 
 const (
 	// DNS records are re-read at this interval, because a person may have changed them, or the provider's API token may have expired.
-	recordCheckInterval = 5 * time.Minute
-	checkDelayPerHost   = time.Second // added to the interval for each host, so that many hosts stay within a provider's rate limit
+	dnsRecordCheckInterval = 5 * time.Minute
+	checkDelayPerHost      = time.Second // added to the interval for each host, so that many hosts stay within a provider's rate limit
 	// A former leader's last write may arrive late, so a new leader's first check comes sooner.
-	firstCheckDelay = 30 * time.Second
+	firstDNSRecordCheckDelay = 30 * time.Second
 
 	maxConcurrentHosts = 8 // concurrent updates at one DNS provider
-	maxWriteRounds     = 3 // write rounds per attempt: add, delete, and one more for a node that fails meanwhile
+	maxDNSWriteRounds  = 3 // write rounds per attempt: add, delete, and one more for a node that fails meanwhile
 )
 
-// errCluster marks a failure of the cluster itself, which does not count as a failure of the DNS provider.
-var errCluster = errors.New("the cluster does not answer")
+// errClusterUnavailable marks a failure of the cluster itself, which does not count as a failure of the DNS provider.
+var errClusterUnavailable = errors.New("the cluster does not answer")
 
 // LeadRecords runs on the leader until ctx ends. It updates the DNS records of the hosts whose ingress asks for managed records.
 func (m *Manager) LeadRecords(ctx context.Context, _ uint64) {
@@ -49,7 +49,7 @@ func (m *Manager) LeadRecords(ctx context.Context, _ uint64) {
 		}
 		limits = used
 		return hosts
-	}, func() stepFunc[rateLimitedHost] { return (&recordUpdater{Manager: m}).step })
+	}, func() stepFunc[rateLimitedHost] { return (&dnsRecordUpdater{Manager: m}).reconcileHost })
 }
 
 type rateLimitedHost struct {
@@ -57,7 +57,7 @@ type rateLimitedHost struct {
 	limit *semaphore.Weighted
 }
 
-type recordUpdater struct {
+type dnsRecordUpdater struct {
 	*Manager
 	rateLimitedHost
 	tenure    serving.Tenure
@@ -68,13 +68,13 @@ type recordUpdater struct {
 	checked   bool   // this leader has checked the records at least once
 }
 
-func (r *recordUpdater) step(ctx context.Context, host rateLimitedHost) (wake time.Time) {
+func (r *dnsRecordUpdater) reconcileHost(ctx context.Context, host rateLimitedHost) (wake time.Time) {
 	r.rateLimitedHost = host
 	s := r.cfg.Known()
 	if !r.Ingress.KeepsRecords() {
-		return r.retryTimeAfter(r.dropFromState(ctx, s))
+		return r.retryTimeAfter(r.stopManagingRecords(ctx, s))
 	}
-	inUse, _, goal, wake := r.planChange(s, s.DNSRecords.At(r.Host).Live)
+	inUse, _, goal, wake := r.planRecordChange(s, s.DNSRecords.At(r.Host).Live)
 	began, hasAddresses := time.Now(), len(r.Eligible(s)) > 0
 	if hasAddresses && r.retries.isDue(goal) && !began.Before(r.notBefore) {
 		if err := r.tryUpdate(ctx, s); err != nil {
@@ -97,7 +97,7 @@ func (r *recordUpdater) step(ctx context.Context, host rateLimitedHost) (wake ti
 	return serving.Earlier(wake, r.retries.next)
 }
 
-func (r *recordUpdater) retryTimeAfter(err error) time.Time {
+func (r *dnsRecordUpdater) retryTimeAfter(err error) time.Time {
 	if err == nil {
 		return time.Time{}
 	}
@@ -105,8 +105,8 @@ func (r *recordUpdater) retryTimeAfter(err error) time.Time {
 	return time.Now().Add(stepRetryPause)
 }
 
-// dropFromState stops managing the host's records. It leaves them at the DNS provider, because the host name may still be in use.
-func (r *recordUpdater) dropFromState(ctx context.Context, s *state.State) error {
+// stopManagingRecords stops managing the host's records. It leaves them at the DNS provider, because the host name may still be in use.
+func (r *dnsRecordUpdater) stopManagingRecords(ctx context.Context, s *state.State) error {
 	r.retries = retrySchedule{}
 	if records, known := s.DNSRecords.Get(r.Host); known {
 		return r.cfg.Propose(ctx, state.RecordDNS{Host: r.Host, Records: records, Drop: true})
@@ -114,9 +114,9 @@ func (r *recordUpdater) dropFromState(ctx context.Context, s *state.State) error
 	return nil
 }
 
-// planChange returns which of the live record values belong to the cluster, and the next writes. goal is a fingerprint that changes whenever the
+// planRecordChange returns which of the live record values belong to the cluster, and the next writes. goal is a fingerprint that changes whenever the
 // provider should be called again.
-func (r *recordUpdater) planChange(s *state.State, live []string) (inUse map[string]string, change serving.Change, goal string, wake time.Time) {
+func (r *dnsRecordUpdater) planRecordChange(s *state.State, live []string) (inUse map[string]string, change serving.Change, goal string, wake time.Time) {
 	wanted, wake := r.tenure.Choose(r.Reachable(s, live, r.cfg.Knocks()), live, time.Now())
 	inUse, foreign := r.Divide(s, live)
 	change = serving.NextChange(inUse, foreign, wanted)
@@ -127,29 +127,29 @@ func (r *recordUpdater) planChange(s *state.State, live []string) (inUse map[str
 }
 
 // commitRecords stores next in State, with the values that are in use or may be cached by resolvers. It returns when the first of these expires.
-func (r *recordUpdater) commitRecords(ctx context.Context, next state.DNSRecords, inUse map[string]string) (wake time.Time, err error) {
+func (r *dnsRecordUpdater) commitRecords(ctx context.Context, next state.DNSRecords, inUse map[string]string) (wake time.Time, err error) {
 	next.Own, wake = r.tenure.Own(next.Own, inUse, r.Ingress.DNS.TTL, time.Now())
 	have, known := r.cfg.Known().DNSRecords.Get(r.Host)
 	if known && maps.Equal(have.Own, next.Own) && slices.Equal(have.Live, next.Live) && have.Fault == next.Fault {
 		return wake, nil
 	}
 	if err := r.cfg.Propose(ctx, state.RecordDNS{Host: r.Host, Records: next}); err != nil {
-		return wake, fmt.Errorf("%w: %w", errCluster, err)
+		return wake, fmt.Errorf("%w: %w", errClusterUnavailable, err)
 	}
 	return wake, nil
 }
 
 // tryUpdate updates the DNS records, or stores the provider's failure in State. It returns an error only if the cluster itself fails.
-func (r *recordUpdater) tryUpdate(ctx context.Context, s *state.State) error {
+func (r *dnsRecordUpdater) tryUpdate(ctx context.Context, s *state.State) error {
 	if err := r.limit.Acquire(ctx, 1); err != nil {
 		return err
 	}
 	defer r.limit.Release(1)
 	err := r.openProvider(s)
 	if err == nil {
-		err = r.synchronise(ctx)
+		err = r.syncRecordsWithProvider(ctx)
 	}
-	if err == nil || errors.Is(err, errCluster) || ctx.Err() != nil {
+	if err == nil || errors.Is(err, errClusterUnavailable) || ctx.Err() != nil {
 		return err
 	}
 	r.name = nil // reopen next time, because the host's DNS zone may have moved
@@ -160,7 +160,7 @@ func (r *recordUpdater) tryUpdate(ctx context.Context, s *state.State) error {
 	s = r.cfg.Known()
 	records := s.DNSRecords.At(r.Host)
 	before := records.Fault
-	_, _, goal, _ := r.planChange(s, records.Live) // uses the records that the failed attempt has listed
+	_, _, goal, _ := r.planRecordChange(s, records.Live) // uses the records that the failed attempt has listed
 	if records.Fault = r.retries.recordFailure(goal, before, err); records.Fault == before {
 		return nil
 	}
@@ -171,7 +171,7 @@ func (r *recordUpdater) tryUpdate(ctx context.Context, s *state.State) error {
 	return r.cfg.Propose(ctx, state.RecordDNS{Host: r.Host, Records: records})
 }
 
-func (r *recordUpdater) openProvider(s *state.State) error {
+func (r *dnsRecordUpdater) openProvider(s *state.State) error {
 	provider := r.Ingress.DNS.Provider
 	inputs := plan.ProviderInputs(s, r.System, provider)
 	if r.name != nil && inputs == r.inputs {
@@ -185,9 +185,9 @@ func (r *recordUpdater) openProvider(s *state.State) error {
 	return err
 }
 
-// synchronise lists the DNS records before and after each write. Each value is committed to State before it is sent to the provider, so that any
+// syncRecordsWithProvider lists the DNS records before and after each write. Each value is committed to State before it is sent to the provider, so that any
 // leader recognises it as the cluster's.
-func (r *recordUpdater) synchronise(ctx context.Context) error {
+func (r *dnsRecordUpdater) syncRecordsWithProvider(ctx context.Context) error {
 	for writes := 0; ; writes++ {
 		live, ttls, err := r.name.Addresses(ctx)
 		if err != nil {
@@ -195,9 +195,9 @@ func (r *recordUpdater) synchronise(ctx context.Context) error {
 		}
 		s, err := r.cfg.Read(ctx) // fails without a quorum, and then nothing may change
 		if err != nil {
-			return fmt.Errorf("%w: %w", errCluster, err)
+			return fmt.Errorf("%w: %w", errClusterUnavailable, err)
 		}
-		inUse, change, goal, _ := r.planChange(s, live)
+		inUse, change, goal, _ := r.planRecordChange(s, live)
 		records := s.DNSRecords.At(r.Host)
 		if records.Live = live; change.IsZero() {
 			if err := r.updateTTL(ctx, inUse, live, ttls); err != nil {
@@ -212,16 +212,16 @@ func (r *recordUpdater) synchronise(ctx context.Context) error {
 		case change.IsZero():
 			r.recordSuccess(s, goal, inUse, writes > 0)
 			return nil
-		case writes == maxWriteRounds:
+		case writes == maxDNSWriteRounds:
 			return errors.New("the DNS provider accepts the changes, but does not list the changed records")
 		}
-		if err := r.write(ctx, change); err != nil {
+		if err := r.writeChangeToProvider(ctx, change); err != nil {
 			return err
 		}
 	}
 }
 
-func (r *recordUpdater) write(ctx context.Context, change serving.Change) error {
+func (r *dnsRecordUpdater) writeChangeToProvider(ctx context.Context, change serving.Change) error {
 	if slices.ContainsFunc(change.Delete, serving.IsAlias) && len(change.Add) > 0 {
 		return r.name.ReplaceAlias(ctx, change.Delete, change.Add, r.Ingress.DNS.TTL)
 	}
@@ -238,7 +238,7 @@ func (r *recordUpdater) write(ctx context.Context, change serving.Change) error 
 }
 
 // updateTTL sets the configured TTL on records that a person created, provided that all of them point to the cluster.
-func (r *recordUpdater) updateTTL(ctx context.Context, own map[string]string, live []string, ttls map[string]time.Duration) error {
+func (r *dnsRecordUpdater) updateTTL(ctx context.Context, own map[string]string, live []string, ttls map[string]time.Duration) error {
 	differs := func(value string) bool { return ttls[value] != 0 && ttls[value] != r.Ingress.DNS.TTL }
 	if len(own) < len(live) || slices.ContainsFunc(live, serving.IsAlias) || !slices.ContainsFunc(live, differs) {
 		return nil
@@ -246,10 +246,10 @@ func (r *recordUpdater) updateTTL(ctx context.Context, own map[string]string, li
 	return r.name.Retime(ctx, live, r.Ingress.DNS.TTL)
 }
 
-func (r *recordUpdater) recordSuccess(s *state.State, goal string, own map[string]string, wrote bool) {
-	pause := recordCheckInterval + time.Duration(s.DNSRecords.Len())*checkDelayPerHost
+func (r *dnsRecordUpdater) recordSuccess(s *state.State, goal string, own map[string]string, wrote bool) {
+	pause := dnsRecordCheckInterval + time.Duration(s.DNSRecords.Len())*checkDelayPerHost
 	if !r.checked {
-		pause, r.checked = firstCheckDelay, true
+		pause, r.checked = firstDNSRecordCheckDelay, true
 	}
 	if r.retries.recordSuccess(goal, time.Now().Add(pause)); !wrote {
 		return

@@ -63,8 +63,8 @@ type Manager struct {
 // New returns a Manager, which stays idle until Hold, LeadRecords or LeadAddresses is called.
 func New(cfg Config) *Manager { return &Manager{cfg: cfg} }
 
-// stateInputs are the parts of State that this package depends on. Most log entries change none of them.
-type stateInputs struct {
+// steeringStateInputs are the parts of State that this package depends on. Most log entries change none of them.
+type steeringStateInputs struct {
 	routingInputs
 	systems   state.Table[state.System]
 	nodes     state.Table[state.Node]
@@ -82,15 +82,15 @@ type routingInputs struct {
 	secrets      state.Table[state.Secret]
 }
 
-func stateInputsOf(s *state.State) stateInputs {
-	return stateInputs{routingInputs{s.Gens, s.Custody, s.Certificates, s.Secrets}, s.Systems, s.Nodes, s.Entrances, s.Addresses, s.DNSRecords, s.Cluster.Issuers.Settings.Revision}
+func stateInputsOf(s *state.State) steeringStateInputs {
+	return steeringStateInputs{routingInputs{s.Gens, s.Custody, s.Certificates, s.Secrets}, s.Systems, s.Nodes, s.Entrances, s.Addresses, s.DNSRecords, s.Cluster.Issuers.Settings.Revision}
 }
 
 // stepFunc does the work that is due for one host or address. It returns when to run again; zero means at the next change of State.
 type stepFunc[T any] func(ctx context.Context, subject T) (wake time.Time)
 
-// worker runs the steps for one host or address in its own goroutine, so that a hanging provider delays no other host or address.
-type worker[T any] struct {
+// hostOrAddressWorker runs the steps for one host or address in its own goroutine, so that a hanging provider delays no other host or address.
+type hostOrAddressWorker[T any] struct {
 	subject atomic.Pointer[T]
 	changed chan struct{} // capacity 1
 	stop    func()
@@ -102,8 +102,8 @@ func runWorkers[T any](ctx context.Context, m *Manager, knocked <-chan struct{},
 	defer stop()
 	var running sync.WaitGroup
 	defer running.Wait()
-	workers := map[string]*worker[T]{}
-	var seen stateInputs
+	workers := map[string]*hostOrAddressWorker[T]{}
+	var seen steeringStateInputs
 	var seenKnocks serving.Findings
 	for ; ctx.Err() == nil; wait.Until(ctx, time.Time{}, changed, knocked) {
 		s, knocks, began := m.cfg.Known(), m.cfg.Knocks(), time.Now()
@@ -128,8 +128,8 @@ func runWorkers[T any](ctx context.Context, m *Manager, knocked <-chan struct{},
 	}
 }
 
-func startWorker[T any](ctx context.Context, running *sync.WaitGroup, subject T, next stepFunc[T]) *worker[T] {
-	w := &worker[T]{changed: make(chan struct{}, 1)}
+func startWorker[T any](ctx context.Context, running *sync.WaitGroup, subject T, next stepFunc[T]) *hostOrAddressWorker[T] {
+	w := &hostOrAddressWorker[T]{changed: make(chan struct{}, 1)}
 	w.subject.Store(&subject)
 	ctx, w.stop = context.WithCancel(ctx)
 	running.Go(func() {
@@ -140,7 +140,7 @@ func startWorker[T any](ctx context.Context, running *sync.WaitGroup, subject T,
 	return w
 }
 
-func (w *worker[T]) notify(subject T) {
+func (w *hostOrAddressWorker[T]) notify(subject T) {
 	w.subject.Store(&subject)
 	select {
 	case w.changed <- struct{}{}:

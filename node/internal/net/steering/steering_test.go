@@ -287,7 +287,7 @@ func TestHookRoutesTheAddress(t *testing.T) {
 		t.Errorf("calls: %q", text)
 	}
 
-	wake := (&addressMover{Manager: w.Manager}).step(t.Context(), floats) // a new leader's first: the holder may be the one who has just died
+	wake := (&floatingAddressMover{Manager: w.Manager}).reconcileAddress(t.Context(), floats) // a new leader's first: the holder may be the one who has just died
 	if text, _ := os.ReadFile(calls); strings.Count(string(text), "\n") != 2 || wake.IsZero() {
 		t.Errorf("a new leader must call the hook, but not at once: %q, and again at %v", text, wake)
 	}

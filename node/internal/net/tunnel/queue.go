@@ -7,18 +7,18 @@ const (
 	initialWindowBytes = 128 << 10
 	maxWindowBytes     = 8 << 20
 	ackThresholdBytes  = minWindowBytes / 2
-	maxQueueBytes      = maxWindowBytes + 4*maxDataBytes // more than a sender that respects its window can have in flight
+	maxQueueBytes      = maxWindowBytes + 4*maxFrameDataBytes // more than a sender that respects its window can have in flight
 
-	totalBudgetBytes  = 64 << 20
-	freeBudgetDivisor = 8 // a tunnel may use 1/8 of the free budget, so that stalled tunnels leave some memory to the others
+	totalBufferBudgetBytes = 64 << 20
+	freeBudgetDivisor      = 8 // a tunnel may use 1/8 of the free budget, so that stalled tunnels leave some memory to the others
 )
 
 // Budget limits the buffer memory that all tunnels of a node share. The zero value is ready to use.
 type Budget struct{ used atomic.Int64 }
 
-// window returns how many bytes one direction of a tunnel may buffer now.
-func (b *Budget) window() int {
-	return int(min(max((totalBudgetBytes-b.used.Load())/freeBudgetDivisor, minWindowBytes), maxWindowBytes))
+// allowedWindowBytes returns how many bytes one direction of a tunnel may buffer now.
+func (b *Budget) allowedWindowBytes() int {
+	return int(min(max((totalBufferBudgetBytes-b.used.Load())/freeBudgetDivisor, minWindowBytes), maxWindowBytes))
 }
 
 type segmentQueue struct {
@@ -28,7 +28,7 @@ type segmentQueue struct {
 	bytes    int
 }
 
-func (q *segmentQueue) next() uint64 { return q.first + uint64(len(q.segments)) }
+func (q *segmentQueue) nextSequenceNumber() uint64 { return q.first + uint64(len(q.segments)) }
 
 func (q *segmentQueue) push(f frame) {
 	q.segments = append(q.segments, f)

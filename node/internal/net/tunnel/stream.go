@@ -23,26 +23,26 @@ type attachedStream struct {
 func (t *Tunnel) Carry(stream io.ReadWriteCloser) {
 	c := &attachedStream{stream: stream}
 	var hello frame
-	t.update(func() {
-		t.detach()
-		t.carrier, hello = c, newFrame(kindResume, t.in.next(), 0, nil)
+	t.updateAndWakeWaiters(func() {
+		t.detachStream()
+		t.carrier, hello = c, newFrame(frameKindResume, t.in.nextSequenceNumber(), 0, nil)
 		c.first, t.begun = !t.begun, true
 		if t.in.first > 0 {
 			t.unacked += ackThresholdBytes // forces an acknowledgement, because the last one may have been lost with the old stream
 		}
 		if t.ended {
-			t.detach()
+			t.detachStream()
 		}
 	})
 	var sender sync.WaitGroup
 	defer sender.Wait()
 	sender.Go(func() { t.sendLoop(c, hello) })
 	err := t.receiveLoop(c)
-	t.update(func() {
+	t.updateAndWakeWaiters(func() {
 		if errors.Is(err, errProtocol) {
-			t.end()
+			t.markEnded()
 		} else if t.carrier == c {
-			t.detach()
+			t.detachStream()
 		}
 	})
 }
@@ -54,8 +54,8 @@ func (t *Tunnel) Carried() bool {
 	return t.carrier != nil
 }
 
-// detach closes the current stream. The caller must hold t.mu.
-func (t *Tunnel) detach() {
+// detachStream closes the current stream. The caller must hold t.mu.
+func (t *Tunnel) detachStream() {
 	if t.carrier != nil {
 		_ = t.carrier.stream.Close()
 		t.carrier = nil
@@ -69,9 +69,9 @@ func (t *Tunnel) sendLoop(c *attachedStream, f frame) {
 		case t.carrier != c:
 			f = nil
 		case t.unacked >= ackThresholdBytes:
-			f = newFrame(kindAck, t.in.first, min(t.receiveWindow, t.in.budget.window()), nil)
+			f = newFrame(frameKindAck, t.in.first, min(t.receiveWindow, t.in.budget.allowedWindowBytes()), nil)
 			t.unacked, c.acking = 0, true
-		case (c.first || c.resumed) && c.next < t.out.next():
+		case (c.first || c.resumed) && c.next < t.out.nextSequenceNumber():
 			f = t.out.segments[c.next-t.out.first]
 			c.next++
 		default:
@@ -81,10 +81,10 @@ func (t *Tunnel) sendLoop(c *attachedStream, f frame) {
 	}
 	for f != nil {
 		_, err := c.stream.Write(f)
-		if f.kind() == kindAck {
-			t.update(func() { c.acking = false })
+		if f.kind() == frameKindAck {
+			t.updateAndWakeWaiters(func() { c.acking = false })
 		}
-		if f = nil; err != nil || !t.await(due) {
+		if f = nil; err != nil || !t.awaitCondition(due) {
 			return
 		}
 	}
@@ -95,7 +95,7 @@ func (t *Tunnel) receiveLoop(c *attachedStream) (err error) {
 	for err == nil {
 		var f frame
 		if f, err = readFrame(c.stream); err == nil {
-			t.update(func() { err = t.handleFrame(c, f) })
+			t.updateAndWakeWaiters(func() { err = t.handleFrame(c, f) })
 		}
 	}
 	return err
@@ -106,18 +106,18 @@ func (t *Tunnel) handleFrame(c *attachedStream, f frame) error {
 	switch k := f.kind(); {
 	case t.carrier != c:
 		return io.ErrClosedPipe
-	case k == kindResume && !c.resumed && f.count() >= t.out.first && f.count() <= t.out.next():
-		c.resumed, c.next = true, max(c.next, f.count())
-	case k == kindAck && f.count() <= c.next:
-		t.out.dropBefore(f.count())
+	case k == frameKindResume && !c.resumed && f.segmentCount() >= t.out.first && f.segmentCount() <= t.out.nextSequenceNumber():
+		c.resumed, c.next = true, max(c.next, f.segmentCount())
+	case k == frameKindAck && f.segmentCount() <= c.next:
+		t.out.dropBefore(f.segmentCount())
 		t.sendWindow = max(f.size(), minWindowBytes)
-	case k == kindResume && f.count() < t.out.first: // this stream was abandoned by the other end, and has arrived after its replacement
+	case k == frameKindResume && f.segmentCount() < t.out.first: // this stream was abandoned by the other end, and has arrived after its replacement
 		return io.ErrClosedPipe
-	case k == kindResume, k == kindAck, t.in.bytes > maxQueueBytes:
-		return fmt.Errorf("%w: frame %q with count %d, after %d undelivered bytes", errProtocol, k, f.count(), t.in.bytes)
+	case k == frameKindResume, k == frameKindAck, t.in.bytes > maxQueueBytes:
+		return fmt.Errorf("%w: frame %q with count %d, after %d undelivered bytes", errProtocol, k, f.segmentCount(), t.in.bytes)
 	default:
 		t.in.push(f)
-		if k == kindReset { // a stalled write to the socket must not delay the reset
+		if k == frameKindReset { // a stalled write to the socket must not delay the reset
 			_ = t.socket.SetWriteDeadline(time.Now().Add(splice.FlushTimeout))
 		}
 	}

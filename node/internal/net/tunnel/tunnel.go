@@ -59,7 +59,7 @@ func New(socket net.Conn, b *Budget) *Tunnel {
 func (t *Tunnel) Done() <-chan struct{} { return t.done }
 
 // Abort ends the tunnel at once. If the TCP connection is unfinished, it is reset.
-func (t *Tunnel) Abort() { t.update(t.end) }
+func (t *Tunnel) Abort() { t.updateAndWakeWaiters(t.markEnded) }
 
 // Run forwards data until the connection ends, and closes the socket. When ctx ends, both sides of the connection are reset.
 func (t *Tunnel) Run(ctx context.Context) {
@@ -69,20 +69,20 @@ func (t *Tunnel) Run(ctx context.Context) {
 	work.Go(func() { t.writeSocket(ctx, drained) })
 	wait.Until(ctx, time.Time{}, t.done)
 	if ctx.Err() != nil {
-		t.enqueue(kindReset, nil)
+		t.enqueueSegment(frameKindReset, nil)
 		wait.For(context.WithoutCancel(ctx), splice.FlushTimeout, t.done)
 		t.Abort()
 	}
 	splice.Reset(t.socket.Conn) // has no effect after an orderly close
 	work.Wait()
-	t.update(func() {
-		t.in.dropBefore(t.in.next())
-		t.out.dropBefore(t.out.next())
+	t.updateAndWakeWaiters(func() {
+		t.in.dropBefore(t.in.nextSequenceNumber())
+		t.out.dropBefore(t.out.nextSequenceNumber())
 	})
 }
 
-// update calls change with t.mu held. It then closes the socket or ends the tunnel if the connection is finished, and wakes all waiters.
-func (t *Tunnel) update(change func()) {
+// updateAndWakeWaiters calls change with t.mu held. It then closes the socket or ends the tunnel if the connection is finished, and wakes all waiters.
+func (t *Tunnel) updateAndWakeWaiters(change func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	change()
@@ -93,22 +93,22 @@ func (t *Tunnel) update(change func()) {
 	told := t.unacked == 0 && (t.carrier == nil || !t.carrier.acking)
 	cutOff := t.begun && t.carrier == nil // without a stream, a reset ends the tunnel at once; the other end notices when it tries to resume
 	if sent := len(t.out.segments) == 0; t.resetOut && (sent || cutOff) || told && (t.resetIn || closed && sent) {
-		t.end()
+		t.markEnded()
 	}
 	t.changed.Broadcast()
 }
 
-// end marks the tunnel as finished and closes its stream. The caller must hold t.mu.
-func (t *Tunnel) end() {
+// markEnded marks the tunnel as finished and closes its stream. The caller must hold t.mu.
+func (t *Tunnel) markEnded() {
 	if !t.ended {
 		t.ended = true
-		t.detach()
+		t.detachStream()
 		close(t.done)
 	}
 }
 
-// await blocks until ready returns true; ready is called with t.mu held. await returns false if the tunnel ends first.
-func (t *Tunnel) await(ready func() bool) bool {
+// awaitCondition blocks until ready returns true; ready is called with t.mu held. await returns false if the tunnel ends first.
+func (t *Tunnel) awaitCondition(ready func() bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for !t.ended && !ready() {
@@ -117,30 +117,30 @@ func (t *Tunnel) await(ready func() bool) bool {
 	return !t.ended
 }
 
-func (t *Tunnel) enqueue(k frameKind, data []byte) {
+func (t *Tunnel) enqueueSegment(k frameKind, data []byte) {
 	f := newFrame(k, 0, len(data), data)
-	t.update(func() {
+	t.updateAndWakeWaiters(func() {
 		if !t.resetOut {
 			t.out.push(f)
-			t.closedOut, t.resetOut = t.closedOut || k == kindClose, k == kindReset
+			t.closedOut, t.resetOut = t.closedOut || k == frameKindClose, k == frameKindReset
 		}
 	})
 }
 
 // readSocket queues the socket's data as outgoing segments until EOF or an error, as fast as the flow-control windows allow.
 func (t *Tunnel) readSocket() {
-	buf := make([]byte, maxDataBytes)
-	for t.await(func() bool { return t.out.bytes < min(t.sendWindow, t.out.budget.window()) }) {
+	buf := make([]byte, maxFrameDataBytes)
+	for t.awaitCondition(func() bool { return t.out.bytes < min(t.sendWindow, t.out.budget.allowedWindowBytes()) }) {
 		n, err := t.socket.Read(buf)
 		if n > 0 {
-			t.enqueue(kindData, buf[:n])
+			t.enqueueSegment(frameKindData, buf[:n])
 		}
 		if err == io.EOF {
-			t.enqueue(kindClose, nil)
+			t.enqueueSegment(frameKindClose, nil)
 			return
 		}
 		if err != nil {
-			t.enqueue(kindReset, nil)
+			t.enqueueSegment(frameKindReset, nil)
 			return
 		}
 	}
@@ -155,28 +155,28 @@ func (t *Tunnel) writeSocket(ctx context.Context, drained <-chan struct{}) {
 		}
 		return f != nil
 	}
-	for broken := false; t.await(arrived); {
+	for broken := false; t.awaitCondition(arrived); {
 		switch {
 		case broken:
-		case f.kind() == kindClose:
+		case f.kind() == frameKindClose:
 			t.socket.CloseWrite()
-		case f.kind() == kindReset:
+		case f.kind() == frameKindReset:
 			t.socket.Abort(ctx)
 		default:
 			if _, err := t.socket.Write(f.data()); err != nil {
 				broken = true
 				wait.For(ctx, splice.FlushTimeout, drained) // first read the peer's last data, such as an HTTP response that refuses an upload
-				t.enqueue(kindReset, nil)
+				t.enqueueSegment(frameKindReset, nil)
 			}
 		}
-		t.update(func() {
+		t.updateAndWakeWaiters(func() {
 			t.in.dropBefore(t.in.first + 1)
 			t.receiveWindow = min(t.receiveWindow+f.memoryCost(), maxWindowBytes)
-			if t.unacked += f.memoryCost(); f.kind() != kindData {
+			if t.unacked += f.memoryCost(); f.kind() != frameKindData {
 				t.unacked += ackThresholdBytes // forces an acknowledgement, because the other end waits for that of a close or reset
 			}
-			t.closedIn = t.closedIn || f.kind() == kindClose && !broken
-			t.resetIn = t.resetIn || f.kind() == kindReset
+			t.closedIn = t.closedIn || f.kind() == frameKindClose && !broken
+			t.resetIn = t.resetIn || f.kind() == frameKindReset
 		})
 	}
 }

@@ -79,11 +79,11 @@ func TestResetFollowsTheLastWords(t *testing.T) {
 func TestStalledTunnelsLeaveRoom(t *testing.T) {
 	t.Parallel()
 	var budget Budget
-	budget.used.Store(totalBudgetBytes) // others have taken all
+	budget.used.Store(totalBufferBudgetBytes) // others have taken all
 	stalled, source, _ := connect(t, &budget, 1<<40)
 	download := make([]byte, 8<<20)
 	go func() { source.Write(download); source.Close() }()
-	if !wait.Retry(t.Context(), time.Minute, time.Millisecond, func() bool { return budget.used.Load() >= totalBudgetBytes+minWindowBytes }) {
+	if !wait.Retry(t.Context(), time.Minute, time.Millisecond, func() bool { return budget.used.Load() >= totalBufferBudgetBytes+minWindowBytes }) {
 		t.Fatal("the download does not begin")
 	}
 	client, server, ended := connect(t, &budget, 1<<40)
@@ -93,7 +93,7 @@ func TestStalledTunnelsLeaveRoom(t *testing.T) {
 	}
 	client.Close()
 	ended()
-	if held := budget.used.Load() - totalBudgetBytes; held > 5*minWindowBytes {
+	if held := budget.used.Load() - totalBufferBudgetBytes; held > 5*minWindowBytes {
 		t.Errorf("the two ends of a stalled tunnel hold %d bytes", held)
 	}
 	if n, err := io.Copy(io.Discard, stalled); err != nil || int(n) != len(download) {
@@ -109,21 +109,21 @@ func TestSenderBeyondEveryWindowIsCutOff(t *testing.T) {
 	t.Parallel()
 	socket, _ := net.Pipe()
 	end := New(socket, new(Budget))
-	flood := bytes.NewReader(bytes.Repeat(newFrame(kindData, 0, maxDataBytes, make([]byte, maxDataBytes)), maxQueueBytes/maxDataBytes+10))
+	flood := bytes.NewReader(bytes.Repeat(newFrame(frameKindData, 0, maxFrameDataBytes, make([]byte, maxFrameDataBytes)), maxQueueBytes/maxFrameDataBytes+10))
 	if end.Carry(brittle{flood, discard{io.Discard}}); !end.ended || flood.Len() == 0 {
 		t.Errorf("ended: %v, with %d bytes unread", end.ended, flood.Len())
 	}
 }
 
 func FuzzFrames(f *testing.F) {
-	for _, k := range []frameKind{kindData, kindClose, kindReset, kindAck, kindResume} {
-		f.Add([]byte(append(newFrame(kindResume, 1, 0, nil), newFrame(k, 2, 1, []byte("x"))...)))
+	for _, k := range []frameKind{frameKindData, frameKindClose, frameKindReset, frameKindAck, frameKindResume} {
+		f.Add([]byte(append(newFrame(frameKindResume, 1, 0, nil), newFrame(k, 2, 1, []byte("x"))...)))
 	}
 	f.Fuzz(func(t *testing.T, frames []byte) {
 		socket, _ := net.Pipe()
 		var budget Budget
 		end := New(socket, &budget)
-		end.enqueue(kindData, []byte("unsent"))
+		end.enqueueSegment(frameKindData, []byte("unsent"))
 		end.Carry(brittle{bytes.NewReader(frames), discard{io.Discard}})
 		end.Abort()
 		if end.Run(t.Context()); budget.used.Load() != 0 {

@@ -19,11 +19,11 @@ import (
 
 const (
 	lookupInterval       = time.Minute
-	fastLookupInterval   = 10 * time.Second       // used while clients reach nodes that cannot serve them, because somebody may be fixing the DNS records
+	fastLookupInterval   = 10 * time.Second       // the lookup interval while clients reach nodes that cannot serve them, because somebody may be fixing the DNS records
 	lookupDelayPerHost   = 100 * time.Millisecond // added to the interval for each host, so that many hosts do not flood the resolver
 	maxConcurrentLookups = 8
-	// wildcardLabel replaces the "*" of a wildcard host in a DNS lookup.
-	wildcardLabel = "isonomia-any"
+	// wildcardLookupLabel replaces the "*" of a wildcard host in a DNS lookup.
+	wildcardLookupLabel = "isonomia-any"
 )
 
 // Lead records in State to which nodes the published host names resolve, until ctx ends. It sets no timer while there are no hosts.
@@ -31,7 +31,7 @@ func (w *Watch) Lead(ctx context.Context, _ uint64) {
 	changed, stop := w.cfg.Changes()
 	defer stop()
 	looked := map[string]time.Time{}
-	var seen stateInputs
+	var seen dnsLookupStateInputs
 	var wake time.Time
 	for ; ctx.Err() == nil; wait.Until(ctx, wake, changed) {
 		s, began := w.cfg.State(), time.Now()
@@ -39,10 +39,10 @@ func (w *Watch) Lead(ctx context.Context, _ uint64) {
 			continue
 		}
 		seen = stateInputsOf(s)
-		intervals := lookupIntervals(s)
+		intervals := dnsLookupIntervals(s)
 		maps.DeleteFunc(looked, func(host string, _ time.Time) bool { return intervals[host] == 0 })
 		due := slices.DeleteFunc(state.SortedKeys(intervals), func(host string) bool { return began.Sub(looked[host]) < intervals[host] })
-		w.resolveAndRecord(ctx, s, due)
+		w.resolveHostsAndRecord(ctx, s, due)
 		for _, host := range due {
 			looked[host] = time.Now()
 		}
@@ -56,7 +56,7 @@ func (w *Watch) Lead(ctx context.Context, _ uint64) {
 	}
 }
 
-type stateInputs struct {
+type dnsLookupStateInputs struct {
 	systems   state.Table[state.System]
 	nodes     state.Table[state.Node]
 	entrances state.Table[state.Entrance]
@@ -64,12 +64,12 @@ type stateInputs struct {
 	addresses state.Table[state.Address]
 }
 
-func stateInputsOf(s *state.State) stateInputs {
-	return stateInputs{s.Systems, s.Nodes, s.Entrances, s.Arrivals, s.Addresses}
+func stateInputsOf(s *state.State) dnsLookupStateInputs {
+	return dnsLookupStateInputs{s.Systems, s.Nodes, s.Entrances, s.Arrivals, s.Addresses}
 }
 
-// lookupIntervals returns how often to look up each host name. It includes hosts that State still records but no ingress publishes.
-func lookupIntervals(s *state.State) map[string]time.Duration {
+// dnsLookupIntervals returns how often to look up each host name. It includes hosts that State still records but no ingress publishes.
+func dnsLookupIntervals(s *state.State) map[string]time.Duration {
 	intervals := map[string]time.Duration{}
 	for name, sys := range s.Systems.Refs("") {
 		for _, in := range sys.AllIngresses() {
@@ -92,14 +92,14 @@ func lookupIntervals(s *state.State) map[string]time.Duration {
 	return intervals
 }
 
-// resolveAndRecord looks up host names, and stores in State which nodes they resolve to. A failed lookup changes nothing.
-func (w *Watch) resolveAndRecord(ctx context.Context, s *state.State, hosts []string) {
+// resolveHostsAndRecord looks up host names, and stores in State which nodes they resolve to. A failed lookup changes nothing.
+func (w *Watch) resolveHostsAndRecord(ctx context.Context, s *state.State, hosts []string) {
 	local := sync.OnceValue(func() map[string][]netip.Addr { return w.cfg.Addresses(ctx, s) })
 	var lookUps errgroup.Group
 	lookUps.SetLimit(maxConcurrentLookups)
 	for _, host := range hosts {
 		lookUps.Go(func() error {
-			addresses, err := w.lookUp(ctx, s, host)
+			addresses, err := w.lookUpHost(ctx, s, host)
 			if err != nil {
 				return err
 			}
@@ -119,14 +119,14 @@ func (w *Watch) resolveAndRecord(ctx context.Context, s *state.State, hosts []st
 	}
 }
 
-func (w *Watch) lookUp(ctx context.Context, s *state.State, host string) ([]netip.Addr, error) {
+func (w *Watch) lookUpHost(ctx context.Context, s *state.State, host string) ([]netip.Addr, error) {
 	if s.HostOwner(host) == "" || strings.HasSuffix("."+host, ".localhost") { // a localhost name resolves to each client's own machine
 		return nil, nil
 	}
 	if address, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{address}, nil
 	}
-	return w.cfg.LookUp(ctx, s, strings.Replace(host, "*", wildcardLabel, 1))
+	return w.cfg.LookUp(ctx, s, strings.Replace(host, "*", wildcardLookupLabel, 1))
 }
 
 func isNodeAddress(s *state.State, address netip.Addr) bool {

@@ -27,9 +27,9 @@ func (w *Watch) Report(ctx context.Context) error {
 				damper = serving.Resume(s.Entrances.At(w.cfg.Node))
 				wait.For(ctx, firstSelfCheckDelay)
 			}
-			w.checkAndReportObstacles(ctx, damper)
+			w.checkAndReportIngressFaults(ctx, damper)
 			wait.For(ctx, selfCheckInterval)
-		case s.Entrances.Has(w.cfg.Node) && s.IsMember(w.cfg.Node) && !w.proposeEntrance(ctx, state.Entrance{}):
+		case s.Entrances.Has(w.cfg.Node) && s.IsMember(w.cfg.Node) && !w.proposeIngressStatus(ctx, state.Entrance{}):
 			wait.For(ctx, selfCheckInterval)
 		default:
 			damper = nil
@@ -40,7 +40,7 @@ func (w *Watch) Report(ctx context.Context) error {
 	return nil
 }
 
-func (w *Watch) checkAndReportObstacles(ctx context.Context, damper *serving.Damper) {
+func (w *Watch) checkAndReportIngressFaults(ctx context.Context, damper *serving.Damper) {
 	seen, known := w.cfg.Obstacles(ctx)
 	if !known || ctx.Err() != nil {
 		return
@@ -48,11 +48,11 @@ func (w *Watch) checkAndReportObstacles(ctx context.Context, damper *serving.Dam
 	report, pending := damper.Report(w.cfg.HTTPPort(), seen, time.Now())
 	have, reported := w.cfg.State().Entrances.Get(w.cfg.Node)
 	if doubtful := !reported && pending && len(report.Obstacles) == 0; !doubtful && !have.Equal(report) { // delay the first report while a suspected obstacle is unconfirmed, because it would wrongly say that all is well
-		w.proposeEntrance(ctx, report)
+		w.proposeIngressStatus(ctx, report)
 	}
 }
 
-func (w *Watch) proposeEntrance(ctx context.Context, e state.Entrance) (done bool) {
+func (w *Watch) proposeIngressStatus(ctx context.Context, e state.Entrance) (done bool) {
 	err := w.cfg.Propose(ctx, state.ReportEntrance{Node: w.cfg.Node, Entrance: e})
 	if err != nil {
 		w.cfg.Log.Debug("cannot report why this node does not serve its ingresses", "err", err)

@@ -20,7 +20,7 @@ import (
 
 const (
 	probeInterval               = time.Minute
-	probeIntervalWhileFailing   = 20 * time.Second // used while a check fails, because somebody may be fixing the cause
+	probeIntervalWhileFailing   = 20 * time.Second // the probe interval while a check fails, because somebody may be fixing the cause
 	redirectCheckTimeout        = 10 * time.Second
 	maxConcurrentRedirectChecks = 8
 	maxConcurrentPortProbes     = 512 // enough to probe all nodes of a large cluster within one probeTimeout
@@ -72,7 +72,7 @@ func runPeriodicProbes[T any](ctx context.Context, w *Watch, b *probeResults, su
 	changed, stop := w.cfg.Changes()
 	defer stop()
 	defer b.publish(nil)
-	var seen stateInputs
+	var seen dnsLookupStateInputs
 	var wake time.Time
 	for ; ctx.Err() == nil; wait.Until(ctx, wake, changed) {
 		s, began, found := w.cfg.State(), time.Now(), b.load()
@@ -145,7 +145,7 @@ func (w *Watch) findRedirectLoops(ctx context.Context, s *state.State, urls map[
 	return filterConcurrently(state.SortedKeys(urls), maxConcurrentRedirectChecks, func(host string) bool {
 		ctx, cancel := context.WithTimeout(ctx, redirectCheckTimeout)
 		defer cancel()
-		addresses, err := w.lookUp(ctx, s, host)
+		addresses, err := w.lookUpHost(ctx, s, host)
 		return err == nil && redirects.ForEver(ctx, urls[host]+"/", dialGlobalUnicast(addresses))
 	})
 }

@@ -35,15 +35,15 @@ import (
 )
 
 const (
-	// Work is the argument with which this program runs a drill in a sandbox.
+	// Work is the subcommand with which this program runs a restore drill in a sandbox.
 	Work = "drill"
 	// NodeID is the id of the only node in the sandbox.
 	NodeID             = "drill"
 	keeperWork         = "drill-keeper"
 	drillLogin         = "_drill" // the database login of the verify command; no service can have this name
 	keeperStartTimeout = time.Minute
-	// deadlineFactor multiplies the services' deadlines, because a drill runs at a lower priority than all other work.
-	deadlineFactor = 2
+	// drillDeadlineMultiplier multiplies the services' deadlines, because a drill runs at a lower priority than all other work.
+	drillDeadlineMultiplier = 2
 )
 
 // Agent has the operations on instances that a drill borrows from package agent.
@@ -76,7 +76,7 @@ func Register(newAgent func(Node) Agent) {
 	runner.Work(keeperWork, func(args []string) error { return keeper.ScratchMain(args[0]) })
 }
 
-type drillSite struct {
+type sandboxDrill struct {
 	Input
 	newAgent    func(Node) Agent
 	node        Node
@@ -86,12 +86,12 @@ type drillSite struct {
 	password    string // the password of drillLogin
 	out         *json.Encoder
 	report      drill.Report
-	members     []*siteMember          // in the order of Input.Members
+	members     []*drilledService      // in the order of Input.Members
 	unknownHost atomic.Pointer[string] // the last unknown host name that a service looked up
 }
 
 func runDrill(newAgent func(Node) Agent) error {
-	site := &drillSite{newAgent: newAgent, out: json.NewEncoder(os.Stdout), password: rand.Text(), report: drill.Report{OtherAmounts: map[string]state.Amounts{}}}
+	site := &sandboxDrill{newAgent: newAgent, out: json.NewEncoder(os.Stdout), password: rand.Text(), report: drill.Report{OtherAmounts: map[string]state.Amounts{}}}
 	if err := json.NewDecoder(os.Stdin).Decode(&site.Input); err != nil {
 		return fmt.Errorf("read the order: %w", err)
 	}
@@ -101,27 +101,27 @@ func runDrill(newAgent func(Node) Agent) error {
 	return site.out.Encode(drill.Message{Report: &site.report})
 }
 
-func (c *drillSite) run(ctx context.Context) error {
+func (c *sandboxDrill) run(ctx context.Context) error {
 	if !c.Whole {
 		c.Members = c.InSequence()
 	}
 	for _, m := range c.Members {
-		c.members = append(c.members, &siteMember{Member: m})
+		c.members = append(c.members, &drilledService{Member: m})
 	}
 	if err := c.setUp(ctx); err != nil {
 		return activate.Untried(err)
 	}
-	if err := c.prepareAll(ctx); err != nil {
+	if err := c.prepareAllServices(ctx); err != nil {
 		return err
 	}
 	var pages []error
-	for again := true; again; again = c.restartExited(ctx) {
+	for again := true; again; again = c.restartExitedPrograms(ctx) {
 		if err := c.startAll(ctx); err != nil {
 			return err
 		}
 		pages = c.requestAllPages(ctx)
 	}
-	if err := c.verifyAll(ctx); err != nil {
+	if err := c.verifyAllData(ctx); err != nil {
 		return err
 	}
 	for i, m := range c.members {
@@ -132,14 +132,14 @@ func (c *drillSite) run(ctx context.Context) error {
 	return nil
 }
 
-func (c *drillSite) prepareAll(ctx context.Context) error {
+func (c *sandboxDrill) prepareAllServices(ctx context.Context) error {
 	for _, m := range c.members {
-		err := c.prepare(ctx, m.Member)
+		err := c.prepareService(ctx, m.Member)
 		if err != nil {
-			m.phase = memberDown
+			m.phase = serviceDown
 			err = activate.Untried(fmt.Errorf("%s: %w", m.Spec.Service, err))
 		}
-		_, isDatabase := c.database(m.Member)
+		_, isDatabase := c.databaseServerOf(m.Member)
 		m.isProgram = m.Spec.Spec.Type == types.Process && !isDatabase
 		if err := c.recordFault(m.Spec.Service, m, plan.DrillHindered, err); err != nil {
 			return err
@@ -149,25 +149,27 @@ func (c *drillSite) prepareAll(ctx context.Context) error {
 }
 
 // checkFinalStatus records a fault for a service that never started, has exited, or answered its test request with the error page.
-func (c *drillSite) checkFinalStatus(ctx context.Context, m *siteMember, page error) error {
+func (c *sandboxDrill) checkFinalStatus(ctx context.Context, m *drilledService, page error) error {
 	switch {
-	case m.phase == memberWaiting:
+	case m.phase == serviceWaiting:
 		return c.recordFault(m.Spec.Service, m, plan.DrillHindered, errors.New("it needs "+c.missingDependency(m)))
-	case m.phase == memberUp && c.Whole:
+	case m.phase == serviceUp && c.Whole:
 		return c.recordFault(m.Spec.Service, m, plan.DrillNotServing, cmp.Or(c.exitError(ctx, m), page))
 	}
 	return nil
 }
 
-func (c *drillSite) member(service string) *siteMember { return c.members[c.indexOf(service)] }
+func (c *sandboxDrill) serviceByName(service string) *drilledService {
+	return c.members[c.serviceIndexOf(service)]
+}
 
-func (c *drillSite) database(m drill.Member) (database.Server, bool) {
-	r, _ := c.instance(m)
+func (c *sandboxDrill) databaseServerOf(m drill.Member) (database.Server, bool) {
+	r, _ := c.instanceOf(m)
 	db, _, ok := c.agent.Database(c.state, r.InstanceSpec)
 	return db, ok
 }
 
-func (c *drillSite) recordAmounts(m drill.Member, amounts state.Amounts) {
+func (c *sandboxDrill) recordDataAmounts(m drill.Member, amounts state.Amounts) {
 	if m.Spec.Key == c.Subject().Spec.Key {
 		c.report.Amounts = amounts
 	} else {
@@ -175,15 +177,15 @@ func (c *drillSite) recordAmounts(m drill.Member, amounts state.Amounts) {
 	}
 }
 
-func keyInDrill(m drill.Member) string {
+func instanceKeyInDrill(m drill.Member) string {
 	return state.InstanceKey(NodeID, filepath.Base(m.Spec.Key))
 }
 
-func (c *drillSite) sendProgress(stage drill.Stage, m drill.Member) {
+func (c *sandboxDrill) sendProgress(stage drill.Stage, m drill.Member) {
 	_ = c.out.Encode(drill.Message{Stage: stage, What: m.Spec.Service}) // a write fails only if the agent is gone, which kills this process
 }
 
-func (c *drillSite) setUp(ctx context.Context) (err error) {
+func (c *sandboxDrill) setUp(ctx context.Context) (err error) {
 	for dir, mode := range map[string]os.FileMode{"packages": 0o711, "state": 0o755, "run": 0o755, "logs": 0o755, "stage": 0o700, "modules": 0o700} {
 		if err := os.Mkdir(filepath.Join(c.Dir, dir), mode); err != nil {
 			return err
@@ -211,23 +213,23 @@ func (c *drillSite) setUp(ctx context.Context) (err error) {
 	c.node = Node{Dir: c.Dir, Packages: filepath.Join(c.Dir, "packages"), Allowed: c.Allowed, Keeper: k, Secrets: secrets, State: c.state,
 		States: data.New(data.Config{Node: NodeID, Objects: c.store, Fetch: damaged, Log: slog.New(slog.DiscardHandler)})}
 	c.agent = c.newAgent(c.node)
-	return c.setUpNames(ctx)
+	return c.setUpDNSNames(ctx)
 }
 
 // buildState returns a cluster State in which all of the drill's services are on the node NodeID.
-func (c *drillSite) buildState() *state.State {
+func (c *sandboxDrill) buildState() *state.State {
 	s := &state.State{Version: c.Version, Cluster: c.Cluster}
 	moved := map[string]string{}
 	for _, m := range c.Members {
 		r := m.Spec
-		r.Key, r.Node, r.Exclusive, r.DependsOn = keyInDrill(m), NodeID, false, nil
+		r.Key, r.Node, r.Exclusive, r.DependsOn = instanceKeyInDrill(m), NodeID, false, nil
 		moved[m.Spec.Key] = r.Key
 		for _, on := range m.Spec.DependsOn {
 			if moved[on] != "" && filepath.Dir(on) == m.Spec.Node { // a service joins the Unix groups of its dependencies on the same node
 				r.DependsOn = append(r.DependsOn, moved[on])
 			}
 		}
-		r.Spec = withDataDir(r.Spec, cmp.Or(m.Places[0].DataDir, c.Dir), c.Dir)
+		r.Spec = rebaseSpecOnDataDir(r.Spec, cmp.Or(m.Places[0].DataDir, c.Dir), c.Dir)
 		r.Spec.Settings = mergeMaps(r.Spec.Settings, c.StandIns[ServerKey(m.Spec)])
 		r.Spec.Env = mergeMaps(r.Spec.Env, map[string]string{"ISONOMIA_DRILL": "1"})
 		s.Specs, s.Instances = s.Specs.Set(r.Key, r), s.Instances.Set(r.Key, state.Instance{InstanceSpec: r, Phase: state.Starting})
@@ -236,9 +238,9 @@ func (c *drillSite) buildState() *state.State {
 	return s
 }
 
-// withDataDir rewrites a spec's paths from one node's data directory to another's. A service's file system view may hide all data directories but its
+// rebaseSpecOnDataDir rewrites a spec's paths from one node's data directory to another's. A service's file system view may hide all data directories but its
 // keeper's.
-func withDataDir(s state.Spec, from, to string) state.Spec {
+func rebaseSpecOnDataDir(s state.Spec, from, to string) state.Spec {
 	var pairs []string
 	for _, below := range []string{types.StatePath("", ""), types.SocketDir} {
 		pairs = append(pairs, filepath.Join(from, below)+"/", filepath.Join(to, below)+"/")
@@ -262,15 +264,15 @@ func mergeMaps(below, above map[string]string) map[string]string {
 	return all
 }
 
-// instance returns a drill's service in the forms that State and the service's module use.
-func (c *drillSite) instance(m drill.Member) (state.Instance, activate.Instance) {
+// instanceOf returns a drill's service in the forms that State and the service's module use.
+func (c *sandboxDrill) instanceOf(m drill.Member) (state.Instance, activate.Instance) {
 	r := c.state.ServiceInstances(m.Spec.System, m.Spec.Service)[0]
 	in := c.agent.Instance(c.state, r.InstanceSpec, 0)
 	in.Node = m.Places[0].Node
-	in.Attempt = max(c.member(r.Service).attempts, 1)
-	in.Spec.StartDeadline = deadlineFactor * in.Spec.ReadyWithin()
+	in.Attempt = max(c.serviceByName(r.Service).attempts, 1)
+	in.Spec.StartDeadline = drillDeadlineMultiplier * in.Spec.ReadyWithin()
 	if h := in.Spec.Health; h != nil {
-		h.Timeout = deadlineFactor * cmp.Or(h.Timeout, types.HealthTimeout)
+		h.Timeout = drillDeadlineMultiplier * cmp.Or(h.Timeout, types.HealthTimeout)
 	}
 	if types.Of(in.Type).HasLogin() {
 		in.Logins, _ = c.agent.Logins(c.state, r.InstanceSpec) // drillSecrets never fails
@@ -281,11 +283,11 @@ func (c *drillSite) instance(m drill.Member) (state.Instance, activate.Instance)
 	return r, in
 }
 
-func (c *drillSite) module(m drill.Member) activate.Module {
+func (c *sandboxDrill) moduleOf(m drill.Member) activate.Module {
 	return c.agent.Module(m.Spec.Spec.Type)
 }
 
-func (c *drillSite) prepare(ctx context.Context, m drill.Member) error {
+func (c *sandboxDrill) prepareService(ctx context.Context, m drill.Member) error {
 	packages := rootfs.Store{Dir: c.node.Packages, Objects: c.store}
 	for _, tree := range m.Spec.Spec.Packages() {
 		root, err := snapshotstore.ParseID(tree)
@@ -296,18 +298,18 @@ func (c *drillSite) prepare(ctx context.Context, m drill.Member) error {
 			return err
 		}
 	}
-	r, _ := c.instance(m)
+	r, _ := c.instanceOf(m)
 	return c.agent.Prepare(ctx, c.state, r)
 }
 
-// restore loads a service's snapshot, and checks the result against the snapshot's fingerprint.
-func (c *drillSite) restore(ctx context.Context, m drill.Member) error {
+// restoreSnapshot loads a service's snapshot, and checks the result against the snapshot's fingerprint.
+func (c *sandboxDrill) restoreSnapshot(ctx context.Context, m drill.Member) error {
 	if m.Snapshot.ID == "" {
 		return nil
 	}
 	c.sendProgress(drill.Restoring, m)
-	r, in := c.instance(m)
-	if server, ok := c.module(m).(activate.ServerVersioner); ok {
+	r, in := c.instanceOf(m)
+	if server, ok := c.moduleOf(m).(activate.ServerVersioner); ok {
 		version, _ := server.ServerVersion(ctx, in.Settings) // if the server does not answer, the load reports why
 		if err := types.CheckLoad(m.Snapshot.Server, version); err != nil {
 			return activate.Untried(err)
@@ -326,14 +328,14 @@ func (c *drillSite) restore(ctx context.Context, m drill.Member) error {
 	}
 	facts, err := c.node.States.Facts(ctx, t.Stage, m.Snapshot)
 	if err == nil {
-		c.recordAmounts(m, plan.AmountsOf(m.Snapshot, facts))
+		c.recordDataAmounts(m, plan.AmountsOf(m.Snapshot, facts))
 	}
 	return err
 }
 
 // findProcess returns the running process of a service, or an error that says why it has ended.
-func (c *drillSite) findProcess(ctx context.Context, m drill.Member, in activate.Instance) (activate.Running, error) {
-	all, err := c.module(m).Observe(ctx)
+func (c *sandboxDrill) findProcess(ctx context.Context, m drill.Member, in activate.Instance) (activate.Running, error) {
+	all, err := c.moduleOf(m).Observe(ctx)
 	for _, p := range all {
 		if p.ID == in.ID && p.Exit != nil {
 			return p, fmt.Errorf("%s %v: %s", in.Service, p.Exit, c.agent.LastOutput(ctx, in))

@@ -15,19 +15,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/net/resolver"
 )
 
-// setUpNames makes the names and virtual addresses of the drill's services lead to them. A drill has no proxy, so other services' names lead nowhere.
-func (c *drillSite) setUpNames(ctx context.Context) error {
+// setUpDNSNames makes the names and virtual addresses of the drill's services lead to them. A drill has no proxy, so other services' names lead nowhere.
+func (c *sandboxDrill) setUpDNSNames(ctx context.Context) error {
 	k := c.node.Keeper
 	if can, err := k.Redirects(ctx); !can || len(c.Names) == 0 {
 		return err
 	}
-	dnsPort, err := c.serveNames(ctx)
+	dnsPort, err := c.serveDNS(ctx)
 	if err != nil {
 		return err
 	}
 	table := routing.Table{Names: c.Names}
 	for _, name := range c.Names {
-		if m, ok := c.listenerOf(name); ok {
+		if m, ok := c.serviceListeningFor(name); ok {
 			table.Redirects = append(table.Redirects, redirectsTo(m, name.Address, c.redirectTarget(m))...)
 			table.Presences = append(table.Presences, routing.Presence{Address: name.Address, Nodes: []string{NodeID}})
 		}
@@ -35,7 +35,7 @@ func (c *drillSite) setUpNames(ctx context.Context) error {
 	return cmp.Or(hosts.Write(c.Dir, c.Names), k.SetNetwork(ctx, table, 0, dnsPort))
 }
 
-func (c *drillSite) serveNames(ctx context.Context) (port int, err error) {
+func (c *sandboxDrill) serveDNS(ctx context.Context) (port int, err error) {
 	system := c.Subject().Spec.System
 	tcp, err := new(net.ListenConfig).Listen(ctx, "tcp", hostPort(routing.ResolverAddress(system).String(), 0))
 	if err != nil {
@@ -53,15 +53,15 @@ func (c *drillSite) serveNames(ctx context.Context) (port int, err error) {
 	return tcp.Addr().(*net.TCPAddr).Port, nil
 }
 
-func (c *drillSite) indexOf(service string) int {
+func (c *sandboxDrill) serviceIndexOf(service string) int {
 	return slices.IndexFunc(c.Members, func(m drill.Member) bool { return m.Spec.Service == service })
 }
 
-// listenerOf returns the drill's service that accepts the connections for a name. For a database, that is its server.
-func (c *drillSite) listenerOf(name routing.Name) (_ drill.Member, ok bool) {
-	i := c.indexOf(name.Service)
+// serviceListeningFor returns the drill's service that accepts the connections for a name. For a database, that is its server.
+func (c *sandboxDrill) serviceListeningFor(name routing.Name) (_ drill.Member, ok bool) {
+	i := c.serviceIndexOf(name.Service)
 	if i >= 0 && types.Of(c.Members[i].Spec.Spec.Type).HasLogin() && c.Members[i].Spec.Guest != "" {
-		i = c.indexOf(c.Members[i].Spec.Guest)
+		i = c.serviceIndexOf(c.Members[i].Spec.Guest)
 	}
 	if i < 0 || name.System != c.Members[i].Spec.System {
 		return drill.Member{}, false
@@ -71,11 +71,11 @@ func (c *drillSite) listenerOf(name routing.Name) (_ drill.Member, ok bool) {
 
 // redirectTarget returns the IPv4 address to which a service's connections are redirected. If the service has no such address, it gets a loopback
 // address, from which routeAddresses forwards.
-func (c *drillSite) redirectTarget(m drill.Member) netip.Addr {
+func (c *sandboxDrill) redirectTarget(m drill.Member) netip.Addr {
 	if host, _ := netip.ParseAddr(m.Spec.Spec.Host); host.Is4() && !host.IsUnspecified() {
 		return host
 	}
-	i := c.indexOf(m.Spec.Service)
+	i := c.serviceIndexOf(m.Spec.Service)
 	return netip.AddrFrom4([4]byte{127, 63, byte(i >> 8), byte(i)})
 }
 
@@ -91,7 +91,7 @@ func redirectsTo(m drill.Member, from, to netip.Addr) []routing.Redirect {
 		}
 	}
 	if m.Spec.Spec.Launch.Container.HasGateway() {
-		byNumber[0] = routing.Redirect{Route: anyRoute, Slot: anyRoute, From: netip.AddrPortFrom(from, 0), Instances: []string{keyInDrill(m)}}
+		byNumber[0] = routing.Redirect{Route: anyRoute, Slot: anyRoute, From: netip.AddrPortFrom(from, 0), Instances: []string{instanceKeyInDrill(m)}}
 	}
 	return slices.Collect(maps.Values(byNumber))
 }

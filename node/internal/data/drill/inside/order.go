@@ -22,7 +22,7 @@ type Input struct {
 	StandIns map[string]map[string]string // the settings that lead to temporary database servers, by ServerKey
 }
 
-// Judge turns the error of a drill into its verdict.
+// Judge turns the error of a restore drill into the drill's verdict, such as passed or failed.
 func Judge(err error) (_ state.DrillVerdict, reason string) {
 	switch {
 	case err == nil:

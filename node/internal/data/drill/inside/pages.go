@@ -22,15 +22,15 @@ import (
 const (
 	httpPort          = 80
 	pageRetryInterval = 500 * time.Millisecond
-	// nonHTTPTimeout limits a test request to a port that may not speak HTTP.
-	nonHTTPTimeout = 10 * time.Second
+	// nonHTTPPortProbeTimeout limits a test request to a port that may not speak HTTP.
+	nonHTTPPortProbeTimeout = 10 * time.Second
 )
 
-func (c *drillSite) requestAllPages(ctx context.Context) []error {
+func (c *sandboxDrill) requestAllPages(ctx context.Context) []error {
 	errs := make([]error, len(c.members))
 	var visits sync.WaitGroup
 	for i, m := range c.members {
-		if c.Whole && m.isProgram && m.phase == memberUp {
+		if c.Whole && m.isProgram && m.phase == serviceUp {
 			visits.Go(func() { errs[i] = c.requestPages(ctx, m) })
 		}
 	}
@@ -38,7 +38,7 @@ func (c *drillSite) requestAllPages(ctx context.Context) []error {
 	return errs
 }
 
-func (c *drillSite) requestPages(ctx context.Context, m *siteMember) error {
+func (c *sandboxDrill) requestPages(ctx context.Context, m *drilledService) error {
 	for _, port := range state.SortedKeys(m.Spec.Spec.Ports) {
 		v := state.Visit{Port: port, Host: "localhost", Path: "/"}
 		published := slices.IndexFunc(m.Visits, func(v state.Visit) bool { return v.Port == port })
@@ -46,21 +46,21 @@ func (c *drillSite) requestPages(ctx context.Context, m *siteMember) error {
 			v = m.Visits[published]
 		}
 		isHTTP := published >= 0 || m.Spec.Spec.Launch.OwnPorts()[port] == httpPort
-		if err := c.awaitPage(ctx, m, v, isHTTP); err != nil {
+		if err := c.awaitHTTPResponse(ctx, m, v, isHTTP); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// awaitPage returns an error if a port keeps answering with a server error, or speaks HTTP and does not answer.
-func (c *drillSite) awaitPage(ctx context.Context, m *siteMember, v state.Visit, isHTTP bool) error {
-	r, in := c.instance(m.Member)
-	visitable, ok := c.module(m.Member).(activate.Visitable)
+// awaitHTTPResponse returns an error if a port keeps answering with a server error, or speaks HTTP and does not answer.
+func (c *sandboxDrill) awaitHTTPResponse(ctx context.Context, m *drilledService, v state.Visit, isHTTP bool) error {
+	r, in := c.instanceOf(m.Member)
+	visitable, ok := c.moduleOf(m.Member).(activate.Visitable)
 	if !ok || !health.GetsRequest(r, v) {
 		return nil
 	}
-	timeout := nonHTTPTimeout
+	timeout := nonHTTPPortProbeTimeout
 	if isHTTP {
 		timeout = in.Spec.ReadyWithin()
 	}
@@ -68,7 +68,7 @@ func (c *drillSite) awaitPage(ctx context.Context, m *siteMember, v state.Visit,
 		limited, cancel := context.WithTimeout(ctx, timeout)
 		status, err := visitable.Visit(limited, in, v, true)
 		cancel()
-		isClosed := errors.Is(err, activate.ErrNotRunning) || errors.As(err, &activate.UnreachableError{}) // the service's start has already judged closed ports
+		isClosed := errors.Is(err, activate.ErrNotRunning) || errors.As(err, &activate.UnreachableError{}) // a closed port was already handled when the service started
 		isLate := time.Since(began) > in.Spec.ReadyWithin()
 		switch {
 		case isClosed, err != nil && !isHTTP, err == nil && !health.IsServerError(status):
@@ -82,7 +82,7 @@ func (c *drillSite) awaitPage(ctx context.Context, m *siteMember, v state.Visit,
 }
 
 // attemptedOutsideAccess names a host outside the sandbox that a service has tried to reach, or returns "" if none has tried.
-func (c *drillSite) attemptedOutsideAccess() string {
+func (c *sandboxDrill) attemptedOutsideAccess() string {
 	if name := c.unknownHost.Load(); name != nil {
 		return *name
 	}

@@ -19,8 +19,8 @@ import (
 const localHost = "127.0.0.1"
 
 // routeAddresses makes the addresses that a service has in production lead to its instance in the drill.
-func (c *drillSite) routeAddresses(ctx context.Context, m drill.Member, in activate.Instance) error {
-	if server, ok := c.module(m).(activate.StandIn); ok && c.StandIns[ServerKey(m.Spec)] != nil {
+func (c *sandboxDrill) routeAddresses(ctx context.Context, m drill.Member, in activate.Instance) error {
+	if server, ok := c.moduleOf(m).(activate.StandIn); ok && c.StandIns[ServerKey(m.Spec)] != nil {
 		routeToTemporaryServer(ctx, m, in, server)
 	}
 	if in.Spec.Floating {
@@ -51,7 +51,7 @@ func routeToTemporaryServer(ctx context.Context, m drill.Member, in activate.Ins
 	}
 	if usual := server.ServerFile(Settings(m)); filepath.IsAbs(usual) {
 		if info, err := os.Lstat(usual); err == nil && info.Mode().Type() == fs.ModeSocket {
-			_ = os.Remove(usual) // the sandbox's dead copy of the machine's socket
+			_ = os.Remove(usual) // remove the host's socket file, which is not connected to anything inside the sandbox
 		}
 		if os.MkdirAll(filepath.Dir(usual), 0o755) == nil && forwardConnections(ctx, usual, socket) != nil {
 			_ = os.Chmod(usual, 0o666)

@@ -28,44 +28,44 @@ const (
 	drillRestartPause = 2 * time.Second
 )
 
-type memberPhase int
+type serviceStartPhase int
 
 const (
-	memberWaiting memberPhase = iota
-	memberStarting
-	memberUp
-	memberDown
+	serviceWaiting serviceStartPhase = iota
+	serviceStarting
+	serviceUp
+	serviceDown
 )
 
-// siteMember tracks one of a drill's services in the sandbox. Only the goroutine of drillSite.run changes it.
-type siteMember struct {
+// drilledService tracks one of a drill's services in the sandbox. Only the goroutine of sandboxDrill.run changes it.
+type drilledService struct {
 	drill.Member
 	isProgram bool // true for a process that is not a database server
-	phase     memberPhase
+	phase     serviceStartPhase
 	attempts  int
 	began     time.Time // when its last start attempt began
 	firstUp   time.Time
 }
 
 type startResult struct {
-	member *siteMember
+	member *drilledService
 	err    error
 }
 
 // startAll starts the drill's services until no further one can start. An error ends the drill.
-func (c *drillSite) startAll(ctx context.Context) error {
+func (c *sandboxDrill) startAll(ctx context.Context) error {
 	results := make(chan startResult, len(c.members))
 	for {
-		next := c.nextToStart()
+		next := c.nextServicesToStart()
 		for _, m := range next {
 			if err := c.loadData(ctx, m); err != nil {
 				return err
 			}
 		}
 		for _, m := range next {
-			c.launch(ctx, m, results)
+			c.launchService(ctx, m, results)
 		}
-		if len(c.membersInPhase(memberStarting)) == 0 {
+		if len(c.servicesInPhase(serviceStarting)) == 0 {
 			return nil
 		}
 		result := <-results
@@ -75,17 +75,17 @@ func (c *drillSite) startAll(ctx context.Context) error {
 	}
 }
 
-func (c *drillSite) membersInPhase(phase memberPhase) []*siteMember {
-	return slices.DeleteFunc(slices.Clone(c.members), func(m *siteMember) bool { return m.phase != phase })
+func (c *sandboxDrill) servicesInPhase(phase serviceStartPhase) []*drilledService {
+	return slices.DeleteFunc(slices.Clone(c.members), func(m *drilledService) bool { return m.phase != phase })
 }
 
-// nextToStart returns the next volume or database to start, or else all programs whose dependencies are up.
-func (c *drillSite) nextToStart() []*siteMember {
-	isStore := func(m *siteMember) bool { return !m.isProgram }
-	if slices.ContainsFunc(c.membersInPhase(memberStarting), isStore) {
+// nextServicesToStart returns the next volume or database to start, or else all programs whose dependencies are up.
+func (c *sandboxDrill) nextServicesToStart() []*drilledService {
+	isStore := func(m *drilledService) bool { return !m.isProgram }
+	if slices.ContainsFunc(c.servicesInPhase(serviceStarting), isStore) {
 		return nil
 	}
-	ready := slices.DeleteFunc(c.membersInPhase(memberWaiting), func(m *siteMember) bool { return c.missingDependency(m) != "" })
+	ready := slices.DeleteFunc(c.servicesInPhase(serviceWaiting), func(m *drilledService) bool { return c.missingDependency(m) != "" })
 	if i := slices.IndexFunc(ready, isStore); i >= 0 {
 		return ready[i : i+1]
 	}
@@ -93,20 +93,20 @@ func (c *drillSite) nextToStart() []*siteMember {
 }
 
 // missingDependency returns a service that must be up before m starts, or "" if all of them are up.
-func (c *drillSite) missingDependency(m *siteMember) string {
+func (c *sandboxDrill) missingDependency(m *drilledService) string {
 	for _, other := range c.members {
-		if other.phase != memberUp && slices.Contains(m.After, other.Spec.Service) {
+		if other.phase != serviceUp && slices.Contains(m.After, other.Spec.Service) {
 			return other.Spec.Service
 		}
 	}
 	return ""
 }
 
-func (c *drillSite) loadData(ctx context.Context, m *siteMember) error {
+func (c *sandboxDrill) loadData(ctx context.Context, m *drilledService) error {
 	if m.attempts > 0 {
 		return nil
 	}
-	err := c.restore(ctx, m.Member)
+	err := c.restoreSnapshot(ctx, m.Member)
 	if err != nil {
 		err = fmt.Errorf("snapshot %d of %s cannot be loaded: %w", m.Snapshot.Generation, m.Spec.Service, err)
 	} else if m.Carried && m.IsTested() {
@@ -115,8 +115,8 @@ func (c *drillSite) loadData(ctx context.Context, m *siteMember) error {
 	return c.recordFault(m.Spec.Service, m, plan.DrillDamaged, err)
 }
 
-func (c *drillSite) launch(ctx context.Context, m *siteMember, results chan<- startResult) {
-	m.phase = memberStarting
+func (c *sandboxDrill) launchService(ctx context.Context, m *drilledService, results chan<- startResult) {
+	m.phase = serviceStarting
 	m.began = time.Now()
 	m.attempts++
 	if m.Spec.IsJob() { // running a job would not test the data
@@ -126,35 +126,35 @@ func (c *drillSite) launch(ctx context.Context, m *siteMember, results chan<- st
 	if m.attempts == 1 {
 		c.sendProgress(drill.Starting, m.Member)
 	}
-	_, in := c.instance(m.Member)
+	_, in := c.instanceOf(m.Member)
 	go func() {
 		if in.Attempt > 1 {
 			wait.For(ctx, drillRestartPause)
 		}
-		results <- startResult{m, c.module(m.Member).Start(ctx, in)}
+		results <- startResult{m, c.moduleOf(m.Member).Start(ctx, in)}
 	}()
 }
 
 // handleStartResult processes the result of a service's start. A service that is up gets all the addresses at which the others look for it.
-func (c *drillSite) handleStartResult(ctx context.Context, m *siteMember, err error) error {
+func (c *sandboxDrill) handleStartResult(ctx context.Context, m *drilledService, err error) error {
 	var exited *activate.ExitedError
 	switch {
 	case err == nil:
-		_, in := c.instance(m.Member)
+		_, in := c.instanceOf(m.Member)
 		err = activate.Untried(c.routeAddresses(ctx, m.Member, in))
 	case errors.As(err, &exited) && m.hasCompleted(exited.Exit):
 		err = nil
 	case errors.Is(err, keeper.ErrContainer), exited != nil && isResourceConflict(exited.Exit, err): // these failures do not show that the data is bad
 		err = activate.Untried(err)
 	case c.mayHaveStartedTooEarly(m):
-		m.phase = memberWaiting
+		m.phase = serviceWaiting
 		return nil
 	}
 	if err != nil {
-		m.phase = memberDown
+		m.phase = serviceDown
 		return c.recordFault(m.Spec.Service, m, plan.DrillNotStarted, fmt.Errorf("%s does not start: %w", m.Spec.Service, err))
 	}
-	m.phase = memberUp
+	m.phase = serviceUp
 	if m.firstUp.IsZero() {
 		m.firstUp = time.Now()
 		c.retryFailedStarts()
@@ -162,7 +162,7 @@ func (c *drillSite) handleStartResult(ctx context.Context, m *siteMember, err er
 	return nil
 }
 
-func (m *siteMember) hasCompleted(exit activate.Exit) bool {
+func (m *drilledService) hasCompleted(exit activate.Exit) bool {
 	return m.isProgram && exit.Status() == 0 && reconcile.MayComplete(m.Spec)
 }
 
@@ -171,26 +171,26 @@ func isResourceConflict(exit activate.Exit, err error) bool {
 	return exit.OutOfMemory && exit.Memory == 0 || strings.Contains(strings.ToLower(err.Error()), syscall.EADDRINUSE.Error())
 }
 
-func (c *drillSite) mayHaveStartedTooEarly(m *siteMember) bool {
-	return c.Whole && m.isProgram && slices.ContainsFunc(c.members, func(other *siteMember) bool {
+func (c *sandboxDrill) mayHaveStartedTooEarly(m *drilledService) bool {
+	return c.Whole && m.isProgram && slices.ContainsFunc(c.members, func(other *drilledService) bool {
 		return other != m && other.isProgram && m.began.Before(other.firstUp.Add(warmUpPeriod))
 	})
 }
 
 // retryFailedStarts lets the programs that failed to start try again, because another service has come up.
-func (c *drillSite) retryFailedStarts() {
+func (c *sandboxDrill) retryFailedStarts() {
 	c.report.Faults = slices.DeleteFunc(c.report.Faults, func(f plan.DrillFault) bool {
 		retry := f.Program && f.Kind == plan.DrillNotStarted
 		if retry {
-			c.member(f.Service).phase = memberWaiting
+			c.serviceByName(f.Service).phase = serviceWaiting
 		}
 		return retry
 	})
 }
 
 // exitError returns why a service that was up no longer runs, or nil if it runs or has completed its work.
-func (c *drillSite) exitError(ctx context.Context, m *siteMember) error {
-	r, in := c.instance(m.Member)
+func (c *sandboxDrill) exitError(ctx context.Context, m *drilledService) error {
+	r, in := c.instanceOf(m.Member)
 	if hasProcess := in.Type == types.Process && !r.IsJob() || r.IsImageServer(); !hasProcess {
 		return nil
 	}
@@ -204,12 +204,12 @@ func (c *drillSite) exitError(ctx context.Context, m *siteMember) error {
 	}
 }
 
-// restartExited queues a restart for each program that exited after it counted as ready, if it may have started too early. It reports whether there
+// restartExitedPrograms queues a restart for each program that exited after it counted as ready, if it may have started too early. It reports whether there
 // was any.
-func (c *drillSite) restartExited(ctx context.Context) (again bool) {
-	for _, m := range c.membersInPhase(memberUp) {
+func (c *sandboxDrill) restartExitedPrograms(ctx context.Context) (again bool) {
+	for _, m := range c.servicesInPhase(serviceUp) {
 		if c.mayHaveStartedTooEarly(m) && c.exitError(ctx, m) != nil {
-			m.phase = memberWaiting
+			m.phase = serviceWaiting
 			again = true
 		}
 	}
@@ -217,12 +217,12 @@ func (c *drillSite) restartExited(ctx context.Context) (again bool) {
 }
 
 // recordFault adds a fault of the named service, observed in the member in, to the report. It returns err if that fault ends the drill.
-func (c *drillSite) recordFault(service string, in *siteMember, kind plan.DrillFaultKind, err error) error {
+func (c *sandboxDrill) recordFault(service string, in *drilledService, kind plan.DrillFaultKind, err error) error {
 	if err == nil {
 		return nil
 	}
 	isFatal := kind == plan.DrillDamaged || !c.Whole
-	if db, isDatabase := c.database(in.Member); data.Hindered(err) {
+	if db, isDatabase := c.databaseServerOf(in.Member); data.Hindered(err) {
 		kind = plan.DrillHindered
 	} else if isDatabase && db.ShowsDamage(err.Error()) {
 		kind = plan.DrillDamaged

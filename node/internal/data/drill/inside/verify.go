@@ -33,34 +33,34 @@ const (
 	redisPort           = 6379
 )
 
-// verifyAll tests the volumes and databases that are up. A verify command may write, so all reading is done first, and the databases' commands run
+// verifyAllData tests the volumes and databases that are up. A verify command may write, so all reading is done first, and the databases' commands run
 // before those of their clients.
-func (c *drillSite) verifyAll(ctx context.Context) error {
-	stores := slices.DeleteFunc(c.membersInPhase(memberUp), func(m *siteMember) bool { return !m.IsTested() || c.member(m.Verifier).phase != memberUp })
-	var databases, clients []*siteMember
+func (c *sandboxDrill) verifyAllData(ctx context.Context) error {
+	stores := slices.DeleteFunc(c.servicesInPhase(serviceUp), func(m *drilledService) bool { return !m.IsTested() || c.serviceByName(m.Verifier).phase != serviceUp })
+	var databases, clients []*drilledService
 	for _, store := range stores {
 		c.sendProgress(drill.Verifying, store.Member)
-		for _, m := range c.membersInPhase(memberUp) {
+		for _, m := range c.servicesInPhase(serviceUp) {
 			if err := c.recordFault(store.Spec.Service, m, plan.DrillNotVerified, c.readDatabase(ctx, m.Member, store.Spec.Service)); err != nil {
 				return err
 			}
 		}
-		if c.member(store.Verifier).isProgram {
+		if c.serviceByName(store.Verifier).isProgram {
 			clients = append(clients, store)
 		} else {
 			databases = append(databases, store)
 		}
 	}
 	for _, store := range slices.Concat(databases, clients) {
-		if err := c.verifyStore(ctx, store); err != nil {
+		if err := c.verifyVolumeOrDatabase(ctx, store); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *drillSite) verifyStore(ctx context.Context, store *siteMember) error {
-	m := c.member(store.Verifier)
+func (c *sandboxDrill) verifyVolumeOrDatabase(ctx context.Context, store *drilledService) error {
+	m := c.serviceByName(store.Verifier)
 	var err error
 	for {
 		mayBeEarly := c.mayFindPortClosed(m)
@@ -70,7 +70,7 @@ func (c *drillSite) verifyStore(ctx context.Context, store *siteMember) error {
 		wait.For(ctx, drillRestartPause)
 	}
 	if ended := c.exitError(ctx, m); ended != nil {
-		m.phase = memberDown
+		m.phase = serviceDown
 		return c.recordFault(m.Spec.Service, m, plan.DrillNotStarted, ended)
 	}
 	if err != nil && c.Whole {
@@ -80,16 +80,16 @@ func (c *drillSite) verifyStore(ctx context.Context, store *siteMember) error {
 }
 
 // mayFindPortClosed reports whether m could be refused by another program that has just started and has no way to show that it is ready.
-func (c *drillSite) mayFindPortClosed(m *siteMember) bool {
-	return c.Whole && m.isProgram && slices.ContainsFunc(c.members, func(other *siteMember) bool {
+func (c *sandboxDrill) mayFindPortClosed(m *drilledService) bool {
+	return c.Whole && m.isProgram && slices.ContainsFunc(c.members, func(other *drilledService) bool {
 		spec := other.Spec.Spec
 		isUnchecked := other.isProgram && spec.Launch.Container.Enabled && spec.Health == nil && len(spec.Ports) == 0
 		return other != m && isUnchecked && time.Since(other.firstUp) < warmUpPeriod
 	})
 }
 
-func (c *drillSite) runVerifyCommand(ctx context.Context, m drill.Member, command []string) error {
-	r, in := c.instance(m)
+func (c *sandboxDrill) runVerifyCommand(ctx context.Context, m drill.Member, command []string) error {
+	r, in := c.instanceOf(m)
 	switch {
 	case len(command) == 0:
 		return nil
@@ -100,7 +100,7 @@ func (c *drillSite) runVerifyCommand(ctx context.Context, m drill.Member, comman
 			defer l.Close()
 		}
 		var err error
-		if in, err = c.newClientJob(r, in); err != nil {
+		if in, err = c.newVerifyCommandJob(r, in); err != nil {
 			return activate.Untried(err)
 		}
 	}
@@ -111,13 +111,13 @@ func (c *drillSite) runVerifyCommand(ctx context.Context, m drill.Member, comman
 	return nil
 }
 
-func (c *drillSite) verifyAsHealthCheck(ctx context.Context, m drill.Member, in activate.Instance, command []string) error {
+func (c *sandboxDrill) verifyAsHealthCheck(ctx context.Context, m drill.Member, in activate.Instance, command []string) error {
 	addresses := map[string]string{}
 	for name, port := range in.Spec.Ports {
 		addresses["ISONOMIA_ADDRESS_"+strings.ToUpper(strings.ReplaceAll(name, "-", "_"))] = cmp.Or(in.Spec.Sockets[name], hostPort(in.Spec.Host, port))
 	}
 	in.Spec.Env, in.Spec.Health = mergeMaps(in.Spec.Env, addresses), &activate.Health{Command: command, Timeout: verifyTimeout}
-	err := c.module(m).(activate.HealthChecker).Check(ctx, in)
+	err := c.moduleOf(m).(activate.HealthChecker).Check(ctx, in)
 	if missing := new(activate.CommandError); errors.As(err, &missing) {
 		err = missing
 	}
@@ -127,14 +127,14 @@ func (c *drillSite) verifyAsHealthCheck(ctx context.Context, m drill.Member, in 
 	return nil
 }
 
-// newClientJob returns a job that runs a verify command for a service without a program. It has the user, directory and environment that "isonomia
+// newVerifyCommandJob returns a job that runs a verify command for a service without a program. It has the user, directory and environment that "isonomia
 // exec" would have, plus the database URL that dependent services get.
-func (c *drillSite) newClientJob(r state.Instance, of activate.Instance) (activate.Instance, error) {
+func (c *sandboxDrill) newVerifyCommandJob(r state.Instance, of activate.Instance) (activate.Instance, error) {
 	shell, err := c.agent.Shell(r)
 	if err == nil && of.Package != "" && os.Geteuid() == 0 {
 		err = confine.Readers(of.Package, nil, nil, true)
 	}
-	id := drillLogin + strconv.Itoa(c.indexOf(of.Service))
+	id := drillLogin + strconv.Itoa(c.serviceIndexOf(of.Service))
 	stateDir, runDir := c.agent.Dirs(of.System, id)
 	job := activate.Instance{ID: id, System: of.System, Service: of.Service, Node: of.Node, Type: types.Job, Attempt: 1,
 		Package: of.Package, StateDir: stateDir, RunDir: runDir, LogDir: filepath.Join(of.LogDir, drillLogin),
@@ -178,8 +178,8 @@ func forwardDefaultRedisPort(ctx context.Context, in activate.Instance) net.List
 }
 
 // measureHostedDatabase dumps a database that was restored as part of its server. That proves that it exists and is readable, and counts its rows.
-func (c *drillSite) measureHostedDatabase(ctx context.Context, m drill.Member) error {
-	r, in := c.instance(m)
+func (c *sandboxDrill) measureHostedDatabase(ctx context.Context, m drill.Member) error {
+	r, in := c.instanceOf(m)
 	t, err := c.agent.Target(r.InstanceSpec, in)
 	if err != nil {
 		return activate.Untried(err)
@@ -191,14 +191,14 @@ func (c *drillSite) measureHostedDatabase(ctx context.Context, m drill.Member) e
 	}
 	facts, err := c.node.States.Facts(ctx, t.Stage, d.Snapshot)
 	if err == nil {
-		c.recordAmounts(m, plan.AmountsOf(d.Snapshot, facts))
+		c.recordDataAmounts(m, plan.AmountsOf(d.Snapshot, facts))
 	}
 	return err
 }
 
 // readDatabase makes a drill's service read all its data, if it is a database server whose files belong to the service store.
-func (c *drillSite) readDatabase(ctx context.Context, m drill.Member, store string) error {
-	r, in := c.instance(m)
+func (c *sandboxDrill) readDatabase(ctx context.Context, m drill.Member, store string) error {
+	r, in := c.instanceOf(m)
 	db, dataService, ok := c.agent.Database(c.state, r.InstanceSpec)
 	if !ok || dataService != store {
 		return nil

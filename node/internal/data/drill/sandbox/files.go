@@ -18,8 +18,8 @@ import (
 const tmpfsOptions = "size=512m,mode=0755"
 
 var (
-	// specialDirs are mounted separately in a sandbox, instead of through an overlay.
-	specialDirs = []string{"/dev", "/proc", "/sys"}
+	// separatelyMountedDirs are mounted separately in a sandbox, instead of through an overlay.
+	separatelyMountedDirs = []string{"/dev", "/proc", "/sys"}
 	// skippedFSTypePrefixes match the file system types that appear as empty directories in a sandbox: they may hang, or are container roots.
 	skippedFSTypePrefixes = []string{"autofs", "ceph", "cifs", "fuse", "nfs", "nsfs", "overlay", "smb"}
 	devices               = []string{"null", "zero", "full", "random", "urandom", "tty"}
@@ -46,7 +46,7 @@ func changeRoot(spec Spec) error {
 		}
 		trees = append(trees, tree)
 	}
-	if err := makeRoot(spec.Dir); err != nil {
+	if err := assembleRootDir(spec.Dir); err != nil {
 		return err
 	}
 	if err := pivotRoot(); err != nil {
@@ -60,7 +60,7 @@ func changeRoot(spec Spec) error {
 	return nil
 }
 
-func makeRoot(dir string) error {
+func assembleRootDir(dir string) error {
 	table, err := os.ReadFile("/proc/self/mounts")
 	if err != nil {
 		return err
@@ -71,7 +71,7 @@ func makeRoot(dir string) error {
 	if err := cmp.Or(os.Mkdir(newRootDir, 0o755), mount(newRootDir, newRootDir, "", unix.MS_BIND, "")); err != nil {
 		return err
 	}
-	m := hostOverlay{types: mountTypes(string(table))}
+	m := hostOverlay{types: fsTypesByMountPoint(string(table))}
 	m.exposeDirEntries("/")
 	if programs, _ := os.ReadDir(newRootDir + "/usr"); len(programs) == 0 {
 		return errors.Join(errors.New("the machine's programs cannot be mounted into the sandbox with overlayfs"), m.failed)
@@ -80,7 +80,7 @@ func makeRoot(dir string) error {
 		mount("/sys", newRootDir+"/sys", "", unix.MS_BIND|unix.MS_REC, ""), remountReadOnly(newRootDir+"/sys")) // the cgroup mounts below /sys stay writable, so that limits can be set
 }
 
-func mountTypes(table string) map[string]string {
+func fsTypesByMountPoint(table string) map[string]string {
 	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 	types := map[string]string{}
 	for line := range strings.Lines(table) {
@@ -107,7 +107,7 @@ func (m *hostOverlay) exposeDirEntries(dir string) {
 
 func (m *hostOverlay) exposePath(path string) {
 	skipped := func(prefix string) bool { return strings.HasPrefix(m.types[path], prefix) }
-	if slices.Contains(specialDirs, path) || slices.ContainsFunc(skippedFSTypePrefixes, skipped) && path != "/usr" && path != "/etc" {
+	if slices.Contains(separatelyMountedDirs, path) || slices.ContainsFunc(skippedFSTypePrefixes, skipped) && path != "/usr" && path != "/etc" {
 		_ = os.Mkdir(newRootDir+path, 0o755)
 		return
 	}
@@ -121,7 +121,7 @@ func (m *hostOverlay) exposePath(path string) {
 			_ = os.Symlink(target, newRootDir+path)
 		}
 	case unix.S_IFREG:
-		if bindFile(path) == nil && remountReadOnly(newRootDir+path) != nil {
+		if bindMountFile(path) == nil && remountReadOnly(newRootDir+path) != nil {
 			_ = unix.Unmount(newRootDir+path, unix.MNT_DETACH)
 		}
 	case unix.S_IFDIR:
@@ -183,7 +183,7 @@ func mkdirWithOwnerAndMode(dir string, st unix.Stat_t) {
 func makeDevices() (err error) {
 	const dev = newRootDir + "/dev/"
 	for _, name := range devices {
-		err = errors.Join(err, bindFile("/dev/"+name))
+		err = errors.Join(err, bindMountFile("/dev/"+name))
 	}
 	for name, target := range deviceLinks {
 		err = errors.Join(err, os.Symlink(target, dev+name))
@@ -192,7 +192,7 @@ func makeDevices() (err error) {
 		os.Mkdir(dev+"pts", 0o755), mount("devpts", dev+"pts", "devpts", 0, "newinstance,ptmxmode=0666"))
 }
 
-func bindFile(path string) error {
+func bindMountFile(path string) error {
 	_ = unix.Mknod(newRootDir+path, unix.S_IFREG, 0) // the file may already be visible through an overlay
 	return mount(path, newRootDir+path, "", unix.MS_BIND, "")
 }

@@ -30,7 +30,7 @@ func setUpNetwork(hosts []string) error {
 			named = named.Next()
 			names = fmt.Appendf(names, "%s %s\n", named, host)
 		default:
-			err = addAddress(ip)
+			err = addLoopbackAddress(ip)
 		}
 		if err != nil && !errors.Is(err, unix.EEXIST) {
 			return fmt.Errorf("add the address %s: %w", host, err)
@@ -39,7 +39,7 @@ func setUpNetwork(hosts []string) error {
 	return prependToEtcHosts(names)
 }
 
-func addAddress(ip netip.Addr) error {
+func addLoopbackAddress(ip netip.Addr) error {
 	if err := netlink.AddrAdd(loopback, &netlink.Addr{IPNet: netlink.NewIPNet(ip.AsSlice())}); err != nil || ip.Is4() {
 		return err
 	}
