@@ -33,7 +33,7 @@ type Armer interface {
 	Arm(ctx context.Context, in Instance) error
 }
 
-// CarriedLister is a module whose data can be stored inside another service (a Carrier), and so arrive on a node that has no record of it.
+// CarriedLister is a module whose data can be stored in a database server (a Carrier), and so reach a node that has no record of that data.
 type CarriedLister interface {
 	// CarriedBy lists the instances whose data is stored in the running carrier. Each has the fields that Delete needs, except StateDir.
 	CarriedBy(ctx context.Context, carrier Instance, sockets string) ([]Instance, error)
@@ -130,7 +130,7 @@ type Replicator interface {
 	Member(stateDir string) engine.Member
 	// Server returns the server configuration of an instance, as if the instance ran on this node. It changes nothing.
 	Server(ctx context.Context, in Instance) (engine.Server, error)
-	// Standbys returns the custody keys (data identifiers) of the replicas, clones and rewinds that run on this node.
+	// Standbys returns the identifiers (custody keys) of the data for which a replica, clone or rewind runs on this node.
 	Standbys(ctx context.Context) ([]string, error)
 	// StopStandby stops any standby, clone or rewind that runs on the instance's data.
 	StopStandby(ctx context.Context, in Instance) error
@@ -173,7 +173,7 @@ type TestLoader interface {
 	TestLoad(ctx context.Context, in Instance, p Payload, dir string) error
 }
 
-// Tidier is a module that keeps the data that a restore replaced on a server, in case they are needed again.
+// Tidier is a module that keeps the old data on the database server after a restore has replaced it, in case that data is needed again.
 type Tidier interface {
 	Lister
 	// Replaced describes the data that a restore has replaced, or returns "" if there is none.
@@ -186,6 +186,6 @@ type Tidier interface {
 type VolumeServer interface {
 	// CheckVolume returns an error if the server could not use the volume files in dir, which may be in use.
 	CheckVolume(ctx context.Context, in Instance, dir string) error
-	// FillVolume copies the data of a stopped server into an empty directory, as its image expects them without replicas.
+	// FillVolume copies a stopped server's data into an empty directory, in the form that the server's image expects without replicas.
 	FillVolume(stateDir, dir string) error
 }

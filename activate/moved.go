@@ -4,9 +4,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Constants of release 1ccab31 that have moved.
+// These constants of release 1ccab31 have moved to package types.
 //
-// Deprecated: Use the names on the right.
+// Deprecated: Use the constants of package types.
 const (
 	DefaultTimeout       = types.HealthTimeout
 	DefaultGrace         = types.Grace

@@ -38,7 +38,7 @@ func (f *agentFlags) prepareOrPrintUnit(c *console, flags *pflag.FlagSet) error 
 	if err != nil {
 		return err
 	}
-	if !filepath.IsAbs(cfg.HTTPS.CertFile) || !filepath.IsAbs(cfg.HTTPS.KeyFile) { // make them absolute below, because systemd starts the agent in another directory
+	if !filepath.IsAbs(cfg.HTTPS.CertFile) || !filepath.IsAbs(cfg.HTTPS.KeyFile) { // copy the paths so that the loop below makes them absolute, because systemd starts the agent in another directory
 		f.httpsCert, f.httpsKey = cfg.HTTPS.CertFile, cfg.HTTPS.KeyFile
 	}
 	for _, path := range []*string{&cfg.Dir, &f.config, &f.httpsCert, &f.httpsKey} {

@@ -93,7 +93,7 @@ func renderRemotePlan(p api.RemotePlan, now time.Time) string {
 func remoteSnapshotLines(snaps []api.RemoteSnapshot, now time.Time) (lines []string) {
 	for _, snap := range snaps {
 		line := snap.System + "/" + snap.Service
-		if snap.Generation != 0 { // 0 means that the snapshot was uploaded before it got a number in the catalogue
+		if snap.Generation != 0 { // generation 0 means that the snapshot was uploaded before the cluster gave it a number
 			line += fmt.Sprintf("@%d", snap.Generation)
 		}
 		if !snap.At.IsZero() {

@@ -13,7 +13,7 @@ import (
 // keep that meaning in any command line which that release accepted. Short flags mostly do not, because they too often belong to the user's command,
 // as in mysqldump -uroot.
 
-// Cobra annotations: the first marks exec and run, and the second marks their flags that are newer than release da9688d.
+// Cobra annotations: the first marks the commands exec and run, and the second marks their flags that count only before the user's command.
 const (
 	annotationTakesCommand      = "takes-command"
 	annotationOnlyBeforeCommand = "only-before-command"
@@ -81,8 +81,8 @@ func userCommandIndex(known *pflag.FlagSet, args []string) int {
 	return -1
 }
 
-// extractFlags removes the flags that chosen accepts from args, with their values. all is false if any other flag remains before --. chosen receives the
-// arguments from the flag onwards.
+// extractFlags removes from args the flags, with their values, for which chosen returns true. all is false if any other flag remains before --.
+// chosen receives the arguments from the flag onwards.
 func extractFlags(known *pflag.FlagSet, args []string, chosen func(f *pflag.Flag, words []string) bool) (taken, rest []string, all bool) {
 	all = true
 	for len(args) > 0 && args[0] != endOfFlags {

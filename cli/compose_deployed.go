@@ -15,10 +15,10 @@ import (
 
 // deployedProject is what the cluster knows of the Compose project that an operation deploys.
 type deployedProject struct {
-	fromCluster   bool // the project's files are not on this machine, so the files stored in the cluster are deployed
+	fromCluster   bool // true if the project's files are not on this machine, so that the files stored in the cluster are deployed
 	keepsProjects bool // whether the cluster stores Compose projects; see api.ImageReply
 	last          *compose.Deployed
-	mayDiffer     bool // the project to deploy is not known to be the stored one
+	mayDiffer     bool // true unless the project to deploy is known to equal the one that the cluster stores
 }
 
 // loadProject reads a Compose project, and completes it from its last deployment.
@@ -72,7 +72,7 @@ func (op *operation) preferProjectErrors(project *compose.Project, err error) er
 	if project == nil {
 		return err
 	}
-	project.Imports = true // set Imports, so that the translation walks no directory with data
+	project.Imports = true // with Imports set, the translation does not walk directories that contain data
 	if project.Translate(nil).Config != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (op *operation) preferProjectErrors(project *compose.Project, err error) er
 	return err
 }
 
-// queryClusterSupport returns what the cluster supports for a system. A node of an earlier release lacks the route, and supports nothing.
+// queryClusterSupport asks which features the cluster supports for a system. A node that is too old for this request supports none.
 func (op *operation) queryClusterSupport(ctx context.Context, system string) (api.ImageReply, error) {
 	has, err := op.client.FindImage(ctx, api.ImageRequest{System: system})
 	if api.CodeOf(err) == api.CodeNotFound {
@@ -104,8 +104,8 @@ func (op *operation) checkClusterSupport(has api.ImageReply) error {
 	return &api.Error{Code: api.CodeConflict, Message: "not all nodes support " + lacking + " yet", Hint: "Upgrade the nodes. isonomia members shows the version of each node."}
 }
 
-// lastDeployment returns nil if no Compose project was deployed as the system. A checkout gets only an outline at first, because
-// the audit log records who has read the stored files and values.
+// lastDeployment returns the Compose project last deployed as the system, or nil. If the project's files are on this machine, it fetches only an
+// outline at first, because the audit log records who has read the stored files and values.
 func (op *operation) lastDeployment(ctx context.Context, system string) (last *compose.Deployed, err error) {
 	req := api.ProjectRequest{System: system}
 	last = &compose.Deployed{Secret: func(name string) (string, error) {
@@ -156,7 +156,7 @@ func (op *operation) addProjectToRequest() {
 
 func (op *operation) storeProject() {
 	project := op.compose.model.Stored()
-	encoded, _ := json.Marshal(project) // marshalling these plain structs cannot fail
+	encoded, _ := json.Marshal(project)
 	if isProjectTooLargeToStore(encoded) {
 		op.notes = append(op.notes, fmt.Sprintf("the cluster does not keep this project's files, because they are larger than %d KB when compressed", state.MaxProjectBytes>>10))
 		return

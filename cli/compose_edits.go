@@ -14,8 +14,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
-// Edits of a mounted directory are copied once the plan is approved, and the deployment restarts the services that see them. So a
-// new image starts with its new configuration. Only a service that is not deployed yet gets them after the deployment.
+// Local edits to files in a mounted directory are copied to the cluster once the plan is approved, and the deployment restarts the services that
+// mount them. So a new image starts with its new configuration. Only a service that is not deployed yet gets them after the deployment.
 
 // editedFiles lists, in the JSON output, the locally edited files of mounted directories that were copied or are still pending.
 type editedFiles struct {
@@ -108,7 +108,7 @@ func (op *operation) rolledBackProject(ctx context.Context) (*api.Project, error
 	return outline.Project, err
 }
 
-// confirmCopyEditedFiles needs an explicit flag or the user's answer. --yes is not enough, because scripts that pass it must not overwrite data.
+// confirmCopyEditedFiles reports whether to copy the edited files. --yes is not enough, because scripts that pass it must not overwrite data.
 func (op *operation) confirmCopyEditedFiles(ctx context.Context, edits []compose.Edit) (bool, error) {
 	if op.options.copyEdits || op.yes || op.dryRun || op.cannotAsk() {
 		return op.options.copyEdits, nil

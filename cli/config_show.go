@@ -58,12 +58,12 @@ type deployedFiles struct {
 	api.Model
 	ComposeFiles map[string]string `json:"compose_files,omitempty"`
 
-	variables string // the output of compose.DescribeVariables
+	variables string // a description of the Compose project's variables, for printing
 }
 
 func readDeployedFiles(ctx context.Context, client *api.Client, system string, generation uint64) (out deployedFiles, err error) {
 	out.Model, err = client.Model(ctx, system, generation)
-	isDown := api.CodeOf(err) == api.CodeNotFound && generation == 0 // also true if the system's first deployment has not succeeded
+	isDown := api.CodeOf(err) == api.CodeNotFound && generation == 0 // isDown is also true if the system's first deployment has not succeeded
 	if !isDown && out.Files[api.ComposeModelFile] == nil {
 		return out, err
 	}

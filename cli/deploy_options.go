@@ -120,7 +120,7 @@ func (op *operation) applyDeployOptions(ctx context.Context, m *client.Model) er
 	return op.usePulledImages(ctx, m)
 }
 
-// checkOptionsForHCL rejects options that only work for Compose projects, and sets up's default pull mode for an HCL model.
+// checkOptionsForHCL rejects options that only work for Compose projects, and sets the default pull mode of "up" for an HCL model.
 func (op *operation) checkOptionsForHCL(ctx context.Context) error {
 	o := &op.options
 	if len(o.services) > 0 {

@@ -71,7 +71,7 @@ func (c *console) showDisks(disks []api.NodeDisk) error {
 	return err
 }
 
-// renderMirrorUsage returns a table of the disk usage inside each mirror, or "" if there are no mirrors.
+// renderMirrorUsage returns a table of the disk usage inside each mirror (replicated disk), or "" if there are no mirrors.
 func (c *console) renderMirrorUsage(disks []api.NodeDisk) string {
 	if !slices.ContainsFunc(disks, func(d api.NodeDisk) bool { return len(d.Mirrors) > 0 }) {
 		return ""

@@ -87,7 +87,7 @@ func (c *console) findParentProject() {
 	if _, isProject := c.compose.loadOptions(here); isProject || checkNoModel(here) != nil {
 		return
 	}
-	for dir, _ := filepath.Abs(here); dir != filepath.Dir(dir); { // if Abs fails, there is no parent directory to search
+	for dir, _ := filepath.Abs(here); dir != filepath.Dir(dir); {
 		if dir = filepath.Dir(dir); compose.FileIn(dir) != "" {
 			c.compose.parentDir = dir
 			c.note("using the project in " + dir)
@@ -103,7 +103,7 @@ func (c *console) lacksLocalProject(cmd *cobra.Command) bool {
 	return cmd.Flags().Changed("system") && !isProject && !hasDockerfile && checkNoModel(".") == nil
 }
 
-// runsContainerOrProcess reports whether an instance runs a container or process, rather than being a volume, package or mirror.
+// runsContainerOrProcess reports whether an instance runs a container or process, rather than being a volume, package or replicated disk.
 func runsContainerOrProcess(in api.Instance) bool {
 	return in.Container != types.Volume && in.Container != types.Package && in.Container != types.Mirror
 }

@@ -66,7 +66,7 @@ func (f *doctorFlags) run(ctx context.Context, c *console) error {
 	if err := f.check(); err != nil {
 		return err
 	}
-	_ = os.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "1") // doctor reports a small UDP buffer itself
+	_ = os.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "1") // silence the QUIC library's warning, because doctor reports a small UDP buffer itself
 	o, err := f.examineLoginOrNode(ctx, c)
 	if err = cmp.Or(err, ctx.Err()); err != nil {
 		return err

@@ -16,7 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-const maxLogTailBytes = 1 << 20 // bytes from the end of each log
+const maxLogTailBytes = 1 << 20 // how many bytes from the end of each log go into a diagnostic report
 
 func (f *doctorFlags) writeSupportBundle(ctx context.Context, c *console, o doctor.Observed) (err error) {
 	var h doctor.History

@@ -69,7 +69,7 @@ func parseAgentFlags(p doctor.Process) (f *agentFlags, given func(string) bool) 
 	if p.WorkDir == "" { // no agent runs, or it belongs to another user, whose configuration file may be unreadable
 		f.bind, p.Args = "", nil
 	}
-	_ = cmd.ParseFlags(p.Args) // the running agent has already accepted these flags
+	_ = cmd.ParseFlags(p.Args) // the error is ignored, because the running agent has already accepted these flags
 	if f.config != "" && !filepath.IsAbs(f.config) {
 		f.config = filepath.Join(p.WorkDir, f.config)
 	}

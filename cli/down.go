@@ -26,7 +26,7 @@ func newDownCommand(c *console) *cobra.Command {
 		ValidArgsFunction: completeServices(c),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			op.req.Services = clusterServiceNames(args)
-			op.asksOnlyIfItCan = cmd.Flags().Changed("system") // otherwise a script in the wrong directory would take the default system down
+			op.asksOnlyIfItCan = cmd.Flags().Changed("system") // a script may omit --yes only with --system; otherwise one in the wrong directory would take the default system down
 			if op.deleteState && op.noWait {
 				return usagef("use only one of the two flags", "--volumes cannot be combined with --no-wait, because the command has to wait until the services have stopped")
 			}

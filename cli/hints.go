@@ -45,10 +45,10 @@ func (c *console) adaptErrorHints(e *api.Error) *api.Error {
 	if e.Code != api.CodeUsage { // a usage error quotes the command as it was typed, so leave that unchanged
 		out.Message = c.adaptHintToCommandLine(e.Message)
 	}
-	const label = "\n  hint: " // in a diagnostic, the lines before this label quote the model
+	const label = "\n  hint: " // in a diagnostic, the lines before this label quote the user's file, and must stay unchanged
 	for _, d := range e.Diagnostics {
 		if quote, advice, _ := strings.Cut(d, label); strings.Contains(advice, "isonomia") {
-			d = quote + label + c.adaptHintToCommandLine(oneLine(advice)) + "\n" // keep it on one line, because a wrapped command could not be pasted
+			d = quote + label + c.adaptHintToCommandLine(oneLine(advice)) + "\n" // keep the hint on one line, because a wrapped command could not be pasted
 		}
 		out.Diagnostics = append(out.Diagnostics, c.compose.toComposePositions(d))
 	}

@@ -21,7 +21,7 @@ func displayName(service, label string, index *int) string {
 // serviceArguments describes the arguments of a command that name services.
 type serviceArguments struct {
 	all     bool // every argument is a service name, not only the first
-	forData bool // the command works on data, so a name may mean a volume, unless a service of that name has its own data
+	forData bool // the command works on data, so a name may mean a volume, unless a service with that name has data of its own
 }
 
 // serviceArgumentsByCommand lists the commands that accept service and volume names as they are spelled in the Compose file.
@@ -58,7 +58,7 @@ func (c *console) resolveComposeNames(cmd *cobra.Command, args []string) {
 	for i, arg := range args {
 		typed, _, _ := strings.Cut(arg, "@")
 		service := takes.resolveService(typed, status)
-		if service != typed && state.ValidName(typed) { // an undeployed service of that name may still have snapshots, and then keeps the name
+		if service != typed && state.ValidName(typed) { // do not translate the name if an undeployed service with exactly that name still has snapshots
 			if own, err := client.Snapshots(cmd.Context(), status.System, typed); err != nil || len(own) > 0 {
 				continue
 			}
@@ -77,7 +77,7 @@ func (a serviceArguments) resolveService(typed string, status api.Status) string
 	service := modelServiceName(typed)
 	isDeployed := slices.Contains(serviceNames(status), service)
 	store := label.Set{Services: status.Labels}.Find(typed)
-	// Only commands for data treat a bare name as a volume: repeating "undeploy db" must not remove the volume db.
+	// Only commands that work on data treat a bare name as a volume, because repeating "undeploy db" must not remove the volume db.
 	isBareName := status.Labels[store] == label.Volume(typed)
 	switch {
 	case store != "" && (!isBareName || a.forData && !serviceHasOwnData(status.Instances, service)):

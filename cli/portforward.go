@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// forwardConnectTimeout is how long a forwarded connection waits for the login to find another manager, or for the agent to restart.
+	// forwardConnectTimeout is how long a forwarded connection waits for the client to find another manager node, or for the agent to restart.
 	forwardConnectTimeout = 30 * time.Second
 	forwardRetryInterval  = 500 * time.Millisecond
 )
@@ -60,7 +60,7 @@ func newPortForwardCommand(c *console) *cobra.Command {
 }
 
 type portMapping struct {
-	local int // the local port; 0 means any free port; see also preferServicePort
+	local int // the local port: a number, 0 for any free port, or preferServicePort
 	port  string
 }
 

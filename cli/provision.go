@@ -60,7 +60,7 @@ func (f *sshFlags) register(cmd *cobra.Command) {
 }
 
 func (f *sshFlags) provisionOptions(ctx context.Context, c *console, args []string) (o provision.Options, err error) {
-	_ = os.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "1") // the buffer size is irrelevant, because these commands send little over UDP
+	_ = os.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "1") // silence the QUIC library's warning about a small UDP buffer, because these commands send little data
 	o = provision.Options{Dir: login.Dir(c.getenv), DryRun: f.dryRun, Progress: func(destination, text string) {
 		c.sayf("%s: %s", destination, oneLine(text))
 	}}
@@ -200,7 +200,7 @@ func newNodeUpgradeCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// printReport prints the result. It mentions a new login and recovery key even after an error, because rerunning the command will not.
+// printReport prints the result of adding or upgrading nodes. It shows a new login and recovery key even after an error, as a rerun will not.
 func (f *sshFlags) printReport(c *console, r provision.Report, err error, success string) error {
 	if r.Login != "" {
 		c.sayf("You are logged in as %s, an admin of the new cluster.", r.Login)

@@ -112,7 +112,7 @@ func (op *operation) servicesToPull(m *client.Model, o pullOptions) (chosen []*c
 		isDependency := o.includeDeps && m.KeepPackages[svc.Name] == nil
 		wanted[nameOf(svc)] = wanted[nameOf(svc)] || op.isServiceSelected(svc.Name) || isDependency
 	}
-	var others []*config.Service // these are pulled last, so that an error names the service that the user asked for
+	var others []*config.Service // services that the user did not name are pulled last, so that an error names a requested service
 	for _, svc := range m.Config.Services {
 		switch name := nameOf(svc); {
 		case name == "" || !wanted[name]:
@@ -134,7 +134,7 @@ func (op *operation) pullServiceImage(ctx context.Context, m *client.Model, svc 
 		show := op.display()
 		defer show.Close()
 		progress = op.uploadProgress(show)
-		progress.Note = nil // no notes, because the final table shows the image behind each tag
+		progress.Note = nil // suppress progress notes, because the final table shows the image behind each tag
 	}
 	ch, err := op.newWorkflowClient(op.client, progress).Upload(ctx, &client.Model{Config: &only, Inspect: func(string, image.Config) {}, AlwaysPull: true},
 		client.UploadOptions{System: op.req.System, InsecureRegistries: strings.Join(op.insecure, ",")})

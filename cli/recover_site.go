@@ -41,7 +41,7 @@ func newSiteRecovery(c *console) *siteRecovery {
 	return r
 }
 
-// hasAnyFlag reports whether any flag of "recover --from" was given. Such a command must never fall through to the other kind of recovery.
+// hasAnyFlag reports whether any flag of "recover --from" was given. Such a command must never be taken for the recovery of a lost quorum.
 func (r *siteRecovery) hasAnyFlag() (given bool) {
 	r.flags.VisitAll(func(f *pflag.Flag) { given = given || f.Changed })
 	return given

@@ -84,7 +84,7 @@ func (r *siteRecovery) awaitRecoveredSystem(ctx context.Context, node *api.Clien
 		defer time.AfterFunc(r.timeout, stop).Stop()
 	}
 	watched := make(chan struct{})
-	var replaced error // replaced is set before the channel watched is closed
+	var replaced error // set if a newer deployment supersedes the recovery; read only after watched is closed
 	go func() {
 		defer close(watched)
 		d := &client.Deployment{DeployReply: api.DeployReply{System: sys.Name, Intent: sys.Intent, Generation: 1}, Kind: restoreKind}
@@ -120,7 +120,7 @@ func (r *siteRecovery) awaitRecoveredSystem(ctx context.Context, node *api.Clien
 // recoveryWait decides when the command stops waiting for a recovered system. The cluster itself retries forever.
 type recoveryWait struct {
 	failureTimeout             time.Duration
-	healthySince, failingSince time.Time // each is zero while the system is not in that condition
+	healthySince, failingSince time.Time // zero while the system is not healthy, or not failing, respectively
 	restarts                   int
 }
 
@@ -158,7 +158,7 @@ func (t *recoveryWait) isOver(s api.Status, now time.Time) bool {
 func problemsBlockingRecovery(s api.Status) []api.Problem {
 	return slices.DeleteFunc(slices.Clone(s.Problems), func(p api.Problem) bool {
 		code := health.Code(p.Code)
-		if code == health.FloatingAddressFailing { // not fatal: as with DNS, an operator decides when to send clients to the recovered cluster
+		if code == health.FloatingAddressFailing { // a failing floating IP address is not fatal: as with DNS, an operator decides when clients move to the recovered cluster
 			return true
 		}
 		return p.System != s.System || p.Severity != api.SeverityCritical && code != health.DeploymentStuck && code != health.InstanceCrashing

@@ -33,7 +33,7 @@ func replicaStatusNote(x api.Replica, now time.Time) string {
 		parts = append(parts, "not compared yet")
 	case x.Mirror && x.Condition == api.ConditionReady:
 		parts = append(parts, "compared "+ago(now, x.Compared)+" ago")
-	case x.Lag == nil || x.Mirror: // a mirror's progress is already in Reason
+	case x.Lag == nil || x.Mirror: // show no lag: it is unknown, or, for a mirror, already part of Reason
 	case x.Lag.Bytes == 0:
 		parts = append(parts, "no lag")
 	default:

@@ -14,7 +14,7 @@ import (
 
 const (
 	progressInterval  = poll.SayEvery
-	firstPollInterval = 100 * time.Millisecond // the first interval between polls while waiting
+	firstPollInterval = 100 * time.Millisecond
 )
 
 // newWorkflowClient returns a client.Client, which runs multi-step operations such as deployments through the given node.

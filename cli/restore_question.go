@@ -33,7 +33,7 @@ func (c *console) confirmRestore(ctx context.Context, client *api.Client, wanted
 			req.Generation = shown.Generation
 			return c.confirm(ctx, oneLine(shown.Summary+dataAgeNote(shown.At, c.now())+"?"))
 		}
-		if req.TakeOver { // setting Generation would prevent a fallback, and would undo newer writes if the node has come back
+		if req.TakeOver { // Generation stays unset: it would prevent a fallback to another snapshot, and undo newer writes if the failed node is back
 			req.Planned = &api.RestoreSource{Generation: shown.Generation, Promotion: shown.Promotion}
 		} else {
 			req.Generation = shown.Generation

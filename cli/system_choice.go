@@ -21,7 +21,7 @@ type commandEffect struct {
 	destructive      bool // the command removes services, data or secrets
 	asksConfirmation bool // the command asks for confirmation anyway, unless --yes is given
 	onSecret         bool
-	followsDocker    bool // even in a script, use the directory's Compose project, because a single command can undo this command's effect
+	followsDocker    bool // as Docker does, use the directory's Compose project even in a script; set only for stop, which is easy to undo
 }
 
 // classifyCommandEffect classifies a command. Any command that is not listed here counts as destructive.
@@ -41,7 +41,7 @@ func classifyCommandEffect(cmd *cobra.Command) commandEffect {
 	return commandEffect{destructive: true}
 }
 
-// systemChoice is how a command without --system picks its system, in a directory whose model names a system.
+// systemChoice says which system a command without --system acts on, if the current directory's project or model names a system.
 type systemChoice int
 
 const (
@@ -189,7 +189,7 @@ func (c *console) isDefaultSystemInUse(cmd *cobra.Command, args []string, here s
 	if slices.Contains(serviceNames(status), service) {
 		return true, nil
 	}
-	status, _ = client.Status(ctx, here, false) // on an error, keep the default system as the target
+	status, _ = client.Status(ctx, here, false) // on an error the status lists no services, so the default system stays the target
 	return !slices.Contains(serviceNames(status), service), nil
 }
 

@@ -13,7 +13,7 @@ import (
 // A snapshot or restore of several services sends one request per application. The agent's plan says which volumes and databases belong together;
 // agents of earlier releases report no such groups.
 
-// groupByApplication splits volumes and databases into groups. groupOf must return first, followed by the items of rest that belong with it.
+// groupByApplication groups volumes and databases by application. groupOf returns first, followed by the items of rest in the same application.
 func groupByApplication(stores api.Stores, groupOf func(first api.Store, rest api.Stores) (api.Stores, error)) (groups []api.Stores, _ error) {
 	for len(stores) > 0 {
 		group, err := groupOf(stores[0], stores[1:])
@@ -133,7 +133,7 @@ func firstRestoreOfEachGroup(paired []api.RestoreRequest) (leading []api.Restore
 	return leading
 }
 
-// servicesToTakeOver returns the service of an instance on a dead node. For a mirror with no replica, it returns the services with data on it.
+// servicesToTakeOver returns the service of an instance on a dead node or, for a mirror disk without a replica, the services that use the disk.
 func servicesToTakeOver(ctx context.Context, client *api.Client, status api.Status, in api.Instance) (services []string) {
 	if in.Container != state.MirrorContainer {
 		return []string{in.Service}
@@ -185,7 +185,7 @@ func sortByServiceOrder[A any](services []string, answers []A, service func(A) s
 func printUndoCommands(c *console, wanted []api.RestoreRequest, done []api.Restored) {
 	told := map[string]bool{}
 	for _, one := range done {
-		if one.Safety == 0 || told[one.Service] { // there was no previous data to save, or the service was already mentioned
+		if one.Safety == 0 || told[one.Service] { // the restore had no previous data to save, or the service's undo command is already printed
 			continue
 		}
 		var mates, back []string

@@ -24,7 +24,7 @@ const (
 )
 
 type topView struct {
-	only   string // topServices, topNodes, or "" for both
+	only   string // the table to show: topServices, topNodes, or "" for both
 	system string
 	order  string
 }

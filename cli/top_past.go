@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// The approximate number of time periods that "top --since" shows per node: together with the services, and with "top nodes".
+// "top --since" shows about this many time periods per node: fewer if it also lists the services, more for "top nodes".
 const (
 	topPeriodsWithServices = 12
 	topPeriodsForNodesOnly = 60

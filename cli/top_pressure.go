@@ -52,7 +52,7 @@ func pressureStallsCell(s api.Stalls, p painter) (c cell) {
 		}
 	}
 	nothing := noStallsText
-	if s.CPU == nil { // without pressure figures, a low steal time does not prove that there were no stalls
+	if s.CPU == nil { // without the kernel's pressure stall information (PSI), a low steal time does not prove that there were no stalls
 		nothing = notMeasuredText
 	}
 	c.text = cmp.Or(strings.Join(parts, ", "), nothing)

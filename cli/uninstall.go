@@ -16,7 +16,7 @@ type uninstallCommand struct {
 	ssh   sshFlags
 	opts  provision.UninstallOptions
 	yes   bool
-	plans []api.Plan // the plans for draining the node
+	plans []api.Plan
 }
 
 func newNodeUninstallCommand(c *console) *cobra.Command {

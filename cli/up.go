@@ -85,8 +85,8 @@ func dependentsByService(m *config.Model) map[string][]string {
 	return dependents
 }
 
-// newPartialStartCheck returns the test for when to stop watching a deployment that is not rolled back: a service has failed, and all services that
-// do not depend on it are running. The cluster retries failed services forever.
+// newPartialStartCheck returns a predicate that ends the watch of a deployment that is not rolled back, once a service has failed and all services
+// that do not depend on it are running. The cluster retries failed services forever.
 func (op *operation) newPartialStartCheck() func(api.WatchEvent) bool {
 	blocked := map[string]bool{}
 	var block func(service string)
@@ -101,7 +101,7 @@ func (op *operation) newPartialStartCheck() func(api.WatchEvent) bool {
 	}
 	return func(ev api.WatchEvent) bool {
 		for _, in := range ev.Status.Instances {
-			// Also check the deployment's reason, because a failed instance may be retried between two events.
+			// Also check ev.Why (why the deployment is stuck), because a failed instance may have been restarted between two events.
 			if !in.Obsolete && (in.Phase == api.PhaseFailed || in.NoDeadline || ev.Outcome == api.OutcomeStuck && strings.HasPrefix(ev.Why, in.Service+" on ")) {
 				block(in.Service)
 			}

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// maxImportAttempts is how often an interrupted upload is resumed without making progress.
+	// maxImportAttempts limits the consecutive upload attempts that make no progress.
 	maxImportAttempts   = 30
 	importRetryInterval = 2 * time.Second
 )

@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// skippedSnapshotText follows the name of a volume or database in the warnings of plan.DescribeSkippedSnapshot.
+// skippedSnapshotText is the text by which the CLI recognizes a warning of plan.DescribeSkippedSnapshot. The volume's name precedes it.
 const skippedSnapshotText = " gets no snapshot before this update"
 
 // waitsForSnapshotPrefix begins the status reason of an instance whose pre-update snapshot is taking a long time.

@@ -27,8 +27,7 @@ func (a *relayRateLimiter) isRunningLow(now int64) bool {
 	return a.remainingAttemptsLocked(now) < relayAttemptBurst/2
 }
 
-// takeAttempts returns how many of the wanted relay attempts may be made. With half the burst used, it grants one, and only if the attempt is
-// promising.
+// takeAttempts returns how many of the wanted relay attempts may be made. Past half the burst, it grants at most one, and only a promising one.
 func (a *relayRateLimiter) takeAttempts(want int, promising bool, now int64) int {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -33,12 +33,12 @@ type envelope struct {
 	hop       envelopeHop
 	sender    shortNodeID // the node that sends this hop
 	remoteEnd shortNodeID // the destination on the hop to a relay, the origin on the hop from it
-	payload   []byte      // never empty
+	payload   []byte      // the ping, pong or relayed packet; never empty
 }
 
 const (
 	envelopeHeaderSize = 1 + 2*len(shortNodeID{})
-	macSize            = 15 // all the bytes that are left with an MTU of 1280
+	macSize            = 15 // in bytes: all that is left beside a QUIC packet with an MTU of 1280
 )
 
 // macKey is the HMAC key that authenticates envelopes (ping and relay datagrams).
@@ -103,7 +103,7 @@ type ping struct {
 }
 
 func (p ping) encode() []byte {
-	b, _ := binary.Append(nil, binary.BigEndian, p) // never fails: the size is fixed
+	b, _ := binary.Append(nil, binary.BigEndian, p) // encoding never fails, because the struct has a fixed size
 	return b
 }
 

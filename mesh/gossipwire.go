@@ -36,8 +36,8 @@ const (
 )
 
 const (
-	checksumHeaderSize   = 5 // msgChecksum and a CRC-32
-	protocolVersionCount = 6 // lowest, highest and current protocol, of memberlist and of serf
+	checksumHeaderSize   = 5 // one byte for msgChecksum, and four for a CRC-32
+	protocolVersionCount = 6 // the lowest, highest and current protocol version, of memberlist and of Serf
 )
 
 // These types copy all fields of memberlist's wire types, in the same order, so that both decode any input identically.

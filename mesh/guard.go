@@ -17,7 +17,7 @@ const (
 	// padding without a check. If version 0 were accepted, anybody could turn a captured datagram into a panic.
 	gossipEncryptionVersion = 1
 
-	gossipFrameHeaderSize = 5       // msgEncrypted and a four-byte length
+	gossipFrameHeaderSize = 5       // one byte for msgEncrypted, and four for the length
 	maxGossipFrameBytes   = 4 << 20 // enough for the state of over 5,000 nodes with the longest tags
 )
 
@@ -82,7 +82,7 @@ func (g *gossipValidator) readFrame(r io.Reader) ([]byte, error) {
 	if size > maxGossipFrameBytes {
 		return nil, fmt.Errorf("%w: %d bytes, the limit is %d", errGossipRefused, size, maxGossipFrameBytes)
 	}
-	frame := bytes.NewBuffer(head) // grows with the bytes received, not with the claimed size
+	frame := bytes.NewBuffer(head) // the buffer grows with the bytes received, not with the size that the sender claims
 	if _, err := io.CopyN(frame, r, int64(size)); err != nil {
 		return nil, err
 	}

@@ -19,16 +19,16 @@ func checkMsgpack(b []byte) error {
 		var lengthBytes int
 		var skip uint64
 		switch c := b[0]; {
-		case c < 0xa0, c >= 0xe0, c == 0xc0, c == 0xc2, c == 0xc3: // small number, head of a short map or array, nil, bool
+		case c < 0xa0, c >= 0xe0, c == 0xc0, c == 0xc2, c == 0xc3: // a small msgpack integer, the head of a short map or array, nil or a bool
 		case c < 0xc0: // a msgpack fixstr (short string)
 			skip = uint64(c - 0xa0)
 		case c >= 0xc4 && c <= 0xc6: // msgpack binary data
 			lengthBytes = 1 << (c - 0xc4)
-		case c >= 0xcc && c <= 0xd3: // integer
+		case c >= 0xcc && c <= 0xd3: // a msgpack integer
 			skip = 1 << (c % 4)
-		case c >= 0xd9 && c <= 0xdb: // string
+		case c >= 0xd9 && c <= 0xdb: // a msgpack string
 			lengthBytes = 1 << (c - 0xd9)
-		case c >= 0xdc: // head of an array or map
+		case c >= 0xdc: // the head of a msgpack array or map
 			skip = 2 << (c % 2)
 		default:
 			return fmt.Errorf("unexpected value of msgpack type %#x", c)

@@ -17,7 +17,7 @@ const (
 	maxThrottleCatchUp   = 4 * time.Millisecond   // a sender that woke up late may make up for at most this much lost time
 	throttleIdleReset    = 200 * time.Millisecond // after being idle this long plus three measuring rounds, the send window is reset
 	maxThrottleRound     = 5 * time.Second
-	lanRoundTrip         = 2 * time.Millisecond // below this round trip, any queue would show at once
+	lanRoundTrip         = 2 * time.Millisecond // a path with a shorter round trip counts as a LAN, where the send window may grow faster
 
 	throttleStepBytes          = 1200 // about one packet
 	minThrottleWindowBytes     = 2 * throttleStepBytes
@@ -37,12 +37,12 @@ func (p Proto) isThrottled() bool { return p == ProtoBlob || p == ProtoPerson }
 type transferThrottle struct {
 	mu              sync.Mutex // guards the fields below
 	window          float64
-	slowStart       bool          // slow start: the window grows quickly
+	slowStart       bool          // the send window still grows quickly, as in TCP's slow start
 	next            time.Time     // when the next chunk of data may be sent
 	baseRTT         time.Duration // the round trip without the queue that our transfers cause
-	pauseRoundsLeft int           // rounds left in the current pause
+	pauseRoundsLeft int           // measuring rounds left in the periodic pause of bulk transfers
 
-	began       time.Time // start of the current round
+	began       time.Time // start of the current measuring round
 	length      time.Duration
 	received    uint64        // packets received before the current round
 	roundMinRTT time.Duration // the shortest round trip in the second half of the round; 0 if none yet

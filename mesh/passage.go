@@ -43,7 +43,7 @@ func (p tunnelCredentials) unwrapPacket(b []byte, h envelopeHop) (envelope, bool
 type workerTunnelSocket struct {
 	basicPacketConn
 	worker net.Addr
-	pass   atomic.Pointer[tunnelCredentials] // set before any manager is dialled
+	pass   atomic.Pointer[tunnelCredentials] // the tunnel's credentials; set before any manager is dialled
 }
 
 // basicPacketConn hides the UDP socket's methods with which quic-go would bypass ReadFrom and WriteTo.

@@ -20,7 +20,7 @@ const (
 	maxUserTunnels          = 256 // open tunnels per node; one user may have at most maxVisits of them
 	maxManagersPerTunnel    = 16
 	maxForwardedPacketBytes = 1420 // earlier releases exceed packetSize, and quic-go reads at most 1452 bytes including the envelope
-	tunnelQueueLength       = 128  // packets queued for a manager; further packets are dropped
+	tunnelQueueLength       = 128  // packets that one tunnel queues for the managers; further packets are dropped
 )
 
 type tunnelTarget struct {

@@ -14,7 +14,7 @@ const (
 	pathCheckInterval = 250 * time.Millisecond // how often links and relayed paths are checked
 	maxPingsPerCheck  = 256                    // pings beyond this limit in one check interval are not sent
 
-	minPongTimeout         = 100 * time.Millisecond // doubles with each round of a path search
+	minPongTimeout         = 100 * time.Millisecond // time to wait for a ping's answer; doubles with each round of a path search
 	maxPongTimeout         = time.Second
 	pathSearchRounds       = 4
 	relaysTriedPerRound    = 3
@@ -32,12 +32,12 @@ type pathProbeState struct {
 	pinged    int64          // when the last round of pings was sent
 	lastRelay *peer          // the last relay node is remembered even while no path works
 	seen      netip.AddrPort // the node's address as a relay saw it, which is its public address behind NAT
-	search    *pathSearch    // the search in progress, if any
+	search    *pathSearch    // the running search for a working path to the node, if any
 }
 
 type pathSearch struct {
 	done  chan struct{}
-	found bool // valid once done is closed
+	found bool // whether a working path was found; valid once done is closed
 }
 
 func (ps *pathRouter) startPathSearch(p *peer) *pathSearch {
@@ -207,7 +207,7 @@ func (ps *pathRouter) handlePing(p *peer, on networkPath, payload []byte) {
 		ps.handlePong(p, on, msg)
 		return
 	case msg.Kind == kindPingWithInvite && on.relay != nil:
-		ps.pingCompetingPaths(p, on, kindPingWithInvite) // the direct ping opens this node's NAT for p, and shows p the port
+		ps.pingCompetingPaths(p, on, kindPingWithInvite) // the direct ping opens this node's NAT for p, and tells p which public port to use
 	case msg.Kind == kindPingWithInvite:
 		ps.pingCompetingPaths(p, on, kindPing)
 	}
@@ -228,7 +228,7 @@ func (ps *pathRouter) handlePong(p *peer, on networkPath, pong ping) {
 		return
 	}
 	if on.relay == nil {
-		on.addr = pong.To.addrPort() // unlike the source address, this field is authenticated
+		on.addr = pong.To.addrPort() // unlike the packet's source address, the address inside the pong is authenticated
 	}
 	if on == (networkPath{}) {
 		return

@@ -22,7 +22,7 @@ type networkPath struct {
 type pathRouter struct {
 	m            *Mesh
 	self         shortNodeID
-	keys         atomic.Pointer[[]macKey] // the first key is used for sending; nil until the mesh starts
+	keys         atomic.Pointer[[]macKey] // MAC keys for envelopes; the first is used for sending; nil until the mesh starts
 	inbox        chan receivedEnvelope
 	pings        atomic.Int32 // pings sent since the last periodic check
 	relayLimiter relayRateLimiter
@@ -184,7 +184,7 @@ func (ps *pathRouter) processInbox(ctx context.Context) {
 // relayPacket forwards an envelope for another node. It always sends directly, never via a second relay, so no packet can loop.
 func (ps *pathRouter) relayPacket(a receivedEnvelope) {
 	if msg, ok := parsePing(a.payload); ok {
-		if a.from != ps.m.table.active(a.sender.id) { // the sender's NAT may have changed its port
+		if a.from != ps.m.table.active(a.sender.id) { // the sender's NAT may have changed its port, so test the new address
 			ps.pingCompetingPaths(a.sender, networkPath{addr: a.from}, kindPing)
 		}
 		msg.Seen = toWireAddr(a.from)

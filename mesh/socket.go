@@ -87,7 +87,7 @@ func ignoreTransientSendError(packet []byte, err error) error {
 type batchSocket struct {
 	routingSocket
 	udp   *net.UDPConn
-	batch *ipv4.PacketConn // despite its type, it also reads IPv6
+	batch *ipv4.PacketConn // despite its type, this connection also reads IPv6 packets
 }
 
 func (s *batchSocket) SyscallConn() (syscall.RawConn, error) { return s.udp.SyscallConn() }
@@ -107,7 +107,7 @@ func (s *batchSocket) ReadBatch(msgs []ipv4.Message, flags int) (int, error) {
 		msg := &msgs[i]
 		if b := msg.Buffers[0][:msg.N]; isEnvelope(b) {
 			msg.N, msg.Addr = s.paths.receiveEnvelope(b, msg.Addr)
-			msg.NN = 0 // the control messages describe the last hop only
+			msg.NN = 0 // drop the socket control messages, which describe only the last hop
 		}
 	}
 	return n, err

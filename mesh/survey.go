@@ -25,7 +25,7 @@ const (
 
 // Surveyor tests the network path to nodes, using its own sockets. The zero value acts as a non-member, and so cannot read a node's clock.
 type Surveyor struct {
-	ID        string // id of a cluster member
+	ID        string // id of the cluster member in whose name the pings are sent
 	GossipKey []byte
 }
 
@@ -68,7 +68,7 @@ func (s Surveyor) Survey(ctx context.Context, addr string) (Way, error) {
 		return w, ErrNoNode
 	}
 	if w.ID = NodeID(key); s.GossipKey != nil && w.ID != s.ID {
-		if clock, rtt, err := s.clockPingQuery(w.ID).sendUntilAnswered(ctx, to); err == nil { // fails if the gossip key is outdated
+		if clock, rtt, err := s.clockPingQuery(w.ID).sendUntilAnswered(ctx, to); err == nil { // the clock query fails if the gossip key is outdated
 			w.Sample = newSample(time.Now(), rtt, clock)
 		}
 	}
@@ -120,14 +120,14 @@ type statelessQuery struct {
 // quicResetQuery returns a packet for an unknown QUIC connection. The answer, a stateless reset (RFC 9000, 10.3), does not identify the attempt.
 func quicResetQuery(size int) statelessQuery {
 	b := make([]byte, size)
-	_, _ = rand.Read(b) // never fails (crypto/rand)
+	_, _ = rand.Read(b) // crypto/rand.Read never fails
 	b[0] = 0x40
 	return statelessQuery{func(byte) []byte { return b }, func([]byte) (byte, []byte, bool) { return 0, nil, true }}
 }
 
 // quicVersionQuery returns a packet with a reserved QUIC version. The node's answer echoes the connection id (RFC 9000, 17.2.1).
 func quicVersionQuery() statelessQuery {
-	id := append([]byte{8}, rand.Text()[:7]...) // length prefix and seven random bytes; the attempt number is the eighth
+	id := append([]byte{8}, rand.Text()[:7]...) // QUIC connection id: length prefix and seven random bytes; the attempt number is the eighth
 	return statelessQuery{
 		func(try byte) []byte {
 			b := make([]byte, packetSize)
@@ -135,7 +135,7 @@ func quicVersionQuery() statelessQuery {
 			return b
 		},
 		func(b []byte) (byte, []byte, bool) {
-			rest, ok := bytes.CutPrefix(b[min(1, len(b)):], append(make([]byte, 5), id...)) // version 0, then our empty source connection id
+			rest, ok := bytes.CutPrefix(b[min(1, len(b)):], append(make([]byte, 5), id...)) // the answer has QUIC version 0, then our empty source connection id
 			if !ok || len(rest) == 0 {
 				return 0, nil, false
 			}
@@ -149,7 +149,7 @@ func quicVersionQuery() statelessQuery {
 func (s Surveyor) clockPingQuery(id string) statelessQuery {
 	key, self := deriveMACKey(s.GossipKey), toShortNodeID(s.ID)
 	var nonce boot
-	_, _ = rand.Read(nonce[:]) // never fails (crypto/rand)
+	_, _ = rand.Read(nonce[:]) // crypto/rand.Read never fails
 	return statelessQuery{
 		func(try byte) []byte {
 			payload := append(ping{Kind: kindPing, Boot: nonce, Sent: int64(try)}.encode(), make([]byte, timestampSize)...)
@@ -209,7 +209,7 @@ func peekCertificate(ctx context.Context, to netip.AddrPort) (*x509.Certificate,
 	var seen atomic.Pointer[x509.Certificate]
 	_, err = tr.Dial(ctx, net.UDPAddrFromAddrPort(to), &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{alpnControl}, ServerName: "node.isonomia",
-		InsecureSkipVerify: true, // safe, because VerifyConnection rejects every handshake
+		InsecureSkipVerify: true, // skipping verification is safe, because VerifyConnection rejects every handshake
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			seen.Store(cs.PeerCertificates[0])
 			return ErrUnauthorized

@@ -11,7 +11,7 @@ import (
 
 const (
 	pingsBeforeSuspect = 2                // pings sent after a lost probe, before the node counts as suspect
-	suspicionDuration  = 10 * time.Second // if gossip has not declared the node failed within this time, the node must be answering other nodes
+	suspicionDuration  = 10 * time.Second // a node stays suspect this long; if gossip has not declared it failed by then, it must be answering other nodes
 
 	suspectDialPauseFactor = 20 // wait this many times as long as the last dial to a suspect node took
 	maxDialPause           = 30 * time.Second
@@ -33,7 +33,7 @@ func (g *gossip) confirmNodeSilent(ctx context.Context, id string) {
 	if p == nil {
 		return
 	}
-	if p.heard.Load() == 0 || g.m.Via(id) != "" { // more pings on the same path are unlikely to help
+	if p.heard.Load() == 0 || g.m.Via(id) != "" { // more pings on the same path are unlikely to help, so search for another path now
 		g.m.paths.startPathSearch(p)
 	}
 	for range pingsBeforeSuspect {

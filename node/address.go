@@ -86,13 +86,13 @@ func lookupHost(ctx context.Context, addr string) []netip.Addr {
 type nodeAddressWatcher struct {
 	cfg     Config
 	now     atomic.Pointer[announceAndListenHosts]
-	changed chan struct{} // buffered, with capacity 1
+	changed chan struct{} // signals a change of the node's address; buffered, with capacity 1
 
-	// Only the goroutine that calls rescan uses the remaining fields.
+	// Only the goroutine that calls rescanInterfaces uses the remaining fields.
 	memory, saved savedHostAddresses
 	advertised    []netip.Addr
 	peer          netip.Addr // the member through which this node joins
-	unsoundSince  time.Time  // zero while the chosen address is usable
+	unsoundSince  time.Time  // since when the chosen address has been unusable; zero while it is usable
 }
 
 // newNodeAddressWatcher finds the addresses of this node. inState returns its host in State, or "".

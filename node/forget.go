@@ -18,7 +18,7 @@ import (
 func ForgetSecrets(dir string) error {
 	memory, err := (&disk.Memory{Data: dir}).Find()
 	if err != nil {
-		return nil // if this fails, the agent could not have stored secrets in memory either
+		return nil // if no in-memory directory is found, the agent cannot have stored secrets there either
 	}
 	return durable.RemoveAll(memory)
 }

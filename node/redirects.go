@@ -11,8 +11,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// canRedirectConnections tests whether this machine can redirect connections. A joining node uses it before the keeper has answered, because a deployment
-// may follow at once.
+// canRedirectConnections tests whether this machine can redirect connections to virtual addresses. A joining node uses it before its keeper (process
+// supervisor) has answered, because a deployment may follow at once.
 var canRedirectConnections = sync.OnceValue(func() (works bool) {
 	err := confine.TryGroup(func(group *os.File) { works = keeper.TryNetwork(group) == nil })
 	return err == nil && works
@@ -20,7 +20,7 @@ var canRedirectConnections = sync.OnceValue(func() (works bool) {
 
 // redirectSupportCache caches whether the keeper (process supervisor) can redirect connections, for state.AttrNetwork. Only announceLoop uses it.
 type redirectSupportCache struct {
-	boot  string // boot id of the keeper that has answered
+	boot  string // boot id of the keeper (process supervisor) whose answer is cached
 	works bool
 }
 

@@ -32,8 +32,8 @@ func awaitContainerRuntimeTest(ctx context.Context, cfg Config) error {
 	return ctx.Err()
 }
 
-// workingContainerRuntime returns the name of the runtime that has run a container here, or "". While that is undecided the node
-// keeps what it has announced: a full disk or a busy minute must not make the next deploy move its containers.
+// workingContainerRuntime returns the name of the runtime that has run a container here, or "". While that is undecided, it returns the runtime that
+// the node last reported: a full disk or a busy minute must not make the next deploy move its containers.
 func workingContainerRuntime(cfg Config, announced map[string]string) string {
 	runtime, err := testContainerRuntime(context.Background(), cfg, containerRuntimeTestTimeout)
 	if errors.Is(err, keeper.ErrUndecided) {

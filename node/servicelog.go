@@ -26,7 +26,7 @@ func (l ServiceLog) parseLogLimits() (logs.Allowance, error) {
 	return a, a.Check()
 }
 
-// sendLogLimitsToKeeper passes the service log limits to the keeper. A failure is only a warning, because the agent must start on a full disk too.
+// sendLogLimitsToKeeper passes the log limits to the process supervisor. A failure only warns, because the agent must start on a full disk too.
 func (n *Node) sendLogLimitsToKeeper() {
 	a, err := n.cfg.ServiceLog.parseLogLimits()
 	if err == nil {

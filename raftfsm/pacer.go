@@ -26,8 +26,8 @@ type timeoutTuner struct {
 	n *Node
 
 	mu          sync.Mutex    // guards the fields below
-	live        *atomic.Value // see raftLiveConfigField; nil if the timeouts cannot be changed
-	config      raft.Config   // the configuration last stored in live
+	live        *atomic.Value // the private field from which raft loads its configuration; nil if the timeouts cannot be changed
+	config      raft.Config   // the raft configuration last stored in the field live
 	roundTrip   time.Duration // the last round-trip time that could be measured
 	instability instabilityTracker
 }

@@ -12,7 +12,7 @@ const (
 
 	roundTripsPerHeartbeat = 3 // round trips between two heartbeats if one packet is lost
 	roundTripsPerRequest   = 8 // round trips for a handshake, a request and a commit, if some packets are lost
-	diskWritesPerElection  = 9 // a candidate and a voter each write to disk three times; the rest is a margin
+	diskWritesPerElection  = 9 // disk writes that an election may take: a candidate and a voter each write three times; the rest is a margin
 )
 
 // Pace has a node's measured network and disk latencies, and the Raft timeouts derived from them.

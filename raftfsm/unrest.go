@@ -3,16 +3,16 @@ package raftfsm
 import "time"
 
 const (
-	toleratedInstabilityEvents = 2                // signs of instability that are tolerated before the timeouts grow
+	toleratedInstabilityEvents = 2                // signs of instability, such as failed elections, that are tolerated before the Raft timeouts grow
 	maxTimeoutDoublings        = 4                // how often the LAN heartbeat timeout may be doubled
-	instabilityDecayInterval   = 30 * time.Second // one sign is forgotten for each such period without a new sign
+	instabilityDecayInterval   = 30 * time.Second // one sign of instability is forgotten for each such period without a new sign
 )
 
 // instabilityTracker counts signs that the timeouts are too short for a reason that round trips do not show, such as overload. Replacing a dead
 // leader is no such sign, nor is a long time without a quorum.
 type instabilityTracker struct {
 	signs int
-	last  time.Time // time of the latest sign
+	last  time.Time // time of the latest sign of instability
 
 	role     role      // this server's Raft role when last observed
 	leader   string    // id of the last known leader

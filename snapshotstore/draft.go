@@ -24,7 +24,7 @@ type Draft struct {
 	files   map[string]*tree.Entry // the files added with AddFile
 	base    ID                     // the snapshot that AddTar extends
 	root    ID                     // the snapshot that the last step produced
-	spill   *spillBatch            // nil unless SpillTo was called, so that all chunks are stored locally
+	spill   *spillBatch            // sends away the chunks that do not fit into the store; nil unless SpillTo was called
 }
 
 // NewDraft begins a snapshot. key is the encryption key, as in StateOptions.

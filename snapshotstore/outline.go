@@ -30,7 +30,7 @@ type chunkLocation struct {
 }
 
 const (
-	chunkLocationLengthBits = 20 // enough for the length of any chunk
+	chunkLocationLengthBits = 20 // bits for a chunk's length in an encoded chunkLocation; enough for any chunk
 	outlinePathBufferBytes  = 1 << 20
 )
 

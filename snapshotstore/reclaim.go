@@ -12,7 +12,7 @@ import (
 type Retained struct {
 	Trees    []ID
 	Outlines []ID // snapshots that are stored elsewhere; only their lists and directories are kept
-	// GivenUp lists the only packages that may be deleted, and only their objects that were last used before Since.
+	// GivenUp lists the only packages that may be deleted. Of their objects, only those last used before Since are deleted.
 	GivenUp []ID
 	Since   Moment
 }
@@ -68,7 +68,7 @@ func (s *Store) reclaim(ctx context.Context, keep Retained, cut uint32) error {
 	return c.run()
 }
 
-// Settle tells the store that the caller has recorded a new snapshot, or does not want it. Until then, Reclaim spares it for the grace period.
+// Settle tells the store that the caller has recorded a new snapshot, or does not want it. Until then, Reclaim keeps it for the grace period.
 func (s *Store) Settle(root ID) { s.unsettled.remove(root) }
 
 // pendingSnapshots lists the new snapshots for which Settle has not been called. A root appears once for each time that it was created.

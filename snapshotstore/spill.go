@@ -14,8 +14,8 @@ const spillBatchBytes = 16 << 20
 // Spill says how a Draft sends away the chunks that do not fit into the store. They are buffered in memory until they fill a batch (parcel), which is
 // a snapshot with one file per chunk. The store serves a batch's chunks during Send, and the chunks after the last batch until Close.
 type Spill struct {
-	// Begins is called before each new chunk until it returns true, which starts the spilling. It receives the bytes that the Draft has stored so
-	// far. Only an encrypted snapshot can spill.
+	// Begins is called before each new chunk with the bytes that the Draft has stored so far, until it returns true. From then on, chunks are sent
+	// away. That works only for an encrypted snapshot.
 	Begins func(stored int64) (bool, error)
 	// Send transfers one batch of chunks, and returns once the receiver has it.
 	Send func(parcel ID) error
@@ -77,7 +77,7 @@ func (p *spillBatch) startSpillingIfNeeded(ctx context.Context) error {
 		return ErrNoKey
 	}
 	p.sent = paged.NewMap(p.d.s.dir)
-	_ = p.d.s.eachChunk(ctx, p.Sent, func(_ string, l tree.Leaf) error { // ignore errors: without that snapshot's metadata, more chunks are sent
+	_ = p.d.s.eachChunk(ctx, p.Sent, func(_ string, l tree.Leaf) error { // errors are ignored: without the metadata of the snapshot p.Sent, more chunks are sent
 		p.sent.Add(l.ID, paged.Value{})
 		return nil
 	})

@@ -16,8 +16,8 @@ import (
 const (
 	fetchWindowBytes        = 4 << 20 // uncompressed size of the chunks in one request
 	streamingFetchWorkers   = 3
-	maxChunkWindowsInMemory = 2*streamingFetchWorkers + 1 // each worker reads one window while the next is being fetched
-	sourceRetryDelay        = time.Second                 // before a failed source is asked again
+	maxChunkWindowsInMemory = 2*streamingFetchWorkers + 1 // each worker reads one window (a run of chunks fetched in one request) while the next is being fetched
+	sourceRetryDelay        = time.Second                 // pause before a failed source of chunks is asked again
 )
 
 // Contents reads the contents of snapshots. Store implements it.
@@ -175,7 +175,7 @@ func (st *snapshotStream) fetchFromSource(src Source, ids []ID, into map[ID][]by
 		return err
 	}
 	defer frames.Close()
-	defer context.AfterFunc(st.ctx, func() { frames.Close() })() // some streams do not end with ctx
+	defer context.AfterFunc(st.ctx, func() { frames.Close() })() // close the stream when ctx ends, because not every source does that itself
 	for f, err := range ReadFrames(frames) {
 		switch {
 		case err != nil:

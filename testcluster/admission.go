@@ -16,14 +16,14 @@ import (
 
 // Some test clusters mostly wait, and others compute. So the number that run at once depends on how idle the processors are.
 const (
-	idleSampleTime = 2 * time.Second // about as long as a test cluster takes to form
-	minIdleShare   = 0.2             // the share of the window for which the CPUs must be idle before another test starts
+	idleSampleTime = 2 * time.Second // how long idle CPU time is measured; about as long as a test cluster takes to form
+	minIdleShare   = 0.2             // the share of idleSampleTime for which the CPUs must be idle before another test starts
 )
 
 // testStartLimiter lets tests start their first cluster one at a time, when the machine has idle processors.
 type testStartLimiter struct {
 	always  int            // this many tests may run, however busy the machine is
-	measure func() float64 // blocks for cpuIdleMeasureWindow, and returns the share of idle CPU time
+	measure func() float64 // blocks for idleSampleTime, and returns the share of idle CPU time
 
 	turn    sync.Mutex // held by the test that is next to start
 	mu      sync.Mutex
@@ -79,7 +79,7 @@ func measureCPUIdleShare() float64 {
 
 // readCPUTicks reads the first line of /proc/stat. Work of low priority counts as idle, and waiting for a disk does not.
 func readCPUTicks() (idle, all int64) {
-	const niceColumn, idleColumn, lastColumn = 2, 4, 8 // later columns are included in earlier ones
+	const niceColumn, idleColumn, lastColumn = 2, 4, 8 // the columns after lastColumn (guest time) are already included in earlier ones
 	text, _ := os.ReadFile("/proc/stat")               // if the file is unreadable, no time counts as idle
 	columns := strings.Fields(string(text))
 	for i := 1; i <= lastColumn && i < len(columns); i++ {

@@ -11,7 +11,7 @@ import (
 // WithFakeDRBD lets the nodes use mirrored disks on this machine's kernel, by simulating DRBD. Package fakedrbd lists how it differs from real DRBD.
 func WithFakeDRBD() Option { return func(c *config) { c.fakeDRBD = true } }
 
-const fakeDRBDDir = "/drbd" // below a node's etc directory
+const fakeDRBDDir = "/drbd" // directory of the fake DRBD, below a node's etc directory
 
 func (c *Cluster) addFakeDRBD() {
 	for _, n := range c.nodes {

@@ -30,8 +30,8 @@ func WithGuests(count int, megabytes int) Option {
 	}
 }
 
-// WithUserModeGuests is WithGuests with Debian 12 on User-Mode Linux, which is several times as fast. It has neither PSI,
-// closed ports, AppArmor nor crun. The parameters are those of its kernel.
+// WithUserModeGuests is WithGuests with Debian 12 on User-Mode Linux, which is several times as fast. It lacks PSI, AppArmor and crun, and cannot
+// restrict who connects to a port. parameters are for its kernel.
 func WithUserModeGuests(count int, megabytes int, parameters ...string) Option {
 	return func(c *config) {
 		WithGuests(count, megabytes)(c)
@@ -50,8 +50,8 @@ const (
 	guestSystemdUnit = "isonomia"
 	snapshotSuffix   = ".snapshot"
 
-	// guestMountScript gives a guest the paths of every node; the two others add those that it shares with this machine. Its programs
-	// are cached, so one name keeps its content until the next boot.
+	// guestMountScript creates a node's usual paths in a guest VM. qemuMounts and userModeMounts add the directories shared with this machine. The
+	// guest caches the programs, so a name keeps its content until the next boot.
 	guestMountScript = `mkdir -p /var/lib/node ` + dataDir + ` ` + binDir + ` ` + etcDir + `
 mount --bind /var/lib/node ` + dataDir + "\n"
 	qemuMounts = `mount -t 9p -o ro,msize=512000,cache=loose bin ` + binDir + `
@@ -60,7 +60,7 @@ mount -t 9p -o ro etc ` + etcDir
 mount -t hostfs -o ro,"$2" etc ` + etcDir
 )
 
-// guestVM is the virtual machine of a node. The node's host runs that machine and ssh, both in the network of the switch.
+// guestVM is the virtual machine of a test node. The node's host runs the VM and ssh, both in the network namespace of the test switch.
 type guestVM struct {
 	m       *machine
 	dir     string
@@ -70,7 +70,7 @@ type guestVM struct {
 	ended   chan struct{} // closed when the virtual machine of the last boot has exited
 }
 
-// newGuestVM must be called from the goroutine of the test.
+// newGuestVM prepares a node's virtual machine without booting it. It must be called from the test's goroutine.
 func newGuestVM(n *Node) *guestVM {
 	m, config := n.machine, n.c.config
 	g := &guestVM{m: m, dir: filepath.Join(n.dir, "guest")}
@@ -125,7 +125,7 @@ func (g *guestVM) boot(h *host) error {
 	return g.run(ctx, "sh", "-ec", guestMountScript+g.mounts, "sh", g.m.c.bin, g.m.etc).Failure()
 }
 
-// guestNamespaces make the virtual machine and ssh end with the host, and stop when it is frozen.
+// guestNamespaces are the namespaces of a guest's VM and ssh processes, so that both end with the node's host, and stop when it is frozen.
 var guestNamespaces = []space{spacePID}
 
 func (g *guestVM) inSwitchNetwork(argv ...string) []string {
@@ -152,7 +152,7 @@ func (g *guestVM) run(ctx context.Context, argv ...string) Result {
 	return g.m.run(ctx, guestNamespaces, argv[0], argv[1:], nil)
 }
 
-// runAsSystemdUnitScript takes a unit's name and a command line. It writes a unit file: a transient unit cannot be recreated while its keeper lives.
+// runAsUnitScript runs a command line as a systemd unit. It writes a unit file: a transient unit cannot be recreated while its processes live.
 const runAsUnitScript = `cd /run; unit=systemd/system/${0%.service}.service
 [ -e $unit ] || printf '%s\n' '[Unit]' 'After=network.target ssh.service dbus.service' \
   '[Service]' 'ExecStart=/bin/sh /run/agent.sh' Delegate=yes KillMode=process OOMScoreAdjust=-500 >$unit

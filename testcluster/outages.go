@@ -32,8 +32,7 @@ const (
 // used only to excuse violations.
 const minSilenceForLoss = 2 * time.Second
 
-// exclusiveLeaseDuration is how long a node may run an exclusive service after it asked for the lease. The time is only used to
-// excuse violations.
+// exclusiveLeaseDuration is how long a node may run an exclusive service after asking for its lease. It serves only to excuse violations.
 const exclusiveLeaseDuration = 6 * time.Second
 
 // nodeSilencingFaults lists the faults that silence a node, by the prefix of their event text, and the events that end them.
@@ -43,7 +42,7 @@ var nodeSilencingFaults = []struct{ causes, ends []string }{
 	{[]string{faultUnplugged}, []string{faultPluggedIn}},
 }
 
-// nodeOutage is a period of the observer's journal in which the leader may not have heard from a node.
+// nodeOutage is a period, in the test observer's journal, in which the leader may not have heard from a node.
 type nodeOutage struct{ begin, end Event }
 
 func (o nodeOutage) mayTriggerFailover() bool { return o.end.At.Sub(o.begin.At) >= minSilenceForLoss }
@@ -71,7 +70,7 @@ func (h *history) outagesOfNode(node string, until Event) (all []nodeOutage) {
 	return all
 }
 
-// mayLeaseHaveExpired reports whether e's node was silent for longer than its lease. The keeper then ends all exclusive services, in any order.
+// leaseMayHaveExpired reports whether e's node was recently silent long enough to lose its lease. Its exclusive services then end, in any order.
 func (h *history) leaseMayHaveExpired(e Event) bool {
 	return slices.ContainsFunc(h.outagesOfNode(e.Node, e), func(o nodeOutage) bool {
 		return e.At.Sub(o.begin.At) >= minSilenceForLoss && o.endedWithinLeaseTimeOf(e)

@@ -2,7 +2,7 @@
 
 package testcluster
 
-// StallDisk makes the syncs of agent, keeper and services wait until ResumeDisk or a power cut. The cluster needs
+// StallDisk blocks the fsync calls of a node's agent, keeper (process supervisor) and services until ResumeDisk or a power cut. The cluster needs
 // WithSyncCounters. Syncs.Hold stalls the agent alone.
 func (n *Node) StallDisk() {
 	n.c.t.Helper()
@@ -32,7 +32,6 @@ func (n *Node) ResumeDisk() {
 	}
 }
 
-// waitWhileDiskStalls waits while the disk stalls.
 func (m *machine) waitWhileDiskStalls() {
 	if stall := m.stall.Load(); stall != nil {
 		<-*stall

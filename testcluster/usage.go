@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// cpuUsage is the processor time of a node's agent, keeper and services.
+// cpuUsage is the processor time of a node's agent, keeper (process supervisor) and services.
 type cpuUsage struct {
 	ran    time.Duration
 	waited time.Duration // time in which a process was runnable but had no core; 0 on a kernel without PSI

@@ -23,7 +23,7 @@ type Path struct {
 	Loss int
 	// Mbit is the rate of the sender's line, which all its paths with a rate share; 0 is no limit.
 	Mbit int
-	// Queue is how long a packet may wait for that line before it is dropped; 0 is 100 ms.
+	// Queue is how long a packet may wait for the sender's rate-limited line before it is dropped; 0 means 100 ms.
 	Queue time.Duration
 	// MTU is the size of the largest IP packet. Larger ones, also of TCP, vanish without an ICMP message; 0 is no limit.
 	MTU int
@@ -169,7 +169,7 @@ func (w *networkEmulator) receiveFrames() {
 func (w *networkEmulator) deliverFrames(queue <-chan delayedFrame) {
 	for f := range queue {
 		time.Sleep(time.Until(f.due))
-		_, _ = w.tap.Write(f.bytes) // fails once the device is closed
+		_, _ = w.tap.Write(f.bytes) // the error is ignored, because the write fails only once the device is closed
 	}
 }
 

@@ -77,7 +77,7 @@ func (a *address) dialUDP(ctx context.Context, client netip.Addr, to Target) (*n
 	return udp, err
 }
 
-// relayToContainer relays a client connection to a container. Unlike other relays, it survives an upgrade of the keeper. The caller must hold a.mu.
+// relayToContainer relays a client connection to a container, in a way that survives an upgrade of this process. The caller must hold a.mu.
 func (a *address) relayToContainer(to *containerTarget, client held, near net.Conn) {
 	a.carried++
 	a.t.work.Add(1)

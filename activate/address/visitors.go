@@ -54,7 +54,7 @@ func (v clientConnInfo) clientIPForContainer() netip.Addr {
 	return netip.AddrFrom4([4]byte{248 | sum[0]&3, sum[1], sum[2], sum[3]})
 }
 
-// publishedAddresses returns at which IP addresses the port is published, according to the first target that takes the protocol (TCP, or UDP if udp is set).
+// publishedAddresses returns the IP addresses at which the port is published, according to the first instance that serves the protocol.
 func (s Spec) publishedAddresses(udp bool) state.Publication {
 	protocol := state.TCP
 	if udp {

@@ -28,7 +28,7 @@ func AvailableMemory() int64 {
 }
 
 func readNumberAfterLabel(path, label string) (n int64, ok bool) {
-	text, _ := os.ReadFile(path) // a missing file has no number
+	text, _ := os.ReadFile(path)
 	_, rest, _ := strings.Cut(string(text), label)
 	_, err := fmt.Sscan(rest, &n)
 	return n, err == nil

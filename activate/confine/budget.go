@@ -57,7 +57,7 @@ func (b *Budget) Machine() shortage.Machine {
 	info := procfile.Read(buf[:], "/proc/meminfo")
 	limit := b.machine.Memory()
 	m := shortage.Machine{Size: int64(limit.Amount), Swap: sumStatFields(info, "SwapTotal:") << 10, Services: b.services.readUsage(), Chores: b.chores.readUsage()}
-	if limit.Group == "" { // MemAvailable would count a tenth of a small machine as used
+	if limit.Group == "" { // compute the free memory by hand, because MemAvailable would count a tenth of a small machine as used
 		watermark := readNumberFile("/proc/sys/vm/min_free_kbytes") * 3 / 2 // the kernel evicts pages until this many KiB are free
 		free := sumStatFields(info, "MemFree:", "Active(file):", "Inactive(file):", "SReclaimable:") - watermark
 		m.All = shortage.Use{Resident: m.Size - free<<10, Swapped: m.Swap - sumStatFields(info, "SwapFree:", "SwapCached:")<<10}
@@ -67,7 +67,7 @@ func (b *Budget) Machine() shortage.Machine {
 		m.All = container.readUsage()
 		m.Swap = container.swapLimit(m.Swap, m.Size)
 	}
-	if m.Swap > 0 && readNumberFile("/proc/sys/vm/swappiness") == 0 { // in this case the kernel swaps only when the whole machine is short of memory
+	if m.Swap > 0 && readNumberFile("/proc/sys/vm/swappiness") == 0 { // with swappiness 0, the kernel swaps only when the whole machine is short of memory
 		m.Unswappable = m.Size
 	}
 	return m
@@ -78,7 +78,7 @@ func (b *Budget) SetCeiling(bytes int64) error { return b.services.setLimit(byte
 
 // LimitChores sets the memory limit for all background tasks together, and kills them if they use more.
 func (b *Budget) LimitChores(bytes int64) {
-	if err := b.chores.setLimit(bytes); errors.Is(err, unix.EBUSY) && b.chores.readUsage().Resident > bytes { // only cgroup v1 gets here; v2 kills by itself
+	if err := b.chores.setLimit(bytes); errors.Is(err, unix.EBUSY) && b.chores.readUsage().Resident > bytes { // cgroup v1 refuses a limit below the current use, whereas cgroup v2 kills the processes by itself
 		b.EndChores()
 	}
 }

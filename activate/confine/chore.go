@@ -17,12 +17,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
 )
 
-// The cgroups of background tasks are siblings of the keeper's root, because the services' network rules apply to everything below it.
+// Background tasks have their cgroups beside the root cgroup of the services, because the services' network rules apply to all below that root.
 const (
 	taskCgroupsSuffix     = ".chores"
 	taskCgroupPrefix      = "c-"
-	taskLeafCgroup        = "main"  // leaf cgroup for the processes, so that a drill's keeper can enable controllers in the parent
-	oomKilledMarkerCgroup = "ended" // an empty cgroup that tells the agent that the keeper has killed the task for lack of memory
+	taskLeafCgroup        = "main"  // the leaf cgroup for the task's processes, so that a restore drill can enable controllers in the parent cgroup
+	oomKilledMarkerCgroup = "ended" // an empty cgroup whose existence tells the agent that the keeper (process supervisor) killed the task for lack of memory
 )
 
 // ChoreScore is the oom_score_adj of background tasks: the kernel kills them before any service.
@@ -32,10 +32,10 @@ const ChoreScore = shortage.ChoreScore
 type Chore struct {
 	dir       string // the cgroup v2 directory
 	memory    memoryCgroup
-	shortages *oomNotifier // needed because cgroup v1 counts a kill only in the victim's cgroup, which a drill's keeper removes
+	shortages *oomNotifier // needed because cgroup v1 counts an OOM kill only in the victim's cgroup, which a restore drill removes
 }
 
-// NewChore creates a background task's cgroups within the Budget of the keeper with these roots. It returns nil if there is no Budget.
+// NewChore creates a background task's cgroups beside the given root cgroups of the services. It returns nil if the node has no Budget.
 func NewChore(roots []string) *Chore {
 	c := &Chore{}
 	name := taskCgroupPrefix + rand.Text()
@@ -93,7 +93,7 @@ func (c *Chore) Start(sys *syscall.SysProcAttr, start func() error) error {
 		return start()
 	}
 	leaf := filepath.Join(c.dir, taskLeafCgroup)
-	if err := errors.Join(os.MkdirAll(leaf, 0o755), os.MkdirAll(c.memory.dir, 0o755)); err != nil { // a new keeper may have removed the empty cgroups
+	if err := errors.Join(os.MkdirAll(leaf, 0o755), os.MkdirAll(c.memory.dir, 0o755)); err != nil { // the cgroups are created again, because a new keeper (process supervisor) may have removed them while they were empty
 		return err
 	}
 	group, err := openPlain(leaf)
@@ -110,7 +110,7 @@ func (c *Chore) Start(sys *syscall.SysProcAttr, start func() error) error {
 	if err != nil {
 		return err
 	}
-	home, err := os.OpenFile(filepath.Join(own, "tasks"), os.O_WRONLY, 0) // start may change the thread's mounts
+	home, err := os.OpenFile(filepath.Join(own, "tasks"), os.O_WRONLY, 0) // the file is opened beforehand, because start may change the thread's mounts
 	if err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (c *Chore) Start(sys *syscall.SysProcAttr, start func() error) error {
 
 // SetWeight sets the CPU weight of all background tasks together. All services together have the weight 100.
 func (c *Chore) SetWeight(weight int64) {
-	_ = set(filepath.Join(filepath.Dir(c.dir), "cpu.weight"), text(weight)) // the file exists only in cgroup v2
+	_ = set(filepath.Join(filepath.Dir(c.dir), "cpu.weight"), text(weight)) // the error is ignored, because cpu.weight exists only in cgroup v2
 }
 
 // Usage returns the task's CPU time so far, and its current memory use.

@@ -19,7 +19,7 @@ const (
 // CommandGroup is the cgroup v2 of one command that the agent runs, with all that the command starts. The group has no limits of its own.
 // A nil CommandGroup leaves processes in the caller's group.
 type CommandGroup struct {
-	lock *os.File // the directory; the lock tells EndCommands that the group's agent is alive
+	lock *os.File // the open cgroup directory, whose lock tells EndCommands that the agent that created the cgroup is alive
 }
 
 // NewCommandGroup creates a cgroup below that of the background task, or below the agent's own if chore is nil.
@@ -73,13 +73,13 @@ func (g *CommandGroup) Close() {
 	g.lock.Close()
 }
 
-// EndCommands closes the groups that killed agents have left below this process's group.
+// EndCommands kills and removes the command cgroups that killed agents have left below this process's cgroup.
 func EndCommands() {
 	own, err := Of("self")
 	if err != nil {
 		return
 	}
-	entries, _ := os.ReadDir(own) // if the directory cannot be read, there is nothing to end
+	entries, _ := os.ReadDir(own)
 	for _, e := range entries {
 		if isCommand, _ := filepath.Match(commandPrefix+"*", e.Name()); !isCommand {
 			continue

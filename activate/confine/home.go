@@ -47,7 +47,7 @@ func mayHaveControlledChildren(dir string) bool {
 	return err == nil && len(procs) == 0
 }
 
-// enableControllers gives the home's controllers to its children, and returns those that the kernel has accepted.
+// enableControllers enables the cgroup's available controllers for its children, and returns those that the kernel has accepted.
 func (h parentCgroup) enableControllers() []string {
 	for _, c := range h.controllers {
 		enableController(h.dir, c)

@@ -15,7 +15,7 @@ import (
 // Kills counts the OOM kills in a cgroup.
 type Kills struct {
 	Processes int64 // processes that the kernel has killed
-	AtLimit   int64 // how often the group's own limit has called for a kill
+	AtLimit   int64 // how often the cgroup ran out of memory at its own limit
 }
 
 // KillsOfMachine returns how many processes the kernel has killed for lack of memory, in all groups.
@@ -90,7 +90,7 @@ func (a *oomNotifier) close() {
 // watchOOMEvents counts OOM events in the group and its parent, because cgroup v1 does not say whose limit has caused a kill.
 func (g *Group) watchOOMEvents() {
 	if dir := g.old["memory"]; dir != "" && g.limits.Memory > 0 {
-		g.shortages, _ = newOOMNotifier(dir) // on an error, kills are attributed to the machine's shortage
+		g.shortages, _ = newOOMNotifier(dir) // without the notifier, OOM kills are attributed to a lack of memory on the whole machine
 		g.shortagesAbove, _ = newOOMNotifier(filepath.Dir(dir))
 	}
 }

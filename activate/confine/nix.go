@@ -35,7 +35,7 @@ func EnterClosures(dirs []string) error {
 	return View{Closures: dirs}.mount()
 }
 
-// mountNixStore mounts the read-only union of the closures and the machine's own store. On NixOS even /bin/sh leads into that.
+// mountNixStore mounts a read-only union of the Nix closures and the machine's own Nix store, which on NixOS even /bin/sh needs.
 func mountNixStore(at string, closures []string) error {
 	defer unix.Umask(unix.Umask(0o022)) // the umask is private to this thread
 	if _, err := os.Stat(at); errors.Is(err, fs.ErrNotExist) {
@@ -65,7 +65,7 @@ func mountEmpty(at string) error {
 	return os.NewSyscallError("mount a tmpfs", unix.Mount("tmpfs", at, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=0755"))
 }
 
-// remountRootWithDir replaces the namespace's root directory with one that has the same entries, and dir. So the machine needs no mount point.
+// remountRootWithDir replaces the namespace's root with a copy that also contains dir, so that dir need not exist on the machine.
 func remountRootWithDir(dir string) error {
 	const scratch = "/proc" // any directory can serve as the scratch mount point, once its mount is cloned
 	entries, err := os.ReadDir("/")
@@ -102,7 +102,7 @@ func remountRootWithDir(dir string) error {
 	for _, p := range pieces {
 		err = cmp.Or(err, p.makePlace(), p.attach(User{}))
 	}
-	// A new file in this root would be lost with the namespace.
+	// Make the new root read-only, because a file created there would be lost when the mount namespace ends.
 	if err = cmp.Or(err, unix.Mount("", scratch, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY, "")); err != nil {
 		return err
 	}

@@ -131,7 +131,7 @@ func openNoLinksOrMounts(dir int, path string, flags uint64) (*os.File, error) {
 
 func replaceFileAt(dir int, name, text string, like unix.Stat_t) error {
 	fresh := "." + name + ".isonomia"
-	_ = unix.Unlinkat(dir, fresh, 0) // left over from an earlier failure
+	_ = unix.Unlinkat(dir, fresh, 0) // remove a temporary file that an earlier failure may have left
 	fd, err := unix.Openat(dir, fresh, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, 0o600)
 	if err != nil {
 		return err

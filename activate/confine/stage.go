@@ -15,7 +15,7 @@ import (
 
 // Owners holds the user namespaces that map the owners of a container's files.
 type Owners struct {
-	// Layers, Volumes and Kept are the user namespaces that map the ids on disk: of the image, of volumes, and of Root.Keep.
+	// Layers, Volumes and Kept are the user namespaces that map the file owners of the image's layers, of volumes, and of Root.Keep.
 	Layers, Volumes, Kept *os.File
 	// Upper maps the ids in Root.Layer: like Volumes, and the node's root to itself, because overlayfs writes as that user.
 	Upper *os.File
@@ -129,7 +129,7 @@ func (b Bind) applyIDMapping(mount int, ids *os.File) error {
 // Dirs returns the group's cgroup v2 directory, and its cgroup v1 directories by controller.
 func (g *Group) Dirs() (version2 string, version1 map[string]string) { return g.dir, maps.Clone(g.old) }
 
-// remountWritable returns dir, or in its place a private mount of it if a container has it read-only.
+// remountWritable returns dir or, if a container has mounted dir read-only, a private writable mount of the same directory.
 func remountWritable(dir *os.File) *os.File {
 	if st := new(unix.Statfs_t); unix.Fstatfs(int(dir.Fd()), st) != nil || st.Flags&unix.ST_RDONLY == 0 {
 		return dir

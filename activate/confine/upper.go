@@ -16,7 +16,7 @@ func (r Root) attachWritableLayer(o Owners) (options string, err error) {
 	if r.Layer == "" { // volatile skips all syncs, which suits a layer that no later start uses
 		return "volatile,upperdir=upper,workdir=work", makeFreshWritableLayer(o.Root)
 	}
-	// The range of ids may differ from start to start, so the layer stores owners as a volume does.
+	// A container's range of user ids may differ from start to start, so the layer is idmapped and stores file owners as a volume does.
 	layer, err := clone(r.Layer, false, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(o.Upper.Fd())})
 	if err != nil {
 		return "", err
@@ -25,12 +25,12 @@ func (r Root) attachWritableLayer(o Owners) (options string, err error) {
 	if err := os.MkdirAll("layer", 0o700); err != nil {
 		return "", err
 	}
-	// With index or metacopy, which some kernels turn on, the layer would refer to the inodes of lower directories. Those are made anew.
+	// Turn off index and metacopy, with which the layer would refer to inodes of the lower directories, although those get recreated.
 	const lasting = "index=off,metacopy=off,upperdir=layer/upper,workdir=layer/work"
 	return lasting, os.NewSyscallError("mount the writable layer", unix.MoveMount(layer, "", unix.AT_FDCWD, "layer", unix.MOVE_MOUNT_F_EMPTY_PATH))
 }
 
-// makeFreshWritableLayer prepares a writable layer that no container has used yet. An agent of an earlier release has put files into it.
+// makeFreshWritableLayer prepares an unused writable layer. It also chowns any files that an earlier release's agent has put there.
 func makeFreshWritableLayer(root User) error {
 	if err := cmp.Or(os.MkdirAll("upper", 0o755), os.MkdirAll("work", 0o700)); err != nil {
 		return err

@@ -7,7 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
 )
 
-// CPUTime returns the processor time of all processes that the group has ever had. Version 2 counts it without any controller.
+// CPUTime returns the CPU time of all processes that the cgroup has ever had. Cgroup v2 counts this time without any controller.
 func (g *Group) CPUTime() (time.Duration, bool) {
 	if g.dir == "" {
 		return 0, false

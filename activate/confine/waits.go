@@ -9,10 +9,10 @@ import (
 
 // Waits holds a cgroup's throttling and stall times, which show whether its own limits or a starved machine slow it down.
 type Waits struct {
-	Throttled     time.Duration `json:"throttled_ns,omitempty"`    // time throttled by its own CPU quota
-	MemoryStall   time.Duration `json:"memory_stall_ns,omitempty"` // time in which some of its tasks waited for memory
-	CPUStall      time.Duration `json:"cpu_stall_ns,omitempty"`    // time in which some of its tasks waited for a CPU
-	AtMemoryLimit bool          `json:"at_memory_limit,omitempty"` // near its own limit, counting the page cache
+	Throttled     time.Duration `json:"throttled_ns,omitempty"`    // the time for which the cgroup was throttled by its own CPU quota
+	MemoryStall   time.Duration `json:"memory_stall_ns,omitempty"` // the time in which some of the cgroup's processes waited for memory
+	CPUStall      time.Duration `json:"cpu_stall_ns,omitempty"`    // the time in which some of the cgroup's processes waited for a CPU
+	AtMemoryLimit bool          `json:"at_memory_limit,omitempty"` // whether the cgroup's memory use, including the page cache, is near its own limit
 }
 
 // Waits returns the totals since the group was made. What the kernel does not count is 0.

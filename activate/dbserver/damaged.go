@@ -3,7 +3,7 @@ package dbserver
 import "strconv"
 
 const (
-	// Damaged is recorded instead of a digest for a database that cannot be dumped.
+	// Damaged is recorded instead of a content digest for a database that cannot be dumped.
 	Damaged = "damaged"
 	// DamagedStem is the common prefix of all suffixes that DamagedSuffix returns.
 	DamagedStem = ".da"

@@ -21,8 +21,8 @@ const (
 
 // Scratch is a temporary database server for one test restore. It has no network, sees only its own files, and dies with the agent.
 type Scratch struct {
-	Dir     string // holds the server's files
-	Sockets string // the directory for its sockets, which needs a short path
+	Dir     string // the directory that holds the temporary server's files
+	Sockets string // the directory for the server's Unix sockets, whose paths must be short
 	user    *runner.User
 }
 

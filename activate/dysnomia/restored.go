@@ -64,8 +64,8 @@ func (w *work) identifyCurrentData(ctx context.Context) (snapshotIdentity, error
 	return identifySnapshot(filepath.Join(dir, name), name)
 }
 
-// checkRestored returns an error if a restore left the state as it was, although it should have changed it.
-// A restored state need not dump to the same bytes again, so the result is recorded: the same restore may be repeated.
+// checkRestored returns an error if a restore left the service's data unchanged, although the data should have changed. Restored data need not dump
+// to the same bytes again, so the result is recorded, which allows the same restore to be repeated.
 func (w *work) checkRestored(ctx context.Context, before, wanted snapshotIdentity) error {
 	now, err := w.identifyCurrentData(ctx)
 	if err != nil {
@@ -74,7 +74,7 @@ func (w *work) checkRestored(ctx context.Context, before, wanted snapshotIdentit
 	record, result := filepath.Join(w.in.StateDir, "restored"), wanted.digest+" "+now.digest
 	last, _ := os.ReadFile(record) // the file does not exist before the first restore
 	if now.hasSameData(before) && !now.hasSameData(wanted) && string(last) != result {
-		wait.For(ctx, time.Second) // dumps that contain the time are equal only within a second, which proves nothing
+		wait.For(ctx, time.Second) // wait and dump again, because dumps that contain a timestamp are equal within one second, which proves nothing
 		if now, err = w.identifyCurrentData(ctx); err != nil {
 			return err
 		}

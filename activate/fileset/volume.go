@@ -140,7 +140,7 @@ func (m *Volume) Verify(ctx context.Context, in activate.Instance, p activate.Pa
 	return (&Module{m.Directory}).Verify(ctx, in, p)
 }
 
-// Delete removes the volume, if it is garbage.
+// Delete removes the volume and its first-start marker, if the volume was marked as garbage.
 func (m *Volume) Delete(ctx context.Context, in activate.Instance) error {
 	if err := m.Directory.Delete(ctx, in); err != nil {
 		return err

@@ -5,8 +5,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/apparmor"
 )
 
-// withImageAppArmorProfile extends the view of an image without isolation, so that its program gets the AppArmor profile for images.
-// That costs the program its PDEATHSIG, so the launcher must kill it if the keeper dies. If the launcher cannot, it gets no profile.
+// withImageAppArmorProfile extends the mount setup of an image without isolation, so that its program gets the AppArmor profile for images. That
+// clears the program's PDEATHSIG, so it gets the profile only if the launcher shell can kill it when the keeper dies.
 func (k *keeper) withImageAppArmorProfile(in *instance, view func() (leave func(), err error)) func() (leave func(), err error) {
 	if in.spec.Root == nil || !in.group.HoldsFamily() || !apparmor.Usable() {
 		return view

@@ -72,7 +72,7 @@ type memoryBudgetLoop struct {
 
 	stall, backgroundTaskStall shortage.Stall
 	lastStallFreeAt            time.Time                 // the last time at which there was no stall
-	waits                      map[string]shortage.Waits // by start id; recorded only while the machine is short of memory
+	waits                      map[string]shortage.Waits // the memory stall counters of each program run, by its id; recorded only while the machine is short of memory
 	backgroundTaskWaits        shortage.Waits
 }
 
@@ -101,7 +101,7 @@ func (l *memoryBudgetLoop) runIteration() time.Duration {
 	change := b.Services().Total() - l.rankedUse
 	changed := max(change, -change) >= l.machine.Ceiling/oomRerankSteps
 	if changed || time.Since(l.looked) >= memoryCheckInterval {
-		l.recordOOMKills() // first, while the last survey still includes the killed processes
+		l.recordOOMKills() // do this first, while the last memory measurement still includes the killed processes
 		l.checkMemory(changed)
 		b.storeMeasurement(l.memoryMeasurement)
 	}
@@ -199,7 +199,7 @@ func (l *memoryBudgetLoop) resolveMemoryStall(span time.Duration) {
 		l.lastStallFreeAt = time.Now()
 	}
 	waited := l.longestMemoryWait()
-	if l.machine.IsShort() && l.k.kills.hasMachineOOMWithin(memoryCheckInterval) { // a container may fork as fast as the kernel kills
+	if l.machine.IsShort() && l.k.kills.hasMachineOOMWithin(memoryCheckInterval) { // count an OOM kill as a stall, because a container may fork as fast as the kernel kills
 		waited = span
 	}
 	if l.stall = l.stall.After(l.machine, span, waited); !l.stall.IsLasting(l.machine) {
@@ -207,7 +207,7 @@ func (l *memoryBudgetLoop) resolveMemoryStall(span time.Duration) {
 	}
 	l.stall = 0
 	live := l.k.liveInstances()
-	// Dirty pages that wait for a blocked mirror disk cannot be freed, which stalls every service. Killing one would not help.
+	// Dirty pages that wait for a blocked mirror (replicated disk) cannot be freed, which stalls every service. Killing a service would not help.
 	if slices.ContainsFunc(live, func(in *instance) bool { return l.k.wereMirrorWritesBlocked(in, time.Since(l.lastStallFreeAt)) }) {
 		return
 	}

@@ -58,7 +58,7 @@ func TryContainer(ctx context.Context, dir string) (runtime string, err error) {
 	return runtime, choice.Err
 }
 
-// forkContainer starts a container on behalf of forkInto. The container's PID 1 becomes the keeper's child, and the start's main process.
+// forkContainer starts a container on behalf of forkInto. The container's PID 1 becomes the keeper's child, and the instance's main process.
 func (k *keeper) forkContainer(in *instance, stdout, stderr *os.File) (<-chan syscall.WaitStatus, error) {
 	if !in.group.HoldsFamily() {
 		return nil, fmt.Errorf("%w: the keeper process cannot use cgroup v2", ErrContainer)
@@ -171,7 +171,7 @@ func (s Spec) containerConfig() oci.Config {
 	c := oci.Config{Runtime: s.Container.Runtime, Options: s.Launch.Container, Hostname: s.Container.Hostname, Argv: s.Argv, Env: s.Env, Dir: s.Dir, Umask: 0o022, Groups: inside.Groups,
 		UIDs: oci.Mapping{Main: inside.UID, Service: s.User.UID, Base: s.IDBase},
 		GIDs: oci.Mapping{Main: inside.GID, Service: s.User.GID, Base: s.IDBase}}
-	if s.Limits.NoCore { // Admit disables core dumps only for PID 1, but health checks and exec commands also hold the secrets
+	if s.Limits.NoCore { // confine.Group.Admit disables core dumps only for PID 1, but health checks and exec commands also hold the secrets
 		c.Options.Ulimits = "core 1 1\n" + c.Options.Ulimits
 	}
 	if mask := s.umask(); mask >= 0 {

@@ -12,13 +12,13 @@ import (
 // If the machine was paused beyond the time for their stop, they are frozen instead. They resume with the next Lease, unless they are revoked before.
 type Extension struct {
 	Stop      time.Duration `json:"stop_ns,omitempty"` // how much later than the node's lease the stop signal is sent
-	Kill      time.Duration `json:"kill_ns,omitempty"` // how much later SIGKILL is sent
+	Kill      time.Duration `json:"kill_ns,omitempty"` // how much later than for the node's lease SIGKILL is sent
 	Unlimited bool          `json:"unlimited,omitempty"`
 	// Revoked stops the processes now: frozen ones with SIGKILL, the others gracefully.
 	Revoked bool `json:"revoked,omitempty"`
 }
 
-// Extensions has an Extension for each "SYSTEM/SERVICE": the last element of Spec.LogDir, and Spec.LogName.
+// Extensions has a lease Extension for each service. The key is "SYSTEM/SERVICE": the last element of Spec.LogDir, and Spec.LogName.
 type Extensions map[string]Extension
 
 // leaseExtensionKey returns the service's key in Extensions. It is derived from the log's name, which every release sets in a Spec.

@@ -21,7 +21,7 @@ import (
 type containerGateways struct {
 	*gateway.Set
 	mu      sync.Mutex        // guards entries
-	entries *net.UnixListener // nil until the first container or proxy starts
+	entries *net.UnixListener // the socket on which the proxy asks for connections to instances; nil until the first container or proxy starts
 }
 
 // connectContainerNetwork gives a network to a container whose program does not run yet.
@@ -74,7 +74,7 @@ func (k *keeper) openProxyDialSocket() {
 }
 
 func (k *keeper) identifySender(c routing.Connection) routing.Sender {
-	if !k.network.works() { // the BPF hooks have no rules for any service, and an old kernel does not report a socket's cgroup
+	if !k.network.works() { // no owner can be found, because there are no BPF rules for any service, and an old kernel does not report a socket's cgroup
 		return routing.SenderMachine
 	}
 	return k.network.hooks.Sender(c)
@@ -100,16 +100,16 @@ func (k *keeper) disconnectContainerNetwork(in *instance) {
 	}
 }
 
-// listenForProxyDials opens the socket of handoff.Enter, unless it is open.
+// listenForProxyDials opens the socket on which the proxy asks for connections to instances (see handoff.Enter), unless it is open.
 func (g *containerGateways) listenForProxyDials(dir string, answers handoff.Keeper) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.entries != nil {
 		return nil
 	}
-	_ = os.Mkdir(dir, 0o700) // usually the agent has created it
+	_ = os.Mkdir(dir, 0o700)
 	return underDir(dir, handoff.ContainersName, func(path string) (err error) {
-		_ = os.Remove(path) // a stale socket from the keeper's previous binary
+		_ = os.Remove(path) // remove a stale socket that the keeper's previous binary has left
 		if g.entries, err = net.ListenUnix("unixpacket", &net.UnixAddr{Name: path}); err != nil {
 			return err
 		}
@@ -121,7 +121,7 @@ func (g *containerGateways) listenForProxyDials(dir string, answers handoff.Keep
 	})
 }
 
-// closeProxyDialSocket leaves the socket's file, which may be another keeper's by now.
+// closeProxyDialSocket closes the socket but leaves its file, which may belong to another keeper process by now.
 func (g *containerGateways) closeProxyDialSocket() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/mirror/syncer"
 )
 
-// wereMirrorWritesBlocked reports whether the mirror (replicated disk) of the start's system has blocked writes within span. The caller must hold no lock.
+// wereMirrorWritesBlocked reports whether the instance's mirror (replicated disk) has blocked writes within span. The caller must hold no lock.
 func (k *keeper) wereMirrorWritesBlocked(in *instance, span time.Duration) bool {
 	return in.spec.System != "" && time.Since(syncer.LastHeld(k.home.dir, in.spec.System)) <= span
 }

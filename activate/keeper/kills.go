@@ -19,13 +19,13 @@ type Kill struct {
 	Victim    Consumer      `json:"victim"`
 	Processes int64         `json:"processes,omitempty"` // how many were killed; 0 if the keeper killed all of them to end a lasting stall
 	Limit     int64         `json:"limit,omitempty"`     // the victim's memory limit if that caused the kill; 0 if the machine ran out of memory
-	Largest   Consumer      `json:"largest,omitzero"`    // the consumer that exceeded its reservation most at that time
-	New       bool          `json:"new,omitempty"`       // true until Kills has returned it once
+	Largest   Consumer      `json:"largest,omitzero"`    // the service or other consumer that exceeded its memory reservation most at the time of the kill
+	New       bool          `json:"new,omitempty"`       // true until Client.Kills has returned this kill once
 
 	at time.Time
 }
 
-// Consumer is a user of memory: one start of a service or, if ID is empty, all programs that are not services.
+// Consumer is a user of memory: one run of a service's program or, if ID is empty, all programs that are not services.
 type Consumer struct {
 	ID      string `json:"id,omitempty"`
 	System  string `json:"system,omitempty"`
@@ -68,15 +68,15 @@ func (k Kill) String() string {
 	return fmt.Sprintf("%s because the machine was out of memory (largest consumer: %v)", killed, k.Largest)
 }
 
-// Kills returns the latest kills, the newest first. An older keeper returns ErrUnknownOp.
+// Kills returns the latest kills for lack of memory, the newest first. An older keeper returns ErrUnknownOp.
 func (c *Client) Kills(ctx context.Context) ([]Kill, error) {
 	r, err := c.call(ctx, request{Op: opKills})
 	return r.Kills, err
 }
 
-const maxRecordedOOMKills = 32 // the list must fit into one protocol frame
+const maxRecordedOOMKills = 32 // the list of recorded OOM kills must fit into one protocol frame
 
-// oomKillLog has the latest kills, the newest first.
+// oomKillLog holds the latest kills for lack of memory, the newest first.
 type oomKillLog struct {
 	mu    sync.Mutex
 	kills []Kill
@@ -106,15 +106,15 @@ func (l *oomKillLog) reportKills() []Kill {
 	return all
 }
 
-// oomKillTracker tracks the OOM kills of one start.
+// oomKillTracker tracks the OOM kills of one run of a program.
 type oomKillTracker struct {
 	mu      sync.Mutex // taken before the mutexes of keeper and instance
 	counted confine.Kills
 	last    *Kill
-	over    bool // true once the start's cgroup and log are being closed
+	over    bool // true once the instance's cgroup and log are being closed
 }
 
-// recordOOMKills records what the kernel has killed since the last call, and returns the start's last kill, or nil.
+// recordOOMKills records the instance's OOM kills since the last call, and returns its latest kill, or nil.
 func (k *keeper) recordOOMKills(in *instance) *Kill {
 	w := &in.kills
 	w.mu.Lock()
@@ -155,7 +155,7 @@ func (k *keeper) killForMemoryStall(in *instance) {
 	}
 }
 
-// recordOOMKill records a kill, and kills the start's other processes unless they may outlive the victim. Called with in.kills.mu held.
+// recordOOMKill records a kill, and kills the instance's other processes unless they may outlive the victim. Called with in.kills.mu held.
 func (k *keeper) recordOOMKill(in *instance, kill Kill) {
 	if kill.killsAllProcesses(in.spec) {
 		in.family.signal(syscall.SIGKILL)
@@ -172,7 +172,7 @@ func (k *keeper) recordOOMKill(in *instance, kill Kill) {
 
 func (k Kill) killsAllProcesses(s Spec) bool { return k.Processes == 0 || !s.limits().KillsOne }
 
-// describeMachineOOMKill reconstructs the moment before a kill. The machine was full then, so the victim had what is free now.
+// describeMachineOOMKill estimates the memory use just before an OOM kill. The machine was full then, so the victim had what is free now.
 func (k *keeper) describeMachineOOMKill(victim *instance) Kill {
 	last := k.budget.lastMeasurement()
 	if last.machine.Ceiling == 0 {
@@ -192,7 +192,7 @@ func (k *keeper) describeMachineOOMKill(victim *instance) Kill {
 	before := victim.consumer()
 	before.Use = had
 	before.Database = before.Database || slices.ContainsFunc(last.services, func(s shortage.Service) bool { return s.ID == before.ID && s.Database })
-	largest := shortage.Largest(slices.Concat(consumers(k.liveInstances()), last.services, []shortage.Service{before})) // includes the last survey, because the largest consumer may have been killed too
+	largest := shortage.Largest(slices.Concat(consumers(k.liveInstances()), last.services, []shortage.Service{before})) // include the last measurement, because the largest consumer may have been killed too
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if in := k.instances[largest.ID]; in != nil {

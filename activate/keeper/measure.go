@@ -17,7 +17,7 @@ import (
 // Measurement is the resource usage of all processes of one program run (a start).
 type Measurement struct {
 	ID      string        `json:"id"`
-	CPU     time.Duration `json:"cpu_ns"`            // total since the start began
+	CPU     time.Duration `json:"cpu_ns"`            // the total CPU time since the program was started
 	Memory  int64         `json:"memory,omitempty"`  // anonymous and shared memory in bytes, or 0 if unknown
 	Swapped int64         `json:"swapped,omitempty"` // bytes in swap, not included in Memory
 	IO      int64         `json:"io,omitempty"`      // bytes read from and written to disks
@@ -26,15 +26,15 @@ type Measurement struct {
 	Service string        `json:"service,omitempty"`
 }
 
-// Measure returns the resource use of all starts, and the traffic of the addresses that count it. A start that has exited is reported one last time,
-// to one caller, if it had a cgroup.
+// Measure returns the resource use of all program runs, and the traffic of the addresses that count it. A run that has exited is reported one last
+// time, to one caller, if it had a cgroup.
 func (c *Client) Measure(ctx context.Context) ([]Measurement, []address.PortTraffic, error) {
 	r, err := c.call(ctx, request{Op: opMeasure})
 	return r.Measured, r.Traffic, err
 }
 
 const (
-	maxFinalMeasurements = 1024 // final measurements of exited starts that are kept until an agent fetches them
+	maxFinalMeasurements = 1024 // how many final measurements of exited programs are kept until an agent fetches them
 	// nonServicePIDCacheTTL is how long a pid is remembered as not belonging to a service. A service may reuse it between two measurements.
 	nonServicePIDCacheTTL = 10 * time.Minute
 )
@@ -167,7 +167,7 @@ func (m *usageMeter) keeperDescendants() map[int]proc {
 	for pid, p := range all {
 		if descends(all, p, self) {
 			below[pid] = p
-		} else if p.parent <= 2 || foreign[strconv.Itoa(p.parent)] { // otherwise an ancestor may just have exited, so the answer is not cached
+		} else if p.parent <= 2 || foreign[strconv.Itoa(p.parent)] { // cache only a certain answer: any other process may seem foreign just because one of its ancestors has exited
 			foreign[strconv.Itoa(pid)] = true
 		}
 	}

@@ -5,17 +5,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/priority"
 )
 
-// Types of release 1ccab31 that have moved.
+// These types of release 1ccab31 have moved to package logs.
 //
-// Deprecated: Use the names on the right.
+// Deprecated: Use the types of package logs.
 type (
 	Line        = logs.Line
 	ReadOptions = logs.Options
 )
 
-// Functions and variables of release 1ccab31 that have moved.
+// These functions of release 1ccab31 have moved to other packages.
 //
-// Deprecated: Use the names on the right.
+// Deprecated: Use the functions of packages logs and priority.
 var (
 	ParseLine = logs.Parse
 	ReadLog   = logs.Read

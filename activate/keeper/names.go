@@ -10,13 +10,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/hosts"
 )
 
-// The keeper gives each start the hosts file of its system, and keeps that up to date: see internal/net/hosts/DESIGN.md.
+// The keeper gives each program the hosts file of its system, and keeps that file up to date. See activate/internal/net/hosts/DESIGN.md.
 
 func (k *keeper) needsHostsFile(spec Spec) bool {
 	return k.views && spec.Names != "" && spec.User != nil
 }
 
-// withHostsFile extends a start's mount setup with the hosts file of service names. If that fails, the start runs anyway, as it may need none.
+// withHostsFile extends a program's mount setup with the hosts file of service names. If that fails, the program runs anyway: it may need none.
 func (k *keeper) withHostsFile(in *instance, view func() (leave func(), err error)) func() (leave func(), err error) {
 	if !k.needsHostsFile(in.spec) {
 		return view
@@ -38,7 +38,7 @@ func (k *keeper) withHostsFile(in *instance, view func() (leave func(), err erro
 	}
 }
 
-// prepareHostsFile returns a function that installs the start's hosts file. It must be called inside the start's mount namespace.
+// prepareHostsFile returns a function that installs a program's hosts file, and that must be called inside the program's mount namespace.
 func (k *keeper) prepareHostsFile(spec Spec) (give func() error, err error) {
 	if spec.Root == nil {
 		links, err := k.hosts.Links(spec.Names)

@@ -41,7 +41,7 @@ func (k *keeper) joinNetworkOwnerNamespaces(in *instance) (config oci.Config, sp
 	return config, spaces, err
 }
 
-// findNetworkOwner returns the running container whose network a spec asks for, or nil. An owner is never updated beside its successor.
+// findNetworkOwner returns the running container whose network s asks to share, or nil. Two versions of that container never run at once.
 func (k *keeper) findNetworkOwner(s Spec) *instance {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -121,7 +121,7 @@ func (in *instance) isRunning() bool {
 // isExiting reports whether all threads of a process have begun to exit. That is so before the kernel closes their files, which
 // removes a tunnel, and well before the keeper can reap the process.
 func isExiting(pid int) bool {
-	const flagsField, exitingFlag = 6, 0x4 // after the command's name in proc_pid_stat(5); PF_EXITING
+	const flagsField, exitingFlag = 6, 0x4 // the index of the flags after the command's name in proc_pid_stat(5), and the flag PF_EXITING
 	exits := func(thread string) bool {
 		stat, _ := os.ReadFile(procPath(pid, "task/"+thread+"/stat")) // empty if the thread is gone
 		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	maxTablePartBytes    = maxFrame / 2 // bytes of a table in one request; base64 adds a third
+	maxTablePartBytes    = maxFrame / 2 // the most bytes of a routing table in one request; base64 adds a third
 	maxRoutingTableBytes = 32 << 20
 )
 
@@ -30,8 +30,8 @@ type routingTableChunk struct {
 	Last   bool   `json:"last,omitempty"`
 }
 
-// SetNetwork has the kernel apply a table's redirects and closed ports. frontPort and dnsPort are those of the proxy; 0 = none.
-// The table survives the agent, not the keeper. A keeper that cannot redirect ignores it, and an older one returns ErrUnknownOp.
+// SetNetwork has the kernel apply a table's redirects and port restrictions. frontPort and dnsPort are the proxy's ports, or 0. The table survives a
+// restart of the agent, but not of the keeper. A keeper that cannot redirect ignores it, and an older one returns ErrUnknownOp.
 func (c *Client) SetNetwork(ctx context.Context, table routing.Table, frontPort, dnsPort int) error {
 	t := sockhook.Table{Redirects: table.Redirects, Closed: table.Closed, Open: publicPorts(table), FrontPort: frontPort, DNSPort: dnsPort, Internal: table.Internal}
 	t.CloseNodePorts = table.CloseNodePorts
@@ -53,7 +53,7 @@ func (c *Client) SetNetwork(ctx context.Context, table routing.Table, frontPort,
 	return err
 }
 
-// publicPorts returns the ports of the node's own services that are not closed.
+// publicPorts returns the ports of the node's own services that admit all clients.
 func publicPorts(table routing.Table) (ports []uint16) {
 	for _, route := range table.Routes {
 		for _, u := range route.Upstreams {
@@ -66,19 +66,19 @@ func publicPorts(table routing.Table) (ports []uint16) {
 	return ports
 }
 
-// Redirects reports whether the keeper can redirect connections and close ports. An older keeper returns ErrUnknownOp.
+// Redirects reports whether the keeper can redirect connections and restrict access to ports. An older keeper returns ErrUnknownOp.
 func (c *Client) Redirects(ctx context.Context) (bool, error) {
 	r, err := c.call(ctx, request{Op: opRedirects})
 	return r.Redirects, err
 }
 
-// TryNetwork returns an error if a keeper could not redirect connections and close ports. The caller removes the empty cgroup afterwards.
+// TryNetwork returns an error if a keeper could not redirect connections and restrict ports. The caller removes the empty cgroup afterwards.
 func TryNetwork(group *os.File) error { return sockhook.Try(group) }
 
-// networkHooks holds the keeper's BPF hooks, which redirect connections to service names and enforce closed ports.
+// networkHooks holds the keeper's BPF hooks, which redirect connections to service names, and restrict who may connect to ports.
 type networkHooks struct {
 	hooks *sockhook.Hooks
-	works func() bool // the result is cached for the life of this binary
+	works func() bool // reports whether this machine supports the BPF hooks; the result is cached for the life of this binary
 
 	mu     sync.Mutex // guards what follows; held while a table is applied
 	upload string     // the id of the rule table that is being received in parts
@@ -140,7 +140,7 @@ func (n *networkHooks) receiveTableChunk(id string, p routingTableChunk) error {
 	return n.hooks.Set(t)
 }
 
-// applyNetworkRules applies the BPF rules to a start. If that fails on a node that supports them, the start must not run: its ports would be open.
+// applyNetworkRules applies the BPF rules to an instance. If that fails where they are supported, it must not run: its ports would be open.
 func (k *keeper) applyNetworkRules(in *instance) (err error) {
 	if !in.group.HoldsFamily() || !k.network.works() {
 		return nil

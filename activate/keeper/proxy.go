@@ -27,7 +27,7 @@ const (
 
 	proxyMinRestartDelay = 20 * time.Millisecond
 	proxyMaxRestartDelay = 5 * time.Second
-	proxyStableAfter     = time.Minute // earlier crashes are forgotten after this long without one
+	proxyStableAfter     = time.Minute // the proxy's earlier crashes are forgotten after this long without a crash
 )
 
 // ProxyStatus is what the keeper knows about the node's proxy.
@@ -66,7 +66,7 @@ type proxySupervisor struct {
 	failed    map[string]string
 	processes map[int]string // control socket names by pid, including proxies that are draining
 	pid       int            // the proxy process that currently serves the sockets
-	channel   *net.UnixConn  // connection to that process
+	channel   *net.UnixConn  // the connection on which sockets are passed to the running proxy process
 	watch     *os.File       // becomes readable when a client connects; nil while a proxy runs
 	pause     wait.Backoff
 	notBefore time.Time
@@ -90,7 +90,7 @@ func (p *proxySupervisor) setSockets(wanted map[string]ProxySocket) {
 		if wanted[name] != have.Spec {
 			delete(p.sockets, name)
 			p.sendSocket(name)
-			if have.Spec.TCP { // a service may want the port before the proxy has closed its copy
+			if have.Spec.TCP { // stop listening now, because a service may want the port before the proxy has closed its copy of the socket
 				_ = unix.Shutdown(have.FDs[0], unix.SHUT_RD)
 			}
 			have.close()

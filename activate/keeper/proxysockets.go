@@ -105,7 +105,7 @@ func (h *proxyListener) listen() error {
 	fd := h.FDs[len(h.FDs)-1]
 	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, udpBufferBytes)
 	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, udpBufferBytes)
-	// The datagram that starts the proxy must already carry its destination.
+	// Set IP_PKTINFO now, because even the datagram that triggers the start of the proxy must carry its destination address.
 	return os.NewSyscallError("setsockopt", unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_PKTINFO, 1))
 }
 

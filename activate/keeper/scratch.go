@@ -30,11 +30,11 @@ func (c *Client) Yield() {
 	}
 }
 
-// RemoveGroups removes the control groups that the killed keeper of dir has left.
+// RemoveGroups removes the control groups that a killed keeper with the data directory dir has left.
 func RemoveGroups(dir string) { confine.Remove(Groups(dir)) }
 
-// Groups returns the roots of the control groups of the last keeper of dir.
+// Groups returns the root control groups of the last keeper that used the data directory dir.
 func Groups(dir string) []string {
-	note, _ := os.ReadFile(cgroupNote(dir)) // a missing file means no groups
+	note, _ := os.ReadFile(cgroupNote(dir))
 	return strings.FieldsFunc(string(note), func(r rune) bool { return r == '\n' })
 }

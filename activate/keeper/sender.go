@@ -100,8 +100,8 @@ func (in *instance) classifyNotifySender(pid int) (int, notifySenderRole) {
 
 // notifySettings are the settings that a service has changed with sd_notify messages. They survive an upgrade of the keeper.
 type notifySettings struct {
-	Access state.NotifyAccess `json:"access,omitempty"` // set by the message NOTIFYACCESS
-	Named  int                `json:"named,omitempty"`  // set by the message MAINPID, if the service itself has sent it
+	Access state.NotifyAccess `json:"access,omitempty"` // who may send sd_notify messages, as set by the message NOTIFYACCESS
+	Named  int                `json:"named,omitempty"`  // the main process's pid, as set by the message MAINPID, if the service itself has sent that message
 	Dog    watchdogSettings   `json:"dog,omitzero"`
 }
 

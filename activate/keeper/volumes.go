@@ -9,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
 )
 
-// idMapSharedVolumes returns the binds of an image that runs as a process, with user namespaces for its shared volumes. The caller closes those.
+// idMapSharedVolumes adds id-mapping user namespaces to the shared volumes of an image that runs as a process. The caller closes them.
 func (c *children) idMapSharedVolumes(binds []confine.Bind, u confine.User) ([]confine.Bind, error) {
 	binds = slices.Clone(binds)
 	for i, b := range binds {

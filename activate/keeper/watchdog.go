@@ -5,9 +5,8 @@ import (
 	"time"
 )
 
-// watchdogSteps is the number of timers, one after the other, that make up the watchdog's time. A stall of the machine then counts as one
-// step at most, and the program has time to speak afterwards. A step that ends during a Pause does not count, nor one in
-// which a mirror has held writes.
+// watchdogSteps is the number of consecutive timers that make up the watchdog's timeout. So a stall of the machine costs one step at most, and the
+// program can still ping afterwards. A step does not count if the program is frozen, or its mirror (replicated disk) has blocked writes.
 const watchdogSteps = 10
 
 // Special values and limits of WATCHDOG_USEC.
@@ -19,7 +18,7 @@ const (
 
 // watchdogSettings are the watchdog settings that a program has sent in sd_notify messages.
 type watchdogSettings struct {
-	Timeout   time.Duration `json:"timeout_ns,omitempty"` // if 0, Spec.Watchdog applies
+	Timeout   time.Duration `json:"timeout_ns,omitempty"` // the watchdog's timeout; if it is 0, Spec.Watchdog applies
 	Triggered bool          `json:"triggered,omitempty"`
 	// Delegate is the process that last pinged the watchdog, or 0 if the service itself ever has. The watchdog ends with that process, unless Relayed
 	// is set: then each message has a different sender, as with a shell script.

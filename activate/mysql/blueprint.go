@@ -14,7 +14,7 @@ type serverConfig struct {
 	adminHost   string   // host of the administrator's account, which objects may name as definer although no snapshot contains it
 	initOptions []string // options that must be set when the server's data directory is initialized
 	options     []string
-	zones       []string // names of time zones, which events may have
+	zones       []string // the names of the server's time zones, to which scheduled events may refer
 	databases   []string
 }
 
@@ -67,7 +67,7 @@ func (s server) readConfig(ctx context.Context) (b serverConfig, err error) {
 	return b, err
 }
 
-// initSQL returns the statements, one on each line, that a scratch server runs before it takes connections.
+// initSQL returns the statements, one on each line, that a temporary server runs before it accepts connections.
 func (b serverConfig) initSQL(admin, password string) string {
 	var sql strings.Builder
 	sql.WriteString("SET NAMES utf8mb4, sql_mode = '';\n")

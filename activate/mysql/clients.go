@@ -9,14 +9,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// clientProgram is the command-line client of one product. Either works with both servers.
+// clientProgram is the command-line client of MariaDB or of MySQL. Either client works with both servers.
 type clientProgram struct {
 	name           string
 	scriptOptions  []string // the client's options for running a script
 	sandboxOptions []string // options for an interactive user who must not run programs or read files through the client
 }
 
-// clientPrograms has MariaDB's first, because that is also installed under the name of MySQL's.
+// clientPrograms lists MariaDB's client first, because that client is also installed under the name mysql.
 var clientPrograms = []clientProgram{
 	{
 		name:           "mariadb",
@@ -25,13 +25,13 @@ var clientPrograms = []clientProgram{
 	},
 	{
 		name:          "mysql",
-		scriptOptions: []string{"--comments"}, // without it, the client would strip MariaDB's executable comments
+		scriptOptions: []string{"--comments"}, // without --comments, the client would strip MariaDB's executable comments
 		// MySQL's client has no sandbox, and disables its built-in commands only in batch mode.
 		sandboxOptions: []string{"--batch", "--binary-mode", "--table", "--unbuffered", "--force"},
 	},
 }
 
-// findClient returns the client in the first directory that has one. With an error it returns MariaDB's.
+// findClient returns the client program from the first directory that has one. If none has, it returns MariaDB's client with an error.
 func findClient(dirs ...string) (clientProgram, error) {
 	for _, dir := range searchPath(dirs) {
 		for _, c := range clientPrograms {

@@ -19,12 +19,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 )
 
-// The tables of a damaged state move to NAME.damaged. A directory beside the journal gets its definitions, and the files
-// of the tables that the server cannot move. That directory is also the record that NAME.damaged is the component's.
+// The tables of a damaged database move to the database NAME.damaged. A directory beside the journal gets its definitions, and the files of the
+// tables that the server cannot move. That directory also records that NAME.damaged belongs to this service.
 
 var _ activate.Salvager = (*Module)(nil)
 
-// Distrust implements activate.Salvager.
+// Distrust makes the next Load rebuild the database, and keep the current one if it is damaged. See activate.Salvager.
 func (m *Module) Distrust(ctx context.Context, in activate.Instance, damaged bool) error {
 	if err := awaitServer(ctx, in); err != nil {
 		return err
@@ -40,7 +40,7 @@ func (m *Module) Distrust(ctx context.Context, in activate.Instance, damaged boo
 	return c.save()
 }
 
-// Damaged implements activate.Salvager.
+// Damaged describes the damaged copies of the database for the user. See activate.Salvager.
 func (m *Module) Damaged(ctx context.Context, in activate.Instance) (names []string, err error) {
 	c, err := m.find(ctx, in)
 	if err != nil {
@@ -56,7 +56,7 @@ func (m *Module) Damaged(ctx context.Context, in activate.Instance) (names []str
 	return names, err
 }
 
-// DropDamaged implements activate.Salvager.
+// DropDamaged deletes the damaged copies of the database that a restore has replaced. See activate.Salvager.
 func (m *Module) DropDamaged(ctx context.Context, in activate.Instance) error {
 	c, err := m.claim(ctx, in)
 	if err != nil {
@@ -181,8 +181,8 @@ func (c *component) setAsideDamagedDatabase(ctx context.Context) error {
 
 const dirNotEmptyErrorPrefix = "ERROR 1010 "
 
-// dropLeftoverTablesAndTriggers deletes what a dropped database still has under the names of the new tables and triggers. The server no
-// longer lists those files, but finds them by name.
+// dropLeftoverTablesAndTriggers deletes leftovers of a dropped database that have the names of the restored tables and triggers. The server no longer
+// lists their files, but still finds them by name.
 func (c *component) dropLeftoverTablesAndTriggers(ctx context.Context) error {
 	rows, err := c.ask(ctx, fmt.Sprintf(`SELECT JSON_ARRAY('TABLE', TABLE_NAME) FROM information_schema.TABLES WHERE TABLE_SCHEMA = %[1]s;
 		SELECT JSON_ARRAY('TRIGGER', TRIGGER_NAME) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %[1]s;`, literal(c.name+fresh)))

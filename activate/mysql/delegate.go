@@ -15,11 +15,11 @@ import (
 // those statements that manage this database's accounts. Parsing only selects such statements: an unrecognised one runs unchanged, as the database's
 // owner.
 
-// lazySQLPattern compiles a pattern for piece.bare. In the pattern, a space matches one or more spaces, and ~ matches any number.
+// lazySQLPattern compiles a pattern for scriptPiece.bare. In the pattern, a space matches one or more spaces, and ~ matches any number.
 func lazySQLPattern(pattern string) func() *regexp.Regexp {
 	const name = "(?:[\\w$]+|'_*'|\"_*\"|`_*`)"
 	expanded := strings.NewReplacer(" ", " +", "~", " *", "<name>", name, "<host>", `(?:[\w$.]+|`+name+")").Replace(pattern)
-	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expanded) }) // most processes never need it
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expanded) }) // compile the pattern on first use, because most processes never need it
 }
 
 var (
@@ -99,7 +99,7 @@ const databaseGrantsSQL = "(SELECT User, Db FROM mysql.db UNION SELECT User, Db 
 // accountInventory lists a server's accounts, and which of them have privileges outside one database.
 type accountInventory struct {
 	database string
-	exists   map[string]bool // keyed by account
+	exists   map[string]bool // the accounts that exist, by user and host
 	outside  map[string]bool // keyed by user or role; true if it has privileges outside the database
 }
 

@@ -33,7 +33,7 @@ var (
 	// roleMembersSQL is a table of the accounts (User) that have been granted a Role.
 	roleMembersSQL = perProductSQL("mysql.roles_mapping", "(SELECT TO_USER AS User, FROM_USER AS Role FROM mysql.role_edges) AS members")
 
-	// grantedRolesSQL is a query for each user and host with a role that it has.
+	// grantedRolesSQL is a query that lists the user, host and role of each role that has been granted.
 	grantedRolesSQL = perProductSQL("SELECT JSON_ARRAY(User, Host, Role) FROM mysql.roles_mapping", "SELECT JSON_ARRAY(TO_USER, TO_HOST, CONCAT(FROM_USER, '@', FROM_HOST)) FROM mysql.role_edges")
 
 	// isRoleSQL is a SQL condition on the columns User and Host that is true for roles.
@@ -47,7 +47,7 @@ var (
 	showCreateUserSQL = "SET sql_mode = ''" + perProductSQL("", ", print_identified_with_as_hex = 1") + ";\nSHOW CREATE USER "
 )
 
-// setDatabaseCommentSQL returns statements that give a database a comment. MySQL has none, so there it is that of the table NAME.mark.mark.
+// setDatabaseCommentSQL returns statements that give a database a comment. MySQL lacks those, so there the table NAME.mark.mark gets it.
 func (p product) setDatabaseCommentSQL(database, comment string) string {
 	if !p.isMySQL() {
 		return fmt.Sprintf("ALTER DATABASE %s COMMENT = %s;\n", identifier(database), literal(comment))
@@ -56,7 +56,7 @@ func (p product) setDatabaseCommentSQL(database, comment string) string {
 		identifier(database+marker), literal(comment))
 }
 
-// createDatabaseSQL returns statements that create a database of a component if it is missing. NAME never exists without its comment.
+// createDatabaseSQL returns statements that create a service's database if it is missing. The main database never exists without its comment.
 func (p product) createDatabaseSQL(database, comment string) string {
 	create := "CREATE DATABASE IF NOT EXISTS " + identifier(database)
 	switch {
@@ -103,21 +103,21 @@ func (p product) allowsUserName(user string) bool {
 	return !p.isMySQL() || utf8.RuneCountInString(user) <= maxMySQLUserNameLength
 }
 
-// accountNamePrefix returns what the names of the module's own accounts for a component begin with. It leaves room for 16 more characters.
+// accountNamePrefix returns the prefix of the accounts that this module creates for a database. It leaves room for 16 more characters.
 func (p product) accountNamePrefix(component string) string {
 	if name := []rune(component); p.isMySQL() && len(name) > maxMySQLUserNameLength/2 {
 		sum := sha256.Sum256([]byte(component))
-		return fmt.Sprintf("%s.%x", string(name[:5]), sum[:5]) // no component has a dot in its name
+		return fmt.Sprintf("%s.%x", string(name[:5]), sum[:5]) // the shortened name cannot collide with another, because no service's database has a dot in its name
 	}
 	return component
 }
 
-// isOwnerAccount reports whether user is the component's owner account on either product.
+// isOwnerAccount reports whether user is the account that owns the given database, on MariaDB or on MySQL.
 func isOwnerAccount(component, user string) bool {
 	return user == component+ownerEnd || user == product{name: types.ProductMySQL}.accountNamePrefix(component)+ownerEnd
 }
 
-// replicaDisabledEventStatuses lists the names of the status DISABLE ON SLAVE.
+// replicaDisabledEventStatuses lists the names that servers use for the event status DISABLE ON SLAVE.
 const replicaDisabledEventStatuses = "'SLAVESIDE_DISABLED', 'REPLICA_SIDE_DISABLED'"
 
 // privilegeToSetDefiner is the right to create objects with another account as their definer.
@@ -127,7 +127,7 @@ const privilegeToSetDefiner = "SET USER ON *.*"
 func (p product) translatePrivilege(right string) string {
 	switch {
 	case p.isMySQL() && right == toRead:
-		return "CREATE TEMPORARY TABLES, " + toRead // see session.member
+		return "CREATE TEMPORARY TABLES, " + toRead // session.enumMemberHex needs a temporary table
 	case !p.isMySQL() || right != privilegeToSetDefiner:
 		return right
 	case p.isAtLeastVersion(8, 2):
@@ -190,8 +190,8 @@ func (p product) rewriteDumpSettings(text []byte) []byte {
 	return gtidSetupPattern.ReplaceAll(text, []byte("SET @ignored"))
 }
 
-// queryProcessList is like ask, for a query of the columns ID, USER, DB and COMMAND of information_schema.PROCESSLIST. On MySQL 9
-// that table fails while any session's statement has a character that utf8mb3 lacks, so its rows come from SHOW PROCESSLIST.
+// queryProcessList runs a query of the columns ID, USER, DB and COMMAND of information_schema.PROCESSLIST. On MySQL 9 that table fails while any
+// session's statement has a character that utf8mb3 lacks, so its rows come from SHOW PROCESSLIST.
 func (s server) queryProcessList(ctx context.Context, query string) ([]dbserver.Row, error) {
 	if !s.is.isMySQL() {
 		return s.ask(ctx, query)

@@ -15,7 +15,7 @@ import (
 
 const (
 	maxPacket         = 1 << 30
-	sharedLockTimeout = 10 * time.Second // how long to wait while another process resets the variables
+	sharedLockTimeout = 10 * time.Second // how long to wait while another process resets the server's global variables
 )
 
 // globalVariable is a server variable that a session cannot set for itself. It needs the given value if the SQL condition in when holds.
@@ -28,7 +28,7 @@ type globalVariable struct {
 var (
 	// Dumps and loads need large packets, because a value is larger in a dump than in its table.
 	largePacketsVariable = globalVariable{"max_allowed_packet", maxPacket, "TRUE"}
-	// With a binary log only SUPER may create triggers and functions, since replicas would run them. With a log of rows they do not.
+	// With a binary log, only SUPER may create triggers and functions, since replicas would run them. A row-based log has no such risk.
 	trustFunctionCreatorsVar = globalVariable{"log_bin_trust_function_creators", 1, "@@GLOBAL.log_bin AND @@GLOBAL.binlog_format = 'ROW'"}
 )
 
@@ -90,7 +90,7 @@ func lockSocketDirShared(ctx context.Context, dir string) (alone func() bool, re
 	}
 	shared := wait.Retry(ctx, sharedLockTimeout, 10*time.Millisecond, func() bool { return lock(syscall.LOCK_SH) })
 	return func() bool { return !shared || lock(syscall.LOCK_EX) }, func() {
-		lock(syscall.LOCK_UN) // a child between fork and exec would keep the lock beyond Close
+		lock(syscall.LOCK_UN) // unlock explicitly, because a child between fork and exec would keep the lock beyond Close
 		f.Close()
 	}
 }

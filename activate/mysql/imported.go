@@ -18,10 +18,10 @@ import (
 // An imported payload has no checksums, and a script that is truncated between two statements runs without an error. So its files are checked for end
 // markers.
 
-// Dump programs, which release 85000fe used for the tables too, save this setting in their first lines and restore it in their last.
+// Dump programs such as mysqldump save SQL_NOTES in their first lines and restore it in their last, which marks a complete dump.
 const dumpStartMarker, dumpEndMarker = "SET @OLD_SQL_NOTES=", "SET SQL_NOTES=@OLD_SQL_NOTES"
 
-// scriptEndMarker is the last line of both scripts in a payload whose definitions name their server.
+// scriptEndMarker is the last line of both SQL scripts of a snapshot, unless its format is so old that it does not name its server.
 const scriptEndMarker = "DO 'end of dump';\n"
 
 const headAndTailBytes = 8 << 10
@@ -71,14 +71,14 @@ func readHeadAndTail(path string) (head, tail string, err error) {
 var (
 	// databaseStatementPattern matches the statements in which a dump program names its database: their start, the name, and the rest.
 	databaseStatementPattern = regexp.MustCompile("^(USE|ALTER DATABASE|CREATE DATABASE /\\*!32312 IF NOT EXISTS\\*/|/\\*!40000 DROP DATABASE IF EXISTS) (`(?:[^`]|``)+`)((?s).*)")
-	// replicaSetupPattern matches what --master-data adds. That needs global rights.
+	// replicaSetupPattern matches the statements that mysqldump --master-data adds, which need global rights.
 	replicaSetupPattern = regexp.MustCompile(`^(CHANGE (MASTER|REPLICATION SOURCE) TO |SET GLOBAL gtid_slave_pos)`)
 )
 
 // dumpedDatabase is the quoted name of the first database that a dump mentions.
 type dumpedDatabase string
 
-// retargetDumpLine edits a line of a dump, so that statements about the dumped database apply to the session's. The server refuses those about others.
+// retargetDumpLine makes a dump's statements about the dumped database apply to the session's database. The server refuses those about others.
 func (d *dumpedDatabase) retargetDumpLine(line []byte) []byte {
 	if replicaSetupPattern.Match(line) {
 		return []byte("\n")

@@ -135,7 +135,7 @@ func (j *jsonToSQLWriter) documentToSQL(document string, types map[int]string) s
 		b.WriteString(j.tokenToSQL(token, types[at]))
 		at++
 	}
-	if document[0] == '"' { // CAST would parse a string
+	if document[0] == '"' { // extract the string from an array, because CAST would parse it as a JSON document
 		return "JSON_EXTRACT(JSON_ARRAY(" + b.String() + "), _utf8mb4'$[0]')"
 	}
 	return "CAST(" + b.String() + " AS JSON)"
@@ -159,7 +159,7 @@ func (j *jsonToSQLWriter) tokenToSQL(token, typ string) string {
 	return sql
 }
 
-// typedJSONLiteralSQL returns SQL for a value of a JSON type; "" if there is none that the server prints as text again.
+// typedJSONLiteralSQL returns an SQL literal for a JSON value of the given type, or "" if no literal reproduces the value.
 func typedJSONLiteralSQL(text, typ string) string {
 	switch typ {
 	case "DECIMAL":
@@ -172,7 +172,7 @@ func typedJSONLiteralSQL(text, typ string) string {
 		return "CAST(" + literal(text) + " AS TIME(6))"
 	case "DATETIME", "TIMESTAMP":
 		return "CAST(" + literal(text) + " AS DATETIME(6))"
-	case "BLOB": // the text names the SQL type, and that of a literal is VARBINARY
+	case "BLOB": // only type 15 (VARBINARY) decodes here, because that is the only SQL type that a hex literal reproduces
 		if b, err := base64.StdEncoding.DecodeString(strings.ReplaceAll(strings.TrimPrefix(text, "base64:type15:"), `\n`, "")); err == nil {
 			return fmt.Sprintf("x'%x'", b)
 		}

@@ -20,9 +20,9 @@ const (
 	liveLockWaitSeconds = 1  // how long to wait for a lock in a database that is in use
 	idleLockWaitSeconds = 60 // how long to wait for a lock in a database that is stopped
 
-	maxLockPolls           = 200 // polls of one millisecond each, for all tables of one attempt
-	maxLockRounds          = 10  // rounds of locking tables that were created meanwhile
-	maxMissingTableRetries = 10  // retries when the first table is missing, on MySQL
+	maxLockPolls           = 200 // how often one attempt may poll for table locks in total, with one millisecond between polls
+	maxLockRounds          = 10  // how many times an attempt locks the tables that were created meanwhile
+	maxMissingTableRetries = 10  // how often an attempt is restarted on MySQL because the table to lock first is missing
 	maxFreezeAttempts      = 100
 	strictFreezeAttempts   = 3                // in these first attempts, DDL anywhere on the server counts as a change
 	lockRetryTimeout       = 20 * time.Second // no attempt begins once this has passed and minFreezeAttempts were made
@@ -32,8 +32,8 @@ const (
 
 // consistentView is a database frozen at one point in time by locks and a transaction. DESIGN.md explains the order of the locks.
 type consistentView struct {
-	snapshot *session // its transaction reads the InnoDB tables, and blocks DDL on them
-	locker   *session // blocks writes to the non-InnoDB tables; nil if there are none
+	snapshot *session // the session whose transaction reads the InnoDB tables, and blocks DDL on them
+	locker   *session // the session that blocks writes to the non-InnoDB tables; nil if there are no such tables
 
 	tables      []table // the tables that locker holds come first
 	definitions *definitions
@@ -43,7 +43,7 @@ type consistentView struct {
 
 // tableBusyError explains why an attempt to lock a database was abandoned in favour of the application.
 type tableBusyError struct {
-	table string // the next attempt locks this table first
+	table string // the busy table, which the next attempt locks first
 	why   string
 }
 
@@ -53,7 +53,7 @@ func (e *tableBusyError) Unwrap() error { return activate.ErrBusy }
 // contentionErrorPattern matches the server's errors about a lock that is taken, or an object that has just been dropped or replaced.
 var contentionErrorPattern = regexp.MustCompile(`ERROR (1205|1213|1146|1305|1347|1360|1412|1539) `)
 
-// asBusyError returns err as a *tableBusyError if the application caused it.
+// asBusyError returns err as a *tableBusyError if it was caused by the application's locks or schema changes.
 func asBusyError(err error, tables ...string) error {
 	if err == nil || errors.Is(err, activate.ErrBusy) || !contentionErrorPattern.MatchString(err.Error()) {
 		return err
@@ -218,8 +218,8 @@ func (m *consistentView) lockAllTables(connect func() (*session, error), first s
 	return names, locked, cmp.Or(q.err, lister.err)
 }
 
-// beginTransaction starts the transaction, queues for the table first unless that is "", and reports whether it got it. Holding a table that
-// comes and goes is what stops an application that swaps tables without a pause.
+// beginTransaction starts the transaction, waits for a lock on the table named first unless that is "", and reports whether it got the lock. Locking
+// a table that comes and goes is what stops an application that swaps tables without a pause.
 func (q *session) beginTransaction(connect func() (*session, error), first string) (got bool, err error) {
 	for n := 0; ; n++ {
 		if q.queryText("START TRANSACTION;"); first == "" || n == maxMissingTableRetries {
@@ -239,7 +239,7 @@ func (q *session) beginTransaction(connect func() (*session, error), first strin
 	}
 }
 
-// awaitTablesUnlocked waits until each table has been free, while it holds no lock. It returns the views, and the tables that need locker.
+// awaitTablesUnlocked waits, holding no lock, until each table has been free. It returns the views, and the tables that need LOCK TABLES.
 func (q *session) awaitTablesUnlocked() (views map[string]bool, others []string, err error) {
 	views = map[string]bool{}
 	for _, name := range q.listTableAndViewNames() {
@@ -295,8 +295,8 @@ func (q *session) lockMetadata(tables []string, queue bool) (opened []string, er
 	return opened, nil
 }
 
-// lockMetadataOnMySQL is lockMetadata without polling, which MySQL lacks. A second session (scout) waits for each table: it holds no lock, so it
-// cannot deadlock.
+// lockMetadataOnMySQL is lockMetadata without polling, which MySQL lacks. A second session (lockWaiterSession) waits for each table: it holds no
+// lock, so it cannot deadlock.
 func (q *session) lockMetadataOnMySQL(tables []string, queue bool) error {
 	for i, name := range tables {
 		if i > 0 || !queue {
@@ -315,7 +315,7 @@ func metadataLockSQL(table string) string { return "SELECT 1 FROM " + identifier
 
 // describeTables reads each table's definition in the session that locks it. Another session could queue behind a writer that waits for that lock.
 func (m *consistentView) describeTables() error {
-	var sequences, tables strings.Builder // a column's default may use a sequence
+	var sequences, tables strings.Builder // sequences are created before tables, because a column's default may use a sequence
 	for i := range m.tables {
 		t, q, b := &m.tables[i], m.snapshot, &tables
 		if t.needsLock {

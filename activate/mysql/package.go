@@ -55,10 +55,10 @@ func (c *component) runPackageSQLFile(ctx context.Context, in activate.Instance,
 type packageSQLSession struct {
 	owner    server
 	database string
-	migrates bool              // the file is a migration
-	key      string            // identifies the client's answer to the query that syncAndReadSettings sends
+	migrates bool              // whether the SQL file is a migration
+	key      string            // a random prefix that identifies the client's answer to the query that syncAndReadSettings sends
 	feed     *bufio.Writer     // the client's stdin
-	paused   chan string       // receives those answers; closed when the client exits
+	paused   chan string       // receives the answers to the queries of syncAndReadSettings; closed when the client exits
 	accounts *accountInventory // cached; nil after accounts have changed
 }
 

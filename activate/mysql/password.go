@@ -16,7 +16,7 @@ func nativePasswordHash(password []byte) string {
 
 const (
 	cryptRounds    = 5000
-	cryptSaltBytes = 20 // bytes; libraries for SHA-crypt cut a salt to 16
+	cryptSaltBytes = 20 // the salt length that MySQL uses; libraries for SHA-crypt would cut a salt to 16 bytes
 )
 
 func cachingSHA2Hash(password []byte) string {

@@ -62,7 +62,7 @@ func adaptDumpLine(line []byte, source string) []byte {
 	return line
 }
 
-// loadDumpFile runs a file of a payload after settings, with each line edited.
+// loadDumpFile runs the SQL statements in settings, and then the dump file at path, with each line passed through edit.
 func (s server) loadDumpFile(ctx context.Context, database, path, settings string, edit func(line []byte) []byte) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -75,7 +75,7 @@ func (s server) loadDumpFile(ctx context.Context, database, path, settings strin
 	return s.run(ctx, database, io.MultiReader(strings.NewReader(settings), r))
 }
 
-// editLines copies text. Of a very long line, only the start is edited.
+// editLines copies r to w, and passes each line through edit. Of a very long line, only the start is edited.
 func editLines(w io.Writer, r io.Reader, edit func(line []byte) []byte) error {
 	in, out := bufio.NewReaderSize(r, 1<<16), bufio.NewWriterSize(w, 1<<16)
 	for start := true; ; {
@@ -177,8 +177,8 @@ func (m *consistentView) definitionHashes() map[string]string {
 	return all
 }
 
-// verifyLoadedDefinitions compares the definitions of a payload with those that a load has made of them. Another version of the server may
-// print them differently. The fact schema covers what is missing.
+// verifyLoadedDefinitions compares a snapshot's definitions with those of the restored database, unless the server's version differs, which may print
+// them differently. Missing objects are detected by dbserver.FactSchema instead.
 func (d *definitions) verifyLoadedDefinitions(loaded *consistentView) error {
 	if d.Version != loaded.definitions.Version {
 		return nil

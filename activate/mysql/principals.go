@@ -21,11 +21,11 @@ type principal struct {
 
 const allPrivileges = "ALL PRIVILEGES"
 
-// databasePrivileges can be granted on one database.
+// databasePrivileges lists the privileges that can be granted on a single database.
 var databasePrivileges = []string{allPrivileges, "SELECT", "INSERT", "UPDATE", "DELETE", "CREATE", "DROP", "REFERENCES", "INDEX", "ALTER", "CREATE TEMPORARY TABLES",
 	"LOCK TABLES", "EXECUTE", "CREATE VIEW", "SHOW VIEW", "CREATE ROUTINE", "ALTER ROUTINE", "EVENT", "TRIGGER", "DELETE HISTORY"}
 
-// grantee quotes an account or a role.
+// grantee returns the quoted name of the account or role, for use in SQL.
 func (g grant) grantee() string {
 	if g.Host == "" {
 		return identifier(g.User)
@@ -33,7 +33,7 @@ func (g grant) grantee() string {
 	return account(g.User, g.Host)
 }
 
-// parseDefiner splits a definer as information_schema has it.
+// parseDefiner splits a definer of the form USER@HOST, as information_schema shows it.
 func parseDefiner(definer string) grant {
 	at := strings.LastIndexByte(definer, '@')
 	return grant{User: definer[:max(at, 0)], Host: definer[at+1:]}
@@ -42,8 +42,8 @@ func parseDefiner(definer string) grant {
 // grantSummary is the parsed result of SHOW GRANTS for an account or role. For a role it includes the roles granted to that role.
 type grantSummary struct {
 	global      []string
-	own         string   // the privileges that it has directly on the database
-	elsewhere   []string // other databases on which it has rights
+	own         string   // the privileges that the account or role has directly on the database
+	elsewhere   []string // the other databases on which the account or role has privileges
 	defaultRole string
 }
 
@@ -87,8 +87,8 @@ func (s server) listAccountRoles(ctx context.Context) (accountRoles, error) {
 	return all, err
 }
 
-// addPrincipals adds to d the roles with rights on the database, their members, the accounts with rights on its parts, and the
-// definers with global rights. It notes the rights of definers that a snapshot does not carry.
+// addPrincipals adds to d the roles with rights on the database, their members, the accounts with rights on its tables or routines, and the definers
+// with global rights. It also records which rights of definers a snapshot omits.
 func (s server) addPrincipals(ctx context.Context, database string, d *definitions) error {
 	known, err := s.listAccountRoles(ctx)
 	if err != nil {
@@ -193,7 +193,7 @@ func (d *definitions) createPrincipals(ctx context.Context, s server, database s
 		lacks := slices.DeleteFunc(slices.Clone(p.Global), func(right string) bool {
 			return slices.Contains(has, right) || slices.Contains(has, allPrivileges) || !slices.Contains(databasePrivileges, right)
 		})
-		if p.Host == "" { // an account's privileges are in d.Accounts
+		if p.Host == "" { // only a role needs its privileges granted here, because those of an account are in d.Accounts
 			lacks = append(lacks, p.Privileges)
 		}
 		for _, rights := range lacks {
@@ -204,19 +204,19 @@ func (d *definitions) createPrincipals(ctx context.Context, s server, database s
 		for _, role := range p.Roles {
 			switch h := now[s.is.roleAsGrant(role).grantee()]; {
 			case slices.Contains(known[grant{User: p.User, Host: p.Host}], role):
-			case h.global != nil || h.elsewhere != nil || s.is.isMySQL() && len(known[s.is.roleAsGrant(role)]) > 0: // on this server the role may give access beyond this database
+			case h.global != nil || h.elsewhere != nil || s.is.isMySQL() && len(known[s.is.roleAsGrant(role)]) > 0: // on this server the role may give access beyond this database, so grant its privileges directly instead
 				b.WriteString(d.grantRolePrivilegesSQL(s.is, p.grant, role, database, map[string]bool{}))
 			case s.is.isMySQL():
 				r := s.is.roleAsGrant(role)
 				fmt.Fprintf(&b, "GRANT %s TO %s;\n", r.grantee(), p.grantee())
-				if slices.Contains(p.Defaults, role) { // SET DEFAULT ROLE would drop the others
+				if slices.Contains(p.Defaults, role) { // write the table directly, because SET DEFAULT ROLE would drop the account's other default roles
 					fmt.Fprintf(&b, "REPLACE INTO mysql.default_roles VALUES (%s, %s, %s, %s);\n", literal(p.Host), literal(p.User), literal(r.Host), literal(r.User))
 				}
-			default: // GRANT would need the role's admin option
+			default: // write the table directly, because GRANT would need the role's admin option
 				fmt.Fprintf(&b, "REPLACE INTO mysql.roles_mapping VALUES (%s, %s, %s, 'N');\nFLUSH PRIVILEGES;\n", literal(p.Host), literal(p.User), literal(role))
 				if current := now[p.grantee()].defaultRole; role == p.Default && current == "" {
 					fmt.Fprintf(&b, "UPDATE mysql.global_priv SET Priv = JSON_SET(Priv, '$.default_role', %s) WHERE Host = %s AND User = %s;\n", literal(role), literal(p.Host), literal(p.User))
-				} else if role == p.Default && current != role { // an account has only one default role
+				} else if role == p.Default && current != role { // an account has only one default role on MariaDB, so grant this role's privileges directly
 					b.WriteString(d.grantRolePrivilegesSQL(s.is, p.grant, role, database, map[string]bool{}))
 				}
 			}

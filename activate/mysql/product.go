@@ -14,7 +14,7 @@ import (
 
 type product struct {
 	name    string // types.ProductMariaDB or types.ProductMySQL
-	version string // such as 8.4.2
+	version string // the server's version, such as 8.4.2
 
 	literalGrants bool // partial_revokes is on, so a database name in a GRANT is literal, and not a pattern
 }
@@ -31,7 +31,7 @@ func parseServerProduct(said string) product {
 	return p
 }
 
-// String returns the product as activate.Payload.Server has it.
+// String returns the product's name and version, in the format of activate.Payload.Server.
 func (p product) String() string { return p.name + " " + p.version }
 
 func (p product) isMySQL() bool { return p.name == types.ProductMySQL }

@@ -22,7 +22,7 @@ var _ interface {
 	activate.TestLoader
 } = (*Module)(nil)
 
-// TestLoad implements activate.TestLoader.
+// TestLoad verifies a snapshot by loading it into a temporary server. See activate.TestLoader.
 func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.Payload, dir string) error {
 	return runScratchServer(ctx, in, p.Server, dir, func(ctx context.Context, b serverConfig, settings map[string]string) error {
 		in.Settings, in.Known = settings, false
@@ -34,7 +34,7 @@ func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.
 	})
 }
 
-// ServeScratch implements activate.StandIn.
+// ServeScratch runs an empty temporary server until use returns. See activate.StandIn.
 func (m *Module) ServeScratch(ctx context.Context, in activate.Instance, version, dir string, use func(context.Context, map[string]string) error) error {
 	return runScratchServer(ctx, in, version, dir, func(ctx context.Context, _ serverConfig, settings map[string]string) error { return use(ctx, settings) })
 }
@@ -81,7 +81,7 @@ func (b serverConfig) runScratchServerLike(ctx context.Context, in activate.Inst
 	return dbserver.Serve(ctx, daemon, ready, func(ctx context.Context) error { return use(ctx, b, settings) })
 }
 
-// scratchOptions make a server small and fast, and keep it from doing anything by itself.
+// scratchOptions returns options that make a temporary server small and fast, and keep it from doing anything by itself.
 func (p product) scratchOptions() []string {
 	both := []string{"--skip-networking", "--skip-log-bin", "--event-scheduler=OFF", "--performance-schema=OFF", "--max-connections=100", "--key-buffer-size=8M",
 		"--innodb-buffer-pool-size=64M", "--innodb-log-buffer-size=4M", "--innodb-doublewrite=0", "--innodb-flush-log-at-trx-commit=0", "--loose-innodb-use-native-aio=0"}
@@ -92,7 +92,7 @@ func (p product) scratchOptions() []string {
 	return append(both, "--skip-ssl", "--debug-no-sync", "--innodb-log-file-size=48M", "--aria-pagecache-buffer-size=8M", "--silent-startup")
 }
 
-// initScratchServer makes the files of a scratch server that will answer as s, and returns the command that runs it.
+// initScratchServer creates the files of a temporary server with the socket and login of s, and returns the command that runs it.
 func (b serverConfig) initScratchServer(ctx context.Context, scratch *dbserver.Scratch, s server) (runner.Command, error) {
 	if _, err := findClient(s.dirs...); err != nil {
 		return runner.Command{}, err
@@ -122,7 +122,7 @@ func (b serverConfig) initScratchServer(ctx context.Context, scratch *dbserver.S
 	return command(append(slices.Clone(b.options), "--socket="+s.socket, "--pid-file=pid", "--init-file="+setup)...), err
 }
 
-// writeSetupSQLFile makes a file in the scratch server's private directory. It follows no link that was left there.
+// writeSetupSQLFile creates a file in the temporary server's private directory. It follows no symlink that was left there.
 func writeSetupSQLFile(path, statements string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -162,7 +162,7 @@ var (
 	createFailedPattern    = regexp.MustCompile(`ERROR (1|1005|1030|1429|1430|1434|3121|3185|3510) `)
 )
 
-// missingScratchFeature names what the real server has and the scratch server has not, if that explains the error of a load; otherwise "".
+// missingScratchFeature names a feature of the real server that the temporary one lacks, if that explains a load's error; otherwise "".
 func (b serverConfig) missingScratchFeature(err error, database string, p activate.Payload) string {
 	var failed *runner.Error
 	if !errors.As(err, &failed) {

@@ -8,7 +8,7 @@ import (
 
 var _ activate.ServerVersioner = (*Module)(nil)
 
-// ServerVersion implements activate.ServerVersioner.
+// ServerVersion returns the product and version of the server that the settings name. See activate.ServerVersioner.
 func (m *Module) ServerVersion(ctx context.Context, settings map[string]string) (string, error) {
 	p, err := serverOf(settings).detectProduct(ctx)
 	if err != nil {
@@ -17,7 +17,7 @@ func (m *Module) ServerVersion(ctx context.Context, settings map[string]string) 
 	return p.String(), nil
 }
 
-// ServerFile implements activate.ServerVersioner.
+// ServerFile returns the server's socket, which is recreated when the server's version changes. See activate.ServerVersioner.
 func (m *Module) ServerFile(settings map[string]string) string {
 	return serverOf(settings).socket
 }

@@ -80,7 +80,7 @@ func (q *session) runScripts(scripts ...string) (answers []string) {
 		return nil
 	}
 	end := "\nSELECT '" + q.mark + "';\n"
-	// A failed write shows as a missing answer.
+	// The write error is ignored, because a failed write shows up as a missing answer below.
 	go func() { _, _ = io.WriteString(q.in, strings.Join(scripts, end)+end) }()
 	var b strings.Builder
 	for size := 0; len(answers) < len(scripts); {

@@ -13,8 +13,8 @@ const maxScriptPieceBytes = 1 << 20
 // scriptPiece is a part of a SQL script: a statement with its leading comments, a fragment of a long statement, or a DELIMITER line.
 type scriptPiece struct {
 	text string
-	// bare is text in upper-case ASCII of the same length, with spaces for comments and _ between quotes. The contents of
-	// executable comments stay. It is empty unless text is a whole statement.
+	// bare is a masked copy of text, of the same length: upper-case ASCII, with spaces for comments and _ between quotes. The contents of executable
+	// comments stay. It is empty unless text is a whole statement.
 	bare        string
 	end         string // the delimiter that follows text, and the line's end if that is next
 	line        int    // the line on which text begins
@@ -27,7 +27,7 @@ type sqlScriptSplitter struct {
 	delimiter  string
 	line       int
 	closer     string // the text that closes the current quote or comment
-	executable bool   // inside /*! */
+	executable bool   // true inside an executable comment, /*! ... */
 	long       bool   // true inside a statement that spans several pieces
 	text, bare []byte
 }

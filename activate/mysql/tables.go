@@ -75,7 +75,7 @@ func (q *session) listTables(names []string) []table {
 				t.memoryEngineBytes, _ = r.Count(4)
 			}
 			at[t.name], all = len(all), append(all, t)
-		case !ok: // skip views
+		case !ok: // a row of a view, which is skipped
 		case r.Text(0) == "column":
 			q.fail(all[i].addColumn(column{r.Text(2), r.Text(3), r.Text(4), r.Text(5)}, r.Text(6)))
 		default:
@@ -153,9 +153,9 @@ func (q *session) exactCreateTableSQL(t table) string {
 // literalDefaultPattern matches a column's line after the type, if its default is a string or a number.
 var literalDefaultPattern = regexp.MustCompile(`^[^'(\n]* DEFAULT (` + stringPattern + `|-?\d[\d.e+-]*)`)
 
-// queryExactColumnDefault returns a column's default as a literal; "" if printed is exact.
+// queryExactColumnDefault returns a column's default as a literal, or "" if the default that SHOW CREATE TABLE has printed is exact.
 func (q *session) queryExactColumnDefault(t table, c column, printed string) string {
-	value := "DEFAULT(" + identifier(t.name) + "." + identifier(c.name) + ")" // LOCK TABLES allows no alias
+	value := "DEFAULT(" + identifier(t.name) + "." + identifier(c.name) + ")" // use the table's own name, because an alias is not allowed under LOCK TABLES
 	switch {
 	case c.kind == "float" && !strings.Contains(c.fullType, "("):
 		value += " + 0e0"
@@ -171,7 +171,7 @@ func (q *session) queryExactColumnDefault(t table, c column, printed string) str
 	return strings.TrimPrefix(q.queryText(query), "NULL")
 }
 
-// enumMemberHex returns a member of an ENUM or SET in hex. MySQL shows it only as a value, so it is written to a temporary copy of the column.
+// enumMemberHex returns a member of an ENUM or SET in hex. MySQL shows it exactly only as a value, so it is stored in a temporary table.
 func (q *session) enumMemberHex(t table, c column, value uint64) string {
 	return q.queryText(fmt.Sprintf(`CREATE TEMPORARY TABLE isonomia_probe (id INT DEFAULT 0 PRIMARY KEY) SELECT %s AS v FROM %s LIMIT 0;
 		INSERT INTO isonomia_probe (v) VALUES (%d); SELECT HEX(v) FROM isonomia_probe; DROP TEMPORARY TABLE isonomia_probe;`, identifier(c.name), identifier(t.name), value))

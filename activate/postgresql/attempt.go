@@ -21,7 +21,7 @@ const (
 	dumpLockTimeout = 20 * time.Second // total time that one Dump waits for locks; it holds none while it waits
 	maxDumpAttempts = 10
 
-	// With these options a session of the dump finds a deadlock before the application does, and so is the one to fail.
+	// With these options, a session of the dump detects a deadlock before the application does, so the dump fails and not the application.
 	loseDeadlocksOptions = " -c deadlock_timeout=1 -c lock_timeout=" + lockWait + " -c lc_messages=C -c jit=off"
 )
 
@@ -91,7 +91,7 @@ func (a *dumpAttempt) tryDump(ctx context.Context, strict bool) (activate.Payloa
 	return a.buildPayload(r)
 }
 
-// runDumpWorkers takes the transaction snapshot and runs the dump's workers, while the guard session keeps them from blocking.
+// runDumpWorkers takes the transaction snapshot and runs the dump's workers, while the session g, which holds the locks, keeps them unblocked.
 func (a *dumpAttempt) runDumpWorkers(ctx context.Context, g *schemaLockGuard, r *dumpResults) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
@@ -124,7 +124,7 @@ func (a *dumpAttempt) runDumpWorkers(ctx context.Context, g *schemaLockGuard, r 
 	return err
 }
 
-// beginSnapshotTransaction begins the transaction in which the fingerprint query runs, while the lock guard watches it.
+// beginSnapshotTransaction begins the transaction that fixes the dump's view of the data, while the locking session g keeps it from blocking.
 func (a *dumpAttempt) beginSnapshotTransaction(ctx context.Context, fail func(error), g *schemaLockGuard) (t *transaction, err error) {
 	begun := make(chan struct{})
 	go func() {

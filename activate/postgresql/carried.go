@@ -21,7 +21,7 @@ import (
 // startedMarkerSetting names the database setting that stores the migrationsDigest of the instance that opened the database.
 const startedMarkerSetting = "isonomia.started"
 
-// serverFor returns an instance's server. A carrier's socket admits only the user who owns it.
+// serverFor returns the server of an instance's database. The socket of a managed server admits only the user who owns that socket.
 func serverFor(in activate.Instance) server {
 	s := serverOf(in.Settings)
 	s.system = in.System
@@ -31,16 +31,16 @@ func serverFor(in activate.Instance) server {
 	s.user, s.password, s.socket, s.by = pglocal.Superuser, "", in.CarrierSockets, runner.Nobody()
 	s.version = pglocal.ServerMajor(in.CarrierSockets)
 	s.options = " -c synchronous_commit=local"                            // commits do not wait for replicas; see awaitReplicas
-	if socket, err := pglocal.FindSocket(in.CarrierSockets); err == nil { // otherwise the client programs report that they cannot connect
+	if socket, err := pglocal.FindSocket(in.CarrierSockets); err == nil { // on an error the defaults stay, and the client programs report that they cannot connect
 		s.socket, s.port = socket.Dir, socket.Port
 	}
-	if owner, err := statedir.OwnerAt(in.CarrierSockets); err == nil && (owner == nil || owner.UID != 0) { // a new directory belongs to root at first
+	if owner, err := statedir.OwnerAt(in.CarrierSockets); err == nil && (owner == nil || owner.UID != 0) { // never run the clients as root, which owns a new socket directory at first
 		s.by = owner.User()
 	}
 	return s
 }
 
-// migrationsDigest is equal for instances that have the same migrations.
+// migrationsDigest returns a hash that is equal for instances that have the same migrations.
 func migrationsDigest(in activate.Instance) string {
 	return dbserver.Digest(map[string]string{"owner": dbserver.Owner(in), "package": filepath.Base(in.Package), "schema": fmt.Sprint(in.Schema, in.ConfinedSQL)})
 }
@@ -52,7 +52,7 @@ type hostedDatabaseStatus struct {
 	started bool // an instance with the same migrations has started the database
 }
 
-// queryHostedDatabaseStatus uses a single query and starts no program, because clients wait for it during a switchover.
+// queryHostedDatabaseStatus reads a database's status with one query and without starting a program, because clients wait in a switchover.
 func queryHostedDatabaseStatus(ctx context.Context, in activate.Instance) (hostedDatabaseStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, dbserver.AskTimeout)
 	defer cancel()
@@ -113,8 +113,8 @@ func (m *Module) stopHostedDatabase(ctx context.Context, in activate.Instance) e
 	return m.Forget(in)
 }
 
-// awaitReplicas returns when no failover can undo the module's work on a database. Its single commits do not wait, so that
-// a strict server can be deployed, restored and stopped while it has no replica.
+// awaitReplicas returns when no failover can undo the module's work on a database. The module's own commits do not wait for replicas, so that a
+// server which requires a replica can be deployed, restored and stopped while it has none.
 func awaitReplicas(ctx context.Context, in activate.Instance) error {
 	if in.CarrierSockets == "" {
 		return nil
@@ -146,7 +146,7 @@ func CarriedBy(ctx context.Context, carrier activate.Instance, sockets string) (
 
 var _ activate.CarriedLister = (*Module)(nil)
 
-// CarriedBy implements activate.CarriedLister.
+// CarriedBy lists the databases of services in a running managed server. See activate.CarriedLister.
 func (m *Module) CarriedBy(ctx context.Context, carrier activate.Instance, sockets string) ([]activate.Instance, error) {
 	return CarriedBy(ctx, carrier, sockets)
 }

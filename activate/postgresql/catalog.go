@@ -10,7 +10,7 @@ type dumpScope string
 
 const (
 	scopeWholeDump   dumpScope = "r" // the whole dump depends on the object
-	scopeDefinitions dumpScope = "d" // only the dump's definitions, which are finished early
+	scopeDefinitions dumpScope = "d" // only the dump's definitions depend on the object, and they are finished before the rows
 )
 
 // watchedCatalog selects objects of a system catalog that PostgreSQL reads in their current version, ignoring the transaction's snapshot, when it resolves a
@@ -24,7 +24,7 @@ type watchedCatalog struct {
 
 const (
 	inUserSchemaSQL = ` IN (SELECT oid FROM pg_namespace WHERE ` + users + `)`
-	// relationVersionSQL is the version of a relation. Its xmin would also change with GRANT, which does no harm.
+	// relationVersionSQL is an expression that changes with a relation's name, file or columns. xmin would also change with a harmless GRANT.
 	relationVersionSQL = `hashtextextended(ROW(relname, relnamespace, relfilenode, ARRAY(SELECT ROW(attname, atttypid) FROM pg_attribute WHERE attrelid = o.oid AND attnum > 0 ORDER BY attnum))::text, 0)`
 )
 

@@ -13,7 +13,7 @@ import (
 
 var _ activate.Salvager = (*Module)(nil)
 
-// Distrust implements activate.Salvager. It opens no session in the database, which may not take any.
+// Distrust implements activate.Salvager. It opens no session in the database, because a damaged database may refuse connections.
 func (m *Module) Distrust(ctx context.Context, in activate.Instance, damaged bool) error {
 	if err := awaitServer(ctx, in); err != nil {
 		return err
@@ -40,7 +40,7 @@ func (m *Module) Distrust(ctx context.Context, in activate.Instance, damaged boo
 
 func (d database) isDamaged() bool { return d.marks[markHolds] == dbserver.Damaged }
 
-// Damaged implements activate.Salvager.
+// Damaged describes the damaged copies of the database for the user. See activate.Salvager.
 func (m *Module) Damaged(ctx context.Context, in activate.Instance) (names []string, err error) {
 	c, err := m.find(ctx, in)
 	if err != nil {
@@ -54,7 +54,7 @@ func (m *Module) Damaged(ctx context.Context, in activate.Instance) (names []str
 	return names, nil
 }
 
-// DropDamaged implements activate.Salvager.
+// DropDamaged deletes the damaged copies of the database that a restore has replaced. See activate.Salvager.
 func (m *Module) DropDamaged(ctx context.Context, in activate.Instance) error {
 	c, err := m.find(ctx, in)
 	if err != nil {

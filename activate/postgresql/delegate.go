@@ -27,7 +27,7 @@ func (d privilegedCallKey) quoteLiteral(text string) string {
 // lazySQLPattern compiles a pattern for masked text. A space is any white space, and NAME a name, perhaps with its schema.
 func lazySQLPattern(pattern string) func() *regexp.Regexp {
 	expanded := "(?s)" + strings.NewReplacer(" ", `\s+`, "NAME", `[\w$%".]+`).Replace(pattern)
-	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expanded) }) // most processes never need it
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expanded) }) // compile the pattern on first use, because most processes never need it
 }
 
 const statementVerbsPattern = `(CREATE|ALTER|DROP|COMMENT|GRANT|REVOKE|SET|RESET|REASSIGN|DO|EXECUTE)\b`
@@ -37,7 +37,7 @@ var (
 	statementStartPattern = lazySQLPattern(`^\s*` + statementVerbsPattern)
 	blockStart            = lazySQLPattern(`(?:^|\b(?:BEGIN|THEN|ELSE|LOOP)\b)\s*` + statementVerbsPattern)
 
-	// Local statements affect only this database. Shared ones may affect others, which the server then refuses.
+	// localStatementPattern matches statements that affect only this database. Those of sharedStatement may affect others, which is then refused.
 	localStatementPattern = lazySQLPattern(`^((CREATE|ALTER|DROP|COMMENT ON) (EXTENSION|EVENT TRIGGER|PUBLICATION|CAST|OPERATOR (CLASS|FAMILY))\b|CREATE SERVER\b|` +
 		`ALTER TABLE (IF EXISTS )?(ONLY )?NAME (EN|DIS)ABLE TRIGGER ALL\s*$|(RE)?SET (SESSION |LOCAL )?SESSION_REPLICATION_ROLE\b)`)
 	sharedStatement = lazySQLPattern(`^((CREATE|ALTER|DROP|COMMENT ON) (ROLE|USER|GROUP)|ALTER DATABASE|GRANT|REVOKE)\b`)
@@ -55,7 +55,7 @@ var (
 )
 
 func (d privilegedCallKey) rewriteSuperuserStatements(query string) string {
-	if insertPattern().MatchString(query) || !statementStartPattern().MatchString(maskQuotesAndComments(query)) { // most of a dump is INSERTs
+	if insertPattern().MatchString(query) || !statementStartPattern().MatchString(maskQuotesAndComments(query)) { // a fast path, because most statements of a dump are INSERTs
 		return query
 	}
 	return replaceEachStatement(query, statementStartPattern(), func(text, bare string) string {
@@ -133,7 +133,7 @@ func (d privilegedCallKey) performCallSQL(function, expression, bare string) str
 	return calls
 }
 
-// privilegedFunctionFor names the function of package.sql that runs a statement; "" if the owner does.
+// privilegedFunctionFor names the privileged function of package.sql that runs a statement, or "" if the database's owner runs it.
 func privilegedFunctionFor(bare string) string {
 	switch {
 	case neverDelegated().MatchString(bare):

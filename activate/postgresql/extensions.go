@@ -20,7 +20,7 @@ type extension struct {
 	Owner   string `json:"owner"`
 }
 
-// installableExtensionVersions returns the versions of those extensions that the server can install as the source had them.
+// installableExtensionVersions returns, by name, those extension versions of the dumped database that this server can install.
 func (s server) installableExtensionVersions(ctx context.Context, d *description) (map[string]string, error) {
 	versions := map[string]string{}
 	if len(d.Extensions) == 0 {
@@ -74,8 +74,7 @@ func (e refusedExtensionError) Error() string {
 
 func (refusedExtensionError) Is(target error) bool { return target == activate.ErrUntried }
 
-// installExtensions has the administrator create the extensions of an imported dump. The database is still empty, so
-// their scripts meet none of the archive's code.
+// installExtensions has the administrator create an imported dump's extensions. The database is still empty, so none of the dump's code runs.
 func (a *importedDump) installExtensions(ctx context.Context, path string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -105,7 +104,7 @@ func (a *importedDump) installExtensions(ctx context.Context, path string) error
 	if err != nil || refused != nil || len(seen) == 0 {
 		return errors.Join(err, refused)
 	}
-	// A dump has the rows of an extension's configuration tables.
+	// Let the owner write to the extensions' configuration tables, because a dump contains their rows.
 	fmt.Fprintf(&script, "SELECT format('GRANT %%s ON %%s TO %%I', CASE relkind WHEN 'S' THEN 'UPDATE' ELSE 'INSERT' END, c.oid::regclass, %s) FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig) \\gexec\n", literal(a.ownerRole()))
 	return a.administer(ctx, a.database, script.String())
 }
@@ -124,7 +123,7 @@ func (a *importedDump) createExtensionSQL(name, schema string) string {
 		fmt.Sprintf("CREATE EXTENSION IF NOT EXISTS %s SCHEMA %s%s;\n", identifier(name), identifier(schema), version) + setExtensionOwnerSQL(name, owner)
 }
 
-// sanitizeName removes the bytes with which an archive's text could leave its quotes in psql.
+// sanitizeName removes NUL bytes and invalid UTF-8, with which a name from an imported dump could escape its quotes in psql.
 func sanitizeName(s string) string {
 	return strings.ToValidUTF8(strings.ReplaceAll(s, "\x00", ""), "?")
 }

@@ -12,7 +12,7 @@ import (
 
 const (
 	guardPollInterval = 50 * time.Millisecond
-	workerLockTimeout = time.Second // how long to wait for a lock that the lock guard cannot take in advance, such as that of an index
+	workerLockTimeout = time.Second // how long a dump worker may wait for a lock that schemaLockGuard cannot take in advance, such as that of an index
 )
 
 // errDumpDisturbed ends one attempt at a dump. The next may succeed at once.
@@ -22,7 +22,7 @@ var errDumpDisturbed = errors.New("the dump was disturbed by other activity in t
 // the snapshot is taken, because TRUNCATE and table rewrites hide rows from older snapshots. DESIGN.md explains why it causes no deadlock.
 type schemaLockGuard struct {
 	*transaction
-	strict   bool     // true if the guard also locks catalog rows
+	strict   bool     // true if the session also locks rows of the system catalogs
 	versions []string // versions of the objects in the transaction snapshot
 	released bool     // true once the locks of scopeDefinitions are released
 }
@@ -30,8 +30,8 @@ type schemaLockGuard struct {
 type catalogObject struct {
 	catalog  string
 	oid      int64
-	row      bool   // the lock in question is on that row, not on the relation that it describes
-	nameHash string // identifies a locked relation; see nameHash
+	row      bool   // true if the lock in question is on the object's catalog row, and not on the relation that the row describes
+	nameHash string // identifies a locked relation by its name; see relationNameHashSQL
 }
 
 // queryFirstObject returns the first object that statements print; nil if there is none.
@@ -44,7 +44,7 @@ func (g *schemaLockGuard) queryFirstObject(statements string) (*catalogObject, e
 	return &catalogObject{rows[0].Text(0), oid, rows[0].Text(2) == "true", rows[0].Text(3)}, err
 }
 
-// beginLockGuardSQL begins the guard's transaction, and installs plpgsql if the database lacks it. The transaction is never committed.
+// beginLockGuardSQL begins the locking session's transaction, which is never committed, and installs plpgsql if the database lacks it.
 const beginLockGuardSQL = `BEGIN; SET LOCAL session_replication_role = replica; SET LOCAL lock_timeout = 500;
 SELECT 'CREATE EXTENSION plpgsql' WHERE NOT EXISTS (SELECT FROM pg_language WHERE lanname = 'plpgsql') \gexec
 `
@@ -175,8 +175,8 @@ func (g *schemaLockGuard) errorWithQueriedReason(kind error, expression string) 
 // lockHandshakeCatalog is a catalog that each worker reads before it locks a table, and that applications rarely use. See reorderLockQueueSQL.
 const lockHandshakeCatalog = "pg_foreign_table"
 
-// reorderLockQueueSQL moves workers ahead of the applications that wait for the guard. The server does not know that the guard needs the
-// workers, until the guard asks for a lock that they hold. Its deadlock detector then reorders the queues, and aborts nobody.
+// reorderLockQueueSQL moves the dump's workers ahead of applications that wait for the locking session. The server learns that this session depends
+// on the workers only when it asks for a lock that they hold. The deadlock detector then reorders the queues, and aborts nobody.
 const reorderLockQueueSQL = `DO $$ BEGIN SET LOCAL lock_timeout = 5; LOCK ` + lockHandshakeCatalog + `; RAISE lock_not_available; EXCEPTION WHEN ` + lockFailureConditions + ` THEN END $$;`
 
 const workerSessionsSQL = "FROM pg_stat_activity WHERE application_name = current_setting('application_name') AND pid <> pg_backend_pid()"
@@ -189,17 +189,17 @@ SELECT json_build_array(pid, coalesce(relation, 0), holders = '{}', EXISTS (SELE
 FROM waits w, LATERAL (SELECT ARRAY(SELECT unnest(pg_blocking_pids(w.pid)) EXCEPT SELECT pid FROM waits WHERE relation = w.relation) AS holders) h
 WHERE EXISTS (SELECT ` + workerSessionsSQL + ` AND wait_event_type = 'Lock') AND pid IN (SELECT pid ` + workerSessionsSQL + `);`
 
-// blockedCatalogSQL prints a catalog for which VACUUM FULL or REINDEX waits on the dump. Meanwhile nobody can connect, not even a worker.
+// blockedCatalogSQL prints a system catalog whose VACUUM FULL or REINDEX waits for the dump. Meanwhile nobody can connect, not even pg_dump.
 const blockedCatalogSQL = refreshActivitySQL + `SELECT json_build_array('pg_class', relation) FROM pg_locks WHERE EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'relation')
 	AND CASE WHEN NOT granted AND mode = 'AccessExclusiveLock' AND relation < 16384 THEN pg_blocking_pids(pid) && (ARRAY(SELECT pid ` + workerSessionsSQL + `) || pg_backend_pid()) END;`
 
-// waitingDumpWorker is a worker that waits for a relation.
+// waitingDumpWorker is a session of the dump that waits for the lock on a relation.
 type waitingDumpWorker struct {
 	pid      string
 	relation int64
 }
 
-// keepWorkersUnblocked resolves the lock waits of the dump's workers, until done is closed or ctx ends.
+// keepWorkersUnblocked resolves the lock waits of the dump's sessions (pg_dump and the fingerprint query), until done is closed or ctx ends.
 func (g *schemaLockGuard) keepWorkersUnblocked(ctx context.Context, done <-chan struct{}) error {
 	var since map[waitingDumpWorker]time.Time
 	for {
@@ -251,5 +251,5 @@ func (g *schemaLockGuard) unblockWorkers(waiting []dbserver.Row, before map[wait
 
 // terminateWorkers ends the workers' sessions. A session that waits or computes keeps its locks when only its client is killed.
 func (g *schemaLockGuard) terminateWorkers() {
-	_, _ = g.query(refreshActivitySQL + "SELECT json_build_array(pg_terminate_backend(pid)) " + workerSessionsSQL + ";") // fails only if the server is gone
+	_, _ = g.query(refreshActivitySQL + "SELECT json_build_array(pg_terminate_backend(pid)) " + workerSessionsSQL + ";") // the error is ignored, because the query fails only if the server is gone
 }

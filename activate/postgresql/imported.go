@@ -25,7 +25,7 @@ type importedDump struct {
 	hasSeenCreate bool     // true once a raw dump has reached its first CREATE statement
 }
 
-// newImportedDump decides which roles an archive may act as: new ones, and those without rights beyond this database.
+// newImportedDump prepares an import, and decides which roles may own the dump's objects: new roles, and those without rights elsewhere.
 func (c component) newImportedDump(database, dir string, m *dumpFixer, on serverRoles) *importedDump {
 	a := &importedDump{component: c, database: database, dir: dir, fixer: m, owners: []string{types.UsersRole(c.name)}}
 	for _, g := range m.sourceDescription.Grants {
@@ -82,7 +82,7 @@ func (a *importedDump) createRoles(ctx context.Context, on serverRoles) error {
 	}
 	for _, r := range a.fixer.sourceDescription.Roles {
 		name := a.localRoleName(r.Name)
-		if _, exists := on.has[name]; !exists && slices.Contains(a.owners[1:], name) { // fails if another load has made it meanwhile
+		if _, exists := on.has[name]; !exists && slices.Contains(a.owners[1:], name) { // unlike made, this statement fails if another load has created the role meanwhile
 			fmt.Fprintf(&create, "CREATE ROLE %s;\n", identifier(name))
 		} else {
 			create.WriteString(made(name))
@@ -127,7 +127,7 @@ func (a *importedDump) loadIntoEmptyDatabase(ctx context.Context, on serverRoles
 			return own.run(ctx, a.database, io.MultiReader(strings.NewReader(guard), r))
 		})
 	})
-	if on.has[a.ownerRole()].bypasses { // the package's views need BYPASSRLS; the role can no longer log in
+	if on.has[a.ownerRole()].bypasses { // give BYPASSRLS back, because the package's views need it; that is safe now that the role can no longer log in
 		_, back := a.ask(context.WithoutCancel(ctx), "ALTER ROLE "+identifier(a.ownerRole())+" NOLOGIN BYPASSRLS;")
 		err = errors.Join(err, back)
 	}
@@ -150,7 +150,7 @@ SELECT format('ANALYZE %s', c.oid::regclass) FROM pg_class c JOIN pg_namespace n
 	WHERE relkind IN ('r', 'm', 'p') AND NOT relispartition AND NOT rolsuper AND ` + users + ` \gexec
 `
 
-// load makes all objects as NAME.owner, and in a second pass gives them to their owners.
+// load creates all objects as the role NAME.owner, and in a second pass gives them to their real owners.
 func (a *importedDump) load(ctx context.Context, sections []section, run func(io.Reader) error) (err error) {
 	pass := func(file string, change func(dumpStatement) string) error {
 		f, err := os.Open(filepath.Join(a.dir, file))
@@ -171,7 +171,7 @@ func (a *importedDump) load(ctx context.Context, sections []section, run func(io
 			return err
 		}
 	}
-	// A new owner needs CREATE on the schema.
+	// Temporarily grant rights on all schemas, because an object's new owner needs CREATE on its schema.
 	rights := a.loadRole("rights")
 	lend := made(rights) + fmt.Sprintf("SELECT format('GRANT ALL ON SCHEMA %%I TO %s', nspname) FROM pg_namespace WHERE %s \\gexec\n", rights, users)
 	for _, name := range a.owners {
@@ -190,7 +190,7 @@ func (a *importedDump) load(ctx context.Context, sections []section, run func(io
 
 var (
 	ownershipPattern = regexp.MustCompile(`^(ALTER [^;]* OWNER TO |ALTER DEFAULT PRIVILEGES FOR ROLE )([^\s;]+)([^;]*;\s*)$`)
-	// adminOnlyPattern matches what only administrators may run, and \restrict and \unrestrict.
+	// adminOnlyPattern matches the statements that only administrators may run, and psql's commands \restrict and \unrestrict.
 	adminOnlyPattern       = regexp.MustCompile(`^((COMMENT ON EXTENSION |(RE)?SET SESSION AUTHORIZATION)[^;]*;|\\(un)?restrict .*)\s*$`)
 	publishesAll           = regexp.MustCompile(`^(CREATE PUBLICATION (\S+)) FOR ALL TABLES( WITH [^;]*;\s*)$`)
 	createSchema           = regexp.MustCompile(`^CREATE SCHEMA (\S+;\s*)$`)
@@ -208,7 +208,7 @@ func (a *importedDump) stripOwnership(s dumpStatement) string {
 	if f := s.findSubmatches(createSchema); f != nil { // the schema may exist already for an extension
 		return "CREATE SCHEMA IF NOT EXISTS " + f[1]
 	}
-	if f := s.findSubmatches(publishesAll); f != nil { // needs a superuser, but runs no code
+	if f := s.findSubmatches(publishesAll); f != nil { // FOR ALL TABLES needs a superuser but runs no code, so the administrator sets it afterwards
 		fmt.Fprintf(&a.fixer.finalAdminSQL, "UPDATE pg_publication SET puballtables = true WHERE pubname = %s;\n", a.fixer.textExpression(unquote(f[2])))
 		return f[1] + f[3]
 	}
@@ -230,7 +230,7 @@ func (a *importedDump) keepOnlyOwnership(s dumpStatement) string {
 	return f[1] + identifier(owner) + f[3]
 }
 
-// withLocalGrantees renames the roles that a grant or a policy is for.
+// withLocalGrantees replaces the source server's role names in a grant or policy with the matching roles on this server.
 func (a *importedDump) withLocalGrantees(s dumpStatement) dumpStatement {
 	f := s.findSubmatches(granteesPattern)
 	if f == nil {
@@ -252,8 +252,7 @@ const userSettingsQuery = `SELECT json_build_array(lower(name)) FROM (SELECT nam
 	UNION SELECT split_part(name, '.', 1) || '.' FROM pg_settings WHERE name LIKE '%.%' UNION SELECT name || '.' FROM pg_available_extensions
 	UNION VALUES ('isonomia.'), ('auto_explain.'), ('plperl.'), ('pltcl.')) s;`
 
-// applyDatabaseProperties gives the database its comment, grants and limit, and the settings that need no rights. Those of roles
-// count in this database alone.
+// applyDatabaseProperties restores the database's comment, grants, limit and unprivileged settings. Role settings apply only in this database.
 func (a *importedDump) applyDatabaseProperties(ctx context.Context) error {
 	known, err := a.names(ctx, userSettingsQuery)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 )
 
-// maxInventoryBytes is how many bytes of lines an inventory keeps. Each large object has a line, so their number grows with the data.
+// maxInventoryBytes limits the text that a schemaInventory keeps. Each large object has a line, so that text grows with the data.
 const maxInventoryBytes = 4 << 20
 
 // schemaInventory computes digests of the schema definitions in a dump.
@@ -54,7 +54,7 @@ func (v *schemaInventory) recordObjectLine(line []byte) {
 	}
 }
 
-// setFacts sets the facts `schema` and `version`. A sum gets a version of its own, so that nobody compares it with a digest.
+// setFacts records the schema's digest. For a huge schema it records a sum of hashes, with its own version so that the two are never compared.
 func (v *schemaInventory) setFacts(facts map[string]string, versions string) {
 	if v.size > maxInventoryBytes {
 		facts[dbserver.FactSchema], facts[dbserver.FactVersion] = fmt.Sprintf("%016x", v.sum), versions+"/sum"

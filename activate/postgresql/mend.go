@@ -10,9 +10,9 @@ import (
 // dumpFixer rewrites the statements of a dump that could fail or change rows during a load, although the source database was intact.
 type dumpFixer struct {
 	sourceDescription *description
-	versions          map[string]string // versions of the extensions that this server has in the same version as the source
+	versions          map[string]string // by name, the extension versions of the dumped database that this server can install
 	imported          bool              // the dump is untrusted, so the administrator runs none of its SQL
-	// omit and salvage say what the load may go without, as in activate.Payload.
+	// omit and salvage let the load skip materialized views, and indexes or constraints, that fail. See activate.Payload.
 	omit, salvage bool
 
 	encoding string // the dump's client encoding
@@ -90,7 +90,7 @@ func (m *dumpFixer) fixSuperuserStatement(s dumpStatement) string {
 	return text
 }
 
-// refreshMaterializedViewSQL computes a materialized view as in a session of the source: with its policies and its own settings.
+// refreshMaterializedViewSQL returns SQL that refreshes a materialized view with the row security policies and settings of the source database.
 func (m *dumpFixer) refreshMaterializedViewSQL(s dumpStatement) string {
 	text := "SET row_security = on;\n"
 	for _, set := range m.sourceDescription.Settings {
@@ -113,7 +113,7 @@ func (m *dumpFixer) encodingSafeExecuteSQL(text string) string {
 	return "DO $$ BEGIN EXECUTE " + m.textExpression(text) + "; END $$;\n"
 }
 
-// asTemporarySuperuserSQL runs a statement that needs a role to be a superuser. No other session sees it as one.
+// asTemporarySuperuserSQL returns SQL that makes a role a superuser just for one statement. No other session sees that change.
 func (m *dumpFixer) asTemporarySuperuserSQL(role string, s dumpStatement) string {
 	return fmt.Sprintf(`DO $$ DECLARE who text := %s; lent bool := NOT rolsuper FROM pg_catalog.pg_roles WHERE rolname = who; BEGIN
 	IF lent THEN EXECUTE pg_catalog.format('ALTER ROLE %%I SUPERUSER', who); END IF;

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// A load computes materialized views, indexes and constraints from the rows. That can fail although the source works:
-// a foreign server is away, or a damaged index has let duplicates in. See activate.Payload.Omit.
+// A load computes materialized views, indexes and constraints from the rows. That can fail although the source database works, if a foreign server is
+// down or a damaged index has let duplicates in. See activate.Payload.Omit.
 
 var (
 	refreshViewPattern = regexp.MustCompile(`^REFRESH MATERIALIZED VIEW ([^;]+);`)
@@ -30,7 +30,7 @@ func (m *dumpFixer) failureTolerantSQL(what, statements string) string {
 `, m.textExpression(statements), omittedObjectNoticePrefix, m.textExpression(strings.Join(strings.Fields(what), " ")))
 }
 
-// tolerateFailureInSalvage returns text, the replacement for s. In a salvage, an index or constraint is wrapped so that it may fail.
+// tolerateFailureInSalvage returns text, the replacement for s. When damaged data is salvaged, an index or constraint is allowed to fail.
 func (m *dumpFixer) tolerateFailureInSalvage(s dumpStatement, text string) string {
 	if m.salvage {
 		if f := s.findSubmatches(indexOrConstraintPattern); f != nil {

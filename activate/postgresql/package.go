@@ -20,7 +20,7 @@ var packageFunctions string
 
 type packageSQLRunner struct {
 	component
-	key privilegedCallKey // if empty, the files run as the administrator
+	key privilegedCallKey // the secret for calling the privileged functions; if it is empty, the files run as the administrator
 }
 
 func (c component) newPackageSQLRunner(in activate.Instance) packageSQLRunner {
@@ -38,7 +38,7 @@ func (p packageSQLRunner) withAdminRightsSQL(statements string) string {
 	return "SELECT " + p.key.callSQL("run", p.key.quoteLiteral(statements), "'{pg_catalog}'") + ";"
 }
 
-// runFile runs a file's text on database. If it is confined, that is one session of NAME.owner.
+// runFile runs a package's SQL file on database. If the package's SQL is confined, the file runs in one session of the role NAME.owner.
 func (p packageSQLRunner) runFile(ctx context.Context, database string, text io.Reader) (err error) {
 	if p.key == "" {
 		return p.run(ctx, database, text)

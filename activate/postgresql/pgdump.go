@@ -95,7 +95,7 @@ func (d *description) fillFromPgDump(path string) error {
 	return err
 }
 
-// recordStatement adds what one statement of a raw dump says of its database, or of the roles that must exist.
+// recordStatement records the database options, settings and required roles that one statement of a user's pg_dump output mentions.
 func (d *description) recordStatement(s dumpStatement) {
 	d.rowSecurity = d.rowSecurity || securesRows.MatchString(s.bare)
 	if f := s.findSubmatches(createDatabasePattern); f != nil {
@@ -135,14 +135,14 @@ func unquoteValue(value string) string {
 }
 
 var (
-	// databaseStatementPattern matches what a raw dump says of the database under its former name, and of its tablespaces.
+	// databaseStatementPattern matches the statements of a user's pg_dump output that concern the original database or its tablespaces.
 	databaseStatementPattern = regexp.MustCompile(`^((CREATE|ALTER|DROP|(GRANT|REVOKE|COMMENT|SECURITY LABEL)[^;]* ON|ALTER ROLE \S+ IN) DATABASE |` +
 		`UPDATE pg_catalog\.pg_database |\\(connect|encoding) |SET default_tablespace )`)
-	// cleanStatementPattern matches what --clean puts before the first object.
+	// cleanStatementPattern matches the statements that pg_dump --clean puts before the first object.
 	cleanStatementPattern = regexp.MustCompile(`^(DROP |ALTER [^;]* DROP |CREATE OR REPLACE VIEW |SELECT pg_catalog\.lo_unlink\()`)
 )
 
-// shouldSkipStatement reports whether a statement of a raw dump has no place in an empty database of another name.
+// shouldSkipStatement reports whether a statement of a user's pg_dump output must not run in an empty database of another name.
 func (a *importedDump) shouldSkipStatement(s dumpStatement) bool {
 	if databaseStatementPattern.MatchString(s.bare) || !a.hasSeenCreate && cleanStatementPattern.MatchString(s.bare) {
 		return true

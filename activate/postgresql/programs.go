@@ -105,10 +105,10 @@ func (d dumper) checkServerCanLoad(path string) error {
 }
 
 const (
-	transactionTimeoutLine    = "\nSET transaction_timeout = 0;\n" // in the header of each dump from transactionTimeoutVersion on
+	transactionTimeoutLine    = "\nSET transaction_timeout = 0;\n" // pg_dump writes this line into each dump's header, from transactionTimeoutVersion on
 	transactionTimeoutVersion = 17
-	commentedOutLinePrefix    = "\n-- " // overwrites the start of that line
-	maxDumpHeaderBytes        = 512     // bytes up to that line's end
+	commentedOutLinePrefix    = "\n-- " // overwrites the start of transactionTimeoutLine, to comment it out
+	maxDumpHeaderBytes        = 512     // transactionTimeoutLine ends within this many bytes of a dump's start
 )
 
 // adaptDumpHeaders comments out transaction_timeout in a dump if the payload's server does not know it. major is 0 if unknown.

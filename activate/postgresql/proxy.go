@@ -33,10 +33,10 @@ const (
 	maxEditedMessageBytes = 1 << 20 // longer messages are forwarded unchanged
 
 	insufficientPrivilege = "C42501" // the SQLSTATE field of an error message
-	passwordRequired      = "C2F003" // the SQLSTATE with which dblink and postgres_fdw refuse
+	passwordRequired      = "C2F003" // the SQLSTATE with which dblink and postgres_fdw refuse a connection without a password
 )
 
-// runProxied is like run, with a single connection. denied reports that the last error was for lack of rights.
+// runProxied runs SQL with psql, through a proxy that allows one connection. denied reports that the last error was for lack of rights.
 func (s server) runProxied(ctx context.Context, database string, text io.Reader, d privilegedCallKey) (denied bool, err error) {
 	upstream, err := s.dial(ctx)
 	if err != nil {

@@ -91,7 +91,7 @@ func (d *description) roleByName(name string) role {
 	return role{}
 }
 
-// rightsNotRestored names the rights of a role that a load does not give.
+// rightsNotRestored names the rights of a role that restoring a snapshot does not grant.
 func (d *description) rightsNotRestored(r role) (rights []string) {
 	for _, a := range r.Attributes {
 		if !r.Stub && !slices.Contains(restoredRoleAttributes, a) {
@@ -113,7 +113,7 @@ type serverRole struct {
 	powerful             bool // the role or one of its groups has a special attribute or a predefined role
 	expires              bool
 	bypasses             bool     // the role has BYPASSRLS
-	settings             []string // NAME=VALUE
+	settings             []string // the role's settings, as NAME=VALUE
 }
 
 // isUsedOutsideService reports whether a change of the role may affect other databases than this service's.
@@ -157,11 +157,11 @@ func (c component) managesRoleLogin(role string) bool {
 	return role == types.UsersRole(c.name) || role == c.ownerRole() || strings.HasPrefix(role, c.name+types.LoginMark)
 }
 
-// beginRoleChangesSQL begins a transaction that waits for those of other loads, which may need the same roles.
+// beginRoleChangesSQL begins a transaction that waits for the role changes of other restores, which may need the same roles.
 const beginRoleChangesSQL = "BEGIN; SET LOCAL client_min_messages = error; DO $$ BEGIN PERFORM pg_advisory_xact_lock(hashtext('isonomia.roles')); END $$;\n"
 
-// syncRolesSQL returns a transaction that creates the roles of d that the server lacks. With update, existing roles that
-// nothing else uses become like those of d, too.
+// syncRolesSQL returns a transaction that creates the roles of d that the server lacks. With update, it also changes the existing roles that no other
+// database uses to match d.
 func (c component) syncRolesSQL(d *description, on serverRoles, update bool) string {
 	var create, alter, grant strings.Builder
 	for _, r := range d.Roles {
@@ -248,7 +248,7 @@ func (m membership) grantSQL(to string, major int) string {
 	return s + ";\n"
 }
 
-// perDatabaseRoleSettingsSQL returns statements that give shared roles their settings in this database alone.
+// perDatabaseRoleSettingsSQL returns statements that give roles which other databases also use their settings in this database only.
 func (c component) perDatabaseRoleSettingsSQL(d *description, on serverRoles, database string) (statements string) {
 	for _, r := range d.Roles {
 		is := on.has[r.Name]

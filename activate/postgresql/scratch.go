@@ -19,7 +19,7 @@ var _ interface {
 	activate.TestLoader
 } = (*Module)(nil)
 
-// scratchOptions make a server small and fast. A crash ends it, so that it is not blamed on the snapshot.
+// scratchOptions make a temporary server small and fast. The server exits after a crash, so that the crash is not blamed on the snapshot.
 var scratchOptions = []string{"--listen_addresses=", "--shared_buffers=32MB", "--maintenance_work_mem=32MB", "--max_connections=100",
 	"--fsync=off", "--full_page_writes=off", "--wal_level=minimal", "--max_wal_senders=0", "--min_wal_size=32MB", "--max_wal_size=128MB",
 	"--autovacuum=off", "--jit=off", "--max_parallel_workers=0", "--max_worker_processes=0", "--restart_after_crash=off", "--log_min_messages=fatal", "--log_min_error_statement=panic"}
@@ -30,7 +30,7 @@ type serverConfig struct {
 	initdb, options []string
 }
 
-// The lock table has the size of the real server's, though there may be fewer connections.
+// serverConfigQuery reads the settings for a serverConfig. It scales max_locks_per_transaction to keep the size of the lock table.
 const serverConfigQuery = `SELECT json_build_array(current_setting('server_version_num')::int / 10000, (SELECT setting FROM pg_config WHERE name = 'BINDIR'),
 	pg_encoding_to_char(encoding), datcollate, datctype, current_setting('shared_preload_libraries'),
 	current_setting('max_locks_per_transaction')::int * (current_setting('max_connections')::int / 100 + 1)) FROM pg_database WHERE datname = 'template0';`
@@ -69,7 +69,7 @@ func (b serverConfig) findServerProgramDir(ctx context.Context, scratch *dbserve
 		activate.ErrUntried, b.major, types.PostgreSQLPrograms)
 }
 
-// TestLoad implements activate.TestLoader.
+// TestLoad verifies a snapshot by loading it into a temporary server. See activate.TestLoader.
 func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.Payload, dir string) error {
 	return m.ServeScratch(ctx, in, p.Server, dir, func(ctx context.Context, settings map[string]string) error {
 		in.Settings, in.Known, in.CarrierSockets = settings, false, ""
@@ -77,7 +77,7 @@ func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.
 	})
 }
 
-// ServeScratch implements activate.StandIn.
+// ServeScratch runs an empty temporary server until use returns. See activate.StandIn.
 func (m *Module) ServeScratch(ctx context.Context, in activate.Instance, version, dir string, use func(context.Context, map[string]string) error) error {
 	live := serverFor(in)
 	like, err := live.readConfig(ctx, version)

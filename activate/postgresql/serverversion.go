@@ -11,7 +11,7 @@ import (
 
 var _ activate.ServerVersioner = (*Module)(nil)
 
-// ServerVersion implements activate.ServerVersioner.
+// ServerVersion returns the product and version of the server that the settings name. See activate.ServerVersioner.
 func (m *Module) ServerVersion(ctx context.Context, settings map[string]string) (string, error) {
 	release, err := serverOf(settings).names(ctx, versionQuery)
 	if err != nil {
@@ -20,7 +20,7 @@ func (m *Module) ServerVersion(ctx context.Context, settings map[string]string) 
 	return types.ProductPostgreSQL + " " + strings.Join(release, ""), nil
 }
 
-// ServerFile implements activate.ServerVersioner.
+// ServerFile returns the server's Unix socket, or "" if the settings name a TCP host. See activate.ServerVersioner.
 func (m *Module) ServerFile(settings map[string]string) string {
 	if s := serverOf(settings); filepath.IsAbs(s.socket) {
 		return filepath.Join(s.socket, ".s.PGSQL."+s.port)

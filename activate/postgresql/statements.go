@@ -18,7 +18,7 @@ type dumpStatement struct {
 	bare string // text with quoted parts blanked out; "" for data rows and for pieces of a long statement
 }
 
-// findSubmatches matches the bare text, and returns the real text of the submatches; nil if there is no match.
+// findSubmatches matches re against the statement with its quoted parts blanked out, and returns the submatches' real text, or nil.
 func (s dumpStatement) findSubmatches(re *regexp.Regexp) (found []string) {
 	at := re.FindStringSubmatchIndex(s.bare)
 	for i := 0; i < len(at); i += 2 {
@@ -61,7 +61,7 @@ func readLineChunk(in *bufio.Reader) ([]byte, error) {
 	return line, err
 }
 
-// nextStatement reads up to a semicolon at the end of a line. Of a long statement, spill gets all but the last piece.
+// nextStatement reads a statement, up to a semicolon at the end of a line. It passes all but the last piece of a long statement to spill.
 func nextStatement(in *bufio.Reader, spill func(string)) (dumpStatement, error) {
 	var text, bare strings.Builder
 	for quote, long := "", false; ; {

@@ -32,8 +32,8 @@ type Account struct {
 // ErrMachineUser is returned when a command asks to run as a user of the node instead of the service's own user.
 var ErrMachineUser = errors.New("the service does not run in a container, so any other user would be a user of the node itself")
 
-// FindAccount resolves "USER[:GROUP]" in the files that process pid has now, because entry points add and renumber users. With
-// pid 0 they are the node's. It returns nil for the user that the process has anyway.
+// FindAccount resolves "USER[:GROUP]" in the current /etc/passwd and /etc/group of process pid, because entry points add and renumber users. With pid
+// 0 it reads the node's files. It returns nil if a process outside a container already has that user.
 func FindAccount(name string, pid int, mayBeRoot bool) (*Account, error) {
 	root := "/"
 	if pid != 0 {

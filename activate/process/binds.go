@@ -51,7 +51,7 @@ func resolveExistingSymlinks(path string) string {
 	return filepath.Join(resolveExistingSymlinks(filepath.Dir(path)), filepath.Base(path))
 }
 
-// packageLinksDir returns the directory for hard links to a package's files. Only the service's user may enter the package's own directory.
+// packageLinksDir returns the directory for hard links to a package's files, needed because only the service's user may enter the package.
 func packageLinksDir(in activate.Instance, m state.Bind) string {
 	return filepath.Join(workOf(in), "packages", m.Package)
 }

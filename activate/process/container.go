@@ -39,7 +39,7 @@ func needsOpenPorts(in activate.Instance) bool {
 }
 
 func hostnameOf(in activate.Instance) string {
-	if in.Spec.Launch.Container.HostNetwork { // as under Docker
+	if in.Spec.Launch.Container.HostNetwork { // on the host network, the default host name is the node's name, as under Docker
 		return cmp.Or(in.Spec.Launch.Container.Hostname, in.Node, in.Service)
 	}
 	return cmp.Or(in.Spec.Launch.Container.Hostname, in.Service)
@@ -54,7 +54,7 @@ func containerUser(in activate.Instance, c image.Config) (user keeper.User, home
 	return findUser(cmp.Or(o.User, c.RunAs, c.User), strings.Fields(o.Groups), readAccounts(files, "etc/passwd"), readAccounts(files, "etc/group"))
 }
 
-// findUser resolves "USER[:GROUP]" and more groups in the texts of /etc/passwd and /etc/group.
+// findUser resolves "USER[:GROUP]", and the additional groups in more, against the given contents of /etc/passwd and /etc/group.
 func findUser(name string, more []string, passwd, group string) (user keeper.User, home string, err error) {
 	if name == "root" && passwd == "" {
 		name = "0"
@@ -74,7 +74,7 @@ func findUser(name string, more []string, passwd, group string) (user keeper.Use
 	return user, cmp.Or(found.Home, "/"), nil
 }
 
-// addContainerSpec completes the keeper's spec if the instance is a container.
+// addContainerSpec adds the container settings to the spec for the keeper (process supervisor), if the instance is a container.
 func addContainerSpec(in activate.Instance, s keeper.Spec) (keeper.Spec, error) {
 	if !isContainer(in) {
 		return s, nil
@@ -99,7 +99,7 @@ func addContainerSpec(in activate.Instance, s keeper.Spec) (keeper.Spec, error) 
 	}
 	s.Root.Binds = append(s.Root.Binds, writableCopyBinds(in)...)
 	s.Notify = ""
-	s.Env = slices.DeleteFunc(s.Env, func(entry string) bool { // an image expects none of these defaults
+	s.Env = slices.DeleteFunc(s.Env, func(entry string) bool { // remove the default variables of plain processes, because an image expects none of them
 		name, _, _ := strings.Cut(entry, "=")
 		_, given := in.Spec.Env[name]
 		return name == "NOTIFY_SOCKET" || !given && slices.Contains([]string{"USER", "LANG", "TMPDIR", "WATCHDOG_USEC"}, name)

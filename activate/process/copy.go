@@ -25,7 +25,7 @@ import (
 // the service's own permissions, and no program of an image is executed. The helper stays outside the service's cgroup, whose memory limit may be too
 // small for it.
 
-// copyHelperArgument makes this program the helper. runner.Work would need argv[0], which nsenter cannot set.
+// copyHelperArgument makes this binary act as the helper for "isonomia cp". runner.Work would need argv[0], which nsenter cannot set.
 const copyHelperArgument = "isonomia-copy-files"
 
 // The extra file descriptors that the copy helper inherits.
@@ -36,7 +36,7 @@ const (
 
 // Copy describes the service's side of an "isonomia cp" command.
 type Copy struct {
-	Path   string // absolute, below the working directory, or below "~"
+	Path   string // the path in the service: absolute, relative to the working directory, or below "~"
 	Name   string // name of the file or directory in the archive
 	Upload bool
 	Owners bool
@@ -48,7 +48,7 @@ type copyJob struct {
 	User      *syscall.Credential // if nil, the helper keeps the agent's user
 	Chroot    bool
 
-	contained bool // User has the ids of a container
+	contained bool // whether the service is a container, so that User has the ids inside that container
 }
 
 // Copy packs files to Stdout, or unpacks them from Stdin, with the same view of the files as a command of Run (or of RunFor, if pid is 0). Stderr
@@ -66,7 +66,7 @@ func (b Beside) Copy(ctx context.Context, pid int, shell runner.Command, c Copy)
 	if job.Chroot {
 		open = append(open, filepath.Join(procDir(pid), "root"))
 	}
-	if job.contained { // a program with threads cannot enter a user namespace
+	if job.contained { // use nsenter, because a multithreaded program such as this one cannot enter a user namespace
 		nsenter, err := search("nsenter", oci.Path)
 		if err != nil {
 			return 0, err
@@ -74,7 +74,7 @@ func (b Beside) Copy(ctx context.Context, pid int, shell runner.Command, c Copy)
 		argv = append([]string{nsenter, "--user", "--target", strconv.Itoa(pid), "--"}, argv...)
 	}
 	cmd := &exec.Cmd{Path: argv[0], Args: argv, Env: []string{}, Dir: "/", Stdin: b.Stdin, Stdout: b.Stdout, Stderr: b.Stderr,
-		SysProcAttr: &syscall.SysProcAttr{Setsid: true}} // the helper exits when its pipes close
+		SysProcAttr: &syscall.SysProcAttr{Setsid: true}} // no Pdeathsig is needed, because the helper exits when its pipes close
 	for _, path := range open {
 		f, err := os.Open(path)
 		if err != nil {

@@ -94,7 +94,7 @@ func readFileHead(dir, name string) string {
 // SessionWith returns a session for querying the database of the instance whose main process is pid.
 func SessionWith(in activate.Instance, server database.Server, pid int) database.Session {
 	s := database.Session{Server: server, Ports: slices.Collect(maps.Values(in.Spec.Launch.OwnPorts()))}
-	if usesNetworkGateway(in) { // the host network has the ports of other programs too
+	if usesNetworkGateway(in) { // only for a container with its own network, because the host network also has the ports of other programs
 		s.Ports = reachableTCPPorts(pid)
 	}
 	s.Console = func(ctx context.Context, c database.Command) (database.Result, error) {
@@ -134,8 +134,8 @@ func runInImage(ctx context.Context, in activate.Instance, pid int, c database.C
 	return res, cmp.Or(ctx.Err(), err)
 }
 
-// awaitDatabase runs after await. It waits while an image's database initializes, recovers or loads its data. Only an exit fails the start, so that a
-// server which worked without this check does not fail because of it.
+// awaitDatabase waits, after the usual readiness check, while an image's database initializes, recovers or loads its data. Only an exit fails the
+// start, so that a server which worked without this check does not fail because of it.
 func (m *Module) awaitDatabase(ctx context.Context, in activate.Instance, id string) error {
 	server, ok := DatabaseOf(in)
 	if !ok || in.Spec.Launch.Supervision.NoImageHealth {
@@ -184,7 +184,7 @@ func databaseAcceptsClients(ctx context.Context, in activate.Instance, server da
 	case database.Starting:
 		return false
 	default:
-		return listened && ctx.Err() == nil && listens() // the server may have just exited
+		return listened && ctx.Err() == nil && listens() // check the port again, because the server may have just exited
 	}
 }
 

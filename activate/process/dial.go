@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// DialContainer connects to a port in the network of the container whose process 1 is pid, also one that is only on its loopback.
+// DialContainer connects to a port of the container whose process 1 is pid, even if the port listens only on the container's loopback.
 func DialContainer(ctx context.Context, pid int, port uint16) (c net.Conn, err error) {
 	if _, ok := oci.BundleOf(pid); !ok {
 		return nil, activate.ErrNotRunning
@@ -31,11 +31,11 @@ func DialContainer(ctx context.Context, pid int, port uint16) (c net.Conn, err e
 	return c, err
 }
 
-// DialInstance connects to a TCP port of this node, also one that admits only services.
+// DialInstance connects to a TCP port of this node, even if that port admits only the cluster's services.
 func DialInstance(ctx context.Context, address string) (net.Conn, error) {
 	dialer := net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
 		return c.Control(func(fd uintptr) {
-			_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_PRIORITY, routing.OwnTag) // an agent that lacks this permission does not restrict any ports either
+			_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_PRIORITY, routing.OwnTag) // the error is ignored, because an agent that may not set this priority does not restrict any ports either
 		})
 	}}
 	return dialer.DialContext(ctx, "tcp", address)

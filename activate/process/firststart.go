@@ -14,10 +14,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/locks"
 )
 
-// volumeLocks has one lock per state directory, for jobs and processes. A launch holds its locks until the keeper has started the program.
+// volumeLocks has one lock per service data directory, for jobs and processes. A launch holds its locks until the program has been started.
 var volumeLocks locks.ByName
 
-// volumeStateDirs returns the state directories that may have volumes of an instance, sorted.
+// volumeStateDirs returns the sorted data directories of the services that may hold volumes of an instance.
 func volumeStateDirs(in activate.Instance) []volumes.StateDir {
 	if !in.Spec.Launch.Image {
 		return nil
@@ -75,7 +75,7 @@ func forEachUninitializedVolume(in activate.Instance, visit func(firststart.Volu
 	return nil
 }
 
-// beginVolumeInitialization records a start in each new volume, after it has moved aside the files of earlier starts that died.
+// beginVolumeInitialization records this program run in each new volume, after moving aside the files of earlier runs that died.
 func (m *Module) beginVolumeInitialization(ctx context.Context, in activate.Instance, start string) error {
 	if !in.Spec.Launch.Image {
 		return nil
@@ -149,7 +149,7 @@ func endVolumeInitialization(in activate.Instance, outcome error) error {
 // such a program gets clients, because a later start must find what those clients have written.
 func KeepNewVolumes(in activate.Instance) error { return endVolumeInitialization(in, nil) }
 
-// checkVolumesInitialized fails if a volume is still new. It guards starts that bypass the agent, because only the agent can confirm a first start.
+// checkVolumesInitialized fails if a volume is still new. It protects starts that bypass the agent, which alone can confirm a first start.
 func checkVolumesInitialized(in activate.Instance) error {
 	return forEachUninitializedVolume(in, func(firststart.Volume, firststart.Note) error { return errors.New("it is new") })
 }

@@ -10,7 +10,7 @@ import (
 
 // OwnerOfNewPath returns the owner that a newly created host directory needs, so that the container which mounts it can write to it.
 func OwnerOfNewPath(in activate.Instance, m rights.Mount) (hostpath.Owner, error) {
-	service := hostpath.IDs{UID: in.Spec.UID, GID: in.Spec.GID} // the node knows the container's main user by these ids
+	service := hostpath.IDs{UID: in.Spec.UID, GID: in.Spec.GID} // on the node, the container's main user has the service's ids
 	if !slices.Contains(rights.NodeOwners(in.Spec.Launch), m.From) {
 		return hostpath.Owner{Mapped: service, Unmapped: service}, nil
 	}

@@ -77,8 +77,8 @@ func prepareWritableLayer(in activate.Instance, c image.Config, files *rootfs.FS
 	return copyWritableFiles(in, c, files)
 }
 
-// makePersistentLayer also empties the layer while a volume is new. Such a volume is reset after a first start that was cut off, and
-// the layer must not tell the entry point that the volume has been initialised.
+// makePersistentLayer creates the container's lasting writable layer, and empties it while a volume is new. Such a volume is reset after an
+// interrupted first start, and the layer must not tell the entry point that the volume has been initialised.
 func makePersistentLayer(in activate.Instance) error {
 	hasNewVolume := false
 	err := forEachUninitializedVolume(in, func(firststart.Volume, firststart.Note) error {

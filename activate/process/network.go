@@ -19,7 +19,7 @@ func containerPortNumbers(s activate.Spec) string {
 	return strings.Join(all, " ")
 }
 
-// probeInInstanceNetwork returns a probe that calls f where the instance listens, with the host and the ports that it has there.
+// probeInInstanceNetwork returns a probe that calls f in the instance's network namespace, with the host and ports that apply there.
 func probeInInstanceNetwork(in activate.Instance, f func(context.Context, activate.Spec) error) probe {
 	s := in.Spec
 	if !usesNetworkGateway(in) {

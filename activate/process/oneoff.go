@@ -16,8 +16,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// OneOffs starts the instances of "isonomia run". Their main program only sleeps, and the user's command runs next to it (see Beside). So the keeper
-// sets them up like any other instance, and the command's input and output bypass the keeper and the logs.
+// OneOffs starts the instances of "isonomia run". Their main program only sleeps, and the user's command runs next to it (see Beside). So they are
+// set up like any other instance, and the command's input and output bypass the keeper (process supervisor) and the logs.
 type OneOffs struct{ programs *Module }
 
 // NewOneOffs returns a OneOffs whose instances no other module sees.

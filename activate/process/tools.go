@@ -23,7 +23,7 @@ type Image struct {
 	files *rootfs.FS
 }
 
-// OpenImage reads the image of an instance that names its engine.
+// OpenImage reads the image of an instance that runs a database server. It fails unless the server's data is in a writable volume.
 func OpenImage(in activate.Instance) (*Image, error) {
 	filled, _, err := asImageSays(in)
 	if err != nil {
@@ -50,7 +50,7 @@ func (m *Image) Find(program string) (string, error) {
 	return argv[0], nil
 }
 
-// HasDir reports whether the image has a directory.
+// HasDir reports whether the image has a directory with the given name.
 func (m *Image) HasDir(name string) bool {
 	info, err := m.files.Stat(name)
 	return err == nil && info.IsDir()
@@ -92,7 +92,7 @@ func (m *Image) prepareToolRoot(user *keeper.User) (*confine.Root, error) {
 	in.Secrets, in.SecretsDir = nil, ""
 	mounts := in.Spec.Launch.Binds.List()
 	for i := range mounts {
-		mounts[i].Subpath = cmp.Or(mounts[i].Subpath, ".") // hard links cannot leave their file system
+		mounts[i].Subpath = cmp.Or(mounts[i].Subpath, ".") // a Subpath makes the package be mounted directly, because hard links to its files could not be made on the tmpfs
 	}
 	in.Spec.Launch.Binds = state.BindsOf(mounts)
 	_, root, err := place(in)

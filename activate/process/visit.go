@@ -74,8 +74,8 @@ func addIngressHeaders(req *http.Request, v state.Visit) {
 	req.Header.Set("X-Real-Ip", "127.0.0.1")
 }
 
-// AnsweredWithin reports whether an open connection to one of the ports has received data within span. If container is not 0, it is the pid of a
-// container's main process, and the ports are those inside that container.
+// AnsweredWithin reports whether the service has sent data within span on an open connection to one of the ports. If container is not 0, it is the
+// pid of a container's main process, and the ports are those inside that container.
 func AnsweredWithin(span time.Duration, container int, ports []int) (answered bool) {
 	ask := func() (err error) {
 		answered, err = addresses.AnsweredWithin(span, ports)

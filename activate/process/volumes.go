@@ -63,7 +63,7 @@ func prepareVolumes(in activate.Instance, c image.Config, files *rootfs.FS, user
 	return nil
 }
 
-// makeVolume creates an own volume with the image's contents of its path. An existing directory stays as it is.
+// makeVolume creates a service's own volume, filled with what the image has at the mount point. An existing directory stays as it is.
 func makeVolume(in activate.Instance, files *rootfs.FS, v volume, user *keeper.User) error {
 	if _, err := os.Lstat(v.dir()); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -144,7 +144,7 @@ func chownSharedVolume(in activate.Instance, c image.Config, files *rootfs.FS, v
 		heir = volumeOwner(files, v.At, main)
 	}
 	note, err := v.stored.Note()
-	top, _ := statedir.OwnerAt(v.dir()) // Reown reports the same error
+	top, _ := statedir.OwnerAt(v.dir()) // the error is ignored, because statedir.Reown below reports it too
 	if awaitsWriter := note != nil || top != nil && top.UID == volumes.Unowned; err == nil && (!v.ReadOnly || !awaitsWriter) {
 		err = statedir.Reown(v.dir(), func(o statedir.Owner) statedir.Owner {
 			if !isContainer(in) && user.UID != 0 && !isContainerDiskID(o.UID) {

@@ -31,7 +31,7 @@ func writableCopyPath(in activate.Instance, m state.Bind) string {
 	return filepath.Join(cmp.Or(in.LayerDir, workOf(in)), "files", fmt.Sprintf("%.16x", sha256.Sum256([]byte(m.At))))
 }
 
-// writableCopyBinds returns the mounts of the copies, which store their owners as volumes do.
+// writableCopyBinds returns the mounts of the writable copies of package files. The copies store their owners as volumes do.
 func writableCopyBinds(in activate.Instance) (binds []confine.Bind) {
 	for _, m := range in.Spec.Launch.WritableFiles() {
 		if isCopiedToLayer(m) {

@@ -22,7 +22,7 @@ const (
 )
 
 type configDirective struct {
-	name string // in lower case
+	name string // the directive's name, in lower case
 	args []string
 	text string // the line as written, with its line ending
 	file string // path of the file; relative if the file is in the package

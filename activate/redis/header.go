@@ -21,7 +21,7 @@ type rdbHeader struct {
 	keys   int64     // number of keys in the first non-empty database
 }
 
-// The parts of an RDB file's beginning.
+// Sizes and opcodes in the header of an RDB file.
 const (
 	rdbMagicSize      = 9 // the length of the magic string, such as REDIS0010 or VALKEY080
 	rdbOpcodeFunction = 0xf5
@@ -105,7 +105,7 @@ func (r *rdbReader) readLength(first byte) uint32 {
 	return 0
 }
 
-// readString reads a string, which may be stored as an integer of 1, 2 or 4 bytes. None of interest is negative.
+// readString reads a string, which may be stored as an integer of 1, 2 or 4 bytes. It treats the integer as unsigned.
 func (r *rdbReader) readString() string {
 	first := r.readBytes(1)[0]
 	if first < 0xc0 || first > 0xc2 {

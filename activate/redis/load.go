@@ -58,7 +58,7 @@ func (s scratchServer) convertImportToRDB(ctx context.Context) error {
 		return err
 	}
 	if fi, err := fs.Lstat(files, s.w.log.file); log == nil && err == nil && fi.Size() > 0 && (s.w.appendOnly || !isFile(s.dir, rdbFile)) {
-		log = &s.w.log // a single file, as before version 7
+		log = &s.w.log // the append-only log is a single file, as before Redis 7
 	}
 	return s.convert(ctx, log)
 }

@@ -31,8 +31,8 @@ func findProgram(program string, settings map[string]string) (string, error) {
 	return redis, nil
 }
 
-// serverVersion returns the server's product and version, as "valkey 9.0.3"; "" if it does not tell them. The model chooses the
-// program, so it runs as user.
+// serverVersion returns the server's product and version, such as "valkey 9.0.3", or "" if the server does not tell them. The program runs as user,
+// because a service's settings may choose it.
 func serverVersion(ctx context.Context, settings map[string]string, user *runner.User) (string, error) {
 	server, err := findProgram(serverProgramSuffix, settings)
 	if err != nil {

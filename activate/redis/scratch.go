@@ -20,9 +20,9 @@ import (
 const (
 	scratchSocket       = "temp-scratch.sock"
 	scratchUsers        = "temp-scratch.acl"
-	scratchSecret       = "scratch" // need not be secret, because the socket's permissions keep other users out
+	scratchSecret       = "scratch" // the temporary server's password need not be secret, because the socket's permissions keep other users out
 	scratchPollInterval = 10 * time.Millisecond
-	maxLogBytes         = 64 << 10 // bytes that are kept of a scratch server's log
+	maxLogBytes         = 64 << 10 // how many bytes of a temporary server's log are kept
 	maxQuotedErrorLines = 3        // lines of the server's log that an error quotes
 )
 
@@ -81,7 +81,7 @@ func (s scratchServer) run(ctx context.Context, conf string, use func(*conn) err
 	if err != nil {
 		return "", err
 	}
-	dir, err := os.Open(s.dir) // gives the socket a short path; the limit is 107 bytes
+	dir, err := os.Open(s.dir) // the directory's /proc path gives the socket a short path, whose limit is 107 bytes
 	if err != nil {
 		return "", err
 	}
@@ -117,7 +117,7 @@ func (s scratchServer) connectWhenLoaded(ctx context.Context, socket string) (*c
 	for {
 		if c, err := dialPlain(ctx, "unix", socket); err == nil {
 			c.renamed = s.w.renamed
-			_, _ = c.do("AUTH", ownUser, scratchSecret) // needed only if there is an ACL file
+			_, _ = c.do("AUTH", ownUser, scratchSecret) // the error is ignored, because AUTH is needed only if there is an ACL file
 			if info, _ := c.persistence(); info["loading"] == "0" {
 				return c, nil
 			}

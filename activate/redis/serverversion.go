@@ -9,12 +9,12 @@ import (
 
 var _ activate.ServerVersioner = (*Module)(nil)
 
-// ServerVersion implements activate.ServerVersioner.
+// ServerVersion returns the product and version of the server program that the settings name. See activate.ServerVersioner.
 func (m *Module) ServerVersion(ctx context.Context, settings map[string]string) (string, error) {
 	return serverVersion(ctx, settings, runner.Nobody())
 }
 
-// ServerFile implements activate.ServerVersioner.
+// ServerFile returns the path of the server program, which is replaced when its version changes. See activate.ServerVersioner.
 func (m *Module) ServerFile(settings map[string]string) string {
 	path, _ := findProgram(serverProgramSuffix, settings) // ServerVersion reports this error
 	return path

@@ -12,16 +12,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/internal/net/sockhook"
 )
 
-// Enclosure is a cgroup that confines a command to its system when the service has no running process to join. Closed ports treat the command as one
-// of the system's services, and nothing that it starts outlives Close.
+// Enclosure is a cgroup that confines a command to its system when the service has no running process to join. Ports that admit only that system's
+// services also admit the command, and nothing that it starts outlives Close.
 //
-// That needs root and cgroup v2, and closed ports also need BPF. Without them the command runs like the agent's own programs.
+// That needs root and cgroup v2, and the port rules also need BPF. Without them the command runs like the agent's own programs.
 type Enclosure struct {
 	chore *confine.Chore
 	group *confine.CommandGroup
 }
 
-// Enclose creates an Enclosure, inside the background task of ctx if there is one. If system is "", no closed port admits the command.
+// Enclose creates an Enclosure, inside the background task of ctx if there is one. If system is "", no restricted port admits the command.
 func Enclose(ctx context.Context, system string) (Enclosure, error) {
 	e := Enclosure{chore: ChoreOf(ctx)}
 	can := detectEnclosureSupport()
@@ -62,7 +62,7 @@ func (c Command) newCgroupEnclosure(ctx context.Context) (Enclosure, error) {
 	return Enclose(ctx, c.System)
 }
 
-// cgroupEnclosureSupport records which features work on this machine. If one of them fails later, the command does not run.
+// cgroupEnclosureSupport records whether cgroups and BPF packet tags work on this machine. If one fails later, the command does not run.
 type cgroupEnclosureSupport struct{ groups, stamps bool }
 
 var detectEnclosureSupport = sync.OnceValue(func() cgroupEnclosureSupport {

@@ -17,9 +17,9 @@ import (
 // namespaceInitHelperName names the helper that is PID 1 in the namespace of OwnProcesses. The command cannot be PID 1, which ignores Ctrl-C.
 const namespaceInitHelperName = "init"
 
-// OwnProcesses makes a process namespace, and a copy of the calling thread's mounts whose /proc shows only that namespace. It returns
-// the pid of a process in both, or 0 if this machine allows no namespaces. All processes in the namespace are killed by end, and when
-// the agent dies. Wait for the children that you have started there before you call end.
+// OwnProcesses creates a PID namespace, and a copy of the calling thread's mounts whose /proc shows only that namespace. It returns the pid of a
+// process in both, or 0 if this machine allows no namespaces. All processes in the namespace are killed by end, and when the agent dies. Wait for the
+// children that you have started there before you call end.
 func OwnProcesses() (pid int, end func(), err error) {
 	if !confine.CanView() || !CanIsolate() {
 		return 0, func() {}, nil
@@ -43,7 +43,7 @@ func OwnProcesses() (pid int, end func(), err error) {
 	}
 	end = func() {
 		_ = first.Process.Kill()
-		_ = first.Wait() // the error only says that the process was killed
+		_ = first.Wait()
 	}
 	if _, err := ready.Read(make([]byte, 1)); err != nil {
 		end()
@@ -59,7 +59,7 @@ func runNamespaceInit([]string) error {
 	if os.Getpid() != 1 {
 		return errors.New("only the agent starts this program, in a new process namespace")
 	}
-	signal.Ignore(syscall.SIGCHLD) // the kernel then reaps orphans
+	signal.Ignore(syscall.SIGCHLD) // with SIGCHLD ignored, the kernel reaps orphaned processes
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
 		return fmt.Errorf("isolate the command's mounts: %w", err)
 	}

@@ -40,8 +40,8 @@ type sourceDatabase struct {
 	damaged       bool
 }
 
-// copyAllDatabases copies the named databases of from to the files 0, 1, ... in to. The first must be sound. Another one has no
-// copy if it has vanished, or if SQLite cannot read it.
+// copyAllDatabases copies the named databases in the directory from to the files 0, 1, ... in to. The first database must be intact. Any other is
+// skipped if it has vanished, or if SQLite cannot read it.
 func copyAllDatabases(ctx context.Context, from, to string, names []string) (c copyResult, err error) {
 	var all []*sourceDatabase
 	for i, name := range names {
@@ -97,7 +97,7 @@ func copyDatabaseGroup(ctx context.Context, group []*sourceDatabase) error {
 	return nil
 }
 
-// copyAtSameMoment never waits for a lock while it holds one, so it cannot deadlock with the application.
+// copyAtSameMoment copies databases at one point in time. It never waits for a lock while holding one, so it cannot deadlock the application.
 func copyAtSameMoment(ctx context.Context, group []*sourceDatabase, patience time.Duration) error {
 	defer func() {
 		for _, s := range group {
@@ -118,8 +118,8 @@ func copyAtSameMoment(ctx context.Context, group []*sourceDatabase, patience tim
 	}
 }
 
-// beginReadTransactions begins a read transaction on each readable database, and returns them, first those whose writers are blocked. A reader blocks writers
-// unless the database uses a write-ahead log. If several do, their write locks are taken briefly.
+// beginReadTransactions begins a read transaction on each readable database, and returns them, first those whose writers are blocked. A reader blocks
+// writers unless the database uses a write-ahead log. If several databases use one, their write locks are taken briefly.
 func beginReadTransactions(ctx context.Context, group []*sourceDatabase) ([]*sourceDatabase, error) {
 	var held, logged []*sourceDatabase
 	for _, s := range group {
@@ -200,15 +200,15 @@ func (s *sourceDatabase) beginReadTransaction(ctx context.Context) error {
 // copy copies the database as its read transaction sees it, and then unblocks the database's writers.
 func (s *sourceDatabase) copy(ctx context.Context) (err error) {
 	defer s.close()
-	// The online backup writes a new header. Another database may be somebody's upload, so it keeps its bytes unless
-	// pages are in its log. No checkpoint writes under a reader that began with an empty log.
+	// SQLite's online backup writes a new header. A database other than the main one may be a user's upload, so it is copied byte for byte unless its
+	// write-ahead log has pages. No checkpoint writes while a reader that began with an empty log is active.
 	if log, err := os.Lstat(s.from + "-wal"); !s.main && (errors.Is(err, fs.ErrNotExist) || err == nil && log.Size() == 0) {
 		if err := statedir.CopyFile(s.from, s.to); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		return nil
 	}
-	// An empty file is a database without pages. Its copy has one.
+	// An empty file is a database without pages, but its copy has one page, so count at least one.
 	if s.size, err = s.reader.text(ctx, "SELECT max(page_count, 1) || ' pages of ' || page_size FROM pragma_page_count, pragma_page_size"); err != nil {
 		return err
 	}
@@ -224,7 +224,6 @@ func (s *sourceDatabase) close() {
 	s.writeLockConn, s.reader = nil, nil
 }
 
-// rollBack ends the transaction, if there is a connection and it has one.
 func (d *database) rollBack(ctx context.Context) {
 	if d != nil {
 		_ = d.exec(ctx, "ROLLBACK")

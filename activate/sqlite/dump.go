@@ -27,7 +27,7 @@ func isDatabaseOrSidecar(databases map[string]bool, path string) bool {
 func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, final bool) (activate.Payload, error) {
 	var left []string
 	p, err := m.CopyOut(in, dir, final, func(from string) (facts map[string]string, err error) {
-		// Only a database without a package was ever created empty, by release 1ccab31.
+		// An empty file means lost data, unless the database has no package: only such databases were ever created empty, by release 1ccab31.
 		if info, err := os.Lstat(filepath.Join(from, file)); err == nil && info.Size() == 0 && in.Package != "" {
 			return nil, fmt.Errorf("%s is empty, so its tables are lost: restore a snapshot", file)
 		}
@@ -66,7 +66,7 @@ func dump(ctx context.Context, from, dir string) (facts map[string]string, left 
 	if err := grantGroupAccess(from, owner, names); err != nil {
 		return nil, nil, err
 	}
-	stage, err := os.MkdirTemp(dir, ".copies") // the child process must not write to directories that the agent writes to
+	stage, err := os.MkdirTemp(dir, ".copies") // use a separate directory, because the child process that copies must not write to directories that the agent writes to
 	if err != nil {
 		return nil, nil, err
 	}
@@ -153,7 +153,7 @@ func grantGroupAccess(dir string, owner *statedir.Owner, names []string) error {
 	})
 }
 
-// findOtherDatabases returns the other databases in the state's directory, which a client may have created and attached.
+// findOtherDatabases returns the other databases in the service's data directory, which a client may have created and attached.
 func findOtherDatabases(dir string) (all []string, err error) {
 	err = statedir.Walk(dir, func(e *statedir.Entry) error {
 		if !e.Is(syscall.S_IFREG) || e.Path == file {

@@ -62,8 +62,8 @@ func (s *Survey) Count(size uint64) {
 	s.Bytes += size
 }
 
-// Mark adds the marks of the entry at path, which is in the directory at. unchangedSince is an earlier survey that still
-// holds for this entry, or nil.
+// Mark records the flags and capabilities of the file at path, which is in the directory at. unchangedSince is an earlier survey that still holds for
+// this file, or nil.
 func (s *Survey) Mark(at *os.File, path string, unchangedSince *Survey) error {
 	if unchangedSince != nil && unchangedSince.omitted == 0 {
 		s.recordFileFlags(path, unchangedSince.marks[factOf(path)])

@@ -11,8 +11,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/dumps"
 )
 
-// Imported returns the payload that an import makes of a dump, and its warnings. It also checks that the dump is refused
-// if it lacks the last quarter or more.
+// Imported returns the payload and the warnings that result from importing a dump. It also checks that the dump is refused if it lacks the last
+// quarter or more.
 func Imported(t *testing.T, typ string, dump []byte) (activate.Payload, []string) {
 	t.Helper()
 	const cuts = 50

@@ -9,8 +9,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 )
 
-// RefusesTruncated dumps a stopped state, and damages each file that a pattern matches: empty, cut in half, and without
-// its last bytes. Load must refuse each, and an empty payload, without the help of facts, which an imported archive lacks.
+// RefusesTruncated dumps a stopped service's data, and damages each file that a pattern matches: empty, cut in half, and without its last bytes. Load
+// must refuse each, and an empty payload, without the help of facts, which an imported archive lacks.
 func RefusesTruncated(t *testing.T, m activate.Stateful, in activate.Instance, patterns ...string) {
 	t.Helper()
 	whole, before := dump(t, t.Context(), m, in, true)

@@ -79,7 +79,7 @@ func (l *Login) setManager(m *managerConn) {
 		return
 	}
 	l.connections.Add(1)
-	if m.hasLeader { // a manager without a leader may still list a manager that was removed
+	if m.hasLeader { // save the list of managers only from one that has a leader; any other may still list a removed manager
 		l.saveClusterInfo(m.entrance, nil)
 	}
 	ctx, stop := context.WithCancel(context.Background())
@@ -130,7 +130,7 @@ func (l *Login) connectOnce(ctx context.Context, at mesh.Endpoint, accept func([
 	if api.CodeOf(err) == api.CodeDenied {
 		return nil, errLoginRefused
 	}
-	if _, broken := v.Dial(ctx); ctx.Err() == nil && errors.Is(broken, mesh.ErrReset) { // use this error, because the API's error has lost its cause
+	if _, broken := v.Dial(ctx); ctx.Err() == nil && errors.Is(broken, mesh.ErrReset) { // return the connection's error, because the API's error no longer wraps mesh.ErrReset
 		err = broken
 	}
 	return nil, fmt.Errorf("%s: %w", at.Address, err)
@@ -216,7 +216,7 @@ func (l *Login) Avoid(ctx context.Context, id string) {
 func (l *Login) Refresh(ctx context.Context, outside map[string]string) error {
 	c := l.Client()
 	defer c.Close()
-	if _, err := c.Version(ctx); err != nil { // this request establishes the connection
+	if _, err := c.Version(ctx); err != nil { // the Version request only serves to connect to a manager
 		return err
 	}
 	l.connecting.Lock()

@@ -35,7 +35,7 @@ type Context struct {
 	Role     string   `json:"role"`
 	Managers []string `json:"managers"`
 	Dir      string   `json:"dir"`
-	Error    string   `json:"error,omitempty"` // why the login cannot be read, if so
+	Error    string   `json:"error,omitempty"` // why the login cannot be read; empty if it can
 }
 
 func (c Contexts) contextDir(name string) string {

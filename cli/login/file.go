@@ -65,7 +65,7 @@ func (f storedLogin) managerEndpoints() (endpoints []mesh.Endpoint) {
 	case f.Given == "" || slices.Contains(endpoints, direct):
 	case slices.ContainsFunc(f.Workers, isGiven):
 		endpoints = slices.Insert(endpoints, second, carried)
-	default: // a host name or public address, which may belong to a manager or a worker
+	default: // the login address is a host name or public address of a manager or a worker, so try it both relayed (Carried) and directly
 		endpoints = slices.Insert(endpoints, second, carried, direct)
 	}
 	for _, w := range f.Workers {

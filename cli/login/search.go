@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	dialStaggerDelay = 200 * time.Millisecond // the delay between starting attempts at two managers
+	dialStaggerDelay = 200 * time.Millisecond // the delay between starting connection attempts to successive managers
 	// minWaitForLeader is the shortest time to keep looking for a manager with a leader, after a manager without one has answered.
 	minWaitForLeader = 700 * time.Millisecond
 )
@@ -42,7 +42,7 @@ func dialManagersInParallel(ctx context.Context, endpoints []mesh.Endpoint, call
 		if started < len(endpoints) {
 			go attempt(endpoints[started])
 			if started++; leaderless != nil {
-				continue // start the remaining attempts now, so that each gets the full waiting time
+				continue // a manager without a leader has answered: start the remaining attempts at once, so that each gets the full waiting time
 			}
 		}
 		select {

@@ -9,7 +9,7 @@ import (
 
 // isNonImageIndexEntry reports whether an OCI index entry is an attestation, signature or similar, and not an image. Each tool has its own marker.
 func isNonImageIndexEntry(d v1.Descriptor) bool {
-	artifact := types.MediaType(d.ArtifactType) // some tools put the media type of an image's configuration here
+	artifact := types.MediaType(d.ArtifactType) // some tools set an ordinary image's artifact type to the media type of its configuration
 	cosignKind, fromCosign := strings.CutPrefix(d.Annotations["kind"], "dev.cosignproject.cosign/")
 	return d.Platform != nil && d.Platform.OS == "unknown" ||
 		d.Annotations["vnd.docker.reference.type"] == "attestation-manifest" ||

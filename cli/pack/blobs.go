@@ -33,7 +33,7 @@ type layerDownloader struct {
 	repo   name.Repository
 	image  v1.Image
 	layers []v1.Descriptor
-	client *http.Client // authenticated with the registry
+	client *http.Client // an HTTP client that is authenticated with the registry
 	cache  string
 	pause  time.Duration // the delay after the first attempt without progress; it doubles each time
 
@@ -169,7 +169,7 @@ func (b *layerDownloader) downloadFromOffset(ctx context.Context, f *os.File, d 
 
 // requestLayerRange returns a layer's content from offset, or from 0 if the registry does not support range requests.
 func (b *layerDownloader) requestLayerRange(ctx context.Context, d v1.Descriptor, offset int64) (body io.ReadCloser, from int64, err error) {
-	if offset == 0 { // use the library, which also handles layers stored outside the registry
+	if offset == 0 { // for a whole layer, use the registry library, which also handles layers stored outside the registry
 		l, err := b.image.LayerByDigest(d.Digest)
 		if err == nil {
 			body, err = l.Compressed()

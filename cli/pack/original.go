@@ -20,13 +20,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/image"
 )
 
-const maxParallelLayers = 3 // Docker uses the same default value
+const maxParallelLayers = 3 // how many image layers are read at once; Docker has the same default
 
 // Original is a container image in a local file or a registry. Its layers are read only on demand.
 type Original struct {
 	layered
-	files savedImageFS     // nil if the image is in a registry
-	blobs *layerDownloader // nil if the image is in a local file
+	files savedImageFS     // the files of a saved local image; nil if the image is in a registry
+	blobs *layerDownloader // downloads the layers from a registry; nil if the image is in a local file
 }
 
 // OpenImage opens a local image for a platform. See Image for the accepted forms.
@@ -46,7 +46,7 @@ func OpenImage(at, system string) (*Original, error) {
 // Original returns the registry image in unflattened form; its layers are not downloaded yet.
 func (p *Pulled) Original() *Original { return &Original{layered: p.layered, blobs: p.blobs} }
 
-// Close releases the image. Unless sent is true, downloaded layers stay in the cache for a retry.
+// Close releases the image. Downloaded layers stay in the cache for a retry, unless sent says that the cluster has received them.
 func (o *Original) Close(sent bool) {
 	if o.files != nil {
 		_ = o.files.Close() // closing files that were only read cannot lose data
@@ -68,7 +68,7 @@ func (o *Original) Config() (image.Config, error) {
 		return image.Config{}, err
 	}
 	var docker struct {
-		Config struct{ Healthcheck *image.Health } // parsed here because v1.HealthConfig lacks a field
+		Config struct{ Healthcheck *image.Health } // the health check is parsed separately, because v1.HealthConfig lacks one of its fields
 	}
 	c, err := configOf(said)
 	if err = cmp.Or(err, json.Unmarshal(o.config, &docker), o.computeMissingDigests()); err != nil {

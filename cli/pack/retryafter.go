@@ -57,6 +57,6 @@ func parseRetryAfterHeader(resp *http.Response, now time.Time) time.Duration {
 		}
 		return then.Sub(now)
 	}
-	seconds, _ := strconv.ParseUint(text, 10, 32) // gives 0 for an invalid number, and the maximum on overflow
+	seconds, _ := strconv.ParseUint(text, 10, 32) // ignore the error: ParseUint gives 0 for an invalid number, and the maximum on overflow
 	return time.Duration(seconds) * time.Second
 }

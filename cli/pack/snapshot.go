@@ -70,7 +70,7 @@ type snapshotUnpacker struct {
 
 type openDirHandle struct {
 	*os.Root
-	name string // relative to the root
+	name string // the directory's path, relative to the root of the unpacked snapshot
 }
 
 // enterDir returns a handle for a directory, and creates the directory if the archive had no entry for it.

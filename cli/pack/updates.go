@@ -26,7 +26,7 @@ func (o *Original) Describe(name string) api.ImageVersion {
 		return version
 	}
 	version.Version = image.DeclaredVersion(image.ParseName(name), file.Config.Env, file.Config.Labels)
-	const firstRealYear = 2000 // reproducible builds claim to be from 1970 or 1980
+	const firstRealYear = 2000 // ignore earlier creation dates, because reproducible builds claim to be from 1970 or 1980
 	if year := file.Created.Year(); year >= firstRealYear && year < 10*1000 {
 		version.Created = file.Created.UTC()
 	}
@@ -52,7 +52,7 @@ func CheckUpdates(ctx context.Context, images []api.ServiceImage, opts PullOptio
 		}
 		images[i].Update = answers[q]
 	}
-	_ = group.Wait() // errors are recorded in each answer instead
+	_ = group.Wait() // the goroutines return no errors; each records its error in its answer
 }
 
 func checkForImageUpdate(ctx context.Context, row api.ServiceImage, opts PullOptions) (update api.ImageUpdate) {

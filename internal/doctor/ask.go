@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// Timeout is how long an agent, a keeper or a disk may take to answer.
+	// Timeout is how long the agent, the keeper (process supervisor) or a disk may take to answer.
 	Timeout = 8 * time.Second
 	// delayBetweenPeerTests is the delay between starting connection tests of two peers. Simultaneous handshakes would inflate the measured round trips.
 	delayBetweenPeerTests = 2 * time.Millisecond

@@ -36,7 +36,7 @@ type History struct {
 // MaxRecords bounds the events of a bundle, and the lines of each log.
 const MaxRecords = 2000
 
-// These problems, events and attributes describe only nodes, so a Bundle includes them unredacted.
+// These lists name the problem codes, event kinds and node attributes that describe only nodes, so a support Bundle includes them unredacted.
 var (
 	shareableProblemCodes = []string{"no_quorum", "quorum_at_risk", "single_voter", "node_down", "node_unreachable", "node_away", "node_sick",
 		"keeper_outdated", "clock_offset", "recovery_key_unconfirmed", "recovery_key_replaced"}
@@ -111,7 +111,7 @@ func redactEvent(e api.Event) api.Event {
 	return api.Event{At: e.At, Node: e.Node, Kind: e.Kind, System: e.System, Service: e.Service, Message: e.Message}
 }
 
-// knownErrorPhrases matches the kernel's errors and other fixed phrases.
+// knownErrorPhrases matches the kernel's error messages and other fixed phrases, which contain no private data and so survive redaction.
 var knownErrorPhrases = sync.OnceValue(func() *regexp.Regexp {
 	const lastErrno = 133
 	phrases := []string{`exit(ed with)? (status|code) \d{1,3}`, `SIG(KILL|TERM|SEGV|ABRT|BUS)`, "deadline exceeded", "context canceled", "timeout", "no answer",

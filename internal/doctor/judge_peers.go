@@ -87,7 +87,7 @@ func (j *checker) remedyForUnreachablePeer(p Peer) string {
 	return j.openPortCommand(port) + " on both machines and in any firewall between them; also check that the other machine is on"
 }
 
-// openPortCommand returns a command that ends in a comment, to which the caller adds where to run it.
+// openPortCommand returns a shell command that opens a UDP port. It ends in a shell comment, to which the caller appends where to run it.
 func (j *checker) openPortCommand(port string) string {
 	rule := shellword.Quote(port + "/udp")
 	if j.Node != nil {
@@ -118,7 +118,7 @@ func (j *checker) checkPeerMTU(p Peer) {
 
 func (j *checker) checkPeerClock(p Peer) {
 	const remedy, refused = remedySyncClock + "  # on both machines", "Certificates are refused, so joins and logins fail."
-	if p.ClockOffset == nil { // a machine that is not a member sees only the certificate
+	if p.ClockOffset == nil { // a machine outside the cluster cannot read the peer's clock, so it compares its own clock with the validity period of the peer's certificate
 		if p.PresentedID != "" && (j.Time.Before(p.ValidFrom) || j.Time.After(p.ValidUntil)) {
 			j.addFindingf(CodePeerClock, Failure, "the other node's certificate is valid from %s to %s, but this machine's clock shows %s",
 				p.ValidFrom.Format(time.RFC3339), p.ValidUntil.Format(time.RFC3339), j.Time.Format(time.RFC3339)).setEffectAndRemedy(refused, remedy)

@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// LogRecord is a line of the agent's or the keeper's log.
+// LogRecord holds the fields of one log line of the agent, the keeper (process supervisor) or the proxy.
 type LogRecord map[string]string
 
-// Log messages are constant strings, so private data can only be in the attributes. Attributes whose key is in neither list are dropped.
+// These are the log keys that a support Bundle copies, and those that it redacts. Other keys are dropped. Messages (msg) are constant strings.
 var (
 	shareableLogKeys = []string{"time", "level", "msg", "node", "id", "service", "instance", "type", "phase", "attempt", "generation", "pid", "port",
 		"address", "version", "term", "index", "server", "act", "took", "cgroups", "limits", "signal"}
@@ -38,7 +38,7 @@ func parseAndRedactLog(text string) (records []LogRecord) {
 	return records
 }
 
-// parseLogLine returns nil unless the whole line is a record.
+// parseLogLine returns the fields of a log/slog line (text or JSON), or nil if the line is not a complete record.
 func parseLogLine(line string) map[string]string {
 	fields := map[string]string{}
 	if object := map[string]any{}; json.Unmarshal([]byte(line), &object) == nil {

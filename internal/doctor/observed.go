@@ -7,7 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Observed holds the results of all tests.
+// Observed holds the raw results of all tests that "isonomia doctor" runs, from which Judge builds the report.
 type Observed struct {
 	Version, Platform string
 	Time              time.Time
@@ -18,12 +18,12 @@ type Observed struct {
 	Peers   []Peer
 }
 
-// Node is a machine that is a node, or is to become one.
+// Node holds the test results of a machine that is a cluster node, or is about to become one.
 type Node struct {
 	Settings
 	ConfigErr error
 
-	Owner   string   // the user who owns the node, if not the current user, whose tests would then be meaningless
+	Owner   string   // the node's owner, if that is another user; the machine and disk are then not tested
 	Machine *Machine // nil if another user (Owner) owns the node
 	Disk    *Disk    // nil if another user (Owner) owns the node
 
@@ -76,8 +76,8 @@ type Keeper struct {
 type Machine struct {
 	Kernel             string
 	Root               bool
-	Features           map[Code]error // results of the features that were tested
-	OpenFiles          uint64         // the agent's limit, if it runs
+	Features           map[Code]error // the error, or nil, of each kernel feature that was tested
+	OpenFiles          uint64         // the open-file limit; that of the agent's process, if it runs
 	UDPBuffer          int            // the smaller of the send and receive buffers, in bytes
 	ClockSynchronised  bool
 	ClockErr           error
@@ -88,17 +88,17 @@ type Machine struct {
 // Containers is the result of running a test container.
 type Containers struct {
 	Runtime      string // the runtime that works, or ""
-	Err          error  // why the other runtimes fail
-	LacksRuntime bool   // no runtime is installed
-	RuntimeFails bool   // a runtime was run, and failed
+	Err          error  // why the preferred container runtimes failed, if any did
+	LacksRuntime bool   // no container runtime is installed
+	RuntimeFails bool   // a container runtime was started, and failed
 }
 
-// WantedUDPBuffer is what quic-go asks for, in bytes.
+// WantedUDPBuffer is the size of UDP socket buffers that quic-go asks for, in bytes.
 const WantedUDPBuffer = 7 << 20
 
-// Disk is the file system of the data directory.
+// Disk holds the test results of the file system that contains the node's data directory.
 type Disk struct {
-	Path                              string // the directory, or the nearest one above it that exists
+	Path                              string // the data directory, or its nearest ancestor that exists
 	Stalls, InMemory                  bool
 	Size, Free, Reserve               int64
 	Inodes, InodesFree, InodesReserve uint64
@@ -110,7 +110,7 @@ type Disk struct {
 // Login describes the user's stored cluster credentials on this computer.
 type Login struct {
 	Name, Role string
-	Err        error // the error of reading the login
+	Err        error
 }
 
 // Cluster holds the cluster's version, members and overview, as the API returned them.
@@ -147,7 +147,7 @@ type Found struct {
 	NoNode                bool
 	To                    netip.AddrPort
 	DirectMTU, RelayMTU   int
-	PresentedID           string // "" if no large packet came back
+	PresentedID           string // the node ID that the peer presented; "" if no large packet came back
 	ValidFrom, ValidUntil time.Time
 	PortBlocked           bool // the peer's answers reach other UDP ports of this machine, but not the agent's port
 }

@@ -22,7 +22,7 @@ type Finding struct {
 	Code    Code   `json:"code"`
 	Status  Status `json:"status"`
 	Peer    string `json:"peer,omitempty"`    // the peer node's name, or else its address
-	Problem string `json:"problem,omitempty"` // with CodeCluster: the code of an api.Problem
+	Problem string `json:"problem,omitempty"` // the code of the api.Problem, if Code is CodeCluster
 	Message string `json:"message"`
 	Effect  string `json:"effect,omitempty"` // what will not work
 	Remedy  string `json:"remedy,omitempty"` // a shell command that fixes or diagnoses the problem

@@ -24,7 +24,7 @@ const (
 	entryWithoutData             = 3 // the data state of an entry that has no data block
 
 	maxTOCEntries    = 10_000_000
-	maxKeptTextBytes = 64 // the rest of a longer text is skipped
+	maxKeptTextBytes = 64 // the reader keeps this much of each string in a dump, and skips the rest
 
 	convertToSQLHint = "Convert the dump to SQL, and import the SQL file: pg_restore --create --file=dump.sql FILE."
 )
@@ -122,9 +122,9 @@ func (c *uploadChecker) checkPgCustomDump(from io.Reader) error {
 	for range dateFields {
 		r.readNumber()
 	}
-	r.readText() // the database's name
+	r.readText() // skip the database's name
 	version, _ := r.readText()
-	r.readText() // pg_dump's own version
+	r.readText() // skip pg_dump's own version
 	awaited, has := r.readTableOfContents()
 	r.readDataBlocks(awaited)
 	return cmp.Or(r.err, has.refuseIfDataOnly(), c.checkSourceVersion(types.ProductPostgreSQL, version))
@@ -139,19 +139,19 @@ func (r *pgCustomDumpReader) readTableOfContents() (withData map[int64]bool, has
 	}
 	for ; count > 0 && r.err == nil; count-- {
 		id := r.readNumber()
-		r.readNumber()   // whether the entry has data
-		r.skipStrings(3) // the entry's catalog, its id there, and its name
+		r.readNumber()   // skip the flag that says whether the entry has data
+		r.skipStrings(3) // skip the entry's catalog, its OID in that catalog, and its name
 		kind, _ := r.readText()
 		has.recordEntryKind(kind)
-		r.readNumber()   // the entry's section
-		r.skipStrings(5) // statements to create, drop and copy the entry; its schema and tablespace
+		r.readNumber()   // skip the section (pre-data, data or post-data) of the entry
+		r.skipStrings(5) // skip the entry's CREATE, DROP and COPY statements, schema and tablespace
 		if r.minor >= formatWithTableMethod {
 			r.readText()
 		}
 		if r.minor >= formatWithRelKind {
 			r.readNumber()
 		}
-		r.skipStrings(2) // the entry's owner, and an obsolete flag
+		r.skipStrings(2) // skip the entry's owner, and an obsolete flag
 		for length := int64(0); length >= 0 && r.err == nil; {
 			_, length = r.readText() // skip the ID of an entry that this entry depends on
 		}

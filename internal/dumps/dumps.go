@@ -34,7 +34,7 @@ const (
 // Target describes the database into which a file is to be imported.
 type Target struct {
 	Type   string // types.PostgreSQL or types.MySQL
-	Server string // product and version; empty if unknown
+	Server string // the server's product and version; empty if unknown
 	// Newest is the newest PostgreSQL major version installed on the database's node, or 0 if unknown.
 	Newest int
 	Locale string // the locale from the database service's settings

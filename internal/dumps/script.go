@@ -21,7 +21,7 @@ type dumpDialect struct {
 	typ     string
 	title   *regexp.Regexp
 	version *regexp.Regexp // matches the server's version
-	// Line prefixes that mark a database and the end of the dump. Rows contain no line breaks, and are unlikely to start with either.
+	// These line prefixes mark the start of a database and the end of the dump. A data row is one line, and is unlikely to start with either.
 	database, end string
 }
 
@@ -114,7 +114,7 @@ func (d *dumpDialect) checkScriptIsComplete(in *bufio.Reader) error {
 		case bytes.HasPrefix(line, []byte(d.end)):
 			afterEnd = 0
 		case bytes.HasPrefix(line, []byte(d.database)):
-			if database != "" && (d == pgDump || database != string(line)) { // mysqldump switches to the same database again for its views
+			if database != "" && (d == pgDump || database != string(line)) { // mysqldump repeats USE for the same database before its views, which is not a second database
 				return &Refusal{"the dump has several databases", "Dump each database separately, and import each dump into a service of its own."}
 			}
 			database = string(line)

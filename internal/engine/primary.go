@@ -38,12 +38,12 @@ type Member interface {
 	WriteCommitRule(state.CommitRule) (changed bool, err error)
 	// Reread makes a running database server reload its configuration, including which replicas commits must wait for.
 	Reread() error
-	// Barrier returns a new WAL position after which every commit waits for replicas as the rule says. It fails unless that rule is the stored one.
+	// Barrier returns a new WAL position after which every commit waits for the rule's replicas. It fails unless the given rule is the stored one.
 	Barrier(context.Context, state.CommitRule) (Position, error)
 	// Altered returns the name of a configuration file in which a client may have overridden synchronous replication, or "" if there is none.
 	Altered() string
 
-	// CheckpointAt waits until the standby has replayed up to the result of Senders.Checkpoint, and then has it write a checkpoint too.
+	// CheckpointAt waits until the standby has replayed up to a position from Senders.Checkpoint, and then makes the standby write a checkpoint too.
 	CheckpointAt(context.Context, Position) error
 	// AwaitShutdown waits until the standby has replayed the record that Server.Shutdown returned. It terminates queries that delay the replay.
 	AwaitShutdown(context.Context, Position) error
@@ -51,11 +51,11 @@ type Member interface {
 
 // Senders is a session for managing replication on a primary, or on a standby about to be promoted. It is not safe for concurrent use.
 type Senders interface {
-	// Admit allows a node's replica to stream, and keeps WAL for it.
+	// Admit allows a node's replica to stream WAL from this server, and makes the server keep the WAL that the replica needs.
 	Admit(ctx context.Context, node string) (Offer, error)
-	// Dismiss revokes the right to stream WAL (see Admit) from all nodes except those that the callback named returns. No Admit runs meanwhile.
+	// Dismiss revokes the right to stream WAL from all nodes except those that the callback returns. No Admit call runs in the meantime.
 	Dismiss(ctx context.Context, named func() []string) error
-	// Disconnect ends the sessions of a node that are older than age.
+	// Disconnect ends a replica node's database sessions that are older than age.
 	Disconnect(ctx context.Context, node string, age time.Duration) error
 	// Reserve makes a standby keep WAL for the given nodes, until Unreserve is called.
 	Reserve(ctx context.Context, nodes ...string) error
@@ -68,7 +68,7 @@ type Senders interface {
 	Close()
 }
 
-// Offer holds the login and WAL history that a primary sends to a replica, which may run another release. Only Lineage is read outside the module.
+// Offer holds the login and WAL history that a primary sends to a replica, which may run another release. Nodes read only Lineage themselves.
 type Offer struct {
 	Lineage  string              `json:"lineage"`
 	Major    int                 `json:"major"`
@@ -76,7 +76,7 @@ type Offer struct {
 	Timeline uint32              `json:"timeline"`
 	Forks    map[uint32]Position `json:"forks"`  // the position at which each earlier timeline ended
 	Oldest   Position            `json:"oldest"` // the oldest WAL that the primary can still send
-	// Unchecked lists the timelines that the primary left after a crash, without knowing whether a replica had more WAL on them.
+	// Unchecked lists the WAL timelines that the primary left after a crash, without knowing whether a replica had more WAL on those timelines.
 	Unchecked []uint32 `json:"unchecked,omitempty"`
 }
 

@@ -14,7 +14,7 @@ type Server interface {
 	Mender
 	// Branch makes a stopped primary begin a new WAL timeline at its next start. unchecked is the timeline to list in Offer.Unchecked, or 0.
 	Branch(unchecked uint32) error
-	// Fork gives the data a new lineage id derived from the text, so that no other copy is mistaken for part of the same history.
+	// Fork gives the data a new lineage ID derived from history, so that no other copy of the database is mistaken for a replica of this data.
 	Fork(history string) error
 	// ResetAltered empties the configuration file in which a client may have overridden synchronous replication (see Altered).
 	ResetAltered() error
@@ -28,8 +28,8 @@ type Follower interface {
 	CanFollow() bool
 	// Accept stores the replication credentials that a primary sent. It fails if this node cannot replicate from it, as with another major version.
 	Accept(Offer) error
-	// Follow makes sure that the standby runs and streams, and returns its port without waiting. If the standby has died, the error is an
-	// *activate.ExitedError, and the next call restarts it.
+	// Follow starts the standby server if needed, makes it stream from the upstream, and returns its port without waiting. If the standby has died,
+	// the error is an *activate.ExitedError, and the next call restarts the standby.
 	Follow(context.Context, Upstream) (port int, err error)
 	// Replay queries the standby's replay status. It fails until recovery has reached a consistent state.
 	Replay(context.Context) (Replay, error)
@@ -37,8 +37,8 @@ type Follower interface {
 	CheckPromotion(context.Context) error
 }
 
-// Mender repairs a node's database files into a working replica. Each CommitRule passed to it comes from a cluster State in which another node is the
-// primary; afterwards, no older State can promote the data.
+// Mender repairs a node's database files into a working replica. Each CommitRule argument comes from a cluster State in which another node is the
+// primary; after the call, no older State can promote this node's data.
 type Mender interface {
 	// Diagnose decides how the local data must be repaired before it can replicate from the primary. It modifies only the Progress argument.
 	Diagnose(context.Context, Offer, Symptoms, *Progress) Diagnosis
@@ -63,7 +63,7 @@ type Upstream struct {
 type Source struct {
 	Upstream
 	Lineage  string
-	Progress func(done, total int64) // in bytes
+	Progress func(done, total int64) // reports the bytes copied so far, and the total
 }
 
 // Replay is the status of a standby's WAL replay.
@@ -71,7 +71,7 @@ type Replay struct {
 	HeldUp    bool // a query is blocking the replay
 	Streaming bool
 	Starved   bool     // the standby has replayed all WAL that it has
-	Paused    bool     // replay is paused until a restart, for example because a limit is too low
+	Paused    bool     // replay is paused until a restart, for example because a setting is lower than the primary's
 	Position  Position // the end of the last replayed record
 	Redo      Position // where replay would begin after a restart
 }
@@ -79,13 +79,13 @@ type Replay struct {
 // Symptoms are the node's observations of a replica that is not in sync.
 type Symptoms struct {
 	Role    Role
-	Replay  Replay // zero unless a standby answers
+	Replay  Replay // zero unless a standby server is running and answers
 	Dying   bool   // the standby keeps crashing
-	Rewound bool   // the data was rewound since it last streamed
+	Rewound bool   // the data was rewound (pg_rewind) since the standby last streamed
 	Suspect bool   // a primary has recently failed on this node
 }
 
-// Progress is a standby's replay position, and since when it has been there. The zero value restarts the stall timer.
+// Progress is a standby's WAL replay position, and the time at which it reached that position. The zero value restarts the stall timer.
 type Progress struct {
 	Position Position
 	Since    time.Time
@@ -106,7 +106,7 @@ const (
 type Diagnosis struct {
 	Remedy     Remedy
 	Why        string // explanation for the user
-	Related    bool   // the data descends from the same original database as the primary's (same lineage ID)
+	Related    bool   // the replica's data descends from the same original database as the primary's (same lineage ID)
 	HadMore    bool   // the data may contain acknowledged commits that the primary has lost
 	Broken     bool   // the standby keeps crashing, or has made no progress for a long time
 	Unreadable error  // a read error that was treated as damage

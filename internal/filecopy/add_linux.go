@@ -63,7 +63,7 @@ func tempFileNameFor(file string) string {
 // createNewDirectory creates a directory under a temporary name, and renames it only after its owner is set.
 func createNewDirectory(root *os.Root, file string, h *tar.Header) error {
 	temp := tempFileNameFor(file)
-	if err := root.Mkdir(temp, 0o755); err != nil { // the temporary directory stays empty
+	if err := root.Mkdir(temp, 0o755); err != nil {
 		return err
 	}
 	defer root.Remove(temp)
@@ -113,7 +113,7 @@ func writeAndLinkFile(f, dir *os.File, h *tar.Header, content io.Reader) error {
 		return err
 	}
 	self := fmt.Sprintf("/proc/self/fd/%d", f.Fd())
-	_ = os.Chtimes(self, time.Time{}, h.ModTime) // not every file system supports this
+	_ = os.Chtimes(self, time.Time{}, h.ModTime) // the error is ignored, because not every file system can set times
 	if err := f.Sync(); err != nil {
 		return err
 	}

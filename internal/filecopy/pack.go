@@ -98,7 +98,7 @@ func (p tarPacker) addFile(dir *os.Root, file string, h *tar.Header) error {
 	if err := p.out.WriteHeader(h); err != nil {
 		return err
 	}
-	if _, err = io.CopyN(p.out, f, h.Size); err == io.EOF { // a file that is still growing, such as a log, is truncated to the size in its header
+	if _, err = io.CopyN(p.out, f, h.Size); err == io.EOF { // the file has shrunk; a file that grows, such as a log, is simply cut at the size in its tar header
 		return errFileChanged
 	}
 	return err

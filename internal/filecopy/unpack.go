@@ -17,8 +17,8 @@ import (
 
 var errEntryOutsidePath = errors.New("the archive contains this entry, which is outside the path that was requested")
 
-// Unpack extracts an archive that holds one file or tree with the given name (any names, for Contents). As with cp -r, it goes inside the destination
-// if that is a directory, and otherwise takes its name. Each file is written atomically, without set-id bits.
+// Unpack extracts an archive that holds one file or tree with the given name (any names, if name is Contents). As with cp -r, the copy goes inside
+// the destination if that is a directory, and otherwise becomes the destination. Each file is written atomically, without set-id bits.
 func Unpack(r io.Reader, to Place, name string, warn func(string)) error {
 	if name != NameOf(name) || !filepath.IsLocal(name) {
 		return fmt.Errorf("%q is not a valid file name on this machine", name)
@@ -97,7 +97,7 @@ func (t treeUnpacker) relativePathOfEntry(entry string) (string, error) {
 }
 
 func (t treeUnpacker) extractEntry(file string, h *tar.Header) error {
-	if err := t.root.MkdirAll(filepath.Dir(file), fs.ModePerm); err != nil { // other programs' archives may lack directories
+	if err := t.root.MkdirAll(filepath.Dir(file), fs.ModePerm); err != nil { // archives that other programs wrote may lack entries for the parent directories
 		return err
 	}
 	switch h.Typeflag {
@@ -156,7 +156,7 @@ func (p Place) writeFile(root *os.Root, file string, h *tar.Header, content io.R
 		if err := errors.Join(err, f.Close()); err != nil {
 			return err
 		}
-		_ = root.Chtimes(temp, time.Time{}, h.ModTime) // not every file system supports this
+		_ = root.Chtimes(temp, time.Time{}, h.ModTime) // the error is ignored, because not every file system can set times
 		return p.chown(root, temp, h)
 	})
 }

@@ -31,7 +31,7 @@ func OfModel(system string, m *config.Model) api.Graph {
 	return sortedGraph(g)
 }
 
-// instancesPinnedToNode returns the instances of a service pinned to a node. The node's core count is unknown, so one instance stands for all per-core ones.
+// instancesPinnedToNode returns a service's instances on a node to which it is pinned. One instance per core counts as one: the cores are unknown.
 func instancesPinnedToNode(node string, s *config.Service) (instances []api.GraphInstance) {
 	for index := range max(1, s.PerNode) {
 		r := api.GraphInstance{Node: node, Reasons: []string{"the service is pinned to this node"}}

@@ -26,7 +26,7 @@ type Rules []rule
 
 type rule struct {
 	glob     string
-	keep     bool // the line begins with !
+	keep     bool // the line begins with !, so matching paths are included again
 	dirOnly  bool // the pattern ends with a slash, and so matches only directories
 	anchored bool // the pattern has a slash before its end, and so matches a whole path instead of a file name
 }

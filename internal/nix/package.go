@@ -21,7 +21,7 @@ const caseHackSuffix = "~nix~case~hack~"
 type storeDir struct {
 	store           Store
 	storePath       string
-	entries         map[string]string // paths in the store, by name in the package
+	entries         map[string]string // maps each name in the package's directory to its Nix store path
 	followsSymlinks bool              // symlinks are replaced by their targets
 }
 
@@ -92,7 +92,7 @@ func (d storeDir) Lstat(name string) (fs.FileInfo, error) {
 	return os.Lstat(d.store.localPath(d.entries[name]))
 }
 
-// Readlink returns a relative target that leads to the same file.
+// Readlink returns a symlink's target as a relative path, because a package cannot contain absolute symlinks.
 func (d storeDir) Readlink(name string) (string, error) {
 	target, err := os.Readlink(d.store.localPath(d.entries[name]))
 	depth := strings.Count(strings.TrimPrefix(d.storePath, storepath.Dir), "/")

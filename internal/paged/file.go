@@ -58,7 +58,7 @@ func (f *File) IsInMemory() bool { return f.file == nil }
 // Close frees the temporary file's disk space immediately. Without Close, the garbage collector frees it.
 func (f *File) Close() {
 	if f.file != nil {
-		_ = f.file.Close() // the file is never read again
+		_ = f.file.Close() // ignore the error, because the temporary file is never read again
 	}
 }
 
@@ -158,7 +158,7 @@ func (f *File) writeToDisk(x *cachedPage) error {
 		if err != nil {
 			return err
 		}
-		_ = os.Remove(file.Name()) // if this fails, an unused file is left behind
+		_ = os.Remove(file.Name()) // if unlinking fails, an unused temporary file is left behind
 		f.file = file
 	}
 	if _, err := f.file.WriteAt(x.bytes[:], int64(x.number)*PageSize); err != nil {

@@ -27,14 +27,14 @@ func KeyOf(id ID) Key { return Key(maphash.Bytes(hashSeed, id[:])) }
 type Hash struct {
 	*File
 	bits        uint8    // number of leading bits of a Key that choose its page
-	directory   []uint32 // page numbers, indexed by those bits
+	directory   []uint32 // page numbers, indexed by the leading bits of a Key
 	pages       uint32
-	queuedPairs []Pair // pairs queued by InsertLater
+	queuedPairs []Pair
 	// Inserted, if set, is called for each pair from InsertLater once that pair is in the Hash. The callback may use the Hash.
 	Inserted func(Pair)
 }
 
-// NewHash returns an empty Hash. The arguments are those of NewFile.
+// NewHash returns an empty Hash that keeps up to memory bytes in memory, and the rest in a temporary file in dir.
 func NewHash(dir string, memory int) *Hash {
 	return &Hash{File: NewFile(dir, memory), directory: []uint32{0}, pages: 1}
 }

@@ -12,12 +12,12 @@ type Log struct {
 	end  int64
 }
 
-// NewLog returns an empty Log. The arguments are those of NewFile.
+// NewLog returns an empty Log that keeps up to memory bytes in memory, and the rest in a temporary file in dir.
 func NewLog(dir string, memory int) *Log { return &Log{file: NewFile(dir, memory)} }
 
 const lengthPrefixSize = 4
 
-// Append adds a copy of b.
+// Append adds a copy of b to the Log, and returns the offset at which At finds it.
 func (l *Log) Append(b []byte) (offset int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

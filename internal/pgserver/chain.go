@@ -18,8 +18,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// chainEndFile names the last complete WAL segment of a chain. A chain is a base backup with all later WAL in its pg_wal, stored without trailing
-// zeros.
+// chainEndFile is the file that names the last complete WAL segment of a chain. A chain is a base backup with all later WAL in its pg_wal, stored
+// without trailing zeros.
 const chainEndFile = engine.EndFile
 
 var _ activate.Archiver = (*Module)(nil)
@@ -132,7 +132,7 @@ func (l Layout) WAL(first, last string, to engine.Cut) (func(io.Writer) error, e
 		notes[path.Join(walDir, end.historyFile())] = text
 	}
 	base, _ := parseWALSegmentName(first)
-	head, _ := parseWALSegmentName(last) // an invalid name gives timeline 0, from which no timeline descends
+	head, _ := parseWALSegmentName(last) // an invalid segment name parses as timeline 0, from which no timeline descends
 	var needed []walSegment
 	if to.Tail == 0 || head != end {
 		needed, err = segmentsToExtendChain(base, head, end, history, func(g walSegment) bool { return l.isSegmentAwaitingArchiver(g) || l.isSegmentSpooled(to.Lineage, g) })

@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Providers of collations, as the catalogs name them.
+// The providers of collations, as PostgreSQL's catalogs abbreviate them.
 const (
 	providerLibC = "c"
 	providerICU  = "i"

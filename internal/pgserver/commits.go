@@ -18,7 +18,7 @@ const commitRuleHeaderFormat = "# epoch %d, index %d\n"
 // commitRuleLocks has one lock per data directory, held while its commit rule (which replicas commits wait for) is compared and written.
 var commitRuleLocks locks.ByName
 
-// StandbyNames converts a commit rule to a value of synchronous_standby_names. A standby's application_name is its node's id.
+// StandbyNames converts the rule of which replicas commits wait for to synchronous_standby_names. A standby's application_name is its node ID.
 func StandbyNames(rule state.CommitRule) string {
 	if rule.Blocked {
 		return pglocal.NoStandby

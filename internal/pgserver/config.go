@@ -23,7 +23,7 @@ const (
 	identFile      = "pg_ident.conf"
 	commitRuleFile = "commits.conf"
 	passwdFile     = "passwd"
-	programsFile   = "programs" // holds the path of the PostgreSQL programs that last ran on the data
+	programsFile   = "programs" // this file holds the directory of the PostgreSQL programs that last ran on the data
 )
 
 const alterSystemFile = "postgresql.auto.conf"
@@ -81,8 +81,8 @@ func (s Server) enforcedSettings() Settings {
 	all := Settings{"fsync": "on", "full_page_writes": "on", "synchronous_commit": "on", "wal_level": "replica", "wal_log_hints": "on",
 		"hot_standby": "on", "max_wal_senders": "40", "max_replication_slots": "40", "synchronous_standby_names": "",
 		"data_directory": s.Data(), "hba_file": s.Conf(hbaFile), "ident_file": s.Conf(identFile), "logging_collector": "off", "log_destination": "stderr",
-		"archive_mode": "always", "archive_command": archiveCommand, // standbys archive too, because a promoted one must continue the WAL chain
-		// The path is relative to PGDATA, because the absolute path may be too long for a socket.
+		"archive_mode": "always", "archive_command": archiveCommand, // standbys archive WAL too, because a promoted standby must continue the primary's WAL archive
+		// The socket directory is relative to PGDATA, because the absolute path may be too long for a Unix socket.
 		"unix_socket_directories": "../" + socketsName, "unix_socket_permissions": "0700", "unix_socket_group": "",
 		"listen_addresses": cmp.Or(s.In.Spec.Host, "*")}
 	for _, port := range s.In.Spec.Ports {
@@ -99,7 +99,7 @@ func isStricterThanEnforced(name, value, owned string) bool {
 	case "synchronous_commit":
 		return value == "remote_apply"
 	case "max_wal_senders", "max_replication_slots":
-		n, _ := strconv.Atoi(value) // an invalid number gives 0, which is not larger
+		n, _ := strconv.Atoi(value) // an invalid number parses as 0, so the enforced value stays
 		least, _ := strconv.Atoi(owned)
 		return n > least
 	}
@@ -151,8 +151,8 @@ func (s Server) WriteConfig(role Settings) error {
 	return s.WriteConf(configFile, inherited+all.String()+Settings{"include": commitRuleFile}.String())
 }
 
-// forbidAlterSystem makes ALTER SYSTEM fail, because it could override the commit rule, and would affect only one node. PostgreSQL before 17 has no
-// setting for that, so a directory is put where the statement creates its temporary file.
+// forbidAlterSystem makes ALTER SYSTEM fail, because it could override synchronous replication, and would affect only one node. PostgreSQL before 17
+// has no setting for that, so a directory is put where the statement creates its temporary file.
 func (s Server) forbidAlterSystem() error {
 	if text, err := s.readSmallFile(alterSystemFile); err != nil || text != "" {
 		if err := s.WriteData(alterSystemFile, ""); err != nil {

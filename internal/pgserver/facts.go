@@ -82,7 +82,7 @@ var libcVersionCache struct {
 
 // collationLibrary returns the machine's C library, such as "glibc 2.36", or "" if it is unknown.
 func collationLibrary(ctx context.Context) string {
-	if loaders, _ := filepath.Glob("/lib/libc.musl-*"); len(loaders) > 0 { // Glob fails only for an invalid pattern
+	if loaders, _ := filepath.Glob("/lib/libc.musl-*"); len(loaders) > 0 { // the error is ignored, because Glob fails only for an invalid pattern
 		return "musl" // no version is needed, because all versions of musl sort by code point
 	}
 	libcVersionCache.Lock()

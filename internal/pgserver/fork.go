@@ -26,7 +26,7 @@ func (s Server) Branch(unchecked uint32) error {
 }
 
 func (l Layout) uncheckedTimelines() (timelines []uint32) {
-	text, _ := l.readSmallFile(uncheckedTimelinesFile) // most servers have no such file
+	text, _ := l.readSmallFile(uncheckedTimelinesFile) // the error is ignored, because most servers have no such file
 	for word := range strings.FieldsSeq(text) {
 		if timeline, err := strconv.ParseUint(word, 10, 32); err == nil {
 			timelines = append(timelines, uint32(timeline))

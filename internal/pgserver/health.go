@@ -53,7 +53,7 @@ func (m *Module) Check(ctx context.Context, in activate.Instance) error {
 func (l Layout) checkSessionAccepted(ctx context.Context) error {
 	err := l.Ping(ctx)
 	if err == nil {
-		if rows, _ := l.Ask(ctx, "SELECT "+lostDatabasesSQL); len(rows) > 0 && rows[0][0] != "" { // if this query fails, the next ping reports it
+		if rows, _ := l.Ask(ctx, "SELECT "+lostDatabasesSQL); len(rows) > 0 && rows[0][0] != "" { // the query's error is ignored, because the next ping reports a server that does not answer
 			return databaseFilesLostError(rows[0][0])
 		}
 	}

@@ -21,7 +21,7 @@ import (
 // serverImage is a container image that provides a server's programs. They run as the service's user in the node's network, like installed programs.
 type serverImage struct {
 	*process.Image
-	settings Settings // parsed from the service's command line
+	settings Settings // the PostgreSQL settings that are given on the service's command line
 	port     string
 	dataPath string // path of PGDATA within the volume
 }
@@ -77,7 +77,7 @@ func (s Server) commandInImage(c runner.Command) runner.Command {
 		env = append(env, name+"="+value)
 	}
 	c.View, c.Env = nil, slices.Concat(env, c.Env, []string{"LC_ALL=C", "PGHOST=" + imageSocketDir, "PGPORT=" + s.image.port})
-	c.Stdin, c.Stdout = strings.NewReader(""), io.Discard // use pipes, or root would open a /dev/null that the image controls
+	c.Stdin, c.Stdout = strings.NewReader(""), io.Discard // use pipes for stdin and stdout, or root would open a /dev/null that the image controls
 	c.System = s.In.System
 	c.Enter = s.image.Enter(confine.Bind{From: statedir.RealPath(string(s.Layout)), At: string(s.Layout)},
 		confine.Bind{From: s.Data(), At: s.image.DataDir}, confine.Bind{From: s.Sockets(), At: imageSocketDir})

@@ -28,7 +28,7 @@ const ensureSuperuserSQL = `DO $$BEGIN IF to_regrole('postgres') IS NULL THEN CR
 func (s Server) enforcedImageSettings() Settings {
 	all := s.enforcedSettings()
 	maps.Copy(all, Settings{"port": s.image.port, "config_file": s.Conf(configFile), "primary_conninfo": "", "restore_command": ""})
-	delete(all, "wal_level") // keep the image's value, which may be logical; with minimal, the server refuses to start
+	delete(all, "wal_level") // keep the image's wal_level, which may be logical; if it is minimal, the server refuses to start
 	if s.Major >= 15 {
 		all["archive_library"] = ""
 	}
@@ -44,7 +44,7 @@ func (s Server) enforcedImageSettings() Settings {
 // imageConfigIncludes returns the configuration lines that include the image's own settings. The generated settings follow, and override them.
 func (s Server) imageConfigIncludes() string {
 	own := Settings{"include_if_exists": filepath.Join(s.Data(), configFile)}
-	if named := s.image.settings["config_file"]; strings.HasPrefix(named, s.image.DataDir+"/") { // the file may be missing, because settings are also checked without any data
+	if named := s.image.settings["config_file"]; strings.HasPrefix(named, s.image.DataDir+"/") { // the image's configuration file may be missing, because settings are also checked before any data exists
 		own = Settings{"include_if_exists": named}
 	} else if named != "" {
 		own = Settings{"include": named}
@@ -59,7 +59,7 @@ func (s Server) saveAlterSystemSettings() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	kept, _ := s.readSmallFile(savedAlterSystemFile) // the file exists only if the data comes from an exported WAL chain
+	kept, _ := s.readSmallFile(savedAlterSystemFile) // the error is ignored, because the file exists only in data that was exported from a replicated server
 	return s.WriteData(savedAlterSystemFile, strings.TrimSpace(kept+"\n"+altered)+"\n")
 }
 

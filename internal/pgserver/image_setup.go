@@ -46,7 +46,7 @@ func (m *Module) awaitEntryPoint(ctx context.Context, fresh Layout, in activate.
 		case err != nil || !launched:
 			return cmp.Or(err, errors.New("the image's entry point was stopped because the keeper process exited"))
 		case r.Exit != nil:
-			output, _ := m.setups.Output(ctx, in) // the exit error is useful even without the output
+			output, _ := m.setups.Output(ctx, in) // the exit error is useful even if the entry point's output cannot be read
 			return &activate.ExitedError{Exit: *r.Exit, Output: output, Cause: "if the image's entry point needs root, deploy the service once without replicas"}
 		case pid == r.PID && status == "ready":
 			return nil

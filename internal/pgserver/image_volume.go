@@ -17,7 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 )
 
-// dataPathFile stores the path of PGDATA within the volume that the replicated server replaces.
+// dataPathFile is the file that records the path of PGDATA within the volume from which the replicated server took its data.
 const dataPathFile = "place"
 
 var _ activate.VolumeServer = (*Module)(nil)
@@ -80,7 +80,7 @@ func firstFileOutsideSubdir(dir, place string) (found string) {
 	return found
 }
 
-// FillVolume implements activate.VolumeServer. It omits the replicas' slots, which without Isonomia would keep WAL until the disk is full.
+// FillVolume implements activate.VolumeServer. It omits the replication slots, which without Isonomia would keep WAL until the disk is full.
 func (m *Module) FillVolume(stateDir, dir string) error {
 	l := Layout(stateDir)
 	if role, err := l.Role(); err != nil || role != engine.Primary || l.Runs() {

@@ -77,7 +77,7 @@ func (s Server) prepareLaunch(role Settings) error {
 
 // postmasterStatus returns the pid and status from postmaster.pid. The pid is 0 if that process has exited or the pid has been reused.
 func (l Layout) postmasterStatus() (pid int, status string) {
-	text, _ := l.readSmallFile(pidFile) // a power cut may leave the file empty
+	text, _ := l.readSmallFile(pidFile) // an unreadable or empty file, as after a power cut, gives pid 0
 	return l.parsePIDFile(text)
 }
 
@@ -108,7 +108,7 @@ func runsAsOwner(pid int, data fs.FileInfo) bool {
 	return ok && owner.Uid == proc.Uid
 }
 
-// Runs reports whether a server may have the data open. It guards deletions, so it returns true if a lack of resources prevents the check.
+// Runs reports whether a server may have the data open. Deletions depend on it, so it returns true if a lack of resources prevents the check.
 func (l Layout) Runs() bool {
 	text, err := l.readSmallFile(pidFile)
 	pid, _ := l.parsePIDFile(text)
@@ -164,7 +164,7 @@ func (s Server) AwaitReady(ctx context.Context, run *process.Module, ready func(
 			advanced, was = time.Now(), now
 		}
 		if time.Since(advanced) > within && s.In.Holds.Left(within) == 0 && ctx.Err() == nil {
-			output, _ := run.Output(ctx, s.In) // the error is useful even without the output
+			output, _ := run.Output(ctx, s.In) // the not-ready error is useful even if the server's output cannot be read
 			return errors.Join(&activate.NotReadyError{Within: within, Last: err.Error(), Output: output}, run.Stop(ctx, s.In))
 		}
 	}
@@ -178,7 +178,7 @@ func growingPollInterval(began time.Time) time.Duration {
 // recoveryProgress returns a text that changes while a server's recovery advances: the WAL segment being replayed, and its disk I/O counters.
 func recoveryProgress(postmaster int) string {
 	read := func(path ...string) string {
-		b, _ := os.ReadFile("/proc/" + filepath.Join(path...)) // the process may have ended
+		b, _ := os.ReadFile("/proc/" + filepath.Join(path...)) // the error is ignored, because the process may have ended
 		return string(b)
 	}
 	var b strings.Builder

@@ -129,7 +129,7 @@ func (l Layout) WriteConf(name, text string) error {
 	if was, err := os.ReadFile(l.Conf(name)); err == nil && string(was) == text {
 		return nil
 	}
-	return durable.WriteFile(l.Conf(name), []byte(text), 0o644) // the directory's mode keeps other users out
+	return durable.WriteFile(l.Conf(name), []byte(text), 0o644) // the file may be world-readable, because its directory's mode keeps other users out
 }
 
 // MakeDirs creates the directories and files that the server's programs need, except PGDATA.

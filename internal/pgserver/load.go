@@ -175,7 +175,7 @@ func (s Server) moveIntoDataDir(dir string) error {
 // recoveryPlan holds the settings and SQL statements that turn a snapshot's files into the data of a primary.
 type recoveryPlan struct {
 	settings   Settings
-	archive    bool   // archive recovery starts a new timeline, and empties the unlogged tables that a clean shutdown kept
+	archive    bool   // whether to run archive recovery, which starts a new timeline and empties even cleanly shut down unlogged tables
 	statements string // SQL to run after the recovery, one statement per line
 }
 
@@ -266,7 +266,7 @@ func (l Layout) removeDataFiles(patterns ...string) error {
 		return err
 	}
 	for _, pattern := range patterns {
-		names, _ := fs.Glob(root.FS(), pattern) // only a malformed pattern fails
+		names, _ := fs.Glob(root.FS(), pattern) // Glob fails only for a malformed pattern
 		for _, name := range names {
 			err = errors.Join(err, root.RemoveAll(name))
 		}

@@ -31,7 +31,7 @@ type Module struct {
 	log *slog.Logger
 
 	standbys, copies, setups *process.Module
-	collationCache           sync.Map // cachedCollationUse, by state directory
+	collationCache           sync.Map // maps a server's state directory to its cachedCollationUse
 }
 
 var _ interface {

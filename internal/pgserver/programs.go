@@ -18,10 +18,10 @@ import (
 type Programs struct {
 	Bin     string // directory of the executables
 	Major   int
-	Release string // for example "15.8"
+	Release string // the full version, for example "15.8"
 }
 
-// Version returns product and release, as snapshots record them.
+// Version returns the product name and release, such as "postgresql 15.8", in the form that snapshots record.
 func (p Programs) Version() string { return types.ProductPostgreSQL + " " + p.Release }
 
 // postgresBinDirs returns the directories that contain a postgres executable: named first, if given, then the machine's installations, newest first.
@@ -35,7 +35,7 @@ func postgresBinDirs(named string) (dirs []string) {
 	return dirs
 }
 
-// Available returns an error if the machine has no server in the usual places.
+// Available returns an error if no PostgreSQL server is installed in the usual directories of this machine.
 func Available() error {
 	if len(postgresBinDirs("")) == 0 {
 		return errors.New("the program postgres is not installed")

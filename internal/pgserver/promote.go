@@ -100,7 +100,7 @@ func (m *Module) finishPromotion(ctx context.Context, s Server) error {
 		if _, status := s.postmasterStatus(); status != "ready" {
 			return errors.New("the PostgreSQL server is replaying its WAL")
 		}
-		return s.Reload(ctx) // a server launched by an earlier agent may have an older commit rule
+		return s.Reload(ctx) // reload, because a server that an earlier agent launched may have outdated synchronous replication settings
 	})
 	if err != nil {
 		return err
@@ -125,7 +125,7 @@ func (l Layout) promoteRunningStandby(ctx context.Context) {
 			replay.Position = position
 			standstill.Reset(promotionStallTimeout)
 		}
-		_ = l.terminateClientSessions(ctx) // the next query shows whether the standby still answers
+		_ = l.terminateClientSessions(ctx) // ignore the error; the next query shows whether the standby still answers
 		rows, err = l.Ask(ctx, "SELECT pg_is_in_recovery(), pg_last_wal_replay_lsn()")
 	}
 }

@@ -40,19 +40,19 @@ func (s Server) reloadSettings(ctx context.Context) error {
 	}
 	role := Settings{reloadMarkerSetting: rand.Text()}
 	if s.wasStartedByPromotion() {
-		maps.Copy(role, promotionSettings) // keep these settings, because only a restart can change them
+		maps.Copy(role, promotionSettings) // keep the settings of the promotion, because only a restart can change them
 	}
 	if err := s.WriteConfig(role); err != nil {
 		return s.explainDiskFull(err)
 	}
-	if err := s.Reread(); err != nil { // a signal needs no session, which the previous settings may have made impossible
+	if err := s.Reread(); err != nil { // reload by signal, because the previous settings may have made it impossible to open a session
 		return err
 	}
 	return s.awaitReload(ctx, role[reloadMarkerSetting])
 }
 
 func (l Layout) wasStartedByPromotion() bool {
-	text, _ := os.ReadFile(l.Conf(configFile)) // a missing file is written again anyway
+	text, _ := os.ReadFile(l.Conf(configFile)) // the error is ignored, because a missing configuration file is written again anyway
 	return strings.Contains(string(text), "\n"+Settings{"hot_standby": promotionSettings["hot_standby"]}.String())
 }
 

@@ -9,24 +9,24 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/engine"
 )
 
-// A standby counts as broken after this long without progress while its primary runs. If it accepts no queries, only its WAL segment is known.
+// These timeouts limit how long a standby may make no progress while its primary runs. If it accepts no queries, only its WAL segment is known.
 const (
 	sameWALSegmentTimeout = 20 * time.Second // a standby on the same segment for this long is assumed to be waiting for WAL
 	walWaitTimeout        = time.Minute
 	recoveryStallTimeout  = 15 * time.Minute
 )
 
-// replicaDataStatus describes the copy of the data on a replica's node, as input for choosing a remedy.
+// replicaDataStatus describes the copy of the data on a replica's node, as input for choosing between following, rewinding and cloning.
 type replicaDataStatus struct {
 	role       engine.Role
 	lineage    string
-	timeline   uint32 // timeline of the newest WAL
+	timeline   uint32 // the timeline of the newest WAL in the replica's data
 	checkpoint Checkpoint
 	end        engine.Position // end of the WAL, if the data has diverged from the primary's timeline; 0 if unknown
-	replay     engine.Replay   // zero unless a standby answers
+	replay     engine.Replay   // zero unless a standby server is running and answers
 	broken     bool            // the standby keeps crashing, or has made no progress for a long time
-	rewound    bool            // the data was rewound since it last streamed
-	suspect    bool            // see engine.Symptoms
+	rewound    bool            // the data was rewound (pg_rewind) since the standby last streamed
+	suspect    bool            // a primary has recently failed on this node
 }
 
 // Diagnose implements engine.Mender. Values that cannot be read stay zero, which leads to a clone or a rewind.
@@ -88,9 +88,9 @@ func chooseReplicaRemedy(d replicaDataStatus, o engine.Offer) (engine.Remedy, st
 		return engine.Clone, "the primary no longer had the WAL that the replica needed"
 	case d.role == engine.Primary:
 		return engine.Rewind, "the replica had been the primary"
-	case forked && d.end > fork: // this data is saved first; the standby may not have replayed up to the fork yet
+	case forked && d.end > fork: // the replica's data is saved before the clone; the standby may not yet have replayed up to where the timelines diverge
 		return engine.Clone, "the replica had WAL that the primary had lost"
-	case forked && d.replay.Position > fork && (d.rewound || d.checkpoint.Timeline != d.timeline): // pg_rewind looks only at the last checkpoint, so it cannot fix this
+	case forked && d.replay.Position > fork && (d.rewound || d.checkpoint.Timeline != d.timeline): // pg_rewind looks only at the last checkpoint, so it would not undo the WAL that was replayed after the timelines diverged
 		return engine.Clone, "the replica was ahead of the new primary"
 	case forked && d.replay.Position > fork:
 		return engine.Rewind, "the replica was ahead of the new primary"

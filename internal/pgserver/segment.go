@@ -47,9 +47,9 @@ func parseTimelineHistory(text string) (ends []walSegment, err error) {
 	return ends, nil
 }
 
-// segmentsToExtendChain returns the WAL segments that extend a chain up to end, whose timeline has the given history. first was the chain's last
-// segment after its base backup, and last is its last now. A promoted replica may have branched off before last, because it can lack WAL that no
-// commit waited for.
+// segmentsToExtendChain returns the WAL segments that extend a chain (a base backup with its WAL) up to end, whose timeline has the given history.
+// first was the chain's last segment right after its base backup, and last is its last segment now. A promoted replica may have branched off before
+// last, because it can lack WAL that no commit waited for.
 func segmentsToExtendChain(first, last, end walSegment, history []walSegment, has func(walSegment) bool) (needed []walSegment, err error) {
 	next, related := last.number+1, last.timeline == end.timeline
 	for _, left := range history {

@@ -64,7 +64,7 @@ func (l Layout) openReplicationSession(ctx context.Context, want engine.Role) (*
 	if err != nil {
 		return nil, err
 	}
-	lineage, err := l.Lineage() // the lineage cannot change during the session
+	lineage, err := l.Lineage() // read the data's lineage ID only once, because it cannot change during the session
 	if err != nil {
 		c.Close()
 		return nil, err
@@ -166,7 +166,7 @@ func (c *Senders) Sample(ctx context.Context) (engine.Sample, error) {
 	sample := engine.Sample{Senders: map[string]engine.Sender{}}
 	for _, row := range rows {
 		if sample.Flushed = parseLSN(row[0]); row[2] == ReplicaName(c.lineage, row[1]) {
-			lag, _ := time.ParseDuration(row[5] + "s") // an idle stream reports no lag
+			lag, _ := time.ParseDuration(row[5] + "s") // an idle stream reports no lag, which parses as 0
 			sample.Senders[row[1]] = engine.Sender{Flushed: parseLSN(row[3]), Replayed: parseLSN(row[4]), ReplayLag: lag}
 		}
 	}
@@ -218,7 +218,7 @@ func (l Layout) Barrier(ctx context.Context, rule state.CommitRule) (engine.Posi
 func (l Layout) Altered() string {
 	text, err := l.readSmallFile(alterSystemFile)
 	empty := err == nil && text == ""
-	if empty || errors.Is(err, fs.ErrNotExist) || isResourceShortage(err) || errors.Is(err, syscall.EIO) { // after a read error, the next sample checks again
+	if empty || errors.Is(err, fs.ErrNotExist) || isResourceShortage(err) || errors.Is(err, syscall.EIO) { // a read error says nothing about the file, and the next call checks again
 		return ""
 	}
 	return alterSystemFile

@@ -19,7 +19,7 @@ const wholeDataOperationTimeout = 24 * time.Hour
 type Server struct {
 	Layout
 	Programs
-	Owner *statedir.Owner // the server's user; nil if the agent is not root and runs it as itself
+	Owner *statedir.Owner // the server's Unix user; nil if the agent is not root, and so runs the server as its own user
 	In    activate.Instance
 
 	image *serverImage // nil if the server uses the node's installed programs
@@ -41,7 +41,7 @@ func Open(ctx context.Context, in activate.Instance) (s Server, err error) {
 	}
 	major := pglocal.Major(types.PostgreSQLVersion.In(in.Settings))
 	if major == 0 {
-		major, _ = s.DataMajor() // without data, any version will do
+		major, _ = s.DataMajor() // without data, major is 0, so any installed version will do
 	}
 	return s.WithMajor(ctx, major)
 }
@@ -52,7 +52,7 @@ func (s Server) WithMajor(ctx context.Context, major int) (_ Server, err error) 
 		return s, s.checkImageMatchesDataVersion(major)
 	}
 	if s.Programs, err = FindPrograms(ctx, types.PostgreSQLPrograms.In(s.In.Settings), major); err != nil && major != 0 {
-		last, _ := os.ReadFile(s.Conf(programsFile)) // the file is missing before the first start
+		last, _ := os.ReadFile(s.Conf(programsFile)) // the error is ignored, because the file is missing before the server's first start
 		if p, lastErr := FindPrograms(ctx, string(last), major); lastErr == nil {
 			s.Programs, err = p, nil
 		}
@@ -85,7 +85,7 @@ func (s Server) Command(program string, args ...string) runner.Command {
 	}
 	socket, err := pglocal.FindSocket(s.Sockets())
 	if err != nil {
-		c.Env = append(c.Env, "PGHOST="+s.Sockets()) // so that a client never connects to the machine's own PostgreSQL server
+		c.Env = append(c.Env, "PGHOST="+s.Sockets()) // set PGHOST even without a socket, so that a client never connects to the machine's own PostgreSQL server
 		return c
 	}
 	c.Env, c.View.Sockets = append(c.Env, "PGHOST="+socket.Dir, "PGPORT="+socket.Port), []string{socket.Path()}

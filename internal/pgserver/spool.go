@@ -93,11 +93,11 @@ func (l Layout) readSegment(lineage string, g walSegment) ([]byte, error) {
 	return statedir.ReadFile(l.spooledSegmentPath(lineage, g), segmentSize)
 }
 
-// PruneSpool deletes the spooled WAL segments of other lineages, and those up to the one that archived returns for the current lineage. It returns
-// how many are left. No base backup may be running.
+// PruneSpool deletes the spooled WAL segments of other lineages (data histories), and those up to the segment that the callback archived returns for
+// the current lineage. It returns how many are left. No base backup may be running.
 func (l Layout) PruneSpool(archived func(lineage string) string) (left int, err error) {
-	_ = os.Remove(l.Conf(baseBackupMarkerFile)) // the file usually does not exist
-	files, err := os.ReadDir(l.Spool())         // list before reading the lineage, which a restore may change
+	_ = os.Remove(l.Conf(baseBackupMarkerFile)) // the error is ignored, because the marker file usually does not exist
+	files, err := os.ReadDir(l.Spool())         // list the files before reading the lineage ID, which a restore may change
 	if err != nil || len(files) == 0 {
 		return 0, err
 	}

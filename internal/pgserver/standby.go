@@ -29,7 +29,7 @@ const (
 	copyModuleName    = Type + "-copy"
 
 	passwordFile    = "pgpass"
-	launchFile      = "launch" // see formatLaunchRecord
+	launchFile      = "launch" // this file holds the running standby's launch attempt and a checksum of its restart-only settings
 	standbyPortName = "main"
 	// replicationStreamTimeout makes both sides close a silent replication stream. The proxy between them may keep a dead connection open for minutes.
 	replicationStreamTimeout = "10s"
@@ -135,7 +135,7 @@ func (s Standby) standbySettings(up engine.Upstream) (Settings, error) {
 	lineage, err := s.Lineage()
 	role := Settings{"primary_conninfo": "", "primary_slot_name": ReplicaName(lineage, up.Node), "recovery_target_timeline": "latest",
 		"recovery_min_apply_delay": "0", "wal_receiver_timeout": replicationStreamTimeout, "wal_receiver_status_interval": "1s", "wal_retrieve_retry_interval": "1s",
-		"default_transaction_read_only": "on"} // prevents writes between the promotion of the running standby and its shutdown
+		"default_transaction_read_only": "on"} // read-only transactions prevent writes between the promotion of the running standby and its shutdown
 	if up.Host != "" {
 		role["primary_conninfo"] = fmt.Sprintf("%s application_name=%s options='-c wal_sender_timeout=%s'", s.primaryConninfo(up, lineage), up.Node, replicationStreamTimeout)
 	} else { // without a primary, the standby is about to be promoted, so queries must not delay replay
@@ -151,12 +151,12 @@ func (s Standby) Follow(ctx context.Context, up engine.Upstream) (port int, err 
 	if err != nil {
 		return 0, err
 	}
-	s.In.Attempt = s.launchSettingsChecksum(s.In.Settings) // lets a later agent see whether the standby was launched with these settings
+	s.In.Attempt = s.launchSettingsChecksum(s.In.Settings) // the attempt number is a checksum, so that a restarted agent can tell whether the standby has these settings
 	r, launched, err := s.m.standbys.Launched(ctx, s.In)
 	switch {
 	case err != nil:
 	case launched && r.Exit != nil && !r.Exit.Stopped:
-		output, _ := s.m.standbys.Output(ctx, s.In) // the error is useful even without the output
+		output, _ := s.m.standbys.Output(ctx, s.In) // the exit error is useful even if the standby's output cannot be read
 		err = cmp.Or[error](s.Stop(ctx), &activate.ExitedError{Exit: *r.Exit, Output: output})
 	case launched && r.Exit == nil && s.canApplySettingsByReload(r.Attempt):
 		err = s.reconfigure(role)
@@ -246,7 +246,7 @@ func (s Standby) raisedLimitArguments(ctx context.Context) (args []string, err e
 	fields, err := s.readControlData(ctx)
 	all, settingsErr := s.mergedSettings(nil)
 	for _, name := range slices.Sorted(maps.Keys(standbyMinimumSettings)) {
-		needed, _ := strconv.Atoi(fields[standbyMinimumSettings[name].label+" setting"]) // an unparsable value gives 0, which raises nothing
+		needed, _ := strconv.Atoi(fields[standbyMinimumSettings[name].label+" setting"]) // an unparsable value gives 0, so the setting is not raised
 		if set, _ := strconv.Atoi(cmp.Or(all[name], standbyMinimumSettings[name].standard)); needed > set {
 			args = append(args, fmt.Sprintf("--%s=%d", name, needed))
 		}

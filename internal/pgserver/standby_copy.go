@@ -22,11 +22,11 @@ import (
 // copyStallTimeout is how long a clone or a rewind may make no progress. It is long because each starts with a checkpoint or a scan of the WAL.
 const copyStallTimeout = 5 * time.Minute
 
-// Release stops any server on the data, and marks the data as garbage in case the replica is later removed. rule must come from a State in which
-// another node is the primary.
+// Release stops any server on the data, and marks the data as garbage in case the replica is later removed. The commit rule must come from a cluster
+// State in which another node is the primary.
 func (s Standby) Release(ctx context.Context, rule state.CommitRule) error {
 	hurried := s.In
-	hurried.Spec.Grace = time.Second // a former primary has already had time to stop, and may hang
+	hurried.Spec.Grace = time.Second // stop quickly, because a former primary has already had time to shut down, and may hang
 	if err := s.m.stopOtherInstances(ctx, hurried); err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (s Server) checkRewoundDataHasWAL(ctx context.Context) error {
 		return err
 	}
 	forks, end := parseTimelineEndPositions(history), parseLSN(fields["Latest checkpoint's REDO location"])
-	for number := uint64(parseLSN(from)) / segmentSize; number < uint64(end)/segmentSize; number++ { // the replication slot keeps all later segments
+	for number := uint64(parseLSN(from)) / segmentSize; number < uint64(end)/segmentSize; number++ { // later segments need no check, because the replication slot keeps them on the primary
 		g := walSegment{timeline, number}
 		for earlier, fork := range forks {
 			if number < uint64(fork)/segmentSize {
@@ -125,7 +125,7 @@ func (s Server) shutDownCleanly(ctx context.Context) error {
 	return s.RunPrivately(ctx, Settings{"archive_mode": "off", "wal_keep_size": "1TB"}, func(context.Context) error { return nil })
 }
 
-// runCopyFromPrimary runs pg_basebackup or pg_rewind to fill fresh from the primary. It runs under the keeper, so that its traffic goes through the proxy.
+// runCopyFromPrimary fills fresh by pg_basebackup or pg_rewind, run under the keeper (process supervisor) so that its traffic uses the proxy.
 func (s Standby) runCopyFromPrimary(ctx context.Context, fresh Server, from engine.Source, program string, args ...string) error {
 	fresh.In.Spec.Grace = time.Second
 	in := fresh.Process()

@@ -49,7 +49,7 @@ func (m *Module) startPrimary(ctx context.Context, s Server) error {
 	if err := s.Launch(ctx, m.run, nil); err != nil {
 		return err
 	}
-	if resumed { // a server that was already running may have an older commit rule
+	if resumed { // reload, because a server that was already running may have outdated synchronous replication settings
 		return s.AwaitReady(ctx, m.run, s.Reload)
 	}
 	return s.AwaitReady(ctx, m.run, s.Ping)

@@ -51,7 +51,7 @@ func (l Layout) awaitReplay(ctx context.Context, position engine.Position, patie
 		case replay.Starved && !replay.Streaming && time.Since(began) > missingReplicationTimeout:
 			return errors.New("the standby lacks WAL")
 		case time.Since(began) >= patience:
-			_ = l.terminateClientSessions(ctx) // the next iteration shows whether the standby still answers
+			_ = l.terminateClientSessions(ctx) // ignore the error; the next iteration shows whether the standby still answers
 		}
 	}
 }

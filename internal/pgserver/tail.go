@@ -13,8 +13,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 )
 
-// The tail of a WAL backup chain is the written part of the segment after the one that chainEndFile names; the next Cut replaces it. chainTailFile
-// holds the position that recovery must pass. It repeats the name from chainEndFile, because an earlier release may have extended the chain since.
+// A WAL chain (a base backup with its WAL) may end in a partial segment after the one that chainEndFile names. chainTailFile holds the position in it
+// that recovery must pass, and repeats the name from chainEndFile, as an earlier release may have extended the chain since.
 const (
 	chainTailFile       = engine.TailFile
 	chainTailFileFormat = "%s %d"
@@ -31,7 +31,7 @@ func (l Layout) CutWithin(ctx context.Context) (engine.Cut, error) {
 		return c, err
 	}
 	begins := present.number * segmentSize
-	if uint64(c.Mark) <= begins || len(history) > 0 && history[len(history)-1].number >= present.number { // the previous segment belongs to another timeline, so switch segments instead
+	if uint64(c.Mark) <= begins || len(history) > 0 && history[len(history)-1].number >= present.number { // the previous segment may belong to another timeline, or the mark may lie in it, so switch segments instead
 		return l.Cut(ctx)
 	}
 	whole := walSegment{present.timeline, present.number - 1}
@@ -48,7 +48,7 @@ func commitWALMarker(ctx context.Context, conn *pglocal.Conn, c *engine.Cut) (pr
 	if err != nil {
 		return present, err
 	}
-	// Every visible commit is flushed, unless its session has lowered synchronous_commit.
+	// The flushed position covers every visible commit, unless the committing session has lowered synchronous_commit.
 	rows, err := conn.Query(ctx, writeActivityQuery+", l, left(pg_walfile_name(l), 8) FROM pg_current_wal_flush_lsn() l")
 	if err != nil {
 		return present, err
@@ -59,8 +59,8 @@ func commitWALMarker(ctx context.Context, conn *pglocal.Conn, c *engine.Cut) (pr
 	return present, err
 }
 
-// readPartialSegment returns the name and content, up to end, of the WAL segment that follows the segment whole. Flushed WAL never changes, so
-// reading is safe.
+// readPartialSegment returns the name and content, up to end, of the WAL segment after the given complete one. Flushed WAL never changes, so it is
+// safe to read while the server runs.
 func (l Layout) readPartialSegment(whole walSegment, end engine.Position) (name string, content []byte, err error) {
 	next := walSegment{whole.timeline, whole.number + 1}
 	if content, err = l.readWAL(next); err != nil {
@@ -72,7 +72,7 @@ func (l Layout) readPartialSegment(whole walSegment, end engine.Position) (name 
 func (l Layout) readWAL(g walSegment) ([]byte, error) {
 	name := path.Join(walDir, g.String())
 	content, err := l.readDataFile(name, segmentSize)
-	if err == nil { // check that it was not recycled meanwhile: the server renames a segment before reusing it
+	if err == nil { // check that the segment was not recycled during the read: the server renames a segment before reusing it
 		_, err = os.Lstat(filepath.Join(l.Data(), name))
 	}
 	if err == nil && len(content) != segmentSize {
@@ -85,7 +85,7 @@ func (l Layout) readWAL(g walSegment) ([]byte, error) {
 func (l Layout) recoveryTargetPosition(whole walSegment) uint64 {
 	var of string
 	var mark uint64
-	text, _ := l.readSmallFile(chainTailFile) // chains written by earlier releases have no such file
+	text, _ := l.readSmallFile(chainTailFile) // the error is ignored, because WAL chains of earlier releases have no such file
 	if _, err := fmt.Sscanf(text, chainTailFileFormat, &of, &mark); err != nil || of != whole.String() {
 		mark = 0
 	}

@@ -138,7 +138,7 @@ func (c majorUpgrade) copyDatabase(ctx context.Context, name string, open bool) 
 		return err
 	}
 	defer session.Close()
-	return session.Exec(ctx, "ANALYZE") // a dump contains no planner statistics
+	return session.Exec(ctx, "ANALYZE") // run ANALYZE, because a dump contains no planner statistics
 }
 
 func runPipeline(ctx context.Context, first, second runner.Command) error {

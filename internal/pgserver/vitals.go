@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	vitalsTimeout       = 2 * time.Second // timeout for opening a session; a slower session is assumed to be waiting for a lock or for its turn
+	vitalsTimeout       = 2 * time.Second // how long Vitals waits for a session; a slower one is assumed to be waiting for a lock or for its turn
 	connectProbeTimeout = 7 * time.Second
 )
 

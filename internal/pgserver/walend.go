@@ -62,7 +62,7 @@ func (l Layout) Inspect(ctx context.Context) (c state.ServerCopy, err error) {
 	w := &walReader{layout: l, end: checkpoint, timeline: nativeEndian.Uint32(control[controlTimelineOffset:])}
 	if c.Standby {
 		brief, cancel := context.WithTimeout(ctx, vitalsTimeout)
-		replay, _ := l.Replay(brief) // an error is harmless: this only avoids reading WAL that was already replayed
+		replay, _ := l.Replay(brief) // an error is harmless, because the replay position only avoids reading WAL that was already replayed
 		c.LastCommit = l.lastReplayedCommitTime(brief)
 		cancel()
 		w.end = max(w.end, uint64(replay.Position))
@@ -86,8 +86,8 @@ type walReader struct {
 	timelines      map[uint64]uint32 // the newest timeline that has each segment, by segment number
 	file           io.Closer
 	pages          *bufio.Reader
-	currentSegment walSegment // the segment that file contains
-	position       uint64     // WAL position of the next byte
+	currentSegment walSegment // the WAL segment that is open in the field file
+	position       uint64     // the WAL position of the next byte to read
 	page           [pageSize]byte
 }
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// SkipLongByDefault leaves the tests named *_Long out of a go test without -run or -skip. TestMain calls it first.
+// SkipLongByDefault makes go test skip the tests named *_Long, unless -run or -skip is given. TestMain must call it first.
 func SkipLongByDefault() {
 	isChoice := func(arg string) bool { return strings.HasPrefix(arg, "-test.run") }
 	if !slices.ContainsFunc(os.Args, isChoice) {

@@ -11,7 +11,7 @@ func AsSaved(text string) map[string][]byte {
 	const mark = "\ufeff"
 	crlf := strings.ReplaceAll(text, "\n", "\r\n")
 	encode := func(order binary.ByteOrder, units any) []byte {
-		raw, _ := binary.Append(nil, order, units) // slices of numbers always encode
+		raw, _ := binary.Append(nil, order, units) // the error is ignored, because slices of numbers always encode
 		return raw
 	}
 	return map[string][]byte{

@@ -10,8 +10,8 @@ import (
 
 const seedEnv = "ISONOMIA_TEST_SEED"
 
-// Seed returns 1, so that each run of CI draws the same cases. $ISONOMIA_TEST_SEED chooses another number, or with
-// "random", as in the soak, a new one for each call. Seed logs how to repeat the run.
+// Seed returns the random seed for a test: 1, so that each CI run draws the same cases. $ISONOMIA_TEST_SEED chooses another number, or with "random",
+// as in stress runs, a new one for each call. Seed logs how to repeat the run.
 func Seed(t testing.TB) uint64 {
 	t.Helper()
 	text := cmp.Or(os.Getenv(seedEnv), "1")

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// SourceFiles returns the paths of the repository's files that have a suffix. It leaves out testdata, and what make
-// and CI put into the checkout, which may change meanwhile.
+// SourceFiles returns the paths of the repository's files whose names end in suffix. It leaves out testdata, and the files that make and CI put into
+// the checkout, which may change meanwhile.
 func SourceFiles(t testing.TB, root, suffix string) (paths []string) {
 	t.Helper()
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {

@@ -40,7 +40,7 @@ func (d Disk) Names(name string) ([]string, error) {
 // Readlink returns the target of a symlink, with slashes.
 func (d Disk) Readlink(name string) (string, error) {
 	target, err := d.Root.Readlink(name)
-	return filepath.ToSlash(strings.TrimPrefix(target, filepath.VolumeName(target))), err // an absolute target stays absolute
+	return filepath.ToSlash(strings.TrimPrefix(target, filepath.VolumeName(target))), err // strip only a Windows drive letter, so that an absolute target stays absolute
 }
 
 // Open opens a file. It does not block if a FIFO has replaced the file.

@@ -24,7 +24,7 @@ const frameBufferSize = 64 << 10
 // FrameWriter writes a stream of objects. Several goroutines may call Write.
 type FrameWriter struct {
 	mu    sync.Mutex
-	out   *bufio.Writer // the buffered writer remembers its first error
+	out   *bufio.Writer // remembers its first write error, so only the last write needs checking
 	head  []byte
 	count uint32
 }
@@ -63,7 +63,7 @@ func (w *FrameWriter) End() error {
 	return nil
 }
 
-// Send adds an object to a stream. Any goroutine may call it.
+// Send is a function that adds an object to an upload stream. Any goroutine may call it.
 type Send func(id tree.ID, stored []byte) error
 
 // Stream runs scan, and passes the objects that scan sends to the function carry, as one stream. If carry fails, scan is cancelled.
@@ -76,7 +76,7 @@ func Stream(ctx context.Context, carry func(frames io.Reader) error, scan func(c
 	scanning.Go(func() {
 		out := NewFrameWriter(w)
 		scanErr = scan(ctx, func(id tree.ID, stored []byte) error {
-			if out.Write(id, stored) != nil { // the callback carry returns the underlying error
+			if out.Write(id, stored) != nil { // stop the scan; the function carry returns the underlying error
 				cancel()
 			}
 			return ctx.Err()

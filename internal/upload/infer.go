@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// gitModes are the modes of files in git's index. Without the right to make a symlink, git writes its target into a file.
+// gitModes maps the modes in git's index to file modes. Where git may not create a symlink, it writes the target into a plain file.
 var gitModes = map[string]fs.FileMode{"100644": 0, "100755": ownerExecuteBit, "120000": fs.ModeSymlink}
 
 const shebang, elfMagic = "#!", "\x7fELF"
@@ -24,7 +24,7 @@ type inferredModeDir struct {
 }
 
 func inferModes(ctx context.Context, top Dir, path string) Dir {
-	// A repository's configuration could name a program as its fsmonitor.
+	// Turn off core.fsmonitor, through which a repository's configuration could make git run any program.
 	list := exec.CommandContext(ctx, "git", "-C", path, "-c", "core.fsmonitor=false", "ls-files", "--stage", "-z")
 	out, _ := list.Output() // without git or a repository, nothing is tracked
 	tracked := map[string]fs.FileMode{}
@@ -43,7 +43,7 @@ func (d inferredModeDir) OpenDir(name string) (Dir, error) {
 
 func (d inferredModeDir) Lstat(name string) (fs.FileInfo, error) {
 	info, err := d.Dir.Lstat(name)
-	if err != nil || info.Mode().Type()&^fs.ModeIrregular != 0 { // OneDrive's files are marked as irregular
+	if err != nil || info.Mode().Type()&^fs.ModeIrregular != 0 { // irregular files count as regular, because Windows marks OneDrive's files that way
 		return info, err
 	}
 	mode, ok := d.tracked[tree.Join(d.rel, name)]

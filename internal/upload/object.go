@@ -9,17 +9,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// The stored form of an object. snapshotstore/DESIGN.md has the format.
+// The header size and codecs of an object as the snapshot store keeps it. snapshotstore/DESIGN.md has the format.
 const (
 	HeaderSize = 9
 	CodecRaw   = 1
 	CodecZstd  = 2
 
-	plainNaming           = 0 // snapshotstore.PlainNaming
+	plainNaming           = 0 // the value of snapshotstore.PlainNaming: the object's ID is a hash without a key
 	minCompressionPercent = 3 // the least percentage that zstd must save for an object to be stored compressed
 )
 
-// Encoder converts objects to their stored form. Callers beyond its number of workers wait.
+// Encoder compresses objects into the form that the snapshot store keeps. If all its workers are busy, further callers wait.
 type Encoder struct{ zstd *zstd.Encoder }
 
 // NewEncoder returns an Encoder, which needs no Close.

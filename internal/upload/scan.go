@@ -25,7 +25,7 @@ const (
 	ownerExecuteBit      fs.FileMode = 0o100
 )
 
-// Dir is a directory of a package. A name is one of its entries, or ".". It is no fs.FS, whose names must be UTF-8.
+// Dir is a directory of a package. A name is one of its entries, or ".". Dir is not an fs.FS, because that requires names in UTF-8.
 type Dir interface {
 	Names(name string) ([]string, error)
 	Lstat(name string) (fs.FileInfo, error)
@@ -48,7 +48,7 @@ func Scan(top Dir, skip func(rel string, isDir bool) bool) Scanner {
 
 type packageScan struct {
 	objects *tree.Writer
-	skip    func(rel string, isDir bool) bool // may be nil
+	skip    func(rel string, isDir bool) bool
 	seen    tree.Totals
 }
 
@@ -105,7 +105,7 @@ func (s *packageScan) scanEntryBatch(ctx context.Context, d packageDir, names []
 	}
 	files.Wait()
 	for i, err := range errs {
-		if errors.Is(err, fs.ErrNotExist) { // removed since the directory was listed
+		if errors.Is(err, fs.ErrNotExist) { // the entry was removed since the directory was listed
 			err = ErrChanged
 		}
 		if err == nil && entries[i].Kind != 0 {

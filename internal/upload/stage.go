@@ -32,7 +32,7 @@ type Stage struct {
 	isSub bool
 }
 
-// stageNode is a file, a directory or a symlink. Hard links share one.
+// stageNode is a file, a directory or a symlink in a Stage. Hard links to one file share one stageNode.
 type stageNode struct {
 	mode         fs.FileMode
 	offset, size int64 // position of the file's content in the temporary file
@@ -52,7 +52,7 @@ func NewStage() (*Stage, error) {
 	return &Stage{top: newDirNode(), spool: spool}, nil
 }
 
-// Close deletes the contents, unless s is a directory of another Stage.
+// Close deletes the temporary file with the files' contents, unless s is a subdirectory of another Stage.
 func (s *Stage) Close() error {
 	if s.isSub {
 		return nil

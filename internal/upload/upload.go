@@ -1,5 +1,5 @@
-// Package upload turns files into a package and sends it to a store. It is the part of snapshotstore that a client
-// needs, and works on any operating system.
+// Package upload turns files into a package and sends it to a node's snapshot store. It is the part of snapshotstore that a client needs, and works
+// on any operating system.
 package upload
 
 import (
@@ -15,7 +15,7 @@ import (
 
 const maxIDsPerQuery = 4096 // most object ids in one call of Remote.Absent
 
-// Remote is the store to which a package is uploaded; see snapshotstore.Remote.
+// Remote is the snapshot store of the node to which a package is uploaded; see snapshotstore.Remote.
 type Remote interface {
 	Absent(ctx context.Context, ids []tree.ID) ([]tree.ID, error)
 	Send(ctx context.Context, frames io.Reader) error
@@ -24,8 +24,8 @@ type Remote interface {
 // Scanner emits the objects of a package, and returns its ID.
 type Scanner func(context.Context, tree.Emit) (tree.ID, error)
 
-// Package sends a package and returns its ID. A first scan computes the IDs, and a second sends the objects that the
-// remote lacks. If they differ, the error is ErrChanged. progress counts objects, and may be nil.
+// Package uploads a package and returns its ID. A first scan computes the object IDs, and a second sends the objects that the remote lacks. If the
+// two scans differ, the error is ErrChanged. progress counts objects, and may be nil.
 func Package(ctx context.Context, scan Scanner, remote Remote, progress func(sent, total int)) (tree.ID, error) {
 	var mu sync.Mutex
 	ids := map[tree.ID]struct{}{}

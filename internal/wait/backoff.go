@@ -18,5 +18,5 @@ func (b *Backoff) Next() time.Duration {
 	return b.last/2 + rand.N(b.last)
 }
 
-// Reset begins again with First.
+// Reset makes the next pause start again from First.
 func (b *Backoff) Reset() { b.last = 0 }

@@ -17,7 +17,7 @@ import (
 const minCompressedBytes = 512
 
 var gzipWriterPool = sync.Pool{New: func() any {
-	z, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // the level is valid
+	z, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // the error is ignored, because the compression level is valid
 	return z
 }}
 
@@ -34,7 +34,7 @@ func serveWithGzipAndETag(w http.ResponseWriter, r *http.Request, answer http.Ha
 		e.sendDocument(r.Header.Get("If-None-Match"))
 	}
 	if e.compressor != nil {
-		_ = e.compressor.Close() // the client may be gone
+		_ = e.compressor.Close() // the error is ignored, because the client may have disconnected
 		gzipWriterPool.Put(e.compressor)
 	}
 }
@@ -81,7 +81,7 @@ func (e *compressingWriter) Write(b []byte) (int, error) {
 	return e.body.Write(b)
 }
 
-// FlushError is for http.ResponseController.
+// FlushError lets http.ResponseController flush a streamed response through the compressor.
 func (e *compressingWriter) FlushError() error {
 	if e.WriteHeader(http.StatusOK); e.document != nil {
 		return nil
@@ -94,7 +94,7 @@ func (e *compressingWriter) FlushError() error {
 	return http.NewResponseController(e.ResponseWriter).Flush()
 }
 
-// Unwrap is for http.ResponseController.
+// Unwrap gives http.ResponseController access to the underlying ResponseWriter.
 func (e *compressingWriter) Unwrap() http.ResponseWriter { return e.ResponseWriter }
 
 func (e *compressingWriter) startCompression() {
@@ -110,7 +110,7 @@ func (e *compressingWriter) startCompression() {
 
 func (e *compressingWriter) sendDocument(cached string) {
 	h, sum := e.Header(), sha256.New()
-	fmt.Fprintln(sum, h.Get(api.StaleHeader), h.Get(api.UnansweredHeader)) // a 304 cannot remove a header from a cache
+	fmt.Fprintln(sum, h.Get(api.StaleHeader), h.Get(api.UnansweredHeader)) // hash these headers into the ETag, because a 304 response cannot remove a header from a browser's cache
 	sum.Write(e.document.Bytes())
 	tag := fmt.Sprintf(`"%x"`, sum.Sum(nil)[:16])
 	h.Set("ETag", "W/"+tag)
@@ -124,5 +124,5 @@ func (e *compressingWriter) sendDocument(cached string) {
 	if e.body = e.ResponseWriter; e.document.Len() >= minCompressedBytes {
 		e.startCompression()
 	}
-	_, _ = e.document.WriteTo(e.body) // the client may be gone
+	_, _ = e.document.WriteTo(e.body) // the error is ignored, because the client may have disconnected
 }

@@ -35,7 +35,7 @@ func ListenLocal(port int) (*Local, error) {
 // URL returns the address of the dashboard. The token is in the URL's fragment, which browsers never send to a server.
 func (l *Local) URL() string { return fmt.Sprintf("http://%s/#token=%s", l.listener.Addr(), l.token) }
 
-// Serve serves the dashboard until ctx ends. API requests run with the rights of the user of the connection node.
+// Serve serves the dashboard until ctx ends. It forwards API requests through node, so they run with the rights of that connection's user.
 func (l *Local) Serve(ctx context.Context, files fs.FS, node http.RoundTripper) error {
 	quiet := log.New(io.Discard, "", 0) // no error log is needed, because the dashboard page reports failures
 	proxy := &httputil.ReverseProxy{Transport: retryTransport{node}, ErrorLog: quiet, FlushInterval: -1, Rewrite: func(*httputil.ProxyRequest) {},

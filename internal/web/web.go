@@ -1,5 +1,5 @@
-// Package web serves the dashboard and the public API to browsers. isonomia ui and an agent's HTTPS listener both use it,
-// so they have the same guards.
+// Package web serves the dashboard and the public API to browsers. "isonomia ui" and an agent's HTTPS listener both use it, so they apply the same
+// security checks.
 package web
 
 import (
@@ -19,10 +19,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Site is the handler of one origin.
+// Site is the HTTP handler that serves the dashboard and the API at one origin, after checking the host name, origin and token.
 type Site struct {
 	Files fs.FS        // the dashboard's files, served without authentication; nil if there is no dashboard
-	API   http.Handler // gets /v1/... and /metrics, without the token
+	API   http.Handler // handles /v1/... and /metrics; the Authorization header is removed first
 	// Serves reports whether a host name or IP address belongs to this site. Ports are not compared, because tunnels change them.
 	Serves   func(host string) bool
 	HostHint string // advice for the user when a request's host name is refused
@@ -87,9 +87,9 @@ func (s Site) serveAPI(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusUnauthorized, err)
 		return
 	}
-	setDeadline(w, time.Time{}) // uploads and streams take as long as they need
+	setDeadline(w, time.Time{}) // clear the deadline, because authenticated uploads and streams may take as long as they need
 	cut := make(chan struct{})
-	stop := context.AfterFunc(ctx, func() { // also ends a handler that ignores its context, or has hijacked the connection
+	stop := context.AfterFunc(ctx, func() { // an expired deadline also ends a handler that ignores its context, or has hijacked the connection
 		defer close(cut)
 		setDeadline(w, time.Now())
 	})
@@ -106,10 +106,10 @@ func (s Site) serveAPI(w http.ResponseWriter, r *http.Request) {
 
 func setDeadline(w http.ResponseWriter, at time.Time) {
 	rc := http.NewResponseController(w)
-	_, _ = rc.SetReadDeadline(at), rc.SetWriteDeadline(at) // the connection may be closed
+	_, _ = rc.SetReadDeadline(at), rc.SetWriteDeadline(at) // the errors are ignored, because the connection may be closed
 }
 
-// contentTypes is used instead of the machine's table, which on Windows can call scripts plain text.
+// contentTypes replaces the machine's MIME table, which on Windows may declare JavaScript files to be plain text.
 var contentTypes = map[string]string{
 	".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8",
 	".mjs": "text/javascript; charset=utf-8", ".json": "application/json", ".svg": "image/svg+xml",
@@ -148,7 +148,7 @@ func writeError(w http.ResponseWriter, status int, err error) {
 const (
 	headerTimeout          = 10 * time.Second // also bounds the TLS handshake
 	unauthenticatedTimeout = time.Minute      // time limit for reading and answering a request without a valid token
-	idleTimeout            = 2 * time.Minute  // longer than the usual intervals of Prometheus
+	idleTimeout            = 2 * time.Minute  // longer than Prometheus's usual scrape intervals, so that it can reuse its connection
 	maxHeaderBytes         = 32 << 10
 	maxStreams             = 100 // most concurrent streams on one HTTP/2 connection
 )

@@ -6,7 +6,7 @@ const (
 	// Small is the number of bytes that a single task may always write, however full the disk is.
 	Small = 4 << 20
 
-	// These caps apply to large disks, on which a fixed fraction would reserve more than is ever needed at short notice.
+	// Upper limits for the disk reserves, since a fixed fraction of a large disk would be more than is ever needed at short notice.
 	maxNodeReserveBytes       = 256 << 20
 	maxServiceHeadroomBytes   = 1 << 30
 	maxEvictionThresholdBytes = 10 << 30

@@ -1,7 +1,7 @@
 package budget
 
 const (
-	// minMirrorFreeBytes is the free space that programs can still write to while a mirror is being enlarged.
+	// minMirrorFreeBytes is the free space that programs can still write to while a mirror (replicated disk) is being enlarged.
 	minMirrorFreeBytes = 512 << 20
 	minMirrorSizeBytes = 1 << 30
 	// MirrorStep is the granularity of a mirrored disk's size, in bytes.
@@ -43,8 +43,8 @@ type GrowthReason int
 // Values of GrowthReason, from least to most urgent. Only ForData accepts a partial growth, because a mirror never gives space back.
 const (
 	NoGrowth   GrowthReason = iota
-	ForSpare                // the nodes have space to spare
-	ForSetting              // the model asks for more free space
+	ForSpare                // the nodes that store the mirrored disk have space to spare
+	ForSetting              // the service's configuration asks for more free space
 	ForData                 // the mirrored disk is almost full
 )
 

@@ -32,12 +32,12 @@ type Forecast struct {
 	// Partial is set if the node has not scanned all files. The figures are then lower bounds.
 	Partial bool
 
-	Walk      time.Duration // the part of the pause spent scanning all entries
+	Walk      time.Duration // the part of the service's pause that is spent scanning all files and directories
 	BusyBytes int64         // size of the files that must be read while the service is paused
-	BusyRead  time.Duration // the part of the pause spent reading BusyBytes
+	BusyRead  time.Duration // the part of the service's pause that is spent reading BusyBytes
 
 	NewBytes int64         // size of the files that have changed since the last snapshot
-	Copy     time.Duration // time to copy NewBytes, before the pause begins
+	Copy     time.Duration // time to copy NewBytes, before the service is paused
 
 	Growth int64 // bytes by which the snapshot store grows
 	Lack   int64 // bytes of Growth that do not fit on the disk, if no backup remote can take them
@@ -60,7 +60,7 @@ func (f Forecast) Pause() time.Duration { return f.Walk + f.BusyRead }
 // Obstacle is the reason why a snapshot is not started.
 type Obstacle int
 
-// Values of Obstacle.
+// Values of Obstacle: none, too little disk space, too long a pause of the service, or too long a delay of an update.
 const (
 	NoObstacle Obstacle = iota
 	NoRoom

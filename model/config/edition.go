@@ -16,10 +16,10 @@ import (
 // An Edition is a version of the rules by which a model is interpreted. A stored model keeps the edition that it was deployed with.
 type Edition int
 
-// Values of Edition.
+// Values of Edition, the version of the rules by which a model is interpreted.
 const (
-	CurrentEdition Edition = iota // since release 85000fe
-	FirstEdition                  // release 1ccab31
+	CurrentEdition Edition = iota // the rules for models since release 85000fe
+	FirstEdition                  // the rules for models of release 1ccab31
 )
 
 // Parse parses src by the rules of the edition. The parser knows only the current rules, so an older source is translated first.
@@ -43,7 +43,7 @@ func translateFirstEdition(src state.Source) state.Source {
 	for name, text := range src.Files {
 		suffix := ""
 		switch {
-		case len(text) > MaxSourceBytes: // left unchanged, because the parser rejects an oversized file
+		case len(text) > MaxSourceBytes: // an oversized file is left unchanged, because the parser rejects it
 		case strings.HasSuffix(name, ".hcl"):
 			suffix, text = ".hcl", normalizeNumbers(text, findHCLNumbers(text))
 			text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\r\r\n")) // double the CR, because normalizing the line ends later removes one

@@ -12,7 +12,7 @@ import (
 )
 
 func (p *parser) readContainerAccess(d *serviceDecl, c content) {
-	if !d.isContainer { // readContainerSettings has already reported these attributes as errors
+	if !d.isContainer { // on a service that is not a container, readContainerSettings has already reported the container attributes as errors
 		return
 	}
 	container := &d.Run.Launch.Container
@@ -89,7 +89,7 @@ func (p *parser) joinContainerNetwork(d *serviceDecl) {
 		return
 	}
 	owner.Run.Launch.Container.HasNeighbours = true
-	if owner.Network != nil { // copy the owner's networks, or this container's DNS name would expose the owner's ports to other networks
+	if owner.Network != nil { // copy the networks of the joined container (owner), or this container's DNS name would expose its ports to other networks
 		d.ensureNetworkSettings().Networks, d.ensureNetworkSettings().Shared = owner.Network.Networks, owner.Network.Shared
 	}
 	if slices.Contains(slices.Collect(maps.Values(d.DependsOn)), owner.Name) {

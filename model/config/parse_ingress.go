@@ -15,7 +15,7 @@ import (
 
 // Size limits of ingresses. Bytes are counted after paths have inherited their settings.
 const (
-	maxIngressBytes         = 128 << 10 // so that one ingress fits into a Raft log entry
+	maxIngressBytes         = 128 << 10 // limited so that one ingress fits into a Raft log entry
 	maxAllIngressBytes      = 1 << 20
 	maxIngressPaths         = 100
 	maxMaintenancePageBytes = 64 << 10
@@ -48,9 +48,9 @@ func (p *parser) readIngresses(blocks []block) {
 }
 
 func ingressSize(in state.Ingress) int {
-	page := len(in.Maintenance.Page) // counted separately, because JSON escaping would inflate the HTML
+	page := len(in.Maintenance.Page) // the maintenance page is counted separately, because JSON escaping would inflate its HTML
 	in.Maintenance.Page = ""
-	encoded, _ := json.Marshal(in) // cannot fail for plain structs
+	encoded, _ := json.Marshal(in) // json.Marshal cannot fail for plain structs
 	return page + len(encoded)
 }
 

@@ -17,7 +17,7 @@ const (
 	maxDNSTTL            = time.Hour // limited because "isonomia leave" waits for the TTL to pass
 	minCloudflareTTL     = 30 * time.Second
 	nameServerPort       = "53"
-	maxFloatingAddresses = 4 // limit per ingress
+	maxFloatingAddresses = 4 // most floating IP addresses of one ingress
 )
 
 var dnsProviderAttributes = map[state.DNSProviderKind]struct{ required, optional []string }{
@@ -115,7 +115,7 @@ func (r *reader) readDNSProvider(c content, kind state.DNSProviderKind) state.DN
 	return p
 }
 
-const maxTSIGKeyNameBytes = 253 // the limit for any DNS name
+const maxTSIGKeyNameBytes = 253 // a TSIG key's name has the length limit of any DNS name
 
 // readNameServer reads HOST or HOST:PORT, and returns HOST:PORT.
 func (r *reader) readNameServer(a *attribute) string {

@@ -14,7 +14,7 @@ const optionOffKeyword = "off"
 func (r *reader) readHairpinMode(a *attribute) state.Hairpin {
 	switch {
 	case a == nil:
-		return "" // the planner chooses the default
+		return "" // the attribute is absent, so package plan chooses the default hairpin mode
 	case r.boolOf(a, false):
 		return state.HairpinOn
 	}

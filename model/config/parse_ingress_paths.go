@@ -245,8 +245,7 @@ func (r *reader) readRedirectStatus(a *attribute) int {
 	return status
 }
 
-// readBodySize reads a size in bytes. It returns 0 if the value equals the keyword given as none, and the argument otherwise if the attribute is
-// absent.
+// readBodySize reads a size in bytes. The keyword passed as none yields 0, and an absent attribute yields the default passed as otherwise.
 func (r *reader) readBodySize(a *attribute, none string, otherwise int64) int64 {
 	text, ok := r.stringOf(a, "10MiB")
 	if !ok {

@@ -64,7 +64,7 @@ func (r *reader) readUpstreamProtocol(c content, out *state.IngressPath) {
 	switch {
 	case out.Upstream != "" && hasTLS != hadTLS:
 		r.rep.fail(c.has("protocol").nameAt, "Remove protocol.", "the protocol attribute contradicts the URL in upstream")
-	case given != nil && !(hasTLS && hasRequestDestination(c)): // require this attribute beside the backend, or a nested path with its own backend would silently lose the setting
+	case given != nil && !(hasTLS && hasRequestDestination(c)): // require upstream TLS attributes beside the backend, or a nested path with its own backend would silently lose them
 		r.rep.fail(given.nameAt, `Put this attribute beside an upstream with https://, or beside a service with protocol = "https".`, "%s needs a server with HTTPS", given.name)
 	case !hasTLS:
 		out.UpstreamTLS = nil

@@ -86,7 +86,7 @@ func (r *reader) readContainerSettings(d *serviceDecl, c content) {
 	}
 }
 
-// attributeUnlessContainer returns a, or nil for a container. It is for attributes that request something from the node only for a plain process.
+// attributeUnlessContainer returns a, or nil for a container, whose attributes user and capabilities are read by readContainerSettings.
 func (d *serviceDecl) attributeUnlessContainer(a *attribute) *attribute {
 	if d.isContainer {
 		return nil

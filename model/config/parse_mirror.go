@@ -15,13 +15,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// If a model has mirrored volumes, the parser adds a service for the replicated disk that stores them: see state.MirrorService.
+// mirrorDecl has the mirror attributes of a service's state block. From them the parser adds the replicated disk, state.MirrorService.
 
 type mirrorDecl struct {
 	at      hcl.Range
-	refused bool // the block explicitly says mirror = false
+	refused bool // the service's state block explicitly says mirror = false
 	strict  bool
-	free    int64 // mirror_free in bytes; 0 selects the default
+	free    int64 // the attribute mirror_free: bytes to keep free on the mirrored disk; 0 selects the default
 }
 
 // IsMirror reports whether the service is the mirrored disk that the parser adds to a model.

@@ -18,7 +18,7 @@ const (
 
 const (
 	maxNetworkNames  = 64  // most entries in one list of aliases or of allowed systems
-	maxDNSNameLength = 253 // RFC 1035
+	maxDNSNameLength = 253 // the limit of RFC 1035
 )
 
 // trackNetworkAttribute returns a, and records it if it is the model's first networking attribute, which older releases cannot parse.

@@ -21,7 +21,7 @@ func (p *parser) trackNodePathsAttribute(a *attribute) *attribute {
 	return a
 }
 
-// trackSidecarAttribute returns a, and records it if it is the model's first attribute that needs state.SidecarVersion.
+// trackSidecarAttribute returns a, and records it if it is the model's first attribute that needs all nodes at state.SidecarVersion.
 func (p *parser) trackSidecarAttribute(a *attribute) *attribute {
 	if a != nil && p.model.SidecarAttribute.Name == "" {
 		p.model.SidecarAttribute = Named{a.name, a.nameAt}

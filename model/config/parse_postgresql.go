@@ -37,7 +37,7 @@ func (p *parser) readPostgreSQLServer(d *serviceDecl, c content) {
 	if d.State.Strict = p.read.boolOf(c.has("strict"), false); d.State.Strict && d.State.Replicas == 0 && p.rep.count() == before {
 		p.rep.fail(c.has("strict").nameAt, "Add replicas = 1, or remove strict.", "service %q has strict, which makes commits wait for a replica, but has no replicas", d.Name)
 	}
-	if !d.hasCopies && d.State.Replicas > 0 { // keep a second copy, so that the WAL archive also survives the loss of the primary
+	if !d.hasCopies && d.State.Replicas > 0 { // store snapshots on two nodes, so that the WAL archive also survives the loss of the primary
 		d.State.Copies = 2
 	}
 	if a := c.has("instances"); a != nil {
@@ -146,7 +146,7 @@ func attachDatabaseToServer(rep *Reporter, d, server *serviceDecl) {
 			rep.fail(e.Range(), "Remove the setting.", "service %q runs in the server %q, which decides its setting %s", d.Name, server.Name, s)
 		}
 	}
-	if !d.hasCopies && server.State.Replicas > 0 { // keep a second copy, so that a restore of the database's dump can continue after a failover
+	if !d.hasCopies && server.State.Replicas > 0 { // store snapshots on two nodes, so that a restore of the database's dump can continue after a failover
 		d.State.Copies = 2
 	}
 	if !server.hasCopies {

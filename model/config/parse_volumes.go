@@ -22,7 +22,7 @@ import (
 
 const (
 	maxVolumesAndMounts = 100 // most volume and mount blocks per service
-	maxMountPathLength  = 240 // so that the path, prefixed with mountedFilesDir, still passes ValidFile
+	maxMountPathLength  = 240 // limited so that a mount path, prefixed with mountedFilesDir, still passes ValidFile
 	mountedFilesDir     = ".mounts"
 	mountSourceHint     = `Write source = "${package.NAME}/PATH". For a path of the node, use mounts in the run block.`
 )
@@ -107,7 +107,7 @@ func (p *parser) readMountSource(d *serviceDecl, a *attribute) (pkg, subpath str
 	text, _ := item{value: v, at: a.expr.Range()}.text(p.rep)
 	for _, used := range usedIn(references) {
 		if rest, ok := strings.CutPrefix(text+"/", state.PackagePlaceholder(used.name)+"/"); ok {
-			p.later(d, a, wantString) // this lookup also records that the service uses the package
+			p.later(d, a, wantString) // registering the expression for later evaluation also records that the service uses the package
 			return used.name, p.cleanSubpath(located{rest, a.expr.Range()})
 		}
 	}

@@ -20,7 +20,7 @@ func (p *parser) readInstancesPerNode(d *serviceDecl, a *attribute) {
 	if !ok {
 		return
 	}
-	d.PerNode, d.perNodeAt = 1, a.nameAt // set even if the value is invalid, to avoid a second error about self.index
+	d.PerNode, d.perNodeAt = 1, a.nameAt // PerNode is set even if the attribute's value is invalid, to avoid a second error about self.index
 	switch {
 	case !v.IsNull() && v.Type() == cty.Number:
 		if n, ok := p.read.inRange(v, a, 1, state.MaxPerNode); ok {

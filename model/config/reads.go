@@ -67,7 +67,7 @@ func (s *Service) findAttributeReferences() map[attributeReference]bool {
 }
 
 const (
-	maxReferenceNesting    = 16  // nesting of parentheses, locals and indexes around a reference
+	maxReferenceNesting    = 16  // deepest nesting of parentheses, locals and indexes around a reference
 	maxReferencePathLength = 5   // the longest reference is dep.ALIAS.all[N].ATTRIBUTE
 	computedKeyWildcard    = "*" // stands for a computed key or index in a reference
 )

@@ -32,7 +32,7 @@ type Alerting struct {
 	Now   time.Time
 	// Watching is the time since which this node has been checking for problems without interruption.
 	Watching time.Time
-	// Standby is how long this node waits for another node to send a notification first. If Standby is not 0, this node sends no reminders.
+	// Standby is how long this node waits for another node to send an alert notification first. If it is not 0, this node sends no reminders.
 	Standby time.Duration
 }
 
@@ -235,7 +235,7 @@ func MergeAlerts(own, other state.Alert) state.Alert {
 	}
 	for name, d := range rest.Deliveries {
 		if !rest.Firing() {
-			d = state.DeliveryOwed // the receiver was only notified of an earlier occurrence
+			d = state.DeliveryOwed // the receiver was only notified of an earlier occurrence of the problem, so notify it again
 		}
 		base = withDelivery(base, name, max(d, base.Deliveries[name]))
 	}

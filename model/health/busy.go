@@ -14,10 +14,10 @@ import (
 // Load classifies an instance by whether its health probe timed out, and whether it served clients meanwhile.
 type Load int
 
-// The values of Load.
+// The values of Load, which tell a busy instance from a stuck one.
 const (
-	InTime      Load = iota // the probe passed, or failed without waiting
-	Busy                    // the probe timed out, but the instance serves clients
+	InTime      Load = iota // the health probe passed, or failed before its timeout
+	Busy                    // the health probe timed out, but the instance serves clients
 	Stuck                   // the probe timed out, and there is no sign that the instance serves clients
 	LoadUnknown             // the probe timed out, and an ingress node has not reported its requests
 )
@@ -48,17 +48,17 @@ type Clients struct {
 	Shared bool
 }
 
-// JudgeTimeout says whether an instance whose probe has timed out is busy.
+// JudgeTimeout says whether an instance whose health probe has timed out is busy with clients, or stuck.
 func JudgeTimeout(r state.Instance, c Clients) Load {
 	own := c.Own[0].Plus(c.Own[1])
 	all := c.All[0].Plus(c.All[1])
-	own.Unanswered = all.Unanswered // a request that is still waiting is not attributed to any node
+	own.Unanswered = all.Unanswered // a request that is still waiting is not attributed to any node, so use the whole service's count
 	pagesHang := all.HungPages > 0 && all.Pages == 0 || own.hungRequests() >= minFailedRequests+own.countFastResponses()/maxWaitingPerLateResponse
 	completes := c.Own[0].countDynamicResponses() > 0 || own.Slow+own.Polls > 0
 	wasSlow, _ := c.All[2].isSlow()
 	inheritsCrowd := r.Trial && wasSlow && c.All[2].delayedRequests() >= minFailedRequests
 	switch {
-	case inheritsCrowd: // the previous version was already slow
+	case inheritsCrowd: // during an update's trial, do not blame the new version if the previous version was already slow
 		return Busy
 	case c.Shared:
 		return Stuck

@@ -40,7 +40,7 @@ func (e *problemChecker) assignRootCauses() {
 		return p
 	}
 	for i := range e.problems {
-		if p, cause := &e.problems[i], q.causeOf(e.problems[i]); cause != nil && root(cause) != p { // avoid a cycle: services may depend on each other
+		if p, cause := &e.problems[i], q.causeOf(e.problems[i]); cause != nil && root(cause) != p { // avoid a cycle of causes: services may depend on each other
 			direct[p] = cause
 		}
 	}

@@ -10,7 +10,7 @@ import (
 // beginnings, and each node ends the problems that it began, so a change of leader leaves none open.
 type OpenProblems map[string]state.Alert
 
-// maxOpenProblems keeps a large outage from displacing all other events.
+// maxOpenProblems limits the problems that get "began" events, so that a large outage does not displace all other events.
 const maxOpenProblems = 200
 
 // After returns the open problems after one more check, and the problems that began and ended. present lists the current problems, from AlertsOf.

@@ -32,14 +32,14 @@ type Filling struct {
 // After returns f updated with one more measurement of the disk. The disk counts as full when only reserve bytes are free.
 func (f Filling) After(now time.Time, size, free, reserve int64) Filling {
 	switch age := now.Sub(f.since); {
-	case age < 0 || age > 2*day: // the first measurement, or the machine was suspended
+	case age < 0 || age > 2*day: // restart the history: this is the first measurement, the clock was set back, or the machine was suspended
 		f.dailyMinimums, f.todaysMinimum, f.since = nil, free, now
 	case age >= day:
 		f.dailyMinimums, f.todaysMinimum, f.since = append(slices.Clone(f.dailyMinimums[max(0, len(f.dailyMinimums)-maxTrendDays+1):]), f.todaysMinimum), free, now
 	default:
 		f.todaysMinimum = min(f.todaysMinimum, free)
 	}
-	// Update the text only after a large change: each new text costs a raft log entry, and the problem would flap near a threshold.
+	// Update the disk's forecast only after a large change: each new text costs a raft log entry, and the problem would flap near a threshold.
 	if moved := max(free-f.freeAtOutlook, f.freeAtOutlook-free) > min(size, 10*ampleFreeDiskBytes)/100; f.outlook == "" || moved || f.since.Equal(now) {
 		f.outlook, f.freeAtOutlook = f.describeDiskOutlook(size, free, reserve), free
 	}

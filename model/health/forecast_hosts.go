@@ -33,7 +33,7 @@ func ForecastHosts(s, then *state.State, p plan.Plan) (warnings []string) {
 
 // forecastBackendLoss returns a warning about the first URL path of the host that would lose all its backend services, or "".
 func forecastBackendLoss(s, then *state.State, p plan.Plan, in state.Ingress, host string) string {
-	for _, path := range slices.Backward(in.Paths) { // the shortest prefix first
+	for _, path := range slices.Backward(in.Paths) { // go through the ingress's paths from the shortest prefix to the longest
 		now := slices.IndexFunc(path.Backends, func(b state.IngressBackend) bool {
 			return hasLiveInstanceAfterPlan(s, plan.Plan{System: p.System}, b.Service)
 		})

@@ -52,7 +52,7 @@ type Problem struct {
 	Service  string
 	Node     string    // the node's name, not its id
 	Subject  string    // distinguishes problems with the same code, such as the name of a backup remote
-	Since    time.Time // zero if unknown
+	Since    time.Time // when the problem began; zero if unknown
 	Message  string
 	Hint     string // a command to run next, without --system, which package hint adds
 	// HintSystem is the system to which Hint applies if the problem concerns the whole cluster. Only users who may see that system are shown its
@@ -67,18 +67,18 @@ type Problem struct {
 // Observations is the input of Problems that is not in the replicated State: what this node has measured or been told by other nodes.
 type Observations struct {
 	Now    time.Time
-	Self   string // node id
-	Leader string // node id, or empty if there is no leader
+	Self   string // id of the observing node
+	Leader string // id of the leader node, or empty if there is no leader
 	// LeaderHeard is when this node last heard from a leader, if it has none now. It is zero if unknown.
 	LeaderHeard time.Time
-	Voters      []string            // node ids; nil if unknown
-	Nodes       map[string]Node     // by node id
-	Instances   map[string]Instance // by instance key; no entry if the instance's node has not reported it
-	// Systems maps each system to check to its desired instance counts, as returned by WantedBy.
+	Voters      []string            // ids of the nodes that vote in Raft; nil if unknown
+	Nodes       map[string]Node     // what is known about each member, by node id
+	Instances   map[string]Instance // the nodes' reports, by instance key; no entry if the instance's node has not reported it
+	// Systems has the desired instance counts (from WantedBy) of each system that is to be checked for problems.
 	Systems map[string]Wanted
 	// Unanswered has the reasons why nodes cannot open shared ports, by the port's reservation key and then by node name.
 	Unanswered map[string]map[string]string
-	// Unheard has the ids of the nodes that were asked and did not answer.
+	// Unheard has the ids of the nodes that were asked for their status and did not answer.
 	Unheard map[string]bool
 	// Listeners has the status of each node's HTTPS API listener, by node id.
 	Listeners map[string]Listener
@@ -151,7 +151,7 @@ func Problems(s *state.State, seen Observations) []Problem {
 	}
 	slices.SortFunc(e.problems, compareProblems)
 	e.assignRootCauses()
-	slices.SortFunc(e.problems, compareProblems) // assignRootCauses may have raised the severity of a cause
+	slices.SortFunc(e.problems, compareProblems) // sort again, because assignRootCauses may have raised the severity of a cause
 	return e.problems
 }
 

@@ -57,7 +57,7 @@ func Hidden(s *state.State, seen Observations, present []state.Alert) func(state
 			return false
 		case Code(a.Code) == ClockOffset && id == seen.Self: // a node with a wrong clock sees the other nodes' clocks as wrong
 			return clocksDiffer
-		case Code(a.Code) == HostUnreachable: // this problem is derived from State, so a silent node cannot hide it
+		case Code(a.Code) == HostUnreachable: // HostUnreachable is derived from the replicated State, so a node that does not answer cannot hide it
 			return false
 		case Code(a.Code) == PortClosed && seen.Visits.Doors.InDoubt(), Code(a.Code) == RedirectLoop && seen.Visits.Loops.InDoubt():
 			return true
@@ -70,7 +70,7 @@ func Hidden(s *state.State, seen Observations, present []state.Alert) func(state
 			if member {
 				return !r.Obsolete && r.Node == id && silent(id)
 			}
-			return !s.Nodes.At(r.Node).Down && silent(r.Node) // an instance on a silent node that is not down counts as serving
+			return !s.Nodes.At(r.Node).Down && silent(r.Node) // an instance counts as serving while its node does not answer but is not marked down, so its problem may be hidden
 		})
 	}
 }

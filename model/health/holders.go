@@ -151,10 +151,10 @@ func (e *problemChecker) isSnapshotCopyOverdue(r *state.Instance, newest state.S
 	}
 	if wasKept := safe.Generation > 0; wasKept && newest.Generation-safe.Generation >= missedCopiesThreshold {
 		since = safe.At
-	} else if !wasKept && newest.Kind() == state.SnapshotRoutine { // earlier snapshots of this WAL chain were deleted
+	} else if !wasKept && newest.Kind() == state.SnapshotRoutine { // the earlier snapshots of this chain (base backup plus WAL) were deleted, so count from the chain's start
 		since = newest.Archive.From
 	}
-	in, _ := e.s.Intent(r.System, e.s.Systems.At(r.System).Intent) // the latest deployment may have raised the number of copies
+	in, _ := e.s.Intent(r.System, e.s.Systems.At(r.System).Intent) // also count from the latest deployment, which may have raised the number of copies
 	patience := snapshotCopyGracePeriod + time.Duration(newest.Size/minCopyBytesPerSecond)*time.Second
 	return min(e.seen.Now.Sub(since), e.seen.Now.Sub(in.At)) > patience
 }

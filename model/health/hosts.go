@@ -17,7 +17,7 @@ func (e *problemChecker) stateAsClientsSee() *state.State {
 	var differing []string
 	for id, n := range e.s.Nodes.Refs("") {
 		gone := n.Down
-		if e.seen.Leader == "" { // without a leader, n.Down is out of date
+		if e.seen.Leader == "" { // without a leader nobody updates n.Down, so use what this node observes
 			gone = n.Left || n.Removed || e.seen.Nodes[id].Silent
 		}
 		if (gone && !e.seen.Proxies[id].Alone) != n.Down {

@@ -21,7 +21,7 @@ func isNearExpiry(notBefore, notAfter, now time.Time) bool {
 // Listener is a node's report about the HTTPS listener of its API.
 type Listener struct {
 	Serving bool   `json:"serving"`
-	Fault   string `json:"fault,omitempty"` // why the listener does not serve, or still uses an old certificate
+	Fault   string `json:"fault,omitempty"` // why the HTTPS listener does not serve, or still uses an old certificate
 	// NotBefore and NotAfter are the validity period of the certificate in use.
 	NotBefore time.Time `json:"not_before,omitzero"`
 	NotAfter  time.Time `json:"not_after,omitzero"`

@@ -21,7 +21,7 @@ type Mirror struct {
 	Size    int64  `json:"size"`
 	Used    int64  `json:"used"`
 	Free    int64  `json:"free"`
-	Cramped string `json:"cramped,omitempty"` // why the disk cannot grow, although it needs to
+	Cramped string `json:"cramped,omitempty"` // why the mirrored disk cannot grow, although it needs to
 	Held    bool   `json:"held,omitempty"`    // writes are blocked, waiting for the replica
 	// Unchanged is how long neither Held nor the replica's Lag has changed.
 	Unchanged time.Duration `json:"unchanged,omitempty"`
@@ -32,7 +32,7 @@ type Mirror struct {
 // Comparison is the progress of the check that a mirror's two copies are identical.
 type Comparison struct {
 	Done    int64  `json:"done"`              // bytes compared so far
-	Failure string `json:"failure,omitempty"` // why the comparison makes no progress
+	Failure string `json:"failure,omitempty"` // why the comparison of the mirror's two copies makes no progress
 }
 
 // PercentCopied returns the percentage of the mirrored disk that has been copied to the replica. It is 100 only if copying is complete.

@@ -16,7 +16,7 @@ const maxClockOffset = 5 * time.Second
 
 const (
 	membersHint = "isonomia members"
-	doctorHint  = "isonomia doctor" // doctor can tell a stopped agent from a blocked network
+	doctorHint  = "isonomia doctor" // the doctor command can tell a stopped agent from a blocked network
 )
 
 // Quorum counts the raft voters, and how many of them are up. Standbys do not count, because promoting one to a voter needs a quorum.
@@ -105,7 +105,7 @@ func (e *problemChecker) checkLiveNode(n state.Node, seen Node) {
 	}
 	if seen.Sick != "" {
 		p := Problem{Code: NodeSick, Node: n.Name, Message: n.Name + " accepts no new services or snapshots: " + seen.Sick, Hint: membersHint}
-		if n.Sick = seen.Sick; n.HasBrokenDisk() || strings.HasPrefix(n.Sick, state.SickFull) { // critical, unlike a slow disk, which may recover by itself
+		if n.Sick = seen.Sick; n.HasBrokenDisk() || strings.HasPrefix(n.Sick, state.SickFull) { // a full or broken disk is critical, unlike a slow disk, which may recover by itself
 			p.Severity = Critical
 		}
 		e.addProblem(p)

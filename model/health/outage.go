@@ -21,7 +21,7 @@ func OutageOf(s *state.State, system string, problems []Problem) (o Outage) {
 		return o
 	}
 	for _, p := range problems {
-		unsure := p.Cause != nil && p.Cause.Code == NodeUnreachable // it may be this node that is disconnected, not the other
+		unsure := p.Cause != nil && p.Cause.Code == NodeUnreachable // the observing node may be the one that is disconnected, so a problem caused by an unreachable node is no outage
 		if p.System != system || p.Severity != Critical || unsure {
 			continue
 		}

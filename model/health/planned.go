@@ -22,7 +22,7 @@ func (e *problemChecker) isRepairGeneration(system string, number uint64) bool {
 		e.repairing = map[generationID]bool{}
 	}
 	id := generationID{system, number}
-	if _, known := e.repairing[id]; !known { // cached, because it is called for every instance
+	if _, known := e.repairing[id]; !known { // cache the result, because it is needed for every instance
 		e.repairing[id] = len(g.Gone) == 0 || slices.ContainsFunc(g.Gone, e.wasInstanceLost)
 	}
 	return e.repairing[id]
@@ -33,7 +33,7 @@ func (e *problemChecker) wasInstanceLost(key string) bool {
 	old := e.s.Specs.At(key)
 	n := e.s.Nodes.At(old.Node)
 	succeeds := func(r state.Instance) bool { return !r.Obsolete && r.Node == old.Node }
-	if n.Left && !n.Removed { // a node is drained before it leaves
+	if n.Left && !n.Removed { // a node is drained before it leaves the cluster, so its instances were moved, not lost
 		return false
 	}
 	return n.Down || !n.Draining && !slices.ContainsFunc(e.s.ServiceInstances(old.System, old.Service), succeeds)

@@ -29,10 +29,10 @@ func (p Port) String() string {
 
 // Ports lists the ports on which a container listens, and those that its model and image declare. Nodes send this type to each other.
 type Ports struct {
-	Open     []Port `json:"open,omitempty"`     // listening, and reachable from outside the container
-	Loopback []Port `json:"loopback,omitempty"` // listening on the loopback address only
-	Declared []int  `json:"declared,omitempty"` // declared in the model
-	Exposed  []int  `json:"exposed,omitempty"`  // exposed by the image
+	Open     []Port `json:"open,omitempty"`     // ports that listen, and are reachable from outside the container
+	Loopback []Port `json:"loopback,omitempty"` // ports that listen on the loopback address only
+	Declared []int  `json:"declared,omitempty"` // ports that the model declares
+	Exposed  []int  `json:"exposed,omitempty"`  // ports that the image exposes
 }
 
 func (p Ports) modelDeclaresPort(number int) bool { return slices.Contains(p.Declared, number) }
@@ -83,7 +83,7 @@ func (p Ports) ServesAs(before Ports) bool {
 	return len(p.expectedPorts(before)) > 0 && len(p.missingPorts(before)) == 0 && !lacksNew
 }
 
-// PortVerdict is the result of checking a container's ports. Its Patience is counted from the start of the program.
+// PortVerdict is the result of checking a container's ports. Its timeout (Patience) is counted from the start of the program.
 type PortVerdict struct {
 	Verdict
 	Extends bool // the timeout is extended while the program is working on its data
@@ -142,15 +142,15 @@ func (p Ports) describeClosedPorts(closed []Port, comparison string) string {
 // PortRule says how the ports that a new instance has not opened affect its start.
 type PortRule int
 
-// The values of PortRule.
+// The values of PortRule: whether ports that a new instance has not opened are ignored, awaited, reported or required.
 const (
 	PortsIgnored  PortRule = iota
 	PortsAwaited           // for a restart or move: wait for the ports while the old instance still serves
-	PortsReported          // a closed port is a warning
-	PortsRequired          // a closed port may fail the deployment
+	PortsReported          // a port that the new instance has not opened causes a warning
+	PortsRequired          // a port that the new instance has not opened may fail the deployment
 )
 
-// PortRuleOf returns the PortRule for an instance. Closed ports never block a rollback or recovery, because those end an emergency.
+// PortRuleOf returns the PortRule for an instance. Unopened ports never block a rollback or recovery, because those end an emergency.
 func PortRuleOf(s *state.State, r state.Instance) PortRule {
 	if c := r.Spec.Launch.Container; !c.Enabled || c.SharesNetwork() || r.Update == nil || r.Update.NoCompare || r.Obsolete || r.IsJob() {
 		return PortsIgnored

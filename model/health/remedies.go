@@ -19,7 +19,7 @@ import (
 // RemedyAction is the kind of a Remedy.
 type RemedyAction string
 
-// The values of RemedyAction.
+// The values of RemedyAction: the ways to bring back services whose node is down.
 const (
 	RemedyTakeOver  RemedyAction = "take_over"  // a user must let the services continue from a snapshot or replica
 	RemedyWait      RemedyAction = "wait"       // the cluster will fail the services over automatically
@@ -30,7 +30,7 @@ const (
 // Remedy tells the user how to bring back services of one system that are waiting for nodes that are down.
 type Remedy struct {
 	Action   RemedyAction
-	Services []string // for a take-over, the services that its requests must name
+	Services []string // the waiting services; for a take-over (failover), those that the restore requests must name
 	Nodes    []string // names of the nodes that are down
 	Message  string
 	Hint     string // a command, as in Problem; empty if no command helps
@@ -60,7 +60,7 @@ func Remedies(parse config.Parser, s *state.State, system string, now time.Time)
 	if len(movable) > 0 {
 		remedies = append(remedies, takeOverRemedy(movable, len(movable) == len(stores)))
 	}
-	if len(refused) > 0 { // services that merely depend on this data need no advice of their own
+	if len(refused) > 0 { // services that merely depend on data whose take-over is refused need no advice of their own
 		return append(remedies, remediesForRefusedTakeOvers(refused)...)
 	}
 	immovable := slices.DeleteFunc(waiting, func(w waitingService) bool { return elsewhere[w.service] })
@@ -147,7 +147,7 @@ func planDataTakeOver(s *state.State, r state.Instance, now time.Time) dataOnDow
 	request := reconcile.RestoreRequest{System: r.System, Service: r.Service, TakeOver: true}
 	var err error
 	store.plan, err = reconcile.PlanRestore(s, request)
-	if lagging := liveReplicaNode(s, r); err != nil && lagging != "" { // a real take-over would ask the replica's node, and offer its lagging replica
+	if lagging := liveReplicaNode(s, r); err != nil && lagging != "" { // a real take-over (failover) would ask the replica's node, and offer to promote the lagging replica
 		store.plan, err = reconcile.PlanRestore(s.WithNominee(r.CustodyKey(), lagging), request)
 	}
 	store.refusal, _ = errors.AsType[*reconcile.Refusal](err)
@@ -315,7 +315,7 @@ func (e *problemChecker) remedyHint(r state.Instance) string {
 			return cmp.Or(remedy.Hint, membersHint)
 		}
 	}
-	if len(remedies) == 1 && slices.Contains(remedies[0].Nodes, e.s.NodeName(r.Node)) { // the service is waiting for data that the first suggested remedy brings back
+	if len(remedies) == 1 && slices.Contains(remedies[0].Nodes, e.s.NodeName(r.Node)) { // the service is waiting for data that the system's only remedy brings back
 		return cmp.Or(remedies[0].Hint, membersHint)
 	}
 	return membersHint

@@ -102,7 +102,7 @@ func (e *problemChecker) overloadAdvice(p Problem, t Tally) string {
 	switch {
 	case t.SlowUploads > 0 && unbuffered:
 		return "; slow uploads keep the service busy: set buffer_uploads in its ingress"
-	case e.hasCPUHogNeighbour(p): // no advice here: the overloaded node's problem has it
+	case e.hasCPUHogNeighbour(p): // give no advice if another workload uses up the CPU: the overloaded node's own problem has the advice
 	case t.Slow > 0 && unbounded:
 		return "; if requests queue up inside the service, set max_requests in its ingress to twice the number of requests that the service can handle at the same time; " +
 			"if the requests are meant to wait (long polling), give their path an idle_timeout of 10m"
@@ -140,7 +140,7 @@ func (t Tally) isSlow() (bad, known bool) {
 type badPeriodStreak struct {
 	Tally
 	periods int
-	age     time.Duration // time since the streak began
+	age     time.Duration // time since the streak of bad periods began
 	silence time.Duration // time since the last bad period
 }
 

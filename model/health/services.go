@@ -100,8 +100,8 @@ type shortfall struct {
 	why      string
 	since    time.Time
 	hint     string
-	waiting  bool // the instance is only waiting for something else
-	expected bool // it was requested recently, so its absence is not a problem yet
+	waiting  bool // the instance is only waiting for a node, its data or another service
+	expected bool // the instance or replica was requested recently, so its absence is not a problem yet
 
 	node  string   // id of the node that has the instance, or had it last; "" if unknown
 	needs []string // the services that the instance depends on

@@ -14,7 +14,7 @@ import (
 // Resource names something that an overloaded node can be short of. It is the Subject of a NodeStarved problem.
 type Resource string
 
-// The values of Resource.
+// The values of Resource: what an overloaded node can be short of.
 const (
 	Memory    Resource = "memory"
 	Processor Resource = "processor"
@@ -28,7 +28,7 @@ type HeardPressure struct {
 }
 
 const (
-	// Stalls become a problem after minShortageDuration. A CPU shortage becomes a warning after cpuHogWarningAfter, even if nothing has failed yet.
+	// A resource shortage is a problem after minShortageDuration. A CPU shortage is a warning after cpuHogWarningAfter, even if nothing has failed.
 	minShortageDuration = 40 * time.Second
 	cpuHogWarningAfter  = 2 * time.Minute
 	// oomKillReportDuration is how long an out-of-memory kill is reported as a problem. It is long enough for an alert to fire.
@@ -40,7 +40,7 @@ const (
 
 	// Thresholds for the fraction of time that tasks are stalled, from which a node counts as overloaded.
 	memoryStallThreshold    = 0.1
-	cpuOrDiskStallThreshold = 0.5 // the same threshold applies to CPU and disk
+	cpuOrDiskStallThreshold = 0.5
 	cpuStealThreshold       = 0.3
 
 	topHint = "isonomia top --since 1h"
@@ -174,7 +174,7 @@ func (e *problemChecker) checkMemoryLimits(n state.Node, heard HeardPressure) {
 
 // describeLargestCPUConsumer returns a message suffix that names the largest CPU consumer on the nodes of p's service and its dependencies, or "".
 func (e *problemChecker) describeLargestCPUConsumer(p Problem) (text string) {
-	most := 0.25 // as a fraction of the machine's CPU; with less in use, the service must be waiting for something else
+	most := 0.25 // the lowest CPU use that is reported, as a fraction of up to two cores; with less, the service must be waiting for something else
 	for _, id := range e.nodesOfServiceAndDependencies(p) {
 		heard := e.seen.Pressures[id]
 		c := heard.largestConsumer(Processor)

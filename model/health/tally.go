@@ -17,8 +17,8 @@ type Tally struct {
 	Refused int `json:"refused,omitempty"`
 	// A successful request is counted in at most one of Files, Slow and Polls.
 	Files int `json:"files,omitempty"` // static files, such as images and scripts, that were served promptly
-	Slow  int `json:"slow,omitempty"`  // answered later than SlowAfter
-	Polls int `json:"polls,omitempty"` // answered later than HangsAfter, and not a web page: probably long polls
+	Slow  int `json:"slow,omitempty"`  // requests that were answered later than SlowAfter
+	Polls int `json:"polls,omitempty"` // requests that were answered later than HangsAfter, and not for a web page: probably long polls
 	// Pages counts web pages that a browser opened, which are never long polls. HungPages are counted in Unanswered, and not in Pages.
 	Pages     int `json:"pages,omitempty"`
 	HungPages int `json:"hung_pages,omitempty"`
@@ -39,8 +39,8 @@ const SlowAfter = 2 * time.Second
 
 // TallyQuery asks the proxies for their recent request counts. It uses ages instead of timestamps, because the nodes' clocks may differ.
 type TallyQuery struct {
-	System   string `json:"system,omitempty"`   // empty for all systems
-	Service  string `json:"service,omitempty"`  // empty for all services
+	System   string `json:"system,omitempty"`   // the system whose requests are counted; empty for all systems
+	Service  string `json:"service,omitempty"`  // the service whose requests are counted; empty for all services
 	Upstream string `json:"upstream,omitempty"` // count only requests sent to the node with this id; empty for all requests
 	// Ages divides the past into periods, in ascending order. The answer has one Tally for each period.
 	Ages []time.Duration `json:"ages"`
@@ -117,7 +117,7 @@ func (t Tally) delayedRequests() int {
 }
 
 const (
-	minFailedRequests = 5   // fewer failed requests are not significant
+	minFailedRequests = 5   // with fewer failed requests than this, a service does not count as failing
 	failingErrorRate  = 0.1 // fraction of failed requests, above the usual one, from which a service counts as failing
 	outageErrorRate   = 0.5
 	// maxWaitingPerLateResponse is how many unanswered requests are tolerated per late answer. Long polls cause about one, because each waits and is then

@@ -57,7 +57,7 @@ func Predecessor(s *state.State, r state.Instance) (old state.Instance, found bo
 // Reception classifies an instance's response to a test request (a visit). Nodes send these values to each other.
 type Reception string
 
-// The values of Reception.
+// The values of Reception: how an instance responded to a test request.
 const (
 	NotAsked    Reception = ""
 	Served      Reception = "served"

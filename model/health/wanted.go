@@ -30,7 +30,7 @@ func WantedBy(parse config.Parser, s *state.State, system string) Wanted {
 	in, _ := s.Intent(system, sys.Intent)
 	m, diags := plan.StoredModel(parse, s, in)
 	if diags.HasErrors() {
-		return Wanted{} // a repair also needs the model, so it cannot have dropped instances, and State still has them all
+		return Wanted{} // an automatic repair also needs the model, so none can have dropped instances, and State still has them all
 	}
 	w := Wanted{instances: map[string]int{}, needs: map[string][]string{}, equipment: plan.EquipmentForFailover(m, in.Excluded)}
 	if g, _ := s.Generation(system, sys.Generation); g.Kind == state.KindDeploy {

@@ -87,7 +87,7 @@ func parseTag(tag string) (v tagVersion, ok bool) {
 		number, _ := strconv.Atoi(digits) // cannot fail, because the pattern allows at most nine digits
 		v.numbers = append(v.numbers, number)
 	}
-	const firstYear = 2000 // keeps dates and build numbers from being compared with version numbers
+	const firstYear = 2000 // tags that begin with a number this high are dates or build numbers, and are not compared with version numbers
 	v.shape = found[1] + strings.Repeat(".", len(v.numbers)) + found[3] + strconv.FormatBool(v.numbers[0] >= firstYear)
 	return v, true
 }

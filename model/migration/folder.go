@@ -56,14 +56,14 @@ type Omission struct {
 
 // File is an SQL file that may be executed.
 type File struct {
-	Migration        // Name is the path within the Folder; in the result of Pending, it is the name to record
+	Migration        // the migration's Name is its path within the Folder; in the result of Pending, it is the name to record in the database
 	Path      string // path within the package
 
 	kind      fileKind
 	key       string // orders the files for execution; see executionSortKey
 	hasDown   bool
 	variables bool
-	err       error // reported only if the file has to be executed
+	err       error // why the file is unusable; reported only if the file has to be executed
 }
 
 // isFoundByOldRelease reports whether release 85000fe would have found the file: a *.sql file directly in the root or in migrations/.
@@ -73,7 +73,7 @@ func isFoundByOldRelease(name string) bool {
 
 // Package has the files of a database service's package, and their SQL dialect.
 type Package struct {
-	Files   fs.FS // nil if the service has no package
+	Files   fs.FS // the package's files; nil if the service has no package
 	Dialect Dialect
 }
 
@@ -83,7 +83,7 @@ type Folder struct {
 	dir     string
 	layout  int
 	skipped []string
-	files   []File // in execution order
+	files   []File // the SQL files that may run, in execution order
 	omitted []Omission
 }
 
@@ -119,7 +119,7 @@ func (p Package) migrationsDir() string {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return Dir // ignore the error here, because reading this directory later reports it
 	}
-	for _, e := range slices.Backward(entries) { // backwards, so that a lower-case name wins
+	for _, e := range slices.Backward(entries) { // search the sorted entries backwards, so that the lower-case name "migrations" wins
 		if strings.EqualFold(e.Name(), Dir) && p.isDir(".", e) {
 			return e.Name()
 		}

@@ -116,7 +116,7 @@ func (p Package) Guess(now, rules state.Schema) (Forecast, error) {
 			out.Run[i].Notes = append(r.Notes, "unless the database's migration history shows that the file has already run or is to be skipped")
 		}
 	}
-	if out.Schema.Count > 0 { // the counts of two different histories cannot be compared, so the database decides
+	if out.Schema.Count > 0 { // the migration counts of two different histories cannot be compared, so never lower the count; the database checks for conflicts
 		out.Schema.Count = max(out.Schema.Count, now.Count)
 	}
 	out.Schema.Skipped = rules.Skipped
@@ -137,7 +137,7 @@ func (f *Folder) schemaAfterRun(s state.Schema, run []File, lacks int) state.Sch
 			s = after(s, file.Migration)
 		}
 	}
-	if s.Layout = PlainLayout; s.Count+len(f.files)+len(f.omitted) > 0 { // a package without migrations needs no schema record, and keeps the default file layout
+	if s.Layout = PlainLayout; s.Count+len(f.files)+len(f.omitted) > 0 { // record the file layout only if there are migrations; a package without any needs no schema record
 		s.Layout = f.layout
 	}
 	return s

@@ -12,7 +12,7 @@ import (
 type fileKind int
 
 const (
-	kindVersioned      fileKind = iota // executed once
+	kindVersioned      fileKind = iota // an ordinary migration, which is executed once
 	kindFlywayBaseline                 // Flyway's B prefix: replaces all versions up to its own, if none has been applied
 	kindRepeatable                     // Flyway's R prefix: executed after the others, whenever it has changed
 	kindFlywayCallback                 // executed at a Flyway event, such as beforeMigrate

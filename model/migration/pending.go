@@ -17,7 +17,7 @@ type migrationHistory struct {
 	runs     map[string]int    // number of runs, by migrationID
 	once     []Done            // the applied versioned migrations and baselines
 	last     string            // the highest executionSortKey among the applied migrations and baselines
-	baseline string            // the highest version of a baseline
+	baseline string            // the highest version among the applied Flyway baselines
 }
 
 func newMigrationHistory(done []Done) migrationHistory {

@@ -8,9 +8,9 @@ import (
 // sqlScript is the SQL of a file as it is sent to the server. Line numbers are preserved, so that the server's errors match the file.
 type sqlScript struct {
 	text               string
-	outsideTransaction bool // must run outside a transaction; see Migration.Alone
-	hasDown            bool // a down section was removed
-	variables          bool // the file uses variables that goose would substitute
+	outsideTransaction bool // the script must run outside a transaction; see Migration.Alone
+	hasDown            bool // a down (undo) section was removed from the text
+	variables          bool // the file uses variables that the migration tool goose would substitute
 }
 
 // parseToolAnnotation returns the lower-case words of a directive comment for goose, dbmate, sql-migrate or sqlx, or nil for other lines.
@@ -122,7 +122,7 @@ func (d Dialect) adaptToTransaction(s sqlScript) sqlScript {
 	}
 	switch {
 	case s.outsideTransaction || controls == 0 || inherits:
-	case controls == 1 && plain: // a syntax error may hide the COMMIT, so let the server report that error
+	case controls == 1 && plain: // the file has a BEGIN but no COMMIT; a syntax error may hide the COMMIT, so let the server report that error
 		s.text = s.text[:first.start] + lines(first) + s.text[first.end:]
 	case open:
 	case controls == 2 && plain && last.startsWithAny("COMMIT", "END"):

@@ -8,7 +8,7 @@ import (
 // Dialect is the SQL dialect of a database server. Its value is the service's type.
 type Dialect string
 
-// Values of Dialect.
+// Values of Dialect, the supported kinds of SQL.
 const (
 	SQLite     Dialect = "sqlite-database"
 	PostgreSQL Dialect = "postgresql-database"
@@ -130,7 +130,7 @@ func quotedTextLength(s string, backslashes bool) int {
 }
 
 type sqlStatement struct {
-	head       string // the first tokens in upper case, each followed by a space
+	head       string // the statement's first tokens in upper case, each followed by a space
 	start, end int
 }
 

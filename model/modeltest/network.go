@@ -14,7 +14,7 @@ service "server" {
 }
 `
 
-// Redirect makes the named test nodes report that they support redirecting connections to virtual addresses, and firewalling closed ports.
+// Redirect makes the named test nodes report that they can redirect connections to virtual addresses, and firewall cluster-only ports.
 func (c *Cluster) Redirect(names ...string) {
 	c.t.Helper()
 	c.Announce(state.AttrNetwork, "yes", names...)

@@ -54,7 +54,7 @@ func (c *composer) addConnectionOutputs(s *config.Service, alias string, d confi
 		}
 		parts := connectionOutputs(s.Name, target.Type, d, c.settings(target, node))
 		d.Outputs[o.Name] = parts[o.Name]
-		if o.Name == types.LoginPassword { // Without a password the user stays PostgreSQL's administrator, as in earlier releases.
+		if o.Name == types.LoginPassword { // A client that does not read the password output keeps PostgreSQL's administrator as its user, as in earlier releases.
 			d.Outputs[types.LoginUser] = parts[types.LoginUser]
 		}
 	}

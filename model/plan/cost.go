@@ -18,21 +18,21 @@ import (
 // Downtime classifies a service's outage by the event that ends it. A greater value is worse.
 type Downtime int
 
-// Values of Downtime.
+// Values of Downtime, from no outage to the longest one.
 const (
 	NoDowntime      Downtime = iota
-	UntilSpare               // until the service starts on another node, or its database server drops a failed replica
-	UntilPromotion           // until a replica becomes the primary
-	UntilNewReplica          // until there is a new replica, without which a strict server commits nothing
-	UntilTakeOver            // until another node continues from a snapshot
-	UntilOperator            // until an operator restarts the service from a copy
-	UntilReturn              // until the failed node comes back
+	UntilSpare               // down until the service starts on another node, or its database server drops a failed replica
+	UntilPromotion           // down until a replica becomes the primary
+	UntilNewReplica          // down until there is a new replica, without which a strict server commits nothing
+	UntilTakeOver            // down until another node continues from a snapshot
+	UntilOperator            // down until an operator restarts the service from a copy of its data
+	UntilReturn              // down until the failed node comes back
 )
 
 // DataLoss says how much of a service's data a node failure destroys. A greater value is worse.
 type DataLoss int
 
-// Values of DataLoss.
+// Values of DataLoss, from no loss to the loss of all data.
 const (
 	LosesNothing DataLoss = iota
 	LosesWrites           // the writes since the last snapshot are lost
@@ -51,7 +51,7 @@ type Fate struct {
 	Stranded bool          // no other node could run the service
 
 	Loss DataLoss
-	Path string // the host path, if the lost data is in one
+	Path string // the host path (a mounted directory of the node), if the lost data is in one
 	// These fields describe the snapshot that survives if only recent writes are lost. A snapshot that is only planned has no CopyAt, and its
 	// interval as Age.
 	CopyAt   time.Time
@@ -141,7 +141,7 @@ func (x *Stakes) simulateFailure(dead ...string) *failureScenario {
 
 func (x *Stakes) outcomesIfNodesFail(dead []string) (all []Fate) {
 	d := x.simulateFailure(dead...)
-	done := map[*config.Service]bool{} // keyed by the first service of each group that is placed together
+	done := map[*config.Service]bool{} // the groups of colocated services that are already handled, keyed by each group's first service
 	for _, id := range dead {
 		affected := x.servicesByNode[id]
 		if !d.quorum {
@@ -295,8 +295,8 @@ func (d *failureScenario) predictTakeOver(s *config.Service, f *Fate) {
 		return
 	}
 	if !d.planned {
-		// Each volume or database is checked alone, because TakeOverOf would search the whole system each time. One that blocks the others has the
-		// worst outcome itself.
+		// Check each volume or database alone, because TakeOverOf would search the whole system each time. One that blocks the others' take-over has
+		// the worst outcome itself.
 		cmd, _, why := takeOverAlone(d.stateAfterFailure, d.in.custodyKeyOf(s), d.now)
 		if why != "" {
 			return

@@ -97,7 +97,7 @@ func countReproducedInstances(s *state.State, in state.Intent, m *config.Model, 
 		return 0
 	}
 	values := func(r state.InstanceSpec) string {
-		r.DependsOn = nil // these are instance keys, which differ between editions
+		r.DependsOn = nil // DependsOn contains instance keys, which differ between editions of the model language
 		return instanceID(r)
 	}
 	given := map[string]bool{}
@@ -154,7 +154,7 @@ func firstEditionEncoding(r state.InstanceSpec) []byte {
 		UID              int
 		Scopes           map[string]state.PortAssign
 		Timeline         string `json:",omitempty"`
-		Restarted        uint64 `json:",omitempty"` // set by later releases only
+		Restarted        uint64 `json:",omitempty"` // only releases after the first set Restarted
 	}
 	type instance struct {
 		Key, System, Service, Node, Container string
@@ -168,6 +168,6 @@ func firstEditionEncoding(r state.InstanceSpec) []byte {
 	if h := p.Health; h != nil {
 		old.Health = &health{h.HTTP, h.TCP, h.Command, h.Port, h.Interval, h.Timeout}
 	}
-	b, _ := json.Marshal(instance{"", r.System, r.Service, r.Node, r.Container, old, r.DependsOn, nil, r.Exclusive, r.Managed, r.Needs}) // plain data always encodes
+	b, _ := json.Marshal(instance{"", r.System, r.Service, r.Node, r.Container, old, r.DependsOn, nil, r.Exclusive, r.Managed, r.Needs}) // json.Marshal cannot fail for plain data
 	return b
 }

@@ -21,7 +21,7 @@ func PublicPorts(m Manifest) []state.Reservation {
 	return query.SortedValues(public)
 }
 
-// ExposureWarnings warns of ports that are public only by default although they have clients in the cluster, and of closed metrics ports that
+// ExposureWarnings warns of ports that are public only by default although they have clients in the cluster, and of cluster-only metrics ports that
 // Prometheus cannot reach.
 func ExposureWarnings(s *state.State, m *config.Model) (warnings []string) {
 	if s.Version < state.NetworkVersion {

@@ -56,7 +56,7 @@ func StartDeadline(spec state.Spec, h *state.HealthSpec) time.Duration {
 
 // How long a container may set up or migrate its data before its health check must pass.
 const (
-	firstSetupTimeout    = 2 * time.Minute // in a system's first deployment, where a wrong health check is more likely than a migration
+	firstSetupTimeout    = 2 * time.Minute // applies in a system's first deployment, where a wrong health check is more likely than a migration
 	dataMigrationTimeout = 30 * time.Minute
 )
 
@@ -104,7 +104,7 @@ func canChangePersistentData(s *state.State, r state.InstanceSpec) bool {
 // UnreadyAfter is how long a program runs without becoming ready before its node reports that: see model/state/unready.go.
 const UnreadyAfter = 30 * time.Second
 
-// ReportsUnreadyAt returns the age of r's program at which its node reports Unready; ok is false if no report is needed.
+// ReportsUnreadyAt returns how long r's program may run before its node reports it as not ready; ok is false if no report is needed.
 func ReportsUnreadyAt(s *state.State, r *state.Instance) (age time.Duration, ok bool) {
 	if !s.MayBeUnready(r) || r.IsUnready() {
 		return 0, false

@@ -41,7 +41,7 @@ func ImagesOf(parse config.Parser, s *state.State, in state.Intent) map[string]s
 // CompleteImages returns the images of a new deployment, completed with what earlier deployments recorded about the same packages. A client that
 // keeps a deployed image does not ask the registry, and so does not know the image's age.
 func CompleteImages(s *state.State, system string, packages map[string]string, given map[string]state.ImageVersion) map[string]state.ImageVersion {
-	known := map[string]state.ImageVersion{} // by the tree id of the image's package
+	known := map[string]state.ImageVersion{} // what earlier deployments recorded about each image, by the tree id of its package
 	for _, in := range s.Intents.Prefix(system + "/") {
 		for _, key := range state.SortedKeys(in.Source.Images) {
 			known[in.Packages[key]] = in.Source.Images[key]

@@ -13,7 +13,7 @@ func needsUpToDateKeeper(s *config.Service) bool {
 		return false
 	}
 	l := s.Run.Launch
-	l.Templates, l.Path = "", "" // the agent handles these, not the keeper
+	l.Templates, l.Path = "", "" // the agent handles templates and the path, not the keeper (process supervisor)
 	if l.Tmp == state.TmpShared {
 		l.Tmp = ""
 	}

@@ -152,5 +152,5 @@ func KeepsUnusedLayer(s *state.State, node, system, service string) bool {
 		return false
 	}
 	m, _ := StoredModel(config.ParseKnown, s, in)
-	return m != nil && m.Service(service) != nil // the service is waiting for a node
+	return m != nil && m.Service(service) != nil // keep the layer if the service is still in the model, and so is only waiting for a node
 }

@@ -12,11 +12,11 @@ import (
 // A plan rejects instances that exceed the limits of the Raft log, the keeper (process supervisor) or the kernel.
 const (
 	maxArgumentBytes    = 128<<10 - 1 // bytes of one argument or NAME=VALUE: Linux's MAX_ARG_STRLEN without the final zero byte
-	maxCommandArguments = 100_000     // the Raft log limits the length of arrays
-	maxInstanceBytes    = 1000 << 10  // as JSON; a log entry and a request to the keeper are limited to 1 MiB, including overhead
-	maxManifestBytes    = 256 << 20   // all instances as JSON; every node keeps them in memory
-	maxProcessesPerNode = 16384       // the most processes that one keeper supervises
-	maxResourceKinds    = 1000        // distinct resource names; placement stores a number for each service and each resource
+	maxCommandArguments = 100_000     // most arguments of one command, because the Raft log limits the length of arrays
+	maxInstanceBytes    = 1000 << 10  // size of one instance as JSON; a log entry and a request to the keeper (process supervisor) are limited to 1 MiB, including overhead
+	maxManifestBytes    = 256 << 20   // size of all instances as JSON; every node keeps them in memory
+	maxProcessesPerNode = 16384       // the most processes that a node's keeper (process supervisor) runs
+	maxResourceKinds    = 1000        // most distinct resource names; placement stores a number for each service and each resource
 	maxReportedProblems = 100         // the most errors that planning one deployment reports
 )
 

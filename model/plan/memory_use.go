@@ -16,7 +16,7 @@ type MemoryUse map[string]NodeMemory
 
 // NodeMemory has a node's free memory and the memory use of each of its services, in bytes.
 type NodeMemory struct {
-	Free     int64 // negative if the node would lack that much memory
+	Free     int64 // free bytes; negative if the node would lack that much memory
 	Services map[ServiceID]int64
 }
 
@@ -54,7 +54,7 @@ func (u MemoryUse) additionalMemoryUse(p Plan) map[string]map[string]int64 {
 		if !measured || c.Action != ActStart && c.Action != ActMove {
 			continue
 		}
-		more := u.largestMemoryUseOf(p.System, c.Service) - n.Services[ServiceID{p.System, c.Service}] // a replica may already use memory on that node
+		more := u.largestMemoryUseOf(p.System, c.Service) - n.Services[ServiceID{p.System, c.Service}] // subtract the service's current memory use on that node, where a replica may already run
 		if more == 0 {
 			continue
 		}

@@ -28,7 +28,7 @@ type DrillScope drills.DrillScope
 
 const composeModelFileName = query.ComposeModelFile
 
-// Types of package query.
+// Database is an alias for the type of the internal package query.
 type Database = query.Database
 
 func ApplicationOf(s *state.State, system, service string) []string {
@@ -83,7 +83,7 @@ func IntentInstances(s *state.State, in state.Intent) (specs []state.InstanceSpe
 
 func IsSameTranslation(a, b state.Source) bool { return query.IsSameTranslation(a, b) }
 
-// Types of package certs.
+// Aliases for the types of the internal package certs, which schedules TLS certificates.
 type (
 	CertificateNeed = certs.CertificateNeed
 	CertificateStep = certs.CertificateStep
@@ -91,7 +91,7 @@ type (
 	Setback         = certs.Setback
 )
 
-// Constants of package certs.
+// Aliases for the constants of the internal package certs, which schedules TLS certificates.
 const (
 	LetsEncrypt         = certs.LetsEncrypt
 	LetsEncryptStaging  = certs.LetsEncryptStaging
@@ -131,7 +131,7 @@ func RootIsDue(notBefore, notAfter, now time.Time) bool {
 	return certs.RootIsDue(notBefore, notAfter, now)
 }
 
-// Types of package inventory.
+// Aliases for the types of the internal package inventory, which describes what nodes offer.
 type (
 	Equipment  = inventory.Equipment
 	Stranded   = inventory.Stranded
@@ -142,7 +142,7 @@ type (
 	LoadError  = inventory.LoadError
 )
 
-// Constants of package inventory.
+// Aliases for the constants of the internal package inventory, which describes what nodes offer.
 const (
 	FromNode      = inventory.FromNode
 	FromGenerator = inventory.FromGenerator
@@ -180,13 +180,13 @@ func CheckLoads(s *state.State, instances []state.InstanceSpec, returns []state.
 	return inventory.CheckLoads(s, instances, returns)
 }
 
-// Types of package timelines.
+// Aliases for the types of the internal package timelines, which tracks the histories of services' data.
 type (
 	Standing = timelines.Standing
 	WayBack  = timelines.WayBack
 )
 
-// Constants of package timelines.
+// Aliases for the constants of the internal package timelines, which tracks the histories of services' data.
 const (
 	VolumeNew      = timelines.VolumeNew
 	VolumeTried    = timelines.VolumeTried
@@ -249,7 +249,7 @@ func WayBackOf(s *state.State, system string, intent uint64) (back WayBack, ok b
 	return timelines.WayBackOf(s, system, intent)
 }
 
-// Types of package snapshots.
+// Aliases for the types of the internal package snapshots, which schedules and retains snapshots and backups.
 type (
 	LostHistory  = snapshots.LostHistory
 	StoredBackup = snapshots.StoredBackup
@@ -260,7 +260,7 @@ type (
 	Going        = snapshots.Going
 )
 
-// Constants of package snapshots.
+// Aliases for the constants of the internal package snapshots, which schedules and retains snapshots and backups.
 const (
 	OwedCopy          = snapshots.OwedCopy
 	DefaultBackupKeep = snapshots.DefaultBackupKeep
@@ -586,7 +586,7 @@ func CountsAsScheduled(s *state.State, r state.Instance, now time.Time) bool {
 	return snapshots.CountsAsScheduled(s, r, now)
 }
 
-// Types of package drills.
+// Aliases for the types of the internal package drills, which plans test restores of backups.
 type (
 	ScheduledDrill = drills.ScheduledDrill
 	DrillRoom      = drills.DrillRoom
@@ -596,7 +596,7 @@ type (
 	DrillOutcome   = drills.DrillOutcome
 )
 
-// Constants of package drills.
+// Aliases for the constants of the internal package drills, which plans test restores of backups.
 const (
 	DrillDamaged     = drills.DrillDamaged
 	DrillHindered    = drills.DrillHindered
@@ -666,14 +666,14 @@ func Exempt(d state.Drills, table string, may bool) (state.Drills, error) {
 	return drills.Exempt(d, table, may)
 }
 
-// Types of package access.
+// Aliases for the types of the internal package access, which finds the outside resources that a system uses.
 type (
 	NewUse          = access.NewUse
 	MachineAccounts = access.MachineAccounts
 	Use             = access.Use
 )
 
-// Constants of package access.
+// Aliases for the constants of the internal package access, which finds the outside resources that a system uses.
 const (
 	UseNetwork = access.UseNetwork
 	UsePath    = access.UsePath
@@ -687,7 +687,7 @@ func MapNodes(old, now *state.State, given map[string]string) (map[string]string
 	return transplant.MapNodes(old, now, given)
 }
 
-// Types of package diff.
+// Aliases for the types of the internal package diff, which compares a manifest with the deployed system.
 type (
 	Manifest    = diff.Manifest
 	FormerPort  = diff.FormerPort
@@ -702,7 +702,7 @@ type (
 	Draft       = diff.Draft
 )
 
-// Constants of package diff.
+// Aliases for the constants of the internal package diff, which compares a manifest with the deployed system.
 const (
 	AttrClosesNodePorts = diff.AttrClosesNodePorts
 	ActStart            = diff.ActStart

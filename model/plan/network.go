@@ -78,7 +78,7 @@ func dependenciesReadByAddress(named map[string]*config.Service, s *config.Servi
 	}
 }
 
-// hasOnlyClosedPorts reports whether all network ports of t are closed to outsiders. If not, its clients may well be using a public port.
+// hasOnlyClosedPorts reports whether all network ports of t admit only the cluster's services. If not, its clients may well be using a public port.
 func hasOnlyClosedPorts(named map[string]*config.Service, t *config.Service) bool {
 	l := listeningService(named, t)
 	return l.HasClosedPort() && l.Type != types.SystemdUnit && !slices.ContainsFunc(l.Ports, func(p *config.Port) bool {
@@ -86,8 +86,8 @@ func hasOnlyClosedPorts(named map[string]*config.Service, t *config.Service) boo
 	})
 }
 
-// closedPortDependencies returns the dependencies with closed ports of a service that runs no program of its own. Its connections are not redirected,
-// so it must be on their node.
+// closedPortDependencies returns the dependencies with cluster-only ports of a service that runs no program of its own. Its connections are not
+// redirected, so it must be on their node.
 func closedPortDependencies(named map[string]*config.Service, s *config.Service) (uses []localUse) {
 	if types.Runs(s.Type) {
 		return nil
@@ -100,7 +100,7 @@ func closedPortDependencies(named map[string]*config.Service, s *config.Service)
 	return uses
 }
 
-// checkClosedPortAccess rejects an instance of s on a node if it uses the address of a closed port that would refuse its connections.
+// checkClosedPortAccess rejects an instance of s on a node if it uses the address of a cluster-only port that would refuse its connections.
 func (c *composer) checkClosedPortAccess(s *config.Service, node string) {
 	if c.in.Model.NetworkAttribute.Name == "" || types.Runs(s.Type) && c.supportsVirtualAddresses(node) {
 		return

@@ -247,6 +247,6 @@ func (c *composer) hostPathsToCreate(s *config.Service, node string) (paths []st
 			paths = append(paths, m.From)
 		}
 	}
-	slices.Sort(paths) // so that a directory comes before its subdirectories
+	slices.Sort(paths) // sorted, so that a directory comes before its subdirectories
 	return slices.Compact(paths)
 }

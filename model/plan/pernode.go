@@ -21,7 +21,7 @@ func (c *composer) instancesPerNode(s *config.Service, node string) int {
 	if s.PerNode != config.PerCore {
 		return max(s.PerNode, 1)
 	}
-	cores, _ := quantity.Parse(c.info[node].Attributes[state.AttrCores].Text) // a value that does not parse counts as 0
+	cores, _ := quantity.Parse(c.info[node].Attributes[state.AttrCores].Text) // a number of cores that does not parse counts as 0
 	return int(min(max(cores/quantity.Milli, 1), state.MaxPerNode))
 }
 

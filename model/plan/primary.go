@@ -92,7 +92,7 @@ func (c *composer) canPinnedNodeBePrimary(s *config.Service, id string) bool {
 		return true
 	case n.TakesNothingNew() != "" && !c.in.isThere(s, id), c.in.State.Nodes.At(all.Primary).Down:
 		return false
-	case c.in.Adapt && slices.Contains(all.Suspects, id) && (all.Promoting || c.currentInstance(s.Name, id) == nil): // Only a user's deployment may move the primary to a suspect node.
+	case c.in.Adapt && slices.Contains(all.Suspects, id) && (all.Promoting || c.currentInstance(s.Name, id) == nil): // Only a user's deployment may move the primary to a node on which it has recently failed.
 		return false
 	}
 	return !c.in.Adapt || c.currentInstance(s.Name, id) != nil || slices.Contains(all.Nodes(state.Sync), id)

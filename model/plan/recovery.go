@@ -142,11 +142,11 @@ func (c *recoveryPlanner) chooseSnapshots() (states []state.RecoveredState) {
 			for i := range r.Snapshots {
 				x := &r.Snapshots[i]
 				x.Node, x.Holders, x.Of, x.Before, x.Timeline, x.Incidental, x.Why = c.Holder, []string{c.Holder}, 1, 0, "", false, "from backup "+c.Backup
-				if x.Remote != "" { // The snapshot stays on the remote, so no node holds it.
+				if x.Remote != "" { // The snapshot stays on the backup remote, so no node holds it.
 					x.Holders = nil
 				}
 				x.SecondCopy = false
-				x.Contents, x.Volume = state.Contents{}, "" // these refer to the old cluster's log, and an older member may not know the fields
+				x.Contents, x.Volume = state.Contents{}, "" // clear the fields that refer to the old cluster's log; a member of an older release may not know them either
 				if c.State.Version < state.ApplicationVersion {
 					x.Cut = state.Cut{}
 				}

@@ -16,7 +16,7 @@ import (
 // RemedyKind is a kind of change that reduces the downtime or data loss (Cost) of a node failure.
 type RemedyKind string
 
-// Values of RemedyKind.
+// Values of RemedyKind: the changes that can be suggested to a user.
 const (
 	RemedyRemote    RemedyKind = "remote"    // add a backup remote
 	RemedyManagers  RemedyKind = "managers"  // add managers until three of them vote
@@ -24,11 +24,11 @@ const (
 	RemedyVolume    RemedyKind = "volume"    // keep the data in a volume instead of a host path
 	RemedyManage    RemedyKind = "manage"    // let Isonomia manage the service's data
 	RemedyPlace     RemedyKind = "place"     // allow the service to run on another node
-	RemedySnapshot  RemedyKind = "snapshot"  // take the snapshot that the policy promises
+	RemedySnapshot  RemedyKind = "snapshot"  // take the snapshot that the service's snapshot policy promises
 	RemedyCopies    RemedyKind = "copies"    // schedule snapshots on other nodes, or more frequent ones
-	RemedyTakeOver  RemedyKind = "take_over" // allow an automatic take-over
+	RemedyTakeOver  RemedyKind = "take_over" // allow an automatic take-over (failover from a snapshot)
 	RemedyReplicas  RemedyKind = "replicas"  // add a replica
-	RemedyMirror    RemedyKind = "mirror"    // put the data on a mirror
+	RemedyMirror    RemedyKind = "mirror"    // put the data on a mirror (a disk replicated to a second node)
 	RemedySync      RemedyKind = "sync"      // wait until the mirror is in sync
 	RemedyInstances RemedyKind = "instances" // run the service on two nodes
 )
@@ -39,11 +39,11 @@ type Remedy struct {
 	Services []string
 	Count    int // how many managers to add, or how many copies or replicas to have
 
-	// The following fields are for RemedyCopies. Writers is also for RemedyMirror.
+	// The following fields describe the snapshot policy that RemedyCopies suggests. Writers is also for RemedyMirror.
 	Every      time.Duration
-	Freeze     bool     // suggest freeze, because each snapshot would otherwise restart a program
-	NoTakeOver bool     // suggest no take-over: with too few voters, its lease would only cause more downtime
-	Replaces   bool     // the model already has a schedule for these services, which may override a new one
+	Freeze     bool     // suggest the setting freeze, because each snapshot would otherwise restart a program
+	NoTakeOver bool     // suggest no automatic take-over: with too few voters, its lease would only cause more downtime
+	Replaces   bool     // the model already has a snapshot schedule for these services, which may override a new one
 	Writers    []string // the programs that write this data; nil if the policy suits the whole system
 }
 
@@ -92,7 +92,7 @@ func (x *Stakes) suggestFixForLostQuorum() Remedy {
 				missing--
 			}
 		}
-		if missing > 0 { // Otherwise there are enough managers, and they will become voters soon.
+		if missing > 0 { // Suggest managers only if some are missing; existing managers will become voters soon.
 			return Remedy{Kind: RemedyManagers, Count: missing}
 		}
 	}
@@ -148,7 +148,7 @@ func (x *Stakes) suggestFasterDataFailover(stores []*config.Service, downtime Do
 	return x.suggestMirroredDisk(unreplicated)
 }
 
-// suggestMoreDataCopies suggests a replica or a mirror if possible. Otherwise it suggests a snapshot policy at least as strong as that of each store.
+// suggestMoreDataCopies suggests a replica or a mirror if possible, or else a snapshot policy at least as strong as each given service's own.
 func (x *Stakes) suggestMoreDataCopies(stores []*config.Service) Remedy {
 	if i := slices.IndexFunc(stores, x.shouldSuggestReplica); i >= 0 {
 		return Remedy{Kind: RemedyReplicas, Services: x.namesOfDataWriters(stores[i : i+1]), Count: 1}
@@ -170,8 +170,8 @@ func (x *Stakes) suggestMoreDataCopies(stores []*config.Service) Remedy {
 	return r
 }
 
-// shouldSuggestReplica reports whether a store holds PostgreSQL data that a first replica would protect. A PostgreSQL image qualifies only if it has
-// the system's only store, because other stores could become inconsistent with it.
+// shouldSuggestReplica reports whether a volume or database holds PostgreSQL data that a first replica would protect. A PostgreSQL image qualifies
+// only if it has the system's only managed data, because other data could become inconsistent with it.
 func (x *Stakes) shouldSuggestReplica(s *config.Service) bool {
 	if x.dataPolicyOf(s).Replicas > 0 || x.voters.Count < minVotersForFailover {
 		return false
@@ -191,7 +191,7 @@ func (x *Stakes) shouldSuggestReplica(s *config.Service) bool {
 	return image.Registry && name == "postgres"
 }
 
-// namesOfDataWriters returns the sorted names of the stores, with each volume replaced by a program that writes to it.
+// namesOfDataWriters returns the sorted names of the given volumes and databases, with each volume replaced by a program that writes to it.
 func (x *Stakes) namesOfDataWriters(stores []*config.Service) (names []string) {
 	for _, s := range stores {
 		writers := query.FilterServices(x.colocatedServices(s), func(m *config.Service) bool {

@@ -19,8 +19,8 @@ func (x *Stakes) isOnlyWaitingForMirrorSync(lost []Fate) bool {
 	return len(lost) > 0 && !slices.ContainsFunc(lost, isUnmirrored) && slices.ContainsFunc(replicas, isBehind)
 }
 
-// suggestMirroredDisk suggests a mirror for stores if it would fail over, and needs nothing to be installed or moved. It includes the other stores on
-// their node, which would otherwise go back to a snapshot alone.
+// suggestMirroredDisk suggests a mirror for volumes and databases if it would fail over, and needs nothing to be installed or moved. It includes the
+// other data on their node, which would otherwise go back to a snapshot alone.
 func (x *Stakes) suggestMirroredDisk(stores []*config.Service) Remedy {
 	if len(stores) == 0 || x.voters.Count < minVotersForFailover || x.in.State.Version < state.MirrorVersion {
 		return Remedy{}
@@ -44,7 +44,7 @@ func (x *Stakes) suggestMirroredDisk(stores []*config.Service) Remedy {
 	return r
 }
 
-// canBeMirrored reports whether a store is not mirrored yet, and a model could put it on a mirror together with all data that must share its node.
+// canBeMirrored reports whether a volume or database is not mirrored yet, and could be put on a mirror with all data that must share its node.
 func (x *Stakes) canBeMirrored(store *config.Service) bool {
 	return !store.OnMirror() && !slices.ContainsFunc(x.colocatedServices(store), func(s *config.Service) bool {
 		if s.State == nil {
@@ -57,7 +57,7 @@ func (x *Stakes) canBeMirrored(store *config.Service) bool {
 	})
 }
 
-// hasNodeForMirrorReplica reports whether the node home and some other node could both store a mirror of the stores, and run their programs.
+// hasNodeForMirrorReplica reports whether the node home and some other node could both mirror the given data, and run its programs.
 func (x *Stakes) hasNodeForMirrorReplica(home string, stores []*config.Service) bool {
 	var unit []*config.Service
 	var bytes int64

@@ -68,7 +68,7 @@ func (c *composer) replicaResourceNeeds(server *config.Service, node string) map
 }
 
 func (c *composer) nodeResourceCapacity(node, resource string) int64 {
-	n, _ := quantity.Parse(c.info[node].Attributes[resource].Text) // a value that does not parse counts as 0
+	n, _ := quantity.Parse(c.info[node].Attributes[resource].Text) // a node attribute that does not parse counts as a capacity of 0
 	return n
 }
 

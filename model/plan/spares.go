@@ -83,7 +83,7 @@ func (c *composer) markIfNotToBeReplaced(s *config.Service, id string) {
 		return
 	}
 	unit := c.colocatedServices(s)
-	if slices.ContainsFunc(unit, query.IsManaged) { // For managed data, the rules of data ownership (custody) decide.
+	if slices.ContainsFunc(unit, query.IsManaged) { // Skip managed data: the rules of data ownership (custody) decide whether its instance is replaced.
 		return
 	}
 	if why := c.reasonNotToReplace(s, id); why != "" {
@@ -190,7 +190,7 @@ func (c *composer) failedNodesByReplacementNode(s *config.Service) map[string]st
 		if !c.isDownButExpectedBack(id) || slices.Contains(c.where[s.Name], id) {
 			continue
 		}
-		if r := c.currentInstance(s.Name, id); r != nil && c.isDownButExpectedBack(r.Home) { // A replacement of a replacement keeps the original node.
+		if r := c.currentInstance(s.Name, id); r != nil && c.isDownButExpectedBack(r.Home) { // If the failed instance was itself a replacement, its successor stands in for the original node.
 			id = r.Home
 		}
 		vacated = append(vacated, id)

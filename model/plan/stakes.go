@@ -222,7 +222,7 @@ func (x *Stakes) stopsWithoutLeader(s *config.Service) bool {
 	return state.Leased(x.in.State, state.Instance{InstanceSpec: *r})
 }
 
-// scheduledCopyInterval returns how often the policy copies a store's data to another node, or else to a backup remote. 0 means never.
+// scheduledCopyInterval returns how often a service's data is copied to another node, or else to a backup remote. 0 means never.
 func (x *Stakes) scheduledCopyInterval(s *config.Service) (every time.Duration, isBackup bool) {
 	canHold := func(id string) bool {
 		n := x.in.State.Nodes.At(id)
@@ -278,8 +278,8 @@ func instancesSnapshottedBeforeUpdate(s *state.State, system string) (running []
 	return running
 }
 
-// Disagreements warns of each server or mirror that would fail over with all its writes, while another store of its application would go back to a
-// snapshot. source is the source of the model.
+// Disagreements warns of each server or mirror that would fail over with all its writes, while another volume or database of its application would go
+// back to a snapshot. source is the source of the model.
 func (x *Stakes) Disagreements(source state.Source) (warnings []string) {
 	stores := query.FilterServices(x.services, x.hasOwnSnapshots)
 	hasHeir := func(s *config.Service) bool {

@@ -19,12 +19,12 @@ import (
 // Holding is a way in which a node gets the data or the keys of a service. Secrets only go to nodes with instances or replicas.
 type Holding int
 
-// Values of Holding.
+// Values of Holding: what a node gets of a service.
 const (
-	HoldTestRestore Holding = iota // the data and the secrets, restored for a drill or a verification
-	HoldReplica                    // the live data and the secrets, and the service itself after a failover
-	HoldCopy                       // a snapshot or a WAL chain, with its encryption key
-	HoldKey                        // the encryption key of the snapshots
+	HoldTestRestore Holding = iota // the node gets a service's data and secrets for a test restore (a drill or a verification)
+	HoldReplica                    // the node gets the live data and the secrets, and runs the service after a failover
+	HoldCopy                       // the node gets a snapshot or a WAL chain, with its encryption key
+	HoldKey                        // the node gets the encryption key of a service's snapshots
 )
 
 // Trust decides which nodes may hold the data and keys of services in one State. It parses a model only to decide about a worker, and caches the
@@ -32,7 +32,7 @@ const (
 type Trust struct {
 	s                 *state.State
 	parse             config.Parser
-	composers         map[string]*composer       // by system name; nil if the system's model cannot be read
+	composers         map[string]*composer       // the planner of each system, by system name; nil if the system's model cannot be read
 	allowedNodesCache map[string]map[string]bool // cached results of nodesAllowedByModel, by component
 }
 
@@ -147,7 +147,7 @@ func (t *Trust) MisplacedReplicas(component string) []string {
 
 // Readable lists the data, secrets and TLS keys that a node could read, as far as State knows. The lists are sorted.
 type Readable struct {
-	Data         []string // services, as SYSTEM/SERVICE
+	Data         []string // services whose data the node could read, as SYSTEM/SERVICE
 	Secrets      []string // secrets, as SYSTEM/NAME
 	Certificates []string // host names whose private TLS key the node has
 }
@@ -175,7 +175,7 @@ func (t *Trust) ReadableBy(node string) Readable {
 		secrets[key] = true
 	}
 	for _, r := range s.Instances.Refs("") {
-		for name, number := range r.Spec.Secrets { // the version in use may not be the secret's newest
+		for name, number := range r.Spec.Secrets { // look up the version of the secret that the instance uses, which may not be the newest
 			key := state.SecretKey(r.System, name)
 			if version, _ := s.Secrets.At(key).Version(number); version.Readers[node] == nil {
 				continue
@@ -207,7 +207,7 @@ func (t *Trust) WantedHolders(snap state.Snapshot) []string {
 	if s.Custody.At(component).Restores(snap) && snapshots.NeedsSecondHolder(s, component) {
 		copies = max(copies, 2)
 	}
-	if snap.Remote != "" { // The remote replaces the copy on the service's own node, and all copies once no take-over would use the snapshot.
+	if snap.Remote != "" { // The backup remote replaces the copy on the service's own node, and all copies once no take-over (failover) would use the snapshot.
 		if copies--; !snapshots.ServesNextTakeOver(s, snap) {
 			copies = 0
 		}

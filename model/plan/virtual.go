@@ -52,7 +52,7 @@ func (c *composer) usesVirtualAddress(s *config.Service, node, alias string, t *
 func (c *composer) isReachableOnlyByName(s, t *config.Service) bool {
 	onLoopback := func(node string) bool {
 		host := c.in.State.Nodes.At(node).Host
-		address, _ := netip.ParseAddr(host) // invalid for a host name
+		address, _ := netip.ParseAddr(host) // a host name gives the zero address, which is not a loopback address
 		return host == "localhost" || address.IsLoopback()
 	}
 	return t.Listens() && (len(t.Ports) == 0 && types.Runs(s.Type) || s.IsContainer() && slices.ContainsFunc(c.where[t.Name], onLoopback))
@@ -183,7 +183,7 @@ func (c *composer) keepRunningIfDependenciesMove(s *config.Service, r *state.Ins
 // identicalInstance returns the instance in State that is identical to r, or nil if r is new.
 func (c *composer) identicalInstance(r state.InstanceSpec) *state.Instance {
 	if !slices.ContainsFunc(c.existing[serviceOn{r.Service, r.Node}], func(old *state.Instance) bool { return slices.Equal(old.Follows, r.Follows) }) {
-		return nil // this shortcut avoids the cost of hashing a key
+		return nil // no existing instance can match, so avoid the cost of hashing a key
 	}
 	return c.in.State.Instances.Ref(c.key(r))
 }
@@ -210,7 +210,7 @@ func restoreDependencyPlacements(s *state.State, m *config.Model, instances []st
 	}
 }
 
-// warnOfRestartForPublicAddress warns if r restarts because a dependency gets a new address, which a closed port would have avoided.
+// warnOfRestartForPublicAddress warns if r restarts because a dependency gets a new address, which a cluster-only port would have avoided.
 func (c *composer) warnOfRestartForPublicAddress(s *config.Service, r state.InstanceSpec) {
 	old := c.currentInstance(s.Name, r.Node)
 	if old == nil || old.Key == r.Key || r.Index > 0 || r.Update == nil || r.IsJob() || old.Spec.Package != r.Spec.Package || !c.supportsVirtualAddresses(r.Node) {

@@ -42,7 +42,7 @@ func GarbageCopy(s *state.State, r state.InstanceSpec) (why string, last bool) {
 		return plan.Garbage(s, r.Node, r.System, r.Service, r.Container)
 	case held.Node == "": // the data is in transit, and the move may still fail
 		return "", false
-	case (r.OnMirror() || state.IsMirror(held.Carrier)) && isDeploying(s, r.System): // keep it until the deployment shows that the new copy works
+	case (r.OnMirror() || state.IsMirror(held.Carrier)) && isDeploying(s, r.System): // keep the old copy of the data until the deployment shows that the new copy works
 		return "", false
 	case r.OnMirror():
 		return "the service's data has been moved off the mirror, so this copy is outdated", false

@@ -78,10 +78,10 @@ func PromotionAmong(s *state.State, component, self string, copies Copies) (cmd 
 	return cmd, time.Duration(slices.Index(append(best, self), self)) * promotionDelayPerRank, true
 }
 
-// Opening is what a primary does before it starts, after comparing its data with that of its replicas.
+// Opening says whether a replicated database's primary starts, waits or stands back, after comparing its data with that of its replicas.
 type Opening int
 
-// The values of Opening.
+// What a database's primary may do after comparing its data with that of its replicas.
 const (
 	Open          Opening = iota
 	OpenLater             // wait: no in-sync replica has answered, so WAL may have been lost unnoticed
@@ -114,7 +114,7 @@ func DecideOpening(s *state.State, component string, own state.ServerCopy, copie
 	return OpenUnchecked, ""
 }
 
-// HadMore is the Why of the stray snapshot that saves a replica which was ahead of its primary after OpenUnchecked.
+// HadMore is the reason recorded for a stray snapshot of a replica that was ahead of its primary, which had started unchecked.
 const HadMore = "a replica had commits that its primary had lost"
 
 // HasLostCommits reports whether a snapshot saved a replica that was ahead of its primary. Before State version 17, only the text of Why shows that.

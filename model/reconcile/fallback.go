@@ -29,8 +29,8 @@ func (d *decision) proposeNextFailoverAttempts() {
 	}
 }
 
-// shouldReturnToOldNode reports whether a take-over is cancelled because the old node is up again. A manual take-over continues while it can succeed.
-// So does one that a related volume has completed, or a program would get data from two different times.
+// shouldReturnToOldNode reports whether a failover is cancelled because the old node is up again. It continues while it can succeed if it is manual,
+// or if a related volume has already moved: otherwise a program would get data from two different times.
 func (d *decision) shouldReturnToOldNode(key string, a state.Attempt) bool {
 	if !a.Manual && !d.hasRelatedVolumeMoved(key, a.From) || a.Failed {
 		return true
@@ -134,7 +134,7 @@ func (d *decision) shouldSkipUnreadableBackup(snap state.Snapshot) bool {
 }
 
 func hasFailedToReadRemote(s *state.State, r state.Instance, remote string) bool {
-	if s.Version < state.CopiesVersion { // before that version, only the text of the report names the remote
+	if s.Version < state.CopiesVersion { // before CopiesVersion, only the text of the instance's failure reason names the backup remote
 		return strings.Contains(r.Reason, plan.RemoteLabel(remote)+":")
 	}
 	return s.Custody.At(r.CustodyKey()).Attempt.RemoteFailed

@@ -16,7 +16,7 @@ func (d *decision) fenceDownNode(n state.Node) []state.Command {
 		ago = min(ago, d.now.Sub(d.v.Elected))
 	}
 	switch {
-	case !known || n.Fenced && state.AwaitsExpiry(d.s, n.ID): // otherwise a removed node is fenced a second time, which deletes it from State
+	case !known || n.Fenced && state.AwaitsExpiry(d.s, n.ID): // wait until the fenced node's service leases expire: fencing a removed node a second time deletes it from State
 		return nil
 	case ago < FenceAfter:
 		d.wakeAt(d.now.Add(FenceAfter - ago))

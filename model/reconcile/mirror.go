@@ -42,7 +42,7 @@ const (
 
 // MirrorNotes is the metadata that a node stores beside its copy of a mirrored disk.
 type MirrorNotes struct {
-	Lineage string `json:"lineage,omitempty"` // see state.Replication; empty until the disk has first been started
+	Lineage string `json:"lineage,omitempty"` // identifies the disk's history, as in state.Replication; empty until the disk has first been started
 	// Partner is the id of the node with which the copy was last connected. It is "" if DRBD's record of the blocks changed since then cannot be
 	// trusted, in which case the next connection compares all blocks.
 	Partner string `json:"partner,omitempty"`
@@ -62,7 +62,7 @@ type MirrorCopy struct {
 	MirrorNotes
 	Disk    DiskState
 	Link    LinkState
-	Primary bool // the copy is the primary: it accepts writes, or blocks them
+	Primary bool // this copy of the mirror is the primary, even if its writes are currently blocked
 	Mounted bool
 }
 
@@ -78,13 +78,13 @@ const (
 	MirrorLead     MirrorStep = "lead"     // act as primary: decide whether writes wait for the replica (WritesAlone), then propose its status (MirrorMarks)
 	MirrorUnlink   MirrorStep = "unlink"   // disconnect from a node that is no longer a replica
 	MirrorAbandon  MirrorStep = "abandon"  // stop being primary: kill the programs, fail blocked writes, and detach the disk
-	MirrorPromote  MirrorStep = "promote"  // disconnect, and then propose Promotion
+	MirrorPromote  MirrorStep = "promote"  // disconnect from the old primary, and then propose to become primary (see Promotion)
 	MirrorDecline  MirrorStep = "decline"  // report that only a user may promote this copy
-	MirrorWithdraw MirrorStep = "withdraw" // report that this replica is out of sync (propose Async)
-	MirrorFollow   MirrorStep = "follow"   // fetch the primary's connection offer, propose Async, and then connect
-	MirrorSave     MirrorStep = "save"     // save its data as stray snapshots, forget the partner, and then propose ReportCopySaved
+	MirrorWithdraw MirrorStep = "withdraw" // report to the cluster that this replica is out of sync (state.Async)
+	MirrorFollow   MirrorStep = "follow"   // fetch the primary's connection offer, report this replica as out of sync (state.Async), and then connect
+	MirrorSave     MirrorStep = "save"     // save the copy's data as stray snapshots, forget the other node (Partner), and then propose ReportCopySaved
 	MirrorDown     MirrorStep = "down"
-	MirrorSalvage  MirrorStep = "salvage" // save its data as stray snapshots, and then delete the copy
+	MirrorSalvage  MirrorStep = "salvage" // save the copy's data as stray snapshots, and then delete the copy
 	MirrorDelete   MirrorStep = "delete"
 )
 
@@ -137,7 +137,7 @@ func nextMirrorStepAsReplica(s *state.State, component, self string, own MirrorC
 		return MirrorSave
 	case due && (own.Disk == DiskCurrent || all.Behind):
 		return MirrorPromote
-	case due: // its disk may have failed before it was detached, in which case DRBD let the primary write alone
+	case due: // this replica's disk may have failed before it was detached, in which case DRBD let the primary write alone
 		return MirrorDecline
 	case own.Link < LinkUp && primaryServes:
 		return MirrorFollow

@@ -29,10 +29,10 @@ func phaseWhileOffline(s *state.State, r state.Instance, own Own) state.Phase {
 	lost := r.Phase == state.Lost || r.Phase == state.Planned || r.Phase == state.Prepared
 	sleeps := r.Slept && (lost || r.Phase == state.Sleeping || r.Phase == state.Stopping)
 	switch {
-	case lost && r.ServedIn != 0 && !r.Slept && r.Halted == "": // even if it has a replacement on another node
+	case lost && r.ServedIn != 0 && !r.Slept && r.Halted == "": // the instance keeps serving, even if it has a replacement on another node
 		return state.Active
 	case r.Obsolete || r.Halted != "" || r.Job || r.IsJob() || r.Trial || !hasCurrentData(s, r):
-	case !r.Slept && Deployed(s, r): // not active yet: rolling its data back requires a record of whether clients reached it
+	case !r.Slept && Deployed(s, r): // do not treat a newly deployed instance as active: a rollback of its data needs a record of whether clients reached it
 	case (sleeps || r.Phase == state.Starting) && own.Processes[r.Key].Running && !own.Busy[r.Key]:
 		return state.Active
 	case sleeps:

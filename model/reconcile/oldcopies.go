@@ -15,8 +15,8 @@ import (
 type Receipt struct {
 	Component string `json:"component"`
 	Carrier   string `json:"carrier,omitempty"`
-	Snapshot  string `json:"snapshot"` // the snapshot's id
-	// Continued is true if the service continues from the snapshot, on Timeline.
+	Snapshot  string `json:"snapshot"`
+	// Continued is true if the service resumes from the snapshot. Timeline names the data history on which it resumes.
 	Continued bool   `json:"continued,omitempty"`
 	Timeline  string `json:"timeline,omitempty"`
 	// Removed is the number of removed nodes at the time. Timeline alone is not enough, because data lost with a removed node restarts on the first

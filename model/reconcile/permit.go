@@ -11,8 +11,8 @@ import (
 // because its State may be out of date after a reboot.
 type Permit struct {
 	Term time.Duration
-	// Mark is the log index of the last claim that saved or replaced the service's data, or gave it to another program. An older State must not be
-	// used to decide what may run on the data.
+	// Mark is the Raft log index of the last step that saved or replaced the service's data, or gave it to another program. An older State must not
+	// be used to decide what may run on the data.
 	Mark uint64
 }
 
@@ -30,8 +30,8 @@ func (all Permits) Term(s *state.State, self, key string) (term time.Duration, r
 	return min(p.Term, logged), logged == 0
 }
 
-// Marks returns the lease records (permits) in which a node must store a log index before a step runs: that of the step's claim, or else that of s.
-// Waking an on-demand service and putting it to sleep need no such update.
+// Marks returns the keys of the on-disk lease records (permits) in which a node must store a Raft log index before a step runs: that of the step's
+// claim, or else that of s. Waking an on-demand service and putting it to sleep need no such update.
 func Marks(s *state.State, st Step) []string {
 	r := s.Instances.At(st.Instance)
 	switch {

@@ -20,7 +20,7 @@ const (
 // Pulse accumulates a primary's health checks (Vitals) into the times for which it has failed, stalled or served. Time without checks does not count.
 type Pulse struct {
 	failed, stalled, served time.Duration
-	fault                   string // the most recent fault
+	fault                   string
 	last                    state.Vitals
 }
 

@@ -32,7 +32,7 @@ func ReplicaMarks(s *state.State, component, self string, streams map[string]Str
 	failed := func(node string) bool { // a replica keeps streaming without its agent, so a down node matters only if commits are waiting
 		return streams[node].Stalled >= ReplicaTimeout || streams[node].Stalled > 0 && s.Nodes.At(node).Down
 	}
-	// A strict server gains nothing by dropping its last in-sync replicas, because commits would still wait.
+	// A strict server (one that never commits without a replica) gains nothing by dropping its last in-sync replicas: commits would still wait.
 	keepsLast := s.PolicyOf(component).Strict && len(slices.DeleteFunc(all.Nodes(state.Sync), failed)) == 0
 	for _, replica := range all.Replicas {
 		mark := state.MarkReplica{Component: component, Node: self, Replica: replica.Node, Base: replica.Revision}
@@ -91,7 +91,7 @@ func (d *decision) rollBackIfHostingServerStopped(sys state.System, in state.Int
 		}
 		if in.Kind != state.KindAuto {
 			d.rollback(in, state.RolledBack, why+": try again while "+source+" is running", state.Fault{})
-		} else if !d.adapt(sys, in) { // automatic replanning tries to keep a mirror for these services
+		} else if !d.adapt(sys, in) { // the deployment is stuck only if automatic replanning cannot keep a mirror for these services
 			d.stuck(sys, in, why+": deploy a model with "+needed)
 		}
 		return true

@@ -23,8 +23,8 @@ type RestoreMethod string
 
 // The values of RestoreMethod.
 const (
-	RestoreInPlace      RestoreMethod = "in place"   // the agent of the instance's node restores it alone
-	RestoreByDeployment RestoreMethod = "deployment" // on a new timeline: dependents stop first, and a failure is rolled back
+	RestoreInPlace      RestoreMethod = "in place"   // the agent of the instance's node restores the data itself, without a deployment
+	RestoreByDeployment RestoreMethod = "deployment" // a deployment restores it: dependents stop first, the data starts a new timeline, and a failure is rolled back
 	RestoreByTakeOver   RestoreMethod = "take-over"
 	RestoreByPromotion  RestoreMethod = "promotion"
 )
@@ -32,7 +32,7 @@ const (
 // Safeguard says what happens to the data that a restore replaces.
 type Safeguard string
 
-// The values of Safeguard.
+// What happens to the data that a restore replaces.
 const (
 	SavedFirst   Safeguard = "saved first"
 	SavedAlready Safeguard = "saved already" // the service is asleep, and its data is already stored as a snapshot
@@ -79,7 +79,7 @@ func PlanRestore(s *state.State, req RestoreRequest) (RestorePlan, error) {
 		return RestorePlan{}, err
 	}
 	switch holder, stranded := nodeWithUnreachableData(s, r); {
-	case req.Onto != "": // a normal deployment: it waits for a node that is down, and starts the services it changes
+	case req.Onto != "": // a restore onto a given node is a normal deployment: it waits for a node that is down, and starts the services it changes
 		return planRestoreKeepingOldData(s, r, req)
 	case stranded:
 		return planTakeOver(s, r, holder, req)
@@ -103,7 +103,7 @@ func checkReadyForRestore(s *state.State, r state.Instance) error {
 	case r.Halted != "" && !staysAsleep:
 		return &Refusal{Message: fmt.Sprintf("%s was stopped by %s, and a restore would start it", r.Service, r.Halted),
 			Hint: fmt.Sprintf("Start the service first: isonomia start %s --system %s. Or add --node %s, which starts the service, and the services that use it, with the restored data.", r.Service, r.System, s.NodeName(r.Node))}
-	case r.Phase == state.Failed: // allowed, because bad data may be why the instance has failed
+	case r.Phase == state.Failed: // a failed instance may be restored, because bad data may be why it has failed
 		return nil
 	case r.IsJob() && r.Phase == state.Active:
 		return &Refusal{Message: r.Service + " is a job that is running now", Hint: "Try again when the job has finished; see isonomia status."}

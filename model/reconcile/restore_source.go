@@ -125,7 +125,7 @@ func chooseSnapshotForTakeOver(s *state.State, r state.Instance, generation uint
 	} else if best.IsStored() {
 		return *s.InStep(best, s.Custody.At(r.CustodyKey()).Node, state.Copy.Loads).Snapshot, nil
 	}
-	snap, err := chooseSnapshotToRestore(s, r, 0) // only for its error, which explains why the newest snapshot is unusable
+	snap, err := chooseSnapshotToRestore(s, r, 0) // called only for its error, which explains why the newest snapshot is unusable
 	if s.IsLost(r.CustodyKey()) && !snap.Bad() && !copies.Reaches(snap.ID) {
 		return snap, dataLostError(r)
 	}

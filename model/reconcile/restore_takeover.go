@@ -160,7 +160,7 @@ type LeaseWait struct {
 	MayRun bool          // the old instance may still run: its lease never ends, or the user forced the request
 }
 
-// Lease returns the lease for which a take-over or promotion must still wait in s, which may be newer than the plan.
+// Lease returns the down node's service lease whose expiry a failover or promotion must still await in s, which may be newer than the plan.
 func (p RestorePlan) Lease(s *state.State, force bool) (LeaseWait, error) {
 	r, now := p.Instance, s.Nodes.At(p.Holder.ID)
 	switch term := state.BindingTerm(s, r.LeaseKey(), p.Holder.ID); {

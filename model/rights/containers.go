@@ -19,7 +19,7 @@ const nullDevice = "/dev/null"
 // Device is a device file of the node, or a directory of device files, that a container gets.
 type Device struct {
 	From, At string
-	Access   string // "r", "w" or "rw"
+	Access   string // the access mode: "r", "w" or "rw"
 }
 
 // String formats the device as FROM:AT:ACCESS, as stored in state.Container.Devices.

@@ -10,7 +10,7 @@ import (
 // carrierGradeNATRange is the address range that ISPs and Tailscale use behind NAT (RFC 6598).
 const carrierGradeNATRange = "100.64.0.0/10"
 
-// IsPrivate reports whether an IP address is unreachable from the internet.
+// IsPrivate reports whether an IP address is in a private or carrier-grade NAT range, and so is unreachable from the internet.
 func IsPrivate(address string) bool {
 	ip, _ := netip.ParseAddr(address)
 	return ip.IsPrivate() || netip.MustParsePrefix(carrierGradeNATRange).Contains(ip)

@@ -13,7 +13,7 @@ import (
 type Loss struct {
 	Nodes []Verdict
 	Total bool // no other node receives the host's clients, so all of them fail
-	ByDNS bool // other nodes could serve the clients, but the host's DNS records point to these
+	ByDNS bool // other nodes could serve the clients, but the host's DNS records point to the failing nodes
 }
 
 // LossOf returns the nodes at which clients of an ingress host fail. If the host resolves to an address outside the cluster, a loss is certain only

@@ -29,14 +29,14 @@ type ingressFaultKey struct {
 }
 
 type ingressFaultHistory struct {
-	state.Obstacle           // as first reported; later changes of its Detail are ignored
+	state.Obstacle           // the fault as first reported; later changes of its Detail are ignored
 	since, seen    time.Time // first and last observation of the current occurrence; since is zero while the fault is absent
 	raised         bool
 	hold           time.Duration
 	cleared        time.Time
 }
 
-// Resume returns a Damper that continues from the node's last report, so that an agent restart neither clears nor repeats a fault.
+// Resume returns a fault debouncer that continues from the node's last report, so that an agent restart neither clears nor repeats a fault.
 func Resume(report state.Entrance) *Damper {
 	d := &Damper{faults: map[ingressFaultKey]*ingressFaultHistory{}}
 	for _, o := range report.Obstacles {
@@ -45,7 +45,7 @@ func Resume(report state.Entrance) *Damper {
 	return d
 }
 
-// Report takes the faults seen in one check, and returns those to report. pending is set if a fault is present but has not lasted long enough.
+// Report takes the ingress faults seen in one check, and returns the lasting ones. pending is set if another fault is too recent to report.
 func (d *Damper) Report(httpPort int, seen []state.Obstacle, now time.Time) (report state.Entrance, pending bool) {
 	for _, o := range seen {
 		d.recordFault(o, now)

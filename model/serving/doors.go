@@ -11,8 +11,8 @@ import (
 
 // Visits has the results of the leader's probes, which connect to the ingress as a client would. A new leader starts with none.
 type Visits struct {
-	Doors Findings `json:"doors"` // by Door.Address; a failure means that no other node can connect
-	Loops Findings `json:"loops"` // by host name; a failure means a redirect loop
+	Doors Findings `json:"doors"` // probes of the nodes' public ports, by address; a failure means that no other node can connect
+	Loops Findings `json:"loops"` // probes of URLs, by host name; a failure means a redirect loop
 }
 
 // Findings has the result for every probed target. It is nil before the first round of probes.

@@ -13,7 +13,7 @@ import (
 type Login struct {
 	System  string `json:"system"`
 	Service string `json:"service"`
-	Port    string `json:"port,omitempty"` // port name; empty if the container does not declare the port Number
+	Port    string `json:"port,omitempty"` // the port's name; empty if the container declares no port with that number
 	Number  uint16 `json:"number"`
 }
 
@@ -42,7 +42,7 @@ func Outward(s *state.State, n state.Node, networks []string, p state.IngressPat
 	return login, ""
 }
 
-// findAuthService returns the authentication service at address, or nil if the name matches none or several. A short name has no dot.
+// findAuthService returns the authentication service at address, by its full or short (dotless) name, or nil if none or several match.
 func findAuthService(s *state.State, networks []string, address string) (found *Login) {
 	host, digits, _ := strings.Cut(address, ":")
 	number, _ := strconv.ParseUint(digits, 10, 16) // cannot fail, because the model's parser formatted the address

@@ -53,7 +53,7 @@ const (
 	dnsRankUnsuitable          dnsNodeSuitability = iota
 	dnsRankDrained                                // the node is drained, but still serves clients that reach it
 	dnsRankAwaitingCertificate                    // there is no certificate yet, and the CA must reach a node to issue one
-	dnsRankServing                                // the node serves the host
+	dnsRankServing
 )
 
 // Candidates returns the eligible addresses of the most suitable nodes, or none if no node can serve. live has the host's current DNS records: a node
@@ -100,7 +100,7 @@ func (k Kept) Divide(s *state.State, live []string) (own map[string]string, fore
 			known[value] = node
 		}
 	}
-	for id, n := range s.Nodes.Refs("") { // includes managers that do not serve this ingress
+	for id, n := range s.Nodes.Refs("") { // a manager's address counts as the cluster's own, even if that manager does not serve this ingress
 		if _, has := known[n.Host]; !has && n.Server && !n.Removed {
 			known[n.Host] = id
 		}
@@ -189,8 +189,8 @@ func (k Kept) Irreplaceable(s *state.State, foreign []string) []string {
 	})
 }
 
-// Unstated returns the first foreign address that actually reaches a cluster node, for example through NAT, and that node's id. Both are "" if there
-// is none.
+// Unstated returns the first address in DNS records of others (foreign) that actually reaches a cluster node, for example through NAT, and that
+// node's id. Both are "" if there is none.
 func (k Kept) Unstated(s *state.State, foreign []string) (address, node string) {
 	for _, value := range foreign {
 		if node := s.Arrivals.At(k.Host).Nodes[value]; s.IsMember(node) && !s.Addresses.Has(value) && len(k.Ingress.Floating) == 0 {

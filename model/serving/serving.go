@@ -55,7 +55,7 @@ func (h Host) Obstacle(all []state.Obstacle) (state.Obstacle, bool) {
 // Verdict says whether a node can serve a host.
 type Verdict struct {
 	Node           string // node id
-	state.Obstacle        // zero if the node can serve the host, or if that is unknown
+	state.Obstacle        // the node's fault; zero if the node can serve the host name, or if that is unknown
 	// Unknown is set if no fault is known, but the node has not confirmed that there is none. Nodes of earlier releases never confirm it.
 	Unknown bool
 }

@@ -20,9 +20,9 @@ const (
 // Tenure is the leader's in-memory history of one host's DNS records. A new leader starts without it, and so only waits for the TTL again. The zero
 // value is ready for use.
 type Tenure struct {
-	backoffs       map[string]*dnsRepublishBackoff // for each address that was recently removed from the records
+	backoffs       map[string]*dnsRepublishBackoff // the delay before each address that was recently removed from the DNS records is published again
 	unlistedSince  map[string]time.Time            // since when the DNS provider has not listed each value
-	candidateSince map[string]time.Time            // since when each floating address has been a candidate
+	candidateSince map[string]time.Time            // since when each floating address has been a candidate for the DNS records
 }
 
 // dnsRepublishBackoff delays republishing an address that was removed from DNS. The delay doubles with each removal.
@@ -95,8 +95,8 @@ func limitRecordsPerFamily(addresses map[string]string, live []string) map[strin
 	return kept
 }
 
-// Own returns the next state.DNSRecords.Own: the values in use, plus former values that resolvers may still cache. wake is when the first former
-// value expires.
+// Own returns the DNS record values that count as the cluster's own: those in use, plus former ones that resolvers may still cache. wake is when the
+// first former value expires.
 func (t *Tenure) Own(former, inUse map[string]string, ttl time.Duration, now time.Time) (own map[string]string, wake time.Time) {
 	own, gone := maps.Collect(maps.All(inUse)), map[string]time.Time{}
 	for _, value := range state.SortedKeys(former) {

@@ -18,7 +18,7 @@ type Address struct {
 // Floating has an admin's settings for an address that moves between nodes.
 type Floating struct {
 	Systems []string `cbor:"1,keyasint,omitempty"` // the systems that may use the address; empty means all
-	// Hook is a program, run on a manager, that asks the hosting provider to route the address to a node. Otherwise the node announces it.
+	// Hook is a program, run on a manager, that asks the hosting provider to route the address to a node. Without it, the node claims it on its LAN.
 	Hook []string `cbor:"2,keyasint,omitempty"`
 	User string   `cbor:"3,keyasint,omitempty"`
 }

@@ -8,7 +8,7 @@ import (
 // ReceiverKind is the channel over which alerts are delivered, such as a webhook or mail.
 type ReceiverKind string
 
-// Kinds of receiver.
+// The channels over which alerts can be delivered.
 const (
 	ReceiverWebhook      ReceiverKind = "webhook"
 	ReceiverSlack        ReceiverKind = "slack"
@@ -57,7 +57,7 @@ type Silence struct {
 // Delivery is the progress of notifying one receiver of an alert.
 type Delivery int
 
-// Values of Delivery. With either value, the receiver must also be notified when the alert is resolved.
+// The stages of sending an alert to one receiver. In either stage, the receiver must also be notified when the alert is resolved.
 const (
 	DeliveryOwed Delivery = 1 // recorded before the first attempt to send the notification
 	DeliveryDone Delivery = 2
@@ -110,7 +110,7 @@ type ConfigureAlerts struct {
 	RemoveReceiver string      `cbor:"2,keyasint,omitempty"`
 	Mute           string      `cbor:"3,keyasint,omitempty"` // name of the receiver to mute
 	Unmute         string      `cbor:"4,keyasint,omitempty"`
-	AddSilence     Silence     `cbor:"5,keyasint,omitzero"` // adding a silence also deletes the silences that expired before its At
+	AddSilence     Silence     `cbor:"5,keyasint,omitzero"` // adding a silence also deletes the silences that had expired when it was created
 	EndSilence     string      `cbor:"6,keyasint,omitempty"`
 	Timing         AlertTiming `cbor:"7,keyasint,omitzero"`
 }
@@ -119,7 +119,7 @@ type ConfigureAlerts struct {
 type RecordAlerts struct {
 	Set      []Alert                    `cbor:"1,keyasint,omitempty"`
 	Drop     map[string]uint64          `cbor:"2,keyasint,omitempty"` // the alerts to delete: expected revision by alert id
-	Failures map[string]ReceiverFailure `cbor:"3,keyasint,omitempty"` // by receiver name
+	Failures map[string]ReceiverFailure `cbor:"3,keyasint,omitempty"` // the latest delivery failure of each receiver, by name
 }
 
 func (ConfigureAlerts) command() {}

@@ -10,8 +10,8 @@ import (
 
 // SetReplicas is the command that sets which nodes keep replicas of a database server. New replicas start as Async.
 type SetReplicas struct {
-	Component string   `cbor:"1,keyasint"` // key in State.Custody
-	Base      uint64   `cbor:"2,keyasint"` // the expected Replication.Revision
+	Component string   `cbor:"1,keyasint"` // the server's key in State.Custody
+	Base      uint64   `cbor:"2,keyasint"` // the command is refused unless Replication.Revision still has this value
 	Nodes     []string `cbor:"3,keyasint,omitempty"`
 }
 
@@ -21,7 +21,7 @@ type MarkReplica struct {
 	Component string        `cbor:"1,keyasint"`
 	Node      string        `cbor:"2,keyasint"` // id of the node that sends the command
 	Replica   string        `cbor:"3,keyasint"` // id of the replica's node
-	Base      uint64        `cbor:"4,keyasint"` // the expected Replica.Revision
+	Base      uint64        `cbor:"4,keyasint"` // the command is refused unless Replica.Revision still has this value
 	Status    ReplicaStatus `cbor:"5,keyasint"`
 }
 
@@ -37,7 +37,7 @@ type ReportReplica struct {
 type Promote struct {
 	Component string `cbor:"1,keyasint"`
 	Node      string `cbor:"2,keyasint"`            // id of the replica's node
-	Base      uint64 `cbor:"3,keyasint"`            // the expected Replica.Revision
+	Base      uint64 `cbor:"3,keyasint"`            // the command is refused unless Replica.Revision still has this value
 	Forced    bool   `cbor:"4,keyasint,omitempty"`  // the user chose not to wait until the primary's lease expires
 	Unproven  bool   `cbor:"10,keyasint,omitempty"` // the user accepts a replica that may lack commits (Replica.Unproven)
 }
@@ -96,7 +96,7 @@ func (t *tx) setReplicaStatus(c MarkReplica) Result {
 		return refuse(ErrGate, "a replica is to take the place of the primary on %s", t.s.NodeName(c.Node))
 	}
 	if advances {
-		all.CleanStops = nil // both copies run again, and a copy that started without a quorum could not withdraw its clean-stop token
+		all.CleanStops = nil // both mirror copies run again, so forget their clean stops: a copy that started without a quorum could not retract its own
 	}
 	if c.Status == Sync {
 		replica.Difference = ""

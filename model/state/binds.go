@@ -16,8 +16,8 @@ type Bind struct {
 	// Exactly one of the next four fields is set, and names the source of the mount.
 	Own     string `json:"own,omitempty"`     // name of a volume that is part of the service's own data
 	Shared  string `json:"shared,omitempty"`  // name of a service of type volume
-	Package string `json:"package,omitempty"` // a key of Spec.Uses
-	File    string `json:"file,omitempty"`    // a key of Spec.Files
+	Package string `json:"package,omitempty"` // names a package: a key of Spec.Uses
+	File    string `json:"file,omitempty"`    // names a file: a key of Spec.Files
 
 	Subpath string `json:"subpath,omitempty"` // the path inside Shared or Package to mount; empty mounts the whole source
 	NoSeed  bool   `json:"no_seed,omitempty"` // do not copy the image's files into a new volume

@@ -5,7 +5,7 @@ import "time"
 // CertificateSource says where the certificate of a host comes from.
 type CertificateSource string
 
-// Values of CertificateSource.
+// The sources of a host's TLS certificate: an ACME CA, the cluster's own CA, or secrets that a user supplied.
 const (
 	FromACME    CertificateSource = "acme"
 	FromLocalCA CertificateSource = "local"
@@ -21,7 +21,7 @@ type Certificate struct {
 
 	Issued    IssuedCertificate  `cbor:"4,keyasint,omitzero"`
 	Order     CertificateOrder   `cbor:"5,keyasint,omitzero"`
-	Challenge ACMEChallenge      `cbor:"6,keyasint,omitzero"` // kept after its order ends, until the challenge is cleaned up
+	Challenge ACMEChallenge      `cbor:"6,keyasint,omitzero"` // the ACME challenge is kept after its order ends, until it has been cleaned up
 	Failure   CertificateFailure `cbor:"7,keyasint,omitzero"`
 	DNS       DNSFinding         `cbor:"8,keyasint,omitzero"`
 
@@ -37,7 +37,7 @@ type IssuedCertificate struct {
 	Source CertificateSource `cbor:"1,keyasint"`
 	// Origin is the CA's ACME directory URL, or identifies the local CA or the versions of the secrets that supplied the certificate.
 	Origin    string    `cbor:"2,keyasint"`
-	Chain     string    `cbor:"3,keyasint"` // PEM
+	Chain     string    `cbor:"3,keyasint"` // the certificate chain in PEM format
 	Key       []byte    `cbor:"4,keyasint"` // private key, encrypted so that only managers can read it
 	Issuer    string    `cbor:"5,keyasint"`
 	Serial    string    `cbor:"6,keyasint"`
@@ -57,7 +57,7 @@ type CertificateOrder struct {
 
 // ACMEChallenge is the proof of control over a host name that the CA checks. It is not secret.
 type ACMEChallenge struct {
-	Token  string `cbor:"1,keyasint,omitempty"` // for HTTP-01
+	Token  string `cbor:"1,keyasint,omitempty"` // the token of an HTTP-01 challenge
 	Record string `cbor:"2,keyasint,omitempty"` // for DNS-01: the name of the TXT record
 	Answer string `cbor:"3,keyasint"`
 	// Hook and Env are copied from IngressTLS, because the TXT record may have to be deleted after the ingress is gone.
@@ -88,7 +88,7 @@ type CertificateFailure struct {
 	Reason  string    `cbor:"1,keyasint"`
 	Since   time.Time `cbor:"2,keyasint"`
 	Count   int       `cbor:"3,keyasint"`
-	Origin  string    `cbor:"4,keyasint"`          // see IssuedCertificate.Origin
+	Origin  string    `cbor:"4,keyasint"`          // the CA or secrets that were tried, as in IssuedCertificate.Origin
 	Inputs  string    `cbor:"5,keyasint"`          // a digest of the settings and secrets that were tried
 	RetryAt time.Time `cbor:"6,keyasint,omitzero"` // zero if retrying with the same inputs cannot succeed
 	// RetryAfter is the earliest retry time that the CA allows. Even an attempt that a user requests waits for it.
@@ -119,11 +119,11 @@ type ACMESettings struct {
 	Directory string `cbor:"2,keyasint,omitempty"`
 	Roots     string `cbor:"3,keyasint,omitempty"` // PEM root certificates that verify the connection to Directory
 	Email     string `cbor:"4,keyasint,omitempty"`
-	Resolver  string `cbor:"5,keyasint,omitempty"` // IP:PORT
+	Resolver  string `cbor:"5,keyasint,omitempty"` // the DNS resolver's address, as IP:PORT
 	EABKeyID  string `cbor:"6,keyasint,omitempty"`
-	EABKey    []byte `cbor:"7,keyasint"` // encrypted so that only managers can read it
+	EABKey    []byte `cbor:"7,keyasint"` // the key for ACME external account binding, encrypted so that only managers can read it
 
-	Hooks map[string]DNSHook `cbor:"8,keyasint"` // by hook name
+	Hooks map[string]DNSHook `cbor:"8,keyasint"` // the programs that write DNS records, by name
 }
 
 // DNSHook is a program on the managers that writes DNS records.

@@ -79,8 +79,8 @@ type Container struct {
 // HasGateway reports whether the service is a container whose connections go through a network gateway in the keeper (process supervisor).
 func (c Container) HasGateway() bool { return c.Enabled && !c.HostNetwork }
 
-// SharesNetwork reports whether the programs of other services, or of the node, listen in the container's network namespace.
-// An open or a closed port then says nothing about the container.
+// SharesNetwork reports whether the programs of other services, or of the node, listen in the container's network namespace. Whether a port accepts
+// connections then says nothing about the container.
 func (c Container) SharesNetwork() bool { return c.HostNetwork || c.NetworkOf != "" || c.HasNeighbours }
 
 // WritableFiles returns the file mounts for which the container gets its own writable copy.

@@ -5,7 +5,7 @@ type Contents struct {
 	// AsOf is the log index that Contents describes, or 0 if nothing is recorded. For a WAL archive, it is the index of a State that the proposer
 	// read before it switched WAL segments. A database that arrived later may be only partly in the archive.
 	AsOf uint64 `cbor:"1,keyasint,omitempty"`
-	// Carried maps each included component to the newest generation of its own snapshots that this snapshot supersedes. Apply fills it in.
+	// Carried maps each database or volume in this snapshot to the number of its newest own snapshot that this one supersedes. Apply fills it in.
 	Carried map[string]uint64 `cbor:"2,keyasint,omitempty"`
 }
 

@@ -6,17 +6,17 @@ import (
 	"time"
 )
 
-// All code that chooses or discards a copy of a service's data uses Best and LostWithout. State.Apply does too, so their results must not change.
+// Code that picks or discards a copy of data uses Copies.Best and Copies.LostWithout. State.Apply does too, so their results must not change.
 
 // CopyKind is the form in which a copy of a service's data is stored, such as a replica or a snapshot.
 type CopyKind string
 
-// Kinds of copy.
+// The forms in which a copy of a service's data can be stored.
 const (
 	CopyLive     CopyKind = "live"     // the live files, on the node that owns the data
 	CopyReplica  CopyKind = "replica"  // the files of a replica
 	CopyOld      CopyKind = "old"      // the files left on the old node after a move or a failover
-	CopySnapshot CopyKind = "snapshot" // a snapshot in a node's store, or evicted to a backup remote
+	CopySnapshot CopyKind = "snapshot" // a snapshot on a node's disk, or one that was moved to a backup remote to free space
 	CopyBackup   CopyKind = "backup"   // a snapshot that is part of a backup on a remote
 )
 
@@ -191,7 +191,7 @@ const (
 	rankPendingRestore  dataCopyRank = 1
 	rankRegularSnapshot dataCopyRank = 2
 	rankDamagedSnapshot dataCopyRank = 3
-	rankManualOnly      dataCopyRank = 4 // never chosen automatically, only by a user
+	rankManualOnly      dataCopyRank = 4 // a copy of this rank is never chosen automatically, only by a user
 )
 
 func (x Copy) resumePreferenceRank() dataCopyRank {
@@ -292,7 +292,7 @@ func (all Copies) bestCopyExcludingNode(node string) Copy {
 	return best
 }
 
-// NeedsRestore reports whether a user must restore this result of Successor by hand, because it is Unlisted or belongs to a former name of the data.
+// NeedsRestore reports whether a user must restore this copy by hand, because it exists only in a backup or under a former name of the data.
 func (x Copy) NeedsRestore(component string) bool {
 	hasFormerName := x.Kind != "" && x.Component != component
 	return x.Unlisted || hasFormerName

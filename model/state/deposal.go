@@ -9,7 +9,7 @@ import "slices"
 type ReportPrimary struct {
 	Component string `cbor:"1,keyasint"`
 	Node      string `cbor:"2,keyasint"`
-	Epoch     uint64 `cbor:"3,keyasint"`           // the expected Custody.Epoch
+	Epoch     uint64 `cbor:"3,keyasint"`           // the command is refused unless the data's ownership record still has this Custody.Epoch
 	Failure   string `cbor:"4,keyasint,omitempty"` // why the primary cannot commit; empty if it can
 	// Ahead names a replica that has WAL which the stopped primary has lost.
 	Ahead string `cbor:"5,keyasint,omitempty"`
@@ -20,7 +20,7 @@ type ReportPrimary struct {
 // PrimaryCause is a code for why a primary cannot commit. Decisions use this code, and the accompanying text is only for users.
 type PrimaryCause string
 
-// Values of PrimaryCause.
+// The reasons why a database's primary cannot commit.
 const (
 	PrimaryFaulty   PrimaryCause = "faulty"   // the primary's server or disk has failed
 	PrimaryCompares PrimaryCause = "compares" // the primary accepts no clients until it has compared its data with a replica's
@@ -29,20 +29,20 @@ const (
 // Depose is the command that sets Replication.Deposed, which freezes the set of synchronous replicas so that one can be promoted.
 type Depose struct {
 	Component string `cbor:"1,keyasint"`
-	Base      uint64 `cbor:"2,keyasint"`           // the expected Replication.Revision
+	Base      uint64 `cbor:"2,keyasint"`           // the command is refused unless Replication.Revision still has this value
 	Undo      bool   `cbor:"3,keyasint,omitempty"` // clears Deposed again, because no replica was promoted
 }
 
 // Acquit is the command that clears Replication.Suspects, the list of nodes on which the primary has failed.
 type Acquit struct {
 	Component string `cbor:"1,keyasint"`
-	Base      uint64 `cbor:"2,keyasint"` // the expected Replication.Revision
+	Base      uint64 `cbor:"2,keyasint"` // the command is refused unless Replication.Revision still has this value
 }
 
 // Nominate is the command that lets a user promote a copy that may lack acknowledged commits. The copy becomes the only Unproven replica.
 type Nominate struct {
 	Component string `cbor:"1,keyasint"`
-	Base      uint64 `cbor:"2,keyasint"` // the expected Replication.Revision
+	Base      uint64 `cbor:"2,keyasint"` // the command is refused unless Replication.Revision still has this value
 	Node      string `cbor:"3,keyasint"`
 }
 

@@ -15,7 +15,7 @@ type IngressDNS struct {
 // DNSProviderKind is the API or protocol through which a DNS zone is updated.
 type DNSProviderKind string
 
-// Values of DNSProviderKind.
+// The ways to update a DNS zone: Cloudflare's API, dynamic updates (RFC 2136), or a hook program.
 const (
 	DNSCloudflare DNSProviderKind = "cloudflare"
 	DNSUpdate     DNSProviderKind = "rfc2136"

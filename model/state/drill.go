@@ -22,7 +22,7 @@ func (a Argv) Words() []string {
 // DrillVerdict is the result of a restore drill, which is a test restore of a backup.
 type DrillVerdict string
 
-// Values of DrillVerdict.
+// The possible results of a restore drill (a test restore of a backup).
 const (
 	DrillPassed  DrillVerdict = "passed"
 	DrillFailed  DrillVerdict = "failed"
@@ -69,9 +69,9 @@ type BegunDrill struct {
 // Drills records the results of the restore drills of one volume or database.
 type Drills struct {
 	Revision uint64                  `cbor:"1,keyasint"`
-	Remotes  map[string]RemoteDrills `cbor:"2,keyasint,omitempty"` // by name of the backup remote
+	Remotes  map[string]RemoteDrills `cbor:"2,keyasint,omitempty"` // the latest restore drills, by name of the backup remote
 	Begun    BegunDrill              `cbor:"3,keyasint,omitzero"`
-	// Latest has the sizes of the newest drilled snapshot, which was taken at Measured. Peak has the highest since a user accepted a decrease.
+	// Latest has the sizes of the last snapshot that a restore drill tested, taken at Measured. Peak has the highest since a user accepted a drop.
 	Latest   Amounts   `cbor:"4,keyasint,omitempty"`
 	Measured time.Time `cbor:"5,keyasint,omitzero"`
 	Peak     Amounts   `cbor:"6,keyasint,omitempty"`
@@ -87,7 +87,7 @@ type Drills struct {
 type DrillBaseline struct {
 	Setup  string   `cbor:"1,keyasint,omitempty"` // digest of the services that ran in the drill, and of what the sandbox lacked
 	Worked []string `cbor:"2,keyasint,omitempty"`
-	// Exempt lists the services that drills passed without before Version 18, and that have not worked in any drill since.
+	// Exempt lists the services that restore drills did not cover before State version 18, and that have not worked in any drill since.
 	Exempt []string `cbor:"3,keyasint,omitempty"`
 }
 

@@ -22,12 +22,12 @@ type Obstacle struct {
 // ObstacleKind classifies the faults that prevent a node from serving ingress clients.
 type ObstacleKind string
 
-// Values of ObstacleKind.
+// The faults that can prevent a node from serving ingress clients.
 const (
 	ObstacleHTTPPort  ObstacleKind = "http_port" // the ingress cannot listen on the port
 	ObstacleHTTPSPort ObstacleKind = "https_port"
 	ObstacleProxy     ObstacleKind = "proxy"   // the proxy process cannot run
-	ObstacleKey       ObstacleKind = "key"     // the cluster has a certificate for Host, but this node lacks it
+	ObstacleKey       ObstacleKind = "key"     // the cluster has a TLS certificate for the host name, but this node lacks it
 	ObstacleCutOff    ObstacleKind = "cut_off" // the node cannot reach the backends of the ingress named by Host
 	// For the next two kinds, Host is a floating IP address: the node cannot take the address, or another machine already answers for it.
 	ObstacleAddress      ObstacleKind = "address"

@@ -7,11 +7,11 @@ import (
 
 // EvictSnapshot records that a snapshot is now stored on a backup remote instead of on a node. The leader has verified it by reading it back.
 type EvictSnapshot struct {
-	Key    string `cbor:"1,keyasint"` // key in State.Snapshots
+	Key    string `cbor:"1,keyasint"` // the snapshot's key in State.Snapshots
 	ID     string `cbor:"2,keyasint"`
 	Node   string `cbor:"3,keyasint"`
 	Remote string `cbor:"4,keyasint"`
-	Claim  uint64 `cbor:"5,keyasint"` // the expected Remote.Claim
+	Claim  uint64 `cbor:"5,keyasint"` // the command is refused unless Remote.Claim, the right to write to the backup remote, still has this value
 }
 
 // WriteOffSnapshots records that a backup remote has lost some snapshots. Snapshots that no node stores are then deleted from State.

@@ -46,7 +46,7 @@ func (c Custody) MayReturnTo(node string) bool {
 
 // FallBack is the command that abandons a failover attempt, in favour of another snapshot or of the data on the old node.
 type FallBack struct {
-	Component string    `cbor:"1,keyasint"`           // key in State.Custody
+	Component string    `cbor:"1,keyasint"`           // the data's key in State.Custody
 	Timeline  string    `cbor:"2,keyasint"`           // timeline of the attempt to abandon
 	Snapshot  uint64    `cbor:"3,keyasint,omitempty"` // number of the snapshot to try next; 0 returns the data to the old node
 	To        string    `cbor:"4,keyasint,omitempty"` // the node for the next attempt; empty means the same node

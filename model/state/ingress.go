@@ -30,7 +30,7 @@ type Ingress struct {
 
 // IngressPath says what happens to the requests below a prefix. It has Backends, an Upstream or a Redirect.
 type IngressPath struct {
-	Prefix      string           `cbor:"1,keyasint" json:"prefix"` // "/", or whole segments without a final slash
+	Prefix      string           `cbor:"1,keyasint" json:"prefix"` // the URL path prefix: "/", or whole segments without a final slash
 	StripPrefix bool             `cbor:"2,keyasint,omitempty" json:"strip_prefix,omitempty"`
 	Backends    []IngressBackend `cbor:"3,keyasint,omitempty" json:"backends,omitempty"`
 	Protocol    UpstreamProtocol `cbor:"4,keyasint,omitempty" json:"protocol,omitempty"`
@@ -40,7 +40,7 @@ type IngressPath struct {
 	Allow          []string          `cbor:"7,keyasint,omitempty" json:"allow,omitempty"`      // client networks that may connect; empty means all
 	BasicAuth      map[string]string `cbor:"8,keyasint,omitempty" json:"basic_auth,omitempty"` // maps a user name to the secret that has the password
 	Headers        map[string]string `cbor:"9,keyasint,omitempty" json:"headers,omitempty"`    // response headers to set; an empty value removes the header
-	MaxBody        int64             `cbor:"10,keyasint,omitempty" json:"max_body,omitempty"`  // in bytes; 0 means no limit
+	MaxBody        int64             `cbor:"10,keyasint,omitempty" json:"max_body,omitempty"`  // the largest request body in bytes; 0 means no limit
 	IdleTimeout    time.Duration     `cbor:"11,keyasint,omitempty" json:"idle_timeout,omitempty"`
 
 	// The following fields were added in the State version ProxyOptionsVersion.
@@ -48,8 +48,8 @@ type IngressPath struct {
 	Exact          bool              `cbor:"12,keyasint,omitempty" json:"exact,omitempty"` // Prefix must match the whole path, and may end with a slash
 	Affinity       Affinity          `cbor:"13,keyasint,omitempty" json:"affinity,omitempty"`
 	Compress       bool              `cbor:"14,keyasint,omitempty" json:"compress,omitempty"`
-	BufferRequests int64             `cbor:"15,keyasint,omitempty" json:"buffer_requests,omitempty"` // in bytes; 0 streams request bodies without buffering
-	RequestHeaders map[string]string `cbor:"16,keyasint,omitempty" json:"request_headers,omitempty"` // an empty value removes the header
+	BufferRequests int64             `cbor:"15,keyasint,omitempty" json:"buffer_requests,omitempty"` // the largest chunked request body to buffer, in bytes; 0 streams request bodies without buffering
+	RequestHeaders map[string]string `cbor:"16,keyasint,omitempty" json:"request_headers,omitempty"` // request headers to set; an empty value removes the header
 	Auth           *ForwardAuth      `cbor:"17,keyasint,omitempty" json:"forward_auth,omitempty"`
 	Files          *IngressFiles     `cbor:"18,keyasint,omitempty" json:"files,omitempty"`    // static files to serve from the package that is the only backend
 	Upstream       string            `cbor:"19,keyasint,omitempty" json:"upstream,omitempty"` // HOST:PORT of a server outside the system
@@ -65,30 +65,30 @@ type IngressPath struct {
 type IngressBackend struct {
 	Service string `cbor:"1,keyasint" json:"service"`
 	Port    string `cbor:"2,keyasint" json:"port"`   // empty if the backend is a package of static files
-	Weight  int    `cbor:"3,keyasint" json:"weight"` // at least 1
+	Weight  int    `cbor:"3,keyasint" json:"weight"` // the backend's relative share of the requests; at least 1
 }
 
 // UpstreamProtocol is the protocol with which the ingress forwards requests to a service.
 type UpstreamProtocol string
 
-// Upstream protocols.
+// The protocols with which the ingress can forward requests to a service.
 const (
 	UpstreamHTTP  UpstreamProtocol = "http"
 	UpstreamH2C   UpstreamProtocol = "h2c"   // HTTP/2 without TLS, which gRPC needs
-	UpstreamHTTPS UpstreamProtocol = "https" // since ProxyOptionsVersion
+	UpstreamHTTPS UpstreamProtocol = "https" // needs the State version ProxyOptionsVersion
 )
 
 // Maintenance is the page that an ingress shows in place of its services.
 type Maintenance struct {
 	On    bool     `cbor:"1,keyasint,omitempty" json:"on,omitempty"`
-	Page  string   `cbor:"2,keyasint,omitempty" json:"page,omitempty"` // HTML; empty selects the built-in page
+	Page  string   `cbor:"2,keyasint,omitempty" json:"page,omitempty"` // the page's HTML; empty selects the built-in page
 	Allow []string `cbor:"3,keyasint" json:"allow,omitempty"`          // client networks that bypass the page and still reach the services
 }
 
 // TLSMode says where the certificates of an ingress come from.
 type TLSMode string
 
-// TLS modes.
+// The sources of an ingress's TLS certificates.
 const (
 	TLSAuto  TLSMode = "auto"  // certificates come from an ACME CA
 	TLSLocal TLSMode = "local" // certificates come from the cluster's local CA

@@ -11,7 +11,7 @@ const MaxBufferedRequest = 128 << 20
 // Affinity selects how the ingress keeps sending a client to the same instance (sticky sessions). Empty means no affinity.
 type Affinity string
 
-// Values of Affinity.
+// The ways to recognize a client for sticky sessions: by a cookie, or by its IP address.
 const (
 	AffinityCookie  Affinity = "cookie"
 	AffinityAddress Affinity = "address"
@@ -20,7 +20,7 @@ const (
 // Hairpin says whether a system's services reach its ingress host names directly at a cluster node, regardless of public DNS.
 type Hairpin string
 
-// The values of Hairpin.
+// Whether services reach their own ingress host names directly at a cluster node, bypassing public DNS.
 const (
 	HairpinAuto Hairpin = "auto" // on if DNS points to an address that is neither a node nor a listed load balancer
 	HairpinOn   Hairpin = "on"
@@ -31,7 +31,7 @@ const (
 type ForwardAuth struct {
 	Service  string `cbor:"1,keyasint,omitempty" json:"service,omitempty"`
 	Port     string `cbor:"2,keyasint,omitempty" json:"port,omitempty"`
-	Upstream string `cbor:"3,keyasint,omitempty" json:"upstream,omitempty"` // HOST:PORT
+	Upstream string `cbor:"3,keyasint,omitempty" json:"upstream,omitempty"` // HOST:PORT of an authentication server outside the system
 	HTTPS    bool   `cbor:"4,keyasint,omitempty" json:"https,omitempty"`
 	URI      string `cbor:"5,keyasint" json:"uri"` // path and query of the authentication request
 	// Headers lists the canonical names of the headers that are copied from the authentication response into the client's request.
@@ -48,7 +48,7 @@ type IngressFiles struct {
 // UpstreamTLS says how the ingress verifies the TLS certificate of a backend server.
 type UpstreamTLS struct {
 	Unverified bool   `cbor:"1,keyasint,omitempty" json:"unverified,omitempty"`
-	CA         string `cbor:"2,keyasint,omitempty" json:"ca,omitempty"`   // PEM; empty uses the node's root certificates
+	CA         string `cbor:"2,keyasint,omitempty" json:"ca,omitempty"`   // the CA certificates to trust, in PEM format; empty uses the node's root certificates
 	Name       string `cbor:"3,keyasint,omitempty" json:"name,omitempty"` // expected server name; empty uses the name of the upstream or service
 }
 

@@ -11,7 +11,7 @@ type KnownPort struct {
 	Service string `cbor:"2,keyasint"`
 	Node    string `cbor:"3,keyasint"`
 	Number  int    `cbor:"4,keyasint"`
-	Closed  bool   `cbor:"5,keyasint,omitempty"` // the port was reachable only from programs on the node itself
+	Closed  bool   `cbor:"5,keyasint,omitempty"` // the port was not public: it admitted only permitted services, and programs on the node itself
 }
 
 // Key returns the key in State.KnownPorts. It omits the service, so the last service to use a port number on a node replaces earlier ones.

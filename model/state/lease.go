@@ -133,8 +133,8 @@ type HoldLeases struct {
 // HeldLease is one item of HoldLeases: a lease and its new duration.
 type HeldLease struct {
 	Key  string        `cbor:"1,keyasint"`
-	Base uint64        `cbor:"2,keyasint"` // the expected Lease.Index, so that a delayed command cannot shorten a newer lease
-	Term time.Duration `cbor:"3,keyasint"` // 0 releases the lease
+	Base uint64        `cbor:"2,keyasint"` // must equal Lease.Index, so that a delayed command cannot shorten a newer lease
+	Term time.Duration `cbor:"3,keyasint"` // the lease's new duration; 0 releases the lease
 }
 
 // ExpireLeases records that a node has been fenced for at least Term, so its leases of that duration or less have expired.

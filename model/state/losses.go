@@ -34,7 +34,7 @@ func (l Loss) AwaitsCopy() bool { return l.Stray == 0 && !l.Gone }
 // StrayWorth says whether a stray snapshot (old data kept after a failover) contains writes that exist nowhere else.
 type StrayWorth string
 
-// Values of StrayWorth. The empty value means that the snapshot may contain writes that exist nowhere else.
+// What a stray snapshot (old data kept after a failover) is worth. The empty value means that it may contain writes that exist nowhere else.
 const (
 	WorthSpare       StrayWorth = "spare"        // every acknowledged write in the snapshot also exists elsewhere
 	WorthLostCommits StrayWorth = "lost commits" // a replica had commits that its primary had lost
@@ -42,7 +42,7 @@ const (
 
 // SettleLoss is the command with which a returning node reports what it found in the files that a failover left on it.
 type SettleLoss struct {
-	Key  string `cbor:"1,keyasint"` // key in State.Losses
+	Key  string `cbor:"1,keyasint"` // the record's key in State.Losses
 	Node string `cbor:"2,keyasint"`
 	// Snapshot is the id of the snapshot in which the node saved the files. It is empty if the files no longer exist.
 	Snapshot string `cbor:"3,keyasint,omitempty"`
@@ -58,7 +58,7 @@ type DismissLoss struct {
 // true.
 type StartEmpty struct {
 	Component string `cbor:"1,keyasint"`
-	Epoch     uint64 `cbor:"2,keyasint"` // the expected Custody.Epoch
+	Epoch     uint64 `cbor:"2,keyasint"` // the command is refused unless the data's ownership record still has this Custody.Epoch
 }
 
 func (SettleLoss) command()  {}

@@ -21,7 +21,7 @@ type CleanStop struct {
 // Difference is the repair stage of a mirror replica whose data was found to differ from the primary's.
 type Difference string
 
-// Values of Difference, in the order of a repair. The value is cleared when the replica is Sync again.
+// The stages of repairing a mirror replica whose data differs from the primary's. The stage is cleared when the replica is in sync again.
 const (
 	DifferenceFound Difference = "found" // the replica stays Async until its differing data is saved as snapshots
 	DifferenceSaved Difference = "saved" // the primary may overwrite the replica
@@ -31,7 +31,7 @@ const (
 type StopCopy struct {
 	Component string `cbor:"1,keyasint"`
 	Node      string `cbor:"2,keyasint"`
-	Epoch     uint64 `cbor:"3,keyasint"` // the expected Node.Epoch
+	Epoch     uint64 `cbor:"3,keyasint"` // the command is refused unless Node.Epoch still has this value
 	Token     string `cbor:"4,keyasint"`
 }
 
@@ -47,7 +47,7 @@ type ReportComparison struct {
 	Component string    `cbor:"1,keyasint"`
 	Node      string    `cbor:"2,keyasint"` // id of the primary's node
 	Replica   string    `cbor:"3,keyasint"` // id of the replica's node
-	Base      uint64    `cbor:"4,keyasint"` // the expected Replica.Revision
+	Base      uint64    `cbor:"4,keyasint"` // the command is refused unless Replica.Revision still has this value
 	At        time.Time `cbor:"5,keyasint"`
 	Differs   bool      `cbor:"6,keyasint,omitempty"`
 }
@@ -56,7 +56,7 @@ type ReportComparison struct {
 type ReportCopySaved struct {
 	Component string `cbor:"1,keyasint"`
 	Node      string `cbor:"2,keyasint"`
-	Base      uint64 `cbor:"3,keyasint"` // the expected Replica.Revision
+	Base      uint64 `cbor:"3,keyasint"` // the command is refused unless Replica.Revision still has this value
 }
 
 func (StopCopy) command()         {}

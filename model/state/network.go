@@ -10,7 +10,7 @@ import (
 
 // Network says how other services find an instance, and who may connect to it.
 type Network struct {
-	// Closed names the ports with expose = "cluster", sorted.
+	// Closed names, sorted, the ports that admit only the cluster's services (expose = "cluster").
 	Closed []string `cbor:"1,keyasint,omitempty" json:",omitempty"`
 	// Allow maps each closed (cluster-internal) port to the other systems that may connect to it.
 	Allow map[string][]string `cbor:"2,keyasint,omitempty" json:",omitempty"`
@@ -31,7 +31,7 @@ func (r InstanceSpec) Closes(port string) bool {
 	return r.Network != nil && slices.Contains(r.Network.Closed, port)
 }
 
-// Admitted returns the systems that may connect to a closed port, the instance's own first. It is nil for a public port.
+// Admitted returns the systems that may connect to a cluster-internal port, the instance's own first. It is nil for a public port.
 func (r InstanceSpec) Admitted(port string) []string {
 	if !r.Closes(port) {
 		return nil
@@ -61,8 +61,8 @@ func (r InstanceSpec) Networks() []string {
 // HasNetworks reports whether container networks apply to the instance, so that only containers on a common network can reach it by name.
 func (r InstanceSpec) HasNetworks() bool { return r.Spec.Launch.Container.Enabled || r.IsImageServer() }
 
-// ServicesOnly reports whether the instance's closed ports also reject programs on its own node. A replicated database image runs in the node's
-// network, but may trust every client as it does in a container. Publishing a fixed port number lets the node's programs in.
+// ServicesOnly reports whether the instance's cluster-internal ports also reject programs on its own node. A replicated database image runs in the
+// node's network, but may trust every client as it does in a container. A fixed published port lets the node's programs in.
 func (s *State) ServicesOnly(r InstanceSpec) bool {
 	return r.IsImageServer() && s.Systems.At(r.System).GuardsServers && !slices.ContainsFunc(SortedKeys(r.Spec.Ports), r.isPublishedPort)
 }
@@ -124,7 +124,7 @@ func VirtualAddress(name string) netip.Addr {
 // VirtualPorts returns, by port name, the port numbers at the service's virtual address. A number fixed by the program or the model is kept. A
 // private port's real number changes in a move, so it gets the well-known number for its type or name, or else a hash of the name.
 func (s Spec) VirtualPorts() map[string]int {
-	const firstHashed, hashed = 9000, 1000 // outside the range of private ports, whose real numbers also work at the virtual address
+	const firstHashed, hashed = 9000, 1000 // the hashed port numbers lie outside the range of private ports, whose real numbers also work at the virtual address
 	numbers, taken, own := map[string]int{}, map[int]bool{}, s.Launch.OwnPorts()
 	var private []string
 	for _, name := range SortedKeys(s.Ports) {
@@ -149,7 +149,7 @@ func (s Spec) VirtualPorts() map[string]int {
 	return numbers
 }
 
-// wellKnownPorts must never change, because running instances have these numbers in their settings.
+// wellKnownPorts has the usual port number of each protocol. It must never change: running instances have these numbers in their settings.
 var wellKnownPorts = map[string]int{
 	"http": 80, "https": 443, "smtp": 25, "mqtt": 1883, "mysql": 3306, "mariadb": 3306, "postgres": 5432, "postgresql": 5432,
 	"amqp": 5672, "redis": 6379, "memcached": 11211, "mongodb": 27017,

@@ -10,7 +10,7 @@ import (
 // PlainAccess says which paths of a new HTTPS host are still served by plain HTTP until its first certificate arrives. Empty means none.
 type PlainAccess string
 
-// Values of PlainAccess.
+// Which paths of a new HTTPS host stay reachable by plain HTTP until its first certificate arrives.
 const (
 	PlainPublic PlainAccess = "public" // only the paths that require no password
 	PlainAll    PlainAccess = "all"    // all paths, because they required the same passwords over plain HTTP before

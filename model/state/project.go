@@ -5,7 +5,7 @@ import "time"
 // SourceLanguage is the language in which the user described a system: HCL or Compose.
 type SourceLanguage string
 
-// Languages of a source.
+// The languages in which a user can describe a system.
 const (
 	LanguageHCL     SourceLanguage = "hcl"
 	LanguageCompose SourceLanguage = "compose"
@@ -35,10 +35,10 @@ type ImageVersion struct {
 type SetProject struct {
 	System  string `cbor:"1,keyasint"`
 	Intent  uint64 `cbor:"2,keyasint"`
-	Project []byte `cbor:"3,keyasint"` // same format as Source.Project
-	// Images replaces Source.Images of the intent.
+	Project []byte `cbor:"3,keyasint"` // the compressed Compose files, in the same format as Source.Project
+	// Images replaces the image versions (Source.Images) that are stored with the deployment.
 	Images map[string]ImageVersion `cbor:"4,keyasint,omitempty"`
-	// Labels replaces Source.Labels of the intent.
+	// Labels replaces the labels (Source.Labels) that are stored with the deployment.
 	Labels map[string]string `cbor:"5,keyasint,omitempty" json:",omitempty"`
 }
 

@@ -8,7 +8,7 @@ import "slices"
 // Protocol is a transport protocol (TCP or UDP), spelled as in a Publication.
 type Protocol string
 
-// Values of Protocol.
+// The transport protocols on which a port can be published.
 const (
 	TCP Protocol = "tcp"
 	UDP Protocol = "udp"
@@ -29,7 +29,7 @@ func (p Publication) OnlyProtocol() Protocol {
 // PortUse has the properties of a port that decide whether another port can use the same number. The zero value never shares its number.
 type PortUse struct {
 	protocol  Protocol
-	closedFor string // the system that may connect, if the port is closed; empty for a public port
+	closedFor string // the system that may connect to a cluster-internal port; empty for a public port
 }
 
 // PortUse returns the protocol and access rule of one of the instance's fixed ports, which decide whether the port can share its number.

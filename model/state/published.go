@@ -23,7 +23,7 @@ type Published struct {
 // IngressAction says whether a deployment adds, changes or removes an ingress.
 type IngressAction string
 
-// Values of IngressAction.
+// What a deployment can do to an ingress.
 const (
 	IngressAdd    IngressAction = "add"
 	IngressUpdate IngressAction = "change"

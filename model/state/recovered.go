@@ -32,7 +32,7 @@ type Waiver struct {
 // PlacementRule is a kind of placement rule, named as in the model.
 type PlacementRule string
 
-// Values of PlacementRule.
+// The kinds of placement rule that a recovery from a backup can waive.
 const (
 	RulePin          PlacementRule = "pin"
 	RuleConstraint   PlacementRule = "constraint"
@@ -43,7 +43,7 @@ const (
 
 // RecoveredState is a volume or database that a recovery (KindRecover) restores from a backup.
 type RecoveredState struct {
-	Component string     `cbor:"1,keyasint"`           // key in State.Custody
+	Component string     `cbor:"1,keyasint"`           // the data's key in State.Custody
 	Snapshots []Snapshot `cbor:"2,keyasint,omitempty"` // oldest first; the service starts from the last one
 	ServerSQL bool       `cbor:"3,keyasint,omitempty"` // the database's SQL scripts keep rights to the whole server: see KeepsServerSQL
 	// Carrier is the key of the server whose snapshot includes this data, if any. Snapshots are then not loaded. Since Version 10.
@@ -63,7 +63,7 @@ func addRecoveredData(s *State, states []RecoveredState, at time.Time) {
 		if i, listed := slices.BinarySearch(s.Cluster.ServerSQL, r.Component); r.ServerSQL && !listed {
 			s.Cluster.ServerSQL = slices.Insert(slices.Clone(s.Cluster.ServerSQL), i, r.Component)
 		}
-		if r.Carrier != "" { // the component follows its server's node, so it does not start empty if the server lacks its data
+		if r.Carrier != "" { // the database follows its server's node, so it does not start empty if the server lacks its data
 			putCustody(s, r.Component, Custody{Carrier: r.Carrier})
 		}
 		if len(r.Snapshots) == 0 {

@@ -25,9 +25,9 @@ type Remote struct {
 
 // Traffic counts the leader's requests and transferred bytes for one backup remote in one month.
 type Traffic struct {
-	Month    string `cbor:"1,keyasint"` // such as 2027-01, in UTC
+	Month    string `cbor:"1,keyasint"` // the calendar month in UTC, such as 2027-01
 	Requests int64  `cbor:"2,keyasint"`
-	Sent     int64  `cbor:"3,keyasint"` // bytes
+	Sent     int64  `cbor:"3,keyasint"` // Sent and Received are in bytes
 	Received int64  `cbor:"4,keyasint"`
 }
 
@@ -50,7 +50,7 @@ type PastBackup struct {
 // RemoteConfig has the user's settings for a backup remote, and the remote's keys.
 type RemoteConfig struct {
 	Name     string         `cbor:"1,keyasint"`
-	URL      string         `cbor:"2,keyasint"`           // without a password
+	URL      string         `cbor:"2,keyasint"`           // the remote's location, without a password
 	Secret   []byte         `cbor:"3,keyasint"`           // the credentials and encryption keys, encrypted so that only managers can read them
 	Keep     time.Duration  `cbor:"4,keyasint,omitempty"` // the age at which a backup expires
 	Lock     time.Duration  `cbor:"5,keyasint,omitempty"` // how long the storage provider protects objects from deletion; 0 means no lock
@@ -71,7 +71,7 @@ func (r RemoteConfig) Writable() bool { return r.ReadOnly == "" }
 // ReadOnlyReason says why the cluster does not write to a backup remote.
 type ReadOnlyReason string
 
-// Values of ReadOnlyReason.
+// The reasons why the cluster does not write to a backup remote.
 const (
 	ReadOnlyChosen    ReadOnlyReason = "chosen"     // a user made the remote read-only
 	ReadOnlyRecovered ReadOnlyReason = "recovered"  // this cluster was recovered from a backup, and the original cluster may still be running
@@ -81,7 +81,7 @@ const (
 // RemoteTask is a kind of work that the leader does on a backup remote, such as a backup, prune or check.
 type RemoteTask string
 
-// Values of RemoteTask.
+// The tasks that the leader runs on a backup remote.
 const (
 	TaskBackup       RemoteTask = "backup"
 	TaskPrune        RemoteTask = "prune"
@@ -115,7 +115,7 @@ type RemoteFailure struct {
 // FailureCause classifies a RemoteFailure, and selects the hint that the user is shown.
 type FailureCause string
 
-// Values of FailureCause.
+// The causes for which a task on a backup remote can fail.
 const (
 	CauseLogin       FailureCause = "login"
 	CauseFull        FailureCause = "full"
@@ -152,7 +152,7 @@ func OffsiteKey(remote, component string) string { return remote + "/" + compone
 // SetRemote is the command that adds or changes a backup remote. It cancels the leader's claim on the remote.
 type SetRemote struct {
 	Config   RemoteConfig `cbor:"1,keyasint"`
-	Revision uint64       `cbor:"2,keyasint"` // the expected Remote.Revision; 0 for a new remote
+	Revision uint64       `cbor:"2,keyasint"` // the command is refused unless Remote.Revision still has this value; 0 for a new remote
 }
 
 // RemoveRemote is the command that removes a backup remote from the cluster. The backups on the remote are not deleted.
@@ -182,7 +182,7 @@ type RecordTask struct {
 	Record  TaskRecord             `cbor:"4,keyasint,omitzero"`
 	Backup  BackupRecord           `cbor:"5,keyasint,omitzero"`  // zero if the task created no backup
 	Copies  map[string]OffsiteCopy `cbor:"6,keyasint,omitempty"` // changed entries of State.Offsite, by component; an empty ID deletes the entry
-	Damage  RemoteFailure          `cbor:"7,keyasint,omitzero"`  // replaces Remote.Damage
+	Damage  RemoteFailure          `cbor:"7,keyasint,omitzero"`  // the damage now known on the remote, which replaces Remote.Damage
 	Traffic Traffic                `cbor:"8,keyasint,omitzero"`  // traffic since the previous RecordTask
 }
 

@@ -50,7 +50,7 @@ type Replication struct {
 	// Primary and Timeline are copied from the server's Custody record. When either changes, all replicas become Async again.
 	Primary  string    `cbor:"1,keyasint"`
 	Timeline string    `cbor:"2,keyasint,omitempty"`
-	Replicas []Replica `cbor:"3,keyasint,omitempty"` // in order of preference for a promotion
+	Replicas []Replica `cbor:"3,keyasint,omitempty"` // the replicas, in order of preference for a promotion
 	Revision uint64    `cbor:"4,keyasint"`           // log index of the last change of a node or a status
 	// Promoting is set while Primary is a newly promoted replica on which no instance has become active yet.
 	Promoting bool `cbor:"5,keyasint,omitempty"`
@@ -68,11 +68,11 @@ type Replication struct {
 	Suspects []string `cbor:"14,keyasint,omitempty" json:",omitempty"`
 	// Volume names the shared volume whose data this server has taken over: see conversion.go. Since Version 16.
 	Volume string `cbor:"15,keyasint,omitempty" json:",omitempty"`
-	// Since is the log index at which a mirrored disk first became active. Since Version 19.
+	// Since is the log index at which a mirrored disk first became active. It was added in State version 19.
 	Since uint64 `cbor:"70,keyasint,omitempty" json:",omitempty"`
 	// Compared is when the last comparison of a mirror's copies ended; zero if there was none. Since Version 20.
 	Compared time.Time `cbor:"71,keyasint,omitzero" json:",omitzero"`
-	// CleanStops has at most one entry for each copy of a mirror. Since Version 20.
+	// CleanStops records which copies of a mirror were shut down cleanly, with at most one entry for each. Since Version 20.
 	CleanStops []CleanStop `cbor:"72,keyasint,omitempty" json:",omitempty"`
 }
 
@@ -221,7 +221,7 @@ const EngineVersion = 15
 // Engine is a family of database servers that an image may run.
 type Engine string
 
-// Values of Engine, spelled as in a model.
+// The database engines that an image may run, spelled as in a model.
 const (
 	EnginePostgreSQL Engine = "postgresql"
 	EngineMySQL      Engine = "mysql" // also covers MariaDB

@@ -3,7 +3,7 @@ package state
 import "slices"
 
 // A deployment's secrets are set when its generation is committed, and stay provisional (on trial) until the deployment succeeds. A rollback before
-// then makes the earlier versions current again, so the instances that used those versions keep their keys.
+// then makes the earlier versions current again, so the instances that used those versions are not replaced.
 
 // fallbackVersionNumber returns the secret's version that stays current if the running deployment fails, or 0 if there is none.
 func (s Secret) fallbackVersionNumber() uint64 {

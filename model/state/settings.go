@@ -7,7 +7,7 @@ import (
 // Timing selects how the cluster's network timeouts are chosen.
 type Timing string
 
-// Values of Timing.
+// The ways in which the cluster's network timeouts can be chosen.
 const (
 	TimingAuto Timing = "auto" // timeouts follow the measured round-trip times
 	TimingLAN  Timing = "lan"  // short timeouts, regardless of measurements

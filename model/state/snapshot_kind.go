@@ -4,7 +4,7 @@ package state
 // be restored by its number.
 type SnapshotKind string
 
-// Values of SnapshotKind.
+// The kinds of snapshot, by the reason for which they were taken.
 const (
 	SnapshotRegular    SnapshotKind = "regular"    // requested by a user or a schedule
 	SnapshotIncidental SnapshotKind = "incidental" // taken as part of a restore, an upgrade or a move
@@ -18,13 +18,13 @@ const (
 // SnapshotExpiry is the retention rule for one kind of snapshot.
 type SnapshotExpiry string
 
-// Values of SnapshotExpiry.
+// The rules by which a kind of snapshot is deleted.
 const (
-	ExpiresNever      SnapshotExpiry = "never"      // may contain writes that exist nowhere else, so only a user deletes it
+	ExpiresNever      SnapshotExpiry = "never"      // the snapshot may contain writes that exist nowhere else, so only a user deletes it
 	ExpiresByPolicy   SnapshotExpiry = "by policy"  // deleted according to keep, keep_daily and the other retention settings
 	ExpiresApart      SnapshotExpiry = "apart"      // like ExpiresByPolicy, but counted separately, so it displaces no regular snapshot
 	ExpiresSuperseded SnapshotExpiry = "superseded" // deleted when the next snapshot of its WAL chain is taken, or else with the chain
-	ExpiresAfterUse   SnapshotExpiry = "after use"  // deleted once no restore needs it
+	ExpiresAfterUse   SnapshotExpiry = "after use"  // the snapshot is deleted once no restore needs it
 )
 
 type snapshotKindRules struct {

@@ -23,7 +23,7 @@ const (
 // NotifyAccess says which processes of a service may report its status through sd_notify.
 type NotifyAccess string
 
-// Values of NotifyAccess. The first three mean the same as in systemd.
+// Which processes of a service may report its status through sd_notify. The first three values mean the same as in systemd.
 const (
 	NotifyNone NotifyAccess = "none"
 	NotifyMain NotifyAccess = "main"

@@ -9,7 +9,7 @@ import (
 // SnapshotVerdict is the result of restoring a snapshot into a scratch instance.
 type SnapshotVerdict string
 
-// Values of SnapshotVerdict.
+// The possible results of a snapshot's test restore.
 const (
 	VerdictRunning  SnapshotVerdict = "running"  // the snapshot's first verification is in progress, so retention must keep it
 	VerdictVerified SnapshotVerdict = "verified" // the snapshot loaded, and its fingerprint matches the source data
@@ -23,7 +23,7 @@ type Verification struct {
 	Node    string          `cbor:"2,keyasint"`
 	At      time.Time       `cbor:"3,keyasint"`
 	Took    time.Duration   `cbor:"4,keyasint,omitempty"`
-	Reason  string          `cbor:"5,keyasint,omitempty"` // explains VerdictBad or VerdictUntried
+	Reason  string          `cbor:"5,keyasint,omitempty"` // why the test restore failed or could not run
 }
 
 // Bad reports whether the snapshot failed its verification.
@@ -31,7 +31,7 @@ func (s Snapshot) Bad() bool { return s.Verification.Verdict == VerdictBad }
 
 // RecordVerification is the command that stores the result of a test restore on every snapshot of the component with the same content.
 type RecordVerification struct {
-	Key          string       `cbor:"1,keyasint"` // key in State.Snapshots
+	Key          string       `cbor:"1,keyasint"` // the snapshot's key in State.Snapshots
 	ID           string       `cbor:"2,keyasint"`
 	Verification Verification `cbor:"3,keyasint"`
 }

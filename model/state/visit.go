@@ -23,7 +23,7 @@ type Visit struct {
 // Visits returns a sample request for each port of a service that a current or upcoming ingress routes to.
 func (sys System) Visits(service string) (visits []Visit) {
 	for _, in := range slices.Concat(sys.ingressRecord().Wanted, sys.ingressRecord().Former) {
-		for _, path := range slices.Backward(in.Paths) { // the shortest prefix first
+		for _, path := range slices.Backward(in.Paths) { // visit the paths with the shortest prefix first
 			for _, b := range path.Backends {
 				if b.Service != service || path.Files != nil || slices.ContainsFunc(visits, func(v Visit) bool { return v.Port == b.Port }) {
 					continue

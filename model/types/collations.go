@@ -18,12 +18,12 @@ const AnyCollation = "any"
 // CollationUse lists the objects in a PostgreSQL server that depend on the version of a collation library. Each field is formatted by ListNames.
 type CollationUse struct {
 	LibC, ICU string
-	Stale     string // objects created with a library version other than the installed one
+	Stale     string // database objects that were created with a collation library version other than the installed one
 }
 
 const (
 	maxListedNames      = 8
-	maxListedNameLength = 100 // in characters
+	maxListedNameLength = 100 // the length limit is in characters, not bytes
 
 	collationEntryPrefix  = "@" // prefix of a collation entry in AttrPostgreSQL; Installations skips such entries
 	maxCollationUsesBytes = 16 << 10

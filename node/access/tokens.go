@@ -15,7 +15,7 @@ const AttrHTTPS = "isonomia_https"
 
 const tokensPath = "/v1/api-tokens" //nolint:gosec // not a secret
 
-// metricsRolePaths are the only paths for the role metrics. Workers see such tokens, so these paths must need no right above Look.
+// metricsRolePaths are the only API paths open to metrics-only tokens. Workers see such tokens, so these paths must be read-only (right Look).
 var metricsRolePaths = []string{"/metrics", "/v1/discovery/nodes", "/v1/discovery/services"}
 
 // TokenID returns the id of an API token in State. A fast hash is enough, because the secret is random.

@@ -43,7 +43,7 @@ func deploymentTime(s *state.State, system string) time.Time {
 // baselineResponseFile stores, for each system's newest deployment, how the previous versions of its services responded to test requests.
 type baselineResponseFile struct {
 	path string
-	mu   sync.Mutex // guards the file
+	mu   sync.Mutex
 }
 
 type storedBaselineResponse struct {

@@ -99,7 +99,7 @@ func (i *instances) bytesSent(ctx context.Context, r state.Instance) (bytes uint
 	if i.cfg.Keeper == nil {
 		return 0
 	}
-	_, traffic, _ := i.cfg.Keeper.Measure(ctx) // if the keeper does not answer, the instance counts as having sent nothing
+	_, traffic, _ := i.cfg.Keeper.Measure(ctx) // if the keeper (process supervisor) does not answer, the instance counts as having sent nothing
 	ports := slices.Collect(maps.Values(r.Spec.Ports))
 	for _, t := range traffic {
 		if slices.Contains(ports, t.Port) {

@@ -16,7 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// hostingServerKey returns the custody key of the database server that hosts an instance's database (its carrier), or "" if there is none.
+// hostingServerKey returns the State.Custody key of the database server that hosts an instance's database, or "" if there is none.
 func hostingServerKey(in activate.Instance) string {
 	if !in.Carried {
 		return ""
@@ -33,9 +33,9 @@ func (i *instances) hostingServerSocketDir(carrier string) string {
 	return i.dir.replicatedServerDir(carrier) // nothing listens at this path, whereas "" would select the machine's own database server
 }
 
-// ownerEpochForRestoreMarker returns the custody epoch to store in the marker file of an in-place restore. A database inside a replicated server can return to a
-// node without a load, which would clear an old marker; finishing that old restore would undo all writes since the failover. Other data needs no
-// epoch: on a mirror, the marker moves with the disk.
+// ownerEpochForRestoreMarker returns the epoch of the data's ownership record, to store in the marker file of an in-place restore. A database in a
+// replicated server can return to a node without the load that clears an old marker; finishing that old restore would undo all writes since the
+// failover. Other data needs no epoch: on a mirror, the marker moves with the disk.
 func ownerEpochForRestoreMarker(s *state.State, r state.Instance) uint64 {
 	if r.Server() == "" {
 		return 0
@@ -72,7 +72,7 @@ func (g *Garbage) withActualHostedDatabases(ctx context.Context, s *state.State,
 			return nil, fmt.Errorf("list the databases in %s: %w", r.Service, err)
 		}
 		for _, in := range found {
-			// The marker in a database is only a setting. If State records no owner (custody), an import may have brought the database.
+			// A database's ownership marker is only a setting, which an import may have brought along. So trust it only if State knows the database.
 			if s.Custody.Has(state.CustodyKey(system, in.Service, in.Container)) {
 				in.StateDir = g.instances.dir.state(system, in.Service)
 				marked = append(marked, in)

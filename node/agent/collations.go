@@ -23,10 +23,10 @@ type Collations struct {
 	changed chan<- struct{}
 
 	mu    sync.Mutex
-	found map[string]types.CollationUse // by custody key
+	found map[string]types.CollationUse // by the server's key in State.Custody
 }
 
-// Announcement returns the part about collations with which the node's attribute types.AttrPostgreSQL ends.
+// Announcement returns the collation use of this node's PostgreSQL servers, encoded as the end of the node attribute types.AttrPostgreSQL.
 func (c *Collations) Announcement(s *state.State, node string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

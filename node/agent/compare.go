@@ -32,7 +32,7 @@ type versionComparisons struct {
 
 	mu        sync.Mutex
 	baselines map[baselineResponseKey]func() health.Answer
-	warnings  map[string]string // by instance
+	warnings  map[string]string // the comparison's warning for each new instance, by instance key
 }
 
 // baselineResponseKey identifies the response of the service version that a generation replaces.
@@ -211,7 +211,7 @@ func (c *versionComparisons) addWarnings(all map[string]Observation) {
 
 // finishObservationPeriod ends the observation period (trial) of an instance that has stayed healthy, after last checks of its ports and requests.
 func (a *Agent) finishObservationPeriod(ctx context.Context, s *state.State, r state.Instance) {
-	if a.instances.holdsOf(&r.InstanceSpec).Since(time.Now()) { // health probes pause while a mirror holds writes
+	if a.instances.holdsOf(&r.InstanceSpec).Since(time.Now()) { // health probes pause while a mirrored disk blocks writes, so the observation period cannot end yet
 		wait.For(ctx, healthEvery)
 		return
 	}
@@ -229,7 +229,7 @@ func (a *Agent) finishObservationPeriod(ctx context.Context, s *state.State, r s
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Proven, Claim: r.Claim})
 }
 
-// judgeRequestsDuringObservation returns why the client requests during an instance's trial show that it is failing, or "" if they do not.
+// judgeRequestsDuringObservation returns why the client requests during an instance's observation period show that it is failing, or "".
 func (a *Agent) judgeRequestsDuringObservation(ctx context.Context, s *state.State, r state.Instance) string {
 	if len(health.Compared(s, r)) == 0 {
 		return ""

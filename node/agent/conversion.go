@@ -107,7 +107,7 @@ func (a *Agent) AsVolume(ctx context.Context, s *state.State, volume state.Insta
 	if err != nil {
 		return from, fmt.Errorf("cannot convert a snapshot of the replicated PostgreSQL server (%s) into files for volume %s: %w", from.Why, volume.Service, err)
 	}
-	d.Snapshot.Why, d.Snapshot.Stray, d.Snapshot.Archive.Target = from.Why, true, from.Archive.Target // a stray snapshot, for the reasons given in Extract
+	d.Snapshot.Why, d.Snapshot.Stray, d.Snapshot.Archive.Target = from.Why, true, from.Archive.Target // a stray snapshot never counts as the newest data, and its target time lets it expire
 	snap, _, err := a.Catalogue.Add(ctx, d.Snapshot, true)
 	return snap, err
 }

@@ -63,7 +63,7 @@ func (a *addresses) hasOtherServingInstances(r state.Instance) bool {
 	return true
 }
 
-// resumeRoutingToInstance undoes drain or divertConnections, so that the instance may get connections again.
+// resumeRoutingToInstance undoes drainConnections or divertConnections, so that the instance may get connections again.
 func (a *addresses) resumeRoutingToInstance(inst string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

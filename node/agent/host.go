@@ -16,7 +16,7 @@ type host struct {
 	sweepOneOffs func(context.Context) error
 }
 
-// hostKeeper is the part of keeper.Client that loops, leases and snapshots need.
+// hostKeeper is the part of the process supervisor's client (keeper.Client) that the agent's loops, leases and snapshots need.
 type hostKeeper interface {
 	addressKeeper
 	Watch(ctx context.Context, id string, f func(keeper.Status) bool) error

@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/usage"
 )
 
-// Measure returns the resource counters of this node's instances. If the keeper does not answer, only the restart counts are set.
+// Measure returns the resource counters of this node's instances. If the keeper (process supervisor) is silent, only restart counts are set.
 func (a *Agent) Measure(ctx context.Context) usage.Counters {
 	starts, traffic, err := a.cfg.Keeper.Measure(ctx)
 	if err != nil {
@@ -26,7 +26,7 @@ func (a *Agent) Measure(ctx context.Context) usage.Counters {
 		c.Starts[i] = usage.Start{ID: m.ID, Instance: instance, CPU: m.CPU, Memory: m.Memory, Swapped: m.Swapped, IO: m.IO, System: m.System, Service: m.Service,
 			Throttled: m.Waits.Throttled, CPUStall: m.Waits.CPUStall, MemoryStall: m.Waits.MemoryStall, AtMemoryLimit: m.Waits.AtMemoryLimit}
 	}
-	proxy, _ := a.cfg.Keeper.Proxy(ctx) // if the keeper does not answer, the proxy's usage counts as the machine's other usage
+	proxy, _ := a.cfg.Keeper.Proxy(ctx) // if the keeper (process supervisor) does not answer, the proxy's usage counts as the machine's other usage
 	c.Own = []int{a.cfg.Keeper.PID(), proxy.PID}
 	running, killed := a.cfg.Chores.Measure()
 	for _, u := range running {

@@ -18,7 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
 )
 
-// mirrorUserKillTimeout gives the keeper time to send its signals. A process that is blocked on a mirror's held writes only ends once they are released.
+// mirrorUserKillTimeout gives the process supervisor time to send its signals. A process blocked on a mirror only ends once writes resume.
 const mirrorUserKillTimeout = time.Second
 
 // mirrorModule only records which mirror instances are active. Package replication manages the disk, which stays mounted after a stop.
@@ -64,7 +64,7 @@ func (a *Agent) killProcessesUsingMirror(ctx context.Context, system string) {
 		if !m.underKeeper {
 			continue
 		}
-		running, _ := m.Observe(ctx) // if there is no keeper, no process runs
+		running, _ := m.Observe(ctx) // if no keeper (process supervisor) is running, no service process runs either
 		for _, p := range running {
 			r, known := s.Specs.Get(p.ID)
 			if isForgotten := !known && claimOf(p.Attempt) <= s.Index; p.Exit == nil && (isForgotten || r.Mirrored && r.System == system) {

@@ -18,7 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 )
 
-// A service's data moves onto or off a mirror as it moves to another node: through the snapshot store, with warm copies while the service runs.
+// A service's data moves onto or off a mirror as it moves to another node: through snapshots, with advance copies while the service runs.
 
 // mustMoveOntoOrOffMirror reports whether r's data still has to move onto a mirrored disk, or off it.
 func mustMoveOntoOrOffMirror(s *state.State, r state.InstanceSpec) bool {
@@ -114,7 +114,7 @@ func (a *Agent) preCopyLiveDataOnSameNode(ctx context.Context, s *state.State, t
 	}
 	whole.Done = whole.Total / 2
 	a.localCopy.beginMeasuringCopyPhase(whole, filepath.Dir(to.Instance.StateDir))
-	if !to.Stage.HasWarmCopy() { // even if the store had all the data, writing it out takes long enough to justify another round
+	if !to.Stage.HasWarmCopy() { // even if the snapshot store had all the data, writing it out takes long enough to justify another round of copying
 		d.Fresh = uint64(whole.Total)
 	}
 	d.Snapshot.Size = a.cfg.States.Room(ctx, d.Snapshot)

@@ -68,7 +68,7 @@ func (i *instances) dataDirsByOwner() (map[int][]stateName, error) {
 	return owned, nil
 }
 
-// listMirroredData returns a spec for each service's data in a directory of a mirror. Names with a dot are stages, notes and unfinished loads.
+// listMirroredData returns a spec for each service's data in a directory of a mirror. It skips temporary files, whose names contain a dot.
 func (i *instances) listMirroredData(s *state.State, system, dir string) (all []state.InstanceSpec, _ error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) { // no service has ever used the disk
@@ -144,7 +144,7 @@ func (a *Agent) maintainMirrors(ctx context.Context) {
 			}
 		}
 		if len(systems) > 0 && sweeping.TryLock() {
-			go func() { // a mirror that holds writes may block this goroutine forever
+			go func() { // a mirror that blocks writes may block this goroutine forever
 				defer sweeping.Unlock()
 				for _, system := range systems {
 					a.instances.deleteMirrorWarmCopies(system)
@@ -158,7 +158,7 @@ func (a *Agent) maintainMirrors(ctx context.Context) {
 func (a *Agent) fetchMirrorEncryptionKeys(ctx context.Context, s *state.State, mirror string) {
 	for _, component := range s.Carried(mirror) {
 		if !s.Nodes.At(a.cfg.Node).Server && !s.Keys.At(component).ReadBy(a.cfg.Node) && !a.isOffline() {
-			_, _ = a.cfg.States.Key(ctx, component) // the next round tries again
+			_, _ = a.cfg.States.Key(ctx, component) // on failure, the next periodic call fetches the key again
 		}
 	}
 }
@@ -188,7 +188,7 @@ func (a *Agent) MirrorDisks(ctx context.Context) (all []api.MirrorCopy) {
 	return all
 }
 
-// measureMirroredData returns the size of each service's data on a mirror, largest first. It gives up if the mirror starts holding writes.
+// measureMirroredData returns the size of each service's data on a mirror, largest first. It gives up if the mirror starts blocking writes.
 func (i *instances) measureMirroredData(ctx context.Context, system string) []api.ServiceDisk {
 	measured := make(chan []api.ServiceDisk, 1)
 	go func() {

@@ -26,7 +26,7 @@ const (
 	reasonBeforeReplacement = "before a stale copy was replaced"
 )
 
-// saveOldCopyBeforeRestore saves the stopped copy of the data that the snapshot by is about to replace. After an error, the copy must be kept.
+// saveOldCopyBeforeRestore saves this node's stopped copy of the data before a snapshot replaces it. After an error, the copy must be kept.
 func (a *Agent) saveOldCopyBeforeRestore(ctx context.Context, s *state.State, r state.Instance, by state.Snapshot) error {
 	defer a.Garbage.deleting.Lock(r.CustodyKey())()
 	t, err := a.instances.targetOf(s, r)
@@ -45,7 +45,7 @@ func (a *Agent) saveOldCopyBeforeRestore(ctx context.Context, s *state.State, r 
 			return a.oldCopyError(err)
 		}
 	}
-	a.recordOldCopySaved(r, reconcile.MoveReceipt(s, r.InstanceSpec, by.ID)) // so that the leftovers of a failed load or start are not saved as a stray snapshot
+	a.recordOldCopySaved(r, reconcile.MoveReceipt(s, r.InstanceSpec, by.ID)) // the receipt keeps the leftovers of a failed load or start from being saved as a stray snapshot
 	return nil
 }
 

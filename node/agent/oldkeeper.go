@@ -45,7 +45,7 @@ func (a *Agent) ReplaceOldKeeper(ctx context.Context) (replaced bool, err error)
 	for _, wave := range waves {
 		var stops sync.WaitGroup
 		for _, r := range wave {
-			stops.Go(func() { _ = a.stopForGood(ctx, s, r) }) // a process that does not stop ends with the keeper
+			stops.Go(func() { _ = a.stopForGood(ctx, s, r) }) // a process that does not stop ends with the old keeper (process supervisor)
 		}
 		stops.Wait()
 	}
@@ -99,7 +99,7 @@ func (a *Agent) restartKeeper(ctx context.Context) error {
 	if !wait.Retry(ctx, keeperReplaceTimeout, keeperPollInterval, func() bool { old, err := a.cfg.Keeper.Old(ctx); return !old && err == nil }) {
 		return fmt.Errorf("the new keeper process of %s does not answer: see keeper.log in its data directory", a.cfg.Name)
 	}
-	a.observe(ctx, a.cfg.Replica.State()) // otherwise the old processes would still count as running
+	a.observe(ctx, a.cfg.Replica.State()) // observe again, or the old processes would still count as running
 	return nil
 }
 

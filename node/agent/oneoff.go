@@ -28,7 +28,7 @@ type oneOffCommandTracker struct {
 }
 
 type oneOffCommand struct {
-	processID string // the keeper's id of the process
+	processID string // the id under which the keeper (process supervisor) knows the process
 	writes    []stateName
 	cancel    context.CancelCauseFunc
 	done      chan struct{}
@@ -49,7 +49,7 @@ func (a *Agent) RunOneOff(ctx context.Context, r state.Instance, run func(contex
 	spec := r.InstanceSpec
 	spec.Key += "-" + rand.Text()[:8]
 	in := i.of(s, spec, r.Claim)
-	in.Exclusive = r.Exclusive && r.Phase == state.Active && r.OnDemand == nil // only in this case does the node hold a lease for the service
+	in.Exclusive = r.Exclusive && r.Phase == state.Active && r.OnDemand == nil // the node holds a lease for an exclusive service only if it is active and not on-demand
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	if r.Exclusive && !in.Exclusive {
@@ -171,8 +171,8 @@ func (all *oneOffCommandTracker) stopAndBlockDataWriters(system, service string)
 	return func() { count(-1) }
 }
 
-// writerProcessIDs returns the keeper's process ids of the instances with these keys, and of the one-off instances that write their data or the
-// stores.
+// writerProcessIDs returns the supervisor's process ids of the instances with these keys, and of the one-off commands that write their data or that
+// of the volumes and databases in stores.
 func (a *Agent) writerProcessIDs(stores []state.Instance, keys []string) (starts []string) {
 	s := a.cfg.Replica.State()
 	var names []stateName

@@ -30,7 +30,7 @@ const (
 	portQueryTimeout = time.Second
 )
 
-// mainProcess returns the pid and age of an instance's main process. It asks the keeper, because the last observation may predate the start.
+// mainProcess returns the pid and age of an instance's main process. It asks the process supervisor, as the last observation may be too old.
 func (i *instances) mainProcess(ctx context.Context, r state.Instance) (pid int, age time.Duration, err error) {
 	if m := i.modules.of(r.Spec.Type); m != nil {
 		if programs, ok := m.Module.(*process.Module); ok {
@@ -43,7 +43,7 @@ func (i *instances) mainProcess(ctx context.Context, r state.Instance) (pid int,
 func (i *instances) listeningPortsOf(r state.Instance, pid int) health.Ports {
 	ports := startup.Listeners(pid)
 	ports.Declared = declaredPorts(r)
-	image, _ := process.ImageConfig(filepath.Join(i.cfg.Packages, r.Spec.Package)) // the instance's start reports this error
+	image, _ := process.ImageConfig(filepath.Join(i.cfg.Packages, r.Spec.Package)) // an unreadable image is reported by the instance's start, so the error is ignored here
 	for _, port := range image.Ports {
 		digits, _, _ := strings.Cut(port, "/")
 		if n, err := strconv.Atoi(digits); err == nil {
@@ -104,7 +104,7 @@ func (a *Agent) checkPortsAfterObservation(ctx context.Context, s *state.State, 
 	return a.awaitPorts(ctx, s, r, a.previousVersionPorts(ctx, s, r), func(health.Ports) bool { return true })
 }
 
-// awaitPorts waits until a container's ports can be judged, or matter returns false. It returns a regressionError if required ports stay closed.
+// awaitPorts waits until a container's ports can be judged, or matter returns false. It returns a regressionError if required ports never open.
 func (a *Agent) awaitPorts(ctx context.Context, s *state.State, r state.Instance, before health.Ports, matter func(health.Ports) bool) error {
 	i, rule := a.instances, health.PortRuleOf(s, r)
 	if rule == health.PortsIgnored {

@@ -15,7 +15,7 @@ import (
 const (
 	// noPromotionRequestInterval is how often a primary whose lease renewal is overdue asks its replicas to promise not to be promoted.
 	noPromotionRequestInterval = time.Second
-	// mirrorStartupGrace is how long a new agent keeps a mirror mounted without a lease. After an upgrade the agent replaces keeper, proxy and relay,
+	// mirrorStartupGrace is how long a new agent keeps a mirror mounted without a lease. After an upgrade the agent replaces its helper processes,
 	// which interrupts the mirror's link just when a slow machine is too busy to renew its lease.
 	mirrorStartupGrace = 90 * time.Second
 )
@@ -23,13 +23,13 @@ const (
 // noPromotionPromises tracks replicas' time-limited promises not to be promoted, which let a primary run without a lease; see package reconcile.
 type noPromotionPromises struct {
 	mu    sync.Mutex
-	held  map[noPromotionPromiseKey]time.Duration // when each received promise expires, on the keeper.Boottime clock
-	given map[string]time.Time                    // when this node last gave a promise, by custody key
+	held  map[noPromotionPromiseKey]time.Duration // when each replica's promise not to be promoted expires, on the keeper.Boottime clock
+	given map[string]time.Time                    // when this node last promised not to be promoted, by the server's key in State.Custody
 }
 
 type noPromotionPromiseKey struct{ component, node string }
 
-// primariesSafeFromFailover reports, by custody key, whether each primary on this node has its replicas' promises not to be promoted.
+// primariesSafeFromFailover reports, by State.Custody key, whether each primary on this node has its replicas' promises not to be promoted.
 func (a *Agent) primariesSafeFromFailover() map[string]bool {
 	p, all := &a.promises, map[string]bool{}
 	p.mu.Lock()

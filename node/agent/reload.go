@@ -20,7 +20,7 @@ func (a *Agent) reloadInstanceSettings(ctx context.Context, s *state.State, r st
 	case err == nil:
 		a.cfg.emit("reloaded", r.InstanceSpec, "the service now uses the settings of generation %d", report.Generation)
 	case ctx.Err() != nil || !a.mayRun(r):
-		return // the settings are not at fault
+		return // the reload was cancelled or the instance may no longer run, so the settings are not at fault
 	default:
 		report.Reason = a.instances.withoutSecrets(s, r.InstanceSpec, err.Error())
 		a.cfg.emit("reload-failed", r.InstanceSpec, "%s", report.Reason)

@@ -132,10 +132,10 @@ func (i *instances) stopStandby(ctx context.Context, r state.InstanceSpec) error
 	return i.runOnPrimaryData(r, func() error { return i.replication.StopStandby(ctx, r.CustodyKey()) })
 }
 
-// awaitReplica waits until the local replica is in sync. For a database server that moves here, that takes the place of a warm copy.
+// awaitReplica waits until the local replica is in sync. For a database server that moves here, that replaces the advance copy of its data.
 func (a *Agent) awaitReplica(ctx context.Context, r state.Instance) error {
 	if err := a.Replication.AwaitSync(ctx, r.CustodyKey()); err != nil {
-		return stays{err} // the replica has already retried, so the failure is final
+		return stays{err} // the replica has already retried its synchronisation, so the failure is final
 	}
 	return nil
 }

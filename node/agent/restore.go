@@ -76,7 +76,7 @@ func (a *Agent) prepareSnapshotLoad(ctx context.Context, s *state.State, r state
 	}
 	inPlace, err := a.cfg.States.PrepareLoad(ctx, t, snap)
 	if running, ok := reconcile.ActiveOn(s, a.cfg.Node, r.System, r.Service, r.Container); ok && inPlace && err == nil {
-		if _, err := a.instances.dump(ctx, s, running, data.Running); disk.IsFull(err) { // this warm copy only shortens the pause; other errors recur in the real dump
+		if _, err := a.instances.dump(ctx, s, running, data.Running); disk.IsFull(err) { // this advance copy of the live data only shortens the pause; other errors recur in the real dump
 			return fmt.Errorf("the current data cannot be saved: %w", err)
 		}
 	}

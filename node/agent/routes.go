@@ -9,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Routes keeps a node's service names, routes and closed ports consistent with the State on which its agent acts.
+// Routes keeps a node's service names, routes and port access rules consistent with the State on which its agent acts.
 type Routes interface {
 	// Follow starts applying the routes of a State. ill has the keys of the instances whose health check fails.
 	Follow(ctx context.Context, s *state.State, ill map[string]string)
@@ -17,7 +17,7 @@ type Routes interface {
 	Await(ctx context.Context, s *state.State)
 }
 
-// keeperUpgradeListener is a Routes that wants to know when the keeper has been upgraded, because the new keeper may support more kinds of routes.
+// keeperUpgradeListener is a Routes that is told when the keeper (process supervisor) was upgraded, since it may then support more routes.
 type keeperUpgradeListener interface{ KeeperRenewed() }
 
 func (a *Agent) updateRoutes(ctx context.Context, s *state.State) {
@@ -32,7 +32,7 @@ func (a *Agent) awaitRoutes(ctx context.Context, s *state.State, st reconcile.St
 	if claim != 0 && (st.Kind == reconcile.StepStop || st.Kind == reconcile.StepSave) && mayRedirectClients(s, s.Instances.At(st.Instance)) {
 		brief, cancel := context.WithTimeout(ctx, claimReplicationTimeout)
 		defer cancel()
-		awaitClaim(brief, a.cfg.Replica, claim) // this State is older than the step's claim on the instance
+		awaitClaim(brief, a.cfg.Replica, claim) // read State again, because s is older than the step's claim on the instance
 		s = a.cfg.Replica.State()
 		a.updateRoutes(ctx, s)
 	}

@@ -19,7 +19,7 @@ const maxOldCopyRetryPause = time.Hour
 
 // saveDataLeftByTakeOvers saves the data that remains here after other nodes took its services over, as soon as this node is back.
 func (a *Agent) saveDataLeftByTakeOvers(ctx context.Context) {
-	saved := map[string]uint64{} // the custody epoch at which each copy was saved; State does not record that for data that was declared lost
+	saved := map[string]uint64{} // the ownership epoch at which each old copy was saved; State does not record that for data that was declared lost
 	for pause := keepEvery; ctx.Err() == nil; {
 		wait.For(ctx, pause)
 		s := a.cfg.Replica.State()
@@ -82,7 +82,7 @@ func (a *Agent) saveDataLeftByTakeOver(ctx context.Context, component string) er
 	wasInUse := func(t data.Target) bool { return !t.Stage.Receipt().Continued } // if there are two copies, the other one was left by a move onto or off the mirror
 	t := copies[max(slices.IndexFunc(copies, wasInUse), 0)]
 	t.Instance.Managed = true                              // the module's record of the instance does not store this field
-	if err := t.Module.Stop(ctx, t.Instance); err != nil { // after a power cut the module still counts it as running
+	if err := t.Module.Stop(ctx, t.Instance); err != nil { // after a power cut, the module still counts the old instance as running, so it must be stopped first
 		return err
 	}
 	d, err := a.cfg.oldDataSaver().Save(ctx, s, t, olddata.InBackground)
@@ -126,8 +126,7 @@ func (g *Garbage) listKnownData(ctx context.Context) (all []data.Target, err err
 	return all, nil
 }
 
-// Components returns the custody keys of a system's data of which this node has files. A value is true if those files have no writes that exist only
-// here.
+// Components returns the State.Custody keys of a system's data that has files on this node. A value is true if no write exists only in those files.
 func (g *Garbage) Components(ctx context.Context, system string) (map[string]bool, error) {
 	s := g.cfg.Replica.State()
 	copies, err := g.listKnownData(ctx)

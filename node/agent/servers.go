@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	serverFileCheckInterval = 5 * time.Second  // how often the servers' files are checked for a restart
-	serverVersionInterval   = 10 * time.Minute // how often a server is asked while its file is unchanged
+	serverFileCheckInterval = 5 * time.Second  // how often the database servers' files are checked for signs of a restart
+	serverVersionInterval   = 10 * time.Minute // how often a database server is asked for its version while its file is unchanged
 	serverVersionTimeout    = 15 * time.Second
 )
 
@@ -27,7 +27,7 @@ const (
 // is sent to a server that cannot load it.
 type ServerVersions struct {
 	instances *instances
-	changed   chan struct{} // capacity 1
+	changed   chan struct{} // signals a change of the servers' versions; buffered, with capacity 1
 	attribute atomic.Pointer[string]
 }
 

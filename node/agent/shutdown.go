@@ -26,7 +26,7 @@ type Handover struct {
 
 	mu       sync.Mutex
 	timeLeft time.Duration     // how much longer the shutdown may be delayed
-	saved    map[string]string // snapshot keys by custody key; see state.SavedStates
+	saved    map[string]string // the key of each service's final snapshot, by its key in State.Custody; see state.SavedStates
 }
 
 // Handover returns a Handover that delays the shutdown by at most patience, or nil if no service's data on this node needs saving.
@@ -94,7 +94,7 @@ func (a *Agent) takeShutdownSnapshot(ctx context.Context, s *state.State, r stat
 	d.Snapshot.Incidental = true
 	d.Snapshot.Bystander = true // a reboot must not change which snapshot "isonomia restore" picks by default
 	var snap state.Snapshot
-	wait.Retry(ctx, time.Minute, lastSnapshotRetryPause, func() bool { // this node may just be handing over the raft leadership
+	wait.Retry(ctx, time.Minute, lastSnapshotRetryPause, func() bool { // retry, because this node may just be handing over the Raft leadership
 		snap, _, err = a.Catalogue.Add(ctx, d.Snapshot, false)
 		return err == nil || errors.As(err, new(*state.ResultError))
 	})

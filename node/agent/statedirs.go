@@ -44,7 +44,7 @@ func (p paths) damagedMirrorsDir(system string) string {
 // an unfinished restore follows the disk to its next node.
 const mirrorStageDir = ".stage"
 
-// replicatedServerDir returns the data directory of the replicated server with the given custody key.
+// replicatedServerDir returns the data directory of the replicated server with the given key in State.Custody.
 func (p paths) replicatedServerDir(component string) string {
 	system, service, typ := state.SplitCustodyKey(component)
 	return p.state(system, service+serverDirSeparator+typ)

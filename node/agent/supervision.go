@@ -70,8 +70,8 @@ func (ob *Observation) applyRestartPolicy(r state.Instance, p reconcile.Process,
 	}
 }
 
-// Environment returns the environment with which an instance's program was started. It is nil if systemd runs the program, or the keeper is too old
-// to know.
+// Environment returns the environment with which an instance's program was started. It is nil if systemd runs the program, or the keeper (process
+// supervisor) is too old to know.
 func (a *Agent) Environment(ctx context.Context, key string) (*keeper.Environment, error) {
 	return a.instances.environment(ctx, key)
 }

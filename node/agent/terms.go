@@ -17,21 +17,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// leaseTermSync keeps the lease durations (terms) of this node's services consistent between the log, the disk and the keeper.
+// leaseTermSync keeps the lease durations of this node's services equal in the Raft log, on disk and in the keeper (process supervisor).
 type leaseTermSync struct {
 	permits  leaseRecordStore
 	changing atomic.Bool // true while changeLeaseTerms runs
 	failures int         // consecutive failures of changeLeaseTerms
 
-	mu           sync.Mutex // held while terms are sent to the keeper, so that an older table never replaces a newer one
-	keeperBoot   string     // boot id of the keeper that last got the terms
+	mu           sync.Mutex // held while lease durations are sent to the keeper (process supervisor), so that older ones never replace newer ones
+	keeperBoot   string     // boot id of the keeper (process supervisor) that last got the lease durations
 	sentToKeeper keeper.Extensions
 	// ahead is a newer State that a peer supplied when this agent started. It is nil once this node has caught up.
 	ahead *state.State
 }
 
-// leaseExtensions builds the keeper's table of how long each service may outlive the node's lease. Only the agent stops a primary with replicas: it
-// cannot acknowledge a commit once it is replaced, so it may safely outlive the agent.
+// leaseExtensions tells the keeper (process supervisor) how long each service may outlive the node's lease. Only the agent stops a primary with
+// replicas: it cannot acknowledge a commit once it is replaced, so it may safely outlive the agent.
 func leaseExtensions(s *state.State, self string, all reconcile.Permits) keeper.Extensions {
 	out := make(keeper.Extensions, len(all))
 	for key, p := range all {
@@ -78,15 +78,15 @@ func (a *Agent) sendLeaseTermsToKeeper(ctx context.Context) error {
 	return nil
 }
 
-// resumeLeaseFromKeeper asks the keeper for the lease that the previous agent held, if there was one.
+// resumeLeaseFromKeeper asks the keeper (process supervisor) for the lease that the previous agent held, if there was one.
 func (a *Agent) resumeLeaseFromKeeper(ctx context.Context) {
 	if len(a.terms.permits.currentRecords()) > 0 {
 		_ = a.sendLeaseTermsToKeeper(ctx) // each pass of the agent loop tries again
 	}
 }
 
-// syncLeaseWithKeeper passes the last granted node lease from the keeper to a new agent, or from the agent to a new keeper. The services' terms count from
-// that lease.
+// syncLeaseWithKeeper passes the last granted node lease from the keeper (process supervisor) to a new agent, or from the agent to a new keeper. The
+// services' lease durations count from that lease.
 func (a *Agent) syncLeaseWithKeeper(ctx context.Context, keepers time.Duration) error {
 	_, latest := a.lease.deadlines()
 	if keepers == 0 && latest > 0 {
@@ -94,12 +94,12 @@ func (a *Agent) syncLeaseWithKeeper(ctx context.Context, keepers time.Duration) 
 			return err
 		}
 	}
-	a.gainLease(max(latest, min(keepers, a.host.boottime()+reconcile.LeaseTTL))) // the longer lease of an announced absence is about to be shortened
+	a.gainLease(max(latest, min(keepers, a.host.boottime()+reconcile.LeaseTTL))) // cap the lease at LeaseTTL: a longer one, granted for a planned absence of the agent, is about to be shortened
 	return nil
 }
 
-// RenewKeeper gives the keeper a lease that the cluster has granted. That resumes frozen services, so the keeper first learns which of them other
-// nodes have taken over.
+// RenewKeeper gives the keeper (process supervisor) a lease that the cluster has granted. That resumes frozen services, so the keeper first learns
+// which of them other nodes have taken over.
 func (a *Agent) RenewKeeper(ctx context.Context, l keeper.Lease) error {
 	if err := a.sendLeaseTermsToKeeper(ctx); err != nil && !errors.Is(err, keeper.ErrUnknownOp) {
 		return err
@@ -128,8 +128,8 @@ func (a *Agent) startLeaseTermChanges(ctx context.Context, s *state.State, own r
 	})
 }
 
-// changeLeaseTerms applies shorter lease terms before it logs them, and longer terms afterwards. With a keeper of an earlier release it logs nothing, so
-// that the old rules stay in force.
+// changeLeaseTerms applies shorter lease durations before it writes them to the Raft log, and longer ones afterwards. With a keeper (process
+// supervisor) of an earlier release it logs nothing, so that the old rules stay in force.
 func (a *Agent) changeLeaseTerms(ctx context.Context, cmd state.HoldLeases, drop []string) error {
 	before := a.terms.permits.currentRecords()
 	if slices.ContainsFunc(cmd.Items, func(item state.HeldLease) bool { return item.Term < before[item.Key].Term }) {
@@ -159,7 +159,7 @@ func (a *Agent) changeLeaseTerms(ctx context.Context, cmd state.HoldLeases, drop
 // commitTimeout is long enough for disks on which each sync takes ten seconds.
 const commitTimeout = 2 * time.Minute
 
-// markPermits records a step's claim in the on-disk list of what this node may run (see permits.mark), and reports whether the step may continue.
+// markPermits stores a step's Raft log index in this node's on-disk lease records, and reports whether the step may continue.
 func (a *Agent) markPermits(ctx context.Context, s *state.State, st reconcile.Step, r state.Instance) bool {
 	keys := reconcile.Marks(s, st)
 	if len(keys) == 0 {

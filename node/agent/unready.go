@@ -30,7 +30,7 @@ func wrapIfDependencyUnready(s *state.State, r state.Instance, err error) error 
 
 // watchUnready reports a starting instance as Unready (running, but not yet ready) when that report is due, until stop is called.
 func (a *Agent) watchUnready(ctx context.Context, r state.Instance) (stop func()) {
-	if r.Phase == state.Active { // this start only repairs the instance
+	if r.Phase == state.Active { // this start only restarts the process of an instance that is already active, so nothing is reported
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(ctx)

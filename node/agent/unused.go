@@ -12,7 +12,7 @@ import (
 // StoreUnused takes a last snapshot of an undeployed service's data, and makes that snapshot the data's owner (custody), so that this node can leave
 // the cluster. It deletes nothing, and does nothing unless state.CanStoreUnused holds.
 func (g *Garbage) StoreUnused(ctx context.Context, component string) error {
-	defer g.deleting.Lock(component)() // so that no instance starts on the files after the snapshot
+	defer g.deleting.Lock(component)() // hold the lock, so that no instance starts on the files after the snapshot
 	s, err := g.cfg.Replica.Read(ctx)
 	if err != nil || s.Custody.At(component).Node != g.cfg.Node || !s.CanStoreUnused(component) {
 		return err
@@ -21,7 +21,7 @@ func (g *Garbage) StoreUnused(ctx context.Context, component string) error {
 	if err != nil {
 		return err
 	}
-	if err := t.Module.Stop(ctx, t.Instance); err != nil { // after a power cut the module may still count it as running
+	if err := t.Module.Stop(ctx, t.Instance); err != nil { // after a power cut the module may still count the instance as running, so it must be stopped first
 		return err
 	}
 	id, err := g.lastSnapshot(ctx, s, t, "before its node left")
@@ -35,7 +35,7 @@ func (g *Garbage) StoreUnused(ctx context.Context, component string) error {
 	return nil
 }
 
-// findStoppedData returns the stopped data with the given custody key that a module has kept, unless that data is inside a server or mirror.
+// findStoppedData returns the stopped data that a module keeps for a State.Custody key, unless that data is inside a server or mirror.
 func (g *Garbage) findStoppedData(ctx context.Context, component string) (data.Target, error) {
 	var failures error
 	for _, m := range g.instances.modules {

@@ -17,7 +17,7 @@ func (i *instances) emitVolumeResets(r state.InstanceSpec, in activate.Instance,
 	}
 }
 
-// allowOnDemandStart undoes cannotArm, so that the keeper may again start the instance on demand. The obstacle may only have been a new volume.
+// allowOnDemandStart lets the keeper (process supervisor) start the instance on demand again. A new volume may have been the only obstacle.
 func (o *own) allowOnDemandStart(inst string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -55,7 +55,7 @@ func (i *instances) addStartWarnings(s *state.State, all map[string]Observation)
 		switch {
 		case !s.Instances.Has(key.instance) || text == "" && ob.Running:
 			i.warnings.Delete(key)
-		case key.about == topicWaiting && progressing: // this warning names a time limit that has been extended
+		case key.about == topicWaiting && progressing: // skip this warning, because it names a time limit that has since been extended
 		case observed && text != "":
 			ob.StartWarning = strings.TrimPrefix(ob.StartWarning+"; "+text, "; ")
 			ob.StartIncomplete = ob.StartIncomplete || isLive || progressing || key.about == topicWaiting

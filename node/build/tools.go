@@ -63,7 +63,7 @@ type buildTool struct {
 	programs  []string // the programs whose presence shows that a node has the tool
 }
 
-// missingToolFromOutput finds the missing tool in a failed build's message. A script can run anything, so only its output shows that.
+// missingToolFromOutput finds the missing tool in a failed build's output. A build script can run any program, so this cannot be known earlier.
 func missingToolFromOutput(message string) (t buildTool, found bool) {
 	if strings.Contains(message, "ensurepip is not") { // on Debian, Python's venv module is in a separate package
 		return buildTool{name: "Python's module venv", pkg: ospackage.Venv}, true

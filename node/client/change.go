@@ -59,8 +59,8 @@ type Deployment struct {
 	// UpdatesProject is true if the change replaced the Compose project stored in the cluster with a different one.
 	UpdatesProject bool
 
-	gcRequest api.GCRequest // the services whose data to delete
-	deletion  *api.Sequence // the undeploy followed by the deletion, once they have been sent
+	gcRequest api.GCRequest // the request that deletes the undeployed services' data
+	deletion  *api.Sequence // the undeploy and data deletion requests; nil until they are sent
 	output    logCursor     // how much of a job's output has been passed on
 }
 
@@ -196,13 +196,13 @@ func (c *Client) sendPlan(ctx context.Context, ch *Change, d *Deployment, secret
 	for copied := ""; ; {
 		stop := c.reportTransfers(ctx, req.System)
 		err := c.sendProposalOnce(ctx, whole, req, d)
-		if last := stop(); last != "" && last != copied { // the copy has made progress, and the next attempt will resume it
+		if last := stop(); last != "" && last != copied { // copying the packages has made progress, and the next attempt will resume it
 			copied, again = last, c.newBackoff(resumeTransferTimeout)
 		}
 		switch {
 		case err != nil && timedOut():
 			return proposalTimeoutError(copied)
-		case copied != "" && api.CodeOf(err) == api.CodeInvalidModel && again.wait(ctx): // the plan was valid before the copy, so the nodes have changed since
+		case copied != "" && api.CodeOf(err) == api.CodeInvalidModel && again.wait(ctx): // the plan was valid before the packages were copied, so the nodes have changed since
 			waiting()
 		case !isTransient(err):
 			return err
@@ -212,8 +212,8 @@ func (c *Client) sendPlan(ctx context.Context, ch *Change, d *Deployment, secret
 	}
 }
 
-// sendProposalOnce sends a proposal. If data is to be deleted, it sends both as one sequence, which the node finishes by itself. ctx limits the proposal, and
-// whole limits the deletion.
+// sendProposalOnce sends a proposal. If data is to be deleted, it sends the proposal and the deletion as one sequence, which the node finishes by
+// itself. ctx limits the proposal, and whole limits the deletion.
 func (c *Client) sendProposalOnce(ctx, whole context.Context, req api.DeployRequest, d *Deployment) (err error) {
 	if len(d.gcRequest.Services) == 0 {
 		d.DeployReply, err = c.API.Deploy(ctx, req)

@@ -61,13 +61,13 @@ func (cfg Config) OpenLogin() (*login.Login, error) {
 type Client struct {
 	API      *api.Client
 	Progress Progress
-	// CacheDir is where downloads are cached. The default is the user's cache directory.
+	// CacheDir is where downloaded packages and images are cached. The default is the user's cache directory.
 	CacheDir string
 	// MaxRetryTime, if positive, caps how long a failed step is retried. The defaults range from 5 s to 2 minutes, depending on the step.
 	MaxRetryTime time.Duration
 
 	login           *login.Login
-	loginIsFallback bool // the login is used only for requests that a worker's socket refuses
+	loginIsFallback bool // the login is used only for requests that a worker node's socket refuses
 }
 
 // Login returns the login with which all requests are sent, or nil if the client talks to one node directly.

@@ -31,7 +31,7 @@ func (c *Client) Finish(ctx context.Context, d *Deployment) (*api.GC, error) {
 func (c *Client) awaitDataDeletion(ctx context.Context, d *Deployment) (*api.GC, error) {
 	var gc api.GC
 	err := d.deletion.Next(&gc)
-	if api.CodeOf(err) == api.CodeUnreachable { // the agent may have restarted and lost the sequence, so request the deletion again
+	if api.CodeOf(err) == api.CodeUnreachable { // the agent may have restarted and forgotten the pending data deletion, so request it again
 		gc, err = c.API.GC(ctx, d.gcRequest)
 	}
 	if err != nil {
@@ -40,7 +40,7 @@ func (c *Client) awaitDataDeletion(ctx context.Context, d *Deployment) (*api.GC,
 	return &gc, phrase.NotDeleted(gc)
 }
 
-// checkInstancesRunning returns an error if a deployed instance is not running. The error's message begins with the text in but.
+// checkInstancesRunning returns an error if a deployed instance is not running. The parameter "but" is the prefix of the error message.
 func (c *Client) checkInstancesRunning(ctx context.Context, system, but string) error {
 	for again := c.newBackoff(instanceHealthyTimeout); ; {
 		status, _ := c.API.Status(ctx, system, false) // ignore errors, because the requested change has succeeded anyway

@@ -95,7 +95,7 @@ func (s *imageUpload) ensureUploaded(ctx context.Context) (k pack.Known, err err
 	if s.pkg.Registry {
 		req.Reference, get = s.pkg.Location, s.uploadFromRegistry
 	}
-	if s.has, err = s.API.FindImage(ctx, req); err != nil && api.CodeOf(err) != api.CodeNotFound { // a node of an earlier release lacks this API route
+	if s.has, err = s.API.FindImage(ctx, req); err != nil && api.CodeOf(err) != api.CodeNotFound { // a node of an earlier release lacks the FindImage route
 		return k, err
 	}
 	if s.rebuild || s.svc.IsContainer() {
@@ -116,7 +116,7 @@ func (s *imageUpload) isPackageUsable(k pack.Known) bool {
 
 func (s *imageUpload) uploadFromFile(ctx context.Context) (pack.Known, error) {
 	dir := s.model.Dir
-	if filepath.IsAbs(s.pkg.Location) { // only the caller can set an absolute path, for an image that it built
+	if filepath.IsAbs(s.pkg.Location) { // only the calling program can set an absolute path, for an image that it built
 		dir = ""
 	}
 	if err := source.CheckPackage(dir, s.svc, s.pkg); err != nil {
@@ -170,7 +170,7 @@ func (s *imageUpload) uploadFromRegistry(ctx context.Context) (k pack.Known, err
 	case s.model.NeverPull:
 		return pack.Known{}, imageError(s.svc, s.pkg, errors.New("the deployed system does not have this image, and --pull never forbids pulling it from the registry"))
 	}
-	lookup := fmt.Sprintln(at, s.platform, s.has.Flat, "") // the cache key shared by services that do not keep their image
+	lookup := fmt.Sprintln(at, s.platform, s.has.Flat, "") // the image cache key shared by the services that do not keep their deployed image
 	if k, ok := s.images[lookup]; ok && s.isPackageUsable(k) {
 		return k, nil
 	}
@@ -199,7 +199,7 @@ func (s *imageUpload) uploadFromRegistry(ctx context.Context) (k pack.Known, err
 		return old, nil
 	case canDoWithout && errors.Is(err, pack.ErrUnavailable) && ctx.Err() == nil:
 		s.outages[registry] = err
-		s.showNote(fmt.Sprintf("warning: %s could not be checked in its registry: %v", at, err)) // print it now too, because a deployment without changes shows no plan
+		s.showNote(fmt.Sprintf("warning: %s could not be checked in its registry: %v", at, err)) // print the warning now too, because a deployment without changes shows no plan
 		s.notes = append(s.notes, fmt.Sprintf("%s may be out of date: its registry is down, so this is the image that the system %s last had under that name",
 			at, s.has.Deployed.System))
 		return old, nil
@@ -211,7 +211,7 @@ func (s *imageUpload) uploadFromRegistry(ctx context.Context) (k pack.Known, err
 	return s.sendImage(ctx, p.Original(), func() string { return p.Digest })
 }
 
-// sendImage uploads an image and closes it. An unchanged image that is deployed as a flat package stays flat, to avoid a restart.
+// sendImage uploads an image and closes it. An unchanged image that is deployed without layers stays that way, to avoid restarting the service.
 func (s *imageUpload) sendImage(ctx context.Context, o *pack.Original, digest func() string) (k pack.Known, err error) {
 	defer func() { o.Close(err == nil) }()
 	c, err := o.Config()

@@ -46,7 +46,7 @@ type Model struct {
 	// the keys of api.PlanRequest.Packages.
 	KeepPackages map[string]map[string]string
 
-	ignored map[string]ignore.Rules // each package directory's ignore rules
+	ignored map[string]ignore.Rules
 }
 
 // Load reads and validates the model in dir, without contacting a cluster. Errors in the model's text are returned as a *ModelError.

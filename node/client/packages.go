@@ -67,18 +67,18 @@ type modelUpload struct {
 	remote  *pack.Remote
 	cache   string
 
-	insecure string           // see UploadOptions.InsecureRegistries
+	insecure string           // registries that may be used over plain HTTP, comma-separated
 	outages  map[string]error // the errors of unreachable registries, so that each times out only once
 
 	trees   map[string]string     // the resulting package IDs, by config.PackageKey
 	sent    map[string]string     // package IDs by location, so that a shared package is scanned only once
 	images  map[string]pack.Known // uploaded images, by name and platform
-	objects int                   // the number of objects sent so far
-	members []api.Member          // nil until clusterMembers has fetched them
-	notes   []string              // warnings for the plan
+	objects int
+	members []api.Member // the cluster's nodes; nil until clusterMembers has fetched them
+	notes   []string     // warnings for the plan
 
 	described map[string]api.ImageVersion // the versions of the images that were read, by package ID
-	versions  map[string]api.ImageVersion // the resulting image versions, with the same keys as trees
+	versions  map[string]api.ImageVersion // the image versions for the deploy request, by config.PackageKey
 }
 
 // reuseDeployedPackages adds a service's deployed packages to the result, and checks that the cluster still has its image.
@@ -218,7 +218,7 @@ func downloadError(svc *config.Service, pkg config.Package, err error) error {
 func (s *modelUpload) uploadMissingObjects(ctx context.Context, svc *config.Service, scan upload.Scanner) (string, error) {
 	m := s.beginProgressTask("sending " + svc.Name)
 	defer m.reportEnd()
-	var lacking, left atomic.Int64 // objects to send: at the start, and the fewest remaining so far
+	var lacking, left atomic.Int64 // the number of objects to send at the start, and the lowest number remaining so far
 	left.Store(math.MaxInt64)
 	defer poll.Report(ctx, s.showNote, func(context.Context) string {
 		if all := lacking.Load(); all > 0 {

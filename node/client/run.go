@@ -30,7 +30,7 @@ func (c *Client) watchJobRun(ctx context.Context, d *Deployment) (api.WatchEvent
 		if outcome, err := jobRunOutcome(status, d.Services[0], d.Generation); outcome != "" {
 			return api.WatchEvent{Status: status, Outcome: outcome, Done: true}, err
 		}
-		wait.Rest(ctx, look) // poll less often if a long log makes it expensive
+		wait.Rest(ctx, look) // poll less often if the job's log is long and slow to read
 	}
 	return api.WatchEvent{}, ctx.Err()
 }
@@ -52,7 +52,7 @@ func jobRunOutcome(status api.Status, job string, generation uint64) (string, er
 }
 
 type logCursor struct {
-	since   time.Time // all lines before this time were passed on
+	since   time.Time // all log lines before this time were already forwarded
 	streams map[string]logPosition
 }
 
@@ -68,7 +68,7 @@ const maxStdoutStderrLag = 5 * time.Second
 // jobLogEndTime returns the time just after the last line of a job's log, by the clock of the job's node.
 func (c *Client) jobLogEndTime(ctx context.Context, system, job string) (end time.Time) {
 	for line, err := range c.API.Logs(ctx, api.LogQuery{System: system, Service: job, Tail: 1}) {
-		if err == nil { // on an error, the output of earlier runs is shown too
+		if err == nil { // if the log cannot be read, the output of earlier runs is shown too
 			end = line.At.Add(time.Nanosecond)
 		}
 	}

@@ -68,7 +68,7 @@ func sendsSecretsWithDeploy(plan api.Plan) bool { return plan.TakesSecrets && !p
 
 // setSecrets sets an approved plan's secrets with separate requests, for a deploy request that cannot carry them.
 func (c *Client) setSecrets(ctx context.Context, ch *Change, plan api.Plan, names []string) error {
-	if len(plan.Strangers) > 0 && !ch.Replace { // the leader would refuse this too, but only after the secrets were overwritten
+	if len(plan.Strangers) > 0 && !ch.Replace { // the leader would refuse this deployment too, but only after the secrets were overwritten
 		return &api.Error{Code: api.CodeConflict, Message: "this deployment has nothing to do with " + strings.Join(plan.Strangers, ", ") + ", which are running now, and which it would stop",
 			Hint: "Deploy it as another system with --system NAME, or add --replace."}
 	}
@@ -92,7 +92,7 @@ func isCoveredByApproval(approved *api.Plan, plan api.Plan) bool {
 type planApprover struct {
 	*Client
 	change *Change
-	// withSecrets is the approved plan whose secrets have been set. That makes the plan stale, because the cluster restarts their users.
+	// withSecrets is the approved plan whose secrets have been set. Setting them makes the plan stale, since it restarts the services that use them.
 	withSecrets *api.Plan
 	// requestSecrets are the secrets to send in the deploy request for the last plan.
 	requestSecrets map[string][]byte

@@ -14,8 +14,8 @@ type workerRoute int
 
 const (
 	routeSocketOnly  workerRoute = iota
-	routeSocketFirst             // falls back to the login if the worker refuses
-	routeLoginFirst              // falls back to the worker's socket if the login fails
+	routeSocketFirst             // falls back to a manager, through the user's login, if the worker node refuses
+	routeLoginFirst              // falls back to the worker node's socket if the request to a manager fails
 	routeLoginOnly
 )
 
@@ -39,8 +39,8 @@ func chooseWorkerRoute(method, path string, changed bool) workerRoute {
 // the worker would refuse to a manager instead.
 type socketOrLoginTransport struct {
 	socket, login *api.Client
-	cluster       string      // the ID of the login's cluster
-	changed       atomic.Bool // a change was sent with the login
+	cluster       string      // the ID of the cluster that the user is logged in to
+	changed       atomic.Bool // a request that changes the cluster was sent to a manager
 }
 
 // needsLogin reports whether the local node refuses to deploy. It asks each time, because a worker without a leader grants everything, and may then
@@ -60,7 +60,7 @@ func (t *socketOrLoginTransport) RoundTrip(req *http.Request) (*http.Response, e
 		}
 		_ = resp.Body.Close()
 		return t.login.RoundTrip(req)
-	case way == routeLoginOnly && t.changed.Load(): // stay with the manager, which has the uploads
+	case way == routeLoginOnly && t.changed.Load(): // keep sending changes to the manager, which has the uploaded packages
 	case way == routeSocketOnly || !t.needsLogin(req.Context()):
 		return t.socket.RoundTrip(req)
 	case way == routeLoginFirst:

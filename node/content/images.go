@@ -72,7 +72,7 @@ type freedLayerCounter struct {
 
 func (l *freedLayerCounter) bytesFreedByDeleting(images *rootfs.Store, pkg string) (size int64) {
 	l.gone = append(l.gone, pkg)
-	dirs, _ := images.Unused(l.gone...) // Collect reports the same error later
+	dirs, _ := images.Unused(l.gone...) // ignore the error, because the later call of Collect reports it
 	for _, dir := range dirs {
 		if !slices.Contains(l.counted, dir) {
 			size += dirSize(dir)

@@ -12,8 +12,8 @@ import (
 // locateTreesTimeout limits how long a user waits for the answer of a node that has just died.
 const locateTreesTimeout = 3 * time.Second
 
-// Lacking returns the trees that no node has confirmed having, and the names of the nodes that are up but did not answer. It checks only each tree's
-// root object, which eviction deletes, and stores nothing.
+// Lacking returns the trees (packages or snapshots) that no node confirms having, and the names of the nodes that are up but did not answer. It
+// checks only each tree's root object, which eviction deletes, and stores nothing.
 func (c *Store) Lacking(ctx context.Context, trees []string) (lacking, silent []string) {
 	return findTreesMissingFromAll(ctx, c.objectSources(""), slices.DeleteFunc(slices.Clone(trees), c.hasTreeRoot))
 }
@@ -25,7 +25,7 @@ func findTreesMissingFromAll(ctx context.Context, sources []snapshotstore.Source
 	ctx, cancel := context.WithTimeout(ctx, locateTreesTimeout)
 	defer cancel()
 	lacking = slices.Clone(trees)
-	var mu sync.Mutex // guards the results
+	var mu sync.Mutex // guards lacking and silent
 	var asking sync.WaitGroup
 	for _, from := range sources {
 		asking.Go(func() {

@@ -15,14 +15,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// A transfer has no overall time limit. The first two timeouts count from its last progress.
+// A transfer between nodes has no overall time limit. fetchResumeTimeout and fetchStallTimeout count from its last progress.
 const (
-	fetchResumeTimeout = 90 * time.Second // how long to wait for a source that broke off; covers a brief outage or an agent's restart
-	fetchStallTimeout  = 10 * time.Minute // how long to wait for a responsive node to fetch; earlier releases never report progress
+	fetchResumeTimeout = 90 * time.Second // how long to wait for a source node that disconnected; covers a brief outage or an agent's restart
+	fetchStallTimeout  = 10 * time.Minute // how long another node's download may show no progress; earlier releases never report progress
 
 	fetchResumeRetryDelay      = time.Second
 	fetchProgressCheckInterval = 30 * time.Second
-	progressQueryTimeout       = 2 * time.Second // for asking another node about its progress
+	progressQueryTimeout       = 2 * time.Second
 )
 
 // fetchTreeWithResume fetches a tree, and retries for a while if a source breaks off midway. If no data arrives at all, it fails at once.
@@ -39,7 +39,7 @@ func (c *Store) fetchTreeWithResume(ctx context.Context, kind api.TransferKind, 
 	}
 	for {
 		err := c.cfg.Objects.Fetch(ctx, id, c.objectSources(from), opts)
-		interrupted = interrupted || isConnectionLost(err) // remembered, because later rounds skip a source that is marked down
+		interrupted = interrupted || isConnectionLost(err) // remember a lost connection, because later attempts skip a node that is marked down
 		if !interrupted || !errors.Is(err, snapshotstore.ErrMissing) || time.Since(moved) > fetchResumeTimeout || ctx.Err() != nil {
 			return err
 		}

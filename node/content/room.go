@@ -21,14 +21,14 @@ import (
 
 const (
 	diskPressureCheckInterval = time.Second
-	bytesToFreeForWrite       = 8 << 20 // more than the store requests for any single write
-	// An eviction round walks all trees. On a disk that stays full, the next one waits evictionPauseToWorkRatio times as long, within the bounds below.
+	bytesToFreeForWrite       = 8 << 20 // more than the object store requests for any single write
+	// An eviction round scans all stored data. On a disk that stays full, the next round waits this many times as long, within the bounds below.
 	evictionPauseToWorkRatio           = 20
 	minEvictionPause, maxEvictionPause = 5 * time.Second, time.Minute
-	idleEvictionPause                  = collectEvery // pause between rounds while State does not change
+	idleEvictionPause                  = collectEvery // pause between eviction rounds while the cluster State does not change
 	// makeRoomTimeout limits the wait for an eviction round. It is shorter than the time after which a fetch considers its source stalled.
 	makeRoomTimeout          = 20 * time.Second
-	remoteEvictionRetryDelay = time.Minute // pause after a failed eviction to a backup remote
+	remoteEvictionRetryDelay = time.Minute // pause after failing to move a snapshot to a backup remote
 	// buildProtectionTime is how long newly stored objects are spared, because no upload protects the sources and outputs of a running build.
 	buildProtectionTime = 30 * time.Minute
 )
@@ -81,7 +81,7 @@ func (c *Store) Relieve(ctx context.Context) {
 }
 
 func (c *Store) packageSize(pkg snapshotstore.ID) int64 {
-	info, _ := c.cfg.Objects.Info(pkg) // an error recurs when the package is unpacked
+	info, _ := c.cfg.Objects.Info(pkg) // ignore the error, which recurs when the package is unpacked
 	return int64(info.Bytes)
 }
 
@@ -98,11 +98,11 @@ type evictor struct {
 	*Store
 	ended       time.Time // when the last eviction round ended
 	rest        time.Duration
-	index       uint64 // index of State at the start of the last round
+	index       uint64 // Raft index of the cluster State at the start of the last eviction round
 	remoteAgain time.Time
 	failed      map[string]time.Time // when evicting each snapshot last failed, by snapshot ID
 
-	// For the current round: the bytes that must fit into the budget, that second copies need free, and that staging directories will soon free.
+	// Bytes in this eviction round: to fit into the disk budget, to be free for second copies of snapshots, and soon freed from staging directories.
 	wanted, forCopies, staged int64
 	// forOthers is the part of forCopies that is needed for other nodes' data, as computed from the State with index forOthersAt.
 	forOthers   int64
@@ -157,7 +157,7 @@ func (e *evictor) runEvictionRound(ctx context.Context, q diskSpaceRequest) {
 		e.forOthersAt = s.Index
 	}
 	if e.forOthers > 0 && e.cfg.AnnounceRoom != nil {
-		defer e.cfg.AnnounceRoom() // otherwise the second copy waits up to a minute for the next announcement of free space
+		defer e.cfg.AnnounceRoom() // otherwise the snapshot's second copy waits up to a minute, until this node next reports its free space
 	}
 	e.forCopies = max(e.forOthers, e.freeTargetIfReachable(s, q.free))
 	if e.wanted, e.staged = q.bytes, 0; !e.lacksDiskSpace() || e.cfg.Replica.Leader() == "" {
@@ -190,7 +190,7 @@ func (e *evictor) deleteRecreatableData(ctx context.Context, s *state.State) err
 		return err
 	}
 	since, pinned := e.uploads.oldestUploadAndPinnedTrees(e.cfg.Objects.Now()-snapshotstore.Moment(buildProtectionTime/time.Second), time.Now())
-	s, err := e.newestState(ctx) // read State last, as CollectNow does
+	s, err := e.newestState(ctx) // read the cluster State last, so that it includes every upload that has ended
 	if err != nil {
 		return err
 	}
@@ -199,7 +199,7 @@ func (e *evictor) deleteRecreatableData(ctx context.Context, s *state.State) err
 }
 
 func (e *evictor) evictSnapshots(ctx context.Context, s *state.State) error {
-	e.forCopies = 0 // do not upload one snapshot to a remote only to make room for a second copy of another
+	e.forCopies = 0 // do not move one snapshot to a backup remote only to make room for a second copy of another
 	maps.DeleteFunc(e.failed, func(_ string, at time.Time) bool { return time.Since(at) > plan.BackupEvery })
 	snaps := plan.EvictableSnapshots(s, e.cfg.Node)
 	// Try recently failed snapshots last, so that one damaged snapshot does not block all evictions.
@@ -266,7 +266,7 @@ func (c *Store) hasTreeRoot(tree string) bool {
 	return err == nil
 }
 
-// freeUnneededObjects immediately frees the snapshot data that this node need not keep, and those packages in givenUp that are still old.
+// freeUnneededObjects immediately frees the snapshot data that this node need not keep, and the packages in givenUp that are still evictable.
 func (c *Store) freeUnneededObjects(ctx context.Context, givenUp map[string]bool) (freed int64, err error) {
 	return c.cfg.Objects.Reclaim(ctx, func() (snapshotstore.Retained, error) {
 		since, pinned := c.uploads.oldestUploadAndPinnedTrees(c.cfg.Objects.Now(), time.Now())

@@ -21,7 +21,7 @@ func (c *Store) objectSources(only string) []snapshotstore.Source {
 			ids = append(ids, id)
 		}
 	}
-	rand.Shuffle(len(ids), func(a, b int) { ids[a], ids[b] = ids[b], ids[a] }) // spreads the load; otherwise all nodes would ask the same one
+	rand.Shuffle(len(ids), func(a, b int) { ids[a], ids[b] = ids[b], ids[a] }) // shuffling spreads the load; otherwise all nodes would fetch from the same node
 	var out []snapshotstore.Source
 	for _, id := range sortNodesByLikelyHolder(s, ids, c.cfg.Node, c.cfg.Replica.Leader(), c.cfg.Replica.Servers()) {
 		out = append(out, source{c.cfg.Peers, id, s.Nodes.At(id).Name})

@@ -19,12 +19,12 @@ import (
 // CollectNow removes this node's unused packages and build outputs without waiting for the grace period, and returns them. With dryRun, it only lists
 // them.
 func (c *Store) CollectNow(ctx context.Context, dryRun bool) api.CollectedPackages {
-	// Read State last: an upload that has ended by now is in State, and one that starts later is protected by the store's Fence.
+	// Read the cluster State last: it includes every upload that has ended by now, and the object store's Fence protects later uploads.
 	fence := c.cfg.Objects.Fence()
 	since, pinned := c.uploads.oldestUploadAndPinnedTrees(fence, time.Now())
 	out := api.CollectedPackages{Node: c.cfg.Replica.State().NodeName(c.cfg.Node), Unused: []api.UnusedPackage{}, Uploading: since < fence}
 	s, err := c.newestState(ctx)
-	if err == nil { // delete directories first: the disk may be full, and shrinking a pack needs space for a copy
+	if err == nil { // delete unpacked directories first: the disk may be full, and shrinking a pack file needs space for a copy
 		out.Unused, err = c.removeUnusedUnpackedPackages(ctx, s, dryRun)
 	}
 	if err == nil {

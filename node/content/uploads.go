@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// Limits for tracking uploads. Clients beyond them are all tracked as one anonymous client.
+// Limits for tracking uploads. Clients that exceed these limits are all tracked as one anonymous client.
 const (
 	maxTrackedUploads   = 1000
 	maxClientNameLength = 64
@@ -22,8 +22,8 @@ const proposedPackagePinDuration = 2 * fetchStallTimeout
 // uploadTracker records the data that deployments have uploaded but State does not refer to yet, so that CollectNow keeps it. Entries expire after
 // Grace, because a client may die, and clients of earlier releases never report that they are done.
 type uploadTracker struct {
-	mu      sync.Mutex              // guards the maps
-	clients map[string]clientUpload // by the name that the client chose
+	mu      sync.Mutex              // guards clients and pinned
+	clients map[string]clientUpload // uploads in progress, by the name that each client chose
 	pinned  map[string]time.Time    // trees of proposed deployments, and when each was pinned
 }
 

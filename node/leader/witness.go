@@ -12,7 +12,7 @@ import (
 const (
 	// indirectProbeDelay is how long a node is silent before the leader asks other servers to probe it. That leaves them most of reconcile.DownAfter.
 	indirectProbeDelay = time.Second
-	maxIndirectProbers = 2 // servers that are asked about one silent node
+	maxIndirectProbers = 2 // how many raft servers are asked to probe one silent node
 )
 
 // unresponsiveRaftServers returns the raft servers that will soon be marked down unless somebody reaches them. For followers, gossip already probes indirectly.

@@ -11,7 +11,7 @@ const newerStateQueryTimeout = 1500 * time.Millisecond
 
 // Newer returns the newest State that a manager knows to be committed; nil if none that answers knows more than this node.
 func (r *Rebuilder) Newer(ctx context.Context) *state.State {
-	own, _ := r.Known() // with a damaged journal, raft's State is used
+	own, _ := r.Known() // the error is ignored, because Known falls back to raft's State if the journal is damaged
 	var managers []string
 	for id := range own.Cluster.Sealed { // the keys of this map are the ids of the raft servers
 		if id != r.cfg.Node {

@@ -39,7 +39,7 @@ func notifyNonBlocking(c chan<- struct{}) {
 	}
 }
 
-// Complete returns a copy of the routing table with what State lacks: the addresses and reachability of the other nodes, and this agent's address.
+// Complete returns a copy of the routing table, with the other nodes' addresses and reachability and this agent's address filled in.
 func (r *Relay) Complete(t routing.Table) routing.Table {
 	if t.IsEmpty() || r.cfg.Addresses == nil {
 		return t

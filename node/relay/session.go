@@ -14,7 +14,7 @@ import (
 
 const (
 	resumeTimeout     = 5 * time.Minute       // how long a connection survives while the other node is unreachable
-	minReconnectDelay = 20 * time.Millisecond // between two attempts to reconnect; it doubles each time
+	minReconnectDelay = 20 * time.Millisecond // first pause between two attempts to reconnect; it doubles each time
 	maxReconnectDelay = time.Second
 )
 
@@ -45,7 +45,7 @@ func (s *tunnelSession) run(ctx context.Context, stream net.Conn) {
 	for s.Carry(stream); s.reconnect(ctx); {
 		wait.Until(ctx, time.Time{}, s.lost)
 	}
-	if !s.Carried() { // with a stream, Run is still sending the reset to the other end
+	if !s.Carried() { // abort only without a stream; with one, Run is still sending the reset to the other end
 		s.Abort()
 	}
 }

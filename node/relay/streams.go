@@ -35,7 +35,7 @@ func (r *Relay) dialRemoteInstance(ctx context.Context, to forward.Request) (for
 	req := request{verb: verbRoute, route: to.String(), system: to.Target.System, service: to.Target.Service, port: to.Target.Port, tunnel: rand.Text()}
 	if s.Version < state.NetworkVersion && !to.Datagrams {
 		req.verb = verbOpen
-		if inst, ok := instanceWithSharedPort(s, to.Node, to.Target); ok && s.Nodes.At(to.Node).Away > 0 { // the node's agent is away and only its keeper runs, so dial the port directly
+		if inst, ok := instanceWithSharedPort(s, to.Node, to.Target); ok && s.Nodes.At(to.Node).Away > 0 { // the node's agent is away, but its keeper (process supervisor) still serves the port, so dial it directly
 			d := net.Dialer{Timeout: dialPatience}
 			c, err := d.DialContext(ctx, "tcp", net.JoinHostPort(s.AnnouncedHost(inst), strconv.Itoa(inst.Spec.Ports[req.port])))
 			return forward.Plain{Conn: c}, err
@@ -117,7 +117,7 @@ func (r *Relay) serveStream(ctx context.Context, c net.Conn) error {
 		}
 	}
 	from := peerNodeID(c)
-	if from == "" { // not a mesh stream, so it is trusted like the caller that gave Run the listener
+	if from == "" { // c is not a mesh stream, so it comes from the listener that Run was given, and is trusted as local
 		from = r.cfg.Node
 	}
 	return r.engine.Receive(ctx, from, to, func(ctx context.Context, instance net.Conn, done func()) {

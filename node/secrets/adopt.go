@@ -47,7 +47,7 @@ func (v *Vault) AdoptKeys(ctx context.Context, component string, keys [][32]byte
 	if err != nil {
 		return err
 	}
-	next.Key.Readers = nil // if another key has taken this number meanwhile, the readers would be added to that key
+	next.Key.Readers = nil // add no readers: if another key has taken this number meanwhile, they would be added to that key
 	results, err := v.cfg.Replica.Propose(ctx, append(cmds, next)...)
 	for _, r := range results {
 		err = errors.Join(err, r.Err())

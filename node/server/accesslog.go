@@ -23,8 +23,8 @@ import (
 
 const (
 	accessLogTimeout          = 10 * time.Second      // long, because a search may read a node's whole log
-	maxAccessLogResponseBytes = 32 << 20              // limit for the entries in one response
-	maxAccessLogPageBytes     = peer.MaxBody - 64<<10 // limit for the entries from one node
+	maxAccessLogResponseBytes = 32 << 20              // size limit in bytes for the access log entries in one response
+	maxAccessLogPageBytes     = peer.MaxBody - 64<<10 // size limit in bytes for the access log entries from one node
 	cursorStartTimeKey        = "_"                   // key of the first request's time in a cursor; no node can have this name
 )
 
@@ -38,7 +38,7 @@ type accessLogPage struct {
 	Entries    []accesslog.Entry
 	End        accesslog.Cursor
 	Truncated  bool
-	SlowerThan time.Duration // the filter that the node has applied; earlier releases ignore it
+	SlowerThan time.Duration // the duration filter that the node has applied; zero from earlier releases, which ignore that filter
 }
 
 func parseAccessLogQuery(r *http.Request, s *state.State) (q accessLogQuery, err error) {
@@ -69,7 +69,7 @@ func parseAccessLogQuery(r *http.Request, s *state.State) (q accessLogQuery, err
 	return q, cmp.Or(badTail, badStatus, err)
 }
 
-// getAccessLog asks all nodes, because any of them may have served the system once.
+// getAccessLog collects the ingress's access log from all nodes, because any of them may have served the system once.
 func (n *Server) getAccessLog(r *http.Request) (any, error) {
 	s, began := n.known.State(), time.Now()
 	q, err := parseAccessLogQuery(r, s)

@@ -127,7 +127,7 @@ func (n *Server) previewRestore(ctx context.Context, req api.RestoreRequest) (ap
 	n.awaitStart(ctx, req)
 	return n.previewOnLeaderState(ctx, req.System, req.Service, func(s *state.State) (api.ActionPlan, error) {
 		p, err := restorePlan(n.withNomineeOf(ctx, s, req), req)
-		r, _ := reconcile.StateInstance(s, req.System, req.Service) // on an error the plan has no promotion, so r is not used
+		r, _ := reconcile.StateInstance(s, req.System, req.Service) // the error is ignored: without an instance the plan promotes no replica, so r is not used
 		n.warnAboutPromotionCandidate(ctx, s, r.DataKey(), &p)
 		return p, err
 	})

@@ -18,7 +18,7 @@ func (n *Server) newAlerter() *alerts.Alerter {
 	return alerts.New(alerts.Config{Node: n.id.ID, File: filepath.Join(n.cfg.Dir, "outage.json"), AllowRoot: n.cfg.AllowRoot, Log: n.cfg.Log,
 		Replica: n.cfg.Replica, Known: n.known.State, Propose: n.Propose, Keys: n.cfg.Upkeep.ManagersKeys, ObserveCluster: n.observeCluster,
 		Emit: n.cfg.Emit, Emitted: func() []api.Event {
-			if n.cfg.Events == nil { // nil in a program that only lists the routes
+			if n.cfg.Events == nil { // Events is nil in a program that only lists the API routes
 				return nil
 			}
 			events, _ := n.cfg.Events.Tail(tailAllLines)

@@ -56,7 +56,7 @@ func checkAPITokenRequest(req api.AccessTokenRequest) error {
 	return nil
 }
 
-// postAPIToken creates a token, and returns its secret only this once. Apply checks that the token has no more rights than its creator.
+// postAPIToken creates an API token, and returns its secret only this once. State refuses a token with more rights than its creator has.
 func (n *Server) postAPIToken(r *http.Request) (any, error) {
 	ctx := r.Context()
 	req, err := decode[api.AccessTokenRequest](r)

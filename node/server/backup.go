@@ -18,14 +18,14 @@ import (
 
 const (
 	sharedRemoteCheckTimeout = 15 * time.Second
-	maxWatchedWorkers        = 8 // workers whose round-trip times throttle uploads, in addition to the voters
+	maxWatchedWorkers        = 8 // limit for the nodes whose round-trip times throttle backup uploads; voters are always included
 )
 
 func (n *Server) newBackupManager() *backup.Manager {
 	return backup.New(backup.Config{Replica: n.cfg.Replica, Keys: n.cfg.Upkeep, Store: n.cfg.Store, RoundTrips: n.peerRoundTripTimes, NotSharing: n.managersWithoutRemoteDir,
 		Emit: n.cfg.Emit, Log: n.cfg.Log,
 		Sources: func(nodes []string) []snapshotstore.Source {
-			n.cfg.States.UseKey(n.fsm.State()) // the store needs the key to verify what those nodes send
+			n.cfg.States.UseKey(n.fsm.State()) // the snapshot store needs the key to verify the data that the source nodes send
 			return n.cfg.Content.Sources(nodes)
 		}})
 }

@@ -28,7 +28,7 @@ const (
 	parallelSnapshots   = 4
 )
 
-// postBackupTask requests a task through the log, where any leader finds it, and waits for its outcome.
+// postBackupTask requests a backup task through the Raft log, where any leader finds it, and waits for its outcome.
 func (n *Server) postBackupTask(kind state.RemoteTask) http.HandlerFunc {
 	return handle(func(r *http.Request) (any, error) {
 		req, err := decode[api.BackupRequest](r)

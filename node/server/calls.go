@@ -27,7 +27,7 @@ import (
 // leaderCallTimeout is long enough for an election and a commit.
 const leaderCallTimeout = 10 * time.Second
 
-// Calls for facts that only a node itself knows. Any member may make them, because workers also show status and compute plans.
+// RPC calls for facts that only a node itself knows. Any member may make them, because workers also show status and compute plans.
 var (
 	callObserved            = rpc.Call[rpc.None, map[string]agent.Observation]{Pattern: "GET /observed", From: rpc.Members, Idempotent: true}
 	callUnanswered          = rpc.Call[uint64, map[string]string]{Pattern: "GET /unanswered", From: rpc.Members, Idempotent: true}
@@ -65,7 +65,7 @@ var (
 	callProfile          = rpc.Call[profileRequest, []byte]{Pattern: "POST /profile", From: rpc.Managers}
 )
 
-// callStoreUnused has no Timeout: it takes a snapshot of the component that it names.
+// callStoreUnused has no Timeout, because it takes a snapshot of the unused volume or database that it names.
 var callStoreUnused = rpc.Call[string, struct{}]{Pattern: "POST /store-unused", From: rpc.Managers, Idempotent: true}
 
 // Calls about Raft leadership, keys and certificates.
@@ -77,11 +77,11 @@ var (
 	callCertificateKeys = rpc.Call[[]string, map[string]routing.Certificate]{Pattern: "POST /certificate-keys", From: rpc.Concerned, Idempotent: true}
 )
 
-// Routes that are forwarded to the leader. Those that wait for a remote or a receiver have no Timeout.
+// API routes that are forwarded to the leader. Calls that wait for a backup remote or an alert receiver have no Timeout.
 var (
-	// The proposal's id makes a retry idempotent.
+	// A retry of callCompose is idempotent, because the proposal has an id.
 	callCompose = rpc.Call[origin, api.DeployReply]{Pattern: "POST /v1/compose", From: rpc.AsRoute, Idempotent: true, Timeout: 20 * time.Second, FirstTry: 5 * time.Second}
-	// Idempotent, because setting the same value creates no new version.
+	// callSetSecret is idempotent, because setting the same value creates no new version.
 	callSetSecret  = rpc.Call[api.SecretRequest, api.SecretSet]{Pattern: "POST /v1/secrets", From: rpc.AsRoute, Idempotent: true, Timeout: leaderCallTimeout}
 	callSetSecrets = rpc.Call[api.SecretsRequest, []api.SecretSet]{Pattern: "POST /v1/secrets/import", From: rpc.AsRoute, Idempotent: true, Timeout: leaderCallTimeout}
 
@@ -102,7 +102,7 @@ var (
 	callBackupProgress      = rpc.Call[rpc.None, []api.BackupProgress]{Pattern: "GET /v1/backup/progress", From: rpc.AsRoute, Idempotent: true}
 )
 
-// Routes that are forwarded to the nodes that they concern.
+// API routes that are forwarded to the node that runs the service, or has the data, that a request concerns.
 var (
 	callSnapshot      = rpc.Call[api.SnapshotRequest, api.SnapshotTaken]{Pattern: "POST /v1/snapshots", From: rpc.AsRoute}
 	callCopySnapshot  = rpc.Call[api.CopySnapshotRequest, api.Snapshot]{Pattern: "POST /v1/snapshots/copy", From: rpc.AsRoute}

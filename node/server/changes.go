@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	minChangeEventInterval = 200 * time.Millisecond // so that a burst of changes becomes one line
+	minChangeEventInterval = 200 * time.Millisecond // pause between two events, so that a burst of changes becomes one event
 
-	// Health is not in State, so the nodes are polled; those of a large cluster less often.
+	// Health is not in State, so the nodes are polled for it. The interval grows with the number of nodes and instances.
 	minHealthPollInterval = 500 * time.Millisecond
 	pollPerNode           = 25 * time.Millisecond
 	pollPerInstance       = 500 * time.Microsecond
@@ -61,7 +61,7 @@ func (n *Server) changeEvent() api.ChangeEvent {
 
 func (n *Server) watchHealth(ctx context.Context) <-chan struct{} {
 	look := func() (sum uint64, next time.Time) {
-		digests, next := n.pollHealth(context.WithoutCancel(ctx)) // not cancellable, because other clients share the result
+		digests, next := n.pollHealth(context.WithoutCancel(ctx)) // the poll is not cancellable, because other clients share its result
 		for system, digest := range digests {
 			if access.MaySee(ctx, n.known.State(), system) {
 				sum += digest

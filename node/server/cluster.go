@@ -54,7 +54,7 @@ func (n *Server) configureCluster(ctx context.Context, to api.Settings) (api.Clu
 
 // handleProbeNodeRequest probes a node on behalf of the leader, which cannot reach that node itself.
 func (n *Server) handleProbeNodeRequest(ctx context.Context, id rpc.Text) (rpc.None, error) {
-	const longest = 15 * time.Second // the leader normally cancels sooner
+	const longest = 15 * time.Second // upper bound for the probe; the leader normally cancels the request sooner
 	ctx, cancel := context.WithTimeout(ctx, longest)
 	defer cancel()
 	return rpc.None{}, n.cfg.Mesh.Probe(ctx, string(id))

@@ -32,7 +32,7 @@ func (n *Server) getCopies(r *http.Request) (any, error) {
 	return out, nil
 }
 
-// withoutContainedCopies omits copies that others include: a database inside its server, the mirror disk itself, and earlier parts of a WAL chain.
+// withoutContainedCopies omits data copies that are part of another: a database inside its server, the mirror disk itself, and old WAL snapshots.
 func withoutContainedCopies(s *state.State, all state.Copies) state.Copies {
 	return all.Where(func(x state.Copy) bool {
 		if x.Kind == state.CopySnapshot {
@@ -90,7 +90,7 @@ func (n *Server) dataCopiesOnlyOnNode(ctx context.Context, s *state.State, node 
 	for _, x := range all.LostWithout(state.On(node.ID)) {
 		lost = append(lost, describeDataCopy(s, x, true))
 	}
-	for _, system := range plan.LackWrites(s, node.ID) { // in other systems, the live data contains everything that moves have left behind
+	for _, system := range plan.LackWrites(s, node.ID) { // only these systems matter: in the others, the live data contains everything that moves have left behind
 		files := n.findLeftoverDataCopies(ctx, s, system, []string{node.ID}, all)
 		lost = append(lost, slices.DeleteFunc(files, func(x api.DataCopy) bool { return !x.Only })...)
 	}

@@ -14,8 +14,8 @@ import (
 // streamCursorParam is the query parameter that starts a followed stream after a time on the node's own clock. Earlier releases ignore it.
 const streamCursorParam = "after"
 
-// streamCursors has the time of the newest line from each node. A followed stream goes on from there, so that it misses nothing
-// that was written while it was being opened, or was broken.
+// streamCursors has the time of the newest line from each node. A followed log stream resumes at that time, so that it misses no line that was
+// written while the stream was being opened, or was broken.
 type streamCursors struct {
 	mu     sync.Mutex
 	newest map[string]time.Time // by node name
@@ -24,7 +24,7 @@ type streamCursors struct {
 
 func newStreamCursors(tail int) *streamCursors {
 	c := &streamCursors{newest: map[string]time.Time{}}
-	if tail > 0 { // only with a tail: otherwise a node whose clock is ahead would send old lines
+	if tail > 0 { // set the start time only if past lines are wanted (tail), because a node whose clock is ahead would send old lines
 		c.began = time.Now()
 	}
 	return c

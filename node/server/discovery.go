@@ -59,7 +59,7 @@ func (n *Server) getServiceMetrics(w http.ResponseWriter, r *http.Request, insta
 	}
 	w.Header().Set("Content-Type", metrics.TextFormat)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
-	_, _ = w.Write(text) // Prometheus notices a broken answer
+	_, _ = w.Write(text) // a write error is ignored, because Prometheus notices a broken response
 }
 
 func (n *Server) scrapeLocalServiceMetrics(ctx context.Context, instance rpc.Text) ([]byte, error) {

@@ -60,9 +60,9 @@ func (n *Server) localDiskUsage(ctx context.Context, _ struct{}) (api.NodeDisk, 
 	}
 	d := api.NodeDisk{Dir: n.cfg.Dir, Size: space.Size, Free: space.Free, Reserve: space.Free - space.Budget(),
 		Store: used("store"), Unpacked: used("packages"), Logs: used("logs", "events", "raft", "samples"), Temporary: used("stage", "build", "run")}
-	states, _ := fs.Glob(os.DirFS(n.cfg.Dir), "state/*/*") // the pattern is valid
+	states, _ := fs.Glob(os.DirFS(n.cfg.Dir), "state/*/*") // Glob fails only for an invalid pattern
 	for _, dir := range states {
-		of := api.ServiceDisk{System: filepath.Base(filepath.Dir(dir)), Service: agent.ServiceOfState(filepath.Base(dir)), Bytes: used(dir)} // excludes file systems mounted there
+		of := api.ServiceDisk{System: filepath.Base(filepath.Dir(dir)), Service: agent.ServiceOfState(filepath.Base(dir)), Bytes: used(dir)} // the size excludes other file systems that are mounted in the directory
 		if of.Bytes > 0 {
 			d.Data, d.Services = d.Data+of.Bytes, append(d.Services, of)
 		}

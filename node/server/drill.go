@@ -24,7 +24,7 @@ func (n *Server) drillRequest(r *http.Request) (api.DrillRequest, error) {
 	return req, err
 }
 
-// postDrill streams a drill from the leader.
+// postDrill runs a restore drill (a test of a backup) on the leader, and streams its events to the client.
 func (n *Server) postDrill(w http.ResponseWriter, r *http.Request) {
 	req, err := n.drillRequest(r)
 	switch leader := n.fsm.Leader(); {
@@ -67,7 +67,7 @@ func (n *Server) runOrderedDrill(ctx context.Context, w http.ResponseWriter, ord
 	return nil
 }
 
-// memoryUseByService returns the bytes that the largest instance of each service uses, as far as its node answers.
+// memoryUseByService returns the memory in bytes that the largest instance of each service uses. Nodes that do not answer are left out.
 func (n *Server) memoryUseByService(ctx context.Context, system string) map[string]int64 {
 	s := n.known.State()
 	readings, _ := rpc.OnEach(ctx, callUsage, n.present, memberNodeIDs(s), struct{}{}, n.localUsage).Split()

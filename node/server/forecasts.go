@@ -15,8 +15,8 @@ import (
 // snapshotForecastTimeout is slightly longer than the time that a node spends scanning files for a forecast.
 const snapshotForecastTimeout = 5 * time.Second
 
-// forecastSnapshots returns the plan's warnings about the snapshots before an update: those that will be skipped, and those
-// that cost much. A node that does not answer gives none; the deployment then warns when it gets there.
+// forecastSnapshots warns about the snapshots before an update that will be skipped, or will be costly. A node that does not answer yields no
+// warning; the deployment then warns when it takes the snapshot.
 func (n *deploys) forecastSnapshots(ctx context.Context, s *state.State, u *change) (warnings []string) {
 	then, stores := u.plan.StoresBeforeUpdate(s, u.draft)
 	asked := map[string]map[string]budget.Allowance{}

@@ -43,7 +43,7 @@ func (n *Server) copySnapshotFromFormerName(r *http.Request, req api.RestoreRequ
 	if _, err := decideRestore(s, req); err != nil {
 		return req, err
 	}
-	if err := checkAsPlanned(req, api.RestoreSource{Generation: req.Generation}); err != nil { // check now, because the copy gets a new number
+	if err := checkAsPlanned(req, api.RestoreSource{Generation: req.Generation}); err != nil { // check the request now, because the snapshot's copy gets a new number
 		return req, err
 	}
 	snap, err := n.copySnapshot(r, api.CopySnapshotRequest{System: req.System, Service: req.Service, Generation: req.Generation, FromComponent: former})
@@ -54,7 +54,7 @@ func (n *Server) copySnapshotFromFormerName(r *http.Request, req api.RestoreRequ
 // convertServerSnapshotToVolume has the volume's node, which has the image, convert a database server's snapshot into a volume snapshot.
 func (n *Server) convertServerSnapshotToVolume(r *http.Request, s *state.State, volume state.Instance, req api.CopySnapshotRequest) (api.Snapshot, error) {
 	node := volume.Node
-	if !s.IsMember(node) || s.Nodes.At(node).Down { // the volume's node is down, so the snapshot is for a take-over
+	if !s.IsMember(node) || s.Nodes.At(node).Down { // the volume's node is down, so convert the snapshot here, for a failover (take-over)
 		node = n.id.ID
 	}
 	return rpc.On(r.Context(), callCopySnapshot, n.nodes, node, req, func(ctx context.Context, req api.CopySnapshotRequest) (api.Snapshot, error) {
@@ -66,7 +66,7 @@ func (n *Server) convertServerSnapshotToVolume(r *http.Request, s *state.State, 
 	})
 }
 
-// snapshotsUnderFormerNames returns the rest of a service's history, the newest first.
+// snapshotsUnderFormerNames returns the snapshots that were taken under a service's former names, the newest first.
 func (n *Server) snapshotsUnderFormerNames(s *state.State, system, service string) (out []api.Snapshot) {
 	set, _ := s.DataSetCalled(system, service)
 	for _, x := range slices.Backward(slices.SortedStableFunc(slices.Values(s.History(set)), plan.CompareInHistory)) {

@@ -47,7 +47,7 @@ func acceptsConnections(s *state.State, r state.Instance) bool {
 
 type forwardablePort struct {
 	api.ForwardPort
-	hosts  []string // tried in order; empty if the port is inside a container
+	hosts  []string // IP addresses to dial, in order; empty if the port is inside a container
 	onNode int
 }
 
@@ -95,7 +95,7 @@ func declaredPorts(s *state.State, r state.Instance) (all []forwardablePort) {
 }
 
 // hostDatabaseServerPort returns the port of a database on the machine's own server. It allows only the default port, and only if no service uses it,
-// because a model's settings could otherwise name another system's closed port.
+// because a model's settings could otherwise name a port that only another system's services may reach.
 func hostDatabaseServerPort(s *state.State, r state.Instance) []forwardablePort {
 	t := types.Of(r.Spec.Type)
 	usual := t.Port(nil)

@@ -61,7 +61,7 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 		return out, nil
 	}
 	if newest, ok := s.Intent(req.System, s.Systems.At(req.System).Intent); ok && !newest.Outcome.Final() {
-		intents = append([]state.Intent{newest}, intents...) // else a second deploy would undo the update that is under way
+		intents = append([]state.Intent{newest}, intents...) // prefer the running deployment's image, or a second deploy would undo the update that is under way
 	}
 	for system := range s.Systems.All() {
 		if system != req.System && access.MaySee(ctx, s, system) {
@@ -88,8 +88,7 @@ func composeTranslationOf(s *state.State, intents []state.Intent) string {
 	return api.CurrentTranslation
 }
 
-// getsSecondCopyByDefault computes api.ImageReply.SecondCopy. It checks all retained deployments, because an undeploy's or an older client's lack the
-// mark.
+// getsSecondCopyByDefault reports whether data is copied to a second node by default. Any deployment counts: undeploys and old clients omit the mark.
 func getsSecondCopyByDefault(s *state.State, intents []state.Intent) bool {
 	isMarked := func(in state.Intent) bool { return plan.FormatOf(in.Source).SecondCopy }
 	return s.Version >= state.ApplicationVersion && (len(intents) == 0 || slices.ContainsFunc(intents, isMarked))
@@ -124,7 +123,7 @@ func deploymentsOfSystem(s *state.State, system string) (all []state.Intent) {
 	return all
 }
 
-// deployedImage returns the image of an intent that has the request's name, or its digest; nil if there is none.
+// deployedImage returns the image of a deployment (intent) that has the requested name or digest, or nil if there is none.
 func (n *Server) deployedImage(ctx context.Context, s *state.State, in state.Intent, req api.ImageRequest) *api.DeployedImage {
 	if len(in.Packages) == 0 {
 		return nil
@@ -134,7 +133,7 @@ func (n *Server) deployedImage(ctx context.Context, s *state.State, in state.Int
 		return nil
 	}
 	services := m.Services
-	if own := m.Service(req.Service); own != nil { // two services may have one image in different formats
+	if own := m.Service(req.Service); own != nil { // look at the requested service first, because two services may have the same image in different formats
 		services = append([]*config.Service{own}, services...)
 	}
 	for _, svc := range services {
@@ -169,7 +168,7 @@ func (n *Server) isRequestedImage(ctx context.Context, p config.Package, pkg str
 	if digest == "" {
 		return p.Registry && p.Location == req.Reference
 	}
-	c, _ := n.cfg.Content.ImageConfig(ctx, pkg) // without the image's configuration, the name decides
+	c, _ := n.cfg.Content.ImageConfig(ctx, pkg) // if the image's configuration cannot be read, only the digest in its name is compared
 	return c.Digest == digest || p.Registry && strings.HasSuffix(p.Location, "@"+digest)
 }
 

@@ -26,12 +26,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/archive"
 )
 
-// An import makes a snapshot for a volume that need not be deployed. A deploy then names it in PlanRequest.Imports.
+// An import uploads an archive as a snapshot of a volume that need not be deployed yet. A deploy then names it in PlanRequest.Imports.
 
 const (
 	importZstdWindowBytes = 8 << 20 // the maximum zstd window, in bytes
 	importMemoryPerEntry  = 1 << 10 // estimated bytes of memory per file, because an import keeps all names in memory
-	maxImportBytes        = 1 << 50 // bytes, with the holes of sparse files
+	maxImportBytes        = 1 << 50 // size limit in bytes for an import, counting the holes of sparse files
 )
 
 var importSourceIDPattern = regexp.MustCompile(`^[0-9a-f]{16,64}$`)

@@ -108,7 +108,7 @@ func (n *Server) postMaintenance(r *http.Request) (any, error) {
 	return n.describeIngresses(r.Context(), n.known.State(), func(system string) bool { return system == c.System }), nil
 }
 
-// maintenanceCommand refuses a system without an ingress, and so any State that is too old for the command.
+// maintenanceCommand builds the command that switches maintenance mode. It refuses a system without an ingress, and so any older State too.
 func maintenanceCommand(s *state.State, req api.MaintenanceRequest) (state.SetMaintenance, error) {
 	c := state.SetMaintenance{System: systemOf(req.System), On: req.On}
 	if len(s.Systems.At(c.System).AllIngresses()) == 0 {

@@ -21,7 +21,7 @@ func nodesWithOutdatedKeeper(s *state.State) (names []string) {
 	return names
 }
 
-// How long, and how often, upgradeKeeper looks for the announcement of the new keeper, on which the next plan depends.
+// upgradeKeeper waits this long, polling this often, until State shows the new keeper (process supervisor), on which the next plan depends.
 const keeperAnnounceTimeout, keeperAnnouncePollInterval = 10 * time.Second, 20 * time.Millisecond
 
 func (n *Server) upgradeKeeper(ctx context.Context, req api.UpgradeKeeperRequest) (out api.KeeperUpgrade, err error) {

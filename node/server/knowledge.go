@@ -16,7 +16,7 @@ import (
 type localStateView struct {
 	fsm     *raftfsm.Node
 	journal journal.File
-	recall  func() *state.State // if nil, only raft's State is used
+	recall  func() *state.State // returns the newer of the journal's and raft's State; if nil, only raft's State is used
 }
 
 // State returns the newest committed State that this node has.
@@ -38,7 +38,7 @@ func (k *localStateView) lastLeaderContact() time.Time {
 // lastKnownCurrentAt returns the last time at which State is known to have been current; zero if there is none.
 func (k *localStateView) lastKnownCurrentAt() time.Time {
 	var at time.Time
-	if !k.State().Newer(k.fsm.State()) && k.fsm.Err() == nil { // otherwise raft's State is behind, and contact with a leader proves nothing
+	if !k.State().Newer(k.fsm.State()) && k.fsm.Err() == nil { // contact with a leader proves that State is current only if raft's State is not behind the journal
 		if k.fsm.Leader() != "" {
 			return time.Now()
 		}

@@ -72,7 +72,7 @@ func applyLabelsToDisks(s *state.State, disks []api.ServiceDisk) {
 func applyLabelsToEvent(s *state.State, e api.Event) api.Event {
 	labels := view.Labels(s, e.System)
 	e.Label = labels.Services[e.Service]
-	if e.By == "" { // the audit log quotes requests as they were sent
+	if e.By == "" { // only events without an author are relabelled, because the audit log quotes requests as they were sent
 		e.Message = labels.In(e.Message)
 	}
 	return e

@@ -18,7 +18,7 @@ func (n *Server) serveDrillObjects(ctx context.Context, w http.ResponseWriter, q
 	return streamBackupObjects(ctx, w, q, n.drills.Lend)
 }
 
-// streamBackupObjects streams objects. It returns an error only if nothing was written yet; a broken stream is recognised by its missing end frame.
+// streamBackupObjects streams a backup's objects to a node. After the first write it returns no error; the reader notices the missing end frame.
 func streamBackupObjects[Q any](ctx context.Context, w io.Writer, q Q, lend backup.Lender[Q]) error {
 	out := &objectStreamWriter{to: w}
 	if err := lend(ctx, out, access.Node(ctx), q); !out.begun {

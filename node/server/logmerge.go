@@ -31,8 +31,8 @@ const (
 
 type logLines = iter.Seq[api.LogLine]
 
-// fetchPeerLogs asks the other nodes for their lines. It calls missing with the name of each node that does not answer, or
-// later stops halfway. The requests end with ctx.
+// fetchPeerLogs asks the other nodes for their log lines. It calls missing with the name of each node that does not answer, or later stops halfway.
+// The requests end with ctx.
 func (n *streams) fetchPeerLogs(ctx context.Context, q logQuery, missing func(node string)) (all []logLines) {
 	s := n.known.State()
 	q.follow = false

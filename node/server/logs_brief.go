@@ -11,10 +11,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// The keeper writes a line into a service's log when a program starts and when it ends. Those lines are chosen and shortened when
-// they are read, because a keeper outlives upgrades, and a log has the lines of earlier releases.
+// The keeper (process supervisor) logs a line when a program starts or ends. Such lines are filtered and shortened only when they are read, because a
+// keeper outlives upgrades, and a log has the lines of earlier releases.
 
-// processLifecycleLogLine is "started MODULE:ID as pid N" or "ended MODULE:ID: EXIT".
+// processLifecycleLogLine is a parsed log line of the form "started MODULE:ID as pid N" or "ended MODULE:ID: EXIT".
 type processLifecycleLogLine struct {
 	module string
 	exit   string // how the program exited; empty in a line about a start
@@ -34,8 +34,8 @@ func parseLifecycleLine(line logs.Line) (_ processLifecycleLogLine, ok bool) {
 }
 
 type logStyle struct {
-	brief       bool // see api.LogQuery
-	isScheduled bool // the service is a job with a schedule, which the keeper runs like a server
+	brief       bool // shorten or hide the lines about a program's start and end; see api.LogQuery
+	isScheduled bool // the service is a scheduled job, which the keeper (process supervisor) runs like a server
 	isContainer bool
 }
 

@@ -41,7 +41,7 @@ func (n *streams) checkServicesExist(ctx context.Context, q logQuery) error {
 }
 
 func (n *streams) loggedServices(q logQuery) (services []string) {
-	files, _ := os.ReadDir(agent.LogDir(n.dir, q.system)) // missing if nothing has run here
+	files, _ := os.ReadDir(agent.LogDir(n.dir, q.system)) // the directory is missing if nothing of this system has run on this node
 	asked := strings.Split(q.service, ",")
 	for _, f := range files {
 		if name, ok := strings.CutSuffix(f.Name(), ".log"); ok && !f.IsDir() && (q.service == "" || slices.Contains(asked, name)) {
@@ -66,7 +66,7 @@ func (n *streams) localLogLines(ctx context.Context, q logQuery) logLines {
 	return func(yield func(api.LogLine) bool) { slices.Values(lastLines(mergeLogs(all), q.tail))(yield) }
 }
 
-// followLocalLogs passes on the lines after a cursor, or else those that are written from now on. Several goroutines may call send.
+// followLocalLogs sends this node's log lines after the cursor's time, or from now on if it is zero. Several goroutines may call send.
 func (n *streams) followLocalLogs(ctx context.Context, q logQuery, cursor time.Time, send func(api.LogLine) error) {
 	after := streamResumeTime(cursor, time.Now())
 	if q.isOfOneService() {

@@ -92,7 +92,7 @@ func (n *Server) salvageFiles(ctx context.Context, s *state.State, req api.Salva
 	})
 }
 
-// takeOverBaseSnapshot returns the snapshot from which a service continued when the stray snapshot's data was left behind, or else its newest snapshot.
+// takeOverBaseSnapshot returns the snapshot to which a service failed over when it left the data in stray behind, or else its newest snapshot.
 func takeOverBaseSnapshot(s *state.State, stray state.Snapshot) state.Snapshot {
 	copies := s.Copies(stray.CustodyKey())
 	for _, loss := range s.LossesOf(stray.CustodyKey()) {

@@ -17,7 +17,7 @@ func decodeModelFilesToUTF8(files map[string][]byte) error {
 	for _, name := range state.SortedKeys(files) {
 		isCode := config.IsModelFile(name) || config.IsVarsFile(name) || strings.HasSuffix(name, config.InventorySuffix) || name == config.GivenFile
 		if !isCode && !textfile.IsWide(files[name]) {
-			continue // the model's function file() returns UTF-8 files unchanged
+			continue // leave data files alone, because the model's function file() returns UTF-8 files unchanged
 		}
 		text, err := textfile.Decode(files[name])
 		if err == nil && strings.HasSuffix(name, ".json") {

@@ -55,7 +55,7 @@ func (n *deploys) askNodesAboutHostPaths(ctx context.Context, s *state.State, us
 	var asking sync.WaitGroup
 	for id, paths := range asked {
 		asking.Go(func() {
-			found, _ := n.hostPathFactsOnNode(ctx, id, paths) // JudgePath handles nodes that do not answer
+			found, _ := n.hostPathFactsOnNode(ctx, id, paths) // the error is ignored, because plan.JudgePath handles nodes that do not answer
 			mu.Lock()
 			defer mu.Unlock()
 			for _, path := range paths {

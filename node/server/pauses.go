@@ -30,7 +30,7 @@ func (n *deploys) checkWhichReplacedHaveFiles(ctx context.Context, s *state.Stat
 	for _, a := range peer.Each(state.SortedKeys(byNode), func(id string) ([]string, error) {
 		return rpc.On(ctx, callInstancesWithFiles, n.nodes, id, byNode[id], n.instancesWithFiles)
 	}) {
-		for _, key := range byNode[a.Node] { // without an answer, assume files if the instance itself had to start alone
+		for _, key := range byNode[a.Node] { // if the node does not answer, assume files if the instance could not run beside its predecessor either
 			hasFiles[key] = slices.Contains(a.Value, key) || a.Err != nil && s.Instances.At(key).Alone
 		}
 	}

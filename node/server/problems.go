@@ -44,7 +44,7 @@ func (n *Server) collectNodeObservations(ctx context.Context, s *state.State, sy
 		instances = append(instances, s.SystemInstances(system)...)
 		seen.Systems[system] = n.wanted.wantedBySystem(s, system)
 	}
-	only := "" // empty means all systems
+	only := "" // the system to ask about; empty means all systems
 	if len(systems) == 1 {
 		only = systems[0]
 	}
@@ -77,7 +77,7 @@ func (n *Server) collectNodeObservations(ctx context.Context, s *state.State, sy
 }
 
 func outageRemediesBySystem(s *state.State, seen health.Observations) map[string][]health.Remedy {
-	if seen.Leader == "" { // State does not know which nodes are up, and nothing can be changed
+	if seen.Leader == "" { // without a leader, State does not know which nodes are up, and no remedy could be applied
 		return nil
 	}
 	bySystem := map[string][]health.Remedy{}
@@ -106,7 +106,7 @@ func (n *Server) buildStatusOverview(ctx context.Context, s *state.State, system
 		view.AddOutage(&st, health.OutageOf(s, system, problems))
 		view.AddRemedies(&st, s, seen.Remedies[system])
 		view.AddVersions(&st, ParseModel, s)
-		if seen.Leader != "" { // otherwise State does not know which nodes are up
+		if seen.Leader != "" { // the failure cost needs a leader, because without one State does not know which nodes are up
 			st.FailureCost = n.costs.costOf(s, system, plan.VotersIn(s, seen.Voters))
 		}
 		st.NotAnswering = describeUnanswered(s, system, seen.Unanswered)

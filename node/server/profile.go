@@ -58,7 +58,7 @@ func takeProfile(ctx context.Context, req profileRequest) ([]byte, error) {
 	case !slices.Contains(api.ProfileKinds(), req.Kind):
 		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("there is no profile of kind %.40q", req.Kind), Hint: "The kinds are " + strings.Join(api.ProfileKinds(), ", ") + "."}
 	case req.Kind != cpuProfile:
-		runtime.GC() // a memory profile shows the state at the last garbage collection
+		runtime.GC() // collect garbage first, because a memory profile shows the heap as of the last collection
 		err := pprof.Lookup(req.Kind).WriteTo(&b, 0)
 		return b.Bytes(), err
 	case req.Seconds < 1 || req.Seconds > api.MaxProfileSeconds:

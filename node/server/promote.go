@@ -12,9 +12,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// reconcile.PlanPromotion decides what isonomia promote does. This file shows that plan, and carries it out.
+// This file shows and carries out the plan of "isonomia promote". reconcile.PlanPromotion chooses the new primary and the method.
 
-// requestKindSwitchover is a kind of request only; State records it as a deploy.
+// requestKindSwitchover is the request kind of a planned change of the primary. State records it as an ordinary deploy.
 const requestKindSwitchover = "switchover"
 
 func (n *Server) decidePromotion(ctx context.Context, req api.PromoteRequest) (*state.State, reconcile.PromotePlan, error) {

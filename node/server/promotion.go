@@ -84,7 +84,7 @@ func (n *Server) warnAboutPromotionCandidate(ctx context.Context, s *state.State
 // replicaPositionTimeout is how long a node may take to read to the end of its WAL.
 const replicaPositionTimeout = 20 * time.Second
 
-// surveyReplicaPositions asks the nodes that may have a server's data how far their copies reach. A former replica keeps its data until gc.
+// surveyReplicaPositions asks the nodes that may have a database server's data how recent their copies are. Former replicas keep data until gc.
 func (n *Server) surveyReplicaPositions(ctx context.Context, s *state.State, component string) reconcile.Copies {
 	var nodes []string
 	for id, node := range s.Nodes.Refs("") {
@@ -124,7 +124,7 @@ func checkPromotionCandidates(logged, planned *state.State, removed state.Node) 
 	return nil
 }
 
-// recordPromotionCandidate records in the log a promotion candidate that only a plan has chosen, and returns the recorded replica.
+// recordPromotionCandidate commits to State a promotion candidate that so far only a plan has chosen, and returns the recorded replica.
 func (n *Server) recordPromotionCandidate(ctx context.Context, component string, heir state.Replica) (state.Replica, error) {
 	all := n.fsm.State().Replication.At(component)
 	if logged, _ := all.Replica(heir.Node); !heir.Unproven || logged.Unproven {
@@ -157,7 +157,7 @@ func (n *Server) promoteReplica(ctx context.Context, s *state.State, d reconcile
 	if all := n.fsm.State().Replication.At(cmd.Component); !d.Holder.Down && all.Primary == d.Holder.ID {
 		cmds = []state.Command{state.Depose{Component: cmd.Component, Base: all.Revision}, cmd}
 	}
-	if err := n.proposeTogether(ctx, cmds...); err != nil { // the replicas wait for the same lease to expire, and one may have promoted itself first
+	if err := n.proposeTogether(ctx, cmds...); err != nil { // the proposal may fail because a replica, which waited for the same lease to expire, has promoted itself first
 		now, unread := n.cfg.Replica.Read(ctx)
 		if unread != nil {
 			return out, err

@@ -14,7 +14,7 @@ func newRecoverer(cfg Config) *recovery.Recoverer {
 		Vault: cfg.Vault, Parse: ParseModel, Emit: cfg.Emit, ManagersKeys: cfg.Upkeep.ManagersKeys, FetchSnapshot: cfg.States.Fetch, Bridge: cfg.States.Bridge})
 }
 
-// postRecoverSite streams the progress of a recovery, and its result at the end.
+// postRecoverSite recovers systems from another cluster's backup. It streams the progress, and the result at the end.
 func (n *Server) postRecoverSite(w http.ResponseWriter, r *http.Request) {
 	req, err := decode[api.SiteRecoveryRequest](r)
 	if err != nil {

@@ -51,7 +51,7 @@ func (n *Server) previewCopySnapshot(ctx context.Context, req api.CopySnapshotRe
 	if !to.IsImageServer() {
 		databases, err = rpc.On(ctx, callLoginDatabases, n.nodes, to.Node, to.Key, n.cfg.Agent.DatabasesWithLogins)
 	}
-	if err != nil { // the node is down, or runs an earlier release
+	if err != nil { // the service's node is down or runs an earlier release, so the warning cannot name the databases
 		p.warnf("if %s has a database, the users and passwords of system %s are copied with the data", to.Service, source)
 	}
 	for _, service := range databases {
@@ -92,7 +92,7 @@ func (n *Server) copySnapshot(r *http.Request, req api.CopySnapshotRequest) (out
 		return n.copySnapshotLocally(r, to, req)
 	}
 	stuck := n.archiveNewestWAL(r, s, to, req)
-	// Run on the leader, which always has the keys of the backup remotes, and may know the keys of both systems.
+	// Copy on the leader, which always has the keys of the backup remotes, and may know the snapshot keys of both systems.
 	out, err = rpc.On(r.Context(), callCopySnapshot, n.nodes, cmp.Or(n.fsm.Leader(), n.id.ID), req, func(context.Context, api.CopySnapshotRequest) (api.Snapshot, error) {
 		return n.copySnapshotLocally(r, to, req)
 	})
@@ -129,7 +129,7 @@ func (n *Server) archiveNewestWAL(r *http.Request, s *state.State, to state.Inst
 	return err
 }
 
-// copySnapshotLocally adds the copied snapshot to the catalogue. For a database inside a server, the copy may be a stray snapshot of that server.
+// copySnapshotLocally adds the copied snapshot to the catalogue. For a database inside a server, it may copy a snapshot of the whole server.
 func (n *Server) copySnapshotLocally(r *http.Request, to state.Instance, req api.CopySnapshotRequest) (api.Snapshot, error) {
 	s, err := n.cfg.Replica.Read(r.Context())
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-// requestKindRestore is a kind of request only; State records it as a deploy.
+// requestKindRestore is the request kind of a restore that runs as a deployment. State records it as an ordinary deploy.
 const requestKindRestore = "restore"
 
 // planRestore plans the current deployment again, with a service placed on the requested node and restored from a snapshot.
@@ -83,7 +83,7 @@ func (n *Server) restoreAsDeployment(ctx context.Context, s *state.State, plans 
 		if fetchesItself {
 			continue
 		}
-		if err := n.cfg.States.Reach(ctx, n.fsm.State(), p.Source); err != nil { // fail before the deployment begins
+		if err := n.cfg.States.Reach(ctx, n.fsm.State(), p.Source); err != nil { // the snapshot is unreachable, so fail before the deployment begins
 			return api.Restored{}, err
 		}
 	}

@@ -19,7 +19,7 @@ func (n *Server) failOverFromSnapshot(ctx context.Context, s *state.State, p rec
 	cmd := p.TakeOver(s, lease, req.Generation != 0, time.Now().UTC())
 	if err := n.Propose(ctx, cmd); err == nil {
 		n.cfg.Emit(leader.Event(n.fsm.State(), cmd))
-	} else if !n.hasFailedOverToSnapshot(ctx, p.Instance, p.Source) { // the leader waits for the same lease to expire, and may have done the take-over first
+	} else if !n.hasFailedOverToSnapshot(ctx, p.Instance, p.Source) { // the proposal may fail because the leader, which waits for the same lease to expire, has done the failover first
 		return out, err
 	}
 	out = api.Restored{Service: p.Instance.Service, Generation: p.Source.Generation, Size: p.Source.Size}
@@ -36,7 +36,7 @@ func (n *Server) hasFailedOverToSnapshot(ctx context.Context, r state.Instance, 
 		return false
 	}
 	line := s.Custody.At(r.CustodyKey()).Timeline
-	again, _ := s.SnapshotByID(r.CustodyKey(), snap.ID) // a new timeline begins with a new catalogue entry for the restored snapshot
+	again, _ := s.SnapshotByID(r.CustodyKey(), snap.ID) // a failover starts a new timeline (data history), with a new catalogue entry for the restored snapshot
 	return line != r.Spec.Timeline && again.Timeline == line
 }
 

@@ -216,7 +216,7 @@ func (n *Server) deploymentRoutes() []route.Route {
 		Params:  upgradeHeaders, Body: route.JSON[api.ForwardRequest]("service"), Answer: sessionFrames,
 	}, {
 		Pattern: "POST /v1/compose", Right: access.Look, Handler: handle(n.deploys.postCompose),
-		Internal: true, // passes a deployment to the leader
+		Internal: true, // nodes use this internal route to pass a deployment to the leader
 	}}
 }
 
@@ -752,7 +752,7 @@ func (n *Server) accessRoutes() []route.Route {
 		ID: "createJoinToken", Summary: "Make a token with which nodes join",
 		Body: route.JSON[api.TokenRequest](), Answer: route.JSON[api.TokenCreated](),
 	}, {
-		// A node of an earlier release would ignore a new field in the route above, and create a token without limits.
+		// This is a separate route, because an earlier release would ignore a new field in POST /v1/tokens, and create a token without limits.
 		Pattern: "POST /v1/tokens/dedicated", Right: access.Operate, OfNoSystem: true, Handler: handle(n.postDedicatedToken),
 		ID: "createDedicatedJoinToken", Summary: "Make a token for workers that run and serve only some systems",
 		Body: route.JSON[api.DedicatedTokenRequest](), Answer: route.JSON[api.TokenCreated](),

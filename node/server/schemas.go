@@ -17,7 +17,7 @@ import (
 // deployedPackageTimeout is how long a plan waits for a database's currently deployed package. The nodes that store it may be gone.
 const deployedPackageTimeout = 5 * time.Second
 
-// readSQLPackages reads the packages of the databases in a deploy. It returns their schemas by service, and what will run.
+// readSQLPackages reads the SQL packages of the databases in a deploy. It returns their schemas by service, and the SQL files that will run.
 func (n *deploys) readSQLPackages(ctx context.Context, s *state.State, req api.PlanRequest) (schemas map[string]state.Schema, plans []api.SQLPlan, err error) {
 	if len(req.Packages) == 0 {
 		return nil, nil, nil
@@ -81,7 +81,7 @@ func skippedMigrationWarnings(plans []api.SQLPlan) (warnings []string) {
 // schemasToDeploy returns the schemas of the plan that the request is based on.
 func (n *deploys) schemasToDeploy(ctx context.Context, req api.DeployRequest) (schemas map[string]state.Schema, err error) {
 	s := n.fsm.State()
-	if s.Systems.At(systemOf(req.System)).Generation < req.Base { // another node made the plan
+	if s.Systems.At(systemOf(req.System)).Generation < req.Base { // this node's State is older than the plan, which another node has made
 		reading, cancel := context.WithTimeout(ctx, n.fsm.CommitTimeout(10*time.Second))
 		defer cancel()
 		if s, err = n.fsm.Read(reading); err != nil {

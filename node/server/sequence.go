@@ -32,7 +32,7 @@ var nextPreconditionByStepRoute = map[api.StepRoute]func(answer []byte) stepPrec
 
 func deploySettledPrecondition(answer []byte) stepPrecondition {
 	var reply api.DeployReply
-	_ = json.Unmarshal(answer, &reply) // cannot fail, because this node encoded it
+	_ = json.Unmarshal(answer, &reply) // cannot fail, because this node encoded the answer
 	return func(s *state.State) (bool, *api.Error) {
 		in, known := s.Intent(reply.System, reply.Intent)
 		if in.Outcome != state.Settled && (in.Outcome.Final() || !known && s.Systems.At(reply.System).Intent >= reply.Intent) {
@@ -44,13 +44,13 @@ func deploySettledPrecondition(answer []byte) stepPrecondition {
 
 func nodeDrainedPrecondition(answer []byte) stepPrecondition {
 	var drained api.Node
-	_ = json.Unmarshal(answer, &drained) // cannot fail, because this node encoded it
+	_ = json.Unmarshal(answer, &drained) // cannot fail, because this node encoded the answer
 	return func(s *state.State) (bool, *api.Error) {
 		node := s.Nodes.At(drained.ID)
 		if node.Removed || !node.Draining && !node.Left {
 			return false, &api.Error{Code: api.CodeAborted, Message: fmt.Sprintf("node %s is no longer being drained", drained.Name)}
 		}
-		hasUnused := len(s.UnusedOn(node.ID)) > 0 // only the next step itself moves the data of unused services
+		hasUnused := len(s.UnusedOn(node.ID)) > 0 // do not wait for the data of unused services, because only the next step moves it
 		return node.Left || !node.Down && (hasUnused || plan.MayLeave(ParseModel, s, node.ID) == ""), nil
 	}
 }
@@ -150,7 +150,7 @@ func performSequenceStep(handler http.Handler, r *http.Request, step api.Step) a
 		return api.StepResult{Answer: answer.Bytes()}
 	}
 	failure := &api.Error{Code: api.CodeFailed, Message: http.StatusText(answer.status)}
-	_ = json.Unmarshal(answer.Bytes(), failure) // otherwise the HTTP status is the message
+	_ = json.Unmarshal(answer.Bytes(), failure) // if the body is not an api.Error, the HTTP status text stays the message
 	return api.StepResult{Failure: failure}
 }
 

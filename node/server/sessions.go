@@ -114,7 +114,7 @@ func upgradeConnection(w http.ResponseWriter, r *http.Request) (upgradedConn, er
 		return upgradedConn{}, err
 	}
 	_ = conn.SetDeadline(time.Time{})
-	// If the caller has disconnected, the first read reports it.
+	// A write error is ignored: if the caller has disconnected, the first read reports that.
 	_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+r.Header.Get("Upgrade")+"\r\n\r\n")
 	return upgradedConn{buffered, conn}, nil
 }

@@ -63,7 +63,7 @@ func (n *Server) adoptDNSRecords(ctx context.Context, req api.AdoptRequest) (api
 
 func dnsAndFloatingIPFaults(s *state.State, system string, in state.Ingress) (faults []string) {
 	for _, p := range health.SteeringProblems(s, system, in) {
-		if p.Hint != "isonomia ingress" { // the user is already running that command
+		if p.Hint != "isonomia ingress" { // omit the hint "isonomia ingress", because the user is already running that command
 			p.Message += ". Next: " + p.Hint
 		}
 		if system != api.DefaultSystem {

@@ -77,7 +77,7 @@ func (n *Server) getUsage(r *http.Request) (any, error) {
 }
 
 func (n *Server) localUsage(ctx context.Context, _ struct{}) (usage.Reading, error) {
-	ctx, cancel := context.WithTimeout(ctx, observePatience/2) // an older reading is better than a late one
+	ctx, cancel := context.WithTimeout(ctx, observePatience/2) // the timeout is short, because a slightly old reading is better than a late answer
 	defer cancel()
 	return n.meter.Read(ctx), nil
 }
@@ -110,7 +110,7 @@ func (n *Server) getUsageHistory(r *http.Request) (any, error) {
 	return out, nil
 }
 
-// usageHistorySubject returns whose history a request asks for, and the nodes that may have it.
+// usageHistorySubject returns the service (or none, for a machine) whose usage a request asks for, and the nodes that may have its samples.
 func (n *Server) usageHistorySubject(r *http.Request, s *state.State) (of usage.Service, nodes []string, err error) {
 	q := r.URL.Query()
 	if q.Get("service") != "" {
@@ -140,7 +140,7 @@ func (n *Server) getUsageReport(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	only := r.URL.Query().Get("system") // listed explicitly, because the system may have been undeployed
+	only := r.URL.Query().Get("system") // this system is added to q.Systems below, because it may have been undeployed and so be missing from State
 	shown := visibleSystemFilter(r, s)
 	q.Of = of
 	q.All = only == "" && access.MaySeeAll(r.Context(), s)

@@ -25,7 +25,7 @@ func (n *Server) newReachabilityWatch() *visitors.Watch {
 			return append(obstacles, n.steering.Obstacles()...), known
 		},
 		Addresses: func(ctx context.Context, s *state.State) map[string][]netip.Addr {
-			found, _ := rpc.OnEach(ctx, callMachineAddresses, n.present, memberNodeIDs(s), struct{}{}, machineAddresses).Split() // nodes that do not answer are left out, which Attribute tolerates
+			found, _ := rpc.OnEach(ctx, callMachineAddresses, n.present, memberNodeIDs(s), struct{}{}, machineAddresses).Split() // nodes that do not answer are left out, which serving.Attribute tolerates
 			return found
 		},
 		Knock: func(ctx context.Context, nodes []string, addresses []netip.AddrPort) map[string][]netip.AddrPort {
@@ -58,7 +58,7 @@ func (n *Server) localOccupiedIngressPorts(ctx context.Context, tls bool) ([]str
 
 // occupiedPortWarnings warns of the nodes on which other programs have the ports that a plan's ingresses need.
 func (n *Server) occupiedPortWarnings(ctx context.Context, s *state.State, p plan.Plan) (warnings []string) {
-	needsTLS := map[string]bool{} // by the id of each serving node
+	needsTLS := map[string]bool{} // by node id: whether any ingress that the node serves needs TLS
 	for _, id := range memberNodeIDs(s) {
 		for _, in := range p.Ingresses {
 			if s.Nodes.At(id).Serves(p.System, in) {

@@ -45,7 +45,7 @@ func (n *deploys) checkNoVolumeDataAbandoned(ctx context.Context, s *state.State
 	for _, c := range changes {
 		was, oldErr := n.volumesOf(ctx, c.Old.Spec)
 		now, err := n.volumesOf(ctx, c.New.Spec)
-		if err = cmp.Or(err, oldErr); err != nil { // a lost image must not block its replacement
+		if err = cmp.Or(err, oldErr); err != nil { // only warn, because an image that is lost must not block its own replacement
 			p.Warnings = append(p.Warnings, fmt.Sprintf("it is not known whether %s keeps its volumes: %v", c.New.Service, err))
 			continue
 		}
@@ -79,8 +79,8 @@ func (n *deploys) checkNoVolumeDataAbandoned(ctx context.Context, s *state.State
 	return nil
 }
 
-// recheckPlanAtDeploy is checkPlan for a deploy request. Its digest proves nothing here: the plan may have been asked for with
-// AbandonVolumes, or while a volume was empty. The leader does not check, since it may lack the packages.
+// recheckPlanAtDeploy repeats checkPlan for a deploy request. The plan's digest proves nothing here: the plan may have been made with AbandonVolumes,
+// or while a volume was empty. The leader does not check, since it may lack the packages.
 func (n *deploys) recheckPlanAtDeploy(ctx context.Context, req api.DeployRequest, schemas map[string]state.Schema) error {
 	system, kind := systemOf(req.System), cmp.Or(req.Kind, state.KindDeploy)
 	mayLoseData, limited := !req.AbandonVolumes && plan.HadImages(n.fsm.State(), system), !access.IsAdmin(ctx, n.fsm.State())

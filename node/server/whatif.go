@@ -13,8 +13,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// postWhatIf predicts what would happen if nodes were down or drained. It plans on a State in which they are, with the leader's own code, unless
-// there would be no leader.
+// postWhatIf predicts what would happen if nodes were down or drained. It runs the leader's planning code on a State that marks them so, unless the
+// quorum would be lost.
 func (n *Server) postWhatIf(r *http.Request) (any, error) {
 	req, err := decode[api.WhatIfRequest](r)
 	if err != nil {
@@ -105,7 +105,7 @@ func predictWhatIfPlan(then *state.State, in state.Intent, quorumLost bool, memo
 		return p, invalid(diags, in.Source)
 	}
 	for _, r := range drainedReplicas(then, in.System) {
-		if !r.Stays { // the plan already warns about the other replicas
+		if !r.Stays { // the plan already warns about the replicas that stay on a drained node
 			p.Warnings = append(p.Warnings, r.Message)
 		}
 	}

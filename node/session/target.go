@@ -22,7 +22,7 @@ type Target struct {
 	User      string // overrides the service's own user
 	MayBeRoot bool   // the node allows sessions as root, and the caller may deploy all systems
 
-	Env     []string // as in api.ExecRequest
+	Env     []string // additional environment variables, each as NAME=VALUE
 	Workdir string
 }
 

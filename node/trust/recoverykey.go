@@ -53,7 +53,7 @@ func recoveryKeyOf(key *age.X25519Identity) (RecoveryKey, error) {
 	return RecoveryKey{Identity: key, Recipient: key.Recipient().String(), Signer: ed25519.NewKeyFromSeed(seed)}, nil
 }
 
-// toStateRecord returns what State keeps of the key.
+// toStateRecord returns the recovery key's record for State: its public half, the encrypted backup signing key, and the CA encrypted to it.
 func (k RecoveryKey) toStateRecord(ca *mesh.CA) (state.Recovery, error) {
 	r := state.Recovery{Recipient: k.Recipient}
 	managers, err := managersKey(ca)

@@ -26,7 +26,7 @@ func Labels(s *state.State, system string, planned ...state.Source) label.Set {
 	return labels
 }
 
-// isHCLSource is false for the empty source of an undeploy.
+// isHCLSource reports whether a source is an HCL model, as opposed to a Compose project or the empty source of an undeploy.
 func isHCLSource(source state.Source) bool {
 	return len(source.Files) > 0 && !plan.IsComposeProject(source)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Lags returns the replication lag that each primary reports for its replicas, by custody key.
+// Lags returns the replication lag that each primary reports for its replicas, by the key of the replicated data (custody key).
 func Lags(s *state.State, seen map[string]agent.Observation) map[string]health.Lags {
 	all := map[string]health.Lags{}
 	for key, o := range seen {

@@ -52,8 +52,8 @@ func (c *Captured) Close() {
 }
 
 const (
-	listingMemoryBytes  = 4 << 20  // encoded entries that a capture keeps in memory
-	listingSegmentBytes = 32 << 10 // encoded entries that are written to the log as one piece
+	listingMemoryBytes  = 4 << 20  // bytes of encoded directory entries that a capture keeps in memory
+	listingSegmentBytes = 32 << 10 // bytes of encoded directory entries that are written to the log as one piece
 )
 
 // capturedListing has the entries of a captured directory, in order. Finished entries are stored encoded, because there may be millions.
@@ -90,7 +90,7 @@ func (s *scan) finishCapturedEntry(x *item, rel string) (err error) {
 		return err
 	}
 	if x.clone != nil {
-		defer x.clone.Close() // while the clone exists, the service's overwrites use extra disk space
+		defer x.clone.Close() // close the clone early, because the service's overwrites use extra disk space while it exists
 		s.objects.Workers.Do(func() { err = s.chunks(x.clone, x) })
 		return err
 	}

@@ -30,7 +30,7 @@ type reflinkCloneSet struct {
 }
 
 func newCloneSet(of string, opts ScanOptions) *reflinkCloneSet {
-	return &reflinkCloneSet{dir: filepath.Dir(of), enough: cmp.Or(opts.RoomToClone, math.MaxUint64)} // use the parent, because a program may watch the directory itself for new files
+	return &reflinkCloneSet{dir: filepath.Dir(of), enough: cmp.Or(opts.RoomToClone, math.MaxUint64)} // create the clones in the parent directory, because a program may watch the directory itself for new files
 }
 
 // hasRoomForClone reports whether one more file may be cloned. onDisk is any open file on the same file system.

@@ -17,7 +17,7 @@ import (
 const (
 	// recentWriteWindow is how recently a file must have changed to count as being actively written.
 	recentWriteWindow = 5 * time.Second
-	// A Workload keeps between maxReadSpeedSamples/2 and maxReadSpeedSamples sample positions, unless it is small.
+	// A Workload keeps between half this many and this many positions for measuring the read speed, unless it is small.
 	maxReadSpeedSamples = 8
 	sampleBytes         = 4 << 20
 )

@@ -21,7 +21,7 @@ import (
 
 const (
 	create = `CREATE TABLE IF NOT EXISTS commits (session text, number int, at timestamptz DEFAULT clock_timestamp(), PRIMARY KEY (session, number))`
-	// The statement returns the server's timeline and start time, which identify the server.
+	// The insert statement returns the PostgreSQL timeline and start time, which identify the server that committed the row.
 	insert = `INSERT INTO commits VALUES ($1, $2) RETURNING left(pg_walfile_name(pg_current_wal_insert_lsn()), 8) || ' ' || pg_postmaster_start_time()`
 
 	undefinedTable = "42P01"

@@ -30,7 +30,7 @@ type Volume struct {
 
 // Note is the marker file of a volume on which no program has become ready yet.
 type Note struct {
-	Starts []string `json:"starts,omitempty"` // the keeper's ids of the program runs that may have written to the volume
+	Starts []string `json:"starts,omitempty"` // the ids of the program runs that may have written to the volume
 	// Package holds the initial files of a shared volume. They belong to Owner until a program takes them over.
 	Package string          `json:"package,omitempty"`
 	Owner   *statedir.Owner `json:"owner,omitempty"`
@@ -70,7 +70,7 @@ func (v Volume) Dir() string {
 	if v.Own != "" {
 		return filepath.Join(string(v.In), v.Own)
 	}
-	dir, _, _ := statedir.Place(v.In).Find() // Check reports the error
+	dir, _, _ := statedir.Place(v.In).Find() // the error is ignored here, because Volume.Check reports it
 	return cmp.Or(dir, statedir.Place(v.In).Live())
 }
 
@@ -170,7 +170,7 @@ func (v Volume) moveAside(dir string, names []string) (err error) {
 				err = statedir.Take(filepath.Join(dir, name), filepath.Join(aside, name))
 			}
 		}
-		if err == nil { // empty directories, or what was copied to another disk
+		if err == nil { // remove what remains: empty directories, or files that were copied to another disk
 			err = statedir.Remove(filepath.Join(dir, name))
 		}
 		if err != nil {

@@ -124,7 +124,7 @@ func (b Bundle) makeDirectory(runtime string) error {
 	return os.Symlink(runtime, b.path(runtimeLink))
 }
 
-// MakeEmpty writes a bundle without a container. That is enough for the launcher to kill the control group when the keeper dies.
+// MakeEmpty writes a bundle without a container. That is enough for the launcher shell to kill the control group when this process dies.
 func (b Bundle) MakeEmpty() error {
 	if err := b.Remove(); err != nil {
 		return err
@@ -143,7 +143,7 @@ func (b Bundle) MakeEmpty() error {
 
 // writeConfig must run in the mount namespace in which root and mounts are staged.
 func (b Bundle) writeConfig(c Config, root string, mounts []specs.Mount) error {
-	// runc takes any path below /proc/PID for the user namespace of that process, and compares its id maps with ours.
+	// Use a symlink, because runc takes any path below /proc/PID for the user namespace of that process, and compares its id maps with ours.
 	if err := os.Symlink(c.UserNamespace, b.path(userNamespaceLink)); err != nil {
 		return err
 	}
@@ -164,7 +164,7 @@ func (b Bundle) writeConfig(c Config, root string, mounts []specs.Mount) error {
 	return os.WriteFile(b.path(configFile), text, 0o600)
 }
 
-// runtimeCommand returns a command line of the runtime that has made the container, whichever was installed since.
+// runtimeCommand returns a command line for the OCI runtime that created the container, even if another has been installed since.
 func (b Bundle) runtimeCommand(log string, args ...string) []string {
 	runtime, _ := os.Readlink(b.path(runtimeLink))
 	return slices.Concat([]string{runtime, "--root", b.path(stateDir), "--log", log, "--log-format", "json"}, args, []string{containerID})

@@ -34,7 +34,7 @@ const noRuntimeCacheTTL = 30 * time.Second
 // Choice is the result of trying the installed runtimes in turn.
 type Choice struct {
 	Runtime string // path of the first runtime that has run a test container, or ""
-	Err     error  // why the runtimes before it failed
+	Err     error  // why the runtimes that were tried before Runtime failed
 }
 
 type runtimeChooser struct {
@@ -45,7 +45,7 @@ type runtimeChooser struct {
 }
 
 type runtimeTrial struct {
-	programs string // see identify
+	programs string // the result of fingerprintPrograms for the runtimes that were tested
 	done     chan struct{}
 	choice   Choice // choice and ended are set before done is closed
 	ended    time.Time
@@ -131,7 +131,7 @@ func fingerprintPrograms(programs []string) string {
 	var text []byte
 	for _, path := range programs {
 		var st unix.Stat_t
-		_ = unix.Stat(path, &st) // a program that has just been removed also changes the text
+		_ = unix.Stat(path, &st) // the error is ignored, because the zero values of a removed program also change the fingerprint
 		text = fmt.Appendln(text, path, st.Dev, st.Ino, st.Size, st.Ctim)
 	}
 	return string(text)

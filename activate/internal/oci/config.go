@@ -30,7 +30,7 @@ type Config struct {
 	// User runs the program if the id mappings belong to another container. If it is nil, the mappings' main ids are used.
 	User    *confine.User
 	Devices []Device
-	// UserNamespace and NetNamespace are paths. Without the second, the container has the node's network.
+	// UserNamespace and NetNamespace are paths of namespace files. Without NetNamespace, the container uses the node's network.
 	UserNamespace, NetNamespace string
 }
 
@@ -78,7 +78,7 @@ func (c Config) buildRuntimeSpec(root, cgroup string, more []specs.Mount) (s *sp
 	if c.Options.Init {
 		s.Process.Args = append([]string{initPath, "--"}, c.Argv...)
 	}
-	if c.Options.Privileged { // the kernel itself refuses the machine's settings to the root of a user namespace
+	if c.Options.Privileged { // unmasking is safe, because the kernel does not let the root of a user namespace change the machine's settings
 		s.Linux.MaskedPaths, s.Linux.ReadonlyPaths = nil, nil
 	}
 	if !c.Options.Privileged && !c.Options.NoSeccomp {
@@ -118,7 +118,7 @@ func (c Config) sysctls() map[string]string {
 	all := map[string]string{}
 	if c.NetNamespace != "" && c.Options.NetworkOf == "" { // a container that joins another's network keeps that network's sysctls
 		all["net.ipv4.ip_unprivileged_port_start"] = "0"
-		// The kernel compares the node's ids, of which the main group has the lowest.
+		// The range begins at the main group, because the kernel compares the ids on the node, and there the main group has the lowest id.
 		all["net.ipv4.ping_group_range"] = fmt.Sprintf("%d %d", c.GIDs.Main, IDs-1)
 	}
 	for _, line := range nonEmptyLines(c.Options.Sysctls) {
@@ -177,10 +177,10 @@ func ownHardRlimit(name string) uint64 {
 	return l.Max
 }
 
-// defaultOpenFiles is far below some systems' limit of a billion, because programs close every possible descriptor, or size tables by it.
+// defaultOpenFiles is far below some distributions' limit of a billion, because programs close every possible descriptor, or size tables by it.
 const defaultOpenFiles = "nofile 1048576 1048576"
 
-// parseRlimits parses the model's ulimits, and caps them at the keeper's own, because a higher limit would be a privilege on the node.
+// parseRlimits parses a service's ulimits, and caps them at this process's own, because a higher limit would be a privilege on the node.
 func parseRlimits(ulimits string, most func(name string) uint64) (list []specs.POSIXRlimit) {
 	seen := map[string]bool{}
 	for _, line := range append(nonEmptyLines(ulimits), defaultOpenFiles) {

@@ -51,7 +51,7 @@ func (r DeviceRights) Find(c state.Container) (all []Device, err error) {
 	}
 	for _, name := range append([]string{rights.TunDevice}, r.Allowed...) {
 		name = filepath.Clean(name)
-		found, _ := r.findDevices(rights.Device{From: name, At: name, Access: "rw"}) // the container did not name it, so it may be missing
+		found, _ := r.findDevices(rights.Device{From: name, At: name, Access: "rw"}) // ignore errors, because the container did not ask for this device, which may be missing
 		for _, d := range found {
 			if !slices.ContainsFunc(all, func(other Device) bool { return other.At == d.At }) {
 				all = append(all, d)
@@ -131,9 +131,9 @@ func (d Device) isDiskOrMemory() bool {
 	major, minor := unix.Major(d.number), unix.Minor(d.number)
 	switch major {
 	case memoryMajor:
-		return slices.Contains([]uint32{1, 2, 4}, minor) // mem, kmem, port
+		return slices.Contains([]uint32{1, 2, 4}, minor) // the minor numbers of /dev/mem, /dev/kmem and /dev/port
 	case miscMajor:
-		return slices.Contains([]uint32{144, 231, 234, 236, 237}, minor) // nvram, snapshot, and the controls of btrfs, mapper and loop
+		return slices.Contains([]uint32{144, 231, 234, 236, 237}, minor) // the minor numbers of nvram, snapshot, and the control devices of btrfs, device mapper and loop
 	}
 	subsystem, _ := os.Readlink(fmt.Sprintf("/sys/dev/char/%d:%d/subsystem", major, minor)) // not every device has a subsystem
 	return slices.Contains(storageSubsystems, filepath.Base(subsystem))
@@ -157,7 +157,7 @@ func (c Config) createDeviceMounts(dir string) (mounts []specs.Mount, err error)
 	return mounts, nil
 }
 
-// makeDevice keeps the mode and the group's number, so that a group which the container adds has the same effect as under Docker.
+// makeDevice creates a device file with the original's mode and group number, so that a container's added groups work as under Docker.
 func (c Config) makeDevice(d Device, file string) error {
 	if err := unix.Mknod(file, d.mode&unix.S_IFMT, int(d.number)); err != nil {
 		return err
@@ -169,7 +169,7 @@ func (c Config) makeDevice(d Device, file string) error {
 	return cmp.Or(os.Chown(file, int(c.UIDs.Outside(0)), int(c.GIDs.Outside(group))), unix.Chmod(file, d.mode&0o666|0o600))
 }
 
-// sharePseudoTerminal opens the node's own file to the group of the container's user. The kernel refuses a copy outside of /dev/pts.
+// sharePseudoTerminal gives the container user's group access to the node's own terminal file. The kernel refuses a copy outside /dev/pts.
 func (c Config) sharePseudoTerminal(d Device) error {
 	if d.mode&0o006 == 0o006 {
 		return nil

@@ -15,7 +15,7 @@ const (
 	// DiskBase is the id on disk that a volume stores for id 0 of any container.
 	DiskBase = volumes.DiskBase
 
-	// The ranges of running containers lie in what systemd reserves for containers, above those of /etc/subuid and LXD.
+	// The user id ranges of running containers lie in the span that systemd reserves for containers, above those of /etc/subuid and LXD.
 	firstIDRangeBase = 0x40000000
 	idRangeCount     = 0x3000
 )
@@ -52,8 +52,8 @@ type idRangeOwner struct {
 	starts  int
 }
 
-// Take returns the base of a range for one start of the service with that user id. It tries wanted first, or else a range
-// that follows from the id. So a service has the same one on every node, unless two collide.
+// Take reserves an id range for one start of the service with that user id, and returns its first id. It tries wanted first, or else a range computed
+// from the user id, so that a service has the same range on every node, unless two services collide.
 func (r *Ranges) Take(service, wanted uint32) (uint32, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

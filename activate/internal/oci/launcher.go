@@ -14,8 +14,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 )
 
-// launcherScript runs the scripts whose paths it reads. Its input ends when the keeper dies; then it kills the containers.
-// It outlives upgrades of the keeper, so later releases must keep to it. With "&", scripts would ignore SIGINT and SIGQUIT.
+// launcherScript runs the scripts whose paths it reads. Its input ends when the keeper (process supervisor) dies; then it kills the containers. It
+// outlives upgrades, so later releases must stay compatible with it. With "&" instead of setsid, scripts would ignore SIGINT and SIGQUIT.
 const launcherScript = `while read -r script; do setsid -f /bin/sh "$script" </dev/null; done
 for kill in "$1"/*/` + cgroupLink + `/cgroup.kill; do echo 1 >"$kill"; done
 exec rm -rf "$1"`
@@ -23,12 +23,12 @@ exec rm -rf "$1"`
 // runtimeTimeout only ends a runtime that hangs. On a small, busy machine one may need more than a minute.
 const runtimeTimeout = 5 * time.Minute
 
-// LauncherCommand returns the command of the shell that runs the runtime for the keeper with this root of control groups.
+// LauncherCommand returns the command of the shell that runs the OCI runtime for the containers below the given root cgroup.
 func LauncherCommand(root string) []string {
 	return []string{"/bin/sh", "-c", launcherScript, "isonomia-launcher", keeperBundlesDir(root)}
 }
 
-// PathOf returns the path at which other processes of root open a file of this one.
+// PathOf returns the /proc path through which other processes that run as root can open a file that this process has open.
 func PathOf(f *os.File) string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), f.Fd()) }
 
 // Launch takes one container from its bundle to its running program, through the runtime's create and start steps.
@@ -38,7 +38,7 @@ type Launch struct {
 	View           *os.File  // the mount namespace from Bundle.Make
 	Stdout, Stderr *os.File
 
-	timeout time.Duration // for each run of the runtime; 0 means runtimeTimeout
+	timeout time.Duration // the timeout for each run of the OCI runtime; 0 means runtimeTimeout
 }
 
 // Create makes the container, whose process 1 waits for Start. With tty it also returns the master of its terminal.
@@ -71,7 +71,7 @@ func (l Launch) runRuntime(args ...string) error {
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir) // a late script must not find descriptors whose numbers were reused
+	defer os.RemoveAll(dir) // remove the links to our descriptors, so that a script that runs late cannot open descriptors whose numbers were reused
 	for name, f := range map[string]*os.File{"status": status, "view": l.View, "out": l.Stdout, "err": l.Stderr} {
 		err = cmp.Or(err, os.Symlink(PathOf(f), dir+"/"+name))
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 )
 
-// Path is where the runtime and its helpers are looked for. It is fixed because the keeper has no environment.
+// Path lists the directories in which the OCI runtime and its helpers are looked for. It is fixed, because the caller may have no $PATH.
 const Path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/run/current-system/sw/bin"
 
 // findProgram returns the first of the programs that is installed, or "".
@@ -87,8 +87,8 @@ func splitCgroupPath(dir string) (mount, path string) {
 	return mount, strings.TrimPrefix(dir, mount)
 }
 
-// hideCgroupV1Mounts hides the hierarchies of version 1 from the calling thread, which must end afterwards. They are the
-// keeper's business: a runtime would make groups of its own in all of them.
+// hideCgroupV1Mounts hides the cgroup v1 hierarchies from the calling thread, which must end afterwards. Isonomia manages them itself, and an OCI
+// runtime would create its own groups in all of them.
 func hideCgroupV1Mounts(group string) error {
 	mount, _ := splitCgroupPath(group)
 	if mount == cgroupMount {
@@ -100,9 +100,8 @@ func hideCgroupV1Mounts(group string) error {
 	return os.NewSyscallError("mount cgroup2", unix.Mount(mount, cgroupMount, "", unix.MS_BIND, ""))
 }
 
-// keepAgentCgroupJoinable keeps a runtime from enabling controllers in the group above the keeper's, if that enables none. It is
-// then the agent's own, and would admit no agent any more. path is the start's group below cgroupMount.
-// The calling thread must have its own mounts.
+// keepAgentCgroupJoinable keeps an OCI runtime from enabling the first controller in the parent of the services' root cgroup, which no new agent
+// could then join. path is the container's cgroup below cgroupMount. The calling thread must have its own mount namespace.
 func keepAgentCgroupJoinable(path string) error {
 	control := filepath.Join(cgroupMount, filepath.Dir(filepath.Dir(path)), "cgroup.subtree_control")
 	if enabled, err := os.ReadFile(control); err != nil || strings.TrimSpace(string(enabled)) != "" {

@@ -19,17 +19,17 @@ import (
 
 const (
 	trialDir            = "container-trial"
-	trialTimeout        = 30 * time.Second       // timeout of each step
-	trialIDRangeBase    = firstIDRangeBase - IDs // no service's container has these ids
+	trialTimeout        = 30 * time.Second       // the timeout for each step of running the test container
+	trialIDRangeBase    = firstIDRangeBase - IDs // the first id of the test container's range, which no service's container uses
 	trialExpectedOutput = "it works"
 	trialScript         = ": >/file && : >/volume/file && echo " + trialExpectedOutput
 	maxTrialOutputBytes = 1000
 )
 
-// hostShellDirs have the machine's shell and its libraries. The trial's image is empty.
+// hostShellDirs contain the machine's shell and its libraries. The test container mounts them, because its image is empty.
 var hostShellDirs = []string{"/bin", "/etc", "/lib", "/lib64", "/nix", "/usr"}
 
-// testRuntime runs a test container the way a keeper would. Its layer and volume are in dir, because the file system matters.
+// testRuntime runs a test container just as a service's would be run. Its layer and volume are in dir, because the file system matters.
 func testRuntime(runtime, dir string) error {
 	scratch := filepath.Join(dir, trialDir)
 	defer os.RemoveAll(scratch)
@@ -40,7 +40,7 @@ func testRuntime(runtime, dir string) error {
 	return runTrialInRoot(runtime, root)
 }
 
-// runTrialInRoot runs the trial's script in a root directory.
+// runTrialInRoot runs the test container in temporary cgroups, with the given root file system.
 func runTrialInRoot(runtime string, root confine.Root) error {
 	return withTemporaryCgroup(func(ofLauncher *os.File) error {
 		return withTemporaryCgroup(func(group *os.File) error {
@@ -63,7 +63,7 @@ func makeTrialRootFS(scratch string) (confine.Root, error) {
 			root.Binds = append(root.Binds, confine.Bind{From: resolved, At: dir, ReadOnly: true})
 		}
 	}
-	if err := os.RemoveAll(scratch); err != nil { // left over from a process that was killed
+	if err := os.RemoveAll(scratch); err != nil { // remove the files of an earlier test whose process was killed
 		return root, err
 	}
 	for _, dir := range []string{scratch, root.Files, volume.From} {
@@ -158,7 +158,7 @@ func startShell(argv []string, attr *syscall.SysProcAttr) (helperShell, error) {
 
 func (s helperShell) closeAndWait() {
 	s.input.Close()
-	_ = s.cmd.Wait() // the exit status is irrelevant
+	_ = s.cmd.Wait()
 }
 
 // unshareByShell implements Unshare with a helper shell, for callers other than the keeper (process supervisor).

@@ -8,7 +8,7 @@ import (
 // Service is the memory use of one running service instance.
 type Service struct {
 	ID             string
-	Use            int64 // includes swapped pages and tmpfs files
+	Use            int64 // the memory use in bytes, including swapped pages and tmpfs files
 	LargestProcess int64
 	Reserved       int64
 	Unswappable    int64 // the service's memory limit, because a service with a limit gets no swap
@@ -43,7 +43,7 @@ type Remedy struct {
 	Service string // the ID of the service to kill
 }
 
-// RemedyFor kills background tasks first. It spares a service that did not cause the shortage, or whose memory would hardly help.
+// RemedyFor chooses what to kill, background tasks first. It spares a service that did not cause the shortage, or that would free too little.
 func RemedyFor(m Machine, before Baseline, all []Service) Remedy {
 	if m.Chores.Total() > m.Reserve()/8 {
 		return Remedy{Chores: true}
@@ -64,20 +64,20 @@ func (m Machine) Protection(s Service) int64 {
 	return min(claim, s.Use+m.Reserve()/4) // an unused reservation must not fill up with cached files
 }
 
-// The kernel kills the process with the highest sum of its score and its size, in thousandths of memory and swap.
+// OOM scores. The kernel kills the process with the highest sum of its score and its size, in thousandths of memory and swap.
 const (
-	OwnScore   = -500 // score of agent, keeper and proxy, as in the systemd unit
+	OwnScore   = -500 // the OOM score of Isonomia's own processes, as in the systemd unit
 	ChoreScore = 1000
 
 	maxServiceOOMScore       = 900
-	minScoreAboveKeeper      = 100 // a service's score is at least this much above the keeper's
-	maxReservationScoreBonus = 100 // the most that an unused reservation lowers a score
+	minScoreAboveKeeper      = 100 // a service's OOM score is at least this much above that of the keeper (process supervisor)
+	maxReservationScoreBonus = 100 // the most by which an unused memory reservation lowers a service's OOM score
 )
 
 // Scores are values of oom_score_adj.
 type Scores struct {
-	New  int            // score of a service that has just started
-	ByID map[string]int // score of all processes of each service
+	New  int            // the OOM score of a service that has just started
+	ByID map[string]int // the OOM score for all processes of each service, by Service.ID
 }
 
 // Rank returns OOM scores that make each service's largest process look as large to the kernel as the service's weighted excess memory. Later growth

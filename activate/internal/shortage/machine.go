@@ -21,15 +21,15 @@ func (u Use) Total() int64 { return u.Resident + u.Swapped }
 type Machine struct {
 	Size, Swap            int64
 	All, Services, Chores Use
-	Kernel                int64 // the part of All that belongs to no process
+	Kernel                int64 // the part of the used memory (All) that belongs to no process
 	// Unswappable is how much memory the services may come to use that their common limit (Ceiling) could not force into swap.
 	Unswappable int64
 	Ceiling     int64 // the current memory limit of all services and background tasks
-	// Inherited is the services' memory use when this keeper took them over. That amount still fits after they have restarted.
+	// Inherited is the services' memory use when this process took them over in an upgrade. That amount still fits after they have restarted.
 	Inherited int64
 }
 
-// Reserve is the memory kept free above the ceiling, for the cached binary and the next allocations of agent, keeper and proxy.
+// Reserve is the memory kept free above the services' common limit, for the cached binary and the allocations of Isonomia's own processes.
 func (m Machine) Reserve() int64 { return min(max(m.Size/16, minReserve), maxReserve, m.Size/8) }
 
 // Outside returns the memory used by neither services nor background tasks: by the kernel, the agent and other programs.
@@ -86,7 +86,7 @@ func (m Machine) ChoresAreShort() bool {
 	return !m.canSwap() && m.Chores.Resident > 0 && m.ChoreLimit()-m.Chores.Resident < m.Reserve()
 }
 
-// OwnProtection returns how much memory the kernel must not reclaim from the agent and the keeper, given their use. They share one binary.
+// OwnProtection returns how much memory the kernel must not reclaim from the agent and the keeper (process supervisor), which share a binary.
 func (m Machine) OwnProtection(agent, keeper Use) (ofAgent, ofKeeper int64) {
 	return min(agent.Total()+m.Reserve()*3/4, m.Size/4), min(keeper.Total()+m.Reserve()/4, m.Size/4)
 }
@@ -100,8 +100,8 @@ type Waits struct {
 // assumedMajorFaultTime is the assumed time to read a page from a slow disk.
 const assumedMajorFaultTime = 10 * time.Millisecond
 
-// Since returns for how long they have waited for memory. The kernel counts only a part of the time in which programs read
-// their evicted pages again. So major faults count too, unless they may come from a fast swap.
+// Since returns how long the processes have waited for memory since before. The kernel counts only a part of the time in which programs read their
+// evicted pages again. So major faults count too, unless they may come from a fast swap.
 func (w Waits) Since(before Waits, m Machine) time.Duration {
 	stalled := w.Stalled - before.Stalled
 	if m.canSwap() {

@@ -7,18 +7,18 @@ import (
 
 // Allowance limits how much log output a node keeps of each service. The zero value of a field means its default.
 type Allowance struct {
-	Rate  int   `json:"rate,omitempty"`  // sustained lines per second of one stream
+	Rate  int   `json:"rate,omitempty"`  // the sustained number of lines per second that one output stream may write
 	Burst int   `json:"burst,omitempty"` // lines that one stream may write in a burst
-	Size  int64 `json:"size,omitempty"`  // bytes of all files of a log
+	Size  int64 `json:"size,omitempty"`  // the total size of all files of one service's log, in bytes
 }
 
-// The defaults keep 100,000 lines of 1 KiB, even right after other output and a rotation.
+// The default log limits keep 100,000 lines of 1 KiB, even right after other output and a rotation.
 const (
 	defaultLinesPerSecond = 10_000
 	defaultBurstLines     = 200_000
 	defaultLogBytes       = 128 << 20
 
-	minLogBytes = 1 << 20 // each file must hold several of the longest records
+	minLogBytes = 1 << 20 // the lowest size limit of a log; each of its files must hold several of the longest records
 )
 
 // WithDefaults fills in the fields that are not set.

@@ -40,8 +40,8 @@ func HTML(g api.Graph, assets dashboard.CatalogAssets) string {
 type htmlPage struct {
 	out     strings.Builder
 	graph   api.Graph
-	groups  []string                      // sorted by name, with the unnamed group last
-	members map[string][]api.GraphService // the services of each group
+	groups  []string                      // the names of the service groups, sorted, with the unnamed group last
+	members map[string][]api.GraphService // the services, by group name
 	edges   map[string][]api.GraphEdge    // each service's incoming and outgoing edges
 }
 

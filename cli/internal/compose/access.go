@@ -57,7 +57,7 @@ func imageAndBlockLines(model, service string) (lines []string) {
 	return lines
 }
 
-// someNodeAllows reports whether any node on which the service may be placed grants the container right that has tests for.
+// someNodeAllows reports whether the predicate has is true for the container rights of any node on which the service may be placed.
 func (t *translator) someNodeAllows(s *service, has func(api.ContainerRights) bool) bool {
 	pins := asList(s.placement.values["nodes"])
 	return slices.ContainsFunc(t.project.Nodes, func(n api.ContainerRights) bool {

@@ -94,7 +94,7 @@ func (t *translator) keepsDeployedImage(s, maker *service) bool {
 
 // keepImageIfArchiveMissing makes a service keep its deployed image if the image's archive file is missing locally.
 func (t *translator) keepImageIfArchiveMissing(s *service, archive string) {
-	t.recordPathKind(archive) // this call also records the path for the next deployment
+	t.recordPathKind(archive) // record the archive's path, so that the next deployment knows it existed
 	if _, isKept := t.project.deployedRecordOfMissingPath(archive); isKept && t.keepDeployedPackages(s.name) {
 		t.warnMissingPathKeepsContent(s.at.withKeys("image"), s.Image, "image")
 	} else if t.project.fromCluster {
@@ -102,13 +102,13 @@ func (t *translator) keepImageIfArchiveMissing(s *service, archive string) {
 	}
 }
 
-// ForEver is the entry of Model.KeepImages for an image whose tag is never looked up again.
+// ForEver is the refresh interval, in Model.KeepImages, of an image whose tag is never looked up again.
 const ForEver = time.Duration(math.MaxInt64)
 
 // imageTagRefreshInterval returns how long the service's pull_policy keeps a deployed image before its tag is resolved again.
 func (t *translator) imageTagRefreshInterval(s *service) time.Duration {
 	if t.project.KeepsImages && s.PullPolicy == "" {
-		// Keep only an image name that is deployed. For a new name, the cluster might still have an outdated image, such as one that failed.
+		// Keep the image only if its name is already deployed. For a new name, the cluster might have an outdated image, such as one that failed.
 		if strings.Contains(t.project.deployed.Model, hcltext.Quote(s.Image)) {
 			return ForEver
 		}
@@ -212,7 +212,7 @@ func dockerfilePath(c *types.BuildConfig) string {
 	return file
 }
 
-// Builder is the path of Docker, Podman or Buildah.
+// Builder is the path of the program that builds images: Docker, Podman or Buildah.
 type Builder string
 
 // FindBuilder returns the chosen builder, or else the first that answers "info": Docker's client is often installed without an engine.
@@ -254,7 +254,7 @@ func (program Builder) Make(ctx context.Context, b *Build, opts BuildOptions) er
 		tag += ":latest"
 	}
 	save := []string{"save", "--output=" + opts.Archive, tag}
-	switch name := filepath.Base(string(program)); { // both use Docker's image format, because the OCI format has no HEALTHCHECK
+	switch name := filepath.Base(string(program)); { // Buildah and Podman are told to use Docker's image format, because the OCI format has no HEALTHCHECK
 	case strings.Contains(name, "buildah"):
 		build, save = append(build, "--format=docker", "--layers"), []string{"push", "--quiet", tag, "docker-archive:" + opts.Archive}
 	case strings.Contains(name, "podman"):

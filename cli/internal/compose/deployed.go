@@ -29,7 +29,7 @@ type Deployed struct {
 	api.DeployedProject
 	// Secret returns the current value of one of the system's secrets, or "" if there is no such secret.
 	Secret func(name string) (string, error)
-	// Whole fetches the complete stored project. It is set only if Project is an outline, which omits the values of variables.
+	// Whole fetches the complete stored project. It is set only if the field Project holds just an outline, without the values of variables.
 	Whole func() (*api.Project, error)
 }
 
@@ -64,7 +64,7 @@ func (p *Project) fetchDeployedValues() {
 	if err == nil && whole == nil {
 		err = errors.New("the cluster does not have them any more")
 	}
-	if err != nil { // continuing would deploy the variables with empty values
+	if err != nil { // fail, because continuing would deploy the variables with empty values
 		p.addError(nil, "Try again.", "the variables of generation %d cannot be read: %v", d.Generation, err)
 		return
 	}
@@ -83,7 +83,7 @@ func (in *storedTranslationInputs) replacePasswords(value valueWithPasswordRefs,
 	})
 }
 
-// restoreDeployedValue returns a deployed value with its passwords replaced by tokens. A password that is also set in the shell gets the shell's value.
+// restoreDeployedValue returns a deployed variable's value, with placeholder tokens for its passwords. The shell's value of a password wins.
 func (p *Project) restoreDeployedValue(value valueWithPasswordRefs, shell types.Mapping) string {
 	return p.deployed.replacePasswords(value, func(stored storedPassword) string {
 		pw := password{stored.Scope, stored.Name, string(stored.Value)}
@@ -105,7 +105,7 @@ func (p *Project) deployedSecret(name string) string {
 		return value
 	}
 	value, err := p.deployed.Secret(name)
-	if err != nil { // continuing would overwrite the deployed password
+	if err != nil { // fail, because continuing would overwrite the deployed password
 		p.addError(nil, "Try again.", "the secret %s cannot be read: %v", name, err)
 	}
 	p.secrets[name] = strings.TrimRight(value, "\r\n")
@@ -172,12 +172,12 @@ func (p *Project) warnOfMissingOverride() {
 	}
 }
 
-// restoreDeployedEnvFile returns a copy of earlier, plus the deployed variables of one env file.
+// restoreDeployedEnvFile returns the variables in earlier, plus those that one env file had in the last deployment. It does not modify earlier.
 func (p *Project) restoreDeployedEnvFile(values valuesWithPasswordRefs, shell, earlier types.Mapping) types.Mapping {
 	env := earlier.Clone()
 	for _, name := range state.SortedKeys(values) {
 		env[name] = p.restoreDeployedValue(values[name], shell)
-		p.variables.used[name] = true // other variables of the file may have been derived from this one
+		p.variables.used[name] = true // count the variable as used, because other variables of the file may have been derived from it
 	}
 	return env
 }
@@ -201,7 +201,7 @@ func (p *Project) restoreUnsetPasswords(env types.Mapping) types.Mapping {
 		}
 	}
 	isLacking := func(name string) bool {
-		word := regexp.MustCompile(`\b` + regexp.QuoteMeta(name) + `\b`) // the keys environment and secrets can refer to a variable without a dollar sign
+		word := regexp.MustCompile(`\b` + regexp.QuoteMeta(name) + `\b`) // match the bare name too: Compose's environment and secrets keys can refer to a variable without a dollar sign
 		_, isSet := env[name]
 		return !isSet && (required[name] || !optional[name] && slices.ContainsFunc(texts, word.Match))
 	}

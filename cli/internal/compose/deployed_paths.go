@@ -11,7 +11,7 @@ import (
 // recordedPath is a file or directory that was examined while translating the Compose project into a model.
 type recordedPath struct {
 	kind    pathKind
-	content string // with tokens in place of passwords; empty unless the file became a secret or part of the model
+	content string // the file's text, with tokens in place of passwords; empty unless the file became a secret or part of the model
 }
 
 // deployedRecordOfMissingPath returns the last deployment's record of a path, if the path is now missing locally.

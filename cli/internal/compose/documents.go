@@ -35,7 +35,7 @@ func (at keyPath) String() string                  { return strings.Join(at, "."
 
 // yamlDocuments holds the project's YAML syntax trees, to find source positions, which the Compose loader discards.
 type yamlDocuments struct {
-	all          []yamlDocument    // later documents override earlier ones
+	all          []yamlDocument    // the documents in merge order: later ones override earlier ones
 	interpolated map[string]string // maps a value as written to its value after variable substitution
 }
 
@@ -160,7 +160,7 @@ func sizeWithAliasesExpanded(n *yaml.Node, known map[*yaml.Node]int) int {
 	if size, ok := known[n]; ok {
 		return size
 	}
-	known[n] = maxExpandedBytes + 1 // a node that contains itself then exceeds the limit
+	known[n] = maxExpandedBytes + 1 // mark the node as too large while visiting it, so that a cyclic alias exceeds the limit
 	size := yamlNodeOverheadBytes + len(n.Value)
 	for _, inner := range n.Content {
 		size = min(size+sizeWithAliasesExpanded(inner, known), maxExpandedBytes+1)

@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// gitTrackedFiles returns the files below a directory that git tracks, with slashes.
+// gitTrackedFiles returns the slash-separated relative paths of the files below dir that git tracks.
 func gitTrackedFiles(ctx context.Context, dir string) ([]string, error) {
 	cmd := exec.CommandContext(ctx, "git", "-c", "core.fsmonitor=false", "ls-files", "-z", "--cached", "--recurse-submodules")
 	cmd.Dir = dir
@@ -29,7 +29,7 @@ func gitTrackedFiles(ctx context.Context, dir string) ([]string, error) {
 		return nil, errors.New("git does not say which of them belong to the project")
 	}
 	names := strings.FieldsFunc(string(out), func(r rune) bool { return r == 0 })
-	return slices.Compact(names), nil // a file with a merge conflict is listed three times
+	return slices.Compact(names), nil // remove duplicates: git lists a file with a merge conflict three times
 }
 
 // withFileOrSymlink calls use with the named file or symlink in dir. It never follows a symlink out of dir.

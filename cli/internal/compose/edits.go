@@ -46,7 +46,7 @@ type writableDir struct {
 // directoryMount describes one service's mount of a writable project directory, or of one of its subdirectories.
 type directoryMount struct {
 	service      string
-	subpath      string // "." if the whole directory is mounted
+	subpath      string // the mounted subdirectory, or "." if the whole directory is mounted
 	target       string
 	otherTargets []string // the targets of the service's other mounts, which may hide parts of this mount
 	isWritable   bool
@@ -79,7 +79,7 @@ func (t *translator) findWritableDirs() {
 
 func (t *translator) mountsOfDirectory(dir string) (all []directoryMount) {
 	for _, s := range t.services {
-		if s.isJob || s.isReplicatedPostgres() { // these services have no running container for cp to copy into
+		if s.isJob || s.isReplicatedPostgres() { // jobs and replicated PostgreSQL servers have no running container for cp to copy into
 			continue
 		}
 		for _, m := range t.mountsOf(s) {
@@ -243,7 +243,7 @@ func (m *Model) Settle(edits []Edit) {
 
 // modifiedFilesCopyHint returns a hint with cp commands for the files modified since the last deployment, or nil if there are none.
 func (m *Model) modifiedFilesCopyHint(volume string, why error) []string {
-	const mostEntries, mostCommands = 10_000, 5 // limits are needed, because the directory may contain all of a service's data
+	const mostEntries, mostCommands = 10_000, 5 // limit the walk and the hint, because the directory may contain all of a service's data
 	d, entries := m.directories[volume], 0
 	isOmitted := d.uploadExclusionFilter()
 	var commands []string

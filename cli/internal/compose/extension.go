@@ -81,7 +81,7 @@ func asList(value any) []any {
 	return []any{value}
 }
 
-// writeDataPolicy writes the attributes of a state block. Each comes from the first extension that sets it, or else from the project's defaults.
+// writeDataPolicy writes an HCL state block (data settings). Each comes from the first x-isonomia mapping that has it, or the project's defaults.
 func (t *translator) writeDataPolicy(ofServer bool, extensions ...xIsonomiaMapping) {
 	own := t.dataPolicyLayers(extensions...)
 	layers := slices.Concat(own, t.dataPolicyLayers(t.defaults))
@@ -175,7 +175,7 @@ type ingressEntry struct {
 	xIsonomiaMapping
 	service    string
 	host, path string
-	port       int         // 0 if the entry redirects, serves files or has an external upstream
+	port       int         // the container port; 0 if the entry redirects, serves files or has an external upstream
 	auth       servicePort // the target of forward_auth, if that is a service of the project
 }
 

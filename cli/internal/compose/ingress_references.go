@@ -60,7 +60,7 @@ func (t *translator) resolveForwardAuth(e *ingressEntry, address string) {
 	name, digits, hasPort := strings.Cut(authority, ":")
 	s := t.byName[name]
 	if s == nil {
-		if _, err := strconv.Atoi(digits); err == nil { // assume a service of another project
+		if _, err := strconv.Atoi(digits); err == nil { // a name and a numeric port that this project does not have: assume a service of another project
 			e.values["forward_auth"] = "http://" + authority + "/" + path
 		}
 		return

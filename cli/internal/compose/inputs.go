@@ -28,7 +28,7 @@ type storedTranslationInputs struct {
 	Home     string   `json:"home"` // the home directory on that machine, to which ~ was expanded
 	Profiles []string `json:"profiles,omitempty"`
 
-	// Shell and EnvFiles have only the variables that the project uses.
+	// Shell and the project-level EnvFiles store only the variables that the project uses; a service's env_file is stored whole.
 	Shell    valuesWithPasswordRefs `json:"shell,omitempty"`
 	EnvFiles []storedEnvFile        `json:"env_files,omitempty"`
 	// Hidden names the variables that must not be displayed, because their value is a password or part of one although their name is harmless.
@@ -66,9 +66,9 @@ type storedPassword struct {
 type envFileUse string
 
 const (
-	envFileForProject envFileUse = "project" // .env or --env-file
+	envFileForProject envFileUse = "project" // the project's .env file, or a file given with --env-file
 	envFileForInclude envFileUse = "include" // the env file of an included project
-	envFileForService envFileUse = "service" // a service's env_file key
+	envFileForService envFileUse = "service" // a file named by a service's env_file key
 )
 
 type storedEnvFile struct {
@@ -92,9 +92,9 @@ type storedPath struct {
 	Content valueWithPasswordRefs `json:"content,omitempty"` // set only for a file that became a secret or part of the model
 }
 
-// loadedEnvFile is an env file that has been read, with its variables. Passwords in the values are replaced by tokens.
+// loadedEnvFile is an env file that has been read, with its absolute path and its variables. Passwords in the values are replaced by tokens.
 type loadedEnvFile struct {
-	path    string // an absolute path
+	path    string
 	use     envFileUse
 	service string
 	values  types.Mapping
@@ -153,7 +153,7 @@ func (m *Model) collectTranslationInputs() *storedTranslationInputs {
 		in.Tracked = nil
 	}
 	in.Warnings = slices.Compact(slices.Sorted(slices.Values(m.warnings)))
-	if p.fromCluster { // keep the old list, because some warnings can only be computed from a checkout
+	if p.fromCluster { // keep the deployed list of warnings, because some can only be computed from a local checkout
 		in.Warnings = p.deployed.Warnings
 	}
 	slices.Sort(in.Hidden)
@@ -200,7 +200,7 @@ func (m *Model) toStoredValues(in *storedTranslationInputs, values types.Mapping
 			continue
 		}
 		out[name] = m.toStoredValue(in, values[name])
-		const shortest = 4 // a shorter value could be part of a password by chance
+		const shortest = 4 // a value with fewer characters could be part of a password by chance
 		value := values[name]
 		isPart := func(pw password) bool {
 			return pw.value == value || len(value) >= shortest && pw.scope != "" && pw.scope != fileSecretPrefix && strings.Contains(pw.value, value)

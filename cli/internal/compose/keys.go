@@ -149,7 +149,7 @@ type unsupportedKey struct {
 	at keyPath
 }
 
-// findUnsupportedKeys walks a merged project recursively. parent is the key path at, written in the form of composeKeyRule.parent.
+// findUnsupportedKeys returns the unsupported keys below value, recursively. parent is value's key path with wildcards, such as "services.*.".
 func findUnsupportedKeys(value any, at keyPath, parent string) (found []unsupportedKey) {
 	if list, ok := value.([]any); ok {
 		for _, item := range list {

@@ -31,7 +31,7 @@ func (t *translator) parseBool(s xIsonomiaMapping, key string) bool {
 	return false
 }
 
-// writeMirror writes the mirror attributes of a state block. own is layers without the project's defaults, which do not apply to unmanaged data.
+// writeMirror writes a volume's mirror settings. layers includes the project's defaults; own does not, and is used for unmanaged data.
 func (t *translator) writeMirror(own, layers []xIsonomiaMapping) {
 	if isUnmanaged := parseScalar(firstLayerWithKey(own, "managed").values["managed"]) == false; isUnmanaged {
 		layers = own

@@ -54,7 +54,7 @@ func (t *translator) hasOnlyInternalNetworks(s *service) bool {
 var hostNamePattern = lazyRegexp(`^([a-z0-9]([\w-]{0,61}[a-z0-9])?(\.\b|$))+$`)
 
 func (t *translator) hostAliases(s *service) (aliases []string) {
-	add := func(at keyPath, name string) { // at is nil for a name that the user did not write, which gets no warnings
+	add := func(at keyPath, name string) { // at is nil for an implicit alias, such as the hostname or default container name, which gets no warnings
 		lower := strings.ToLower(name)
 		_, parent, _ := strings.Cut(lower, ".")
 		switch owner := t.nameOwners[lower]; {
@@ -94,7 +94,7 @@ type portBlock struct {
 	number     int // the port number on the node; 0 means any free port
 	public     bool
 	endpoints  []string // the value of the model's publish attribute
-	hasAddress bool     // the endpoints have host addresses, which release a471ed3 did not accept; see Project.FirstTranslation
+	hasAddress bool     // the endpoints name host addresses, which release a471ed3 refused, so they are written even with Project.FirstTranslation
 }
 
 func portName(target int) string { return label.Port(target) }

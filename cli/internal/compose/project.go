@@ -47,12 +47,12 @@ type Options struct {
 
 // Project is a loaded Compose project, with the settings that control its translation.
 type Project struct {
-	impliedText string // a copy of Options.Implied
-	// FirstTranslation makes Translate generate the same model as the earlier release a471ed3 did, for Compose files that release accepted.
+	impliedText string // generated Compose text for a directory without a Compose file; see Options.Implied
+	// FirstTranslation makes Translate generate the same model as release a471ed3, for the Compose files that this old release accepted.
 	FirstTranslation bool
 	// StartIfUnready is true if the cluster supports start_if_unready, to which a depends_on without a health condition is translated.
 	StartIfUnready bool
-	// Imports lists non-empty data directories in Model.Data for importing, instead of turning them into packages.
+	// Imports makes Translate list non-empty data directories in Model.Data for import, instead of uploading them as packages.
 	Imports bool
 	// SecondCopy enables second_copy (an hourly snapshot on another node) for all data, unless the Compose file disables it.
 	SecondCopy bool
@@ -75,7 +75,7 @@ type Project struct {
 
 	diagnosticReport
 	Dir    string       // the project's absolute directory
-	Source state.Source // the YAML files, for Diagnostics.Text
+	Source state.Source // the YAML files' text, from which error messages quote lines
 
 	spec      *types.Project
 	variables *variableTracker
@@ -87,7 +87,7 @@ type Project struct {
 	shell              types.Mapping
 	loadedEnvFiles     []loadedEnvFile
 	namedEnvFiles      []string                // the env files named on the command line
-	includedEnvFiles   []string                // absolute paths, which need not exist
+	includedEnvFiles   []string                // the absolute paths of included projects' env files, which need not exist
 	missingIncludeEnvs map[string][]*yaml.Node // for each YAML file, its references to missing env files whose deployed values are used
 	withoutReplicas    []string                // the services with a scale of 0
 
@@ -123,7 +123,7 @@ func Load(ctx context.Context, opts Options) *Project {
 }
 
 func newProject(deployed *Deployed) *Project {
-	logrus.SetOutput(io.Discard) // the Compose loader's warnings have no line numbers, and may quote part of a password
+	logrus.SetOutput(io.Discard) // silence the Compose loader: its warnings have no line numbers, and may quote part of a password
 	p := &Project{diagnosticReport: diagnosticReport{docs: &yamlDocuments{interpolated: map[string]string{}}}, Source: state.Source{Files: map[string][]byte{}}, variables: newVariableTracker(),
 		secrets: map[string]string{}, missingIncludeEnvs: map[string][]*yaml.Node{}}
 	p.setLastDeployment(deployed)
@@ -141,7 +141,7 @@ func (p *Project) readProjectFiles(ctx context.Context, opts Options) {
 		opts.Files = []string{generatedComposeFileName}
 	}
 	if opts.NamesSystem && SystemName(p.deployed.Name) != SystemName(filepath.Base(p.Dir)) {
-		p.deployed.Name = "" // keeping the deployed project's name here would make the command act on another system
+		p.deployed.Name = "" // forget the deployed project's name, because it would make the command act on another system
 	}
 	p.namedEnvFiles = opts.EnvFiles
 	if dotEnv := firstExistingFile(opts.Dir, []string{".env"}); len(opts.EnvFiles) == 0 && dotEnv != "" && !p.fromCluster {

@@ -16,7 +16,7 @@ import (
 // A cluster accepts only whole models. So a partial deployment takes the selected services' blocks from the new translation, and all other blocks
 // from the deployed model.
 type Selection struct {
-	Services []string // names as the user typed them; empty means all enabled services
+	Services []string // the selected services, as the user typed their names; empty means all enabled services
 	NoDeps   bool     // leave the dependencies of Services unchanged, if they are already deployed
 	// KeepsOthers keeps deployed services whose profile is not enabled. KeepsOrphans keeps deployed services that the files no longer have.
 	KeepsOthers, KeepsOrphans bool
@@ -45,7 +45,7 @@ func findBlockByName(all []*modelBlock, name string) *modelBlock {
 	return nil
 }
 
-// splitModel splits a model at the empty line that translator.block writes before each service and ingress.
+// splitModel splits a model's text into blocks, at the empty line that translator.writeBlock puts before each service and ingress.
 func splitModel(text string, origins []keyPath, m *config.Model) (out modelBlocks) {
 	lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
 	starts := map[int]*modelBlock{} // keyed by the 0-based number of the empty line before the block
@@ -236,7 +236,7 @@ func (s *blockSelector) chooseIngresses() (chosen []*modelBlock) {
 		return old != nil && old.isComposeService && s.chosen[name] == nil
 	}
 	for _, b := range s.next.ingresses {
-		owner := b.origins[0] // a key path that starts with services.NAME
+		owner := b.origins[0] // the key path of the service that declares the ingress, starting with services.NAME
 		isOwned := len(owner) > 1 && s.chosen[toValidModelName(owner[1])] != nil && !s.chosen[toValidModelName(owner[1])].isDeployed
 		if isOwned || leadsTo(b, false) || leadsTo(findBlockByName(s.old.ingresses, b.name), false) {
 			chosen = append(chosen, b)
@@ -300,7 +300,7 @@ func (s *blockSelector) writeModel(blocks []*modelBlock) {
 	}
 	warnings := len(s.diagnostics)
 	if s.parseModel(); !s.diagnostics.HasErrors() {
-		s.diagnostics = s.diagnostics[:warnings] // the first parse has already reported the new blocks' warnings
+		s.diagnostics = s.diagnostics[:warnings] // drop the second parse's warnings: the first parse has already reported those of the new blocks
 	}
 }
 

@@ -243,7 +243,7 @@ func (t *translator) pathOfKeyOrAlternative(s *service, key string, other ...str
 }
 
 func (s *service) resourceLimits() types.Resource {
-	const defaultPeriod = 100_000 // in microseconds
+	const defaultPeriod = 100_000 // the default for cpu_period, in microseconds
 	l := cmp.Or(s.Deploy.Resources.Limits, &types.Resource{})
 	quota := float32(max(s.CPUQuota, 0)) / float32(cmp.Or(s.CPUPeriod, defaultPeriod))
 	return types.Resource{NanoCPUs: cmp.Or(l.NanoCPUs, types.NanoCPUs(cmp.Or(s.CPUS, quota))), MemoryBytes: cmp.Or(l.MemoryBytes, s.MemLimit), Pids: cmp.Or(l.Pids, s.PidsLimit)}
@@ -308,7 +308,7 @@ func (t *translator) writeHealthCheck(s *service) {
 			t.writeAttribute(at, "disabled", true)
 			return
 		}
-		var base image.Health // if the file sets no test, the node takes all unset values from the image
+		var base image.Health // the health check's defaults; left zero if the file sets no test, because the node then takes unset values from the image
 		if len(h.Test) > 0 {
 			base = *cmp.Or(s.image.Health, &base)
 			base.Interval, base.Timeout, base.Retries = cmp.Or(base.Interval, defaultHealthInterval), cmp.Or(base.Timeout, defaultHealthTimeout), cmp.Or(base.Retries, defaultHealthRetries)

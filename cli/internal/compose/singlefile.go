@@ -53,7 +53,7 @@ func (t *translator) isExplicitlyWritable(m mount) bool {
 
 func (t *translator) mountDataFile(s *service, m mount) {
 	holder, subpath := m.Source, filepath.Base(m.Source)
-	for _, dir := range t.writable { // parent directories are listed before their subdirectories
+	for _, dir := range t.writable { // the first match is the outermost writable directory, because parents are sorted before their subdirectories
 		if rel, inside := relativeInside(dir, m.Source); inside {
 			holder, subpath = dir, rel
 			break

@@ -38,9 +38,9 @@ type storageService struct {
 type mount struct {
 	types.ServiceVolumeConfig
 	at     keyPath
-	device string // the device of driver_opts as written, if they make the volume a bind mount
+	device string // driver_opts.device as written, if the driver options make the volume a bind mount
 
-	tmpfsOptions []string // the mount options of driver_opts, if they make the volume a tmpfs
+	tmpfsOptions []string // the mount options in driver_opts.o, if the driver options make the volume a tmpfs
 }
 
 // mountsOf returns a service's mounts, including those from volumes_from. The recursion ends because the Compose loader rejects cycles.
@@ -144,7 +144,7 @@ func (t *translator) writeMounts(s *service) {
 	for _, ref := range s.Configs {
 		t.writeConfigMount(s.at.withKeys("configs", ref.Source), types.FileReferenceConfig(ref))
 	}
-	if s.isReplicatedPostgres() && s.sharesVolume { // the data is in a named volume, which has its own state block
+	if s.isReplicatedPostgres() && s.sharesVolume { // PostgreSQL's data is in a named volume, whose service already has the state block (data settings)
 		return
 	}
 	for _, at := range own {
@@ -191,7 +191,7 @@ func (t *translator) addStorageService(owner string, s *storageService) *storage
 
 var volumeLabelPattern = lazyRegexp(`^\w[\w.%-]{0,199}$`)
 
-// writeVolumeMount writes a volume block that mounts the volume from, or, if from is nil, a directory of the service's own data.
+// writeVolumeMount writes a block that mounts the shared volume named by from or, if from is nil, a directory of the service's own data.
 func (t *translator) writeVolumeMount(s *service, m mount, from *storageService, subpath string) {
 	label := image.VolumeDir(m.Target) // use the same name as for an image's VOLUME, so that the data is kept if the image declares this path
 	if !volumeLabelPattern().MatchString(label) {
@@ -240,7 +240,7 @@ func (t *translator) mountProjectPath(s *service, m mount) {
 	case missing && !m.ReadOnly && len(path.Ext(shown)) > len(".d") && path.Ext(shown) == path.Ext(m.Target):
 		t.addWarning(m.at, "If you meant to mount a file, create the file before you deploy.", "%s does not exist, and is mounted as an empty directory", shown)
 	}
-	for _, dir := range t.writable { // parent directories are listed before their subdirectories
+	for _, dir := range t.writable { // the first match is the outermost writable directory, because parents are sorted before their subdirectories
 		if subpath, inside := relativeInside(dir, m.Source); inside {
 			t.writeVolumeMount(s, m, t.addStorageService(t.displayPath(dir), &storageService{at: m.at, name: t.volumeNameForPath(dir), path: dir, isVolume: true}), subpath)
 			return

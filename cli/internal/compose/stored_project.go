@@ -22,7 +22,7 @@ func LoadStored(ctx context.Context, opts Options) *Project {
 	p.fromCluster = true
 	root, err := os.MkdirTemp("", "isonomia-project-")
 	if err == nil {
-		defer func() { _ = os.RemoveAll(root) }() // the operating system cleans up leftover temporary files
+		defer func() { _ = os.RemoveAll(root) }() // ignore the error: the operating system cleans up leftover temporary files
 		p.storedRoot = root
 		opts.Dir, err = p.writeStoredFiles(root)
 	}

@@ -42,7 +42,7 @@ func (o traefikOptions) firstUnknownKey(known ...string) string {
 // traefikLabels is the Traefik 2 or 3 configuration in the labels of one container.
 type traefikLabels struct {
 	routers, services, middlewares map[string]traefikOptions // the HTTP definitions, by name
-	hasOtherRouters                bool                      // there are TCP or UDP routers
+	hasOtherRouters                bool                      // the labels define TCP or UDP routers
 	firstKeys                      map[string]string         // one label key of each router as written, to give messages a source position
 	misspelled                     string                    // a malformed label, which would make Traefik ignore the whole container
 }
@@ -94,7 +94,7 @@ type traefikRouter struct {
 	priority int
 	problem  string // why the router cannot be published, or empty if it can
 
-	acceptsHTTPS     bool // the router accepts HTTPS
+	acceptsHTTPS     bool
 	onlyHTTP         bool // the router's entry points accept only plain HTTP
 	redirects        bool // the router redirects to HTTPS
 	hasResolver      bool // the router names a certificate resolver
@@ -127,7 +127,7 @@ func (t *translator) readTraefikRouter(s *service, name string) *traefikRouter {
 		return r
 	}
 	r.matches, r.problem = readTraefikRule(o["rule"])
-	given, _ := strconv.Atoi(o["priority"]) // 0 selects the default priority, which is the rule's length
+	given, _ := strconv.Atoi(o["priority"]) // a missing or invalid priority gives 0, which selects Traefik's default: the rule's length
 	r.priority = cmp.Or(given, len(o["rule"]))
 	r.readEntryPoints(o)
 	if key := o.firstUnknownKey("rule", "rulesyntax", "priority", "entrypoints", "service", "middlewares", "tls", "tls.certresolver", "tls.options", "tls.domains[", "observability."); key != "" {

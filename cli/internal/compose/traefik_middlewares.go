@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Keys of ingress settings.
+// Keys of the ingress settings into which Traefik's middlewares are translated.
 const (
 	keyAllow          = "allow"
 	keyForwardAuth    = "forward_auth"
@@ -156,7 +156,7 @@ func strictTransportSecurity(o traefikOptions) string {
 }
 
 func (r *traefikRouter) setHeader(setting, name, value string) {
-	if name == "connection" || name == "upgrade" { // these headers are for WebSockets, which an ingress forwards anyway
+	if name == "connection" || name == "upgrade" { // skip these WebSocket headers, because an ingress forwards them anyway
 		return
 	}
 	headers := map[string]any{name: value}

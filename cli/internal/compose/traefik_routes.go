@@ -100,7 +100,7 @@ func (h *hostRoutes) withoutHTTPRoutes(host string, all []traefikRoute) (rest []
 		case hasTwin && (r.onlyHTTP || !r.mayRestrictClients()):
 		case !r.onlyHTTP || len(secure) == 0:
 			rest = append(rest, r)
-		default: // Traefik's entry point may redirect all HTTP, in which case this route was never public
+		default: // withhold the route: Traefik's entry point may redirect all HTTP to HTTPS, in which case the route was never public
 			r.withheld = "it is only for HTTP, and an ingress redirects all of " + host + " to HTTPS"
 			if r.mayRestrictClients() {
 				rest = append(rest, r)
@@ -185,7 +185,7 @@ func resetInheritedPathSettings(values, outer map[string]any) {
 	inherited, _ := outer[keyRequestHeaders].(map[string]any)
 	headers := map[string]any{}
 	for name := range inherited {
-		if name != "host" && !strings.HasPrefix(name, "x-forwarded-") { // keep these headers, which every service needs
+		if name != "host" && !strings.HasPrefix(name, "x-forwarded-") { // clear each inherited header, except Host and X-Forwarded-*, which every service needs
 			headers[name] = ""
 		}
 	}

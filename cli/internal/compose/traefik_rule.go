@@ -18,8 +18,8 @@ const (
 
 // requestMatch describes a set of HTTP requests by host and path. The zero value matches all requests.
 type requestMatch struct {
-	host        string         // empty matches any host
-	hostPattern *regexp.Regexp // nil matches any host
+	host        string         // the exact host name; empty matches any host
+	hostPattern *regexp.Regexp // a pattern for the host name; nil matches any host
 	path        string         // a prefix of the request's path, unless exact is set
 	exact       bool
 }
@@ -170,7 +170,7 @@ func (r *traefikRuleParser) readHost(text string) requestMatch {
 	host, err := config.CanonicalHost(text)
 	if err != nil || host == "" {
 		r.recordProblem(strconv.Quote(text) + " is not a host name")
-		return requestMatch{host: strconv.Quote(text)} // no request can have a quoted host name
+		return requestMatch{host: strconv.Quote(text)} // quote the invalid name, so that no request can match it
 	}
 	return requestMatch{host: host}
 }

@@ -23,7 +23,7 @@ const ModelFile = api.ComposeModelFile
 
 // Model is the result of translating a Compose project. If Diagnostics has an error, no other field is valid.
 type Model struct {
-	Diagnostics config.Diagnostics // their positions refer to the YAML files in Project.Source
+	Diagnostics config.Diagnostics // errors and warnings, with positions in the YAML files of Project.Source
 	Source      state.Source       // the generated HCL, in the file ModelFile
 	Config      *config.Model
 	Secrets     map[string]string        // the secrets to set in the cluster, by name
@@ -37,7 +37,7 @@ type Model struct {
 	// Selected names the services that a partial deployment takes from the Compose files. It is empty if the whole project is deployed.
 	Selected []string
 
-	// Builds and Outside are keyed by a package's Location.
+	// Builds lists the images to build locally. Both Builds and Outside are keyed by a package's Location in the model.
 	Builds  map[string]*Build
 	Outside map[string]string // the local paths of packages outside the project's directory
 
@@ -57,7 +57,7 @@ type Model struct {
 	secretNames map[password]string
 	unapplied   []string
 	warnings    []string
-	tracked     *trackedFileHashes // nil unless FindEdits was called
+	tracked     *trackedFileHashes // the hashes of the files in writable directories; nil unless FindEdits was called
 }
 
 type translator struct {
@@ -126,7 +126,7 @@ func (t *translator) writeProject(images map[string]image.Config) {
 	for _, name := range state.SortedKeys(spec.Services) {
 		t.addService(new(spec.Services[name]), images)
 	}
-	t.backupSettings(t.defaults) // validates the keys, even if no service has data
+	t.backupSettings(t.defaults) // called only to validate the keys under backups, even if no service has data
 	t.findWritableMounts()
 	t.nameVolumes()
 	for _, s := range t.services { // read all ingress entries first, because one service's entry may need another service's port
@@ -156,7 +156,7 @@ func (t *translator) writeProject(images map[string]image.Config) {
 	t.omitStartIfUnreadyIfOnlyDiff()
 }
 
-// mayTranslateNewerSetting reports whether to translate a Compose key that early releases ignored. With FirstTranslation set, it warns and says no.
+// mayTranslateNewerSetting reports whether to translate a Compose key that early releases ignored. With FirstTranslation, it warns instead.
 func (t *translator) mayTranslateNewerSetting(at keyPath, format string, args ...any) bool {
 	if t.project.FirstTranslation {
 		t.addWarning(at, "To get the current behaviour, upgrade all nodes, and then plan and deploy with --retranslate.", "as under the earlier release that first deployed this project, "+format, args...)
@@ -238,7 +238,7 @@ func (t *translator) writeLine(at keyPath, text string) {
 	t.origins = append(t.origins, at)
 }
 
-// writeBlock writes an HCL block, whose content body writes. The label is omitted if it is empty.
+// writeBlock writes an HCL block, and calls body to write its content. An empty label is omitted.
 func (t *translator) writeBlock(at keyPath, kind, label string, body func()) {
 	if kind == "service" || kind == "ingress" {
 		t.writeLine(at, "")
@@ -272,7 +272,7 @@ func writeMapAttribute[V any](t *translator, at keyPath, name string, entries ma
 	}
 }
 
-var unquotedHCLKeyPattern = lazyRegexp(`^[A-Z][A-Z0-9_]*$`) // no HCL keyword matches, so such keys need no quotes
+var unquotedHCLKeyPattern = lazyRegexp(`^[A-Z][A-Z0-9_]*$`) // upper-case keys are never HCL keywords, so they need no quotes
 
 func (t *translator) formatKey(at keyPath, key string) string {
 	if unquotedHCLKeyPattern().MatchString(key) {

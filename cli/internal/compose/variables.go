@@ -186,7 +186,7 @@ type envFile struct {
 	path  string
 	text  []byte
 	scope string // the prefix for the names of the file's secrets
-	raw   bool   // format: raw, in which quotes and variables are not interpreted
+	raw   bool   // the env_file entry has "format: raw", so quotes and variables are not interpreted
 }
 
 func (p *Project) readEnvFile(at keyPath, path string) envFile {

@@ -65,7 +65,7 @@ func (t *translator) preferredVolumeName(m mount) (name, written string) {
 	if m.Type != types.VolumeTypeBind || !t.isProjectMount(m) {
 		return "", ""
 	}
-	for _, dir := range t.writable { // parent directories are listed before their subdirectories
+	for _, dir := range t.writable { // the first match is the outermost writable directory, because parents are sorted before their subdirectories
 		if _, inside := relativeInside(dir, m.Source); inside {
 			return t.storageServiceName(directoryVolumePrefix, dir), label.Mount(t.displayPath(dir))
 		}
@@ -119,7 +119,7 @@ func (d *lastDeployment) mountsVolume(name string, mounts [][2]string) bool {
 
 func (d *lastDeployment) mountsOfDeployedService(service string) []state.Bind {
 	if d.parsed == nil {
-		parsed, _ := config.ParseKnown(state.Source{Files: map[string][]byte{ModelFile: []byte(d.Model)}}) // an invalid model mounts nothing
+		parsed, _ := config.ParseKnown(state.Source{Files: map[string][]byte{ModelFile: []byte(d.Model)}}) // ignore errors: an invalid deployed model is treated as having no mounts
 		d.parsed = cmp.Or(parsed, &config.Model{})
 	}
 	if s := d.parsed.Service(service); s != nil {

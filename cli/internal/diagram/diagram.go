@@ -23,20 +23,20 @@ type Diagram struct {
 
 // Box is one node of a diagram: a service, an instance or a group of services.
 type Box struct {
-	ID      string   `json:"id"` // contains no character that needs escaping in a quoted string or a URL
+	ID      string   `json:"id"` // unique in the diagram, and safe in a quoted string or a URL without escaping
 	Title   string   `json:"title"`
 	Note    string   `json:"note"`
 	Text    string   `json:"text"`
 	Shape   Shape    `json:"shape"`
 	Outside bool     `json:"outside"` // the box only shows the surroundings of the selected group, or its service is being removed
 	Broken  bool     `json:"-"`
-	Frames  []string `json:"-"` // titles of the frames around it, the outermost first
+	Frames  []string `json:"-"` // the titles of the frames around the box, outermost first
 }
 
 // Shape is the kind of a box, which determines its outline and colour.
 type Shape string
 
-// Values of Shape.
+// The kinds of boxes: three kinds of service, a package of files, a group of services, and a plain remark.
 const (
 	ShapeProgram Shape = "program"
 	ShapeData    Shape = "data"

@@ -9,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// nodeNameIfNoInstances is the node name used for a service that has no instances.
+// nodeNameIfNoInstances is the name of the pseudo-node under which the diagram shows services that have no instances.
 const nodeNameIfNoInstances = ""
 
 // ByMachine returns a diagram with a frame for each node, and a box for each service on it. An arrow points to the dependency on the same node if

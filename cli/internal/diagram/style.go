@@ -71,7 +71,7 @@ func (b Box) style() boxStyle {
 	return l
 }
 
-// The largest part of a service's description that fits in its box.
+// Limits on the part of a service's description that its box shows: characters per line, and lines.
 const (
 	maxDescriptionColumns = 30
 	maxDescriptionLines   = 3

@@ -47,7 +47,7 @@ func (s *disnixSystem) chooseSettingsLocations() map[string]containerSettingsLoc
 func (c *converter) supportedSettings(subject, typ string, settings map[string]string) map[string]string {
 	out, t := map[string]string{}, types.Of(typ)
 	for name, value := range sortedEntries(settings) {
-		// The service type dysnomia accepts any setting except those that the type itself defines, which would not reach the Dysnomia module.
+		// Most types accept only their own settings. The type dysnomia (t.Any) accepts all except its own, which would not reach the Dysnomia module.
 		if slices.Contains(t.SettingNames(), name) != t.Any && envNamePattern.MatchString(name) {
 			out[name] = value
 		} else {

@@ -19,7 +19,7 @@ import (
 // Kind classifies a Note: something was changed, was left out, or remains for the user to do.
 type Kind string
 
-// The kinds of notes.
+// The kinds of notes in the report of a conversion.
 const (
 	Changed Kind = "changed"
 	LeftOut Kind = "left_out"

@@ -21,7 +21,7 @@ var nixPlatforms = map[string]string{"x86_64-linux": "linux/amd64", "i686-linux"
 type convertedService struct {
 	typ           string
 	packageSubdir string            // the subdirectory of the store path that becomes the package
-	noFiles       bool              // the service gets no package
+	noFiles       bool              // the converted service has no package attribute, because it needs no files
 	settings      map[string]string // settings in addition to those of the service's Disnix container
 	program       processSpec
 }

@@ -26,7 +26,7 @@ import (
 
 // Snapshot is a snapshot in a state directory of Dysnomia.
 type Snapshot struct {
-	Component  string `json:"component"` // CONTAINER/COMPONENT
+	Component  string `json:"component"` // the Dysnomia component, as CONTAINER/COMPONENT
 	Generation int    `json:"generation"`
 
 	stateDir, id string
@@ -63,8 +63,8 @@ func (s Snapshot) pathInStateSubdir(part string) string {
 	return filepath.Join(s.stateDir, part, s.Component, s.id)
 }
 
-// dumpFileNamesByType has, for each type, the name of Dysnomia's compressed dump, and the name that Isonomia's module expects for its content. If the second is
-// empty, the content is already a tar archive.
+// dumpFileNamesByType maps a service type to the file name of Dysnomia's compressed dump (theirs), and the name that Isonomia expects for its content
+// (ours). If ours is empty, the content is already a tar archive.
 var dumpFileNamesByType = map[string]struct{ theirs, ours string }{
 	types.PostgreSQL: {"dump.pgsql.xz", "dump.sql"},
 	types.MySQL:      {"dump.sql.xz", "dump.sql"},

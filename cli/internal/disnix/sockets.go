@@ -17,7 +17,7 @@ type systemdSocket struct {
 }
 
 type socketUnit struct {
-	sockets []systemdSocket // in the order in which systemd passes them to the program
+	sockets []systemdSocket // the sockets, in the order in which systemd passes them to the program
 	name    string          // the sockets' name in LISTEN_FDNAMES
 	others  []string        // settings that have no equivalent in the model
 }
@@ -78,7 +78,7 @@ func parseSocketUnit(text string) (u socketUnit, _ error) {
 // addListener adds the socket of a ListenStream or ListenDatagram setting. The same port for IPv4 and IPv6 becomes one socket.
 func (u *socketUnit) addListener(key, address string) error {
 	port, ok := parseWildcardListenPort(address)
-	if !ok { // clients have this address built in, and a port block would expose the port more widely
+	if !ok { // refuse a specific address: clients have it built in, and a port block would expose the port on all addresses
 		return fmt.Errorf("%s=%s in the service's socket unit is not a port at all addresses", key, address)
 	}
 	udp := key == "ListenDatagram"

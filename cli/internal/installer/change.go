@@ -198,7 +198,7 @@ func (i *installer) prepareFirstStart(ctx context.Context, step provision.Step, 
 }
 
 func (i *installer) startAgent(ctx context.Context) error {
-	if err := runCommand(ctx, "systemctl", "enable", unitName); err != nil { // enable also reloads the unit files
+	if err := runCommand(ctx, "systemctl", "enable", unitName); err != nil { // systemctl enable also reloads the unit files, so no daemon-reload is needed
 		return err
 	}
 	i.undo = append(i.undo, func() error { return runCommand(ctx, "systemctl", "disable", "--now", unitName) })
@@ -235,7 +235,7 @@ func (i *installer) startUnitAndWait(ctx context.Context, verb string) error {
 	if err == nil {
 		return nil
 	}
-	_ = runCommand(ctx, "journalctl", "--sync") // without a journal, the error message just has no log lines
+	_ = runCommand(ctx, "journalctl", "--sync") // ignore the error: without a journal, the message just has no log lines
 	log, _ := commandOutput(ctx, "", "journalctl", "--unit="+unitName, "--lines=6", "--output=cat", "--quiet")
 	return fmt.Errorf("the Isonomia agent did not start\n%s", strings.TrimSpace(words.Indent(log, "| ")))
 }

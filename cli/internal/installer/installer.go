@@ -51,12 +51,12 @@ type installer struct {
 	provision.Settings
 	parse ParseAgent
 
-	// These fields are set by the last call of inspect.
+	// facts, cfg, file, configAddition and pid are set by the last call of inspectMachine.
 	facts          provision.Facts
 	cfg            node.Config
 	file           string // the configuration file that the agent reads, or "" if there is none
 	configAddition string // lines to append to the configuration file
-	pid            int    // the agent's process ID
+	pid            int
 
 	echo net.PacketConn
 	undo []func() error
@@ -64,7 +64,7 @@ type installer struct {
 
 // Serve answers JSON requests from in until it ends. Each line that it writes begins with mark, to set it apart from other output.
 func Serve(ctx context.Context, in io.Reader, out io.Writer, mark string, parse ParseAgent) error {
-	ctx = context.WithoutCancel(ctx) // ignore these signals, so that an installation is finished or undone even if the ssh session ends
+	ctx = context.WithoutCancel(ctx) // ignore cancellation and SIGHUP, so that an installation is finished or undone even if the ssh session ends
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	i := &installer{parse: parse}
 	fmt.Fprintf(out, "\n%s%s\n", mark, provision.Greeting)

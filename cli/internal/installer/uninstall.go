@@ -49,9 +49,9 @@ func (i *installer) stopAgentAndServices(ctx context.Context) error {
 		if err := i.writeFileWithUndo(dropIn, strings.NewReader("[Service]\nKillSignal=SIGPWR\nTimeoutStopSec=150\n"), 0o644); err != nil {
 			return err
 		}
-		defer os.Remove(filepath.Dir(dropIn)) // removing the directory succeeds only if it is empty
+		defer os.Remove(filepath.Dir(dropIn)) // remove the drop-in directory, unless it has other files
 		defer os.Remove(dropIn)
-		if err := runCommand(ctx, "systemctl", "disable", "--now", unitName); err != nil { // disable reloads the unit files first, so the drop-in applies
+		if err := runCommand(ctx, "systemctl", "disable", "--now", unitName); err != nil { // systemctl disable reloads the unit files first, so the drop-in file applies
 			return err
 		}
 	}
@@ -61,7 +61,7 @@ func (i *installer) stopAgentAndServices(ctx context.Context) error {
 	if err := node.CloseMirrors(i.cfg.Dir); err != nil {
 		return err
 	}
-	_ = os.Unsetenv("XDG_RUNTIME_DIR") // this environment variable comes from the ssh login; the agent ran without it
+	_ = os.Unsetenv("XDG_RUNTIME_DIR") // the ssh login sets this variable, but the agent ran without it, so unset it to find the agent's secret files
 	return node.ForgetSecrets(i.cfg.Dir)
 }
 
@@ -84,7 +84,7 @@ func (i *installer) removeProgram(ctx context.Context, purge bool) (err error) {
 			return err
 		}
 	}
-	_ = os.Remove(filepath.Dir(configFile)) // removing the directory succeeds only if it is empty
+	_ = os.Remove(filepath.Dir(configFile)) // remove the configuration directory, unless it has other files
 	return nil
 }
 
@@ -143,7 +143,7 @@ func deleteData(dir string) error {
 		}
 	}
 	for _, path := range []string{filepath.Join(dir, "node.key"), dir} {
-		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.EBUSY) { // EBUSY means that dir is a mount point
+		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.EBUSY) { // EBUSY is tolerated: it means that dir is a mount point, which cannot be removed
 			return err
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// AddOptions are the arguments of Add.
+// AddOptions configure Add, which turns machines into nodes of a cluster over ssh.
 type AddOptions struct {
 	Options
 	Role    string   // the role of the joining nodes: manager or worker
@@ -150,7 +150,7 @@ func (a *addNodesCommand) checkMachines(ctx context.Context) error {
 	err := a.forEachMachine(fresh, unchangedOutcome, func(m *machine) error {
 		a.printProgressf(m, "checking %s at %s", m.facts.Name, m.facts.Address)
 		reply, err := m.callInstaller(Request{Op: OpDoctor, Peers: a.managerAddresses()})
-		if includesContainerRuntime(m.packages) { // checkContainerRuntime repeats this check once the runtime is installed
+		if includesContainerRuntime(m.packages) { // drop the finding that no container runtime exists; checkContainerRuntime checks again after installing one
 			reply.Findings = slices.DeleteFunc(reply.Findings, isContainerFinding)
 		}
 		if err = cmp.Or(err, a.reportDoctorFindings(m, reply.Findings)); err == nil && !m.facts.Runs {
@@ -178,7 +178,7 @@ func (a *addNodesCommand) checkMachines(ctx context.Context) error {
 		if len(reply.Silent) > 0 {
 			silence(doctor.Failure, "this node gets no answer over UDP from "+strings.Join(reply.Silent, ", "))
 		}
-		outside := sync.OnceValue(func() string { return m.externalAddress(ctx) }) // the result is computed only once, because computing it runs ssh
+		outside := sync.OnceValue(func() string { return m.externalAddress(ctx) }) // cache the external address, because finding it runs ssh
 		answersOutside := func() bool { return outside() != m.facts.Address && answersPing(ctx, outside()) }
 		switch text := "this computer gets no answer over UDP from " + m.facts.Address; {
 		case !slices.Contains(fromHere(), m.facts.Address):

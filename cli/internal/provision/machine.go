@@ -20,9 +20,9 @@ var surveyScript string
 
 // basicMachineInfo holds the basic facts about a machine that the script survey.sh prints.
 type basicMachineInfo struct {
-	os, arch  string // as in GOOS and GOARCH
-	instance  string // an ID that differs between any two running machines
-	machine   string // an ID that stays the same across reboots
+	os, arch  string // the operating system and architecture, named as in GOOS and GOARCH
+	instance  string // an ID that differs between any two running machines, to detect a machine that is named twice
+	machine   string // an ID of the machine that stays the same across reboots
 	systemd   bool
 	format    Format // the package format of the machine's package manager
 	installed string // the path of the installed isonomia program, if any

@@ -14,7 +14,7 @@ import (
 
 const (
 	pingPrefix   = "isonomia ping "
-	pingSize     = 1200 // the smallest UDP payload that a network must carry for QUIC to connect
+	pingSize     = 1200 // in bytes: the smallest UDP payload that a network must carry for QUIC to connect
 	pingInterval = 250 * time.Millisecond
 	pingTimeout  = 4 * time.Second
 )
@@ -29,7 +29,7 @@ func Echo(conn net.PacketConn) {
 		}
 		if bytes.HasPrefix(packet[:n], []byte(pingPrefix)) {
 			packet[0] = 0                         // alter the packet's prefix, so that two echo servers cannot answer each other forever
-			_, _ = conn.WriteTo(packet[:n], from) // if this fails, the sender retries
+			_, _ = conn.WriteTo(packet[:n], from) // ignore write errors, because the sender retries
 		}
 	}
 }

@@ -26,7 +26,7 @@ type Op string
 const (
 	OpFacts     Op = "facts"      // inspect the machine; uses Settings, and must be the first request
 	OpDoctor    Op = "doctor"     // run doctor; uses Peers
-	OpEcho      Op = "echo"       // run a UDP echo server on the agent's port, until OpSetUp is requested
+	OpEcho      Op = "echo"       // run a UDP echo server on the agent's port, until OpSetUp or a timeout
 	OpPing      Op = "ping"       // test UDP connectivity to Peers
 	OpSetUp     Op = "set_up"     // install a node; uses Steps, and Peers and Token for StepJoin
 	OpUpgrade   Op = "upgrade"    // upgrade the node; uses Steps
@@ -77,7 +77,7 @@ type Request struct {
 	Op       Op       `json:"op"`
 	Settings Settings `json:"settings,omitzero"`
 	Steps    []Step   `json:"steps,omitempty"`
-	Peers    []string `json:"peers,omitempty"` // each in the form HOST:PORT
+	Peers    []string `json:"peers,omitempty"` // the addresses of other nodes, each as HOST:PORT
 	Token    string   `json:"token,omitempty"`
 	Person   string   `json:"person,omitempty"`
 	Packages []string `json:"packages,omitempty"` // packages of the Linux distribution
@@ -87,7 +87,7 @@ type Request struct {
 type Settings struct {
 	Installed string `json:"installed"` // the path of the installed program, or "" if there is none
 	Offered   string `json:"offered"`   // the path of the program to install
-	Package   string `json:"package"`   // the path of the package that contains it, unless Format is Plain
+	Package   string `json:"package"`   // the path of the deb or rpm package that contains the program to install, unless Format is Plain
 	Format    Format `json:"format"`
 	Name      string `json:"name"`      // a new node's name, or "" for the default
 	Advertise string `json:"advertise"` // a new node's HOST or HOST:PORT, or "" for the default
@@ -96,7 +96,7 @@ type Settings struct {
 // Reply is one JSON line with which the installer answers a Request.
 type Reply struct {
 	Error    *api.Error       `json:"error,omitempty"`
-	Facts    Facts            `json:"facts,omitzero"` // for OpFacts, OpSetUp and OpUpgrade
+	Facts    Facts            `json:"facts,omitzero"` // the machine's current facts, in replies to OpFacts, OpSetUp and OpUpgrade
 	Findings []doctor.Finding `json:"findings,omitempty"`
 	Silent   []string         `json:"silent,omitempty"` // peers that did not answer OpPing
 	Secret   string           `json:"secret,omitempty"` // the token for OpInvite, or the recovery key (if any) for OpReadKey
@@ -105,7 +105,7 @@ type Reply struct {
 // Facts describe the node on a machine, or the node that an installation would create there.
 type Facts struct {
 	Name    string `json:"name"`
-	Address string `json:"address"` // in the form HOST:PORT
+	Address string `json:"address"` // the address at which other nodes reach this node, as HOST:PORT
 	Dir     string `json:"dir"`
 	NodeID  string `json:"node_id"` // empty if the machine has no node key yet
 	Cluster string `json:"cluster"` // the cluster's ID; empty if the machine is not a member
@@ -117,7 +117,7 @@ type Facts struct {
 	ByHand        bool `json:"by_hand"`        // the running agent was not started by the systemd unit
 	StopsServices bool `json:"stops_services"` // restarting the agent would stop or move the node's services
 
-	// Installers of earlier releases leave the following fields empty.
+	// Installers of earlier releases leave Maintains, PackageManager, LacksRuntime, KeepData, Firewall and PortsUnset empty.
 	Maintains      bool   `json:"maintains"`       // the installer supports OpPackages and OpUninstall
 	PackageManager string `json:"package_manager"` // apt-get or dnf; empty if the machine has neither
 	LacksRuntime   bool   `json:"lacks_runtime"`   // the machine has no container runtime

@@ -87,13 +87,13 @@ func upgradeSteps(m *machine, c clusterInfo, allowDowngrade bool) ([]Step, error
 func checkNotDowngrade(offered, has string) error {
 	const hint = "add --allow-downgrade to install this version anyway"
 	numbered := func(version string) string {
-		if !strings.Contains(version, ".") { // a commit hash, even if it has only digits
+		if !strings.Contains(version, ".") { // a version without a dot is a commit hash, even if it has only digits
 			return ""
 		}
 		return "v" + strings.TrimPrefix(version, "v")
 	}
 	a, b := numbered(offered), numbered(has)
-	// Versions from go install are ordered by date, and those from make by commits, so they cannot be compared.
+	// Versions from go install (v0.0.0-DATE) are ordered by date and those from make by commits, so the two kinds cannot be compared.
 	unrelated := semver.IsValid(a) && semver.IsValid(b) && strings.HasPrefix(a, "v0.0.0-") != strings.HasPrefix(b, "v0.0.0-")
 	switch order := semver.Compare(a, b); {
 	case order == 0 || unrelated:

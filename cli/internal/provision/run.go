@@ -36,7 +36,7 @@ type Report struct {
 	Login       string          `json:"login,omitempty"`        // the user's name, if the command logged in to a new cluster
 	RecoveryKey string          `json:"recovery_key,omitempty"` // the path of the recovery key's file, if the command wrote one
 	Machines    []MachineReport `json:"machines"`
-	Switched    string          `json:"-"` // see login.Login.Switched
+	Switched    string          `json:"-"` // a note for the user if the new login changed the current context; see login.Login.Switched
 }
 
 // MachineReport is the part of a Report that concerns one machine.
@@ -53,7 +53,7 @@ type MachineReport struct {
 }
 
 const (
-	maxParallelMachines = 8 // how many machines are worked on concurrently
+	maxParallelMachines = 8
 	pollInterval        = 200 * time.Millisecond
 	unchangedOutcome    = "no machine was changed"
 )

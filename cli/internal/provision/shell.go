@@ -23,7 +23,7 @@ import (
 
 const (
 	maxLineBytes       = 1 << 20
-	maxKeptOutputLines = 20 // the lines of output kept for error messages
+	maxKeptOutputLines = 20 // how many of the shell's last output lines are kept for error messages
 	shellCloseTimeout  = 5 * time.Second
 )
 
@@ -54,7 +54,7 @@ func sshArguments(t Target, canAsk bool) []string {
 
 func startShell(ctx context.Context, program string, args ...string) (s *remoteShell, err error) {
 	s = &remoteShell{cmd: exec.CommandContext(ctx, program, args...), mark: "isonomia-" + rand.Text() + " "}
-	s.cmd.Stderr, s.cmd.WaitDelay = &s.stderr, time.Second // WaitDelay is needed because a ControlMaster outlives ssh, and keeps its stderr open
+	s.cmd.Stderr, s.cmd.WaitDelay = &s.stderr, time.Second // WaitDelay is needed because ssh's connection-sharing process (ControlMaster) outlives ssh, and keeps its stderr open
 	if s.in, err = s.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func (s *remoteShell) close() {
 	s.closed.Do(func() {
 		s.in.Close()
 		defer time.AfterFunc(shellCloseTimeout, func() { _ = s.cmd.Process.Kill() }).Stop()
-		_ = s.cmd.Wait() // the captured stderr explains a failure better than the exit status
+		_ = s.cmd.Wait() // ignore the exit status: the captured stderr explains a failure better
 	})
 }
 

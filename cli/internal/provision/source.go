@@ -186,7 +186,7 @@ func extractProgram(archive []byte) ([]byte, error) {
 
 func gzipBytes(data []byte) []byte {
 	var out bytes.Buffer
-	w, _ := gzip.NewWriterLevel(&out, gzip.BestSpeed) // fails only for an invalid level
+	w, _ := gzip.NewWriterLevel(&out, gzip.BestSpeed) // NewWriterLevel fails only for an invalid compression level
 	_, _ = w.Write(data)                              // writing to a bytes.Buffer cannot fail
 	w.Close()
 	return out.Bytes()

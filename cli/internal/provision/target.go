@@ -59,7 +59,7 @@ func (t Target) host() string { return t.Destination[strings.LastIndex(t.Destina
 
 // knownMachines is the content of machines.json, in which the node commands remember machines. The file is stored next to the logins.
 type knownMachines struct {
-	Nodes map[string]Target `json:"nodes"` // by node ID
+	Nodes map[string]Target `json:"nodes"` // how ssh reaches each node, by node ID
 	// Founder is the ID of the machine on which this computer began to create a cluster. It is kept until the recovery key is saved, so that a
 	// repeated command can tell this half-created cluster from somebody else's.
 	Founder string `json:"founder,omitempty"`

@@ -12,7 +12,7 @@ import (
 type UninstallOptions struct {
 	Options
 	DeleteData bool
-	Confirm    func(Removal) error     // called before any change, even in a dry run
+	Confirm    func(Removal) error     // asks the user to confirm; called before any change, even in a dry run
 	Leave      func(node string) error // takes the node out of the cluster, and returns once it has left
 }
 

@@ -59,7 +59,7 @@ func (p project) configureDjango(g *Guess, wsgi string) (install, finish []strin
 
 // djangoHealthPath returns a path from the project's root urls.py that suits a health check, or "".
 func djangoHealthPath(urls string) string {
-	const entry = `(?m)^ {4}path\(["']` // only top-level entries, since nested ones may be inside an include
+	const entry = `(?m)^ {4}path\(["']` // match only top-level path() entries of urls.py, since nested ones may be inside an include()
 	own, front, admin := firstSubmatch(entry+`(`+healthRoutePattern+`)["']`, urls), firstSubmatch(entry+`["'],\s*(\w+)`, urls), firstSubmatch(entry+`([\w/-]+/)["'],\s*admin\.site\.urls`, urls)
 	switch {
 	case own != "":

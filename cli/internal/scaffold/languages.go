@@ -83,7 +83,7 @@ func (p project) detectPython() *Guess {
 	}
 	g := &Guess{Kind: Python, Found: "a Python program (" + cmp.Or(app.file, "its requirements") + ")", requires: "python3", command: app.command,
 		leaveOut: []string{"__pycache__/", "/.venv", "/venv/"}, health: detectHealthPath(p.readFileOrEmpty(app.file)), migrate: p.pythonMigrationCommand(app), Packages: []string{ospackage.Of("python3")}}
-	if app.framework == "fastapi" && strings.Contains(p.readFileOrEmpty(app.file), "FastAPI()") { // only if the app is created without arguments, because arguments could move the OpenAPI page
+	if app.framework == "fastapi" && strings.Contains(p.readFileOrEmpty(app.file), "FastAPI()") { // use FastAPI's OpenAPI page as the health check, but only if FastAPI() has no arguments, which could move that page
 		g.health = cmp.Or(g.health, "/openapi.json")
 	}
 	g.wsgi = app.server == "gunicorn"
@@ -163,7 +163,7 @@ func (p project) detectNodeJS() *Guess {
 	}
 	g := &Guess{Kind: Node, Found: "a Node.js program", requires: "node", command: manifest.Scripts.Start, leaveOut: []string{"node_modules/"}}
 	mains := p.globRegularFiles("server.js")
-	if !p.hasPath("index.html") { // next to an index.html, these files would be browser scripts
+	if !p.hasPath("index.html") { // app.js and index.js count as servers only without an index.html, beside which they would be browser scripts
 		mains = p.globRegularFiles("server.js", path.Clean(manifest.Main), "app.js", "index.js")
 	}
 	if g.command == "" && len(mains) > 0 {
@@ -178,7 +178,7 @@ func (p project) detectNodeJS() *Guess {
 		g.health = cmp.Or(g.health, "/")
 	}
 	if p.opts.Database {
-		if g.migrate = manifest.Scripts.Migrate; p.hasPath("prisma/migrations") { // the migrate script of a Prisma project is often only for development
+		if g.migrate = manifest.Scripts.Migrate; p.hasPath("prisma/migrations") { // prefer Prisma's own command, because a Prisma project's migrate script is often only for development
 			g.migrate = "prisma migrate deploy"
 		}
 	}

@@ -20,7 +20,7 @@ import (
 // Kind is a project's language, or the way in which it is run.
 type Kind string
 
-// The kinds of projects.
+// The kinds of projects that Detect recognizes. Example is the fallback for a directory with no program.
 const (
 	Go         Kind = "go"
 	Rust       Kind = "rust"
@@ -148,13 +148,13 @@ func (g *Guess) addNote(text string) { g.Notes = append(g.Notes, text) }
 
 // Name converts any text to a valid service name.
 func Name(text string) string {
-	text = regexp.MustCompile(`\p{Mn}`).ReplaceAllString(norm.NFKD.String(text), "") // removes accents
+	text = regexp.MustCompile(`\p{Mn}`).ReplaceAllString(norm.NFKD.String(text), "") // strip accents, which Unicode decomposition has turned into separate marks
 	name := strings.Trim(regexp.MustCompile(`[^a-z0-9]+`).ReplaceAllString(strings.ToLower(text), "-"), "-")
 	return cmp.Or(strings.TrimRight(name[:min(len(name), state.MaxNameLength)], "-"), "app")
 }
 
 const (
-	maxFileBytes   = 1 << 20 // a larger file is treated as empty
+	maxFileBytes   = 1 << 20 // the size limit for a project file that is examined; a larger one is treated as empty
 	maxGlobMatches = 200     // the most files examined for one glob pattern
 )
 
@@ -235,7 +235,7 @@ func detectHealthPath(source string) string {
 	if path := firstSubmatch(route+`(/`+healthRoutePattern+`)["']`, source); path != "" {
 		return path
 	}
-	if firstSubmatch(`(?i)(auth|login|jwt|methods=\[["']POST["']\])`, source) != "" { // the front page may reject an anonymous GET
+	if firstSubmatch(`(?i)(auth|login|jwt|methods=\[["']POST["']\])`, source) != "" { // the program seems to have a login, so its front page may reject an anonymous GET
 		return ""
 	}
 	return cmp.Or(firstSubmatch(route+`(/)["']`, source), firstSubmatch(`(?m)^app\.use\(['"](/)['"], indexRouter`, source))

@@ -158,7 +158,7 @@ func (f *fileBackend) list(t *operationAttempt, prefix string) (objects []Object
 				return errEndlessListing
 			}
 		}
-		return f.checkRootIsMounted(t, files) // checked last, in case the disk was unmounted during the listing
+		return f.checkRootIsMounted(t, files) // check the mount last, in case the disk was unmounted during the listing
 	})
 	return objects, err
 }

@@ -12,8 +12,8 @@ type Login struct {
 
 	// Credentials for SFTP.
 	Password   string   `json:"password,omitempty"`
-	PrivateKey string   `json:"private_key,omitempty"` // PEM, without a passphrase
-	HostKeys   []string `json:"host_keys,omitempty"`   // fingerprints, "SHA256:..."; the server must have one of them
+	PrivateKey string   `json:"private_key,omitempty"` // the SSH key in PEM form, without a passphrase
+	HostKeys   []string `json:"host_keys,omitempty"`   // the accepted SSH host key fingerprints ("SHA256:..."); the server must match one
 	// Scanned means that HostKeys were taken from the server itself, and were not confirmed by a user or by known_hosts.
 	Scanned bool `json:"scanned,omitempty"`
 }

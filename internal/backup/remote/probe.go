@@ -14,16 +14,16 @@ import (
 const ProbePrefix = "probe/"
 
 const (
-	probeObjectBytes   = 70_000 // larger than one chunk of a signed S3 upload, and than one SFTP packet
+	probeObjectBytes   = 70_000 // the test object's size: larger than one chunk of a signed S3 upload, and than one SFTP packet
 	probeTimeout       = 15 * time.Second
-	probeRetryDuration = 3 * time.Second // short, because a user is waiting
+	probeRetryDuration = 3 * time.Second // how long Probe retries an unavailable remote; short, because a user is waiting
 )
 
 // Report describes the features of a backup remote that Probe has detected.
 type Report struct {
 	Versioned  bool     `json:"versioned"`          // the bucket keeps old versions of overwritten and deleted objects
 	ObjectLock bool     `json:"object_lock"`        // Options.Lock was set, and the bucket enforced a lock
-	Warnings   []string `json:"warnings,omitempty"` // to show to the user who adds the remote
+	Warnings   []string `json:"warnings,omitempty"` // warnings for the user who adds the remote
 }
 
 func (r *Report) addWarning(text string) { r.Warnings = append(r.Warnings, text) }
@@ -42,7 +42,7 @@ func Probe(ctx context.Context, u URL, login Login, options Options) (Report, er
 	}
 	defer s.Close()
 	p := &remoteProbe{retryingStore: s, name: ProbePrefix + rand.Text(), data: make([]byte, probeObjectBytes)}
-	_, _ = rand.Read(p.data) // this call never returns an error
+	_, _ = rand.Read(p.data) // crypto/rand.Read never returns an error
 	if err := p.testAllOperations(ctx); err != nil {
 		return Report{}, fmt.Errorf("probe %s: %w", u, err)
 	}

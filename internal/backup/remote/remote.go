@@ -28,11 +28,11 @@ type Store interface {
 	Close() error
 }
 
-// Object is an entry of a listing.
+// Object describes one stored object in the result of Store.List.
 type Object struct {
 	Name     string
 	Size     int64
-	Modified time.Time // by the remote's clock
+	Modified time.Time // the modification time, by the remote's clock
 	Hidden   bool      // another program has deleted or overwritten the object; it survives only as an old version
 }
 

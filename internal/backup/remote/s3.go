@@ -22,10 +22,9 @@ import (
 
 const awsEndpoint = "https://s3.amazonaws.com"
 
-// s3Backend is the S3 backend.
 type s3Backend struct {
 	url       URL
-	prefix    string // empty, or ending in a slash
+	prefix    string // the prefix of all keys in the bucket: empty, or ending in a slash
 	lock      time.Duration
 	client    *minio.Client
 	transport *http.Transport
@@ -66,7 +65,7 @@ func newS3Backend(u URL, login Login, options Options) (*s3Backend, error) {
 		Transport:    lifecycleBodyCapturer{transport},
 		Region:       u.Region,
 		BucketLookup: map[Addressing]minio.BucketLookupType{PathStyle: minio.BucketLookupPath, HostStyle: minio.BucketLookupDNS}[u.Addressing],
-		MaxRetries:   1, // a single attempt, because the store does the retries
+		MaxRetries:   1, // the S3 library makes a single attempt, because retryingStore does the retries
 	})
 	return b, err
 }
@@ -119,7 +118,7 @@ func (b *s3Backend) put(t *operationAttempt, name string, data *sharedUploadBuff
 		}
 		options.Mode, options.RetainUntilDate = minio.Compliance, roundUpToSecond(time.Now().Add(b.lock))
 	}
-	b.oldest.Delete(name) // the upload may add a second version
+	b.oldest.Delete(name) // forget the object's cached oldest version, because the upload may add a second version
 	_, err := minio.Core{Client: b.client}.PutObject(t.ctx, b.url.Bucket, b.prefix+name, t.uploadReader(data), data.size,
 		base64.StdEncoding.EncodeToString(sum.Sum(nil)), "", options)
 	return b.classifyError(err)

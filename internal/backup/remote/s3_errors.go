@@ -63,7 +63,7 @@ func causeOfS3Error(answer minio.ErrorResponse) error {
 		return ErrLogin
 	case "RequestTimeTooSkewed":
 		return ErrClockSkew
-	case "RequestTimeout", "SlowDown", "OperationAborted", "BadDigest", "IncompleteBody": // the last two error codes mean that the data was corrupted in transit
+	case "RequestTimeout", "SlowDown", "OperationAborted", "BadDigest", "IncompleteBody": // BadDigest and IncompleteBody mean that the data was corrupted in transit, so a retry may succeed
 		return ErrUnavailable
 	}
 	text := strings.ToLower(answer.Code + " " + answer.Message)
@@ -72,7 +72,7 @@ func causeOfS3Error(answer minio.ErrorResponse) error {
 		return ErrUnavailable
 	case mentionsTrafficCap(text):
 		return ErrCapped
-	// AWS S3 is never full, so other providers have no standard error code for it.
+	// Recognize a full bucket by the error's text: AWS S3 is never full, so other providers have no standard error code for it.
 	case status == http.StatusInsufficientStorage || strings.Contains(text, "quota") && strings.Contains(text, "exceed") ||
 		strings.Contains(text, "storage cap") || strings.Contains(text, "cap exceeded") || strings.Contains(text, "no space left"):
 		return ErrFull

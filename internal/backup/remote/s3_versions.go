@@ -48,7 +48,7 @@ func (b *s3Backend) isVersioned(t *operationAttempt) (bool, error) {
 		versioned = err == nil
 	}
 	if isRejectedByServer(err) || isUnexpectedXML(err) {
-		_, err = b.listVersions(t, ProbePrefix, false) // if the login cannot list at all, the refusal says nothing about versioning
+		_, err = b.listVersions(t, ProbePrefix, false) // check that a plain listing works: if the login cannot list at all, the refusal says nothing about versioning
 	}
 	if err != nil {
 		return false, err
@@ -61,7 +61,7 @@ func (b *s3Backend) isVersioned(t *operationAttempt) (bool, error) {
 // oldestVersion is the id of an object's oldest version, as the last listing showed it.
 type oldestVersion struct {
 	id    string
-	alone bool // there was no other version, and no delete marker
+	alone bool // the object had no other version, and no delete marker
 }
 
 func (b *s3Backend) cachedOldestVersion(name string) (oldestVersion, bool) {
@@ -108,7 +108,7 @@ func (b *s3Backend) deleteVersions(t *operationAttempt, name string) error {
 	b.oldest.Delete(name)
 	for _, v := range all {
 		err := b.remove(t, name, minio.RemoveObjectOptions{VersionID: v.id})
-		if isRejectedByServer(err) { // ask for the lock, because providers report a locked object in different ways
+		if isRejectedByServer(err) { // query the object's lock, because providers word the refusal to delete a locked object in different ways
 			if _, until, askErr := b.getObjectRetention(t, name, v.id); errors.Is(askErr, ErrUnavailable) {
 				return askErr
 			} else if time.Since(until) < maxClockSkew {

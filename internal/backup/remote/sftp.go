@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	sftpPacketBytes     = 32 << 10 // the largest packet that every server accepts
+	sftpPacketBytes     = 32 << 10 // the largest SFTP packet that every server accepts
 	sftpPacketsInFlight = 64       // unanswered packets allowed per transfer
 	minFreeBytes        = 1 << 20  // a disk with less free space counts as full
 )

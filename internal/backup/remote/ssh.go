@@ -68,7 +68,7 @@ func (d sshDialer) dial(ctx context.Context) (*ssh.Client, error) {
 	for kinds := slices.Clone(hostKeyAlgorithmGroups); len(kinds) > 0; {
 		client, key, err := d.handshake(ctx, kinds)
 		if errors.Is(err, ErrUnsupported) && mismatch != nil {
-			break // the server has no other host key
+			break // the server has no host key of the remaining types
 		}
 		if !errors.Is(err, ErrUntrusted) {
 			return client, err

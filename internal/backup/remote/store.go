@@ -20,7 +20,7 @@ const (
 	maxRetryDelay        = 8 * time.Second
 	maxNameLength        = 512
 	maxReadBytes         = 1 << 30
-	maxListedObjects     = 5_000_000 // stops a listing from a server that never ends it
+	maxListedObjects     = 5_000_000 // the most entries in a listing, in case a server never ends it
 )
 
 var errEndlessListing = fmt.Errorf("the remote's listing has more than %d entries", maxListedObjects)

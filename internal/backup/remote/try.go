@@ -52,7 +52,7 @@ func runAttempt[T any](ctx context.Context, s *retryingStore, timeout time.Durat
 	}()
 	select {
 	case err := <-done:
-		if tryCtx.Err() == nil { // after a cancellation, a listing may have ended early without an error
+		if tryCtx.Err() == nil { // trust the result only if the attempt was not cancelled, because a listing may then end early without an error
 			return result, err
 		}
 	case <-tryCtx.Done():
@@ -74,15 +74,15 @@ func (t *operationAttempt) countTransfer(l rateLimit, n int) error {
 }
 
 type rateLimit struct {
-	rate     *rate.Limiter                    // nil for no fixed limit
-	throttle func(context.Context, int) error // optional; see Options.Throttle
+	rate     *rate.Limiter                    // the fixed rate limit in bytes per second, or nil if there is none
+	throttle func(context.Context, int) error // an optional callback that blocks to slow down uploads; see Options.Throttle
 	step     int                              // most bytes to read at once, because servers abort a request that is silent for long
 }
 
 func newRateLimit(bytesPerSecond int64, throttle func(context.Context, int) error) rateLimit {
 	l := rateLimit{throttle: throttle, step: math.MaxInt}
 	if bytesPerSecond > 0 {
-		l.step = int(max(1, bytesPerSecond/20)) // also the limiter's burst, which makes up for sleeps that end late
+		l.step = int(max(1, bytesPerSecond/20)) // the step, a twentieth of a second's bytes, is also the limiter's burst, which makes up for sleeps that end late
 		l.rate = rate.NewLimiter(rate.Limit(bytesPerSecond), l.step)
 	}
 	if throttle != nil {
@@ -108,7 +108,7 @@ type sharedUploadBuffer struct {
 	size int64
 
 	mu   sync.RWMutex
-	data []byte // nil once Put has returned
+	data []byte // the data to upload; nil once Put has returned
 }
 
 func (u *sharedUploadBuffer) release() {

@@ -32,7 +32,7 @@ const (
 type Addressing string
 
 const (
-	AutoStyle Addressing = "" // in the host name for providers known to need that, otherwise in the path
+	AutoStyle Addressing = "" // put the bucket in the host name for providers known to need that, and otherwise in the path
 	PathStyle Addressing = "true"
 	HostStyle Addressing = "false"
 )
@@ -57,7 +57,7 @@ type URL struct {
 	// Fields for S3.
 	Bucket     string
 	Endpoint   string // http(s)://HOST[:PORT]; empty for AWS
-	Region     string // if empty, the server is asked
+	Region     string // the bucket's region; if empty, the S3 server is asked for it
 	Addressing Addressing
 }
 
@@ -237,7 +237,7 @@ func (u URL) String() string {
 		out.Path = path.Join(sftpHomePrefix, u.Path)
 	}
 	if u.Scheme == S3 {
-		var query []string // none of the values needs escaping
+		var query []string // the query is built by hand, because none of its values needs escaping
 		for _, p := range [][2]string{{"endpoint", u.Endpoint}, {"region", u.Region}, {"path-style", string(u.Addressing)}} {
 			if p[1] != "" {
 				query = append(query, p[0]+"="+p[1])
@@ -245,6 +245,6 @@ func (u URL) String() string {
 		}
 		out.Host, out.RawQuery = u.Bucket, strings.Join(query, "&")
 	}
-	out.RawPath = strings.ReplaceAll(out.EscapedPath(), "@", "%40") // escape the path, so that urlContainsPassword does not mistake it for credentials
+	out.RawPath = strings.ReplaceAll(out.EscapedPath(), "@", "%40") // escape @ in the path, so that urlContainsPassword does not mistake the path for credentials
 	return out.String()
 }

@@ -46,7 +46,7 @@ type Backup struct {
 type Item struct {
 	Scope Scope
 	Roots []snapshotstore.ID
-	Meta  []byte // opaque data of the caller
+	Meta  []byte // the caller's metadata, which the repository stores without interpreting it
 }
 
 type backupDocument struct {

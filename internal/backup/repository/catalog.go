@@ -7,7 +7,7 @@ import (
 )
 
 type packCatalog struct {
-	packs   []*pack // sorted by age, oldest pack first
+	packs   []*pack // the pack files of one scope, oldest first
 	byTable map[*packTableLocation]*pack
 }
 

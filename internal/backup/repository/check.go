@@ -14,7 +14,7 @@ import (
 // maxSmallPacksSampled limits the requests that one check makes, because frequent backups leave thousands of small packs.
 const maxSmallPacksSampled = 100
 
-// CheckOptions configure Check.
+// CheckOptions configure Repository.Check, which verifies the backups on a remote.
 type CheckOptions struct {
 	// ReadBytes is roughly how many bytes of randomly chosen packs are downloaded and verified. A negative value means all packs.
 	ReadBytes int64
@@ -26,7 +26,7 @@ type CheckOptions struct {
 type CheckResult struct {
 	Backups, Packs int
 	Read           int64       // bytes of the packs that were downloaded and verified
-	Problems       []error     // each names an object on the remote, or a scope
+	Problems       []error     // the damage found; each error names an object on the remote, or a scope
 	Broken         []BackupRef // backups that cannot be restored in full, newest first
 	BrokenDeposits []string    // names of the deposits (trees kept outside any backup) that cannot be restored in full
 }
@@ -49,7 +49,7 @@ func (r *Repository) Check(ctx context.Context, opts CheckOptions) (CheckResult,
 		return CheckResult{}, err
 	}
 	result := CheckResult{Backups: len(refs), Packs: len(v.listed.packs)}
-	problems := maps.Clone(v.unreadable) // by object name, so each object is reported once
+	problems := maps.Clone(v.unreadable) // problems are keyed by object name, so that each object is reported once
 	maps.DeleteFunc(problems, func(_ string, err error) bool {
 		return !isPermanentObjectError(err) || errors.Is(err, remote.ErrNotFound)
 	})

@@ -14,7 +14,7 @@ import (
 const (
 	// depositIDPrefix starts the ID of a placeholder BackupRef, which protects a deposit (trees kept outside any backup) from pruning.
 	depositIDPrefix       = "deposit:"
-	parallelReadBacks     = 2    // low, because verifying an uploaded pack file holds it in memory twice
+	parallelReadBacks     = 2    // how many uploaded pack files are verified at once; low, because each is held in memory twice
 	objectsPerListRequest = 1000 // objects that S3 lists with one request
 )
 
@@ -23,7 +23,7 @@ type Deposit struct {
 	Name  string
 	Scope Scope
 	Roots []snapshotstore.ID
-	Meta  []byte // opaque data of the caller, stored in the inventory
+	Meta  []byte // the caller's opaque metadata, stored in the cluster's list of deposits on the remote (the inventory)
 }
 
 // Deposit finishes an Upload without writing a backup record. Its trees are kept for the grace period, and then for as long as Options.Deposits
@@ -113,7 +113,7 @@ func splitBrokenBackupsAndDeposits(broken set[BackupRef]) (backups []BackupRef, 
 // Presence says how much of a group of file trees exists on a remote.
 type Presence int
 
-// Values of Presence.
+// A group of file trees is absent from the remote, partly there, or complete.
 const (
 	Absent Presence = iota // not even the root of the first tree exists
 	Partial

@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	maxDocument     = 32 << 20 // in bytes, before compression
+	maxDocument     = 32 << 20 // the size limit for an encoded metadata document, in bytes before compression
 	minPaddedBytes  = 4 << 10
 	lengthFieldSize = 4
 )
 
-// These constructors get constant options, so they cannot fail.
+// The shared zstd and CBOR codecs, created on first use. Their options are constant, so creating them cannot fail.
 var (
 	compressor = sync.OnceValue(func() *zstd.Encoder {
 		return must(zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(256<<10)))

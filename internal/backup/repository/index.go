@@ -23,7 +23,7 @@ const (
 type packIndex struct {
 	indexRef
 	packs    []*pack
-	backups  []BackupRef // lets Prune notice a listing that omits a backup
+	backups  []BackupRef // the backups that existed when the index was written, so that Prune notices a listing that omits one
 	replaces []digest
 }
 
@@ -105,7 +105,7 @@ func (v *remoteView) buildNextIndex(replace []*packIndex) *packIndex {
 	return next
 }
 
-// smallIndexesToMerge returns the smallest indexes whose total weight fits the budget, or nil if there are too few to be worth merging.
+// smallIndexesToMerge returns the smallest index files that together fit in budget bytes, or nil if there are too few to be worth merging.
 func (v *remoteView) smallIndexesToMerge(budget int) []*packIndex {
 	weights := map[*packIndex]int{}
 	for _, x := range v.indexes {

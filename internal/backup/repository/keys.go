@@ -28,7 +28,7 @@ const (
 // KeyRing holds the encryption keys of a remote. It can be encoded as JSON or CBOR.
 type KeyRing struct {
 	Repository string   `json:"repository"` // a random id that distinguishes this repository from others
-	Keys       [][]byte `json:"keys"`       // new objects are encrypted with the last key
+	Keys       [][]byte `json:"keys"`       // the encryption keys, oldest first; new objects are encrypted with the last
 }
 
 // NewKeyRing returns the ring of a new repository.

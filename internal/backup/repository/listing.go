@@ -30,7 +30,7 @@ const (
 	versionDir  = "version/"
 
 	timeLayout     = "20060102T150405Z"
-	backupIDDigits = 16 // hexadecimal digits in a backup's ID
+	backupIDDigits = 16
 )
 
 // digest is the first half of an object's BLAKE3 hash.

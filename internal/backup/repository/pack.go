@@ -40,8 +40,8 @@ type pack struct {
 	size    int
 	scope   Scope
 	kind    objectKind
-	created time.Time          // a repacked pack keeps the time of its oldest source pack
-	entries *packTableLocation // nil until the pack is encrypted for upload
+	created time.Time          // the creation time; a repacked pack keeps the time of its oldest source pack
+	entries *packTableLocation // where the pack's table of contents is stored locally; nil until the pack is encrypted for upload
 }
 
 // packEntry locates one object in a pack. The object starts where the previous entry ends.

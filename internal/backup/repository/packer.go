@@ -38,7 +38,7 @@ type packWriter struct {
 }
 
 type unfinishedPack struct {
-	*pack // nil while body is empty
+	*pack // the pack being filled; nil while body is empty
 	body  []byte
 	added []packEntry
 }
@@ -56,7 +56,7 @@ func (r *Repository) newPackWriter(ctx context.Context, v *remoteView) *packWrit
 // addObject copies an object into an open pack, and returns that pack. The pack's digest is set once flush has returned.
 func (w *packWriter) addObject(ctx context.Context, scope Scope, o object, created time.Time) (*pack, error) {
 	p, target := w.open[o.kind], int(w.target.Load())
-	if o.kind == nodeKind { // tree nodes are few, and would tie up a large buffer for the whole upload
+	if o.kind == nodeKind { // keep packs of tree nodes small: nodes are few, and would tie up a large buffer for the whole upload
 		target = minPackBytes
 	}
 	size := len(p.body) + lengthFieldSize + len(o.refs)*referenceSize + len(o.stored)
@@ -115,7 +115,7 @@ func (w *packWriter) encryptAndUploadPack(p unfinishedPack) error {
 	if err := w.r.remote.Put(w.ctx, p.objectName(), sealed); err != nil {
 		return err
 	}
-	if p.size > minPackBytes/2 { // the upload time of a small pack shows only latency, not speed
+	if p.size > minPackBytes/2 { // adapt the pack size only after a large pack, because a small one's upload time shows latency, not speed
 		w.target.Store(nextPackSize(p.size, time.Since(began)))
 	}
 	w.uploaded.Add(int64(p.size))

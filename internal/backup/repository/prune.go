@@ -14,9 +14,9 @@ import (
 
 // PruneResult reports what Prune has done, even if it failed.
 type PruneResult struct {
-	Dropped         int         // number of backups
-	Marked, Deleted int         // numbers of packs
-	Copied, Freed   int64       // bytes of packs
+	Dropped         int         // the number of backups deleted
+	Marked, Deleted int         // the numbers of packs marked for deletion, and deleted
+	Copied, Freed   int64       // the bytes of packs written by repacking, and of packs deleted
 	Stored          int64       // bytes on the remote at the end
 	Broken          []BackupRef // kept backups with missing objects, newest first
 }
@@ -50,7 +50,7 @@ func (r *Repository) prune(ctx context.Context, drop []BackupRef, full bool) (Pr
 	}
 	// Delete before writing, because the remote may be full.
 	for _, step := range []func(context.Context) error{p.deletePacks, p.deleteMarkersOfDeletedPacks, p.deleteOldInventories, p.markUnusedPacks, p.repackLiveObjects, p.compactIndexes, r.RecordDeposits} {
-		if err := step(ctx); full && errors.Is(err, remote.ErrFull) && p.result.Deleted == len(p.remove) { // the remaining steps only tidy up, and can wait for the next prune
+		if err := step(ctx); full && errors.Is(err, remote.ErrFull) && p.result.Deleted == len(p.remove) { // the remote is still full, but the remaining steps only tidy up, and can wait for the next prune
 			p.result.Stored = p.view.listed.bytes - p.result.Freed
 			break
 		} else if err != nil {

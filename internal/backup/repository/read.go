@@ -13,7 +13,7 @@ import (
 
 const (
 	maxRangeReadBytes  = 4 << 20
-	maxRangeGapBytes   = 256 << 10 // reading this many unwanted bytes is cheaper than another request
+	maxRangeGapBytes   = 256 << 10 // reading across a gap of this many unwanted bytes is cheaper than another request
 	parallelRangeReads = 4
 	readTries          = 2 // retry once, because the data may have been corrupted in transit
 )
@@ -107,7 +107,7 @@ func (r *Repository) readObjectsAtLocations(ctx context.Context, locations []obj
 			if err == nil {
 				o, fault = plain.extractObject(at)
 			}
-			if err := p.entries.in.err(); err != nil { // the local table cache has failed, so the pack is not to blame
+			if err := p.entries.in.err(); err != nil { // the local store of pack tables has failed, so do not mark the pack as suspect
 				return err
 			}
 			if isDamagedOrMissing(fault) {

@@ -49,7 +49,7 @@ type Options struct {
 	Lock time.Duration
 	// Grace is how long Prune keeps new packs, and how long it waits between marking and deleting a pack. The default is a day.
 	Grace time.Duration
-	// Now defaults to time.Now.
+	// Now returns the current time. It defaults to time.Now.
 	Now func() time.Time
 	// Deposits, if set, returns the trees that the remote holds outside of any backup. Prune keeps them, and Check verifies them.
 	Deposits func(context.Context) ([]Deposit, error)
@@ -66,8 +66,8 @@ type Repository struct {
 	keys   *keySet
 	opts   Options
 
-	refreshing *semaphore.Weighted // held while view is replaced
-	recording  *semaphore.Weighted // held while the inventory is replaced
+	refreshing *semaphore.Weighted // a lock, held while the cached view of the remote is replaced
+	recording  *semaphore.Weighted // a lock, held while this cluster's list of deposits (the inventory) is rewritten on the remote
 	view       atomic.Pointer[remoteView]
 	suspects   sync.Map                                   // digests of packs that failed a read, and are not yet marked as damaged
 	readBack   sync.Map                                   // when each pack was last downloaded and verified for Upload.Deposit, by digest

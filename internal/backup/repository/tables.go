@@ -21,7 +21,7 @@ const (
 // packTableStore holds the tables of contents of all known packs, mostly in temporary files. It is safe for concurrent use.
 type packTableStore struct {
 	mu      sync.Mutex
-	entries *paged.File // stored in blocks, each of which belongs to one pack
+	entries *paged.File // the entries of all pack tables, in blocks that each belong to one pack
 	hash    *paged.Hash // maps object ids to positions in entries
 	blocks  []tableBlockOwner
 	free    []uint32 // indexes of unused blocks

@@ -23,7 +23,7 @@ type Progress struct {
 
 // UploadOptions configure an Upload.
 type UploadOptions struct {
-	// Store is searched for objects first, and verifies what other sources send, so it needs the keys. Nothing is added to it.
+	// Store is the local snapshot store, which the upload only reads. It also verifies objects from other sources, so it needs their keys.
 	Store *snapshotstore.Store
 	// Writer identifies the cluster in the backup's record.
 	Writer string
@@ -45,7 +45,7 @@ type Upload struct {
 
 	mu     sync.Mutex // during Add, guards the fields below and each tree's set of packs
 	packer *packWriter
-	packed map[Scope]*packedObjects // objects packed since view was refreshed
+	packed map[Scope]*packedObjects // the objects that were packed since the remote was last listed
 }
 
 // packedObjects records which objects an Upload has put into which pack. Losing an entry only causes a duplicate upload.
@@ -147,7 +147,7 @@ func (u *Upload) addTree(ctx context.Context, at scopedRoot, upload func(context
 	return nil
 }
 
-// tryReuseObject reports whether an object is already in a usable pack. If so, it adds that pack to c.
+// tryReuseObject reports whether an object is already in a usable pack. If so, it adds that pack to c, the packs that the tree needs.
 func (u *Upload) tryReuseObject(c packsOfTree, scope Scope, k objectKey) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -165,7 +165,7 @@ func (u *Upload) tryReuseObjectLocked(c packsOfTree, scope Scope, k objectKey) b
 	return p != nil
 }
 
-// packMissingObjects adds those of the objects that the remote lacks to packs, keeping them adjacent, and records in c the pack of every object.
+// packMissingObjects writes the objects that the remote lacks into packs, next to each other, and records in c the pack of every object.
 func (u *Upload) packMissingObjects(ctx context.Context, c packsOfTree, scope Scope, objects ...object) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -211,7 +211,7 @@ func (u *Upload) commit(ctx context.Context, items []Item, minor bool) (Backup, 
 	if err != nil {
 		return Backup{}, err
 	}
-	// Prune marks packs as unused before it reads the backup records. So either Prune sees this record, or the check below sees the marked packs.
+	// Prune marks packs as unused before it reads the backup records. So either Prune sees the new record, or this check sees the marked packs.
 	if err := u.ensureTreesStored(ctx, roots); err != nil {
 		return Backup{}, err
 	}

@@ -45,14 +45,14 @@ type scopeLiveObjects struct {
 	live   objectSet
 	lost   map[objectKey]error // needed objects without a readable copy
 	broken set[BackupRef]
-	// blind is the time of the newest backup that has lost a tree node. It is unknown which other objects that backup needs.
+	// blind is the time of the newest backup that has lost a tree node, so that the objects below that node are unknown.
 	blind time.Time
 }
 
 // findLiveObjects walks the trees level by level to find all needed objects. It reads a chunk only if its pack is damaged or missing.
 func (r *Repository) findLiveObjects(ctx context.Context, v *remoteView, scope Scope, roots map[tree.ID][]*BackupRef) (*scopeLiveObjects, error) {
 	u := &scopeLiveObjects{live: newObjectSet(), lost: map[objectKey]error{}, broken: set[BackupRef]{}}
-	parents := map[objectKey][]objectKey{} // the parents of each object that is read
+	parents := map[objectKey][]objectKey{} // for each object that is read, the tree nodes that refer to it
 	var next []objectKey
 	for root := range roots {
 		k := objectKey{nodeKind, root}
@@ -87,7 +87,7 @@ func (r *Repository) findLiveObjects(ctx context.Context, v *remoteView, scope S
 	return u, u.err(v)
 }
 
-// err returns an error if the local temporary files behind the usage have lost data.
+// err returns an error if the temporary files that hold the set of live objects or the pack tables have lost data.
 func (u *scopeLiveObjects) err(v *remoteView) error { return cmp.Or(u.live.Err(), v.tableStoreErr()) }
 
 // markBrokenBackups marks the backups that need a lost object of the given kind as broken, and returns the time of the newest.

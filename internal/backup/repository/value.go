@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// A value is a byte string, such as the cluster's State. It changes in a few scattered places between two backups, so its chunks are much smaller
-// than those of files. Readers do not depend on the chunk boundaries.
+// These limits apply to byte strings (values) in a backup, such as the cluster's State. A value changes in a few scattered places between two
+// backups, so its chunks are much smaller than those of files. Readers do not depend on the chunk boundaries.
 const (
 	minByteStringChunkBytes = 2 << 10
 	maxByteStringChunkBytes = 16 << 10

@@ -10,7 +10,7 @@ import (
 	"sync"
 )
 
-// maxRefreshReadFailures is how many reads may fail during one refresh. More mean that the whole remote is failing, not one file's disk sector.
+// maxRefreshReadFailures is how many reads may fail while the remote's indexes are loaded. More failures mean that the whole remote is failing.
 const maxRefreshReadFailures = 2
 
 // remoteView is an immutable picture of the whole remote: one listing, plus the contents of each pack.
@@ -23,7 +23,7 @@ type remoteView struct {
 	suspects   set[digest]
 	unreadable map[string]error // errors of unreadable indexes and packs, by name
 	catalogs   map[Scope]*packCatalog
-	tables     *packTableStore // the packs' entries, shared with later views
+	tables     *packTableStore // the packs' tables of contents, shared with later views
 }
 
 // packHealth says how reliable a pack is. Lower values are better.
@@ -108,7 +108,7 @@ func (l *remoteViewLoader) recordReadResult(ctx context.Context, name string, er
 	return nil
 }
 
-// loadIndexes reads the indexes newest first, so that it can skip most replaced indexes, which object locks may preserve.
+// loadIndexes reads the indexes newest first, so that it can skip most replaced indexes, which an S3 object lock may keep from being deleted.
 func (l *remoteViewLoader) loadIndexes(ctx context.Context) error {
 	cached, replaced := map[indexRef]*packIndex{}, set[digest]{}
 	for _, x := range l.old.indexes {
@@ -200,7 +200,7 @@ func (r *Repository) markFailedPacksAsDamaged(ctx context.Context, l *remoteList
 			continue
 		}
 		found[d] = true
-		writable = writable && r.uploadUnusablePackMarker(ctx, d, reasonPackDamaged) == nil // after a failure, the next refresh tries again
+		writable = writable && r.uploadUnusablePackMarker(ctx, d, reasonPackDamaged) == nil // if uploading a marker fails, the next refresh tries again
 	}
 	return found
 }

@@ -135,7 +135,7 @@ func quotedTableNames(listed string) (tables []string) {
 	return tables
 }
 
-// firstTableCheckError returns a row of CHECK TABLE with an error, or one of CHECKSUM TABLE without a sum.
+// firstTableCheckError describes the first row of output in which CHECK TABLE reports an error or CHECKSUM TABLE has no sum, or returns "".
 func firstTableCheckError(rows string) string {
 	for row := range strings.SplitSeq(rows, "\n") {
 		switch f := strings.Split(row, "\t"); {

@@ -43,9 +43,9 @@ func (postgreSQL) reasonCannotOpenData(s Server, files Files) string {
 	return ""
 }
 
-// dataDirsOfOtherMajorVersions returns where the data may be if an image has a directory for each major version, as those since 18 do.
+// dataDirsOfOtherMajorVersions returns where the data of other versions may be, if the image has a directory per major version (PostgreSQL 18+).
 func dataDirsOfOtherMajorVersions(dataDir string, image majorMinorVersion) []string {
-	const within = 10 // a number of PostgreSQL major versions
+	const within = 10 // how many major versions before and after the image's version are searched
 	top, versioned := strings.CutSuffix(dataDir, "/"+image.String()+"/docker")
 	if !versioned {
 		return nil
@@ -66,7 +66,7 @@ func (postgreSQL) superuserClientCommands(ctx context.Context, s Session) []Comm
 }
 
 func (p postgreSQL) ping(ctx context.Context, s Session) Answer {
-	const rejects = 1 // the exit status of pg_isready
+	const rejects = 1 // pg_isready's exit status if the server runs but rejects connections
 	logins := p.superuserClientCommands(ctx, s)
 	if len(s.Ports) == 0 {
 		logins = logins[:1]
@@ -116,7 +116,7 @@ func (p postgreSQL) verifyByReadingAllData(ctx context.Context, s Session) error
 	if _, err := s.runFirstAvailableProgram(ctx, everyPage, "pg_basebackup"); err != nil && s.ShowsDamage(err.Error()) {
 		return err
 	}
-	const foundDamage = 2 // the exit status of pg_amcheck
+	const foundDamage = 2 // pg_amcheck's exit status if it has found corruption
 	if res, err := s.runFirstAvailableProgram(ctx, login.withArgs("--all", "--install-missing"), "pg_amcheck"); res.Code == foundDamage && !containsAnyFold(res.Stdout, "server closed", "out of memory") {
 		return fmt.Errorf("%s: %w", damagedRelationMessage, err)
 	}

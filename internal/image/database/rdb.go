@@ -14,10 +14,10 @@ const (
 	firstValkeyRDBVersion          = 80
 )
 
-// supportedRDBVersions says which versions of the RDB format an image reads. The zero value is unknown, and refuses none.
+// supportedRDBVersions says which versions of Redis's RDB file format an image reads. The zero value means an unknown image, and accepts all.
 type supportedRDBVersions struct {
 	isRedis, isValkey bool
-	newest            int // the version that the image writes; 0 if the release is newer than this table
+	newest            int // the RDB version that the image writes; 0 if its release is too new to be known
 }
 
 func rdbVersionsOfImage(env map[string]string) supportedRDBVersions {

@@ -113,7 +113,7 @@ func (r redis) flushToDisk(ctx context.Context, s Session) error {
 	if err != nil {
 		return err
 	}
-	facts, err := r.waitForRunningSave(ctx, s, login) // a save that is under way lacks the latest writes
+	facts, err := r.waitForRunningSave(ctx, s, login) // wait first, because a background save that is already running lacks the latest writes
 	if err != nil || slices.Contains(facts, "aof_enabled:1") || slices.Contains(facts, "rdb_changes_since_last_save:0") {
 		return err
 	}
@@ -130,7 +130,7 @@ func (r redis) flushToDisk(ctx context.Context, s Session) error {
 	return err
 }
 
-// waitForRunningSave returns the lines of INFO once no save is under way.
+// waitForRunningSave waits until Redis runs no background save, and returns the lines of INFO persistence.
 func (r redis) waitForRunningSave(ctx context.Context, s Session, login Command) ([]string, error) {
 	for ; ctx.Err() == nil; wait.For(ctx, pollInterval) {
 		reply, err := r.runRedisCommand(ctx, s, login, "INFO", "persistence")

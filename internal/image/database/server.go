@@ -18,7 +18,7 @@ import (
 
 // Program is the command, environment and volumes of a container, with the defaults of its image filled in.
 type Program struct {
-	Named      state.Engine // the engine that the model names, if any
+	Named      state.Engine // the database engine that the model names explicitly, if any
 	Entrypoint []string
 	Command    []string
 	Default    []string // the image's default command (CMD)
@@ -33,7 +33,7 @@ type Server struct {
 	DataDir string     // the path inside the container
 	Volume  state.Bind // the volume that contains DataDir
 
-	scripted bool // true if a shell runs args
+	scripted bool // true if the command is a shell script, whose last command is args
 	args     []string
 	env      map[string]string
 	dir      string
@@ -86,7 +86,7 @@ func (s Server) PlaceInVolume() (place string, inside bool) {
 	return path.Join(s.Volume.Subpath, below), i == 0
 }
 
-// HasInitScripts reports whether a path is where database images look for scripts that initialise a new database. They only read there.
+// HasInitScripts reports whether a path is where database images look for scripts that initialise a new database. The images never write there.
 func HasInitScripts(at string) bool {
 	return strings.HasPrefix(path.Clean(at)+"/", "/docker-entrypoint-initdb.d/")
 }
@@ -112,7 +112,7 @@ func VolumeAt(volumes []state.Bind, at string) (index int, below string) {
 	return index, below
 }
 
-// effectiveCommand returns the command as the entry point will run it.
+// effectiveCommand returns the program and arguments that the image's entry point will finally run.
 func (p Program) effectiveCommand() []string {
 	words := p.Command
 	if len(p.Entrypoint) > 0 && (EngineOf(p.Entrypoint[0]) != "" || isShell(p.Entrypoint[0]) && slices.Contains(p.Entrypoint, "-c")) {
@@ -173,7 +173,7 @@ func (s Server) commandLineOption(names ...string) (value string) {
 	return value
 }
 
-// ShowsDamage reports whether the output of the server or its programs says that data are damaged.
+// ShowsDamage reports whether the output of the database server or its client programs says that the data is damaged.
 func (s Server) ShowsDamage(output string) bool {
 	return containsAnyFold(output, engines[s.Engine].corruptionMessages()...)
 }

@@ -91,7 +91,7 @@ func (s Session) runFirstAvailableProgram(ctx context.Context, c Command, progra
 	return Result{}, fmt.Errorf("%w: %w", ErrNoAccess, err)
 }
 
-// loginError returns the error to report when the server accepted no login, which may also be caused by damaged data.
+// loginError wraps the error of a failed database login in ErrNoAccess, unless the error shows that the data is damaged.
 func (s Session) loginError(err error) error {
 	if errors.Is(err, ErrNoAccess) || s.ShowsDamage(err.Error()) {
 		return err
@@ -113,7 +113,7 @@ func (s Session) readContainerFile(ctx context.Context, name string) string {
 	if name == "" {
 		return ""
 	}
-	res, _ := s.runFirstAvailableProgram(ctx, Command{Argv: []string{"--", name}}, "cat") // on an error the login fails later, which is reported
+	res, _ := s.runFirstAvailableProgram(ctx, Command{Argv: []string{"--", name}}, "cat") // the error is ignored: without the file's password, the login fails and is reported
 	return strings.TrimRight(res.Stdout, "\n")
 }
 

@@ -9,7 +9,7 @@ import (
 // Files returns the beginning of a file in a volume, given the path at which the server would see it. It returns "" for a missing file.
 type Files func(path string) string
 
-// CheckData returns an error if the server's version is known to be unable to open the data. Official images state their version in variables.
+// CheckData returns an error if the server's version is known to be unable to open the data. The version comes from the image's environment.
 func (s Server) CheckData(files Files) error {
 	why := engines[s.Engine].reasonCannotOpenData(s, files)
 	if why == "" {
@@ -22,7 +22,7 @@ func (s Server) CheckData(files Files) error {
 // majorMinorVersion is the first two numbers of a version. The zero value is unknown.
 type majorMinorVersion struct{ major, minor int }
 
-var majorMinorPattern = regexp.MustCompile(`^(?:\d:)?(\d{1,3})(?:\.(\d{1,3}))?`) // Debian's versions begin with an epoch
+var majorMinorPattern = regexp.MustCompile(`^(?:\d:)?(\d{1,3})(?:\.(\d{1,3}))?`) // the pattern skips an epoch such as "1:", with which Debian's versions begin
 
 func parseMajorMinor(version string) (s majorMinorVersion) {
 	if found := majorMinorPattern.FindStringSubmatch(version); found != nil {

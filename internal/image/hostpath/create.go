@@ -28,11 +28,11 @@ type Owner struct{ Mapped, Unmapped IDs }
 type Creator struct {
 	Record  string   // the file that lists the previously mounted paths, one per line
 	Allowed []string // the directories below which paths may be created
-	// AsRoot lists the directories of Allowed in which containers may act as the host's root user anyway.
+	// AsRoot lists the directories of Allowed in which containers may act as the host's root user, so that no privilege check is needed there.
 	AsRoot []string
 
-	mu      sync.Mutex      // guards mounted
-	mounted map[string]bool // nil until Record has been read
+	mu      sync.Mutex
+	mounted map[string]bool // the paths in the file Record, or nil until it is read; guarded by mu
 }
 
 func (c *Creator) loadMountedPaths() error {
@@ -174,8 +174,8 @@ func makeDirAt(parent *os.File, name string) (dir *os.File, isNew bool, err erro
 	return os.NewFile(uintptr(fd), name), made == nil, nil
 }
 
-// chownAndSync gives the last directory of a path to its owner. A service that may write to the parent could have renamed another
-// directory to this name meanwhile, so one with files is left alone.
+// chownAndSync syncs a new directory, and gives it to the owner if it is the last of its path. A service that may write to the parent could have
+// renamed another directory to this name meanwhile, so a directory that contains files is left alone.
 func chownAndSync(dir *os.File, owner Owner, isLast bool) error {
 	if !isLast {
 		return dir.Sync()

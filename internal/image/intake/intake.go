@@ -27,15 +27,14 @@ var (
 type Source struct {
 	Path string
 	Skip func(rel string, isDir bool) bool // optional; reports whether to leave out a file or directory
-	// ForUser means that a service that writes the volume does not start as root. It could not use the deploying user's files, so it gets to own
-	// them.
+	// ForUser means that the volume's service does not start as root. It could not use the deploying user's files, so it becomes their owner.
 	ForUser bool
 }
 
 // Survey is the size and fingerprint of a Source at one moment.
 type Survey struct {
 	Bytes       int64
-	Room        int64  // bytes on disk
+	Room        int64  // the bytes that the source takes on disk, which is less than Bytes for sparse files
 	Fingerprint string // a hash that changes when any file or directory of the source changes
 
 	source             Source

@@ -36,7 +36,7 @@ func openForWriting() map[fileID]string {
 		var st unix.Statx_t // use cached attributes, since a network file server may hang
 		if unix.Statx(unix.AT_FDCWD, fd, unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE|unix.STATX_INO, &st) == nil && st.Mode&unix.S_IFMT == unix.S_IFREG {
 			process := filepath.Dir(filepath.Dir(fd))
-			name, _ := os.ReadFile(filepath.Join(process, "comm")) // the process may have exited meanwhile
+			name, _ := os.ReadFile(filepath.Join(process, "comm")) // the error is ignored, because the process may have exited meanwhile
 			writers[fileID{unix.Mkdev(st.Dev_major, st.Dev_minor), st.Ino}] = fmt.Sprintf("%s (process %s)", bytes.TrimSpace(name), filepath.Base(process))
 		}
 	}

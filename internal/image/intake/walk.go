@@ -27,7 +27,7 @@ type inode struct {
 type sourceEntry struct {
 	inode
 	header *tar.Header
-	dir    *os.Root // nil for a source that is a file
+	dir    *os.Root // the directory that contains the file; nil if the whole source is one file
 	name   string   // the file's name within dir
 }
 

@@ -59,7 +59,7 @@ const (
 
 // Entry is the metadata of one file in an image layer, taken from its tar header.
 type Entry struct {
-	Path   string  `cbor:"1,keyasint"` // clean, and relative to the root
+	Path   string  `cbor:"1,keyasint"` // a cleaned path, relative to the image's root directory
 	Kind   Kind    `cbor:"2,keyasint"`
 	Mode   uint32  `cbor:"3,keyasint,omitempty"` // the permission bits, in the form that chmod(2) takes
 	UID    uint32  `cbor:"4,keyasint,omitempty"`
@@ -141,7 +141,7 @@ func entryFromTarHeader(h *tar.Header) (Entry, error) {
 	return e, e.validate()
 }
 
-// allowsXattr reports whether an extended attribute is safe to keep. The others could manipulate overlayfs or a Linux security module.
+// allowsXattr reports whether an extended attribute is safe to keep. Other attributes could manipulate overlayfs or a Linux security module.
 func (e Entry) allowsXattr(xattr string) bool {
 	ofUser := strings.HasPrefix(xattr, "user.") && !strings.HasPrefix(xattr, "user.overlay.")
 	return e.Kind == File && xattr == "security.capability" || ofUser && (e.Kind == File || e.Kind == Directory)

@@ -32,7 +32,7 @@ type Layer struct {
 // Change is one file in a Diff: its metadata, and where its content is stored.
 type Change struct {
 	Entry
-	// The content of a File is in the DataFile of this layer, at this offset.
+	// For a regular file, Layer and Offset say in which layer's DataFile its content is, and where.
 	Layer  string
 	Offset int64
 }
@@ -131,7 +131,7 @@ func (m *layerMerger) applyChange(c *Change) error {
 	return nil
 }
 
-// applyWhiteout applies a whiteout: it removes what lower layers have under name. Files that this layer adds stay, even if they precede the whiteout.
+// applyWhiteout removes what lower layers have under name. Files that the current layer adds stay, even if they precede the whiteout.
 func (m *layerMerger) applyWhiteout(dir *mergedTreeNode, name string) {
 	n := dir.children[name]
 	if n == nil || n.layer != m.layer {

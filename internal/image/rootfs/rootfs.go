@@ -27,7 +27,7 @@ type Owners string
 const (
 	// ImageOwners keeps the owners, modes and capabilities of the image.
 	ImageOwners Owners = "image"
-	// OneOwner makes root own all files, so that an idmapped mount can map them to the service's user. It cannot map several users to one.
+	// OneOwner makes root own all files, so that an idmapped mount, which cannot map several users to one, can map them to the service's user.
 	OneOwner Owners = "one"
 )
 

@@ -44,7 +44,7 @@ type Store struct {
 	// Size returns the total size in bytes of a package's files, which is passed to Room.
 	Size func(tree.ID) int64
 
-	unlisted sync.RWMutex // read-locked while a new layer may not be in any package's list yet
+	unlisted sync.RWMutex // read-locked during unpacking, so that Collect spares layers that no package lists yet
 	making   locks.ByName // one lock per layer, held while it is unpacked
 }
 
@@ -180,7 +180,7 @@ func makeRootOwnAllFiles(diff layer.Diff) {
 	}
 }
 
-// tempDirName returns the name that a directory has while it is made or removed. snapshotstore.RemoveUnfinished knows it too.
+// tempDirName returns a directory's name while it is created or removed. snapshotstore.RemoveUnfinished relies on the same name pattern.
 func tempDirName(dir string) string {
 	return filepath.Join(filepath.Dir(dir), "."+filepath.Base(dir)+".unfinished")
 }

@@ -65,7 +65,7 @@ func createEmptyEntry(at string, e layer.Entry) error {
 		return unix.Mkfifo(at, 0o600)
 	case layer.Absent:
 		return unix.Mknod(at, unix.S_IFCHR, 0) // overlayfs represents a whiteout as the character device 0:0, which no driver uses
-	case layer.HardLink: // created later, after its target
+	case layer.HardLink: // hard links are created later, after their targets
 	}
 	return nil
 }
@@ -76,7 +76,7 @@ func writeFileContents(dir string, files layer.Diff, data io.Reader) error {
 	var at int64
 	for i, c := range files {
 		var err error
-		if c.Offset < at { // the image has this layer twice
+		if c.Offset < at { // the image has this layer twice, so copy the content from the file that was just written
 			err = copyFile(filepath.Join(dir, c.Path), filepath.Join(dir, files[i-1].Path), c.Size)
 		} else if _, err = io.CopyN(io.Discard, data, c.Offset-at); err == nil {
 			err = createFile(filepath.Join(dir, c.Path), data, c.Size)

@@ -86,9 +86,9 @@ func copyTarWithContainerIDs(w *tar.Writer, r *tar.Reader) error {
 const (
 	// IDs is how many user ids, and group ids, a container has.
 	IDs = 1 << 16
-	// DiskBase is what a volume stores for id 0 of any container. systemd reserves this "foreign" range for that purpose.
+	// DiskBase is the owner ID that a volume stores on disk for ID 0 of any container. systemd reserves this "foreign" range for that purpose.
 	DiskBase = 0x7FFE0000
-	// Unowned is the id of imported files that go to the volume's first writer.
+	// Unowned is the owner ID of imported files that have no owner yet. They are given to the first service that writes to the volume.
 	Unowned = DiskBase - 1
 
 	nobodyUID = 65534
@@ -100,12 +100,12 @@ type ImportedIDs struct{}
 // OfTop returns the owner of the volume's top directory if the archive has no entry for it. Unowned lets the first writer create files there.
 func (ImportedIDs) OfTop() uint32 { return Unowned }
 
-// Stored returns what a volume stores for an id. That is never an id of the machine.
+// Stored returns the owner ID that a volume stores on disk for an ID in the archive. It is never the ID of an account on the host.
 func (ImportedIDs) Stored(id uint32) uint32 {
 	switch {
 	case id < IDs:
 		return DiskBase + id
-	case id >= Unowned && id < DiskBase+IDs: // as in the export of a snapshot
+	case id >= Unowned && id < DiskBase+IDs: // the ID is already in its on-disk form, as in the export of a snapshot
 		return id
 	}
 	return DiskBase + nobodyUID

@@ -64,7 +64,7 @@ func (d StateDir) HasData(v state.Bind, below string, except []string) bool {
 		return HasFiles(string(d), path.Join(dir, v.Subpath, below), skipped...)
 	}
 	if v.Shared != "" {
-		return has("live") || has("kept/state") // see package statedir
+		return has("live") || has("kept/state") // a shared volume's files are in one of these subdirectories (see package statedir)
 	}
 	return has(v.Own)
 }

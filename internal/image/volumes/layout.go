@@ -68,7 +68,7 @@ func Check(all []state.Bind) error {
 	return nil
 }
 
-// Locate returns the volumes with Own set to their directory's name. A volume without a directory reuses that of an image's VOLUME at the same path.
+// Locate sets each volume's Own to its directory's name. A volume without a directory yet reuses that of the image's VOLUME at the same path.
 func Locate(all []state.Bind, exists func(dir string) bool) []state.Bind {
 	out := slices.Clone(all)
 	for i, v := range all {

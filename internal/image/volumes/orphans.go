@@ -78,7 +78,7 @@ func (c Change) mountsOfOtherServices() (all mountSet) {
 
 type mountComparison struct{ before, after, others mountSet }
 
-// filesStayVisible reports whether the files at p, which the program saw through the mount old, are still reachable after the change.
+// filesStayVisible reports whether the files at p, which the container saw through the mount old, are still reachable after the deployment.
 func (x mountComparison) filesStayVisible(old state.Bind, p volumePath) bool {
 	if x.after.exposesVolumePath(old, p) {
 		return true
@@ -99,8 +99,8 @@ func (x mountComparison) filesStayVisible(old state.Bind, p volumePath) bool {
 	return !slices.ContainsFunc(x.after, isNewPart) && slices.ContainsFunc(x.others, contains) // another service still mounts the files
 }
 
-// mountAfterDeployment returns the mount that provides the directory of old after the deployment, at the same or a new path. If the old path gets another part
-// of the volume, the directory does not count as moved.
+// mountAfterDeployment returns the mount that shows the same directory as the mount old after the deployment, at the same or a new path. If another
+// part of the volume is then mounted at the old path, ok is false.
 func (x mountComparison) mountAfterDeployment(old state.Bind) (next state.Bind, ok bool) {
 	for _, m := range x.after {
 		same := volumePathSeenThrough(m, ".") == volumePathSeenThrough(old, ".")

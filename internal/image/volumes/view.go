@@ -12,7 +12,7 @@ type mountSet []state.Bind
 
 type volumePath struct {
 	own, shared string
-	path        string // begins with a slash
+	path        string // the path within the volume; begins with a slash
 }
 
 // volumePathSeenThrough returns the location in a volume that is visible at the relative path below under the mount m.
@@ -56,7 +56,8 @@ func (v mountSet) containsSameMount(m state.Bind) bool {
 	})
 }
 
-// visibilityBoundaries returns the paths, relative to m, at which any mount starts or stops showing m's files. Between two borders, all files are visible or none.
+// visibilityBoundaries returns the paths, relative to m, at which any mount starts or stops showing m's files. Between two boundaries, either all
+// files are visible or none.
 func (v mountSet) visibilityBoundaries(m state.Bind) []string {
 	found := map[string]bool{}
 	for _, outer := range v {

@@ -104,7 +104,7 @@ func findAppArmorParser() (string, error) {
 // testProfileChange tries the steps of EnterAtExec on a throwaway thread, because a thread on which they fail may keep the wrong profile.
 func testProfileChange() error {
 	return ownthread.Run(func() error {
-		if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil { // the thread from which the keeper (process supervisor) forks services has the same setting
+		if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil { // set no_new_privs, as on the thread from which the keeper (process supervisor) forks services
 			return os.NewSyscallError("prctl", err)
 		}
 		if err := cmp.Or(writeThreadAttribute(execProfileAttrPath, "exec", imageProfileName), cancelProfileChangeAtExec()); err != nil {
@@ -114,8 +114,8 @@ func testProfileChange() error {
 	})
 }
 
-// cancelProfileChangeAtExec undoes a request to execProfileAttrPath. The kernel has no command for that, but it forgets the request when the
-// thread changes from one unconfined profile to another.
+// cancelProfileChangeAtExec undoes the thread's request to change its AppArmor profile at the next exec. The kernel has no command for that, but it
+// forgets the request when the thread changes from one unconfined profile to another.
 func cancelProfileChangeAtExec() error {
 	own, _ := profileOf(threadSelfProcDir)
 	if err := changeProfile(resetProfileName); err != nil {
@@ -147,5 +147,5 @@ func EnterAtExec() (cancel func()) {
 	if writeThreadAttribute(execProfileAttrPath, "exec", imageProfileName) != nil {
 		return func() {}
 	}
-	return func() { _ = cancelProfileChangeAtExec() } // fails only if the profiles were unloaded meanwhile
+	return func() { _ = cancelProfileChangeAtExec() } // cancelling fails only if the AppArmor profiles were unloaded meanwhile
 }

@@ -39,8 +39,8 @@ func Around(controller string) (groups Groups) {
 	return groups
 }
 
-// isServicesParentCgroup reports whether dir is the cgroup that contains a keeper's services. Its limit is the services' memory budget, which the proxy must
-// not mistake for the machine's size.
+// isServicesParentCgroup reports whether dir is the cgroup that contains all of a node's services. Its limit is the services' memory budget, which
+// the proxy must not mistake for the machine's size.
 func isServicesParentCgroup(dir string) bool {
 	is, _ := filepath.Match(cgroup.KeeperGlob, filepath.Base(dir))
 	return is
@@ -56,8 +56,7 @@ func (g Groups) Memory() Limit {
 // Cores returns the lowest CPU quota of the groups in cores, or the machine's cores if that is lower.
 func (g Groups) Cores() Limit { return g.lowestLimit(float64(runtime.NumCPU()), cpuQuota) }
 
-// lowestLimit returns the lowest limit among the groups and the machine. Of two groups with the same limit it picks the outer, which reaches it
-// first.
+// lowestLimit returns the lowest limit among the cgroups and the machine. On a tie it picks the outer cgroup, which reaches its limit first.
 func (g Groups) lowestLimit(machine float64, limitOf func(dir string) float64) Limit {
 	lowest := Limit{Amount: machine}
 	for _, dir := range g {

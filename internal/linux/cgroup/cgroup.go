@@ -12,7 +12,7 @@ import (
 // KeeperPrefix begins the name of the group below which a keeper (a node's process supervisor) runs the services.
 const KeeperPrefix = "isonomia."
 
-// KeeperGlob matches the whole name of a keeper's group.
+// KeeperGlob is a glob pattern for the whole name of the cgroup in which a keeper (process supervisor) runs the services.
 var KeeperGlob = KeeperPrefix + strings.Repeat("[0-9a-f]", 16)
 
 // Limits pairs each controller that can limit a service with the name that models and node attributes use for the limit.

@@ -32,7 +32,7 @@ func Stall(dir, resource string, extent Extent) (time.Duration, bool) {
 
 // Throttling holds the counters of how much a cgroup's own CPU quota has slowed it down.
 type Throttling struct {
-	Time               time.Duration // summed over all processors
+	Time               time.Duration // how long the cgroup was throttled, summed over all processors
 	Periods, Exhausted int64         // quota periods in which the group ran, and in which it used up its quota
 }
 

@@ -91,6 +91,6 @@ func unmapIfReadOnly(mapping string) {
 	var from, to uintptr
 	var permissions string
 	if _, err := fmt.Sscanf(mapping, "%x-%x %s", &from, &to, &permissions); err == nil && (permissions == "r-xp" || permissions == "r--p") {
-		_, _, _ = unix.Syscall(unix.SYS_MADVISE, from, to-from, unix.MADV_DONTNEED) // fails for locked pages, which then stay
+		_, _, _ = unix.Syscall(unix.SYS_MADVISE, from, to-from, unix.MADV_DONTNEED) // madvise fails for locked pages, which then stay mapped
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Renice sets the niceness of all threads of this process: -20 (highest priority) to 19. Lowering it needs privilege. Later threads and
-// processes inherit it. Renice also sets the niceness of the session's autogroup (sched_autogroup), which decides between sessions.
+// Renice sets the niceness of all threads of this process: -20 (highest priority) to 19. Lowering it needs privilege. Later threads and processes
+// inherit it. Renice also sets the niceness of the session's autogroup (sched_autogroup), which divides CPU time between sessions.
 func Renice(nice int) error {
 	err := forEachThread(func(id int) error {
 		if err := unix.Setpriority(unix.PRIO_PROCESS, id, nice); err != nil && !errors.Is(err, unix.ESRCH) {

@@ -29,7 +29,7 @@ const (
 	checksumBytes   = 4
 
 	firstRecheckDelay = 125 * time.Millisecond
-	// maxRechecks with doubling pauses take 32 s. That outlasts the 30 s within which the kernel rewrites a page that changed while being written.
+	// maxRechecks rechecks with doubling pauses take 32 s, longer than the 30 s in which the kernel rewrites a page that changed during a write.
 	maxRechecks = 8
 )
 
@@ -73,7 +73,7 @@ func SumFile(path string, part Part) (Sums, error) {
 		return nil, err
 	}
 	defer file.Close()
-	buffer, err := unix.Mmap(-1, 0, readBufferBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE) // direct I/O needs alignment
+	buffer, err := unix.Mmap(-1, 0, readBufferBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE) // the buffer comes from mmap, because direct I/O needs aligned memory
 	if err != nil {
 		return nil, os.NewSyscallError("mmap", err)
 	}

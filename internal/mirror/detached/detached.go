@@ -115,7 +115,7 @@ func startHelperProcess(ctx context.Context, args []string) error {
 	return fmt.Errorf("it ended, saying %q", bytes.TrimSpace(said))
 }
 
-// Kill sends SIGKILL to the process, if there is one, and does not wait.
+// Kill sends SIGKILL to the helper process that listens at the socket, if there is one, and does not wait for it to exit.
 func (s Socket) Kill() error {
 	c, err := s.connect()
 	if err == nil {
@@ -125,7 +125,7 @@ func (s Socket) Kill() error {
 	if err != nil && !errors.Is(err, ErrNotRunning) {
 		return err
 	}
-	os.Remove(s.Path()) // a killed process keeps its socket open while a thread is blocked on a disk
+	os.Remove(s.Path()) // remove the socket file, because a killed process keeps its socket open while a thread is blocked on a disk
 	return nil
 }
 

@@ -22,7 +22,7 @@ import (
 const (
 	socketCheckInterval = 2 * time.Second
 	retryPause          = 20 * time.Millisecond
-	bindTimeout         = 5 * time.Second // time for a killed predecessor to release an abstract socket name
+	bindTimeout         = 5 * time.Second // how long a killed helper process may take to release its abstract socket name
 	oomScoreNeverKill   = -1000
 )
 
@@ -34,7 +34,7 @@ type Service[Order any] interface {
 	Serve(*net.UnixConn)
 }
 
-// Run makes this process the helper at s, killing any predecessor. It returns when the socket or its directory has been removed.
+// Run makes this process the helper that listens at s, and kills any previous one. It returns once the socket or its directory is removed.
 func Run[Order any](s Socket, service Service[Order]) error {
 	runtime.MemProfileRate = 0
 	signal.Reset(unix.SIGTERM, unix.SIGINT)
@@ -54,7 +54,7 @@ func Run[Order any](s Socket, service Service[Order]) error {
 		return err
 	}
 	_, _ = os.Stderr.WriteString(readyMessage)
-	if err := unix.Dup3(unix.Stdout, unix.Stderr, 0); err != nil { // stdout is /dev/null
+	if err := unix.Dup3(unix.Stdout, unix.Stderr, 0); err != nil { // redirect stderr to stdout, which is /dev/null, so that the parent's pipe is closed
 		return err
 	}
 	go acceptConnections(l, service)
@@ -67,7 +67,7 @@ func Run[Order any](s Socket, service Service[Order]) error {
 }
 
 func (s Socket) killPredecessorAndListen() (l *net.UnixListener, err error) {
-	_ = os.Mkdir(s.Dir, 0o700) // the agent gives the proxy access to this directory
+	_ = os.Mkdir(s.Dir, 0o700) // the agent later gives the proxy process access to this directory
 	dir, err := os.Open(s.Dir)
 	if err != nil {
 		return nil, err

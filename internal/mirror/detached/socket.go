@@ -28,7 +28,7 @@ func TagOf(name string) Tag {
 
 // Socket identifies a helper process by the Unix socket on which it listens.
 type Socket struct {
-	Dir  string // the proxy's directory
+	Dir  string // the directory of the node's proxy process, which contains the socket
 	Kind string
 	Tag  Tag
 }
@@ -96,10 +96,10 @@ func (s Socket) connect() (*net.UnixConn, error) {
 }
 
 func (s Socket) listen(dir *os.File) (l *net.UnixListener, err error) {
-	defer unix.Umask(unix.Umask(0o111)) // the directory's mode keeps out everybody but the proxy
+	defer unix.Umask(unix.Umask(0o111)) // the socket may be world-writable, because the directory's mode keeps out everybody but the proxy
 	for _, address := range s.pathAndAbstractAddresses(dir) {
 		if l, err = net.ListenUnix("unix", address); err == nil {
-			l.SetUnlinkOnClose(false) // by then, the file may belong to a successor process
+			l.SetUnlinkOnClose(false) // when the listener closes, the socket file may already belong to a newer helper process
 			break
 		}
 	}

@@ -21,7 +21,7 @@ func (s deviceSlot) forceDownScriptPath() string { return s.runtimeFilePath("aba
 // Abandon takes a disk down as a power cut would, even while writes are blocked or files are open. All blocked writes fail. The caller must have sent
 // SIGKILL to the processes that use the disk.
 func (d Disk) Abandon(ctx context.Context) error {
-	if dev, err := d.currentDeviceStatus(); err == nil && dev.primary { // do this before taking the lock, whose holder may be blocked on a hung disk
+	if dev, err := d.currentDeviceStatus(); err == nil && dev.primary { // force the device down before taking the lock, whose holder may be blocked on a hung disk
 		if dev.disk == Diskless {
 			if err := dev.setMarker(diskFailedMarker); err != nil {
 				return err
@@ -36,7 +36,7 @@ func (d Disk) Abandon(ctx context.Context) error {
 		if err != nil || !dev.primary {
 			return d.takeDownLocked(ctx)
 		}
-		if dev.disk != Diskless { // a concurrent Promote held the lock, so run the script again
+		if dev.disk != Diskless { // a concurrent Promote held the lock, so force the device down again
 			if err := runProgram(ctx, "sh", dev.forceDownScriptPath()); err != nil {
 				return err
 			}
@@ -66,7 +66,7 @@ func Below(dir string) (disks []Disk) {
 func (d Disk) Close(ctx context.Context) error {
 	orderly, cancel := context.WithTimeout(ctx, 6*deviceBusyTimeout)
 	defer cancel()
-	_ = d.Demote(orderly) // if this fails, unsynced writes are lost
+	_ = d.Demote(orderly) // if the orderly demotion fails, the forced one below loses unsynced writes
 	if err := d.Abandon(ctx); err != nil {
 		return err
 	}
@@ -89,13 +89,13 @@ func removeAbandonedDevices(ctx context.Context) {
 	marks, _ := filepath.Glob(filepath.Join(underFakeRoot(runDir), "*", string(deviceAbandonedMarker)))
 	for _, file := range marks {
 		port, err := strconv.Atoi(filepath.Base(filepath.Dir(file)))
-		if err != nil || os.Remove(file) != nil { // the process that removes the marker file gets to clean up the slot
+		if err != nil || os.Remove(file) != nil { // only the process that succeeds in removing the marker file cleans up the abandoned device
 			continue
 		}
 		if s := deviceSlot(port); s.removeDRBDResource(ctx) == nil {
 			os.RemoveAll(s.runtimeDir())
 		} else {
-			_ = s.setMarker(deviceAbandonedMarker) // if this fails, the device stays until the next boot
+			_ = s.setMarker(deviceAbandonedMarker) // if the marker cannot be restored, the abandoned DRBD device stays until the next boot
 		}
 	}
 }

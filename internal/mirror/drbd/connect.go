@@ -24,12 +24,12 @@ const (
 	attrHMAC          = 2
 	attrChecksums     = 5
 	attrProtocol      = 6
-	attrConnectPause  = 7  // in seconds
-	attrPingInterval  = 9  // in seconds
-	attrPingTimeout   = 10 // in tenths of a second
-	attrBuffers       = 14 // in pages; half of them limit how much a resynchronisation checks per tenth of a second
+	attrConnectPause  = 7  // the pause between connection attempts, in seconds
+	attrPingInterval  = 9  // the interval between DRBD's pings, in seconds
+	attrPingTimeout   = 10 // the timeout of a DRBD ping, in tenths of a second
+	attrBuffers       = 14 // DRBD's max-buffers, in pages; half of them limit how much a resynchronisation checks per tenth of a second
 	attrDiscardMyData = 25
-	attrSocketCheck   = 34 // in tenths of a second
+	attrSocketCheck   = 34 // DRBD's socket-check-timeout, in tenths of a second
 
 	protocolC = 3
 )
@@ -41,7 +41,7 @@ func (s deviceSlot) connectToPeer(ctx context.Context, secret string, follows bo
 	if usesFakeDRBD() {
 		return runDrbdsetup(ctx, "connect", s.minorNumber(), secret, strconv.FormatBool(follows))
 	}
-	_ = s.restrictPortToRoot() // without nftables, only the secret protects the port
+	_ = s.restrictPortToRoot() // ignore the error; without nftables, only the shared secret protects DRBD's port
 	var discard byte
 	if follows {
 		discard = 1

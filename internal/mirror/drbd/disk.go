@@ -40,9 +40,9 @@ const (
 
 var drbdAttachOptions = []string{
 	fencingOn, "--on-io-error=detach",
-	// A write outside the activity log's 4 MiB extents first waits for a metadata flush. After Abandon, these extents are resynchronised.
-	"--al-extents=6433", // the maximum for the default activity log
-	// A resynchronisation queues at most 1 MiB ahead of the application's writes, and slows to the minimum rate while there are any.
+	// A write outside the 4 MiB extents in DRBD's activity log first waits for a metadata flush. After Abandon, those extents are resynchronised.
+	"--al-extents=6433", // the most extents that DRBD's default activity log can hold
+	// A resynchronisation queues at most 1 MiB ahead of the application's writes, and slows to the minimum rate while the application writes.
 	"--c-plan-ahead=10", "--c-fill-target=1M", "--resync-rate=10M", "--c-min-rate=32M", "--c-max-rate=200M",
 }
 
@@ -67,7 +67,7 @@ func (d Disk) Up(ctx context.Context) error {
 		if err := Check(ctx); err != nil {
 			return err
 		}
-		if err := d.takeDownLocked(ctx); err != nil { // this cleans up what a crash may have left
+		if err := d.takeDownLocked(ctx); err != nil { // taking the disk down first removes what a crash may have left
 			return err
 		}
 		s, err := d.reserveDeviceSlot()
@@ -155,7 +155,7 @@ func (dev deviceStatus) disconnect(ctx context.Context) error {
 	return err
 }
 
-// Promote makes the disk DRBD primary, mounts it, and applies the last setting of Hold. It disconnects unless the peer is a connected secondary.
+// Promote makes the disk DRBD primary, mounts it, and applies the last Hold setting. It disconnects first, unless the peer is a connected secondary.
 func (d Disk) Promote(ctx context.Context) error {
 	return d.withLock(ctx, func() error {
 		dev, err := d.currentDeviceStatus()
@@ -193,7 +193,7 @@ func (dev deviceStatus) becomePrimary(ctx context.Context) error {
 			return err
 		}
 	}
-	if dev.disk == Outdated { // use --force only here, because it forgets the data generation that the peer has
+	if dev.disk == Outdated { // force only an outdated disk, because --force makes DRBD forget the data generation that the peer has
 		return runDrbdsetup(ctx, "primary", dev.minorNumber(), "--force")
 	}
 	return runDrbdsetup(ctx, "primary", dev.minorNumber())

@@ -21,7 +21,7 @@ const (
 	// dataBytesPerBitmapByte is how much data one byte of DRBD's bitmap covers.
 	dataBytesPerBitmapByte = 8 * 4096
 	tempSuffix             = ".new"
-	flagNoCOW              = 0x00800000 // FS_NOCOW_FL
+	flagNoCOW              = 0x00800000 // FS_NOCOW_FL, the file attribute that turns off copy-on-write
 )
 
 func roundUpToMiB(size int64) int64 { return (size + mebibyte - 1) / mebibyte * mebibyte }
@@ -42,7 +42,7 @@ func (d Disk) Create(ctx context.Context, size int64) error {
 	return d.replacePreallocated(d.dataImagePath(), size, func(path string) error { return makeXFS(ctx, path, roundUpToMiB(size)) })
 }
 
-// Blank creates a copy without DRBD history, or resets a secondary to one, and leaves it down. Old blocks stay, so that equal ones are not sent.
+// Blank creates a disk without DRBD history, or resets a secondary to that, and leaves it down. Old blocks stay, so equal ones need not be sent.
 func (d Disk) Blank(ctx context.Context, size int64) error {
 	if err := d.Down(ctx); err != nil {
 		return err
@@ -142,7 +142,7 @@ func growFile(path string, size int64) error {
 	var room unix.Statfs_t
 	err = unix.Fstatfs(int(file.Fd()), &room)
 	if err == nil && int64(room.Bfree)*int64(room.Bsize) < more {
-		err = unix.ENOSPC // do not try, because that would fill the disk for a moment
+		err = unix.ENOSPC // fail without calling fallocate, which would fill the host's disk for a moment
 	}
 	if err == nil {
 		err = unix.Fallocate(int(file.Fd()), unix.FALLOC_FL_KEEP_SIZE, before.Size(), more)
@@ -213,7 +213,7 @@ func (d Disk) growDevice(ctx context.Context, dev deviceStatus) error {
 	if err := runDrbdsetup(ctx, "resize", dev.minorNumber(), assumption); err != nil {
 		return err
 	}
-	wait.Retry(ctx, failedDiskDisconnectDelay, pollInterval, func() bool { return dev.deviceSizeBytes() > before }) // the size changes once the peer has answered
+	wait.Retry(ctx, failedDiskDisconnectDelay, pollInterval, func() bool { return dev.deviceSizeBytes() > before }) // wait, because the device's size changes only once the peer has answered
 	return nil
 }
 
@@ -275,7 +275,7 @@ func freeUnwrittenSpace(path string) error {
 
 // Sums returns the block checksums of a part of this copy. It works in either role, and while the disk is in use.
 func (d Disk) Sums(ctx context.Context, part blocksum.Part) (blocksum.Sums, error) {
-	if usesFakeDRBD() { // the fake DRBD copies data to the secondary only when the nodes disconnect
+	if usesFakeDRBD() { // the fake DRBD of tests copies data to the secondary only on a disconnect, so checksums would differ
 		return nil, nil
 	}
 	sums := make(chan blocksum.Sums, 1)
@@ -298,7 +298,7 @@ func (d Disk) Delete(ctx context.Context) error {
 	if err := d.releaseDeviceSlot(); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(d.dataImagePath()); err != nil { // remove this file first, because its presence means that the disk exists
+	if err := os.RemoveAll(d.dataImagePath()); err != nil { // remove the data image first, because its presence means that the disk exists
 		return err
 	}
 	return os.RemoveAll(d.Dir)

@@ -119,12 +119,12 @@ func (s deviceSlot) resumeIO(ctx context.Context) error {
 // flight never complete once the peer is back.
 func (d Disk) freezeFileSystem(ctx context.Context, dev deviceStatus) error {
 	if d.lockForDisk().unmounting.Load() {
-		return nil // a frozen file system would stay alive after its last unmount
+		return nil // do not freeze during an unmount, because a frozen file system would stay alive after its last unmount
 	}
 	if err := dev.disableFencing(ctx); err != nil { // freezing writes to the disk, so writes must not be blocked
 		return err
 	}
-	if dev.peerDisk == Diskless { // a peer without a disk cannot be promoted, and may have been lost meanwhile
+	if dev.peerDisk == Diskless { // resuming writes is safe, because a peer without a disk cannot be promoted; that peer may have been lost meanwhile
 		if err := dev.resumeIO(ctx); err != nil {
 			return err
 		}
@@ -137,7 +137,7 @@ func (d Disk) freezeFileSystem(ctx context.Context, dev deviceStatus) error {
 	}
 	err := d.ioctlOnRoot(dev.deviceSlot, ioctlFreeze)
 	switch {
-	case errors.Is(err, unix.EBUSY): // already frozen
+	case errors.Is(err, unix.EBUSY): // the file system is already frozen
 		return nil
 	case isUnmountedOrShutDown(err):
 		return dev.clearMarker(xfsFrozenMarker)
@@ -160,9 +160,9 @@ func isUnmountedOrShutDown(err error) bool {
 	return errors.Is(err, errNotMounted) || errors.Is(err, unix.EIO)
 }
 
-// diskLock is the per-disk lock that keeps the methods Hold and Abandon, which may be called at any time, from interfering with the others.
+// diskLock is the per-disk lock that keeps Disk.Hold and Disk.Abandon, which may be called at any time, from interfering with other methods.
 type diskLock struct {
-	held       chan struct{} // capacity 1; its holder must never wait for a blocked write
+	held       chan struct{} // a mutex (capacity 1), whose holder must never wait for a blocked write
 	unmounting atomic.Bool
 }
 

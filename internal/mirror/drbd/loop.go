@@ -12,7 +12,7 @@ import (
 
 const (
 	loopControl     = "/dev/loop-control"
-	maxLoopAttempts = 100 // other processes compete for free loop devices
+	maxLoopAttempts = 100 // attaching is retried, because other processes compete for free loop devices
 	sectorSize      = 512
 )
 

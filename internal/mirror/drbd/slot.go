@@ -19,7 +19,7 @@ import (
 type deviceSlot int
 
 const (
-	// Slots use privileged ports, at which only root can listen.
+	// A disk's DRBD device uses two loopback ports from this range. They are privileged ports, so only root can listen at them.
 	firstSlotPort deviceSlot = 700
 	lastSlotPort  deviceSlot = 986
 
@@ -104,7 +104,7 @@ func isPortFree(address netip.AddrPort) bool {
 	return err == nil && listener.Close() == nil
 }
 
-// markerFile names an empty file in a slot's directory that records a flag. It survives agent restarts, and needs no disk space.
+// markerFile names an empty file that records a flag, in a DRBD device's directory under /run. It survives agent restarts, and needs no disk.
 type markerFile string
 
 const (
@@ -113,8 +113,8 @@ const (
 	fencingMayBeOffMarker     markerFile = "may-be-unfenced" // if this file is absent, DRBD fencing (blocking writes when the peer is lost) is on
 	fencingOffMarker          markerFile = "unfenced"        // if this file exists, DRBD fencing (blocking writes when the peer is lost) is off
 	xfsFrozenMarker           markerFile = "frozen"          // the XFS may be frozen
-	mountedMarker             markerFile = "mounted"         // Promote has completed
-	diskFailedMarker          markerFile = ".failed"         // the disk has failed; the leading dot keeps slot.remove from deleting the file
+	mountedMarker             markerFile = "mounted"         // Disk.Promote has completed, so the file system is mounted
+	diskFailedMarker          markerFile = ".failed"         // the disk has failed; the leading dot keeps removeDRBDResource from deleting this marker
 	deviceAbandonedMarker     markerFile = "abandoned"       // no disk uses this DRBD device any more, but some process still had a file open on it
 )
 
@@ -179,7 +179,7 @@ func (s deviceSlot) removeDRBDResource(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	files = append(files, underFakeRoot("/var/lib/drbd/drbd-minor-"+s.minorNumber()+".lkbd")) // left behind by drbdsetup
+	files = append(files, underFakeRoot("/var/lib/drbd/drbd-minor-"+s.minorNumber()+".lkbd")) // drbdsetup leaves this file behind
 	for _, file := range append(files, s.drbdadmConfigSymlinks()...) {
 		if err := os.Remove(file); ignoreNotExist(err) != nil && filepath.Dir(file) == s.runtimeDir() {
 			return err

@@ -54,7 +54,7 @@ type Status struct {
 	Size           int64 // size of the DRBD device in bytes
 	Reserved       int64 // size of data.img in bytes
 	OutOfSync      int64 // bytes left to compare or copy
-	// Claimed means that this copy has stayed reserved since Claim, Create or Blank, without a reboot or a disk fault.
+	// Claimed means that the disk's ports and DRBD minor have stayed reserved since Claim, Create or Blank, without a reboot or a disk fault.
 	Claimed bool
 	Traffic Traffic
 }
@@ -86,7 +86,7 @@ func (d Disk) Status() (Status, error) {
 	if err != nil {
 		return status, err
 	}
-	return Status{ // even if the backing file cannot be read, so that the caller learns of a failed disk
+	return Status{ // return a status even if the backing file cannot be read, so that the caller learns of a failed disk
 		Exists: true, Up: true, Primary: dev.primary, Mounted: dev.isMounted(), Held: dev.areWritesBlocked(),
 		Disk: dev.disk, PeerDisk: dev.peerDisk, Link: dev.link,
 		Size: dev.deviceSizeBytes(), Reserved: status.Reserved, OutOfSync: dev.outOfSync, Claimed: true, Traffic: dev.traffic,

@@ -37,7 +37,7 @@ func findProcessesUsingMounts(points []string) (users []mountUser) {
 	return users
 }
 
-// unmountEvictingUsers unmounts a disk whose services have stopped. It sends SIGHUP to other users, or a forgotten shell would block a restart.
+// unmountEvictingUsers unmounts a disk whose services have stopped. It sends SIGHUP to processes that still use it, such as a forgotten shell.
 func (d Disk) unmountEvictingUsers(ctx context.Context, s deviceSlot) error {
 	unmount := func() error { return d.unmount(ctx, s) }
 	if err := retryWhileBusy(ctx, unmount); err == nil || ctx.Err() != nil {

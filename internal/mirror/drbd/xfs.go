@@ -108,7 +108,7 @@ func (d Disk) unmount(ctx context.Context, s deviceSlot, options ...string) erro
 	if err := s.clearMarker(mountedMarker); err != nil {
 		return err
 	}
-	_ = d.replaceMountPoint(ctx) // fails on a full or failed disk, which matters only if the device then stays open
+	_ = d.replaceMountPoint(ctx) // ignore the error of a full or failed disk; it matters only if another mount namespace keeps the device open
 	return nil
 }
 
@@ -177,7 +177,7 @@ func (d Disk) Usage() (used, free int64, err error) {
 
 func (d Disk) mountPointForRead() string { return filepath.Join(d.Dir, "read") }
 
-// Read mounts a detached copy of the disk without DRBD, and calls use. Mounting changes blocks unknown to DRBD, so only Blank or Delete may follow.
+// Read mounts the image of a disk that is down, without DRBD, and calls use. DRBD misses the mount's writes, so only Blank or Delete may follow.
 func (d Disk) Read(ctx context.Context, use func(stateDir string) error) error {
 	if _, err := d.currentDeviceStatus(); !errors.Is(err, ErrDown) {
 		return errors.Join(fmt.Errorf("cannot read this node's copy of mirrored disk %s while its DRBD device is up", d.Name), err)
@@ -204,7 +204,7 @@ func (d Disk) unmountAfterRead(ctx context.Context) error {
 	if _, err := os.Lstat(d.mountPointForRead()); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	// Do not unmount lazily: a lingering mount could write into the next copy.
+	// Do not unmount lazily: a lingering mount could write into the image file after it has been reset for a new copy.
 	err := retryWhileBusy(ctx, func() error {
 		if err := unix.Unmount(d.mountPointForRead(), 0); errors.Is(err, unix.EBUSY) {
 			return &os.PathError{Op: "unmount", Path: d.mountPointForRead(), Err: err}

@@ -22,7 +22,7 @@ const (
 	dialTimeout    = 2500 * time.Millisecond
 	minRedialDelay = 100 * time.Millisecond
 	maxRedialDelay = time.Second
-	maxHandshakes  = 32 // concurrent incoming handshakes; one more cancels the oldest
+	maxHandshakes  = 32 // the most concurrent incoming TLS handshakes; one more cancels the oldest
 )
 
 // relayEndpoint is this node's relay for one mirror. It connects to the other node's relay, and carries DRBD's traffic, reconnecting when needed.
@@ -44,7 +44,7 @@ func startEndpoint(p Pair) *relayEndpoint {
 	e := &relayEndpoint{pair: p, links: make(chan *peerRelayConn)}
 	e.life, e.stop = context.WithCancel(context.Background())
 	e.peer.Store(&p.Peer)
-	_, _ = rand.Read(e.tieBreaker[:]) // this call never returns an error
+	_, _ = rand.Read(e.tieBreaker[:]) // crypto/rand.Read never returns an error
 	var err error
 	if e.tls, err = tlsConfig(p); err != nil {
 		e.stop()
@@ -83,7 +83,7 @@ func (e *relayEndpoint) run() {
 	next.close()
 }
 
-// establishPeerConnections dials the other node's relay until there is a TLS connection for each of DRBD's two. Incoming connections count too.
+// establishPeerConnections dials the other node's relay until each of DRBD's two connections has a TLS connection. Incoming ones count too.
 func (e *relayEndpoint) establishPeerConnections(both *peerRelayConnPair) {
 	var calling sync.WaitGroup
 	defer calling.Wait()
@@ -102,7 +102,7 @@ func (e *relayEndpoint) establishPeerConnections(both *peerRelayConnPair) {
 	}
 }
 
-// relayUntilSessionEnds relays DRBD's traffic until the session ends. If the leading relay starts a new session, it returns that one's first TLS connection.
+// relayUntilSessionEnds relays DRBD's traffic until the session ends. If a connection of a new session arrives first, it returns that connection.
 func (e *relayEndpoint) relayUntilSessionEnds(both peerRelayConnPair) *peerRelayConn {
 	s := startRelaySession(e.life, drbdConnector{e.pair, e.setReportedError}, both)
 	defer s.close()
@@ -153,7 +153,7 @@ func (e *relayEndpoint) dialPeer(ctx context.Context, address string) error {
 	return fmt.Errorf("no relay process of this mirrored disk answers at %s", address)
 }
 
-// acceptIncoming authenticates a connection that the proxy has accepted. It may come from anybody.
+// acceptIncoming authenticates a TCP connection that the proxy has accepted for this relay. The connection may come from anybody.
 func (e *relayEndpoint) acceptIncoming(c *net.TCPConn) {
 	if e.life.Err() != nil {
 		c.Close()
@@ -167,7 +167,7 @@ func (e *relayEndpoint) acceptIncoming(c *net.TCPConn) {
 	_ = e.handshakeAndQueue(ctx, &peerRelayConn{Conn: tls.Server(c, e.tls), socket: c}) // the error is not reported, because anybody can connect and fail the handshake
 }
 
-// handshakeAndQueue completes the handshake with the other relay, and hands the connection to the main loop. On failure, it closes it.
+// handshakeAndQueue completes the handshake with the other relay, and passes the connection to the main loop, or closes it on failure.
 func (e *relayEndpoint) handshakeAndQueue(ctx context.Context, l *peerRelayConn) error {
 	if err := l.handshake(ctx, e.tieBreaker); err != nil {
 		l.close()

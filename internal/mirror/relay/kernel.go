@@ -61,7 +61,7 @@ func (k drbdConnector) dial(ctx context.Context) (*net.TCPConn, error) {
 		if err != nil {
 			continue
 		}
-		if k.isDRBDListening() { // check again: DRBD keeps listening until it has read from this connection
+		if k.isDRBDListening() { // check again that the listener is DRBD, which keeps listening until it has read from this connection
 			return c.(*net.TCPConn), nil
 		}
 		c.Close()
@@ -77,7 +77,7 @@ func (k drbdConnector) isDRBDListening() bool {
 	return err == nil
 }
 
-// checkSocketIsDRBD returns an error unless a socket belongs to the kernel. Being root's is not enough: root daemons connect on behalf of others.
+// checkSocketIsDRBD returns an error unless a socket belongs to the kernel. Root as owner is not enough, as root's daemons connect for others.
 func (k drbdConnector) checkSocketIsDRBD(local, remote netip.AddrPort, state uint8) error {
 	switch o, err := lookUpSocketOwner(local, remote); {
 	case err != nil:

@@ -19,14 +19,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Inside TLS, each relay first sends a random number. The relay with the higher one leads: it sends one byte that says which of DRBD's two
-// connections (the lane) this one carries, or closes it if it is not needed. DRBD's data follows.
+// Inside TLS, each relay first sends a random number. The relay with the higher number leads: it sends one byte (the lane) that says which of DRBD's
+// two connections this TLS connection carries, or closes the TLS connection if it is not needed. DRBD's data follows.
 
 const (
-	handshakeTimeout = 10 * time.Second // long, because the other node may have to start its proxy
-	tcpUserTimeout   = 5 * time.Second  // TCP user timeout, until DRBD monitors the link itself
-	tcpSegmentSize   = 1220             // TCP segment size, the same as between proxies
-	maxQueuedBytes   = 256 << 10        // per socket, so that a commit does not wait behind megabytes of resynchronisation data
+	handshakeTimeout = 10 * time.Second // generous, because the other node may first have to start its proxy process
+	tcpUserTimeout   = 5 * time.Second  // applies only until DRBD is connected and monitors the link itself
+	tcpSegmentSize   = 1220             // in bytes; the same as on connections between the nodes' proxies
+	maxQueuedBytes   = 256 << 10        // the send queue of each socket is kept short, so that a commit does not wait behind megabytes of resynchronisation data
 )
 
 // tcpKeepAliveConfig quickly detects that the other node has forgotten a connection. It tolerates long silence, because DRBD decides when a peer is dead.
@@ -66,7 +66,7 @@ func tlsConfig(p Pair) (*tls.Config, error) {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
 		Certificates:       []tls.Certificate{{Certificate: [][]byte{certificate}, PrivateKey: key}},
-		InsecureSkipVerify: true, ClientAuth: tls.RequireAnyClientCert, // VerifyConnection checks the peer instead
+		InsecureSkipVerify: true, ClientAuth: tls.RequireAnyClientCert, // VerifyConnection checks the peer's key instead of a certificate chain
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if len(s.PeerCertificates) == 0 || !public.Equal(s.PeerCertificates[0].PublicKey) {
 				return errWrongSecret
@@ -76,7 +76,7 @@ func tlsConfig(p Pair) (*tls.Config, error) {
 	}, nil
 }
 
-// handshake exchanges random numbers over TLS to elect the leading relay. If the other relay wins, it waits for that relay's lane assignment.
+// handshake exchanges random numbers over TLS to elect the leading relay. The other relay then waits to be told which DRBD connection this is.
 func (l *peerRelayConn) handshake(ctx context.Context, own leaderElectionNonce) error {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()

@@ -44,7 +44,7 @@ type (
 func lookUpSocketOwner(local, remote netip.AddrPort) (socketOwner, error) {
 	r := sockDiagRequest{Family: unix.AF_INET, Protocol: unix.IPPROTO_TCP, States: ^uint32(0), ID: sockDiagID{Cookie: ^uint64(0)}}
 	r.Header = unix.NlMsghdr{Len: uint32(binary.Size(r)), Type: unix.SOCK_DIAG_BY_FAMILY, Flags: unix.NLM_F_REQUEST}
-	r.ID.Interface = 1 // loopback; otherwise a listener bound to that interface would be missed
+	r.ID.Interface = 1 // the index of the loopback interface; without it, a listener bound to that interface would be missed
 	binary.BigEndian.PutUint16(r.ID.LocalPort[:], local.Port())
 	binary.BigEndian.PutUint16(r.ID.RemotePort[:], remote.Port())
 	copy(r.ID.Local[:], local.Addr().Unmap().AsSlice())

@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/mirror/detached"
 )
 
-// preambleMagic and the mirror's 16-byte tag start a relay's connection to another node's link port. No TLS record starts with its first byte.
+// A relay starts its TCP connection to another node with preambleMagic and the mirror's 16-byte tag. No TLS record starts with the first byte.
 const preambleMagic = "isonomia-mirror/1\n"
 
 var errBadPreamble = errors.New("the connection does not come from the relay of a mirrored disk")

@@ -17,12 +17,13 @@ func Main(dataDir, name string) error {
 	return detached.Run(relaySocketForMirror(dataDir, name), &relayProcess{})
 }
 
-// lockMemoryAndSetIOFlusher locks the relay's memory and marks it as an I/O flusher, if allowed. It must never wait for memory that only its own work can free.
+// lockMemoryAndSetIOFlusher locks the relay's memory and sets PR_SET_IO_FLUSHER, if allowed. The relay must never wait for memory that only its own
+// work can free.
 func lockMemoryAndSetIOFlusher() {
 	_, _, _ = syscall.AllThreadsSyscall6(unix.SYS_PRCTL, unix.PR_SET_IO_FLUSHER, 1, 0, 0, 0, 0)
 	_ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)
 	_ = unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0)
-	footprint.Release() // so that only the pages that the relay uses get locked
+	footprint.Release() // release memory first, so that only the pages that the relay uses get locked
 	_ = unix.Mlockall(unix.MCL_CURRENT | unix.MCL_FUTURE | unix.MCL_ONFAULT)
 }
 

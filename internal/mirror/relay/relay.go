@@ -22,7 +22,7 @@ const statusQueryTimeout = 250 * time.Millisecond
 type Pair struct {
 	DataDir, Name string
 	Secret        string   // must be random, because an attacker can test guesses offline
-	Peer          []string // HOST:PORT addresses of the other node's mesh port
+	Peer          []string // HOST:PORT addresses of the port at which the other node accepts cluster traffic
 	// DRBD listens at Own, and connects to Relay as if that were its peer.
 	Own, Relay netip.AddrPort
 	// Simulated means that, in a test, a process of this user stands in for the kernel's DRBD.

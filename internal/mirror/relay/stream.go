@@ -75,7 +75,7 @@ func (s *relaySession) close() {
 	s.work.Wait()
 }
 
-// connectAsLeader accepts one connection from the local DRBD, and then forwards the other DRBD's connection to it.
+// connectAsLeader accepts one connection from the local DRBD, and then forwards the remote DRBD's connection to the local DRBD.
 func (s *relaySession) connectAsLeader(k drbdConnector, first, second *pendingRelayChannel) error {
 	door, err := k.listen(s.ctx)
 	if err != nil {
@@ -93,8 +93,8 @@ func (s *relaySession) connectAsLeader(k drbdConnector, first, second *pendingRe
 	return nil
 }
 
-// connectAsFollower forwards the leader's connection to the local DRBD, and then accepts DRBD's own. DRBD dials as soon as it has read the first
-// packet, and must not get through earlier.
+// connectAsFollower forwards the leading relay's connection to the local DRBD, and then accepts the connection that the local DRBD makes. DRBD dials
+// as soon as it has read the first packet, and must not get through earlier.
 func (s *relaySession) connectAsFollower(k drbdConnector, first, second *pendingRelayChannel) error {
 	c, err := s.dialDRBDOnFirstPeerData(k, first)
 	if err != nil {
@@ -113,7 +113,7 @@ func (s *relaySession) connectAsFollower(k drbdConnector, first, second *pending
 	return nil
 }
 
-// dialDRBDOnFirstPeerData connects to the local DRBD once data from the other DRBD has arrived on a lane.
+// dialDRBDOnFirstPeerData connects to the local DRBD once the first bytes from the other node's DRBD have arrived on the channel l.
 func (s *relaySession) dialDRBDOnFirstPeerData(k drbdConnector, l *pendingRelayChannel) (*net.TCPConn, error) {
 	select {
 	case <-l.called:

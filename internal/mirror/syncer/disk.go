@@ -19,7 +19,7 @@ const (
 // mountedDisk is an open handle on a mounted file system. It stays open because syncfs reports only the write errors since it was opened.
 type mountedDisk struct {
 	dir     *os.File
-	number  uint64   // device number
+	number  uint64   // the number (major and minor) of the block device
 	device  *os.File // nil if the directory is not on a device of its own
 	flushed string   // the value of writeCounter before the last flush
 }
@@ -82,7 +82,7 @@ func (d *mountedDisk) sync(mustFlush bool) error {
 		}
 		d.flushed = written
 	}
-	// A deposed primary shuts XFS down and then lets blocked writes return. After that this Stat fails, so those writes are not confirmed.
+	// A node that loses the primary role shuts XFS down, and then lets blocked writes return. This Stat then fails, so they are not confirmed.
 	_, err := d.dir.Stat()
 	return err
 }

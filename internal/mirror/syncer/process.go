@@ -32,12 +32,12 @@ type syncerProcess struct {
 	begin   sync.Once
 	ordered chan struct{} // closed once mount and since are set
 	mount   string
-	since   time.Duration // the time from which on no write to the mount has been lost; only syncOnce changes it
+	since   time.Duration // no write to the mount has been lost since this time; after Obey, only syncOnce changes it
 
 	rounds         wait.Coalesced[time.Duration]
 	disk           atomic.Pointer[mountedDisk]
 	waitingClients atomic.Int32
-	began          atomic.Int64 // start of the running sync round; 0 if none is running
+	began          atomic.Int64 // when the running sync started; 0 if none is running
 	held           atomic.Bool
 	lastHeld       atomic.Int64
 }

@@ -36,11 +36,11 @@ func Ensure(ctx context.Context, dataDir, system, mount string) error {
 	return syncerSocket(handoff.Dir(dataDir), system).Ensure(ctx, syncerConfig{mount}, Command, dataDir, system)
 }
 
-// Kill kills the syncer without waiting. No write made before is confirmed afterwards, not even by a later syncer. Call it before every unmount, even
-// if no syncer is running.
+// Kill kills the syncer process without waiting. No syncer, not even a later one, will then confirm an earlier write as durable. Call Kill before
+// every unmount, even if no syncer is running.
 func Kill(dataDir, system string) error {
 	s := syncerSocket(handoff.Dir(dataDir), system)
-	killErr := s.Kill() // remove the file even if the kill failed, so that no earlier write is confirmed
+	killErr := s.Kill() // remove the record of when a write was last lost even if the kill failed, so that no earlier write is confirmed
 	return errors.Join(lastWriteLossFileFor(s).remove(), killErr)
 }
 

@@ -13,10 +13,10 @@ const (
 	requestSync        = 's'
 	requestLastBlocked = 'h'
 
-	replyWaiting          = '.' // sent at each heartbeat, until replySynced or replyFailed follows
-	replySynced           = '+' // its duration says for how long no write to the mount has been lost
+	replyWaiting          = '.' // sent every heartbeatInterval while a sync runs, until replySynced or replyFailed follows
+	replySynced           = '+' // the reply's duration says for how long no write to the mount has been lost
 	replyFailed           = '-'
-	replyTimeSinceBlocked = 'f' // its duration says how long ago writes were last blocked
+	replyTimeSinceBlocked = 'f' // the reply's duration says how long ago writes were last blocked
 
 	heartbeatInterval = 500 * time.Millisecond
 	// maxReplySilence detects a syncer that was killed while blocked on the disk, because its connections then stay open.

@@ -30,7 +30,7 @@ type Entry struct {
 	System        string  `json:"system,omitempty"`
 	Site          string  `json:"site,omitempty"` // the first host name of the ingress that served the request
 	Service       string  `json:"service,omitempty"`
-	Upstream      string  `json:"upstream,omitempty"` // the id of the node that got the request
+	Upstream      string  `json:"upstream,omitempty"` // the ID of the node to which the ingress forwarded the request
 	Retries       int     `json:"retries,omitempty"`
 	Failure       Failure `json:"failure,omitempty"`
 	// Wait is how long the request waited for the service, until the response began or the client left. It includes time in the max_requests queue,

@@ -21,7 +21,7 @@ type Query struct {
 	Host      string // matches an entry's Host or Site
 	Service   string
 	MinStatus int
-	Since     time.Time // requests that ended at this time or later
+	Since     time.Time // select only requests that ended at this time or later
 	After     Cursor    // only entries written after the Read that returned this cursor
 	Limit     int       // return only this many of the newest entries
 	// SlowerThan is compared with Entry.Wait, so a long upload, download or WebSocket does not count as slow.

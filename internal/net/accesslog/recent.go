@@ -16,7 +16,7 @@ type (
 )
 
 const (
-	// bucketDuration is the time resolution of the recent request counts. It is short because a new version may be judged on a second of requests.
+	// bucketDuration is the time resolution of the recent request counts. It is short, as an update may be judged on one second of requests.
 	bucketDuration = 250 * time.Millisecond
 	// A client that disconnects after clientGaveUpThreshold or later counts as unanswered, and also as failed if it has reached no instance.
 	clientGaveUpThreshold = 2 * time.Second

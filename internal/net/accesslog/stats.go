@@ -5,9 +5,9 @@ import "time"
 // Stats are the ingress counters of one proxy since it started. The number of series depends only on the deployed sites, never on what clients send.
 type Stats struct {
 	Since       time.Time          `json:"since"`
-	Connections int                `json:"connections"` // currently open
+	Connections int                `json:"connections"` // client connections that are currently open
 	Active      int                `json:"active"`      // requests in progress
-	Held        int                `json:"held"`        // requests that wait for an instance
+	Held        int                `json:"held"`        // requests that are waiting for a service instance to become available
 	Dropped     uint64             `json:"dropped"`     // entries that the log lost, because the disk was slow or full
 	Failures    map[Failure]uint64 `json:"failures,omitempty"`
 	Sites       []SiteStats        `json:"sites,omitempty"` // sorted, so that the order is stable

@@ -14,9 +14,9 @@ import (
 
 const (
 	flushDelay        = 100 * time.Millisecond
-	maxPendingEntries = 8192 // entries that may wait to be written
+	maxPendingEntries = 8192 // the most log entries that may wait to be written
 	batchBytes        = 256 << 10
-	maxText           = 1024 // longer client-supplied fields are truncated
+	maxText           = 1024 // in bytes; longer client-supplied fields are truncated
 )
 
 // Writer appends entries to a log. While it is idle, it has no goroutine and no open file.

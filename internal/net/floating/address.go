@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// The kernel removes a floating IP that is not renewed within addressLifetime, so a keeper process that dies or hangs leaves none behind.
+	// The kernel removes a floating IP that is not renewed within addressLifetime, so a process that dies or hangs leaves no address behind.
 	addressLifetime = 9 * time.Second
 	renewInterval   = 3 * time.Second
 
@@ -21,12 +21,12 @@ const (
 	// An address counts as free once this many ARP or NDP queries in a row get no answer.
 	unansweredQueriesNeeded = 2
 	queryTimeout            = 200 * time.Millisecond
-	// The first pause lets another node release the address on request. An unrelated machine that keeps the address is queried less and less often.
+	// Pauses between ARP or NDP queries for a taken IP. The first lets another node release it; an unrelated machine is queried ever less often.
 	minQueryPause, maxQueryPause = 50 * time.Millisecond, 2 * time.Second
 	// quietTimeAfterRelease is how long a node stays quiet after releasing the address, so that the requesting node can take it.
 	quietTimeAfterRelease = 3 * time.Second
 
-	initialAnnouncements = 3 // sent in quick succession, because one may be lost
+	initialAnnouncements = 3 // gratuitous ARP or NDP packets that are sent in quick succession for a new address, because one may be lost
 	announcePause        = 300 * time.Millisecond
 )
 
@@ -69,7 +69,7 @@ func (a *floatingIPManager) reconcileOnce(ctx context.Context) error {
 		}
 	}
 	defer net.close()
-	if !at.present { // if it is present, this keeper acquired the address before an in-place upgrade
+	if !at.present { // if the IP is already on the interface, this process acquired it before an in-place upgrade
 		if err := a.waitUntilIPIsUnused(ctx, net); err != nil {
 			return err
 		}
@@ -134,7 +134,7 @@ func (a *floatingIPManager) keepRenewingAndAnnouncing(ctx context.Context, at fl
 			if w.err != nil || !a.isCurrent() {
 				return w.err
 			}
-			if !w.asksRelease { // announce again soon, because the other machine's packet has just redirected the neighbours to it
+			if !w.asksRelease { // send gratuitous ARP or NDP again soon, because the other machine's packet has just redirected the neighbours to that machine
 				rival, contested, due = w, time.Now(), time.After(time.Until(renewed.Add(announcePause)))
 			}
 		case <-due:

@@ -17,7 +17,7 @@ import (
 // assignmentValidFor is how long floating IP assignments count as current after the agent has confirmed them, which it does every second.
 const assignmentValidFor = 3 * time.Second
 
-// Claims says which floating addresses a node should hold or stand by for, according to the State with the given Epoch and Index.
+// Claims says which floating IPs a node should hold or stand by for, according to the cluster State with the given Epoch and Index.
 type Claims struct {
 	Epoch uint64 `json:"epoch"`
 	Index uint64 `json:"index"`

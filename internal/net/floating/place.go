@@ -21,8 +21,8 @@ const (
 type floatingIPInterface struct {
 	ip        netip.Addr
 	link      *net.Interface
-	present   bool // the address is on the interface, and was added by a keeper (Isonomia's process supervisor)
-	permanent bool // something else has configured the address, which is acceptable for a provider-routed address
+	present   bool // the address is already on the interface, where Isonomia added it as a floating IP
+	permanent bool // the address was configured outside Isonomia, which is acceptable only if the hosting provider routes it
 }
 
 // findInterfaceForIP finds the interface whose network contains ip. An address that the hosting provider routes belongs on the loopback device.
@@ -73,7 +73,7 @@ func (p floatingIPInterface) checkLink() error {
 	return nil
 }
 
-// wasAddedAsFloatingIP recognises an address by the mask, flags and lifetime that floatingIPInterface.add gives it.
+// wasAddedAsFloatingIP recognises an address by the mask, flags and lifetime that floatingIPInterface.netlinkAddr gives it.
 func wasAddedAsFloatingIP(a netlink.Addr) bool {
 	ones, bits := a.Mask.Size()
 	return ones == bits && a.Flags&unix.IFA_F_DEPRECATED != 0 && a.ValidLft <= int(addressLifetime/time.Second)

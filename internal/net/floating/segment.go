@@ -13,7 +13,7 @@ import (
 
 // neighbourProtocol queries and announces one IP address on the local network, by ARP or NDP.
 type neighbourProtocol interface {
-	// queryIPHolder sends an ARP or NDP query, which the holder of the IP answers. With letGo, a node whose assignment is outdated releases the IP.
+	// queryIPHolder sends an ARP or NDP query, which the holder of the IP answers. With letGo, a holder with a stale assignment releases the IP.
 	queryIPHolder(letGo bool) error
 	// announceIP tells the neighbours to send the address's packets to this machine.
 	announceIP() error
@@ -99,7 +99,7 @@ func dialARP(link *net.Interface, ip netip.Addr) (neighbourProtocol, error) {
 func (s arpProtocol) readMessage() (w neighbourMessage, concerns bool) {
 	p, _, err := s.client.Read()
 	if err != nil {
-		if _, ofSocket := errors.AsType[*net.OpError](err); ofSocket { // any other error only means one malformed packet
+		if _, ofSocket := errors.AsType[*net.OpError](err); ofSocket { // only a socket error ends reading; any other error means one malformed packet
 			w.err = err
 		}
 		return w, false

@@ -18,19 +18,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// ContainersName is the Unix socket in Dir at which the keeper hands out connections to instances. Client and keeper may be of different releases. A
-// request is an Entry as JSON. The answer is one byte, an errno; 0 comes with the connected socket's descriptor.
+// ContainersName is the Unix socket in Dir at which the keeper (process supervisor), possibly of another release, hands out connections to instances.
+// A request is an Entry as JSON. The answer is one byte, an errno; 0 comes with the connected socket's descriptor.
 const ContainersName = "containers"
 
 const maxConnectRequestBytes = 32 << 10
 
-// Entry is a request to the keeper for a connection, either to a port inside one of several containers, or to one of the instances behind an address.
+// Entry asks the keeper (process supervisor) for a connection to a port in one of several containers, or to an instance behind an address.
 type Entry struct {
 	Instances []string `json:"instances"` // keys of the containers' instances
 	Port      uint16   `json:"port"`
 	Datagrams bool     `json:"datagrams,omitempty"`
 
-	// Address (HOST:PORT) and Index select an instance behind a service address, instead of the fields above. Older keepers answer with an error.
+	// Address (HOST:PORT) and Index select an instance behind a service address, instead of Instances and Port. Older releases answer with an error.
 	Address string `json:"address,omitempty"`
 	Index   int    `json:"index,omitempty"`
 	// Visitor, if set, is the client IP address that the container behind Address should see as the source.
@@ -41,19 +41,19 @@ type Entry struct {
 	Question routing.Connection `json:"question,omitzero"`
 }
 
-// The answers to a probe: ErrHolds if the address would make a client wait, and ErrPasses if an instance listens behind it.
+// The answers to an Entry with Probe set: ErrHolds if a client of the address would have to wait, and ErrPasses if an instance listens there.
 const (
 	ErrHolds  = syscall.ENOTCONN
 	ErrPasses = syscall.EISCONN
 )
 
-// listenerProbeTimeout limits asking the keeper whether an instance listens. It is short, because the kernel forwards connections even if the keeper hangs.
+// listenerProbeTimeout limits the wait for the keeper (process supervisor). It is short: the kernel forwards connections even if that hangs.
 const listenerProbeTimeout = 250 * time.Millisecond
 
 // Holds asks the keeper (process supervisor) whether a client of address would have to wait now, because no instance listens behind it.
 func Holds(dir, address string) bool {
 	c, err := requestConnection(dir, Entry{Address: address, Probe: true}, listenerProbeTimeout)
-	if err == nil { // a keeper of an earlier release ignores Probe, and connects
+	if err == nil { // the keeper (process supervisor) of an earlier release ignores Probe, and returns a connection
 		c.Close()
 	}
 	return errors.Is(err, ErrHolds)
@@ -63,14 +63,14 @@ func Holds(dir, address string) bool {
 func Enter(dir string, e Entry) (net.Conn, error) { return requestConnection(dir, e, sendTimeout) }
 
 const (
-	connOwnerLookupTimeout    = 3 * time.Second // a hanging keeper delays connections from its machine to an ingress by this long
+	connOwnerLookupTimeout    = 3 * time.Second // if the keeper (process supervisor) hangs, local clients of the ingress wait this long
 	connOwnerLookupRetryDelay = 50 * time.Millisecond
 )
 
 // AskSender asks the keeper (process supervisor), whose socket is in dir, which local service or process opened a connection.
 func AskSender(dir string, about routing.Connection) routing.Sender {
 	sender, giveUp := routing.SenderUnknown, time.Now().Add(connOwnerLookupTimeout)
-	wait.Retry(context.Background(), connOwnerLookupTimeout, connOwnerLookupRetryDelay, func() bool { // retry, because the keeper's socket is briefly closed during an upgrade
+	wait.Retry(context.Background(), connOwnerLookupTimeout, connOwnerLookupRetryDelay, func() bool { // retry, because the socket of the keeper (process supervisor) is briefly closed during an upgrade
 		answer, err := askWhoOpenedConnection(dir, about, time.Until(giveUp))
 		if err == nil {
 			sender = answer
@@ -82,7 +82,7 @@ func AskSender(dir string, about routing.Connection) routing.Sender {
 
 func askWhoOpenedConnection(dir string, about routing.Connection, timeout time.Duration) (routing.Sender, error) {
 	c, err := sendRequestToKeeper(dir, Entry{Question: about}, timeout)
-	if errors.Is(err, os.ErrNotExist) { // no keeper that supports this request has ever run here
+	if errors.Is(err, os.ErrNotExist) { // no keeper (process supervisor) that supports this request has ever run on this node
 		return routing.SenderMachine, nil
 	}
 	if err != nil {
@@ -95,7 +95,7 @@ func askWhoOpenedConnection(dir string, about routing.Connection, timeout time.D
 	if err != nil {
 		return "", err
 	}
-	if answer[0] != 0 { // the keeper is of an earlier release
+	if answer[0] != 0 { // the keeper (process supervisor) is of an earlier release, which cannot answer this question
 		return routing.SenderMachine, nil
 	}
 	return routing.Sender(answer[1:n]), nil
@@ -120,7 +120,7 @@ func sendRequestToKeeper(dir string, e Entry, timeout time.Duration) (*net.UnixC
 
 func requestConnection(dir string, e Entry, timeout time.Duration) (net.Conn, error) {
 	c, err := sendRequestToKeeper(dir, e, timeout)
-	if err != nil { // not wrapped, because callers would mistake ECONNREFUSED for the container's answer
+	if err != nil { // the error is not wrapped, because callers would mistake its ECONNREFUSED for the container's answer
 		return nil, errors.New("ask the keeper process for a connection to a container: " + err.Error())
 	}
 	defer c.Close()

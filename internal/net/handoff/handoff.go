@@ -17,14 +17,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The file descriptors that a proxy inherits from the keeper.
+// The file descriptors that the proxy process inherits from the keeper (process supervisor).
 const (
 	ChannelFD = 3
-	ControlFD = 4 // the listening control socket in Dir
+	ControlFD = 4 // the proxy's listening control socket, whose file is in Dir
 )
 
 const (
-	// UID is the user and group id of the proxy if the keeper runs as root. It is below the default range of service user ids.
+	// UID is the user and group ID of the proxy on a node that runs as root. It is below the default range of service user IDs.
 	UID = 69998
 	// ControlSuffix ends the name of each proxy's control socket.
 	ControlSuffix = ".control"
@@ -93,7 +93,7 @@ type Socket struct {
 	UDP  *net.UDPConn
 }
 
-// Close closes this process's copies of the sockets. The keeper's copies stay open.
+// Close closes this process's copies of the sockets. The copies in the keeper (process supervisor) stay open.
 func (s Socket) Close() {
 	if s.TCP != nil {
 		_ = s.TCP.Close()
@@ -103,7 +103,7 @@ func (s Socket) Close() {
 	}
 }
 
-// Receive returns the next message from the channel, or io.EOF once the keeper has closed it.
+// Receive returns the next listening sockets from the channel, or io.EOF once the keeper (process supervisor) has closed the channel.
 func Receive(channel *net.UnixConn) (Socket, error) {
 	name, rights := make([]byte, maxSocketNameBytes), make([]byte, len(unix.UnixRights(0, 0)))
 	n, m, flags, _, err := channel.ReadMsgUnix(name, rights)

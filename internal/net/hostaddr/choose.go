@@ -18,14 +18,14 @@ const Patience = 30 * time.Second
 // Address is an IP address of this machine.
 type Address struct {
 	IP        netip.Addr
-	Link      string // the name of its interface
+	Link      string // the name of the network interface that has the address
 	Default   bool   // the default route uses this address as its source
 	ToPeer    bool   // the route to the cluster peer uses this address as its source
-	LikePeer  bool   // it has the same family (IPv4 or IPv6) as the cluster peer's address
-	Tunnel    bool   // its interface is a VPN tunnel
-	Internal  bool   // its interface leads only to this machine, or to its containers
+	LikePeer  bool   // the address has the same family (IPv4 or IPv6) as the cluster peer's address
+	Tunnel    bool   // the address's interface is a VPN tunnel
+	Internal  bool   // the address's interface leads only to this machine, or to its containers
 	Temporary bool   // an IPv6 privacy address, which expires
-	Impaired  bool   // its link is down, or it is deprecated or tentative
+	Impaired  bool   // the interface is down, or the address is deprecated or tentative
 }
 
 // Patterns of interface names. The kernel's flags cannot distinguish a VPN from a DSL line, or Docker's bridge from a LAN bridge.
@@ -39,7 +39,7 @@ var (
 type Choice struct {
 	IP   netip.Addr `json:"ip"`
 	Home netip.Addr `json:"home"` // the address chosen first, to which the node returns when it is available again
-	Link string     `json:"link"` // the interface of Home; empty if unknown
+	Link string     `json:"link"` // the name of the network interface that has the address Home; empty if unknown
 }
 
 func loopback() netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 0, 1}) }

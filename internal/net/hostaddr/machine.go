@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// Only a default route leads to these addresses, which are reserved for documentation (RFC 5737, RFC 3849).
+// These addresses are reserved for documentation (RFC 5737, RFC 3849), so looking up the route to them finds the default route.
 const defaultRouteProbeIPv4, defaultRouteProbeIPv6 = "192.0.2.1", "2001:db8::1"
 
 // ipv6SubnetBits is the length of the prefix that a temporary IPv6 address shares with its stable address.

@@ -29,7 +29,7 @@ const (
 	linkSuffix  = ".link"
 )
 
-// Write stores the service names from which the keeper generates hosts files. New services see them at once, and running services soon after.
+// Write stores the service names from which hosts files are generated. New services see the names at once, and running services soon after.
 func Write(dataDir string, names []routing.Name) error {
 	text, err := json.Marshal(names)
 	if err != nil {
@@ -102,7 +102,7 @@ func (s *cachedSourceFile) reload() bool {
 	}
 	text, err := os.ReadFile(s.path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return false // the next call tries again
+		return false // keep the cached text; the next call tries to read the file again
 	}
 	s.text, s.stamp, s.fresh = string(text), now, true
 	return true
@@ -168,7 +168,7 @@ func writeFileAndSymlink(path, text string) error {
 	if target, _ := os.Readlink(path + linkSuffix); target == path {
 		return nil
 	}
-	return errors.Join(os.Remove(path+linkSuffix), os.Symlink(path, path+linkSuffix)) // the link is outdated, because the data directory has moved
+	return errors.Join(os.Remove(path+linkSuffix), os.Symlink(path, path+linkSuffix)) // replace the symlink, whose target is outdated because the data directory has moved
 }
 
 // removeUnusedFiles deletes the files of the systems for which Links has not been called since the given version.

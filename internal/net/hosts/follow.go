@@ -14,7 +14,7 @@ import (
 
 const (
 	rescanInterval = 30 * time.Second // poll even with inotify, which reports neither a new mount nor a change within a chain of symlinks
-	pollInterval   = 2 * time.Second  // used when inotify is unavailable
+	pollInterval   = 2 * time.Second  // how often the source files are checked if inotify is unavailable
 
 	dirEvents  = unix.IN_MOVED_TO | unix.IN_CREATE
 	fileEvents = unix.IN_CLOSE_WRITE | unix.IN_ATTRIB | unix.IN_MOVE_SELF | unix.IN_DELETE_SELF
@@ -54,7 +54,7 @@ func (f *Files) currentVersion() sourceChangeCounters {
 
 // addInotifyWatches adds inotify watches for the files that are currently at the source paths, and reports whether that worked.
 func (f *Files) addInotifyWatches(fd int) bool {
-	_, _ = unix.InotifyAddWatch(fd, NSSwitchPath, fileEvents) // the file may not exist
+	_, _ = unix.InotifyAddWatch(fd, NSSwitchPath, fileEvents) // ignore the error, because the machine may have no nsswitch.conf
 	ok := true
 	for path, events := range map[string]uint32{filepath.Dir(Path): dirEvents, f.dir: dirEvents, Path: fileEvents} {
 		_, err := unix.InotifyAddWatch(fd, path, events)

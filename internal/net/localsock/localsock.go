@@ -130,7 +130,7 @@ func newDiagRequest(family uint8, protocol Protocol, localPort uint16) diagReque
 }
 
 func (r diagRequest) send(flags int) ([]Socket, error) {
-	body, _ := binary.Append(nil, binary.NativeEndian, r) // cannot fail: the struct has a fixed size
+	body, _ := binary.Append(nil, binary.NativeEndian, r) // encoding cannot fail, because the struct has a fixed size
 	message := nl.NewNetlinkRequest(unix.SOCK_DIAG_BY_FAMILY, flags)
 	message.AddRawData(body)
 	answers, err := message.Execute(unix.NETLINK_SOCK_DIAG, unix.SOCK_DIAG_BY_FAMILY)

@@ -12,7 +12,7 @@ import (
 // Local is the information about a node that Build needs and State does not have.
 type Local struct {
 	Node string // the node's id
-	// Ill has the keys of the node's instances that fail their health check.
+	// Ill contains the keys of this node's instances that fail their health check.
 	Ill map[string]string
 	// Hosts has the resolved IP addresses of the nodes that are known by a DNS name.
 	Hosts map[string][]netip.Addr
@@ -35,7 +35,7 @@ type routingTableBuilder struct {
 	down     []string // ids of the nodes that are down
 	claims   map[netip.AddrPort]redirectClaim
 	named    map[netip.Addr]bool
-	slots    map[Slot]bool // the listener slots (numbers of AnyPort routes) that the previous routing table used
+	slots    map[Slot]bool // the listener slots that the previous routing table used for routes to containers' undeclared ports
 	lastSlot Slot
 	networks map[string]map[string][]string // the networks that containers have joined, by system and service
 	members  map[string][]string            // the systems in each container network
@@ -63,7 +63,7 @@ func Build(s *state.State, local Local, previous Table) Table {
 	b.hasContainers = nodeHasContainers(s, local.Node)
 	services := servicesWithNetworkName(s)
 	b.collectContainerNetworks(services)
-	for _, v := range services { // reserve the services' addresses first, so that no per-node name takes one
+	for _, v := range services { // reserve the services' virtual addresses first, so that no per-node name (NODE.SERVICE) takes one of them
 		b.named[v.virtualAddress()] = true
 	}
 	for _, v := range services {

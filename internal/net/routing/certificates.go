@@ -19,14 +19,14 @@ type Certificates struct {
 type Certificate struct {
 	// Hosts are the host names that use this certificate, written as in Site.Hosts. Other names in the certificate are ignored.
 	Hosts []string `json:"hosts"`
-	Chain string   `json:"chain"` // PEM, the leaf first
-	Key   string   `json:"key"`   // PEM
+	Chain string   `json:"chain"` // the certificate chain as PEM, the leaf first
+	Key   string   `json:"key"`   // the private key, as PEM
 }
 
 // Challenge is the response to an ACME HTTP-01 challenge.
 type Challenge struct {
 	Token  string `json:"token"`
-	Answer string `json:"answer"` // the key authorization
+	Answer string `json:"answer"` // the ACME key authorization, which is the body of the response
 }
 
 // ChallengePath, followed by a Challenge's token, is the URL path of that challenge. The ingress answers it for every host and every client.

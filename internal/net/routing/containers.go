@@ -16,8 +16,8 @@ var (
 	ContainerAddress = netip.AddrFrom4([4]byte{172, 29, 254, 250})
 )
 
-// A client that connects to the proxy from one of these source addresses gets a confirmation line once an instance has accepted. If the container
-// runs but does not listen, a client from FirstSource is reset at once, and one from RepeatSource waits.
+// A client that connects to the proxy from one of these source addresses gets a confirmation line once an instance has accepted the connection. If
+// the container runs but does not listen, a client from FirstSource is reset at once, and one from RepeatSource waits.
 var (
 	FirstSource  = netip.AddrFrom4([4]byte{127, 0, 255, 1})
 	RepeatSource = netip.AddrFrom4([4]byte{127, 0, 255, 2})
@@ -84,8 +84,8 @@ func (b *routingTableBuilder) allocateListenerSlot(target Target) Slot {
 	return b.lastSlot
 }
 
-// isStartingWithoutPredecessor reports whether a container is starting and replaces no older one. It must be reachable already, because its health
-// may depend on its clients.
+// isStartingWithoutPredecessor reports whether a container is starting and replaces no older one. Such a container must be reachable already, because
+// its health may depend on its clients.
 func isStartingWithoutPredecessor(r *state.Instance, all []*state.Instance) bool {
 	return r.Phase == state.Starting && !slices.ContainsFunc(all, func(other *state.Instance) bool { return other.Obsolete })
 }

@@ -14,7 +14,7 @@ const HealthPath = "/.well-known/isonomia/health"
 // Entrance says whether outside clients should connect through a node. Its values are the response bodies at HealthPath.
 type Entrance string
 
-// The fixed responses at HealthPath. Unhindered builds further ones from the problems that keep a node from serving a site.
+// The fixed responses to a load balancer's health check. Unhindered builds further responses from a node's current problems.
 const (
 	EntranceOpen    Entrance = "ok"
 	EntranceDrained Entrance = "this node is drained"
@@ -32,7 +32,7 @@ func Unhindered(sites []Site, host string, obstacles []state.Obstacle) (open []S
 			}
 			o, hindered := site.servingHost(name).Obstacle(obstacles)
 			if hindered {
-				port, _, _ := strings.Cut(o.Detail, ":") // the rest of the detail must not be shown to the public
+				port, _, _ := strings.Cut(o.Detail, ":") // use only the port, because the rest of the problem's detail must not be shown to the public
 				verdict = Entrance("this node " + serving.Describe(state.Obstacle{Kind: o.Kind, Detail: port}))
 			}
 			return !hindered

@@ -12,8 +12,8 @@ import (
 // NodeTagBit is set in every SO_PRIORITY value that NodeTag returns, and is the highest bit of those values.
 const NodeTagBit = 1 << 29
 
-// NodeTag returns the SO_PRIORITY value that marks a connection to an instance as coming from a service on the given node. The kernel then shows the
-// instance that node's IP address as the client address.
+// NodeTag returns the SO_PRIORITY value that marks a connection to an instance as coming from a service on the given node. The kernel then reports
+// that node's IP address to the instance as the client's address.
 func NodeTag(id string) uint32 { return NodeTagBit | crc32.ChecksumIEEE([]byte(id))%NodeTagBit }
 
 // OwnTag is the SO_PRIORITY of connections that the agent and proxy open to instances without a NodeTag. Like a NodeTag, it gives access to ports
@@ -52,7 +52,7 @@ func (b *routingTableBuilder) addPublicNodeAddresses() {
 }
 
 // seesClientAddresses reports whether the kernel can show an instance the real addresses of proxied clients. An instance that cannot see them would
-// take all clients for local, so its public addresses are not redirected.
+// treat all clients as local, so connections to its public addresses are not redirected.
 func (b *routingTableBuilder) seesClientAddresses(r *state.Instance) bool {
 	return b.s.Nodes.At(r.Node).Redirects() && r.Spec.Type != types.SystemdUnit
 }

@@ -16,7 +16,7 @@ func SyncTarget(system string) Target {
 type Write struct {
 	System string
 	Sent   time.Time // no instance received the request before this time
-	Node   string    // the node that had the mirrored disk at that time; empty if none had
+	Node   string    // the node that was the mirrored disk's primary when the request was sent; empty if none
 }
 
 // Mirrors is the interface through which the ingress waits for mirrored disks.

@@ -9,7 +9,7 @@ import (
 
 var loopbackNames = []string{"localhost", "localhost.localdomain", "ip6-localhost", "ip6-loopback"}
 
-// In returns the names under which the services of system can resolve this address, in lower case and with the full name first.
+// In returns the DNS names under which the services of the given system can resolve n.Address, in lower case and with the full name first.
 func (n Name) In(system string) []string {
 	const maxLength = 253
 	names := []string{strings.ToLower(n.Full)}

@@ -65,8 +65,8 @@ func (b *routingTableBuilder) containersDeniedAccess(instances []*state.Instance
 	return names
 }
 
-// containersDeniedDatabaseAccess returns containersDeniedAccess for the real addresses of a replicated database image, which has one port. It returns nil for
-// other services.
+// containersDeniedDatabaseAccess returns the containers that must not connect to the real addresses of a replicated database image, which has one
+// port. It returns nil for other services.
 func (b *routingTableBuilder) containersDeniedDatabaseAccess(instances []*state.Instance) []string {
 	for _, r := range instances {
 		if ports := state.SortedKeys(r.Spec.Ports); r.IsImageServer() && len(ports) > 0 {

@@ -17,7 +17,7 @@ import (
 type redirectClaim struct {
 	Redirect
 	priority  redirectPriority
-	contested bool // two routes tie, so neither gets the redirect: none is better than one to the wrong service
+	contested bool // two routes have equal priority, so neither gets the redirect, which might lead to the wrong service
 }
 
 // redirectPriority is the sum of the flags below, and ranks competing redirectClaims.
@@ -51,7 +51,7 @@ func (b *routingTableBuilder) addRedirects(virtual netip.Addr, route Route, inst
 		if r.Phase.Alive() {
 			by += priorityRunningInstance
 		}
-		if !b.sharesPortNumber(r, route.Port) { // otherwise the port is treated as undeclared, so that both TCP and UDP reach the container
+		if !b.sharesPortNumber(r, route.Port) { // a port number shared with another service is left undeclared instead, so that both TCP and UDP reach the container
 			b.claimRedirect(redirect, virtual, r.Spec.VirtualPorts()[route.Port], by+priorityVirtualPort)
 			b.claimRedirect(redirect, virtual, r.Spec.Ports[route.Port], by)
 		}
@@ -63,8 +63,8 @@ func (b *routingTableBuilder) addRedirects(virtual netip.Addr, route Route, inst
 			continue
 		}
 		for _, host := range b.resolveHost(b.s.AnnouncedHost(r.InstanceSpec)) {
-			// Traffic within this machine needs no encryption, and so no redirect, unless it goes to a closed port of another node on the same
-			// machine, whose keeper admits only its own services.
+			// Traffic within this machine needs no encryption, and so no redirect. The exception is an access-restricted port of another node on the
+			// same machine, which accepts direct connections only from that node's own services.
 			stays := host.IsLoopback() || slices.Contains(b.resolveHost(b.s.ListenHost(b.local.Node)), host)
 			if !stays || r.Node != b.local.Node && r.Closes(route.Port) {
 				b.claimRedirect(redirect, host, r.Spec.Ports[route.Port], by)
@@ -94,7 +94,7 @@ func (b *routingTableBuilder) proxyBypassAddress(route Route, instances []*state
 	if !b.canBypassProxy(route, instances) {
 		return netip.AddrPort{}
 	}
-	host, port, _ := net.SplitHostPort(route.Upstreams[0].Address) // cannot fail: buildRoute made this address
+	host, port, _ := net.SplitHostPort(route.Upstreams[0].Address) // splitting cannot fail, because buildRoute made this address
 	number, _ := strconv.ParseUint(port, 10, 16)
 	if addresses := b.resolveHost(host); len(addresses) == 1 {
 		return netip.AddrPortFrom(addresses[0], uint16(number))
@@ -135,8 +135,8 @@ func (b *routingTableBuilder) addClosedPorts() {
 	}
 }
 
-// systemsAllowedToConnect returns the systems that may connect to a port of several instances; nil means everybody. The running instances decide, so that a
-// failed deployment locks out no client. If none runs, the wanted instances decide.
+// systemsAllowedToConnect returns the systems that may connect to a port of several instances; nil means everybody. It uses the settings of the
+// running instances, so that a failed deployment locks out no client, or else those of the instances that are wanted.
 func (b *routingTableBuilder) systemsAllowedToConnect(instances []*state.Instance, port func(*state.Instance) string) Systems {
 	deciding := filterInstances(instances, func(r *state.Instance) bool { return r.Phase.Alive() })
 	if len(deciding) == 0 && !allInstancesObsolete(instances) {

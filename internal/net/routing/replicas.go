@@ -33,7 +33,7 @@ func (b *routingTableBuilder) serverInstancesOn(component, node string) (here []
 	return here
 }
 
-// hostServerFitness returns the fitness of the server that stores r's data, because a database is never healthier than its server.
+// hostServerFitness returns how fit for new connections the server is that stores r's data. A database is never healthier than its server.
 func (b *routingTableBuilder) hostServerFitness(r *state.Instance) instanceFitness {
 	if r.Carrier == "" {
 		return fitnessHealthy
@@ -46,7 +46,7 @@ func (b *routingTableBuilder) hostServerFitness(r *state.Instance) instanceFitne
 }
 
 // primaryNode returns the only node that may serve a replicated service. It returns "" for other services, and while the data moves. The result
-// changes with the promotion in State, before any instance does.
+// changes as soon as State records a promotion, before any instance changes.
 func (b *routingTableBuilder) primaryNode(instances []*state.Instance) string {
 	if len(filterInstances(instances, isReplicated)) != len(instances) {
 		return ""

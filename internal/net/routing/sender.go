@@ -20,9 +20,9 @@ type Sender string
 
 // The Sender values that are not system names.
 const (
-	SenderMachine Sender = "(machine)" // not a service, so the source address identifies the client
-	SenderUnknown Sender = "(unknown)" // could not be determined, so it may be any service
-	SenderAbsent  Sender = "(absent)"  // the node that was asked has no such socket
+	SenderMachine Sender = "(machine)" // the client is not a service, so its source address identifies it
+	SenderUnknown Sender = "(unknown)" // the client could not be identified, so it may be any service
+	SenderAbsent  Sender = "(absent)"  // the node that was asked has no socket for this connection
 )
 
 // Senders finds out which system opened a connection.

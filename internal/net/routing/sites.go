@@ -62,7 +62,7 @@ type Path struct {
 	BufferUploads  bool                `json:"buffer_uploads,omitempty"`
 	MaxRequests    int                 `json:"max_requests,omitempty"`
 
-	// Packages has the tree ids of the package versions that contain Files, best first. The node may lack any of them.
+	// Packages has the tree IDs of the package versions from which the static Files can be served, best first. The node may lack any of them.
 	Packages []string `json:"packages,omitempty"`
 	// Forbidden means that this node's settings do not allow connecting to Upstream, or to the upstream of Auth.
 	Forbidden bool `json:"forbidden,omitempty"`
@@ -86,7 +86,7 @@ func (p *Path) applyUpstreamPolicy(login *Login, forbidden string) {
 // Backend is a service port that gets a weighted share of a path's requests.
 type Backend struct {
 	Target
-	Weight int `json:"weight"` // at least 1
+	Weight int `json:"weight"` // the backend's relative share of the requests; at least 1
 }
 
 // Users maps each user name to the SHA-256 of the password. The hash is nil if the node cannot read that password yet.
@@ -196,8 +196,8 @@ func parsePrefixes(texts []string) (prefixes []netip.Prefix) {
 	return prefixes
 }
 
-// A proxy of an earlier release keeps running until its keeper is upgraded, and ignores unknown fields. Where that would bypass access control, the
-// paths are stored under the key Guarded, which it does not know either, so it answers with 404.
+// These types are the JSON form of a Site. A still running proxy of an earlier release ignores unknown fields. Where that would bypass access
+// control, the paths are stored under the key Guarded, which that proxy does not know either, so it answers with 404.
 
 type (
 	siteFields Site // Site without its JSON methods

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// Table is one node's routing table for traffic between services. The agent computes it, the keeper loads its Redirects and Closed ports into the
-// kernel, and the proxy follows its Routes. It is stored as JSON that older processes read, so fields may only be added.
+// Table is one node's routing table for traffic between services. The agent computes it, the keeper (process supervisor) loads Redirects and Closed
+// into the kernel, and the proxy follows Routes. It is stored as JSON that older processes read, so fields may only be added.
 type Table struct {
 	Node      string          `json:"node"`            // this node's id
 	Peers     map[string]Peer `json:"peers,omitempty"` // the other members, by node id
@@ -24,7 +24,7 @@ type Table struct {
 	Hosts map[string][]netip.Addr `json:"hosts,omitempty"`
 	// Internal has the full names of this node's containers that may connect only to other services, and not to the outside.
 	Internal []string `json:"internal,omitempty"`
-	// Presences say which virtual addresses answer a ping. They are set only on a node that runs containers.
+	// Presences say where the service behind each virtual address runs, for answering pings. They are set only on a node that runs containers.
 	Presences []Presence `json:"presences,omitempty"`
 	// Hairpins resolve a system's public host names, for its own services, to a node that serves those hosts. They have real IP addresses and no Full
 	// name.
@@ -75,7 +75,7 @@ type Route struct {
 	Upstreams []Upstream `json:"upstreams,omitempty"`
 	// Siblings has, for each node that runs several instances of the service, the sorted indexes of the instances that are serving.
 	Siblings map[string][]int `json:"siblings,omitempty"`
-	// Expected means that connections wait while no upstream accepts them. Otherwise the service is stopped or has failed, and they are refused.
+	// Expected means that an instance should come up, so connections wait for an upstream. Otherwise the service is down, and they are refused.
 	Expected bool `json:"expected,omitempty"`
 	// Vacant marks a route that targets a single node, when no instance runs or is expected to run on that node.
 	Vacant bool `json:"vacant,omitempty"`
@@ -89,7 +89,7 @@ type Route struct {
 	// ShowsVisitors means that the instances must see the real IP addresses of the clients at the Shared port.
 	ShowsVisitors bool    `json:"shows_visitors,omitempty"`
 	Systems       Systems `json:"systems,omitempty"`
-	// Only a route for a container's undeclared ports (AnyPort) has a Slot, and the keys of the healthiest Instances on this node.
+	// Slot (a listener number) and Instances (the keys of the healthiest local containers) are set only for a route to undeclared ports (AnyPort).
 	Slot      Slot     `json:"slot,omitempty"`
 	Instances []string `json:"instances,omitempty"`
 }
@@ -147,7 +147,7 @@ type ClosedPort struct {
 	Host    string   `json:"host"`
 	Port    int      `json:"port"`
 	Systems Systems  `json:"systems"`
-	Apart   []string `json:"apart,omitempty"` // see Redirect.Apart
+	Apart   []string `json:"apart,omitempty"` // the containers that may not connect, although their system is in Systems
 }
 
 // Name is a virtual IP address with the host names that resolve to it.
@@ -157,7 +157,7 @@ type Name struct {
 	Service string     `json:"service"`
 	Node    string     `json:"node,omitempty"` // if set, the name selects only the instances on the node with this id
 	Full    string     `json:"full"`           // the fully qualified name, which resolves in every system
-	Short   []string   `json:"short"`          // names that resolve only in System
+	Short   []string   `json:"short"`          // the short host names, which resolve only for the services of System
 	// Abroad lists, for each other system that shares a network, the host names from Short that also resolve in that system.
 	Abroad map[string][]string `json:"abroad,omitempty"`
 }

@@ -18,9 +18,9 @@ type instanceFitness int
 
 const (
 	fitnessHealthy  instanceFitness = iota
-	fitnessObsolete                 // healthy, but about to be replaced
+	fitnessObsolete                 // the instance is healthy, but about to be replaced
 	fitnessUnderObservation
-	fitnessDoubtful // unhealthy, on an unresponsive node, or waiting for its peers
+	fitnessDoubtful // the instance is unhealthy, on an unresponsive node, or waiting for its peers
 	fitnessNotServing
 )
 
@@ -81,7 +81,7 @@ func (b *routingTableBuilder) markRelayedPort(route *Route, to *state.Instance) 
 	port := state.Reservation{System: to.System, Service: to.Service, Name: route.Port, Scope: to.Spec.Scopes[route.Port], Number: to.Spec.Ports[route.Port]}
 	if b.isPortOpenLocally(to, route.Port) && reconcile.Relays(b.s, b.local.Node, port) {
 		route.Shared = port.Number
-		// Connections that keep the client's IP bypass the instance's address, so an on-demand service would wrongly seem idle.
+		// Exclude on-demand services: connections that keep the client's IP bypass the instance's address, so the service would wrongly seem idle.
 		route.ShowsVisitors = port.Scope == state.PortFixed && hasOwnNetwork(to) && to.OnDemand == nil
 	}
 }
@@ -185,7 +185,7 @@ func (b *routingTableBuilder) failedOverNodes(target Target, instances []*state.
 
 // nodesWithPossibleConns returns the sorted ids of the nodes to which connections for a target may still be open.
 func (b *routingTableBuilder) nodesWithPossibleConns(target Target) []string {
-	before := b.previous[target] // the previous table also knows the nodes that State has already removed
+	before := b.previous[target] // the previous routing table also names nodes that have since been removed from State
 	nodes := slices.Concat(b.down, before.Fenced)
 	for _, u := range before.Upstreams {
 		nodes = append(nodes, u.Node)

@@ -173,7 +173,7 @@ func (p *Pool) releasePipeIfEmpty(s *pooledConn) {
 type KeptSide struct {
 	Socket int    `json:"socket"`
 	Pipe   [2]int `json:"pipe,omitzero"`
-	Unsent int    `json:"unsent,omitempty"` // bytes in Pipe
+	Unsent int    `json:"unsent,omitempty"` // the number of bytes in Pipe that still have to be written to Socket
 	Shut   bool   `json:"shut,omitempty"`
 }
 

@@ -25,7 +25,7 @@ const (
 // End is one side of a forwarded connection.
 type End struct {
 	net.Conn
-	shut atomic.Bool // CloseWrite was called
+	shut atomic.Bool // true once CloseWrite has half-closed the connection
 }
 
 // Guard makes the kernel reset c if this process dies. Otherwise the kernel would close c cleanly, and a partial transfer would look complete.

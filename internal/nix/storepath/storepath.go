@@ -30,7 +30,7 @@ func Entry(p string) string {
 	return entry
 }
 
-// Name returns Entry without the hash.
+// Name returns the NAME of a Nix store path of the form /nix/store/HASH-NAME.
 func Name(p string) string {
 	_, name, _ := strings.Cut(Entry(p), "-")
 	return name

@@ -32,12 +32,12 @@ func SessionOptions(major int) string {
 const (
 	DataName    = "live"
 	SocketsName = "run"
-	VersionFile = "PG_VERSION" // inside the directory DataName
+	VersionFile = "PG_VERSION" // this file is in PGDATA, the directory that DataName names
 )
 
 // ServerMajor returns the major version of the server whose socket is in dir; 0 if it is unknown.
 func ServerMajor(dir string) int {
-	const maxVersion = 16 // the size limit, in bytes
+	const maxVersion = 16 // the most bytes that are read from PG_VERSION
 	text, _ := statedir.ReadFile(filepath.Join(filepath.Dir(dir), DataName, VersionFile), maxVersion)
 	return Major(string(text))
 }

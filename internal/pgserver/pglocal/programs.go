@@ -10,7 +10,7 @@ import (
 
 var installDirPatterns = []string{"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/lib/postgresql[0-9]*/bin", "/usr/libexec/postgresql[0-9]*"}
 
-// Installed returns the directories of the installed versions, the newest first. Any psql works with an older server.
+// Installed returns the program directories of the installed PostgreSQL versions, newest first, because psql also works with older servers.
 func Installed() []string {
 	var dirs []string
 	for _, pattern := range installDirPatterns {

@@ -16,7 +16,7 @@ import (
 func Verifier(password []byte, has string) string {
 	b64 := base64.StdEncoding
 	rounds, salt := 4096, make([]byte, 16)
-	_, _ = rand.Read(salt) // never fails (crypto/rand)
+	_, _ = rand.Read(salt) // crypto/rand.Read never fails
 	if head, _, ok := strings.Cut(strings.TrimPrefix(has, "SCRAM-SHA-256$"), "$"); ok {
 		n, of, _ := strings.Cut(head, ":")
 		if r, err := strconv.Atoi(n); err == nil && r > 0 && r < 1e6 {

@@ -77,7 +77,7 @@ func shortenSocketDir(dir string) (string, error) {
 	others, _ := filepath.Glob(filepath.Join(links, "*")) // Glob fails only for an invalid pattern
 	for _, other := range others {
 		if _, err := os.Stat(other); errors.Is(err, fs.ErrNotExist) {
-			_ = os.Remove(other) // a dangling link is harmless
+			_ = os.Remove(other) // the error is ignored, because a dangling symlink is harmless
 		}
 	}
 	return link, nil

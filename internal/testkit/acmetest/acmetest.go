@@ -42,7 +42,7 @@ const (
 type Config struct {
 	Host   string                   // the address to listen on; the default is loopback
 	Inside func(func() error) error // runs a function in the network namespace of Host
-	// Dial reaches port 80 of the addresses that SetHost was given.
+	// Dial is how the CA connects to port 80 of the addresses given to SetHost, to validate HTTP challenges.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	EAB  map[string]string // external account binding keys, by id; if any are set, a new account needs one of them
 	Zone []string          // further records of the name server, as in a zone file
@@ -51,7 +51,7 @@ type Config struct {
 // CA is a running pebble.
 type CA struct {
 	Directory     string         // URL of the ACME directory
-	DirectoryRoot string         // PEM, for the connection to Directory
+	DirectoryRoot string         // the PEM root certificate for the TLS connection to Directory
 	Resolver      string         // IP:PORT of the name server
 	Roots         *x509.CertPool // root certificates for verifying the certificates that the CA issues
 	// Records is a directory with a file for each name that has TXT records, one a line. The name ends with a dot.
@@ -128,7 +128,7 @@ func (c *CA) Intercept(f func(w http.ResponseWriter, r *http.Request, pebble htt
 	c.intercept = f
 }
 
-// forwardChallengeRequest passes pebble's HTTP challenge request to every address of the host. All reachable addresses must give the same answer.
+// forwardChallenge passes pebble's HTTP challenge request to every address of the host. All reachable addresses must give the same answer.
 func (c *CA) forwardChallenge(w http.ResponseWriter, r *http.Request) {
 	host, _, _ := net.SplitHostPort(r.Host)
 	answers := map[string]bool{}
@@ -151,16 +151,16 @@ func (c *CA) forwardChallenge(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// SetRenewalWindow changes what ARI says about the certificate with a hexadecimal serial number.
+// SetRenewalWindow sets the renewal window (ACME ARI) that the CA suggests for the certificate with the given hexadecimal serial number.
 func (c *CA) SetRenewalWindow(serial string, start, end time.Time) error {
 	number, _ := new(big.Int).SetString(serial, 16)
 	return c.store.SetARIResponse(number, fmt.Sprintf(`{"suggestedWindow": {"start": %q, "end": %q}}`, start.Format(time.RFC3339), end.Format(time.RFC3339)))
 }
 
-// Accounts counts the accounts that were made.
+// Accounts returns how many ACME accounts were created.
 func (c *CA) Accounts() int { return c.countLogLines("accounts in memory") }
 
-// Orders counts the orders that were made.
+// Orders returns how many certificate orders were placed.
 func (c *CA) Orders() int { return c.countLogLines("Added order") }
 
 // Replacements counts the orders that named the certificate which they replace.

@@ -40,7 +40,7 @@ func (c *CA) hostAddresses(name string) []netip.Addr {
 	return c.hosts[dns.Fqdn(name)]
 }
 
-// serveDNS starts the Resolver. It returns the address of a second name server for pebble, which resolves all hosts to forwardChallengeRequest.
+// serveDNS starts the name server at Resolver. It returns the address of a second one, which sends pebble to forwardChallenge for every host.
 func (c *CA) serveDNS(t testing.TB) string {
 	t.Helper()
 	c.Records = testkit.OpenDir(t)

@@ -31,7 +31,7 @@ type Document struct {
 	failure    *openapi3.Response
 }
 
-// Load reads a document.
+// Load reads an OpenAPI document, and makes its schemas reject everything that they do not declare.
 func Load(path string) (*Document, error) {
 	doc, err := openapi3.NewLoader().LoadFromFile(path)
 	if err != nil {
@@ -91,7 +91,7 @@ func (d *Document) Check(r *Recorder) (unseen []string, err error) {
 
 func (d *Document) checkExchange(op *openapi3.Operation, e httpExchange) error {
 	switch status := e.answer.StatusCode; {
-	case status >= http.StatusBadRequest: // the request may be wrong on purpose
+	case status >= http.StatusBadRequest: // check only the error response, because a test may send a wrong request on purpose
 		return checkResponse(d.failure, e)
 	case op == nil:
 		return errors.New("undeclared route")
@@ -187,7 +187,7 @@ func checkJSON(schema *openapi3.Schema, text []byte) error {
 	return schema.VisitJSON(value, openapi3.SetSchemaErrorMessageCustomizer(errorWithoutSchema))
 }
 
-// formatErrorWithoutSchema formats a validation error. The default format would print the whole schema.
+// errorWithoutSchema formats a validation error. The default format would print the whole schema.
 func errorWithoutSchema(err *openapi3.SchemaError) string {
 	text := "/" + strings.Join(err.JSONPointer(), "/") + ": " + err.Reason
 	if err.Origin != nil {

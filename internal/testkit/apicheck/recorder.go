@@ -16,7 +16,7 @@ type Recorder struct {
 	conns []*recordedConn
 }
 
-// Record returns a connection that is recorded.
+// Record wraps a connection so that the Recorder keeps all bytes that it sends and receives.
 func (r *Recorder) Record(conn net.Conn) net.Conn {
 	r.mu.Lock()
 	defer r.mu.Unlock()

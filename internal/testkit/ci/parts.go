@@ -12,15 +12,15 @@ import (
 type ciPart string
 
 const (
-	partReadme       ciPart = "readme"   // make demo and make test
-	partLint         ciPart = "lint"     // make lint
+	partReadme       ciPart = "readme"   // this part of CI runs make demo and make test
+	partLint         ciPart = "lint"     // this part of CI runs make lint
 	partCore         ciPart = "core"     // the long tests that every CI run includes
 	partChangedTests ciPart = "changed"  // some long tests from files that have changed
 	partReleases     ciPart = "releases" // the tests of compatibility, against every release
-	partExamples     ciPart = "examples" // the tests of the examples
-	partDist         ciPart = "dist"     // make dist-check
+	partExamples     ciPart = "examples"
+	partDist         ciPart = "dist" // this part of CI runs make dist-check
 
-	partContainer ciPart = "container" // runs the checks of the part readme under Docker
+	partContainer ciPart = "container" // this part of CI runs make demo and make test under Docker
 )
 
 const (
@@ -34,7 +34,7 @@ const (
 
 func shardPart(number int) ciPart { return ciPart(fmt.Sprintf("share-%d", number)) }
 
-// partsForRotation returns what CI runs for the number in .ci/rotation, which counts from 1.
+// partsForRotation returns the parts of CI to run for the number in .ci/rotation, which counts from 1.
 func partsForRotation(rotation int) []ciPart {
 	return []ciPart{partReadme, partLint, partCore, partChangedTests, shardPart((rotation-1)%shareCount + 1)}
 }
@@ -52,7 +52,7 @@ func partsWithLongTests() []ciPart {
 	return append(parts, partReleases)
 }
 
-// editKind says how a test has changed since .ci/rotation was last raised.
+// editKind says how a test has changed since the commit before the number in .ci/rotation was last raised.
 type editKind int
 
 const (

@@ -65,7 +65,7 @@ func (l Lead) applyToClocks(clocks ...int) error {
 	return nil
 }
 
-// The assembly code also uses these variables.
+// The assembly code that replaces the vDSO's clock_gettime reads these variables: the original function, and each clock's offset.
 var (
 	vdsoGettime uintptr
 	leads       [2]atomic.Pointer[atomic.Int64] // indexed by clock id; the Go runtime reads only these two clocks

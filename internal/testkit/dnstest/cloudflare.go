@@ -21,7 +21,7 @@ const (
 	minTTL       = 60
 )
 
-// CloudflareRecord is a record as the API has it.
+// CloudflareRecord is a DNS record in the form that Cloudflare's API uses.
 type CloudflareRecord struct {
 	ID      string `json:"id"`
 	Type    string `json:"type"`

@@ -20,7 +20,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
-// The zone of both providers, and Knot's keys. ReadOnlyKeyName has the same secret, and may only transfer the zone.
+// The DNS zone that both test providers serve, and Knot's TSIG keys. ReadOnlyKeyName has the same secret, but may only transfer the zone.
 const (
 	Zone            = "site.test"
 	KeyName         = "writer"
@@ -74,7 +74,7 @@ type KnotConfig struct {
 
 // Knot is a running name server that takes dynamic updates.
 type Knot struct {
-	Server string // HOST:PORT
+	Server string // the name server's address, as HOST:PORT
 
 	t   testing.TB
 	cfg KnotConfig

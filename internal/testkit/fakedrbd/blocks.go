@@ -26,14 +26,14 @@ func (d *device) size() int64 {
 }
 
 func (d *device) isMounted() bool {
-	syscall.ForkLock.RLock() // a forked child would keep the exclusive open until its exec
+	syscall.ForkLock.RLock() // block forks, because a forked child would keep the device open exclusively until its exec
 	defer syscall.ForkLock.RUnlock()
 	file, err := os.OpenFile(d.data.Name(), os.O_EXCL, 0)
 	file.Close()
 	return errors.Is(err, unix.EBUSY)
 }
 
-// sendXFSIoctls sends ioctl requests to the device's XFS, through a second, detached mount.
+// ioctlXFS sends ioctl requests to the device's XFS, through a second, detached mount.
 func (d *device) ioctlXFS(requests ...uint) error {
 	if !d.isMounted() {
 		return unix.EINVAL
@@ -81,7 +81,7 @@ func copyImage(source, target string) error {
 		return err
 	}
 	defer from.Close()
-	_ = unix.Fadvise(int(from.Fd()), 0, 0, unix.FADV_RANDOM) // pages that the kernel reads ahead would count as written data
+	_ = unix.Fadvise(int(from.Fd()), 0, 0, unix.FADV_RANDOM) // turn off read-ahead, because pages that the kernel reads ahead would count as written data
 	to, err := os.OpenFile(target, os.O_WRONLY, 0)
 	if err != nil {
 		return err

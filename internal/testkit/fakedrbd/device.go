@@ -25,9 +25,9 @@ const (
 type device struct {
 	machine    *Machine
 	minor      string
-	data, meta *os.File // the loop devices
+	data, meta *os.File // the loop devices that hold the data and DRBD's metadata
 	disk       diskState
-	secret     string // empty in the state StandAlone
+	secret     string // the shared secret of the connection; empty in DRBD's connection state StandAlone
 	peer       *device
 
 	primary, fenced, suspended bool
@@ -60,7 +60,7 @@ func (d *device) String() string {
 
 func (m *Machine) runCommand(args []string) error {
 	switch args[0] {
-	case "--force": // empty in DRBD's connection state StandAlone
+	case "--force": // only drbdmeta is called with --force as its first argument
 		if args[5] == "set-gi" {
 			return os.WriteFile(args[3], []byte(consistentMarker), 0)
 		}
@@ -138,7 +138,7 @@ func (d *device) runCommand(command string, args []string) error {
 	return nil
 }
 
-// connectDevices pairs two DRBD devices once one of them is primary.
+// pairDevices connects two fake DRBD devices once one of them is primary.
 func pairDevices(source, target *device) {
 	if target.primary {
 		source, target = target, source
@@ -182,7 +182,7 @@ func (d *device) disconnectPeer() {
 func (d *device) resumeIO() {
 	if d.suspended {
 		d.suspended = false
-		_ = d.ioctlXFS(ioctlThaw) // it may not be mounted
+		_ = d.ioctlXFS(ioctlThaw) // thawing fails harmlessly if the file system is not mounted
 	}
 }
 

@@ -1,8 +1,8 @@
 //go:build linux
 
-// Package fakedrbd stands in for DRBD on a kernel that has only loop devices and XFS. The test's process plays the kernels
-// of all machines. A device is its loop device, and a resynchronisation takes no time. Data are copied when a pair parts or
-// its primary steps down, and writes are held by freezing the XFS. It uses no network, so it does not notice a partition.
+// Package fakedrbd stands in for DRBD on a kernel that has only loop devices and XFS. The test's process plays the kernels of all machines. A device
+// is its loop device, and a resynchronisation takes no time. Data is copied when a pair disconnects or its primary is demoted, and writes are blocked
+// by freezing the XFS. It uses no network, so it does not notice a partition.
 package fakedrbd
 
 import (
@@ -21,10 +21,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
-// RootVariable tells the driver where a Machine's directory is.
+// RootVariable is the environment variable that tells package drbd where a fake Machine's directory is.
 const RootVariable = "ISONOMIA_TEST_DRBD_ROOT"
 
-// drbdToolScript stands in for drbdsetup and drbdmeta. It sends its arguments to the test process, which replies with an empty line or an error.
+// fakeToolScript stands in for drbdsetup and drbdmeta. It sends its arguments to the test process, which replies with an empty line or an error.
 const fakeToolScript = `#!/bin/sh
 root=${0%/usr/sbin/*}
 mkfifo "$root/run/$$" && exec 9<>"$root/run/$$" || exit
@@ -51,7 +51,7 @@ type Machine struct {
 	devices  map[string]*device // keyed by the device's minor number
 }
 
-// New skips the test if this machine cannot run the fake.
+// New returns a World without machines. It skips the test (or fails it, on CI) if this machine cannot run the fake DRBD.
 func New(t testing.TB) *World {
 	t.Helper()
 	if _, err := exec.LookPath("mkfs.xfs"); err != nil {
@@ -121,7 +121,7 @@ func (m *Machine) handleToolRequest(caller string, args []string) {
 	pipe := filepath.Join(m.root, "run", caller)
 	m.world.updateAndReconcile(func() {
 		if _, err := os.Stat(pipe); err != nil {
-			return // the request was sent before a power cut
+			return // the tool's reply pipe is gone, so the request was sent before a simulated power cut
 		}
 		if err := m.runCommand(args); err != nil {
 			refusal = err.Error()

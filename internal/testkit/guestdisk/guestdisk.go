@@ -16,7 +16,7 @@ import (
 //go:embed disk.sh
 var script string
 
-// Kind is the emulator that runs the virtual machine. It decides which kernel's modules the disk contains.
+// Kind is the emulator that runs the virtual machine. The guest's disk contains the kernel modules for that emulator.
 type Kind string
 
 const (

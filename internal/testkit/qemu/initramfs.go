@@ -14,13 +14,13 @@ import (
 	"testing"
 )
 
-// The modes of entries, as in stat(2).
+// The file modes of initramfs entries, as in stat(2).
 const (
 	modeExecutable = 0o100755
 	modeDirectory  = 0o040755
 )
 
-// Initramfs is a file system as the kernel takes it at its start (cpio, newc). Names have no leading slash.
+// Initramfs builds the initial file system that a Linux kernel unpacks at boot (cpio, newc format). Names have no leading slash.
 type Initramfs struct {
 	archive bytes.Buffer
 	names   []string

@@ -38,12 +38,12 @@ type Machine struct {
 	Flags          []string // additional flags for qemu
 }
 
-// Command returns the emulator, whose output is the console. It ends when the kernel panics.
+// Command returns the command that runs the machine in qemu. Its output is the console, and it ends when the kernel panics.
 func (m Machine) Command(ctx context.Context, t testing.TB) *exec.Cmd {
 	t.Helper()
 	board := emulatorsByArch[m.Arch]
 	testkit.NeedPrograms(t, board.emulator)
-	common := []string{ // with random addresses, qemu would translate the libraries anew for each process
+	common := []string{ // norandmaps turns off address randomisation, or qemu would translate the libraries anew for each process
 		"-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio", "-kernel", m.Kernel, "-initrd", m.Initrd,
 		"-append", fmt.Sprintf("console=%s quiet panic=-1 mitigations=off cryptomgr.notests norandmaps %s", board.console, m.Parameters),
 	}
@@ -53,7 +53,7 @@ func (m Machine) Command(ctx context.Context, t testing.TB) *exec.Cmd {
 //go:embed kernel.sh
 var kernelScript string
 
-// Kernel returns a directory with kernel, a static busybox, and the drivers of virtio in modules/.
+// Kernel returns a directory that contains a Linux kernel (the file kernel), a static busybox, and the virtio drivers in modules/.
 func Kernel(t testing.TB, arch Arch) string {
 	t.Helper()
 	testkit.NeedPrograms(t, emulatorsByArch[arch].emulator, "apt-get")
@@ -80,7 +80,7 @@ func Debian(t testing.TB, release Release, dir, hostname, address, gateway strin
 	}
 }
 
-// Hardware returns the Flags for memory, and for a network card at a TAP device.
+// Hardware returns the qemu flags for the machine's memory, and for a network card attached to a TAP device.
 func Hardware(megabytes int, tap, hardwareAddress string) []string {
 	return []string{"-m", strconv.Itoa(megabytes), "-device", "virtio-rng-pci",
 		"-netdev", "tap,id=lan,script=no,downscript=no,ifname=" + tap, "-device", "virtio-net-pci,netdev=lan,romfile=,mac=" + hardwareAddress}

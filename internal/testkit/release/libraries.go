@@ -18,7 +18,7 @@ var (
 		"-require=github.com/hashicorp/serf@v0.10.4",
 		"-require=github.com/hashicorp/memberlist@v0.6.0",
 		"-require=github.com/hashicorp/go-metrics@v0.6.1",
-		// Only the first release uses these.
+		// Only the first release uses these two libraries.
 		"-require=github.com/hashicorp/go-immutable-radix/v2@v2.1.0",
 		"-require=github.com/hashicorp/golang-lru/v2@v2.0.7",
 	}

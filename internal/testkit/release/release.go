@@ -21,7 +21,7 @@ import (
 // A Release is named by its commit.
 type Release string
 
-// The releases.
+// The releases of Isonomia, each identified by its commit.
 const (
 	First  Release = "1ccab31"
 	Second Release = "85000fe"

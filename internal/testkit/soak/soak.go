@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	depthEnv  = "ISONOMIA_SOAK" // empty, "quick", or anything else for the full soak
+	depthEnv  = "ISONOMIA_SOAK" // empty for a normal run, "quick" for the quick soak (stress run), or anything else for the full soak
 	roundsEnv = "ISONOMIA_SOAK_ROUNDS"
 	lengthEnv = "ISONOMIA_SOAK_FOR"
 
-	// lastRoundReserve is the time reserved for the longest round and the checks after it.
+	// lastRoundReserve is the time before the test's deadline that is reserved for the longest round and the checks after it.
 	lastRoundReserve = 7 * time.Minute
 )
 
@@ -30,10 +30,10 @@ func Pick[T any](usual, quick, full T) T {
 	return full
 }
 
-// On reports whether this is a soak, quick or full.
+// On reports whether the tests run as a soak (a long stress run), quick or full.
 func On() bool { return Pick(false, true, true) }
 
-// Only skips a test outside the soak. It is for tests that judge timing, or that are too long for a share of CI.
+// Only skips a test outside the soak (the long stress run). It is for tests that judge timing, or that are too long for CI.
 func Only(t testing.TB) {
 	t.Helper()
 	if !On() {

@@ -13,7 +13,7 @@ const (
 	maxMessageLength = 300 // in characters
 )
 
-// printSummary repeats the name of each failure, because a failed cluster has printed hundreds of lines before.
+// printSummary prints the totals, and repeats the name of each failed test, which hundreds of lines of cluster logs may have buried.
 func printSummary(out io.Writer, results []*testResult) {
 	count := map[testAction]int{}
 	skips := map[string]int{} // keyed by the reason for skipping

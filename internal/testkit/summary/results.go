@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// An action is a kind of event of go test -json.
+// A testAction is a kind of event that go test -json prints.
 type testAction string
 
 const (
@@ -30,7 +30,7 @@ type testEvent struct {
 	Elapsed float64
 }
 
-// A result tells how a test or a subtest ended. Without the name of a test, it is about a whole package.
+// A testResult says how a test or a subtest ended. If its field test is empty, it describes a whole package.
 type testResult struct {
 	pkg, test        string
 	outcome          testAction
@@ -86,7 +86,7 @@ func (r *testResult) parseOutputLine(line string) {
 		return
 	}
 	if used := processorTimePattern.FindStringSubmatch(match[2]); used != nil {
-		seconds, _ := strconv.ParseFloat(used[1], 64) // the pattern admits only digits and points
+		seconds, _ := strconv.ParseFloat(used[1], 64) // the error is ignored, because the pattern admits only digits and points
 		r.processorSeconds += seconds
 	}
 	if !clusterReportPattern.MatchString(match[2]) {

@@ -1,5 +1,5 @@
-// Package uml runs Debian on User-Mode Linux: a kernel that is a process of this machine. It needs no KVM, and computes at
-// full speed. It has one processor, only on amd64, and neither PSI nor the BPF that closes ports; package qemu has those.
+// Package uml runs Debian on User-Mode Linux: a kernel that is a process of this machine. It needs no KVM, and computes at full speed. It has one
+// processor, runs only on amd64, and lacks PSI and the BPF features that restrict access to ports; package qemu has both.
 package uml
 
 import (
@@ -44,7 +44,7 @@ func (m Machine) Prepare(t testing.TB) []string {
 	kernelDir := guestdisk.Make(t, guestdisk.UserMode, debianRelease, m.Dir, guestdisk.Network{Card: "vec0", Address: m.Address, Gateway: m.Gateway})
 	testkit.NeedPrograms(t, "taskset", "unshare")
 	return slices.Concat(
-		[]string{"taskset", "--cpu-list", strconv.Itoa(m.chooseCPU(t))}, // each system call switches between two processes, which is slow across processors
+		[]string{"taskset", "--cpu-list", strconv.Itoa(m.chooseCPU(t))}, // pin the guest to one CPU, because each system call switches between two processes, which is slow across CPUs
 		[]string{"unshare", "--mount", "--propagation", "slave", "sh", "-ec", mountMemoryScript, m.Dir + "/memory"},
 		[]string{kernelDir + "/kernel", fmt.Sprintf("mem=%dM", m.Megabytes), "ubd0=" + m.Dir + "/disk", "root=/dev/ubda", "rw", "quiet",
 			"con=null", "con0=null,fd:1", "systemd.hostname=" + m.Hostname,
@@ -81,7 +81,7 @@ func Find(dir string) (found Processes, _ error) {
 	lists, _ := filepath.Glob("/proc/[0-9]*/task/*/children")
 	for _, list := range lists {
 		parent := strings.Split(list, "/")[2]
-		arguments, _ := os.ReadFile("/proc/" + parent + "/cmdline") // a process may end meanwhile
+		arguments, _ := os.ReadFile("/proc/" + parent + "/cmdline") // the error is ignored, because the process may have ended meanwhile
 		if program, _ := os.Readlink("/proc/" + parent + "/exe"); filepath.Base(program) != "kernel" || !strings.Contains(string(arguments), dir) {
 			continue
 		}

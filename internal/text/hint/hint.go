@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// systemCommandPattern matches the commands that take --system, longer names first. A test in cli compares it with the real ones.
+// systemCommandPattern matches the commands that take --system, longer names first. A test in package cli compares it with the real commands.
 var systemCommandPattern = regexp.MustCompile(`\bisonomia (abort|backup (fetch|run|status)|config show|cp|deploy|dev|document|down|drill|exec|gc|graph|history|ids export|images|import dysnomia|infrastructure|ingress( (adopt|log|maintenance))?|logs|module (run|shell)|plan|` +
 	`port-forward|promote|ps|pull|restart|restore|rollback|run|scale|secret (history|import|list|remove|set|show)|snapshots( (diff|export|import|resolve|salvage))?|snapshot|` +
 	`start|status|stop|top|undeploy|up)\b`)

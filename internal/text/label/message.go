@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// wordSeparators end a word. A path, a quoted name and NAME@3 are single words, so they never equal a name of the model.
+// wordSeparators end a word. A path, a quoted name and NAME@3 stay single words, so they are never mistaken for a service's name.
 const wordSeparators = " \n,;:()"
 
-// In returns a message with labels in place of the model's names. It looks up whole words, and leaves suggested commands alone.
+// In returns a message with Compose names (labels) in place of generated ones. It looks up whole words, and leaves suggested commands alone.
 func (s Set) In(message string) string {
 	if !s.Compose {
 		return message

@@ -9,7 +9,7 @@ func IsPlain(text string) bool {
 	return text != "" && strings.Trim(text, plain) == ""
 }
 
-// Quote makes text one argument.
+// Quote quotes text, if necessary, so that a POSIX shell reads it as one argument.
 func Quote(text string) string {
 	if IsPlain(text) {
 		return text

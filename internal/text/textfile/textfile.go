@@ -40,9 +40,9 @@ var (
 	utf32BE = wideEncoding{"UTF-32", "\x00\x00\xfe\xff", utf32.UTF32(utf32.BigEndian, utf32.IgnoreBOM)}
 )
 
-// detectWideEncoding recognizes an encoding by its mark, and UTF-16 also by two ASCII characters at the start.
+// detectWideEncoding recognizes UTF-16 and UTF-32 by their byte order mark, and UTF-16 also by two ASCII characters at the start.
 func detectWideEncoding(raw []byte) (wideEncoding, bool) {
-	for _, w := range []wideEncoding{utf32LE, utf32BE, utf16LE, utf16BE} { // the byte order mark of UTF-32LE begins with that of UTF-16LE
+	for _, w := range []wideEncoding{utf32LE, utf32BE, utf16LE, utf16BE} { // try UTF-32LE first, because its byte order mark begins with that of UTF-16LE
 		if bytes.HasPrefix(raw, []byte(w.mark)) {
 			return w, true
 		}
@@ -61,7 +61,7 @@ func detectWideEncoding(raw []byte) (wideEncoding, bool) {
 func (w wideEncoding) decode(raw []byte) ([]byte, error) {
 	text, err := w.NewDecoder().Bytes(raw)
 	if err == nil && bytes.IndexByte(text, 0) < 0 {
-		// The decoder replaces what is invalid without an error; encoding again shows that.
+		// The decoder silently replaces invalid input, so encode the text again to detect that.
 		if again, err := w.NewEncoder().Bytes(text); err == nil && bytes.Equal(again, raw) {
 			return text, nil
 		}

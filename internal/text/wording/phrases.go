@@ -2,14 +2,14 @@ package wording
 
 // phraseRewordings pairs each stored phrase with the text shown for it. In the phrase, %s matches one word; in the text, $1 is the first such word.
 var phraseRewordings = []struct{ stored, shown string }{
-	// Why an update interrupts a service.
+	// Stored phrases, with their plain wording, for why an update interrupts a service.
 	{"it has a state", "only one instance may use its data"},
 	{"its type works like that", "its type cannot run two instances at once"},
 	{"only one may run", "only one instance may run at a time"},
 	{"its update block says so", "its update block requires the old instance to stop first"},
 	{"the one that runs has its port to itself", "the running instance cannot share its port"},
 
-	// What an instance waits for.
+	// Stored phrases, with their plain wording, for what an instance waits for.
 	{"the new %s has to prove itself first", "stops once the new $1 has stayed healthy"},
 	{"%s on %s has to prove itself first", "waiting for $1 on $2 to stay healthy"},
 	{"%s on %s has to prove itself", "waiting for $1 on $2 to stay healthy"},
@@ -30,7 +30,7 @@ var phraseRewordings = []struct{ stored, shown string }{
 	{"waits: %s other states are moving to %s", "waiting while the data of $1 other services moves to $2"},
 	{"waits: %s other states are moving", "waiting while the data of $1 other services moves"},
 
-	// What happens to a service's data.
+	// Stored phrases, with their plain wording, for what happens to a service's data.
 	{"its state moves with it", "its data moves with it"},
 	{"its state goes to another node", "the service's data moves to another node"},
 	{"its state moves to another node", "the service's data moves to another node"},
@@ -46,7 +46,7 @@ var phraseRewordings = []struct{ stored, shown string }{
 	{"the state of %s (system %s) is there", "the data of $1 (system $2) is on that node"},
 	{"the state of %s is not on %s any more", "the data of $1 is not on $2 any more"},
 
-	// Why a snapshot exists.
+	// Stored phrases, with their plain wording, for why a snapshot exists.
 	{"generation %s again", "restored from snapshot $1"},
 	{"generation %s restored", "restored from snapshot $1"},
 	{"ahead of generation %s", "before deploying generation $1"},
@@ -60,11 +60,11 @@ var phraseRewordings = []struct{ stored, shown string }{
 	{"its data were gone; this is the snapshot that it returns to", "restored because the service's data was missing"},
 	{"its data were damaged and set aside; this is the snapshot that it returns to", "restored because the service's data was damaged; the damaged data was set aside"},
 
-	// What a backup holds.
+	// Stored phrases, with their plain wording, for what a backup contains.
 	{"backup %s has 1 state and %s %s", "backup $1 has 1 snapshot and $2 $3"},
 	{"backup %s has %s states and %s %s", "backup $1 has $2 snapshots and $3 $4"},
 
-	// Failures.
+	// Stored phrases, with their plain wording, for failures.
 	{"run isonomia-work: exit status 1: migration %s", "migration $1"},
 	{"it did not last", "the new instance exited soon after it started"},
 	{"saving its state", "saving its data"},
@@ -88,7 +88,7 @@ var phraseRewordings = []struct{ stored, shown string }{
 	{"without it %s of %s voters are there, and nothing could be decided", "without this node, $1 of $2 voters would be up, so the cluster would have no quorum"},
 	{"its old copy of %s (system %s) is not saved yet", "the node's old data of $1 (system $2) is not saved as a snapshot yet"},
 
-	// Why a primary has failed, why a request was refused, and why a snapshot or an instance is as it is.
+	// Stored phrases, with their plain wording, for failed primaries, refused requests, and the status of snapshots and instances.
 	{"its server does not run", "the primary's PostgreSQL server is not running"},
 	{"its recovery does not advance", "the recovery of the primary's PostgreSQL server makes no progress"},
 	{"its server refuses sessions", "the primary's PostgreSQL server refuses sessions"},
@@ -150,7 +150,7 @@ var phraseRewordings = []struct{ stored, shown string }{
 	{"those data are not lost any more", "the service's data is no longer lost"},
 	{"the mirror does not mount, and gets a new disk", "the mirrored disk cannot be mounted, so it is replaced by a new one"},
 
-	// Descriptions of cluster problems, as stored in alerts.
+	// Stored phrases, with their plain wording, for the cluster problems in alerts.
 	{"no instance of %s is known to serve", "$1 appears to be down"},
 	{"%s is without its agent for a while", "the agent of $1 is temporarily stopped"},
 	{"nobody has confirmed to have the recovery key", "nobody has confirmed saving the recovery key"},

@@ -1,5 +1,5 @@
-// Package wording rewords the reasons that the log stores, when they are shown. They cannot be reworded at their source:
-// all releases must compute the same State, and the history keeps what earlier ones wrote.
+// Package wording rewords the reasons that are stored in the Raft log, when they are shown to a user. They cannot be reworded at their source: all
+// releases must compute the same cluster State, and the history keeps what earlier releases wrote.
 package wording
 
 import (
@@ -10,7 +10,7 @@ import (
 	"sync"
 )
 
-// Only whole clauses are replaced, so that the same words stay unchanged inside a user's or a program's own sentence.
+// These patterns match only whole clauses, so that the same words stay unchanged inside a user's or a program's own sentence.
 const (
 	clauseStartPattern = `(^|[:;] |\()`
 	clauseEndPattern   = `($|[:;,.] |\.$| \(|\))`
@@ -33,7 +33,7 @@ var rewordingRules = sync.OnceValue(func() (all []rewordingRule) {
 func newRewordingRule(stored, shown string) rewordingRule {
 	literals := strings.Split(stored, "%s")
 	group := func(n int) string { return "${" + strconv.Itoa(n) + "}" }
-	for n := 1; n < len(literals); n++ { // the first group is clauseStartPattern
+	for n := 1; n < len(literals); n++ { // shift the group numbers by one, because the first group is clauseStartPattern
 		shown = strings.ReplaceAll(shown, "$"+strconv.Itoa(n), group(n+1))
 	}
 	return rewordingRule{
@@ -45,7 +45,7 @@ func newRewordingRule(stored, shown string) rewordingRule {
 	}
 }
 
-// Plain returns text with its stored phrases in plain words.
+// Plain returns text with each phrase that the cluster stores in its Raft log replaced by plainer words.
 func Plain(text string) string {
 	if text == "" {
 		return ""

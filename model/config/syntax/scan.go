@@ -34,7 +34,7 @@ func safePrefixToParse(text []byte, name string, start hcl.Pos, lex lexer, outer
 				continue
 			}
 		}
-		// Append "*/", because without one the lexer would search the rest of the text at each "/*".
+		// Append "*/", or the lexer would search the rest of the text for the end of each unclosed "/*" comment.
 		tokens, _ := lex(append(text[:n:n], "\n*/"...), name, start)
 		end := slices.IndexFunc(tokens, func(t hclsyntax.Token) bool { return t.Range.Start.Byte-start.Byte >= sure })
 		tokens = tokens[:max(end, 0)]
@@ -69,7 +69,7 @@ func endsLine(t hclsyntax.Token) bool {
 type bracketContext int
 
 const (
-	inBrackets bracketContext = iota // inside these brackets, line ends are ignored
+	inBrackets bracketContext = iota // a place where HCL ignores line ends, such as inside ( ) or [ ]
 	inObject
 	inBody
 	inOneLineBody
@@ -91,9 +91,9 @@ var closingTokenFor = map[hclsyntax.TokenType]hclsyntax.TokenType{
 type parseState int
 
 const (
-	expectItem    parseState = iota // an item or the closing bracket must follow
-	expectOperand                   // an operand must follow
-	afterOperand                    // any token may follow
+	expectItem parseState = iota // the next token must begin an item, or be the closing bracket
+	expectOperand
+	afterOperand // an operand is complete, so any token may follow
 )
 
 // findMisplacedToken returns the index of the first closing bracket or separator that is a syntax error, or else len(tokens). It also returns the
@@ -168,11 +168,11 @@ func (at parseState) stateAfterToken(t hclsyntax.Token, last hclsyntax.TokenType
 		return afterOperand
 	case hclsyntax.TokenOQuote, hclsyntax.TokenOHeredoc:
 		return expectItem
-	case hclsyntax.TokenStar: // a splat operator, not a multiplication
+	case hclsyntax.TokenStar: // after "." or "[", the star is a splat operator, not a multiplication
 		if last == hclsyntax.TokenDot || last == hclsyntax.TokenOBrack {
 			return afterOperand
 		}
-	case hclsyntax.TokenOParen: // a call may have no arguments
+	case hclsyntax.TokenOParen: // a function call may have no arguments, so ")" may follow at once
 		if last == hclsyntax.TokenIdent && at == afterOperand {
 			return expectItem
 		}

@@ -15,7 +15,7 @@ func Elements(v cty.Value) iter.Seq2[cty.Value, cty.Value] {
 	if len(marks) == 0 {
 		return bare.Elements()
 	}
-	spellings := map[string]cty.ValueMarks{} // keyed by the number's text without its sign
+	spellings := map[string]cty.ValueMarks{} // the original spellings, keyed by the number's text without its sign
 	for m := range marks {
 		text, _ := m.(as)
 		if number, err := cty.ParseNumberVal(string(text)); err == nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// warmCopyTrustPeriod is how long the snapshot store is assumed to still have all chunks of a warm copy. It is far shorter than the store's grace
-// period.
+// warmCopyTrustPeriod is how long the snapshot store is assumed to keep all chunks of an advance (warm) copy of live data. It is far shorter than the
+// store's grace period.
 const warmCopyTrustPeriod = time.Minute
 
 // Finish writes captured data to the snapshot store. It must be called exactly once.

@@ -175,7 +175,7 @@ func (d *Store) storeChainExtension(ctx context.Context, st snapshotStream) (Dum
 		return Dumped{}, err
 	}
 	if slices.Contains(of.Holders, d.cfg.Node) {
-		if whole, _ := d.Has(ctx, of); whole { // the fetch below reports the error of Has
+		if whole, _ := d.Has(ctx, of); whole { // an error of Has is ignored here, because the fetch below reports it
 			return d.storeStreamedSnapshot(ctx, st)
 		}
 	}

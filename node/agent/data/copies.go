@@ -25,7 +25,7 @@ func (r snapshotCopyRefusal) stillApplies(free int64) bool {
 
 // FetchCopy is like Fetch, for a node that is to store an additional copy of the snapshot. It stays within the disk's budget.
 func (d *Store) FetchCopy(ctx context.Context, s *state.State, snap state.Snapshot, dataDir string) error {
-	if whole, _ := d.Has(ctx, snap); whole || s.IsAwaited(snap) { // Fetch reports the error of Has
+	if whole, _ := d.Has(ctx, snap); whole || s.IsAwaited(snap) { // an error of Has is ignored here, because Fetch reports it
 		return d.Fetch(ctx, s, snap)
 	}
 	space, err := disk.SpaceAt(dataDir)

@@ -20,7 +20,7 @@ import (
 
 const (
 	inPlaceRestoreMarkerFile = "in-place"
-	warmCopyDirName          = ".state.warm" // the directory in which the snapshot store keeps the warm copy of STAGE/state
+	warmCopyDirName          = ".state.warm" // the directory in which the snapshot store unpacks a snapshot in advance, for STAGE/state
 )
 
 // InPlace reports whether an unfinished in-place restore has taken the service's files. In that case there is no previous data to return to.
@@ -109,7 +109,7 @@ func (d *Store) beginInPlaceRestoreIfNeeded(ctx context.Context, t Target, snap 
 			return err
 		}
 	}
-	present, err := t.Module.Dump(ctx, t.Instance, "", true) // fails while the files are in use
+	present, err := t.Module.Dump(ctx, t.Instance, "", true) // this dump fails while the service's files are in use
 	if err != nil {
 		return err
 	}
@@ -144,7 +144,7 @@ func (s Stage) endInPlaceRestore() error {
 func (d *Store) endInPlaceRestore(ctx context.Context, t Target, snap state.Snapshot, l Loaded, err error) (Loaded, error) {
 	warm := filepath.Join(string(t.Stage), warmCopyDirName)
 	defer t.resumeInPlaceFiles()
-	if disk.IsFull(err) || errors.Is(err, os.ErrPermission) { // new files were written before old ones were deleted, or a file is protected
+	if disk.IsFull(err) || errors.Is(err, os.ErrPermission) { // retry in an empty directory: new files were written before old ones were deleted, or a file is protected
 		if err = d.checkChunkHashes(ctx, snap); err == nil {
 			err = statedir.Remove(warm)
 		}

@@ -74,7 +74,7 @@ func (t Target) scanCacheDir() string {
 		return ""
 	}
 	dir := filepath.Join(string(t.Stage), scansDir)
-	_ = os.MkdirAll(dir, 0o700) // without this directory, every file is read
+	_ = os.MkdirAll(dir, 0o700) // if this directory cannot be made, the snapshot reads every file
 	return dir
 }
 

@@ -21,7 +21,7 @@ import (
 
 // Remotes gives access to the backup remotes that store snapshots in place of this node's store.
 type Remotes interface {
-	// RemoteFor returns the remote for the snapshots of the data with this custody key, or "" if there is none.
+	// RemoteFor returns the backup remote for the snapshots of the data with this State.Custody key, or "" if there is none.
 	RemoteFor(component string) string
 	// Holding returns the remote that currently stores a snapshot, or "" if none does.
 	Holding(state.Snapshot) string
@@ -41,9 +41,9 @@ func (d *Store) isOnRemote(snap state.Snapshot) bool {
 // warmCopy is the latest copy of a service's data that was made while the data was changing.
 type warmCopy struct {
 	snapshot state.Snapshot
-	outline  *snapshotstore.Outline // nil unless the copy was streamed to a remote
+	outline  *snapshotstore.Outline // the copy's metadata without its chunks; nil unless the copy was streamed to a backup remote
 	key      *[32]byte
-	survey   *statedir.Survey // nil if the module computed the facts itself
+	survey   *statedir.Survey // information about the scanned files; nil if the module computed the data's fingerprint (facts) itself
 }
 
 func (d *Store) warmCopyOf(component string) (warmCopy, bool) {
@@ -87,7 +87,7 @@ func (d *Store) storeLocallyOrOnRemote(ctx context.Context, s *state.State, t Ta
 	})
 }
 
-// remoteFor returns the backup remote that can store the snapshots of the data with this custody key, or "".
+// remoteFor returns the backup remote that can store the snapshots of the data with this State.Custody key, or "".
 func (d *Store) remoteFor(component string) string {
 	if d.remotes == nil || d.cfg.Keys == nil {
 		return ""
@@ -104,7 +104,7 @@ func (d *Store) tryStoragePlaces(ctx context.Context, places []budget.Place, put
 			there = err
 		case disk.IsFull(err) && at == budget.Store:
 			here = err
-			d.makeRoomOnDisk(ctx, budget.Small) // frees what the failed attempt left in the store
+			d.makeRoomOnDisk(ctx, budget.Small) // frees what the failed attempt left in the snapshot store
 		default:
 			return out, err
 		}
@@ -257,7 +257,7 @@ func (d *Store) readSnapshot(ctx context.Context, snap state.Snapshot, use func(
 		return use(d.cfg.Objects, root)
 	}
 	defer d.cfg.Objects.Hold().Release()
-	_, _ = d.cfg.Objects.HasTree(ctx, root) // fetching protects the tree from deletion while it is read; use reports any error
+	_, _ = d.cfg.Objects.HasTree(ctx, root) // HasTree protects the tree from deletion while it is read; the callback use reports any error
 	if !d.isOnRemote(snap) {
 		return use(d.cfg.Objects, root)
 	}
@@ -283,5 +283,5 @@ func (d *Store) checkChunkHashes(ctx context.Context, snap state.Snapshot) error
 	})
 }
 
-// Hold protects everything that is fetched from now on against deletion from the store, until release is called.
+// Hold protects everything that is fetched from now on against deletion from the snapshot store, until release is called.
 func (d *Store) Hold() (release func()) { return d.cfg.Objects.Hold().Release }

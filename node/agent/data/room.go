@@ -114,7 +114,7 @@ func (d *Store) DumpUnhurried(ctx context.Context, s *state.State, t Target) (ou
 		return err
 	})
 	if disk.IsFull(err) {
-		d.makeRoomOnDisk(ctx, budget.Small) // frees what the failed attempt left in the store
+		d.makeRoomOnDisk(ctx, budget.Small) // frees what the failed attempt left in the snapshot store
 	}
 	return out, err
 }
@@ -139,6 +139,6 @@ func (d *Store) makeRoomOnDisk(ctx context.Context, bytes int64) {
 
 // hasFiles reports whether a dump directory has entries. It stays empty if the module offers its own data directory as the dump.
 func hasFiles(dir string) bool {
-	entries, _ := os.ReadDir(dir) // the dump reports this error
+	entries, _ := os.ReadDir(dir) // an unreadable directory is reported by the dump itself
 	return len(entries) > 0
 }

@@ -14,14 +14,14 @@ import (
 type dumpSource struct {
 	activate.Payload
 	stageDir string            // the directory in the stage that the module dumped into, or ""
-	describe statedir.Describe // nil if Payload already has the facts
+	describe statedir.Describe // computes the data's fingerprint (facts); nil if Payload already has it
 	survey   *statedir.Survey  // information about the scanned files, from which describe computes the facts
 }
 
 // dumpFromModule makes a module dump the target's data. The caller must release the result.
 func (d *Store) dumpFromModule(ctx context.Context, s *state.State, t Target, users Users) (from dumpSource, err error) {
 	if module, ok := t.Module.(statedir.Locator); ok && users != Ended {
-		if _, err := t.dumpStage().path("dump"); err != nil { // create the stage, because free space is measured there
+		if _, err := t.dumpStage().path("dump"); err != nil { // create the working directory (stage), because free space is measured there
 			return dumpSource{}, err
 		}
 		if from.Payload, from.describe, err = module.Locate(ctx, t.Instance, false); err != nil {

@@ -18,7 +18,7 @@ import (
 
 type streamKind int
 
-// The kinds of streams. All except streamOfRunningServer may use the disk space that is reserved for services.
+// What a streamed snapshot reads from. All kinds except streamOfRunningServer may use the disk space that is reserved for services.
 const (
 	streamOfRunningServer streamKind = iota
 	streamOfStoppedServer            // a move or a restore waits for this stream
@@ -55,7 +55,7 @@ func (d *Store) storeStreamedSnapshot(ctx context.Context, st snapshotStream) (D
 
 type streamAttempt struct {
 	snapshotStream
-	remote     string // "" if the stream must stay in the local store
+	remote     string // the backup remote to overflow to; "" if the stream must stay in the local snapshot store
 	remoteBase string // the ID of a snapshot that the remote is assumed to have, or ""
 	isSpilling bool
 	sent       int64
@@ -72,7 +72,7 @@ func (p *streamAttempt) shouldSpillToRemote(dir string, stored int64, staged fun
 	case p.remote != "" && p.kind == streamOfStoppedServer:
 		p.isSpilling = space.Disk().MustSpill(stored)
 	case p.remote != "":
-		p.isSpilling = space.Disk().Spills(stored, 0) && space.Disk().Spills(stored, staged()) // the first, cheap check often avoids walking the stages
+		p.isSpilling = space.Disk().Spills(stored, 0) && space.Disk().Spills(stored, staged()) // the first, cheap check often avoids measuring the services' working directories
 	case p.kind == streamOfRunningServer && space.Disk().Overdrawn(stored):
 		err = overBudgetError(stored, space.Free+stored)
 	}

@@ -97,7 +97,7 @@ func (d *Store) testRestore(ctx context.Context, s *state.State, t Target, snap 
 			return activate.Untried(err)
 		}
 		return server.TestLoad(ctx, t.Instance, p, dir)
-	case types.Of(t.Instance.Type).HasLogin(): // Load would write to the production server
+	case types.Of(t.Instance.Type).HasLogin(): // without a temporary server, loading the snapshot would write to the production server
 		return activate.Untried(fmt.Errorf("type %s cannot start a temporary server for a test restore", t.Instance.Type))
 	}
 	if err := t.Module.Load(ctx, t.Instance, p); err != nil {

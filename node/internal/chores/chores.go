@@ -32,7 +32,7 @@ type Set struct {
 
 	mu      sync.Mutex // guards the fields below
 	running []*backgroundTask
-	killed  []*backgroundTask // the newest first
+	killed  []*backgroundTask // tasks that were killed for lack of memory, the newest first
 }
 
 type backgroundTask struct {
@@ -119,7 +119,7 @@ type Usage struct {
 	health.Consumer
 	ID      string
 	CPUTime time.Duration
-	IO      int64 // bytes
+	IO      int64 // bytes of disk I/O
 }
 
 // Measure returns the running background tasks, and those that were killed within health.PressureSpan.

@@ -32,7 +32,7 @@ type Keyring struct {
 	keys  func(state.Cluster) ([][]byte, error)
 }
 
-// New returns a Keyring. keys is trust.Upkeep.ManagersKeys.
+// New returns a Keyring. keys looks up the managers' keys, as trust.Upkeep.ManagersKeys does.
 func New(current func() *state.State, keys func(state.Cluster) ([][]byte, error)) Keyring {
 	return Keyring{current, keys}
 }
@@ -46,7 +46,7 @@ func (r Keyring) Seal(plain []byte, purpose string) ([]byte, error) {
 	return Encrypt(keys[0], plain, purpose)
 }
 
-// Open is Keys.Open. It fails on a node without the managers' keys, and works while they are being replaced.
+// Open decrypts box with this cluster's keys. It fails on a node without the managers' keys, and works while they are being replaced.
 func (r Keyring) Open(box []byte, purpose string) ([]byte, error) {
 	keys, err := r.keys(r.state().Cluster)
 	if plain := Keys(keys).Open(box, purpose); plain != nil {

@@ -52,7 +52,7 @@ func TryDisk(ctx context.Context, dir string, m *doctor.Machine) *doctor.Disk {
 	}
 }
 
-// probeImageSupport has no timeout: unmounting flushes the disk, and a busy disk is not a broken one.
+// probeImageSupport tests overlay mounts and containers. It has no timeout: unmounting flushes the disk, and a busy disk is not a broken one.
 func probeImageSupport(ctx context.Context, scratch string, m *doctor.Machine) {
 	if err, tried := m.Features[doctor.CodeMounts]; !tried || err != nil {
 		return
@@ -64,7 +64,7 @@ func probeImageSupport(ctx context.Context, scratch string, m *doctor.Machine) {
 	}
 }
 
-// probeDisk also returns its temporary directory, if it could make one.
+// probeDisk measures and tests the file system of dir. It also returns its temporary directory, if it could make one.
 func probeDisk(dir string) (d doctor.Disk, scratch string) {
 	d.Path = nearestExistingAncestor(dir)
 	d.InMemory = disk.InMemory(d.Path)
@@ -126,7 +126,7 @@ func probeOverlayMount(scratch string) error {
 	}
 	ns, err := root.Make(nil, confine.User{})
 	if errno, ok := errors.AsType[unix.Errno](err); ok {
-		return errno // the rest of the message only names temporary files
+		return errno // return only the errno, because the rest of the message just names temporary files
 	} else if err != nil {
 		return err
 	}

@@ -54,11 +54,11 @@ func TryKernel(agent int) *doctor.Machine {
 
 	var files unix.Rlimit
 	if unix.Prlimit(agent, unix.RLIMIT_NOFILE, nil, &files) != nil {
-		_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &files) // cannot fail
+		_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &files) // Getrlimit cannot fail for this process
 	}
 	m.OpenFiles = files.Max // the hard limit counts, because a Go program raises its soft limit at start
 	var name unix.Utsname
-	_ = unix.Uname(&name) // cannot fail
+	_ = unix.Uname(&name) // Uname cannot fail with a valid pointer
 	m.Kernel = unix.ByteSliceToString(name.Release[:])
 	var clock unix.Timex
 	_, m.ClockErr = unix.Adjtimex(&clock)

@@ -20,7 +20,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 )
 
-// FindAgent finds the process that listens on socket. An agent that is still joining has only its lock.
+// FindAgent finds the agent process that listens on socket, or else holds the lock file, as an agent that is still joining does.
 func FindAgent(socket, lock string) (p doctor.Process) {
 	if c, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: socket}); err == nil {
 		defer c.Close()
@@ -54,7 +54,7 @@ func lockHolderPID(lock string) int {
 	return 0
 }
 
-// AskKeeper returns the status of the keeper in dir. It never starts a keeper.
+// AskKeeper returns the status of the keeper (process supervisor) of the data directory dir. It never starts a keeper.
 func AskKeeper(ctx context.Context, dir string) doctor.Keeper {
 	ctx, cancel := context.WithTimeout(ctx, doctor.Timeout)
 	defer cancel()

@@ -21,8 +21,8 @@ type Dir struct {
 	Shared bool // other programs may be writing there
 }
 
-// Work finds out when a program last changed a data file, or read further in one. Without samples it sees only the changes
-// in directories that are not shared.
+// Work finds out when a program last changed a data file, or read further in one. Unless Sample is called, it sees only the changes in directories
+// that are not shared.
 type Work struct {
 	mu      sync.Mutex // guards the fields below
 	written int64      // bytes written to any file on a disk
@@ -30,7 +30,7 @@ type Work struct {
 	offsets map[inode]furthestFileOffset
 }
 
-// inode is a file's number. The device is left out, which a mount may show differently.
+// inode is a file's inode number. The device number is left out, because it may differ between mounts.
 type inode uint64
 
 type furthestFileOffset struct {

@@ -19,7 +19,7 @@ import (
 
 const (
 	connectTimeout    = 2 * time.Minute // about as long as the container's kernel retransmits its SYN
-	proxyAcceptedLine = "+\n"           // the line that the proxy sends once an instance has accepted
+	proxyAcceptedLine = "+\n"           // the line that the node's proxy sends once an instance of the destination service has accepted the connection
 )
 
 // upstreamKeepAlive replaces the program's own TCP keep-alives, which reach only the gateway.
@@ -47,8 +47,8 @@ func (g *Gateway) dialDestination(datagrams bool, asked netip.AddrPort) (c net.C
 		c, err = dialProxy(ctx, way, g.set.hasAcceptedBefore(asked))
 	default:
 		c, err = systemTaggedDialer(way).DialContext(ctx, "tcp4", way.To.String())
-		// Clear the low bits of the socket priority, which network devices act on. For a local destination the full tag stays, because a
-		// listener with a full queue also filters later packets.
+		// Clear the low bits of the socket priority (which identifies the container's system), because network devices act on them. For a local
+		// destination the priority stays, because a listener with a full queue also filters later packets.
 		if err == nil && !g.isMachineAddress(way.To.Addr()) {
 			_ = withFD(c.(syscall.Conn), func(fd int) error {
 				return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PRIORITY, way.LastingPriority())
@@ -69,8 +69,8 @@ func (g *Gateway) isMachineAddress(address netip.Addr) bool {
 	return local
 }
 
-// routeConnection decides where a container's connection goes, and whether it is allowed. The gateway's address means the machine. Loopback and link-local
-// addresses (cloud metadata) are blocked here, because firewall rules for forwarded packets do not see the keeper's connections.
+// routeConnection decides where a container's connection goes, and whether it is allowed. The gateway's address means the machine. Loopback and
+// link-local addresses (cloud metadata) are blocked here, because the firewall's forwarding rules do not see this process's connections.
 func (g *Gateway) routeConnection(asked netip.AddrPort) (sockhook.Way, bool) {
 	switch to := asked.Addr(); {
 	case !g.mayOpenConnections():
@@ -101,7 +101,7 @@ func machineAddress(host string) netip.Addr {
 	return netip.Addr{}
 }
 
-// systemTaggedDialer returns a dialer whose socket priority identifies the container's system, so that closed ports can admit it.
+// systemTaggedDialer returns a dialer whose socket priority identifies the container's system, for ports that admit only certain systems.
 func systemTaggedDialer(way sockhook.Way) *net.Dialer {
 	return &net.Dialer{KeepAliveConfig: upstreamKeepAlive, Control: setSocketOptions(optBindAddressNoPort, socketOption{unix.SOL_SOCKET, unix.SO_PRIORITY, way.Priority})}
 }

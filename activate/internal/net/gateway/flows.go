@@ -20,8 +20,8 @@ const (
 
 	// Idle timeouts of a UDP flow.
 	flowIdleTimeout        = 2 * time.Minute
-	unansweredFlowTimeout  = 30 * time.Second // for a flow that has never had a reply
-	answeredDNSFlowTimeout = time.Second      // for a DNS flow with no open query, because resolvers use each port only once
+	unansweredFlowTimeout  = 30 * time.Second // the idle timeout of a UDP flow that has never had a reply
+	answeredDNSFlowTimeout = time.Second      // the idle timeout of a DNS flow with no open query; it is short because resolvers use each port only once
 )
 
 // datagramBufferPool provides buffers only when a datagram is ready, so that idle flows hold none.
@@ -129,7 +129,7 @@ func (f *udpFlow) forwardDatagram(to net.Conn, count *atomic.Int64, data []byte)
 	default:
 		f.idle.Reset(flowIdleTimeout)
 	}
-	if _, err := to.Write(data); err != nil { // end this flow, because a new one may find another route
+	if _, err := to.Write(data); err != nil { // after a failed write, end this UDP flow, because a new flow may find another route
 		f.idle.Reset(0)
 	}
 }

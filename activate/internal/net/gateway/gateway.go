@@ -31,11 +31,11 @@ const (
 
 // Owner describes the container that a gateway serves.
 type Owner struct {
-	Start    string `json:"start"`    // the keeper's id for this run of the container
-	Instance string `json:"instance"` // the instance's key
+	Start    string `json:"start"`    // the id of this run of the container
+	Instance string `json:"instance"` // the key of the instance that the container runs
 	System   string `json:"system"`
-	Name     string `json:"name"` // the full name of its service
-	Host     string `json:"host"` // the host address of its node
+	Name     string `json:"name"` // the full name of the container's service
+	Host     string `json:"host"` // the host address of the container's node
 	// HostGateway means that the container declares an extra host with the address state.HostGateway.
 	HostGateway bool `json:"-"`
 }
@@ -179,7 +179,7 @@ func (g *Gateway) close() {
 
 // Inside calls f in the container's network namespace.
 func (g *Gateway) Inside(f func()) {
-	_ = inNamespace(g.inner, func() error { f(); return nil }) // an error means that the container has ended, and then it has no sockets
+	_ = inNamespace(g.inner, func() error { f(); return nil }) // an error means that the container has ended, and so has no sockets for f to inspect
 }
 
 // Dial connects to a port of the container, which sees client as the source address, or the gateway's address if it could not reply to client.
@@ -190,7 +190,7 @@ func (g *Gateway) Dial(ctx context.Context, datagrams bool, client netip.Addr, p
 	return g.dialFromGatewayNamespace(ctx, datagrams, netip.AddrPortFrom(client, 0), netip.AddrPortFrom(routing.ContainerAddress, port))
 }
 
-// Join relays between two TCP connections in the background. The relay survives an in-place upgrade of the keeper.
+// Join relays between two TCP connections in the background. The relay survives an in-place upgrade of the keeper (process supervisor).
 func (g *Gateway) Join(ctx context.Context, a, b net.Conn, done func()) {
 	g.set.pool.Join(ctx, a.(*net.TCPConn), b.(*net.TCPConn), done)
 }

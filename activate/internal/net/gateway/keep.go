@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 )
 
-// Kept is the state of a Set that survives an in-place upgrade of the keeper. UDP flows restart, and containers retransmit unanswered SYNs.
+// Kept is the state of a Set that survives an in-place upgrade of this process. UDP flows restart, and containers retransmit unanswered SYNs.
 type Kept struct {
 	Gateways []gatewayHandover    `json:"gateways,omitempty"`
 	Pairs    [][2]splice.KeptSide `json:"pairs,omitempty"`
@@ -47,7 +47,7 @@ func (s *Set) Freeze() (busy string, thaw func()) {
 	return "", func() { resume(); s.arriving.Unlock() }
 }
 
-// Keep describes a frozen Set, so that Adopt can restore it after the keeper's upgrade. inherit duplicates a descriptor to survive an exec.
+// Keep describes a frozen Set, so that Adopt can restore it after this process's upgrade. inherit duplicates a descriptor to survive an exec.
 func (s *Set) Keep(inherit func(fd int) (int, error)) (k Kept, err error) {
 	k.Pairs, err = s.pool.Keep(inherit)
 	s.mu.Lock()

@@ -47,7 +47,7 @@ func inNamespace(ns *os.File, f func() error) error {
 	}
 	err = f()
 	if stuck := unix.Setns(home, unix.CLONE_NEWNET); stuck != nil {
-		runtime.LockOSThread() // a second lock, so that no other goroutine gets this thread
+		runtime.LockOSThread() // lock the thread a second time, so that no other goroutine runs in the wrong network namespace
 		return stuck
 	}
 	return err

@@ -16,7 +16,7 @@ const (
 	maxLoggedRefusals  = 8
 )
 
-// mayReachNodePort enforces the node's setting close_node_ports. Connections that were redirected to a service have already passed the rules.
+// mayReachNodePort enforces the node's setting close_node_ports. It allows connections that were redirected to a service by the routing rules.
 func (g *Gateway) mayReachNodePort(protocol localsock.Protocol, asked netip.AddrPort, way sockhook.Way) bool {
 	if way.Redirected || asked.Addr() == routing.GatewayAddress && g.HostGateway {
 		return true

@@ -27,7 +27,7 @@ const (
 // pingSession relays the echo requests with one ICMP identifier from the container to one real address.
 type pingSession struct {
 	destinationConn net.Conn // a raw socket in the machine's network
-	id              uint16   // the ICMP identifier that is used on that socket
+	id              uint16   // the ICMP identifier that is used on destinationConn
 	idle            *time.Timer
 }
 
@@ -138,7 +138,7 @@ func (g *Gateway) openPingSession(key pingKey, to netip.Addr) (*pingSession, err
 	return p, nil
 }
 
-// dialICMP opens a raw ICMP socket. An unprivileged ping socket would need the keeper's group in the machine's ping_group_range.
+// dialICMP opens a raw ICMP socket. An unprivileged ping socket would need this process's group in the machine's ping_group_range.
 func dialICMP(ctx context.Context, to netip.Addr) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, icmpNetwork, to.String())
 }
@@ -182,7 +182,7 @@ const (
 
 type echoPacket struct {
 	to      netip.Addr
-	message []byte // without the IP header
+	message []byte // the ICMP message, without the IP header
 }
 
 // parseEcho parses an IPv4 ICMP packet. ok is false unless it is an intact echo message of the given type.

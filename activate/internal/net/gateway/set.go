@@ -35,7 +35,7 @@ type Rules interface {
 	Presence(system, caller string, virtual netip.Addr) routing.Presence
 }
 
-// Set holds the gateways of all containers of one keeper. It is safe for concurrent use.
+// Set holds the gateways of all containers of one keeper (process supervisor). It is safe for concurrent use.
 type Set struct {
 	rules          Rules
 	log            func(start, line string)
@@ -77,7 +77,7 @@ func (s *Set) addGateway(o Owner, fill func(*Gateway) error) (*Gateway, error) {
 	}
 	if err := g.listenForPings(); err == nil {
 		go g.loopUntilClosed(g.handleNextPing)
-	} else { // Not fatal, because TCP and UDP still work. Log in a goroutine: the caller may hold the keeper's lock, which log needs.
+	} else { // This is not fatal, because TCP and UDP still work. Log in a goroutine, because the caller may hold a lock that s.log needs.
 		go s.log(o.Start, fmt.Sprintf("the container cannot ping: %v", err))
 	}
 	s.mu.Lock()

@@ -47,7 +47,7 @@ func (g *Gateway) AddNeighbour(instance string, ownerRuns func() bool) {
 	g.ownerRuns.Store(&ownerRuns)
 }
 
-// RemoveNeighbour undoes AddNeighbour. If the owner has ended, the gateway keeps refusing connections, because packets may still be queued.
+// RemoveNeighbour undoes AddNeighbour. If the network's owner has ended, the gateway keeps refusing connections, as packets may still be queued.
 func (g *Gateway) RemoveNeighbour(instance string) {
 	isOpen := g.mayOpenConnections()
 	g.set.mu.Lock()

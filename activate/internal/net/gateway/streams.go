@@ -19,7 +19,7 @@ const (
 type pendingConn struct {
 	syn             tcpPacket
 	destinationConn net.Conn    // the connection to the destination; nil while it is being dialed
-	expires         *time.Timer // set together with far
+	expires         *time.Timer // gives up on the container's handshake after handshakeTimeout; set together with destinationConn
 }
 
 // watchSYNs intercepts the container's SYNs, and answers each only after the destination has, so that connect(2) returns the real result.

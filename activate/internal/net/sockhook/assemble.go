@@ -13,7 +13,7 @@ const (
 	stackReg = asm.R10
 
 	stackRuleKeyOffset   = -keySize                         // the key for a lookup in the rules map
-	stackFlowKeyOffset   = stackRuleKeyOffset - flowKeySize // the key for the maps replies and asked: a socket's cookie, followed by its peer
+	stackFlowKeyOffset   = stackRuleKeyOffset - flowKeySize // the key for the BPF maps replies and requestedEndpoints: a socket's cookie, followed by its peer
 	stackPeerOffset      = stackFlowKeyOffset + 8           // the peer's endpoint
 	stackRequestedOffset = stackFlowKeyOffset - keySize     // the endpoint that the program asked for
 	stackTimeOffset      = stackRequestedOffset - 8         // a timestamp, as stored in the replies map
@@ -24,7 +24,7 @@ const (
 	flowKeySize = 8 + keySize
 )
 
-// Field offsets and size of the "note": the per-socket storage that these programs attach to a socket.
+// Field offsets and size of the per-socket storage that the BPF programs attach to a socket.
 const (
 	storagePeerOffset, storageRequestedOffset                  = 0, keySize // two endpoints: where the socket is really connected, and what the program asked for
 	storageStampOffset, storageV6OnlyOffset, socketStorageSize = 2 * keySize, 2*keySize + 4, 2*keySize + 8
@@ -51,7 +51,7 @@ func (k *bpfState) assemble(write func(*bpfBuilder)) asm.Instructions {
 	p.emit(asm.Mov.Reg(ctxReg, asm.R1))
 	write(p)
 	p.emit(asm.Mov.Imm(asm.R0, 1).WithSymbol(labelPass), asm.Return())
-	if len(p.code.ReferenceOffsets()[labelReject]) > 0 { // only if it is used, because the verifier rejects unreachable code
+	if len(p.code.ReferenceOffsets()[labelReject]) > 0 { // emit the reject label only if it is used, because the BPF verifier refuses unreachable code
 		p.emit(asm.Mov.Imm(asm.R0, 0).WithSymbol(labelReject), asm.Return())
 	}
 	return p.code

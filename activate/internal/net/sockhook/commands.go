@@ -5,8 +5,8 @@ import (
 	"github.com/cilium/ebpf/asm"
 )
 
-// StampAll tags all loopback packets from a control group as belonging to system, until the group is removed. It is for groups outside the keeper's,
-// and needs no keeper: the BPF program uses no map, and redirects nothing.
+// StampAll tags all loopback packets from a control group as belonging to system, until the group is removed. It is for groups outside that of the
+// keeper (process supervisor), and needs no keeper: the BPF program uses no map, and redirects nothing.
 func StampAll(group, system string) error {
 	own := systemStampTable{}.stampForSystem(system)
 	stampAsOwn := func(p *bpfBuilder) {

@@ -11,9 +11,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// The keeper opens the connections of containers, so it applies the rules to them in Go, instead of through the BPF hooks.
+// The keeper (process supervisor) opens the connections of containers, so this file applies the rules to them in Go instead of in BPF.
 
-// ExemptMark is the SO_MARK of the keeper's listeners in other network namespaces. The packet filter ignores sockets with this mark.
+// ExemptMark is the SO_MARK of the container gateways' listeners in other network namespaces. The packet filter ignores such sockets.
 const ExemptMark = 0x69736f6e
 
 // containerNameServer is the address to which a container's DNS queries for dockerNameServer are redirected.
@@ -23,8 +23,8 @@ var containerNameServer = netip.AddrPortFrom(routing.GatewayAddress, dockerNameS
 type Way struct {
 	Instances  []string // keys of the containers on this node to try before To
 	To         netip.AddrPort
-	Redirected bool // a rule has changed the destination to To
-	Front      bool // To is a listener of the proxy
+	Redirected bool // whether a redirect rule has changed the destination to To
+	Front      bool // whether To is a listener of the node's proxy
 	Priority   int  // the SO_PRIORITY for the socket, which identifies the container's system
 }
 
@@ -63,7 +63,7 @@ func (v ruleValue) redirectDestination(system string, asked netip.AddrPort) neti
 	return netip.AddrPortFrom(netip.AddrFrom4(v.Addr), binary.BigEndian.Uint16(v.Port[:]))
 }
 
-// containerRedirects returns the redirects and closed ports with details that apply only to containers, which the kernel's rules cannot express.
+// containerRedirects returns the redirects and access rules that apply only to containers, and that the kernel's rules cannot express.
 func (t Table) containerRedirects() map[netip.AddrPort]routing.Redirect {
 	all := map[netip.AddrPort]routing.Redirect{}
 	for _, c := range t.Closed {

@@ -9,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// The BPF programs in this file run for each packet on the sockets of the keeper and its services.
+// The BPF programs in this file run for each packet on the sockets of the services and of their supervisor, the keeper.
 
 // Field offsets in struct __sk_buff and in the IP headers, and the sizes of those headers.
 const (
@@ -19,7 +19,7 @@ const (
 	ip6Next, ip6Source, ip6Bytes        = 6, 8, 40
 )
 
-const sockMarkOffset = 16 // offset in struct bpf_sock
+const sockMarkOffset = 16 // the offset of the socket's mark in struct bpf_sock
 
 const receiverReg, portRuleReg, senderStampReg = asm.R7, asm.R8, asm.R9
 
@@ -36,7 +36,7 @@ func tagPacketWithSystem(p *bpfBuilder) {
 	p.copyField(ctxReg, skbPriorityOffset, asm.R0, storageStampOffset, asm.Word)
 }
 
-// filterIncomingPacket is the BPF program that drops the packets that would start a connection or UDP flow at a closed port.
+// filterIncomingPacket is the BPF program that drops the first packet of a connection or UDP flow whose sender the port does not admit.
 func filterIncomingPacket(p *bpfBuilder) {
 	p.emitListenerLookup()
 	p.emitReadPacketHeaders()
@@ -82,10 +82,11 @@ func (p *bpfBuilder) emitListenerLookup() {
 	p.jumpIf(receiverReg, sockMarkOffset, asm.Word, asm.JEq, ExemptMark, labelPass)
 }
 
-// emitReadPacketHeaders emits code that fills stackIPHeaderOffset, stackPortsOffset and stackPeerOffset. With IPv6 extension headers, the socket's port is the destination.
+// emitReadPacketHeaders emits code that copies the packet's IP header, ports and sender to the stack. If the packet has IPv6 extension headers, the
+// receiving socket's port is taken as the destination port.
 func (p *bpfBuilder) emitReadPacketHeaders() {
 	const firstByteOfIP6, lengthMask = 6 << 4, 0xf
-	load := func(to, bytes int32) { // loads from the packet offset in R2
+	load := func(to, bytes int32) { // load emits code that copies bytes to the stack, from the packet offset in R2
 		p.emit(asm.Mov.Reg(asm.R3, stackReg), asm.Add.Imm(asm.R3, to), asm.Mov.Imm(asm.R4, bytes))
 		p.emitHelperCallWithCtx(asm.FnSkbLoadBytes)
 		p.emit(asm.JNE.Imm(asm.R0, 0, labelReject))
@@ -120,7 +121,7 @@ func (p *bpfBuilder) emitPacketPortRuleLookup() {
 	p.jumpIfAction(portRuleReg, asm.JEq, actionExempt, labelPass)
 	p.emit(asm.LoadMem(asm.R2, stackReg, stackPortsOffset+2, asm.Half).WithSymbol("by port"))
 	p.emitLocalPortLookup("ruled")
-	// The port has no rule, so the cgroup's rule decides, unless the packet was sent to a service address that steered it to this socket.
+	// The port has no rule, so the cgroup's rule applies, unless the packet was sent to a service address that steered it to this socket.
 	p.emit(asm.JEq.Imm(portRuleReg, 0, labelPass),
 		asm.LoadMem(asm.R1, receiverReg, sockPort, asm.Word), asm.HostTo(asm.BE, asm.R1, asm.Half),
 		asm.LoadMem(asm.R2, stackReg, stackPortsOffset+2, asm.Half), asm.JNE.Reg(asm.R1, asm.R2, labelPass),
@@ -136,7 +137,7 @@ func (p *bpfBuilder) emitUDPFlowLookup(notUDP string) {
 	p.callMapHelper(asm.FnMapLookupElem, p.replies, stackFlowKeyOffset)
 }
 
-// emitRejectNonServices emits code that rejects a TCP connection from one of the machine's own programs to a Start with ServicesOnly.
+// emitRejectNonServices emits code that rejects TCP connections from the machine's own programs to a service that has Start.ServicesOnly.
 func (p *bpfBuilder) emitRejectNonServices(admitted string) {
 	p.emit(asm.JGE.Imm(senderStampReg, routing.NodeTagBit, admitted))
 	p.jumpIf(receiverReg, sockProtocol, asm.Word, asm.JEq, unix.IPPROTO_UDP, admitted) // UDP is admitted, because a local name server must be able to answer

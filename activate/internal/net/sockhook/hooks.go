@@ -1,5 +1,5 @@
-// Package sockhook makes the kernel redirect the connections of services, and block unauthorised access to closed ports. It attaches BPF programs to
-// the control group of the keeper (process supervisor).
+// Package sockhook makes the kernel redirect the connections of services, and block access to ports that admit only certain services. It attaches BPF
+// programs to the control group of the keeper (process supervisor).
 package sockhook
 
 import (
@@ -22,25 +22,25 @@ import (
 // maxTableRules limits the rules of a Table, and leaves the rest of maxRules for the rules of running processes.
 const maxTableRules = 200_000
 
-// Hooks manages the BPF programs and rules of one keeper. It loads nothing until a Table or Start needs it, and is safe for concurrent use.
+// Hooks manages the BPF programs and rules of one node. It loads nothing until a Table or Start needs it, and is safe for concurrent use.
 type Hooks struct {
 	groups     []string
 	resolvConf string
 
 	mu      sync.Mutex // guards the fields below
 	kernel  *bpfState  // nil until the programs are loaded
-	hasIPv6 bool       // ip6Hook is attached
+	hasIPv6 bool       // whether ip6Hook is attached
 	stamps  systemStampTable
 	written ruleSet            // the Table's rules that are currently in the kernel
 	starts  map[uint64]ruleSet // the rules of each Start, by cgroup id
 
-	containers     map[netip.AddrPort]routing.Redirect // see Table.containerRedirects
-	internal       []string                            // see Table.Internal
-	closeNodePorts bool                                // see Table.CloseNodePorts
-	presences      map[netip.Addr]routing.Presence     // see Table.serviceLocationsByIP
+	containers     map[netip.AddrPort]routing.Redirect // the rules that apply only to containers; see Table.containerRedirects
+	internal       []string
+	closeNodePorts bool
+	presences      map[netip.Addr]routing.Presence // where each service runs, by its virtual address
 }
 
-// New returns the Hooks for the given cgroup v2 directories, which must contain the keeper and all processes that it starts.
+// New returns the Hooks for the given cgroup v2 directories, which must contain the keeper (process supervisor) and all that it starts.
 func New(groups ...string) *Hooks {
 	return &Hooks{groups: groups, resolvConf: "/etc/resolv.conf", stamps: systemStampTable{}, written: ruleSet{}, starts: map[uint64]ruleSet{}}
 }
@@ -144,7 +144,7 @@ func (h *Hooks) syncTableRules(want ruleSet) error {
 }
 
 func (h *Hooks) machineHasNameServer() bool {
-	text, _ := os.ReadFile(h.resolvConf) // without the file, programs use 127.0.0.1
+	text, _ := os.ReadFile(h.resolvConf) // the error is ignored, because without resolv.conf programs use the name server 127.0.0.1
 	for line := range strings.Lines(string(text)) {
 		if f := strings.Fields(line); len(f) > 1 && f[0] == "nameserver" && f[1] == dockerNameServer.Addr().String() {
 			return true
@@ -191,7 +191,7 @@ func (h *Hooks) deleteRuleIfUnshared(at ruleKey) error {
 	return h.kernel.deleteRule(at)
 }
 
-// Kept is the state of the Hooks that is handed to the keeper's new binary in an in-place upgrade.
+// Kept is the state of the Hooks that is handed to the new binary in an in-place upgrade of the keeper (process supervisor).
 type Kept struct {
 	Maps           map[string]int                      `json:"maps,omitempty"` // file descriptors of the BPF maps, by name
 	Stamps         systemStampTable                    `json:"stamps,omitempty"`
@@ -201,7 +201,7 @@ type Kept struct {
 	Presences      map[netip.Addr]routing.Presence     `json:"presences,omitempty"`
 }
 
-// Keep describes the hooks, so that Adopt can restore them after the keeper's upgrade. inherit duplicates a descriptor to survive an exec.
+// Keep describes the hooks, so that Adopt can restore them after this process's upgrade. inherit duplicates a descriptor to survive an exec.
 func (h *Hooks) Keep(inherit func(fd int) (int, error)) (kept Kept, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 
 // The BPF programs in this file show both ends of a proxied connection the client node's IP address, as a direct connection would.
 
-// ownNodeTag stands for this node's tag in a rule of ruleKindNodeAddress.
+// ownNodeTag stands for this node, instead of its routing.NodeTag, in the rules that store the nodes' IP addresses.
 const ownNodeTag = 0
 
 // addHostRules adds rules with one IPv4 and one IPv6 address per node. An address takes four rules, because a value holds only one 32-bit word.

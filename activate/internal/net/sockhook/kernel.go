@@ -19,11 +19,11 @@ const (
 
 type bpfState struct {
 	rules              *ebpf.Map
-	socketStorage      *ebpf.Map // per-socket storage
+	socketStorage      *ebpf.Map
 	requestedEndpoints *ebpf.Map // for each redirected UDP flow, the endpoint that the program asked for
-	replies            *ebpf.Map // for each flow of a closed UDP socket, until when the peer may send, or flowStartedByPeer
+	replies            *ebpf.Map // for each flow of a UDP socket with restricted access, the time until which the peer may send, or flowStartedByPeer
 
-	namespace uint64 // the cookie of the keeper's network namespace
+	namespace uint64 // the cookie of this process's network namespace
 	v6Only    bool   // the machine's default for IPV6_V6ONLY
 }
 
@@ -52,7 +52,7 @@ var commonHooks = []bpfHook{
 // ip6Hook slows down every setsockopt call, so it is attached only once an IPv6 address is redirected.
 var ip6Hook = bpfHook{ebpf.CGroupSockopt, ebpf.AttachCGroupSetsockopt, recordV6Only}
 
-// proxyHook is attached only to proxyCgroupName, in which the keeper and its proxy run.
+// proxyHook is attached only to the cgroup proxyCgroupName, in which the keeper (process supervisor) and the node's proxy run.
 var proxyHook = bpfHook{ebpf.CGroupSockopt, ebpf.AttachCGroupSetsockopt, recordNodeTag}
 
 const proxyCgroupName = "keeper" // a subdirectory of the first of Hooks.groups
@@ -67,7 +67,7 @@ func Try(group *os.File) error {
 	return k.attachHooks([]string{group.Name()}, append([]bpfHook{ip6Hook, proxyHook}, commonHooks...)...)
 }
 
-// mapsByName returns the BPF maps by the names under which an upgraded keeper inherits them. A map whose layout changes needs a new name.
+// mapsByName returns the BPF maps by the names under which this process inherits them in an upgrade. A changed layout needs a new name.
 func (k *bpfState) mapsByName() map[string]**ebpf.Map {
 	return map[string]**ebpf.Map{"isonomia_rules": &k.rules, "isonomia_notes": &k.socketStorage, "isonomia_named": &k.requestedEndpoints, "isonomia_reply": &k.replies}
 }
@@ -118,8 +118,8 @@ func (k *bpfState) close() {
 	}
 }
 
-// attachHooks attaches hooks to control groups, for as long as the groups exist. It uses no BPF link, which would end with a killed keeper and so open the
-// ports of the surviving processes.
+// attachHooks attaches hooks to control groups, for as long as the groups exist. It uses no BPF link, which would end when this process is killed,
+// and so open the ports of the surviving services.
 func (k *bpfState) attachHooks(groups []string, hooks ...bpfHook) error {
 	for _, h := range hooks {
 		p, err := ebpf.NewProgram(&ebpf.ProgramSpec{Name: programName, Type: h.typ, AttachType: h.at, License: "GPL", Instructions: k.assemble(h.write)})
@@ -134,7 +134,7 @@ func (k *bpfState) attachHooks(groups []string, hooks ...bpfHook) error {
 	return nil
 }
 
-// attachOrReplace attaches a BPF program to a control group, and atomically replaces an earlier keeper's program if there is one.
+// attachOrReplace attaches a BPF program to a control group, and atomically replaces Isonomia's earlier program there, if there is one.
 func attachOrReplace(dir string, at ebpf.AttachType, p *ebpf.Program) error {
 	group, err := os.Open(dir)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// No network interface has a virtual address. This file lets containers bind and ping such an address anyway.
+// The virtual addresses of services exist on no network interface. This file lets containers bind and ping such an address anyway.
 
 // LetBind lets the programs in a container's control group bind their service's virtual address. The kernel binds the container's own address
 // instead, at which all connections to that service arrive.

@@ -106,7 +106,7 @@ func (h *Hooks) NodePort(protocol localsock.Protocol, to netip.AddrPort, host st
 	h.mu.Lock()
 	closes, rule := h.closeNodePorts, h.written[ruleKey{Kind: ruleKindTablePort, Port: portBytes(to.Port())}].Action
 	h.mu.Unlock()
-	isDeclared := protocol == localsock.TCP && to.Addr().String() == host && (rule == actionAllow || rule == actionDeny) // declared ports include those of systemd units
+	isDeclared := protocol == localsock.TCP && to.Addr().String() == host && (rule == actionAllow || rule == actionDeny) // the ports that services have declared include those of systemd units
 	if !closes || isDeclared {
 		return PortOpen
 	}
@@ -123,13 +123,14 @@ func (h *Hooks) NodePort(protocol localsock.Protocol, to netip.AddrPort, host st
 	return PortClosed
 }
 
-// isServiceOrKeeperCgroup reports whether a control group belongs to a service, or to the keeper, which holds the service addresses and the proxy's sockets.
+// isServiceOrKeeperCgroup reports whether a control group belongs to a service, or to the keeper (process supervisor), which holds the sockets of the
+// service addresses and of the proxy.
 func (h *Hooks) isServiceOrKeeperCgroup(group uint64) bool {
 	h.mu.Lock()
 	_, isStart := h.starts[group]
 	h.mu.Unlock()
 	return isStart || slices.ContainsFunc(h.groups, func(root string) bool {
 		var dir unix.Stat_t
-		return unix.Stat(filepath.Join(root, proxyCgroupName), &dir) == nil && uint32(dir.Ino) == uint32(group) // the upper half of a cgroup id may be a generation number
+		return unix.Stat(filepath.Join(root, proxyCgroupName), &dir) == nil && uint32(dir.Ino) == uint32(group) // compare only 32 bits, because the upper half of a cgroup id may be an inode generation number
 	})
 }

@@ -18,7 +18,7 @@ const (
 
 const callerRuleReg, callerStorageReg, targetRuleReg = asm.R7, asm.R8, asm.R9
 
-// udpReplyWindow is how long a closed UDP socket accepts datagrams from a peer after it has sent one to that peer.
+// udpReplyWindow is how long a UDP socket with restricted access accepts datagrams from a peer after it has sent one to that peer.
 const udpReplyWindow = 3 * time.Minute
 
 type ipFamily int
@@ -62,8 +62,8 @@ func (f ipFamily) buildSendmsgHook(p *bpfBuilder) {
 	p.emitAllowPeerReply()
 }
 
-// emitIdentifyCaller emits code that sets callerRuleReg, callerStorageReg and stackRequestedOffset, and tags the socket with its system. The call passes unchanged unless
-// the caller is a service. The process's cgroup counts and not the socket's, because a service may have got its socket from the keeper.
+// emitIdentifyCaller emits code that loads the calling service's rule, socket storage and requested address, and tags the socket with its system.
+// Other programs' calls pass unchanged. The process's cgroup counts and not the socket's, as a service may have inherited its socket.
 func (f ipFamily) emitIdentifyCaller(p *bpfBuilder) {
 	p.emit(asm.FnGetCurrentCgroupId.Call())
 	p.emitCgroupRuleLookup()
@@ -78,7 +78,7 @@ func (f ipFamily) emitIdentifyCaller(p *bpfBuilder) {
 	f.readAddress(p, stackRequestedOffset)
 }
 
-// emitRedirectLookup emits code that sets targetRuleReg to the redirect for stackRequestedOffset. Without one, the code rejects the call or jumps to unchanged.
+// emitRedirectLookup emits code that puts the requested address's redirect in targetRuleReg, or else rejects the call or jumps to unchanged.
 func (p *bpfBuilder) emitRedirectLookup(unchanged string) {
 	p.rejectDirectProxyAccess()
 	p.copyWords(stackReg, stackRuleKeyOffset, stackReg, stackRequestedOffset, keySize)
@@ -128,7 +128,7 @@ func (p *bpfBuilder) jumpUnlessDualStack(label string) {
 	p.emitLabel("dual")
 }
 
-// Values of the socket note's storageV6OnlyOffset field; 0 means the machine's default.
+// Values for the state of IPV6_V6ONLY in the per-socket storage; 0 means the machine's default.
 const v6OnlyOn, v6OnlyOff = 1, 2
 
 // emitReadSockoptValue emits code that loads the value of a setsockopt(2) call into a register. Calls for other options pass unchanged.
@@ -170,8 +170,8 @@ func (f ipFamily) rewriteDestination(p *bpfBuilder) {
 	f.writeAddress(p, stackReg, stackPeerOffset)
 }
 
-// emitAllowPeerReply emits code that lets stackPeerOffset reply if the sending socket's port is closed. A packet hook could not do this, because it sees the
-// address after NAT.
+// emitAllowPeerReply emits code that lets a datagram's recipient reply, although the sending socket's port has restricted access. A packet hook could
+// not do this, because it sees the address after NAT.
 func (p *bpfBuilder) emitAllowPeerReply() {
 	p.emit(asm.LoadMem(asm.R2, ctxReg, sockAddrSocketOffset, asm.DWord), asm.LoadMem(asm.R2, asm.R2, sockPort, asm.Word), asm.HostTo(asm.BE, asm.R2, asm.Half))
 	p.emitLocalPortLookup("own port")

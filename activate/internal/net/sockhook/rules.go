@@ -16,7 +16,7 @@ import (
 type Table struct {
 	Redirects []routing.Redirect   `json:"redirects,omitempty"`
 	Closed    []routing.ClosedPort `json:"closed,omitempty"`
-	// Open lists the public ports. It overrides the rules of a program that was started while the port was still closed.
+	// Open lists the public ports. It overrides the rules of a program that was started while access to the port was still restricted.
 	Open    []uint16     `json:"open,omitempty"`
 	Virtual []netip.Addr `json:"virtual,omitempty"` // virtual addresses; their ports refuse connections unless they have a Redirect
 	// FrontPort and DNSPort are the ports of the proxy's main listener and DNS server, or 0 if it has none.
@@ -27,11 +27,11 @@ type Table struct {
 	Hosts   map[string][]netip.Addr  `json:"hosts,omitempty"`
 	Refused map[routing.RouteID]bool `json:"refused,omitempty"` // routes whose connect calls must fail; only for TCP, because a UDP socket would stay refused
 
-	// routing.Table documents these two fields.
+	// Internal and CloseNodePorts are copies of the fields with these names in routing.Table.
 	Internal       []string `json:"internal,omitempty"`
 	CloseNodePorts bool     `json:"close_node_ports,omitempty"`
 
-	// Presences is the result of routing.Table.LivePresences.
+	// Presences says where each service currently runs; see routing.Table.LivePresences.
 	Presences []routing.Presence `json:"presences,omitempty"`
 }
 
@@ -60,35 +60,35 @@ func (t Table) Check() error {
 type Start struct {
 	System string
 	Closed []int // ports that only System and the machine's own programs may reach, unless the Table says otherwise
-	// CloseAll closes every port that the processes bind, except those in Open.
+	// CloseAll restricts access, as Closed does, to every port that the processes bind, except the ports in Open.
 	CloseAll bool
 	Open     []int
-	Exempt   bool // the hooks ignore its sockets
-	// ServicesOnly also blocks the machine's own programs from the closed TCP ports, except for sockets that carry a routing.NodeTag.
+	Exempt   bool // the BPF hooks ignore this program's sockets
+	// ServicesOnly also blocks the machine's own programs from the restricted TCP ports, except for sockets that carry a routing.NodeTag.
 	ServicesOnly bool
 }
 
 type ruleKind uint16
 
-// The kinds of rules, each with the key fields that it uses. A rule without a stamp applies to all systems that have no rule of their own.
+// The kinds of BPF rules, each with the key fields that it uses. A rule with Stamp 0 applies to all systems that have no rule of their own.
 const (
 	ruleKindCgroup       ruleKind = iota + 1 // key: a cgroup id in Addr. Says which system the processes belong to.
 	ruleKindCgroupPort                       // key: Port. Says whether a Start opens or closes this local port.
 	ruleKindTablePort                        // key: Port, Stamp. Says whether the Table opens or closes this local port.
-	ruleKindProxyAddress                     // key: Addr, Stamp, and Port for a slot. Says who may use this address of the proxy.
+	ruleKindProxyAddress                     // key: Addr, Stamp, and Port for a routing slot. Says which systems may use this address of the proxy.
 	ruleKindDestination                      // key: Addr, Port (0 for all other ports), Stamp. Says where a connection goes.
-	ruleKindNodeAddress                      // key: family and offset in Port, a node's tag in Stamp. Holds one word of that node's address.
+	ruleKindNodeAddress                      // key: IP family and byte offset in Port, a node's tag in Stamp. Holds four bytes of that node's IP address.
 )
 
 type ruleAction uint16
 
 const (
 	actionAllow           ruleAction = iota + 1
-	actionDeny                       // in a cgroup's rule, this action closes all ports of that cgroup
+	actionDeny                       // deny access; in a cgroup's rule, this applies to all ports of that cgroup
 	actionRedirect                   // redirect to Addr and Port
 	actionRedirectDNS                // redirect a DNS query to Port, at the Addr of the caller's cgroup rule
 	actionLocalOnly                  // the port is open to everybody on this machine
-	actionCheckProxyRules            // a port of the proxy, for which the rules of ruleKindProxyAddress decide
+	actionCheckProxyRules            // the port belongs to the proxy, so the rules of ruleKindProxyAddress decide who may connect
 	actionExempt
 	actionRefuseTCP          // refuse TCP, but redirect UDP
 	actionRedirectPortInAddr // redirect, with the requested port as the last two bytes of Addr
@@ -106,7 +106,7 @@ type (
 		Addr   [4]byte
 		Port   [2]byte
 		Action ruleAction
-		Stamp  systemStamp // identifies the system of a Start
+		Stamp  systemStamp // identifies the system that owns the cgroup or port
 	}
 	ruleSet map[ruleKey]ruleValue
 )
@@ -124,7 +124,7 @@ const systemStampBit = 1 << 30
 
 type systemStampTable map[string]systemStamp
 
-// stampForSystem returns a system's stamp. A new stamp starts from a hash of the name, so that several keepers on one machine agree.
+// stampForSystem returns a system's stamp. A new stamp starts from a hash of the name, so that several nodes on one machine agree.
 func (s systemStampTable) stampForSystem(system string) systemStamp {
 	for n := systemStamp(crc32.ChecksumIEEE([]byte(system))); s[system] == 0; n++ {
 		if next := systemStampBit | n%systemStampBit; !slices.Contains(slices.Collect(maps.Values(s)), next) {

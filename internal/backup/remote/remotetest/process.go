@@ -17,7 +17,7 @@ import (
 const (
 	loopback     = "127.0.0.1"
 	startTimeout = 3 * time.Minute
-	logTailBytes = 2000 // in bytes
+	logTailBytes = 2000 // how much of a server's log a failed test prints
 )
 
 // reservePort binds a free port without listening. The kernel then never assigns it automatically, but a server can still bind it explicitly.

@@ -22,7 +22,7 @@ type Fault func(w http.ResponseWriter, r *http.Request, server http.Handler)
 
 // Proxy is a reverse proxy in front of an S3 server that injects faults.
 type Proxy struct {
-	Server                // its URL points to the proxy
+	Server                // the S3 server, with its URL changed to point to the proxy
 	Uploaded atomic.Int64 // bytes in the bodies of requests
 
 	upstream http.Handler
@@ -33,7 +33,7 @@ type Proxy struct {
 func NewProxy(t testing.TB, s Server) *Proxy {
 	target, err := url.Parse(s.URL.Endpoint)
 	must(t, err)
-	upstream := httputil.NewSingleHostReverseProxy(target) // keeps the Host header, which is part of the signature
+	upstream := httputil.NewSingleHostReverseProxy(target) // this reverse proxy keeps the Host header, which is part of the S3 signature
 	upstream.ErrorLog = log.New(io.Discard, "", 0)
 	p := &Proxy{Server: s, upstream: upstream}
 	p.Set(nil)
@@ -58,7 +58,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// When limits a fault to some requests.
+// When returns a fault that acts like f on the requests for which applies is true, and forwards all others.
 func (f Fault) When(applies func(*http.Request) bool) Fault {
 	return func(w http.ResponseWriter, r *http.Request, server http.Handler) {
 		if applies(r) {
@@ -69,7 +69,7 @@ func (f Fault) When(applies func(*http.Request) bool) Fault {
 	}
 }
 
-// On limits a fault to requests with a method, whose path or query contains part.
+// On limits a fault to requests that have the given method, and whose path or query contains part.
 func (f Fault) On(method, part string) Fault {
 	return f.When(func(r *http.Request) bool { return r.Method == method && strings.Contains(r.RequestURI, part) })
 }

@@ -36,7 +36,7 @@ func WriteSample(t testing.TB, dir string, size int) {
 			n := min(length, 1<<20)
 			if block = block[:0]; blocks%3 == 0 {
 				block = block[:n]
-				_, _ = noise.Read(block) // never fails
+				_, _ = noise.Read(block) // ChaCha8.Read never fails
 			}
 			for len(block) < n {
 				block = fmt.Appendf(block, "%d\tcustomer%d@example.org\t%s\t%d.99\n", len(block), random.IntN(1e6), words[random.IntN(len(words))], random.IntN(100))

@@ -75,7 +75,7 @@ func SeaweedFS(t testing.TB) Server {
 		port = reservePort(t) // after the loop, port is the S3 port
 		grpc := reservePort(t)
 		args = append(args, "-"+part+".port="+port, "-"+part+".port.grpc="+grpc)
-		t.Cleanup(func() { os.Remove("/tmp/seaweedfs-" + part + "-grpc-" + grpc + ".sock") }) // no flag changes this socket's path
+		t.Cleanup(func() { os.Remove("/tmp/seaweedfs-" + part + "-grpc-" + grpc + ".sock") }) // SeaweedFS has no flag to move this socket, so delete it afterwards
 	}
 	s := s3ServerAt(loopback + ":" + port)
 	startServer(t, dir, port, s.Env, condaProgram("weed"), args...)

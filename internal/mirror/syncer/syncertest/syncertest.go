@@ -36,7 +36,7 @@ func New(t testing.TB, dataDir string) *Disk {
 		testkit.Missing(t, "needs xfsprogs and a loop device: %v", err)
 	}
 	t.Cleanup(func() {
-		_ = d.runShellScript(`fsfreeze -u "$0"`) // fails unless the file system is frozen
+		_ = d.runShellScript(`fsfreeze -u "$0"`) // thawing fails harmlessly if the file system is not frozen
 		d.unmount()
 	})
 	d.Ensure()

@@ -16,16 +16,16 @@ const (
 	maxSteps      = 2_000_000  // step limit for one evaluation
 	maxTotalSteps = 20_000_000 // step limit for all evaluations that share one Budget
 	maxValueDepth = 100        // deepest nesting of lists and maps, which a chain of local values can build up
-	maxDigits     = 1000       // digits of a computed number before the decimal point, or leading zeros after it
+	maxDigits     = 1000       // most digits of a computed number before the decimal point, or leading zeros after it
 
 	// maxStepsForDeployedModel replaces maxSteps for an already deployed model. It exceeds what any release could evaluate within a deploy's timeout.
 	maxStepsForDeployedModel = 100 * maxSteps
 
 	stringBytesPerStep       = 32
 	typePairsPerStep         = 50 // how many pairs of types the cty library compares in the time of one evaluation step
-	stepsPerFractionalNumber = 16 // fractions are costly, because the library compares them as decimal text
-	stepsPerError            = 4  // errors are costly, because they are copied at each level of the expression
-	setCostFactor            = 16 // sets are costly, because the library sorts a set whenever it reads it
+	stepsPerFractionalNumber = 16 // fractions cost extra evaluation steps, because the cty library compares them as decimal text
+	stepsPerError            = 4  // errors cost extra evaluation steps, because they are copied at each level of the expression
+	setCostFactor            = 16 // sets cost extra evaluation steps, because the cty library sorts a set whenever it reads it
 )
 
 // Budget counts the steps of all evaluations of one model or one plan. The zero value is ready for use.

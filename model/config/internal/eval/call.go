@@ -73,7 +73,7 @@ func (m *stepMeter) convertArguments(f function.Function, args []*evaluatedExpr)
 			param = &params[i]
 		}
 		if !param.AllowMarked && a.value.ContainsMarked() {
-			m.chargeSteps(len(args) / typePairsPerStep) // the library copies all arguments once for each marked argument
+			m.chargeSteps(len(args) / typePairsPerStep) // the cty library copies all arguments once for each argument that has a cty mark
 		}
 		v, err := m.convert(a.value, param.Type)
 		if err == nil {
@@ -124,7 +124,7 @@ var formatVerbPattern = regexp.MustCompile(`%%|%[-+# 0]*([0-9]*)(?:\.([0-9]*))?(
 
 func (m *stepMeter) chargeFormatCall(args []*evaluatedExpr) {
 	number := func(digits string) int {
-		n, _ := strconv.ParseInt(digits, 10, 32) // yields 0 for an empty string, and the maximum on overflow
+		n, _ := strconv.ParseInt(digits, 10, 32) // ParseInt yields 0 for an empty string, and the maximum on overflow
 		return int(n)
 	}
 	format, i := stringOrEmpty(args[0].value), 0

@@ -139,7 +139,7 @@ func UsesOfSpec(spec state.Spec, carried bool) (uses []Use) {
 	if socket := server.socket.In(spec.Settings); rights.CanonicalPath(socket) != rights.CanonicalPath(server.socket.In(nil)) {
 		add(UseSocket, socket)
 	}
-	if port := types.PostgreSQLPort.In(spec.Settings); strings.Contains(port, "/") { // the port is part of the socket's path
+	if port := types.PostgreSQLPort.In(spec.Settings); strings.Contains(port, "/") { // PostgreSQL's port is part of the socket's path, so a port with a slash can name any socket
 		add(UseSocket, port)
 	}
 	return uses
@@ -166,7 +166,7 @@ func UsesOfIngresses(ingresses []state.Ingress) (uses []Use) {
 // NewUse is an outside resource that a deployment starts to use, with the other systems whose data or traffic the resource exposes.
 type NewUse struct {
 	Use
-	Systems []string // names of those systems, sorted
+	Systems []string // the other systems whose data or traffic the resource exposes, sorted by name
 	// ReachesAll explains why the resource can give access to every system. It is empty if the resource cannot.
 	ReachesAll string
 }

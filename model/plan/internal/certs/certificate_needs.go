@@ -39,7 +39,7 @@ func CertificateNeeds(s *state.State) map[string]CertificateNeed {
 	needs := map[string]CertificateNeed{}
 	for name, sys := range s.Systems.Refs("") {
 		for _, need := range certificateNeedsOfIngresses(s, name, sys.AllIngresses()) {
-			if inForce, twice := needs[need.Host]; twice { // The current ingress decides, but the nodes of the pending ingress already get the private key.
+			if inForce, twice := needs[need.Host]; twice { // The host's current ingress chooses the certificate, but the nodes of its pending ingress already get the private key.
 				coming := need.Ingress.Nodes
 				if need = inForce; len(coming) == 0 {
 					need.Ingress.Nodes = nil

@@ -13,10 +13,10 @@ import (
 // CertificateStep is the leader's next action for the TLS certificate of a host.
 type CertificateStep string
 
-// Values of CertificateStep.
+// Values of CertificateStep: the leader's possible actions for a host's TLS certificate.
 const (
 	CertificateWait     CertificateStep = "wait"
-	CertificateTidy     CertificateStep = "tidy" // store the record that CertificateCase.Tidied returns
+	CertificateTidy     CertificateStep = "tidy" // store the certificate's record without outdated failures and orders (CertificateCase.Tidied)
 	CertificateDrop     CertificateStep = "drop"
 	CertificateCleanUp  CertificateStep = "clean up" // withdraw the ACME challenge
 	CertificateCheckDNS CertificateStep = "check DNS"
@@ -149,14 +149,14 @@ func (k CertificateCase) Tidied() state.Certificate {
 		c.Unused, c.Requested = cmp.Or(c.Unused, k.Now), false
 		return *c
 	}
-	if c.System != k.Need.System && c.Issued.Source == state.FromSecrets { // The certificate came from the secrets of another system.
+	if c.System != k.Need.System && c.Issued.Source == state.FromSecrets { // Drop the certificate, because it came from the secrets of another system.
 		c.Issued = state.IssuedCertificate{}
 	}
 	c.Host, c.System, c.Unused = k.Need.Host, k.Need.System, time.Time{}
 	if binding := c.Failure.Origin == k.Need.Origin && c.Failure.RetryAfter.After(k.Now); c.Failure.Inputs != k.Need.Inputs && !binding {
 		c.Failure = state.CertificateFailure{}
 	}
-	fromTheFuture := func(t time.Time) bool { return ClockWasAhead(t.Add(-2*maxRetryAfter), k.Now) } // no back-off lasts that long
+	fromTheFuture := func(t time.Time) bool { return ClockWasAhead(t.Add(-2*maxRetryAfter), k.Now) } // no back-off lasts that long, so such a time was recorded while the clock was ahead
 	if fromTheFuture(c.Failure.RetryAt) || fromTheFuture(c.Failure.RetryAfter) {
 		c.Failure, c.Refusals, c.Requested = state.CertificateFailure{}, nil, true
 	}
@@ -218,10 +218,10 @@ func clampRenewalTime(c state.IssuedCertificate, at time.Time) time.Time {
 // Setback classifies a failed attempt to get a certificate.
 type Setback int
 
-// Values of Setback.
+// Values of Setback: the ways in which ordering a certificate can fail.
 const (
 	SetbackPassing    Setback = iota // a temporary failure: the order can continue later
-	SetbackRejected                  // the CA does not accept a request
+	SetbackRejected                  // the certificate authority does not accept a request
 	SetbackValidation                // the CA could not validate the challenge
 	SetbackInput                     // a setting or a secret is wrong
 )

@@ -63,7 +63,7 @@ func (p *Plan) ingressWarnings(s *state.State) (warnings []string) {
 			warn("the ingress %s asks for passwords without TLS, so the passwords can be read on the network", in.Name())
 		}
 		for _, name := range in.Secrets() {
-			if !s.Secrets.Has(state.SecretKey(p.System, name)) && p.Base > 0 { // Base is 0 in a recovery, which restores its secrets later.
+			if !s.Secrets.Has(state.SecretKey(p.System, name)) && p.Base > 0 { // No warning in a recovery (Base is 0), because it restores its secrets later.
 				warn("the ingress %s needs a secret that was removed. To set the secret again: isonomia secret set %s", in.Name(), name)
 			}
 		}

@@ -105,7 +105,7 @@ func describeIngressDestination(p state.IngressPath) string {
 func changedFields[T any](a, b T) []string {
 	fields := func(v T) map[string]string {
 		var raw map[string]json.RawMessage
-		encoded, _ := json.Marshal(v) // plain data always encodes
+		encoded, _ := json.Marshal(v) // json.Marshal cannot fail for plain data
 		_ = json.Unmarshal(encoded, &raw)
 		texts := map[string]string{}
 		for name, value := range raw {

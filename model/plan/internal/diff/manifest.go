@@ -14,7 +14,7 @@ type Manifest struct {
 	Reserve   []state.Reservation
 	Release   []string
 	Counters  map[string]int
-	Policies  map[string]state.StatePolicy // by service name, for the services with managed data
+	Policies  map[string]state.StatePolicy // snapshot and replication policies by service name, for the services with managed data
 	Returns   []state.Return
 	Moves     int // number of instances that move to another node
 	Warnings  []string
@@ -29,7 +29,7 @@ type Manifest struct {
 // Publish adds ingresses to a manifest and to its digest.
 func Publish(m *Manifest, ingresses []state.Ingress) {
 	if m.Ingresses = ingresses; len(ingresses) > 0 {
-		encoded, _ := json.Marshal(ingresses) // plain data always encodes
+		encoded, _ := json.Marshal(ingresses) // json.Marshal cannot fail for plain data
 		sum := sha256.Sum256(append(encoded, m.Digest...))
 		m.Digest = hex.EncodeToString(sum[:16])
 	}

@@ -11,8 +11,8 @@ import (
 
 // Joining describes a cluster-wide container network that a system joins.
 type Joining struct {
-	Network string   // its name, as returned by InstanceSpec.ClusterNetworks
-	Owner   string   // the system, deployed or not, that the name's prefix refers to; empty without a prefix
+	Network string   // the network's name, as returned by InstanceSpec.ClusterNetworks
+	Owner   string   // the system, deployed or not, that the prefix of the network's name refers to; empty without a prefix
 	Systems []string // the other systems in the network
 }
 

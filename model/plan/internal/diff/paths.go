@@ -18,7 +18,7 @@ type PathFacts struct {
 	Missing  bool        `json:"missing,omitempty"`
 	Link     bool        `json:"link,omitempty"`     // a component of the path is a symbolic link
 	HasData  bool        `json:"has_data,omitempty"` // the path is a directory or file that is not empty
-	Unmapped bool        `json:"unmapped,omitempty"` // its file system is known to lack idmapped mounts
+	Unmapped bool        `json:"unmapped,omitempty"` // the path's file system is known to lack idmapped mounts
 	UID      int         `json:"uid"`
 	GID      int         `json:"gid"`
 	Mode     fs.FileMode `json:"mode"`
@@ -32,7 +32,7 @@ type PathFacts struct {
 // PathProblem describes why a container may be unable to use a host path.
 type PathProblem struct {
 	Text, Hint string
-	Fatal      bool // the container could not start
+	Fatal      bool // the problem would keep the container from starting
 	Abandons   bool // the container would start without its data
 }
 

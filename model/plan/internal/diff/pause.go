@@ -52,8 +52,8 @@ type downtimeFinder struct {
 	s                    *state.State
 	gone                 map[state.Slot]*state.Instance
 	added                map[state.Slot]*state.InstanceSpec
-	stoppingDependencies map[string]string   // service names, by the DependsOn entries whose dependents must stop first
-	newPortUsers         map[nodePort]string // the service whose new instance gets the port
+	stoppingDependencies map[string]string   // maps each DependsOn entry whose dependents must stop first to the name of its service
+	newPortUsers         map[nodePort]string // for each port on a node, the service whose new instance gets that port
 	waitingServices      map[string][]string // for each service, the services that start after it or stop before it
 	blockedBy            map[string]string   // for each service, the interrupted service that it waits for
 }
@@ -150,7 +150,7 @@ func describeLostAddress(r instanceReplacement) string {
 	old, next := r.old.Spec, r.next.Spec
 	for _, name := range state.SortedKeys(old.Ports) {
 		switch {
-		case r.old.Closes(name) && next.Ports[name] != 0: // Only dependents can connect to a closed port.
+		case r.old.Closes(name) && next.Ports[name] != 0: // No address is lost: only dependents, which are told the new address, can connect to a cluster-only port.
 		case old.Scopes[name] != state.PortShared && old.Host != next.Host:
 			return "its address changes"
 		case state.PortName(state.Instance{InstanceSpec: *r.next}, old.Ports[name]) == "":

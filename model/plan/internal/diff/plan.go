@@ -17,7 +17,7 @@ import (
 // Action is what a plan does with an instance.
 type Action string
 
-// Actions.
+// Values of Action: what a plan can do with an instance.
 const (
 	ActStart   Action = "start"
 	ActStop    Action = "stop"
@@ -69,7 +69,7 @@ type Plan struct {
 	Reserve   []state.Reservation
 	Release   []state.Reservation
 	Counters  map[string]int
-	Policies  map[string]state.StatePolicy // only the entries that the plan changes
+	Policies  map[string]state.StatePolicy // only the snapshot and replication policies that the plan changes, by service name
 	Returns   []state.Return
 	Moves     int // number of instances that move to another node
 	Warnings  []string
@@ -235,7 +235,7 @@ func (p *Plan) fillChangesWithReasons(s *state.State, now, wanted instanceSpecsB
 		default:
 			c.Action, c.From, c.Reasons = ActMove, old.Node, []string{p.ReasonForLeaving(s, old.Service, old.Node)}
 			if how := describeDataMove(s, *old, r); how != "" && (r.Replicates || r.Carrier != "") && c.Reasons[0] == nodeNotAllowedReason(s, old.Node) {
-				c.Reasons[0] = how // a user or a failover may have moved the server
+				c.Reasons[0] = how // replace the default reason, because a user or a failover may have moved the database server
 			} else if how != "" {
 				c.Reasons = append(c.Reasons, how)
 			} else if r.Mirrored && c.Reasons[0] == nodeNotAllowedReason(s, old.Node) {
@@ -500,7 +500,7 @@ type Draft struct {
 	Kind     string
 	Source   state.Source
 	Packages map[string]string
-	Schemas  map[string]state.Schema // see Compose
+	Schemas  map[string]state.Schema // the databases' schemas, as in plan.Compose
 	Excluded []string
 	Target   uint64 // for a rollback: the number of the deployment (intent) to return to
 	Intent   uint64 // for an automatic adaptation or an operator's adjustment: the deployment (intent) that it belongs to

@@ -37,7 +37,7 @@ func (p *Plan) unclosablePortWarnings(s *state.State, wanted instanceSpecsByKey)
 	return warnings
 }
 
-// OpenOn returns the sorted names of the nodes on which an instance's closed port stays reachable, because they cannot block access to it.
+// OpenOn returns the sorted names of the nodes on which an instance's cluster-only port is open to all, because they cannot block access to it.
 func OpenOn(s *state.State, r state.InstanceSpec, port string) (nodes []string) {
 	if !r.Closes(port) {
 		return nil

@@ -34,7 +34,7 @@ func (p *Plan) specialRightsWarnings(s *state.State) []string {
 const taskLimitName = "tasks"
 
 func (p *Plan) unenforcedLimitWarnings(s *state.State) []string {
-	free := map[string]map[string]bool{} // the resources that cannot be limited, by node name
+	free := map[string]map[string]bool{} // the resources whose limits each node cannot enforce, by node name
 	for _, r := range p.Added {
 		held, says := s.Nodes.At(r.Node).Attributes[state.AttrLimits]
 		launch := r.Spec.Launch

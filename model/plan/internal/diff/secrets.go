@@ -79,7 +79,7 @@ func SecretsToRestore(s *state.State, target state.Intent) SecretsOfRollback {
 // versionAfterRollback returns the secret version then, which the rollback's target used, unless a user has set a later one manually.
 func versionAfterRollback(secret state.Secret, then uint64) uint64 {
 	wanted := then
-	// Versions are in the order in which they were last in use, so those that a failed deployment has withdrawn come earlier.
+	// A secret's versions are ordered by their last use, so versions that a failed deployment has withdrawn come earlier.
 	position := slices.IndexFunc(secret.Versions, func(v state.SecretVersion) bool { return v.Number == then })
 	for _, v := range secret.Versions[position+1:] {
 		if !v.ByDeploy {

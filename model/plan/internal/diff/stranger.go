@@ -9,7 +9,7 @@ import (
 // Strangers returns the services that a manifest would stop, if the manifest has nothing in common with the running system.
 // The model is then probably meant for another system, or is incomplete. It returns nil if any running service continues.
 func Strangers(s *state.State, system string, m Manifest) []string {
-	wanted := map[string][]*state.InstanceSpec{} // indexed by service name
+	wanted := map[string][]*state.InstanceSpec{} // the manifest's instances, by service name
 	for i := range m.Instances {
 		r := &m.Instances[i]
 		wanted[r.Service] = append(wanted[r.Service], r)

@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-const failedDrillRetryDelay = time.Hour // a new backup may have repaired the remote by then
+const failedDrillRetryDelay = time.Hour // wait this long after a failed restore drill, because a new backup may have repaired the remote by then
 
 // DrillSubject returns the instance of a service whose data a restore drill (a test restore of a backup) restores and tests.
 func DrillSubject(s *state.State, system, service string) (state.InstanceSpec, bool) {
@@ -132,7 +132,7 @@ func AfterDrill(record state.Drills, d state.Drill, amounts state.Amounts) (stat
 	}
 	at := record.Remotes[begun.Remote]
 	at.Last = d
-	// An old backup that works says nothing about a newer one that failed.
+	// A drill of a random old backup that passes must not hide that a newer backup has failed its drill.
 	if d.Verdict == state.DrillFailed || d.Verdict != state.DrillUntried && (!begun.Random || d.Backup == at.Judged.Backup) {
 		at.Judged = d
 	}

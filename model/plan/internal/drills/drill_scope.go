@@ -13,22 +13,22 @@ import (
 // drillMemoryPercent is the share of a node's available memory that a restore drill may use, because production runs on the same node.
 const drillMemoryPercent = 75
 
-// DrillScope lists the services of an application that a restore drill starts. It always includes the subject and its dependencies.
+// DrillScope lists the services that a restore drill starts. It always includes the service under test (Subject) and its dependencies.
 type DrillScope struct {
 	Subject state.InstanceSpec
 	LeftOut map[string]string // the reason why each omitted service is left out, by service name
 
 	backupState *state.State
-	parts       []serviceWithDependencies // the subject's part first, then those of other volumes and databases, then the rest
+	parts       []serviceWithDependencies // the service under test first, then the other volumes and databases, then the programs
 }
 
-// serviceWithDependencies is a service with the instances that it needs in a drill (DrillMembers). They are included or left out together.
+// serviceWithDependencies is a service with the instances that it needs in a restore drill. The drill runs either all of them or none.
 type serviceWithDependencies struct {
 	service string
 	members []state.InstanceSpec
 }
 
-// ScopeOfDrill returns the scope of a drill with the subject, and with each of services that a sandbox can run. then is the backup's State.
+// ScopeOfDrill selects what a restore drill of subject starts: subject, and the given services that a sandbox can run. then is the backup's State.
 func ScopeOfDrill(then *state.State, subject state.InstanceSpec, services []string) DrillScope {
 	d := DrillScope{Subject: subject, LeftOut: map[string]string{}, backupState: then}
 	var stores, programs []state.InstanceSpec
@@ -97,7 +97,7 @@ func containsService(all []state.InstanceSpec, service string) bool {
 	return slices.ContainsFunc(all, func(r state.InstanceSpec) bool { return r.Service == service })
 }
 
-// Verifier returns the service in which the verify command of a volume or database runs, or "" if the drill does not test that store.
+// Verifier returns the service that runs the verify command of a volume or database, or "" if the restore drill does not test that data.
 func (d DrillScope) Verifier(store string) string {
 	for _, part := range d.parts {
 		if part.service == store && d.LeftOut[store] == "" && len(part.members) > 0 {
@@ -107,7 +107,7 @@ func (d DrillScope) Verifier(store string) string {
 	return ""
 }
 
-// omitServicesByReason leaves out each part for which against returns a reason. against gets the instances taken so far, and those that the part would add.
+// omitServicesByReason drops each service for which against returns a reason. against gets the instances kept so far, and those the service adds.
 func (d DrillScope) omitServicesByReason(against func(service string, taken, added []state.InstanceSpec) string) DrillScope {
 	kept := d
 	kept.parts = slices.Clone(d.parts[:1])
@@ -149,7 +149,7 @@ func (d DrillScope) WithoutRefused(refusal func(then *state.State, members []sta
 
 // DrillRoom has a node's free disk space and memory for a restore drill, and what each service needs of them, all in bytes.
 type DrillRoom struct {
-	Node         string // the node's name
+	Node         string
 	Disk, Memory int64
 	Data         map[string]int64 // size of each service's data
 	Packages     map[string]int64 // size of each package, by tree id

@@ -47,7 +47,7 @@ type DrillOutcome struct {
 	Verdict  state.DrillVerdict
 	Reason   string
 	Culprit  string            // the service that Reason is about
-	Stores   []string          // the volumes and databases that the verdict applies to, the subject first
+	Stores   []string          // the volumes and databases that the verdict applies to, the service under test first
 	LeftOut  map[string]string // the reason why each omitted service was left out, by service name
 	Baseline state.DrillBaseline
 }

@@ -36,7 +36,7 @@ const (
 // AmountsOf returns the size, file count and row counts of a snapshot, which drills compare to detect lost data.
 func AmountsOf(snap state.Snapshot, facts map[string]string) state.Amounts {
 	all := state.Amounts{sizeKeyBytes: snap.Size}
-	if snap.Ownership { // Otherwise the snapshot is a database dump, whose number of files means nothing.
+	if snap.Ownership { // Only a copy of a directory records ownership. The number of files in a database dump means nothing.
 		all[sizeKeyFiles] = snap.Files
 	}
 	for _, name := range state.SortedKeys(facts) {

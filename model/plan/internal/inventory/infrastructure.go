@@ -19,21 +19,21 @@ const (
 	FromModel     Provenance = "model"
 )
 
-// Value is the value of a node attribute or of a container setting, together with its source.
+// Value is the value of a node attribute, or of a setting of a node's database server (container), together with its source.
 type Value struct {
 	Text string
 	From Provenance
 }
 
-// NodeInfo has a node's name, attributes and container settings.
+// NodeInfo has a node's name and attributes, and the settings of its database servers (containers).
 type NodeInfo struct {
 	ID, Name   string
 	Attributes map[string]Value
-	Containers map[string]map[string]Value // the settings of each container, by container name
+	Containers map[string]map[string]Value // the settings of each database server, by its name in the model
 }
 
-// Infrastructure returns the attributes and container settings of each member, in name order. The model m, which may be
-// nil, overrides what the members announce.
+// Infrastructure returns the attributes and server settings of each node, in name order. The model m, which may be nil, overrides what the nodes
+// report.
 func Infrastructure(s *state.State, m *config.Model) []NodeInfo {
 	var out []NodeInfo
 	for _, n := range s.Nodes.All() {

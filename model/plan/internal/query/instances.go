@@ -33,8 +33,8 @@ func HostsDatabases(r state.InstanceSpec) bool {
 	return types.Of(r.Spec.Type).Carries != "" && !r.IsImageServer()
 }
 
-// Endangers reports whether the data of used, which is r itself or a dependency, needs a snapshot before the new instance r starts. A client
-// endangers its database, not the whole server. A database that only restarts with its server endangers nothing.
+// Endangers reports whether the data of used (r itself or a dependency) needs a snapshot before the new instance r starts. For a client, only its
+// database does, not the whole server. A database that merely restarts with its server needs none.
 func Endangers(s *state.State, r, used state.InstanceSpec) bool {
 	if used.IsMirror() {
 		return false
@@ -82,7 +82,7 @@ func DependencyService(on string, byKey *state.InstanceSpec) string {
 // ProgramText returns a spec as JSON without its host, ports and timeline, to compare what two instances run.
 func ProgramText(sp state.Spec) string {
 	sp.Host, sp.Ports, sp.Timeline = "", nil, ""
-	b, _ := json.Marshal(sp) // plain data always encodes
+	b, _ := json.Marshal(sp) // cannot fail: a Spec has only JSON-encodable fields
 	return string(b)
 }
 

@@ -63,7 +63,7 @@ func SameJSON[T any](a, b *T) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	x, _ := json.Marshal(a) // plain data always encodes
+	x, _ := json.Marshal(a) // cannot fail: callers pass only JSON-encodable types
 	y, _ := json.Marshal(b)
 	return string(x) == string(y)
 }

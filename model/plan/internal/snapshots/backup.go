@@ -74,7 +74,7 @@ func UsableCopy(s *state.State, remote, component string) (usable state.OffsiteC
 	if !newest.Bad() {
 		return have, 0
 	}
-	// A complete backup that was made after the failed verification has the next best snapshot: see BackupSnapshots.
+	// A complete backup that was made after the newest snapshot failed its verification also has the next best snapshot: see BackupSnapshots.
 	replaced := r.Last.At.After(newest.Verification.At) && r.Tasks[state.TaskBackup].Failure.Cause != state.CauseSource
 	older, _ := s.NewestSnapshot(component, func(x state.Snapshot) bool {
 		return !x.Bad() && x.Generation < have.Generation && (x.Generation == have.Verified || replaced && x.Kind().ServesTakeOver())
@@ -195,8 +195,8 @@ func UsableSnapshots(snaps []state.Snapshot, component string) (usable []state.S
 // maxReusedClusterStateAge is how long new backups may reuse the cluster State that an earlier backup saved.
 const maxReusedClusterStateAge = time.Hour
 
-// MayBeMinor reports whether a backup of these snapshots may reuse the cluster State that was saved at the time saved. The caller must also check
-// that WithoutChains shows no difference.
+// MayBeMinor reports whether a backup of snaps may reuse the cluster State that an earlier backup stored at the time saved. The caller must also
+// check that WithoutChains shows no difference.
 func MayBeMinor(r state.Remote, snaps []state.Snapshot, saved, now time.Time) bool {
 	sound := r.Damage.Cause == "" && r.Tasks[state.TaskBackup].Failure.Cause == ""
 	return sound && slices.ContainsFunc(snaps, state.Snapshot.IsChain) && !hasElapsed(maxReusedClusterStateAge, saved, now)

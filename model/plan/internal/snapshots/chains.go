@@ -95,8 +95,8 @@ func StartedSince(s *state.State, server state.Instance, since, now time.Time) b
 	return false
 }
 
-// ArchivedWAL returns the last WAL segment that a node may delete from its spool, or "" if it must keep all. A replica keeps the segments that would
-// be lost with the primary's node.
+// ArchivedWAL returns the last write-ahead log (WAL) segment that a node may delete from its local archive queue, or "" if it must keep all. A
+// replica keeps the segments that would be lost with the primary's node.
 func ArchivedWAL(s *state.State, component, lineage, node string) string {
 	last, _ := s.NewestSnapshot(component, func(x state.Snapshot) bool {
 		safe := x.Remote != "" || slices.Contains(x.Holders, node) || len(x.Holders) >= min(s.PolicyOf(component).Copies, 2)
@@ -120,7 +120,7 @@ func ChainAt(snaps []state.Snapshot, at time.Time) (state.Snapshot, bool) {
 	}), true
 }
 
-// BridgedChain returns the snapshot among snaps that ends an earlier chain, if the WAL of the chain later fills the gap between the two.
+// BridgedChain returns the snapshot in snaps that ends an earlier WAL chain, if the archive later has the WAL for the gap between the two.
 func BridgedChain(snaps []state.Snapshot, later state.Archive) (state.Snapshot, bool) {
 	for _, x := range slices.Backward(snaps) {
 		if later.Bridges != "" && x.Archive.Chain == later.Bridges && x.Archive.Until.Equal(later.GapSince) {
@@ -130,7 +130,7 @@ func BridgedChain(snaps []state.Snapshot, later state.Archive) (state.Snapshot, 
 	return state.Snapshot{}, false
 }
 
-// BridgeAt finds the snapshots for recovering to a time in the gap between two chains: replaying the WAL of later on earlier reaches that time.
+// BridgeAt finds the snapshots to recover to a time between two WAL chains: the later chain's WAL is replayed on top of the earlier chain.
 func BridgeAt(snaps []state.Snapshot, at time.Time) (earlier, later state.Snapshot, ok bool) {
 	for _, x := range snaps { // Take the oldest match, which has the least WAL beyond the gap.
 		if before, has := BridgedChain(snaps, x.Archive); has && at.After(x.Archive.GapSince) && at.Before(x.Archive.From) {
@@ -196,8 +196,8 @@ func ComesInCarrier(s *state.State, snaps []state.Snapshot, component string) bo
 	return len(servers) > 0 && (len(dumps) == 0 || servers[len(servers)-1].Supersedes(dumps[len(dumps)-1]))
 }
 
-// WithContents records which databases a chain's snapshot contains. s must have been read before the WAL was cut off, so a database that is still
-// loading in s is not in the chain. If older members can only compare times, the chain is dated before that database's dump instead.
+// WithContents records which databases a WAL chain's snapshot contains. s must have been read before the last WAL was archived, so a database that is
+// still loading in s is not in the chain. If older nodes can only compare times, the chain is dated before that database's dump instead.
 func WithContents(s *state.State, chain state.Snapshot) state.Snapshot {
 	if s.Version >= state.ContentsVersion {
 		chain.Contents = state.Contents{AsOf: s.Index}
@@ -257,8 +257,8 @@ func expiredPointInTimeSnapshots(s *state.State, component string) []string {
 	return expiredStraySnapshots(s, component, func(x state.Snapshot) bool { return x.Kind().Expiry() == state.ExpiresAfterUse }, maxPointInTimeSnapshots, pointInTimeSnapshotLifetime)
 }
 
-// expiredStraySnapshots returns the keys of the stray snapshots that match such, and that are not among the newest most, or are older than age. Age
-// is measured from the component's newest snapshot.
+// expiredStraySnapshots returns the keys of the stray snapshots that match the filter such and have expired: those beyond the count most, or older
+// than age. Age is measured from the component's newest snapshot.
 func expiredStraySnapshots(s *state.State, component string, such func(state.Snapshot) bool, most int, age time.Duration) (keys []string) {
 	all, held, newer := s.ComponentSnapshots(component), s.Custody.At(component), 0
 	for _, x := range slices.Backward(all) {

@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// This file decides which volumes and databases (stores) are snapshotted at the same moment, as a snapshot group (cut).
+// This file decides which volumes and databases are snapshotted at the same moment. Names call them stores, and such a snapshot group a cut.
 
 // CutPart is one volume or database in a snapshot group (cut).
 type CutPart struct {
@@ -45,8 +45,8 @@ func CutMates(s *state.State, r state.Instance) []state.Instance {
 	return mates
 }
 
-// AskedCut returns the snapshot group for a user's snapshot of r and of the services named in with. r comes first. Stores with copies or a schedule
-// are added, because a take-over would otherwise skip this snapshot in favour of the last complete group.
+// AskedCut returns the snapshot group for a user's snapshot of r and of the services named in with. r comes first. Volumes and databases with copies
+// or a schedule are added, because a failover would otherwise skip this snapshot in favour of the last complete group.
 func AskedCut(s *state.State, r state.Instance, with []string, now time.Time) []CutPart {
 	parts := []CutPart{requestedSnapshotGroupMember(r)}
 	mates := CutMates(s, r)
@@ -94,8 +94,8 @@ func BackupCut(s *state.State, r state.Instance, now time.Time) []CutPart {
 	return addVolumesOfSameWriters(s, parts, now)
 }
 
-// ScheduledCut returns the snapshot group for a due snapshot of r. It includes the stores that are snapshotted at least as often. So each snapshot of
-// the least frequent store is consistent with all others, and a schedule that a manual snapshot has shifted realigns.
+// ScheduledCut returns the snapshot group for a due snapshot of r. It includes the volumes and databases that are snapshotted at least as often. So
+// the rarest snapshots are consistent with all others, and a schedule that a manual snapshot has shifted realigns.
 func ScheduledCut(s *state.State, r state.Instance, now time.Time) []CutPart {
 	parts := []CutPart{requestedSnapshotGroupMember(r)}
 	own := SnapshotInterval(s, r.System, r.Service)
@@ -128,8 +128,8 @@ func CutDelay(s *state.State, r state.Instance, now time.Time) time.Duration {
 	return 0
 }
 
-// AheadCut returns the snapshot group for a snapshot of r before an upgrade. A new version may change any store of its application, whatever it
-// declares. Stores that get no other snapshots are left out, because they may be too large.
+// AheadCut returns the snapshot group for a snapshot of r before an upgrade. A new version may change any volume or database of its application,
+// whatever it declares. Data that gets no other snapshots is left out, because it may be too large.
 func AheadCut(s *state.State, r state.Instance, now time.Time) []CutPart {
 	parts := []CutPart{{Key: r.Key, Wanted: true, Kind: state.SnapshotIncidental}}
 	endangered := servicesWrittenByNewInstances(s, r.System)
@@ -164,21 +164,21 @@ func servicesWrittenByNewInstances(s *state.State, system string) map[string]boo
 	return endangered
 }
 
-// needsGroupSnapshotAfterMove reports whether a volume's newest snapshot was taken for a move. A move saves each store separately as it stops, so the
-// application has no consistent set of snapshots afterwards.
+// needsGroupSnapshotAfterMove reports whether a volume's newest snapshot was taken for a move. A move saves each volume or database separately as it
+// stops, so the application has no consistent set of snapshots afterwards.
 func needsGroupSnapshotAfterMove(s *state.State, r state.Instance, newest state.Snapshot) bool {
 	isOfMove := newest.Node != r.Node && len(newest.Cut.Stores) == 0 && !newest.Cut.Restored && newest.Kind().ServesTakeOver()
 	isScheduled := func(mate state.Instance) bool { return SnapshotInterval(s, mate.System, mate.Service) > 0 }
 	return r.Spec.Type == types.Volume && isOfMove && newest.At.Before(r.At.Add(firstSecondCopyDelay)) && slices.ContainsFunc(CutMates(s, r), isScheduled)
 }
 
-// MayLeadCutOf reports whether a node may include a store in a snapshot group that it starts. A worker may pause nothing on other nodes.
+// MayLeadCutOf reports whether a node may put a volume or database in a snapshot group that it starts. A worker may pause nothing elsewhere.
 func MayLeadCutOf(s *state.State, node string, store state.Instance) bool {
 	return store.Node == node || s.Nodes.At(node).Server || IsArchiving(store)
 }
 
-// AdmitsCut reports whether a node takes part in a snapshot group that the node lead requests. stores are those of the application. A worker may only
-// request the routine WAL archiving that a server does anyway.
+// AdmitsCut reports whether a node takes part in a snapshot group that the node lead requests. stores are the application's volumes and databases. A
+// worker may only request the routine WAL archiving that a server does anyway.
 func AdmitsCut(s *state.State, lead, node string, stores []state.Instance, parts []CutPart) bool {
 	seen := map[string]bool{}
 	for _, part := range parts {

@@ -9,8 +9,8 @@ import (
 
 // This file finds the snapshots of data that may have been stored under another service name: see state.DataSet.
 
-// Counterpart returns the data set of a system in source that corresponds to the data of the instance to. Within one system, the volume's name
-// decides. Another system may name its volumes differently, so there a service of the same name is preferred.
+// Counterpart returns the data set of a system in source that corresponds to the data of the instance to. Within one system, it is found by the
+// volume's name. Another system may name its volumes differently, so there a service of the same name is preferred.
 func Counterpart(source *state.State, system string, to state.InstanceSpec) state.DataSet {
 	namesake := state.CustodyKey(system, to.Service, to.Container)
 	byVolume := source.DataSetIn(system, to.DataVolume())

@@ -49,16 +49,16 @@ func WholeCut(s *state.State, components []string, such func(state.Snapshot) boo
 	return nil, false
 }
 
-// showsDataAtSnapshotGroupTime reports whether the snapshot x shows its store as it was at the moment of a snapshot group, even if x is not in that group.
+// showsDataAtSnapshotGroupTime reports whether the snapshot x has the data as of a snapshot group's moment, even if x is not in that group.
 func showsDataAtSnapshotGroupTime(x state.Snapshot, cut state.Cut) bool {
 	return !cut.At.IsZero() && state.Cut{At: cut.At, Stores: []string{x.Service}}.Includes(x)
 }
 
-// keepNewestSnapshotGroups removes from surplus, the keys of expired snapshots, those that belong to the newest snapshot group of any store. Older groups
-// stay complete only as long as each store's own retention allows. A position in a WAL chain is also spared while that chain stays, because it takes
-// no space.
+// keepNewestSnapshotGroups removes from surplus, the keys of expired snapshots, those in the newest snapshot group of any volume or database. Older
+// groups stay complete only as long as each member's own retention allows. A position in a WAL chain is also spared while that chain stays, because
+// it takes no space.
 func keepNewestSnapshotGroups(s *state.State, system string, surplus []string) []string {
-	newest := map[string]state.Cut{} // each service's newest snapshot group
+	newest := map[string]state.Cut{}
 	var kept []state.Cut
 	keptChains := map[string]bool{}
 	for key, snap := range s.Snapshots.Refs(system + "/") {
@@ -86,7 +86,7 @@ type Going int
 const (
 	// AsAsked is for a user's restore of a whole system, which goes back as far as consistency requires.
 	AsAsked Going = iota
-	// AfterLoss goes back no further than each store's state.StatePolicy.Tolerance, and restores a WAL chain to its end.
+	// AfterLoss is for a recovery: data goes back no further than its state.StatePolicy.Tolerance, and a WAL chain is restored to its end.
 	AfterLoss
 )
 

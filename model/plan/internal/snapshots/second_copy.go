@@ -47,7 +47,7 @@ func AskedInterval(s *state.State, system, service string) time.Duration {
 	return every
 }
 
-// RestAfter returns the minimum time, in whole minutes, between a snapshot that caused this pause and the next one for the second copy.
+// RestAfter returns how long, in whole minutes, the next snapshot for the second copy must wait after one that paused a program for so long.
 func RestAfter(pause time.Duration) time.Duration {
 	return (minRunTimeToPauseRatio * pause).Truncate(time.Minute) + time.Minute
 }
@@ -61,8 +61,8 @@ func takesSecondCopySnapshots(s *state.State, system, service string) bool {
 	return hasAskedHolder || SecondHolder(s, system, service) != ""
 }
 
-// longestRecentSnapshotPause returns the longest pause that the latest snapshot of any of a system's stores caused. All stores share one interval, so
-// that they are snapshotted as one group.
+// longestRecentSnapshotPause returns the longest pause caused by the latest snapshot of any of a system's volumes and databases. They all share one
+// interval, so that they are snapshotted as one group.
 func longestRecentSnapshotPause(s *state.State, system string) (pause time.Duration) {
 	for _, component := range componentsWithSecondCopy(s, system) {
 		last, _ := s.NewestSnapshot(component, func(x state.Snapshot) bool { return x.Cut.Pause > 0 })
@@ -80,7 +80,7 @@ func componentsWithSecondCopy(s *state.State, system string) (components []strin
 	return components
 }
 
-// firstSecondCopyDue returns when a store should get the first snapshot for its second copy. ok is false if no first snapshot is pending.
+// firstSecondCopyDue returns when r's data should get the first snapshot for its copy on a second node. ok is false if none is pending.
 func firstSecondCopyDue(s *state.State, r state.Instance) (due time.Time, ok bool) {
 	if !takesSecondCopySnapshots(s, r.System, r.Service) {
 		return due, false
@@ -112,8 +112,8 @@ func WhyScheduled(s *state.State, r state.Instance, now time.Time) string {
 	return "every " + asked.String()
 }
 
-// SecondHolder returns the manager that should store a service's second copy, or "" if none has room or the service wants no copy. A system's stores
-// on one node get the same manager. The result is a node that is down only if all nodes with room are down.
+// SecondHolder returns the manager that should store a service's second copy, or "" if none has room or the service wants no copy. All data that a
+// system has on one node gets the same manager. The result is a node that is down only if all nodes with room are down.
 func SecondHolder(s *state.State, system, service string) string {
 	if !s.Policy(system, service).SecondCopy {
 		return ""
@@ -156,7 +156,7 @@ func dataNodeOf(s *state.State, system, service string) string {
 	return cmp.Or(s.Custody.At(r.CustodyKey()).Node, r.Node)
 }
 
-// secondCopyBytes returns the total size of the newest snapshots of a system's stores on the node home, and roughly how much of it node lacks.
+// secondCopyBytes returns the size of the newest snapshots of a system's data on the node home, and roughly how much of it the other node lacks.
 func secondCopyBytes(s *state.State, system, home, node string) (size, lacking int64) {
 	for _, component := range componentsWithSecondCopy(s, system) {
 		if s.Custody.At(component).Node != home {

@@ -13,7 +13,7 @@ import (
 // Standing says whether a shared volume is new to the cluster, is deployed, or has data left from earlier deployments.
 type Standing string
 
-// Values of Standing.
+// The possible states of a shared volume before a deployment.
 const (
 	VolumeNew      Standing = ""
 	VolumeTried    Standing = "tried" // only failed deployments have used the volume's data
@@ -24,7 +24,7 @@ const (
 // ComingImport is a placeholder for the snapshot id of imported data that is not uploaded yet. State.Apply rejects it.
 const ComingImport = "coming"
 
-// VolumeStandings returns the Standing of each volume of a system that is not new, by the volume's service name.
+// VolumeStandings reports, by volume name, whether each existing volume of a system is deployed, or only has data left from earlier deployments.
 func VolumeStandings(s *state.State, system string) map[string]Standing {
 	all := map[string]Standing{}
 	for r := range s.SystemRefs(system) {
@@ -48,7 +48,7 @@ func VolumeStandings(s *state.State, system string) map[string]Standing {
 	return all
 }
 
-// wasOnlyUsedByFailedDeploys is false if the stored history does not reach back to the creation of the volume's data.
+// wasOnlyUsedByFailedDeploys returns false if the stored deployment history does not reach back to the creation of the volume's data.
 func wasOnlyUsedByFailedDeploys(s *state.State, system, component, volume string) bool {
 	began := uint64(1)
 	_, _ = fmt.Sscanf(s.Custody.At(component).Timeline, ImportTimelineFormat, &began) // without an import, the data is as old as the system
@@ -58,7 +58,7 @@ func wasOnlyUsedByFailedDeploys(s *state.State, system, component, volume string
 		in, _ := s.Intent(system, g.Intent)
 		failed := in.Kind == state.KindDeploy && (in.Outcome == state.RolledBack || in.Outcome == state.Aborted)
 		uses := slices.ContainsFunc(g.Added, func(key string) bool { return s.Specs.At(key).DataVolume() == volume })
-		if !kept || uses && !failed || number == began && in.Kind != state.KindDeploy { // data from a recovery is older than the history
+		if !kept || uses && !failed || number == began && in.Kind != state.KindDeploy { // data that was recovered from a backup is older than the deployment history
 			return false
 		}
 		tried = tried || uses

@@ -75,7 +75,7 @@ func servicesChangedSinceGeneration(s *state.State, system string, generation ui
 		if !ok || g.Kind == state.KindAdapt {
 			continue
 		}
-		programs := map[string]int{} // by service and program: instances added minus instances removed
+		programs := map[string]int{} // counts the instances added minus those removed, by service and program text
 		for i, keys := range [][]string{g.Added, g.Gone} {
 			for _, k := range keys {
 				r := s.Specs.At(k)
@@ -140,7 +140,7 @@ func UndoReturns(s *state.State, instances []state.InstanceSpec) (returns []stat
 		if c.Timeline != back.Timeline {
 			snap, ok := s.NewestOwn(r.CustodyKey(), func(x state.Snapshot) bool { return x.Timeline == back.Timeline })
 			if !ok || c.Used {
-				continue // the instance is planned to use the current data
+				continue // no snapshot exists, or clients have used the new data, so the instance keeps the current data
 			}
 			back.Snapshot = snap.ID
 		}
@@ -183,7 +183,7 @@ func DescribeReturn(s *state.State, r state.InstanceSpec, returns []state.Return
 	return "its state is as it was before"
 }
 
-// serversWithChangedMajorVersion returns the data keys (components) of the database servers whose major version differs from their instance in keys.
+// serversWithChangedMajorVersion returns the data keys of the database servers that now have a higher major version than the given instances.
 func serversWithChangedMajorVersion(s *state.State, keys []string) map[string]bool {
 	upgraded := map[string]bool{}
 	for _, k := range keys {

@@ -114,7 +114,7 @@ func (r NodeMapping) renameNodeDecls(all []*config.NodeDecl) map[string]*config.
 	return out
 }
 
-// mergeNodeDecl adds to into the properties and containers of from that it lacks. into may be nil.
+// mergeNodeDecl copies the properties and database servers (containers) that the declaration into lacks from another one. into may be nil.
 func mergeNodeDecl(into, from *config.NodeDecl, name string) *config.NodeDecl {
 	if into == nil {
 		into = &config.NodeDecl{Name: name, Properties: map[string]string{}, Containers: map[string]map[string]string{}, Range: from.Range}
@@ -124,7 +124,7 @@ func mergeNodeDecl(into, from *config.NodeDecl, name string) *config.NodeDecl {
 	return into
 }
 
-// AddMissing copies the entries of from whose keys into lacks.
+// AddMissing copies the entries of one map to another, without overwriting existing keys.
 func AddMissing[V any](into, from map[string]V) {
 	for key, value := range from {
 		if _, has := into[key]; !has {

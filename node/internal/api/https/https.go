@@ -29,7 +29,7 @@ const (
 	eventKind                  = "https"
 	maxConnections             = 512                    // further connections wait, so that the agent does not run out of file descriptors
 	maxPerClient               = 128                    // further connections are closed, so that one client leaves room for others
-	firstCertificateCheckDelay = 50 * time.Millisecond  // short, because a new node soon learns that it is a member
+	firstCertificateCheckDelay = 50 * time.Millisecond  // short, because a new node can get its certificate soon after it joins
 	certificateCheckInterval   = 5 * time.Second        // how often to check the certificate, and to retry a busy port
 	tokenRecheckInterval       = 500 * time.Millisecond // how often the token of a running request is validated again
 	leaderCatchUpTimeout       = 2 * time.Second
@@ -39,11 +39,11 @@ const (
 // Config holds the settings and dependencies of Run.
 type Config struct {
 	Settings
-	Node     string // this node's id
+	Node     string
 	File     string // path at which the cluster-signed certificate and its key are saved
 	API      http.Handler
 	State    func() *state.State
-	Read     func(context.Context) (*state.State, error) // waits until State is as new as the leader's
+	Read     func(context.Context) (*state.State, error) // returns the cluster State once it is as new as the leader's
 	Sign     func(context.Context, Request) (Answer, error)
 	Emit     func(api.Event)
 	Report   func(health.Listener) // called after each check of the listener

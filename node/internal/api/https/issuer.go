@@ -23,9 +23,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-// The mesh's CA signs nothing here, because browsers reject Ed25519, and these certificates must not authenticate a node. Managers and workers have
-// separate CAs: a node chooses its own host names, so with one CA a worker could pose as a manager and collect tokens. Both CAs are derived from the
-// managers' key, so they need no storage, and change when that key does.
+// The cluster's internal CA signs no HTTPS certificates, because browsers reject Ed25519, and they must not authenticate a node. Managers and workers
+// have separate CAs: a node chooses its own host names, so with one CA a worker could pose as a manager and collect tokens. Both CAs are derived from
+// the managers' key, so they need no storage, and change when that key does.
 
 const (
 	certificateLifetime       = 90 * 24 * time.Hour
@@ -124,7 +124,7 @@ func deriveAuthority(secret []byte, c state.Cluster, role string, now time.Time)
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, SubjectKeyId: id[:20],
 		NotBefore: c.Created.Add(-certificateBackdateMargin), NotAfter: c.Created.UTC().AddDate(caValidityYears, 0, 0),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
-	if plan.ClockWasAhead(template.NotBefore, now) { // the cluster was created with a clock in the future, so clients would reject the usual certificate; name and key stay the same
+	if plan.ClockWasAhead(template.NotBefore, now) { // the cluster was created by a clock set in the future, so clients would reject its start date; the CA's name and key stay the same
 		template.NotBefore, template.SerialNumber = time.Unix(0, 0), big.NewInt(2)
 	}
 	der, err := x509.CreateCertificate(nil, template, template, ca.key.Public(), ca.key) // a nil random source makes the signature deterministic (RFC 6979)

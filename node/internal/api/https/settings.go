@@ -23,7 +23,7 @@ type Settings struct {
 
 const (
 	maxExtraCertificateNames = 50
-	maxCertificateNames      = 2 * maxExtraCertificateNames // in one certificate
+	maxCertificateNames      = 2 * maxExtraCertificateNames
 	maxNameLength            = 253
 )
 

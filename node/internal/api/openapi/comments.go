@@ -13,7 +13,7 @@ import (
 
 // packageSource holds what reflection cannot tell about a Go package: its doc comments and constants.
 type packageSource struct {
-	comments  map[string]string // by "Type" and "Type.Field"
+	comments  map[string]string // doc comments, keyed by "Type" or "Type.Field"
 	constants []literalConstant
 }
 

@@ -170,7 +170,7 @@ func (s *schemaBuilder) buildResponses(rt route.Route) *openapi3.Responses {
 		}
 	}
 	all := openapi3.NewResponses(openapi3.WithStatus(status, &openapi3.ResponseRef{Value: success}))
-	for _, statuses := range []string{"4XX", "5XX"} { // not "default", with which oapi-codegen would decode a stream as an error
+	for _, statuses := range []string{"4XX", "5XX"} { // not a "default" response, with which oapi-codegen would decode a stream as an error
 		all.Set(statuses, &openapi3.ResponseRef{Ref: "#/components/responses/Failure"})
 	}
 	return all

@@ -26,7 +26,7 @@ type schemaBuilder struct {
 	Config
 	components openapi3.Schemas
 	types      map[string]reflect.Type   // the Go type of each component, by name
-	sources    map[string]*packageSource // by import path
+	sources    map[string]*packageSource // parsed Go packages, by import path
 	errs       []error
 
 	// inRequest makes the fields of new components optional, because the server treats an absent field as zero.
@@ -69,7 +69,7 @@ func (s *schemaBuilder) schemaOf(t reflect.Type) *openapi3.SchemaRef {
 	case t == reflect.TypeFor[json.RawMessage](), t.Kind() == reflect.Interface:
 		return openapi3.NewSchema().NewRef()
 	case reflect.PointerTo(t).Implements(reflect.TypeFor[json.Marshaler]()):
-		s.failf("%s has its own MarshalJSON: give it a case in schemas.of", t)
+		s.failf("%s has its own MarshalJSON: give it a case in schemaBuilder.schemaOf", t)
 		return openapi3.NewSchema().NewRef()
 	case reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.TextMarshaler]()):
 		return openapi3.NewStringSchema().NewRef()

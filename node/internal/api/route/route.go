@@ -27,7 +27,7 @@ type Route struct {
 
 	ID      string // the OpenAPI operation id; it names a method in generated clients, so it must never change
 	Summary string
-	Details string // Markdown
+	Details string // a longer description, in Markdown
 	Params  Params
 	Body    Content
 	Answer  Content

@@ -16,7 +16,7 @@ var (
 	Forward = Call[[]byte, []byte]{Pattern: "POST /raft/forward", From: Concerned, Idempotent: true}
 	// ReadIndex asks the leader for its Raft read index.
 	ReadIndex = Call[None, uint64]{Pattern: "GET /raft/index", From: Members, Idempotent: true}
-	// Announce asks another node to propose the caller's own node record. Only earlier releases call it.
+	// Announce asks another node to write the caller's node record to the Raft log. Only earlier releases call it.
 	Announce = Call[state.UpdateNode, None]{Pattern: "POST /announce", From: Concerned, Idempotent: true, CBOR: true}
 	// Lease asks the leader to renew the caller's lease for running exclusive services. The request is the cluster's epoch.
 	Lease = Call[uint64, None]{Pattern: "POST /lease", From: Concerned, Idempotent: true}
@@ -26,7 +26,7 @@ var (
 	Sign = Call[[]byte, []byte]{Pattern: "POST /sign", From: Members, Idempotent: true}
 	// GossipKeys asks for the encryption keys of the gossip protocol.
 	GossipKeys = Call[None, [][]byte]{Pattern: "GET /gossip", From: Members, Idempotent: true, CBOR: true}
-	// Journal asks for the newest State that a node knows to be committed.
+	// Journal asks for the newest cluster State that a node knows to be committed.
 	Journal = Call[None, Stream]{Pattern: "GET /journal", From: Members, Idempotent: true, Bulk: true}
 	// Tail asks a raft server that has no leader for the State that results from applying its whole log.
 	Tail = Call[None, Stream]{Pattern: "GET /tail", From: Members, Idempotent: true, Bulk: true}
@@ -60,7 +60,7 @@ var (
 	Progress = Call[ProgressRequest, ProgressAnswer]{Pattern: "POST /progress", From: Holders, Idempotent: true, Timeout: 30 * time.Second}
 	// Warm asks for a preliminary copy of a running service's data, before the service moves.
 	Warm = Call[WarmRequest, WarmCopy]{Pattern: "POST /warm", From: Holders}
-	// Logins asks a database's node to create the database users that State lists.
+	// Logins asks a database's node to create the database users that the cluster State lists.
 	Logins = Call[LoginsRequest, None]{Pattern: "POST /logins", From: Members, Idempotent: true}
 	// Promise asks a node not to promote its replica for the duration of a lease. The primary's node calls it.
 	Promise = Call[Text, None]{Pattern: "POST /promise", From: Concerned, Idempotent: true}
@@ -112,7 +112,7 @@ type WarmRequest [3]string
 // WarmCopy is a snapshot taken while the service was running, so it may be inconsistent.
 type WarmCopy struct {
 	ID    string `json:"id"`
-	Fresh uint64 `json:"fresh"` // bytes that were new to the store of the node that took it
+	Fresh uint64 `json:"fresh"` // bytes that the snapshot added to its node's deduplicated storage
 	Size  int64  `json:"size"`  // bytes that the data takes on a disk
 
 	Encrypted bool   `json:"encrypted,omitempty"`

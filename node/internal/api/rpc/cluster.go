@@ -55,7 +55,7 @@ func On[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, node string, q 
 	if node == cl.Self {
 		return here(ctx, q)
 	}
-	if Spec(c).wasForwarded(ctx) { // do not forward twice, or two nodes with different States would pass the call back and forth
+	if Spec(c).wasForwarded(ctx) { // do not forward twice, or two nodes that disagree on where a service runs would pass the call back and forth
 		return answer, &api.Error{Code: api.CodeConflict, Message: "the service has just moved to another node", Hint: "Try again."}
 	}
 	answer, err = askUnlessNodeSkipped(ctx, c, cl, node, q)
@@ -167,7 +167,7 @@ func (cl Cluster) toUserError(node string, err error) error {
 		return &api.Error{Code: api.CodeUnreachable, Message: "ask " + cl.Name(node) + ": " + missingAnswerReason(err), Hint: membersHint}
 	}
 	if transport := (*url.Error)(nil); errors.As(err, &transport) {
-		err = transport.Err // drop the internal URL
+		err = transport.Err // drop the internal URL, which means nothing to users
 	}
 	return &api.Error{Code: api.CodeUnreachable, Message: fmt.Sprintf("node %s does not answer: %v", cl.Name(node), err), Hint: membersHint}
 }

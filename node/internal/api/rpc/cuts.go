@@ -18,14 +18,14 @@ var (
 // CutRequest describes a snapshot group: snapshots of an application's volumes and databases, taken at the same moment.
 type CutRequest struct {
 	System  string         `json:"system"`
-	Service string         `json:"service"` // the service of the first part, which triggered the snapshot group
+	Service string         `json:"service"` // the service that triggered the snapshot group, which is that of Parts[0]
 	Parts   []plan.CutPart `json:"parts"`
 	Why     string         `json:"why"`
-	Before  uint64         `json:"before"`  // see state.Snapshot.Before
-	Every   time.Duration  `json:"every"`   // interval of the schedule that requested the group; 0 if no schedule did
+	Before  uint64         `json:"before"`  // the deployment generation that the snapshots precede; see state.Snapshot.Before
+	Every   time.Duration  `json:"every"`   // interval of the schedule that requested the snapshot group; 0 if no schedule did
 	ForAll  bool           `json:"for_all"` // a user has asked for several volumes or databases
 	Lead    string         `json:"lead"`    // id of the coordinating node
-	Ticket  string         `json:"ticket"`  // identifies this group in Meet calls
+	Ticket  string         `json:"ticket"`  // identifies this snapshot group in Meet calls
 }
 
 func (q CutRequest) service() (system, service string) { return q.System, q.Service }
@@ -47,7 +47,7 @@ const (
 	CutWarm   CutStep = 0 // a preliminary copy of the data was made while it was in use
 	CutHeld   CutStep = 1 // no other operation works on the data
 	CutFrozen CutStep = 2 // the programs that write the data are paused
-	CutMarked CutStep = 3 // the databases' log archives have recorded their positions
+	CutMarked CutStep = 3 // the databases have recorded their current positions in their log archives
 )
 
 // MeetRequest names the step that the caller has reached. Apart lists the services that turn out not to belong in the snapshot group.

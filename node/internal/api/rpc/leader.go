@@ -47,7 +47,7 @@ func OnLeader[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, q Q, here
 			return answer, err
 		}
 		if errors.Is(err, context.DeadlineExceeded) {
-			c.FirstTry *= 3 // with the same timeout, a busy leader would start the call over and answer too late again
+			c.FirstTry *= 3 // wait longer next time: with the same timeout, a busy leader would start the call over and answer too late again
 		}
 		if wait.For(ctx, leaderRetryPause); ctx.Err() != nil {
 			return answer, err

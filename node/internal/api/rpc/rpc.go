@@ -21,7 +21,7 @@ const (
 	Members   Callers = iota + 1 // any member, including workers
 	Managers                     // only manager nodes
 	Holders                      // managers, and the nodes that run the service that the request is about
-	Users                        // like Holders, plus the nodes that run a service that depends on it
+	Users                        // like Holders, plus the nodes that run a service that depends on the requested service
 	Concerned                    // any member, but the handler must serve only what concerns the calling node
 	AsRoute                      // a route of the public API, which has its own authorisation and handler
 )
@@ -33,7 +33,7 @@ type Spec struct {
 
 	// Idempotent allows resending the call after it may have arrived. A GET must be idempotent, because net/http retries GETs by itself.
 	Idempotent bool
-	Bulk       bool // uses separate streams, so that short calls do not wait behind it
+	Bulk       bool // the call uses separate streams, so that short calls do not wait behind its data
 	CBOR       bool // encode with CBOR instead of JSON
 
 	// Timeout limits OnLeader and OnEach on a LAN, and is extended for slow links. With 0, only the context limits them.

@@ -18,14 +18,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// This file has the leader's side of Depot: it uploads snapshots that nodes want to keep on a backup remote instead of their own disks.
+// This file has the leader's code for deposits: snapshots that nodes keep on a backup remote instead of their own disks.
 
 const (
 	remoteWorkerWaitTimeout = 10 * time.Second // covers a leader election, the setup of a new remote, or the end of a running backup
 	workerPollInterval      = 20 * time.Millisecond
 	// unrecordedUploadLifetime is how long an uploaded snapshot is protected from pruning while it is not yet recorded in State.
 	unrecordedUploadLifetime = plan.BackupEvery
-	// Before local data is deleted, its packs on the remote must have been read back successfully within these periods.
+	// Before local data is deleted, its pack files on the backup remote must have been read back successfully within these periods.
 	evictionReadBackMaxAge = 7 * plan.BackupEvery
 	lastCopyReadBackMaxAge = 6 * time.Hour
 )
@@ -69,7 +69,7 @@ func (m *Manager) Deposit(ctx context.Context, node string, q DepositRequest) (s
 	if err != nil {
 		return 0, err
 	}
-	m.expireUnrecordedUploads(s) // do this often: a WAL snapshot stays in State only until the next one replaces it
+	m.expireUnrecordedUploads(s) // expire on every upload, because a WAL snapshot stays in the cluster State only until the next one replaces it
 	name, kept := q.Snapshot.Remote, s.Snapshots.At(q.Snapshot.Key())
 	switch {
 	case !slices.ContainsFunc(plan.HoldingRemotes(s, q.Snapshot.CustodyKey()), func(r state.Remote) bool { return r.Name == name }):
@@ -80,7 +80,7 @@ func (m *Manager) Deposit(ctx context.Context, node string, q DepositRequest) (s
 	err = m.withRemoteWorker(ctx, name, func(ctx context.Context, w *remoteWorker, r *Reader) (err error) {
 		w.uploading.RLock()
 		sent, err = w.uploadSnapshot(ctx, r, s, node, q)
-		if isPermanentReadError(err) { // reading back found a damaged pack; the second attempt replaces it
+		if isPermanentReadError(err) { // reading the upload back found a damaged pack file; the second attempt replaces it
 			sent, err = w.uploadSnapshot(ctx, r, s, node, q)
 		}
 		if err != nil {
@@ -95,7 +95,7 @@ func (m *Manager) Deposit(ctx context.Context, node string, q DepositRequest) (s
 		if err != nil || q.Purpose != depositForEviction {
 			return err
 		}
-		if !wait.Retry(ctx, remoteWorkerWaitTimeout, workerPollInterval, w.backingUp.TryLock) { // do not wait longer: the node has other ways to free disk space
+		if !wait.Retry(ctx, remoteWorkerWaitTimeout, workerPollInterval, w.backingUp.TryLock) { // do not wait longer for the running backup: the node has other ways to free disk space
 			return &api.Error{Code: api.CodeConflict, Message: "a long-running backup is in progress"}
 		}
 		defer w.backingUp.Unlock()
@@ -109,7 +109,7 @@ func (m *Manager) Deposit(ctx context.Context, node string, q DepositRequest) (s
 }
 
 func (w *remoteWorker) uploadSnapshot(ctx context.Context, r *Reader, s *state.State, node string, q DepositRequest) (sent int64, _ error) {
-	if r.url.Scheme == remote.Directory { // any manager may become the leader, and must then find the data
+	if r.url.Scheme == remote.Directory { // any manager may become the leader, and must then find the data in the remote's directory
 		if others := w.cfg.NotSharing(ctx, w.remote.Name); len(others) > 0 {
 			return 0, fmt.Errorf("the remote's directory is not visible on %s: mount it on all managers", joinTruncated(others, maxNamesShown, ", "))
 		}
@@ -128,7 +128,7 @@ func (w *remoteWorker) uploadSnapshot(ctx context.Context, r *Reader, s *state.S
 	if err := w.uploadKeysForRecovery(ctx, r, s); err != nil {
 		return 0, err
 	}
-	const progressOfDeposits = "/deposit" // a separate key from the progress of a regular backup
+	const progressOfDeposits = "/deposit" // key suffix that keeps this upload's progress apart from that of a regular backup
 	defer w.uploads.Delete(w.remote.Name + progressOfDeposits)
 	u, err := r.repo.Begin(ctx, repository.UploadOptions{Store: w.cfg.Store, Partial: q.Purpose == depositForWarmCopy, Progress: func(p repository.Progress) {
 		w.uploads.Store(w.remote.Name+progressOfDeposits, api.BackupProgress{Remote: w.remote.Name, Done: p.Done, Total: p.Total, Uploaded: p.Uploaded})
@@ -154,8 +154,8 @@ func (w *remoteWorker) uploadSnapshot(ctx context.Context, r *Reader, s *state.S
 	return u.Progress().Uploaded, w.confirmWriteAccess(ctx, r)
 }
 
-// needsRemoteInventoryEntry reports whether a deposited snapshot must be added to the remote's inventory immediately. WAL snapshots need not be: they arrive
-// every minute, and backups keep the newest.
+// needsRemoteInventoryEntry reports whether an uploaded snapshot must be added to the remote's inventory immediately. WAL snapshots can wait: they
+// arrive every minute, and backups keep the newest.
 func needsRemoteInventoryEntry(s *state.State, q DepositRequest) bool {
 	newest, _ := s.NewestSnapshot(q.Snapshot.CustodyKey(), nil)
 	return q.Purpose == depositForEviction || q.Purpose == depositForSnapshot && !newest.IsChain()
@@ -179,11 +179,11 @@ func toRepositoryDeposits(snaps []state.Snapshot) (all []repository.Deposit) {
 	return all
 }
 
-// offloadedSnapshotsToKeep returns the deposited snapshots that the remote must keep in addition to its backups.
+// offloadedSnapshotsToKeep returns the snapshots that nodes have moved to the remote, which it must keep in addition to its backups.
 func (w *remoteWorker) offloadedSnapshotsToKeep(ctx context.Context) ([]repository.Deposit, error) {
 	w.expireUnrecordedUploads(w.cfg.Replica.State())
 	var snaps []state.Snapshot
-	for key := range w.pendingDeposits.Range { // before reading State, so that a deposit that stops being pending meanwhile is found in State
+	for key := range w.pendingDeposits.Range { // collect pending uploads before reading State, so that an upload that is recorded meanwhile is found there
 		if snap := key.(*state.Snapshot); snap.Remote == w.remote.Name {
 			snaps = append(snaps, *snap)
 		}

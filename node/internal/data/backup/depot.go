@@ -43,9 +43,9 @@ type ObjectsRequest struct {
 
 // Depot lets a node store snapshots on backup remotes instead of its own disk.
 type Depot struct {
-	Manager *Manager // this node's Manager
+	Manager *Manager
 	Cluster rpc.Cluster
-	Dir     string // the data directory
+	Dir     string // this node's data directory
 }
 
 // RemoteFor returns the backup remote that can hold a service's snapshots, or "". It skips directories on this node's disk, which save no space.

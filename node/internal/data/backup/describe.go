@@ -70,7 +70,7 @@ func Status(s *state.State, r state.Instance, now time.Time) api.BackupStatus {
 	verified, _ := s.NewestSnapshot(component, func(snap state.Snapshot) bool { return !snap.Proven.IsZero() })
 	drill, drilled := s.Drills.At(r.CustodyKey()).LastPassed()
 	out.LastVerified = timeOrNil(slices.MaxFunc([]time.Time{verified.Proven, drill.At}, time.Time.Compare))
-	if restored := drilled && drill.Reason == ""; restored { // a passed drill with a reason only read the files, without restoring them
+	if restored := drilled && drill.Reason == ""; restored { // a restore drill that passed with a Reason only read the files, without restoring them
 		out.LastProven, out.RestoreSeconds = timeOrNil(drill.At), secondsPointer(drill.Restore)
 	} else if onlyRead := types.HasPlainFiles(verified.Type) && verified.Verification.Reason != ""; !onlyRead && verified.Verification.Verdict == state.VerdictVerified {
 		out.RestoreSeconds = secondsPointer(verified.Verification.Took)

@@ -12,7 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// Worker nodes have no credentials for remotes, so the leader reads objects for them. Restores, drills and copies between remotes use this.
+// Worker nodes lack the credentials of backup remotes, so the leader reads objects for them: for restores, drills and copies between remotes.
 
 const maxObjectsPerRequest = 256
 

@@ -44,7 +44,7 @@ type Config struct {
 	Sources func(nodes []string) []snapshotstore.Source
 	// RoundTrips returns the latest round-trip times to the nodes whose connections an upload must not starve.
 	RoundTrips func() map[string]time.Duration
-	// NotSharing returns the names of the managers for which SharesDirectory fails.
+	// NotSharing returns the names of the managers that do not see the same directory for a file:// remote; see SharesDirectory.
 	NotSharing func(ctx context.Context, remote string) []string
 	Emit       func(api.Event)
 	Log        *slog.Logger
@@ -56,8 +56,8 @@ type Manager struct {
 	now             func() time.Time // the clock for timestamps written to remotes
 	uploads         sync.Map         // api.BackupProgress by the name of the remote
 	sources         sync.Map         // the *state.State that is being backed up, by the name of the remote
-	workers         sync.Map         // the *worker that has claimed each remote, by the remote's name
-	pendingDeposits sync.Map         // upload time of each deposited *state.Snapshot that may not be in State yet
+	workers         sync.Map         // the *remoteWorker that has claimed each backup remote, by the remote's name
+	pendingDeposits sync.Map         // upload time of each *state.Snapshot that is on a backup remote, but may not be in State yet
 }
 
 // New returns a Manager. Its workers start only with Lead.

@@ -16,15 +16,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// A backup remote has only one writer. Within a cluster, the Raft log decides which node that is. Between clusters, the remote decides: each cluster
-// puts a marker object named writers/TURN-CLUSTER.RANDOM-EPOCH, and the greatest name wins. A take-over increments TURN. EPOCH lets a cluster that
-// was rebuilt on its own machines lock out the voters that it has abandoned.
+// A backup remote has only one writer. Within a cluster, the Raft log decides which node that is. Between clusters, markers on the remote decide:
+// each cluster puts an object named writers/TURN-CLUSTER.RANDOM-EPOCH, and the greatest name wins. A take-over increments TURN. EPOCH lets a cluster
+// that was rebuilt on its own machines lock out the voters that it has abandoned.
 const (
 	writerMarkerPrefix         = "writers/"
 	writerMarkerEpochFormat    = "-%020d"
 	writerMarkerSequenceDigits = 8
 	writeAccessCacheTime       = time.Second
-	ownershipCacheTime         = 5 * time.Minute // the cache time is longer than the interval between two WAL backups
+	ownershipCacheTime         = 5 * time.Minute // longer than the interval between two WAL backups
 )
 
 var (
@@ -57,10 +57,10 @@ func lastWriterMarker(ctx context.Context, store remote.Store) (string, error) {
 
 func writerMarkerClusterTag(c state.Cluster) string { return fmt.Sprintf("-%.8s.", c.ID) }
 
-// nextWriterName returns a new writer name whose markers sort after last.
+// nextWriterName returns a new name for this cluster as a remote's writer, whose marker objects sort after the marker last.
 func nextWriterName(last string, c state.Cluster) string {
 	digits, _, _ := strings.Cut(strings.TrimPrefix(last, writerMarkerPrefix), "-")
-	turn, _ := strconv.Atoi(digits) // 0 if there is no marker yet
+	turn, _ := strconv.Atoi(digits) // 0 if the remote has no writer marker yet
 	return fmt.Sprintf("%0*d%s%.10s", writerMarkerSequenceDigits, turn+1, writerMarkerClusterTag(c), rand.Text())
 }
 
@@ -77,7 +77,7 @@ func (w *remoteWorker) checkClusterIsWriter(ctx context.Context, r *Reader) erro
 	case last > own:
 		return w.ownershipLostError(last)
 	}
-	w.cache.invalidate() // other objects may have vanished with the marker
+	w.cache.invalidate() // this cluster's writer marker is gone, so other objects may have vanished too
 	if last == "" {      // silently starting over would hide the loss of backups, or fill an unmounted mount point
 		refs, err := r.Backups(ctx)
 		if err != nil {
@@ -121,7 +121,7 @@ type fencedStore struct {
 	remote.Store
 	fence func(context.Context) error
 
-	mu     sync.Mutex // guards passed
+	mu     sync.Mutex // guards passed, the time of the last successful writer check
 	passed time.Time
 }
 

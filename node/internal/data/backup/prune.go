@@ -20,11 +20,11 @@ type pruneSet struct {
 	retentionResult
 	foundDamage bool
 	backups     []plan.StoredBackup
-	damaged     []state.Snapshot       // damaged snapshots that are deposited on the remote
+	damaged     []state.Snapshot       // damaged snapshots that nodes have moved to the remote
 	lastCopies  []api.RemoteSnapshot   // the damaged snapshots of which no other copy exists
-	foreign     []repository.Inventory // inventories of clusters that wrote to the remote earlier
+	foreign     []repository.Inventory // lists of the snapshots that other clusters stored on the remote earlier
 
-	sparedLast, sparedForeign int // numbers of snapshots that are kept after all
+	sparedLast, sparedForeign int // how many last copies, and how many snapshots of other clusters, the prune keeps
 }
 
 func (m *Manager) planPrune(ctx context.Context, req api.PruneRequest) (out api.RemotePlan, _ error) {

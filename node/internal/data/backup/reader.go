@@ -24,7 +24,7 @@ const remoteRetryDuration = 15 * time.Second
 
 // Reader reads the backups on a remote. The caller must close it.
 type Reader struct {
-	// ManagersKeys decrypt the secrets and the snapshot keys in a backup's State.
+	// ManagersKeys decrypt the secrets and the snapshot keys in the cluster State that a backup contains.
 	ManagersKeys keyring.Keys
 	// Unsigned means that the backups have no signature that proves who wrote them.
 	Unsigned bool
@@ -179,7 +179,7 @@ func (r *Reader) Recovered(s *state.State, managers keyring.Keyring, now time.Ti
 		if err != nil {
 			continue // the original cluster could not use this remote either
 		}
-		creds.Seen = 0 // clear the value of an earlier recovery
+		creds.Seen = 0 // clear the backup sequence number that an earlier recovery recorded
 		if creds.Ring.Repository == r.creds.Ring.Repository {
 			cfg.URL, creds = r.url.String(), r.creds
 		}

@@ -33,7 +33,7 @@ type cachingStore struct {
 	mu      sync.Mutex // guards the fields below
 	objects map[string]remote.Object
 	listed  time.Time                 // zero if the cached listing in objects is invalid
-	changed map[string]*remote.Object // changes made during a listing, which may or may not show them; nil means deleted
+	changed map[string]*remote.Object // writes made while a listing runs, which the listing may have missed; nil means deleted
 	read    map[string][]byte
 }
 

@@ -99,7 +99,7 @@ func (m *Manager) applyRemoteChange(ctx context.Context, c *remoteChange) (out a
 	if err := c.parseRequest(); err != nil {
 		return out, err
 	}
-	_, err = m.managersKeyring().Ready() // check this before anything is written to the remote
+	_, err = m.managersKeyring().Ready() // check that the managers' keys are usable before anything is written to the remote
 	if err == nil && c.requestsWriteAccess() {
 		_, err = m.cfg.Keys.RecoveryRecipients(c.s.Cluster)
 	}
@@ -249,7 +249,7 @@ func (c *remoteChange) claimLocation(ctx context.Context) error {
 	switch owned := last == writerMarkerName(c.Owner, c.s.Cluster.Epoch); {
 	case err != nil:
 	case owned && c.req.Login != nil && c.url.Scheme == remote.S3:
-		c.Owner = nextWriterName(last, c.s.Cluster) // a new login gets a new marker (see checkTampering); the worker uploads it
+		c.Owner = nextWriterName(last, c.s.Cluster) // new credentials get a new writer marker (see checkTampering), which the remote's worker uploads
 	case !owned && c.requestsWriteAccess():
 		err = c.takeOverAsWriter(ctx, store, repo, last)
 	}
@@ -275,17 +275,17 @@ func (c *remoteChange) unlockWithRecoveryKey(ctx context.Context) error {
 	return r.Close()
 }
 
-// takeOverAsWriter makes this cluster the remote's writer, replacing the writer whose marker is last.
+// takeOverAsWriter makes this cluster the remote's writer. last is the name of the current writer's marker object.
 func (c *remoteChange) takeOverAsWriter(ctx context.Context, store remote.Store, repo *repository.Repository, last string) error {
 	switch {
 	case c.Revision == 0 && last != "" && !strings.Contains(last, writerMarkerClusterTag(c.s.Cluster)):
-		return repository.ErrForeign // another cluster is still making its first backup there
+		return repository.ErrForeign // another cluster is still making its first backup on this remote
 	case c.Revision > 0:
 		_, skipped, err := repo.Newest(ctx)
 		if slices.ContainsFunc(append(skipped, err), func(err error) bool { return errors.Is(err, repository.ErrUnknownKey) }) && c.req.RecoveryKey == "" {
 			return repository.ErrUnknownKey
 		}
-		c.KeyHolders = "" // forces a new key, because the former writer knows the current one
+		c.KeyHolders = "" // forces a new backup key, because the remote's former writer knows the current one
 	}
 	if c.url.Scheme != remote.Directory {
 		c.LoginCA = cmp.Or(c.LoginCA, plan.Managers(c.s.Cluster))

@@ -17,7 +17,7 @@ import (
 type remoteChangeImpact struct {
 	api.RemotePlan
 	released []state.Snapshot             // snapshots that the remote will no longer hold
-	copies   map[string]state.OffsiteCopy // the entries of State.Offsite that change
+	copies   map[string]state.OffsiteCopy // changed entries of State.Offsite, which records each service's newest snapshot on the remote
 }
 
 func (m *Manager) planRemoteChange(ctx context.Context, req api.RemoteRequest) (api.RemotePlan, error) {
@@ -61,7 +61,7 @@ func (c *remoteChange) assessImpact(ctx context.Context, s *state.State) (remote
 		return found, nil
 	}
 	r, err := c.openNewLocation(ctx)
-	if errors.Is(err, remote.ErrMissing) && c.Writable() { // the location does not exist yet; the probe will create it
+	if errors.Is(err, remote.ErrMissing) && c.Writable() { // the remote's new location does not exist yet; probeRemote will create it
 		return impactOfMissingSnapshots(s, c.Name, nil), nil
 	} else if err != nil {
 		return found, err
@@ -111,7 +111,7 @@ func (c *remoteChange) displacedWriter(last string, refs []repository.BackupRef)
 	}
 	newest := refs[0]
 	isNewer := newest.Sequence > c.creds.Seen
-	if c.creds.Seen == 0 { // the recovery did not read this remote, so compare times instead of sequence numbers
+	if c.creds.Seen == 0 { // the cluster's recovery did not read this remote, so compare the backup's time instead of its sequence number
 		isNewer = newest.Time.After(before.Since)
 	}
 	recovered := c.creds.Recovered || before.ReadOnly == state.ReadOnlyRecovered

@@ -171,7 +171,7 @@ func (w *remoteWorker) checkForDamage(ctx context.Context, r *Reader, readAll bo
 	}
 	out := taskOutcome{damage: &damage, summary: fmt.Sprintf("%s in %s checked, %s read", countWithNoun(found.Backups, "backup"), countWithNoun(found.Packs, "pack"), units.Bytes(found.Read))}
 	if damage.Cause != "" && before.Writable() && (news || damage.Cause != before.Damage.Cause && damage.Cause != state.CauseLost) {
-		out.next = state.TaskBackup // a backup uploads again what it can of the damaged data
+		out.next = state.TaskBackup // a new backup uploads the damaged data again, as far as the cluster still has it
 	}
 	return out, nil
 }

@@ -15,7 +15,7 @@ const (
 	rateAdjustInterval           = 100 * time.Millisecond
 	maxCatchUpTime               = 10 * time.Millisecond // a sender that woke up late may catch up by this much
 	unmeasuredRateGrowthInterval = time.Second           // without a new round-trip measurement, the rate grows only this often
-	pacerIdleTimeout             = 10 * time.Second      // after this long without uploads, the rate is reset
+	pacerIdleTimeout             = 10 * time.Second      // after this long without uploads, the upload rate is reset
 
 	minPacedBytesPerSecond     = 16 << 10
 	initialPacedBytesPerSecond = 128 << 10
@@ -34,7 +34,7 @@ type uploadPacer struct {
 	last     map[string]time.Duration
 	began    time.Time // start of the current adjustment interval
 	sent     float64   // bytes sent in the current interval
-	changed  time.Time // when the rate last changed
+	changed  time.Time
 }
 
 // wait blocks until n more bytes may be sent.

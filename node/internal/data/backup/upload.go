@@ -189,7 +189,7 @@ func (u *backupRun) addSnapshot(ctx context.Context, snap state.Snapshot, askHol
 	if !askHolders {
 		return u.addTrees(ctx, ScopeOf(component), nil, snap.ID, snap.Facts)
 	}
-	now := u.cfg.Replica.State() // the holders may have changed, because an upload may take hours
+	now := u.cfg.Replica.State() // the nodes that hold the snapshot may have changed, because an upload may take hours
 	holders := slices.Concat([]string{snap.Node}, snap.Holders, now.Snapshots.At(snap.Key()).Holders)
 	sources, holding := u.cfg.Sources(holders), cmp.Or(now.Snapshots.At(snap.Key()).Remote, snap.Remote)
 	if holding != "" && holding != u.remote.Name {

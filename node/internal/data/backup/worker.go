@@ -34,7 +34,7 @@ type remoteWorker struct {
 	cluster state.Cluster
 	claim   uint64
 	life    context.Context // cancelled when the worker stops
-	meter   remote.Meter    // traffic since the last task was recorded
+	meter   remote.Meter    // counts the traffic to the remote since the last task was recorded
 	owned   atomic.Int64    // when the remote last confirmed this cluster as its writer, in Unix seconds
 
 	uploading  sync.RWMutex // read-locked by uploads; write-locked while a full remote is pruned
@@ -59,7 +59,7 @@ type remoteWorker struct {
 type taskOutcome struct {
 	summary string
 	backup  state.BackupRecord
-	copies  map[string]state.OffsiteCopy // the entries of State.Offsite that change
+	copies  map[string]state.OffsiteCopy // changed entries of State.Offsite, which records each service's newest snapshot on the remote
 	damage  *state.RemoteFailure         // nil if the task did not look for damage
 	next    state.RemoteTask             // a follow-up task to request; empty for none
 }
@@ -78,7 +78,7 @@ func (w *remoteWorker) run(ctx context.Context) (err error) {
 	w.upkeep = semaphore.NewWeighted(1)
 	w.workers.Store(w.remote.Name, w)
 	g.Go(func() error { return w.runDueTasks(both, state.TaskBackup) })
-	g.Go(func() error { // these tasks may take hours, so they run apart from backups
+	g.Go(func() error { // prunes and checks may take hours, so they run apart from backups
 		return w.runDueTasks(both, state.TaskPruneDamaged, state.TaskPrune, state.TaskReadData, state.TaskCheck)
 	})
 	err = g.Wait()
@@ -148,10 +148,10 @@ func (w *remoteWorker) runAndRecordTask(ctx context.Context, s *state.State, tas
 		defer w.upkeep.Release(1)
 	}
 	if w.isOutdated(s) {
-		return errClaimEnded // s must not be uploaded with the old encryption key
+		return errClaimEnded // the cluster State must not be uploaded with the old encryption key
 	}
 	out, err := w.runTask(ctx, s, task, prune)
-	if err != nil && !errors.Is(err, errBackupIncomplete) { // a stale cached listing may be the cause
+	if err != nil && !errors.Is(err, errBackupIncomplete) { // a stale cached listing of the remote may have caused the error
 		w.cache.invalidate()
 	}
 	switch {
@@ -159,12 +159,12 @@ func (w *remoteWorker) runAndRecordTask(ctx context.Context, s *state.State, tas
 		return ctx.Err()
 	case errors.Is(err, errRemoteTakenOver) || errors.Is(err, errClaimEnded):
 		return err
-	case failureCauseOf(err) == state.CauseMissing && w.remote.Writable(): // not offered as a ready hint: following it blindly would fill an unmounted mount point
+	case failureCauseOf(err) == state.CauseMissing && w.remote.Writable(): // put the command in the message instead of a hint: running it blindly would fill an unmounted mount point
 		err = fmt.Errorf("%w (if you want to write to this remote anyway: %s)", err, health.TakeOverHint(w.remote.Name))
 	}
 	now := time.Now().UTC()
 	record := state.TaskRecord{Index: s.Index, At: now, Summary: out.summary, Failure: toRemoteFailure(err, now)}
-	if prune.Plan != nil { // a prune with a plan was not requested through the Raft log, so it completes no request
+	if prune.Plan != nil { // a prune with a confirmed plan was not requested through the Raft log, so it must not mark a request as done
 		record.Index = w.cfg.Replica.State().Remotes.At(w.remote.Name).Tasks[task].Index
 	}
 	return w.recordTask(ctx, task, record, out)

@@ -25,13 +25,13 @@ type drillRun struct {
 	began time.Time
 
 	reader       *backup.Reader
-	backup       string          // name of the backup being tested
+	backup       string          // id of the backup being tested
 	backupState  *state.State    // the cluster State stored in the backup
 	openDuration time.Duration   // time taken to open the remote and read the backup's State
-	whole        bool            // all nodes are new enough to understand Order.Whole
+	whole        bool            // all nodes are new enough to run a drill of a whole application; see Order.Whole
 	scope        plan.DrillScope // the services that the drill would run on a node with unlimited resources
 	members      map[string]Member
-	memory       map[string]int64 // see Config.MemoryUse
+	memory       map[string]int64 // bytes of memory that each service uses in production
 
 	outcome  plan.DrillOutcome
 	report   Report // the node's report on which outcome is based

@@ -20,12 +20,12 @@ const (
 	minRestoreBytesPerSecond = 1 << 20
 )
 
-// NewOrder returns an empty drill order for a system. Add puts the system's services into it.
+// NewOrder returns an empty Order, the request with which a node runs a restore drill of a system. Add puts the system's services into it.
 func NewOrder(s *state.State, system string) Order {
 	c := s.Cluster
 	o := Order{ID: rand.Text(), Version: s.Version, Cluster: state.Cluster{ID: c.ID, StoreKey: c.StoreKey, ServerSQL: c.ServerSQL}, Timeout: baseDrillTimeout}
 	o.Names = slices.DeleteFunc(routing.Build(s, routing.Local{}, routing.Table{}).Names, func(n routing.Name) bool {
-		return n.Node != "" && n.System != system // leave out other systems' per-node names, to keep the order small
+		return n.Node != "" && n.System != system // leave out other systems' per-node DNS names, to keep the drill request small
 	})
 	return o
 }

@@ -31,7 +31,7 @@ const (
 
 // Config holds the dependencies of a Service.
 type Config struct {
-	Node         string // this node's id
+	Node         string
 	Replica      *raftfsm.Node
 	Peers        *peer.Client
 	Store        *snapshotstore.Store

@@ -16,7 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// packageCopiesOnDisk is the number of copies of each package that a drill keeps on disk: one in its store, and one unpacked.
+// packageCopiesOnDisk is the number of copies of each package that a restore drill keeps on disk: one deduplicated, and one unpacked.
 const packageCopiesOnDisk = 2
 
 // freeResourcesQueryTimeout limits the wait for an unresponsive node to report its free resources.
@@ -104,7 +104,7 @@ func (a *drillRun) tryDrillOnNodes(ctx context.Context) error {
 			return err
 		case a.outcome.Verdict == state.DrillFailed:
 			return a.retryOnProductionNode(ctx, t.node)
-		case !wasUnableToRun(t, report): // a needed service was missing, so running fewer services would not help
+		case !wasUnableToRun(t, report): // the drill lacked a service that it needs, so running fewer services would not help
 		case !hasNoExtraServices(t.scope):
 			queue = append(queue, nodeDrillPlan{node: t.node, scope: t.scope.OnlyOwn(state.BriefReason(a.outcome.Reason))})
 		case report.NoRoom && types.HasPlainFiles(a.subject.Spec.Type):
@@ -147,7 +147,7 @@ func (a *drillRun) tryOnNode(ctx context.Context, t nodeDrillPlan) (Report, erro
 	})
 	outcome := a.evaluateReport(t, report)
 	if err != nil {
-		a.outcome = outcome // the remote's error counts as a failure for all data in the drill
+		a.outcome = outcome // an error from the backup remote counts as a failure for all data in the drill
 		return report, err
 	}
 	if outcome.Verdict == state.DrillUntried {

@@ -20,8 +20,8 @@ import (
 
 // Order has everything that a node needs to run a restore drill, taken from the backup's State. It contains secrets, so it is never written to disk.
 type Order struct {
-	// Whole (since State version 18) makes the node test each service as its Member entry says, and continue after a fault. Without it, InSequence
-	// applies.
+	// Whole makes the node test each service as its Member entry says, and continue after a fault. If unset (before State version 18), see
+	// InSequence.
 	Whole bool `json:",omitempty"`
 	// Survey asks the node only for its free resources and the services it cannot run (Report.Room, Report.Refused). It requires Whole.
 	Survey bool `json:",omitempty"`
@@ -31,9 +31,9 @@ type Order struct {
 	AsStream bool `json:",omitempty"`
 
 	ID      string
-	Version int            // the version of the cluster State
-	Cluster state.Cluster  // without the fields that only managers may see
-	Members []Member       // each service comes after its dependencies
+	Version int            // the format version of the cluster State
+	Cluster state.Cluster  // the cluster's record, without the fields that only managers may see
+	Members []Member       // the services to run, each after its dependencies
 	Names   []routing.Name // DNS names of all services: some programs do not start if a name does not resolve
 	Verify  []string
 	Timeout time.Duration
@@ -42,9 +42,9 @@ type Order struct {
 // Member is a service that runs in a restore drill.
 type Member struct {
 	Spec state.InstanceSpec
-	// Places has the addresses of the service's production instances, starting with Spec's. Inside the drill, all of them lead to this member.
+	// Places has the addresses of the service's production instances, starting with Spec's. Inside the drill, they all lead to this service.
 	Places   []Place
-	Snapshot state.Snapshot // if its ID is empty, the service starts without data
+	Snapshot state.Snapshot // if the snapshot's ID is empty, the service starts without data
 	Keys     [][32]byte     // encryption keys of the snapshot
 	Secrets  map[string][]byte
 	Target   time.Time `json:",omitzero"`  // the point in time to recover to, if the snapshot is a WAL chain
@@ -53,14 +53,14 @@ type Member struct {
 	After    []string      `json:",omitempty"` // services that must be running before this one starts, if they are in the drill
 	Visits   []state.Visit `json:",omitempty"` // the HTTP requests that test the service's ingresses
 	Verify   []string      `json:",omitempty"`
-	Verifier string        `json:",omitempty"` // the member that runs Verify; empty if this member's data is not tested
+	Verifier string        `json:",omitempty"` // the service that runs the Verify command; empty if this service's data is not tested
 }
 
-// IsTested reports whether the drill reads, counts and verifies the member's data.
+// IsTested reports whether the restore drill reads, counts and verifies this service's data.
 func (m Member) IsTested() bool { return m.Verifier != "" }
 
-// InSequence returns the members of an order without Whole, set up so that each starts after the previous one, only the main service's data is
-// tested, and the last member runs Verify.
+// InSequence returns the services of a drill order without Whole, set up so that each starts after the previous one, only the main service's data is
+// tested, and the last service runs Verify.
 func (o Order) InSequence() []Member {
 	members := slices.Clone(o.Members)
 	last := len(members) - 1
@@ -84,7 +84,7 @@ type Place struct {
 // Subject returns the service that the drill was started for.
 func (o Order) Subject() Member { return o.Members[len(o.Members)-1-o.AfterSubject] }
 
-// Packages returns the tree ids of the members' packages.
+// Packages returns the tree ids of the packages of all services in the restore drill.
 func (o Order) Packages() (trees []string) {
 	for _, m := range o.Members {
 		trees = append(trees, m.Spec.Spec.Packages()...)
@@ -125,9 +125,9 @@ type Report struct {
 	Unread  string        `json:",omitempty"` // why a containerized database could not read all of its data
 
 	plan.DrillFindings
-	OtherAmounts map[string]state.Amounts `json:",omitempty"` // Amounts of the other services, by service
+	OtherAmounts map[string]state.Amounts `json:",omitempty"` // how much data each of the other tested services has
 	Room         plan.DrillRoom           `json:",omitzero"`
-	Refused      map[string]string        `json:",omitempty"` // why the node cannot run a member, by service
+	Refused      map[string]string        `json:",omitempty"` // by service name, why the node cannot run that service
 }
 
 // Sources returns a reader for the backup objects of one service's snapshots, or for the objects of packages if component is empty.

@@ -23,7 +23,7 @@ import (
 
 const (
 	maxResponseBytes        = 64 << 20    // limit in bytes for all progress messages of one drill
-	orderTimeoutGracePeriod = time.Minute // extra wait after an order's timeout, so that the node can report the timeout itself
+	orderTimeoutGracePeriod = time.Minute // extra wait after a drill's timeout, so that the node can report the timeout itself
 )
 
 var (

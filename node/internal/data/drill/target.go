@@ -56,8 +56,8 @@ func isCoveredByWALChain(head, x state.Snapshot) bool {
 	return x.Archive.Chain == head.Archive.Chain && head.Archive.Covers(x.Archive.Until)
 }
 
-// snapshotCandidates returns the snapshots that may replace first. It offers none if first is bad, which would hide the damage, and none from before
-// a deployment, because a drill does not run migrations.
+// snapshotCandidates returns the snapshots that may replace the snapshot first. It offers none if first is bad, since that would hide the damage, and
+// none from before a deployment, because a drill does not run migrations.
 func (a *drillRun) snapshotCandidates(first state.Snapshot, all []state.Snapshot) state.Candidates {
 	others := slices.DeleteFunc(all, func(x state.Snapshot) bool { return first.Bad() || x.Of < first.Of || len(a.databasesNewerThan(x)) > 0 })
 	return state.CandidatesOf(first, others, 0)

@@ -17,7 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
 
-// Default speeds, typical of a small server. They apply until real speeds have been measured.
+// Default speeds for estimating a snapshot's duration, typical of a small server. They apply until real speeds have been measured.
 const (
 	defaultScanTimePerFile = 4 * time.Microsecond // assumes cached inodes, as after a warm copy (a first pass while the service runs)
 	storeBytesPerSecond    = 200 << 20            // bytes per second that are compressed, encrypted and written
@@ -49,12 +49,12 @@ type Forecaster struct {
 	states *data.Store
 
 	mu           sync.Mutex
-	measurements map[string]pastMeasurements // by the custody key of the service's data
+	measurements map[string]pastMeasurements // past measurements, by the key of the service's data (custody key)
 }
 
 type pastMeasurements struct {
-	walkPerEntry time.Duration // measured after the last warm copy; 0 if there was none
-	// hopeless means that even after the last warm copy, the service would have had to be paused for too long.
+	walkPerEntry time.Duration // scan time per file, measured after the last copy of the running service's data; 0 if unknown
+	// hopeless means that even after copying its data in advance, the service would have had to be paused for too long.
 	hopeless bool
 	// slowness is the ratio of the last pause to its forecast. It scales new forecasts until correctedUntil.
 	slowness       float64
@@ -84,7 +84,7 @@ func (c *Forecaster) updateMeasurements(component string, change func(*pastMeasu
 	c.measurements[component] = l
 }
 
-// IsHopeless reports whether the last warm copy of a service's data showed that a snapshot would pause the service for too long.
+// IsHopeless reports whether the last advance (warm) copy of a service's data showed that a snapshot would pause the service for too long.
 func (c *Forecaster) IsHopeless(component string) bool { return c.measurementsOf(component).hopeless }
 
 // Forget discards the past measurements of a service's data. It is used when a user explicitly asks for a snapshot.
@@ -101,7 +101,7 @@ func (c *Forecaster) NotePause(component string, f budget.Forecast, took time.Du
 		took *= 2
 	}
 	slowness := c.measurementsOf(component).slowness * float64(took) / float64(f.Pause())
-	if took < time.Second { // such a short pause consists of fixed costs, which do not grow with the data
+	if took < time.Second { // a pause under a second consists of fixed costs, which do not grow with the data
 		slowness = 1
 	}
 	c.updateMeasurements(component, func(l *pastMeasurements) {
@@ -140,7 +140,7 @@ func (c *Forecaster) BeforeCopy(ctx context.Context, s *state.State, t data.Targ
 	return f, nil
 }
 
-// AfterWarmCopy forecasts the pause from the files that a snapshot would read now. least is the pause that would remain after another warm copy.
+// AfterWarmCopy forecasts a snapshot's pause from the files changed since the advance (warm) copy. least is the pause after one more such copy.
 func (c *Forecaster) AfterWarmCopy(ctx context.Context, s *state.State, t data.Target) (f budget.Forecast, least time.Duration, _ error) {
 	files, hasFiles := t.Module.(statedir.Locator)
 	if !hasFiles {

@@ -22,7 +22,7 @@ const (
 )
 
 type readCost struct {
-	read        time.Duration // includes hashing
+	read        time.Duration // time to read and hash the files
 	compression float64       // ratio of stored size to original size
 }
 

@@ -68,7 +68,7 @@ func (v Saver) Save(ctx context.Context, s *state.State, t data.Target, occasion
 		return d, errors.Join(failure, err)
 	}
 	if d, err = v.Store.DumpRaw(ctx, s, t, func(activate.Instance) (activate.Payload, error) { return files, nil }); err != nil {
-		return d, fmt.Errorf("the raw files of the old data cannot be saved (%v): %w", failure.Error(), err) // failure is not wrapped, so that the caller does not see damage and discard the copy
+		return d, fmt.Errorf("the raw files of the old data cannot be saved (%v): %w", failure.Error(), err) // do not wrap failure, or the caller would take the error for damage and discard the old data
 	}
 	if len(d.Left) > 0 {
 		v.Emit(api.EventLeftOut, t.Spec, "the service's damaged data on %s was saved without %.500s", v.Node, strings.Join(d.Left, ", "))
@@ -114,7 +114,7 @@ func rawFilesAfterFailedDump(ctx context.Context, t data.Target, failure error, 
 		}
 		p.Ownership = types.HasPlainFiles(in.Type)
 		return p, err
-	case !data.IsUnreadable(failure) && occasion != Detached: // other modules do not validate the content, so a program may still be using the files
+	case !data.IsUnreadable(failure) && occasion != Detached: // the other module types do not validate their data, so a program may still be using the files
 	case replicates:
 		return t.Module.Dump(ctx, in, "", true)
 	case types.Runs(in.Type):

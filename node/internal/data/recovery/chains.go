@@ -45,7 +45,7 @@ func (r *Recoverer) fetchWALChainForTime(ctx context.Context, s *state.State, co
 			return snap, nil
 		}
 		err := r.cfg.FetchSnapshot(ctx, s, snap)
-		if snap.Remote = ""; err == nil { // the snapshot is now in the local store
+		if snap.Remote = ""; err == nil { // clear Remote, because the snapshot is now stored on this node
 			return snap, nil
 		}
 		trouble = fmt.Sprintf("; snapshot %d cannot be read: %v", snap.Generation, err)

@@ -76,7 +76,7 @@ func (r *Recoverer) reassignSnapshot(ctx context.Context, snap state.Snapshot, t
 	if from := snap.CustodyKey(); from == to.CustodyKey() && checkSnapshotKeys(ctx, r.cfg.Store, snap, r.cfg.Vault.All(from)) == nil {
 		return out, nil
 	}
-	// Without Facts, modules load the snapshot like an imported archive, ignoring its roles, passwords and file owners outside of containers.
+	// Without its metadata (Facts), the snapshot loads like an imported archive: its roles, passwords and file owners outside containers are ignored.
 	out.Facts, out.Ownership = "", true
 	out.ID, err = reencryptTree(ctx, r.cfg.Store, r.cfg.Store, snap.ID, snapshotstore.ImportOptions{Foreign: true, Owners: volumes.OwnersFor(to), Key: key})
 	return out, err
@@ -172,7 +172,7 @@ func reencryptTree(ctx context.Context, from, to *snapshotstore.Store, tree stri
 	r, w := io.Pipe()
 	var exporting sync.WaitGroup
 	exporting.Go(func() { w.CloseWithError(from.ExportTar(ctx, root, w)) })
-	opts.Limits = opts.Limits.Or(snapshotstore.Limits{Entries: math.MaxUint64, Files: math.MaxUint64, Bytes: math.MaxUint64}) // no limits, because a store has accepted this tree before
+	opts.Limits = opts.Limits.Or(snapshotstore.Limits{Entries: math.MaxUint64, Files: math.MaxUint64, Bytes: math.MaxUint64}) // no size limits, because this tree was accepted when it was first stored
 	info, err := to.ImportTar(ctx, r, opts)
 	r.CloseWithError(err)
 	exporting.Wait()

@@ -113,7 +113,7 @@ func (o *Offline) ExportPart(ctx context.Context, of api.BackedUpSnapshot, path,
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
 	fitsTwice := !disk.IsFull(disk.RoomFor(scratch, 2*snap.Size))
-	if path != "" || !fitsTwice { // stream only in these cases, because streaming needs more requests
+	if path != "" || !fitsTwice { // stream from the remote only for a single path or on a nearly full disk, because streaming needs more requests
 		if path == "" && progress != nil {
 			w = &exportProgressWriter{Writer: w, total: snap.Size, progress: progress}
 		}
@@ -121,7 +121,7 @@ func (o *Offline) ExportPart(ctx context.Context, of api.BackedUpSnapshot, path,
 			return volumes.Export(snap, w, func(w io.Writer) error { return from.ExportPart(ctx, root, path, w) })
 		})
 	}
-	snap.Facts = "" // a tar archive contains no Facts, so damage to them must not fail the export
+	snap.Facts = "" // a tar archive lacks the snapshot's metadata (Facts), so damaged metadata must not fail the export
 	if err := o.src.fetchSnapshot(ctx, store, snap, progress); err != nil {
 		return err
 	}

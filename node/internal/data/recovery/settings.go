@@ -31,7 +31,7 @@ func (t *clusterRecovery) alertReceiverCommands(s *state.State) (cmds []state.Co
 	for name, old := range t.src.state.Receivers.All() {
 		switch r, err := alerts.Recovered(old, t.src.reader.ManagersKeys, t.managersKeyring()); {
 		case s.Receivers.Has(name):
-		case api.CodeOf(err) == api.CodeNoQuorum: // temporary: the receiver's secret can be encrypted once there is a quorum
+		case api.CodeOf(err) == api.CodeNoQuorum: // a temporary error: the alert receiver's secret can be encrypted once there is a quorum
 			return nil, err
 		case err != nil:
 			t.warn("alert receiver %s is not recovered: %v", name, err)

@@ -28,7 +28,7 @@ type Replica interface {
 
 // Config holds the dependencies of a Recoverer.
 type Config struct {
-	Node    string // this node's id
+	Node    string
 	Scratch string // a temporary directory that the Recoverer creates and deletes
 	Replica Replica
 	Store   *snapshotstore.Store

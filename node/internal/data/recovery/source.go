@@ -23,7 +23,7 @@ import (
 
 type openedBackup struct {
 	reader   *backup.Reader
-	all      []repository.BackupRef // newest first
+	all      []repository.BackupRef // all backups on the remote, newest first
 	backup   backup.Backup
 	state    *state.State
 	key      trust.RecoveryKey // set only if the backup was opened with a recovery key
@@ -32,7 +32,7 @@ type openedBackup struct {
 
 func usageError(err error) error { return &api.Error{Code: api.CodeUsage, Message: err.Error()} }
 
-// openWithRecoveryKey opens a backup without the cluster's keys. See selectAndReadBackup for begun.
+// openWithRecoveryKey opens a backup without the cluster's keys. If from selects no backup, it prefers those whose ids are in begun.
 func openWithRecoveryKey(ctx context.Context, from api.BackupSource, begun ...string) (*openedBackup, error) {
 	url, err := remote.ParseURL(from.URL)
 	if err != nil {

@@ -53,7 +53,7 @@ func (t *clusterRecovery) planSystem(s *state.State, sys *api.RecoveredSystem, s
 func (t *clusterRecovery) recordPlacementObstacles(s *state.State, sys *api.RecoveredSystem) {
 	unplaced, blocked := plan.Unplaced(t.cfg.Parse, s, sys.Name), plan.CannotCommit(t.cfg.Parse, s, sys.Name)
 	for _, name := range state.SortedKeys(blocked) {
-		if !slices.ContainsFunc(sys.Services, func(x api.RecoveredService) bool { return x.Name == name }) { // a repeated recovery lists only incomplete services, so add this one
+		if !slices.ContainsFunc(sys.Services, func(x api.RecoveredService) bool { return x.Name == name }) { // a repeated recovery lists only incomplete services, so add the service that cannot commit
 			sys.Services = append(sys.Services, api.RecoveredService{Name: name, Type: types.PostgreSQLServer, Nodes: []string{}})
 		}
 	}

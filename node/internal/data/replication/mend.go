@@ -160,7 +160,7 @@ func (r *replicaLoop) checkDiskSpaceForClone(ctx context.Context, standby engine
 func (r *replicaLoop) cloneOrRewind(ctx context.Context, s *state.State, standby engine.Server, lineage string, d engine.Diagnosis) error {
 	progress := func(done, total int64) {
 		r.withLock(func() { r.clone = Clone{r.component, done, total} })
-		if done > 0 && r.history.errorStreak != (transientErrorStreak{}) { // without this reset, a long copy would be reported as stalled
+		if done > 0 && r.history.errorStreak != (transientErrorStreak{}) { // the clone makes progress, so reset the error streak; otherwise a long clone would be reported as stalled
 			r.history.errorStreak = transientErrorStreak{}
 			r.reportPortAndProblem(ctx)
 		}

@@ -29,9 +29,9 @@ type MirrorConfig struct {
 	Addresses func(node string) []string
 	// Kill sends SIGKILL to the processes that use a system's mirror. It does not wait for processes that are blocked in a write.
 	Kill func(_ context.Context, system string)
-	// Mounting is called before a disk is mounted.
+	// Mounting is called before a system's mirrored disk is mounted.
 	Mounting func(system string)
-	// Changed is called when a disk has been mounted or unmounted.
+	// Changed is called when a mirrored disk has been mounted or unmounted.
 	Changed func()
 	// Prefetch downloads the packages that this node would need to run the services on a system's mirror.
 	Prefetch func(_ context.Context, _ *state.State, system string) error
@@ -50,14 +50,14 @@ const (
 type mirrorCopyRecord struct {
 	Version int `json:"version"`
 	reconcile.MirrorNotes
-	// Secret is generated anew for each partner node. If two copies have the same secret, DRBD knows which of their blocks differ.
+	// Secret is generated anew for each partner node. If both copies of the mirror have the same secret, DRBD knows which of their blocks differ.
 	Secret string `json:"secret,omitempty"`
-	// Token proves a clean stop of this copy (see state.CleanStop). It is cleared at the next start.
+	// Token proves that this copy of the mirror was stopped cleanly (see state.CleanStop). It is cleared at the next start.
 	Token string `json:"token,omitempty"`
 }
 
-// mirror manages this node's copy of a mirrored disk, as primary or as replica. Code that changes the disk holds the Exclude lock. Only the guard
-// does not, because it must be able to release the blocked writes that the lock's holder may be waiting for.
+// mirror manages this node's copy of a mirrored disk, as primary or as replica. Code that changes the disk holds the Exclude lock, except
+// runWriteGuard, which must be able to release the blocked writes that the lock's holder may be waiting for.
 type mirror struct {
 	controlLoop
 	system      string
@@ -72,7 +72,7 @@ type mirror struct {
 	writeGuard
 	mirrorRetryState
 	room       atomic.Pointer[Room]
-	comparison atomic.Pointer[health.Comparison] // nil if no comparison is running
+	comparison atomic.Pointer[health.Comparison] // progress of comparing the mirror's two copies; nil if no comparison is running
 	mountError atomic.Pointer[string]            // the error, if the last mount attempt found the disk damaged or missing
 }
 
@@ -93,7 +93,7 @@ func hashedResourceName(owner, system string) string {
 }
 
 func (m *Manager) mirrorsOnDisk() (all []*mirror) {
-	dirs, _ := filepath.Glob(m.cfg.StateDir(state.MirrorKey("*"))) // only a malformed pattern fails
+	dirs, _ := filepath.Glob(m.cfg.StateDir(state.MirrorKey("*"))) // Glob fails only for a malformed pattern
 	for _, dir := range dirs {
 		all = append(all, m.mirrorFor(state.MirrorKey(filepath.Base(filepath.Dir(dir)))))
 	}
@@ -136,7 +136,7 @@ func (x *mirror) run(ctx context.Context) {
 	}
 }
 
-// reconcileOnce takes the next step that the mirror needs, except for the steps that the guard loop takes.
+// reconcileOnce takes the next step that the mirror needs, except for the steps on blocked writes, which runWriteGuard takes.
 func (x *mirror) reconcileOnce(ctx context.Context) error {
 	defer x.Exclude(x.component)()
 	s := x.cfg.Cluster.State()
@@ -233,7 +233,7 @@ func (x *mirror) updateCopyRecord(change func(*mirrorCopyRecord)) error {
 	return nil
 }
 
-// recordRuleAndLineage copies the mirror's commit rule and lineage from s into the record, so that no older State can later decide about this copy.
+// recordRuleAndLineage stores the mirror's commit rule and history id (lineage) from s in n, so that an older State cannot override them later.
 func (x *mirror) recordRuleAndLineage(n *mirrorCopyRecord, s *state.State) {
 	if rule := state.CommitRuleOf(s, x.component, x.cfg.Node); !rule.OlderThan(n.Rule) {
 		n.Rule = rule
@@ -304,8 +304,8 @@ func (x *mirror) prefetchPackages(ctx context.Context) {
 type MirrorStatus struct {
 	drbd.Status
 	System     string
-	Room       Room               // set only on the node where the disk is mounted
-	Comparison *health.Comparison // nil if no comparison is running
+	Room       Room               // the disk's space usage; set only on the node where the disk is mounted
+	Comparison *health.Comparison // progress of comparing the mirror's two copies; nil if no comparison is running
 }
 
 // Mirrors returns the status of each mirrored disk of which this node has a copy.

@@ -31,7 +31,7 @@ var errCopiesNotInSync = errors.New("the two copies of the mirrored disk are not
 // mirrorComparer compares the two copies of a mirror part by part. It remembers its offset, so that it can resume after an interruption.
 type mirrorComparer struct {
 	*mirror
-	secret       string    // identifies the pair of copies being compared
+	secret       string    // the DRBD secret, which identifies the pair of mirror copies being compared
 	after        time.Time // when the previous comparison ended
 	done         int64
 	failingSince time.Time // since when comparing the next part has been failing
@@ -57,7 +57,7 @@ func (c *mirrorComparer) compareNextPart(ctx context.Context) bool {
 	}
 	size := c.diskStatus(c.system).Size
 	n, err := c.readCopyRecord()
-	if err != nil || size == 0 { // the write guard's loop logs this error
+	if err != nil || size == 0 { // runWriteGuard meets the same error, and logs it
 		return false
 	}
 	if last := s.Replication.At(c.component).Compared; n.Secret != c.secret || !last.Equal(c.after) {

@@ -20,7 +20,7 @@ import (
 const (
 	guardPollInterval = 250 * time.Millisecond
 	abandonTimeout    = time.Minute
-	// maxGuardRoundsWithoutAck is the number of guard rounds for which a connected replica may acknowledge no write. DRBD alone would wait for 42 s.
+	// maxGuardRoundsWithoutAck is the number of polls for which a mirror's connected replica may acknowledge no write. DRBD alone would wait 42 s.
 	maxGuardRoundsWithoutAck = int(8 * time.Second / guardPollInterval)
 	// maxShutdownDelay is how long blocked writes to a mirror may delay the machine's shutdown.
 	maxShutdownDelay = 3 * reconcile.ReplicaTimeout
@@ -28,14 +28,14 @@ const (
 
 // writeGuard is the state of the loop that blocks or releases a mirror's writes as the Raft log demands. It never waits for the mirrored file system.
 type writeGuard struct {
-	roundMu          sync.Mutex   // held during each round of the guard; protects the next five fields
-	storedRule       string       // the commit rule that was last stored, with its revision
-	outOfSyncSince   time.Time    // since when the two copies have been out of sync
-	idleState        *state.State // the State for which the last round found the copies in sync and nothing to do
-	traffic          drbd.Traffic // DRBD's counters at the last round
-	unansweredRounds int          // consecutive rounds without a write acknowledged by the replica; not a time, so that a pause of this machine does not count
+	roundMu          sync.Mutex   // held during each call of runWriteGuardRound; protects the next five fields
+	storedRule       string       // the last stored commit rule (which replicas a write waits for), with its revision
+	outOfSyncSince   time.Time    // since when the mirror's two copies have been out of sync
+	idleState        *state.State // the cluster State for which the last poll found the mirror in sync and nothing to do
+	traffic          drbd.Traffic // DRBD's traffic counters at the last poll
+	unansweredRounds int          // consecutive polls without a write acknowledged by the replica; not a time, so that a pause of this machine does not count
 
-	unmounting      atomic.Bool // the disk is being unmounted
+	unmounting      atomic.Bool
 	mounting        atomic.Bool // the disk is being mounted, so its writes must not be blocked
 	usable          atomic.Bool // the disk is mounted, its commit rule is in force, and services may use it
 	proposalMu      sync.Mutex  // held while changes of the replica's status are proposed
@@ -43,7 +43,7 @@ type writeGuard struct {
 }
 
 func (x *mirror) runWriteGuard(ctx context.Context) {
-	var aside sync.WaitGroup // a separate goroutine, so that a hung helper process does not delay the guard
+	var aside sync.WaitGroup // check the helper processes in a separate goroutine, so that a hung helper cannot delay releasing blocked writes
 	defer aside.Wait()
 	aside.Go(func() { x.runPeriodically(ctx, streamingPollInterval, x.ensureRelayAndSyncer) })
 	x.runPeriodically(ctx, guardPollInterval, x.runWriteGuardRound)
@@ -65,7 +65,7 @@ func (x *mirror) runWriteGuardRound(ctx context.Context) error {
 	if err != nil || own.Disk <= reconcile.DiskDown {
 		return err
 	}
-	s := x.cfg.Cluster.State() // read after the disk's status: an older State could lack a promotion that the disk already shows
+	s := x.cfg.Cluster.State() // read the cluster State after the disk's status: an older State could lack a promotion that the disk already shows
 	x.countRoundsWithoutAck(own, traffic)
 	if s == x.idleState && own.Link == reconcile.LinkInSync && x.usable.Load() && !x.isReplicaUnresponsive() {
 		return nil
@@ -133,7 +133,7 @@ func (x *mirror) enforceCommitRule(ctx context.Context, s *state.State, own reco
 			go func() {
 				defer x.proposalMu.Unlock()
 				if mark.Status != state.Sync || x.flushReplica(ctx, mark.Replica) == nil {
-					_ = x.propose(ctx, mark) // retried in the next round
+					_ = x.propose(ctx, mark) // a failed proposal is retried at the next poll
 				}
 			}()
 		}
@@ -232,7 +232,7 @@ func (m *Manager) GuardShutdown(ctx context.Context) {
 				if !m.Held(x.system) {
 					flowed = time.Now()
 				} else if time.Since(flowed) > maxShutdownDelay {
-					_ = m.Abandon(ctx, x.system, "the machine is shutting down while writes to the mirror are blocked") // retried at the next check
+					_ = m.Abandon(ctx, x.system, "the machine is shutting down while writes to the mirror are blocked") // a failed Abandon is retried at the next poll
 				}
 			}
 		}()
@@ -248,7 +248,7 @@ func (x *mirror) shutDown(ctx context.Context) error {
 	s := x.cfg.Cluster.State()
 	me, named := s.Replication.At(x.component).Replica(x.cfg.Node)
 	if named && own.Link == reconcile.LinkInSync && !s.PolicyOf(x.component).Strict {
-		_ = x.markReplicaOutOfSync(ctx, x.component, me) // if this fails, the primary marks the replica itself
+		_ = x.markReplicaOutOfSync(ctx, x.component, me) // if this fails, the primary marks the replica as out of sync itself
 	}
 	if own.Primary {
 		if err := x.demote(ctx); err != nil {

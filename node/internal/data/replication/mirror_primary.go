@@ -132,7 +132,7 @@ func (x *mirror) createDisk(ctx context.Context, s *state.State, former reconcil
 	})
 }
 
-// promoteToPrimary makes this copy DRBD's primary and mounts it. Writes stay blocked until the guard releases them, unless no service can be running yet.
+// promoteToPrimary makes this copy DRBD's primary and mounts it. Unless isUnused is set, writes stay blocked until runWriteGuard releases them.
 func (x *mirror) promoteToPrimary(ctx context.Context, isUnused bool) error {
 	x.usable.Store(false)
 	x.mounting.Store(true)
@@ -162,7 +162,7 @@ func (x *mirror) attachDisk(ctx context.Context) error {
 }
 
 func (x *mirror) demote(ctx context.Context) error {
-	x.roundMu.Lock() // so that a concurrent guard round does not mark the disk as usable again
+	x.roundMu.Lock() // lock, so that a concurrent runWriteGuardRound does not mark the disk as usable again
 	x.unmounting.Store(true)
 	x.usable.Store(false)
 	x.roundMu.Unlock()
@@ -194,7 +194,7 @@ func (x *mirror) maintainUnusedDisk(ctx context.Context, s *state.State, own rec
 	if err := x.removeLocalCopy(ctx); err != nil {
 		return err
 	}
-	_, _ = x.ask(ctx, own.Partner, requestTimeout, Question{Kind: askDeleteCopy, Component: x.component}) // if this fails, the replica saves its copy before deleting it
+	_, _ = x.ask(ctx, own.Partner, requestTimeout, Question{Kind: askDeleteCopy, Component: x.component}) // if this request fails, the replica snapshots its copy of the mirror before deleting it
 	return x.propose(ctx, state.GiveUpState{System: x.system, Service: state.MirrorService, Container: state.MirrorContainer, Node: x.cfg.Node, Epoch: s.Nodes.At(x.cfg.Node).Epoch})
 }
 
@@ -266,7 +266,7 @@ func (x *mirror) watchPrimary(ctx context.Context) {
 	for ctx.Err() == nil {
 		x.monitorPrimaryHealth(ctx, x.checkPrimaryHealth, new(atomic.Bool))
 		if ctx.Err() == nil {
-			_ = x.Abandon(ctx, x.system, "a replica has been promoted in place of this primary") // if this fails, the expiry of the lease has the same effect
+			_ = x.Abandon(ctx, x.system, "a replica has been promoted in place of this primary") // if Abandon fails, the expiry of this node's lease has the same effect
 		}
 	}
 }
@@ -279,7 +279,7 @@ func (x *mirror) checkPrimaryHealth(_ context.Context, r state.Instance) state.V
 		return state.Vitals{Fault: "the mirrored disk cannot be opened: " + r.Reason}
 	case status.Up && status.Disk == drbd.Diskless:
 		return state.Vitals{Fault: diskFaultMessage, Cause: reconcile.MirrorDiskFails}
-	case status.Traffic.AtDisk > 0 && status.Traffic.AtPeer == 0 && !status.Held: // the local disk is at fault only in this case: other requests may be waiting for the replica
+	case status.Traffic.AtDisk > 0 && status.Traffic.AtPeer == 0 && !status.Held: // blame the local disk only if no request is waiting for the replica, which could also cause the stall
 		return state.Vitals{Stall: diskStallMessage, Progress: fmt.Sprint(status.Traffic.Completed), Cause: reconcile.MirrorDiskFails}
 	case x.isDiskFailing():
 		return state.Vitals{Fault: diskFaultMessage, Cause: reconcile.MirrorDiskFails}

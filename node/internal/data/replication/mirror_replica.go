@@ -26,7 +26,7 @@ var (
 type mirrorRetryState struct {
 	problem     string
 	errorStreak transientErrorStreak
-	retryAfter  time.Time // earliest time for the next attempt to save an old copy
+	retryAfter  time.Time // earliest time for the next attempt to snapshot an old copy of the mirror
 }
 
 func (x *mirror) stepAsFollower(ctx context.Context, s *state.State, step reconcile.MirrorStep, own reconcile.MirrorCopy) error {
@@ -114,7 +114,7 @@ func (x *mirror) followPrimary(ctx context.Context, s *state.State, own reconcil
 	if err := x.connectToPeer(ctx, offer.Secret, true); err != nil {
 		return err
 	}
-	return transientError{errors.New("the replica cannot reach the primary: DRBD has ended the connection")} // reported only if the copy is still not connected after several attempts
+	return transientError{errors.New("the replica cannot reach the primary: DRBD has ended the connection")} // this error is reported only if the replica is still not connected after several attempts
 }
 
 // requestConnectionParams asks the primary for connection parameters. It stops once this node has another task, so a dead primary cannot delay a promotion.
@@ -159,7 +159,7 @@ func (x *mirror) observeAfterAttach(ctx context.Context, own reconcile.MirrorCop
 // inspectLocalCopy reports whether a user could promote this copy of the mirror, and whether it has writes that the primary's disk lacks.
 func (x *mirror) inspectLocalCopy(ctx context.Context) (state.ServerCopy, error) {
 	own, err := x.observeCopy()
-	if err == nil && own.Disk == reconcile.DiskDown { // lock only in this case: the lock's holder may be waiting for the primary that is asking
+	if err == nil && own.Disk == reconcile.DiskDown { // take the lock only if the disk is down: its holder may be waiting for the primary that sent this request
 		defer x.Exclude(x.component)()
 		if own, err = x.observeCopy(); err == nil {
 			own, err = x.observeAfterAttach(ctx, own)

@@ -44,7 +44,7 @@ func (x *mirror) monitorFreeSpace(ctx context.Context) {
 		}
 		used, free, err := x.disk.Usage()
 		if errors.Is(err, syscall.EIO) && x.usable.Load() {
-			_ = x.Abandon(ctx, x.system, "the mirror's file system has failed") // retried at the next check
+			_ = x.Abandon(ctx, x.system, "the mirror's file system has failed") // a failed Abandon is retried at the next poll
 		}
 		if err != nil {
 			continue
@@ -73,7 +73,7 @@ func (a *mirrorGrowthBackoff) tryGrow(ctx context.Context, x *mirror, growth bud
 	switch {
 	case growth.Reason == budget.ForData:
 		err = x.grow(ctx, budget.MirrorStep, growth.Wanted)
-	case growth.Reason != budget.NoGrowth && isInSync: // only while in sync can the replica confirm that it has the space too
+	case growth.Reason != budget.NoGrowth && isInSync: // the replica can confirm that it has the disk space too only while it is in sync
 		err = x.grow(ctx, growth.Wanted, growth.Wanted)
 	}
 	if err == nil {

@@ -44,7 +44,7 @@ func (x *mirror) saveDifferingCopy(ctx context.Context, me state.Replica) error 
 			return err
 		}
 	}
-	if err := x.updateCopyRecord(func(n *mirrorCopyRecord) { n.Differs = false }); err != nil && !errors.Is(err, fs.ErrNotExist) { // a user may have deleted the copy
+	if err := x.updateCopyRecord(func(n *mirrorCopyRecord) { n.Differs = false }); err != nil && !errors.Is(err, fs.ErrNotExist) { // ignore a missing file, because a user may have deleted this copy of the mirror
 		return err
 	}
 	return asTransient(x.propose(ctx, state.ReportCopySaved{Component: x.component, Node: x.cfg.Node, Base: me.Revision}))

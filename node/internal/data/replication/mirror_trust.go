@@ -77,7 +77,7 @@ func (x *mirror) recordCleanStop(ctx context.Context) error {
 	if err := x.disk.Flush(ctx); err != nil {
 		return err
 	}
-	if err := x.disk.Close(ctx); err != nil { // close it so that the next start redeems the token even without a reboot
+	if err := x.disk.Close(ctx); err != nil { // close the disk, so that the next start checks the clean-stop token even without a reboot
 		return err
 	}
 	stop := state.StopCopy{Component: x.component, Node: x.cfg.Node, Epoch: s.Nodes.At(x.cfg.Node).Epoch, Token: rand.Text()}

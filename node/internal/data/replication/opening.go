@@ -54,7 +54,7 @@ func (m *Manager) compareWithReplicas(ctx context.Context, component string, ins
 	}
 	own, err := inspect(ctx)
 	if err != nil {
-		return 0, ctx.Err() // the server's start reports what is wrong with the data
+		return 0, ctx.Err() // ignore the error: starting the server reports what is wrong with the data
 	}
 	for began := time.Now(); ctx.Err() == nil; wait.For(ctx, replicaDataPollInterval) {
 		s := m.cfg.Cluster.State()
@@ -67,9 +67,9 @@ func (m *Manager) compareWithReplicas(ctx context.Context, component string, ins
 		case yields(s, copies):
 			if all.Cause != reconcile.MirrorYields {
 				report := state.ReportPrimary{Component: component, Cause: reconcile.MirrorYields, Failure: "the primary's copy has crashed or failed, whereas the replica has stayed up"}
-				_ = m.reportPrimaryHealth(ctx, s, report) // retried in the next round
+				_ = m.reportPrimaryHealth(ctx, s, report) // a failed report is retried at the next poll
 			}
-		case opening == reconcile.Open, opening == reconcile.OpenUnchecked && state.IsMirror(component): // a mirror's replica that has more writes saves them as a snapshot
+		case opening == reconcile.Open, opening == reconcile.OpenUnchecked && state.IsMirror(component): // a mirror may start without this check: a replica that has more writes saves them as a snapshot
 			return 0, nil
 		case opening == reconcile.OpenUnchecked:
 			m.emitEvent(api.EventReplica, component, "the primary restarts on a new timeline after its crash, because no replica that is in sync responds")
@@ -84,7 +84,7 @@ func (m *Manager) compareWithReplicas(ctx context.Context, component string, ins
 			return 0, errors.Join(errors.New(failure), m.reportPrimaryHealth(ctx, s, report))
 		case time.Since(began) > reconcile.ComparePatience && !reconcile.WaitsForAReplica(all):
 			report := state.ReportPrimary{Component: component, Cause: state.PrimaryCompares, Failure: reconcile.AwaitsComparison}
-			_ = m.reportPrimaryHealth(ctx, s, report) // retried in the next round
+			_ = m.reportPrimaryHealth(ctx, s, report) // a failed report is retried at the next poll
 		}
 	}
 	return 0, ctx.Err()

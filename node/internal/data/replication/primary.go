@@ -21,7 +21,7 @@ type primaryLoop struct {
 	controlLoop
 	lags []Lag // guarded by mu
 
-	storedRule string // the commit rule that was last stored, with its revision
+	storedRule string // the last stored commit rule (which replicas a commit waits for), with its revision
 	session    *primarySession
 	tasks      sync.WaitGroup // slow work runs here, so that it never delays a new commit rule
 	proposalMu sync.Mutex     // held while changes of the replicas' status are proposed
@@ -34,7 +34,7 @@ type primarySession struct {
 	streams        streamTracker
 	slotsCheckedAt uint64          // the revision at which unused replication slots were last dropped
 	barrier        walBarrier      // the most recent barrier: a WAL record written after the current commit rule took effect
-	pending        chan walBarrier // receives the barrier being written; nil if there is none
+	pending        chan walBarrier // receives the WAL barrier record that is being written; nil if none is
 }
 
 func (p *primaryLoop) run(ctx context.Context) {
@@ -144,7 +144,7 @@ func (p *primaryLoop) checkReplicas(ctx context.Context, s *state.State) error {
 		p.tasks.Go(func() {
 			defer p.proposalMu.Unlock()
 			for _, mark := range marks {
-				_ = p.propose(ctx, mark) // retried at the next sample
+				_ = p.propose(ctx, mark) // a failed proposal is retried at the next poll
 			}
 		})
 	}
@@ -178,7 +178,7 @@ func (p *primaryLoop) renewWALBarrier(ctx context.Context, s *state.State) {
 	})
 }
 
-// resetAlteredSettings undoes settings that a client has changed. It first marks the replicas as out of sync, as only that file shows the change.
+// resetAlteredSettings undoes settings that a client has changed. It first marks the replicas as out of sync: the reset erases the only evidence.
 func (p *primaryLoop) resetAlteredSettings(ctx context.Context, s *state.State, file string) error {
 	if err := p.Distrust(ctx, p.component); err != nil {
 		return err

@@ -26,20 +26,20 @@ const (
 	askConnectionOffer peerRequestKind = "offer"
 	askDataSize        peerRequestKind = "size"
 	askCheckpoint      peerRequestKind = "checkpoint"
-	askSwitchover      peerRequestKind = "switchover" // prepare for a switchover, and write a checkpoint
-	askConfirmShutdown peerRequestKind = "confirm"    // has the replica received the primary's shutdown record?
-	askDataPosition    peerRequestKind = "copy"       // how much data does the node have? Managers may also ask this.
+	askSwitchover      peerRequestKind = "switchover" // asks the primary to prepare for a switchover, and to write a checkpoint
+	askConfirmShutdown peerRequestKind = "confirm"    // asks whether the replica has received the primary's shutdown record
+	askDataPosition    peerRequestKind = "copy"       // asks how much data a node has; managers may also send this
 )
 
 // Requests that a mirror's primary sends to its replica.
 const (
-	askReserveSpace peerRequestKind = "reserve" // enlarge the copy to the given size
-	askDeleteCopy   peerRequestKind = "retire"  // delete the copy, because no service's data is left on it
-	askFlush        peerRequestKind = "flush"   // flush the copy, so that it survives a power cut
-	askChecksums    peerRequestKind = "sums"    // compute the checksums of a part of the copy
+	askReserveSpace peerRequestKind = "reserve" // enlarge the replica's copy of the mirror to the given size
+	askDeleteCopy   peerRequestKind = "retire"  // delete the replica's copy of the mirror, because no service's data is left on it
+	askFlush        peerRequestKind = "flush"   // flush the replica's disk, so that its writes survive a power cut
+	askChecksums    peerRequestKind = "sums"    // compute the block checksums of a part of the replica's disk
 )
 
-// Call is the RPC between the node of a primary and the nodes of its replicas.
+// Call is the RPC between the node of a database's or mirror's primary and the nodes of its replicas.
 var Call = rpc.Call[Question, Answer]{Pattern: "POST /replication", From: rpc.Concerned}
 
 // Question is the request of Call.

@@ -29,7 +29,7 @@ const (
 type replicaLoop struct {
 	controlLoop
 	// The first group of fields is guarded by mu.
-	task            replicaAssignment  // the assignment of the current iteration
+	task            replicaAssignment  // what the cluster State required of this replica in the current loop iteration
 	cancel          context.CancelFunc // cancels the current iteration
 	clone           Clone
 	unansweredSince time.Time // since when requests to the primary have failed; zero if the last succeeded
@@ -38,14 +38,14 @@ type replicaLoop struct {
 	port              int // the port on which the standby last answered
 	problem           string
 	promotionDueSince time.Time        // since when a promotion has been due
-	candidates        reconcile.Copies // the promotion candidates' data at that time
+	candidates        reconcile.Copies // how much data each promotion candidate had when the promotion became due
 	history           repairHistory
 }
 
 // repairHistory records the failures and repairs since the standby last streamed from its current primary.
 type repairHistory struct {
 	since             time.Time
-	crashes, failures int // crashes of the standby; failed clones and rewinds
+	crashes, failures int // numbers of standby crashes, and of failed clones and rewinds
 	copyAfter         time.Time
 	saved             bool // the old data was saved as a stray snapshot
 	rewound, cloned   bool
@@ -132,7 +132,7 @@ func (r *replicaLoop) reportPortAndProblem(ctx context.Context) {
 func (l *controlLoop) reportReplicaStatus(ctx context.Context, port int, problem string) {
 	me, named := l.cfg.Cluster.State().Replication.At(l.component).Replica(l.cfg.Node)
 	if named && (me.Port != port || me.Problem != problem) && !l.cfg.Offline() {
-		_ = l.propose(ctx, state.ReportReplica{Component: l.component, Node: l.cfg.Node, Port: port, Problem: problem}) // retried in the next iteration
+		_ = l.propose(ctx, state.ReportReplica{Component: l.component, Node: l.cfg.Node, Port: port, Problem: problem}) // a failed report is retried in the next loop iteration
 	}
 }
 
@@ -142,7 +142,7 @@ func (r *replicaLoop) stopIfUnassigned(ctx context.Context, s *state.State) (ove
 	if _, runs := reconcile.ReplicatedServer(s, r.component); runs && all.Promoting && all.Primary == r.cfg.Node {
 		return false
 	}
-	return !r.cfg.Offline() && r.stopStandby(ctx) == nil // while offline, the local State may be older than the standby
+	return !r.cfg.Offline() && r.stopStandby(ctx) == nil // while this node is offline, its cluster State may be too old to list the standby
 }
 
 func (r *replicaLoop) stopStandby(ctx context.Context) error {

@@ -38,9 +38,9 @@ type Cluster interface {
 
 // Config holds the dependencies of a Manager.
 type Config struct {
-	Node    string // this node's id
+	Node    string
 	Cluster Cluster
-	Modules map[string]activate.Replicator // by service type, which is also the container part of a server's custody key
+	Modules map[string]activate.Replicator // replication modules by service type, which is also the last part of a server's data key (custody key)
 	Peers   *peer.Client
 	Log     *slog.Logger
 
@@ -71,10 +71,10 @@ type Config struct {
 // Worth classifies what would be lost with a copy of the data that is about to be replaced.
 type Worth int
 
-// What a replaced copy may contain.
+// The kinds of commits that a copy of the data may contain when it is about to be replaced.
 const (
 	Unacknowledged Worth = iota // only commits that were never acknowledged to a client
-	OtherHistory                // commits from before a restore or a take-over
+	OtherHistory                // commits from before a restore or a failover to a snapshot
 	LostCommits                 // acknowledged commits that the primary lacks
 )
 
@@ -128,7 +128,7 @@ func (m *Manager) runningStandbys(ctx context.Context) (all []string) {
 type controlLoop struct {
 	*Manager
 	component string
-	wake      chan struct{} // capacity 1
+	wake      chan struct{} // wakes the loop; capacity 1
 	seen      string        // the relevant parts of the last State, to detect changes; guarded by mu
 }
 

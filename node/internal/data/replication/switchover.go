@@ -96,7 +96,7 @@ func (m *Manager) Successor(ctx context.Context, r state.Instance, in activate.I
 			return to, false
 		case keepsData && canBeDeposed && (unclean != nil || all.Behind):
 			if all.Failure == "" {
-				_ = m.reportPrimaryHealth(ctx, s, state.ReportPrimary{Component: r.CustodyKey(), Cause: state.PrimaryFaulty, Failure: "it was stopped to hand over to a replica, but was not shut down cleanly"}) // retried in the next round
+				_ = m.reportPrimaryHealth(ctx, s, state.ReportPrimary{Component: r.CustodyKey(), Cause: state.PrimaryFaulty, Failure: "it was stopped to hand over to a replica, but was not shut down cleanly"}) // a failed report is retried at the next poll
 			}
 		case !keepsData || !named && !s.Nodes.At(target).Down:
 			return "", false
@@ -131,7 +131,7 @@ func (m *Manager) HandedOver(ctx context.Context, component string, in activate.
 	if to == m.cfg.Node {
 		return
 	}
-	if err := m.demoteFormerPrimary(ctx, component, in, to); err != nil { // the replica loop demotes it later, or gc saves it as a stray snapshot
+	if err := m.demoteFormerPrimary(ctx, component, in, to); err != nil { // the replica loop demotes the former primary later, or isonomia gc saves its data as a snapshot
 		m.cfg.Log.Info("cannot demote a former primary", "server", component, "err", err)
 	}
 }

@@ -56,7 +56,7 @@ func (l *controlLoop) monitorPrimaryHealth(ctx context.Context, vitals func(cont
 			continue
 		case seen != nil:
 			step := time.Duration(beats) * primaryHealthTickInterval
-			if !pulse.Ails() && seen.Fault != "" { // the fault may have started only just now
+			if !pulse.Ails() && seen.Fault != "" { // count no elapsed time, because the fault may have started only just now
 				step = 0
 			}
 			pulse, beats = pulse.After(*seen, step), 0
@@ -68,17 +68,17 @@ func (l *controlLoop) monitorPrimaryHealth(ctx context.Context, vitals func(cont
 			go func() { result <- vitals(ctx, r) }() // a hung disk may block this check forever
 		}
 		falters.Store(pulse.Falters())
-		mountHasChanged := (pulse.Cause() == state.MirrorDoesNotMount) != (all.Cause == state.MirrorDoesNotMount) // the reported cause of the failure decides whether a take-over may start
+		mountHasChanged := (pulse.Cause() == state.MirrorDoesNotMount) != (all.Cause == state.MirrorDoesNotMount) // the reported cause matters: it decides whether the services may fail over to a snapshot
 		switch failure := pulse.Failure(s.PolicyOf(l.component)); {
 		case seen == nil && beats < ticksUntilHealthCheckStuck: // no fresh check: the recorded failure may predate a successful start
 		case failure != "" && (all.Failure == "" || mountHasChanged && !all.Behind) && time.Since(failedAt) > failureReportInterval:
 			failedAt = time.Now()
 			err := l.reportPrimaryHealth(ctx, s, state.ReportPrimary{Component: l.component, Cause: pulse.Cause(), Failure: failure})
 			if refused := new(state.ResultError); errors.As(err, &refused) {
-				return // this primary has been replaced
+				return // the Raft log refused the report, so this primary has been replaced
 			}
 		case seen != nil && pulse.Steady() && all.Failure != "" && !all.Behind:
-			_ = l.reportPrimaryHealth(ctx, s, state.ReportPrimary{Component: l.component}) // retried at the next check
+			_ = l.reportPrimaryHealth(ctx, s, state.ReportPrimary{Component: l.component}) // a failed report is retried at the next health check
 		}
 	}
 }

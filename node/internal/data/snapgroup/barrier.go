@@ -17,7 +17,7 @@ var errLeftOutOfGroup = errors.New("this node is too late for the snapshot group
 
 // barrier makes the nodes of a snapshot group take each step together. A node that fails or is late is left out from then on.
 type barrier struct {
-	// timeout returns how long the other nodes are waited for once a node has reached a step. With 0, that node sets no limit.
+	// timeout returns how long a node that has reached a step waits for the other nodes. 0 means no limit.
 	timeout func(node string, step rpc.CutStep) time.Duration
 	moment  func() time.Time
 

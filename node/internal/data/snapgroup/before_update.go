@@ -128,7 +128,7 @@ func (m *Manager) takeWarmCopy(ctx context.Context, s *state.State, r state.Inst
 	}
 }
 
-// isLargeAndUnchanged reports whether a warm copy can serve as the snapshot of a single volume or database, and so avoids a noticeable pause.
+// isLargeAndUnchanged reports whether an advance (warm) copy can serve as the snapshot of a volume or database, and so avoids a noticeable pause.
 func isLargeAndUnchanged(d data.Dumped) bool {
 	return d.Unchanged && !forecastFromSize(d.Snapshot).IsSmall()
 }
@@ -137,7 +137,7 @@ func forecastFromSize(snap state.Snapshot) budget.Forecast {
 	return budget.Forecast{Entries: snap.Files, Bytes: snap.Size}
 }
 
-// forecastPause predicts the pause after a warm copy. If it cannot read the files, the forecast is empty, and the snapshot reports the error later.
+// forecastPause predicts the service's pause after an advance (warm) copy. It ignores read errors, which the snapshot reports later.
 func (m *Manager) forecastPause(ctx context.Context, s *state.State, r state.Instance, warm state.Snapshot) (f budget.Forecast, least time.Duration) {
 	if f = forecastFromSize(warm); f.IsSmall() {
 		return f, 0
@@ -159,7 +159,7 @@ func (m *Manager) WarmBeforeStop(ctx context.Context, s *state.State, old state.
 		if err != nil {
 			return err
 		}
-		f.Walk *= 2 // the module also walks the files of a stopped service
+		f.Walk *= 2 // count the file scan twice, because the module also walks the files of a stopped service
 		m.updateSnapshots.Store(old.CustodyKey(), preUpdateSnapshotStatus{generation: generation, forecast: f})
 		return forecast.Judge(plan.AllowanceBeforeUpdate(s, old.InstanceSpec), f)
 	})

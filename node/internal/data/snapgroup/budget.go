@@ -33,7 +33,7 @@ func snapshotCostLimitsFor(s *state.State, q rpc.CutRequest, r state.Instance, w
 	return budget.RequiredSnapshot()
 }
 
-// runWithinCostLimits runs the warm copy of a volume or database, unless its pause would be too long anyway or an update would wait too long.
+// runWithinCostLimits runs the advance copy of a volume or database, unless its pause would be too long anyway or an update would wait too long.
 func (c *localGroup) runWithinCostLimits(ctx context.Context, s *state.State, x *groupStore, work func(context.Context) error) error {
 	_, freezes := c.manager.cfg.Writers(s, x.instance)
 	switch {

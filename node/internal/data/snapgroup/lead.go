@@ -38,7 +38,7 @@ func barrierTimeoutAtStep(step rpc.CutStep) time.Duration {
 	return 0
 }
 
-// barrierWaitFunc waits at the snapshot group's barrier on behalf of one node; see barrier.meet.
+// barrierWaitFunc waits at the snapshot group's barrier on behalf of one node; see barrier.waitForAllNodes.
 type barrierWaitFunc func(ctx context.Context, step rpc.CutStep, apart []string) (state.Cut, error)
 
 type storeResult struct {
@@ -48,7 +48,7 @@ type storeResult struct {
 
 type storeResults map[string]storeResult
 
-// Take leads a snapshot group, and returns the snapshot of the request's first part.
+// Take coordinates a snapshot group (snapshots of several volumes and databases at one moment), and returns the snapshot of q.Parts[0].
 func (m *Manager) Take(ctx context.Context, s *state.State, q rpc.CutRequest) (Taken, error) {
 	first := m.leadGroup(ctx, s, q)[q.Parts[0].Key]
 	return first.Taken, first.err
@@ -164,7 +164,7 @@ func (m *Manager) HandleCut(ctx context.Context, q rpc.CutRequest) (map[string]r
 	meet := func(ctx context.Context, step rpc.CutStep, apart []string) (state.Cut, error) {
 		return rpc.Ask(ctx, rpc.Meet, m.cfg.Peers, q.Lead, rpc.MeetRequest{Ticket: q.Ticket, Step: step, Apart: apart})
 	}
-	// The leading node may continue without this one. The data that has been copied by then is still worth a snapshot.
+	// The leading node may continue without this node and cancel its request. The data copied by then is still worth a snapshot.
 	lasting, cancel := m.detachFromRequest(ctx)
 	defer cancel()
 	answers := map[string]rpc.CutAnswer{}

@@ -41,7 +41,7 @@ const maxCaptureAttempts = 3
 // walArchiveWaitTimeout limits the wait for a WAL archive, which may be busy with a base backup.
 const walArchiveWaitTimeout = 10 * time.Second
 
-// warmCopyMaxAge is the age after which a warm copy is renewed, to keep the pause short.
+// warmCopyMaxAge is the age after which the advance (warm) copy of data in use is renewed, to keep the service's pause short.
 const warmCopyMaxAge = 10 * time.Second
 
 type groupStore struct {
@@ -53,7 +53,7 @@ type groupStore struct {
 	dumped     data.Dumped
 	allowed    budget.Allowance
 	forecast   budget.Forecast // this volume's or database's predicted share of the services' pause
-	forecastAt time.Time       // when the forecast was made
+	forecastAt time.Time
 	position   *wal.Position
 	finish     func(context.Context) (data.Dumped, error)
 }
@@ -63,9 +63,9 @@ type localGroup struct {
 	manager    *Manager
 	request    rpc.CutRequest
 	meetOthers barrierWaitFunc
-	stores     []*groupStore // sorted by instance key
+	stores     []*groupStore // this node's volumes and databases in the snapshot group, sorted by instance key
 	moment     state.Cut
-	isLate     bool // the other nodes have continued without this one
+	isLate     bool // the other nodes have continued the snapshot group without this node
 	release    []func()
 	// checkSpace returns an error if the disk has no space to spare for snapshots that nobody requested.
 	checkSpace func() error
@@ -106,7 +106,7 @@ func (c *localGroup) run(ctx context.Context) {
 			release()
 		}
 	}()
-	// With several stores, none is reserved while the others are copied, because that may take hours.
+	// With several volumes or databases, none is locked while the others are copied, because that may take hours.
 	if c.hasSingleStore() {
 		c.forEachStore(ctx, c.reserveInstance)
 		c.forEachStore(ctx, c.chooseMethodAndPrecopy)
@@ -136,8 +136,8 @@ func (c *localGroup) run(ctx context.Context) {
 
 func (c *localGroup) hasSingleStore() bool { return len(c.request.Parts) == 1 }
 
-// shouldAbandon reports whether this node's stores were included only for the sake of a store that has failed, or of a node that has continued alone.
-// Without giving up here, each retry of that store would pause them again.
+// shouldAbandon reports whether this node's volumes and databases were included only for the sake of one whose snapshot has failed, or of a node that
+// has continued alone. Otherwise each retry of the failed snapshot would pause their services again.
 func (c *localGroup) shouldAbandon() bool {
 	hasFailed := func(x *groupStore) bool {
 		isNotRetried := c.request.Before > 0 && !x.allowed.Required && IsOverBudget(x.err)
@@ -152,7 +152,7 @@ func (c *localGroup) isRequestedStore(x *groupStore) bool {
 	return x.part.Key == c.request.Parts[0].Key
 }
 
-// forEachStore runs a step for each store that is still in the snapshot group, and records its error.
+// forEachStore runs a step for each volume or database that is still in the snapshot group, and records its error.
 func (c *localGroup) forEachStore(ctx context.Context, step func(context.Context, *groupStore) error) {
 	for _, x := range c.stores {
 		if x.err == nil && x.method != captureSeparately {
@@ -185,7 +185,7 @@ func (c *localGroup) waitAtBarrier(ctx context.Context, step rpc.CutStep) {
 			}
 		}
 	}
-	if patience := barrierTimeoutAtStep(step); patience > 0 { // the leading node may die while programs are paused
+	if patience := barrierTimeoutAtStep(step); patience > 0 { // limit the wait, because the leading node may die while programs are paused
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, patience+time.Second)
 		defer cancel()
@@ -197,7 +197,7 @@ func (c *localGroup) waitAtBarrier(ctx context.Context, step rpc.CutStep) {
 	}
 }
 
-// chooseMethodAndPrecopy chooses a store's capture method, and copies as much as possible before the pause.
+// chooseMethodAndPrecopy chooses how to capture a volume or database, and copies as much as possible before its services are paused.
 func (c *localGroup) chooseMethodAndPrecopy(ctx context.Context, x *groupStore) error {
 	s := c.manager.cfg.Cluster.State()
 	r := x.instance
@@ -238,13 +238,14 @@ func (c *localGroup) copyWhileInUse(ctx context.Context, s *state.State, x *grou
 	return nil
 }
 
-// precopyWithoutReserving is chooseMethodAndPrecopy without reserving the instance. It waits for other snapshot groups of the store, whose pause it would lengthen.
+// precopyWithoutReserving is chooseMethodAndPrecopy without reserving the instance. It waits for other snapshot groups of the same volume or
+// database, whose pause it would lengthen.
 func (c *localGroup) precopyWithoutReserving(ctx context.Context, x *groupStore) error {
 	defer c.manager.storeLocks.Lock(x.part.Key)()
 	return c.chooseMethodAndPrecopy(ctx, x)
 }
 
-// renewWarmCopy repeats a warm copy that has waited long for the other stores, or that another snapshot group has used up.
+// renewWarmCopy repeats the advance (warm) copy of a volume or database if that copy is old, or another snapshot group has used it up.
 func (c *localGroup) renewWarmCopy(ctx context.Context, x *groupStore) (err error) {
 	s := c.manager.cfg.Cluster.State()
 	warm := x.dumped.Snapshot
@@ -265,7 +266,7 @@ func (c *localGroup) chooseCaptureMethod(ctx context.Context, s *state.State, x 
 		return captureByWALPosition
 	}
 	_, freezes := c.manager.cfg.Writers(s, r)
-	if flushed := c.manager.cfg.FlushDatabases(ctx, s, r.InstanceSpec); !flushed && r.Spec.Type != types.Volume { // only a stop makes these databases save their data
+	if flushed := c.manager.cfg.FlushDatabases(ctx, s, r.InstanceSpec); !flushed && r.Spec.Type != types.Volume { // these databases could not be flushed, and save their data only when they are stopped
 		freezes = s.Policy(r.System, r.Service).Freeze
 	}
 	isForAnUpgrade := c.request.Before > 0 // updating another service must not stop this program
@@ -275,13 +276,13 @@ func (c *localGroup) chooseCaptureMethod(ctx context.Context, s *state.State, x 
 		return captureByFreeze
 	case c.hasSingleStore():
 		return captureByStop
-	case x.part.Wanted && len(s.UsersOf(r.InstanceSpec)) == 0: // if a service that uses it were stopped too, that might restart first
+	case x.part.Wanted && len(s.UsersOf(r.InstanceSpec)) == 0: // stop only a program that nothing depends on: a dependent service that is stopped too might restart first
 		return captureByStop
 	}
 	return captureSeparately
 }
 
-// reserveInstance keeps the agent loop and other snapshot groups away from a store.
+// reserveInstance locks a volume or database against the agent's reconcile loop and against other snapshot groups.
 func (c *localGroup) reserveInstance(ctx context.Context, x *groupStore) error {
 	if x.method == captureByWALPosition {
 		brief, cancel := context.WithTimeout(ctx, walArchiveWaitTimeout)
@@ -302,17 +303,17 @@ func (c *localGroup) reserveInstance(ctx context.Context, x *groupStore) error {
 	return err
 }
 
-// flushMirror syncs the writes that accumulated on the mirror during the warm copies. Otherwise cloning a file would wait for them during the pause.
+// flushMirror syncs the mirrored disk's pending writes before the services are paused. Otherwise cloning a file would wait for them in the pause.
 func (c *localGroup) flushMirror() {
 	onMirror := func(x *groupStore) bool {
 		return x.instance.OnMirror() && !c.manager.cfg.IsMirrorUnavailable(x.instance.InstanceSpec)
 	}
 	if slices.ContainsFunc(c.storesWithMethod(captureByFreeze, captureByStop), onMirror) {
-		_ = statedir.SyncFileSystem(c.manager.cfg.MirrorDir(c.request.System, "")) // the capture reports this error
+		_ = statedir.SyncFileSystem(c.manager.cfg.MirrorDir(c.request.System, "")) // ignore the error, which recurs when the data is captured
 	}
 }
 
-// runWhileStopped runs f once, while the programs of the given stores are stopped.
+// runWhileStopped runs f once, while the programs that own the given volumes and databases are stopped.
 func (c *localGroup) runWhileStopped(ctx context.Context, stores []*groupStore, f func(context.Context)) {
 	if len(stores) == 0 {
 		f(ctx)
@@ -335,7 +336,7 @@ func (c *localGroup) runWhileStopped(ctx context.Context, stores []*groupStore, 
 }
 
 func (c *localGroup) dumpStopped(ctx context.Context, x *groupStore) (func(context.Context) (data.Dumped, error), error) {
-	if r := x.instance; r.OnMirror() { // its large files are only cloned now, and are read after it has restarted
+	if r := x.instance; r.OnMirror() { // on a mirrored disk, large files are only cloned now, and are read after the service has restarted
 		defer c.manager.cfg.ExcludeOneOffs(r.System, r.Service)()
 		return c.manager.capturePausedData(ctx, c.manager.cfg.Cluster.State(), r)
 	}
@@ -343,11 +344,11 @@ func (c *localGroup) dumpStopped(ctx context.Context, x *groupStore) (func(conte
 	return func(context.Context) (data.Dumped, error) { return dumped, nil }, err
 }
 
-// freezeAndCapture freezes the stores' writers, and captures the data at the moment that all nodes share.
+// freezeAndCapture freezes the programs that write the volumes and databases, and captures the data at the moment that all nodes share.
 func (c *localGroup) freezeAndCapture(ctx context.Context) {
 	c.waitAtBarrier(ctx, rpc.CutHeld)
 	frozen := c.storesWithMethod(captureByFreeze)
-	slices.SortStableFunc(frozen, compareByPredictedPause) // if time runs out, the largest stores get no snapshot
+	slices.SortStableFunc(frozen, compareByPredictedPause) // if time runs out, the largest volumes and databases get no snapshot
 	archives := c.storesWithMethod(captureByWALPosition)
 	pause, err := c.manager.cfg.WhileFrozen(ctx, instancesOf(frozen), c.writersOf(frozen), func(frozenAt time.Time) {
 		var meeting sync.WaitGroup
@@ -373,7 +374,7 @@ func instancesOf(stores []*groupStore) (all []state.Instance) {
 	return all
 }
 
-// writersOf returns the sorted keys of the instances that must be frozen to capture the given stores.
+// writersOf returns the sorted keys of the instances that must be frozen to capture the given volumes and databases.
 func (c *localGroup) writersOf(stores []*groupStore) []string {
 	writers := map[string]bool{}
 	for _, x := range stores {
@@ -426,7 +427,7 @@ func (c *localGroup) finishCapture(ctx context.Context, x *groupStore) {
 		return
 	}
 	dumped, err := x.finish(ctx)
-	dumped.Snapshot.Stored += x.dumped.Snapshot.Stored // both the warm copy and the capture took space
+	dumped.Snapshot.Stored += x.dumped.Snapshot.Stored // both the advance (warm) copy and the final capture took disk space
 	x.dumped = dumped
 	x.err = cmp.Or(x.err, x.wrapError(err))
 }
@@ -448,7 +449,7 @@ func (c *localGroup) addToCatalogue(ctx context.Context, x *groupStore, at time.
 		return x.wrapError(err)
 	}
 	if now, ok := s.Instances.Get(r.Key); r.Rests() && (!ok || now.Obsolete) {
-		return c.manager.cfg.Changing(r) // a replacement does not wait for an instance that is not running, and may have written
+		return c.manager.cfg.Changing(r) // an update does not wait for an instance that is not running, so the new instance may have written to the data
 	}
 	snap := x.dumped.Snapshot
 	snap.At = at
@@ -486,7 +487,7 @@ func (c *localGroup) takeSeparateSnapshot(ctx context.Context, s *state.State, x
 	return c.manager.Take(ctx, s, alone)
 }
 
-// emitUnrequestedStoreFailure emits an event for a failed store that was only included for another store's sake, because no caller reports that failure.
+// emitUnrequestedStoreFailure emits an event for a failed snapshot of a volume or database that nobody requested, because no caller reports it.
 func (c *localGroup) emitUnrequestedStoreFailure(ctx context.Context, x *groupStore) {
 	gaveWay := errors.Is(x.err, activate.ErrBusy) || c.manager.cfg.IsChanging(x.err)
 	if x.err != nil && !gaveWay && !c.isRequestedStore(x) && ctx.Err() == nil {

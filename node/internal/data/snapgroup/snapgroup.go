@@ -23,13 +23,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-// Cluster is this node's copy of State.
+// Cluster gives access to this node's copy of the replicated cluster State.
 type Cluster interface {
 	State() *state.State
-	Read(context.Context) (*state.State, error) // State as new as the leader's
+	Read(context.Context) (*state.State, error) // returns the cluster State once it is as new as the leader's
 }
 
-// Config is what a Manager needs.
+// Config holds the dependencies of a Manager.
 type Config struct {
 	Node, Name string // this node's id and name
 	Dir        string // the node's data directory
@@ -42,14 +42,14 @@ type Config struct {
 
 	Emit          func(kind string, r state.InstanceSpec, format string, args ...any)
 	Record        func(ctx context.Context, snap state.Snapshot, foreign bool) (added state.Snapshot, isNew bool, err error)
-	EvictPackages func(ctx context.Context, free int64) // optional
+	EvictPackages func(ctx context.Context, free int64) // deletes old packages to free disk space; may be nil
 }
 
 // Instances has the agent's operations on the instances of this node.
 type Instances struct {
 	// EachManaged keeps visiting the instances with managed data, until the context ends.
 	EachManaged func(context.Context, func(*state.State, state.Instance))
-	// Hold keeps the agent's loop away from an instance until done is called.
+	// Hold keeps the agent's reconcile loop from changing an instance until done is called.
 	Hold func(context.Context, state.Instance) (s *state.State, done func(), err error)
 	// Changing returns the error for an instance that is between two phases, and IsChanging recognises that error.
 	Changing   func(state.Instance) error
@@ -74,9 +74,9 @@ type Manager struct {
 	cfg             Config
 	forecasts       *forecast.Forecaster
 	schedule        snapshotSchedule
-	storeLocks      locks.ByName  // held, by instance key, while a snapshot group works on a store
+	storeLocks      locks.ByName  // held, by instance key, while a snapshot group works on a volume or database
 	barriers        sync.Map      // a barrierWaitFunc by ticket, for the snapshot groups that this node leads
-	updateSnapshots sync.Map      // an preUpdateSnapshotStatus by custody key
+	updateSnapshots sync.Map      // a preUpdateSnapshotStatus for each service's data, by custody key
 	ended           chan struct{} // closed when Run ends
 }
 
@@ -86,10 +86,10 @@ func New(cfg Config) *Manager {
 		schedule: snapshotSchedule{running: map[*rpc.CutRequest]bool{}, failed: map[string]missedSnapshot{}}}
 }
 
-// Taken describes a snapshot that was just taken and recorded in the catalogue.
+// Taken describes a snapshot that was just taken and recorded in the cluster State.
 type Taken struct {
 	Snapshot state.Snapshot
-	New      bool          // false if the catalogue already had a snapshot of the same data
+	New      bool          // false if the cluster already had a snapshot of the same data
 	Pause    time.Duration // how long the service was paused or stopped
 	Left     []string      // descriptions of the data that the snapshot omits
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// Intact files may still contain a damaged database. So a database is also verified by a restore drill that reads from this node's own store.
+// Intact files may still contain a damaged database. So a database is also verified by a restore drill that reads this node's own snapshot.
 
 // Database is an instance that runs a database server from an image.
 type Database struct {
@@ -40,7 +40,7 @@ func (v *Verifier) verifyDatabases(ctx context.Context, s *state.State, r state.
 		}
 		verdict, reason := inside.Judge(err)
 		if reason != "" {
-			secrets, _ := v.cfg.Secrets(s, db.Spec) // secrets that cannot be opened were not given to the database either
+			secrets, _ := v.cfg.Secrets(s, db.Spec) // ignore the error: secrets that cannot be decrypted were not given to the database either
 			reason = v.cfg.Redact(reason, secrets)
 		}
 		if verdict == state.DrillFailed && db.ShowsDamage(err.Error()) {

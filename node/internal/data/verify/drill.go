@@ -108,8 +108,7 @@ func (d *drillRun) sendProgress(m drill.Message) {
 	d.send(m)
 }
 
-// runAsBackgroundTask runs the drill with the limits of a background task. If it runs out of memory, its faults are dropped: the lack may have caused
-// them.
+// runAsBackgroundTask runs the drill with the limits of a background task. If memory runs out, it drops the drill's faults as unreliable.
 func (d *drillRun) runAsBackgroundTask(ctx context.Context, work health.Work, from drill.Sources) (err error) {
 	subject := d.input.Subject().Spec
 	lack := d.cfg.Chores.Run(ctx, health.Consumer{Work: work, System: subject.System, Service: subject.Service}, func(ctx context.Context) bool {

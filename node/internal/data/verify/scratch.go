@@ -14,7 +14,7 @@ import (
 type Scratch struct {
 	dir   string
 	log   *slog.Logger
-	inUse chan struct{} // capacity 1
+	inUse chan struct{} // full while the directory is in use; capacity 1
 }
 
 // NewScratch returns the Scratch at dir, without touching the disk.

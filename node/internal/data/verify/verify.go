@@ -25,13 +25,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// Cluster is this node's copy of State.
+// Cluster gives access to this node's copy of the replicated cluster State.
 type Cluster interface {
 	State() *state.State
-	Read(context.Context) (*state.State, error) // State as new as the leader's
+	Read(context.Context) (*state.State, error) // returns the cluster State once it is as new as the leader's
 }
 
-// Config is what a Verifier needs.
+// Config holds the dependencies of a Verifier.
 type Config struct {
 	Node    string
 	Dir     string // the node's data directory
@@ -60,7 +60,7 @@ type Config struct {
 // Verifier runs the verifications and restore drills of one node.
 type Verifier struct{ cfg Config }
 
-// New returns a Verifier that verifies nothing by itself before Run.
+// New returns a Verifier. Its scheduled verifications start only with Run.
 func New(cfg Config) *Verifier { return &Verifier{cfg} }
 
 // Run verifies snapshots as they become due.
@@ -72,7 +72,7 @@ func (v *Verifier) Run(ctx context.Context) {
 			return
 		}
 		v.cfg.Scratch.Use(ctx, func() {
-			s, err := v.cfg.Cluster.Read(ctx) // without a quorum the result could not be recorded
+			s, err := v.cfg.Cluster.Read(ctx) // check for a quorum first, because without one the result could not be recorded
 			if err != nil {
 				return
 			}
@@ -83,7 +83,7 @@ func (v *Verifier) Run(ctx context.Context) {
 	})
 }
 
-// Newest verifies the newest snapshot of each service for which this node is the plan.Verifier.
+// Newest verifies the newest snapshot of each service that plan.Verifier assigns to this node.
 func (v *Verifier) Newest(ctx context.Context) (all []api.TestRestore) {
 	for component := range v.cfg.Cluster.State().Custody.All() {
 		v.cfg.Scratch.Use(ctx, func() {

@@ -19,9 +19,9 @@ type archiveRun struct {
 	target    data.Target
 	server    engine.ChainSource
 	cut       engine.Cut
-	head      state.Snapshot // newest snapshot of the chain being extended; its ID is empty if there is no such chain
-	gap       time.Time      // end time of a chain that cannot be continued because WAL is missing
-	unreached state.Archive  // the chain that cannot be continued, if no running node stores it
+	head      state.Snapshot // newest snapshot of the WAL chain being extended; its ID is empty if there is no such chain
+	gap       time.Time      // end time of a WAL chain that cannot be continued because WAL is missing
+	unreached state.Archive  // the WAL chain that cannot be continued, if no running node stores it
 	stranded  bool           // adding WAL has been failing for a long time, and a base backup may be tried now
 }
 
@@ -44,7 +44,7 @@ func (m *Manager) archiveWALToChain(ctx context.Context, ar *archiver, r state.I
 	}
 	if err == nil && (base || w.head.ID == "") {
 		err = w.startNewChain(ctx, label)
-		if ar.base.recordResult(err, maxBaseBackupBackoff); w.head.ID != "" && err != nil { // only the base backup failed; the old chain is still being extended
+		if ar.base.recordResult(err, maxBaseBackupBackoff); w.head.ID != "" && err != nil { // only the base backup failed; the old WAL chain is still being extended
 			ar.wal.recordResult(nil, 0)
 			return w.head, err
 		}
@@ -94,7 +94,7 @@ func (w *archiveRun) extendChain(ctx context.Context, label func(*state.Snapshot
 		return nil
 	}
 	next, err := w.cfg.Store.Extend(ctx, w.cfg.Cluster.State(), w.server, w.head, w.cut)
-	if w.stranded && errors.As(err, new(data.RemoteError)) { // the old chain stays open if there is no room for a new base backup
+	if w.stranded && errors.As(err, new(data.RemoteError)) { // try a new base backup; the old WAL chain stays open if there is no room for that
 		w.head, w.gap = state.Snapshot{}, w.head.Archive.Until
 		return nil
 	}

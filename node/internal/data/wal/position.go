@@ -23,7 +23,7 @@ func (m *Manager) Reserve(ctx context.Context, r state.Instance) (_ *Position, o
 	case <-ctx.Done():
 		return nil, false
 	}
-	if p.work.connectToServer(ctx, r) == nil { // on an error, the regular archiving run reports the cause
+	if p.work.connectToServer(ctx, r) == nil { // if connecting fails, the regular archiving run reports the cause
 		newest, _ := p.work.state.NewestSnapshot(r.CustodyKey(), nil)
 		ok = newest.IsChain() && !plan.ChainVerdict(p.work.state, newest).Bad()
 	}
@@ -44,7 +44,7 @@ func (p *Position) Mark(ctx context.Context) error {
 	return p.checkChainContinuable()
 }
 
-// Record adds the WAL up to the mark to the chain.
+// Record adds the WAL up to the position noted by Mark to the server's chain (base backup plus WAL), and returns the resulting snapshot.
 func (p *Position) Record(ctx context.Context, label func(*state.Snapshot)) (state.Snapshot, error) {
 	if err := p.work.extendChain(ctx, label); err != nil {
 		return state.Snapshot{}, err

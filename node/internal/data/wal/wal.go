@@ -32,7 +32,7 @@ const (
 	maxBaseBackupBackoff = 5 * time.Minute
 )
 
-// Cluster is this node's copy of State.
+// Cluster gives access to this node's copy of the replicated cluster State.
 type Cluster interface {
 	State() *state.State
 	Watch() (changed <-chan struct{}, stop func())
@@ -41,9 +41,9 @@ type Cluster interface {
 
 // Config holds the dependencies of a Manager.
 type Config struct {
-	Node    string // this node's id
+	Node    string
 	Cluster Cluster
-	Modules map[string]activate.Archiver // by service type, which is also the container part of a server's custody key
+	Modules map[string]activate.Archiver // archiving modules by service type, which is also the last part of a server's data key (custody key)
 	Store   *data.Store
 	Log     *slog.Logger
 
@@ -57,7 +57,7 @@ type Config struct {
 // Manager archives the WAL of the database servers on this node.
 type Manager struct {
 	cfg       Config
-	archivers sync.Map // *archiver by custody key
+	archivers sync.Map // an *archiver for each database server, by the key of its data (custody key)
 }
 
 // New returns a Manager. Automatic archiving starts only with Run.
@@ -67,13 +67,13 @@ type archiver struct {
 	busy             chan struct{} // capacity 1: held while a snapshot is taken and recorded; guards the fields below
 	cut              engine.Cut    // the WAL position up to which a snapshot was last recorded
 	lastChecked      time.Time     // when the server was last checked for new writes
-	replicaSyncIndex uint64        // the result of lastReplicaSyncIndex when WAL was last archived
+	replicaSyncIndex uint64        // Raft index at which a replica last came into sync, as of the last time WAL was archived
 	wal              archiveFailureTracker
 	base             archiveFailureTracker
 }
 
 type archiveFailureTracker struct {
-	why          atomic.Pointer[string] // set from the second failure on, because a server restart can cause a single failure
+	why          atomic.Pointer[string] // the error, set from the second failure on, because a server restart can cause a single failure
 	since, retry time.Time
 }
 
@@ -154,7 +154,7 @@ func (m *Manager) archiveIfDue(ctx context.Context, ar *archiver, component stri
 		activity, _ := l.Activity(ctx) // an error here also recurs in archiveWALToChain
 		ar.lastChecked, due = now, spooled > 0 || activity != ar.cut.Activity
 	}
-	calm := now.Sub(r.At).Abs() >= archiveCheckInterval && now.Sub(ar.cut.At).Abs() >= archiveCheckInterval // archiving delays commits, and many are waiting just after a switchover
+	calm := now.Sub(r.At).Abs() >= archiveCheckInterval && now.Sub(ar.cut.At).Abs() >= archiveCheckInterval // wait a little after a start or switchover: archiving delays commits, and many are waiting then
 	extend := open && (joined || due && calm)
 	if now.After(ar.wal.retry) && (base || extend) {
 		how := archivePartialSegment

@@ -1,5 +1,5 @@
-// Package alerts notifies alert receivers of the cluster's problems. health.Alerting makes the decisions, package notify delivers the messages, and
-// this package runs the loop between them.
+// Package alerts notifies alert receivers of the cluster's problems. health.Alerting decides which alerts are due, package notify delivers the
+// messages, and this package runs the loop between them.
 //
 // The leader records in State which alerts each receiver is due, sends them, and then records the delivery. So a crash may repeat a message, but
 // never loses one. Without a quorum, the raft servers do the same for the single alert no_quorum, each in a local file: see outage.go.
@@ -39,7 +39,7 @@ type Replica interface {
 
 // Config holds the settings and dependencies of an Alerter.
 type Config struct {
-	Node      string // this node's id
+	Node      string
 	File      string // path of the file that stores the no_quorum alert while the Raft log cannot be written
 	AllowRoot bool
 	Log       *slog.Logger
@@ -59,7 +59,7 @@ type Config struct {
 // Alerter runs on every node, and sends the alerts for which that node is responsible.
 type Alerter struct {
 	cfg    Config
-	outage atomic.Pointer[state.Alert] // the content of Config.File; nil if there is no outage
+	outage atomic.Pointer[state.Alert] // the no_quorum alert, as stored in Config.File; nil if there is no outage
 
 	// Only Run uses the fields below.
 	leadingSince  time.Time // since when this node has been checking successfully as the leader
@@ -67,8 +67,8 @@ type Alerter struct {
 	logLastSeenAt time.Time // time of the last check that found the Raft log available
 	receivers     map[string]*receiverState
 	open          health.OpenProblems // problems whose beginning this node has logged as an event
-	openUpdatedAt time.Time           // when open was last updated
-	leaderless    bool                // there was no leader when open was last updated
+	openUpdatedAt time.Time           // when the set of open problems was last updated
+	leaderless    bool                // there was no leader when the set of open problems was last updated
 	senders       sync.WaitGroup
 	finished      chan struct{} // signals that a delivery attempt has ended; capacity 1
 }

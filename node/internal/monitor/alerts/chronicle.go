@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// This file emits an event when a problem begins or ends. health.OpenProblems makes the decisions.
+// This file emits an event when a problem begins or ends. health.OpenProblems determines which problems have begun or ended.
 
 func (a *Alerter) loadOpenProblems() {
 	a.openUpdatedAt = time.Now()

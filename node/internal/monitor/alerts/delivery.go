@@ -18,7 +18,7 @@ const maxRetryPauseInCheckIntervals = 4
 
 // receiverState tracks the deliveries to one alert receiver. Only one attempt runs at a time, so messages stay in order.
 type receiverState struct {
-	added         time.Time // the receiver's state.Receiver.At, to notice when it is replaced
+	added         time.Time // when the alert receiver was added (state.Receiver.At), to notice when it is replaced
 	lastDelivered time.Time
 	retry         time.Time
 	failures      int              // consecutive failed deliveries

@@ -28,7 +28,7 @@ type Outage struct {
 	Alert     *state.Alert `json:"alert,omitempty"`
 }
 
-// Outage answers another node's Config.AskOutage.
+// Outage tells another Raft server whether this node has a leader, and returns this node's no_quorum alert, if any.
 func (a *Alerter) Outage() Outage {
 	kept := a.outage.Load()
 	return Outage{HasLeader: kept == nil && a.cfg.Replica.Leader() != "", Alert: kept}
@@ -45,12 +45,12 @@ func (a *Alerter) checkWithoutQuorum(ctx context.Context, now time.Time, cause e
 	al := health.Alerting{Now: now, Watching: a.logLostAt}
 	for _, other := range a.askServersAboutOutage(ctx, s, seen) {
 		if other.Value.HasLeader {
-			return // only this node is cut off, and the leader reports that
+			return // only this node is cut off from the leader, and the leader reports that
 		}
 		if other.Node < a.cfg.Node {
 			al.Standby += 2*alertCheckInterval(s) + notify.Timeout
 		}
-		if theirs := other.Value.Alert; theirs != nil && theirs.Firing() && theirs.Fired.After(a.logLastSeenAt) { // an older alert belongs to an earlier outage
+		if theirs := other.Value.Alert; theirs != nil && theirs.Firing() && theirs.Fired.After(a.logLastSeenAt) { // an alert that fired before the Raft log was last available belongs to an earlier outage
 			kept = health.MergeAlerts(kept, *theirs)
 		}
 	}

@@ -26,10 +26,10 @@ func toAPIAlert(s *state.State, a state.Alert) api.Alert {
 
 // problemCheckResult holds the problems that one check has found. State has only the messages from when the alerts fired, and no causes.
 type problemCheckResult struct {
-	alerts []state.Alert          // as returned by health.AlertsOf
-	byID   map[string]state.Alert // the same alerts, by id
-	causes map[string]string      // see health.CausesOf
-	// hintSystems has the HintSystem of each node's problem, by node name. State does not store it, because every user may read a node's alert.
+	alerts []state.Alert // the problems in the form of alerts; see health.AlertsOf
+	byID   map[string]state.Alert
+	causes map[string]string // the id of each alert's root cause, by alert id
+	// hintSystems has, by node name, the system to name in the hint of that node's problem. State omits it, since every user may read a node's alert.
 	hintSystems map[string]string
 }
 

@@ -80,7 +80,7 @@ func (t *Target) Group(s *state.State) (_ api.TargetGroup, ok bool) {
 	return api.TargetGroup{Targets: []string{address}, Labels: labels}, !t.needsDirectScrape() && !t.Instance.Closes(t.Port)
 }
 
-// ThroughAgents returns service discovery entries that scrape each target through the HTTPS listener at which its node is scraped.
+// ThroughAgents returns Prometheus service discovery entries that scrape each target through the same agent's HTTPS listener as its node.
 func ThroughAgents(s *state.State, targets []Target) []api.TargetGroup {
 	nodes, groups := map[string]api.TargetGroup{}, []api.TargetGroup{}
 	for _, g := range NodeTargets(s) {

@@ -27,7 +27,7 @@ type Node struct {
 type Peer struct {
 	Status  mesh.Status
 	Relayed bool
-	Sample  mesh.Sample // zero if there is no measurement
+	Sample  mesh.Sample // round-trip time and clock offset; zero if there is no measurement
 }
 
 func (n *Node) collect(c *collector) {

@@ -42,7 +42,7 @@ func (t Target) toAlertmanagerAlert(n api.Notification, a api.Alert) alertmanage
 	} else if a.Status == api.AlertFiring {
 		p.EndsAt = time.Now().Add(firingAlertTTL)
 	}
-	if p.StartsAt.After(p.EndsAt) { // possible if two leaders' clocks differ; Alertmanager would reject the alert
+	if p.StartsAt.After(p.EndsAt) { // the start can follow the end if two leaders' clocks differ, and Alertmanager would reject that
 		p.StartsAt = p.EndsAt
 	}
 	return p

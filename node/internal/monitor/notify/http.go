@@ -36,7 +36,7 @@ const (
 // NewSigningKey returns a random key for signing webhook requests.
 func NewSigningKey() string {
 	key := make([]byte, sha256.Size)
-	_, _ = rand.Read(key) // never fails
+	_, _ = rand.Read(key) // crypto/rand.Read never fails
 	return signingKeyPrefix + base64.StdEncoding.EncodeToString(key)
 }
 

@@ -19,7 +19,7 @@ const (
 	schemeTLS      = "smtps"
 	schemePlain    = "smtp+plain"
 
-	maxMailBytes = 512 << 10 // limits the text of a mail
+	maxMailBytes = 512 << 10
 )
 
 func (t Target) mailServer() (u *url.URL, password string) {

@@ -86,7 +86,7 @@ func formatBody(n api.Notification, limit int, escape func(string) string) strin
 	const (
 		rest     = "\nand %d more: isonomia alerts\n"
 		digits   = 4
-		shortest = 20 // bytes to which an alert's message may be shortened
+		shortest = 20 // minimum length in bytes to which an alert's message is shortened
 	)
 	limit -= len(rest) + digits
 	var b strings.Builder

@@ -20,9 +20,9 @@ const (
 	Retention = 7 * 24 * time.Hour
 
 	maxRecordBytes            = 6 << 10
-	maxSegmentBytes           = 64 * maxRecordBytes // an hour of records, plus the partial minutes that restarts add
+	maxSegmentBytes           = 64 * maxRecordBytes // enough for an hour of records, plus the partial minutes that restarts add
 	maxHourlySegmentFiles     = int(Retention/time.Hour) + 2
-	maxPendingBytes           = 2 << 20 // records that may wait in memory while the disk is full or hangs
+	maxPendingBytes           = 2 << 20 // limit for the records that wait in memory while the disk is full or hangs
 	maxConcurrentArchiveReads = 2
 	segmentNameLayout         = "2006-01-02T15" // a segment file is named after the UTC hour in which its samples end
 
@@ -198,7 +198,7 @@ func (a *sampleArchive) readSamples(ctx context.Context, since, until time.Time,
 	return ctx.Err()
 }
 
-// scanSamples does the work of read. It holds one segment in memory at a time, and skips whatever it cannot read.
+// scanSamples does the work of readSamples. It holds one segment file in memory at a time, and skips whatever it cannot read.
 func (a *sampleArchive) scanSamples(ctx context.Context, since, until time.Time, choose rowSelector, visit func(usageSample)) {
 	pending := a.pendingRecords()
 	isPending := map[int64]bool{} // a pending record may be written to disk during the scan, and must not count twice

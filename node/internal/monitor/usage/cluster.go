@@ -118,7 +118,7 @@ func ReservedWith(s *state.State, r *state.Instance) api.Resources {
 	return Amounts(sum)
 }
 
-// Capacity returns the resources that a node has announced, which placement allocates from.
+// Capacity returns the CPU, memory and disk that a node has reported in its attributes, from which placement allocates.
 func Capacity(n state.Node) api.Resources {
 	has := map[string]int64{}
 	for _, name := range []string{state.AttrCores, state.AttrMemory, state.AttrDisk} {

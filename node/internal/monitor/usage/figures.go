@@ -11,10 +11,10 @@ import (
 type measure int
 
 const (
-	cpuSeconds      measure = iota // CPU time in seconds
-	memoryBytes                    // bytes in use at the end of the sample
-	peakMemoryBytes                // highest memory use, in bytes
-	diskIOBytes                    // bytes read and written
+	cpuSeconds      measure = iota
+	memoryBytes             // bytes in use at the end of the sample
+	peakMemoryBytes         // highest memory use, in bytes
+	diskIOBytes             // bytes read and written
 	connectionCount
 	receivedBytes
 	sentBytes
@@ -24,15 +24,15 @@ const (
 	memoryStall
 	diskStall
 	cpuSteal
-	failedRequests     // number of failed requests
+	failedRequests
 	latencySum         // seconds until the response began, summed over all requests
-	firstLatencyBucket // requests within the first of accesslog.LatencyBounds; the other buckets follow
+	firstLatencyBucket // number of requests in the first latency bucket of accesslog.LatencyBounds; the other buckets follow
 	numMeasures        = firstLatencyBucket + numLatencyBuckets
 )
 
 const numLatencyBuckets = 13
 
-var _ [numLatencyBuckets]uint64 = accesslog.SiteStats{}.Latency // compile-time check: changing the buckets needs a new record version
+var _ [numLatencyBuckets]uint64 = accesslog.SiteStats{}.Latency // compile-time check of the number of latency buckets: changing them needs a new record version
 
 var stallMeasures = [...]measure{cpuStall, memoryStall, diskStall, cpuSteal}
 

@@ -13,12 +13,12 @@ import (
 
 // Counters are the raw resource counters of the programs on a node.
 type Counters struct {
-	Measured bool // the keeper has answered, so Starts and Traffic are valid
+	Measured bool // the keeper (process supervisor) has answered, so Starts and Traffic are valid
 	Starts   []Start
-	Traffic  map[int]api.Traffic // by port
-	Restarts map[string]int      // by instance key
+	Traffic  map[int]api.Traffic // traffic counters, by port number
+	Restarts map[string]int      // restart counts, by instance key
 	Kills    []health.Kill       // the out-of-memory kills of the last health.PressureSpan, newest first
-	Own      []int               // process ids of the keeper and the proxy; 0 for one that is not running
+	Own      []int               // process ids of the keeper (process supervisor) and the proxy; 0 for one that is not running
 }
 
 // Start has the resource counters of one run of a program: an instance, a replica, a one-off command, a build, a verification or a restore drill.
@@ -29,14 +29,14 @@ type Start struct {
 	Swapped      int64
 	IO           int64 // bytes read from and written to disks
 
-	// Work, System and Service identify the owner if State has no such Instance.
-	Work            health.Work // empty for a service
+	// Work, System and Service identify the program's owner if the cluster State has no such Instance.
+	Work            health.Work // the kind of consumer, such as a build; empty for a service
 	System, Service string
 
-	Throttled     time.Duration // time throttled by its own CPU quota
+	Throttled     time.Duration // time for which the program was throttled by its own CPU quota
 	CPUStall      time.Duration
 	MemoryStall   time.Duration
-	AtMemoryLimit bool // it has reached its own memory limit
+	AtMemoryLimit bool // the program has reached its own memory limit
 }
 
 // Service identifies a service by its system and name.
@@ -54,8 +54,8 @@ type Reading struct {
 	Stalls    api.Stalls          `json:"stalls,omitzero"`  // Stalls and Sites cover the last minute
 	Sites     []Site              `json:"sites,omitempty"`
 
-	StallSeconds api.Stalls         `json:"-"` // since the agent started
-	CPUSeconds   *float64           `json:"-"` // of the whole machine, since it booted
+	StallSeconds api.Stalls         `json:"-"` // total stall times since the agent started
+	CPUSeconds   *float64           `json:"-"` // CPU time of the whole machine since it booted
 	Services     map[Service]Totals `json:"-"`
 }
 
@@ -63,7 +63,7 @@ type Reading struct {
 type Instance struct {
 	Used     api.Resources    `json:"used"`
 	Restarts *int             `json:"restarts,omitempty"`
-	Traffic  *api.TrafficRate `json:"traffic,omitempty"` // of all instances of its service on this node
+	Traffic  *api.TrafficRate `json:"traffic,omitempty"` // traffic of all instances of this service on this node
 }
 
 // Totals has the current memory use of a service on a node, and its counters since the agent started. A nil field is unknown.
@@ -77,17 +77,17 @@ type usageLedger struct {
 	node      string
 	began, at time.Time
 	span      time.Duration // time between the last two measurements
-	// answeredInARow counts the consecutive measurements that the keeper has answered. Its very first answer serves only as a baseline.
+	// answeredInARow counts the consecutive measurements that the keeper (process supervisor) has answered. Its first answer is only a baseline.
 	answeredInARow int
 	hasBaseline    bool
 
-	keeperAnsweredAt time.Time // when the keeper last answered
+	keeperAnsweredAt time.Time
 
 	machine      machineCounters
-	machineTotal measureValues // since the agent started
+	machineTotal measureValues // the machine's accumulated usage since the agent started
 	last         usageSample   // the complete last measurement
 	others       usageRows     // the consumers in the last measurement that are not instances
-	kills        []health.Kill // out-of-memory kills; their ages are relative to the keeper's last answer
+	kills        []health.Kill // out-of-memory kills; their ages are relative to keeperAnsweredAt
 	services     map[Service]*serviceUsageTotals
 	instances    map[string]*instanceUsageTotals
 	starts       map[string]lastSeenProgramRun
@@ -106,7 +106,7 @@ type instanceUsageTotals struct {
 	seen     time.Time
 	account  *serviceUsageTotals
 	last     measureValues
-	restarts int // -1 if unknown
+	restarts int // the instance's last observed restart count; -1 if unknown
 }
 
 type lastSeenProgramRun struct {
@@ -114,7 +114,7 @@ type lastSeenProgramRun struct {
 	Start
 }
 
-// programRunRetention is how long a program run is remembered after the keeper last reported it, so that its CPU time is not counted twice.
+// programRunRetention is how long a program run is remembered after it was last measured, so that its CPU time is not counted twice.
 const programRunRetention = time.Minute
 
 func newUsageLedger(node string, now time.Time) *usageLedger {
@@ -227,7 +227,7 @@ func (in *instanceUsageTotals) countRestarts(n int, youngerThanAgent bool) {
 }
 
 func (l *usageLedger) addIncrease(a *serviceUsageTotals, m measure, before, now float64) {
-	more := max(0, now-before) // a counter can fall if a new keeper resumes from saved counts
+	more := max(0, now-before) // a counter can fall if a new keeper (process supervisor) resumes from saved counts
 	if !l.hasBaseline {
 		more = 0
 	}

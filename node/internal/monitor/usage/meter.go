@@ -30,11 +30,11 @@ const (
 
 // Config holds the settings and data sources of a Meter.
 type Config struct {
-	Node    string // this node's id
+	Node    string
 	State   func() *state.State
 	Measure func(context.Context) Counters
 	Disk    func() (size, free int64)
-	Ingress func(context.Context) accesslog.Stats // returns the zero value if the proxy does not answer
+	Ingress func(context.Context) accesslog.Stats // returns the ingress's request statistics, or the zero value if the proxy does not answer
 	Dir     string                                // directory in which the samples are stored
 	Log     *slog.Logger
 }
@@ -105,7 +105,7 @@ func (m *Meter) measure(ctx context.Context, requests accesslog.Stats) time.Time
 	close(m.measured)
 	m.measured = make(chan struct{})
 	select {
-	case <-m.asked: // this measurement also satisfies a pending request
+	case <-m.asked: // this measurement also satisfies a pending request from Read
 	default:
 	}
 	return m.history.currentStepEnd()
@@ -148,7 +148,7 @@ func (m *Meter) requestMeasurement() <-chan struct{} {
 // Query asks a node for the last hour of usage. It uses a relative time, because the nodes' clocks may differ.
 type Query struct {
 	Of  Service       `json:"of"`  // the zero value selects the whole machine
-	Ago time.Duration `json:"ago"` // age of the last point
+	Ago time.Duration `json:"ago"` // how long ago the requested hour ends
 }
 
 // History returns a series of Points values for each quantity that was measured.

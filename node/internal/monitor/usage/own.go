@@ -60,7 +60,7 @@ func threadsOf(pid int) []string {
 	return dirs
 }
 
-// measureProcess reads the counters of one process. It excludes the usage of its exited children, because the keeper's children are services.
+// measureProcess reads the counters of one process. It excludes exited children, since those of the keeper (process supervisor) are services.
 func measureProcess(pid int) (Start, bool) {
 	process, err := procfs.NewProc(pid)
 	if err != nil {

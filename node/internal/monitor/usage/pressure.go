@@ -9,7 +9,7 @@ import (
 
 type timestampedPressure struct {
 	health.Pressure
-	heard time.Time // the time to which the ages of the kills are relative
+	heard time.Time // the time to which the ages of the out-of-memory kills are relative
 }
 
 func computePressure(l *usageLedger, h *recentHistory) *timestampedPressure {
@@ -27,7 +27,7 @@ func computePressure(l *usageLedger, h *recentHistory) *timestampedPressure {
 			continue
 		}
 		latest := l.last.rates(who)
-		if l.answeredInARow == 0 { // the keeper has not answered, perhaps for lack of resources, so use the last minute
+		if l.answeredInARow == 0 { // the keeper (process supervisor) has not answered, perhaps for lack of resources, so use the last minute
 			latest = rates
 		}
 		p.Consumers = append(p.Consumers, health.Consumer{Work: who.work, System: who.System, Service: who.Name,

@@ -150,7 +150,7 @@ func decodeRecordBody(body []byte, choose rowSelector) (usageSample, bool) {
 		work := in.readUvarint()
 		name := Service{in.readString(), in.readString()}
 		f := in.readValues()
-		if work >= uint64(len(workByStoredNumber)) { // a kind of consumer from a later release
+		if work >= uint64(len(workByStoredNumber)) { // skip a kind of resource consumer that only a later release knows
 			continue
 		}
 		if who, wanted := choose(usageSubject{workByStoredNumber[work], name}); wanted {

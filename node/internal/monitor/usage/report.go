@@ -17,8 +17,8 @@ const (
 	MaxPeriods = 1500
 
 	maxConsumersPerReport = 2000      // the most resource consumers that one node's report lists
-	maxLongSampleSpread   = time.Hour // a long sample is spread over at most this much time
-	notableStallShare     = 0.1       // a stall below this share of the time does not affect which consumer is blamed
+	maxLongSampleSpread   = time.Hour // a sample that spans several minutes is spread over at most this much time
+	notableStallShare     = 0.1       // a stall below this share of the time is ignored when a report picks the scarcest resource
 )
 
 // ReportQuery asks a node about its past usage. The times refer to that node's clock.
@@ -171,7 +171,7 @@ func (p *reportPeriod) add(s usageSample, q ReportQuery) {
 	if s.usageRows[wholeMachine] == nil {
 		return
 	}
-	rates := s.usageRows[wholeMachine].perSecond(max(s.span, Step)) // divide by at least one Step, because a minute's first second is not representative
+	rates := s.usageRows[wholeMachine].perSecond(max(s.span, Step)) // divide by at least one Step, because the rates of a minute that has just begun are not representative
 	for _, m := range stallMeasures {
 		if rates.has(m) {
 			p.stalls[m] = min(1, max(p.stalls.orZero(m), rates[m]))

@@ -58,7 +58,7 @@ func ingressRequestTotals(s accesslog.SiteStats) (f measureValues) {
 
 // Histogram counts requests by latency, in a form that can be summed across nodes.
 type Histogram struct {
-	Buckets [numLatencyBuckets]float64 `json:"buckets"` // see accesslog.SiteStats.Latency
+	Buckets [numLatencyBuckets]float64 `json:"buckets"` // request counts per latency bucket, as in accesslog.SiteStats.Latency
 	Failed  float64                    `json:"failed"`
 	Seconds float64                    `json:"seconds"`
 }

@@ -11,7 +11,7 @@ import (
 const saturatedCPUShare = 0.9
 
 type programStallSeconds struct {
-	throttled     float64 // total time throttled by their own CPU quotas
+	throttled     float64 // total time for which programs were throttled by their own CPU quotas
 	atMemoryLimit float64 // total memory stall of the programs at their own memory limit
 	forMemory     float64 // longest memory stall of a program below its memory limit
 	forCPU        float64 // longest CPU stall of a program that was not throttled
@@ -46,7 +46,7 @@ func (m machineCounters) usageSince(before machineCounters, span time.Duration, 
 	f[memoryStall] -= w.atMemoryLimit
 	f[diskStall] -= w.atMemoryLimit // a service at its memory limit also waits for the disk, to re-read evicted pages
 	if m.cores.Group != "" {
-		f[cpuStall] = max(f.orZero(cpuStall), m.throttledSince(before, span), w.forCPU) // on a busy host, the group may not even get its quota
+		f[cpuStall] = max(f.orZero(cpuStall), m.throttledSince(before, span), w.forCPU) // on a busy host, the agent's control group may not even get its CPU quota
 	}
 	if m.memory.Group != "" && !f.has(memoryStall) { // cgroup v1 has no stall counters
 		f[memoryStall] = w.forMemory

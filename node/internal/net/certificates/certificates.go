@@ -37,7 +37,7 @@ type Config struct {
 	Keys      func(state.Cluster) ([][]byte, error)      // returns the managers' encryption keys
 	// Publish returns once this node's proxy uses the certificates.
 	Publish func(context.Context, routing.Certificates) error
-	// Listens reports whether this node's proxy has the port for HTTP.
+	// Listens reports whether this node's proxy listens on the HTTP port.
 	Listens func(context.Context) bool
 	// AskInstall and AskKeys are RPCs that call Manager.Install and Manager.KeysFor on another node.
 	AskInstall func(ctx context.Context, node string, index uint64) error
@@ -49,7 +49,7 @@ type Config struct {
 // Manager installs certificates on one node, and also obtains them while that node is the leader.
 type Manager struct {
 	cfg        Config
-	lagTimeout time.Duration // defaultCALagTimeout, except in tests
+	lagTimeout time.Duration // how long to retry while the CA's database replicas lag; only tests change it
 
 	registering sync.Mutex   // held while the ACME account is registered or updated
 	signing     sync.Mutex   // held while the local CA is created or renewed

@@ -44,7 +44,7 @@ func (j *hostCertificateJob) completeACMEChallenge(ctx context.Context, c *acmeC
 	case authz.Status != acme.StatusPending:
 	case i < 0:
 		return withFailureKind(plan.SetbackRejected, fmt.Errorf("the CA does not offer the challenge %s", kind))
-	case authz.Challenges[i].Status == acme.StatusPending: // in any other status, an earlier leader has already asked the CA to validate
+	case authz.Challenges[i].Status == acme.StatusPending: // if the challenge is not pending, an earlier leader has already asked the CA to validate it
 		if doubt, err = present(ctx, authz.Challenges[i]); err != nil {
 			return err
 		}

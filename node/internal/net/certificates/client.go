@@ -40,7 +40,7 @@ type acmeClient struct {
 	body   []byte
 
 	firstMisses  map[string]time.Time // by URL: when the CA first answered "not found" or "order not ready"
-	missingSince time.Time            // the firstMisses entry of the last request; zero unless the CA's replication lag may explain the response
+	missingSince time.Time            // firstMisses of the last request's URL; zero unless the CA's replication lag may explain the response
 	finalized    bool                 // the CA may have begun to issue the certificate
 	issued       bool                 // the CA has said that the order is valid
 }
@@ -101,7 +101,7 @@ func (c *acmeClient) classifyError(err error) *attemptError {
 func simplifyACMEError(err error) error {
 	if p, ok := errors.AsType[acme.Problem](err); ok {
 		said := fmt.Errorf("the CA says: %s (%s)", p.Detail, strings.TrimPrefix(p.Type, acme.ProblemTypeNamespace))
-		if p.Type == acme.ProblemTypeConnection { // a node's own firewall does not block the node itself, so the earlier check missed the closed port
+		if p.Type == acme.ProblemTypeConnection { // the earlier DNS check can miss a blocked port 80, because a node's firewall does not block the node itself
 			return fmt.Errorf("%w; open port 80 at your provider, and on the nodes, as with: %s", said, health.OpenPortCommand(health.UsualFirewall, "80/tcp"))
 		}
 		return said

@@ -150,7 +150,7 @@ func (j *hostCertificateJob) probeAddress(ctx context.Context, address netip.Add
 	}
 	resp, err := client.Do(req)
 	if failed, ok := errors.AsType[*url.Error](err); ok && strings.HasPrefix(failed.URL, "https:") {
-		return probeWrongResponse // port 80 has answered
+		return probeWrongResponse // port 80 did answer, with a redirect to HTTPS
 	} else if err != nil {
 		return probeNoResponse
 	}
@@ -161,7 +161,7 @@ func (j *hostCertificateJob) probeAddress(ctx context.Context, address netip.Add
 	return probeCorrectResponse
 }
 
-// isTXTPropagated reports whether the configured resolver returns the TXT record. Without one, it asks every name server of the zone.
+// isTXTPropagated reports whether the configured resolver returns the TXT record. With no resolver set, all name servers of the zone must.
 func (j *hostCertificateJob) isTXTPropagated(ctx context.Context, record, value string) bool {
 	ctx, cancel := context.WithTimeout(ctx, lookUpTimeout)
 	defer cancel()

@@ -166,7 +166,7 @@ func (m *Manager) loadInstalledCertificates() *installedCertificates {
 	var h installedCertificates
 	text, err := os.ReadFile(m.cfg.File)
 	if errors.Is(err, fs.ErrNotExist) {
-		m.published = &routing.Certificates{} // so that a node without an ingress never writes a certificate file
+		m.published = &routing.Certificates{} // treat the empty set as published, so that a node without an ingress never writes a certificate file
 	} else if err = cmp.Or(err, json.Unmarshal(text, &h)); err != nil {
 		m.cfg.Log.Warn("cannot read the saved certificates, so they are fetched again", "file", m.cfg.File, "err", err)
 		return &installedCertificates{}
@@ -183,7 +183,7 @@ func (m *Manager) saveInstalledCertificates(next *installedCertificates) error {
 		return err
 	}
 	err = durable.WriteFile(m.cfg.File, text, 0o600)
-	m.installed, m.unsaved = next, err != nil // even if the write failed: a full disk must not bring the old certificates back
+	m.installed, m.unsaved = next, err != nil // keep the new certificates even if the write failed: a full disk must not bring the old ones back
 	return err
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 )
 
-// These purposes are authenticated with each encrypted key, so that a ciphertext cannot be moved to another field of State.
+// Each encrypted key is bound to one of these purpose strings, so that its ciphertext cannot be moved to another field of State.
 const (
 	purposeAccountKey         = "isonomia ACME account"
 	purposeExternalAccountKey = "isonomia ACME external account"

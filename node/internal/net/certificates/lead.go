@@ -34,7 +34,7 @@ func (m *Manager) Lead(ctx context.Context, _ uint64) {
 		if s, began := m.cfg.Known(), time.Now(); again || stateInputsOf(s) != seen {
 			seen, alarm, again = stateInputsOf(s), nil, false
 			if wake := t.startDueCertificateSteps(ctx, s); !wake.IsZero() {
-				alarm = time.After(min(time.Until(wake), 5*time.Minute)) // capped, because a timer does not notice a system suspend or a change of the clock
+				alarm = time.After(min(time.Until(wake), 5*time.Minute)) // the wait is capped, because a timer does not notice a system suspend or a change of the clock
 			}
 			wait.Rest(ctx, began)
 		}

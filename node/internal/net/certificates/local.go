@@ -87,7 +87,7 @@ func (m *Manager) renewRootCertificate(ctx context.Context, ca state.LocalCA, ke
 	return ca, nil
 }
 
-// signRootCertificate self-signs a root certificate with the subject and key id of like, and commits it to State.
+// signRootCertificate self-signs a root certificate with the subject and key id of the certificate like, and commits it to State.
 func (m *Manager) signRootCertificate(ctx context.Context, ca state.LocalCA, key *ecdsa.PrivateKey, like *x509.Certificate) (state.LocalCA, error) {
 	root := &x509.Certificate{Subject: like.Subject, SubjectKeyId: like.SubjectKeyId, NotBefore: rootNotBefore, NotAfter: rootNotAfter,
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign}

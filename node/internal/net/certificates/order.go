@@ -75,7 +75,7 @@ func (j *hostCertificateJob) advanceACMEOrder(ctx context.Context, c *acmeClient
 	case acme.StatusReady:
 		return j.finalizeACMEOrder(ctx, c, o)
 	}
-	for _, location := range o.Authorizations { // also for an invalid order, whose authorizations contain the reason for the failure
+	for _, location := range o.Authorizations { // this also runs for an invalid order, whose authorizations contain the reason for the failure
 		if err := j.completeACMEChallenge(ctx, c, location); err != nil {
 			return err
 		}
@@ -128,7 +128,7 @@ func (j *hostCertificateJob) createACMEOrder(ctx context.Context, c *acmeClient)
 		o.Replaces, _ = acme.ARIUniqueIdentifier(leaf) // on error, the order simply does not name the certificate that it replaces
 	}
 	made, err := c.NewOrder(ctx, c.account, o)
-	if o.Replaces != "" && c.status >= http.StatusBadRequest && !c.isCABusy() { // the old certificate was replaced already, or belongs to another account
+	if o.Replaces != "" && c.status >= http.StatusBadRequest && !c.isCABusy() { // the CA may refuse Replaces if the old certificate was replaced already, or belongs to another account
 		o.Replaces = ""
 		return c.NewOrder(ctx, c.account, o)
 	}
@@ -145,7 +145,7 @@ func (j *hostCertificateJob) finalizeACMEOrder(ctx context.Context, c *acmeClien
 		return err
 	}
 	_, err = c.FinalizeOrder(ctx, c.account, o, der)
-	if c.firstMisses[o.Finalize].IsZero() { // even if err is set, because the error may come from the polling that follows the finalize request
+	if c.firstMisses[o.Finalize].IsZero() { // the order counts as finalized even if err is set, because the error may come from the later polling
 		c.finalized = true
 	}
 	return err

@@ -32,7 +32,7 @@ func applySettingsRequest(s state.ACMESettings, req api.CertificateSettingsReque
 	}
 	former := s.Directory
 	if set(&s.Directory, req.Directory, parseACMEDirectoryURL); s.Directory != former {
-		s.Roots, s.EABKeyID, s.EABKey = "", "", nil // these settings belonged to the previous CA
+		s.Roots, s.EABKeyID, s.EABKey = "", "", nil // the roots and the external account belonged to the previous CA
 	}
 	set(&s.Roots, req.CA, parseRootCertificates)
 	set(&s.Email, req.Email, parseEmail)

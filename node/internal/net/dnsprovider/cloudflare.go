@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	maxResponseBytes = 1 << 20 // limits a response from the Cloudflare API
+	maxResponseBytes = 1 << 20 // size limit in bytes for a response from the Cloudflare API
 	maxRetryAfter    = 10 * time.Minute
 )
 

@@ -23,8 +23,8 @@ import (
 const (
 	requestTimeout = 10 * time.Second
 	challengeTTL   = time.Minute
-	maxReasonBytes = 400 // limits the text of an Error
-	maxValueBytes  = 255 // limits a listed record value
+	maxReasonBytes = 400 // size limit in bytes for the text of an Error
+	maxValueBytes  = 255 // size limit in bytes for the value of a listed DNS record
 )
 
 // The DNS record types that this package handles.
@@ -72,7 +72,7 @@ func (e *Error) Error() string { return e.text }
 type Name struct {
 	backend backend
 	name    string // without a final dot
-	zone    string // empty before the first lookup
+	zone    string // the DNS zone that contains name; empty before the first lookup
 	secrets map[string][]byte
 }
 

@@ -21,11 +21,11 @@ import (
 
 // The subcommands of a DNS hook. For ACME challenges, a hook is called like the program of lego's "exec" provider.
 const (
-	hookPresent = "present" // arguments: NAME TEXT
-	hookCleanUp = "cleanup" // arguments: NAME TEXT
-	hookList    = "list"    // argument: NAME
-	hookAdd     = "add"     // arguments: NAME TYPE VALUE TTL
-	hookDelete  = "delete"  // arguments: NAME TYPE VALUE
+	hookPresent = "present" // the hook is called as: present NAME TEXT
+	hookCleanUp = "cleanup" // the hook is called as: cleanup NAME TEXT
+	hookList    = "list"    // the hook is called as: list NAME
+	hookAdd     = "add"     // the hook is called as: add NAME TYPE VALUE TTL
+	hookDelete  = "delete"  // the hook is called as: delete NAME TYPE VALUE
 )
 
 const hookTimeout = 2 * time.Minute
@@ -132,7 +132,7 @@ func (h *hookBackend) writeRecords(ctx context.Context, records []libdns.Record,
 // setTTL does nothing, because a hook does not report TTLs.
 func (*hookBackend) setTTL(context.Context, string, []libdns.Record) error { return nil }
 
-// restoredCNAMETTL is a TTL that every provider accepts. The configured TTL may be the reason why the provider refused the new record.
+// restoredCNAMETTL is the TTL of a CNAME that is put back after a failed replacement. The provider may have refused the configured TTL.
 const restoredCNAMETTL = time.Hour
 
 // replaceAlias deletes the CNAME and then adds an address. It ignores cancellation, so that a leader change cannot leave the name without records.
@@ -141,7 +141,7 @@ func (h *hookBackend) replaceAlias(ctx context.Context, zone string, alias, addr
 	if _, err := h.DeleteRecords(ctx, zone, alias); err != nil {
 		return err
 	}
-	_, refused := h.AppendRecords(ctx, zone, addresses[:1]) // the caller's next round adds the other addresses
+	_, refused := h.AppendRecords(ctx, zone, addresses[:1]) // one address is enough here; the caller's next update adds the others
 	if refused == nil {
 		return nil
 	}

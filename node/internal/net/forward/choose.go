@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	minHedgeDelay        = 200 * time.Millisecond // how long an upstream may stay silent before the next one is tried in parallel
+	minHedgeDelay        = 200 * time.Millisecond // minimum wait for an upstream's answer before the next upstream is tried in parallel
 	maxHedgeDelay        = time.Second
 	failurePenaltyPeriod = 10 * time.Second
 )

@@ -10,12 +10,12 @@ import (
 )
 
 const (
-	reachabilityCacheTTL = time.Second // how long a probe's result is cached, because anybody can request the health path at any rate
+	reachabilityCacheTTL = time.Second // how long a node probe's result is cached, because anybody can request the ingress's health check at any rate
 	// unreachableNodeWait is how long a health check waits for a node that seems unreachable. Load balancers give up after a second or two.
 	unreachableNodeWait = 500 * time.Millisecond
 )
 
-// reachability caches whether another node's proxy or agent answers. The node is probed only while health checks ask for the result.
+// reachability caches whether another node's proxy or agent answers. The node is probed only while load balancers send health checks.
 type reachability struct {
 	mu      sync.Mutex
 	lost    bool
@@ -44,7 +44,7 @@ func (f *Forwarder) isAnyNodeReachable(t *indexedRoutingTable, nodes []string) (
 	return reached
 }
 
-// isReachable returns the cached probe result, and refreshes it in the background. If the result is old, the agent's view (unreachable) also counts.
+// isReachable returns the cached probe result, and refreshes it in the background. If that is old, the agent's unreachable flag also counts.
 func (p *peer) isReachable(unreachable bool) bool {
 	c := &p.contact
 	c.mu.Lock()

@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// redirectDestination is what a redirected client connection was aimed at: a route id, a container's slot and port, or the target of a shared port.
+// redirectDestination is the destination of a redirected client connection: a route id, a container and port number, or a shared port's target.
 type redirectDestination struct {
 	id     routing.RouteID
 	slot   routing.Slot
@@ -46,7 +46,7 @@ func (d redirectDestination) route(t *indexedRoutingTable) *route {
 	return t.byID[d.id]
 }
 
-// ServeSlots is like ServeFront, for the listener with the given index that receives connections to any port of a container (a routing.Slot).
+// ServeSlots is like ServeFront, for connections to any port of a container (routing.Slot). index says which of the slot listeners l is.
 func (f *Forwarder) ServeSlots(ctx context.Context, l net.Listener, index int) {
 	f.serveRedirectedConns(ctx, l, containerAddressDecoder(index))
 }

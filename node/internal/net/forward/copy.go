@@ -13,8 +13,8 @@ import (
 
 const (
 	copyChunkBytes   = 128 << 10          // the most bytes that are read at once
-	tlsOverheadBytes = 4 << 10            // more than TLS adds to one chunk of data
-	maxUnsentBytes   = 2 * copyChunkBytes // without this limit, a stalled reader would tie up megabytes of kernel memory
+	tlsOverheadBytes = 4 << 10            // upper bound on the bytes that TLS adds to one chunk of data
+	maxUnsentBytes   = 2 * copyChunkBytes // limits a socket's unsent data, or a stalled reader would tie up megabytes of kernel memory
 )
 
 type copyBuffer [copyChunkBytes + tlsOverheadBytes]byte

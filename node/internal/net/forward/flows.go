@@ -19,7 +19,7 @@ const (
 	flowIdleTimeout  = 2 * time.Minute
 	flowQueueLength  = 256             // datagrams queued per flow
 	maxQueuedBytes   = 16 << 20        // total for all flows; one flow may queue only as many bytes as are still free
-	flowAckTimeout   = 5 * time.Second // short, because a new flow can take another path, and old datagrams are worthless
+	flowAckTimeout   = 5 * time.Second // how long a UDP flow's data may stay unacknowledged; short, because a new flow can take another path
 	maxDatagramBytes = 1<<16 - 1
 )
 
@@ -123,7 +123,7 @@ func (all *udpFlowTable) closeFlow(fl *udpFlow) {
 
 // openFlow starts forwarding a new flow. The caller must hold all.mu.
 func (all *udpFlowTable) openFlow(ctx context.Context, key flowKey) *udpFlow {
-	if len(all.byKey) >= min(maxFlows, all.f.cfg.MaxConnections/4+1) { // keeps the flows well below one service's share of the connection limit
+	if len(all.byKey) >= min(maxFlows, all.f.cfg.MaxConnections/4+1) { // this limit keeps the UDP flows well below one service's share of the connection limit
 		all.closeFlow(all.recent.Back().Value.(*udpFlow))
 	}
 	ctx, end := context.WithCancel(ctx)

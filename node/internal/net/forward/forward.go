@@ -19,8 +19,8 @@ import (
 
 // Config holds the settings and dependencies of a Forwarder.
 type Config struct {
-	Credentials []byte // from the function Credentials; if nil, the Forwarder opens no links (TLS connections) to other nodes
-	Dir         string // the proxy's directory, with the socket at which the keeper hands out connections to containers
+	Credentials []byte // the result of the function Credentials; if nil, the Forwarder opens no TLS links to other nodes
+	Dir         string // the proxy's directory, with the socket at which the keeper (process supervisor) hands out connections to containers
 	// Mesh connects to another node over the cluster's QUIC mesh. It is set only in the agent's Forwarder, which then uses no other path.
 	Mesh func(context.Context, Request) (Stream, error)
 	// MaxConnections limits the concurrent TCP connections and UDP flows. 0 means as many as the machine can afford.

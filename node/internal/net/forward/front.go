@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	unknownRouteWait    = 2 * time.Second        // the kernel may redirect a connection before the proxy knows its route
-	sharedPortLoopDelay = 100 * time.Millisecond // the keeper may learn later than the proxy that a shared port is no longer forwarded
+	unknownRouteWait    = 2 * time.Second        // how long a client waits for its route, because the kernel may redirect a connection before the proxy knows the route
+	sharedPortLoopDelay = 100 * time.Millisecond // slows a forwarding loop: the keeper (process supervisor) may learn later than the proxy that a port is no longer shared
 	acceptRetryPause    = 100 * time.Millisecond
 )
 
@@ -83,7 +83,7 @@ func (f *Forwarder) ServeShared(ctx context.Context, l net.Listener, target rout
 				f.resetClient(c)
 				return
 			}
-			if r.Shared == 0 { // the keeper may send the connection back here, so slow down that loop
+			if r.Shared == 0 { // the keeper (process supervisor) may send the connection back here, so slow down that loop
 				wait.For(ctx, sharedPortLoopDelay)
 			}
 			s := upstreamSearch{target: target, shared: true}

@@ -55,7 +55,7 @@ func parseCredentials(text []byte) (*tlsIdentity, error) {
 func (id *tlsIdentity) tlsConfig(admit func(node string) bool) *tls.Config {
 	c := &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{linkALPN},
-		ServerName:         "node.isonomia",                            // sent in clear text, so it identifies no node
+		ServerName:         "node.isonomia",                            // the server name is sent in clear text, so it is the same for all nodes
 		InsecureSkipVerify: true, ClientAuth: tls.RequireAnyClientCert, // VerifyConnection does the verification
 		DynamicRecordSizingDisabled: true,
 		ClientSessionCache:          tls.NewLRUClientSessionCache(1),

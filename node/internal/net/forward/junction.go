@@ -12,10 +12,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 )
 
-// idleTimeBeforeParking is the minimum time that an idle direction of a connection keeps its goroutine.
+// idleTimeBeforeParking is how long a direction of a connection must be idle before its goroutine ends, and epoll watches the socket instead.
 const idleTimeBeforeParking = 100 * time.Millisecond
 
-// connPairCopier copies between two connections like splice.Join, but without goroutines while idle. Their stacks would be half of its memory.
+// connPairCopier copies between two connections like splice.Join, but keeps no goroutines while idle, whose stacks would double its memory.
 type connPairCopier struct {
 	ctx     context.Context
 	parking *idleSocketPoller

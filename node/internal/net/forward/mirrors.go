@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	syncerRetryTimeout      = 15 * time.Second // how long to retry while the syncer process is being replaced
+	syncerRetryTimeout      = 15 * time.Second // how long to retry while the syncer (the process that flushes a mirrored disk) is being replaced
 	mirrorSyncerIdleTimeout = 10 * time.Second // an idle connection to a syncer is closed after this time
 )
 
@@ -63,7 +63,7 @@ func (f *Forwarder) LastHeld(ctx context.Context, system string) (last time.Time
 	return last
 }
 
-// AwaitSync implements routing.Mirrors. If the disk's writes are blocked, it waits as long as the syncer process is alive.
+// AwaitSync implements routing.Mirrors. If the mirrored disk's writes are blocked, it waits as long as the flushing process (syncer) is alive.
 func (f *Forwarder) AwaitSync(ctx context.Context, w routing.Write) error {
 	var giveUp time.Time
 	for pause := (wait.Backoff{First: minRetryDelay, Most: maxRetryDelay}); ; {

@@ -54,7 +54,7 @@ func (p *idleSocketPoller) run(epoll *os.File) {
 	})
 }
 
-// resumeWhenReadable calls resume in a new goroutine once c is readable. Whoever closes c before then must call wake with the same ticket.
+// resumeWhenReadable calls resume in a new goroutine once c is readable. Code that closes c before then must call wake with the same ticket.
 func (p *idleSocketPoller) resumeWhenReadable(ticket int32, c syscall.Conn, resume func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -24,13 +24,13 @@ const (
 	maxSpareLinks     = 8
 	spareLinkLifetime = 25 * time.Second // must be less than requestTimeout, after which the other node closes an unused link
 	minProbeInterval  = time.Second
-	tcpProbeHeadStart = 20 * time.Millisecond // how long a TCP probe may run before the connection falls back to the mesh
+	tcpProbeHeadStart = 20 * time.Millisecond // how long a client waits for a new TCP probe before its connection falls back to the agents' QUIC mesh
 	tcpSegmentBytes   = 1220                  // TCP segment size that fits an MTU of 1,280, as the mesh's packets do
 )
 
 var errTCPBlocked = errors.New("the node cannot be reached by TCP")
 
-// peer holds the spare links to another node, and what is known about reaching it. The peer with this node's own id stands for the local agent.
+// peer holds pre-opened (spare) TLS links to another node, and what is known about reaching it. The peer with this node's id is the local agent.
 type peer struct {
 	f         *Forwarder
 	id        string
@@ -110,7 +110,7 @@ func (p *peer) openOverMesh(ctx context.Context, req Request, probing context.Co
 	return l, err
 }
 
-// sendConnectRequest sends req on a spare link, or on a new link if there is none. Each success opens another spare, so the pool grows with demand.
+// sendConnectRequest sends req on a pre-opened (spare) link, or else on a new one. Each success opens another spare, so the pool grows with demand.
 func (p *peer) sendConnectRequest(ctx context.Context, req Request) (*proxyTLSLink, error) {
 	for !p.blocked.Load() {
 		var l *proxyTLSLink
@@ -245,7 +245,7 @@ func (p *peer) startTCPProbe() (probing context.Context, began bool) {
 	return probing, true
 }
 
-// probeAddress tests the node's address i with an empty request. Only its refusal proves that the other end accepted this node's certificate.
+// probeAddress sends an empty request to the node's address i. Only a refusal of that request proves that the node accepted our certificate.
 func (p *peer) probeAddress(ctx context.Context, i int) bool {
 	l, err := p.dial(ctx, p.addresses[i], handshakeTimeout)
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	maxPendingLinks            = 256 // links that have not sent a request yet; counted per member, per member's IP address, and for all unknown addresses together
+	maxPendingLinks            = 256 // limit for links without a request yet, applied per member, per member's IP address, and to all unknown addresses together
 	unknownSourceHandshakeRate = 100 // handshakes per second from IP addresses of no known member
 	requestTimeout             = 40 * time.Second
 	closeGracePeriod           = time.Second            // how long accepted links may still send their request after the listener is closed
@@ -40,7 +40,7 @@ type linkServer struct {
 	proven  map[string]bool            // the set of the addresses in seenAt
 }
 
-// ServeLinks accepts connections from other nodes' proxies, and connects them to local instances. It returns and ends like ServeFront.
+// ServeLinks accepts TLS links from other nodes' proxies, and connects them to local instances, until the listener is closed or ctx ends.
 func (f *Forwarder) ServeLinks(ctx context.Context, listener net.Listener) {
 	s := &linkServer{f: f, strangers: rate.NewLimiter(unknownSourceHandshakeRate, maxPendingLinks),
 		waiting: map[string][]*proxyTLSLink{}, seenAt: map[string]string{}, proven: map[string]bool{},

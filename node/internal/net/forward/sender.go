@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// connOpenerAnswerPrefix starts the answer to a Request with a Question. The answer is sent as a refusal, because no connection follows.
+	// connOpenerAnswerPrefix starts the answer to "who opened this connection?" (Request.Question). It is sent as a refusal, as no data follows.
 	connOpenerAnswerPrefix = "sender: "
 	senderLookupTimeout    = 5 * time.Second
 )

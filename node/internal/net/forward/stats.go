@@ -8,7 +8,7 @@ import (
 // Stats has a Forwarder's current connection counts, and its counters since it was created.
 type Stats struct {
 	Open int `json:"open"` // open connections and UDP flows, excluding those of DialUpstream
-	Held int `json:"held"` // the part of Open that still waits for an upstream
+	Held int `json:"held"` // how many of the Open connections still wait for an upstream
 
 	// Connections and flows that reached an instance, by the path that they took.
 	Local uint64 `json:"local"`

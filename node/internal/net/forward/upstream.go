@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	upstreamWaitTimeout = time.Minute // as long as the keeper holds a client at a service's address
+	upstreamWaitTimeout = time.Minute // how long a client waits for an upstream; the keeper (process supervisor) holds clients equally long
 	dialTimeout         = 5 * time.Second
 	lastResortDelay     = 2 * time.Second // how long a slow but healthy upstream may take before a last-resort upstream is tried
 	minRetryDelay       = 20 * time.Millisecond
@@ -38,15 +38,15 @@ type dialResult struct {
 
 type upstreamSearch struct {
 	target             routing.Target
-	number             uint16 // see Request.Number
+	number             uint16 // the port number, used if target.Port is routing.AnyPort
 	confirm            bool   // the client expects a confirmation line once an instance has accepted
 	failIfNotListening bool   // refuse the client at once if the container runs but does not listen
 	datagrams          bool
-	ownClient          bool       // see Request.OwnClient
-	visitor            netip.Addr // see Request.Visitor
+	ownClient          bool       // the client runs on this node, and did not come from outside
+	visitor            netip.Addr // the outside client's IP address, if the instance should see it as the source
 	shared             bool       // the client came through this node's shared port, so it must not be sent to that port again
 
-	pending, failed, declined map[string]bool // sets of node ids
+	pending, failed, declined map[string]bool // ids of the nodes that are being dialled, that have failed, and that declined because their instance is a last resort
 }
 
 // untriedUpstreams returns the route's upstreams that the search has not tried in this round, with their health.
@@ -203,7 +203,7 @@ func (f *Forwarder) DialUpstream(ctx context.Context, target routing.Target, u r
 		}
 		c := o.stream.(Plain).Conn
 		if l, ok := c.(*proxyTLSLink); ok {
-			disproved := f.table.Load().isPresumedDead(target, u.Node) // the node has just answered, so the table is wrong; it may stay wrong while no agent runs
+			disproved := f.table.Load().isPresumedDead(target, u.Node) // the node has just answered, so a table that calls it dead is wrong; it may stay wrong while no agent runs
 			l.onClose.Store(new(f.resetWhenForbidden(func(t *indexedRoutingTable) bool {
 				return t.mustResetConns(target, u.Node) || !disproved && t.isPresumedDead(target, u.Node)
 			}, l.Reset)))
@@ -235,8 +235,8 @@ func (f *Forwarder) dialLocalUpstream(ctx context.Context, u routing.Upstream, r
 	return c, nil
 }
 
-// dialAddress connects to a local service address. The keeper connects instead if a particular instance is wanted, or if the instance must see the
-// client's IP address. If the keeper cannot, a plain dial is the fallback.
+// dialAddress connects to a local service address. The keeper (process supervisor) connects instead if a particular instance is wanted, or if the
+// instance must see the client's IP address. If the keeper cannot, a plain dial is the fallback.
 func (f *Forwarder) dialAddress(ctx context.Context, address string, req Request) (net.Conn, error) {
 	if (req.Sibling != 0 || req.Visitor.IsValid()) && !req.Datagrams {
 		entry := handoff.Entry{Address: address, Index: req.Sibling.Index(), Visitor: req.Visitor}
@@ -264,7 +264,7 @@ func dialInstance(ctx context.Context, address string, req Request) (net.Conn, e
 	}
 	dialer.Control = func(_, _ string, c syscall.RawConn) error {
 		if dialer.LocalAddr != nil {
-			trySetSockopt(c, unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1) // otherwise all destinations would share one range of source ports
+			trySetSockopt(c, unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1) // choose the source port at connect time, or all destinations would share one range of source ports
 		}
 		trySetSockopt(c, unix.SOL_SOCKET, unix.SO_PRIORITY, int(cmp.Or(req.clientTag, routing.OwnTag)))
 		return nil

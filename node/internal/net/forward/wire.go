@@ -107,7 +107,7 @@ func ParseRequest(line string) (Request, error) {
 	if sibling, err := strconv.ParseUint(v.Get("sibling"), 10, 16); err == nil {
 		r.Sibling = routing.Sibling(sibling)
 	}
-	r.Visitor, _ = netip.ParseAddr(v.Get("visitor")) // most requests have no key "from"
+	r.Visitor, _ = netip.ParseAddr(v.Get("visitor")) // only a request that asks who opened a connection has the key "from"
 	if from, err := netip.ParseAddrPort(v.Get("from")); err == nil {
 		to, _ := netip.ParseAddrPort(v.Get("to")) // if "to" is invalid, the source port alone is enough to answer
 		r.Question = routing.Connection{From: from, To: to, Datagrams: r.Datagrams}

@@ -76,7 +76,7 @@ func backendByHash(backends []routing.Backend, hash uint64) routing.Target {
 }
 
 // affinityRank ranks an instance for a client with session affinity; the lowest is the best. With rendezvous hashing, only the clients of a removed
-// instance move, and each always to the same instance. For a client without a cookie yet, it returns otherwise.
+// instance move, each to a fixed instance. For a client without a cookie yet, it returns the argument otherwise.
 func (s *upstreamSelection) affinityRank(u routing.Upstream, otherwise int) int {
 	const toInt32 = 33
 	switch id := instanceIDOf(u.Node, u.Sibling); {

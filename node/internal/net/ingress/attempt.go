@@ -45,7 +45,7 @@ type retryPolicy int
 
 const (
 	retryNever        retryPolicy = iota
-	retrySameInstance             // only to the same instance, and only if it still listens
+	retrySameInstance             // retry only on the same instance, and only if it still listens
 	retryAnyInstance
 )
 
@@ -163,7 +163,7 @@ func (x *httpExchange) roundTrip(a *upstreamAttempt, r *http.Request) (*http.Res
 	case <-x.ctx.Done():
 	}
 	x.upstream.Store(nil)
-	x.isWaiting = false // the goroutine below releases the quota, because the request's memory stays in use
+	x.isWaiting = false // the goroutine below releases the quota of waiting requests, because the request's memory stays in use
 	go func() {
 		wait.For(x.server.running, x.server.limits.abandoned, done)
 		cancel()
@@ -181,7 +181,7 @@ func (x *httpExchange) releaseUpstream() {
 	}
 }
 
-// finishAttempt releases the connection before the slot, so that the next queued request can reuse the connection.
+// finishAttempt releases the connection before the max_requests slot, so that the next queued request can reuse the connection.
 func (b *balancer) finishAttempt(a *upstreamAttempt) {
 	b.release(a.upstreamConn)
 	a.freeRequestSlot()

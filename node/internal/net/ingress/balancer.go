@@ -64,7 +64,8 @@ type upstreamSelection struct {
 	outage      bool // the request has found the service unreachable at least once
 }
 
-// connectToInstance returns a connection with room for one request; the caller must release it. If no instance is reachable but one is expected, connect waits.
+// connectToInstance returns a connection with room for one request; the caller must release it. If no instance is reachable but one is expected, it
+// waits.
 func (b *balancer) connectToInstance(ctx context.Context, s *upstreamSelection) (*upstreamAttempt, error) {
 	var heldSince time.Time
 	for pause := minRedialDelay; ; pause = min(2*pause, maxRedialDelay) {

@@ -11,8 +11,8 @@ import (
 
 const (
 	blockSize          = 16 << 10
-	maxMemoryBlocks    = 4  // blocks that a spool keeps in memory before it uses the disk
-	blocksPerDiskCheck = 16 // blocks by which a spool file grows between two checks of the free disk space
+	maxMemoryBlocks    = 4  // blocks that a spool (body buffer) keeps in memory before it uses the disk
+	blocksPerDiskCheck = 16 // blocks by which a body buffer's file grows between two checks of the free disk space
 )
 
 type spoolBlock struct {
@@ -47,7 +47,7 @@ type spoolBudget struct {
 	memory, disk *fairQuota
 }
 
-// diskHasRoom reports whether the free space above the disk's reserve exceeds what the spools already use.
+// diskHasRoom reports whether the free space above the disk's reserve exceeds what the spools (body buffers) already use.
 func (b *spoolBudget) diskHasRoom() bool {
 	var fs unix.Statfs_t
 	if unix.Statfs(b.dir, &fs) != nil {
@@ -67,7 +67,7 @@ type blockStore struct {
 	freeMemory, freeDisk []*spoolBlock
 }
 
-// newBlockStore reserves memory for spool.fill's buffer and one block, so that a spool can always progress. It returns nil if there is no room.
+// newBlockStore reserves a read buffer and one block of memory, so that a body buffer can always progress. It returns nil if there is no room.
 func (b *spoolBudget) newBlockStore(h quotaAccount) *blockStore {
 	if !b.memory.tryAcquire(h) {
 		return nil

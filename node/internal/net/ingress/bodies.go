@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 )
 
-// requestBody counts and limits the bytes that the client sends. The HTTP transport or a spool reads it from another goroutine.
+// requestBody counts and limits the bytes that the client sends. The HTTP transport or a body buffer reads it from another goroutine.
 type requestBody struct {
 	exchange *httpExchange
 	source   io.Reader

@@ -9,7 +9,7 @@ import (
 )
 
 var withCompression = sync.OnceValue(func() func(http.Handler) http.HandlerFunc {
-	wrap, _ := gzhttp.NewWrapper(gzhttp.ContentTypeFilter(gzhttp.CompressAllContentTypeFilter)) // cannot fail: only compression levels and sizes are validated
+	wrap, _ := gzhttp.NewWrapper(gzhttp.ContentTypeFilter(gzhttp.CompressAllContentTypeFilter)) // NewWrapper cannot fail here: it validates only compression levels and sizes
 	return wrap
 })
 

@@ -29,7 +29,7 @@ type responseBody struct {
 	waitBudget time.Duration // the unused part of slowClientThreshold
 	lastReadAt time.Time     // when Read last returned; zero unless the timer is running
 	timer      *time.Timer
-	started    chan *spool // receives the spool that the timer started, or nil if the buffer budget is used up
+	started    chan *spool // receives the spool (body buffer) that the timer started, or nil if the buffer budget is used up
 }
 
 func (x *httpExchange) newResponseBody(r *http.Response) *responseBody {

@@ -30,14 +30,14 @@ type httpExchange struct {
 	writer               http.ResponseWriter
 	ctx                  context.Context
 	cancel               context.CancelCauseFunc // called with a *requestError as the cause; only the first call counts
-	admitted             bool                    // the request is counted in Server.requests
-	isWaiting            bool                    // the request is counted in Server.waiting
+	admitted             bool                    // the request is counted in the quota Server.requests
+	isWaiting            bool                    // the request is counted in the quota Server.waiting
 	holder               quotaAccount
 	port                 string // the port in the Host header, if any
 	site                 *site
 	client               clientInfo
 	match                pathMatch
-	redirectedInternally bool // site and match belong to the target of the requested host's redirect
+	redirectedInternally bool // the requested host's redirect is served in place, so site and match belong to the redirect's target
 	entry                accesslog.Entry
 	latency              time.Duration
 
@@ -45,7 +45,7 @@ type httpExchange struct {
 	upload   uploadBody
 	identity http.Header                     // headers from the forward-auth server, to be passed to the service
 	cookies  []string                        // Set-Cookie values to add to the response, whichever code writes it
-	upstream atomic.Pointer[upstreamAttempt] // atomic, because a spool's goroutine may release it
+	upstream atomic.Pointer[upstreamAttempt] // the current attempt; atomic, because a body buffer's goroutine may release it
 	watchdog idleWatchdog
 	wait     upstreamWaitTimer
 	write    routing.Write // zero unless a service has received a request that may write to a mirrored disk
@@ -168,7 +168,7 @@ func (x *httpExchange) releaseWaitingQuota() {
 // setFinalDeadlines limits the reads and writes that net/http does after the handler returns. Setting a deadline fails only on a closed connection.
 func (x *httpExchange) setFinalDeadlines() {
 	control, now := x.responseController(), time.Now()
-	if x.request.ProtoMajor != 2 || x.sent.Load() > 0 && x.length >= 0 && !x.broken { // in HTTP/2, only unflushed data can block on the client
+	if x.request.ProtoMajor != 2 || x.sent.Load() > 0 && x.length >= 0 && !x.broken { // HTTP/2 needs a write deadline only for unflushed data, because nothing else can block on the client
 		_ = control.SetWriteDeadline(now.Add(x.server.limits.client))
 	}
 	if x.hasUnreadBody() {
@@ -198,7 +198,7 @@ func (x *httpExchange) WriteHeader(status int) {
 	if status >= http.StatusOK {
 		h := x.Header()
 		x.beginResponse(status, h)
-		shedsConnections := x.server.accepting.Err() != nil || x.server.connections.isNearlyFull() // idle keep-alive connections must not lock out new clients
+		shedsConnections := x.server.accepting.Err() != nil || x.server.connections.isNearlyFull() // when the connection quota is nearly full, idle keep-alive connections must not lock out new clients
 		if x.request.ProtoMajor < 3 && shedsConnections || x.hasUnreadBody() {
 			h.Set("Connection", "close") // in HTTP/2, this sends GOAWAY
 		}

@@ -92,7 +92,7 @@ func (x *httpExchange) serveNotFound(pkg *os.Root, root string) *requestError {
 	x.Header().Set("Cache-Control", "no-cache")
 	x.WriteHeader(http.StatusNotFound)
 	if x.request.Method != http.MethodHead {
-		_, _ = io.Copy(x, page) // the client may have disconnected
+		_, _ = io.Copy(x, page) // the error is ignored, because it means only that the client has disconnected
 	}
 	return nil
 }
@@ -168,6 +168,6 @@ func openRegularFile(dir *os.Root, name string) *os.File {
 	if info, err := dir.Stat(name); err != nil || !info.Mode().IsRegular() {
 		return nil
 	}
-	file, _ := dir.Open(name) // file is nil after an error
+	file, _ := dir.Open(name)
 	return file
 }

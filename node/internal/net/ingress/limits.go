@@ -12,16 +12,16 @@ const (
 	maxConnections     = 32768
 	maxHeld            = 8192
 	maxHeaderBytes     = 64 << 10
-	maxStreams         = 250       // per HTTP/2 or HTTP/3 connection
+	maxStreams         = 250       // concurrent streams per HTTP/2 or HTTP/3 connection
 	maxBuffered        = 256 << 20 // total memory of all spools (body buffers)
-	maxSpooled         = 1 << 30   // total size of the spools' files
+	maxSpooled         = 1 << 30   // total size of the temporary files that buffer bodies
 	maxCompressing     = 256       // each compressed response takes about a megabyte of memory
 	minFlowWindowBytes = 64 << 10
 	maxFlowWindowBytes = 1 << 20
 )
 
-// Each limit is the machine's memory divided by one of these sizes. A connection takes about 30 kB, or 50 to 80 kB with a request. Waiting requests
-// get a lower limit than WebSockets and streams, because many waiting requests indicate a fault.
+// Each ingress quota is the machine's memory divided by one of these sizes. A connection takes about 30 kB, or 50 to 80 kB with a request. Waiting
+// requests get a lower limit than WebSockets and streams, because many waiting requests indicate a fault.
 const (
 	memoryPerConnection     = 128 << 10
 	memoryPerRequest        = 192 << 10
@@ -42,8 +42,8 @@ type limits struct {
 	buffered    int           // bytes of buffered bodies in memory
 	spooled     int           // bytes of buffered bodies on disk
 	queue       time.Duration // how long a request waits for a max_requests slot
-	abandoned   time.Duration // how long a request keeps its slot after its client has disconnected
-	crossing    time.Duration // how long the close of an idle upstream connection takes to pass a node's relays
+	abandoned   time.Duration // how long a request keeps its max_requests slot after its client has disconnected
+	crossing    time.Duration // how long it may take for an instance's close of an idle connection to reach the ingress through the proxies
 	auth        time.Duration // timeout for the whole response of a forward-auth server
 	header      time.Duration // timeout for a TLS handshake, and for reading a request's headers
 	keepAlive   time.Duration // idle time between a client's requests; above most load balancers' 60 s, so that they close first
@@ -67,7 +67,7 @@ func limitsForMemory(memory int64) limits {
 		poolIdle: time.Second, poolAge: routing.PoolAge, drain: 10 * time.Second,
 	}
 	var files unix.Rlimit
-	if unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil { // leave an eighth of the file descriptors for traffic between services
+	if unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil { // connections may take 5/8 of the file descriptors and requests 2/8, which leaves 1/8 for traffic between services
 		l.connections = int(min(uint64(l.connections), files.Cur/8*5))
 		l.requests = int(min(uint64(l.requests), files.Cur/4))
 	}

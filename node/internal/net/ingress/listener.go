@@ -40,7 +40,7 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 			return &clientConn{Conn: c, origin: from, quota: s.connections, proxySites: s.sites.Load()}, nil
 		}
 		s.counters.countRefusal(accesslog.TooManyConnections)
-		_, _ = io.WriteString(c, l.refusal) // cannot block, because it fits into the empty socket buffer
+		_, _ = io.WriteString(c, l.refusal) // the write cannot block, because the refusal fits into the empty socket buffer
 		c.Close()
 	}
 }
@@ -55,7 +55,7 @@ type clientConn struct {
 	ahead      *bufio.Reader // bytes that were read past the PROXY header
 }
 
-// Read parses a PROXY protocol header on the first call. Unlike Accept, it then delays no other client, and the handshake's deadline applies.
+// Read parses a PROXY protocol header on the first call. Parsing in Accept would delay other clients, and lack the handshake's deadline.
 func (c *clientConn) Read(b []byte) (int, error) {
 	sites := c.proxySites
 	c.proxySites = nil

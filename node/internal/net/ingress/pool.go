@@ -42,7 +42,7 @@ type upstreamConn struct {
 	socket   *upstreamSocket
 	pool     *connPool
 	upstream routing.Upstream
-	dialTook time.Duration // an upper bound of the round-trip time
+	dialTook time.Duration // how long the dial took, which is an upper bound of the round-trip time
 	expires  time.Time
 	lastUsed time.Time
 	requests int

@@ -27,7 +27,7 @@ type requestSlotQueueKey struct {
 	limit   int
 }
 
-// instanceKey includes the version, so that requests that hang at an old instance do not count against its replacement.
+// instanceKey identifies an instance for max_requests. It includes the version, so requests that hang at an old instance do not block the new one.
 type instanceKey struct {
 	node    string
 	sibling routing.Sibling
@@ -43,7 +43,7 @@ type requestSlotQueue struct {
 
 // slotRequest is a request's place in a requestSlotQueue. It accepts a slot at any of the listed instances.
 type slotRequest struct {
-	instances []instanceKey // best first
+	instances []instanceKey // the instances at which the request accepts a slot, best first
 	since     time.Time
 	called    chan struct{}
 	got       int // index into instances of the granted slot; valid once called is closed
@@ -52,7 +52,7 @@ type slotRequest struct {
 // requestSlotQueues enforces max_requests. Each proxy counts only its own requests.
 type requestSlotQueues struct {
 	mu  sync.Mutex
-	all map[requestSlotQueueKey]*requestSlotQueue // only the queues in which a slot is taken
+	all map[requestSlotQueueKey]*requestSlotQueue // has only the queues in which at least one slot is taken
 }
 
 // acquireOrEnqueue takes a free slot for t and returns true. Otherwise it queues t, and the caller must later call dequeue.

@@ -72,7 +72,7 @@ func (s *Server) admitQUICConn(ctx context.Context, client *quic.ClientInfo, loc
 	return context.WithValue(ctx, connOriginKey{}, &from), nil
 }
 
-// startQUICSenderLookup starts looking up which service opened the QUIC connection, because by the first request it may have moved to another socket.
+// startQUICSenderLookup looks up at once which service opened a QUIC connection, because the client may change sockets before its first request.
 func (s *Server) startQUICSenderLookup(ctx context.Context, c *quic.Conn) context.Context {
 	go ctx.Value(connOriginKey{}).(*connOrigin).sender()
 	return s.withIdleTimer(ctx, c)

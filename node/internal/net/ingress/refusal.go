@@ -74,7 +74,7 @@ func (x *httpExchange) sendError(r *requestError) {
 	if r.failure == accesslog.Overloaded {
 		h.Set("Retry-After", "5")
 	}
-	if r == errOverloaded && x.request.ProtoMajor < 3 { // close the connection too, because it takes as much memory as the request would
+	if r == errOverloaded && x.request.ProtoMajor < 3 { // close the connection too, because an open connection takes as much memory as the refused request would
 		h.Set("Connection", "close")
 	}
 	if r.failure == accesslog.Maintenance {

@@ -14,7 +14,7 @@ type spool struct {
 	changed    sync.Cond
 	store      *blockStore
 	unread     []*spoolBlock
-	maxBlocks  int // the maximum length of unread
+	maxBlocks  int // the maximum number of blocks in unread
 	overflowed bool
 	closed     bool
 	end        error // the error that ended the source, usually io.EOF
@@ -77,12 +77,12 @@ func (s *spool) write(b *spoolBlock, p []byte) (n int, sealed bool) {
 	return n, sealed
 }
 
-// nextBlock waits until the spool has room, and returns an empty block. It returns nil once the spool is closed.
+// nextBlock waits until the spool (body buffer) has room, and returns an empty block. It returns nil once the spool is closed.
 func (s *spool) nextBlock() *spoolBlock {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// A full spool shrinks: it takes one new block for every two that are read, and so returns to streaming. Pausing until it is empty would trigger
-	// the sender's timeout.
+	// A full spool (body buffer) shrinks: it takes one new block for every two that are read, and so returns to streaming. Pausing until it is empty
+	// would trigger the sender's timeout.
 	smaller := max(maxMemoryBlocks, len(s.unread)-1)
 	for !s.closed {
 		if len(s.unread) < s.maxBlocks {
@@ -143,7 +143,7 @@ func (s *spool) awaitBytes() (b *spoolBlock, available int, err error) {
 	return nil, 0, io.ErrClosedPipe
 }
 
-// close releases the spool's memory and file. It may be called on a nil spool.
+// close releases the body buffer's memory and file. It may be called on a nil spool.
 func (s *spool) close() {
 	if s == nil {
 		return

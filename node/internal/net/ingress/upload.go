@@ -16,7 +16,7 @@ type uploadBody struct {
 	touched  atomic.Bool
 }
 
-// mayBuffer reports whether the request has a body that may be buffered. Bodies for h2c upstreams are not, because gRPC streams may never end.
+// mayBuffer reports whether the request has a body that may be buffered. Bodies for h2c upstreams never are, because gRPC streams may never end.
 func (u *uploadBody) mayBuffer() bool {
 	x := u.exchange
 	return x.request.ContentLength != 0 && x.match.rule.Protocol != state.UpstreamH2C
@@ -84,7 +84,7 @@ func (u *uploadBody) Read(p []byte) (int, error) {
 	if u.spool == nil {
 		return u.exchange.body.Read(p)
 	}
-	if u.exchange.body.ended.Load() { // before the body has ended, only bytes from the client count as progress
+	if u.exchange.body.ended.Load() { // reading the buffer counts as progress only after the client's body has ended; until then only the client's bytes count
 		u.exchange.watchdog.noteProgress()
 	}
 	return u.spool.Read(p)

@@ -21,7 +21,7 @@ type idleWatchdog struct {
 	exchange *httpExchange
 	began    time.Time
 	doing    atomic.Uint32
-	last     atomic.Int64 // time from began until the last progress
+	last     atomic.Int64 // nanoseconds from began until the request last made progress
 	read     atomic.Int64 // total duration of the finished reads of the request body
 
 	mu      sync.Mutex    // guards the fields below

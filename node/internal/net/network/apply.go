@@ -19,7 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
 )
 
-// routesFile is the content of the proxy's routes file. It also records which keeper and State the routes came from, for the next agent.
+// routesFile is the proxy's routes file. It also tells the next agent under which keeper (process supervisor) and State the routes were built.
 type routesFile struct {
 	proxy.Routes
 	Keeper string `json:"keeper"` // boot id of the keeper (process supervisor)
@@ -27,8 +27,8 @@ type routesFile struct {
 	Index  uint64 `json:"index"`
 }
 
-// isNewerThan reports whether the saved routes come from a newer State than in. Routes saved under another keeper process never count as newer,
-// because the new keeper's services start from the input's State, however old that is.
+// isNewerThan reports whether the saved routes come from a newer State than in.state. Routes saved under an earlier keeper (process supervisor) never
+// count as newer, because the new keeper's services start from in.state, however old that is.
 func (st routesFile) isNewerThan(in desiredConfig) bool {
 	origin := state.State{Index: st.Index, Cluster: state.Cluster{Epoch: st.Epoch}}
 	return st.Keeper == in.keeper && origin.Newer(in.state)
@@ -49,13 +49,13 @@ func (s *lastSent[T]) sendIfChanged(value T, send func() error) error {
 	return err
 }
 
-// kernelRules are the arguments of keeper.Client.SetNetwork.
+// kernelRules describe the kernel's redirect rules: the routing table, and the ports of the proxy's front and DNS sockets.
 type kernelRules struct {
 	table      routing.Table
 	front, dns int
 }
 
-// appliedConfig records the configuration that was sent during the life of one keeper process.
+// appliedConfig records the network configuration that was sent during the life of one keeper (process supervisor).
 type appliedConfig struct {
 	keeper   string
 	routes   lastSent[proxy.Routes]
@@ -75,7 +75,7 @@ type networkConfigApplier struct {
 	hosts         *hostAddressCache
 	stored        routesFile
 	inUse         bool   // the routes file exists, so this node has used a proxy
-	builtVersion  uint64 // the desiredConfig.version from which stored was built
+	builtVersion  uint64 // the desiredConfig.version from which the routes in the field stored were built
 }
 
 func (n *Network) newConfigApplier() *networkConfigApplier {
@@ -114,7 +114,7 @@ func (a *networkConfigApplier) apply(ctx context.Context, in desiredConfig) (sta
 	err := errors.Join(filesErr, keeperErr)
 	switch {
 	case errors.Is(err, keeper.ErrUnknownOp):
-		if len(a.stored.Sites) > 0 { // only an ingress needs the new keeper; everything else keeps working
+		if len(a.stored.Sites) > 0 { // only an ingress needs a newer keeper (process supervisor); everything else keeps working
 			status.Fault = "the node's keeper process runs an earlier release, and cannot serve an ingress"
 			status.Obstacles = []state.Obstacle{{Kind: state.ObstacleProxy, Detail: status.Fault}}
 		}
@@ -172,7 +172,7 @@ func (a *networkConfigApplier) setProxySockets(ctx context.Context, s *state.Sta
 			status.Obstacles = append(status.Obstacles, unboundPortObstacle(s, a.cfg.Node, name, wanted[name].Port, why)...)
 		case proxy.SocketHTTP3:
 			status.Unbound[fmt.Sprintf("%d/udp", wanted[name].Port)] = why
-		case proxy.SocketFront, proxy.SocketDNS: // a failure of any other socket is no error, because the agent can serve that traffic itself
+		case proxy.SocketFront, proxy.SocketDNS: // only these two sockets are essential; the agent can itself serve the traffic of the link and shared-port sockets
 			err = errors.New(why)
 		}
 	}
@@ -180,7 +180,7 @@ func (a *networkConfigApplier) setProxySockets(ctx context.Context, s *state.Sta
 }
 
 func (a *networkConfigApplier) socketAddress(socket string) netip.AddrPort {
-	address, _ := netip.ParseAddrPort(a.held.Listening[socket]) // invalid if the keeper does not hold this socket
+	address, _ := netip.ParseAddrPort(a.held.Listening[socket]) // the address is invalid if the keeper (process supervisor) does not hold this socket
 	return address
 }
 

@@ -53,7 +53,7 @@ type Network struct {
 	mu      sync.Mutex // guards the fields below
 	wanted  desiredConfig
 	applied desiredConfig
-	passed  chan struct{} // closed and replaced each time that applied is set
+	passed  chan struct{} // closed and replaced each time that a configuration has been applied
 	status  health.Proxy
 
 	certificates routing.Certificates // the certificates last sent to the proxy
@@ -74,8 +74,8 @@ func New(cfg Config) *Network {
 		changed: make(chan struct{}, 1), awaited: make(chan struct{}, 1), ended: make(chan struct{}), passed: make(chan struct{})}
 }
 
-// Follow asks Run to apply a State. ill has the keys of the local instances that fail their health check. After a new deployment or a keeper restart,
-// Follow waits for the result, because a port's firewall rule must exist before the agent opens the port.
+// Follow asks Run to apply a State. ill has the keys of the local instances that fail their health check. After a deployment or a restart of the
+// keeper (process supervisor), Follow waits for the result: a port's firewall rule must exist before the agent opens the port.
 func (n *Network) Follow(ctx context.Context, s *state.State, ill map[string]string) {
 	n.mu.Lock()
 	before := n.wanted
@@ -93,7 +93,7 @@ func (n *Network) Follow(ctx context.Context, s *state.State, ill map[string]str
 	}
 }
 
-// KeeperRenewed resends the kernel rules after the keeper was upgraded in place, because its older program may have ignored some of them.
+// KeeperRenewed resends the kernel rules after an in-place upgrade of the keeper (process supervisor), whose old program may have ignored some.
 func (n *Network) KeeperRenewed() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -132,7 +132,7 @@ func notifyNonBlocking(c chan<- struct{}) {
 }
 
 const (
-	// Applying costs time for each route. So Run pauses afterwards, unless Await is waiting, and a burst of changes is applied in one go.
+	// Applying a configuration costs time per route, so Run pauses afterwards (unless Await is waiting) and applies a burst of changes in one go.
 	applyPausePerRoute = 200 * time.Microsecond
 	maxApplyPause      = time.Second
 

@@ -93,8 +93,8 @@ func sharedAndMovedPortSockets(s *state.State, node string) map[routing.Target]k
 	for _, target := range forward.SharedTargets(s) {
 		sockets[target] = keeper.ProxySocket{Host: host, TCP: true}
 	}
-	// If the socket listens on all IP addresses, the keeper can open the port wherever it is published. This needs BPF, which blocks outside access
-	// to the socket itself.
+	// If the socket listens on all IP addresses, the keeper (process supervisor) can open the port wherever it is published. This needs BPF, which
+	// blocks outside access to the socket itself.
 	if !hostaddr.IsLoopback(host) && s.Nodes.At(node).Redirects() {
 		host = ""
 	}

@@ -52,7 +52,7 @@ const (
 	slotSocketPrefix   = "slots "
 )
 
-// SlotSocket returns the name of the proxy socket to which the kernel redirects the connections of a routing slot.
+// SlotSocket returns the name of the proxy socket to which the kernel redirects connections to any port of a container (routing.Slot).
 func SlotSocket(s routing.Slot) string { return slotSocketPrefix + strconv.Itoa(s.Front()) }
 
 func parseSlotSocketName(socket string) (index int, ok bool) {

@@ -61,7 +61,7 @@ func dropRootPrivileges() error {
 	}
 	keeper := os.Getppid()
 	err := errors.Join(syscall.Setgroups(nil), syscall.Setgid(handoff.UID), syscall.Setuid(handoff.UID),
-		unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGKILL), 0, 0, 0)) // set last, because a change of user clears the parent-death signal
+		unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGKILL), 0, 0, 0)) // set the parent-death signal last, because a change of user clears it
 	if os.Getppid() != keeper {
 		return errors.New("the keeper process, which supervises the proxy, has exited")
 	}

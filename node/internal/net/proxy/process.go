@@ -73,7 +73,7 @@ func (p *proxyProcess) loadConfigFile(name File, content []byte) error {
 			systems[routing.ResolverAddress(name.System)] = name.System
 		}
 		p.ingress.SetUnbound(r.Unbound)
-		p.ingress.SetSites(r.Sites) // before the table, so that a request whose route disappears finds the site's new service
+		p.ingress.SetSites(r.Sites) // set the sites before the routing table, so that a request whose route disappears finds the site's new service
 		p.forward.SetTable(r.Table)
 		p.resolver.SetNames(r.Table.AllNames())
 		p.systems.Store(&systems)
@@ -93,7 +93,7 @@ func (p *proxyProcess) systemAtLocalAddress(local netip.Addr) string {
 	return (*p.systems.Load())[local]
 }
 
-// run serves the sockets that the keeper sends, until the keeper closes the channel. It then waits for the open connections to end.
+// run serves the sockets that the keeper (process supervisor) sends, until the channel is closed. It then waits for the open connections to end.
 func (p *proxyProcess) run(channel *net.UnixConn) error {
 	ctx, cut := context.WithCancel(context.Background())
 	defer cut()
@@ -130,7 +130,7 @@ func (p *proxyProcess) run(channel *net.UnixConn) error {
 func (p *proxyProcess) serveSocket(ctx context.Context, s handoff.Socket) {
 	logged := func(serve func() error) {
 		p.serving.Go(func() {
-			// Accept returns EINVAL on a listener that the keeper has shut down.
+			// Accept returns EINVAL on a listener that the keeper (process supervisor) has shut down.
 			if err := serve(); err != nil && !errors.Is(err, net.ErrClosed) && !errors.Is(err, syscall.EINVAL) {
 				p.log.Warn("the proxy has stopped serving a socket", "socket", s.Name, "err", err)
 			}

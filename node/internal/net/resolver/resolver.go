@@ -17,7 +17,7 @@ import (
 
 const (
 	maxForwards       = 256              // queries of one system that may wait for an upstream server at the same time
-	maxUpstreams      = 3                // the same limit as in glibc
+	maxUpstreams      = 3                // glibc, too, uses at most three name servers
 	upstreamTimeout   = 15 * time.Second // longer than DNS clients usually wait
 	nextUpstreamDelay = 2 * time.Second
 	maxDatagramBytes  = 4096

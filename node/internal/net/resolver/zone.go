@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// ttlSeconds is short because an alias may move to another service, although a service's own name keeps its address.
+// ttlSeconds is the TTL of the DNS records. It is short because an alias may move to another service.
 const ttlSeconds = 30
 
 // zone holds the service names of all systems, in canonical DNS form (lower case, with a final dot).

@@ -97,7 +97,7 @@ func (v *floatingAddressMover) runHookForHolder(ctx context.Context, a state.Add
 		return v.retries.next, nil
 	}
 	s, err := v.cfg.Read(ctx)
-	if err != nil || s.Addresses.At(a.IP).Revision != a.Revision { // the read fails without a quorum, and then nothing may change
+	if err != nil || s.Addresses.At(a.IP).Revision != a.Revision { // the State cannot be read without a quorum, and then the hook must not run
 		return time.Time{}, err
 	}
 	next, tried := a, v.retries

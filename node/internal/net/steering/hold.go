@@ -37,7 +37,7 @@ func (m *Manager) Hold(ctx context.Context) error {
 	return nil
 }
 
-// sendFloatingAddressClaims sends this node's floating address claims to the keeper process, and reports whether they need not be sent again.
+// sendFloatingAddressClaims tells the keeper (process supervisor) which addresses to hold. It returns false if the call must be repeated.
 func (m *Manager) sendFloatingAddressClaims(ctx context.Context, s *state.State, claims []serving.Claim) bool {
 	current := m.cfg.HasLeader() && !s.Nodes.At(m.cfg.Node).Down
 	statuses, err := m.cfg.SetFloating(ctx, floating.Claims{Epoch: s.Cluster.Epoch, Index: s.Index, Current: current, Addresses: claims})
@@ -59,7 +59,7 @@ func (m *Manager) sendFloatingAddressClaims(ctx context.Context, s *state.State,
 		}
 	}
 	m.obstacles.Store(&obstacles)
-	return current && len(statuses) == len(claims) || tooOld // if the counts differ, the keeper has claims from a newer State than s
+	return current && len(statuses) == len(claims) || tooOld // if the counts differ, the keeper (process supervisor) has address claims from a newer State than s
 }
 
 // Obstacles returns the reasons why this node cannot hold its floating addresses.

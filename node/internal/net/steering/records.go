@@ -21,7 +21,7 @@ import (
 const (
 	// DNS records are re-read at this interval, because a person may have changed them, or the provider's API token may have expired.
 	dnsRecordCheckInterval = 5 * time.Minute
-	checkDelayPerHost      = time.Second // added to the interval for each host, so that many hosts stay within a provider's rate limit
+	checkDelayPerHost      = time.Second // added to dnsRecordCheckInterval for each host, so that many hosts stay within a provider's rate limit
 	// A former leader's last write may arrive late, so a new leader's first check comes sooner.
 	firstDNSRecordCheckDelay = 30 * time.Second
 
@@ -160,7 +160,7 @@ func (r *dnsRecordUpdater) tryUpdate(ctx context.Context, s *state.State) error 
 	s = r.cfg.Known()
 	records := s.DNSRecords.At(r.Host)
 	before := records.Fault
-	_, _, goal, _ := r.planRecordChange(s, records.Live) // uses the records that the failed attempt has listed
+	_, _, goal, _ := r.planRecordChange(s, records.Live) // the goal is computed from the records that the failed attempt has listed
 	if records.Fault = r.retries.recordFailure(goal, before, err); records.Fault == before {
 		return nil
 	}
@@ -193,7 +193,7 @@ func (r *dnsRecordUpdater) syncRecordsWithProvider(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s, err := r.cfg.Read(ctx) // fails without a quorum, and then nothing may change
+		s, err := r.cfg.Read(ctx) // the read fails without a quorum, and then no DNS record may change
 		if err != nil {
 			return fmt.Errorf("%w: %w", errClusterUnavailable, err)
 		}

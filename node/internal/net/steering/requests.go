@@ -19,7 +19,7 @@ import (
 
 const (
 	maxProposeAttempts  = 5       // how often a change is attempted if it conflicts with the leader's change of the same record
-	maxSettingsBytes    = 2 << 10 // limits the settings of one address
+	maxSettingsBytes    = 2 << 10 // size limit in bytes for the settings of one address
 	maxAddressesPerNode = 4
 	addressHint         = "See isonomia addresses add --help."
 )

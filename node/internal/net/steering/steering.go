@@ -27,7 +27,7 @@ const (
 	failuresBeforeReporting      = 2
 	// stepRetryPause is the pause before retrying a step that failed in the cluster itself, for example without a quorum.
 	stepRetryPause = time.Second
-	maxReasonBytes = 600 // limits the text of a provider's failure
+	maxReasonBytes = 600 // size limit in bytes for the text of a DNS provider's or hook's failure
 )
 
 // Config holds the settings and dependencies of a Manager.
@@ -92,7 +92,7 @@ type stepFunc[T any] func(ctx context.Context, subject T) (wake time.Time)
 // hostOrAddressWorker runs the steps for one host or address in its own goroutine, so that a hanging provider delays no other host or address.
 type hostOrAddressWorker[T any] struct {
 	subject atomic.Pointer[T]
-	changed chan struct{} // capacity 1
+	changed chan struct{} // signals a new subject; capacity 1
 	stop    func()
 }
 
@@ -165,7 +165,7 @@ func (t *retrySchedule) recordSuccess(goal string, next time.Time) {
 	*t = retrySchedule{goal: goal, next: next}
 }
 
-// recordFailure schedules a retry, and returns the fault to store in State. That is have, unchanged, until the call has failed repeatedly.
+// recordFailure schedules a retry, and returns the fault to store in State. Until the call has failed repeatedly, it returns have unchanged.
 func (t *retrySchedule) recordFailure(goal string, have state.ProviderFault, err error) state.ProviderFault {
 	t.pauses.First, t.pauses.Most = minRetryDelay, maxRetryDelay
 	if t.goal, t.next, t.failures = goal, time.Now().Add(t.pauses.Next()), t.failures+1; t.failures < failuresBeforeReporting {

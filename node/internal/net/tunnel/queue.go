@@ -7,7 +7,7 @@ const (
 	initialWindowBytes = 128 << 10
 	maxWindowBytes     = 8 << 20
 	ackThresholdBytes  = minWindowBytes / 2
-	maxQueueBytes      = maxWindowBytes + 4*maxFrameDataBytes // more than a sender that respects its window can have in flight
+	maxQueueBytes      = maxWindowBytes + 4*maxFrameDataBytes // limit of the receive queue; more than a sender that respects its window can have in flight
 
 	totalBufferBudgetBytes = 64 << 20
 	freeBudgetDivisor      = 8 // a tunnel may use 1/8 of the free budget, so that stalled tunnels leave some memory to the others
@@ -35,7 +35,7 @@ func (q *segmentQueue) push(f frame) {
 	q.addToBudgetUsage(f.memoryCost())
 }
 
-// dropBefore removes the segments whose sequence number is below n. n must be at most q.next().
+// dropBefore removes the segments whose sequence number is below n. n must be at most q.nextSequenceNumber().
 func (q *segmentQueue) dropBefore(n uint64) {
 	for ; q.first < n; q.first++ {
 		q.addToBudgetUsage(-q.segments[0].memoryCost())

@@ -44,7 +44,7 @@ type Tunnel struct {
 
 	closedOut, closedIn bool // a close was queued for the other end; a close from the other end was delivered
 	resetOut, resetIn   bool // a reset was queued for the other end; a reset from the other end was delivered
-	begun, ended        bool // the tunnel has had a stream; done is closed
+	begun, ended        bool // begun: the tunnel has had a stream; ended: the channel done is closed
 }
 
 // New returns a Tunnel for a local socket. The caller must call Run.
@@ -73,7 +73,7 @@ func (t *Tunnel) Run(ctx context.Context) {
 		wait.For(context.WithoutCancel(ctx), splice.FlushTimeout, t.done)
 		t.Abort()
 	}
-	splice.Reset(t.socket.Conn) // has no effect after an orderly close
+	splice.Reset(t.socket.Conn) // this reset has no effect if the socket was already closed in an orderly way
 	work.Wait()
 	t.updateAndWakeWaiters(func() {
 		t.in.dropBefore(t.in.nextSequenceNumber())
@@ -107,7 +107,7 @@ func (t *Tunnel) markEnded() {
 	}
 }
 
-// awaitCondition blocks until ready returns true; ready is called with t.mu held. await returns false if the tunnel ends first.
+// awaitCondition blocks until ready returns true; ready is called with t.mu held. It returns false if the tunnel ends first.
 func (t *Tunnel) awaitCondition(ready func() bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -173,7 +173,7 @@ func (t *Tunnel) writeSocket(ctx context.Context, drained <-chan struct{}) {
 			t.in.dropBefore(t.in.first + 1)
 			t.receiveWindow = min(t.receiveWindow+f.memoryCost(), maxWindowBytes)
 			if t.unacked += f.memoryCost(); f.kind() != frameKindData {
-				t.unacked += ackThresholdBytes // forces an acknowledgement, because the other end waits for that of a close or reset
+				t.unacked += ackThresholdBytes // forces an acknowledgement, because the other end waits until its close or reset is acknowledged
 			}
 			t.closedIn = t.closedIn || f.kind() == frameKindClose && !broken
 			t.resetIn = t.resetIn || f.kind() == frameKindReset

@@ -11,7 +11,7 @@ import (
 
 const (
 	selfCheckInterval   = 5 * time.Second
-	firstSelfCheckDelay = time.Second // long enough for the proxy to bind the ports of a new ingress
+	firstSelfCheckDelay = time.Second // delay before the first self-check, long enough for the proxy to bind the ports of a new ingress
 )
 
 // Report keeps this node's state.Entrance (its HTTP port, and why it cannot serve clients) up to date until ctx ends. It sets no timer while the node

@@ -26,7 +26,7 @@ type Config struct {
 	LookUp func(ctx context.Context, s *state.State, host string) ([]netip.Addr, error)
 	// Addresses asks all nodes for the IP addresses of their machines, and returns them by node id.
 	Addresses func(context.Context, *state.State) map[string][]netip.Addr
-	// Knock runs the function Knock on the given nodes. It returns the addresses that each responding node could connect to, by node id.
+	// Knock makes the given nodes probe TCP addresses. It returns the addresses that each responding node could connect to, by node id.
 	Knock func(ctx context.Context, nodes []string, addresses []netip.AddrPort) map[string][]netip.AddrPort
 }
 

@@ -24,8 +24,8 @@ const (
 	redirectCheckTimeout        = 10 * time.Second
 	maxConcurrentRedirectChecks = 8
 	maxConcurrentPortProbes     = 512 // enough to probe all nodes of a large cluster within one probeTimeout
-	maxProbingNodes             = 3   // so that two other nodes probe the ports of each probing node
-	// KnockPatience is how long to wait for another node to run Knock.
+	maxProbingNodes             = 3   // managers that probe the public ports; with three, each of them is still probed by two others
+	// KnockPatience is how long to wait for another node to probe ports with Knock.
 	KnockPatience = probeTimeout + 2*time.Second
 )
 
@@ -85,7 +85,7 @@ func runPeriodicProbes[T any](ctx context.Context, w *Watch, b *probeResults, su
 		keys := state.SortedKeys(subjects)
 		if !isDue && !slices.ContainsFunc(keys, func(key string) bool { _, tried := found[key]; return !tried }) {
 			found = maps.Clone(found)
-			maps.DeleteFunc(found, func(key string, _ serving.Finding) bool { _, stays := subjects[key]; return !stays }) // so that a removed subject is probed again if it comes back
+			maps.DeleteFunc(found, func(key string, _ serving.Finding) bool { _, stays := subjects[key]; return !stays }) // forget removed ports and hosts, so that they are probed again if they come back
 			b.publish(found)
 			wait.Rest(ctx, began)
 			continue

@@ -86,7 +86,7 @@ type sandboxDrill struct {
 	password    string // the password of drillLogin
 	out         *json.Encoder
 	report      drill.Report
-	members     []*drilledService      // in the order of Input.Members
+	members     []*drilledService      // the drill's services, in the order of Input.Members
 	unknownHost atomic.Pointer[string] // the last unknown host name that a service looked up
 }
 
@@ -148,7 +148,7 @@ func (c *sandboxDrill) prepareAllServices(ctx context.Context) error {
 	return nil
 }
 
-// checkFinalStatus records a fault for a service that never started, has exited, or answered its test request with the error page.
+// checkFinalStatus records a fault for a service that never started, has exited, or failed its HTTP test request. page is that request's error.
 func (c *sandboxDrill) checkFinalStatus(ctx context.Context, m *drilledService, page error) error {
 	switch {
 	case m.phase == serviceWaiting:
@@ -238,8 +238,8 @@ func (c *sandboxDrill) buildState() *state.State {
 	return s
 }
 
-// rebaseSpecOnDataDir rewrites a spec's paths from one node's data directory to another's. A service's file system view may hide all data directories but its
-// keeper's.
+// rebaseSpecOnDataDir rewrites a spec's paths from one node's data directory to another's. A service's file system view may hide all data directories
+// except that of its keeper (process supervisor).
 func rebaseSpecOnDataDir(s state.Spec, from, to string) state.Spec {
 	var pairs []string
 	for _, below := range []string{types.StatePath("", ""), types.SocketDir} {
@@ -275,7 +275,7 @@ func (c *sandboxDrill) instanceOf(m drill.Member) (state.Instance, activate.Inst
 		h.Timeout = drillDeadlineMultiplier * cmp.Or(h.Timeout, types.HealthTimeout)
 	}
 	if types.Of(in.Type).HasLogin() {
-		in.Logins, _ = c.agent.Logins(c.state, r.InstanceSpec) // drillSecrets never fails
+		in.Logins, _ = c.agent.Logins(c.state, r.InstanceSpec) // ignore the error, because drillSecrets never fails
 		if len(m.Verify) > 0 {
 			in.Logins[drillLogin] = []byte(c.password)
 		}
@@ -310,7 +310,7 @@ func (c *sandboxDrill) restoreSnapshot(ctx context.Context, m drill.Member) erro
 	c.sendProgress(drill.Restoring, m)
 	r, in := c.instanceOf(m)
 	if server, ok := c.moduleOf(m).(activate.ServerVersioner); ok {
-		version, _ := server.ServerVersion(ctx, in.Settings) // if the server does not answer, the load reports why
+		version, _ := server.ServerVersion(ctx, in.Settings) // if the database server does not answer, loading the snapshot reports why
 		if err := types.CheckLoad(m.Snapshot.Server, version); err != nil {
 			return activate.Untried(err)
 		}
@@ -322,7 +322,7 @@ func (c *sandboxDrill) restoreSnapshot(ctx context.Context, m drill.Member) erro
 	t.Omit = func(what string) { c.report.Omitted = append(c.report.Omitted, what) }
 	t.At = m.Target
 	t.Mirror = nil
-	// Amounts are not recorded for a base backup with WAL, because its size says nothing about its rows.
+	// The amount of data is not recorded for a base backup with WAL, because its size says nothing about its rows.
 	if _, err := c.node.States.Load(ctx, t, m.Snapshot); err != nil || !m.IsTested() || types.Of(r.Spec.Type).Archives {
 		return err
 	}

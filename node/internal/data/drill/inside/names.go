@@ -81,7 +81,7 @@ func (c *sandboxDrill) redirectTarget(m drill.Member) netip.Addr {
 
 // redirectsTo returns the redirects that lead a service's virtual and real port numbers from one IP address to another.
 func redirectsTo(m drill.Member, from, to netip.Addr) []routing.Redirect {
-	const anyRoute = 1 // only a proxy would read the route number
+	const anyRoute = 1 // the route number does not matter: only a proxy reads it, and a drill has none
 	byNumber := map[int]routing.Redirect{}
 	for _, place := range append(slices.Clone(m.Places), drill.Place{Ports: m.Spec.Spec.VirtualPorts()}) {
 		for port, number := range place.Ports {

@@ -17,9 +17,9 @@ import (
 // Input is what the sandbox process of a drill reads, as JSON, from its standard input.
 type Input struct {
 	drill.Order
-	Dir      string // the data directory
+	Dir      string // the drill's data directory
 	Allowed  rights.Allowed
-	StandIns map[string]map[string]string // the settings that lead to temporary database servers, by ServerKey
+	StandIns map[string]map[string]string // connection settings of the temporary database servers, by ServerKey
 }
 
 // Judge turns the error of a restore drill into the drill's verdict, such as passed or failed.
@@ -33,7 +33,7 @@ func Judge(err error) (_ state.DrillVerdict, reason string) {
 	return state.DrillFailed, err.Error()
 }
 
-// Settings returns the settings of a member, with its secrets filled in.
+// Settings returns the settings of a service in a restore drill, with its secrets filled in.
 func Settings(m drill.Member) map[string]string {
 	return activate.Instance{Settings: m.Spec.Spec.Settings}.WithSecrets("", m.Secrets).Settings
 }

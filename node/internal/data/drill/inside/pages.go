@@ -68,7 +68,7 @@ func (c *sandboxDrill) awaitHTTPResponse(ctx context.Context, m *drilledService,
 		limited, cancel := context.WithTimeout(ctx, timeout)
 		status, err := visitable.Visit(limited, in, v, true)
 		cancel()
-		isClosed := errors.Is(err, activate.ErrNotRunning) || errors.As(err, &activate.UnreachableError{}) // a closed port was already handled when the service started
+		isClosed := errors.Is(err, activate.ErrNotRunning) || errors.As(err, &activate.UnreachableError{}) // a port that refuses connections was already handled when the service started
 		isLate := time.Since(began) > in.Spec.ReadyWithin()
 		switch {
 		case isClosed, err != nil && !isHTTP, err == nil && !health.IsServerError(status):

@@ -24,7 +24,7 @@ func (c *sandboxDrill) routeAddresses(ctx context.Context, m drill.Member, in ac
 		routeToTemporaryServer(ctx, m, in, server)
 	}
 	if in.Spec.Floating {
-		p, _ := c.findProcess(ctx, m, in) // a process that has ended has no ports
+		p, _ := c.findProcess(ctx, m, in) // ignore the error: a process that has ended has no ports
 		for name, port := range p.Ports {
 			address := keeper.Address{Host: in.Spec.Host, Port: in.Spec.Ports[name], Path: in.Spec.Sockets[name], Targets: []keeper.Target{{ID: p.Start, Port: port}}}
 			if err := c.node.Keeper.SetAddress(ctx, address); err != nil {

@@ -43,7 +43,7 @@ type drilledService struct {
 	isProgram bool // true for a process that is not a database server
 	phase     serviceStartPhase
 	attempts  int
-	began     time.Time // when its last start attempt began
+	began     time.Time // when the service's last start attempt began
 	firstUp   time.Time
 }
 
@@ -135,7 +135,7 @@ func (c *sandboxDrill) launchService(ctx context.Context, m *drilledService, res
 	}()
 }
 
-// handleStartResult processes the result of a service's start. A service that is up gets all the addresses at which the others look for it.
+// handleStartResult processes the result of a service's start. Once a service is up, its production addresses are routed to it.
 func (c *sandboxDrill) handleStartResult(ctx context.Context, m *drilledService, err error) error {
 	var exited *activate.ExitedError
 	switch {
@@ -216,7 +216,7 @@ func (c *sandboxDrill) restartExitedPrograms(ctx context.Context) (again bool) {
 	return again
 }
 
-// recordFault adds a fault of the named service, observed in the member in, to the report. It returns err if that fault ends the drill.
+// recordFault reports a fault of the named service, which was observed while running the service "in". It returns err if the fault ends the drill.
 func (c *sandboxDrill) recordFault(service string, in *drilledService, kind plan.DrillFaultKind, err error) error {
 	if err == nil {
 		return nil

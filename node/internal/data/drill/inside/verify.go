@@ -79,7 +79,7 @@ func (c *sandboxDrill) verifyVolumeOrDatabase(ctx context.Context, store *drille
 	return c.recordFault(store.Spec.Service, m, plan.DrillNotVerified, err)
 }
 
-// mayFindPortClosed reports whether m could be refused by another program that has just started and has no way to show that it is ready.
+// mayFindPortClosed reports whether m's connections may be refused by another program that has just started and cannot show that it is ready.
 func (c *sandboxDrill) mayFindPortClosed(m *drilledService) bool {
 	return c.Whole && m.isProgram && slices.ContainsFunc(c.members, func(other *drilledService) bool {
 		spec := other.Spec.Spec
@@ -196,7 +196,7 @@ func (c *sandboxDrill) measureHostedDatabase(ctx context.Context, m drill.Member
 	return err
 }
 
-// readDatabase makes a drill's service read all its data, if it is a database server whose files belong to the service store.
+// readDatabase makes m read all its data, if m is a database server whose files belong to the volume or service named by store.
 func (c *sandboxDrill) readDatabase(ctx context.Context, m drill.Member, store string) error {
 	r, in := c.instanceOf(m)
 	db, dataService, ok := c.agent.Database(c.state, r.InstanceSpec)

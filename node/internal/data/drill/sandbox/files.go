@@ -175,7 +175,7 @@ func (m *hostOverlay) mountOverlay(dir string, st unix.Stat_t) error {
 
 func mkdirWithOwnerAndMode(dir string, st unix.Stat_t) {
 	if os.Mkdir(dir, 0o700) == nil {
-		_ = os.Chown(dir, int(st.Uid), int(st.Gid)) // fails unless this process is root
+		_ = os.Chown(dir, int(st.Uid), int(st.Gid)) // Chown fails unless this process is root
 		_ = unix.Chmod(dir, st.Mode&^unix.S_IFMT)
 	}
 }
@@ -193,7 +193,7 @@ func makeDevices() (err error) {
 }
 
 func bindMountFile(path string) error {
-	_ = unix.Mknod(newRootDir+path, unix.S_IFREG, 0) // the file may already be visible through an overlay
+	_ = unix.Mknod(newRootDir+path, unix.S_IFREG, 0) // ignore the error: the file may already be visible through an overlay
 	return mount(path, newRootDir+path, "", unix.MS_BIND, "")
 }
 

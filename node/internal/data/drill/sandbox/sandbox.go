@@ -35,7 +35,7 @@ type Spec struct {
 	Work    string
 	Timeout time.Duration
 	Dir     string   // an empty host directory to mount on; it stays empty
-	Shared  []Shared // mounted in this order
+	Shared  []Shared // host directories to share, mounted in this order
 	Hosts   []string // addresses and host names that lead to the sandbox's loopback interface
 }
 
