@@ -4,12 +4,12 @@
 package footprint
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"os"
 	"runtime/debug"
 	"runtime/metrics"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -33,7 +33,7 @@ func ReleaseAfterBursts(ctx context.Context) {
 	ticker := time.NewTicker(sampleInterval)
 	defer ticker.Stop()
 	allocated := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
-	var bursts allocationBurstDetector
+	bursts := allocationBurstDetector{peak: minBurstBytes}
 	for {
 		select {
 		case <-ctx.Done():
@@ -72,17 +72,15 @@ func dropExecutablePages() {
 		return
 	}
 	smaps, _ := os.ReadFile("/proc/self/smaps") // if smaps cannot be read, nothing is unmapped
-	var header []byte
-	for line := range bytes.Lines(smaps) {
-		name, value, _ := bytes.Cut(line, []byte(" "))
-		if !bytes.HasSuffix(name, []byte(":")) {
-			header = line
-			continue
-		}
-		// A mapping with anonymous pages differs from the file, for example by relocations, and unmapping would undo those changes.
-		isUnchanged := string(name) == "Anonymous:" && string(bytes.TrimSpace(value)) == "0 kB"
-		if isUnchanged && bytes.HasSuffix(header, []byte(" "+program+"\n")) {
-			unmapIfReadOnly(string(header))
+	var mapping string // the first line of the current mapping's entry; empty if the mapping must stay
+	for line := range strings.Lines(string(smaps)) {
+		switch name, value, _ := strings.Cut(line, " "); {
+		case !strings.HasSuffix(name, ":"):
+			mapping = line
+		case (name == "Anonymous:" || name == "Swap:") && strings.TrimSpace(value) != "0 kB":
+			mapping = "" // some pages differ from the file, for example by relocations, and unmapping would undo those changes
+		case name == "VmFlags:" && strings.HasSuffix(mapping, " "+program+"\n"): // the last line of an entry
+			unmapIfReadOnly(mapping)
 		}
 	}
 }
