@@ -3,6 +3,7 @@ package compat
 import (
 	"cmp"
 	"go/ast"
+	"go/constant"
 	"go/types"
 	"maps"
 	"reflect"
@@ -110,7 +111,7 @@ func documents(t *testing.T, tree string) map[string][]string {
 	return found
 }
 
-// fieldsOfValue is fieldsOf for an expression. The keys of a map literal count as fields.
+// fieldsOfValue is fieldsOf for an expression. The constant keys of a map literal count as fields.
 func fieldsOfValue(info *types.Info, value ast.Expr) (fields []string) {
 	literal, isLiteral := value.(*ast.CompositeLit)
 	if _, isMap := info.TypeOf(value).(*types.Map); !isMap || !isLiteral {
@@ -118,7 +119,11 @@ func fieldsOfValue(info *types.Info, value ast.Expr) (fields []string) {
 	}
 	for _, element := range literal.Elts {
 		pair := element.(*ast.KeyValueExpr)
-		fields = append(fields, fieldsOf("."+strings.Trim(types.ExprString(pair.Key), `"`), info.TypeOf(pair.Value))...)
+		key := "*" // a computed key is data, as in any other map
+		if value := info.Types[pair.Key].Value; value != nil {
+			key = constant.StringVal(value)
+		}
+		fields = append(fields, fieldsOf("."+key, info.TypeOf(pair.Value))...)
 	}
 	return fields
 }
