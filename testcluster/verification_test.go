@@ -85,7 +85,7 @@ func TestVerificationOfADatabase_Long(t *testing.T) {
 	snapshotWithKey("SELECT i")
 	says(t, cli(t, n, "check", "--restore"), 0, "of books can be restored")
 	snapshotWithKey("SELECT 1")
-	says(t, cli(t, n, "check", "--restore"), ExitFailed, "of books cannot be restored", "could not create unique index", "is no backup")
+	says(t, cli(t, n, "check", "--restore"), ExitFailed, "of books cannot be restored", "could not create unique index", "does not protect your data")
 	awaitOutput(t, n, "snapshot_bad", "status", "--json")
 	says(t, cli(t, n, "snapshots", "books"), 0, "BAD", "could not create unique index")
 	says(t, cli(t, n, "restore", "--yes", "books@2"), 0, "could not be rebuilt", "CREATE UNIQUE INDEX k")
