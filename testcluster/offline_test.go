@@ -145,7 +145,7 @@ func TestThawsAfterAPause_Long(t *testing.T) {
 	c.AwaitMembers(2)
 	awaitServes(t, paused, c.AwaitSettled(smokeTimeout, 1), "db")
 	log, err := os.ReadFile(filepath.Join(paused.DataDir(), "keeper.log"))
-	if now := pidOn(t, paused, "db"); err != nil || now != db || !strings.Contains(string(log), "resuming the service's frozen processes") {
+	if now := pidOn(t, paused, "db"); err != nil || now != db || !strings.Contains(string(log), "resuming the frozen processes") {
 		t.Errorf("db has pid %d after %d: %v\n%s", now, db, err, log)
 	}
 }

@@ -56,7 +56,7 @@ func TestDroppedTableFromRemote_Long(t *testing.T) {
 	deployed(t, cli(t, n, "snapshot", "db")) // the recovery must not load it
 	addItem(t, n, 1000)
 	at := timeBefore(t, n, "DROP TABLE item")
-	cliSays(t, n, true, "in the snapshot of postgres", "backup", "run")
+	cliSays(t, n, true, "in the snapshot of its database server, postgres", "backup", "run")
 	cliSays(t, n, true, "of its WAL archive, passed", "drill", "db")
 	gap := time.Now().Format(time.RFC3339Nano)
 
