@@ -158,7 +158,7 @@ async function signIn(role) {
 
 await step("a reader learns which role the take-over needs, and sees neither files nor other systems", async () => {
   await signIn("reader");
-  await see("This needs the role deployer", ".outage");
+  await see("This action needs the role deployer", ".outage");
   await inspect("reader");
   assert.doesNotMatch(await page.innerText("main"), /wiki|pages/);
   await visit("/systems/shop/files");
