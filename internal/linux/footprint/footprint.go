@@ -72,7 +72,7 @@ func dropExecutablePages() {
 		return
 	}
 	smaps, _ := os.ReadFile("/proc/self/smaps") // if smaps cannot be read, nothing is unmapped
-	var mapping string // the first line of the current mapping's entry; empty if the mapping must stay
+	var mapping string                          // the first line of the current mapping's entry; empty if the mapping must stay
 	for line := range strings.Lines(string(smaps)) {
 		switch name, value, _ := strings.Cut(line, " "); {
 		case !strings.HasSuffix(name, ":"):
