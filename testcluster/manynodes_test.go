@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/fstest"
 	"time"
@@ -61,7 +62,12 @@ func BenchmarkMemory(b *testing.B) {
 	for i := range 100 {
 		model.Services = append(model.Services, Service{Name: fmt.Sprintf("s%03d", i), Env: map[string]string{"JOURNAL": ""}})
 	}
-	clusters := map[string]*Cluster{"earlier": Start(b, 1, WithoutInvariants(), WithAgent(release.Latest.Program(b))), "now": Start(b, 1, WithoutInvariants())}
+	earlier := WithAgent(release.Latest.Program(b))
+	must(b, agentOnce)
+	// A file that was just written is cached in large pieces, and a process that touches one page of a piece maps all of it.
+	syscall.Sync()
+	succeeded(b, os.WriteFile("/proc/sys/vm/drop_caches", []byte("1"), 0))
+	clusters := map[string]*Cluster{"earlier": Start(b, 1, WithoutInvariants(), earlier), "now": Start(b, 1, WithoutInvariants())}
 	for _, c := range clusters {
 		if err := c.Node(0).DeployDir(model.Write(b)).Failure(); err != nil {
 			b.Fatal(err)
