@@ -22,11 +22,11 @@ import (
 // BenchmarkManyNodes joins real agents, ten at a time, deploys a service to all of them, and watches the followers idle.
 // No node fails, so every election after the first and every death is a false one.
 func BenchmarkManyNodes(b *testing.B) {
+	b.Run("20-earlier", func(b *testing.B) { // with 100 agents on two cores, that release may never finish the deployment
+		measureManyNodes(b, New(b, 20, WithoutInvariants(), WithAgent(release.Latest.Program(b))))
+	})
 	for _, size := range []int{20, 100} {
-		b.Run(fmt.Sprint(size, "/earlier"), func(b *testing.B) {
-			measureManyNodes(b, New(b, size, WithoutInvariants(), WithAgent(release.Latest.Program(b))))
-		})
-		b.Run(fmt.Sprint(size, "/now"), func(b *testing.B) { measureManyNodes(b, New(b, size, WithoutInvariants())) })
+		b.Run(strconv.Itoa(size), func(b *testing.B) { measureManyNodes(b, New(b, size, WithoutInvariants())) })
 	}
 }
 
