@@ -10,11 +10,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// TunDevice may be used by any container without permission, because its interfaces are created in the container's own network namespace.
-const TunDevice = "/dev/net/tun"
-
-// nullDevice needs no permission, because every container has it already.
-const nullDevice = "/dev/null"
+// Any container may use these devices without permission.
+const (
+	TunDevice  = "/dev/net/tun" // its interfaces are created in the container's own network namespace
+	NullDevice = "/dev/null"    // every container has it already
+)
 
 // Device is a device file of the node, or a directory of device files, that a container gets.
 type Device struct {
@@ -24,6 +24,9 @@ type Device struct {
 
 // String formats the device as FROM:AT:ACCESS, as stored in state.Container.Devices.
 func (d Device) String() string { return d.From + ":" + d.At + ":" + d.Access }
+
+// NeedsPermission reports whether a node must allow the device before a container may use it.
+func (d Device) NeedsPermission() bool { return d.From != TunDevice && d.From != NullDevice }
 
 // ParseDevice reads FROM[:AT][:ACCESS], as docker run --device does. The access m is ignored, because no container may make device files.
 func ParseDevice(text string) (d Device, ok bool) {
@@ -68,7 +71,7 @@ func IsDiskOrMemory(name string) bool { return diskOrMemoryPathPattern.MatchStri
 // withContainerRights adds the permissions that only a container can request: devices, the host network and privileged mode.
 func (a Asked) withContainerRights(c state.Container) Asked {
 	for _, d := range Devices(c) {
-		if d.From != TunDevice && d.From != nullDevice && !slices.Contains(a.Devices, d.From) {
+		if d.NeedsPermission() && !slices.Contains(a.Devices, d.From) {
 			a.Devices = append(a.Devices, d.From)
 		}
 	}

@@ -41,8 +41,8 @@ func (a *Agent) awaitSharedNetworkContainer(ctx context.Context, _ *state.State,
 	return fmt.Errorf("%[1]s uses the network of %[2]s, which is not running or not ready; see isonomia logs %[2]s", r.Service, owner)
 }
 
-// setAllowedDevices gives a spec the devices that the node allows. A restore drill gets only the TUN device, because production may be using the
-// others.
+// setAllowedDevices gives a spec the devices that the node allows. A restore drill gets only those that need no permission, because
+// production may be using the others.
 func (i *instances) setAllowedDevices(s *activate.Spec) {
 	if i.cfg.Node != inside.NodeID {
 		s.AllowedDevices = i.cfg.Allowed.Devices
@@ -50,7 +50,7 @@ func (i *instances) setAllowedDevices(s *activate.Spec) {
 	}
 	var kept []string
 	for _, d := range rights.Devices(s.Launch.Container) {
-		if d.From == rights.TunDevice || d.From == "/dev/null" {
+		if !d.NeedsPermission() {
 			kept = append(kept, d.String())
 		}
 	}

@@ -80,7 +80,7 @@ func (t *translator) writeHostPaths(s *service) {
 // service already deployed with a mount at that path keeps the mount until the service changes.
 func (t *translator) tryMountNullDevice(s *service, m mount) bool {
 	device, ok := rights.ParseDevice(m.Source + ":" + m.Target)
-	if !ok || device.From != "/dev/null" || !t.project.WritableFiles || s.isReplicatedPostgres() {
+	if !ok || device.From != rights.NullDevice || !t.project.WritableFiles || s.isReplicatedPostgres() {
 		return false
 	}
 	if t.project.deployed.hasMountAt(s.name, m.Target) && !t.shouldApplyOptionalSetting(s, func(api.ContainerRights) bool { return true }) {

@@ -88,7 +88,7 @@ func describeContainerAccess(c state.Container, nodes string) (out []string) {
 	for _, d := range rights.Devices(c) {
 		if rights.IsDiskOrMemory(d.From) {
 			out = append(out, fmt.Sprintf("may use the device %s on %s, which gives access to a disk or to memory, and so may give full control there", d.From, nodes))
-		} else if d.From != "/dev/null" {
+		} else if d.From != rights.NullDevice {
 			out = append(out, fmt.Sprintf("may use the device %s on %s", d.From, nodes))
 		}
 	}
