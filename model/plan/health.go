@@ -104,12 +104,9 @@ func canChangePersistentData(s *state.State, r state.InstanceSpec) bool {
 // UnreadyAfter is how long a program runs without becoming ready before its node reports that: see model/state/unready.go.
 const UnreadyAfter = 30 * time.Second
 
-// ReportsUnreadyAt returns how long r's program may run before its node reports it as not ready; ok is false if no report is needed.
-func ReportsUnreadyAt(s *state.State, r *state.Instance) (age time.Duration, ok bool) {
-	if !s.MayBeUnready(r) || r.IsUnready() {
-		return 0, false
-	}
-	return UnreadyAfter, RunsWhileUnready(s, r) || s.HoldsUpDependents(r)
+// NeedsUnreadyReport reports whether r's node must report r as not ready once its program has run for UnreadyAfter.
+func NeedsUnreadyReport(s *state.State, r *state.Instance) bool {
+	return s.MayBeUnready(r) && !r.IsUnready() && (RunsWhileUnready(s, r) || s.HoldsUpDependents(r))
 }
 
 // RunsWhileUnready reports whether r's start has no deadline. The container has failed in a first deployment, which has nothing to

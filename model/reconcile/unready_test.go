@@ -44,8 +44,8 @@ func mayStart(c *modeltest.Cluster, service string) bool {
 func TestDependentStartsOnceItsDependencyIsReportedUnready(t *testing.T) {
 	c := startingDB(t, false)
 	db := c.Instance("db")
-	if age, ok := plan.ReportsUnreadyAt(c.S, &db); !ok || age != 30*time.Second || mayStart(c, "setup") {
-		t.Fatalf("the report is due at %v: %v; setup may start: %v", age, ok, mayStart(c, "setup"))
+	if isNeeded := plan.NeedsUnreadyReport(c.S, &db); !isNeeded || mayStart(c, "setup") {
+		t.Fatalf("a report is needed: %v; setup may start: %v", isNeeded, mayStart(c, "setup"))
 	}
 	if verdict := c.Report(db, state.Unready, ""); verdict.Code != state.OK {
 		t.Fatal(verdict)

@@ -36,8 +36,9 @@ func (a *Agent) watchUnready(ctx context.Context, r state.Instance) (stop func()
 	ctx, cancel := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
+		hasKeptVolumes := false
 		for wait.For(ctx, unreadyPollInterval); ctx.Err() == nil; wait.For(ctx, unreadyPollInterval) {
-			a.reportIfUnready(ctx, r.Key)
+			a.reportIfUnready(ctx, r.Key, &hasKeptVolumes)
 		}
 	})
 	return func() {
@@ -46,15 +47,14 @@ func (a *Agent) watchUnready(ctx context.Context, r state.Instance) (stop func()
 	}
 }
 
-func (a *Agent) reportIfUnready(ctx context.Context, key string) {
+func (a *Agent) reportIfUnready(ctx context.Context, key string, hasKeptVolumes *bool) {
 	s := a.cfg.Replica.State()
 	r := s.Instances.Ref(key)
 	if r == nil {
 		return
 	}
-	due, isNeeded := plan.ReportsUnreadyAt(s, r)
-	hasNoDeadline := plan.RunsWhileUnready(s, r)
-	if !isNeeded && !hasNoDeadline {
+	isNeeded, hasNoDeadline := plan.NeedsUnreadyReport(s, r), plan.RunsWhileUnready(s, r)
+	if !isNeeded && (!hasNoDeadline || *hasKeptVolumes) {
 		return
 	}
 	if _, age, err := a.instances.mainProcess(ctx, *r); err != nil || age < plan.UnreadyAfter {
@@ -62,7 +62,8 @@ func (a *Agent) reportIfUnready(ctx context.Context, key string) {
 	}
 	if hasNoDeadline {
 		// The program may serve for weeks without becoming ready, and its next start must not get an empty volume.
-		if err := process.KeepNewVolumes(a.instances.instanceWithWritableLayer(s, *r)); err != nil || !isNeeded {
+		*hasKeptVolumes = process.KeepNewVolumes(a.instances.instanceWithWritableLayer(s, *r)) == nil
+		if !*hasKeptVolumes || !isNeeded {
 			return
 		}
 	}
@@ -72,7 +73,7 @@ func (a *Agent) reportIfUnready(ctx context.Context, key string) {
 	}
 	awaitIndex(ctx, a.cfg.Replica, index)
 	if !hasNoDeadline {
-		a.cfg.emit("warning", r.InstanceSpec, "not ready after %v, so the services that depend on it start now. They may have to set it up, so its time limit is extended", due)
+		a.cfg.emit("warning", r.InstanceSpec, "not ready after %v, so the services that depend on it start now. They may have to set it up, so its time limit is extended", plan.UnreadyAfter)
 	}
 }
 
