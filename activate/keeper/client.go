@@ -175,7 +175,7 @@ func (c *Client) Addresses(ctx context.Context) ([]AddressStatus, error) {
 	return r.Addresses, err
 }
 
-// HasAddress reports whether the keeper has an address.
+// HasAddress reports whether the keeper has an address. The keeper of the first release has no addresses, and returns ErrUnknownOp.
 func (c *Client) HasAddress(ctx context.Context, host string, port int) (bool, error) {
 	r, err := c.call(ctx, request{Op: opAddresses, Address: &Address{Host: host, Port: port}})
 	return slices.ContainsFunc(r.Addresses, func(a AddressStatus) bool { return a.Host == host && a.Port == port }), err

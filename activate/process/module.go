@@ -105,7 +105,7 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 		if in.Spec.Floating || len(in.Replaces) > 0 { // the address of a replaced instance ends with that instance
 			if held, err := m.keeper.HasAddress(ctx, in.Spec.Host, in.Spec.Ports[name]); err != nil && !errors.Is(err, keeper.ErrUnknownOp) {
 				return err
-			} else if held { // the keeper of the first release has no addresses
+			} else if held {
 				continue
 			}
 		}
