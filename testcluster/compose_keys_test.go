@@ -101,8 +101,8 @@ func TestComposeProjectOfARelease_Long(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 1, WithAgent(release.Third.Program(t)), WithAgentArgs("--allow-root"))
 	p := newComposeProject(t, c.Node(0), "shop")
-	services := composeService("blog", "", `ports: ["7001:80"], networks: [proxy], volumes: ["/tmp/old:/old", "./notes.txt:/notes:rw", "/etc/localtime:/etc/localtime"]`) +
-		"networks: {proxy: {external: true}}\n"
+	services := composeService("blog", "", `ports: ["7001:80"], networks: [proxy], volumes: ["/tmp/old:/old", "./notes.txt:/notes:rw", "/etc/localtime:/etc/localtime"]`+
+		", labels: {traefik.http.routers.blog.rule: 'Host(`blog.test`)'}") + "networks: {proxy: {external: true}}\n"
 	deployed(t, p.node.Exec(t.Context(), "/bin/mkdir", "-m", "777", "/tmp/old"))
 	deployed(t, p.up(services))
 	p.prints("blog", "as-app 'echo before > /old/app'", "")
@@ -111,7 +111,7 @@ func TestComposeProjectOfARelease_Long(t *testing.T) {
 	p.node.Restart()
 	Await(t, "the new version of State", smokeTimeout, func() error { return p.cli("plan", "--retranslate", p.dir).Failure() })
 	says(t, p.cli("deploy", "--yes", p.dir), 0, "Unchanged", "--retranslate")
-	says(t, p.up(services, "--retranslate"), 0, "published for tcp")
+	says(t, p.up(services, "--retranslate"), 0, "published for tcp", "traefik_labels: true")
 	says(t, p.up(services), 0, "Unchanged")
 	p.prints("blog", "as-app 'echo after >> /old/app'; echo more >> /notes; cat /old/app /notes", "before after first more")
 }
