@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"os"
+	"os/signal"
 	"strings"
 	"syscall"
 	"testing"
@@ -59,6 +61,7 @@ func TestBackgroundOutputEnds(t *testing.T) {
 // TestSessionEndsWithItsCaller: the command reads nothing, so the end of the connection lies behind input that waits.
 func TestSessionEndsWithItsCaller(t *testing.T) {
 	t.Parallel()
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP) // otherwise the command would ignore SIGHUP if the tests run under nohup
 	for _, terminal := range []*api.TerminalSize{nil, {Rows: 24, Columns: 80}} {
 		var input bytes.Buffer
 		if err := api.NewFrames(&input).Copy(api.FrameInput, strings.NewReader(strings.Repeat("line\n", maxUnread))); !errors.Is(err, io.EOF) {
