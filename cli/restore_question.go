@@ -73,12 +73,18 @@ func (c *console) resolveBackupID(ctx context.Context, client *api.Client, from 
 	if from.backup == "" || from.at != "" {
 		return
 	}
-	all, _ := client.Backups(ctx, from.remote)
+	remote := from.remote
+	if remotes, _ := client.Remotes(ctx); remote == "" && len(remotes) == 1 {
+		remote = remotes[0].Name
+	}
+	all, _ := client.Backups(ctx, remote)
 	selector := backupSelectorWithZone(from.backup)
 	until, notATime := time.Parse(time.RFC3339, selector)
 	for _, b := range all {
 		isMeant := selector == api.LatestBackup || notATime == nil && !b.At.Truncate(time.Second).After(until)
-		if isMeant {
+		if isMeant && b.Damage != "" {
+			return // the node refuses the restore, and suggests the next readable backup
+		} else if isMeant {
 			from.backup = b.ID
 		}
 		if strings.HasPrefix(b.ID, from.backup) {

@@ -161,6 +161,6 @@ func TestApplicationIsOfOneMoment_Long(t *testing.T) {
 	deployed(t, cli(t, p.node, "backup", "run"))
 	after = p.countsOn()
 	deployed(t, p.cli("snapshot", "db"))
-	deployed(t, p.cli("restore", "--from-backup", "latest", "--yes"))
+	says(t, p.cli("restore", "--from-backup", "latest", "--yes"), 0, "was made") // one backup was selected for all services
 	p.isBackBetween(before, after)
 }
