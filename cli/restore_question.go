@@ -74,7 +74,11 @@ func (c *console) resolveBackupID(ctx context.Context, client *api.Client, from 
 		return
 	}
 	remote := from.remote
-	if remotes, _ := client.Remotes(ctx); remote == "" && len(remotes) == 1 {
+	if remote == "" {
+		remotes, _ := client.Remotes(ctx)
+		if len(remotes) != 1 {
+			return
+		}
 		remote = remotes[0].Name
 	}
 	all, _ := client.Backups(ctx, remote)
