@@ -11,7 +11,7 @@ import (
 
 // StateVersion is the newest version of State and of the gates that this binary understands. If the cluster's version
 // is higher, this node stops applying the log: "this node must be upgraded".
-const StateVersion = 24
+const StateVersion = 25
 
 // State is everything the nodes agree on, as one immutable value. Only raftfsm makes a new one, by applying commands.
 // Times in it were stamped by proposers and are for people. No decision compares them with a clock, except that a token's expiry
