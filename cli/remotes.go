@@ -116,6 +116,7 @@ func newRemoteAddCommand(c *console) *cobra.Command {
 		Long: "Add a remote, which is a destination for backups. The command first tests the remote with a temporary object. From then on,\n" +
 			"every volume and database that Isonomia manages is backed up to the remote daily, or as often as its Compose file or HCL\n" +
 			"model specifies.\n\n" +
+			"Only the recovery key can decrypt the backups once the cluster is lost, so save or confirm it first: see isonomia recovery-key.\n" +
 			"A location that contains another cluster's backups can be added only with --read-only and that cluster's recovery key.\n\n" +
 			remotelogin.Help,
 		Example: "  isonomia backup remote add nas file:///mnt/nas/isonomia\n" +

@@ -120,6 +120,7 @@ func TestRecoveryKeyIsNotReplacedInSilence(t *testing.T) {
 	t.Parallel()
 	n, file := newFakeNode(t), filepath.Join(t.TempDir(), "key")
 	n.answer("POST /v1/recovery-key", api.RecoveryKey{Text: "new"})
+	n.answer("POST /v1/recovery-key/confirm", api.RecoveryConfirmation{})
 	invoke(t, n, []string{"recovery-key", file}, asTerminal("n\n")).want(t, exitFailed)
 	got := invoke(t, n, []string{"recovery-key", "--json", file})
 	got.want(t, 0)

@@ -13,11 +13,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// drillRemote adds a remote in the directory that all nodes share, and fills it.
-func drillRemote(t *testing.T, n *Node) {
+// drillRemote adds a remote in the directory that all nodes share, and fills it. It returns the file with the new recovery key.
+func drillRemote(t *testing.T, n *Node) (key string) {
 	t.Helper()
+	key = t.TempDir() + "/key"
+	deployed(t, cli(t, n, "recovery-key", key))
 	deployed(t, cli(t, n, "backup", "remote", "add", "far", "file://"+binDir+"/far"))
 	deployed(t, cli(t, n, "backup", "run"))
+	return key
 }
 
 func drilled(t *testing.T, n *Node, want api.DrillVerdict, reason string, args ...string) (d api.Drill) {

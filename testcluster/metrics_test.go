@@ -81,6 +81,7 @@ func TestPrometheus_Long(t *testing.T) {
 	deployed(t, m.n1.DeployDir(writeModel(t, map[string]string{"services.hcl": model}, nil)))
 	m.status = c.AwaitSettled(smokeTimeout, 1)
 	deployed(t, cli(t, m.n1, "snapshot", "db"))
+	deployed(t, cli(t, m.n1, "recovery-key", t.TempDir()+"/key"))
 	deployed(t, cli(t, m.n1, "backup", "remote", "add", "far", "file://"+dataDir+"/far"))
 
 	t.Run("profiles", m.profiles)

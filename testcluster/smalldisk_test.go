@@ -283,8 +283,7 @@ func TestFetchWarnsOfALostSnapshot_Long(t *testing.T) {
 	n := real(t, 1, WithDisk(smallDisk/2)).Node(0)
 	s := &photoSite{t: t, n: n, below: "state/default/photos", key: filepath.Join(t.TempDir(), "key")}
 	deployed(t, n.DeployDir(photoProgram(t, "1")))
-	deployed(t, cli(t, n, "recovery-key", s.key))
-	drillRemote(t, n)
+	s.key = drillRemote(t, n)
 	s.write(mostPhotos / 3)
 	deployed(t, cli(t, n, "backup", "run"))
 	far := filepath.Join(n.c.bin, "far")

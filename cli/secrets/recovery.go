@@ -53,6 +53,9 @@ func RecoveryKey(c Console) *cobra.Command {
 }
 
 func makeRecoveryKey(ctx context.Context, client *api.Client, path string) error {
+	if err := checkOutsideDataDirectory(path); err != nil {
+		return err
+	}
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600) // first: creating the new key invalidates the old one
 	if err != nil {
 		return &api.Error{Code: api.CodeUsage, Message: err.Error()}
@@ -66,7 +69,10 @@ func makeRecoveryKey(ctx context.Context, client *api.Client, path string) error
 		err = warnOfLostKey(err)
 		return errors.Join(err, os.Remove(path))
 	}
-	_ = confirmRecoveryKey(ctx, client, path) // the key is valid anyway: an older release cannot record this, and otherwise status asks for it
+	if err := confirmRecoveryKey(ctx, client, path); err != nil {
+		return &api.Error{Code: cmp.Or(api.CodeOf(err), api.CodeFailed), Message: "the new recovery key is in " + path + ", but the cluster has not recorded that it is saved: " + err.Error(),
+			Hint: "Keep the file, and run: isonomia recovery-key --confirm " + path}
+	}
 	return nil
 }
 
@@ -85,14 +91,16 @@ func confirmRecoveryKey(ctx context.Context, client *api.Client, path string) er
 	if err != nil {
 		return &api.Error{Code: api.CodeUsage, Message: "read the recovery key: " + err.Error(), Hint: "If the recovery key is lost, create a new one: isonomia recovery-key FILE"}
 	}
-	if inDataDirectory(path) {
-		return &api.Error{Code: api.CodeUsage, Message: path + " is in a node's data directory, and would be lost together with that node", Hint: "Move the recovery key to a place outside the cluster, and give that file instead."}
+	if err := checkOutsideDataDirectory(path); err != nil {
+		return err
 	}
 	_, err = client.ConfirmRecoveryKey(ctx, api.ConfirmRecoveryRequest{RecoveryKey: string(text)})
 	return err
 }
 
-func inDataDirectory(path string) bool {
-	_, err := os.Stat(filepath.Join(filepath.Dir(path), "journal.state"))
-	return err == nil
+func checkOutsideDataDirectory(path string) error {
+	if _, err := os.Stat(filepath.Join(filepath.Dir(path), "journal.state")); err == nil {
+		return &api.Error{Code: api.CodeUsage, Message: path + " is in a node's data directory, and would be lost together with that node", Hint: "Keep the recovery key in a place outside the cluster, and give that file instead."}
+	}
+	return nil
 }

@@ -6,12 +6,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// checkRecoveryKey reports a recovery key that nobody has confirmed saving outside the cluster. The severity is only Info until backups depend on the
-// key, or the cluster has replaced the key that the operator saved.
 func (e *problemChecker) checkRecoveryKey() {
-	r := e.s.Cluster.Recovery
-	if e.s.Version < state.KeysVersion || !r.Confirmed.IsZero() {
-		return
+	if p, unsaved := UnsavedRecoveryKey(e.s); unsaved {
+		e.addProblem(p)
+	}
+}
+
+// UnsavedRecoveryKey describes a recovery key that nobody has confirmed saving outside the cluster. The severity is only Info until backups depend on
+// the key, or the cluster has replaced the key that the operator saved.
+func UnsavedRecoveryKey(s *state.State) (_ Problem, unsaved bool) {
+	r := s.Cluster.Recovery
+	if s.Version < state.KeysVersion || !r.Confirmed.IsZero() {
+		return Problem{}, false
 	}
 	const makeNew = "isonomia recovery-key new-recovery.key"
 	p := Problem{Code: RecoveryKeyUnconfirmed, Message: "nobody has confirmed saving the recovery key, which is needed to decrypt backups", Hint: "isonomia recovery-key --confirm recovery.key"}
@@ -20,13 +26,13 @@ func (e *problemChecker) checkRecoveryKey() {
 		p.Message, p.Hint = "this cluster has no recovery key, which is needed to encrypt backups", makeNew
 	case r.Replaced.Recipient != "":
 		p.Code, p.Message, p.Hint = RecoveryKeyReplaced, "your recovery key was replaced, because the key had been stored on a node that was removed: create a new recovery key, and keep it outside the cluster", makeNew
-	case e.s.IsMember(r.Node):
-		p.Message += ": move recovery.key from the data directory of " + e.s.NodeName(r.Node) + " to a safe place"
+	case s.IsMember(r.Node):
+		p.Message += ": move recovery.key from the data directory of " + s.NodeName(r.Node) + " to a safe place"
 	}
-	if e.s.Remotes.Len() > 0 {
+	if s.Remotes.Len() > 0 {
 		p.Severity = Warning
 	}
-	e.addProblem(p)
+	return p, true
 }
 
 // maxShortTokenLifetime is the lifetime up to which a token is assumed to be temporary, so that its expiry is not reported.

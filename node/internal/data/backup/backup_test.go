@@ -273,3 +273,23 @@ func TestOnlyManagersReadTheLoginOfARemote(t *testing.T) {
 		}
 	})
 }
+
+func TestNoBackupsUntilTheRecoveryKeyIsSaved(t *testing.T) {
+	onSite(t, func(t *testing.T, first *site) {
+		second, empty, readOnly := newSite(t, first.dir), t.TempDir(), true
+		second.change(func(c *modeltest.Cluster) { c.S.Cluster.Recovery.Confirmed = time.Time{} })
+		_, err := second.Add(t.Context(), api.RemoteRequest{Name: "far", URL: first.dir, ReadOnly: &readOnly, RecoveryKey: first.key})
+		must(t, err)
+		_, added := second.Add(t.Context(), api.RemoteRequest{Name: "near", URL: empty})
+		_, takenOver := second.Set(t.Context(), api.RemoteRequest{Name: "far", ReadOnly: new(bool), DisplaceWriter: true})
+		for _, err := range []error{added, takenOver} {
+			if api.CodeOf(err) != api.CodeConflict || !strings.Contains(err.Error(), "recovery key") {
+				t.Errorf("got %v, want a refusal", err)
+			}
+		}
+		if written, _ := os.ReadDir(empty); len(written) > 0 || second.State().Remotes.Has("near") || second.far().Writable() {
+			t.Errorf("a refusal has changed something: %v", written)
+		}
+		first.do(state.TaskBackup, "")
+	})
+}

@@ -170,10 +170,6 @@ func backupCoverageWarnings(s *state.State) (warnings []string) {
 		slices.Sort(services[text])
 		warnings = append(warnings, fmt.Sprintf(text, joinTruncated(slices.Compact(services[text]), maxNamesShown, ", ")))
 	}
-	if s.Cluster.Recovery.Confirmed.IsZero() {
-		warnings = append(warnings, "only the recovery key can decrypt these backups if the cluster is lost, and nobody has confirmed saving it. "+
-			"Make a new key with isonomia recovery-key FILE, or confirm your copy with isonomia recovery-key --confirm FILE")
-	}
 	return warnings
 }
 

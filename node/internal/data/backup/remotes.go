@@ -13,6 +13,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 	"github.com/isonomia-mesh/isonomia/internal/backup/repository"
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -101,7 +102,7 @@ func (m *Manager) applyRemoteChange(ctx context.Context, c *remoteChange) (out a
 	}
 	_, err = m.managersKeyring().Ready() // check that the managers' keys are usable before anything is written to the remote
 	if err == nil && c.requestsWriteAccess() {
-		_, err = m.cfg.Keys.RecoveryRecipients(c.s.Cluster)
+		err = m.checkRecoveryKeySaved(c.s)
 	}
 	if err != nil {
 		return out, err
@@ -130,6 +131,16 @@ func (m *Manager) applyRemoteChange(ctx context.Context, c *remoteChange) (out a
 	}
 	out.Remote, out.Warnings = Describe(c.Remote), append([]string{}, c.warnings...)
 	return out, nil
+}
+
+// checkRecoveryKeySaved refuses to begin backups that nobody could decrypt once the cluster is lost.
+func (m *Manager) checkRecoveryKeySaved(s *state.State) error {
+	if p, unsaved := health.UnsavedRecoveryKey(s); unsaved {
+		return &api.Error{Code: api.CodeConflict, Message: p.Message,
+			Hint: "Nothing was changed. Save a new key with isonomia recovery-key FILE, or confirm your copy with isonomia recovery-key --confirm FILE. Then repeat this command."}
+	}
+	_, err := m.cfg.Keys.RecoveryRecipients(s.Cluster)
+	return err
 }
 
 func (c *remoteChange) requestsWriteAccess() bool { return c.req.ReadOnly != nil && !*c.req.ReadOnly }

@@ -153,6 +153,7 @@ func (s *site) newRecoveryKey() {
 	must(s.t, err)
 	s.change(func(c *modeltest.Cluster) {
 		s.key, c.S.Cluster.Recovery.Recipient = key.String(), key.Recipient().String()
+		c.S.Cluster.Recovery.Confirmed = time.Now()
 	})
 }
 
