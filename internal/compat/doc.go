@@ -1,3 +1,3 @@
-// Package compat has only tests. They check that this tree keeps the interface of all releases: Go names, JSON, commands, flags and routes. A failure
-// means that a program written for a release would break, so put the old form back beside the new one.
+// Package compat has only tests. They check that this tree keeps the interface of the releases: JSON, commands, flags, routes and the manual's Go
+// examples. A failure means that a program written for a release would break, so put the old form back beside the new one.
 package compat
