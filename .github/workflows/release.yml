@@ -21,7 +21,9 @@ jobs:
 
       - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod
+          # The newest patch release. go.mod names the oldest, which lacks later security fixes and cannot build nfpm.
+          go-version: "1.26"
+          check-latest: true
           cache: false # a release must not depend on what another workflow has cached
 
       - name: Install the packaging tools
