@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"path"
@@ -32,10 +33,7 @@ var upgradeHistoryPattern = regexp.MustCompile(`"version": ?"([\d.]+)"`)
 func (mySQL) reasonCannotOpenData(s Server, files Files) string {
 	file := func(name string) string { return files(path.Join(s.DataDir, name)) }
 	maria, oracle := parseMajorMinor(s.env["MARIADB_VERSION"]), parseMajorMinor(s.env["MYSQL_VERSION"])
-	data := parseMajorMinor(cmp.Or(file("mariadb_upgrade_info"), file("mysql_upgrade_info")))
-	for _, found := range upgradeHistoryPattern.FindAllStringSubmatch(file("mysql_upgrade_history"), -1) {
-		data = parseMajorMinor(found[1])
-	}
+	data := cmp.Or(lastVersionInHistory(file("mysql_upgrade_history")), parseMajorMinor(cmp.Or(file("mariadb_upgrade_info"), file("mysql_upgrade_info"))))
 	ofMySQL8, ofMaria := file("mysql.ibd") != "", file("mysql/global_priv.frm") != ""
 	switch {
 	case maria.isKnown() && ofMySQL8 && !ofMaria:
@@ -47,8 +45,46 @@ func (mySQL) reasonCannotOpenData(s Server, files Files) string {
 		return "the image has MySQL, but the data is from MariaDB"
 	case oracle.isOlderThan(data), ofMySQL8 && oracle.isOlderThan(majorMinorVersion{major: 8}):
 		return fmt.Sprintf("the image has MySQL %v, but the data is from a later version", oracle)
+	default:
+		if steps := skippedMySQLSeries(newestPossibleMySQL(file), oracle); len(steps) > 0 {
+			return fmt.Sprintf("the image has MySQL %v, but an upgrade cannot skip a long-term series: first deploy MySQL %s", oracle, strings.Join(steps, ", then "))
+		}
 	}
 	return ""
+}
+
+// mySQLLongTermSeries are the series at which every upgrade of MySQL must stop.
+var mySQLLongTermSeries = []majorMinorVersion{{8, 0}, {8, 4}, {9, 7}}
+
+// skippedMySQLSeries returns the long-term series that lie between two versions, as image tags. It returns none if a version is unknown.
+func skippedMySQLSeries(from, to majorMinorVersion) (tags []string) {
+	for _, series := range mySQLLongTermSeries {
+		if from.isOlderThan(series) && series.isOlderThan(to) {
+			tags = append(tags, fmt.Sprintf("%d.%d", series.major, series.minor))
+		}
+	}
+	return tags
+}
+
+// newestPossibleMySQL returns the latest series that can have written a data directory. The history exists since 8.4, and mysql.ibd since 8.0.
+func newestPossibleMySQL(file Files) majorMinorVersion {
+	switch history := file("mysql_upgrade_history"); {
+	case json.Valid([]byte(history)):
+		return lastVersionInHistory(history)
+	case history != "": // it is longer than Files reads, so its last entry is unknown
+	case file("mysql.ibd") != "":
+		return majorMinorVersion{8, 3}
+	case file("mysql/plugin.frm") != "":
+		return majorMinorVersion{5, 7}
+	}
+	return majorMinorVersion{}
+}
+
+func lastVersionInHistory(history string) (last majorMinorVersion) {
+	for _, found := range upgradeHistoryPattern.FindAllStringSubmatch(history, -1) {
+		last = parseMajorMinor(found[1])
+	}
+	return last
 }
 
 func (mySQL) clientCommand(s Session, user, password string) Command {
