@@ -24,6 +24,9 @@ import (
 // RaceEnv set to 1 makes Build use the race detector (and so cgo).
 const RaceEnv = "ISONOMIA_TEST_RACE"
 
+// ProgramEnv names a program that Build returns instead of compiling this tree, for example one that lacks a fix.
+const ProgramEnv = "ISONOMIA_TEST_PROGRAM"
+
 // Once per test process: the go command takes a good part of a second even
 // when there is nothing to build.
 var (
@@ -42,6 +45,9 @@ var (
 // The file is never changed afterwards: another source makes another path.
 func Build(t testing.TB) string {
 	t.Helper()
+	if program := os.Getenv(ProgramEnv); program != "" {
+		return program
+	}
 	if os.Getenv(RaceEnv) == "1" {
 		return must(t, raceOnce)
 	}

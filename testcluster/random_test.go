@@ -1,0 +1,290 @@
+//go:build linux
+
+package testcluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
+	"github.com/isonomia-mesh/isonomia/testcluster/randomops"
+)
+
+const (
+	randomCommandLimit = 2 * time.Minute // a command that takes longer counts as one that never ends
+	deadNodeTimeout    = "3s"            // for commands that may wait for a dead node
+)
+
+// TestRandomOperations_Long types the commands that a seed draws, while containers write records. See package randomops.
+//
+//ci:core
+//soak:operations
+func TestRandomOperations_Long(t *testing.T) {
+	Require(t)
+	needs(t, "/usr/*bin/runc", "/bin/busybox")
+	t.Parallel()
+	images, first := t.TempDir(), testkit.Seed(t)
+	makeImage(t, isolationImage, images)
+	for i := range soak.Count(t, 2, 4, 100) {
+		seed := first + uint64(i)
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			t.Parallel()
+			soak.SkipIfLate(t)
+			site, steps := randomops.Draw(seed)
+			d := newRandomDriver(t, site, filepath.Join(images, "image.tar"))
+			defer func() { t.Logf("seed %d, %+v:\n%s", seed, site, strings.Join(d.typed, "\n")) }()
+			for i, step := range steps {
+				if err := d.play(step); err != nil {
+					t.Fatalf("seed %d, step %d: %v\n%s", seed, i+1, err, d.describe())
+				}
+			}
+		})
+	}
+}
+
+// randomDriver types commands on a cluster, and tells the model what came of them.
+type randomDriver struct {
+	t       *testing.T
+	c       *Cluster
+	site    randomops.Site
+	image   string
+	home    string // an empty directory for the command line's cache and PATH
+	model   randomops.Model
+	clients *recordClients
+
+	steps     int
+	dead      *Node
+	lastNode  map[string]string // where each service and data set was last seen, by its internal name
+	snapshots map[string]bool   // those that have been listed
+	typed     []string
+	said      []string // the output of the last step's commands
+}
+
+func newRandomDriver(t *testing.T, site randomops.Site, image string) *randomDriver {
+	c := Start(t, site.Nodes, WithOvertaking(), WithSystems(randomops.System))
+	addSiteRemote(t, c.Node(0))
+	return &randomDriver{t: t, c: c, site: site, image: image, home: t.TempDir(), model: randomops.NewModel(), clients: newRecordClients(c),
+		lastNode: map[string]string{}, snapshots: map[string]bool{}}
+}
+
+// play carries out one step. Containers write a record before it, and more while it lasts.
+func (d *randomDriver) play(step randomops.Step) (err error) {
+	d.steps++
+	d.said = nil
+	r := randomops.Report{Before: d.clients.writeOnce(d.t.Context())}
+	stopWriting := d.clients.keepWriting(d.t.Context())
+	defer stopWriting()
+	switch first := step.Commands[0]; first.Verb {
+	case randomops.PowerOff:
+		err = d.powerOff(d.nodeOf(first.Service))
+	case randomops.PowerOn:
+		d.powerOn()
+	default:
+		r.Outcomes, err = d.typeCommands(step)
+	}
+	if err != nil {
+		return err
+	}
+	r.During, r.Outage = stopWriting(), d.outage()
+	return d.judge(r)
+}
+
+// judge waits until the services have settled, and compares them with the model.
+func (d *randomDriver) judge(r randomops.Report) error {
+	r.Snapshotted = map[randomops.Data]randomops.Cause{}
+	return Poll(settleTimeout, func() error {
+		status, err := d.c.Up()[0].API().Status(d.t.Context(), randomops.System, true)
+		if err != nil {
+			return err
+		}
+		if !status.Settled && d.dead == nil {
+			return fmt.Errorf("generation %d does not settle: %s", status.Generation, phases(status))
+		}
+		if r.Seen, err = d.clients.read(d.t.Context(), status); err != nil {
+			return err
+		}
+		if err := d.noteNewSnapshots(r.Snapshotted); err != nil {
+			return err
+		}
+		switch d.model, err = d.model.After(r); {
+		case errors.Is(err, randomops.ErrNotRunning):
+			return err
+		case err != nil:
+			return giveUp{err}
+		}
+		for _, in := range status.Instances {
+			if in.Phase == phaseActive && !in.Obsolete {
+				d.lastNode[in.Service] = in.Node
+			}
+		}
+		return nil
+	})
+}
+
+func (d *randomDriver) noteNewSnapshots(causes map[randomops.Data]randomops.Cause) error {
+	list, err := d.c.Up()[0].API().Snapshots(d.t.Context(), randomops.System, "")
+	for _, s := range list {
+		i := slices.IndexFunc(randomops.DataSets, func(set randomops.DataSet) bool { return set.Internal() == s.Service })
+		key := fmt.Sprint(s.Service, s.Generation, s.At.UnixNano())
+		if i < 0 || s.Stray || d.snapshots[key] {
+			continue
+		}
+		d.snapshots[key] = true
+		name, cause := randomops.DataSets[i].Name, randomops.ByOther
+		if strings.Contains(s.Why, "restore") || strings.Contains(s.Why, "backup ") {
+			cause = randomops.ByRestore
+		}
+		causes[name] = max(causes[name], cause)
+	}
+	return err
+}
+
+// typeCommands runs the commands of a step, each through another node if there are several.
+func (d *randomDriver) typeCommands(step randomops.Step) (outcomes []randomops.Outcome, err error) {
+	mustSucceed := d.model.MustSucceed(step.Commands, d.outage())
+	results, took := make([]Result, len(step.Commands)), make([]time.Duration, len(step.Commands))
+	var wg sync.WaitGroup
+	for i, c := range step.Commands {
+		via, dir, words := d.c.Up()[(d.steps+i)%len(d.c.Up())], d.checkout(c.File), d.words(c, mustSucceed)
+		wg.Go(func() {
+			time.Sleep(time.Duration(i) * step.Delay) // the delay is part of the case, and awaits nothing
+			began := time.Now()
+			results[i] = d.run(via, dir, words...)
+			took[i] = time.Since(began)
+		})
+	}
+	wg.Wait()
+	for i, c := range step.Commands {
+		r, line := results[i], strings.Join(results[i].args, " ")
+		if c.Verb.ReadsFile() {
+			line += fmt.Sprintf(" (%v)", c.File)
+		}
+		d.note("%s: exit %d after %.1f s", line, r.Code, took[i].Seconds())
+		d.said = append(d.said, "$ isonomia "+line+"\n"+r.Stdout+r.Stderr)
+		outcomes = append(outcomes, randomops.Outcome{Command: c, Failed: r.Code != 0})
+		switch {
+		case r.Err != nil:
+			err = fmt.Errorf("%s did not end by itself: %w", line, r.Err)
+		case r.Code != 0 && mustSucceed:
+			err = fmt.Errorf("%s failed, and had no reason to", line)
+		case r.Code != 0:
+			d.note("    %s", strings.Join(strings.Fields(tail([]byte(r.Stderr), 3)), " "))
+		}
+		if c.Verb == randomops.Drain && err == nil {
+			err = d.run(d.c.Up()[0], d.home, "drain", "--undo", d.nodeOf(c.Service).Name).Failure()
+		}
+	}
+	return outcomes, err
+}
+
+func (d *randomDriver) words(c randomops.Command, mustSucceed bool) []string {
+	words := c.Words()
+	switch {
+	case c.Verb == randomops.Drain:
+		words = append(words, d.nodeOf(c.Service).Name)
+	case d.dead != nil && c.Verb.Deploys() && !mustSucceed:
+		words = append(words, "--timeout", deadNodeTimeout)
+	}
+	for _, set := range randomops.DataSets {
+		if set.Imported && d.steps == 1 {
+			words = append(words, "--import", set.Source()+"="+d.t.TempDir())
+		}
+	}
+	return words
+}
+
+// checkout returns a new directory with the project.
+func (d *randomDriver) checkout(p randomops.Project) string {
+	dir := writeModel(d.t, map[string]string{"compose.yaml": p.Compose("./image.tar", d.site)}, nil)
+	for _, set := range randomops.DataSets {
+		if set.InCheckout {
+			succeeded(d.t, os.Mkdir(filepath.Join(dir, set.Source()), 0o755))
+		}
+	}
+	succeeded(d.t, os.Link(d.image, filepath.Join(dir, "image.tar")))
+	return dir
+}
+
+// run types a command in a checkout. Its PATH is empty, so that it does not ask the machine's Docker for volumes.
+func (d *randomDriver) run(via *Node, dir string, words ...string) Result {
+	ctx, cancel := context.WithTimeout(d.t.Context(), randomCommandLimit)
+	defer cancel()
+	env := []string{"ISONOMIA_NODE=" + via.Socket(), "XDG_CACHE_HOME=" + d.home, "PATH=" + d.home}
+	r := via.machine.run(ctx, []space{spaceNet, spaceUTS}, "/usr/bin/env", append([]string{"-C", dir, via.program}, words...), env)
+	r.args = words
+	return r
+}
+
+func (d *randomDriver) nodeOf(s randomops.Service) *Node { return d.c.NodeNamed(d.lastNode[string(s)]) }
+
+// powerOff lets the node's snapshots reach another node first, so that the model knows what a take-over must find.
+func (d *randomDriver) powerOff(n *Node) error {
+	if err := Poll(settleTimeout, func() error { return d.snapshotsHaveLeft(n) }); err != nil {
+		return err
+	}
+	d.note("%s loses power", n.Name)
+	n.PowerOff()
+	d.dead = n
+	d.c.AwaitMembers(d.site.Nodes - 1)
+	d.c.WaitLeader()
+	return nil
+}
+
+func (d *randomDriver) snapshotsHaveLeft(n *Node) error {
+	list, err := n.API().Snapshots(d.t.Context(), randomops.System, "")
+	newest := map[string]uint64{}
+	for _, s := range list {
+		if !s.Stray {
+			newest[s.Service] = max(newest[s.Service], s.Generation)
+		}
+	}
+	status, statusErr := n.API().Status(d.t.Context(), randomops.System, true)
+	for _, s := range list {
+		isDeployed := slices.ContainsFunc(status.Instances, func(in Instance) bool { return in.Service == s.Service })
+		if isDeployed && s.Generation == newest[s.Service] && slices.Equal(s.Holders, []string{n.Name}) {
+			return fmt.Errorf("snapshot %d of %s (%s) gets no second copy", s.Generation, s.Service, s.Why)
+		}
+	}
+	return errors.Join(err, statusErr)
+}
+
+func (d *randomDriver) powerOn() {
+	d.note("%s is switched on", d.dead.Name)
+	d.dead.PowerOn()
+	d.dead = nil
+	d.c.AwaitMembers(d.site.Nodes)
+	d.c.AwaitVoters(wantedVoters(d.site.Nodes))
+}
+
+func (d *randomDriver) outage() (o randomops.Outage) {
+	o.NodeDead = d.dead != nil
+	for _, set := range randomops.DataSets {
+		if o.NodeDead && d.lastNode[set.Internal()] == d.dead.Name {
+			o.Stranded = append(o.Stranded, set.Name)
+		}
+	}
+	return o
+}
+
+func (d *randomDriver) note(format string, args ...any) {
+	d.typed = append(d.typed, fmt.Sprintf("%2d %s ", d.steps, time.Now().Format(time.TimeOnly))+fmt.Sprintf(format, args...))
+}
+
+// describe returns what a person would look at after a failure.
+func (d *randomDriver) describe() string {
+	said := d.said
+	for _, command := range []string{"status", "history", "snapshots"} {
+		r := d.run(d.c.Up()[0], d.home, command, "--system", randomops.System)
+		said = append(said, "$ isonomia "+command+"\n"+r.Stdout+r.Stderr)
+	}
+	return strings.Join(said, "\n")
+}

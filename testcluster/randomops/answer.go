@@ -1,0 +1,47 @@
+package randomops
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// OnlyRead is sent in place of a record's number, to write nothing.
+const OnlyRead = 0
+
+// answerScript serves one connection to a container. It reads the number of a record, and appends that to every mount. It
+// answers with the version, a line for each mount with its name and records, and "end".
+const answerScript = `read n; echo $VERSION; cd /mnt; for d in *; do [ $n = 0 ] || echo $n >> $d/records; ` +
+	`all=; [ ! -e $d/records ] || while read r; do all="$all $r"; done < $d/records; echo $d $all; done; echo end`
+
+// Answer is what a container says about itself.
+type Answer struct {
+	Version Version
+	Records map[Data]Records // of each mount
+}
+
+// ParseAnswer reads all that a container has sent on a connection.
+func ParseAnswer(text string) (Answer, error) {
+	body, whole := strings.CutSuffix(text, "\nend\n")
+	lines := strings.Split(body, "\n")
+	version, err := strconv.Atoi(lines[0])
+	if !whole || err != nil {
+		return Answer{}, fmt.Errorf("incomplete answer %q", text)
+	}
+	a := Answer{Version(version), map[Data]Records{}}
+	for _, line := range lines[1:] {
+		name, numbers, _ := strings.Cut(line, " ")
+		var records Records
+		for word := range strings.FieldsSeq(numbers) {
+			n, err := strconv.Atoi(word)
+			if err != nil {
+				return Answer{}, fmt.Errorf("%s has the damaged record %q", name, word)
+			}
+			records = append(records, n)
+		}
+		slices.Sort(records)
+		a.Records[Data(name)] = records
+	}
+	return a, nil
+}

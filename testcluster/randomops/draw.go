@@ -1,0 +1,214 @@
+package randomops
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// drawnSteps is how many steps a seed has before those that end every run.
+const drawnSteps = 15
+
+// Draw returns a site and its steps. Odd seeds have three nodes, and even seeds one.
+// The first step deploys the whole project. So does one at the end, which
+// shows what has become of all data.
+func Draw(seed uint64) (Site, []Step) {
+	o := &owner{Rand: rand.New(rand.NewPCG(seed, 0)), file: wholeProject(1), version: 1}
+	o.site = Site{Nodes: 1 + 2*int(seed%2), SkipsUpdateSnapshots: o.oneIn(5)}
+	o.add(Command{Verb: Up, File: o.file})
+	for len(o.steps) < drawnSteps {
+		first := o.command(o.verb())
+		if o.mayOverlap(first) && o.oneIn(5) {
+			o.overlap(first)
+		} else {
+			o.add(first)
+		}
+	}
+	if o.dead {
+		o.add(o.command(PowerOn))
+	}
+	o.add(Command{Verb: Up, File: wholeProject(o.nextVersion())})
+	if o.typed(Backup) {
+		o.add(Command{Verb: RestoreFromBackup, File: o.file})
+	}
+	return o.site, o.steps
+}
+
+// owner draws the commands. It does not learn their results, so that a seed always gives the same commands.
+type owner struct {
+	*rand.Rand
+	site    Site
+	steps   []Step
+	file    Project
+	version Version // the highest so far
+	last    Verb
+	updates int     // about so many deployments can be rolled back
+	down    bool    // the project has probably been taken down
+	dead    bool    // a node is switched off
+	spared  Service // does not run on that node
+}
+
+// A habit says how likely a verb is: while all is well, after down, and with a dead node.
+type habit struct {
+	verb                Verb
+	usually, down, dead int
+	follows             []Verb // after these it is four times as likely
+}
+
+var habits = []habit{
+	{Up, 10, 12, 6, []Verb{Restart, Stop}},
+	{Down, 2, 0, 2, nil},
+	{DownVolumes, 2, 1, 1, nil},
+	{Restart, 3, 0, 2, nil},
+	{Stop, 2, 0, 1, nil},
+	{Rollback, 2, 1, 2, []Verb{Up, Rollback}},
+	{RollbackWithState, 2, 1, 0, []Verb{Up}},
+	{Drain, 3, 1, 0, nil},
+	{Snapshot, 3, 0, 1, nil},
+	{Backup, 4, 6, 1, nil},
+	{Restore, 3, 0, 0, nil},
+	{RestoreFromBackup, 3, 0, 0, []Verb{Backup}},
+	{TakeOver, 0, 0, 3, nil},
+	{PowerOff, 3, 0, 0, []Verb{Snapshot, Backup}},
+	{PowerOn, 0, 0, 5, nil},
+}
+
+func (o *owner) weight(h habit) int {
+	weight := h.usually
+	switch {
+	case o.site.Nodes == 1 && (h.verb == Drain || h.verb == PowerOff),
+		h.verb == Restore && !o.typed(Snapshot) && !o.typed(Backup),
+		h.verb == RestoreFromBackup && !o.typed(Backup),
+		(h.verb == Rollback || h.verb == RollbackWithState) && o.updates < 1,
+		h.verb == PowerOn && o.last == PowerOff:
+		return 0
+	case o.dead:
+		weight = h.dead
+	case o.down:
+		weight = h.down
+	}
+	if slices.Contains(h.follows, o.last) {
+		weight *= 4
+	}
+	return weight
+}
+
+func (o *owner) verb() Verb {
+	var lots []Verb
+	for _, h := range habits {
+		lots = append(lots, slices.Repeat([]Verb{h.verb}, o.weight(h))...)
+	}
+	return pick(o, lots...)
+}
+
+func (o *owner) command(v Verb) Command {
+	c := Command{Verb: v, File: o.file}
+	switch v {
+	case Up:
+		return o.editAndUp()
+	case Restart, Stop:
+		c.Service = pick(o, "", o.service())
+	case Drain, PowerOff:
+		c.Service = pick(o, Web, DB)
+	case Restore, RestoreFromBackup:
+		c.Data = pick(o, "", "", pick(o, DataSets...).Name)
+	}
+	return c
+}
+
+// service returns a service of the file. With a dead node, that is mostly one that still runs.
+func (o *owner) service() Service {
+	if o.dead && !o.oneIn(4) {
+		return o.spared
+	}
+	return pick(o, slices.DeleteFunc(slices.Clone(Services), func(s Service) bool { return !o.file.has(s) })...)
+}
+
+func (o *owner) editAndUp() Command {
+	c, s := Command{Verb: Up, File: o.file}, o.service()
+	switch edit := o.IntN(10); {
+	case edit < 1 || o.down && edit < 5: // no edit
+		return c
+	case edit < 2 && o.last == Up && !o.dead:
+		c.File = o.file.with(s, Definition{broken, o.file[s].Mounts})
+	case edit < 6:
+		c.File = o.file.with(s, Definition{o.nextVersion(), o.file[s].Mounts})
+	case edit < 9:
+		d := pick(o, slices.DeleteFunc(slices.Clone(DataSets), func(d DataSet) bool { return !d.optional })...)
+		s = d.Service
+		c.File = o.file.with(s, Definition{o.file[s].Version, toggled(o.file[s].Mounts, d.Name)})
+	case o.file.has(Worker):
+		c.File, c.RemoveOrphans = o.file.without(Worker), !o.oneIn(3)
+		return c
+	default:
+		s = Worker
+		c.File = o.file.with(s, wholeProject(o.nextVersion())[s])
+	}
+	if !o.down && (o.oneIn(3) || o.dead && s == o.spared) {
+		c.Service = s
+	}
+	return c
+}
+
+func toggled(mounts []Data, d Data) []Data {
+	if i := slices.Index(mounts, d); i >= 0 {
+		return slices.Delete(slices.Clone(mounts), i, i+1)
+	}
+	return slices.Sorted(slices.Values(append(slices.Clone(mounts), d)))
+}
+
+func (o *owner) mayOverlap(c Command) bool {
+	return !o.dead && !o.down && c.Verb != PowerOff && !c.deploysBrokenVersion()
+}
+
+// overlap adds a step in which a colleague types a second command. The colleague's checkout lacks the first command's edit.
+func (o *owner) overlap(first Command) {
+	second := o.command(o.verb())
+	if first.Verb == Up && o.oneIn(2) { // each deploys their own service
+		first = Command{Verb: Up, Service: Web, File: o.file.with(Web, Definition{o.nextVersion(), first.File[Web].Mounts})}
+		second = Command{Verb: Up, Service: DB, File: o.file.with(DB, Definition{o.nextVersion(), o.file[DB].Mounts})}
+	}
+	if !o.mayOverlap(second) || first.Verb == Drain && second.Verb == Drain { // two drains leave too few nodes
+		o.add(first)
+		return
+	}
+	o.add(first, second)
+	o.steps[len(o.steps)-1].Delay = pick[time.Duration](o, 0, 0, 50, 200, 500) * time.Millisecond
+}
+
+func (o *owner) add(commands ...Command) {
+	o.steps = append(o.steps, Step{Commands: commands})
+	for _, c := range commands {
+		switch o.last = c.Verb; c.Verb {
+		case Up:
+			if !c.deploysBrokenVersion() && (o.down || len(o.file.differences(c.File)) > 0) {
+				o.file, o.down = c.File, false
+				o.updates++
+			}
+		case Down, DownVolumes:
+			o.down = true
+			o.updates++
+		case Rollback, RollbackWithState:
+			o.updates--
+		case PowerOff:
+			o.dead, o.spared = true, map[Service]Service{Web: DB, DB: Web}[c.Service]
+		case PowerOn:
+			o.dead = false
+		}
+	}
+}
+
+func (o *owner) typed(v Verb) bool {
+	return slices.ContainsFunc(o.steps, func(s Step) bool {
+		return slices.ContainsFunc(s.Commands, func(c Command) bool { return c.Verb == v })
+	})
+}
+
+func (o *owner) nextVersion() Version {
+	o.version++
+	return o.version
+}
+
+func (o *owner) oneIn(n int) bool { return o.IntN(n) == 0 }
+
+func pick[T any](o *owner, from ...T) T { return from[o.IntN(len(from))] }

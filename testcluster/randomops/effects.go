@@ -1,0 +1,211 @@
+package randomops
+
+import (
+	"maps"
+	"slices"
+)
+
+// step is a Report in its place in the run.
+type step struct {
+	Report
+	number         stepNumber
+	newestSnapshot map[Data]stepNumber // of those that a restore in this step can use
+}
+
+// play returns the worlds that the step can lead to. Commands that overlap act as if one had waited for the other.
+func (s step) play(w world) (all []world) {
+	w = w.changeData(func(d DataSet, h history) history {
+		h.now = h.now.plus(s.Before[d.Name], nil)
+		return h.remember(s.number, s.During[d.Name])
+	})
+	all = s.inOrder(w, s.Outcomes...)
+	if len(s.Outcomes) == 2 {
+		all = append(all, s.inOrder(w, s.Outcomes[1], s.Outcomes[0])...)
+	}
+	for i, w := range all {
+		all[i] = w.changeData(s.finish)
+	}
+	return all
+}
+
+// finish adds the records that were written while the commands ran. Only a command that replaced the data may have lost some.
+func (s step) finish(d DataSet, h history) history {
+	if h.replaced != s.number {
+		h.now = h.now.plus(s.During[d.Name], nil)
+	} else if h.exists {
+		h.now = h.now.plus(nil, s.During[d.Name])
+	}
+	return h
+}
+
+func (s step) inOrder(w world, outcomes ...Outcome) (all []world) {
+	if len(outcomes) == 0 {
+		return []world{w}
+	}
+	for _, next := range s.effect(w, outcomes[0]) {
+		all = append(all, s.inOrder(next, outcomes[1:]...)...)
+	}
+	return all
+}
+
+// effect returns the worlds after one command. A command that has failed changes no record. It changes what runs only if
+// another command or a dead node has interrupted it.
+func (s step) effect(w world, o Outcome) []world {
+	switch {
+	case !o.Failed:
+		return s.changeServices(w.changeData(func(d DataSet, h history) history { return s.changeRecords(w, o.Command, d, h) }), o.Command)
+	case s.NodeDead || len(s.Outcomes) > 1:
+		return append([]world{w}, s.changeServices(w, o.Command)...)
+	}
+	return []world{w}
+}
+
+func (w world) changeData(change func(DataSet, history) history) world {
+	w = w.clone()
+	for _, d := range DataSets {
+		w.data[d.Name] = change(d, w.data[d.Name])
+	}
+	return w
+}
+
+// changeRecords returns what a successful command makes of a data set.
+func (s step) changeRecords(w world, c Command, d DataSet, h history) history {
+	restores := w.deployed.mounts(d) && c.Data == "" || c.Data == d.Name
+	switch {
+	case c.Verb == Snapshot && w.deployed.mounts(d):
+		h.snapshot = s.number
+	case c.Verb == Backup && h.exists:
+		h.snapshot, h.backup = s.number, s.number
+	case c.Verb == DownVolumes && d.DeletedByDown && c.File.mounts(d):
+		h = s.replace(d, h, contents{{}}, false)
+		h.exists, h.deleted = false, s.number
+	case c.Verb == Restore && restores:
+		return s.restore(d, h, h.snapshot)
+	case c.Verb == RestoreFromBackup && restores:
+		return s.restore(d, h, h.backup)
+	case c.Verb == TakeOver && slices.Contains(s.Stranded, d.Name):
+		return s.replace(d, h, s.saved(d, h, max(h.snapshot, h.deleted+1)), true)
+	case c.Verb == RollbackWithState && len(w.earlier) > 0:
+		// The data of services that the update did not change may go back too, so that all are of one moment.
+		if target := w.earlier[len(w.earlier)-1]; target.project.mounts(d) {
+			return s.replace(d, h, target.held(h), w.deployed[d.Service].equal(target.project[d.Service]))
+		}
+	}
+	return h
+}
+
+// held returns the records of a data set at the update that ended the deployment.
+func (d deployment) held(h history) contents { return h.during(d.until, d.until) }
+
+// restore goes back to the copy that a command has promised, or to a newer one. Without a promise, there may be no copy.
+func (s step) restore(d DataSet, h history, promised stepNumber) history {
+	return s.replace(d, h, s.saved(d, h, promised), promised <= h.deleted)
+}
+
+// saved returns what the snapshots since a step can hold. Data that has not changed gets no new snapshot.
+func (s step) saved(d DataSet, h history, since stepNumber) contents {
+	return h.during(since, max(s.newestSnapshot[d.Name], h.snapshot))
+}
+
+func (s step) replace(d DataSet, h history, with contents, mayStay bool) history {
+	if mayStay {
+		with = slices.Concat(with, h.now.plus(s.During[d.Name], nil))
+	}
+	h.now, h.replaced = with, s.number
+	return h.remember(s.number, s.During[d.Name])
+}
+
+// changeServices returns what can be deployed and running after a command.
+func (s step) changeServices(before world, c Command) []world {
+	w := before.clone()
+	w.deployed = before.target(c)
+	for _, service := range Services {
+		switch {
+		case !w.deployed.has(service):
+			w.runs[service] = no
+		case c.Verb == Up && c.names(service) && c.File.has(service):
+			w.runs[service] = yes
+		case c.Verb == Stop && c.names(service):
+			w.runs[service] = no
+		case before.rollsBack(c) && before.earlier[len(before.earlier)-1].runs[service] != w.runs[service]:
+			w.runs[service] = perhaps
+		}
+	}
+	switch {
+	case before.rollsBack(c):
+		w.earlier = w.earlier[:len(w.earlier)-1]
+	case len(w.deployed.differences(before.deployed)) > 0:
+		w.earlier = append(w.earlier, deployment{before.deployed, maps.Clone(before.runs), s.number})
+	}
+	return []world{w.changeData(func(d DataSet, h history) history {
+		h.exists = h.exists || w.deployed.mounts(d)
+		return h
+	})}
+}
+
+func (w world) rollsBack(c Command) bool {
+	return (c.Verb == Rollback || c.Verb == RollbackWithState) && len(w.earlier) > 0
+}
+
+// target returns the project that a command asks for. Services that are not in the file stay, as in Docker.
+func (w world) target(c Command) Project {
+	if w.rollsBack(c) {
+		return w.earlier[len(w.earlier)-1].project
+	}
+	p := w.deployed
+	for _, s := range Services {
+		switch inFile := c.File.has(s); {
+		case c.Verb == Up && inFile && c.names(s):
+			p = p.with(s, c.File[s])
+		case (c.Verb == Down || c.Verb == DownVolumes) && inFile, c.RemoveOrphans && !inFile:
+			p = p.without(s)
+		}
+	}
+	return p
+}
+
+// allows reports whether a command has no reason to fail. Without this rule, a program that refused everything would pass.
+func (w world) allows(c Command, o Outage) bool {
+	if o.NodeDead && !w.avoids(c, o) {
+		return false
+	}
+	switch c.Verb {
+	case Up:
+		return !c.deploysBrokenVersion()
+	case Restart, Stop:
+		return c.Service == "" || w.runs[c.Service] == yes
+	case Rollback:
+		return len(w.target(c)) > 0 && w.rollsBack(c)
+	case Snapshot:
+		return len(w.deployed) > 0
+	case Restore, RestoreFromBackup:
+		return w.canRestore(c)
+	}
+	return c.Verb != RollbackWithState && c.Verb != TakeOver
+}
+
+// avoids reports whether a command needs nothing of the dead node.
+func (w world) avoids(c Command, o Outage) bool {
+	switch c.Verb {
+	case Up, Restart, Stop:
+		return c.Service != "" && !o.strands(c.Service) && w.deployed.has(c.Service)
+	case Rollback:
+		return !slices.ContainsFunc(w.deployed.differences(w.target(c)), o.strands)
+	}
+	return c.Verb == Down || c.Verb == DownVolumes
+}
+
+func (w world) canRestore(c Command) bool {
+	found := false
+	for _, d := range DataSets {
+		if c.Data != d.Name && (c.Data != "" || !w.deployed.mounts(d)) {
+			continue
+		}
+		h := w.data[d.Name]
+		promised := map[Verb]stepNumber{Restore: h.snapshot, RestoreFromBackup: h.backup}[c.Verb]
+		if found = true; !w.deployed.mounts(d) || w.runs[d.Service] != yes || promised <= h.deleted {
+			return false
+		}
+	}
+	return found
+}

@@ -1,0 +1,184 @@
+package randomops
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+)
+
+// Report is what the test did and saw in one step.
+type Report struct {
+	Outcomes []Outcome
+	// Before and During are the records that were acknowledged before the commands began, and while they ran.
+	Before, During map[Data]Records
+	// Snapshotted has the data sets for which a new snapshot is listed. Isonomia takes some by itself.
+	Snapshotted map[Data]Cause
+	// Seen has the answers of the services that ran afterwards.
+	Seen map[Service]Answer
+	Outage
+}
+
+// Outcome is a command that has ended.
+type Outcome struct {
+	Command
+	Failed bool
+}
+
+// Cause says why a snapshot was taken.
+type Cause int
+
+// A restore cannot use the snapshots that it takes itself.
+const (
+	ByRestore Cause = iota + 1
+	ByOther
+)
+
+// Outage describes a node that is switched off.
+type Outage struct {
+	NodeDead bool
+	Stranded []Data // was last seen on that node
+}
+
+func (o Outage) strands(s Service) bool {
+	return slices.ContainsFunc(DataSets, func(d DataSet) bool { return d.Service == s && slices.Contains(o.Stranded, d.Name) })
+}
+
+// ErrNotRunning is the only finding that waiting can mend.
+var ErrNotRunning = errors.New("does not run")
+
+// Model has every state that the project can be in. There are several after commands whose order or effect nobody has seen.
+type Model struct {
+	worlds      []world
+	step        stepNumber
+	snapshotted map[Data]stepNumber // when the newest snapshot was first listed
+	// unfinished is set if a deployment may still be waiting for the dead node. It can take effect at any time.
+	unfinished bool
+}
+
+// NewModel returns the model of a cluster without the project.
+func NewModel() Model {
+	w := world{data: map[Data]history{}, runs: map[Service]running{}}
+	for _, d := range DataSets {
+		w.data[d.Name] = history{now: contents{{}}}
+	}
+	return Model{worlds: []world{w}, snapshotted: map[Data]stepNumber{}}
+}
+
+// MustSucceed reports whether the commands of the next step have no reason to fail, or to wait for a dead node.
+func (m Model) MustSucceed(commands []Command, o Outage) bool {
+	for _, c := range commands {
+		if m.unfinished || len(commands) > 1 && c.Verb != Up || slices.ContainsFunc(m.worlds, func(w world) bool { return !w.allows(c, o) }) {
+			return false
+		}
+	}
+	return true
+}
+
+// After returns the model after a step, or an error if nothing explains what was seen.
+func (m Model) After(r Report) (Model, error) {
+	next := Model{step: m.step + 1, snapshotted: maps.Clone(m.snapshotted)}
+	next.unfinished = r.NodeDead && (m.unfinished || slices.ContainsFunc(r.Outcomes, func(o Outcome) bool { return o.Failed && o.Verb.Deploys() }))
+	s := step{Report: r, number: next.step, newestSnapshot: maps.Clone(m.snapshotted)}
+	for d, cause := range r.Snapshotted {
+		if next.snapshotted[d] = s.number; cause == ByOther || len(r.Outcomes) > 1 {
+			s.newestSnapshot[d] = s.number
+		}
+	}
+	var wrongServices, wrongRecords error
+	for _, before := range m.worlds {
+		for _, w := range s.play(before) {
+			if err := w.checkServices(r); err != nil && !next.unfinished {
+				if wrongServices == nil || errors.Is(err, ErrNotRunning) {
+					wrongServices = err
+				}
+			} else if err := w.checkRecords(r); err != nil {
+				wrongRecords = cmp.Or(wrongRecords, err)
+			} else {
+				next.add(w.learn(r))
+			}
+		}
+	}
+	if len(next.worlds) == 0 {
+		return m, cmp.Or(wrongRecords, wrongServices)
+	}
+	return next, nil
+}
+
+func (m *Model) add(w world) {
+	if !slices.ContainsFunc(m.worlds, func(known world) bool { return reflect.DeepEqual(known, w) }) {
+		m.worlds = append(m.worlds, w)
+	}
+}
+
+// world is one state of the project.
+type world struct {
+	deployed Project
+	runs     map[Service]running
+	earlier  []deployment // a rollback returns to the last one
+	data     map[Data]history
+}
+
+type running int
+
+const (
+	no running = iota
+	yes
+	perhaps
+)
+
+// deployment is what ran until an update.
+type deployment struct {
+	project Project
+	runs    map[Service]running
+	until   stepNumber
+}
+
+func (w world) clone() world {
+	return world{w.deployed, maps.Clone(w.runs), slices.Clip(w.earlier), maps.Clone(w.data)}
+}
+
+func (w world) checkServices(r Report) error {
+	for _, s := range Services {
+		answer, runs := r.Seen[s]
+		is := Definition{answer.Version, slices.Sorted(maps.Keys(answer.Records))}
+		switch {
+		case !runs && w.runs[s] == yes && !r.strands(s):
+			return fmt.Errorf("%s %w", s, ErrNotRunning)
+		case runs && w.runs[s] == no:
+			return fmt.Errorf("%s runs, and must not", s)
+		case runs && !is.equal(w.deployed[s]):
+			return fmt.Errorf("%v runs, and not %v", Project{s: is}, Project{s: w.deployed[s]})
+		}
+	}
+	return nil
+}
+
+func (w world) checkRecords(r Report) error {
+	for _, d := range DataSets {
+		if seen, ok := r.Seen[d.Service].Records[d.Name]; ok {
+			if err := w.data[d.Name].now.check(seen); err != nil {
+				return fmt.Errorf("%s %w", d.Source(), err)
+			}
+		}
+	}
+	return nil
+}
+
+// learn replaces bounds with what was seen: a record that has once been there must stay.
+func (w world) learn(r Report) world {
+	w = w.clone()
+	for s, answer := range r.Seen {
+		if w.runs[s] == perhaps && !r.NodeDead {
+			w.runs[s] = yes
+		}
+		for d, seen := range answer.Records {
+			h := w.data[d]
+			h.now = contents{{must: seen}}
+			w.data[d] = h
+		}
+	}
+	return w
+}

@@ -1,0 +1,128 @@
+package randomops
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// System is the name of the project.
+const System = "random-records"
+
+// Service names a service of the project.
+type Service string
+
+// Web and DB never share a node, if there are several. Edits add and remove Worker.
+const (
+	Web    Service = "web"
+	DB     Service = "db"
+	Worker Service = "worker"
+)
+
+// Services lists all that a file can have.
+var Services = []Service{Web, DB, Worker}
+
+// Port is the port that the service publishes.
+func (s Service) Port() int { return 8080 + slices.Index(Services, s) }
+
+// Version tells a service's definitions apart.
+type Version int
+
+// broken is a version whose container exits at once.
+const broken Version = -1
+
+// Definition is a service's entry in a Compose file.
+type Definition struct {
+	Version Version
+	Mounts  []Data // sorted
+}
+
+func (d Definition) equal(other Definition) bool {
+	return d.Version == other.Version && slices.Equal(d.Mounts, other.Mounts)
+}
+
+// Project is a Compose file, or what is deployed. Its methods return changed copies.
+type Project map[Service]Definition
+
+// wholeProject has all services with all their data.
+func wholeProject(v Version) Project {
+	p := Project{}
+	for _, d := range DataSets {
+		p[d.Service] = Definition{v, slices.Sorted(slices.Values(append(p[d.Service].Mounts, d.Name)))}
+	}
+	return p
+}
+
+func (p Project) with(s Service, d Definition) Project {
+	changed := Project{}
+	maps.Copy(changed, p)
+	changed[s] = d
+	return changed
+}
+
+func (p Project) without(s Service) Project {
+	changed := maps.Clone(p)
+	delete(changed, s)
+	return changed
+}
+
+func (p Project) has(s Service) bool { return p[s].Version != 0 }
+
+func (p Project) mounts(d DataSet) bool { return slices.Contains(p[d.Service].Mounts, d.Name) }
+
+// differences returns the services that only one project has, or that the two define differently.
+func (p Project) differences(other Project) []Service {
+	return slices.DeleteFunc(slices.Clone(Services), func(s Service) bool { return p[s].equal(other[s]) })
+}
+
+func (p Project) String() string {
+	var parts []string
+	for _, s := range Services {
+		if p.has(s) {
+			parts = append(parts, fmt.Sprintf("%s v%d %v", s, p[s].Version, p[s].Mounts))
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+// Compose returns the file. Its image needs busybox and the entry point sh -ec, and may declare the volume /data.
+func (p Project) Compose(image string, site Site) string {
+	var services, volumes strings.Builder
+	for _, s := range Services {
+		if !p.has(s) {
+			continue
+		}
+		var mounts []string
+		for _, d := range DataSets {
+			if d.Service != s || !p.mounts(d) {
+				continue
+			}
+			mounts = append(mounts, fmt.Sprintf("'%s:/mnt/%s'", d.Source(), d.Name))
+			if d.declaration != "" {
+				fmt.Fprintf(&volumes, "  %s: %s\n", d.Name, d.declaration)
+			}
+		}
+		fmt.Fprintf(&services, "  %s:\n    <<: *common\n    environment: {VERSION: '%d', ANSWER: *answer}\n    ports: ['%d:80']\n    volumes: [%s]\n",
+			s, p[s].Version, s.Port(), strings.Join(mounts, ", "))
+		if s == DB && site.Nodes > 1 {
+			services.WriteString("    x-isonomia: {placement: {apart_from: [web]}}\n")
+		}
+	}
+	settings := "{}"
+	if site.SkipsUpdateSnapshots {
+		settings = "{backups: {at_upgrade: false}}"
+	}
+	return fmt.Sprintf(`name: %s
+x-isonomia: %s
+x-answer: &answer '%s'
+x-common: &common
+  image: %s
+  command: ['[ $$VERSION != %d ]; exec busybox nc -ll -p 80 -e /bin/sh -ec "$$ANSWER"']
+  stop_signal: SIGKILL
+  tmpfs: /data
+  deploy: {update_config: {monitor: 200ms}}
+services:
+%svolumes:
+%s`, System, settings, strings.ReplaceAll(answerScript, "$", "$$"), image, broken, &services, &volumes)
+}
