@@ -127,7 +127,7 @@ func conformList(t *testing.T, server remotetest.Server) {
 		must(t, s.Put(t.Context(), name, []byte(name)))
 	}
 	for _, o := range wantNames(t, s, "", names...) {
-		if o.Size != int64(len(o.Name)) || time.Since(o.Modified).Abs() > time.Hour || o.Hidden {
+		if o.Size != int64(len(o.Name)) || time.Since(o.Modified).Abs() > time.Hour || o.MayBeHidden {
 			t.Errorf("listed as %+v", o)
 		}
 	}

@@ -55,7 +55,7 @@ func checkWiped(t *testing.T, server remotetest.Server) {
 	s = openExisting(t, paged(t, server), options)
 	until := time.Now().Add(2 * time.Hour).Truncate(time.Second).UTC()
 	for _, o := range wantNames(t, s, "", names...) {
-		if !o.Hidden || o.Size != int64(len(o.Name)) {
+		if hidden, err := remote.IsHidden(t.Context(), s, o.Name); err != nil || !hidden || !o.MayBeHidden || o.Size != int64(len(o.Name)) {
 			t.Errorf("listed as %+v", o)
 		}
 		must(t, s.ExtendLock(t.Context(), o.Name, until))

@@ -33,7 +33,8 @@ type Object struct {
 	Name     string
 	Size     int64
 	Modified time.Time // the modification time, by the remote's clock
-	Hidden   bool      // another program has deleted or overwritten the object; it survives only as an old version
+	// MayBeHidden says that a delete marker or a different-looking version lies on top of the object. IsHidden decides.
+	MayBeHidden bool
 }
 
 // Options are the settings of a Store. The zero value is valid.

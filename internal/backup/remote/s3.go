@@ -70,6 +70,14 @@ func newS3Backend(u URL, login Login, options Options) (*s3Backend, error) {
 	return b, err
 }
 
+// bucketOf returns the parts of a Store, if it is a bucket.
+func bucketOf(opened Store) (s *retryingStore, b *s3Backend, ok bool) {
+	if s, ok = opened.(*retryingStore); ok {
+		b, ok = s.backend.(*s3Backend)
+	}
+	return s, b, ok
+}
+
 // trustedRoots returns the system's root certificates plus those in ca. If ca is empty, it returns nil, which selects the system's.
 func trustedRoots(ca string) (*x509.CertPool, error) {
 	if ca == "" {
@@ -169,7 +177,7 @@ func (b *s3Backend) list(t *operationAttempt, prefix string) (objects []Object, 
 	entries, err := b.listVersions(t, prefix[:strings.LastIndex(prefix, "/")+1], versioned)
 	for name, all := range entries {
 		if oldest, ok := all.oldestDataVersion(); ok {
-			objects = append(objects, Object{Name: name, Size: oldest.size, Modified: oldest.modified, Hidden: all.isVersionSuperseded(oldest)})
+			objects = append(objects, Object{Name: name, Size: oldest.size, Modified: oldest.modified, MayBeHidden: all.mayHide(oldest)})
 			if versioned {
 				b.oldest.Store(name, oldestVersion{oldest.id, len(all) == 1})
 			}

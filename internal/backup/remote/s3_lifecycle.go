@@ -16,11 +16,7 @@ import (
 
 // CheckLifecycle returns ErrLifecycle if a bucket has a rule that expires or archives objects. If the login may not read the rules, it returns nil.
 func CheckLifecycle(ctx context.Context, opened Store) error {
-	s, ok := opened.(*retryingStore)
-	if !ok {
-		return nil
-	}
-	b, ok := s.backend.(*s3Backend)
+	s, b, ok := bucketOf(opened)
 	if !ok {
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"log"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -56,6 +57,33 @@ func TestS3SurvivesFaults(t *testing.T) {
 		proxy.Set(fault.Times(1))
 		must(t, s.Delete(t.Context(), "b"))
 		wantNames(t, s, "", "a")
+	}
+}
+
+func TestRepeatedUploadWithKMSHidesNothing(t *testing.T) {
+	t.Parallel()
+	server := remotetest.MemoryS3(t)
+	server.Open(t, remote.Options{})
+	must(t, server.Client(t).EnableVersioning(t.Context(), server.URL.Bucket))
+	proxy := remotetest.NewProxy(t, server)
+	proxy.Set(remotetest.KMS())
+	s, data := proxy.Open(t, remote.Options{}), random(5<<20)
+	changed := slices.Clone(data)
+	changed[len(data)-1] ^= 1
+	for name, second := range map[string][]byte{"same": data, "changed": changed, "shorter": data[:10]} {
+		must(t, s.Put(t.Context(), name, data))
+		must(t, s.Put(t.Context(), name, second))
+	}
+	for _, o := range wantNames(t, s, "", "changed", "same", "shorter") {
+		if hidden, err := remote.IsHidden(t.Context(), s, o.Name); err != nil || !o.MayBeHidden || hidden == (o.Name == "same") {
+			t.Errorf("%+v: hidden %v, %v", o, hidden, err)
+		}
+	}
+
+	reads := 0 // the second is that of the newer version
+	proxy.Set(remotetest.Refuse(http.StatusForbidden, "AccessDenied").When(func(*http.Request) bool { reads++; return reads == 2 }).On(http.MethodGet, "versionId"))
+	if hidden, err := remote.IsHidden(t.Context(), s, "changed"); err != nil || !hidden || reads != 2 {
+		t.Errorf("a version with somebody else's key: hidden %v, %v", hidden, err)
 	}
 }
 

@@ -29,8 +29,9 @@ func (h versionHistory) oldestDataVersion() (oldest objectVersion, found bool) {
 	return oldest, found
 }
 
-// isVersionSuperseded reports whether a read without a version id would return something other than v's content. A repeated Put hides nothing.
-func (h versionHistory) isVersionSuperseded(v objectVersion) bool {
+// mayHide reports whether a read without a version id may return something other than v's content. A repeated Put hides nothing, but with
+// SSE-KMS it gets another ETag.
+func (h versionHistory) mayHide(v objectVersion) bool {
 	return slices.ContainsFunc(h, func(top objectVersion) bool {
 		return top.latest && (top.marker || top.size != v.size || top.etag != v.etag)
 	})

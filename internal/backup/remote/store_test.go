@@ -131,8 +131,8 @@ func TestOldestVersion(t *testing.T) {
 		"in one second": {latest(at("c", 1)), at("b", 1), at("ours", 1)},
 		"oldest first":  {at("ours", 1), at("b", 2), latest(at("c", 3))},
 	} {
-		if v, _ := h.oldestDataVersion(); v.id != "ours" || h.isVersionSuperseded(v) == slices.Contains([]string{"alone", "written twice"}, name) {
-			t.Errorf("%s: got %q, hidden: %v", name, v.id, h.isVersionSuperseded(v))
+		if v, _ := h.oldestDataVersion(); v.id != "ours" || h.mayHide(v) == slices.Contains([]string{"alone", "written twice"}, name) {
+			t.Errorf("%s: got %q, hidden: %v", name, v.id, h.mayHide(v))
 		}
 	}
 	if _, ok := (versionHistory{latest(marker)}).oldestDataVersion(); ok {

@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -136,6 +137,17 @@ func FlipBit() Fault {
 		body[len(body)/2] ^= 1
 		return body
 	}).When(func(r *http.Request) bool { return r.Header.Get("Range") != "" })
+}
+
+// KMS returns a fault that lists each version with an ETag of its own, as a bucket with SSE-KMS does.
+func KMS() Fault {
+	var count atomic.Int64
+	etag := regexp.MustCompile(`<ETag>[^<]*</ETag>`)
+	return alterResponseBody(func(body []byte) []byte {
+		return etag.ReplaceAllFunc(body, func(old []byte) []byte { // of the same length, for Content-Length
+			return fmt.Appendf(nil, "<ETag>%0*d</ETag>", len(old)-len("<ETag></ETag>"), count.Add(1))
+		})
+	}).On(http.MethodGet, "versions")
 }
 
 // CutShort returns a fault that truncates each response body to half its length.

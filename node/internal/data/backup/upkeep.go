@@ -184,17 +184,23 @@ func (w *remoteWorker) findThreatToBackups(ctx context.Context, r *Reader) (stat
 	case err != nil:
 		return state.RemoteFailure{}, err
 	}
-	return w.checkTampering(ctx)
+	return w.checkTampering(ctx, r)
 }
 
 // checkTampering finds objects that another program has deleted or overwritten, and that survive as old versions in the bucket. Only changes since
 // this cluster's writer marker count. A new login creates a new marker, and so clears the problem.
-func (w *remoteWorker) checkTampering(ctx context.Context) (state.RemoteFailure, error) {
+func (w *remoteWorker) checkTampering(ctx context.Context, r *Reader) (state.RemoteFailure, error) {
 	objects, err := w.cache.List(ctx, "")
 	name := writerMarkerName(w.remote.Owner, w.cluster.Epoch)
 	own := slices.IndexFunc(objects, func(o remote.Object) bool { return o.Name == name })
 	for i, o := range objects {
-		if own >= 0 && o.Hidden && !strings.HasPrefix(o.Name, remote.ProbePrefix) && (i == own || o.Modified.After(objects[own].Modified)) {
+		suspect := own >= 0 && o.MayBeHidden && !strings.HasPrefix(o.Name, remote.ProbePrefix) && (i == own || o.Modified.After(objects[own].Modified))
+		if !suspect {
+			continue
+		}
+		if hidden, err := remote.IsHidden(ctx, r.store, o.Name); err != nil {
+			return state.RemoteFailure{}, err
+		} else if hidden {
 			return state.RemoteFailure{Cause: state.CauseLogin, Since: time.Now().UTC(), Message: "somebody with the bucket's credentials, or an expiry rule, has deleted or overwritten " +
 				o.Name + "; the backups are intact only because the bucket keeps versions"}, nil
 		}
