@@ -207,8 +207,8 @@ func stillRecorded(t *testing.T, n *Node, before []string) {
 	}
 }
 
-// TestDataOfARelease_Long: data, snapshots, archives and history of each release are whole after each kind of upgrade.
-// Without ISONOMIA_SOAK, each release gets one kind.
+// TestDataOfARelease_Long: data, snapshots, archives and history of each release are whole after an upgrade.
+// Only the latest release can be upgraded node by node; its cold upgrade needs ISONOMIA_SOAK.
 //
 //ci:core
 //ci:releases
@@ -223,10 +223,10 @@ func TestDataOfARelease_Long(t *testing.T) {
 			}
 			dataOfARelease(t, r, upgradeCold)
 		})
+		if r != release.Latest {
+			continue
+		}
 		t.Run(string(r)+"/rolling", func(t *testing.T) {
-			if r != release.Latest {
-				soak.Only(t)
-			}
 			dataOfARelease(t, r, func(t *testing.T, c *Cluster) {
 				before := pids(c.AwaitSettled(smokeTimeout, 1))
 				upgradeRolling(t, c, func(*Node) {})

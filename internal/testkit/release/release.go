@@ -28,11 +28,12 @@ const (
 	Third  Release = "a471ed3"
 	Fourth Release = "da9688d"
 	Fifth  Release = "1cc8dc8"
-	Latest         = Fifth
+	Sixth  Release = "cb9a0d2"
+	Latest         = Sixth
 )
 
 // All returns the releases, oldest first.
-func All() []Release { return []Release{First, Second, Third, Fourth, Fifth} }
+func All() []Release { return []Release{First, Second, Third, Fourth, Fifth, Sixth} }
 
 // Selected returns the releases against which compatibility is tested. Normally that is only the latest, which has passed the same tests against its
 // predecessors. In soak tests, and with ISONOMIA_TEST_RELEASES=all as in make ci-releases, it is all releases.

@@ -1,0 +1,65 @@
+//go:build linux
+
+package testcluster
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit/release"
+)
+
+// TestStoredProjectOfARelease_Long lets a release store two deployments of a Compose project, and a container's writable layer.
+// After the upgrade the container keeps its files, and the project can be shown, deployed and rolled back without its checkout.
+//
+//ci:core
+//ci:releases
+//soak:releases
+func TestStoredProjectOfARelease_Long(t *testing.T) {
+	needs(t, "/usr/*bin/runc", "/bin/busybox")
+	t.Parallel()
+	release.EachSince(t, release.Sixth, func(t *testing.T, r release.Release) {
+		t.Parallel()
+		t.Run("cold", func(t *testing.T) { storedProjectOfARelease(t, r, upgradeCold) })
+		t.Run("rolling", func(t *testing.T) {
+			storedProjectOfARelease(t, r, func(t *testing.T, c *Cluster) { upgradeRolling(t, c, func(*Node) {}) })
+		})
+	})
+}
+
+func storedProjectOfARelease(t *testing.T, r release.Release, upgrade func(*testing.T, *Cluster)) {
+	c := released(t, r)
+	p := newComposeProject(t, c.Node(0), "shop")
+	services := "  # a comment of the owner\n" +
+		composeService("blog", "nodes: n1", `environment: [DB_PASSWORD, TZ], volumes: ["./notes.txt:/notes", "posts:/posts"]`) + "volumes: {posts: {}}\n"
+	p.write(".env", "DB_PASSWORD=first-word\nTZ=UTC\n")
+	deployed(t, p.up(services))
+	p.write(".env", "DB_PASSWORD=second-word\nTZ=CET\n")
+	deployed(t, p.up(services))
+	p.prints("blog", "echo post >/posts/a; echo layer >/own; busybox chown 33 /own; busybox rm /bin/touch; echo more >>/notes; busybox sync", "")
+	const values = "echo $DB_PASSWORD $TZ; cat /posts/a"
+	isAsTheReleaseLeftIt := func() {
+		t.Helper()
+		Await(t, "a container", smokeTimeout, func() error { return p.cli("exec", "blog", "--", "/bin/sh", "-c", ":").Failure() })
+		p.prints("blog", values+" /own /notes; busybox stat -c %u /own; test ! -e /bin/touch", "second-word CET post layer first more 33")
+	}
+
+	upgrade(t, c)
+	isAsTheReleaseLeftIt()
+	says(t, cli(t, p.node, "config", "show", "--system", p.system, "compose.yaml"), ExitDone, "# a comment of the owner")
+	says(t, p.cli("history", "2"), ExitDone, "-  TZ=UTC", "+  TZ=CET")
+	deployed(t, p.cli("restart", "blog"))
+	isAsTheReleaseLeftIt()
+	Await(t, "the end of the upgrade", smokeTimeout, func() error { return p.cli("up").Failure() })
+	isAsTheReleaseLeftIt()
+	succeeded(t, os.Remove(filepath.Join(p.dir, ".env")))
+	deployed(t, p.up(services))
+	isAsTheReleaseLeftIt()
+
+	deployed(t, p.cli("rollback", "--yes", "--to", "1"))
+	p.prints("blog", values, "first-word UTC post")
+	deployed(t, p.cli("down"))
+	deployed(t, p.cli("up"))
+	p.prints("blog", values+"; test ! -e /own", "first-word UTC post")
+}
