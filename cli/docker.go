@@ -116,7 +116,7 @@ const (
 )
 
 func addFormatFlag(cmd *cobra.Command, format *outputFormat) {
-	cmd.Flags().StringVar((*string)(format), "format", string(tableFormat), "`FORMAT` of the output: table, or json with the same keys as Docker")
+	cmd.Flags().StringVar((*string)(format), "format", string(tableFormat), "`FORMAT` of the output: table, or json with Docker's names for the keys")
 	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
 }
 

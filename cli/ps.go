@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,8 +33,27 @@ type containerRow struct {
 	Name, Image, Project, Service, Node string
 	State                               containerState
 	Health, Status, Ports               string
+	ID                                  string // the name, as with --quiet
+	ExitCode                            *int   // nil if the container has ended, and the cluster does not know how
+	Publishers                          []portPublisher
 
 	instance api.Instance
+}
+
+// portPublisher is a port of a container, with Docker's keys. URL and PublishedPort are empty unless the port is published.
+type portPublisher struct {
+	URL                       string
+	TargetPort, PublishedPort int
+	Protocol                  string
+}
+
+// String formats a port as Docker does: ADDRESS:8080->80/tcp if it is published, and otherwise 80/tcp.
+func (p portPublisher) String() string {
+	port := fmt.Sprintf("%d/%s", p.TargetPort, p.Protocol)
+	if p.PublishedPort == 0 {
+		return port
+	}
+	return net.JoinHostPort(p.URL, strconv.Itoa(p.PublishedPort)) + "->" + port
 }
 
 type psOptions struct {
@@ -50,6 +70,8 @@ func newPSCommand(c *console) *cobra.Command {
 		Short: "List a project's containers, as docker compose ps does",
 		Long: "List the containers of the Compose project in the current directory, or of the project that --system names, and the node on\n" +
 			"which each container runs. Stopped containers and finished jobs appear only with --all.\n\n" +
+			"--format json prints Node, and these keys of Docker: ID, Name, Image, Project, Service, State, Health, Status, Ports, Publishers\n" +
+			"and ExitCode. ExitCode is null if it is not known how a container ended.\n\n" +
 			"isonomia status shows more: volumes, problems, and what would be lost if a node failed.",
 		Example:           "  isonomia ps\n  isonomia ps --all --system shop\n  isonomia ps --services --status running",
 		ValidArgsFunction: completeServices(c),
@@ -126,9 +148,15 @@ func containerRows(status api.Status, now time.Time) (rows []containerRow) {
 		if row.State == containerRunning {
 			row.Health = map[string]string{"healthy": "healthy", "degraded": "unhealthy"}[in.Health]
 		}
+		row.ID, row.ExitCode, row.Publishers = row.Name, exitCodeOf(in, row.State), []portPublisher{}
 		if row.State != containerExited {
-			row.Ports = describePorts(in)
+			row.Publishers = append(row.Publishers, publishersOf(in)...)
 		}
+		var ports []string
+		for _, p := range row.Publishers {
+			ports = append(ports, p.String())
+		}
+		row.Ports = strings.Join(ports, ", ")
 		rows = append(rows, row)
 	}
 	return rows
@@ -165,9 +193,27 @@ func describeContainer(in api.Instance, now time.Time) (containerState, string) 
 	return containerCreated, because("Created")
 }
 
-// describePorts formats ports as Docker does: ADDRESS:8080->80/tcp for a published port, and otherwise 80/tcp.
-func describePorts(in api.Instance) string {
-	var ports []string
+// exitInReason finds how a process ended. State keeps that only as the text of activate.Exit.
+var exitInReason = regexp.MustCompile(`^(exited with status|killed by signal) (\d+)`)
+
+// exitCodeOf returns the exit code as a shell has it, and 0 for a container that has not ended. An unknown end must not pass for a success.
+func exitCodeOf(in api.Instance, s containerState) *int {
+	const signalBase = 128
+	if in.Phase == api.PhaseDone || s == containerCreated || s == containerRunning || s == containerPaused {
+		return new(0)
+	}
+	found := exitInReason.FindStringSubmatch(in.Reason)
+	if found == nil {
+		return nil
+	}
+	code, _ := strconv.Atoi(found[2]) // the pattern admits only digits
+	if strings.HasPrefix(found[1], "killed") {
+		code += signalBase
+	}
+	return &code
+}
+
+func publishersOf(in api.Instance) (ports []portPublisher) {
 	for _, name := range state.SortedKeys(in.Ports) {
 		inside := cmp.Or(in.ContainerPorts[name], in.Ports[name])
 		endpoints := in.PublishedAs[name]
@@ -179,14 +225,14 @@ func describePorts(in api.Instance) string {
 			if !hasAddress {
 				address, protocol = in.Address, endpoint
 			}
-			port := fmt.Sprintf("%d/%s", inside, protocol)
+			port := portPublisher{TargetPort: inside, Protocol: protocol}
 			if _, closed := in.ClosedPorts[name]; !closed {
-				port = net.JoinHostPort(address, strconv.Itoa(in.Ports[name])) + "->" + port
+				port.URL, port.PublishedPort = address, in.Ports[name]
 			}
 			ports = append(ports, port)
 		}
 	}
-	return strings.Join(ports, ", ")
+	return ports
 }
 
 func (c *console) printContainers(rows []containerRow, o psOptions) error {

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -22,11 +23,22 @@ func TestPS(t *testing.T) {
 	ps := func(flags string) string { return invoke(t, n, strings.Fields("-p shop ps "+flags)).out }
 
 	wantContains(t, ps(""), "shop-dns-1", "unbound:1.22 ", "192.0.2.1:5353->53/tcp, [2001:db8::1]:5353->53/udp, 80/tcp")
-	wantContains(t, ps("--format json"), `{"Name":"shop-dns-1","Image":"unbound:1.22"`, `"State":"running"`)
+	wantContains(t, ps("--format json"), `{"Name":"shop-dns-1","Image":"unbound:1.22"`, `"State":"running"`, `"ID":"shop-dns-1","ExitCode":0`,
+		`{"URL":"2001:db8::1","TargetPort":53,"PublishedPort":5353,"Protocol":"udp"},{"URL":"","TargetPort":80,"PublishedPort":0,"Protocol":"tcp"}]`)
+	wantContains(t, ps("--format json -a worker"), `"ExitCode":null,"Publishers":[]`)
 	for flags, want := range map[string]string{"--services": "dns\n", "-aq": "shop-dns-1\nshop-worker-1\n", "--services --filter status=exited": "worker\n", "-q worker": ""} {
 		if got := ps(flags); got != want {
 			t.Errorf("ps %s: %q, want %q", flags, got, want)
 		}
 	}
 	invoke(t, n, strings.Fields("-p shop ps --format {{.Name}}")).want(t, exitUsage)
+}
+
+func TestExitCodeOfAFailedContainer(t *testing.T) {
+	t.Parallel()
+	for want, exit := range map[int]activate.Exit{3: {Code: 3}, 137: {Signal: 9}} {
+		if got := exitCodeOf(api.Instance{Phase: api.PhaseFailed, Reason: exit.String()}, containerRestarting); got == nil || *got != want {
+			t.Errorf("%s: got %v, want %d", exit, got, want)
+		}
+	}
 }
