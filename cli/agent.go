@@ -121,7 +121,12 @@ func (f *agentFlags) register(cmd *cobra.Command) {
 	_ = cmd.RegisterFlagCompletionFunc("log-format", cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp))
 }
 
-func runAgentCommand(cmd *cobra.Command, c *console, f *agentFlags) error {
+func runAgentCommand(cmd *cobra.Command, c *console, f *agentFlags) (err error) {
+	defer func(started time.Time) {
+		if err != nil {
+			node.OutlastStartLimit(cmd.Context(), started)
+		}
+	}(time.Now())
 	if err := f.check(c); err != nil {
 		return err
 	}

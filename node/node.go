@@ -136,7 +136,7 @@ func run(ctx context.Context, cfg Config, restarted bool) error {
 	defer n.close()
 	if err := n.open(ctx); err != nil {
 		if errors.Is(err, context.Canceled) && ctx.Err() != nil {
-			return nil // told to stop while it waited to be admitted
+			return nil // told to stop while it waited for its address, or to be admitted
 		}
 		return err
 	}
@@ -147,7 +147,7 @@ func run(ctx context.Context, cfg Config, restarted bool) error {
 // open starts the parts of the agent in the order in which they need each other. They are closed in the reverse order.
 func (n *Node) open(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
-		n.openDir, n.openIdentity, n.openStore, n.openMesh, n.openRaft, n.openKeeper, n.openNetwork, n.openAgent, n.bootstrapRaft,
+		n.openDir, n.awaitBindAddress, n.openIdentity, n.openStore, n.openMesh, n.openRaft, n.openKeeper, n.openNetwork, n.openAgent, n.bootstrapRaft,
 	} {
 		if err := step(ctx); err != nil {
 			return err

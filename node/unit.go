@@ -1,11 +1,21 @@
 package node
 
 import (
+	"context"
 	"fmt"
+	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
+
+const noStartLimit = `# Never give the agent up: what keeps it from starting may pass.
+StartLimitIntervalSec=0
+`
 
 // KillMode=process and Delegate=yes let the keeper and its services live on while the agent is restarted or upgraded;
 // DelegateSubgroup would move only the agent.
@@ -15,7 +25,7 @@ Documentation=https://github.com/isonomia-mesh/isonomia
 After=network-online.target
 Wants=network-online.target
 RequiresMountsFor=%s
-
+` + noStartLimit + `
 [Service]
 Type=exec
 %s# A node that has left stays away until: isonomia agent --prepare --rejoin
@@ -51,6 +61,32 @@ func unit(exe string, dir paths, uid uint32, args []string) string {
 		user = fmt.Sprintf("User=%d\n", uid)
 	}
 	return fmt.Sprintf(unitFormat, unitPath(string(dir)), user, unitWord(dir.join(leftFile)), unitWord(dir.oneTimeStartSettingsPath()), command)
+}
+
+// WithoutStartLimit returns the text of an installed unit with the setting that keeps systemd from giving the agent up.
+// A unit that sets a limit of its own is returned unchanged.
+func WithoutStartLimit(installed string) string {
+	if ownStartLimit.MatchString(installed) {
+		return installed
+	}
+	if header := unitSection.FindStringIndex(installed); header != nil {
+		return installed[:header[1]] + noStartLimit + installed[header[1]:]
+	}
+	return "[Unit]\n" + noStartLimit + "\n" + installed
+}
+
+var (
+	ownStartLimit = regexp.MustCompile(`(?m)^\s*StartLimit`)
+	unitSection   = regexp.MustCompile(`(?m)^\s*\[Unit\].*\n`)
+)
+
+// OutlastStartLimit delays the end of an agent that has failed under systemd. Unless a unit says otherwise, systemd gives
+// it up for good after five starts in ten seconds, and the agent cannot change a unit that somebody installed by hand.
+func OutlastStartLimit(ctx context.Context, started time.Time) {
+	const shortestLife = 10 * time.Second / 4
+	if os.Getenv("INVOCATION_ID") != "" {
+		wait.Until(ctx, started.Add(shortestLife))
+	}
 }
 
 // owner returns the user who ran or prepared the node, or root if nobody did.

@@ -44,7 +44,9 @@ func TestNodeAdd_Long(t *testing.T) {
 	l.isonomia(0, "recovery-key --confirm "+cmp.Or(keys...))
 
 	l.on("m2", "echo 'ann ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers")
+	l.on("m1", "sed -i /^StartLimit/d /etc/systemd/system/isonomia.service; systemctl daemon-reload") // as cb9a0d2 installed it
 	l.isonomia(0, "node upgrade --from "+l.program("0.2.0-dev"), "ann@m2: edge is well\nm1: m1 from 0.1.0-dev to 0.2.0-dev")
+	l.on("m1", "systemctl show --property=StartLimitIntervalUSec isonomia | grep -x StartLimitIntervalUSec=0")
 	for _, n := range l.members("0.2.0-dev") {
 		if n.Role != map[string]string{"m1": "leader", "edge": "worker"}[n.Name] {
 			t.Errorf("%s is a %s", n.Name, n.Role)

@@ -205,6 +205,25 @@ func (i *installer) startAgent(ctx context.Context) error {
 	return i.startUnitAndWait(ctx, "start")
 }
 
+// liftStartLimit amends a unit that no package manager updates, so that systemd never gives the agent up.
+func (i *installer) liftStartLimit(ctx context.Context) error {
+	if info, err := os.Lstat(unitFile); err != nil || !info.Mode().IsRegular() { // a link leads to somebody else's file
+		return nil
+	}
+	installed, err := textfile.ReadFile(unitFile, textfile.MaxSetting)
+	if err != nil {
+		return err
+	}
+	amended := node.WithoutStartLimit(string(installed))
+	if amended == string(installed) {
+		return nil
+	}
+	if err := i.writeFileWithUndo(unitFile, strings.NewReader(amended), 0o644); err != nil {
+		return err
+	}
+	return runCommand(ctx, "systemctl", "daemon-reload")
+}
+
 func (i *installer) restartAgent(ctx context.Context) error {
 	u, err := systemdUnitProperties(ctx)
 	if err != nil {
@@ -218,6 +237,9 @@ func (i *installer) restartAgent(ctx context.Context) error {
 
 // startUnitAndWait starts or restarts the systemd unit, and waits until its agent answers or exits.
 func (i *installer) startUnitAndWait(ctx context.Context, verb string) error {
+	if err := i.liftStartLimit(ctx); err != nil {
+		return err
+	}
 	_ = runCommand(ctx, "systemctl", "reset-failed", unitName) // ignore the error, which occurs if the unit has never run
 	if err := runCommand(ctx, "systemctl", verb, unitName); err != nil {
 		return err

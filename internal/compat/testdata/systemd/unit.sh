@@ -1,4 +1,4 @@
-# unit.sh PROGRAM: printed units create, join, restart and rejoin, and never create a second cluster.
+# unit.sh PROGRAM: printed units create, join, restart and rejoin, wait for an address, are never given up, and never create a second cluster.
 set -e
 . "$TESTDATA/systemd/machine.sh"
 home='/run/a b%n $HOME;é'
@@ -32,6 +32,17 @@ await says inactive property ActiveState two
 start two --config two.hcl --rejoin
 await test ! -e /run/two/left
 
+# The name of --bind comes late, and its address still later.
+start late --bootstrap --data /run/late --bind late.test:7003
+await grep 'the agent waits.*late.test' /run/agent.log
+echo 10.9.9.9 late.test >/run/hosts
+mount --bind /run/hosts /etc/hosts
+[ ! -e /run/late/cluster.json ]
+ip address add 10.9.9.9/32 dev lo
+await says leader ./isonomia members --node /run/late/api.sock
+[ "$(property NRestarts late)" = 0 ]
+[ "$(property StartLimitIntervalUSec late)" = 0 ]
+
 # An ordinary user's node stays that user's.
 install -d -o 4711 own
 setpriv --reuid 4711 --regid 4711 --clear-groups ./isonomia agent --bootstrap --data own --print-unit >own.service
@@ -39,6 +50,9 @@ grep -x User=4711 own.service
 
 systemctl stop one
 mv "$first" lost
+sed -i /^StartLimit/d /etc/systemd/system/one.service # as cb9a0d2 printed it
+systemctl daemon-reload
 systemctl start one
 await grep 'the data directory is empty' /run/agent.log
 [ ! -e "$first/cluster.json" ]
+await says 6 property NRestarts one # more than systemd's default limit allows
