@@ -153,7 +153,7 @@ func (op *operation) uploadComposeImages(ctx context.Context, m *client.Model) e
 	}
 	warnings, err := op.translateProject(images)
 	maps.Copy(op.req.Files, op.compose.model.Source.Files)
-	op.req.Labels = op.compose.model.Source.Labels
+	op.req.Labels, op.req.Language = op.compose.model.Source.Labels, api.LanguageCompose
 	op.notes, op.secrets = append(op.notes, warnings...), op.compose.model.Secrets
 	if err == nil {
 		op.addProjectToRequest()

@@ -126,6 +126,9 @@ func (op *operation) lastDeployment(ctx context.Context, system string) (last *c
 			return whole.Project, err
 		}
 	}
+	if err == nil && (last.Intent > 0 || last.Model == "") { // during an upgrade, the leader may not name the deployment yet
+		op.req.MergedWith = new(last.Intent)
+	}
 	if api.CodeOf(err) == api.CodeNotFound || err == nil && last.Model == "" {
 		return nil, nil
 	}

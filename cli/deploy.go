@@ -24,6 +24,10 @@ const (
 	restoreKind  = api.KindRestore
 )
 
+// deadNodePatience is how long a command without --timeout waits for a node that is down. It covers the restart of an agent, and the move of
+// services without data.
+const deadNodePatience = 15 * time.Second
+
 // operation is one deploy, undeploy or rollback: plan, ask, propose, watch.
 type operation struct {
 	*console
@@ -51,6 +55,7 @@ type operation struct {
 	pulled               *undeployedPulls    // nil if there are none
 	dependents           map[string][]string // by service: those that wait for it to start
 	asksOnlyIfItCan      bool                // as in Docker, a script needs no --yes unless data would be lost
+	readAgain            func() error        // repeats readModel; nil unless the operation deploys files
 	accepted             bool                // the cluster has the change
 }
 
@@ -62,7 +67,8 @@ func newDeployCommand(c *console) *cobra.Command {
 		Long: "Deploy the Compose project or HCL model in DIR (default: the current directory). An HCL model describes services in\n" +
 			"Isonomia's own format, in files named *.hcl and *.hcl.json.\n\n" +
 			"The command uploads and builds the images and packages, shows a plan of the changes, and asks for confirmation. It then\n" +
-			"waits until every service is running and healthy. Ctrl-C stops only the waiting; the deployment continues.\n\n" +
+			"waits until every service is running and healthy. Ctrl-C stops only the waiting; the deployment continues. If another\n" +
+			"deployment of the system is running, the command waits for it first.\n\n" +
 			"If a service fails, the whole deployment is rolled back to what ran before, and the exit code is 4.\n\n" +
 			"Every deploy looks up each image's tag in its registry again, and builds each Dockerfile. isonomia up is the same command\n" +
 			"with the defaults of Docker Compose.",
@@ -108,6 +114,7 @@ func (op *operation) deploy(ctx context.Context, dir string) error {
 	if op.dryRun {
 		return op.showDeployPlan(ctx)
 	}
+	op.readAgain = func() error { return op.readModel(ctx, dir) }
 	defer op.warnOfUncopiedEdits()
 	return op.execute(ctx)
 }
@@ -161,8 +168,8 @@ func newRollbackCommand(c *console) *cobra.Command {
 			"Secrets that were set by the undone deployments return to their earlier values, unless you give --keep-secrets.\n\n" +
 			"By default, the data of services does not change. With --with-state, volumes and databases that Isonomia manages also get\n" +
 			"their old data back, if they or a service that uses them have changed since that generation. The old data comes from the\n" +
-			"snapshot that was taken when the service was updated, or from the last snapshot before that. The current data is first saved\n" +
-			"as a snapshot, and isonomia restore SERVICE brings it back.",
+			"snapshots that were taken for the update; if one is missing, the command changes nothing and fails. The current data is\n" +
+			"first saved as a snapshot, and isonomia restore SERVICE brings it back.",
 		Example:           "  isonomia rollback\n  isonomia rollback --yes --to 12\n  isonomia rollback --with-state",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -196,7 +203,7 @@ func (op *operation) waitFlags(cmd *cobra.Command) {
 	systemFlag(cmd, &op.req.System)
 	flags := cmd.Flags()
 	flags.BoolVar(&op.noWait, "no-wait", false, "return immediately, without waiting for the operation to finish")
-	flags.DurationVar(&op.timeout, "timeout", 0, "stop waiting after this `DURATION`; the operation continues in the cluster (default: wait until it has finished)")
+	flags.DurationVar(&op.timeout, "timeout", 0, "stop waiting after this `DURATION`; an operation that has begun continues in the cluster (default: wait until it has finished, or needs a dead node)")
 	flags.StringVar(&op.why, "why", "", "`REASON` to show in isonomia history")
 }
 
@@ -224,7 +231,14 @@ func (op *operation) begin() error {
 // change returns what the operation asks for.
 func (op *operation) change(ctx context.Context) *client.Change {
 	ch := &client.Change{Request: op.req, Why: op.why, Warnings: op.notes, Secrets: op.secrets, Replace: op.replace, DeleteState: op.deleteState, ProposalTimeout: op.timeout,
-		UpdatesProject: op.project.mayDiffer}
+		WaitTimeout: op.timeout, UpdatesProject: op.project.mayDiffer}
+	if op.readAgain != nil {
+		ch.Merge = func() error {
+			err := op.readAgain()
+			ch.Request, ch.Warnings, ch.Secrets, ch.UpdatesProject = op.req, op.notes, op.secrets, op.project.mayDiffer
+			return err
+		}
+	}
 	if op.kind != runKind {
 		ch.Approve = func(plan api.Plan) error {
 			if err := op.consent(ctx, ch, plan); err != nil {
@@ -259,8 +273,9 @@ func (op *operation) execute(ctx context.Context) error {
 	op.forgetPulledImages()
 	if d.Plan.KeepsRunning {
 		d.Until = op.newPartialStartCheck()
-	} else if len(op.options.services) > 0 {
-		d.Until = func(ev api.WatchEvent) bool { return len(op.unselectedServicesOnDeadNodes(ev, d.Generation)) > 0 }
+	}
+	if op.timeout == 0 {
+		d.NodePatience = deadNodePatience
 	}
 	switch {
 	case d.Finished && d.UpdatesProject:
@@ -281,11 +296,6 @@ func (op *operation) execute(ctx context.Context) error {
 		return op.followJob(ctx, d)
 	}
 	last, err := op.watch(ctx, op.client, d, op.timeout)
-	if lost := op.unselectedServicesOnDeadNodes(last, d.Generation); len(lost) > 0 && ctx.Err() == nil {
-		op.warn(fmt.Sprintf("the named services are running, but a node is down, so the deployment of generation %d finishes only when %s can run again. See isonomia status",
-			d.Generation, strings.Join(lost, ", ")))
-		return op.result(d.DeployReply, api.OutcomeRunning, "")
-	}
 	if err != nil && d.Plan.KeepsRunning && last.Outcome == api.OutcomeStuck && ctx.Err() == nil {
 		return op.reportPartialFailure(last, err)
 	}

@@ -113,7 +113,7 @@ func (op *operation) upload(ctx context.Context, m *client.Model) error {
 		return err
 	}
 	op.req.Files, op.req.Packages, op.notes = ch.Request.Files, ch.Request.Packages, ch.Warnings
-	op.req.Images = ch.Request.Images
+	op.req.Images, op.req.Language = ch.Request.Images, ch.Request.Language
 	if op.json {
 		op.notes = slices.Concat(m.Warnings, op.notes)
 	}

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -109,21 +108,6 @@ func (op *operation) newPartialStartCheck() func(api.WatchEvent) bool {
 		isUnderWay := func(svc api.ServiceStatus) bool { return !svc.Settled && !blocked[svc.Name] }
 		return ev.Outcome == api.OutcomeStuck && !slices.ContainsFunc(ev.Status.Services, isUnderWay)
 	}
-}
-
-// unselectedServicesOnDeadNodes returns the services on dead nodes, if a partial deployment waits only for them, which could take days.
-func (op *operation) unselectedServicesOnDeadNodes(ev api.WatchEvent, generation uint64) (lost []string) {
-	isUnderWay := func(svc api.ServiceStatus) bool { return !svc.Settled && slices.Contains(op.req.Only, svc.Name) }
-	if len(op.options.services) == 0 || len(op.req.Only) == 0 || ev.Outcome != api.OutcomeRunning || ev.Status.Generation < generation ||
-		slices.ContainsFunc(ev.Status.Services, isUnderWay) {
-		return nil
-	}
-	for _, in := range ev.Status.Instances {
-		if in.Phase == api.PhaseLost && !in.Dispensable && !slices.Contains(lost, cmp.Or(in.Label, in.Service)) {
-			lost = append(lost, cmp.Or(in.Label, in.Service))
-		}
-	}
-	return lost
 }
 
 // reportPartialFailure lists the services that keep running after a failed deployment that was not rolled back, and adapts err to say so.

@@ -33,7 +33,7 @@ func (c *console) watch(ctx context.Context, node *api.Client, d *client.Deploym
 	w := &watcher{console: c, client: node, system: d.System, warned: map[string]bool{}}
 	if timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, timeout, errTimeout)
+		ctx, cancel = context.WithTimeoutCause(ctx, timeout-d.Waited, errTimeout)
 		defer cancel()
 	}
 	started := w.now()

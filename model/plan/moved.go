@@ -235,10 +235,6 @@ func ChooseReturns(s *state.State, system string, target state.Intent) (returns 
 	return timelines.ChooseReturns(s, system, target)
 }
 
-func VolumesOfDependencies(s *state.State, system string, target state.Intent) []string {
-	return timelines.VolumesOfDependencies(s, system, target)
-}
-
 func ReturnTo(s *state.State, snap state.Snapshot) state.Return { return timelines.ReturnTo(s, snap) }
 
 func UndoReturns(s *state.State, instances []state.InstanceSpec) (returns []state.Return) {

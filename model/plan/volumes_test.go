@@ -138,13 +138,14 @@ func TestRollbackRestoresOnlyWrittenVolumes(t *testing.T) {
 			imageService("web", mounting("read", "read_only = true")+mounting("written", "")+fmt.Sprintf("depends_on = [\"db\"]\nrun { command = [%q] }", v))
 	}
 	c := imageCluster(t, version("1"))
-	for _, volume := range []string{"read", "tables", "written"} {
-		c.AddSnapshot(volume, state.Snapshot{ID: volume})
-	}
+	c.AddSnapshot("tables", state.Snapshot{ID: "old"})
 	deployImages(t, c, version("2"))
+	for _, volume := range []string{"read", "written"} {
+		c.AddSnapshot(volume, state.Snapshot{ID: volume, Before: 2})
+	}
 	c.Settle()
-	returns, _ := plan.ChooseReturns(c.S, "default", c.Intent(1))
-	if left := plan.VolumesOfDependencies(c.S, "default", c.Intent(1)); len(returns) != 1 || returns[0].Service != "written" || fmt.Sprint(left) != "[tables]" {
-		t.Errorf("%+v return, with a warning for %v", returns, left)
+	returns, lack := plan.ChooseReturns(c.S, "default", c.Intent(1))
+	if len(returns) != 1 || returns[0].Service != "written" || fmt.Sprint(lack) != "[tables]" {
+		t.Errorf("%+v return, and %v lack a snapshot", returns, lack)
 	}
 }

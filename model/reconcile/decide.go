@@ -323,7 +323,7 @@ func (d *decision) system(name string) {
 	case d.rollBackIfRestoreSourceLost(sys, in):
 	case d.adapt(sys, in):
 	case d.rollBackIfJobHasNoNode(sys, in):
-	case !in.Outcome.Final() && state.CanSettle(d.s, name) == "":
+	case !in.Outcome.Final() && state.CanSucceed(d.s, name) == "":
 		d.cmds = append(d.cmds, state.Finish{System: name, Intent: in.Number, Generation: sys.Generation, Outcome: state.Settled})
 	}
 }

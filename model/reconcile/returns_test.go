@@ -26,6 +26,7 @@ func versions(db, web, other string) string {
 func TestDataOfAnUpgrade(t *testing.T) {
 	t.Parallel()
 	c := modeltest.NewCluster(t, 2)
+	c.Upgrade()
 	c.Run(versions("1", "1", "1"))
 	c.Data = "good"
 	c.Run(versions("2", "1", "1"))
@@ -58,33 +59,48 @@ func TestDataOfAnUpgrade(t *testing.T) {
 	}
 }
 
-// If a program changes, only data that it uses can be damaged. Nodes that come and go damage none.
+// Only data that a changed program uses go back, and only to the snapshot of the first update that could have damaged them.
 func TestWhatReturns(t *testing.T) {
 	t.Parallel()
 	c := modeltest.NewCluster(t, 2)
-	c.Run(versions("1", "1", "1"))
-	take := func(service, id string) {
-		c.Must(state.TakeSnapshot{Epoch: 1, Snapshot: state.Snapshot{System: "default", Service: service, Container: "process", ID: id,
+	c.Upgrade()
+	take := func(service, id string, before uint64) {
+		c.Must(state.TakeSnapshot{Epoch: 1, Snapshot: state.Snapshot{System: "default", Service: service, Container: "process", ID: id, Before: before,
 			Node: c.S.Custody.At("default/" + service + "/process").Node, At: modeltest.Epoch}})
 	}
-	take("db", "db at 1")
-	take("other", "other at 1")
-	c.Run(versions("1", "2", "1"))
-	take("db", "db at 2")
-	first := c.Intent(1)
-	if returns, _ := plan.ChooseReturns(c.S, "default", first); len(returns) != 1 || returns[0].Snapshot != "db at 1" {
-		t.Errorf("after web changed: %+v", returns)
+	expect := func(target uint64, want string) {
+		t.Helper()
+		returns, lack := plan.ChooseReturns(c.S, "default", c.Intent(target))
+		var ids []string
+		for _, r := range returns {
+			ids = append(ids, r.Snapshot)
+		}
+		if got := fmt.Sprint(slices.Sorted(slices.Values(ids)), " lack ", lack); got != want {
+			t.Errorf("from generation %d back to %d: %s, want %s", c.S.Systems.At("default").Generation, target, got, want)
+		}
 	}
-	c.Run(versions("1", "1", "2"))
-	returns, _ := plan.ChooseReturns(c.S, "default", first)
-	ids := []string{returns[0].Snapshot, returns[len(returns)-1].Snapshot}
-	if slices.Sort(ids); !slices.Equal(ids, []string{"db at 1", "other at 1"}) {
-		t.Errorf("after web changed to and fro, and other: %+v", returns)
-	}
-	c.Must(state.DropSnapshots{Keys: []string{state.SnapshotKey("default", "other", "process", 1)}}) // the newest stays
-	if second := c.Intent(2); len(c.S.ServiceSnapshots("default", "other")) == 0 || second.Number != 2 {
-		t.Fatal("the newest snapshot was dropped")
-	}
+	c.Run(versions("1", "1", "1"))
+	take("db", "db-old", 0)
+	take("other", "other-old", 0)
+	c.Run(versions("1", "2", "1")) // the snapshot for this update was skipped
+	take("db", "db-damaged", 0)
+	expect(1, "[] lack [db]")
+
+	c.Data = "other-at-update"
+	c.Run(versions("1", "2", "2"))
+	expect(2, "[other-at-update] lack []")
+	expect(1, "[other-at-update] lack [db]")
+
+	c.Deploy(versions("1", "3", "2"))
+	take("db", "db-at-update", 4)
+	c.Settle()
+	take("db", "db-later", 0)
+	expect(2, "[db-at-update other-at-update] lack []")
+	expect(1, "[other-at-update] lack [db]")
+
+	withoutOther, _, _ := strings.Cut(versions("1", "3", "2"), `service "other"`)
+	c.Run(withoutOther)
+	expect(4, "[] lack []") // the data of a removed service are still as they were
 }
 
 // An automatic rollback of one that returns data finds them where they are: not yet touched, or to be brought back.
@@ -92,6 +108,7 @@ func TestUndoOfAReturn(t *testing.T) {
 	t.Parallel()
 	for _, done := range []bool{false, true} {
 		c := modeltest.NewCluster(t, 1)
+		c.Upgrade()
 		c.Run(versions("1", "1", "1"))
 		c.Data = "good"
 		c.Run(versions("2", "1", "1"))

@@ -61,5 +61,5 @@ func (d *decision) replanForReturningNodes(cmds []state.Command) []state.Command
 func (d *decision) proposeAutomaticReplan(in state.Intent, p plan.Plan) {
 	d.v.Memory = d.v.Memory.After(p)                                  // subtract the memory that the plan p uses before the next system is planned
 	d.propose(p, plan.Draft{Kind: state.KindAdapt, Intent: in.Number, // the model's source and packages are omitted, because the deployment (intent) already stores them
-		By: "isonomia", Why: cmp.Or(causes(p.Changes), "its reservations changed"), Origin: in.Origin})
+		By: state.ByCluster, Why: cmp.Or(causes(p.Changes), "its reservations changed"), Origin: in.Origin})
 }

@@ -227,6 +227,9 @@ func intentOf(s *State, p Pending, sys *System) Intent {
 		if old.Outcome == "" {
 			old.Outcome = Superseded
 		}
+		if s.Version >= WaitingVersion && sys.Settled == old.Number { // only a later restart or adaptation was still under way
+			old.Outcome, old.Reason, old.Next = Settled, "", time.Time{}
+		}
 		s.Intents = s.Intents.Set(SystemKey(old.System, old.Number), old)
 	}
 	sys.Intent++
@@ -249,6 +252,19 @@ func intentOf(s *State, p Pending, sys *System) Intent {
 		}
 	}
 	return withComposeProjectFields(s, in, p)
+}
+
+// restoreSuccessOfReplacedIntents corrects the intents that succeeded, and that State before WaitingVersion marked as superseded because they were
+// replaced during a restart or an adaptation.
+func restoreSuccessOfReplacedIntents(s *State) {
+	for _, in := range s.Intents.All() {
+		for _, number := range []uint64{in.Parent, s.Systems.At(in.System).Settled} {
+			if succeeded, _ := s.Intent(in.System, number); succeeded.Outcome == Superseded {
+				succeeded.Outcome = Settled
+				s.Intents = s.Intents.Set(SystemKey(in.System, number), succeeded)
+			}
+		}
+	}
 }
 
 // addSaver adds an instance that only saves the state of a service where it is, if the service has no instance there.
@@ -317,7 +333,7 @@ func (t *tx) finish(c Finish) Result {
 		return refuse(ErrStale, "a newer generation exists")
 	}
 	if c.Outcome == Settled {
-		if why := CanSettle(t.s, c.System); why != "" {
+		if why := CanSucceed(t.s, c.System); why != "" {
 			return refuse(ErrGate, "%s", why)
 		}
 		if sys.Settled != in.Number {
@@ -370,7 +386,7 @@ func (t *tx) abort(c Abort) Result {
 		return refuse(ErrPhase, "nothing is being deployed")
 	}
 	if in.Kind == KindAuto {
-		return refuse(ErrPhase, "a rollback is under way already; deploy something to replace it")
+		return refuse(ErrPhase, "a rollback is under way already")
 	}
 	if sys.Settled == in.Number {
 		return refuse(ErrPhase, "nothing is being deployed: what is deployed adapts to a change of nodes")

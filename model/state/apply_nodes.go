@@ -63,6 +63,9 @@ func (t *tx) upgrade(c Upgrade) Result {
 	if !t.s.ConfinesSQL() && c.Version >= sqlRightsVersion {
 		t.s.Cluster.ServerSQL = keysOfPossibleDatabases(t.s)
 	}
+	if t.s.Version < WaitingVersion && c.Version >= WaitingVersion {
+		restoreSuccessOfReplacedIntents(t.s)
+	}
 	t.s.Version = c.Version
 	backfillSnapshotVolumes(t.s, "")
 	return Result{}

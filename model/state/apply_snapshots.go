@@ -16,6 +16,9 @@ func keepSnapshot(s *State, r Instance, snap Snapshot, c Reports) Snapshot {
 	snap.Timeline, snap.Of = s.Custody.At(r.CustodyKey()).Timeline, dataOf(s, snap.System)
 	if r.Obsolete {
 		snap.Of, snap.Incidental = r.Last, true
+		if s.Version >= WaitingVersion {
+			snap.Before = max(snap.Before, r.Last+1)
+		}
 	}
 	return addSnapshot(s, snap)
 }

@@ -113,6 +113,10 @@ const DedicatedWorkerVersion = 23
 // another container, and private copies of files. It also has dependencies that need not become ready.
 const SidecarVersion = 24
 
+// WaitingVersion is the first version of State in which deployments wait for each other, succeed although an unchanged service is on a dead node,
+// and stay successful when they are replaced during a restart.
+const WaitingVersion = 25
+
 // MaxProjectBytes bounds the Compose files and variables of a deployment, compressed and encrypted.
 const MaxProjectBytes = 256 << 10
 

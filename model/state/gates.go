@@ -1,6 +1,9 @@
 package state
 
-import "fmt"
+import (
+	"fmt"
+	"iter"
+)
 
 // A gate is the precondition of a step. The gates run when a claim is applied, so they are part of the log format.
 // Change them only behind a StateVersion, which the leader raises once every member supports it. A gate returns "" if
@@ -192,30 +195,38 @@ func (s *State) NodeName(id string) string {
 // CanSettle returns "" if the newest generation of a system is complete, else what it waits for. Every instance must be
 // active or dispensable, and no obsolete instance may be alive on a node that is up.
 func CanSettle(s *State, system string) string {
-	for k := range s.Unsettled.Prefix(system + "/") {
-		r := s.Instances.At(instanceOfServiceKey(k))
-		isFailedRun := r.Job && !r.Obsolete && r.Phase == Failed && !s.AwaitsJobs(system)
-		if r.cycles() && r.OnDemand != nil || isFailedRun {
-			continue // the failure of a manual run was reported to its operator
+	for _, why := range unfinishedInstances(s, system) {
+		return why
+	}
+	return ""
+}
+
+// unfinishedInstances yields the instances that keep the newest generation of a system from being complete, each with the reason.
+func unfinishedInstances(s *State, system string) iter.Seq2[Instance, string] {
+	return func(yield func(Instance, string) bool) {
+		for k := range s.Unsettled.Prefix(system + "/") {
+			r := s.Instances.At(instanceOfServiceKey(k))
+			if why := whyUnfinished(s, r); why != "" && !yield(r, why) {
+				return
+			}
 		}
-		if isDispensable(s, r) {
-			continue
-		}
-		if !r.Obsolete && r.Halted != "" {
-			return fmt.Sprintf("%s on %s is being stopped", r.Service, s.NodeName(r.Node))
-		}
-		if r.AwaitsReload() {
-			return fmt.Sprintf("%s on %s has to reload its settings", r.Service, s.NodeName(r.Node))
-		}
-		if !r.Obsolete && r.Phase == Active {
-			return fmt.Sprintf("%s on %s has to prove itself", r.Service, s.NodeName(r.Node))
-		}
-		if !r.Obsolete {
-			return fmt.Sprintf("%s on %s is %s", r.Service, s.NodeName(r.Node), r.Phase)
-		}
-		if r.Phase.Alive() {
-			return fmt.Sprintf("obsolete %s on %s is %s", r.Service, s.NodeName(r.Node), r.Phase)
-		}
+	}
+}
+
+func whyUnfinished(s *State, r Instance) string {
+	isFailedRun := r.Job && !r.Obsolete && r.Phase == Failed && !s.AwaitsJobs(r.System) // its failure was reported to its operator
+	switch {
+	case r.cycles() && r.OnDemand != nil || isFailedRun || isDispensable(s, r):
+	case !r.Obsolete && r.Halted != "":
+		return fmt.Sprintf("%s on %s is being stopped", r.Service, s.NodeName(r.Node))
+	case r.AwaitsReload():
+		return fmt.Sprintf("%s on %s has to reload its settings", r.Service, s.NodeName(r.Node))
+	case !r.Obsolete && r.Phase == Active:
+		return fmt.Sprintf("%s on %s has to prove itself", r.Service, s.NodeName(r.Node))
+	case !r.Obsolete:
+		return fmt.Sprintf("%s on %s is %s", r.Service, s.NodeName(r.Node), r.Phase)
+	case r.Phase.Alive():
+		return fmt.Sprintf("obsolete %s on %s is %s", r.Service, s.NodeName(r.Node), r.Phase)
 	}
 	return ""
 }

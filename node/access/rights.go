@@ -122,7 +122,8 @@ func isAudited(req *http.Request, needs Right) bool {
 	if strings.HasPrefix(req.URL.Path, tokensPath) { // readers make tokens too
 		return req.Method != http.MethodGet
 	}
-	return needs >= Deploy && !strings.HasPrefix(req.URL.Path, "/v1/objects") // objects count when they are deployed
+	isPreparation := strings.HasPrefix(req.URL.Path, "/v1/objects") || req.URL.Path == "/v1/deploy/turn" // the deployment itself is recorded
+	return needs >= Deploy && !isPreparation
 }
 
 // MaySee reports whether the caller may be told of a system. "" stands for the cluster itself.

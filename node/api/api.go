@@ -35,6 +35,7 @@ const (
 	CodeUsage        = "usage"
 	CodeInvalidModel = "invalid_model"
 	CodeStale        = "stale"     // somebody else deployed meanwhile: plan again
+	CodeOutdated     = "outdated"  // the deployment in PlanRequest.MergedWith was replaced: merge again
 	CodeNoQuorum     = "no_quorum" // no leader could be reached in time
 	CodeNotFound     = "not_found"
 	CodeConflict     = "conflict"
@@ -125,6 +126,8 @@ type Instance struct {
 	Ready      bool      `json:"ready"`       // it is not obsolete, and works as far as is known
 	// Dispensable says that it is lost and its service has other instances. Nothing waits for it.
 	Dispensable bool `json:"dispensable,omitempty"`
+	// OnTrial says that it has replaced another instance, and has not yet been healthy for long enough.
+	OnTrial bool `json:"on_trial,omitempty"`
 	// NoDeadline says that it has failed in a first deployment that keeps running, and may now stay unready until the next deployment.
 	NoDeadline bool `json:"no_deadline,omitempty"`
 	// Index tells apart the instances of a service on one node, from 0. It is absent without per_node.
@@ -392,6 +395,10 @@ type PlanRequest struct {
 
 	// The following fields are for a deploy. They have no effect until ImageReply.KeepsProjects is true.
 
+	// Language is LanguageCompose if Files were translated from a Compose project, and otherwise LanguageHCL or empty.
+	Language string `json:"language,omitempty"`
+	// MergedWith is DeployedProject.Intent, if the request takes anything over from that deployment. The error has CodeOutdated if there is a newer one.
+	MergedWith *uint64 `json:"merged_with,omitempty"`
 	// Project has the Compose files from which Files were translated.
 	Project *Project `json:"project,omitempty"`
 	// Images describes those of Packages that are container images, under the same keys.
@@ -410,6 +417,12 @@ type PlanRequest struct {
 	// KeepRunning leaves the other services running if one fails and there is no earlier deployment to go back to.
 	KeepRunning bool `json:"keep_running,omitempty"`
 }
+
+// Values of PlanRequest.Language.
+const (
+	LanguageHCL     = "hcl"
+	LanguageCompose = "compose"
+)
 
 // LargeModel is the size in bytes from which a plan says whether its model is self-contained.
 const LargeModel = 16 << 10
@@ -514,6 +527,8 @@ type DeployRequest struct {
 	By       string `json:"by,omitempty"` // between nodes: the person who asked. A caller on a node's socket is known by the kernel.
 	Why      string `json:"why,omitempty"`
 	Replace  bool   `json:"replace,omitempty"` // Plan.Strangers may stop
+	// Ticket is that of the client's TurnRequest. Without one, the node itself waits a while for a running deployment before it answers with CodeStale.
+	Ticket string `json:"ticket,omitempty"`
 	// Secrets has the values of the plan's new secrets, if Plan.TakesSecrets. They are set together with the generation, and
 	// taken back if it fails or is aborted.
 	Secrets map[string][]byte `json:"secrets,omitempty"`
@@ -547,6 +562,8 @@ type WatchEvent struct {
 	Done    bool   `json:"done"`
 	// WayBack says, after a rollback or an abort, which data may have been changed, and how to get them back.
 	WayBack string `json:"way_back,omitempty"`
+	// AwaitedNodes names the nodes that are down or sick, if the system's newest generation can do nothing more without them.
+	AwaitedNodes []string `json:"awaited_nodes,omitempty"`
 }
 
 // LogLine is one line of GET /v1/logs?system=&service=&node=&tail=N&follow=1&since=RFC3339.

@@ -33,6 +33,8 @@ type DeployedProject struct {
 	Generation uint64    `json:"generation"` // the newest generation that uses this deployment's model
 	At         time.Time `json:"at"`
 	By         string    `json:"by"`
+	// Intent is the number of the system's newest deployment of any kind, for PlanRequest.MergedWith.
+	Intent uint64 `json:"intent,omitempty"`
 	// Project is absent if an earlier release made the deployment, or if the managers' keys were lost since.
 	Project *Project `json:"project,omitempty"`
 	// Model is the HCL text that the project was translated to, and Packages has the ids of its packages.

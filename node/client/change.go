@@ -42,6 +42,10 @@ type Change struct {
 	// ProposalTimeout limits the time from approval until the cluster accepts the change, during which nodes copy packages. Values under a minute
 	// count as a minute; 0 means no limit.
 	ProposalTimeout time.Duration
+	// WaitTimeout limits the wait for other deployments of the system; 0 means no limit.
+	WaitTimeout time.Duration
+	// Merge prepares the change again, when the deployment in Request.MergedWith has been replaced. Without it, Submit then fails.
+	Merge func() error
 }
 
 // Deployment is a change that the cluster has accepted. To watch one that was made elsewhere, fill in DeployReply.
@@ -56,9 +60,15 @@ type Deployment struct {
 	Services []string
 	// Until, if set, ends Watch at the first event for which it returns true. That is useful because the cluster retries a stuck change forever.
 	Until func(api.WatchEvent) bool
+	// NodePatience, if not 0, ends Watch with an error once the change has for this long needed nothing but nodes that are down.
+	NodePatience time.Duration
+	// Waited is for how long Submit waited for other deployments.
+	Waited time.Duration
 	// UpdatesProject is true if the change replaced the Compose project stored in the cluster with a different one.
 	UpdatesProject bool
 
+	only      []string      // the services that a deploy is about; empty means all
+	last      api.Status    // the last that Watch saw
 	gcRequest api.GCRequest // the request that deletes the undeployed services' data
 	deletion  *api.Sequence // the undeploy and data deletion requests; nil until they are sent
 	output    logCursor     // how much of a job's output has been passed on
@@ -106,7 +116,7 @@ func (c *Client) Submit(ctx context.Context, ch *Change) (*Deployment, error) {
 		d.Close()
 		return nil, err
 	}
-	d.System = cmp.Or(d.System, ch.Request.System)
+	d.System, d.only = cmp.Or(d.System, ch.Request.System), ch.Request.Only
 	switch d.Kind {
 	case api.KindRestart, api.KindStart, api.KindScale, api.KindRun:
 		d.Services = ch.Request.Services
@@ -153,36 +163,58 @@ func (c *Client) prepareDataDeletion(ctx context.Context, ch *Change, d *Deploym
 	return err
 }
 
-// proposeChange plans the change, gets approval and sends it. It starts over whenever the leader rejects the plan as stale.
-func (c *Client) proposeChange(ctx context.Context, ch *Change, d *Deployment) (err error) {
-	plans := &planApprover{Client: c, change: ch}
+// proposeChange waits for its turn, plans the change, gets approval and sends it. It starts over whenever somebody else has deployed meanwhile.
+func (c *Client) proposeChange(ctx context.Context, ch *Change, d *Deployment) error {
+	place := &queuePlace{Client: c, limit: ch.WaitTimeout, request: api.TurnRequest{System: ch.Request.System, Kind: d.Kind, Ticket: newProposalID()}}
+	defer place.leave(ctx)
+	plans := &planApprover{Client: c, change: ch, place: place}
 	for attempt := 0; ; attempt++ {
-		if d.Plan, err = plans.nextApprovedPlan(ctx); err != nil {
+		err := c.planAndSend(ctx, plans, d)
+		d.Waited = place.waited
+		code := api.CodeOf(err)
+		switch mayMerge := code == api.CodeOutdated && ch.Merge != nil; {
+		case code != api.CodeStale && !mayMerge:
 			return err
-		}
-		d.UpdatesProject = plans.updatesProject
-		if d.Plan.Settled != nil && !d.UpdatesProject {
-			d.DeployReply = *d.Plan.Settled
-			return nil
-		}
-		if d.Kind == api.KindRun && len(ch.Request.Services) > 0 {
-			d.output.since = c.jobLogEndTime(ctx, cmp.Or(ch.Request.System, api.DefaultSystem), ch.Request.Services[0])
-		}
-		if err = c.sendPlan(ctx, ch, d, plans.requestSecrets); api.CodeOf(err) != api.CodeStale {
-			return err
-		}
-		if attempt >= cmp.Or(ch.Replans, defaultReplanAttempts) {
+		case attempt >= cmp.Or(ch.Replans, defaultReplanAttempts):
 			return amendError(err, "", "other users keep deploying this system, or reserving its ports for other systems; check isonomia history and try again")
-		}
-		if plans.withSecrets == nil {
+		case plans.withSecrets == nil:
 			c.showNote("Somebody else deployed in the meantime. Planning again.")
+		}
+		if code == api.CodeOutdated {
+			if err := mergeAtTurn(ctx, place, ch); err != nil {
+				return err
+			}
 		}
 	}
 }
 
+// mergeAtTurn waits before it merges, because a running deployment may yet be rolled back.
+func mergeAtTurn(ctx context.Context, place *queuePlace, ch *Change) error {
+	if _, err := place.awaitTurn(ctx); err != nil {
+		return err
+	}
+	return ch.Merge()
+}
+
+func (c *Client) planAndSend(ctx context.Context, plans *planApprover, d *Deployment) (err error) {
+	if d.Plan, err = plans.nextApprovedPlan(ctx); err != nil {
+		return err
+	}
+	ch := plans.change
+	d.UpdatesProject = plans.updatesProject
+	if d.Plan.Settled != nil && !d.UpdatesProject {
+		d.DeployReply = *d.Plan.Settled
+		return nil
+	}
+	if d.Kind == api.KindRun && len(ch.Request.Services) > 0 {
+		d.output.since = c.jobLogEndTime(ctx, cmp.Or(ch.Request.System, api.DefaultSystem), ch.Request.Services[0])
+	}
+	return c.sendPlan(ctx, ch, d, api.DeployRequest{PlanRequest: ch.Request, Proposal: newProposalID(), Base: d.Plan.Base, Digest: d.Plan.Digest, Why: ch.Why,
+		Replace: ch.Replace, Secrets: plans.requestSecrets, Ticket: plans.place.request.Ticket})
+}
+
 // sendPlan proposes a plan. If the reply is lost, it resends the proposal with the same id.
-func (c *Client) sendPlan(ctx context.Context, ch *Change, d *Deployment, secrets map[string][]byte) error {
-	req := api.DeployRequest{PlanRequest: ch.Request, Proposal: newProposalID(), Base: d.Plan.Base, Digest: d.Plan.Digest, Why: ch.Why, Replace: ch.Replace, Secrets: secrets}
+func (c *Client) sendPlan(ctx context.Context, ch *Change, d *Deployment, req api.DeployRequest) error {
 	whole, again := ctx, c.newBackoff(lostReplyTimeout)
 	if ch.ProposalTimeout > 0 {
 		var cancel context.CancelFunc

@@ -14,18 +14,39 @@ import (
 )
 
 // Finish completes a successful deployment from Submit. With DeleteState, it waits for the deletion of the data and returns its result; otherwise the
-// result is nil. If a deploy or rollback changed no service, it checks that all services are running.
+// result is nil. If a deploy or rollback changed no service, it checks that the services are running.
 func (c *Client) Finish(ctx context.Context, d *Deployment) (*api.GC, error) {
 	switch {
 	case d.deletion != nil && !d.Finished:
 		return c.awaitDataDeletion(ctx, d)
 	case d.Kind != api.KindDeploy && d.Kind != api.KindRollback:
 	case d.Finished:
-		return nil, c.checkInstancesRunning(ctx, d.System, fmt.Sprintf("generation %d is already deployed, but", d.Generation))
+		return nil, c.checkInstancesRunning(ctx, d, fmt.Sprintf("generation %d is already deployed, but", d.Generation))
 	case !d.Plan.ChangesServices():
-		return nil, c.checkInstancesRunning(ctx, d.System, "no service was changed, and")
+		return nil, c.checkInstancesRunning(ctx, d, "no service was changed, and")
+	default:
+		return nil, c.checkServicesOfDeadNodes(d)
 	}
 	return nil, nil
+}
+
+// checkServicesOfDeadNodes looks at the services that a deployment has succeeded without, because they were already waiting for a dead node. That is
+// an error only if the deployment was asked to run one of them.
+func (c *Client) checkServicesOfDeadNodes(d *Deployment) error {
+	if d.last.Generation != d.Generation {
+		return nil
+	}
+	for _, in := range d.last.Instances {
+		if in.Obsolete || in.Dispensable || in.Job || in.StoppedBy != "" || in.Phase != api.PhaseLost && in.Phase != api.PhasePrepared {
+			continue
+		}
+		what := words.OneLine(appendReason(cmp.Or(in.Label, in.Service)+" on "+in.Node+" cannot start", in.Reason))
+		if slices.Contains(d.only, in.Service) {
+			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("generation %d is deployed, but %s", d.Generation, what), Hint: "see isonomia status"}
+		}
+		c.showNote("Not part of this change: " + what + ".")
+	}
+	return nil
 }
 
 func (c *Client) awaitDataDeletion(ctx context.Context, d *Deployment) (*api.GC, error) {
@@ -41,10 +62,12 @@ func (c *Client) awaitDataDeletion(ctx context.Context, d *Deployment) (*api.GC,
 }
 
 // checkInstancesRunning returns an error if a deployed instance is not running. The parameter "but" is the prefix of the error message.
-func (c *Client) checkInstancesRunning(ctx context.Context, system, but string) error {
+func (c *Client) checkInstancesRunning(ctx context.Context, d *Deployment, but string) error {
 	for again := c.newBackoff(instanceHealthyTimeout); ; {
-		status, _ := c.API.Status(ctx, system, false) // ignore errors, because the requested change has succeeded anyway
-		status.Instances = slices.DeleteFunc(status.Instances, func(in api.Instance) bool { return in.Dispensable })
+		status, _ := c.API.Status(ctx, d.System, false) // ignore errors, because the requested change has succeeded anyway
+		status.Instances = slices.DeleteFunc(status.Instances, func(in api.Instance) bool {
+			return in.Dispensable || in.Phase == api.PhaseLost && len(d.only) > 0 && !slices.Contains(d.only, in.Service)
+		})
 		down := phrase.NotRunning(status, time.Now())
 		if len(down) == 0 {
 			c.reportStoppedInstances(status)

@@ -56,7 +56,7 @@ func (c *Client) Upload(ctx context.Context, m *Model, opts UploadOptions) (*Cha
 	if s.objects > 0 {
 		c.showNote(fmt.Sprintf("Sent %s of files that the node did not have.", words.ByteSize(s.remote.Sent())))
 	}
-	return &Change{Request: api.PlanRequest{System: s.system, Kind: api.KindDeploy, Files: m.Source.Files, Packages: s.trees, Images: s.versions}, Warnings: s.notes}, nil
+	return &Change{Request: api.PlanRequest{System: s.system, Kind: api.KindDeploy, Language: api.LanguageHCL, Files: m.Source.Files, Packages: s.trees, Images: s.versions}, Warnings: s.notes}, nil
 }
 
 type modelUpload struct {

@@ -92,6 +92,7 @@ func isCoveredByApproval(approved *api.Plan, plan api.Plan) bool {
 type planApprover struct {
 	*Client
 	change *Change
+	place  *queuePlace
 	// withSecrets is the approved plan whose secrets have been set. Setting them makes the plan stale, since it restarts the services that use them.
 	withSecrets *api.Plan
 	// requestSecrets are the secrets to send in the deploy request for the last plan.
@@ -100,10 +101,23 @@ type planApprover struct {
 	updatesProject bool
 }
 
+// planAtTurn makes a plan that no running deployment stands in the way of. An empty plan need not wait: it asks for what is being deployed anyway.
+func (a *planApprover) planAtTurn(ctx context.Context) (api.Plan, api.Differences, error) {
+	for {
+		plan, differences, err := a.planWithSecrets(ctx, a.change)
+		if mayHaveToWait := err == nil && !plan.Empty || api.CodeOf(err) == api.CodeConflict; !mayHaveToWait {
+			return plan, differences, err
+		}
+		if hasWaited, waitErr := a.place.awaitTurn(ctx); !hasWaited || waitErr != nil {
+			return plan, differences, cmp.Or(waitErr, err)
+		}
+	}
+}
+
 // nextApprovedPlan makes a plan and asks for approval. It sets secrets only after the approval.
 func (a *planApprover) nextApprovedPlan(ctx context.Context) (api.Plan, error) {
 	a.requestSecrets = map[string][]byte{}
-	plan, differences, err := a.planWithSecrets(ctx, a.change)
+	plan, differences, err := a.planAtTurn(ctx)
 	if err != nil {
 		return plan, err
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -19,10 +20,14 @@ func (c *Client) Watch(ctx context.Context, d *Deployment) (api.WatchEvent, erro
 		return c.watchJobRun(ctx, d)
 	}
 	defer c.reportTransfers(ctx, d.System)()
-	w := &deploymentWatcher{Client: c, d: d}
-	if err := w.readEvents(ctx); err != nil {
-		return w.last, cmp.Or(ctx.Err(), err)
+	reading, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	w := &deploymentWatcher{Client: c, d: d, giveUp: giveUp}
+	defer w.limitWaitForNodes(nil)
+	if err := w.readEvents(reading); err != nil {
+		return w.last, cmp.Or(ctx.Err(), context.Cause(reading), err)
 	}
+	d.last = w.last.Status
 	if len(d.Services) > 0 {
 		return w.last, w.serviceChangeError()
 	}
@@ -34,6 +39,22 @@ type deploymentWatcher struct {
 	d      *Deployment
 	last   api.WatchEvent
 	failed *api.Instance // the most recently failed instance, which may be gone from the status by the time the outcome is known
+
+	giveUp    context.CancelCauseFunc
+	nodeTimer *time.Timer // runs while the change needs nothing but nodes that are down
+}
+
+// limitWaitForNodes starts or stops the timer of Deployment.NodePatience. nodes are those that the change now waits for.
+func (w *deploymentWatcher) limitWaitForNodes(nodes []string) {
+	switch {
+	case len(nodes) == 0 && w.nodeTimer != nil:
+		w.nodeTimer.Stop()
+		w.nodeTimer = nil
+	case len(nodes) > 0 && w.nodeTimer == nil && w.d.NodePatience > 0:
+		err := &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("generation %d cannot finish without node %s, which is down or unable to start services; the change continues when that node is back", w.d.Generation, strings.Join(nodes, ", ")),
+			Hint: "see isonomia status; other services can be changed meanwhile. If the node is lost for good: isonomia restore --take-over"}
+		w.nodeTimer = time.AfterFunc(w.d.NodePatience, func() { w.giveUp(err) })
+	}
 }
 
 // readEvents reads a deployment's events until the last one, and reconnects if the connection breaks.
@@ -76,6 +97,7 @@ func (w *deploymentWatcher) handleEvent(ev api.WatchEvent) bool {
 		}
 	}
 	w.last = ev
+	w.limitWaitForNodes(ev.AwaitedNodes)
 	callIfSet(w.Progress.Status, ev)
 	return over
 }
@@ -95,11 +117,15 @@ func servicesSettled(s api.Status, generation uint64) (over bool, failed *api.In
 	if i := slices.IndexFunc(s.Instances, func(in api.Instance) bool { return in.Phase == api.PhaseFailed && !in.Obsolete }); i >= 0 {
 		return true, &s.Instances[i]
 	}
-	return !slices.ContainsFunc(s.Services, func(svc api.ServiceStatus) bool { return !svc.Settled }), nil
+	isOnTrial := slices.ContainsFunc(s.Instances, func(in api.Instance) bool { return in.OnTrial })
+	return !isOnTrial && !slices.ContainsFunc(s.Services, func(svc api.ServiceStatus) bool { return !svc.Settled }), nil
 }
 
 func (w *deploymentWatcher) serviceChangeError() error {
-	_, failed := servicesSettled(w.last.Status, w.d.Generation)
+	over, failed := servicesSettled(w.last.Status, w.d.Generation)
+	if !over && w.last.Done && w.last.Status.Generation > w.d.Generation {
+		return &api.Error{Code: api.CodeConflict, Message: "another deployment began before the " + w.d.Kind + " had finished", Hint: "see isonomia history"}
+	}
 	if failed == nil {
 		return nil
 	}

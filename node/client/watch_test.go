@@ -18,6 +18,7 @@ func TestAdjusted(t *testing.T) {
 	}{
 		"the status is old":     {1, []api.Instance{{Phase: "active"}}, false, false},
 		"the new one is tried":  {2, []api.Instance{old, {Phase: "active"}}, false, false},
+		"it is still on trial":  {2, []api.Instance{{Phase: "active", OnTrial: true}}, false, false},
 		"the old one is gone":   {2, []api.Instance{{Phase: "active"}}, true, false},
 		"the new one failed":    {2, []api.Instance{old, {Phase: "failed"}}, true, true},
 		"it is being stopped":   {2, []api.Instance{{Phase: "active", StoppedBy: "ann"}}, false, false},

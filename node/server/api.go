@@ -74,7 +74,7 @@ func statusOf(code string) int {
 	switch code {
 	case api.CodeNotFound:
 		return http.StatusNotFound
-	case api.CodeStale, api.CodeConflict:
+	case api.CodeStale, api.CodeOutdated, api.CodeConflict:
 		return http.StatusConflict
 	case api.CodeUsage, api.CodeInvalidModel:
 		return http.StatusUnprocessableEntity

@@ -81,6 +81,7 @@ var (
 var (
 	// A retry of callCompose is idempotent, because the proposal has an id.
 	callCompose = rpc.Call[origin, api.DeployReply]{Pattern: "POST /v1/compose", From: rpc.AsRoute, Idempotent: true, Timeout: 20 * time.Second, FirstTry: 5 * time.Second}
+	callTurn    = rpc.Call[api.TurnRequest, api.Turn]{Pattern: "POST /v1/deploy/turn", From: rpc.AsRoute, Idempotent: true, Timeout: leaderCallTimeout}
 	// callSetSecret is idempotent, because setting the same value creates no new version.
 	callSetSecret  = rpc.Call[api.SecretRequest, api.SecretSet]{Pattern: "POST /v1/secrets", From: rpc.AsRoute, Idempotent: true, Timeout: leaderCallTimeout}
 	callSetSecrets = rpc.Call[api.SecretsRequest, []api.SecretSet]{Pattern: "POST /v1/secrets/import", From: rpc.AsRoute, Idempotent: true, Timeout: leaderCallTimeout}

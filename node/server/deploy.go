@@ -94,6 +94,9 @@ func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[
 	if err := checkModelFitsMemory(req.Files, confine.AvailableMemory); err != nil {
 		return change{}, err
 	}
+	if sys := s.Systems.At(system); req.MergedWith != nil && *req.MergedWith != sys.Intent {
+		return change{}, &api.Error{Code: api.CodeOutdated, Message: "somebody else has deployed " + system + " since this request was prepared", Hint: "Run the command again."}
+	}
 	source, err := modelSourceOfRequest(s, system, req)
 	if err != nil {
 		return change{}, err
@@ -167,6 +170,7 @@ func newChange(s *state.State, system string, m plan.Manifest, d plan.Draft) cha
 	in, ok := s.Intent(system, s.Systems.At(system).Intent)
 	plan.NameImages(ParseModel, s, u.plan.Changes, in, state.Intent{System: system, Source: d.Source, Packages: d.Packages})
 	sameText := (maps.EqualFunc(in.Source.Files, d.Source.Files, isSameModelFile) || plan.IsSameTranslation(in.Source, d.Source)) && maps.Equal(in.Packages, d.Packages) &&
+		plan.IsComposeProject(in.Source) == plan.IsComposeProject(d.Source) &&
 		slices.Equal(in.Excluded, d.Excluded) && (in.Source.Transplant == nil) == (d.Source.Transplant == nil)
 	u.same = u.plan.Empty() && (sameText && ok || !ok && len(m.Instances) == 0) && in.Abort == ""
 	if !u.same {
@@ -246,11 +250,10 @@ func planRollback(s *state.State, system string, req api.PlanRequest) (change, e
 		s, _ = state.WithRestoredSecrets(s, system, restored) // SecretsToRestore has checked that they are kept
 	}
 	var returns []state.Return
-	var lack, indirect []string
 	if req.WithState {
-		indirect = plan.VolumesOfDependencies(s, system, target)
-		if returns, lack = plan.ChooseReturns(s, system, target); len(returns) == 0 {
-			return change{}, nothingToReturn(target, lack)
+		var lack []string
+		if returns, lack = plan.ChooseReturns(s, system, target); len(returns) == 0 || len(lack) > 0 {
+			return change{}, cannotRollBackData(target, lack)
 		}
 	}
 	m, diags := plan.ComposeRollback(s, system, target.Number, returns)
@@ -278,24 +281,17 @@ func planRollback(s *state.State, system string, req api.PlanRequest) (change, e
 	if mayMeanUndo && target.Last != undo.Generation {
 		u.plan.Warnings = append(u.plan.Warnings, fmt.Sprintf("this rollback also undoes the last successful deploy. To undo only the failed deploy's changes to the data, add --to %d", undo.Generation))
 	}
-	for _, service := range lack {
-		u.plan.Warnings = append(u.plan.Warnings, fmt.Sprintf("%s keeps its current data: there is no snapshot of it from generation %d or before", service, target.Last))
-	}
-	for _, volume := range indirect {
-		u.plan.Warnings = append(u.plan.Warnings, volume+" keeps its current data, because no snapshot of it was taken before the deployment. If another service has migrated that data, restore it too")
-	}
 	return u, nil
 }
 
-// nothingToReturn is the answer to a rollback with state that would bring no data back.
-func nothingToReturn(target state.Intent, lack []string) error {
-	e := &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no data to roll back for generation %d: since then, no service that has or uses managed data has changed", target.Last),
-		Hint: "Roll back without --with-state."}
-	if len(lack) > 0 {
-		e.Message = fmt.Sprintf("there is no snapshot of %s from generation %d or before", strings.Join(lack, ", "), target.Last)
-		e.Hint = "Roll back without --with-state, or see isonomia snapshots and isonomia restore SERVICE@GENERATION."
+// cannotRollBackData is the answer to a rollback with state that would bring no data back, or not the data in lack.
+func cannotRollBackData(target state.Intent, lack []string) error {
+	if len(lack) == 0 {
+		return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no data to roll back for generation %d: since then, no service that has or uses managed data has changed", target.Last),
+			Hint: "Roll back without --with-state."}
 	}
-	return e
+	return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("nothing was changed: there is no snapshot of %s from the update that followed generation %d", strings.Join(lack, ", "), target.Last),
+		Hint: "To keep the current data, roll back without --with-state. To go back to other data, choose it in isonomia snapshots, and then run isonomia restore SERVICE@GENERATION."}
 }
 
 func rollbackTarget(s *state.State, system string, to uint64) (state.Intent, error) {
@@ -314,7 +310,7 @@ func rollbackTarget(s *state.State, system string, to uint64) (state.Intent, err
 	switch {
 	case number == 0 || !ok:
 		return in, &api.Error{Code: api.CodeNotFound, Message: "there is no earlier deployment to roll back to", Hint: "See isonomia history. To stop all services: isonomia undeploy"}
-	case in.Outcome != state.Settled:
+	case in.Outcome != state.Settled && number != sys.Settled && number != s.RollbackIntent(system): // a restart reopens an intent that has succeeded
 		return in, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("cannot roll back to generation %d, which did not succeed (%s)", in.Last, in.Outcome), Hint: "Choose a generation that succeeded from isonomia history."}
 	}
 	return in, nil
@@ -323,6 +319,7 @@ func rollbackTarget(s *state.State, system string, to uint64) (state.Intent, err
 // deploys answers the requests that change a system: plan, deploy and abort.
 type deploys struct {
 	proposed sync.Map // the keys are *api.PlanRequest: those of postDeploy under way
+	queues   deployQueues
 
 	snapshotCosts func(context.Context, map[string]budget.Allowance) (map[string]budget.Forecast, error) // see Agent.HandleForecast
 	hasFiles      func(state.InstanceSpec) bool                                                          // see Agent.HasFiles
@@ -432,7 +429,7 @@ func apiPlan(s *state.State, u change) api.Plan {
 			p.Released = append(p.Released, view.Reservation(s, r))
 		}
 	}
-	if sys := s.Systems.At(p.System); u.same && view.Settled(s, p.System) {
+	if sys := s.Systems.At(p.System); u.same && (view.Settled(s, p.System) || sys.Settled == sys.Intent && len(state.AwaitedNodes(s, p.System)) > 0) {
 		p.Settled = &api.DeployReply{System: p.System, Generation: sys.Generation, Intent: sys.Intent, Unchanged: true}
 	}
 	if len(u.strangers) > 0 {
@@ -506,6 +503,9 @@ func (n *deploys) change(s *state.State, o origin) (change, error) {
 
 // submit has the leader compose and store a generation.
 func (n *deploys) submit(ctx context.Context, req origin) (api.DeployReply, error) {
+	if req.Ticket == "" && req.Useless == "" {
+		n.awaitRunningChange(ctx, req.DeployRequest)
+	}
 	call := callCompose
 	call.Timeout += timeToCompose(req)
 	call.FirstTry += timeToCompose(req)
@@ -554,7 +554,7 @@ func (n *deploys) composeHere(ctx context.Context, req origin) (api.DeployReply,
 	if err != nil {
 		return api.DeployReply{}, err
 	}
-	sys := s.Systems.At(system)
+	sys, first := s.Systems.At(system), n.queues.waitsFor(s, system, u.draft.Kind, req.Ticket, time.Now())
 	switch {
 	case u.same:
 		return api.DeployReply{System: system, Generation: sys.Generation, Intent: sys.Intent, Unchanged: true}, n.updateComposeProject(ctx, s, req, u.draft.Source)
@@ -563,7 +563,9 @@ func (n *deploys) composeHere(ctx context.Context, req origin) (api.DeployReply,
 			Message: fmt.Sprintf("this deployment has nothing to do with what runs as system %s, and would stop these services: %s", system, strings.Join(u.strangers, ", ")),
 			Hint:    "To run both, deploy under another name: --system NAME. To replace the running services, add --replace."}
 	case req.Useless != "":
-		req.By = "isonomia"
+		req.By = state.ByCluster
+	case first != "":
+		return api.DeployReply{}, &api.Error{Code: api.CodeStale, Where: system, Message: "this change has to wait for " + first, Hint: "Try again when that has finished; see isonomia status."}
 	case req.Base != sys.Generation:
 		return api.DeployReply{}, stale(s, system)
 	case req.Digest != u.plan.Digest:

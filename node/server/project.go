@@ -30,9 +30,10 @@ func (n *Server) deployedProject(ctx context.Context, req api.ProjectRequest) (a
 // composeProjectOutline and compareDeployment let a client deploy without receiving a secret or the stored files. So the routes that do return those
 // appear in the audit log only when somebody has really read them.
 func (n *Server) composeProjectOutline(ctx context.Context, req api.ProjectRequest) (api.DeployedProject, error) {
+	s, system := n.known.State(), systemOf(req.System)
 	out, err := n.deployedProject(ctx, req)
-	if api.CodeOf(err) == api.CodeNotFound {
-		return api.DeployedProject{System: systemOf(req.System)}, nil
+	if api.CodeOf(err) == api.CodeNotFound { // s was read first, so a project that is deployed meanwhile outdates this answer
+		return api.DeployedProject{System: system, Intent: s.Systems.At(system).Intent}, nil
 	}
 	out.Project = out.Project.Outline()
 	return out, err
@@ -77,7 +78,7 @@ func (n *Server) readComposeProject(_ context.Context, req api.ProjectRequest) (
 	}
 	newest, _ := s.Intent(req.System, s.Systems.At(req.System).Intent)
 	project, err := n.cfg.Vault.OpenProject(req.System, in.Source.Project)
-	return api.DeployedProject{System: req.System, Generation: in.Last, At: in.At, By: in.By, Project: project, Undeployed: in.Excluded,
+	return api.DeployedProject{System: req.System, Generation: in.Last, Intent: newest.Number, At: in.At, By: in.By, Project: project, Undeployed: in.Excluded,
 		Model: string(in.Source.Files[api.ComposeModelFile]), Packages: in.Packages, Down: len(newest.Source.Files) == 0,
 		Labels: view.Labels(s, req.System).Services}, err
 }
@@ -96,12 +97,31 @@ func modelSourceOfRequest(s *state.State, system string, req api.PlanRequest) (s
 		}
 		given[key] = state.ImageVersion(v)
 	}
-	source.Format = plan.FormatOf(source)
+	var err error
+	if source.Format, err = formatOfRequest(s, req); err != nil {
+		return source, err
+	}
 	source.Labels = labelsWithinLimits(req.Labels)
 	if len(given) > 0 { // a client of an earlier release sends no image versions; the image names then come from the model
 		source.Images = plan.CompleteImages(s, system, req.Packages, given)
 	}
 	return source, nil
+}
+
+// formatOfRequest returns the format that a request states. The name of a file says nothing, because an HCL model may have any.
+func formatOfRequest(s *state.State, req api.PlanRequest) (state.SourceFormat, error) {
+	text, hasTranslation := req.Files[api.ComposeModelFile]
+	isFromOlderCommand := req.Language == "" && hasTranslation && (req.Project != nil || len(req.Labels) > 0 || bytes.HasPrefix(text, []byte(api.TranslationMark)))
+	switch {
+	case isFromOlderCommand && s.Version >= state.WaitingVersion:
+		return state.SourceFormat{}, &api.Error{Code: api.CodeConflict, Message: "this Compose project was translated by an older isonomia command, whose translation can expose sites and lose data",
+			Hint: "Install the cluster's version of isonomia on this machine. isonomia members shows that version."}
+	case isFromOlderCommand, req.Language == api.LanguageCompose && hasTranslation:
+		return plan.FormatOf(state.Source{Files: req.Files}), nil
+	case req.Language == "" || req.Language == api.LanguageHCL:
+		return state.SourceFormat{Language: state.LanguageHCL}, nil
+	}
+	return state.SourceFormat{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("the language must be %q, or %q with a file %s, but is %.40q", api.LanguageHCL, api.LanguageCompose, api.ComposeModelFile, req.Language)}
 }
 
 // updateComposeProject stores the Compose files of a deploy that changes nothing else. It works only on the leader.

@@ -152,6 +152,9 @@ func (n *Server) watchEvent(ctx context.Context, s *state.State, system string, 
 	if !ok && s.Systems.At(system).Intent < number {
 		ev.Outcome = string(state.Running) // this node has not seen it yet
 	}
+	if !ev.Done {
+		ev.AwaitedNodes = state.AwaitedNodes(s, system)
+	}
 	if back, ok := plan.WayBackOf(s, system, number); ok && len(back.Services) > 0 {
 		ev.WayBack = view.Labels(s, system).In(back.String())
 	}

@@ -126,8 +126,13 @@ func (n *Server) deploymentRoutes() []route.Route {
 	}, {
 		Pattern: "POST /v1/deploy", Right: access.Deploy, Handler: handle(n.deploys.postDeploy),
 		ID: "deploy", Summary: "Carry out a deployment plan",
-		Details: "Send the request of the plan again, with the plan's `base` and `digest` and a random `proposal`. If the error is `stale`, make a new plan.",
+		Details: "Send the request of the plan again, with the plan's `base` and `digest` and a random `proposal`. If the error is `stale`, as it is while another deployment runs, make a new plan.",
 		Body:    route.JSON[api.DeployRequest]("proposal"), Answer: route.JSON[api.DeployReply](),
+	}, {
+		Pattern: "POST /v1/deploy/turn", Right: access.Deploy, Handler: handle(asked(n.deploys.turn)),
+		ID: "awaitTurn", Summary: "Queue behind the running deployment",
+		Details: "Repeat the request once a second until `waits_for` is absent. Then make a new plan, and send the `ticket` with it.",
+		Body:    route.JSON[api.TurnRequest]("ticket"), Answer: route.JSON[api.Turn](),
 	}, {
 		Pattern: "GET /v1/watch", Right: access.Look, Handler: n.getWatch,
 		ID: "watch", Summary: "Follow a deployment until it ends",

@@ -50,6 +50,7 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 	if i.Ports == nil {
 		i.Ports = map[string]int{}
 	}
+	i.OnTrial = r.Trial && r.Phase == state.Active && !r.Obsolete
 	i.AlsoOn = formerPortNodes(s, r)
 	i.NoDeadline = plan.RunsWhileUnready(s, &r)
 	i.PublishedAs = publishedEndpoints(r.InstanceSpec)
@@ -197,11 +198,10 @@ func HistoryEntry(s *state.State, g state.Generation) api.HistoryEntry {
 	if g.Number != in.Last {
 		e.Outcome = string(state.Superseded)
 		succeeded := in.Outcome == state.Settled || s.Systems.At(g.System).Settled == g.Intent
-		isAdjustedEarly := in.KeepsRunning && !succeeded
-		if next, _ := s.Generation(g.System, g.Number+1); g.Kind == in.Kind && in.Kind != state.KindAuto && isAdjustment(next.Kind) && !isAdjustedEarly {
-			e.Outcome = string(state.Settled) // else it could not have been adjusted
+		if next, _ := s.Generation(g.System, g.Number+1); succeeded && g.Kind == in.Kind && state.IsAdjustment(next.Kind) {
+			e.Outcome = string(state.Settled)
 		}
-		e.Continued = succeeded && e.Outcome == string(state.Superseded) && !isAdjustment(g.Kind)
+		e.Continued = succeeded && e.Outcome == string(state.Superseded) && !state.IsAdjustment(g.Kind)
 	} else if in.Reason != "" && !strings.Contains(e.Why, in.Reason) {
 		e.Why = strings.TrimPrefix(fmt.Sprintf("%s; %s", e.Why, in.Reason), "; ")
 	}
@@ -275,8 +275,4 @@ func Relayed(ways map[int]keeper.AddressStatus) string {
 		}
 	}
 	return ""
-}
-
-func isAdjustment(kind string) bool {
-	return slices.Contains([]string{state.KindRun, state.KindRestart, state.KindStop, state.KindStart, state.KindScale}, kind)
 }

@@ -29,14 +29,12 @@ func WayBackOf(s *state.State, system string, intent uint64) (back WayBack, ok b
 	back = WayBack{System: system, Generation: target.Last}
 	snaps, _ := RollbackSnapshots(s, system, target)
 	for _, snap := range snaps {
-		precedesDeploy := snap.Before > target.Last || snap.Of == target.Last // a snapshot that was taken when its service stopped does not record which generation it precedes (Before)
-		if precedesDeploy && !wasMigrationUndone(s, g, snap) {
+		if !wasMigrationUndone(s, g, snap) {
 			back.Services = append(back.Services, snap.Service)
 		}
-		ok = ok || precedesDeploy
 	}
 	slices.Sort(back.Services)
-	return back, ok
+	return back, len(snaps) > 0
 }
 
 // wasMigrationUndone reports whether a failed generation migrated data away from the timeline of snap, and the data is back on that timeline.
