@@ -171,7 +171,7 @@ func describeContainer(in api.Instance, now time.Time) (containerState, string) 
 		return containerExited, "Exited, stopped by " + in.StoppedBy
 	case in.Phase == api.PhaseDone:
 		return containerExited, "Exited (0) " + since + " ago"
-	case in.Phase == api.PhaseStopped:
+	case in.Phase == api.PhaseStopped, in.StaysDown:
 		return containerExited, because("Exited")
 	case in.Phase == api.PhaseLost:
 		return containerDead, because("Lost")

@@ -37,8 +37,10 @@ func TestPS(t *testing.T) {
 func TestExitCodeOfAFailedContainer(t *testing.T) {
 	t.Parallel()
 	for want, exit := range map[int]activate.Exit{3: {Code: 3}, 137: {Signal: 9}} {
-		if got := exitCodeOf(api.Instance{Phase: api.PhaseFailed, Reason: exit.String()}, containerRestarting); got == nil || *got != want {
-			t.Errorf("%s: got %v, want %d", exit, got, want)
+		in := instance("worker", "n1", api.PhaseActive)
+		in.StaysDown, in.Reason = true, exit.String()
+		if row := containerRows(api.Status{Instances: []api.Instance{in}}, in.Since)[0]; row.State != containerExited || row.ExitCode == nil || *row.ExitCode != want {
+			t.Errorf("%s: got %+v, want exit code %d", exit, row, want)
 		}
 	}
 }

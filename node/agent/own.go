@@ -418,6 +418,8 @@ type Observation struct {
 	Next     time.Time `json:"next,omitzero"`      // when it is tried again
 	// Done says that the program has exited with 0, as its restart policy allows.
 	Done bool `json:"done,omitempty"`
+	// StaysDown says that the program has failed, and that its restart policy does not start it again.
+	StaysDown bool `json:"stays_down,omitempty"`
 	// SnapshotFailure is why the scheduled snapshot that is due could not be taken.
 	SnapshotFailure string `json:"snapshot_failure,omitempty"`
 	// StartWarning is what was wrong with the visit at its start.

@@ -96,6 +96,8 @@ type Instance struct {
 	// Restarts counts how often it was started again since it became active, and NextTry is when that is due next.
 	Restarts int        `json:"restarts,omitempty"`
 	NextTry  *time.Time `json:"next_try,omitempty"`
+	// StaysDown says that its program has failed, and that its restart policy does not start it again.
+	StaysDown bool `json:"stays_down,omitempty"`
 	// NextRun is when a service with a timetable starts next.
 	NextRun *time.Time `json:"next_run,omitempty"`
 	// Published has HOST:PORT for each TCP port that a container publishes at the address of its node.

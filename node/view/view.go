@@ -82,7 +82,7 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 	if m := o.Mirror; m != nil {
 		i.Mirror = &api.MirrorDisk{Size: m.Size, Used: m.Used, Held: m.Held}
 	}
-	i.Restarts, i.StoppedBy = o.Restarts, r.Halted
+	i.Restarts, i.StaysDown, i.StoppedBy = o.Restarts, o.StaysDown, r.Halted
 	if o.ChangedFiles != "" {
 		i.ChangedFiles = strings.Split(o.ChangedFiles, "\n")
 	}
