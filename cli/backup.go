@@ -36,8 +36,9 @@ func newBackupRunCommand(c *console) *cobra.Command {
 	var req api.BackupRequest
 	cmd := backupTaskCommand(c, api.BackupRun, &req, &cobra.Command{
 		Short: "Take snapshots now, and upload them to the backup remotes",
-		Long: "Take a snapshot of every volume and database that Isonomia manages, and make a backup on every writable remote (backup\n" +
-			"destination). Containers and programs whose files are snapshotted are briefly paused or restarted.\n\n" +
+		Long: "Take a snapshot of every volume and database that Isonomia manages, even if it is stopped or undeployed, and make a\n" +
+			"backup on every writable remote (backup destination).\n" +
+			"Containers and programs whose files are snapshotted are briefly paused or restarted.\n\n" +
 			"The exit code is 1 if a snapshot or a remote fails. Everything else is still backed up. The backup continues if you\n" +
 			"interrupt this command, or if the cluster's leader changes.",
 		Example: "  isonomia backup run\n  isonomia backup run --remote nas --json",

@@ -22,4 +22,10 @@ func TestBackupAfterAStop_Long(t *testing.T) {
 	wantNotes(t, n, remotetest.Server{}, "file://"+filepath.Join(n.DataDir(), "far"), key, data)
 	deployed(t, cli(t, n, "start", "notes"))
 	deployed(t, cli(t, n, "start", "cache"))
+
+	data = writeNotes(t, n)
+	deployed(t, cli(t, n, "undeploy", "notes", "cache", "--yes"))
+	says(t, cli(t, n, "backup", "run"), 0, "default/notes: snapshot", "has 1 snapshot") // cache stays excluded
+	says(t, cli(t, n, "backup", "status"), 0, "notes")
+	wantNotes(t, n, remotetest.Server{}, "file://"+filepath.Join(n.DataDir(), "far"), key, data)
 }

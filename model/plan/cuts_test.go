@@ -16,20 +16,22 @@ import (
 // album is an application on n1 with the volumes files and rows, each with a writer of its own.
 type album struct {
 	*modeltest.Cluster
-	now time.Time
+	now         time.Time
+	files, rows string // each volume with its writer, as a model
 }
 
 const hourlyWithCopy = "every = \"1h\"\ncopies = 2"
 
 func newAlbum(t *testing.T, files, rows string) *album {
 	t.Helper()
-	volume := "service %q {\n type = \"volume\"\n state {\n%s\n}\n}\n"
-	text := fmt.Sprintf(volume+volume, "files", files, "rows", rows) +
-		imageService("db", mounting("rows", "")) + imageService("web", "depends_on = [\"db\"]\n"+mounting("files", ""))
-	c := imageCluster(t, text+modeltest.Pin(`db = ["n1"], web = ["n1"]`))
-	deployImages(t, c, text)
-	c.Settle()
-	return &album{Cluster: c, now: modeltest.Epoch}
+	const volume = "service %q {\n type = \"volume\"\n state {\n%s\n}\n}\n"
+	a := &album{now: modeltest.Epoch, rows: fmt.Sprintf(volume, "rows", rows) + imageService("db", mounting("rows", ""))}
+	a.files = fmt.Sprintf(volume, "files", files) + imageService("web", mounting("files", ""))
+	text := fmt.Sprintf(volume, "files", files) + imageService("web", "depends_on = [\"db\"]\n"+mounting("files", "")) + a.rows
+	a.Cluster = imageCluster(t, text+modeltest.Pin(`db = ["n1"], web = ["n1"]`))
+	deployImages(t, a.Cluster, text)
+	a.Settle()
+	return a
 }
 
 // play takes snapshots a minute apart. "f1+r1" is a cut in which files has the content f1 and rows r1; in "f1+" rows fails;
@@ -263,5 +265,81 @@ func TestWorkerPausesNothingElsewhere(t *testing.T) {
 		if plan.AdmitsCut(s, "id-n2", "id-n1", plan.StoresOf(s, "default", "rows"), parts) != isManager {
 			t.Errorf("manager: %v", isManager)
 		}
+	}
+}
+
+// deploy replaces the album's model a minute later.
+func (a *album) deploy(t *testing.T, text string) {
+	t.Helper()
+	a.now = a.now.Add(time.Minute)
+	packages := map[string]string{"db": "tree", "web": "tree"}
+	m, diags := plan.Compose{State: a.S, System: "default", Model: modeltest.Parse(t, text), Packages: packages}.Run()
+	if diags.HasErrors() {
+		t.Fatal(diags)
+	}
+	a.Must(plan.Diff(a.S, "default", m).Commands(plan.Draft{ID: fmt.Sprint("p", a.Index), Kind: state.KindDeploy, Source: modeltest.Source(text), Packages: packages, At: a.now})...)
+	a.Settle()
+}
+
+func (a *album) asSource() plan.RestoreSource {
+	return plan.RestoreSource{State: a.S, System: "default", Snapshots: slices.Concat(a.S.ComponentSnapshots(albumStore("files")), a.S.ComponentSnapshots(albumStore("rows")))}
+}
+
+func TestUndeployedDataDecidesNoMoment(t *testing.T) {
+	t.Parallel()
+	for way, choose := range map[string]func(a *album, before *state.State) string{
+		"a restore": func(a *album, _ *state.State) string {
+			return a.asSource().SnapshotsFor(a.S, "default")[albumStore("files")].ID
+		},
+		"a restore into a system that has both": func(a *album, before *state.State) string {
+			return a.asSource().SnapshotsFor(before, "default")[albumStore("files")].ID
+		},
+		"a recovery": func(a *album, _ *state.State) string {
+			return plan.InStepAmong(a.S, a.asSource().Snapshots, "default", plan.AfterLoss)[albumStore("files")].ID
+		},
+		"the removal of the node": func(a *album, _ *state.State) string {
+			a.Fenced("n1")
+			a.Must(state.RemoveNode{ID: "id-n1", At: a.now})
+			return a.S.Custody.At(albumStore("files")).Snapshot
+		},
+	} {
+		for _, comesBack := range []bool{false, true} {
+			a := newAlbum(t, hourlyWithCopy, hourlyWithCopy)
+			a.play("f1+r1")
+			before := a.S
+			a.deploy(t, a.files)
+			a.play("f2")
+			if comesBack {
+				a.deploy(t, a.files+a.rows)
+				if got := a.restored(0); got != "f2 r1?" {
+					t.Errorf("a plain restore gets %s", got)
+				}
+			}
+			if got := choose(a, before); got != "f2" {
+				t.Errorf("%s gets %s; rows came back: %t", way, got, comesBack)
+			}
+		}
+	}
+}
+
+func TestDataThatIsNotRestoredDecidesNoMoment(t *testing.T) {
+	t.Parallel()
+	a := newAlbum(t, "", "")
+	a.play("f1+r1 f2")
+	from := a.asSource()
+	a.deploy(t, a.files)
+	if got := from.SnapshotsFor(a.S, "default"); got[albumStore("files")].ID != "f2" || len(got) != 1 {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestDataThatComesBackTogetherKeepsItsMoment(t *testing.T) {
+	t.Parallel()
+	a := newAlbum(t, "", "")
+	a.play("f1+r1 f2")
+	a.deploy(t, modeltest.Service("other", ""))
+	a.deploy(t, a.files+a.rows)
+	if got := a.restored(0); got != "f1 r1" {
+		t.Errorf("got %s", got)
 	}
 }

@@ -507,6 +507,28 @@ func InStepAmong(s *state.State, snaps []state.Snapshot, system string, going Go
 	return snapshots.InStepAmong(s, snaps, system, going)
 }
 
+// Aliases for the types of the internal package snapshots that describe what a backup has and lacks.
+type (
+	RestoreSource = snapshots.RestoreSource
+	BackupGap     = snapshots.BackupGap
+)
+
+func CompleteSnapshot(s *state.State, component string) (state.Snapshot, bool) {
+	return snapshots.CompleteSnapshot(s, component)
+}
+
+func UndeployedInBackup(s *state.State, remote string) []string {
+	return snapshots.UndeployedInBackup(s, remote)
+}
+
+func AwaitFinalSnapshot(s *state.State, remote string) []string {
+	return snapshots.AwaitFinalSnapshot(s, remote)
+}
+
+func BackupGaps(s *state.State, remote string, now time.Time) []BackupGap {
+	return snapshots.BackupGaps(s, remote, now)
+}
+
 func CutsForBackup(s *state.State, remote string) map[string]bool {
 	return snapshots.CutsForBackup(s, remote)
 }

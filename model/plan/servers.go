@@ -14,7 +14,10 @@ import (
 // ServersOn returns the node's own database servers that deployed services use, or would use after a move to that node, by Server.Name.
 func ServersOn(s *state.State, node string) map[string]Server {
 	used, possible, systems := map[string]Server{}, map[string]Server{}, map[string]bool{}
-	for key := range s.Policies.All() {
+	for key, policy := range s.Policies.All() {
+		if !policy.Managed {
+			continue
+		}
 		for _, r := range s.ServiceInstances(state.SplitLeaseKey(key)) {
 			if v := inventory.ServerOf(r.InstanceSpec); inventory.NeedsServer(v.Type) && !r.IsSaver() && r.Server() == "" {
 				if systems[r.System] = true; r.Node == node {

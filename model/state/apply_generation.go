@@ -288,7 +288,7 @@ func setPolicies(s *State, system string, policies map[string]StatePolicy) {
 		if p := policies[service]; p.Managed {
 			s.Policies = s.Policies.Set(key, p)
 		} else {
-			s.Policies = s.Policies.Delete(key)
+			retirePolicy(s, key)
 		}
 	}
 }

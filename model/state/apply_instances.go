@@ -74,6 +74,7 @@ func addInstance(s *State, spec InstanceSpec, g Generation, at time.Time) {
 	s.Specs = s.Specs.Set(r.Key, r.InstanceSpec)
 	s.ByService = s.ByService.Set(ServiceKey(r.InstanceSpec), struct{}{})
 	indexDependents(s, r.InstanceSpec)
+	forgetFinalSnapshot(s, r.CustodyKey())
 }
 
 // onTrial reports whether a new instance starts on trial. It does if another instance of its service is serving.

@@ -161,7 +161,9 @@ func (t *tx) takeSnapshot(c TakeSnapshot) Result {
 		snap.Stray = false
 		snap.Of, snap.Timeline = dataOf(t.s, snap.System), t.s.Custody.At(snap.CustodyKey()).Timeline
 	}
-	snap = addSnapshot(t.s, snap)
+	if snap = addSnapshot(t.s, snap); !c.Foreign {
+		markFinalSnapshot(t.s, snap)
+	}
 	return Result{Generation: snap.Generation, Value: snap.Key()}
 }
 

@@ -120,6 +120,10 @@ const WaitingVersion = 25
 // MaxProjectBytes bounds the Compose files and variables of a deployment, compressed and encrypted.
 const MaxProjectBytes = 256 << 10
 
+// UndeployedDataVersion is the first version with StatePolicy.Former and Custody.Final, and in which undeployed data does not decide the moment of a
+// failover.
+const UndeployedDataVersion = 25
+
 // MaxCutStores bounds the stores that are cut together.
 const MaxCutStores = 32
 

@@ -34,6 +34,8 @@ type Custody struct {
 	Carrier string `cbor:"33,keyasint,omitempty" json:",omitempty"`
 	// LostWith is the removed node that had the last copy from which the service could go on: see IsLost. Since Version 17.
 	LostWith string `cbor:"34,keyasint,omitempty" json:",omitempty"`
+	// Final is the ID of a snapshot that Node took after the service was undeployed, and that therefore has every write. Since Version 25.
+	Final string `cbor:"85,keyasint,omitempty" json:",omitempty"`
 }
 
 // SchemaTimeline returns the timeline for data whose schema changes in a generation.

@@ -90,10 +90,34 @@ func CandidatesOf(first Snapshot, all []Snapshot, tolerance time.Duration) Candi
 	return out
 }
 
-// OfOneMoment chooses a snapshot for each volume and database of a system, so that as many as possible come from one snapshot group. The group
-// contains some service's first candidate, so no data goes back further than the oldest first candidate. A service outside all groups gets its first
-// candidate.
-func OfOneMoment(stores []Candidates) []Snapshot {
+// OfOneMoment chooses a snapshot for each volume and database of a system, so that as many as possible come from one snapshot group.
+//
+// Data gets no snapshots while it is undeployed, so its last group may be of any age. Such data therefore gets its first candidate, and sets nothing
+// back. Once it is deployed again, and until its next snapshot, it is matched only with the data that came back together with it.
+func (s *State) OfOneMoment(stores []Candidates) []Snapshot {
+	chosen := make([]Snapshot, len(stores))
+	byReturn := map[uint64][]int{} // indexes into stores
+	for i, candidates := range stores {
+		if chosen[i] = candidates[0]; s.IsDeployed(chosen[i].CustodyKey()) {
+			back := s.redeployedAfter(chosen[i])
+			byReturn[back] = append(byReturn[back], i)
+		}
+	}
+	for _, members := range byReturn {
+		var together []Candidates
+		for _, i := range members {
+			together = append(together, stores[i])
+		}
+		for j, snap := range matchSnapshotGroups(together) {
+			chosen[members[j]] = snap
+		}
+	}
+	return chosen
+}
+
+// matchSnapshotGroups chooses a snapshot for each store, so that as many as possible come from one snapshot group. The group contains some service's
+// first candidate, so no data goes back further than the oldest first candidate. A service outside all groups gets its first candidate.
+func matchSnapshotGroups(stores []Candidates) []Snapshot {
 	chosen := make([]Snapshot, len(stores))
 	for i, candidates := range stores {
 		chosen[i] = candidates[0]
@@ -161,7 +185,11 @@ func (s *State) InStep(best Copy, node string, such func(Copy) bool) Copy {
 			stores = append(stores, candidates)
 		}
 	}
-	chosen := OfOneMoment(stores)[0].Generation
+	choose := s.OfOneMoment
+	if s.Version < UndeployedDataVersion {
+		choose = matchSnapshotGroups
+	}
+	chosen := choose(stores)[0].Generation
 	if other, found := own.Best(func(x Copy) bool { return x.Snapshot.Generation == chosen }); found && chosen != best.Snapshot.Generation {
 		return other
 	}

@@ -37,7 +37,7 @@ type State struct {
 	Builds       Table[BuildRecord] // by build input
 	Custody      Table[Custody]     // by system/service/container
 	Snapshots    Table[Snapshot]    // by Snapshot.Key
-	Policies     Table[StatePolicy] // by system/service: of services with managed state
+	Policies     Table[StatePolicy] // by system/service: of services that have or had managed state
 	Leases       Table[Lease]       // by LeaseKey: of exclusive services, since Version 6
 	Secrets      Table[Secret]      // by SecretKey(system, name)
 	Keys         Table[StateKeys]   // by system/service/container: the keys that encrypt its snapshots

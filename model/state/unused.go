@@ -5,8 +5,8 @@ import "slices"
 // The data of an undeployed service stays on its node, for a later deployment or a rollback. Before that node leaves the cluster, a final snapshot
 // becomes the authoritative copy (gets custody), as in a move. A later deployment restores that snapshot on any node.
 
-// isDataUnused reports whether no instance uses a component's data, or would move it to another node.
-func (s *State) isDataUnused(component string) bool {
+// IsDataUnused reports whether no instance uses a component's data, or would move it to another node.
+func (s *State) IsDataUnused(component string) bool {
 	system, service, container := SplitCustodyKey(component)
 	holder := s.Custody.At(component).Node
 	uses := func(r Instance) bool { return r.Container == container && (r.Managed || r.Node == holder) }
@@ -15,7 +15,7 @@ func (s *State) isDataUnused(component string) bool {
 
 // UnusedOn returns the undeployed components whose data a drain would leave behind on node. A server stands for the databases inside it.
 func (s *State) UnusedOn(node string) (components []string) {
-	isUsed := func(component string) bool { return !s.isDataUnused(component) }
+	isUsed := func(component string) bool { return !s.IsDataUnused(component) }
 	for component, held := range s.Custody.Refs("") {
 		if held.Node != node || held.Carrier != "" || isUsed(component) {
 			continue
@@ -34,7 +34,7 @@ func (s *State) UnusedOn(node string) (components []string) {
 func (s *State) CanStoreUnused(component string) bool {
 	held := s.Custody.At(component)
 	standsAlone := held.Carrier == "" && !IsMirror(component) && len(s.Carried(component)) == 0 && !s.Replication.Has(component)
-	return s.Version >= ProjectFilesVersion && held.Node != "" && held.Pinned == "" && !held.LeavesTimeline() && standsAlone && s.isDataUnused(component)
+	return s.Version >= ProjectFilesVersion && held.Node != "" && held.Pinned == "" && !held.LeavesTimeline() && standsAlone && s.IsDataUnused(component)
 }
 
 // IsOnlyStored reports whether an undeployed component's data exists only as a snapshot, with no files on any node of the cluster.
@@ -42,7 +42,7 @@ func (s *State) IsOnlyStored(component string) bool {
 	held := s.Custody.At(component)
 	inCluster := func(id string) bool { return s.Nodes.Has(id) && !s.Nodes.At(id).Left }
 	hasFiles := held.Node != "" || inCluster(held.From) || inCluster(held.Attempt.From)
-	return s.Version >= ProjectFilesVersion && held.Snapshot != "" && !hasFiles && len(s.Carried(component)) == 0 && s.isDataUnused(component)
+	return s.Version >= ProjectFilesVersion && held.Snapshot != "" && !hasFiles && len(s.Carried(component)) == 0 && s.IsDataUnused(component)
 }
 
 // replaceUndeployedDataBySnapshot makes the snapshot just taken of an undeployed service its authoritative copy. The node's files become an old copy.

@@ -17,7 +17,7 @@ func (g *Garbage) StoreUnused(ctx context.Context, component string) error {
 	if err != nil || s.Custody.At(component).Node != g.cfg.Node || !s.CanStoreUnused(component) {
 		return err
 	}
-	t, err := g.findStoppedData(ctx, component)
+	t, err := g.findStoppedData(ctx, component, "")
 	if err != nil {
 		return err
 	}
@@ -35,8 +35,8 @@ func (g *Garbage) StoreUnused(ctx context.Context, component string) error {
 	return nil
 }
 
-// findStoppedData returns the stopped data that a module keeps for a State.Custody key, unless that data is inside a server or mirror.
-func (g *Garbage) findStoppedData(ctx context.Context, component string) (data.Target, error) {
+// findStoppedData returns the stopped data that a module keeps for a State.Custody key in a carrier (a server or mirror), or outside any.
+func (g *Garbage) findStoppedData(ctx context.Context, component, carrier string) (data.Target, error) {
 	var failures error
 	for _, m := range g.instances.modules {
 		mod, ok := m.Module.(activate.Stateful)
@@ -46,7 +46,7 @@ func (g *Garbage) findStoppedData(ctx context.Context, component string) (data.T
 		marked, err := mod.Garbage(ctx)
 		failures = errors.Join(failures, err)
 		for _, in := range marked {
-			if r, ok := g.ownerOf(in); ok && r.CustodyKey() == component && r.Carrier == "" {
+			if r, ok := g.ownerOf(in); ok && r.CustodyKey() == component && r.Carrier == carrier {
 				return g.instances.targetIn(mod, r, in), nil
 			}
 		}

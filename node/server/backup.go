@@ -23,7 +23,7 @@ const (
 
 func (n *Server) newBackupManager() *backup.Manager {
 	return backup.New(backup.Config{Replica: n.cfg.Replica, Keys: n.cfg.Upkeep, Store: n.cfg.Store, RoundTrips: n.peerRoundTripTimes, NotSharing: n.managersWithoutRemoteDir,
-		Emit: n.cfg.Emit, Log: n.cfg.Log,
+		TakeFinalSnapshot: n.takeFinalSnapshot, Emit: n.cfg.Emit, Log: n.cfg.Log,
 		Sources: func(nodes []string) []snapshotstore.Source {
 			n.cfg.States.UseKey(n.fsm.State()) // the snapshot store needs the key to verify the data that the source nodes send
 			return n.cfg.Content.Sources(nodes)
@@ -146,7 +146,7 @@ func (n *Server) getBackupProgress(r *http.Request) (any, error) {
 func (n *Server) getBackupStatus(r *http.Request) (any, error) {
 	s, system := n.known.State(), r.URL.Query().Get("system")
 	out := []api.BackupStatus{}
-	for _, inst := range backup.ManagedStates(s) {
+	for _, inst := range append(backup.ManagedStates(s), backup.UndeployedStates(s)...) {
 		if (system == "" || inst.System == system) && access.MaySee(r.Context(), s, inst.System) {
 			status := backup.Status(s, inst, time.Now())
 			status.Label = view.Labels(s, inst.System).Services[inst.Service]

@@ -52,7 +52,7 @@ func (n *Server) postBackupTask(kind state.RemoteTask) http.HandlerFunc {
 		}()
 		out := api.BackupReport{Snapshots: []api.BackupOutcome{}}
 		if task == state.TaskBackup {
-			out.Snapshots = n.snapshotAllForBackup(r.WithContext(lasting), s, req.System)
+			out.Snapshots = append(n.snapshotAllForBackup(r.WithContext(lasting), s, req.System), n.snapshotUndeployedForBackup(lasting, s, req.System, names)...)
 		}
 		index, err := n.requestBackupTask(lasting, names, task)
 		if err != nil {
@@ -98,7 +98,7 @@ func remotesForBackupRequest(s *state.State, task state.RemoteTask, req api.Back
 	return nil, err
 }
 
-// snapshotAllForBackup takes a snapshot of each service whose data belongs in a backup. A failure does not stop the other snapshots.
+// snapshotAllForBackup takes a snapshot of each deployed service whose data belongs in a backup. A failure does not stop the other snapshots.
 func (n *Server) snapshotAllForBackup(r *http.Request, s *state.State, system string) []api.BackupOutcome {
 	states := slices.DeleteFunc(backup.ManagedStates(s), func(inst state.Instance) bool {
 		return system != "" && inst.System != system || s.Policy(inst.System, inst.Service).NotOffsite
@@ -168,12 +168,16 @@ func (n *Server) snapshotForBackup(r *http.Request, s *state.State, inst state.I
 		out.Summary = "the service has not run yet, so it has no data"
 		return out
 	}
-	if _, server, _ := state.SplitCustodyKey(plan.BackedUpIn(s, inst.CustodyKey())); server != inst.Service && s.Policy(inst.System, inst.Service).Every == 0 {
+	if _, server, _ := state.SplitCustodyKey(plan.BackedUpIn(s, inst.CustodyKey())); server != inst.Service && (s.Policy(inst.System, inst.Service).Every == 0 || inst.Halted != "") {
 		out.Summary = "the service's data is in the snapshot of its database server, " + server
 		return out
 	}
-	if snap, ok := s.NewestSnapshot(inst.CustodyKey(), nil); ok && inst.Halted != "" && !state.RestsWithData(s, inst) {
-		out.Summary = fmt.Sprintf("the service is stopped, so its newest snapshot is snapshot %d of %s; later writes are not included", snap.Generation, snap.At.UTC().Format(time.RFC3339))
+	if snap, ok := plan.CompleteSnapshot(s, inst.CustodyKey()); ok && inst.Halted != "" && !state.RestsWithData(s, inst) {
+		out.Summary = snapshotSummary(snap.Generation, false)
+		return out
+	}
+	if inst.Rests() && !state.ServerIsUp(s, inst) {
+		out.Failure, out.Hint = "no new snapshot: the server that has this database is not running", view.Hinted(s, inst.System, "isonomia start "+inst.Service)
 		return out
 	}
 	req := api.SnapshotRequest{System: inst.System, Service: inst.Service, Why: snapshotReasonBackup}

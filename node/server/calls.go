@@ -65,8 +65,11 @@ var (
 	callProfile          = rpc.Call[profileRequest, []byte]{Pattern: "POST /profile", From: rpc.Managers}
 )
 
-// callStoreUnused has no Timeout, because it takes a snapshot of the unused volume or database that it names.
-var callStoreUnused = rpc.Call[string, struct{}]{Pattern: "POST /store-unused", From: rpc.Managers, Idempotent: true}
+// These calls have no Timeout, because they take a snapshot of the unused volume or database that they name.
+var (
+	callStoreUnused   = rpc.Call[string, struct{}]{Pattern: "POST /store-unused", From: rpc.Managers, Idempotent: true}
+	callFinalSnapshot = rpc.Call[string, struct{}]{Pattern: "POST /final-snapshot", From: rpc.Managers, Idempotent: true}
+)
 
 // Calls about Raft leadership, keys and certificates.
 var (

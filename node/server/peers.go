@@ -80,6 +80,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		rpc.Serve(callLoginDatabases, n.cfg.Agent.DatabasesWithLogins),
 		rpc.Serve(callRestoreRemarks, n.handleRestoreRemarks),
 		rpc.Serve(callStoreUnused, n.storeUnusedHere),
+		rpc.Serve(callFinalSnapshot, n.takeFinalSnapshotHere),
 		rpc.Serve(callComponents, n.cfg.Agent.Garbage.Components),
 
 		rpc.Serve(callObserved, tell(n.cfg.Agent.Observed)),

@@ -195,8 +195,8 @@ func (p *Plan) tooManyDataMovesWarnings(wanted instanceSpecsByKey) []string {
 // changedPolicies returns the policies that differ from State. A removed policy is returned as the zero policy.
 func changedPolicies(s *state.State, system string, wanted map[string]state.StatePolicy) map[string]state.StatePolicy {
 	out := map[string]state.StatePolicy{}
-	for key := range s.Policies.Prefix(system + "/") {
-		if service := strings.TrimPrefix(key, system+"/"); !wanted[service].Managed {
+	for key, was := range s.Policies.Prefix(system + "/") {
+		if service := strings.TrimPrefix(key, system+"/"); was.Managed && !wanted[service].Managed {
 			out[service] = state.StatePolicy{}
 		}
 	}

@@ -60,5 +60,5 @@ func OfOneMoment(s *state.State, first []state.Snapshot) []state.Snapshot {
 	for i, snap := range first {
 		stores[i] = state.CandidatesOf(snap, s.ComponentSnapshots(snap.CustodyKey()), 0)
 	}
-	return state.OfOneMoment(stores)
+	return s.OfOneMoment(stores)
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// BackedUp returns the sorted components (services' data) that belong in a backup on a remote. An undeployed service has lost its policy, which may
-// have said offsite = false. So its data stays on the remotes that have it, and goes to no others unless it came from a backup.
+// BackedUp returns the sorted components (services' data) that belong in a backup on a remote. That includes undeployed data. Deleted data
+// stays on the remotes that have it for as long as the cluster keeps its snapshots.
 func BackedUp(s *state.State, remote string) []string {
 	components := map[string]bool{}
 	for _, snap := range s.Snapshots.Refs("") {
@@ -30,7 +30,8 @@ func BackedUp(s *state.State, remote string) []string {
 
 func isBackedUpToRemote(s *state.State, remote, component string) bool {
 	p := s.PolicyOf(component)
-	return !p.NotOffsite && (p.Managed || s.Offsite.Has(state.OffsiteKey(remote, component)) || s.Custody.At(component).IsRecovered())
+	held, exists := s.Custody.Get(component)
+	return !p.NotOffsite && (p.Managed || p.Former && exists || held.IsRecovered() || s.Offsite.Has(state.OffsiteKey(remote, component)))
 }
 
 // BackupSnapshots selects the snapshots of one component for a backup, newest first: the newest, the newest that is neither bad nor imported, and the

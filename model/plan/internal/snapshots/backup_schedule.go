@@ -53,7 +53,7 @@ func timeUntilBackup(s *state.State, r state.Remote, now time.Time) time.Duratio
 		return remainingWait(retryDelayAfterFailure(last.At, last.Failure, min(pace/2, maxBackupRetryDelay)), last.At, now)
 	case newSetup && !isAnySystemDeploying(s):
 		return remainingWait(minRemoteTaskInterval, last.At, now)
-	case newSetup || hasSnapshotsToUpload(s, r.Name, false):
+	case newSetup || hasSnapshotsToUpload(s, r.Name, false) || len(AwaitFinalSnapshot(s, r.Name)) > 0:
 		return remainingWait(min(max(pace/4, minRemoteTaskInterval), maxSnapshotBatchWindow), last.At, now)
 	case hasSnapshotsToUpload(s, r.Name, true):
 		return remainingWait(WALBatchWindow, last.At, now)

@@ -90,7 +90,7 @@ const (
 	AfterLoss
 )
 
-// InStepAmong selects from a backup's snapshots one per component of a system, as far as possible of the same moment. s is the backup's State.
+// InStepAmong selects from snaps one per component of a system, as far as possible of the same moment. s is the State that snaps belong to.
 func InStepAmong(s *state.State, snaps []state.Snapshot, system string, going Going) map[string]state.Snapshot {
 	var stores []state.Candidates
 	for component := range s.Custody.Refs(system + "/") {
@@ -108,10 +108,32 @@ func InStepAmong(s *state.State, snaps []state.Snapshot, system string, going Go
 		}
 	}
 	chosen := map[string]state.Snapshot{}
-	for _, snap := range state.OfOneMoment(stores) {
+	for _, snap := range s.OfOneMoment(stores) {
 		chosen[snap.CustodyKey()] = snap
 	}
 	return chosen
+}
+
+// RestoreSource is a system in a backup, or in the cluster, from which a whole system can be restored.
+type RestoreSource struct {
+	State     *state.State
+	System    string
+	Snapshots []state.Snapshot
+}
+
+// SnapshotsFor returns the snapshots that a restore of a whole system in s takes from the source, by the source's components. Restores and restore
+// drills both choose with it. Data that the system has no place for is left out, and so does not decide the moment.
+func (from RestoreSource) SnapshotsFor(s *state.State, system string) map[string]state.Snapshot {
+	wanted := map[string]bool{}
+	for r := range s.SystemRefs(system) {
+		if r.HasSnapshots() && !r.Obsolete {
+			for _, component := range Counterpart(from.State, from.System, r.InstanceSpec).Names {
+				wanted[component] = true
+			}
+		}
+	}
+	snaps := slices.DeleteFunc(slices.Clone(from.Snapshots), func(x state.Snapshot) bool { return !wanted[x.CustodyKey()] })
+	return InStepAmong(from.State, snaps, from.System, AsAsked)
 }
 
 // CutsForBackup returns the keys of the snapshots that a backup needs, so that each application can be restored to one consistent moment.

@@ -48,7 +48,7 @@ func TestBackupsFollowChanges(t *testing.T) {
 
 		s.change(func(c *modeltest.Cluster) { c.Run(modeltest.Service("b", "state { offsite = false }")) })
 		pass(10 * time.Second)
-		s.wantSnapshots("a2 a1") // undeployed, and its data are not deleted
+		s.wantSnapshots("a3 a1") // undeployed, so it got a final snapshot
 		s.change(func(c *modeltest.Cluster) {
 			c.Must(state.SetSecret{System: "default", Name: "word", Version: state.SecretVersion{Number: 1}})
 		})
@@ -159,7 +159,7 @@ func TestFormerLeaderCommitsAndDeletesNothing(t *testing.T) {
 		former := &remoteWorker{Manager: s.Manager, remote: s.far(), cluster: s.State().Cluster, claim: s.far().Claim - 1}
 		former.remote.Keep = time.Second
 		for _, task := range []state.RemoteTask{state.TaskBackup, state.TaskPrune} {
-			_, err := former.runTask(t.Context(), s.State(), task, api.PruneRequest{})
+			_, err := former.runTask(t.Context(), s.State(), task, api.PruneRequest{}, nil)
 			if list, _ := s.List(t.Context(), "far"); !errors.Is(err, errClaimEnded) || len(list) != 2 {
 				t.Errorf("%s: %v; %d backups", task, err, len(list))
 			}
@@ -291,5 +291,24 @@ func TestNoBackupsUntilTheRecoveryKeyIsSaved(t *testing.T) {
 			t.Errorf("a refusal has changed something: %v", written)
 		}
 		first.do(state.TaskBackup, "")
+	})
+}
+
+func TestScheduledBackupHasUndeployedDataOrFails(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		s.unreadable.Store(true)
+		s.change(func(c *modeltest.Cluster) { c.Run(modeltest.Service("a", "state {}")) })
+		pass(time.Minute)
+		if failure := s.far().Tasks[state.TaskBackup].Failure; failure.Cause != state.CauseSource || !strings.Contains(failure.Message, "default/b") {
+			t.Errorf("the failure is %+v", failure)
+		}
+		s.unreadable.Store(false)
+		pass(time.Minute)
+		b, _ := s.newest(s.key)
+		if got, failure := b.SnapshotsOf("default/b/process"), s.far().Tasks[state.TaskBackup].Failure; got[0].Generation != 2 || failure.Cause != "" {
+			t.Errorf("the backup has %+v, and the failure is %+v", got, failure)
+		}
+		s.change(func(c *modeltest.Cluster) { c.Down("n1") })
+		s.do(state.TaskBackup, "the latest data of default/a: node n1 is down")
 	})
 }

@@ -62,6 +62,23 @@ func ManagedStates(s *state.State) (all []state.Instance) {
 	return slices.CompactFunc(all, func(a, b state.Instance) bool { return a.CustodyKey() == b.CustodyKey() })
 }
 
+// UndeployedStates returns a stand-in instance for each undeployed service whose data belongs in a backup, sorted by system and service.
+func UndeployedStates(s *state.State) (all []state.Instance) {
+	components := map[string]bool{}
+	for name := range s.Remotes.Refs("") {
+		for _, component := range plan.BackedUp(s, name) {
+			components[component] = true
+		}
+	}
+	for _, component := range state.SortedKeys(components) {
+		var r state.Instance
+		if r.System, r.Service, r.Container = state.SplitCustodyKey(component); s.Custody.Has(component) && len(s.ServiceInstances(r.System, r.Service)) == 0 {
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
 // Status reports when an instance's data was last snapshotted, verified and copied to each backup remote.
 func Status(s *state.State, r state.Instance, now time.Time) api.BackupStatus {
 	component := plan.BackedUpIn(s, r.CustodyKey())

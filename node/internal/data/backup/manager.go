@@ -44,6 +44,8 @@ type Config struct {
 	Sources func(nodes []string) []snapshotstore.Source
 	// RoundTrips returns the latest round-trip times to the nodes whose connections an upload must not starve.
 	RoundTrips func() map[string]time.Duration
+	// TakeFinalSnapshot has the node with an undeployed component's files take a snapshot of them.
+	TakeFinalSnapshot func(ctx context.Context, component string) error
 	// NotSharing returns the names of the managers that do not see the same directory for a file:// remote; see SharesDirectory.
 	NotSharing func(ctx context.Context, remote string) []string
 	Emit       func(api.Event)

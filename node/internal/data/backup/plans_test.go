@@ -112,7 +112,7 @@ func TestRemoteMoves(t *testing.T) {
 		s.set(api.RemoteRequest{ReadOnly: new(bool)}, "")
 		s.do(state.TaskBackup, "")
 		s.dir = move.URL
-		s.wantSnapshots("a2 b1") // b is undeployed
+		s.wantSnapshots("a2 b2") // b is undeployed
 	})
 }
 

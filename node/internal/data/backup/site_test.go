@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,6 +35,8 @@ type site struct {
 	ahead atomic.Int64 // by how much the dates on remotes are ahead of the clock
 	reads atomic.Int64 // from a majority
 
+	unreadable atomic.Bool // undeployed data cannot be read
+
 	mu       sync.Mutex // guards what follows
 	cluster  *modeltest.Cluster
 	watchers []chan struct{}
@@ -52,7 +55,7 @@ func newSite(t *testing.T, dir string) *site {
 	s.newRecoveryKey()
 	s.Manager = New(Config{Replica: s, Keys: s, Store: store, Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Emit: func(e api.Event) { t.Log(e.Message) },
 		Sources: func([]string) []snapshotstore.Source { return nil }, RoundTrips: func() map[string]time.Duration { return nil },
-		NotSharing: func(context.Context, string) []string { return nil }})
+		TakeFinalSnapshot: s.takeFinalSnapshot, NotSharing: func(context.Context, string) []string { return nil }})
 	s.now = func() time.Time { return time.Now().Add(time.Duration(s.ahead.Load())) }
 	var leading sync.WaitGroup
 	leading.Go(func() { s.Lead(t.Context(), 1) })
@@ -157,14 +160,28 @@ func (s *site) newRecoveryKey() {
 	})
 }
 
-func (s *site) snapshot(service string) {
+func (s *site) newData() state.Snapshot {
 	dir := s.t.TempDir()
 	must(s.t, os.WriteFile(filepath.Join(dir, "data"), []byte(strings.Repeat(rand.Text(), 100)), 0o600))
 	tree, err := s.cfg.Store.PutTree(s.t.Context(), dir)
 	must(s.t, err)
-	s.change(func(c *modeltest.Cluster) {
-		c.AddSnapshot(service, state.Snapshot{ID: tree.Root.String(), At: time.Now()})
-	})
+	return state.Snapshot{ID: tree.Root.String(), At: time.Now()}
+}
+
+func (s *site) snapshot(service string) {
+	snap := s.newData()
+	s.change(func(c *modeltest.Cluster) { c.AddSnapshot(service, snap) })
+}
+
+func (s *site) takeFinalSnapshot(ctx context.Context, component string) error {
+	if s.unreadable.Load() {
+		return syscall.EIO
+	}
+	snap := s.newData()
+	snap.System, snap.Service, snap.Container = state.SplitCustodyKey(component)
+	snap.Node = s.State().Custody.At(component).Node
+	_, err := s.propose(ctx, state.TakeSnapshot{Snapshot: snap, Epoch: s.State().Nodes.At(snap.Node).Epoch})
+	return err
 }
 
 func (s *site) far() state.Remote { return s.State().Remotes.At("far") }

@@ -31,13 +31,14 @@ type backupRun struct {
 	to       *repository.Upload
 	previous Backup
 	next     Backup
-	gaps     []string        // the snapshots and packages that could not be read, with the reasons
+	gaps     []string        // the data and packages that the backup lacks, with the reasons
 	fatal    error           // set once the remote itself has failed
 	cuts     map[string]bool // keys of the snapshots in snapshot groups; see plan.CutsForBackup
 }
 
-// backUp makes a backup of s. If some data cannot be read, it completes the backup without that data, and also returns errBackupIncomplete.
-func (w *remoteWorker) backUp(ctx context.Context, r *Reader, s *state.State) (taskOutcome, error) {
+// backUp makes a backup of s. If some data cannot be read or is unsaved, it completes the backup without that data, and also returns
+// errBackupIncomplete.
+func (w *remoteWorker) backUp(ctx context.Context, r *Reader, s *state.State, unsaved []plan.BackupGap) (taskOutcome, error) {
 	w.backingUp.Lock()
 	defer w.backingUp.Unlock()
 	w.uploading.RLock()
@@ -48,6 +49,9 @@ func (w *remoteWorker) backUp(ctx context.Context, r *Reader, s *state.State) (t
 	u, err := w.beginBackup(ctx, r, s)
 	if err != nil {
 		return taskOutcome{}, err
+	}
+	for _, gap := range slices.Concat(unsaved, plan.BackupGaps(s, w.remote.Name, time.Now())) {
+		u.gaps = append(u.gaps, gap.String())
 	}
 	out, err := u.run(ctx)
 	u.to.Close()

@@ -140,17 +140,20 @@ func (w *remoteWorker) runDueTasks(ctx context.Context, tasks ...state.RemoteTas
 }
 
 // runAndRecordTask runs a task and records its outcome in the Raft log. If it returns an error, the worker stops.
-func (w *remoteWorker) runAndRecordTask(ctx context.Context, s *state.State, task state.RemoteTask, prune api.PruneRequest) error {
-	if task != state.TaskBackup {
-		if err := w.upkeep.Acquire(ctx, 1); err != nil {
-			return err
-		}
+func (w *remoteWorker) runAndRecordTask(ctx context.Context, s *state.State, task state.RemoteTask, prune api.PruneRequest) (err error) {
+	var unsaved []plan.BackupGap
+	if task == state.TaskBackup {
+		s, unsaved, err = w.saveUndeployedData(ctx, s)
+	} else if err = w.upkeep.Acquire(ctx, 1); err == nil {
 		defer w.upkeep.Release(1)
+	}
+	if err != nil {
+		return err
 	}
 	if w.isOutdated(s) {
 		return errClaimEnded // the cluster State must not be uploaded with the old encryption key
 	}
-	out, err := w.runTask(ctx, s, task, prune)
+	out, err := w.runTask(ctx, s, task, prune, unsaved)
 	if err != nil && !errors.Is(err, errBackupIncomplete) { // a stale cached listing of the remote may have caused the error
 		w.cache.invalidate()
 	}
@@ -170,7 +173,7 @@ func (w *remoteWorker) runAndRecordTask(ctx context.Context, s *state.State, tas
 	return w.recordTask(ctx, task, record, out)
 }
 
-func (w *remoteWorker) runTask(ctx context.Context, s *state.State, task state.RemoteTask, prune api.PruneRequest) (taskOutcome, error) {
+func (w *remoteWorker) runTask(ctx context.Context, s *state.State, task state.RemoteTask, prune api.PruneRequest, unsaved []plan.BackupGap) (taskOutcome, error) {
 	r, err := w.openReader(ctx)
 	if err == nil && w.remote.Writable() {
 		ctx = withListingCache(ctx, r)
@@ -180,7 +183,7 @@ func (w *remoteWorker) runTask(ctx context.Context, s *state.State, task state.R
 	case err != nil:
 		return taskOutcome{}, err
 	case task == state.TaskBackup:
-		return w.backUp(ctx, r, s)
+		return w.backUp(ctx, r, s, unsaved)
 	case task.Writes():
 		return w.prune(ctx, r, prune)
 	}

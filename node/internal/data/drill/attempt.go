@@ -26,6 +26,7 @@ type drillRun struct {
 
 	reader       *backup.Reader
 	backup       string          // id of the backup being tested
+	contents     backup.Backup   // its table of contents
 	backupState  *state.State    // the cluster State stored in the backup
 	openDuration time.Duration   // time taken to open the remote and read the backup's State
 	whole        bool            // all nodes are new enough to run a drill of a whole application; see Order.Whole
@@ -54,6 +55,7 @@ func (a *drillRun) run(ctx context.Context) {
 		err = a.tryDrillOnNodes(ctx)
 	}
 	if err == nil {
+		a.failIfNewestDataIsBad()
 		return
 	}
 	a.outcome.Verdict = state.DrillUntried
@@ -132,7 +134,8 @@ func (a *drillRun) chooseBackup(ctx context.Context) error {
 			return err
 		}
 		if r, deployed := plan.DrillSubject(a.backupState, a.subject.System, a.subject.Service); deployed && r.CustodyKey() == component {
-			return a.collectApplicationServices(b, r)
+			a.contents = b
+			return a.collectApplicationServices(r)
 		}
 	}
 	a.backup = ""

@@ -9,7 +9,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
 	"github.com/isonomia-mesh/isonomia/node/secrets"
 )
 
@@ -48,7 +47,7 @@ func NewMember(s *state.State, r state.InstanceSpec) Member {
 }
 
 // collectApplicationServices finds the services that made up the tested service's application when the backup was made.
-func (a *drillRun) collectApplicationServices(b backup.Backup, subject state.InstanceSpec) error {
+func (a *drillRun) collectApplicationServices(subject state.InstanceSpec) error {
 	var services []string
 	if a.whole = a.cfg.Replica.State().Version >= state.ApplicationVersion; a.whole {
 		services = plan.ApplicationOf(a.backupState, subject.System, subject.Service)
@@ -56,8 +55,9 @@ func (a *drillRun) collectApplicationServices(b backup.Backup, subject state.Ins
 	a.scope = plan.ScopeOfDrill(a.backupState, subject, services)
 	a.members = map[string]Member{}
 	incomplete := map[string]string{}
+	chosen := snapshotsToRestore(a.cfg.Replica.State(), plan.RestoreSource{State: a.backupState, System: subject.System, Snapshots: a.contents.Snapshots})
 	for _, r := range a.scope.Members() {
-		m, err := a.serviceFromBackup(b, r)
+		m, err := a.serviceFromBackup(r, chosen)
 		switch {
 		case err != nil && a.scope.IsOwn(r.Service):
 			return fmt.Errorf("%w: %w", errIncompleteBackup, err)
@@ -69,7 +69,7 @@ func (a *drillRun) collectApplicationServices(b backup.Backup, subject state.Ins
 		a.members[r.Service] = m
 	}
 	a.scope = a.scope.Without(incomplete)
-	return a.chooseSnapshotGroup(b)
+	return a.setRecoveryTimes()
 }
 
 func (a *drillRun) buildDrillOrder(scope plan.DrillScope) Order {
@@ -103,36 +103,28 @@ func (a *drillRun) verifyCommandFor(r state.InstanceSpec) state.Argv {
 	return then
 }
 
-func (a *drillRun) serviceFromBackup(b backup.Backup, r state.InstanceSpec) (m Member, err error) {
+func (a *drillRun) serviceFromBackup(r state.InstanceSpec, chosen map[string]state.Snapshot) (m Member, err error) {
 	m = NewMember(a.backupState, r)
 	m.After = append(a.scope.Prerequisites(r.Service), r.Guest)
 	m.Visits = a.backupState.Systems.At(r.System).Visits(r.Service)
-	isTested := r.Managed && a.scope.Verifier(r.Service) != ""
-	if isTested {
+	if isTested := r.Managed && a.scope.Verifier(r.Service) != ""; isTested {
 		m.Verify = a.verifyCommandFor(r).Words()
 	}
-	if slices.ContainsFunc(r.Spec.Packages(), func(tree string) bool { return !slices.Contains(b.Packages, tree) }) {
+	if slices.ContainsFunc(r.Spec.Packages(), func(tree string) bool { return !slices.Contains(a.contents.Packages, tree) }) {
 		return m, fmt.Errorf("the backup is missing a package of %s", r.Service)
 	}
-	switch snaps := b.SnapshotsOf(r.CustodyKey()); {
+	switch snap, has := chosen[r.CustodyKey()]; {
 	case !r.Managed:
-	case len(b.SnapshotsOf(r.Carrier)) > 0:
+	case chosen[r.Carrier].ID != "":
 		m.Carried = true
-	case len(snaps) > 0:
-		m.Snapshot = chooseSnapshot(snaps, isTested)
+	case has:
+		m.Snapshot = snap
 		if m.Keys = a.reader.SnapshotKeys(a.backupState, r.CustodyKey()); m.Snapshot.Encrypted && len(m.Keys) == 0 {
 			return m, fmt.Errorf("the backup is missing the encryption key for the snapshots of %s", r.Service)
 		}
 	}
 	m.Secrets, err = secrets.ValuesOf(a.backupState, a.reader.ManagersKeys, r)
 	return m, err
-}
-
-// chooseSnapshot picks the snapshot to restore from a list sorted newest first. Like a real recovery, it skips imports that were never restored. It
-// picks a snapshot known to be bad only for a service whose data is tested, so that the drill fails.
-func chooseSnapshot(snaps []state.Snapshot, isTested bool) state.Snapshot {
-	i := slices.IndexFunc(snaps, func(x state.Snapshot) bool { return x.Kind().ServesTakeOver() && (isTested || !x.Bad()) })
-	return snaps[max(i, 0)]
 }
 
 func productionAddresses(s *state.State, r state.InstanceSpec) Place {

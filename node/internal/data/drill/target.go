@@ -10,29 +10,31 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
 )
 
-// chooseSnapshotGroup gives all services snapshots that were taken at the same moment, as far as the backup has such snapshots.
-func (a *drillRun) chooseSnapshotGroup(b backup.Backup) error {
-	var stores []Member
-	var candidates []state.Candidates
-	for _, r := range a.scope.Members() {
-		if m := a.members[r.Service]; m.Snapshot.ID != "" {
-			stores = append(stores, m)
-			all := append(b.SnapshotsOf(r.CustodyKey()), earlierChainSnapshots(m.Snapshot, a.backupState, a.cfg.Replica.State())...)
-			candidates = append(candidates, a.snapshotCandidates(m.Snapshot, all))
+// snapshotsToRestore returns the snapshots that a restore of the whole system from a backup would load, by component. Data that such a restore would
+// skip or refuse gets its newest snapshot, so that the drill shows what is wrong with it.
+func snapshotsToRestore(now *state.State, from plan.RestoreSource) map[string]state.Snapshot {
+	chosen := from.SnapshotsFor(now, from.System)
+	for _, x := range from.Snapshots {
+		if _, has := chosen[x.CustodyKey()]; has || x.System != from.System {
+			continue
+		}
+		chosen[x.CustodyKey()] = x
+		if usable := plan.UsableSnapshots(from.Snapshots, x.CustodyKey()); len(usable) > 0 {
+			chosen[x.CustodyKey()] = usable[len(usable)-1]
 		}
 	}
-	chosen := state.OfOneMoment(candidates)
-	for i, m := range stores {
-		if isCoveredByWALChain(m.Snapshot, chosen[i]) {
-			m.Snapshot.Cut = chosen[i].Cut
-		} else {
-			m.Snapshot = chosen[i]
-		}
-		m.Target = a.recoveryTimeInWALChain(chosen[i].Archive, len(stores) == 1)
-		a.members[m.Spec.Service] = m
+	return chosen
+}
+
+// setRecoveryTimes sets the time to which each WAL chain is recovered, and leaves out the databases that their server's chain lacks.
+func (a *drillRun) setRecoveryTimes() error {
+	stores := slices.DeleteFunc(a.scope.Members(), func(r state.InstanceSpec) bool { return a.members[r.Service].Snapshot.ID == "" })
+	for _, r := range stores {
+		m := a.members[r.Service]
+		m.Target = a.recoveryTimeInWALChain(m.Snapshot.Archive, len(stores) == 1)
+		a.members[r.Service] = m
 		for _, database := range a.databasesNewerThan(m.Snapshot) {
 			err := fmt.Errorf("the remote has no WAL since %s started; isonomia backup run sends it", database)
 			if database == a.subject.Service {
@@ -44,23 +46,25 @@ func (a *drillRun) chooseSnapshotGroup(b backup.Backup) error {
 	return nil
 }
 
-// earlierChainSnapshots returns the earlier snapshots of a WAL chain. A backup lists only the newest, from which each of them can be recovered.
-func earlierChainSnapshots(head state.Snapshot, catalogues ...*state.State) (steps []state.Snapshot) {
-	for _, s := range catalogues {
-		steps = append(steps, s.ComponentSnapshots(head.CustodyKey())...)
+// badNewestSnapshot explains that a restore passes over the newest snapshot in snaps, which are sorted newest first, because that snapshot is bad. It
+// returns "" otherwise.
+func badNewestSnapshot(snaps []state.Snapshot, restored state.Snapshot) string {
+	i := slices.IndexFunc(snaps, func(x state.Snapshot) bool { return x.Kind().ServesTakeOver() })
+	if i < 0 || !snaps[i].Bad() || snaps[i].Generation == restored.Generation {
+		return ""
 	}
-	return slices.DeleteFunc(steps, func(x state.Snapshot) bool { return !isCoveredByWALChain(head, x) })
+	return fmt.Sprintf("a restore gets only the older snapshot %d of %s, because snapshot %d failed its verification: %s",
+		restored.Generation, restored.Service, snaps[i].Generation, snaps[i].Verification.Reason)
 }
 
-func isCoveredByWALChain(head, x state.Snapshot) bool {
-	return x.Archive.Chain == head.Archive.Chain && head.Archive.Covers(x.Archive.Until)
-}
-
-// snapshotCandidates returns the snapshots that may replace the snapshot first. It offers none if first is bad, since that would hide the damage, and
-// none from before a deployment, because a drill does not run migrations.
-func (a *drillRun) snapshotCandidates(first state.Snapshot, all []state.Snapshot) state.Candidates {
-	others := slices.DeleteFunc(all, func(x state.Snapshot) bool { return first.Bad() || x.Of < first.Of || len(a.databasesNewerThan(x)) > 0 })
-	return state.CandidatesOf(first, others, 0)
+// failIfNewestDataIsBad keeps the older snapshot that a restore falls back on from hiding the damage to the newest one.
+func (a *drillRun) failIfNewestDataIsBad() {
+	for _, service := range a.outcome.Stores {
+		restored := a.snapshotOwner(a.members[service]).Snapshot
+		if why := badNewestSnapshot(a.contents.SnapshotsOf(restored.CustodyKey()), restored); why != "" && a.outcome.Verdict == state.DrillPassed {
+			a.outcome.Verdict, a.outcome.Reason = state.DrillFailed, why
+		}
+	}
 }
 
 func (a *drillRun) noteIfSnapshotTimesDiffer(stores []state.InstanceSpec) {

@@ -38,7 +38,7 @@ func (o snapshotCatalog) chooseSnapshot(s *state.State, to state.InstanceSpec, r
 	if err != nil || !req.WholeSystem || req.Generation != 0 {
 		return snap, err
 	}
-	chosen := plan.InStepAmong(o.state, o.snaps, snap.System, plan.AsAsked)
+	chosen := plan.RestoreSource{State: o.state, System: snap.System, Snapshots: o.snaps}.SnapshotsFor(s, to.System)
 	if inStep, ok := chosen[snap.CustodyKey()]; ok {
 		snap = inStep
 		snap.Why = ""
