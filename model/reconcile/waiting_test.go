@@ -106,6 +106,15 @@ func TestDeploymentsWithADeadNode(t *testing.T) {
 	if back := c.S.RollbackIntent("default"); back != 2 {
 		t.Errorf("a rollback would go to intent %d", back)
 	}
+	for range 2 {
+		beginRestart(t, c, "other", "ann")
+		advanceAll(c)
+	}
+	for _, number := range []uint64{3, 4, 5} {
+		if g, _ := c.S.Generation("default", number); g.Outcome != state.Settled {
+			t.Errorf("generation %d, a %s, has the outcome %q", number, g.Kind, g.Outcome)
+		}
+	}
 	deploy("a service that needs the dead node", threeServices("1", "2", "3"), state.Running, "n2")
 	deploy("another service, while that one waits", threeServices("1", "2", "4"), state.Settled)
 	deploy("the service on the dead node", threeServices("2", "2", "4"), state.Running, "n2")

@@ -229,6 +229,9 @@ func intentOf(s *State, p Pending, sys *System) Intent {
 		}
 		if s.Version >= WaitingVersion && sys.Settled == old.Number { // only a later restart or adaptation was still under way
 			old.Outcome, old.Reason, old.Next = Settled, "", time.Time{}
+			if last, _ := s.Generation(b.System, old.Last); IsAdjustment(last.Kind) {
+				endGeneration(s, b.System, old.Last, Superseded)
+			}
 		}
 		s.Intents = s.Intents.Set(SystemKey(old.System, old.Number), old)
 	}
@@ -252,6 +255,14 @@ func intentOf(s *State, p Pending, sys *System) Intent {
 		}
 	}
 	return withComposeProjectFields(s, in, p)
+}
+
+// endGeneration records the first outcome of a generation.
+func endGeneration(s *State, system string, number uint64, outcome Outcome) {
+	if g, kept := s.Generation(system, number); kept && g.Outcome == "" && s.Version >= WaitingVersion {
+		g.Outcome = outcome
+		s.Gens = s.Gens.Set(SystemKey(system, number), g)
+	}
 }
 
 // restoreSuccessOfReplacedIntents corrects the intents that succeeded, and that State before WaitingVersion marked as superseded because they were
@@ -346,6 +357,7 @@ func (t *tx) finish(c Finish) Result {
 		}
 		sys.Settled, in.Retries = in.Number, 0
 		t.s.Systems = t.s.Systems.Set(sys.Name, sys)
+		endGeneration(t.s, c.System, c.Generation, Settled)
 		finalizeIngresses(t.s, sys)
 		makeSecretsPermanent(t.s, in)
 	}

@@ -101,13 +101,17 @@ func deadNodeAwaitedBy(s *State, r Instance, seen map[string]bool) string {
 	return ""
 }
 
-// CanSucceed is the gate of an intent's success. It is CanSettle, except that a deployment does not wait for a dead node on behalf of services that
-// it has not changed. Otherwise no deployment would succeed until that node returns, and a rollback would undo all of them at once.
+// CanSucceed is the gate of an intent's success. It is CanSettle, except that a person's change does not wait for a dead node on behalf of services
+// that it leaves alone. Otherwise no deployment would succeed until that node returns, and a rollback would undo all of them at once.
 func CanSucceed(s *State, system string) string {
-	if sys := s.Systems.At(system); s.Version < WaitingVersion || sys.Settled == sys.Intent {
+	sys := s.Systems.At(system)
+	first := sys.Generation
+	switch newest, _ := s.Generation(system, sys.Generation); {
+	case s.Version < WaitingVersion, sys.Settled == sys.Intent && !IsAdjustment(newest.Kind):
 		return CanSettle(s, system)
+	case sys.Settled != sys.Intent:
+		first = firstGenerationOfNewestIntent(s, system).Number
 	}
-	first := firstGenerationOfNewestIntent(s, system).Number
 	waitedBefore := func(r Instance) bool {
 		return !r.Obsolete && !r.Job && r.First < first && deadNodeAwaitedBy(s, r, map[string]bool{}) != ""
 	}

@@ -36,15 +36,20 @@ func (c *Client) checkServicesOfDeadNodes(d *Deployment) error {
 	if d.last.Generation != d.Generation {
 		return nil
 	}
+	var waiting []string
 	for _, in := range d.last.Instances {
 		if in.Obsolete || in.Dispensable || in.Job || in.StoppedBy != "" || in.Phase != api.PhaseLost && in.Phase != api.PhasePrepared {
 			continue
 		}
-		what := words.OneLine(appendReason(cmp.Or(in.Label, in.Service)+" on "+in.Node+" cannot start", in.Reason))
+		name := cmp.Or(in.Label, in.Service)
 		if slices.Contains(d.only, in.Service) {
-			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("generation %d is deployed, but %s", d.Generation, what), Hint: "see isonomia status"}
+			return &api.Error{Code: api.CodeFailed, Hint: "see isonomia status",
+				Message: appendReason(fmt.Sprintf("generation %d is deployed, but %s on %s cannot start", d.Generation, name, in.Node), in.Reason)}
 		}
-		c.showNote("Not part of this change: " + what + ".")
+		waiting = append(waiting, name)
+	}
+	if len(waiting) > 0 {
+		c.showNote(words.OneLine("Still waiting for a node that is down: " + strings.Join(slices.Compact(waiting), ", ") + ". See isonomia status."))
 	}
 	return nil
 }

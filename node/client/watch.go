@@ -51,10 +51,14 @@ func (w *deploymentWatcher) limitWaitForNodes(nodes []string) {
 		w.nodeTimer.Stop()
 		w.nodeTimer = nil
 	case len(nodes) > 0 && w.nodeTimer == nil && w.d.NodePatience > 0:
-		err := &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("generation %d cannot finish without node %s, which is down or unable to start services; the change continues when that node is back", w.d.Generation, strings.Join(nodes, ", ")),
-			Hint: "see isonomia status; other services can be changed meanwhile. If the node is lost for good: isonomia restore --take-over"}
+		err := deadNodeError(w.d.Generation, nodes...)
 		w.nodeTimer = time.AfterFunc(w.d.NodePatience, func() { w.giveUp(err) })
 	}
+}
+
+func deadNodeError(generation uint64, nodes ...string) error {
+	return &api.Error{Code: api.CodeFailed, Hint: "isonomia status says how to go on without that node; other services can be changed meanwhile",
+		Message: fmt.Sprintf("generation %d cannot finish without node %s, which is down or unable to start services; it continues when that node is back", generation, strings.Join(nodes, ", "))}
 }
 
 // readEvents reads a deployment's events until the last one, and reconnects if the connection breaks.
@@ -123,10 +127,13 @@ func servicesSettled(s api.Status, generation uint64) (over bool, failed *api.In
 
 func (w *deploymentWatcher) serviceChangeError() error {
 	over, failed := servicesSettled(w.last.Status, w.d.Generation)
-	if !over && w.last.Done && w.last.Status.Generation > w.d.Generation {
+	lost := slices.IndexFunc(w.last.Status.Instances, func(in api.Instance) bool { return in.Phase == api.PhaseLost && !in.Dispensable })
+	switch endedWithout := !over && w.last.Done; {
+	case endedWithout && lost >= 0:
+		return deadNodeError(w.d.Generation, w.last.Status.Instances[lost].Node)
+	case endedWithout && w.last.Status.Generation > w.d.Generation:
 		return &api.Error{Code: api.CodeConflict, Message: "another deployment began before the " + w.d.Kind + " had finished", Hint: "see isonomia history"}
-	}
-	if failed == nil {
+	case failed == nil:
 		return nil
 	}
 	if failed.Container == types.Job {

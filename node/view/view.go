@@ -205,6 +205,9 @@ func HistoryEntry(s *state.State, g state.Generation) api.HistoryEntry {
 	} else if in.Reason != "" && !strings.Contains(e.Why, in.Reason) {
 		e.Why = strings.TrimPrefix(fmt.Sprintf("%s; %s", e.Why, in.Reason), "; ")
 	}
+	if g.Outcome != "" && g.Number != s.Systems.At(g.System).Generation { // the newest one also shows later trouble
+		e.Outcome, e.Continued = string(g.Outcome), false
+	}
 	e.Why = addSystemFlagToCommands(s, g.System, e.Why) // not reworded: programs read the same history after an upgrade
 	if shown := Labels(s, g.System).In(e.Why); shown != e.Why {
 		e.ShownWhy = shown
