@@ -343,3 +343,18 @@ func TestDataThatComesBackTogetherKeepsItsMoment(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+func TestStoppedDataDecidesNoLaterMoment(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct{ before, after, want string }{{"f1+r1", "f2", "f2"}, {"f1+r1 f2", "", "f1"}} {
+		a := newAlbum(t, "", "")
+		a.play(tc.before)
+		rows := a.Instance("rows")
+		rows.Halted, rows.Phase, rows.At = "somebody", state.Stopped, a.now.Add(time.Second)
+		a.S.Instances = a.S.Instances.Set(rows.Key, rows)
+		a.play(tc.after)
+		if got := a.asSource().SnapshotsFor(a.S, "default")[albumStore("files")].ID; got != tc.want {
+			t.Errorf("%+v: got %s", tc, got)
+		}
+	}
+}

@@ -92,18 +92,24 @@ func CandidatesOf(first Snapshot, all []Snapshot, tolerance time.Duration) Candi
 
 // OfOneMoment chooses a snapshot for each volume and database of a system, so that as many as possible come from one snapshot group.
 //
-// Data gets no snapshots while it is undeployed, so its last group may be of any age. Such data therefore gets its first candidate, and sets nothing
-// back. Once it is deployed again, and until its next snapshot, it is matched only with the data that came back together with it.
+// Data gets no scheduled snapshots while it is undeployed or stopped, so its last group may be of any age, and must not set the other data back.
+// Undeployed data gets its first candidate. Otherwise data is matched only with the data that was out of use in the same way.
 func (s *State) OfOneMoment(stores []Candidates) []Snapshot {
 	chosen := make([]Snapshot, len(stores))
-	byReturn := map[uint64][]int{} // indexes into stores
+	var newest time.Time
 	for i, candidates := range stores {
-		if chosen[i] = candidates[0]; s.IsDeployed(chosen[i].CustodyKey()) {
-			back := s.redeployedAfter(chosen[i])
-			byReturn[back] = append(byReturn[back], i)
+		if chosen[i] = candidates[0]; chosen[i].At.After(newest) {
+			newest = chosen[i].At
 		}
 	}
-	for _, members := range byReturn {
+	alike := map[disuse][]int{} // indexes into stores
+	for i, first := range chosen {
+		if s.IsDeployed(first.CustodyKey()) {
+			how := disuse{redeployed: s.redeployedAfter(first), stopped: s.isStoppedSince(first, newest)}
+			alike[how] = append(alike[how], i)
+		}
+	}
+	for _, members := range alike {
 		var together []Candidates
 		for _, i := range members {
 			together = append(together, stores[i])

@@ -1,6 +1,9 @@
 package state
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // The data of an undeployed service stays in the cluster. This file has what backups and restores must know about such data. Apply uses all of it, so
 // it is part of the log format.
@@ -13,6 +16,19 @@ func (s *State) IsDeployed(component string) bool {
 		return s.Policies.At(LeaseKeyOf(component)).Managed
 	}
 	return slices.ContainsFunc(wanted, func(r Instance) bool { return r.Managed && r.Container == container })
+}
+
+// disuse says how a deployed service has been out of use since its newest snapshot. It is zero if the service kept running.
+type disuse struct {
+	redeployed uint64 // see redeployedAfter
+	stopped    bool
+}
+
+// isStoppedSince reports whether a user has stopped a snapshot's service between that snapshot and a later time, and has not started it again.
+func (s *State) isStoppedSince(snap Snapshot, until time.Time) bool {
+	return slices.ContainsFunc(s.ServiceInstances(snap.System, snap.Service), func(r Instance) bool {
+		return !r.Obsolete && r.Halted != "" && r.At.After(snap.At) && r.At.Before(until)
+	})
 }
 
 // redeployedAfter returns the generation that deployed a snapshot's service again, if it had been undeployed since that snapshot. It returns 0
