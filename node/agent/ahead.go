@@ -42,7 +42,7 @@ func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance)
 		if held.Wanted != "" || s.Custody.At(held.Carrier).Wanted != "" {
 			continue // it is saved anyway before the wanted snapshot replaces it
 		}
-		if !up || at.Down || s.Policies.At(used.System+"/"+used.Service).NotAtUpgrade {
+		if !up || at.Down || s.Policies.At(used.System+"/"+used.Service).NotAtUpgrade || reconcile.IsNewData(s, used) {
 			continue
 		}
 		err := a.snapshotDataBeforeUpdate(ctx, s, r.InstanceSpec, used, func() error {
@@ -63,7 +63,7 @@ func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance)
 func (a *Agent) saveStatesBehind(ctx context.Context, s *state.State, r state.InstanceSpec, generation uint64) error {
 	for _, used := range plan.StatesBehind(s, r) {
 		at, up := s.Nodes.Get(s.Custody.At(used.CustodyKey()).Node)
-		if !up || at.Down || s.Policy(used.System, used.Service).NotAtUpgrade || reconcile.IsRestoring(s, r.System) {
+		if !up || at.Down || s.Policy(used.System, used.Service).NotAtUpgrade || reconcile.IsRestoring(s, r.System) || reconcile.IsNewData(s, used) {
 			continue
 		}
 		of := rpc.AheadRequest{System: used.System, Service: used.Service, Container: used.Container, Generation: generation}
