@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
 	"github.com/isonomia-mesh/isonomia/internal/text/label"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -42,7 +42,8 @@ type operation struct {
 	given                []config.Argument // values for variables
 	replace              bool              // deploy: replace the system even if the model seems unrelated
 	givenSystem          func() bool
-	deleteState          bool // undeploy: also delete the services' state
+	deleteState          bool             // undeploy: also delete the services' state
+	removal              *compose.Removal // down: what it does to a Compose project
 	deleted              []api.CollectedState
 	timeout              time.Duration // of watching; 0 means none
 	why                  string
@@ -231,7 +232,7 @@ func (op *operation) begin() error {
 // change returns what the operation asks for.
 func (op *operation) change(ctx context.Context) *client.Change {
 	ch := &client.Change{Request: op.req, Why: op.why, Warnings: op.notes, Secrets: op.secrets, Replace: op.replace, DeleteState: op.deleteState, ProposalTimeout: op.timeout,
-		WaitTimeout: op.timeout, UpdatesProject: op.project.mayDiffer}
+		DeleteOnly: op.deletedServices(), WaitTimeout: op.timeout, UpdatesProject: op.project.mayDiffer}
 	if op.readAgain != nil {
 		ch.Merge = func() error {
 			err := op.readAgain()
@@ -307,7 +308,7 @@ func (op *operation) execute(ctx context.Context) error {
 
 // checkServices checks that the services of an undeploy exist.
 func (op *operation) checkServices(ctx context.Context) error {
-	if op.kind != undeployKind || len(op.req.Services) == 0 {
+	if op.kind != undeployKind || len(op.req.Services) == 0 || op.removal != nil {
 		return nil
 	}
 	status, err := op.client.Status(ctx, op.req.System, false)
@@ -367,8 +368,7 @@ func (op *operation) consent(ctx context.Context, ch *client.Change, plan api.Pl
 	}
 	question := map[string]string{deployKind: "Deploy?", undeployKind: "Undeploy?", rollbackKind: "Roll back?", restoreKind: "Restore?"}[op.kind]
 	if op.deleteState {
-		whose := cmp.Or(oneLine(strings.Join(op.req.Services, ", ")), "all these services")
-		question = fmt.Sprintf("Undeploy, and delete the current data of %s? A last snapshot is kept.", whose)
+		question = fmt.Sprintf("Undeploy, and delete the current data of %s? A last snapshot is kept.", op.whoseDataIsDeleted())
 	}
 	return op.confirm(ctx, question)
 }

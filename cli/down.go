@@ -1,31 +1,41 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
 	"github.com/isonomia-mesh/isonomia/internal/text/label"
 	"github.com/isonomia-mesh/isonomia/internal/text/phrase"
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client"
 )
+
+// maxDownAttempts limits how often down begins again because somebody else has deployed meanwhile.
+const maxDownAttempts = 15
 
 func newDownCommand(c *console) *cobra.Command {
 	op := &operation{console: c, kind: undeployKind}
+	var down compose.Down
 	cmd := &cobra.Command{
 		Use:   "down [SERVICE...]",
 		Short: "Stop and remove a project's containers, and keep its volumes",
-		Long: "Stop and remove the containers of the Compose project in the current directory, or only those of the named services. The\n" +
-			"volumes are kept, and isonomia up uses them again. The command does the same as isonomia undeploy, except that a script does\n" +
-			"not need --yes.\n\n" +
-			"With --volumes, the data in the volumes is deleted too, and a script must give --yes. A last snapshot of each volume is\n" +
-			"kept.",
-		Example:           "  isonomia down\n  isonomia down worker\n  isonomia down --volumes --yes --system staging",
+		Long: "Stop and remove the containers of the Compose files, or only those of the named services. The volumes are kept, and isonomia up\n" +
+			"uses them again. Services of other files, and of profiles that are not enabled, keep running. If you give -p without -f, or\n" +
+			"--system outside the project's directory, all services of the project are removed.\n\n" +
+			"With --volumes, the named and anonymous volumes of those services are deleted too, and a script must give --yes. A last\n" +
+			"snapshot of each is kept. Directories and files of the project, and external volumes, are deleted only if you name them.\n" +
+			"If you name a volume, the services that mount it are removed, and their other named volumes are kept.",
+		Example:           "  isonomia down\n  isonomia down worker\n  isonomia down --volumes --yes --system staging\n  isonomia down --volumes ./uploads",
 		ValidArgsFunction: completeServices(c),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			op.req.Services = clusterServiceNames(args)
+			down.Named, down.Volumes = args, op.deleteState
 			op.asksOnlyIfItCan = cmd.Flags().Changed("system") // a script may omit --yes only with --system; otherwise one in the wrong directory would take the default system down
 			if op.deleteState && op.noWait {
 				return usagef("use only one of the two flags", "--volumes cannot be combined with --no-wait, because the command has to wait until the services have stopped")
@@ -33,28 +43,43 @@ func newDownCommand(c *console) *cobra.Command {
 			if err := op.begin(); err != nil {
 				return err
 			}
-			if err := op.sureOfSystem(cmd.Context(), cmd, op.client, op.req.Services); err != nil {
+			if err := op.sureOfSystem(cmd.Context(), cmd, op.client, clusterServiceNames(args)); err != nil {
 				return err
 			}
-			return op.undeploySystem(cmd.Context())
+			for attempt := 0; ; attempt++ { // what is removed and deleted depends on what is deployed
+				if err := op.down(cmd.Context(), down); api.CodeOf(err) != api.CodeOutdated || attempt == maxDownAttempts {
+					return err
+				}
+			}
 		},
 	}
 	op.flags(cmd)
 	c.addDockerFlags(cmd)
 	addDryRunFlag(cmd, &op.dryRun)
-	cmd.Flags().BoolVarP(&op.deleteState, "volumes", "v", false, "also delete the data in the volumes")
-	addIgnoredFlags(cmd, "remove-orphans")
+	cmd.Flags().BoolVarP(&op.deleteState, "volumes", "v", false, "also delete the data in the named and anonymous volumes")
+	cmd.Flags().BoolVar(&down.RemoveOrphans, "remove-orphans", false, "also remove the services that are not in the Compose files")
 	c.addStopTimeoutFlag(cmd)
 	return cmd
 }
 
-// undeploySystem undeploys the system. As in Docker, it is not an error if nothing is running.
-func (op *operation) undeploySystem(ctx context.Context) error {
+// down removes services. As in Docker, it is not an error if nothing is running.
+func (op *operation) down(ctx context.Context, down compose.Down) error {
 	status, err := op.client.Status(ctx, op.req.System, false)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case len(op.req.Services) > 0 || len(status.Instances)+len(status.Services) > 0:
+	}
+	if down.History, err = op.composeHistory(ctx, down.Volumes); err != nil {
+		return err
+	}
+	op.req.Services, op.deleteState, op.removal, op.req.MergedWith = clusterServiceNames(down.Named), down.Volumes, nil, nil
+	runs := len(op.req.Services) > 0 || len(status.Instances)+len(status.Services) > 0
+	if len(down.History) > 0 { // an HCL model has neither other files nor kinds of volumes
+		if runs, err = op.limitToRemoval(ctx, down, status); err != nil {
+			return err
+		}
+	}
+	switch {
+	case runs:
 		return op.execute(ctx)
 	case op.deleteState && status.Generation > 0:
 		return op.deleteRetainedData(ctx, label.Set{Services: status.Labels})
@@ -63,13 +88,145 @@ func (op *operation) undeploySystem(ctx context.Context) error {
 }
 
 func (op *operation) reportNothingRuns(status api.Status) error {
-	op.sayf("Nothing runs as system %s.", op.req.System)
+	if len(status.Services) > 0 && op.removal != nil {
+		op.sayf("None of these services runs in system %s.", op.req.System)
+	} else {
+		op.sayf("Nothing runs as system %s.", op.req.System)
+	}
 	return op.result(api.DeployReply{System: op.req.System, Generation: status.Generation, Unchanged: true}, "", "")
 }
 
-// deleteRetainedData implements "down --volumes" for a system that is already undeployed.
+// limitToRemoval makes the operation remove and delete only what Docker would. It reports whether there is anything to undeploy.
+func (op *operation) limitToRemoval(ctx context.Context, down compose.Down, status api.Status) (undeploys bool, err error) {
+	last := down.History[0]
+	if down.Files, err = op.filesToTakeDown(ctx, down.Named, last); err != nil {
+		return false, err
+	}
+	removal, err := down.Plan(ctx)
+	if err != nil {
+		return false, err
+	}
+	op.labels = label.Set{Compose: true, Services: last.Labels}
+	op.removal, op.deleteState = &removal, len(removal.Delete) > 0
+	op.req.Services, op.req.KeepDependents = removal.Undeploy, removal.KeepsDependents
+	if last.Intent > 0 { // during an upgrade, the leader may not name the deployment yet
+		op.req.MergedWith = &last.Intent
+	}
+	op.tellWhatStays(removal)
+	if down.Files == nil && len(down.Named) == 0 {
+		op.req.Services = nil
+	}
+	if last.Down { // an earlier down may still be stopping the services. A deletion waits for that by itself
+		return !status.Settled && len(status.Instances) > 0 && !op.deleteState, nil
+	}
+	return len(removal.Undeploy) > 0, nil
+}
+
+// filesToTakeDown returns the local Compose project, or nil if the command is about the whole system. As in Docker, -p without -f ignores the current
+// directory. So does --system, unless the directory has that system's project.
+func (op *operation) filesToTakeDown(ctx context.Context, named []string, last *compose.Deployed) (*compose.Project, error) {
+	opts, isProject := op.compose.loadOptions(op.projectDir())
+	if !isProject || len(opts.Files) == 0 && op.compose.projectName != "" {
+		return nil, nil
+	}
+	if len(opts.Files) == 0 && op.getenv("ISONOMIA_SYSTEM") != op.req.System {
+		if name, _ := compose.Load(ctx, opts).System(); name != op.req.System && !last.IsCalled(name) {
+			return nil, nil
+		}
+	}
+	opts.Services, opts.Deployed = named, last
+	project := compose.Load(ctx, opts)
+	if failures := project.LoadErrors(); len(failures) > 0 {
+		op.note("to remove all services of the project without reading its files: isonomia down -p " + op.req.System)
+		return nil, op.modelError(&client.ModelError{Diagnostics: failures, Source: project.Source})
+	}
+	return project, nil
+}
+
+// composeHistory returns the last Compose project of the system and, if asked, the earlier ones. It returns none for an HCL model.
+func (op *operation) composeHistory(ctx context.Context, earlier bool) (history []*compose.Deployed, err error) {
+	generations := []uint64{0}
+	if earlier {
+		entries, err := op.client.History(ctx, op.req.System, true)
+		if err != nil {
+			return nil, err
+		}
+		generations = append(generations, generationsWithFiles(entries)...)
+	}
+	for _, generation := range generations {
+		req := api.ProjectRequest{System: op.req.System, Generation: generation}
+		d := &compose.Deployed{
+			Secret: func(string) (string, error) { return "unread", nil }, // no password decides what is removed, and reading one would be audited
+			Whole: func() (*api.Project, error) {
+				whole, err := op.client.Project(ctx, req)
+				return whole.Project, err
+			}}
+		if d.DeployedProject, err = op.client.ProjectOutline(ctx, req); err != nil || d.Model == "" && generation == 0 {
+			return nil, err
+		}
+		if d.Model != "" && (generation == 0 || d.Generation != history[0].Generation) {
+			history = append(history, d)
+		}
+	}
+	return history, nil
+}
+
+// generationsWithFiles returns a generation of each deployment, the newest first. Those that were undone come last.
+func generationsWithFiles(entries []api.HistoryEntry) (generations []uint64) {
+	wasUndone := map[string]int{api.OutcomeRolledBack: 1, api.OutcomeAborted: 1}
+	slices.SortFunc(entries, func(a, b api.HistoryEntry) int {
+		return cmp.Or(wasUndone[a.Outcome]-wasUndone[b.Outcome], cmp.Compare(b.Generation, a.Generation))
+	})
+	seen := map[uint64]bool{}
+	for _, e := range entries {
+		if !seen[e.Intent] {
+			seen[e.Intent], generations = true, append(generations, e.Generation)
+		}
+	}
+	return generations
+}
+
+func (op *operation) tellWhatStays(r compose.Removal) {
+	if len(r.Orphans) > 0 {
+		op.note("these services are not in the Compose files, and keep running: " + strings.Join(r.Orphans, ", ") + ". To remove them, add --remove-orphans")
+	}
+	if len(r.Disabled) > 0 {
+		op.note("these services keep running, because their profiles are not enabled: " + strings.Join(r.Disabled, ", ") + ". To remove them, add --profile '*'")
+	}
+	for _, volume := range state.SortedKeys(r.Kept) {
+		op.note(fmt.Sprintf("the data of %s is kept, because %s. To delete it: isonomia down --volumes %s", op.labels.Of(volume), r.Kept[volume], volume))
+	}
+	if op.dryRun && op.deleteState {
+		op.sayf("The data of %s would be deleted.", op.whoseDataIsDeleted())
+	}
+}
+
+// whoseDataIsDeleted names what an undeploy deletes, for a question.
+func (op *operation) whoseDataIsDeleted() string {
+	if op.removal == nil {
+		return cmp.Or(oneLine(strings.Join(op.req.Services, ", ")), "all these services")
+	}
+	var names []string
+	for _, volume := range op.removal.Shared {
+		names = append(names, op.labels.Of(volume))
+	}
+	if anonymous := op.removal.Anonymous; len(anonymous) > 0 {
+		names = append(names, "the anonymous volumes of "+strings.Join(anonymous, ", "))
+	}
+	return cmp.Or(oneLine(strings.Join(names, ", ")), "any anonymous volumes")
+}
+
+// deletedServices returns the services whose data an undeploy deletes, or nil for all that it removes.
+func (op *operation) deletedServices() []string {
+	if op.removal == nil {
+		return nil
+	}
+	return op.removal.Delete
+}
+
+// deleteRetainedData implements "down --volumes" for services that are already undeployed.
 func (op *operation) deleteRetainedData(ctx context.Context, labels label.Set) error {
-	req := api.GCRequest{System: op.req.System, DryRun: true}
+	req := api.GCRequest{System: op.req.System, Services: op.deletedServices(), Undeployed: true, DryRun: true}
 	gc, err := op.client.GC(ctx, req)
 	if err != nil {
 		return err

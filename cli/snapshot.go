@@ -398,6 +398,8 @@ func sayRestored(c *console, done api.Restored) {
 	if done.Node == "" {
 		if p := done.Promotion; p != nil {
 			c.sayf("The replica of %s on %s becomes its primary: %s. See isonomia status.", oneLine(done.Service), oneLine(p.Node), p.Loss())
+		} else if done.Undeployed {
+			c.sayf("%s is not deployed, and continues from snapshot %d (%s) when you deploy it again.", oneLine(done.Service), done.Generation, byteSize(done.Size))
 		} else {
 			c.sayf("%s continues from snapshot %d (%s); see isonomia status.", oneLine(done.Service), done.Generation, byteSize(done.Size))
 		}

@@ -162,6 +162,9 @@ func takeOverRequests(ctx context.Context, client *api.Client, system string, fo
 		}
 	}
 	if len(stranded) == 0 {
+		stranded = status.StrandedUndeployed
+	}
+	if len(stranded) == 0 {
 		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("there is nothing to take over: no data of system %s is on a node that is down", system),
 			Hint: "See isonomia status."}
 	}

@@ -35,6 +35,22 @@ func (s *sim) recordLosses() {
 	s.accept(state.StartEmpty{Component: lost, Epoch: s.state.Custody.At(lost).Epoch})
 }
 
+// recordDiscard deletes the data of an undeployed service while its node is off.
+func (s *sim) recordDiscard() {
+	const system = "discard"
+	a := s.admit("discarder")
+	r := state.InstanceSpec{Key: state.InstanceKey(a, "gone"), System: system, Service: "gone", Node: a, Container: "volume", Managed: true}
+	s.activate(r, 0)
+	s.accept(state.TakeSnapshot{Snapshot: state.Snapshot{System: system, Service: r.Service, Container: r.Container, ID: "last", Node: a, At: s.now}, Epoch: 1})
+	s.accept(state.SwitchOff{ID: a, Epoch: 1})
+	discard := state.DiscardData{Components: []string{r.CustodyKey()}}
+	s.apply(discard)
+	s.accept(plan.Diff(s.state, system, plan.Manifest{}).Commands(plan.Draft{ID: "discard", Kind: state.KindUndeploy, At: s.now})...)
+	s.accept(discard)
+	s.accept(state.MarkUp{ID: a, Epoch: 2}, state.ReportDiscarded{Component: r.CustodyKey(), Node: a})
+	s.accept(state.SwitchOff{ID: a, Epoch: 2}, state.RemoveNode{ID: a, At: s.now})
+}
+
 func (s *sim) admit(id string) string {
 	s.accept(state.CreateToken{Token: state.Token{ID: id, UsesLeft: 1, Created: s.now, Expires: s.now.Add(time.Hour)}},
 		state.Admit{Token: id, Node: state.Node{ID: id, Name: id, StateMax: state.StateVersion}, Now: s.now})

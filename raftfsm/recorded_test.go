@@ -202,6 +202,7 @@ func recordLog(t *testing.T) recordedLog {
 	s.recordBounds()
 	s.recordRecovery()
 	s.recordLosses()
+	s.recordDiscard()
 	s.recordCuts()
 	s.recordUnreadyAndProtocols()
 	s.recordLastingLayer()

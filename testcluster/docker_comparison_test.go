@@ -160,6 +160,8 @@ var comparedLines = []comparedLine{
 	{edit: "sed -i s/app:stable/app:missing/ compose.yaml", command: "up -d", effect: effect{exit: 1}},
 	{command: "pull", effect: effect{exit: 1}},
 	{edit: "sed -i '/^  worker:/,/8003/d' compose.yaml", command: "up -d"},
+	{command: "down", effect: effect{stopped: "db web"}},
+	{command: "up -d", effect: effect{started: "db web"}},
 	{command: "up -d --remove-orphans", effect: effect{stopped: "worker"}},
 
 	// An update that fails.

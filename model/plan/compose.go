@@ -27,6 +27,8 @@ type Compose struct {
 	// Schemas has the schemas of the packages with migrations, by service.
 	Schemas  map[string]state.Schema
 	Excluded []string // services taken out
+	// Needed are those of Excluded on which no remaining service may depend. Containers keep running without the others.
+	Needed []string
 	// Adapt composes for the remaining nodes, with no operator to ask. A service that fits nowhere waits, and is no error.
 	Adapt bool
 	// Returns bring the data of services back to snapshots.
@@ -74,6 +76,7 @@ type composer struct {
 	fits      map[string][]string          // by askedOf: the nodes that may take such a service
 	moved     map[string]string
 	explained []Placement
+	detached  []string // the services that have lost a dependency to an undeploy
 	named     map[string]*config.Service
 	bound     map[string]*group           // by service: what must be on one node
 	holds     map[string]hostPathLocation // by service; nil if paths of nodes play no part
@@ -178,14 +181,9 @@ func (c *composer) choose() {
 			c.services = append(c.services, s)
 		}
 	}
-	for _, s := range c.services {
+	for i, s := range c.services {
 		keepUsed(c, s)
-		for _, alias := range state.SortedKeys(s.DependsOn) {
-			if slices.Contains(c.in.Excluded, s.DependsOn[alias]) {
-				c.fail(s.Range, fmt.Sprintf("service %q depends on %q, which would be undeployed", s.Name, s.DependsOn[alias]),
-					fmt.Sprintf("Undeploy %q as well.", s.Name))
-			}
-		}
+		c.services[i] = c.withoutUndeployedDependencies(s)
 	}
 }
 
@@ -397,6 +395,9 @@ func copyMode(typ string) state.CopyMode {
 // computed keys differently. So an upgrade of Isonomia restarts nothing.
 func (c *composer) key(r state.InstanceSpec) string {
 	if key := c.keyOfReloadableInstance(r); key != "" {
+		return key
+	}
+	if key := c.keyOfDetachedInstance(r); key != "" {
 		return key
 	}
 	id := instanceID(r)

@@ -197,7 +197,7 @@ func (l *layout) allow(i int) {
 	it.Allowed = l.numbers(allowed)
 	var kept int
 	for _, s := range l.in.heaviest(u.services) {
-		for _, id := range l.previous[s.Name] {
+		for _, id := range l.formerNodes(i, s) {
 			k, member := l.index[id]
 			_, may := slices.BinarySearch(it.Allowed, k)
 			switch {

@@ -141,6 +141,27 @@ func (l *layout) mayStayOnDownNode(i int, id string) bool {
 	})
 }
 
+// formerNodes returns the nodes that have a service of placement unit i. For a service that is not deployed, it returns the down nodes on which the
+// service would be waiting if it had stayed deployed: those that have its data, or that ran it last.
+func (l *layout) formerNodes(i int, s *config.Service) (ids []string) {
+	if len(l.previous[s.Name]) > 0 || len(l.awaited) == 0 {
+		return l.previous[s.Name]
+	}
+	if holder := l.in.custodian(s); l.in.State.Nodes.At(holder).Down {
+		return []string{holder}
+	}
+	hasRunOn := func(id string) bool {
+		return slices.ContainsFunc(l.lastRemovedInstances(s.Name), func(r *state.InstanceSpec) bool { return r.Node == id })
+	}
+	followsOthers := l.units[i].group == nil && l.bound[s.Name] != nil && slices.ContainsFunc(l.bound[s.Name].uses, func(u localUse) bool { return u.service == s })
+	for _, id := range l.awaited {
+		if (hasRunOn(id) || followsOthers || slices.Contains(l.holds[s.Name].nodes, id)) && l.mayStayOnDownNode(i, id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
 // pinInstancesDuringOutage fixes the instances of placement unit i that must not move while nodes are down: lost ones that get no replacement, and
 // healthy ones that could not make room for a replacement without an interruption.
 func (l *layout) pinInstancesDuringOutage(i int) {
@@ -168,7 +189,7 @@ func (l *layout) pinInstancesDuringOutage(i int) {
 // withUnreplacedDownNodes adds to ids, the nodes of placement unit i, its former nodes that are down and that no other node has replaced.
 func (l *layout) withUnreplacedDownNodes(i int, ids []string) []string {
 	it := l.problem.Items[i]
-	for _, id := range l.previous[l.units[i].services[0].Name] {
+	for _, id := range l.formerNodes(i, l.units[i].services[0]) {
 		if (it.Everywhere || len(ids) < it.Copies) && l.mayStayOnDownNode(i, id) && !slices.Contains(ids, id) {
 			ids = append(ids, id)
 			l.warnStaysOnDownNode(i, id, "no other node can run the service")

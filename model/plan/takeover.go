@@ -71,6 +71,8 @@ func takeOverAlone(s *state.State, key string, now time.Time) (cmd state.TakeOve
 	policy := s.Policy(system, service)
 	wait, ever := snapshots.TakeOverDelay(policy)
 	switch {
+	case !s.Custody.Has(key):
+		return cmd, 0, "the service has no data yet"
 	case !member || !n.Down:
 		return cmd, 0, "a failover needs a node that is marked down, and the service's node is up"
 	case c.Node == "" && s.Copies(key).Reaches(c.Snapshot):

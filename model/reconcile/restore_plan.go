@@ -75,7 +75,9 @@ const (
 // PlanRestore decides how to carry out a user's restore request. Its error is a *Refusal.
 func PlanRestore(s *state.State, req RestoreRequest) (RestorePlan, error) {
 	r, err := StateInstance(s, req.System, req.Service)
-	if err != nil {
+	if standIn, stranded := strandedUndeployed(s, req.System, req.Service); stranded && req.Onto == "" {
+		r = standIn
+	} else if err != nil {
 		return RestorePlan{}, err
 	}
 	switch holder, stranded := nodeWithUnreachableData(s, r); {

@@ -132,6 +132,10 @@ func chooseSnapshotForTakeOver(s *state.State, r state.Instance, generation uint
 	if len(s.ComponentSnapshots(r.CustodyKey())) == 0 {
 		return snap, &Refusal{Cause: RefusedNotFound, Message: "there is no snapshot of " + r.Service, Hint: "Start the service's node again, because only that node has the data."}
 	}
+	if err == nil && snap.Discarded {
+		return snap, &Refusal{Message: fmt.Sprintf("no node that is up has a snapshot of the data of %s: snapshot %d is from before its data was deleted", r.Service, snap.Generation),
+			Hint: "To continue from the deleted data anyway: " + formatRestoreCommand(snap) + " --take-over"}
+	}
 	if err == nil && !snap.Kind().ServesTakeOver() && !s.IsLost(r.CustodyKey()) {
 		err = &Refusal{Message: fmt.Sprintf("no node that is up has a usable snapshot of the data of %s: snapshot %d is of the kind %q, which a take-over does not use automatically", r.Service, snap.Generation, snap.Kind()),
 			Hint: "To continue from that snapshot anyway: " + formatRestoreCommand(snap) + " --take-over"}

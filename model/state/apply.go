@@ -128,6 +128,10 @@ func (t *tx) apply(c Command) Result {
 		return t.createAPIToken(c)
 	case RevokeAPIToken:
 		return t.revokeAPIToken(c)
+	case DiscardData:
+		return t.discardData(c)
+	case ReportDiscarded:
+		return t.reportDiscarded(c)
 	case SetProject:
 		return t.setComposeProjectFiles(c)
 	case SetMaintenance:

@@ -29,6 +29,7 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 	}
 	snap.Incidental = s.Version >= FallBackVersion && (snap.Incidental || snap.Before > 0)
 	snap.Bystander = snap.Bystander && snap.Incidental
+	snap.Discarded = false // a restore has brought the data back
 	snap.SecondCopy = snap.SecondCopy && snap.Incidental && s.Version >= ApplicationVersion
 	snap.Optional = snap.Optional && snap.Incidental && s.Version >= OptionalSnapshotVersion
 	snap.Archive = sanitizeWALArchive(s, snap.Archive)
@@ -54,7 +55,7 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 			last.Worth = snap.Worth
 		}
 		if snap.Kind().ServesTakeOver() {
-			last.Contents = snap.Contents
+			last.Contents, last.Discarded = snap.Contents, false
 			last.Cut = last.Cut.extendToLaterSnapshotGroup(snap.Cut)
 		}
 		if last.Remote = cmp.Or(snap.Remote, last.Remote); snap.Remote == "" || slices.Contains(snap.Holders, snap.Node) {

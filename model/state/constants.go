@@ -117,6 +117,10 @@ const SidecarVersion = 24
 // and stay successful when they are replaced during a restart.
 const WaitingVersion = 25
 
+// DiscardVersion is the first version of State in which data can be deleted while its node is down, and in which a container of a Compose
+// project can keep running after a service that it depends on was undeployed.
+const DiscardVersion = 25
+
 // MaxProjectBytes bounds the Compose files and variables of a deployment, compressed and encrypted.
 const MaxProjectBytes = 256 << 10
 

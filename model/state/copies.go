@@ -202,7 +202,7 @@ func (x Copy) resumePreferenceRank() dataCopyRank {
 		return rankPendingRestore
 	case x.Unlisted:
 		return rankRegularSnapshot
-	case !x.Snapshot.Kind().ServesTakeOver():
+	case !x.Snapshot.Kind().ServesTakeOver() || x.Snapshot.Discarded:
 		return rankManualOnly
 	case x.Snapshot.Bad():
 		return rankDamagedSnapshot

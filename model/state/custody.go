@@ -113,6 +113,8 @@ type Snapshot struct {
 	SecondCopy bool `cbor:"64,keyasint,omitempty" json:",omitempty"`
 	// Optional says that it was taken before an update that would have gone ahead without it. Since Version 21.
 	Optional bool `cbor:"72,keyasint,omitempty" json:",omitempty"`
+	// Discarded says that a user has deleted the data since. No failover chooses such a snapshot by itself. Since Version 25.
+	Discarded bool `cbor:"83,keyasint,omitempty" json:",omitempty"`
 	// Worth is for a salvaged snapshot. Since Version 17.
 	Worth StrayWorth `cbor:"43,keyasint,omitempty" json:",omitempty"`
 	// Volume names the shared volume for which its server stood in: see DataSet. Since Version 17.

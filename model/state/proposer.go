@@ -89,6 +89,8 @@ func speaksOf(c Command, node string) bool {
 		return c.Node == node && !c.Forced && !c.Unproven
 	case SettleLoss:
 		return c.Node == node
+	case ReportDiscarded:
+		return c.Node == node
 	case GiveUpState:
 		return c.Node == node
 	case TakeSnapshot:

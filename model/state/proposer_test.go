@@ -30,6 +30,7 @@ func said() map[string]struct {
 		"DropSnapshots": {state.DropSnapshots{}, false}, "SettleLoss": {state.SettleLoss{Node: "id-n2"}, true},
 		"DismissLoss": {state.DismissLoss{}, false},
 		"StartEmpty":  {state.StartEmpty{}, false},
+		"DiscardData": {state.DiscardData{Nodes: []string{w}}, false}, "ReportDiscarded": {state.ReportDiscarded{Node: w}, true},
 		"GiveUpState": {state.GiveUpState{Node: w}, true}, "DrainNode": {state.DrainNode{ID: w}, false},
 		"Fence": {state.Fence{ID: w}, false}, "TakeOver": {state.TakeOver{Node: w}, false}, "Leave": {state.Leave{ID: w}, true}, "Rejoin": {state.Rejoin{ID: w}, true},
 		"Upgrade": {state.Upgrade{}, false}, "GoAway": {state.GoAway{ID: w}, true}, "ComeBack": {state.ComeBack{ID: w}, true}, "SwitchOff": {state.SwitchOff{ID: w}, true},

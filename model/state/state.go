@@ -153,6 +153,8 @@ type Node struct {
 	Saved map[string]string `cbor:"22,keyasint,omitempty" json:",omitempty"`
 	// Systems are the only systems that a dedicated worker runs and serves; none = all. They come from its join token.
 	Systems []string `cbor:"23,keyasint,omitempty" json:",omitempty"`
+	// Discards are the components whose files the node has yet to delete: see DiscardData. Since Version 25.
+	Discards []string `cbor:"24,keyasint,omitempty" json:",omitempty"`
 }
 
 // Accepts reports whether the node may run the services of a system, and receive the system's data, secrets and keys.

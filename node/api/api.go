@@ -204,6 +204,8 @@ type Status struct {
 	DrainedReplicas []DrainedReplica `json:"drained_replicas,omitempty"`
 	// FailureCost is by the copies that exist. It is absent if no live node has a service, and in a WatchEvent.
 	FailureCost *FailureCost `json:"failure_cost,omitempty"`
+	// StrandedUndeployed names the undeployed services of the last deployment whose data is on a node that is down. A take-over accepts them.
+	StrandedUndeployed []string `json:"stranded_undeployed,omitempty"`
 	// Compose says that the system is a Compose project.
 	Compose bool `json:"compose,omitempty"`
 	// Labels has the Instance.Label of each volume and mount, by service. It includes those of earlier deployments.
@@ -369,6 +371,10 @@ type PlanRequest struct {
 	Packages map[string]string `json:"packages,omitempty"` // service -> tree id, for deploy
 	Services []string          `json:"services,omitempty"` // for undeploy: empty means all; for restore and scale: the one
 	To       uint64            `json:"to,omitempty"`       // for rollback: a generation; 0 means the one before
+	// KeepDependents lets an undeploy remove services of a Compose project although other containers depend on them. Those keep running.
+	KeepDependents bool `json:"keep_dependents,omitempty"`
+	// MergedWith is DeployedProject.Intent, if the request takes anything over from that deployment. The error has CodeOutdated if there is a newer one.
+	MergedWith *uint64 `json:"merged_with,omitempty"`
 	// WithState makes a rollback bring back the data of the changed services, too.
 	WithState bool `json:"with_state,omitempty"`
 	// AbandonVolumes lets a deploy or a rollback go on although a service would no longer see the data in one of its volumes.
@@ -399,8 +405,6 @@ type PlanRequest struct {
 
 	// Language is LanguageCompose if Files were translated from a Compose project, and otherwise LanguageHCL or empty.
 	Language string `json:"language,omitempty"`
-	// MergedWith is DeployedProject.Intent, if the request takes anything over from that deployment. The error has CodeOutdated if there is a newer one.
-	MergedWith *uint64 `json:"merged_with,omitempty"`
 	// Project has the Compose files from which Files were translated.
 	Project *Project `json:"project,omitempty"`
 	// Images describes those of Packages that are container images, under the same keys.

@@ -15,7 +15,7 @@ type GCRequest struct {
 	Keep       *int `json:"keep,omitempty"`
 	Strays     bool `json:"strays,omitempty"`     // drop the snapshots of stale copies
 	DryRun     bool `json:"dry_run,omitempty"`    // only say what would go
-	Undeployed bool `json:"undeployed,omitempty"` // Services were just undeployed: that nothing is left of one is no error
+	Undeployed bool `json:"undeployed,omitempty"` // Services were just undeployed: their data ends even if its node is down, and that nothing is left of one is no error
 	Packages   bool `json:"packages,omitempty"`   // also delete unused packages and build outputs, of all systems
 	// Planned is the answer to a dry run. If it is set, no data go that it does not name.
 	Planned *GC `json:"planned,omitempty"`

@@ -99,6 +99,8 @@ type Restored struct {
 	Pause      time.Duration `json:"pause"` // nanoseconds
 	// MayRunOn names the unreachable node on which the service may still run after a take-over.
 	MayRunOn string `json:"may_run_on,omitempty"`
+	// Undeployed says that the service is not deployed, so it gets the data at its next deployment.
+	Undeployed bool `json:"undeployed,omitempty"`
 	// SetAside names the damaged data that this restore or an earlier one has kept on Node. No snapshot has them.
 	SetAside string `json:"set_aside,omitempty"`
 	// Omitted names the derived objects that could not be built from the restored rows, each with the reason.

@@ -35,6 +35,8 @@ type Change struct {
 	UpdatesProject bool
 	// DeleteState makes an undeploy delete the services' data once they have stopped.
 	DeleteState bool
+	// DeleteOnly limits DeleteState to these services, which may include some that were undeployed earlier.
+	DeleteOnly []string
 	// Approve, if set, is called with each non-empty plan, and returns an error to reject it. Only an approved plan is applied. It may set Replace.
 	Approve func(api.Plan) error
 	// Replans is how many times to plan again if somebody else deploys in the meantime. 0 means 15, and a negative value means never.
@@ -153,6 +155,9 @@ func (c *Client) prepareDataDeletion(ctx context.Context, ch *Change, d *Deploym
 		return &api.Error{Code: api.CodeUsage, Message: "only an undeploy can delete data, not a " + d.Kind}
 	}
 	d.gcRequest = api.GCRequest{System: cmp.Or(ch.Request.System, api.DefaultSystem), Services: ch.Request.Services, Undeployed: true}
+	if len(ch.DeleteOnly) > 0 {
+		d.gcRequest.Services = ch.DeleteOnly
+	}
 	if len(d.gcRequest.Services) > 0 {
 		return nil
 	}

@@ -57,11 +57,15 @@ func planChange(s *state.State, req api.PlanRequest, schemas map[string]state.Sc
 	if err := checkSystem(system); err != nil {
 		return change{}, err
 	}
+	mayBeMerged := req.Kind == "" || req.Kind == state.KindDeploy || req.Kind == state.KindUndeploy
+	if mayBeMerged && req.MergedWith != nil && *req.MergedWith != s.Systems.At(system).Intent {
+		return change{}, &api.Error{Code: api.CodeOutdated, Message: "somebody else has deployed " + system + " since this request was prepared", Hint: "Run the command again."}
+	}
 	switch req.Kind {
 	case state.KindDeploy, "":
 		return planDeploy(s, system, req, schemas)
 	case state.KindUndeploy:
-		return planUndeploy(s, system, req.Services)
+		return planUndeploy(s, system, req.Services, req.KeepDependents)
 	case state.KindRollback:
 		return planEffectiveRollback(s, system, req)
 	case requestKindRestore:
@@ -93,9 +97,6 @@ func planWithSecrets(s *state.State, req api.DeployRequest, schemas map[string]s
 func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[string]state.Schema) (change, error) {
 	if err := checkModelFitsMemory(req.Files, confine.AvailableMemory); err != nil {
 		return change{}, err
-	}
-	if sys := s.Systems.At(system); req.MergedWith != nil && *req.MergedWith != sys.Intent {
-		return change{}, &api.Error{Code: api.CodeOutdated, Message: "somebody else has deployed " + system + " since this request was prepared", Hint: "Run the command again."}
 	}
 	source, err := modelSourceOfRequest(s, system, req)
 	if err != nil {
@@ -180,7 +181,7 @@ func newChange(s *state.State, system string, m plan.Manifest, d plan.Draft) cha
 }
 
 // planUndeploy takes services out of the newest intent's model, or all of them.
-func planUndeploy(s *state.State, system string, services []string) (change, error) {
+func planUndeploy(s *state.State, system string, services []string, keepDependents bool) (change, error) {
 	in, ok := s.Intent(system, s.Systems.At(system).Intent)
 	if !ok {
 		return change{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("nothing is deployed as system %q", system)}
@@ -189,17 +190,29 @@ func planUndeploy(s *state.State, system string, services []string) (change, err
 	if len(services) == 0 {
 		return planModel(plan.Compose{State: s, System: system, Model: &config.Model{}}, d)
 	}
-	if _, err := deployed(s, system, services, ""); err != nil {
+	if len(in.Source.Files) == 0 {
+		_, err := deployed(s, system, services, "")
 		return change{}, err
 	}
-	d.Source, d.Packages, d.Schemas, d.Scaled = in.Source, in.Packages, in.Schemas, in.Scaled
-	d.Excluded = slices.Compact(slices.Sorted(slices.Values(append(slices.Clone(in.Excluded), services...))))
 	parsed, diags := plan.StoredModel(ParseModel, s, in)
 	if diags.HasErrors() {
 		return change{}, invalid(diags, in.Source)
 	}
-	d.Excluded = withIdleMirror(parsed, d.Excluded)
-	return planModel(plan.Compose{State: s, System: system, Model: parsed}, d)
+	isInModel := func(name string) bool { return parsed.Service(name) != nil } // it may have no instance, for lack of a node or because it is being removed
+	if _, err := deployed(s, system, slices.DeleteFunc(slices.Clone(services), isInModel), ""); err != nil {
+		return change{}, err
+	}
+	excluded := withIdleMirror(parsed, slices.Compact(slices.Sorted(slices.Values(slices.Concat(in.Excluded, services)))))
+	isProject := plan.IsComposeProject(in.Source)
+	if isProject && !slices.ContainsFunc(parsed.Services, func(svc *config.Service) bool { return !slices.Contains(excluded, svc.Name) }) {
+		return planUndeploy(s, system, nil, false)
+	}
+	d.Source, d.Packages, d.Schemas, d.Scaled, d.Excluded = in.Source, in.Packages, in.Schemas, in.Scaled, excluded
+	compose := plan.Compose{State: s, System: system, Model: parsed}
+	if !keepDependents || !isProject {
+		compose.Needed = services
+	}
+	return planModel(compose, d)
 }
 
 // withIdleMirror adds the mirror to the undeployed services once it has lost its last state. No person has deployed it by name.

@@ -34,12 +34,20 @@ func (n *Server) postGC(r *http.Request) (any, error) {
 			return nil, err
 		}
 	}
-	out := n.askAllForGarbage(r, req)
+	if req.Undeployed {
+		n.awaitStop(r.Context(), req.System)
+	}
+	out, unreached := n.askAllForGarbage(r, req)
 	if err := unknownService(n.known.State(), req, out.States); err != nil && !req.Undeployed && len(out.Unreached) == 0 {
 		return nil, err
 	}
 	asked := plan.Collection{System: req.System, Services: req.Services, Keep: req.Keep, Strays: req.Strays}
 	out.States = append(out.States, n.forgetLost(r.Context(), req, asked)...)
+	if req.Undeployed {
+		if err := n.discardRest(r.Context(), req, &out, unreached); err != nil {
+			return out, err
+		}
+	}
 	out.Snapshots, err = n.dropBeyond(r.Context(), req, asked, before, out.States)
 	out.Kept = append(out.Kept, sparedStrays(n.known.State(), req, out.Snapshots)...)
 	return out, err
@@ -70,20 +78,22 @@ func unknownService(s *state.State, req api.GCRequest, found []api.CollectedStat
 	return nil
 }
 
-func (n *Server) askAllForGarbage(r *http.Request, req api.GCRequest) api.GC {
-	out := api.GC{States: []api.CollectedState{}, Unreached: []string{}, Packages: []api.CollectedPackages{}}
+// askAllForGarbage also returns the ids of the nodes that have not done their part.
+func (n *Server) askAllForGarbage(r *http.Request, req api.GCRequest) (out api.GC, unreached []string) {
+	out = api.GC{States: []api.CollectedState{}, Unreached: []string{}, Packages: []api.CollectedPackages{}}
 	for _, a := range rpc.OnEach(r.Context(), callGC, n.nodes.Skipping(n.skipReasonIfDown), nodeIDsSortedByName(n.known.State()), req, n.collectHere) {
 		out.Packages = append(out.Packages, a.Value.Packages...)
 		out.Kept = append(out.Kept, a.Value.Kept...)
 		if out.States = append(out.States, a.Value.States...); a.Err != nil {
 			out.Unreached = append(out.Unreached, fmt.Sprintf("%s: %v", n.known.State().NodeName(a.Node), a.Err))
+			unreached = append(unreached, a.Node)
 		}
 	}
 	slices.SortFunc(out.States, func(a, b api.CollectedState) int {
 		return strings.Compare(a.Service+"\x00"+a.Node, b.Service+"\x00"+b.Node)
 	})
 	slices.Sort(out.Unreached)
-	return out
+	return out, unreached
 }
 
 // forgetLost ends the custodies of undeployed services whose data are on no node.

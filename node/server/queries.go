@@ -11,6 +11,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/agent"
@@ -26,6 +27,7 @@ func (n *Server) getStatus(r *http.Request) (any, error) {
 	}
 	st := n.buildStatusOverview(r.Context(), s, []string{systemOf(r.URL.Query().Get("system"))}, stale).Systems[0]
 	st.DrainedReplicas = drainedReplicas(s, st.System)
+	st.StrandedUndeployed = reconcile.UndeployedToTakeOver(ParseModel, s, st.System)
 	if r.URL.Query().Get("traffic") != "" {
 		view.AddTraffic(s, st.Instances, n.ways(r.Context(), s))
 	}

@@ -22,7 +22,7 @@ func (n *Server) failOverFromSnapshot(ctx context.Context, s *state.State, p rec
 	} else if !n.hasFailedOverToSnapshot(ctx, p.Instance, p.Source) { // the proposal may fail because the leader, which waits for the same lease to expire, has done the failover first
 		return out, err
 	}
-	out = api.Restored{Service: p.Instance.Service, Generation: p.Source.Generation, Size: p.Source.Size}
+	out = api.Restored{Service: p.Instance.Service, Generation: p.Source.Generation, Size: p.Source.Size, Undeployed: p.Instance.Key == ""}
 	if lease.MayRun {
 		out.MayRunOn = p.Holder.Name
 	}

@@ -215,6 +215,10 @@ func drawKind(t *rapid.T, k kind) state.Command {
 		return draw[state.CreateAPIToken](t)
 	case state.RevokeAPIToken:
 		return draw[state.RevokeAPIToken](t)
+	case state.DiscardData:
+		return draw[state.DiscardData](t)
+	case state.ReportDiscarded:
+		return draw[state.ReportDiscarded](t)
 	case state.SetProject:
 		return draw[state.SetProject](t)
 	case state.SetMaintenance:
@@ -247,7 +251,7 @@ func TestKindsArePinned(t *testing.T) {
 		SetRemote RemoveRemote ClaimRemote RequestTask RecordTask RecordDrills ConfigureAlerts RecordAlerts
 		CreateAPIToken RevokeAPIToken SetIssuers RecordCertificate SetMaintenance SetReplicas MarkReplica ReportReplica Promote
 		ReportEntrance RecordArrival SetAddress RecordDNS ReportPrimary Depose Acquit Nominate EvictSnapshot WriteOffSnapshots
-		SettleLoss DismissLoss StartEmpty StopCopy StartCopy ReportComparison ReportCopySaved SetProject`)
+		SettleLoss DismissLoss StartEmpty StopCopy StartCopy ReportComparison ReportCopySaved SetProject DiscardData ReportDiscarded`)
 	if len(kinds) != len(want) {
 		t.Fatalf("%d kinds, want %d", len(kinds), len(want))
 	}

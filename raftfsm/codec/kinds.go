@@ -98,6 +98,8 @@ var kinds = []kind{
 	kindOf[state.ReportComparison](80),
 	kindOf[state.ReportCopySaved](81),
 	kindOf[state.SetProject](82),
+	kindOf[state.DiscardData](83),
+	kindOf[state.ReportDiscarded](84),
 }
 
 func kindOf[C state.Command](number uint64) kind {

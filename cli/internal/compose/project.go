@@ -90,6 +90,7 @@ type Project struct {
 	includedEnvFiles   []string                // the absolute paths of included projects' env files, which need not exist
 	missingIncludeEnvs map[string][]*yaml.Node // for each YAML file, its references to missing env files whose deployed values are used
 	withoutReplicas    []string                // the services with a scale of 0
+	scaledToZero       []types.ServiceConfig   // their definitions, which spec lacks
 
 	changed         map[string]bool // the new or changed services, which get their optional settings (see access.go)
 	skippedOptional bool            // some service was translated without an optional container setting, although a node allows that setting
@@ -230,6 +231,7 @@ func (p *Project) runComposeLoader(ctx context.Context, details types.ConfigDeta
 		if s.GetScale() == 0 {
 			delete(p.spec.Services, name)
 			p.withoutReplicas = append(p.withoutReplicas, toValidModelName(name))
+			p.scaledToZero = append(p.scaledToZero, s)
 			continue
 		}
 		s.Environment = p.serviceEnvironment(&s)

@@ -202,16 +202,12 @@ func (s *blockSelector) isNamedOnCommandLine(name string) bool {
 
 // chooseUnchangedServices takes the blocks of the services that stay unchanged from the deployed model.
 func (s *blockSelector) chooseUnchangedServices() {
-	inFiles := slices.Clone(s.project.withoutReplicas)
-	for name := range s.project.spec.AllServices() {
-		inFiles = append(inFiles, toValidModelName(name))
-	}
 	var orphans []string
 	for _, b := range s.old.services {
 		isScaledToZero := slices.Contains(s.project.withoutReplicas, b.name) && (len(s.Services) == 0 || s.isNamedOnCommandLine(b.name))
 		switch {
 		case !b.isComposeService || s.chosen[b.name] != nil || isScaledToZero:
-		case slices.Contains(inFiles, b.name):
+		case s.project.declaresService(b.name):
 			s.chosen[b.name] = b
 		case s.KeepsOrphans:
 			s.chosen[b.name] = b

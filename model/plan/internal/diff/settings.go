@@ -69,7 +69,7 @@ func (p *Plan) addRequestedStopOrStart(r state.InstanceSpec) {
 }
 
 func (p *Plan) addNetworkChanges(old, r state.InstanceSpec) {
-	if query.SameJSON(old.Network, r.Network) && (len(r.Follows) == 0 || slices.Equal(old.DependsOn, r.DependsOn)) {
+	if query.SameJSON(old.Network, r.Network) && slices.Equal(old.DependsOn, r.DependsOn) {
 		return
 	}
 	p.Rewires = append(p.Rewires, state.Rewire{Instance: r.Key, Network: r.Network, DependsOn: r.DependsOn})
