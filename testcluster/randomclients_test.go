@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	recordInterval = 150 * time.Millisecond // each record starts a process, so a higher rate would leave room for fewer seeds
+	recordInterval = 250 * time.Millisecond // each record starts a process, so a higher rate would leave room for fewer seeds
 	recordTimeout  = 10 * time.Second
 )
 

@@ -11,9 +11,9 @@ import (
 const OnlyRead = 0
 
 // answerScript serves one connection to a container. It reads the number of a record, and appends that to every mount. It
-// answers with the version, a line for each mount with its name and records, and "end".
-const answerScript = `read n; echo $VERSION; cd /mnt; for d in *; do [ $n = 0 ] || echo $n >> $d/records; ` +
-	`all=; [ ! -e $d/records ] || while read r; do all="$all $r"; done < $d/records; echo $d $all; done; echo end`
+// answers with the version, a line with the name of each mount, and "end". For OnlyRead, each name is followed by the records.
+const answerScript = `read n; echo $VERSION; cd /mnt; for d in *; do all=; if [ $n != 0 ]; then echo -n "$n " >> $d/records; ` +
+	`elif [ -e $d/records ]; then all=$(cat $d/records); fi; echo $d $all; done; echo end`
 
 // Answer is what a container says about itself.
 type Answer struct {
