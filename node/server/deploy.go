@@ -225,31 +225,48 @@ func withIdleMirror(m *config.Model, excluded []string) []string {
 }
 
 // planEffectiveRollback is planRollback, but for a stored Compose project it passes over deployments whose undoing would change
-// nothing. Such a deployment comes from an up that only starts a stopped service, and nobody counts it as an update.
+// nothing. Such a deployment comes from a restore, or from an up that only starts a stopped service, and nobody counts it as an update.
+// The flags of a rollback do not change where it leads.
 func planEffectiveRollback(s *state.State, system string, req api.PlanRequest) (change, error) {
-	u, err := planRollback(s, system, req)
 	sys := s.Systems.At(system)
 	settled, _ := s.Intent(system, sys.Settled)
-	mayPassOver := req.To == 0 && !req.WithState && !req.KeepSecrets && sys.Settled == sys.Intent && len(settled.Source.Project) > 0
-	for err == nil && mayPassOver && u.plan.Empty() && !u.changesSecrets {
+	if req.To != 0 || sys.Settled != sys.Intent || len(settled.Source.Project) == 0 {
+		return planRollback(s, system, req, req.To)
+	}
+	var to uint64
+	u, err := planRollback(s, system, api.PlanRequest{}, to)
+	for err == nil && u.plan.Empty() && !u.changesSecrets {
 		target, _ := s.Intent(system, u.draft.Target)
-		earlier, _ := s.Intent(system, target.Parent)
-		if len(earlier.Source.Files) == 0 || len(plan.SecretsToRestore(s, target).Warnings(false)) > 0 { // the person must learn of those
+		if len(plan.SecretsToRestore(s, target).Warnings(false)) > 0 { // the person must learn of those
 			break
 		}
-		req.To = earlier.Last
-		u, err = planRollback(s, system, req)
+		earlier, _ := s.Intent(system, target.Parent)
+		if len(earlier.Source.Files) == 0 {
+			if _, failed := plan.WayBackOf(s, system, sys.Intent-1); req.WithState && !failed {
+				return change{}, noEarlierDeployment()
+			}
+			break
+		}
+		to = earlier.Last
+		u, err = planRollback(s, system, api.PlanRequest{}, to)
 	}
-	return u, err
+	if !req.WithState && !req.KeepSecrets {
+		return u, err
+	}
+	return planRollback(s, system, req, to)
 }
 
-// planRollback goes back to the intent of a generation. Without one it goes back to the intent that the newest settled
+func noEarlierDeployment() error {
+	return &api.Error{Code: api.CodeNotFound, Message: "there is no earlier deployment to roll back to", Hint: "See isonomia history. To stop all services: isonomia undeploy"}
+}
+
+// planRollback goes back to the intent of the generation to. Without one it goes back to the intent that the newest settled
 // one replaced, or, during a deployment, to the newest settled one.
-func planRollback(s *state.State, system string, req api.PlanRequest) (change, error) {
+func planRollback(s *state.State, system string, req api.PlanRequest, to uint64) (change, error) {
 	s, withdrawn := state.WithoutTrialSecrets(s, system)
 	undo, failed := plan.WayBackOf(s, system, s.Systems.At(system).Intent-1)
 	mayMeanUndo := failed && req.WithState && req.To == 0
-	target, err := rollbackTarget(s, system, req.To)
+	target, err := rollbackTarget(s, system, to)
 	if err != nil && mayMeanUndo { // there is nothing earlier that it could mean
 		target, err = rollbackTarget(s, system, undo.Generation)
 	}
@@ -322,7 +339,7 @@ func rollbackTarget(s *state.State, system string, to uint64) (state.Intent, err
 	in, ok := s.Intent(system, number)
 	switch {
 	case number == 0 || !ok:
-		return in, &api.Error{Code: api.CodeNotFound, Message: "there is no earlier deployment to roll back to", Hint: "See isonomia history. To stop all services: isonomia undeploy"}
+		return in, noEarlierDeployment()
 	case in.Outcome != state.Settled && number != sys.Settled && number != s.RollbackIntent(system): // a restart reopens an intent that has succeeded
 		return in, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("cannot roll back to generation %d, which did not succeed (%s)", in.Last, in.Outcome), Hint: "Choose a generation that succeeded from isonomia history."}
 	}

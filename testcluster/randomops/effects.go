@@ -134,7 +134,7 @@ func (s step) changeServices(before world, c Command) []world {
 	switch {
 	case before.rollsBack(c):
 		w.earlier = w.earlier[:len(w.earlier)-1]
-	case len(w.deployed.differences(before.deployed)) > 0:
+	case s.number > 1 && len(w.deployed.differences(before.deployed)) > 0: // the first deployment cannot be rolled back
 		w.earlier = append(w.earlier, deployment{before.deployed, maps.Clone(before.runs), s.number})
 	}
 	return []world{w.changeData(func(d DataSet, h history) history {

@@ -1,0 +1,39 @@
+package server
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// A restore, and an up that only starts a stopped service, deploy the same model again. No rollback may stop there.
+func TestRollbacksPassOverWhatIsNoUpdate(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 1)
+	c.Upgrade()
+	deploy := func(version int) {
+		text := fmt.Sprintf("service \"db\" {\n type = \"process\"\n run { command = [\"v%d\"] }\n state {}\n}\n", version)
+		source := modeltest.Source(text)
+		source.Project = []byte("the Compose files")
+		c.Must(c.Plan(text).Commands(plan.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: source, At: modeltest.Epoch})...)
+		c.Settle()
+	}
+	deploy(1)
+	deploy(1)
+	if _, err := planEffectiveRollback(c.S, "default", api.PlanRequest{WithState: true}); err == nil || err.Error() != noEarlierDeployment().Error() {
+		t.Errorf("a rollback with data before any update: %v", err)
+	}
+	c.Data = "before the update"
+	deploy(2)
+	deploy(2)
+	for _, req := range []api.PlanRequest{{}, {WithState: true}, {KeepSecrets: true}} {
+		u, err := planEffectiveRollback(c.S, "default", req)
+		if err != nil || u.draft.Target != 2 || req.WithState != (len(u.plan.Returns) == 1) {
+			t.Errorf("with state: %v, keeping secrets: %v: goes to deployment %d, and restores %v: %v", req.WithState, req.KeepSecrets, u.draft.Target, u.plan.Returns, err)
+		}
+	}
+}
