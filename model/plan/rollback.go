@@ -100,6 +100,20 @@ func ComposeRollback(s *state.State, system string, target uint64, returns []sta
 	return back, append(diags, ingressConflicts(s, system, m, back)...)
 }
 
+// WithUndoOfRunningDeployment adds to returns what undoes the restores and migrations of a deployment that has not succeeded, for a change that ends
+// that deployment. A restore that stayed pending would replace the data later, although its command has failed.
+func WithUndoOfRunningDeployment(s *state.State, system string, returns []state.Return) []state.Return {
+	sys := s.Systems.At(system)
+	if sys.Settled == sys.Intent {
+		return returns
+	}
+	settled, _ := s.Intent(system, sys.Settled)
+	specs, _ := query.IntentInstances(s, settled)
+	return append(slices.Clip(returns), slices.DeleteFunc(UndoReturns(s, specs), func(undo state.Return) bool {
+		return slices.ContainsFunc(returns, func(r state.Return) bool { return r.Service == undo.Service })
+	})...)
+}
+
 // restorable reports whether instances can come back exactly: their nodes are up at the same address and nobody else has
 // their numbers.
 func restorable(s *state.State, system string, instances []state.InstanceSpec) bool {

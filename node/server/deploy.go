@@ -188,7 +188,7 @@ func planUndeploy(s *state.State, system string, services []string, keepDependen
 	}
 	d := plan.Draft{Kind: state.KindUndeploy}
 	if len(services) == 0 {
-		return planModel(plan.Compose{State: s, System: system, Model: &config.Model{}}, d)
+		return planModel(plan.Compose{State: s, System: system, Model: &config.Model{}, Returns: plan.WithUndoOfRunningDeployment(s, system, nil)}, d)
 	}
 	if len(in.Source.Files) == 0 {
 		_, err := deployed(s, system, services, "")
@@ -286,7 +286,7 @@ func planRollback(s *state.State, system string, req api.PlanRequest, to uint64)
 			return change{}, cannotRollBackData(target, lack)
 		}
 	}
-	m, diags := plan.ComposeRollback(s, system, target.Number, returns)
+	m, diags := plan.ComposeRollback(s, system, target.Number, plan.WithUndoOfRunningDeployment(s, system, returns))
 	if diags.HasErrors() {
 		return change{}, invalid(diags, target.Source)
 	}

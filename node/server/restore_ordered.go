@@ -122,6 +122,10 @@ func (n *Server) restoreAsDeployment(ctx context.Context, s *state.State, plans 
 
 // failedRestoreError says what has happened to the data in a restore whose deployment did not succeed.
 func failedRestoreError(s *state.State, in state.Intent, sources []state.Snapshot) error {
+	if in.Outcome == state.Superseded {
+		return &api.Error{Code: api.CodeConflict, Message: "another change began before the restore had finished, so the data may or may not have been restored",
+			Hint: fmt.Sprintf("See isonomia history --system %[1]s, and isonomia snapshots --system %[1]s.", sources[0].System)}
+	}
 	var services, numbers []string
 	for _, snap := range sources {
 		if s.Custody.At(snap.CustodyKey()).Node == "" && in.Outcome == state.Stuck {

@@ -1,0 +1,35 @@
+package server
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+func TestEndingARestoreCancelsIt(t *testing.T) {
+	t.Parallel()
+	version := func(v int) string {
+		return fmt.Sprintf("service \"db\" {\n type = \"process\"\n run { command = [\"v%d\"] }\n state {}\n}\n", v)
+	}
+	for _, kind := range []string{state.KindRollback, state.KindUndeploy} {
+		c := modeltest.NewCluster(t, 1)
+		c.Upgrade()
+		c.Run(version(1))
+		c.Run(version(2))
+		if returns, _ := c.Back(1); len(returns) != 1 {
+			t.Fatalf("the rollback restores %+v", returns)
+		}
+		u, err := planChange(c.S, api.PlanRequest{Kind: kind}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		u.draft.ID = "end"
+		c.Must(u.plan.Commands(u.draft)...)
+		if held := c.S.Custody.At("default/db/process"); held.Wanted != "" || held.NextTimeline() != "" {
+			t.Errorf("after the %s, the restore is still pending: %+v", kind, held)
+		}
+	}
+}
