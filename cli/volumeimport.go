@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -26,12 +27,14 @@ const dockerVolumePrefix = "docker:"
 type volumeImportFlags struct {
 	given      []string
 	fromDocker bool
+	startEmpty bool
 	replaced   []string // the volumes whose retained data the import will overwrite
 }
 
 func (f *volumeImportFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&f.given, "import", nil, "`VOLUME=SOURCE`: fill a volume that is not deployed yet from a directory, a tar archive or the Docker volume docker:NAME (repeatable)")
 	cmd.Flags().BoolVar(&f.fromDocker, "from-docker", false, "fill the project's volumes that are not deployed yet with the data of the matching Docker volumes on this machine")
+	cmd.Flags().BoolVar(&f.startEmpty, "start-empty", false, "let new volumes that get no import start empty, although Docker has data for them on this machine")
 	_ = cmd.RegisterFlagCompletionFunc("import", cobra.NoFileCompletions)
 }
 
@@ -63,6 +66,10 @@ type volumeImport struct {
 	service string
 	holder  *config.Service // the volume's service, or the database server that holds the volume's data
 	survey  intake.Survey
+
+	isGiven     bool // --import names the volume
+	standing    plan.Standing
+	wasImported bool // the volume is deployed, and its data began with an import
 }
 
 func (v volumeImport) fromDockerVolume(ctx context.Context, name string) volumeImport {
@@ -72,11 +79,6 @@ func (v volumeImport) fromDockerVolume(ctx context.Context, name string) volumeI
 
 // importVolumeData uploads local data for the volumes that have none yet, and adds it to the request. A dry run only inspects the data.
 func (op *operation) importVolumeData(ctx context.Context, m *config.Model) error {
-	if op.imports.fromDocker && op.compose.model != nil {
-		for _, volume := range op.compose.model.Anonymous {
-			op.notes = append(op.notes, volume+" is an anonymous volume, which is not imported. To import its data, mount a named volume at that path, and use --import")
-		}
-	}
 	all, err := op.chooseVolumeImports(ctx, m)
 	if op.req.Imports = nil; err != nil || len(all) == 0 {
 		return err
@@ -110,80 +112,115 @@ func (op *operation) importVolumeData(ctx context.Context, m *config.Model) erro
 	return nil
 }
 
-func (op *operation) chooseVolumeImports(ctx context.Context, m *config.Model) (chosen []volumeImport, err error) {
-	given, err := op.imports.parseImportSources(m, label.Set{Services: op.req.Labels})
-	data := cmp.Or(op.compose.model, &compose.Model{}).Data
+// chooseVolumeImports returns the data to import. It fails if an import would have no effect, or if a volume would start empty beside its data.
+func (op *operation) chooseVolumeImports(ctx context.Context, m *config.Model) ([]volumeImport, error) {
 	if op.imports.fromDocker && (op.compose.project == nil || !op.compose.project.Imports) {
 		return nil, usagef("for a project that an earlier release has deployed, add --retranslate", "--from-docker needs a Compose file, and nodes of this release of Isonomia")
 	}
-	if err != nil || len(given)+len(data) == 0 {
-		return nil, err
-	}
-	has, err := op.client.Volumes(ctx, op.req.System)
+	found, err := op.findLocalData(ctx, m)
 	if err != nil {
 		return nil, err
 	}
-	var offered []volumeImport
-	var absent []string // Docker volumes that --from-docker expects, but that do not exist
-	found := false      // whether a named volume was imported, now or by an earlier deploy
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(append(state.SortedKeys(given), state.SortedKeys(data)...)))) {
-		v, standing := volumeImport{Data: data[name], service: name, holder: m.VolumeHolder(name)}, plan.Standing(has.Standings[name])
-		asked := given[name] != "" || op.imports.fromDocker && v.Docker+v.Dir != ""
-		if standing == plan.VolumeDeployed && asked {
-			found, op.notes = true, append(op.notes, name+" is deployed, and keeps its data. To import data into it again, undeploy it first")
-		}
-		if standing == plan.VolumeDeployed || standing == plan.VolumeKept && !asked {
-			continue
-		}
-		switch v = v.locateLocalData(ctx, given[name]); {
-		case v.Dir == "" && (given[name] != "" || v.External && standing == plan.VolumeNew):
-			return nil, v.wrapError(fs.ErrNotExist)
-		case v.Dir == "" && asked:
-			absent = append(absent, v.Docker)
-			op.notes = append(op.notes, fmt.Sprintf("%s gets no data: %s is not on this machine", name, v.Shown))
-		case v.Dir == "":
-		case asked || v.External || v.Docker == "":
-			if standing == plan.VolumeKept {
-				op.imports.replaced = append(op.imports.replaced, name)
-			}
-			found, chosen = found || data[name].Docker != "" && !v.External, append(chosen, v)
-		default:
-			offered = append(offered, v)
+	choice, err := chooseImports(found, op.imports.fromDocker)
+	if err != nil {
+		return nil, err
+	}
+	op.notes = append(op.notes, choice.notes...)
+	if err := op.settleUndecidedData(ctx, &choice); err != nil {
+		return nil, err
+	}
+	op.imports.replaced = nil
+	for _, v := range choice.chosen {
+		if v.standing == plan.VolumeKept {
+			op.imports.replaced = append(op.imports.replaced, v.service)
 		}
 	}
-	if len(offered) > 0 && op.confirmDockerImport(ctx, offered) {
-		chosen = append(chosen, offered...)
+	return choice.chosen, nil
+}
+
+// findLocalData looks on this machine for the data of the volumes that might get an import.
+func (op *operation) findLocalData(ctx context.Context, m *config.Model) (found localData, err error) {
+	given, err := op.imports.parseImportSources(m, label.Set{Services: op.req.Labels})
+	if err != nil {
+		return found, err
 	}
-	if len(absent) > 0 && !found {
-		return nil, usagef("run this command as root on the machine where Docker ran the project, with the same project name; or use --import VOLUME=docker:NAME",
-			"--from-docker: Docker has no volume %s on this machine", strings.Join(absent, " or "))
+	project := cmp.Or(op.compose.model, &compose.Model{})
+	anonymous := sync.OnceValue(func() map[compose.MountPoint]string { return op.compose.project.DockerAnonymousVolumes(ctx) })
+	for _, at := range project.NewAnonymousVolumes() {
+		if anonymous()[at] != "" {
+			found.anonymous = append(found.anonymous, at)
+		}
 	}
-	return chosen, nil
+	names := slices.Compact(slices.Sorted(slices.Values(append(state.SortedKeys(given), state.SortedKeys(project.Data)...))))
+	if len(names) == 0 {
+		return found, nil
+	}
+	has, err := op.client.Volumes(ctx, op.req.System)
+	if err != nil {
+		return found, err
+	}
+	for _, name := range names {
+		v := volumeImport{Data: project.Data[name], service: name, holder: m.VolumeHolder(name), isGiven: given[name] != "",
+			standing: plan.Standing(has.Standings[name]), wasImported: slices.Contains(has.Imported, name)}
+		if hasData := v.standing == plan.VolumeDeployed || v.standing == plan.VolumeKept; !hasData || v.isGiven || op.imports.fromDocker {
+			found.volumes = append(found.volumes, v.locateLocalData(ctx, given[name], anonymous))
+		}
+	}
+	return found, nil
 }
 
 // locateLocalData returns v with Dir set to the data's local path, or empty if there is no data. source is the value of --import, if any.
-func (v volumeImport) locateLocalData(ctx context.Context, source string) volumeImport {
-	if name, ok := strings.CutPrefix(source, dockerVolumePrefix); ok || source == "" && v.Docker != "" {
+func (v volumeImport) locateLocalData(ctx context.Context, source string, anonymous func() map[compose.MountPoint]string) volumeImport {
+	if name, ok := strings.CutPrefix(source, dockerVolumePrefix); ok {
 		return v.fromDockerVolume(ctx, cmp.Or(name, v.Docker))
 	}
 	if path, _ := filepath.Abs(source); source != "" && path != v.Dir {
 		v.Data = compose.Data{Dir: path, Shown: source, ForUser: v.ForUser}
 	}
-	return v
+	if v.Docker == "" {
+		return v
+	}
+	named := v.fromDockerVolume(ctx, v.Docker)
+	for _, at := range v.Mounts {
+		if named.Dir == "" && !v.External && anonymous()[at] != "" { // the volume has got its name since Docker created the container
+			return v.fromDockerVolume(ctx, anonymous()[at])
+		}
+	}
+	return named
 }
 
-// confirmDockerImport asks whether to import Docker's volumes. --yes is not enough, because on a laptop those volumes often hold test data.
-func (op *operation) confirmDockerImport(ctx context.Context, offered []volumeImport) bool {
-	var names []string
-	for _, v := range offered {
-		names = append(names, v.Docker)
+// settleUndecidedData lets the user choose whether to import the data that Docker has. --yes is no choice: on a server those volumes hold the
+// site's data, and on a laptop test data.
+func (op *operation) settleUndecidedData(ctx context.Context, choice *importChoice) error {
+	if len(choice.offered)+len(choice.anonymous) == 0 {
+		return nil
 	}
-	offer := "Docker has data of this project on this machine, in " + strings.Join(names, ", ")
-	if op.yes || op.dryRun || op.cannotAsk() {
-		op.notes = append(op.notes, offer+". Without --from-docker, that data is not copied")
-		return false
+	situation, choices := choice.describeUndecided()
+	switch {
+	case op.imports.startEmpty:
+		op.notes = append(op.notes, situation+". That data is not copied")
+		return nil
+	case op.dryRun:
+		op.notes = append(op.notes, situation+". A deployment needs a choice: "+choices)
+		return nil
+	case op.yes || op.cannotAsk():
+		return usagef(choices, "nothing was changed: %s", situation)
 	}
-	return op.confirm(ctx, offer+". Start with a copy of that data?") == nil
+	op.sayf("%s.", oneLine(situation))
+	if len(choice.anonymous) == 0 {
+		err := op.confirm(ctx, "Start with a copy of that data?")
+		if err == nil {
+			choice.chosen = append(choice.chosen, choice.offered...)
+		}
+		if api.CodeOf(err) != api.CodeAborted {
+			return err
+		}
+	}
+	err := op.confirm(ctx, "Start without that data?")
+	if api.CodeOf(err) == api.CodeAborted {
+		return &api.Error{Code: api.CodeAborted, Message: "nothing was changed: you did not confirm", Hint: choices}
+	}
+	return err
 }
 
 func (op *operation) inspectVolumeImport(ctx context.Context, v *volumeImport) (err error) {

@@ -107,7 +107,7 @@ func TestComposeApps(t *testing.T) {
 func (a *runningApp) moveIn(t *testing.T, from dockerEngine, to isonomiaEngine) {
 	project := filepath.Join(binDir, a.name)
 	deployed(t, from.isonomia("plan", "--from-docker", project))
-	if r := from.isonomia("deploy", "--from-docker", "--yes", project); r.Code == ExitDone || !strings.Contains(r.Stderr, "being written") {
+	if r := from.isonomia("deploy", "--from-docker", "--start-empty", "--yes", project); r.Code == ExitDone || !strings.Contains(r.Stderr, "being written") {
 		t.Fatalf("while Docker runs it: %s%s", r.Stdout, r.Stderr)
 	}
 	deployed(t, from.compose(nil, "--project-directory", project, "stop"))

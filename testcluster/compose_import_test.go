@@ -3,6 +3,7 @@
 package testcluster
 
 import (
+	"strings"
 	"testing"
 )
 
@@ -32,7 +33,10 @@ func TestComposeDataMoveIn_Long(t *testing.T) {
 
 	says(t, in("isonomia deploy -y"), ExitFailed, "Docker's volume theirs", "--import volume-theirs=PATH")
 	says(t, in("isonomia plan --import volume-theirs=old.tgz"), 0, "in shop_db", "--from-docker", "starts with the imported data")
-	says(t, in("isonomia deploy -y --import volume-theirs=cut.tgz"), ExitFailed, "import cut.tgz")
+	says(t, in("isonomia deploy -y --start-empty --import volume-theirs=cut.tgz"), ExitFailed, "import cut.tgz")
+	for _, command := range []string{"deploy -y", "up"} {
+		says(t, in("isonomia "+command+" --import volume-theirs=old.tgz"), ExitUsage, "in shop_db", "--from-docker", "--start-empty")
+	}
 	const moveIn = "isonomia deploy -y --from-docker --import volume-theirs=old.tgz"
 	says(t, in("export RUNNING=shop-app-1; "+moveIn), ExitFailed, "Docker runs shop-app-1")
 	says(t, in(moveIn+" 3>>data/orders"), ExitFailed, "./data", "being written")
@@ -42,7 +46,13 @@ func TestComposeDataMoveIn_Long(t *testing.T) {
 		"again key orders Monday Friday rows 640:1000:2 644:999:1 600:0:1600000000")
 	p.prints("user", "echo mine >> /seed/file; : > /theirs/new; cat /seed/file /theirs/orders", "s mine Monday")
 
-	says(t, in(moveIn), 0, "Unchanged")
+	says(t, in(moveIn), ExitFailed, "nothing was imported", "volume-theirs")
+	says(t, in("isonomia up --from-docker"), ExitFailed, "nothing was imported", "volume-db")
 	says(t, in("isonomia undeploy -y --system shop user dir-seed; isonomia deploy -y"), 0, "starts with its existing data on n1")
 	p.prints("user", "cat /seed/file", "s mine")
+
+	p.write("compose.yaml", "name: shop\nservices:\n"+services+composeService("later", "", `volumes: ["added:/added"]`)+strings.Replace(volumes, "{db", "{added: {}, db", 1))
+	says(t, in("mkdir shop_added; echo more > shop_added/file; isonomia up"), ExitUsage, "in shop_added")
+	deployed(t, in("isonomia up --from-docker"))
+	p.prints("later", "cat /added/file", "more")
 }

@@ -227,6 +227,10 @@ func VolumeStandings(s *state.State, system string) map[string]Standing {
 	return timelines.VolumeStandings(s, system)
 }
 
+func ImportedVolumes(s *state.State, system string) []string {
+	return timelines.ImportedVolumes(s, system)
+}
+
 func ImportReturns(s *state.State, system string, m *config.Model, imports map[string]string) (returns []state.Return, err error) {
 	return timelines.ImportReturns(s, system, m, imports)
 }

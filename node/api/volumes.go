@@ -14,6 +14,8 @@ type Volumes struct {
 	// Standings has the status of each shared volume with data, by service: "deployed", "kept" after an undeploy, or "tried" if only failed deploys
 	// used it.
 	Standings map[string]string `json:"standings"`
+	// Imported names the deployed volumes whose current data began with an import.
+	Imported []string `json:"imported,omitempty"`
 }
 
 // ImportRequest is the body of POST /v1/volumes/import.

@@ -41,8 +41,9 @@ func (n *Server) getVolumes(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := api.Volumes{Standings: map[string]string{}}
-	for service, standing := range plan.VolumeStandings(s, systemOf(r.URL.Query().Get("system"))) {
+	system := systemOf(r.URL.Query().Get("system"))
+	out := api.Volumes{Standings: map[string]string{}, Imported: plan.ImportedVolumes(s, system)}
+	for service, standing := range plan.VolumeStandings(s, system) {
 		out.Standings[service] = string(standing)
 	}
 	return out, nil

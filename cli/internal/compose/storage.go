@@ -148,7 +148,9 @@ func (t *translator) writeMounts(s *service) {
 		return
 	}
 	for _, at := range own {
-		t.Anonymous = append(t.Anonymous, at+" of "+s.Name)
+		if !s.isJob {
+			t.anonymous = append(t.anonymous, MountPoint{s.Name, path.Clean(at)})
+		}
 	}
 	switch {
 	case len(own) > 0 && s.hasReplicas:
@@ -204,6 +206,7 @@ func (t *translator) writeVolumeMount(s *service, m mount, from *storageService,
 			s.sharesVolume = true
 			from.isForPostgres = from.isForPostgres || s.isReplicatedPostgres()
 			from.data.ForUser = from.data.ForUser || !m.ReadOnly && !s.startsAsRoot()
+			from.data.Mounts = append(from.data.Mounts, MountPoint{s.Name, path.Clean(m.Target)})
 			t.writeAttribute(m.at, "from", from.name)
 		}
 		if subpath = path.Join(".", subpath, options.Subpath); subpath != "." {

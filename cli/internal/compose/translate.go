@@ -29,7 +29,6 @@ type Model struct {
 	Secrets     map[string]string        // the secrets to set in the cluster, by name
 	KeepImages  map[string]time.Duration // how long each service keeps its deployed image; see client.Model
 	Data        map[string]Data          // where existing data may be found, by the volume's service name
-	Anonymous   []string                 // the anonymous volumes, each as "PATH of SERVICE"
 	// KeptPackages lists the deployed packages that services reuse, in the format of client.Model.KeepPackages.
 	KeptPackages map[string]map[string]string
 	// KeptBuilds names the services that keep their image only because of Project.KeepsBuilds.
@@ -45,6 +44,8 @@ type Model struct {
 	manualSteps []string                                     // steps that the user must do by hand to deploy the generated HCL directly; Text lists them
 	project     *Project
 	origins     []keyPath // the YAML key that each line of the model came from
+
+	anonymous []MountPoint // the anonymous volumes of the services that are no jobs
 
 	usesLabels bool // at least one ingress entry came from Traefik's labels
 	isParsed   bool // the whole project's model was parsed without errors

@@ -69,6 +69,18 @@ func wasOnlyUsedByFailedDeploys(s *state.State, system, component, volume string
 // ImportTimelineFormat formats the name of the data timeline that an import begins. Its argument is the number of the generation.
 const ImportTimelineFormat = "import %d"
 
+// ImportedVolumes returns the names of a system's deployed volumes whose current data began with an import, sorted.
+func ImportedVolumes(s *state.State, system string) (names []string) {
+	for r := range s.SystemRefs(system) {
+		var generation uint64
+		if _, err := fmt.Sscanf(r.Spec.Timeline, ImportTimelineFormat, &generation); err == nil && r.DataVolume() != "" && !r.Obsolete {
+			names = append(names, r.DataVolume())
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
 // ImportReturns returns the restores that fill a model's volumes with imported data. imports has the snapshot ids by volume name.
 func ImportReturns(s *state.State, system string, m *config.Model, imports map[string]string) (returns []state.Return, err error) {
 	for _, name := range state.SortedKeys(imports) {
