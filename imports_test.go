@@ -95,7 +95,7 @@ var libraries = []struct{ packages, users set }{
 	{"github.com/prometheus/... google.golang.org/protobuf/... github.com/wneessen/go-mail/...", "node/internal/monitor/... node/server"},
 	{"github.com/mholt/acmez/... github.com/miekg/dns github.com/pires/go-proxyproto", "node/internal/net/..."},
 	{"github.com/bmatcuk/doublestar/...", "internal/ignore"},
-	{"github.com/spf13/... github.com/vbauerster/mpb/... github.com/google/go-containerregistry/... github.com/ulikunitz/xz github.com/rogpeppe/go-internal/diff", "cli/..."},
+	{"github.com/spf13/... github.com/vbauerster/mpb/... github.com/google/go-containerregistry/... github.com/ulikunitz/xz github.com/mattn/go-shellwords github.com/rogpeppe/go-internal/diff", "cli/..."},
 	{"github.com/compose-spec/... github.com/sirupsen/logrus go.yaml.in/yaml/...", "cli/internal/compose"},
 }
 

@@ -16,8 +16,9 @@ x-shell: &shell
 services:
   setup:
     image: ./one.tar
-    command: sh -c 'echo done > /data/setup'
-    volumes: ["shared:/data"]
+    entrypoint: sh -c
+    command: ['echo done > /data/setup']
+    volumes: ["shared:/data", "unused:/unused"]
   My_DB:
     <<: *shell
     command: [sh, -c, 'echo "$$0" > /data/argument; exec sleep 1d', $DB_PASSWORD]
@@ -31,7 +32,7 @@ services:
     depends_on:
       setup: {condition: service_completed_successfully}
       My_DB: {condition: service_healthy}
-volumes: {shared: }
+volumes: {shared: , unused: }
 secrets: {key: {environment: DB_PASSWORD}}
 `
 
@@ -51,6 +52,10 @@ func TestCompose_Long(t *testing.T) {
 	deployed(t, p.node.DeployDir(p.dir))
 	p.prints("web", "echo $URL; cat /data/setup /etc/web.conf /first/first; [ ! -e /first/.env ]", "db://me:hush-one@My_DB done v1 first")
 	p.prints("my-db", "cat /data/argument /run/secrets/key; echo kept > /data/row", "hush-one hush-one")
+	says(t, p.cli("run", "setup", "--", "echo looked > /data/setup; echo looked > /unused/file; exit 7"), 7)
+	p.prints("web", "cat /data/setup", "looked")
+	deployed(t, p.cli("run", "setup"))
+	says(t, p.cli("run", "--entrypoint", "sh -ec", "setup", "--", "cat /data/setup /unused/file"), 0, "done\nlooked")
 	says(t, cli(t, p.node, "logs", "web"), ExitFailed, "--system")
 	says(t, p.cli("snapshot", "my-db"), 0) // the image's volume is managed state
 	says(t, p.cli("deploy", "--yes", p.dir), 0, "Unchanged")
@@ -66,5 +71,5 @@ func TestCompose_Long(t *testing.T) {
 	failedUpdateIsUndone(p)
 
 	p.write("compose.yaml", strings.Replace(composeFile, "environment: DB_PASSWORD", "external: true, name: absent", 1))
-	says(t, p.cli("plan", p.dir), ExitFailed, "compose.yaml:16:", "secrets: [key]", `secret "absent" is not set`)
+	says(t, p.cli("plan", p.dir), ExitFailed, "compose.yaml:17:", "secrets: [key]", `secret "absent" is not set`)
 }

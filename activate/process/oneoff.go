@@ -30,6 +30,7 @@ type OneOff struct {
 	PID        int
 	Given      *Environment
 	Entrypoint []string // the image's entry point, unless the model disables it
+	Command    []string // the command that the service itself runs, as its model gives it
 }
 
 // StartID returns the id under which the keeper (process supervisor) knows a one-off instance.
@@ -48,6 +49,7 @@ func (o OneOffs) Start(ctx context.Context, in activate.Instance) (out OneOff, e
 	if err := replaceCommandWithSleep(in, &spec); err != nil {
 		return out, err
 	}
+	out.Command = in.Spec.Command
 	if in.Spec.Launch.Image && !in.Spec.Launch.Bare {
 		c, err := readImage(in.Package)
 		if err != nil {
@@ -56,7 +58,7 @@ func (o OneOffs) Start(ctx context.Context, in activate.Instance) (out OneOff, e
 		out.Entrypoint = c.Entrypoint
 	}
 	defer lockVolumes(in)()
-	if err := checkVolumesInitialized(in); err != nil {
+	if err := checkVolumesKeepWrites(in); err != nil {
 		return out, fmt.Errorf("%s must have started at least once before a one-off command can run, because the first start initializes the service's volumes: %w", in.Service, err)
 	}
 	if err := makeDirs(in, spec.User); err != nil {

@@ -25,6 +25,8 @@ func TestIsolationRefuses(t *testing.T) {
 		container + `run { ulimits = { nofile = "-1:5" } }`:     "cannot be",
 		container + `run { ulimits = { files = 5 } }`:           "no ulimit",
 		container + `run { drop_capabilities = ["FLY"] }`:       "no capability",
+
+		image + "run {\nentrypoint = [\"sh\"]\ncommand = split(\" \", \"a b\")\n}": "written as a list too",
 	} {
 		_, diags := parseText("service \"web\" {\ntype = \"process\"\n" + body + "\n}")
 		if got := fmt.Sprint(summaries(diags)); !strings.Contains(got, want) {

@@ -490,12 +490,7 @@ func (p *parser) run(d *serviceDecl, b block, built bool) {
 	if c.has("command") == nil && !d.HasImage() {
 		p.rep.fail(b.at, `Add command = ["bin/program", "--port", self.port.http].`, "the run block of service %q has no command", d.Name)
 	}
-	if a := c.has("entrypoint"); a != nil {
-		if d.Run.Launch.Bare = !p.read.boolOf(a, true); !d.HasImage() {
-			p.rep.fail(a.nameAt, "Remove entrypoint.", "service %q has no image, so entrypoint does not apply", d.Name)
-		}
-	}
-	d.Run.Command = p.later(d, c.has("command"), wantStrings)
+	d.Run.Command = p.later(d, p.readEntrypoint(d, c.has("entrypoint"), c.has("command")), wantStrings)
 	d.Run.Env = p.later(d, c.has("env"), wantMap)
 	p.read.checkEnv(c.has("env"))
 	d.Run.Files = p.later(d, p.templates.files(d, c, built), wantMap)

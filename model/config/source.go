@@ -155,7 +155,7 @@ const (
 
 // Run says what a service of type process executes.
 type Run struct {
-	Command   hcl.Expression // list of strings
+	Command   hcl.Expression // list of strings; it begins with the model's own entry point, if there is one
 	Env       hcl.Expression // map of strings; nil means none
 	Files     hcl.Expression // map of strings: texts by name, below self.files; nil means none
 	Secrets   []Named        // that it gets as files beside those in its expressions
@@ -165,6 +165,9 @@ type Run struct {
 	StartWait time.Duration  // start deadline, default 30 s
 	Launch    state.Launch
 	Range     hcl.Range
+
+	// EntrypointWords is how many words of Command are the model's own entry point. It is nil unless entrypoint is a list.
+	EntrypointWords *int
 
 	SharedPaths []string // directories that are the same on all nodes
 	CreatePaths []string // the paths of mounts that a first deployment creates if they are missing

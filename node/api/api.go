@@ -385,7 +385,7 @@ type PlanRequest struct {
 	Snapshot uint64 `json:"snapshot,omitempty"`
 	// With are further stores that a restore gives a snapshot, where they are.
 	With Stores `json:"with,omitempty"`
-	// Args are added to the command of a job, for a run.
+	// Args are added to the command of a job, for a run. The job of a Compose project takes none: see POST /v1/run.
 	Args []string `json:"args,omitempty"`
 	// Instances is how many there are to be after a scale.
 	Instances int `json:"instances,omitempty"`

@@ -8,13 +8,13 @@ import (
 // OneOffRequest is the body of POST /v1/run and of POST /v1/run/plan.
 type OneOffRequest struct {
 	ExecRequest
-	NoEntrypoint bool `json:"no_entrypoint,omitempty"` // run the command directly, bypassing the image's entry point
+	NoEntrypoint bool `json:"no_entrypoint,omitempty"` // run the command directly, bypassing the entry point of the image or the model
 }
 
 // OneOffPlan is the answer to POST /v1/run/plan.
 type OneOffPlan struct {
-	Job  bool   `json:"job"`            // the service is a job, which must be started by a deployment of kind "run"
-	Node string `json:"node,omitempty"` // the node on which the command would run, unless the service is a job
+	Job  bool   `json:"job"`            // the service is the job of an HCL model, which must be started by a deployment of kind "run"
+	Node string `json:"node,omitempty"` // the node on which the command would run, unless Job is set
 }
 
 // PlanOneOff tells where RunOneOff would run a command.

@@ -124,6 +124,10 @@ func planRun(s *state.State, system string, req api.PlanRequest) (change, error)
 		if err := checkRun(r); err != nil {
 			return change{}, err
 		}
+		if len(req.Args) > 0 && !plan.AppendsWords(s, r) {
+			return change{}, &api.Error{Code: api.CodeUsage, Where: name, Message: name + " is a service of a Compose project, so no arguments can be appended to its command",
+				Hint: "To run another command in its place: isonomia run " + name + " -- COMMAND"}
+		}
 	}
 	u, err := restart(s, in, plan.Restart{Services: req.Services, Args: req.Args})
 	ofJob := func(r state.InstanceSpec) bool { return r.Service == name }

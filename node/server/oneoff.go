@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/activate/process"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -15,17 +16,32 @@ import (
 
 func (n *Server) planOneOff(_ context.Context, req api.OneOffRequest) (api.OneOffPlan, error) {
 	s := n.known.State()
-	isJob := func(r state.Instance) bool { return !r.Obsolete && (r.Job || r.IsJob()) }
-	if slices.ContainsFunc(s.ServiceInstances(systemOf(req.System), req.Service), isJob) {
+	appends := func(r state.Instance) bool { return !r.Obsolete && plan.AppendsWords(s, r) }
+	if slices.ContainsFunc(s.ServiceInstances(systemOf(req.System), req.Service), appends) {
 		return api.OneOffPlan{Job: true}, nil
 	}
-	inst, err := oneOffTemplateInstance(s, n.id.ID, req.ExecRequest)
+	inst, _, err := oneOffTemplateAndEntrypoint(s, n.id.ID, req)
 	return api.OneOffPlan{Node: s.NodeName(inst.Node)}, err
+}
+
+// oneOffTemplateAndEntrypoint returns the instance to copy for a one-off command, and how many words of its command are the entry point.
+func oneOffTemplateAndEntrypoint(s *state.State, here string, req api.OneOffRequest) (inst state.Instance, words int, err error) {
+	inst, err = oneOffTemplateInstance(s, here, req.ExecRequest)
+	if err != nil || req.NoEntrypoint {
+		return inst, 0, err
+	}
+	words, known := plan.OwnEntrypointWords(ParseModel, s, inst)
+	if !known {
+		return inst, 0, &api.Error{Code: api.CodeConflict, Where: inst.Service,
+			Message: "an earlier release deployed " + inst.Service + ", and did not record where its entrypoint ends and its command begins",
+			Hint:    "Deploy the unchanged project once with isonomia up, or name the entry point with --entrypoint."}
+	}
+	return inst, words, nil
 }
 
 // postOneOffCommand serves "isonomia run" in a fresh instance of a service. A database cannot have a second instance, so there it acts like exec.
 func (n *Server) postOneOffCommand(w http.ResponseWriter, r *http.Request, req api.OneOffRequest, body []byte) error {
-	inst, err := oneOffTemplateInstance(n.known.State(), n.id.ID, req.ExecRequest)
+	inst, entrypointWords, err := oneOffTemplateAndEntrypoint(n.known.State(), n.id.ID, req)
 	switch {
 	case err != nil:
 		return err
@@ -42,7 +58,7 @@ func (n *Server) postOneOffCommand(w http.ResponseWriter, r *http.Request, req a
 	return serveSession(ctx, w, r, req.Terminal, func(ctx context.Context, b process.Beside) (code int, err error) {
 		err = n.cfg.Agent.RunOneOff(ctx, inst, func(ctx context.Context, fresh process.OneOff) (err error) {
 			if !req.NoEntrypoint {
-				req.Command = slices.Concat(fresh.Entrypoint, req.Command)
+				req.Command = slices.Concat(fresh.Entrypoint, fresh.Command[:entrypointWords], req.Command)
 			}
 			code, err = session.Target{PID: fresh.PID, Given: fresh.Given, User: req.User, MayBeRoot: n.maySessionRunAsRoot(r, inst), Env: req.Env, Workdir: req.Workdir}.Exec(ctx, b, req.Command)
 			return err

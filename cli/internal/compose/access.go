@@ -47,7 +47,7 @@ func (p *Project) matchesDeployedService(m *Model, service string) bool {
 func imageAndBlockLines(model, service string) (lines []string) {
 	_, block, _ := strings.Cut(model, "\nservice \""+service+"\" {\n")
 	block, _, _ = strings.Cut(block, "\n}\n")
-	for line := range strings.Lines(block) {
+	for line := range strings.Lines(withEntrypointInCommand(block)) {
 		words := strings.Fields(line)
 		isEssential := strings.HasPrefix(line, "    ") || strings.HasPrefix(line, "  image ")
 		if isEssential && len(words) > 0 && words[0] != "create_paths" && words[0] != "writable" {

@@ -55,7 +55,7 @@ func TestTranslation(t *testing.T) {
 			"  setup: {image: web, restart: 'no'}\n  off: {image: x, profiles: [debug], privileged: true}\n  none: {image: x, scale: 0}", nil,
 			[]string{`"setup" { type = "job"`, `depends_on = ["setup"]`, "!off", "!none"}},
 		"program": {web + "    entrypoint: sh -c\n    command: ['a b']\n    restart: unless-stopped\n    stop_signal: '3'\n    healthcheck: {test: 'true', retries: 9}\n    ulimits: {nofile: 9}", nil,
-			[]string{`entrypoint = false command = ["sh", "-c", "a b"]`, `"always"`, "SIGQUIT", `["/bin/sh", "-c", "true"] interval = "30s" timeout = "30s" retries = 9`, `"9:9"`}},
+			[]string{`entrypoint = ["sh", "-c"] command = ["a b"]`, `"always"`, "SIGQUIT", `["/bin/sh", "-c", "true"] interval = "30s" timeout = "30s" retries = 9`, `"9:9"`}},
 		"deploy": {web + "    deploy: {replicas: 3, resources: {limits: {cpus: '0.3', memory: 1G}, reservations: {memory: 64M}}}\n" +
 			"  api: {image: api, deploy: {replicas: 4, placement: {max_replicas_per_node: 3, constraints: [node.labels.zone==a]}}}", nil,
 			[]string{"per_node = 3", `memory_limit = "1024MiB" cores_limit = 0.3 `, `resources { memory = "64MiB" }`, "instances = 2 per_node = 2", `attribute = "zone"`}},

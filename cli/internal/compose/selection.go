@@ -131,7 +131,7 @@ func sortBlocks(blocks []*modelBlock) []*modelBlock {
 // recordUndeployedChanges records the services whose definition in the Compose files differs from the one that will be deployed.
 func (s *blockSelector) recordUndeployedChanges() {
 	for _, b := range s.next.services {
-		if chosen := s.chosen[b.name]; b.isComposeService && (chosen == nil || !slices.Equal(chosen.lines, b.lines)) {
+		if chosen := s.chosen[b.name]; b.isComposeService && (chosen == nil || !chosen.hasSameEffect(b)) {
 			s.unapplied = append(s.unapplied, b.name)
 		}
 	}

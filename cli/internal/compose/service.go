@@ -136,10 +136,12 @@ func (t *translator) writeReplicaSettings(s *service) {
 }
 
 func (t *translator) writeProcessSettings(s *service) {
-	if s.Entrypoint != nil {
-		t.writeAttribute(s.at.withKeys("entrypoint"), "entrypoint", false)
+	if at := s.at.withKeys("entrypoint"); slices.Equal(s.Entrypoint, []string{""}) {
+		t.writeAttribute(at, "entrypoint", []any{})
+	} else if s.Entrypoint != nil {
+		t.writeAttribute(at, "entrypoint", t.commandWords(at, s.Entrypoint))
 	}
-	t.writeCommand(s.at.withKeys("command"), slices.Concat(slices.DeleteFunc(slices.Clone(s.Entrypoint), func(word string) bool { return word == "" && len(s.Entrypoint) == 1 }), s.Command))
+	t.writeCommand(s.at.withKeys("command"), s.Command)
 	t.writeAttributeIfNonZero(s.at.withKeys("working_dir"), "dir", s.WorkingDir)
 	t.writeAttributeIfNonZero(s.at.withKeys("user"), "user", strings.Trim(s.User, ":"))
 	t.writeAttributeIfNonZero(s.at.withKeys("group_add"), "groups", s.GroupAdd)
@@ -165,14 +167,17 @@ func (t *translator) writeProcessSettings(s *service) {
 }
 
 func (t *translator) writeCommand(at keyPath, words []string) {
-	var list []any
+	t.writeAttributeIfNonZero(at, "command", t.commandWords(at, words))
+}
+
+func (t *translator) commandWords(at keyPath, words []string) (list []any) {
 	for _, word := range words {
 		list = append(list, t.expressionWithSecretRefs(at, word))
 		if token := t.variables.token.FindString(word); token != "" {
 			t.addWarning(at, "If the program can read the password from an environment variable, pass it in environment instead of on the command line.", "the users of a node can see %s in the list of processes, as under Docker", token)
 		}
 	}
-	t.writeAttributeIfNonZero(at, "command", list)
+	return list
 }
 
 func (t *translator) writeStopSettings(s *service) {

@@ -85,7 +85,7 @@ var Blocks = byName(
 	}},
 	Block{Name: "run", Attributes: []Attribute{
 		{"command", "the program to run, and its arguments. A relative path is relative to the package. With an image: the arguments that follow the image's name in `docker run`", `["bin/web", "--verbose"]`, "must be given, except with an image, whose own command is the default"},
-		{"entrypoint", "`false`: `command` is run without the image's entry point", `false`, "`true`"},
+		{"entrypoint", "a list that replaces the image's entry point, or `false` for none", `["sh", "-c"]`, "`true`"},
 		{"env", "environment variables. Numbers are passed as written, such as 24.10 or 0640", `{ LISTEN = self.host }`, ""},
 		{"files", "files, given by name and content, that the program finds in the directory `self.files`: see [Files](../models/EXPRESSIONS.md#files)", `{ "web.conf" = "listen ${self.host}" }`, ""},
 		{"templates", "whether the `*.tmpl` files of the service's package are rendered as templates: see [Files](../models/EXPRESSIONS.md#files)", `false`, "`true`; `false` with a `build`"},
