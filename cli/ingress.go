@@ -164,6 +164,7 @@ func describeIngressPathRules(path api.IngressPath) string {
 		}
 	}
 	add(path.Exact, "only this path")
+	add(path.TextPrefix, "all paths that begin with this text")
 	add(path.StripPrefix, "prefix stripped")
 	add(path.Protocol != "http", path.Protocol)
 	add(len(path.Allow) > 0, "from "+strings.Join(path.Allow, ", "))

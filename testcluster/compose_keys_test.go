@@ -102,7 +102,7 @@ func TestComposeProjectOfARelease_Long(t *testing.T) {
 	c := Start(t, 1, WithAgent(release.Third.Program(t)), WithAgentArgs("--allow-root"))
 	p := newComposeProject(t, c.Node(0), "shop")
 	services := composeService("blog", "", `ports: ["7001:80"], networks: [proxy], volumes: ["/tmp/old:/old", "./notes.txt:/notes:rw", "/etc/localtime:/etc/localtime"]`+
-		", labels: {traefik.http.routers.blog.rule: 'Host(`blog.test`)'}") + "networks: {proxy: {external: true}}\n"
+		", labels: {traefik.enable: true, traefik.http.routers.blog.rule: 'Host(`blog.test`)'}") + "networks: {proxy: {external: true}}\n"
 	deployed(t, p.node.Exec(t.Context(), "/bin/mkdir", "-m", "777", "/tmp/old"))
 	deployed(t, p.up(services))
 	p.prints("blog", "as-app 'echo before > /old/app'", "")

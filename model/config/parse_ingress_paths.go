@@ -48,7 +48,7 @@ func (p *parser) readIngressPaths(b block, c content) (paths []state.IngressPath
 				inherited = outer
 			}
 		}
-		inherited.Prefix, inherited.Exact = inner.prefix, inner.exact
+		inherited.Prefix, inherited.Exact, inherited.TextPrefix = inner.prefix, inner.exact, inner.isText
 		switch {
 		case hasRequestDestination(own):
 		case len(inherited.Backends) == 0 && inherited.Upstream == "":
@@ -56,9 +56,14 @@ func (p *parser) readIngressPaths(b block, c content) (paths []state.IngressPath
 		case inherited.StripPrefix:
 			p.rep.fail(inner.at, missingDestinationHint, "%s cannot inherit its service from an outer path that has strip_prefix", own.what)
 		}
-		if firstOf(p.rep, seen, inner.block, own.what) {
-			paths = append(paths, p.readIngressPath(own, inherited))
+		if !firstOf(p.rep, seen, inner.block, own.what) {
+			continue
 		}
+		read := p.readIngressPath(own, inherited)
+		if read.TextPrefix && (read.Files != nil || read.Redirect != "") {
+			p.rep.fail(inner.at, "Remove text_prefix.", "%s has text_prefix, which works only with a service or an upstream", own.what)
+		}
+		paths = append(paths, read)
 	}
 	slices.SortFunc(paths, func(a, b state.IngressPath) int {
 		return cmp.Or(len(b.Prefix)-len(a.Prefix), strings.Compare(a.Prefix, b.Prefix), compareExactPathsLast(b.Exact, a.Exact))
@@ -72,6 +77,7 @@ type pathBlock struct {
 	content content
 	prefix  string
 	exact   bool
+	isText  bool
 }
 
 // readPathBlocks returns the path blocks, sorted so that each comes after the paths that enclose it.
@@ -81,6 +87,13 @@ func (r *reader) readPathBlocks(blocks []block) (all []pathBlock) {
 		one.content = r.content(b.body, shape("path", fmt.Sprintf("path %q", one.prefix)))
 		if one.exact = r.boolOf(one.content.has("exact"), false); one.exact {
 			one.prefix, one.content.what = b.name.text, fmt.Sprintf("exact path %q", b.name.text)
+		}
+		if r.boolOf(one.content.has("text_prefix"), false) && one.prefix != "/" {
+			if one.exact {
+				r.rep.fail(b.at, "Remove one of the two.", "%s cannot have both exact and text_prefix", one.content.what)
+			}
+			one.isText = true
+			one.prefix, one.content.what = b.name.text, fmt.Sprintf("path %q", b.name.text)
 		}
 		all = append(all, one)
 	}
@@ -323,6 +336,9 @@ func redirectsToItself(in state.Ingress, from state.IngressPath) bool {
 func ingressPathMatches(p state.IngressPath, below string) bool {
 	if p.Exact {
 		return below == p.Prefix
+	}
+	if p.TextPrefix {
+		return strings.HasPrefix(below, p.Prefix)
 	}
 	return p.Prefix == "/" || strings.HasPrefix(below+"/", p.Prefix+"/")
 }

@@ -162,6 +162,9 @@ func TestIngressErrors(t *testing.T) {
 		with("protocol = \"https\"\nupstream_ca = \"ca.pem\""):  "in PEM format",
 		with("path \"/\" {\nexact = true\nredirect = \"/\"\n}"): "endless loop",
 
+		with("path \"/a\" {\ntext_prefix = true\nredirect = \"/b\"\n}"): "only with a service or an upstream",
+		with("path \"/a\" {\ntext_prefix = true\nexact = true\n}"):      "both exact and text_prefix",
+
 		with(`floating_addresses = ["192.168.1.50/24"]`): "cannot be a floating address",
 		with(`floating_addresses = ["127.0.0.1"]`):       "cannot be a floating address",
 		with(`dns {}`):                                  "names no provider",

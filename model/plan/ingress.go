@@ -60,6 +60,10 @@ func (c *composer) checkIngresses() {
 			c.fail(in.Range, fmt.Sprintf("ingress %s sets buffer_uploads or max_requests, which not all nodes support yet", in.Name()), upgradeHint)
 			return
 		}
+		if s.Version < state.TextPrefixVersion && slices.ContainsFunc(in.Paths, func(p state.IngressPath) bool { return p.TextPrefix }) {
+			c.fail(in.Range, fmt.Sprintf("ingress %s has a path with text_prefix or from Traefik's PathPrefix, which not all nodes support yet", in.Name()), upgradeHint)
+			return
+		}
 		c.checkUpstreams(in)
 		c.checkStaticFileRoots(in)
 		for _, name := range in.Nodes {

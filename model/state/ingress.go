@@ -59,6 +59,9 @@ type IngressPath struct {
 
 	BufferUploads bool `cbor:"21,keyasint,omitempty" json:"buffer_uploads,omitempty"` // forward a request only after its whole body has arrived
 	MaxRequests   int  `cbor:"22,keyasint,omitempty" json:"max_requests,omitempty"`   // limit of concurrent requests per instance; 0 means no limit
+
+	// TextPrefix says that Prefix is compared as text: it may end inside a segment, or with a slash. Since TextPrefixVersion.
+	TextPrefix bool `cbor:"23,keyasint,omitempty" json:"text_prefix,omitempty"`
 }
 
 // IngressBackend is a port of a service, with its share of the requests.

@@ -5,6 +5,9 @@ import "slices"
 // ProxyOptionsVersion is the first State version with the advanced ingress options that Ingress.HasProxyOptions lists.
 const ProxyOptionsVersion = 16
 
+// TextPrefixVersion is the first State version with IngressPath.TextPrefix.
+const TextPrefixVersion = 25
+
 // MaxBufferedRequest is the largest IngressPath.BufferRequests.
 const MaxBufferedRequest = 128 << 20
 
@@ -56,6 +59,9 @@ type UpstreamTLS struct {
 func (p IngressPath) Label() string {
 	if p.Exact {
 		return "exactly " + p.Prefix
+	}
+	if p.TextPrefix {
+		return p.Prefix + "*"
 	}
 	return p.Prefix
 }

@@ -40,6 +40,7 @@ type IngressPath struct {
 	Users          []string         `json:"users,omitempty"` // user names for basic authentication
 	MaxBody        int64            `json:"max_body,omitempty"`
 	Exact          bool             `json:"exact,omitempty"`        // the prefix must match the whole path
+	TextPrefix     bool             `json:"text_prefix,omitempty"`  // the prefix may end inside a segment of the path
 	Files          string           `json:"files,omitempty"`        // PACKAGE/PATH of the static files that are served
 	Upstream       string           `json:"upstream,omitempty"`     // HOST:PORT of an external server that is used instead of backends
 	ForwardAuth    string           `json:"forward_auth,omitempty"` // the service or external server that authenticates requests

@@ -177,10 +177,12 @@ type ingressEntry struct {
 	host, path string
 	port       int         // the container port; 0 if the entry redirects, serves files or has an external upstream
 	auth       servicePort // the target of forward_auth, if that is a service of the project
+
+	isFromLabels bool
 }
 
 func (t *translator) readIngressEntries(s *service) {
-	known := slices.DeleteFunc(append(blockAttributeNames("ingress"), "host", "path", "strip_prefix", "exact", "dns"), func(key string) bool { return key == "service" || key == "weights" })
+	known := slices.DeleteFunc(append(blockAttributeNames("ingress"), "host", "path", "strip_prefix", "exact", keyTextPrefix, "dns"), func(key string) bool { return key == "service" || key == "weights" })
 	targets := declaredPorts(s.ServiceConfig)
 	for _, item := range asList(s.extension.values["ingress"]) {
 		if host, ok := item.(string); ok {
@@ -215,6 +217,9 @@ func (t *translator) writeIngresses() {
 	}
 	for _, host := range state.SortedKeys(byHost) {
 		t.writeBlock(byHost[host][0].at, "ingress", host, func() {
+			if slices.ContainsFunc(byHost[host], func(e ingressEntry) bool { return e.isFromLabels }) {
+				t.writeLine(byHost[host][0].at, fromLabelsComment)
+			}
 			seen := map[string]string{}
 			for _, e := range byHost[host] {
 				t.writeIngressEntry(e, seen)

@@ -102,7 +102,7 @@ func (t *translator) applySelection() {
 	s.old = t.deployedBlocks()
 	s.chooseSelectedServices()
 	s.chooseUnchangedServices()
-	ingresses := s.chooseIngresses()
+	ingresses := s.renewLabelIngresses(s.chooseIngresses())
 	for _, name := range state.SortedKeys(s.chosen) {
 		s.addDependencies(s.chosen[name])
 	}

@@ -13,13 +13,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// This file decides whether Traefik's labels are translated to ingresses, and reports the result. traefik_labels.go, traefik_rule.go and
-// traefik_middlewares.go parse a router, and traefik_routes.go chooses among the routes of a host.
+// This file decides whether Traefik's labels are translated to ingresses, and reports the result. traefik_service.go looks at
+// Traefik itself; traefik_labels.go, traefik_rule.go and traefik_middlewares.go parse a router; traefik_routes.go chooses among the routes of a host.
 
 const keyTraefikLabels = "traefik_labels"
 
-// traefikDefaultMarkerComment is a comment line in the model of a project whose Traefik labels apply by default. If a project was deployed without it, redeploying
-// the same files must not publish its routes.
+// traefikDefaultMarkerComment is a comment line in the model of a project whose Traefik labels apply by default. If a project was deployed without it, no later
+// deployment publishes its routes unasked, not even the one that removes Traefik.
 const traefikDefaultMarkerComment = "# Traefik's labels apply by default"
 
 const (
@@ -34,6 +34,7 @@ func (d *Deployed) HasTraefikMark() bool {
 
 // readTraefikRoutes adds ingress entries for the services' Traefik labels. Call it after readIngressEntries.
 func (t *translator) readTraefikRoutes() {
+	t.traefiks = t.findTraefikServices()
 	var routers []*traefikRouter
 	applies := map[*service]bool{}
 	for _, s := range t.services {
@@ -71,46 +72,79 @@ func (r *traefikRouter) isRedundantHTTPRouter(all []*traefikRouter) bool {
 	return r.onlyHTTP && (r.redirects || slices.ContainsFunc(all, hasSameRule))
 }
 
+// appliesLabelsByDefault is false for a project that has or had Traefik, because Traefik's ports and settings then decided who got in.
+func (t *translator) appliesLabelsByDefault() bool {
+	return !t.project.IgnoresTraefik && len(t.traefiks) == 0 && !t.project.deployed.runsTraefik()
+}
+
+// labelsSetting returns the value of traefik_labels for a service with these x-isonomia settings, and whether the Compose file gives one.
+func (t *translator) labelsSetting(own xIsonomiaMapping) (wanted, isGiven bool) {
+	setting := firstLayerWithKey([]xIsonomiaMapping{own, t.defaults}, keyTraefikLabels)
+	wanted, isGiven = parseScalar(setting.values[keyTraefikLabels]).(bool)
+	return wanted, isGiven
+}
+
 // shouldApplyTraefikLabels reports whether a service's Traefik labels are translated. If not, it warns, unless the Compose file turned them off.
 func (t *translator) shouldApplyTraefikLabels(s *service) bool {
-	setting := firstLayerWithKey([]xIsonomiaMapping{s.extension, t.defaults}, keyTraefikLabels)
-	wanted, isGiven := parseScalar(setting.values[keyTraefikLabels]).(bool)
-	if setting.has(keyTraefikLabels) && !isGiven {
+	wanted, isGiven := t.labelsSetting(s.extension)
+	if setting := firstLayerWithKey([]xIsonomiaMapping{s.extension, t.defaults}, keyTraefikLabels); setting.has(keyTraefikLabels) && !isGiven {
 		t.addError(setting.at.withKeys(keyTraefikLabels), "Write true or false.", "%s cannot be %q", keyTraefikLabels, fmt.Sprint(setting.values[keyTraefikLabels]))
 	}
 	if !s.traefik.hasRouters() || isGiven && !wanted {
 		return false
 	}
-	why, hint := t.reasonToIgnoreTraefikLabels(s, wanted)
 	at := t.pathOfKeyOrAlternative(s, "labels", "deploy", "labels")
+	if s.extension.has("ingress") {
+		t.warnOfIgnoredLabels(s, "the service has an ingress of its own", "Remove the labels or the ingress.")
+		return false
+	}
+	for _, traefik := range t.traefiks {
+		if wanted && traefik.isAbsent { // a warning would close a site that the last deployment rightly published
+			t.addError(at, "Deploy from a checkout that has this file, or remove "+traefik.name+" from the project.", "whether Traefik's labels may be applied depends on %s, which is missing here", traefik.unread)
+		}
+	}
+	why, hint := t.reasonToIgnoreTraefikLabels(s.traefik, wanted)
 	if why != "" {
-		t.addWarning(at, hint, "Traefik's labels of %s are not applied, because %s", s.Name, why)
+		t.warnOfIgnoredLabels(s, why, hint)
 	} else if s.traefik.hasOtherRouters {
 		t.addWarning(at, "Publish the port under ports.", "Traefik's TCP and UDP routers of %s have no effect here", s.Name)
 	}
 	return why == ""
 }
 
-func (t *translator) reasonToIgnoreTraefikLabels(s *service, wanted bool) (why, hint string) {
-	const silence = " To end this warning, " + disableLabelsHint + "."
-	if s.extension.has("ingress") {
-		return "the service has an ingress of its own", "Remove the labels or the ingress." + silence
+func (t *translator) warnOfIgnoredLabels(s *service, why, hint string) {
+	t.addWarning(t.pathOfKeyOrAlternative(s, "labels", "deploy", "labels"), hint+" To end this warning, "+disableLabelsHint+".",
+		"Traefik's labels of %s are not applied, because %s", s.Name, why)
+}
+
+func (t *translator) reasonToIgnoreTraefikLabels(labels traefikLabels, wanted bool) (why, hint string) {
+	const (
+		ownIngress = "Give each service an ingress in " + extensionKey + ", with basic_auth, forward_auth or allow if it needs protection."
+		whatIsLost = "The built-in ingress serves the labels to everybody, without any login, tunnel or private address that is in front of Traefik or in its own configuration. "
+	)
+	for _, traefik := range t.traefiks {
+		if why := traefik.restriction(); why != "" {
+			return why, ownIngress
+		}
 	}
 	all := t.project.spec.AllServices()
 	for _, name := range state.SortedKeys(all) {
 		if port := t.publishedWebPort(new(all[name])); port != 0 {
 			return fmt.Sprintf("%s publishes port %d", name, port),
-				"Traefik cannot read labels without Docker. To let the built-in ingress serve the labels, remove the service that publishes this port." + silence
-		}
-		if setsMiddlewareOfEntryPoint(new(all[name])) {
-			return name + " gives an entry point a middleware, which may be a login", "Give each service an ingress in " + extensionKey + "." + silence
+				"Traefik cannot read labels without Docker. " + whatIsLost + "If that is right, remove the service that publishes this port, and " + enableTraefikLabelsHint + "."
 		}
 	}
 	switch {
-	case t.project.IgnoresTraefik && !wanted:
-		return "the project or its nodes are from a release that ignored them", "To publish the routes, " + enableTraefikLabelsHint + "." + silence
+	case !labels.isEnabled:
+		return "the label traefik.enable=true is missing", "Add that label if the service is meant to be public."
+	case !wanted && len(t.traefiks) > 0:
+		return "the project contains Traefik, as " + t.traefiks[0].name, whatIsLost + "If that is right, " + enableTraefikLabelsHint + "."
+	case !wanted && !t.appliesLabelsByDefault():
+		return "the project was deployed with Traefik, or by a release that ignored them", whatIsLost + "If that is right, " + enableTraefikLabelsHint + "."
+	case !wanted && labels.selector != "":
+		return "the label " + labels.selector + " may choose a private one of several Traefiks", whatIsLost + "If that is right, " + enableTraefikLabelsHint + "."
 	case t.labelsError != "":
-		return "their ingress would be invalid: " + t.labelsError, "Correct the labels, or give each service an ingress in " + extensionKey + "." + silence
+		return "their ingress would be invalid: " + t.labelsError, "Correct the labels, or give each service an ingress in " + extensionKey + "."
 	}
 	return "", ""
 }
@@ -135,12 +169,6 @@ func (t *translator) publishedWebPort(c *types.ServiceConfig) int {
 	return 0
 }
 
-var entryPointMiddlewarePattern = lazyRegexp(`(?i)entrypoints[._][\w-]+[._]http[._]middlewares`)
-
-func setsMiddlewareOfEntryPoint(c *types.ServiceConfig) bool {
-	return slices.ContainsFunc(slices.Concat(c.Command, c.Entrypoint, state.SortedKeys(c.Environment)), entryPointMiddlewarePattern().MatchString)
-}
-
 func (t *translator) warnOfUnpublishedRouter(r *traefikRouter, where, why string) {
 	t.addWarning(r.at, fmt.Sprintf("To publish the route, give %s an ingress in %s, with basic_auth, forward_auth or allow if the route needs protection.", r.owner.Name, extensionKey),
 		"Traefik's router %s is not published%s: %s", r.name, where, why)
@@ -153,11 +181,13 @@ func (t *translator) publishTraefikRoutesOfHost(host string, routers []*traefikR
 	for _, r := range routers {
 		for _, m := range r.matches {
 			candidate := traefikRoute{requestMatch: m, traefikRouter: r}
-			isReplaced := func(e ingressEntry) bool {
-				return candidate.hasSamePrefix(traefikRoute{requestMatch: requestMatch{path: e.path, exact: parseScalar(e.values["exact"]) == true}})
+			if !m.hasHost(host) {
+				continue
 			}
-			if m.hasHost(host) && !slices.ContainsFunc(own, isReplaced) {
+			if i := slices.IndexFunc(own, candidate.isReplacedBy); i < 0 {
 				all = append(all, candidate)
+			} else if e := own[i]; candidate.mayRestrictClients() && candidate.needsTextPrefix() && e.path == m.path && e.port != 0 && !e.has(keyTextPrefix) {
+				e.values[keyTextPrefix] = true // otherwise a wider route of the labels would answer /admin.php, which the router for /admin protected
 			}
 		}
 	}
@@ -166,7 +196,7 @@ func (t *translator) publishTraefikRoutesOfHost(host string, routers []*traefikR
 		t.warnOfUnpublishedRouter(r.traefikRouter, " at "+r.String(), r.withheld)
 	}
 	for _, r := range chosen.published {
-		e := ingressEntry{xIsonomiaMapping: xIsonomiaMapping{r.at, chosen.ingressSettingsForRoute(r)}, service: r.backend.service, port: r.backend.port, host: host, path: r.ingressPathPrefix()}
+		e := ingressEntry{xIsonomiaMapping: xIsonomiaMapping{r.at, chosen.ingressSettingsForRoute(r)}, service: r.backend.service, port: r.backend.port, host: host, path: r.path, isFromLabels: true}
 		if len(own) == 0 && chosen.tls != "auto" {
 			e.values["tls"] = chosen.tls
 		}
@@ -204,11 +234,6 @@ func (t *translator) reportPublishedRoute(r traefikRoute, chosen hostRoutes, cho
 		"Traefik's labels publish %s at %s for %s", r.backend.service, address, audience)
 	if r.portIsAGuess {
 		t.manualSteps = append(t.manualSteps, fmt.Sprintf("check that %s serves %s on port %d", r.backend.service, r, r.backend.port))
-	}
-	isWider := func(other traefikRoute) bool { return !other.hasSamePrefix(r) && other.includesPathsOf(r.requestMatch) }
-	if r.mayRestrictClients() && !r.exact && !strings.HasSuffix(r.path, "/") && slices.ContainsFunc(chosen.published, isWider) {
-		t.addWarning(r.at, "An ingress compares whole segments of a path. Add each longer path that needs this protection to the rule.",
-			"the router %s protects %s and the paths below it, but unlike in Traefik not paths such as %[2]s.php", r.name, r.path)
 	}
 }
 

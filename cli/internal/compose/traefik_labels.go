@@ -45,23 +45,57 @@ type traefikLabels struct {
 	hasOtherRouters                bool                      // the labels define TCP or UDP routers
 	firstKeys                      map[string]string         // one label key of each router as written, to give messages a source position
 	misspelled                     string                    // a malformed label, which would make Traefik ignore the whole container
+	isEnabled                      bool                      // traefik.enable is true; without that label, only Traefik's own configuration tells whether it serves the container
+	selector                       string                    // a label that Traefik does not define, such as traefik.tags, and that its constraints may test
+	isAmbiguous                    bool                      // labels and deploy.labels differ, and each Traefik reads only one of them
 }
 
-var traefikHTTPLabelPattern = lazyRegexp(`(?i)^traefik\.http\.(routers|services|middlewares|serverstransports)\.[^.]+\..`)
+var (
+	traefikHTTPLabelPattern = lazyRegexp(`(?i)^traefik\.http\.(routers|services|middlewares|serverstransports)\.[^.]+\..`)
+	traefikLabelPattern     = lazyRegexp(`(?i)^traefik\.(enable$|(http|tcp|udp|tls|docker|swarm)\.)`)
+)
+
+// onlyTraefikLabels returns the labels whose keys begin with traefik.
+func onlyTraefikLabels(all types.Labels) types.Labels {
+	out := types.Labels{}
+	for key, value := range all {
+		if strings.HasPrefix(strings.ToLower(strings.TrimSpace(key)), "traefik") {
+			out[key] = value
+		}
+	}
+	return out
+}
+
+// optionsNamed returns the options of a name, which it adds if it is new. In one container, Traefik takes names that differ in case for the same.
+func optionsNamed(all map[string]traefikOptions, name string) (traefikOptions, string) {
+	for known, options := range all {
+		if strings.EqualFold(known, name) {
+			return options, known
+		}
+	}
+	all[name] = traefikOptions{}
+	return all[name], name
+}
 
 func (l traefikLabels) hasRouters() bool { return len(l.routers) > 0 || l.hasOtherRouters }
 
 // readTraefikLabels parses a service's Traefik labels. It returns the zero value if traefik.enable is false.
 func readTraefikLabels(s *types.ServiceConfig) traefikLabels {
-	all := types.Labels{}
-	maps.Copy(all, s.Labels)
-	maps.Copy(all, cmp.Or(s.Deploy, &types.DeployConfig{}).Labels)
-	l := traefikLabels{routers: map[string]traefikOptions{}, services: map[string]traefikOptions{}, middlewares: map[string]traefikOptions{}, firstKeys: map[string]string{}}
+	all, ofSwarm := onlyTraefikLabels(s.Labels), onlyTraefikLabels(cmp.Or(s.Deploy, &types.DeployConfig{}).Labels)
+	isAmbiguous := len(all) > 0 && len(ofSwarm) > 0 && !maps.Equal(all, ofSwarm)
+	maps.Copy(all, ofSwarm)
+	l := traefikLabels{routers: map[string]traefikOptions{}, services: map[string]traefikOptions{}, middlewares: map[string]traefikOptions{}, firstKeys: map[string]string{},
+		isAmbiguous: isAmbiguous}
 	sections := map[string]map[string]traefikOptions{"traefik.http.routers": l.routers, "traefik.http.services": l.services, "traefik.http.middlewares": l.middlewares}
 	for _, written := range state.SortedKeys(all) {
 		key, value := strings.TrimSpace(written), strings.TrimSpace(all[written])
-		if enabled, _ := strconv.ParseBool(value); strings.EqualFold(key, "traefik.enable") && !enabled {
-			return traefikLabels{}
+		if strings.EqualFold(key, "traefik.enable") {
+			if l.isEnabled, _ = strconv.ParseBool(value); !l.isEnabled {
+				return traefikLabels{}
+			}
+		}
+		if !traefikLabelPattern().MatchString(key) {
+			l.selector = written
 		}
 		if strings.HasPrefix(strings.ToLower(key), "traefik.http.") && !traefikHTTPLabelPattern().MatchString(key) {
 			l.misspelled = written
@@ -73,10 +107,9 @@ func readTraefikLabels(s *types.ServiceConfig) traefikLabels {
 		section, name, option := strings.ToLower(strings.Join(parts[:3], ".")), parts[3], strings.ToLower(parts[4])
 		l.hasOtherRouters = l.hasOtherRouters || section == "traefik.tcp.routers" || section == "traefik.udp.routers"
 		if named := sections[section]; named != nil {
-			if named[name] == nil {
-				named[name] = traefikOptions{}
-			}
-			named[name][option] = value
+			var options traefikOptions
+			options, name = optionsNamed(named, name)
+			options[option] = value
 		}
 		if section == "traefik.http.routers" && (option == "rule" || l.firstKeys[name] == "") {
 			l.firstKeys[name] = written
@@ -127,9 +160,21 @@ func (t *translator) readTraefikRouter(s *service, name string) *traefikRouter {
 		return r
 	}
 	r.matches, r.problem = readTraefikRule(o["rule"])
-	given, _ := strconv.Atoi(o["priority"]) // a missing or invalid priority gives 0, which selects Traefik's default: the rule's length
+	given, err := strconv.Atoi(cmp.Or(o["priority"], "0"))
+	if err != nil {
+		r.markUnpublishable("its priority is not a number")
+	}
 	r.priority = cmp.Or(given, len(o["rule"]))
 	r.readEntryPoints(o)
+	if r.onlyHTTP && slices.ContainsFunc(t.traefiks, traefikService.redirectsEntryPoint) {
+		r.redirects = true
+	}
+	if t.isRouterContradicted(s, name) {
+		r.markUnpublishable("another container defines it differently, so Traefik ignores it")
+	}
+	if s.traefik.isAmbiguous {
+		r.markUnpublishable("labels and deploy.labels differ, and Traefik reads only one of them")
+	}
 	if key := o.firstUnknownKey("rule", "rulesyntax", "priority", "entrypoints", "service", "middlewares", "tls", "tls.certresolver", "tls.options", "tls.domains[", "observability."); key != "" {
 		r.markUnpublishable("an ingress has nothing like its option %s", key)
 	}
@@ -152,6 +197,15 @@ func (t *translator) readTraefikRouter(s *service, name string) *traefikRouter {
 	return r
 }
 
+// isRouterContradicted reports whether another container has a different router of the same name. A router that names no service leads to its own container.
+func (t *translator) isRouterContradicted(s *service, name string) bool {
+	own := s.traefik.routers[name]
+	return slices.ContainsFunc(t.services, func(other *service) bool {
+		theirs := other.traefik.routers[name]
+		return other != s && theirs != nil && (!maps.Equal(own, theirs) || own["service"] == "")
+	})
+}
+
 func (r *traefikRouter) readEntryPoints(o traefikOptions) {
 	names := o.listValue("entrypoints")
 	hasHTTP, hasHTTPS := slices.ContainsFunc(names, httpEntryPointPattern().MatchString), slices.ContainsFunc(names, httpsEntryPointPattern().MatchString)
@@ -165,9 +219,10 @@ func (r *traefikRouter) readEntryPoints(o traefikOptions) {
 }
 
 // findTraefikDefinition looks up a Traefik service or middleware in the labels of all containers. count is the number of containers that define it.
-// found is nil if their definitions differ.
+// found is nil if their definitions differ, or if none of the containers is enabled.
 func (t *translator) findTraefikDefinition(reference string, section func(traefikLabels) map[string]traefikOptions) (found traefikOptions, owner *service, count int) {
 	name := strings.TrimSuffix(strings.TrimSuffix(reference, "@docker"), "@swarm")
+	isEnabled := false
 	for _, s := range t.services {
 		o := section(s.traefik)[name]
 		if o == nil {
@@ -177,6 +232,10 @@ func (t *translator) findTraefikDefinition(reference string, section func(traefi
 			return nil, nil, count
 		}
 		found, owner = o, s
+		isEnabled = isEnabled || s.traefik.isEnabled
+	}
+	if !isEnabled {
+		return nil, nil, 0
 	}
 	return found, owner, count
 }
@@ -196,7 +255,7 @@ func (t *translator) readRouterBackend(r *traefikRouter, reference string) {
 	if reference != "" {
 		var count int
 		if o, target, count = t.findTraefikDefinition(reference, func(l traefikLabels) map[string]traefikOptions { return l.services }); count != 1 {
-			r.markUnpublishable("its service %s is not defined by the labels of exactly one container", reference)
+			r.markUnpublishable("its service %s is not defined by the labels of exactly one enabled container", reference)
 			return
 		}
 	}

@@ -11,12 +11,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Keys of the ingress settings into which Traefik's middlewares are translated.
+// Keys of the ingress settings into which Traefik's rules and middlewares are translated.
 const (
 	keyAllow          = "allow"
 	keyForwardAuth    = "forward_auth"
 	keyHeaders        = "headers"
 	keyRequestHeaders = "request_headers"
+	keyTextPrefix     = "text_prefix"
 )
 
 // readTraefikMiddleware adds a Traefik middleware to a router's settings. An unknown middleware might be a login, so the router is then not published.

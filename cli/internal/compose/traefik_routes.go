@@ -1,7 +1,6 @@
 package compose
 
 import (
-	"cmp"
 	"maps"
 	"net/netip"
 	"reflect"
@@ -19,21 +18,44 @@ func (r traefikRoute) isUnpublishable() bool { return r.problem != "" || r.withh
 
 func (r traefikRoute) String() string { return r.host + strings.TrimSuffix(r.path, "/") }
 
-// ingressPathPrefix returns the route's path in the form of an ingress, which treats /api/ and /api as the same prefix.
-func (r traefikRoute) ingressPathPrefix() string {
-	if r.exact {
-		return r.path
-	}
-	return cmp.Or(strings.TrimSuffix(r.path, "/"), "/")
-}
-
 func (r traefikRoute) hasSamePrefix(other traefikRoute) bool {
-	return r.ingressPathPrefix() == other.ingressPathPrefix() && r.exact == other.exact
+	return r.hasSamePath(other.requestMatch)
 }
 
-// outranks reports whether Traefik would prefer r to other for a request that both match. An HTTP router never outranks an HTTPS router.
+// needsTextPrefix reports whether the route is a PathPrefix below the root, which Traefik compares as text and not by segments.
+func (r traefikRoute) needsTextPrefix() bool { return !r.exact && r.path != "/" }
+
+// isReplacedBy reports whether an entry of x-isonomia takes the place of the route.
+func (r traefikRoute) isReplacedBy(e ingressEntry) bool {
+	if exact := parseScalar(e.values["exact"]) == true; exact || r.exact {
+		return exact == r.exact && e.path == r.path
+	}
+	return strings.TrimSuffix(e.path, "/") == strings.TrimSuffix(r.path, "/")
+}
+
+// httpsLikelihood orders routers by how certain it is that they served HTTPS.
+type httpsLikelihood int
+
+const (
+	neverHTTPS httpsLikelihood = iota
+	maybeHTTPS                 // the router names no entry point and no TLS, so Traefik's entry points decide
+	surelyHTTPS
+)
+
+func (r *traefikRouter) https() httpsLikelihood {
+	switch {
+	case r.acceptsHTTPS:
+		return surelyHTTPS
+	case r.onlyHTTP:
+		return neverHTTPS
+	}
+	return maybeHTTPS
+}
+
+// outranks reports whether Traefik would prefer r to other for a request that both match. Priorities count only within HTTP or HTTPS. Where it is
+// unknown whether the two routers met, r wins only if it restricts clients.
 func (r traefikRoute) outranks(other traefikRoute) bool {
-	return r.priority > other.priority && (!r.onlyHTTP || !other.acceptsHTTPS)
+	return r.priority > other.priority && (r.https() >= other.https() || !r.onlyHTTP && r.mayRestrictClients() || !other.acceptsHTTPS && !other.mayRestrictClients())
 }
 
 func (r traefikRoute) hasSameEffect(other traefikRoute) bool {
@@ -80,10 +102,14 @@ func isIPAddress(host string) bool {
 }
 
 func chooseTLSMode(host string, all []traefikRoute) string {
+	isPrivate := privateHostPattern().MatchString(host)
+	needsHTTPS := func(r traefikRoute) bool {
+		return r.redirects || r.host == host && (r.acceptsHTTPS || !r.onlyHTTP && !isPrivate)
+	}
 	switch {
-	case isIPAddress(host) || !slices.ContainsFunc(all, func(r traefikRoute) bool { return r.acceptsHTTPS && r.host == host || r.redirects }):
+	case isIPAddress(host) || !slices.ContainsFunc(all, needsHTTPS):
 		return "off"
-	case privateHostPattern().MatchString(host) && !slices.ContainsFunc(all, func(r traefikRoute) bool { return r.hasResolver }):
+	case isPrivate && !slices.ContainsFunc(all, func(r traefikRoute) bool { return r.hasResolver }):
 		return "local"
 	}
 	return "auto"
@@ -93,23 +119,33 @@ func chooseTLSMode(host string, all []traefikRoute) string {
 func (h *hostRoutes) withoutHTTPRoutes(host string, all []traefikRoute) (rest []traefikRoute) {
 	secure := slices.DeleteFunc(slices.Clone(all), func(r traefikRoute) bool { return !r.acceptsHTTPS || r.host != host })
 	for _, r := range all {
-		switch hasTwin := slices.ContainsFunc(secure, r.hasSamePrefix); {
+		hasTwin := slices.ContainsFunc(secure, r.hasSamePrefix)
+		switch {
 		case r.acceptsHTTPS:
-			rest = append(rest, r)
-		case r.onlyHTTP && r.redirects && (len(secure) > 0 || r.host != host):
+		case r.onlyHTTP && r.redirects && (len(secure) > 0 || r.host != host || !r.mayRestrictClients() && slices.ContainsFunc(all, mayServeHTTPS)):
+			continue
 		case hasTwin && (r.onlyHTTP || !r.mayRestrictClients()):
-		case !r.onlyHTTP || len(secure) == 0:
-			rest = append(rest, r)
-		default: // withhold the route: Traefik's entry point may redirect all HTTP to HTTPS, in which case the route was never public
+			continue
+		case r.onlyHTTP && r.redirects:
+			r.withheld = "it only redirects to HTTPS, for which " + host + " has no router"
+		case r.onlyHTTP && len(secure) > 0: // Traefik's entry point may redirect all HTTP to HTTPS, in which case the route was never public
 			r.withheld = "it is only for HTTP, and an ingress redirects all of " + host + " to HTTPS"
-			if r.mayRestrictClients() {
-				rest = append(rest, r)
-			} else {
-				h.withheld = append(h.withheld, r)
-			}
+		case !r.mayRestrictClients() && slices.ContainsFunc(all, r.mayBeProtectedOnHTTPSBy):
+			r.withheld = "it may be only for HTTP, and another router protects its requests over HTTPS"
+		}
+		if r.withheld != "" && !r.mayRestrictClients() {
+			h.withheld = append(h.withheld, r)
+		} else {
+			rest = append(rest, r)
 		}
 	}
 	return rest
+}
+
+func mayServeHTTPS(r traefikRoute) bool { return r.host != "" && r.https() != neverHTTPS }
+
+func (r traefikRoute) mayBeProtectedOnHTTPSBy(other traefikRoute) bool {
+	return other.https() > r.https() && other.mayRestrictClients() && other.includesPathsOf(r.requestMatch)
 }
 
 // reasonNotToPublishRoute returns why a route must not be published although an ingress can express it, or "" if it may be published.
@@ -124,10 +160,10 @@ func reasonNotToPublishRoute(r traefikRoute, all []traefikRoute) string {
 		case other.isUnpublishable() && isWider && (r.outranks(other) || other.onlyHTTP && r.acceptsHTTPS):
 		case other.isUnpublishable() && (isWider || isNarrower):
 			return "it would also answer requests of the router " + other.name + ", which is not published"
-		case r.hasSamePrefix(other) && r.path != other.path && !r.hasSameEffect(other):
-			return "an ingress cannot tell its path from that of the router " + other.name
-		case r.hasSamePath(other.requestMatch) && r.priority == other.priority && !r.hasSameEffect(other):
+		case r.hasSamePath(other.requestMatch) && !r.outranks(other) && !other.outranks(r) && !r.hasSameEffect(other):
 			return "the router " + other.name + " has the same host, path and priority"
+		case isWider && r.priority == other.priority && other.mayRestrictClients() && !r.hasSameEffect(other):
+			return "the router " + other.name + " protects its requests, and has the same priority"
 		}
 	}
 	if _, ok := r.stripsItsPrefix(); !ok {
@@ -165,6 +201,9 @@ func (h *hostRoutes) ingressSettingsForRoute(r traefikRoute) map[string]any {
 	}
 	if r.exact {
 		values["exact"] = true
+	}
+	if r.needsTextPrefix() {
+		values[keyTextPrefix] = true
 	}
 	for _, outer := range h.published {
 		if !outer.hasSamePrefix(r) && outer.includesPathsOf(r.requestMatch) {

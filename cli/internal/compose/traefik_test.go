@@ -9,8 +9,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/image"
 )
 
-// labelled returns a service with labels, in which R. S. and M. stand for the prefixes of routers, services and middlewares, and ' for `.
+// labelled returns a service that Traefik is to serve, with further labels as for withLabels.
 func labelled(name string, labels ...string) string {
+	return withLabels(name, append([]string{"traefik.enable=true"}, labels...)...)
+}
+
+// withLabels returns a service with labels, in which R. S. and M. stand for the prefixes of routers, services and middlewares, and ' for `.
+func withLabels(name string, labels ...string) string {
 	long := strings.NewReplacer("R.", "traefik.http.routers.", "S.", "traefik.http.services.", "M.", "traefik.http.middlewares.", "'", "`")
 	text := fmt.Sprintf("  %s:\n    image: web\n    expose: [90, 81]\n    labels:\n", name)
 	for _, label := range labels {
@@ -31,7 +36,7 @@ func published(t *testing.T, m *Model) string {
 				isSet bool
 				text  any
 			}{
-				{p.Exact, "exact"}, {p.StripPrefix, "strip"}, {p.Compress, "compress"}, {p.Protocol != "http", p.Protocol}, {p.Auth != nil, "login"}, {p.MaxBody > 0, p.MaxBody},
+				{p.Exact, "exact"}, {!p.Exact && !p.TextPrefix && p.Prefix != "/", "segments"}, {p.StripPrefix, "strip"}, {p.Compress, "compress"}, {p.Protocol != "http", p.Protocol}, {p.Auth != nil, "login"}, {p.MaxBody > 0, p.MaxBody},
 				{len(p.Allow) > 0 && p.Allow[0] != "0.0.0.0/0", p.Allow}, {len(p.Headers) > 0, p.Headers}, {len(p.RequestHeaders) > 0, p.RequestHeaders},
 			} {
 				if option.isSet {
@@ -58,30 +63,33 @@ const (
 	adminRule = "R.b.rule=Host('a.org') && PathPrefix('/admin')"
 	onlyLAN   = "M.lan.ipallowlist.sourcerange=10.0.0.0/8, 192.0.2.1"
 	toHTTPS   = "M.up.redirectscheme.scheme=https"
-	rootRoute = "off a.org/>web:p81"
+	rootRoute = "auto a.org/>web:p81"
+	lanRoute  = " [10.0.0.0/8 192.0.2.1/32]"
+	traefik   = "  proxy: {image: 'traefik:v3'}\n"
+	requested = "x-isonomia: {traefik_labels: true}\n"
 )
 
 func TestTraefiksLabelsBecomeTheIngress(t *testing.T) {
 	t.Parallel()
 	one := func(labels ...string) string { return labelled("web", labels...) }
 	for name, c := range map[string]struct{ services, want, warning string }{
-		"the lowest port":    {one(rootRule), rootRoute, "publish web at http://a.org for everybody"},
-		"a port and https":   {one("traefik.enable=True", "R.a.Rule=Host('A.org')", "S.x.loadBalancer.server.port=7", "S.x.loadbalancer.server.scheme=https"), "off a.org/>web:p7 https", ""},
-		"disabled":           {one(rootRule, "traefik.enable=false"), "", "no effect"},
+		"the lowest port":    {one(rootRule), rootRoute, "publish web at https://a.org for everybody"},
+		"a port and https":   {withLabels("web", "traefik.enable=True", "R.a.Rule=Host('A.org')", "S.x.loadBalancer.server.port=7", "S.x.loadbalancer.server.scheme=https"), "auto a.org/>web:p7 https", ""},
+		"disabled":           {withLabels("web", rootRule, "traefik.enable=false"), "", "no effect"},
 		"version 2":          {one("R.a.rule=Host('a.org','b.org')", "R.a.tls.certresolver=le", "R.a.tls.domains[0].main=a.org"), "auto a.org/>web:p81; auto b.org/>web:p81", ""},
-		"precedence":         {one("R.a.rule=Host('a.org') || Host('b.org') && (Path('/x') || PathPrefix('/y/'))"), rootRoute + "; off b.org/y>web:p81; off b.org/x>web:p81 exact", ""},
+		"precedence":         {one("R.a.rule=Host('a.org') || Host('b.org') && (Path('/x') || PathPrefix('/y/'))"), rootRoute + "; auto b.org/x>web:p81 exact; auto b.org/y/>web:p81", ""},
 		"a private host":     {one("R.a.rule=Host('a.localhost')", "R.a.entrypoints=websecure"), "local a.localhost/>web:p81", "https://a.localhost"},
 		"a redirect":         {one(rootRule, "R.a.entrypoints=web", "R.a.middlewares=up", toHTTPS, "R.s.rule=Host('a.org')", "R.s.tls=true"), "auto a.org/>web:p81", ""},
 		"a foreign redirect": {one(rootRule, "R.a.entrypoints=web", "R.a.middlewares=up@file", "R.s.rule=Host('a.org')", "R.s.tls=true"), "auto a.org/>web:p81", ""},
 		"a redirect of all":  {one("R.all.rule=HostRegexp('{any:.+}')", "R.all.entrypoints=web", "R.all.middlewares=up", toHTTPS, rootRule, "R.a.tls=true"), "auto a.org/>web:p81", ""},
 		"middlewares": {one(adminRule, "R.b.middlewares=lan@docker, cut,zip,head,big", "M.cut.stripprefix.prefixes=/other,/admin", "M.zip.compress=true", "M.head.headers.frameDeny=true",
 			"M.head.headers.customRequestHeaders.X-A=1", "M.big.buffering.maxRequestBodyBytes=2000") + labelled("other", onlyLAN),
-			"off a.org/admin>web:p81 strip compress 2000 [10.0.0.0/8 192.0.2.1/32] map[X-Frame-Options:DENY] map[X-A:1]", "for 10.0.0.0/8, 192.0.2.1"},
+			"auto a.org/admin>web:p81 strip compress 2000 [10.0.0.0/8 192.0.2.1/32] map[X-Frame-Options:DENY] map[X-A:1]", "for 10.0.0.0/8, 192.0.2.1"},
 		"nothing is inherited": {one(rootRule, "R.a.middlewares=lan,sso", onlyLAN, "M.sso.forwardauth.address=http://api:9/check") + labelled("api", adminRule),
-			"off a.org/>web:p81 login [10.0.0.0/8 192.0.2.1/32]; off a.org/admin>api:p81", ""},
-		"a protected path":  {one(rootRule, adminRule, "R.b.middlewares=lan", onlyLAN), rootRoute + "; off a.org/admin>web:p81 [10.0.0.0/8 192.0.2.1/32]", "/admin.php"},
+			"auto a.org/>web:p81 login [10.0.0.0/8 192.0.2.1/32]; auto a.org/admin>api:p81", ""},
+		"a protected path":  {one(rootRule, adminRule, "R.b.middlewares=lan", onlyLAN), rootRoute + "; auto a.org/admin>web:p81 [10.0.0.0/8 192.0.2.1/32]", ""},
 		"a higher priority": {one(rootRule, "R.a.priority=99", "R.a.middlewares=lan", onlyLAN, adminRule), rootRoute + " [10.0.0.0/8 192.0.2.1/32]", ""},
-		"another's service": {one(rootRule, "R.a.service=x") + labelled("api", "S.x.loadbalancer.server.port=7"), "off a.org/>api:p7", ""},
+		"another's service": {one(rootRule, "R.a.service=x") + labelled("api", "S.x.loadbalancer.server.port=7"), "auto a.org/>api:p7", ""},
 
 		"a foreign middleware":  {one(rootRule, "R.a.middlewares=auth@file"), "", "auth@file, which may be a login"},
 		"a misspelled label":    {one(rootRule, "traefik.http.router.a.middlewares=auth@file"), "", "no label traefik.http.router.a"},
@@ -100,17 +108,53 @@ func TestTraefiksLabelsBecomeTheIngress(t *testing.T) {
 		"TCP":                   {one("traefik.tcp.routers.a.rule=HostSNI('*')"), "", "TCP and UDP routers"},
 		"an invalid ingress":    {one(rootRule, "R.a.middlewares=h", "M.h.headers.customresponseheaders.Content-Length=1"), "", "would be invalid"},
 
-		"a refused path":          {one(rootRule, adminRule, "R.b.middlewares=auth@file", "R.c.rule=Host('a.org') && PathPrefix('/api')"), "off a.org/api>web:p81", "requests of the router b"},
+		"a refused path":          {one(rootRule, adminRule, "R.b.middlewares=auth@file", "R.c.rule=Host('a.org') && PathPrefix('/api')"), "auto a.org/api>web:p81", "requests of the router b"},
 		"a refused part":          {one(rootRule, "R.b.rule=Host('a.org') && Method('POST')"), "", "requests of the router b"},
 		"a refused path anywhere": {one(rootRule, "R.b.rule=PathRegexp('^/admin/.*/delete')"), "", "requests of the router b"},
 		"a refused HTTP path":     {one(rootRule, "R.a.tls=true", adminRule, "R.b.entrypoints=web", "R.b.middlewares=lan", onlyLAN), "", "requests of the router b"},
 		"a withheld path":         {one(rootRule, adminRule, "R.b.middlewares=lan,cut", onlyLAN, "M.cut.stripprefix.prefixes=/admin/x"), "", "requests of the router b"},
-		"a refused wider route":   {one(rootRule, "R.a.middlewares=auth@file", adminRule), "off a.org/admin>web:p81", ""},
+		"a refused wider route":   {one(rootRule, "R.a.middlewares=auth@file", adminRule), "auto a.org/admin>web:p81", ""},
 		"one that comes first":    {one(rootRule, "R.a.middlewares=auth@file", "R.a.priority=99", adminRule), "", "requests of the router a"},
 		"refused other hosts":     {one(rootRule, `R.b.rule=HostRegexp('^.+\.b\.org$$')`), rootRoute, "HostRegexp"},
 		"open only over HTTP":     {one(rootRule, "R.a.entrypoints=web", "R.s.rule=Host('a.org')", "R.s.tls=true", "R.s.middlewares=auth@file"), "", "auth@file"},
 		"an HTTP path":            {one(rootRule, "R.a.tls=true", adminRule, "R.b.entrypoints=web"), "auto a.org/>web:p81", "only for HTTP"},
 		"a tie":                   {one(rootRule) + labelled("api", "R.b.rule=Host('a.org')"), "", "same host, path and priority"},
+
+		"only HTTP":                        {one(rootRule, "R.a.entrypoints=web"), "off a.org/>web:p81", ""},
+		"a private name without TLS":       {one("R.a.rule=Host('a.lan')"), "off a.lan/>web:p81", ""},
+		"an address without TLS":           {one("R.a.rule=Host('192.0.2.1')"), "off 192.0.2.1/>web:p81", ""},
+		"a slash more":                     {one(adminRule, "R.b.middlewares=lan", onlyLAN, "R.c.rule=Host('a.org') && PathPrefix('/admin/')"), "auto a.org/admin>web:p81" + lanRoute + "; auto a.org/admin/>web:p81", ""},
+		"not enabled":                      {withLabels("web", rootRule) + requested, "", "traefik.enable=true is missing"},
+		"a login that is not enabled":      {one(rootRule) + withLabels("api", adminRule, "R.b.middlewares=auth@file"), "", "requests of the router b"},
+		"a backend that is not enabled":    {one(rootRule, "R.a.service=x") + withLabels("api", "S.x.loadbalancer.server.port=7"), "", "its service x"},
+		"a middleware that is not enabled": {one(rootRule, "R.a.middlewares=zip") + withLabels("api", "M.zip.compress=true"), "", "middleware zip"},
+		"a name in another case":           {one(rootRule, "R.A.middlewares=auth@file"), "", "auth@file"},
+		"a router defined twice":           {one(rootRule) + labelled("api", "R.a.rule=Host('b.org')"), "", "defines it differently"},
+		"labels in two places":             {withLabels("web", rootRule) + "    deploy: {labels: [traefik.enable=true]}", "", "deploy.labels differ"},
+		"an invalid priority":              {one(rootRule, "R.a.priority=low"), "", "not a number"},
+		"a tie with a wider login":         {one(rootRule, "R.a.middlewares=lan", onlyLAN, "R.a.priority=5", adminRule, "R.b.priority=5"), "", "has the same priority"},
+		"only a redirect":                  {one(rootRule, "R.a.entrypoints=web", "R.a.middlewares=up", toHTTPS), "", "only redirects"},
+		"a redirect beside a login":        {one(adminRule, "R.b.entrypoints=web", "R.b.middlewares=up", toHTTPS, rootRule, "R.a.middlewares=lan", onlyLAN), rootRoute + lanRoute, ""},
+		"a path that may be HTTP":          {one(rootRule, "R.a.tls=true", "R.a.middlewares=lan", onlyLAN, adminRule), rootRoute + lanRoute, "may be only for HTTP"},
+		"a priority that may be HTTP":      {one(rootRule, "R.a.priority=99", adminRule, "R.b.tls=true", "R.b.middlewares=lan", onlyLAN), rootRoute + "; auto a.org/admin>web:p81" + lanRoute, ""},
+		"a constraint's label":             {one(rootRule, "traefik.tags=internal"), "", "traefik.tags may choose"},
+		"that label, on request":           {one(rootRule, "traefik.tags=public") + requested, rootRoute, ""},
+
+		"Traefik":                  {one(rootRule) + traefik, "", "contains Traefik"},
+		"Traefik, on request":      {one(rootRule) + traefik + requested, rootRoute, ""},
+		"Traefik in a profile":     {one(rootRule) + "  proxy: {image: 'example.org:5000/lib/traefik@sha256:ab', profiles: [off]}", "", "contains Traefik"},
+		"Traefik at scale 0":       {one(rootRule) + "  proxy: {image: traefik, scale: 0}", "", "contains Traefik"},
+		"Traefik by its settings":  {one(rootRule) + "  proxy: {image: x, environment: [TRAEFIK_PROVIDERS_DOCKER=true]}", "", "contains Traefik"},
+		"Traefik's companions":     {one(rootRule) + "  a: {image: traefik/whoami}\n  b: {image: x/traefik-forward-auth}", rootRoute, ""},
+		"a login behind port 80":   {one(rootRule) + "  proxy: {image: traefik, ports: ['80:80'], command: [--entrypoints.web.http.middlewares=a@file]}\n" + requested, "", "may be a login"},
+		"a login in its file":      {one(rootRule) + "  proxy: {image: traefik, volumes: ['./login.yml:/traefik.yml:ro']}\n" + requested, "", "may be a login"},
+		"a login in a directory":   {one(rootRule) + "  proxy: {image: traefik, volumes: ['./conf:/etc/traefik:ro']}\n" + requested, "", "may be a login"},
+		"a harmless file":          {one(rootRule) + "  proxy: {image: traefik, volumes: ['./plain.yml:/etc/traefik/traefik.yml:ro']}\n" + requested, rootRoute, ""},
+		"a file on the node":       {one(rootRule) + "  proxy: {image: traefik, volumes: ['/srv/traefik:/etc/traefik']}\n" + requested, "", "cannot be read here"},
+		"constraints":              {one(rootRule) + "  proxy: {image: traefik, command: [--providers.docker.constraints=x]}\n" + requested, "", "has constraints"},
+		"a file provider":          {one(rootRule) + "  proxy: {image: traefik, command: [--providers.file.directory=/x]}\n" + requested, "", "file provider"},
+		"a private address":        {one(rootRule) + "  proxy: {image: traefik, command: ['--entrypoints.web.address=10.0.0.1:80']}\n" + requested, "", "single address"},
+		"a redirected entry point": {one(rootRule, "R.a.entrypoints=web") + "  proxy: {image: traefik, command: [--entrypoints.web.http.redirections.entrypoint.to=x]}\n" + requested, "", "only redirects"},
 
 		"port 443":            {one(rootRule) + "  proxy: {image: x, ports: ['443:8443'], profiles: [off]}", "", "proxy publishes port 443"},
 		"an entry point":      {one(rootRule) + "  proxy: {image: x, command: [--entryPoints.web.http.middlewares=auth@file]}", "", "may be a login"},
@@ -121,7 +165,11 @@ func TestTraefiksLabelsBecomeTheIngress(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := load(t, "services:\n"+c.services, nil).Translate(nil)
+			m := load(t, "services:\n"+c.services, files{
+				"login.yml":         "entryPoints: {web: {http: {middlewares: [sso@docker]}}}",
+				"conf/traefik.toml": "[entryPoints.web.http]\nmiddlewares = ['sso@docker']",
+				"plain.yml":         "entryPoints:\n  web:\n    address: '0.0.0.0:80'\n    # middlewares: []\nlog: {filePath: /log}",
+			}).Translate(nil)
 			if got := published(t, m); got != c.want || c.warning != "" && !warns(m, c.warning) {
 				t.Errorf("published %q, want %q and the warning %q in\n%v", got, c.want, c.warning, m.Diagnostics)
 			}
@@ -131,8 +179,8 @@ func TestTraefiksLabelsBecomeTheIngress(t *testing.T) {
 
 func TestTraefikTakesThePortOfTheImage(t *testing.T) {
 	t.Parallel()
-	p := load(t, web+"    labels: {traefik.http.routers.a.rule: 'Host(`a.org`)'}", nil)
-	for want, ports := range map[string][]string{"off a.org/>web:p3000": {"53/udp", "9000/tcp", "3000/tcp"}, "": nil} {
+	p := load(t, web+"    labels: {traefik.enable: true, traefik.http.routers.a.rule: 'Host(`a.org`)'}", nil)
+	for want, ports := range map[string][]string{"auto a.org/>web:p3000": {"53/udp", "9000/tcp", "3000/tcp"}, "": nil} {
 		if got := published(t, p.Translate(map[string]image.Config{"web": {Ports: ports}})); got != want {
 			t.Errorf("with the ports %v: %q", ports, got)
 		}
@@ -156,6 +204,51 @@ func TestDeployedProjectIsPublishedOnlyOnRequest(t *testing.T) {
 	}
 	if plan := newSite(t).run(yaml); len(plan.IngressChanges) != 1 {
 		t.Errorf("the plan shows %+v", plan.IngressChanges)
+	}
+}
+
+func TestRemovingTraefikPublishesNothing(t *testing.T) {
+	t.Parallel()
+	yaml := "services:\n" + labelled("web", rootRule)
+	d := deploy(t, load(t, yaml+traefik, nil).Translate(nil))
+	if d.HasTraefikMark() {
+		t.Error("the labels would apply once Traefik is gone")
+	}
+	d.Model = traefikDefaultMarkerComment + "\n" + d.Model // as release cb9a0d2 wrote it
+	m := reload(t, load(t, yaml, nil), d).Translate(nil)
+	if published(t, m) != "" || !warns(m, "was deployed with Traefik") || deploy(t, m).HasTraefikMark() {
+		t.Errorf("%v\n%s", m.Diagnostics, m.Text())
+	}
+}
+
+func TestAnyDeploymentClosesWhatAnEarlierReleaseExposed(t *testing.T) {
+	t.Parallel()
+	const other, profile = "  db: {image: db}\n", "    profiles: [site]\n"
+	site := labelled("web", rootRule)
+	for name, c := range map[string]struct {
+		before, now string
+		isCurrent   bool
+		want        string
+	}{
+		"not enabled":            {site, withLabels("web", rootRule), false, ""},
+		"Traefik":                {site, site + traefik, false, ""},
+		"plain HTTP":             {labelled("web", rootRule, "R.a.entrypoints=web"), site, false, rootRoute},
+		"a profile, not enabled": {site, withLabels("web", rootRule) + profile, false, ""},
+		"a profile, as it was":   {site, site + profile, false, rootRoute},
+		"an edit of today":       {site, withLabels("web", rootRule), true, rootRoute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			d := deploy(t, load(t, "services:\n"+other+c.before, nil).Translate(nil))
+			if !c.isCurrent {
+				d.Model = strings.Replace(d.Model, "  "+fromLabelsComment+"\n", "", 1)
+			}
+			p := reload(t, load(t, "services:\n"+other+c.now, nil), d)
+			p.Selection = Selection{Services: []string{"db"}, KeepsOthers: true}
+			if got := published(t, p.Translate(nil)); got != c.want {
+				t.Errorf("published %q, want %q", got, c.want)
+			}
+		})
 	}
 }
 

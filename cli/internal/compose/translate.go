@@ -73,6 +73,7 @@ type translator struct {
 	nameOwners map[string]string          // maps each service name and alias in use to its owner, to detect clashes
 	defaults   xIsonomiaMapping           // the top-level x-isonomia settings
 
+	traefiks    []traefikService  // the services that run Traefik itself
 	labelsError string            // why a first translation with Traefik's labels failed; if set, this translation ignores the labels
 	volumeNames map[string]string // each volume's name in the model, by its display label
 }
@@ -142,7 +143,7 @@ func (t *translator) writeProject(images map[string]image.Config) {
 	if t.project.SecondCopy {
 		t.writeLine(nil, api.SecondCopyMark)
 	}
-	if !t.project.IgnoresTraefik {
+	if t.appliesLabelsByDefault() {
 		t.writeLine(nil, traefikDefaultMarkerComment)
 	}
 	t.writeAttribute(keyPath{"name"}, "system", toValidModelName(t.requireNoPassword(keyPath{"name"}, spec.Name)))

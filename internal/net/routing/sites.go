@@ -51,6 +51,7 @@ type Path struct {
 
 	// state.IngressPath documents the following fields.
 	Exact          bool                `json:"exact,omitempty"`
+	TextPrefix     bool                `json:"text_prefix,omitempty"`
 	Affinity       state.Affinity      `json:"affinity,omitempty"`
 	Compress       bool                `json:"compress,omitempty"`
 	BufferRequests int64               `json:"buffer_requests,omitempty"`
@@ -170,7 +171,7 @@ func IsPublished(s *state.State, system, service string) bool {
 func buildSitePath(system string, p state.IngressPath, secret SecretReader) Path {
 	path := Path{Prefix: p.Prefix, StripPrefix: p.StripPrefix, Protocol: p.Protocol, Redirect: p.Redirect, RedirectStatus: p.RedirectStatus,
 		Allow: parsePrefixes(p.Allow), Headers: p.Headers, MaxBody: p.MaxBody, IdleTimeout: p.IdleTimeout,
-		Exact: p.Exact, Affinity: p.Affinity, Compress: p.Compress, BufferRequests: p.BufferRequests, RequestHeaders: p.RequestHeaders,
+		Exact: p.Exact, TextPrefix: p.TextPrefix, Affinity: p.Affinity, Compress: p.Compress, BufferRequests: p.BufferRequests, RequestHeaders: p.RequestHeaders,
 		Auth: p.Auth, Files: p.Files, Upstream: p.Upstream, UpstreamTLS: p.UpstreamTLS, BufferUploads: p.BufferUploads, MaxRequests: p.MaxRequests}
 	for _, b := range p.Backends {
 		path.Backends = append(path.Backends, Backend{Target{System: system, Service: b.Service, Port: b.Port}, b.Weight})
@@ -197,20 +198,23 @@ func parsePrefixes(texts []string) (prefixes []netip.Prefix) {
 }
 
 // These types are the JSON form of a Site. A still running proxy of an earlier release ignores unknown fields. Where that would bypass access
-// control, the paths are stored under the key Guarded, which that proxy does not know either, so it answers with 404.
+// control, the paths are stored under a key which that proxy does not know either, so it answers with 404.
 
 type (
 	siteFields Site // Site without its JSON methods
 	storedSite struct {
 		siteFields
 		Guarded []Path `json:"guarded_paths,omitempty"`
+		AsText  []Path `json:"text_paths,omitempty"` // some have TextPrefix
 	}
 )
 
 // MarshalJSON implements json.Marshaler.
 func (s Site) MarshalJSON() ([]byte, error) {
 	stored := storedSite{siteFields: siteFields(s)}
-	if len(s.AuthHeaders) > 0 || slices.ContainsFunc(s.Paths, func(p Path) bool { return p.Auth != nil || p.Exact || len(p.RequestHeaders) > 0 }) {
+	if slices.ContainsFunc(s.Paths, func(p Path) bool { return p.TextPrefix }) {
+		stored.Paths, stored.AsText = nil, s.Paths
+	} else if len(s.AuthHeaders) > 0 || slices.ContainsFunc(s.Paths, func(p Path) bool { return p.Auth != nil || p.Exact || len(p.RequestHeaders) > 0 }) {
 		stored.Paths, stored.Guarded = nil, s.Paths
 	}
 	return json.Marshal(stored)
@@ -221,6 +225,6 @@ func (s *Site) UnmarshalJSON(text []byte) error {
 	var stored storedSite
 	err := json.Unmarshal(text, &stored)
 	*s = Site(stored.siteFields)
-	s.Paths = append(s.Paths, stored.Guarded...)
+	s.Paths = slices.Concat(s.Paths, stored.Guarded, stored.AsText)
 	return err
 }

@@ -17,7 +17,7 @@ func shopWith(options string) string {
 
 func TestAnEarlierProxyServesNoGuardedSite(t *testing.T) {
 	t.Parallel()
-	for options, paths := range map[string]int{"compress = true": 1, `forward_auth = "web/verify"`: 0} {
+	for options, paths := range map[string]int{"compress = true": 1, `forward_auth = "web/verify"`: 0, `path "/a" { text_prefix = true }`: 0} {
 		site := routing.Sites(running(t, shopWith(options)).S, thisNode, nil)[0]
 		text, err := json.Marshal(site)
 		var earlier struct{ Paths []any }

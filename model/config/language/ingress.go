@@ -50,6 +50,7 @@ var ingressBlock = Block{Name: "ingress", Label: "HOST", Blocks: []string{"path"
 
 var ingressPathBlock = Block{Name: "path", Label: "/PREFIX", Attributes: slices.Concat(ingressAndPathAttributes, []Attribute{
 	{"exact", "whether the block matches only this exact path, and no paths below it", `true`, "`false`"},
+	{"text_prefix", "whether the prefix is compared as text, so that `/admin` also matches `/admin.php`, and `/admin/` does not match `/admin`", `true`, "`false`"},
 	{"strip_prefix", "whether to remove the block's path prefix from a request before the service gets it", `true`, "`false`"},
 })}
 

@@ -41,9 +41,10 @@ function destination(system, { backends, redirect, upstream, files }) {
 }
 
 /** @param {Api["IngressPath"]} path */
-const rules = ({ strip_prefix, protocol, allow, users, max_body, exact, forward_auth, affinity, compress }) =>
+const rules = ({ strip_prefix, protocol, allow, users, max_body, exact, text_prefix, forward_auth, affinity, compress }) =>
   dotted(
     exact && "only this path",
+    text_prefix && "all paths that begin with this text",
     strip_prefix && "prefix stripped",
     protocol !== "http" && protocol,
     allow && `from ${allow.join(", ")}`,

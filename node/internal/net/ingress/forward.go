@@ -28,7 +28,7 @@ func (x *httpExchange) rewriteUpstreamRequest(r *httputil.ProxyRequest) {
 	out, path := r.Out, x.entry.Path
 	x.setForwardedHeaders(out.Header)
 	if rule := x.match.rule; rule.StripPrefix && rule.escaped != "" {
-		path = cmp.Or(x.match.rest, "/")
+		path = "/" + strings.TrimPrefix(x.match.rest, "/")
 		out.Header.Set("X-Forwarded-Prefix", rule.escaped)
 	}
 	*out.URL = url.URL{Scheme: "http", Host: r.In.Host, Opaque: path, RawQuery: r.In.URL.RawQuery, ForceQuery: r.In.URL.ForceQuery}

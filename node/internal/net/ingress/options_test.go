@@ -150,6 +150,32 @@ func TestExactPaths(t *testing.T) {
 	}
 }
 
+func TestTextPrefixes(t *testing.T) {
+	t.Parallel()
+	f := start(t, describes)
+	text := func(prefix string, isClosed bool) routing.Path {
+		p := to(prefix, "web")
+		if p.TextPrefix, p.StripPrefix = true, prefix == "/api"; isClosed {
+			p.Allow = networks("192.0.2.0/24")
+		}
+		return p
+	}
+	f.publish(func(s *routing.Site) {
+		s.Paths = []routing.Path{text("/admin-help", false), text("/api/keys", true), text("/admin/ui/", false), text("/private/", true), text("/admin", true), text("/api", false), s.Paths[0]}
+	})
+	for path, want := range map[string]int{
+		"/admi": 200, "/admin": 403, "/admin.php": 403, "/administrator/x": 403, "/%61dmi%6Ex": 403, "//Admin.php": 403, "/admin%2Fx": 403,
+		"/admin-help": 200, "/admin-helpers": 200, "/admin-HELP": 403, "/admin/ui/": 200, "/admin/ui": 403, "/admin/uix": 403,
+		"/private": 200, "/privateer": 200, "/private/": 403, "/private%2Fx": 403, "/Private/x": 403,
+		"/api/keys2": 403, "/apikeys": 403, "/api../x": 400,
+	} {
+		equal(t, path, f.ask("GET "+path).status, want)
+	}
+	for path, want := range map[string]string{"/api": "/", "/api/x": "/x", "/apiary": "/ary", "/ap%69ary": "/ary"} {
+		mentionsAll(t, f.ask("GET "+path+"?q").body, "GET shop.test"+want+"?q")
+	}
+}
+
 func TestRequestHeaders(t *testing.T) {
 	t.Parallel()
 	f := start(t, describes)

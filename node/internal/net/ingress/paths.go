@@ -22,46 +22,91 @@ func (s *site) matchPathRules(path string) (m pathMatch, ok bool) {
 	if !ok {
 		return pathMatch{}, false
 	}
-	certain := 0 // number of leading path segments that every service parses the same way
+	var certain *pathRule // the first rule that matches however a service parses the path
 	for _, r := range s.rules {
-		if rest, found := r.cutPrefix(path); found {
-			if m.rule == nil {
-				m.rule, m.rest = r, rest
-			}
-			if r.Exact && path == r.escaped+r.trailingSlash() {
-				certain = len(r.loose) + 1 // count one more segment, because it is also certain that no segment follows
-				break
-			}
-			if path[:len(path)-len(rest)] == r.escaped {
-				certain = len(r.loose)
-				break
-			}
+		rest, found := r.cutPrefix(path)
+		if !found {
+			continue
+		}
+		if m.rule == nil {
+			m.rule, m.rest = r, rest
+		}
+		if path[:len(path)-len(rest)] == r.escaped || r.Exact && path == r.escaped+r.trailingSlash() {
+			certain = r
+			break
 		}
 	}
+	if m.stripsPartOfSegment() { // the service gets /api../x as /../x, and /apix like /api/x
+		more, ok := lenientPathParses(m.rule.escaped + "/" + m.rest)
+		if !ok {
+			return pathMatch{}, false
+		}
+		readings = append(readings, more...)
+	}
 	for _, r := range s.rules {
-		if r == m.rule || len(r.loose) >= certain && slices.ContainsFunc(readings, r.matchesSegments) {
+		if r == m.rule || !r.yieldsTo(certain) && r.mayMatch(path, readings) {
 			m.guards = append(m.guards, r)
 		}
 	}
 	return m, true
 }
 
+func (m pathMatch) stripsPartOfSegment() bool {
+	return m.rule != nil && m.rule.StripPrefix && m.rule.endsInsideSegment() && m.rest != "" && m.rest[0] != '/'
+}
+
+// yieldsTo reports whether r has no say in a request that certainly matches inner, which may be nil.
+func (r *pathRule) yieldsTo(inner *pathRule) bool {
+	switch {
+	case inner == nil || inner == r:
+		return false
+	case r.TextPrefix && strings.HasPrefix(inner.Prefix, r.Prefix):
+		return true
+	case inner.Exact: // it is also certain that no segment follows
+		return len(r.loose) <= len(inner.loose)
+	}
+	return len(r.loose) < len(inner.loose)
+}
+
+// endsInsideSegment reports whether the last segment of the prefix also matches longer segments.
+func (r *pathRule) endsInsideSegment() bool { return r.TextPrefix && r.trailingSlash() == "" }
+
 // cutPrefix removes the rule's prefix from a path. As in RFC 3986, %61 equals "a", but %2F is not a separator.
 func (r *pathRule) cutPrefix(path string) (rest string, found bool) {
-	for _, want := range r.segments {
+	for i, want := range r.segments {
 		if path == "" {
 			return "", false
 		}
 		segment, _, _ := strings.Cut(path[1:], "/")
+		if i == len(r.segments)-1 && r.endsInsideSegment() {
+			segment = firstDecodedBytes(segment, len(want))
+		}
 		if unescapeLeniently(segment) != want {
 			return "", false
 		}
 		path = path[1+len(segment):]
 	}
-	if r.Exact {
+	switch {
+	case r.Exact:
 		return "", path == r.trailingSlash()
+	case r.TextPrefix:
+		return path, strings.HasPrefix(path, r.trailingSlash())
 	}
 	return path, true
+}
+
+// firstDecodedBytes returns the beginning of text that unescapeLeniently decodes to count bytes.
+func firstDecodedBytes(text string, count int) string {
+	const escapeLength = len("%41")
+	end := 0
+	for ; count > 0 && end < len(text); count-- {
+		if next := text[end:min(end+escapeLength, len(text))]; len(unescapeLeniently(next)) == 1 {
+			end += len(next)
+		} else {
+			end++
+		}
+	}
+	return text[:end]
 }
 
 // treatsAllPathsAlike reports whether the rule treats all paths alike. A rule with forward auth does not, because the auth server may have per-path rules.
@@ -74,9 +119,20 @@ func (r *pathRule) trailingSlash() string {
 	return ""
 }
 
+// mayMatch reports whether a service might take the path, which has these readings, for one of the rule's.
+func (r *pathRule) mayMatch(path string, readings [][]string) bool {
+	if r.TextPrefix && !r.endsInsideSegment() && path == r.escaped { // the readings do not tell /admin from /admin/
+		return false
+	}
+	return slices.ContainsFunc(readings, r.matchesSegments)
+}
+
 func (r *pathRule) matchesSegments(reading []string) bool {
-	if r.Exact {
+	switch {
+	case r.Exact:
 		return slices.Equal(reading, r.loose)
+	case r.endsInsideSegment():
+		return strings.HasPrefix(strings.Join(reading, "/"), strings.Join(r.loose, "/"))
 	}
 	return len(reading) >= len(r.loose) && slices.Equal(reading[:len(r.loose)], r.loose)
 }

@@ -1,0 +1,65 @@
+package compose
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+)
+
+// Release cb9a0d2 published more for Traefik's labels than Traefik did. So its ingresses are translated again by every deployment, also by one that
+// leaves their services as they are.
+
+// fromLabelsComment marks an ingress block with routes from Traefik's labels. The blocks of release cb9a0d2 lack it.
+const fromLabelsComment = "# from Traefik's labels"
+
+// renewLabelIngresses replaces the deployed ingresses among chosen that release cb9a0d2 made of labels, or drops those that have no successor.
+func (s *blockSelector) renewLabelIngresses(chosen []*modelBlock) (renewed []*modelBlock) {
+	for _, b := range chosen {
+		next := findBlockByName(s.next.ingresses, b.name)
+		switch {
+		case !b.isDeployed || !s.mayExposeTooMuch(b):
+			renewed = append(renewed, b)
+		case next != nil:
+			renewed = append(renewed, next)
+		default:
+			s.addDiagnostic(config.SeverityWarning, config.Range{}, "To see whether the labels can be applied, deploy their service.",
+				b.name+" is no longer published, because an earlier release may have published more for its labels than Traefik did")
+		}
+	}
+	return renewed
+}
+
+// mayExposeTooMuch reports whether a deployed ingress came from labels by the rules of release cb9a0d2, and might be different today.
+func (s *blockSelector) mayExposeTooMuch(b *modelBlock) bool {
+	text := strings.Join(strings.Fields(strings.Join(b.lines, " ")), " ")
+	if strings.Contains(text, fromLabelsComment) {
+		return false
+	}
+	isPlain := !strings.Contains(text, `path "`) && !strings.Contains(text, `tls = "off"`)
+	for _, c := range s.project.spec.AllServices() {
+		values, _ := c.Extensions[extensionKey].(map[string]any)
+		own := xIsonomiaMapping{values: values}
+		wanted, isGiven := s.labelsSetting(own)
+		if own.has("ingress") || isGiven && !wanted || !hasRouterForHost(&c, b.name) {
+			continue
+		}
+		// A service whose profile is off has no new translation to take. Its ingress stays if none of the changed rules can concern it.
+		if why, _ := s.reasonToIgnoreTraefikLabels(readTraefikLabels(&c), wanted); s.byName[c.Name] != nil || why != "" || !isPlain {
+			return true
+		}
+	}
+	return false
+}
+
+func hasRouterForHost(c *types.ServiceConfig, host string) bool {
+	for _, options := range readTraefikLabels(c).routers {
+		matches, _ := readTraefikRule(options["rule"])
+		if slices.ContainsFunc(matches, func(m requestMatch) bool { return m.host == host }) {
+			return true
+		}
+	}
+	return false
+}
