@@ -86,16 +86,14 @@ func (s step) changeRecords(w world, c Command, d DataSet, h history) history {
 	case c.Verb == TakeOver && slices.Contains(s.Stranded, d.Name):
 		return s.replace(d, h, s.saved(d, h, max(h.snapshot, h.deleted+1)), true)
 	case c.Verb == RollbackWithState && len(w.earlier) > 0:
-		// The data of services that the update did not change may go back too, so that all are of one moment.
+		// A service that the update did not change may keep its data. It may also go back with the others, or to its own next update.
 		if target := w.earlier[len(w.earlier)-1]; target.project.mounts(d) {
-			return s.replace(d, h, target.held(h), w.deployed[d.Service].equal(target.project[d.Service]))
+			held := slices.Concat(h.during(target.until, target.until), h.atUpdate(target.until))
+			return s.replace(d, h, held, w.deployed[d.Service].equal(target.project[d.Service]))
 		}
 	}
 	return h
 }
-
-// held returns the records of a data set at the update that ended the deployment.
-func (d deployment) held(h history) contents { return h.during(d.until, d.until) }
 
 // restore goes back to the copy that a command has promised, or to a newer one. Without a promise, there may be no copy.
 func (s step) restore(d DataSet, h history, promised stepNumber) history {
@@ -139,6 +137,9 @@ func (s step) changeServices(before world, c Command) []world {
 	}
 	return []world{w.changeData(func(d DataSet, h history) history {
 		h.exists = h.exists || w.deployed.mounts(d)
+		if !w.deployed[d.Service].equal(before.deployed[d.Service]) {
+			h.updates = append(slices.Clip(h.updates), s.number)
+		}
 		return h
 	})}
 }
