@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -324,6 +325,23 @@ func cannotRollBackData(target state.Intent, lack []string) error {
 		Hint: "To keep the current data, roll back without --with-state. To go back to other data, choose it in isonomia snapshots, and then run isonomia restore SERVICE@GENERATION."}
 }
 
+// runningRepair names a rollback or a restore that has not finished. A rollback that only ended it would leave the last update in
+// place, and report success: two people who both type rollback would cancel each other.
+func runningRepair(s *state.State, system string) string {
+	sys := s.Systems.At(system)
+	in, _ := s.Intent(system, sys.Intent)
+	settled, _ := s.Intent(system, sys.Settled)
+	switch {
+	case in.Outcome.Final() || in.Outcome == state.Stuck:
+		return ""
+	case in.Kind == state.KindRollback && in.Target != sys.Settled:
+		return "another rollback"
+	case strings.HasPrefix(in.Why, whyRestore) && maps.EqualFunc(in.Source.Files, settled.Source.Files, bytes.Equal):
+		return "a restore"
+	}
+	return ""
+}
+
 func rollbackTarget(s *state.State, system string, to uint64) (state.Intent, error) {
 	sys := s.Systems.At(system)
 	number := sys.Settled
@@ -335,6 +353,9 @@ func rollbackTarget(s *state.State, system string, to uint64) (state.Intent, err
 		number = g.Intent
 	} else if sys.Settled == sys.Intent {
 		number = s.RollbackIntent(system)
+	} else if what := runningRepair(s, system); what != "" {
+		return state.Intent{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("nothing was changed: %s is under way in system %s", what, system),
+			Hint: "Wait until it has ended; see isonomia status. To cancel it, run isonomia abort, or name a generation: isonomia rollback --to GENERATION."}
 	}
 	in, ok := s.Intent(system, number)
 	switch {

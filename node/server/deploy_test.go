@@ -14,7 +14,7 @@ func TestEndingARestoreCancelsIt(t *testing.T) {
 	version := func(v int) string {
 		return fmt.Sprintf("service \"db\" {\n type = \"process\"\n run { command = [\"v%d\"] }\n state {}\n}\n", v)
 	}
-	for _, kind := range []string{state.KindRollback, state.KindUndeploy} {
+	for _, req := range []api.PlanRequest{{Kind: state.KindRollback, To: 2}, {Kind: state.KindUndeploy}} {
 		c := modeltest.NewCluster(t, 1)
 		c.Upgrade()
 		c.Run(version(1))
@@ -22,14 +22,14 @@ func TestEndingARestoreCancelsIt(t *testing.T) {
 		if returns, _ := c.Back(1); len(returns) != 1 {
 			t.Fatalf("the rollback restores %+v", returns)
 		}
-		u, err := planChange(c.S, api.PlanRequest{Kind: kind}, nil)
+		u, err := planChange(c.S, req, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		u.draft.ID = "end"
 		c.Must(u.plan.Commands(u.draft)...)
 		if held := c.S.Custody.At("default/db/process"); held.Wanted != "" || held.NextTimeline() != "" {
-			t.Errorf("after the %s, the restore is still pending: %+v", kind, held)
+			t.Errorf("after the %s, the restore is still pending: %+v", req.Kind, held)
 		}
 	}
 }

@@ -21,6 +21,9 @@ import (
 // requestKindRestore is the request kind of a restore that runs as a deployment. State records it as an ordinary deploy.
 const requestKindRestore = "restore"
 
+// whyRestore begins the Why of such a deploy.
+const whyRestore = "restore "
+
 // planRestore plans the current deployment again, with a service placed on the requested node and restored from a snapshot.
 func planRestore(s *state.State, system string, req api.PlanRequest) (change, error) {
 	if len(req.Services) != 1 {
@@ -40,7 +43,7 @@ func planRestore(s *state.State, system string, req api.PlanRequest) (change, er
 	if err != nil {
 		return change{}, err
 	}
-	why := fmt.Sprintf("restore %s@%d onto %s", name, p.Source.Generation, to.Name)
+	why := whyRestore + fmt.Sprintf("%s@%d onto %s", name, p.Source.Generation, to.Name)
 	named := map[string]bool{name: true}
 	for _, store := range req.With {
 		if named[store.Service] {

@@ -37,3 +37,34 @@ func TestRollbacksPassOverWhatIsNoUpdate(t *testing.T) {
 		}
 	}
 }
+
+func TestRollbackDoesNotCancelARepair(t *testing.T) {
+	t.Parallel()
+	version := func(v int) string {
+		return fmt.Sprintf("service \"web\" {\n type = \"process\"\n run { command = [\"v%d\"] }\n}\n", v)
+	}
+	for name, running := range map[string]struct {
+		draft   plan.Draft
+		version int
+		refuses bool
+	}{
+		"a rollback":                       {plan.Draft{Kind: state.KindRollback, Target: 1}, 1, true},
+		"a restore":                        {plan.Draft{Kind: state.KindDeploy, Why: whyRestore + "web@1 onto n1"}, 2, true},
+		"an update with a restore's words": {plan.Draft{Kind: state.KindDeploy, Why: "restore the old logo"}, 3, false},
+		"the rollback of a failed update":  {plan.Draft{Kind: state.KindRollback, Target: 2}, 2, false},
+	} {
+		c := modeltest.NewCluster(t, 1)
+		c.Upgrade()
+		c.Run(version(1))
+		c.Run(version(2))
+		d, text := running.draft, version(running.version)
+		d.ID, d.Source, d.At = "running", modeltest.Source(text), modeltest.Epoch
+		c.Must(c.Plan(text).Commands(d)...)
+		if _, err := planEffectiveRollback(c.S, "default", api.PlanRequest{}); running.refuses != (api.CodeOf(err) == api.CodeConflict) {
+			t.Errorf("a rollback during %s: %v", name, err)
+		}
+		if _, err := planEffectiveRollback(c.S, "default", api.PlanRequest{To: 1}); err != nil {
+			t.Errorf("a rollback to a generation during %s: %v", name, err)
+		}
+	}
+}
