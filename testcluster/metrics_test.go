@@ -83,6 +83,8 @@ func TestPrometheus_Long(t *testing.T) {
 	deployed(t, cli(t, m.n1, "snapshot", "db"))
 	deployed(t, cli(t, m.n1, "recovery-key", t.TempDir()+"/key"))
 	deployed(t, cli(t, m.n1, "backup", "remote", "add", "far", "file://"+dataDir+"/far"))
+	_, err = m.n1.API().NewRecoveryKey(t.Context()) // unconfirmed, so that the board has a problem to show
+	succeeded(t, err)
 
 	t.Run("profiles", m.profiles)
 	t.Run("sleep", m.sleep)
