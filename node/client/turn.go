@@ -57,11 +57,11 @@ func (q *queuePlace) keepWaitingFor(first string) error {
 	}
 	if q.since.IsZero() {
 		q.since = time.Now()
-	}
-	if first != q.shown {
-		q.shown = first
+		q.showNote("Waiting for " + first + ". To cancel a running deployment instead: isonomia abort")
+	} else if first != q.shown {
 		q.showNote("Waiting for " + first + ".")
 	}
+	q.shown = first
 	return nil
 }
 
