@@ -227,7 +227,7 @@ func TestPromotionAfterDown(t *testing.T) {
 		c.Fenced(primary)
 		undeployAll(c)
 		if deploysFirst {
-			c.Deploy(modeltest.Mirrored(""))
+			c.Deploy(modeltest.Mirrored("mirror = true"))
 		} else if got := reconcile.UndeployedToTakeOver(config.ParseKnown, c.S, "default"); !slices.Equal(got, []string{state.MirrorService}) {
 			t.Errorf("to take over: %q", got)
 		}
@@ -237,7 +237,7 @@ func TestPromotionAfterDown(t *testing.T) {
 		}
 		c.Must(p.Promote(reconcile.LeaseWait{MayRun: true}))
 		if c.Decide(); !deploysFirst {
-			c.Deploy(modeltest.Mirrored(""))
+			c.Deploy(modeltest.Mirrored("mirror = true"))
 		}
 		if c.Settle(); strings.Contains(c.Where(), primary) || !strings.Contains(c.Where(), replica) {
 			t.Errorf("deployed first: %t: %s", deploysFirst, c.Where())
