@@ -243,10 +243,10 @@ func planEffectiveRollback(s *state.State, system string, req api.PlanRequest) (
 		}
 		earlier, _ := s.Intent(system, target.Parent)
 		if len(earlier.Source.Files) == 0 {
-			if _, failed := plan.WayBackOf(s, system, sys.Intent-1); req.WithState && !failed {
-				return change{}, noEarlierDeployment()
+			if _, failed := plan.WayBackOf(s, system, sys.Intent-1); failed && req.WithState { // it undoes what the failed deploy wrote
+				break
 			}
-			break
+			return change{}, noEarlierDeployment()
 		}
 		to = earlier.Last
 		u, err = planRollback(s, system, api.PlanRequest{}, to)

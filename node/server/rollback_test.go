@@ -24,13 +24,16 @@ func TestRollbacksPassOverWhatIsNoUpdate(t *testing.T) {
 	}
 	deploy(1)
 	deploy(1)
-	if _, err := planEffectiveRollback(c.S, "default", api.PlanRequest{WithState: true}); err == nil || err.Error() != noEarlierDeployment().Error() {
-		t.Errorf("a rollback with data before any update: %v", err)
+	requests := []api.PlanRequest{{}, {WithState: true}, {KeepSecrets: true}}
+	for _, req := range requests {
+		if _, err := planEffectiveRollback(c.S, "default", req); err == nil || err.Error() != noEarlierDeployment().Error() {
+			t.Errorf("with state: %v, keeping secrets: %v: a rollback before any update: %v", req.WithState, req.KeepSecrets, err)
+		}
 	}
 	c.Data = "before the update"
 	deploy(2)
 	deploy(2)
-	for _, req := range []api.PlanRequest{{}, {WithState: true}, {KeepSecrets: true}} {
+	for _, req := range requests {
 		u, err := planEffectiveRollback(c.S, "default", req)
 		if err != nil || u.draft.Target != 2 || req.WithState != (len(u.plan.Returns) == 1) {
 			t.Errorf("with state: %v, keeping secrets: %v: goes to deployment %d, and restores %v: %v", req.WithState, req.KeepSecrets, u.draft.Target, u.plan.Returns, err)
