@@ -10,6 +10,7 @@ type step struct {
 	Report
 	number         stepNumber
 	newestSnapshot map[Data]stepNumber // of those that a restore in this step can use
+	overtakes      bool                // an earlier deployment may still be waiting for the dead node
 }
 
 // play returns the worlds that the step can lead to. Commands that overlap act as if one had waited for the other.
@@ -48,14 +49,21 @@ func (s step) inOrder(w world, outcomes ...Outcome) (all []world) {
 	return all
 }
 
-// effect returns the worlds after one command. A command that has failed changes no record. It changes what runs only if
-// another command or a dead node has interrupted it.
+// effect returns the worlds after one command. A command that has failed changes no record. It changes what is deployed only if
+// another command or a dead node has interrupted it. A service that a failed up has started may keep running.
 func (s step) effect(w world, o Outcome) []world {
 	switch {
 	case !o.Failed:
 		return s.changeServices(w.changeData(func(d DataSet, h history) history { return s.changeRecords(w, o.Command, d, h) }), o.Command)
 	case s.NodeDead || len(s.Outcomes) > 1:
 		return append([]world{w}, s.changeServices(w, o.Command)...)
+	case o.Verb == Up:
+		w = w.clone()
+		for service := range w.deployed {
+			if w.runs[service] == no && o.names(service) {
+				w.runs[service] = perhaps
+			}
+		}
 	}
 	return []world{w}
 }
@@ -114,7 +122,7 @@ func (s step) replace(d DataSet, h history, with contents, mayStay bool) history
 }
 
 // changeServices returns what can be deployed and running after a command.
-func (s step) changeServices(before world, c Command) []world {
+func (s step) changeServices(before world, c Command) (all []world) {
 	w := before.clone()
 	w.deployed = before.target(c)
 	for _, service := range Services {
@@ -129,19 +137,23 @@ func (s step) changeServices(before world, c Command) []world {
 			w.runs[service] = perhaps
 		}
 	}
+	w = w.changeData(func(d DataSet, h history) history {
+		h.exists = h.exists || w.deployed.mounts(d)
+		if !w.deployed[d.Service].equal(before.deployed[d.Service]) {
+			h.updates = append(slices.Clip(h.updates), s.number)
+		}
+		return h
+	})
+	if s.overtakes && !before.rollsBack(c) { // a deployment that never succeeded is no target for a rollback
+		all = append(all, w)
+	}
 	switch {
 	case before.rollsBack(c):
 		w.earlier = w.earlier[:len(w.earlier)-1]
 	case s.number > 1 && len(w.deployed.differences(before.deployed)) > 0: // the first deployment cannot be rolled back
 		w.earlier = append(w.earlier, deployment{before.deployed, maps.Clone(before.runs), s.number})
 	}
-	return []world{w.changeData(func(d DataSet, h history) history {
-		h.exists = h.exists || w.deployed.mounts(d)
-		if !w.deployed[d.Service].equal(before.deployed[d.Service]) {
-			h.updates = append(slices.Clip(h.updates), s.number)
-		}
-		return h
-	})}
+	return append(all, w)
 }
 
 func (w world) rollsBack(c Command) bool {

@@ -81,7 +81,7 @@ func (m Model) MustSucceed(commands []Command, o Outage) bool {
 func (m Model) After(r Report) (Model, error) {
 	next := Model{step: m.step + 1, snapshotted: maps.Clone(m.snapshotted)}
 	next.unfinished = r.NodeDead && (m.unfinished || slices.ContainsFunc(r.Outcomes, func(o Outcome) bool { return o.Failed && o.Verb.Deploys() }))
-	s := step{Report: r, number: next.step, newestSnapshot: maps.Clone(m.snapshotted)}
+	s := step{Report: r, number: next.step, newestSnapshot: maps.Clone(m.snapshotted), overtakes: m.unfinished}
 	for d, cause := range r.Snapshotted {
 		if next.snapshotted[d] = s.number; cause == ByOther || len(r.Outcomes) > 1 {
 			s.newestSnapshot[d] = s.number
