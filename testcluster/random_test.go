@@ -226,7 +226,7 @@ func (d *randomDriver) run(via *Node, dir string, words ...string) Result {
 
 func (d *randomDriver) nodeOf(s randomops.Service) *Node { return d.c.NodeNamed(d.lastNode[string(s)]) }
 
-// powerOff lets the node's snapshots reach another node first, so that the model knows what a take-over must find.
+// powerOff first lets the snapshots of the node's data reach another node, so that the model knows what a take-over must find.
 func (d *randomDriver) powerOff(n *Node) error {
 	if err := Poll(settleTimeout, func() error { return d.snapshotsHaveLeft(n) }); err != nil {
 		return err
@@ -249,8 +249,8 @@ func (d *randomDriver) snapshotsHaveLeft(n *Node) error {
 	}
 	status, statusErr := n.API().Status(d.t.Context(), randomops.System, true)
 	for _, s := range list {
-		isDeployed := slices.ContainsFunc(status.Instances, func(in Instance) bool { return in.Service == s.Service })
-		if isDeployed && s.Generation == newest[s.Service] && slices.Equal(s.Holders, []string{n.Name}) {
+		livesThere := slices.ContainsFunc(status.Instances, func(in Instance) bool { return in.Service == s.Service && in.Node == n.Name })
+		if livesThere && s.Generation == newest[s.Service] && slices.Equal(s.Holders, []string{n.Name}) {
 			return fmt.Errorf("snapshot %d of %s (%s) gets no second copy", s.Generation, s.Service, s.Why)
 		}
 	}
