@@ -115,7 +115,7 @@ func (op *operation) deploy(ctx context.Context, dir string) error {
 	if op.dryRun {
 		return op.showDeployPlan(ctx)
 	}
-	op.readAgain = func() error { return op.readModel(ctx, dir) }
+	op.readAgain = op.newRereader(ctx, dir)
 	defer op.warnOfUncopiedEdits()
 	return op.execute(ctx)
 }
@@ -170,7 +170,7 @@ func newRollbackCommand(c *console) *cobra.Command {
 			"By default, the data of services does not change. With --with-state, volumes and databases that Isonomia manages also get\n" +
 			"their old data back, if they or a service that uses them have changed since that generation. The old data comes from the\n" +
 			"snapshots that were taken for the update; if one is missing, the command changes nothing and fails. The current data is\n" +
-			"first saved as a snapshot, and isonomia restore SERVICE brings it back.",
+			"first saved as a snapshot. To get it back, find its number in isonomia snapshots, and run isonomia restore SERVICE@NUMBER.",
 		Example:           "  isonomia rollback\n  isonomia rollback --yes --to 12\n  isonomia rollback --with-state",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,

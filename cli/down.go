@@ -137,7 +137,7 @@ func (op *operation) filesToTakeDown(ctx context.Context, named []string, last *
 	opts.Services, opts.Deployed = named, last
 	project := compose.Load(ctx, opts)
 	if failures := project.LoadErrors(); len(failures) > 0 {
-		op.note("to remove all services of the project without reading its files: isonomia down -p " + op.req.System)
+		op.sayf("To remove all services of the project without reading its files, use -p %s without -f.", op.req.System)
 		return nil, op.modelError(&client.ModelError{Diagnostics: failures, Source: project.Source})
 	}
 	return project, nil
@@ -194,7 +194,7 @@ func (op *operation) tellWhatStays(r compose.Removal) {
 		op.note("these services keep running, because their profiles are not enabled: " + strings.Join(r.Disabled, ", ") + ". To remove them, add --profile '*'")
 	}
 	for _, volume := range state.SortedKeys(r.Kept) {
-		op.note(fmt.Sprintf("the data of %s is kept, because %s. To delete it: isonomia down --volumes %s", op.labels.Of(volume), r.Kept[volume], volume))
+		op.note(op.adaptHintToCommandLine(fmt.Sprintf("the data of %s is kept, because %s. To delete it: isonomia down --volumes %s", op.labels.Of(volume), r.Kept[volume], volume)))
 	}
 	if op.dryRun && op.deleteState {
 		op.sayf("The data of %s would be deleted.", op.whoseDataIsDeleted())

@@ -126,6 +126,11 @@ func newSnapshotCommand(c *console) *cobra.Command {
 					return err
 				}
 			}
+			if len(args) == 0 {
+				if err := checkDeployedForSnapshot(cmd.Context(), client, system); err != nil {
+					return err
+				}
+			}
 			var requests []api.SnapshotRequest
 			for _, service := range args {
 				requests = append(requests, api.SnapshotRequest{System: system, Service: service, Why: why})
@@ -159,6 +164,16 @@ func newSnapshotCommand(c *console) *cobra.Command {
 	addDryRunFlag(cmd, &dryRun)
 	cmd.Flags().StringVar(&why, "why", "", "`REASON` to show in isonomia snapshots")
 	return cmd
+}
+
+// checkDeployedForSnapshot fails for a system without services, whose volumes may well have data that the caller believes to be saved.
+func checkDeployedForSnapshot(ctx context.Context, client *api.Client, system string) error {
+	status, err := client.Status(ctx, system, true)
+	if err != nil || slices.ContainsFunc(status.Instances, func(in api.Instance) bool { return !in.Obsolete }) {
+		return err
+	}
+	return &api.Error{Code: api.CodeNotFound, Message: "no snapshot was taken, because nothing is deployed as system " + system,
+		Hint: "Take the snapshot before isonomia down, or use isonomia stop instead. isonomia backup run also saves undeployed data."}
 }
 
 // managedServices returns the names of the deployed services that have managed state.

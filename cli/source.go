@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"runtime/debug"
 	"slices"
@@ -15,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/cli/internal/scaffold"
 	"github.com/isonomia-mesh/isonomia/cli/source"
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
@@ -77,6 +80,23 @@ func (op *operation) readModel(ctx context.Context, dir string) error {
 		return err
 	}
 	return op.offerToCopyEditedFiles(ctx)
+}
+
+// newRereader returns a function that repeats readModel, to merge the project with a newer deployment. It refuses Compose and env files that were
+// edited meanwhile, unless a person will see the new plan.
+func (op *operation) newRereader(ctx context.Context, dir string) func() error {
+	if op.compose.project == nil || op.project.fromCluster || !op.yes && !op.cannotAsk() {
+		return func() error { return op.readModel(ctx, dir) }
+	}
+	project := op.compose.project
+	typed := project.ReadInputs()
+	return func() error {
+		if !maps.EqualFunc(typed, project.ReadInputs(), bytes.Equal) {
+			return &api.Error{Code: api.CodeConflict, Message: "nothing was changed: the project's files were edited while this command waited for another deployment",
+				Hint: "To deploy the files as they are now, run the command again."}
+		}
+		return op.readModel(ctx, dir)
+	}
 }
 
 // loadForCluster is loadModel with what the cluster knows of a Compose project. It also settles which system is meant.

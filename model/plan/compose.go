@@ -607,7 +607,7 @@ func (c *composer) spec(s *config.Service, node string, index int) state.Spec {
 		sp.Dir = c.string(s.Run.Dir, sc)
 		sp.User, sp.Grace, sp.StartWait = s.Run.User, s.Run.Grace, s.Run.StartWait
 		sp.Launch = s.Run.Launch
-		if c.in.State.Version < state.EntrypointVersion && s.Run.EntrypointWords != nil {
+		if c.in.State.Version < entrypointVersion && s.Run.EntrypointWords != nil {
 			c.fail(s.Range, fmt.Sprintf("service %q has its own entry point, which not all nodes support yet", s.Name), upgradeHint)
 		}
 		if c.in.State.Version < 3 && sp.Launch != (state.Launch{Umask: sp.Launch.Umask, StopSignal: sp.Launch.StopSignal}) {

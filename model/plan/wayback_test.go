@@ -105,6 +105,16 @@ func TestWayBackHasDataBehindDependencies(t *testing.T) {
 	if !ok || back.Generation != 1 || fmt.Sprint(back.Services) != "[tables]" || len(returns) != 1 || returns[0].Snapshot != "before" {
 		t.Errorf("the way back is %+v, with %+v", back, returns)
 	}
+
+	deployImages(t, c, clientOfImage("2"))
+	c.AddSnapshot("tables", state.Snapshot{ID: "migrated", Before: 4})
+	c.Advance(c.Instance("web"))
+	c.Fail("web")
+	c.Decide()
+	c.Settle()
+	if back, _ := plan.WayBackOf(c.S, "default", 4); back.Generation != 1 {
+		t.Errorf("after a second attempt, the way back is %+v", back)
+	}
 }
 
 func TestCheckKillsNoMigration(t *testing.T) {

@@ -1,8 +1,6 @@
 package reconcile
 
 import (
-	"slices"
-
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -17,27 +15,27 @@ func ActiveOn(s *state.State, node, system, service, container string) (state.In
 	return state.Instance{}, false
 }
 
-// Unsaved finds the instance through which a node saves a stopped or failed component ahead of a deployment. No later step would save
-// such data, and nothing starts on them before the generation opens. If the instance is Stopping, the caller must wait and ask again.
+// Unsaved finds the instance through which a node saves a stopped, failed or undeployed component ahead of a deployment. No later step would save
+// such data, and nothing starts on them before the generation opens and their instance is prepared. If the instance is Stopping, the caller must wait and ask again.
 // prepared is the key of the instance that the node is preparing, or "". No other new instance is chosen, because its package may be missing.
 func Unsaved(s *state.State, node, system, service, container, prepared string) (found state.Instance, ok bool) {
 	g, _ := s.Generation(system, s.Systems.At(system).Generation)
 	key := state.CustodyKey(system, service, container)
-	if g.Kind != state.KindDeploy || g.Opened || s.Custody.At(key).Node != node {
+	if g.Kind != state.KindDeploy || s.Custody.At(key).Node != node {
 		return found, false
 	}
 	isHere := func(r state.InstanceSpec) bool { return r.Node == node && r.Managed && r.CustodyKey() == key }
-	isGoneHere := func(gone string) bool { return isHere(s.Specs.At(gone)) }
 	for _, r := range s.ServiceInstances(system, service) {
 		switch {
 		case !isHere(r.InstanceSpec):
 		case state.MustSave(s, r) || r.MayRun:
 			return r, false
-		case r.Phase == state.Stopping:
+		case r.Phase == state.Stopping && !g.Opened:
 			return r, true
 		case r.Phase.Alive() || r.Phase == state.Sleeping:
 			return r, false
-		case !r.Obsolete && (r.First < g.Number || r.Key == prepared && slices.ContainsFunc(g.Gone, isGoneHere)):
+		case r.Obsolete:
+		case r.First < g.Number && !g.Opened, r.First == g.Number && r.Key == prepared && r.Phase == state.Planned && r.Retry == 0:
 			found, ok = r, true
 		}
 	}

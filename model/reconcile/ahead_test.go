@@ -23,6 +23,7 @@ func TestUnsaved(t *testing.T) {
 		"active":         {func(*modeltest.Cluster) {}, ""},
 		"sleeping":       {func(c *modeltest.Cluster) { fallAsleep(c); stopped(c, c.Instance("db")) }, ""},
 		"falling asleep": {fallAsleep, state.Stopping},
+		"undeployed":     {func(c *modeltest.Cluster) { c.Run(modeltest.Service("other", "")) }, state.Planned},
 		"failed":         {func(c *modeltest.Cluster) { c.Report(c.Instance("db"), state.Failed, "") }, state.Planned},
 	} {
 		t.Run(name, func(t *testing.T) {

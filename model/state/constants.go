@@ -121,9 +121,6 @@ const WaitingVersion = 25
 // project can keep running after a service that it depends on was undeployed.
 const DiscardVersion = 25
 
-// EntrypointVersion is the first State version whose stored models may have a list in the attribute entrypoint.
-const EntrypointVersion = 25
-
 // MaxProjectBytes bounds the Compose files and variables of a deployment, compressed and encrypted.
 const MaxProjectBytes = 256 << 10
 

@@ -11,5 +11,21 @@ func (s *State) RollbackIntent(system string) uint64 {
 	for in.Kind == KindDeploy && strings.HasPrefix(in.Why, WhySwitchover) {
 		in, _ = s.Intent(system, in.Parent)
 	}
-	return in.Parent
+	return s.LastIntentThatRan(system, in.Parent)
+}
+
+// LastIntentThatRan returns a successful intent, or the one before it if it only took the whole system down. After down and up, people who roll back
+// mean the previous version, and not an outage.
+func (s *State) LastIntentThatRan(system string, number uint64) uint64 {
+	for {
+		in, kept := s.Intent(system, number)
+		isUndeploy := in.Kind != KindDeploy && (len(in.Source.Files) == 0 || len(in.Excluded) > 0)
+		if !kept || !isUndeploy {
+			return number
+		}
+		if keys, _ := s.Manifest(system, in.Last); len(keys) > 0 {
+			return number
+		}
+		number = in.Parent
+	}
 }

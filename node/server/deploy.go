@@ -241,7 +241,7 @@ func planEffectiveRollback(s *state.State, system string, req api.PlanRequest) (
 		if len(plan.SecretsToRestore(s, target).Warnings(false)) > 0 { // the person must learn of those
 			break
 		}
-		earlier, _ := s.Intent(system, target.Parent)
+		earlier, _ := s.Intent(system, s.LastIntentThatRan(system, target.Parent))
 		if len(earlier.Source.Files) == 0 {
 			if _, failed := plan.WayBackOf(s, system, sys.Intent-1); failed && req.WithState { // it undoes what the failed deploy wrote
 				break
@@ -344,7 +344,7 @@ func runningRepair(s *state.State, system string) string {
 
 func rollbackTarget(s *state.State, system string, to uint64) (state.Intent, error) {
 	sys := s.Systems.At(system)
-	number := sys.Settled
+	number := s.LastIntentThatRan(system, sys.Settled)
 	if to != 0 {
 		g, ok := s.Generation(system, to)
 		if !ok {

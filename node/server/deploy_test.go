@@ -9,6 +9,25 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
+func TestRollbackPassesOverADown(t *testing.T) {
+	t.Parallel()
+	for _, succeeds := range []bool{true, false} {
+		c := modeltest.NewCluster(t, 1)
+		c.Upgrade()
+		c.Run(modeltest.Service("old", ""))
+		down, _ := planChange(c.S, api.PlanRequest{Kind: state.KindUndeploy}, nil)
+		down.draft.ID = "down"
+		c.Must(down.plan.Commands(down.draft)...)
+		c.Settle()
+		if c.Deploy(modeltest.Service("new", "")); succeeds {
+			c.Settle()
+		}
+		if u, err := planChange(c.S, api.PlanRequest{Kind: state.KindRollback}, nil); err != nil || u.draft.Target != 1 {
+			t.Errorf("the new version succeeds: %t: the rollback goes to intent %d: %v", succeeds, u.draft.Target, err)
+		}
+	}
+}
+
 func TestEndingARestoreCancelsIt(t *testing.T) {
 	t.Parallel()
 	version := func(v int) string {

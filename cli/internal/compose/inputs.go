@@ -129,6 +129,17 @@ func (m *Model) Stored() *api.Project {
 	return out
 }
 
+// ReadInputs returns what the project's Compose files and env files on this machine contain now, by path. Pipes and missing files are left out.
+func (p *Project) ReadInputs() map[string][]byte {
+	inputs := map[string][]byte{}
+	for _, path := range slices.Concat(state.SortedKeys(p.Source.Files), p.envFiles) {
+		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {
+			inputs[path], _ = os.ReadFile(path) // a file that has become unreadable differs too
+		}
+	}
+	return inputs
+}
+
 func (m *Model) collectTranslationInputs() *storedTranslationInputs {
 	p := m.project
 	in := &storedTranslationInputs{Name: p.spec.Name, Dir: filepath.ToSlash(p.Dir), Profiles: p.profiles, Builds: m.builtTags, Unapplied: m.unapplied, Paths: map[string]storedPath{}}

@@ -150,6 +150,11 @@ func snapshotsNeededByRollback(s *state.State, system string) map[string]bool {
 	if beforeFailure, kept := s.Intent(system, settled.Target); kept && settled.Kind == state.KindAuto { // The user may still want the data from before the failed deployment: see timelines.WayBack.
 		targets = append(targets, beforeFailure)
 	}
+	if back, ok := timelines.WayBackOf(s, system, sys.Settled-1); ok { // after repeated attempts, that leads further back
+		g, _ := s.Generation(system, back.Generation)
+		beforeAttempts, _ := s.Intent(system, g.Intent)
+		targets = append(targets, beforeAttempts)
+	}
 	for _, target := range targets {
 		if target.Number == 0 || target.Number == sys.Intent {
 			continue

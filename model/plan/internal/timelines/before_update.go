@@ -34,7 +34,11 @@ func hasNewPackageOrImage(s *state.State, g state.Generation, added state.Instan
 	isSame := func(r state.InstanceSpec) bool {
 		return r.Service == added.Service && r.Spec.Package == added.Spec.Package
 	}
-	wasReplaced := slices.ContainsFunc(g.Gone, func(key string) bool { return isSame(s.Specs.At(key)) })
+	last, kept := g, true // the generation that removed the service's previous instances, which may have been an undeploy
+	for kept && !slices.ContainsFunc(last.Gone, func(key string) bool { return s.Specs.At(key).Service == added.Service }) {
+		last, kept = s.Generation(g.System, last.Base)
+	}
+	wasReplaced := slices.ContainsFunc(last.Gone, func(key string) bool { return isSame(s.Specs.At(key)) })
 	hasOlderSibling := slices.ContainsFunc(s.ServiceInstances(added.System, added.Service), func(r state.Instance) bool {
 		return r.First < g.Number && !r.Obsolete && isSame(r.InstanceSpec)
 	})

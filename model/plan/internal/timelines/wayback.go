@@ -2,6 +2,7 @@ package timelines
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -26,6 +27,7 @@ func WayBackOf(s *state.State, system string, intent uint64) (back WayBack, ok b
 	if !isUndoneDeploy || !kept || !g.Opened {
 		return back, false
 	}
+	target = targetBeforeEarlierAttempts(s, failed, target)
 	back = WayBack{System: system, Generation: target.Last}
 	snaps, _ := RollbackSnapshots(s, system, target)
 	for _, snap := range snaps {
@@ -35,6 +37,20 @@ func WayBackOf(s *state.State, system string, intent uint64) (back WayBack, ok b
 	}
 	slices.Sort(back.Services)
 	return back, len(snaps) > 0
+}
+
+// targetBeforeEarlierAttempts goes back from target for as long as that is the automatic rollback of an attempt to deploy the same programs as failed.
+// A pipeline that retries a bad release would otherwise be pointed at data that the first attempt has damaged.
+func targetBeforeEarlierAttempts(s *state.State, failed, target state.Intent) state.Intent {
+	for target.Kind == state.KindAuto {
+		attempt, _ := s.Intent(failed.System, target.Number-1)
+		earlier, kept := s.Intent(failed.System, target.Target)
+		if !kept || !maps.Equal(attempt.Packages, failed.Packages) {
+			break
+		}
+		target = earlier
+	}
+	return target
 }
 
 // wasMigrationUndone reports whether a failed generation migrated data away from the timeline of snap, and the data is back on that timeline.
