@@ -31,7 +31,24 @@ func Draw(seed uint64) (Site, []Step) {
 	if o.typed(Backup) {
 		o.add(Command{Verb: RestoreFromBackup, File: o.file})
 	}
+	if seed%8 == 0 {
+		o.restoreWithoutOptionalData()
+	}
 	return o.site, o.steps
+}
+
+// restoreWithoutOptionalData restores a backup that also has older, undeployed data. Chance hardly ever draws that order.
+func (o *owner) restoreWithoutOptionalData() {
+	file := o.file
+	for _, d := range DataSets {
+		if d.optional {
+			file = file.with(d.Service, Definition{file[d.Service].Version, toggled(file[d.Service].Mounts, d.Name)})
+		}
+	}
+	o.add(Command{Verb: Backup, File: o.file})
+	for _, v := range []Verb{Up, Backup, RestoreFromBackup} {
+		o.add(Command{Verb: v, File: file})
+	}
 }
 
 // owner draws the commands. It does not learn their results, so that a seed always gives the same commands.
