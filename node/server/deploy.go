@@ -226,7 +226,7 @@ func withIdleMirror(m *config.Model, excluded []string) []string {
 }
 
 // planEffectiveRollback is planRollback, but for a stored Compose project it passes over deployments whose undoing would change
-// nothing. Such a deployment comes from a restore, or from an up that only starts a stopped service, and nobody counts it as an update.
+// nothing. Such a deployment comes from a restore, or from an up that only starts or recreates services, and nobody counts it as an update.
 // The flags of a rollback do not change where it leads.
 func planEffectiveRollback(s *state.State, system string, req api.PlanRequest) (change, error) {
 	sys := s.Systems.At(system)
@@ -236,8 +236,11 @@ func planEffectiveRollback(s *state.State, system string, req api.PlanRequest) (
 	}
 	var to uint64
 	u, err := planRollback(s, system, api.PlanRequest{}, to)
-	for err == nil && u.plan.Empty() && !u.changesSecrets {
+	for err == nil && !u.changesSecrets {
 		target, _ := s.Intent(system, u.draft.Target)
+		if !u.plan.Empty() && !deploysTheSame(target, settled) {
+			break
+		}
 		if len(plan.SecretsToRestore(s, target).Warnings(false)) > 0 { // the person must learn of those
 			break
 		}
@@ -255,6 +258,12 @@ func planEffectiveRollback(s *state.State, system string, req api.PlanRequest) (
 		return u, err
 	}
 	return planRollback(s, system, req, to)
+}
+
+// deploysTheSame reports whether two intents have the same model and packages. Their containers may still differ, as after down and up.
+func deploysTheSame(a, b state.Intent) bool {
+	return maps.EqualFunc(a.Source.Files, b.Source.Files, bytes.Equal) && maps.Equal(a.Packages, b.Packages) &&
+		slices.Equal(a.Excluded, b.Excluded) && maps.Equal(a.Scaled, b.Scaled)
 }
 
 func noEarlierDeployment() error {

@@ -15,13 +15,16 @@ func TestRollbacksPassOverWhatIsNoUpdate(t *testing.T) {
 	t.Parallel()
 	c := modeltest.NewCluster(t, 1)
 	c.Upgrade()
-	deploy := func(version int) {
-		text := fmt.Sprintf("service \"db\" {\n type = \"process\"\n run { command = [\"v%d\"] }\n state {}\n}\n", version)
-		source := modeltest.Source(text)
+	model := func(version int) string {
+		return fmt.Sprintf("service \"db\" {\n type = \"process\"\n run { command = [\"v%d\"] }\n state {}\n}\n", version)
+	}
+	deployAs := func(version, instances int) {
+		source := modeltest.Source(model(version))
 		source.Project = []byte("the Compose files")
-		c.Must(c.Plan(text).Commands(plan.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: source, At: modeltest.Epoch})...)
+		c.Must(c.Plan(model(instances)).Commands(plan.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: source, At: modeltest.Epoch})...)
 		c.Settle()
 	}
+	deploy := func(version int) { deployAs(version, version) }
 	deploy(1)
 	deploy(1)
 	requests := []api.PlanRequest{{}, {WithState: true}, {KeepSecrets: true}}
@@ -33,6 +36,7 @@ func TestRollbacksPassOverWhatIsNoUpdate(t *testing.T) {
 	c.Data = "before the update"
 	deploy(2)
 	deploy(2)
+	deployAs(2, 3) // the same model with other instances, like the new containers after down and up
 	for _, req := range requests {
 		u, err := planEffectiveRollback(c.S, "default", req)
 		if err != nil || u.draft.Target != 2 || req.WithState != (len(u.plan.Returns) == 1) {
