@@ -150,7 +150,11 @@ func (s step) changeServices(before world, c Command) (all []world) {
 	switch {
 	case before.rollsBack(c):
 		w.earlier = w.earlier[:len(w.earlier)-1]
-	case s.number > 1 && len(w.deployed.differences(before.deployed)) > 0: // the first deployment cannot be rolled back
+	case len(before.deployed) == 0: // the first deployment cannot be rolled back, and down and up are one update, or none
+		if last := len(w.earlier) - 1; last >= 0 && len(w.deployed.differences(w.earlier[last].project)) == 0 {
+			w.earlier = w.earlier[:last]
+		}
+	case len(w.deployed.differences(before.deployed)) > 0:
 		w.earlier = append(w.earlier, deployment{before.deployed, maps.Clone(before.runs), s.number})
 	}
 	return append(all, w)
