@@ -94,13 +94,25 @@ func (s step) changeRecords(w world, c Command, d DataSet, h history) history {
 	case c.Verb == TakeOver && slices.Contains(s.Stranded, d.Name):
 		return s.replace(d, h, s.saved(d, h, max(h.snapshot, h.deleted+1)), true)
 	case c.Verb == RollbackWithState && len(w.earlier) > 0:
-		// A service that the update did not change may keep its data. It may also go back with the others, or to its own next update.
-		if target := w.earlier[len(w.earlier)-1]; target.project.mounts(d) {
-			held := slices.Concat(h.during(target.until, target.until), h.atUpdate(target.until))
-			return s.replace(d, h, held, w.deployed[d.Service].equal(target.project[d.Service]))
-		}
+		return s.rollBack(w, d, h)
 	}
 	return h
+}
+
+// rollBack gives the data of a service that the update changed the records of that moment. Other data may stay. Since it may belong
+// with the changed data, it may also go back to that update, or to a later one that has been rolled back since.
+func (s step) rollBack(w world, d DataSet, h history) history {
+	target := w.earlier[len(w.earlier)-1]
+	if !target.project.mounts(d) {
+		return h
+	}
+	held, unchanged := h.during(target.until, target.until), w.deployed[d.Service].equal(target.project[d.Service])
+	for _, update := range w.updates {
+		if unchanged && update > target.until {
+			held = append(held, h.during(update, update)...)
+		}
+	}
+	return s.replace(d, h, held, unchanged)
 }
 
 // restore goes back to the copy that a command has promised, or to a newer one. Without a promise, there may be no copy.
@@ -139,11 +151,11 @@ func (s step) changeServices(before world, c Command) (all []world) {
 	}
 	w = w.changeData(func(d DataSet, h history) history {
 		h.exists = h.exists || w.deployed.mounts(d)
-		if !w.deployed[d.Service].equal(before.deployed[d.Service]) {
-			h.updates = append(slices.Clip(h.updates), s.number)
-		}
 		return h
 	})
+	if len(w.deployed.differences(before.deployed)) > 0 {
+		w.updates = append(w.updates, s.number)
+	}
 	if s.overtakes && !before.rollsBack(c) { // a deployment that never succeeded is no target for a rollback
 		all = append(all, w)
 	}

@@ -118,6 +118,7 @@ type world struct {
 	deployed Project
 	runs     map[Service]running
 	earlier  []deployment // a rollback returns to the last one
+	updates  []stepNumber // in which a command changed what is deployed
 	data     map[Data]history
 }
 
@@ -137,7 +138,7 @@ type deployment struct {
 }
 
 func (w world) clone() world {
-	return world{w.deployed, maps.Clone(w.runs), slices.Clip(w.earlier), maps.Clone(w.data)}
+	return world{w.deployed, maps.Clone(w.runs), slices.Clip(w.earlier), slices.Clip(w.updates), maps.Clone(w.data)}
 }
 
 func (w world) checkServices(r Report) error {

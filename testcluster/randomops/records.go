@@ -80,9 +80,8 @@ type moment struct {
 type history struct {
 	now      contents
 	past     []moment
-	updates  []stepNumber // in which the definition of its service changed
-	exists   bool         // it has been deployed since it was last deleted
-	replaced stepNumber   // when a command last replaced its records
+	exists   bool       // it has been deployed since it was last deleted
+	replaced stepNumber // when a command last replaced its records
 	deleted  stepNumber
 	snapshot stepNumber // when a command last promised a snapshot of it
 	backup   stepNumber // the same for a backup
@@ -96,16 +95,6 @@ func (h history) during(from, until stepNumber) (held contents) {
 		}
 	}
 	return held
-}
-
-// atUpdate returns the records at the first update of the data set's service from the given step on.
-func (h history) atUpdate(from stepNumber) contents {
-	for _, step := range h.updates {
-		if step >= from {
-			return h.during(step, step)
-		}
-	}
-	return nil
 }
 
 // remember adds the present records to the past. A copy that is made in this step may also have those written meanwhile.
