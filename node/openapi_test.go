@@ -305,7 +305,7 @@ func (n tour) alerts() {
 
 // project also checks that State has the Compose files only encrypted, and that an edit without an effect makes no generation.
 func (n tour) project() {
-	req := api.PlanRequest{System: "project", Files: map[string][]byte{api.ComposeModelFile: []byte(`service "a" { type = "echo" }`)}}
+	req := api.PlanRequest{System: "project", Language: api.LanguageCompose, Files: map[string][]byte{api.ComposeModelFile: []byte(`service "a" { type = "echo" }`)}}
 	for _, text := range []string{"# hush, one", "# hush, two"} {
 		req.Project = &api.Project{Files: map[string]string{"compose.yaml": text}, Main: []string{"compose.yaml"},
 			Inputs: []byte(`{"shell":{"A":"hush"},"env_files":[{"values":{"B":"hush"}}],"paths":{"c":{"content":"hush"}},"passwords":[{"name":"hush"}],"later":"hush"}`)}
@@ -319,6 +319,12 @@ func (n tour) project() {
 		if n.must(got, err); got.Generation != 1 || got.Project.Files["compose.yaml"] != text {
 			n.t.Errorf("the cluster has %+v as generation %d, want %q", got.Project, got.Generation, text)
 		}
+	}
+	n.must(n.Turn(n.t.Context(), api.TurnRequest{System: req.System, Ticket: "ticket", Leave: true}))
+	outdated := req
+	outdated.MergedWith = new(uint64)
+	if _, err := n.Plan(n.t.Context(), outdated); api.CodeOf(err) != api.CodeOutdated {
+		n.t.Errorf("a request that was merged with an earlier deployment: %v", err)
 	}
 	n.must(n.SetSecret(n.t.Context(), api.SecretRequest{System: req.System, Name: "same", Value: []byte("1")}))
 	n.must(n.SetSecret(n.t.Context(), api.SecretRequest{System: req.System, Name: "other", Value: []byte("2")}))
