@@ -17,7 +17,11 @@ func For(ctx context.Context, d time.Duration, signals ...<-chan struct{}) {
 func Until(ctx context.Context, t time.Time, signals ...<-chan struct{}) {
 	cases := []reflect.SelectCase{receive(ctx.Done())}
 	if !t.IsZero() {
-		timer := time.NewTimer(time.Until(t))
+		left := time.Until(t)
+		if left <= 0 { // Go's race detector crashes when two goroutines of a synctest bubble select on expired timers at once.
+			return
+		}
+		timer := time.NewTimer(left)
 		defer timer.Stop()
 		cases = append(cases, receive(timer.C))
 	}
