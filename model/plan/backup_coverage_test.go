@@ -71,6 +71,30 @@ func TestBackupGaps(t *testing.T) {
 	}
 }
 
+func TestBackupWaitsForTheFirstSnapshotOrFails(t *testing.T) {
+	t.Parallel()
+	c := withRemote(t, `state { every = "1m" }`)
+	want := func(when string, after time.Duration, waits bool, gaps int) {
+		t.Helper()
+		for key, r := range c.S.Instances.All() {
+			r.At = modeltest.Epoch
+			c.S.Instances = c.S.Instances.Set(key, r)
+		}
+		now := modeltest.Epoch.Add(after)
+		wait, _ := plan.TaskWait(c.S, c.S.Remotes.At("far"), state.TaskBackup, now)
+		if got := plan.BackupGaps(c.S, "far", now); wait > 0 != waits || len(got) != gaps {
+			t.Errorf("%s: the backup waits %v, and would lack %v", when, wait, got)
+		}
+	}
+	want("before the first snapshot", time.Second, true, 1)
+	want("when the first snapshot does not come", time.Hour, false, 1)
+	c.AddSnapshot("db", state.Snapshot{ID: "a", At: modeltest.Epoch})
+	want("after the first snapshot", time.Second, false, 0)
+	c.Run(modeltest.Service("db", `state { every = "1m" }`) + modeltest.Service("files", "state {}"))
+	want("with a new service", time.Second, true, 1)
+	want("when the other data cannot wait any longer", 2*time.Minute, false, 1)
+}
+
 func TestDataThatAnEarlierReleaseUndeployed(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {

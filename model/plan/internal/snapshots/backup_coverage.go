@@ -76,19 +76,43 @@ func AwaitFinalSnapshot(s *state.State, remote string) []string {
 	})
 }
 
-// BackupGaps returns the data of which a backup made now would lack more than its schedule allows: its node is down, or its snapshot is overdue.
+// BackupGaps returns the data of which a backup made now would lack more than its schedule allows: its node is down, its snapshot is overdue,
+// or it has none yet.
 func BackupGaps(s *state.State, remote string, now time.Time) (gaps []BackupGap) {
 	for _, component := range ownedByNodes(s, remote) {
 		node := s.Nodes.At(s.Custody.At(component).Node)
+		_, isNew := firstSnapshotDue(s, component)
 		switch _, isSaved := CompleteSnapshot(s, component); {
 		case isSaved:
 		case node.Down:
 			gaps = append(gaps, BackupGap{component, "node " + node.Name + " is down"})
 		case hasMissedSnapshot(s, component, now):
 			gaps = append(gaps, BackupGap{component, "its scheduled snapshot is overdue; isonomia backup run shows why"})
+		case isNew:
+			gaps = append(gaps, BackupGap{component, "it has no snapshot yet; isonomia backup run takes one now"})
 		}
 	}
 	return gaps
+}
+
+// firstSnapshotDue returns when the first snapshot of a component is scheduled. isAwaited is false if it has one, or has never run.
+func firstSnapshotDue(s *state.State, component string) (due time.Time, isAwaited bool) {
+	if _, has := s.NewestOwn(component, AnySnapshot); has {
+		return due, false
+	}
+	system, service, _ := state.SplitCustodyKey(component)
+	for _, r := range s.ServiceInstances(system, service) {
+		if r.CustodyKey() != component {
+			continue
+		}
+		if r.Managed && !r.Obsolete && IsArchiving(r) { // it starts its first base backup at once
+			return r.At, true
+		}
+		if due, isAwaited = NextSnapshot(s, r); isAwaited {
+			return due, true
+		}
+	}
+	return due, false
 }
 
 func hasMissedSnapshot(s *state.State, component string, now time.Time) bool {

@@ -30,25 +30,53 @@ func TaskWait(s *state.State, r state.Remote, task state.RemoteTask, now time.Ti
 		return 0, true
 	case !r.Writable() || task == state.TaskReadData || task == state.TaskPruneDamaged:
 		return 0, false
-	case r.Revision > last.Index && (failed || task == state.TaskBackup || task == state.TaskCheck && r.Damage.Cause != ""):
-		return 0, true
 	case task == state.TaskBackup:
-		return timeUntilBackup(s, r, now), true
+		return max(timeUntilBackup(s, r, now), timeUntilFirstSnapshots(s, r, now)), true
+	case r.Revision > last.Index && (failed || task == state.TaskCheck && r.Damage.Cause != ""):
+		return 0, true
 	case failed:
 		return remainingWait(retryDelayAfterFailure(last.At, last.Failure, maxMaintenanceRetryDelay), last.At, now), true
 	}
 	return timeUntilPruneOrCheck(r, task, now), true
 }
 
-func timeUntilBackup(s *state.State, r state.Remote, now time.Time) time.Duration {
-	last, pace := r.Tasks[state.TaskBackup], BackupEvery
+// shortestBackupInterval returns the shortest snapshot interval of any data that is backed up.
+func shortestBackupInterval(s *state.State) time.Duration {
+	shortest := BackupEvery
 	for _, p := range s.Policies.Refs("") {
 		if p.Every > 0 && !p.NotOffsite {
-			pace = min(pace, p.Every)
+			shortest = min(shortest, p.Every)
 		}
 	}
+	return shortest
+}
+
+// timeUntilFirstSnapshots returns how long an automatic backup waits for new data to get a snapshot, without which the backup would fail. Other data
+// that is ready for upload waits no longer than its schedule allows.
+func timeUntilFirstSnapshots(s *state.State, r state.Remote, now time.Time) (wait time.Duration) {
+	for _, component := range ownedByNodes(s, r.Name) {
+		if due, isAwaited := firstSnapshotDue(s, component); isAwaited && !s.Nodes.At(s.Custody.At(component).Node).Down {
+			if left := due.Add(minSnapshotGrace).Sub(now); left <= firstInterruptingSnapshotDelay+minSnapshotGrace { // otherwise a clock is wrong
+				wait = max(wait, left)
+			}
+		}
+	}
+	if wait == 0 || !hasSnapshotsToUpload(s, r.Name, true) {
+		return wait
+	}
+	longest := shortestBackupInterval(s)
+	if !hasSnapshotsToUpload(s, r.Name, false) {
+		longest = WALBatchWindow
+	}
+	return min(wait, remainingWait(longest, query.LaterTime(r.Tasks[state.TaskBackup].At, r.Since), now))
+}
+
+func timeUntilBackup(s *state.State, r state.Remote, now time.Time) time.Duration {
+	last, pace := r.Tasks[state.TaskBackup], shortestBackupInterval(s)
 	newSetup := r.Last.Setup != SetupDigest(s)
 	switch {
+	case r.Revision > last.Index:
+		return 0
 	case last.Failure.Cause != "":
 		return remainingWait(retryDelayAfterFailure(last.At, last.Failure, min(pace/2, maxBackupRetryDelay)), last.At, now)
 	case newSetup && !isAnySystemDeploying(s):

@@ -139,7 +139,7 @@ func TestRemoteHasOneWriter(t *testing.T) {
 
 		_, err = second.Set(t.Context(), api.RemoteRequest{Name: "far", ReadOnly: &no})
 		must(t, err)
-		second.do(state.TaskBackup, "")
+		second.do(state.TaskBackup, "default/a: it has no snapshot yet")
 		second.wantSnapshots("") // it does not pass the other's data off as its own
 		first.do(state.TaskPrune, "another cluster has taken it over")
 

@@ -20,6 +20,7 @@ func siteWithBucket(t *testing.T) (*site, *remotetest.Proxy) {
 	login, err := json.Marshal(bucket.Login)
 	must(t, err)
 	s.snapshot("a")
+	s.snapshot("b")
 	_, err = s.Add(t.Context(), api.RemoteRequest{Name: "far", URL: bucket.URL.String(), Login: login})
 	must(t, err)
 	s.do(state.TaskBackup, "")
