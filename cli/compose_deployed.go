@@ -108,13 +108,7 @@ func (op *operation) checkClusterSupport(has api.ImageReply) error {
 // outline at first, because the audit log records who has read the stored files and values.
 func (op *operation) lastDeployment(ctx context.Context, system string) (last *compose.Deployed, err error) {
 	req := api.ProjectRequest{System: system}
-	last = &compose.Deployed{Secret: func(name string) (string, error) {
-		secret, err := op.client.RevealSecret(ctx, api.SecretRequest{System: system, Name: name})
-		if api.CodeOf(err) == api.CodeNotFound {
-			return "", nil
-		}
-		return string(secret.Value), err
-	}}
+	last = &compose.Deployed{Secret: op.deployedSecrets(ctx, system)}
 	if !op.project.fromCluster {
 		last.DeployedProject, err = op.client.ProjectOutline(ctx, req)
 	}
@@ -133,6 +127,17 @@ func (op *operation) lastDeployment(ctx context.Context, system string) (last *c
 		return nil, nil
 	}
 	return last, err
+}
+
+// deployedSecrets returns the function for compose.Deployed.Secret.
+func (op *operation) deployedSecrets(ctx context.Context, system string) func(name string) (string, error) {
+	return func(name string) (string, error) {
+		secret, err := op.client.RevealSecret(ctx, api.SecretRequest{System: system, Name: name})
+		if api.CodeOf(err) == api.CodeNotFound {
+			return "", nil
+		}
+		return string(secret.Value), err
+	}
 }
 
 func noStoredProjectError(system string, wasDeployed bool) error {

@@ -242,6 +242,9 @@ func (op *operation) change(ctx context.Context) *client.Change {
 	}
 	if op.kind != runKind {
 		ch.Approve = func(plan api.Plan) error {
+			if err := op.refuseToReopenSites(ctx, plan); err != nil {
+				return err
+			}
 			if err := op.consent(ctx, ch, plan); err != nil {
 				return err
 			}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"unicode"
 
 	"github.com/compose-spec/compose-go/v2/consts"
@@ -99,6 +100,8 @@ type Project struct {
 	secrets     map[string]string // a cache of the secrets read from the cluster, by name
 	fromCluster bool              // the project was loaded from the cluster by LoadStored, not from a local checkout
 	storedRoot  string            // the temporary directory of LoadStored
+
+	hostsOfOldLabels func() ([]string, error) // calls Deployed.HostsOfOldLabels once, and only if needed, because that reads the stored files
 }
 
 // FileIn returns the path of the Compose file in a directory, or "".
@@ -115,7 +118,7 @@ func firstExistingFile(dir string, names []string) string {
 
 // Load reads a Compose project. Errors in the project are reported later, by Translate.
 func Load(ctx context.Context, opts Options) *Project {
-	p := newProject(opts.Deployed)
+	p := newProject(ctx, opts.Deployed)
 	if len(opts.Files) > 0 {
 		opts.Dir = filepath.Dir(opts.Files[0])
 	}
@@ -123,11 +126,12 @@ func Load(ctx context.Context, opts Options) *Project {
 	return p
 }
 
-func newProject(deployed *Deployed) *Project {
+func newProject(ctx context.Context, deployed *Deployed) *Project {
 	logrus.SetOutput(io.Discard) // silence the Compose loader: its warnings have no line numbers, and may quote part of a password
 	p := &Project{diagnosticReport: diagnosticReport{docs: &yamlDocuments{interpolated: map[string]string{}}}, Source: state.Source{Files: map[string][]byte{}}, variables: newVariableTracker(),
 		secrets: map[string]string{}, missingIncludeEnvs: map[string][]*yaml.Node{}}
 	p.setLastDeployment(deployed)
+	p.hostsOfOldLabels = sync.OnceValues(func() ([]string, error) { return deployed.HostsOfOldLabels(ctx) })
 	return p
 }
 

@@ -18,7 +18,7 @@ import (
 // LoadStored loads the project that the cluster stores, for a user without a checkout. It uses only Deployed, EnvFiles, Profiles and Services of
 // opts. It ignores the shell's variables, because files that somebody else wrote must not be able to read them.
 func LoadStored(ctx context.Context, opts Options) *Project {
-	p := newProject(opts.Deployed)
+	p := newProject(ctx, opts.Deployed)
 	p.fromCluster = true
 	root, err := os.MkdirTemp("", "isonomia-project-")
 	if err == nil {

@@ -1,12 +1,15 @@
 package compose
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // Release cb9a0d2 published more for Traefik's labels than Traefik did. So its ingresses are translated again by every deployment, also by one that
@@ -51,7 +54,50 @@ func (s *blockSelector) mayExposeTooMuch(b *modelBlock) bool {
 			return true
 		}
 	}
-	return false
+	if !slices.ContainsFunc(b.needs, s.isOrphan) {
+		return false
+	}
+	hosts, err := s.project.hostsOfOldLabels()
+	if err != nil {
+		s.addError(nil, "Try again, or add --remove-orphans.", "the Compose files of generation %d cannot be read: %v", s.project.deployed.Generation, err)
+	}
+	return slices.Contains(hosts, b.name)
+}
+
+func (s *blockSelector) isOrphan(name string) bool {
+	b := s.chosen[name]
+	return b != nil && b.isComposeService && !s.project.declaresService(name)
+}
+
+// HostsOfOldLabels returns the hosts whose ingresses release cb9a0d2 made of Traefik's labels. Only the stored Compose files tell.
+func (d *Deployed) HostsOfOldLabels(ctx context.Context) (hosts []string, err error) {
+	if d == nil || d.Project == nil {
+		return nil, nil
+	}
+	m, diags := config.ParseKnown(state.Source{Files: map[string][]byte{ModelFile: []byte(d.Model)}})
+	if diags.HasErrors() {
+		return nil, diags
+	}
+	whole := *d
+	if whole.Whole = nil; d.Whole != nil {
+		if whole.Project, err = d.Whole(); err != nil || whole.Project == nil {
+			return nil, err
+		}
+	}
+	stored := LoadStored(ctx, Options{Deployed: &whole})
+	if stored.spec == nil {
+		return nil, errors.New(stored.diagnostics.Error())
+	}
+	for _, b := range splitModel(d.Model, nil, m).ingresses {
+		isMarked := slices.ContainsFunc(b.lines, func(line string) bool { return strings.Contains(line, fromLabelsComment) })
+		for _, c := range stored.spec.AllServices() {
+			own, _ := c.Extensions[extensionKey].(map[string]any)
+			if !isMarked && own["ingress"] == nil && slices.Contains(b.needs, toValidModelName(c.Name)) && hasRouterForHost(&c, b.name) {
+				hosts = append(hosts, b.name)
+			}
+		}
+	}
+	return hosts, nil
 }
 
 func hasRouterForHost(c *types.ServiceConfig, host string) bool {

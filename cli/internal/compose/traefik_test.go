@@ -236,6 +236,9 @@ func TestAnyDeploymentClosesWhatAnEarlierReleaseExposed(t *testing.T) {
 		"a profile, not enabled": {site, withLabels("web", rootRule) + profile, false, ""},
 		"a profile, as it was":   {site, site + profile, false, rootRoute},
 		"an edit of today":       {site, withLabels("web", rootRule), true, rootRoute},
+		"an orphan":              {site, "", false, ""},
+		"an orphan of today":     {site, "", true, rootRoute},
+		"an orphan's own":        {site + "    x-isonomia: {ingress: {host: a.org, port: 81}}\n", "", false, rootRoute},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -244,7 +247,7 @@ func TestAnyDeploymentClosesWhatAnEarlierReleaseExposed(t *testing.T) {
 				d.Model = strings.Replace(d.Model, "  "+fromLabelsComment+"\n", "", 1)
 			}
 			p := reload(t, load(t, "services:\n"+other+c.now, nil), d)
-			p.Selection = Selection{Services: []string{"db"}, KeepsOthers: true}
+			p.Selection = Selection{Services: []string{"db"}, KeepsOthers: true, KeepsOrphans: true}
 			if got := published(t, p.Translate(nil)); got != c.want {
 				t.Errorf("published %q, want %q", got, c.want)
 			}
