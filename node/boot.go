@@ -224,7 +224,7 @@ func (n *Node) admit(ctx context.Context, key ed25519.PublicKey, request []byte)
 	if err := cbor.Unmarshal(request, &req); err != nil {
 		return nil, &mesh.Refused{Code: "invalid", Message: "the request is malformed"}
 	}
-	if !n.admits.Load() {
+	if !n.admits.Load() || n.known().IsOutdated() {
 		return nil, &mesh.Refused{Code: "no_quorum", Message: "this node is still starting", Retry: true}
 	}
 	if req.Person != "" {

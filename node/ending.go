@@ -42,6 +42,10 @@ func (n *Node) end(told context.Context) {
 		why = switchedOff(told)
 	}
 	switch {
+	case n.known().IsOutdated(): // no service runs, so there is nothing to announce
+		if why != "" {
+			n.logClose("keeper", n.stopServices())
+		}
 	case why != "":
 		n.log.Info("the services on this node are stopped", "why", why)
 		if err := n.switchOff(); err != nil {

@@ -147,7 +147,7 @@ func run(ctx context.Context, cfg Config, restarted bool) error {
 // open starts the parts of the agent in the order in which they need each other. They are closed in the reverse order.
 func (n *Node) open(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
-		n.openDir, n.awaitBindAddress, n.openIdentity, n.openStore, n.openMesh, n.openRaft, n.openKeeper, n.openNetwork, n.openAgent, n.bootstrapRaft,
+		n.openDir, n.awaitBindAddress, n.openIdentity, n.openStore, n.openMesh, n.openRaft, n.openKeeper, n.refuseServicesOfOutdatedState, n.openNetwork, n.openAgent, n.bootstrapRaft,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -420,14 +420,19 @@ func (n *Node) serve(told context.Context) error {
 	})
 	run(func(ctx context.Context) error { return n.api.Serve(ctx, n.socket, start) })
 	run(func(ctx context.Context) error { n.api.ServeHTTPS(ctx, n.cfg.HTTPS, start); return nil })
-	for _, loop := range n.api.Loops() {
-		run(loop)
-	}
-	run(n.agent.Run)
-	run(n.network.Run)
-	run(func(ctx context.Context) error { return n.relay.Run(ctx, n.mesh.Listener(mesh.ProtoProxy)) })
-	run(n.content.Run)
-	run(func(ctx context.Context) error { return n.journal.Keep(ctx, n.fsm, n.log) })
+	run(func(ctx context.Context) error {
+		if err := n.awaitUsableState(ctx); err != nil {
+			return err
+		}
+		for _, loop := range n.api.Loops() {
+			run(loop)
+		}
+		run(n.agent.Run)
+		run(n.network.Run)
+		run(func(ctx context.Context) error { return n.relay.Run(ctx, n.mesh.Listener(mesh.ProtoProxy)) })
+		run(n.content.Run)
+		return n.journal.Keep(ctx, n.fsm, n.log)
+	})
 	run(n.leaveLoop)
 	run(n.rebuild.Run)
 	run(n.leader.Run)

@@ -119,8 +119,8 @@ func Decide(s *state.State, v View, m Memory, now time.Time) (cmds []state.Comma
 		m.Flaps = d.next.Flaps
 		return append(d.replanForReturningNodes(cmds), cmds...), m, time.Time{} // all else waits until these commands are applied
 	}
-	if s.Cluster.ID != "" && UpgradeDue(s) {
-		return []state.Command{state.Upgrade{Version: state.StateVersion}}, d.next, time.Time{}
+	if cmds, _ := Upgrade(s, v, now); len(cmds) > 0 { // liveness has set the same time to wake
+		return cmds, d.next, time.Time{}
 	}
 	d.takeOvers()
 	d.proposeNextFailoverAttempts()
@@ -135,11 +135,6 @@ func Decide(s *state.State, v View, m Memory, now time.Time) (cmds []state.Comma
 		}
 	}
 	return d.cmds, d.next, d.wake
-}
-
-// UpgradeDue reports whether all members know this binary's version of State, and State does not have it yet.
-func UpgradeDue(s *state.State) bool {
-	return s.Version < state.StateVersion && state.CanUpgrade(s, state.StateVersion) == ""
 }
 
 type decision struct {

@@ -7,6 +7,7 @@ import (
 	"crypto/subtle"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 )
 
@@ -57,8 +58,10 @@ func (t *tx) upgrade(c Upgrade) Result {
 	if c.Version <= t.s.Version {
 		return Result{}
 	}
-	if why := CanUpgrade(t.s, c.Version); why != "" {
-		return refuse(ErrGate, "%s", why)
+	for _, n := range t.s.nodesBelow(c.Version) {
+		if !slices.Contains(c.Without, n.ID) || !t.s.MayUpgradeWithout(n) {
+			return refuse(ErrGate, "node %s runs an older release", n.Name)
+		}
 	}
 	if !t.s.ConfinesSQL() && c.Version >= sqlRightsVersion {
 		t.s.Cluster.ServerSQL = keysOfPossibleDatabases(t.s)
@@ -69,16 +72,6 @@ func (t *tx) upgrade(c Upgrade) Result {
 	t.s.Version = c.Version
 	backfillSnapshotVolumes(t.s, "")
 	return Result{}
-}
-
-// CanUpgrade returns which member's release is too old for a version of State, or "".
-func CanUpgrade(s *State, version int) string {
-	for _, n := range s.Nodes.All() {
-		if n.StateMax < version && !n.Left && !n.Removed {
-			return "node " + n.Name + " runs an older release"
-		}
-	}
-	return ""
 }
 
 // Text returns the message that the token's holder signs. It binds the token to this one machine.

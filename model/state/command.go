@@ -341,6 +341,9 @@ type RecordBuild struct {
 // Upgrade raises the version of State, once every member's binary understands it. There is no way back.
 type Upgrade struct {
 	Version int `cbor:"1,keyasint"`
+	// Without has the ids of the dead members that the upgrade does not wait for. If one comes back with its old release, it cannot decode
+	// this field, and stops applying the log. Otherwise it would refuse the upgrade, and go on with a different State.
+	Without []string `cbor:"2,keyasint,omitempty"`
 }
 
 func (Init) command()          {}

@@ -9,10 +9,6 @@ import (
 	"time"
 )
 
-// StateVersion is the newest version of State and of the gates that this binary understands. If the cluster's version
-// is higher, this node stops applying the log: "this node must be upgraded".
-const StateVersion = 25
-
 // State is everything the nodes agree on, as one immutable value. Only raftfsm makes a new one, by applying commands.
 // Times in it were stamped by proposers and are for people. No decision compares them with a clock, except that a token's expiry
 // is compared with the stamped time of its use.

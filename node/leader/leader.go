@@ -84,7 +84,9 @@ func (l *Leader) Lead(ctx context.Context, term uint64) {
 	defer loops.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for _, loop := range []func(context.Context){w.run, l.keepSealed, l.trimSnapshots, l.emitReplicationEvents} {
+	loops.Go(func() { w.run(ctx) })
+	l.upgradeOutdatedState(ctx, w)
+	for _, loop := range []func(context.Context){l.keepSealed, l.trimSnapshots, l.emitReplicationEvents} {
 		loops.Go(func() { loop(ctx) })
 	}
 	l.decide(ctx, w)

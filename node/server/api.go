@@ -33,7 +33,7 @@ func (n *Server) handler() http.Handler {
 	guard := n.guard()
 	for _, group := range n.routeGroups() {
 		for _, rt := range group.Routes {
-			mux.HandleFunc(rt.Pattern, guard.Protect(rt.Right, rt.OfNoSystem, rt.ServeHTTP))
+			mux.HandleFunc(rt.Pattern, guard.Protect(rt.Right, rt.OfNoSystem, n.known.afterUpgrade(rt.Pattern, rt.ServeHTTP)))
 		}
 	}
 	mux.HandleFunc("/", handle(func(r *http.Request) (any, error) {

@@ -70,6 +70,7 @@ func TestUpgradeSteps(t *testing.T) {
 		"downgrade":                func(f *Facts) { f.Offered, f.Running = older, newer },
 		"stop the node's services": func(f *Facts) { f.StopsServices = true },
 		"as the systemd unit":      func(f *Facts) { f.ByHand = true },
+		"node by node":             func(f *Facts) { f.OutdatedState = true },
 		"not a node":               func(f *Facts) { f.Cluster = "" },
 	} {
 		steps, err := upgradeSteps(runningNode(change), clusterInfo{id: "c"}, false)

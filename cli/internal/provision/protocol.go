@@ -111,6 +111,8 @@ type Facts struct {
 	Cluster string `json:"cluster"` // the cluster's ID; empty if the machine is not a member
 	Left    bool   `json:"left"`    // the node has left its cluster, or was removed
 
+	OutdatedState bool `json:"outdated_state,omitempty"` // the cluster's State is from before the latest release
+
 	HasUnit       bool `json:"has_unit"`
 	Enabled       bool `json:"enabled"`
 	Runs          bool `json:"runs"`

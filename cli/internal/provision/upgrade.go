@@ -10,7 +10,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/cli/words"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // UpgradeOptions are the arguments of Upgrade.
@@ -146,9 +145,6 @@ func (u *upgradeRun) fetchClusterView(ctx context.Context) (clusterView, error) 
 	ctx, cancel := context.WithTimeout(ctx, clusterQueryTimeout)
 	defer cancel()
 	overview, err := u.Client.Overview(ctx, true)
-	if err != nil && Explain(err).Code == api.CodeNotFound { // the old release 85000fe has no overview endpoint, and so reports no problems
-		_, err = u.Client.Status(ctx, "", true)
-	}
 	if err != nil {
 		return clusterView{}, err
 	}

@@ -1,0 +1,31 @@
+package state
+
+// StateVersion is the newest version of State and of the gates that this binary understands. If the cluster's version
+// is higher, this node stops applying the log: "this node must be upgraded".
+const StateVersion = 25
+
+// previousVersion is that of the latest release, the only one whose nodes can work beside nodes of this one.
+const previousVersion = 24
+
+// IsOutdated reports whether State is from before the latest release, as after a cold upgrade, or in the first moment of a new cluster.
+// Only Apply knows the rules of such a State, so nothing may be planned or started until the leader has upgraded it.
+func (s *State) IsOutdated() bool { return s.Cluster.ID != "" && s.Version < previousVersion }
+
+// IsUpgraded reports whether State has this binary's version. Until then, members may run the latest release, which cannot read newer commands and fields.
+func (s *State) IsUpgraded() bool { return s.Version >= StateVersion }
+
+// NodesToUpgrade returns the members that have not announced a binary which understands this one's version of State.
+func (s *State) NodesToUpgrade() []Node { return s.nodesBelow(StateVersion) }
+
+func (s *State) nodesBelow(version int) (nodes []Node) {
+	for _, n := range s.Nodes.All() {
+		if n.StateMax < version && !n.Left && !n.Removed {
+			nodes = append(nodes, n)
+		}
+	}
+	return nodes
+}
+
+// MayUpgradeWithout reports whether the upgrade need not wait for a member that is dead. A member with the latest release keeps its chance to
+// come back, unless the wait would keep all services from running.
+func (s *State) MayUpgradeWithout(n Node) bool { return s.IsOutdated() || n.StateMax < previousVersion }

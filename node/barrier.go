@@ -1,0 +1,56 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// Only model/state knows the rules of an outdated State. So until the leader has upgraded it, an agent runs just what the upgrade needs: the mesh,
+// Raft, its own announcements, and the means to regain a quorum.
+
+// HasOutdatedState reports whether the journal in a data directory has a State that only a cold upgrade can bring up to date.
+func HasOutdatedState(dir string) bool {
+	s, err := paths(dir).journal().Read()
+	return err == nil && s.IsOutdated()
+}
+
+// refuseServicesOfOutdatedState keeps the agent from starting beside services that it could neither watch nor renew the leases of.
+func (n *Node) refuseServicesOfOutdatedState(ctx context.Context) error {
+	if !n.known().IsOutdated() || !HasOutdatedState(n.cfg.Dir) {
+		return nil
+	}
+	starts, err := n.keeper.List(ctx)
+	if err != nil {
+		return fmt.Errorf("ask the keeper for its processes: %w", err)
+	}
+	if !slices.ContainsFunc(starts, func(s keeper.Status) bool { return s.State == keeper.Running || s.State == keeper.Armed }) {
+		return nil
+	}
+	return &api.Error{Code: api.CodeConflict, Message: "this node's services are still running, and its cluster is from before release cb9a0d2, so it cannot be upgraded while they run",
+		Hint: "Replace the program on every node, and then reboot all of them. To keep the cluster running for now, put the previous program back."}
+}
+
+// awaitUsableState returns when this node knows a State that is not outdated, or with ctx's error.
+func (n *Node) awaitUsableState(ctx context.Context) error {
+	changed, stop := n.fsm.Watch()
+	defer stop()
+	wasOutdated := n.known().IsOutdated()
+	if wasOutdated && n.known().Systems.Len() > 0 {
+		n.log.Info("no service starts until a leader has upgraded the cluster state, which needs more than half of the voting nodes")
+	}
+	for n.known().Cluster.ID == "" || n.known().IsOutdated() {
+		if wait.Until(ctx, time.Time{}, changed); ctx.Err() != nil {
+			return ctx.Err()
+		}
+	}
+	if wasOutdated { // after a crash, an outdated journal beside running services would keep the agent from starting
+		n.logClose("journal", n.journal.Write(n.known()))
+	}
+	return nil
+}
