@@ -49,7 +49,6 @@ const (
 	pushPull       = 20 * time.Second
 	gossipStream   = 5 * time.Second
 	leaveBroadcast = 2 * time.Second
-	leaveLinger    = 500 * time.Millisecond // time to keep answering probes while the leave message spreads
 
 	forgetNever = 100 * 365 * 24 * time.Hour
 	eventQueue  = 1024
@@ -65,8 +64,7 @@ type gossip struct {
 	events chan serf.Event
 	dials  jobLimiter // to suspects
 
-	meeting sync.Mutex // guards leaving; held during meet
-	leaving bool
+	meeting sync.Mutex // held during meet
 
 	mu      sync.Mutex // guards what follows
 	status  map[string]serf.MemberStatus
@@ -119,7 +117,7 @@ func (g *gossip) serfConfig(t *transport) *serf.Config {
 	conf.QueryResponseSizeLimit = 1 // no query responses: serf would reveal all its keys to a node that has one
 	conf.BroadcastTimeout = leaveBroadcast
 	// Before serf v0.10 prunes a live member, it sleeps for the sum of these two, with all members locked. So the sum
-	// is zero, and leave does the lingering.
+	// is zero.
 	conf.LeavePropagateDelay = -leaveBroadcast
 	conf.MemberlistConfig = g.memberlistConfig(t, conf.Logger)
 	return conf
@@ -157,16 +155,11 @@ func (p pings) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, clock [
 
 // hear records that authenticated data came from the peer.
 func (m *Mesh) hear(p *peer, now int64) {
-	was := p.isSuspect()
 	p.heard.Store(now)
-	if was {
-		m.notify()
-	}
 }
 
 func (g *gossip) missed(id string) {
 	g.m.table.get(id).missed.Store(g.m.table.now())
-	g.m.notify()
 }
 
 // run handles serf's events until ctx ends. It must not block, or serf would block too.
@@ -178,7 +171,6 @@ func (g *gossip) run(ctx context.Context) {
 				for _, member := range me.Members {
 					g.take(me.EventType(), member)
 				}
-				g.m.notify()
 			}
 		case <-ctx.Done():
 			return
@@ -235,13 +227,10 @@ func (g *gossip) gone(id string) bool {
 	return g.is(id, serf.StatusLeft) || g.is(id, serf.StatusLeaving)
 }
 
-// meet exchanges the full gossip state with the node. It fails after Leave, because the exchange would undo the leave.
+// meet exchanges the full gossip state with the node.
 func (g *gossip) meet(id string) error {
 	g.meeting.Lock()
 	defer g.meeting.Unlock()
-	if g.leaving {
-		return errors.New("cannot exchange membership information with another node, because this node is leaving the cluster")
-	}
 	_, err := g.serf.Join([]string{fakeName(id)}, true)
 	return err
 }
@@ -350,30 +339,6 @@ func status(s serf.MemberStatus) Status {
 // SetTags replaces this node's tags, which all nodes see in Members. Together the tags must stay well under 512 bytes.
 // SetTags takes up to 2 s.
 func (m *Mesh) SetTags(tags map[string]string) error { return m.gossip.setTags(tags) }
-
-// Leave announces that this node leaves, so that the others see it as left, not failed. Afterwards the caller should
-// only call Close.
-func (m *Mesh) Leave(ctx context.Context) error {
-	done := make(chan error, 1)
-	go func() { done <- m.gossip.leave() }()
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return fmt.Errorf("leave: %w", ctx.Err())
-	}
-}
-
-func (g *gossip) leave() error {
-	g.meeting.Lock()
-	g.leaving = true
-	g.meeting.Unlock()
-	if err := g.serf.Leave(); err != nil {
-		return err
-	}
-	time.Sleep(leaveLinger)
-	return nil
-}
 
 // Forget drops all memory of a node that was removed: its addresses, its
 // connections, and gossip's entry.

@@ -84,7 +84,6 @@ type Mesh struct {
 	joins     chan struct{} // semaphore: one slot per join in progress
 	strangers strangers
 	passages  userTunnelSet
-	changed   chan struct{} // capacity 1
 
 	keysMu   sync.Mutex // guards lastKeys; held while OnKeys runs
 	lastKeys [][]byte
@@ -142,7 +141,7 @@ func prepare(cfg Config) (*Mesh, error) {
 	}
 	m := &Mesh{cfg: cfg, id: cfg.Identity, log: cfg.Log, certs: &certificates{id: cfg.Identity, cert: cfg.Cert},
 		table: newTable(cfg.Identity.ID), links: newLinks(), listeners: newListeners(),
-		joins: make(chan struct{}, maxJoins), changed: make(chan struct{}, 1)}
+		joins: make(chan struct{}, maxJoins)}
 	_, _ = rand.Read(m.boot[:]) // never fails (crypto/rand)
 	m.gossip, m.rejoin, m.paths = newGossip(m), newRejoin(m), newPathRouter(m)
 	known, err := loadPeers(cfg.Dir)
@@ -322,16 +321,6 @@ func (m *Mesh) Recheck() {
 	}
 }
 
-// Changed returns a channel (capacity 1) that is signalled after any change in Members. Call Members to see the change.
-func (m *Mesh) Changed() <-chan struct{} { return m.changed }
-
-func (m *Mesh) notify() {
-	select {
-	case m.changed <- struct{}{}:
-	default:
-	}
-}
-
 // ID returns this node's id.
 func (m *Mesh) ID() string { return m.id.ID }
 
@@ -351,7 +340,7 @@ func (m *Mesh) Resolve(id string) (string, bool) {
 
 // Close stops gossip, which uses the streams, and then closes the listeners, the connections and the socket. It
 // notifies each connected peer. It waits for mesh's goroutines; those of serf and memberlist end by themselves within a
-// second. Unless Leave was called first, the other nodes see this one as failed.
+// second. The other nodes see this one as failed.
 func (m *Mesh) Close() error {
 	var err error
 	m.once.Do(func() { err = m.shutdown() })

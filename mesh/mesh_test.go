@@ -177,15 +177,12 @@ func TestKnownIsEnough(t *testing.T) {
 
 const blackholeAddr = "127.0.0.1:9" // discard: nobody there
 
-func TestLeave(t *testing.T) {
+func TestForget(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t)
 	a, b := c.pair(t)
-	if err := b.Leave(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	await(t, "left", func() error { return sees(a, b, StatusLeft) })
 	_ = b.Close()
+	await(t, "failed", func() error { return sees(a, b, StatusFailed) })
 	if err := a.Forget(b.ID()); err != nil {
 		t.Fatal(err)
 	}
@@ -334,20 +331,6 @@ func TestProbeAndHeard(t *testing.T) {
 	crash(b)
 	if err := a.Probe(t.Context(), b.ID()); err == nil {
 		t.Error("a dead node answered")
-	}
-}
-
-func TestChangedWakes(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t)
-	a := c.start(t, "a")
-	b := c.start(t, "b", a)
-	for timeout := time.After(30 * time.Second); sees(a, b, StatusAlive) != nil; {
-		select {
-		case <-a.Changed():
-		case <-timeout:
-			t.Fatal("never woken")
-		}
 	}
 }
 

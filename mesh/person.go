@@ -75,24 +75,15 @@ type Visit struct {
 	Chain []*x509.Certificate
 }
 
-// Call connects a person to the first of addrs (HOST:PORT) that answers. accept returns nil if the server is a member. Errors:
-// ErrUnreachable, and those of accept. If the member refuses the person, either Call returns ErrUnknownPerson, or the first read
-// returns ErrUnauthorized.
-func Call(ctx context.Context, addrs []string, id *Identity, accept func(chain []*x509.Certificate) error) (*Visit, error) {
-	var endpoints []Endpoint
-	for _, addr := range addrs {
-		endpoints = append(endpoints, Endpoint{Address: addr})
-	}
-	return CallVia(ctx, endpoints, id, accept)
-}
-
 // Endpoint is an address at which a person may reach a manager.
 type Endpoint struct {
 	Address string // HOST:PORT
 	Carried bool   // a worker is there, which is asked to carry the connection
 }
 
-// CallVia is Call for endpoints that may lead through workers. accept sees only the far end. A worker's refusal is ErrUnknownPerson.
+// CallVia connects a person to the first of the endpoints that answers, which may lead through workers. accept sees only the far end, and returns
+// nil if that is a member. Errors: ErrUnreachable, and those of accept. If a member or a worker refuses the person, either CallVia returns
+// ErrUnknownPerson, or the first read returns ErrUnauthorized.
 func CallVia(ctx context.Context, endpoints []Endpoint, id *Identity, accept func(chain []*x509.Certificate) error) (*Visit, error) {
 	if len(endpoints) == 0 {
 		return nil, ErrUnreachable

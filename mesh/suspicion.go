@@ -50,8 +50,8 @@ func (g *gossip) confirmNodeSilent(ctx context.Context, id string) {
 	// A handshake shows the peer where its answers must go, if this node is behind NAT.
 	g.dials.tryRun(suspectDialPauseFactor, maxDialPause, func() { _ = g.m.Probe(ctx, id) })
 	wait.For(ctx, suspicionDuration)
-	if p.isSuspect() && p.missed.CompareAndSwap(missed, 0) {
-		g.m.notify()
+	if p.isSuspect() {
+		p.missed.CompareAndSwap(missed, 0)
 	}
 }
 

@@ -34,7 +34,7 @@ func TestRightsToAlerts(t *testing.T) {
 	}
 	invited, err := n.Invite(ctx, api.Invitation{Name: "ann", Role: "deployer", Systems: []string{api.DefaultSystem}})
 	must(invited, err)
-	entered, err := login.Enter(ctx, t.TempDir(), "ann", n.mesh.Addr(), invited.Token)
+	entered, err := login.Contexts(t.TempDir()).Enter(ctx, "", "ann", n.mesh.Addr(), invited.Token)
 	must(entered, err)
 	defer entered.Close()
 	ann := entered.Client()

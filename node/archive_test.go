@@ -26,7 +26,7 @@ func TestArchiveOfADatabaseIsRestored(t *testing.T) {
 		t.Fatal(err)
 	}
 	var archive bytes.Buffer
-	if err := n.ExportSnapshot(t.Context(), "default", "notes", 0, &archive); err != nil {
+	if err := n.ExportSnapshotPart(t.Context(), "default", "notes", 0, "", &archive); err != nil {
 		t.Fatal(err)
 	}
 	taken, err := n.ImportSnapshot(t.Context(), "default", "notes", &archive)
@@ -68,7 +68,7 @@ func TestSnapshotsOfTwoTypes(t *testing.T) {
 	}
 	for name, file := range map[string]string{"notes": "database.sqlite", "notes/git-repository": "HEAD"} {
 		var archive bytes.Buffer
-		if err := n.ExportSnapshot(t.Context(), "default", name, 1, &archive); err != nil || !strings.Contains(archive.String(), file) {
+		if err := n.ExportSnapshotPart(t.Context(), "default", name, 1, "", &archive); err != nil || !strings.Contains(archive.String(), file) {
 			t.Errorf("%s has no %s: %v", name, file, err)
 		}
 	}
@@ -110,7 +110,7 @@ func TestImportedFilesLoseTheirPrivileges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := n.ExportSnapshot(t.Context(), "default", "files", taken.Generation, &exported); err != nil {
+	if err := n.ExportSnapshotPart(t.Context(), "default", "files", taken.Generation, "", &exported); err != nil {
 		t.Fatal(err)
 	}
 	r := tar.NewReader(&exported)

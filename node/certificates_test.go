@@ -37,7 +37,7 @@ ingress "site.test" {
 
 	invited, err := n.Invite(ctx, api.Invitation{Name: "eve", Role: "deployer", Systems: []string{"other"}})
 	n.must(invited, err)
-	entered, err := login.Enter(ctx, n.t.TempDir(), "eve", n.mesh.Addr(), invited.Token)
+	entered, err := login.Contexts(n.t.TempDir()).Enter(ctx, "", "eve", n.mesh.Addr(), invited.Token)
 	n.must(entered, err)
 	defer entered.Close()
 	eve := entered.Client()

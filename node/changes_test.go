@@ -90,7 +90,7 @@ func wantOtherSystemsHidden(t *testing.T, n *testNode) {
 	}
 	invited, err := n.Invite(ctx, api.Invitation{Name: "ann", Role: "reader", Systems: []string{"shop"}})
 	testkit.Check(t, err)
-	ann, err := login.Enter(ctx, t.TempDir(), "ann", n.mesh.Addr(), invited.Token)
+	ann, err := login.Contexts(t.TempDir()).Enter(ctx, "", "ann", n.mesh.Addr(), invited.Token)
 	testkit.Check(t, err)
 	defer ann.Close()
 	for c, sees := range map[*api.Client]bool{n.Client: true, ann.Client(): false} {

@@ -29,7 +29,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
@@ -232,7 +232,7 @@ func (h *hostile) api() {
 		}
 	}
 	steps := api.SequenceRequest{Steps: []api.Step{{Route: api.StepGC, Body: api.GCRequest{}}}}
-	result, err := peer.Ask[api.StepResult](h.ctx, h.w.peers, h.to.id.ID, http.MethodPost, "/v1/sequence", steps)
+	result, err := rpc.Ask(h.ctx, rpc.Call[api.SequenceRequest, api.StepResult]{Pattern: "POST /v1/sequence"}, h.w.peers, h.to.id.ID, steps)
 	if err != nil || result.Failure == nil || result.Failure.Code != api.CodeDenied {
 		h.t.Errorf("gc in a sequence: %+v, %v", result, err)
 	}
@@ -425,14 +425,14 @@ func (h *hostile) passesOff(theirs string) {
 	if _, err := h.to.TakeSnapshot(h.ctx, api.SnapshotRequest{Service: "own"}); err != nil {
 		h.t.Fatal(err)
 	}
-	if err := h.to.ExportSnapshot(h.ctx, "default", "own", 0, io.Discard); err != nil {
+	if err := h.to.ExportSnapshotPart(h.ctx, "default", "own", 0, "", io.Discard); err != nil {
 		h.t.Errorf("its honest snapshot: %v", err)
 	}
 	forged := state.Snapshot{System: "default", Service: "own", Container: "process", ID: theirs, Node: h.w.id.ID, Encrypted: true}
 	if _, _, err := h.w.agent.Catalogue.Add(h.ctx, forged, false); err != nil {
 		h.t.Fatal(err)
 	}
-	if err := h.to.ExportSnapshot(h.ctx, "default", "own", 0, &h.read); err == nil || !strings.Contains(err.Error(), "belongs to other data") {
+	if err := h.to.ExportSnapshotPart(h.ctx, "default", "own", 0, "", &h.read); err == nil || !strings.Contains(err.Error(), "belongs to other data") {
 		h.t.Errorf("a forged snapshot: %v", err)
 	}
 }

@@ -117,7 +117,7 @@ func (c *httpsCluster) client(way webWay) *api.Client {
 func (c *httpsCluster) ui(who api.Invitation) (*api.Client, webWay) {
 	invited, err := c.leader.Invite(c.Context(), who)
 	c.must(err)
-	person, err := login.Enter(c.Context(), c.TempDir(), who.Name, c.leader.mesh.Addr(), invited.Token)
+	person, err := login.Contexts(c.TempDir()).Enter(c.Context(), "", who.Name, c.leader.mesh.Addr(), invited.Token)
 	c.must(err)
 	c.Cleanup(person.Close)
 	local, err := web.ListenLocal(0)

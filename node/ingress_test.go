@@ -28,7 +28,7 @@ ingress "old.test" {
 
 	invited, err := n.Invite(ctx, api.Invitation{Name: "neighbour", Role: "deployer", Systems: []string{api.DefaultSystem}})
 	n.must(invited, err)
-	entered, err := login.Enter(ctx, n.t.TempDir(), "neighbour", n.mesh.Addr(), invited.Token)
+	entered, err := login.Contexts(n.t.TempDir()).Enter(ctx, "", "neighbour", n.mesh.Addr(), invited.Token)
 	n.must(entered, err)
 	defer entered.Close()
 	neighbour := entered.Client()

@@ -40,8 +40,8 @@ func TestRollbackToAPackage_Long(t *testing.T) {
 		return pkg
 	}
 	first, second := deploy("one"), deploy("two")
-	if !exists(n.dir.pkg(first)) || !exists(n.dir.pkg(second)) {
-		t.Errorf("the old one is there: %v, the new one: %v", exists(n.dir.pkg(first)), exists(n.dir.pkg(second)))
+	if !exists(n.dir.join("packages", first)) || !exists(n.dir.join("packages", second)) {
+		t.Errorf("the old one is there: %v, the new one: %v", exists(n.dir.join("packages", first)), exists(n.dir.join("packages", second)))
 	}
 	plan, err := n.Plan(t.Context(), api.PlanRequest{Kind: "rollback"})
 	if err == nil {

@@ -35,7 +35,7 @@ func TestPersonFromElsewhere(t *testing.T) {
 		t.Fatal(err)
 	}
 	enter := func(name string) (*login.Login, error) {
-		return login.Enter(t.Context(), t.TempDir(), name, n.mesh.Addr(), invited.Token)
+		return login.Contexts(t.TempDir()).Enter(t.Context(), "", name, n.mesh.Addr(), invited.Token)
 	}
 	if _, err := enter("bob"); api.CodeOf(err) != api.CodeDenied {
 		t.Errorf("bob used ann's token: %v", err)

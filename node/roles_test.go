@@ -42,7 +42,7 @@ func (n *testNode) logIn(name, role string) *api.Client {
 	n.t.Helper()
 	invited, err := n.Invite(n.t.Context(), api.Invitation{Name: name, Role: role})
 	testkit.Check(n.t, err)
-	entered, err := login.Enter(n.t.Context(), n.t.TempDir(), name, n.mesh.Addr(), invited.Token)
+	entered, err := login.Contexts(n.t.TempDir()).Enter(n.t.Context(), "", name, n.mesh.Addr(), invited.Token)
 	testkit.Check(n.t, err)
 	n.t.Cleanup(entered.Close)
 	return entered.Client()

@@ -141,7 +141,7 @@ func TestKilledRestore_Long(t *testing.T) {
 			}
 			s := openStore(t, filepath.Join(dir, "store"), stateOptions(Options{}))
 			noProblems(t, s)
-			list, err := s.PreviousStates(dest)
+			list, err := filepath.Glob(filepath.Join(filepath.Dir(dest), ".*.previous-*"))
 			check(t, err)
 			kept := false
 			for _, path := range list {
@@ -150,8 +150,7 @@ func TestKilledRestore_Long(t *testing.T) {
 			if !kept {
 				t.Fatalf("the old copy is lost: %v", list)
 			}
-			check(t, s.RemovePrevious(dest))
-			if left := siblings(t, dest); len(left) != 1 {
+			if left := siblings(t, dest); len(left) != 1+len(list) {
 				t.Fatalf("left %v", left)
 			}
 		})

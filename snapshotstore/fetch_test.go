@@ -11,6 +11,10 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/upload"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
 func TestFetch(t *testing.T) {
@@ -214,26 +218,33 @@ func TestUpload(t *testing.T) {
 	remote := &remoteStore{Store: newStore(t, Options{})}
 	dir := sample(t)
 	sent, total := 0, 0
-	info, err := Upload(ctx, dir, remote, func(s, n int) { sent, total = s, n })
+	send := func(progress func(sent, total int)) (info TreeInfo, err error) {
+		_, err = upload.Package(ctx, func(ctx context.Context, emit tree.Emit) (_ ID, err error) {
+			info, err = scanPackage(ctx, dir, directory.ScanOptions{Limits: tree.PackageLimits}, 2, emit)
+			return info.Root, err
+		}, remote, progress)
+		return info, err
+	}
+	info, err := send(func(s, n int) { sent, total = s, n })
 	check(t, err)
 	mustHave(t, remote.Store, info.Root, true)
 	if sent != total || total != remote.Stats().Objects {
 		t.Fatalf("sent %d of %d", sent, total)
 	}
-	again, err := Upload(ctx, dir, remote, nil)
+	again, err := send(nil)
 	check(t, err)
 	if again != info || remote.sends != 1 {
 		t.Fatalf("%+v after %d sends", again, remote.sends)
 	}
 	check(t, os.WriteFile(filepath.Join(dir, "bin/new"), []byte("new"), 0o644))
-	_, err = Upload(ctx, dir, remote, func(_, n int) { total = n })
+	_, err = send(func(_, n int) { total = n })
 	check(t, err)
 	if total != 3 { // the file, its directory, the root
 		t.Fatalf("sent %d objects", total)
 	}
 	check(t, remote.Close())
 	check(t, os.WriteFile(filepath.Join(dir, "bin/new2"), []byte("new2"), 0o644))
-	if _, err = Upload(ctx, dir, remote, nil); !errors.Is(err, ErrClosed) {
+	if _, err = send(nil); !errors.Is(err, ErrClosed) {
 		t.Fatal(err)
 	}
 }

@@ -38,7 +38,7 @@ func TestRestoreReplaces(t *testing.T) {
 	check(t, os.WriteFile(filepath.Join(dest, "again"), nil, 0o644))
 	done = restore(t, s, info.Root, dest, RestoreOptions{})
 	verified(t, s, info.Root, dest)
-	list, err := s.PreviousStates(dest)
+	list, err := filepath.Glob(filepath.Join(filepath.Dir(dest), ".*.previous-*"))
 	check(t, err)
 	if len(list) != 2 || list[1] != done.Previous {
 		t.Fatalf("%v, %+v", list, done)
@@ -47,11 +47,6 @@ func TestRestoreReplaces(t *testing.T) {
 	done = restore(t, s, info.Root, dest, RestoreOptions{Discard: true})
 	if done.Previous != "" || len(siblings(t, dest)) != 3 {
 		t.Fatalf("%+v, %v", done, siblings(t, dest))
-	}
-	restore(t, s, info.Root, dest, RestoreOptions{Warm: true})
-	check(t, s.RemovePrevious(dest))
-	if left := siblings(t, dest); len(left) != 1 {
-		t.Fatalf("left %v", left)
 	}
 	verified(t, s, info.Root, dest)
 	file := filepath.Join(filepath.Dir(dest), "file")

@@ -335,12 +335,6 @@ func (s *Store) VerifyState(ctx context.Context, root ID, dir string, opts Verif
 	return s.dirs.Verify(ctx, root, dir, opts)
 }
 
-// PreviousStates lists the old directories that RestoreState has kept beside dest.
-func (s *Store) PreviousStates(dest string) ([]string, error) { return s.dirs.Previous(dest) }
-
-// RemovePrevious removes the old directories that RestoreState has kept beside dest, and a warm copy.
-func (s *Store) RemovePrevious(dest string) error { return s.dirs.RemovePrevious(dest) }
-
 // DiffState calls each for all paths in which snapshot b differs from a: see tree.Reader.Diff.
 func (s *Store) DiffState(ctx context.Context, a, b ID, each func(Change) error) error {
 	trees := *s.trees

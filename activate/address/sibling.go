@@ -13,13 +13,9 @@ import (
 
 const siblingDialTimeout = 3 * time.Second
 
-// DialSibling connects to the instance with the given index behind the address name (HOST:PORT). If that instance currently gets no connections, it
-// picks another, always the same one. Unlike a connection to the address, it does not wait for an instance.
-func (t *Table) DialSibling(ctx context.Context, name string, index int) (net.Conn, error) {
-	return t.DialFor(ctx, name, index, netip.Addr{})
-}
-
-// DialFor is like DialSibling, but a container sees visitor as the source address. An invalid visitor stands for this node's address.
+// DialFor connects to the instance with the given index behind the address name (HOST:PORT). If that instance currently gets no connections, it
+// picks another, always the same one. Unlike a connection to the address, it does not wait for an instance. A container sees visitor as the source
+// address. An invalid visitor stands for this node's address.
 func (t *Table) DialFor(ctx context.Context, name string, index int, visitor netip.Addr) (net.Conn, error) {
 	t.mu.Lock()
 	a := t.addresses[name]

@@ -94,35 +94,10 @@ func (t Tally) Facts() map[string]string {
 	return facts
 }
 
-// LoadFiles calls run with each file. An error names the file.
-func LoadFiles(paths []string, run func(io.Reader) error) error {
-	for _, path := range paths {
-		f, err := os.Open(path)
-		if err != nil {
-			return err
-		}
-		err = run(f)
-		f.Close()
-		if err != nil {
-			return fmt.Errorf("load %q: %w", path, err)
-		}
-	}
-	return nil
-}
-
 const (
 	maxList      = 10_000   // entries of a file beside a dump
 	maxListBytes = 16 << 20 // of it
 )
-
-// WriteList writes a list as a JSON file beside a dump. The same list gives the same bytes.
-func WriteList[T any](path string, list []T) error {
-	b, err := json.MarshalIndent(list, "", "\t")
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(path, append(b, '\n'), 0o600)
-}
 
 // ReadList reads a file that WriteList wrote.
 func ReadList[T any](path string) ([]T, error) {

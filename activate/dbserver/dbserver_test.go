@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -85,36 +84,13 @@ func TestTally(t *testing.T) {
 	}
 }
 
-func TestLoadFiles(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	var paths []string
-	for _, name := range []string{"a", "b", "c"} {
-		paths = append(paths, filepath.Join(dir, name))
-		if err := os.WriteFile(paths[len(paths)-1], []byte(name), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	var read string
-	err := LoadFiles(paths, func(r io.Reader) error {
-		b, err := io.ReadAll(r)
-		if read += string(b); string(b) == "b" {
-			err = errors.New("syntax")
-		}
-		return err
-	})
-	if read != "ab" || err == nil || !strings.Contains(err.Error(), paths[1]) {
-		t.Errorf("%q, %v", read, err)
-	}
-}
-
 func TestLists(t *testing.T) {
 	t.Parallel()
 	type role struct {
 		Name string `json:"name"`
 	}
 	path := filepath.Join(t.TempDir(), "roles.json")
-	if err := WriteList(path, []role{{"a"}, {"b"}}); err != nil {
+	if err := os.WriteFile(path, []byte(`[{"name": "a"}, {"name": "b"}]`), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if list, err := ReadList[role](path); err != nil || !slices.Equal(list, []role{{"a"}, {"b"}}) {

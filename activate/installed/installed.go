@@ -162,9 +162,6 @@ func (m *Module) Observe(context.Context) ([]activate.Running, error) {
 	})
 }
 
-// Active returns the marks of the active instances.
-func (m *Module) Active() ([]registry.Entry, error) { return m.marks.Active() }
-
 // Activated implements activate.Lister.
 func (m *Module) Activated() ([]activate.Instance, error) { return m.marks.Activated() }
 

@@ -12,11 +12,6 @@ import (
 // maxSaid is how many bytes of output Ask keeps.
 const maxSaid = 4 << 10
 
-// Ask runs a short command beside the process pid (see Beside.Run), and returns its truncated output and its exit code.
-func Ask(ctx context.Context, pid int, argv []string) (said string, code int, err error) {
-	return Beside{Argv: argv}.Ask(ctx, pid)
-}
-
 // Ask is Run for a short command without input. It also returns the truncated output.
 func (b Beside) Ask(ctx context.Context, pid int) (said string, code int, err error) {
 	null, err := os.Open(os.DevNull)

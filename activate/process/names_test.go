@@ -89,7 +89,7 @@ func TestNamesInEtcHosts(t *testing.T) {
 		t.Helper()
 		r.await(name, func() string {
 			for _, pid := range processes {
-				if said, code, err := Ask(t.Context(), pid, []string{"getent", "hosts", "db", name}); code != 0 || err != nil {
+				if said, code, err := (Beside{Argv: []string{"getent", "hosts", "db", name}}).Ask(t.Context(), pid); code != 0 || err != nil {
 					return fmt.Sprint(said, err)
 				}
 			}

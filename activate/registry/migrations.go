@@ -2,63 +2,13 @@ package registry
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
-	"path/filepath"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/migration"
 )
-
-// Migrations returns the migrations of the instance's package, sorted by name, and the path of each.
-func Migrations(in activate.Instance) (all []migration.Migration, paths map[string]string, err error) {
-	files, err := filesIn(in, migration.Dir, migration.Suffix, migration.MaxBytes)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil, nil
-	}
-	paths = map[string]string{}
-	for _, path := range files {
-		text, err := os.ReadFile(path)
-		if err != nil {
-			return nil, nil, err
-		}
-		m, err := migration.Read(filepath.Base(path), text)
-		if err != nil {
-			return nil, nil, err
-		}
-		all, paths[m.Name] = append(all, m), path
-	}
-	return all, paths, err
-}
-
-// Migrated is a database that can run migrations.
-type Migrated interface {
-	// Done returns the migrations that the database has recorded.
-	Done(context.Context) ([]migration.Done, error)
-	// Run runs a migration from the file at path, and records it in the database.
-	Run(ctx context.Context, m migration.Migration, path string) error
-}
-
-// Migrate is RunMigrations for a database that reads the files itself, as they are.
-func Migrate(ctx context.Context, in activate.Instance, db Migrated) error {
-	_, paths, err := Migrations(in)
-	if err != nil {
-		return err
-	}
-	return RunMigrations(ctx, activate.Instance{Package: in.Package}, "", byPath{db, paths})
-}
-
-type byPath struct {
-	Migrated
-	paths map[string]string
-}
-
-func (d byPath) Run(ctx context.Context, m migration.Migration, _ io.Reader) error {
-	return d.Migrated.Run(ctx, m, d.paths[m.Name])
-}
 
 // Migrator is a database that can run migrations.
 type Migrator interface {

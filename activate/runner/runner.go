@@ -184,16 +184,6 @@ func Start(ctx context.Context, c Command) (wait func() error, err error) {
 	}, nil
 }
 
-// Into runs c, and has keep copy its stdout to a new file at path. It returns nil only if keep, c and the write all succeeded.
-func Into(ctx context.Context, c Command, path string, keep func(w io.Writer, r io.Reader) error) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	err = Pipe(ctx, c, func(r io.Reader) error { return keep(f, r) })
-	return errors.Join(err, f.Close())
-}
-
 // Pipe runs a command, and gives its output to keep.
 func Pipe(ctx context.Context, c Command, keep func(r io.Reader) error) error {
 	r, w, err := os.Pipe()

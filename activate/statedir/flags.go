@@ -28,13 +28,6 @@ const MarkPrefix = "mark."
 // maxMarks bounds the facts.
 const maxMarks = 10_000
 
-// AddMarks adds a fact for each file below dir that has marks or capabilities. If there are too many, it returns a note for people.
-func AddMarks(facts map[string]string, dir string) (left []string, err error) {
-	var s Survey
-	err = Walk(dir, s.readFlagsAndCapabilities)
-	return s.AddMarks(facts), err
-}
-
 // factOf names the fact about a file. Facts are JSON, which cannot have names that are not UTF-8.
 func factOf(path string) string {
 	if utf8.ValidString(path) {

@@ -155,28 +155,6 @@ func (e *Entry) giveTo(o Owner) error {
 	return errors.Join(err, again())
 }
 
-// Share gives the owner's group to private files of others in dir, so that work on the state can go on as its owner. It
-// skips files that also have a name elsewhere: they may not be part of the state.
-func Share(dir string, owner *Owner) error {
-	if owner == nil {
-		return nil
-	}
-	return Walk(dir, func(e *Entry) error {
-		if !e.Is(unix.S_IFREG) || e.Links > 1 || owner.reads(e) {
-			return nil
-		}
-		f, err := e.Open()
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		defer f.Close()
-		return errors.Join(f.Chown(-1, owner.GID), unix.Fchmod(int(f.Fd()), e.Mode&0o777|e.Mode&0o700>>3))
-	})
-}
-
 // Give gives everything in dir to owner, readable and writable for its group. Directories get the setgid bit. Symbolic
 // links are not followed. If owner is nil, only the modes are changed.
 func Give(dir string, owner *Owner) error { return give(dir, owner, 0) }

@@ -195,14 +195,14 @@ func TestRights(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = Remove(dir) })
 	facts := map[string]string{}
-	if _, err := AddMarks(facts, dir); err != nil || facts["mark.log"] != "a" || !strings.HasPrefix(facts["mark.server"], " ") || len(facts) != 2 {
+	if err := surveyMarks(facts, dir); err != nil || facts["mark.log"] != "a" || !strings.HasPrefix(facts["mark.server"], " ") || len(facts) != 2 {
 		t.Fatalf("%q, %v", facts, err)
 	}
 	if err := Adopt(dir, &Owner{50002, 50002}); err != nil {
 		t.Fatal(err)
 	}
 	again := map[string]string{}
-	if _, err := AddMarks(again, dir); err != nil || !maps.Equal(facts, again) {
+	if err := surveyMarks(again, dir); err != nil || !maps.Equal(facts, again) {
 		t.Errorf("with another owner: %q, %v", again, err)
 	}
 	if fi, err := os.Stat(filepath.Join(dir, "helper")); err != nil || fi.Mode() != 0o755|fs.ModeSetuid || ownerOf(fi) != (Owner{50002, 50002}) {
@@ -217,7 +217,7 @@ func TestRights(t *testing.T) {
 		t.Fatal(err)
 	}
 	clear(again)
-	if _, err := AddMarks(again, other); err != nil || !maps.Equal(facts, again) {
+	if err := surveyMarks(again, other); err != nil || !maps.Equal(facts, again) {
 		t.Errorf("in a copy: %q, %v", again, err)
 	}
 }
@@ -242,4 +242,11 @@ func TestLongPaths(t *testing.T) {
 	if err := errors.Join(Give(dir, nil), SyncTree(dir)); err != nil {
 		t.Error(err)
 	}
+}
+
+func surveyMarks(facts map[string]string, dir string) error {
+	var s Survey
+	err := Walk(dir, s.readFlagsAndCapabilities)
+	s.AddMarks(facts)
+	return err
 }

@@ -76,11 +76,6 @@ type request struct {
 	Person string `cbor:"5,keyasint"`
 }
 
-// Enter is Contexts.Enter without a name for the context.
-func Enter(ctx context.Context, dir, name, addr, token string) (*Login, error) {
-	return Contexts(dir).Enter(ctx, "", name, addr, token)
-}
-
 // Enter loads or creates a person's key, and uses the token to register it with the cluster. The login becomes the current
 // context, under the name as if that is given. The logins of other clusters and people stay.
 func (c Contexts) Enter(ctx context.Context, as, name, addr, token string) (*Login, error) {

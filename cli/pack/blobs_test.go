@@ -172,7 +172,7 @@ func TestLoginIsUsedAtThePullLimit(t *testing.T) {
 	defer server.Close()
 	host := strings.TrimPrefix(server.URL, "http://")
 	pull := func(tag, login string) error {
-		_, err := Pull(t.Context(), host+"/web:"+tag, "linux/amd64", func(string) []byte { return []byte(login) })
+		_, err := PullWith(t.Context(), host+"/web:"+tag, PullOptions{System: "linux/amd64", Secret: func(string) []byte { return []byte(login) }})
 		return err
 	}
 	for _, tag := range []string{"later", "now"} {

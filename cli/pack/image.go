@@ -39,26 +39,6 @@ type layered struct {
 	manifest string
 }
 
-// Image unpacks a container image into dir, in the layout that package image describes. The path at is an OCI layout, an archive
-// of one, or an archive from docker save. From a multi-platform image it takes the one for system, such as linux/amd64.
-func Image(at, system, dir string) (image.Config, error) {
-	return readImage(at, system, func(l layered) (image.Config, error) { return l.unpack(dir) })
-}
-
-// StageImage is like Image, but does not depend on what this machine's file system can hold.
-func StageImage(at, system string, to *upload.Stage) (image.Config, error) {
-	return readImage(at, system, func(l layered) (image.Config, error) { return l.unpackTo(to) })
-}
-
-func readImage(at, system string, unpack func(layered) (image.Config, error)) (image.Config, error) {
-	o, err := OpenImage(at, system)
-	if err != nil {
-		return image.Config{}, err
-	}
-	defer o.Close(false)
-	return unpack(o.layered)
-}
-
 // openImage opens a directory or an archive. Nothing in it leads to other files of this machine.
 func openImage(at string) (savedImageFS, error) {
 	info, err := os.Stat(at)
@@ -218,15 +198,6 @@ func blob(files savedImageFS, h v1.Hash) ([]byte, error) {
 	return raw, nil
 }
 
-// unpack is unpackTo for a directory.
-func (l layered) unpack(dir string) (c image.Config, err error) {
-	err = onDisk(dir, func(to target) error {
-		c, err = l.unpackTo(to)
-		return err
-	})
-	return c, err
-}
-
 // settings reads the image's configuration.
 func (l layered) settings() (v1.Config, error) {
 	said, err := v1.ParseConfigFile(bytes.NewReader(l.config))
@@ -307,10 +278,4 @@ func signalName(s string) string {
 		}
 	}
 	return ""
-}
-
-// Image downloads the layers and unpacks the image into dir.
-func (p *Pulled) Image(dir string, progress func(came, total int64)) (image.Config, error) {
-	p.blobs.resetProgress(p.digests, progress)
-	return p.unpack(dir)
 }

@@ -210,7 +210,7 @@ func TestFormsOfImages(t *testing.T) {
 	var first []string
 	for _, at := range []string{saved, written, archive} {
 		to := t.TempDir()
-		c, err := Image(at, "linux/amd64", to)
+		c, err := unpackSaved(at, to)
 		if err != nil {
 			t.Errorf("%s: %v", at, err)
 			continue
@@ -239,7 +239,7 @@ func TestFormsOfImages(t *testing.T) {
 		raw[len(raw)/2] ^= 1
 		_ = os.WriteFile(path, raw, 0o644)
 	}
-	if _, err := Image(written, "linux/amd64", t.TempDir()); err == nil {
+	if _, err := unpackSaved(written, t.TempDir()); err == nil {
 		t.Error("a damaged image is taken")
 	}
 }
@@ -263,11 +263,12 @@ func TestPull(t *testing.T) {
 	pull := func(name string) (image.Config, string, []string, error) {
 		dir := t.TempDir()
 		var came int64
-		p, err := Pull(t.Context(), host+"/"+name, "linux/amd64", func(string) []byte { return nil })
+		p, err := PullWith(t.Context(), host+"/"+name, PullOptions{System: "linux/amd64", Secret: func(string) []byte { return nil }})
 		if err != nil {
 			return image.Config{}, "", nil, err
 		}
-		c, err := p.Image(dir, func(n, total int64) { came = n })
+		p.blobs.resetProgress(p.digests, func(n, _ int64) { came = n })
+		c, err := p.unpack(dir)
 		if err == nil && came == 0 {
 			t.Error("nobody heard of the progress")
 		}
@@ -327,4 +328,22 @@ func TestEachRegistryHasItsOwnSecret(t *testing.T) {
 		}
 		hosts[name] = host
 	}
+}
+
+// unpack applies the layers in a directory, where a test can look at them.
+func (l layered) unpack(dir string) (c image.Config, err error) {
+	err = onDisk(dir, func(to target) error {
+		c, err = l.unpackTo(to)
+		return err
+	})
+	return c, err
+}
+
+func unpackSaved(at, dir string) (image.Config, error) {
+	o, err := OpenImage(at, "linux/amd64")
+	if err != nil {
+		return image.Config{}, err
+	}
+	defer o.Close(false)
+	return o.unpack(dir)
 }

@@ -20,9 +20,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 
-	"github.com/isonomia-mesh/isonomia/internal/upload"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -31,12 +29,6 @@ type Pulled struct {
 	Digest string // of the image for one system
 	layered
 	blobs *layerDownloader
-}
-
-// Pull fetches an image's manifest from its registry, with the credentials that docker login has stored on this machine. If the
-// registry refuses them, Pull calls secret with a name such as registry-ghcr-io. secret returns USER:PASSWORD, or nil.
-func Pull(ctx context.Context, at, system string, secret func(name string) []byte) (*Pulled, error) {
-	return PullWith(ctx, at, PullOptions{System: system, Secret: secret})
 }
 
 // PullOptions configure PullWith.
@@ -75,7 +67,8 @@ func RegistryOf(at string) string {
 	return ref.Context().RegistryStr()
 }
 
-// PullWith is Pull with options.
+// PullWith fetches an image's manifest from its registry, with the credentials that docker login has stored on this machine. If the
+// registry refuses them, it calls opts.Secret with a name such as registry-ghcr-io, which returns USER:PASSWORD, or nil.
 func PullWith(ctx context.Context, at string, opts PullOptions) (*Pulled, error) {
 	return puller{PullOptions: opts}.pull(ctx, at)
 }
@@ -305,9 +298,4 @@ func (s *stalling) Read(b []byte) (int, error) {
 func (s *stalling) Close() error {
 	s.timer.Stop()
 	return s.ReadCloser.Close()
-}
-
-// Stage is like Image, but does not depend on what this machine's file system can hold.
-func (p *Pulled) Stage(to *upload.Stage, progress func(came, total int64)) (image.Config, error) {
-	return p.Original().Flatten(to, progress)
 }

@@ -20,8 +20,6 @@ type Known struct {
 	Text func(name string) ([]byte, error)
 	// Templates returns the files *.tmpl below a directory, with names as Text takes them; nil as for Text.
 	Templates func(dir string) []string
-	// Deprecated: Each is never called.
-	Each syntax.Each //nolint:staticcheck // the type is deprecated with this field
 	// Deployed lifts the limits on the steps of expressions, which earlier releases did not have.
 	Deployed bool
 	// Mirrored names services whose states lie on the mirror, whatever the model says.
@@ -134,7 +132,7 @@ func unixLines(text []byte) []byte { return bytes.ReplaceAll(text, []byte("\r\n"
 
 func readNative(src state.Source, rep *Reporter, name string) *hcl.File {
 	text := unixLines(src.Files[name])
-	f, diags, too := syntax.Parse(text, name, nil)
+	f, diags, too := syntax.Parse(text, name)
 	if rep.within(too) {
 		rep.addSyntaxErrors(diags, text)
 	}

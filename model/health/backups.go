@@ -123,15 +123,6 @@ func OutcomeHint(s *state.State, r state.Remote, task state.RemoteTask) string {
 	return remoteFixForCause(r, r.Damage.Cause).nonDestructiveCommand(s, r)
 }
 
-// HarmlessHint changes a result of TaskHint or RemoteHint so that it deletes no last copy of a snapshot. It remains for programs
-// that were written before OutcomeHint.
-func HarmlessHint(s *state.State, r state.Remote, hint string) string {
-	if prune := (backupRemoteFix{task: state.TaskPruneDamaged}); hint == prune.commandLine(r) {
-		return prune.nonDestructiveCommand(s, r)
-	}
-	return hint
-}
-
 // checkBackupAge reports each backup remote whose copy of the instance's data is too old, whatever the reason.
 func (e *problemChecker) checkBackupAge(r *state.Instance) {
 	if !r.HasSnapshots() || r.Obsolete || e.s.Policy(r.System, r.Service).NotOffsite || plan.BackedUpIn(e.s, r.CustodyKey()) != r.CustodyKey() {

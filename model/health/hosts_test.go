@@ -106,7 +106,7 @@ func TestForecastHosts(t *testing.T) {
 		s := newScene(t, publishedOnN1("", test.ingress))
 		s.leads(test.dns)
 		then := plan.WithNodes(s.S, func(n state.Node) state.Node { n.Down, n.Draining = !test.drained, test.drained; return n }, "id-"+test.node)
-		p, diags := plan.Adaptation(then, s.Intent(1))
+		p, diags := plan.MemoryUse(nil).Repair(config.ParseKnown, then, s.Intent(1), nil)
 		got := strings.Join(ForecastHosts(s.S, then, p), "\n")
 		if diags.HasErrors() || !strings.Contains(got, test.want) || (got == "") != (test.want == "") {
 			t.Errorf("%+v: %q, %v", test, got, diags)

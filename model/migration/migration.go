@@ -130,18 +130,3 @@ type Done struct {
 	Finished   bool   // false: it was begun, and had no transaction
 	Error      string // why it was not finished, where that is known
 }
-
-// Pending returns the migrations of a package that a database has not run yet. It returns an error if the package
-// cannot work with the database.
-func Pending(done []Done, all []Migration) ([]Migration, error) {
-	f := Folder{layout: PlainLayout}
-	for _, m := range all {
-		f.files = append(f.files, File{Migration: m})
-	}
-	files, err := f.Pending(done)
-	var todo []Migration
-	for _, file := range files {
-		todo = append(todo, file.Migration)
-	}
-	return todo, err
-}

@@ -68,8 +68,12 @@ func TestPending(t *testing.T) {
 	t.Parallel()
 	all := read(t, "one", "two", "three")
 	done := func(m Migration) Done { return Done{m.Name, m.Digest, m.Compatible, true, ""} }
-	todo, err := Pending([]Done{done(all[0]), done(all[2])}, all)
-	if err != nil || len(todo) != 1 || todo[0] != all[1] {
+	folder := Folder{layout: PlainLayout}
+	for _, m := range all {
+		folder.files = append(folder.files, File{Migration: m})
+	}
+	todo, err := folder.Pending([]Done{done(all[0]), done(all[2])})
+	if err != nil || len(todo) != 1 || todo[0].Migration != all[1] {
 		t.Errorf("one was left out: %v, %v", todo, err)
 	}
 	changed, interrupted := done(all[0]), done(all[1])
@@ -80,7 +84,7 @@ func TestPending(t *testing.T) {
 		"does not contain it": {"0009.sql", "x", false, true, ""},
 		"":                    {"0009.sql", "x", true, true, ""},
 	} {
-		if _, err := Pending([]Done{d}, all); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if _, err := folder.Pending([]Done{d}); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, not %q", d, err, want)
 		}
 	}

@@ -44,7 +44,7 @@ func upgradedWith(t *testing.T, e config.Edition, src state.Source) *modeltest.C
 
 func wantNoAdaptation(t *testing.T, c *modeltest.Cluster) {
 	t.Helper()
-	if p, diags := plan.Adaptation(c.S, c.Intent(c.S.Systems.At("default").Intent)); diags.HasErrors() || !p.Empty() {
+	if p, diags := plan.MemoryUse(nil).Repair(config.ParseKnown, c.S, c.Intent(c.S.Systems.At("default").Intent), nil); diags.HasErrors() || !p.Empty() {
 		t.Fatalf("composed again: %+v, %v", p.Changes, diags)
 	}
 }
@@ -114,7 +114,7 @@ func TestEditionOutlivesItsInstances(t *testing.T) {
 				c.Up(node)
 			}
 		}
-		adjust(plan.Adaptation(c.S, c.Intent(1)))
+		adjust(plan.MemoryUse(nil).Repair(config.ParseKnown, c.S, c.Intent(1), nil))
 		adjust(plan.Scaling(config.ParseKnown, c.S, c.Intent(1), "app", 2))
 
 		c.Run(appWith("3.0", ""))

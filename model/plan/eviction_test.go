@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -67,7 +68,7 @@ func TestEverySnapshotKeepsAHolder(t *testing.T) {
 			},
 			"copy": func(*rapid.T) {
 				for key, snap := range c.S.Snapshots.All() {
-					for _, id := range plan.WantedHolders(c.S, snap) {
+					for _, id := range plan.TrustIn(config.ParseKnown, c.S).WantedHolders(snap) {
 						c.Must(state.HoldSnapshots{Node: id, Items: []state.HeldSnapshot{{Key: key, ID: snap.ID}}})
 					}
 				}
@@ -79,7 +80,7 @@ func TestEverySnapshotKeepsAHolder(t *testing.T) {
 				seen, id := past[rapid.IntRange(0, len(past)-1).Draw(t, "seen")], node.Draw(t, "node")
 				for _, snap := range plan.EvictableSnapshots(seen, id) {
 					res := c.Apply(state.EvictSnapshot{Key: snap.Key(), ID: snap.ID, Node: id, Remote: "far", Claim: seen.Remotes.At("far").Claim})
-					if res[0].Code == state.OK && (c.S.IsAwaited(snap) || seen == past[len(past)-1] && slices.Contains(plan.WantedHolders(c.S, c.S.Snapshots.At(snap.Key())), id)) {
+					if res[0].Code == state.OK && (c.S.IsAwaited(snap) || seen == past[len(past)-1] && slices.Contains(plan.TrustIn(config.ParseKnown, c.S).WantedHolders(c.S.Snapshots.At(snap.Key())), id)) {
 						t.Fatalf("%s has evicted what it needs: %+v", id, snap)
 					}
 				}

@@ -133,20 +133,18 @@ func RootIsDue(notBefore, notAfter, now time.Time) bool {
 
 // Aliases for the types of the internal package inventory, which describes what nodes offer.
 type (
-	Equipment  = inventory.Equipment
-	Stranded   = inventory.Stranded
-	Provenance = inventory.Provenance
-	Value      = inventory.Value
-	NodeInfo   = inventory.NodeInfo
-	Server     = inventory.Server
-	LoadError  = inventory.LoadError
+	Equipment = inventory.Equipment
+	Stranded  = inventory.Stranded
+	Value     = inventory.Value
+	NodeInfo  = inventory.NodeInfo
+	Server    = inventory.Server
+	LoadError = inventory.LoadError
 )
 
 // Aliases for the constants of the internal package inventory, which describes what nodes offer.
 const (
 	FromNode      = inventory.FromNode
 	FromGenerator = inventory.FromGenerator
-	FromModel     = inventory.FromModel
 	AttrNoMirror  = inventory.AttrNoMirror
 )
 
@@ -262,13 +260,7 @@ type (
 
 // Aliases for the constants of the internal package snapshots, which schedules and retains snapshots and backups.
 const (
-	OwedCopy          = snapshots.OwedCopy
 	DefaultBackupKeep = snapshots.DefaultBackupKeep
-	KeptNewest        = snapshots.KeptNewest
-	KeptLastCopy      = snapshots.KeptLastCopy
-	KeptVerified      = snapshots.KeptVerified
-	KeptDrilled       = snapshots.KeptDrilled
-	KeptChain         = snapshots.KeptChain
 	KeptRecent        = snapshots.KeptRecent
 	KeptHourly        = snapshots.KeptHourly
 	KeptDaily         = snapshots.KeptDaily
@@ -457,10 +449,6 @@ func AheadCut(s *state.State, r state.Instance, now time.Time) []CutPart {
 	return snapshots.AheadCut(s, r, now)
 }
 
-func MayLeadCutOf(s *state.State, node string, store state.Instance) bool {
-	return snapshots.MayLeadCutOf(s, node, store)
-}
-
 func AdmitsCut(s *state.State, lead, node string, stores []state.Instance, parts []CutPart) bool {
 	return snapshots.AdmitsCut(s, lead, node, stores, parts)
 }
@@ -602,10 +590,6 @@ func DueVerification(s *state.State, r state.Instance, now time.Time) (state.Sna
 
 func SnapshotGroup(s *state.State, r state.Instance) []state.Instance {
 	return snapshots.SnapshotGroup(s, r)
-}
-
-func CountsAsScheduled(s *state.State, r state.Instance, now time.Time) bool {
-	return snapshots.CountsAsScheduled(s, r, now)
 }
 
 // Aliases for the types of the internal package drills, which plans test restores of backups.

@@ -13,22 +13,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Adaptation returns the plan that makes an intent fit the nodes as they are now.
-func Adaptation(s *state.State, in state.Intent) (Plan, config.Diagnostics) {
-	return AdaptationBy(config.ParseKnown, s, in)
-}
-
-// AdaptationBy is Adaptation with another way to parse the intent's source.
-func AdaptationBy(parse config.Parser, s *state.State, in state.Intent) (Plan, config.Diagnostics) {
-	return Repair(parse, s, in, nil)
-}
-
-// Repair is AdaptationBy for a leader, which knows what nodes have only just gone down: see Compose.JustDown.
-func Repair(parse config.Parser, s *state.State, in state.Intent, justDown []string) (Plan, config.Diagnostics) {
-	return MemoryUse(nil).Repair(parse, s, in, justDown)
-}
-
-// Repair is the function Repair, and prefers nodes with enough free memory.
+// Repair returns the plan that makes an intent fit the nodes as they are now, and prefers nodes with enough free memory. A leader knows which nodes
+// have only just gone down: see Compose.JustDown.
 func (u MemoryUse) Repair(parse config.Parser, s *state.State, in state.Intent, justDown []string) (Plan, config.Diagnostics) {
 	model, diags := StoredModel(parse, s, in)
 	if diags.HasErrors() {

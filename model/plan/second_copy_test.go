@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -78,7 +79,7 @@ func TestSecondHolder(t *testing.T) {
 	snap := addSecondCopy(c, "a")
 	expect := func(when string, want ...string) {
 		t.Helper()
-		if got := plan.WantedHolders(c.S, snap); !slices.Equal(got, want) {
+		if got := plan.TrustIn(config.ParseKnown, c.S).WantedHolders(snap); !slices.Equal(got, want) {
 			t.Errorf("%s: %v, want %v", when, got, want)
 		}
 	}

@@ -158,7 +158,7 @@ func TestSpreadProjectStaysSpread(t *testing.T) {
 	}
 	c.Settle()
 	c.Upgrade()
-	if p, diags := plan.Repair(config.ParseKnown, c.S, c.Intent(1), nil); diags.HasErrors() || !p.Empty() {
+	if p, diags := plan.MemoryUse(nil).Repair(config.ParseKnown, c.S, c.Intent(1), nil); diags.HasErrors() || !p.Empty() {
 		t.Errorf("after the upgrade: %v %v", p.Changes, diags)
 	}
 	if _, p := deployProject(t, c, "default", unlinkedProject); !p.Empty() {

@@ -193,11 +193,6 @@ func (t *Trust) ReadableBy(node string) Readable {
 	return Readable{state.SortedKeys(data), state.SortedKeys(secrets), state.SortedKeys(hosts)}
 }
 
-// WantedHolders calls Trust.WantedHolders with a new Trust, for callers with a single snapshot.
-func WantedHolders(s *state.State, snap state.Snapshot) []string {
-	return TrustIn(config.ParseKnown, s).WantedHolders(snap)
-}
-
 // WantedHolders returns the nodes that should store a snapshot. It keeps the current holders that are up and not drained. If the policy wants more,
 // it adds managers, then workers that the model allows, then other workers if necessary. Other zones are preferred only within each of these classes,
 // because a worker could lie about its zone. A rendezvous hash breaks ties.
@@ -262,11 +257,6 @@ func (t *Trust) WantedHolders(snap state.Snapshot) []string {
 func (t *Trust) MayHold(node string, snap state.Snapshot) bool {
 	snap.Holders = slices.DeleteFunc(slices.Clone(snap.Holders), func(id string) bool { return id == node })
 	return snapshots.Hosts(t.s, node, snap.CustodyKey()) || slices.Contains(t.WantedHolders(snap), node)
-}
-
-// MayHold calls Trust.MayHold with a new Trust, for callers with a single snapshot.
-func MayHold(s *state.State, node string, snap state.Snapshot) bool {
-	return TrustIn(config.ParseKnown, s).MayHold(node, snap)
 }
 
 const maxOtherDrillNodes = 2

@@ -92,7 +92,7 @@ func TestTrustChoosesCopies(t *testing.T) {
 			got := map[string]bool{}
 			for i := range 12 {
 				snap := state.Snapshot{System: "default", Service: service, Container: c.Instance(service).Container, ID: fmt.Sprint(i), Holders: []string{"id-n1"}}
-				for _, id := range plan.WantedHolders(c.S, snap) {
+				for _, id := range plan.TrustIn(config.ParseKnown, c.S).WantedHolders(snap) {
 					got[c.S.NodeName(id)] = true
 				}
 			}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -19,7 +20,7 @@ func TestDrain(t *testing.T) {
 	on := c.S.NodeName(c.Instance("db").Node)
 	other := map[string]string{"n1": "n2", "n2": "n1"}[on]
 	c.Drain(on, true)
-	then, diags := plan.Adaptation(c.S, c.Intent(1))
+	then, diags := plan.MemoryUse(nil).Repair(config.ParseKnown, c.S, c.Intent(1), nil)
 	if diags.HasErrors() || then.Empty() || !slices.ContainsFunc(then.Changes, func(ch plan.Change) bool {
 		return ch.Service == "db" && ch.Action == plan.ActMove && strings.Contains(strings.Join(ch.Reasons, " "), "is drained")
 	}) {
@@ -58,7 +59,7 @@ func TestDrainSaysWhyItStops(t *testing.T) {
 	c := modeltest.NewCluster(t, 2)
 	c.Run(modeltest.Service("fixed", "") + "distribution {\n pin = { fixed = [\"n1\"] }\n}\n")
 	c.Drain("n1", true)
-	p, diags := plan.Adaptation(c.S, c.Intent(1))
+	p, diags := plan.MemoryUse(nil).Repair(config.ParseKnown, c.S, c.Intent(1), nil)
 	want := []string{"node n1 is drained, and no other node may run the service now"}
 	if diags.HasErrors() || len(p.Changes) != 1 || p.Changes[0].Action != plan.ActStop || !slices.Equal(p.Changes[0].Reasons, want) {
 		t.Errorf("%+v, %v", p.Changes, diags)
@@ -73,7 +74,7 @@ func TestWhatIf(t *testing.T) {
 	before := c.S
 	victim := c.Instance("a").Node
 	then := plan.WithNodes(c.S, func(n state.Node) state.Node { n.Down = true; return n }, victim, "id-nobody")
-	p, diags := plan.Adaptation(then, c.Intent(1))
+	p, diags := plan.MemoryUse(nil).Repair(config.ParseKnown, then, c.Intent(1), nil)
 	if diags.HasErrors() || len(p.Changes) == 0 || c.S != before || c.S.Nodes.At(victim).Down {
 		t.Fatalf("%+v, %v", p, diags)
 	}

@@ -156,7 +156,7 @@ func TestLateAdaptationDoesNotRepeatAJob(t *testing.T) {
 	c := newJobSite(t, "", "n2", "n3")
 	c.run()
 	c.Down("n2")
-	late, _ := plan.Adaptation(c.S, c.intent())
+	late, _ := plan.MemoryUse(nil).Repair(config.ParseKnown, c.S, c.intent(), nil)
 	c.Must(state.MarkUp{ID: "id-n2", Epoch: c.S.Nodes.At("id-n2").Epoch})
 	if starts := c.finish(); len(starts) != 1 {
 		t.Fatalf("on the node that is back, the job started %d times", len(starts))

@@ -48,9 +48,6 @@ func MayRun(s *state.State, r state.InstanceSpec, own Own) bool {
 	return !revoked && (own.Leased || promised || term == state.Unlimited || own.Lapsed > 0 && own.Lapsed < stop)
 }
 
-// NeedsLease is NeedLease for a node without permits.
-func NeedsLease(s *state.State, node string) bool { return Permits{}.NeedLease(s, node) }
-
 // NeedLease reports whether anything runs on the node, or is to run there, that ends with the node's own lease or some time after it.
 func (all Permits) NeedLease(s *state.State, node string) bool {
 	for key := range all {

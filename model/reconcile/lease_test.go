@@ -192,7 +192,7 @@ func TestExclusive(t *testing.T) {
 			t.Errorf("%s: exclusive %t", name, got)
 		}
 	}
-	if !reconcile.NeedsLease(c.S, c.Instance("alone").Node) || reconcile.NeedsLease(c.S, "id-nobody") {
+	if !(reconcile.Permits{}).NeedLease(c.S, c.Instance("alone").Node) || (reconcile.Permits{}).NeedLease(c.S, "id-nobody") {
 		t.Error("who needs a lease")
 	}
 }
@@ -203,12 +203,12 @@ func TestOffline(t *testing.T) {
 	c := modeltest.NewCluster(t, 1)
 	c.Run(modeltest.Service("a", "") + modeltest.Service("b", "") + modeltest.Service("kept", "state {}"))
 	own := reconcile.Own{Processes: map[string]reconcile.Process{c.Instance("b").Key: {Running: true}}}
-	steps := reconcile.Offline(c.S, "id-n1", own, modeltest.Epoch)
+	steps, _ := reconcile.NextOffline(c.S, "id-n1", own, modeltest.Epoch)
 	if len(steps) != 1 || steps[0].Instance != c.Instance("a").Key || steps[0].Kind != reconcile.StepRepair {
 		t.Errorf("%+v", steps)
 	}
 	c.Down("n1")
-	if steps := reconcile.Offline(c.S, "id-n1", own, modeltest.Epoch); len(steps) != 0 {
+	if steps, _ := reconcile.NextOffline(c.S, "id-n1", own, modeltest.Epoch); len(steps) != 0 {
 		t.Errorf("of what was lost: %+v", steps)
 	}
 }

@@ -57,12 +57,6 @@ func Behind(s *state.State, own Own) bool {
 	return false
 }
 
-// Offline returns the steps that a node without a quorum should take now. It is NextOffline without the wake-up time.
-func Offline(s *state.State, self string, own Own, now time.Time) (steps []Step) {
-	steps, _ = NextOffline(s, self, own, now)
-	return steps
-}
-
 // NextOffline returns the steps that a node without a quorum should take now. s must come from AsServed. No step writes to the Raft log.
 func NextOffline(s *state.State, self string, own Own, now time.Time) (steps []Step, wake time.Time) {
 	o := offlinePlanner{turn: &turn{s: s, own: own, now: now}, isStarting: map[string]bool{}}

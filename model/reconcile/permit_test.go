@@ -199,7 +199,8 @@ func TestForcedTakeOverRevokesTheGroup(t *testing.T) {
 func bootOrder(s *state.State, permits reconcile.Permits) (services []string) {
 	own := reconcile.Own{Permits: permits, Processes: map[string]reconcile.Process{}}
 	for range 3 {
-		for _, st := range slices.Backward(reconcile.Offline(reconcile.AsServed(s, "id-n1", own), "id-n1", own, modeltest.Epoch)) {
+		steps, _ := reconcile.NextOffline(reconcile.AsServed(s, "id-n1", own), "id-n1", own, modeltest.Epoch)
+		for _, st := range slices.Backward(steps) {
 			own.Processes[st.Instance] = reconcile.Process{Running: true}
 			services = append(services, s.Instances.At(st.Instance).Service)
 		}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
@@ -68,13 +69,13 @@ func TestSickStateStays(t *testing.T) {
 		t.Fatal(got)
 	}
 	snap := state.Snapshot{System: "default", Service: "db", ID: "x"}
-	for _, id := range plan.WantedHolders(c.S, snap) {
+	for _, id := range plan.TrustIn(config.ParseKnown, c.S).WantedHolders(snap) {
 		if c.S.NodeName(id) == home {
 			t.Error("a copy is wanted on the sick node")
 		}
 	}
 	snap.Holders = []string{"id-" + home}
-	if got := plan.WantedHolders(c.S, snap); len(got) != 1 || got[0] != "id-"+home {
+	if got := plan.TrustIn(config.ParseKnown, c.S).WantedHolders(snap); len(got) != 1 || got[0] != "id-"+home {
 		t.Errorf("the copy that is there: %v", got)
 	}
 }

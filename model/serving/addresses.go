@@ -16,15 +16,6 @@ func IsPrivate(address string) bool {
 	return ip.IsPrivate() || netip.MustParsePrefix(carrierGradeNATRange).Contains(ip)
 }
 
-// NodeAddresses is like AddressesOf, but looks up the system of a deployed ingress itself.
-func NodeAddresses(s *state.State, in state.Ingress) map[string]string {
-	system := ""
-	if len(in.Hosts) > 0 {
-		system = s.HostOwner(in.Name())
-	}
-	return AddressesOf(s, system, in)
-}
-
 // AddressesOf returns the IP addresses that DNS may publish for an ingress, each mapped to its node's id. These are the addresses that an admin has
 // assigned to the nodes. A manager with none in that IP family uses its mesh address, unless that is private and another node has a public one.
 func AddressesOf(s *state.State, system string, in state.Ingress) map[string]string {

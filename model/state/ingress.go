@@ -119,11 +119,6 @@ func (n Node) Serves(system string, in Ingress) bool {
 	return !n.Removed && n.Accepts(system) && (len(in.Nodes) == 0 || slices.Contains(in.Nodes, n.Name))
 }
 
-// ServedBy reports whether a node answers requests for the ingress.
-//
-// Deprecated: An ingress does not know its system, so the result is always false for a dedicated worker. Use Node.Serves.
-func (in Ingress) ServedBy(n Node) bool { return n.Serves("", in) }
-
 // Backends returns the backends of all paths, including the services that authenticate clients (ForwardAuth).
 func (in Ingress) Backends() (all []IngressBackend) {
 	for _, p := range in.Paths {

@@ -94,14 +94,3 @@ func (t Table[V]) Refs(prefix string) iter.Seq2[string, *V] {
 		t.rows.each(prefix, func(key string, p any) bool { return yield(key, p.(*V)) })
 	}
 }
-
-// Last returns the greatest key under prefix.
-//
-//go:noinline
-func (t Table[V]) Last(prefix string) (last string, v V, ok bool) {
-	last, p := t.rows.last(prefix)
-	if p == nil {
-		return "", v, false
-	}
-	return last, *p.(*V), true
-}

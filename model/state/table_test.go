@@ -35,9 +35,6 @@ func TestTable(t *testing.T) {
 		}
 		prefix := fmt.Sprint(rnd.IntN(12))
 		before := slices.DeleteFunc(SortedKeys(want), func(key string) bool { return !strings.HasPrefix(key, prefix) })
-		if last, _, ok := table.Last(prefix); ok != (len(before) > 0) || ok && last != before[len(before)-1] {
-			t.Fatalf("under %q: the last is %q; want %q", prefix, last, before)
-		}
 		var seen []string
 		for key := range table.Prefix(prefix) {
 			seen = append(seen, key)

@@ -48,7 +48,7 @@ func TestRefusalsLeaveRoomInTheAuditLog(t *testing.T) {
 		guard := Guard{State: func() *state.State { return s }, Leader: func() string { return "" }, Refuse: func(http.ResponseWriter, error) {},
 			Record: func(e api.Event) { noted = append(noted, e) }}
 		req := httptest.NewRequestWithContext(WithToken(t.Context(), s, "id", ""), http.MethodPost, "/v1/restore", strings.NewReader(body))
-		guard.Answer(Deploy, nil)(httptest.NewRecorder(), req)
+		guard.Protect(Deploy, false, nil)(httptest.NewRecorder(), req)
 		if size := len(fmt.Sprint(noted)); len(noted) != entries || size > 5*maxAuditFieldLength {
 			t.Errorf("%s: %d entries of %d bytes", role, len(noted), size)
 		}

@@ -34,7 +34,7 @@ func TestRoleForOneSystem(t *testing.T) {
 		{Look, "GET", "/v1/members", "", true},
 	} {
 		answered := false
-		handler := guard.Answer(tc.needs, func(http.ResponseWriter, *http.Request) { answered = true })
+		handler := guard.Protect(tc.needs, tc.path == "/v1/members", func(http.ResponseWriter, *http.Request) { answered = true })
 		handler(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, tc.method, tc.path, strings.NewReader(tc.body)))
 		if answered != tc.want {
 			t.Errorf("%s %s %s: answered: %v", tc.method, tc.path, tc.body, answered)

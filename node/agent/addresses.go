@@ -148,11 +148,6 @@ func goneElsewhere(s *state.State, node string, port int) bool {
 	return ok && isGone(former.Reservation)
 }
 
-// LeadShared is RouteShared on this node's host.
-func (a *Agent) LeadShared(ctx context.Context, number, to int) (held bool) {
-	return a.RouteShared(ctx, a.cfg.Replica.State().ListenHost(a.cfg.Node), number, to)
-}
-
 // RouteShared has the keeper hold a shared port, with the local port to as its last target, and reports whether it does. A to of 0
 // removes that target.
 func (a *Agent) RouteShared(ctx context.Context, host string, number, to int) (held bool) {

@@ -99,7 +99,6 @@ type Config struct {
 	Keys    data.Keys
 
 	Emit         func(api.Event)
-	Journal      func() (*state.State, error)                  // not used: Replica.State must be as new as the journal
 	FetchPackage func(ctx context.Context, tree string) error  // brings a package here and lays it out
 	ReleasePorts func(state.InstanceSpec)                      // closes the relay's listeners on an arriving instance's ports
 	AskLease     func(ctx context.Context, epoch uint64) error // requests a lease from the leader
@@ -157,7 +156,6 @@ type Agent struct {
 	Logins    *Logins
 	Servers   *ServerVersions
 	Locks     *UpgradeLocks
-	Crowded   func() bool // reports whether so many steps are under way that their reports may be waiting
 
 	Replication *replication.Manager
 	Collations  *Collations
@@ -219,7 +217,7 @@ func newOn(h host, cfg Config) *Agent {
 	all.replication = a.Replication
 	all.hostPaths = newPathCreator(cfg)
 	all.oneOffs.programs = process.NewOneOffs(cfg.Keeper, cfg.Log)
-	all.wake, a.Crowded = a.wake, all.own.crowded
+	all.wake = a.wake
 	all.scratch = verify.NewScratch(dir.scratch(), cfg.Log)
 	a.groups = a.newSnapshotGroups()
 	a.verifier = a.newVerifier()

@@ -200,13 +200,6 @@ const restartPatience = 20 * time.Second
 
 func (c Config) isDown(node string) bool { return c.Replica.State().Nodes.At(node).Down }
 
-// ServiceOf returns the system and the service of a request for HandleAhead or UpgradeLocks.Handle.
-func ServiceOf(body []byte) (system, service string, err error) {
-	var of rpc.AheadRequest
-	err = json.Unmarshal(body, &of)
-	return of.System, of.Service, err
-}
-
 // HandleAhead answers another node's request for a snapshot ahead of an upgrade.
 func (a *Agent) HandleAhead(ctx context.Context, body []byte) ([]byte, error) {
 	var of rpc.AheadRequest

@@ -95,13 +95,6 @@ func (a *Agent) warmOnce(ctx context.Context, s *state.State, r state.InstanceSp
 	return c.Fresh, a.cfg.States.WarmFor(ctx, s, snap, t)
 }
 
-// WarmOf returns the system and the service of a request for HandleWarm.
-func WarmOf(body []byte) (system, service string, err error) {
-	var of rpc.WarmRequest
-	err = json.Unmarshal(body, &of)
-	return of[0], of[1], err
-}
-
 // HandleWarm answers another node's request for a warm copy of a state that is here.
 func (a *Agent) HandleWarm(ctx context.Context, body []byte) ([]byte, error) {
 	var of rpc.WarmRequest

@@ -54,12 +54,8 @@ func snapshotQuery(system, service string, generations map[string]uint64) string
 	return q.Encode()
 }
 
-// ExportSnapshot writes a snapshot, 0 the newest, as a tar archive. After an error the archive is incomplete.
-func (c *Client) ExportSnapshot(ctx context.Context, system, service string, generation uint64, w io.Writer) error {
-	return c.ExportSnapshotPart(ctx, system, service, generation, "", w)
-}
-
-// ExportSnapshotPart is ExportSnapshot for one file or directory, unless part is "". A node of an earlier release sends all.
+// ExportSnapshotPart writes a snapshot, 0 the newest, as a tar archive: one file or directory, or everything if part is "". After an error the
+// archive is incomplete.
 func (c *Client) ExportSnapshotPart(ctx context.Context, system, service string, generation uint64, part string, w io.Writer) error {
 	path := "/v1/snapshots/archive?" + snapshotQuery(system, service, map[string]uint64{"generation": generation})
 	if part != "" {

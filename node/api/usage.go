@@ -94,11 +94,6 @@ func (c *Client) ServiceUsageHistory(ctx context.Context, system, service string
 	return c.usageHistory(ctx, url.Values{"system": {system}, "service": {service}})
 }
 
-// NodeUsageHistory returns what a machine has used in the last hour.
-func (c *Client) NodeUsageHistory(ctx context.Context, node string) (UsageHistory, error) {
-	return c.usageHistory(ctx, url.Values{"node": {node}})
-}
-
 func (c *Client) usageHistory(ctx context.Context, q url.Values) (UsageHistory, error) {
 	return call[UsageHistory](ctx, c, queryTimeout, http.MethodGet, "/v1/usage/history?"+q.Encode(), nil)
 }

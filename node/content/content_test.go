@@ -188,7 +188,7 @@ func TestReplicate(t *testing.T) {
 		return strings.Join(have, " ")
 	}
 	first := treetest.Put(t, from.cfg.Objects, map[string]string{"f": "1"})
-	if err := from.Replicate(t.Context(), []string{first, first}); err != nil || where(first) != "a d" {
+	if err := from.ReplicateFor(t.Context(), "", []string{first, first}); err != nil || where(first) != "a d" {
 		t.Errorf("with a leader: on %s, %v", where(first), err)
 	}
 	second := treetest.Put(t, from.cfg.Objects, map[string]string{"f": "2"})
@@ -199,10 +199,10 @@ func TestReplicate(t *testing.T) {
 		}
 		return probe(ctx, node)
 	}
-	if err := from.Replicate(t.Context(), []string{second}); err != nil || where(second) != "c d" {
+	if err := from.ReplicateFor(t.Context(), "", []string{second}); err != nil || where(second) != "c d" {
 		t.Errorf("with a leader that does not answer: on %s, %v", where(second), err)
 	}
-	err := from.Replicate(t.Context(), []string{strings.Repeat("ab", 32)})
+	err := from.ReplicateFor(t.Context(), "", []string{strings.Repeat("ab", 32)})
 	if api.CodeOf(err) != api.CodeNotFound {
 		t.Errorf("a package that no node has: %v", err)
 	}

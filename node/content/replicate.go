@@ -23,11 +23,6 @@ const (
 	holdLate     = 10 * time.Minute       // at most between two tries to fetch one
 )
 
-// Replicate is ReplicateFor without a system, so no dedicated worker gets the packages.
-func (c *Store) Replicate(ctx context.Context, pkgs []string) error {
-	return c.ReplicateFor(ctx, "", pkgs)
-}
-
 // ReplicateFor copies the packages of a system to a second node, if the cluster has one that accepts the system, so that they
 // survive the loss of this node.
 func (c *Store) ReplicateFor(ctx context.Context, system string, pkgs []string) error {

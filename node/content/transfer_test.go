@@ -102,7 +102,7 @@ func TestWhatWorkersGet(t *testing.T) {
 	if err := w.Fetch(t.Context(), secret); err == nil || w.has(t, secret) || !strings.Contains(err.Error(), "runs no service that uses that package") {
 		t.Errorf("a package of others: %v", err)
 	}
-	if err := m.Replicate(t.Context(), []string{held}); err != nil || !w.has(t, held) {
+	if err := m.ReplicateFor(t.Context(), "", []string{held}); err != nil || !w.has(t, held) {
 		t.Errorf("what it is asked to hold: %v", err)
 	}
 	fetched := make(chan error)

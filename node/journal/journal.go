@@ -57,13 +57,6 @@ type Replica interface {
 	Watch() (changed <-chan struct{}, stop func())
 }
 
-// Follow is Keep.
-//
-// Deprecated: Use Keep.
-func (f File) Follow(ctx context.Context, r Replica, _ func() bool, log *slog.Logger) error {
-	return f.Keep(ctx, r, log)
-}
-
 // Keep keeps the journal up to date until ctx ends. It writes the last changes before it returns.
 func (f File) Keep(ctx context.Context, r Replica, log *slog.Logger) error {
 	changed, stop := r.Watch()

@@ -16,7 +16,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -141,24 +140,6 @@ func open(ctx context.Context, c *http.Client, node, method, path string, body i
 	return nil, fmt.Errorf("node %.8s: %s", node, strings.TrimSpace(string(b)))
 }
 
-// Ask is Call for JSON. A nil question has no body.
-func Ask[T any](ctx context.Context, c *Client, node, method, path string, question any) (answer T, err error) {
-	var body []byte
-	if question != nil {
-		if body, err = json.Marshal(question); err != nil {
-			return answer, err
-		}
-	}
-	b, err := c.Call(ctx, node, method, path, body)
-	if err != nil {
-		return answer, err
-	}
-	if err := json.Unmarshal(b, &answer); err != nil {
-		return answer, fmt.Errorf("decode the answer of node %.8s: %w", node, err)
-	}
-	return answer, nil
-}
-
 // Answer is the result from one node.
 type Answer[T any] struct {
 	Node  string
@@ -178,26 +159,6 @@ func Each[T any](nodes []string, ask func(node string) (T, error)) []Answer[T] {
 	}
 	wg.Wait()
 	return all
-}
-
-// Forward sends the leader a log entry, as encoded by raftfsm.
-func (c *Client) Forward(ctx context.Context, leader string, entry []byte) ([]byte, error) {
-	return c.Call(ctx, leader, http.MethodPost, "/raft/forward", entry)
-}
-
-// ReadIndex asks the leader for its read index.
-func (c *Client) ReadIndex(ctx context.Context, leader string) (uint64, error) {
-	b, err := c.Call(ctx, leader, http.MethodGet, "/raft/index", nil)
-	if err != nil {
-		return 0, err
-	}
-	return strconv.ParseUint(string(b), 10, 64)
-}
-
-// Reach returns nil if the witness gets an answer from the node.
-func (c *Client) Reach(ctx context.Context, witness, node string) error {
-	_, err := c.Call(ctx, witness, http.MethodPost, "/reach", []byte(node))
-	return err
 }
 
 // Sign asks the leader for a certificate for a member's key.

@@ -44,7 +44,7 @@ func TestAnswers(t *testing.T) {
 	mux.HandleFunc("GET /broken", func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "alas", http.StatusInternalServerError) })
 	mux.HandleFunc("GET /large", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, MaxBody+1)) })
 	c := serving(t, mux)
-	if got, err := Ask[[]int](t.Context(), c, "a", http.MethodPost, "/double", 21); err != nil || !slices.Equal(got, []int{21, 21}) {
+	if got, err := c.Call(t.Context(), "a", http.MethodPost, "/double", []byte("21")); err != nil || string(got) != "[21,21]" {
 		t.Error(got, err)
 	}
 	for path, holds := range map[string]func(error) bool{

@@ -14,16 +14,10 @@ import (
 
 const maxRequestCountPeriods = 100
 
-// Tally adds up the recent request counts of all ingress nodes that answer.
-func (n *Server) Tally(ctx context.Context, q health.TallyQuery) health.Tallies {
-	all, _ := n.TallyAll(ctx, q)
-	return all
-}
-
 // requestCountTimeout is how long to wait for a node's request counts. It is long, because the counts matter most when a node is slow.
 const requestCountTimeout = 3 * time.Second
 
-// TallyAll is like Tally, and also reports whether every node that is up has answered.
+// TallyAll adds up the recent request counts of all ingress nodes that answer, and reports whether every node that is up has answered.
 func (n *Server) TallyAll(ctx context.Context, q health.TallyQuery) (all health.Tallies, complete bool) {
 	all, unheard := n.sumRequestCounts(ctx, q, requestCountTimeout)
 	return all, len(unheard) == 0

@@ -83,9 +83,6 @@ type Config struct {
 	AllowRoot bool // optional: the command of a receiver may run as root
 
 	CheckImages ImageChecker // optional
-
-	// Deprecated: Busy is never called.
-	Busy func()
 }
 
 // Server answers the API, for people and for other nodes.

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/process"
-	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -38,24 +37,12 @@ func (u unread) Read(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// Run runs req.Command, or shell if that is empty. It reads input frames from the caller and sends output frames back.
-// If pid is not 0, the command runs beside that process. The command is stopped when the caller disconnects.
-// Until then input is read, even after Run has returned. gone is closed at that moment; it is nil if no input is read.
-func Run(from io.Reader, to *api.Frames, req api.ExecRequest, pid int, shell runner.Command) (code int, gone <-chan struct{}, err error) {
-	return RunWith(from, to, req, pid, nil, shell)
-}
-
-// RunWith is Run with the environment that the process was given.
-func RunWith(from io.Reader, to *api.Frames, req api.ExecRequest, pid int, given *process.Environment, shell runner.Command) (code int, gone <-chan struct{}, err error) {
-	return Serve(context.Background(), from, to, req.Terminal, func(ctx context.Context, b process.Beside) (int, error) {
-		return Target{PID: pid, Given: given, Shell: shell}.Exec(ctx, b, req.Command)
-	})
-}
-
 // Work is what a session does. It gets the caller's streams, and returns an exit code.
 type Work func(context.Context, process.Beside) (code int, err error)
 
-// Serve is Run for any work. That also ends with outer, whose cause is then the error.
+// Serve runs work. It reads input frames from the caller and sends output frames back. The work is stopped when the caller disconnects, or when
+// outer ends, whose cause is then the error. Input is read until the caller disconnects, even after Serve has returned. gone is closed at that
+// moment; it is nil if no input is read.
 func Serve(outer context.Context, from io.Reader, to *api.Frames, terminal *api.TerminalSize, work Work) (code int, gone <-chan struct{}, err error) {
 	s, err := open(terminal)
 	if err != nil {

@@ -2,6 +2,7 @@ package session
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"os"
@@ -11,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -33,7 +34,7 @@ func TestSlowCallerGetsAllOutput(t *testing.T) {
 		t.Cleanup(func() { open.Close() })
 		var caller slowCaller
 		req := api.ExecRequest{Command: []string{"/bin/sh", "-c", "printf first; sleep 0.1; printf %05000d 0"}, Terminal: terminal}
-		code, _, err := Run(input, api.NewFrames(&caller), req, 0, runner.Command{})
+		code, _, err := run(input, api.NewFrames(&caller), req)
 		got := 0
 		for caller.frames.Len() > 0 {
 			_, p, _ := api.ReadFrame(&caller.frames)
@@ -52,7 +53,7 @@ func TestBackgroundOutputEnds(t *testing.T) {
 		input, open := io.Pipe()
 		t.Cleanup(func() { open.Close() })
 		req := api.ExecRequest{Command: []string{"/bin/sh", "-c", script}}
-		if code, _, err := Run(input, api.NewFrames(io.Discard), req, 0, runner.Command{}); code != 0 || err != nil {
+		if code, _, err := run(input, api.NewFrames(io.Discard), req); code != 0 || err != nil {
 			t.Errorf("%s: exit %d, %v", script, code, err)
 		}
 	}
@@ -70,8 +71,15 @@ func TestSessionEndsWithItsCaller(t *testing.T) {
 		gone, output := io.Pipe()
 		gone.Close()
 		req := api.ExecRequest{Command: []string{"sleep", "20"}, Terminal: terminal}
-		if code, _, err := Run(&input, api.NewFrames(output), req, 0, runner.Command{}); code != 128+int(syscall.SIGHUP) || err != nil {
+		if code, _, err := run(&input, api.NewFrames(output), req); code != 128+int(syscall.SIGHUP) || err != nil {
 			t.Errorf("terminal %v: exit %d, %v", terminal, code, err)
 		}
 	}
+}
+
+// run serves a request for a command that runs beside no service.
+func run(from io.Reader, to *api.Frames, req api.ExecRequest) (code int, gone <-chan struct{}, err error) {
+	return Serve(context.Background(), from, to, req.Terminal, func(ctx context.Context, b process.Beside) (int, error) {
+		return Target{}.Exec(ctx, b, req.Command)
+	})
 }

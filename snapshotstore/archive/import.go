@@ -49,16 +49,11 @@ type Imported struct {
 	Skipped uint64 // devices
 }
 
-// Import converts a tar archive to the objects of a snapshot, without unpacking it to disk. It holds all entries in
-// memory, but not their content.
+// ImportOver converts a tar archive to the objects of a snapshot, without unpacking it to disk. It holds all entries in
+// memory, but not their content. The tree has the entries of walk already, unless that is nil. Their objects must be stored.
 //
 // Names must be relative and free of "..", and their parents must be directories. If a file appears twice, the later
 // one wins, as in tar. A refused archive gives a *tree.EntryError or ErrTar.
-func Import(ctx context.Context, r io.Reader, objects *tree.Writer, opts Options) (out Imported, err error) {
-	return ImportOver(ctx, nil, r, objects, opts)
-}
-
-// ImportOver is Import into a tree that has the entries of walk already, unless that is nil. Their objects must be stored.
 func ImportOver(ctx context.Context, walk func(each func(string, *tree.Entry) error) error, r io.Reader, objects *tree.Writer, opts Options) (out Imported, err error) {
 	m := &importer{ctx: ctx, objects: objects, limits: opts.Limits.Or(Limits), foreign: opts.Foreign, ids: opts.IDs, owners: opts.Owners, top: newDir(),
 		first: map[*tree.Entry]string{}}

@@ -38,7 +38,7 @@ type RestoreInfo struct {
 // Restore makes dest identical to the snapshot. Entries that are not in the snapshot disappear from dest.
 //
 // The new directory is built beside dest, synced, and swapped with dest atomically. So a crash leaves either the
-// complete old directory or the complete new one. The old one is kept as ".NAME.previous-N" until RemovePrevious.
+// complete old directory or the complete new one. The old one is kept as ".NAME.previous-N", unless opts.Discard is set.
 //
 // If the process is root, entries get the owners in the snapshot; otherwise they belong to the process. Holes stay holes, and
 // whole pages of zeros become holes. After a crash or a cancellation, call Restore again: it reuses the work done.
@@ -199,49 +199,4 @@ func (t *target) keep(old string) (string, error) {
 	}
 	name := t.previousPrefix() + strconv.Itoa(last+1)
 	return name, t.parent.Rename(old, name)
-}
-
-// Previous lists the old directories that Restore has kept beside dest.
-func (w *Writer) Previous(dest string) (kept []string, err error) {
-	t, err := w.open(dest)
-	if err == nil {
-		defer t.close()
-		if err = t.endSwap(); err == nil {
-			kept, err = t.siblings(t.previousPrefix())
-		}
-	}
-	if err != nil {
-		return nil, fmt.Errorf("list the previous data directories of %q: %w", dest, err)
-	}
-	for i, name := range kept {
-		kept[i] = filepath.Join(filepath.Dir(t.dest), name)
-	}
-	return kept, nil
-}
-
-// RemovePrevious removes the old directories that Restore has kept beside dest, and a warm copy that has not become
-// dest.
-func (w *Writer) RemovePrevious(dest string) error {
-	t, err := w.open(dest)
-	if err == nil {
-		defer t.close()
-		err = t.removePrevious()
-	}
-	if err != nil {
-		return fmt.Errorf("remove the previous data directories of %q: %w", dest, err)
-	}
-	return nil
-}
-
-func (t *target) removePrevious() error {
-	if err := t.endSwap(); err != nil {
-		return err
-	}
-	kept, err := t.siblings(t.previousPrefix())
-	for _, name := range append(kept, t.warm()) {
-		if err == nil {
-			err = removeAll(t.parent, name)
-		}
-	}
-	return err
 }

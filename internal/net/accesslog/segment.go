@@ -10,8 +10,6 @@ import (
 )
 
 const (
-	// MaxSize is the disk space in bytes that a log may take. Each segment may exceed its share by one batch per writer.
-	MaxSize           = keptSegments * segmentSize
 	segmentSize       = 4 << 20
 	keptSegments      = 16
 	segmentNameFormat = "access.%09d.log"

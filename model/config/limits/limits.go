@@ -42,14 +42,6 @@ type level struct {
 	opened        bool // nothing but line ends was seen in it
 }
 
-// Text checks a text as Tokens does.
-//
-// Deprecated: parse with package syntax, which checks more.
-func Text(text []byte, file string, start hcl.Pos) *Excess {
-	tokens, _ := hclsyntax.LexConfig(text, file, start)
-	return Tokens(tokens)
-}
-
 func tooDeep(at hcl.Range) *Excess {
 	return excess(at, "Split the expression into several parts, or write it more simply.", "the nesting is too deep here: more than %d levels", maxDepth)
 }

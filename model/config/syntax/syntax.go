@@ -19,13 +19,8 @@ import (
 // maxText bounds one text, in bytes.
 const maxText = 4 << 20
 
-// Each calls do for 0 to n-1, perhaps concurrently, and returns when all calls have returned.
-//
-// Deprecated: it is never called.
-type Each func(n int, do func(i int))
-
 // Parse parses a file, and marks its numbers with their spelling (see package written). If the text exceeds a limit, the file is nil.
-func Parse(text []byte, name string, _ Each) (*hcl.File, hcl.Diagnostics, *limits.Excess) {
+func Parse(text []byte, name string) (*hcl.File, hcl.Diagnostics, *limits.Excess) {
 	f, diags, too := File(text, name)
 	if too == nil && !diags.HasErrors() {
 		written.Numbers(f.Body.(*hclsyntax.Body), text)

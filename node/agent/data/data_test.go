@@ -78,7 +78,7 @@ func TestDumpAndLoad(t *testing.T) {
 	if err != nil || first.Live || first.Fresh == 0 || first.Snapshot.Files != 1 {
 		t.Fatalf("%+v, %v", first, err)
 	}
-	if err := source.Stage.BeginRestore(first.Snapshot); err != nil {
+	if err := source.Stage.BeginRestoreIn(0, first.Snapshot); err != nil {
 		t.Fatal(err)
 	}
 	write(t, source, "two")
@@ -89,7 +89,7 @@ func TestDumpAndLoad(t *testing.T) {
 	if got := read(t, drill) + ", " + read(t, source); got != "one, two" {
 		t.Errorf("loaded, and what the source has: %s", got)
 	}
-	if snap, err := source.Stage.Restoring(); err != nil || snap.ID != first.Snapshot.ID {
+	if snap, err := source.Stage.RestoringIn(0); err != nil || snap.ID != first.Snapshot.ID {
 		t.Errorf("the note of the source's own restore: %q, %v", snap.ID, err)
 	}
 }
@@ -132,19 +132,19 @@ func TestSweep(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := errors.Join(stage.BeginRestore(state.Snapshot{ID: "x"}), stage.Sweep()); err != nil {
+	if err := errors.Join(stage.BeginRestoreIn(0, state.Snapshot{ID: "x"}), stage.Sweep()); err != nil {
 		t.Fatal(err)
 	}
 	if left, err := os.ReadDir(string(stage)); err != nil || len(left) != 1 || left[0].Name() != restoringFile {
 		t.Errorf("left are %v, %v", left, err)
 	}
-	if snap, err := stage.Restoring(); err != nil || snap.ID != "x" {
+	if snap, err := stage.RestoringIn(0); err != nil || snap.ID != "x" {
 		t.Errorf("%+v, %v", snap, err)
 	}
 	if err := stage.EndRestore(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := stage.Restoring(); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := stage.RestoringIn(0); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("after the end: %v", err)
 	}
 }

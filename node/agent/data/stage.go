@@ -56,16 +56,13 @@ func (s Stage) Sweep() error {
 	return err
 }
 
-// BeginRestore writes a marker that the state is being replaced. From then on the service must not start until the
-// snapshot is loaded.
-func (s Stage) BeginRestore(snap state.Snapshot) error { return s.BeginRestoreIn(0, snap) }
-
 type restoreMarker struct {
 	state.Snapshot
 	CustodyEpoch uint64 `json:",omitempty"`
 }
 
-// BeginRestoreIn is BeginRestore with a marker that counts only in one epoch of the state's custody.
+// BeginRestoreIn writes a marker that the state is being replaced. From then on the service must not start until the
+// snapshot is loaded. The marker counts only in one epoch of the state's custody.
 func (s Stage) BeginRestoreIn(epoch uint64, snap state.Snapshot) error {
 	path, err := s.path(restoringFile)
 	if err != nil {
@@ -89,10 +86,8 @@ func (s Stage) EndRestore() error {
 	return cmp.Or(err, durable.SyncDir(string(s)))
 }
 
-// Restoring returns the snapshot of a restore that did not come to its end. Without one the error is fs.ErrNotExist.
-func (s Stage) Restoring() (snap state.Snapshot, err error) { return s.RestoringIn(0) }
-
-// RestoringIn is Restoring in an epoch. It removes the marker of any other.
+// RestoringIn returns the snapshot of a restore that did not come to its end in an epoch, and removes the marker of any other epoch. Without one the
+// error is fs.ErrNotExist.
 func (s Stage) RestoringIn(epoch uint64) (state.Snapshot, error) {
 	var m restoreMarker
 	b, err := os.ReadFile(filepath.Join(string(s), restoringFile))

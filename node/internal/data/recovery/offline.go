@@ -92,12 +92,8 @@ func (o *Offline) PassedOver(best api.BackedUpSnapshot) []string {
 	return plan.PassedOver(o.src.state, o.src.backup.Snapshots, state.Snapshot{System: best.System, Service: best.Service, Container: best.Type, Generation: best.Generation})
 }
 
-// Export downloads a snapshot into the directory scratch, and then writes it to w as a tar archive. progress may be nil.
-func (o *Offline) Export(ctx context.Context, of api.BackedUpSnapshot, scratch string, w io.Writer, progress func(done, total int64)) (err error) {
-	return o.ExportPart(ctx, of, "", scratch, w, progress)
-}
-
-// ExportPart is like Export, but exports and downloads only the file or directory at path. An empty path exports everything.
+// ExportPart downloads the file or directory at path of a snapshot into the directory scratch, and then writes it to w as a tar archive. An empty
+// path exports everything. progress may be nil.
 func (o *Offline) ExportPart(ctx context.Context, of api.BackedUpSnapshot, path, scratch string, w io.Writer, progress func(done, total int64)) (err error) {
 	snap, err := pickSnapshot(o.src.backup.Snapshots, state.CustodyKey(of.System, of.Service, of.Type), of.Generation, "the backup")
 	if err != nil {
