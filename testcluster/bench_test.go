@@ -431,7 +431,7 @@ func BenchmarkHealthyServices(b *testing.B) {
 	for _, nodes := range []int{1, 5} {
 		b.Run(fmt.Sprint("nodes=", nodes), func(b *testing.B) {
 			m, names := medians{}, [2]string{"release", "now"}
-			clusters := [2]*Cluster{Start(b, nodes, WithoutInvariants(), WithAgent(release.Second.Program(b))), Start(b, nodes, WithoutInvariants())}
+			clusters := [2]*Cluster{Start(b, nodes, WithoutInvariants(), WithAgent(release.Latest.Program(b))), Start(b, nodes, WithoutInvariants())}
 			for i := range 2 * rounds {
 				which := (i + 1) / 2 % 2
 				timed := func(what string, args ...string) {

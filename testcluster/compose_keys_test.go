@@ -107,8 +107,9 @@ func TestComposeProjectOfARelease_Long(t *testing.T) {
 	deployed(t, p.up(services))
 	p.prints("blog", "as-app 'echo before > /old/app'", "")
 
+	p.node.KillAgentAndKeeper() // a power cut would empty /tmp
 	c.AddProgram(must(t, agentOnce), "isonomia")
-	p.node.Restart()
+	p.node.Start()
 	Await(t, "the new version of State", smokeTimeout, func() error { return p.cli("plan", "--retranslate", p.dir).Failure() })
 	says(t, p.cli("deploy", "--yes", p.dir), 0, "Unchanged", "--retranslate")
 	says(t, p.up(services, "--retranslate"), 0, "published for tcp", "traefik_labels: true")

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/isonomia-mesh/isonomia/internal/testkit/release"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
@@ -72,39 +71,19 @@ func TestGuests(t *testing.T) {
 }
 
 // TestWithoutMemoryController boots as Raspberry Pi OS does. There a container runs as under Docker: without its limit of
-// memory, and with a warning. The node begins with 1cc8dc8, whose keeper could make no control group there.
+// memory, and with a warning.
 //
 //soak:guests
 func TestWithoutMemoryController(t *testing.T) {
 	soak.Only(t)
 	t.Setenv(RaceEnv, "")
 	needs(t, "/bin/busybox")
-	c := Start(t, 1, WithUserModeGuests(1, 1024, "cgroup_disable=memory"), WithAgent(release.Fifth.Program(t)))
+	c := Start(t, 1, WithUserModeGuests(1, 1024, "cgroup_disable=memory"))
 	n := c.Node(0)
-	const sleeper = `service "old" {
-  type = "process"
-  run { command = ["/bin/sleep", "100000"] }
-}`
-	const deploy = `mkdir old; echo "$0" >old/services.hcl; ISONOMIA_NODE=` + dataDir + "/api.sock " + binDir + "/isonomia deploy --yes old"
-	deployed(t, n.Exec(t.Context(), "/bin/sh", "-ec", deploy, sleeper))
-	n.Restart(WithProgram(c.AddProgram(must(t, agentOnce), "isonomia-fixed"))) // the guest caches each name until it boots
-	awaitNewKeeper(t, n)
-
 	p := newComposeProject(t, n, "shop")
 	services := strings.Replace(fmt.Sprintf(guestServices, n.Name), "mem_limit: 64m", "mem_limit: 64m\n    pids_limit: 77", 1)
 	says(t, p.up(services), 0, n.Name+" cannot limit the memory")
 	const limits = "echo $(cat /sys/fs/cgroup/pids.max) $(grep -c 'data size *unlimited' /proc/1/limits)"
-	p.prints("web", limits, "77 1")
-
-	deployed(t, cli(t, n, "undeploy", "--system", system, "--yes"))
-	if r := n.Exec(t.Context(), "/usr/bin/pgrep", "-fx", "/bin/sleep 100000"); r.Code != 1 {
-		t.Errorf("the process that the old keeper started was not stopped: %+v", r)
-	}
-
-	n.ShutDown()
-	c.AddProgram(must(t, agentOnce), "isonomia")
-	n.PowerOn()
-	Await(t, "the container under a new keeper", guestBootTimeout, func() error { return p.cli("exec", "web", "--", "id").Failure() })
 	p.prints("web", limits, "77 1")
 	awaitFindings(t, n, binDir+"/isonomia doctor --json --data "+dataDir, "ok containers", "warning limits")
 }

@@ -211,7 +211,7 @@ func imageWithReplicasOfARelease(t *testing.T, r release.Release) {
 	p.adds("b", "a b")
 	whenIdle(t, p.node, "snapshot", "--system", p.system, "db") // so that it is the release that archives that moment
 
-	upgradeRolling(t, c, func(*Node) {})
+	upgradeFrom(t, c, r, func(*Node) {})
 	c.AwaitVoters(3)
 	primary := c.NodeNamed(p.awaitPair(""))
 	primary.PowerOff()

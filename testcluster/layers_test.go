@@ -59,9 +59,9 @@ func (a *layeredApp) layer(files map[string][]byte) v1.Layer {
 	return static.NewLayer(b.Bytes(), media.DockerUncompressedLayer)
 }
 
-func newLayeredApp(t testing.TB, files map[string][]byte) *layeredApp {
+func newLayeredApp(t testing.TB, files map[string][]byte, options ...Option) *layeredApp {
 	t.Helper()
-	c := New(t, 1, WithAgentArgs("--allow-root"))
+	c := New(t, 1, append(options, WithAgentArgs("--allow-root"))...)
 	a := &layeredApp{t: t, node: c.Node(0), name: fmt.Sprintf("%s:%d/app", ObserverHost, registryPort)}
 	a.node.Start()
 	c.AwaitMembers(1)
@@ -106,12 +106,10 @@ func (a *layeredApp) service(name, suffix, extra string) string {
 }
 
 // deploy deploys as if from a machine that has never seen the image.
-func (a *layeredApp) deploy(model string) Result { return a.deployWith(a.node.program, model) }
-
-func (a *layeredApp) deployWith(program, model string) Result {
+func (a *layeredApp) deploy(model string) Result {
 	dir := a.t.TempDir()
 	a.check(os.WriteFile(filepath.Join(dir, "services.hcl"), []byte(model), 0o644))
-	return a.node.machine.run(a.t.Context(), []space{spaceNet, spaceUTS}, program, []string{"deploy", "--yes", dir},
+	return a.node.machine.run(a.t.Context(), []space{spaceNet, spaceUTS}, a.node.program, []string{"deploy", "--yes", dir},
 		[]string{"ISONOMIA_NODE=" + a.node.Socket(), "XDG_CACHE_HOME=" + a.t.TempDir()})
 }
 
@@ -129,11 +127,6 @@ func TestLayersOfImages_Long(t *testing.T) {
 	}
 	var digest string
 	web := a.service("web", "", "")
-	a.push("flat")
-	deployed(t, a.deployWith(release.Second.Program(t), web))
-	says(t, a.deploy(web), 0, "Unchanged")
-
-	a.pulls.Store(0)
 	for _, version := range []string{"1", "22"} {
 		digest = a.push(version)
 		deployed(t, a.deploy(web))
@@ -153,6 +146,25 @@ func TestLayersOfImages_Long(t *testing.T) {
 	says(t, a.deploy(web+a.service("root", "@"+digest, `run { user = "root" }`)), 0, "may be out of date")
 	says(t, stat("web", "size %s", "/version"), 0, "size 1")
 	says(t, stat("root", "%u %a", "/version", "/data/version", "/tmp"), 0, "1000 755\n1000 755\n0 1777")
+}
+
+// The second release stored each image as one tree. Such an image stays as it is until its tag moves.
+//
+//ci:releases
+func TestImageWithoutLayers_Long(t *testing.T) {
+	Require(t)
+	t.Parallel()
+	a := newLayeredApp(t, map[string][]byte{}, WithAgent(release.Second.Program(t)))
+	web := a.service("web", "", "")
+	a.push("flat")
+	deployed(t, a.deploy(web))
+
+	upgradeCold(t, a.node.c)
+	a.node.c.AwaitSettled(smokeTimeout, 1)
+	says(t, a.deploy(web), 0, "Unchanged")
+	a.push("1")
+	deployed(t, a.deploy(web))
+	says(t, cli(t, a.node, "exec", "web", "--", "/bin/stat", "-c", "size %s", "/version"), 0, "size 1")
 }
 
 // BenchmarkOneLayerChanged deploys an image of 366 MB in 10,000 files again, after a change of a byte in its top layer.

@@ -8,16 +8,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/testkit/release"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // The tests of this file damage a copy of a mirror on real DRBD, behind its back.
-
-const labVolume = labMirrorDir + "/mount/state/volume-data/live"
 
 // awaitProblem returns the first problem with a code whose message has a text.
 func (s *mirrorSite) awaitProblem(code, text string) (found api.Problem) {
@@ -31,48 +27,6 @@ func (s *mirrorSite) awaitProblem(code, text string) (found api.Problem) {
 	})
 	s.t.Logf("%s: %s (%s)", found.Code, found.Message, found.Hint)
 	return found
-}
-
-// overwrite fills a block of a node's image with the letter X.
-func (s *mirrorSite) overwrite(n *Node, offset string) {
-	s.sh(n, fmt.Sprintf(`xfs_io -dc "pwrite -q -S 0x58 %s 4096" -c fsync %s/data.img`, offset, labMirrorDir))
-}
-
-// TestMirrorUpgrade upgrades the release that first had mirrors, node by node and under load. Its primary has a damaged file, so
-// only the old copy that the repair saves has the right bytes.
-//
-//soak:guests
-func TestMirrorUpgrade(t *testing.T) {
-	soak.Only(t)
-	Require(t)
-	c := startUserModePair(t, WithAgent(release.Fifth.Program(t)))
-	l := idleMirrorLab(t, c)
-	deployed(t, l.deploy("x-isonomia: {mirror: true}\n"))
-	l.writers = startMirrorWriters(t, c, []writeKind{byUpload, bySQLite})
-	l.awaitPair()
-	l.sh(l.primary, "echo precious >"+labVolume+"/photo; sync -f "+labVolume)
-	deployed(t, l.project.cli("snapshot")) // after which a scan cache knows the file
-	sector := l.sh(l.primary, "xfs_bmap "+labVolume+`/photo | sed -n 's/.*: \([0-9]*\)\.\.[0-9]*$/\1/p'`)
-	l.overwrite(l.primary, "$(("+strings.TrimSpace(sector)+" * 512))")
-
-	upgraded := c.AddProgram(must(t, agentOnce), "upgraded") // a guest caches each name until it boots
-	l.round("upgrade", func(l *mirrorLab) {
-		began := time.Now()
-		l.awaitAcks()
-		for _, n := range []*Node{l.replica, c.Node(0), l.primary} {
-			l.awaitPair()
-			n.Restart(WithProgram(upgraded))
-		}
-		l.awaitProblem("mirror_differs", "differ")
-		l.servesOn(began)
-	})
-	l.await("the time of the comparison", func(status Status) bool { return !status.Replicas[0].Compared.IsZero() })
-	says(t, l.project.cli("snapshots", "volume-data"), ExitDone, "the copy of the mirror that was left on "+l.replica.Name)
-	all, err := c.Node(0).API().Snapshots(t.Context(), labSystem, "volume-data")
-	succeeded(t, err)
-	old := all[slices.IndexFunc(all, func(x api.Snapshot) bool { return x.Stray })]
-	deployed(t, l.project.cli("restore", fmt.Sprint("volume-data@", old.Generation), "--yes"))
-	l.project.prints("web", "cat /data/photo", "precious")
 }
 
 // TestMirrorThatDoesNotMount gets out of that twice: by the other copy, and by snapshots.

@@ -10,31 +10,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/isonomia-mesh/isonomia/internal/testkit/release"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// The same file is deployed by a release, and after the upgrade as a new project. Only that one gets the defaults.
+// A project without settings runs on one node, and gets a second copy of its data, from which another node takes over.
 func TestNewProjectOutlivesItsMachine_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox")
-	c := released(t, release.Fourth)
+	c := real(t, 3)
 	services := composeService("web", "", `volumes: ["uploads:/kept"]`) + composeService("db", "", `volumes: ["/kept"]`) + "volumes: {uploads: }\n"
-	old := newComposeProject(t, c.Node(0), "old")
-	deployed(t, old.up(services))
-	spread := old.programs()
-	if spread["web"].node == spread["db"].node {
-		t.Fatalf("the release has not spread them: %v", spread)
-	}
-
-	upgradeRolling(t, c, func(*Node) {})
 	shop := newComposeProject(t, c.Node(0), "shop")
-	Await(t, "the new version of State", smokeTimeout, func() error {
-		if reply, err := shop.node.API().FindImage(t.Context(), api.ImageRequest{System: shop.system}); !reply.SecondCopy {
-			return fmt.Errorf("a new project gets no second copy: %w", err)
-		}
-		return nil
-	})
-	says(t, old.up(services), 0, "Unchanged")
 	deployed(t, shop.up(services))
 	for _, service := range []string{"web", "db"} {
 		shop.prints(service, "echo "+service+" > /kept/word", "")
@@ -43,10 +27,6 @@ func TestNewProjectOutlivesItsMachine_Long(t *testing.T) {
 	shop.awaitSecondCopies(2)
 	if now := shop.programs(); now["web"].node != now["db"].node || !maps.Equal(now, together) {
 		t.Fatalf("the new project: %v, and after its copy %v", together, now)
-	}
-	snaps, err := old.node.API().Snapshots(t.Context(), old.system, "")
-	if now := old.programs(); err != nil || len(snaps) > 0 || !maps.Equal(now, spread) {
-		t.Fatalf("the old project: %v, then %v, with %d snapshots: %v", spread, now, len(snaps), err)
 	}
 
 	for _, n := range c.Up() {

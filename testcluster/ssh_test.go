@@ -173,7 +173,7 @@ func (l *sshLab) mixedInstallations() {
 	l.on("m2", "test ! -e /usr/local/bin/isonomia; systemctl disable --now isonomia")
 	l.isonomia(0, "node add m1 m2 --json", "m1: nothing to do", "m2: start")
 
-	l.check(os.Link(release.Second.Program(l.t), l.dir+"/m3/root/root/isonomia"))
+	l.check(os.Link(release.Latest.Program(l.t), l.dir+"/m3/root/root/isonomia"))
 	l.on("m3", `install isonomia /usr/local/bin; isonomia agent --print-unit | sed 's/^ExecStart=.*/& --bootstrap/' >/etc/systemd/system/isonomia.service; systemctl enable --now isonomia`)
 	l.await("m3", "isonomia people invite kim --role admin >token")
 	l.isonomia(1, "node add m3", "of another cluster")

@@ -14,7 +14,7 @@ import (
 )
 
 // TestMirrorOfARelease_Long lets a release store a mirror, a snapshot group of two volumes, and samples of its nodes' use.
-// After a rolling upgrade, the release's replica takes over, the group is restored, and the samples are unchanged.
+// After the upgrade, the release's replica takes over, the group is restored, and the samples are unchanged.
 //
 //ci:core
 //ci:releases
@@ -34,7 +34,7 @@ func mirrorOfARelease(t *testing.T, r release.Release) {
 	p.note("saved", "mirrored")
 	minute, samples := awaitSampledMinute(t, p.node)
 
-	upgradeRolling(t, p.c, func(*Node) { p.awaitPair() })
+	upgradeFrom(t, p.c, r, func(*Node) { p.awaitPair() })
 	if now, err := samplesOfMinute(t, p.node, minute); err != nil || !reflect.DeepEqual(now, samples) {
 		t.Errorf("the release had the samples %+v, and now there are %+v: %v", samples, now, err)
 	}

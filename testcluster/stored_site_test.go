@@ -42,8 +42,8 @@ type moment struct {
 	rows int
 }
 
-// TestSiteOfARelease_Long upgrades a site node by node, while no request to its ingress may fail. Then it uses all that the
-// release has stored.
+// TestSiteOfARelease_Long upgrades a site, and then uses all that the release has stored. The latest release is upgraded
+// node by node, while no request to its ingress may fail.
 //
 //ci:core
 //ci:releases
@@ -58,12 +58,16 @@ func siteOfARelease(t *testing.T, r release.Release) {
 	must(t, agentOnce) // before the load begins
 	c := released(t, r)
 	s := &storedSite{t: t, c: c, n: c.Node(0), primary: c.Node(1), replica: c.Node(2)}
+	upgrade := s.upgradeCold
+	if r == release.Latest {
+		upgrade = s.upgradeUnderLoad
+	}
 	for _, step := range []struct {
 		name string
 		do   func()
 	}{
 		{"store a database", s.storeDatabase}, {"store volumes", s.storeVolumes}, {"publish", s.publish}, {"log in", s.logIn}, {"back up", s.backUp},
-		{"upgrade", s.upgrade},
+		{"upgrade", upgrade}, {"use the login", s.useLogin},
 		{"fail over", s.failOver}, {"use the chains", s.useChains}, {"use the volumes", s.useVolumes}, {"use the remote", s.useRemote},
 		{"use the certificate", s.useCertificate}, {"recover", s.recoverElsewhere},
 	} {
@@ -179,8 +183,14 @@ func (s *storedSite) backUp() {
 	s.volumes.prints("db", "echo live > /data/first", "")
 }
 
-// upgrade also archives through both releases while they are mixed.
-func (s *storedSite) upgrade() {
+func (s *storedSite) upgradeCold() {
+	upgradeCold(s.t, s.c)
+	awaitReplica(s.t, s.c, s.replica)
+	s.addRow()
+}
+
+// upgradeUnderLoad also archives through both releases while they are mixed.
+func (s *storedSite) upgradeUnderLoad() {
 	const started = "SELECT pg_postmaster_start_time()"
 	before, err := clientSQL(s.t, s.n, started)
 	succeeded(s.t, err)
@@ -201,8 +211,9 @@ func (s *storedSite) upgrade() {
 	if after, err := clientSQL(s.t, s.n, started); after != before {
 		s.t.Errorf("the server ran since %s, and now since %s: %v", before, after, err)
 	}
-	says(s.t, s.asPerson("status"), ExitDone, "postgres")
 }
+
+func (s *storedSite) useLogin() { says(s.t, s.asPerson("status"), ExitDone, "postgres") }
 
 // failOver promotes the release's replica. The pin then brings the primary back, by a switchover.
 func (s *storedSite) failOver() {

@@ -272,7 +272,6 @@ func dataOfARelease(t *testing.T, r release.Release, upgrade func(*testing.T, *C
 
 	deployed(t, n.DeployDir(s.model("2")))
 	settledAnswers(t, c, 2, "2")
-	deployed(t, cli(t, n, "upgrade-keeper", "--yes"))
 	if !isLimited(t, c, "free") {
 		t.Error("free has no limits")
 	}

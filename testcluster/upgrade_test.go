@@ -138,6 +138,20 @@ func upgradeCold(t *testing.T, c *Cluster) {
 	c.WaitLeader()
 }
 
+// upgradeFrom upgrades a cluster of a release in the way that is supported: node by node from the latest, and otherwise cold.
+func upgradeFrom(t *testing.T, c *Cluster, r release.Release, after func(*Node)) {
+	t.Helper()
+	if r == release.Latest {
+		upgradeRolling(t, c, after)
+		return
+	}
+	upgradeCold(t, c)
+	c.AwaitMembers(len(c.Nodes()))
+	for _, n := range c.Nodes() {
+		after(n)
+	}
+}
+
 // procFile returns a file of /proc about the process of a service.
 func procFile(t *testing.T, c *Cluster, service, name string) (text string) {
 	t.Helper()
@@ -156,102 +170,23 @@ func isLimited(t *testing.T, c *Cluster, service string) bool {
 	return strings.Contains(strings.Join(strings.Fields(procFile(t, c, service, "limits")), " "), "Max file size 67108864")
 }
 
-// firstModel is a model that all releases read, each in its own way. anchor keeps a process on every node.
-func firstModel(t *testing.T, version string) string {
-	return writeModel(t, map[string]string{"services.hcl": fmt.Sprintf(`
-service "anchor" {
-  type      = "process"
-  instances = "all"
-  run { command = ["/bin/sleep", "100000"] }
-}
-service "web" {
-  type       = "process"
-  package    = "./web"
-  depends_on = ["anchor"]
-  port "http" {}
-  resources { disk = "64MiB" }
-  health { http = "/healthz" }
-  run {
-    command = ["bin/testservice"]
-    env     = { HOST = self.host, PORT = self.port.http, VERSION = %s }
-  }
-}
-distribution {
-  pin = { web = ["n2", "n3"] }
-}`, version)}, map[string]string{"web/bin/testservice": TestService(t)})
-}
-
-// TestRollingUpgrade_Long starts from the first release, whose keeper cannot be replaced in place, and which reads 1.0 as "1".
-//
-//ci:releases
-func TestRollingUpgrade_Long(t *testing.T) {
-	c := released(t, release.First)
-	n := c.Node(0)
-	deployed(t, n.DeployDir(firstModel(t, "1.0")))
-	before := knownPIDs(t, c, 1)
-	upgradeRolling(t, c, func(*Node) {})
-	Await(t, "status to name the old keepers", smokeTimeout, func() error {
-		var s struct {
-			Old []string `json:"old_keepers"`
-		}
-		if err := n.Query(t.Context(), &s, "status"); err != nil || !slices.Equal(s.Old, []string{"n1", "n2", "n3"}) {
-			return errors.Join(err, fmt.Errorf("it names %v", s.Old))
-		}
-		return nil
-	})
-	if text := cli(t, n, "status").Stdout; !strings.Contains(text, "isonomia upgrade-keeper") {
-		t.Errorf("status does not name the command:\n%s", text)
-	}
-	if after := knownPIDs(t, c, 1); !maps.Equal(after, before) {
-		t.Fatalf("the upgrade restarted services: %v became %v", before, after)
-	}
-
-	c.NodeNamed(where(t, c, "web").Node).PowerOff()
-	settledAnswers(t, c, 2, "1")
-	deployed(t, n.DeployDir(firstModel(t, "2.0")))
-	settledAnswers(t, c, 3, "2.0")
-
-	deployed(t, cli(t, n, "upgrade-keeper", "--yes"))
-	s, err := n.Status()
-	if err = errors.Join(err, answer(c, s, "2.0")); err != nil || len(s.OldKeepers) > 0 {
-		t.Fatalf("right after upgrade-keeper: old keepers %v, %v", s.OldKeepers, err)
-	}
-	if !isLimited(t, c, "web") {
-		t.Error("the new keeper does not limit web")
-	}
-	before = knownPIDs(t, c, 3)
-	deployed(t, cli(t, n, "upgrade-keeper", "--yes", where(t, c, "web").Node))
-	if after := knownPIDs(t, c, 3); !maps.Equal(after, before) {
-		t.Errorf("a new keeper was replaced: %v became %v", before, after)
-	}
-}
-
 // TestDeployDuringAnUpgrade_Long: while releases are mixed, they agree on plans and can read each other's log entries.
 //
 //ci:share-9
-//ci:releases
-//soak:releases
 func TestDeployDuringAnUpgrade_Long(t *testing.T) {
-	t.Parallel()
-	for _, r := range release.Selected() {
-		t.Run(string(r), func(t *testing.T) {
-			c, version := released(t, r), 0
-			upgradeRolling(t, c, func(upgraded *Node) {
-				for _, n := range []*Node{upgraded, c.Node((upgraded.index + 1) % 3)} {
-					version++
-					deployed(t, n.DeployDir(writeModel(t, map[string]string{"site/index.html": fmt.Sprint(version), "services.hcl": `
+	c, version := released(t, release.Latest), 0
+	upgradeRolling(t, c, func(upgraded *Node) {
+		for _, n := range []*Node{upgraded, c.Node((upgraded.index + 1) % 3)} {
+			version++
+			deployed(t, n.DeployDir(writeModel(t, map[string]string{"site/index.html": fmt.Sprint(version), "services.hcl": `
 service "site" {
   type     = "fileset"
   package  = "./site"
   settings = { stateDirs = "uploads" }
 }`}, nil)))
-				}
-			})
-			if s := c.AwaitSettled(smokeTimeout, uint64(version)); len(s.OldKeepers) > 0 {
-				t.Errorf("keepers without processes were not replaced: %v", s.OldKeepers)
-			}
-		})
-	}
+		}
+	})
+	c.AwaitSettled(smokeTimeout, uint64(version))
 }
 
 // TestCheckpointOfARelease_Long has recover write the checkpoint, which otherwise takes thousands of log entries.
