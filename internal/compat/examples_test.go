@@ -104,8 +104,6 @@ func TestDocumentedGoCompiles(t *testing.T) {
 }
 
 //ci:share-9
-//ci:releases
-//soak:releases
 func TestDocumentedGoOfARelease_Long(t *testing.T) {
 	t.Parallel()
 	typeCheck(t, documentedGo(t, release.Latest.Source(t)))

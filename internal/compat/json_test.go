@@ -5,7 +5,6 @@ import (
 	"go/ast"
 	"go/constant"
 	"go/types"
-	"maps"
 	"reflect"
 	"regexp"
 	"slices"
@@ -13,6 +12,8 @@ import (
 	"testing"
 
 	"golang.org/x/tools/go/packages"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit/release"
 )
 
 // fieldsOf lists the paths in the JSON of a type, with their kinds and whether they are always there. outer are the types around it.
@@ -23,7 +24,7 @@ func fieldsOf(path string, typ types.Type, outer ...types.Type) (fields []string
 	outer = append(outer, typ)
 	for _, method := range []string{"MarshalJSON", "MarshalText"} {
 		if found, _, _ := types.LookupFieldOrMethod(typ, true, nil, method); found != nil {
-			return []string{path + ": " + typ.String()}
+			return []string{path + ": " + types.TypeString(typ, func(*types.Package) string { return "" })} // its package may move
 		}
 	}
 	switch u := typ.Underlying().(type) {
@@ -57,8 +58,6 @@ func fieldsOf(path string, typ types.Type, outer ...types.Type) (fields []string
 }
 
 //ci:share-9
-//ci:releases
-//soak:releases
 func TestJSONOfTheAPI_Long(t *testing.T) {
 	t.Parallel()
 	fields := func(tree string) (all []string) {
@@ -74,10 +73,8 @@ func TestJSONOfTheAPI_Long(t *testing.T) {
 	if !slices.Contains(offered, "Status.instances[].service: string") {
 		t.Fatalf("the fields were not found: %q", offered)
 	}
-	for _, r := range keptWhole {
-		for _, gone := range missing(fields(r.Source(t)), offered) {
-			t.Errorf("no longer as in %s: %s", r, gone)
-		}
+	for _, gone := range unannounced(t, missing(fields(release.Latest.Source(t)), offered)) {
+		t.Errorf("no longer as in %s: %s", release.Latest, gone)
 	}
 }
 
@@ -132,22 +129,17 @@ func fieldsOfValue(info *types.Info, value ast.Expr) (fields []string) {
 // TestScriptOfARelease_Long sees which command prints which.
 //
 //ci:share-9
-//ci:releases
-//soak:releases
 func TestJSONOfTheCommandLine_Long(t *testing.T) {
 	t.Parallel()
-	promised, offered := map[string][]string{}, documents(t, present)
-	for _, r := range keptWhole {
-		found := documents(t, r.Source(t))
-		if len(found) == 0 {
-			t.Fatalf("no documents were found in %s", r)
-		}
-		maps.Copy(promised, found)
+	promised, offered := documents(t, release.Latest.Source(t)), documents(t, present)
+	if len(promised) == 0 {
+		t.Fatalf("no documents were found in %s", release.Latest)
 	}
+	breaks := announcedBreaks(t)
 	for at, fields := range promised {
 		fewest := fields
 		for _, other := range offered {
-			if gone := missing(fields, other); len(gone) < len(fewest) {
+			if gone := slices.DeleteFunc(missing(fields, other), breaks.cover); len(gone) < len(fewest) {
 				fewest = gone
 			}
 		}

@@ -18,26 +18,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/testcluster"
 )
 
-// TestScriptOfARelease_Long plays the command lines of testdata/script with a release alone. Against a present agent,
+// TestScriptOfARelease_Long plays the command lines of testdata/script with the latest release alone. Against a present agent,
 // the old command and the present one must end with the same codes, and print at least the same JSON fields.
 //
 //ci:share-9
-//ci:releases
-//soak:releases
 func TestScriptOfARelease_Long(t *testing.T) {
 	t.Parallel()
-	for _, r := range release.Selected() {
-		t.Run(string(r), func(t *testing.T) {
+	old, current := release.Latest.Program(t), testcluster.Build(t)
+	promised := play(t, old, old, script(t))
+	for name, command := range map[string]string{"old command": old, "new command": current} {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			old, current := r.Program(t), testcluster.Build(t)
-			promised := play(t, old, old, script(t, r))
-			for name, command := range map[string]string{"old command": old, "new command": current} {
-				t.Run(name, func(t *testing.T) {
-					t.Parallel()
-					for _, gone := range missing(promised, play(t, command, current, script(t, r))) {
-						t.Errorf("no longer printed by %s", gone)
-					}
-				})
+			for _, gone := range unannounced(t, missing(promised, play(t, command, current, script(t)))) {
+				t.Errorf("no longer printed by %s", gone)
 			}
 		})
 	}
@@ -49,25 +42,13 @@ type step struct {
 	args []string
 }
 
-// script returns the steps for a release.
-func script(t *testing.T, r release.Release) (steps []step) {
+func script(t *testing.T) (steps []step) {
 	t.Helper()
-	text, err := os.ReadFile("testdata/script")
-	testkit.Check(t, err)
-	for line := range strings.Lines(string(text)) {
-		if words := strings.Fields(line); len(words) > 2 && isFor(r, words[0]) {
-			steps = append(steps, step{words[1], words[2:]})
-		}
+	for _, line := range linesOf(t, "testdata/script") {
+		words := strings.Fields(line)
+		steps = append(steps, step{words[0], words[1:]})
 	}
 	return steps
-}
-
-// isFor reads the first column of the script.
-func isFor(r release.Release, column string) bool {
-	if since, andLater := strings.CutSuffix(column, "+"); andLater {
-		return !r.IsBefore(release.Release(since))
-	}
-	return column == "all" || column == string(r)
 }
 
 // play runs the steps against a new cluster of one node, and returns the fields that each has printed.

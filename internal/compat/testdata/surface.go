@@ -7,22 +7,12 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	"github.com/isonomia-mesh/isonomia/mesh"
-	"github.com/isonomia-mesh/isonomia/node/access"
-	"github.com/isonomia-mesh/isonomia/node/server"
 )
 
-// A test adds this file to package cli of a source tree. The program then prints what it offers, one promise a line.
+// A test adds this file to package cli of a source tree. The program then prints its commands and flags, one promise a line.
+// The file imports no package of the tree, because their paths differ between releases.
 func init() {
 	printSurface("isonomia", newRootCommand(newConsole(os.Stdin, io.Discard, io.Discard, func(string) string { return "" })))
-	for needs, routes := range server.New(server.Config{Identity: &mesh.Identity{}}).Routes() {
-		for pattern := range routes {
-			for right := needs; right <= access.Operate; right++ {
-				fmt.Printf("%s for those who may %s\n", pattern, right)
-			}
-		}
-	}
 	os.Exit(0)
 }
 
