@@ -228,7 +228,7 @@ func (c *console) readSettingFile(ctx context.Context, file, what string) (_ str
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		err = e.Err // omit the path, because the user may have passed the secret itself as the path
 	}
-	if err = cmp.Or(err, textfile.CheckUTF8(text)); err != nil {
+	if err != nil {
 		return "", usagef("", "read the file with the %s: %v", what, err)
 	}
 	if trimmed := strings.TrimSpace(string(text)); trimmed != "" {

@@ -106,9 +106,6 @@ var ErrTokenFile = errors.New("read token")
 func LoadConfig(path string) (Config, error) {
 	var f configFile
 	text, err := textfile.ReadFile(path, textfile.MaxSetting)
-	if err == nil && strings.EqualFold(filepath.Ext(path), ".json") {
-		err = textfile.CheckUTF8(text)
-	}
 	if err != nil {
 		return Config{}, fmt.Errorf("read configuration: %w", err)
 	}

@@ -86,9 +86,6 @@ func runGenerator(ctx context.Context, path string, deadline time.Duration) ([]b
 		return nil, Invalid(path, "the inventory generator failed: %v", err)
 	}
 	text, err := textfile.Decode(out.kept.Bytes())
-	if err == nil {
-		err = textfile.CheckUTF8(text)
-	}
 	if err != nil {
 		return nil, Invalid(path, "the output of the inventory generator: %v", err)
 	}

@@ -77,9 +77,6 @@ func readAtMost(path string, room int64, tooLarge string) ([]byte, error) {
 	}
 	defer f.Close()
 	text, err := textfile.Read(f, room)
-	if err == nil && !strings.HasSuffix(path, ".hcl") { // HCL reports that itself, and allows any bytes in comments
-		err = textfile.CheckUTF8(text)
-	}
 	switch {
 	case errors.Is(err, textfile.ErrTooLarge):
 		return nil, Invalid(path, "%s", tooLarge)

@@ -114,7 +114,7 @@ func Texts(dir string, src state.Source) func(string) ([]byte, error) {
 			return nil, fmt.Errorf("with %q the model is larger than %s", name, mebibytes(config.MaxSourceBytes))
 		}
 		raw, err := root.ReadFile(name)
-		if err != nil || !textfile.IsWide(raw) {
+		if err != nil || !textfile.IsUTF16(raw) {
 			return raw, err // file() passes UTF-8 on byte for byte
 		}
 		return textfile.Decode(raw)

@@ -85,8 +85,6 @@ func adviceForUselessPattern(glob string) string {
 		}
 	}
 	switch {
-	case textfile.CheckUTF8([]byte(glob)) != nil:
-		return "save the file as UTF-8"
 	case strings.Contains(glob, "[[:"):
 		return "write a range such as [0-9] instead of a named class"
 	case !doublestar.ValidatePattern(glob):

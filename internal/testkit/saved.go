@@ -15,16 +15,12 @@ func AsSaved(text string) map[string][]byte {
 		return raw
 	}
 	return map[string][]byte{
-		"mark":             []byte(mark + text),
-		"two marks":        []byte(mark + mark + crlf),
-		"CRLF":             []byte(crlf),
-		"CR CRLF":          []byte(strings.ReplaceAll(text, "\n", "\r\r\n")),
-		"CR":               []byte(strings.ReplaceAll(text, "\n", "\r")),
-		"UTF-16":           encode(binary.LittleEndian, utf16.Encode([]rune(mark+crlf))),
-		"UTF-16BE":         encode(binary.BigEndian, utf16.Encode([]rune(mark+text))),
-		"UTF-16 no mark":   encode(binary.LittleEndian, utf16.Encode([]rune(crlf))),
-		"UTF-16BE no mark": encode(binary.BigEndian, utf16.Encode([]rune(text))),
-		"UTF-32":           encode(binary.LittleEndian, []rune(mark+crlf)),
-		"UTF-32BE":         encode(binary.BigEndian, []rune(mark+text)),
+		"mark":      []byte(mark + text),
+		"two marks": []byte(mark + mark + crlf),
+		"CRLF":      []byte(crlf),
+		"CR CRLF":   []byte(strings.ReplaceAll(text, "\n", "\r\r\n")),
+		"CR":        []byte(strings.ReplaceAll(text, "\n", "\r")),
+		"UTF-16":    encode(binary.LittleEndian, utf16.Encode([]rune(mark+crlf))),
+		"UTF-16BE":  encode(binary.BigEndian, utf16.Encode([]rune(mark+text))),
 	}
 }

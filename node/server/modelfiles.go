@@ -16,13 +16,10 @@ import (
 func decodeModelFilesToUTF8(files map[string][]byte) error {
 	for _, name := range state.SortedKeys(files) {
 		isCode := config.IsModelFile(name) || config.IsVarsFile(name) || strings.HasSuffix(name, config.InventorySuffix) || name == config.GivenFile
-		if !isCode && !textfile.IsWide(files[name]) {
+		if !isCode && !textfile.IsUTF16(files[name]) {
 			continue // leave data files alone, because the model's function file() returns UTF-8 files unchanged
 		}
 		text, err := textfile.Decode(files[name])
-		if err == nil && strings.HasSuffix(name, ".json") {
-			err = textfile.CheckUTF8(text)
-		}
 		if err != nil {
 			return &api.Error{Code: api.CodeInvalidModel, Where: name, Message: fmt.Sprintf("read %q: %v", name, err)}
 		}

@@ -56,10 +56,7 @@ func readTextFile(file string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if text, err = textfile.Decode(text); err == nil {
-		err = textfile.CheckUTF8(text)
-	}
-	if err != nil {
+	if text, err = textfile.Decode(text); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	return text, nil

@@ -16,9 +16,6 @@ import (
 // dollar sign in a password, which would be truncated. Errors quote nothing from the file, because even a name may be part of a key.
 func ParseSecrets(raw []byte) (map[string]string, error) {
 	text, err := textfile.Decode(raw)
-	if err == nil {
-		err = textfile.CheckUTF8(text)
-	}
 	if err != nil {
 		return nil, err
 	}

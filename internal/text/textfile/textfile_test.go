@@ -5,12 +5,11 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"unicode/utf8"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
-const sample = "a = \"Grüße 日本 😀 \ufffd\"\n\nb = 1\n"
+const sample = "a = \"Grüße 日本 😀\"\n\nb = 1\n"
 
 func TestEveryFormHasTheSameTextAndLimit(t *testing.T) {
 	for _, text := range []string{sample, "\n\n\n"} {
@@ -26,12 +25,13 @@ func TestEveryFormHasTheSameTextAndLimit(t *testing.T) {
 }
 
 func TestDamagedTextIsRefused(t *testing.T) {
-	for _, raw := range []string{"\xff\xfea\x00b", "\xff\xfe\x00\xd8a\x00", "\xfe\xff\x00a\x00\x00"} {
+	for _, raw := range []string{"\xff\xfea\x00b", "\xff\xfe\x00\xd8a\x00", "\xfe\xff\x00a\x00\x00",
+		"a\x00=\x00", "\x00a\x00=", "\xff\xfe\x00\x00a\x00\x00\x00", "\x00\x00\xfe\xff\x00\x00\x00a", "a=1\n\xff\xfeb\x00=\x00"} {
 		if got, err := Decode([]byte(raw)); err == nil || !strings.Contains(err.Error(), "UTF-16") {
 			t.Errorf("%q: %q, %v", raw, got, err)
 		}
 	}
-	if err := CheckUTF8([]byte("ü\nZ\xfcrich\n")); err == nil || !strings.Contains(err.Error(), "line 2") {
+	if _, err := Decode([]byte("ü\nZ\xfcrich\n")); err == nil || !strings.Contains(err.Error(), "line 2") {
 		t.Errorf("Latin-1: %v", err)
 	}
 }
@@ -41,7 +41,7 @@ func TestDescribe(t *testing.T) {
 		"pw\n": "", "\x80\r\n": "", "\xff\xfe\x01": "",
 		"\ufeffpw\r\n":       "begins with a byte order mark",
 		"pw\r\n":             "has CRLF line ends",
-		"p\x00w\x00":         "is UTF-16",
+		"p\x00w\x00":         "has zero bytes, as UTF-16 does",
 		"\xff\xfep\x00w\x00": "is UTF-16 with a byte order mark",
 	} {
 		if got := Describe([]byte(raw)); got != want {
@@ -62,14 +62,11 @@ func FuzzDecode(f *testing.F) {
 		if bytes.HasPrefix(text, []byte(byteOrderMark)) || bytes.Contains(text, []byte("\r\n")) || len(text) > len(raw)*3/2 {
 			t.Fatalf("decoded to %q", text)
 		}
-		if bytes.IndexByte(text, 0) >= 0 {
-			return // no text
-		}
 		// The command decodes a model, and the node does it again.
 		if again, err := Decode(text); err != nil || !bytes.Equal(again, text) {
 			t.Fatalf("%q becomes %q, %v", text, again, err)
 		}
-		if !utf8.Valid(text) || bytes.IndexByte(text, '\r') >= 0 {
+		if bytes.ContainsAny(text, "\r\ufffd") {
 			return
 		}
 		want := "# " + string(text)
