@@ -15,6 +15,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/isonomia-mesh/isonomia/internal/filecopy"
 	"github.com/isonomia-mesh/isonomia/internal/upload"
 )
 
@@ -82,7 +83,7 @@ func unpackPackage(file string, root target, suffix string) error {
 			if err != nil {
 				return err
 			}
-			if err = u.tar(plain); err == nil && u.entries == 0 {
+			if err = filecopy.EachEntry(plain, u.tarEntry); err == nil && u.entries == 0 {
 				err = fmt.Errorf("the archive (%s) is empty", k.name)
 			}
 			return err

@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/internal/filecopy"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -70,22 +71,7 @@ func readLayer(open func() (io.ReadCloser, error), use func(archive io.Reader) e
 
 func (l *layers) apply(plain io.Reader) error {
 	l.added = map[string]bool{}
-	for t := tar.NewReader(plain); ; {
-		h, err := t.Next()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err == nil {
-			err = l.entry(h, t)
-		}
-		if err != nil {
-			name := ""
-			if h != nil {
-				name = h.Name + ": "
-			}
-			return fmt.Errorf("%s%w", name, err)
-		}
-	}
+	return filecopy.EachEntry(plain, func(h *tar.Header, content io.Reader) error { return withEntryName(h, l.entry(h, content)) })
 }
 
 func (l *layers) entry(h *tar.Header, content io.Reader) error {
@@ -93,7 +79,7 @@ func (l *layers) entry(h *tar.Header, content io.Reader) error {
 		return fmt.Errorf("the image has more than %d entries", maxEntries)
 	}
 	name := strings.TrimPrefix(path.Clean("/"+h.Name), "/")
-	if name == "" || h.Typeflag == tar.TypeXGlobalHeader {
+	if name == "" {
 		return nil
 	}
 	dir, err := l.directory(path.Dir("/" + name))

@@ -76,34 +76,32 @@ func unpack(root target, room int64, read func(*Unpacker) error) error {
 	return nil
 }
 
-func (u *Unpacker) tar(r io.Reader) error {
-	for t := tar.NewReader(r); ; {
-		h, err := t.Next()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("read the archive: %w", err)
-		}
-		e := entry{name: clean(h.Name), mode: h.FileInfo().Mode().Perm(), time: h.ModTime, uid: h.Uid, gid: h.Gid}
-		switch h.Typeflag {
-		case tar.TypeXGlobalHeader: // git archive writes one
-			continue
-		case tar.TypeDir:
-			err = u.directory(e)
-		case tar.TypeSymlink:
-			err = u.link(e, func() error { return u.root.Symlink(h.Linkname, e.name) })
-		case tar.TypeLink:
-			err = u.link(e, func() error { return u.root.Link(clean(h.Linkname), e.name) })
-		case tar.TypeReg:
-			err = u.file(e, t)
-		default:
-			err = fmt.Errorf("the entry is neither a file nor a directory nor a link (tar type %q)", h.Typeflag)
-		}
-		if err != nil {
-			return fmt.Errorf("%s: %w", e.name, err)
-		}
+func (u *Unpacker) tarEntry(h *tar.Header, content io.Reader) (err error) {
+	e := entryOf(h)
+	switch h.Typeflag {
+	case tar.TypeDir:
+		err = u.directory(e)
+	case tar.TypeSymlink:
+		err = u.link(e, func() error { return u.root.Symlink(h.Linkname, e.name) })
+	case tar.TypeLink:
+		err = u.link(e, func() error { return u.root.Link(clean(h.Linkname), e.name) })
+	case tar.TypeReg:
+		err = u.file(e, content)
+	default:
+		err = fmt.Errorf("the entry is neither a file nor a directory nor a link (tar type %q)", h.Typeflag)
 	}
+	return withEntryName(h, err)
+}
+
+func entryOf(h *tar.Header) entry {
+	return entry{name: clean(h.Name), mode: h.FileInfo().Mode().Perm(), time: h.ModTime, uid: h.Uid, gid: h.Gid}
+}
+
+func withEntryName(h *tar.Header, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%.300s: %w", clean(h.Name), err)
 }
 
 func clean(name string) string { return path.Clean(strings.TrimPrefix(name, "/")) }

@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/isonomia-mesh/isonomia/internal/filecopy"
 )
 
 const (
@@ -44,18 +46,10 @@ func UnpackSnapshot(r io.Reader, dir string, warn func(string)) error {
 			_ = d.Close() // a directory handle has no unwritten data to lose
 		}
 	}()
-	for t := tar.NewReader(r); ; {
-		h, err := t.Next()
-		if err == io.EOF { //nolint:errorlint // a wrapped one is a failure of the sender
-			return u.setDirectoryMetadata()
-		}
-		if err != nil {
-			return fmt.Errorf("read the archive: %w", err)
-		}
-		if err := u.unpackEntry(h, t); err != nil {
-			return fmt.Errorf("%.300s: %w", clean(h.Name), err)
-		}
+	if err := filecopy.EachEntry(r, func(h *tar.Header, content io.Reader) error { return withEntryName(h, u.unpackEntry(h, content)) }); err != nil {
+		return err
 	}
+	return u.setDirectoryMetadata()
 }
 
 type snapshotUnpacker struct {
@@ -99,7 +93,7 @@ func (u *snapshotUnpacker) enterDir(name string) (*os.Root, error) {
 }
 
 func (u *snapshotUnpacker) unpackEntry(h *tar.Header, content io.Reader) error {
-	e := entry{name: clean(h.Name), mode: h.FileInfo().Mode().Perm(), time: h.ModTime, uid: h.Uid, gid: h.Gid}
+	e := entryOf(h)
 	dir, err := u.enterDir(path.Dir(e.name))
 	if err != nil {
 		return u.skipWithWarning(e, err)
@@ -247,7 +241,7 @@ func readFullOrEOF(b []byte, r io.Reader) (n int, err error) {
 		more, err = r.Read(b[n:])
 		n += more
 	}
-	if err == io.EOF { //nolint:errorlint // as in Snapshot
+	if err == io.EOF { //nolint:errorlint // a wrapped one is a failure of the sender
 		return n, nil
 	}
 	return n, err

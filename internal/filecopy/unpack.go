@@ -2,6 +2,7 @@ package filecopy
 
 import (
 	"archive/tar"
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -35,57 +36,65 @@ func Unpack(r io.Reader, to Place, name string, warn func(string)) error {
 		defer root.Close()
 		to = Place{Dir: to.String(), Path: name, owners: to.owners}
 	}
-	in := tar.NewReader(r)
-	first, err := in.Next()
-	switch {
-	case err != nil:
-		return fmt.Errorf("read the archive: %w", err)
-	case name == Contents || first.Typeflag == tar.TypeDir:
-		return treeUnpacker{in: in, to: to, name: name, warn: warn}.unpack(root, first)
-	case first.Typeflag != tar.TypeReg || first.Name != name:
-		return errorWithFullPath(first.Name, errEntryOutsidePath)
-	case to.IsDir:
-		return errorWithFullPath(to.String(), errors.New("no such directory"))
+	u := &unpacker{parent: root, to: to, name: name, warn: warn}
+	err = EachEntry(r, u.unpackEntry)
+	if u.root != nil {
+		_ = u.root.Close() // a directory handle has no unwritten data to lose
 	}
-	return errorWithFullPath(to.String(), to.writeFile(root, to.Path, first, in))
+	if err == nil && !u.hasEntries {
+		return fmt.Errorf("read the archive: %w", io.EOF)
+	}
+	return err
 }
 
-type treeUnpacker struct {
-	in   *tar.Reader
-	to   Place
-	name string
-	warn func(string)
-	root *os.Root // the extracted directory itself, so that symlinks in it cannot reach sibling files
+type unpacker struct {
+	parent     *os.Root
+	to         Place
+	name       string
+	warn       func(string)
+	hasEntries bool
+	root       *os.Root // the extracted directory itself, so that symlinks in it cannot reach sibling files
 }
 
-func (t treeUnpacker) unpack(parent *os.Root, h *tar.Header) (err error) {
-	top := &tar.Header{Mode: int64(fs.ModePerm), Uid: h.Uid, Gid: h.Gid}
-	if path.Clean(h.Name) == t.name {
-		top = h
+func (t *unpacker) unpackEntry(h *tar.Header, content io.Reader) error {
+	if !t.hasEntries {
+		t.hasEntries = true
+		if t.name != Contents && h.Typeflag != tar.TypeDir {
+			return cmp.Or(t.unpackSingleFile(h, content), fs.SkipAll)
+		}
+		if err := t.openTopDirectory(h); err != nil {
+			return errorWithFullPath(t.to.String(), err)
+		}
 	}
-	if err = t.to.makeDir(parent, t.to.Path, top); err == nil {
-		t.root, err = parent.OpenRoot(t.to.Path)
-	}
+	file, err := t.relativePathOfEntry(h.Name)
 	if err != nil {
-		return errorWithFullPath(t.to.String(), err)
+		return err
 	}
-	defer t.root.Close()
-	for ; err == nil; h, err = t.in.Next() {
-		file, err := t.relativePathOfEntry(h.Name)
-		if err != nil {
-			return err
-		}
-		if err := t.extractEntry(file, h); err != nil {
-			return errorWithFullPath(filepath.Join(t.to.String(), file), err)
-		}
-	}
-	if err != io.EOF {
-		return fmt.Errorf("read the archive: %w", err)
-	}
-	return nil
+	return errorWithFullPath(filepath.Join(t.to.String(), file), t.extractEntry(file, h, content))
 }
 
-func (t treeUnpacker) relativePathOfEntry(entry string) (string, error) {
+func (t *unpacker) unpackSingleFile(h *tar.Header, content io.Reader) error {
+	switch {
+	case h.Typeflag != tar.TypeReg || h.Name != t.name:
+		return errorWithFullPath(h.Name, errEntryOutsidePath)
+	case t.to.IsDir:
+		return errorWithFullPath(t.to.String(), errors.New("no such directory"))
+	}
+	return errorWithFullPath(t.to.String(), t.to.writeFile(t.parent, t.to.Path, h, content))
+}
+
+func (t *unpacker) openTopDirectory(first *tar.Header) (err error) {
+	top := &tar.Header{Mode: int64(fs.ModePerm), Uid: first.Uid, Gid: first.Gid}
+	if path.Clean(first.Name) == t.name {
+		top = first
+	}
+	if err = t.to.makeDir(t.parent, t.to.Path, top); err == nil {
+		t.root, err = t.parent.OpenRoot(t.to.Path)
+	}
+	return err
+}
+
+func (t *unpacker) relativePathOfEntry(entry string) (string, error) {
 	file, err := filepath.Rel(t.name, filepath.FromSlash(entry))
 	switch {
 	case err != nil || !filepath.IsLocal(file):
@@ -96,7 +105,7 @@ func (t treeUnpacker) relativePathOfEntry(entry string) (string, error) {
 	return file, nil
 }
 
-func (t treeUnpacker) extractEntry(file string, h *tar.Header) error {
+func (t *unpacker) extractEntry(file string, h *tar.Header, content io.Reader) error {
 	if err := t.root.MkdirAll(filepath.Dir(file), fs.ModePerm); err != nil { // archives that other programs wrote may lack entries for the parent directories
 		return err
 	}
@@ -104,7 +113,7 @@ func (t treeUnpacker) extractEntry(file string, h *tar.Header) error {
 	case tar.TypeDir:
 		return t.to.makeDir(t.root, file, h)
 	case tar.TypeReg, tar.TypeGNUSparse:
-		return t.to.writeFile(t.root, file, h, t.in)
+		return t.to.writeFile(t.root, file, h, content)
 	case tar.TypeLink:
 		other, err := t.relativePathOfEntry(h.Linkname)
 		if err != nil {
@@ -122,7 +131,6 @@ func (t treeUnpacker) extractEntry(file string, h *tar.Header) error {
 			return err
 		}
 		t.warn(skippedFileWarning(h.Name, err))
-	case tar.TypeXGlobalHeader:
 	default:
 		t.warn(skippedFileWarning(h.Name, errSpecialFile))
 	}
