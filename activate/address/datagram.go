@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -218,7 +219,7 @@ func (f *flow) end(answered bool) time.Time {
 func (d *datagrams) connect(ctx context.Context, client clientConnInfo) *net.UDPConn {
 	began := time.Now()
 	asks := false
-	for pause := firstLook; ; pause = min(2*pause, datagramLook) {
+	for pauses := (wait.Backoff{First: firstLook, Most: datagramLook}); ; {
 		target, hold := d.a.datagramTarget(client)
 		if target.ID != "" {
 			c, err := d.a.dialUDP(ctx, client.clientIPForContainer(), target)
@@ -234,10 +235,8 @@ func (d *datagrams) connect(ctx context.Context, client clientConnInfo) *net.UDP
 			d.a.ask(1)
 			defer d.a.ask(-1)
 		}
-		select {
-		case <-ctx.Done():
+		if pauses.Wait(ctx) != nil {
 			return nil
-		case <-time.After(pause):
 		}
 	}
 }

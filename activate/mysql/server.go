@@ -15,6 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -187,7 +188,7 @@ func (s server) end(ctx context.Context, query string, patience time.Duration) e
 	end := time.Now().Add(patience)
 	var seen []dbserver.Row
 	killed := false
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+	for pauses := (wait.Backoff{First: 10 * time.Millisecond, Most: time.Second}); ; {
 		rows, err := s.queryProcessList(ctx, query)
 		if err != nil || len(rows) == 0 {
 			return err
@@ -206,10 +207,8 @@ func (s server) end(ctx context.Context, query string, patience time.Duration) e
 			}
 		}
 		seen = rows
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := pauses.Wait(ctx); err != nil {
+			return err
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -150,7 +151,7 @@ func (c *conn) beginAppending(ctx context.Context) error {
 	if _, err := c.do("CONFIG", "SET", "appendonly", "yes"); err != nil {
 		return err
 	}
-	for wait := time.Millisecond; ; wait = min(2*wait, time.Second) {
+	for pauses := (wait.Backoff{First: time.Millisecond, Most: time.Second}); ; {
 		info, err := c.persistence()
 		if err != nil {
 			return err
@@ -161,10 +162,8 @@ func (c *conn) beginAppending(ctx context.Context) error {
 			}
 			return nil
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := pauses.Wait(ctx); err != nil {
+			return err
 		}
 	}
 }

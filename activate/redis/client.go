@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -137,7 +138,7 @@ func (c *conn) persistence() (map[string]string, error) {
 // anew forces a save even if the server reports no changes.
 func (c *conn) saved(ctx context.Context, how string, anew bool) error {
 	started := false
-	for wait := 5 * time.Millisecond; ; wait = min(2*wait, time.Second) {
+	for pauses := (wait.Backoff{First: 5 * time.Millisecond, Most: time.Second}); ; {
 		info, err := c.persistence()
 		if err != nil {
 			return err
@@ -158,10 +159,8 @@ func (c *conn) saved(ctx context.Context, how string, anew bool) error {
 			}
 			started = true
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := pauses.Wait(ctx); err != nil {
+			return err
 		}
 	}
 }

@@ -31,6 +31,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -325,7 +326,7 @@ func (m *Module) endOthers(ctx context.Context, in activate.Instance) error {
 func (m *Module) loaded(ctx context.Context, in activate.Instance, addr string) error {
 	end := time.Now().Add(in.Spec.ReadyWithin())
 	var read string
-	for wait := 5 * time.Millisecond; ; wait = min(2*wait, time.Second) {
+	for pauses := (wait.Backoff{First: 5 * time.Millisecond, Most: time.Second}); ; {
 		err := ready(ctx, addr, in)
 		if err == nil {
 			return nil
@@ -338,10 +339,8 @@ func (m *Module) loaded(ctx context.Context, in activate.Instance, addr string) 
 			p, perr := program(in)
 			return errors.Join(&activate.NotReadyError{Within: in.Spec.ReadyWithin(), Last: err.Error()}, perr, m.run.Stop(ctx, p))
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := pauses.Wait(ctx); err != nil {
+			return err
 		}
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
 // InUseError says that a process still has files of a state open that was taken out of reach.
@@ -30,13 +32,13 @@ func awaitUnused(ctx context.Context, dir string, patience time.Duration) error 
 	}
 	deadline := time.NewTimer(patience)
 	defer deadline.Stop()
-	for wait := 10 * time.Millisecond; ; wait = min(2*wait, time.Second) {
+	for pauses := (wait.Backoff{First: 10 * time.Millisecond, Most: time.Second}); ; {
 		used := userOf(dir)
 		if used == nil {
 			return nil
 		}
 		select {
-		case <-time.After(wait):
+		case <-time.After(pauses.Next()):
 		case <-deadline.C:
 			return used
 		case <-ctx.Done():

@@ -1,6 +1,7 @@
 package wait
 
 import (
+	"context"
 	"math/rand/v2"
 	"time"
 )
@@ -16,6 +17,12 @@ type Backoff struct {
 func (b *Backoff) Next() time.Duration {
 	b.last = min(max(2*b.last, b.First), b.Most)
 	return b.last/2 + rand.N(b.last)
+}
+
+// Wait waits for the next pause, or until one of the signals. It returns the cause if ctx has ended.
+func (b *Backoff) Wait(ctx context.Context, signals ...<-chan struct{}) error {
+	For(ctx, b.Next(), signals...)
+	return context.Cause(ctx)
 }
 
 // Reset makes the next pause start again from First.

@@ -22,7 +22,7 @@ func LeaseUntil(at time.Duration) keeper.Lease {
 // comeBack ends the absence that the previous agent announced. It first shortens the keeper's lease to the normal length. Once the log has
 // the node back, the node can be marked down and fenced after the usual time.
 func (a *Agent) comeBack(ctx context.Context) {
-	for pause := 50 * time.Millisecond; ctx.Err() == nil; pause = min(2*pause, time.Second) {
+	for pauses := (wait.Backoff{First: 50 * time.Millisecond, Most: time.Second}); ctx.Err() == nil; {
 		self := a.cfg.Replica.State().Nodes.At(a.cfg.Node)
 		if self.Away == 0 {
 			return
@@ -33,7 +33,7 @@ func (a *Agent) comeBack(ctx context.Context) {
 		}
 		if err != nil {
 			a.cfg.Log.Info("cannot yet report to the cluster that this node is online again", "err", err)
-			wait.For(ctx, pause)
+			wait.For(ctx, pauses.Next())
 		}
 	}
 }

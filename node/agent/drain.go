@@ -35,11 +35,11 @@ func (a *addresses) drainConnections(ctx context.Context, s *state.State, r stat
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	for pause := 10 * time.Millisecond; ctx.Err() == nil; pause = min(2*pause, 250*time.Millisecond) {
+	for pauses := (wait.Backoff{First: 10 * time.Millisecond, Most: 250 * time.Millisecond}); ctx.Err() == nil; {
 		if n, err := a.keeper.Connections(ctx, start); err != nil || n == 0 {
 			return
 		}
-		wait.For(ctx, pause)
+		wait.For(ctx, pauses.Next())
 	}
 }
 

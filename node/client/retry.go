@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -24,9 +25,10 @@ func isTransient(err error) bool {
 	return code == api.CodeUnreachable || code == api.CodeNoQuorum
 }
 
+// backoff is a wait.Backoff that gives up at a deadline.
 type backoff struct {
-	until time.Time
-	pause time.Duration
+	until  time.Time
+	pauses wait.Backoff
 }
 
 const (
@@ -38,21 +40,10 @@ func (c *Client) newBackoff(patience time.Duration) *backoff {
 	if c.MaxRetryTime > 0 {
 		patience = min(patience, c.MaxRetryTime)
 	}
-	return &backoff{until: time.Now().Add(patience), pause: firstRetryDelay}
+	return &backoff{until: time.Now().Add(patience), pauses: wait.Backoff{First: firstRetryDelay, Most: maxRetryDelay}}
 }
 
 // wait sleeps before the next attempt. It returns false if the deadline has passed or ctx has ended.
 func (r *backoff) wait(ctx context.Context) bool {
-	if time.Now().After(r.until) {
-		return false
-	}
-	timer := time.NewTimer(r.pause)
-	defer timer.Stop()
-	r.pause = min(2*r.pause, maxRetryDelay)
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
-	}
+	return !time.Now().After(r.until) && r.pauses.Wait(ctx) == nil
 }

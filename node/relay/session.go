@@ -58,11 +58,11 @@ func (s *tunnelSession) useStream(stream net.Conn) {
 // reconnect tries to get a new stream for the tunnel, for up to resumeTimeout, and reports whether it did.
 func (s *tunnelSession) reconnect(ctx context.Context) bool {
 	end := time.Now().Add(resumeTimeout)
-	for pause := minReconnectDelay; time.Now().Before(end); pause = min(2*pause, maxReconnectDelay) {
+	for pauses := (wait.Backoff{First: minReconnectDelay, Most: maxReconnectDelay}); time.Now().Before(end); {
 		select {
 		case <-s.Done():
 			return false
-		case <-time.After(pause):
+		case <-time.After(pauses.Next()):
 		}
 		if ctx.Err() != nil {
 			return false

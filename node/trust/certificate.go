@@ -21,7 +21,7 @@ import (
 func (u *Upkeep) Renew(ctx context.Context) error {
 	changed, stop := u.cfg.Replica.Watch()
 	defer stop()
-	pause := renewSoon
+	pauses := wait.Backoff{First: renewSoon, Most: renewLate}
 	for ctx.Err() == nil {
 		f, now := u.cfg.Cluster.Get(), time.Now()
 		due, err := renewalDue(f.Leaf, now)
@@ -33,11 +33,10 @@ func (u *Upkeep) Renew(ctx context.Context) error {
 		}
 		if err := u.renew(ctx); err != nil && ctx.Err() == nil {
 			u.cfg.Log.Warn("could not renew this node's certificate, and will try again", "err", err)
-			wait.For(ctx, pause)
-			pause = min(2*pause, renewLate)
+			wait.For(ctx, pauses.Next())
 			continue
 		}
-		pause = renewSoon
+		pauses.Reset()
 	}
 	return nil
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
 // Disk judges the health of the log's disk by the duration of each write.
@@ -201,14 +203,14 @@ func (t *Stable) SetUint64(key []byte, value uint64) error {
 }
 
 func (t *Stable) persist(write func() error) error {
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+	for pauses := (wait.Backoff{First: 10 * time.Millisecond, Most: time.Second}); ; {
 		err := t.Disk.Do(write)
 		if err == nil || !t.On.Load() {
 			return err
 		}
 		t.Log.Warn("raft's term or vote cannot be stored: waiting until the disk accepts writes again", "error", err)
 		select {
-		case <-time.After(pause):
+		case <-time.After(pauses.Next()):
 		case <-t.Stop:
 			// raft is shutting down, and no return value is safe. An error makes raft panic, and nil lets it cast a
 			// vote that is not stored. So its goroutine ends here; its deferred calls refuse the request.

@@ -66,12 +66,12 @@ func (j *hostCertificateJob) fetchChainRetryingCALag(ctx context.Context, c *acm
 	if err := j.ensureACMEAccount(ctx, c); err != nil {
 		return nil, err
 	}
-	for pause := orderPollInterval / 4; ; pause = min(2*pause, 4*orderPollInterval) {
+	for pauses := (wait.Backoff{First: orderPollInterval / 4, Most: 4 * orderPollInterval}); ; {
 		chain, err := j.fetchCertificateChain(ctx, c)
 		if err == nil || !j.shouldRetryForCALag(c) || ctx.Err() != nil {
 			return chain, err
 		}
-		wait.For(ctx, pause)
+		wait.For(ctx, pauses.Next())
 	}
 }
 

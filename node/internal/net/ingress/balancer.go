@@ -68,7 +68,7 @@ type upstreamSelection struct {
 // waits.
 func (b *balancer) connectToInstance(ctx context.Context, s *upstreamSelection) (*upstreamAttempt, error) {
 	var heldSince time.Time
-	for pause := minRedialDelay; ; pause = min(2*pause, maxRedialDelay) {
+	for pauses := (wait.Backoff{First: minRedialDelay, Most: maxRedialDelay}); ; {
 		route, known, changed := b.route(s.upstreamDestination)
 		s.exclusive = route.Exclusive
 		if s.affinity != "" || s.maxRequests > 0 {
@@ -100,7 +100,7 @@ func (b *balancer) connectToInstance(ctx context.Context, s *upstreamSelection) 
 		if waited >= b.limits.hold || !route.Expected && (known && len(route.Upstreams) == 0 || waited >= unknownRouteWait) {
 			return nil, errUnavailable
 		}
-		if wait.For(ctx, pause, changed); ctx.Err() != nil {
+		if pauses.Wait(ctx, changed) != nil {
 			return nil, ctx.Err()
 		}
 	}
