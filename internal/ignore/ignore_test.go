@@ -52,10 +52,18 @@ func TestPatternsMeanWhatTheyMeanToGit(t *testing.T) {
 }
 
 func TestPatternsThatMatchNothingAreRefused(t *testing.T) {
-	for _, line := range []string{`config\secrets`, `config\.env`, `logs\`, "[a", "[[:digit:]]", "\xfc.txt"} {
+	for _, line := range []string{`config\secrets`, `config\.env`, `logs\`, "[a", "[[:digit:]]"} {
 		if _, err := parseRules("ok\n" + line); err == nil || !strings.Contains(err.Error(), "line 2") {
 			t.Errorf("%q: %v", line, err)
 		}
+	}
+}
+
+func TestLatin1IsRefused(t *testing.T) {
+	dir := t.TempDir()
+	write(t, dir, "ok\n\xfc.txt", File)
+	if _, err := Load(dir); err == nil || !strings.Contains(err.Error(), "line 2 is not UTF-8") {
+		t.Error(err)
 	}
 }
 
