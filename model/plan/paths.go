@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/access"
 	"github.com/isonomia-mesh/isonomia/model/plan/internal/inventory"
 	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 	"github.com/isonomia-mesh/isonomia/model/rights"
@@ -240,7 +239,7 @@ func (c *composer) hostPathsToCreate(s *config.Service, node string) (paths []st
 	}
 	for _, m := range hostPathMounts(s) {
 		mayHaveUsed := func(u instanceWithHostPaths) bool {
-			isLeftToNode := u.Node == node && slices.ContainsFunc(u.NewPaths, func(p string) bool { return access.IsWithin(p, m.From) })
+			isLeftToNode := u.Node == node && slices.ContainsFunc(u.NewPaths, func(p string) bool { return rights.IsWithin(p, m.From) })
 			return !u.failed && !isLeftToNode && slices.ContainsFunc(u.mounts, func(o rights.Mount) bool { return o.Within(m.From) })
 		}
 		if slices.Contains(s.Run.CreatePaths, m.From) && !m.Within(machineInfoPaths...) && !slices.ContainsFunc(c.pathUsers, mayHaveUsed) {

@@ -31,5 +31,5 @@ func (a Account) IsExposedBy(name string) bool {
 	if !a.IsLogin() || !path.IsAbs(home) || home == "/" {
 		return false
 	}
-	return below(home, []string{name}) || strings.HasPrefix(path.Clean(name), home+"/.")
+	return IsWithin(home, name) || strings.HasPrefix(path.Clean(name), home+"/.")
 }

@@ -48,7 +48,7 @@ func ParseDevice(text string) (d Device, ok bool) {
 // IsDevicePath reports whether a path is below /dev, and outside the directories whose entries ordinary users control.
 func IsDevicePath(name string) bool {
 	name = path.Clean(name)
-	return strings.HasPrefix(name, "/dev/") && !below(name, []string{"/dev/shm", "/dev/mqueue", "/dev/hugepages", "/dev/fd"})
+	return strings.HasPrefix(name, "/dev/") && !IsWithin(name, "/dev/shm", "/dev/mqueue", "/dev/hugepages", "/dev/fd")
 }
 
 // Devices returns the devices that a container asks for.
@@ -111,7 +111,7 @@ func (l Allowed) checkDevices() error {
 // reasonToRefuseContainer returns why the node refuses the requested container permissions, or "". Allowing root does not grant these permissions.
 func (l Allowed) reasonToRefuseContainer(a Asked) string {
 	for _, name := range a.Devices {
-		isAllowed := below(name, l.Devices)
+		isAllowed := IsWithin(name, l.Devices...)
 		switch {
 		case IsDiskOrMemory(name) && !(isAllowed && l.Root):
 			return fmt.Sprintf("does not allow containers the device %[1]s, which gives access to a disk or to memory (isonomia agent --allow-device %[1]s --allow-root)", name)

@@ -57,7 +57,7 @@ func NodeOwners(l state.Launch) []string {
 }
 
 // Within reports whether the mounted path is one of dirs, or in one.
-func (m Mount) Within(dirs ...string) bool { return below(m.From, dirs) }
+func (m Mount) Within(dirs ...string) bool { return IsWithin(m.From, dirs...) }
 
 // Asked is what a service asks of its node. The zero value is what every service gets.
 type Asked struct {
@@ -82,7 +82,7 @@ func Of(s state.Spec) Asked {
 		a.Root = types.PostgreSQLUsername.In(s.Settings) == root
 	case types.MySQL:
 		programs := types.MySQLPrograms.In(s.Settings)
-		a.Root = types.MySQLUsername.In(s.Settings) == root && programs != "" && (!below(programs, []string{"/usr"}) || strings.Contains(programs, ":")) // it goes into a PATH
+		a.Root = types.MySQLUsername.In(s.Settings) == root && programs != "" && (!IsWithin(programs, "/usr") || strings.Contains(programs, ":")) // it goes into a PATH
 	case types.Fileset:
 		a.Link = types.FilesetTargetDir.In(s.Settings)
 	case types.Package:
@@ -236,14 +236,14 @@ func (l Allowed) Refusal(a Asked) string {
 			return fmt.Sprintf(noPath, m.From)
 		}
 	}
-	if a.Link != "" && !below(a.Link, l.Paths) && !below(path.Dir(path.Clean(a.Link)), LinkDirs) {
+	if a.Link != "" && !IsWithin(a.Link, l.Paths...) && !IsWithin(path.Dir(path.Clean(a.Link)), LinkDirs...) {
 		return fmt.Sprintf(noPath, path.Clean(a.Link))
 	}
 	return ""
 }
 
-// below reports whether a path is one of the directories, or in one.
-func below(name string, dirs []string) bool {
+// IsWithin reports whether a path is one of the directories, or in one.
+func IsWithin(name string, dirs ...string) bool {
 	return slices.ContainsFunc(dirs, func(dir string) bool {
 		return strings.HasPrefix(path.Clean(name)+"/", strings.TrimSuffix(path.Clean(dir), "/")+"/")
 	})

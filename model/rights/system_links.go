@@ -17,7 +17,7 @@ var standardLinuxSymlinks = [][2]string{
 // SystemLink returns the standard symbolic link, such as /bin, with which a path begins, and its usual target. Both are "" if there is none.
 func SystemLink(name string) (link, target string) {
 	for _, l := range standardLinuxSymlinks {
-		if below(name, l[:1]) {
+		if IsWithin(name, l[0]) {
 			return l[0], l[1]
 		}
 	}
@@ -34,8 +34,8 @@ func CanonicalPath(name string) string {
 // /run has the sockets and secrets of the whole machine.
 func isMountAllowed(dirs []string, name string) bool {
 	canonical := CanonicalPath(name)
-	if below(name, dirs) && !below(canonical, []string{"/run"}) {
+	if IsWithin(name, dirs...) && !IsWithin(canonical, "/run") {
 		return true
 	}
-	return slices.ContainsFunc(dirs, func(dir string) bool { return below(canonical, []string{CanonicalPath(dir)}) })
+	return slices.ContainsFunc(dirs, func(dir string) bool { return IsWithin(canonical, CanonicalPath(dir)) })
 }

@@ -54,7 +54,7 @@ func (i *instances) newHostPathMountsFor(s *state.State, r state.Instance) (all 
 			continue
 		}
 		for _, m := range rights.Mounts(o.Spec.Launch) {
-			isAbove := func(path string) bool { return path != m.From && rights.Mount{From: path}.Within(m.From) }
+			isAbove := func(path string) bool { return path != m.From && rights.IsWithin(path, m.From) }
 			if slices.Contains(o.NewPaths, m.From) && (o.Key == r.Key || slices.ContainsFunc(r.NewPaths, isAbove)) {
 				all = append(all, newHostPathMount{m, &o.InstanceSpec})
 			}
@@ -85,7 +85,7 @@ func checkStandardSymlinkMounts(allowed rights.Allowed, asked rights.Asked) erro
 		if slices.Contains(asked.Owners, m.From) {
 			dirs, flag = allowed.Owners, "--allow-owners"
 		}
-		if !allowed.Root && !m.Within(dirs...) && !hostpath.IsWithin(m.From, dirs) {
+		if !allowed.Root && !m.Within(dirs...) && !hostpath.ResolvesInto(m.From, dirs) {
 			return fmt.Errorf("this node does not allow services to mount the path %[1]s (isonomia agent %[2]s %[1]s)", m.From, flag)
 		}
 	}

@@ -104,10 +104,10 @@ func (c *Creator) openDeepestExistingDir(path string) (parent int, missing []str
 
 // checkMayCreate returns an error if a missing path must not be created. top is its first missing directory.
 func (c *Creator) checkMayCreate(path, top string) error {
-	if !IsWithin(filepath.Dir(top), c.Allowed) {
+	if !ResolvesInto(filepath.Dir(top), c.Allowed) {
 		return errors.New("the directory that the node allows does not exist either")
 	}
-	if !IsWithin(filepath.Dir(top), c.AsRoot) && couldEscalatePrivileges(path, top) {
+	if !ResolvesInto(filepath.Dir(top), c.AsRoot) && couldEscalatePrivileges(path, top) {
 		return errors.New("the operating system or a user's programs may take their settings from that place")
 	}
 	c.mu.Lock()

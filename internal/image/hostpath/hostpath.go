@@ -30,10 +30,10 @@ func resolveSystemSymlinkUnder(root, path string) string {
 	return rights.CanonicalPath(path)
 }
 
-// IsWithin reports whether a path lies in one of dirs on this machine.
-func IsWithin(path string, dirs []string) bool {
-	resolved := rights.Mount{From: Resolve(path)}
-	return slices.ContainsFunc(dirs, func(dir string) bool { return resolved.Within(Resolve(dir)) })
+// ResolvesInto is rights.IsWithin after this machine's system symlinks have been resolved.
+func ResolvesInto(path string, dirs []string) bool {
+	resolved := Resolve(path)
+	return slices.ContainsFunc(dirs, func(dir string) bool { return rights.IsWithin(resolved, Resolve(dir)) })
 }
 
 // Open opens a host path with O_PATH. The error is unix.ELOOP if the path contains a symlink other than the system ones that Resolve handles.

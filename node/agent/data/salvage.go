@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/filecopy"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
@@ -31,7 +32,7 @@ func (d *Store) Salvage(ctx context.Context, s *state.State, t Target, base, str
 		return nil, err
 	}
 	for _, chosen := range paths {
-		if chosen != "." && !slices.ContainsFunc(files, func(f api.SalvagedFile) bool { return isBelow(f.Path, chosen) }) {
+		if chosen != "." && !slices.ContainsFunc(files, func(f api.SalvagedFile) bool { return rights.IsWithin(f.Path, chosen) }) {
 			return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("snapshot %d has no files to recover at %q", stray.Generation, chosen),
 				Hint: "Nothing was changed. Without a path, this command lists the files."}
 		}
@@ -50,7 +51,7 @@ func (d *Store) Salvage(ctx context.Context, s *state.State, t Target, base, str
 	}
 	for i := range files {
 		f := &files[i]
-		if f.Status != api.SalvageMissing || !slices.ContainsFunc(paths, func(chosen string) bool { return isBelow(f.Path, chosen) }) {
+		if f.Status != api.SalvageMissing || !slices.ContainsFunc(paths, func(chosen string) bool { return chosen == "." || rights.IsWithin(f.Path, chosen) }) {
 			continue
 		}
 		switch err := d.restoreSnapshotFile(ctx, stray, f.Path, root); {
@@ -63,10 +64,6 @@ func (d *Store) Salvage(ctx context.Context, s *state.State, t Target, base, str
 		}
 	}
 	return files, nil
-}
-
-func isBelow(file, dir string) bool {
-	return dir == "." || file == dir || strings.HasPrefix(file, dir+"/")
 }
 
 func salvageStatusOf(root *os.Root, f api.SalvagedFile) api.SalvageStatus {

@@ -16,7 +16,7 @@ const harmlessLinuxCapability = "NET_BIND_SERVICE"
 // WhyReachesAll returns why a resource can give access to every system, or "" if it cannot. own has the same system's other resources.
 func WhyReachesAll(s *state.State, u Use, own []Use) string {
 	leadsThrough := func(o Use) bool {
-		return o.Kind == UsePath && !o.ReadOnly && o.Name != u.Name && IsWithin(u.Name, o.Name)
+		return o.Kind == UsePath && !o.ReadOnly && o.Name != u.Name && rights.IsWithin(u.Name, o.Name)
 	}
 	switch {
 	case u.Kind == UseAccount && u.Name == RootAccount:
@@ -54,13 +54,13 @@ var systemDirs = []string{"/bin", "/boot", "/dev", "/etc", "/lib", "/lib64", "/o
 
 // isSystemPathNotAllowed reports whether a host path lies in systemDirs, and no node's operator has explicitly allowed that path.
 func isSystemPathNotAllowed(s *state.State, u Use) bool {
-	isHarmless := IsWithin(u.Name, "/var/www") || u.ReadOnly && IsWithin(u.Name, commonMachineInfoPaths...) || u.IsLink && IsWithin(u.Name, rights.LinkDirs...)
-	if isHarmless || !IsWithin(u.Name, systemDirs...) {
+	isHarmless := rights.IsWithin(u.Name, "/var/www") || u.ReadOnly && rights.IsWithin(u.Name, commonMachineInfoPaths...) || u.IsLink && rights.IsWithin(u.Name, rights.LinkDirs...)
+	if isHarmless || !rights.IsWithin(u.Name, systemDirs...) {
 		return false
 	}
 	for _, n := range s.Nodes.Refs("") {
 		allowed := rights.Announced(n.Attributes)
-		if slices.ContainsFunc(slices.Concat(allowed.Paths, allowed.Owners), func(dir string) bool { return IsWithin(u.Name, rights.CanonicalPath(dir)) }) {
+		if slices.ContainsFunc(slices.Concat(allowed.Paths, allowed.Owners), func(dir string) bool { return rights.IsWithin(u.Name, rights.CanonicalPath(dir)) }) {
 			return false
 		}
 	}
@@ -74,7 +74,7 @@ func pathExposesAllSystems(s *state.State, name string) bool {
 			dirs = append(dirs, rights.CanonicalPath(dir))
 		}
 	}
-	return strings.HasPrefix(name, runtimeDirPrefix) || slices.ContainsFunc(dirs, func(dir string) bool { return IsWithin(name, dir) || IsWithin(dir, name) })
+	return strings.HasPrefix(name, runtimeDirPrefix) || slices.ContainsFunc(dirs, func(dir string) bool { return rights.IsWithin(name, dir) || rights.IsWithin(dir, name) })
 }
 
 // runtimeDirPrefix starts the names of the directories that hold the sockets, containers and decrypted secrets of all systems.

@@ -48,18 +48,15 @@ func (u Use) String() string { return string(u.Kind) + " " + u.Name }
 // Includes reports whether access to the outside resource u, such as a host path, already includes access to the resource other.
 func Includes(u, other Use) bool {
 	if u.isMount() && other.isMount() {
-		return IsWithin(other.Name, u.Name) && (other.ReadOnly || !u.ReadOnly)
+		return rights.IsWithin(other.Name, u.Name) && (other.ReadOnly || !u.ReadOnly)
 	}
 	if u.Kind == UseDevice && other.Kind == UseDevice {
-		return IsWithin(other.Name, u.Name)
+		return rights.IsWithin(other.Name, u.Name)
 	}
 	return u == other
 }
 
 func (u Use) isMount() bool { return u.Kind == UsePath && !u.IsLink }
-
-// IsWithin reports whether a path is one of dirs, or lies below one of them.
-func IsWithin(name string, dirs ...string) bool { return rights.Mount{From: name}.Within(dirs...) }
 
 // RootAccount is the name of the superuser's account.
 const RootAccount = "root"
@@ -227,10 +224,10 @@ func (u Use) exposesDataOfOtherUse(theirs Use) bool {
 	switch u.Kind {
 	case UsePath:
 		// A monitoring system that reads the whole machine does not count as the owner of the machine's paths.
-		isObserver := theirs.Name == "/" || IsWithin(theirs.Name, commonMachineInfoPaths...) && (theirs.ReadOnly || u.ReadOnly)
-		return !isObserver && (IsWithin(u.Name, theirs.Name) || IsWithin(theirs.Name, u.Name))
+		isObserver := theirs.Name == "/" || rights.IsWithin(theirs.Name, commonMachineInfoPaths...) && (theirs.ReadOnly || u.ReadOnly)
+		return !isObserver && (rights.IsWithin(u.Name, theirs.Name) || rights.IsWithin(theirs.Name, u.Name))
 	case UseDevice:
-		return IsWithin(u.Name, theirs.Name) || IsWithin(theirs.Name, u.Name)
+		return rights.IsWithin(u.Name, theirs.Name) || rights.IsWithin(theirs.Name, u.Name)
 	case UseHost:
 		return u.Name == theirs.Name || state.Wildcard(u.Name) == theirs.Name || state.Wildcard(theirs.Name) == u.Name
 	case UseAccount:
