@@ -9,57 +9,36 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// As in Docker, exec and run pass the flags after the user's command to that command. Release da9688d parsed them as isonomia's own, so long flags
-// keep that meaning in any command line which that release accepted. Short flags mostly do not, because they too often belong to the user's command,
-// as in mysqldump -uroot.
+// annotationTakesCommand marks exec and run. As in Docker, they pass everything after the user's command to that command.
+const annotationTakesCommand = "takes-command"
 
-// Cobra annotations: the first marks the commands exec and run, and the second marks their flags that count only before the user's command.
-const (
-	annotationTakesCommand      = "takes-command"
-	annotationOnlyBeforeCommand = "only-before-command"
-)
+const endOfFlags = "--"
 
-const (
-	endOfFlags = "--"
-	helpFlag   = "help"
-)
+// targetFlags decide where and whether a command runs. Passing one on by mistake would run the command in the wrong place.
+var targetFlags = []string{"system", "context", "node", "index", "dry-run"}
 
-// flagsKeptAfterUserCommand decide where and whether a command runs, so isonomia takes them as its own even after the user's command.
-var flagsKeptAfterUserCommand = []string{"system", "context", "node", "index", "dry-run"}
-
-// insertDashesBeforeCommand inserts -- before the user's command in exec and run. note tells the user if isonomia still consumes a later argument.
-func insertDashesBeforeCommand(root *cobra.Command, args []string) (separated []string, note string) {
+// insertDashesBeforeCommand inserts -- before the user's command in exec and run. It refuses one of targetFlags after that command.
+func insertDashesBeforeCommand(root *cobra.Command, args []string) ([]string, error) {
 	cmd, _, err := root.Find(args)
 	if err != nil || cmd.Annotations[annotationTakesCommand] == "" {
-		return args, ""
+		return args, nil //nolint:nilerr // cobra reports an unknown command itself
 	}
 	cmd.InitDefaultHelpFlag()
 	start := userCommandIndex(cmd.Flags(), args)
 	if start < 0 {
-		return args, ""
+		return args, nil
 	}
-	_, _, wasAccepted := extractFlags(cmd.Flags(), args[start:], func(f *pflag.Flag, words []string) bool {
-		return f.Annotations[annotationOnlyBeforeCommand] == nil && (f.Name != helpFlag || isLongFlag(words[0]))
-	})
-	isOurs := func(f *pflag.Flag, _ []string) bool { return slices.Contains(flagsKeptAfterUserCommand, f.Name) }
-	if wasAccepted {
-		isOurs = func(_ *pflag.Flag, words []string) bool {
-			return isLongFlag(words[0]) || len(words[0]) == len("-u") && areAllFlags(cmd.Flags(), words)
+	for _, word := range args[start:] {
+		if word == endOfFlags {
+			break
+		}
+		flag, _, _ := strings.Cut(word, "=")
+		if name, isLong := strings.CutPrefix(flag, "--"); isLong && slices.Contains(targetFlags, name) && cmd.Flags().Lookup(name) != nil {
+			return args[:start], usagef(fmt.Sprintf("if the flag is for isonomia, put it before the service's name; if it is for %s, write -- before %[1]s", args[start]),
+				"nothing was run: %s after the command could be meant for isonomia or for %s", flag, args[start])
 		}
 	}
-	ours, command, allOurs := extractFlags(cmd.Flags(), args[start:], isOurs)
-	separated = args
-	if !allOurs {
-		separated = slices.Concat(args[:start], ours, []string{endOfFlags}, command)
-	}
-	switch {
-	case len(ours) > 0:
-		taken, _ := parseLeadingFlags(cmd.Flags(), ours)
-		note = fmt.Sprintf("a flag after %s is treated as isonomia's own --%s. To pass the flag to %[1]s, write -- before %[1]s", args[start], taken[0].Name)
-	case allOurs && slices.Contains(args[start:], endOfFlags):
-		note = fmt.Sprintf("%s does not get the -- that follows it, because isonomia reads that -- as the end of its own flags. To pass the -- to %[1]s, write another -- before %[1]s", args[start])
-	}
-	return separated, note
+	return slices.Concat(args[:start], []string{endOfFlags}, args[start:]), nil
 }
 
 // userCommandIndex returns the index of the argument after the subcommand and the service, or -1 if -- or an unknown flag comes first.
@@ -81,32 +60,7 @@ func userCommandIndex(known *pflag.FlagSet, args []string) int {
 	return -1
 }
 
-// extractFlags removes from args the flags, with their values, for which chosen returns true. all is false if any other flag remains before --.
-// chosen receives the arguments from the flag onwards.
-func extractFlags(known *pflag.FlagSet, args []string, chosen func(f *pflag.Flag, words []string) bool) (taken, rest []string, all bool) {
-	all = true
-	for len(args) > 0 && args[0] != endOfFlags {
-		flags, length := parseLeadingFlags(known, args)
-		if len(flags) > 0 && !slices.ContainsFunc(flags, func(f *pflag.Flag) bool { return !chosen(f, args) }) {
-			taken = append(taken, args[:length]...)
-			args = args[length:]
-			continue
-		}
-		all = all && !isFlag(args[0])
-		rest = append(rest, args[0])
-		args = args[1:]
-	}
-	return taken, append(rest, args...), all
-}
-
 func isFlag(word string) bool { return len(word) > 1 && word[0] == '-' }
-
-func isLongFlag(word string) bool { return strings.HasPrefix(word, "--") }
-
-func areAllFlags(known *pflag.FlagSet, args []string) bool {
-	_, rest, _ := extractFlags(known, args, func(*pflag.Flag, []string) bool { return true })
-	return len(rest) == 0
-}
 
 // parseLeadingFlags returns the flags in args[0], and how many arguments they consume. It returns no flags if pflag would reject args[0].
 func parseLeadingFlags(known *pflag.FlagSet, args []string) (flags []*pflag.Flag, length int) {

@@ -128,7 +128,10 @@ func TestCommandsExist(t *testing.T) {
 			return // isonomia COMMAND --help
 		}
 		if args[0] == "exec" || args[0] == runKind {
-			args, _ = insertDashesBeforeCommand(commandTree(), args)
+			var err error
+			if args, err = insertDashesBeforeCommand(commandTree(), args); err != nil {
+				t.Errorf("%s: isonomia %s: %v", where, line, err)
+			}
 		}
 		if err := wellFormed(args); err != nil {
 			t.Errorf("%s: isonomia %s: %v", where, line, err)

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -29,8 +28,8 @@ func newExecCommand(c *console) *cobra.Command {
 			"Docker. A service with one of Isonomia's built-in database types opens its client instead of a shell (psql, mariadb, sqlite3\n" +
 			"or redis-cli), and that database's other tools need no password.\n\n" +
 			"No command runs as the root user of the host, unless the node allows that.\n\n" +
-			"Put the flags of isonomia before the command. If you write -- before the command, everything after -- is passed to the\n" +
-			"command.",
+			"Put the flags of isonomia before the command, because everything after the command is passed to it. To pass it --system,\n" +
+			"--context, --node or --index, write -- before the command.",
 		Example: "  isonomia exec web\n" +
 			"  isonomia exec db pg_dumpall -U postgres > db.sql\n" +
 			"  isonomia exec db sh -c 'mariadb-dump -A -p\"$MARIADB_ROOT_PASSWORD\"' > db.sql\n" +
@@ -53,7 +52,7 @@ func newExecCommand(c *console) *cobra.Command {
 // commandFlags adds the flags that exec and run share with docker compose.
 func commandFlags(cmd *cobra.Command, req *api.ExecRequest) {
 	instanceFlags(cmd, &req.User)
-	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags := cmd.Flags()
 	flags.StringArrayVarP(&req.Env, "env", "e", nil, "set the environment variable `NAME=VALUE`; with NAME alone, your own value is passed, which is safer for a secret")
 	flags.StringVarP(&req.Workdir, "workdir", "w", "", "run the command in this `DIRECTORY`")
 	flags.BoolP("interactive", "i", true, "pass your standard input to the command")
@@ -63,8 +62,6 @@ func commandFlags(cmd *cobra.Command, req *api.ExecRequest) {
 		flags.Bool("rm", false, "has no effect: a one-off instance is always removed when its command exits")
 		flags.Bool("no-deps", false, "has no effect: run starts no other service")
 	}
-	flags.VisitAll(func(f *pflag.Flag) { f.Annotations = map[string][]string{annotationOnlyBeforeCommand: {}} })
-	cmd.Flags().AddFlagSet(flags)
 	if cmd.Annotations == nil {
 		cmd.Annotations = map[string]string{}
 	}

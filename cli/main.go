@@ -33,14 +33,15 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 // run is Main with the context and the console as parameters, for tests.
 func run(ctx context.Context, args []string, c *console) int {
 	root := newRootCommand(c)
-	args, note := insertDashesBeforeCommand(root, c.takeProjectFlags(root, args))
-	c.note(note)
-	c.json = asksForJSON(args)
+	args, err := insertDashesBeforeCommand(root, c.takeProjectFlags(root, args))
+	if c.json = asksForJSON(args); err != nil {
+		return c.fail(err)
+	}
 	root.SetArgs(append([]string{}, args...)) // never nil: cobra would take os.Args
 	root.SetIn(c.in)
 	root.SetOut(c.out)
 	root.SetErr(c.err)
-	err := root.ExecuteContext(ctx)
+	err = root.ExecuteContext(ctx)
 	c.warnIfStale()
 	c.endUploads(ctx)
 	var status exitStatus

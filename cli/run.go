@@ -61,7 +61,6 @@ func newRunCommand(c *console) *cobra.Command {
 	commandFlags(cmd, &req.ExecRequest)
 	cmd.Flags().BoolVar(&req.NoEntrypoint, "no-entrypoint", false, "do not pass the command to the service's entry point")
 	cmd.Flags().String("entrypoint", "", "pass the command to this `PROGRAM`, which may have arguments, instead of the service's entry point")
-	cmd.Flags().Lookup("entrypoint").Annotations = map[string][]string{annotationOnlyBeforeCommand: {}}
 	return cmd
 }
 
