@@ -122,12 +122,7 @@ func newSnapshotCommand(c *console) *cobra.Command {
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			if len(args) == 0 {
 				var err error
-				if args, err = managedServices(cmd.Context(), client, system); err != nil {
-					return err
-				}
-			}
-			if len(args) == 0 {
-				if err := checkDeployedForSnapshot(cmd.Context(), client, system); err != nil {
+				if args, err = servicesToSnapshot(cmd.Context(), client, system); err != nil {
 					return err
 				}
 			}
@@ -166,30 +161,34 @@ func newSnapshotCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// checkDeployedForSnapshot fails for a system without services, whose volumes may well have data that the caller believes to be saved.
-func checkDeployedForSnapshot(ctx context.Context, client *api.Client, system string) error {
+// servicesToSnapshot is like managedServices, but fails for a system without services, whose volumes
+// may well have data that the caller believes to be saved.
+func servicesToSnapshot(ctx context.Context, client *api.Client, system string) ([]string, error) {
 	status, err := client.Status(ctx, system, true)
-	if err != nil || slices.ContainsFunc(status.Instances, func(in api.Instance) bool { return !in.Obsolete }) {
-		return err
+	if err != nil {
+		return nil, err
 	}
-	return &api.Error{Code: api.CodeNotFound, Message: "no snapshot was taken, because nothing is deployed as system " + system,
-		Hint: "Take the snapshot before isonomia down, or use isonomia stop instead. isonomia backup run also saves undeployed data."}
+	if !slices.ContainsFunc(status.Instances, func(in api.Instance) bool { return !in.Obsolete }) {
+		return nil, &api.Error{Code: api.CodeNotFound, Message: "no snapshot was taken, because nothing is deployed as system " + system,
+			Hint: "Take the snapshot before isonomia down, or use isonomia stop instead. isonomia backup run also saves undeployed data."}
+	}
+	return managedServicesIn(status), nil
 }
 
 // managedServices returns the names of the deployed services that have managed state.
 func managedServices(ctx context.Context, client *api.Client, system string) ([]string, error) {
 	status, err := client.Status(ctx, system, true)
-	if err != nil {
-		return nil, err
-	}
-	var services []string
+	return managedServicesIn(status), err
+}
+
+func managedServicesIn(status api.Status) (services []string) {
 	for _, in := range status.Instances {
 		if in.Managed && !in.Obsolete && in.Container != state.MirrorContainer {
 			services = append(services, in.Service)
 		}
 	}
 	slices.Sort(services)
-	return slices.Compact(services), nil
+	return slices.Compact(services)
 }
 
 func snapshotText(s api.SnapshotTaken) string {
