@@ -140,7 +140,7 @@ func decode[T any](r *http.Request) (T, error) {
 	}
 	if err := json.Unmarshal(b, &v); err != nil {
 		// The body is not decoded: package access has judged these very bytes.
-		if textfile.IsWide(b) || bytes.HasPrefix(b, []byte("\ufeff")) {
+		if textfile.IsUTF16(b) || bytes.HasPrefix(b, []byte("\ufeff")) {
 			err = fmt.Errorf("it %s; send UTF-8 without a byte order mark", textfile.Describe(b))
 		}
 		return v, &api.Error{Code: api.CodeUsage, Message: "the request body is not the expected JSON: " + err.Error()}
