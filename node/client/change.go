@@ -186,7 +186,7 @@ func (c *Client) proposeChange(ctx context.Context, ch *Change, d *Deployment) e
 			c.showNote("Somebody else deployed in the meantime. Planning again.")
 		}
 		if code == api.CodeOutdated {
-			if err := mergeAtTurn(ctx, place, ch); err != nil {
+			if err := c.mergeAtTurn(ctx, place, ch, d); err != nil {
 				return err
 			}
 		}
@@ -194,11 +194,16 @@ func (c *Client) proposeChange(ctx context.Context, ch *Change, d *Deployment) e
 }
 
 // mergeAtTurn waits before it merges, because a running deployment may yet be rolled back.
-func mergeAtTurn(ctx context.Context, place *queuePlace, ch *Change) error {
+func (c *Client) mergeAtTurn(ctx context.Context, place *queuePlace, ch *Change, d *Deployment) error {
 	if _, err := place.awaitTurn(ctx); err != nil {
 		return err
 	}
-	return ch.Merge()
+	if err := ch.Merge(); err != nil {
+		return err
+	}
+	d.Close()
+	d.deletion, d.gcRequest = nil, api.GCRequest{} // the merged change may delete other data, or none
+	return c.prepareDataDeletion(ctx, ch, d)
 }
 
 func (c *Client) planAndSend(ctx context.Context, plans *planApprover, d *Deployment) (err error) {
