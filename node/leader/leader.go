@@ -84,7 +84,9 @@ func (l *Leader) Lead(ctx context.Context, term uint64) {
 	defer loops.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for _, loop := range []func(context.Context){w.run, l.keepSealed, l.trimSnapshots, l.emitReplicationEvents} {
+	loops.Go(func() { w.run(ctx) })
+	l.upgradeOutdatedState(ctx, w)
+	for _, loop := range []func(context.Context){l.keepSealed, l.trimSnapshots, l.emitReplicationEvents} {
 		loops.Go(func() { loop(ctx) })
 	}
 	l.decide(ctx, w)
@@ -199,7 +201,7 @@ func Event(s *state.State, c state.Command) api.Event {
 		return api.Event{Kind: "up", Message: "node " + s.NodeName(c.ID) + " is back"}
 	case state.Upgrade:
 		if s.Systems.Len() > 0 { // it is no new cluster
-			return api.Event{Kind: "upgraded", Message: "all members now run this release, so its new behaviour takes effect; see \"What changes\" in docs/guides/UPGRADE.md. " +
+			return api.Event{Kind: "upgraded", Message: "all members now run this release, so its new behaviour takes effect; see the upgrade steps in CHANGELOG.md. " +
 				"If this cluster has no recovery key yet, make one: isonomia recovery-key FILE"}
 		}
 	case state.Begin:

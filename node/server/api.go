@@ -33,7 +33,7 @@ func (n *Server) handler() http.Handler {
 	guard := n.guard()
 	for _, group := range n.routeGroups() {
 		for _, rt := range group.Routes {
-			mux.HandleFunc(rt.Pattern, guard.Protect(rt.Right, rt.OfNoSystem, rt.ServeHTTP))
+			mux.HandleFunc(rt.Pattern, guard.Protect(rt.Right, rt.OfNoSystem, n.known.afterUpgrade(rt.Pattern, rt.ServeHTTP)))
 		}
 	}
 	mux.HandleFunc("/", handle(func(r *http.Request) (any, error) {
@@ -140,7 +140,7 @@ func decode[T any](r *http.Request) (T, error) {
 	}
 	if err := json.Unmarshal(b, &v); err != nil {
 		// The body is not decoded: package access has judged these very bytes.
-		if textfile.IsWide(b) || bytes.HasPrefix(b, []byte("\ufeff")) {
+		if textfile.IsUTF16(b) || bytes.HasPrefix(b, []byte("\ufeff")) {
 			err = fmt.Errorf("it %s; send UTF-8 without a byte order mark", textfile.Describe(b))
 		}
 		return v, &api.Error{Code: api.CodeUsage, Message: "the request body is not the expected JSON: " + err.Error()}
