@@ -66,29 +66,6 @@ func formatProblemCount(problems []api.Problem, p painter) string {
 	return p.colorForSeverity(problems[0].Severity)(count(len(api.GroupByCause(problems)), "problem"))
 }
 
-// problemsInStatus returns the problems in a status. For nodes up to release 85000fe, which send only separate warnings, it converts those.
-func problemsInStatus(s api.Status) (problems []api.Problem) {
-	if s.Problems != nil {
-		return s.Problems
-	}
-	add := func(message, hint string) {
-		problems = append(problems, api.Problem{Severity: api.SeverityWarning, Message: message, Hint: hint})
-	}
-	if s.Warning != "" {
-		add(s.Warning, "")
-	}
-	for _, n := range s.Sick {
-		add(n.Node+" accepts no new services: "+n.Why, "")
-	}
-	for _, line := range s.NotAnswering {
-		add(line, "")
-	}
-	for _, node := range s.OldKeepers {
-		add("the keeper process on "+node+" is too old to be replaced without restarting the node's services", "isonomia upgrade-keeper "+node)
-	}
-	return problems
-}
-
 // showOverview implements "status --all".
 func (c *console) showOverview(ctx context.Context, client *api.Client, stale bool) error {
 	all, err := client.Overview(ctx, !stale)

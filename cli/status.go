@@ -98,7 +98,7 @@ func renderStatus(s api.Status, now time.Time, p painter, width int) string {
 	if s.FailureCost != nil {
 		text += "\n" + renderNodeFailureImpact(s.FailureCost, p, width)
 	}
-	text += renderProblems(problemsInStatus(s), s.System, now, p, width)
+	text += renderProblems(s.Problems, s.System, now, p, width)
 	if len(s.Systems) > 0 {
 		text += "\nDeployed systems: " + oneLine(strings.Join(s.Systems, ", ")) + " (--system, or --all).\n"
 	} else if len(s.Others) > 0 {

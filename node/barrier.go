@@ -2,11 +2,8 @@ package node
 
 import (
 	"context"
-	"fmt"
-	"slices"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -25,12 +22,8 @@ func (n *Node) refuseServicesOfOutdatedState(ctx context.Context) error {
 	if !n.known().IsOutdated() || !HasOutdatedState(n.cfg.Dir) {
 		return nil
 	}
-	starts, err := n.keeper.List(ctx)
-	if err != nil {
-		return fmt.Errorf("ask the keeper for its processes: %w", err)
-	}
-	if !slices.ContainsFunc(starts, func(s keeper.Status) bool { return s.State == keeper.Running || s.State == keeper.Armed }) {
-		return nil
+	if busy, err := n.keeper.HasServices(ctx); !busy {
+		return err
 	}
 	return &api.Error{Code: api.CodeConflict, Message: "this node's services are still running, and its cluster is from before release cb9a0d2, so it cannot be upgraded while they run",
 		Hint: "Replace the program on every node, and then reboot all of them. To keep the cluster running for now, put the previous program back."}

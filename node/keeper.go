@@ -7,6 +7,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/acceptor"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // RunKeeper runs the keeper's process.
@@ -32,15 +33,22 @@ func (n *Node) openKeeper(ctx context.Context) error {
 	}
 	n.keeper, n.keeperStarted = k, make(chan struct{}, 1)
 	n.onClose(func() { n.logClose("keeper", k.Close()) })
-	old, err := k.Old(ctx)
-	if !old {
+	return nil
+}
+
+// replaceOldKeeper makes sure that the agent never works with a keeper from before release cb9a0d2, which would ignore parts of what it is asked
+// to start. It refuses if that would end a service.
+func (n *Node) replaceOldKeeper(ctx context.Context) error {
+	if old, err := n.keeper.Old(ctx); !old {
 		return err
 	}
-	n.oldKeeper.Store(true)
-	if starts, err := k.List(ctx); err != nil || len(starts) > 0 {
+	if busy, err := n.keeper.HasServices(ctx); err != nil {
 		return err
+	} else if busy {
+		return &api.Error{Code: api.CodeConflict, Message: "this node's services run under a keeper process from before release cb9a0d2, which this release cannot work with",
+			Hint: "Reboot this machine. Or put release cb9a0d2 back, start its agent, run isonomia upgrade-keeper " + n.cfg.Name + ", and upgrade again. Either restarts the node's services."}
 	}
-	if err := k.Retire(ctx); err != nil { // it has no processes, so nothing restarts
+	if err := n.keeper.Retire(ctx); err != nil {
 		return fmt.Errorf("stop the old keeper process: %w", err)
 	}
 	return n.startKeeper(ctx)
@@ -52,12 +60,7 @@ func (n *Node) startKeeper(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer func() { n.logClose("second keeper client", k.Close()) }()
-	old, err := k.Old(ctx)
-	if err != nil {
-		return err
-	}
-	n.oldKeeper.Store(old)
+	n.logClose("second keeper client", k.Close())
 	select {
 	case n.keeperStarted <- struct{}{}:
 	default:

@@ -84,10 +84,10 @@ type Node struct {
 	known   func() *state.State // the newest committed State: raft's, or the journal's
 	rebuild *rebuild.Rebuilder
 
-	oldKeeper     atomic.Bool // see state.OldKeeper
 	redirecting   redirectSupportCache
 	looks         *looks
-	keeperStarted chan struct{} // capacity 1: oldKeeper may have changed
+	oldKeeper     atomic.Bool
+	keeperStarted chan struct{} // capacity 1: a new keeper may support other features
 
 	restarted bool   // the agent has restarted within this process
 	restart   func() // restarts the agent within this process
@@ -147,7 +147,7 @@ func run(ctx context.Context, cfg Config, restarted bool) error {
 // open starts the parts of the agent in the order in which they need each other. They are closed in the reverse order.
 func (n *Node) open(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
-		n.openDir, n.awaitBindAddress, n.openIdentity, n.openStore, n.openMesh, n.openRaft, n.openKeeper, n.refuseServicesOfOutdatedState, n.openNetwork, n.openAgent, n.bootstrapRaft,
+		n.openDir, n.awaitBindAddress, n.openIdentity, n.openStore, n.openMesh, n.openRaft, n.openKeeper, n.refuseServicesOfOutdatedState, n.replaceOldKeeper, n.openNetwork, n.openAgent, n.bootstrapRaft,
 	} {
 		if err := step(ctx); err != nil {
 			return err

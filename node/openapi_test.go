@@ -381,7 +381,6 @@ func (n tour) queries() {
 
 func (n tour) membership(worker *testNode) {
 	n.ask("POST /v1/cluster", `{"timing": "auto"}`)
-	n.ask("POST /v1/upgrade-keeper", `{"node": "n1"}`)
 	n.ask("POST /v1/whatif", `{"nodes": ["n1"]}`)
 	n.ask("POST /v1/remove", `{"node": "w1", "dry_run": true}`)
 	n.ask("POST /v1/drain/plan", `{"node": "w1"}`)

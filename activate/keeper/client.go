@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -86,7 +85,7 @@ func (c *Client) Start(ctx context.Context, s Spec) (Status, error) {
 	if err := s.check(); err != nil {
 		return Status{}, err
 	}
-	r, err := c.call(ctx, request{Op: s.op(opStart, opStartIn, opStartNix, opStartContainer, opStartAccess), Spec: &s})
+	r, err := c.call(ctx, request{Op: opStart, Spec: &s})
 	if err != nil {
 		return Status{}, err
 	}
@@ -96,13 +95,12 @@ func (c *Client) Start(ctx context.Context, s Spec) (Status, error) {
 	return *r.Status, nil
 }
 
-// Arm has the keeper start s when a client connects to an address that has s as a target. Start starts it earlier. An
-// older keeper returns ErrUnknownOp.
+// Arm has the keeper start s when a client connects to an address that has s as a target. Start starts it earlier.
 func (c *Client) Arm(ctx context.Context, s Spec) error {
 	if err := s.check(); err != nil {
 		return err
 	}
-	_, err := c.call(ctx, request{Op: s.op(opArm, opArmIn, opArmNix, opArmContainer, opArmAccess), Spec: &s})
+	_, err := c.call(ctx, request{Op: opArm, Spec: &s})
 	return err
 }
 
@@ -113,14 +111,13 @@ func (c *Client) Stop(ctx context.Context, id string, grace time.Duration) error
 	return err
 }
 
-// Renew tells the keeper until when leased starts may run. A lease that ends before the current one is ignored. An
-// older keeper returns ErrUnknownOp.
+// Renew tells the keeper until when leased starts may run. A lease that ends before the current one is ignored.
 func (c *Client) Renew(ctx context.Context, l Lease) error {
 	_, err := c.call(ctx, request{Op: opLease, Lease: &l})
 	return err
 }
 
-// CutLease shortens the current lease to l; it never extends it. An older keeper returns ErrUnknownOp.
+// CutLease shortens the current lease to l; it never extends it.
 func (c *Client) CutLease(ctx context.Context, l Lease) error {
 	_, err := c.call(ctx, request{Op: opCutLease, Lease: &l})
 	return err
@@ -132,8 +129,7 @@ func (c *Client) List(ctx context.Context) ([]Status, error) { return c.ListBelo
 // ListBelow returns the starts whose ids begin with prefix.
 func (c *Client) ListBelow(ctx context.Context, prefix string) ([]Status, error) {
 	r, err := c.call(ctx, request{Op: opList, Prefix: prefix})
-	// An older keeper ignores the prefix.
-	return slices.DeleteFunc(r.List, func(s Status) bool { return !strings.HasPrefix(s.ID, prefix) }), err
+	return r.List, err
 }
 
 // Tail returns at most n lines of what the start id has written last.
@@ -175,7 +171,7 @@ func (c *Client) Addresses(ctx context.Context) ([]AddressStatus, error) {
 	return r.Addresses, err
 }
 
-// HasAddress reports whether the keeper has an address. The keeper of the first release has no addresses, and returns ErrUnknownOp.
+// HasAddress reports whether the keeper has an address.
 func (c *Client) HasAddress(ctx context.Context, host string, port int) (bool, error) {
 	r, err := c.call(ctx, request{Op: opAddresses, Address: &Address{Host: host, Port: port}})
 	return slices.ContainsFunc(r.Addresses, func(a AddressStatus) bool { return a.Host == host && a.Port == port }), err
@@ -237,7 +233,7 @@ func (c *Client) Shutdown(ctx context.Context, grace time.Duration) error {
 	return c.shutdown(ctx, request{Op: opShutdown, Grace: grace})
 }
 
-// Retire is like Shutdown, but gives each service the grace time of its spec. An older keeper gives all the default.
+// Retire is like Shutdown, but gives each service the grace time of its spec.
 // If ctx ends first, the keeper still finishes.
 func (c *Client) Retire(ctx context.Context) error {
 	return c.shutdown(ctx, request{Op: opShutdown, Grace: types.Grace, OwnGrace: true})
@@ -310,7 +306,7 @@ func (c *Client) call(ctx context.Context, req request) (reply, error) {
 		return reply{}, err
 	}
 	var overtime time.Duration // after the end of ctx
-	if req.Op == opStart || req.Op == opStartIn || req.Op == opStartNix || req.Op == opStartContainer || req.Op == opStartAccess {
+	if req.Op == opStart {
 		overtime = callTimeout
 	}
 	_ = n.SetDeadline(deadline(ctx).Add(overtime))

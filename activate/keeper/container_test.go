@@ -3,8 +3,6 @@ package keeper
 import (
 	"strings"
 	"testing"
-
-	"github.com/isonomia-mesh/isonomia/activate/confine"
 )
 
 func TestContainerWithSecretsDumpsNoCore(t *testing.T) {
@@ -19,13 +17,14 @@ func TestContainerWithSecretsDumpsNoCore(t *testing.T) {
 	}
 }
 
-// An earlier keeper ignores the fields that it does not know, but refuses an operation that it does not know.
-func TestLastingLayerNeedsAKeeperThatKnowsIt(t *testing.T) {
+func TestOperationsOfThePreviousAgentAreUnderstood(t *testing.T) {
 	t.Parallel()
-	for layer, want := range map[string]string{"": opStartIn, "/layers/web": opStartAccess} {
-		spec := Spec{Root: &confine.Root{Layer: layer}}
-		if got := spec.op(opStart, opStartIn, opStartNix, opStartContainer, opStartAccess); got != want {
-			t.Errorf("the layer %q is started with %s, not with %s", layer, got, want)
+	const spec = `{"id": "a", "argv": ["/bin/true"], "dir": "/", "log_dir": "/l", "log_name": "a"}`
+	for _, op := range []string{opStart, opArm} {
+		for _, suffix := range []string{"", "_in", "_nix", "_container", "_container_access"} {
+			if req, err := parseRequest([]byte(`{"op": "` + op + suffix + `", "spec": ` + spec + `}`)); err != nil || req.Op != op {
+				t.Errorf("%s%s is read as %q: %v", op, suffix, req.Op, err)
+			}
 		}
 	}
 }

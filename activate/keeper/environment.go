@@ -9,7 +9,7 @@ type Environment struct {
 	Dir       string   `json:"dir"`
 }
 
-// Environment returns the environment that the program with this start id got. An older keeper returns ErrUnknownOp.
+// Environment returns the environment that the program with this start id got.
 func (c *Client) Environment(ctx context.Context, id string) (*Environment, error) {
 	r, err := c.call(ctx, request{Op: opEnvironment, ID: id})
 	return r.Environment, err

@@ -35,7 +35,7 @@ func (all Extensions) check() error {
 	return nil
 }
 
-// Extend replaces all lease extensions, and returns when the current Lease ends, or 0 without one. An older keeper returns ErrUnknownOp.
+// Extend replaces all lease extensions, and returns when the current Lease ends, or 0 without one.
 func (c *Client) Extend(ctx context.Context, all Extensions) (until time.Duration, err error) {
 	rep, err := c.call(ctx, request{Op: opExtend, Extensions: all})
 	return rep.LeasedUntil, err

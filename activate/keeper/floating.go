@@ -9,7 +9,7 @@ import (
 
 const opSetFloating = "set_floating"
 
-// SetFloating replaces the floating IP addresses that this node should claim, and returns their status. An older keeper returns ErrUnknownOp.
+// SetFloating replaces the floating IP addresses that this node should claim, and returns their status.
 func (c *Client) SetFloating(ctx context.Context, claims floating.Claims) (map[netip.Addr]floating.Status, error) {
 	r, err := c.call(ctx, request{Op: opSetFloating, Floating: claims})
 	return r.Floating, err

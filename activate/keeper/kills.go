@@ -68,7 +68,7 @@ func (k Kill) String() string {
 	return fmt.Sprintf("%s because the machine was out of memory (largest consumer: %v)", killed, k.Largest)
 }
 
-// Kills returns the latest kills for lack of memory, the newest first. An older keeper returns ErrUnknownOp.
+// Kills returns the latest kills for lack of memory, the newest first.
 func (c *Client) Kills(ctx context.Context) ([]Kill, error) {
 	r, err := c.call(ctx, request{Op: opKills})
 	return r.Kills, err

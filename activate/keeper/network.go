@@ -31,7 +31,7 @@ type routingTableChunk struct {
 }
 
 // SetNetwork has the kernel apply a table's redirects and port restrictions. frontPort and dnsPort are the proxy's ports, or 0. The table survives a
-// restart of the agent, but not of the keeper. A keeper that cannot redirect ignores it, and an older one returns ErrUnknownOp.
+// restart of the agent, but not of the keeper. A keeper that cannot redirect ignores it.
 func (c *Client) SetNetwork(ctx context.Context, table routing.Table, frontPort, dnsPort int) error {
 	t := sockhook.Table{Redirects: table.Redirects, Closed: table.Closed, Open: publicPorts(table), FrontPort: frontPort, DNSPort: dnsPort, Internal: table.Internal}
 	t.CloseNodePorts = table.CloseNodePorts
@@ -66,7 +66,7 @@ func publicPorts(table routing.Table) (ports []uint16) {
 	return ports
 }
 
-// Redirects reports whether the keeper can redirect connections and restrict access to ports. An older keeper returns ErrUnknownOp.
+// Redirects reports whether the keeper can redirect connections and restrict access to ports.
 func (c *Client) Redirects(ctx context.Context) (bool, error) {
 	r, err := c.call(ctx, request{Op: opRedirects})
 	return r.Redirects, err

@@ -9,7 +9,7 @@ import (
 const maxPause = time.Minute // the agent that asked for it may have died
 
 // Pause freezes all processes of the start id, so that the caller can make a consistent copy of their files. They resume after
-// most, after a minute at the latest, or when Pause is called with 0. An older keeper returns ErrUnknownOp.
+// most, after a minute at the latest, or when Pause is called with 0.
 func (c *Client) Pause(ctx context.Context, id string, most time.Duration) error {
 	_, err := c.call(ctx, request{Op: opPause, ID: id, Grace: most})
 	return err

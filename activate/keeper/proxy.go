@@ -40,8 +40,7 @@ type ProxyStatus struct {
 }
 
 // SetProxy has the keeper hold exactly these sockets, and run the proxy as soon as a client arrives at one. A socket that is
-// given as before stays open; one that failed is tried again. Without sockets the proxy drains and ends. An older keeper
-// returns ErrUnknownOp.
+// given as before stays open; one that failed is tried again. Without sockets the proxy drains and ends.
 func (c *Client) SetProxy(ctx context.Context, sockets map[string]ProxySocket) (ProxyStatus, error) {
 	r, err := c.call(ctx, request{Op: opSetProxy, ProxySockets: sockets})
 	return r.Proxy, err

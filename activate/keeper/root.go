@@ -11,24 +11,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 )
 
-// op returns the operation access or container for a container, in if the spec has an image, nix if it has closures, and plain otherwise.
-func (s *Spec) op(plain, in, nix, container, access string) string {
-	hasLastingLayer := s.Root != nil && s.Root.Layer != ""
-	if c := s.Launch.Container; hasLastingLayer || c.SharesNetwork() || c.Devices != "" || c.Privileged || c.NoSeccomp {
-		return access
-	}
-	if s.Container != nil {
-		return container
-	}
-	if len(s.Closures) > 0 {
-		return nix
-	}
-	if s.Root != nil {
-		return in
-	}
-	return plain
-}
-
 // rootOf makes the root directory of a start that has an image; nil: it has none.
 func (k *keeper) rootOf(spec Spec) (*os.File, error) {
 	if spec.Root == nil {

@@ -186,13 +186,13 @@ func send(c *net.UnixConn, r reply) error {
 // answer handles one request. The error is for the client.
 func (s *server) answer(c *net.UnixConn, req request) error {
 	switch req.Op {
-	case opStart, opStartIn, opStartNix, opStartContainer, opStartAccess:
+	case opStart:
 		st, err := s.k.start(*req.Spec)
 		if err != nil {
 			return err
 		}
 		return send(c, reply{Status: &st})
-	case opArm, opArmIn, opArmNix, opArmContainer, opArmAccess:
+	case opArm:
 		st, err := s.k.arm(*req.Spec)
 		if err != nil {
 			return err

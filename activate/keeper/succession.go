@@ -464,8 +464,7 @@ func (k *keeper) adopt(b bequest) error {
 	return failed
 }
 
-// Replace has the keeper execute another program, with the same process id, while its services keep running. An older
-// keeper returns ErrUnknownOp. After ErrBusy, try again later.
+// Replace has the keeper execute another program, with the same process id, while its services keep running. After ErrBusy, try again later.
 func (c *Client) Replace(ctx context.Context, program string) error {
 	before := c.Boot()
 	_, err := c.call(ctx, request{Op: opReplace, Program: program})

@@ -50,24 +50,7 @@ const (
 	opOwner    = "owner"
 	opForget   = "forget"
 	opShutdown = "shutdown"
-
-	// The operations for a Spec with Root. An older keeper would ignore Root, and run the program outside its image.
-	opStartIn = "start_in"
-	opArmIn   = "arm_in"
-	opLease   = "lease"
-
-	// The same for a Spec with Closures.
-	opStartNix = "start_nix"
-	opArmNix   = "arm_nix"
-
-	// The same for a Spec with Container.
-	opStartContainer = "start_container"
-	opArmContainer   = "arm_container"
-
-	// The same for a container with a lasting layer, devices, privileges or a shared network. An older keeper would ignore these
-	// settings: it would discard the container's files, or run the container outside of its sidecar's tunnel.
-	opStartAccess = "start_container_access"
-	opArmAccess   = "arm_container_access"
+	opLease    = "lease"
 
 	opSetAddress  = "set_address"
 	opDropAddress = "drop_address"
@@ -87,6 +70,15 @@ const (
 	opRedirects   = "redirects"
 	opEnvironment = "environment"
 )
+
+// opStartAccess is one of the formerOps, and the one by which Client.Old knows a keeper of cb9a0d2.
+const opStartAccess = "start_container_access"
+
+// formerOps are the names that an agent of cb9a0d2 uses for opStart and opArm. It meets this keeper if its program file is replaced while it runs.
+var formerOps = map[string]string{
+	"start_in": opStart, "start_nix": opStart, "start_container": opStart, opStartAccess: opStart,
+	"arm_in": opArm, "arm_nix": opArm, "arm_container": opArm, "arm_container_access": opArm,
+}
 
 // Error codes of the wire and the sentinels that they stand for on both sides. Never renamed, never reused.
 const (
@@ -443,6 +435,7 @@ func parseRequest(body []byte) (request, error) {
 	if len(r.ID) > maxID || r.Grace < 0 || r.Lines < 0 || r.PID < 0 {
 		return request{}, fmt.Errorf("%w: a value of %q is out of range", ErrBadRequest, r.Op)
 	}
+	r.Op = cmp.Or(formerOps[r.Op], r.Op)
 	switch r.Op {
 	case opHello, opList, opWatch, opShutdown, opAddresses, opCallers, opMeasure, opKills, opRedirects, opSetProxy, opProxy, opSetFloating:
 	case opStop, opForget, opTail, opConnections, opPause, opMemory, opEnvironment, opSetNetwork:
@@ -472,7 +465,7 @@ func parseRequest(body []byte) (request, error) {
 		if r.PID == 0 {
 			return request{}, fmt.Errorf("%w: the request for a process's owner has no pid", ErrBadRequest)
 		}
-	case opStart, opArm, opStartIn, opArmIn, opStartNix, opArmNix, opStartContainer, opArmContainer, opStartAccess, opArmAccess:
+	case opStart, opArm:
 		if r.Spec == nil {
 			return request{}, fmt.Errorf("%w: the start request has no specification", ErrBadRequest)
 		}

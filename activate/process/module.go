@@ -103,7 +103,7 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 	}
 	for _, name := range sortedPorts(in.Spec) {
 		if in.Spec.Floating || len(in.Replaces) > 0 { // the address of a replaced instance ends with that instance
-			if held, err := m.keeper.HasAddress(ctx, in.Spec.Host, in.Spec.Ports[name]); err != nil && !errors.Is(err, keeper.ErrUnknownOp) {
+			if held, err := m.keeper.HasAddress(ctx, in.Spec.Host, in.Spec.Ports[name]); err != nil {
 				return err
 			} else if held {
 				continue

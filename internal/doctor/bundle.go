@@ -39,7 +39,7 @@ const MaxRecords = 2000
 // These lists name the problem codes, event kinds and node attributes that describe only nodes, so a support Bundle includes them unredacted.
 var (
 	shareableProblemCodes = []string{"no_quorum", "quorum_at_risk", "single_voter", "node_down", "node_unreachable", "node_away", "node_sick",
-		"keeper_outdated", "clock_offset", "recovery_key_unconfirmed", "recovery_key_replaced"}
+		"clock_offset", "recovery_key_unconfirmed", "recovery_key_replaced"}
 	publicEvents     = []string{"join", "leader", "down", "up", "fenced", "sick", "well", "keeper", "offline", "left", "copy", "upgraded"}
 	publicAttributes = []string{"os", "arch", "cores", "memory", "disk", "disk_free", "modules", "servers", "server_versions", "limits", "root", "images", "zone"}
 )

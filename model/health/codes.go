@@ -36,9 +36,6 @@ const (
 	// A node has stopped applying the cluster's changes. Either the node needs a newer release of Isonomia, or its copy of the cluster's
 	// state [differs from that of the other nodes](../internals/REPAIRS.md#a-node-disagrees-with-the-others).
 	NodeFaulty Code = "node_faulty"
-	// An [upgrade](../guides/UPGRADE.md) could not replace a node's keeper, the process that supervises the node's services.
-	// `isonomia upgrade-keeper NODE` replaces the keeper, and restarts those services.
-	KeeperOutdated Code = "keeper_outdated"
 	// The clocks of two nodes differ by more than 5 seconds. Run NTP on both machines.
 	ClockOffset Code = "clock_offset"
 )

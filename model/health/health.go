@@ -25,7 +25,7 @@ var severitiesByUrgency = []Severity{Critical, Warning, Info}
 
 var defaultSeverities = map[Code]Severity{
 	NoQuorum: Critical, QuorumAtRisk: Warning, SingleVoter: Info,
-	NodeDown: Warning, NodeUnreachable: Warning, NodeAway: Info, NodeSick: Warning, DiskFilling: Warning, NodeFaulty: Critical, KeeperOutdated: Warning, ClockOffset: Warning,
+	NodeDown: Warning, NodeUnreachable: Warning, NodeAway: Info, NodeSick: Warning, DiskFilling: Warning, NodeFaulty: Critical, ClockOffset: Warning,
 	DeploymentStuck: Warning, ServiceUnavailable: Critical, ServiceWaiting: Critical, InstancesMissing: Warning,
 	InstanceCrashing: Warning, InstanceUnhealthy: Warning, InstanceFailed: Warning, PortUnanswered: Warning, NodesUnequipped: Info,
 	Unprotected: Warning, WritesBlocked: Critical, ReplicasMissing: Warning, ReplicaFailing: Warning, ReplicaMisplaced: Warning, FailoverBlocked: Critical,

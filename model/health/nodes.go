@@ -112,10 +112,6 @@ func (e *problemChecker) checkLiveNode(n state.Node, seen Node) {
 	} else if outlook := n.Attributes[state.AttrDiskOutlook]; outlook != "" {
 		add(DiskFilling, "the disk of "+n.Name+" "+PlainText(outlook, maxAlertTextBytes), "isonomia gc")
 	}
-	if n.HasOldKeeper() {
-		add(KeeperOutdated, "the keeper process on "+n.Name+" is too old to be replaced in place: the old keeper enforces no resource limits, and updates of services on that node interrupt clients; "+
-			"replacing the keeper restarts the node's services", "isonomia upgrade-keeper "+n.Name)
-	}
 	e.checkAPIListener(n)
 	e.checkProxy(n)
 	if offset := seen.ClockOffset.Abs(); offset > maxClockOffset {

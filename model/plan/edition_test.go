@@ -151,28 +151,17 @@ func TestFirstEditionWritesOnlyWhatTheFirstReleaseReads(t *testing.T) {
 	}
 }
 
-func TestOldKeeperIsAskedOnlyWhatItCanDo(t *testing.T) {
+// The keeper of 1ccab31 held no ports, also for models that later releases deployed.
+func TestProgramThatBindsItsOwnPortsIsNotRestarted(t *testing.T) {
 	c := modeltest.NewCluster(t, 1)
 	c.Upgrade()
-	keeper := func(attributes map[string]string) {
-		c.Must(state.UpdateNode{ID: "id-n1", Host: "10.0.0.1", StateMax: state.StateVersion, Attributes: attributes})
-	}
-	keeper(map[string]string{state.AttrKeeper: state.OldKeeper, state.AttrLimits: state.None, state.AttrCores: "2"})
-	const command = "isonomia upgrade-keeper n1"
-	if warnings := fmt.Sprint(c.Plan(appWith("1", "resources { cores = 1 }")).Warnings); !strings.Contains(warnings, command) {
-		t.Errorf("warnings about limits: %s", warnings)
-	}
-	if c.Run(appWith("1", "")); c.Instance("app").Spec.Floating {
-		t.Error("the old keeper is to hold an address")
-	}
-	for _, text := range []string{appWith("1", "on_demand {}"), strings.Replace(appWith("1", ""), "run {", "run {\n umask = \"0077\"", 1)} {
-		if _, diags := c.Compose(text); !strings.Contains(diags.Text(modeltest.Source(text), 1000, false), command) {
-			t.Errorf("%s: %v", text, diags)
-		}
-	}
-	keeper(nil)
+	src := modeltest.Source(appWith("1", ""))
+	m, _ := composeIn(t, c, config.CurrentEdition, src)
+	m.Instances[0].Spec.Floating = false
+	c.Must(plan.Diff(c.S, "default", m).Commands(plan.Draft{ID: "first", Kind: state.KindDeploy, Source: src, At: modeltest.Epoch})...)
+	c.Settle()
 	wantNoAdaptation(t, c)
 	if c.Run(appWith("2", "")); !c.Instance("app").Spec.Floating {
-		t.Error("the new keeper holds no address")
+		t.Error("the keeper holds no address after the next deployment")
 	}
 }

@@ -7,6 +7,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
+// mustBindOwnPorts reports whether r's program goes on binding its ports itself, as it was deployed when its node's keeper (process supervisor) could
+// not hold them. An automatic adaptation keeps it that way, to avoid a restart.
+func (c *composer) mustBindOwnPorts(r state.InstanceSpec) bool {
+	return c.in.Adapt && c.in.Prefer == nil && slices.ContainsFunc(c.existing[serviceOn{r.Service, r.Node}], func(old *state.Instance) bool {
+		return !old.Obsolete && !old.Spec.Floating && instanceID(old.InstanceSpec) == instanceID(r)
+	})
+}
+
 // needsUpToDateKeeper reports whether a service uses a feature that an old keeper (process supervisor) would ignore or reject.
 func needsUpToDateKeeper(s *config.Service) bool {
 	if s.Run == nil {
@@ -18,15 +26,4 @@ func needsUpToDateKeeper(s *config.Service) bool {
 		l.Tmp = ""
 	}
 	return l != state.Launch{} || s.PerNode != 0 && len(s.Ports) > 0 || s.OnDemand != nil && (len(s.Ports) > 0 || s.OnDemand.MaxMemory > 0)
-}
-
-// mustBindOwnPorts reports whether r's program must bind its ports itself, because its node's keeper (process supervisor) is too old to hold them.
-// After the keeper is upgraded, an automatic adaptation keeps it that way, to avoid a restart.
-func (c *composer) mustBindOwnPorts(r state.InstanceSpec) bool {
-	if c.in.State.Nodes.At(r.Node).HasOldKeeper() {
-		return true
-	}
-	return c.in.Adapt && c.in.Prefer == nil && slices.ContainsFunc(c.existing[serviceOn{r.Service, r.Node}], func(old *state.Instance) bool {
-		return !old.Obsolete && !old.Spec.Floating && instanceID(old.InstanceSpec) == instanceID(r)
-	})
 }

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"maps"
 	"os"
@@ -53,7 +52,7 @@ func (a *addresses) arrange(ctx context.Context, s *state.State, ports map[strin
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if err := a.recall(ctx); err != nil {
-		return !errors.Is(err, keeper.ErrUnknownOp)
+		return true
 	}
 	wanted := map[int]keeper.Address{}
 	ill, well := a.own.conditions()

@@ -182,8 +182,6 @@ type Agent struct {
 	comparisons versionComparisons
 	localCopy   localMirrorCopyProgress
 
-	replacingKeeper atomic.Bool // ReplaceOldKeeper is at work
-
 	steps sync.WaitGroup
 	slots chan struct{} // bounds the steps under way
 	warms chan struct{} // bounds those of them that make warm copies

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
@@ -44,10 +43,8 @@ func (a *Agent) watchKeeper(ctx context.Context) {
 			continue // it runs another program now, or its connection broke
 		}
 		a.lease.set(0) // the next one knows of none
-		if !a.replacingKeeper.Load() {
-			a.cfg.Log.Warn("the keeper process, which supervises services, has exited; starting a new one", "err", err)
-			a.cfg.Emit(api.Event{Kind: "keeper", Message: "the keeper died (the process that supervises this node's services), and the services with it; starting them again"})
-		}
+		a.cfg.Log.Warn("the keeper process, which supervises services, has exited; starting a new one", "err", err)
+		a.cfg.Emit(api.Event{Kind: "keeper", Message: "the keeper died (the process that supervises this node's services), and the services with it; starting them again"})
 		if err := a.cfg.StartKeeper(ctx); err != nil {
 			a.cfg.Log.Error("cannot start the keeper process, which supervises services; will try again", "err", err)
 			wait.For(ctx, time.Second)
@@ -71,9 +68,6 @@ func (a *Agent) renewKeeper(ctx context.Context) {
 			a.wake()
 			a.cfg.Log.Info("the keeper process, which supervises services, now runs this release")
 			a.cfg.Emit(api.Event{Kind: "keeper", Message: "the keeper process, which supervises services, now runs this release; the services kept running"})
-			return
-		case errors.Is(err, keeper.ErrUnknownOp):
-			a.cfg.Log.Warn("the keeper process runs an old release that cannot be replaced in place: run isonomia upgrade-keeper")
 			return
 		case ctx.Err() == nil:
 			a.cfg.Log.Info("the keeper process is not upgraded yet", "reason", err)

@@ -175,7 +175,7 @@ func (a *Agent) whileFrozen(ctx context.Context, stores []state.Instance, writer
 	for _, start := range a.writerProcessIDs(stores, writers) {
 		held = append(held, start)
 		switch err := a.host.keeper.Pause(ctx, start, stillFor); {
-		case errors.Is(err, keeper.ErrUnknownID), errors.Is(err, keeper.ErrUnknownOp): // it has ended; an older keeper: then it must not write just now
+		case errors.Is(err, keeper.ErrUnknownID): // it has ended
 		case err != nil:
 			return time.Since(began), fmt.Errorf("pause the services that use the data: %w", err)
 		}

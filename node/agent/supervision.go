@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"path/filepath"
 	"sync"
 	"time"
@@ -79,9 +78,6 @@ func (a *Agent) Environment(ctx context.Context, key string) (*keeper.Environmen
 func (i *instances) environment(ctx context.Context, key string) (env *keeper.Environment, err error) {
 	if start, _ := i.own.startOf(key); start != "" {
 		env, err = i.cfg.Keeper.Environment(ctx, start)
-	}
-	if errors.Is(err, keeper.ErrUnknownOp) {
-		err = nil
 	}
 	return env, err
 }

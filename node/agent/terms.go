@@ -101,7 +101,7 @@ func (a *Agent) syncLeaseWithKeeper(ctx context.Context, keepers time.Duration) 
 // RenewKeeper gives the keeper (process supervisor) a lease that the cluster has granted. That resumes frozen services, so the keeper first learns
 // which of them other nodes have taken over.
 func (a *Agent) RenewKeeper(ctx context.Context, l keeper.Lease) error {
-	if err := a.sendLeaseTermsToKeeper(ctx); err != nil && !errors.Is(err, keeper.ErrUnknownOp) {
+	if err := a.sendLeaseTermsToKeeper(ctx); err != nil {
 		return err
 	}
 	return a.host.keeper.Renew(ctx, l)
@@ -128,8 +128,7 @@ func (a *Agent) startLeaseTermChanges(ctx context.Context, s *state.State, own r
 	})
 }
 
-// changeLeaseTerms applies shorter lease durations before it writes them to the Raft log, and longer ones afterwards. With a keeper (process
-// supervisor) of an earlier release it logs nothing, so that the old rules stay in force.
+// changeLeaseTerms applies shorter lease durations before it writes them to the Raft log, and longer ones afterwards.
 func (a *Agent) changeLeaseTerms(ctx context.Context, cmd state.HoldLeases, drop []string) error {
 	before := a.terms.permits.currentRecords()
 	if slices.ContainsFunc(cmd.Items, func(item state.HeldLease) bool { return item.Term < before[item.Key].Term }) {

@@ -184,8 +184,6 @@ type Status struct {
 	NotAnswering []string `json:"not_answering,omitempty"`
 	// Sick lists the nodes that take no new instances, by name.
 	Sick []SickNode `json:"sick,omitempty"`
-	// OldKeepers names the nodes whose keeper an upgrade could not replace in place: see Client.UpgradeKeeper.
-	OldKeepers []string `json:"old_keepers,omitempty"`
 	// Problems has what is wrong with this system and with the cluster, the most urgent first. A WatchEvent has none.
 	Problems []Problem `json:"problems,omitzero"`
 	// AsOf is the last time at which a stale answer is known to have been current.

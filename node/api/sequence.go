@@ -13,15 +13,14 @@ type StepRoute string
 
 // Values of StepRoute. The step after StepDeploy waits until the deployment has succeeded, and the step after StepDrain until the node may leave.
 const (
-	StepDeploy        StepRoute = "/v1/deploy"
-	StepDrain         StepRoute = "/v1/drain"
-	StepGC            StepRoute = "/v1/gc"
-	StepLeave         StepRoute = "/v1/leave"
-	StepPromote       StepRoute = "/v1/promote"
-	StepRemove        StepRoute = "/v1/remove"
-	StepRestore       StepRoute = "/v1/restore"
-	StepSnapshot      StepRoute = "/v1/snapshots"
-	StepUpgradeKeeper StepRoute = "/v1/upgrade-keeper"
+	StepDeploy   StepRoute = "/v1/deploy"
+	StepDrain    StepRoute = "/v1/drain"
+	StepGC       StepRoute = "/v1/gc"
+	StepLeave    StepRoute = "/v1/leave"
+	StepPromote  StepRoute = "/v1/promote"
+	StepRemove   StepRoute = "/v1/remove"
+	StepRestore  StepRoute = "/v1/restore"
+	StepSnapshot StepRoute = "/v1/snapshots"
 )
 
 // Step is one POST request of a sequence.

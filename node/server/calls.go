@@ -108,21 +108,20 @@ var (
 
 // API routes that are forwarded to the node that runs the service, or has the data, that a request concerns.
 var (
-	callSnapshot      = rpc.Call[api.SnapshotRequest, api.SnapshotTaken]{Pattern: "POST /v1/snapshots", From: rpc.AsRoute}
-	callCopySnapshot  = rpc.Call[api.CopySnapshotRequest, api.Snapshot]{Pattern: "POST /v1/snapshots/copy", From: rpc.AsRoute}
-	callSalvage       = rpc.Call[api.SalvageRequest, api.Salvage]{Pattern: "POST /v1/snapshots/salvage", From: rpc.AsRoute}
-	callRestore       = rpc.Call[api.RestoreRequest, api.Restored]{Pattern: "POST /v1/restore", From: rpc.AsRoute}
-	callGC            = rpc.Call[api.GCRequest, api.GC]{Pattern: "POST /v1/gc", From: rpc.AsRoute}
-	callCheck         = rpc.Call[api.CheckRequest, []api.NodeCheck]{Pattern: "POST /v1/check", From: rpc.AsRoute}
-	callExec          = sessionCall{Pattern: "POST /v1/exec", From: rpc.AsRoute}
-	callExecAs        = sessionCall{Pattern: "POST /v1/exec-as", From: rpc.AsRoute}
-	callOneOff        = sessionCall{Pattern: "POST /v1/run", From: rpc.AsRoute}
-	callCopy          = sessionCall{Pattern: "POST /v1/cp", From: rpc.AsRoute}
-	callForward       = sessionCall{Pattern: "POST /v1/port-forward", From: rpc.AsRoute}
-	callUpgradeKeeper = rpc.Call[api.UpgradeKeeperRequest, api.KeeperUpgrade]{Pattern: "POST /v1/upgrade-keeper", From: rpc.AsRoute}
-	callLogs          = jsonLinesCall{Pattern: "GET /v1/logs", From: rpc.AsRoute, Idempotent: true}
-	callEvents        = jsonLinesCall{Pattern: "GET /v1/events", From: rpc.AsRoute, Idempotent: true}
-	callAudit         = jsonLinesCall{Pattern: "GET /v1/audit", From: rpc.AsRoute, Idempotent: true}
+	callSnapshot     = rpc.Call[api.SnapshotRequest, api.SnapshotTaken]{Pattern: "POST /v1/snapshots", From: rpc.AsRoute}
+	callCopySnapshot = rpc.Call[api.CopySnapshotRequest, api.Snapshot]{Pattern: "POST /v1/snapshots/copy", From: rpc.AsRoute}
+	callSalvage      = rpc.Call[api.SalvageRequest, api.Salvage]{Pattern: "POST /v1/snapshots/salvage", From: rpc.AsRoute}
+	callRestore      = rpc.Call[api.RestoreRequest, api.Restored]{Pattern: "POST /v1/restore", From: rpc.AsRoute}
+	callGC           = rpc.Call[api.GCRequest, api.GC]{Pattern: "POST /v1/gc", From: rpc.AsRoute}
+	callCheck        = rpc.Call[api.CheckRequest, []api.NodeCheck]{Pattern: "POST /v1/check", From: rpc.AsRoute}
+	callExec         = sessionCall{Pattern: "POST /v1/exec", From: rpc.AsRoute}
+	callExecAs       = sessionCall{Pattern: "POST /v1/exec-as", From: rpc.AsRoute}
+	callOneOff       = sessionCall{Pattern: "POST /v1/run", From: rpc.AsRoute}
+	callCopy         = sessionCall{Pattern: "POST /v1/cp", From: rpc.AsRoute}
+	callForward      = sessionCall{Pattern: "POST /v1/port-forward", From: rpc.AsRoute}
+	callLogs         = jsonLinesCall{Pattern: "GET /v1/logs", From: rpc.AsRoute, Idempotent: true}
+	callEvents       = jsonLinesCall{Pattern: "GET /v1/events", From: rpc.AsRoute, Idempotent: true}
+	callAudit        = jsonLinesCall{Pattern: "GET /v1/audit", From: rpc.AsRoute, Idempotent: true}
 )
 
 // jsonLinesCall is a call between nodes whose response has one JSON value per line.

@@ -39,7 +39,7 @@ func (n *Server) status(s *state.State, system string, seen map[string]agent.Obs
 	out := view.Status(s, system, seen)
 	n.addIngressURLs(s, &out)
 	out.Stale, out.Warning = stale, cmp.Or(n.members.faults(s, n.members.gossip()), fewNodes(s))
-	out.Sick, out.OldKeepers = n.members.sickNodes(s), nodesWithOutdatedKeeper(s)
+	out.Sick = n.members.sickNodes(s)
 	if l := n.fsm.Leader(); l != "" {
 		out.Leader = s.NodeName(l)
 	}

@@ -702,11 +702,6 @@ func (n *Server) clusterRoutes() []route.Route {
 		Pattern: "POST /v1/remove", Right: access.Operate, Handler: handle(n.postRemove),
 		ID: "removeNode", Summary: "Remove a node by force",
 		Body: route.JSON[api.RemoveRequest]("node"), Answer: route.JSON[api.Removal](),
-	}, {
-		Pattern: "POST /v1/upgrade-keeper", Right: access.Operate, Handler: handle(asked(n.upgradeKeeper)),
-		ID: "upgradeKeeper", Summary: "Replace a node's keeper, the process that supervises services",
-		Details: "The response is sent when the node's services are running again.",
-		Body:    route.JSON[api.UpgradeKeeperRequest]("node"), Answer: route.JSON[api.KeeperUpgrade](),
 	}}
 }
 

@@ -27,7 +27,7 @@ type stepPrecondition func(*state.State) (bool, *api.Error)
 // nextPreconditionByStepRoute lists the routes allowed in a sequence. The function, if any, makes the next step's precondition from the answer.
 var nextPreconditionByStepRoute = map[api.StepRoute]func(answer []byte) stepPrecondition{
 	api.StepDeploy: deploySettledPrecondition, api.StepDrain: nodeDrainedPrecondition,
-	api.StepGC: nil, api.StepLeave: nil, api.StepPromote: nil, api.StepRemove: nil, api.StepRestore: nil, api.StepSnapshot: nil, api.StepUpgradeKeeper: nil,
+	api.StepGC: nil, api.StepLeave: nil, api.StepPromote: nil, api.StepRemove: nil, api.StepRestore: nil, api.StepSnapshot: nil,
 }
 
 func deploySettledPrecondition(answer []byte) stepPrecondition {

@@ -51,10 +51,7 @@ func (p *Plan) unenforcedLimitWarnings(s *state.State) []string {
 	}
 	var out []string
 	for _, node := range state.SortedKeys(free) {
-		why := "the node's agent has no cgroup that can enforce the limit; run isonomia doctor on that node to see what to do"
-		if n, _ := s.NodeByName(node); n.HasOldKeeper() {
-			why = OldKeeperReason(node)
-		}
+		const why = "the node's agent has no cgroup that can enforce the limit; run isonomia doctor on that node to see what to do"
 		out = append(out, fmt.Sprintf("%s cannot limit the %s of services: %s", node, strings.Join(slices.Sorted(maps.Keys(free[node])), " and "), why))
 	}
 	return out
@@ -123,11 +120,6 @@ func describeAndCopyAccessChanges(old *state.Container, now state.Container) (re
 	return reasons
 }
 
-// OldKeeperReason returns the message for a node whose keeper (process supervisor) is too old for a feature.
-func OldKeeperReason(node string) string {
-	return "the node's keeper process is too old (isonomia upgrade-keeper " + node + ")"
-}
-
 // sqlRightsWarnings warns of each service whose SQL files have rights on the whole database server, although its model does not ask for that.
 func sqlRightsWarnings(s *state.State, wanted instanceSpecsByKey) (out []string) {
 	if len(s.Cluster.ServerSQL) == 0 {
@@ -141,4 +133,9 @@ func sqlRightsWarnings(s *state.State, wanted instanceSpecsByKey) (out []string)
 	}
 	slices.Sort(out)
 	return slices.Compact(out)
+}
+
+// OldKeeperReason returns the message for a node whose keeper (process supervisor) is too old for a feature.
+func OldKeeperReason(node string) string {
+	return "the node's keeper process is too old (isonomia upgrade-keeper " + node + ")"
 }

@@ -112,13 +112,7 @@ func (a *networkConfigApplier) apply(ctx context.Context, in desiredConfig) (sta
 	a.cfg.Relay.Follow(a.stored.Table, shared)
 
 	err := errors.Join(filesErr, keeperErr)
-	switch {
-	case errors.Is(err, keeper.ErrUnknownOp):
-		if len(a.stored.Sites) > 0 { // only an ingress needs a newer keeper (process supervisor); everything else keeps working
-			status.Fault = "the node's keeper process runs an earlier release, and cannot serve an ingress"
-			status.Obstacles = []state.Obstacle{{Kind: state.ObstacleProxy, Detail: status.Fault}}
-		}
-	case err != nil:
+	if err != nil {
 		status.Fault = err.Error()
 	}
 	return status, err == nil && len(a.held.Failed) == 0

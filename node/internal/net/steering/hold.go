@@ -2,11 +2,9 @@ package steering
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/internal/net/floating"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/serving"
@@ -41,17 +39,13 @@ func (m *Manager) Hold(ctx context.Context) error {
 func (m *Manager) sendFloatingAddressClaims(ctx context.Context, s *state.State, claims []serving.Claim) bool {
 	current := m.cfg.HasLeader() && !s.Nodes.At(m.cfg.Node).Down
 	statuses, err := m.cfg.SetFloating(ctx, floating.Claims{Epoch: s.Cluster.Epoch, Index: s.Index, Current: current, Addresses: claims})
-	tooOld := errors.Is(err, keeper.ErrUnknownOp)
-	if err != nil && !tooOld {
+	if err != nil {
 		m.cfg.Log.Debug("cannot hand the floating addresses to the keeper process", "err", err)
 		return false
 	}
 	var obstacles []state.Obstacle
 	for _, claim := range claims {
 		status := statuses[claim.IP]
-		if tooOld {
-			status.Unable = "the keeper process runs an earlier release"
-		}
 		if status.Unable != "" {
 			obstacles = append(obstacles, state.Obstacle{Kind: state.ObstacleAddress, Host: claim.IP.String(), Detail: status.Unable})
 		} else if status.TakenBy != "" && current {
@@ -59,7 +53,7 @@ func (m *Manager) sendFloatingAddressClaims(ctx context.Context, s *state.State,
 		}
 	}
 	m.obstacles.Store(&obstacles)
-	return current && len(statuses) == len(claims) || tooOld // if the counts differ, the keeper (process supervisor) has address claims from a newer State than s
+	return current && len(statuses) == len(claims) // if the counts differ, the keeper (process supervisor) has address claims from a newer State than s
 }
 
 // Obstacles returns the reasons why this node cannot hold its floating addresses.
