@@ -36,9 +36,7 @@ func newAlertsCommand(c *console) *cobra.Command {
 func (c *console) withAlerts(run func(*cobra.Command, *api.Client, api.Alerts, []string) error) func(*cobra.Command, []string) error {
 	return c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 		all, err := client.Alerts(cmd.Context())
-		if api.CodeOf(err) == api.CodeNotFound {
-			return withHint(err, "this node runs an earlier release that does not support alerts: upgrade the node")
-		} else if err != nil {
+		if err != nil {
 			return err
 		}
 		return run(cmd, client, all, args)

@@ -156,9 +156,9 @@ func TestCheckCountsOnlyWhatWasRestored(t *testing.T) {
 		n, check := newFakeNode(t), api.NodeCheck{Node: "n1"}
 		check.AddTestRestores([]api.TestRestore{{System: "shop", Service: "db", Generation: 3, Unverifiable: unverifiable,
 			Verification: api.Verification{Verdict: api.VerdictUntried, Reason: "could not try"}}})
-		n.answer("POST /v1/check", []api.NodeCheck{check, {Node: "n2", Restored: []string{"snapshot 1 of kv was only read: it is a database"}}})
+		n.answer("POST /v1/check", []api.NodeCheck{check})
 		got := invoke(t, n, []string{"check", "--restore"})
 		got.want(t, code)
-		wantContains(t, got.out, "snapshot 3 of db in system shop is not verified", "0 snapshots verified, 0 bad, 2 could not be tried")
+		wantContains(t, got.out, "snapshot 3 of db in system shop is not verified", "0 snapshots verified, 0 bad, 1 could not be tried")
 	}
 }

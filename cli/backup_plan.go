@@ -22,7 +22,7 @@ func (f *remoteConfirmFlags) register(cmd *cobra.Command) {
 func (f *remoteConfirmFlags) shouldPrompt(c *console) bool { return !f.yes && c.canAsk && !c.json }
 
 // confirmPlan shows what a change to a backup remote would discard, and returns that plan once the user confirms. It returns nil if it does not
-// prompt, or if the cluster's release has no such plans.
+// prompt.
 func (f *remoteConfirmFlags) confirmPlan(ctx context.Context, c *console, client *api.Client, req api.RemotePlanRequest, question string) (*api.RemotePlan, error) {
 	if !f.shouldPrompt(c) {
 		return nil, nil
@@ -30,10 +30,6 @@ func (f *remoteConfirmFlags) confirmPlan(ctx context.Context, c *console, client
 	p, err := client.PlanRemote(ctx, req)
 	alwaysAsks := req.Remove != ""
 	switch {
-	case lacksRemotePlans(err) && alwaysAsks:
-		return nil, c.confirm(ctx, question)
-	case lacksRemotePlans(err):
-		return nil, nil
 	case err != nil:
 		return nil, err
 	case p.IsHarmless() && !alwaysAsks:
@@ -42,10 +38,6 @@ func (f *remoteConfirmFlags) confirmPlan(ctx context.Context, c *console, client
 	fmt.Fprint(c.err, renderRemotePlan(p, c.now()))
 	return &p, c.confirm(ctx, question)
 }
-
-// lacksRemotePlans reports whether err means that the node is too old to plan changes to backup remotes. An unknown remote gives the same error, but
-// the request that follows rejects it.
-func lacksRemotePlans(err error) bool { return err != nil && api.CodeOf(err) == api.CodeNotFound }
 
 func showRemotePlan(ctx context.Context, c *console, client *api.Client, req api.RemotePlanRequest) error {
 	p, err := client.PlanRemote(ctx, req)

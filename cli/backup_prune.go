@@ -55,8 +55,6 @@ func (p *pruneCommand) run(ctx context.Context, client *api.Client) error {
 		out, err := p.prune(ctx, client, name)
 		refusal, isRefusal := errors.AsType[*api.Error](err)
 		switch {
-		case lacksRemotePlans(err) && !needsPlan && name == names[0]:
-			return runBackupTask(ctx, p.c, client, api.BackupPrune, p.req)
 		case isRefusal && len(names) > 1 && ctx.Err() == nil: // a failure on one remote must not stop the pruning of the others
 			out = api.BackupOutcome{Name: name, Failure: refusal.Message, Hint: refusal.Hint}
 		case err != nil:

@@ -75,7 +75,7 @@ func (c *console) showDataCopies(ctx context.Context, client *api.Client, system
 
 // printNonSnapshotCopies prints the copies of a service's data that are not snapshots, such as live data and backups.
 func (c *console) printNonSnapshotCopies(ctx context.Context, client *api.Client, system, service string) {
-	list, _ := client.Copies(ctx, system, service) // ignore errors, because an older agent lacks this route
+	list, _ := client.Copies(ctx, system, service) // the list only adds to what the command shows
 	list = slices.DeleteFunc(list, func(x api.DataCopy) bool { return x.Kind == api.CopySnapshot })
 	if len(list) > 0 {
 		fmt.Fprint(c.out, "\n"+renderDataCopies(list, c.labels, c.now(), c.paint(), c.wrapWidth()))

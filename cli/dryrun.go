@@ -19,9 +19,6 @@ func showDryRun[R any](ctx context.Context, c *console, planOf func(context.Cont
 	var plans []api.ActionPlan
 	for _, req := range requests {
 		plan, err := planOf(ctx, req)
-		if isPlanUnsupported(err) {
-			return withHint(err, "nothing was done; --dry-run needs an agent of this release, so upgrade the node")
-		}
 		if err != nil {
 			return err
 		}

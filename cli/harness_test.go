@@ -8,6 +8,7 @@ import (
 	"flag"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -44,9 +45,7 @@ func newFakeNode(t *testing.T) *fakeNode {
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	n := &fakeNode{socket: filepath.Join(dir, socketName), mux: http.NewServeMux()}
-	n.mux.HandleFunc("POST /v1/sequence", func(w http.ResponseWriter, _ *http.Request) { // as an agent of an earlier release
-		http.Error(w, `{"code": "not_found", "message": "there is no POST /v1/sequence"}`, http.StatusNotFound)
-	})
+	n.mux.HandleFunc("POST /v1/sequence", n.runSequence)
 	n.listen(t)
 	return n
 }
@@ -58,15 +57,36 @@ func (n *fakeNode) listen(t *testing.T) (stop func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	srv := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		n.mu.Lock()
-		n.requests = append(n.requests, r.Method+" "+r.URL.Path)
-		n.mu.Unlock()
-		n.mux.ServeHTTP(w, r)
-	})}
+	srv := &http.Server{Handler: n}
 	go srv.Serve(l)
 	t.Cleanup(func() { srv.Close() })
 	return func() { srv.Close() }
+}
+
+func (n *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	n.mu.Lock()
+	n.requests = append(n.requests, r.Method+" "+r.URL.Path)
+	n.mu.Unlock()
+	n.mux.ServeHTTP(w, r)
+}
+
+// runSequence answers each step as a request of its own. Unlike a real node, it waits for nothing between them.
+func (n *fakeNode) runSequence(w http.ResponseWriter, r *http.Request) {
+	var req api.SequenceRequest
+	json.NewDecoder(r.Body).Decode(&req)
+	for _, step := range req.Steps {
+		body, _ := json.Marshal(step.Body)
+		got := httptest.NewRecorder()
+		n.ServeHTTP(got, httptest.NewRequestWithContext(r.Context(), http.MethodPost, string(step.Route), bytes.NewReader(body)))
+		if got.Code != http.StatusOK {
+			failure := &api.Error{Code: api.CodeNotFound, Message: got.Body.String()}
+			json.Unmarshal(got.Body.Bytes(), failure)
+			json.NewEncoder(w).Encode(api.StepResult{Failure: failure})
+			return
+		}
+		json.NewEncoder(w).Encode(api.StepResult{Answer: got.Body.Bytes()})
+		w.(http.Flusher).Flush()
+	}
 }
 
 // asked counts the requests to a path.
@@ -84,7 +104,21 @@ func (n *fakeNode) asked(request string) int {
 
 // answer always gives the same JSON.
 func (n *fakeNode) answer(pattern string, v any) {
-	n.mux.HandleFunc(pattern, func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(v) })
+	n.mux.HandleFunc(pattern, func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(assessed(v)) })
+}
+
+// assessed adds the conditions that a node computes for each status, unless the test has given its own.
+func assessed(answer any) any {
+	switch v := answer.(type) {
+	case api.Status:
+		if v.Condition == "" {
+			return v.Assessed()
+		}
+	case api.WatchEvent:
+		v.Status = assessed(v.Status).(api.Status)
+		return v
+	}
+	return answer
 }
 
 // refuse always gives the same error.
@@ -101,7 +135,7 @@ func writeError(w http.ResponseWriter, e api.Error) {
 func (n *fakeNode) stream(pattern string, items ...any) {
 	n.mux.HandleFunc(pattern, func(w http.ResponseWriter, _ *http.Request) {
 		for _, item := range items {
-			json.NewEncoder(w).Encode(item)
+			json.NewEncoder(w).Encode(assessed(item))
 			w.(http.Flusher).Flush()
 		}
 	})

@@ -37,9 +37,6 @@ func newImagesCommand(c *console) *cobra.Command {
 				return err
 			}
 			rows, err := client.Images(cmd.Context(), o.system)
-			if api.CodeOf(err) == api.CodeNotFound {
-				return withHint(err, "the node runs an earlier release that does not support this command: upgrade the node")
-			}
 			if err != nil {
 				return err
 			}

@@ -65,9 +65,6 @@ func (c *console) showAccessLog(ctx context.Context, query api.AccessLogQuery, f
 		if err != nil {
 			return err
 		}
-		if query.SlowerThan > 0 && len(log.Entries) > 0 && log.Entries[0].WaitSeconds == 0 {
-			return usagef("upgrade the node, or run the command against another node", "the node's release is too old for --slower-than")
-		}
 		for _, node := range slices.Sorted(maps.Keys(log.Missing)) {
 			if told[node] == "" {
 				warn("the requests of " + node + " are missing from the access log: " + log.Missing[node])

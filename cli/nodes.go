@@ -157,7 +157,7 @@ func (d *drain) drainOnly(ctx context.Context, client *api.Client, node string, 
 }
 
 // drainAndLeave gives both steps to the agent. It follows them with requests of its own, which show the progress, and
-// which finish the work if that agent restarts or is of an earlier release.
+// which finish the work if that agent restarts.
 func (d *drain) drainAndLeave(ctx context.Context, client *api.Client, node string, plans []api.Plan) (done api.Node, err error) {
 	gone, err := d.switchManagerAwayFrom(ctx, node)
 	if err != nil {
@@ -177,12 +177,10 @@ func (d *drain) drainAndLeave(ctx context.Context, client *api.Client, node stri
 		defer cancel()
 		followed <- d.follow(ctx, client, node, plans)
 	}()
-	if sequence.ByNode() {
-		if err := sequence.Next(&done); err == nil || api.CodeOf(err) == api.CodeAborted {
-			cancel()
-			<-followed //nolint:errcheck // it was just cancelled
-			return done, err
-		}
+	if err := sequence.Next(&done); err == nil || api.CodeOf(err) == api.CodeAborted {
+		cancel()
+		<-followed //nolint:errcheck // it was just cancelled
+		return done, err
 	}
 	return done, <-followed
 }

@@ -72,8 +72,6 @@ func (c *console) showOverview(ctx context.Context, client *api.Client, stale bo
 	switch {
 	case api.CodeOf(err) == api.CodeNoQuorum && !stale:
 		return withHint(err, "to see what this node knows itself: isonomia status --all --stale")
-	case api.CodeOf(err) == api.CodeNotFound:
-		return withHint(err, "this node runs an earlier release that does not support --all: upgrade the node, or select one system with --system")
 	case err != nil:
 		return err
 	case c.json:

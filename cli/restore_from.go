@@ -110,7 +110,7 @@ func (s restoreSourceFlags) warnOfSideEffects(ctx context.Context, c *console, c
 	}
 	for _, req := range wanted {
 		shown, err := client.PlanCopySnapshot(ctx, api.CopySnapshotRequest{System: req.System, Service: req.Service, FromSystem: s.system})
-		if code := api.CodeOf(err); code == api.CodeNotFound || code == api.CodeConflict { // the node is too old to plan a copy, or the copy itself will report the error
+		if code := api.CodeOf(err); code == api.CodeNotFound || code == api.CodeConflict { // the copy itself will report the error
 			continue
 		}
 		if err != nil {

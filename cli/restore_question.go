@@ -23,9 +23,6 @@ func (c *console) confirmRestore(ctx context.Context, client *api.Client, wanted
 	for i := 0; i < len(wanted) && !from.isSet(); i++ {
 		req := &wanted[i]
 		shown, err := client.PlanRestore(ctx, *req)
-		if isPlanUnsupported(err) {
-			break
-		}
 		if err != nil {
 			return err
 		}

@@ -19,7 +19,7 @@ func runRequestsOnNode[A, Q any](ctx context.Context, client *api.Client, route 
 	for i := range answers {
 		err := sequence.Next(&answers[i])
 		switch {
-		case err != nil && ctx.Err() != nil && sequence.ByNode():
+		case err != nil && ctx.Err() != nil:
 			return nil, &api.Error{Code: api.CodeFailed, Message: "stopped waiting; the node continues the command in the background", Hint: "isonomia audit shows each step once it has finished"}
 		case err != nil:
 			return nil, err

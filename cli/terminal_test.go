@@ -177,7 +177,7 @@ func TestTerminalsGetNoOrders(t *testing.T) {
 func TestDeclinedRestoreFails(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
-	n.refuse("POST /v1/restore/plan", api.Error{Code: api.CodeNotFound, Message: "there is no POST /v1/restore/plan"}) // as an agent of an earlier release
+	n.answer("POST /v1/restore/plan", api.ActionPlan{Summary: "Restore staff"})
 	code, screen := newPerson(t).run(t, n, "n\n", map[string]string{}, "restore", "staff", "--system", "default")
 	if code != 1 || n.asked("POST /v1/restore") > 0 {
 		t.Errorf("exit code %d, requests %v", code, n.requests)

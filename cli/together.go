@@ -10,8 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// A snapshot or restore of several services sends one request per application. The agent's plan says which volumes and databases belong together;
-// agents of earlier releases report no such groups.
+// A snapshot or restore of several services sends one request per application. The agent's plan says which volumes and databases belong together.
 
 // groupByApplication groups volumes and databases by application. groupOf returns first, followed by the items of rest in the same application.
 func groupByApplication(stores api.Stores, groupOf func(first api.Store, rest api.Stores) (api.Stores, error)) (groups []api.Stores, _ error) {
@@ -73,18 +72,10 @@ func groupRestoreRequests(ctx context.Context, client *api.Client, each []api.Re
 
 func planRestoreGroup(ctx context.Context, client *api.Client, system string, first api.Store, rest api.Stores) (api.Stores, error) {
 	shown, err := client.PlanRestore(ctx, api.RestoreRequest{System: system, Service: first.Service, Generation: first.Generation, With: &rest})
-	if isPlanUnsupported(err) {
-		return api.Stores{first}, nil
-	}
 	if len(shown.With) > 0 {
 		first.Generation = shown.Generation
 	}
 	return append(api.Stores{first}, shown.With...), err
-}
-
-// isPlanUnsupported reports whether a request for a plan failed because the agent is too old to have that API route.
-func isPlanUnsupported(err error) bool {
-	return api.CodeOf(err) == api.CodeNotFound && strings.HasPrefix(explain(err).Message, "there is no POST /v1/")
 }
 
 func restoreRequestsForGroup(system string, group api.Stores) (each []api.RestoreRequest) {

@@ -41,13 +41,7 @@ type testRestoreCounts struct{ verified, bad, untried, unverifiable int }
 func countTestRestores(nodes []api.NodeCheck) (t testRestoreCounts) {
 	for _, n := range nodes {
 		t.bad += n.Unusable
-		for _, line := range n.Restored {
-			if strings.Contains(line, " was only read") { // nodes of release 85000fe report an unverifiable snapshot with this text
-				t.unverifiable++
-			} else {
-				t.verified++
-			}
-		}
+		t.verified += len(n.Restored)
 		for _, r := range n.TestRestores {
 			if r.Unverifiable {
 				t.unverifiable++

@@ -41,7 +41,6 @@ func tryCallsAsWorker(ctx context.Context, t *testing.T, worker, manager *testNo
 		"/promise":          {failed, component}, // it is no primary
 		"/meet":             {failed, "{}"},      // without a ticket
 
-		"/announce":          {denied, "\xa0"}, // an empty record
 		"/state-key":         {denied, strconv.Quote(component)},
 		"/replication":       {denied, `{"kind":"offer","component":"` + component + `"}`},
 		"/deposit":           {denied, "{}"},

@@ -23,8 +23,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fxamacker/cbor/v2"
-
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
@@ -148,11 +146,6 @@ func (h *hostile) commands() {
 		c := v.Interface().(state.Command)
 		h.refused(typ.Name(), c)
 		h.refused(typ.Name()+" in the name of a manager", state.From{Node: h.to.id.ID}, c)
-		if body, err := cbor.Marshal(c); err == nil {
-			if _, err := h.w.peers.Call(h.ctx, h.to.id.ID, http.MethodPost, "/announce", body); err == nil {
-				h.t.Errorf("%s was announced", typ.Name())
-			}
-		}
 	}
 }
 
@@ -388,10 +381,6 @@ func (h *hostile) facts() {
 		c.ID, c.StateMax = me.ID, me.StateMax
 		what := fmt.Sprintf("%.40q %.40q %q", c.Host, c.Attributes, c.Version)
 		h.refused(what, c)
-		body, _ := cbor.Marshal(c)
-		if _, err := h.w.peers.Call(h.ctx, h.to.id.ID, http.MethodPost, "/announce", body); err == nil {
-			h.t.Errorf("%s was announced", what)
-		}
 	}
 }
 

@@ -400,7 +400,7 @@ func (n *Node) openAgent(context.Context) error {
 	n.api = server.New(server.Config{Dir: n.cfg.Dir, Name: n.cfg.Name, Version: Version, Keeper: n.keeper.PID, Log: n.log, Identity: n.id, Mesh: n.mesh, Replica: replica,
 		Store: n.store, Peers: n.peers, States: n.states, Agent: n.agent, Content: n.content, Builds: n.builds, Relay: n.relay, Rebuild: n.rebuild, Upkeep: n.upkeep, Vault: n.vault,
 		Journal: n.journal, Known: n.known, GoneSince: n.leader.GoneSince, AllowRoot: n.cfg.Allowed.Root, Network: n.network, CheckImages: n.cfg.CheckImages,
-		Events: n.events, Audit: n.audit, Emit: n.emit, Record: n.record, Barred: n.trust.Barred, FaultOf: faultOf, Announce: n.proposeFacts, LookAgain: n.lookAgain, GrantLease: n.leader.GrantLease})
+		Events: n.events, Audit: n.audit, Emit: n.emit, Record: n.record, Barred: n.trust.Barred, FaultOf: faultOf, LookAgain: n.lookAgain, GrantLease: n.leader.GrantLease})
 	n.states.UseRemotes(n.api.Depot())
 	n.admits.Store(true)
 	return nil

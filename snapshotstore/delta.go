@@ -21,9 +21,6 @@ const (
 	dictID     = 1
 )
 
-// ErrNoDeltas means that a source runs an older version that cannot send deltas.
-var ErrNoDeltas = errors.New("the source cannot send deltas")
-
 // ErrWants means that a request for objects is malformed.
 var ErrWants = errors.New("bad request for objects")
 
@@ -37,7 +34,7 @@ type Want struct {
 // DeltaSource is a Source that can send deltas.
 type DeltaSource interface {
 	Source
-	// Deltas is like Objects, but may send an object that has bases as a delta. After ErrNoDeltas, Fetch uses Objects.
+	// Deltas is like Objects, but may send an object that has bases as a delta.
 	Deltas(ctx context.Context, wants []Want) (io.ReadCloser, error)
 }
 

@@ -2,10 +2,8 @@ package snapshotstore
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -78,19 +76,10 @@ func TestDeltasAreSmall_Long(t *testing.T) {
 	}
 }
 
-// oldWire is a source of a program that knows no deltas, found out late.
-type oldWire struct{ *wire }
-
-func (oldWire) Deltas(context.Context, []Want) (io.ReadCloser, error) { return nil, ErrNoDeltas }
-
-// A source that knows no deltas, or lacks the older tree, sends whole objects.
+// A source that lacks the older tree sends whole objects.
 func TestDeltasAreOptional(t *testing.T) {
 	t.Parallel()
 	c := changePages(t, 3<<20, 5, false)
-	check(t, c.fetch(oldWire{&wire{from: c.from}}))
-	c.arrived(t)
-
-	c = changePages(t, 3<<20, 5, false)
 	newer := stateStore(t, Options{})
 	check(t, newer.Fetch(ctxb, c.fresh.Root, []Source{&storeSource{name: "from", store: c.from}}, FetchOptions{}))
 	for _, id := range storedIDs(newer) { // only what is not in the older tree

@@ -404,11 +404,7 @@ func (p *peer) request(ctx context.Context, s *Store, wants []Want) fetchResult 
 func (p *peer) ask(ctx context.Context, wants []Want) (io.ReadCloser, error) {
 	based := slices.ContainsFunc(wants, func(w Want) bool { return len(w.Bases) > 0 })
 	if p.deltas != nil && based {
-		r, err := p.deltas.Deltas(ctx, wants)
-		if !errors.Is(err, ErrNoDeltas) {
-			return r, err
-		}
-		p.deltas = nil
+		return p.deltas.Deltas(ctx, wants)
 	}
 	return p.src.Objects(ctx, idsOf(wants))
 }

@@ -64,15 +64,6 @@ func copyAllDatabases(ctx context.Context, from, to string, names []string) (c c
 	return c, err
 }
 
-// copyOneDatabase copies one database. An agent of an earlier release still requests this if its binary was replaced while it runs.
-func copyOneDatabase(ctx context.Context, from, to string) (map[string]string, error) {
-	s := &sourceDatabase{from: from, to: to, main: true}
-	if err := copyDatabaseGroup(ctx, []*sourceDatabase{s}); err != nil {
-		return nil, err
-	}
-	return s.computeCopyFacts(ctx)
-}
-
 // computeCopyFacts reads the copied database, and returns the facts that describe it in a snapshot.
 func (s *sourceDatabase) computeCopyFacts(ctx context.Context) (map[string]string, error) {
 	facts, err := examine(ctx, s.to, immutable)

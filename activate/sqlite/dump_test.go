@@ -122,10 +122,10 @@ func keepWriting(t *testing.T, in activate.Instance, first string, statements ..
 
 // Release 1ccab31 made an empty file for a database without a package.
 func TestEmptyFileIsCopied(t *testing.T) {
-	from, to := filepath.Join(t.TempDir(), "from"), filepath.Join(t.TempDir(), "to")
-	testkit.Check(t, os.WriteFile(from, nil, 0o600))
-	if facts, err := copyOneDatabase(t.Context(), from, to); err != nil || facts["tables"] != "0" {
-		t.Errorf("%v, %v", facts, err)
+	from := t.TempDir()
+	testkit.Check(t, os.WriteFile(filepath.Join(from, file), nil, 0o600))
+	if copied, err := copyAllDatabases(t.Context(), from, t.TempDir(), []string{file}); err != nil || copied.Facts["tables"] != "0" {
+		t.Errorf("%v, %v", copied, err)
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -54,19 +53,6 @@ func packageView(in activate.Instance) runner.View {
 // fill runs the files of a package's root.
 func (d *database) fill(ctx context.Context, pkg string) error {
 	return registry.LoadFirst(activate.Instance{Package: pkg}, migration.SQLite, func(r io.Reader) error { return d.execFrom(ctx, r) })
-}
-
-func (d *database) execFiles(ctx context.Context, paths []string) error {
-	for _, path := range paths {
-		text, err := os.ReadFile(path)
-		if err == nil {
-			err = d.exec(ctx, string(text))
-		}
-		if err != nil {
-			return fmt.Errorf("load %q: %w", path, err)
-		}
-	}
-	return nil
 }
 
 func (d *database) execFrom(ctx context.Context, r io.Reader) error {

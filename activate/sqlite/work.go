@@ -38,25 +38,16 @@ func askFor[T any](ctx context.Context, dir string, owner *statedir.Owner, view 
 }
 
 // work is the other end of ask: `fill PATH PACKAGE`, `migrate PATH PACKAGE SCHEMA`,
-// `copy FROM TO NAME...`, `backup FROM TO` or `examine PATH MODE`. An agent of release 85000fe whose program file was
-// replaced asks for `create PATH SCRIPT...`, and gives no SCHEMA.
+// `copy FROM TO NAME...` or `examine PATH MODE`.
 func work(args []string) (err error) {
 	ctx, facts := context.Background(), any(struct{}{}) // the agent ends this process
 	switch args[0] {
-	case "create":
-		err = create(ctx, args[1], func(db *database) error { return db.execFiles(ctx, args[2:]) })
 	case "fill":
 		err = create(ctx, args[1], func(db *database) error { return db.fill(ctx, args[2]) })
 	case "copy":
 		facts, err = copyAllDatabases(ctx, args[1], args[2], args[3:])
-	case "backup":
-		facts, err = copyOneDatabase(ctx, args[1], args[2])
 	case "migrate":
-		schema := "{}"
-		if len(args) > 3 {
-			schema = args[3]
-		}
-		err = migrate(ctx, args[1], args[2], schema)
+		err = migrate(ctx, args[1], args[2], args[3])
 	case "examine":
 		facts, err = examine(ctx, args[1], args[2])
 	default:

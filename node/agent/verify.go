@@ -56,13 +56,6 @@ func (a *Agent) Drill(ctx context.Context, o drill.Order, from drill.Sources, te
 // VerifyNewest test-restores the newest snapshot of each service whose verification is assigned to this node; see plan.Verifier.
 func (a *Agent) VerifyNewest(ctx context.Context) []api.TestRestore { return a.verifier.Newest(ctx) }
 
-// Prove is like VerifyNewest, but returns one line of text for each snapshot that was restored, and one for each that failed.
-func (a *Agent) Prove(ctx context.Context) (done, failed []string) {
-	var check api.NodeCheck
-	check.AddTestRestores(a.VerifyNewest(ctx))
-	return check.Restored, check.Problems
-}
-
 // DescribeVerification returns a verification as the API shows it.
 func DescribeVerification(s *state.State, v state.Verification) api.Verification {
 	return verify.Describe(s, v)

@@ -108,11 +108,7 @@ func (c *Client) status(ctx context.Context, q url.Values, consistent bool) (Sta
 	if consistent {
 		q.Set("consistent", "1")
 	}
-	s, err := call[Status](ctx, c, queryTimeout, http.MethodGet, "/v1/status?"+q.Encode(), nil)
-	if err != nil {
-		return s, err
-	}
-	return s.ensureAssessed(), nil
+	return call[Status](ctx, c, queryTimeout, http.MethodGet, "/v1/status?"+q.Encode(), nil)
 }
 
 // Ports lists the numbers that services hold.

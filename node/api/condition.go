@@ -57,8 +57,7 @@ type Awaited struct {
 	Reason  string `json:"reason,omitempty"`
 }
 
-// Assessed returns s with its conditions, progress and summary computed from its other fields. The server calls it for each response. It is in this
-// package so that Client can do the same for a server of an earlier release.
+// Assessed returns s with its conditions, progress and summary computed from its other fields. The server calls it for each response.
 func (s Status) Assessed() Status {
 	s.Instances, s.Services = slices.Clone(s.Instances), []ServiceStatus{}
 	var names []string
@@ -76,13 +75,6 @@ func (s Status) Assessed() Status {
 	s.Progress = deploymentProgress(s.Instances)
 	s.Condition, s.Summary = s.condition(), s.summary()
 	return s
-}
-
-func (s Status) ensureAssessed() Status {
-	if s.Condition != "" {
-		return s
-	}
-	return s.Assessed()
 }
 
 func (in *Instance) setDerivedStatus(hasOthers bool) {

@@ -27,8 +27,6 @@ type CopyRequest struct {
 	EvenIfStopped bool `json:"even_if_stopped,omitempty"`
 }
 
-func (r CopyRequest) needsExecProtocol2() bool { return r.Owners }
-
 // Copy uploads a tar archive from in to a service, or downloads the service's files to out as a tar archive. It calls warn for skipped files.
 func (c *Client) Copy(ctx context.Context, req CopyRequest, in io.Reader, out io.Writer, warn func(string)) error {
 	said := &lastLineWriter{earlier: warn}

@@ -23,11 +23,11 @@ import (
 // ExecProtocol is the protocol that the connection is upgraded to.
 const ExecProtocol = "isonomia-exec"
 
-// ExecProtocol2 is the same, for requests with fields that release da9688d would ignore. That refuses it instead.
-const ExecProtocol2 = "isonomia-exec-2"
-
-// NoSession is the message of that refusal. It never changes.
+// NoSession is the message that refuses a request with another protocol.
 const NoSession = "that is no request for a session"
+
+// ExecProtocol2 is the same, under the name that the command line of cb9a0d2 uses for some requests.
+const ExecProtocol2 = "isonomia-exec-2"
 
 // ExecRequest is the body of POST /v1/exec.
 type ExecRequest struct {
@@ -44,8 +44,6 @@ type ExecRequest struct {
 	Env     []string `json:"env,omitempty"`
 	Workdir string   `json:"workdir,omitempty"`
 }
-
-func (r ExecRequest) needsExecProtocol2() bool { return len(r.Env) > 0 || r.Workdir != "" }
 
 // TerminalSize is the size of the caller's terminal.
 type TerminalSize struct {
@@ -206,11 +204,7 @@ func (c *Client) upgrade(ctx context.Context, path string, body any) (io.ReadWri
 		return nil, err
 	}
 	req.Header.Set("Connection", "Upgrade")
-	protocol := ExecProtocol
-	if r, ok := body.(interface{ needsExecProtocol2() bool }); ok && r.needsExecProtocol2() {
-		protocol = ExecProtocol2
-	}
-	req.Header.Set("Upgrade", protocol)
+	req.Header.Set("Upgrade", ExecProtocol)
 	resp, err := c.http.Do(req)
 	if err != nil {
 		return nil, c.translate(ctx, err)
@@ -222,9 +216,6 @@ func (c *Client) upgrade(ctx context.Context, path string, body any) (io.ReadWri
 	answer, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<20)) // a part is better than nothing
 	if resp.StatusCode < http.StatusBadRequest {
 		return nil, errors.New("the node did not open a session for the command")
-	}
-	if protocol == ExecProtocol2 && bytes.Contains(answer, []byte(NoSession)) {
-		return nil, &Error{Code: CodeConflict, Message: "a node of an earlier release does not support --env, --workdir and --archive", Hint: "Upgrade the node, or run the command without these options."}
 	}
 	return nil, decodeError(resp.StatusCode, answer)
 }

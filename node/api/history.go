@@ -2,10 +2,8 @@ package api
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"time"
 )
@@ -40,13 +38,5 @@ func (c *Client) HistoryWithChanges(ctx context.Context, query HistoryQuery) ([]
 	if query.Consistent {
 		q.Set("consistent", "1")
 	}
-	all, err := call[[]HistoryEntry](ctx, c, queryTimeout, http.MethodGet, "/v1/history?"+q.Encode(), nil)
-	if err != nil || query.Generation == 0 {
-		return all, err
-	}
-	// A node of an earlier release sends all generations.
-	if all = slices.DeleteFunc(all, func(e HistoryEntry) bool { return e.Generation != query.Generation }); len(all) == 0 {
-		return nil, &Error{Code: CodeNotFound, Message: fmt.Sprintf("the history has no generation %d", query.Generation), Hint: "See isonomia history."}
-	}
-	return all, nil
+	return call[[]HistoryEntry](ctx, c, queryTimeout, http.MethodGet, "/v1/history?"+q.Encode(), nil)
 }

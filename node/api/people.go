@@ -19,7 +19,7 @@ type Entrance struct {
 	Name     string   `json:"name"`              // "" for any other caller
 	Role     string   `json:"role"`              // admin|deployer|reader
 	Systems  []string `json:"systems,omitempty"`
-	Caller   *Caller  `json:"caller,omitempty"` // absent in answers of earlier releases
+	Caller   *Caller  `json:"caller,omitempty"`
 }
 
 // Caller says who has sent a request, and what they may do through the node that answers.

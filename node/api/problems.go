@@ -78,14 +78,7 @@ func (c *Client) Overview(ctx context.Context, consistent bool) (Overview, error
 	if consistent {
 		path += "?consistent=1"
 	}
-	all, err := call[Overview](ctx, c, queryTimeout, http.MethodGet, path, nil)
-	if err != nil || all.Condition != "" {
-		return all, err
-	}
-	for i, s := range all.Systems {
-		all.Systems[i] = s.Assessed()
-	}
-	return all.Assessed(), nil
+	return call[Overview](ctx, c, queryTimeout, http.MethodGet, path, nil)
 }
 
 // Stale reports whether the last response was marked as possibly outdated (StaleHeader), and returns the time of its data, which may be zero.

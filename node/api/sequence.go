@@ -46,15 +46,11 @@ type Sequence struct {
 	remaining []Step
 	next      func() (StepResult, error, bool)
 	stop      func()
-	sendStep  func(Step) (json.RawMessage, error)
-	byNode    bool
 }
 
 // Sequence returns a sequence that is sent with the first call of Next. The caller must close it.
 func (c *Client) Sequence(ctx context.Context, steps ...Step) *Sequence {
-	q := &Sequence{remaining: steps, byNode: true, sendStep: func(s Step) (json.RawMessage, error) {
-		return call[json.RawMessage](ctx, c, stateTimeout, http.MethodPost, string(s.Route), s.Body)
-	}}
+	q := &Sequence{remaining: steps}
 	failed := func(r StepResult) bool { return r.Failure != nil }
 	q.next, q.stop = iter.Pull2(stream(ctx, c.patient(), http.MethodPost, "/v1/sequence", SequenceRequest{Steps: steps}, failed, nil))
 	return q
@@ -66,34 +62,20 @@ func (q *Sequence) Next(answer any) error {
 		return &Error{Code: CodeUsage, Message: "the sequence of requests has ended"}
 	}
 	step := q.remaining[0]
-	raw, err := q.stepResult(step)
+	line, err, _ := q.next()
+	if line.Failure != nil {
+		err = line.Failure
+	}
 	if err != nil {
 		q.remaining = nil
 		return err
 	}
 	q.remaining = q.remaining[1:]
-	if err := json.Unmarshal(raw, answer); err != nil {
+	if err := json.Unmarshal(line.Answer, answer); err != nil {
 		return fmt.Errorf("decode answer to %s: %w", step.Route, err)
 	}
 	return nil
 }
-
-func (q *Sequence) stepResult(step Step) (json.RawMessage, error) {
-	if q.byNode {
-		line, err, _ := q.next()
-		if line.Failure != nil {
-			return nil, line.Failure
-		}
-		if q.byNode = CodeOf(err) != CodeNotFound; q.byNode {
-			return line.Answer, err
-		}
-	}
-	return q.sendStep(step)
-}
-
-// ByNode reports whether the node performs the steps by itself, which is known after the first call of Next. An agent of
-// an earlier release does not: Next then sends each step, and nothing waits between them.
-func (q *Sequence) ByNode() bool { return q.byNode }
 
 // Close stops reading the results. The node still performs the remaining steps.
 func (q *Sequence) Close() { q.stop() }

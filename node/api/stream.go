@@ -93,15 +93,7 @@ func (c *Client) Build(ctx context.Context, req BuildRequest) iter.Seq2[BuildEve
 // with CodeUnreachable.
 func (c *Client) Watch(ctx context.Context, system string, intent uint64) iter.Seq2[WatchEvent, error] {
 	q := url.Values{"system": {system}, "intent": {strconv.FormatUint(intent, 10)}}
-	events := stream(ctx, c, http.MethodGet, "/v1/watch?"+q.Encode(), nil, func(ev WatchEvent) bool { return ev.Done }, nil)
-	return func(yield func(WatchEvent, error) bool) {
-		events(func(ev WatchEvent, err error) bool {
-			if err == nil {
-				ev.Status = ev.Status.ensureAssessed()
-			}
-			return yield(ev, err)
-		})
-	}
+	return stream(ctx, c, http.MethodGet, "/v1/watch?"+q.Encode(), nil, func(ev WatchEvent) bool { return ev.Done }, nil)
 }
 
 // Logs streams log lines; with Follow until ctx ends.
@@ -124,21 +116,7 @@ func (c *Client) Logs(ctx context.Context, query LogQuery) iter.Seq2[LogLine, er
 	if !query.Until.IsZero() {
 		q.Set("until", query.Until.UTC().Format(time.RFC3339Nano))
 	}
-	grep, err := CompileGrep(query.Grep)
-	if err != nil {
-		return func(yield func(LogLine, error) bool) { yield(LogLine{}, err) }
-	}
-	matches := func(l LogLine) bool {
-		return (query.Until.IsZero() || !l.At.After(query.Until)) && grep.MatchString(l.Text)
-	}
-	return matching(matches, stream(ctx, c, http.MethodGet, "/v1/logs?"+q.Encode(), nil, unless[LogLine](query.Follow), query.Unanswered))
-}
-
-// matching repeats the filter of a request, because a node of an earlier release ignores it.
-func matching[T any](matches func(T) bool, all iter.Seq2[T, error]) iter.Seq2[T, error] {
-	return func(yield func(T, error) bool) {
-		all(func(item T, err error) bool { return err == nil && !matches(item) || yield(item, err) })
-	}
+	return stream(ctx, c, http.MethodGet, "/v1/logs?"+q.Encode(), nil, unless[LogLine](query.Follow), query.Unanswered)
 }
 
 // Events streams what nodes noticed; with Follow until ctx ends.
@@ -156,7 +134,7 @@ func (c *Client) Events(ctx context.Context, query EventQuery) iter.Seq2[Event, 
 	if query.Audit {
 		path = "/v1/audit?"
 	}
-	return matching(query.Matches, stream(ctx, c, http.MethodGet, path+q.Encode(), nil, unless[Event](query.Follow), query.Unanswered))
+	return stream(ctx, c, http.MethodGet, path+q.Encode(), nil, unless[Event](query.Follow), query.Unanswered)
 }
 
 // tailText returns a number of lines as text; "all" is a number that no ring can have.

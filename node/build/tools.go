@@ -38,7 +38,7 @@ func Lacks(ctx context.Context, requirements []string) (bool, error) {
 	return false, nil
 }
 
-// nodesFailingRequirements returns the nodes that report that they fail a requirement. Nodes of earlier releases do not answer, and are left out.
+// nodesFailingRequirements returns the nodes that report that they fail a requirement. Nodes that do not answer are left out.
 func (b *Builder) nodesFailingRequirements(ctx context.Context, nodes, requirements []string) (ids []string) {
 	if len(requirements) == 0 {
 		return nil

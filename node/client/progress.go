@@ -59,7 +59,7 @@ func (m taskProgressReporter) reportEnd() { callIfSet(m.callback, Task{Name: m.n
 // reportTransfers periodically reports the transfers between nodes that a deployment waits for. stop returns the last report.
 func (c *Client) reportTransfers(ctx context.Context, system string) (stop func() (last string)) {
 	return poll.Report(ctx, c.showNote, func(ctx context.Context) string {
-		all, _ := c.API.Transfers(ctx, system) // ignore errors, because a node of an earlier release lacks this route
+		all, _ := c.API.Transfers(ctx, system) // a failure only leaves out the progress note
 		return describeTransfers(all)
 	})
 }

@@ -1,14 +1,12 @@
 package client
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"reflect"
 	"slices"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -24,26 +22,7 @@ func (c *Client) compareWithCluster(ctx context.Context, ch *Change) (api.Differ
 	if len(req.Secrets) == 0 && req.Project == nil {
 		return api.Differences{}, nil
 	}
-	differences, err := c.API.Compare(ctx, req)
-	if api.CodeOf(err) == api.CodeNotFound {
-		return c.compareSecretsLocally(ctx, req)
-	}
-	return differences, err
-}
-
-// compareSecretsLocally fetches the secrets and compares them locally, for a node of an earlier release that has no route for comparing.
-func (c *Client) compareSecretsLocally(ctx context.Context, req api.CompareRequest) (api.Differences, error) {
-	differences := api.Differences{Project: req.Project != nil}
-	for _, name := range state.SortedKeys(req.Secrets) {
-		have, err := c.API.RevealSecret(ctx, api.SecretRequest{System: req.System, Name: name})
-		if err != nil && api.CodeOf(err) != api.CodeNotFound {
-			return differences, err
-		}
-		if !bytes.Equal(have.Value, req.Secrets[name]) {
-			differences.Secrets = append(differences.Secrets, name)
-		}
-	}
-	return differences, nil
+	return c.API.Compare(ctx, req)
 }
 
 // planWithSecrets plans a change as if its secrets were already set, and returns which secrets and project files differ from the cluster's.
@@ -59,7 +38,7 @@ func (c *Client) planWithSecrets(ctx context.Context, ch *Change) (plan api.Plan
 	} else if len(unset) > 0 {
 		plan.Warnings = append(plan.Warnings, "the deploy sets these secrets, and a rollback does not revert them: "+strings.Join(unset, ", "))
 	}
-	plan.Warnings, plan.SelfContained = append(plan.Warnings, ch.Warnings...), false // only earlier releases read the plan's SelfContained field
+	plan.Warnings = append(plan.Warnings, ch.Warnings...)
 	return plan, differences, err
 }
 

@@ -38,12 +38,9 @@ func (s source) Objects(ctx context.Context, ids []snapshotstore.ID) (io.ReadClo
 	return resp.Body, nil
 }
 
-// Deltas returns objects as differences from those that are here. A node of an older version has no such route.
+// Deltas returns objects as differences from those that are here.
 func (s source) Deltas(ctx context.Context, wants []snapshotstore.Want) (io.ReadCloser, error) {
 	resp, err := rpc.Open(ctx, rpc.Deltas, s.peers, s.id, snapshotstore.AppendWants(nil, wants))
-	if errors.Is(err, peer.ErrNoRoute) {
-		return nil, snapshotstore.ErrNoDeltas
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -3,7 +3,6 @@ package content
 import (
 	"bytes"
 	"context"
-	"errors"
 	"log/slog"
 	"net"
 	"net/http"
@@ -46,42 +45,33 @@ func TestDeltasBetweenNodes(t *testing.T) {
 	copy(data[300_000:], strings.Repeat("changed", 100))
 	second := put()
 
-	for _, old := range []bool{false, true} {
-		var asked atomic.Int32
-		routes := from.routes()
-		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path == "/deltas" {
-				asked.Add(1)
-				if old {
-					http.NotFound(w, r)
-					return
-				}
-			}
-			routes.ServeHTTP(w, r)
-		}))
-		defer srv.Close()
-		src := source{peer.New(func(ctx context.Context, _ string, _ mesh.Proto) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", srv.Listener.Addr().String())
-		}), "n2", "n2"}
-		defer src.peers.Close()
-		to := objects(t, keyed)
-		for _, root := range []snapshotstore.ID{first, second} {
-			if err := to.Fetch(t.Context(), root, []snapshotstore.Source{src}, snapshotstore.FetchOptions{Name: "a state"}); err != nil {
-				t.Fatal(err)
-			}
+	var asked atomic.Int32
+	routes := from.routes()
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/deltas" {
+			asked.Add(1)
 		}
-		if whole, err := to.HasTree(t.Context(), second); err != nil || !whole || asked.Load() == 0 {
-			t.Fatalf("old %v: whole %v after asking for deltas %d times: %v", old, whole, asked.Load(), err)
+		routes.ServeHTTP(w, r)
+	}))
+	defer srv.Close()
+	src := source{peer.New(func(ctx context.Context, _ string, _ mesh.Proto) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", srv.Listener.Addr().String())
+	}), "n2", "n2"}
+	defer src.peers.Close()
+	to := objects(t, keyed)
+	for _, root := range []snapshotstore.ID{first, second} {
+		if err := to.Fetch(t.Context(), root, []snapshotstore.Source{src}, snapshotstore.FetchOptions{Name: "a state"}); err != nil {
+			t.Fatal(err)
 		}
-		if _, err := src.Deltas(context.Background(), nil); errors.Is(err, snapshotstore.ErrNoDeltas) != old {
-			t.Fatalf("old %v: %v", old, err)
-		}
-		resp, err := srv.Client().Post(srv.URL+"/deltas", "", bytes.NewReader([]byte("nonsense")))
-		if err == nil {
-			resp.Body.Close()
-			if resp.StatusCode == http.StatusOK {
-				t.Fatal("nonsense is answered")
-			}
+	}
+	if whole, err := to.HasTree(t.Context(), second); err != nil || !whole || asked.Load() == 0 {
+		t.Fatalf("whole %v after asking for deltas %d times: %v", whole, asked.Load(), err)
+	}
+	resp, err := srv.Client().Post(srv.URL+"/deltas", "", bytes.NewReader([]byte("nonsense")))
+	if err == nil {
+		resp.Body.Close()
+		if resp.StatusCode == http.StatusOK {
+			t.Fatal("nonsense is answered")
 		}
 	}
 }

@@ -58,10 +58,8 @@ type Config struct {
 	// Route has the keeper hold a shared port and route it to the local port to, and reports whether it does. A to of 0
 	// ends the routing. Optional: without it the relay binds the shared port itself.
 	Route func(ctx context.Context, host string, number, to int) (held bool)
-	// Lead is Route without a host. It is used if Route is nil.
-	Lead func(ctx context.Context, number, to int) (held bool)
-	Emit func(api.Event)
-	Log  *slog.Logger
+	Emit  func(api.Event)
+	Log   *slog.Logger
 
 	// The rest is for an agent with a proxy, which also calls Complete and Follow.
 	ProxyDir  string
@@ -130,9 +128,7 @@ func newRelay(cfg Config, connections int) *Relay {
 		cfg.Known = func() *state.State { return cfg.Replica.State() }
 	}
 	if cfg.Route == nil {
-		cfg.Route = func(ctx context.Context, _ string, number, to int) bool {
-			return cfg.Lead != nil && cfg.Lead(ctx, number, to)
-		}
+		cfg.Route = func(context.Context, string, int, int) bool { return false }
 	}
 	r := &Relay{cfg: cfg, ports: map[string]*port{}, arranged: make(chan struct{}), proxy: proxyState{changed: make(chan struct{}, 1), outdated: make(chan struct{}, 1)}}
 	engine := forward.Config{Mesh: r.dialRemoteInstance, Dir: cfg.ProxyDir, MaxConnections: connections, AtLimit: r.reportLimit, Log: cfg.Log}

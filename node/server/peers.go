@@ -32,7 +32,6 @@ func (n *Server) peerHandlers() []rpc.Handler {
 	return []rpc.Handler{
 		rpc.Serve(rpc.Forward, withCaller(n.fsm.HandleForward)),
 		rpc.Serve(rpc.ReadIndex, func(ctx context.Context, _ rpc.None) (uint64, error) { return n.fsm.HandleReadIndex(ctx) }),
-		rpc.Serve(rpc.Announce, n.handleAnnounce),
 		rpc.Serve(rpc.Lease, n.handleLease),
 		rpc.Serve(rpc.Reach, n.handleProbeNodeRequest),
 		rpc.Serve(callHandover, n.handleHandover),
@@ -234,15 +233,4 @@ func (n *Server) handleLease(ctx context.Context, epoch uint64) (rpc.None, error
 
 func (n *Server) handlePromise(ctx context.Context, component rpc.Text) (rpc.None, error) {
 	return rpc.None{}, n.cfg.Agent.Promise(string(component), access.Node(ctx))
-}
-
-// handleAnnounce proposes the announcement of another node.
-func (n *Server) handleAnnounce(ctx context.Context, what state.UpdateNode) (rpc.None, error) {
-	if what.ID != access.Node(ctx) {
-		return rpc.None{}, &api.Error{Code: api.CodeDenied, Message: "a node may announce only its own address and attributes"}
-	}
-	if err := access.Vet(n.fsm.State(), what.ID, what); err != nil { // the leader takes it as this node's word
-		return rpc.None{}, &api.Error{Code: api.CodeDenied, Message: err.Error()}
-	}
-	return rpc.None{}, n.cfg.Announce(ctx, what)
 }

@@ -51,7 +51,7 @@ func (n *Server) previewCopySnapshot(ctx context.Context, req api.CopySnapshotRe
 	if !to.IsImageServer() {
 		databases, err = rpc.On(ctx, callLoginDatabases, n.nodes, to.Node, to.Key, n.cfg.Agent.DatabasesWithLogins)
 	}
-	if err != nil { // the service's node is down or runs an earlier release, so the warning cannot name the databases
+	if err != nil { // the service's node is down, so the warning cannot name the databases
 		p.warnf("if %s has a database, the users and passwords of system %s are copied with the data", to.Service, source)
 	}
 	for _, service := range databases {

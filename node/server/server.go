@@ -67,10 +67,9 @@ type Config struct {
 	Vault         *secrets.Vault
 	Events, Audit *events.Log
 
-	Emit, Record func(api.Event)                               // add to Events and to Audit
-	Barred       func(node string) error                       // returns an error for a node that was removed
-	FaultOf      func(state.Node, mesh.Member) string          // returns a member's fault in words; "" if it has none
-	Announce     func(context.Context, state.UpdateNode) error // proposes a node's facts
+	Emit, Record func(api.Event)                      // add to Events and to Audit
+	Barred       func(node string) error              // returns an error for a node that was removed
+	FaultOf      func(state.Node, mesh.Member) string // returns a member's fault in words; "" if it has none
 	GrantLease   func(ctx context.Context, node string, epoch uint64) error
 
 	Network   *network.Network            // optional

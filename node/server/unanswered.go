@@ -52,7 +52,7 @@ func (n *Server) askUnanswered(ctx context.Context, s *state.State, system strin
 	return out, unheard
 }
 
-// handleUnanswered is the other side of notAnswering. A node of an earlier release sends no log index.
+// handleUnanswered is the other side of notAnswering.
 func (n *Server) handleUnanswered(ctx context.Context, index uint64) (map[string]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, unansweredPatience)
 	defer cancel()

@@ -41,7 +41,7 @@ func (n *deploys) checkNoVolumeDataAbandoned(ctx context.Context, s *state.State
 	if len(changes) == 0 {
 		return nil
 	}
-	mounted, shared := p.MountedVolumes(s), p.SharedMounts(s)
+	shared := p.SharedMounts(s)
 	for _, c := range changes {
 		was, oldErr := n.volumesOf(ctx, c.Old.Spec)
 		now, err := n.volumesOf(ctx, c.New.Spec)
@@ -52,7 +52,7 @@ func (n *deploys) checkNoVolumeDataAbandoned(ctx context.Context, s *state.State
 		if c.New.Replicates && !c.Old.Replicates {
 			was, now = volumesToCompareForReplicas(was, now)
 		}
-		change := volumes.Change{System: p.System, Service: c.New.Service, Old: was, New: now, Mounted: mounted, Others: []state.Bind{},
+		change := volumes.Change{System: p.System, Service: c.New.Service, Old: was, New: now, Others: []state.Bind{},
 			OldCovers: volumes.Covers(c.Old.Spec.Launch), NewCovers: volumes.Covers(c.New.Spec.Launch)}
 		if same := slices.Equal(was, now) && slices.Equal(change.OldCovers, change.NewCovers); same || len(was) == 0 {
 			continue

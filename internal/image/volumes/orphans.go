@@ -20,8 +20,6 @@ type Change struct {
 	NewCovers []state.Bind `json:"new_covers,omitempty"`
 	// Others are the shared volumes that other services mount after the deployment.
 	Others []state.Bind `json:"others"`
-	// Mounted names the shared volumes of all services. Only the old release a471ed3 sends it, instead of Others, which is then nil.
-	Mounted []string `json:"mounted,omitempty"`
 }
 
 // Disk reports which of a service's volumes exist and contain data.
@@ -41,7 +39,7 @@ type Orphan struct {
 
 // Orphans returns the volume data that the container can see before the deployment, but could no longer see afterwards.
 func (c Change) Orphans(d Disk) (found []Orphan) {
-	x := mountComparison{before: append(Locate(c.Old, d.Exists), c.OldCovers...), after: append(Locate(c.New, d.Exists), c.NewCovers...), others: c.mountsOfOtherServices()}
+	x := mountComparison{before: append(Locate(c.Old, d.Exists), c.OldCovers...), after: append(Locate(c.New, d.Exists), c.NewCovers...), others: c.Others}
 	all := slices.Concat(x.before, x.after, x.others)
 	for _, old := range x.before {
 		if readsOthersData := old.Shared != "" && old.ReadOnly; readsOthersData || !old.IsVolume() {
@@ -64,16 +62,6 @@ func (c Change) Orphans(d Disk) (found []Orphan) {
 		}
 	}
 	return found
-}
-
-func (c Change) mountsOfOtherServices() (all mountSet) {
-	if c.Others != nil {
-		return c.Others
-	}
-	for _, name := range c.Mounted {
-		all = append(all, state.Bind{Shared: name, At: "/"})
-	}
-	return all
 }
 
 type mountComparison struct{ before, after, others mountSet }

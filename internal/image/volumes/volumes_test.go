@@ -68,7 +68,7 @@ func TestOrphans(t *testing.T) {
 			testkit.Check(t, err)
 		}
 		got := ""
-		for _, o := range (Change{Old: c.old, New: c.next, Mounted: []string{"used"}}).Orphans(StateDir(dir + "/db")) {
+		for _, o := range (Change{Old: c.old, New: c.next, Others: []state.Bind{{Shared: "used", At: "/"}}}).Orphans(StateDir(dir + "/db")) {
 			got += cmp.Or(o.Cover, o.Volume.At)
 		}
 		if got != c.want {
@@ -109,7 +109,7 @@ func TestTmpfsReplacesVolumeOfImage(t *testing.T) {
 
 func TestAnotherSubpathOrphansTheOld(t *testing.T) {
 	t.Parallel()
-	c := Change{Old: []state.Bind{{Shared: "v", At: "/a", Subpath: "pg"}}, New: []state.Bind{{Shared: "v", At: "/a", Subpath: "postgres"}}, Mounted: []string{"v"}}
+	c := Change{Old: []state.Bind{{Shared: "v", At: "/a", Subpath: "pg"}}, New: []state.Bind{{Shared: "v", At: "/a", Subpath: "postgres"}}}
 	if got := c.Orphans(c.Assumed()); len(got) != 1 || got[0].Volume.Subpath != "pg" {
 		t.Errorf("%+v", got)
 	}
@@ -133,7 +133,7 @@ func TestOtherMountsHideFiles(t *testing.T) {
 func TestOthersKeepOnlyWhatTheyMount(t *testing.T) {
 	t.Parallel()
 	for subpath, want := range map[string]int{"": 0, "p": 0, "p/deep": 1, "q": 1} {
-		c := Change{Old: []state.Bind{{Shared: "v", At: "/a", Subpath: "p"}}, Others: []state.Bind{{Shared: "v", At: "/b", Subpath: subpath}}, Mounted: []string{"v"}}
+		c := Change{Old: []state.Bind{{Shared: "v", At: "/a", Subpath: "p"}}, Others: []state.Bind{{Shared: "v", At: "/b", Subpath: subpath}}}
 		if got := c.Orphans(c.Assumed()); len(got) != want {
 			t.Errorf("another service mounts %q: %+v", subpath, got)
 		}

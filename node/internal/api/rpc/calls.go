@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/health"
-	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -16,8 +15,6 @@ var (
 	Forward = Call[[]byte, []byte]{Pattern: "POST /raft/forward", From: Concerned, Idempotent: true}
 	// ReadIndex asks the leader for its Raft read index.
 	ReadIndex = Call[None, uint64]{Pattern: "GET /raft/index", From: Members, Idempotent: true}
-	// Announce asks another node to write the caller's node record to the Raft log. Only earlier releases call it.
-	Announce = Call[state.UpdateNode, None]{Pattern: "POST /announce", From: Concerned, Idempotent: true, CBOR: true}
 	// Lease asks the leader to renew the caller's lease for running exclusive services. The request is the cluster's epoch.
 	Lease = Call[uint64, None]{Pattern: "POST /lease", From: Concerned, Idempotent: true}
 	// Reach asks another node to probe a node that the leader cannot reach.

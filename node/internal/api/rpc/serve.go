@@ -80,7 +80,7 @@ func Serve[Q, A any](c Call[Q, A], f Func[Q, A]) Handler {
 	})
 }
 
-// ServeEncoded is like Serve, for a function whose released signature takes and returns the encoded bodies.
+// ServeEncoded is like Serve, for a function that takes and returns the encoded bodies.
 func ServeEncoded[Q, A any](c Call[Q, A], f Func[[]byte, []byte]) Handler {
 	return newEncodedBodyHandler(c, func(ctx context.Context, _ Q, body []byte) ([]byte, error) { return f(ctx, body) })
 }
