@@ -50,7 +50,6 @@ type Config struct {
 	// the node's failure.
 	BackWithin time.Duration
 	Log        *slog.Logger  // default: to standard error
-	Timing     time.Duration // raft's heartbeat timeout; default 250 ms
 	// IngressAddress is the only IP address on which ingresses are served; default: all.
 	IngressAddress string
 	// CloseNodePorts keeps containers from the ports of the machine's own programs, except through host-gateway.
@@ -236,6 +235,5 @@ func (p paths) raft() string          { return rebuild.Dir(p).Raft() }
 func (p paths) store() string         { return p.join("store") }
 func (p paths) journal() journal.File { return journal.File(p.join("journal.state")) }
 func (p paths) packages() string      { return p.join("packages") }
-func (p paths) pkg(id string) string  { return p.join("packages", id) }
 func (p paths) socket() string        { return p.join("api.sock") }
 func (p paths) events() string        { return p.join("events") }

@@ -22,15 +22,6 @@ const (
 	readBufferSize  = 256 << 10
 )
 
-// Snapshot is like UnpackSnapshot, but returns an error at the end if any entry had to be skipped.
-func Snapshot(r io.Reader, dir string) error {
-	var first string
-	err := UnpackSnapshot(r, dir, func(note string) { first = cmp.Or(first, note) })
-	if err == nil && first != "" {
-		return errors.New(first)
-	}
-	return err
-}
 
 // UnpackSnapshot unpacks a snapshot's tar archive into dir. If the caller is root, files get their original owners. The data is the operator's own,
 // so there are no size limits, and named pipes and sparse files are restored. Set-id bits and ACLs of files are not. Entries that dir's file system

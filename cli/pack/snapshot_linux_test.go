@@ -27,7 +27,7 @@ func TestSnapshotHasPipesAndHoles(t *testing.T) {
 		t.Fatal(err, failed)
 	}
 	dir := t.TempDir()
-	testkit.Check(t, Snapshot(bytes.NewReader(archive.Bytes()), dir))
+	testkit.Check(t, UnpackSnapshot(bytes.NewReader(archive.Bytes()), dir, func(note string) { t.Error(note) }))
 	if pipe, err := os.Lstat(filepath.Join(dir, "pickup")); err != nil || pipe.Mode() != os.ModeNamedPipe|0o620 {
 		t.Errorf("the pipe is %v: %v", pipe, err)
 	}
@@ -40,7 +40,7 @@ func TestSnapshotHasPipesAndHoles(t *testing.T) {
 	if _, err := syscall.Getxattr(filepath.Join(dir, "sparse"), "user.tag", tag); !errors.Is(err, syscall.ENOTSUP) && string(tag) != "red" {
 		t.Errorf("its attribute is %q: %v", tag, err)
 	}
-	if err := Snapshot(io.LimitReader(&archive, 10*sparseBlockSize), t.TempDir()); !errors.Is(err, io.ErrUnexpectedEOF) {
+	if err := UnpackSnapshot(io.LimitReader(&archive, 10*sparseBlockSize), t.TempDir(), func(note string) { t.Error(note) }); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("an archive that was cut gives %v", err)
 	}
 }

@@ -23,7 +23,6 @@ type Disk struct {
 	probation time.Duration // how long after a stall or an error the disk counts as sick
 	through   func(write func() error) error
 	log       *slog.Logger
-	election  time.Duration // the election timeout on a fast disk
 
 	mu     sync.Mutex
 	next   uint64
@@ -33,7 +32,6 @@ type Disk struct {
 	err    error // of the last write that failed
 	erred  time.Time
 	recent [voteWrites]time.Duration // of the last writes
-	paced  *raft.Raft                // nil until Pace
 	told   bool                      // the present stall has been logged
 }
 
@@ -47,7 +45,7 @@ func New(election time.Duration, through func(write func() error) error, log *sl
 	if through == nil {
 		through = func(write func() error) error { return write() }
 	}
-	return &Disk{election: election, slow: slow, probation: slow, through: through, log: log, began: map[uint64]time.Time{}}
+	return &Disk{slow: slow, probation: slow, through: through, log: log, began: map[uint64]time.Time{}}
 }
 
 func (d *Disk) Do(write func() error) error {
@@ -59,7 +57,6 @@ func (d *Disk) Do(write func() error) error {
 	d.last = now.Sub(d.began[id])
 	delete(d.began, id)
 	d.recent[id%voteWrites] = d.last
-	d.pace()
 	if err != nil {
 		d.err, d.erred = err, now
 	}
@@ -76,30 +73,7 @@ func (d *Disk) Do(write func() error) error {
 // voteWrites is how often raft writes for one vote: the term, the term of the vote, and the candidate.
 const voteWrites = 3
 
-// Pace has the election timeout of r follow the speed of the disk. The candidate stores its vote, and then a voter stores
-// its own, all within one timeout. With a fixed timeout, servers on slow disks begin term after term and elect nobody.
-//
-// Deprecated: Derive the timeout from Typical, as package raftfsm does.
-func (d *Disk) Pace(r *raft.Raft) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.paced = r
-}
 
-// pace gives an election the time for three votes, at most that of a stall. The fastest recent write counts, so that one slow
-// write does not delay an election. The caller holds mu.
-func (d *Disk) pace() {
-	if d.paced == nil {
-		return
-	}
-	c := d.paced.ReloadableConfig()
-	if timeout := min(max(3*voteWrites*slices.Min(d.recent[:]), d.election), d.slow); timeout != c.ElectionTimeout {
-		c.ElectionTimeout = timeout
-		if err := d.paced.ReloadConfig(c); err != nil {
-			d.log.Warn("the election timeout cannot be changed", "to", timeout, "error", err)
-		}
-	}
-}
 
 // Typical returns how long a write takes. The fastest recent one counts, so that one slow write changes nothing.
 func (d *Disk) Typical() time.Duration {
