@@ -5,6 +5,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -124,6 +125,38 @@ func TestWorkGoesThroughTheRunner(t *testing.T) {
 			}
 			if call := starts.Find(text); call != nil {
 				t.Errorf("%s/%s has %s: use activate/runner", name, file, call)
+			}
+		}
+	}
+}
+
+// TestOnlyStateKnowsOldVersions keeps checks of old versions out of all other packages. They would be dead code, because an agent runs nothing
+// while State is outdated. State.IsUpgraded tells the latest release from this one.
+func TestOnlyStateKnowsOldVersions(t *testing.T) {
+	ofOtherThings := []string{"w.Version > willVersion", "n.Version > mirrorCopyRecordVersion", "s.Version > v.data"}
+	isVersion := func(e ast.Expr) bool {
+		field, ok := e.(*ast.SelectorExpr)
+		return ok && slices.Contains([]string{"Version", "StateMax", "StateVersion"}, field.Sel.Name)
+	}
+	fset := token.NewFileSet()
+	for _, p := range list(t) {
+		if p.ImportPath == module+"model/state" {
+			continue
+		}
+		for _, file := range p.GoFiles {
+			f, err := parser.ParseFile(fset, filepath.Join(p.Dir, file), nil, parser.SkipObjectResolution)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for n := range ast.Preorder(f) {
+				e, ok := n.(*ast.BinaryExpr)
+				if !ok || !slices.Contains([]token.Token{token.LSS, token.LEQ, token.GTR, token.GEQ}, e.Op) || !isVersion(e.X) && !isVersion(e.Y) {
+					continue
+				}
+				text := types.ExprString(e)
+				if refusesNewer := strings.HasSuffix(text, " > state.StateVersion"); !refusesNewer && !slices.Contains(ofOtherThings, text) {
+					t.Errorf("%s has %s: ask State.IsUpgraded, or a method in model/state", fset.Position(e.Pos()), text)
+				}
 			}
 		}
 	}

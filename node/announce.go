@@ -91,12 +91,10 @@ func (n *Node) announce(ctx context.Context, have state.Node, sick string, force
 	if delete(now.Attributes, state.AttrNetwork); n.supportsConnectionRedirects(ctx, have) {
 		now.Attributes[state.AttrNetwork] = "yes"
 	}
-	if n.oldKeeper.Load() || n.fsm.State().Version < state.ContainerVersion {
+	if n.oldKeeper.Load() {
 		delete(now.Attributes, state.AttrRuntime)
 	}
-	if n.fsm.State().Version >= 3 {
-		now.Taken = n.agent.PortsTaken(ctx, have)
-	}
+	now.Taken = n.agent.PortsTaken(ctx, have)
 	if lacks := n.agent.Lacks.Still(ctx, have.Attributes[state.AttrLacks]); lacks != "" {
 		now.Attributes[state.AttrLacks] = lacks
 	}

@@ -11,7 +11,7 @@ import (
 
 // askLease asks the leader whether this node may go on running its exclusive services.
 func (n *Node) askLease(ctx context.Context, epoch uint64) error {
-	if s := n.known(); s.Version >= 6 && n.soleVoter() && reconcile.CanLease(s, n.id.ID, epoch) == "" {
+	if n.soleVoter() && reconcile.CanLease(n.known(), n.id.ID, epoch) == "" {
 		return nil // raft may be waiting for the disk
 	}
 	return n.fsm.WithLeader(ctx, func(ctx context.Context, leader string) error {

@@ -33,10 +33,10 @@ func (n *Node) supportsConnectionRedirects(ctx context.Context, have state.Node)
 		}
 		n.redirecting = redirectSupportCache{boot, works}
 	}
-	return n.redirecting.works && (have.Redirects() || n.fsm.State().Version >= state.NetworkVersion)
+	return n.redirecting.works
 }
 
-// maySoonSupportRedirects reports whether a running upgrade may soon let the node redirect connections, and so announce state.AttrNetwork.
+// maySoonSupportRedirects reports whether the keeper has yet to answer, so that the node may soon announce state.AttrNetwork.
 func (n *Node) maySoonSupportRedirects() bool {
-	return !n.oldKeeper.Load() && (n.redirecting.boot == "" || n.fsm.State().Version < state.NetworkVersion)
+	return !n.oldKeeper.Load() && n.redirecting.boot == ""
 }

@@ -194,7 +194,7 @@ func signed(entry []byte, from string, s *state.State, vet func(*state.State, st
 		}
 		cmds[i] = state.StampedBy(time.Now().UTC(), c)
 	}
-	if s.Version >= 3 {
+	if s.HasRoles() {
 		cmds = append([]state.Command{state.From{Node: from}}, cmds...)
 	}
 	entry, err = codec.EncodeCommands(cmds)

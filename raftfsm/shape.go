@@ -81,7 +81,7 @@ func (s shaper) servers() []voting.ServerInfo {
 	}
 	for _, id := range WantedServers(now) {
 		node := now.Nodes.At(id)
-		up := !node.Down && !node.Draining && node.StateMax >= now.Version
+		up := !node.Down && !node.Draining && !now.IsTooNewFor(node)
 		if i, ok := index[id]; ok {
 			infos[i].Wanted, infos[i].Up, infos[i].Sick = true, up, node.Sick != ""
 		} else {

@@ -165,10 +165,6 @@ func TestDescriptions(t *testing.T) {
 	web := deployed(t, c).Services[1]
 	equal(t, []string{web.Description, web.Group}, []string{"Takes orders.", "Shop/Pages"})
 
-	c.S.Version = 7
-	if _, diags := c.Compose(service("web", `group = ""`)); !strings.Contains(diags.Error(), "not all nodes support") {
-		t.Errorf("beside older members: %v", diags)
-	}
 	for line, want := range map[string]string{
 		`group = "a//b"`:              "cannot be a group",
 		`group = "a\nb"`:              "cannot be a group",

@@ -16,11 +16,11 @@ func (p *parser) readContainerAccess(d *serviceDecl, c content) {
 		return
 	}
 	container := &d.Run.Launch.Container
-	container.Devices = p.read.readListAsLines(p.trackSidecarAttribute(c.has("devices")), p.read.readDevice)
-	container.Privileged = p.read.boolOf(p.trackSidecarAttribute(c.has("privileged")), false)
-	container.NoSeccomp = !p.read.boolOf(p.trackSidecarAttribute(c.has("seccomp")), true)
-	container.HostNetwork = p.read.boolOf(p.trackSidecarAttribute(c.has("host_network")), false)
-	if name, ok := p.read.stringOf(p.trackSidecarAttribute(c.has("network_of")), "vpn"); ok {
+	container.Devices = p.read.readListAsLines(c.has("devices"), p.read.readDevice)
+	container.Privileged = p.read.boolOf(c.has("privileged"), false)
+	container.NoSeccomp = !p.read.boolOf(c.has("seccomp"), true)
+	container.HostNetwork = p.read.boolOf(c.has("host_network"), false)
+	if name, ok := p.read.stringOf(c.has("network_of"), "vpn"); ok {
 		container.NetworkOf = name
 		d.networkOf = located{name, c.has("network_of").expr.Range()}
 	}

@@ -21,7 +21,7 @@ const (
 	maxDNSNameLength = 253 // the limit of RFC 1035
 )
 
-// trackNetworkAttribute returns a, and records it if it is the model's first networking attribute, which older releases cannot parse.
+// trackNetworkAttribute returns a, and records it if it is the model's first networking attribute.
 func (p *parser) trackNetworkAttribute(a *attribute) *attribute {
 	if a != nil && p.model.NetworkAttribute.Name == "" {
 		p.model.NetworkAttribute = Named{a.name, a.nameAt}
@@ -147,7 +147,7 @@ func (p *parser) requireContainer(d *serviceDecl, a *attribute) *attribute {
 	if a != nil && !d.isContainer {
 		p.rep.fail(a.nameAt, `Add isolation = "container" to the service.`, "%s is only for containers", a.name)
 	}
-	return p.trackNodePathsAttribute(a)
+	return a
 }
 
 // readExternalAccess reads shared_networks and internal, which control what a container can reach outside its system.

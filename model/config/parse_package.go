@@ -85,9 +85,6 @@ func (p *parser) unpack(d *serviceDecl, a *attribute) {
 	if p.read.boolOf(p.trackNetworkAttribute(a), true) {
 		return
 	}
-	if d.Type == types.Volume {
-		p.trackNodePathsAttribute(a)
-	}
 	for i, pkg := range d.Packages {
 		if d.Packages[i].OneFile = true; d.Type != types.Package && d.Type != types.Volume || pkg.Remote() || pkg.InNixStore() {
 			p.rep.fail(a.nameAt, "Remove unpack.", `unpack is only for a service of type "package" or "volume" whose file is in the model's directory`)

@@ -13,26 +13,10 @@ const (
 	OwnersOfService = "service"
 )
 
-// trackNodePathsAttribute returns a, and records it if it is the model's first host path attribute, which needs all nodes at state.NodePathsVersion.
-func (p *parser) trackNodePathsAttribute(a *attribute) *attribute {
-	if a != nil && p.model.NodePathsAttribute.Name == "" {
-		p.model.NodePathsAttribute = Named{a.name, a.nameAt}
-	}
-	return a
-}
-
-// trackSidecarAttribute returns a, and records it if it is the model's first attribute that needs all nodes at state.SidecarVersion.
-func (p *parser) trackSidecarAttribute(a *attribute) *attribute {
-	if a != nil && p.model.SidecarAttribute.Name == "" {
-		p.model.SidecarAttribute = Named{a.name, a.nameAt}
-	}
-	return a
-}
-
 func (p *parser) readHostPathSettings(d *serviceDecl, c content) {
-	d.Run.PathOwners = p.read.oneOf(p.trackNodePathsAttribute(c.has("path_owners")), []string{OwnersOfNode, OwnersOfService}, "", "path_owners cannot be %q")
-	d.Run.Launch.Container.LocalTime = p.read.boolOf(p.trackNodePathsAttribute(c.has("local_time")), false)
-	for _, dir := range p.read.stringsOf(p.trackNodePathsAttribute(c.has("shared_paths")), nil) {
+	d.Run.PathOwners = p.read.oneOf(c.has("path_owners"), []string{OwnersOfNode, OwnersOfService}, "", "path_owners cannot be %q")
+	d.Run.Launch.Container.LocalTime = p.read.boolOf(c.has("local_time"), false)
+	for _, dir := range p.read.stringsOf(c.has("shared_paths"), nil) {
 		if !path.IsAbs(dir.text) {
 			p.rep.fail(dir.at, `Write a directory of the nodes, such as "/mnt/nas".`, "%.80q cannot be a shared path", dir.text)
 		}
@@ -43,7 +27,7 @@ func (p *parser) readHostPathSettings(d *serviceDecl, c content) {
 // readCreatePathsAttribute reads the attribute create_paths. The mounts must have been read first.
 func (p *parser) readCreatePathsAttribute(d *serviceDecl, c content) {
 	mounts := rights.Mounts(d.Run.Launch)
-	for _, dir := range p.read.stringsOf(p.trackSidecarAttribute(c.has("create_paths")), nil) {
+	for _, dir := range p.read.stringsOf(c.has("create_paths"), nil) {
 		name := path.Clean(dir.text)
 		if !slices.ContainsFunc(mounts, func(m rights.Mount) bool { return m.From == name }) {
 			p.rep.fail(dir.at, "Write the path of the node as it is in mounts, before the colon.", "%.80q is in create_paths, but service %q does not mount it", dir.text, d.Name)

@@ -110,7 +110,7 @@ func (r *reader) readHealthRequest(c content) *HealthRequest {
 // readStartIfUnreadyAttribute reads start_if_unready: the dependencies that a service waits for only briefly before it starts anyway.
 func (p *parser) readStartIfUnreadyAttribute(d *serviceDecl, a *attribute) {
 	dependencies := slices.Collect(maps.Values(d.DependsOn))
-	for _, name := range p.read.stringsOf(p.trackSidecarAttribute(a), nil) {
+	for _, name := range p.read.stringsOf(a, nil) {
 		if !slices.Contains(dependencies, name.text) {
 			p.rep.fail(name.at, "Add the service to depends_on, or remove it here. Write the name of the service, not its alias.",
 				"start_if_unready names %.80q, but service %q does not depend on it", name.text, d.Name)

@@ -89,7 +89,7 @@ func (p *parser) readMountBlock(d *serviceDecl, b block) {
 			p.rep.fail(c.has("mode").nameAt, "Remove mode: all users in the image can read the files of a package.", "mode cannot be set for files that are mounted from a package")
 		}
 	}
-	m.Writable = p.read.boolOf(p.trackSidecarAttribute(c.has("writable")), false)
+	m.Writable = p.read.boolOf(c.has("writable"), false)
 	p.addVolumeOrMount(d, m, b.name)
 }
 

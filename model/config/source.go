@@ -34,10 +34,6 @@ type Model struct {
 	Expose string
 	// NetworkAttribute is the first expose, allow or aliases in the model; zero if there is none.
 	NetworkAttribute Named
-	// NodePathsAttribute is the first attribute that needs state.NodePathsVersion; zero if there is none.
-	NodePathsAttribute Named
-	// SidecarAttribute is the first attribute that needs state.SidecarVersion; zero if there is none.
-	SidecarAttribute Named
 
 	redactor *strings.Replacer // nil without sensitive variables
 }
@@ -66,9 +62,8 @@ type Service struct {
 	// Packages are where its files come from: one for all nodes, or one for each system.
 	Packages []Package
 
-	// Description and Group are for people, and no part of any instance. Described says that one is written, even if empty.
+	// Description and Group are for people, and no part of any instance.
 	Description, Group string
-	Described          bool
 
 	// Uses are the packages that its expressions name: services of type package, in name order.
 	Uses []string

@@ -16,7 +16,7 @@ func (e *problemChecker) checkRecoveryKey() {
 // the key, or the cluster has replaced the key that the operator saved.
 func UnsavedRecoveryKey(s *state.State) (_ Problem, unsaved bool) {
 	r := s.Cluster.Recovery
-	if s.Version < state.KeysVersion || !r.Confirmed.IsZero() {
+	if !r.Confirmed.IsZero() {
 		return Problem{}, false
 	}
 	const makeNew = "isonomia recovery-key new-recovery.key"

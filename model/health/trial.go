@@ -15,7 +15,7 @@ import (
 // Compared returns the test requests with which a new instance is checked. There are none unless a user is deploying, rolling back or recovering it.
 func Compared(s *state.State, r state.Instance) []state.Visit {
 	sys := s.Systems.At(r.System)
-	if s.Version < state.VisitVersion || sys.Published == nil || r.Update == nil || r.Update.NoCompare || r.Obsolete || r.IsJob() {
+	if sys.Published == nil || r.Update == nil || r.Update.NoCompare || r.Obsolete || r.IsJob() {
 		return nil
 	}
 	in, _ := s.Intent(r.System, sys.Intent)

@@ -11,8 +11,6 @@ import (
 )
 
 const (
-	// ToolVersion is the first cluster State version in which all nodes find migrations by the conventions of common tools (ToolLayout).
-	ToolVersion = 7
 	// MaxSkipped is the maximum length of state.Schema.Skipped.
 	MaxSkipped = 400
 )
@@ -180,28 +178,6 @@ func (d *Deployed) Waiting() ([]Omission, error) {
 		return nil, err
 	}
 	return slices.DeleteFunc(f.omitted, func(o Omission) bool { return o.Reason != reasonNeedsNodeUpgrade }), nil
-}
-
-// CheckPlain returns an error if a node of release 85000fe would execute a down migration of the package, or execute files in the wrong order.
-func (p Package) CheckPlain(had *Deployed) error {
-	r, _, errHad := had.inferAppliedMigrations()
-	plain, errPlain := p.Migrations(state.Schema{})
-	root, errRoot := p.Root()
-	if err := cmp.Or(errHad, errPlain, errRoot); err != nil {
-		return err
-	}
-	run, _ := plain.selectFilesToRun(r)
-	name := firstFileUnsupportedByOldRelease(run)
-	if had == nil {
-		name = cmp.Or(name, firstFileUnsupportedByOldRelease(root.files))
-		if i := slices.IndexFunc(root.omitted, func(o Omission) bool { return isFoundByOldRelease(o.Path) }); i >= 0 {
-			name = root.omitted[i].Path
-		}
-	}
-	if name != "" {
-		return fmt.Errorf("some nodes run an older release of Isonomia, which would not run %s correctly: upgrade isonomia on all nodes first", name)
-	}
-	return nil
 }
 
 func firstFileUnsupportedByOldRelease(run []File) string {

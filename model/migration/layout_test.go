@@ -193,14 +193,8 @@ func TestCheckoutIsNoChange(t *testing.T) {
 	}
 }
 
-func TestMixedCluster(t *testing.T) {
+func TestDownMigrationUnderThePlainLayout(t *testing.T) {
 	t.Parallel()
-	had := released(t, "1.down.sql", "1.up.sql").had
-	for more, safe := range map[string]bool{"2.sql 3.SQL": true, "2.down.sql": false, "9.sql 10.sql": false, "2.sql=--migrate:down": false, "R__a.sql": false} {
-		if err := packageOf(strings.Fields("1.down.sql 1.up.sql " + more)...).CheckPlain(had); (err == nil) != safe {
-			t.Errorf("%s: %v", more, err)
-		}
-	}
 	f, _ := packageOf("1.down.sql=DROP TABLE a").Migrations(state.Schema{})
 	if text, err := f.Text(f.files[0]); text != "" || err != nil {
 		t.Errorf("a down file of a deployed package runs as %q: %v", text, err)

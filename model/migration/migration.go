@@ -89,18 +89,6 @@ func after(s state.Schema, m Migration) state.Schema {
 	return s
 }
 
-// First returns the digest of the files that make a new database; "" if there are none.
-func First(files map[string][]byte) string {
-	if len(files) == 0 {
-		return ""
-	}
-	h := sha256.New()
-	for _, name := range state.SortedKeys(files) {
-		fmt.Fprintf(h, "%q %d\n%s", name, len(files[name]), files[name])
-	}
-	return hex.EncodeToString(h.Sum(nil)[:8])
-}
-
 // Step is the relation between the schema of a database and that of a package.
 type Step string
 

@@ -34,12 +34,17 @@ type Cluster struct {
 
 // NewCluster returns a cluster with the members n1, n2 ..., whose ids are id-n1, id-n2 ...
 func NewCluster(t Tester, nodes int) *Cluster {
+	return NewClusterOfVersion(t, nodes, state.StateVersion)
+}
+
+// NewClusterOfVersion is NewCluster for an older version of State, such as the one with which a release has stored its data.
+func NewClusterOfVersion(t Tester, nodes, version int) *Cluster {
 	c := &Cluster{t: t, S: &state.State{}}
 	for i := range nodes {
-		n := state.Node{ID: fmt.Sprintf("id-n%d", i+1), Name: fmt.Sprintf("n%d", i+1), Host: fmt.Sprintf("10.0.0.%d", i+1), Epoch: 1, Server: true,
+		n := state.Node{ID: fmt.Sprintf("id-n%d", i+1), Name: fmt.Sprintf("n%d", i+1), Host: fmt.Sprintf("10.0.0.%d", i+1), Epoch: 1, Server: true, StateMax: version,
 			Attributes: map[string]string{state.DataAttribute: fmt.Sprintf("/data/n%d", i+1)}}
 		if i == 0 {
-			c.Must(state.Init{Cluster: state.Cluster{ID: "test"}, Node: n})
+			c.Must(state.Init{Cluster: state.Cluster{ID: "test"}, Node: n}, state.Upgrade{Version: version})
 			continue
 		}
 		tok := fmt.Sprintf("t%d", i)
@@ -337,7 +342,7 @@ func (c *Cluster) Drain(name string, on bool) {
 func (c *Cluster) Sick(node, why string) {
 	c.t.Helper()
 	n, _ := c.S.NodeByName(node)
-	c.Must(state.UpdateNode{ID: n.ID, Attributes: n.Attributes, Host: n.Host, Sick: why})
+	c.Must(state.UpdateNode{ID: n.ID, Attributes: n.Attributes, Host: n.Host, StateMax: n.StateMax, Sick: why})
 }
 
 func (c *Cluster) Fail(service string) {

@@ -53,15 +53,6 @@ func (c *composer) checkServersAndMirrors() {
 		return
 	}
 	for _, s := range c.services {
-		if s.Replicates() && c.in.State.Version < state.ReplicationVersion {
-			c.fail(s.Range, fmt.Sprintf("service %q has type %q, which not all nodes support yet", s.Name, s.Type), upgradeHint)
-		}
-		if s.IsMirror() && c.in.State.Version < state.MirrorVersion {
-			c.fail(s.Range, "the setting mirror cannot be used, because not all nodes support mirror yet", upgradeHint)
-		}
-		if s.IsMirror() && s.State.MirrorFree > 0 && c.in.State.Version < state.ComparisonVersion {
-			c.fail(s.Range, "the setting mirror_free cannot be used, because not all nodes support mirror_free yet", upgradeHint)
-		}
 		if s.IsMirror() {
 			c.warnOfStrictMirrorPause(s)
 			c.checkMirrorFreeSpaceSetting(s)

@@ -117,8 +117,6 @@ func TestServerIsCheckedWhenItIsComposed(t *testing.T) {
 	c.Run(text)
 	c.says(c.Instance("pg").Spec.Settings, "auto_explain.log_analyze:true")
 	c.says(c.S.PolicyOf(modeltest.Server).Copies, "3")
-	c.S.Version = state.ReplicationVersion - 1
-	c.refuses(text, "not all nodes support")
 }
 
 func TestReplicaNodeGetsTheSecretsOfItsServer(t *testing.T) {
@@ -127,15 +125,6 @@ func TestReplicaNodeGetsTheSecretsOfItsServer(t *testing.T) {
 	c.Must(state.SetSecret{System: "default", Name: "key", Version: state.SecretVersion{Number: 1, Box: []byte("box"), Key: []byte("key")}})
 	c.replicated(`settings = { "app.key" = secret.key }`)
 	c.says(state.UnsealedSecrets(c.S), "key 1 id-n2")
-}
-
-func TestReadURLWaitsForAllNodes(t *testing.T) {
-	t.Parallel()
-	c := newPGCluster(t, 1)
-	_, plain, _ := strings.Cut(modeltest.CarriedDatabase(""), "}\n")
-	c.MustCompose(plain)
-	c.S.Version = state.ReplicationVersion - 1
-	c.refuses(plain, "cannot use dep.db.read_url yet")
 }
 
 // The settings vary the order of the instances' keys.

@@ -52,9 +52,6 @@ type Compose struct {
 	Only []string
 }
 
-// upgradeHint is the hint for a model that uses a feature which some members do not support yet.
-const upgradeHint = "Upgrade isonomia on the remaining nodes. To see the version of each node, run isonomia members."
-
 // composer holds one composition while it is made.
 type composer struct {
 	in        Compose
@@ -113,9 +110,6 @@ func (in Compose) composer() *composer {
 	c.checkTypes()
 	c.checkServersAndMirrors()
 	c.checkReplicaConversions()
-	c.checkDescriptions()
-	c.checkMetrics()
-	c.checkNetworkFeatureSupport()
 	c.lookUpNodes()
 	c.checkIngresses()
 	return c
@@ -131,9 +125,7 @@ func (in Compose) Run() (Manifest, config.Diagnostics) {
 	warnings, diags := c.in.changeSchemas(c.services)
 	c.warnings, c.diags = append(c.warnings, warnings...), append(c.diags, diags...)
 	c.chooseServerMajorVersions()
-	if c.place(); c.in.State.Version < 3 {
-		refuseJobs(c)
-	}
+	c.place()
 	c.numbers = newAllotter(in.State, func(r state.Reservation) bool { return r.System == in.System })
 	c.numbers.canShare = c.canSharePortNumber
 	c.reserve()
@@ -165,7 +157,7 @@ func (c *composer) lookUpNodes() {
 		if n.TakesNothingNew() != "" {
 			c.sick = append(c.sick, id)
 		}
-		if c.in.State.Version >= 6 && n.Down && !n.Left && !n.Removed && !n.Draining {
+		if n.Down && !n.Left && !n.Removed && !n.Draining {
 			c.awaited = append(c.awaited, id)
 		}
 	}
@@ -343,10 +335,8 @@ func (c *composer) resolveInstance(s *config.Service, node string, index int) *s
 	deps := c.dependencies(s, node)
 	r := state.InstanceSpec{System: c.in.System, Service: s.Name, Node: node, Container: s.Type, Spec: c.spec(s, node, index), PerNode: s.PerNode != 0, Index: index,
 		DependsOn: namesOf(deps, keyOf), After: slices.Clone(s.ActivatesAfter), Needs: s.Needs}
-	if c.in.State.Version >= 3 {
-		for _, program := range s.Requires {
-			r.Requires = append(r.Requires, program.String())
-		}
+	for _, program := range s.Requires {
+		r.Requires = append(r.Requires, program.String())
 	}
 	c.resolveHostPaths(s, &r)
 	c.checkPublishedAddresses(s, node)
@@ -362,9 +352,9 @@ func (c *composer) resolveInstance(s *config.Service, node string, index int) *s
 	if r.Spec.Restarted = c.restarted(r); c.in.Restart.of(r) {
 		r.Args = c.in.Restart.Args
 	}
-	if r.OnDemand = onDemand(c.in.State, s); c.usesFirstEdition() && r.OnDemand == nil {
+	if r.OnDemand = onDemand(s); c.usesFirstEdition() && r.OnDemand == nil {
 		c.convertToFirstEdition(s, &r)
-	} else if c.updates(s) && (r.OnDemand != nil || !c.asBefore(&r)) {
+	} else if updatesWithoutDowntime(s) && (r.OnDemand != nil || !c.asBefore(&r)) {
 		c.forUpdates(s, &r, deps)
 	}
 	setIndexEnvVariable(&r)
@@ -534,14 +524,11 @@ func (c *composer) outputs(user string, t *config.Service, id, from string) map[
 			settings = map[string]string{}
 		}
 		settings[typ.Password.String()] = state.SecretPlaceholder(state.MadeSecret(t.Name))
-		if c.in.State.Version < 3 {
-			settings[typ.Password.String()] = c.in.State.Credential(c.in.System, t.Name)
-		}
 	}
 	all := typ.Values(t.Name, c.dataDirOnNode(t, id), settings)
 	if c.usesFirstEdition() {
 		delete(all, "password") // like logins, this output came later
-	} else if c.in.State.Version >= 3 && typ.HasLogin() {
+	} else if typ.HasLogin() {
 		all[types.LoginURL] = typ.URL(t.Name, user, c.dependencyHost(serviceOn{user, from}, serviceOn{t.Name, id}), state.SecretPlaceholder(state.LoginSecret(t.Name, user)), settings)
 	}
 	for _, o := range typ.Outputs {
@@ -594,9 +581,6 @@ func (c *composer) spec(s *config.Service, node string, index int) state.Spec {
 			sp.IDs = append(sp.IDs, c.reserved[c.in.idOf(s, resource, node).Key()])
 		}
 	}
-	if len(sp.IDs) > 0 && c.in.State.Version < 3 {
-		c.fail(s.Range, fmt.Sprintf("service %q uses ids, which not all nodes support yet", s.Name), upgradeHint)
-	}
 	if len(s.Packages) > 0 && sp.Package == "" {
 		c.fail(s.Range, fmt.Sprintf("the request does not include the package (the files) of service %q", s.Name), "Deploy with the isonomia command, which packs and uploads the files.")
 	}
@@ -607,29 +591,11 @@ func (c *composer) spec(s *config.Service, node string, index int) state.Spec {
 		sp.Dir = c.string(s.Run.Dir, sc)
 		sp.User, sp.Grace, sp.StartWait = s.Run.User, s.Run.Grace, s.Run.StartWait
 		sp.Launch = s.Run.Launch
-		if c.in.State.Version < entrypointVersion && s.Run.EntrypointWords != nil {
-			c.fail(s.Range, fmt.Sprintf("service %q has its own entry point, which not all nodes support yet", s.Name), upgradeHint)
-		}
-		if c.in.State.Version < 3 && sp.Launch != (state.Launch{Umask: sp.Launch.Umask, StopSignal: sp.Launch.StopSignal}) {
-			c.fail(s.Range, fmt.Sprintf("service %q uses a feature that not all nodes support yet", s.Name), upgradeHint)
-		}
 	}
 	if s.Replicates() {
 		sp.Grace = postgresShutdownTimeout
 	}
 	c.resolveVolumes(s, &sp)
-	if s.State != nil && (s.State.Drill > 0 || s.State.Verify != "") {
-		c.requireStateVersion7(s, "drills")
-	}
-	if s.State != nil && s.State.Freeze && c.in.State.Version < state.VerificationVersion {
-		c.fail(s.Range, fmt.Sprintf("service %q sets freeze, which not all nodes support yet", s.Name), upgradeHint)
-	}
-	if s.State != nil && s.State.SecondCopy && c.in.State.Version < state.ApplicationVersion {
-		c.fail(s.Range, fmt.Sprintf("service %q sets second_copy, which not all nodes support yet", s.Name), upgradeHint)
-	}
-	if s.State != nil && s.State.NotOffsite && c.in.State.Version < state.RemotesVersion {
-		c.fail(s.Range, fmt.Sprintf("service %q sets offsite, which not all nodes support yet", s.Name), upgradeHint)
-	}
 	if h := s.Health; h != nil {
 		sp.Health = &state.HealthSpec{HTTP: h.HTTP, TCP: h.TCP, Command: c.strings(h.Command, sc), Port: h.Port,
 			Interval: h.Interval, Timeout: h.Timeout, RestartAfter: h.RestartAfter, Retries: h.Retries, StartPeriod: h.StartPeriod}
@@ -637,14 +603,11 @@ func (c *composer) spec(s *config.Service, node string, index int) state.Spec {
 			sp.Health.Host, sp.Health.Headers = h.Request.Host, h.Request.Headers
 		}
 	}
-	c.checkRestartAndHealthSupport(s, sp)
 	if settings := c.settings(s, node); len(settings) > 0 {
 		sp.Settings = settings
 	}
 	var diags config.Diagnostics
-	if sp.Secrets, diags = given(s, sp, c.secrets, c.in.State.Version >= 3 && !c.usesFirstEdition()); len(sp.Secrets) > 0 && c.in.State.Version < 3 {
-		c.fail(s.Range, fmt.Sprintf("service %q uses secrets, which not all nodes support yet", s.Name), upgradeHint)
-	}
+	sp.Secrets, diags = given(s, sp, c.secrets, !c.usesFirstEdition())
 	c.diags = append(c.diags, diags...)
 	return sp
 }
@@ -666,8 +629,6 @@ func (c *composer) files(s *config.Service, sc config.Scope) map[string]string {
 		c.fail(at, fmt.Sprintf("the templates of service %q total %d KB, more than the limit of %d KB", s.Name, (size+1023)>>10, config.MaxFiles>>10), config.TemplatesHint)
 	case size > config.MaxFiles:
 		c.fail(at, fmt.Sprintf("the files of service %q total %d KB, more than the limit of %d KB", s.Name, (size+1023)>>10, config.MaxFiles>>10), "Move the files that are the same on every node into the service's package.")
-	case c.in.State.Version < 3:
-		c.fail(at, fmt.Sprintf("service %q uses the attribute files, which not all nodes support yet", s.Name), upgradeHint)
 	}
 	return files
 }
@@ -700,7 +661,7 @@ func (c *composer) string(e hcl.Expression, sc config.Scope) string {
 }
 
 func (c *composer) manifest() Manifest {
-	m := Manifest{Counters: c.numbers.moved, Policies: policies(c.services, c.in.State.Version), Returns: c.in.Returns, Moves: c.in.Model.Distribution.Moves, Warnings: c.warnings, Moved: c.moved, Placements: c.explained, Paths: c.paths}
+	m := Manifest{Counters: c.numbers.moved, Policies: policies(c.services), Returns: c.in.Returns, Moves: c.in.Model.Distribution.Moves, Warnings: c.warnings, Moved: c.moved, Placements: c.explained, Paths: c.paths}
 	var all []*state.InstanceSpec // the specs themselves are too large to be sorted
 	for _, byNode := range c.instances {
 		all = slices.AppendSeq(all, maps.Values(byNode))
@@ -717,13 +678,11 @@ func (c *composer) manifest() Manifest {
 	return m
 }
 
-func policies(services []*config.Service, version int) map[string]state.StatePolicy {
+func policies(services []*config.Service) map[string]state.StatePolicy {
 	out := map[string]state.StatePolicy{}
 	for _, s := range services {
 		if s.State != nil && s.State.Managed {
-			p := *s.State
-			p.AtUpgrade = p.AtUpgrade && version >= state.OptionalSnapshotVersion // until then each such snapshot is required
-			out[s.Name] = p
+			out[s.Name] = *s.State
 		}
 	}
 	return out

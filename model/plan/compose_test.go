@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -113,6 +114,7 @@ func TestDependentsWaitTogether(t *testing.T) {
 	c.Run(modeltest.Service("all", "instances = \"all\"\n"+modeltest.Port) + modeltest.Service("free", "") +
 		"service \"web\" {\n type = \"process\"\n depends_on = { x = \"all\" }\n run { command = [\"run\", dep.x.port.http] }\n}\n" +
 		modeltest.Pin(`all = ["n3"], web = ["n2"], free = ["n3", "n1"]`))
+	c.Drain("n3", true) // otherwise its instances would wait for it
 	c.Down("n3")
 	c.Decide()
 	if got := c.Where(); got != "free@n1" {
@@ -120,13 +122,14 @@ func TestDependentsWaitTogether(t *testing.T) {
 	}
 	c.Settle()
 	c.Up("n3")
+	c.Drain("n3", false)
 	c.Decide()
 	if got := c.Where(); got != "all@n3 free@n1 web@n2" {
 		t.Errorf("after the return: %s", got)
 	}
 }
 
-// TestHashes: a changed service changes its own instances and those of its dependents, and nothing else; order is in none.
+// TestHashes: a changed service changes its own instances, and not those of dependents that find it in the same place; order is in none.
 func TestHashes(t *testing.T) {
 	t.Parallel()
 	c := modeltest.NewCluster(t, 2)
@@ -140,7 +143,7 @@ func TestHashes(t *testing.T) {
 	for _, ch := range p.Changes {
 		changed = append(changed, ch.Service+" "+string(ch.Action)+": "+strings.Join(ch.Reasons, ", "))
 	}
-	want := []string{"mid restart: its command changed", "web restart: mid, which it depends on, is replaced"}
+	want := []string{"mid restart: its command changed"}
 	if !reflect.DeepEqual(changed, want) {
 		t.Errorf("got %q", changed)
 	}
@@ -181,9 +184,14 @@ func TestAnotherReleaseRestartsNothing(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 1))
-		c := modeltest.NewCluster(t, 1+rng.IntN(4))
+		c := modeltest.NewClusterOfVersion(t, 1+rng.IntN(4), 1)
 		text := randomModel(rng, 1+rng.IntN(6))
-		entry, err := codec.EncodeCommands(byEarlierRelease(c.Plan(text)).Commands(plan.Draft{ID: "earlier", Kind: state.KindDeploy, Source: modeltest.Source(text), At: modeltest.Epoch}))
+		first, _ := config.FirstEdition.Parse(config.ParseKnown, modeltest.Source(text))
+		m, diags := plan.Compose{State: c.S, System: "default", Model: first}.Run()
+		if diags.HasErrors() {
+			t.Fatal(diags)
+		}
+		entry, err := codec.EncodeCommands(byEarlierRelease(plan.Diff(c.S, "default", m)).Commands(plan.Draft{ID: "earlier", Kind: state.KindDeploy, Source: modeltest.Source(text), At: modeltest.Epoch}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -192,6 +200,7 @@ func TestAnotherReleaseRestartsNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Must(cmds...)
+		c.Upgrade()
 		c.Unchanged(text)
 		c.Settle()
 		c.Unchanged(text)

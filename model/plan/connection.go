@@ -3,7 +3,6 @@ package plan
 import (
 	"fmt"
 	"path"
-	"slices"
 	"strconv"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -34,7 +33,6 @@ func (c *composer) evaluateSelfStateDir(s *config.Service, node string) string {
 	if !s.ReadsState() {
 		return ""
 	}
-	c.requireStateVersion7(s, "self.state")
 	dir := c.dataDirOnNode(s, node)
 	if dir == "" {
 		c.fail(s.Range, fmt.Sprintf("the value of self.state is not known, because node %s has not announced its data directory", c.in.State.NodeName(node)), "Wait until the node has connected to the cluster, and try again.")
@@ -47,10 +45,6 @@ func (c *composer) addConnectionOutputs(s *config.Service, alias string, d confi
 	for _, o := range types.Of(target.Type).Outputs {
 		if !o.Optional || !s.Reads(alias, o.Name) {
 			continue
-		}
-		c.requireStateVersion7(s, "dep."+alias+"."+o.Name)
-		if o.Name == types.ReadURL {
-			c.requireStateVersion(state.ReplicationVersion, s, "dep."+alias+"."+o.Name)
 		}
 		parts := connectionOutputs(s.Name, target.Type, d, c.settings(target, node))
 		d.Outputs[o.Name] = parts[o.Name]
@@ -74,16 +68,4 @@ func connectionOutputs(client, typ string, d config.DepScope, settings map[strin
 		parts[types.LoginURL] = fmt.Sprintf("redis://%s:%s@%s/%s", redisUser, state.URLText(d.Outputs[types.LoginPassword]), types.HostPort(d.Host, strconv.Itoa(port)), redisDatabase)
 	}
 	return parts
-}
-
-func (c *composer) requireStateVersion7(s *config.Service, name string) {
-	c.requireStateVersion(7, s, name)
-}
-
-// requireStateVersion rejects an expression that a leader of an older release could not evaluate when it plans the deployment again.
-func (c *composer) requireStateVersion(version int, s *config.Service, name string) {
-	summary := fmt.Sprintf("service %q cannot use %s yet, because a node runs an older release", s.Name, name)
-	if c.in.State.Version < version && !slices.ContainsFunc(c.diags, func(d config.Diagnostic) bool { return d.Summary == summary }) {
-		c.fail(s.Range, summary, upgradeHint)
-	}
 }

@@ -62,9 +62,6 @@ func TestConnectionOutputsRefused(t *testing.T) {
 			t.Errorf("%s: %v, want %q", expr, diags, want)
 		}
 	}
-	refused("self.state", "cannot use self.state yet")
-	refused("dep.my.user", "cannot use dep.my.user yet")
-	c.Upgrade()
 	for _, secret := range []string{"dep.pg.password", "dep.my.password", "dep.kv.url"} {
 		refused(secret, "every user on the node could read secret")
 	}

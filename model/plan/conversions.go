@@ -53,9 +53,6 @@ func (c *composer) checkReplicaConversions() {
 }
 
 func (c *composer) checkPostgresImageServer(s *config.Service) {
-	if s.IsImageServer() && c.in.State.Version < state.ImageServerVersion {
-		c.fail(s.Range, fmt.Sprintf("service %q is a container image with replicas, which not all nodes support yet", s.Name), upgradeHint)
-	}
 	if had := c.in.State.Replication.At(c.in.custodyKeyOf(s)).Volume; had != "" && had != s.DataVolume() {
 		c.fail(s.Range, fmt.Sprintf("service %q keeps its data in %s, and cannot change its volume while it has replicas", s.Name, had),
 			"Keep the current volume, or first deploy the service without replicas.")

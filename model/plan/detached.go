@@ -35,7 +35,7 @@ func (c *composer) withoutUndeployedDependencies(s *config.Service) *config.Serv
 // mayRunWithout reports whether s only starts after a dependency and connects to it, and so needs neither its files nor its network.
 func (c *composer) mayRunWithout(s *config.Service, name string) bool {
 	on := c.in.Model.Service(name)
-	return c.in.State.Version >= state.DiscardVersion && s.HasImage() && on != nil && on.Type != types.Volume && networkOwnerOf(s) != name
+	return c.in.State.IsUpgraded() && s.HasImage() && on != nil && on.Type != types.Volume && networkOwnerOf(s) != name
 }
 
 // keyOfDetachedInstance returns the key of the deployed instance that differs from the detached instance r only in its dependencies, or "".

@@ -15,18 +15,7 @@ import (
 )
 
 // An edition is a version of the model language. Stored deployments do not record their edition, but first-edition instance keys are recognisable.
-// Such a model keeps getting those keys, so that its edition is still recognisable after a failover, and members that run the first release compute
-// the same plans.
-
-// NewEdition returns the language edition for a new deployment: the first edition while any member runs the first release, else the current one.
-func NewEdition(s *state.State) config.Edition {
-	for _, n := range s.Nodes.All() {
-		if n.StateMax == 1 && !n.Left && !n.Removed {
-			return config.FirstEdition
-		}
-	}
-	return config.CurrentEdition
-}
+// Such a model keeps getting those keys, so that its edition is still recognisable after a failover.
 
 // StoredModel parses the model of a stored deployment (intent) by the rules that it was deployed with. An undeploy has no source, and gives an empty
 // model.
@@ -82,15 +71,16 @@ func firstEditionInstances(s *state.State, in state.Intent) (had []state.Instanc
 	}
 }
 
-// countReproducedInstances counts how many of the given first-edition instances result from planning the model m with all nodes up.
+// countReproducedInstances counts how many of the given first-edition instances result from planning the model m with all nodes up. Whichever rules
+// have parsed m, its instances get the form of the first edition, so that only their values are compared.
 func countReproducedInstances(s *state.State, in state.Intent, m *config.Model, instances []state.InstanceSpec) (count int) {
-	then := *s
-	then.Version = 1
+	then, inFirstForm := *s, *m
+	inFirstForm.Edition = config.FirstEdition
 	for id, n := range s.Nodes.All() {
 		n.Down, n.Draining, n.Left = false, false, false
 		then.Nodes = then.Nodes.Set(id, n)
 	}
-	again := composeParsed(&then, in, m)
+	again := composeParsed(&then, in, &inFirstForm)
 	again.Prefer = instances
 	manifest, diags := again.Run()
 	if diags.HasErrors() {
@@ -119,12 +109,12 @@ func (c *composer) usesFirstEdition() bool { return c.in.Model.Edition == config
 
 var firstEditionTypes = []string{types.Process, types.SQLite, types.Fileset, types.PostgreSQL, types.MySQL, types.Git, types.Subversion, types.Redis}
 
-// convertToFirstEdition gives an instance its first-edition key. It rejects features that the first release could not read from the Raft log.
+// convertToFirstEdition gives an instance its first-edition key. It rejects features that such a key does not cover.
 func (c *composer) convertToFirstEdition(s *config.Service, r *state.InstanceSpec) {
 	r.Key, r.Copies, r.Guest = firstEditionKey(*r), "", ""
 	var known state.InstanceSpec
 	if json.Unmarshal(firstEditionEncoding(*r), &known) != nil || instanceID(known) != instanceID(*r) || !slices.Contains(firstEditionTypes, s.Type) {
-		c.fail(s.Range, fmt.Sprintf("service %q uses a feature that not all nodes support yet", s.Name), upgradeHint)
+		c.fail(s.Range, fmt.Sprintf("service %q uses a feature that release 1ccab31, which deployed it, did not have", s.Name), "Deploy the model again.")
 	}
 }
 

@@ -28,7 +28,7 @@ func composeIn(t *testing.T, c *modeltest.Cluster, e config.Edition, src state.S
 // upgradedWith returns a cluster of the newest version that was given a model in an edition.
 func upgradedWith(t *testing.T, e config.Edition, src state.Source) *modeltest.Cluster {
 	t.Helper()
-	c := modeltest.NewCluster(t, 3)
+	c := modeltest.NewClusterOfVersion(t, 3, 1)
 	if e == config.CurrentEdition {
 		c.Upgrade()
 	}
@@ -128,14 +128,25 @@ func TestEditionOutlivesItsInstances(t *testing.T) {
 }
 
 func TestLaterDeploymentWithTheOldInstances(t *testing.T) {
-	c := upgradedWith(t, config.FirstEdition, modeltest.Source(appWith(`"2.0"`, "")))
-	c.Run(appWith("2.0", ""))
-	if !plan.IsFirstEdition(c.Instance("app").InstanceSpec) {
-		t.Fatal("the same value restarted app")
+	const database = `service "db" { type = "mysql-database" }` // its outputs have changed since the first release
+	for _, more := range [][2]string{{"", ""}, {`depends_on = ["db"]`, database}} {
+		model := func(value string) string { return appWith(value, more[0]) + more[1] }
+		c := upgradedWith(t, config.FirstEdition, modeltest.Source(model(`"2.0"`)))
+		c.Run(model("2.0"))
+		if !plan.IsFirstEdition(c.Instance("app").InstanceSpec) {
+			t.Fatal("the same value restarted app")
+		}
+		wantNoAdaptation(t, c)
+		if more[1] == "" {
+			failOverApp(c)
+			wantValue(t, c, "after a failover", "2.0")
+			continue
+		}
+		c.Run(model("3.0"))
+		if m, _ := plan.StoredModel(config.ParseKnown, c.S, c.Intent(2)); m == nil || m.Edition != config.CurrentEdition {
+			t.Error("once its instances are gone, the later deployment is taken for one of the first release")
+		}
 	}
-	wantNoAdaptation(t, c)
-	failOverApp(c)
-	wantValue(t, c, "after a failover", "2.0")
 }
 
 func TestFirstEditionWritesOnlyWhatTheFirstReleaseReads(t *testing.T) {

@@ -108,7 +108,7 @@ func TestEverySnapshotKeepsAHolder(t *testing.T) {
 }
 
 func TestWhichPackagesGiveWay(t *testing.T) {
-	c := modeltest.NewCluster(t, 1)
+	c := modeltest.NewClusterOfVersion(t, 1, 10)
 	deploy := func(trees ...string) {
 		for _, tree := range trees {
 			sys := c.S.Systems.At("app")

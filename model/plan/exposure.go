@@ -24,9 +24,6 @@ func PublicPorts(m Manifest) []state.Reservation {
 // ExposureWarnings warns of ports that are public only by default although they have clients in the cluster, and of cluster-only metrics ports that
 // Prometheus cannot reach.
 func ExposureWarnings(s *state.State, m *config.Model) (warnings []string) {
-	if s.Version < state.NetworkVersion {
-		return nil
-	}
 	used := servicesUsedWithinCluster(m)
 	var open, unscraped []string
 	for _, service := range m.Services {

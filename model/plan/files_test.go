@@ -14,10 +14,6 @@ func TestFiles(t *testing.T) {
 		return "service \"web\" {\n type = \"process\"\n port \"http\" {}\n run {\n command = [\"web\", self.files]\n files = { \"web.conf\" = " + text + " }\n }\n}\n"
 	}
 	c := modeltest.NewCluster(t, 1)
-	if _, diags := c.Compose(model(`"x"`)); !strings.Contains(diags.Error(), "uses the attribute files, which not all nodes support yet") {
-		t.Errorf("in a State that older releases read: %v", diags)
-	}
-	c.Upgrade()
 	c.Run(model(`"listen ${self.host}:${self.port.http}\n"`))
 	was := c.Instance("web")
 	if got := was.Spec.Files["web.conf"]; !was.Spec.Floating || got != "listen 10.0.0.1:@{port.http}\n" || was.Spec.Command[1] != "@{files}" {

@@ -14,7 +14,7 @@ import (
 
 // fixedPortsForPlacement returns the fixed port numbers of a service that placement must keep free of conflicts.
 func (c *composer) fixedPortsForPlacement(s *config.Service) []int {
-	if c.in.State.Version < 6 || !c.in.Adapt && !c.hasInstanceOnDownNode(s) {
+	if !c.in.Adapt && !c.hasInstanceOnDownNode(s) {
 		return nil
 	}
 	return fixedPorts(s)

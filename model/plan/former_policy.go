@@ -40,6 +40,6 @@ func lastPolicyInHistory(parse config.Parser, s *state.State, component string) 
 	if diags.HasErrors() {
 		return state.StatePolicy{}, false
 	}
-	policy, known := policies(model.Services, s.Version)[service]
+	policy, known := policies(model.Services)[service]
 	return policy, known
 }

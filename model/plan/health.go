@@ -2,11 +2,9 @@ package plan
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -78,19 +76,6 @@ func StartPatience(s *state.State, r state.InstanceSpec, h *state.HealthSpec) ti
 func wasNeverDeployed(s *state.State, system string) bool {
 	settled, ok := s.Intent(system, s.Systems.At(system).Settled)
 	return query.HasNothingToGoBackTo(s, system) && (!ok || settled.Kind == state.KindAuto)
-}
-
-// checkRestartAndHealthSupport rejects restart, health check and database settings that nodes of an earlier release would ignore.
-func (c *composer) checkRestartAndHealthSupport(s *config.Service, spec state.Spec) {
-	if spec.Launch.Database != "" && c.in.State.Version < state.EngineVersion {
-		c.fail(s.Range, fmt.Sprintf("service %q sets database, which not all nodes support yet", s.Name), upgradeHint)
-	}
-	h := s.Health
-	isNew := h != nil && (h.Retries > 0 || h.StartPeriod > 0 || h.Command == nil && spec.Health.Inherits())
-	shapesRequest := h != nil && h.Request != nil
-	if version := c.in.State.Version; (isNew || spec.Launch.Supervision != state.Supervision{}) && version < state.SupervisionVersion || shapesRequest && version < state.VisitVersion {
-		c.fail(s.Range, fmt.Sprintf("service %q uses restart, notify_access or a health check setting that not all nodes support yet", s.Name), upgradeHint)
-	}
 }
 
 func canChangePersistentData(s *state.State, r state.InstanceSpec) bool {

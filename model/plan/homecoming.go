@@ -100,7 +100,7 @@ func (c *composer) wasReplacementRestarted(r *state.Instance) bool {
 // preferNodesStillRunning makes service group i, if it needs another node, prefer nodes on which the service's process may still be running.
 func (l *layout) preferNodesStillRunning(i int) {
 	it := &l.problem.Items[i]
-	if !l.in.Adapt || l.in.State.Version < 6 || len(it.Previous) >= it.Copies {
+	if !l.in.Adapt || len(it.Previous) >= it.Copies {
 		return
 	}
 	for _, r := range l.in.State.ServiceInstances(l.in.System, l.units[i].services[0].Name) {

@@ -29,8 +29,6 @@ func ingressesWithoutExcluded(m *config.Model, excluded []string) (out []state.I
 
 func hasBackendOrUpstream(p state.IngressPath) bool { return len(p.Backends) > 0 || p.Upstream != "" }
 
-func buffersOrLimitsRequests(p state.IngressPath) bool { return p.BufferUploads || p.MaxRequests > 0 }
-
 // checkIngresses rejects ingresses that need a feature, node or secret that the cluster does not have.
 func (c *composer) checkIngresses() {
 	if c.in.Adapt {
@@ -44,26 +42,6 @@ func (c *composer) checkIngresses() {
 		}
 	}
 	for _, in := range c.in.Model.Ingresses {
-		if s.Version < state.IngressVersion {
-			c.fail(in.Range, "the model has an ingress, which not all nodes support yet", upgradeHint)
-			return
-		}
-		if s.Version < state.AddressVersion && (in.DNS != nil || len(in.Floating) > 0) {
-			c.fail(in.Range, fmt.Sprintf("ingress %s sets dns or floating_addresses, which not all nodes support yet", in.Name()), upgradeHint)
-			return
-		}
-		if s.Version < state.ProxyOptionsVersion && in.HasProxyOptions() {
-			c.fail(in.Range, fmt.Sprintf("ingress %s has options that not all nodes support yet", in.Name()), upgradeHint)
-			return
-		}
-		if s.Version < state.ApplicationVersion && slices.ContainsFunc(in.Paths, buffersOrLimitsRequests) {
-			c.fail(in.Range, fmt.Sprintf("ingress %s sets buffer_uploads or max_requests, which not all nodes support yet", in.Name()), upgradeHint)
-			return
-		}
-		if s.Version < state.TextPrefixVersion && slices.ContainsFunc(in.Paths, func(p state.IngressPath) bool { return p.TextPrefix }) {
-			c.fail(in.Range, fmt.Sprintf("ingress %s has a path with text_prefix or from Traefik's PathPrefix, which not all nodes support yet", in.Name()), upgradeHint)
-			return
-		}
 		c.checkUpstreams(in)
 		c.checkStaticFileRoots(in)
 		for _, name := range in.Nodes {

@@ -210,25 +210,15 @@ func TestIngressUpstreamNeedsEachServingNode(t *testing.T) {
 	}
 }
 
-func TestIngressOptionsAcrossTheUpgrade(t *testing.T) {
+func TestIngressWithoutHairpinModeGetsNone(t *testing.T) {
 	t.Parallel()
 	c := modeltest.NewCluster(t, 1)
-	for _, n := range c.S.Nodes.All() {
-		c.Must(state.UpdateNode{ID: n.ID, Attributes: n.Attributes, Host: n.Host, StateMax: state.StateVersion})
-	}
-	c.Must(state.Upgrade{Version: state.ProxyOptionsVersion - 1})
-	if _, diags := planStaging(t, c, site("web", "compress = true")); !strings.Contains(fmt.Sprint(diags), "not all nodes support") {
-		t.Error(diags)
-	}
-	c.Run(site("web", ""))
-	c.Must(state.Upgrade{Version: state.ApplicationVersion - 1})
-	for _, option := range []string{"buffer_uploads = true", "max_requests = 4"} {
-		if _, diags := planStaging(t, c, site("web", option)); !strings.Contains(fmt.Sprint(diags), "not all nodes support") {
-			t.Error(option, diags)
-		}
-	}
-	c.Upgrade()
-	c.Unchanged(site("web", ""))
+	model := site("web", "")
+	p := c.Plan(model)
+	p.Ingresses[0].Hairpin = "" // as before release da9688d
+	c.Must(p.Commands(plan.Draft{ID: "old", Kind: state.KindDeploy, Source: modeltest.Source(model), At: modeltest.Epoch})...)
+	c.Settle()
+	c.Unchanged(model)
 }
 
 func TestIngressLoginDoesNotWaitForTheVersionThatItGuards(t *testing.T) {

@@ -67,7 +67,7 @@ func (c *composer) settleJob(s *config.Service) bool {
 
 // nodeForOrphan returns on which of the placed nodes a job is composed anew; "" if it is not orphaned, or can run on none.
 func (c *composer) nodeForOrphan(s *config.Service, old state.Instance, placed []string) string {
-	if !c.in.Adapt || c.in.State.Version < state.CopiesVersion || !IsOrphanedJob(c.in.State, old) {
+	if !c.in.Adapt || !IsOrphanedJob(c.in.State, old) {
 		return ""
 	}
 	for _, target := range s.DependsOn {
@@ -98,7 +98,7 @@ func IsOrphanedJob(s *state.State, r state.Instance) bool {
 	case !r.Job || r.Obsolete:
 		return false
 	case r.Phase == state.Lost:
-		return s.Version >= state.CopiesVersion && !awaitsPromotion(s, r)
+		return !awaitsPromotion(s, r)
 	}
 	return r.Phase == state.Prepared && slices.ContainsFunc(r.DependsOn, isGone)
 }
@@ -122,15 +122,6 @@ func DescribeOrphanedJob(service string) string {
 func isAbandonedRun(s *state.State, r state.Instance) bool {
 	isManual := r.Run.Open() || !s.AwaitsJobs(r.System)
 	return isManual && IsOrphanedJob(s, r)
-}
-
-// refuseJobs refuses jobs while members have releases that do not know them.
-func refuseJobs(c *composer) {
-	for _, s := range c.services {
-		if s.Type == types.Job {
-			c.fail(s.Range, "service "+s.Name+" is a job, which not all nodes support yet", upgradeHint)
-		}
-	}
 }
 
 // withoutJobs returns the instances that a rollback brings back.

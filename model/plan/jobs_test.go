@@ -2,7 +2,6 @@ package plan_test
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -42,10 +41,6 @@ service "db" {
 func TestJobs(t *testing.T) {
 	t.Parallel()
 	c := modeltest.NewCluster(t, 2)
-	if _, diags := c.Compose(migration + modeltest.Service("web", "")); !strings.Contains(diags.Error(), "is a job, which not all nodes support yet") {
-		t.Errorf("in a State that older releases read: %v", diags)
-	}
-	c.Upgrade()
 	model := migration + modeltest.Service("web", modeltest.Port)
 	deploy(t, c, model)
 	ranBefore(t, c, "")

@@ -13,10 +13,10 @@ import (
 
 // chooseWritableLayer sets Container.Layer, the name of a container's writable layer. An instance with an unchanged spec keeps its predecessor's.
 //
-// A container from before state.SidecarVersion has no such name, and stays as it is until a user deploys a change of the service. Its program may
+// A container from before release cb9a0d2 has no such name, and stays as it is until a user deploys a change of the service. Its program may
 // choose another data directory once it finds /.dockerenv, so no restart or failover may add that file.
 func (c *composer) chooseWritableLayer(s *config.Service, r *state.InstanceSpec) {
-	if !s.IsContainer() || c.in.State.Version < state.SidecarVersion || r.Key != "" {
+	if !s.IsContainer() || r.Key != "" {
 		return
 	}
 	earlier := c.layerPredecessors(s.Name, r.Node)

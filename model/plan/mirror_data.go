@@ -67,7 +67,7 @@ func (c *recoveryPlanner) dropMirrorIfImpossible() {
 // hasNodesForMirror reports whether a trial placement has found a node for the mirror, and another node can store its replica.
 func (c *composer) hasNodesForMirror() bool {
 	mirror := c.in.Model.Service(state.MirrorService)
-	if c.in.State.Version < state.MirrorVersion || len(c.where[mirror.Name]) == 0 {
+	if len(c.where[mirror.Name]) == 0 {
 		return false
 	}
 	x := &replicaPlanner{composer: c, trusted: c.dataAccessRules(), server: mirror, taken: resourcesByNode{}, excluded: c.nodeExclusionReasons(mirror)}

@@ -11,25 +11,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// checkNetworkFeatureSupport rejects network and host path attributes while a member runs an older release, which could not compose the model as leader.
-func (c *composer) checkNetworkFeatureSupport() {
-	if a := c.in.Model.NodePathsAttribute; a.Name != "" && c.in.State.Version < state.NodePathsVersion {
-		c.fail(a.Range, fmt.Sprintf("the model uses %s, which not all nodes support yet", a.Name), upgradeHint)
-		return
-	}
-	if a := c.in.Model.SidecarAttribute; a.Name != "" && c.in.State.Version < state.SidecarVersion {
-		c.fail(a.Range, fmt.Sprintf("the model uses %s, which not all nodes support yet", a.Name), upgradeHint)
-		return
-	}
-	if a := c.in.Model.NetworkAttribute; a.Name != "" && !c.in.Adapt && c.in.State.Version < state.NetworkVersion {
-		c.fail(a.Range, fmt.Sprintf("the model uses %s, which not all nodes support yet", a.Name), upgradeHint)
-	}
-}
-
 // checkVirtualAddresses rejects two services whose names hash to the same virtual address. Models of earlier releases do not rely on virtual
 // addresses, and only get a warning.
 func (c *composer) checkVirtualAddresses() {
-	if c.in.Adapt || c.in.State.Version < state.NetworkVersion {
+	if c.in.Adapt {
 		return
 	}
 	type holder struct {

@@ -138,8 +138,6 @@ func TestNetworkChangesInPlace(t *testing.T) {
 	c := redirecting(t, "n1", "n2", "n3")
 	public := modeltest.Service("db", modeltest.Port) + clientOfDB(`"db"`, "n2")
 	closed := closedPorts + modeltest.Service("db", "aliases = [\"store\"]\nport \"http\" { allow = [\"other\"] }") + clientOfDB(`"db"`, "n2")
-	_, diags := modeltest.NewCluster(t, 3).Compose(closed)
-	mentions(t, diags, "expose, which not all nodes support yet")
 	c.Run(public)
 	keys := c.Keys()
 	mentions(t, c.Plan(closed).Changes, "port http accepts connections only from the services of default, other its aliases changed")

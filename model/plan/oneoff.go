@@ -6,9 +6,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// entrypointVersion is the first State version whose stored models may have a list in the attribute entrypoint.
-const entrypointVersion = 25
-
 // This file decides what the words of "isonomia run SERVICE WORDS" mean.
 
 // AppendsWords reports whether the words are further arguments for a run of the instance. That holds only for the job of an HCL model. Everywhere
@@ -18,7 +15,7 @@ func AppendsWords(s *state.State, r state.Instance) bool {
 }
 
 // OwnEntrypointWords returns how many words of an instance's command are an entry point that its model sets, and so precede a one-off command.
-// known is false if the model does not tell: before entrypointVersion, a Compose file's entry point and command were stored as one list.
+// known is false if the model does not tell: up to release cb9a0d2, a Compose file's entry point and command were stored as one list.
 func OwnEntrypointWords(parse config.Parser, s *state.State, r state.Instance) (words int, known bool) {
 	if !r.Spec.Launch.Bare {
 		return 0, true

@@ -9,14 +9,8 @@ import (
 
 // uses returns the tree ids of the other packages that a service uses on a platform, by service.
 func uses(c *composer, s *config.Service, system string) map[string]string {
-	if c.in.State.Version < 8 && slices.ContainsFunc(s.Packages, config.Package.InNixStore) {
-		c.fail(s.Range, fmt.Sprintf("service %q has a Nix store path as its package, which not all nodes support yet", s.Name), upgradeHint)
-	}
 	if len(s.Uses) == 0 {
 		return nil
-	}
-	if c.in.State.Version < 3 {
-		c.fail(s.Range, fmt.Sprintf("service %q uses other packages, which not all nodes support yet", s.Name), upgradeHint)
 	}
 	out := map[string]string{}
 	for _, name := range s.Uses {

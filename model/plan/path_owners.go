@@ -40,7 +40,7 @@ func (c *composer) hostPathUserIDMode(s *config.Service, m rights.Mount, node st
 
 // pathsWithNodeUserIDs returns the host paths in which a container would use the node's own user ids.
 func (c *composer) pathsWithNodeUserIDs(s *config.Service, node string) (paths []string) {
-	if !s.IsContainer() || c.in.State.Version < state.NodePathsVersion {
+	if !s.IsContainer() {
 		return nil
 	}
 	for _, m := range hostPathMounts(s) {

@@ -100,7 +100,7 @@ type hostPathLocation struct {
 // tieServicesToHostPaths finds the nodes that have each service's host path data, and groups the services that will share a path.
 func (c *composer) tieServicesToHostPaths() {
 	users := slices.DeleteFunc(slices.Clone(c.services), func(s *config.Service) bool { return len(hostPathMounts(s)) == 0 })
-	if len(users) == 0 || c.in.State.Version < state.NodePathsVersion {
+	if len(users) == 0 {
 		return
 	}
 	c.pathUsers, c.holds = c.in.findInstancesWithHostPaths(), map[string]hostPathLocation{}

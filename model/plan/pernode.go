@@ -13,7 +13,6 @@ import (
 )
 
 const (
-	perNodeVersion    = 8                 // the first State version that supports several instances of a service on one node
 	maxResourceDemand = math.MaxInt64 / 4 // more of a resource than any node has, yet safe from overflow
 )
 
@@ -69,8 +68,6 @@ func (c *composer) allowsSeveralPerNode(s *config.Service, r *state.InstanceSpec
 	switch {
 	case !r.PerNode:
 		return false
-	case c.in.State.Version < perNodeVersion:
-		why, hint = "not all nodes support per_node yet", upgradeHint
 	case r.Exclusive:
 		why, hint = "the service writes to files that only one instance may use at a time (the files of an exclusive service), so only one instance may run", "Use a database server, or remove per_node."
 	case len(r.Spec.Ports) > 0 && !r.Spec.Floating:

@@ -505,8 +505,6 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 		return diff.OldKeeperReason(n.Name)
 	case needsRootAgent(s) && n.Attributes[state.AttrImages] == "no" && !c.in.isThere(s, id):
 		return `the node's agent is not root or may not mount file systems, which container images and ports with "to" require`
-	case s.IsContainer() && c.in.State.Version < state.ContainerVersion:
-		return "not all nodes support containers yet: upgrade isonomia on the remaining nodes"
 	case s.IsContainer() && !n.RunsContainers() && !(c.in.Adapt && c.in.isThere(s, id)):
 		return "the node cannot run containers: install the package runc on it; if runc is installed, run isonomia doctor on that node to find the cause"
 	case mountsNixStore(s) && n.Attributes[state.AttrImages] == "no" && !c.in.isThere(s, id):

@@ -301,7 +301,7 @@ func TestWhyStopped(t *testing.T) {
 	c.Run(nodes + one("a", "") + one("b", "") + "service \"c\" {\n type = \"process\"\n depends_on = [\"b\"]\n run { command = [\"run\", dep.b.host] }\n}\n")
 	home := c.S.NodeName(c.Instance("b").Node)
 	in, _ := c.S.Intent("default", c.S.Systems.At("default").Intent)
-	p, diags := plan.MemoryUse(nil).Repair(config.ParseKnown, plan.WithNodes(c.S, func(n state.Node) state.Node { n.Down = true; return n }, c.Instance("b").Node), in, nil)
+	p, diags := plan.MemoryUse(nil).Repair(config.ParseKnown, plan.WithNodes(c.S, func(n state.Node) state.Node { n.Down, n.Draining = true, true; return n }, c.Instance("b").Node), in, nil)
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}

@@ -30,10 +30,10 @@ func (c *composer) portUse(port state.Reservation) state.PortUse {
 		return c.in.State.ReservedPortUse(port)
 	}
 	s := c.in.Model.Service(port.Service)
-	if s == nil || port.Scope != state.PortFixed || c.in.State.Version < state.SidecarVersion {
+	if s == nil || port.Scope != state.PortFixed {
 		return state.PortUse{}
 	}
-	r := state.InstanceSpec{System: c.in.System, Service: s.Name, Network: s.Network, OnDemand: onDemand(c.in.State, s)}
+	r := state.InstanceSpec{System: c.in.System, Service: s.Name, Network: s.Network, OnDemand: onDemand(s)}
 	return r.PortUse(port.Name, c.ingresses)
 }
 
@@ -73,9 +73,6 @@ func (c *composer) publicationOfPort(port state.Reservation) state.Publication {
 // setReservationProtocols sets Reservation.Protocol for the instances' fixed ports. An existing reservation without a protocol is left alone, so that
 // an upgrade changes no deployed system. The second holder of a number is always new, and so gets a protocol.
 func (c *composer) setReservationProtocols(instances []state.InstanceSpec) {
-	if c.in.State.Version < state.SidecarVersion {
-		return
-	}
 	for i := range instances {
 		r := &instances[i]
 		if r.Network == nil {

@@ -92,9 +92,6 @@ func (r Recovery) Run() (RecoveryPlan, config.Diagnostics) {
 	c.describePlacement(m, old)
 	in := c.intent
 	in.Source.Transplant = &c.adaptation
-	if r.State.Version < state.ProjectFilesVersion { // A member of an older release could not decode the newer fields.
-		in.Source = state.Source{Files: in.Source.Files, Transplant: in.Source.Transplant}
-	}
 	out := RecoveryPlan{Plan: Diff(c.compose.State, r.System, m), Warnings: c.warnings(m),
 		Draft: Draft{Kind: state.KindRecover, Source: in.Source, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: c.compose.Scaled,
 			Recovered: states, Origin: r.Holder, At: r.At, Why: fmt.Sprintf("generation %d of backup %s", in.Last, r.Backup)}}
@@ -146,10 +143,7 @@ func (c *recoveryPlanner) chooseSnapshots() (states []state.RecoveredState) {
 					x.Holders = nil
 				}
 				x.SecondCopy = false
-				x.Contents, x.Volume = state.Contents{}, "" // clear the fields that refer to the old cluster's log; a member of an older release may not know them either
-				if c.State.Version < state.ApplicationVersion {
-					x.Cut = state.Cut{}
-				}
+				x.Contents, x.Volume = state.Contents{}, "" // clear the fields that refer to the old cluster's log
 			}
 			if snapshots.ComesInCarrier(c.Old, c.Snapshots, key) {
 				r.Carrier = c.Old.Custody.At(key).Carrier

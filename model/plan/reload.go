@@ -12,7 +12,7 @@ import (
 
 // keyOfReloadableInstance returns the key of an existing instance that can become r by reloading its settings, or "" if there is none.
 func (c *composer) keyOfReloadableInstance(r state.InstanceSpec) (key string) {
-	if !r.Replicates || c.in.State.Version < state.ReloadVersion {
+	if !r.Replicates {
 		return ""
 	}
 	for _, old := range c.existing[serviceOn{r.Service, r.Node}] {

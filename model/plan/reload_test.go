@@ -63,19 +63,6 @@ func TestWhichSettingsAreReloaded(t *testing.T) {
 	c.says(c.Plan(tuned(`search_path = "b,${secret.key}"`)).Changes, "search_path changed, which needs a restart")
 }
 
-func TestReloadWaitsForAllMembers(t *testing.T) {
-	c := newTunedCluster(t)
-	keys := c.Keys()
-	c.S.Version = state.ReloadVersion - 1
-	c.Unchanged(tuned(`work_mem = "1MB"`))
-	c.Run(tuned(`work_mem = "2MB"`))
-	if slices.Equal(keys, c.Keys()) {
-		t.Fatal("an older member would not reload")
-	}
-	c.Upgrade()
-	c.Unchanged(tuned(`work_mem = "2MB"`))
-}
-
 func TestDeploymentAwaitsTheReload(t *testing.T) {
 	c := newTunedCluster(t)
 	keys := c.Keys()

@@ -22,7 +22,7 @@ func (x *Stakes) isOnlyWaitingForMirrorSync(lost []Fate) bool {
 // suggestMirroredDisk suggests a mirror for volumes and databases if it would fail over, and needs nothing to be installed or moved. It includes the
 // other data on their node, which would otherwise go back to a snapshot alone.
 func (x *Stakes) suggestMirroredDisk(stores []*config.Service) Remedy {
-	if len(stores) == 0 || x.voters.Count < minVotersForFailover || x.in.State.Version < state.MirrorVersion {
+	if len(stores) == 0 || x.voters.Count < minVotersForFailover {
 		return Remedy{}
 	}
 	home := x.where[stores[0].Name][0]

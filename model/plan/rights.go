@@ -75,11 +75,8 @@ func ConfinedSQL(s *state.State, r state.InstanceSpec) bool {
 }
 
 func checkSQLRights(c *composer, s *config.Service, r state.InstanceSpec) {
-	switch chosen := types.SQLRights.In(r.Spec.Settings); {
-	case chosen == "" || !types.Of(s.Type).HasLogin():
-	case chosen != types.SQLDatabase && chosen != types.SQLServer:
+	chosen := types.SQLRights.In(r.Spec.Settings)
+	if chosen != "" && types.Of(s.Type).HasLogin() && chosen != types.SQLDatabase && chosen != types.SQLServer {
 		c.fail(s.Range, fmt.Sprintf("service %q has %s = %.40q", s.Name, types.SQLRights, chosen), fmt.Sprintf("Write %q or %q.", types.SQLDatabase, types.SQLServer))
-	case !c.in.State.ConfinesSQL():
-		c.fail(s.Range, fmt.Sprintf("service %q has the setting %s, which not all nodes support yet", s.Name, types.SQLRights), upgradeHint)
 	}
 }

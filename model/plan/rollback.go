@@ -131,11 +131,11 @@ func restorable(s *state.State, system string, instances []state.InstanceSpec) b
 func restore(s *state.State, in state.Intent, parsed *config.Model, instances []state.InstanceSpec, returns []state.Return) Manifest {
 	for i, r := range instances {
 		if service := parsed.Service(r.Service); service != nil {
-			instances[i].After, instances[i].OnDemand = slices.Clone(service.ActivatesAfter), onDemand(s, service)
+			instances[i].After, instances[i].OnDemand = slices.Clone(service.ActivatesAfter), onDemand(service)
 			instances[i].Network = service.Network
 			instances[i].StartIfUnready = service.StartIfUnready
-			if r.Update != nil && s.Version >= 4 {
-				instances[i].Update = withStopRule(*r.Update, service, s.Version)
+			if r.Update != nil {
+				instances[i].Update = withStopRule(*r.Update, service)
 			}
 		}
 	}
@@ -149,7 +149,7 @@ func restore(s *state.State, in state.Intent, parsed *config.Model, instances []
 	c.keepOwners()
 	c.setReservationProtocols(instances)
 	kept := slices.DeleteFunc(slices.Clone(parsed.Services), func(s *config.Service) bool { return slices.Contains(in.Excluded, s.Name) })
-	m := Manifest{Instances: instances, Policies: policies(kept, c.in.State.Version), Returns: returns, Moves: parsed.Distribution.Moves}
+	m := Manifest{Instances: instances, Policies: policies(kept), Returns: returns, Moves: parsed.Distribution.Moves}
 	m.Reserve, m.Release = reservationChanges(c.in, c.reserved)
 	m.Digest = DigestInstances(instances, query.SortedValues(c.reserved))
 	diff.Publish(&m, ingressesWithoutExcluded(parsed, in.Excluded))

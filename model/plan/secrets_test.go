@@ -113,10 +113,6 @@ service "web" {
   }
 }
 `
-	if m := c.MustCompose(text); len(m.Instances[0].Spec.Secrets) > 0 {
-		t.Errorf("before every node knows secrets: %+v", m.Instances[0])
-	}
-	c.Upgrade()
 	p := c.Plan(text)
 	for _, r := range p.Added {
 		if r.Spec.Secrets["cache.password"] != 1 {

@@ -39,7 +39,7 @@ func (c *composer) clientServicesOf(service string) []*config.Service {
 
 // isInConnectionCycle reports whether a chain of connects_to links leads from a service back to itself.
 func (c *composer) isInConnectionCycle(s *config.Service) bool {
-	if len(s.ConnectsTo) == 0 || c.in.State.Version < 6 {
+	if len(s.ConnectsTo) == 0 {
 		return false
 	}
 	seen := map[string]bool{}

@@ -15,7 +15,7 @@ func TestDeployedDatabasesKeepTheirSQLRights(t *testing.T) {
 	database := func(name, settings string) string {
 		return fmt.Sprintf("service %q {\n type = \"mysql-database\"\n settings = { %s }\n}\n", name, settings)
 	}
-	c := modeltest.NewCluster(t, 2)
+	c := modeltest.NewClusterOfVersion(t, 2, 5)
 	expect := func(text, service string, confined, warned bool) {
 		t.Helper()
 		m := c.MustCompose(text)
@@ -37,7 +37,6 @@ func TestDeployedDatabasesKeepTheirSQLRights(t *testing.T) {
 	}
 	old := database("old", "")
 	expect(old+modeltest.Pin(`old = ["n1"]`), "old", false, false)
-	refused(`sqlRights = "database"`, "not all nodes")
 	c.Upgrade()
 	refused(`sqlRights = "all"`, `Write "database" or "server"`)
 	expect(old+modeltest.Pin(`old = ["n2"]`), "old", false, true)

@@ -29,7 +29,7 @@ func mayLose(p state.StatePolicy, wait time.Duration) time.Duration {
 //
 // The stores of an application that were on one node leave it together, and from one moment.
 func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, wait time.Duration, why string) {
-	if cmd, wait, why = takeOverAlone(s, key, now); why != "" || s.Version < state.ApplicationVersion {
+	if cmd, wait, why = takeOverAlone(s, key, now); why != "" {
 		return cmd, wait, why
 	}
 	isUsable := func(x state.Copy) bool {

@@ -7,7 +7,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 	"github.com/isonomia-mesh/isonomia/model/plan/placement"
 	"github.com/isonomia-mesh/isonomia/model/rights"
-	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -20,7 +19,7 @@ const maxUnitsKeptTogether = 32
 
 // addApplicationAffinity tells the solver which placement units should share a node, because they belong to one application.
 func (l *layout) addApplicationAffinity() {
-	if l.in.State.Version < state.ApplicationVersion || l.in.Model.Distribution.HasStrategy {
+	if l.in.Model.Distribution.HasStrategy {
 		return
 	}
 	if !slices.ContainsFunc(l.services, l.hasDataWithoutFailover) {

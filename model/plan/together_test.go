@@ -152,12 +152,15 @@ func TestComposeProjectSharesNode(t *testing.T) {
 func TestSpreadProjectStaysSpread(t *testing.T) {
 	t.Parallel()
 	c := siteOf(t, "n1", "n2", "n3")
-	c.S.Version = state.ApplicationVersion - 1
-	if m, _ := deployProject(t, c, "default", unlinkedProject); sharing(m.Instances) != "db files web" {
-		t.Fatal(sharing(m.Instances))
+	spread := plan.Compose{State: c.S, System: "default", Model: modeltest.Parse(t, unlinkedProject)}
+	spread.Model.Distribution.HasStrategy = true // as releases before 1cc8dc8 placed it
+	m, diags := spread.Run()
+	if diags.HasErrors() || sharing(m.Instances) != "db files web" {
+		t.Fatal(sharing(m.Instances), diags)
 	}
+	source := state.Source{Files: map[string][]byte{"compose.hcl": []byte(unlinkedProject)}}
+	c.Must(plan.Diff(c.S, "default", m).Commands(plan.Draft{ID: "spread", Kind: state.KindDeploy, Source: source, At: modeltest.Epoch})...)
 	c.Settle()
-	c.Upgrade()
 	if p, diags := plan.MemoryUse(nil).Repair(config.ParseKnown, c.S, c.Intent(1), nil); diags.HasErrors() || !p.Empty() {
 		t.Errorf("after the upgrade: %v %v", p.Changes, diags)
 	}

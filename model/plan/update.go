@@ -18,13 +18,12 @@ const (
 	DefaultDrain  = 10 * time.Second // of those with ports
 )
 
-// updates reports whether the service's instances can be replaced without downtime. That is so for packages, and since
-// Version 2 for processes.
-func (c *composer) updates(s *config.Service) bool {
-	return c.in.State.Version >= 2 && s.Type == types.Process || s.Type == types.Package
+// updatesWithoutDowntime reports whether the service's instances can be replaced while it keeps serving.
+func updatesWithoutDowntime(s *config.Service) bool {
+	return s.Type == types.Process || s.Type == types.Package
 }
 
-// asBefore reports whether r equals an instance that was composed before Version 2, and if so gives r its key. So an
+// asBefore reports whether r equals an instance that was composed by the first release, and if so gives r its key. So an
 // upgrade of the cluster restarts nothing.
 func (c *composer) asBefore(r *state.InstanceSpec) bool {
 	id := ""
@@ -49,7 +48,7 @@ func (c *composer) forUpdates(s *config.Service, r *state.InstanceSpec, deps []s
 	c.float(s, r)
 	u := state.Update{StopFirst: s.Update.Order == config.StopFirst || s.Update.Order == "" && len(r.Spec.Launch.Writes()) > 0}
 	u.StopFirst = u.StopFirst || r.Spec.Launch.Container.SharesNetwork() || s.Update.Order == "" && usesExclusiveDevice(r.Spec)
-	u.NoCompare = s.Update.NoCompare && c.in.State.Version >= state.VisitVersion
+	u.NoCompare = s.Update.NoCompare
 	if r.Spec.Launch.Container.HasNeighbours { // they may serve its ports, and start only after its trial
 		u.NoCompare = true
 	}
@@ -65,20 +64,18 @@ func (c *composer) forUpdates(s *config.Service, r *state.InstanceSpec, deps []s
 	if c.in.Restart.of(*r) && c.in.Restart.Useless {
 		u.Steady = 0
 	}
-	r.Update = withStopRule(u, s, c.in.State.Version)
+	r.Update = withStopRule(u, s)
 }
 
 // withStopRule returns u with the service's drain time and lock: the fields of state.StopRule.
-func withStopRule(u state.Update, s *config.Service, version int) *state.Update {
+func withStopRule(u state.Update, s *config.Service) *state.Update {
 	u.Drain = 0
 	if d := s.Update.Drain; d != nil {
 		u.Drain = *d
 	} else if len(s.Ports) > 0 {
 		u.Drain = DefaultDrain
 	}
-	if version >= 3 {
-		u.Lock, u.Unlock, u.LockFor = s.Update.Lock, s.Update.Unlock, s.Update.LockFor
-	}
+	u.Lock, u.Unlock, u.LockFor = s.Update.Lock, s.Update.Unlock, s.Update.LockFor
 	return &u
 }
 

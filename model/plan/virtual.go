@@ -14,7 +14,7 @@ import (
 // This file decides which services reach a dependency at its virtual address, and which of them keep running when the dependency moves.
 
 func (c *composer) supportsVirtualAddresses(node string) bool {
-	return c.in.State.Version >= state.NetworkVersion && c.in.State.Nodes.At(node).Redirects()
+	return c.in.State.Nodes.At(node).Redirects()
 }
 
 // listeningService returns the service at whose ports clients reach t: the server of a hosted database, or else t itself.
@@ -155,7 +155,7 @@ func (c *composer) dependenciesMovableWithoutRestart(s *config.Service, node str
 // keepRunningIfDependenciesMove lets a process keep running when a dependency that it can reach on any node moves. Scheduled runs are excluded,
 // because a move would interrupt them. No instance restarts only to turn this on or off.
 func (c *composer) keepRunningIfDependenciesMove(s *config.Service, r *state.InstanceSpec, deps []state.InstanceSpec) {
-	if c.in.State.Version < state.NetworkVersion || r.Update == nil || len(deps) == 0 {
+	if r.Update == nil || len(deps) == 0 {
 		return
 	}
 	follower := *r

@@ -2,7 +2,6 @@ package plan
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -20,12 +19,9 @@ func mountedSharedVolumes(named map[string]*config.Service, s *config.Service) (
 	return out
 }
 
-// resolveVolumes rejects volumes while a node runs a release without them. An existing volume keeps its first package, because a new package would
+// resolveVolumes completes the spec of a volume or of its user. An existing volume keeps its first package, because a new package would
 // not change the data, but would restart the volume's users.
 func (c *composer) resolveVolumes(s *config.Service, sp *state.Spec) {
-	if (s.Type == types.Volume || sp.Launch.Binds != "") && c.in.State.Version < state.VolumesVersion {
-		c.fail(s.Range, fmt.Sprintf("service %q has a volume or a mount block, which not all nodes support yet", s.Name), upgradeHint)
-	}
 	if s.Mirrored {
 		sp.Launch.Binds = diff.MirroredBinds(sp.Launch.Binds)
 	}

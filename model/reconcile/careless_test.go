@@ -24,17 +24,15 @@ type owner struct {
 	more   string // in that service
 }
 
-func newOwner(t *testing.T, seed uint64, version int) *owner {
+func newOwner(t *testing.T, seed uint64) *owner {
 	t.Helper()
 	w := &world{Cluster: modeltest.NewCluster(t, 6), rng: rand.New(rand.NewPCG(seed, 64)), now: modeltest.Epoch, mayBeNew: true,
 		seen: map[string]int{}}
 	w.Image = "image"
 	for id, n := range w.S.Nodes.All() {
-		w.Must(state.UpdateNode{ID: id, Attributes: n.Attributes, Host: n.Host, StateMax: version})
 		w.Redirect(n.Name)
 		w.machines = append(w.machines, &machine{id: id, up: true, files: map[string]writes{}, receipts: map[string]reconcile.Receipt{}, store: map[string]bool{}})
 	}
-	w.Must(state.Upgrade{Version: version})
 	policies := []string{"", "copies = 2", "copies = 2\n every = \"1h\"\n take_over = \"20s\""}
 	return &owner{world: w, policy: policies[min(seed%4, 2)], name: "db"}
 }
@@ -505,7 +503,7 @@ func TestCarelessOwner(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range uint64(soak.Count(t, 60, 300, 2000)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			o := newOwner(t, seed, state.StateVersion)
+			o := newOwner(t, seed)
 			if found := o.play(); found != "" {
 				t.Errorf("%s:\n%s", found, strings.Join(o.trace, "\n"))
 			}
@@ -519,18 +517,5 @@ func TestCarelessOwner(t *testing.T) {
 		if seen[kind] == 0 {
 			t.Errorf("no run had any %q", kind)
 		}
-	}
-}
-
-func TestCarelessOwnerBreaksVersion16(t *testing.T) {
-	t.Parallel()
-	unseen := map[fault]bool{faultEmpty: true, faultSilent: true, faultRedated: true}
-	for seed := uint64(0); seed < 200 && len(unseen) > 0; seed++ {
-		o := newOwner(t, seed, state.CopiesVersion-1)
-		o.overlooksDates = !unseen[faultRedated]
-		delete(unseen, o.play())
-	}
-	if len(unseen) > 0 {
-		t.Errorf("not found: %v", unseen)
 	}
 }

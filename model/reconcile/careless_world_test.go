@@ -70,8 +70,6 @@ type world struct {
 	mayBeNew  bool   // she expects the next start to be empty
 	restoring bool   // a restore, or its rollback, may yet leave new writes in a snapshot only
 
-	overlooksDates bool // so that a run gets to its next fault
-
 	trace []string
 	seen  map[string]int // what has happened, by kind
 }
@@ -128,7 +126,7 @@ func (w *world) checkDates(was *state.State) {
 		}
 		system, service, container := state.SplitCustodyKey(component)
 		source := w.S.Snapshots.At(state.SnapshotKey(system, service, container, held.Attempt.Snapshot))
-		if first, _ := w.S.NewestSnapshot(component, nil); !first.At.Equal(source.At) && !w.overlooksDates {
+		if first, _ := w.S.NewestSnapshot(component, nil); !first.At.Equal(source.At) {
 			panic(faultRedated)
 		}
 	}

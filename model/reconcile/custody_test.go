@@ -75,7 +75,7 @@ func TestStateOfARemovedNode(t *testing.T) {
 		if held {
 			c.Must(state.HoldSnapshots{Node: "id-n3", Items: []state.HeldSnapshot{{Key: state.SnapshotKey("default", "db", "process", 1), ID: "old"}}})
 		}
-		c.Down("n1")
+		c.Fenced("n1")
 		c.Must(state.RemoveNode{ID: "id-n1", At: modeltest.Epoch})
 		if cu, have := c.S.Custody.Get(dbCustody); have != held || held && cu.Snapshot != "old" {
 			t.Errorf("held %v: custody %+v", held, cu)

@@ -401,11 +401,9 @@ func (d *decision) failure(sys state.System, in state.Intent, failed []state.Ins
 // retry plans failed instances again, with backoff, and marks the intent as stuck meanwhile.
 func (d *decision) retry(sys state.System, in state.Intent, failed []state.Instance, why string) {
 	at := d.conditionFirstSeenAt(fmt.Sprintf("retry/%s/%d/%d", sys.Name, sys.Generation, in.Retries)).Add(Backoff(in.Retries + 1))
-	if in.Outcome != state.Stuck || in.Reason != why || d.s.Version >= 3 && !in.Next.Equal(at) {
+	if in.Outcome != state.Stuck || in.Reason != why || !in.Next.Equal(at) {
 		stuck := state.Finish{System: sys.Name, Intent: in.Number, Generation: sys.Generation, Outcome: state.Stuck, Reason: why}
-		if d.s.Version >= 3 {
-			stuck.Next = at
-		}
+		stuck.Next = at
 		d.cmds = append(d.cmds, stuck)
 	}
 	if d.now.Before(at) {

@@ -260,7 +260,7 @@ func TestReasons(t *testing.T) {
 		got = append(got, strings.Join([]string{string(ch.Action), ch.Service, c.S.NodeName(ch.Node), strings.Join(ch.Reasons, "; ")}, " | "))
 	}
 	want := []string{
-		"restart | a | n1 | its command changed; env MODE changed; env NEW changed; port admin: new, 8001; its health check changed; db, which it depends on, is replaced",
+		"restart | a | n1 | its command changed; env MODE changed; env NEW changed; port admin: new, 8001; its health check changed",
 		"restart | db | n1 | its command changed",
 		"stop | gone | n1 | the service is not in the model any more",
 		"move | move | n2 | it cannot stay on n1: pinned to n2",

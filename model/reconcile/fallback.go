@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
@@ -134,8 +133,5 @@ func (d *decision) shouldSkipUnreadableBackup(snap state.Snapshot) bool {
 }
 
 func hasFailedToReadRemote(s *state.State, r state.Instance, remote string) bool {
-	if s.Version < state.CopiesVersion { // before CopiesVersion, only the text of the instance's failure reason names the backup remote
-		return strings.Contains(r.Reason, plan.RemoteLabel(remote)+":")
-	}
 	return s.Custody.At(r.CustodyKey()).Attempt.RemoteFailed
 }

@@ -183,17 +183,11 @@ func TestFallBackFromARemote(t *testing.T) {
 	t.Parallel()
 	const onRemote = "restoring its state: remote far: unavailable"
 	for _, x := range []struct {
-		version      int
 		reason       string
 		remoteFailed bool
 		want         string
-	}{{16, onRemote, false, "b"}, {16, "no space left", false, "c"}, {17, "any words", true, "b"}, {17, onRemote, false, "c"}} {
+	}{{"any words", true, "b"}, {onRemote, false, "c"}} {
 		o := newRescue(t)
-		o.S.Version = x.version
-		for id, n := range o.S.Nodes.All() {
-			n.StateMax = x.version
-			o.S.Nodes = o.S.Nodes.Set(id, n)
-		}
 		streamed, _ := o.S.SnapshotByID(dbCustody, "c")
 		streamed.Holders, streamed.Remote = nil, "far"
 		o.S.Snapshots = o.S.Snapshots.Set(streamed.Key(), streamed)

@@ -8,13 +8,11 @@ import (
 )
 
 // fenceDownNode returns the command that declares a down node's lease expired, once enough time has passed. No leader grants a lease to a node that is down
-// in its State, so this leader's last grant was requested before it saw the node down. An earlier leader may have applied that entry later, so since
-// Version 6 its last grant counts as made at this leader's election. Before that version, each grant waits for a commit.
+// in its State, so this leader's last grant was requested before it saw the node down. An earlier leader may have applied that entry later, so
+// its last grant counts as made at this leader's election.
 func (d *decision) fenceDownNode(n state.Node) []state.Command {
 	ago, known := d.v.goneFor(n)
-	if d.s.Version >= 6 {
-		ago = min(ago, d.now.Sub(d.v.Elected))
-	}
+	ago = min(ago, d.now.Sub(d.v.Elected))
 	switch {
 	case !known || n.Fenced && state.AwaitsExpiry(d.s, n.ID): // wait until the fenced node's service leases expire: fencing a removed node a second time deletes it from State
 		return nil

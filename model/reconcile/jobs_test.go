@@ -87,24 +87,17 @@ func (c jobSite) finish() (starts []state.Instance) {
 func TestFaultBeforeAJobBegins(t *testing.T) {
 	t.Parallel()
 	loses := func(node string) func(jobSite) { return func(c jobSite) { c.Fenced(node) } }
-	inAnUpgrade := func(c jobSite) {
-		c.Fenced("n1")
-		c.S = plan.WithNodes(c.S, func(n state.Node) state.Node { n.StateMax = state.CopiesVersion - 1; return n }, "id-n1")
-		c.S.Version = state.CopiesVersion - 1
-		c.Promote("n2")
-	}
 	for name, test := range map[string]struct {
 		nodes   string
 		happens func(jobSite)
 		starts  int
 	}{
-		"failover":               {"n3", jobSite.failOver, 1},
-		"failover of its node":   {"n1 n2", jobSite.failOver, 1},
-		"no node is left":        {"n1", jobSite.failOver, 0},
-		"failover in an upgrade": {"n3", inAnUpgrade, 0},
-		"drain":                  {"n3", func(c jobSite) { c.Drain("n1", true) }, 1},
-		"another death":          {"n3", loses("n2"), 1},
-		"death of its node":      {"n2 n3", loses("n2"), 1},
+		"failover":             {"n3", jobSite.failOver, 1},
+		"failover of its node": {"n1 n2", jobSite.failOver, 1},
+		"no node is left":      {"n1", jobSite.failOver, 0},
+		"drain":                {"n3", func(c jobSite) { c.Drain("n1", true) }, 1},
+		"another death":        {"n3", loses("n2"), 1},
+		"death of its node":    {"n2 n3", loses("n2"), 1},
 	} {
 		for how, begin := range map[string]func(jobSite){"deploy": jobSite.update, "run": jobSite.run} {
 			t.Run(how+", "+name, func(t *testing.T) {

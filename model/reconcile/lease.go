@@ -78,9 +78,6 @@ func CanLease(s *state.State, node string, epoch uint64) string {
 
 // leasePolicies tells the nodes which leases a system's model asks for. That depends on where its services could run, and on their replicas.
 func (d *decision) leasePolicies(sys state.System, in state.Intent) {
-	if d.s.Version < 6 {
-		return
-	}
 	memo := "leases " + sys.Name
 	d.next.Composed[memo] = d.nodesPrint(sys)
 	for _, all := range d.s.Replication.Prefix(sys.Name + "/") {

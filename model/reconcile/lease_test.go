@@ -34,6 +34,7 @@ func TestFenceAndTakeOver(t *testing.T) {
 	c := copied(t, scheduled)
 	// No state goes on from a snapshot that was only imported.
 	c.Must(state.TakeSnapshot{Epoch: 1, Foreign: true, Snapshot: state.Snapshot{System: "default", Service: "db", Container: "process", ID: "imported", Node: "id-n2", At: modeltest.Epoch}})
+	c.Decide() // it sets the policy of the leases
 	c.Down("n1")
 	now := modeltest.Epoch.Add(time.Minute)
 	cmds, mem, wake := reconcile.Decide(c.S, c.View(reconcile.FenceAfter-time.Second), reconcile.Memory{}, now)

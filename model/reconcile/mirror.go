@@ -216,7 +216,7 @@ const CompareEvery = 7 * 24 * time.Hour
 func DueComparison(s *state.State, component, self string, now time.Time) (replica state.Replica, due bool) {
 	all := s.Replication.At(component)
 	i := slices.IndexFunc(all.Replicas, func(x state.Replica) bool { return x.Status == state.Sync })
-	if s.Version < state.ComparisonVersion || all.Primary != self || all.Failure != "" || i < 0 {
+	if all.Primary != self || all.Failure != "" || i < 0 {
 		return replica, false
 	}
 	return all.Replicas[i], now.Sub(all.Compared).Abs() >= CompareEvery // Abs, because a former primary's clock may have been far ahead
@@ -225,7 +225,7 @@ func DueComparison(s *state.State, component, self string, now time.Time) (repli
 // YieldsToReplica reports whether a primary that cannot trust its disk hands the mirror over to a replica. The disk may have been restored from a
 // hosting provider's snapshot, whereas an in-sync replica whose machine has stayed up has every write.
 func YieldsToReplica(s *state.State, component string, own MirrorCopy, copies Copies) bool {
-	if s.Version < state.ComparisonVersion || own.Partner != "" {
+	if own.Partner != "" {
 		return false
 	}
 	all := s.Replication.At(component)

@@ -452,7 +452,7 @@ func (t *turn) stop(r state.Instance) bool {
 func (t *turn) unwell(r state.Instance) {
 	u, is := t.own.Unwell[r.Key]
 	after, ever := plan.RestartAfter(r.InstanceSpec)
-	if !is || !ever || r.Obsolete || r.Halted != "" || t.s.Version < 3 {
+	if !is || !ever || r.Obsolete || r.Halted != "" {
 		return
 	}
 	at := u.Since.Add(after)

@@ -190,9 +190,6 @@ func TestPerNodeAndTimeZoneRefusals(t *testing.T) {
 	refused(server("web", anyPort, "1", `per_node = "all"`), `a number or "cores"`)
 	refused(modeltest.Service("web", "per_node = 2\nport \"http\" {}"), "binds its port")
 	refused(files+server("web", anyPort, "dep.db.path", "per_node = 2", `depends_on = ["db"]`), "files of an exclusive")
-	c.S.Version = 7
-	refused(siblings(2, 1), "not all nodes")
-	refused(zoned("UTC"), "not all nodes")
 }
 
 func TestTimeZoneReachesTheNode(t *testing.T) {

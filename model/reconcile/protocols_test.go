@@ -18,10 +18,8 @@ func publisher(name, port string) string {
 
 const onlyTCP, onlyUDP = `publish = ["tcp"]`, `publish = ["udp"]`
 
-func clusterForContainers(t *testing.T, version int) *modeltest.Cluster {
+func clusterForContainers(t *testing.T) *modeltest.Cluster {
 	c := modeltest.NewCluster(t, 1)
-	c.Upgrade()
-	c.S.Version = version
 	c.Image = strings.Repeat("ab", 32)
 	c.Announce(state.AttrRuntime, "runc", "n1")
 	c.Redirect("n1")
@@ -33,19 +31,17 @@ func TestWhichPortsShareANumber(t *testing.T) {
 		return fmt.Sprintf("expose = \"cluster\"\npublish = [\"127.0.0.1/%s\"]", protocol)
 	}
 	for _, row := range []struct {
-		version int
-		a, b    string
-		shares  bool
+		a, b   string
+		shares bool
 	}{
-		{state.SidecarVersion, onlyTCP, onlyUDP, true},
-		{state.SidecarVersion, closed("udp"), closed("tcp"), true},
-		{state.SidecarVersion - 1, onlyTCP, onlyUDP, false},
-		{state.SidecarVersion, onlyUDP, onlyUDP, false},
-		{state.SidecarVersion, `publish = ["tcp", "udp"]`, onlyUDP, false},
-		{state.SidecarVersion, "", onlyUDP, false},
-		{state.SidecarVersion, closed("tcp"), onlyUDP, false},
+		{onlyTCP, onlyUDP, true},
+		{closed("udp"), closed("tcp"), true},
+		{onlyUDP, onlyUDP, false},
+		{`publish = ["tcp", "udp"]`, onlyUDP, false},
+		{"", onlyUDP, false},
+		{closed("tcp"), onlyUDP, false},
 	} {
-		_, diags := clusterForContainers(t, row.version).Compose(publisher("a", row.a) + publisher("b", row.b))
+		_, diags := clusterForContainers(t).Compose(publisher("a", row.a) + publisher("b", row.b))
 		if diags.HasErrors() == row.shares || !row.shares && !strings.Contains(diags[0].Summary, "port 53 on n1 is taken by a.dns") {
 			t.Errorf("%+v: %v", row, diags)
 		}
@@ -53,11 +49,14 @@ func TestWhichPortsShareANumber(t *testing.T) {
 }
 
 func TestSecondServiceJoinsAPortOfAnEarlierRelease(t *testing.T) {
-	c := clusterForContainers(t, state.SidecarVersion-1)
+	c := clusterForContainers(t)
 	first := publisher("z", onlyTCP)
 	c.Run(first)
 	key := c.Instance("z").Key
-	c.Upgrade()
+	for id, r := range c.S.Reservations.All() {
+		r.Protocol = "" // releases before cb9a0d2 recorded none
+		c.S.Reservations = c.S.Reservations.Set(id, r)
+	}
 	if p := c.Plan(first); !p.Empty() {
 		t.Fatalf("after the upgrade, the same model has the plan %+v", p)
 	}
@@ -80,7 +79,7 @@ func TestSecondServiceJoinsAPortOfAnEarlierRelease(t *testing.T) {
 }
 
 func TestTwoSystemsShareANumber(t *testing.T) {
-	c := clusterForContainers(t, state.SidecarVersion)
+	c := clusterForContainers(t)
 	c.Run(publisher("a", onlyTCP))
 	text, packages := publisher("b", onlyUDP), map[string]string{"b": c.Image}
 	m, diags := plan.Compose{State: c.S, System: "other", Model: modeltest.Parse(t, text), Packages: packages}.Run()

@@ -19,7 +19,7 @@ func IsRestoring(s *state.State, system string) bool {
 // IsBystander reports whether a snapshot taken now would fall during the restore of another service of the system (state.Snapshot.Bystander).
 func IsBystander(s *state.State, component string) bool {
 	system, _, _ := state.SplitCustodyKey(component)
-	return s.Version >= state.FallBackVersion && s.Custody.At(component).Wanted == "" && IsRestoring(s, system)
+	return s.Custody.At(component).Wanted == "" && IsRestoring(s, system)
 }
 
 // WhyAhead returns the reason to record for a snapshot that is taken just before a generation is deployed.

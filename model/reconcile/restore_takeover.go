@@ -184,9 +184,7 @@ func (p RestorePlan) TakeOver(s *state.State, lease LeaseWait, exact bool, now t
 	r := p.Instance
 	cmd := state.TakeOver{System: r.System, Service: r.Service, Container: r.Container, Node: p.Holder.ID, Epoch: p.Holder.Epoch,
 		Snapshot: p.Source.Generation, At: now, Forced: lease.MayRun}
-	if s.Version >= state.FallBackVersion {
-		cmd.Manual, cmd.Exact = true, exact
-	}
+	cmd.Manual, cmd.Exact = true, exact
 	return cmd
 }
 

@@ -19,7 +19,7 @@ func RestoreMates(s *state.State, first RestoreRequest, with []RestoreRequest) [
 		return err == nil && r.HasSnapshots() && r.Server() == "" && (r.Phase != state.Sleeping || restoreNeedsDeployment(s, r))
 	}
 	all := []RestoreRequest{first}
-	if s.Version < state.ApplicationVersion || first.TakeOver || !isDeployed(first) {
+	if first.TakeOver || !isDeployed(first) {
 		return all
 	}
 	application := plan.ApplicationOf(s, first.System, first.Service)

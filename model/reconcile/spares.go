@@ -13,7 +13,7 @@ const BlipPatience = 10 * time.Second
 
 func (d *decision) recentlyDownNodes() (ids []string) {
 	for id, n := range d.s.Nodes.All() {
-		if !n.Down || n.Off || n.Left || n.Removed || d.s.Version < 6 {
+		if !n.Down || n.Off || n.Left || n.Removed {
 			continue
 		}
 		silent, watched := d.v.Silent[id]

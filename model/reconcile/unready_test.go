@@ -93,10 +93,6 @@ func TestFailedDependencyHoldsUpNothingIfAFirstDeploymentKeepsRunning(t *testing
 func TestStartIfUnreadyRestartsNothing(t *testing.T) {
 	c := modeltest.NewCluster(t, 1)
 	db := modeltest.Service("db", "")
-	if _, diags := c.Compose(db + modeltest.Service("web", setsUpDB)); !diags.HasErrors() {
-		t.Error("a cluster with earlier releases accepts the attribute")
-	}
-	c.Upgrade()
 	c.Run(db + modeltest.Service("web", waitsForDB))
 	keys := c.Keys()
 	c.Run(db + modeltest.Service("web", setsUpDB))

@@ -72,10 +72,9 @@ func TestGCEndsDataThatAreOnlyASnapshot(t *testing.T) {
 // For these data leave ends with an error that names gc.
 func TestUnusedDataThatNoSnapshotTakesAlong(t *testing.T) {
 	t.Parallel()
-	for name, c := range map[string]*modeltest.Cluster{"an earlier release": copied(t, "copies = 1"), "a server": modeltest.NewReplicated(t, "replicas = 1")} {
-		c.Run(modeltest.Service("web", "") + modeltest.Pin(`web = ["n3"]`))
-		if unused := c.S.UnusedOn("id-n1"); len(unused) != 1 || c.S.CanStoreUnused(unused[0]) {
-			t.Errorf("%s: unused are %q", name, unused)
-		}
+	c := modeltest.NewReplicated(t, "replicas = 1")
+	c.Run(modeltest.Service("web", "") + modeltest.Pin(`web = ["n3"]`))
+	if unused := c.S.UnusedOn("id-n1"); len(unused) != 1 || c.S.CanStoreUnused(unused[0]) {
+		t.Errorf("unused are %q", unused)
 	}
 }

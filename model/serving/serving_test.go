@@ -101,7 +101,6 @@ func TestPlainUntilTheFirstCertificate(t *testing.T) {
 			c.Run(strings.Replace(site("web", off), shop, "*.b.test", 1))
 			runs(`hosts = ["a.b.test"]`)(c)
 		}, ""},
-		"an older State": {func(c cluster) { c.S.Version = state.EntranceVersion - 1; runs(off, "")(c) }, ""},
 	} {
 		c := newCluster(t)
 		c.Must(state.SetSecret{System: "default", Name: "ann", Version: state.SecretVersion{Number: 1, Box: []byte("box")}})

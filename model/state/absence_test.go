@@ -37,7 +37,7 @@ func TestAbsenceKeepsTheQuorum(t *testing.T) {
 // A decision from before an absence does not end it, and a repeated command does not begin it again.
 func TestAbsenceBeginsAnEpoch(t *testing.T) {
 	t.Parallel()
-	c := modeltest.NewCluster(t, 3)
+	c := modeltest.NewClusterOfVersion(t, 3, 1)
 	if r := away(c, "id-n1"); r.Code != state.ErrInvalid {
 		t.Fatalf("before every node is upgraded: %+v", r)
 	}

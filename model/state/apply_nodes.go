@@ -63,7 +63,7 @@ func (t *tx) upgrade(c Upgrade) Result {
 			return refuse(ErrGate, "node %s runs an older release", n.Name)
 		}
 	}
-	if !t.s.ConfinesSQL() && c.Version >= sqlRightsVersion {
+	if !t.s.confinesSQL() && c.Version >= sqlRightsVersion {
 		t.s.Cluster.ServerSQL = keysOfPossibleDatabases(t.s)
 	}
 	if t.s.Version < WaitingVersion && c.Version >= WaitingVersion {

@@ -62,6 +62,9 @@ const (
 // tableDegree is half the number of children that a node of a Table may have. A change alters speed and memory, and no State.
 const tableDegree = 8
 
+// previousVersion is that of the latest release, the only one whose nodes can work beside nodes of this one.
+const previousVersion = 24
+
 // SettingsVersion is the first version of State that has settings.
 const SettingsVersion = 6
 

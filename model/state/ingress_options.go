@@ -1,7 +1,5 @@
 package state
 
-import "slices"
-
 // ProxyOptionsVersion is the first State version with the advanced ingress options that Ingress.HasProxyOptions lists.
 const ProxyOptionsVersion = 16
 
@@ -75,13 +73,4 @@ func (p IngressPath) Upstreams() (all []string) {
 		all = append(all, p.Auth.Upstream)
 	}
 	return all
-}
-
-// HasProxyOptions reports whether the ingress uses an advanced option that needs the State version ProxyOptionsVersion.
-func (in Ingress) HasProxyOptions() bool {
-	return in.Hairpin != "" || slices.ContainsFunc(in.Paths, func(p IngressPath) bool {
-		changesMessages := p.Compress || p.BufferRequests > 0 || len(p.RequestHeaders) > 0
-		changesRoute := p.Exact || p.Affinity != "" || p.Files != nil || p.Upstream != "" || p.Protocol == UpstreamHTTPS
-		return changesMessages || changesRoute || p.Auth != nil
-	})
 }

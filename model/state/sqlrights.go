@@ -5,13 +5,13 @@ import (
 	"strings"
 )
 
-// ConfinesSQL reports whether all nodes are new enough to restrict a package's SQL scripts to the package's own database.
-func (s *State) ConfinesSQL() bool { return s.Version >= sqlRightsVersion }
+// confinesSQL reports whether all nodes are new enough to restrict a package's SQL scripts to the package's own database.
+func (s *State) confinesSQL() bool { return s.Version >= sqlRightsVersion }
 
 // KeepsServerSQL reports whether a database was deployed when SQL scripts still ran with rights to the whole server, and so keeps those rights.
 func (s *State) KeepsServerSQL(custodyKey string) bool {
 	_, listed := slices.BinarySearch(s.Cluster.ServerSQL, custodyKey)
-	return listed || !s.ConfinesSQL()
+	return listed || !s.confinesSQL()
 }
 
 // keysOfPossibleDatabases returns the sorted State.Custody keys of everything that may be a database. The data of an undeployed service has no type, so all

@@ -4,15 +4,18 @@ package state
 // is higher, this node stops applying the log: "this node must be upgraded".
 const StateVersion = 25
 
-// previousVersion is that of the latest release, the only one whose nodes can work beside nodes of this one.
-const previousVersion = 24
-
 // IsOutdated reports whether State is from before the latest release, as after a cold upgrade, or in the first moment of a new cluster.
 // Only Apply knows the rules of such a State, so nothing may be planned or started until the leader has upgraded it.
 func (s *State) IsOutdated() bool { return s.Cluster.ID != "" && s.Version < previousVersion }
 
 // IsUpgraded reports whether State has this binary's version. Until then, members may run the latest release, which cannot read newer commands and fields.
 func (s *State) IsUpgraded() bool { return s.Version >= StateVersion }
+
+// HasRoles reports whether State tells managers from workers. That of the first release does not, and the mesh and Raft work before it is upgraded.
+func (s *State) HasRoles() bool { return s.Version >= 3 }
+
+// IsTooNewFor reports whether a member has last announced a binary that cannot apply the log any more.
+func (s *State) IsTooNewFor(n Node) bool { return n.StateMax < s.Version }
 
 // NodesToUpgrade returns the members that have not announced a binary which understands this one's version of State.
 func (s *State) NodesToUpgrade() []Node { return s.nodesBelow(StateVersion) }

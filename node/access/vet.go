@@ -25,7 +25,7 @@ const MaxAway = time.Hour
 // state.MayPropose decides which commands a worker may send; Vet checks their content. The leader calls Vet before it
 // appends an entry, so a new rule here does not change how an old log is applied.
 func Vet(s *state.State, from string, c state.Command) error {
-	if isManager(s, from) || from != "" && s.Version < 3 { // there are no workers before that version
+	if isManager(s, from) || from != "" && !s.HasRoles() {
 		return nil
 	}
 	switch c := c.(type) {

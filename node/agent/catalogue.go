@@ -31,7 +31,7 @@ func (c Catalogue) Add(ctx context.Context, snap state.Snapshot, foreign bool) (
 func (c Catalogue) add(ctx context.Context, snap state.Snapshot, foreign bool) (state.Snapshot, bool, error) {
 	before := c.cfg.Replica.State()
 	snap.SecondCopy = snap.Why == plan.WhySecondCopy && before.PolicyOf(snap.CustodyKey()).Every == 0
-	snap.Incidental = (snap.Incidental || snap.SecondCopy) && before.Version >= state.FallBackVersion
+	snap.Incidental = snap.Incidental || snap.SecondCopy
 	res, err := c.cfg.Replica.Propose(ctx, state.TakeSnapshot{Snapshot: snap, Epoch: before.Nodes.At(c.cfg.Node).Epoch, Foreign: foreign})
 	if err == nil {
 		err = res[0].Err()
@@ -97,9 +97,6 @@ func (c Catalogue) recordVerification(ctx context.Context, snap state.Snapshot, 
 
 // pin keeps a snapshot of r's state in the catalogue until unpin is called.
 func (c Catalogue) pin(ctx context.Context, r state.Instance, snap state.Snapshot) (unpin func(), err error) {
-	if c.cfg.Replica.State().Version < state.FallBackVersion {
-		return func() {}, nil
-	}
 	set := func(ctx context.Context, id string) error {
 		ctx, cancel := context.WithTimeout(ctx, pinTimeout)
 		defer cancel()

@@ -128,7 +128,7 @@ func (a *Agent) gainLease(until time.Duration) {
 // wait for a slow disk. It ends all limited leases at once, so it must not follow a new one.
 func (a *Agent) flushLog(ctx context.Context) error {
 	s := a.cfg.Replica.State()
-	if _, latest := a.lease.deadlines(); latest > 0 || a.lease.flushed.Load() || s.Version < 6 || a.isSoleVoter() {
+	if _, latest := a.lease.deadlines(); latest > 0 || a.lease.flushed.Load() || a.isSoleVoter() {
 		return nil
 	}
 	_, err := a.cfg.Replica.Propose(ctx, state.HoldLeases{Node: a.cfg.Node, Epoch: s.Nodes.At(a.cfg.Node).Epoch})

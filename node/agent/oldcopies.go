@@ -181,9 +181,6 @@ func (g *Garbage) addStraySnapshot(ctx context.Context, s *state.State, t data.T
 	d.Snapshot.Why = why + d.Damage
 	d.Snapshot.Stray = true
 	d.Snapshot.Worth = cmp.Or(d.Snapshot.Worth, t.Stage.Receipt().Worth(s, t.Spec, d.Snapshot.ID))
-	if s.Version < state.CopiesVersion {
-		d.Snapshot.Worth = ""
-	}
 	snap, _, err := g.catalogue.Add(ctx, d.Snapshot, true)
 	if err != nil {
 		return fmt.Errorf("cannot record a snapshot of old data that exists only on this node: %w", err)

@@ -114,9 +114,6 @@ func (h *Handover) Await(ctx context.Context) *state.SavedStates {
 	if unsent := h.servicesNotYetCopied(); len(unsent) > 0 {
 		cfg.Log.Warn("the final snapshots were not copied elsewhere, so the latest writes exist only on this node", "services", unsent)
 	}
-	if cfg.Replica.State().Version < state.CopiesVersion {
-		return nil
-	}
 	return &state.SavedStates{Snapshots: h.saved}
 }
 

@@ -206,7 +206,7 @@ func (a *Agent) giveUp(ctx context.Context, s *state.State, r state.Instance, re
 	a.cfg.emit("failed", r.InstanceSpec, "%s", reason)
 	failed := state.Report{Instance: r.Key, Phase: state.Failed, Claim: r.Claim, Reason: reason, Attempts: f.Attempts, Output: f.Output}
 	failed.Unloadable = f.Of(r) && f.Unloadable
-	failed.RemoteFailed = f.Of(r) && f.RemoteFailed && s.Version >= state.CopiesVersion
+	failed.RemoteFailed = f.Of(r) && f.RemoteFailed
 	if r.Run.Open() && f.Of(r) {
 		failed.ExitCode = f.ExitCode
 	}

@@ -15,11 +15,9 @@ func signedText(s *state.State, r state.BuildRecord) []byte {
 	return fmt.Appendf(nil, "isonomia build %x %x %x", s.Cluster.ID, r.Input, r.Output)
 }
 
-// sign returns the record with its builder's signature, unless some member may be of a release that cannot read one.
+// sign returns the record with its builder's signature.
 func sign(s *state.State, key ed25519.PrivateKey, r state.BuildRecord) state.BuildRecord {
-	if s.Version >= 3 {
-		r.Signature = ed25519.Sign(key, signedText(s, r))
-	}
+	r.Signature = ed25519.Sign(key, signedText(s, r))
 	return r
 }
 
@@ -30,7 +28,7 @@ func checkRecord(s *state.State, system string, r state.BuildRecord) error {
 	builder := s.Nodes.At(r.Origin)
 	newest, _ := s.Intent(system, s.Systems.At(system).Intent)
 	switch {
-	case len(r.Signature) == 0 && (s.Version < 3 || slices.Contains(slices.Collect(maps.Values(newest.Packages)), r.Output)):
+	case len(r.Signature) == 0 && slices.Contains(slices.Collect(maps.Values(newest.Packages)), r.Output):
 		return nil
 	case !s.IsMember(r.Origin):
 		return errors.New("the last build was done by a node that was removed")

@@ -38,7 +38,7 @@ func (l *Leader) GrantLease(ctx context.Context, node string, epoch uint64) erro
 
 // prove needs a commit only while a leader of an earlier release could follow. A slow disk then ends leases.
 func (l *Leader) prove(ctx context.Context) error {
-	if l.cfg.ReadIndex == nil || l.cfg.Replica.State().Version < 6 {
+	if l.cfg.ReadIndex == nil {
 		return l.cfg.Replica.Prove(ctx, leaseWindow)
 	}
 	_, err := l.cfg.ReadIndex(ctx)

@@ -135,10 +135,10 @@ func (r *Rebuilder) surveyThese(ctx context.Context, nodes []string) surveys {
 	found := surveys{}
 	own, _ := r.Known()
 	for _, a := range peer.Each(nodes, func(id string) (Survey, error) { return r.surveyOf(ctx, id) }) {
-		if n, member := own.Nodes.Get(a.Node); member && !n.Server && own.Version >= 3 && own.Nodes.At(r.cfg.Node).Server {
+		if n, member := own.Nodes.Get(a.Node); member && !n.Server && own.HasRoles() && own.Nodes.At(r.cfg.Node).Server {
 			a.Value.worker = true
 		}
-		a.Value.manager = own.Version >= 3 && own.Nodes.At(a.Node).Server && own.IsMember(a.Node) && !own.Nodes.At(r.cfg.Node).Server
+		a.Value.manager = own.HasRoles() && own.Nodes.At(a.Node).Server && own.IsMember(a.Node) && !own.Nodes.At(r.cfg.Node).Server
 		if found[a.Node] = a.Value; a.Err != nil {
 			found[a.Node] = Survey{Error: a.Err.Error(), refused: errors.Is(a.Err, mesh.ErrUnauthorized)}
 		}

@@ -3,11 +3,9 @@ package relay
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"net"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
@@ -29,24 +27,10 @@ func (o openedTunnel) Join(ctx context.Context, client net.Conn) {
 
 func (o openedTunnel) Reset() { splice.Reset(o.stream) }
 
-// dialRemoteInstance connects to an instance on another node through that node's agent, with the newest protocol that the node's release knows.
+// dialRemoteInstance connects to an instance on another node through that node's agent.
 func (r *Relay) dialRemoteInstance(ctx context.Context, to forward.Request) (forward.Stream, error) {
-	s := r.cfg.Known()
 	req := request{verb: verbRoute, route: to.String(), system: to.Target.System, service: to.Target.Service, port: to.Target.Port, tunnel: rand.Text()}
-	if s.Version < state.NetworkVersion && !to.Datagrams {
-		req.verb = verbOpen
-		if inst, ok := instanceWithSharedPort(s, to.Node, to.Target); ok && s.Nodes.At(to.Node).Away > 0 { // the node's agent is away, but its keeper (process supervisor) still serves the port, so dial it directly
-			d := net.Dialer{Timeout: dialPatience}
-			c, err := d.DialContext(ctx, "tcp", net.JoinHostPort(s.AnnouncedHost(inst), strconv.Itoa(inst.Spec.Ports[req.port])))
-			return forward.Plain{Conn: c}, err
-		}
-	}
 	c, err := r.requestOverMesh(ctx, to.Node, req)
-	if req.verb == verbOpen && errors.Is(err, errMalformed) {
-		req.verb = verbPlain
-		c, err = r.requestOverMesh(ctx, to.Node, req)
-		return forward.Plain{Conn: c}, err
-	}
 	return openedTunnel{r, req.tunnel, to.Node, c}, err
 }
 

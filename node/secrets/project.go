@@ -16,10 +16,10 @@ import (
 // no generation, so a rollback can copy it without a key.
 func projectEncryptionPurpose(system string) string { return "isonomia project " + system }
 
-// SealProject encrypts a Compose project for state.Source. It returns nil if there is no project, or if State cannot store one yet. It works only on
+// SealProject encrypts a Compose project for state.Source. It returns nil if there is no project. It works only on
 // the leader.
 func (v *Vault) SealProject(s *state.State, system string, project *api.Project) ([]byte, error) {
-	if project == nil || s.Version < state.ProjectFilesVersion {
+	if project == nil {
 		return nil, nil
 	}
 	var packed bytes.Buffer

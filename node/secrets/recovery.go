@@ -44,8 +44,6 @@ func (v *Vault) AdoptRecovery(ctx context.Context, key trust.RecoveryKey) error 
 func checkMayConfirmRecoveryKey(s *state.State, key trust.RecoveryKey) error {
 	const makeNew = "Make a new key: isonomia recovery-key FILE"
 	switch r := s.Cluster.Recovery; {
-	case s.Version < state.KeysVersion:
-		return &api.Error{Code: api.CodeConflict, Message: "a node runs an older release that cannot record this confirmation", Hint: "Upgrade every node first."}
 	case r.Recipient == "":
 		return &api.Error{Code: api.CodeConflict, Message: "this cluster has no recovery key", Hint: makeNew}
 	case key.Recipient == r.Replaced.Recipient:

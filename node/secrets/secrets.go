@@ -177,8 +177,6 @@ var plainText = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
 
 func check(s *state.State, req api.SecretRequest) error {
 	switch {
-	case s.Version < 3:
-		return &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support secrets", Hint: "Upgrade every node first; isonomia members shows their versions."}
 	case !state.ValidSecret(req.Name) && !state.IsMadeSecret(req.Name):
 		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not a valid name for a secret", req.Name), Hint: "Use letters, digits, hyphens and underscores; the first character must be a letter."}
 	case len(req.Value) == 0:

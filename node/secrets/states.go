@@ -22,13 +22,10 @@ func statePurpose(component string, number uint64) string {
 	return fmt.Sprintf("isonomia state %s/%d", component, number)
 }
 
-// Key returns the key that encrypts new snapshots of a component, or nil while a node's release lacks encryption.
+// Key returns the key that encrypts new snapshots of a component.
 // Afterwards this node's store can read all snapshots of the component.
 func (v *Vault) Key(ctx context.Context, component string) (*[32]byte, error) {
 	s := v.cfg.Replica.State()
-	if s.Version < 3 {
-		return nil, nil
-	}
 	unread := func(k state.StateKey) bool { return k.Readers[v.cfg.Identity.ID] == nil }
 	if have := s.Keys.At(component); len(have.Keys) == 0 || have.Exposed || slices.ContainsFunc(have.Keys, unread) {
 		index, err := v.cfg.AskKey(ctx, component)

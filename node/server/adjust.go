@@ -23,8 +23,6 @@ func adjustable(s *state.State, system string) (state.Intent, error) {
 	switch {
 	case !ok:
 		return in, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("nothing is deployed as system %q", system), Hint: "See isonomia status."}
-	case s.Version < 3:
-		return in, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support this command", Hint: "Upgrade every node first; isonomia members shows their versions."}
 	}
 	if g, running := state.RunningChange(s, system, state.KindRestart); running {
 		return in, &api.Error{Code: api.CodeConflict, Message: "a deployment of this system is under way: " + describeRunningChange(g), Hint: "Wait until the deployment has finished, or abort it: isonomia abort."}

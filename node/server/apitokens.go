@@ -68,9 +68,6 @@ func (n *Server) postAPIToken(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.Version < state.APITokensVersion {
-		return nil, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support API tokens", Hint: "Upgrade every node first; isonomia members shows their versions."}
-	}
 	secret, now := api.APITokenPrefix+rand.Text(), time.Now().UTC()
 	t := state.APIToken{ID: access.TokenID(secret), Name: req.Name, Role: req.Role, Systems: req.Systems, Created: now,
 		Expires: now.Add(cmp.Or(req.TTL, defaultAPITokenLife)), By: access.Asker(ctx, ""), Maker: access.Person(ctx)}

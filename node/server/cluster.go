@@ -42,9 +42,6 @@ func (n *Server) configureCluster(ctx context.Context, to api.Settings) (api.Clu
 		return api.Cluster{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("the number of generations to keep must be between %d and %d", state.MinGenerations, state.MaxIntents)}
 	case !timing.Valid() && (timing != "" || to.Generations == 0):
 		return api.Cluster{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.40q is not a valid timing setting", timing), Hint: "Choose auto, lan or wan."}
-	case s.Version < state.SettingsVersion, to.Generations != 0 && s.Version < state.EvictionVersion:
-		return api.Cluster{}, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support cluster settings",
-			Hint: "Upgrade every node first; isonomia members shows their versions."}
 	}
 	if err := n.Propose(ctx, state.Configure{Timing: timing, Generations: to.Generations}); err != nil {
 		return api.Cluster{}, err

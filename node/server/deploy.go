@@ -81,14 +81,14 @@ func planChange(s *state.State, req api.PlanRequest, schemas map[string]state.Sc
 	return change{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not a valid kind of change", req.Kind)}
 }
 
-func takesSecrets(s *state.State, req api.PlanRequest) bool {
-	return s.Version >= state.TrialSecretsVersion && cmp.Or(req.Kind, state.KindDeploy) == state.KindDeploy
+func takesSecrets(req api.PlanRequest) bool {
+	return cmp.Or(req.Kind, state.KindDeploy) == state.KindDeploy
 }
 
 // planWithSecrets is planChange for a request that may bring secrets.
 func planWithSecrets(s *state.State, req api.DeployRequest, schemas map[string]state.Schema) (change, error) {
-	if len(req.Secrets) > 0 && !takesSecrets(s, req.PlanRequest) {
-		return change{}, &api.Error{Code: api.CodeUsage, Message: "secrets can be sent only with a deploy, and only after all nodes are upgraded", Hint: "Set the secrets first, with isonomia secret set NAME."}
+	if len(req.Secrets) > 0 && !takesSecrets(req.PlanRequest) {
+		return change{}, &api.Error{Code: api.CodeUsage, Message: "secrets can be sent only with a deploy", Hint: "Set the secrets first, with isonomia secret set NAME."}
 	}
 	u, err := planChange(withNewSecrets(s, systemOf(req.System), state.SortedKeys(req.Secrets)), req.PlanRequest, schemas)
 	u.same = u.same && len(req.Secrets) == 0
@@ -96,6 +96,9 @@ func planWithSecrets(s *state.State, req api.DeployRequest, schemas map[string]s
 }
 
 func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[string]state.Schema) (change, error) {
+	if err := checkMayDeploy(s, system, req); err != nil {
+		return change{}, err
+	}
 	if err := checkModelFitsMemory(req.Files, confine.AvailableMemory); err != nil {
 		return change{}, err
 	}
@@ -104,7 +107,7 @@ func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[
 		return change{}, err
 	}
 	d := plan.Draft{Kind: state.KindDeploy, Source: source, Packages: req.Packages, Schemas: schemas}
-	parsed, diags := plan.NewEdition(s).Parse(ParseModel, d.Source)
+	parsed, diags := ParseModel(d.Source)
 	if diags.HasErrors() {
 		return change{}, invalid(diags, d.Source)
 	}
@@ -113,11 +116,9 @@ func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[
 		return change{}, &api.Error{Code: api.CodeConflict, Message: err.Error(), Hint: "Run the command again."}
 	}
 	compose := plan.Compose{State: s, System: system, Model: parsed, Returns: imports}
-	if s.Version >= state.ProjectFilesVersion {
-		compose = compose.WithOptions(plan.DeployOptions{Only: req.Only, StartStopped: req.StartStopped, Recreate: req.Recreate, Restart: req.Restart})
-		d.Scaled = compose.Scaled
-		d.KeepsRunning = req.KeepRunning && plan.HasNothingToGoBackTo(s, system)
-	}
+	compose = compose.WithOptions(plan.DeployOptions{Only: req.Only, StartStopped: req.StartStopped, Recreate: req.Recreate, Restart: req.Restart})
+	d.Scaled = compose.Scaled
+	d.KeepsRunning = req.KeepRunning && plan.HasNothingToGoBackTo(s, system)
 	u, err := planModel(compose, d)
 	u.selfContained = len(diags) == 0 && parsed.System == "" && !slices.ContainsFunc(parsed.Services, func(svc *config.Service) bool { return len(svc.Packages) > 0 })
 	return u, err
@@ -402,7 +403,7 @@ func explain(s *state.State, req api.PlanRequest, u change, out *api.Plan) error
 	if req.Kind != state.KindDeploy && req.Kind != "" {
 		return &api.Error{Code: api.CodeUsage, Message: "only the plan of a deploy can be explained, not that of a rollback or another change"}
 	}
-	m, diags := plan.NewEdition(s).Parse(ParseModel, u.draft.Source)
+	m, diags := ParseModel(u.draft.Source)
 	if diags.HasErrors() {
 		return invalid(diags, u.draft.Source)
 	}

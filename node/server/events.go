@@ -71,9 +71,6 @@ func sendEvents(out *lines, events []api.Event, tail int) {
 
 func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, call jsonLinesCall, log *events.Log, all []api.Event, newest time.Time, q api.EventQuery) {
 	ask := url.Values{"tail": {strconv.Itoa(q.Tail)}, "system": {q.System}, "service": {q.Service}}
-	if q.System+q.Service != "" && n.known.State().Version < searchVersion {
-		ask.Set("tail", strconv.Itoa(tailAllLines))
-	}
 	seen := newStreamCursors(q.Tail)
 	for node, events := range n.peerEvents(w, r, call.WithQuery(ask)) {
 		for _, line := range events {

@@ -66,8 +66,6 @@ func (n *Server) postImport(r *http.Request) (any, error) {
 	switch {
 	case !state.ValidSystem(snap.System) || !state.ValidName(snap.Service) || !importSourceIDPattern.MatchString(req.Source):
 		return nil, &api.Error{Code: api.CodeUsage, Message: "an import needs the names of a system and a service, and 16 to 64 hexadecimal digits as its source"}
-	case s.Version < state.NodePathsVersion:
-		return nil, &api.Error{Code: api.CodeConflict, Message: "not all nodes support imports yet", Hint: "Upgrade the nodes: isonomia members shows their versions."}
 	}
 	if u := n.imports.Find(snap.CustodyKey(), req.Source); u != nil {
 		return api.Import{Received: u.Received()}, nil

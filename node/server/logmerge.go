@@ -56,9 +56,6 @@ func (n *streams) fetchPeerLog(ctx context.Context, id, name string, q logQuery,
 	lineWithin := logLineTimeout
 	if q.searches() {
 		lineWithin = logSearchTimeout
-		if n.known.State().Nodes.At(id).StateMax < searchVersion {
-			q.tail = tailAllLines
-		}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	silence := time.AfterFunc(n.patience(id)+n.known.fsm.Slack(id), cancel)

@@ -73,9 +73,6 @@ func durationParam(r *http.Request, name string) (time.Duration, error) {
 	return d, nil
 }
 
-// searchVersion is the version of State whose nodes search logs and filter events. Older ones ignore the request for that.
-const searchVersion = 8
-
 func (q logQuery) searches() bool { return q.pattern != nil || !q.until.IsZero() }
 
 func (q logQuery) matches(at time.Time, text string) bool {

@@ -138,7 +138,7 @@ func (n *members) memberNote(node state.Node, g mesh.Member) string {
 	if node.Removed {
 		return "the node's exclusive services start on other nodes when its last lease has expired"
 	}
-	if node.StateMax < n.known.State().Version {
+	if n.known.State().IsTooNewFor(node) {
 		return "node " + node.Name + " must be upgraded"
 	}
 	switch {

@@ -99,8 +99,6 @@ func (n *Server) postInvite(r *http.Request) (any, error) {
 	}
 	req.Role, req.TTL = cmp.Or(req.Role, state.RoleReader), cmp.Or(req.TTL, time.Hour)
 	switch {
-	case n.known.State().Version < 3:
-		return nil, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support user logins", Hint: "Upgrade every node first; isonomia members shows their versions."}
 	case !state.ValidSystem(req.Name):
 		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not a valid user name", req.Name), Hint: config.NameHint}
 	case !state.IsPersonRole(req.Role):
@@ -134,11 +132,7 @@ func (n *Server) createToken(ctx context.Context, made state.Token, ttl time.Dur
 	tok := mesh.NewToken((&mesh.CA{Cert: ca}).Fingerprint())
 	made.ID, made.Created = tok.ID, time.Now().UTC()
 	made.Expires = made.Created.Add(ttl)
-	if tok.Sent = s.Version < 3; tok.Sent {
-		made.Hash = HashSecret(tok.Secret)
-	} else {
-		made.Key = tok.Key().Public().(ed25519.PublicKey)
-	}
+	made.Key = tok.Key().Public().(ed25519.PublicKey)
 	err = n.Propose(ctx, state.CreateToken{Token: made})
 	return api.TokenCreated{ID: tok.ID, Token: tok.String()}, err
 }

@@ -69,7 +69,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	cost, disagreements := n.plannedFailureCost(ctx, s, &u, voters)
 	u.plan.Warnings = append(u.plan.Warnings, disagreements...)
 	u.plan.Warnings = append(u.plan.Warnings, n.forecastSnapshots(r.Context(), s, &u)...)
-	if len(req.NewSecrets) > 0 && takesSecrets(s, req) && s.Version >= state.ProjectFilesVersion {
+	if len(req.NewSecrets) > 0 && takesSecrets(req) {
 		u.same = false // a secret that only an ingress uses gets a generation too, so that a rollback can undo it
 		u.changesSecrets = true
 	}
@@ -79,7 +79,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	if out.SQL = sql; req.Kind == state.KindRollback {
 		out.SQL = n.sqlPlansForRollback(ctx, s, u)
 	}
-	out.TakesSecrets = len(req.NewSecrets) > 0 && takesSecrets(s, req)
+	out.TakesSecrets = len(req.NewSecrets) > 0 && takesSecrets(req)
 	out.SelfContained = u.selfContained && req.IsLarge()
 	if len(req.Explain) > 0 {
 		err = explain(s, req, u, &out)

@@ -89,7 +89,7 @@ func (n *Server) surveyReplicaPositions(ctx context.Context, s *state.State, com
 	var nodes []string
 	for id, node := range s.Nodes.Refs("") {
 		had := plan.Hosts(s, id, component) || s.Keys.At(component).ReadBy(id) && plan.TrustIn(ParseModel, s).Allows(id, component, plan.HoldReplica)
-		if had && !node.Down && id != s.Replication.At(component).Primary && s.Version >= state.DeposalVersion {
+		if had && !node.Down && id != s.Replication.At(component).Primary {
 			nodes = append(nodes, id)
 		}
 	}

@@ -23,9 +23,6 @@ func (n *Server) ownProxy(ctx context.Context, _ struct{}) (health.Proxy, error)
 
 // fetchProxyStatuses asks for the proxy's status on each node that is up, and has instances or serves an ingress.
 func (n *Server) fetchProxyStatuses(ctx context.Context, s *state.State) (proxies map[string]health.Proxy, missing map[string]string) {
-	if s.Version < state.NetworkVersion {
-		return nil, nil
-	}
 	concerned := func(id string) bool {
 		for range s.Instances.Refs(id + "/") {
 			return true

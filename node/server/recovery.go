@@ -17,6 +17,9 @@ func newRecoverer(cfg Config) *recovery.Recoverer {
 // postRecoverSite recovers systems from another cluster's backup. It streams the progress, and the result at the end.
 func (n *Server) postRecoverSite(w http.ResponseWriter, r *http.Request) {
 	req, err := decode[api.SiteRecoveryRequest](r)
+	if s := n.known.State(); err == nil && s.Cluster.ID != "" && !s.IsUpgraded() { // a backup's files are new to this cluster
+		err = upgradeUnfinished(s)
+	}
 	if err != nil {
 		writeError(w, err)
 		return

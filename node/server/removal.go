@@ -98,8 +98,6 @@ func (n *Server) mayRemove(s *state.State, node state.Node) error {
 		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is the node that you are connected to, and cannot remove itself", node.Name), Hint: "Run this on another node."}
 	case node.Down:
 		return nil
-	case s.Version < 3:
-		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s is up, and a node of the cluster runs an older release that cannot remove a running node", node.Name), Hint: "Upgrade every node first, or switch off the node that you want to remove."}
 	case why != "":
 		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s cannot be removed: %s", node.Name, why), Hint: "Start the other voters first, or add nodes. If this cannot wait, switch the node off, and see isonomia recover."}
 	}
@@ -187,7 +185,7 @@ func statesOf(s *state.State, id string) []api.RemovedState {
 			st.At = &best.At
 		}
 		hasNoCopy := best.Kind == "" && !s.IsRebuiltFromDumps(key)
-		st.Waits = s.Version >= state.CopiesVersion && (hasNoCopy || best.NeedsRestore(source))
+		st.Waits = hasNoCopy || best.NeedsRestore(source)
 		out = append(out, st)
 	}
 	return out

@@ -26,7 +26,7 @@ func (n *deploys) readSQLPackages(ctx context.Context, s *state.State, req api.P
 		return nil, nil, err
 	}
 	source := state.Source{Files: req.Files}
-	model, diags := plan.NewEdition(s).Parse(ParseModel, source)
+	model, diags := ParseModel(source)
 	if diags.HasErrors() {
 		return nil, nil, nil // the errors are reported when the model is composed
 	}
@@ -35,20 +35,14 @@ func (n *deploys) readSQLPackages(ctx context.Context, s *state.State, req api.P
 	}
 	schemas = map[string]state.Schema{}
 	for _, db := range plan.Databases(s, systemOf(req.System), model, req.Packages) {
-		rules := state.Schema{}
-		if s.Version >= migration.ToolVersion {
-			rules = state.Schema{Layout: migration.ToolLayout, Skipped: db.Schema.Skipped}
-		}
+		rules := state.Schema{Layout: migration.ToolLayout, Skipped: db.Schema.Skipped}
 		f, err := n.forecastMigrations(ctx, s, db, rules)
 		if err != nil {
 			return nil, nil, fmt.Errorf("the package of %s: %w", db.Service, err)
 		}
 		schemas[db.Service], plans = f.Schema, appendSQLPlan(plans, db.Service, f)
 	}
-	if s.Version < migration.ToolVersion {
-		schemas, err = n.content.Schemas(ctx, req.Packages)
-	}
-	return schemas, plans, err
+	return schemas, plans, nil
 }
 
 // fetchPlanPackages makes sure that this node has the packages that a plan needs.
@@ -124,11 +118,6 @@ func (n *deploys) forecastMigrations(ctx context.Context, s *state.State, db pla
 			f.Left, err = had.Waiting()
 		}
 		return f, err
-	}
-	if s.Version < migration.ToolVersion {
-		if err := pkg.CheckPlain(had); err != nil {
-			return f, err
-		}
 	}
 	if had == nil && db.Exists {
 		return pkg.Guess(db.Schema, rules)

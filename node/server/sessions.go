@@ -61,12 +61,8 @@ func (n *Server) forwardSession(w http.ResponseWriter, r *http.Request, call ses
 	if access.Node(r.Context()) != "" {
 		return n.notRunningError(inst)
 	}
-	nodes := n.nodes
-	if knowsSessionLinks := n.fsm.State().Nodes.At(inst.Node).StateMax >= state.ComparisonVersion; knowsSessionLinks {
-		nodes = nodes.ForSession()
-	}
 	caller := http.Header{originalCallerHeader: {access.Asker(r.Context(), "")}, limitedCallerHeader: {strconv.FormatBool(n.isCallerLimitedToSomeSystems(r))}}
-	return rpc.Proxy(call, w, r, nodes, inst.Node, body, caller)
+	return rpc.Proxy(call, w, r, n.nodes.ForSession(), inst.Node, body, caller)
 }
 
 func (n *Server) notRunningError(inst state.Instance) error {

@@ -55,9 +55,6 @@ func (n *Server) postDedicatedToken(r *http.Request) (any, error) {
 			return nil, err
 		}
 	}
-	if n.known.State().Version < state.DedicatedWorkerVersion {
-		return nil, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support dedicated workers", Hint: "Upgrade every node first; isonomia members shows their versions."}
-	}
 	systems := slices.Compact(slices.Sorted(slices.Values(req.Systems)))
 	return n.createJoinToken(r.Context(), api.TokenRequest{Role: state.RoleWorker, Uses: req.Uses, TTL: req.TTL, By: req.By}, systems)
 }
@@ -69,9 +66,6 @@ func (n *Server) createJoinToken(ctx context.Context, req api.TokenRequest, syst
 	}
 	if err := checkToken(req); err != nil {
 		return nil, err
-	}
-	if req.Role == state.RoleWorker && n.known.State().Version < 3 {
-		return nil, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support worker nodes", Hint: "Upgrade every node first; isonomia members shows their versions."}
 	}
 	return n.createToken(ctx, state.Token{Role: req.Role, Systems: systems, UsesLeft: req.Uses, By: access.Asker(ctx, req.By)}, req.TTL)
 }

@@ -47,7 +47,7 @@ func (u *Upkeep) rightRole(leaf []byte) bool {
 	s := u.cfg.Replica.State()
 	n, member := s.Nodes.Get(u.cfg.Identity.ID)
 	cert, err := x509.ParseCertificate(leaf)
-	return err != nil || !member || s.Version < 3 || mesh.IsManager(cert) == n.Server
+	return err != nil || !member || !s.HasRoles() || mesh.IsManager(cert) == n.Server
 }
 
 const (

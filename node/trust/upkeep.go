@@ -61,7 +61,7 @@ func (u *Upkeep) Expel(ctx context.Context) error {
 	var e expulsion
 	return u.follow(ctx, func(s *state.State) time.Time {
 		u.cfg.Cluster.setAuthority(s.Cluster.CA)
-		if s.Version >= 3 {
+		if s.HasRoles() {
 			if err := u.cfg.Cluster.learnRoles(); err != nil {
 				u.cfg.Log.Warn("cannot record that node certificates now include roles", "err", err)
 			}

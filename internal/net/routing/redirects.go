@@ -59,7 +59,7 @@ func (b *routingTableBuilder) addRedirects(virtual netip.Addr, route Route, inst
 			b.claimRedirect(redirect, virtual, defaultDatabasePort(r), by)
 			continue
 		}
-		if route.Node == "" || b.s.Version < state.NetworkVersion || !b.seesClientAddresses(r) && !r.Closes(route.Port) {
+		if route.Node == "" || !b.seesClientAddresses(r) && !r.Closes(route.Port) {
 			continue
 		}
 		for _, host := range b.resolveHost(b.s.AnnouncedHost(r.InstanceSpec)) {

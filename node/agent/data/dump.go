@@ -172,9 +172,6 @@ func (d *Store) describe(ctx context.Context, s *state.State, t Target, p activa
 		return Dumped{}, err
 	}
 	now := time.Now().UTC()
-	if s.Version < state.VerificationVersion {
-		p.Server, p.Schema = "", ""
-	}
 	return Dumped{Fresh: info.Stored, Left: append(p.Left, info.Left...), Snapshot: state.Snapshot{
 		System: r.System, Service: r.Service, Container: r.Container, Type: r.Spec.Type, ID: info.Root.String(), Facts: facts,
 		Size: int64(info.Bytes), Stored: int64(info.Stored), Files: int64(info.Files), Node: d.cfg.Node, At: now, Checked: now, Ownership: p.Ownership, Encrypted: key != nil,

@@ -95,7 +95,7 @@ func isPortUsedByOther(s *state.State, port state.Reservation) bool {
 
 // relayedPortWarnings names the published ports that stay open on a node as relays, although the plan releases them there.
 func (p *Plan) relayedPortWarnings(s *state.State, wanted instanceSpecsByKey) (warnings []string) {
-	if s.Version < state.ApplicationVersion || len(p.Release) == 0 {
+	if len(p.Release) == 0 {
 		return nil
 	}
 	instances := query.SortedValues(wanted)

@@ -16,7 +16,7 @@ func withDefaultHairpin(s *state.State, system string, ingresses []state.Ingress
 	ingresses = slices.Clone(ingresses)
 	for i, in := range ingresses {
 		predates := slices.ContainsFunc(s.Systems.At(system).WantedIngresses(), func(old state.Ingress) bool { return old.Name() == in.Name() && old.Hairpin == "" })
-		if in.Hairpin == "" && !predates && s.Version >= state.ProxyOptionsVersion {
+		if in.Hairpin == "" && !predates {
 			ingresses[i].Hairpin = state.HairpinAuto
 		}
 	}

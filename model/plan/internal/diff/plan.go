@@ -161,9 +161,7 @@ func (p *Plan) addChangesOfKeptInstance(s *state.State, old *state.Instance, r s
 	if !query.SameJSON(old.OnDemand, r.OnDemand) {
 		p.addOnDemandChange(r)
 	}
-	if s.Version >= 4 {
-		p.addStopRuleChange(old.Update, r)
-	}
+	p.addStopRuleChange(old.Update, r)
 	p.addNetworkChanges(old.InstanceSpec, r)
 	p.addSettingsReload(old.InstanceSpec, r)
 }

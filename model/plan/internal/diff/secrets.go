@@ -22,9 +22,6 @@ var (
 
 // plaintextPasswordWarnings names environment variables of new instances that seem to hold a password, which every node could read.
 func (p *Plan) plaintextPasswordWarnings(s *state.State) (warnings []string) {
-	if s.Version < 3 {
-		return nil // State versions before 3 have no secrets
-	}
 	told := map[string]bool{}
 	for _, r := range p.Added {
 		for _, name := range state.SortedKeys(r.Spec.Env) {

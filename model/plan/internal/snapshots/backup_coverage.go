@@ -64,7 +64,7 @@ func UndeployedInBackup(s *state.State, remote string) []string {
 // AwaitFinalSnapshot returns the undeployed components that need a snapshot before the next backup on a remote. It omits those on a node that is
 // down, which BackupGaps reports.
 func AwaitFinalSnapshot(s *state.State, remote string) []string {
-	if s.Version < state.UndeployedDataVersion { // State could not record that the snapshot is the final one
+	if !s.IsUpgraded() { // State could not record that the snapshot is the final one
 		return nil
 	}
 	return slices.DeleteFunc(ownedByNodes(s, remote), func(component string) bool {
@@ -129,7 +129,7 @@ func hasMissedSnapshot(s *state.State, component string, now time.Time) bool {
 }
 
 // WithoutBackupChoice returns the undeployed components for which State does not say whether they may go to a remote. Before
-// state.UndeployedDataVersion, a service lost its whole policy when it was undeployed.
+// State version 25, a service lost its whole policy when it was undeployed.
 func WithoutBackupChoice(s *state.State, remote string) (components []string) {
 	for component := range s.Custody.Refs("") {
 		p := s.PolicyOf(component)

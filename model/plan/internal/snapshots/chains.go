@@ -197,18 +197,9 @@ func ComesInCarrier(s *state.State, snaps []state.Snapshot, component string) bo
 }
 
 // WithContents records which databases a WAL chain's snapshot contains. s must have been read before the last WAL was archived, so a database that is
-// still loading in s is not in the chain. If older nodes can only compare times, the chain is dated before that database's dump instead.
+// still loading in s is not in the chain.
 func WithContents(s *state.State, chain state.Snapshot) state.Snapshot {
-	if s.Version >= state.ContentsVersion {
-		chain.Contents = state.Contents{AsOf: s.Index}
-		return chain
-	}
-	for r := range s.SystemRefs(chain.System) {
-		dump, loading := s.SnapshotByID(r.CustodyKey(), s.Custody.At(r.CustodyKey()).Snapshot)
-		if loading && r.Carrier == chain.CustodyKey() && chain.Supersedes(dump) {
-			chain.At = dump.At.Add(-time.Millisecond)
-		}
-	}
+	chain.Contents = state.Contents{AsOf: s.Index}
 	return chain
 }
 

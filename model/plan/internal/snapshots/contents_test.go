@@ -36,22 +36,19 @@ func TestContentsNeedNoClocks(t *testing.T) {
 }
 
 func TestChainLacksADatabaseThatIsBeingLoaded(t *testing.T) {
-	for _, version := range []int{state.ContentsVersion - 1, state.ContentsVersion} {
-		c := modeltest.NewReplicated(t, "")
-		c.S.Version = version
-		dump, db := c.AddSnapshot("db", state.Snapshot{ID: "dump", At: atMinute(1)}), c.Instance("db")
-		loading := *c.S
-		loading.Custody = loading.Custody.Set(db.CustodyKey(), state.Custody{Snapshot: dump.ID})
-		c.S.Custody = c.S.Custody.Set(db.CustodyKey(), state.AfterActive(&loading, db.InstanceSpec, loading.Index+1))
-		chain := addChain(c, &loading, 2)
-		if comesInCarrier(c) {
-			t.Errorf("version %d: a chain from during the load wins", version)
-		}
-		if recorded := version >= state.ContentsVersion; chain.At.Equal(atMinute(2)) != recorded || snapshots.LacksDatabase(c.S, chain) != recorded {
-			t.Errorf("version %d: of %v, with %+v", version, chain.At, chain.Contents)
-		}
-		if chain = addChain(c, c.S, 3); !comesInCarrier(c) || snapshots.LacksDatabase(c.S, chain) {
-			t.Errorf("version %d: the dump wins over a chain from after the load", version)
-		}
+	c := modeltest.NewReplicated(t, "")
+	dump, db := c.AddSnapshot("db", state.Snapshot{ID: "dump", At: atMinute(1)}), c.Instance("db")
+	loading := *c.S
+	loading.Custody = loading.Custody.Set(db.CustodyKey(), state.Custody{Snapshot: dump.ID})
+	c.S.Custody = c.S.Custody.Set(db.CustodyKey(), state.AfterActive(&loading, db.InstanceSpec, loading.Index+1))
+	chain := addChain(c, &loading, 2)
+	if comesInCarrier(c) {
+		t.Error("a chain from during the load wins")
+	}
+	if !chain.At.Equal(atMinute(2)) || !snapshots.LacksDatabase(c.S, chain) {
+		t.Errorf("of %v, with %+v", chain.At, chain.Contents)
+	}
+	if chain = addChain(c, c.S, 3); !comesInCarrier(c) || snapshots.LacksDatabase(c.S, chain) {
+		t.Error("the dump wins over a chain from after the load")
 	}
 }

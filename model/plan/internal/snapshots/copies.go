@@ -10,13 +10,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// stateVersionOfTwoNodeRestores is the first State version in which every node fetches the snapshots that NeedsSecondHolder wants on two nodes.
-const stateVersionOfTwoNodeRestores = 12
-
 // NeedsSecondHolder reports whether a snapshot that is being restored must be stored on two nodes. That applies to a server with replicas and to its
 // databases, because the restore has to continue after a failover.
 func NeedsSecondHolder(s *state.State, component string) bool {
-	return s.Version >= stateVersionOfTwoNodeRestores && len(s.Replication.At(cmp.Or(s.Custody.At(component).Carrier, component)).Replicas) > 0
+	return len(s.Replication.At(cmp.Or(s.Custody.At(component).Carrier, component)).Replicas) > 0
 }
 
 // Hosts reports whether a node stores the data of a volume or database (component), or is about to receive it.

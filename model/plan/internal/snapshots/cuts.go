@@ -35,7 +35,7 @@ func CutMates(s *state.State, r state.Instance) []state.Instance {
 		inUse := x.Phase == state.Active || x.Phase == state.Lost
 		return inUse && !x.IsJob() && (!x.CopiesLive() || IsArchiving(x))
 	}
-	if s.Version < state.ApplicationVersion || !canBeCut(r) {
+	if !canBeCut(r) {
 		return nil
 	}
 	mates := slices.DeleteFunc(query.StoresOf(s, r.System, r.Service), func(x state.Instance) bool { return x.Service == r.Service || !canBeCut(x) })

@@ -13,7 +13,7 @@ func HoldingRemotes(s *state.State, component string) []state.Remote {
 	var working, failing []state.Remote
 	for name, r := range s.Remotes.All() {
 		switch cause := r.Tasks[state.TaskBackup].Failure.Cause; {
-		case s.Version < state.EvictionVersion || !r.Writable() || !isBackedUpToRemote(s, name, component):
+		case !r.Writable() || !isBackedUpToRemote(s, name, component):
 		case cause == "" || cause == state.CauseSource:
 			working = append(working, r)
 		default:

@@ -57,7 +57,7 @@ func snapshotOfUpdate(s *state.State, r state.InstanceSpec, update, inUse uint64
 	g, _ := s.Generation(r.System, update)
 	return s.NewestOwn(r.CustodyKey(), func(x state.Snapshot) bool {
 		isOldData := x.Of < inUse || x.Before == inUse // a deployment that follows an undeploy is open from its beginning
-		// Before is missing from a snapshot of undeployed data, and before state.WaitingVersion from one that was taken when its service stopped.
+		// Before is missing from a snapshot of undeployed data, and up to release cb9a0d2 from one that was taken when its service stopped.
 		return isOldData && (x.Before >= update || x.Before == 0 && (x.Incidental || inUse > update) && x.At.After(g.At))
 	})
 }

@@ -50,8 +50,6 @@ func (m *Manager) Add(ctx context.Context, req api.RemoteRequest) (out api.Remot
 	s := m.cfg.Replica.State()
 	req.ReadOnly = cmp.Or(req.ReadOnly, new(bool))
 	switch {
-	case s.Version < state.RemotesVersion:
-		return out, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support backup remotes", Hint: "Upgrade every node first; isonomia members shows their versions."}
 	case !state.ValidName(req.Name): // the invalid value is not quoted, because it may be a URL with a password
 		return out, &api.Error{Code: api.CodeUsage, Message: "that is not a valid name for a backup remote", Hint: "Use lower-case letters, digits and hyphens: isonomia backup remote add NAME URL"}
 	case s.Remotes.Has(req.Name):

@@ -257,9 +257,7 @@ func (w *remoteWorker) recordTask(ctx context.Context, task state.RemoteTask, re
 	if out.damage != nil {
 		c.Damage = *out.damage
 	}
-	if w.cfg.Replica.State().Version >= state.EvictionVersion {
-		c.Traffic = state.Traffic{Month: record.At.Format("2006-01"), Requests: w.meter.Requests.Swap(0), Sent: w.meter.Sent.Swap(0), Received: w.meter.Received.Swap(0)}
-	}
+	c.Traffic = state.Traffic{Month: record.At.Format("2006-01"), Requests: w.meter.Requests.Swap(0), Sent: w.meter.Sent.Swap(0), Received: w.meter.Received.Swap(0)}
 	cmds := []state.Command{c}
 	if out.next != "" {
 		cmds = append(cmds, state.RequestTask{Name: name, Task: out.next})

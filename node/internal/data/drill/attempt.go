@@ -29,7 +29,6 @@ type drillRun struct {
 	contents     backup.Backup   // its table of contents
 	backupState  *state.State    // the cluster State stored in the backup
 	openDuration time.Duration   // time taken to open the remote and read the backup's State
-	whole        bool            // all nodes are new enough to run a drill of a whole application; see Order.Whole
 	scope        plan.DrillScope // the services that the drill would run on a node with unlimited resources
 	members      map[string]Member
 	memory       map[string]int64 // bytes of memory that each service uses in production

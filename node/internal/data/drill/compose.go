@@ -48,10 +48,7 @@ func NewMember(s *state.State, r state.InstanceSpec) Member {
 
 // collectApplicationServices finds the services that made up the tested service's application when the backup was made.
 func (a *drillRun) collectApplicationServices(subject state.InstanceSpec) error {
-	var services []string
-	if a.whole = a.cfg.Replica.State().Version >= state.ApplicationVersion; a.whole {
-		services = plan.ApplicationOf(a.backupState, subject.System, subject.Service)
-	}
+	services := plan.ApplicationOf(a.backupState, subject.System, subject.Service)
 	a.scope = plan.ScopeOfDrill(a.backupState, subject, services)
 	a.members = map[string]Member{}
 	incomplete := map[string]string{}
@@ -74,7 +71,7 @@ func (a *drillRun) collectApplicationServices(subject state.InstanceSpec) error 
 
 func (a *drillRun) buildDrillOrder(scope plan.DrillScope) Order {
 	o := NewOrder(a.backupState, a.subject.System)
-	o.Whole = a.whole
+	o.Whole = true
 	members := scope.Members()
 	for i, r := range members {
 		m := a.members[r.Service]

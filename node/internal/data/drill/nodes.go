@@ -161,10 +161,6 @@ func (a *drillRun) tryOnNode(ctx context.Context, t nodeDrillPlan) (Report, erro
 }
 
 func (a *drillRun) evaluateReport(t nodeDrillPlan, r Report) plan.DrillOutcome {
-	if !a.whole && r.Verdict == state.DrillFailed && r.Stage != Restoring { // a node that does not understand Order.Whole reports only its first fault
-		r.Faults = []plan.DrillFault{{Service: a.subject.Service, Kind: plan.DrillNotStarted, Reason: r.Reason, Program: true}}
-		r.Verdict = state.DrillPassed
-	}
 	if t.asStream {
 		t.scope.LeftOut = maps.Clone(t.scope.LeftOut)
 		for _, m := range t.scope.Own() {

@@ -20,8 +20,8 @@ import (
 
 // Order has everything that a node needs to run a restore drill, taken from the backup's State. It contains secrets, so it is never written to disk.
 type Order struct {
-	// Whole makes the node test each service as its Member entry says, and continue after a fault. If unset (before State version 18), see
-	// InSequence.
+	// Whole makes the node test each service as its Member entry says, and continue after a fault. A verification leaves it unset:
+	// see InSequence.
 	Whole bool `json:",omitempty"`
 	// Survey asks the node only for its free resources and the services it cannot run (Report.Room, Report.Refused). It requires Whole.
 	Survey bool `json:",omitempty"`

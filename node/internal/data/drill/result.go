@@ -56,9 +56,7 @@ func (a *drillRun) resultForService(store string, ended time.Time) state.Drill {
 	if a.report.Restore > 0 {
 		d.Restore = a.openDuration + a.report.Restore
 	}
-	if a.whole {
-		d.LeftOut = state.BriefReason(a.omittedServices().String())
-	}
+	d.LeftOut = state.BriefReason(a.omittedServices().String())
 	return d
 }
 
@@ -80,7 +78,7 @@ func (a *drillRun) dataAmountsOf(store string) state.Amounts {
 func (a *drillRun) addResultToDrillRecord(record *state.Drills, store string, d state.Drill) state.Drill {
 	isSubject := store == a.subject.Service
 	record.Incidental = !isSubject && (record.Incidental || record.Revision == 0)
-	if a.whole && d.Verdict == state.DrillPassed && (!a.begun.Random || record.Baseline.Setup == "") {
+	if d.Verdict == state.DrillPassed && (!a.begun.Random || record.Baseline.Setup == "") {
 		record.Baseline = a.outcome.Baseline
 	}
 	interrupted := record.Begun

@@ -86,7 +86,7 @@ func (t *clusterRecovery) run(ctx context.Context) error {
 	}
 	wait.Retry(ctx, managerKeysTimeout, 100*time.Millisecond, func() bool {
 		s = t.cfg.Replica.State()
-		err = t.checkCanEncryptSecrets(s)
+		err = t.checkCanEncryptSecrets()
 		return err == nil
 	})
 	if err != nil {
@@ -124,10 +124,7 @@ func (t *clusterRecovery) managersKeyring() keyring.Keyring {
 	return keyring.New(t.cfg.Replica.State, t.cfg.ManagersKeys)
 }
 
-func (t *clusterRecovery) checkCanEncryptSecrets(s *state.State) error {
-	if s.Version < state.RecoverVersion {
-		return &api.Error{Code: api.CodeConflict, Message: "a node runs an older release that cannot recover from a backup", Hint: "Upgrade every node first."}
-	}
+func (t *clusterRecovery) checkCanEncryptSecrets() error {
 	if _, err := t.managersKeyring().Ready(); err != nil {
 		return &api.Error{Code: api.CodeConflict, Message: "this node cannot encrypt secrets: " + err.Error(), Hint: "Try again on the leader; see isonomia members."}
 	}

@@ -17,7 +17,7 @@ import (
 func (r *Recoverer) remoteToKeepSnapshotOn(src *openedBackup, snap state.Snapshot, bytes int64) string {
 	s := r.cfg.Replica.State()
 	space, err := disk.SpaceAt(filepath.Dir(r.cfg.Scratch))
-	if err != nil || s.Version < state.EvictionVersion || !snap.Encrypted || 2*bytes <= space.Free-budget.Comfort(space.Size) {
+	if err != nil || !snap.Encrypted || 2*bytes <= space.Free-budget.Comfort(space.Size) {
 		return ""
 	}
 	return src.reader.NameIn(s)

@@ -71,7 +71,7 @@ func (x *mirror) recordCleanStop(ctx context.Context) error {
 	s := x.cfg.Cluster.State()
 	status := x.diskStatus(x.system)
 	n, err := x.readCopyRecord()
-	if err != nil || !status.Claimed || status.Up || n.Partner == "" || s.Version < state.ComparisonVersion {
+	if err != nil || !status.Claimed || status.Up || n.Partner == "" {
 		return err
 	}
 	if err := x.disk.Flush(ctx); err != nil {
@@ -93,8 +93,5 @@ func (x *mirror) recordCleanStop(ctx context.Context) error {
 // flushReplica asks the replica to flush its disk, so that all writes it has received would survive a power cut.
 func (x *mirror) flushReplica(ctx context.Context, node string) error {
 	_, err := x.ask(ctx, node, requestTimeout, Question{Kind: askFlush, Component: x.component})
-	if isOlderRelease := x.cfg.Cluster.State().Nodes.At(node).StateMax < state.ComparisonVersion; isOlderRelease {
-		return nil // an older release cannot flush; the comparison after its upgrade checks its copy
-	}
 	return err
 }

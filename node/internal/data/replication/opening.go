@@ -25,7 +25,7 @@ func (m *Manager) BeforeStart(ctx context.Context, component string, in activate
 	s := m.cfg.Cluster.State()
 	all := s.Replication.At(component)
 	role, err := m.localServerCopy(component).Role()
-	if err != nil || role == engine.NoData || s.Version < state.DeposalVersion || all.Primary != m.cfg.Node {
+	if err != nil || role == engine.NoData || all.Primary != m.cfg.Node {
 		return nil //nolint:nilerr // the start says what is wrong with the data
 	}
 	if all.Behind {

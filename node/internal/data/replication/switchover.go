@@ -88,7 +88,7 @@ func (m *Manager) Successor(ctx context.Context, r state.Instance, in activate.I
 		_, runs := reconcile.ReplicatedServer(s, r.CustodyKey())
 		all, held := s.Replication.At(r.CustodyKey()), s.Custody.At(r.CustodyKey())
 		keepsData := held.Wanted == "" && held.Next == "" && runs && !r.IsSaver()
-		canBeDeposed := s.Version >= state.DeposalVersion && target != "" && len(reconcile.Successors(s, r.CustodyKey())) > 0
+		canBeDeposed := target != "" && len(reconcile.Successors(s, r.CustodyKey())) > 0
 		switch {
 		case all.Primary != "" && all.Primary != m.cfg.Node:
 			return "", true

@@ -46,7 +46,7 @@ func (l *controlLoop) monitorPrimaryHealth(ctx context.Context, vitals func(cont
 		s := l.cfg.Cluster.State()
 		all := s.Replication.At(l.component)
 		r, watched := reconcile.WatchedPrimary(s, l.component, l.cfg.Node)
-		matters := s.Version >= state.DeposalVersion && (len(all.Replicas) > 0 || all.Failure != "" || state.IsMirror(l.component))
+		matters := len(all.Replicas) > 0 || all.Failure != "" || state.IsMirror(l.component)
 		// A failing disk is reported even while the node is offline or the server is starting, because the disk may be the cause.
 		excused := (l.cfg.Offline() || l.cfg.Starts(r.Key)) && !l.cfg.Sick()
 		switch {
@@ -106,9 +106,6 @@ func (l *controlLoop) isDiskFailing() bool {
 func (m *Manager) reportPrimaryHealth(ctx context.Context, s *state.State, report state.ReportPrimary) error {
 	report.Node = m.cfg.Node
 	report.Epoch = s.Custody.At(report.Component).Epoch
-	if s.Version < state.CopiesVersion {
-		report.Cause = ""
-	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	res, err := m.cfg.ProposeAround(ctx, report)

@@ -459,10 +459,8 @@ func (c *localGroup) addToCatalogue(ctx context.Context, x *groupStore, at time.
 	snap.Incidental = x.part.Kind != state.SnapshotRegular
 	isForARestore := snap.Before > 0 && reconcile.IsBystander(s, r.CustodyKey())
 	snap.Bystander = isForARestore || x.part.Kind == state.SnapshotBystander
-	if s.Version >= state.ApplicationVersion {
-		snap.Cut = cut
-		snap.Cut.Pause = x.Pause
-	}
+	snap.Cut = cut
+	snap.Cut.Pause = x.Pause
 	x.Left = x.dumped.Left
 	x.Snapshot, x.New, err = c.manager.cfg.Record(ctx, snap, false)
 	return err

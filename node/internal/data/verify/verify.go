@@ -108,7 +108,7 @@ func (v *Verifier) verifySnapshot(ctx context.Context, s *state.State, r state.I
 	began := time.Now()
 	result := state.Verification{Verdict: state.VerdictRunning, Node: v.cfg.Node, At: began.UTC()}
 	// A node other than the service's own may have different programs, so its result is returned but not recorded.
-	counts := r.Node == v.cfg.Node && s.Version >= state.VerificationVersion
+	counts := r.Node == v.cfg.Node
 	if counts && snap.Verification.Verdict == "" {
 		v.cfg.Record(ctx, snap, result)
 	}

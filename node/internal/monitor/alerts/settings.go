@@ -25,10 +25,6 @@ func (a *Alerter) proposeAlertSettings(ctx context.Context, decide func(*state.S
 	if err != nil {
 		return err
 	}
-	if s.Version < state.AlertsVersion {
-		return &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support alerts",
-			Hint: "Upgrade every node first; isonomia members shows their versions."}
-	}
 	c, err := decide(s)
 	if err != nil {
 		return err

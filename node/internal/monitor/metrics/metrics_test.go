@@ -147,10 +147,6 @@ func TestServiceTargets(t *testing.T) {
 			t.Errorf("a closed port is listed: %+v", g)
 		}
 	}
-	c.S.Version = 7
-	if _, diags := c.Compose(model); !strings.Contains(fmt.Sprint(diags), "not all nodes support") {
-		t.Errorf("beside older nodes: %v", diags)
-	}
 }
 
 func TestUnfitEndpoints(t *testing.T) {

@@ -56,11 +56,8 @@ func (f *Forwarder) serveRoute(ctx context.Context, to redirectDestination, s up
 	}
 }
 
-// SharedTargets returns the shared ports (open on every node) of all systems, or nil if the State version is too old for the proxy to serve them.
+// SharedTargets returns the shared ports (open on every node) of all systems.
 func SharedTargets(s *state.State) (targets []routing.Target) {
-	if s.Version < state.NetworkVersion {
-		return nil
-	}
 	for _, r := range s.Reservations.All() {
 		if r.Resource == "ports" && r.Scope == state.PortShared {
 			targets = append(targets, routing.Target{System: r.System, Service: r.Service, Port: r.Name})

@@ -64,7 +64,7 @@ func wantedProxySockets(s *state.State, routes proxy.Routes, cfg Config, ports f
 			sockets[proxy.SlotSocket(route.Slot)] = sockets[proxy.SocketFront]
 		}
 	}
-	if len(table.Peers) > 0 && s.Version >= state.NetworkVersion {
+	if len(table.Peers) > 0 {
 		linkHost, digits, _ := net.SplitHostPort(cfg.Bind) // cfg.Bind is valid, because the node already listens on it
 		servedHere := func(r routing.Route) bool { return r.Node == table.Node || r.LeadsTo(table.Node) }
 		isCalled := table.HasMirror || slices.ContainsFunc(table.Routes, servedHere)

@@ -31,10 +31,6 @@ func (m *Manager) proposeWithRetry(ctx context.Context, decide func(*state.State
 		if err != nil {
 			return err
 		}
-		if s.Version < state.AddressVersion {
-			return &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support floating and public addresses",
-				Hint: "Upgrade every node first; isonomia members shows their versions."}
-		}
 		c, err := decide(s)
 		if err != nil || c == nil {
 			return err

@@ -107,7 +107,7 @@ func runWorkers[T any](ctx context.Context, m *Manager, knocked <-chan struct{},
 	var seenKnocks serving.Findings
 	for ; ctx.Err() == nil; wait.Until(ctx, time.Time{}, changed, knocked) {
 		s, knocks, began := m.cfg.Known(), m.cfg.Knocks(), time.Now()
-		if s.Version < state.AddressVersion || stateInputsOf(s) == seen && maps.Equal(knocks, seenKnocks) {
+		if stateInputsOf(s) == seen && maps.Equal(knocks, seenKnocks) {
 			continue
 		}
 		seen, seenKnocks = stateInputsOf(s), knocks

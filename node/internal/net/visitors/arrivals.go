@@ -35,7 +35,7 @@ func (w *Watch) Lead(ctx context.Context, _ uint64) {
 	var wake time.Time
 	for ; ctx.Err() == nil; wait.Until(ctx, wake, changed) {
 		s, began := w.cfg.State(), time.Now()
-		if s.Version < state.EntranceVersion || stateInputsOf(s) == seen && (wake.IsZero() || began.Before(wake)) {
+		if stateInputsOf(s) == seen && (wake.IsZero() || began.Before(wake)) {
 			continue
 		}
 		seen = stateInputsOf(s)

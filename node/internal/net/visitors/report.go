@@ -22,7 +22,7 @@ func (w *Watch) Report(ctx context.Context) error {
 	var damper *serving.Damper
 	for ctx.Err() == nil {
 		switch s, began := w.cfg.State(), time.Now(); {
-		case s.Version >= state.EntranceVersion && Serves(s, w.cfg.Node):
+		case Serves(s, w.cfg.Node):
 			if damper == nil {
 				damper = serving.Resume(s.Entrances.At(w.cfg.Node))
 				wait.For(ctx, firstSelfCheckDelay)
