@@ -3,6 +3,7 @@
 package testcluster
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
@@ -122,11 +123,13 @@ echo app $(cat "$STATE_DIRECTORY/lines")
 // storedServices are the services with data, in the order of storedList.
 var storedServices = []string{"pg", "my", "lite", "repo", "svn", "files", "cache", "app"}
 
-// stored is a cluster that runs storedModel.
+// stored is a cluster that runs storedModel or recordedModel.
 type stored struct {
 	t    *testing.T
 	c    *Cluster
 	from release.Release
+
+	services []string // with data, in the order in which app lists them
 }
 
 func (s stored) model(version string) string {
@@ -158,7 +161,7 @@ func (s stored) write(word string) {
 // holds awaits that every service has exactly these words.
 func (s stored) holds(words string) {
 	s.t.Helper()
-	want := strings.Join(storedServices, " "+words+"\n") + " " + words + "\n"
+	want := strings.Join(s.services, " "+words+"\n") + " " + words + "\n"
 	Await(s.t, "the words "+words, smokeTimeout, func() error {
 		got, err := fetch(s.c.Node(0), s.url())
 		if err == nil && got != want {
@@ -181,28 +184,34 @@ func whenIdle(t *testing.T, n *Node, args ...string) {
 	deployed(t, r)
 }
 
-// records returns a line for each reserved number, generation, snapshot and token.
-func records(t *testing.T, n *Node) (lines []string) {
+// listings are the JSON answers of commands, by their command line.
+type listings map[string]json.RawMessage
+
+// records returns a node's lists of reserved numbers, generations, snapshots and tokens, and the answers to more commands.
+func records(t *testing.T, n *Node, more ...string) listings {
 	t.Helper()
-	for _, command := range [][]string{{"ports"}, {"history"}, {"snapshots"}, {"token", "list"}} {
-		var rows []struct {
+	all := listings{}
+	for _, command := range append(more, "ports", "history", "snapshots", "token list") {
+		var answer json.RawMessage
+		succeeded(t, n.Query(t.Context(), &answer, strings.Fields(command)...))
+		all[command] = answer
+	}
+	return all
+}
+
+// stillRecorded checks that a node lists every row that it listed before.
+func stillRecorded(t *testing.T, n *Node, before listings) {
+	t.Helper()
+	for command, answer := range before {
+		var then, now []struct {
 			Service, Name, ID, Why string
 			Number, Generation     int
 		}
-		succeeded(t, n.Query(t.Context(), &rows, command...))
-		for _, row := range rows {
-			lines = append(lines, fmt.Sprintf("%s %+v", command[0], row))
-		}
-	}
-	return lines
-}
-
-func stillRecorded(t *testing.T, n *Node, before []string) {
-	t.Helper()
-	now := records(t, n)
-	for _, line := range before {
-		if !slices.Contains(now, line) {
-			t.Errorf("lost in the upgrade: %s", line)
+		succeeded(t, json.Unmarshal(answer, &then), n.Query(t.Context(), &now, strings.Fields(command)...))
+		for _, row := range then {
+			if !slices.Contains(now, row) {
+				t.Errorf("lost in the upgrade: %s %+v", command, row)
+			}
 		}
 	}
 }
@@ -243,7 +252,7 @@ func TestDataOfARelease_Long(t *testing.T) {
 
 func dataOfARelease(t *testing.T, r release.Release, upgrade func(*testing.T, *Cluster)) {
 	c := released(t, r)
-	s, n, archives := stored{t, c, r}, c.Node(0), t.TempDir()
+	s, n, archives := stored{t, c, r, storedServices}, c.Node(0), t.TempDir()
 	version := "1.0"
 	deployed(t, n.DeployDir(s.model(version)))
 	if r == release.First {

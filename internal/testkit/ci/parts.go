@@ -16,7 +16,7 @@ const (
 	partLint         ciPart = "lint"     // this part of CI runs make lint
 	partCore         ciPart = "core"     // the long tests that every CI run includes
 	partChangedTests ciPart = "changed"  // some long tests from files that have changed
-	partReleases     ciPart = "releases" // the tests of compatibility, against every release
+	partReleases     ciPart = "releases" // upgrades of live clusters of every release
 	partExamples     ciPart = "examples"
 	partDist         ciPart = "dist" // this part of CI runs make dist-check
 

@@ -35,8 +35,8 @@ const (
 // All returns the releases, oldest first.
 func All() []Release { return []Release{First, Second, Third, Fourth, Fifth, Sixth} }
 
-// Selected returns the releases against which compatibility is tested. Normally that is only the latest, which has passed the same tests against its
-// predecessors. In soak tests, and with ISONOMIA_TEST_RELEASES=all as in make ci-releases, it is all releases.
+// Selected returns the releases whose live clusters are upgraded. Normally that is only the latest, because recordings stand in for the
+// others. In soak tests, and with ISONOMIA_TEST_RELEASES=all as in make ci-releases, it is all releases.
 func Selected() []Release {
 	if soak.On() || os.Getenv("ISONOMIA_TEST_RELEASES") == "all" {
 		return All()
