@@ -241,6 +241,7 @@ func intentOf(s *State, p Pending, sys *System) Intent {
 	if s.Version >= RecoverVersion {
 		in.Source.Transplant = b.Transplant
 	}
+	in.Restores = b.Restores && s.Version >= RestoreIntentVersion
 	in.Source.Files, in.Packages = map[string][]byte{}, map[string]string{}
 	for _, part := range p.Parts {
 		maps.Copy(in.Packages, part.Packages)

@@ -199,6 +199,9 @@ type Begin struct {
 	RestoresSecrets map[string]uint64 `cbor:"24,keyasint,omitempty" json:",omitempty"`
 	// Labels are those of the new intent's Source.
 	Labels map[string]string `cbor:"30,keyasint,omitempty" json:",omitempty"`
+
+	// Restores is that of the new intent. Since Version 25.
+	Restores bool `cbor:"31,keyasint,omitempty" json:",omitempty"`
 }
 
 // Part carries the instances that change, reservations and source files of a begun generation, at most plan.PartBytes.

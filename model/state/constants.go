@@ -131,6 +131,9 @@ const MaxProjectBytes = 256 << 10
 // failover.
 const UndeployedDataVersion = 25
 
+// RestoreIntentVersion added Begin.Restores and Intent.Restores.
+const RestoreIntentVersion = 25
+
 // MaxCutStores bounds the stores that are cut together.
 const MaxCutStores = 32
 

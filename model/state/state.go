@@ -270,6 +270,8 @@ type Intent struct {
 	KeepsRunning bool `cbor:"32,keyasint,omitempty" json:",omitempty"`
 	// Secrets has the versions of the system's secrets with which a Compose project began to run, by name. Since Version 22.
 	Secrets map[string]uint64 `cbor:"33,keyasint,omitempty" json:",omitempty"`
+	// Restores says that it deploys the same files again, to restore snapshots. Since Version 25.
+	Restores bool `cbor:"34,keyasint,omitempty" json:",omitempty"`
 }
 
 // Fault describes the instance that made a deployment fail. It outlives that instance, which the rollback drops.

@@ -340,13 +340,12 @@ func cannotRollBackData(target state.Intent, lack []string) error {
 func runningRepair(s *state.State, system string) string {
 	sys := s.Systems.At(system)
 	in, _ := s.Intent(system, sys.Intent)
-	settled, _ := s.Intent(system, sys.Settled)
 	switch {
 	case in.Outcome.Final() || in.Outcome == state.Stuck:
 		return ""
 	case in.Kind == state.KindRollback && in.Target != sys.Settled:
 		return "another rollback"
-	case strings.HasPrefix(in.Why, whyRestore) && maps.EqualFunc(in.Source.Files, settled.Source.Files, bytes.Equal):
+	case in.Restores:
 		return "a restore"
 	}
 	return ""

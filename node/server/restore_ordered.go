@@ -21,9 +21,6 @@ import (
 // requestKindRestore is the request kind of a restore that runs as a deployment. State records it as an ordinary deploy.
 const requestKindRestore = "restore"
 
-// whyRestore begins the Why of such a deploy.
-const whyRestore = "restore "
-
 // planRestore plans the current deployment again, with a service placed on the requested node and restored from a snapshot.
 func planRestore(s *state.State, system string, req api.PlanRequest) (change, error) {
 	if len(req.Services) != 1 {
@@ -43,7 +40,7 @@ func planRestore(s *state.State, system string, req api.PlanRequest) (change, er
 	if err != nil {
 		return change{}, err
 	}
-	why := whyRestore + fmt.Sprintf("%s@%d onto %s", name, p.Source.Generation, to.Name)
+	why := fmt.Sprintf("restore %s@%d onto %s", name, p.Source.Generation, to.Name)
 	named := map[string]bool{name: true}
 	for _, store := range req.With {
 		if named[store.Service] {
@@ -71,8 +68,9 @@ func planRestoreOnNamedNode(s *state.State, p reconcile.RestorePlan, why string)
 		return change{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s may not run on %s", name, to.Name),
 			Hint: "Check the model's distribution, the services that must be on the same node, and isonomia members."}
 	}
+	restores := p.Source.Generation != 0 && s.Version >= state.RestoreIntentVersion // a node of the previous release cannot read the field
 	return newChange(s, system, m, plan.Draft{Kind: state.KindDeploy, Source: in.Source, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: in.Scaled,
-		Origin: in.Origin, Why: why}), checkLoads(s, m.Instances, m.Returns)
+		Origin: in.Origin, Why: why, Restores: restores}), checkLoads(s, m.Instances, m.Returns)
 }
 
 // restoreAsDeployment restores the data of several services in place, as one deployment. The services that use the data stop first, and their clients

@@ -56,8 +56,8 @@ func TestRollbackDoesNotCancelARepair(t *testing.T) {
 		refuses bool
 	}{
 		"a rollback":                       {plan.Draft{Kind: state.KindRollback, Target: 1}, 1, true},
-		"a restore":                        {plan.Draft{Kind: state.KindDeploy, Why: whyRestore + "web@1 onto n1"}, 2, true},
-		"an update with a restore's words": {plan.Draft{Kind: state.KindDeploy, Why: "restore the old logo"}, 3, false},
+		"a restore":                        {plan.Draft{Kind: state.KindDeploy, Restores: true}, 2, true},
+		"an update with a restore's words": {plan.Draft{Kind: state.KindDeploy, Why: "restore the old logo"}, 2, false},
 		"the rollback of a failed update":  {plan.Draft{Kind: state.KindRollback, Target: 2}, 2, false},
 	} {
 		c := modeltest.NewCluster(t, 1)
