@@ -58,7 +58,7 @@ func (s *sim) wakeAll() {
 func (s *sim) adjustTo(kind string, to func(state.Intent) (plan.Plan, config.Diagnostics), scaled map[string]int) {
 	sys := s.state.Systems.At(simSystem)
 	in, ok := s.state.Intent(simSystem, sys.Intent)
-	if !ok || s.state.Version < 3 {
+	if !ok {
 		return
 	}
 	p, diags := to(in)

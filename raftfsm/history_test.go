@@ -268,7 +268,7 @@ func grant(ctx context.Context, m *member, id string, epoch uint64) (answered, e
 		if why := reconcile.CanLease(m.State(), id, epoch); why != "" {
 			return answered{}, fmt.Errorf("refused: %s", why)
 		}
-		if err := m.Prove(ctx, time.Millisecond); err != nil {
+		if _, err := m.HandleReadIndex(ctx); err != nil {
 			return answered{}, err
 		}
 	}

@@ -13,17 +13,16 @@ import (
 
 // simLeases is what a node's keeper and disk know of leases.
 type simLeases struct {
-	lease     time.Time // when the node's own lease ends
-	asked     time.Time // when it asked for it last
-	permits   reconcile.Permits
-	marks     map[string]uint64
-	journal   int  // position in log of the State on its disk
-	alone     bool // it is not up, but its agent runs
-	stale     bool // its agent has not caught up since its start
-	paused    bool // none of its processes runs, not even the keeper
-	oldKeeper bool
-	frozen    map[string]bool // by instance
-	forced    map[string]bool // services that a person took from it, while it does not know that
+	lease   time.Time // when the node's own lease ends
+	asked   time.Time // when it asked for it last
+	permits reconcile.Permits
+	marks   map[string]uint64
+	journal int             // position in log of the State on its disk
+	alone   bool            // it is not up, but its agent runs
+	stale   bool            // its agent has not caught up since its start
+	paused  bool            // none of its processes runs, not even the keeper
+	frozen  map[string]bool // by instance
+	forced  map[string]bool // services that a person took from it, while it does not know that
 }
 
 // simCounts says how often the cases came up that the rules of leases are for.
@@ -125,7 +124,7 @@ func (s *sim) changeTerms(n *simNode, own reconcile.Own) {
 			delete(n.forced, key)
 		}
 	}
-	if n.oldKeeper || len(cmd.Items) == 0 || s.rng.IntN(2) == 0 {
+	if len(cmd.Items) == 0 || s.rng.IntN(2) == 0 {
 		return
 	}
 	for _, item := range cmd.Items {

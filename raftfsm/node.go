@@ -153,7 +153,6 @@ type Node struct {
 	timeouts   struct{ forward, read, verify wait.Timeout }
 	readRounds wait.Coalesced[leaderAnswer] // shares one request to the leader among this node's readers
 	askRounds  wait.Coalesced[*state.State] // on the leader: shares one proof of leadership among all readers
-	proofs     wait.Coalesced[struct{}]     // shares one Barrier among callers of Prove
 
 	closing chan struct{} // closed when Close begins: no new work is accepted
 	dead    chan struct{} // closed when raft is shut down: all waits end

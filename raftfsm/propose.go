@@ -19,7 +19,6 @@ const (
 	retryPause  = 20 * time.Millisecond  // between tries, unless the role changes first
 	retryMost   = 500 * time.Millisecond // that pause after many tries
 	proposeTime = 30 * time.Second       // timeout if the caller's context has no deadline
-	proveTime   = 5 * time.Second        // timeout of the Barrier of Prove, which waits for the disks of a majority
 	enqueueTime = time.Second            // to get into raft's queue
 )
 

@@ -117,23 +117,6 @@ func (n *Node) provenState() (*state.State, error) {
 	return s, nil
 }
 
-// Prove commits a Barrier as the leader, and returns nil once it is applied here. State then includes everything that
-// was in the log when the call began. Calls within the window share one Barrier. Errors: ErrNotLeader, or the
-// context's.
-func (n *Node) Prove(ctx context.Context, window time.Duration) error {
-	_, err := n.proofs.Join(ctx, func() (none struct{}, err error) {
-		ctx, cancel := context.WithTimeout(context.Background(), window+n.CommitTimeout(proveTime))
-		defer cancel()
-		idle(ctx, n.dead, nil, time.After(window))
-		r, _ := n.roles.look()
-		if !r.Leading {
-			return none, &NotLeaderError{Leader: r.Leader}
-		}
-		return none, n.barrier(ctx, r.Term)
-	})
-	return err
-}
-
 // barrier commits an entry in the term, so that State holds everything that was committed before it.
 func (n *Node) barrier(ctx context.Context, term uint64) error {
 	if _, err := await(ctx, n, func() raft.Future { return n.raft.Barrier(enqueueTime) }); err != nil {

@@ -55,6 +55,9 @@ Why it matters: nodes replay old logs, and releases run side by side during an u
 What to do: undo the change, or have it count only in a State of a higher Version: raise state.StateVersion, keep the old behaviour for older States,
   and record a log for the new version with RECORD_LOG=1 go test -run TestRecordedLogs ./raftfsm. Recordings that exist are never made anew.`
 
+// recordedVersions are those that releases have stored, and the newest. An upgrade jumps to the leader's version, so no log has another.
+var recordedVersions = []int{1, 5, 10, 16, 19, 24, state.StateVersion}
+
 // TestRecordedLogs replays the log that was recorded for each version of State. RECORD_LOG=1 records one for a version that has none.
 func TestRecordedLogs(t *testing.T) { replayAll(t, 64) }
 
@@ -68,7 +71,7 @@ func TestReplayEntryByEntry_Long(t *testing.T) { replayAll(t, soak.Pick(7, 1, 1)
 func replayAll(t *testing.T, compareEvery int) {
 	hasOneThread(t)
 	t.Parallel()
-	for version := 1; version <= state.StateVersion; version++ {
+	for _, version := range recordedVersions {
 		path := filepath.Join("testdata", fmt.Sprintf("log-of-state-%d.gz", version))
 		in, err := readRecorded(path)
 		if errors.Is(err, fs.ErrNotExist) && version == state.StateVersion && os.Getenv("RECORD_LOG") == "1" {
@@ -362,7 +365,6 @@ distribution { pin = { site = %s, kept = %[1]s } }
 		s.deploy(fmt.Sprint("outage", i), state.Source{Files: map[string][]byte{"services.hcl": []byte(src)}})
 		s.await(10 * time.Minute)
 	}
-	s.nodes[0].oldKeeper = false
 	for range 100 { // for the lease and a copy
 		s.turn()
 	}

@@ -114,9 +114,7 @@ func newSim(t *testing.T, seed uint64, nodes int) *sim {
 	s.siblings = seed >= siblingSeeds
 	release := state.StateVersion
 	if seed%4 == 3 {
-		release = 1 // until upgradeNodes
-	} else if seed%8 == 2 {
-		release = 5
+		release = state.StateVersion - 1 // until upgradeNodes
 	}
 	s.log = []*state.State{s.state}
 	for i := range nodes {
@@ -134,7 +132,7 @@ func newSim(t *testing.T, seed uint64, nodes int) *sim {
 				state.Admit{Token: tok, Node: n, Now: s.now})
 		}
 		s.nodes = append(s.nodes, &simNode{specs: map[string]state.InstanceSpec{},
-			simLeases: simLeases{permits: reconcile.Permits{}, marks: map[string]uint64{}, frozen: map[string]bool{}, forced: map[string]bool{}, oldKeeper: release < 6 && i%2 == 0},
+			simLeases: simLeases{permits: reconcile.Permits{}, marks: map[string]uint64{}, frozen: map[string]bool{}, forced: map[string]bool{}},
 			id:        id, up: true, since: s.now, procs: map[string]reconcile.Process{}, pkgs: map[string]bool{},
 			failures: map[string]reconcile.Failure{}, busy: map[string]simStep{}, ended: map[string]uint64{}, disk: map[string]int{}, well: map[string]time.Time{}, callers: map[int]bool{}})
 	}
@@ -231,9 +229,9 @@ func (s *sim) simModel(n int, version string, broken string) state.Source {
 		env := ""
 		if i%5 < 4 && i%7 != 6 { // the rest binds its number itself
 			env = "env = { PORT = self.port.http }\n"
-			if s.siblings && s.state.Version >= 8 && i%5 != 1 && s.rng.IntN(4) > 0 {
+			if s.siblings && i%5 != 1 && s.rng.IntN(4) > 0 {
 				fmt.Fprintf(&b, " per_node = %d\n", 1+s.rng.IntN(3))
-			} else if s.state.Version >= 3 && s.rng.IntN(2) == 0 {
+			} else if s.rng.IntN(2) == 0 {
 				stored := ""
 				if i%5 == 1 && s.rng.IntN(2) == 0 {
 					stored = "on_idle = \"snapshot\""
@@ -928,7 +926,7 @@ func (s *sim) quiet() string {
 
 func (s *sim) crash(n *simNode) {
 	s.note("%s: power off", n.id)
-	n.lease, n.seen, n.stale, n.oldKeeper = time.Time{}, n.journal, true, false
+	n.lease, n.seen, n.stale = time.Time{}, n.journal, true
 	n.drbd.losePower()
 	clear(n.ended)
 	clear(n.marks)
@@ -1000,7 +998,7 @@ func (s *sim) stranger(n *simNode) {
 func (s *sim) announce(n *simNode) {
 	m := s.state.Nodes.At(n.id)
 	cmd := state.UpdateNode{ID: n.id, Attributes: m.Attributes, Host: m.Host, StateMax: m.StateMax}
-	if n.foreign != 0 && s.state.Version >= 3 {
+	if n.foreign != 0 {
 		cmd.Taken = []int{n.foreign}
 	}
 	s.apply(cmd)

@@ -60,7 +60,7 @@ func (s *sim) twoOutages() {
 func (s *sim) checkSpared(n *simNode, st *state.State, steps []reconcile.Step) {
 	for _, step := range steps {
 		ends := step.Kind == reconcile.StepKill || step.Claim == state.Stopping || step.Claim == state.Saving
-		if !ends || st.Version < 6 || !n.procs[step.Instance].Running {
+		if !ends || !n.procs[step.Instance].Running {
 			continue
 		}
 		r, ok := s.retiredByRepair(step.Instance, n.seen)
@@ -77,7 +77,7 @@ func (s *sim) retiredByRepair(key string, end int) (state.Instance, bool) {
 		st := s.log[i]
 		r, exists := st.Instances.Get(key)
 		switch {
-		case st.Version < 6 || isDraining(st):
+		case isDraining(st):
 			return r, false
 		case exists && !r.Obsolete && r.Phase != state.Lost:
 			return r, i < end && r.Serves() && r.OnDemand == nil && r.Halted == ""

@@ -45,7 +45,7 @@ const (
 	reasonUnusedBaseline     Reason = "only the newest baseline runs, and only before all other migrations"
 	reasonReplacedByBaseline Reason = "a baseline migration replaces this file"
 	reasonOnlyForNewDatabase Reason = "files in the package's root run only in a new database"
-	reasonNeedsNodeUpgrade   Reason = "some nodes run an older release of Isonomia, which does not support this file; the file can run after you upgrade all nodes and deploy a changed package"
+	reasonNeedsNewLayout     Reason = "the release of Isonomia that deployed the package did not support this file; the file can run after you deploy a changed package"
 )
 
 // Omission is a file that looks like SQL but is not executed, with the reason.
@@ -194,7 +194,7 @@ func (f *Folder) loadFiles(names []string) error {
 		case f.layout != PlainLayout && why == "":
 			f.files = append(f.files, file)
 		case looksLikeSQL(name) || !f.isPackageRoot() && looksLikeCodeMigration(name):
-			f.omitted = append(f.omitted, Omission{file.Path, cmp.Or(why, reasonNeedsNodeUpgrade)})
+			f.omitted = append(f.omitted, Omission{file.Path, cmp.Or(why, reasonNeedsNewLayout)})
 		}
 	}
 	if len(f.files) > MaxFiles {

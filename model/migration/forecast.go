@@ -177,15 +177,5 @@ func (d *Deployed) Waiting() ([]Omission, error) {
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(f.omitted, func(o Omission) bool { return o.Reason != reasonNeedsNodeUpgrade }), nil
-}
-
-func firstFileUnsupportedByOldRelease(run []File) string {
-	for i, file := range run {
-		inOrder := i == 0 || run[i-1].Name < file.Name && executionSortKey(run[i-1].Name) <= executionSortKey(file.Name)
-		if !inOrder || file.hasDown || !isFoundByOldRelease(file.Path) || (fileNameSet{}).classifyFile(file.Name) != kindVersioned {
-			return file.Path
-		}
-	}
-	return ""
+	return slices.DeleteFunc(f.omitted, func(o Omission) bool { return o.Reason != reasonNeedsNewLayout }), nil
 }

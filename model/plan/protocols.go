@@ -9,7 +9,7 @@ import (
 
 // This file lets two containers publish the same port number for different protocols: see model/state/protocols.go.
 
-const portSharingHint = "One number can be TCP in one service and UDP in another only if all nodes are upgraded, both ports are public or both are " +
+const portSharingHint = "One number can be TCP in one service and UDP in another only if both ports are public or both are " +
 	"closed ports of one system, neither service has on_demand, and no ingress leads to the UDP port."
 
 // canSharePortWithHolders reports whether port number n is already reserved on r's node, and only for the other protocol (TCP or UDP).

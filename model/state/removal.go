@@ -57,14 +57,6 @@ type ReplacedRecovery struct {
 	Signer    []byte `cbor:"2,keyasint"`
 }
 
-// At returns r without the fields that a version of State lacks.
-func (r Recovery) At(version int) Recovery {
-	if version < KeysVersion {
-		return Recovery{Recipient: r.Recipient, Sealed: r.Sealed, Node: r.Node}
-	}
-	return r
-}
-
 // SetRecovery gives the cluster another recovery key.
 type SetRecovery struct {
 	Recovery Recovery `cbor:"1,keyasint"`

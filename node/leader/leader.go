@@ -30,7 +30,6 @@ type Replica interface {
 	Watch() (changed <-chan struct{}, stop func())
 	Servers() []raftfsm.Server
 	ProposeLocal(context.Context, ...state.Command) ([]state.Result, error) // fails unless this node leads
-	Prove(ctx context.Context, window time.Duration) error                  // that this node still leads
 }
 
 // Members is the mesh's view of the other nodes.
@@ -51,7 +50,7 @@ type Config struct {
 	ReplaceKeys func(s *state.State, servers []string) (state.ReplaceKeys, error)
 	// SealSecrets lets nodes read the secrets of the services that are to run there.
 	SealSecrets func(s *state.State) ([]state.Command, error)
-	// ReadIndex proves that this node leads, without a write to any disk. Optional.
+	// ReadIndex proves that this node leads, without a write to any disk.
 	ReadIndex func(context.Context) (uint64, error)
 	Emit      func(api.Event)
 	Log       *slog.Logger

@@ -39,18 +39,14 @@ func TestRefusalsPause(t *testing.T) {
 	}
 }
 
-// replica is a leader's copy of State, whose raft servers are known. onProve is what happens while the leader proves that it leads.
+// replica is a leader's copy of State, whose raft servers are known.
 type replica struct {
 	s       *state.State
 	servers []string
-	onProve func() error
 }
 
 func (r *replica) State() *state.State              { return r.s }
 func (r *replica) Watch() (<-chan struct{}, func()) { return nil, func() {} }
-func (r *replica) Prove(context.Context, time.Duration) error {
-	return r.onProve()
-}
 func (r *replica) Servers() []raftfsm.Server {
 	var out []raftfsm.Server
 	for _, id := range r.servers {
@@ -188,8 +184,8 @@ func TestGrantLease(t *testing.T) {
 		{"another one leads", up, up, raftfsm.ErrNotLeader, peer.ErrNoLeader.Code},
 	} {
 		r := &replica{s: c.before}
-		r.onProve = func() error { r.s = c.after; return c.proof }
-		if err := New(Config{Node: "a", Replica: r}).GrantLease(t.Context(), "b", 1); api.CodeOf(err) != c.code {
+		prove := func(context.Context) (uint64, error) { r.s = c.after; return 0, c.proof }
+		if err := New(Config{Node: "a", Replica: r, ReadIndex: prove}).GrantLease(t.Context(), "b", 1); api.CodeOf(err) != c.code {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}

@@ -14,9 +14,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
-// leaseWindow is how long the leader collects lease requests, so that one proof of leadership serves them all.
-const leaseWindow = 100 * time.Millisecond
-
 // GrantLease returns nil if a node may go on running its exclusive services. It first proves
 // that this node leads, and then checks that State does not have the node down. Why that is enough: see the fence that
 // Decide proposes.
@@ -24,7 +21,7 @@ func (l *Leader) GrantLease(ctx context.Context, node string, epoch uint64) erro
 	if why := reconcile.CanLease(l.cfg.Replica.State(), node, epoch); why != "" {
 		return refuseLease(why)
 	}
-	if err := l.prove(ctx); err != nil {
+	if _, err := l.cfg.ReadIndex(ctx); err != nil {
 		if errors.Is(err, raftfsm.ErrNotLeader) {
 			return peer.ErrNoLeader
 		}
@@ -34,15 +31,6 @@ func (l *Leader) GrantLease(ctx context.Context, node string, epoch uint64) erro
 		return refuseLease(why)
 	}
 	return nil
-}
-
-// prove needs a commit only while a leader of an earlier release could follow. A slow disk then ends leases.
-func (l *Leader) prove(ctx context.Context) error {
-	if l.cfg.ReadIndex == nil {
-		return l.cfg.Replica.Prove(ctx, leaseWindow)
-	}
-	_, err := l.cfg.ReadIndex(ctx)
-	return err
 }
 
 func refuseLease(why string) error {

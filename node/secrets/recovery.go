@@ -75,7 +75,7 @@ func (v *Vault) setRecoveryKeyRecord(ctx context.Context, next func(*state.State
 	if err != nil {
 		return 0, err
 	}
-	res, err := v.cfg.Replica.Propose(ctx, state.SetRecovery{Recovery: r.At(s.Version), CA: s.Cluster.CA})
+	res, err := v.cfg.Replica.Propose(ctx, state.SetRecovery{Recovery: r, CA: s.Cluster.CA})
 	if err != nil {
 		return 0, err
 	}

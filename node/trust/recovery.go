@@ -123,7 +123,7 @@ func (u *Upkeep) recoveryFor(s *state.State, next *mesh.CA) (r state.Recovery, e
 	if r.Node, r.Replaced = u.cfg.Identity.ID, was.Replaced; r.Replaced.Recipient == "" {
 		r.Replaced = state.ReplacedRecovery{Recipient: was.Recipient, Signer: was.Signer}
 	}
-	return r.At(s.Version), durable.WriteFile(u.cfg.RecoveryFile, text, 0o600)
+	return r, durable.WriteFile(u.cfg.RecoveryFile, text, 0o600)
 }
 
 // AnotherRecovery creates a recovery key to replace the current one, if any. It works only on the leader.
