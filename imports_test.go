@@ -77,7 +77,7 @@ var confined = []struct{ packages, users set }{
 var libraries = []struct{ packages, users set }{
 	{"golang.org/x/net/...", "model/config"},
 	{"github.com/tidwall/btree", "model/state"},
-	{"github.com/hashicorp/hcl/... github.com/zclconf/go-cty/...", "model/config/... model/plan model/plan/internal/inventory"},
+	{"github.com/hashicorp/hcl/... github.com/zclconf/go-cty/...", "model/config/... model/plan model/plan/internal/inventory cli/internal/compose"},
 	{"github.com/hashicorp/raft github.com/hashicorp/raft-boltdb/... github.com/hashicorp/go-hclog go.etcd.io/bbolt/...", "raftfsm/..."},
 	{"github.com/hashicorp/serf/... github.com/hashicorp/memberlist github.com/hashicorp/go-msgpack/...", "mesh/..."},
 	{"github.com/quic-go/quic-go/...", "mesh node/internal/net/ingress"},

@@ -50,7 +50,7 @@ func completer(c *console, list func(context.Context, *cobra.Command, *api.Clien
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		c.setSystemForCompletion(ctx, cmd)
+		c.setSystemForCompletion(cmd)
 		offers := slices.DeleteFunc(list(ctx, cmd, client), func(s string) bool { return slices.Contains(args, s) })
 		return offers, cobra.ShellCompDirectiveNoFileComp
 	}

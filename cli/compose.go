@@ -29,7 +29,6 @@ type composeState struct {
 
 	projectName string // the value of -p, as in docker compose
 	parentDir   string // the parent directory in which findParentProject found the Compose file
-	retranslate bool
 	// omitsRepeatedWarnings hides the warnings that the last deployment already showed, to keep the output of frequent commands short.
 	omitsRepeatedWarnings bool
 	// load loads the project together with the cluster's record of its last deployment. It is nil for commands that use no cluster.
@@ -51,10 +50,6 @@ func (c *console) addProjectFlags(cmd *cobra.Command) {
 	_ = cmd.MarkFlagFilename("file", "yaml", "yml")
 	_ = cmd.MarkFlagFilename("env-file")
 	_ = cmd.RegisterFlagCompletionFunc("profile", cobra.NoFileCompletions)
-}
-
-func (c *console) addRetranslateFlag(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&c.compose.retranslate, "retranslate", false, "apply the Compose keys that were ignored when an earlier release of Isonomia deployed this project")
 }
 
 // loadOptions returns the options for loading a command's path argument, and reports whether that path is a Compose project.
@@ -96,9 +91,7 @@ func (c *console) loadCompose(ctx context.Context, opts compose.Options, load cl
 	var err error
 	if c.compose.load == nil {
 		c.compose.project = compose.Load(ctx, opts)
-		c.compose.project.StartIfUnready = true
-		c.compose.project.SecondCopy = true // without a cluster, use the defaults of a new project
-		c.compose.project.WritableFiles = true
+		c.compose.project.PackagesData = true
 		c.compose.project.Nodes = []api.ContainerRights{{}} // assume one node that grants containers no extra rights
 	} else if c.compose.project, err = c.compose.load(ctx, opts); err != nil {
 		return nil, err
@@ -120,7 +113,7 @@ func (c *console) loadCompose(ctx context.Context, opts compose.Options, load cl
 
 // translateProject generates the Compose project's model, and prints the warnings not yet shown. With --json it returns them instead.
 func (c *console) translateProject(images map[string]image.Config) (warnings []string, err error) {
-	m, yaml := c.compose.project.TranslateForNodes(images), c.compose.project.Source
+	m, yaml := c.compose.project.Translate(images), c.compose.project.Source
 	if m.Diagnostics.HasErrors() {
 		return nil, c.modelError(&client.ModelError{Diagnostics: m.Failures(), Source: yaml})
 	}
@@ -154,6 +147,7 @@ func (op *operation) uploadComposeImages(ctx context.Context, m *client.Model) e
 	warnings, err := op.translateProject(images)
 	maps.Copy(op.req.Files, op.compose.model.Source.Files)
 	op.req.Labels, op.req.Language = op.compose.model.Source.Labels, api.LanguageCompose
+	op.req.Translation = &op.compose.model.Translation
 	op.notes, op.secrets = append(op.notes, warnings...), op.compose.model.Secrets
 	if err == nil {
 		op.addProjectToRequest()

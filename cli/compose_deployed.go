@@ -11,121 +11,95 @@ import (
 	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
 // deployedProject is what the cluster knows of the Compose project that an operation deploys.
 type deployedProject struct {
-	fromCluster   bool // true if the project's files are not on this machine, so that the files stored in the cluster are deployed
-	keepsProjects bool // whether the cluster stores Compose projects; see api.ImageReply
-	last          *compose.Deployed
-	mayDiffer     bool // true unless the project to deploy is known to equal the one that the cluster stores
+	fromCluster bool // true if the project's files are not on this machine, so that the files stored in the cluster are deployed
+	last        *compose.Deployed
+	mayDiffer   bool // true unless the project to deploy is known to equal the one that the cluster stores
 }
 
 // loadProject reads a Compose project, and completes it from its last deployment.
 func (op *operation) loadProject(ctx context.Context, opts compose.Options) (*compose.Project, error) {
 	opts.Services = op.options.services
-	var project *compose.Project
 	system := op.req.System
-	if !op.project.fromCluster {
-		project = compose.Load(ctx, opts)
-		if name, known := project.System(); known && op.givenSystem != nil && !op.givenSystem() {
+	if !op.project.fromCluster && op.givenSystem != nil && !op.givenSystem() {
+		if name, known := compose.SystemOf(opts); known {
 			system, opts.NamesSystem = name, true
 		}
 	}
-	has, err := op.queryClusterSupport(ctx, system)
+	last, err := op.lastDeployment(ctx, system)
 	if err != nil {
-		return nil, op.preferProjectErrors(project, err)
+		return nil, op.preferProjectErrors(ctx, opts, err)
 	}
-	if err := op.checkClusterSupport(has); err != nil {
-		return nil, err
+	if op.project.last = nil; last.Model != "" {
+		op.project.last, opts.Deployed = last, last
 	}
-	if op.project.keepsProjects = has.KeepsProjects; has.KeepsProjects {
-		if op.project.last, err = op.lastDeployment(ctx, system); err != nil {
-			return nil, op.preferProjectErrors(project, err)
+	load := compose.Load
+	if op.project.fromCluster {
+		if last.Project == nil {
+			return nil, noStoredProjectError(system, last.Model != "")
 		}
+		op.sayf("Using the Compose files and variables that the cluster keeps from generation %d.", last.Generation)
+		load = compose.LoadStored
 	}
-	switch opts.Deployed = op.project.last; {
-	case op.project.fromCluster && (opts.Deployed == nil || opts.Deployed.Project == nil):
-		return nil, noStoredProjectError(system, opts.Deployed != nil)
-	case op.project.fromCluster:
-		op.sayf("Using the Compose files and variables that the cluster keeps from generation %d.", opts.Deployed.Generation)
-		project = compose.LoadStored(ctx, opts)
-	case opts.Deployed != nil:
-		project = compose.Load(ctx, opts)
-	}
-	// A deployed project keeps its earlier translation of ports, networks and files, until the user asks for a new one.
-	project.FirstTranslation = has.Translation != api.CurrentTranslation && !op.compose.retranslate
-	project.Nodes, project.Retranslates = has.Nodes, op.compose.retranslate
-	project.Imports = !project.FirstTranslation
-	project.SecondCopy = has.SecondCopy
-	isNew := has.Sidecars && opts.Deployed == nil
-	project.IgnoresTraefik = !isNew && (opts.Deployed == nil || !opts.Deployed.HasTraefikMark())
-	project.MayBeDeployed = !has.KeepsProjects
-	project.WritableFiles = has.Sidecars
+	project := load(ctx, opts)
+	project.Nodes = last.Nodes
 	op.options.configureProject(project, op.rebuild)
-	project.StartIfUnready = has.Sidecars
 	return project, nil
 }
 
-// preferProjectErrors returns the Compose project's own errors if it has any, and otherwise err, which came from the cluster.
-func (op *operation) preferProjectErrors(project *compose.Project, err error) error {
-	if project == nil {
+// preferProjectErrors returns the local Compose project's own errors if it has any, and otherwise err, which came from the cluster.
+func (op *operation) preferProjectErrors(ctx context.Context, opts compose.Options, err error) error {
+	if op.project.fromCluster {
 		return err
 	}
-	project.Imports = true // with Imports set, the translation does not walk directories that contain data
-	if project.Translate(nil).Config != nil {
-		return err
+	project := compose.Load(ctx, opts)
+	if m := project.Translate(nil); m.Diagnostics.HasErrors() {
+		return op.modelError(&client.ModelError{Diagnostics: m.Failures(), Source: project.Source})
 	}
-	op.compose.project = project
-	_, err = op.translateProject(nil)
 	return err
 }
 
-// queryClusterSupport asks which features the cluster supports for a system. A node that is too old for this request supports none.
-func (op *operation) queryClusterSupport(ctx context.Context, system string) (api.ImageReply, error) {
-	has, err := op.client.FindImage(ctx, api.ImageRequest{System: system})
-	if api.CodeOf(err) == api.CodeNotFound {
-		return has, nil
-	}
-	return has, err
-}
-
-func (op *operation) checkClusterSupport(has api.ImageReply) error {
-	lacking := ""
-	switch {
-	case has.Translation == "" && op.compose.retranslate:
-		lacking = "--retranslate"
-	case !has.KeepsProjects:
-		lacking = op.options.featureNeedingUpgrade()
-	}
-	if lacking == "" {
+// confirmJoinedNetworks asks before a deployment opens a project's networks to other projects. --yes is not enough, because a script that passes it
+// may deploy unchanged files.
+func (op *operation) confirmJoinedNetworks(ctx context.Context) error {
+	m := op.compose.model
+	if m == nil || len(m.JoinedNetworks) == 0 || op.options.forceRecreate {
 		return nil
 	}
-	return &api.Error{Code: api.CodeConflict, Message: "not all nodes support " + lacking + " yet", Hint: "Upgrade the nodes. isonomia members shows the version of each node."}
+	networks := oneLine(strings.Join(m.JoinedNetworks, ", "))
+	if op.yes || op.cannotAsk() {
+		return &api.Error{Code: api.CodeConflict, Message: "nothing was changed: other projects could reach this project's services through " + networks,
+			Hint: "If that is right, run isonomia up --force-recreate once. Otherwise remove external and name from the network."}
+	}
+	return op.confirm(ctx, "Let other projects reach this project's services through "+networks+"?")
 }
 
-// lastDeployment returns the Compose project last deployed as the system, or nil. If the project's files are on this machine, it fetches only an
-// outline at first, because the audit log records who has read the stored files and values.
+// lastDeployment returns the Compose project last deployed as the system, which has no Model if there is none. If the project's files are on this
+// machine, it fetches only an outline at first, because the audit log records who has read the stored files and values.
 func (op *operation) lastDeployment(ctx context.Context, system string) (last *compose.Deployed, err error) {
 	req := api.ProjectRequest{System: system}
 	last = &compose.Deployed{Secret: op.deployedSecrets(ctx, system)}
-	if !op.project.fromCluster {
-		last.DeployedProject, err = op.client.ProjectOutline(ctx, req)
-	}
-	if op.project.fromCluster || api.CodeOf(err) == api.CodeNotFound { // a node of an earlier release cannot return a project outline, so fetch the whole project
+	if op.project.fromCluster {
 		last.DeployedProject, err = op.client.Project(ctx, req)
 	} else {
+		last.DeployedProject, err = op.client.ProjectOutline(ctx, req)
 		last.Whole = func() (*api.Project, error) {
 			whole, err := op.client.Project(ctx, req)
 			return whole.Project, err
 		}
 	}
-	if err == nil && (last.Intent > 0 || last.Model == "") { // during an upgrade, the leader may not name the deployment yet
-		op.req.MergedWith = new(last.Intent)
+	switch {
+	case op.project.fromCluster && api.CodeOf(err) == api.CodeNotFound:
+		return last, nil
+	case err == nil && last.Translation == nil: // such a node would accept the model, and forget whether Traefik's labels apply
+		return nil, &api.Error{Code: api.CodeConflict, Message: "the cluster runs an older version of Isonomia than this command, and cannot take its Compose projects",
+			Hint: "Upgrade the nodes with isonomia node upgrade, or use the cluster's version of the command. isonomia members shows that version."}
 	}
-	if api.CodeOf(err) == api.CodeNotFound || err == nil && last.Model == "" {
-		return nil, nil
-	}
+	op.req.MergedWith = new(last.Intent)
 	return last, err
 }
 
@@ -157,9 +131,7 @@ func (op *operation) addProjectToRequest() {
 	if len(m.KeptBuilds) > 0 {
 		op.sayf("Not building %s again. To rebuild, add --build.", strings.Join(m.KeptBuilds, ", "))
 	}
-	if op.project.keepsProjects {
-		op.storeProject()
-	}
+	op.storeProject()
 }
 
 func (op *operation) storeProject() {

@@ -102,9 +102,6 @@ func (op *operation) rolledBackProject(ctx context.Context) (*api.Project, error
 		return nil, nil
 	}
 	outline, err := op.client.ProjectOutline(ctx, api.ProjectRequest{System: op.req.System, Generation: newest})
-	if api.CodeOf(err) == api.CodeNotFound { // the node runs an earlier release, which cannot answer this request
-		return nil, nil
-	}
 	return outline.Project, err
 }
 

@@ -68,7 +68,7 @@ func readDeployedFiles(ctx context.Context, client *api.Client, system string, g
 		return out, err
 	}
 	deployed, projectErr := client.Project(ctx, api.ProjectRequest{System: system, Generation: out.Generation})
-	if api.CodeOf(projectErr) == api.CodeNotFound { // no stored project, or the node is too old to have this route
+	if api.CodeOf(projectErr) == api.CodeNotFound { // no stored project
 		return out, err
 	}
 	if projectErr != nil {

@@ -357,6 +357,9 @@ func (op *operation) consent(ctx context.Context, ch *client.Change, plan api.Pl
 	op.planWarnings = plan.Warnings
 	op.printContext()
 	fmt.Fprint(op.talk(), op.addContextToHintCommands(renderPlan(plan, op.paint(), op.wrapWidth())))
+	if err := op.confirmJoinedNetworks(ctx); err != nil {
+		return err
+	}
 	others := ch.Others(plan)
 	switch {
 	case op.asksOnlyIfItCan && op.cannotAsk() && !op.yes:

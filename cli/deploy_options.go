@@ -52,7 +52,7 @@ func (o *deployOptions) register(cmd *cobra.Command) {
 	flags.BoolVar(&o.noBuild, "no-build", false, "do not build the images of a Compose file; services keep their deployed images")
 	flags.BoolVar(&o.noDeps, "no-deps", false, "do not update the dependencies of the named services")
 	flags.BoolVar(&o.removeOrphans, "remove-orphans", !o.isUp, "stop the services that are no longer in the Compose file")
-	flags.BoolVar(&o.forceRecreate, "force-recreate", false, "restart the services even if their configuration and images have not changed")
+	flags.BoolVar(&o.forceRecreate, "force-recreate", false, "restart the services even if their configuration and images have not changed, and apply the privileges and devices that nodes have newly allowed")
 	flags.BoolVar(&o.startStopped, "start-stopped", o.isUp, "also start the services that a user has stopped")
 	flags.BoolVar(&o.keepRunning, "keep-running", o.isUp, "if a service fails in the first deployment, leave the other services running")
 	flags.BoolVar(&o.copyEdits, "copy-edits", false, "copy the edited files that git tracks into the volumes of the project's directories without asking, and restart the services that mount them")
@@ -74,29 +74,18 @@ func (o *deployOptions) check() error {
 // keepsOrphanServices reports whether services that are no longer in the Compose file keep running. It is false for commands without these flags.
 func (o *deployOptions) keepsOrphanServices() bool { return o.pull != "" && !o.removeOrphans }
 
-// featureNeedingUpgrade names, for an error message, the requested feature that nodes before State version 22 lack. It is "" if there is none.
-func (o *deployOptions) featureNeedingUpgrade() string {
-	switch {
-	case o.isUp:
-		return "this command"
-	case len(o.services) > 0 || o.noBuild || o.keepsOrphanServices() || o.forceRecreate || o.startStopped || o.keepRunning || o.copyEdits:
-		return "these options"
-	}
-	return ""
-}
-
 func (o *deployOptions) configureProject(project *compose.Project, rebuild bool) {
 	project.KeepsImages = o.isUp || o.pull == pullMissing || o.pull == pullNever
 	project.KeepsBuilds = o.noBuild || o.isUp && !o.build && !rebuild
 	project.Selection = compose.Selection{Services: o.services, NoDeps: o.noDeps, KeepsOthers: o.isUp || len(o.services) > 0 || o.keepsOrphanServices(),
-		KeepsOrphans: o.keepsOrphanServices() || len(o.services) > 0 && !o.isUp}
+		KeepsOrphans: o.keepsOrphanServices() || len(o.services) > 0 && !o.isUp, Recreates: o.forceRecreate}
 }
 
 // applyDeployOptions applies the deploy flags to the model and the request. It must run before the packages are uploaded.
 func (op *operation) applyDeployOptions(ctx context.Context, m *client.Model) error {
 	o := &op.options
 	if op.compose.model == nil {
-		if err := op.checkOptionsForHCL(ctx); err != nil {
+		if err := op.checkOptionsForHCL(); err != nil {
 			return err
 		}
 	}
@@ -121,7 +110,7 @@ func (op *operation) applyDeployOptions(ctx context.Context, m *client.Model) er
 }
 
 // checkOptionsForHCL rejects options that only work for Compose projects, and sets the default pull mode of "up" for an HCL model.
-func (op *operation) checkOptionsForHCL(ctx context.Context) error {
+func (op *operation) checkOptionsForHCL() error {
 	o := &op.options
 	if len(o.services) > 0 {
 		return usagef("deploy the whole HCL model, without naming services", "only the services of a Compose file can be deployed one by one")
@@ -129,14 +118,7 @@ func (op *operation) checkOptionsForHCL(ctx context.Context) error {
 	if o.isUp && o.pull == pullByPolicy {
 		o.pull = pullMissing
 	}
-	if o.featureNeedingUpgrade() == "" {
-		return nil
-	}
-	has, err := op.queryClusterSupport(ctx, op.req.System)
-	if err != nil {
-		return err
-	}
-	return op.checkClusterSupport(has)
+	return nil
 }
 
 // isServiceSelected reports whether the command line names a service. If it names none, every service being deployed is selected.

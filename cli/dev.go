@@ -80,7 +80,6 @@ func newDevCommand(c *console) *cobra.Command {
 	systemFlag(cmd, &system)
 	valueFlags(cmd, &d.given)
 	c.addComposeFlags(cmd)
-	c.addRetranslateFlag(cmd)
 	insecureFlag(cmd, &d.insecure)
 	abandonFlag(cmd, &d.abandon)
 	_ = cmd.MarkFlagDirname("data")

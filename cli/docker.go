@@ -75,7 +75,7 @@ func (c *console) systemOfComposeProject(cmd *cobra.Command, args []string) stri
 	if !isProject || len(opts.Files) == 0 && cmd.Annotations[annotationDockerStyleCommand] == "" && !isAboutAll || takesSystemFromModel(cmd, args) {
 		return ""
 	}
-	name, _ := compose.Load(cmd.Context(), opts).System()
+	name, _ := compose.SystemOf(opts)
 	return name
 }
 

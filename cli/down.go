@@ -130,7 +130,7 @@ func (op *operation) filesToTakeDown(ctx context.Context, named []string, last *
 		return nil, nil
 	}
 	if len(opts.Files) == 0 && op.getenv("ISONOMIA_SYSTEM") != op.req.System {
-		if name, _ := compose.Load(ctx, opts).System(); name != op.req.System && !last.IsCalled(name) {
+		if name, _ := compose.SystemOf(opts); name != op.req.System && !last.IsCalled(name) {
 			return nil, nil
 		}
 	}

@@ -30,7 +30,7 @@ func TestImagesAreBroughtOnce(t *testing.T) {
 		json.NewEncoder(w).Encode(api.Members{Members: []api.Member{{Name: "n1", Attributes: map[string]string{state.AttrOS: "linux", state.AttrArch: "arm64"}}}})
 	})
 	n.mux.HandleFunc("POST /v1/objects/image", func(w http.ResponseWriter, _ *http.Request) {
-		_ = json.NewEncoder(w).Encode(api.ImageReply{}) // as in a cluster without layers
+		_ = json.NewEncoder(w).Encode(api.ImageReply{})
 	})
 	reg, fetched := registry.New(registry.Logger(log.New(io.Discard, "", 0))), 0
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -70,7 +70,7 @@ func (p *undeployedPulls) save() error {
 
 // usePulledImages makes services that would keep their deployed image use the image from an earlier pull instead.
 func (op *operation) usePulledImages(ctx context.Context, m *client.Model) (err error) {
-	if _, err := os.Stat(op.undeployedPullsDir()); err != nil || !op.project.keepsProjects && !op.options.isUp {
+	if _, err := os.Stat(op.undeployedPullsDir()); err != nil || op.compose.model == nil && !op.options.isUp {
 		return nil
 	}
 	if op.pulled, err = op.loadUndeployedPulls(ctx); err != nil {

@@ -33,7 +33,6 @@ func (op *operation) inputFlags(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&op.inventories, "inventory", nil, "`FILE` with attributes of nodes as JSON, or a program that prints such a file (repeatable)")
 	_ = cmd.MarkFlagFilename("inventory")
 	valueFlags(cmd, &op.given)
-	op.addRetranslateFlag(cmd)
 	op.imports.register(cmd)
 	insecureFlag(cmd, &op.insecure)
 	op.givenSystem = func() bool { return cmd.Flags().Changed("system") }

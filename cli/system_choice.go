@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -110,7 +109,7 @@ func (c *console) chooseSystem(cmd *cobra.Command, args []string) error {
 	if project := c.systemOfComposeProject(cmd, args); project != "" {
 		return cmd.Flags().Set("system", project)
 	}
-	here, known := c.systemOfCurrentDir(cmd.Context())
+	here, known := c.systemOfCurrentDir()
 	c.otherSystemHere = !known || here != api.DefaultSystem
 	switch {
 	case !c.otherSystemHere || takesSystemFromModel(cmd, args):
@@ -125,10 +124,10 @@ func (c *console) chooseSystem(cmd *cobra.Command, args []string) error {
 }
 
 // systemOfCurrentDir returns the system of the model or Compose project in the current directory, or else the default system.
-func (c *console) systemOfCurrentDir(ctx context.Context) (name string, known bool) {
+func (c *console) systemOfCurrentDir() (name string, known bool) {
 	dir := cmp.Or(c.dir, ".")
 	if opts, ok := new(composeState).loadOptions(dir); ok {
-		return compose.Load(ctx, opts).System()
+		return compose.SystemOf(opts)
 	}
 	name, known = source.System(dir, c.getenv)
 	return cmp.Or(name, api.DefaultSystem), known
@@ -203,9 +202,9 @@ func firstServiceArg(cmd *cobra.Command, args []string) string {
 }
 
 // setSystemForCompletion sets --system to the system that the command would use in a terminal, so that shell completion lists its services.
-func (c *console) setSystemForCompletion(ctx context.Context, cmd *cobra.Command) {
+func (c *console) setSystemForCompletion(cmd *cobra.Command) {
 	if targetsOneSystem(cmd) && !cmd.Flags().Changed("system") {
-		here, _ := c.systemOfCurrentDir(ctx)
+		here, _ := c.systemOfCurrentDir()
 		_ = cmd.Flags().Set("system", cmp.Or(c.getenv("ISONOMIA_SYSTEM"), here)) // setting a string flag cannot fail
 	}
 }

@@ -40,7 +40,7 @@ func TestSystemOfADirectory(t *testing.T) {
 		{"blog", map[string]string{"compose.yaml": "name: blog\nservices: {web: {image: '${NOT_SET:?}'}}"}},
 	} {
 		c := &console{dir: myApp(t, tc.files), getenv: func(string) string { return "" }}
-		if got, known := c.systemOfCurrentDir(t.Context()); known != (tc.want != "") || known && got != tc.want {
+		if got, known := c.systemOfCurrentDir(); known != (tc.want != "") || known && got != tc.want {
 			t.Errorf("%v: got %q, %v", tc, got, known)
 		}
 	}

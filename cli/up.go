@@ -100,8 +100,8 @@ func (op *operation) newPartialStartCheck() func(api.WatchEvent) bool {
 	}
 	return func(ev api.WatchEvent) bool {
 		for _, in := range ev.Status.Instances {
-			// Also check ev.Why (why the deployment is stuck), because a failed instance may have been restarted between two events.
-			if !in.Obsolete && (in.Phase == api.PhaseFailed || in.NoDeadline || ev.Outcome == api.OutcomeStuck && strings.HasPrefix(ev.Why, in.Service+" on ")) {
+			// A failed instance may have been started again between two events.
+			if !in.Obsolete && (in.Phase == api.PhaseFailed || in.NoDeadline || ev.Outcome == api.OutcomeStuck && in.Retried && in.Phase != api.PhaseActive) {
 				block(in.Service)
 			}
 		}
@@ -122,7 +122,7 @@ func (op *operation) reportPartialFailure(last api.WatchEvent, err error) error 
 		op.sayf("These services keep running: %s.", oneLine(strings.Join(state.SortedKeys(running), ", ")))
 		fmt.Fprint(op.talk(), renderURLs(last.Status, op.paint()))
 	}
-	if e, ok := errors.AsType[*api.Error](err); ok && strings.HasPrefix(e.Message, deployKind+" is stuck") {
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeFailed && last.Outcome == api.OutcomeStuck {
 		e.Message = fmt.Sprintf("a service has failed, and is tried again automatically: %s", last.Why)
 		e.Hint += ". Correct the project and run this command again, or stop everything with isonomia down"
 	}

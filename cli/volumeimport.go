@@ -114,8 +114,8 @@ func (op *operation) importVolumeData(ctx context.Context, m *config.Model) erro
 
 // chooseVolumeImports returns the data to import. It fails if an import would have no effect, or if a volume would start empty beside its data.
 func (op *operation) chooseVolumeImports(ctx context.Context, m *config.Model) ([]volumeImport, error) {
-	if op.imports.fromDocker && (op.compose.project == nil || !op.compose.project.Imports) {
-		return nil, usagef("for a project that an earlier release has deployed, add --retranslate", "--from-docker needs a Compose file, and nodes of this release of Isonomia")
+	if op.imports.fromDocker && op.compose.project == nil {
+		return nil, usagef("for an HCL model, use --import", "--from-docker needs a Compose file")
 	}
 	found, err := op.findLocalData(ctx, m)
 	if err != nil {

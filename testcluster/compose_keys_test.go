@@ -110,9 +110,9 @@ func TestComposeProjectOfARelease_Long(t *testing.T) {
 	p.node.KillAgentAndKeeper() // a power cut would empty /tmp
 	c.AddProgram(must(t, agentOnce), "isonomia")
 	p.node.Start()
-	Await(t, "the new version of State", smokeTimeout, func() error { return p.cli("plan", "--retranslate", p.dir).Failure() })
-	says(t, p.cli("deploy", "--yes", p.dir), 0, "Unchanged", "--retranslate")
-	says(t, p.up(services, "--retranslate"), 0, "published for tcp", "traefik_labels: true")
+	Await(t, "the new version of State", smokeTimeout, func() error { return p.cli("plan", p.dir).Failure() })
+	says(t, p.cli("deploy", "--yes", p.dir), ExitFailed, "other projects could reach", "--force-recreate")
+	says(t, p.up(services, "--force-recreate"), 0, "published for tcp", "traefik_labels: true")
 	says(t, p.up(services), 0, "Unchanged")
 	p.prints("blog", "as-app 'echo after >> /old/app'; echo more >> /notes; cat /old/app /notes", "before after first more")
 }

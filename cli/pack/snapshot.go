@@ -22,7 +22,6 @@ const (
 	readBufferSize  = 256 << 10
 )
 
-
 // UnpackSnapshot unpacks a snapshot's tar archive into dir. If the caller is root, files get their original owners. The data is the operator's own,
 // so there are no size limits, and named pipes and sparse files are restored. Set-id bits and ACLs of files are not. Entries that dir's file system
 // cannot store are skipped, and reported to warn.

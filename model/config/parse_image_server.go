@@ -95,7 +95,7 @@ func (p *parser) mergeVolumeIntoDBServer(d *serviceDecl, b volumeOrMountDecl) {
 		return
 	}
 	if len(v.Packages) > 0 || !v.State.Managed {
-		p.rep.fail(v.Range, "Remove the volume's package or managed = false. Bring in existing data with deploy --import. A project that was deployed with an earlier release needs --retranslate.",
+		p.rep.fail(v.Range, "Remove the volume's package or managed = false. Bring in existing data with deploy --import.",
 			"volume %q holds the data of a server with replicas, and cannot have a package or managed = false", v.Name)
 	}
 	for _, other := range p.model.Services {

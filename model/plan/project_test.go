@@ -124,13 +124,26 @@ func TestChangesNameTheirImages(t *testing.T) {
 
 func TestFormatOfEarlierSources(t *testing.T) {
 	t.Parallel()
+	const model, second, labels = "system = \"a\"\n", "# translation 2\n# data get a second copy by default\n", "# Traefik's labels apply by default\n"
+	source := func(text string, format state.SourceFormat) state.Source {
+		return state.Source{Files: map[string][]byte{api.ComposeModelFile: []byte(text)}, Format: format}
+	}
+	ignored := state.SourceFormat{Language: state.LanguageCompose, TraefikLabels: state.TraefikLabelsIgnored}
 	for text, want := range map[string]state.SourceFormat{
-		"system = \"a\"\n":                                     {Language: state.LanguageCompose, FirstTranslation: true},
-		api.TranslationMark + "\n":                             {Language: state.LanguageCompose},
-		api.TranslationMark + "\n" + api.SecondCopyMark + "\n": {Language: state.LanguageCompose, SecondCopy: true},
+		model:                   {Language: state.LanguageCompose, FirstTranslation: true, TraefikLabels: state.TraefikLabelsIgnored},
+		second + model:          ignored,
+		second + labels + model: {Language: state.LanguageCompose, TraefikLabels: state.TraefikLabelsApply},
 	} {
-		if got := plan.FormatOf(state.Source{Files: map[string][]byte{api.ComposeModelFile: []byte(text)}}); got != want {
-			t.Errorf("%q: %+v, want %+v", text, got, want)
+		for _, stored := range []state.SourceFormat{{}, {Language: state.LanguageCompose}} {
+			if got := plan.FormatOf(source(text, stored)); got != want {
+				t.Errorf("%q: %+v, want %+v", text, got, want)
+			}
+		}
+		if got := plan.FormatOf(source(text, ignored)); got != ignored {
+			t.Errorf("%q overrides a complete format: %+v", text, got)
+		}
+		if !plan.IsSameTranslation(source(text, state.SourceFormat{}), source(model, ignored)) || plan.IsSameTranslation(source(text, ignored), source("", ignored)) {
+			t.Errorf("%q is compared wrongly", text)
 		}
 	}
 	if plan.IsComposeProject(modeltest.Source("")) {

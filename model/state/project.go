@@ -1,6 +1,9 @@
 package state
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // SourceLanguage is the language in which the user described a system: HCL or Compose.
 type SourceLanguage string
@@ -15,11 +18,22 @@ const (
 // plan.FormatOf.
 type SourceFormat struct {
 	Language SourceLanguage `cbor:"1,keyasint,omitempty" json:"language,omitempty"`
-	// FirstTranslation says that the Compose file was translated by the rules of release a471ed3.
+	// FirstTranslation says that some services were translated by the rules of release a471ed3, which shared no network with other projects.
 	FirstTranslation bool `cbor:"2,keyasint,omitempty" json:"first_translation,omitempty"`
-	// SecondCopy is set if the project's data is, by default, snapshotted to a second node.
+	// SecondCopy was stored by release cb9a0d2. Nothing reads it, because every project now gets a second copy of its data by default.
 	SecondCopy bool `cbor:"3,keyasint,omitempty" json:"second_copy,omitempty"`
+	// TraefikLabels is empty before Version 25.
+	TraefikLabels TraefikLabels `cbor:"4,keyasint,omitempty" json:"traefik_labels,omitempty"`
 }
+
+// TraefikLabels says whether the Traefik labels of a Compose project become ingresses if its files do not say.
+type TraefikLabels string
+
+// The values of TraefikLabels.
+const (
+	TraefikLabelsApply   TraefikLabels = "apply"
+	TraefikLabelsIgnored TraefikLabels = "ignored"
+)
 
 // ImageVersion tells users which container image a package came from. It is stored outside the package, because adding it would change the package's
 // id and restart deployed services.
@@ -40,6 +54,8 @@ type SetProject struct {
 	Images map[string]ImageVersion `cbor:"4,keyasint,omitempty"`
 	// Labels replaces the labels (Source.Labels) that are stored with the deployment.
 	Labels map[string]string `cbor:"5,keyasint,omitempty" json:",omitempty"`
+	// Format replaces Source.Format, unless it is empty. Since Version 25.
+	Format SourceFormat `cbor:"6,keyasint,omitzero" json:",omitzero"`
 }
 
 func (SetProject) command() {}
@@ -57,6 +73,7 @@ func (t *tx) setComposeProjectFiles(c SetProject) Result {
 	in.Source.Project = c.Project
 	in.Source.Images = c.Images
 	in.Source.Labels = c.Labels
+	in.Source.Format = cmp.Or(c.Format, in.Source.Format)
 	t.s.Intents = t.s.Intents.Set(SystemKey(in.System, in.Number), in)
 	return Result{}
 }

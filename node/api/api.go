@@ -130,6 +130,8 @@ type Instance struct {
 	Dispensable bool `json:"dispensable,omitempty"`
 	// OnTrial says that it has replaced another instance, and has not yet been healthy for long enough.
 	OnTrial bool `json:"on_trial,omitempty"`
+	// Retried says that it has failed to start, and was tried again.
+	Retried bool `json:"retried,omitempty"`
 	// NoDeadline says that it has failed in a first deployment that keeps running, and may now stay unready until the next deployment.
 	NoDeadline bool `json:"no_deadline,omitempty"`
 	// Index tells apart the instances of a service on one node, from 0. It is absent without per_node.
@@ -399,12 +401,15 @@ type PlanRequest struct {
 	// KeepSecrets makes a rollback keep the present values of the secrets that the undone deployments have set.
 	KeepSecrets bool `json:"keep_secrets,omitempty"`
 
-	// The following fields are for a deploy. They have no effect until ImageReply.KeepsProjects is true.
+	// The following fields are for a deploy.
 
-	// Language is LanguageCompose if Files were translated from a Compose project, and otherwise LanguageHCL or empty.
+	// Language is LanguageCompose if Files were translated from a Compose project, and otherwise LanguageHCL. It may be empty unless a file is called
+	// compose.hcl.
 	Language string `json:"language,omitempty"`
 	// Project has the Compose files from which Files were translated.
 	Project *Project `json:"project,omitempty"`
+	// Translation is what the cluster remembers for the next translation of that project.
+	Translation *Translation `json:"translation,omitempty"`
 	// Images describes those of Packages that are container images, under the same keys.
 	Images map[string]ImageVersion `json:"images,omitempty"`
 	// Labels has the Instance.Label of the volumes and mounts of a Compose project, by service.

@@ -29,49 +29,16 @@ type ImageLayer struct {
 	Size   int64  `json:"size,omitempty"` // size in bytes of the layer's files
 }
 
-// ImageReply says which parts of a container image the cluster already has, and which container features its nodes support.
+// ImageReply says which parts of a container image the cluster already has.
 type ImageReply struct {
-	Layered  bool           `json:"layered"`            // all nodes can run images with layers
 	Flat     string         `json:"flat,omitempty"`     // id of the service's current package, if that is an image without layers
 	Deployed *DeployedImage `json:"deployed,omitempty"` // the image that was last deployed under the requested reference
 	Layers   []ImageLayer   `json:"layers,omitempty"`   // the requested layers that the cluster has, and that need not be uploaded
-	// Translation selects the rules for translating the system's Compose file: "current", or "first" if the system was deployed with those. It is
-	// absent until all nodes support the current rules.
-	Translation string `json:"translation,omitempty"`
-	// SecondCopy is set if the project's data is snapshotted to a second node by default: the system is new, or has always had that default.
-	SecondCopy bool `json:"second_copy,omitempty"`
-	// KeepsProjects is set if all nodes support PlanRequest.Project and the fields after it.
+	// Layered and KeepsProjects are always true. Without them, the command of release cb9a0d2 would flatten the images of an HCL model, which restarts
+	// their services, and would refuse isonomia up.
+	Layered       bool `json:"layered"`
 	KeepsProjects bool `json:"keeps_projects,omitempty"`
-	// Sidecars says that all nodes support shared networks, devices, and the attributes writable, create_paths and start_if_unready.
-	// Traefik's labels then become the ingress of a new project.
-	Sidecars bool `json:"sidecars,omitempty"`
-	// Nodes lists the permissions that each node grants to containers. It is absent unless Sidecars is set.
-	Nodes []ContainerRights `json:"nodes,omitempty"`
 }
-
-// ContainerRights lists the devices and privileges that one node's configuration grants to containers.
-type ContainerRights struct {
-	Node        string   `json:"node"`
-	Devices     []string `json:"devices,omitempty"`
-	HostNetwork bool     `json:"host_network,omitempty"`
-	Privileged  bool     `json:"privileged,omitempty"`
-}
-
-// Values of ImageReply.Translation.
-const (
-	FirstTranslation   = "first"
-	CurrentTranslation = "current"
-)
-
-// ComposeModelFile is the name of the HCL model translated from a Compose file. It begins with TranslationMark, unless the first translation rules
-// were used.
-const (
-	ComposeModelFile = "compose.hcl"
-	TranslationMark  = "# translation 2"
-)
-
-// SecondCopyMark is a comment line in ComposeModelFile that records that ImageReply.SecondCopy was set, even if the project has no data yet.
-const SecondCopyMark = "# data get a second copy by default"
 
 // DeployedImage is the stored package of a container image that a generation in the history uses.
 type DeployedImage struct {

@@ -9,6 +9,25 @@ import (
 	"time"
 )
 
+// ComposeModelFile is the name of the HCL model translated from a Compose file.
+const ComposeModelFile = "compose.hcl"
+
+// Translation is what one translation of a Compose project leaves for the next. Unlike the Project, the cluster always keeps it.
+type Translation struct {
+	// TraefikLabels says that Traefik's labels become ingresses unless the Compose file turns that off.
+	TraefikLabels bool `json:"traefik_labels,omitempty"`
+	// PrivateNetworks says that the model has services that release a471ed3 translated, which kept even external networks to the project.
+	PrivateNetworks bool `json:"private_networks,omitempty"`
+}
+
+// ContainerRights lists the devices and privileges that one node's configuration grants to containers.
+type ContainerRights struct {
+	Node        string   `json:"node"`
+	Devices     []string `json:"devices,omitempty"`
+	HostNetwork bool     `json:"host_network,omitempty"`
+	Privileged  bool     `json:"privileged,omitempty"`
+}
+
 // Project is the Compose project of a deployment. The cluster stores it encrypted, because its files may contain tokens.
 type Project struct {
 	// Files has the text of the YAML files, by their paths relative to the project's directory.
@@ -45,6 +64,10 @@ type DeployedProject struct {
 	Down       bool     `json:"down,omitempty"`
 	// Labels maps the model's service name of each volume and mount to its name in the Compose files, for all generations in the history.
 	Labels map[string]string `json:"labels,omitempty"`
+	// Translation is the PlanRequest.Translation of the deployment. It is absent only in the answer of an older node.
+	Translation *Translation `json:"translation,omitempty"`
+	// Nodes lists the permissions that the system's nodes grant to containers now.
+	Nodes []ContainerRights `json:"nodes,omitempty"`
 }
 
 // Project returns the Compose project of a deployment. The error has CodeNotFound if the deployment was not made from one.
@@ -53,7 +76,7 @@ func (c *Client) Project(ctx context.Context, req ProjectRequest) (DeployedProje
 }
 
 // ProjectOutline is Project with Project.Outline in place of the project. If the deployment was not made from a Compose project,
-// the answer has no Model. The error has CodeNotFound if the node is of an earlier release.
+// the answer has no Model.
 func (c *Client) ProjectOutline(ctx context.Context, req ProjectRequest) (DeployedProject, error) {
 	return call[DeployedProject](ctx, c, changeTimeout, http.MethodPost, "/v1/project/outline", req)
 }
@@ -77,10 +100,11 @@ type projectInputNames struct {
 	Paths map[string]struct {
 		Kind string `json:"kind"`
 	} `json:"paths"`
-	Builds    map[string]string `json:"builds"`
-	Unapplied []string          `json:"unapplied"`
-	Warnings  []string          `json:"warnings"`
-	Tracked   json.RawMessage   `json:"tracked,omitempty"` // contains only short hashes
+	Builds     map[string]string `json:"builds"`
+	Unapplied  []string          `json:"unapplied"`
+	LabelHosts []string          `json:"label_hosts"`
+	Warnings   []string          `json:"warnings"`
+	Tracked    json.RawMessage   `json:"tracked,omitempty"` // contains only short hashes
 }
 
 // Outline returns the names of the project's files and variables, without their texts and values. It returns nil for nil.

@@ -224,7 +224,7 @@ func (s *imageUpload) sendImage(ctx context.Context, o *pack.Original, digest fu
 			s.described[k.Tree] = o.Describe(s.publicImageName(s.pkg))
 		}
 	}()
-	if !s.has.Layered || len(c.Layers) == 0 {
+	if len(c.Layers) == 0 {
 		return s.uploadFlattenedImage(ctx, o, digest(), "")
 	}
 	if s.has.Flat != "" {

@@ -13,14 +13,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/plan"
-	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
-
-// imageLayersStateVersion is the State version from which all members can run images with layers.
-const imageLayersStateVersion = 9
 
 // postImage tells a client which parts of an image the cluster already has, so that it need not download them from the registry.
 func (n *Server) postImage(r *http.Request) (any, error) {
@@ -34,12 +30,7 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 	req.System = cmp.Or(req.System, api.DefaultSystem)
 	n.cfg.Content.BeginUpload(r.Header.Get(api.UploadHeader))
 	ctx, s := r.Context(), n.known.State()
-	out, intents := api.ImageReply{Layered: s.Version >= imageLayersStateVersion}, deploymentsOfSystem(s, req.System)
-	out.Translation = composeTranslationOf(s, intents)
-	out.Nodes = containerRights(s, req.System)
-	out.SecondCopy = getsSecondCopyByDefault(s, intents)
-	out.KeepsProjects = s.Version >= state.ProjectFilesVersion
-	out.Sidecars = s.Version >= state.SidecarVersion
+	out, intents := api.ImageReply{Layered: true, KeepsProjects: true}, deploymentsOfSystem(s, req.System)
 	if len(intents) > 0 {
 		if pkg := intents[0].Packages[config.PackageKey(req.Service, req.Platform)]; pkg != "" {
 			if c, ok := n.fetchImageConfig(ctx, pkg); ok && len(c.Layers) == 0 {
@@ -75,37 +66,6 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 		}
 	}
 	return out, nil
-}
-
-// composeTranslationOf returns which rules translate the Compose file of a system with these deployments; see api.ImageReply.Translation.
-func composeTranslationOf(s *state.State, intents []state.Intent) string {
-	if s.Version < state.NodePathsVersion {
-		return ""
-	}
-	if len(intents) > 0 && plan.FormatOf(intents[0].Source).FirstTranslation {
-		return api.FirstTranslation
-	}
-	return api.CurrentTranslation
-}
-
-// getsSecondCopyByDefault reports whether data is copied to a second node by default. Any deployment counts: undeploys and old clients omit the mark.
-func getsSecondCopyByDefault(s *state.State, intents []state.Intent) bool {
-	isMarked := func(in state.Intent) bool { return plan.FormatOf(in.Source).SecondCopy }
-	return s.Version >= state.ApplicationVersion && (len(intents) == 0 || slices.ContainsFunc(intents, isMarked))
-}
-
-// containerRights returns the devices and privileges that each node grants to containers, for api.ImageReply.Nodes.
-func containerRights(s *state.State, system string) (all []api.ContainerRights) {
-	if s.Version < state.SidecarVersion {
-		return nil
-	}
-	for id, n := range s.Nodes.All() {
-		if s.IsMember(id) && n.Accepts(system) {
-			allowed := rights.Announced(n.Attributes)
-			all = append(all, api.ContainerRights{Node: n.Name, Devices: allowed.Devices, HostNetwork: allowed.HostNetwork, Privileged: allowed.Privileged})
-		}
-	}
-	return all
 }
 
 // deploymentsOfSystem returns a system's deployments (intents): the last successful one, then the others, newest first.

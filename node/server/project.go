@@ -2,12 +2,14 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/subtle"
 	"fmt"
 
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
@@ -33,7 +35,7 @@ func (n *Server) composeProjectOutline(ctx context.Context, req api.ProjectReque
 	s, system := n.known.State(), systemOf(req.System)
 	out, err := n.deployedProject(ctx, req)
 	if api.CodeOf(err) == api.CodeNotFound { // s was read first, so a project that is deployed meanwhile outdates this answer
-		return api.DeployedProject{System: system, Intent: s.Systems.At(system).Intent}, nil
+		return api.DeployedProject{System: system, Intent: s.Systems.At(system).Intent, Translation: &api.Translation{}, Nodes: containerRights(s, system)}, nil
 	}
 	out.Project = out.Project.Outline()
 	return out, err
@@ -78,17 +80,27 @@ func (n *Server) readComposeProject(_ context.Context, req api.ProjectRequest) (
 	}
 	newest, _ := s.Intent(req.System, s.Systems.At(req.System).Intent)
 	project, err := n.cfg.Vault.OpenProject(req.System, in.Source.Project)
+	format := plan.FormatOf(in.Source)
+	translation := &api.Translation{TraefikLabels: format.TraefikLabels == state.TraefikLabelsApply, PrivateNetworks: format.FirstTranslation}
 	return api.DeployedProject{System: req.System, Generation: in.Last, Intent: newest.Number, At: in.At, By: in.By, Project: project, Undeployed: in.Excluded,
 		Model: string(in.Source.Files[api.ComposeModelFile]), Packages: in.Packages, Down: len(newest.Source.Files) == 0,
-		Labels: view.Labels(s, req.System).Services}, err
+		Labels: view.Labels(s, req.System).Services, Translation: translation, Nodes: containerRights(s, req.System)}, err
+}
+
+// containerRights returns the devices and privileges that each node of a system grants to containers.
+func containerRights(s *state.State, system string) (all []api.ContainerRights) {
+	for id, n := range s.Nodes.All() {
+		if s.IsMember(id) && n.Accepts(system) {
+			allowed := rights.Announced(n.Attributes)
+			all = append(all, api.ContainerRights{Node: n.Name, Devices: allowed.Devices, HostNetwork: allowed.HostNetwork, Privileged: allowed.Privileged})
+		}
+	}
+	return all
 }
 
 // modelSourceOfRequest returns the source files of a deploy request, without the Compose project, which only the leader can encrypt.
 func modelSourceOfRequest(s *state.State, system string, req api.PlanRequest) (state.Source, error) {
 	source := state.Source{Files: req.Files}
-	if s.Version < state.ProjectFilesVersion {
-		return source, nil
-	}
 	const maxName, maxDigest = 1024, 256
 	given := map[string]state.ImageVersion{}
 	for key, v := range req.Images {
@@ -98,7 +110,7 @@ func modelSourceOfRequest(s *state.State, system string, req api.PlanRequest) (s
 		given[key] = state.ImageVersion(v)
 	}
 	var err error
-	if source.Format, err = formatOfRequest(s, req); err != nil {
+	if source.Format, err = formatOfRequest(req); err != nil {
 		return source, err
 	}
 	source.Labels = labelsWithinLimits(req.Labels)
@@ -109,15 +121,19 @@ func modelSourceOfRequest(s *state.State, system string, req api.PlanRequest) (s
 }
 
 // formatOfRequest returns the format that a request states. The name of a file says nothing, because an HCL model may have any.
-func formatOfRequest(s *state.State, req api.PlanRequest) (state.SourceFormat, error) {
-	text, hasTranslation := req.Files[api.ComposeModelFile]
-	isFromOlderCommand := req.Language == "" && hasTranslation && (req.Project != nil || len(req.Labels) > 0 || bytes.HasPrefix(text, []byte(api.TranslationMark)))
+func formatOfRequest(req api.PlanRequest) (state.SourceFormat, error) {
+	_, hasTranslation := req.Files[api.ComposeModelFile]
 	switch {
-	case isFromOlderCommand && s.Version >= state.WaitingVersion:
+	case req.Language == "" && hasTranslation:
 		return state.SourceFormat{}, &api.Error{Code: api.CodeConflict, Message: "this Compose project was translated by an older isonomia command, whose translation can expose sites and lose data",
-			Hint: "Install the cluster's version of isonomia on this machine. isonomia members shows that version."}
-	case isFromOlderCommand, req.Language == api.LanguageCompose && hasTranslation:
-		return plan.FormatOf(state.Source{Files: req.Files}), nil
+			Hint: "Install the cluster's version of isonomia on this machine. isonomia members shows that version. If " + api.ComposeModelFile + " is your own HCL file, rename it, or state the language in the request."}
+	case req.Language == api.LanguageCompose && hasTranslation:
+		given := cmp.Or(req.Translation, &api.Translation{})
+		format := state.SourceFormat{Language: state.LanguageCompose, FirstTranslation: given.PrivateNetworks, TraefikLabels: state.TraefikLabelsIgnored}
+		if given.TraefikLabels {
+			format.TraefikLabels = state.TraefikLabelsApply
+		}
+		return format, nil
 	case req.Language == "" || req.Language == api.LanguageHCL:
 		return state.SourceFormat{Language: state.LanguageHCL}, nil
 	}
@@ -139,7 +155,7 @@ func (n *deploys) updateComposeProject(ctx context.Context, s *state.State, req 
 	if err != nil {
 		return err
 	}
-	res, err := n.proposeAll(ctx, []state.Command{state.SetProject{System: system, Intent: in.Number, Project: sealed, Images: source.Images, Labels: source.Labels}})
+	res, err := n.proposeAll(ctx, []state.Command{state.SetProject{System: system, Intent: in.Number, Project: sealed, Images: source.Images, Labels: source.Labels, Format: source.Format}})
 	if err != nil {
 		return err
 	}

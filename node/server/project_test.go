@@ -3,7 +3,6 @@ package server
 import (
 	"testing"
 
-	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -15,13 +14,13 @@ func TestRequestStatesItsLanguage(t *testing.T) {
 		want string // the language, or the code of the error
 	}{
 		"HCL in compose.hcl":           {api.PlanRequest{Files: files, Language: api.LanguageHCL}, api.LanguageHCL},
-		"the same without a language":  {api.PlanRequest{Files: files}, api.LanguageHCL},
+		"HCL without a language":       {api.PlanRequest{Files: map[string][]byte{"a.hcl": nil}}, api.LanguageHCL},
 		"a Compose project":            {api.PlanRequest{Files: files, Language: api.LanguageCompose}, api.LanguageCompose},
-		"one from an older command":    {api.PlanRequest{Files: files, Project: &api.Project{}}, api.CodeConflict},
+		"one from an older command":    {api.PlanRequest{Files: files}, api.CodeConflict},
 		"one without its translation":  {api.PlanRequest{Language: api.LanguageCompose}, api.CodeUsage},
 		"a language that is not known": {api.PlanRequest{Files: files, Language: "nix"}, api.CodeUsage},
 	} {
-		format, err := formatOfRequest(&state.State{Version: state.StateVersion}, k.req)
+		format, err := formatOfRequest(k.req)
 		if got := string(format.Language) + api.CodeOf(err); got != k.want {
 			t.Errorf("%s: %q, want %q", name, got, k.want)
 		}

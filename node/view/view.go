@@ -53,6 +53,7 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 	i.OnTrial = r.Trial && r.Phase == state.Active && !r.Obsolete
 	i.AlsoOn = formerPortNodes(s, r)
 	i.NoDeadline = plan.RunsWhileUnready(s, &r)
+	i.Retried = r.Retry > 0
 	i.PublishedAs = publishedEndpoints(r.InstanceSpec)
 	i.Replicated = r.Managed && len(s.Replication.At(r.DataKey()).Nodes(state.Sync)) > 0
 	i.Strict = r.Replicates && s.PolicyOf(r.CustodyKey()).Strict

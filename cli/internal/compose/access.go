@@ -10,7 +10,6 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -18,44 +17,8 @@ import (
 // This file translates devices, privileges and network_mode.
 //
 // Three settings are optional, because a Compose file that has them also deploys where no node allows them: network_mode: host, seccomp:unconfined,
-// and a device that is written as a volume. They take effect only if a node allows them, and the service is new or has changed. The model records the
-// result, so that a failover or restart does not decide again.
-
-const upgradeOrRedeployHint = "A deployed service gets this setting when the service next changes, or with --retranslate, once all nodes are upgraded."
-
-// TranslateForNodes is like Translate, but also applies the optional settings (such as network_mode: host) that Project.Nodes allow.
-func (p *Project) TranslateForNodes(images map[string]image.Config) *Model {
-	p.changed, p.skippedOptional = map[string]bool{}, false
-	plain := p.Translate(images)
-	if !p.skippedOptional {
-		return plain
-	}
-	for _, name := range p.spec.ServiceNames() {
-		p.changed[name] = p.Retranslates || !p.matchesDeployedService(plain, toValidModelName(name))
-	}
-	return p.Translate(images)
-}
-
-// matchesDeployedService reports whether the deployed service has the same image and inner blocks as the service of that name in m.
-func (p *Project) matchesDeployedService(m *Model, service string) bool {
-	deployed := imageAndBlockLines(p.deployed.Model, service)
-	return len(deployed) > 0 && slices.Equal(deployed, imageAndBlockLines(string(m.Source.Files[ModelFile]), service))
-}
-
-// imageAndBlockLines returns the lines of a service's image and inner blocks in a formatted model. It omits the attributes that different releases
-// generate differently from the same Compose file.
-func imageAndBlockLines(model, service string) (lines []string) {
-	_, block, _ := strings.Cut(model, "\nservice \""+service+"\" {\n")
-	block, _, _ = strings.Cut(block, "\n}\n")
-	for line := range strings.Lines(withEntrypointInCommand(block)) {
-		words := strings.Fields(line)
-		isEssential := strings.HasPrefix(line, "    ") || strings.HasPrefix(line, "  image ")
-		if isEssential && len(words) > 0 && words[0] != "create_paths" && words[0] != "writable" {
-			lines = append(lines, strings.Join(words, " "))
-		}
-	}
-	return lines
-}
+// and a device that is written as a volume. They take effect only if a node allows them, and the service is new, has changed or is recreated. The model
+// records the result, so that a failover or restart does not decide again.
 
 // someNodeAllows reports whether the predicate has is true for the container rights of any node on which the service may be placed.
 func (t *translator) someNodeAllows(s *service, has func(api.ContainerRights) bool) bool {
@@ -65,13 +28,14 @@ func (t *translator) someNodeAllows(s *service, has func(api.ContainerRights) bo
 	})
 }
 
-// shouldApplyOptionalSetting reports whether an optional setting takes effect: a node must allow it, and the service must be new or changed.
+// shouldApplyOptionalSetting reports whether an optional setting takes effect: a node must allow it, and the service must be new, changed or recreated.
 func (t *translator) shouldApplyOptionalSetting(s *service, has func(api.ContainerRights) bool) bool {
 	if !t.someNodeAllows(s, has) {
 		return false
 	}
-	isChanged := t.project.changed[s.Name]
-	t.project.skippedOptional = t.project.skippedOptional || !isChanged
+	selection := t.project.Selection
+	isChanged := t.changed[s.Name] || t.project.deployed.service(s.name) == nil || selection.Recreates && selection.includes(s.name)
+	s.lacksOptionalSetting = !isChanged
 	return isChanged
 }
 
@@ -81,7 +45,7 @@ func allowsPrivileged(n api.ContainerRights) bool  { return n.Privileged }
 // optionalSettingHint tells the user how to enable an optional setting that currently has no effect.
 func (t *translator) optionalSettingHint(s *service, has func(api.ContainerRights) bool, flag string) string {
 	if t.someNodeAllows(s, has) {
-		return upgradeOrRedeployHint
+		return "A deployed service gets this setting when the service next changes, or with isonomia up --force-recreate."
 	}
 	return "To get this setting, start the agent of a node with " + flag + "."
 }

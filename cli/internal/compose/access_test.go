@@ -11,7 +11,7 @@ func TestDevicesAndSharedNetworks(t *testing.T) {
 	p := load(t, web+"    network_mode: service:app\n  app: {image: app, network_mode: 'container:tunnel'}\n"+
 		"  vpn: {image: vpn, container_name: tunnel, privileged: true, devices: ['/dev/ttyUSB0:/dev/zigbee:r'], volumes: ['/dev/net/tun:/dev/net/tun']}", nil)
 	p.Nodes = []api.ContainerRights{{}}
-	has(t, p.TranslateForNodes(nil), `network_of = "vpn"`, `!network_of = "app"`, "privileged = true", "!mounts",
+	has(t, p.Translate(nil), `network_of = "vpn"`, `!network_of = "app"`, "privileged = true", "!mounts",
 		`devices = ["/dev/net/tun:/dev/net/tun:rw", "/dev/ttyUSB0:/dev/zigbee:r"]`)
 }
 
@@ -23,11 +23,11 @@ func TestOptionalSettingsWaitForAChangeOfTheService(t *testing.T) {
 	with := []string{"host_network = true", "seccomp = false", "devices", "assign = 81 expose", "!mounts"}
 	translate := func(yaml string, nodes []api.ContainerRights, deployed *Model) *Model {
 		p := load(t, yaml, nil)
-		p.Nodes = nodes
 		if deployed != nil {
-			p.deployed.Model = string(deployed.Source.Files[ModelFile])
+			p = reload(t, p, deploy(t, deployed))
 		}
-		return p.TranslateForNodes(nil)
+		p.Nodes = nodes
+		return p.Translate(nil)
 	}
 	old := translate(file, nil, nil)
 	has(t, old, without...)
@@ -35,6 +35,11 @@ func TestOptionalSettingsWaitForAChangeOfTheService(t *testing.T) {
 	has(t, translate(file+"    x-isonomia: {placement: {nodes: n1}}", flagged, nil), without...)
 	has(t, translate(file+"  other: {image: other}", flagged, old), without...)
 	has(t, translate(file+"    environment: [A=1]", flagged, old), with...)
+	for named, want := range map[string][]string{"web": with, "other": without} {
+		p := reload(t, load(t, file+"  other: {image: other}", nil), deploy(t, old))
+		p.Nodes, p.Selection = flagged, Selection{Services: []string{named}, Recreates: true}
+		has(t, p.Translate(nil), want...)
+	}
 	fresh := translate(file, flagged, nil)
 	has(t, fresh, with...)
 	has(t, translate(file, flagged, fresh), with...)
@@ -46,13 +51,18 @@ func TestNullDeviceHidesAFile(t *testing.T) {
 	const device = `devices = ["/dev/null:/etc/a.conf:rw"]`
 	translate := func(yaml string, deployed *Model) *Model {
 		p := load(t, yaml, nil)
-		p.WritableFiles, p.Nodes = true, []api.ContainerRights{{}}
-		p.deployed.Model = string(deployed.Source.Files[ModelFile])
-		return p.TranslateForNodes(nil)
+		if deployed != nil {
+			p = reload(t, p, deploy(t, deployed))
+		}
+		p.Nodes = []api.ContainerRights{{}}
+		return p.Translate(nil)
 	}
-	old := load(t, file, nil).Translate(nil) // the cluster is of an earlier release
+	old := load(t, file, nil).Translate(nil)
+	asBefore := old.tree.block("service", "web").child("run").child("devices") // an earlier release mounted it like any path of the node
+	asBefore.name, asBefore.value = "mounts", `["/dev/null:/etc/a.conf:ro"]`
+	old.Source.Files[ModelFile], _ = old.tree.format()
 	has(t, translate(file, old), "mounts", "!devices")
-	fresh := translate(file, &Model{})
+	fresh := translate(file, nil)
 	has(t, fresh, device, "!mounts")
 	has(t, translate(file, fresh), device, "!mounts")
 	has(t, translate(file+"    user: '5'", old), device, "!mounts")

@@ -17,7 +17,6 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -109,7 +108,7 @@ const ForEver = time.Duration(math.MaxInt64)
 func (t *translator) imageTagRefreshInterval(s *service) time.Duration {
 	if t.project.KeepsImages && s.PullPolicy == "" {
 		// Keep the image only if its name is already deployed. For a new name, the cluster might have an outdated image, such as one that failed.
-		if strings.Contains(t.project.deployed.Model, hcltext.Quote(s.Image)) {
+		if t.project.deployed.hasService(func(deployed *element) bool { return deployed.child("image").hasText(s.Image) }) {
 			return ForEver
 		}
 		return 0

@@ -65,7 +65,7 @@ func TestTranslation(t *testing.T) {
 			[]string{`user = "me"`, `"more:7"`, `"other"`, `env = { A = "1" B = "2" FROM_SHELL = "shell" }`}},
 		"volumes": {web + "    volumes: ['web:/a', './data:/b', './data/in:/c:ro', './conf:/d:ro', './conf/x:/e', /f, '../up:/g:ro', '/srv:/h:ro']\nvolumes: {web: {}}", files{"conf/x": "", "../up/y": ""},
 			[]string{`from = "volume-web"`, `"dir-data" { type = "volume" state`, `from = "dir-data" subpath = "in" read_only = true`, `"${package.files-conf}"`,
-				`package = "./conf/x" unpack = false`, `volume "f" { path = "/f" }`, "state { } run", "package.files-up", `mounts = ["/srv:/h:ro"]`}},
+				`package = "./conf/x" unpack = false`, `volume "f" { path = "/f" }`, "state { second_copy = true } run", "package.files-up", `mounts = ["/srv:/h:ro"]`}},
 		"extension": {web + "    expose: [80]\n    volumes: ['vol:/v']\n    x-isonomia: {ingress: a.test, backups: {keep: 3}, placement: {nodes: n1}}\n" +
 			"  api: {image: api, x-isonomia: {ingress: {host: a.test, path: /api, port: 81, basic_auth: {me: hush}}}}\n" +
 			"volumes: {vol: {x-isonomia: {copies: '${N:-3}'}}}\nx-isonomia: {copies: 2, backups: {every: 1h}}", nil,
@@ -81,6 +81,10 @@ func TestTranslation(t *testing.T) {
 			m := load(t, c.yaml, c.files).Translate(nil)
 			has(t, m, c.want...)
 			sameWithoutCheckout(t, m)
+			parsed := parseTree(m.Source.Files[ModelFile])
+			if text, _ := parsed.format(); !parsed.equal(m.tree) || string(text) != string(m.Source.Files[ModelFile]) {
+				t.Errorf("the model\n%s\nis read back as\n%s", m.Source.Files[ModelFile], text)
+			}
 		})
 	}
 }
@@ -88,8 +92,8 @@ func TestTranslation(t *testing.T) {
 func TestOnlyImagesWithDataGetState(t *testing.T) {
 	t.Parallel()
 	p := load(t, web+"    volumes: ['./data:/data/']\n    tmpfs: /tmp\n    network_mode: host", nil)
-	has(t, p.Translate(map[string]image.Config{"web": {Volumes: []string{"/data", "/tmp"}}}), "!state { } run")
-	has(t, p.Translate(map[string]image.Config{"web": {Volumes: []string{"/more"}, Ports: []string{"80/tcp"}}}), "state { } run", "assign = 80")
+	has(t, p.Translate(map[string]image.Config{"web": {Volumes: []string{"/data", "/tmp"}}}), "!state { second_copy = true } run")
+	has(t, p.Translate(map[string]image.Config{"web": {Volumes: []string{"/more"}, Ports: []string{"80/tcp"}}}), "state { second_copy = true } run", "assign = 80")
 }
 
 func TestHealthCheckMergesWithTheImages(t *testing.T) {

@@ -1,17 +1,10 @@
 package compose
 
 import (
-	"slices"
-	"strings"
-
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"github.com/isonomia-mesh/isonomia/model/config/syntax"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
-
-const attrStartIfUnready = "start_if_unready"
 
 // writeDependencies translates depends_on. Docker does not wait for a dependency to be healthy unless a condition says so, and some projects have a
 // dependency that becomes healthy only after its dependent has started.
@@ -28,30 +21,5 @@ func (t *translator) writeDependencies(s *service) {
 		}
 	}
 	t.writeAttributeIfNonZero(s.at.withKeys("depends_on"), "depends_on", names)
-	if t.project.StartIfUnready && !t.project.FirstTranslation {
-		t.writeAttributeIfNonZero(s.at.withKeys("depends_on"), attrStartIfUnready, plain)
-	}
-}
-
-// omitStartIfUnreadyIfOnlyDiff removes start_if_unready from the model if that is its only difference from the deployed model. So redeploying unchanged
-// files changes nothing in a project that an earlier release deployed.
-func (t *translator) omitStartIfUnreadyIfOnlyDiff() {
-	deployed := t.project.deployed
-	if deployed.Model == "" || deployed.Down {
-		return
-	}
-	var text strings.Builder
-	var origins []keyPath
-	for i, line := range slices.Collect(strings.Lines(t.text.String())) {
-		if !strings.HasPrefix(line, attrStartIfUnready+" = ") {
-			text.WriteString(line)
-			origins = append(origins, t.origins[min(i, len(t.origins)-1)])
-		}
-	}
-	source := func(model []byte) state.Source { return state.Source{Files: map[string][]byte{ModelFile: model}} }
-	if plan.IsSameTranslation(source(syntax.Format([]byte(text.String()))), source([]byte(deployed.Model))) {
-		t.text.Reset()
-		t.text.WriteString(text.String())
-		t.origins = origins
-	}
+	t.writeAttributeIfNonZero(s.at.withKeys("depends_on"), "start_if_unready", plain)
 }

@@ -31,13 +31,17 @@ type Deployed struct {
 	Secret func(name string) (string, error)
 	// Whole fetches the complete stored project. It is set only if the field Project holds just an outline, without the values of variables.
 	Whole func() (*api.Project, error)
+
+	// The methods tree and config parse the model on first use.
+	parsedTree  *element
+	parsed      *config.Model
+	parseErrors config.Diagnostics
 }
 
 // lastDeployment is a Deployed with its stored inputs decoded. The zero value means that the project was never deployed.
 type lastDeployment struct {
 	Deployed
 	storedTranslationInputs
-	parsed *config.Model // the deployed model, which mountsOfDeployedService parses on first use
 }
 
 func (p *Project) setLastDeployment(d *Deployed) {
@@ -182,10 +186,7 @@ func (p *Project) restoreDeployedEnvFile(values valuesWithPasswordRefs, shell, e
 	return env
 }
 
-var (
-	secretReferencePattern   = lazyRegexp(`\bsecret\.(\w+)[^\w-]`)
-	variableReferencePattern = lazyRegexp(`\$\$|\$(\w+)|\$\{(\w+)(:?[-+])?`)
-)
+var variableReferencePattern = lazyRegexp(`\$\$|\$(\w+)|\$\{(\w+)(:?[-+])?`)
 
 // restoreUnsetPasswords returns the deployed values of the passwords that env lacks and that the Compose files use without a default.
 func (p *Project) restoreUnsetPasswords(env types.Mapping) types.Mapping {
@@ -223,8 +224,8 @@ func (p *Project) restoreUnsetPasswords(env types.Mapping) types.Mapping {
 func (p *Project) deployedPasswords(required map[string]bool) valuesWithPasswordRefs {
 	d, all := &p.deployed, valuesWithPasswordRefs{}
 	if d.Project == nil { // deployed by an earlier release, which stored no project and named each secret after its variable
-		for _, found := range secretReferencePattern().FindAllStringSubmatch(d.Model, -1) {
-			if name := found[1]; required[name] || d.setsVariableFromSecret(name, name) {
+		for _, name := range state.SortedKeys(d.tree().secrets()) {
+			if required[name] || d.secretsOfVariable(name)[name] {
 				d.Passwords = append(d.Passwords, storedPassword{Name: name, Secret: name})
 				all[name] = valueWithPasswordRefs(fmt.Sprintf("\x00%d\x00", len(d.Passwords)-1))
 			}
@@ -250,11 +251,6 @@ func (in *storedTranslationInputs) projectVariables() valuesWithPasswordRefs {
 	return all
 }
 
-// setsVariableFromSecret reports whether the deployed model sets a container's variable from a secret whose name matches secretPattern.
-func (d *lastDeployment) setsVariableFromSecret(variable, secretPattern string) bool {
-	return regexp.MustCompile(`(?m)^ *"?` + regexp.QuoteMeta(variable) + `"? *= .*\bsecret\.` + secretPattern + `\b`).MatchString(d.Model)
-}
-
 // checkNoPasswordIsEmptied fails if an unset variable would erase a password that an earlier release deployed. That release stored no variables, so
 // an unset variable can keep its value only if a secret has the same name.
 func (t *translator) checkNoPasswordIsEmptied(s *service, variable string) {
@@ -264,7 +260,7 @@ func (t *translator) checkNoPasswordIsEmptied(s *service, variable string) {
 		return
 	}
 	for _, name := range variablesWithoutDefault(written.Value) {
-		if t.variables.unset[name] && d.setsVariableFromSecret(variable, `\w+`) {
+		if t.variables.unset[name] && len(d.secretsOfVariable(variable)) > 0 {
 			t.addError(at, "Deploy once from the checkout that has the .env file; from then on the cluster keeps the values. To make the variable empty, write "+name+"= into .env.",
 				"the variable %s is not set, so %s would lose its deployed password", name, variable)
 		}

@@ -21,7 +21,7 @@ func deploy(t *testing.T, m *Model) *Deployed {
 	t.Helper()
 	has(t, m)
 	raw, err := json.Marshal(m.Stored())
-	d := &Deployed{DeployedProject: api.DeployedProject{Generation: 7, Model: string(m.Source.Files[ModelFile]), Packages: map[string]string{}}}
+	d := &Deployed{DeployedProject: api.DeployedProject{Generation: 7, Model: string(m.Source.Files[ModelFile]), Packages: map[string]string{}, Translation: new(m.Translation)}}
 	if err != nil || json.Unmarshal(raw, &d.Project) != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,6 @@ func sameWithoutCheckout(t *testing.T, m *Model) {
 	t.Helper()
 	d := deploy(t, m)
 	p := LoadStored(t.Context(), Options{Deployed: d, Environ: []string{"FROM_SHELL=another", "TAG=another"}})
-	p.Imports = m.project.Imports
 	again := p.Translate(nil)
 	isSameModel(t, again, m)
 	for _, s := range again.Config.Services {
@@ -98,7 +97,6 @@ func reload(t *testing.T, p *Project, d *Deployed, environ ...string) *Project {
 		d = outlined(d, new(int))
 	}
 	again := Load(t.Context(), Options{Dir: p.Dir, Environ: append([]string{"FROM_SHELL=shell"}, environ...), Deployed: d})
-	again.Imports = p.Imports
 	return again
 }
 
@@ -125,7 +123,7 @@ func TestDeployedNameLeadsToNoOtherSystem(t *testing.T) {
 	d := deploy(t, p.Translate(nil))
 	write(t, p, "compose.yaml", web)
 	for namesSystem, want := range map[bool]string{true: SystemName(filepath.Base(p.Dir)), false: "former"} {
-		if got, _ := Load(t.Context(), Options{Dir: p.Dir, Deployed: d, NamesSystem: namesSystem}).System(); got != want {
+		if got := Load(t.Context(), Options{Dir: p.Dir, Deployed: d, NamesSystem: namesSystem}).Translate(nil).Config.System; got != want {
 			t.Errorf("with NamesSystem %v the project is called %s, want %s", namesSystem, got, want)
 		}
 	}
@@ -137,7 +135,6 @@ func TestMissingFilesKeepTheirDeployedValues(t *testing.T) {
 		t.Run(missing, func(t *testing.T) {
 			t.Parallel()
 			p := load(t, shop, shopFiles)
-			p.Imports = true
 			m := p.Translate(nil)
 			d := deploy(t, m)
 			testkit.Check(t, os.RemoveAll(filepath.Join(p.Dir, missing)))
@@ -158,10 +155,7 @@ func TestStoredProject(t *testing.T) {
 	t.Parallel()
 	p := load(t, shop+"  # ${PWD}\n", shopFiles)
 	write(t, p, "compose.override.yaml", "services: {db: {volumes: ['${PWD}/conf:/conf:ro']}}")
-	for _, imports := range []bool{false, true} {
-		p.Imports = imports
-		sameWithoutCheckout(t, reload(t, p, nil, "PWD="+p.Dir).Translate(nil))
-	}
+	sameWithoutCheckout(t, reload(t, p, nil, "PWD="+p.Dir).Translate(nil))
 	d := deploy(t, reload(t, p, nil, "OTHER_TOKEN=unused").Translate(nil))
 	testkit.Check(t, os.Remove(filepath.Join(p.Dir, "compose.override.yaml")))
 	if said := reload(t, p, d).Translate(nil).Diagnostics.Text(p.Source, 0, false); !strings.Contains(said, "compose.override.yaml is missing here") {

@@ -7,8 +7,6 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
@@ -47,9 +45,10 @@ var fileNamePattern = lazyRegexp(`(?i)(\.\w{2,}|file)$`)
 func (t *translator) shouldMountEmptyDirectory(s *service, m mount) bool {
 	p := t.project
 	if p.fromCluster { // without a checkout, repeat the decision of the last deployment
-		return t.recordPathKind(m.Source) == missingPath && strings.Contains(p.deployed.Model, strconv.Quote(formatTmpfs(m)))
+		mountsIt := func(deployed *element) bool { return deployed.child("run").child("tmpfs").hasText(formatTmpfs(m)) }
+		return t.recordPathKind(m.Source) == missingPath && p.deployed.hasService(mountsIt)
 	}
-	mayLoseFiles := p.MayBeDeployed || p.deployed.hasMountAt(s.name, m.Target)
+	mayLoseFiles := p.deployed.hasMountAt(s.name, m.Target)
 	isLikeFile := fileNamePattern().MatchString(m.Source) || fileNamePattern().MatchString(m.Target)
 	return t.recordPathKind(m.Source) == missingPath && p.isFileMissingLocally(m.Source) && !mayLoseFiles && !isLikeFile
 }

@@ -17,9 +17,9 @@ func TestDirectoriesSayThatTheyAreCopies(t *testing.T) {
 		"./kept:/in:ro": "next",
 		"./full:/in:ro": "",
 	} {
-		for _, imports := range []bool{false, true} {
+		for _, packages := range []bool{false, true} {
 			p := load(t, web+"    volumes:\n    - "+mount, files{"kept/new/.gitkeep": "", "full/sub/x": ""})
-			p.Imports = imports
+			p.PackagesData = packages
 			m := p.Translate(nil)
 			got := m.Diagnostics.Text(m.Source, 40, false)
 			if m.Diagnostics.HasErrors() || len(m.Diagnostics) != min(len(want), 1) || !strings.Contains(got, want) {

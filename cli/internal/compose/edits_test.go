@@ -26,7 +26,6 @@ type checkout struct {
 func newCheckout(t *testing.T) *checkout {
 	p := load(t, web+"    volumes: ['./conf:/etc/app', 'cache:/etc/app/cache']\n  reader: {image: x, volumes: ['./conf/sub:/sub:ro']}\nvolumes: {cache: }",
 		files{"conf/a.yml": "1", "conf/sub/b.yml": "1", "conf/cache/c": "1", "conf/.env": "A=1", "conf/local.db": "1"})
-	p.Imports = true
 	return &checkout{t: t, p: p}
 }
 

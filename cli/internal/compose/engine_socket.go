@@ -2,7 +2,6 @@ package compose
 
 import (
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -38,10 +37,4 @@ func (t *translator) skipEngineSocket(s *service, m mount) bool {
 	}
 	t.addWarning(m.at, noDockerHint, "%s is not mounted into %s, so whatever the service does with that socket will not work", name, s.Name)
 	return true
-}
-
-func (d *lastDeployment) hasMountAt(service, target string) bool {
-	_, block, _ := strings.Cut(d.Model, "\nservice \""+service+"\" {\n")
-	block, _, _ = strings.Cut(block, "\n}\n")
-	return regexp.MustCompile(`(?m)^ *(mounts?|path) .*[":]` + regexp.QuoteMeta(target) + `(:ro)?"`).MatchString(block)
 }

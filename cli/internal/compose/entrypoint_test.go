@@ -46,7 +46,7 @@ func TestEntrypointOfAnEarlierReleaseRestartsNothing(t *testing.T) {
 
 	p := reload(t, load(t, yaml, nil), d)
 	p.Nodes = []api.ContainerRights{{HostNetwork: true}}
-	m := p.TranslateForNodes(nil)
+	m := p.Translate(nil)
 	has(t, m, "!host_network") // a service that counts as changed would get it
 
 	c := newSite(t)
@@ -72,15 +72,5 @@ func TestEntrypointOfAnEarlierReleaseRestartsNothing(t *testing.T) {
 	}
 	if words, known := plan.OwnEntrypointWords(config.ParseKnown, c.S, c.Instance("web")); words != 2 || !known {
 		t.Errorf("after the deployment, the entry point has %d words (known: %v)", words, known)
-	}
-}
-
-func TestEarlierNodesGetNoModelThatTheyMisread(t *testing.T) {
-	t.Parallel()
-	for _, yaml := range []string{web + "    entrypoint: [/tool]", "services:\n" + labelled("web", adminRule)} {
-		_, err := newSiteOfVersion(t, state.SidecarVersion).deploy("default", yaml)
-		if err == nil || !strings.Contains(err.Error(), "not all nodes support") {
-			t.Errorf("%s: %v", yaml, err)
-		}
 	}
 }

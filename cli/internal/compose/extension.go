@@ -84,10 +84,8 @@ func asList(value any) []any {
 // writeDataPolicy writes an HCL state block (data settings). Each comes from the first x-isonomia mapping that has it, or the project's defaults.
 func (t *translator) writeDataPolicy(ofServer bool, extensions ...xIsonomiaMapping) {
 	own := t.dataPolicyLayers(extensions...)
-	layers := slices.Concat(own, t.dataPolicyLayers(t.defaults))
-	if t.project.SecondCopy {
-		layers = append(layers, xIsonomiaMapping{t.defaults.at, map[string]any{"second_copy": true}})
-	}
+	builtIn := xIsonomiaMapping{t.defaults.at, map[string]any{"second_copy": true}}
+	layers := append(slices.Concat(own, t.dataPolicyLayers(t.defaults)), builtIn)
 	for _, key := range blockAttributeNames("state") {
 		if key != keyMirror && key != keyMirrorFree && key != keyStrict {
 			t.copyAttributes(firstLayerWithKey(layers, key), key)
@@ -216,10 +214,10 @@ func (t *translator) writeIngresses() {
 		}
 	}
 	for _, host := range state.SortedKeys(byHost) {
+		if slices.ContainsFunc(byHost[host], func(e ingressEntry) bool { return e.isFromLabels }) {
+			t.labelHosts = append(t.labelHosts, host)
+		}
 		t.writeBlock(byHost[host][0].at, "ingress", host, func() {
-			if slices.ContainsFunc(byHost[host], func(e ingressEntry) bool { return e.isFromLabels }) {
-				t.writeLine(byHost[host][0].at, fromLabelsComment)
-			}
 			seen := map[string]string{}
 			for _, e := range byHost[host] {
 				t.writeIngressEntry(e, seen)

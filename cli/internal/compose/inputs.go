@@ -39,6 +39,8 @@ type storedTranslationInputs struct {
 	Passwords []storedPassword      `json:"passwords,omitempty"`
 	// Unapplied names the services whose changes in the Compose files were not deployed, because the command selected other services.
 	Unapplied []string `json:"unapplied,omitempty"`
+	// LabelHosts names the ingress blocks that have routes from Traefik's labels. Release cb9a0d2 did not list its own; see traefik_deployed.go.
+	LabelHosts []string `json:"label_hosts,omitempty"`
 	// Warnings holds the warningID of each warning about the Compose files that the user has already seen.
 	Warnings []string `json:"warnings,omitempty"`
 	// Tracked has hashes of the files that were copied into the volumes of the project's directories.
@@ -142,12 +144,13 @@ func (p *Project) ReadInputs() map[string][]byte {
 
 func (m *Model) collectTranslationInputs() *storedTranslationInputs {
 	p := m.project
-	in := &storedTranslationInputs{Name: p.spec.Name, Dir: filepath.ToSlash(p.Dir), Profiles: p.profiles, Builds: m.builtTags, Unapplied: m.unapplied, Paths: map[string]storedPath{}}
+	in := &storedTranslationInputs{Name: p.spec.Name, Dir: filepath.ToSlash(p.Dir), Profiles: p.profiles, Builds: m.builtTags, Unapplied: m.unapplied, LabelHosts: m.labelHosts,
+		Paths: map[string]storedPath{}}
 	home, _ := os.UserHomeDir() // if there is no home directory, the Compose loader has not expanded ~ either
 	if in.Home = filepath.ToSlash(home); p.fromCluster {
 		in.Dir, in.Home = p.deployed.Dir, p.deployed.Home
 	}
-	in.usedSecrets = referencedSecrets(string(m.Source.Files[ModelFile]))
+	in.usedSecrets = m.tree.secrets()
 	used := p.usedVariables()
 	in.Shell = m.toStoredValues(in, p.shell, used)
 	for _, file := range slices.Concat(p.loadedEnvFiles, p.readIncludedEnvFiles()) {

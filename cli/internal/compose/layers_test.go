@@ -42,8 +42,6 @@ func TestWhichFilesAreWritableCopies(t *testing.T) {
 		"./app.conf:/a:ro": "!writable", "./app.conf:/a:rw": "!writable", "./app.db:/a": "!writable",
 	} {
 		project := load(t, web+"    volumes: ['"+mount+"']", files{"app.conf": "x", "app.db": "x", "key.pem": "-----BEGIN PRIVATE KEY-----"})
-		has(t, project.Translate(nil), "!writable") // the cluster is of an earlier release
-		project.WritableFiles = true
 		has(t, project.Translate(nil), want)
 	}
 }
@@ -99,12 +97,32 @@ func TestLayerOutlastsTheAbsenceOfItsNode(t *testing.T) {
 	}
 }
 
+// runWithUnnamedLayers deploys a Compose file as the releases before cb9a0d2 did.
+func (c site) runWithUnnamedLayers(yaml string) {
+	c.t.Helper()
+	tree := load(c.t, yaml, files{"app.conf": "green"}).Translate(nil).tree
+	text, _ := tree.without(func(e *element) bool { return e.name == "writable" || e.name == "create_paths" }).format()
+	source := state.Source{Files: map[string][]byte{ModelFile: text}}
+	parsed, _ := config.ParseKnown(source)
+	in := plan.Compose{State: c.S, System: "default", Model: parsed, Packages: packagesOf(parsed)}
+	named, _ := in.Run()
+	for _, r := range named.Instances {
+		r.Spec.Launch.Container.Layer = ""
+		in.Prefer = append(in.Prefer, r)
+	}
+	manifest, diags := in.Run() // each instance takes over the layer of the preferred one
+	if diags.HasErrors() {
+		c.t.Fatal(diags)
+	}
+	c.Must(plan.Diff(c.S, "default", manifest).Commands(plan.Draft{ID: "earlier", Kind: state.KindDeploy, Source: source, Packages: in.Packages, At: modeltest.Epoch})...)
+	c.Settle()
+}
+
 func TestContainerOfAnEarlierReleaseStaysAsItIs(t *testing.T) {
 	t.Parallel()
-	c := newSiteOfVersion(t, state.SidecarVersion-1)
+	c := newSite(t)
 	yaml := strings.Replace(withFile, "']", "', '/srv/data:/data']", 1) + "    x-isonomia: {shared_paths: /srv}\n"
-	c.run(yaml)
-	c.Upgrade()
+	c.runWithUnnamedLayers(yaml)
 	isAsBefore := func(after string) {
 		t.Helper()
 		if r := c.Instance("web"); r.Spec.Launch.Container.Layer != "" || len(r.Spec.Launch.WritableFiles())+len(r.NewPaths) > 0 {
@@ -113,9 +131,6 @@ func TestContainerOfAnEarlierReleaseStaysAsItIs(t *testing.T) {
 	}
 	if p := c.run(yaml); len(p.Added) > 0 {
 		t.Fatalf("the unchanged file adds %v", p.Added)
-	}
-	if before, now := c.Intent(1).Source, c.Intent(2).Source; !plan.IsSameTranslation(before, now) {
-		t.Errorf("the unchanged file counts as a change:\n%s\n%s", before.Files[ModelFile], now.Files[ModelFile])
 	}
 	c.restart()
 	isAsBefore("a restart")
@@ -160,7 +175,6 @@ func TestWarnsThatADependencyWritesToItsOwnCopy(t *testing.T) {
 	}{{"", "setup", true}, {"", "between", true}, {"", "", false}, {":ro", "setup", false}, {":rw", "setup", false}} {
 		p := load(t, web+"    volumes: ['./gen.conf:/a:ro']\n    depends_on: ["+test.dependsOn+"]\n"+
 			"  between: {image: web, depends_on: [setup]}\n  setup: {image: web, volumes: ['./gen.conf:/a"+test.option+"']}", files{"gen.conf": "x"})
-		p.WritableFiles = true
 		m := p.Translate(nil)
 		if has(t, m); strings.Contains(m.Diagnostics.Text(p.Source, 0, false), "web does not see what setup writes") != test.warns {
 			t.Errorf("%+v: %v", test, m.Diagnostics)

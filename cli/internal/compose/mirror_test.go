@@ -34,17 +34,13 @@ func TestMirror(t *testing.T) {
 		"number":      {web + "    volumes: [/a]\nx-isonomia: {mirror: 2}", "", "5: mirror must be true or false"},
 		"half":        {all + both + "volumes: {aa: {}, bb: {x-isonomia: {mirror: false}}}", "", `6: "volume-bb" has mirror: false`},
 	} {
-		for _, isEarlier := range []bool{false, true} {
-			p := load(t, c.yaml, nil)
-			p.FirstTranslation = isEarlier
-			m := p.Translate(nil)
-			var says string
-			for _, d := range m.Diagnostics {
-				says += fmt.Sprintf("%d: %s\n", d.Subject.Line, d.Summary)
-			}
-			if got := mirroredIn(m); got != c.mirrored || !strings.Contains(says, c.says) || c.says == "" && says != "" {
-				t.Errorf("%s: mirrored are %q, and it says %q", name, got, says)
-			}
+		m := load(t, c.yaml, nil).Translate(nil)
+		var says string
+		for _, d := range m.Diagnostics {
+			says += fmt.Sprintf("%d: %s\n", d.Subject.Line, d.Summary)
+		}
+		if got := mirroredIn(m); got != c.mirrored || !strings.Contains(says, c.says) || c.says == "" && says != "" {
+			t.Errorf("%s: mirrored are %q, and it says %q", name, got, says)
 		}
 	}
 }

@@ -37,18 +37,35 @@ func (t *translator) sharedNetworks(s *service) (names []string) {
 	for _, key := range state.SortedKeys(s.Networks) {
 		n := t.project.spec.Networks[key]
 		isOwn := !bool(n.External) && n.Name == t.project.spec.Name+"_"+key
-		if n.Name != "" && !isOwn && t.mayTranslateNewerSetting(keyPath{"networks", key}, "the network %s has only this project's services", key) {
+		if n.Name != "" && !isOwn {
 			names = append(names, n.Name)
 		}
 	}
 	return names
 }
 
+// findJoinedNetworks finds the shared networks that a project joins because release a471ed3, which kept every network private, translated it last.
+func (t *translator) findJoinedNetworks() {
+	d := &t.project.deployed
+	if d.Translation == nil || !d.Translation.PrivateNetworks {
+		return
+	}
+	for _, s := range t.tree.all("service") {
+		for _, name := range s.child("shared_networks").texts() {
+			if !d.service(s.label).child("shared_networks").hasText(name) && !slices.Contains(t.JoinedNetworks, name) {
+				t.JoinedNetworks = append(t.JoinedNetworks, name)
+				t.addWarning(s.child("shared_networks").at, "To keep the network private, remove external and name from it.",
+					"the network %s has had only this project's services so far, and now lets other projects reach them", name)
+			}
+		}
+	}
+}
+
 // hasOnlyInternalNetworks reports whether all of a service's networks are internal, so that it cannot connect to the outside.
 func (t *translator) hasOnlyInternalNetworks(s *service) bool {
 	keys := state.SortedKeys(s.Networks)
 	leadsOut := func(key string) bool { return !t.project.spec.Networks[key].Internal }
-	return len(keys) > 0 && !slices.ContainsFunc(keys, leadsOut) && t.mayTranslateNewerSetting(keyPath{"networks", keys[0], "internal"}, "internal has no effect")
+	return len(keys) > 0 && !slices.ContainsFunc(keys, leadsOut)
 }
 
 var hostNamePattern = lazyRegexp(`^([a-z0-9]([\w-]{0,61}[a-z0-9])?(\.\b|$))+$`)
@@ -90,11 +107,10 @@ func (t *translator) hostAliases(s *service) (aliases []string) {
 }
 
 type portBlock struct {
-	at         keyPath
-	number     int // the port number on the node; 0 means any free port
-	public     bool
-	endpoints  []string // the value of the model's publish attribute
-	hasAddress bool     // the endpoints name host addresses, which release a471ed3 refused, so they are written even with Project.FirstTranslation
+	at        keyPath
+	number    int // the port number on the node; 0 means any free port
+	public    bool
+	endpoints []string // the value of the model's publish attribute
 }
 
 func portName(target int) string { return label.Port(target) }
@@ -131,7 +147,7 @@ func (t *translator) writePorts(s *service) {
 			t.writeAttributeIfNonZero(p.at, "assign", p.number)
 			t.writeAttribute(p.at, "to", target)
 			t.writeAttribute(p.at, "expose", map[bool]string{true: config.ExposePublic, false: config.ExposeCluster}[p.public])
-			if len(p.endpoints) > 0 && (p.hasAddress || t.mayTranslateNewerSetting(keyPath{"services"}, "published ports are open for TCP at all addresses, and for UDP at the node's host")) {
+			if len(p.endpoints) > 0 {
 				t.writeAttribute(p.at, "publish", p.endpoints)
 			}
 		})
@@ -160,7 +176,6 @@ func (t *translator) addPublishedPort(s *service, given types.ServicePortConfig,
 		t.addWarning(p.at, "To publish the port, add the service to a network that is not internal.", "other machines cannot reach port %d, because all networks of %s are internal", target, s.Name)
 	} else {
 		p.public, p.endpoints = other.public || !host.IsLoopback(), append(other.endpoints, strings.TrimPrefix(address+"/"+protocol, "/"))
-		p.hasAddress = other.hasAddress || address != "" && !host.IsLoopback() && !host.IsUnspecified() || twice && other.public == host.IsLoopback()
 	}
 	ports[target] = p
 }

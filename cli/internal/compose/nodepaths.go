@@ -37,7 +37,7 @@ func isTimeZoneFile(file string) bool { return file == "/etc/localtime" || file 
 func (t *translator) addHostPathMount(s *service, m mount) {
 	switch source := path.Clean(filepath.ToSlash(m.Source)); {
 	case isTimeZoneFile(source) && isTimeZoneFile(m.Target):
-		s.localTime = t.mayTranslateNewerSetting(m.at, "%s is not mounted", source)
+		s.localTime = true
 	case isTimeZoneFile(source):
 		t.addWarning(m.at, "Mount the time zone file at the same path in the container as on the node, or set TZ in environment.", "%s is not mounted", source)
 	default:
@@ -48,15 +48,15 @@ func (t *translator) addHostPathMount(s *service, m mount) {
 		t.addWarning(m.at, fmt.Sprintf("Start the node's agent with --allow-owners %s, or use a named volume. (--allow-path also permits the mount, but gives the container other user ids in that path.)", source),
 			"%s is a path of the node: its files %s", source, lack)
 		s.nodeMounts = append(s.nodeMounts, source+":"+m.Target+map[bool]string{true: ":ro"}[m.ReadOnly])
-		if t.createsHostPath(s, m) && !slices.Contains(s.createPaths, source) {
+		if s.createsHostPath(m) && !slices.Contains(s.createPaths, source) {
 			s.createPaths = append(s.createPaths, source)
 		}
 	}
 }
 
 // createsHostPath reports whether a missing host path is created as a directory. As in Docker, the device in driver_opts is never created.
-func (t *translator) createsHostPath(s *service, m mount) bool {
-	return t.project.WritableFiles && !s.isReplicatedPostgres() && m.device == "" && (m.Bind == nil || bool(m.Bind.CreateHostPath))
+func (s *service) createsHostPath(m mount) bool {
+	return !s.isReplicatedPostgres() && m.device == "" && (m.Bind == nil || bool(m.Bind.CreateHostPath))
 }
 
 func (t *translator) writeHostPaths(s *service) {
@@ -80,7 +80,7 @@ func (t *translator) writeHostPaths(s *service) {
 // service already deployed with a mount at that path keeps the mount until the service changes.
 func (t *translator) tryMountNullDevice(s *service, m mount) bool {
 	device, ok := rights.ParseDevice(m.Source + ":" + m.Target)
-	if !ok || device.From != rights.NullDevice || !t.project.WritableFiles || s.isReplicatedPostgres() {
+	if !ok || device.From != rights.NullDevice || s.isReplicatedPostgres() {
 		return false
 	}
 	if t.project.deployed.hasMountAt(s.name, m.Target) && !t.shouldApplyOptionalSetting(s, func(api.ContainerRights) bool { return true }) {

@@ -19,14 +19,12 @@ type site struct {
 	t *testing.T
 }
 
-func newSite(t *testing.T) site { return newSiteOfVersion(t, state.StateVersion) }
-
-func newSiteOfVersion(t *testing.T, version int) site {
+func newSite(t *testing.T) site {
 	c := site{modeltest.NewCluster(t, 3), t}
 	for _, n := range c.S.Nodes.All() {
-		c.Must(state.UpdateNode{ID: n.ID, Attributes: n.Attributes, Host: n.Host, StateMax: version})
+		c.Must(state.UpdateNode{ID: n.ID, Attributes: n.Attributes, Host: n.Host, StateMax: state.StateVersion})
 	}
-	c.Must(state.Upgrade{Version: version})
+	c.Must(state.Upgrade{Version: state.StateVersion})
 	for _, n := range []string{"n1", "n2", "n3"} {
 		c.announce(n, map[string]string{state.AttrRuntime: "runc", state.AttrNetwork: "yes", state.AttrOS: "linux", state.AttrArch: "amd64", state.AttrZone: "a", state.AttrCores: n[1:]})
 	}
@@ -48,17 +46,11 @@ func (c site) deploy(system, yaml string) (plan.Plan, error) {
 
 func (c site) deployWith(system, yaml string, options plan.DeployOptions) (plan.Plan, error) {
 	project := load(c.t, yaml, files{"app.conf": "green"})
-	project.WritableFiles = c.S.Version >= state.SidecarVersion
 	m := project.Translate(nil)
 	if m.Diagnostics.HasErrors() {
 		return plan.Plan{}, m.Diagnostics
 	}
-	packages := map[string]string{}
-	for _, s := range m.Config.Services {
-		for _, p := range s.Packages {
-			packages[config.PackageKey(s.Name, p.System)] = strings.Repeat("a", 64)
-		}
-	}
+	packages := packagesOf(m.Config)
 	manifest, diags := plan.Compose{State: c.S, System: system, Model: m.Config, Packages: packages}.WithOptions(options).Deployment()
 	if diags.HasErrors() {
 		return plan.Plan{}, diags
@@ -66,6 +58,16 @@ func (c site) deployWith(system, yaml string, options plan.DeployOptions) (plan.
 	p := plan.Diff(c.S, system, manifest)
 	c.Must(p.Commands(plan.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: m.Source, Packages: packages, At: modeltest.Epoch})...)
 	return p, nil
+}
+
+func packagesOf(m *config.Model) map[string]string {
+	packages := map[string]string{}
+	for _, s := range m.Services {
+		for _, p := range s.Packages {
+			packages[config.PackageKey(s.Name, p.System)] = strings.Repeat("a", 64)
+		}
+	}
+	return packages
 }
 
 func TestKeysPlace(t *testing.T) {
@@ -104,17 +106,14 @@ func TestKeysPlace(t *testing.T) {
 func TestSecondCopyByDefault(t *testing.T) {
 	const project = "services: {web: {image: x, volumes: [data:/data, /own]}}\nvolumes: {data: }\n"
 	for _, k := range []struct {
-		extension   string
-		isNew, want bool
+		extension string
+		want      bool
 	}{
-		{"{}", true, true},
-		{"{}", false, false},
-		{"{copies: 1}", true, false},
-		{"{backups: {second_copy: false}}", true, false},
-		{"{backups: {second_copy: true}}", false, true},
+		{"{}", true},
+		{"{copies: 1}", false},
+		{"{backups: {second_copy: false}}", false},
 	} {
 		p := load(t, project+"x-isonomia: "+k.extension, nil)
-		p.SecondCopy = k.isNew
 		m := p.Translate(nil)
 		if m.Diagnostics.HasErrors() {
 			t.Fatal(m.Diagnostics)

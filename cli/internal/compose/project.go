@@ -15,6 +15,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/consts"
 	"github.com/compose-spec/compose-go/v2/loader"
+	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/sirupsen/logrus"
 	"go.yaml.in/yaml/v4"
@@ -46,29 +47,24 @@ type Options struct {
 	NamesSystem bool
 }
 
+// inProjectDir returns the options with Dir set to the project's directory, which is that of the first file.
+func (opts Options) inProjectDir() Options {
+	if len(opts.Files) > 0 {
+		opts.Dir = filepath.Dir(opts.Files[0])
+	}
+	return opts
+}
+
 // Project is a loaded Compose project, with the settings that control its translation.
 type Project struct {
 	impliedText string // generated Compose text for a directory without a Compose file; see Options.Implied
-	// FirstTranslation makes Translate generate the same model as release a471ed3, for the Compose files that this old release accepted.
-	FirstTranslation bool
-	// StartIfUnready is true if the cluster supports start_if_unready, to which a depends_on without a health condition is translated.
-	StartIfUnready bool
-	// Imports makes Translate list non-empty data directories in Model.Data for import, instead of uploading them as packages.
-	Imports bool
-	// SecondCopy enables second_copy (an hourly snapshot on another node) for all data, unless the Compose file disables it.
-	SecondCopy bool
-	// IgnoresTraefik disables the translation of Traefik's labels, unless the Compose file enables it.
-	IgnoresTraefik bool
-	// MayBeDeployed is true if the cluster's release is too old to report whether and how the project was last deployed.
-	MayBeDeployed bool
-	// WritableFiles is true if the cluster can give containers writable copies of mounted files, and can create missing host paths.
-	WritableFiles bool
+	// PackagesData makes Translate put non-empty data directories into packages, instead of listing them in Model.Data for import. It is for a model
+	// that somebody saves, and then deploys as HCL.
+	PackagesData bool
 	// KeepsImages makes pull_policy default to "missing", as in Docker. KeepsBuilds reuses deployed images instead of building them again.
 	KeepsImages, KeepsBuilds bool
-	// Nodes lists the rights that each node grants to containers. It is empty until all nodes support devices, privileges and shared networks.
+	// Nodes lists the rights that each node grants to containers.
 	Nodes []api.ContainerRights
-	// Retranslates gives unchanged, deployed services the optional container settings that the nodes allow, as new services get them.
-	Retranslates bool
 	// Selection says which services are deployed from the Compose files. All other services stay as they are currently deployed.
 	Selection Selection
 
@@ -81,7 +77,6 @@ type Project struct {
 	spec      *types.Project
 	variables *variableTracker
 	envFiles  []string // the paths of all env files that were read
-	givenName string   // the project name from COMPOSE_PROJECT_NAME
 
 	mainFiles          []string // the top-level Compose files, which are merged in order
 	profiles           []string // the profiles enabled on the command line
@@ -92,9 +87,6 @@ type Project struct {
 	missingIncludeEnvs map[string][]*yaml.Node // for each YAML file, its references to missing env files whose deployed values are used
 	withoutReplicas    []string                // the services with a scale of 0
 	scaledToZero       []types.ServiceConfig   // their definitions, which spec lacks
-
-	changed         map[string]bool // the new or changed services, which get their optional settings (see access.go)
-	skippedOptional bool            // some service was translated without an optional container setting, although a node allows that setting
 
 	deployed    lastDeployment
 	secrets     map[string]string // a cache of the secrets read from the cluster, by name
@@ -119,10 +111,7 @@ func firstExistingFile(dir string, names []string) string {
 // Load reads a Compose project. Errors in the project are reported later, by Translate.
 func Load(ctx context.Context, opts Options) *Project {
 	p := newProject(ctx, opts.Deployed)
-	if len(opts.Files) > 0 {
-		opts.Dir = filepath.Dir(opts.Files[0])
-	}
-	p.readProjectFiles(ctx, opts)
+	p.readProjectFiles(ctx, opts.inProjectDir())
 	return p
 }
 
@@ -141,6 +130,20 @@ func (p *Project) readProjectFiles(ctx context.Context, opts Options) {
 			p.addError(nil, "Look for a value of the wrong kind, such as a list in place of a mapping.", "the project cannot be read: %v", cause)
 		}
 	}()
+	opts, details := p.readDocuments(opts)
+	if p.diagnostics.HasErrors() {
+		return
+	}
+	p.warnOfMissingOverride()
+	p.variables.secret, p.variables.plain = p.docs.valuesAt(extensionKey, "secrets"), p.docs.valuesAt(extensionKey, "plain")
+	details.Environment = p.projectVariables(opts, true)
+	if err := p.runComposeLoader(ctx, details, opts.Profiles, opts.Services); err != nil {
+		p.reportLoaderError(err)
+	}
+}
+
+// readDocuments reads the YAML files and the project's variables, for the Compose loader. It returns opts with the files that are read by default.
+func (p *Project) readDocuments(opts Options) (Options, types.ConfigDetails) {
 	p.Dir = absPath(opts.Dir)
 	if p.impliedText = opts.Implied; p.impliedText != "" {
 		opts.Files = []string{generatedComposeFileName}
@@ -154,30 +157,29 @@ func (p *Project) readProjectFiles(ctx context.Context, opts Options) {
 	}
 	opts.EnvFiles = p.withMissingEnvFiles(opts.EnvFiles, len(p.namedEnvFiles) > 0)
 	details := types.ConfigDetails{WorkingDir: p.Dir, Environment: p.projectVariables(opts, false)}
-	p.givenName = details.Environment[consts.ComposeProjectName]
 	p.mainFiles, p.profiles = p.composeFiles(opts, details.Environment), opts.Profiles
 	for _, file := range p.mainFiles {
 		text := p.readDocument(file, opts.Dir, details.Environment)
 		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: absPath(file), Content: p.replaceMissingEnvFiles(file, text)})
 	}
-	if p.diagnostics.HasErrors() {
-		return
-	}
-	p.warnOfMissingOverride()
-	p.variables.secret, p.variables.plain = p.docs.valuesAt(extensionKey, "secrets"), p.docs.valuesAt(extensionKey, "plain")
-	details.Environment = p.projectVariables(opts, true)
-	if err := p.runComposeLoader(ctx, details, opts.Profiles, opts.Services); err != nil {
-		p.reportLoaderError(err)
-	}
+	return opts, details
 }
 
-// System returns the name of the system that the project deploys. The name is often known even if the project has errors or unset variables.
-func (p *Project) System() (name string, known bool) {
-	if p.spec != nil {
-		return toValidModelName(p.spec.Name), true
+// SystemOf returns the name of the system that a local project deploys, without loading the project. The name is often known even if the project has
+// errors or unset variables.
+func SystemOf(opts Options) (name string, known bool) {
+	p := newProject(context.Background(), nil)
+	_, details := p.readDocuments(opts.inProjectDir())
+	if given := details.Environment[consts.ComposeProjectName]; given != "" {
+		return SystemName(given), true
 	}
-	name = cmp.Or(p.givenName, p.docs.interpolatedText(p.docs.exactNode(keyPath{"name"})), filepath.Base(p.Dir))
-	return SystemName(name), !strings.Contains(name, "$")
+	for _, doc := range p.docs.all {
+		if n := p.docs.valueAtSteps(doc.root, "name"); n != nil && n.Value != "" && slices.Contains(p.mainFiles, doc.file) {
+			name = n.Value
+		}
+	}
+	name, err := template.Substitute(name, details.Environment.Resolve)
+	return SystemName(cmp.Or(loader.NormalizeProjectName(name), filepath.Base(p.Dir))), err == nil
 }
 
 // composeFiles returns the Compose files to merge. As in Docker, the override file is added only if no file was named explicitly.

@@ -91,7 +91,7 @@ func (d Down) Plan(ctx context.Context) (Removal, error) {
 func (r *remover) readHistory() error {
 	last := r.History[0]
 	for _, d := range slices.Backward(r.History) {
-		m, diags := config.ParseKnown(state.Source{Files: map[string][]byte{ModelFile: []byte(d.Model)}})
+		m, diags := d.config()
 		if diags.HasErrors() && d == last {
 			return &api.Error{Code: api.CodeInvalidModel, Message: "the deployed model cannot be read: " + diags.Error(), Hint: "To remove all services: isonomia undeploy"}
 		} else if diags.HasErrors() {
@@ -210,7 +210,7 @@ func (r *remover) deleteData(ctx context.Context, containers, named []string) er
 				Hint: "Name that service too, or add --remove-orphans."}
 		}
 		switch {
-		case why == KeptUnknown && strings.Contains(r.History[0].Model, "\nservice \""+volume+"\" {\n"):
+		case why == KeptUnknown && r.History[0].service(volume) != nil:
 			return &api.Error{Code: api.CodeConflict, Message: "the cluster does not have the Compose file that says whether " + label.Set{Services: r.labels}.Of(volume) + " is external",
 				Hint: "Give the Compose file with -f, or name the volumes to delete, as in: isonomia down --volumes " + volume}
 		case why != "":
@@ -319,11 +319,6 @@ func (p *Project) volumeKey(volume, written string) (key string, ok bool) {
 		}
 	}
 	return "", false
-}
-
-// IsCalled reports whether the deployed project has the given name, which may differ from that of its system.
-func (d *Deployed) IsCalled(name string) bool {
-	return strings.Contains("\n"+d.Model, "\nsystem = \""+name+"\"\n")
 }
 
 // LoadErrors returns the errors that kept the files from being read at all. A project that merely cannot be deployed has none.

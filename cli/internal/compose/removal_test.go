@@ -32,7 +32,7 @@ func deployedInTurn(t *testing.T) (dir string, history []*Deployed) {
 			opts.Deployed = history[0]
 		}
 		p := Load(t.Context(), opts)
-		p.Imports, p.Selection = true, Selection{KeepsOthers: true, KeepsOrphans: true}
+		p.Selection = Selection{KeepsOthers: true, KeepsOrphans: true}
 		m := p.Translate(nil)
 		d := outlined(deploy(t, m), new(int))
 		maps.Copy(labels, m.Source.Labels)

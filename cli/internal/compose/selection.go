@@ -20,23 +20,26 @@ type Selection struct {
 	NoDeps   bool     // leave the dependencies of Services unchanged, if they are already deployed
 	// KeepsOthers keeps deployed services whose profile is not enabled. KeepsOrphans keeps deployed services that the files no longer have.
 	KeepsOthers, KeepsOrphans bool
+	// Recreates says that the selected services get new containers anyway. So they get the optional settings that the nodes allow; see access.go.
+	Recreates bool
+}
+
+// includes reports whether the command is about a service, and not only about those that depend on it.
+func (s Selection) includes(name string) bool {
+	return len(s.Services) == 0 || s.isNamedOnCommandLine(name)
 }
 
 type modelBlock struct {
-	name    string
-	lines   []string
-	origins []keyPath // the YAML key that each line came from; nil for a block of the deployed model
-	needs   []string  // the names of the model's services that this block refers to
+	tree  *element
+	name  string
+	needs []string // the names of the model's services that this block refers to
 	// isComposeService is true for the block of a Compose service (even a replicated database), and false for volumes and files.
 	isComposeService bool
 	isDeployed       bool // the block comes from the deployed model, not from the new translation
 }
 
-// modelBlocks is a generated model split into its blocks, in their original order.
-type modelBlocks struct {
-	head                modelBlock
-	services, ingresses []*modelBlock
-}
+// modelBlocks has the top-level blocks of a model, in their original order.
+type modelBlocks struct{ services, ingresses []*modelBlock }
 
 func findBlockByName(all []*modelBlock, name string) *modelBlock {
 	if i := slices.IndexFunc(all, func(b *modelBlock) bool { return b.name == name }); i >= 0 {
@@ -45,41 +48,25 @@ func findBlockByName(all []*modelBlock, name string) *modelBlock {
 	return nil
 }
 
-// splitModel splits a model's text into blocks, at the empty line that translator.writeBlock puts before each service and ingress.
-func splitModel(text string, origins []keyPath, m *config.Model) (out modelBlocks) {
-	lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
-	starts := map[int]*modelBlock{} // keyed by the 0-based number of the empty line before the block
-	for _, s := range m.Services {
-		if s.IsMirror() { // the parser adds the mirror service, so it has no block in the text
-			continue
+// blocksOf returns the blocks of a model's tree. m is the same model, parsed, and says what each block needs.
+func blocksOf(tree *element, m *config.Model, isDeployed bool) (out modelBlocks) {
+	for _, e := range tree.all("service") {
+		b := &modelBlock{tree: e, name: e.label, isDeployed: isDeployed}
+		if s := m.Service(e.label); s != nil { // the parser has merged the data volume of a database server into that server's service
+			b.needs, b.isComposeService = slices.Concat(slices.Collect(maps.Values(s.DependsOn)), s.Uses), s.HasImage()
+			if s.IsImageServer() && s.DataVolume() != "" {
+				b.needs = append(b.needs, s.DataVolume())
+			}
 		}
-		b := &modelBlock{name: s.Name, needs: slices.Concat(slices.Collect(maps.Values(s.DependsOn)), s.Uses), isComposeService: s.HasImage()}
-		starts[s.Range.Start.Line-2] = b
-		if volume := s.DataVolume(); s.IsImageServer() && volume != "" { // the parser has merged the data volume into its database server's service
-			b.needs = append(b.needs, volume)
-			starts[slices.Index(lines, "service "+strconv.Quote(volume)+" {")-1] = &modelBlock{name: volume}
-		}
+		out.services = append(out.services, b)
 	}
-	isIngress := map[*modelBlock]bool{}
-	for _, in := range m.Ingresses {
-		b := &modelBlock{name: in.Name()}
+	written := tree.all("ingress")
+	for i, in := range slices.SortedFunc(slices.Values(m.Ingresses), func(a, b config.Ingress) int { return a.Range.Start.Byte - b.Range.Start.Byte }) {
+		b := &modelBlock{tree: written[i], name: in.Name(), isDeployed: isDeployed}
 		for _, backend := range in.Backends() {
 			b.needs = append(b.needs, backend.Service)
 		}
-		starts[in.Range.Start.Line-2], isIngress[b] = b, true
-	}
-	current := &out.head
-	for i, line := range lines {
-		if b := starts[i]; isIngress[b] {
-			current, out.ingresses = b, append(out.ingresses, b)
-		} else if b != nil {
-			current, out.services = b, append(out.services, b)
-		}
-		current.lines = append(current.lines, line)
-		current.isDeployed = origins == nil
-		if i < len(origins) {
-			current.origins = append(current.origins, origins[i])
-		}
+		out.ingresses = append(out.ingresses, b)
 	}
 	return out
 }
@@ -98,7 +85,7 @@ func (t *translator) applySelection() {
 	if len(s.Services) == 0 && !s.KeepsOthers {
 		return
 	}
-	s.next = splitModel(string(t.Source.Files[ModelFile]), t.origins, t.Config)
+	s.next = blocksOf(t.tree, t.Config, false)
 	s.old = t.deployedBlocks()
 	s.chooseSelectedServices()
 	s.chooseUnchangedServices()
@@ -131,7 +118,7 @@ func sortBlocks(blocks []*modelBlock) []*modelBlock {
 // recordUndeployedChanges records the services whose definition in the Compose files differs from the one that will be deployed.
 func (s *blockSelector) recordUndeployedChanges() {
 	for _, b := range s.next.services {
-		if chosen := s.chosen[b.name]; b.isComposeService && (chosen == nil || !chosen.hasSameEffect(b)) {
+		if chosen := s.chosen[b.name]; b.isComposeService && (chosen == nil || !withCommandInEntrypoint(chosen.tree).equal(withCommandInEntrypoint(b.tree))) {
 			s.unapplied = append(s.unapplied, b.name)
 		}
 	}
@@ -145,16 +132,16 @@ func (s *blockSelector) hasUndeployedStoredChanges(name string) bool {
 }
 
 func (t *translator) deployedBlocks() modelBlocks {
-	d := t.project.deployed
+	d := &t.project.deployed
 	if d.Model == "" || d.Down {
 		return modelBlocks{}
 	}
-	m, diags := config.ParseKnown(state.Source{Files: map[string][]byte{ModelFile: []byte(d.Model)}})
+	m, diags := d.config()
 	if diags.HasErrors() {
 		t.addError(nil, "Deploy the whole Compose file with the command deploy.", "the deployed model cannot be read: %v", diags)
 		return modelBlocks{}
 	}
-	old := splitModel(d.Model, nil, m)
+	old := blocksOf(d.tree(), m, true)
 	isUndeployed := func(name string) bool { return slices.Contains(d.Undeployed, name) }
 	old.services = slices.DeleteFunc(old.services, func(b *modelBlock) bool { return isUndeployed(b.name) })
 	old.ingresses = slices.DeleteFunc(old.ingresses, func(b *modelBlock) bool { return slices.ContainsFunc(b.needs, isUndeployed) })
@@ -181,7 +168,7 @@ func (s *blockSelector) chooseSelectedServices() {
 	}
 	for _, b := range s.next.services {
 		switch {
-		case !b.isComposeService || len(s.Services) > 0 && !s.isNamedOnCommandLine(b.name):
+		case !b.isComposeService || !s.includes(b.name):
 		case s.hasUndeployedStoredChanges(b.name):
 			s.addDiagnostic(config.SeverityWarning, config.Range{}, "To apply these changes, name the service in the command.", "the Compose files stored in the cluster have changes of "+b.name+" that were not deployed, so that service stays as it is")
 		default:
@@ -196,7 +183,7 @@ func (s *blockSelector) chooseSelectedServices() {
 	}
 }
 
-func (s *blockSelector) isNamedOnCommandLine(name string) bool {
+func (s Selection) isNamedOnCommandLine(name string) bool {
 	return slices.ContainsFunc(s.Services, func(given string) bool { return toValidModelName(given) == name })
 }
 
@@ -204,7 +191,7 @@ func (s *blockSelector) isNamedOnCommandLine(name string) bool {
 func (s *blockSelector) chooseUnchangedServices() {
 	var orphans []string
 	for _, b := range s.old.services {
-		isScaledToZero := slices.Contains(s.project.withoutReplicas, b.name) && (len(s.Services) == 0 || s.isNamedOnCommandLine(b.name))
+		isScaledToZero := slices.Contains(s.project.withoutReplicas, b.name) && s.includes(b.name)
 		switch {
 		case !b.isComposeService || s.chosen[b.name] != nil || isScaledToZero:
 		case s.project.declaresService(b.name):
@@ -232,7 +219,7 @@ func (s *blockSelector) chooseIngresses() (chosen []*modelBlock) {
 		return old != nil && old.isComposeService && s.chosen[name] == nil
 	}
 	for _, b := range s.next.ingresses {
-		owner := b.origins[0] // the key path of the service that declares the ingress, starting with services.NAME
+		owner := b.tree.at // the key path of the service that declares the ingress, starting with services.NAME
 		isOwned := len(owner) > 1 && s.chosen[toValidModelName(owner[1])] != nil && !s.chosen[toValidModelName(owner[1])].isDeployed
 		if isOwned || leadsTo(b, false) || leadsTo(findBlockByName(s.old.ingresses, b.name), false) {
 			chosen = append(chosen, b)
@@ -264,20 +251,20 @@ func (s *blockSelector) addDependencies(b *modelBlock) {
 
 // writeModel rebuilds the model from blocks, and drops the secrets, data and builds that were recorded for services outside the selection.
 func (s *blockSelector) writeModel(blocks []*modelBlock) {
-	s.text.Reset()
-	s.origins = nil
-	var fromFiles strings.Builder
-	for _, b := range append([]*modelBlock{&s.next.head}, blocks...) {
-		for i, line := range b.lines {
-			if b.isDeployed {
-				s.writeLine(nil, line)
-				continue
-			}
-			s.writeLine(b.origins[i], line)
-			fromFiles.WriteString(line + "\n")
+	d := &s.project.deployed
+	fromFiles, labelHosts := &element{}, map[bool][]string{false: s.labelHosts, true: d.LabelHosts}
+	s.tree, s.labelHosts = &element{body: s.tree.all("system")}, nil
+	for _, b := range blocks {
+		if s.tree.body = append(s.tree.body, b.tree); !b.isDeployed {
+			fromFiles.body = append(fromFiles.body, b.tree)
+		} else if d.Translation != nil && d.Translation.PrivateNetworks {
+			s.Translation.PrivateNetworks = true
+		}
+		if b.tree.name == "ingress" && slices.Contains(labelHosts[b.isDeployed], b.tree.label) {
+			s.labelHosts = append(s.labelHosts, b.tree.label)
 		}
 	}
-	usedSecrets := referencedSecrets(fromFiles.String())
+	usedSecrets := fromFiles.secrets()
 	isOther := func(name string) bool { return s.chosen[name] == nil || s.chosen[name].isDeployed }
 	maps.DeleteFunc(s.Secrets, func(name, _ string) bool { return !usedSecrets[name] })
 	maps.DeleteFunc(s.Data, func(name string, _ Data) bool { return isOther(name) })
@@ -287,7 +274,7 @@ func (s *blockSelector) writeModel(blocks []*modelBlock) {
 		switch b := s.chosen[name]; {
 		case b.isDeployed:
 			s.keepDeployedPackages(name)
-			if tag := s.project.deployed.Builds[name]; tag != "" {
+			if tag := d.Builds[name]; tag != "" {
 				s.builtTags[name] = tag
 			}
 		case b.isComposeService:
@@ -298,14 +285,4 @@ func (s *blockSelector) writeModel(blocks []*modelBlock) {
 	if s.parseModel(); !s.diagnostics.HasErrors() {
 		s.diagnostics = s.diagnostics[:warnings] // drop the second parse's warnings: the first parse has already reported those of the new blocks
 	}
-}
-
-var anySecretPattern = lazyRegexp(`\bsecret\.([\w-]+)`)
-
-func referencedSecrets(text string) map[string]bool {
-	names := map[string]bool{}
-	for _, found := range anySecretPattern().FindAllStringSubmatch(text, -1) {
-		names[found[1]] = true
-	}
-	return names
 }

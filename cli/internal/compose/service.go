@@ -48,6 +48,8 @@ type service struct {
 	devices      []string
 	hostNetwork  bool
 	networkOwner *service // the service whose network this one shares, or nil
+
+	lacksOptionalSetting bool // see Model.withheld
 }
 
 func (t *translator) addService(c *types.ServiceConfig, images map[string]image.Config) {

@@ -13,18 +13,16 @@ import (
 func (t *translator) mountProjectFile(s *service, m mount) {
 	shown := t.displayPath(m.Source)
 	_, private := t.readPrivateFile(m.at, m.Source)
-	isCopied := !m.ReadOnly && t.project.WritableFiles && !t.project.FirstTranslation && !s.isReplicatedPostgres()
+	isCopied := !m.ReadOnly && !s.isReplicatedPostgres()
 	switch {
 	case private && isCopied:
 		t.addWarning(m.at, "Add :ro to the mount. If the program must write to the file, mount the file's directory instead.", "%s is stored as a secret, so the program's changes to the file are lost when the container restarts", shown)
 	case private && !m.ReadOnly:
 		t.addWarning(m.at, "Add :ro to the mount. If the program must write to the file, mount the file's directory instead.", "%s is mounted read-only, and each deploy copies your edits of the file to the cluster", shown)
 	case !private && t.isDataFile(m.Source):
-		if t.mayTranslateNewerSetting(m.at, "%s is mounted read-only", shown) {
-			t.addWarning(m.at, "If no service writes to this file, add :ro wherever it is mounted. Each deploy then brings your edits to the cluster.", copiedOnceWarning, shown)
-			t.mountDataFile(s, m)
-			return
-		}
+		t.addWarning(m.at, "If no service writes to this file, add :ro wherever it is mounted. Each deploy then brings your edits to the cluster.", copiedOnceWarning, shown)
+		t.mountDataFile(s, m)
+		return
 	case !m.ReadOnly && !isCopied:
 		t.addWarning(m.at, "Add :ro to the mount, or :rw if the program must write to the file.", "%s is mounted read-only, and each deploy copies your edits of the file to the cluster", shown)
 	}

@@ -177,9 +177,6 @@ func formatTmpfs(m mount) string {
 func (t *translator) addNamedVolume(name string) *storageService {
 	at := keyPath{"volumes", name}
 	given := t.project.spec.Volumes[name]
-	if bool(given.External) && t.project.FirstTranslation {
-		t.addError(at.withKeys("external"), "To get the current behaviour, upgrade all nodes, and then plan and deploy with --retranslate.", "this project is still translated as under the earlier release, in which external is not supported")
-	}
 	own := t.parseXIsonomia(at, given.Extensions, "copies", "mirror", "mirror_free", "strict", "backups")
 	return t.addStorageService("the volume "+name, &storageService{at: at, name: t.volumeNames[label.Volume(name)], isVolume: true, policy: []xIsonomiaMapping{own},
 		data: Data{Docker: given.Name, External: bool(given.External)}})
@@ -365,7 +362,7 @@ func (t *translator) writeStorageService(s *storageService) {
 func (t *translator) storeLocalFiles(s *storageService) {
 	t.warnDirectoryIsCopied(s)
 	entries, err := os.ReadDir(s.path)
-	switch imported := t.project.Imports && s.isVolume && !isFile(s.path); {
+	switch imported := !t.project.PackagesData && s.isVolume && !isFile(s.path); {
 	case imported:
 		t.recordExistingData(s, len(entries) > 0 || os.IsPermission(err))
 	case os.IsPermission(err):
@@ -381,14 +378,14 @@ func (t *translator) storeLocalFiles(s *storageService) {
 // reuseDeployedPackage is like storeLocalFiles, but reuses the deployed package, because the path is missing locally.
 func (t *translator) reuseDeployedPackage(s *storageService) {
 	switch {
-	case t.project.Imports && s.isVolume && !t.isFile(s.path):
+	case s.isVolume && !t.isFile(s.path):
 		t.recordExistingData(s, false)
 	case t.keepDeployedPackages(s.name):
 		t.writePackage(s)
 		if !s.isVolume {
 			t.warnMissingPathKeepsContent(s.at, t.displayPath(s.path), "content")
 		}
-	case !s.isVolume || t.isFile(s.path):
+	default:
 		t.addError(s.at, "Create the missing file or directory, or correct the path.", "%s does not exist", t.displayPath(s.path))
 	}
 }

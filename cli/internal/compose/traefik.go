@@ -18,19 +18,10 @@ import (
 
 const keyTraefikLabels = "traefik_labels"
 
-// traefikDefaultMarkerComment is a comment line in the model of a project whose Traefik labels apply by default. If a project was deployed without it, no later
-// deployment publishes its routes unasked, not even the one that removes Traefik.
-const traefikDefaultMarkerComment = "# Traefik's labels apply by default"
-
 const (
 	enableTraefikLabelsHint = "write " + extensionKey + ": {" + keyTraefikLabels + ": true} at the top of the Compose file"
 	disableLabelsHint       = "write " + extensionKey + ": {" + keyTraefikLabels + ": false} at the top of the Compose file"
 )
-
-// HasTraefikMark reports whether the deployed project's Traefik labels are translated to ingresses by default.
-func (d *Deployed) HasTraefikMark() bool {
-	return slices.Contains(strings.Split(d.Model, "\n"), traefikDefaultMarkerComment)
-}
 
 // readTraefikRoutes adds ingress entries for the services' Traefik labels. Call it after readIngressEntries.
 func (t *translator) readTraefikRoutes() {
@@ -72,9 +63,12 @@ func (r *traefikRouter) isRedundantHTTPRouter(all []*traefikRouter) bool {
 	return r.onlyHTTP && (r.redirects || slices.ContainsFunc(all, hasSameRule))
 }
 
-// appliesLabelsByDefault is false for a project that has or had Traefik, because Traefik's ports and settings then decided who got in.
+// appliesLabelsByDefault is false for a project that has or had Traefik, because Traefik's ports and settings then decided who got in. Once it was
+// false, no later deployment publishes routes unasked, not even the one that removes Traefik.
 func (t *translator) appliesLabelsByDefault() bool {
-	return !t.project.IgnoresTraefik && len(t.traefiks) == 0 && !t.project.deployed.runsTraefik()
+	d := &t.project.deployed
+	didSoFar := d.Model == "" || d.Translation != nil && d.Translation.TraefikLabels && !d.hasService(isTraefikBlock)
+	return didSoFar && len(t.traefiks) == 0
 }
 
 // labelsSetting returns the value of traefik_labels for a service with these x-isonomia settings, and whether the Compose file gives one.

@@ -4,19 +4,14 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // Release cb9a0d2 published more for Traefik's labels than Traefik did. So its ingresses are translated again by every deployment, also by one that
 // leaves their services as they are.
-
-// fromLabelsComment marks an ingress block with routes from Traefik's labels. The blocks of release cb9a0d2 lack it.
-const fromLabelsComment = "# from Traefik's labels"
 
 // renewLabelIngresses replaces the deployed ingresses among chosen that release cb9a0d2 made of labels, or drops those that have no successor.
 func (s *blockSelector) renewLabelIngresses(chosen []*modelBlock) (renewed []*modelBlock) {
@@ -37,11 +32,10 @@ func (s *blockSelector) renewLabelIngresses(chosen []*modelBlock) (renewed []*mo
 
 // mayExposeTooMuch reports whether a deployed ingress came from labels by the rules of release cb9a0d2, and might be different today.
 func (s *blockSelector) mayExposeTooMuch(b *modelBlock) bool {
-	text := strings.Join(strings.Fields(strings.Join(b.lines, " ")), " ")
-	if strings.Contains(text, fromLabelsComment) {
+	if slices.Contains(s.project.deployed.LabelHosts, b.tree.label) {
 		return false
 	}
-	isPlain := !strings.Contains(text, `path "`) && !strings.Contains(text, `tls = "off"`)
+	isPlain := len(b.tree.all("path")) == 0 && !b.tree.child("tls").hasText("off")
 	for _, c := range s.project.spec.AllServices() {
 		values, _ := c.Extensions[extensionKey].(map[string]any)
 		own := xIsonomiaMapping{values: values}
@@ -74,7 +68,7 @@ func (d *Deployed) HostsOfOldLabels(ctx context.Context) (hosts []string, err er
 	if d == nil || d.Project == nil {
 		return nil, nil
 	}
-	m, diags := config.ParseKnown(state.Source{Files: map[string][]byte{ModelFile: []byte(d.Model)}})
+	m, diags := d.config()
 	if diags.HasErrors() {
 		return nil, diags
 	}
@@ -88,11 +82,11 @@ func (d *Deployed) HostsOfOldLabels(ctx context.Context) (hosts []string, err er
 	if stored.spec == nil {
 		return nil, errors.New(stored.diagnostics.Error())
 	}
-	for _, b := range splitModel(d.Model, nil, m).ingresses {
-		isMarked := slices.ContainsFunc(b.lines, func(line string) bool { return strings.Contains(line, fromLabelsComment) })
+	for _, b := range blocksOf(d.tree(), m, true).ingresses {
+		isCurrent := slices.Contains(stored.deployed.LabelHosts, b.tree.label)
 		for _, c := range stored.spec.AllServices() {
 			own, _ := c.Extensions[extensionKey].(map[string]any)
-			if !isMarked && own["ingress"] == nil && slices.Contains(b.needs, toValidModelName(c.Name)) && hasRouterForHost(&c, b.name) {
+			if !isCurrent && own["ingress"] == nil && slices.Contains(b.needs, toValidModelName(c.Name)) && hasRouterForHost(&c, b.name) {
 				hosts = append(hosts, b.name)
 			}
 		}

@@ -29,7 +29,6 @@ var (
 	traefikSettingPattern   = lazyRegexp(`(?i)(--|traefik_)(providers[._](docker|swarm|file)|entrypoints[._])`)
 	// traefikFilePattern matches the places in a container at which Traefik looks for its configuration.
 	traefikFilePattern = lazyRegexp(`^/etc/traefik/?$|/traefik\.(ya?ml|toml)$`)
-	imageLinePattern   = lazyRegexp(`(?m)^(?:service|  image +=) "(.*)"`)
 )
 
 // namesTraefik reports whether the name of an image, a service or a program stands for Traefik. traefik/whoami does not.
@@ -64,10 +63,14 @@ func (t *translator) runsTraefik(c *types.ServiceConfig) bool {
 	return slices.ContainsFunc(names, namesTraefik) || traefikSettingPattern().MatchString(argumentsAndVariables(c)) || slices.ContainsFunc(c.Volumes, mountsItsFile)
 }
 
-// runsTraefik reports whether the deployed model has Traefik, which the Compose file may no longer have.
-func (d *lastDeployment) runsTraefik() bool {
-	namesIt := func(found []string) bool { return namesTraefik(found[1]) }
-	return slices.ContainsFunc(imageLinePattern().FindAllStringSubmatch(d.Model, -1), namesIt) || traefikSettingPattern().MatchString(d.Model)
+// isTraefikBlock reports whether a deployed service runs Traefik, which the Compose file may no longer have.
+func isTraefikBlock(service *element) bool {
+	for e := range service.walk() {
+		if slices.ContainsFunc(append(e.texts(), e.name), traefikSettingPattern().MatchString) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(append(service.child("image").texts(), service.label), namesTraefik)
 }
 
 func argumentsAndVariables(c *types.ServiceConfig) string {

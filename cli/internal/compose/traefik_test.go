@@ -190,16 +190,17 @@ func TestTraefikTakesThePortOfTheImage(t *testing.T) {
 func TestDeployedProjectIsPublishedOnlyOnRequest(t *testing.T) {
 	t.Parallel()
 	yaml := "services:\n" + labelled("web", rootRule)
-	if m := load(t, yaml, nil).Translate(nil); !deploy(t, m).HasTraefikMark() {
+	if m := load(t, yaml, nil).Translate(nil); !m.Translation.TraefikLabels {
 		t.Error("the second deployment of a new project would remove its ingress")
 	}
-	p := load(t, yaml, nil)
-	p.IgnoresTraefik = true
-	if m := p.Translate(nil); published(t, m) != "" || !warns(m, "traefik_labels: true") || deploy(t, m).HasTraefikMark() {
+	ignoring := deploy(t, load(t, web, nil).Translate(nil))
+	ignoring.Translation.TraefikLabels = false
+	p := reload(t, load(t, yaml, nil), ignoring)
+	if m := p.Translate(nil); published(t, m) != "" || !warns(m, "traefik_labels: true") || m.Translation.TraefikLabels {
 		t.Errorf("%v\n%s", m.Diagnostics, m.Text())
 	}
-	p = load(t, yaml+"x-isonomia: {traefik_labels: true}", nil)
-	if p.IgnoresTraefik = true; published(t, p.Translate(nil)) != rootRoute {
+	p = reload(t, load(t, yaml+"x-isonomia: {traefik_labels: true}", nil), ignoring)
+	if published(t, p.Translate(nil)) != rootRoute {
 		t.Error("traefik_labels: true has no effect")
 	}
 	if plan := newSite(t).run(yaml); len(plan.IngressChanges) != 1 {
@@ -211,12 +212,12 @@ func TestRemovingTraefikPublishesNothing(t *testing.T) {
 	t.Parallel()
 	yaml := "services:\n" + labelled("web", rootRule)
 	d := deploy(t, load(t, yaml+traefik, nil).Translate(nil))
-	if d.HasTraefikMark() {
+	if d.Translation.TraefikLabels {
 		t.Error("the labels would apply once Traefik is gone")
 	}
-	d.Model = traefikDefaultMarkerComment + "\n" + d.Model // as release cb9a0d2 wrote it
+	d.Translation.TraefikLabels = true // as release cb9a0d2 stored it
 	m := reload(t, load(t, yaml, nil), d).Translate(nil)
-	if published(t, m) != "" || !warns(m, "was deployed with Traefik") || deploy(t, m).HasTraefikMark() {
+	if published(t, m) != "" || !warns(m, "was deployed with Traefik") || m.Translation.TraefikLabels {
 		t.Errorf("%v\n%s", m.Diagnostics, m.Text())
 	}
 }
@@ -242,10 +243,11 @@ func TestAnyDeploymentClosesWhatAnEarlierReleaseExposed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			d := deploy(t, load(t, "services:\n"+other+c.before, nil).Translate(nil))
+			before := load(t, "services:\n"+other+c.before, nil).Translate(nil)
 			if !c.isCurrent {
-				d.Model = strings.Replace(d.Model, "  "+fromLabelsComment+"\n", "", 1)
+				before.labelHosts = nil
 			}
+			d := deploy(t, before)
 			p := reload(t, load(t, "services:\n"+other+c.now, nil), d)
 			p.Selection = Selection{Services: []string{"db"}, KeepsOthers: true, KeepsOrphans: true}
 			if got := published(t, p.Translate(nil)); got != c.want {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -35,6 +34,10 @@ type Model struct {
 	KeptBuilds []string
 	// Selected names the services that a partial deployment takes from the Compose files. It is empty if the whole project is deployed.
 	Selected []string
+	// Translation is what the cluster must remember for the project's next translation.
+	Translation api.Translation
+	// JoinedNetworks names the shared networks that this deployment opens to other projects although the Compose files may be unchanged.
+	JoinedNetworks []string
 
 	// Builds lists the images to build locally. Both Builds and Outside are keyed by a package's Location in the model.
 	Builds  map[string]*Build
@@ -43,12 +46,15 @@ type Model struct {
 	skips       map[string]func(rel string, isDir bool) bool // for each package directory, which files are excluded
 	manualSteps []string                                     // steps that the user must do by hand to deploy the generated HCL directly; Text lists them
 	project     *Project
-	origins     []keyPath // the YAML key that each line of the model came from
+	tree        *element  // the model that Source is the text of
+	origins     []keyPath // the YAML key that each line of that text came from
 
 	anonymous []MountPoint // the anonymous volumes of the services that are no jobs
 
 	usesLabels bool // at least one ingress entry came from Traefik's labels
 	isParsed   bool // the whole project's model was parsed without errors
+	// withheld has the blocks of the services that lack an optional setting only because they may be unchanged, by their names in the Compose file.
+	withheld map[string]*element
 
 	directories map[string]*writableDir // the project's writable directories, by their volume's service name
 
@@ -57,6 +63,7 @@ type Model struct {
 	builtTags   map[string]string
 	secretNames map[password]string
 	unapplied   []string
+	labelHosts  []string
 	warnings    []string
 	tracked     *trackedFileHashes // the hashes of the files in writable directories; nil unless FindEdits was called
 }
@@ -65,7 +72,7 @@ type translator struct {
 	*Model
 	diagnosticReport
 	variables  *variableTracker
-	text       strings.Builder
+	open       *element // the block that is being written
 	services   []*service
 	byName     map[string]*service        // services, by their names in the Compose file
 	stores     map[string]*storageService // volumes and packages, by their names in the model
@@ -75,28 +82,43 @@ type translator struct {
 
 	traefiks    []traefikService  // the services that run Traefik itself
 	labelsError string            // why a first translation with Traefik's labels failed; if set, this translation ignores the labels
+	changed     map[string]bool   // the deployed services that are known to have changed, and so get their optional settings (see access.go)
 	volumeNames map[string]string // each volume's name in the model, by its display label
 }
 
 // Translate generates the HCL model. images holds the configurations of the images that are known, by the service's name in the model.
 func (p *Project) Translate(images map[string]image.Config) *Model {
-	m := p.translate(images, "")
+	m := p.translateWithValidLabels(images, nil)
+	changed := map[string]bool{}
+	for name, block := range m.withheld {
+		if !p.deployed.isUnchanged(block) {
+			changed[name] = true
+		}
+	}
+	if len(changed) == 0 {
+		return m
+	}
+	return p.translateWithValidLabels(images, changed)
+}
+
+func (p *Project) translateWithValidLabels(images map[string]image.Config, changed map[string]bool) *Model {
+	m := p.translate(images, changed, "")
 	if !m.usesLabels || m.isParsed {
 		return m
 	}
 	// Docker still runs a project whose labels Traefik rejects, so retry without the labels instead of failing.
-	if without := p.translate(images, m.firstError()); without.isParsed {
+	if without := p.translate(images, changed, m.firstError()); without.isParsed {
 		return without
 	}
 	return m
 }
 
-func (p *Project) translate(images map[string]image.Config, labelsError string) *Model {
-	m := &Model{project: p, Secrets: map[string]string{}, Data: map[string]Data{}, KeepImages: map[string]time.Duration{},
+func (p *Project) translate(images map[string]image.Config, changed map[string]bool, labelsError string) *Model {
+	m := &Model{project: p, tree: &element{}, withheld: map[string]*element{}, Secrets: map[string]string{}, Data: map[string]Data{}, KeepImages: map[string]time.Duration{},
 		Builds: map[string]*Build{}, Outside: map[string]string{}, skips: map[string]func(string, bool) bool{},
 		KeptPackages: map[string]map[string]string{}, paths: map[string]recordedPath{}, builtTags: map[string]string{}, secretNames: map[password]string{}}
-	t := &translator{Model: m, diagnosticReport: diagnosticReport{p.docs, slices.Clone(p.diagnostics), slices.Clone(p.fileWarnings)}, variables: p.variables,
-		byName: map[string]*service{}, stores: map[string]*storageService{}, nameOwners: map[string]string{}, labelsError: labelsError}
+	t := &translator{Model: m, open: m.tree, diagnosticReport: diagnosticReport{p.docs, slices.Clone(p.diagnostics), slices.Clone(p.fileWarnings)}, variables: p.variables,
+		byName: map[string]*service{}, stores: map[string]*storageService{}, nameOwners: map[string]string{}, changed: changed, labelsError: labelsError}
 	if p.spec != nil {
 		t.writeProject(images)
 	}
@@ -108,6 +130,7 @@ func (p *Project) translate(images map[string]image.Config, labelsError string) 
 	}
 	if !t.diagnostics.HasErrors() {
 		t.applySelection()
+		t.findJoinedNetworks()
 	}
 	for _, d := range t.diagnostics {
 		d.Summary, d.Hint = p.variables.replaceTokensWithVariableNames(d.Summary), p.variables.replaceTokensWithVariableNames(d.Hint)
@@ -137,15 +160,7 @@ func (t *translator) writeProject(images map[string]image.Config) {
 		}
 	}
 	t.readTraefikRoutes()
-	if !t.project.FirstTranslation {
-		t.writeLine(nil, api.TranslationMark)
-	}
-	if t.project.SecondCopy {
-		t.writeLine(nil, api.SecondCopyMark)
-	}
-	if t.appliesLabelsByDefault() {
-		t.writeLine(nil, traefikDefaultMarkerComment)
-	}
+	t.Translation.TraefikLabels = t.appliesLabelsByDefault()
 	t.writeAttribute(keyPath{"name"}, "system", toValidModelName(t.requireNoPassword(keyPath{"name"}, spec.Name)))
 	for _, s := range t.services {
 		t.writeService(s)
@@ -155,21 +170,18 @@ func (t *translator) writeProject(images map[string]image.Config) {
 	}
 	t.writeIngresses()
 	t.findWritableDirs()
-	t.omitStartIfUnreadyIfOnlyDiff()
-}
-
-// mayTranslateNewerSetting reports whether to translate a Compose key that early releases ignored. With FirstTranslation, it warns instead.
-func (t *translator) mayTranslateNewerSetting(at keyPath, format string, args ...any) bool {
-	if t.project.FirstTranslation {
-		t.addWarning(at, "To get the current behaviour, upgrade all nodes, and then plan and deploy with --retranslate.", "as under the earlier release that first deployed this project, "+format, args...)
+	for _, s := range t.services {
+		if s.lacksOptionalSetting {
+			t.withheld[s.Name] = t.tree.block("service", s.name)
+		}
 	}
-	return !t.project.FirstTranslation
 }
 
-// parseModel formats the generated text, and validates it as a node will.
+// parseModel prints the tree, and validates the text as a node will.
 func (t *translator) parseModel() {
-	t.Source = state.Source{Files: map[string][]byte{ModelFile: syntax.Format([]byte(t.text.String()))}}
-	t.Source.Labels = t.volumeDisplayNames()
+	var text []byte
+	text, t.origins = t.tree.format()
+	t.Source = state.Source{Files: map[string][]byte{ModelFile: text}, Labels: t.volumeDisplayNames()}
 	parsed, diags := config.ParseKnown(t.Source)
 	for _, d := range diags {
 		d.Subject = t.yamlPosition(d.Subject.Line)
@@ -233,28 +245,21 @@ func (t *translator) reserveServiceName(at keyPath, name, owner string) {
 	t.nameOwners[name] = owner
 }
 
-type hclExpression string
-
-func (t *translator) writeLine(at keyPath, text string) {
-	t.text.WriteString(text + "\n")
-	t.origins = append(t.origins, at)
+// write adds an element to the open block, and calls body to write its content.
+func (t *translator) write(e *element, body func()) {
+	outer := t.open
+	outer.body, t.open = append(outer.body, e), e
+	body()
+	t.open = outer
 }
 
 // writeBlock writes an HCL block, and calls body to write its content. An empty label is omitted.
 func (t *translator) writeBlock(at keyPath, kind, label string, body func()) {
-	if kind == "service" || kind == "ingress" {
-		t.writeLine(at, "")
-	}
-	if label != "" {
-		kind += " " + t.formatValue(at, label)
-	}
-	t.writeLine(at, kind+" {")
-	body()
-	t.writeLine(at, "}")
+	t.write(&element{at: at, name: kind, label: t.requireNoPassword(at, label)}, body)
 }
 
 func (t *translator) writeAttribute(at keyPath, name string, value any) {
-	t.writeLine(at, name+" = "+t.formatValue(at, value))
+	t.open.body = append(t.open.body, &element{at: at, name: name, value: hclExpression(t.formatValue(at, value))})
 }
 
 func (t *translator) writeAttributeIfNonZero(at keyPath, name string, value any) {
@@ -266,7 +271,7 @@ func (t *translator) writeAttributeIfNonZero(at keyPath, name string, value any)
 // writeMapAttribute writes a map attribute with one line per entry. It writes nothing for an empty map.
 func writeMapAttribute[V any](t *translator, at keyPath, name string, entries map[string]V) {
 	if len(entries) > 0 {
-		t.writeBlock(at, name+" =", "", func() {
+		t.write(&element{at: at, name: name, isMap: true}, func() {
 			for _, key := range state.SortedKeys(entries) {
 				t.writeAttribute(at.withKeys(key), t.formatKey(at, key), entries[key])
 			}

@@ -1,14 +1,12 @@
 package compose
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/label"
-	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -90,12 +88,12 @@ func (t *translator) volumeGettingUnsuffixedName(name string, rivals []*volumeNa
 	if slices.ContainsFunc(rivals, func(c *volumeNameClaim) bool { return c.label == deployed }) || t.declaresVolume(deployed) {
 		return deployed
 	}
-	if len(rivals) == 1 || !d.hasVolume(name) && !t.project.MayBeDeployed {
+	if len(rivals) == 1 || !d.hasVolume(name) {
 		return rivals[0].label
 	}
 	mounted := slices.DeleteFunc(slices.Clone(rivals), func(c *volumeNameClaim) bool { return !d.mountsVolume(name, c.mounts) })
 	if len(mounted) != 1 {
-		t.addError(rivals[1].at, "Rename one of the two. Or deploy the project once with only the volume that has the data, on nodes of this release, and add the other volume afterwards.",
+		t.addError(rivals[1].at, "Rename one of the two. Or deploy the project once with only the volume that has the data, and add the other volume afterwards.",
 			"%s and %s would both be called %q, and it is not known whose data the cluster has under that name", rivals[0].label, rivals[1].label, name)
 		return rivals[0].label
 	}
@@ -106,24 +104,9 @@ func (t *translator) declaresVolume(written string) bool {
 	return slices.ContainsFunc(t.project.spec.VolumeNames(), func(key string) bool { return label.Volume(key) == written })
 }
 
-func (d *lastDeployment) hasVolume(name string) bool {
-	return d.Labels[name] != "" || strings.Contains(d.Model, "\nservice \""+name+"\" {\n")
-}
-
 // mountsVolume reports whether the deployed model has the volume at one of these mounts. This identifies volumes of releases that stored no labels.
 func (d *lastDeployment) mountsVolume(name string, mounts [][2]string) bool {
 	return slices.ContainsFunc(mounts, func(m [2]string) bool {
 		return slices.ContainsFunc(d.mountsOfDeployedService(m[0]), func(b state.Bind) bool { return b.Shared == name && b.At == m[1] })
 	})
-}
-
-func (d *lastDeployment) mountsOfDeployedService(service string) []state.Bind {
-	if d.parsed == nil {
-		parsed, _ := config.ParseKnown(state.Source{Files: map[string][]byte{ModelFile: []byte(d.Model)}}) // ignore errors: an invalid deployed model is treated as having no mounts
-		d.parsed = cmp.Or(parsed, &config.Model{})
-	}
-	if s := d.parsed.Service(service); s != nil {
-		return s.Binds()
-	}
-	return nil
 }

@@ -2,34 +2,48 @@ package query
 
 import (
 	"bytes"
-	"regexp"
+	"maps"
+	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Before State version 22, only this file name and these comments showed that a model was translated from a Compose file.
+// ComposeModelFile is the file of a model that was translated from a Compose project. Before State version 22, only this name showed that.
+const ComposeModelFile = "compose.hcl"
+
+// Up to release cb9a0d2, the facts of a state.SourceFormat were stored as comments at the top of the model.
 const (
-	ComposeModelFile         = "compose.hcl"
 	secondTranslationComment = "# translation 2"
-	secondCopyDefaultComment = "\n# data get a second copy by default\n"
+	traefikLabelsComment     = "# Traefik's labels apply by default"
 )
 
-// FormatOf returns whether a model was written in HCL or translated from Compose. If source.Format is empty, as with an earlier State version or an
-// earlier release's command line, FormatOf infers it from the files.
+// FormatOf returns whether a stored model was written in HCL or translated from Compose, and how. It completes what an earlier release left out of
+// source.Format.
 func FormatOf(source state.Source) state.SourceFormat {
-	if source.Format.Language != "" {
-		return source.Format
-	}
 	if !IsComposeProject(source) {
 		return state.SourceFormat{Language: state.LanguageHCL}
 	}
-	text := source.Files[ComposeModelFile]
-	return state.SourceFormat{Language: state.LanguageCompose, FirstTranslation: !bytes.HasPrefix(text, []byte(secondTranslationComment)),
-		SecondCopy: bytes.Contains(text, []byte(secondCopyDefaultComment))}
+	if source.Format.TraefikLabels != "" {
+		return source.Format
+	}
+	comments, _ := splitLeadingComments(source)
+	format := state.SourceFormat{Language: state.LanguageCompose, FirstTranslation: !slices.Contains(comments, secondTranslationComment), TraefikLabels: state.TraefikLabelsIgnored}
+	if slices.Contains(comments, traefikLabelsComment) {
+		format.TraefikLabels = state.TraefikLabelsApply
+	}
+	return format
 }
 
-// IsComposeProject reports whether a model was translated from a Compose project. Unlike FormatOf it does not search the model's text, because the
-// leader's loop and every query call it.
+func splitLeadingComments(source state.Source) (comments []string, model []byte) {
+	for model = source.Files[ComposeModelFile]; bytes.HasPrefix(model, []byte("#")); {
+		var line []byte
+		line, model, _ = bytes.Cut(model, []byte("\n"))
+		comments = append(comments, string(line))
+	}
+	return comments, model
+}
+
+// IsComposeProject reports whether a model was translated from a Compose project.
 func IsComposeProject(source state.Source) bool {
 	if source.Format.Language != "" {
 		return source.Format.Language == state.LanguageCompose
@@ -62,17 +76,12 @@ func HasNothingToGoBackTo(s *state.State, system string) bool {
 	return len(settled.Source.Files) == 0
 }
 
-var (
-	// newerComposeAttributesPattern matches the lines that the translation of a Compose file only contains since state.SidecarVersion.
-	newerComposeAttributesPattern = regexp.MustCompile(`(?m)^ *(writable|create_paths) *= .*\n`)
-	attributeAlignmentPattern     = regexp.MustCompile(`(?m)^( *\w+) +=`)
-)
-
-// IsSameTranslation reports whether two translated Compose projects differ only in attributes that take effect when a container is replaced. If no
-// container is replaced, deploying b after a changes nothing.
+// IsSameTranslation reports whether two Compose projects were translated into the same model, apart from the comments of earlier releases.
 func IsSameTranslation(a, b state.Source) bool {
-	essence := func(source state.Source) string {
-		return attributeAlignmentPattern.ReplaceAllString(newerComposeAttributesPattern.ReplaceAllString(string(source.Files[ComposeModelFile]), ""), "$1 =")
+	withoutComments := func(source state.Source) map[string][]byte {
+		files := maps.Clone(source.Files)
+		_, files[ComposeModelFile] = splitLeadingComments(source)
+		return files
 	}
-	return IsComposeProject(a) && IsComposeProject(b) && essence(a) == essence(b)
+	return IsComposeProject(a) && IsComposeProject(b) && maps.EqualFunc(withoutComments(a), withoutComments(b), bytes.Equal)
 }
