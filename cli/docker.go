@@ -68,7 +68,7 @@ func (c *console) takeProjectFlags(root *cobra.Command, args []string) []string 
 }
 
 // systemOfComposeProject returns the system of the Compose file on the command line, or "". Docker-style commands also default to the project in the
-// current directory; they are new, so no existing script relies on another default.
+// current directory; as in Docker, they do so in scripts too.
 func (c *console) systemOfComposeProject(cmd *cobra.Command, args []string) string {
 	opts, isProject := c.compose.loadOptions(c.projectDir())
 	isAboutAll := len(args) == 0 && slices.Contains([]string{stopKind, startKind, restartKind}, cmd.Name())

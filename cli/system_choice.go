@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -15,55 +14,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// commandEffect classifies what a command does to its system, to decide how carefully to choose a system if --system is missing.
-type commandEffect struct {
-	destructive      bool // the command removes services, data or secrets
-	asksConfirmation bool // the command asks for confirmation anyway, unless --yes is given
-	onSecret         bool
-	followsDocker    bool // as Docker does, use the directory's Compose project even in a script; set only for stop, which is easy to undo
-}
-
-// classifyCommandEffect classifies a command. Any command that is not listed here counts as destructive.
-func classifyCommandEffect(cmd *cobra.Command) commandEffect {
+// isDestructive reports whether a command can remove services, data or secrets. Any command that is not listed here counts as destructive.
+func isDestructive(cmd *cobra.Command) bool {
 	switch strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ") {
 	case "status", "ps", "images", "history", "logs", "graph", "document", "infrastructure", "ids export", "ingress log",
-		"secret list", "secret show", "secret history", "start", "restart", "run", "exec", "cp", "port-forward", "config show", "module shell", "drill",
+		"secret list", "secret show", "secret history", "secret set", "secret import",
+		"start", "restart", "run", "exec", "cp", "port-forward", "config show", "module shell", "drill",
 		"snapshot", "snapshots", "snapshots diff", "snapshots export", "snapshots resolve", "snapshots salvage":
-		return commandEffect{}
-	case "secret set", "secret import":
-		return commandEffect{onSecret: true}
-	case "secret remove":
-		return commandEffect{onSecret: true, destructive: true}
-	case "undeploy", "down", "rollback", "restore", "promote", "gc":
-		return commandEffect{destructive: true, asksConfirmation: true}
+		return false
 	}
-	return commandEffect{destructive: true}
+	return true
 }
 
-// systemChoice says which system a command without --system acts on, if the current directory's project or model names a system.
-type systemChoice int
-
-const (
-	useDirectorySystem systemChoice = iota
-	confirmDirectorySystem
-	useDefaultSystem
-	refuseAsAmbiguous
-)
-
-// chooseSystem decides which system a command uses, without changing the target of existing scripts. answers is true if the user can be prompted;
-// defaultInUse is true if the command has something to act on in the default system.
-func (e commandEffect) chooseSystem(terminal, answers, defaultInUse bool) systemChoice {
-	switch {
-	case terminal && !e.destructive, answers && e.asksConfirmation:
-		return useDirectorySystem
-	case answers:
-		return confirmDirectorySystem
-	case e.onSecret && defaultInUse:
-		return refuseAsAmbiguous
-	case e.destructive && !e.followsDocker, defaultInUse:
-		return useDefaultSystem
-	}
-	return useDirectorySystem
+func changesSecrets(cmd *cobra.Command) bool {
+	return cmd.Parent().Name() == "secret" && slices.Contains([]string{"set", "import", "remove"}, cmd.Name())
 }
 
 func isBoolFlagSet(cmd *cobra.Command, flag string) bool {
@@ -84,7 +48,7 @@ func takesSystemFromModel(cmd *cobra.Command, args []string) bool {
 	return name == "deploy" || name == "up" || name == "pull" || name == "plan" || name == "dev" || len(args) > 0 && (name == "graph" || name == "document")
 }
 
-// chooseSystem fills in a missing --system, from the environment or the current directory.
+// chooseSystem fills in a missing --system, from the environment, or else the current directory. Otherwise the default system stays.
 func (c *console) chooseSystem(cmd *cobra.Command, args []string) error {
 	if !targetsOneSystem(cmd) {
 		return nil
@@ -115,8 +79,8 @@ func (c *console) chooseSystem(cmd *cobra.Command, args []string) error {
 	case !c.otherSystemHere || takesSystemFromModel(cmd, args):
 		return nil
 	case known:
-		return c.chooseDirectoryOrDefaultSystem(cmd, args, here)
-	case classifyCommandEffect(cmd).onSecret:
+		return c.useDirectorySystem(cmd, args, here)
+	case changesSecrets(cmd):
 		return usagef("specify the system with --system", "which system is meant? The model in this directory names a system, but the model cannot be evaluated")
 	}
 	c.note("using system default, because the model in this directory cannot be evaluated; to select another system, add --system")
@@ -133,42 +97,31 @@ func (c *console) systemOfCurrentDir() (name string, known bool) {
 	return cmp.Or(name, api.DefaultSystem), known
 }
 
-func (c *console) chooseDirectoryOrDefaultSystem(cmd *cobra.Command, args []string, here string) (err error) {
-	if err := c.connect(); err != nil {
-		return err
-	}
-	e, answers := classifyCommandEffect(cmd), !c.cannotAsk() && !isBoolFlagSet(cmd, "yes")
+// useDirectorySystem selects the directory's system, unless the command could as well be meant for the default system. Nobody reads the note
+// that a script gets, so only a harmless command at a terminal is spared that check.
+func (c *console) useDirectorySystem(cmd *cobra.Command, args []string, here string) error {
+	hint := "add --system " + here + " or --system default"
 	_, isProject := new(composeState).loadOptions(cmp.Or(c.dir, "."))
-	e.followsDocker = isProject && cmd.Name() == stopKind
-	choice := e.chooseSystem(c.canAsk, answers, false)
-	if ifInUse := e.chooseSystem(c.canAsk, answers, true); ifInUse != choice {
-		inUse, err := c.isDefaultSystemInUse(cmd, args, here)
-		if err != nil {
+	isEasyToUndo := isProject && cmd.Name() == stopKind
+	if isDestructive(cmd) && !isEasyToUndo && (c.cannotAsk() || isBoolFlagSet(cmd, "yes")) {
+		return usagef(hint, "which system is meant? In a script or with --yes, this command does not take the system %s from the current directory", here)
+	}
+	if isDestructive(cmd) || !c.canAsk {
+		if inUse, err := c.isDefaultSystemInUse(cmd, args, here); err != nil {
 			return err
+		} else if inUse {
+			return usagef(hint, "which system is meant? The project or model in this directory is %s, but the system named default is also in use", here)
 		}
-		if inUse {
-			choice = ifInUse
-		}
-	}
-	switch choice {
-	case refuseAsAmbiguous:
-		return usagef("add --system "+here+" or --system default", "which system is meant? The project or model in this directory is %s, but the system named default is also in use", here)
-	case useDefaultSystem:
-		c.note(fmt.Sprintf("using system default; for the system of this directory, add --system %s", here))
-		return nil
-	}
-	if err := cmd.Flags().Set("system", here); err != nil {
-		return err
-	}
-	if choice == confirmDirectorySystem && !isBoolFlagSet(cmd, "dry-run") {
-		return c.confirm(cmd.Context(), "That is the system of this directory. Go on?")
 	}
 	c.note("using system " + here + ", the system of this directory")
-	return nil
+	return cmd.Flags().Set("system", here)
 }
 
 // isDefaultSystemInUse reports whether the command has something to act on in the default system.
 func (c *console) isDefaultSystemInUse(cmd *cobra.Command, args []string, here string) (bool, error) {
+	if err := c.connect(); err != nil {
+		return false, err
+	}
 	ctx, client := cmd.Context(), c.connected.API
 	status, err := client.Status(ctx, api.DefaultSystem, false)
 	if api.CodeOf(err) == api.CodeDenied { // the user has access only to other systems
@@ -177,8 +130,8 @@ func (c *console) isDefaultSystemInUse(cmd *cobra.Command, args []string, here s
 		return false, err
 	}
 	deployed := len(status.Instances)+len(status.Services) > 0
-	switch onSecret := classifyCommandEffect(cmd).onSecret; {
-	case onSecret && !deployed:
+	switch {
+	case changesSecrets(cmd) && !deployed:
 		all, err := client.Secrets(ctx, api.DefaultSystem)
 		return slices.ContainsFunc(all, func(s api.Secret) bool { return cmd.Name() == "import" || s.Name == args[0] }), err
 	case !deployed || len(args) == 0 || cmd.Parent().Name() == "secret":
@@ -188,7 +141,7 @@ func (c *console) isDefaultSystemInUse(cmd *cobra.Command, args []string, here s
 	if slices.Contains(serviceNames(status), service) {
 		return true, nil
 	}
-	status, _ = client.Status(ctx, here, false) // on an error the status lists no services, so the default system stays the target
+	status, _ = client.Status(ctx, here, false) // on an error the status lists no services, so the command is refused
 	return !slices.Contains(serviceNames(status), service), nil
 }
 
