@@ -56,7 +56,7 @@ type operation struct {
 	pulled               *undeployedPulls    // nil if there are none
 	dependents           map[string][]string // by service: those that wait for it to start
 	asksOnlyIfItCan      bool                // as in Docker, a script needs no --yes unless data would be lost
-	readAgain            func() error        // repeats readModel; nil unless the operation deploys files
+	readAgain            func() error        // prepares req again; nil unless it takes something over from the current deployment
 	accepted             bool                // the cluster has the change
 }
 
@@ -237,6 +237,7 @@ func (op *operation) change(ctx context.Context) *client.Change {
 		ch.Merge = func() error {
 			err := op.readAgain()
 			ch.Request, ch.Warnings, ch.Secrets, ch.UpdatesProject = op.req, op.notes, op.secrets, op.project.mayDiffer
+			ch.DeleteState, ch.DeleteOnly = op.deleteState, op.deletedServices()
 			return err
 		}
 	}

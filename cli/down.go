@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,8 +18,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
-// maxDownAttempts limits how often down begins again because somebody else has deployed meanwhile.
-const maxDownAttempts = 15
+// errNothingToUndeploy means that none of the services that down is about is deployed.
+var errNothingToUndeploy = errors.New("nothing to undeploy")
 
 func newDownCommand(c *console) *cobra.Command {
 	op := &operation{console: c, kind: undeployKind}
@@ -46,11 +47,7 @@ func newDownCommand(c *console) *cobra.Command {
 			if err := op.sureOfSystem(cmd.Context(), cmd, op.client, clusterServiceNames(args)); err != nil {
 				return err
 			}
-			for attempt := 0; ; attempt++ { // what is removed and deleted depends on what is deployed
-				if err := op.down(cmd.Context(), down); api.CodeOf(err) != api.CodeOutdated || attempt == maxDownAttempts {
-					return err
-				}
-			}
+			return op.down(cmd.Context(), down)
 		},
 	}
 	op.flags(cmd)
@@ -64,10 +61,28 @@ func newDownCommand(c *console) *cobra.Command {
 
 // down removes services. As in Docker, it is not an error if nothing is running.
 func (op *operation) down(ctx context.Context, down compose.Down) error {
-	status, err := op.client.Status(ctx, op.req.System, false)
-	if err != nil {
-		return err
+	var status api.Status
+	op.readAgain = func() (err error) { // what is removed and deleted depends on what is deployed
+		if status, err = op.client.Status(ctx, op.req.System, false); err != nil {
+			return err
+		}
+		return op.prepareDown(ctx, down, status)
 	}
+	err := op.readAgain()
+	if err == nil {
+		err = op.execute(ctx)
+	}
+	switch {
+	case !errors.Is(err, errNothingToUndeploy):
+		return err
+	case op.deleteState && status.Generation > 0:
+		return op.deleteRetainedData(ctx, label.Set{Services: status.Labels})
+	}
+	return op.reportNothingRuns(status)
+}
+
+// prepareDown fills in the request from what is deployed, or returns errNothingToUndeploy.
+func (op *operation) prepareDown(ctx context.Context, down compose.Down, status api.Status) (err error) {
 	if down.History, err = op.composeHistory(ctx, down.Volumes); err != nil {
 		return err
 	}
@@ -78,13 +93,10 @@ func (op *operation) down(ctx context.Context, down compose.Down) error {
 			return err
 		}
 	}
-	switch {
-	case runs:
-		return op.execute(ctx)
-	case op.deleteState && status.Generation > 0:
-		return op.deleteRetainedData(ctx, label.Set{Services: status.Labels})
+	if !runs {
+		return errNothingToUndeploy
 	}
-	return op.reportNothingRuns(status)
+	return nil
 }
 
 func (op *operation) reportNothingRuns(status api.Status) error {
