@@ -146,7 +146,7 @@ func (op *operation) uploadComposeImages(ctx context.Context, m *client.Model) e
 	}
 	warnings, err := op.translateProject(images)
 	maps.Copy(op.req.Files, op.compose.model.Source.Files)
-	op.req.Labels, op.req.Language = op.compose.model.Source.Labels, api.LanguageCompose
+	op.req.Labels, op.req.Language = op.compose.model.Source.Labels, string(state.LanguageCompose)
 	op.req.Translation = &op.compose.model.Translation
 	op.notes, op.secrets = append(op.notes, warnings...), op.compose.model.Secrets
 	if err == nil {

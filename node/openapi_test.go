@@ -305,7 +305,7 @@ func (n tour) alerts() {
 
 // project also checks that State has the Compose files only encrypted, and that an edit without an effect makes no generation.
 func (n tour) project() {
-	req := api.PlanRequest{System: "project", Language: api.LanguageCompose, Files: map[string][]byte{api.ComposeModelFile: []byte(`service "a" { type = "echo" }`)}}
+	req := api.PlanRequest{System: "project", Language: string(state.LanguageCompose), Files: map[string][]byte{api.ComposeModelFile: []byte(`service "a" { type = "echo" }`)}}
 	for _, text := range []string{"# hush, one", "# hush, two"} {
 		req.Project = &api.Project{Files: map[string]string{"compose.yaml": text}, Main: []string{"compose.yaml"},
 			Inputs: []byte(`{"shell":{"A":"hush"},"env_files":[{"values":{"B":"hush"}}],"paths":{"c":{"content":"hush"}},"passwords":[{"name":"hush"}],"later":"hush"}`)}

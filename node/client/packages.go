@@ -19,6 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/upload"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
@@ -56,7 +57,7 @@ func (c *Client) Upload(ctx context.Context, m *Model, opts UploadOptions) (*Cha
 	if s.objects > 0 {
 		c.showNote(fmt.Sprintf("Sent %s of files that the node did not have.", words.ByteSize(s.remote.Sent())))
 	}
-	return &Change{Request: api.PlanRequest{System: s.system, Kind: api.KindDeploy, Language: api.LanguageHCL, Files: m.Source.Files, Packages: s.trees, Images: s.versions}, Warnings: s.notes}, nil
+	return &Change{Request: api.PlanRequest{System: s.system, Kind: api.KindDeploy, Language: string(state.LanguageHCL), Files: m.Source.Files, Packages: s.trees, Images: s.versions}, Warnings: s.notes}, nil
 }
 
 type modelUpload struct {

@@ -127,17 +127,17 @@ func formatOfRequest(req api.PlanRequest) (state.SourceFormat, error) {
 	case req.Language == "" && hasTranslation:
 		return state.SourceFormat{}, &api.Error{Code: api.CodeConflict, Message: "this Compose project was translated by an older isonomia command, whose translation can expose sites and lose data",
 			Hint: "Install the cluster's version of isonomia on this machine. isonomia members shows that version. If " + api.ComposeModelFile + " is your own HCL file, rename it, or state the language in the request."}
-	case req.Language == api.LanguageCompose && hasTranslation:
+	case req.Language == string(state.LanguageCompose) && hasTranslation:
 		given := cmp.Or(req.Translation, &api.Translation{})
 		format := state.SourceFormat{Language: state.LanguageCompose, FirstTranslation: given.PrivateNetworks, TraefikLabels: state.TraefikLabelsIgnored}
 		if given.TraefikLabels {
 			format.TraefikLabels = state.TraefikLabelsApply
 		}
 		return format, nil
-	case req.Language == "" || req.Language == api.LanguageHCL:
+	case req.Language == "" || req.Language == string(state.LanguageHCL):
 		return state.SourceFormat{Language: state.LanguageHCL}, nil
 	}
-	return state.SourceFormat{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("the language must be %q, or %q with a file %s, but is %.40q", api.LanguageHCL, api.LanguageCompose, api.ComposeModelFile, req.Language)}
+	return state.SourceFormat{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("the language must be %q, or %q with a file %s, but is %.40q", state.LanguageHCL, state.LanguageCompose, api.ComposeModelFile, req.Language)}
 }
 
 // updateComposeProject stores the Compose files of a deploy that changes nothing else. It works only on the leader.

@@ -3,6 +3,7 @@ package server
 import (
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -13,11 +14,11 @@ func TestRequestStatesItsLanguage(t *testing.T) {
 		req  api.PlanRequest
 		want string // the language, or the code of the error
 	}{
-		"HCL in compose.hcl":           {api.PlanRequest{Files: files, Language: api.LanguageHCL}, api.LanguageHCL},
-		"HCL without a language":       {api.PlanRequest{Files: map[string][]byte{"a.hcl": nil}}, api.LanguageHCL},
-		"a Compose project":            {api.PlanRequest{Files: files, Language: api.LanguageCompose}, api.LanguageCompose},
+		"HCL in compose.hcl":           {api.PlanRequest{Files: files, Language: string(state.LanguageHCL)}, string(state.LanguageHCL)},
+		"HCL without a language":       {api.PlanRequest{Files: map[string][]byte{"a.hcl": nil}}, string(state.LanguageHCL)},
+		"a Compose project":            {api.PlanRequest{Files: files, Language: string(state.LanguageCompose)}, string(state.LanguageCompose)},
 		"one from an older command":    {api.PlanRequest{Files: files}, api.CodeConflict},
-		"one without its translation":  {api.PlanRequest{Language: api.LanguageCompose}, api.CodeUsage},
+		"one without its translation":  {api.PlanRequest{Language: string(state.LanguageCompose)}, api.CodeUsage},
 		"a language that is not known": {api.PlanRequest{Files: files, Language: "nix"}, api.CodeUsage},
 	} {
 		format, err := formatOfRequest(k.req)
