@@ -85,14 +85,8 @@ func (n *Node) lookAgain(ctx context.Context) error {
 // announce updates this node's record in State if it is out of date, or if force is set.
 func (n *Node) announce(ctx context.Context, have state.Node, sick string, force bool) (done bool, err error) {
 	now := selfNode(n.cfg, n.id, n.address.currentHosts(), have.Attributes)
-	if n.oldKeeper.Load() {
-		maps.Copy(now.Attributes, map[string]string{state.AttrKeeper: state.OldKeeper, state.AttrLimits: state.None, state.AttrImages: "no"})
-	}
 	if delete(now.Attributes, state.AttrNetwork); n.supportsConnectionRedirects(ctx, have) {
 		now.Attributes[state.AttrNetwork] = "yes"
-	}
-	if n.oldKeeper.Load() {
-		delete(now.Attributes, state.AttrRuntime)
 	}
 	now.Taken = n.agent.PortsTaken(ctx, have)
 	if lacks := n.agent.Lacks.Still(ctx, have.Attributes[state.AttrLacks]); lacks != "" {

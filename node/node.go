@@ -86,7 +86,6 @@ type Node struct {
 
 	redirecting   redirectSupportCache
 	looks         *looks
-	oldKeeper     atomic.Bool
 	keeperStarted chan struct{} // capacity 1: a new keeper may support other features
 
 	restarted bool   // the agent has restarted within this process

@@ -29,7 +29,7 @@ func (n *Node) supportsConnectionRedirects(ctx context.Context, have state.Node)
 	if boot := n.keeper.Boot(); n.redirecting.boot != boot {
 		works, err := n.keeper.Redirects(ctx)
 		if err != nil {
-			return have.Redirects() && !errors.Is(err, keeper.ErrUnknownOp)
+			return have.Redirects()
 		}
 		n.redirecting = redirectSupportCache{boot, works}
 	}
@@ -38,5 +38,5 @@ func (n *Node) supportsConnectionRedirects(ctx context.Context, have state.Node)
 
 // maySoonSupportRedirects reports whether the keeper has yet to answer, so that the node may soon announce state.AttrNetwork.
 func (n *Node) maySoonSupportRedirects() bool {
-	return !n.oldKeeper.Load() && n.redirecting.boot == ""
+	return n.redirecting.boot == ""
 }

@@ -15,15 +15,3 @@ func (c *composer) mustBindOwnPorts(r state.InstanceSpec) bool {
 	})
 }
 
-// needsUpToDateKeeper reports whether a service uses a feature that an old keeper (process supervisor) would ignore or reject.
-func needsUpToDateKeeper(s *config.Service) bool {
-	if s.Run == nil {
-		return false
-	}
-	l := s.Run.Launch
-	l.Templates, l.Path = "", "" // the agent handles templates and the path, not the keeper (process supervisor)
-	if l.Tmp == state.TmpShared {
-		l.Tmp = ""
-	}
-	return l != state.Launch{} || s.PerNode != 0 && len(s.Ports) > 0 || s.OnDemand != nil && (len(s.Ports) > 0 || s.OnDemand.MaxMemory > 0)
-}

@@ -501,8 +501,6 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 		return n.TakesNothingNew()
 	case lacksSystemd(s, n):
 		return "the node does not run systemd, or its agent is not root"
-	case n.HasOldKeeper() && needsUpToDateKeeper(s) && !(c.in.Adapt && c.in.isThere(s, id)):
-		return diff.OldKeeperReason(n.Name)
 	case needsRootAgent(s) && n.Attributes[state.AttrImages] == "no" && !c.in.isThere(s, id):
 		return `the node's agent is not root or may not mount file systems, which container images and ports with "to" require`
 	case s.IsContainer() && !n.RunsContainers() && !(c.in.Adapt && c.in.isThere(s, id)):
@@ -644,10 +642,6 @@ func (c *composer) askedOf(s *config.Service) string {
 	present := c.sick
 	if asked, some := asks(s); some {
 		fmt.Fprintf(&b, " rights of %s %v", s.Name, asked) // each service keeps the rights that it has
-		present = c.nodes
-	}
-	if needsUpToDateKeeper(s) && slices.ContainsFunc(c.nodes, func(id string) bool { return c.in.State.Nodes.At(id).HasOldKeeper() }) {
-		b.WriteString(" keeper")
 		present = c.nodes
 	}
 	if needsRootAgent(s) {

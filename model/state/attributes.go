@@ -24,15 +24,8 @@ const (
 // AttrServerVersions lists the node's database servers that deployed models use, each with its product and version; or None.
 const AttrServerVersions = "server_versions"
 
-// AttrKeeper is OldKeeper, or absent. The prefix keeps it apart from attributes that operators have chosen.
-const AttrKeeper = "isonomia_keeper"
 
-// OldKeeper is the value of AttrKeeper while a node has the keeper of the first release. That keeper starts and stops
-// processes, but holds no addresses, enforces no limits and cannot be replaced in place.
-const OldKeeper = "old"
 
-// HasOldKeeper reports whether the node announces OldKeeper.
-func (n Node) HasOldKeeper() bool { return n.Attributes[AttrKeeper] == OldKeeper }
 
 // AttrNetwork is "yes", or absent. Models do not see it, so no expression changes when an upgrade brings it.
 const AttrNetwork = "isonomia_network"

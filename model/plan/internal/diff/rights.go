@@ -135,7 +135,3 @@ func sqlRightsWarnings(s *state.State, wanted instanceSpecsByKey) (out []string)
 	return slices.Compact(out)
 }
 
-// OldKeeperReason returns the message for a node whose keeper (process supervisor) is too old for a feature.
-func OldKeeperReason(node string) string {
-	return "the node's keeper process is too old (isonomia upgrade-keeper " + node + ")"
-}
