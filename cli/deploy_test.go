@@ -47,7 +47,7 @@ func newDeployNode(t *testing.T, refusals []api.Error, events ...any) *deployNod
 }
 
 func watchEvent(outcome, why string, done bool, instances ...api.Instance) api.WatchEvent {
-	return api.WatchEvent{Outcome: outcome, Why: why, Done: done, Status: api.Status{System: "default", Generation: 7, Settled: done, Instances: instances}}
+	return api.WatchEvent{Outcome: outcome, Why: why, Done: done, Status: api.Status{System: "default", Generation: 7, Settled: done, Instances: instances}.Assessed()}
 }
 
 func instance(service, node, phase string) api.Instance {

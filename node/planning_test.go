@@ -2,7 +2,6 @@ package node
 
 import (
 	"crypto/rand"
-	"strings"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -47,28 +46,5 @@ func TestPlanHoldsUntilOvertaken(t *testing.T) {
 	_, err := other.Plan(t.Context(), request(`service "a" { type = "ech" }`))
 	if api.CodeOf(err) != api.CodeInvalidModel {
 		t.Errorf("a wrong model: %v", err)
-	}
-}
-
-// The command of 85000fe does not parse a model that the node calls self-contained, so the node must not say that of one with a package.
-func TestSelfContainedModels(t *testing.T) {
-	t.Parallel()
-	n := startNode(t, "n1", nil)
-	padding := strings.Repeat("# a comment\n", 2000)
-	var packages map[string]string
-	plan := func(model string, parseOnly bool) (api.Plan, error) {
-		return n.Plan(t.Context(), api.PlanRequest{Kind: "deploy", ParseOnly: parseOnly, Packages: packages,
-			Files: map[string][]byte{"services.hcl": []byte(model + "\n" + padding)}})
-	}
-	if p, err := plan(`service "a" { type = "echo" }`, false); err != nil || !p.SelfContained {
-		t.Errorf("a model without packages: %+v, %v", p, err)
-	}
-	packaged := "service \"a\" {\n type = \"process\"\n package = \"./a\"\n run { command = [\"./a\"] }\n}"
-	packages = map[string]string{"a": putSource(t, n.Node, map[string]string{"a": "#!/bin/sh"})}
-	if p, err := plan(packaged, false); err != nil || p.SelfContained {
-		t.Errorf("a model with a package: %+v, %v", p, err)
-	}
-	if p, err := plan(packaged, true); err != nil || p.SelfContained || p.Digest != "" {
-		t.Errorf("only parsed: %+v, %v", p, err)
 	}
 }

@@ -3,7 +3,6 @@ package plan
 import (
 	"slices"
 
-	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -14,4 +13,3 @@ func (c *composer) mustBindOwnPorts(r state.InstanceSpec) bool {
 		return !old.Obsolete && !old.Spec.Floating && instanceID(old.InstanceSpec) == instanceID(r)
 	})
 }
-

@@ -105,17 +105,6 @@ func lastDeployedInstances(s *state.State, system, service string) (all []state.
 	return all
 }
 
-// MountedVolumes returns the shared volumes that some service mounts once the plan is carried out.
-func (p *Plan) MountedVolumes(s *state.State) []string {
-	mounted := map[string]bool{}
-	for _, binds := range p.SharedMounts(s) {
-		for _, b := range binds {
-			mounted[b.Shared] = true
-		}
-	}
-	return state.SortedKeys(mounted)
-}
-
 // SharedMounts returns the mounts of shared volumes once the plan is carried out, by service.
 func (p *Plan) SharedMounts(s *state.State) map[string][]state.Bind {
 	mounts := map[string][]state.Bind{}

@@ -396,8 +396,6 @@ type PlanRequest struct {
 	NewSecrets []string `json:"new_secrets,omitempty"`
 	// Imports has, by service, the ids of the snapshots with which the volumes of a deploy begin. In a plan, an id may be "coming".
 	Imports map[string]string `json:"imports,omitempty"`
-	// ParseOnly asks for no plan. The command of 85000fe announces a large model so; the answer is empty.
-	ParseOnly bool `json:"parse_only,omitempty"`
 	// KeepSecrets makes a rollback keep the present values of the secrets that the undone deployments have set.
 	KeepSecrets bool `json:"keep_secrets,omitempty"`
 
@@ -432,18 +430,6 @@ const (
 	LanguageHCL     = "hcl"
 	LanguageCompose = "compose"
 )
-
-// LargeModel is the size in bytes from which a plan says whether its model is self-contained.
-const LargeModel = 16 << 10
-
-// IsLarge reports whether the request's files have LargeModel bytes or more.
-func (req PlanRequest) IsLarge() bool {
-	size := 0
-	for _, text := range req.Files {
-		size += len(text)
-	}
-	return size >= LargeModel
-}
 
 // MaxExplained bounds the services that a plan explains.
 const MaxExplained = 100
@@ -512,9 +498,6 @@ type Plan struct {
 	SQL []SQLPlan `json:"sql,omitempty"`
 	// Placements are the requested explanations.
 	Placements []Placement `json:"placements,omitempty"`
-	// SelfContained says that a large model names no package and no system, and that its parser has no warning. The client
-	// then need not parse it.
-	SelfContained bool `json:"self_contained,omitempty"`
 	// TakesSecrets says that the deploy request can bring the values of PlanRequest.NewSecrets.
 	TakesSecrets bool `json:"takes_secrets,omitempty"`
 	// KeepsRunning says that the deployment is not rolled back if a service fails: see PlanRequest.KeepRunning.

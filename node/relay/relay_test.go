@@ -95,7 +95,7 @@ func floating(r state.Instance) state.Instance {
 }
 
 func FuzzRequest(f *testing.F) {
-	for _, seed := range []string{"1 default/web/http", "1 a/b", "2 a/b/c/ID", "3 ID", "4 ID", "5 node=a/ID", "2 a/b/c", "1 a//c", "1 a/b/c/d", "", "1 a/b\x00/c", "1 a/b/ü"} {
+	for _, seed := range []string{"3 ID", "4 ID", "5 node=a/ID", "1 a/b/c", "5 a", "5 a/", "5 a/b/c", "", "5 a\x00/b", "5 a/ü"} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, line string) {
@@ -108,15 +108,15 @@ func FuzzRequest(f *testing.F) {
 
 func TestLineIsBounded(t *testing.T) {
 	t.Parallel()
-	r := strings.NewReader("1 a/b/c\nrest")
-	if req, err := readRequest(r); err != nil || req.port != "c" || r.Len() != 4 {
+	r := strings.NewReader("5 a/c\nrest")
+	if req, err := readRequest(r); err != nil || req.tunnel != "c" || r.Len() != 4 {
 		t.Error(req, err, r.Len())
 	}
 	long := strings.NewReader(strings.Repeat("x", 10_000))
 	if _, err := readRequest(long); err == nil || long.Len() < 9000 {
 		t.Error(err, long.Len())
 	}
-	if _, err := readRequest(strings.NewReader("1 a/b/c")); err == nil {
+	if _, err := readRequest(strings.NewReader("5 a/c")); err == nil {
 		t.Error("a cut line was taken")
 	}
 }
@@ -407,40 +407,6 @@ func TestPortsOpenFromTheJournal(t *testing.T) {
 	awaitTalk(t, w.addr).Close()
 }
 
-func TestNodeOfAnEarlierReleaseIsReached(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
-	w.start("a")
-	go func() {
-		for c, err := w.streams["b"].Accept(); err == nil; c, err = w.streams["b"].Accept() {
-			if line, _ := forward.ReadLine(c); line == "1 default/web/http" {
-				io.WriteString(c, "+\n")
-				io.Copy(c, c)
-			} else {
-				io.WriteString(c, "-the request for a port is malformed\n")
-			}
-			c.Close()
-		}
-	}()
-	awaitTalk(t, w.addr).Close()
-}
-
-func TestNodeOfAnEarlierReleaseIsServed(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
-	w.start("b")
-	c, err := w.dial(t.Context(), "b")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer splice.Reset(c)
-	io.WriteString(c, "1 default/web/http\nhello")
-	c.(*net.TCPConn).CloseWrite()
-	if got, err := io.ReadAll(c); string(got) != "+\nhello" || err != nil {
-		t.Errorf("%q, %v", got, err)
-	}
-}
-
 // talk says a word to the service and returns the connection once the word has come back.
 func talk(addr string) (net.Conn, error) {
 	c, err := net.Dial("tcp", addr)
@@ -527,18 +493,11 @@ func TestConnectionsAreBounded(t *testing.T) {
 	awaitTalk(t, addr).Close()
 }
 
-func TestOnlySharedPortsAreServed(t *testing.T) {
+func TestEndlessRequestIsRefused(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	a, _, addr := w.start("a"), w.start("b"), w.addr
 	awaitTalk(t, addr).Close()
-	listen(t, w.hosts["b"]+":8000")
-	for _, req := range []request{{verbPlain, "default", "web", "debug", "", ""}, {verbPlain, "default", "none", "http", "", ""}} {
-		if c, err := a.requestOverMesh(t.Context(), "b", req); err == nil {
-			c.Close()
-			t.Errorf("%+v was reached", req)
-		}
-	}
 	c, err := a.cfg.Dial(t.Context(), "b")
 	if err != nil {
 		t.Fatal(err)

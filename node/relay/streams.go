@@ -3,14 +3,10 @@ package relay
 import (
 	"context"
 	"crypto/rand"
-	"fmt"
 	"net"
-	"slices"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
-	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/forward"
 )
 
@@ -29,19 +25,9 @@ func (o openedTunnel) Reset() { splice.Reset(o.stream) }
 
 // dialRemoteInstance connects to an instance on another node through that node's agent.
 func (r *Relay) dialRemoteInstance(ctx context.Context, to forward.Request) (forward.Stream, error) {
-	req := request{verb: verbRoute, route: to.String(), system: to.Target.System, service: to.Target.Service, port: to.Target.Port, tunnel: rand.Text()}
+	req := request{verb: verbRoute, route: to.String(), tunnel: rand.Text()}
 	c, err := r.requestOverMesh(ctx, to.Node, req)
 	return openedTunnel{r, req.tunnel, to.Node, c}, err
-}
-
-// instanceWithSharedPort returns an instance on node for which the target is a shared port.
-func instanceWithSharedPort(s *state.State, node string, target routing.Target) (state.InstanceSpec, bool) {
-	all := s.ServiceInstances(target.System, target.Service)
-	i := slices.IndexFunc(all, func(r state.Instance) bool { return r.Node == node && r.Spec.Scopes[target.Port] == state.PortShared })
-	if i < 0 {
-		return state.InstanceSpec{}, false
-	}
-	return all[i].InstanceSpec, true
 }
 
 func (r *Relay) requestOverMesh(ctx context.Context, node string, req request) (net.Conn, error) {
@@ -87,18 +73,12 @@ func (r *Relay) serveStream(ctx context.Context, c net.Conn) error {
 	if err != nil {
 		return err
 	}
-	to := forward.Request{Target: routing.Target{System: req.system, Service: req.service, Port: req.port}, Node: r.cfg.Node, Insist: true}
-	switch req.verb {
-	case verbResume, verbCheck:
+	if req.verb != verbRoute {
 		return r.serveTunnelSession(c, req)
-	case verbRoute:
-		if to, err = forward.ParseRequest(req.route); err != nil {
-			return err
-		}
-	default:
-		if _, ok := instanceWithSharedPort(r.cfg.Known(), r.cfg.Node, to.Target); !ok {
-			return fmt.Errorf("no instance of %s/%s on this node has a shared port %q", req.system, req.service, req.port)
-		}
+	}
+	to, err := forward.ParseRequest(req.route)
+	if err != nil {
+		return err
 	}
 	from := peerNodeID(c)
 	if from == "" { // c is not a mesh stream, so it comes from the listener that Run was given, and is trusted as local
@@ -106,11 +86,6 @@ func (r *Relay) serveStream(ctx context.Context, c net.Conn) error {
 	}
 	return r.engine.Receive(ctx, from, to, func(ctx context.Context, instance net.Conn, done func()) {
 		defer done()
-		if req.verb == verbPlain {
-			forward.Agree(c)
-			splice.Join(ctx, instance, c)
-			return
-		}
 		s := r.newSession(req.tunnel, peerNodeID(c), instance, verbCheck)
 		forward.Agree(c)
 		s.run(ctx, c)

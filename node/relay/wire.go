@@ -9,23 +9,19 @@ import (
 
 // A stream of mesh.ProtoProxy begins with a request and its answer:
 //
-//	1 SYSTEM/SERVICE/PORT\n      connect to an instance; plain bytes follow. Earlier releases know only this.
-//	2 SYSTEM/SERVICE/PORT/ID\n   connect to an instance; the frames of a new tunnel follow
+//	5 REQUEST/ID\n               connect to an instance, with the request of a link; the frames of a new tunnel follow
 //	3 ID\n                       the frames of that tunnel continue on this stream
 //	4 ID\n                       does that tunnel still exist? Nothing follows.
-//	5 REQUEST/ID\n               like 2, with the request of a link. 1 and 2 reach only shared ports.
 //
 //	+\n                          agreed
 //	-REASON\n                    refused; the stream ends
 //
 // A line has at most 512 bytes. Nothing follows a request before its answer.
 
-// verb is the first word of a request.
+// verb is the first word of a request. The numbers 1 and 2 are retired.
 type verb string
 
 const (
-	verbPlain  verb = "1"
-	verbOpen   verb = "2"
 	verbResume verb = "3"
 	verbCheck  verb = "4"
 	verbRoute  verb = "5"
@@ -37,20 +33,16 @@ const (
 	errNoTunnel  = forward.Refusal("no such tunnel")
 )
 
-// request names a port of a service, a tunnel, or both.
+// request names a tunnel, and for a new one its target.
 type request struct {
-	verb                          verb
-	system, service, port, tunnel string
-	route                         string // a forward.Request
+	verb   verb
+	tunnel string
+	route  string // a forward.Request
 }
 
 // fields returns the parts that the request's verb has.
 func (r *request) fields() []*string {
 	switch r.verb {
-	case verbPlain:
-		return []*string{&r.system, &r.service, &r.port}
-	case verbOpen:
-		return []*string{&r.system, &r.service, &r.port, &r.tunnel}
 	case verbRoute:
 		return []*string{&r.route, &r.tunnel}
 	case verbResume, verbCheck:

@@ -46,8 +46,6 @@ type change struct {
 	equipment []plan.Equipment
 	// public is as in api.Plan.
 	public []state.Reservation
-	// selfContained is as in api.Plan.
-	selfContained bool
 	// changesSecrets says that the generation sets secrets, or brings back their earlier values.
 	changesSecrets bool
 }
@@ -119,9 +117,7 @@ func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[
 	compose = compose.WithOptions(plan.DeployOptions{Only: req.Only, StartStopped: req.StartStopped, Recreate: req.Recreate, Restart: req.Restart})
 	d.Scaled = compose.Scaled
 	d.KeepsRunning = req.KeepRunning && plan.HasNothingToGoBackTo(s, system)
-	u, err := planModel(compose, d)
-	u.selfContained = len(diags) == 0 && parsed.System == "" && !slices.ContainsFunc(parsed.Services, func(svc *config.Service) bool { return len(svc.Packages) > 0 })
-	return u, err
+	return planModel(compose, d)
 }
 
 // planModel composes a parsed model: that of the draft's source, or an empty one. It completes compose from the draft.

@@ -26,9 +26,6 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if req.ParseOnly {
-		return api.Plan{}, nil
-	}
 	ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second+n.fsm.Slack())
 	defer cancel()
 	s, err := n.readForPlan(ctx)
@@ -80,7 +77,6 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 		out.SQL = n.sqlPlansForRollback(ctx, s, u)
 	}
 	out.TakesSecrets = len(req.NewSecrets) > 0 && takesSecrets(req)
-	out.SelfContained = u.selfContained && req.IsLarge()
 	if len(req.Explain) > 0 {
 		err = explain(s, req, u, &out)
 	}

@@ -28,9 +28,6 @@ func (n *Server) getTokens(*http.Request) (any, error) {
 	return out, nil
 }
 
-// formerManagerRole is the only role of release 1ccab31, whose command line sends it by default.
-const formerManagerRole = "node"
-
 // postToken creates a token for joining machines.
 func (n *Server) postToken(r *http.Request) (any, error) {
 	req, err := decode[api.TokenRequest](r)
@@ -61,9 +58,6 @@ func (n *Server) postDedicatedToken(r *http.Request) (any, error) {
 
 func (n *Server) createJoinToken(ctx context.Context, req api.TokenRequest, systems []string) (any, error) {
 	req.Role, req.Uses, req.TTL = cmp.Or(req.Role, state.RoleManager), cmp.Or(req.Uses, 1), cmp.Or(req.TTL, time.Hour)
-	if req.Role == formerManagerRole {
-		req.Role = state.RoleManager
-	}
 	if err := checkToken(req); err != nil {
 		return nil, err
 	}
