@@ -27,7 +27,7 @@ type pager struct {
 
 func newPager(t *testing.T, receivers ...state.Receiver) *pager {
 	p := &pager{t: t, hidden: map[string]bool{}, got: map[string][]Notice{}, fate: func(Notice) (bool, bool) { return true, true }}
-	p.State, p.Now = &state.State{Version: state.AlertsVersion, Cluster: state.Cluster{ID: "c"}}, modeltest.Epoch
+	p.State, p.Now = &state.State{Version: state.StateVersion, Cluster: state.Cluster{ID: "c"}}, modeltest.Epoch
 	for _, r := range append(receivers, receiver("ops", state.ReceiverWebhook)) {
 		p.apply(state.ConfigureAlerts{SetReceiver: &r})
 	}

@@ -103,7 +103,7 @@ func TestDataThatAnEarlierReleaseUndeployed(t *testing.T) {
 		owed, gaps int
 	}{{"state {}", false, 1, 0}, {"state { offsite = false }", false, 0, 0}, {"state {}", true, 0, 1}} {
 		c := withRemote(t, tc.block)
-		c.S.Version = state.UndeployedDataVersion - 1
+		c.S.Version = 24
 		undeployDB(c)
 		if tc.forgotten {
 			c.S.Intents = c.S.Intents.Delete(state.SystemKey("default", 1))

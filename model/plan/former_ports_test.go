@@ -119,14 +119,14 @@ func TestOnlyNewImageServersKeepOutTheirMachine(t *testing.T) {
 		port         string
 		want         bool
 	}{
-		{state.ApplicationVersion, "", true},
-		{state.ApplicationVersion, `port "main" { assign = 5432 }`, false},
-		{state.ApplicationVersion - 1, "", false},
+		{state.StateVersion, "", true},
+		{state.StateVersion, `port "main" { assign = 5432 }`, false},
+		{16, "", false},
 	} {
 		c := clusterForImages(t)
 		c.S.Version = story.firstVersion
 		c.Run(postgresImage("db", replicas))
-		c.S.Version = state.ApplicationVersion
+		c.S.Version = state.StateVersion
 		c.Run(postgresImage("db", replicas+"run { env = { A = 1 } }\n"+story.port))
 		if c.S.ServicesOnly(c.Instance("db").InstanceSpec) != story.want {
 			t.Errorf("%+v", story)
@@ -139,7 +139,6 @@ func TestImageServerOnLoopbackStaysClosed(t *testing.T) {
 	t.Parallel()
 	for expose, closed := range map[string]bool{"cluster": true, "public": false} {
 		c := clusterForImages(t)
-		c.S.Version = state.ApplicationVersion
 		c.Run(postgresImage("db", fmt.Sprintf("replicas = 0\nport \"main\" {\n assign = 5432\n expose = %q\n}", expose)))
 		if got := c.Instance("db").Closes("main"); got != closed {
 			t.Errorf("with expose = %q, the port is closed to other machines: %t", expose, got)

@@ -77,8 +77,12 @@ func TestStateOfARemovedNode(t *testing.T) {
 		}
 		c.Fenced("n1")
 		c.Must(state.RemoveNode{ID: "id-n1", At: modeltest.Epoch})
-		if cu, have := c.S.Custody.Get(dbCustody); have != held || held && cu.Snapshot != "old" {
+		if cu := c.S.Custody.At(dbCustody); cu.Node != "" || (cu.Snapshot == "old") != held {
 			t.Errorf("held %v: custody %+v", held, cu)
+		}
+		if !held { // the service does not start empty by itself
+			c.Deploy(dbOn("n2"))
+			c.Must(state.StartEmpty{Component: dbCustody, Epoch: c.S.Custody.At(dbCustody).Epoch})
 		}
 		c.Run(dbOn("n2"))
 		if c.Where() != "db@n2" || c.S.Custody.At(dbCustody).Node != "id-n2" {

@@ -44,7 +44,7 @@ func (SwitchOff) command() {}
 func upIn(s *State, id string, epoch uint64) (n Node, refused Result) {
 	n, ok := s.Nodes.Get(id)
 	switch {
-	case s.Version < 3:
+	case s.Version < secondRelease:
 		refused = refuse(ErrInvalid, "every node must be upgraded first")
 	case !ok:
 		refused = refuse(ErrUnknown, "node %s is not a member", id)
@@ -116,7 +116,7 @@ func (t *tx) switchOff(c SwitchOff) Result {
 		n.Saved = maps.Clone(c.Saved.Snapshots)
 	}
 	maps.DeleteFunc(n.Saved, func(component, key string) bool {
-		return t.s.Version < CopiesVersion || t.s.Custody.At(component).Node != n.ID || !t.s.Snapshots.Has(key)
+		return t.s.Version < fifthRelease || t.s.Custody.At(component).Node != n.ID || !t.s.Snapshots.Has(key)
 	})
 	t.s.Nodes = t.s.Nodes.Set(n.ID, n)
 	expireLeasesUpToDuration(t.s, n.ID, Unlimited)

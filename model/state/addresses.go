@@ -2,7 +2,7 @@ package state
 
 import "slices"
 
-// Address is a public IP address for ingress clients, set by an admin. It is fixed to one node, or floats between nodes. Since AddressVersion.
+// Address is a public IP address for ingress clients, set by an admin. It is fixed to one node, or floats between nodes. Since fourthRelease.
 type Address struct {
 	IP string `cbor:"1,keyasint"` // in the canonical form of package netip
 	// Revision is the log index of the last change. An update is refused unless it carries the current revision.
@@ -51,7 +51,7 @@ func (t *tx) setPublicAddress(c SetAddress) Result {
 	a := c.Address
 	have, known := t.s.Addresses.Get(a.IP)
 	switch {
-	case t.s.Version < AddressVersion:
+	case t.s.Version < fourthRelease:
 		return refuse(ErrInvalid, "every node must be upgraded first")
 	case a.Revision != have.Revision:
 		return refuse(ErrStale, "the address %.50q has changed since", a.IP)

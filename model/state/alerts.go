@@ -127,8 +127,8 @@ func (RecordAlerts) command()    {}
 
 func (t *tx) configureAlerts(c ConfigureAlerts) Result {
 	switch {
-	case t.s.Version < AlertsVersion:
-		return refuse(ErrInvalid, "alerts need version %d of State", AlertsVersion)
+	case t.s.Version < thirdRelease:
+		return refuse(ErrInvalid, "alerts need version %d of State", thirdRelease)
 	case c.SetReceiver != nil:
 		return setAlertReceiver(t, *c.SetReceiver)
 	case c.RemoveReceiver != "":
@@ -205,7 +205,7 @@ func addAlertSilence(s *State, silence Silence) Result {
 }
 
 func (t *tx) recordAlerts(c RecordAlerts) Result {
-	if t.s.Receivers.Len() == 0 { // also covers every State before AlertsVersion, which has no receivers
+	if t.s.Receivers.Len() == 0 { // also covers every State before thirdRelease, which has no receivers
 		return refuse(ErrUnknown, "the cluster has no receivers")
 	}
 	alerts, stale := t.s.Alerts, false

@@ -71,7 +71,7 @@ func checkTokenWithinCreatorRights(s *State, tok APIToken) Result {
 func (t *tx) createAPIToken(c CreateAPIToken) Result {
 	tok := c.Token
 	switch {
-	case t.s.Version < APITokensVersion:
+	case t.s.Version < thirdRelease:
 		return refuse(ErrInvalid, "every node must be upgraded first")
 	case t.s.APITokens.Has(tok.ID):
 		return Result{} // the command was already applied

@@ -15,11 +15,11 @@ func TestAPITokens(t *testing.T) {
 		return state.CreateAPIToken{Token: state.APIToken{ID: name, Name: name, Maker: maker, Role: role, Systems: systems, Created: applyTime, Expires: applyTime.Add(time.Hour)}}
 	}
 	s := removable(t)
-	s.Version = state.APITokensVersion - 1
+	s.Version = 5
 	if _, res := state.Apply(s, 30, []state.Command{create("x", "", state.RoleReader)}); res[0].Code != state.ErrInvalid {
 		t.Errorf("before the upgrade: %+v", res[0])
 	}
-	s.Version = state.APITokensVersion
+	s.Version = state.StateVersion
 	s.People = s.People.Set("laptop", state.Person{Name: "ann", Role: state.RoleDeployer, Systems: []string{"shop"}})
 	s = applyAll(t, s, 30, create("ci", "laptop", state.RoleDeployer, "shop"), create("job", "ci", state.RoleReader, "shop"),
 		create("scraper", "job", state.RoleMetrics, "shop"), create("root", "", state.RoleAdmin))

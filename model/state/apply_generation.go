@@ -186,7 +186,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 			if r, ok := t.s.Instances.Get(o.Instance); ok {
 				unindexDependents(t.s, r.InstanceSpec)
 				r.After = o.After
-				if t.s.Version >= SidecarVersion {
+				if t.s.Version >= sixthRelease {
 					r.StartIfUnready = o.StartIfUnready
 				}
 				indexDependents(t.s, r.InstanceSpec)
@@ -227,7 +227,7 @@ func intentOf(s *State, p Pending, sys *System) Intent {
 		if old.Outcome == "" {
 			old.Outcome = Superseded
 		}
-		if s.Version >= WaitingVersion && sys.Settled == old.Number { // only a later restart or adaptation was still under way
+		if s.Version >= seventhRelease && sys.Settled == old.Number { // only a later restart or adaptation was still under way
 			old.Outcome, old.Reason, old.Next = Settled, "", time.Time{}
 			if last, _ := s.Generation(b.System, old.Last); IsAdjustment(last.Kind) {
 				endGeneration(s, b.System, old.Last, Superseded)
@@ -237,11 +237,11 @@ func intentOf(s *State, p Pending, sys *System) Intent {
 	}
 	sys.Intent++
 	in := Intent{System: b.System, Number: sys.Intent, Kind: b.Kind, Excluded: b.Excluded,
-		Target: b.Target, By: b.By, Why: b.Why, At: b.At, Outcome: Running, Origin: b.Origin, Scaled: b.Scaled, Evictable: s.Version >= EvictionVersion}
-	if s.Version >= RecoverVersion {
+		Target: b.Target, By: b.By, Why: b.Why, At: b.At, Outcome: Running, Origin: b.Origin, Scaled: b.Scaled, Evictable: s.Version >= fourthRelease}
+	if s.Version >= thirdRelease {
 		in.Source.Transplant = b.Transplant
 	}
-	in.Restores = b.Restores && s.Version >= RestoreIntentVersion
+	in.Restores = b.Restores && s.Version >= seventhRelease
 	in.Source.Files, in.Packages = map[string][]byte{}, map[string]string{}
 	for _, part := range p.Parts {
 		maps.Copy(in.Packages, part.Packages)
@@ -260,13 +260,13 @@ func intentOf(s *State, p Pending, sys *System) Intent {
 
 // endGeneration records the first outcome of a generation.
 func endGeneration(s *State, system string, number uint64, outcome Outcome) {
-	if g, kept := s.Generation(system, number); kept && g.Outcome == "" && s.Version >= WaitingVersion {
+	if g, kept := s.Generation(system, number); kept && g.Outcome == "" && s.Version >= seventhRelease {
 		g.Outcome = outcome
 		s.Gens = s.Gens.Set(SystemKey(system, number), g)
 	}
 }
 
-// restoreSuccessOfReplacedIntents corrects the intents that succeeded, and that State before WaitingVersion marked as superseded because they were
+// restoreSuccessOfReplacedIntents corrects the intents that succeeded, and that State before seventhRelease marked as superseded because they were
 // replaced during a restart or an adaptation.
 func restoreSuccessOfReplacedIntents(s *State) {
 	for _, in := range s.Intents.All() {

@@ -52,7 +52,7 @@ func addInstance(s *State, spec InstanceSpec, g Generation, at time.Time) {
 		r = sleepsFirst(s, r, g)
 		if r.Phase.Gone() && r.Phase != Prepared {
 			r = planned(s, r, "wanted again")
-			if s.Version >= 3 {
+			if s.Version >= secondRelease {
 				r.Retry++ // so that its earlier failures do not count
 			}
 		}

@@ -26,7 +26,7 @@ func CheckAdmit(s *State, c Admit) Result {
 	if n, taken := s.NodeByName(c.Node.Name); taken {
 		return refuse(ErrConflict, "the name %q belongs to another node (%.8s)", n.Name, n.ID)
 	}
-	if s.Version >= 2 && c.Node.StateMax < s.Version {
+	if s.Version >= secondRelease && c.Node.StateMax < s.Version {
 		return refuse(ErrInvalid, "this cluster needs a newer release of isonomia than the one that asks to join")
 	}
 	if s.Nodes.Len() >= MaxNodes {
@@ -44,7 +44,7 @@ func (t *tx) admit(c Admit) Result {
 	n.Server = tok.Role != RoleWorker && (n.Server || len(tok.Key) == 0 || t.s.Cluster.Rootless)
 	n.Admitted, n.Epoch, n.Down, n.Left = c.Now, 1, false, false
 	n.Systems = nil
-	if tok.Role == RoleWorker && t.s.Version >= DedicatedWorkerVersion {
+	if tok.Role == RoleWorker && t.s.Version >= sixthRelease {
 		n.Systems = tok.Systems
 	}
 	tok.UsesLeft--
@@ -63,10 +63,10 @@ func (t *tx) upgrade(c Upgrade) Result {
 			return refuse(ErrGate, "node %s runs an older release", n.Name)
 		}
 	}
-	if !t.s.confinesSQL() && c.Version >= sqlRightsVersion {
+	if !t.s.confinesSQL() && c.Version >= thirdRelease {
 		t.s.Cluster.ServerSQL = keysOfPossibleDatabases(t.s)
 	}
-	if t.s.Version < WaitingVersion && c.Version >= WaitingVersion {
+	if t.s.Version < seventhRelease && c.Version >= seventhRelease {
 		restoreSuccessOfReplacedIntents(t.s)
 	}
 	t.s.Version = c.Version
@@ -282,7 +282,7 @@ func (t *tx) takeOver(c TakeOver) Result {
 	if snap.ID == held.Wanted {
 		line = held.Next
 	}
-	if t.s.Version >= FallBackVersion && snap.ID != held.Wanted { // the failure of a wanted one is its deployment's
+	if t.s.Version >= thirdRelease && snap.ID != held.Wanted { // the failure of a wanted one is its deployment's
 		a := newTakeOverAttempt(held, c.Node, snap, c.At)
 		a.Manual, a.Final = c.Manual || c.Forced, c.Exact
 		t.beginTakeOverAttempt(a, snap, c.At)

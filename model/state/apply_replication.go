@@ -63,7 +63,7 @@ func (t *tx) setReplicas(c SetReplicas) Result {
 		}
 		kept, _ := was.Replica(node)
 		added := t.newReplica(node)
-		if t.s.Version >= ComparisonVersion && IsMirror(c.Component) && len(was.Replicas) > 0 {
+		if t.s.Version >= sixthRelease && IsMirror(c.Component) && len(was.Replicas) > 0 {
 			added.Replaces = cmp.Or(was.Replicas[0].Replaces, was.Replicas[0].Node)
 		}
 		now.Replicas = append(now.Replicas, cmp.Or(kept, added))
@@ -160,7 +160,7 @@ func (t *tx) makeReplicaDataOwner(component, node string) {
 		return
 	}
 	heir, _ := all.Replica(node)
-	if t.s.Version >= DeposalVersion {
+	if t.s.Version >= fourthRelease {
 		all = t.markReplicasWithAllCommits(all)
 	} else if t.s.Policies.At(LeaseKeyOf(component)).Replicas > 0 {
 		all.Replicas = append(slices.Clip(all.Replicas), t.newReplica(held.Node))
@@ -168,7 +168,7 @@ func (t *tx) makeReplicaDataOwner(component, node string) {
 	held.Node, held.Epoch, held.Pinned, all.Promoting = node, t.index, "", true
 	putCustody(t.s, component, held)
 	t.s.Replication = t.s.Replication.Set(component, all)
-	if t.s.Version >= DeposalVersion && !heir.HasAll() {
+	if t.s.Version >= fourthRelease && !heir.HasAll() {
 		t.startTimelineAfterPromotion(component)
 		for _, store := range t.s.snapshottedComponents(component) {
 			t.recordDataLoss(store, all.Primary, Snapshot{}, time.Time{})
@@ -202,7 +202,7 @@ func (s *State) WithPrimary(component, node string) *State {
 
 // recordPrimaryActive updates a server's replication record when its primary r has become active, which completes any promotion.
 func recordPrimaryActive(s *State, r Instance) {
-	if r.Replicates && s.Version >= ReplicationVersion {
+	if r.Replicates && s.Version >= thirdRelease {
 		all := s.Replication.At(r.CustodyKey())
 		all.Promoting, all.Forks, all.Volume = false, false, r.DataVolume()
 		if r.IsMirror() {

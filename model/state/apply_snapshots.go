@@ -16,7 +16,7 @@ func keepSnapshot(s *State, r Instance, snap Snapshot, c Reports) Snapshot {
 	snap.Timeline, snap.Of = s.Custody.At(r.CustodyKey()).Timeline, dataOf(s, snap.System)
 	if r.Obsolete {
 		snap.Of, snap.Incidental = r.Last, true
-		if s.Version >= WaitingVersion {
+		if s.Version >= seventhRelease {
 			snap.Before = max(snap.Before, r.Last+1)
 		}
 	}
@@ -24,14 +24,14 @@ func keepSnapshot(s *State, r Instance, snap Snapshot, c Reports) Snapshot {
 }
 
 func addSnapshot(s *State, snap Snapshot) Snapshot {
-	if s.Version >= VerificationVersion {
+	if s.Version >= thirdRelease {
 		snap = withEarlierVerificationResult(s, snap)
 	}
-	snap.Incidental = s.Version >= FallBackVersion && (snap.Incidental || snap.Before > 0)
+	snap.Incidental = s.Version >= thirdRelease && (snap.Incidental || snap.Before > 0)
 	snap.Bystander = snap.Bystander && snap.Incidental
 	snap.Discarded = false // a restore has brought the data back
-	snap.SecondCopy = snap.SecondCopy && snap.Incidental && s.Version >= ApplicationVersion
-	snap.Optional = snap.Optional && snap.Incidental && s.Version >= OptionalSnapshotVersion
+	snap.SecondCopy = snap.SecondCopy && snap.Incidental && s.Version >= fifthRelease
+	snap.Optional = snap.Optional && snap.Incidental && s.Version >= sixthRelease
 	snap.Archive = sanitizeWALArchive(s, snap.Archive)
 	snap.Contents = computeSnapshotContents(s, snap)
 	snap.Volume = volumeNameForSnapshots(s, snap.CustodyKey())
@@ -41,7 +41,7 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 	n := lastSnapshotNumber(s, snap.CustodyKey())
 	if last, ok := s.Snapshots.Get(SnapshotKey(snap.System, snap.Service, snap.Container, uint64(n))); ok && last.ID == snap.ID && last.Facts == snap.Facts && last.Timeline == snap.Timeline && last.Stray == snap.Stray {
 		last.At, last.Checked, last.Before = snap.At, snap.Checked, max(snap.Before, last.Before)
-		if s.Version >= VerificationVersion {
+		if s.Version >= thirdRelease {
 			last.Server, last.Schema = snap.Server, snap.Schema
 			last.Of = cmp.Or(last.Of, snap.Of) // an import has become the service's data
 		}
@@ -83,7 +83,7 @@ func setCustody(s *State, key string, c Custody, at time.Time) {
 		return
 	}
 	if resumed := snap.Timeline == c.Timeline; resumed { // by an automatic rollback
-		if newest, _ := s.NewestOwn(key, func(Snapshot) bool { return true }); s.Version < ResumeVersion || newest.Generation == snap.Generation {
+		if newest, _ := s.NewestOwn(key, func(Snapshot) bool { return true }); s.Version < fourthRelease || newest.Generation == snap.Generation {
 			return
 		}
 	}
@@ -212,7 +212,7 @@ func (t *tx) pinSnapshot(c PinSnapshot) Result {
 	held := t.s.Custody.At(c.Component)
 	_, kept := t.s.SnapshotByID(c.Component, c.ID)
 	switch {
-	case t.s.Version < FallBackVersion:
+	case t.s.Version < thirdRelease:
 		return refuse(ErrInvalid, "every node must be upgraded first")
 	case held.Node == "" || held.Node != c.Node:
 		return refuse(ErrStale, "the state is not on %s", t.s.NodeName(c.Node))
@@ -237,7 +237,7 @@ func (t *tx) dropSnapshots(c DropSnapshots) Result {
 			}
 			continue
 		}
-		if t.s.Version >= RestoredStrayVersion && t.s.Custody.At(component).Restores(snap) {
+		if t.s.Version >= fourthRelease && t.s.Custody.At(component).Restores(snap) {
 			continue
 		}
 		isDispensable := snap.Kind().IsStray() || t.s.CanDoWithout(snap)

@@ -34,10 +34,10 @@ func (a Archive) Covers(t time.Time) bool {
 
 // sanitizeWALArchive returns the part of a proposed Archive that may be stored, given the State version and the size limits.
 func sanitizeWALArchive(s *State, a Archive) Archive {
-	if s.Version < ReplicationVersion || len(a.Chain)+len(a.Lineage)+len(a.FirstWAL)+len(a.LastWAL) > maxArchiveNames {
+	if s.Version < thirdRelease || len(a.Chain)+len(a.Lineage)+len(a.FirstWAL)+len(a.LastWAL) > maxArchiveNames {
 		return Archive{}
 	}
-	if s.Version < OptionalSnapshotVersion || len(a.Bridges) > maxArchiveNames {
+	if s.Version < sixthRelease || len(a.Bridges) > maxArchiveNames {
 		a.Bridges = ""
 	}
 	return a

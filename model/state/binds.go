@@ -74,7 +74,7 @@ func (r InstanceSpec) WritesAlone() bool {
 
 // blockStartIfOldWriterOnMount blocks the start of r while an obsolete service still writes to one of r's mounts, as after renaming a service.
 func blockStartIfOldWriterOnMount(s *State, r Instance) string {
-	if s.Version < VolumesVersion || r.Phase == Sleeping || !r.WritesAlone() {
+	if s.Version < thirdRelease || r.Phase == Sleeping || !r.WritesAlone() {
 		return ""
 	}
 	for _, mount := range r.Spec.Launch.Writes() {

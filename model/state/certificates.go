@@ -63,7 +63,7 @@ type ACMEChallenge struct {
 	// Hook and Env are copied from IngressTLS, because the TXT record may have to be deleted after the ingress is gone.
 	Hook string            `cbor:"4,keyasint,omitempty"`
 	Env  map[string]string `cbor:"5,keyasint"`
-	// Provider replaces Hook and Env if a built-in DNS provider writes the record. Since AddressVersion.
+	// Provider replaces Hook and Env if a built-in DNS provider writes the record. Since fourthRelease.
 	Provider *DNSProvider `cbor:"6,keyasint,omitempty"`
 }
 
@@ -171,8 +171,8 @@ func (RecordCertificate) command() {}
 func (t *tx) setCertificateIssuers(c SetIssuers) Result {
 	have := &t.s.Cluster.Issuers
 	switch {
-	case t.s.Version < CertificatesVersion:
-		return refuse(ErrInvalid, "certificates need version %d of State", CertificatesVersion)
+	case t.s.Version < thirdRelease:
+		return refuse(ErrInvalid, "certificates need version %d of State", thirdRelease)
 	case c.Settings != nil && c.Settings.Revision != have.Settings.Revision,
 		c.Account != nil && c.Account.Revision != have.Account.Revision,
 		c.Local != nil && c.Local.Revision != have.Local.Revision:
@@ -196,8 +196,8 @@ func (t *tx) setCertificateIssuers(c SetIssuers) Result {
 func (t *tx) recordCertificate(c RecordCertificate) Result {
 	cert := c.Certificate
 	switch {
-	case t.s.Version < CertificatesVersion:
-		return refuse(ErrInvalid, "certificates need version %d of State", CertificatesVersion)
+	case t.s.Version < thirdRelease:
+		return refuse(ErrInvalid, "certificates need version %d of State", thirdRelease)
 	case cert.Host == "" || len(cert.Issued.Chain) > MaxSecret:
 		return refuse(ErrInvalid, "a certificate needs a host, and has at most %d KiB", MaxSecret>>10)
 	case cert.Revision != t.s.Certificates.At(cert.Host).Revision:

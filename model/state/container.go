@@ -2,13 +2,6 @@ package state
 
 import "slices"
 
-// ContainerVersion is the first version in which a service may be a container.
-const ContainerVersion = 9
-
-// NodePathsVersion is the first State version in which mounting a host path pins a service to its node. It also adds Container.NodeOwners,
-// Container.LocalTime, and Network.Shared, Internal and Publish.
-const NodePathsVersion = 15
-
 // AttrRuntime is the node attribute that names the node's OCI runtime, if it has one. Like AttrNetwork, it is hidden from models.
 const AttrRuntime = "isonomia_runtime"
 
@@ -59,7 +52,7 @@ type Container struct {
 	// before Version 24, which has no /.dockerenv and loses its files at each restart.
 	Layer string `cbor:"50,keyasint,omitempty" json:"layer,omitempty"`
 
-	// The next six fields were added in the State version SidecarVersion.
+	// The next six fields were added in sixthRelease.
 
 	// Devices lists devices of the node, each with its path in the container and the access: "/dev/ttyUSB0:/dev/zigbee:rw".
 	Devices string `cbor:"55,keyasint,omitempty" json:"devices,omitempty"`

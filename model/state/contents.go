@@ -24,7 +24,7 @@ func (s Snapshot) Supersedes(dump Snapshot) bool {
 // every database that State lists.
 func computeSnapshotContents(s *State, snap Snapshot) (c Contents) {
 	carrier := snap.CustodyKey()
-	if s.Version < ContentsVersion || !snap.Kind().ServesTakeOver() {
+	if s.Version < fourthRelease || !snap.Kind().ServesTakeOver() {
 		return c
 	}
 	carried := s.Carried(carrier)

@@ -105,7 +105,7 @@ func finishVolumeDataConversion(s *State, r InstanceSpec) {
 // blockStartIfVolumeUsedByOther blocks the start of r while another component runs on the same volume, since one would copy data that the other is changing.
 func blockStartIfVolumeUsedByOther(s *State, r Instance) string {
 	volume := r.DataVolume()
-	if s.Version < ImageServerVersion || volume == "" {
+	if s.Version < fourthRelease || volume == "" {
 		return ""
 	}
 	for o := range s.SystemRefs(r.System) {

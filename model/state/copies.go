@@ -146,7 +146,7 @@ func (s *State) snapshotCopies(component string) (all Copies) {
 // backupCopiesOnRemote returns a component's snapshots in the newest backup on a remote, except those that were evicted to that remote.
 func (s *State) backupCopiesOnRemote(remote, component string) (all Copies) {
 	have := s.Offsite.At(OffsiteKey(remote, component))
-	if have.Generation == 0 || s.Version < CopiesVersion {
+	if have.Generation == 0 || s.Version < fifthRelease {
 		return nil
 	}
 	// If the newest snapshot is an import or is damaged, the backup also contains the next best snapshot.
@@ -264,7 +264,7 @@ func On(node string) func(Copy) bool { return func(x Copy) bool { return x.Node 
 // Successor returns the copy from which a component resumes if node is removed. Some results need a manual restore: see Copy.NeedsRestore.
 func (s *State) Successor(component, node string) (Copy, bool) {
 	best := s.Copies(component).bestCopyExcludingNode(node)
-	if s.Version < CopiesVersion || best.resumePreferenceRank() < rankRegularSnapshot {
+	if s.Version < fifthRelease || best.resumePreferenceRank() < rankRegularSnapshot {
 		return best, best.Kind != ""
 	}
 	set := s.DataSetOf(component)

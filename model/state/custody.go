@@ -411,7 +411,7 @@ func savedHere(s *State, r Instance) string {
 		if o.SaveFailed && o.Node == r.Node && MustSave(s, o) {
 			return "the state of the one that it replaces could not be saved"
 		}
-		if s.Version >= 5 && o.Phase == Sleeping && o.Node == r.Node && MustSave(s, o) {
+		if s.Version >= secondRelease && o.Phase == Sleeping && o.Node == r.Node && MustSave(s, o) {
 			return "the state of the one that it replaces has to be saved first"
 		}
 	}

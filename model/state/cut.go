@@ -34,7 +34,7 @@ func (c Cut) Includes(x Snapshot) bool {
 }
 
 func sanitizeSnapshotGroup(s *State, snap Snapshot) (c Cut) {
-	if s.Version < ApplicationVersion {
+	if s.Version < fifthRelease {
 		return c
 	}
 	c.Pause = snap.Cut.Pause
@@ -178,7 +178,7 @@ func (p StatePolicy) Tolerance() time.Duration {
 // InStep replaces best, the copy from which a service would resume after losing node, with one from the same snapshot group as the system's other
 // data on that node. It considers only copies that the predicate accepts. The services need not fail over at the same time.
 func (s *State) InStep(best Copy, node string, such func(Copy) bool) Copy {
-	if s.Version < ApplicationVersion || !best.IsStored() || best.Wanted || best.Snapshot.IsChain() { // a WAL archive never gives up commits to match the snapshot of a volume
+	if s.Version < fifthRelease || !best.IsStored() || best.Wanted || best.Snapshot.IsChain() { // a WAL archive never gives up commits to match the snapshot of a volume
 		return best
 	}
 	own := s.Copies(best.Component).Where(such)
@@ -192,7 +192,7 @@ func (s *State) InStep(best Copy, node string, such func(Copy) bool) Copy {
 		}
 	}
 	choose := s.OfOneMoment
-	if s.Version < UndeployedDataVersion {
+	if s.Version < seventhRelease {
 		choose = matchSnapshotGroups
 	}
 	chosen := choose(stores)[0].Generation

@@ -148,7 +148,7 @@ func (s *State) sharedVolumeFromOldGenerations(component string) (volume string)
 
 // volumeNameForSnapshots returns the value of Snapshot.Volume for a component's snapshots.
 func volumeNameForSnapshots(s *State, component string) string {
-	if _, _, container := SplitCustodyKey(component); s.Version < CopiesVersion || container != imageServerContainer {
+	if _, _, container := SplitCustodyKey(component); s.Version < fifthRelease || container != imageServerContainer {
 		return ""
 	}
 	return s.sharedVolumeOf(component)
@@ -170,7 +170,7 @@ func backfillSnapshotVolumes(s *State, prefix string) {
 // lastSnapshotNumber returns the highest snapshot number used under any name of the component's data set, so that numbers stay unique after a rename.
 func lastSnapshotNumber(s *State, component string) int {
 	last := s.Counters.At(snapshotCounter(component))
-	if s.Version < CopiesVersion {
+	if s.Version < fifthRelease {
 		return last
 	}
 	for _, name := range s.FormerNames(component) {

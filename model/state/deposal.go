@@ -55,7 +55,7 @@ func (Nominate) command()      {}
 func replicationAtRevision(s *State, component string, base uint64) (all Replication, refused Result) {
 	all, exists := s.Replication.Get(component)
 	switch {
-	case s.Version < DeposalVersion:
+	case s.Version < fourthRelease:
 		refused = refuse(ErrInvalid, "every node must be upgraded first")
 	case !exists || all.Revision != base || all.Primary == "":
 		refused = refuse(ErrStale, "the replicas of %.200q have changed", component)
@@ -75,7 +75,7 @@ func (t *tx) applyPrimaryHealthReport(c ReportPrimary) Result {
 		return refuse(ErrInvalid, "a primary that is behind a replica has a failure")
 	}
 	all.Failure = cut(c.Failure, maxFailure)
-	if t.s.Version >= CopiesVersion {
+	if t.s.Version >= fifthRelease {
 		all.Cause = PrimaryCause(cut(string(c.Cause), MaxNameLength))
 	}
 	if c.Ahead == "" {

@@ -30,7 +30,7 @@ func (s *State) CanDiscard(component string, all []string) string {
 	held := s.Custody.At(component)
 	stays := func(other string) bool { return !slices.Contains(all, other) }
 	switch {
-	case s.Version < DiscardVersion:
+	case s.Version < seventhRelease:
 		return "its node cannot delete it now, and not all nodes are upgraded yet"
 	case s.isInUse(component) || s.AwaitsConversion(component):
 		return "the service is deployed, or has not stopped yet"

@@ -20,7 +20,7 @@ func (r InstanceSpec) HasFixedPort() bool {
 
 // lastServedGeneration returns the value of Instance.ServedIn for an instance whose node is being marked down.
 func lastServedGeneration(s *State, r Instance) uint64 {
-	if s.Version >= 6 && r.Halted == "" && !r.IsJob() && (r.Answers() || r.ServedIn != 0) {
+	if s.Version >= thirdRelease && r.Halted == "" && !r.IsJob() && (r.Answers() || r.ServedIn != 0) {
 		return s.Systems.At(r.System).Generation
 	}
 	return 0

@@ -2,7 +2,7 @@ package state
 
 import "time"
 
-// IngressDNS configures how the cluster updates the DNS zones of an ingress's host names. Since AddressVersion.
+// IngressDNS configures how the cluster updates the DNS zones of an ingress's host names. Since fourthRelease.
 type IngressDNS struct {
 	Provider DNSProvider `cbor:"1,keyasint" json:"provider"`
 	// Records makes the leader maintain the A and AAAA records of the host names, with the given TTL.
@@ -59,7 +59,7 @@ func (in Ingress) Challenger() (p DNSProvider, has bool) {
 }
 
 // DNSRecords tracks the DNS address records of a host name that the cluster manages. Each value is an IP address or a CNAME target. Since
-// AddressVersion.
+// fourthRelease.
 type DNSRecords struct {
 	// Revision is the log index of the last change. An update is refused unless it carries the current revision.
 	Revision uint64 `cbor:"1,keyasint"`
@@ -89,7 +89,7 @@ func (RecordDNS) command() {}
 func (t *tx) recordDNS(c RecordDNS) Result {
 	have, known := t.s.DNSRecords.Get(c.Host)
 	switch {
-	case t.s.Version < AddressVersion:
+	case t.s.Version < fourthRelease:
 		return refuse(ErrInvalid, "every node must be upgraded first")
 	case c.Records.Revision != have.Revision:
 		return refuse(ErrStale, "the DNS records of %.80q have changed since", c.Host)

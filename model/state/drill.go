@@ -135,8 +135,8 @@ func (RecordDrills) command() {}
 
 func (t *tx) recordRestoreDrillResults(c RecordDrills) Result {
 	switch {
-	case t.s.Version < DrillVersion:
-		return refuse(ErrInvalid, "drills need version %d of State", DrillVersion)
+	case t.s.Version < thirdRelease:
+		return refuse(ErrInvalid, "drills need version %d of State", thirdRelease)
 	case max(len(c.Drills.Latest), len(c.Drills.Peak)) > MaxAmounts:
 		return refuse(ErrInvalid, "a drill has at most %d amounts", MaxAmounts)
 	case !t.s.Custody.Has(c.Component):
@@ -147,7 +147,7 @@ func (t *tx) recordRestoreDrillResults(c RecordDrills) Result {
 	before := t.s.Drills.At(c.Component)
 	c.Drills.Past = before.Past
 	for _, name := range SortedKeys(before.Remotes) {
-		if last := before.Remotes[name].Last; t.s.Version >= pastVersion && last.Verdict != "" && !last.At.Equal(c.Drills.Remotes[name].Last.At) {
+		if last := before.Remotes[name].Last; t.s.Version >= thirdRelease && last.Verdict != "" && !last.At.Equal(c.Drills.Remotes[name].Last.At) {
 			c.Drills.Past = appendBounded(c.Drills.Past, PastDrill{Remote: name, Drill: last}, MaxPastDrills)
 		}
 	}

@@ -3,7 +3,7 @@ package state
 import "slices"
 
 // Entrance is a node's latest report on whether it can serve ingress clients. It lists only faults, so adding a host name needs no new report. Since
-// EntranceVersion.
+// fourthRelease.
 type Entrance struct {
 	// HTTPPort is the port on which the node's ingress accepts, or should accept, plain HTTP. It is never 0.
 	HTTPPort  int        `cbor:"1,keyasint"`
@@ -45,7 +45,7 @@ type ReportEntrance struct {
 	Entrance Entrance `cbor:"2,keyasint"`
 }
 
-// Arrival records to which nodes the DNS records of a host name point, as the leader last resolved them. Since EntranceVersion.
+// Arrival records to which nodes the DNS records of a host name point, as the leader last resolved them. Since fourthRelease.
 type Arrival struct {
 	// Nodes maps IP addresses to node ids. An entry stays after its node is removed, for as long as the DNS record exists.
 	Nodes map[string]string `cbor:"1,keyasint"`
@@ -70,7 +70,7 @@ func (t *tx) recordNodeIngressStatus(c ReportEntrance) Result {
 		return len(o.Kind) > MaxNameLength || len(o.Host) > maxHostLength || len(o.Detail) > MaxObstacleDetail
 	}
 	switch {
-	case t.s.Version < EntranceVersion:
+	case t.s.Version < fourthRelease:
 		return refuse(ErrInvalid, "every node must be upgraded first")
 	case !t.s.IsMember(c.Node):
 		return refuse(ErrUnknown, "node %s is not a member", c.Node)
@@ -86,7 +86,7 @@ func (t *tx) recordNodeIngressStatus(c ReportEntrance) Result {
 
 func (t *tx) recordHostDNSResolution(c RecordArrival) Result {
 	switch {
-	case t.s.Version < EntranceVersion:
+	case t.s.Version < fourthRelease:
 		return refuse(ErrInvalid, "every node must be upgraded first")
 	case c.Arrival.IsZero():
 		t.s.Arrivals = t.s.Arrivals.Delete(c.Host)

@@ -37,7 +37,7 @@ func (s *State) OnRemote(name string) (held []Snapshot) {
 func (s *State) OnlyOnRemote(name string) (only []Snapshot) {
 	held := s.AllCopies("").Where(func(x Copy) bool { return x.Kind == CopySnapshot })
 	for i := range held {
-		held[i].InReach = held[i].InReach || s.Version < CopiesVersion // before CopiesVersion, copies on down nodes counted as reachable
+		held[i].InReach = held[i].InReach || s.Version < fifthRelease // before fifthRelease, copies on down nodes counted as reachable
 	}
 	for _, x := range held.LostWithout(func(x Copy) bool { return x.Remote == name && x.Node == "" }) {
 		only = append(only, *x.Snapshot)
@@ -50,7 +50,7 @@ func (s *State) OnlyOnRemote(name string) (only []Snapshot) {
 func (s *State) IsAwaited(snap Snapshot) bool { return s.Custody.At(snap.CustodyKey()).needs(snap) }
 
 func (s *State) canEvictToRemote(remote string) bool {
-	return s.Version >= EvictionVersion && s.Remotes.Has(remote)
+	return s.Version >= fourthRelease && s.Remotes.Has(remote)
 }
 
 // withInitialSnapshotLocation returns a new snapshot with its location set: the remote that it was streamed to, or else its node. The node may be evicting

@@ -111,7 +111,7 @@ func newTakeOverAttempt(held Custody, node string, snap Snapshot, at time.Time) 
 // beginTakeOverAttempt makes a snapshot the authoritative copy of the data (custody), on a new timeline.
 func (t *tx) beginTakeOverAttempt(a Attempt, snap Snapshot, at time.Time) Result {
 	a.Timeline, a.Snapshot = TakenOver(t.index, snap), snap.Generation
-	if t.s.Version >= CopiesVersion { // record the snapshot's time, because the age of the data limits the next failover
+	if t.s.Version >= fifthRelease { // record the snapshot's time, because the age of the data limits the next failover
 		at = snap.At
 	}
 	setCustody(t.s, snap.CustodyKey(), Custody{Snapshot: snap.ID, Epoch: t.index, Timeline: a.Timeline, Attempt: a}, at)
@@ -163,10 +163,10 @@ func updateTakeOverAttempt(s *State, r Instance, failure Report) {
 // load the snapshot again and overwrite r's writes.
 func wasPlannedBeforeFailover(s *State, r InstanceSpec) bool {
 	c := s.Custody.At(r.CustodyKey())
-	return s.Version >= CopiesVersion && c.TakingOver() && r.Spec.Timeline != c.Timeline
+	return s.Version >= fifthRelease && c.TakingOver() && r.Spec.Timeline != c.Timeline
 }
 
 // Abandoned reports whether r was planned for a failover attempt that has since been given up. The leader's next replanning replaces r.
 func Abandoned(s *State, r InstanceSpec) bool {
-	return s.Version >= FallBackVersion && WasTakenOver(r.Spec.Timeline) && r.Spec.Timeline != s.Custody.At(r.CustodyKey()).NextTimeline()
+	return s.Version >= thirdRelease && WasTakenOver(r.Spec.Timeline) && r.Spec.Timeline != s.Custody.At(r.CustodyKey()).NextTimeline()
 }

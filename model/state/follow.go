@@ -20,7 +20,7 @@ type Rewire struct {
 func (t *tx) applyLiveNetworkUpdates(all []Rewire) {
 	for _, w := range all {
 		r, ok := t.s.Instances.Get(w.Instance)
-		if !ok || t.s.Version < NetworkVersion {
+		if !ok || t.s.Version < thirdRelease {
 			continue
 		}
 		unindexDependents(t.s, r.InstanceSpec)
@@ -86,7 +86,7 @@ func hasDependencyWithReplacedData(s *State, r Instance) bool {
 // blockStartIfOutdatedClientRuns blocks the start of r while a client that expects r's earlier data is still running. Usually the stop of r's predecessor has
 // already waited for such clients, but not if the timeline changed during a move.
 func blockStartIfOutdatedClientRuns(s *State, r Instance) string {
-	if !r.Managed || s.Version < NetworkVersion {
+	if !r.Managed || s.Version < thirdRelease {
 		return ""
 	}
 	for k := range s.Dependents.Prefix(placementKeyPrefix(r.System, r.Service)) {

@@ -74,7 +74,7 @@ func mayEnd(s *State, r Instance, all []Instance) string {
 			return fmt.Sprintf("%s depends on it and is %s", d.Service, d.Phase)
 		}
 	}
-	if s.Version >= 2 && replaced(r, all) {
+	if s.Version >= secondRelease && replaced(r, all) {
 		return ""
 	}
 	place := r.Place() + "|"

@@ -29,7 +29,7 @@ func ServerIsUp(s *State, r Instance) bool {
 
 // skipsRuns reports whether the scheduled runs that r misses are not made up for, because it was stopped on purpose.
 func skipsRuns(s *State, r Instance) bool {
-	return s.Version >= SupervisionVersion && r.Halted != "" && r.OnDemand.Timed()
+	return s.Version >= thirdRelease && r.Halted != "" && r.OnDemand.Timed()
 }
 
 // halt marks instances as halted, or clears the mark so that they start again.

@@ -22,9 +22,9 @@ type Ingress struct {
 	Maintenance Maintenance `cbor:"7,keyasint,omitzero" json:"maintenance,omitzero"`
 
 	DNS *IngressDNS `cbor:"8,keyasint,omitempty" json:"dns,omitempty"`
-	// Floating lists, sorted, the floating IP addresses that are moved to a node that can serve the ingress. Since AddressVersion.
+	// Floating lists, sorted, the floating IP addresses that are moved to a node that can serve the ingress. Since fourthRelease.
 	Floating []string `cbor:"9,keyasint,omitempty" json:"floating_addresses,omitempty"`
-	// Hairpin is empty in an ingress that was deployed before ProxyOptionsVersion, and then counts as off.
+	// Hairpin is empty in an ingress that was deployed before fourthRelease, and then counts as off.
 	Hairpin Hairpin `cbor:"10,keyasint,omitempty" json:"hairpin,omitempty"`
 }
 
@@ -43,7 +43,7 @@ type IngressPath struct {
 	MaxBody        int64             `cbor:"10,keyasint,omitempty" json:"max_body,omitempty"`  // the largest request body in bytes; 0 means no limit
 	IdleTimeout    time.Duration     `cbor:"11,keyasint,omitempty" json:"idle_timeout,omitempty"`
 
-	// The following fields were added in the State version ProxyOptionsVersion.
+	// The following fields were added in fourthRelease.
 
 	Exact          bool              `cbor:"12,keyasint,omitempty" json:"exact,omitempty"` // Prefix must match the whole path, and may end with a slash
 	Affinity       Affinity          `cbor:"13,keyasint,omitempty" json:"affinity,omitempty"`
@@ -55,12 +55,12 @@ type IngressPath struct {
 	Upstream       string            `cbor:"19,keyasint,omitempty" json:"upstream,omitempty"` // HOST:PORT of a server outside the system
 	UpstreamTLS    *UpstreamTLS      `cbor:"20,keyasint,omitempty" json:"upstream_tls,omitempty"`
 
-	// The following fields were added in the State version ApplicationVersion.
+	// The following fields were added in fifthRelease.
 
 	BufferUploads bool `cbor:"21,keyasint,omitempty" json:"buffer_uploads,omitempty"` // forward a request only after its whole body has arrived
 	MaxRequests   int  `cbor:"22,keyasint,omitempty" json:"max_requests,omitempty"`   // limit of concurrent requests per instance; 0 means no limit
 
-	// TextPrefix says that Prefix is compared as text: it may end inside a segment, or with a slash. Since TextPrefixVersion.
+	// TextPrefix says that Prefix is compared as text: it may end inside a segment, or with a slash. Since seventhRelease.
 	TextPrefix bool `cbor:"23,keyasint,omitempty" json:"text_prefix,omitempty"`
 }
 
@@ -78,7 +78,7 @@ type UpstreamProtocol string
 const (
 	UpstreamHTTP  UpstreamProtocol = "http"
 	UpstreamH2C   UpstreamProtocol = "h2c"   // HTTP/2 without TLS, which gRPC needs
-	UpstreamHTTPS UpstreamProtocol = "https" // needs the State version ProxyOptionsVersion
+	UpstreamHTTPS UpstreamProtocol = "https" // needs fourthRelease
 )
 
 // Maintenance is the page that an ingress shows in place of its services.

@@ -1,11 +1,5 @@
 package state
 
-// ProxyOptionsVersion is the first State version with the advanced ingress options that Ingress.HasProxyOptions lists.
-const ProxyOptionsVersion = 16
-
-// TextPrefixVersion is the first State version with IngressPath.TextPrefix.
-const TextPrefixVersion = 25
-
 // MaxBufferedRequest is the largest IngressPath.BufferRequests.
 const MaxBufferedRequest = 128 << 20
 

@@ -18,7 +18,7 @@ func (s *State) DependsOn(component, node string) bool {
 	if slices.ContainsFunc(s.Copies(component), isElsewhere) {
 		return false
 	}
-	if held.From == node || s.Version < CopiesVersion {
+	if held.From == node || s.Version < fifthRelease {
 		return held.From == node
 	}
 	return held.LostWith == "" && !s.hasFilesOnOtherNode(component, node)
@@ -44,7 +44,7 @@ func (s *State) hasFilesOnOtherNode(component, node string) bool {
 func (t *tx) reassignDataOfRemovedNode(was Node, at time.Time) {
 	t.dropMirrorsOnlyOnNode(was.ID)
 	asked := t.s
-	if t.s.Version >= ApplicationVersion { // choose from an unchanged copy of State, so that all services pick snapshots of the same moment before any data is reassigned
+	if t.s.Version >= fifthRelease { // choose from an unchanged copy of State, so that all services pick snapshots of the same moment before any data is reassigned
 		asked = new(*t.s)
 	}
 	for key, held := range t.s.Custody.All() {
@@ -60,7 +60,7 @@ func (t *tx) reassignDataOfRemovedNode(was Node, at time.Time) {
 			if was.Saved[key] != best.Snapshot.Key() {
 				t.recordDataLoss(key, was.ID, *best.Snapshot, at)
 			}
-		case t.s.Version < CopiesVersion, !best.NeedsRestore(key) && t.s.IsRebuiltFromDumps(key):
+		case t.s.Version < fifthRelease, !best.NeedsRestore(key) && t.s.IsRebuiltFromDumps(key):
 			dropCustody(t.s, key)
 		default:
 			putCustody(t.s, key, Custody{LostWith: was.ID, Epoch: t.index, Timeline: held.NextTimeline()})
@@ -74,7 +74,7 @@ func (t *tx) resumeFromSnapshot(best Copy, node string, at time.Time) {
 	switch {
 	case best.Wanted:
 		setCustody(t.s, best.Component, Custody{Snapshot: snap.ID, Epoch: t.index, Timeline: held.Next}, at)
-	case t.s.Version < FallBackVersion:
+	case t.s.Version < thirdRelease:
 		putCustody(t.s, best.Component, Custody{Snapshot: snap.ID, Epoch: t.index, Timeline: snap.Timeline})
 	default:
 		a := newTakeOverAttempt(held, node, snap, at)
@@ -85,7 +85,7 @@ func (t *tx) resumeFromSnapshot(best Copy, node string, at time.Time) {
 
 // recordRemoteAsSnapshotHolder records a backup remote as a holder of the snapshot if the only reachable copy is in a backup there, so that nodes can fetch it.
 func (t *tx) recordRemoteAsSnapshotHolder(snap Snapshot) Snapshot {
-	if t.s.Version < CopiesVersion {
+	if t.s.Version < fifthRelease {
 		return snap
 	}
 	snap = t.s.WithBackup(snap)

@@ -32,7 +32,7 @@ func pendingJob(s *State, system, service string) string {
 // jobFirst describes the job that must finish before obsolete instance r stops, because r's successor waits for it; ""
 // = none. If nothing else can make progress, r stops anyway: it may be blocking the job.
 func jobFirst(s *State, r Instance, all []Instance) string {
-	if s.Version < 3 || r.Job {
+	if s.Version < secondRelease || r.Job {
 		return ""
 	}
 	for _, o := range all {
@@ -55,7 +55,7 @@ func (r Instance) isYetToRun() bool {
 
 // outlivesItsNode reports whether r is a job that another node may run instead.
 func outlivesItsNode(s *State, r Instance) bool {
-	return s.Version >= CopiesVersion && r.Job && !r.Obsolete && r.isYetToRun()
+	return s.Version >= fifthRelease && r.Job && !r.Obsolete && r.isYetToRun()
 }
 
 // isSameRun reports whether two jobs stand for one run, in different places or with different addresses.
@@ -65,7 +65,7 @@ func isSameRun(a, b InstanceSpec) bool {
 
 // repeatsJob describes a job that an adjustment would replace although it has begun since that was planned; "" = none.
 func repeatsJob(s *State, p Pending) string {
-	if s.Version < CopiesVersion || p.Begin.Intent == 0 {
+	if s.Version < fifthRelease || p.Begin.Intent == 0 {
 		return ""
 	}
 	var begun []InstanceSpec
@@ -88,7 +88,7 @@ func repeatsJob(s *State, p Pending) string {
 
 // inheritRun moves a manual run that has not begun to new instance r, from the one that it replaces in generation g.
 func inheritRun(s *State, r Instance, g Generation) Instance {
-	if isJob := r.Job || r.IsJob(); !isJob || s.Version < CopiesVersion {
+	if isJob := r.Job || r.IsJob(); !isJob || s.Version < fifthRelease {
 		return r
 	}
 	isAdaptedSchedule := r.IsJob() && g.Kind == KindAdapt

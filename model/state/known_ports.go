@@ -5,7 +5,7 @@ import (
 )
 
 // KnownPort records that a published port has been served on a node, so external clients may rely on that address. It is written at the next change
-// of the serving instance, and stays until a deployment without the port has succeeded. Since ApplicationVersion.
+// of the serving instance, and stays until a deployment without the port has succeeded. Since fifthRelease.
 type KnownPort struct {
 	System  string `cbor:"1,keyasint"`
 	Service string `cbor:"2,keyasint"`
@@ -34,7 +34,7 @@ func (r *InstanceSpec) isPublishedPort(port string) bool {
 // rememberPublishedPorts adds to State.KnownPorts the published ports of was: an instance as it was before a change, or nil. So it also covers
 // instances that an earlier release started.
 func rememberPublishedPorts(s *State, was *Instance) {
-	if s.Version < ApplicationVersion || was == nil {
+	if s.Version < fifthRelease || was == nil {
 		return
 	}
 	hasServed := was.Answers() && !was.Trial

@@ -149,7 +149,7 @@ func (HoldLeases) command()       {}
 func (ExpireLeases) command()     {}
 
 func (t *tx) setLeasePolicies(c SetLeasePolicies) Result {
-	if t.s.Version < 6 {
+	if t.s.Version < thirdRelease {
 		return refuse(ErrInvalid, "every node must be upgraded first")
 	}
 	for _, key := range SortedKeys(c.Policies) {

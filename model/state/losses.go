@@ -91,7 +91,7 @@ func (s *State) IsLost(component string) bool {
 
 // recordDataLoss records that a component resumes without the files on node. base is the snapshot that it resumes from, if any.
 func (t *tx) recordDataLoss(component, node string, base Snapshot, at time.Time) {
-	if t.s.Version < CopiesVersion {
+	if t.s.Version < fifthRelease {
 		return
 	}
 	l, known := t.s.AwaitedLoss(component, node)
@@ -217,7 +217,7 @@ func (s *State) CanStartEmpty(component string) bool {
 	held := s.Custody.At(component)
 	system, service, _ := SplitCustodyKey(component)
 	mayHaveLoaded := func(r Instance) bool { return r.Phase == Restoring || r.Phase == Restored || r.Phase == Starting }
-	if s.Version < CopiesVersion || slices.ContainsFunc(s.ServiceInstances(system, service), mayHaveLoaded) {
+	if s.Version < fifthRelease || slices.ContainsFunc(s.ServiceInstances(system, service), mayHaveLoaded) {
 		return false
 	}
 	copyFails := held.TakingOver() && held.Attempt.Failed && s.Removed.Has(held.Attempt.From)

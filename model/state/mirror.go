@@ -2,9 +2,6 @@ package state
 
 import "fmt"
 
-// MirrorVersion is the first State version that supports mirrors (disks replicated between two nodes).
-const MirrorVersion = 19
-
 // A mirror is a disk that is replicated between two nodes. State treats it as a carrier (hosting server) with one replica, so all rules for replicas
 // apply. The mirror has no snapshots: the volumes on it have their own, and resume from those if the disk is lost. Since Version 19.
 

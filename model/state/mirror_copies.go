@@ -67,7 +67,7 @@ func (ReportCopySaved) command()  {}
 // IsUnmountable reports whether a component is a mirror whose primary has said that its disk does not mount.
 func IsUnmountable(s *State, component string) bool {
 	all := s.Replication.At(component)
-	return s.Version >= ComparisonVersion && IsMirror(component) && all.Failure != "" && all.Cause == MirrorDoesNotMount
+	return s.Version >= sixthRelease && IsMirror(component) && all.Failure != "" && all.Cause == MirrorDoesNotMount
 }
 
 // UntriedCopy returns the node with the other copy of a mirror that fails to mount. It returns "" if there is none, or that copy has failed too.
@@ -85,7 +85,7 @@ func UntriedCopy(s *State, mirror string) string {
 func lookUpMirror(s *State, component string) (all Replication, refused Result) {
 	all, exists := s.Replication.Get(component)
 	switch {
-	case s.Version < ComparisonVersion:
+	case s.Version < sixthRelease:
 		refused = refuse(ErrInvalid, "every node must be upgraded first")
 	case !exists || !IsMirror(component):
 		refused = refuse(ErrStale, "there is no mirror %.200q", component)

@@ -71,7 +71,7 @@ func (s *State) ServicesOnly(r InstanceSpec) bool {
 // one, because programs on the node may rely on reaching that server.
 func addsFirstReplicatedDBImage(s *State, p Pending) bool {
 	adds := func(part Part) bool { return slices.ContainsFunc(part.Added, InstanceSpec.IsImageServer) }
-	if s.Version < ApplicationVersion || p.Begin.Intent != 0 || !slices.ContainsFunc(p.Parts, adds) {
+	if s.Version < fifthRelease || p.Begin.Intent != 0 || !slices.ContainsFunc(p.Parts, adds) {
 		return false
 	}
 	for r := range s.SystemRefs(p.Begin.System) {
@@ -158,13 +158,10 @@ var wellKnownPorts = map[string]int{
 // AttrListen is the node attribute with the address on which services listen. It is set only if the node's Host is not a local address (1:1 NAT).
 const AttrListen = "isonomia_listen"
 
-// stateVersionOfListenAddress is the first State version in which every node uses AttrListen when it plans a deployment.
-const stateVersionOfListenAddress = 6
-
 // ListenHost returns the address on which the services of a node listen, and at which they reach each other.
 func (s *State) ListenHost(node string) string {
 	n := s.Nodes.At(node)
-	if listen := n.Attributes[AttrListen]; listen != "" && s.Version >= stateVersionOfListenAddress {
+	if listen := n.Attributes[AttrListen]; listen != "" && s.Version >= thirdRelease {
 		return listen
 	}
 	return n.Host

@@ -63,7 +63,7 @@ func (SetProject) command() {}
 func (t *tx) setComposeProjectFiles(c SetProject) Result {
 	in, ok := t.s.Intent(c.System, c.Intent)
 	switch {
-	case t.s.Version < ProjectFilesVersion:
+	case t.s.Version < sixthRelease:
 		return refuse(ErrInvalid, "every node must be upgraded first")
 	case !ok || t.s.Systems.At(c.System).Intent != c.Intent:
 		return refuse(ErrStale, "somebody else deployed meanwhile")
@@ -80,7 +80,7 @@ func (t *tx) setComposeProjectFiles(c SetProject) Result {
 
 // withComposeProjectFields returns the new intent with the Compose fields of Version 22 set. The generation's secrets must be committed first.
 func withComposeProjectFields(s *State, in Intent, p Pending) Intent {
-	if s.Version < ProjectFilesVersion {
+	if s.Version < sixthRelease {
 		return in
 	}
 	in.Source.Format = p.Begin.Format

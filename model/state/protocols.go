@@ -3,7 +3,7 @@ package state
 import "slices"
 
 // Two containers on a node may publish one port number, if one publishes it only for TCP and the other only for UDP.
-// They then share one address, which chooses between them by protocol. Since SidecarVersion.
+// They then share one address, which chooses between them by protocol. Since sixthRelease.
 
 // Protocol is a transport protocol (TCP or UDP), spelled as in a Publication.
 type Protocol string
@@ -53,7 +53,7 @@ func (u PortUse) CanShareWith(other PortUse) bool {
 
 // ReservedPortUse returns the protocol and access rule (PortUse) of a reserved port in the newest generation of its system.
 func (s *State) ReservedPortUse(port Reservation) PortUse {
-	if s.Version < SidecarVersion || port.Resource != "ports" || port.Scope != PortFixed {
+	if s.Version < sixthRelease || port.Resource != "ports" || port.Scope != PortFixed {
 		return PortUse{}
 	}
 	for r := range s.refsUnder(port.System + "/" + port.Service + "/") {
@@ -66,7 +66,7 @@ func (s *State) ReservedPortUse(port Reservation) PortUse {
 
 // SharesNumber reports whether two instances of different services publish a port number for different protocols.
 func (s *State) SharesNumber(a, b *Instance, number int) bool {
-	if s.Version < SidecarVersion || a.System == b.System && a.Service == b.Service {
+	if s.Version < sixthRelease || a.System == b.System && a.Service == b.Service {
 		return false
 	}
 	return a.PortUse(a.PublishedAt(number), nil).CanShareWith(b.PortUse(b.PublishedAt(number), nil))
@@ -75,7 +75,7 @@ func (s *State) SharesNumber(a, b *Instance, number int) bool {
 // canShareReservedPortNumber reports whether the new reservation r can use holder's port number with the other protocol. A generation may change the
 // protocols of its own system's ports, so the proposer checks conflicts within one system.
 func canShareReservedPortNumber(s *State, r, holder Reservation) bool {
-	if s.Version < SidecarVersion || r.Protocol == "" || r.Protocol == holder.Protocol || holder.Scope != PortFixed {
+	if s.Version < sixthRelease || r.Protocol == "" || r.Protocol == holder.Protocol || holder.Scope != PortFixed {
 		return false
 	}
 	held := s.ReservedPortUse(holder).protocol

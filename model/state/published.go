@@ -111,7 +111,7 @@ func pendingIngresses(s *State, p Pending) (wanted []Ingress, changes []IngressC
 	for _, part := range p.Parts {
 		wanted, changes = append(wanted, part.Ingresses...), append(changes, part.IngressChanges...)
 	}
-	if len(changes) == 0 || s.Version < IngressVersion {
+	if len(changes) == 0 || s.Version < thirdRelease {
 		return s.Systems.At(p.Begin.System).WantedIngresses(), nil
 	}
 	return slices.DeleteFunc(wanted, func(in Ingress) bool { return len(in.Hosts) == 0 }), changes
@@ -126,7 +126,7 @@ func commitIngresses(s *State, pending Pending) []IngressChange {
 	}
 	sys := s.Systems.At(pending.Begin.System)
 	p := sys.ingressRecord()
-	if s.Version >= EntranceVersion {
+	if s.Version >= fourthRelease {
 		p.Plain = computePlainHTTPAccess(s, sys, wanted, pending.Begin.At)
 	}
 	p.Former, p.Wanted, p.Claimed = sys.Ingresses(), wanted, withIngressHosts(p.Claimed, wanted)

@@ -88,7 +88,7 @@ func (c Custody) IsRecovered() bool {
 }
 
 func isRecoveryFromBackup(s *State, kind string) bool {
-	return s.Version >= RecoverVersion && kind == KindRecover
+	return s.Version >= thirdRelease && kind == KindRecover
 }
 
 // describeRecoveryConflict describes the existing system or data that a recovery would overwrite, or returns "".

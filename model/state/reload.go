@@ -41,7 +41,7 @@ func (r Instance) Failure() (why string, failed bool) {
 
 // applyNewSettings stores the changed settings in a Part. It runs before instances are added, because a key may return with other settings.
 func (t *tx) applyNewSettings(part Part, g *Generation) {
-	if t.s.Version < ReloadVersion {
+	if t.s.Version < fourthRelease {
 		return
 	}
 	all := slices.Clone(part.Reloads)

@@ -195,7 +195,7 @@ func (RecordTask) command()   {}
 func (t *tx) setBackupRemote(c SetRemote) Result {
 	r, known := t.s.Remotes.Get(c.Config.Name)
 	switch {
-	case t.s.Version < RemotesVersion:
+	case t.s.Version < thirdRelease:
 		return refuse(ErrInvalid, "every node must be upgraded first")
 	case !ValidName(c.Config.Name) || c.Config.URL == "":
 		return refuse(ErrInvalid, "a remote needs a name and a URL")
@@ -276,12 +276,12 @@ func (t *tx) recordRemoteTask(c RecordTask) Result {
 	if c.Backup.ID != "" {
 		r.Last = c.Backup
 	}
-	if t.s.Version >= EvictionVersion && c.Traffic.Month != "" {
+	if t.s.Version >= fourthRelease && c.Traffic.Month != "" {
 		r = r.withTraffic(c.Traffic)
 	}
 	before := r.Tasks[c.Task]
 	repeated := before.Failure.Cause != "" && before.Failure.Cause == c.Record.Failure.Cause
-	if t.s.Version >= pastVersion && c.Task == TaskBackup && !before.At.IsZero() && !repeated {
+	if t.s.Version >= thirdRelease && c.Task == TaskBackup && !before.At.IsZero() && !repeated {
 		r.Past = appendBounded(r.Past, PastBackup{At: before.At, Cause: before.Failure.Cause}, MaxPastBackups)
 	}
 	c.Record.Requested, c.Record.Failure = before.Requested, c.Record.Failure.withStartTimeOf(before.Failure)

@@ -40,7 +40,7 @@ type Recovery struct {
 	Sealed    []byte `cbor:"2,keyasint"`           // the CA's key, encrypted with it
 	Node      string `cbor:"3,keyasint,omitempty"` // id of the node that wrote the private key down when it was made; "" = none did
 
-	// The other fields exist since KeysVersion.
+	// The other fields exist since thirdRelease.
 
 	// Signer is the key that signs backups, encrypted for managers. It is derived from the recovery key.
 	Signer []byte `cbor:"4,keyasint,omitzero" json:",omitempty"`
@@ -68,7 +68,7 @@ func (SetRecovery) command() {}
 
 func (t *tx) setRecovery(c SetRecovery) Result {
 	switch {
-	case t.s.Version < 3:
+	case t.s.Version < secondRelease:
 		return refuse(ErrInvalid, "every node must be upgraded first")
 	case !bytes.Equal(c.CA, t.s.Cluster.CA):
 		return refuse(ErrStale, "the CA was replaced meanwhile: try again")
@@ -86,7 +86,7 @@ func (s *State) IsMember(id string) bool {
 func (t *tx) removeNode(c RemoveNode) Result {
 	n, ok := t.s.Nodes.Get(c.ID)
 	switch {
-	case n.Removed, !ok && t.s.Version >= 3 && t.s.Removed.Has(c.ID):
+	case n.Removed, !ok && t.s.Version >= secondRelease && t.s.Removed.Has(c.ID):
 		return Result{} // a duplicate
 	case !ok:
 		return refuse(ErrUnknown, "node %s is not a member", c.ID)
@@ -95,13 +95,13 @@ func (t *tx) removeNode(c RemoveNode) Result {
 	sealed := maps.Clone(t.s.Cluster.Sealed)
 	delete(sealed, n.ID)
 	t.s.Cluster.Sealed = sealed
-	if t.s.Version >= 3 {
+	if t.s.Version >= secondRelease {
 		expose(t.s, n)
 		forgetReader(t.s, n.ID)
 		exposeStateKeys(t.s, n)
 		forgetStateReader(t.s, n.ID)
 	}
-	if t.s.Version < 3 || n.Fenced && !AwaitsExpiry(t.s, n.ID) {
+	if t.s.Version < secondRelease || n.Fenced && !AwaitsExpiry(t.s, n.ID) {
 		t.dropNode(n, c.At)
 		return Result{}
 	}
@@ -137,7 +137,7 @@ func (t *tx) dropNode(n Node, at time.Time) {
 
 func (t *tx) replaceKeys(c ReplaceKeys) Result {
 	switch {
-	case t.s.Version < 3:
+	case t.s.Version < secondRelease:
 		return refuse(ErrInvalid, "every node must be upgraded first")
 	case t.s.Cluster.Exposed == "":
 		return refuse(ErrStale, "the present keys are known to members only")

@@ -10,7 +10,7 @@ import (
 
 // opensAtOnce reports whether the instances of a new generation do not wait for each other.
 func opensAtOnce(s *State, g Generation) bool {
-	if s.Version < 3 {
+	if s.Version < secondRelease {
 		return false
 	}
 	base, ok := s.Generation(g.System, g.Base)
@@ -20,7 +20,7 @@ func opensAtOnce(s *State, g Generation) bool {
 // notReplaceable describes an unprepared successor of obsolete instance r, or an unprepared dependency of one; "" =
 // none. Until all are prepared, r keeps running. In an adaptation it also waits for these dependencies to start.
 func notReplaceable(s *State, r Instance, all []Instance) string {
-	if s.Version < 3 {
+	if s.Version < secondRelease {
 		return ""
 	}
 	for _, o := range all {
@@ -47,7 +47,7 @@ func unprepared(s *State, r Instance, seen map[string]bool) string {
 		return ""
 	}
 	seen[r.Key] = true
-	if r.Phase == Planned || r.Phase == Failed || r.Phase == Lost && s.Version >= 6 {
+	if r.Phase == Planned || r.Phase == Failed || r.Phase == Lost && s.Version >= thirdRelease {
 		return fmt.Sprintf("%s on %s, which is to follow, is %s", r.Service, s.NodeName(r.Node), r.Phase)
 	}
 	for _, d := range prerequisites(s, r) {
@@ -64,7 +64,7 @@ func unprepared(s *State, r Instance, seen map[string]bool) string {
 // isAdapting reports whether the stricter gates of Version 6 apply: the system's newest generation is an adaptation.
 func isAdapting(s *State, system string) bool {
 	g, _ := s.Generation(system, s.Systems.At(system).Generation)
-	return s.Version >= 6 && g.Kind == KindAdapt
+	return s.Version >= thirdRelease && g.Kind == KindAdapt
 }
 
 // prerequisites returns the instances without which r cannot start.
@@ -74,7 +74,7 @@ func prerequisites(s *State, r Instance) (needed []Instance) {
 			needed = append(needed, d)
 		}
 	}
-	if s.Version < 6 {
+	if s.Version < thirdRelease {
 		return needed
 	}
 	for _, service := range r.After {
@@ -100,14 +100,14 @@ func isComingUp(s *State, r Instance) bool {
 // isDispensable reports whether r is lost while its service has an instance on a node that is up. Since Version 6 such
 // an instance stays in its generation, and nothing waits for it.
 func isDispensable(s *State, r Instance) bool {
-	return s.Version >= 6 && r.Phase == Lost &&
+	return s.Version >= thirdRelease && r.Phase == Lost &&
 		slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(o Instance) bool { return !o.Obsolete && o.Phase != Lost })
 }
 
 // doesWithout reports whether dependency d is lost, and r starts all the same: it was serving before its own node
 // went down, or it knows another instance of that service.
 func doesWithout(s *State, r, d Instance) bool {
-	return s.Version >= 6 && d.Phase == Lost && (r.ServedIn != 0 || slices.ContainsFunc(r.DependsOn, func(on string) bool {
+	return s.Version >= thirdRelease && d.Phase == Lost && (r.ServedIn != 0 || slices.ContainsFunc(r.DependsOn, func(on string) bool {
 		o, ok := s.Dependency(on)
 		return ok && o.Service == d.Service && o.Phase != Lost
 	}))

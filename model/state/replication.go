@@ -139,7 +139,7 @@ func LeaseKeyOf(component string) string {
 func CanPromote(s *State, c Promote) string {
 	all := s.Replication.At(c.Component)
 	switch replica, _ := all.Replica(c.Node); {
-	case s.Version >= DeposalVersion && c.Unproven && c.Node == all.Primary && all.Failure != "" && c.Base == all.Revision:
+	case s.Version >= fourthRelease && c.Unproven && c.Node == all.Primary && all.Failure != "" && c.Base == all.Revision:
 		// The user accepts the data of a primary that is behind a replica, or that cannot compare its data with one.
 	case !replica.HasAll() && (!replica.Unproven || !c.Unproven) || replica.Revision != c.Base:
 		return fmt.Sprintf("the replica on %s may lack acknowledged commits", s.NodeName(c.Node))
@@ -214,9 +214,6 @@ func (s *State) WithUnprovenReplicas() *State {
 	}
 	return &then
 }
-
-// EngineVersion is the first version of State that has Launch.Database.
-const EngineVersion = 15
 
 // Engine is a family of database servers that an image may run.
 type Engine string

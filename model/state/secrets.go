@@ -154,7 +154,7 @@ func putSecret(s *State, c SetSecret, onTrial bool) Result {
 	have := s.Secrets.At(key)
 	newest := have.Newest()
 	switch {
-	case s.Version < 3:
+	case s.Version < secondRelease:
 		return refuse(ErrInvalid, "every node must be upgraded first")
 	case !ValidSystem(c.System) || !ValidSecret(c.Name) && !IsMadeSecret(c.Name):
 		return refuse(ErrInvalid, "%q cannot be the name of a secret", c.Name)
@@ -175,7 +175,7 @@ func putSecret(s *State, c SetSecret, onTrial bool) Result {
 	for r := range s.SystemRefs(c.System) {
 		used[r.Spec.Secrets[c.Name]] = true
 	}
-	c.Version.ByDeploy = onTrial && s.Version >= ProjectFilesVersion
+	c.Version.ByDeploy = onTrial && s.Version >= sixthRelease
 	versions := []SecretVersion{}
 	for _, v := range have.Versions[max(0, len(have.Versions)+1-MaxSecretVersions):] {
 		if !used[v.Number] && v.Number != newest.Number { // a concurrent deployment may use the newest one

@@ -52,7 +52,7 @@ func TestLogins(t *testing.T) {
 			t.Errorf("%s is made: %v", name, !made)
 		}
 	}
-	s := &State{Version: 3, Cluster: Cluster{ID: "c"}}
+	s := &State{Version: secondRelease, Cluster: Cluster{ID: "c"}}
 	s.Nodes = s.Nodes.Set("n1", Node{ID: "n1"}).Set("n2", Node{ID: "n2"})
 	run := func(key, service string, version uint64, phase Phase, obsolete bool) {
 		r := Instance{InstanceSpec: InstanceSpec{Key: key, System: "shop", Service: service, Node: key[:2]}, Phase: phase, Obsolete: obsolete}
@@ -92,7 +92,7 @@ func TestLogins(t *testing.T) {
 // Former values are kept while something runs with them. What a node could read once is known for as long as the value counts.
 func TestSecretVersions(t *testing.T) {
 	t.Parallel()
-	s := &State{Version: 3, Cluster: Cluster{ID: "c"}}
+	s := &State{Version: secondRelease, Cluster: Cluster{ID: "c"}}
 	s.Nodes = s.Nodes.Set("n1", Node{ID: "n1", Name: "n1"}).Set("m", Node{ID: "m", Name: "m", Server: true})
 	apply := func(c Command) Result {
 		next, res := Apply(s, s.Index+1, []Command{c})

@@ -64,14 +64,14 @@ func currentSecretVersions(s *State, system string) (versions map[string]uint64)
 
 // commitSecrets applies a generation's changes to secrets atomically.
 func commitSecrets(s *State, p Pending) Result {
-	if s.Version < TrialSecretsVersion {
+	if s.Version < fourthRelease {
 		return Result{}
 	}
 	next := new(*s)
 	if p.Begin.WithdrawsSecrets {
 		next, _ = WithoutTrialSecrets(s, p.Begin.System)
 	}
-	if s.Version >= ProjectFilesVersion {
+	if s.Version >= sixthRelease {
 		var kept bool
 		if next, kept = WithRestoredSecrets(next, p.Begin.System, p.Begin.RestoresSecrets); !kept {
 			return refuse(ErrStale, "a secret was changed meanwhile")

@@ -30,9 +30,9 @@ func (Configure) command() {}
 
 func (t *tx) applyClusterSettings(c Configure) Result {
 	switch {
-	case t.s.Version < SettingsVersion:
-		return refuse(ErrInvalid, "settings need version %d of State", SettingsVersion)
-	case c.Generations != 0 && t.s.Version < EvictionVersion:
+	case t.s.Version < thirdRelease:
+		return refuse(ErrInvalid, "settings need version %d of State", thirdRelease)
+	case c.Generations != 0 && t.s.Version < fourthRelease:
 		return refuse(ErrInvalid, "every node must be upgraded first")
 	case c.Generations != 0 && (c.Generations < MinGenerations || c.Generations > MaxIntents):
 		return refuse(ErrInvalid, "the history keeps between %d and %d generations", MinGenerations, MaxIntents)

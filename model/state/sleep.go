@@ -66,7 +66,7 @@ func (r Instance) storedAsleep() bool {
 // wakesFromStore reports whether a sleeping instance restores its state if that is a snapshot. Since Version 5 it also does
 // if its OnDemand no longer says Stored, because the state may have been stored before that change.
 func wakesFromStore(s *State, r Instance) bool {
-	return r.storedAsleep() || s.Version >= 5 && r.Managed && !r.Obsolete && r.Halted == ""
+	return r.storedAsleep() || s.Version >= secondRelease && r.Managed && !r.Obsolete && r.Halted == ""
 }
 
 // CanStore returns "" if the state of a sleeping instance may be saved as a snapshot now, else why not. As long as its
@@ -220,7 +220,7 @@ func awaitsWaking(s *State, r Instance, seen map[string]bool) bool {
 		if !ok || !d.cycles() || seen[d.Key] {
 			continue
 		}
-		if seen[d.Key] = true; s.Version < 5 || d.Phase.Alive() || canBegin(s, d, seen) {
+		if seen[d.Key] = true; s.Version < secondRelease || d.Phase.Alive() || canBegin(s, d, seen) {
 			return true
 		}
 	}

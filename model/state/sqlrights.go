@@ -6,7 +6,7 @@ import (
 )
 
 // confinesSQL reports whether all nodes are new enough to restrict a package's SQL scripts to the package's own database.
-func (s *State) confinesSQL() bool { return s.Version >= sqlRightsVersion }
+func (s *State) confinesSQL() bool { return s.Version >= thirdRelease }
 
 // KeepsServerSQL reports whether a database was deployed when SQL scripts still ran with rights to the whole server, and so keeps those rights.
 func (s *State) KeepsServerSQL(custodyKey string) bool {

@@ -298,7 +298,7 @@ type Generation struct {
 	// Ingress says how its ingresses differ from those of its base. Since Version 9.
 	Ingress []IngressChange `cbor:"13,keyasint,omitempty" json:",omitempty"`
 	// Outcome is Settled once it has succeeded, or Superseded if a new intent ended it as an unfinished adjustment. Otherwise it is empty, and the
-	// intent's outcome applies. Since WaitingVersion.
+	// intent's outcome applies. Since seventhRelease.
 	Outcome Outcome `cbor:"14,keyasint,omitempty" json:",omitempty"`
 	// Reloaded has the settings that it has replaced under the same key: see SpecAt. Since Version 13.
 	Reloaded []Reload `cbor:"60,keyasint,omitempty" json:",omitempty"`

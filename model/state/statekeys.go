@@ -8,7 +8,7 @@ import (
 // StateKeys encrypt the snapshots of one component. The last key encrypts new snapshots; the others decrypt older ones.
 type StateKeys struct {
 	Keys []StateKey `cbor:"1,keyasint"`
-	// Exposed says that a removed node knows the last key, so that the next snapshot needs a new one. Since KeysVersion.
+	// Exposed says that a removed node knows the last key, so that the next snapshot needs a new one. Since thirdRelease.
 	Exposed bool `cbor:"2,keyasint,omitempty" json:",omitempty"`
 }
 
@@ -36,7 +36,7 @@ func (t *tx) keepStateKey(c KeepStateKey) Result {
 	keys := slices.Clone(t.s.Keys.At(c.Component).Keys)
 	newest, exposed := uint64(len(keys)), t.s.Keys.At(c.Component).Exposed
 	switch {
-	case t.s.Version < 3:
+	case t.s.Version < secondRelease:
 		return refuse(ErrInvalid, "every node must be upgraded first")
 	case c.Key.Number == newest+1 && len(keys) < stateKeysLimit(t.s):
 		keys, exposed = append(keys, c.Key), false
@@ -56,7 +56,7 @@ func (t *tx) keepStateKey(c KeepStateKey) Result {
 }
 
 func stateKeysLimit(s *State) int {
-	if s.Version < KeysVersion {
+	if s.Version < thirdRelease {
 		return MaxStateKeys
 	}
 	return maxRotatedStateKeys
@@ -64,7 +64,7 @@ func stateKeysLimit(s *State) int {
 
 // exposeStateKeys marks the keys in use that a removed node knows. A manager could read them all.
 func exposeStateKeys(s *State, n Node) {
-	if s.Version < KeysVersion {
+	if s.Version < thirdRelease {
 		return
 	}
 	for component, have := range s.Keys.All() {

@@ -7,7 +7,7 @@ import (
 
 // Take-overs, backups and restores without a number all choose the newest snapshot.
 func TestFailedRestoreLeavesThePresentDataNewest(t *testing.T) {
-	for version, want := range map[int]string{ResumeVersion - 1: "ancient", ResumeVersion: "present"} {
+	for version, want := range map[int]string{thirdRelease: "ancient", fourthRelease: "present"} {
 		s, key := &State{Version: version}, CustodyKey("shop", "db", "")
 		s.Systems = s.Systems.Set("shop", System{Name: "shop", Generation: 1})
 		for _, id := range []string{"ancient", "present"} {

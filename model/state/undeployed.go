@@ -50,7 +50,7 @@ func (s *State) redeployedAfter(snap Snapshot) (generation uint64) {
 // retirePolicy replaces the policy of a service that is undeployed. Only its choice about backups is kept, because that also holds for its data.
 func retirePolicy(s *State, key string) {
 	was, had := s.Policies.Get(key)
-	if s.Policies = s.Policies.Delete(key); had && s.Version >= UndeployedDataVersion {
+	if s.Policies = s.Policies.Delete(key); had && s.Version >= seventhRelease {
 		s.Policies = s.Policies.Set(key, StatePolicy{Former: true, NotOffsite: was.NotOffsite})
 	}
 }
@@ -69,7 +69,7 @@ func dropFormerPolicy(s *State, component string) {
 // markFinalSnapshot records a new snapshot of a component's files as Custody.Final, if no instance uses those files. A WAL chain does not count,
 // because it may have been archived before the server stopped.
 func markFinalSnapshot(s *State, snap Snapshot) {
-	if held := s.Custody.At(snap.CustodyKey()); s.Version >= UndeployedDataVersion && s.IsDataUnused(snap.CustodyKey()) && !snap.IsChain() {
+	if held := s.Custody.At(snap.CustodyKey()); s.Version >= seventhRelease && s.IsDataUnused(snap.CustodyKey()) && !snap.IsChain() {
 		held.Final = snap.ID
 		putCustody(s, snap.CustodyKey(), held)
 	}

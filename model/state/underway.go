@@ -107,7 +107,7 @@ func CanSucceed(s *State, system string) string {
 	sys := s.Systems.At(system)
 	first := sys.Generation
 	switch newest, _ := s.Generation(system, sys.Generation); {
-	case s.Version < WaitingVersion, sys.Settled == sys.Intent && !IsAdjustment(newest.Kind):
+	case s.Version < seventhRelease, sys.Settled == sys.Intent && !IsAdjustment(newest.Kind):
 		return CanSettle(s, system)
 	case sys.Settled != sys.Intent:
 		first = firstGenerationOfNewestIntent(s, system).Number

@@ -4,7 +4,7 @@ import "slices"
 
 // Some services become healthy only after a dependent has set them up, as MongoDB does after rs.initiate. So a dependent may
 // name dependencies in StartIfUnready. The node of such a dependency reports Unready once the program has run for a while without
-// becoming ready. The dependency then gets connections, and those dependents start. Since SidecarVersion.
+// becoming ready. The dependency then gets connections, and those dependents start. Since sixthRelease.
 
 // IsUnready reports whether the instance's node has reported that the current start is running but not becoming ready.
 func (r *Instance) IsUnready() bool {
@@ -15,7 +15,7 @@ func (r *Instance) IsUnready() bool {
 // active: a failed start would revert the data to the snapshot, and lose the clients' writes.
 func (s *State) MayBeUnready(r *Instance) bool {
 	hasLoadedSnapshot := r.Managed && r.Snapshot != ""
-	return s.Version >= SidecarVersion && r.Phase == Starting && !r.Obsolete && !r.Job && !r.IsJob() && !hasLoadedSnapshot
+	return s.Version >= sixthRelease && r.Phase == Starting && !r.Obsolete && !r.Job && !r.IsJob() && !hasLoadedSnapshot
 }
 
 func (t *tx) recordUnreadyReport(r Instance) Verdict {
@@ -30,7 +30,7 @@ func (t *tx) recordUnreadyReport(r Instance) Verdict {
 // mayStartBeforeDependency reports whether r may start although its dependency d is not active. In a first deployment that keeps running after a
 // failure, a failed dependency does not block r either.
 func mayStartBeforeDependency(s *State, r, d *Instance) bool {
-	if s.Version < SidecarVersion || !slices.Contains(r.StartIfUnready, d.Service) {
+	if s.Version < sixthRelease || !slices.Contains(r.StartIfUnready, d.Service) {
 		return false
 	}
 	hasFailed := d.Phase == Failed || d.Retry > 0

@@ -34,7 +34,7 @@ func (s *State) UnusedOn(node string) (components []string) {
 func (s *State) CanStoreUnused(component string) bool {
 	held := s.Custody.At(component)
 	standsAlone := held.Carrier == "" && !IsMirror(component) && len(s.Carried(component)) == 0 && !s.Replication.Has(component)
-	return s.Version >= ProjectFilesVersion && held.Node != "" && held.Pinned == "" && !held.LeavesTimeline() && standsAlone && s.IsDataUnused(component)
+	return s.Version >= sixthRelease && held.Node != "" && held.Pinned == "" && !held.LeavesTimeline() && standsAlone && s.IsDataUnused(component)
 }
 
 // IsOnlyStored reports whether an undeployed component's data exists only as a snapshot, with no files on any node of the cluster.
@@ -42,7 +42,7 @@ func (s *State) IsOnlyStored(component string) bool {
 	held := s.Custody.At(component)
 	inCluster := func(id string) bool { return s.Nodes.Has(id) && !s.Nodes.At(id).Left }
 	hasFiles := held.Node != "" || inCluster(held.From) || inCluster(held.Attempt.From)
-	return s.Version >= ProjectFilesVersion && held.Snapshot != "" && !hasFiles && len(s.Carried(component)) == 0 && s.IsDataUnused(component)
+	return s.Version >= sixthRelease && held.Snapshot != "" && !hasFiles && len(s.Carried(component)) == 0 && s.IsDataUnused(component)
 }
 
 // replaceUndeployedDataBySnapshot makes the snapshot just taken of an undeployed service its authoritative copy. The node's files become an old copy.

@@ -40,7 +40,7 @@ type StopRule struct {
 func (t *tx) setStopRules(rules []StopRule) {
 	for _, rule := range rules {
 		r := t.s.Instances.At(rule.Instance)
-		if r.Update == nil || t.s.Version < 4 {
+		if r.Update == nil || t.s.Version < secondRelease {
 			continue
 		}
 		u := *r.Update // older States share the pointer
@@ -136,13 +136,13 @@ func WhyAlone(r, o InstanceSpec) string {
 		return "it has a writable mount"
 	case r.Update.StopFirst:
 		return "its update block says so"
-	case r.LastingLayer() != "" && r.LastingLayer() == o.LastingLayer(): // no instance has such a layer before SidecarVersion
+	case r.LastingLayer() != "" && r.LastingLayer() == o.LastingLayer(): // no instance has such a layer before sixthRelease
 		return "the container keeps its files"
 	case bound(r):
 		return "it does not get its port from self.port"
 	case bound(o):
 		return "the one that runs has its port to itself"
-	case o.Spec.Launch.Container.HostNetwork && len(r.Spec.Ports) > 0: // no instance has that network before SidecarVersion
+	case o.Spec.Launch.Container.HostNetwork && len(r.Spec.Ports) > 0: // no instance has that network before sixthRelease
 		return "the one that runs uses the node's network"
 	}
 	return ""
@@ -168,7 +168,7 @@ func itsTurn(s *State, r Instance) string {
 // keptUp returns why obsolete instance r must keep serving; "" if it may stop. It waits for its successor to prove itself, or
 // for other instances to be replaced first. To avoid a deadlock, it gives way when nothing else in the system can make progress.
 func keptUp(s *State, r Instance, all []Instance) string {
-	if s.Version < 2 || !r.Serves() || yields(s, r) {
+	if s.Version < secondRelease || !r.Serves() || yields(s, r) {
 		return ""
 	}
 	why := ""
@@ -204,7 +204,7 @@ func keptUp(s *State, r Instance, all []Instance) string {
 // refuse too, but has to look up the instances of the service.
 func AwaitsTrial(s *State, r, successor *Instance) bool {
 	runs := successor.Phase == Starting || successor.Phase == Active
-	return s.Version >= 2 && runs && successor.Trial && !successor.Obsolete && successor.Halted == "" && r.Serves() && beside(*successor, *r) && !yields(s, *r)
+	return s.Version >= secondRelease && runs && successor.Trial && !successor.Obsolete && successor.Halted == "" && r.Serves() && beside(*successor, *r) && !yields(s, *r)
 }
 
 // inTheWay reports whether another service's new instance needs a port number of r.
@@ -222,7 +222,9 @@ func inTheWay(s *State, r Instance) bool {
 // somethingInTheWay reports whether an obsolete instance can free a port number for another service. Since Version 5 one that
 // its dependents keep running does not count: they have to give way first.
 func somethingInTheWay(s *State, system string) bool {
-	return s.HasInstanceIn(system, Active, func(r Instance) bool { return r.Obsolete && inTheWay(s, r) && (s.Version < 5 || isUnneeded(s, r)) })
+	return s.HasInstanceIn(system, Active, func(r Instance) bool {
+		return r.Obsolete && inTheWay(s, r) && (s.Version < secondRelease || isUnneeded(s, r))
+	})
 }
 
 func isUnneeded(s *State, r Instance) bool {
@@ -262,13 +264,13 @@ func yields(s *State, r Instance) bool {
 		}
 		system, service, node, container, place := SplitPlace(on)
 		if !place {
-			if d, ok := s.Instances.Get(on); s.Version >= 6 && (!ok || d.Phase == Lost) {
+			if d, ok := s.Instances.Get(on); s.Version >= thirdRelease && (!ok || d.Phase == Lost) {
 				continue // it does not wait for r
 			}
 			return true
 		}
 		for _, o := range s.ServiceInstances(system, service) {
-			if o.Obsolete && o.Node == node && o.Container == container && (o.Exclusive || o.Managed) && (s.Version < 6 || o.Phase != Lost) {
+			if o.Obsolete && o.Node == node && o.Container == container && (o.Exclusive || o.Managed) && (s.Version < thirdRelease || o.Phase != Lost) {
 				return true
 			}
 		}
@@ -313,9 +315,9 @@ func canBegin(s *State, r Instance, seen map[string]bool) bool {
 func isEnding(s *State, r Instance) bool {
 	switch r.Phase {
 	case Planned: // it may be kept only for its state
-		return s.Version < 3
+		return s.Version < secondRelease
 	case Starting: // its node has given up the start, so it may be waiting for the instances that are kept up
-		return s.Version < 5 || r.Job || r.IsJob() || savable(s, r) == "" || !MustSave(s, r) && isUnneeded(s, r)
+		return s.Version < secondRelease || r.Job || r.IsJob() || savable(s, r) == "" || !MustSave(s, r) && isUnneeded(s, r)
 	}
 	return r.Phase != Failed
 }

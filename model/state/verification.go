@@ -43,8 +43,8 @@ func (t *tx) recordSnapshotVerification(c RecordVerification) Result {
 	tried, ok := t.s.Snapshots.Get(c.Key)
 	component := tried.CustodyKey()
 	switch {
-	case t.s.Version < VerificationVersion:
-		return refuse(ErrInvalid, "verifications need version %d of State", VerificationVersion)
+	case t.s.Version < thirdRelease:
+		return refuse(ErrInvalid, "verifications need version %d of State", thirdRelease)
 	case !slices.Contains([]SnapshotVerdict{VerdictRunning, VerdictVerified, VerdictBad, VerdictUntried}, v.Verdict) || v.At.IsZero() || len(v.Reason) > MaxVerificationReason:
 		return refuse(ErrInvalid, "a verification needs a verdict, a time, and a reason of at most %d bytes", MaxVerificationReason)
 	case !ok || tried.ID != c.ID:

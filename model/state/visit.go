@@ -6,10 +6,6 @@ import (
 	"strings"
 )
 
-// VisitVersion is the first State version with HealthSpec.Host and HealthSpec.Headers, and in which an update compares a service's new version with
-// the old: see Update.NoCompare.
-const VisitVersion = 11
-
 // Visit describes a typical request that an ingress would forward to a port of a service. Health probes use it to imitate a real client.
 type Visit struct {
 	Port  string // port name

@@ -23,7 +23,7 @@ func TestNothingIsSealedForARemovedManager(t *testing.T) {
 		"adopted keys":          func(v *Vault) error { return v.AdoptKeys(t.Context(), "shop/db/process", [][32]byte{{1}}) },
 	} {
 		for _, exposed := range []state.Exposure{state.ExposedGossip, state.ExposedAuthority} {
-			s := &state.State{Version: state.KeysVersion, Cluster: state.Cluster{ID: "c", Exposed: exposed}}
+			s := &state.State{Version: state.StateVersion, Cluster: state.Cluster{ID: "c", Exposed: exposed}}
 			s.Nodes = s.Nodes.Set(id.ID, state.Node{ID: id.ID, Server: true, SealKey: id.SealPub})
 			spec := state.InstanceSpec{Key: id.ID + "/a", System: "shop", Service: "cache", Node: id.ID, Spec: state.Spec{Secrets: map[string]uint64{"cache.password": 1}}}
 			s.Instances, s.Specs = s.Instances.Set(spec.Key, state.Instance{InstanceSpec: spec}), s.Specs.Set(spec.Key, spec)

@@ -19,7 +19,7 @@ func TestRemovalReplacesStateKeys(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			id, err := mesh.LoadIdentity(t.TempDir())
 			testkit.Check(t, err)
-			s := &state.State{Version: state.KeysVersion, Cluster: state.Cluster{ID: "cluster"}}
+			s := &state.State{Version: state.StateVersion, Cluster: state.Cluster{ID: "cluster"}}
 			s.Nodes = s.Nodes.Set(id.ID, state.Node{ID: id.ID, Server: true, SealKey: id.SealPub}).Set("gone", state.Node{ID: "gone", Server: test.manager})
 			r := &replica{s: s}
 			var v *Vault

@@ -94,13 +94,13 @@ func planWithSecrets(s *state.State, req api.DeployRequest, schemas map[string]s
 }
 
 func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[string]state.Schema) (change, error) {
-	if err := checkMayDeploy(s, system, req); err != nil {
-		return change{}, err
-	}
 	if err := checkModelFitsMemory(req.Files, confine.AvailableMemory); err != nil {
 		return change{}, err
 	}
 	source, err := modelSourceOfRequest(s, system, req)
+	if err == nil {
+		err = checkMayDeploy(s, system, source, req.Packages)
+	}
 	if err != nil {
 		return change{}, err
 	}
@@ -161,6 +161,10 @@ func invalid(diags config.Diagnostics, src state.Source) error {
 	return e
 }
 
+func hasSameFiles(stored, sent state.Source) bool {
+	return maps.EqualFunc(stored.Files, sent.Files, isSameModelFile) || plan.IsSameTranslation(stored, sent)
+}
+
 func newChange(s *state.State, system string, m plan.Manifest, d plan.Draft) change {
 	u := change{plan: plan.Diff(s, system, m), draft: d}
 	if d.Kind == state.KindUndeploy {
@@ -168,7 +172,7 @@ func newChange(s *state.State, system string, m plan.Manifest, d plan.Draft) cha
 	}
 	in, ok := s.Intent(system, s.Systems.At(system).Intent)
 	plan.NameImages(ParseModel, s, u.plan.Changes, in, state.Intent{System: system, Source: d.Source, Packages: d.Packages})
-	sameText := (maps.EqualFunc(in.Source.Files, d.Source.Files, isSameModelFile) || plan.IsSameTranslation(in.Source, d.Source)) && maps.Equal(in.Packages, d.Packages) &&
+	sameText := hasSameFiles(in.Source, d.Source) && maps.Equal(in.Packages, d.Packages) &&
 		plan.IsComposeProject(in.Source) == plan.IsComposeProject(d.Source) &&
 		slices.Equal(in.Excluded, d.Excluded) && (in.Source.Transplant == nil) == (d.Source.Transplant == nil)
 	u.same = u.plan.Empty() && (sameText && ok || !ok && len(m.Instances) == 0) && in.Abort == ""

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"bytes"
 	"context"
 	"maps"
 	"net/http"
@@ -48,9 +47,9 @@ func (k *localStateView) awaitUpgradeOfOutdatedState(ctx context.Context) error 
 }
 
 // checkMayDeploy refuses new files until State is upgraded, because a leader with the latest release might plan them differently, or not at all.
-func checkMayDeploy(s *state.State, system string, req api.PlanRequest) error {
+func checkMayDeploy(s *state.State, system string, source state.Source, packages map[string]string) error {
 	wasDeployed := func(in state.Intent) bool {
-		return maps.EqualFunc(in.Source.Files, req.Files, bytes.Equal) && maps.Equal(in.Packages, req.Packages)
+		return hasSameFiles(in.Source, source) && maps.Equal(in.Packages, packages)
 	}
 	if s.IsUpgraded() || slices.ContainsFunc(deploymentsOfSystem(s, system), wasDeployed) {
 		return nil

@@ -63,7 +63,7 @@ func TestStrayIsNotDroppedDuringItsRestore(t *testing.T) {
 	stray := state.Snapshot{ID: "salvaged", Generation: 1, Stray: true}
 	stray.System, stray.Service, stray.Container = state.SplitCustodyKey(archived)
 	for held, restoring := range map[state.Custody]bool{{}: false, {Pinned: stray.ID}: true, {Wanted: stray.ID}: true, {Snapshot: stray.ID}: true} {
-		s := &state.State{Version: state.RestoredStrayVersion, Cluster: state.Cluster{ID: "c"}}
+		s := &state.State{Version: state.StateVersion, Cluster: state.Cluster{ID: "c"}}
 		s.Snapshots, s.Custody = s.Snapshots.Set(stray.Key(), stray), s.Custody.Set(archived, held)
 		after, results := state.Apply(s, 1, []state.Command{state.DropSnapshots{Keys: []string{stray.Key()}}})
 		if kept := after.Snapshots.Has(stray.Key()); kept != restoring || results[0].Err() != nil {

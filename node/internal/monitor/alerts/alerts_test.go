@@ -45,7 +45,7 @@ func (s *server) Read(context.Context) (*state.State, error) { return s.site.s, 
 
 func newSite(t *testing.T) *site {
 	w := &site{t: t, now: time.Now(), servers: map[string]*server{}, got: make(chan string, 10000),
-		s: &state.State{Version: state.AlertsVersion, Cluster: state.Cluster{ID: "c", Sealed: map[string][]byte{"a": {1}, "b": {1}}}}}
+		s: &state.State{Version: state.StateVersion, Cluster: state.Cluster{ID: "c", Sealed: map[string][]byte{"a": {1}, "b": {1}}}}}
 	for id := range w.s.Cluster.Sealed {
 		w.s.Nodes = w.s.Nodes.Set(id, state.Node{ID: id, Name: id})
 		n := &server{site: w, leader: "a", keys: [][]byte{make([]byte, 32)}}

@@ -25,7 +25,7 @@ func TestConsequenceNamesItsCauseToEveryReceiver(t *testing.T) {
 		"one system": {state.Receiver{Severity: api.SeverityWarning, Systems: []string{"shop"}}, "n1", 1},
 		"silenced":   {state.Receiver{Severity: api.SeverityWarning}, "n3", 1},
 	} {
-		al := health.Alerting{State: &state.State{Version: state.AlertsVersion, Cluster: state.Cluster{ID: "c"}}, Now: modeltest.Epoch, Watching: modeltest.Epoch}
+		al := health.Alerting{State: &state.State{Version: state.StateVersion, Cluster: state.Cluster{ID: "c"}}, Now: modeltest.Epoch, Watching: modeltest.Epoch}
 		apply := func(cmd state.Command) { al.State, _ = state.Apply(al.State, al.State.Index+1, []state.Command{cmd}) }
 		c.receiver.Name = "ops"
 		apply(state.ConfigureAlerts{SetReceiver: &c.receiver})

@@ -29,7 +29,7 @@ func TestOnlyNeededPortsArePublic(t *testing.T) {
 		"HTTPS": {host: "10.0.0.1", tls: state.TLSAuto,
 			want: sockets{"http": {Port: 81, TCP: true}, "https": {Port: 444, TCP: true}, "http3": {Port: 444, UDP: true}}},
 	} {
-		s, routes := &state.State{Version: state.NetworkVersion}, proxy.Routes{Table: c.table}
+		s, routes := &state.State{Version: state.StateVersion}, proxy.Routes{Table: c.table}
 		s.Nodes, routes.Table.Node = s.Nodes.Set("self", state.Node{Host: c.host}), "self"
 		if c.tls != "" {
 			routes.Sites = []routing.Site{{TLS: c.tls}}
