@@ -99,7 +99,7 @@ func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[
 	}
 	source, err := modelSourceOfRequest(s, system, req)
 	if err == nil {
-		err = checkMayDeploy(s, system, source, req.Packages)
+		source, err = deployableSource(s, system, source, req.Packages)
 	}
 	if err != nil {
 		return change{}, err

@@ -155,7 +155,11 @@ func (n *deploys) updateComposeProject(ctx context.Context, s *state.State, req 
 	if err != nil {
 		return err
 	}
-	res, err := n.proposeAll(ctx, []state.Command{state.SetProject{System: system, Intent: in.Number, Project: sealed, Images: source.Images, Labels: source.Labels, Format: source.Format}})
+	update := state.SetProject{System: system, Intent: in.Number, Project: sealed, Images: source.Images, Labels: source.Labels}
+	if s.IsUpgraded() { // a node of the latest release cannot read the field
+		update.Format = source.Format
+	}
+	res, err := n.proposeAll(ctx, []state.Command{update})
 	if err != nil {
 		return err
 	}

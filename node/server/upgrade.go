@@ -46,15 +46,19 @@ func (k *localStateView) awaitUpgradeOfOutdatedState(ctx context.Context) error 
 		Hint: "Start this release on those nodes, or switch them off. See isonomia members."}
 }
 
-// checkMayDeploy refuses new files until State is upgraded, because a leader with the latest release might plan them differently, or not at all.
-func checkMayDeploy(s *state.State, system string, source state.Source, packages map[string]string) error {
-	wasDeployed := func(in state.Intent) bool {
-		return hasSameFiles(in.Source, source) && maps.Equal(in.Packages, packages)
+// deployableSource refuses new files until State is upgraded, because a leader with the latest release might plan them differently, or not at all.
+// Until then, files that were deployed before keep the form in which they are stored, which that release can read.
+func deployableSource(s *state.State, system string, source state.Source, packages map[string]string) (state.Source, error) {
+	if s.IsUpgraded() {
+		return source, nil
 	}
-	if s.IsUpgraded() || slices.ContainsFunc(deploymentsOfSystem(s, system), wasDeployed) {
-		return nil
+	for _, in := range deploymentsOfSystem(s, system) {
+		if hasSameFiles(in.Source, source) && maps.Equal(in.Packages, packages) {
+			source.Files, source.Format = in.Source.Files, in.Source.Format
+			return source, nil
+		}
 	}
-	return upgradeUnfinished(s)
+	return source, upgradeUnfinished(s)
 }
 
 func upgradeUnfinished(s *state.State) error {
