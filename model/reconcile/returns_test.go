@@ -103,6 +103,22 @@ func TestWhatReturns(t *testing.T) {
 	expect(4, "[] lack []") // the data of a removed service are still as they were
 }
 
+// The first two releases left no mark on the snapshot that they took when an update stopped a service. Only its time tells it from an older one.
+func TestUnmarkedSnapshotOfAnUpdateReturns(t *testing.T) {
+	t.Parallel()
+	for afterUpdateBegan, want := range map[time.Duration]int{-time.Second: 0, time.Second: 1} {
+		c := modeltest.NewCluster(t, 2)
+		c.Upgrade()
+		c.Run(versions("1", "1", "1"))
+		c.Deploy(versions("2", "1", "1"))
+		c.Must(state.TakeSnapshot{Epoch: 1, Snapshot: state.Snapshot{System: "default", Service: "db", Container: "process", ID: "unmarked",
+			Node: c.S.Custody.At(dbCustody).Node, At: modeltest.Epoch.Add(afterUpdateBegan)}})
+		if returns, lack := plan.ChooseReturns(c.S, "default", c.Intent(1)); len(returns) != want || len(lack) != 1-want {
+			t.Errorf("with a snapshot %s after the update began: %+v, and no snapshot of %v", afterUpdateBegan, returns, lack)
+		}
+	}
+}
+
 // An automatic rollback of one that returns data finds them where they are: not yet touched, or to be brought back.
 func TestUndoOfAReturn(t *testing.T) {
 	t.Parallel()

@@ -55,10 +55,12 @@ func RollbackSnapshots(s *state.State, system string, target state.Intent) (snap
 // generation inUse.
 func snapshotOfUpdate(s *state.State, r state.InstanceSpec, update, inUse uint64) (state.Snapshot, bool) {
 	g, _ := s.Generation(r.System, update)
+	wasStopped := inUse > update || slices.ContainsFunc(g.Gone, func(key string) bool { return s.Specs.At(key).CustodyKey() == r.CustodyKey() })
 	return s.NewestOwn(r.CustodyKey(), func(x state.Snapshot) bool {
 		isOldData := x.Of < inUse || x.Before == inUse // a deployment that follows an undeploy is open from its beginning
 		// Before is missing from a snapshot of undeployed data, and up to release cb9a0d2 from one that was taken when its service stopped.
-		return isOldData && (x.Before >= update || x.Before == 0 && (x.Incidental || inUse > update) && x.At.After(g.At))
+		// That one is not even Incidental if one of the first two releases took it, or if it equals a regular snapshot.
+		return isOldData && (x.Before >= update || x.Before == 0 && (x.Incidental || wasStopped) && x.At.After(g.At))
 	})
 }
 
