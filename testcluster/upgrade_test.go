@@ -170,23 +170,35 @@ func isLimited(t *testing.T, c *Cluster, service string) bool {
 	return strings.Contains(strings.Join(strings.Fields(procFile(t, c, service, "limits")), " "), "Max file size 67108864")
 }
 
-// TestDeployDuringAnUpgrade_Long: while releases are mixed, they agree on plans and can read each other's log entries.
+// TestDeployDuringAnUpgrade_Long: while releases are mixed, an upgraded node refuses new files, and names the nodes that it waits for.
+// It still rolls back, so each release reads the other's log entries.
 //
 //ci:share-9
 func TestDeployDuringAnUpgrade_Long(t *testing.T) {
-	c, version := released(t, release.Latest), 0
-	upgradeRolling(t, c, func(upgraded *Node) {
-		for _, n := range []*Node{upgraded, c.Node((upgraded.index + 1) % 3)} {
-			version++
-			deployed(t, n.DeployDir(writeModel(t, map[string]string{"site/index.html": fmt.Sprint(version), "services.hcl": `
+	c := released(t, release.Latest)
+	site := func(version int) string {
+		return writeModel(t, map[string]string{"site/index.html": fmt.Sprint(version), "services.hcl": `
 service "site" {
   type     = "fileset"
   package  = "./site"
   settings = { stateDirs = "uploads" }
-}`}, nil)))
+}`}, nil)
+	}
+	for version := range 3 {
+		deployed(t, c.Node(0).DeployDir(site(version)))
+	}
+	waiting, generation := []string{"n1", "n2", "n3"}, uint64(3)
+	upgradeRolling(t, c, func(upgraded *Node) {
+		if waiting = slices.DeleteFunc(waiting, func(name string) bool { return name == upgraded.Name }); len(waiting) == 0 {
+			return
 		}
+		says(t, upgraded.DeployDir(site(3)), ExitFailed, append([]string{"new files cannot be deployed"}, waiting...)...)
+		deployed(t, cli(t, upgraded, "rollback", "--yes"))
+		generation++
+		c.AwaitSettled(smokeTimeout, generation)
 	})
-	c.AwaitSettled(smokeTimeout, uint64(version))
+	Await(t, "the end of the upgrade", smokeTimeout, func() error { return c.Node(0).DeployDir(site(3)).Failure() })
+	c.AwaitSettled(smokeTimeout, generation+1)
 }
 
 // TestCheckpointOfARelease_Long has recover write the checkpoint, which otherwise takes thousands of log entries.
