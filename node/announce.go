@@ -42,9 +42,9 @@ func (n *Node) announceLoop(ctx context.Context) error {
 			n.log.Debug("cannot report this node's address and attributes to the cluster", "err", err)
 			wait.For(ctx, retry.Next())
 		case told && !n.maySoonSupportRedirects():
-			wait.Until(ctx, time.Now().Add(time.Minute), n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.agent.Servers.Changed(), n.keeperStarted, n.address.changed, n.looks.wanted)
+			wait.Until(ctx, time.Now().Add(time.Minute), n.disk.Changed(), n.agent.Strangers.Changed(), n.agent.Lacks.Found(), n.agent.Servers.Changed(), n.keeperStarted, n.address.changed, n.looks.wanted)
 		default:
-			wait.For(ctx, factsEvery, n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.agent.Servers.Changed(), n.keeperStarted, n.address.changed, n.looks.wanted)
+			wait.For(ctx, factsEvery, n.disk.Changed(), n.agent.Strangers.Changed(), n.agent.Lacks.Found(), n.agent.Servers.Changed(), n.keeperStarted, n.address.changed, n.looks.wanted)
 		}
 	}
 	return nil
@@ -88,7 +88,7 @@ func (n *Node) announce(ctx context.Context, have state.Node, sick string, force
 	if delete(now.Attributes, state.AttrNetwork); n.supportsConnectionRedirects(ctx, have) {
 		now.Attributes[state.AttrNetwork] = "yes"
 	}
-	now.Taken = n.agent.PortsTaken(ctx, have)
+	now.Taken = n.agent.Strangers.PortsTaken(ctx, have)
 	if lacks := n.agent.Lacks.Still(ctx, have.Attributes[state.AttrLacks]); lacks != "" {
 		now.Attributes[state.AttrLacks] = lacks
 	}

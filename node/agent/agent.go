@@ -112,8 +112,6 @@ type Config struct {
 	NewerState func(context.Context) *state.State
 	// Replace asks the leader to restart an instance that runs but does not work.
 	Replace func(ctx context.Context, r state.Instance, why string) error
-	// Tally is an older form of TallyAll, and is used only if TallyAll is nil.
-	Tally func(context.Context, health.TallyQuery) health.Tallies
 	// TallyAll returns the recent requests at the ingresses of all nodes, and whether all nodes have answered. Optional.
 	TallyAll func(context.Context, health.TallyQuery) (health.Tallies, bool)
 	// MeshAddresses returns those of another node.
@@ -138,14 +136,11 @@ func (c Config) emit(kind string, r state.InstanceSpec, format string, args ...a
 
 // tally returns the requests to a service in each period of q. Without a source of tallies, all counts are zero.
 func (c Config) tally(ctx context.Context, q health.TallyQuery) (periods []health.Tally, complete bool) {
-	switch {
-	case c.TallyAll != nil:
-		all, complete := c.TallyAll(ctx, q)
-		return all.Of(q.System, q.Service, len(q.Ages)), complete
-	case c.Tally != nil:
-		return c.Tally(ctx, q).Of(q.System, q.Service, len(q.Ages)), true
+	if c.TallyAll == nil {
+		return make([]health.Tally, len(q.Ages)), true
 	}
-	return make([]health.Tally, len(q.Ages)), true
+	all, complete := c.TallyAll(ctx, q)
+	return all.Of(q.System, q.Service, len(q.Ages)), complete
 }
 
 // Agent makes this node match State.
@@ -159,6 +154,9 @@ type Agent struct {
 
 	Replication *replication.Manager
 	Collations  *Collations
+	Groups      *snapgroup.Manager
+	Verifier    *verify.Verifier
+	Strangers   *Strangers
 
 	cfg       Config
 	host      host
@@ -170,13 +168,10 @@ type Agent struct {
 	terms     leaseTermSync
 	promises  noPromotionPromises
 	quorum    quorum
-	strangers *strangers
 	batch     *reports.Batcher
 	ahead     locks.ByName // components of which a snapshot ahead of an upgrade is taken
 	paused    locks.ByName // instances that are frozen or stopped for a snapshot
 	archives  *wal.Manager
-	groups    *snapgroup.Manager
-	verifier  *verify.Verifier
 	changed   chan struct{} // capacity 1: own changed
 
 	comparisons versionComparisons
@@ -203,7 +198,7 @@ func newOn(h host, cfg Config) *Agent {
 	catalogue := Catalogue{cfg}
 	a := &Agent{Catalogue: catalogue, Garbage: &Garbage{cfg: cfg, instances: all, catalogue: catalogue}, Logins: &Logins{instances: all},
 		cfg: cfg, host: h, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, h.keeper, all.own), batch: reports.NewBatcher(cfg.Node, cfg.Replica, all.own.toReport, all.modules.launching),
-		Locks: &UpgradeLocks{instances: all, held: map[string]bool{}}, strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
+		Locks: &UpgradeLocks{instances: all, held: map[string]bool{}}, Strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
 	a.comparisons.baselines, a.comparisons.warnings = map[baselineResponseKey]func() health.Answer{}, map[string]string{}
 	a.comparisons.file.path = filepath.Join(cfg.Dir, "baselines.json")
 	a.Servers = &ServerVersions{instances: all, changed: make(chan struct{}, 1)}
@@ -217,8 +212,8 @@ func newOn(h host, cfg Config) *Agent {
 	all.oneOffs.programs = process.NewOneOffs(cfg.Keeper, cfg.Log)
 	all.wake = a.wake
 	all.scratch = verify.NewScratch(dir.scratch(), cfg.Log)
-	a.groups = a.newSnapshotGroups()
-	a.verifier = a.newVerifier()
+	a.Groups = a.newSnapshotGroups()
+	a.Verifier = a.newVerifier()
 	return a
 }
 
@@ -230,7 +225,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.removeStaleServerSockets()
 	var loops sync.WaitGroup
 	for _, loop := range []func(context.Context){a.loop, a.batch.Run, a.watchKeeper, a.instances.watchHealth, a.instances.watchStates, a.holdLease, a.watchQuorum, a.keepSnapshots, a.watchCallers, a.watchUse, a.Servers.watchServers,
-		a.groups.Run, a.saveDataLeftByTakeOvers, a.Garbage.deleteDiscardedData, a.maintainMirrors, a.verifier.Run, a.watchCollations, a.Replication.Run, func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
+		a.Groups.Run, a.saveDataLeftByTakeOvers, a.Garbage.deleteDiscardedData, a.maintainMirrors, a.Verifier.Run, a.watchCollations, a.Replication.Run, func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
 		loops.Go(func() { loop(ctx) })
 	}
 	loops.Wait()

@@ -112,7 +112,7 @@ func (a *Agent) cutAhead(ctx context.Context, r state.Instance, generation uint6
 	if _, taken := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return x.Before >= generation }); taken {
 		return nil
 	}
-	if err := a.groups.RefusalBefore(r, generation); err != nil {
+	if err := a.Groups.RefusalBefore(r, generation); err != nil {
 		return err
 	}
 	q := rpc.CutRequest{System: r.System, Service: r.Service, Why: reconcile.WhyAhead(s, r.CustodyKey(), generation), Before: generation}
@@ -121,7 +121,7 @@ func (a *Agent) cutAhead(ctx context.Context, r state.Instance, generation uint6
 	} else {
 		q.Parts = plan.AheadCut(s, r, time.Now())
 	}
-	_, err := a.groups.Take(ctx, s, q)
+	_, err := a.Groups.Take(ctx, s, q)
 	if errors.Is(err, activate.ErrBusy) { // it has no data yet
 		return nil
 	}
@@ -186,7 +186,7 @@ func (a *Agent) saveOneAhead(ctx context.Context, s *state.State, r state.Instan
 		return nil // it cannot be copied while it runs, and is not stopped
 	}
 	if old, ok := reconcile.ActiveOn(s, a.cfg.Node, r.System, r.Service, r.Container); ok {
-		if err := a.groups.WarmBeforeStop(ctx, s, old, generation); err != nil {
+		if err := a.Groups.WarmBeforeStop(ctx, s, old, generation); err != nil {
 			a.cfg.Log.Info("cannot copy a service's data in advance of its update", "service", r.Service, "err", err) // the pause is longer, or the stop takes no snapshot
 		}
 		return nil
@@ -226,7 +226,7 @@ func (a *Agent) takeAhead(ctx context.Context, of rpc.AheadRequest, prepared str
 	} else if types.Of(r.Spec.Type).Archives {
 		return a.archiveWALBeforeDeploy(ctx, s, r, of.Generation)
 	} else if r.CopiesLive() {
-		err = a.groups.WithinAllowance(ctx, s, r, of.Generation, func(ctx context.Context) (err error) {
+		err = a.Groups.WithinAllowance(ctx, s, r, of.Generation, func(ctx context.Context) (err error) {
 			d, err = a.instances.dumpActive(ctx, s, r)
 			return err
 		})
@@ -266,7 +266,7 @@ func (a *Agent) dumpUnsaved(ctx context.Context, s *state.State, of rpc.AheadReq
 		case !ok:
 			return d, nil
 		case r.Phase != state.Stopping:
-			err = a.groups.WithinAllowance(ctx, s, r, of.Generation, func(ctx context.Context) (err error) {
+			err = a.Groups.WithinAllowance(ctx, s, r, of.Generation, func(ctx context.Context) (err error) {
 				d, err = a.instances.snapshotStoppedData(ctx, s, r)
 				return err
 			})

@@ -59,7 +59,7 @@ func (a *Agent) warnOfSkippedSnapshot(s *state.State, r, store state.InstanceSpe
 
 // snapshotStoppedBeforeUpdate takes the optional snapshot of an instance that has stopped for an update. If that fails, it warns and returns no snapshot.
 func (a *Agent) snapshotStoppedBeforeUpdate(ctx context.Context, s *state.State, r state.Instance) (data.Dumped, error) {
-	d, err := a.groups.DumpAfterStop(ctx, s, r)
+	d, err := a.Groups.DumpAfterStop(ctx, s, r)
 	if err == nil || ctx.Err() != nil {
 		return d, ctx.Err()
 	}
@@ -73,5 +73,5 @@ func (a *Agent) snapshotStoppedBeforeUpdate(ctx context.Context, s *state.State,
 
 // HandleForecast predicts for a plan what snapshots of some instances would cost, by instance key. It omits instances that it cannot measure.
 func (a *Agent) HandleForecast(ctx context.Context, allowed map[string]budget.Allowance) (map[string]budget.Forecast, error) {
-	return a.groups.Forecast(ctx, allowed), nil
+	return a.Groups.Forecast(ctx, allowed), nil
 }

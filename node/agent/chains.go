@@ -69,7 +69,7 @@ func (a *Agent) observeSnapshotFailures(s *state.State, all map[string]Observati
 		r, _ := reconcile.ActiveOn(s, s.Custody.At(component).Node, system, service, container)
 		add(r.Key, why)
 	}
-	for key, why := range a.groups.Failures(s) {
+	for key, why := range a.Groups.Failures(s) {
 		add(key, why)
 	}
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/snapgroup"
 )
 
@@ -70,28 +69,18 @@ type Taken struct {
 // while it is in use, a warm copy comes first. Then the program is stopped, or the programs that write the files are paused, to copy the
 // remaining changes. It waits for a scheduled snapshot that is under way, since the caller cannot know of that.
 func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) (taken Taken, err error) {
-	got, err := a.groups.TakeOne(ctx, r, why)
+	got, err := a.Groups.TakeOne(ctx, r, why)
 	return Taken(got), err
 }
 
 // TakeTogether is TakeSnapshot for a snapshot group, whose parts may be on several nodes. It returns the snapshots of the
 // wanted parts, in order. If one part fails, the others still get their snapshots.
 func (a *Agent) TakeTogether(ctx context.Context, s *state.State, parts []plan.CutPart, why string) (taken []Taken, err error) {
-	all, err := a.groups.TakeTogether(ctx, s, parts, why)
+	all, err := a.Groups.TakeTogether(ctx, s, parts, why)
 	for _, got := range all {
 		taken = append(taken, Taken(got))
 	}
 	return taken, err
-}
-
-// HandleCut takes part in a snapshot group that another node leads. q.Lead must be the node that sent the request.
-func (a *Agent) HandleCut(ctx context.Context, q rpc.CutRequest) (map[string]rpc.CutAnswer, error) {
-	return a.groups.HandleCut(ctx, q)
-}
-
-// HandleMeet serves a node that has reached a step of a snapshot group that this node leads.
-func (a *Agent) HandleMeet(ctx context.Context, q rpc.MeetRequest) (state.Cut, error) {
-	return a.groups.HandleMeet(ctx, q)
 }
 
 func (a *Agent) newSnapshotGroups() *snapgroup.Manager {

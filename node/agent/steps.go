@@ -92,7 +92,7 @@ func (a *Agent) prepare(ctx context.Context, s *state.State, r state.Instance) {
 		a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Prepared, Alone: a.instances.sharesFiles(s, r.InstanceSpec)})
 	} else if ctx.Err() == nil {
 		a.cfg.Log.Warn("cannot prepare a service for its start", "service", r.Service, "reason", a.instances.withoutSecrets(s, r.InstanceSpec, err.Error()))
-		a.strangers.meet(err)
+		a.Strangers.meet(err)
 		f := reconcile.Failure{Claim: r.Claim, Reason: err.Error()}
 		if errors.As(err, &stays{}) {
 			f.Attempts = reconcile.StartAttempts

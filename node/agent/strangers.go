@@ -11,21 +11,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// strangers tracks the ports that were allocated to services but are used by other programs. They are announced in State, so that the
+// Strangers tracks the ports that were allocated to services but are used by other programs. They are announced in State, so that the
 // leader allocates different ones.
-type strangers struct {
+type Strangers struct {
 	changed chan struct{} // capacity 1: a number was found
 
 	mu    sync.Mutex // guards what follows
 	ports map[int]bool
 }
 
-func newStrangers() *strangers {
-	return &strangers{changed: make(chan struct{}, 1), ports: map[int]bool{}}
+func newStrangers() *Strangers {
+	return &Strangers{changed: make(chan struct{}, 1), ports: map[int]bool{}}
 }
 
 // meet records the taken port that err names, if any.
-func (s *strangers) meet(err error) {
+func (s *Strangers) meet(err error) {
 	var taken *activate.PortTakenError
 	if !errors.As(err, &taken) {
 		return
@@ -41,8 +41,8 @@ func (s *strangers) meet(err error) {
 	}
 }
 
-// still returns the found and announced ports that are still taken, sorted. It forgets the others.
-func (s *strangers) still(ctx context.Context, have state.Node) []int {
+// PortsTaken returns the found and announced ports that are still taken, sorted. It forgets the others.
+func (s *Strangers) PortsTaken(ctx context.Context, have state.Node) []int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, port := range have.Taken {
@@ -60,10 +60,5 @@ func (s *strangers) still(ctx context.Context, have state.Node) []int {
 	return taken[:min(len(taken), state.MaxTaken)]
 }
 
-// PortsTaken returns the ports of this node that other programs use. have is the node's record in State.
-func (a *Agent) PortsTaken(ctx context.Context, have state.Node) []int {
-	return a.strangers.still(ctx, have)
-}
-
-// PortTaken returns a channel that signals when another port is found to be taken.
-func (a *Agent) PortTaken() <-chan struct{} { return a.strangers.changed }
+// Changed returns a channel that signals when another port is found to be taken.
+func (s *Strangers) Changed() <-chan struct{} { return s.changed }

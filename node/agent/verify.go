@@ -50,11 +50,8 @@ func (a *Agent) newVerifier() *verify.Verifier {
 
 // Drill runs the restore drill that the leader has ordered, and passes its progress to tell.
 func (a *Agent) Drill(ctx context.Context, o drill.Order, from drill.Sources, tell func(drill.Message)) drill.Report {
-	return a.verifier.Drill(ctx, o, from, tell)
+	return a.Verifier.Drill(ctx, o, from, tell)
 }
-
-// VerifyNewest test-restores the newest snapshot of each service whose verification is assigned to this node; see plan.Verifier.
-func (a *Agent) VerifyNewest(ctx context.Context) []api.TestRestore { return a.verifier.Newest(ctx) }
 
 // DescribeVerification returns a verification as the API shows it.
 func DescribeVerification(s *state.State, v state.Verification) api.Verification {

@@ -142,8 +142,8 @@ func (l *life) servePeers() {
 		Refuse: func(w http.ResponseWriter, err error) { http.Error(w, err.Error(), http.StatusConflict) }}
 	calls, _ := gate.Mux([]rpc.Handler{
 		rpc.ServeEncoded(rpc.Ahead, l.HandleAhead),
-		rpc.Serve(rpc.Cut, l.HandleCut),
-		rpc.Serve(rpc.Meet, l.HandleMeet),
+		rpc.Serve(rpc.Cut, l.Groups.HandleCut),
+		rpc.Serve(rpc.Meet, l.Groups.HandleMeet),
 		rpc.ServeEncoded(rpc.Warm, l.HandleWarm),
 	}, nil)
 	server := &http.Server{Handler: calls, BaseContext: func(net.Listener) context.Context { return l.ctx }}

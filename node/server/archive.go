@@ -206,7 +206,7 @@ func (n *Server) checkStore(ctx context.Context, req api.CheckRequest) api.NodeC
 	}
 	out.Took = time.Since(began) // each test restore has a time of its own
 	if req.Restore {
-		out.AddTestRestores(n.cfg.Agent.VerifyNewest(ctx))
+		out.AddTestRestores(n.cfg.Agent.Verifier.Newest(ctx))
 	}
 	return out
 }

@@ -60,7 +60,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 
 		rpc.ServeEncoded(rpc.Ahead, n.cfg.Agent.HandleAhead),
 		rpc.Serve(rpc.Cut, n.handleSnapshotGroupRequest),
-		rpc.Serve(rpc.Meet, n.cfg.Agent.HandleMeet),
+		rpc.Serve(rpc.Meet, n.cfg.Agent.Groups.HandleMeet),
 		rpc.ServeEncoded(rpc.Lock, n.cfg.Agent.Locks.Handle),
 		rpc.Serve(rpc.Visit, n.cfg.Agent.HandleVisit),
 		rpc.Serve(rpc.Progress, n.cfg.Agent.HandleProgress),

@@ -21,7 +21,7 @@ import (
 
 func (n *Server) handleSnapshotGroupRequest(ctx context.Context, q rpc.CutRequest) (map[string]rpc.CutAnswer, error) {
 	q.Lead = access.Node(ctx)
-	return n.cfg.Agent.HandleCut(ctx, q)
+	return n.cfg.Agent.Groups.HandleCut(ctx, q)
 }
 
 // snapshotGroupMembers returns those of the requested volumes and databases that this node can snapshot in one group with r.
