@@ -3,8 +3,7 @@
 // Nodes speak HTTP/1.1 on mesh streams: a stream is a connection, and the host of a URL is the node's id. net/http
 // provides deadlines, streaming bodies and routing. The other node is identified by its key, not by a header.
 //
-// The agent makes its calls through the declarations of node/internal/api/rpc. Ask, Call and the methods for single calls
-// remain for other programs.
+// The agent makes its calls through the declarations of node/internal/api/rpc.
 package peer
 
 import (
