@@ -15,7 +15,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/server"
 )
 
 // Before raft closes, a stopping agent tells the cluster which of two cases applies. Either its services keep running
@@ -92,7 +91,7 @@ func (n *Node) goAway() error {
 		return fmt.Errorf("ask the keeper: %w", err)
 	}
 	self := n.fsm.State().Nodes.At(n.id.ID)
-	if err := n.api.Propose(ctx, state.GoAway{ID: self.ID, Epoch: self.Epoch, Within: n.cfg.BackWithin, At: time.Now().UTC(), Voters: server.Voters(n.fsm)}); err != nil {
+	if err := n.cluster.Propose(ctx, state.GoAway{ID: self.ID, Epoch: self.Epoch, Within: n.cfg.BackWithin, At: time.Now().UTC(), Voters: n.cluster.Voters()}); err != nil {
 		return err
 	}
 	return n.agent.RenewKeeper(ctx, lease)
@@ -122,11 +121,11 @@ func (n *Node) switchOff() error {
 	}
 	telling, cancelTelling := context.WithTimeout(context.Background(), farewell+n.fsm.Slack())
 	defer cancelTelling()
-	return n.api.Propose(telling, off)
+	return n.cluster.Propose(telling, off)
 }
 
 // leavesQuorum reports whether the cluster could start this node's services elsewhere.
 func (n *Node) leavesQuorum() bool {
-	voters := server.Voters(n.fsm)
+	voters := n.cluster.Voters()
 	return !slices.Equal(voters, []string{n.id.ID}) && state.MayBeAway(n.fsm.State(), n.id.ID, voters) == ""
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
-	"github.com/isonomia-mesh/isonomia/node/server"
 )
 
 // askLease asks the leader whether this node may go on running its exclusive services.
@@ -24,4 +23,4 @@ func (n *Node) askLease(ctx context.Context, epoch uint64) error {
 }
 
 // soleVoter reports whether nothing can be decided without this node.
-func (n *Node) soleVoter() bool { return slices.Equal(server.Voters(n.fsm), []string{n.id.ID}) }
+func (n *Node) soleVoter() bool { return slices.Equal(n.cluster.Voters(), []string{n.id.ID}) }

@@ -79,7 +79,7 @@ func (n *Node) leaveLoop(ctx context.Context) error {
 // rejoin asks the cluster to take this node back, until somebody answers.
 func (n *Node) rejoin(ctx context.Context) error {
 	for ctx.Err() == nil {
-		err := n.api.Propose(ctx, state.Rejoin{ID: n.id.ID})
+		err := n.cluster.Propose(ctx, state.Rejoin{ID: n.id.ID})
 		if err == nil {
 			break
 		}

@@ -32,6 +32,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/build"
+	"github.com/isonomia-mesh/isonomia/node/change"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/content"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/events"
@@ -39,6 +41,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/chores"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/network"
+	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 	"github.com/isonomia-mesh/isonomia/node/journal"
 	"github.com/isonomia-mesh/isonomia/node/leader"
 	"github.com/isonomia-mesh/isonomia/node/peer"
@@ -83,6 +86,9 @@ type Node struct {
 	journal journal.File
 	known   func() *state.State // the newest committed State: raft's, or the journal's
 	rebuild *rebuild.Rebuilder
+
+	cluster  *cluster.Client
+	deployer *change.Deployer
 
 	redirecting   redirectSupportCache
 	looks         *looks
@@ -312,11 +318,12 @@ func (n *Node) openRaft(context.Context) error {
 	}
 	n.rebuild = rebuild.New(rebuild.Config{Dir: rebuild.Dir(n.cfg.Dir), Node: n.id.ID, Name: n.cfg.Name, Replica: n.fsm, Journal: n.journal, Peers: n.peers,
 		Members: n.knownMembers, Authority: n.upkeep.OwnCA, Restart: func() { n.restart() }, Emit: n.emit, Log: n.log})
-	n.leader = leader.New(leader.Config{Node: n.id.ID, Replica: n.fsm, Members: n.mesh, Parse: server.ParseModel, SealCA: n.upkeep.SealCA, ReplaceKeys: n.upkeep.ReplaceKeys, SealSecrets: n.vault.Seals, ReadIndex: n.fsm.HandleReadIndex, Emit: n.emit, Log: n.log,
+	n.leader = leader.New(leader.Config{Node: n.id.ID, Replica: n.fsm, Members: n.mesh, Parse: parsed.Model, SealCA: n.upkeep.SealCA, ReplaceKeys: n.upkeep.ReplaceKeys, SealSecrets: n.vault.Seals, ReadIndex: n.fsm.HandleReadIndex, Emit: n.emit, Log: n.log,
 		Slack: n.fsm.Slack, Reach: n.reach, Uploading: func() map[string]bool { return n.api.Uploading() }, Memory: func() plan.MemoryUse { return n.api.MemoryUse() }})
 	n.chores = chores.Open(n.cfg.Dir, n.emit)
 	n.builds = build.New(build.Config{Chores: n.chores, Dir: n.cfg.Dir, Node: n.id.ID, Key: n.id.Key, Replica: n.fsm, Store: n.store, Fetch: n.content.Fetch, Hold: n.content.AskToHold, Peers: n.peers, Emit: n.emit, Log: n.log})
 	n.disk = disk.New(disk.Config{Dir: n.cfg.Dir, Replica: n.fsm, Emit: n.emit, Log: n.log})
+	n.cluster = cluster.New(n.id.ID, n.cfg.Name, cluster.Replica{Node: n.fsm, Disk: n.disk}, n.mesh, n.peers, n.journal, n.known)
 	n.pins.Follow(n.fsm.State)
 	return nil
 }
@@ -385,21 +392,17 @@ func (n *Node) openAgent(context.Context) error {
 		return err
 	}
 	n.states = data.New(data.Config{Node: n.id.ID, Objects: n.store, Keys: n.vault, Fetch: n.content.FetchSnapshot, Send: n.sendObjects, MakeRoom: n.content.MakeRoom, Stages: n.dir.join("stage"), Log: n.log})
-	replica := server.Replica{Node: n.fsm, Disk: n.disk}
 	n.agent = agent.New(agent.Config{Dir: n.cfg.Dir, Packages: n.dir.packages(), Node: n.id.ID, Name: n.cfg.Name, Program: exe, Allowed: n.cfg.Allowed,
 		Leader: n.fsm.Leader, SoleVoter: n.soleVoter, Sick: n.disk.Sick, ProposeAround: n.fsm.ProposeAround, NewerState: n.rebuild.Newer, Routes: n.network, Probe: n.mesh.Probe, MeshAddresses: n.mesh.Addresses,
-		Replica: journalBackedReplica{replica, n.known}, Keeper: n.keeper, Chores: n.chores, States: n.states, Objects: n.store, Keys: n.vault, Peers: n.peers, Log: n.log,
+		Replica: journalBackedReplica{n.cluster.Replica, n.known}, Keeper: n.keeper, Chores: n.chores, States: n.states, Objects: n.store, Keys: n.vault, Peers: n.peers, Log: n.log,
 		FetchProcessImage: n.content.UnpackForProcess, EvictPackages: n.content.EvictPackages,
 		Emit: n.emit, FetchPackage: n.content.Unpack, ReleasePorts: n.relay.Release, AskLease: n.askLease, StartKeeper: n.startKeeper, Secrets: n.vault,
 		Replace: func(ctx context.Context, r state.Instance, why string) error {
-			return n.api.Replace(ctx, r, why)
+			return n.deployer.Replace(ctx, r, why)
 		},
 		TallyAll: func(ctx context.Context, q health.TallyQuery) (health.Tallies, bool) { return n.api.TallyAll(ctx, q) }})
 	n.looks = newLooks()
-	n.api = server.New(server.Config{Dir: n.cfg.Dir, Name: n.cfg.Name, Version: Version, Keeper: n.keeper.PID, Log: n.log, Identity: n.id, Mesh: n.mesh, Replica: replica,
-		Store: n.store, Peers: n.peers, States: n.states, Agent: n.agent, Content: n.content, Builds: n.builds, Relay: n.relay, Rebuild: n.rebuild, Upkeep: n.upkeep, Vault: n.vault,
-		Journal: n.journal, Known: n.known, GoneSince: n.leader.GoneSince, AllowRoot: n.cfg.Allowed.Root, Network: n.network, CheckImages: n.cfg.CheckImages,
-		Events: n.events, Audit: n.audit, Emit: n.emit, Record: n.record, Barred: n.trust.Barred, FaultOf: faultOf, LookAgain: n.lookAgain, GrantLease: n.leader.GrantLease})
+	n.openServer()
 	n.states.UseRemotes(n.api.Depot())
 	n.admits.Store(true)
 	return nil

@@ -53,7 +53,7 @@ func (n *Node) enrol(ctx context.Context, key ed25519.PublicKey, req joinRequest
 	if r := state.CheckEnrol(s, ask); err == nil && r.Code != state.OK {
 		return nil, &mesh.Refused{Code: string(r.Code), Message: r.Message}
 	}
-	if err := n.api.Propose(ctx, ask); err != nil {
+	if err := n.cluster.Propose(ctx, ask); err != nil {
 		refused := (*state.ResultError)(nil)
 		return nil, &mesh.Refused{Code: "failed", Message: err.Error(), Retry: !errors.As(err, &refused)}
 	}

@@ -16,7 +16,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/peer"
-	"github.com/isonomia-mesh/isonomia/node/server"
 	"github.com/isonomia-mesh/isonomia/node/trust"
 )
 
@@ -96,8 +95,8 @@ func TestRemovedNode(t *testing.T) {
 	}
 	n2, n3 := startNode(t, "n2", n1), startNode(t, "n3", n1)
 	await(t, 60*time.Second, func() string {
-		if s := n3.fsm.State(); s.Cluster.Sealed[n3.id.ID] == nil || s.Version < 3 || len(server.Voters(n1.fsm)) != 3 {
-			return fmt.Sprintf("n3 has no key of the CA: version %d, voters %v", s.Version, server.Voters(n1.fsm))
+		if s := n3.fsm.State(); s.Cluster.Sealed[n3.id.ID] == nil || s.Version < 3 || len(n1.cluster.Voters()) != 3 {
+			return fmt.Sprintf("n3 has no key of the CA: version %d, voters %v", s.Version, n1.cluster.Voters())
 		}
 		return ""
 	})
@@ -173,7 +172,7 @@ func TestDeposedLeader(t *testing.T) {
 	nodes := []*testNode{n1, n2, n3}
 	await(t, 60*time.Second, func() string {
 		for _, n := range nodes {
-			if len(server.Voters(n.fsm)) != 3 || n.fsm.Leader() == "" || n.fsm.State().Version < 3 {
+			if len(n.cluster.Voters()) != 3 || n.fsm.Leader() == "" || n.fsm.State().Version < 3 {
 				return n.cfg.Name + " does not know three voters with a leader"
 			}
 		}

@@ -8,17 +8,17 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/cli/login"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
-	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/server"
 )
 
 // TestSensitiveRoutesKeepTheirRights pins the rights that docs/reference/SECURITY.md names. TestRights pins what workers may do.
 func TestSensitiveRoutesKeepTheirRights(t *testing.T) {
 	t.Parallel()
-	routes := server.New(server.Config{Identity: &mesh.Identity{}}).Routes()
+	routes := server.New(server.Config{Cluster: &cluster.Client{}}).Routes()
 	for right, patterns := range map[access.Right][]string{
 		access.Deploy: {"POST /v1/secrets/reveal", "GET /v1/model", "POST /v1/project", "GET /v1/snapshots/archive", "GET /v1/snapshots/diff"},
 		access.Operate: {"POST /v1/people", "POST /v1/tokens", "POST /v1/recovery-key", "POST /v1/backup/remotes", "POST /v1/backup/remotes/set",

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"github.com/isonomia-mesh/isonomia/node/server"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
@@ -16,5 +15,5 @@ func (n *Node) hasExpectedVoters() bool {
 			fit++
 		}
 	}
-	return fit != minVotersForFaultTolerance || !s.Nodes.At(n.id.ID).Server || len(server.Voters(n.fsm)) >= minVotersForFaultTolerance
+	return fit != minVotersForFaultTolerance || !s.Nodes.At(n.id.ID).Server || len(n.cluster.Voters()) >= minVotersForFaultTolerance
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/server"
 )
 
@@ -48,8 +49,8 @@ func TestWorkerDecidesNothing(t *testing.T) {
 	n1 := startNode(t, "n1", nil)
 	w := startWorker(t, "w1", n1)
 	n1.deploy(echoModel(t, "w1", "1"), nil) // its reports are taken
-	if n := n1.fsm.State().Nodes.At(w.id.ID); n.Role() != state.RoleWorker || len(server.Voters(n1.fsm)) != 1 {
-		t.Fatalf("%+v, voters %v", n, server.Voters(n1.fsm))
+	if n := n1.fsm.State().Nodes.At(w.id.ID); n.Role() != state.RoleWorker || len(n1.cluster.Voters()) != 1 {
+		t.Fatalf("%+v, voters %v", n, n1.cluster.Voters())
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -125,7 +126,7 @@ func TestRights(t *testing.T) {
 		"GET /v1/backup/status": true, "GET /v1/backup/remotes": true, "GET /v1/backup/progress": true, "GET /v1/alerts": true,
 		"GET /v1/certificates": true, "GET /v1/certificates/root": true, "GET /v1/certificates/settings": true,
 		"GET /v1/openapi.json": true, "GET /v1/transfers": true, "GET /v1/entrance": true, "GET /v1/copies": true, "GET /v1/images": true, "POST /v1/compose": true, "POST /v1/sequence": true} // which look again
-	n := server.New(server.Config{Identity: &mesh.Identity{}})
+	n := server.New(server.Config{Cluster: &cluster.Client{}})
 	for needs, routes := range n.Routes() {
 		for pattern := range routes {
 			if (needs == access.Look) != may[pattern] {

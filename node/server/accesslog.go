@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
 	"github.com/isonomia-mesh/isonomia/node/peer"
@@ -43,7 +44,7 @@ type accessLogPage struct {
 
 func parseAccessLogQuery(r *http.Request, s *state.State) (q accessLogQuery, err error) {
 	v := r.URL.Query()
-	if q.System, q.Service = systemOf(v.Get("system")), v.Get("service"); v.Get("all") != "" {
+	if q.System, q.Service = cluster.SystemOf(v.Get("system")), v.Get("service"); v.Get("all") != "" {
 		if q.System = ""; !access.MaySeeAll(r.Context(), s) {
 			return q, &api.Error{Code: api.CodeDenied, Message: "refused: you have access to only some systems, so you cannot read the access log of all systems", Hint: "Specify a system with --system."}
 		}
@@ -71,9 +72,9 @@ func parseAccessLogQuery(r *http.Request, s *state.State) (q accessLogQuery, err
 
 // getAccessLog collects the ingress's access log from all nodes, because any of them may have served the system once.
 func (n *Server) getAccessLog(r *http.Request) (any, error) {
-	s, began := n.known.State(), time.Now()
+	s, began := n.cluster.State(), time.Now()
 	q, err := parseAccessLogQuery(r, s)
-	nodes := memberNodeIDs(s)
+	nodes := cluster.MemberIDs(s)
 	if err == nil && r.URL.Query().Get("node") != "" {
 		nodes = make([]string, 1)
 		nodes[0], err = n.nodeParam(r)
@@ -81,13 +82,13 @@ func (n *Server) getAccessLog(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	pages, missing := rpc.OnEach(r.Context(), callAccessLog, n.present, nodes, q, n.localAccessLog).Split()
+	pages, missing := rpc.OnEach(r.Context(), callAccessLog, n.cluster.Present, nodes, q, n.localAccessLog).Split()
 	if !q.Cursors.Has(cursorStartTimeKey) {
 		q.Cursors.Set(cursorStartTimeKey, strconv.FormatInt(began.UnixMilli(), 10))
 	}
 	out := mergeAccessLogs(s, q, pages)
 	for id, why := range missing {
-		if !s.Nodes.At(n.id.ID).Server {
+		if !s.Nodes.At(n.cluster.Self).Server {
 			why = "only a manager node may read its access log"
 		}
 		out.Missing[s.NodeName(id)] = why
@@ -123,7 +124,7 @@ func toAPIAccessLogEntry(s *state.State, node string, e accesslog.Entry) api.Acc
 }
 
 func (n *Server) localAccessLog(_ context.Context, q accessLogQuery) (accessLogPage, error) {
-	if position, err := strconv.ParseUint(q.Cursors.Get(n.cfg.Name), 10, 63); err == nil {
+	if position, err := strconv.ParseUint(q.Cursors.Get(n.cluster.Name), 10, 63); err == nil {
 		q.After = accesslog.Cursor(position)
 	} else if began, err := strconv.ParseInt(q.Cursors.Get(cursorStartTimeKey), 10, 64); err == nil { // the node has no cursor yet, because it has not answered before
 		q.Since = time.UnixMilli(began)

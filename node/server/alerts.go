@@ -15,8 +15,8 @@ import (
 )
 
 func (n *Server) newAlerter() *alerts.Alerter {
-	return alerts.New(alerts.Config{Node: n.id.ID, File: filepath.Join(n.cfg.Dir, "outage.json"), AllowRoot: n.cfg.AllowRoot, Log: n.cfg.Log,
-		Replica: n.cfg.Replica, Known: n.known.State, Propose: n.Propose, Keys: n.cfg.Upkeep.ManagersKeys, ObserveCluster: n.observeCluster,
+	return alerts.New(alerts.Config{Node: n.cluster.Self, File: filepath.Join(n.cfg.Dir, "outage.json"), AllowRoot: n.cfg.AllowRoot, Log: n.cfg.Log,
+		Replica: n.cluster.Replica, Known: n.cluster.State, Propose: n.cluster.Propose, Keys: n.cfg.Upkeep.ManagersKeys, ObserveCluster: n.observeCluster,
 		Emit: n.cfg.Emit, Emitted: func() []api.Event {
 			if n.cfg.Events == nil { // Events is nil in a program that only lists the API routes
 				return nil
@@ -33,19 +33,19 @@ func (n *Server) newAlerter() *alerts.Alerter {
 			return seen
 		},
 		AskOutage: func(ctx context.Context, node string) (alerts.Outage, error) {
-			return rpc.Ask(ctx, callOutage, n.cfg.Peers, node, rpc.None{})
+			return rpc.Ask(ctx, callOutage, n.cluster.Peers, node, rpc.None{})
 		}})
 }
 
 func (n *Server) getAlerts(r *http.Request) (any, error) {
-	return n.alerts.List(r.Context(), func(system string) bool { return access.MaySee(r.Context(), n.known.State(), system) }), nil
+	return n.alerts.List(r.Context(), func(system string) bool { return access.MaySee(r.Context(), n.cluster.State(), system) }), nil
 }
 
 func (n *Server) addAlertReceiver(ctx context.Context, req api.ReceiverRequest) (api.ReceiverAdded, error) {
 	req.By = access.Asker(ctx, req.By)
-	added, err := rpc.OnLeader(ctx, callAddReceiver, n.nodes, req, n.alerts.AddReceiver)
+	added, err := rpc.OnLeader(ctx, callAddReceiver, n.cluster.All, req, n.alerts.AddReceiver)
 	if err == nil {
-		awaitIndex(ctx, n.fsm, added.Index)
+		n.cluster.AwaitIndex(ctx, added.Index)
 	}
 	return added, err
 }
@@ -67,10 +67,10 @@ func (n *Server) testAlerts(ctx context.Context, req api.AlertTestRequest) ([]ap
 	send := func(ctx context.Context, req api.AlertTestRequest) ([]api.AlertTest, error) {
 		return n.alerts.Test(ctx, req.Name)
 	}
-	if n.alerts.HasKeys(n.known.State()) {
+	if n.alerts.HasKeys(n.cluster.State()) {
 		return send(ctx, req)
 	}
-	return rpc.OnLeader(ctx, callTestAlerts, n.nodes, req, send)
+	return rpc.OnLeader(ctx, callTestAlerts, n.cluster.All, req, send)
 }
 
 func (n *Server) addAlertSilence(ctx context.Context, req api.SilenceRequest) (api.Silence, error) {
@@ -87,7 +87,7 @@ func (n *Server) deleteAlertSilence(r *http.Request) (any, error) {
 // checkMaySilenceAlerts allows a deployer to create or end only silences that name one of the deployer's systems.
 func (n *Server) checkMaySilenceAlerts(ctx context.Context, system string) error {
 	id := access.Person(ctx)
-	if p, known := n.known.State().Principal(id); id == "" || p.Role == state.RoleAdmin || known && system != "" && p.May(system) {
+	if p, known := n.cluster.State().Principal(id); id == "" || p.Role == state.RoleAdmin || known && system != "" && p.May(system) {
 		return nil
 	}
 	return &api.Error{Code: api.CodeDenied, Message: "refused: a user with the role deployer can silence alerts only for a system that the user may deploy", Hint: "Give --system, or ask an admin."}

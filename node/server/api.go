@@ -2,7 +2,6 @@ package server
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,14 +15,11 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
-	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/disk"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
-	"github.com/isonomia-mesh/isonomia/raftfsm"
-	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
 
 // handler returns the public API under /v1. Users of this machine and other nodes that forward a request get the same.
@@ -33,7 +29,7 @@ func (n *Server) handler() http.Handler {
 	guard := n.guard()
 	for _, group := range n.routeGroups() {
 		for _, rt := range group.Routes {
-			mux.HandleFunc(rt.Pattern, guard.Protect(rt.Right, rt.OfNoSystem, n.known.afterUpgrade(rt.Pattern, rt.ServeHTTP)))
+			mux.HandleFunc(rt.Pattern, guard.Protect(rt.Right, rt.OfNoSystem, n.afterUpgrade(rt.Pattern, rt.ServeHTTP)))
 		}
 	}
 	mux.HandleFunc("/", handle(func(r *http.Request) (any, error) {
@@ -43,8 +39,8 @@ func (n *Server) handler() http.Handler {
 }
 
 func (n *Server) guard() access.Guard {
-	return access.Guard{Node: n.id.ID, State: n.known.State, Leader: n.fsm.Leader, Refuse: writeError, Record: n.cfg.Record, Read: n.cfg.Replica.Read,
-		Address: func() string { return n.cfg.Mesh.Addr() }}
+	return access.Guard{Node: n.cluster.Self, State: n.cluster.State, Leader: n.cluster.Raft.Leader, Refuse: writeError, Record: n.cfg.Record, Read: n.cluster.Read,
+		Address: func() string { return n.cluster.Mesh.Addr() }}
 }
 
 // handle adapts a function to a handler: its value becomes JSON, its error an api.Error.
@@ -64,7 +60,7 @@ func handle(f func(r *http.Request) (any, error)) http.HandlerFunc {
 }
 
 func writeError(w http.ResponseWriter, err error) {
-	e := asError(err)
+	e := cluster.AsError(err)
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(statusOf(e.Code))
 	_ = json.NewEncoder(w).Encode(e)
@@ -84,38 +80,6 @@ func statusOf(code string) int {
 		return http.StatusForbidden
 	}
 	return http.StatusInternalServerError
-}
-
-// asError returns any error as an api.Error.
-func asError(err error) *api.Error {
-	var e *api.Error
-	var refused *state.ResultError
-	switch {
-	case errors.As(err, &e):
-		return e
-	case errors.As(err, &refused):
-		return &api.Error{Code: codeOf(refused.Result.Code), Message: err.Error()}
-	case errors.Is(err, codec.ErrTooLarge):
-		return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%v (an entry can have at most %d MiB)", err, codec.MaxEntryBytes>>20), Hint: "Split the change into smaller requests."}
-	case errors.Is(err, raftfsm.ErrNoQuorum), errors.Is(err, context.DeadlineExceeded):
-		return &api.Error{Code: api.CodeNoQuorum, Message: "no leader of the cluster answered in time: " + err.Error(),
-			Hint: "See isonomia members; more than half of the voting nodes (voters) must be up."}
-	}
-	return &api.Error{Code: api.CodeFailed, Message: err.Error()}
-}
-
-func codeOf(c state.Code) string {
-	switch c {
-	case state.ErrStale:
-		return api.CodeStale
-	case state.ErrUnknown, state.ErrRevoked:
-		return api.CodeNotFound
-	case state.ErrConflict, state.ErrPhase:
-		return api.CodeConflict
-	case state.ErrDenied:
-		return api.CodeDenied
-	}
-	return api.CodeFailed
 }
 
 // asked adapts a function that takes the decoded body of a request.
@@ -172,24 +136,13 @@ func (n *Server) serveSocket(ctx context.Context, l net.Listener, start fresh.St
 }
 
 func (n *Server) getVersion(*http.Request) (any, error) {
-	return api.Version{Version: n.cfg.Version, Go: runtime.Version(), Node: n.cfg.Name, ID: n.id.ID}, nil
-}
-
-// systemOf returns the system that a request names, or the default one.
-func systemOf(name string) string { return cmp.Or(name, api.DefaultSystem) }
-
-// checkSystem refuses what cannot be the name of a system.
-func checkSystem(name string) error {
-	if state.ValidSystem(systemOf(name)) {
-		return nil
-	}
-	return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not a valid system name", name), Hint: config.NameHint}
+	return api.Version{Version: n.cfg.Version, Go: runtime.Version(), Node: n.cluster.Name, ID: n.cluster.Self}, nil
 }
 
 // namesSystems refuses requests whose query has an invalid system name.
 func namesSystems(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := checkSystem(r.URL.Query().Get("system")); err != nil {
+		if err := cluster.CheckSystem(r.URL.Query().Get("system")); err != nil {
 			writeError(w, err)
 			return
 		}
@@ -200,30 +153,13 @@ func namesSystems(h http.Handler) http.Handler {
 // stateFor returns State as new as the request wants it: consistent=1 asks the leader first.
 func (n *Server) stateFor(r *http.Request) (*state.State, bool, error) {
 	if r.URL.Query().Get("consistent") == "" {
-		if !n.known.hasNoState() {
-			return n.known.State(), true, nil
+		if !n.cluster.HasNoState() {
+			return n.cluster.State(), true, nil
 		}
 		return nil, true, errNoClusterState
 	}
-	s, err := n.cfg.Replica.Read(r.Context())
+	s, err := n.cluster.Read(r.Context())
 	return s, false, err
-}
-
-// Replica is this node's copy of State.
-type Replica struct {
-	*raftfsm.Node
-	Disk *disk.Watch
-}
-
-// Read returns State as new as the leader's. If it fails while this node's disk is sick, the error names the disk.
-func (r Replica) Read(ctx context.Context) (*state.State, error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second+min(r.Slack(), maxQueryTimeoutExtension))
-	defer cancel()
-	s, err := r.Node.Read(ctx)
-	if sick := r.Disk.Sick(); err != nil && sick != "" {
-		return nil, &api.Error{Code: api.CodeNoQuorum, Message: fmt.Sprintf("this node cannot keep up with the cluster: %s (%v)", sick, err), Hint: "Ask another node."}
-	}
-	return s, err
 }
 
 func intParam(r *http.Request, name string, otherwise int) (int, error) {
@@ -236,4 +172,23 @@ func intParam(r *http.Request, name string, otherwise int) (int, error) {
 		return 0, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%s: %q is not a number", name, v)}
 	}
 	return i, nil
+}
+
+var errNoClusterState = &api.Error{Code: api.CodeNoQuorum, Message: "this node does not know the state of the cluster yet: it has no saved copy (journal), and has not heard from a leader",
+	Hint: "Start more than half of the voting nodes (voters), or ask another node."}
+
+// withStaleHeader wraps a handler that returns a list from the local State. A JSON list has no field for staleness, so a header reports it.
+func (n *Server) withStaleHeader(answer func(*http.Request) (any, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		handle(func(r *http.Request) (any, error) {
+			if n.cluster.HasNoState() {
+				return nil, errNoClusterState
+			}
+			v, err := answer(r)
+			if err == nil && n.cluster.IsStale() {
+				w.Header().Set(api.StaleHeader, n.cluster.LastKnownCurrentAt().UTC().Format(time.RFC3339))
+			}
+			return v, err
+		})(w, r)
+	}
 }

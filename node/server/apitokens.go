@@ -25,7 +25,7 @@ func describeAPIToken(t state.APIToken) api.AccessToken {
 }
 
 func (n *Server) getAPITokens(r *http.Request) (any, error) {
-	out, s := []api.AccessToken{}, n.known.State()
+	out, s := []api.AccessToken{}, n.cluster.State()
 	for _, t := range s.APITokens.All() {
 		if access.MayManage(r.Context(), s, t) {
 			out = append(out, describeAPIToken(t))
@@ -64,7 +64,7 @@ func (n *Server) postAPIToken(r *http.Request) (any, error) {
 	if err := cmp.Or(err, checkAPITokenRequest(req)); err != nil {
 		return nil, err
 	}
-	s, err := fresh.Read(ctx, n.cfg.Replica, func(string) bool { return false })
+	s, err := fresh.Read(ctx, n.cluster.Replica, func(string) bool { return false })
 	if err != nil {
 		return nil, err
 	}
@@ -77,35 +77,23 @@ func (n *Server) postAPIToken(r *http.Request) (any, error) {
 	if parent, ok := s.APITokens.Get(t.Maker); ok && req.TTL == 0 && parent.Expires.Before(t.Expires) {
 		t.Expires = parent.Expires
 	}
-	if err := n.Propose(ctx, state.CreateAPIToken{Token: t}); err != nil {
+	if err := n.cluster.Propose(ctx, state.CreateAPIToken{Token: t}); err != nil {
 		return nil, err
 	}
 	out := describeAPIToken(t)
-	out.Owner, out.Token = n.fsm.State().APITokens.At(t.ID).Owner, secret
+	out.Owner, out.Token = n.cluster.Raft.State().APITokens.At(t.ID).Owner, secret
 	return out, nil
 }
 
 func (n *Server) deleteAPIToken(r *http.Request) (any, error) {
-	s, err := n.cfg.Replica.Read(r.Context())
+	s, err := n.cluster.Read(r.Context())
 	if err != nil {
 		return nil, err
 	}
 	for id, t := range s.APITokens.All() {
 		if t.Name == r.PathValue("name") && access.MayManage(r.Context(), s, t) {
-			return struct{}{}, n.Propose(r.Context(), state.RevokeAPIToken{ID: id})
+			return struct{}{}, n.cluster.Propose(r.Context(), state.RevokeAPIToken{ID: id})
 		}
 	}
 	return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("you have no API token called %.80q", r.PathValue("name")), Hint: "See isonomia api-token list."}
-}
-
-// tokensRevokedByNodeRemoval returns the names of the tokens that the removal of a node revokes.
-func tokensRevokedByNodeRemoval(s *state.State, node state.Node) (names []string) {
-	kept := s.MetricsTokens()
-	for id, t := range s.APITokens.All() {
-		if node.Server && !kept.Has(id) {
-			names = append(names, t.Name)
-		}
-	}
-	slices.Sort(names)
-	return names
 }

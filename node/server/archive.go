@@ -21,16 +21,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/view"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/archive"
 )
 
 // Requests about the content of snapshots: export and import as plain archives, differences between two, and a check of
 // all stores.
-
-const maxDiff = 10_000 // paths in one answer
 
 // asked finds the snapshot that a query names, and fetches it to this node.
 func (n *Server) asked(r *http.Request, generation string) (state.Snapshot, snapshotstore.ID, error) {
@@ -43,12 +43,12 @@ func (n *Server) asked(r *http.Request, generation string) (state.Snapshot, snap
 	if err != nil {
 		return state.Snapshot{}, snapshotstore.ID{}, err
 	}
-	system := systemOf(q.Get("system"))
+	system := cluster.SystemOf(q.Get("system"))
 	service, container, _ := strings.Cut(q.Get("service"), "/")
 	snap, found := reconcile.SnapshotInHistory(s, system, service, number)
 	if !found || container != "" {
-		container = cmp.Or(container, presentContainer(s, system, service))
-		snap, err = refusalAsAPI(reconcile.KeptSnapshot(s, state.CustodyKey(system, service, container), number))
+		container = cmp.Or(container, view.PresentContainer(s, system, service))
+		snap, err = view.RefusalAsAPI(reconcile.KeptSnapshot(s, state.CustodyKey(system, service, container), number))
 	}
 	if err == nil {
 		err = n.cfg.States.Reach(r.Context(), s, snap)
@@ -58,21 +58,6 @@ func (n *Server) asked(r *http.Request, generation string) (state.Snapshot, snap
 	}
 	id, err := snapshotstore.ParseID(snap.ID)
 	return snap, id, err
-}
-
-// presentContainer returns the container of a service's state, or else of its last snapshot. A service that changed its
-// type has snapshots in several containers.
-func presentContainer(s *state.State, system, service string) string {
-	if r, err := reconcile.StateInstance(s, system, service); err == nil {
-		return r.Container
-	}
-	var last state.Snapshot
-	for _, snap := range s.ServiceSnapshots(system, service) {
-		if !snap.At.Before(last.At) {
-			last = snap
-		}
-	}
-	return last.Container
 }
 
 // getArchive sends a snapshot as a tar archive. After an error the connection is cut, so that nobody takes the archive
@@ -100,9 +85,9 @@ func (n *Server) putArchive(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	inst, err := stateInstance(s, systemOf(q.Get("system")), q.Get("service"))
+	inst, err := view.StateInstance(s, cluster.SystemOf(q.Get("system")), q.Get("service"))
 	if err == nil && !s.IsLost(inst.CustodyKey()) {
-		inst, err = custodian(s, inst.System, inst.Service)
+		inst, err = view.Custodian(s, inst.System, inst.Service)
 	}
 	if err != nil {
 		return nil, err
@@ -136,9 +121,9 @@ func (n *Server) putArchive(r *http.Request) (any, error) {
 		return nil, &api.Error{Code: api.CodeUsage, Message: "the archive has no files", Hint: "Restoring it would leave the service without data."}
 	}
 	snap, fresh, err := n.cfg.Agent.Catalogue.Add(r.Context(), state.Snapshot{System: inst.System, Service: inst.Service, Container: inst.Container, Type: inst.Spec.Type,
-		ID: info.Root.String(), Size: int64(info.Bytes), Stored: int64(info.Stored), Files: int64(info.Files), Node: n.id.ID, At: time.Now().UTC(),
+		ID: info.Root.String(), Size: int64(info.Bytes), Stored: int64(info.Stored), Files: int64(info.Files), Node: n.cluster.Self, At: time.Now().UTC(),
 		Ownership: true, Why: "imported", Encrypted: key != nil}, true)
-	return api.SnapshotTaken{Snapshot: n.describe(snap), New: fresh, Warnings: warnings}, err
+	return api.SnapshotTaken{Snapshot: view.Snapshot(n.cluster.State(), snap), New: fresh, Warnings: warnings}, err
 }
 
 // receive passes an upload for an instance to store. What is for a database is checked on the way.
@@ -171,7 +156,7 @@ func (n *Server) getDiff(r *http.Request) (any, error) {
 	}
 	out := api.SnapshotDiff{Changes: []api.SnapshotChange{}}
 	err = n.cfg.Store.DiffState(r.Context(), a, b, func(c snapshotstore.Change) error {
-		if len(out.Changes) == maxDiff {
+		if len(out.Changes) == view.MaxPaths {
 			out.More = true
 			return fs.SkipAll
 		}
@@ -195,9 +180,9 @@ func (n *Server) getDiff(r *http.Request) (any, error) {
 // checkStore reads everything in this node's store, and fetches damaged objects from other nodes.
 func (n *Server) checkStore(ctx context.Context, req api.CheckRequest) api.NodeCheck {
 	began := time.Now()
-	n.cfg.States.UseKey(n.fsm.State())
+	n.cfg.States.UseKey(n.cluster.Raft.State())
 	out, err := n.cfg.Content.Check(ctx)
-	out.Node = n.cfg.Name // State may not have it yet
+	out.Node = n.cluster.Name // State may not have it yet
 	if err == nil {
 		err = n.cfg.Agent.Catalogue.VerifyHeld(ctx)
 	}
@@ -224,18 +209,18 @@ func (n *Server) postCheck(r *http.Request) (any, error) {
 		return here(r.Context(), req)
 	}
 	var all []api.NodeCheck
-	for _, a := range rpc.OnEach(r.Context(), callCheck, n.nodes.Skipping(n.skipReasonIfDown), nodeIDsSortedByName(n.known.State()), req, here) {
+	for _, a := range rpc.OnEach(r.Context(), callCheck, n.cluster.Up, cluster.IDsByName(n.cluster.State()), req, here) {
 		why := ""
 		switch {
 		case a.Err == nil && len(a.Value) == 1:
 			all = append(all, a.Value...)
 			continue
-		case errors.Is(a.Err, errNodeIsDown):
+		case errors.Is(a.Err, cluster.ErrNodeIsDown):
 			why = a.Err.Error()
 		default:
 			why = fmt.Sprintf("the node does not answer: %v", a.Err)
 		}
-		all = append(all, api.NodeCheck{Node: n.known.State().NodeName(a.Node), Problems: []string{}, Lost: []string{}, Error: why})
+		all = append(all, api.NodeCheck{Node: n.cluster.State().NodeName(a.Node), Problems: []string{}, Lost: []string{}, Error: why})
 	}
 	return all, nil
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/change"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
 	"github.com/isonomia-mesh/isonomia/node/peer"
@@ -22,10 +24,10 @@ const (
 )
 
 func (n *Server) newBackupManager() *backup.Manager {
-	return backup.New(backup.Config{Replica: n.cfg.Replica, Keys: n.cfg.Upkeep, Store: n.cfg.Store, RoundTrips: n.peerRoundTripTimes, NotSharing: n.managersWithoutRemoteDir,
+	return backup.New(backup.Config{Replica: n.cluster.Replica, Keys: n.cfg.Upkeep, Store: n.cfg.Store, RoundTrips: n.peerRoundTripTimes, NotSharing: n.managersWithoutRemoteDir,
 		TakeFinalSnapshot: n.takeFinalSnapshot, Emit: n.cfg.Emit, Log: n.cfg.Log,
 		Sources: func(nodes []string) []snapshotstore.Source {
-			n.cfg.States.UseKey(n.fsm.State()) // the snapshot store needs the key to verify the data that the source nodes send
+			n.cfg.States.UseKey(n.cluster.Raft.State()) // the snapshot store needs the key to verify the data that the source nodes send
 			return n.cfg.Content.Sources(nodes)
 		}})
 }
@@ -35,16 +37,16 @@ func (n *Server) Uploading() map[string]bool { return n.backups.Uploading() }
 
 // Depot returns the backup.Depot with which this node stores snapshots on backup remotes.
 func (n *Server) Depot() backup.Depot {
-	return backup.Depot{Manager: n.backups, Cluster: n.nodes, Dir: n.cfg.Dir}
+	return backup.Depot{Manager: n.backups, Cluster: n.cluster.All, Dir: n.cfg.Dir}
 }
 
 func (n *Server) peerRoundTripTimes() map[string]time.Duration {
-	trips, voters := map[string]time.Duration{}, Voters(n.fsm)
-	for id, node := range n.fsm.State().Nodes.Refs("") {
-		if id == n.id.ID || node.Down || len(trips) >= maxWatchedWorkers && !slices.Contains(voters, id) {
+	trips, voters := map[string]time.Duration{}, n.cluster.Voters()
+	for id, node := range n.cluster.Raft.State().Nodes.Refs("") {
+		if id == n.cluster.Self || node.Down || len(trips) >= maxWatchedWorkers && !slices.Contains(voters, id) {
 			continue
 		}
-		if trip := n.cfg.Mesh.Latency(id); trip > 0 {
+		if trip := n.cluster.Mesh.Latency(id); trip > 0 {
 			trips[id] = trip
 		}
 	}
@@ -54,15 +56,15 @@ func (n *Server) peerRoundTripTimes() map[string]time.Duration {
 func (n *Server) managersWithoutRemoteDir(ctx context.Context, remote string) (names []string) {
 	ctx, cancel := context.WithTimeout(ctx, sharedRemoteCheckTimeout)
 	defer cancel()
-	s := n.fsm.State()
+	s := n.cluster.Raft.State()
 	var managers []string
 	for id, node := range s.Nodes.Refs("") {
-		if id != n.id.ID && node.Server && !node.Down && !node.Left && !node.Removed {
+		if id != n.cluster.Self && node.Server && !node.Down && !node.Left && !node.Removed {
 			managers = append(managers, id)
 		}
 	}
 	for _, a := range peer.Each(managers, func(id string) (rpc.None, error) {
-		return rpc.Ask(ctx, callSharesRemote, n.cfg.Peers, id, rpc.Text(remote))
+		return rpc.Ask(ctx, callSharesRemote, n.cluster.Peers, id, rpc.Text(remote))
 	}) {
 		if a.Err != nil {
 			names = append(names, s.NodeName(a.Node))
@@ -73,7 +75,7 @@ func (n *Server) managersWithoutRemoteDir(ctx context.Context, remote string) (n
 }
 
 func (n *Server) handleSharesRemoteDir(ctx context.Context, name rpc.Text) (rpc.None, error) {
-	s, err := n.cfg.Replica.Read(ctx)
+	s, err := n.cluster.Read(ctx)
 	if err != nil {
 		return rpc.None{}, err
 	}
@@ -82,7 +84,7 @@ func (n *Server) handleSharesRemoteDir(ctx context.Context, name rpc.Text) (rpc.
 
 func (n *Server) getBackupRemotes(*http.Request) (any, error) {
 	out := []api.Remote{}
-	for _, r := range n.known.State().Remotes.All() {
+	for _, r := range n.cluster.State().Remotes.All() {
 		out = append(out, backup.Describe(r))
 	}
 	return out, nil
@@ -90,24 +92,24 @@ func (n *Server) getBackupRemotes(*http.Request) (any, error) {
 
 func (n *Server) changeBackupRemote(call rpc.Call[api.RemoteRequest, api.RemoteChanged], change rpc.Func[api.RemoteRequest, api.RemoteChanged]) http.HandlerFunc {
 	return handle(asked(func(ctx context.Context, req api.RemoteRequest) (api.RemoteChanged, error) {
-		out, err := rpc.OnLeader(ctx, call, n.nodes, req, change)
+		out, err := rpc.OnLeader(ctx, call, n.cluster.All, req, change)
 		if err == nil {
-			awaitIndex(ctx, n.fsm, out.Index)
+			n.cluster.AwaitIndex(ctx, out.Index)
 		}
 		return out, err
 	}))
 }
 
 func (n *Server) planBackupRemoteChange(ctx context.Context, req api.RemotePlanRequest) (api.RemotePlan, error) {
-	return rpc.OnLeader(ctx, callPlanRemote, n.nodes, req, n.backups.Plan)
+	return rpc.OnLeader(ctx, callPlanRemote, n.cluster.All, req, n.backups.Plan)
 }
 
 func (n *Server) pruneBackupsAsPlanned(ctx context.Context, req api.PruneRequest) (api.BackupOutcome, error) {
-	return rpc.OnLeader(ctx, callPruneAsPlanned, n.nodes, req, n.backups.Prune)
+	return rpc.OnLeader(ctx, callPruneAsPlanned, n.cluster.All, req, n.backups.Prune)
 }
 
 func (n *Server) deleteBackupRemote(r *http.Request) (any, error) {
-	s, err := n.cfg.Replica.Read(r.Context())
+	s, err := n.cluster.Read(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +122,7 @@ func (n *Server) deleteBackupRemote(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := n.Propose(r.Context(), removal); err != nil {
+	if err := n.cluster.Propose(r.Context(), removal); err != nil {
 		return nil, err
 	}
 	n.cfg.Emit(api.Event{Kind: api.EventBackup, By: access.Asker(r.Context(), ""), Message: fmt.Sprintf("backup remote %s was removed; its backups remain in %s", remote.Name, remote.URL)})
@@ -129,10 +131,10 @@ func (n *Server) deleteBackupRemote(r *http.Request) (any, error) {
 
 func (n *Server) getBackups(r *http.Request) (any, error) {
 	query := r.URL.Query()
-	all, err := rpc.OnLeader(r.Context(), callBackups.WithQuery(query), n.nodes, rpc.None{}, func(ctx context.Context, _ rpc.None) ([]api.Backup, error) {
+	all, err := rpc.OnLeader(r.Context(), callBackups.WithQuery(query), n.cluster.All, rpc.None{}, func(ctx context.Context, _ rpc.None) ([]api.Backup, error) {
 		return n.backups.List(ctx, query.Get("remote"))
 	})
-	s := n.fsm.State()
+	s := n.cluster.Raft.State()
 	for i, b := range all {
 		all[i].Snapshots = slices.DeleteFunc(b.Snapshots, func(snap api.BackupSnapshot) bool { return !access.MaySee(r.Context(), s, snap.System) })
 	}
@@ -140,11 +142,11 @@ func (n *Server) getBackups(r *http.Request) (any, error) {
 }
 
 func (n *Server) getBackupProgress(r *http.Request) (any, error) {
-	return rpc.OnLeader(r.Context(), callBackupProgress, n.nodes, rpc.None{}, tell(n.backups.Progress))
+	return rpc.OnLeader(r.Context(), callBackupProgress, n.cluster.All, rpc.None{}, tell(n.backups.Progress))
 }
 
 func (n *Server) getBackupStatus(r *http.Request) (any, error) {
-	s, system := n.known.State(), r.URL.Query().Get("system")
+	s, system := n.cluster.State(), r.URL.Query().Get("system")
 	out := []api.BackupStatus{}
 	for _, inst := range append(backup.ManagedStates(s), backup.UndeployedStates(s)...) {
 		if (system == "" || inst.System == system) && access.MaySee(r.Context(), s, inst.System) {
@@ -154,4 +156,29 @@ func (n *Server) getBackupStatus(r *http.Request) (any, error) {
 		}
 	}
 	return out, nil
+}
+
+// postRecoverSite recovers systems from another cluster's backup. It streams the progress, and the result at the end.
+func (n *Server) postRecoverSite(w http.ResponseWriter, r *http.Request) {
+	req, err := decode[api.SiteRecoveryRequest](r)
+	if s := n.cluster.State(); err == nil && s.Cluster.ID != "" && !s.IsUpgraded() { // a backup's files are new to this cluster
+		err = change.UpgradeUnfinished(s)
+	}
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	out, begun := newLines(w), false
+	result, err := n.cfg.Recoverer.Site(r.Context(), req, access.Asker(r.Context(), ""), func(ev api.RecoveryEvent) {
+		begun = true
+		_ = out.send(ev) // a write error can be ignored: a client that disconnects cancels the context
+	})
+	switch {
+	case err == nil:
+		_ = out.send(api.RecoveryEvent{Result: &result})
+	case begun:
+		_ = out.send(api.RecoveryEvent{Error: cluster.AsError(err)})
+	default:
+		writeError(w, err)
+	}
 }

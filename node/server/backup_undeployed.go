@@ -8,6 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
@@ -25,7 +26,7 @@ func (n *Server) snapshotUndeployedForBackup(ctx context.Context, s *state.State
 	for _, component := range state.SortedKeys(components) {
 		out := api.BackupOutcome{Name: state.LeaseKeyOf(component)}
 		if snap, err := n.finalSnapshot(ctx, s, component); err != nil {
-			out.Failure, out.Hint = "no snapshot of this undeployed data: "+asError(err).Message, asError(err).Hint
+			out.Failure, out.Hint = "no snapshot of this undeployed data: "+cluster.AsError(err).Message, cluster.AsError(err).Hint
 		} else {
 			out.Summary = fmt.Sprintf("snapshot %d, not deployed", snap.Generation)
 		}
@@ -41,7 +42,7 @@ func (n *Server) finalSnapshot(ctx context.Context, s *state.State, component st
 	}
 	err := retryDuringElections(ctx, func() (err error) {
 		if err = n.takeFinalSnapshot(ctx, component); err == nil {
-			s, err = n.cfg.Replica.Read(ctx)
+			s, err = n.cluster.Read(ctx)
 		}
 		return err
 	})
@@ -53,7 +54,7 @@ func (n *Server) finalSnapshot(ctx context.Context, s *state.State, component st
 }
 
 func (n *Server) takeFinalSnapshot(ctx context.Context, component string) error {
-	s := n.fsm.State()
+	s := n.cluster.Raft.State()
 	holder, member := s.Nodes.Get(s.Custody.At(component).Node)
 	switch {
 	case !member:
@@ -61,7 +62,7 @@ func (n *Server) takeFinalSnapshot(ctx context.Context, component string) error 
 	case holder.Down:
 		return &api.Error{Code: api.CodeUnreachable, Message: "node " + holder.Name + " is down", Hint: "Start that node again. If it is gone for good: isonomia remove " + holder.Name}
 	}
-	_, err := rpc.On(ctx, callFinalSnapshot, n.nodes, holder.ID, component, n.takeFinalSnapshotHere)
+	_, err := rpc.On(ctx, callFinalSnapshot, n.cluster.All, holder.ID, component, n.takeFinalSnapshotHere)
 	return err
 }
 

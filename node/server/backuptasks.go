@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
 	"github.com/isonomia-mesh/isonomia/node/view"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
@@ -36,7 +37,7 @@ func (n *Server) postBackupTask(kind state.RemoteTask) http.HandlerFunc {
 			return nil, err
 		}
 		task := backupTaskForRequest(kind, req)
-		s, err := n.cfg.Replica.Read(r.Context())
+		s, err := n.cluster.Read(r.Context())
 		if err != nil {
 			return nil, err
 		}
@@ -135,7 +136,7 @@ func (n *Server) takeSnapshotGroupsForBackup(ctx context.Context, states []state
 	cut := map[string]agent.Taken{}
 	tried := map[string]bool{}
 	for _, listed := range states {
-		s := n.fsm.State()
+		s := n.cluster.Raft.State()
 		inst, exists := s.Instances.Get(listed.Key)
 		if !exists || tried[inst.Key] || inst.CopiesLive() || len(plan.CutMates(s, inst)) == 0 {
 			continue
@@ -184,16 +185,15 @@ func (n *Server) snapshotForBackup(r *http.Request, s *state.State, inst state.I
 	if types.Of(inst.Spec.Type).Archives {
 		req.Why = agent.WhyArchive
 	}
-	var answer any
+	var taken api.SnapshotTaken
 	err := retryDuringElections(r.Context(), func() (err error) {
-		answer, err = betweenCycles(r.Context(), n.fsm.State, req.System, req.Service, func() (any, error) { return n.snapshot(r, req) })
+		taken, err = n.cfg.Snapshots.Take(r.Context(), req)
 		return err
 	})
 	if err != nil {
-		out.Failure, out.Hint = "no new snapshot: "+asError(err).Message, view.Hinted(s, inst.System, cmp.Or(asError(err).Hint, "isonomia snapshot "+inst.Service))
+		out.Failure, out.Hint = "no new snapshot: "+cluster.AsError(err).Message, view.Hinted(s, inst.System, cmp.Or(cluster.AsError(err).Hint, "isonomia snapshot "+inst.Service))
 		return out
 	}
-	taken, _ := answer.(api.SnapshotTaken)
 	out.Summary = snapshotSummary(taken.Generation, taken.New)
 	return out
 }
@@ -201,7 +201,7 @@ func (n *Server) snapshotForBackup(r *http.Request, s *state.State, inst state.I
 func retryDuringElections(ctx context.Context, try func() error) (err error) {
 	wait.Retry(ctx, electionWaitTimeout, sequenceStepRetryDelay, func() bool {
 		err = try()
-		return err == nil || asError(err).Code != api.CodeNoQuorum && !errors.Is(err, raftfsm.ErrUncertain)
+		return err == nil || cluster.AsError(err).Code != api.CodeNoQuorum && !errors.Is(err, raftfsm.ErrUncertain)
 	})
 	return err
 }
@@ -214,7 +214,7 @@ func (n *Server) requestBackupTask(ctx context.Context, names []string, task sta
 	err = retryDuringElections(ctx, func() error {
 		ctx, cancel := context.WithTimeout(ctx, electionWaitTimeout)
 		defer cancel()
-		results, err := n.fsm.Propose(ctx, cmds...)
+		results, err := n.cluster.Raft.Propose(ctx, cmds...)
 		if err == nil {
 			index = results[0].Index // if the request was refused, backup.Outcome reports why
 		}
@@ -224,19 +224,19 @@ func (n *Server) requestBackupTask(ctx context.Context, names []string, task sta
 }
 
 func (n *Server) awaitBackupTask(ctx context.Context, names []string, task state.RemoteTask, requested uint64) ([]api.BackupOutcome, error) {
-	changed, stop := n.fsm.Watch()
+	changed, stop := n.cluster.Raft.Watch()
 	defer stop()
 	out, ended := make([]api.BackupOutcome, len(names)), make([]bool, len(names))
 	for led := time.Now(); ctx.Err() == nil && time.Since(led) < electionWaitTimeout; wait.For(ctx, sequenceStepRetryDelay, changed) {
 		for i, name := range names {
 			if !ended[i] {
-				out[i], ended[i] = backup.Outcome(n.fsm.State(), name, task, requested)
+				out[i], ended[i] = backup.Outcome(n.cluster.Raft.State(), name, task, requested)
 			}
 		}
 		if !slices.Contains(ended, false) {
 			return out, nil
 		}
-		if n.fsm.Leader() != "" {
+		if n.cluster.Raft.Leader() != "" {
 			led = time.Now()
 		}
 	}

@@ -16,8 +16,8 @@ import (
 )
 
 func (n *Server) newCertificates() *certificates.Manager {
-	return certificates.New(certificates.Config{Node: n.id.ID, File: filepath.Join(n.cfg.Dir, "certificates.json"), AllowRoot: n.cfg.AllowRoot,
-		Log: n.cfg.Log, Emit: n.cfg.Emit, Replica: n.cfg.Replica, Known: n.known.State, Propose: n.Propose, Keys: n.cfg.Upkeep.ManagersKeys,
+	return certificates.New(certificates.Config{Node: n.cluster.Self, File: filepath.Join(n.cfg.Dir, "certificates.json"), AllowRoot: n.cfg.AllowRoot,
+		Log: n.cfg.Log, Emit: n.cfg.Emit, Replica: n.cluster.Replica, Known: n.cluster.State, Propose: n.cluster.Propose, Keys: n.cfg.Upkeep.ManagersKeys,
 		Dial: new(net.Dialer).DialContext,
 		Publish: func(ctx context.Context, all routing.Certificates) error {
 			if n.cfg.Network == nil {
@@ -27,11 +27,11 @@ func (n *Server) newCertificates() *certificates.Manager {
 		},
 		Listens: func(ctx context.Context) bool { return n.cfg.Network != nil && n.cfg.Network.Status(ctx).HTTP != 0 },
 		AskInstall: func(ctx context.Context, node string, index uint64) error {
-			_, err := rpc.Ask(ctx, callChallenges, n.cfg.Peers, node, index)
+			_, err := rpc.Ask(ctx, callChallenges, n.cluster.Peers, node, index)
 			return err
 		},
 		AskKeys: func(ctx context.Context, node string, hosts []string) (map[string]routing.Certificate, error) {
-			return rpc.Ask(ctx, callCertificateKeys, n.cfg.Peers, node, hosts)
+			return rpc.Ask(ctx, callCertificateKeys, n.cluster.Peers, node, hosts)
 		}})
 }
 
@@ -44,26 +44,26 @@ func (n *Server) certificateKeys(ctx context.Context, hosts []string) (map[strin
 }
 
 func (n *Server) getCertificates(r *http.Request) (any, error) {
-	s := n.known.State()
+	s := n.cluster.State()
 	return certificates.List(s, time.Now(), func(system string) bool { return access.MaySee(r.Context(), s, system) }), nil
 }
 
 func (n *Server) getLocalRootCertificate(*http.Request) (any, error) {
-	return certificates.Root(n.known.State())
+	return certificates.Root(n.cluster.State())
 }
 
 func (n *Server) getCertificateSettings(*http.Request) (any, error) {
-	return certificates.Settings(n.known.State()), nil
+	return certificates.Settings(n.cluster.State()), nil
 }
 
 func (n *Server) renewCertificate(ctx context.Context, req api.RenewRequest) (api.Certificate, error) {
-	return n.certificates.Renew(ctx, req.Name, func(system string) bool { return access.MaySee(ctx, n.known.State(), system) })
+	return n.certificates.Renew(ctx, req.Name, func(system string) bool { return access.MaySee(ctx, n.cluster.State(), system) })
 }
 
 func (n *Server) setCertificateSettings(ctx context.Context, req api.CertificateSettingsRequest) (api.CertificateSettings, error) {
-	out, err := rpc.OnLeader(ctx, callCertificateSettings, n.nodes, req, n.certificates.Configure)
+	out, err := rpc.OnLeader(ctx, callCertificateSettings, n.cluster.All, req, n.certificates.Configure)
 	if err == nil {
-		_, _ = n.cfg.Replica.Read(ctx) // so that the next plan on this node sees the new settings
+		_, _ = n.cluster.Read(ctx) // so that the next plan on this node sees the new settings
 	}
 	return out, err
 }

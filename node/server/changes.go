@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 )
 
 const (
@@ -26,11 +27,11 @@ const (
 // getChanges streams a line whenever the answer to an API query may have changed.
 func (n *Server) getChanges(w http.ResponseWriter, r *http.Request) {
 	ctx := r.Context()
-	applied, stop := n.fsm.Watch()
+	applied, stop := n.cluster.Raft.Watch()
 	defer stop()
 	observed, out := n.watchHealth(ctx), newLines(w)
 	var last api.ChangeEvent
-	for changed := true; ctx.Err() == nil && access.MaySee(ctx, n.known.State(), ""); { // revoking the caller's access ends the stream
+	for changed := true; ctx.Err() == nil && access.MaySee(ctx, n.cluster.State(), ""); { // revoking the caller's access ends the stream
 		ev := n.changeEvent()
 		ev.Changed = changed || ev.Index != last.Index || ev.Leader != last.Leader || ev.Stale != last.Stale
 		if ev.Changed || ev.At.Sub(last.At) >= api.ChangesHeartbeat {
@@ -51,10 +52,10 @@ func (n *Server) getChanges(w http.ResponseWriter, r *http.Request) {
 }
 
 func (n *Server) changeEvent() api.ChangeEvent {
-	s := n.known.State()
-	ev := api.ChangeEvent{At: time.Now(), Index: s.Index, Leader: s.NodeName(n.fsm.Leader()), Stale: n.known.isStale()}
+	s := n.cluster.State()
+	ev := api.ChangeEvent{At: time.Now(), Index: s.Index, Leader: s.NodeName(n.cluster.Raft.Leader()), Stale: n.cluster.IsStale()}
 	if ev.Stale {
-		ev.AsOf = n.known.lastKnownCurrentAt()
+		ev.AsOf = n.cluster.LastKnownCurrentAt()
 	}
 	return ev
 }
@@ -63,7 +64,7 @@ func (n *Server) watchHealth(ctx context.Context) <-chan struct{} {
 	look := func() (sum uint64, next time.Time) {
 		digests, next := n.pollHealth(context.WithoutCancel(ctx)) // the poll is not cancellable, because other clients share its result
 		for system, digest := range digests {
-			if access.MaySee(ctx, n.known.State(), system) {
+			if access.MaySee(ctx, n.cluster.State(), system) {
 				sum += digest
 			}
 		}
@@ -93,7 +94,7 @@ func (n *Server) pollHealth(ctx context.Context) (digests map[string]uint64, exp
 	p := &n.poll
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if s := n.known.State(); !time.Now().Before(p.expires) {
+	if s := n.cluster.State(); !time.Now().Before(p.expires) {
 		p.digests = n.healthDigestsBySystem(ctx, s)
 		p.expires = time.Now().Add(max(minHealthPollInterval, time.Duration(s.Nodes.Len())*pollPerNode, time.Duration(s.Instances.Len())*pollPerInstance))
 	}
@@ -109,7 +110,7 @@ func (n *Server) healthDigestsBySystem(ctx context.Context, s *state.State) map[
 	for name := range s.Systems.All() {
 		systems = append(systems, name)
 	}
-	seen, observed := n.collectNodeObservations(ctx, s, systems, observePatience)
+	seen, observed := n.collectNodeObservations(ctx, s, systems, cluster.ObservePatience)
 	digests := map[string]uint64{}
 	add := func(system string, facts ...any) { // the hashes are summed, so that the order of the facts does not matter
 		var h maphash.Hash

@@ -11,20 +11,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
-	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
 func (n *Server) getCluster(*http.Request) (any, error) { return n.describeCluster(), nil }
 
 func (n *Server) describeCluster() api.Cluster {
-	s, pace := n.fsm.State(), n.fsm.Pace()
-	out := api.Cluster{ID: s.Cluster.ID, Node: n.cfg.Name, Voters: []string{}, Settings: api.Settings{Timing: string(pace.Mode), Generations: s.Cluster.KeptGenerations()},
+	s, pace := n.cluster.Raft.State(), n.cluster.Raft.Pace()
+	out := api.Cluster{ID: s.Cluster.ID, Node: n.cluster.Name, Voters: []string{}, Settings: api.Settings{Timing: string(pace.Mode), Generations: s.Cluster.KeptGenerations()},
 		Timing: api.Timing{RoundTrip: pace.RoundTrip, LogWrite: pace.Write, Backoff: pace.Backoff,
 			HeartbeatTimeout: pace.Heartbeat, ElectionTimeout: pace.Election, DownAfter: reconcile.DownAfter + pace.Slack}}
-	if leader := n.fsm.Leader(); leader != "" {
+	if leader := n.cluster.Raft.Leader(); leader != "" {
 		out.Leader = s.NodeName(leader)
 	}
-	for _, id := range Voters(n.fsm) {
+	for _, id := range n.cluster.Voters() {
 		out.Voters = append(out.Voters, s.NodeName(id))
 	}
 	slices.Sort(out.Voters)
@@ -33,7 +32,7 @@ func (n *Server) describeCluster() api.Cluster {
 
 func (n *Server) configureCluster(ctx context.Context, to api.Settings) (api.Cluster, error) {
 	timing := state.Timing(to.Timing)
-	s := n.fsm.State()
+	s := n.cluster.Raft.State()
 	if timing != "" && to.Generations == s.Cluster.KeptGenerations() { // a client may send back the unchanged value that it has read
 		to.Generations = 0
 	}
@@ -43,7 +42,7 @@ func (n *Server) configureCluster(ctx context.Context, to api.Settings) (api.Clu
 	case !timing.Valid() && (timing != "" || to.Generations == 0):
 		return api.Cluster{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.40q is not a valid timing setting", timing), Hint: "Choose auto, lan or wan."}
 	}
-	if err := n.Propose(ctx, state.Configure{Timing: timing, Generations: to.Generations}); err != nil {
+	if err := n.cluster.Propose(ctx, state.Configure{Timing: timing, Generations: to.Generations}); err != nil {
 		return api.Cluster{}, err
 	}
 	return n.describeCluster(), nil
@@ -54,19 +53,5 @@ func (n *Server) handleProbeNodeRequest(ctx context.Context, id rpc.Text) (rpc.N
 	const longest = 15 * time.Second // upper bound for the probe; the leader normally cancels the request sooner
 	ctx, cancel := context.WithTimeout(ctx, longest)
 	defer cancel()
-	return rpc.None{}, n.cfg.Mesh.Probe(ctx, string(id))
-}
-
-// maxQueryTimeoutExtension keeps a query of several rounds within the 15 s for which a client waits.
-const maxQueryTimeoutExtension = 4 * time.Second
-
-// queryTimeout returns how long to wait for the answers of all live nodes. lan is the timeout that would be enough on a LAN.
-func queryTimeout(fsm *raftfsm.Node, lan time.Duration) time.Duration {
-	var live []string
-	for id, node := range fsm.State().Nodes.Refs("") {
-		if !node.Down && !node.Left {
-			live = append(live, id)
-		}
-	}
-	return lan + min(fsm.Slack(live...), maxQueryTimeoutExtension)
+	return rpc.None{}, n.cluster.Mesh.Probe(ctx, string(id))
 }

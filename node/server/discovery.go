@@ -13,15 +13,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/metrics"
+	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
 func (n *Server) getNodeTargets(*http.Request) (any, error) {
-	return metrics.NodeTargets(n.known.State()), nil
+	return metrics.NodeTargets(n.cluster.State()), nil
 }
 
 func (n *Server) getServiceScrapeTargets(r *http.Request) (any, error) {
-	s := n.known.State()
+	s := n.cluster.State()
 	shown := visibleSystemFilter(r, s)
 	var targets []metrics.Target
 	for system := range s.Systems.All() {
@@ -48,10 +49,10 @@ func (n *Server) getServiceMetrics(w http.ResponseWriter, r *http.Request, insta
 	id, err := n.nodeParam(r)
 	switch system, _, _ := strings.Cut(instance, "/"); {
 	case err != nil:
-	case !access.MaySee(ctx, n.known.State(), system):
+	case !access.MaySee(ctx, n.cluster.State(), system):
 		err = noScrapeTargetError(instance)
 	default:
-		text, err = rpc.On(ctx, callServiceMetrics, n.present, id, rpc.Text(instance), n.scrapeLocalServiceMetrics)
+		text, err = rpc.On(ctx, callServiceMetrics, n.cluster.Present, id, rpc.Text(instance), n.scrapeLocalServiceMetrics)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -63,10 +64,10 @@ func (n *Server) getServiceMetrics(w http.ResponseWriter, r *http.Request, insta
 }
 
 func (n *Server) scrapeLocalServiceMetrics(ctx context.Context, instance rpc.Text) ([]byte, error) {
-	s, name := n.known.State(), string(instance)
+	s, name := n.cluster.State(), string(instance)
 	system, _, _ := strings.Cut(name, "/")
 	for _, t := range metrics.Targets(s, system, n.endpoints.endpointsOf(s, system)) {
-		if t.Instance.Node != n.id.ID || t.Name(s) != name {
+		if t.Instance.Node != n.cluster.Self || t.Name(s) != name {
 			continue
 		}
 		text, err := t.Fetch(ctx, n.cfg.Dir, n.cfg.Agent.InstancePorts(t.Instance.Key), peer.MaxBody)
@@ -98,7 +99,7 @@ func (c *metricsEndpointCache) endpointsOf(s *state.State, system string) []metr
 	defer c.mu.Unlock()
 	if in, _ := s.Intent(system, s.Systems.At(system).Intent); c.bySystem[system].intent != in.Number {
 		found := cachedMetricsEndpoints{intent: in.Number}
-		if m, _ := plan.StoredModel(ParseModel, s, in); m != nil {
+		if m, _ := plan.StoredModel(parsed.Model, s, in); m != nil {
 			found.endpoints = metrics.Endpoints(m)
 		}
 		c.bySystem[system] = found

@@ -12,16 +12,18 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
 // diskUsageTimeout is long enough for a node to scan all its files.
 const diskUsageTimeout = 5 * time.Minute
 
 func (n *Server) getDisks(r *http.Request) (any, error) {
-	s := n.known.State()
-	nodes := memberNodeIDs(s)
+	s := n.cluster.State()
+	nodes := cluster.MemberIDs(s)
 	if r.URL.Query().Get("node") != "" {
 		id, err := n.nodeParam(r)
 		if err != nil {
@@ -29,15 +31,15 @@ func (n *Server) getDisks(r *http.Request) (any, error) {
 		}
 		nodes = []string{id}
 	}
-	disks, missing := rpc.OnEach(r.Context(), callDisk, n.present, nodes, struct{}{}, n.localDiskUsage).Split()
+	disks, missing := rpc.OnEach(r.Context(), callDisk, n.cluster.Present, nodes, struct{}{}, n.localDiskUsage).Split()
 	copyMirrorUsageToReplicas(disks)
 	all := []api.NodeDisk{}
 	for _, id := range nodes {
 		d := disks[id]
 		d.Node, d.Error, d.Services = s.NodeName(id), missing[id], append([]api.ServiceDisk{}, d.Services...)
-		applyLabelsToDisks(s, d.Services)
+		view.LabelDisks(s, d.Services)
 		for _, mirror := range d.Mirrors {
-			applyLabelsToDisks(s, mirror.Services)
+			view.LabelDisks(s, mirror.Services)
 		}
 		all = append(all, d)
 	}

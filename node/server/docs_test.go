@@ -7,7 +7,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
-	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/events"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/openapi"
 )
@@ -17,7 +17,7 @@ var update = flag.Bool("update", false, "write the generated files")
 // TestRoutesAreDocumented compares openapi.json with the routes.
 func TestRoutesAreDocumented(t *testing.T) {
 	t.Parallel()
-	groups := New(Config{Identity: &mesh.Identity{}, Events: &events.Log{}}).routeGroups()
+	groups := New(Config{Cluster: &cluster.Client{}, Events: &events.Log{}}).routeGroups()
 	login := reflect.TypeFor[remote.Login]()
 	document, err := openapi.Document(t.Context(), openapi.Config{Root: "../..", Groups: groups, StatusOf: statusOf,
 		RawFields: map[string]reflect.Type{"RemoteRequest.Login": login, "BackupSource.Login": login}})

@@ -6,6 +6,8 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/change"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
 	"github.com/isonomia-mesh/isonomia/node/peer"
@@ -16,10 +18,10 @@ func (n *Server) drillRequest(r *http.Request) (api.DrillRequest, error) {
 	if err != nil {
 		return req, err
 	}
-	req.System = systemOf(req.System)
-	s, err := n.cfg.Replica.Read(r.Context())
+	req.System = cluster.SystemOf(req.System)
+	s, err := n.cluster.Read(r.Context())
 	if err == nil {
-		_, err = deployed(s, req.System, []string{req.Service}, "")
+		_, err = change.CheckDeployed(s, req.System, []string{req.Service}, "")
 	}
 	return req, err
 }
@@ -27,15 +29,15 @@ func (n *Server) drillRequest(r *http.Request) (api.DrillRequest, error) {
 // postDrill runs a restore drill (a test of a backup) on the leader, and streams its events to the client.
 func (n *Server) postDrill(w http.ResponseWriter, r *http.Request) {
 	req, err := n.drillRequest(r)
-	switch leader := n.fsm.Leader(); {
+	switch leader := n.cluster.Raft.Leader(); {
 	case err != nil:
 		writeError(w, err)
-	case leader == n.id.ID:
+	case leader == n.cluster.Self:
 		n.runDrillAsLeader(r.Context(), w, req)
 	case leader == "" || access.Node(r.Context()) != "":
 		writeError(w, peer.ErrNoLeader)
 	default:
-		if err := rpc.Proxy(callDrill, w, r, n.nodes, leader, req, nil); err != nil {
+		if err := rpc.Proxy(callDrill, w, r, n.cluster.All, leader, req, nil); err != nil {
 			writeError(w, err)
 		}
 	}
@@ -45,7 +47,7 @@ func (n *Server) runDrillAsLeader(ctx context.Context, w http.ResponseWriter, re
 	out, begun := newLines(w), false
 	err := n.drills.Drill(ctx, req, func(ev api.DrillEvent) { begun, _ = true, out.send(ev) })
 	if err != nil && begun {
-		_ = out.send(api.DrillEvent{Error: asError(err)})
+		_ = out.send(api.DrillEvent{Error: cluster.AsError(err)})
 	} else if err != nil {
 		writeError(w, err)
 	}
@@ -56,7 +58,7 @@ func (n *Server) postAcceptShrink(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return rpc.OnLeader(r.Context(), callAcceptShrink, n.nodes, req, n.drills.Accept)
+	return rpc.OnLeader(r.Context(), callAcceptShrink, n.cluster.All, req, n.drills.Accept)
 }
 
 // runOrderedDrill runs a restore drill that the leader has ordered, until the leader disconnects.
@@ -69,8 +71,8 @@ func (n *Server) runOrderedDrill(ctx context.Context, w http.ResponseWriter, ord
 
 // memoryUseByService returns the memory in bytes that the largest instance of each service uses. Nodes that do not answer are left out.
 func (n *Server) memoryUseByService(ctx context.Context, system string) map[string]int64 {
-	s := n.known.State()
-	readings, _ := rpc.OnEach(ctx, callUsage, n.present, memberNodeIDs(s), struct{}{}, n.localUsage).Split()
+	s := n.cluster.State()
+	readings, _ := rpc.OnEach(ctx, callUsage, n.cluster.Present, cluster.MemberIDs(s), struct{}{}, n.localUsage).Split()
 	used := map[string]int64{}
 	for r := range s.SystemRefs(system) {
 		if bytes := readings[r.Node].Instances[r.Key].Used.Memory; bytes != nil {

@@ -19,23 +19,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/events"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
 // streams answers requests for the logs of services and for events: those of all nodes, merged, and followed if asked
 // for.
 type streams struct {
-	dir    string // the data directory
-	name   string // of this node
-	log    *slog.Logger
-	id     *mesh.Identity
-	mesh   *mesh.Mesh
-	known  *localStateView
-	peers  *peer.Client
-	events *events.Log
-	audit  *events.Log // requests to this node, with their senders
+	dir     string // the data directory
+	log     *slog.Logger
+	cluster *cluster.Client
+	events  *events.Log
+	audit   *events.Log // requests to this node, with their senders
 }
 
 // merge returns a handler that sends the events of all live nodes, oldest first, and keeps streaming with follow=1.
@@ -82,11 +80,13 @@ func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, call jsonL
 			}
 		}
 	}
-	hidden := func(e api.Event) bool { return !q.Matches(e) || !access.MaySee(r.Context(), n.known.State(), e.System) }
+	hidden := func(e api.Event) bool {
+		return !q.Matches(e) || !access.MaySee(r.Context(), n.cluster.State(), e.System)
+	}
 	all = slices.DeleteFunc(all, hidden)
 	slices.SortStableFunc(all, func(a, b api.Event) int { return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Node, b.Node)) })
 	for i := max(0, len(all)-q.Tail); i < len(all); i++ {
-		all[i] = applyLabelsToEvent(n.known.State(), all[i])
+		all[i] = view.LabelEvent(n.cluster.State(), all[i])
 	}
 	out := newLines(w)
 	sendEvents(out, all, q.Tail)
@@ -108,7 +108,7 @@ func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, call jsonL
 		case <-r.Context().Done():
 			return
 		case e := <-merged:
-			if !hidden(e) && out.send(applyLabelsToEvent(n.known.State(), e)) != nil {
+			if !hidden(e) && out.send(view.LabelEvent(n.cluster.State(), e)) != nil {
 				return
 			}
 		}
@@ -129,8 +129,8 @@ const linesPatience = 2 * time.Second
 
 // patience is shorter for a node that gossip misses. Without a leader it is never marked down, and would delay each request.
 func (n *streams) patience(node string) time.Duration {
-	if n.mesh.Status(node) != mesh.StatusAlive {
-		return observePatience
+	if n.cluster.Mesh.Status(node) != mesh.StatusAlive {
+		return cluster.ObservePatience
 	}
 	return linesPatience
 }
@@ -142,16 +142,16 @@ const maxGathered = 64 << 20
 // header of the answer names the nodes that did not respond. The result is keyed by node name, because the name within
 // a line could be forged.
 func (n *streams) peerEvents(w http.ResponseWriter, r *http.Request, call jsonLinesCall) map[string][]string {
-	s, slack := n.known.State(), queryTimeout(n.known.fsm, 0)
+	s, slack := n.cluster.State(), n.cluster.QueryTimeout(0)
 	out := map[string][]string{}
 	var silent []string
 	for _, a := range peer.Each(n.others(s, ""), func(id string) ([]byte, error) {
 		if s.Nodes.At(id).Down {
-			return nil, errNodeIsDown
+			return nil, cluster.ErrNodeIsDown
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), n.patience(id)+slack)
 		defer cancel()
-		resp, err := rpc.Open(ctx, call, n.peers, id, rpc.None{}) //nolint:bodyclose // peer.Read closes it
+		resp, err := rpc.Open(ctx, call, n.cluster.Peers, id, rpc.None{}) //nolint:bodyclose // peer.Read closes it
 		if err != nil {
 			return nil, err
 		}
@@ -173,7 +173,7 @@ func (n *streams) peerEvents(w http.ResponseWriter, r *http.Request, call jsonLi
 // others returns the ids of the other nodes, or of the one with the name only.
 func (n *streams) others(s *state.State, only string) (ids []string) {
 	for id, node := range s.Nodes.All() {
-		if id != n.id.ID && (only == "" || only == node.Name) {
+		if id != n.cluster.Self && (only == "" || only == node.Name) {
 			ids = append(ids, id)
 		}
 	}
@@ -183,13 +183,13 @@ func (n *streams) others(s *state.State, only string) (ids []string) {
 // followPeers passes on the lines of every other node until ctx ends. It asks again after a broken connection.
 func (n *streams) followPeers(ctx context.Context, call func(node string) jsonLinesCall, line func(node string, text []byte)) {
 	var wg sync.WaitGroup
-	for id := range n.known.State().Nodes.All() {
-		if id == n.id.ID {
+	for id := range n.cluster.State().Nodes.All() {
+		if id == n.cluster.Self {
 			continue
 		}
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				n.followPeer(ctx, id, call(n.known.State().NodeName(id)), line)
+				n.followPeer(ctx, id, call(n.cluster.State().NodeName(id)), line)
 				wait.For(ctx, 2*time.Second)
 			}
 		})
@@ -198,7 +198,7 @@ func (n *streams) followPeers(ctx context.Context, call func(node string) jsonLi
 }
 
 func (n *streams) followPeer(ctx context.Context, id string, call jsonLinesCall, line func(node string, text []byte)) {
-	resp, err := rpc.Open(ctx, call, n.peers, id, rpc.None{})
+	resp, err := rpc.Open(ctx, call, n.cluster.Peers, id, rpc.None{})
 	if err != nil {
 		return
 	}
@@ -206,6 +206,6 @@ func (n *streams) followPeer(ctx context.Context, id string, call jsonLinesCall,
 	sc := bufio.NewScanner(resp.Body)
 	sc.Buffer(nil, 1<<20)
 	for sc.Scan() {
-		line(n.known.State().NodeName(id), sc.Bytes())
+		line(n.cluster.State().NodeName(id), sc.Bytes())
 	}
 }

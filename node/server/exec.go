@@ -16,6 +16,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/change"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/session"
 )
 
@@ -24,13 +26,13 @@ const observeWithin = 2 * time.Second
 
 // postExec opens a session on the node that runs the service. Any other node passes the connection on.
 func (n *Server) postExec(w http.ResponseWriter, r *http.Request, req api.ExecRequest, body []byte) error {
-	inst, err := instanceToEnter(n.known.State(), n.id.ID, req)
+	inst, err := instanceToEnter(n.cluster.State(), n.cluster.Self, req)
 	switch {
 	case err != nil:
 		return err
-	case inst.Node != n.id.ID && req.User != "":
+	case inst.Node != n.cluster.Self && req.User != "":
 		return n.forwardSession(w, r, callExecAs, inst, body)
-	case inst.Node != n.id.ID:
+	case inst.Node != n.cluster.Self:
 		return n.forwardSession(w, r, callExec, inst, body)
 	}
 	return n.execHere(w, r, inst, req)
@@ -61,11 +63,11 @@ func (n *Server) postCopy(w http.ResponseWriter, r *http.Request, req api.CopyRe
 	if req.EvenIfStopped {
 		choose = oneOffTemplateInstance
 	}
-	inst, err := choose(n.known.State(), n.id.ID, api.ExecRequest{System: req.System, Service: req.Service, Node: req.Node, Index: req.Index})
+	inst, err := choose(n.cluster.State(), n.cluster.Self, api.ExecRequest{System: req.System, Service: req.Service, Node: req.Node, Index: req.Index})
 	if err != nil {
 		return err
 	}
-	if inst.Node != n.id.ID {
+	if inst.Node != n.cluster.Self {
 		return n.forwardSession(w, r, callCopy, inst, body)
 	}
 	// An active instance has no process between two restarts.
@@ -159,8 +161,8 @@ func instanceToEnter(s *state.State, here string, req api.ExecRequest) (state.In
 
 // findInstance finds an instance of a service to run something in: on the node named, or here, or anywhere.
 func findInstance(s *state.State, here string, req api.ExecRequest, fits func(state.Instance) bool) (state.Instance, error) {
-	system := systemOf(req.System)
-	node, err := deployed(s, system, []string{req.Service}, req.Node)
+	system := cluster.SystemOf(req.System)
+	node, err := change.CheckDeployed(s, system, []string{req.Service}, req.Node)
 	if err != nil {
 		return state.Instance{}, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/change"
 )
 
 const (
@@ -22,8 +23,8 @@ const (
 )
 
 func (n *Server) planPortForward(_ context.Context, req api.ForwardRequest) (out []api.ForwardPort, err error) {
-	s := n.known.State()
-	all, err := portForwardCandidates(s, n.id.ID, req)
+	s := n.cluster.State()
+	all, err := portForwardCandidates(s, n.cluster.Self, req)
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +38,7 @@ func (n *Server) planPortForward(_ context.Context, req api.ForwardRequest) (out
 // postPortForward forwards one connection. Each connection looks up the service again, so a client follows it when it moves.
 func (n *Server) postPortForward(w http.ResponseWriter, r *http.Request, req api.ForwardRequest, body []byte) (err error) {
 	if access.Node(r.Context()) != "" { // the request comes from another node, which has chosen the instance and does the retrying
-		req.Node = n.cfg.Name
+		req.Node = n.cluster.Name
 		return n.tryPortForward(w, r, req, body)
 	}
 	wait.Retry(r.Context(), forwardWaitTimeout, forwardRetryInterval, func() bool {
@@ -48,21 +49,21 @@ func (n *Server) postPortForward(w http.ResponseWriter, r *http.Request, req api
 }
 
 func (n *Server) tryPortForward(w http.ResponseWriter, r *http.Request, req api.ForwardRequest, body []byte) error {
-	s := n.known.State()
-	all, err := portForwardCandidates(s, n.id.ID, req)
+	s := n.cluster.State()
+	all, err := portForwardCandidates(s, n.cluster.Self, req)
 	if err != nil {
 		return err
 	}
 	err = &api.Error{Code: api.CodeUnreachable, Where: req.Service, Message: req.Service + " is not running at the moment", Hint: "See isonomia status."}
 	for _, inst := range all {
 		if inst.Halted != "" && !inst.Obsolete {
-			return halted(inst.Service, inst.Halted)
+			return change.HaltedError(inst.Service, inst.Halted)
 		}
 		if !acceptsConnections(s, inst) {
 			continue
 		}
 		ctx, done := n.contextWhileStateHolds(r.Context(), inst, func(s *state.State) bool { return mayInstanceServe(s, inst) })
-		if inst.Node == n.id.ID {
+		if inst.Node == n.cluster.Self {
 			err = n.forwardToLocalInstance(ctx, w, r, s, inst, req.Port)
 		} else {
 			err = n.forwardSession(w, r.WithContext(ctx), callForward, inst, body)
@@ -87,7 +88,7 @@ func (n *Server) forwardToLocalInstance(ctx context.Context, w http.ResponseWrit
 	}
 	conn, err := n.dialPort(ctx, inst, ports[0])
 	if err != nil {
-		return fmt.Errorf("port %s of %s on %s: %w", ports[0].Port, inst.Service, n.cfg.Name, err)
+		return fmt.Errorf("port %s of %s on %s: %w", ports[0].Port, inst.Service, n.cluster.Name, err)
 	}
 	defer conn.Close()
 	caller, err := upgradeConnection(w, r)

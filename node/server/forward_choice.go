@@ -3,22 +3,25 @@ package server
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"slices"
-	"strconv"
-	"strings"
+	"github.com/isonomia-mesh/isonomia/node/change"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 )
 
 // portForwardCandidates returns the instances that could serve a port-forward request, the best first. Without an error there is at least one.
 func portForwardCandidates(s *state.State, here string, req api.ForwardRequest) (all []state.Instance, err error) {
-	system := systemOf(req.System)
-	if _, err := deployed(s, system, []string{req.Service}, ""); err != nil {
+	system := cluster.SystemOf(req.System)
+	if _, err := change.CheckDeployed(s, system, []string{req.Service}, ""); err != nil {
 		return nil, err
 	}
-	node, err := deployed(s, system, nil, req.Node)
+	node, err := change.CheckDeployed(s, system, nil, req.Node)
 	if err != nil {
 		return nil, err
 	}

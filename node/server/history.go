@@ -8,6 +8,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
@@ -25,7 +26,7 @@ func (n *Server) getHistory(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	system, limit := systemOf(r.URL.Query().Get("system")), maxListedChanges
+	system, limit := cluster.SystemOf(r.URL.Query().Get("system")), maxListedChanges
 	if only != 0 {
 		limit = math.MaxInt
 	}
@@ -52,7 +53,7 @@ func (n *Server) getTimeline(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, onlySystem, onlyService := n.known.State(), r.URL.Query().Get("system"), r.URL.Query().Get("service")
+	s, onlySystem, onlyService := n.cluster.State(), r.URL.Query().Get("system"), r.URL.Query().Get("service")
 	all := view.Timeline(s, func(system, service string) bool {
 		return (onlySystem == "" || system == onlySystem) && (onlyService == "" || service == onlyService) && access.MaySee(r.Context(), s, system)
 	})

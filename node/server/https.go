@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/https"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
@@ -22,8 +23,8 @@ func (n *Server) ServeHTTPS(ctx context.Context, settings HTTPS, start fresh.Sta
 	if settings.Listen == "" {
 		return
 	}
-	https.Run(ctx, https.Config{Settings: settings, Node: n.id.ID, File: filepath.Join(n.cfg.Dir, "https.pem"), API: start.Hold(n.handler()),
-		State: n.known.State, Read: n.cfg.Replica.Read, Sign: n.httpsCertificateIssuer().Sign, Emit: n.cfg.Emit, ErrorLog: quietLog(n.cfg.Log),
+	https.Run(ctx, https.Config{Settings: settings, Node: n.cluster.Self, File: filepath.Join(n.cfg.Dir, "https.pem"), API: start.Hold(n.handler()),
+		State: n.cluster.State, Read: n.cluster.Read, Sign: n.httpsCertificateIssuer().Sign, Emit: n.cfg.Emit, ErrorLog: quietLog(n.cfg.Log),
 		Report: func(l health.Listener) { n.listener.Store(&l) }})
 }
 
@@ -35,17 +36,17 @@ func (n *Server) localHTTPSListenerStatus(context.Context, struct{}) (health.Lis
 }
 
 func (n *Server) askHTTPSListenerStatus(ctx context.Context, s *state.State) (listeners map[string]health.Listener, missing map[string]string) {
-	nodes := slices.DeleteFunc(memberNodeIDs(s), func(id string) bool {
-		return s.Nodes.At(id).Attributes[access.AttrHTTPS] == "" || n.skipReasonIfUnresponsive(id) != ""
+	nodes := slices.DeleteFunc(cluster.MemberIDs(s), func(id string) bool {
+		return s.Nodes.At(id).Attributes[access.AttrHTTPS] == "" || n.cluster.WhyUnresponsive(id) != ""
 	})
 	if len(nodes) == 0 {
 		return nil, nil
 	}
-	return rpc.OnEach(ctx, callListener, n.present, nodes, struct{}{}, n.localHTTPSListenerStatus).Split()
+	return rpc.OnEach(ctx, callListener, n.cluster.Present, nodes, struct{}{}, n.localHTTPSListenerStatus).Split()
 }
 
 func (n *Server) httpsCertificateIssuer() https.Issuer {
-	return https.Issuer{Node: n.id.ID, State: n.known.State, Leader: n.fsm.Leader, Keys: n.cfg.Upkeep.ManagersKeys, Peers: n.cfg.Peers}
+	return https.Issuer{Node: n.cluster.Self, State: n.cluster.State, Leader: n.cluster.Raft.Leader, Keys: n.cfg.Upkeep.ManagersKeys, Peers: n.cluster.Peers}
 }
 
 func (n *Server) getCertificateAuthorities(r *http.Request) (any, error) {

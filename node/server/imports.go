@@ -20,6 +20,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/resumable"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
@@ -41,7 +42,7 @@ func (n *Server) getVolumes(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	system := systemOf(r.URL.Query().Get("system"))
+	system := cluster.SystemOf(r.URL.Query().Get("system"))
 	out := api.Volumes{Standings: map[string]string{}, Imported: plan.ImportedVolumes(s, system)}
 	for service, standing := range plan.VolumeStandings(s, system) {
 		out.Standings[service] = string(standing)
@@ -61,8 +62,8 @@ func (n *Server) postImport(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := n.fsm.State()
-	snap := state.Snapshot{System: systemOf(req.System), Service: req.Service, Container: importedServiceType(req.Server), Type: importedServiceType(req.Server), Why: "imported " + req.Source}
+	s := n.cluster.Raft.State()
+	snap := state.Snapshot{System: cluster.SystemOf(req.System), Service: req.Service, Container: importedServiceType(req.Server), Type: importedServiceType(req.Server), Why: "imported " + req.Source}
 	switch {
 	case !state.ValidSystem(snap.System) || !state.ValidName(snap.Service) || !importSourceIDPattern.MatchString(req.Source):
 		return nil, &api.Error{Code: api.CodeUsage, Message: "an import needs the names of a system and a service, and 16 to 64 hexadecimal digits as its source"}
@@ -89,7 +90,7 @@ func (n *Server) putImport(r *http.Request) (any, error) {
 	if err != nil || offset < 0 {
 		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.40q is no offset", q.Get("offset"))}
 	}
-	u := n.imports.Find(state.CustodyKey(systemOf(q.Get("system")), q.Get("service"), importedServiceType(q.Get("server") != "")), q.Get("source"))
+	u := n.imports.Find(state.CustodyKey(cluster.SystemOf(q.Get("system")), q.Get("service"), importedServiceType(q.Get("server") != "")), q.Get("source"))
 	if u == nil {
 		return nil, n.importError(resumable.ErrBroken)
 	}
@@ -106,11 +107,11 @@ func (n *Server) putImport(r *http.Request) (any, error) {
 func (n *Server) storeImport(ctx context.Context, snap state.Snapshot, from io.Reader) (id string, err error) {
 	entries := uint64(confine.AvailableMemory() / importMemoryPerEntry)
 	opts := archive.Options{IDs: volumes.ImportedIDs{}, Limits: snapshotstore.Limits{Entries: entries, Files: entries, Bytes: maxImportBytes}}
-	n.cfg.States.UseKey(n.fsm.State())
+	n.cfg.States.UseKey(n.cluster.Raft.State())
 	if snap, err = n.cfg.States.Import(ctx, snap, from, opts); err != nil {
 		return "", err
 	}
-	snap.Node, snap.At = n.id.ID, time.Now().UTC()
+	snap.Node, snap.At = n.cluster.Self, time.Now().UTC()
 	snap, _, err = n.cfg.Agent.Catalogue.Add(ctx, snap, true)
 	return snap.ID, err
 }
@@ -120,7 +121,7 @@ func (n *Server) importError(err error) error {
 	case errors.Is(err, resumable.ErrBroken):
 		return &api.Error{Code: api.CodeStale, Message: err.Error(), Hint: "Run the command again."}
 	case disk.IsFull(err):
-		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the data does not fit on the disk of %s: %v", n.cfg.Name, err),
+		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the data does not fit on the disk of %s: %v", n.cluster.Name, err),
 			Hint: "Free some disk space (see isonomia df), or bind-mount the data from a directory on the node."}
 	case errors.Is(err, tar.ErrHeader), errors.Is(err, io.ErrUnexpectedEOF):
 		return &api.Error{Code: api.CodeUsage, Message: "the upload is not a tar archive, or is incomplete"}

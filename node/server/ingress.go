@@ -12,17 +12,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/certificates"
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
 func (n *Server) getIngresses(r *http.Request) (any, error) {
-	s := n.known.State()
+	s := n.cluster.State()
 	return n.describeIngresses(r.Context(), s, visibleSystemFilter(r, s)), nil
 }
 
 func (n *Server) describeIngresses(ctx context.Context, s *state.State, shown func(system string) bool) []api.Ingress {
-	all, nodes := []api.Ingress{}, memberNodeIDs(s)
+	all, nodes := []api.Ingress{}, cluster.MemberIDs(s)
 	slices.SortFunc(nodes, func(a, b string) int { return cmp.Compare(s.NodeName(a), s.NodeName(b)) })
 	seen := n.observeCluster(s)
 	proxies, missing := n.fetchProxyStatusesOf(ctx, s, nodes)
@@ -77,7 +78,7 @@ func ingressListenFault(in state.Ingress, p health.Proxy) string {
 // ingressURLs returns an ingress's URLs, with this node's ports if it serves the ingress, because "isonomia dev" uses other ports.
 func (n *Server) ingressURLs(s *state.State, system string, in state.Ingress) []string {
 	var plain, secure int
-	if n.cfg.Network != nil && s.Nodes.At(n.id.ID).Serves(system, in) {
+	if n.cfg.Network != nil && s.Nodes.At(n.cluster.Self).Serves(system, in) {
 		plain, secure = n.cfg.Network.IngressPorts()
 	}
 	return view.IngressURLs(in, plain, secure)
@@ -98,19 +99,19 @@ func (n *Server) postMaintenance(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := maintenanceCommand(n.known.State(), req)
+	c, err := maintenanceCommand(n.cluster.State(), req)
 	if err == nil {
-		err = n.Propose(r.Context(), c)
+		err = n.cluster.Propose(r.Context(), c)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return n.describeIngresses(r.Context(), n.known.State(), func(system string) bool { return system == c.System }), nil
+	return n.describeIngresses(r.Context(), n.cluster.State(), func(system string) bool { return system == c.System }), nil
 }
 
 // maintenanceCommand builds the command that switches maintenance mode. It refuses a system without an ingress, and so any older State too.
 func maintenanceCommand(s *state.State, req api.MaintenanceRequest) (state.SetMaintenance, error) {
-	c := state.SetMaintenance{System: systemOf(req.System), On: req.On}
+	c := state.SetMaintenance{System: cluster.SystemOf(req.System), On: req.On}
 	if len(s.Systems.At(c.System).AllIngresses()) == 0 {
 		return c, noIngressError(c.System, "")
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
@@ -34,11 +35,11 @@ type logLines = iter.Seq[api.LogLine]
 // fetchPeerLogs asks the other nodes for their log lines. It calls missing with the name of each node that does not answer, or later stops halfway.
 // The requests end with ctx.
 func (n *streams) fetchPeerLogs(ctx context.Context, q logQuery, missing func(node string)) (all []logLines) {
-	s := n.known.State()
+	s := n.cluster.State()
 	q.follow = false
 	for _, a := range peer.Each(n.others(s, q.node), func(id string) (logLines, error) {
 		if s.Nodes.At(id).Down {
-			return nil, errNodeIsDown
+			return nil, cluster.ErrNodeIsDown
 		}
 		return n.fetchPeerLog(ctx, id, s.NodeName(id), q, missing)
 	}) {
@@ -58,9 +59,9 @@ func (n *streams) fetchPeerLog(ctx context.Context, id, name string, q logQuery,
 		lineWithin = logSearchTimeout
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	silence := time.AfterFunc(n.patience(id)+n.known.fsm.Slack(id), cancel)
+	silence := time.AfterFunc(n.patience(id)+n.cluster.Raft.Slack(id), cancel)
 	defer silence.Stop()
-	resp, err := rpc.Open(ctx, q.call(), n.peers, id, rpc.None{}) //nolint:bodyclose // closed when its lines are read, or by the end of ctx
+	resp, err := rpc.Open(ctx, q.call(), n.cluster.Peers, id, rpc.None{}) //nolint:bodyclose // closed when its lines are read, or by the end of ctx
 	if err != nil {
 		return nil, err
 	}

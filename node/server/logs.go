@@ -19,6 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 )
 
 // logQuery is the query of GET /v1/logs.
@@ -33,7 +34,7 @@ type logQuery struct {
 
 func parseLogQuery(r *http.Request) (logQuery, error) {
 	v := r.URL.Query()
-	q := logQuery{system: systemOf(v.Get("system")), service: v.Get("service"), node: v.Get("node"), follow: v.Get("follow") != "", brief: v.Get("brief") != ""}
+	q := logQuery{system: cluster.SystemOf(v.Get("system")), service: v.Get("service"), node: v.Get("node"), follow: v.Get("follow") != "", brief: v.Get("brief") != ""}
 	var err error
 	if q.tail, err = intParam(r, "tail", 100); err != nil {
 		return q, err
@@ -114,7 +115,7 @@ func (n *streams) getLogs(w http.ResponseWriter, r *http.Request) {
 	}
 	err = n.checkServicesExist(r.Context(), q)
 	if err == nil && q.node != "" {
-		_, err = memberNamed(n.known.State(), q.node)
+		_, err = cluster.MemberNamed(n.cluster.State(), q.node)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -127,7 +128,7 @@ func (n *streams) sendMergedLogs(ctx context.Context, w http.ResponseWriter, q l
 	var missing []string
 	seen := newStreamCursors(q.tail)
 	sources := n.fetchPeerLogs(ctx, q, func(node string) { missing = append(missing, node) })
-	if q.node == "" || q.node == n.name {
+	if q.node == "" || q.node == n.cluster.Name {
 		sources = append(sources, n.localLogLines(ctx, q))
 	}
 	all := seen.trackLines(mergeLogs(sources))
@@ -149,7 +150,7 @@ func (n *streams) sendMergedLogs(ctx context.Context, w http.ResponseWriter, q l
 }
 
 func (n *streams) knowsService(ctx context.Context, q logQuery) error {
-	s := n.known.State()
+	s := n.cluster.State()
 	if len(s.ServiceInstances(q.system, q.service)) > 0 {
 		return nil
 	}
@@ -158,7 +159,7 @@ func (n *streams) knowsService(ctx context.Context, q logQuery) error {
 			return nil
 		}
 	}
-	if n.known.fsm.Leader() == "" {
+	if n.cluster.Raft.Leader() == "" {
 		return n.hasOwnLog(ctx, q)
 	}
 	hint := config.Suggestion(q.service, serviceNames(s, q.system))
@@ -218,7 +219,7 @@ func (n *streams) readLines(ctx context.Context, q logQuery, records int, take f
 			}
 		}
 	}
-	style := logStyleOf(n.known.State(), q)
+	style := logStyleOf(n.cluster.State(), q)
 	for line, err := range logs.Whole(counted, false) {
 		if err != nil {
 			n.log.Warn("cannot read the rest of a service's log", "service", q.service, "err", err)
@@ -233,7 +234,7 @@ func (n *streams) readLines(ctx context.Context, q logQuery, records int, take f
 
 func (n *streams) apiLine(q logQuery, l logs.Line) api.LogLine {
 	stream := map[byte]string{'o': "stdout", 'e': "stderr", 'k': "keeper"}[l.Stream]
-	return api.LogLine{At: l.Time, Node: n.name, Service: q.service, Stream: stream, Text: l.Text, Cut: l.Cut}
+	return api.LogLine{At: l.Time, Node: n.cluster.Name, Service: q.service, Stream: stream, Text: l.Text, Cut: l.Cut}
 }
 
 func (n *streams) sendOwnLogs(w http.ResponseWriter, r *http.Request, q logQuery) {
@@ -255,7 +256,7 @@ func (n *streams) followService(ctx context.Context, q logQuery, after time.Time
 		}
 		shown := true
 		if line.Stream == 'k' { // a deployment may have changed the style since the last such line
-			line, shown = logStyleOf(n.known.State(), q).formatLine(line)
+			line, shown = logStyleOf(n.cluster.State(), q).formatLine(line)
 		}
 		if shown && line.Time.After(after) && q.matches(line.Time, line.Text) && send(n.apiLine(q, line)) != nil {
 			return
@@ -266,7 +267,7 @@ func (n *streams) followService(ctx context.Context, q logQuery, after time.Time
 func (n *streams) followLogs(ctx context.Context, out *lines, q logQuery, seen *streamCursors) {
 	merged := make(chan api.LogLine, 64)
 	q.tail = 0
-	go n.followLocalLogs(ctx, q, seen.cursorOfNode(n.name), func(l api.LogLine) error { return sendOrDone(ctx, merged, l) })
+	go n.followLocalLogs(ctx, q, seen.cursorOfNode(n.cluster.Name), func(l api.LogLine) error { return sendOrDone(ctx, merged, l) })
 	go n.followPeers(ctx, seen.resumeCall(callLogs, q.values()), func(node string, b []byte) {
 		var l api.LogLine
 		if json.Unmarshal(b, &l) == nil && q.matches(l.At, l.Text) {

@@ -27,7 +27,7 @@ func (q logQuery) forService(service string) logQuery {
 
 func (n *streams) checkServicesExist(ctx context.Context, q logQuery) error {
 	if q.service == "" {
-		if n.known.State().Systems.Has(q.system) || n.known.fsm.Leader() == "" {
+		if n.cluster.State().Systems.Has(q.system) || n.cluster.Raft.Leader() == "" {
 			return nil
 		}
 		return &api.Error{Code: api.CodeNotFound, Message: "nothing is deployed as system " + q.system, Hint: "Specify another system with --system; isonomia status lists the systems."}

@@ -12,37 +12,34 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/disk"
-	"github.com/isonomia-mesh/isonomia/raftfsm"
+	"github.com/isonomia-mesh/isonomia/node/change"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
+	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 )
 
 // members answers requests about the members of the cluster and their health.
 type members struct {
-	id      *mesh.Identity
-	mesh    *mesh.Mesh
-	fsm     *raftfsm.Node
-	known   *localStateView
-	disk    *disk.Watch
+	cluster *cluster.Client
 	faultOf func(state.Node, mesh.Member) string
 }
 
 func (n *members) list() api.Members {
-	s := n.known.State()
+	s := n.cluster.State()
 	gossip := n.gossip()
 	voters := map[string]bool{}
-	for _, srv := range n.fsm.Servers() {
+	for _, srv := range n.cluster.Raft.Servers() {
 		voters[srv.ID] = srv.Voter
 	}
 	out := api.Members{Members: []api.Member{}, Warning: cmp.Or(n.noLeader(), n.faults(s, gossip), fewNodes(s))}
 	for id, node := range s.Nodes.All() {
 		m := api.Member{ID: id, Name: node.Name, Zone: node.Zone(), Attributes: node.Attributes, Version: node.Version,
-			Status: memberStatus(node, gossip[id], id == n.id.ID), Role: n.role(node, voters), Note: n.memberNote(node, gossip[id]), Sick: n.sickness(node), Systems: node.Systems}
-		m.Via = s.Nodes.At(n.mesh.Via(id)).Name
-		if addr, ok := n.mesh.Resolve(id); ok {
+			Status: memberStatus(node, gossip[id], id == n.cluster.Self), Role: n.role(node, voters), Note: n.memberNote(node, gossip[id]), Sick: n.sickness(node), Systems: node.Systems}
+		m.Via = s.Nodes.At(n.cluster.Mesh.Via(id)).Name
+		if addr, ok := n.cluster.Mesh.Resolve(id); ok {
 			m.Address = addr
 		}
-		if id == n.id.ID {
-			m.Address = n.mesh.Addr()
+		if id == n.cluster.Self {
+			m.Address = n.cluster.Mesh.Addr()
 		}
 		out.Members = append(out.Members, m)
 	}
@@ -52,21 +49,21 @@ func (n *members) list() api.Members {
 
 // getInfrastructure returns what is known of the members: from themselves, and from the newest model of a system.
 func (n *members) getInfrastructure(r *http.Request) (any, error) {
-	s := n.known.State()
-	system := systemOf(r.URL.Query().Get("system"))
+	s := n.cluster.State()
+	system := cluster.SystemOf(r.URL.Query().Get("system"))
 	var m *config.Model
 	if in, ok := s.Intent(system, s.Systems.At(system).Intent); ok && len(in.Source.Files) > 0 {
-		parsed, diags := plan.StoredModel(ParseModel, s, in)
+		model, diags := plan.StoredModel(parsed.Model, s, in)
 		if diags.HasErrors() {
-			return nil, invalid(diags, in.Source)
+			return nil, change.InvalidModel(diags, in.Source)
 		}
-		m = parsed
+		m = model
 	}
 	gossip := n.gossip()
 	out := []api.InventoryNode{}
 	for _, info := range plan.Infrastructure(s, m) {
 		node := s.Nodes.At(info.ID)
-		a := api.InventoryNode{Name: info.Name, Address: node.Host, Status: memberStatus(node, gossip[info.ID], info.ID == n.id.ID),
+		a := api.InventoryNode{Name: info.Name, Address: node.Host, Status: memberStatus(node, gossip[info.ID], info.ID == n.cluster.Self),
 			Attributes: map[string]string{}, Containers: map[string]map[string]string{}, Provenance: map[string]string{}}
 		for k, v := range info.Attributes {
 			a.Attributes[k], a.Provenance[k] = v.Text, string(v.From)
@@ -85,7 +82,7 @@ func (n *members) getInfrastructure(r *http.Request) (any, error) {
 // gossip returns gossip's view of each member, by id.
 func (n *members) gossip() map[string]mesh.Member {
 	members := map[string]mesh.Member{}
-	for _, m := range n.mesh.Members() {
+	for _, m := range n.cluster.Mesh.Members() {
 		members[m.ID] = m
 	}
 	return members
@@ -118,7 +115,7 @@ func (n *members) role(node state.Node, voters map[string]bool) string {
 	switch {
 	case !node.Server:
 		return state.RoleWorker
-	case node.ID == n.fsm.Leader():
+	case node.ID == n.cluster.Raft.Leader():
 		return "leader"
 	case voter:
 		return "voter"
@@ -129,8 +126,8 @@ func (n *members) role(node state.Node, voters map[string]bool) string {
 }
 
 func (n *members) memberNote(node state.Node, g mesh.Member) string {
-	if node.ID == n.id.ID && n.fsm.Err() != nil {
-		return n.fsm.Err().Error()
+	if node.ID == n.cluster.Self && n.cluster.Raft.Err() != nil {
+		return n.cluster.Raft.Err().Error()
 	}
 	if fault := n.faultOf(node, g); fault != "" {
 		return fault
@@ -138,7 +135,7 @@ func (n *members) memberNote(node state.Node, g mesh.Member) string {
 	if node.Removed {
 		return "the node's exclusive services start on other nodes when its last lease has expired"
 	}
-	if n.known.State().IsTooNewFor(node) {
+	if n.cluster.State().IsTooNewFor(node) {
 		return "node " + node.Name + " must be upgraded"
 	}
 	switch {
@@ -155,8 +152,8 @@ func (n *members) memberNote(node state.Node, g mesh.Member) string {
 // sickness returns why a node takes no new instances, or "". For this node it asks the disk watch, which may be ahead
 // of State.
 func (n *members) sickness(node state.Node) string {
-	if node.ID == n.id.ID {
-		return n.disk.Sick()
+	if node.ID == n.cluster.Self {
+		return n.cluster.Replica.Disk.Sick()
 	}
 	return node.Sick
 }
@@ -175,7 +172,7 @@ func (n *members) sickNodes(s *state.State) []api.SickNode {
 
 // noLeader explains what the lack of a leader means.
 func (n *members) noLeader() string {
-	if n.fsm.Leader() != "" {
+	if n.cluster.Raft.Leader() != "" {
 		return ""
 	}
 	return "no leader: nothing can be changed until a leader is elected, which requires more than half of the voters to be up; if the voters are permanently lost, run isonomia recover"
@@ -202,24 +199,12 @@ func fewNodes(s *state.State) string {
 func (n *members) faults(s *state.State, gossip map[string]mesh.Member) string {
 	var out []string
 	for id, node := range s.Nodes.All() {
-		if fault := n.faultOf(node, gossip[id]); fault != "" && id != n.id.ID {
+		if fault := n.faultOf(node, gossip[id]); fault != "" && id != n.cluster.Self {
 			out = append(out, node.Name+" no longer applies the cluster's Raft log: "+fault)
 		}
 	}
-	if err := n.fsm.Err(); err != nil {
+	if err := n.cluster.Raft.Err(); err != nil {
 		out = append(out, "this node no longer applies the cluster's Raft log: "+err.Error())
 	}
 	return strings.Join(out, "; ")
-}
-
-// Voters returns the ids of the raft voters, sorted.
-func Voters(fsm *raftfsm.Node) []string {
-	var ids []string
-	for _, s := range fsm.Servers() {
-		if s.Voter {
-			ids = append(ids, s.ID)
-		}
-	}
-	slices.Sort(ids)
-	return ids
 }

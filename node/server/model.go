@@ -7,6 +7,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/graph"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
+	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
@@ -19,7 +21,7 @@ func (n *Server) getModel(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	system := systemOf(r.URL.Query().Get("system"))
+	system := cluster.SystemOf(r.URL.Query().Get("system"))
 	number, missing := s.Systems.At(system).Settled, fmt.Sprintf("no model is deployed as system %s", system)
 	if generation != 0 {
 		g, _ := s.Generation(system, uint64(generation))
@@ -38,10 +40,10 @@ func (n *Server) getGraph(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	system := systemOf(r.URL.Query().Get("system"))
+	system := cluster.SystemOf(r.URL.Query().Get("system"))
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
 	in.System = system
-	m, diags := plan.StoredModel(ParseModel, s, in)
+	m, diags := plan.StoredModel(parsed.Model, s, in)
 	if diags.HasErrors() { // the parser's diagnostics are omitted, because they would quote the model to a user with the reader role
 		return nil, &api.Error{Code: api.CodeInvalidModel, Message: fmt.Sprintf("this node cannot read the model of system %q", system), Hint: "Deploy it again, or ask another node."}
 	}

@@ -5,37 +5,24 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/moby/sys/user"
+
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/change"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-// checkUseOfForeignResources refuses a change in which a system starts to use resources of other systems or of the machine, unless the caller has the right. It
-// warns about what the system will share.
-func (n *deploys) checkUseOfForeignResources(ctx context.Context, s *state.State, u *change) error {
-	model := u.model
-	if model == nil { // a rollback has no parsed model yet
-		target, _ := s.Intent(u.plan.System, u.draft.Target)
-		stored, diags := plan.StoredModel(ParseModel, s, target)
-		if diags.HasErrors() {
-			return invalid(diags, target.Source)
-		}
-		model = stored
-	}
-	uses := u.plan.NewUses(s, model, u.draft.Excluded)
+// authorizeUses is the change.Authorizer of the routes.
+func (n *Server) authorizeUses(ctx context.Context, s *state.State, p *plan.Plan, uses []plan.NewUse) error {
 	if err := checkAccessToOtherSystems(ctx, s, uses); err != nil {
 		return err
 	}
-	if err := n.checkLoginAccounts(ctx, s, &u.plan, uses); err != nil {
-		return err
-	}
-	for _, use := range uses {
-		if warning := use.Warning(); warning != "" {
-			u.plan.Warnings = append(u.plan.Warnings, warning)
-		}
-	}
-	return nil
+	return n.checkLoginAccounts(ctx, s, p, uses)
 }
 
 // checkAccessToOtherSystems refuses a change that would give a service access to another system for which the caller has no right.
@@ -55,4 +42,44 @@ func checkAccessToOtherSystems(ctx context.Context, s *state.State, uses []plan.
 func resourceUseDeniedError(why, who string) error {
 	return &api.Error{Code: api.CodeDenied, Message: "refused: " + why,
 		Hint: fmt.Sprintf("Leave that out, or ask %s to run this deployment once. After that you can deploy it yourself.", who)}
+}
+
+// checkLoginAccounts refuses new uses of the machines' login accounts and their home directories, unless the caller is an admin.
+// It asks every node that could get the service, because a failover makes no plan that a person sees.
+func (n *Server) checkLoginAccounts(ctx context.Context, s *state.State, p *plan.Plan, uses []plan.NewUse) error {
+	concernsAccount := func(use plan.NewUse) bool { return use.Kind == plan.UseAccount || use.Kind == plan.UsePath }
+	if access.IsAdmin(ctx, s) || !slices.ContainsFunc(uses, concernsAccount) {
+		return nil
+	}
+	var nodes []string
+	for id, node := range s.Nodes.Refs("") {
+		if s.IsMember(id) && !node.Down && node.Accepts(p.System) {
+			nodes = append(nodes, id)
+		}
+	}
+	asking, cancel := context.WithTimeout(ctx, n.cluster.QueryTimeout(change.DeployedPackageTimeout))
+	defer cancel()
+	var machines []plan.MachineAccounts
+	for _, answer := range peer.Each(nodes, func(id string) ([]rights.Account, error) {
+		if id == n.cluster.Self {
+			return readMachineAccounts(asking, struct{}{})
+		}
+		return rpc.Ask(asking, callAccounts, n.cluster.Peers, id, struct{}{})
+	}) {
+		machines = append(machines, plan.MachineAccounts{Node: answer.Node, Known: answer.Err == nil, Accounts: answer.Value})
+	}
+	for _, use := range uses {
+		if why := p.NeedsAdmin(s, use.Use, machines, access.MaySeeAll(ctx, s)); why != "" {
+			return resourceUseDeniedError(why+", and login accounts belong to the admins", "an admin")
+		}
+	}
+	return nil
+}
+
+func readMachineAccounts(context.Context, struct{}) (accounts []rights.Account, err error) {
+	entries, err := user.ParsePasswdFile("/etc/passwd")
+	for _, e := range entries {
+		accounts = append(accounts, rights.Account{Name: e.Name, Home: e.Home, Shell: e.Shell, UID: e.Uid, GID: e.Gid})
+	}
+	return accounts, err
 }

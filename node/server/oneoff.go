@@ -11,16 +11,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
+	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 	"github.com/isonomia-mesh/isonomia/node/session"
 )
 
 func (n *Server) planOneOff(_ context.Context, req api.OneOffRequest) (api.OneOffPlan, error) {
-	s := n.known.State()
+	s := n.cluster.State()
 	appends := func(r state.Instance) bool { return !r.Obsolete && plan.AppendsWords(s, r) }
-	if slices.ContainsFunc(s.ServiceInstances(systemOf(req.System), req.Service), appends) {
+	if slices.ContainsFunc(s.ServiceInstances(cluster.SystemOf(req.System), req.Service), appends) {
 		return api.OneOffPlan{Job: true}, nil
 	}
-	inst, _, err := oneOffTemplateAndEntrypoint(s, n.id.ID, req)
+	inst, _, err := oneOffTemplateAndEntrypoint(s, n.cluster.Self, req)
 	return api.OneOffPlan{Node: s.NodeName(inst.Node)}, err
 }
 
@@ -30,7 +32,7 @@ func oneOffTemplateAndEntrypoint(s *state.State, here string, req api.OneOffRequ
 	if err != nil || req.NoEntrypoint {
 		return inst, 0, err
 	}
-	words, known := plan.OwnEntrypointWords(ParseModel, s, inst)
+	words, known := plan.OwnEntrypointWords(parsed.Model, s, inst)
 	if !known {
 		return inst, 0, &api.Error{Code: api.CodeConflict, Where: inst.Service,
 			Message: "an earlier release deployed " + inst.Service + ", and did not record where its entrypoint ends and its command begins",
@@ -41,13 +43,13 @@ func oneOffTemplateAndEntrypoint(s *state.State, here string, req api.OneOffRequ
 
 // postOneOffCommand serves "isonomia run" in a fresh instance of a service. A database cannot have a second instance, so there it acts like exec.
 func (n *Server) postOneOffCommand(w http.ResponseWriter, r *http.Request, req api.OneOffRequest, body []byte) error {
-	inst, entrypointWords, err := oneOffTemplateAndEntrypoint(n.known.State(), n.id.ID, req)
+	inst, entrypointWords, err := oneOffTemplateAndEntrypoint(n.cluster.State(), n.cluster.Self, req)
 	switch {
 	case err != nil:
 		return err
 	case len(req.Command) == 0:
 		return &api.Error{Code: api.CodeUsage, Message: "the command is missing"}
-	case inst.Node != n.id.ID:
+	case inst.Node != n.cluster.Self:
 		return n.forwardSession(w, r, callOneOff, inst, body)
 	case !types.Runs(inst.Spec.Type) || n.cfg.Agent.ServesDatabase(inst):
 		return n.execHere(w, r, inst, req.ExecRequest)
@@ -95,7 +97,7 @@ func oneOffTemplateInstance(s *state.State, here string, req api.ExecRequest) (s
 	if api.CodeOf(err) != api.CodeConflict {
 		return inst, err
 	}
-	all := slices.Clone(s.ServiceInstances(systemOf(req.System), req.Service))
+	all := slices.Clone(s.ServiceInstances(cluster.SystemOf(req.System), req.Service))
 	if slices.ContainsFunc(all, func(r state.Instance) bool { return r.Obsolete && r.Phase.Alive() }) { // an obsolete instance that still runs is using the files
 		return inst, err
 	}

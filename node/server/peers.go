@@ -19,6 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/gc"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/visitors"
 	"github.com/isonomia-mesh/isonomia/node/rebuild"
@@ -29,13 +30,11 @@ import (
 func (n *Server) peerHandlers() []rpc.Handler {
 	objects := http.NewServeMux()
 	n.cfg.Content.HandleBlobs(objects)
-	return []rpc.Handler{
-		rpc.Serve(rpc.Forward, withCaller(n.fsm.HandleForward)),
-		rpc.Serve(rpc.ReadIndex, func(ctx context.Context, _ rpc.None) (uint64, error) { return n.fsm.HandleReadIndex(ctx) }),
+	return slices.Concat(n.cfg.Deployer.PeerHandlers(), n.cfg.Restorer.PeerHandlers(), n.cfg.Nodes.PeerHandlers(), []rpc.Handler{
+		rpc.Serve(rpc.Forward, withCaller(n.cluster.Raft.HandleForward)),
+		rpc.Serve(rpc.ReadIndex, func(ctx context.Context, _ rpc.None) (uint64, error) { return n.cluster.Raft.HandleReadIndex(ctx) }),
 		rpc.Serve(rpc.Lease, n.handleLease),
 		rpc.Serve(rpc.Reach, n.handleProbeNodeRequest),
-		rpc.Serve(callHandover, n.handleHandover),
-		rpc.Serve(callShun, n.handleShun),
 		rpc.Serve(rebuild.CallSurvey, tell(n.cfg.Rebuild.Survey)),
 		rpc.ServeRaw(rpc.Journal, n.sendState(n.cfg.Rebuild.HandleJournal)),
 		rpc.ServeRaw(rpc.Tail, n.sendState(n.cfg.Rebuild.HandleTail)),
@@ -48,7 +47,6 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		rpc.Serve(callChallenges, n.installACMEChallenges),
 
 		rpc.ServeEncoded(rpc.Hold, n.cfg.Content.Hold),
-		rpc.Serve(rpc.Transfers, n.handleTransfers),
 		rpc.ServeRaw(rpc.Objects, objects.ServeHTTP),
 		rpc.ServeRaw(rpc.Deltas, objects.ServeHTTP),
 		rpc.ServeRaw(rpc.PushState, n.takeObjects),
@@ -68,19 +66,10 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		rpc.ServeEncoded(rpc.Logins, n.cfg.Agent.Logins.Handle),
 		rpc.Serve(rpc.Promise, n.handlePromise),
 		rpc.Serve(replication.Call, withCaller(n.cfg.Agent.Replication.Answer)),
-		rpc.Serve(callForecast, n.cfg.Agent.HandleForecast),
-		rpc.Serve(callInstancesWithFiles, n.deploys.instancesWithFiles),
-		rpc.Serve(callRoundTrip, n.deploys.roundTripTimeTo),
 		rpc.Serve(build.CallLacks, build.Lacks),
-		rpc.Serve(callRefreshNodeFacts, n.refreshNodeFacts),
-		rpc.Serve(callPaths, n.deploys.inspectLocalHostPaths),
 		rpc.Serve(callAccounts, readMachineAccounts),
-		rpc.Serve(callOrphans, n.deploys.handleOrphanedVolumes),
-		rpc.Serve(callLoginDatabases, n.cfg.Agent.DatabasesWithLogins),
-		rpc.Serve(callRestoreRemarks, n.handleRestoreRemarks),
-		rpc.Serve(callStoreUnused, n.storeUnusedHere),
 		rpc.Serve(callFinalSnapshot, n.takeFinalSnapshotHere),
-		rpc.Serve(callComponents, n.cfg.Agent.Garbage.Components),
+		rpc.Serve(gc.CallComponents, n.cfg.Agent.Garbage.Components),
 
 		rpc.Serve(callObserved, tell(n.cfg.Agent.Observed)),
 		rpc.Serve(callOutage, tell(n.alerts.Outage)),
@@ -94,7 +83,6 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		rpc.Serve(callUsageReport, n.localUsageReport),
 		rpc.Serve(callListener, n.localHTTPSListenerStatus),
 		rpc.Serve(callProxy, n.ownProxy),
-		rpc.Serve(callTakenPorts, n.localOccupiedIngressPorts),
 		rpc.Serve(callMachineAddresses, machineAddresses),
 		rpc.Serve(callProbePorts, visitors.Knock),
 		rpc.Serve(callIngressReachability, n.localIngressReachability),
@@ -102,7 +90,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		rpc.Serve(callMetrics, n.handleMetrics),
 		rpc.Serve(callServiceMetrics, n.scrapeLocalServiceMetrics),
 		rpc.Serve(callProfile, takeProfile),
-	}
+	})
 }
 
 // PeerCalls returns the declarations of what other nodes may ask for besides Routes.
@@ -125,12 +113,12 @@ func tell[A any](get func() A) rpc.Func[rpc.None, A] {
 
 func (n *Server) gate() rpc.Gate {
 	return rpc.Gate{Refuse: writeError,
-		Manager: func(ctx context.Context) error { return access.OfManager(ctx, n.known.State()) },
+		Manager: func(ctx context.Context) error { return access.OfManager(ctx, n.cluster.State()) },
 		Holder: func(ctx context.Context, system, service string) error {
-			return access.OfHolder(ctx, n.known.State(), system, service)
+			return access.OfHolder(ctx, n.cluster.State(), system, service)
 		},
 		User: func(ctx context.Context, system, service string) error {
-			return access.OfUser(ctx, n.known.State(), system, service)
+			return access.OfUser(ctx, n.cluster.State(), system, service)
 		}}
 }
 
@@ -144,7 +132,7 @@ func (n *Server) ServeSnapshots(ctx context.Context) {
 	needed := []string{rpc.Objects.Pattern, rpc.Deltas.Pattern, rpc.Forward.Pattern, rpc.ReadIndex.Pattern}
 	handlers := slices.DeleteFunc(n.peerHandlers(), func(h rpc.Handler) bool { return !slices.Contains(needed, h.Pattern) })
 	stopped := func(w http.ResponseWriter, _ *http.Request) {
-		writeError(w, &api.Error{Code: api.CodeUnreachable, Message: n.cfg.Name + " is shutting down"})
+		writeError(w, &api.Error{Code: api.CodeUnreachable, Message: n.cluster.Name + " is shutting down"})
 	}
 	if err := n.serveCalls(ctx, handlers, http.HandlerFunc(stopped)); err != nil {
 		n.cfg.Log.Warn("cannot serve the final snapshots to other nodes during shutdown", "err", err)
@@ -155,8 +143,8 @@ func (n *Server) serveCalls(ctx context.Context, handlers []rpc.Handler, routes 
 	shortCalls, bulkCalls := n.gate().Mux(handlers, routes)
 	short, blob := n.peerServer(shortCalls), n.peerServer(bulkCalls)
 	errs := make(chan error, 2)
-	go func() { errs <- short.Serve(n.cfg.Mesh.Listener(mesh.ProtoRPC)) }()
-	go func() { errs <- blob.Serve(n.cfg.Mesh.Listener(mesh.ProtoBlob)) }()
+	go func() { errs <- short.Serve(n.cluster.Mesh.Listener(mesh.ProtoRPC)) }()
+	go func() { errs <- blob.Serve(n.cluster.Mesh.Listener(mesh.ProtoBlob)) }()
 	var err error
 	select {
 	case <-ctx.Done():
@@ -191,9 +179,9 @@ func (n *Server) refuseBarred(h http.Handler) http.Handler {
 
 // takeObjects puts objects into the store that the node with custody of a state sends, if that is to come here.
 func (n *Server) takeObjects(w http.ResponseWriter, r *http.Request) {
-	s, component := n.fsm.State(), r.URL.Query().Get("of")
+	s, component := n.cluster.Raft.State(), r.URL.Query().Get("of")
 	err := error(&api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("this node refuses the data of %s from %s, because that data is not being moved from there to this node", component, s.NodeName(access.Node(r.Context())))})
-	for _, inst := range s.Instances.Prefix(n.id.ID + "/") {
+	for _, inst := range s.Instances.Prefix(n.cluster.Self + "/") {
 		if inst.CustodyKey() == component && !inst.Obsolete && s.Custody.At(component).Node == access.Node(r.Context()) {
 			err = n.cfg.States.Take(r.Context(), s, component, r.Body)
 			break
@@ -233,4 +221,9 @@ func (n *Server) handleLease(ctx context.Context, epoch uint64) (rpc.None, error
 
 func (n *Server) handlePromise(ctx context.Context, component rpc.Text) (rpc.None, error) {
 	return rpc.None{}, n.cfg.Agent.Promise(string(component), access.Node(ctx))
+}
+
+func (n *Server) handleSnapshotGroupRequest(ctx context.Context, q rpc.CutRequest) (map[string]rpc.CutAnswer, error) {
+	q.Lead = access.Node(ctx)
+	return n.cfg.Agent.Groups.HandleCut(ctx, q)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
 )
 
@@ -25,9 +26,9 @@ import (
 // servePeople answers people until ctx ends.
 func (n *Server) servePeople(ctx context.Context, start fresh.Start) error {
 	srv := &http.Server{Handler: start.Hold(n.handler()), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, ErrorLog: quietLog(n.cfg.Log),
-		ConnContext: access.OfPerson(func(key string) string { return n.known.State().People.At(key).Name })}
+		ConnContext: access.OfPerson(func(key string) string { return n.cluster.State().People.At(key).Name })}
 	done := make(chan error, 1)
-	go func() { done <- srv.Serve(n.cfg.Mesh.Listener(mesh.ProtoPerson)) }()
+	go func() { done <- srv.Serve(n.cluster.Mesh.Listener(mesh.ProtoPerson)) }()
 	select {
 	case err := <-done:
 		if ctx.Err() == nil && !errors.Is(err, http.ErrServerClosed) {
@@ -43,10 +44,10 @@ func (n *Server) servePeople(ctx context.Context, start fresh.Start) error {
 
 // Entrance returns the managers' addresses and the role of a person.
 func (n *Server) Entrance(p state.Person) api.Entrance {
-	s := n.known.State()
+	s := n.cluster.State()
 	e := api.Entrance{Cluster: s.Cluster.ID, CA: s.Cluster.CA, Name: p.Name, Role: p.Role, Systems: p.Systems}
 	for id, node := range s.Nodes.All() {
-		addr, known := n.cfg.Mesh.Resolve(id)
+		addr, known := n.cluster.Mesh.Resolve(id)
 		switch {
 		case !known || node.Removed || node.Left:
 		case node.Server:
@@ -56,7 +57,7 @@ func (n *Server) Entrance(p state.Person) api.Entrance {
 		}
 	}
 	slices.SortFunc(e.Managers, func(a, b api.Entry) int { // this node first, because it is known to answer
-		return cmp.Or(cmp.Compare(b2i(b.ID == n.id.ID), b2i(a.ID == n.id.ID)), cmp.Compare(a.ID, b.ID))
+		return cmp.Or(cmp.Compare(b2i(b.ID == n.cluster.Self), b2i(a.ID == n.cluster.Self)), cmp.Compare(a.ID, b.ID))
 	})
 	e.Managers = e.Managers[:min(len(e.Managers), api.MaxEntries)]
 	return e
@@ -70,7 +71,7 @@ func b2i(b bool) int {
 }
 
 func (n *Server) getEntrance(r *http.Request) (any, error) {
-	p, _ := n.known.State().Principal(access.Person(r.Context()))
+	p, _ := n.cluster.State().Principal(access.Person(r.Context()))
 	e := n.Entrance(p)
 	e.Caller = n.guard().Describe(r.Context())
 	return e, nil
@@ -78,7 +79,7 @@ func (n *Server) getEntrance(r *http.Request) (any, error) {
 
 func (n *Server) getPeople(*http.Request) (any, error) {
 	out := []api.Person{}
-	s := n.known.State()
+	s := n.cluster.State()
 	for id, p := range s.People.All() {
 		out = append(out, api.Person{ID: id, Name: p.Name, Role: p.Role, Systems: p.Systems, InvitedBy: p.By, Since: &p.Since})
 	}
@@ -107,7 +108,7 @@ func (n *Server) postInvite(r *http.Request) (any, error) {
 		return nil, &api.Error{Code: api.CodeUsage, Message: "an admin has rights on the whole cluster, and cannot be limited to some systems"}
 	}
 	for _, system := range req.Systems {
-		if err := checkSystem(system); err != nil {
+		if err := cluster.CheckSystem(system); err != nil {
 			return nil, err
 		}
 	}
@@ -115,7 +116,7 @@ func (n *Server) postInvite(r *http.Request) (any, error) {
 }
 
 func (n *Server) deletePerson(r *http.Request) (any, error) {
-	if err := n.Propose(r.Context(), state.RevokePerson{Name: r.PathValue("name")}); err != nil {
+	if err := n.cluster.Propose(r.Context(), state.RevokePerson{Name: r.PathValue("name")}); err != nil {
 		return nil, err
 	}
 	n.cfg.Emit(api.Event{Kind: "revoked", Message: fmt.Sprintf("user %s: the user's access was revoked by %s", r.PathValue("name"), access.Asker(r.Context(), ""))})
@@ -124,7 +125,7 @@ func (n *Server) deletePerson(r *http.Request) (any, error) {
 
 // createToken stores a token that lives so long, and shows it once.
 func (n *Server) createToken(ctx context.Context, made state.Token, ttl time.Duration) (any, error) {
-	s := n.known.State()
+	s := n.cluster.State()
 	ca, err := x509.ParseCertificate(s.Cluster.CA) // this node's own certificate may still be of a former one
 	if err != nil {
 		return nil, fmt.Errorf("read the CA's certificate: %w", err)
@@ -133,6 +134,6 @@ func (n *Server) createToken(ctx context.Context, made state.Token, ttl time.Dur
 	made.ID, made.Created = tok.ID, time.Now().UTC()
 	made.Expires = made.Created.Add(ttl)
 	made.Key = tok.Key().Public().(ed25519.PublicKey)
-	err = n.Propose(ctx, state.CreateToken{Token: made})
+	err = n.cluster.Propose(ctx, state.CreateToken{Token: made})
 	return api.TokenCreated{ID: tok.ID, Token: tok.String()}, err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
@@ -57,12 +58,12 @@ func (n *Server) MemoryUse() plan.MemoryUse {
 
 // fetchMemoryUse asks all nodes for their memory use, and returns MemoryUse.
 func (n *Server) fetchMemoryUse(ctx context.Context, s *state.State) plan.MemoryUse {
-	n.fetchPressureReports(ctx, s, memberNodeIDs(s), observePatience)
+	n.fetchPressureReports(ctx, s, cluster.MemberIDs(s), cluster.ObservePatience)
 	return n.MemoryUse()
 }
 
 func (n *Server) fetchPressureReports(ctx context.Context, s *state.State, nodes []string, patience time.Duration) {
-	news, _ := rpc.OnEach(ctx, callPressure.Within(patience), n.present, nodes, struct{}{}, n.localResourcePressure).Split()
+	news, _ := rpc.OnEach(ctx, callPressure.Within(patience), n.cluster.Present, nodes, struct{}{}, n.localResourcePressure).Split()
 	n.pressures.add(s, news)
 }
 
@@ -78,8 +79,8 @@ func (n *Server) pollVoterPressure(ctx context.Context) error {
 		patience = 5 * time.Second
 	)
 	for wait.For(ctx, pause); ctx.Err() == nil; wait.For(ctx, pause) {
-		if voters := Voters(n.fsm); slices.Contains(voters, n.id.ID) && n.fsm.Leader() != n.id.ID {
-			n.fetchPressureReports(ctx, n.known.State(), voters, patience)
+		if voters := n.cluster.Voters(); slices.Contains(voters, n.cluster.Self) && n.cluster.Raft.Leader() != n.cluster.Self {
+			n.fetchPressureReports(ctx, n.cluster.State(), voters, patience)
 		}
 	}
 	return nil

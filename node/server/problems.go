@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -15,6 +16,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
+	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
@@ -58,7 +61,7 @@ func (n *Server) collectNodeObservations(ctx context.Context, s *state.State, sy
 	ports.Go(func() {
 		seen.Requests, untallied = n.sumRequestCounts(ctx, health.TallyQuery{System: only, Ages: health.RequestAges()}, patience)
 	})
-	ports.Go(func() { n.fetchPressureReports(ctx, s, memberNodeIDs(s), patience) })
+	ports.Go(func() { n.fetchPressureReports(ctx, s, cluster.MemberIDs(s), patience) })
 	observed, unheard := n.askObserved(ctx, s, instances, patience)
 	ports.Wait()
 	maps.Copy(seen.Unheard, unheard)
@@ -82,18 +85,18 @@ func outageRemediesBySystem(s *state.State, seen health.Observations) map[string
 	}
 	bySystem := map[string][]health.Remedy{}
 	for system := range seen.Systems {
-		bySystem[system] = health.Remedies(ParseModel, s, system, seen.Now)
+		bySystem[system] = health.Remedies(parsed.Model, s, system, seen.Now)
 	}
 	return bySystem
 }
 
 // buildStatusOverview returns the status and the problems of systems.
 func (n *Server) buildStatusOverview(ctx context.Context, s *state.State, systems []string, stale bool) api.Overview {
-	seen, observed := n.collectNodeObservations(ctx, s, systems, observePatience)
+	seen, observed := n.collectNodeObservations(ctx, s, systems, cluster.ObservePatience)
 	problems := health.Problems(s, seen)
 	out := api.Overview{Cluster: s.Cluster.ID, Leader: s.NodeName(seen.Leader), Stale: stale, Systems: []api.Status{}, Problems: view.Problems(s, problems)}
 	if stale {
-		out.AsOf = n.known.lastKnownCurrentAt()
+		out.AsOf = n.cluster.LastKnownCurrentAt()
 	}
 	for id := range seen.Unheard {
 		out.Unanswered = append(out.Unanswered, s.NodeName(id))
@@ -105,7 +108,7 @@ func (n *Server) buildStatusOverview(ctx context.Context, s *state.State, system
 		st.Problems = slices.DeleteFunc(slices.Clone(out.Problems), func(p api.Problem) bool { return p.System != "" && p.System != system })
 		view.AddOutage(&st, health.OutageOf(s, system, problems))
 		view.AddRemedies(&st, s, seen.Remedies[system])
-		view.AddVersions(&st, ParseModel, s)
+		view.AddVersions(&st, parsed.Model, s)
 		if seen.Leader != "" { // the failure cost needs a leader, because without one State does not know which nodes are up
 			st.FailureCost = n.costs.costOf(s, system, plan.VotersIn(s, seen.Voters))
 		}
@@ -117,17 +120,17 @@ func (n *Server) buildStatusOverview(ctx context.Context, s *state.State, system
 
 // observeCluster returns what this node knows about the other nodes without asking them.
 func (n *Server) observeCluster(s *state.State) health.Observations {
-	seen := health.Observations{Now: time.Now(), Self: n.id.ID, Leader: n.fsm.Leader(), LeaderHeard: n.known.lastLeaderContact(), Voters: Voters(n.fsm),
+	seen := health.Observations{Now: time.Now(), Self: n.cluster.Self, Leader: n.cluster.Raft.Leader(), LeaderHeard: n.cluster.LastLeaderContact(), Voters: n.cluster.Voters(),
 		Nodes: map[string]health.Node{}, Instances: map[string]health.Instance{}, Systems: map[string]health.Wanted{}}
 	gossip := n.members.gossip()
 	for id, node := range s.Nodes.All() {
 		o := health.Node{Sick: n.members.sickness(node)}
-		if id != n.id.ID {
+		if id != n.cluster.Self {
 			o.Silent, o.Fault = gossip[id].Status != mesh.StatusAlive && id != seen.Leader, n.cfg.FaultOf(node, gossip[id])
-		} else if err := n.fsm.Err(); err != nil {
+		} else if err := n.cluster.Raft.Err(); err != nil {
 			o.Fault = err.Error()
 		}
-		if sample, ok := n.cfg.Mesh.Sample(id); ok && sample.HasOffset {
+		if sample, ok := n.cluster.Mesh.Sample(id); ok && sample.HasOffset {
 			o.ClockOffset = max(0, sample.Offset.Abs()-sample.RTT/2) // the smallest offset that is consistent with the measurement
 		}
 		if n.cfg.GoneSince != nil {
@@ -154,7 +157,7 @@ func (c *wantedServicesCache) wantedBySystem(s *state.State, system string) heal
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if sys, had := s.Systems.At(system), c.bySystem[system]; had.system != sys || had.wanted.DependsOnNodes() && had.index != s.Index {
-		c.bySystem[system] = wantedServicesCacheEntry{sys, s.Index, health.WantedBy(ParseModel, s, system)}
+		c.bySystem[system] = wantedServicesCacheEntry{sys, s.Index, health.WantedBy(parsed.Model, s, system)}
 	}
 	return c.bySystem[system].wanted
 }
@@ -166,7 +169,7 @@ func reasonsForMissingReplicas(s *state.State) map[string][]string {
 		if len(all.Replicas) >= s.PolicyOf(component).Replicas {
 			continue
 		}
-		for _, o := range plan.ReplicaObstacles(ParseModel, s, component) {
+		for _, o := range plan.ReplicaObstacles(parsed.Model, s, component) {
 			if _, has := all.Replica(o.Node); !has && s.IsMember(o.Node) {
 				found[component] = append(found[component], s.NodeName(o.Node)+" can have none ("+o.Why+")")
 			}
@@ -176,9 +179,47 @@ func reasonsForMissingReplicas(s *state.State) map[string][]string {
 }
 
 func misplacedReplicas(s *state.State) map[string][]string {
-	found, trust := map[string][]string{}, plan.TrustIn(ParseModel, s)
+	found, trust := map[string][]string{}, plan.TrustIn(parsed.Model, s)
 	for component := range s.Replication.All() {
 		found[component] = trust.MisplacedReplicas(component)
 	}
 	return found
+}
+
+// failureCostCache caches each system's failure cost, so that polling the status does not parse the model each time.
+type failureCostCache struct {
+	bySystem sync.Map // values are cachedFailureCost
+}
+
+type cachedFailureCost struct {
+	inputs failureCostInputs
+	at     time.Time
+	cost   *api.FailureCost
+}
+
+type failureCostInputs struct {
+	system state.System
+	index  uint64 // State's log index; 0 during a deployment, which changes State all the time
+	voters string
+}
+
+// failureCostCacheTTL bounds the use of a cached cost, because copies grow old without a change of State.
+const failureCostCacheTTL = 10 * time.Second
+
+func (c *failureCostCache) costOf(s *state.State, system string, voters plan.Voters) *api.FailureCost {
+	sys, deployed := s.Systems.Get(system)
+	if !deployed {
+		return nil
+	}
+	inputs := failureCostInputs{system: sys, voters: strings.Join(voters.Up, " ")}
+	if in, _ := s.Intent(system, sys.Intent); in.Outcome != state.Running {
+		inputs.index = s.Index
+	}
+	entry, _ := c.bySystem.Load(system)
+	had, _ := entry.(cachedFailureCost)
+	if had.inputs != inputs || time.Since(had.at) > failureCostCacheTTL {
+		had = cachedFailureCost{inputs, time.Now(), view.CurrentFailureCost(s, system, voters)}
+		c.bySystem.Store(system, had)
+	}
+	return had.cost
 }

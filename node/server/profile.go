@@ -49,7 +49,7 @@ func (n *Server) fetchRequestedProfile(r *http.Request) ([]byte, error) {
 	req := profileRequest{Kind: cmp.Or(r.URL.Query().Get("kind"), cpuProfile), Seconds: seconds}
 	ctx, cancel := context.WithTimeout(r.Context(), time.Duration(min(seconds, api.MaxProfileSeconds))*time.Second+profileExtraTimeout)
 	defer cancel()
-	return rpc.On(ctx, callProfile, n.present, id, req, takeProfile)
+	return rpc.On(ctx, callProfile, n.cluster.Present, id, req, takeProfile)
 }
 
 func takeProfile(ctx context.Context, req profileRequest) ([]byte, error) {

@@ -16,7 +16,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
@@ -25,9 +27,9 @@ func (n *Server) getStatus(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	st := n.buildStatusOverview(r.Context(), s, []string{systemOf(r.URL.Query().Get("system"))}, stale).Systems[0]
-	st.DrainedReplicas = drainedReplicas(s, st.System)
-	st.StrandedUndeployed = reconcile.UndeployedToTakeOver(ParseModel, s, st.System)
+	st := n.buildStatusOverview(r.Context(), s, []string{cluster.SystemOf(r.URL.Query().Get("system"))}, stale).Systems[0]
+	st.DrainedReplicas = view.DrainedReplicas(s, st.System)
+	st.StrandedUndeployed = reconcile.UndeployedToTakeOver(parsed.Model, s, st.System)
 	if r.URL.Query().Get("traffic") != "" {
 		view.AddTraffic(s, st.Instances, n.ways(r.Context(), s))
 	}
@@ -40,17 +42,14 @@ func (n *Server) status(s *state.State, system string, seen map[string]agent.Obs
 	n.addIngressURLs(s, &out)
 	out.Stale, out.Warning = stale, cmp.Or(n.members.faults(s, n.members.gossip()), fewNodes(s))
 	out.Sick = n.members.sickNodes(s)
-	if l := n.fsm.Leader(); l != "" {
+	if l := n.cluster.Raft.Leader(); l != "" {
 		out.Leader = s.NodeName(l)
 	}
 	return out
 }
 
-// observePatience is how long a person waits for a node to say what runs there.
-const observePatience = 500 * time.Millisecond
-
 func (n *Server) observeAll(ctx context.Context, s *state.State, instances []state.Instance) map[string]agent.Observation {
-	all, _ := n.askObserved(ctx, s, instances, observePatience)
+	all, _ := n.askObserved(ctx, s, instances, cluster.ObservePatience)
 	return all
 }
 
@@ -62,10 +61,10 @@ func (n *Server) askObserved(ctx context.Context, s *state.State, instances []st
 	}
 	maps.DeleteFunc(nodes, func(id string, _ bool) bool {
 		absent := s.Nodes.At(id).Down || s.Nodes.At(id).Away > 0
-		return !s.Nodes.Has(id) || absent && n.fsm.Leader() != "" // without a leader, State does not learn of returns
+		return !s.Nodes.Has(id) || absent && n.cluster.Raft.Leader() != "" // without a leader, State does not learn of returns
 	})
 	all, unheard := map[string]agent.Observation{}, map[string]bool{}
-	for _, a := range rpc.OnEach(ctx, callObserved.Within(patience), n.nodes, slices.Collect(maps.Keys(nodes)), rpc.None{}, tell(n.cfg.Agent.Observed)) {
+	for _, a := range rpc.OnEach(ctx, callObserved.Within(patience), n.cluster.All, slices.Collect(maps.Keys(nodes)), rpc.None{}, tell(n.cfg.Agent.Observed)) {
 		if a.Err != nil {
 			unheard[a.Node] = true
 			n.cfg.Log.Debug("cannot ask another node about its running services", "node", a.Node, "err", a.Err)
@@ -84,7 +83,7 @@ func ownedBy(node string, said map[string]agent.Observation) map[string]agent.Ob
 }
 
 func (n *Server) getPorts(r *http.Request) (any, error) {
-	s := n.known.State()
+	s := n.cluster.State()
 	unanswered, ways := n.notAnswering(r.Context(), s, "", 0), n.ways(r.Context(), s)
 	s = s.Still()
 	out := []api.Reservation{}
@@ -104,27 +103,27 @@ func (n *Server) getPorts(r *http.Request) (any, error) {
 
 // getWatch streams the status whenever State has changed, until the given intent is over.
 func (n *Server) getWatch(w http.ResponseWriter, r *http.Request) {
-	system := systemOf(r.URL.Query().Get("system"))
+	system := cluster.SystemOf(r.URL.Query().Get("system"))
 	number, err := intParam(r, "intent", 0)
 	if err != nil {
 		writeError(w, err)
 		return
 	}
-	changed, stop := n.fsm.Watch()
+	changed, stop := n.cluster.Raft.Watch()
 	defer stop()
 	lines := newLines(w)
 	for r.Context().Err() == nil {
-		s, began := n.known.State(), time.Now()
+		s, began := n.cluster.State(), time.Now()
 		ev := n.watchEvent(r.Context(), s, system, uint64(number))
 		if lines.send(ev) != nil || ev.Done {
 			return
 		}
 		// Several changes become one line; the more a line costs, the fewer there are. The last one comes at once.
 		next := time.Now().Add(min(max(50*time.Millisecond, watchShare*time.Since(began)), maxWatchRest))
-		for r.Context().Err() == nil && time.Now().Before(next) && !view.IsOver(n.known.State(), system, uint64(number)) {
+		for r.Context().Err() == nil && time.Now().Before(next) && !view.IsOver(n.cluster.State(), system, uint64(number)) {
 			wait.Until(r.Context(), next, changed)
 		}
-		if n.known.State() == s {
+		if n.cluster.State() == s {
 			wait.Until(r.Context(), nextLook(s, system), changed)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
 )
@@ -24,11 +25,11 @@ func (n *Server) TallyAll(ctx context.Context, q health.TallyQuery) (all health.
 }
 
 func (n *Server) sumRequestCounts(ctx context.Context, q health.TallyQuery, patience time.Duration) (_ health.Tallies, unheard []string) {
-	s, all := n.known.State(), health.Tallies{}
+	s, all := n.cluster.State(), health.Tallies{}
 	serves := func(id, system string) bool {
 		return slices.ContainsFunc(s.Systems.At(system).Ingresses(), func(in state.Ingress) bool { return s.Nodes.At(id).Serves(system, in) })
 	}
-	nodes := slices.DeleteFunc(memberNodeIDs(s), func(id string) bool {
+	nodes := slices.DeleteFunc(cluster.MemberIDs(s), func(id string) bool {
 		for system := range s.Systems.All() {
 			if (q.System == "" || q.System == system) && serves(id, system) {
 				return false
@@ -36,8 +37,8 @@ func (n *Server) sumRequestCounts(ctx context.Context, q health.TallyQuery, pati
 		}
 		return true
 	})
-	results := rpc.OnEach(ctx, callTally.Within(patience), n.present, nodes, q, n.localRequestCounts)
-	unheard = slices.DeleteFunc(results.Silent(), func(id string) bool { return n.skipReasonIfUnresponsive(id) != "" })
+	results := rpc.OnEach(ctx, callTally.Within(patience), n.cluster.Present, nodes, q, n.localRequestCounts)
+	unheard = slices.DeleteFunc(results.Silent(), func(id string) bool { return n.cluster.WhyUnresponsive(id) != "" })
 	answers, _ := results.Split()
 	for id, answer := range answers {
 		all.Merge(answer, len(q.Ages), func(system string) bool { return serves(id, system) })

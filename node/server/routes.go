@@ -98,7 +98,7 @@ func (n *Server) statusRoutes() []route.Route {
 		Details: "A line with `changed` is sent whenever the cluster state, members, health or problems change. A heartbeat is sent after 5 seconds without a change.",
 		Answer:  route.Stream[api.ChangeEvent](),
 	}, {
-		Pattern: "GET /v1/ports", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getPorts),
+		Pattern: "GET /v1/ports", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.getPorts),
 		ID: "listPorts", Summary: "List the reserved ports",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Reservation](),
@@ -120,16 +120,16 @@ func (n *Server) statusRoutes() []route.Route {
 
 func (n *Server) deploymentRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "POST /v1/plan", Right: access.Look, Handler: handle(n.deploys.postPlan),
+		Pattern: "POST /v1/plan", Right: access.Look, Handler: handle(asked(n.postPlan)),
 		ID: "plan", Summary: "Compute what a request would change",
 		Body: route.JSON[api.PlanRequest](), Answer: route.JSON[api.Plan](),
 	}, {
-		Pattern: "POST /v1/deploy", Right: access.Deploy, Handler: handle(n.deploys.postDeploy),
+		Pattern: "POST /v1/deploy", Right: access.Deploy, Handler: handle(asked(n.postDeploy)),
 		ID: "deploy", Summary: "Carry out a deployment plan",
 		Details: "Send the request of the plan again, with the plan's `base` and `digest` and a random `proposal`. If the error is `stale`, as it is while another deployment runs, make a new plan.",
 		Body:    route.JSON[api.DeployRequest]("proposal"), Answer: route.JSON[api.DeployReply](),
 	}, {
-		Pattern: "POST /v1/deploy/turn", Right: access.Deploy, Handler: handle(asked(n.deploys.turn)),
+		Pattern: "POST /v1/deploy/turn", Right: access.Deploy, Handler: handle(asked(n.cfg.Deployer.Turn)),
 		ID: "awaitTurn", Summary: "Queue behind the running deployment",
 		Details: "Repeat the request once a second until `waits_for` is absent. Then make a new plan, and send the `ticket` with it.",
 		Body:    route.JSON[api.TurnRequest]("ticket"), Answer: route.JSON[api.Turn](),
@@ -140,16 +140,16 @@ func (n *Server) deploymentRoutes() []route.Route {
 		Params:  route.Params{systemParam, route.Query[uint64]("intent", "The `intent` number from the response of `deploy`.")},
 		Answer:  route.Stream[api.WatchEvent](),
 	}, {
-		Pattern: "POST /v1/abort", Right: access.Deploy, Handler: handle(n.deploys.postAbort),
+		Pattern: "POST /v1/abort", Right: access.Deploy, Handler: handle(asked(n.cfg.Deployer.Abort)),
 		ID: "abort", Summary: "Abort the running deployment",
 		Body: route.JSON[api.AbortRequest](), Answer: route.JSON[api.DeployReply](),
 	}, {
-		Pattern: "GET /v1/graph", Right: access.Look, Handler: n.known.handlerWithStaleHeader(n.getGraph),
+		Pattern: "GET /v1/graph", Right: access.Look, Handler: n.withStaleHeader(n.getGraph),
 		ID: "getGraph", Summary: "Describe a system's services, dependencies and placement",
 		Params: route.Params{systemParam, consistentParam, staleHeader},
 		Answer: route.JSON[api.Graph](),
 	}, {
-		Pattern: "GET /v1/history", Right: access.Look, Handler: n.known.handlerWithStaleHeader(n.getHistory),
+		Pattern: "GET /v1/history", Right: access.Look, Handler: n.withStaleHeader(n.getHistory),
 		ID: "listHistory", Summary: "List the deployed versions (generations) of a system",
 		Params: route.Params{systemParam, consistentParam, route.Query[bool]("changes", "Add `diff` and `failure`."),
 			route.Query[uint64]("generation", "Only this generation, with none of its changes omitted."), staleHeader},
@@ -160,16 +160,16 @@ func (n *Server) deploymentRoutes() []route.Route {
 		Details: "The steps run in order until one fails. Each step requires the same role as its own route.",
 		Body:    route.JSON[api.SequenceRequest]("steps"), Answer: route.Stream[api.StepResult](),
 	}, {
-		Pattern: "GET /v1/model", Right: access.Deploy, Handler: n.known.handlerWithStaleHeader(n.getModel),
+		Pattern: "GET /v1/model", Right: access.Deploy, Handler: n.withStaleHeader(n.getModel),
 		ID: "getModel", Summary: "Get the files of the deployed model",
 		Params: route.Params{systemParam, route.Query[uint64]("generation", "Default: the newest deployment that has succeeded."), consistentParam, staleHeader},
 		Answer: route.JSON[api.Model](),
 	}, {
-		Pattern: "POST /v1/project", Right: access.Deploy, Handler: handle(asked(n.deployedProject)),
+		Pattern: "POST /v1/project", Right: access.Deploy, Handler: handle(asked(n.cfg.Deployer.Project)),
 		ID: "readProject", Summary: "Read the Compose files of a deployment",
 		Body: route.JSON[api.ProjectRequest](), Answer: route.JSON[api.DeployedProject](),
 	}, {
-		Pattern: "POST /v1/project/outline", Right: access.Deploy, Handler: handle(asked(n.composeProjectOutline)),
+		Pattern: "POST /v1/project/outline", Right: access.Deploy, Handler: handle(asked(n.cfg.Deployer.ProjectOutline)),
 		ID: "outlineProject", Summary: "Read a Compose deployment without its files and values",
 		Details: "`model` is empty if no Compose project was deployed as the system.",
 		Body:    route.JSON[api.ProjectRequest](), Answer: route.JSON[api.DeployedProject](),
@@ -178,7 +178,7 @@ func (n *Server) deploymentRoutes() []route.Route {
 		ID: "compareDeployment", Summary: "Find which secrets and Compose files a deployment would change",
 		Body: route.JSON[api.CompareRequest](), Answer: route.JSON[api.Differences](),
 	}, {
-		Pattern: "GET /v1/images", Right: access.Look, Handler: n.known.handlerWithStaleHeader(n.getImages),
+		Pattern: "GET /v1/images", Right: access.Look, Handler: n.withStaleHeader(n.getImages),
 		ID: "listImages", Summary: "List the images that a system's services run",
 		Params: route.Params{systemParam, consistentParam, staleHeader},
 		Answer: route.JSON[[]api.ServiceImage](),
@@ -220,14 +220,14 @@ func (n *Server) deploymentRoutes() []route.Route {
 		Details: "The frames have the same format as in `exec`. An empty frame closes that direction of the connection. See node/api/forward.go.",
 		Params:  upgradeHeaders, Body: route.JSON[api.ForwardRequest]("service"), Answer: sessionFrames,
 	}, {
-		Pattern: "POST /v1/compose", Right: access.Look, Handler: handle(n.deploys.postCompose),
+		Pattern: "POST /v1/compose", Right: access.Look, Handler: handle(asked(n.postCompose)),
 		Internal: true, // nodes use this internal route to pass a deployment to the leader
 	}}
 }
 
 func (n *Server) ingressRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "GET /v1/ingress", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getIngresses),
+		Pattern: "GET /v1/ingress", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.getIngresses),
 		ID: "listIngresses", Summary: "List the active ingresses",
 		Params: route.Params{onlySystemParam, staleHeader},
 		Answer: route.JSON[[]api.Ingress](),
@@ -250,7 +250,7 @@ func (n *Server) ingressRoutes() []route.Route {
 		ID: "adoptRecords", Summary: "Replace a host's DNS records that the cluster did not create",
 		Body: route.JSON[api.AdoptRequest]("host"), Answer: route.JSON[api.Adopted](),
 	}, {
-		Pattern: "GET /v1/addresses", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getPublicAddresses),
+		Pattern: "GET /v1/addresses", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.getPublicAddresses),
 		ID: "listAddresses", Summary: "List the floating addresses, and the public addresses of nodes",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Address](),
@@ -303,45 +303,45 @@ func (n *Server) packageRoutes() []route.Route {
 
 func (n *Server) snapshotRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "GET /v1/snapshots", Right: access.Look, Handler: n.known.handlerWithStaleHeader(n.getSnapshots),
+		Pattern: "GET /v1/snapshots", Right: access.Look, Handler: n.withStaleHeader(n.getSnapshots),
 		ID: "listSnapshots", Summary: "List snapshots",
 		Params: route.Params{systemParam, route.Query[string]("service", "Return only entries for this service."), consistentParam, staleHeader},
 		Answer: route.JSON[[]api.Snapshot](),
 	}, {
-		Pattern: "GET /v1/copies", Right: access.Look, Handler: n.known.handlerWithStaleHeader(n.getCopies),
+		Pattern: "GET /v1/copies", Right: access.Look, Handler: n.withStaleHeader(n.getCopies),
 		ID: "listCopies", Summary: "List all copies of services' data",
 		Params: route.Params{systemParam, route.Query[string]("service", "Return only entries for this service."), consistentParam, staleHeader},
 		Answer: route.JSON[[]api.DataCopy](),
 	}, {
-		Pattern: "POST /v1/snapshots/salvage", Right: access.Deploy, Handler: handle(asked(n.salvageLostWrites)),
+		Pattern: "POST /v1/snapshots/salvage", Right: access.Deploy, Handler: handle(asked(n.cfg.Restorer.Salvage)),
 		ID: "salvage", Summary: "List or recover the files that were lost in a failover",
 		Body: route.JSON[api.SalvageRequest]("service"), Answer: route.JSON[api.Salvage](),
 	}, {
-		Pattern: "POST /v1/restore/empty", Right: access.Operate, Handler: handle(n.postStartEmpty),
+		Pattern: "POST /v1/restore/empty", Right: access.Operate, Handler: handle(asked(n.cfg.Restorer.StartEmpty)),
 		ID: "startEmpty", Summary: "Start a service with empty data after its data was lost",
 		Body: route.JSON[api.StartEmptyRequest]("service"), Answer: route.JSON[api.ActionPlan](),
 	}, {
-		Pattern: "POST /v1/snapshots/plan", Right: access.See, Handler: handle(asked(n.previewSnapshot)),
+		Pattern: "POST /v1/snapshots/plan", Right: access.See, Handler: handle(asked(n.cfg.Restorer.PreviewSnapshot)),
 		ID: "planSnapshot", Summary: "Show what a snapshot would do",
 		Body: route.JSON[api.SnapshotRequest]("service"), Answer: route.JSON[api.ActionPlan](),
 	}, {
-		Pattern: "POST /v1/snapshots", Right: access.Deploy, Handler: handle(n.postSnapshot),
+		Pattern: "POST /v1/snapshots", Right: access.Deploy, Handler: handle(asked(n.cfg.Snapshots.Take)),
 		ID: "takeSnapshot", Summary: "Take a snapshot",
 		Body: route.JSON[api.SnapshotRequest]("service"), Answer: route.JSON[api.SnapshotTaken](),
 	}, {
-		Pattern: "POST /v1/restore/plan", Right: access.See, Handler: handle(asked(n.previewRestore)),
+		Pattern: "POST /v1/restore/plan", Right: access.See, Handler: handle(asked(n.cfg.Restorer.PreviewRestore)),
 		ID: "planRestore", Summary: "Show what a restore would do",
 		Body: route.JSON[api.RestoreRequest]("service"), Answer: route.JSON[api.ActionPlan](),
 	}, {
-		Pattern: "POST /v1/restore", Right: access.Deploy, Handler: handle(n.postRestore),
+		Pattern: "POST /v1/restore", Right: access.Deploy, Handler: handle(asked(n.cfg.Restorer.Restore)),
 		ID: "restore", Summary: "Restore a snapshot",
 		Body: route.JSON[api.RestoreRequest]("service"), Answer: route.JSON[api.Restored](),
 	}, {
-		Pattern: "POST /v1/promote/plan", Right: access.See, Handler: handle(asked(n.previewPromotion)),
+		Pattern: "POST /v1/promote/plan", Right: access.See, Handler: handle(asked(n.cfg.Restorer.PreviewPromotion)),
 		ID: "planPromote", Summary: "Show what promoting a replica would do",
 		Body: route.JSON[api.PromoteRequest]("service"), Answer: route.JSON[api.ActionPlan](),
 	}, {
-		Pattern: "POST /v1/promote", Right: access.Deploy, Handler: handle(asked(n.postPromote)),
+		Pattern: "POST /v1/promote", Right: access.Deploy, Handler: handle(asked(n.cfg.Restorer.Promote)),
 		ID: "promote", Summary: "Promote a replica of a PostgreSQL server or mirrored disk",
 		Body: route.JSON[api.PromoteRequest]("service"), Answer: route.JSON[api.Promoted](),
 	}, {
@@ -376,17 +376,17 @@ func (n *Server) snapshotRoutes() []route.Route {
 			route.Query[uint64]("offset", "The position in the archive at which the request body starts.")},
 		Body: route.Raw("a tar archive, compressed with zstd", "application/zstd"), Answer: route.JSON[api.Import](),
 	}, {
-		Pattern: "POST /v1/snapshots/copy/plan", Right: access.Deploy, Handler: handle(asked(n.previewCopySnapshot)),
+		Pattern: "POST /v1/snapshots/copy/plan", Right: access.Deploy, Handler: handle(asked(n.cfg.Restorer.PreviewCopySnapshot)),
 		ID: "planCopySnapshot", Summary: "Show the warnings for a restore of data from another system",
 		Details: "This request does not check that the snapshot exists.",
 		Body:    route.JSON[api.CopySnapshotRequest]("service"), Answer: route.JSON[api.ActionPlan](),
 	}, {
-		Pattern: "POST /v1/snapshots/copy", Right: access.Deploy, Handler: handle(n.postCopySnapshot),
+		Pattern: "POST /v1/snapshots/copy", Right: access.Deploy, Handler: handle(asked(n.postCopySnapshot)),
 		ID: "copySnapshot", Summary: "Copy a snapshot from another system or a backup",
 		Details: "The caller needs the required role in both systems.",
 		Body:    route.JSON[api.CopySnapshotRequest]("service"), Answer: route.JSON[api.Snapshot](),
 	}, {
-		Pattern: "POST /v1/gc", Right: access.Operate, Handler: handle(n.postGC),
+		Pattern: "POST /v1/gc", Right: access.Operate, Handler: handle(asked(n.cfg.Collector.Collect)),
 		ID: "collectGarbage", Summary: "Delete unused service data, snapshots and packages",
 		Body: route.JSON[api.GCRequest](), Answer: route.JSON[api.GC](),
 	}, {
@@ -403,13 +403,13 @@ func (n *Server) backupRoutes() []route.Route {
 		Params: route.Params{route.Query[string]("remote", "Only the backups on this remote.")},
 		Answer: route.JSON[[]api.Backup](),
 	}, {
-		Pattern: "GET /v1/timeline", Right: access.See, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getTimeline),
+		Pattern: "GET /v1/timeline", Right: access.See, OfNoSystem: true, Handler: n.withStaleHeader(n.getTimeline),
 		ID: "listTimeline", Summary: "List snapshots, backups and restore drills, newest first",
 		Details: "No backup remote is contacted. Backups cover the whole cluster, so the filters never exclude them.",
 		Params:  route.Params{onlySystemParam, onlyServiceParam, route.Query[uint]("tail", "The number of most recent entries to return. Default: 1000."), staleHeader},
 		Answer:  route.JSON[[]api.TimelineEntry](),
 	}, {
-		Pattern: "GET /v1/backup/status", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getBackupStatus),
+		Pattern: "GET /v1/backup/status", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.getBackupStatus),
 		ID: "listBackupStatus", Summary: "Show the age of each service's snapshots and backups",
 		Params: route.Params{route.Query[string]("system", "Only this system. Default: all."), staleHeader},
 		Answer: route.JSON[[]api.BackupStatus](),
@@ -418,7 +418,7 @@ func (n *Server) backupRoutes() []route.Route {
 		ID: "listBackupProgress", Summary: "Show the running backups",
 		Answer: route.JSON[[]api.BackupProgress](),
 	}, {
-		Pattern: "GET /v1/backup/remotes", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getBackupRemotes),
+		Pattern: "GET /v1/backup/remotes", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.getBackupRemotes),
 		ID: "listRemotes", Summary: "List remotes",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Remote](),
@@ -495,7 +495,7 @@ func (n *Server) recoveryRoutes() []route.Route {
 
 func (n *Server) secretRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "GET /v1/secrets", Right: access.See, Handler: n.known.handlerWithStaleHeader(n.getSecrets),
+		Pattern: "GET /v1/secrets", Right: access.See, Handler: n.withStaleHeader(n.getSecrets),
 		ID: "listSecrets", Summary: "List secrets, without values",
 		Params: route.Params{systemParam, staleHeader},
 		Answer: route.JSON[[]api.Secret](),
@@ -521,7 +521,7 @@ func (n *Server) secretRoutes() []route.Route {
 
 func (n *Server) certificateRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "GET /v1/certificates", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getCertificates),
+		Pattern: "GET /v1/certificates", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.getCertificates),
 		ID: "listCertificates", Summary: "List the certificates",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Certificate](),
@@ -531,12 +531,12 @@ func (n *Server) certificateRoutes() []route.Route {
 		Details: "The attempt has ended when the list no longer shows the host as `renewing`.",
 		Body:    route.JSON[api.RenewRequest]("name"), Answer: route.JSON[api.Certificate](),
 	}, {
-		Pattern: "GET /v1/certificates/root", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getLocalRootCertificate),
+		Pattern: "GET /v1/certificates/root", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.getLocalRootCertificate),
 		ID: "getLocalRoot", Summary: "Get the root certificate of the local CA",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[api.LocalRoot](),
 	}, {
-		Pattern: "GET /v1/certificates/settings", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getCertificateSettings),
+		Pattern: "GET /v1/certificates/settings", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.getCertificateSettings),
 		ID: "getCertificateSettings", Summary: "Show the CA and the DNS hooks",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[api.CertificateSettings](),
@@ -558,7 +558,7 @@ func (n *Server) certificateRoutes() []route.Route {
 
 func (n *Server) alertRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "GET /v1/alerts", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getAlerts),
+		Pattern: "GET /v1/alerts", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.getAlerts),
 		ID: "getAlerts", Summary: "Show alerts, receivers, silences and timing",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[api.Alerts](),
@@ -607,23 +607,23 @@ func (n *Server) metricsRoutes() []route.Route {
 	onlySystem := route.Query[string]("system", "Only this system. Default: all that the caller may see.")
 	ofNode := route.Query[string]("node", "The node. Default: the node that receives the request.")
 	return []route.Route{{
-		Pattern: "GET /v1/usage", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getUsage),
+		Pattern: "GET /v1/usage", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.getUsage),
 		ID: "getUsage", Summary: "Show the current resource usage of nodes and instances",
 		Params: route.Params{onlySystem, staleHeader},
 		Answer: route.JSON[api.Usage](),
 	}, {
-		Pattern: "GET /v1/disks", Right: access.Operate, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getDisks),
+		Pattern: "GET /v1/disks", Right: access.Operate, OfNoSystem: true, Handler: n.withStaleHeader(n.getDisks),
 		ID: "getDisks", Summary: "Show what uses the space on each node's disk",
 		Params: route.Params{route.Query[string]("node", "Only this node."), staleHeader},
 		Answer: route.JSON[[]api.NodeDisk](),
 	}, {
-		Pattern: "GET /v1/usage/history", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getUsageHistory),
+		Pattern: "GET /v1/usage/history", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.getUsageHistory),
 		ID: "getUsageHistory", Summary: "Show a service's or node's resource usage in the last hour",
 		Params: route.Params{systemParam, route.Query[string]("service", "The service. Without a service, the usage of the machine in `node` is returned."),
 			route.Query[string]("node", "Only this node."), staleHeader},
 		Answer: route.JSON[api.UsageHistory](),
 	}, {
-		Pattern: "GET /v1/usage/report", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getUsageReport),
+		Pattern: "GET /v1/usage/report", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.getUsageReport),
 		ID: "getUsageReport", Summary: "Show resource usage, stalls and response times within the last week",
 		Params: route.Params{route.Query[time.Time]("since", "Default: `last` before `until`."), route.Query[time.Time]("until", "Default: now."),
 			route.Query[string]("last", "A duration, such as `24h`. Default: `1h`."),
@@ -637,12 +637,12 @@ func (n *Server) metricsRoutes() []route.Route {
 			route.Query[string]("instance", "Scrape the service instance on that node that has this label in the service discovery response.")},
 		Answer: route.Raw("Prometheus metrics", "text/plain"),
 	}, {
-		Pattern: "GET /v1/discovery/nodes", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getNodeTargets),
+		Pattern: "GET /v1/discovery/nodes", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.getNodeTargets),
 		ID: "discoverNodes", Summary: "List the nodes as targets for Prometheus", Details: alsoForScrapers,
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.TargetGroup](),
 	}, {
-		Pattern: "GET /v1/discovery/services", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getServiceScrapeTargets),
+		Pattern: "GET /v1/discovery/services", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.getServiceScrapeTargets),
 		ID: "discoverServices", Summary: "List the instances that serve metrics of their own", Details: alsoForScrapers,
 		Params: route.Params{onlySystem, route.Query[bool]("agents", "List all instances, with the agents' HTTPS listeners as targets, instead of only the instances that have their own public address."), staleHeader},
 		Answer: route.JSON[[]api.TargetGroup](),
@@ -673,12 +673,12 @@ func (n *Server) clusterRoutes() []route.Route {
 		ID: "configureCluster", Summary: "Change the settings",
 		Body: route.JSON[api.Settings](), Answer: route.JSON[api.Cluster](),
 	}, {
-		Pattern: "GET /v1/members", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getMembers),
+		Pattern: "GET /v1/members", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.getMembers),
 		ID: "getMembers", Summary: "Show the nodes",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[api.Members](),
 	}, {
-		Pattern: "GET /v1/infrastructure", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.members.getInfrastructure),
+		Pattern: "GET /v1/infrastructure", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.members.getInfrastructure),
 		ID: "listInventory", Summary: "List the nodes and attributes that a system's model can use",
 		Params: route.Params{systemParam, staleHeader},
 		Answer: route.JSON[[]api.InventoryNode](),
@@ -691,15 +691,15 @@ func (n *Server) clusterRoutes() []route.Route {
 		ID: "planDrain", Summary: "Show what a drain would do",
 		Body: route.JSON[api.DrainRequest]("node"), Answer: route.JSON[api.ActionPlan](),
 	}, {
-		Pattern: "POST /v1/drain", Right: access.Operate, Handler: handle(n.postDrain),
+		Pattern: "POST /v1/drain", Right: access.Operate, Handler: handle(asked(n.cfg.Nodes.Drain)),
 		ID: "drainNode", Summary: "Move all services off a node",
 		Body: route.JSON[api.DrainRequest]("node"), Answer: route.JSON[api.Node](),
 	}, {
-		Pattern: "POST /v1/leave", Right: access.Operate, Handler: handle(n.postLeave),
+		Pattern: "POST /v1/leave", Right: access.Operate, Handler: handle(asked(n.cfg.Nodes.Leave)),
 		ID: "leaveCluster", Summary: "Remove a drained, empty node from the cluster",
 		Body: route.JSON[api.DrainRequest]("node"), Answer: route.JSON[api.Node](),
 	}, {
-		Pattern: "POST /v1/remove", Right: access.Operate, Handler: handle(n.postRemove),
+		Pattern: "POST /v1/remove", Right: access.Operate, Handler: handle(asked(n.cfg.Nodes.Remove)),
 		ID: "removeNode", Summary: "Remove a node by force",
 		Body: route.JSON[api.RemoveRequest]("node"), Answer: route.JSON[api.Removal](),
 	}}
@@ -711,7 +711,7 @@ func (n *Server) accessRoutes() []route.Route {
 		ID: "getEntrance", Summary: "Show the managers' addresses, and the caller's role",
 		Answer: route.JSON[api.Entrance](),
 	}, {
-		Pattern: "GET /v1/api-tokens", Right: access.See, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getAPITokens),
+		Pattern: "GET /v1/api-tokens", Right: access.See, OfNoSystem: true, Handler: n.withStaleHeader(n.getAPITokens),
 		ID: "listAPITokens", Summary: "List the API tokens that the caller may revoke",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.AccessToken](),
@@ -729,7 +729,7 @@ func (n *Server) accessRoutes() []route.Route {
 		ID: "getAuthorities", Summary: "Get the CAs of the HTTPS listeners",
 		Answer: route.JSON[api.Authorities](),
 	}, {
-		Pattern: "GET /v1/people", Right: access.See, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getPeople),
+		Pattern: "GET /v1/people", Right: access.See, OfNoSystem: true, Handler: n.withStaleHeader(n.getPeople),
 		ID: "listPeople", Summary: "List users and invitations",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Person](),
@@ -743,7 +743,7 @@ func (n *Server) accessRoutes() []route.Route {
 		Params: route.Params{route.Path("name", "The person.")},
 		Answer: route.Empty(),
 	}, {
-		Pattern: "GET /v1/tokens", Right: access.Look, OfNoSystem: true, Handler: n.known.handlerWithStaleHeader(n.getTokens),
+		Pattern: "GET /v1/tokens", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.getTokens),
 		ID: "listJoinTokens", Summary: "List the tokens with which nodes join",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Token](),

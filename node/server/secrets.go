@@ -8,22 +8,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 	"github.com/isonomia-mesh/isonomia/node/secrets"
-	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
 // vaultDoor answers requests about secrets.
 type vaultDoor struct {
-	fsm     *raftfsm.Node
-	nodes   rpc.Cluster
+	cluster *cluster.Client
 	vault   *secrets.Vault
-	propose func(context.Context, state.Command) error
 }
 
 func (n *Server) getSecrets(r *http.Request) (any, error) {
-	return secrets.List(n.known.State(), systemOf(r.URL.Query().Get("system"))), nil
+	return secrets.List(n.cluster.State(), cluster.SystemOf(r.URL.Query().Get("system"))), nil
 }
 
 func (n vaultDoor) postSecret(r *http.Request) (any, error) {
@@ -31,24 +29,24 @@ func (n vaultDoor) postSecret(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := rpc.OnLeader(r.Context(), callSetSecret, n.nodes, req, n.vault.Set)
+	out, err := rpc.OnLeader(r.Context(), callSetSecret, n.cluster.All, req, n.vault.Set)
 	if err == nil {
-		awaitIndex(r.Context(), n.fsm, out.Index)
+		n.cluster.AwaitIndex(r.Context(), out.Index)
 	}
 	return out, err
 }
 
 func (n vaultDoor) importSecrets(ctx context.Context, req api.SecretsRequest) ([]api.SecretSet, error) {
-	req.System, req.By = systemOf(req.System), access.Asker(ctx, req.By)
-	if err := checkSystem(req.System); err != nil {
+	req.System, req.By = cluster.SystemOf(req.System), access.Asker(ctx, req.By)
+	if err := cluster.CheckSystem(req.System); err != nil {
 		return nil, err
 	}
 	if len(req.Values) == 0 || len(req.Values) > state.MaxSecrets {
 		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("an import of secrets must have 1 to %d values, but this import has %d", state.MaxSecrets, len(req.Values))}
 	}
-	out, err := rpc.OnLeader(ctx, callSetSecrets, n.nodes, req, n.vault.SetAll)
+	out, err := rpc.OnLeader(ctx, callSetSecrets, n.cluster.All, req, n.vault.SetAll)
 	if err == nil && len(out) > 0 {
-		awaitIndex(ctx, n.fsm, out[0].Index)
+		n.cluster.AwaitIndex(ctx, out[0].Index)
 	}
 	return out, err
 }
@@ -62,49 +60,49 @@ func (n vaultDoor) postReveal(r *http.Request) (any, error) {
 }
 
 func (n vaultDoor) reveal(ctx context.Context, req api.SecretRequest) (api.SecretValue, error) {
-	return rpc.OnLeader(ctx, callReveal, n.nodes, req, n.vault.Reveal)
+	return rpc.OnLeader(ctx, callReveal, n.cluster.All, req, n.vault.Reveal)
 }
 
 func (n vaultDoor) secretRequest(r *http.Request) (api.SecretRequest, error) {
 	req, err := decode[api.SecretRequest](r)
 	if err == nil {
-		req.System, req.By = systemOf(req.System), access.Asker(r.Context(), req.By)
-		err = checkSystem(req.System)
+		req.System, req.By = cluster.SystemOf(req.System), access.Asker(r.Context(), req.By)
+		err = cluster.CheckSystem(req.System)
 	}
 	return req, err
 }
 
 func (n vaultDoor) deleteSecret(r *http.Request) (any, error) {
-	return struct{}{}, n.propose(r.Context(), state.RemoveSecret{System: systemOf(r.URL.Query().Get("system")), Name: r.PathValue("name")})
+	return struct{}{}, n.cluster.Propose(r.Context(), state.RemoveSecret{System: cluster.SystemOf(r.URL.Query().Get("system")), Name: r.PathValue("name")})
 }
 
 // postRecoveryKey replaces the recovery key.
 func (n vaultDoor) postRecoveryKey(r *http.Request) (any, error) {
-	out, err := rpc.OnLeader(r.Context(), callNewRecovery, n.nodes, struct{}{}, n.vault.NewRecovery)
+	out, err := rpc.OnLeader(r.Context(), callNewRecovery, n.cluster.All, struct{}{}, n.vault.NewRecovery)
 	if err == nil {
-		awaitIndex(r.Context(), n.fsm, out.Index)
+		n.cluster.AwaitIndex(r.Context(), out.Index)
 	}
 	return out, err
 }
 
 func (n vaultDoor) confirmRecoveryKey(ctx context.Context, req api.ConfirmRecoveryRequest) (api.RecoveryConfirmation, error) {
-	out, err := rpc.OnLeader(ctx, callConfirmRecovery, n.nodes, req, n.vault.ConfirmRecovery)
+	out, err := rpc.OnLeader(ctx, callConfirmRecovery, n.cluster.All, req, n.vault.ConfirmRecovery)
 	if err == nil {
-		awaitIndex(ctx, n.fsm, out.Index)
+		n.cluster.AwaitIndex(ctx, out.Index)
 	}
 	return out, err
 }
 
 // askKey has the leader let this node read the snapshots of a component.
 func (n vaultDoor) askKey(ctx context.Context, component string) (uint64, error) {
-	return rpc.OnLeader(ctx, callStateKey, n.nodes, component, func(ctx context.Context, component string) (uint64, error) {
-		return n.vault.Grant(ctx, n.nodes.Self, component)
+	return rpc.OnLeader(ctx, callStateKey, n.cluster.All, component, func(ctx context.Context, component string) (uint64, error) {
+		return n.vault.Grant(ctx, n.cluster.Self, component)
 	})
 }
 
 // handleKey serves another node's askKey.
 func (n vaultDoor) handleKey(ctx context.Context, component string) (uint64, error) {
-	if !n.fsm.IsLeader() {
+	if !n.cluster.Raft.IsLeader() {
 		return 0, peer.ErrNoLeader
 	}
 	return n.vault.Grant(ctx, access.Node(ctx), component)

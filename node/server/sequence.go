@@ -14,6 +14,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
+	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 )
 
 // A sequence is a list of ordinary requests that outlives its client. Each step goes through the API as the caller's own
@@ -51,7 +53,7 @@ func nodeDrainedPrecondition(answer []byte) stepPrecondition {
 			return false, &api.Error{Code: api.CodeAborted, Message: fmt.Sprintf("node %s is no longer being drained", drained.Name)}
 		}
 		hasUnused := len(s.UnusedOn(node.ID)) > 0 // do not wait for the data of unused services, because only the next step moves it
-		return node.Left || !node.Down && (hasUnused || plan.MayLeave(ParseModel, s, node.ID) == ""), nil
+		return node.Left || !node.Down && (hasUnused || plan.MayLeave(parsed.Model, s, node.ID) == ""), nil
 	}
 }
 
@@ -88,7 +90,7 @@ func (n *Server) postSequence(w http.ResponseWriter, r *http.Request) {
 	for i, step := range req.Steps {
 		result := n.performStepWhenReady(ctx, ready, func() api.StepResult { return performSequenceStep(handler, r.Clone(ctx), step) })
 		if result.Failure != nil && ctx.Err() != nil {
-			result.Failure = &api.Error{Code: api.CodeUnreachable, Message: "the agent of " + n.cfg.Name + " has stopped", Hint: "Run the command again."}
+			result.Failure = &api.Error{Code: api.CodeUnreachable, Message: "the agent of " + n.cluster.Name + " has stopped", Hint: "Run the command again."}
 		}
 		_ = out.send(result) // a write error is ignored, because the client may have disconnected
 		if result.Failure != nil {
@@ -109,10 +111,10 @@ func (n *Server) performStepWhenReady(ctx context.Context, ready stepPreconditio
 	if ready == nil {
 		return perform()
 	}
-	changed, stop := n.fsm.Watch()
+	changed, stop := n.cluster.Raft.Watch()
 	defer stop()
 	for ctx.Err() == nil {
-		if ok, never := ready(n.fsm.State()); !ok && never == nil {
+		if ok, never := ready(n.cluster.Raft.State()); !ok && never == nil {
 			wait.Until(ctx, time.Time{}, changed)
 			continue
 		}
@@ -121,12 +123,12 @@ func (n *Server) performStepWhenReady(ctx context.Context, ready stepPreconditio
 		}
 		wait.For(ctx, sequenceStepRetryDelay)
 	}
-	return api.StepResult{Failure: asError(ctx.Err())}
+	return api.StepResult{Failure: cluster.AsError(ctx.Err())}
 }
 
 // trySequenceStep checks the precondition on the leader's State, because this node's copy may lag, and performs the step.
 func (n *Server) trySequenceStep(ctx context.Context, ready stepPrecondition, perform func() api.StepResult) (result api.StepResult, final bool) {
-	s, err := n.cfg.Replica.Read(ctx)
+	s, err := n.cluster.Read(ctx)
 	if err != nil {
 		return result, false
 	}
@@ -136,7 +138,7 @@ func (n *Server) trySequenceStep(ctx context.Context, ready stepPrecondition, pe
 	if result = perform(); result.Failure == nil {
 		return result, true
 	}
-	still, _ := ready(n.fsm.State())
+	still, _ := ready(n.cluster.Raft.State())
 	return result, still && !slices.Contains([]string{api.CodeNoQuorum, api.CodeUnreachable}, result.Failure.Code)
 }
 
@@ -161,3 +163,11 @@ type bufferedResponseWriter struct {
 
 func (*bufferedResponseWriter) Header() http.Header      { return http.Header{} }
 func (a *bufferedResponseWriter) WriteHeader(status int) { a.status = status }
+
+func mustJSON(v any) []byte {
+	b, err := json.Marshal(v)
+	if err != nil {
+		panic("server: value does not encode: " + err.Error()) // plain data
+	}
+	return b
+}

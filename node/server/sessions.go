@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/session"
 )
@@ -47,7 +48,7 @@ func (n *Server) isCallerLimitedToSomeSystems(r *http.Request) bool {
 	if access.Node(r.Context()) != "" {
 		return r.Header.Get(limitedCallerHeader) == "true"
 	}
-	return !access.MaySeeAll(r.Context(), n.known.State())
+	return !access.MaySeeAll(r.Context(), n.cluster.State())
 }
 
 // maySessionRunAsRoot reports whether a session may act as the node's root, or as another of its accounts. That gives access to all
@@ -62,11 +63,11 @@ func (n *Server) forwardSession(w http.ResponseWriter, r *http.Request, call ses
 		return n.notRunningError(inst)
 	}
 	caller := http.Header{originalCallerHeader: {access.Asker(r.Context(), "")}, limitedCallerHeader: {strconv.FormatBool(n.isCallerLimitedToSomeSystems(r))}}
-	return rpc.Proxy(call, w, r, n.nodes.ForSession(), inst.Node, body, caller)
+	return rpc.Proxy(call, w, r, n.cluster.All.ForSession(), inst.Node, body, caller)
 }
 
 func (n *Server) notRunningError(inst state.Instance) error {
-	return &api.Error{Code: api.CodeConflict, Where: inst.Service, Message: fmt.Sprintf("%s is not running on %s at the moment", inst.Service, n.cfg.Name), Hint: "See isonomia status."}
+	return &api.Error{Code: api.CodeConflict, Where: inst.Service, Message: fmt.Sprintf("%s is not running on %s at the moment", inst.Service, n.cluster.Name), Hint: "See isonomia status."}
 }
 
 func sessionInterruptedError(inst state.Instance) error {
@@ -84,10 +85,10 @@ func (n *Server) emitSessionEvent(r *http.Request, inst state.Instance, user, wh
 // contextWhileStateHolds returns a context that is cancelled as soon as holds is false for the current State.
 func (n *Server) contextWhileStateHolds(ctx context.Context, inst state.Instance, holds func(*state.State) bool) (_ context.Context, done func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	changed, stop := n.fsm.Watch()
+	changed, stop := n.cluster.Raft.Watch()
 	go func() {
 		defer stop()
-		for holds(n.known.State()) {
+		for holds(n.cluster.State()) {
 			select {
 			case <-changed:
 			case <-ctx.Done():
@@ -130,7 +131,7 @@ func serveSession(ctx context.Context, w http.ResponseWriter, r *http.Request, t
 	code, gone, err := session.Serve(ctx, conn, frames, terminal, work)
 	end := api.ExecEnd{Code: code}
 	if err != nil {
-		end.Error = asError(err)
+		end.Error = cluster.AsError(err)
 	}
 	_ = frames.SendJSON(api.FrameEnd, end)
 	select {

@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/steering"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/visitors"
 	"github.com/isonomia-mesh/isonomia/node/secrets"
@@ -19,9 +20,9 @@ import (
 )
 
 func (n *Server) newSteering() *steering.Manager {
-	return steering.New(steering.Config{Node: n.id.ID, AllowRoot: n.cfg.AllowRoot, Log: n.cfg.Log, Emit: n.cfg.Emit,
-		Changes: n.cfg.Replica.Watch, Known: n.known.State, Read: n.cfg.Replica.Read, Propose: n.Propose, Secret: n.decryptSecretAsManager,
-		HasLeader: func() bool { return n.fsm.Leader() != "" }, Answers: visitors.AnswersNow,
+	return steering.New(steering.Config{Node: n.cluster.Self, AllowRoot: n.cfg.AllowRoot, Log: n.cfg.Log, Emit: n.cfg.Emit,
+		Changes: n.cluster.Replica.Watch, Known: n.cluster.State, Read: n.cluster.Read, Propose: n.cluster.Propose, Secret: n.decryptSecretAsManager,
+		HasLeader: func() bool { return n.cluster.Raft.Leader() != "" }, Answers: visitors.AnswersNow,
 		Knocks: func() serving.Findings { return n.visitors.Visits().Doors }, Knocked: n.visitors.Knocked(),
 		SetFloating: func(ctx context.Context, claims floating.Claims) (map[netip.Addr]floating.Status, error) {
 			if n.cfg.Network == nil {
@@ -44,21 +45,21 @@ func (n *Server) decryptSecretAsManager(s *state.State, system, name string) ([]
 }
 
 func (n *Server) getPublicAddresses(*http.Request) (any, error) {
-	return view.Addresses(n.known.State()), nil
+	return view.Addresses(n.cluster.State()), nil
 }
 
 func (n *Server) addPublicAddress(ctx context.Context, req api.AddressRequest) ([]api.Address, error) {
 	err := n.steering.AddAddress(ctx, req)
-	return view.Addresses(n.known.State()), err
+	return view.Addresses(n.cluster.State()), err
 }
 
 func (n *Server) deletePublicAddress(r *http.Request) (any, error) {
 	err := n.steering.RemoveAddress(r.Context(), r.PathValue("address"))
-	return view.Addresses(n.known.State()), err
+	return view.Addresses(n.cluster.State()), err
 }
 
 func (n *Server) adoptDNSRecords(ctx context.Context, req api.AdoptRequest) (api.Adopted, error) {
-	return n.steering.Adopt(ctx, systemOf(req.System), req.Host, req.Confirmed)
+	return n.steering.Adopt(ctx, cluster.SystemOf(req.System), req.Host, req.Confirmed)
 }
 
 func dnsAndFloatingIPFaults(s *state.State, system string, in state.Ingress) (faults []string) {

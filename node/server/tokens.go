@@ -12,12 +12,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/raftfsm"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 )
 
 func (n *Server) getTokens(*http.Request) (any, error) {
 	out := []api.Token{}
-	for _, t := range n.known.State().Tokens.All() {
+	for _, t := range n.cluster.State().Tokens.All() {
 		token := api.Token{ID: t.ID, Role: t.Role, UsesLeft: t.UsesLeft, Expires: t.Expires, Created: t.Created, By: t.By}
 		if len(t.Systems) > 0 {
 			token.Systems = &t.Systems // a pointer keeps the released type comparable
@@ -48,7 +48,7 @@ func (n *Server) postDedicatedToken(r *http.Request) (any, error) {
 		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a worker can be dedicated to between 1 and %d systems", maxSystems)}
 	}
 	for _, system := range req.Systems {
-		if err := checkSystem(system); err != nil {
+		if err := cluster.CheckSystem(system); err != nil {
 			return nil, err
 		}
 	}
@@ -77,33 +77,7 @@ func checkToken(req api.TokenRequest) error {
 }
 
 func (n *Server) deleteToken(r *http.Request) (any, error) {
-	return struct{}{}, n.Propose(r.Context(), state.RevokeToken{ID: r.PathValue("id")})
-}
-
-// Propose proposes a command from any node, and returns its refusal as an error. It waits until this node's State
-// has the change, so that the next request to this node sees it.
-func (n *Server) Propose(ctx context.Context, c state.Command) error {
-	return n.proposeTogether(ctx, c)
-}
-
-// proposeTogether puts commands into one entry, and returns the result of the last.
-func (n *Server) proposeTogether(ctx context.Context, cmds ...state.Command) error {
-	ctx, cancel := context.WithTimeout(ctx, n.fsm.CommitTimeout(10*time.Second))
-	defer cancel()
-	res, err := n.fsm.Propose(ctx, cmds...)
-	if err != nil {
-		return err
-	}
-	awaitIndex(ctx, n.fsm, res[0].Index)
-	return res[len(res)-1].Err()
-}
-
-// awaitIndex gives this node's State a moment to reach an index. If it does not, the request has succeeded all the
-// same.
-func awaitIndex(ctx context.Context, fsm *raftfsm.Node, index uint64) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second+fsm.Slack())
-	defer cancel()
-	_, _ = fsm.Wait(ctx, index)
+	return struct{}{}, n.cluster.Propose(r.Context(), state.RevokeToken{ID: r.PathValue("id")})
 }
 
 // HashSecret is what State keeps of a token's secret.

@@ -37,7 +37,7 @@ func (n *Server) askUnanswered(ctx context.Context, s *state.State, system strin
 			up = append(up, id)
 		}
 	}
-	for _, a := range rpc.OnEach(ctx, callUnanswered.Within(patience), n.nodes, up, index, n.handleUnanswered) {
+	for _, a := range rpc.OnEach(ctx, callUnanswered.Within(patience), n.cluster.All, up, index, n.handleUnanswered) {
 		if a.Err != nil {
 			unheard[a.Node] = true
 			n.cfg.Log.Debug("cannot ask another node about its shared ports", "node", a.Node, "err", a.Err)

@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/usage"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
@@ -25,9 +26,9 @@ const (
 )
 
 func (n *Server) newUsageMeter() *usage.Meter {
-	return usage.New(usage.Config{Node: n.id.ID, State: n.known.State, Measure: n.cfg.Agent.Measure, Dir: filepath.Join(n.cfg.Dir, "samples"), Log: n.cfg.Log,
+	return usage.New(usage.Config{Node: n.cluster.Self, State: n.cluster.State, Measure: n.cfg.Agent.Measure, Dir: filepath.Join(n.cfg.Dir, "samples"), Log: n.cfg.Log,
 		Disk: func() (size, free int64) {
-			space := n.cfg.Replica.Disk.Space()
+			space := n.cluster.Replica.Disk.Space()
 			return space.Size, space.Free
 		},
 		Ingress: func(ctx context.Context) accesslog.Stats {
@@ -36,22 +37,13 @@ func (n *Server) newUsageMeter() *usage.Meter {
 		}})
 }
 
-func memberNodeIDs(s *state.State) (ids []string) {
-	for id, node := range s.Nodes.All() {
-		if !node.Left && !node.Removed {
-			ids = append(ids, id)
-		}
-	}
-	return ids
-}
-
 // nodeParam returns the id of the node that a request names, or of this one.
 func (n *Server) nodeParam(r *http.Request) (string, error) {
-	name := cmp.Or(r.URL.Query().Get("node"), n.cfg.Name)
-	if name == n.cfg.Name {
-		return n.id.ID, nil
+	name := cmp.Or(r.URL.Query().Get("node"), n.cluster.Name)
+	if name == n.cluster.Name {
+		return n.cluster.Self, nil
 	}
-	node, ok := n.known.State().NodeByName(name)
+	node, ok := n.cluster.State().NodeByName(name)
 	if !ok || node.Left {
 		return "", &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no node %.80q", name), Hint: "See isonomia members."}
 	}
@@ -66,8 +58,8 @@ func visibleSystemFilter(r *http.Request, s *state.State) func(system string) bo
 }
 
 func (n *Server) getUsage(r *http.Request) (any, error) {
-	s := n.known.State()
-	readings, missing := rpc.OnEach(r.Context(), callUsage, n.present, memberNodeIDs(s), struct{}{}, n.localUsage).Split()
+	s := n.cluster.State()
+	readings, missing := rpc.OnEach(r.Context(), callUsage, n.cluster.Present, cluster.MemberIDs(s), struct{}{}, n.localUsage).Split()
 	out := usage.Join(s, readings, missing, visibleSystemFilter(r, s))
 	out.At = time.Now().UTC()
 	for i, in := range out.Instances {
@@ -77,14 +69,14 @@ func (n *Server) getUsage(r *http.Request) (any, error) {
 }
 
 func (n *Server) localUsage(ctx context.Context, _ struct{}) (usage.Reading, error) {
-	ctx, cancel := context.WithTimeout(ctx, observePatience/2) // the timeout is short, because a slightly old reading is better than a late answer
+	ctx, cancel := context.WithTimeout(ctx, cluster.ObservePatience/2) // the timeout is short, because a slightly old reading is better than a late answer
 	defer cancel()
 	return n.meter.Read(ctx), nil
 }
 
 // getUsageHistory asks all nodes about a service, because it may have run on any of them.
 func (n *Server) getUsageHistory(r *http.Request) (any, error) {
-	s := n.known.State()
+	s := n.cluster.State()
 	of, nodes, err := n.usageHistorySubject(r, s)
 	if err != nil {
 		return nil, err
@@ -94,7 +86,7 @@ func (n *Server) getUsageHistory(r *http.Request) (any, error) {
 	}
 	out := api.UsageHistory{Times: usage.Times(time.Now()), Series: []api.UsageSeries{}, Missing: map[string]string{}}
 	query := usage.Query{Of: of, Ago: time.Since(time.Unix(out.Times[usage.Points-1], 0))}
-	answers, missing := rpc.OnEach(r.Context(), callUsageHistory, n.present, nodes, query, n.localUsageHistory).Split()
+	answers, missing := rpc.OnEach(r.Context(), callUsageHistory, n.cluster.Present, nodes, query, n.localUsageHistory).Split()
 	for id, series := range answers {
 		if series.Node = s.NodeName(id); usage.Fits(series) {
 			out.Series = append(out.Series, series)
@@ -114,7 +106,7 @@ func (n *Server) getUsageHistory(r *http.Request) (any, error) {
 func (n *Server) usageHistorySubject(r *http.Request, s *state.State) (of usage.Service, nodes []string, err error) {
 	q := r.URL.Query()
 	if q.Get("service") != "" {
-		of = usage.Service{System: systemOf(q.Get("system")), Name: q.Get("service")}
+		of = usage.Service{System: cluster.SystemOf(q.Get("system")), Name: q.Get("service")}
 	}
 	switch {
 	case !access.MaySee(r.Context(), s, of.System):
@@ -123,7 +115,7 @@ func (n *Server) usageHistorySubject(r *http.Request, s *state.State) (of usage.
 		id, err := n.nodeParam(r)
 		return of, []string{id}, err
 	}
-	return of, memberNodeIDs(s), nil
+	return of, cluster.MemberIDs(s), nil
 }
 
 func (n *Server) localUsageHistory(_ context.Context, q usage.Query) (api.UsageSeries, error) {
@@ -131,7 +123,7 @@ func (n *Server) localUsageHistory(_ context.Context, q usage.Query) (api.UsageS
 }
 
 func (n *Server) getUsageReport(r *http.Request) (any, error) {
-	s := n.known.State()
+	s := n.cluster.State()
 	of, nodes, err := n.usageHistorySubject(r, s)
 	if err != nil {
 		return nil, err
@@ -148,7 +140,7 @@ func (n *Server) getUsageReport(r *http.Request) (any, error) {
 		q.Systems = append(q.Systems, system)
 	}
 	q.Systems = slices.DeleteFunc(append(q.Systems, only), func(system string) bool { return system == "" || !shown(system) })
-	reports, missing := rpc.OnEach(r.Context(), callUsageReport, n.present, nodes, q, n.localUsageReport).Split()
+	reports, missing := rpc.OnEach(r.Context(), callUsageReport, n.cluster.Present, nodes, q, n.localUsageReport).Split()
 	return usage.JoinReports(s, q, reports, missing), nil
 }
 

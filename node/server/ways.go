@@ -23,7 +23,7 @@ func (n *Server) ways(ctx context.Context, s *state.State) map[string]map[int]ke
 		}
 	}
 	out := map[string]map[int]keeper.AddressStatus{}
-	for _, a := range rpc.OnEach(ctx, callAddresses, n.nodes, have, rpc.None{}, n.ownAddresses) {
+	for _, a := range rpc.OnEach(ctx, callAddresses, n.cluster.All, have, rpc.None{}, n.ownAddresses) {
 		if a.Err != nil {
 			n.cfg.Log.Debug("cannot ask another node about the ports of its services", "node", a.Node, "err", a.Err)
 		}
@@ -52,7 +52,7 @@ func hasAddress(s *state.State, node string) bool {
 func (n *Server) getMembers(r *http.Request) (any, error) {
 	out := n.members.list()
 	n.members.addRoundTripsAndClockOffsets(r.Context(), out.Members)
-	ways := n.ways(r.Context(), n.known.State())
+	ways := n.ways(r.Context(), n.cluster.State())
 	for i, m := range out.Members {
 		out.Members[i].Relays = view.Relayed(ways[m.ID])
 	}

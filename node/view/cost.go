@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/quantity"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 )
 
 var downtimeTexts = map[plan.Downtime]struct{ name, text string }{
@@ -197,4 +198,17 @@ func namesWithVerb(names []string, singular, plural string) string {
 		return names[0] + " " + singular
 	}
 	return joinNamesBriefly(names) + " " + plural
+}
+
+// CurrentFailureCost returns the downtime and data loss if these nodes failed now. Without nodes, it considers the failure of any one node.
+func CurrentFailureCost(s *state.State, system string, voters plan.Voters, dead ...string) *api.FailureCost {
+	stakes := plan.StakesOf(parsed.Model, s, system, voters, time.Now())
+	in, _ := s.Intent(system, s.Systems.At(system).Intent)
+	switch {
+	case stakes == nil, state.IsUnmountable(s, state.MirrorKey(system)): // the system is down already, and no copy may be usable
+		return nil
+	case len(dead) == 0:
+		return FailureCost(s, in, stakes.CostOfAny())
+	}
+	return FailureCost(s, in, stakes.CostOf(dead...), dead...)
 }

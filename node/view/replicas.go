@@ -11,6 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 )
 
 // Lags returns the replication lag that each primary reports for its replicas, by the key of the replicated data (custody key).
@@ -101,4 +102,11 @@ func describeWaitForPrimary(s *state.State, r state.Instance) string {
 		return outlook
 	}
 	return ""
+}
+
+func DrainedReplicas(s *state.State, system string) (all []api.DrainedReplica) {
+	for _, r := range plan.DrainedReplicas(parsed.Model, s, system) {
+		all = append(all, api.DrainedReplica{Service: r.Service, Node: s.NodeName(r.Node), Stays: r.Stays, Message: r.Message})
+	}
+	return all
 }

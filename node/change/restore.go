@@ -1,0 +1,189 @@
+package change
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/agent"
+	"github.com/isonomia-mesh/isonomia/node/agent/data"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/gc"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/recovery"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/snapshotter"
+	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
+	"github.com/isonomia-mesh/isonomia/node/leader"
+	"github.com/isonomia-mesh/isonomia/node/view"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+// reconcile.PlanRestore decides what a restore does. This file hands the plan to the code of its method.
+
+// Restorer restores snapshots and promotes replicas. It also makes the plans that dry runs of these, and of snapshots, show.
+type Restorer struct {
+	Cluster   *cluster.Client
+	Agent     *agent.Agent
+	States    *data.Store
+	Store     *snapshotstore.Store
+	Deployer  *Deployer
+	Snapshots *snapshotter.Snapshotter
+	Collector *gc.Collector
+	Recoverer *recovery.Recoverer
+	Emit      func(api.Event)
+	Log       *slog.Logger
+}
+
+// startPatience is how long a restore waits for a start to succeed or fail. A service with damaged data starts again and again.
+const startPatience = 10 * time.Second
+
+// Restore restores one service, or several together, and returns when that has succeeded or failed.
+func (n *Restorer) Restore(ctx context.Context, req api.RestoreRequest) (api.Restored, error) {
+	req.System, req.By = cluster.SystemOf(req.System), access.Asker(ctx, req.By)
+	n.awaitStart(ctx, req)
+	if len(req.With.All()) > 0 {
+		return n.restoreTogether(ctx, req)
+	}
+	if !req.At.IsZero() {
+		snap, err := n.CopySnapshot(ctx, api.CopySnapshotRequest{System: req.System, Service: req.Service, Generation: req.Generation, At: req.At})
+		if err != nil {
+			return api.Restored{}, err
+		}
+		req.At, req.Service, req.Generation = time.Time{}, snap.Service, snap.Generation
+	}
+	req, err := n.copySnapshotFromFormerName(ctx, req)
+	if err != nil {
+		return api.Restored{}, err
+	}
+	return snapshotter.BetweenCycles(ctx, n.Cluster.Raft.State, req.System, req.Service, func() (api.Restored, error) { return n.restore(ctx, req) })
+}
+
+func (n *Restorer) awaitStart(ctx context.Context, req api.RestoreRequest) {
+	wait.Retry(ctx, startPatience, 50*time.Millisecond, func() bool {
+		inst, err := view.StateInstance(n.Cluster.Raft.State(), req.System, req.Service)
+		return err != nil || inst.Halted != "" || n.Cluster.Raft.State().IsLost(inst.CustodyKey()) || n.Cluster.Raft.State().Nodes.At(inst.Node).Down ||
+			!slices.Contains([]state.Phase{state.Planned, state.Prepared, state.Starting}, inst.Phase)
+	})
+}
+
+func (n *Restorer) restore(ctx context.Context, req api.RestoreRequest) (api.Restored, error) {
+	s, err := n.Cluster.Read(ctx)
+	if err != nil {
+		return api.Restored{}, err
+	}
+	s = n.withNomineeOf(ctx, s, req)
+	p, err := decideRestore(s, req)
+	if err != nil {
+		return api.Restored{}, err
+	}
+	source := api.RestoreSource{Generation: p.Source.Generation}
+	if p.Method == reconcile.RestoreByPromotion {
+		source.Promotion = toAPIPromotion(s, p.Instance.CustodyKey(), p.Heir)
+	}
+	if err := checkAsPlanned(req, source); err != nil {
+		return api.Restored{}, err
+	}
+	return rpc.On(ctx, callRestore, n.Cluster.All, cmp.Or(p.LedBy, n.Cluster.Self), req, func(ctx context.Context, req api.RestoreRequest) (api.Restored, error) {
+		switch p.Method {
+		case reconcile.RestoreByPromotion:
+			return n.promoteReplica(ctx, s, p, req.Force)
+		case reconcile.RestoreByTakeOver:
+			return n.failOverFromSnapshot(ctx, s, p, req)
+		case reconcile.RestoreByDeployment:
+			return n.restoreAsDeployment(ctx, s, []reconcile.RestorePlan{p}, req.By)
+		default:
+			out, err := n.Agent.Restore(ctx, p.Instance, p.Source)
+			out.Warning = reconcile.Disagreement(s, []state.Snapshot{p.Source})
+			return out, err
+		}
+	})
+}
+
+// withNomineeOf offers a take-over the best copy of a server whose node is down, before any snapshot.
+func (n *Restorer) withNomineeOf(ctx context.Context, s *state.State, req api.RestoreRequest) *state.State {
+	r, _ := reconcile.StateInstance(s, req.System, reconcile.PresentService(s, req.System, req.Service)) // decideRestore refuses what is not there
+	return n.withPromotionCandidates(ctx, s, func(component, node string) bool { return component == r.DataKey() && s.Nodes.At(node).Down })
+}
+
+// decideRestore returns the plan of a request, for the restore and for its dry run.
+func decideRestore(s *state.State, req api.RestoreRequest) (reconcile.RestorePlan, error) {
+	if !req.At.IsZero() {
+		return reconcile.RestorePlan{}, &api.Error{Code: api.CodeUsage, Message: "a point-in-time restore takes two requests: the first creates a snapshot of the data as it was at that time, and only the restore of that snapshot can be planned", Hint: "Copy the snapshot first."}
+	}
+	p, err := view.RefusalAsAPI(reconcile.PlanRestore(s, reconcile.RestoreRequest{System: req.System, Service: req.Service, Generation: req.Generation, TakeOver: req.TakeOver}))
+	if err != nil || p.Method != reconcile.RestoreByTakeOver {
+		return p, err
+	}
+	return p, checkAdaptation(p.After(s), req.System, func(component string) bool { return component == p.Instance.CustodyKey() })
+}
+
+// checkLoads refuses instances whose servers cannot load the data that they would get.
+func checkLoads(s *state.State, instances []state.InstanceSpec, returns []state.Return) error {
+	if e := plan.CheckLoads(s, instances, returns); e != nil {
+		return &api.Error{Code: api.CodeConflict, Message: e.Error(), Hint: e.Hint()}
+	}
+	return nil
+}
+
+// checkAdaptation is checkLoads for the places that the leader would give some components in the State then.
+func checkAdaptation(then *state.State, system string, concerns func(component string) bool) error {
+	in, _ := then.Intent(system, then.Systems.At(system).Intent)
+	m, _ := plan.ComposeIntent(parsed.Model, then, in) // the leader reports a model that cannot be composed
+	return checkLoads(then, slices.DeleteFunc(m.Instances, func(r state.InstanceSpec) bool { return !concerns(r.CustodyKey()) }), nil)
+}
+
+// checkAsPlanned refuses a source that is worse than the one that the user agreed to.
+func checkAsPlanned(req api.RestoreRequest, source api.RestoreSource) error {
+	if source.IsNoWorseThan(req.Planned) {
+		return nil
+	}
+	return outdatedPlan("the copy of " + req.Service + " that the plan would use is no longer reachable")
+}
+
+// failOverFromSnapshot restarts a service whose node is down on another node, from a snapshot, at an operator's request.
+func (n *Restorer) failOverFromSnapshot(ctx context.Context, s *state.State, p reconcile.RestorePlan, req api.RestoreRequest) (out api.Restored, err error) {
+	lease, err := n.awaitLeaseExpiry(ctx, p, req.Force)
+	if err != nil {
+		return out, err
+	}
+	cmd := p.TakeOver(s, lease, req.Generation != 0, time.Now().UTC())
+	if err := n.Cluster.Propose(ctx, cmd); err == nil {
+		n.Emit(leader.Event(n.Cluster.Raft.State(), cmd))
+	} else if !n.hasFailedOverToSnapshot(ctx, p.Instance, p.Source) { // the proposal may fail because the leader, which waits for the same lease to expire, has done the failover first
+		return out, err
+	}
+	out = api.Restored{Service: p.Instance.Service, Generation: p.Source.Generation, Size: p.Source.Size, Undeployed: p.Instance.Key == ""}
+	if lease.MayRun {
+		out.MayRunOn = p.Holder.Name
+	}
+	return out, nil
+}
+
+// hasFailedOverToSnapshot reports whether r's service has failed over and continued from this snapshot since r was planned.
+func (n *Restorer) hasFailedOverToSnapshot(ctx context.Context, r state.Instance, snap state.Snapshot) bool {
+	s, err := n.Cluster.Read(ctx)
+	if err != nil {
+		return false
+	}
+	line := s.Custody.At(r.CustodyKey()).Timeline
+	again, _ := s.SnapshotByID(r.CustodyKey(), snap.ID) // a failover starts a new timeline (data history), with a new catalogue entry for the restored snapshot
+	return line != r.Spec.Timeline && again.Timeline == line
+}
+
+// awaitLeaseExpiry waits until the lease of the node that is down has expired, if the plan requires that.
+func (n *Restorer) awaitLeaseExpiry(ctx context.Context, p reconcile.RestorePlan, force bool) (lease reconcile.LeaseWait, err error) {
+	for s := n.Cluster.Raft.State(); err == nil; s, err = n.Cluster.Raft.Wait(ctx, s.Index+1) {
+		if lease, err = view.RefusalAsAPI(p.Lease(s, force)); err != nil || lease.Term == 0 {
+			break
+		}
+	}
+	return lease, err
+}

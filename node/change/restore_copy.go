@@ -1,0 +1,206 @@
+package change
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/agent"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/recovery"
+	"github.com/isonomia-mesh/isonomia/node/view"
+)
+
+// Data from another system, a backup or a point in time is first turned into a snapshot of the service, which is then restored.
+
+// PreviewCopySnapshot warns that the copy includes the other system's passwords. The modules of database types reset them after a restore, but an
+// image sets them only when it fills an empty volume.
+func (n *Restorer) PreviewCopySnapshot(ctx context.Context, req api.CopySnapshotRequest) (api.ActionPlan, error) {
+	s, err := n.Cluster.Read(ctx)
+	if err != nil {
+		return api.ActionPlan{}, err
+	}
+	system := cluster.SystemOf(req.System)
+	source := cmp.Or(req.FromSystem, system)
+	to, err := view.StateInstance(s, system, reconcile.PresentService(s, system, req.Service))
+	if err != nil {
+		return api.ActionPlan{}, err
+	}
+	p := newActionPlan("Copy a snapshot of %s from system %s", to.Service, source)
+	if source == system || to.Container != types.Volume && !to.Spec.Launch.Image {
+		return p.ActionPlan, nil
+	}
+	databases := []string{to.Service}
+	if !to.IsImageServer() {
+		databases, err = rpc.On(ctx, callLoginDatabases, n.Cluster.All, to.Node, to.Key, n.Agent.DatabasesWithLogins)
+	}
+	if err != nil { // the service's node is down, so the warning cannot name the databases
+		p.warnf("if %s has a database, the users and passwords of system %s are copied with the data", to.Service, source)
+	}
+	for _, service := range databases {
+		p.warnf("the database %s gets the users and passwords of system %s along with its data. The passwords of system %s stop working "+
+			"until you set them again in the database, because its image reads them only when its volume is empty", service, source, system)
+	}
+	return p.ActionPlan, nil
+}
+
+// CopySnapshot coordinates the steps of copying a snapshot. A node to which a step is forwarded runs only that step.
+func (n *Restorer) CopySnapshot(ctx context.Context, req api.CopySnapshotRequest) (out api.Snapshot, _ error) {
+	s, err := n.Cluster.Read(ctx)
+	elsewhere, timed := req.FromBackup != "" || req.FromSystem != "" && req.FromSystem != req.System, !req.At.IsZero()
+	switch {
+	case err != nil:
+		return out, err
+	case !elsewhere && !timed && req.FromCarrier == 0 && req.FromComponent == "":
+		return out, &api.Error{Code: api.CodeUsage, Message: "the snapshot must come from another system or from a backup", Hint: "--system specifies the system that receives the data."}
+	case timed && req.Generation != 0, req.FromCarrier != 0 && (timed || elsewhere):
+		return out, &api.Error{Code: api.CodeUsage, Message: "give either a time or the number of a snapshot"}
+	}
+	to, err := view.StateInstance(s, req.System, reconcile.PresentService(s, req.System, req.Service))
+	isVolume := to.Container == types.Volume
+	mayHaveArchive := types.Of(to.Spec.Type).Archives || isVolume && (elsewhere || len(s.FormerNames(to.CustodyKey())) > 0)
+	switch {
+	case err != nil:
+		return out, err
+	case isVolume && req.FromCarrier != 0:
+		return n.convertServerSnapshotToVolume(ctx, s, to, req)
+	case to.Server() == "" && (timed && !mayHaveArchive || req.FromCarrier != 0):
+		return out, &api.Error{Code: api.CodeConflict, Hint: "Restore a snapshot: see isonomia snapshots " + req.Service + ".",
+			Message: req.Service + " has no WAL archive: only a service of type postgresql and its databases have one"}
+	case req.FromCarrier != 0:
+		return n.extractDatabaseFromServerSnapshot(ctx, s, to, req)
+	case access.Node(ctx) != "":
+		return n.copySnapshotLocally(ctx, to, req)
+	}
+	stuck := n.archiveNewestWAL(ctx, s, to, req)
+	// Copy on the leader, which always has the keys of the backup remotes, and may know the snapshot keys of both systems.
+	out, err = rpc.On(ctx, callCopySnapshot, n.Cluster.All, cmp.Or(n.Cluster.Raft.Leader(), n.Cluster.Self), req, func(context.Context, api.CopySnapshotRequest) (api.Snapshot, error) {
+		return n.copySnapshotLocally(ctx, to, req)
+	})
+	if err != nil && stuck != nil {
+		e := *cluster.AsError(err)
+		e.Message += fmt.Sprintf("; the newest WAL could not be archived: %v", stuck)
+		return out, &e
+	}
+	if isOfServer := out.Service != to.Service || isVolume && out.Stray; err != nil || !isOfServer {
+		return out, err
+	}
+	return n.CopySnapshot(ctx, api.CopySnapshotRequest{System: req.System, Service: to.Service, FromCarrier: out.Generation})
+}
+
+// archiveNewestWAL archives the source's newest WAL if the requested time needs it. It also does so before a server is restored to an earlier time, so
+// that the restore can be undone.
+func (n *Restorer) archiveNewestWAL(ctx context.Context, s *state.State, to state.Instance, req api.CopySnapshotRequest) error {
+	component := recovery.SourceServer(s, cmp.Or(req.FromSystem, req.System), to.InstanceSpec)
+	chains := plan.Chains(s.ComponentSnapshots(component))
+	if len(chains) == 0 || req.At.IsZero() || req.FromBackup != "" || req.At.After(time.Now()) {
+		return nil
+	}
+	last := chains[len(chains)-1]
+	if _, covered := plan.ChainAt(chains, req.At); !req.At.After(last.Archive.Until) && (!covered || component != to.CustodyKey()) {
+		return nil
+	}
+	server, err := view.Custodian(s, last.System, last.Service)
+	if err == nil && s.Nodes.At(server.Node).Down {
+		err = fmt.Errorf("%s is down", s.NodeName(server.Node))
+	}
+	if err == nil {
+		_, err = n.Snapshots.TakeNow(ctx, api.SnapshotRequest{System: last.System, Service: last.Service, Why: agent.WhyArchive})
+	}
+	return err
+}
+
+// copySnapshotLocally adds the copied snapshot to the catalogue. For a database inside a server, it may copy a snapshot of the whole server.
+func (n *Restorer) copySnapshotLocally(ctx context.Context, to state.Instance, req api.CopySnapshotRequest) (api.Snapshot, error) {
+	s, err := n.Cluster.Read(ctx)
+	if err != nil {
+		return api.Snapshot{}, err
+	}
+	defer n.Store.Hold().Release()
+	snap, err := n.Recoverer.Copy(ctx, s, to.InstanceSpec, req)
+	if err == nil && !req.At.IsZero() {
+		snap, err = n.States.WithTarget(ctx, snap, req.At)
+	}
+	if err == nil {
+		snap, _, err = n.Agent.Catalogue.Add(ctx, snap, true)
+	}
+	return view.Snapshot(n.Cluster.State(), snap), err
+}
+
+// extractDatabaseFromServerSnapshot has the server's node, which has the programs, dump a database from a snapshot of the server.
+func (n *Restorer) extractDatabaseFromServerSnapshot(ctx context.Context, s *state.State, database state.Instance, req api.CopySnapshotRequest) (out api.Snapshot, _ error) {
+	_, service, _ := state.SplitCustodyKey(database.Carrier)
+	server, err := view.StateInstance(s, req.System, service)
+	if err != nil {
+		return out, err
+	}
+	return rpc.On(ctx, callCopySnapshot, n.Cluster.All, server.Node, req, func(ctx context.Context, req api.CopySnapshotRequest) (api.Snapshot, error) {
+		snap, err := view.RefusalAsAPI(reconcile.KeptSnapshot(s, database.Carrier, req.FromCarrier))
+		if err == nil {
+			snap, err = n.Agent.Extract(ctx, s, server, database, snap)
+		}
+		return view.Snapshot(n.Cluster.State(), snap), err
+	})
+}
+
+// The rest of this file lets requests reach snapshots that were taken under a service's former name. See state.DataSet.
+
+// resolveFormerName rewrites a restore to use the service's current name, and returns the State in which to plan it. former is the component from
+// which the snapshot must be copied first, or "".
+func resolveFormerName(s *state.State, req api.RestoreRequest) (_ *state.State, _ api.RestoreRequest, former string) {
+	source, r, ok := reconcile.FormerSource(s, reconcile.RestoreRequest{System: req.System, Service: req.Service, Generation: req.Generation, TakeOver: req.TakeOver})
+	if req.Service = reconcile.PresentService(s, req.System, req.Service); !ok {
+		return s, req, ""
+	}
+	req.Generation = source.Generation
+	return reconcile.WithCopy(s, source, r), req, source.CustodyKey()
+}
+
+// copySnapshotFromFormerName copies a snapshot from the service's former name if needed, and returns a restore of the copy. It copies nothing for a
+// restore that would be refused.
+func (n *Restorer) copySnapshotFromFormerName(ctx context.Context, req api.RestoreRequest) (api.RestoreRequest, error) {
+	s, err := n.Cluster.Read(ctx)
+	if err != nil {
+		return req, err
+	}
+	if set, _ := s.DataSetCalled(req.System, req.Service); len(set.Names) < 2 {
+		req.Service = reconcile.PresentService(s, req.System, req.Service)
+		return req, nil
+	}
+	s, req, former := resolveFormerName(n.withNomineeOf(ctx, s, req), req)
+	if former == "" {
+		return req, nil
+	}
+	if _, err := decideRestore(s, req); err != nil {
+		return req, err
+	}
+	if err := checkAsPlanned(req, api.RestoreSource{Generation: req.Generation}); err != nil { // check the request now, because the snapshot's copy gets a new number
+		return req, err
+	}
+	snap, err := n.CopySnapshot(ctx, api.CopySnapshotRequest{System: req.System, Service: req.Service, Generation: req.Generation, FromComponent: former})
+	req.Generation = snap.Generation
+	return req, err
+}
+
+// convertServerSnapshotToVolume has the volume's node, which has the image, convert a database server's snapshot into a volume snapshot.
+func (n *Restorer) convertServerSnapshotToVolume(ctx context.Context, s *state.State, volume state.Instance, req api.CopySnapshotRequest) (api.Snapshot, error) {
+	node := volume.Node
+	if !s.IsMember(node) || s.Nodes.At(node).Down { // the volume's node is down, so convert the snapshot here, for a failover (take-over)
+		node = n.Cluster.Self
+	}
+	return rpc.On(ctx, callCopySnapshot, n.Cluster.All, node, req, func(ctx context.Context, req api.CopySnapshotRequest) (api.Snapshot, error) {
+		snap, err := view.RefusalAsAPI(reconcile.KeptSnapshot(s, volume.CustodyKey(), req.FromCarrier))
+		if err == nil && snap.AwaitsRecovery() {
+			snap, err = n.Agent.AsVolume(ctx, s, volume, snap)
+		}
+		return view.Snapshot(n.Cluster.State(), snap), err
+	})
+}

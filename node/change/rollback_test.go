@@ -1,0 +1,77 @@
+package change
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// A restore, and an up that only starts a stopped service, deploy the same model again. No rollback may stop there.
+func TestRollbacksPassOverWhatIsNoUpdate(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 1)
+	c.Upgrade()
+	model := func(version int) string {
+		return fmt.Sprintf("service \"db\" {\n type = \"process\"\n run { command = [\"v%d\"] }\n state {}\n}\n", version)
+	}
+	deployAs := func(version, instances int) {
+		source := modeltest.Source(model(version))
+		source.Project = []byte("the Compose files")
+		c.Must(c.Plan(model(instances)).Commands(plan.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: source, At: modeltest.Epoch})...)
+		c.Settle()
+	}
+	deploy := func(version int) { deployAs(version, version) }
+	deploy(1)
+	deploy(1)
+	requests := []api.PlanRequest{{}, {WithState: true}, {KeepSecrets: true}}
+	for _, req := range requests {
+		if _, err := planEffectiveRollback(c.S, "default", req); err == nil || err.Error() != noEarlierDeployment().Error() {
+			t.Errorf("with state: %v, keeping secrets: %v: a rollback before any update: %v", req.WithState, req.KeepSecrets, err)
+		}
+	}
+	c.Data = "before the update"
+	deploy(2)
+	deploy(2)
+	deployAs(2, 3) // the same model with other instances, like the new containers after down and up
+	for _, req := range requests {
+		u, err := planEffectiveRollback(c.S, "default", req)
+		if err != nil || u.draft.Target != 2 || req.WithState != (len(u.plan.Returns) == 1) {
+			t.Errorf("with state: %v, keeping secrets: %v: goes to deployment %d, and restores %v: %v", req.WithState, req.KeepSecrets, u.draft.Target, u.plan.Returns, err)
+		}
+	}
+}
+
+func TestRollbackDoesNotCancelARepair(t *testing.T) {
+	t.Parallel()
+	version := func(v int) string {
+		return fmt.Sprintf("service \"web\" {\n type = \"process\"\n run { command = [\"v%d\"] }\n}\n", v)
+	}
+	for name, running := range map[string]struct {
+		draft   plan.Draft
+		version int
+		refuses bool
+	}{
+		"a rollback":                       {plan.Draft{Kind: state.KindRollback, Target: 1}, 1, true},
+		"a restore":                        {plan.Draft{Kind: state.KindDeploy, Restores: true}, 2, true},
+		"an update with a restore's words": {plan.Draft{Kind: state.KindDeploy, Why: "restore the old logo"}, 2, false},
+		"the rollback of a failed update":  {plan.Draft{Kind: state.KindRollback, Target: 2}, 2, false},
+	} {
+		c := modeltest.NewCluster(t, 1)
+		c.Upgrade()
+		c.Run(version(1))
+		c.Run(version(2))
+		d, text := running.draft, version(running.version)
+		d.ID, d.Source, d.At = "running", modeltest.Source(text), modeltest.Epoch
+		c.Must(c.Plan(text).Commands(d)...)
+		if _, err := planEffectiveRollback(c.S, "default", api.PlanRequest{}); running.refuses != (api.CodeOf(err) == api.CodeConflict) {
+			t.Errorf("a rollback during %s: %v", name, err)
+		}
+		if _, err := planEffectiveRollback(c.S, "default", api.PlanRequest{To: 1}); err != nil {
+			t.Errorf("a rollback to a generation during %s: %v", name, err)
+		}
+	}
+}

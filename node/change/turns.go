@@ -1,0 +1,100 @@
+package change
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+)
+
+const (
+	maxTicketLength = 64
+	// waitWithoutTicket is how long a node holds a request that meets a running deployment. Clients allow a minute for the answer.
+	waitWithoutTicket = 20 * time.Second
+)
+
+// deployQueues has the waiting deployments of each system. Only the leader uses it.
+type deployQueues struct {
+	mu       sync.Mutex
+	bySystem map[string]reconcile.Queue
+}
+
+// isQueued reports whether changes of a kind keep their order. The others replace no model, or must be able to end a running deployment.
+func isQueued(kind string) bool { return kind != state.KindRollback && !state.IsAdjustment(kind) }
+
+// ask records that a change asks for its turn, or leaves.
+func (q *deployQueues) ask(s *state.State, req api.TurnRequest, now time.Time) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	queue := q.bySystem[req.System]
+	if req.Leave {
+		queue = queue.Without(req.Ticket, now)
+	} else {
+		_, isBusy := state.RunningChange(s, req.System, req.Kind)
+		queue = queue.With(reconcile.Waiter{Ticket: req.Ticket, By: req.By, Since: now.Add(-req.Waited)}, isBusy, now)
+	}
+	if q.bySystem == nil {
+		q.bySystem = map[string]reconcile.Queue{}
+	}
+	if q.bySystem[req.System] = queue; len(queue) == 0 {
+		delete(q.bySystem, req.System)
+	}
+}
+
+// waitsFor describes what a change has to wait for; "" = nothing.
+func (q *deployQueues) waitsFor(s *state.State, system, kind, ticket string, now time.Time) string {
+	if g, running := state.RunningChange(s, system, kind); running {
+		return describeRunningChange(g)
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if first, waits := q.bySystem[system].Ahead(ticket, now); waits && isQueued(kind) {
+		return "a deployment by " + first.By + " that was waiting first"
+	}
+	return ""
+}
+
+func describeRunningChange(g state.Generation) string {
+	what := g.Kind
+	if state.IsAdjustment(g.Kind) {
+		what = cmp.Or(g.Why, what)
+	}
+	return fmt.Sprintf("generation %d (%s, by %s)", g.Number, what, g.By)
+}
+
+// Turn answers whether a change may be sent now. The answer is advice: ComposeHere decides.
+func (n *Deployer) Turn(ctx context.Context, req api.TurnRequest) (api.Turn, error) {
+	req.System, req.By = cluster.SystemOf(req.System), access.Asker(ctx, req.By)
+	if req.Ticket == "" || len(req.Ticket) > maxTicketLength {
+		return api.Turn{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("the request needs a ticket of 1 to %d characters", maxTicketLength)}
+	}
+	return rpc.OnLeader(ctx, callTurn, n.Cluster.All, req, func(_ context.Context, req api.TurnRequest) (api.Turn, error) {
+		s, now := n.Cluster.Raft.State(), time.Now()
+		if isQueued(req.Kind) && s.Systems.Has(req.System) {
+			n.queues.ask(s, req, now)
+		}
+		return api.Turn{WaitsFor: n.queues.waitsFor(s, req.System, req.Kind, req.Ticket, now)}, nil
+	})
+}
+
+// awaitRunningChange waits for a running deployment on behalf of a caller that has no place in the queue, and would otherwise ask again at once.
+func (n *Deployer) awaitRunningChange(ctx context.Context, req api.DeployRequest) {
+	changed, stop := n.Cluster.Raft.Watch()
+	defer stop()
+	for deadline := time.Now().Add(waitWithoutTicket); ctx.Err() == nil && time.Now().Before(deadline); wait.Until(ctx, deadline, changed) {
+		s := n.Cluster.Raft.State()
+		g, running := state.RunningChange(s, cluster.SystemOf(req.System), req.Kind)
+		if !running || g.Number > req.Base { // the plan is stale, or this request is a repetition and has made that generation
+			return
+		}
+	}
+}

@@ -1,0 +1,128 @@
+package change
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/internal/image/database"
+	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
+	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+)
+
+// checkNoVolumeDataAbandoned refuses a plan that would leave a volume's data behind, or with AbandonVolumes only warns. Automatic rollbacks and
+// adaptations skip this check, because no user could confirm.
+func (n *Deployer) checkNoVolumeDataAbandoned(ctx context.Context, s *state.State, req api.PlanRequest, p *plan.Plan) error {
+	changes := p.ImageChanges(s)
+	if len(changes) == 0 {
+		return nil
+	}
+	shared := p.SharedMounts(s)
+	for _, c := range changes {
+		was, oldErr := n.volumesOf(ctx, c.Old.Spec)
+		now, err := n.volumesOf(ctx, c.New.Spec)
+		if err = cmp.Or(err, oldErr); err != nil { // only warn, because an image that is lost must not block its own replacement
+			p.Warnings = append(p.Warnings, fmt.Sprintf("it is not known whether %s keeps its volumes: %v", c.New.Service, err))
+			continue
+		}
+		if c.New.Replicates && !c.Old.Replicates {
+			was, now = volumesToCompareForReplicas(was, now)
+		}
+		change := volumes.Change{System: p.System, Service: c.New.Service, Old: was, New: now, Others: []state.Bind{},
+			OldCovers: volumes.Covers(c.Old.Spec.Launch), NewCovers: volumes.Covers(c.New.Spec.Launch)}
+		if same := slices.Equal(was, now) && slices.Equal(change.OldCovers, change.NewCovers); same || len(was) == 0 {
+			continue
+		}
+		for service, binds := range shared {
+			if service != change.Service {
+				change.Others = append(change.Others, binds...)
+			}
+		}
+		for _, o := range n.fetchOrphanedVolumes(ctx, s, c.Node, change) {
+			problem, wayOut := o.Describe(c.New.Service)
+			if req.Kind == state.KindRollback {
+				wayOut = "deploy the earlier model instead, and " + wayOut
+			}
+			if !req.AbandonVolumes {
+				return &api.Error{Code: api.CodeConflict, Message: problem,
+					Hint: "To keep the volumes, " + wayOut + ". To continue without them, add --abandon-volumes, which deletes nothing."}
+			}
+			if !slices.Contains(p.Warnings, problem) {
+				p.Warnings = append(p.Warnings, problem)
+			}
+		}
+	}
+	return nil
+}
+
+func (n *Deployer) volumesOf(ctx context.Context, spec state.Spec) ([]state.Bind, error) {
+	ctx, cancel := context.WithTimeout(ctx, DeployedPackageTimeout+n.Cluster.Raft.Slack())
+	defer cancel()
+	files, err := n.Content.Files(ctx, spec.Package)
+	if err != nil {
+		return nil, err
+	}
+	f, err := files.Open(image.ConfigFile)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	raw, err := io.ReadAll(io.LimitReader(f, image.MaxConfig+1))
+	if err != nil {
+		return nil, err
+	}
+	c, err := image.Parse(raw)
+	return volumes.Of(spec.Launch, c.Volumes), err
+}
+
+// fetchOrphanedVolumes asks the data's node which volumes a change would leave behind. Without an answer, every volume is assumed to have data.
+func (n *Deployer) fetchOrphanedVolumes(ctx context.Context, s *state.State, node string, c volumes.Change) []volumes.Orphan {
+	if node == n.Cluster.Self {
+		return n.localOrphanedVolumes(c)
+	}
+	if holder, ok := s.Nodes.Get(node); ok && !holder.Down {
+		ctx, cancel := context.WithTimeout(ctx, n.Cluster.QueryTimeout(DeployedPackageTimeout))
+		defer cancel()
+		if found, err := rpc.Ask(ctx, callOrphans, n.Cluster.Peers, node, c); err == nil {
+			return found
+		}
+	}
+	return c.Orphans(c.Assumed())
+}
+
+func (n *Deployer) localOrphanedVolumes(c volumes.Change) []volumes.Orphan {
+	s := n.Cluster.Raft.State()
+	mirrored := map[string]bool{}
+	for _, component := range s.Carried(state.MirrorKey(c.System)) {
+		_, service, _ := state.SplitCustodyKey(component)
+		mirrored[service] = true
+	}
+	for _, binds := range [][]state.Bind{c.Old, c.New, c.Others} { // mark the volumes whose files are currently on the mirror
+		for i := range binds {
+			binds[i].Mirrored = mirrored[binds[i].Shared]
+		}
+	}
+	dir := types.StatePath(c.System, c.Service)
+	if mirrored[c.Service] {
+		dir = types.MirroredStatePath(c.System, c.Service)
+	}
+	return c.Orphans(volumes.StateDir(filepath.Join(n.Dir, dir)))
+}
+
+func (n *Deployer) handleOrphanedVolumes(_ context.Context, c volumes.Change) ([]volumes.Orphan, error) {
+	return n.localOrphanedVolumes(c), nil
+}
+
+// volumesToCompareForReplicas returns the volumes to compare if an image gets replicas. Only a shared volume is converted, and the scripts that
+// initialise a new database do not count as data.
+func volumesToCompareForReplicas(was, now []state.Bind) (_, _ []state.Bind) {
+	return slices.DeleteFunc(was, func(b state.Bind) bool { return database.HasInitScripts(b.At) }), slices.DeleteFunc(now, func(b state.Bind) bool { return b.Shared == "" })
+}
