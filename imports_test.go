@@ -69,7 +69,7 @@ var confined = []struct{ packages, users set }{
 	{engines, "node/agent/modules.go"}, // all others use the contracts of activate
 	{"internal/pgserver/pglocal", "internal/pgserver activate/postgresql"},
 	{"internal/backup/...", "internal/backup/... node/internal/data/... cli/internal/remotelogin"},
-	{"node/agent", "node node/change node/facts node/server node/view node/internal/data/gc node/internal/data/snapshotter"},
+	{"node/agent", "node node/change node/facts node/server node/view node/internal/data/gc node/internal/data/snapshotter node/internal/data/backuptask node/internal/monitor/observe"},
 	{"node/server", "node"},
 }
 

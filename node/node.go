@@ -89,6 +89,7 @@ type Node struct {
 
 	cluster  *cluster.Client
 	deployer *change.Deployer
+	managers
 
 	redirecting   redirectSupportCache
 	looks         *looks
@@ -310,7 +311,7 @@ func (n *Node) openRaft(context.Context) error {
 		},
 		Dial: func(ctx context.Context, id string) (net.Conn, error) { return n.mesh.Dial(ctx, id, mesh.ProtoProxy) }})
 	n.content, err = content.Open(content.Config{Node: n.id.ID, Dir: n.dir.packages(), Objects: n.store, Replica: n.fsm, Peers: n.peers, Probe: n.mesh.Probe, Asker: access.Node,
-		Evict: func(ctx context.Context, snap state.Snapshot) (string, error) { return n.api.Depot().Evict(ctx, snap) }, Emit: n.emit, Stages: n.dir.join("stage"),
+		Evict: func(ctx context.Context, snap state.Snapshot) (string, error) { return n.depot().Evict(ctx, snap) }, Emit: n.emit, Stages: n.dir.join("stage"),
 		AnnounceRoom: func() { n.looks.ask() },
 		Move:         func(pkg, to string, needed func() bool) (bool, error) { return n.agent.MovePackage(pkg, to, needed) }, Log: n.log})
 	if err != nil {
@@ -319,7 +320,7 @@ func (n *Node) openRaft(context.Context) error {
 	n.rebuild = rebuild.New(rebuild.Config{Dir: rebuild.Dir(n.cfg.Dir), Node: n.id.ID, Name: n.cfg.Name, Replica: n.fsm, Journal: n.journal, Peers: n.peers,
 		Members: n.knownMembers, Authority: n.upkeep.OwnCA, Restart: func() { n.restart() }, Emit: n.emit, Log: n.log})
 	n.leader = leader.New(leader.Config{Node: n.id.ID, Replica: n.fsm, Members: n.mesh, Parse: parsed.Model, SealCA: n.upkeep.SealCA, ReplaceKeys: n.upkeep.ReplaceKeys, SealSecrets: n.vault.Seals, ReadIndex: n.fsm.HandleReadIndex, Emit: n.emit, Log: n.log,
-		Slack: n.fsm.Slack, Reach: n.reach, Uploading: func() map[string]bool { return n.api.Uploading() }, Memory: func() plan.MemoryUse { return n.api.MemoryUse() }})
+		Slack: n.fsm.Slack, Reach: n.reach, Uploading: func() map[string]bool { return n.backups.Uploading() }, Memory: func() plan.MemoryUse { return n.observer.MemoryUse() }})
 	n.chores = chores.Open(n.cfg.Dir, n.emit)
 	n.builds = build.New(build.Config{Chores: n.chores, Dir: n.cfg.Dir, Node: n.id.ID, Key: n.id.Key, Replica: n.fsm, Store: n.store, Fetch: n.content.Fetch, Hold: n.content.AskToHold, Peers: n.peers, Emit: n.emit, Log: n.log})
 	n.disk = disk.New(disk.Config{Dir: n.cfg.Dir, Replica: n.fsm, Emit: n.emit, Log: n.log})
@@ -400,10 +401,12 @@ func (n *Node) openAgent(context.Context) error {
 		Replace: func(ctx context.Context, r state.Instance, why string) error {
 			return n.deployer.Replace(ctx, r, why)
 		},
-		TallyAll: func(ctx context.Context, q health.TallyQuery) (health.Tallies, bool) { return n.api.TallyAll(ctx, q) }})
+		TallyAll: func(ctx context.Context, q health.TallyQuery) (health.Tallies, bool) {
+			return n.observer.TallyAll(ctx, q)
+		}})
 	n.looks = newLooks()
 	n.openServer()
-	n.states.UseRemotes(n.api.Depot())
+	n.states.UseRemotes(n.depot())
 	n.admits.Store(true)
 	return nil
 }
@@ -426,7 +429,7 @@ func (n *Node) serve(told context.Context) error {
 		if err := n.awaitUsableState(ctx); err != nil {
 			return err
 		}
-		for _, loop := range n.api.Loops() {
+		for _, loop := range n.managerLoops() {
 			run(loop)
 		}
 		run(n.agent.Run)

@@ -3,84 +3,21 @@ package server
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/change"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
-	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
 	"github.com/isonomia-mesh/isonomia/node/view"
-	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
-
-const (
-	sharedRemoteCheckTimeout = 15 * time.Second
-	maxWatchedWorkers        = 8 // limit for the nodes whose round-trip times throttle backup uploads; voters are always included
-)
-
-func (n *Server) newBackupManager() *backup.Manager {
-	return backup.New(backup.Config{Replica: n.cluster.Replica, Keys: n.cfg.Upkeep, Store: n.cfg.Store, RoundTrips: n.peerRoundTripTimes, NotSharing: n.managersWithoutRemoteDir,
-		TakeFinalSnapshot: n.takeFinalSnapshot, Emit: n.cfg.Emit, Log: n.cfg.Log,
-		Sources: func(nodes []string) []snapshotstore.Source {
-			n.cfg.States.UseKey(n.cluster.Raft.State()) // the snapshot store needs the key to verify the data that the source nodes send
-			return n.cfg.Content.Sources(nodes)
-		}})
-}
-
-// Uploading returns the keys of the snapshots that this node is backing up.
-func (n *Server) Uploading() map[string]bool { return n.backups.Uploading() }
-
-// Depot returns the backup.Depot with which this node stores snapshots on backup remotes.
-func (n *Server) Depot() backup.Depot {
-	return backup.Depot{Manager: n.backups, Cluster: n.cluster.All, Dir: n.cfg.Dir}
-}
-
-func (n *Server) peerRoundTripTimes() map[string]time.Duration {
-	trips, voters := map[string]time.Duration{}, n.cluster.Voters()
-	for id, node := range n.cluster.Raft.State().Nodes.Refs("") {
-		if id == n.cluster.Self || node.Down || len(trips) >= maxWatchedWorkers && !slices.Contains(voters, id) {
-			continue
-		}
-		if trip := n.cluster.Mesh.Latency(id); trip > 0 {
-			trips[id] = trip
-		}
-	}
-	return trips
-}
-
-func (n *Server) managersWithoutRemoteDir(ctx context.Context, remote string) (names []string) {
-	ctx, cancel := context.WithTimeout(ctx, sharedRemoteCheckTimeout)
-	defer cancel()
-	s := n.cluster.Raft.State()
-	var managers []string
-	for id, node := range s.Nodes.Refs("") {
-		if id != n.cluster.Self && node.Server && !node.Down && !node.Left && !node.Removed {
-			managers = append(managers, id)
-		}
-	}
-	for _, a := range peer.Each(managers, func(id string) (rpc.None, error) {
-		return rpc.Ask(ctx, callSharesRemote, n.cluster.Peers, id, rpc.Text(remote))
-	}) {
-		if a.Err != nil {
-			names = append(names, s.NodeName(a.Node))
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
-func (n *Server) handleSharesRemoteDir(ctx context.Context, name rpc.Text) (rpc.None, error) {
-	s, err := n.cluster.Read(ctx)
-	if err != nil {
-		return rpc.None{}, err
-	}
-	return rpc.None{}, backup.SharesDirectory(ctx, s, string(name))
-}
 
 func (n *Server) getBackupRemotes(*http.Request) (any, error) {
 	out := []api.Remote{}
@@ -101,11 +38,11 @@ func (n *Server) changeBackupRemote(call rpc.Call[api.RemoteRequest, api.RemoteC
 }
 
 func (n *Server) planBackupRemoteChange(ctx context.Context, req api.RemotePlanRequest) (api.RemotePlan, error) {
-	return rpc.OnLeader(ctx, callPlanRemote, n.cluster.All, req, n.backups.Plan)
+	return rpc.OnLeader(ctx, callPlanRemote, n.cluster.All, req, n.cfg.Backups.Plan)
 }
 
 func (n *Server) pruneBackupsAsPlanned(ctx context.Context, req api.PruneRequest) (api.BackupOutcome, error) {
-	return rpc.OnLeader(ctx, callPruneAsPlanned, n.cluster.All, req, n.backups.Prune)
+	return rpc.OnLeader(ctx, callPruneAsPlanned, n.cluster.All, req, n.cfg.Backups.Prune)
 }
 
 func (n *Server) deleteBackupRemote(r *http.Request) (any, error) {
@@ -132,7 +69,7 @@ func (n *Server) deleteBackupRemote(r *http.Request) (any, error) {
 func (n *Server) getBackups(r *http.Request) (any, error) {
 	query := r.URL.Query()
 	all, err := rpc.OnLeader(r.Context(), callBackups.WithQuery(query), n.cluster.All, rpc.None{}, func(ctx context.Context, _ rpc.None) ([]api.Backup, error) {
-		return n.backups.List(ctx, query.Get("remote"))
+		return n.cfg.Backups.List(ctx, query.Get("remote"))
 	})
 	s := n.cluster.Raft.State()
 	for i, b := range all {
@@ -142,7 +79,7 @@ func (n *Server) getBackups(r *http.Request) (any, error) {
 }
 
 func (n *Server) getBackupProgress(r *http.Request) (any, error) {
-	return rpc.OnLeader(r.Context(), callBackupProgress, n.cluster.All, rpc.None{}, tell(n.backups.Progress))
+	return rpc.OnLeader(r.Context(), callBackupProgress, n.cluster.All, rpc.None{}, rpc.Tell(n.cfg.Backups.Progress))
 }
 
 func (n *Server) getBackupStatus(r *http.Request) (any, error) {
@@ -181,4 +118,39 @@ func (n *Server) postRecoverSite(w http.ResponseWriter, r *http.Request) {
 	default:
 		writeError(w, err)
 	}
+}
+
+func (n *Server) postBackupTask(kind state.RemoteTask) http.HandlerFunc {
+	return handle(asked(func(ctx context.Context, req api.BackupRequest) (api.BackupReport, error) {
+		lasting, cancel := n.outliveClient(ctx)
+		defer cancel()
+		return n.cfg.BackupTasks.Run(ctx, lasting, kind, req)
+	}))
+}
+
+func (n *Server) serveBackupObjects(ctx context.Context, w http.ResponseWriter, q backup.ObjectsRequest) error {
+	return streamBackupObjects(ctx, w, q, n.cfg.Backups.Lend)
+}
+
+func (n *Server) serveDrillObjects(ctx context.Context, w http.ResponseWriter, q drill.ObjectsRequest) error {
+	return streamBackupObjects(ctx, w, q, n.cfg.Drills.Lend)
+}
+
+// streamBackupObjects streams a backup's objects to a node. After the first write it returns no error; the reader notices the missing end frame.
+func streamBackupObjects[Q any](ctx context.Context, w io.Writer, q Q, lend backup.Lender[Q]) error {
+	out := &objectStreamWriter{to: w}
+	if err := lend(ctx, out, access.Node(ctx), q); !out.begun {
+		return err
+	}
+	return nil
+}
+
+type objectStreamWriter struct {
+	to    io.Writer
+	begun bool
+}
+
+func (a *objectStreamWriter) Write(b []byte) (int, error) {
+	a.begun = true
+	return a.to.Write(b)
 }

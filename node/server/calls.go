@@ -1,60 +1,21 @@
 package server
 
 import (
-	"net/netip"
-
-	"github.com/isonomia-mesh/isonomia/activate/keeper"
-	"github.com/isonomia-mesh/isonomia/internal/net/routing"
-	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/rights"
-	"github.com/isonomia-mesh/isonomia/model/serving"
-	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
-	"github.com/isonomia-mesh/isonomia/node/internal/monitor/alerts"
-	"github.com/isonomia-mesh/isonomia/node/internal/monitor/usage"
-	"github.com/isonomia-mesh/isonomia/node/internal/net/visitors"
-)
-
-// RPC calls for facts that only a node itself knows. Any member may make them, because workers also show status and compute plans.
-var (
-	callObserved            = rpc.Call[rpc.None, map[string]agent.Observation]{Pattern: "GET /observed", From: rpc.Members, Idempotent: true}
-	callUnanswered          = rpc.Call[uint64, map[string]string]{Pattern: "GET /unanswered", From: rpc.Members, Idempotent: true}
-	callOutage              = rpc.Call[rpc.None, alerts.Outage]{Pattern: "GET /outage", From: rpc.Members, Idempotent: true}
-	callAddresses           = rpc.Call[rpc.None, []keeper.AddressStatus]{Pattern: "GET /addresses", From: rpc.Members, Idempotent: true, Timeout: cluster.ObservePatience}
-	callUsage               = rpc.Call[struct{}, usage.Reading]{Pattern: "POST /usage", From: rpc.Members, Idempotent: true, Timeout: cluster.ObservePatience}
-	callUsageHistory        = rpc.Call[usage.Query, api.UsageSeries]{Pattern: "POST /usage/history", From: rpc.Members, Idempotent: true, Timeout: cluster.ObservePatience}
-	callUsageReport         = rpc.Call[usage.ReportQuery, usage.Report]{Pattern: "POST /usage/report", From: rpc.Members, Idempotent: true, Timeout: usageReportTimeout}
-	callListener            = rpc.Call[struct{}, health.Listener]{Pattern: "POST /https", From: rpc.Members, Idempotent: true, Timeout: cluster.ObservePatience}
-	callProxy               = rpc.Call[struct{}, health.Proxy]{Pattern: "POST /proxy", From: rpc.Members, Idempotent: true, Timeout: cluster.ObservePatience}
-	callIngressReachability = rpc.Call[struct{}, serving.Visits]{Pattern: "POST /visits", From: rpc.Members, Idempotent: true, Timeout: cluster.ObservePatience}
-	callTally               = rpc.Call[health.TallyQuery, health.Tallies]{Pattern: "POST /tally", From: rpc.Members, Idempotent: true, Timeout: cluster.ObservePatience}
-	callPressure            = rpc.Call[struct{}, health.Pressure]{Pattern: "POST /pressure", From: rpc.Members, Idempotent: true}
-	callMetrics             = rpc.Call[bool, []byte]{Pattern: "POST /metrics", From: rpc.Members, Idempotent: true}
 )
 
 // Calls that reveal a node's files, clients or memory. Only managers may make them.
 var (
-	callAccounts         = rpc.Call[struct{}, []rights.Account]{Pattern: "POST /accounts", From: rpc.Managers, Idempotent: true}
-	callSharesRemote     = rpc.Call[rpc.Text, rpc.None]{Pattern: "POST /shares-remote", From: rpc.Managers, Idempotent: true}
-	callAccessLog        = rpc.Call[accessLogQuery, accessLogPage]{Pattern: "POST /access-log", From: rpc.Managers, Idempotent: true, Timeout: accessLogTimeout}
-	callServiceMetrics   = rpc.Call[rpc.Text, []byte]{Pattern: "POST /service-metrics", From: rpc.Managers, Idempotent: true}
-	callMachineAddresses = rpc.Call[struct{}, []netip.Addr]{Pattern: "POST /machine-addresses", From: rpc.Managers, Idempotent: true, Timeout: cluster.ObservePatience}
-	callProbePorts       = rpc.Call[[]netip.AddrPort, []netip.AddrPort]{Pattern: "POST /knock", From: rpc.Managers, Idempotent: true, Timeout: visitors.KnockPatience}
-	callDisk             = rpc.Call[struct{}, api.NodeDisk]{Pattern: "POST /disk", From: rpc.Managers, Idempotent: true, Timeout: diskUsageTimeout}
-	callProfile          = rpc.Call[profileRequest, []byte]{Pattern: "POST /profile", From: rpc.Managers}
+	callAccounts  = rpc.Call[struct{}, []rights.Account]{Pattern: "POST /accounts", From: rpc.Managers, Idempotent: true}
+	callAccessLog = rpc.Call[accessLogQuery, accessLogPage]{Pattern: "POST /access-log", From: rpc.Managers, Idempotent: true, Timeout: accessLogTimeout}
+	callProfile   = rpc.Call[profileRequest, []byte]{Pattern: "POST /profile", From: rpc.Managers}
 )
 
-// callFinalSnapshot has no Timeout, because it takes a snapshot of the unused volume or database that it names.
-var callFinalSnapshot = rpc.Call[string, struct{}]{Pattern: "POST /final-snapshot", From: rpc.Managers, Idempotent: true}
-
-// Calls about keys and certificates.
-var (
-	callStateKey        = rpc.Call[string, uint64]{Pattern: "POST /state-key", From: rpc.Concerned, Idempotent: true, Timeout: cluster.LeaderCallTimeout}
-	callChallenges      = rpc.Call[uint64, struct{}]{Pattern: "POST /challenges", From: rpc.Managers, Idempotent: true}
-	callCertificateKeys = rpc.Call[[]string, map[string]routing.Certificate]{Pattern: "POST /certificate-keys", From: rpc.Concerned, Idempotent: true}
-)
+// callStateKey asks the leader for the key of a component's snapshots.
+var callStateKey = rpc.Call[string, uint64]{Pattern: "POST /state-key", From: rpc.Concerned, Idempotent: true, Timeout: cluster.LeaderCallTimeout}
 
 // API routes that are forwarded to the leader. Calls that wait for a backup remote or an alert receiver have no Timeout.
 var (

@@ -7,10 +7,16 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/change"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
+	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
 func (n *Server) getCluster(*http.Request) (any, error) { return n.describeCluster(), nil }
@@ -54,4 +60,30 @@ func (n *Server) handleProbeNodeRequest(ctx context.Context, id rpc.Text) (rpc.N
 	ctx, cancel := context.WithTimeout(ctx, longest)
 	defer cancel()
 	return rpc.None{}, n.cluster.Mesh.Probe(ctx, string(id))
+}
+
+// getInfrastructure returns what is known of the members: from themselves, and from the newest model of a system.
+func (n *Server) getInfrastructure(r *http.Request) (any, error) {
+	s := n.cluster.State()
+	system := cluster.SystemOf(r.URL.Query().Get("system"))
+	var m *config.Model
+	if in, ok := s.Intent(system, s.Systems.At(system).Intent); ok && len(in.Source.Files) > 0 {
+		model, diags := plan.StoredModel(parsed.Model, s, in)
+		if diags.HasErrors() {
+			return nil, change.InvalidModel(diags, in.Source)
+		}
+		m = model
+	}
+	return n.cfg.Members.Inventory(s, m), nil
+}
+
+// getMembers lists the members, and says which of them relay connections.
+func (n *Server) getMembers(r *http.Request) (any, error) {
+	out := n.cfg.Members.List()
+	n.cfg.Members.AddRoundTripsAndClockOffsets(r.Context(), out.Members)
+	ways := n.cfg.Observer.Ways(r.Context(), n.cluster.State())
+	for i, m := range out.Members {
+		out.Members[i].Relays = view.Relayed(ways[m.ID])
+	}
+	return out, nil
 }

@@ -45,7 +45,7 @@ func (n *Server) postDrill(w http.ResponseWriter, r *http.Request) {
 
 func (n *Server) runDrillAsLeader(ctx context.Context, w http.ResponseWriter, req api.DrillRequest) {
 	out, begun := newLines(w), false
-	err := n.drills.Drill(ctx, req, func(ev api.DrillEvent) { begun, _ = true, out.send(ev) })
+	err := n.cfg.Drills.Drill(ctx, req, func(ev api.DrillEvent) { begun, _ = true, out.send(ev) })
 	if err != nil && begun {
 		_ = out.send(api.DrillEvent{Error: cluster.AsError(err)})
 	} else if err != nil {
@@ -58,26 +58,13 @@ func (n *Server) postAcceptShrink(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return rpc.OnLeader(r.Context(), callAcceptShrink, n.cluster.All, req, n.drills.Accept)
+	return rpc.OnLeader(r.Context(), callAcceptShrink, n.cluster.All, req, n.cfg.Drills.Accept)
 }
 
 // runOrderedDrill runs a restore drill that the leader has ordered, until the leader disconnects.
 func (n *Server) runOrderedDrill(ctx context.Context, w http.ResponseWriter, order drill.Order) error {
 	out := newLines(w)
-	report := n.drills.Obey(ctx, access.Node(ctx), order, func(m drill.Message) { _ = out.send(m) })
+	report := n.cfg.Drills.Obey(ctx, access.Node(ctx), order, func(m drill.Message) { _ = out.send(m) })
 	_ = out.send(drill.Message{Report: &report})
 	return nil
-}
-
-// memoryUseByService returns the memory in bytes that the largest instance of each service uses. Nodes that do not answer are left out.
-func (n *Server) memoryUseByService(ctx context.Context, system string) map[string]int64 {
-	s := n.cluster.State()
-	readings, _ := rpc.OnEach(ctx, callUsage, n.cluster.Present, cluster.MemberIDs(s), struct{}{}, n.localUsage).Split()
-	used := map[string]int64{}
-	for r := range s.SystemRefs(system) {
-		if bytes := readings[r.Node].Instances[r.Key].Used.Memory; bytes != nil {
-			used[r.Service] = max(used[r.Service], int64(*bytes))
-		}
-	}
-	return used
 }

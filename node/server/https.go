@@ -4,15 +4,11 @@ import (
 	"context"
 	"net/http"
 	"path/filepath"
-	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/health"
-	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
-	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/https"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
 // HTTPS has the settings of the optional HTTPS listener.
@@ -25,24 +21,7 @@ func (n *Server) ServeHTTPS(ctx context.Context, settings HTTPS, start fresh.Sta
 	}
 	https.Run(ctx, https.Config{Settings: settings, Node: n.cluster.Self, File: filepath.Join(n.cfg.Dir, "https.pem"), API: start.Hold(n.handler()),
 		State: n.cluster.State, Read: n.cluster.Read, Sign: n.httpsCertificateIssuer().Sign, Emit: n.cfg.Emit, ErrorLog: quietLog(n.cfg.Log),
-		Report: func(l health.Listener) { n.listener.Store(&l) }})
-}
-
-func (n *Server) localHTTPSListenerStatus(context.Context, struct{}) (health.Listener, error) {
-	if l := n.listener.Load(); l != nil {
-		return *l, nil
-	}
-	return health.Listener{}, nil
-}
-
-func (n *Server) askHTTPSListenerStatus(ctx context.Context, s *state.State) (listeners map[string]health.Listener, missing map[string]string) {
-	nodes := slices.DeleteFunc(cluster.MemberIDs(s), func(id string) bool {
-		return s.Nodes.At(id).Attributes[access.AttrHTTPS] == "" || n.cluster.WhyUnresponsive(id) != ""
-	})
-	if len(nodes) == 0 {
-		return nil, nil
-	}
-	return rpc.OnEach(ctx, callListener, n.cluster.Present, nodes, struct{}{}, n.localHTTPSListenerStatus).Split()
+		Report: func(l health.Listener) { n.cfg.Observer.Listener.Store(&l) }})
 }
 
 func (n *Server) httpsCertificateIssuer() https.Issuer {

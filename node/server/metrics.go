@@ -1,21 +1,16 @@
 package server
 
 import (
-	"context"
 	"net/http"
-	"time"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/node/access"
-	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/metrics"
+	"github.com/isonomia-mesh/isonomia/node/internal/monitor/observe"
 )
-
-// scrapeTimeout is how long another node may take for its metrics. Prometheus waits 10 s by default.
-const scrapeTimeout = 8 * time.Second
 
 func (n *Server) getMetrics(w http.ResponseWriter, r *http.Request) {
 	if instance := r.URL.Query().Get("instance"); instance != "" {
@@ -37,59 +32,56 @@ func (n *Server) gatherRequestedMetrics(r *http.Request) (families metrics.Famil
 	}
 	s, name, ofCluster := n.cluster.State(), n.cluster.Name, r.URL.Query().Get("cluster") != ""
 	if id == n.cluster.Self {
-		families, err = n.localMetrics(r.Context(), ofCluster)
+		families, err = n.cfg.Observer.LocalMetrics(r.Context(), ofCluster)
 	} else {
 		name = s.NodeName(id)
-		families, err = n.fetchNodeMetrics(r.Context(), id, ofCluster)
+		families, err = n.cfg.Observer.FetchNodeMetrics(r.Context(), id, ofCluster)
 	}
 	maySee := func(system string) bool { return access.MaySee(r.Context(), s, system) }
 	return families.Shown(name, id == n.cluster.Self || s.Nodes.At(id).Server, maySee), err
 }
 
-func (n *Server) fetchNodeMetrics(ctx context.Context, id string, ofCluster bool) (metrics.Families, error) {
-	ctx, cancel := context.WithTimeout(ctx, scrapeTimeout)
-	defer cancel()
-	b, err := rpc.On(ctx, callMetrics, n.cluster.Present, id, ofCluster, n.handleMetrics)
-	if err != nil {
-		return nil, err
-	}
-	return metrics.Decode(b)
+func (n *Server) getNodeTargets(*http.Request) (any, error) {
+	return metrics.NodeTargets(n.cluster.State()), nil
 }
 
-// handleMetrics serves the call that fetchNodeMetrics makes to another node.
-func (n *Server) handleMetrics(ctx context.Context, ofCluster bool) ([]byte, error) {
-	families, err := n.localMetrics(ctx, ofCluster)
-	if err != nil {
-		return nil, err
-	}
-	return families.Encode()
-}
-
-// localMetrics returns this node's metrics. It adds the cluster's metrics if they are requested, or if this node is the one that reports them.
-func (n *Server) localMetrics(ctx context.Context, ofCluster bool) (metrics.Families, error) {
+func (n *Server) getServiceScrapeTargets(r *http.Request) (any, error) {
 	s := n.cluster.State()
-	alive := func(id string) bool { return id == n.cluster.Self || n.cluster.Mesh.Status(id) == mesh.StatusAlive }
-	reports := ofCluster || metrics.Reporter(s, n.cluster.Raft.Leader(), alive) == n.cluster.Self
-	reading, _ := n.localUsage(ctx, struct{}{})
-	node := metrics.Node{ID: n.cluster.Self, Version: n.cfg.Version, State: s, Usage: reading, Raft: n.cluster.Raft.Stats(), Store: n.cfg.Store.Stats()}
-	if n.cfg.Network != nil {
-		brief, cancel := context.WithTimeout(ctx, scrapeTimeout/4)
-		defer cancel()
-		node.Proxy, _ = n.cfg.Network.Stats(brief) // if the proxy does not answer, its metrics are omitted
-	}
-	for _, id := range cluster.MemberIDs(s) {
-		if id != n.cluster.Self {
-			sample, _ := n.cluster.Mesh.Sample(id)
-			node.Peers = append(node.Peers, metrics.Peer{Status: n.cluster.Mesh.Status(id), Relayed: n.cluster.Mesh.Via(id) != "", Sample: sample})
+	shown := visibleSystemFilter(r, s)
+	var targets []metrics.Target
+	for system := range s.Systems.All() {
+		if shown(system) {
+			targets = append(targets, n.cfg.Observer.ScrapeTargets(s, system)...)
 		}
 	}
-	if !reports || n.cluster.HasNoState() {
-		return metrics.Of(node, nil)
+	if r.URL.Query().Get("agents") != "" {
+		return metrics.ThroughAgents(s, targets), nil
 	}
-	var systems []string
-	for name := range s.Systems.All() {
-		systems = append(systems, name)
+	groups := []api.TargetGroup{}
+	for _, t := range targets {
+		if g, ok := t.Group(s); ok {
+			groups = append(groups, g)
+		}
 	}
-	seen, _ := n.collectNodeObservations(ctx, s, systems, cluster.ObservePatience)
-	return metrics.Of(node, &metrics.Cluster{State: s, Seen: seen})
+	return groups, nil
+}
+
+func (n *Server) getServiceMetrics(w http.ResponseWriter, r *http.Request, instance string) {
+	ctx := r.Context()
+	var text []byte
+	id, err := n.nodeParam(r)
+	switch system, _, _ := strings.Cut(instance, "/"); {
+	case err != nil:
+	case !access.MaySee(ctx, n.cluster.State(), system):
+		err = observe.NoScrapeTargetError(instance)
+	default:
+		text, err = n.cfg.Observer.ScrapeService(ctx, id, instance)
+	}
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	w.Header().Set("Content-Type", metrics.TextFormat)
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	_, _ = w.Write(text) // a write error is ignored, because Prometheus notices a broken response
 }

@@ -21,7 +21,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/gc"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
-	"github.com/isonomia-mesh/isonomia/node/internal/net/visitors"
+	"github.com/isonomia-mesh/isonomia/node/internal/monitor/observe"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/certificates"
 	"github.com/isonomia-mesh/isonomia/node/rebuild"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
@@ -30,67 +31,50 @@ import (
 func (n *Server) peerHandlers() []rpc.Handler {
 	objects := http.NewServeMux()
 	n.cfg.Content.HandleBlobs(objects)
-	return slices.Concat(n.cfg.Deployer.PeerHandlers(), n.cfg.Restorer.PeerHandlers(), n.cfg.Nodes.PeerHandlers(), []rpc.Handler{
-		rpc.Serve(rpc.Forward, withCaller(n.cluster.Raft.HandleForward)),
-		rpc.Serve(rpc.ReadIndex, func(ctx context.Context, _ rpc.None) (uint64, error) { return n.cluster.Raft.HandleReadIndex(ctx) }),
-		rpc.Serve(rpc.Lease, n.handleLease),
-		rpc.Serve(rpc.Reach, n.handleProbeNodeRequest),
-		rpc.Serve(rebuild.CallSurvey, tell(n.cfg.Rebuild.Survey)),
-		rpc.ServeRaw(rpc.Journal, n.sendState(n.cfg.Rebuild.HandleJournal)),
-		rpc.ServeRaw(rpc.Tail, n.sendState(n.cfg.Rebuild.HandleTail)),
+	return slices.Concat(n.cfg.Deployer.PeerHandlers(), n.cfg.Restorer.PeerHandlers(), n.cfg.Nodes.PeerHandlers(), n.cfg.Observer.PeerHandlers(),
+		n.cfg.BackupTasks.PeerHandlers(), []rpc.Handler{
+			rpc.Serve(rpc.Forward, withCaller(n.cluster.Raft.HandleForward)),
+			rpc.Serve(rpc.ReadIndex, func(ctx context.Context, _ rpc.None) (uint64, error) { return n.cluster.Raft.HandleReadIndex(ctx) }),
+			rpc.Serve(rpc.Lease, n.handleLease),
+			rpc.Serve(rpc.Reach, n.handleProbeNodeRequest),
+			rpc.Serve(rebuild.CallSurvey, rpc.Tell(n.cfg.Rebuild.Survey)),
+			rpc.ServeRaw(rpc.Journal, n.sendState(n.cfg.Rebuild.HandleJournal)),
+			rpc.ServeRaw(rpc.Tail, n.sendState(n.cfg.Rebuild.HandleTail)),
 
-		rpc.Serve(rpc.Sign, n.handleSign),
-		rpc.ServeEncoded(rpc.GossipKeys, n.cfg.Upkeep.HandleKeys),
-		rpc.Serve(https.CallSign, n.signHTTPSCertificate),
-		rpc.Serve(callStateKey, n.door.handleKey),
-		rpc.Serve(callCertificateKeys, n.certificateKeys),
-		rpc.Serve(callChallenges, n.installACMEChallenges),
+			rpc.Serve(rpc.Sign, n.handleSign),
+			rpc.ServeEncoded(rpc.GossipKeys, n.cfg.Upkeep.HandleKeys),
+			rpc.Serve(https.CallSign, n.signHTTPSCertificate),
+			rpc.Serve(callStateKey, n.door.handleKey),
+			rpc.Serve(certificates.CallKeys, n.certificateKeys),
+			rpc.Serve(certificates.CallChallenges, n.installACMEChallenges),
 
-		rpc.ServeEncoded(rpc.Hold, n.cfg.Content.Hold),
-		rpc.ServeRaw(rpc.Objects, objects.ServeHTTP),
-		rpc.ServeRaw(rpc.Deltas, objects.ServeHTTP),
-		rpc.ServeRaw(rpc.PushState, n.takeObjects),
-		rpc.Serve(callSharesRemote, n.handleSharesRemoteDir),
-		rpc.Serve(backup.CallDeposit, withCaller(n.backups.Deposit)),
-		rpc.ServeStream(backup.CallObjects, n.serveBackupObjects),
-		rpc.ServeStream(drill.CallRun, n.runOrderedDrill),
-		rpc.ServeStream(drill.CallObjects, n.serveDrillObjects),
+			rpc.ServeEncoded(rpc.Hold, n.cfg.Content.Hold),
+			rpc.ServeRaw(rpc.Objects, objects.ServeHTTP),
+			rpc.ServeRaw(rpc.Deltas, objects.ServeHTTP),
+			rpc.ServeRaw(rpc.PushState, n.takeObjects),
+			rpc.Serve(backup.CallDeposit, withCaller(n.cfg.Backups.Deposit)),
+			rpc.ServeStream(backup.CallObjects, n.serveBackupObjects),
+			rpc.ServeStream(drill.CallRun, n.runOrderedDrill),
+			rpc.ServeStream(drill.CallObjects, n.serveDrillObjects),
 
-		rpc.ServeEncoded(rpc.Ahead, n.cfg.Agent.HandleAhead),
-		rpc.Serve(rpc.Cut, n.handleSnapshotGroupRequest),
-		rpc.Serve(rpc.Meet, n.cfg.Agent.Groups.HandleMeet),
-		rpc.ServeEncoded(rpc.Lock, n.cfg.Agent.Locks.Handle),
-		rpc.Serve(rpc.Visit, n.cfg.Agent.HandleVisit),
-		rpc.Serve(rpc.Progress, n.cfg.Agent.HandleProgress),
-		rpc.ServeEncoded(rpc.Warm, n.cfg.Agent.HandleWarm),
-		rpc.ServeEncoded(rpc.Logins, n.cfg.Agent.Logins.Handle),
-		rpc.Serve(rpc.Promise, n.handlePromise),
-		rpc.Serve(replication.Call, withCaller(n.cfg.Agent.Replication.Answer)),
-		rpc.Serve(build.CallLacks, build.Lacks),
-		rpc.Serve(callAccounts, readMachineAccounts),
-		rpc.Serve(callFinalSnapshot, n.takeFinalSnapshotHere),
-		rpc.Serve(gc.CallComponents, n.cfg.Agent.Garbage.Components),
+			rpc.ServeEncoded(rpc.Ahead, n.cfg.Agent.HandleAhead),
+			rpc.Serve(rpc.Cut, n.handleSnapshotGroupRequest),
+			rpc.Serve(rpc.Meet, n.cfg.Agent.Groups.HandleMeet),
+			rpc.ServeEncoded(rpc.Lock, n.cfg.Agent.Locks.Handle),
+			rpc.Serve(rpc.Visit, n.cfg.Agent.HandleVisit),
+			rpc.Serve(rpc.Progress, n.cfg.Agent.HandleProgress),
+			rpc.ServeEncoded(rpc.Warm, n.cfg.Agent.HandleWarm),
+			rpc.ServeEncoded(rpc.Logins, n.cfg.Agent.Logins.Handle),
+			rpc.Serve(rpc.Promise, n.handlePromise),
+			rpc.Serve(replication.Call, withCaller(n.cfg.Agent.Replication.Answer)),
+			rpc.Serve(build.CallLacks, build.Lacks),
+			rpc.Serve(callAccounts, readMachineAccounts),
+			rpc.Serve(gc.CallComponents, n.cfg.Agent.Garbage.Components),
 
-		rpc.Serve(callObserved, tell(n.cfg.Agent.Observed)),
-		rpc.Serve(callOutage, tell(n.alerts.Outage)),
-		rpc.Serve(callUnanswered, n.handleUnanswered),
-		rpc.Serve(callAddresses, n.ownAddresses),
-		rpc.Serve(callTally, n.localRequestCounts),
-		rpc.Serve(callPressure, n.localResourcePressure),
-		rpc.Serve(callUsage, n.localUsage),
-		rpc.Serve(callDisk, n.localDiskUsage),
-		rpc.Serve(callUsageHistory, n.localUsageHistory),
-		rpc.Serve(callUsageReport, n.localUsageReport),
-		rpc.Serve(callListener, n.localHTTPSListenerStatus),
-		rpc.Serve(callProxy, n.ownProxy),
-		rpc.Serve(callMachineAddresses, machineAddresses),
-		rpc.Serve(callProbePorts, visitors.Knock),
-		rpc.Serve(callIngressReachability, n.localIngressReachability),
-		rpc.Serve(callAccessLog, n.localAccessLog),
-		rpc.Serve(callMetrics, n.handleMetrics),
-		rpc.Serve(callServiceMetrics, n.scrapeLocalServiceMetrics),
-		rpc.Serve(callProfile, takeProfile),
-	})
+			rpc.Serve(observe.CallOutage, rpc.Tell(n.cfg.Alerts.Outage)),
+			rpc.Serve(callAccessLog, n.localAccessLog),
+			rpc.Serve(callProfile, takeProfile),
+		})
 }
 
 // PeerCalls returns the declarations of what other nodes may ask for besides Routes.
@@ -104,11 +88,6 @@ func (n *Server) PeerCalls() (all []rpc.Spec) {
 // withCaller adapts a function that takes the id of the calling node.
 func withCaller[Q, A any](f func(context.Context, string, Q) (A, error)) rpc.Func[Q, A] {
 	return func(ctx context.Context, q Q) (A, error) { return f(ctx, access.Node(ctx), q) }
-}
-
-// tell adapts a getter.
-func tell[A any](get func() A) rpc.Func[rpc.None, A] {
-	return func(context.Context, rpc.None) (A, error) { return get(), nil }
 }
 
 func (n *Server) gate() rpc.Gate {

@@ -1,90 +1,57 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
-	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
+
+func (n *Server) getSystems(r *http.Request) (any, error) {
+	s, stale, err := n.stateFor(r)
+	if err != nil {
+		return nil, err
+	}
+	var systems []string
+	for name := range s.Systems.All() {
+		if access.MaySee(r.Context(), s, name) {
+			systems = append(systems, name)
+		}
+	}
+	out := n.cfg.Observer.Overview(r.Context(), s, systems, stale)
+	out.Systems = slices.DeleteFunc(out.Systems, func(st api.Status) bool { // hide undeployed systems
+		return len(st.Instances) == 0 && !slices.ContainsFunc(st.Problems, func(p api.Problem) bool { return p.System != "" })
+	})
+	return out.Assessed(), nil
+}
 
 func (n *Server) getStatus(r *http.Request) (any, error) {
 	s, stale, err := n.stateFor(r)
 	if err != nil {
 		return nil, err
 	}
-	st := n.buildStatusOverview(r.Context(), s, []string{cluster.SystemOf(r.URL.Query().Get("system"))}, stale).Systems[0]
+	st := n.cfg.Observer.Overview(r.Context(), s, []string{cluster.SystemOf(r.URL.Query().Get("system"))}, stale).Systems[0]
 	st.DrainedReplicas = view.DrainedReplicas(s, st.System)
 	st.StrandedUndeployed = reconcile.UndeployedToTakeOver(parsed.Model, s, st.System)
 	if r.URL.Query().Get("traffic") != "" {
-		view.AddTraffic(s, st.Instances, n.ways(r.Context(), s))
+		view.AddTraffic(s, st.Instances, n.cfg.Observer.Ways(r.Context(), s))
 	}
 	return st, nil
 }
 
-// status adds what this node knows of the cluster to the status of a system.
-func (n *Server) status(s *state.State, system string, seen map[string]agent.Observation, stale bool) api.Status {
-	out := view.Status(s, system, seen)
-	n.addIngressURLs(s, &out)
-	out.Stale, out.Warning = stale, cmp.Or(n.members.faults(s, n.members.gossip()), fewNodes(s))
-	out.Sick = n.members.sickNodes(s)
-	if l := n.cluster.Raft.Leader(); l != "" {
-		out.Leader = s.NodeName(l)
-	}
-	return out
-}
-
-func (n *Server) observeAll(ctx context.Context, s *state.State, instances []state.Instance) map[string]agent.Observation {
-	all, _ := n.askObserved(ctx, s, instances, cluster.ObservePatience)
-	return all
-}
-
-// askObserved also returns the nodes that did not answer.
-func (n *Server) askObserved(ctx context.Context, s *state.State, instances []state.Instance, patience time.Duration) (map[string]agent.Observation, map[string]bool) {
-	nodes := map[string]bool{}
-	for _, r := range instances {
-		nodes[r.Node] = true
-	}
-	maps.DeleteFunc(nodes, func(id string, _ bool) bool {
-		absent := s.Nodes.At(id).Down || s.Nodes.At(id).Away > 0
-		return !s.Nodes.Has(id) || absent && n.cluster.Raft.Leader() != "" // without a leader, State does not learn of returns
-	})
-	all, unheard := map[string]agent.Observation{}, map[string]bool{}
-	for _, a := range rpc.OnEach(ctx, callObserved.Within(patience), n.cluster.All, slices.Collect(maps.Keys(nodes)), rpc.None{}, tell(n.cfg.Agent.Observed)) {
-		if a.Err != nil {
-			unheard[a.Node] = true
-			n.cfg.Log.Debug("cannot ask another node about its running services", "node", a.Node, "err", a.Err)
-		}
-		maps.Copy(all, ownedBy(a.Node, a.Value))
-	}
-	return all, unheard
-}
-
-// ownedBy drops what a node says about the instances of other nodes: a worker is not trusted with those.
-func ownedBy(node string, said map[string]agent.Observation) map[string]agent.Observation {
-	maps.DeleteFunc(said, func(key string, _ agent.Observation) bool {
-		return !strings.HasPrefix(key, state.InstanceKey(node, ""))
-	})
-	return said
-}
-
 func (n *Server) getPorts(r *http.Request) (any, error) {
 	s := n.cluster.State()
-	unanswered, ways := n.notAnswering(r.Context(), s, "", 0), n.ways(r.Context(), s)
+	unanswered, ways := n.cfg.Observer.NotAnswering(r.Context(), s, "", 0), n.cfg.Observer.Ways(r.Context(), s)
 	s = s.Still()
 	out := []api.Reservation{}
 	for key, r := range s.Reservations.All() {
@@ -114,7 +81,7 @@ func (n *Server) getWatch(w http.ResponseWriter, r *http.Request) {
 	lines := newLines(w)
 	for r.Context().Err() == nil {
 		s, began := n.cluster.State(), time.Now()
-		ev := n.watchEvent(r.Context(), s, system, uint64(number))
+		ev := n.cfg.Observer.WatchEvent(r.Context(), s, system, uint64(number))
 		if lines.send(ev) != nil || ev.Done {
 			return
 		}
@@ -146,21 +113,54 @@ const watchShare = 40
 // maxWatchRest bounds that rest: a line may have been slow only because a node did not answer.
 const maxWatchRest = 2 * time.Second
 
-func (n *Server) watchEvent(ctx context.Context, s *state.State, system string, number uint64) api.WatchEvent {
-	in, ok := view.Watched(s, system, number)
-	ev := api.WatchEvent{Status: n.status(s, system, n.observeAll(ctx, s, view.Listed(s, system)), true), Outcome: string(in.Outcome), Why: view.Hinted(s, system, in.Reason),
-		Service: in.Failed.Service, Node: in.Failed.Node, Output: in.Failed.Output, Done: view.IsOver(s, system, number)}
-	if !ok && s.Systems.At(system).Intent < number {
-		ev.Outcome = string(state.Running) // this node has not seen it yet
+const minChangeEventInterval = 200 * time.Millisecond // pause between two events, so that a burst of changes becomes one event
+
+// getChanges streams a line whenever the answer to an API query may have changed.
+func (n *Server) getChanges(w http.ResponseWriter, r *http.Request) {
+	ctx := r.Context()
+	applied, stop := n.cluster.Raft.Watch()
+	defer stop()
+	observed, out := n.watchHealth(ctx), newLines(w)
+	var last api.ChangeEvent
+	for changed := true; ctx.Err() == nil && access.MaySee(ctx, n.cluster.State(), ""); { // revoking the caller's access ends the stream
+		ev := n.cfg.Observer.ChangeEvent()
+		ev.Changed = changed || ev.Index != last.Index || ev.Leader != last.Leader || ev.Stale != last.Stale
+		if ev.Changed || ev.At.Sub(last.At) >= api.ChangesHeartbeat {
+			if last = ev; out.send(ev) != nil {
+				return
+			}
+			wait.For(ctx, minChangeEventInterval)
+		}
+		changed = false
+		select {
+		case <-observed:
+			changed = true
+		case <-applied:
+		case <-time.After(api.ChangesHeartbeat - time.Since(last.At)):
+		case <-ctx.Done():
+		}
 	}
-	if !ev.Done {
-		ev.AwaitedNodes = state.AwaitedNodes(s, system)
+}
+
+func (n *Server) watchHealth(ctx context.Context) <-chan struct{} {
+	look := func() (sum uint64, next time.Time) {
+		digests, next := n.cfg.Observer.PollHealth(context.WithoutCancel(ctx)) // the poll is not cancellable, because other clients share its result
+		for system, digest := range digests {
+			if access.MaySee(ctx, n.cluster.State(), system) {
+				sum += digest
+			}
+		}
+		return sum, next
 	}
-	if back, ok := plan.WayBackOf(s, system, number); ok && len(back.Services) > 0 {
-		ev.WayBack = view.Labels(s, system).In(back.String())
-	}
-	if ev.Done { // the caller may connect to a shared port at once, on any node
-		ev.Status.NotAnswering = describeUnanswered(s, system, n.notAnswering(ctx, s, system, s.Index))
-	}
-	return ev
+	changed := make(chan struct{}, 1)
+	sum, next := look()
+	go func() {
+		for wait.Until(ctx, next); ctx.Err() == nil; wait.Until(ctx, next) {
+			before := sum
+			if sum, next = look(); sum != before && len(changed) == 0 {
+				changed <- struct{}{}
+			}
+		}
+	}()
+	return changed
 }

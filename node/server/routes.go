@@ -423,11 +423,11 @@ func (n *Server) backupRoutes() []route.Route {
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Remote](),
 	}, {
-		Pattern: "POST /v1/backup/remotes", Right: access.Operate, OfNoSystem: true, Handler: n.changeBackupRemote(callAddRemote, n.backups.Add),
+		Pattern: "POST /v1/backup/remotes", Right: access.Operate, OfNoSystem: true, Handler: n.changeBackupRemote(callAddRemote, n.cfg.Backups.Add),
 		ID: "addRemote", Summary: "Add a remote",
 		Body: route.JSON[api.RemoteRequest]("name"), Answer: route.JSON[api.RemoteChanged](),
 	}, {
-		Pattern: "POST /v1/backup/remotes/set", Right: access.Operate, Handler: n.changeBackupRemote(callSetRemote, n.backups.Set),
+		Pattern: "POST /v1/backup/remotes/set", Right: access.Operate, Handler: n.changeBackupRemote(callSetRemote, n.cfg.Backups.Set),
 		ID: "changeRemote", Summary: "Change a remote",
 		Body: route.JSON[api.RemoteRequest]("name"), Answer: route.JSON[api.RemoteChanged](),
 	}, {
@@ -545,7 +545,7 @@ func (n *Server) certificateRoutes() []route.Route {
 		ID: "setCertificateSettings", Summary: "Change where certificates are ordered",
 		Body: route.JSON[api.CertificateSettingsRequest](), Answer: route.JSON[api.CertificateSettings](),
 	}, {
-		Pattern: "POST /v1/certificates/hooks", Right: access.Operate, Handler: handle(asked(n.certificates.SetHook)),
+		Pattern: "POST /v1/certificates/hooks", Right: access.Operate, Handler: handle(asked(n.cfg.Certificates.SetHook)),
 		ID: "setDNSHook", Summary: "Add or replace a DNS hook",
 		Body: route.JSON[api.DNSHook]("name", "command"), Answer: route.JSON[api.CertificateSettings](),
 	}, {
@@ -596,7 +596,7 @@ func (n *Server) alertRoutes() []route.Route {
 		ID: "testReceivers", Summary: "Send a test message",
 		Body: route.JSON[api.AlertTestRequest](), Answer: route.JSON[[]api.AlertTest](),
 	}, {
-		Pattern: "POST /v1/alerts/timing", Right: access.Operate, Handler: handle(asked(n.alerts.SetTiming)),
+		Pattern: "POST /v1/alerts/timing", Right: access.Operate, Handler: handle(asked(n.cfg.Alerts.SetTiming)),
 		ID: "setAlertTiming", Summary: "Set all timing settings for alerts",
 		Body: route.JSON[api.AlertTiming](), Answer: route.JSON[api.AlertTiming](),
 	}}
@@ -678,7 +678,7 @@ func (n *Server) clusterRoutes() []route.Route {
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[api.Members](),
 	}, {
-		Pattern: "GET /v1/infrastructure", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.members.getInfrastructure),
+		Pattern: "GET /v1/infrastructure", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.getInfrastructure),
 		ID: "listInventory", Summary: "List the nodes and attributes that a system's model can use",
 		Params: route.Params{systemParam, staleHeader},
 		Answer: route.JSON[[]api.InventoryNode](),

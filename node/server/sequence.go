@@ -79,12 +79,8 @@ func (n *Server) postSequence(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
+	ctx, cancel := n.outliveClient(r.Context())
 	defer cancel()
-	go func() {
-		wait.Until(ctx, time.Time{}, n.stopping)
-		cancel()
-	}()
 	out, handler := newLines(w), n.handler()
 	var ready stepPrecondition
 	for i, step := range req.Steps {

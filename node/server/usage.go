@@ -2,40 +2,19 @@ package server
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"net/http"
-	"path/filepath"
 	"slices"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/usage"
-	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
-	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
-const (
-	usageReportTimeout        = 20 * time.Second // long, because a node may read a whole week of samples
-	defaultUsageReportPeriods = 60
-)
-
-func (n *Server) newUsageMeter() *usage.Meter {
-	return usage.New(usage.Config{Node: n.cluster.Self, State: n.cluster.State, Measure: n.cfg.Agent.Measure, Dir: filepath.Join(n.cfg.Dir, "samples"), Log: n.cfg.Log,
-		Disk: func() (size, free int64) {
-			space := n.cluster.Replica.Disk.Space()
-			return space.Size, space.Free
-		},
-		Ingress: func(ctx context.Context) accesslog.Stats {
-			stats, _ := proxy.Home(n.cfg.Dir).Stats(ctx) // on an error, the proxy's next answer includes these requests
-			return stats.Ingress
-		}})
-}
+const defaultUsageReportPeriods = 60
 
 // nodeParam returns the id of the node that a request names, or of this one.
 func (n *Server) nodeParam(r *http.Request) (string, error) {
@@ -59,19 +38,7 @@ func visibleSystemFilter(r *http.Request, s *state.State) func(system string) bo
 
 func (n *Server) getUsage(r *http.Request) (any, error) {
 	s := n.cluster.State()
-	readings, missing := rpc.OnEach(r.Context(), callUsage, n.cluster.Present, cluster.MemberIDs(s), struct{}{}, n.localUsage).Split()
-	out := usage.Join(s, readings, missing, visibleSystemFilter(r, s))
-	out.At = time.Now().UTC()
-	for i, in := range out.Instances {
-		out.Instances[i].Label = view.Labels(s, in.System).Services[in.Service]
-	}
-	return out, nil
-}
-
-func (n *Server) localUsage(ctx context.Context, _ struct{}) (usage.Reading, error) {
-	ctx, cancel := context.WithTimeout(ctx, cluster.ObservePatience/2) // the timeout is short, because a slightly old reading is better than a late answer
-	defer cancel()
-	return n.meter.Read(ctx), nil
+	return n.cfg.Observer.Usage(r.Context(), s, visibleSystemFilter(r, s)), nil
 }
 
 // getUsageHistory asks all nodes about a service, because it may have run on any of them.
@@ -84,22 +51,7 @@ func (n *Server) getUsageHistory(r *http.Request) (any, error) {
 	if of.Name == "" && r.URL.Query().Get("node") == "" {
 		return nil, &api.Error{Code: api.CodeUsage, Message: "the request specifies neither a service nor a node", Hint: "Add ?service=NAME or ?node=NAME."}
 	}
-	out := api.UsageHistory{Times: usage.Times(time.Now()), Series: []api.UsageSeries{}, Missing: map[string]string{}}
-	query := usage.Query{Of: of, Ago: time.Since(time.Unix(out.Times[usage.Points-1], 0))}
-	answers, missing := rpc.OnEach(r.Context(), callUsageHistory, n.cluster.Present, nodes, query, n.localUsageHistory).Split()
-	for id, series := range answers {
-		if series.Node = s.NodeName(id); usage.Fits(series) {
-			out.Series = append(out.Series, series)
-		}
-	}
-	slices.SortFunc(out.Series, func(a, b api.UsageSeries) int { return cmp.Compare(a.Node, b.Node) })
-	instances := s.ServiceInstances(of.System, of.Name)
-	for id, why := range missing {
-		if len(nodes) == 1 || slices.ContainsFunc(instances, func(r state.Instance) bool { return r.Node == id }) {
-			out.Missing[s.NodeName(id)] = why
-		}
-	}
-	return out, nil
+	return n.cfg.Observer.UsageHistory(r.Context(), s, of, nodes), nil
 }
 
 // usageHistorySubject returns the service (or none, for a machine) whose usage a request asks for, and the nodes that may have its samples.
@@ -116,10 +68,6 @@ func (n *Server) usageHistorySubject(r *http.Request, s *state.State) (of usage.
 		return of, []string{id}, err
 	}
 	return of, cluster.MemberIDs(s), nil
-}
-
-func (n *Server) localUsageHistory(_ context.Context, q usage.Query) (api.UsageSeries, error) {
-	return n.meter.History(q), nil
 }
 
 func (n *Server) getUsageReport(r *http.Request) (any, error) {
@@ -140,13 +88,7 @@ func (n *Server) getUsageReport(r *http.Request) (any, error) {
 		q.Systems = append(q.Systems, system)
 	}
 	q.Systems = slices.DeleteFunc(append(q.Systems, only), func(system string) bool { return system == "" || !shown(system) })
-	reports, missing := rpc.OnEach(r.Context(), callUsageReport, n.cluster.Present, nodes, q, n.localUsageReport).Split()
-	return usage.JoinReports(s, q, reports, missing), nil
-}
-
-func (n *Server) localUsageReport(ctx context.Context, q usage.ReportQuery) (usage.Report, error) {
-	_, _ = n.localUsage(ctx, struct{}{}) // takes a fresh measurement, so that the report extends to now
-	return n.meter.Report(ctx, q)
+	return n.cfg.Observer.UsageReport(r.Context(), s, q, nodes), nil
 }
 
 // parseUsageReportRange parses a usage report's time range, and limits it to the period for which nodes keep samples.
@@ -175,4 +117,17 @@ func parseUsageReportRange(r *http.Request, now time.Time) (usage.ReportQuery, e
 		since = oldest
 	}
 	return usage.NewReportQuery(since, until, cmp.Or(periods, defaultUsageReportPeriods)), nil
+}
+
+func (n *Server) getDisks(r *http.Request) (any, error) {
+	s := n.cluster.State()
+	nodes := cluster.MemberIDs(s)
+	if r.URL.Query().Get("node") != "" {
+		id, err := n.nodeParam(r)
+		if err != nil {
+			return nil, err
+		}
+		nodes = []string{id}
+	}
+	return n.cfg.Observer.Disks(r.Context(), s, nodes), nil
 }

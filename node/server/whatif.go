@@ -38,11 +38,11 @@ func (n *Server) postWhatIf(r *http.Request) (any, error) {
 		return m
 	}, ids...)
 	var quorum *api.Quorum
-	if q := health.CountQuorum(then, n.observeCluster(s)); !req.Drained && q.Voters > 0 { // a drained node still votes
+	if q := health.CountQuorum(then, n.cfg.Observer.ObserveCluster(s)); !req.Drained && q.Voters > 0 { // a drained node still votes
 		quorum = &api.Quorum{Voters: q.Voters, Up: q.Up, Lost: q.Spare() < 0, Message: q.Forecast()}
 	}
 	visible := func(system string) bool { return access.MaySee(r.Context(), s, system) }
-	plans, err := change.WhatIf(s, then, quorum, n.fetchMemoryUse(r.Context(), s), visible)
+	plans, err := change.WhatIf(s, then, quorum, n.cfg.Observer.FetchMemoryUse(r.Context(), s), visible)
 	if err != nil || req.Drained || len(ids) == 0 {
 		return plans, err
 	}
@@ -60,5 +60,5 @@ func (n *Server) previewDrain(ctx context.Context, req api.DrainRequest) (api.Ac
 	if err != nil {
 		return api.ActionPlan{}, err
 	}
-	return change.DrainPlan(s, req, n.fetchMemoryUse(ctx, s), func(system string) bool { return access.MaySee(ctx, s, system) })
+	return change.DrainPlan(s, req, n.cfg.Observer.FetchMemoryUse(ctx, s), func(system string) bool { return access.MaySee(ctx, s, system) })
 }

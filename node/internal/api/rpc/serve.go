@@ -151,3 +151,8 @@ func (s Spec) readRequest(w http.ResponseWriter, r *http.Request, q any) ([]byte
 	}
 	return body, nil
 }
+
+// Tell adapts a getter.
+func Tell[A any](get func() A) Func[None, A] {
+	return func(context.Context, None) (A, error) { return get(), nil }
+}

@@ -20,6 +20,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
@@ -234,3 +235,9 @@ func hostsServedBy(s *state.State, node string) map[string]plan.CertificateNeed 
 	})
 	return needs
 }
+
+// Calls between nodes about certificates.
+var (
+	CallChallenges = rpc.Call[uint64, struct{}]{Pattern: "POST /challenges", From: rpc.Managers, Idempotent: true}
+	CallKeys       = rpc.Call[[]string, map[string]routing.Certificate]{Pattern: "POST /certificate-keys", From: rpc.Concerned, Idempotent: true}
+)

@@ -1,8 +1,9 @@
-package server
+package observe
 
 import (
 	"cmp"
-	"net/http"
+	"context"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -12,34 +13,33 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/change"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
+	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-// members answers requests about the members of the cluster and their health.
-type members struct {
-	cluster *cluster.Client
-	faultOf func(state.Node, mesh.Member) string
+// Members describes the members of the cluster and their health, without asking them.
+type Members struct {
+	Cluster *cluster.Client
+	FaultOf func(state.Node, mesh.Member) string // returns a member's fault in words; "" if it has none
 }
 
-func (n *members) list() api.Members {
-	s := n.cluster.State()
+func (n *Members) List() api.Members {
+	s := n.Cluster.State()
 	gossip := n.gossip()
 	voters := map[string]bool{}
-	for _, srv := range n.cluster.Raft.Servers() {
+	for _, srv := range n.Cluster.Raft.Servers() {
 		voters[srv.ID] = srv.Voter
 	}
 	out := api.Members{Members: []api.Member{}, Warning: cmp.Or(n.noLeader(), n.faults(s, gossip), fewNodes(s))}
 	for id, node := range s.Nodes.All() {
 		m := api.Member{ID: id, Name: node.Name, Zone: node.Zone(), Attributes: node.Attributes, Version: node.Version,
-			Status: memberStatus(node, gossip[id], id == n.cluster.Self), Role: n.role(node, voters), Note: n.memberNote(node, gossip[id]), Sick: n.sickness(node), Systems: node.Systems}
-		m.Via = s.Nodes.At(n.cluster.Mesh.Via(id)).Name
-		if addr, ok := n.cluster.Mesh.Resolve(id); ok {
+			Status: memberStatus(node, gossip[id], id == n.Cluster.Self), Role: n.role(node, voters), Note: n.memberNote(node, gossip[id]), Sick: n.sickness(node), Systems: node.Systems}
+		m.Via = s.Nodes.At(n.Cluster.Mesh.Via(id)).Name
+		if addr, ok := n.Cluster.Mesh.Resolve(id); ok {
 			m.Address = addr
 		}
-		if id == n.cluster.Self {
-			m.Address = n.cluster.Mesh.Addr()
+		if id == n.Cluster.Self {
+			m.Address = n.Cluster.Mesh.Addr()
 		}
 		out.Members = append(out.Members, m)
 	}
@@ -47,23 +47,13 @@ func (n *members) list() api.Members {
 	return out
 }
 
-// getInfrastructure returns what is known of the members: from themselves, and from the newest model of a system.
-func (n *members) getInfrastructure(r *http.Request) (any, error) {
-	s := n.cluster.State()
-	system := cluster.SystemOf(r.URL.Query().Get("system"))
-	var m *config.Model
-	if in, ok := s.Intent(system, s.Systems.At(system).Intent); ok && len(in.Source.Files) > 0 {
-		model, diags := plan.StoredModel(parsed.Model, s, in)
-		if diags.HasErrors() {
-			return nil, change.InvalidModel(diags, in.Source)
-		}
-		m = model
-	}
+// Inventory describes the members, with the attributes that the model m gives them. m may be nil.
+func (n *Members) Inventory(s *state.State, m *config.Model) []api.InventoryNode {
 	gossip := n.gossip()
 	out := []api.InventoryNode{}
 	for _, info := range plan.Infrastructure(s, m) {
 		node := s.Nodes.At(info.ID)
-		a := api.InventoryNode{Name: info.Name, Address: node.Host, Status: memberStatus(node, gossip[info.ID], info.ID == n.cluster.Self),
+		a := api.InventoryNode{Name: info.Name, Address: node.Host, Status: memberStatus(node, gossip[info.ID], info.ID == n.Cluster.Self),
 			Attributes: map[string]string{}, Containers: map[string]map[string]string{}, Provenance: map[string]string{}}
 		for k, v := range info.Attributes {
 			a.Attributes[k], a.Provenance[k] = v.Text, string(v.From)
@@ -76,13 +66,13 @@ func (n *members) getInfrastructure(r *http.Request) (any, error) {
 		}
 		out = append(out, a)
 	}
-	return out, nil
+	return out
 }
 
 // gossip returns gossip's view of each member, by id.
-func (n *members) gossip() map[string]mesh.Member {
+func (n *Members) gossip() map[string]mesh.Member {
 	members := map[string]mesh.Member{}
-	for _, m := range n.cluster.Mesh.Members() {
+	for _, m := range n.Cluster.Mesh.Members() {
 		members[m.ID] = m
 	}
 	return members
@@ -110,12 +100,12 @@ func memberStatus(n state.Node, g mesh.Member, self bool) string {
 	return "suspect"
 }
 
-func (n *members) role(node state.Node, voters map[string]bool) string {
+func (n *Members) role(node state.Node, voters map[string]bool) string {
 	voter, server := voters[node.ID]
 	switch {
 	case !node.Server:
 		return state.RoleWorker
-	case node.ID == n.cluster.Raft.Leader():
+	case node.ID == n.Cluster.Raft.Leader():
 		return "leader"
 	case voter:
 		return "voter"
@@ -125,17 +115,17 @@ func (n *members) role(node state.Node, voters map[string]bool) string {
 	return "follower"
 }
 
-func (n *members) memberNote(node state.Node, g mesh.Member) string {
-	if node.ID == n.cluster.Self && n.cluster.Raft.Err() != nil {
-		return n.cluster.Raft.Err().Error()
+func (n *Members) memberNote(node state.Node, g mesh.Member) string {
+	if node.ID == n.Cluster.Self && n.Cluster.Raft.Err() != nil {
+		return n.Cluster.Raft.Err().Error()
 	}
-	if fault := n.faultOf(node, g); fault != "" {
+	if fault := n.FaultOf(node, g); fault != "" {
 		return fault
 	}
 	if node.Removed {
 		return "the node's exclusive services start on other nodes when its last lease has expired"
 	}
-	if n.cluster.State().IsTooNewFor(node) {
+	if n.Cluster.State().IsTooNewFor(node) {
 		return "node " + node.Name + " must be upgraded"
 	}
 	switch {
@@ -151,15 +141,15 @@ func (n *members) memberNote(node state.Node, g mesh.Member) string {
 
 // sickness returns why a node takes no new instances, or "". For this node it asks the disk watch, which may be ahead
 // of State.
-func (n *members) sickness(node state.Node) string {
-	if node.ID == n.cluster.Self {
-		return n.cluster.Replica.Disk.Sick()
+func (n *Members) sickness(node state.Node) string {
+	if node.ID == n.Cluster.Self {
+		return n.Cluster.Replica.Disk.Sick()
 	}
 	return node.Sick
 }
 
 // sickNodes returns the sick members, by name.
-func (n *members) sickNodes(s *state.State) []api.SickNode {
+func (n *Members) sickNodes(s *state.State) []api.SickNode {
 	var out []api.SickNode
 	for _, node := range s.Nodes.All() {
 		if why := n.sickness(node); why != "" && !node.Left {
@@ -171,8 +161,8 @@ func (n *members) sickNodes(s *state.State) []api.SickNode {
 }
 
 // noLeader explains what the lack of a leader means.
-func (n *members) noLeader() string {
-	if n.cluster.Raft.Leader() != "" {
+func (n *Members) noLeader() string {
+	if n.Cluster.Raft.Leader() != "" {
 		return ""
 	}
 	return "no leader: nothing can be changed until a leader is elected, which requires more than half of the voters to be up; if the voters are permanently lost, run isonomia recover"
@@ -196,15 +186,38 @@ func fewNodes(s *state.State) string {
 }
 
 // faults names the members that no longer apply the log.
-func (n *members) faults(s *state.State, gossip map[string]mesh.Member) string {
+func (n *Members) faults(s *state.State, gossip map[string]mesh.Member) string {
 	var out []string
 	for id, node := range s.Nodes.All() {
-		if fault := n.faultOf(node, gossip[id]); fault != "" && id != n.cluster.Self {
+		if fault := n.FaultOf(node, gossip[id]); fault != "" && id != n.Cluster.Self {
 			out = append(out, node.Name+" no longer applies the cluster's Raft log: "+fault)
 		}
 	}
-	if err := n.cluster.Raft.Err(); err != nil {
+	if err := n.Cluster.Raft.Err(); err != nil {
 		out = append(out, "this node no longer applies the cluster's Raft log: "+err.Error())
 	}
 	return strings.Join(out, "; ")
+}
+
+const maxNodesProbedPerRequest = 4 // the most nodes that one request probes, because each probe may cost a handshake
+
+// AddRoundTripsAndClockOffsets fills in the round trips and clock offsets. Gossip has measured them, unless a node is new or very far away.
+func (n *Members) AddRoundTripsAndClockOffsets(ctx context.Context, list []api.Member) {
+	ctx, cancel := context.WithTimeout(ctx, cluster.LatencyProbeTimeout)
+	defer cancel()
+	var unknown []string
+	for _, i := range rand.Perm(len(list)) {
+		id := list[i].ID
+		if _, ok := n.Cluster.Mesh.Sample(id); !ok && id != n.Cluster.Self && n.Cluster.Mesh.Status(id) == mesh.StatusAlive && len(unknown) < maxNodesProbedPerRequest {
+			unknown = append(unknown, id)
+		}
+	}
+	peer.Each(unknown, func(id string) (struct{}, error) { return struct{}{}, n.Cluster.Mesh.Probe(ctx, id) })
+	for i := range list {
+		s, _ := n.Cluster.Mesh.Sample(list[i].ID)
+		list[i].RTT = s.RTT
+		if s.HasOffset {
+			list[i].ClockOffset = &s.Offset
+		}
+	}
 }

@@ -1,4 +1,4 @@
-package server
+package observe
 
 import (
 	"context"
@@ -50,37 +50,37 @@ func (h *pressureReports) all() map[string]health.HeardPressure {
 }
 
 // MemoryUse returns the memory use that the nodes last reported. It makes no network calls.
-func (n *Server) MemoryUse() plan.MemoryUse {
+func (n *Observer) MemoryUse() plan.MemoryUse {
 	n.pressures.mu.Lock()
 	defer n.pressures.mu.Unlock()
 	return n.pressures.memory
 }
 
-// fetchMemoryUse asks all nodes for their memory use, and returns MemoryUse.
-func (n *Server) fetchMemoryUse(ctx context.Context, s *state.State) plan.MemoryUse {
+// FetchMemoryUse asks all nodes for their memory use, and returns MemoryUse.
+func (n *Observer) FetchMemoryUse(ctx context.Context, s *state.State) plan.MemoryUse {
 	n.fetchPressureReports(ctx, s, cluster.MemberIDs(s), cluster.ObservePatience)
 	return n.MemoryUse()
 }
 
-func (n *Server) fetchPressureReports(ctx context.Context, s *state.State, nodes []string, patience time.Duration) {
-	news, _ := rpc.OnEach(ctx, callPressure.Within(patience), n.cluster.Present, nodes, struct{}{}, n.localResourcePressure).Split()
+func (n *Observer) fetchPressureReports(ctx context.Context, s *state.State, nodes []string, patience time.Duration) {
+	news, _ := rpc.OnEach(ctx, callPressure.Within(patience), n.Cluster.Present, nodes, struct{}{}, n.localResourcePressure).Split()
 	n.pressures.add(s, news)
 }
 
-func (n *Server) localResourcePressure(context.Context, struct{}) (health.Pressure, error) {
-	return n.meter.Pressure().Brief(), nil
+func (n *Observer) localResourcePressure(context.Context, struct{}) (health.Pressure, error) {
+	return n.Meter.Pressure().Brief(), nil
 }
 
-// pollVoterPressure has each voter collect the other voters' pressure reports, so that a new leader can explain why the old one failed. The leader
+// PollVoterPressure has each voter collect the other voters' pressure reports, so that a new leader can explain why the old one failed. The leader
 // collects all reports when it looks for problems.
-func (n *Server) pollVoterPressure(ctx context.Context) error {
+func (n *Observer) PollVoterPressure(ctx context.Context) error {
 	const (
 		pause    = 15 * time.Second
 		patience = 5 * time.Second
 	)
 	for wait.For(ctx, pause); ctx.Err() == nil; wait.For(ctx, pause) {
-		if voters := n.cluster.Voters(); slices.Contains(voters, n.cluster.Self) && n.cluster.Raft.Leader() != n.cluster.Self {
-			n.fetchPressureReports(ctx, n.cluster.State(), voters, patience)
+		if voters := n.Cluster.Voters(); slices.Contains(voters, n.Cluster.Self) && n.Cluster.Raft.Leader() != n.Cluster.Self {
+			n.fetchPressureReports(ctx, n.Cluster.State(), voters, patience)
 		}
 	}
 	return nil
