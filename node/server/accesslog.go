@@ -71,13 +71,13 @@ func parseAccessLogQuery(r *http.Request, s *state.State) (q accessLogQuery, err
 }
 
 // getAccessLog collects the ingress's access log from all nodes, because any of them may have served the system once.
-func (n *Server) getAccessLog(r *http.Request) (any, error) {
+func (n *streams) getAccessLog(r *http.Request) (any, error) {
 	s, began := n.cluster.State(), time.Now()
 	q, err := parseAccessLogQuery(r, s)
 	nodes := cluster.MemberIDs(s)
 	if err == nil && r.URL.Query().Get("node") != "" {
 		nodes = make([]string, 1)
-		nodes[0], err = n.nodeParam(r)
+		nodes[0], err = nodeParam(r, n.cluster)
 	}
 	if err != nil {
 		return nil, err
@@ -123,14 +123,14 @@ func toAPIAccessLogEntry(s *state.State, node string, e accesslog.Entry) api.Acc
 		Retries: e.Retries, Failure: string(e.Failure), WaitSeconds: e.Wait.Seconds()}
 }
 
-func (n *Server) localAccessLog(_ context.Context, q accessLogQuery) (accessLogPage, error) {
+func (n *streams) localAccessLog(_ context.Context, q accessLogQuery) (accessLogPage, error) {
 	if position, err := strconv.ParseUint(q.Cursors.Get(n.cluster.Name), 10, 63); err == nil {
 		q.After = accesslog.Cursor(position)
 	} else if began, err := strconv.ParseInt(q.Cursors.Get(cursorStartTimeKey), 10, 64); err == nil { // the node has no cursor yet, because it has not answered before
 		q.Since = time.UnixMilli(began)
 	}
 	q.Limit = max(q.Limit, 1) // a limit of 0 would mean all entries
-	entries, end, err := accesslog.Read(proxy.Home(n.cfg.Dir).AccessLog(), q.Query)
+	entries, end, err := accesslog.Read(proxy.Home(n.dir).AccessLog(), q.Query)
 	fitting := newestEntriesThatFit(entries, maxAccessLogPageBytes)
 	return accessLogPage{fitting, end, len(entries) == q.Limit || len(fitting) < len(entries), q.SlowerThan}, err
 }

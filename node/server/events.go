@@ -26,7 +26,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
-// streams answers requests for the logs of services and for events: those of all nodes, merged, and followed if asked
+// streams answers requests for the logs of services and of the ingress, and for events: those of all nodes, merged, and followed if asked
 // for.
 type streams struct {
 	dir     string // the data directory

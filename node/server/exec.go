@@ -25,7 +25,7 @@ import (
 const observeWithin = 2 * time.Second
 
 // postExec opens a session on the node that runs the service. Any other node passes the connection on.
-func (n *Server) postExec(w http.ResponseWriter, r *http.Request, req api.ExecRequest, body []byte) error {
+func (n *sessions) postExec(w http.ResponseWriter, r *http.Request, req api.ExecRequest, body []byte) error {
 	inst, err := instanceToEnter(n.cluster.State(), n.cluster.Self, req)
 	switch {
 	case err != nil:
@@ -38,7 +38,7 @@ func (n *Server) postExec(w http.ResponseWriter, r *http.Request, req api.ExecRe
 	return n.execHere(w, r, inst, req)
 }
 
-func (n *Server) execHere(w http.ResponseWriter, r *http.Request, inst state.Instance, req api.ExecRequest) error {
+func (n *sessions) execHere(w http.ResponseWriter, r *http.Request, inst state.Instance, req api.ExecRequest) error {
 	target, err := n.target(r, inst, req.User, len(req.Command) > 0)
 	if err != nil {
 		return err
@@ -58,7 +58,7 @@ func (n *Server) execHere(w http.ResponseWriter, r *http.Request, inst state.Ins
 }
 
 // postCopy opens a session whose input or output is a tar archive.
-func (n *Server) postCopy(w http.ResponseWriter, r *http.Request, req api.CopyRequest, body []byte) error {
+func (n *sessions) postCopy(w http.ResponseWriter, r *http.Request, req api.CopyRequest, body []byte) error {
 	choose := instanceToEnter
 	if req.EvenIfStopped {
 		choose = oneOffTemplateInstance
@@ -71,7 +71,7 @@ func (n *Server) postCopy(w http.ResponseWriter, r *http.Request, req api.CopyRe
 		return n.forwardSession(w, r, callCopy, inst, body)
 	}
 	// An active instance has no process between two restarts.
-	if req.EvenIfStopped && types.Runs(inst.Spec.Type) && (!isActive(inst) || n.cfg.Agent.Observed()[inst.Key].PID == 0) {
+	if req.EvenIfStopped && types.Runs(inst.Spec.Type) && (!isActive(inst) || n.agent.Observed()[inst.Key].PID == 0) {
 		return n.copyViaTemporaryInstance(w, r, inst, req)
 	}
 	target, err := n.target(r, inst, req.User, true)
@@ -85,7 +85,7 @@ func (n *Server) postCopy(w http.ResponseWriter, r *http.Request, req api.CopyRe
 	defer done()
 	return serveSession(ctx, w, r, nil, func(ctx context.Context, b process.Beside) (int, error) {
 		code, err := target.Copy(ctx, b, copyOf(req))
-		if n.cfg.Agent.Observed()[inst.Key].PID != target.PID { // the files may have gone with the process
+		if n.agent.Observed()[inst.Key].PID != target.PID { // the files may have gone with the process
 			return 0, sessionInterruptedError(inst)
 		}
 		return code, err
@@ -97,11 +97,11 @@ func copyOf(req api.CopyRequest) process.Copy {
 }
 
 // target finds the process of a local instance. withCommand is as in agent.Shell.
-func (n *Server) target(r *http.Request, inst state.Instance, user string, withCommand bool) (t session.Target, err error) {
+func (n *sessions) target(r *http.Request, inst state.Instance, user string, withCommand bool) (t session.Target, err error) {
 	ctx := r.Context()
 	t = session.Target{User: user, MayBeRoot: n.maySessionRunAsRoot(r, inst)}
 	observed := func() bool {
-		t.PID = n.cfg.Agent.Observed()[inst.Key].PID
+		t.PID = n.agent.Observed()[inst.Key].PID
 		return t.PID != 0 || !types.Runs(inst.Spec.Type) && !inst.IsImageServer()
 	}
 	if !wait.Retry(ctx, observeWithin, observeWithin/100, observed) {
@@ -116,10 +116,10 @@ func (n *Server) target(r *http.Request, inst state.Instance, user string, withC
 	if t.MayBeRoot {
 		shell = agent.Shell
 	}
-	if t.Shell, err = shell(n.cfg.Agent, inst, withCommand); err != nil {
+	if t.Shell, err = shell(n.agent, inst, withCommand); err != nil {
 		return t, err
 	}
-	t.Given, err = n.cfg.Agent.Environment(ctx, inst.Key)
+	t.Given, err = n.agent.Environment(ctx, inst.Key)
 	return t, err
 }
 

@@ -22,7 +22,7 @@ const (
 	forwardDialTimeout   = 5 * time.Second
 )
 
-func (n *Server) planPortForward(_ context.Context, req api.ForwardRequest) (out []api.ForwardPort, err error) {
+func (n *sessions) planPortForward(_ context.Context, req api.ForwardRequest) (out []api.ForwardPort, err error) {
 	s := n.cluster.State()
 	all, err := portForwardCandidates(s, n.cluster.Self, req)
 	if err != nil {
@@ -36,7 +36,7 @@ func (n *Server) planPortForward(_ context.Context, req api.ForwardRequest) (out
 }
 
 // postPortForward forwards one connection. Each connection looks up the service again, so a client follows it when it moves.
-func (n *Server) postPortForward(w http.ResponseWriter, r *http.Request, req api.ForwardRequest, body []byte) (err error) {
+func (n *sessions) postPortForward(w http.ResponseWriter, r *http.Request, req api.ForwardRequest, body []byte) (err error) {
 	if access.Node(r.Context()) != "" { // the request comes from another node, which has chosen the instance and does the retrying
 		req.Node = n.cluster.Name
 		return n.tryPortForward(w, r, req, body)
@@ -48,7 +48,7 @@ func (n *Server) postPortForward(w http.ResponseWriter, r *http.Request, req api
 	return err
 }
 
-func (n *Server) tryPortForward(w http.ResponseWriter, r *http.Request, req api.ForwardRequest, body []byte) error {
+func (n *sessions) tryPortForward(w http.ResponseWriter, r *http.Request, req api.ForwardRequest, body []byte) error {
 	s := n.cluster.State()
 	all, err := portForwardCandidates(s, n.cluster.Self, req)
 	if err != nil {
@@ -78,7 +78,7 @@ func (n *Server) tryPortForward(w http.ResponseWriter, r *http.Request, req api.
 	return err
 }
 
-func (n *Server) forwardToLocalInstance(ctx context.Context, w http.ResponseWriter, r *http.Request, s *state.State, inst state.Instance, port string) error {
+func (n *sessions) forwardToLocalInstance(ctx context.Context, w http.ResponseWriter, r *http.Request, s *state.State, inst state.Instance, port string) error {
 	ports, err := forwardablePorts(s, inst, port)
 	if err != nil {
 		return err
@@ -98,11 +98,11 @@ func (n *Server) forwardToLocalInstance(ctx context.Context, w http.ResponseWrit
 	return err
 }
 
-func (n *Server) dialPort(ctx context.Context, inst state.Instance, p forwardablePort) (conn net.Conn, err error) {
+func (n *sessions) dialPort(ctx context.Context, inst state.Instance, p forwardablePort) (conn net.Conn, err error) {
 	ctx, cancel := context.WithTimeout(ctx, forwardDialTimeout)
 	defer cancel()
 	if len(p.hosts) == 0 {
-		return process.DialContainer(ctx, n.cfg.Agent.Observed()[inst.Key].PID, uint16(p.Number))
+		return process.DialContainer(ctx, n.agent.Observed()[inst.Key].PID, uint16(p.Number))
 	}
 	for _, host := range p.hosts {
 		if conn, err = process.DialInstance(ctx, net.JoinHostPort(host, strconv.Itoa(p.onNode))); err == nil {

@@ -19,6 +19,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/agent"
+	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/disk"
@@ -36,6 +38,15 @@ const (
 )
 
 var importSourceIDPattern = regexp.MustCompile(`^[0-9a-f]{16,64}$`)
+
+// imports answers the requests of imports, and keeps the uploads that are under way.
+type imports struct {
+	cluster *cluster.Client
+	store *snapshotstore.Store
+	states *data.Store
+	agent *agent.Agent
+	uploads resumable.Uploads
+}
 
 func (n *Server) getVolumes(r *http.Request) (any, error) {
 	s, _, err := n.stateFor(r)
@@ -57,40 +68,36 @@ func importedServiceType(server bool) string {
 	return types.Volume
 }
 
-func (n *Server) postImport(r *http.Request) (any, error) {
-	req, err := decode[api.ImportRequest](r)
-	if err != nil {
-		return nil, err
-	}
+func (n *imports) postImport(_ context.Context, req api.ImportRequest) (api.Import, error) {
 	s := n.cluster.Raft.State()
 	snap := state.Snapshot{System: cluster.SystemOf(req.System), Service: req.Service, Container: importedServiceType(req.Server), Type: importedServiceType(req.Server), Why: "imported " + req.Source}
 	switch {
 	case !state.ValidSystem(snap.System) || !state.ValidName(snap.Service) || !importSourceIDPattern.MatchString(req.Source):
-		return nil, &api.Error{Code: api.CodeUsage, Message: "an import needs the names of a system and a service, and 16 to 64 hexadecimal digits as its source"}
+		return api.Import{}, &api.Error{Code: api.CodeUsage, Message: "an import needs the names of a system and a service, and 16 to 64 hexadecimal digits as its source"}
 	}
-	if u := n.imports.Find(snap.CustodyKey(), req.Source); u != nil {
+	if u := n.uploads.Find(snap.CustodyKey(), req.Source); u != nil {
 		return api.Import{Received: u.Received()}, nil
 	}
 	if done, ok := s.NewestSnapshot(snap.CustodyKey(), func(x state.Snapshot) bool { return x.Why == snap.Why && !x.Bad() && state.HeldByOther(s, x, "") }); ok {
 		return api.Import{Snapshot: done.ID}, nil
 	}
-	if err := disk.WithinBudget(n.cfg.Store.Dir(), req.Room); err != nil {
-		return nil, n.importError(err)
+	if err := disk.WithinBudget(n.store.Dir(), req.Room); err != nil {
+		return api.Import{}, n.importError(err)
 	}
-	return api.Import{}, n.importError(n.imports.Begin(snap.CustodyKey(), req.Source, func(ctx context.Context, from io.Reader) (string, error) {
+	return api.Import{}, n.importError(n.uploads.Begin(snap.CustodyKey(), req.Source, func(ctx context.Context, from io.Reader) (string, error) {
 		buffered := bufio.NewReader(from)
 		_, _ = buffered.Peek(1) // wait for the upload to begin, because until then no client could receive an error
 		return n.storeImport(ctx, snap, buffered)
 	}))
 }
 
-func (n *Server) putImport(r *http.Request) (any, error) {
+func (n *imports) putImport(r *http.Request) (any, error) {
 	q := r.URL.Query()
 	offset, err := strconv.ParseInt(q.Get("offset"), 10, 64)
 	if err != nil || offset < 0 {
 		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.40q is no offset", q.Get("offset"))}
 	}
-	u := n.imports.Find(state.CustodyKey(cluster.SystemOf(q.Get("system")), q.Get("service"), importedServiceType(q.Get("server") != "")), q.Get("source"))
+	u := n.uploads.Find(state.CustodyKey(cluster.SystemOf(q.Get("system")), q.Get("service"), importedServiceType(q.Get("server") != "")), q.Get("source"))
 	if u == nil {
 		return nil, n.importError(resumable.ErrBroken)
 	}
@@ -104,19 +111,19 @@ func (n *Server) putImport(r *http.Request) (any, error) {
 }
 
 // storeImport stores an uploaded archive as the content of snap, and adds the snapshot to the catalogue.
-func (n *Server) storeImport(ctx context.Context, snap state.Snapshot, from io.Reader) (id string, err error) {
+func (n *imports) storeImport(ctx context.Context, snap state.Snapshot, from io.Reader) (id string, err error) {
 	entries := uint64(confine.AvailableMemory() / importMemoryPerEntry)
 	opts := archive.Options{IDs: volumes.ImportedIDs{}, Limits: snapshotstore.Limits{Entries: entries, Files: entries, Bytes: maxImportBytes}}
-	n.cfg.States.UseKey(n.cluster.Raft.State())
-	if snap, err = n.cfg.States.Import(ctx, snap, from, opts); err != nil {
+	n.states.UseKey(n.cluster.Raft.State())
+	if snap, err = n.states.Import(ctx, snap, from, opts); err != nil {
 		return "", err
 	}
 	snap.Node, snap.At = n.cluster.Self, time.Now().UTC()
-	snap, _, err = n.cfg.Agent.Catalogue.Add(ctx, snap, true)
+	snap, _, err = n.agent.Catalogue.Add(ctx, snap, true)
 	return snap.ID, err
 }
 
-func (n *Server) importError(err error) error {
+func (n *imports) importError(err error) error {
 	switch {
 	case errors.Is(err, resumable.ErrBroken):
 		return &api.Error{Code: api.CodeStale, Message: err.Error(), Hint: "Run the command again."}

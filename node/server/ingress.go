@@ -18,19 +18,15 @@ func (n *Server) getIngresses(r *http.Request) (any, error) {
 	return n.cfg.Observer.Ingresses(r.Context(), s, visibleSystemFilter(r, s)), nil
 }
 
-func (n *Server) postMaintenance(r *http.Request) (any, error) {
-	req, err := decode[api.MaintenanceRequest](r)
-	if err != nil {
-		return nil, err
-	}
+func (n *Server) postMaintenance(ctx context.Context, req api.MaintenanceRequest) (any, error) {
 	c, err := maintenanceCommand(n.cluster.State(), req)
 	if err == nil {
-		err = n.cluster.Propose(r.Context(), c)
+		err = n.cluster.Propose(ctx, c)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return n.cfg.Observer.Ingresses(r.Context(), n.cluster.State(), func(system string) bool { return system == c.System }), nil
+	return n.cfg.Observer.Ingresses(ctx, n.cluster.State(), func(system string) bool { return system == c.System }), nil
 }
 
 // maintenanceCommand builds the command that switches maintenance mode. It refuses a system without an ingress, and so any older State too.

@@ -26,7 +26,7 @@ func (n *Server) getMetrics(w http.ResponseWriter, r *http.Request) {
 }
 
 func (n *Server) gatherRequestedMetrics(r *http.Request) (families metrics.Families, err error) {
-	id, err := n.nodeParam(r)
+	id, err := nodeParam(r, n.cluster)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func (n *Server) getServiceScrapeTargets(r *http.Request) (any, error) {
 func (n *Server) getServiceMetrics(w http.ResponseWriter, r *http.Request, instance string) {
 	ctx := r.Context()
 	var text []byte
-	id, err := n.nodeParam(r)
+	id, err := nodeParam(r, n.cluster)
 	switch system, _, _ := strings.Cut(instance, "/"); {
 	case err != nil:
 	case !access.MaySee(ctx, n.cluster.State(), system):

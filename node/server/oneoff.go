@@ -16,7 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/session"
 )
 
-func (n *Server) planOneOff(_ context.Context, req api.OneOffRequest) (api.OneOffPlan, error) {
+func (n *sessions) planOneOff(_ context.Context, req api.OneOffRequest) (api.OneOffPlan, error) {
 	s := n.cluster.State()
 	appends := func(r state.Instance) bool { return !r.Obsolete && plan.AppendsWords(s, r) }
 	if slices.ContainsFunc(s.ServiceInstances(cluster.SystemOf(req.System), req.Service), appends) {
@@ -42,7 +42,7 @@ func oneOffTemplateAndEntrypoint(s *state.State, here string, req api.OneOffRequ
 }
 
 // postOneOffCommand serves "isonomia run" in a fresh instance of a service. A database cannot have a second instance, so there it acts like exec.
-func (n *Server) postOneOffCommand(w http.ResponseWriter, r *http.Request, req api.OneOffRequest, body []byte) error {
+func (n *sessions) postOneOffCommand(w http.ResponseWriter, r *http.Request, req api.OneOffRequest, body []byte) error {
 	inst, entrypointWords, err := oneOffTemplateAndEntrypoint(n.cluster.State(), n.cluster.Self, req)
 	switch {
 	case err != nil:
@@ -51,14 +51,14 @@ func (n *Server) postOneOffCommand(w http.ResponseWriter, r *http.Request, req a
 		return &api.Error{Code: api.CodeUsage, Message: "the command is missing"}
 	case inst.Node != n.cluster.Self:
 		return n.forwardSession(w, r, callOneOff, inst, body)
-	case !types.Runs(inst.Spec.Type) || n.cfg.Agent.ServesDatabase(inst):
+	case !types.Runs(inst.Spec.Type) || n.agent.ServesDatabase(inst):
 		return n.execHere(w, r, inst, req.ExecRequest)
 	}
 	n.emitSessionEvent(r, inst, req.User, filepath.Base(req.Command[0])+" was run in a fresh instance")
 	ctx, done := n.contextWhileStateHolds(r.Context(), inst, func(s *state.State) bool { return isInstanceStillOnNode(s, inst.Key) })
 	defer done()
 	return serveSession(ctx, w, r, req.Terminal, func(ctx context.Context, b process.Beside) (code int, err error) {
-		err = n.cfg.Agent.RunOneOff(ctx, inst, func(ctx context.Context, fresh process.OneOff) (err error) {
+		err = n.agent.RunOneOff(ctx, inst, func(ctx context.Context, fresh process.OneOff) (err error) {
 			if !req.NoEntrypoint {
 				req.Command = slices.Concat(fresh.Entrypoint, fresh.Command[:entrypointWords], req.Command)
 			}
@@ -70,12 +70,12 @@ func (n *Server) postOneOffCommand(w http.ResponseWriter, r *http.Request, req a
 }
 
 // copyViaTemporaryInstance copies files to or from the volumes of a local service that has no running process.
-func (n *Server) copyViaTemporaryInstance(w http.ResponseWriter, r *http.Request, inst state.Instance, req api.CopyRequest) error {
+func (n *sessions) copyViaTemporaryInstance(w http.ResponseWriter, r *http.Request, inst state.Instance, req api.CopyRequest) error {
 	n.emitSessionEvent(r, inst, req.User, "cp was run in a fresh instance")
 	ctx, done := n.contextWhileStateHolds(r.Context(), inst, func(s *state.State) bool { return isInstanceStillOnNode(s, inst.Key) })
 	defer done()
 	return serveSession(ctx, w, r, nil, func(ctx context.Context, b process.Beside) (code int, err error) {
-		err = n.cfg.Agent.RunOneOff(ctx, inst, func(ctx context.Context, fresh process.OneOff) (err error) {
+		err = n.agent.RunOneOff(ctx, inst, func(ctx context.Context, fresh process.OneOff) (err error) {
 			target := session.Target{PID: fresh.PID, Given: fresh.Given, User: req.User, MayBeRoot: n.maySessionRunAsRoot(r, inst)}
 			code, err = target.Copy(ctx, b, copyOf(req))
 			return err

@@ -72,7 +72,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 			rpc.Serve(gc.CallComponents, n.cfg.Agent.Garbage.Components),
 
 			rpc.Serve(observe.CallOutage, rpc.Tell(n.cfg.Alerts.Outage)),
-			rpc.Serve(callAccessLog, n.localAccessLog),
+			rpc.Serve(callAccessLog, n.streams.localAccessLog),
 			rpc.Serve(callProfile, takeProfile),
 		})
 }

@@ -38,7 +38,7 @@ func (n *Server) getProfile(w http.ResponseWriter, r *http.Request) {
 }
 
 func (n *Server) fetchRequestedProfile(r *http.Request) ([]byte, error) {
-	id, err := n.nodeParam(r)
+	id, err := nodeParam(r, n.cluster)
 	if err != nil {
 		return nil, err
 	}

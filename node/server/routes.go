@@ -187,35 +187,35 @@ func (n *Server) deploymentRoutes() []route.Route {
 		ID: "checkImages", Summary: "Make the node check registries for newer images",
 		Body: route.JSON[api.CheckImagesRequest](), Answer: route.JSON[[]api.ServiceImage](),
 	}, {
-		Pattern: "POST /v1/exec", Right: access.Deploy, Handler: upgradeHandler(n.postExec),
+		Pattern: "POST /v1/exec", Right: access.Deploy, Handler: upgradeHandler(n.sessions.postExec),
 		ID: "exec", Summary: "Run a command in a running service",
 		Details: "A frame is a byte for its kind, a length of 4 bytes (big endian), and the data. See node/api/exec.go.",
 		Params:  upgradeHeaders, Body: route.JSON[api.ExecRequest]("service"), Answer: sessionFrames,
 	}, {
-		Pattern: "POST /v1/exec-as", Right: access.Deploy, Handler: upgradeHandler(n.postExec),
+		Pattern: "POST /v1/exec-as", Right: access.Deploy, Handler: upgradeHandler(n.sessions.postExec),
 		ID: "execAs", Summary: "Run a command in a service as another user",
 		Details: "The same as `exec`. This route exists because nodes of earlier releases ignore `user` in `exec`.",
 		Params:  upgradeHeaders, Body: route.JSON[api.ExecRequest]("service"), Answer: sessionFrames,
 	}, {
-		Pattern: "POST /v1/run/plan", Right: access.See, Handler: handle(asked(n.planOneOff)),
+		Pattern: "POST /v1/run/plan", Right: access.See, Handler: handle(asked(n.sessions.planOneOff)),
 		ID: "planRun", Summary: "Show where a one-off command would run",
 		Body: route.JSON[api.OneOffRequest]("service"), Answer: route.JSON[api.OneOffPlan](),
 	}, {
-		Pattern: "POST /v1/run", Right: access.Deploy, Handler: upgradeHandler(n.postOneOffCommand),
+		Pattern: "POST /v1/run", Right: access.Deploy, Handler: upgradeHandler(n.sessions.postOneOffCommand),
 		ID: "run", Summary: "Run a command in a fresh instance of a service",
 		Details: "The frames have the same format as in `exec`.",
 		Params:  upgradeHeaders, Body: route.JSON[api.OneOffRequest]("service"), Answer: sessionFrames,
 	}, {
-		Pattern: "POST /v1/cp", Right: access.Deploy, Handler: upgradeHandler(n.postCopy),
+		Pattern: "POST /v1/cp", Right: access.Deploy, Handler: upgradeHandler(n.sessions.postCopy),
 		ID: "copyFiles", Summary: "Copy files to or from a service",
 		Details: "The frames have the same format as in `exec`, with a tar archive as input or output. The archive is complete only if the exit code is 0.",
 		Params:  upgradeHeaders, Body: route.JSON[api.CopyRequest]("service", "path"), Answer: sessionFrames,
 	}, {
-		Pattern: "POST /v1/port-forward/plan", Right: access.Deploy, Handler: handle(asked(n.planPortForward)),
+		Pattern: "POST /v1/port-forward/plan", Right: access.Deploy, Handler: handle(asked(n.sessions.planPortForward)),
 		ID: "planForward", Summary: "List the ports of a service that can be forwarded",
 		Body: route.JSON[api.ForwardRequest]("service"), Answer: route.JSON[[]api.ForwardPort](),
 	}, {
-		Pattern: "POST /v1/port-forward", Right: access.Deploy, Handler: upgradeHandler(n.postPortForward),
+		Pattern: "POST /v1/port-forward", Right: access.Deploy, Handler: upgradeHandler(n.sessions.postPortForward),
 		ID: "forward", Summary: "Connect to a port of a service",
 		Details: "The frames have the same format as in `exec`. An empty frame closes that direction of the connection. See node/api/forward.go.",
 		Params:  upgradeHeaders, Body: route.JSON[api.ForwardRequest]("service"), Answer: sessionFrames,
@@ -232,7 +232,7 @@ func (n *Server) ingressRoutes() []route.Route {
 		Params: route.Params{onlySystemParam, staleHeader},
 		Answer: route.JSON[[]api.Ingress](),
 	}, {
-		Pattern: "GET /v1/ingress/log", Right: access.See, Handler: handle(n.getAccessLog),
+		Pattern: "GET /v1/ingress/log", Right: access.See, Handler: handle(n.streams.getAccessLog),
 		ID: "getAccessLog", Summary: "Read the access log of all nodes",
 		Details: "To follow the log, repeat the request with the response's `cursor` as `after`.",
 		Params: route.Params{systemParam, route.Query[bool]("all", "Include all systems, and requests for unknown hosts. Requires access to all systems."), onlyServiceParam,
@@ -242,7 +242,7 @@ func (n *Server) ingressRoutes() []route.Route {
 			route.Query[uint]("tail", "The number of most recent requests to return, at most 10000. Default: 100."), route.Query[string]("after", "Only requests that are newer than the response with this `cursor`.")},
 		Answer: route.JSON[api.AccessLog](),
 	}, {
-		Pattern: "POST /v1/ingress/maintenance", Right: access.Deploy, Handler: handle(n.postMaintenance),
+		Pattern: "POST /v1/ingress/maintenance", Right: access.Deploy, Handler: handle(asked(n.postMaintenance)),
 		ID: "setMaintenance", Summary: "Turn a system's maintenance page on or off",
 		Body: route.JSON[api.MaintenanceRequest](), Answer: route.JSON[[]api.Ingress](),
 	}, {
@@ -366,11 +366,11 @@ func (n *Server) snapshotRoutes() []route.Route {
 		Params: route.Params{systemParam, consistentParam},
 		Answer: route.JSON[api.Volumes](),
 	}, {
-		Pattern: "POST /v1/volumes/import", Right: access.Deploy, Handler: handle(n.postImport),
+		Pattern: "POST /v1/volumes/import", Right: access.Deploy, Handler: handle(asked(n.imports.postImport)),
 		ID: "beginImport", Summary: "Begin or resume an import for a volume",
 		Body: route.JSON[api.ImportRequest]("service", "source"), Answer: route.JSON[api.Import](),
 	}, {
-		Pattern: "PUT /v1/volumes/import", Right: access.Deploy, Handler: handle(n.putImport),
+		Pattern: "PUT /v1/volumes/import", Right: access.Deploy, Handler: handle(n.imports.putImport),
 		ID: "sendImport", Summary: "Upload the remaining data of an import",
 		Params: route.Params{systemParam, serviceParam, route.Query[string]("source", "The same value as in `beginImport`."), route.Query[bool]("server", "The same value as in `beginImport`."),
 			route.Query[uint64]("offset", "The position in the archive at which the request body starts.")},
@@ -390,7 +390,7 @@ func (n *Server) snapshotRoutes() []route.Route {
 		ID: "collectGarbage", Summary: "Delete unused service data, snapshots and packages",
 		Body: route.JSON[api.GCRequest](), Answer: route.JSON[api.GC](),
 	}, {
-		Pattern: "POST /v1/check", Right: access.Operate, Handler: handle(n.postCheck),
+		Pattern: "POST /v1/check", Right: access.Operate, Handler: handle(asked(n.postCheck)),
 		ID: "checkStores", Summary: "Check and repair the snapshot and package stores of all nodes",
 		Body: route.JSON[api.CheckRequest](), Answer: route.JSON[[]api.NodeCheck](),
 	}}
@@ -495,7 +495,7 @@ func (n *Server) recoveryRoutes() []route.Route {
 
 func (n *Server) secretRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "GET /v1/secrets", Right: access.See, Handler: n.withStaleHeader(n.getSecrets),
+		Pattern: "GET /v1/secrets", Right: access.See, Handler: n.withStaleHeader(n.door.getSecrets),
 		ID: "listSecrets", Summary: "List secrets, without values",
 		Params: route.Params{systemParam, staleHeader},
 		Answer: route.JSON[[]api.Secret](),
@@ -683,7 +683,7 @@ func (n *Server) clusterRoutes() []route.Route {
 		Params: route.Params{systemParam, staleHeader},
 		Answer: route.JSON[[]api.InventoryNode](),
 	}, {
-		Pattern: "POST /v1/whatif", Right: access.Look, OfNoSystem: true, Handler: handle(n.postWhatIf),
+		Pattern: "POST /v1/whatif", Right: access.Look, OfNoSystem: true, Handler: handle(asked(n.postWhatIf)),
 		ID: "whatIf", Summary: "Show what would happen if nodes failed or were drained",
 		Body: route.JSON[api.WhatIfRequest]("nodes"), Answer: route.JSON[[]api.Plan](),
 	}, {
@@ -734,7 +734,7 @@ func (n *Server) accessRoutes() []route.Route {
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Person](),
 	}, {
-		Pattern: "POST /v1/people", Right: access.Operate, OfNoSystem: true, Handler: handle(n.postInvite),
+		Pattern: "POST /v1/people", Right: access.Operate, OfNoSystem: true, Handler: handle(asked(n.postInvite)),
 		ID: "invitePerson", Summary: "Invite a person",
 		Body: route.JSON[api.Invitation]("name"), Answer: route.JSON[api.TokenCreated](),
 	}, {
@@ -748,12 +748,12 @@ func (n *Server) accessRoutes() []route.Route {
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Token](),
 	}, {
-		Pattern: "POST /v1/tokens", Right: access.Operate, OfNoSystem: true, Handler: handle(n.postToken),
+		Pattern: "POST /v1/tokens", Right: access.Operate, OfNoSystem: true, Handler: handle(asked(n.postToken)),
 		ID: "createJoinToken", Summary: "Make a token with which nodes join",
 		Body: route.JSON[api.TokenRequest](), Answer: route.JSON[api.TokenCreated](),
 	}, {
 		// This is a separate route, because an earlier release would ignore a new field in POST /v1/tokens, and create a token without limits.
-		Pattern: "POST /v1/tokens/dedicated", Right: access.Operate, OfNoSystem: true, Handler: handle(n.postDedicatedToken),
+		Pattern: "POST /v1/tokens/dedicated", Right: access.Operate, OfNoSystem: true, Handler: handle(asked(n.postDedicatedToken)),
 		ID: "createDedicatedJoinToken", Summary: "Make a token for workers that run and serve only some systems",
 		Body: route.JSON[api.DedicatedTokenRequest](), Answer: route.JSON[api.TokenCreated](),
 	}, {

@@ -20,7 +20,7 @@ type vaultDoor struct {
 	vault   *secrets.Vault
 }
 
-func (n *Server) getSecrets(r *http.Request) (any, error) {
+func (n vaultDoor) getSecrets(r *http.Request) (any, error) {
 	return secrets.List(n.cluster.State(), cluster.SystemOf(r.URL.Query().Get("system"))), nil
 }
 

@@ -21,7 +21,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/content"
 	"github.com/isonomia-mesh/isonomia/node/events"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/resumable"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backuptask"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
@@ -87,8 +86,9 @@ type Server struct {
 	cfg     Config
 	cluster *cluster.Client
 	streams *streams
+	sessions *sessions
 	door    vaultDoor
-	imports resumable.Uploads
+	imports *imports
 
 	stopping <-chan struct{} // closed when Serve is to end
 }
@@ -96,6 +96,8 @@ type Server struct {
 // New returns a Server that answers nothing before Serve.
 func New(cfg Config) *Server {
 	return &Server{cfg: cfg, cluster: cfg.Cluster, door: vaultDoor{cfg.Cluster, cfg.Vault},
+		sessions: &sessions{cluster: cfg.Cluster, agent: cfg.Agent, allowRoot: cfg.AllowRoot, emit: cfg.Emit},
+		imports: &imports{cluster: cfg.Cluster, store: cfg.Store, states: cfg.States, agent: cfg.Agent},
 		streams: &streams{dir: cfg.Dir, log: cfg.Log, cluster: cfg.Cluster, events: cfg.Events, audit: cfg.Audit}}
 }
 
@@ -103,7 +105,7 @@ func New(cfg Config) *Server {
 func (n *Server) Serve(ctx context.Context, socket net.Listener, start fresh.Start) error {
 	g, ctx := errgroup.WithContext(ctx)
 	n.stopping = ctx.Done()
-	defer n.imports.Close()
+	defer n.imports.uploads.Close()
 	g.Go(func() error { return n.servePeers(ctx) })
 	g.Go(func() error { return n.servePeople(ctx, start) })
 	g.Go(func() error { return n.serveSocket(ctx, socket, start) })

@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
@@ -22,6 +23,14 @@ import (
 
 // sessionCall is the RPC that forwards a session request to another node, with the body exactly as the client sent it.
 type sessionCall = rpc.Call[[]byte, rpc.Stream]
+
+// sessions answers the requests that connect a user to an instance.
+type sessions struct {
+	cluster *cluster.Client
+	agent *agent.Agent
+	allowRoot bool // see Config.AllowRoot
+	emit func(api.Event)
+}
 
 // upgradeHandler adapts a session handler to HTTP. The handler may return an error only before it has upgraded the connection.
 func upgradeHandler[Q any](serve func(w http.ResponseWriter, r *http.Request, req Q, body []byte) error) http.HandlerFunc {
@@ -44,7 +53,7 @@ const originalCallerHeader = "Isonomia-Asker"
 // limitedCallerHeader is "true" if the original caller of a forwarded connection may deploy only some systems.
 const limitedCallerHeader = "Isonomia-Limited"
 
-func (n *Server) isCallerLimitedToSomeSystems(r *http.Request) bool {
+func (n *sessions) isCallerLimitedToSomeSystems(r *http.Request) bool {
 	if access.Node(r.Context()) != "" {
 		return r.Header.Get(limitedCallerHeader) == "true"
 	}
@@ -53,12 +62,12 @@ func (n *Server) isCallerLimitedToSomeSystems(r *http.Request) bool {
 
 // maySessionRunAsRoot reports whether a session may act as the node's root, or as another of its accounts. That gives access to all
 // systems, so a limited caller may do it only in a service that has such access anyway.
-func (n *Server) maySessionRunAsRoot(r *http.Request, inst state.Instance) bool {
-	return n.cfg.AllowRoot && (!n.isCallerLimitedToSomeSystems(r) || rights.Of(inst.Spec).Root)
+func (n *sessions) maySessionRunAsRoot(r *http.Request, inst state.Instance) bool {
+	return n.allowRoot && (!n.isCallerLimitedToSomeSystems(r) || rights.Of(inst.Spec).Root)
 }
 
 // forwardSession forwards a session to the instance's node. A session that another node has forwarded is refused, to avoid loops.
-func (n *Server) forwardSession(w http.ResponseWriter, r *http.Request, call sessionCall, inst state.Instance, body []byte) error {
+func (n *sessions) forwardSession(w http.ResponseWriter, r *http.Request, call sessionCall, inst state.Instance, body []byte) error {
 	if access.Node(r.Context()) != "" {
 		return n.notRunningError(inst)
 	}
@@ -66,7 +75,7 @@ func (n *Server) forwardSession(w http.ResponseWriter, r *http.Request, call ses
 	return rpc.Proxy(call, w, r, n.cluster.All.ForSession(), inst.Node, body, caller)
 }
 
-func (n *Server) notRunningError(inst state.Instance) error {
+func (n *sessions) notRunningError(inst state.Instance) error {
 	return &api.Error{Code: api.CodeConflict, Where: inst.Service, Message: fmt.Sprintf("%s is not running on %s at the moment", inst.Service, n.cluster.Name), Hint: "See isonomia status."}
 }
 
@@ -75,15 +84,15 @@ func sessionInterruptedError(inst state.Instance) error {
 }
 
 // emitSessionEvent emits an event when a session begins. The audit log records the session when it ends.
-func (n *Server) emitSessionEvent(r *http.Request, inst state.Instance, user, what string) {
+func (n *sessions) emitSessionEvent(r *http.Request, inst state.Instance, user, what string) {
 	if user != "" {
 		what += fmt.Sprintf(" as %.80s", user)
 	}
-	n.cfg.Emit(api.Event{Kind: "exec", System: inst.System, Service: inst.Service, Message: what + ", by " + access.Asker(r.Context(), r.Header.Get(originalCallerHeader))})
+	n.emit(api.Event{Kind: "exec", System: inst.System, Service: inst.Service, Message: what + ", by " + access.Asker(r.Context(), r.Header.Get(originalCallerHeader))})
 }
 
 // contextWhileStateHolds returns a context that is cancelled as soon as holds is false for the current State.
-func (n *Server) contextWhileStateHolds(ctx context.Context, inst state.Instance, holds func(*state.State) bool) (_ context.Context, done func()) {
+func (n *sessions) contextWhileStateHolds(ctx context.Context, inst state.Instance, holds func(*state.State) bool) (_ context.Context, done func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	changed, stop := n.cluster.Raft.Watch()
 	go func() {

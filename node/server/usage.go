@@ -17,12 +17,12 @@ import (
 const defaultUsageReportPeriods = 60
 
 // nodeParam returns the id of the node that a request names, or of this one.
-func (n *Server) nodeParam(r *http.Request) (string, error) {
-	name := cmp.Or(r.URL.Query().Get("node"), n.cluster.Name)
-	if name == n.cluster.Name {
-		return n.cluster.Self, nil
+func nodeParam(r *http.Request, c *cluster.Client) (string, error) {
+	name := cmp.Or(r.URL.Query().Get("node"), c.Name)
+	if name == c.Name {
+		return c.Self, nil
 	}
-	node, ok := n.cluster.State().NodeByName(name)
+	node, ok := c.State().NodeByName(name)
 	if !ok || node.Left {
 		return "", &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no node %.80q", name), Hint: "See isonomia members."}
 	}
@@ -64,7 +64,7 @@ func (n *Server) usageHistorySubject(r *http.Request, s *state.State) (of usage.
 	case !access.MaySee(r.Context(), s, of.System):
 		return of, nil, &api.Error{Code: api.CodeDenied, Message: "refused: you may not see system " + of.System}
 	case q.Get("node") != "":
-		id, err := n.nodeParam(r)
+		id, err := nodeParam(r, n.cluster)
 		return of, []string{id}, err
 	}
 	return of, cluster.MemberIDs(s), nil
@@ -123,7 +123,7 @@ func (n *Server) getDisks(r *http.Request) (any, error) {
 	s := n.cluster.State()
 	nodes := cluster.MemberIDs(s)
 	if r.URL.Query().Get("node") != "" {
-		id, err := n.nodeParam(r)
+		id, err := nodeParam(r, n.cluster)
 		if err != nil {
 			return nil, err
 		}
