@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"net"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -193,24 +192,15 @@ func describeContainer(in api.Instance, now time.Time) (containerState, string) 
 	return containerCreated, because("Created")
 }
 
-// exitInReason finds how a process ended. State keeps that only as the text of activate.Exit.
-var exitInReason = regexp.MustCompile(`^(exited with status|killed by signal) (\d+)`)
-
 // exitCodeOf returns the exit code as a shell has it, and 0 for a container that has not ended. An unknown end must not pass for a success.
 func exitCodeOf(in api.Instance, s containerState) *int {
-	const signalBase = 128
 	if in.Phase == api.PhaseDone || s == containerCreated || s == containerRunning || s == containerPaused {
 		return new(0)
 	}
-	found := exitInReason.FindStringSubmatch(in.Reason)
-	if found == nil {
+	if in.ExitCode == 0 {
 		return nil
 	}
-	code, _ := strconv.Atoi(found[2]) // the pattern admits only digits
-	if strings.HasPrefix(found[1], "killed") {
-		code += signalBase
-	}
-	return &code
+	return &in.ExitCode
 }
 
 func publishersOf(in api.Instance) (ports []portPublisher) {

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -36,11 +35,9 @@ func TestPS(t *testing.T) {
 
 func TestExitCodeOfAFailedContainer(t *testing.T) {
 	t.Parallel()
-	for want, exit := range map[int]activate.Exit{3: {Code: 3}, 137: {Signal: 9}} {
-		in := instance("worker", "n1", api.PhaseActive)
-		in.StaysDown, in.Reason = true, exit.String()
-		if row := containerRows(api.Status{Instances: []api.Instance{in}}, in.Since)[0]; row.State != containerExited || row.ExitCode == nil || *row.ExitCode != want {
-			t.Errorf("%s: got %+v, want exit code %d", exit, row, want)
-		}
+	in := instance("worker", "n1", api.PhaseActive)
+	in.StaysDown, in.ExitCode = true, 137
+	if row := containerRows(api.Status{Instances: []api.Instance{in}}, in.Since)[0]; row.State != containerExited || row.ExitCode == nil || *row.ExitCode != in.ExitCode {
+		t.Errorf("got %+v", row)
 	}
 }

@@ -420,6 +420,8 @@ type Observation struct {
 	Done bool `json:"done,omitempty"`
 	// StaysDown says that the program has failed, and that its restart policy does not start it again.
 	StaysDown bool `json:"stays_down,omitempty"`
+	// ExitCode is that of the last try, as a shell has it. It is 0 unless the program has ended with another code, and does not run again.
+	ExitCode int `json:"exit_code,omitempty"`
 	// SnapshotFailure is why the scheduled snapshot that is due could not be taken.
 	SnapshotFailure string `json:"snapshot_failure,omitempty"`
 	// StartWarning is what was wrong with the visit at its start.
@@ -484,7 +486,7 @@ func (ob *Observation) tellFailure(f reconcile.Failure, runs bool) {
 	if runs {
 		ob.Health = "degraded"
 	} else {
-		ob.Next = f.Again()
+		ob.Next, ob.ExitCode = f.Again(), f.ExitCode
 	}
 }
 

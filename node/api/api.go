@@ -98,6 +98,8 @@ type Instance struct {
 	NextTry  *time.Time `json:"next_try,omitempty"`
 	// StaysDown says that its program has failed, and that its restart policy does not start it again.
 	StaysDown bool `json:"stays_down,omitempty"`
+	// ExitCode is that of a program that has failed, as a shell has it. It is absent if the node does not know it.
+	ExitCode int `json:"exit_code,omitempty"`
 	// NextRun is when a service with a timetable starts next.
 	NextRun *time.Time `json:"next_run,omitempty"`
 	// Published has HOST:PORT for each TCP port that a container publishes at the address of its node.
@@ -401,7 +403,7 @@ type PlanRequest struct {
 
 	// The following fields are for a deploy.
 
-	// Language is LanguageCompose if Files were translated from a Compose project, and otherwise LanguageHCL. It may be empty unless a file is called
+	// Language is "compose" if Files were translated from a Compose project, and otherwise "hcl". It may be empty unless a file is called
 	// compose.hcl.
 	Language string `json:"language,omitempty"`
 	// Project has the Compose files from which Files were translated.
@@ -424,12 +426,6 @@ type PlanRequest struct {
 	// KeepRunning leaves the other services running if one fails and there is no earlier deployment to go back to.
 	KeepRunning bool `json:"keep_running,omitempty"`
 }
-
-// Values of PlanRequest.Language.
-const (
-	LanguageHCL     = "hcl"
-	LanguageCompose = "compose"
-)
 
 // MaxExplained bounds the services that a plan explains.
 const MaxExplained = 100

@@ -84,6 +84,9 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 		i.Mirror = &api.MirrorDisk{Size: m.Size, Used: m.Used, Held: m.Held}
 	}
 	i.Restarts, i.StaysDown, i.StoppedBy = o.Restarts, o.StaysDown, r.Halted
+	if r.Halted == "" {
+		i.ExitCode = o.ExitCode
+	}
 	if o.ChangedFiles != "" {
 		i.ChangedFiles = strings.Split(o.ChangedFiles, "\n")
 	}
