@@ -200,7 +200,7 @@ func Event(s *state.State, c state.Command) api.Event {
 		return api.Event{Kind: "up", Message: "node " + s.NodeName(c.ID) + " is back"}
 	case state.Upgrade:
 		if s.Systems.Len() > 0 { // it is no new cluster
-			return api.Event{Kind: "upgraded", Message: "all members now run this release, so its new behaviour takes effect; see the upgrade steps in CHANGELOG.md. " +
+			return api.Event{Kind: "upgraded", Message: "the cluster is upgraded, so the new behaviour of this release takes effect; see the upgrade steps in CHANGELOG.md. " +
 				"If this cluster has no recovery key yet, make one: isonomia recovery-key FILE"}
 		}
 	case state.Begin:
