@@ -15,7 +15,7 @@ INSTALL := internal/testkit/install
 GOTEST := internal/testkit/gotest
 SOAK := internal/testkit/soak/run
 CI_RUN := internal/testkit/ci/run
-DASHBOARD := internal/dashboard
+DASHBOARD := node/dashboard
 export PATH := $(shell $(INSTALL) --path):$(PATH)
 export TESTFLAGS
 # Servers run as other users, who may not reach the repository.
@@ -141,7 +141,7 @@ race: ## all tests, and their agents, under the race detector
 race-quick: race-node race-libraries ## the race detector on the quick tests of the concurrent packages, in two halves
 
 race-node: CONCURRENT := ./node/...
-race-libraries: CONCURRENT := ./raftfsm ./mesh ./activate/address ./activate/keeper ./activate/process ./internal/locks ./internal/wait ./internal/web ./internal/net/...
+race-libraries: CONCURRENT := ./raftfsm ./mesh ./activate/net/address ./activate/keeper ./activate/process ./internal/locks ./internal/wait ./node/web ./internal/net/...
 race-node race-libraries:
 	@$(INSTALL) test race
 	CGO_ENABLED=1 $(GOTEST) -race -skip $(LONG) -- $(CONCURRENT)
@@ -180,7 +180,7 @@ servers: deps ## the tests of the database modules on each of SERVERS, which mic
 	[ -z "$$failed" ] || { echo "== FAILED:$$failed"; exit 1; }
 
 dysnomia: ## Dysnomia's own modules, which no registry has, from the directory DYSNOMIA_MODULES
-	DYSNOMIA_MODULES=$${DYSNOMIA_MODULES:?name the directory of the installed modules} go test ./activate/dysnomia
+	DYSNOMIA_MODULES=$${DYSNOMIA_MODULES:?name the directory of the installed modules} go test ./activate/modules/dysnomia
 
 bench: build ## benchmarks, compared as ratios in one run
 	@$(INSTALL) bench

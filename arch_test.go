@@ -91,23 +91,23 @@ func TestModelIsPure(t *testing.T) {
 
 // startsPrograms are the packages that may start programs themselves, with what for. All others go through activate/runner.
 var startsPrograms = map[string]string{
-	"activate/runner":       "work on a state, as its owner and in a view",
-	"activate/keeper":       "services",
-	"activate/confine":      "prlimit for a service",
-	"activate/acceptor":     "a program for each connection, inside a service",
-	"activate/process":      "health checks and commands beside a service",
-	"activate/internal/oci": "commands inside a container",
-	"activate/statetest":    "tests",
-	"node":                  "asking whether the machine shuts down",
-	"internal/nix":          "nix-store, for the closure of a package",
-	"internal/upload":       "git, for the modes of files on Windows",
-	"node/build":            "builds, in their sandbox",
+	"activate/runner":            "work on a state, as its owner and in a view",
+	"activate/keeper":            "services",
+	"activate/confine":           "prlimit for a service",
+	"activate/net/acceptor":      "a program for each connection, inside a service",
+	"activate/process":           "health checks and commands beside a service",
+	"activate/oci":               "commands inside a container",
+	"activate/modules/statetest": "tests",
+	"node":                       "asking whether the machine shuts down",
+	"node/client/nix":            "nix-store, for the closure of a package",
+	"snapshotstore/upload":       "git, for the modes of files on Windows",
+	"node/build":                 "builds, in their sandbox",
 
-	"internal/linux/apparmor":           "apparmor_parser, which loads the profile for images",
-	"internal/mirror/drbd":              "the tools of DRBD and XFS",
-	"internal/mirror/detached":          "relay and syncer",
-	"internal/mirror/syncer/syncertest": "tests",
-	"internal/backup/remote/remotetest": "tests",
+	"internal/linux/apparmor":                "apparmor_parser, which loads the profile for images",
+	"activate/mirror/drbd":                   "the tools of DRBD and XFS",
+	"activate/mirror/detached":               "relay and syncer",
+	"activate/mirror/syncer/syncertest":      "tests",
+	"snapshotstore/backup/remote/remotetest": "tests",
 }
 
 // TestWorkGoesThroughTheRunner keeps the modules and the agent from starting a program with the agent's own rights and files.
@@ -165,13 +165,13 @@ func TestOnlyStateKnowsOldVersions(t *testing.T) {
 // TestWorkHasAUser keeps a command from running as the agent because its User was forgotten. A model can choose the programs of most modules.
 func TestWorkHasAUser(t *testing.T) {
 	exceptions := map[string]string{
-		"activate/dysnomia":                 "needs a node that allows root",
-		"activate/systemd":                  "needs a node that allows root",
-		"activate/statedir/statedir.go":     "the machine's cp keeps owners",
-		"activate/redis/shell.go":           "the agent chooses the user of a shell",
-		"node/internal/data/drill/sandbox":  "this program, which gives each service of a drill its user",
-		"node/internal/data/drill/inside":   "the keeper of a drill",
-		"node/internal/machine/firewall.go": "only root may list the rules of a firewall",
+		"activate/modules/dysnomia":             "needs a node that allows root",
+		"activate/modules/systemd":              "needs a node that allows root",
+		"activate/modules/statedir/statedir.go": "the machine's cp keeps owners",
+		"activate/modules/redis/shell.go":       "the agent chooses the user of a shell",
+		"node/data/drill/sandbox":               "this program, which gives each service of a drill its user",
+		"node/data/drill/inside":                "the keeper of a drill",
+		"node/monitor/machine/firewall.go":      "only root may list the rules of a firewall",
 	}
 	for _, p := range list(t) {
 		name := strings.TrimPrefix(p.ImportPath, module)

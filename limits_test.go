@@ -23,7 +23,7 @@ func TestHCLHasOneEntrance(t *testing.T) {
 	rules := []struct{ uses, files *regexp.Regexp }{
 		{regexp.MustCompile(`^(hclsyntax\.Parse|(json|hclparse|hclsimple|hclwrite)\.)`), regexp.MustCompile(`^model/config/syntax/`)},
 		{regexp.MustCompile(`^hclsyntax\.Lex`), regexp.MustCompile(`^model/config/(syntax|limits)/`)},
-		{regexp.MustCompile(`^(gohcl\.|hcldec\.|typeexpr\.Type(Constraint|$)|\.(Value|TraverseAbs|TraverseRel)$)`), regexp.MustCompile(`^model/config/internal/eval/`)},
+		{regexp.MustCompile(`^(gohcl\.|hcldec\.|typeexpr\.Type(Constraint|$)|\.(Value|TraverseAbs|TraverseRel)$)`), regexp.MustCompile(`^model/config/eval/`)},
 	}
 	found := make([]bool, len(rules))
 	for _, p := range list(t) {

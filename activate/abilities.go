@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"github.com/isonomia-mesh/isonomia/activate/modules/engine"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
-	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )

@@ -16,8 +16,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/internal/mirror/relay"
-	"github.com/isonomia-mesh/isonomia/internal/mirror/syncer"
+	"github.com/isonomia-mesh/isonomia/activate/mirror/relay"
+	"github.com/isonomia-mesh/isonomia/activate/mirror/syncer"
 	"github.com/isonomia-mesh/isonomia/node"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/build"

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/remotelogin"
 	"github.com/isonomia-mesh/isonomia/cli/progress"
+	"github.com/isonomia-mesh/isonomia/cli/remotelogin"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 

@@ -12,13 +12,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
-	"github.com/isonomia-mesh/isonomia/cli/source"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
+	"github.com/isonomia-mesh/isonomia/node/client/compose"
+	"github.com/isonomia-mesh/isonomia/node/client/source"
 )
 
 // composeState holds the Compose flags of a command, and the project and model that it has loaded, if any.

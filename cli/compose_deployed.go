@@ -8,10 +8,10 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
+	"github.com/isonomia-mesh/isonomia/node/client/compose"
 )
 
 // deployedProject is what the cluster knows of the Compose project that an operation deploys.

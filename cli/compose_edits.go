@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
-	"github.com/isonomia-mesh/isonomia/internal/filecopy"
+	"github.com/isonomia-mesh/isonomia/activate/filecopy"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
+	"github.com/isonomia-mesh/isonomia/node/client/compose"
 )
 
 // Local edits to files in a mounted directory are copied to the cluster once the plan is approved, and the deployment restarts the services that

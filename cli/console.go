@@ -13,10 +13,10 @@ import (
 	"golang.org/x/term"
 
 	"github.com/isonomia-mesh/isonomia/cli/progress"
-	"github.com/isonomia-mesh/isonomia/internal/locate"
-	"github.com/isonomia-mesh/isonomia/internal/text/label"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 	"github.com/isonomia-mesh/isonomia/node/client"
+	"github.com/isonomia-mesh/isonomia/node/locate"
 )
 
 const plainWidth = 80 // columns, if the terminal's width is unknown

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/cli/login"
+	"github.com/isonomia-mesh/isonomia/node/client/login"
 )
 
 func (c *console) contexts() login.Contexts { return login.Contexts(login.Dir(c.getenv)) }

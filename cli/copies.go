@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/text/label"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 )
 
 func locationOfCopy(x api.DataCopy) string { return cmp.Or(x.Node, "remote "+x.Remote) }

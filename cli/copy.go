@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/internal/filecopy"
+	"github.com/isonomia-mesh/isonomia/activate/filecopy"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 

@@ -18,11 +18,11 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/cli/child"
 	"github.com/isonomia-mesh/isonomia/internal/bigtemp"
-	"github.com/isonomia-mesh/isonomia/internal/dashboard"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
+	"github.com/isonomia-mesh/isonomia/node/dashboard"
 )
 
 const (

@@ -10,10 +10,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
-	"github.com/isonomia-mesh/isonomia/cli/internal/scaffold"
+	"github.com/isonomia-mesh/isonomia/cli/scaffold"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/compose"
 )
 
 // This file has the code shared by the commands that imitate docker compose: up, down, ps, pull and images.

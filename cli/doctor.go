@@ -18,9 +18,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/cli/login"
-	"github.com/isonomia-mesh/isonomia/internal/doctor"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/login"
+	"github.com/isonomia-mesh/isonomia/node/monitor/doctor"
 )
 
 type doctorFlags struct {

@@ -11,9 +11,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/internal/doctor"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/monitor/doctor"
 )
 
 const maxLogTailBytes = 1 << 20 // how many bytes from the end of each log go into a diagnostic report

@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/internal/doctor"
-	"github.com/isonomia-mesh/isonomia/internal/locate"
 	"github.com/isonomia-mesh/isonomia/node"
+	"github.com/isonomia-mesh/isonomia/node/locate"
+	"github.com/isonomia-mesh/isonomia/node/monitor/doctor"
 )
 
 func hasOwnNode() bool { return isNodeDataDir(node.DefaultDir()) }

@@ -5,7 +5,7 @@ package cli
 import (
 	"context"
 
-	"github.com/isonomia-mesh/isonomia/internal/doctor"
+	"github.com/isonomia-mesh/isonomia/node/monitor/doctor"
 )
 
 func hasOwnNode() bool { return false }

@@ -5,9 +5,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/catalog"
-	"github.com/isonomia-mesh/isonomia/internal/dashboard"
+	"github.com/isonomia-mesh/isonomia/cli/catalog"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/dashboard"
 )
 
 func newDocumentCommand(c *console) *cobra.Command {

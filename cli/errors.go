@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/internal/text/wording"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/api/message/wording"
 	"github.com/isonomia-mesh/isonomia/node/client"
 )
 

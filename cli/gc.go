@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/internal/text/label"
-	"github.com/isonomia-mesh/isonomia/internal/text/phrase"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/api/message/label"
+	"github.com/isonomia-mesh/isonomia/node/client/phrase"
 )
 
 // collection is one run of gc: a dry run, confirmation, deletion.

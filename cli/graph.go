@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/diagram"
+	"github.com/isonomia-mesh/isonomia/cli/diagram"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/internal/text/hint"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/api/message/hint"
 )
 
 // recordFlagsForHints records the command's system and context, so that the commands suggested in hints get the same --system and --context.

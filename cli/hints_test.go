@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
-	"github.com/isonomia-mesh/isonomia/internal/text/hint"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/api/message/hint"
 )
 
 func commandTree() *cobra.Command {

@@ -7,9 +7,9 @@ import (
 
 	"github.com/rogpeppe/go-internal/diff"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/compose"
 )
 
 // projectDiff returns a diff of the Compose files and variables between a generation and the one before. It is empty if the cluster lacks the files

@@ -9,13 +9,13 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
-	"github.com/isonomia-mesh/isonomia/cli/internal/scaffold"
-	"github.com/isonomia-mesh/isonomia/cli/source"
+	"github.com/isonomia-mesh/isonomia/cli/scaffold"
 	"github.com/isonomia-mesh/isonomia/internal/bigtemp"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
+	"github.com/isonomia-mesh/isonomia/node/client/compose"
+	"github.com/isonomia-mesh/isonomia/node/client/source"
 )
 
 type imageBuild struct {

@@ -10,16 +10,16 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/disnix"
-	"github.com/isonomia-mesh/isonomia/cli/pack"
+	"github.com/isonomia-mesh/isonomia/cli/disnix"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
-	"github.com/isonomia-mesh/isonomia/internal/nix"
 	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/ids"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/nix"
+	"github.com/isonomia-mesh/isonomia/node/client/pack"
 )
 
 // importReportFile is written next to a model imported from Disnix, and holds the notes about the conversion.

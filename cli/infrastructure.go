@@ -3,8 +3,8 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/cli/source"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/source"
 )
 
 func newInfrastructureCommand(c *console) *cobra.Command {

@@ -10,14 +10,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
-	"github.com/isonomia-mesh/isonomia/cli/internal/scaffold"
+	"github.com/isonomia-mesh/isonomia/cli/scaffold"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
-	"github.com/isonomia-mesh/isonomia/internal/ignore"
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/ospackage"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/compose"
+	"github.com/isonomia-mesh/isonomia/node/client/ignore"
 )
 
 type initResult struct {

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/isonomia-mesh/isonomia/internal/ignore"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/node/client/ignore"
 )
 
 func projectWith(t *testing.T, files map[string]string) string {

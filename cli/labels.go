@@ -7,10 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
-	"github.com/isonomia-mesh/isonomia/internal/text/label"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/api/message/label"
+	"github.com/isonomia-mesh/isonomia/node/client/compose"
 )
 
 // displayName returns an instance's name for tables and messages. label is the Compose name of a volume or mount, or "".

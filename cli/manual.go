@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/isonomia-mesh/isonomia/internal/locate"
+	"github.com/isonomia-mesh/isonomia/node/locate"
 )
 
 // newManualCommand generates man pages without cobra/doc, which would link a Markdown parser whose init would run in every isonomia process.

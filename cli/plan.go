@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/cli/words"
-	"github.com/isonomia-mesh/isonomia/internal/text/phrase"
+	"github.com/isonomia-mesh/isonomia/internal/text/words"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/phrase"
 )
 
 func newPlanCommand(c *console) *cobra.Command {

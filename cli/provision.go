@@ -13,14 +13,14 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/provision"
-	"github.com/isonomia-mesh/isonomia/cli/login"
 	"github.com/isonomia-mesh/isonomia/cli/people"
-	"github.com/isonomia-mesh/isonomia/internal/locate"
+	"github.com/isonomia-mesh/isonomia/cli/provision"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/ospackage"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/login"
+	"github.com/isonomia-mesh/isonomia/node/locate"
 )
 
 func newNodeCommand(c *console) *cobra.Command {

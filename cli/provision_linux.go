@@ -3,9 +3,9 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/installer"
-	"github.com/isonomia-mesh/isonomia/internal/doctor"
+	"github.com/isonomia-mesh/isonomia/cli/installer"
 	"github.com/isonomia-mesh/isonomia/node"
+	"github.com/isonomia-mesh/isonomia/node/monitor/doctor"
 )
 
 func nodeHelpers(c *console) []*cobra.Command {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/remotelogin"
+	"github.com/isonomia-mesh/isonomia/cli/remotelogin"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 

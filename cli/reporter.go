@@ -5,11 +5,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/cli/pack"
 	"github.com/isonomia-mesh/isonomia/cli/progress"
-	"github.com/isonomia-mesh/isonomia/internal/poll"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
+	"github.com/isonomia-mesh/isonomia/node/client/pack"
+	"github.com/isonomia-mesh/isonomia/node/client/poll"
 )
 
 const (

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/compose"
 )
 
 // refuseToReopenSites fails if a rollback would bring back an ingress that may publish more than Traefik's labels meant. A rollback uses the stored

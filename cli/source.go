@@ -13,12 +13,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
-	"github.com/isonomia-mesh/isonomia/cli/internal/scaffold"
-	"github.com/isonomia-mesh/isonomia/cli/source"
+	"github.com/isonomia-mesh/isonomia/cli/scaffold"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
+	"github.com/isonomia-mesh/isonomia/node/client/compose"
+	"github.com/isonomia-mesh/isonomia/node/client/source"
 )
 
 // modelFlags adds the flags of commands that read a model.

@@ -3,7 +3,7 @@ package cli
 import (
 	"io"
 
-	"github.com/isonomia-mesh/isonomia/cli/words"
+	"github.com/isonomia-mesh/isonomia/internal/text/words"
 )
 
 // painter colours text, or leaves it as it is.

@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/internal/dashboard"
-	"github.com/isonomia-mesh/isonomia/internal/web"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/dashboard"
+	"github.com/isonomia-mesh/isonomia/node/web"
 )
 
 // defaultUIPort is the dashboard's preferred port. A fixed port lets ssh tunnels and the browser's stored settings survive a restart.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/provision"
+	"github.com/isonomia-mesh/isonomia/cli/provision"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/node/client/compose"
 )
 
 func TestChooseImports(t *testing.T) {

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/cli/login"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/login"
 )
 
 func TestRightsToAlerts(t *testing.T) {

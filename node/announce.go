@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
-	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/security/access"
 )
 
 // factsEvery is how often a node checks whether its announced facts still hold.

@@ -17,12 +17,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/facts"
 	"github.com/isonomia-mesh/isonomia/node/rebuild"
+	"github.com/isonomia-mesh/isonomia/node/security/access"
+	"github.com/isonomia-mesh/isonomia/node/security/trust"
 	"github.com/isonomia-mesh/isonomia/node/server"
-	"github.com/isonomia-mesh/isonomia/node/trust"
 )
 
 // initPart is the bootstrap as stored in cluster.json until the log has it. After a crash in between, the next start

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
 
 // tryCallsAsWorker makes every declared call about the service "theirs", which the worker has nothing to do with. It

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/cli/login"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/login"
 )
 
 // certificates also tries what a deployer of another system may do.

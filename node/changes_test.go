@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/cli/login"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/login"
 )
 
 const watchedModel = `

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/mesh"
-	"github.com/isonomia-mesh/isonomia/node/trust"
+	"github.com/isonomia-mesh/isonomia/node/security/trust"
 )
 
 // bootstrapped is a data directory that knows its cluster, as it is before raft has anything of it.

@@ -10,16 +10,16 @@ import (
 	"strings"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/locate"
 	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
 	"github.com/isonomia-mesh/isonomia/internal/version"
 	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/rights"
-	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/journal"
+	"github.com/isonomia-mesh/isonomia/node/locate"
 	"github.com/isonomia-mesh/isonomia/node/rebuild"
+	"github.com/isonomia-mesh/isonomia/node/security/access"
+	"github.com/isonomia-mesh/isonomia/node/security/trust"
 	"github.com/isonomia-mesh/isonomia/node/server"
-	"github.com/isonomia-mesh/isonomia/node/trust"
 )
 
 // Version is the version of this binary. The build sets it.
@@ -49,7 +49,7 @@ type Config struct {
 	// BackWithin is how long a stopped agent may stay away while its services keep running. With 0, its exit counts as
 	// the node's failure.
 	BackWithin time.Duration
-	Log        *slog.Logger  // default: to standard error
+	Log        *slog.Logger // default: to standard error
 	// IngressAddress is the only IP address on which ingresses are served; default: all.
 	IngressAddress string
 	// CloseNodePorts keeps containers from the ports of the machine's own programs, except through host-gateway.

@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/isonomia-mesh/isonomia/model/rights"
-	"github.com/isonomia-mesh/isonomia/node/trust"
+	"github.com/isonomia-mesh/isonomia/node/security/trust"
 )
 
 func write(t *testing.T, path, text string) string {

@@ -12,12 +12,12 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/isonomia-mesh/isonomia/internal/doctor"
 	"github.com/isonomia-mesh/isonomia/internal/net/hostaddr"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/machine"
-	"github.com/isonomia-mesh/isonomia/node/trust"
+	"github.com/isonomia-mesh/isonomia/node/monitor/doctor"
+	"github.com/isonomia-mesh/isonomia/node/monitor/machine"
+	"github.com/isonomia-mesh/isonomia/node/security/trust"
 )
 
 // FindAgent returns the process of the agent that uses a data directory.

@@ -6,12 +6,12 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/activate/mirror/detached"
+	"github.com/isonomia-mesh/isonomia/activate/mirror/drbd"
+	"github.com/isonomia-mesh/isonomia/activate/mirror/syncer"
+	"github.com/isonomia-mesh/isonomia/activate/net/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
-	"github.com/isonomia-mesh/isonomia/internal/mirror/detached"
-	"github.com/isonomia-mesh/isonomia/internal/mirror/drbd"
-	"github.com/isonomia-mesh/isonomia/internal/mirror/syncer"
-	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
-	"github.com/isonomia-mesh/isonomia/node/disk"
+	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
 )
 
 // ForgetSecrets removes the secrets that the agent of a data directory has left in memory. Its services must have ended.

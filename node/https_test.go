@@ -13,13 +13,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/cli/login"
-	"github.com/isonomia-mesh/isonomia/internal/dashboard"
-	"github.com/isonomia-mesh/isonomia/internal/web"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/login"
+	"github.com/isonomia-mesh/isonomia/node/dashboard"
 	"github.com/isonomia-mesh/isonomia/node/server"
+	"github.com/isonomia-mesh/isonomia/node/web"
 )
 
 // httpsCluster has a sole voter, and another manager and a worker with listeners.

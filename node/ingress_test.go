@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/cli/login"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/login"
 )
 
 // ingress publishes a host, of which a deployer of another system learns nothing.

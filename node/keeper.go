@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/activate/acceptor"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/activate/net/acceptor"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
 
 // askLease asks the leader whether this node may go on running its exclusive services.

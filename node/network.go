@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"net/netip"
 
-	"github.com/isonomia-mesh/isonomia/node/internal/net/forward"
-	"github.com/isonomia-mesh/isonomia/node/internal/net/network"
-	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
+	"github.com/isonomia-mesh/isonomia/node/net/forward"
+	"github.com/isonomia-mesh/isonomia/node/net/network"
+	"github.com/isonomia-mesh/isonomia/node/net/proxy"
 )
 
 // IngressPorts are the ports on which a node serves ingresses.

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/recovery"
+	"github.com/isonomia-mesh/isonomia/node/data/recovery"
 )
 
 // OfflineBackup is a backup that is read without an agent.

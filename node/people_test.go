@@ -14,9 +14,9 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/isonomia-mesh/isonomia/cli/login"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/login"
 )
 
 // TestPersonFromElsewhere: somebody operates the cluster from a machine that is none of its nodes, as far as his role goes, and is on record

@@ -16,9 +16,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/access"
-	"github.com/isonomia-mesh/isonomia/node/internal/machine"
-	"github.com/isonomia-mesh/isonomia/node/trust"
+	"github.com/isonomia-mesh/isonomia/node/monitor/machine"
+	"github.com/isonomia-mesh/isonomia/node/security/access"
+	"github.com/isonomia-mesh/isonomia/node/security/trust"
 )
 
 // oneTimeStartSettings holds settings that apply to one start of the agent. They are stored in the data directory, not in the systemd unit: there every user

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/isonomia-mesh/isonomia/activate/statetest"
+	"github.com/isonomia-mesh/isonomia/activate/modules/statetest"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/upload"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/upload"
 )
 
 func TestFetch(t *testing.T) {

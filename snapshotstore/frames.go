@@ -9,7 +9,7 @@ import (
 	"io"
 	"iter"
 
-	"github.com/isonomia-mesh/isonomia/internal/upload"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/upload"
 )
 
 const (

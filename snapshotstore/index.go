@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/isonomia-mesh/isonomia/internal/paged"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/paged"
 )
 
 // loc is where a stored object is.

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"sync/atomic"
 
-	"github.com/isonomia-mesh/isonomia/internal/paged"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/paged"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/isonomia-mesh/isonomia/internal/upload"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/upload"
 )
 
 const (

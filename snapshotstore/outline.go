@@ -7,7 +7,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/isonomia-mesh/isonomia/internal/paged"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/paged"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 

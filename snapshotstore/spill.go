@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/isonomia-mesh/isonomia/internal/paged"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/paged"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 

@@ -8,12 +8,12 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
-	"github.com/isonomia-mesh/isonomia/internal/paged"
-	"github.com/isonomia-mesh/isonomia/internal/upload"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/archive"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/paged"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/scancache"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/upload"
 )
 
 // StateOptions configure how a snapshot is taken.

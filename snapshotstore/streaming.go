@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/paged"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/paged"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 

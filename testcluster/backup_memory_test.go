@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/backup/remote/remotetest"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/remote/remotetest"
 )
 
 // The first site has room for its snapshots, and the second streams them. ISONOMIA_BENCH_MB sets the size of the files.

@@ -4,7 +4,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/isonomia-mesh/isonomia/internal/backup/remote/remotetest"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/remote/remotetest"
 )
 
 // This is how an operator moves a site without losing a write.

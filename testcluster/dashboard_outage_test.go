@@ -55,7 +55,7 @@ distribution {
   pin = { pages = [%q] }
 }`
 
-// TestDashboardEndsAnOutage_Long prepares a cluster for the steps in internal/dashboard/test/phone.js.
+// TestDashboardEndsAnOutage_Long prepares a cluster for the steps in node/dashboard/test/phone.js.
 func TestDashboardEndsAnOutage_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox", postgresPrograms)
 	b := newBrowser(t)

@@ -69,7 +69,7 @@ service "broken" {
   run { command = ["sh", "-c", "echo last words; exit 3"] }
 }`
 
-// TestDashboard_Long prepares a cluster for the steps in internal/dashboard/test/dashboard.js.
+// TestDashboard_Long prepares a cluster for the steps in node/dashboard/test/dashboard.js.
 func TestDashboard_Long(t *testing.T) {
 	b := newBrowser(t)
 	endsWithoutQuorum := WithoutRule(RuleState)

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/isonomia-mesh/isonomia/internal/backup/remote/remotetest"
-	"github.com/isonomia-mesh/isonomia/internal/doctor"
+	"github.com/isonomia-mesh/isonomia/node/monitor/doctor"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/remote/remotetest"
 )
 
 const doctorCommand = binDir + "/isonomia doctor --json "

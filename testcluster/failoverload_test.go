@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
+	"github.com/isonomia-mesh/isonomia/activate/modules/pgserver/pglocal"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 

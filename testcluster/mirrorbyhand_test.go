@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/isonomia-mesh/isonomia/internal/backup/remote/remotetest"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/remote/remotetest"
 )
 
 // TestMirrorByHand has an owner who leaves nothing to the cluster, on real DRBD: the mirror is strict, and never fails over by itself.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/backup/remote/remotetest"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/remote/remotetest"
 )
 
 // TestMirrorChores does an owner's routine work on real DRBD, with a slow line between its nodes. The primary

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
+	"github.com/isonomia-mesh/isonomia/activate/net/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )

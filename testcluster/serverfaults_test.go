@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
+	"github.com/isonomia-mesh/isonomia/activate/modules/pgserver/pglocal"
 )
 
 // serverOn is a node's primary or replica of the service postgres. Its faults leave the node alone.

@@ -10,10 +10,10 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
-	"github.com/isonomia-mesh/isonomia/internal/backup/remote/remotetest"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/remote"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/remote/remotetest"
 )
 
 const (

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/backup/remote/remotetest"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/acmetest"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/release"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/remote/remotetest"
 )
 
 // storedSite is a cluster with what releases store since the third: a remote, volumes, layers, a certificate, a person's

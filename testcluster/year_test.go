@@ -15,10 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/backup/remote/remotetest"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/clock"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/remote/remotetest"
 )
 
 const (

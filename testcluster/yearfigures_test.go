@@ -12,9 +12,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
-	"github.com/isonomia-mesh/isonomia/internal/backup/repository"
-	"github.com/isonomia-mesh/isonomia/node/trust"
+	"github.com/isonomia-mesh/isonomia/node/security/trust"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/remote"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/repository"
 )
 
 // yearFigure is something that must level off.

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/isonomia-mesh/isonomia/activate/internal/shortage"
+	"github.com/isonomia-mesh/isonomia/activate/shortage"
 	"github.com/isonomia-mesh/isonomia/internal/linux/cgroup"
 	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
 )

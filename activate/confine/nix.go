@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/isonomia-mesh/isonomia/internal/nix/storepath"
+	"github.com/isonomia-mesh/isonomia/model/storepath"
 )
 
 // Closures returns the directories of Nix store paths that these packages contain.

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
-	"github.com/isonomia-mesh/isonomia/internal/nix/storepath"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/model/storepath"
 )
 
 func TestStoreLeavesTheMachineAlone(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
-	"github.com/isonomia-mesh/isonomia/internal/nix/storepath"
+	"github.com/isonomia-mesh/isonomia/model/storepath"
 )
 
 // View is the machine's file system with a private /tmp, /var/tmp and /proc.

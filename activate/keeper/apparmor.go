@@ -1,7 +1,7 @@
 package keeper
 
 import (
-	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
+	"github.com/isonomia-mesh/isonomia/activate/oci"
 	"github.com/isonomia-mesh/isonomia/internal/linux/apparmor"
 )
 

@@ -3,7 +3,7 @@ package keeper
 import (
 	"fmt"
 
-	"github.com/isonomia-mesh/isonomia/activate/address"
+	"github.com/isonomia-mesh/isonomia/activate/net/address"
 )
 
 // An armed start is only a stored spec, until a client connects to an address that has it as a target. Then the keeper

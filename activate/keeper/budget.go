@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/activate/internal/shortage"
+	"github.com/isonomia-mesh/isonomia/activate/shortage"
 )
 
 const (

@@ -14,11 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
-	"github.com/isonomia-mesh/isonomia/internal/net/hosts"
+	"github.com/isonomia-mesh/isonomia/activate/net/hosts"
+	"github.com/isonomia-mesh/isonomia/activate/oci"
 )
 
-// Container holds the settings that a container needs in addition to Spec.Root and Spec.Launch. See activate/internal/oci/DESIGN.md.
+// Container holds the settings that a container needs in addition to Spec.Root and Spec.Launch. See activate/oci/DESIGN.md.
 type Container struct {
 	Hostname string `json:"hostname"`
 	// User is the user that runs the program inside the container. Outside the container, its ids are those of Spec.User.

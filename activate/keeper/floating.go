@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/netip"
 
-	"github.com/isonomia-mesh/isonomia/internal/net/floating"
+	"github.com/isonomia-mesh/isonomia/activate/net/floating"
 )
 
 const opSetFloating = "set_floating"

@@ -9,15 +9,15 @@ import (
 	"sync"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/activate/internal/net/gateway"
-	"github.com/isonomia-mesh/isonomia/activate/internal/net/sockhook"
-	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
-	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/activate/net/gateway"
+	"github.com/isonomia-mesh/isonomia/activate/net/handoff"
+	"github.com/isonomia-mesh/isonomia/activate/net/routing"
+	"github.com/isonomia-mesh/isonomia/activate/net/sockhook"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// containerGateways manages the network gateways of the keeper's containers. See activate/internal/net/gateway/DESIGN.md.
+// containerGateways manages the network gateways of the keeper's containers. See activate/net/gateway/DESIGN.md.
 type containerGateways struct {
 	*gateway.Set
 	mu      sync.Mutex        // guards entries

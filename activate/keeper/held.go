@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/isonomia-mesh/isonomia/internal/mirror/syncer"
+	"github.com/isonomia-mesh/isonomia/activate/mirror/syncer"
 )
 
 // wereMirrorWritesBlocked reports whether the instance's mirror (replicated disk) has blocked writes within span. The caller must hold no lock.

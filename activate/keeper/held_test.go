@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/mirror/syncer/syncertest"
+	"github.com/isonomia-mesh/isonomia/activate/mirror/syncer/syncertest"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 

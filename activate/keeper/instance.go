@@ -13,9 +13,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
+	"github.com/isonomia-mesh/isonomia/activate/net/address"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 )
 

@@ -9,13 +9,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/activate/internal/net/gateway"
-	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
-	"github.com/isonomia-mesh/isonomia/internal/net/floating"
-	"github.com/isonomia-mesh/isonomia/internal/net/hosts"
+	"github.com/isonomia-mesh/isonomia/activate/net/address"
+	"github.com/isonomia-mesh/isonomia/activate/net/floating"
+	"github.com/isonomia-mesh/isonomia/activate/net/gateway"
+	"github.com/isonomia-mesh/isonomia/activate/net/hosts"
+	"github.com/isonomia-mesh/isonomia/activate/oci"
 )
 
 // maxInstances is how many starts are kept, the exited ones that nobody has forgotten included.

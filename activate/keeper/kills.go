@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/activate/internal/shortage"
+	"github.com/isonomia-mesh/isonomia/activate/shortage"
 )
 
 // Kill records that one or more processes of a service were killed for lack of memory.

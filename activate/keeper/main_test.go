@@ -18,7 +18,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
-	"github.com/isonomia-mesh/isonomia/internal/mirror/syncer/syncertest"
+	"github.com/isonomia-mesh/isonomia/activate/mirror/syncer/syncertest"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 

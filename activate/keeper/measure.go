@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/net/address"
 	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
 )
 

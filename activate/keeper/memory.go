@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/activate/internal/shortage"
-	"github.com/isonomia-mesh/isonomia/internal/image/database"
+	"github.com/isonomia-mesh/isonomia/activate/image/database"
+	"github.com/isonomia-mesh/isonomia/activate/shortage"
 	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
 )
 

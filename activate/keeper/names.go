@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/internal/net/hosts"
+	"github.com/isonomia-mesh/isonomia/activate/net/hosts"
 )
 
 // The keeper gives each program the hosts file of its system, and keeps that file up to date. See activate/internal/net/hosts/DESIGN.md.

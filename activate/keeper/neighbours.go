@@ -8,8 +8,8 @@ import (
 	"strconv"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/activate/internal/net/gateway"
-	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
+	"github.com/isonomia-mesh/isonomia/activate/net/gateway"
+	"github.com/isonomia-mesh/isonomia/activate/oci"
 )
 
 // A neighbour is a container that runs in the user and network namespaces of another container, the owner. It stops when the owner stops.

@@ -15,8 +15,8 @@ import (
 	"sync"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/activate/internal/net/sockhook"
-	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/activate/net/routing"
+	"github.com/isonomia-mesh/isonomia/activate/net/sockhook"
 )
 
 const (

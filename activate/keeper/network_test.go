@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
+	"github.com/isonomia-mesh/isonomia/activate/net/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
@@ -52,7 +52,7 @@ func (c *Client) Proxy(ctx context.Context) (ProxyStatus, error) {
 	return r.Proxy, err
 }
 
-// proxySupervisor holds the sockets of the node's proxy, and runs it on demand: see node/internal/net/proxy.
+// proxySupervisor holds the sockets of the node's proxy, and runs it on demand: see node/net/proxy.
 type proxySupervisor struct {
 	prepare     func() // called before each start of the proxy process
 	dir         string

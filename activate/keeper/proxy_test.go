@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
+	"github.com/isonomia-mesh/isonomia/activate/net/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 

@@ -18,11 +18,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/activate/internal/net/gateway"
-	"github.com/isonomia-mesh/isonomia/activate/internal/net/sockhook"
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
+	"github.com/isonomia-mesh/isonomia/activate/net/address"
+	"github.com/isonomia-mesh/isonomia/activate/net/gateway"
+	"github.com/isonomia-mesh/isonomia/activate/net/sockhook"
 )
 
 // A keeper is replaced in place: its process executes the new program, so its children keep their parent and their process ids.

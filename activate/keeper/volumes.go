@@ -6,7 +6,7 @@ import (
 	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
+	"github.com/isonomia-mesh/isonomia/activate/oci"
 )
 
 // idMapSharedVolumes adds id-mapping user namespaces to the shared volumes of an image that runs as a process. The caller closes them.

@@ -17,9 +17,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/internal/net/floating"
+	"github.com/isonomia-mesh/isonomia/activate/net/address"
+	"github.com/isonomia-mesh/isonomia/activate/net/floating"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"

@@ -18,15 +18,15 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
+	"github.com/isonomia-mesh/isonomia/activate/image/rootfs"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
-	"github.com/isonomia-mesh/isonomia/activate/statedir"
-	"github.com/isonomia-mesh/isonomia/internal/image/rootfs"
+	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
+	"github.com/isonomia-mesh/isonomia/activate/oci"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// This file has the setup that containers need in addition to that of all images. See activate/internal/oci/DESIGN.md.
+// This file has the setup that containers need in addition to that of all images. See activate/oci/DESIGN.md.
 
 func isContainer(in activate.Instance) bool { return in.Spec.Launch.Container.Enabled }
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/activate/oci"
 )
 
 func TestContainerUser(t *testing.T) {

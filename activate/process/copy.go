@@ -16,9 +16,9 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
+	"github.com/isonomia-mesh/isonomia/activate/filecopy"
+	"github.com/isonomia-mesh/isonomia/activate/oci"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
-	"github.com/isonomia-mesh/isonomia/internal/filecopy"
 )
 
 // "isonomia cp" copies files with a helper process: this binary, which switches to the service's root directory and user first. So the kernel checks

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/image/database"
+	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
-	"github.com/isonomia-mesh/isonomia/internal/image/database"
-	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )

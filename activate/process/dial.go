@@ -8,9 +8,9 @@ import (
 	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/internal/net/gateway"
-	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
-	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/activate/net/gateway"
+	"github.com/isonomia-mesh/isonomia/activate/net/routing"
+	"github.com/isonomia-mesh/isonomia/activate/oci"
 )
 
 // DialContainer connects to a port of the container whose process 1 is pid, even if the port listens only on the container's loopback.

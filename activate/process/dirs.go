@@ -15,7 +15,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
-	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
 )
 
 // makeDirs makes what the instance needs before it starts. RunDir stays the agent's; what is in TMPDIR goes.

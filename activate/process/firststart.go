@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/internal/firststart"
+	"github.com/isonomia-mesh/isonomia/activate/image/firststart"
+	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
-	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
 )
 

@@ -16,10 +16,10 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/image/hostpath"
+	"github.com/isonomia-mesh/isonomia/activate/image/rootfs"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
-	"github.com/isonomia-mesh/isonomia/internal/image/hostpath"
-	"github.com/isonomia-mesh/isonomia/internal/image/rootfs"
-	"github.com/isonomia-mesh/isonomia/internal/net/hosts"
+	"github.com/isonomia-mesh/isonomia/activate/net/hosts"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"

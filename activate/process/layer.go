@@ -8,15 +8,15 @@ import (
 	"path/filepath"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/internal/firststart"
-	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
+	"github.com/isonomia-mesh/isonomia/activate/image/firststart"
+	"github.com/isonomia-mesh/isonomia/activate/image/rootfs"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
-	"github.com/isonomia-mesh/isonomia/internal/image/rootfs"
+	"github.com/isonomia-mesh/isonomia/activate/oci"
 	"github.com/isonomia-mesh/isonomia/model/image"
 )
 
 // A container's writable layer may outlast its starts, and is then full of links that the container has chosen. So the agent
-// never opens a path in it. activate/internal/oci/DESIGN.md describes the layers.
+// never opens a path in it. activate/oci/DESIGN.md describes the layers.
 
 // layerLastInstanceFile is a file in LayerDir with the id of the instance that last used the writable layer.
 const layerLastInstanceFile = "instance"

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/internal/net/hosts"
+	"github.com/isonomia-mesh/isonomia/activate/net/hosts"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/internal/net/gateway"
-	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/activate/net/gateway"
+	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 )
 
 // containerPortNumbers returns Launch.Own for all ports of a container. A port without the attribute "to" keeps its own number inside.

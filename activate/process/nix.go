@@ -9,7 +9,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/internal/nix/storepath"
+	"github.com/isonomia-mesh/isonomia/model/storepath"
 )
 
 // nixClosureDirs returns the directories that an instance sees at /nix/store.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
-	"github.com/isonomia-mesh/isonomia/activate/statetest"
+	"github.com/isonomia-mesh/isonomia/activate/modules/statetest"
 )
 
 // TestStateDirectoryTravels runs a program that counts its starts, takes its state, lets it go on, and gives it back.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/image/database"
+	"github.com/isonomia-mesh/isonomia/activate/image/rootfs"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
-	"github.com/isonomia-mesh/isonomia/internal/image/database"
-	"github.com/isonomia-mesh/isonomia/internal/image/rootfs"
 	"github.com/isonomia-mesh/isonomia/internal/linux/apparmor"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )

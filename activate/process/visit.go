@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	addresses "github.com/isonomia-mesh/isonomia/activate/address"
-	"github.com/isonomia-mesh/isonomia/activate/internal/net/gateway"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	addresses "github.com/isonomia-mesh/isonomia/activate/net/address"
+	"github.com/isonomia-mesh/isonomia/activate/net/gateway"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 

@@ -11,12 +11,12 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/internal/firststart"
-	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
+	"github.com/isonomia-mesh/isonomia/activate/image/firststart"
+	"github.com/isonomia-mesh/isonomia/activate/image/rootfs"
+	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
-	"github.com/isonomia-mesh/isonomia/activate/statedir"
-	"github.com/isonomia-mesh/isonomia/internal/image/rootfs"
-	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
+	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
+	"github.com/isonomia-mesh/isonomia/activate/oci"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
 )
 
 // TestHalfStopped: what was taken out of reach while somebody has it open is not observed as running, so that it is started

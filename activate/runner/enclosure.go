@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/activate/internal/net/sockhook"
+	"github.com/isonomia-mesh/isonomia/activate/net/sockhook"
 )
 
 // Enclosure is a cgroup that confines a command to its system when the service has no running process to join. Ports that admit only that system's

@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
-	"github.com/isonomia-mesh/isonomia/model/suggest"
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 )
 
 // NoRange is the position of a problem that is in no file.

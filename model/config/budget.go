@@ -4,7 +4,7 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/zclconf/go-cty/cty"
 
-	"github.com/isonomia-mesh/isonomia/model/config/internal/eval"
+	"github.com/isonomia-mesh/isonomia/model/config/eval"
 )
 
 // Budget limits the total evaluation work of all expressions in one plan. The zero value is ready for use.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/model/suggest"
 )
 
 func TestDiagnosticText(t *testing.T) {

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/model/quantity"
 	"github.com/isonomia-mesh/isonomia/model/schedule"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/model/suggest"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 

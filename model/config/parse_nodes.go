@@ -8,9 +8,9 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/model/config/kind"
 	"github.com/isonomia-mesh/isonomia/model/ids"
-	"github.com/isonomia-mesh/isonomia/model/suggest"
 )
 
 func (p *parser) node(b block) {

@@ -3,7 +3,7 @@
 //	image.json   Config
 //	rootfs/      the files, all layers applied
 //
-// That is the flat format. From State version 9 on, a package has the layers instead of rootfs: see internal/image/layer.
+// That is the flat format. From State version 9 on, a package has the layers instead of rootfs: see activate/image/layer.
 package image
 
 import (

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/transplant"
+	"github.com/isonomia-mesh/isonomia/model/plan/transplant"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )

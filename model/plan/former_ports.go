@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/diff"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 

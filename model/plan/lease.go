@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/snapshots"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 

@@ -5,17 +5,17 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/budget"
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/access"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/certs"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/diff"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/drills"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/inventory"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/snapshots"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/timelines"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/transplant"
+	"github.com/isonomia-mesh/isonomia/model/drills"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/plan/external"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
+	"github.com/isonomia-mesh/isonomia/model/plan/transplant"
+	"github.com/isonomia-mesh/isonomia/model/query"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 )
 
 // This file forwards the exported names whose code is in the internal packages. Their documentation is there.

@@ -9,11 +9,11 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/diff"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/inventory"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
 	"github.com/isonomia-mesh/isonomia/model/plan/placement"
 	"github.com/isonomia-mesh/isonomia/model/quantity"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
+	"github.com/isonomia-mesh/isonomia/model/query"
 )
 
 // publishedAddresses returns the specific IP addresses, as opposed to wildcards or loopback, at which a service publishes ports.

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/inventory"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/snapshots"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/transplant"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
+	"github.com/isonomia-mesh/isonomia/model/plan/transplant"
+	"github.com/isonomia-mesh/isonomia/model/query"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )

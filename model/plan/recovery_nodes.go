@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/transplant"
+	"github.com/isonomia-mesh/isonomia/model/plan/transplant"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/inventory"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/access"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/inventory"
+	"github.com/isonomia-mesh/isonomia/model/plan/external"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
-	"github.com/isonomia-mesh/isonomia/model/plan/internal/snapshots"
+	"github.com/isonomia-mesh/isonomia/model/query"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 

@@ -24,9 +24,6 @@ const (
 // AttrServerVersions lists the node's database servers that deployed models use, each with its product and version; or None.
 const AttrServerVersions = "server_versions"
 
-
-
-
 // AttrNetwork is "yes", or absent. Models do not see it, so no expression changes when an upgrade brings it.
 const AttrNetwork = "isonomia_network"
 

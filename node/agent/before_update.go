@@ -11,9 +11,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
-	"github.com/isonomia-mesh/isonomia/node/disk"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/forecast"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/snapgroup"
+	"github.com/isonomia-mesh/isonomia/node/data/forecast"
+	"github.com/isonomia-mesh/isonomia/node/data/snapgroup"
+	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
 )
 
 // An update goes ahead even if its automatic snapshot fails, unless state.RequiresSnapshot says otherwise. The failure becomes a warning.

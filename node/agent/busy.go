@@ -9,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/internal/startup"
+	"github.com/isonomia-mesh/isonomia/node/agent/startup"
 )
 
 const (

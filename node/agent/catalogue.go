@@ -9,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
+	"github.com/isonomia-mesh/isonomia/node/parsed"
 )
 
 // Catalogue updates the list of snapshots in State: it adds snapshots, and records which ones this node holds.

@@ -7,7 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/wal"
+	"github.com/isonomia-mesh/isonomia/node/data/wal"
 )
 
 // WhyArchive is the reason recorded for a snapshot that only brings a WAL archive up to date. The next snapshot supersedes it.

@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/drill/inside"
+	"github.com/isonomia-mesh/isonomia/node/data/drill/inside"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/image/database"
 	"github.com/isonomia-mesh/isonomia/activate/process"
-	"github.com/isonomia-mesh/isonomia/internal/image/database"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"

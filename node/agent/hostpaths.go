@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/activate/image/hostpath"
 	"github.com/isonomia-mesh/isonomia/activate/process"
-	"github.com/isonomia-mesh/isonomia/internal/image/hostpath"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )

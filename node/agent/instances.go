@@ -14,20 +14,20 @@ import (
 	"sync/atomic"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/image/hostpath"
+	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
+	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/activate/process"
-	"github.com/isonomia-mesh/isonomia/activate/statedir"
-	"github.com/isonomia-mesh/isonomia/internal/image/hostpath"
 	"github.com/isonomia-mesh/isonomia/internal/memo"
-	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
-	"github.com/isonomia-mesh/isonomia/node/disk"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/verify"
+	"github.com/isonomia-mesh/isonomia/node/data/replication"
+	"github.com/isonomia-mesh/isonomia/node/data/verify"
+	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
 )
 
 // instances carries out all operations on this node's instances and their states, through their modules.

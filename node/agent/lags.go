@@ -3,7 +3,7 @@ package agent
 import (
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/mirror/drbd"
+	"github.com/isonomia-mesh/isonomia/activate/mirror/drbd"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )

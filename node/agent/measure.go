@@ -9,8 +9,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/chores"
-	"github.com/isonomia-mesh/isonomia/node/internal/monitor/usage"
+	"github.com/isonomia-mesh/isonomia/node/chores"
+	"github.com/isonomia-mesh/isonomia/node/monitor/usage"
 )
 
 // Measure returns the resource counters of this node's instances. If the keeper (process supervisor) is silent, only restart counts are set.

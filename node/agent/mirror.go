@@ -15,7 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
+	"github.com/isonomia-mesh/isonomia/node/data/replication"
 )
 
 // mirrorUserKillTimeout gives the process supervisor time to send its signals. A process blocked on a mirror only ends once writes resume.

@@ -13,9 +13,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/disk"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/olddata"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
+	"github.com/isonomia-mesh/isonomia/node/data/olddata"
+	"github.com/isonomia-mesh/isonomia/node/data/replication"
+	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
 )
 
 // A node's old copy of a service's data may have writes that no snapshot contains. So it is saved as a stray snapshot before it is replaced or

@@ -14,8 +14,8 @@ import (
 	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/image/rootfs"
 	"github.com/isonomia-mesh/isonomia/activate/process"
-	"github.com/isonomia-mesh/isonomia/internal/image/rootfs"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )

@@ -17,7 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/internal/startup"
+	"github.com/isonomia-mesh/isonomia/node/agent/startup"
 )
 
 // This file compares the listening ports of a new container with those of the previous version. health.JudgePorts makes the decision.

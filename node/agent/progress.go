@@ -16,8 +16,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
-	"github.com/isonomia-mesh/isonomia/node/internal/startup"
+	"github.com/isonomia-mesh/isonomia/node/agent/startup"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
 
 // This file extends the deadline of a starting service while it makes progress on its data; see health.StartLimit.

@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/olddata"
+	"github.com/isonomia-mesh/isonomia/node/data/olddata"
 )
 
 // A restore keeps the data that it replaces, even if that data is damaged. Damaged files become a stray snapshot. A damaged database stays on its

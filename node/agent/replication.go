@@ -7,12 +7,12 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/internal/engine"
+	"github.com/isonomia-mesh/isonomia/activate/modules/engine"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
+	"github.com/isonomia-mesh/isonomia/node/data/replication"
 )
 
 func (a *Agent) newReplication() *replication.Manager {

@@ -15,9 +15,9 @@ import (
 	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
+	"github.com/isonomia-mesh/isonomia/activate/net/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/memo"
-	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"

@@ -12,7 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/olddata"
+	"github.com/isonomia-mesh/isonomia/node/data/olddata"
 )
 
 const maxOldCopyRetryPause = time.Hour

@@ -14,7 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/snapgroup"
+	"github.com/isonomia-mesh/isonomia/node/data/snapgroup"
 )
 
 // Requested snapshots and restores run on the node that has custody of the state. Meanwhile the agent loop leaves the instance alone. If

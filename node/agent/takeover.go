@@ -5,8 +5,8 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/isonomia-mesh/isonomia/activate/dbserver"
-	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/activate/modules/dbserver"
+	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )

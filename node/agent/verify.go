@@ -8,15 +8,15 @@ import (
 	"path/filepath"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/image/database"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
-	"github.com/isonomia-mesh/isonomia/internal/image/database"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/drill/inside"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/verify"
+	"github.com/isonomia-mesh/isonomia/node/data/drill"
+	"github.com/isonomia-mesh/isonomia/node/data/drill/inside"
+	"github.com/isonomia-mesh/isonomia/node/data/verify"
 )
 
 // This file connects the agent to the packages verify and inside, which test whether snapshots and backups can be restored.

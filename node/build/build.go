@@ -30,8 +30,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/chores"
-	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/node/chores"
+	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 

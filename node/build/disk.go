@@ -14,7 +14,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/node/disk"
+	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
 )
 
 // limits bound what a build may take of the disk, in bytes. Zero fields take their defaults.

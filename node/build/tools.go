@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/ospackage"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
-	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
+	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 )
 
 // CallLacks is the RPC that asks another node whether it fails one of a build's requirements.

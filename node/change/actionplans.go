@@ -15,7 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/snapshotter"
+	"github.com/isonomia-mesh/isonomia/node/data/snapshotter"
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
 

@@ -3,12 +3,12 @@ package change
 import (
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
+	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
 	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
 
 var callRefreshNodeFacts = rpc.Call[rpc.None, rpc.None]{Pattern: "POST /look-again", From: rpc.Managers, Idempotent: true, Timeout: 4 * time.Second}

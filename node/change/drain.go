@@ -11,10 +11,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/gc"
-	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
-	"github.com/isonomia-mesh/isonomia/node/trust"
+	"github.com/isonomia-mesh/isonomia/node/data/gc"
+	"github.com/isonomia-mesh/isonomia/node/parsed"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
+	"github.com/isonomia-mesh/isonomia/node/security/trust"
 )
 
 // Nodes drains nodes, lets them leave, and removes them.

@@ -10,12 +10,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
-	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/recovery"
+	"github.com/isonomia-mesh/isonomia/node/data/recovery"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
+	"github.com/isonomia-mesh/isonomia/node/security/access"
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
 

@@ -16,9 +16,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/snapshotter"
-	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
+	"github.com/isonomia-mesh/isonomia/node/data/snapshotter"
+	"github.com/isonomia-mesh/isonomia/node/parsed"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
 

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/cli/login"
-	"github.com/isonomia-mesh/isonomia/cli/pack"
-	"github.com/isonomia-mesh/isonomia/internal/locate"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/login"
+	"github.com/isonomia-mesh/isonomia/node/client/pack"
+	"github.com/isonomia-mesh/isonomia/node/locate"
 )
 
 // Config says how to reach a cluster. The zero value finds the cluster in the same way as the command line.

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/cli/words"
-	"github.com/isonomia-mesh/isonomia/internal/text/phrase"
+	"github.com/isonomia-mesh/isonomia/internal/text/words"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/phrase"
 )
 
 // Finish completes a successful deployment from Submit. With DeleteState, it waits for the deletion of the data and returns its result; otherwise the

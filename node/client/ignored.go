@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/cli/source"
-	"github.com/isonomia-mesh/isonomia/internal/ignore"
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/node/client/ignore"
+	"github.com/isonomia-mesh/isonomia/node/client/source"
 )
 
 // loadIgnoreRules reads the ignore file of each package that is a directory, and returns the rules by path. The warnings are about files that would

@@ -9,14 +9,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/cli/pack"
-	"github.com/isonomia-mesh/isonomia/cli/source"
-	"github.com/isonomia-mesh/isonomia/internal/upload"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/pack"
+	"github.com/isonomia-mesh/isonomia/node/client/source"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/upload"
 )
 
 // uploadImage sends a container image to the node as a package. The package holds the image that the tag refers to now, even if the tag moves later.

@@ -8,14 +8,14 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/isonomia-mesh/isonomia/cli/pack"
-	"github.com/isonomia-mesh/isonomia/cli/words"
-	"github.com/isonomia-mesh/isonomia/internal/image/layer"
-	"github.com/isonomia-mesh/isonomia/internal/poll"
-	"github.com/isonomia-mesh/isonomia/internal/upload"
+	"github.com/isonomia-mesh/isonomia/activate/image/layer"
+	"github.com/isonomia-mesh/isonomia/internal/text/words"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/pack"
+	"github.com/isonomia-mesh/isonomia/node/client/poll"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/upload"
 )
 
 // uploadLayeredImage uploads an image as separate layers. Layers that the node already has are not even read.

@@ -5,11 +5,11 @@ import (
 	"os"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/cli/source"
-	"github.com/isonomia-mesh/isonomia/internal/ignore"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/client/ignore"
+	"github.com/isonomia-mesh/isonomia/node/client/source"
 )
 
 // Value sets one variable of a model (Name and Value), or several from a *.vars.hcl file (File).

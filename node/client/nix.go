@@ -3,9 +3,9 @@ package client
 import (
 	"context"
 
-	"github.com/isonomia-mesh/isonomia/internal/nix"
-	"github.com/isonomia-mesh/isonomia/internal/upload"
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/node/client/nix"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/upload"
 )
 
 func (s *modelUpload) uploadNixPackage(ctx context.Context, svc *config.Service, pkg config.Package) (string, error) {

@@ -12,16 +12,16 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/isonomia-mesh/isonomia/cli/pack"
-	"github.com/isonomia-mesh/isonomia/cli/source"
-	"github.com/isonomia-mesh/isonomia/cli/words"
-	"github.com/isonomia-mesh/isonomia/internal/poll"
-	"github.com/isonomia-mesh/isonomia/internal/upload"
+	"github.com/isonomia-mesh/isonomia/internal/text/words"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/pack"
+	"github.com/isonomia-mesh/isonomia/node/client/poll"
+	"github.com/isonomia-mesh/isonomia/node/client/source"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/upload"
 )
 
 // UploadOptions configure Client.Upload.

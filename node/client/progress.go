@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/cli/words"
-	"github.com/isonomia-mesh/isonomia/internal/poll"
+	"github.com/isonomia-mesh/isonomia/internal/text/words"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/poll"
 )
 
 // Progress holds a Client's callbacks, any of which may be nil. They may be called from several goroutines, but never after the Client's method has

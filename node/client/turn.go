@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/cli/words"
+	"github.com/isonomia-mesh/isonomia/internal/text/words"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )

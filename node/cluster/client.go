@@ -11,10 +11,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/disk"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/journal"
-	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
+	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 

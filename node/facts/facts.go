@@ -19,15 +19,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/activate/dysnomia"
+	"github.com/isonomia-mesh/isonomia/activate/mirror/drbd"
+	"github.com/isonomia-mesh/isonomia/activate/modules/dysnomia"
 	"github.com/isonomia-mesh/isonomia/internal/linux/capacity"
-	"github.com/isonomia-mesh/isonomia/internal/mirror/drbd"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent"
-	"github.com/isonomia-mesh/isonomia/node/disk"
+	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
 )
 
 // sizeDigits is how many binary digits of a size are announced: the number is less than a hundredth too low.

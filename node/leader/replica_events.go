@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
+	"github.com/isonomia-mesh/isonomia/node/parsed"
 )
 
 // emitReplicationEvents emits an event for each change of a primary or a replica. It compares States, because many commands, of any

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
-	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
 
 // A cluster is recovered from the log that reaches furthest, with all its entries. An entry that only a minority has

@@ -13,7 +13,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 

@@ -11,15 +11,15 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
+	"github.com/isonomia-mesh/isonomia/activate/net/accesslog"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
-	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
-	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/node/net/proxy"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
+	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/security/access"
 )
 
 const (

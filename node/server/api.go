@@ -18,11 +18,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/change"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/fresh"
+	"github.com/isonomia-mesh/isonomia/node/security/access"
+	"github.com/isonomia-mesh/isonomia/node/server/fresh"
 )
 
 // handler returns the public API under /v1. Users of this machine and other nodes that forward a request get the same.

@@ -6,14 +6,14 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/model/health"
-	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/fresh"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/https"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
-	"github.com/isonomia-mesh/isonomia/node/internal/net/certificates"
+	"github.com/isonomia-mesh/isonomia/node/net/certificates"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
+	"github.com/isonomia-mesh/isonomia/node/security/access"
+	"github.com/isonomia-mesh/isonomia/node/server/fresh"
+	"github.com/isonomia-mesh/isonomia/node/server/https"
 )
 
 func (n *Server) installACMEChallenges(ctx context.Context, index uint64) (struct{}, error) {

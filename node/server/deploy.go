@@ -9,10 +9,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/change"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
+	"github.com/isonomia-mesh/isonomia/node/security/access"
 )
 
 func (n *Server) postPlan(ctx context.Context, req api.PlanRequest) (api.Plan, error) {

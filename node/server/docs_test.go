@@ -5,11 +5,11 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/events"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/openapi"
+	"github.com/isonomia-mesh/isonomia/node/monitor/events"
+	"github.com/isonomia-mesh/isonomia/node/server/openapi"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/remote"
 )
 
 var update = flag.Bool("update", false, "write the generated files")

@@ -6,12 +6,12 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/isonomia-mesh/isonomia/internal/graph"
 	"github.com/isonomia-mesh/isonomia/model/plan"
-	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
+	"github.com/isonomia-mesh/isonomia/node/monitor/graph"
+	"github.com/isonomia-mesh/isonomia/node/parsed"
+	"github.com/isonomia-mesh/isonomia/node/security/access"
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
 

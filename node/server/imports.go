@@ -15,7 +15,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
+	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -23,8 +23,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/disk"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/resumable"
+	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
+	"github.com/isonomia-mesh/isonomia/node/server/resumable"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/archive"
 )
@@ -42,9 +42,9 @@ var importSourceIDPattern = regexp.MustCompile(`^[0-9a-f]{16,64}$`)
 // imports answers the requests of imports, and keeps the uploads that are under way.
 type imports struct {
 	cluster *cluster.Client
-	store *snapshotstore.Store
-	states *data.Store
-	agent *agent.Agent
+	store   *snapshotstore.Store
+	states  *data.Store
+	agent   *agent.Agent
 	uploads resumable.Uploads
 }
 

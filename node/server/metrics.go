@@ -6,10 +6,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/monitor/metrics"
-	"github.com/isonomia-mesh/isonomia/node/internal/monitor/observe"
+	"github.com/isonomia-mesh/isonomia/node/monitor/metrics"
+	"github.com/isonomia-mesh/isonomia/node/monitor/observe"
+	"github.com/isonomia-mesh/isonomia/node/security/access"
 )
 
 func (n *Server) getMetrics(w http.ResponseWriter, r *http.Request) {

@@ -8,10 +8,10 @@ import (
 	"net/http"
 
 	"github.com/isonomia-mesh/isonomia/model/image"
-	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/build"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
+	"github.com/isonomia-mesh/isonomia/node/security/access"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
+	"github.com/isonomia-mesh/isonomia/node/parsed"
 	"github.com/isonomia-mesh/isonomia/node/session"
 )
 

@@ -15,10 +15,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/fresh"
+	"github.com/isonomia-mesh/isonomia/node/security/access"
+	"github.com/isonomia-mesh/isonomia/node/server/fresh"
 )
 
 // People operate the cluster from their own machines, over the mesh port, each with a key that State knows. A manager

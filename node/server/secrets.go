@@ -6,12 +6,12 @@ import (
 	"net/http"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
-	"github.com/isonomia-mesh/isonomia/node/peer"
-	"github.com/isonomia-mesh/isonomia/node/secrets"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
+	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/security/access"
+	"github.com/isonomia-mesh/isonomia/node/security/secrets"
 )
 
 // vaultDoor answers requests about secrets.

@@ -18,22 +18,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/build"
 	"github.com/isonomia-mesh/isonomia/node/change"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/content"
-	"github.com/isonomia-mesh/isonomia/node/events"
-	"github.com/isonomia-mesh/isonomia/node/fresh"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/backuptask"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/gc"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/recovery"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/snapshotter"
-	"github.com/isonomia-mesh/isonomia/node/internal/monitor/alerts"
-	"github.com/isonomia-mesh/isonomia/node/internal/monitor/observe"
-	"github.com/isonomia-mesh/isonomia/node/internal/net/certificates"
-	"github.com/isonomia-mesh/isonomia/node/internal/net/steering"
+	"github.com/isonomia-mesh/isonomia/node/data/backup"
+	"github.com/isonomia-mesh/isonomia/node/data/backuptask"
+	"github.com/isonomia-mesh/isonomia/node/data/content"
+	"github.com/isonomia-mesh/isonomia/node/data/drill"
+	"github.com/isonomia-mesh/isonomia/node/data/gc"
+	"github.com/isonomia-mesh/isonomia/node/data/recovery"
+	"github.com/isonomia-mesh/isonomia/node/data/snapshotter"
+	"github.com/isonomia-mesh/isonomia/node/monitor/alerts"
+	"github.com/isonomia-mesh/isonomia/node/monitor/events"
+	"github.com/isonomia-mesh/isonomia/node/monitor/observe"
+	"github.com/isonomia-mesh/isonomia/node/net/certificates"
+	"github.com/isonomia-mesh/isonomia/node/net/steering"
 	"github.com/isonomia-mesh/isonomia/node/rebuild"
-	"github.com/isonomia-mesh/isonomia/node/secrets"
-	"github.com/isonomia-mesh/isonomia/node/trust"
+	"github.com/isonomia-mesh/isonomia/node/security/secrets"
+	"github.com/isonomia-mesh/isonomia/node/security/trust"
+	"github.com/isonomia-mesh/isonomia/node/server/fresh"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
@@ -83,12 +83,12 @@ type Config struct {
 
 // Server answers the API, for people and for other nodes.
 type Server struct {
-	cfg     Config
-	cluster *cluster.Client
-	streams *streams
+	cfg      Config
+	cluster  *cluster.Client
+	streams  *streams
 	sessions *sessions
-	door    vaultDoor
-	imports *imports
+	door     vaultDoor
+	imports  *imports
 
 	stopping <-chan struct{} // closed when Serve is to end
 }
@@ -97,8 +97,8 @@ type Server struct {
 func New(cfg Config) *Server {
 	return &Server{cfg: cfg, cluster: cfg.Cluster, door: vaultDoor{cfg.Cluster, cfg.Vault},
 		sessions: &sessions{cluster: cfg.Cluster, agent: cfg.Agent, allowRoot: cfg.AllowRoot, emit: cfg.Emit},
-		imports: &imports{cluster: cfg.Cluster, store: cfg.Store, states: cfg.States, agent: cfg.Agent},
-		streams: &streams{dir: cfg.Dir, log: cfg.Log, cluster: cfg.Cluster, events: cfg.Events, audit: cfg.Audit}}
+		imports:  &imports{cluster: cfg.Cluster, store: cfg.Store, states: cfg.States, agent: cfg.Agent},
+		streams:  &streams{dir: cfg.Dir, log: cfg.Log, cluster: cfg.Cluster, events: cfg.Events, audit: cfg.Audit}}
 }
 
 // Serve answers on the socket and on the mesh until ctx ends or a listener fails. People's requests wait for start.

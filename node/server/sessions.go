@@ -11,11 +11,11 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
+	"github.com/isonomia-mesh/isonomia/node/security/access"
 	"github.com/isonomia-mesh/isonomia/node/session"
 )
 
@@ -26,10 +26,10 @@ type sessionCall = rpc.Call[[]byte, rpc.Stream]
 
 // sessions answers the requests that connect a user to an instance.
 type sessions struct {
-	cluster *cluster.Client
-	agent *agent.Agent
+	cluster   *cluster.Client
+	agent     *agent.Agent
 	allowRoot bool // see Config.AllowRoot
-	emit func(api.Event)
+	emit      func(api.Event)
 }
 
 // upgradeHandler adapts a session handler to HTTP. The handler may return an error only before it has upgraded the connection.

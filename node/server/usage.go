@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/internal/monitor/usage"
+	"github.com/isonomia-mesh/isonomia/node/monitor/usage"
+	"github.com/isonomia-mesh/isonomia/node/security/access"
 )
 
 const defaultUsageReportPeriods = 60

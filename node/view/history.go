@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/internal/text/wording"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/api/message/wording"
 )
 
 // GenerationDiff returns what a generation changed, with at most limit changes. It returns nil if that is no longer known.

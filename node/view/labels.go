@@ -1,10 +1,10 @@
 package view
 
 import (
-	"github.com/isonomia-mesh/isonomia/internal/text/label"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 )
 
 // Labels returns the names that a system's Compose file uses for its services and volumes. Earlier deployments count too, because a volume's data and

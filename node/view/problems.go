@@ -6,12 +6,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/internal/text/hint"
-	"github.com/isonomia-mesh/isonomia/internal/text/label"
-	"github.com/isonomia-mesh/isonomia/internal/text/wording"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/api/message/hint"
+	"github.com/isonomia-mesh/isonomia/node/api/message/label"
+	"github.com/isonomia-mesh/isonomia/node/api/message/wording"
 )
 
 // Problems returns problems as the API shows them; never nil.

@@ -73,8 +73,6 @@ func (d *Disk) Do(write func() error) error {
 // voteWrites is how often raft writes for one vote: the term, the term of the vote, and the candidate.
 const voteWrites = 3
 
-
-
 // Typical returns how long a write takes. The fastest recent one counts, so that one slow write changes nothing.
 func (d *Disk) Typical() time.Duration {
 	d.mu.Lock()

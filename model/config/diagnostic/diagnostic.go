@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/isonomia-mesh/isonomia/model/screen"
+	"github.com/isonomia-mesh/isonomia/internal/text/screen"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 

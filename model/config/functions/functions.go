@@ -6,7 +6,7 @@ import (
 	"github.com/zclconf/go-cty/cty/function"
 	"github.com/zclconf/go-cty/cty/function/stdlib"
 
-	"github.com/isonomia-mesh/isonomia/model/config/internal/eval"
+	"github.com/isonomia-mesh/isonomia/model/config/eval"
 	"github.com/isonomia-mesh/isonomia/model/config/written"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
 
-	"github.com/isonomia-mesh/isonomia/model/config/internal/eval"
+	"github.com/isonomia-mesh/isonomia/model/config/eval"
 )
 
 // Excess describes an exceeded limit, with its position and a hint.

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclwrite"
 	hcljson "github.com/hashicorp/hcl/v2/json"
 
-	"github.com/isonomia-mesh/isonomia/model/config/internal/eval"
+	"github.com/isonomia-mesh/isonomia/model/config/eval"
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
 	"github.com/isonomia-mesh/isonomia/model/config/written"
 )

@@ -15,10 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/fileset"
-	"github.com/isonomia-mesh/isonomia/activate/git"
-	"github.com/isonomia-mesh/isonomia/activate/statetest"
-	"github.com/isonomia-mesh/isonomia/activate/subversion"
+	"github.com/isonomia-mesh/isonomia/activate/modules/fileset"
+	"github.com/isonomia-mesh/isonomia/activate/modules/git"
+	"github.com/isonomia-mesh/isonomia/activate/modules/statetest"
+	"github.com/isonomia-mesh/isonomia/activate/modules/subversion"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )

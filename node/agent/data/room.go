@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
-	"github.com/isonomia-mesh/isonomia/node/disk"
+	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/filecopy"
+	"github.com/isonomia-mesh/isonomia/activate/filecopy"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"

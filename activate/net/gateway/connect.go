@@ -1,0 +1,126 @@
+package gateway
+
+import (
+	"context"
+	"io"
+	"net"
+	"net/netip"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/activate/net/handoff"
+	"github.com/isonomia-mesh/isonomia/activate/net/routing"
+	"github.com/isonomia-mesh/isonomia/activate/net/sockhook"
+	"github.com/isonomia-mesh/isonomia/internal/net/localsock"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+const (
+	connectTimeout    = 2 * time.Minute // about as long as the container's kernel retransmits its SYN
+	proxyAcceptedLine = "+\n"           // the line that the node's proxy sends once an instance of the destination service has accepted the connection
+)
+
+// upstreamKeepAlive replaces the program's own TCP keep-alives, which reach only the gateway.
+var upstreamKeepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: 30 * time.Second, Count: 20}
+
+func (g *Gateway) dialDestination(datagrams bool, asked netip.AddrPort) (c net.Conn, err error) {
+	way, allowed := g.routeConnection(asked)
+	if !allowed || !g.mayReachNodePort(localsock.ProtocolOf(datagrams), asked, way) {
+		return nil, syscall.ECONNREFUSED
+	}
+	ctx, cancel := context.WithTimeout(g.ctx, connectTimeout)
+	defer cancel()
+	if !datagrams && asked.Addr() == state.VirtualAddress(g.Name) {
+		// A container always reaches itself under its service's names, even before it is healthy and while its predecessor still serves.
+		if c, err := g.Dial(ctx, false, netip.Addr{}, asked.Port()); err == nil {
+			return c, nil
+		}
+	}
+	c, err = g.set.Enter(ctx, handoff.Entry{Instances: way.Instances, Port: asked.Port(), Datagrams: datagrams})
+	switch {
+	case err == nil:
+	case datagrams:
+		return systemTaggedDialer(way).DialContext(ctx, "udp4", way.To.String())
+	case way.Front:
+		c, err = dialProxy(ctx, way, g.set.hasAcceptedBefore(asked))
+	default:
+		c, err = systemTaggedDialer(way).DialContext(ctx, "tcp4", way.To.String())
+		// Clear the low bits of the socket priority (which identifies the container's system), because network devices act on them. For a local
+		// destination the priority stays, because a listener with a full queue also filters later packets.
+		if err == nil && !g.isMachineAddress(way.To.Addr()) {
+			_ = withFD(c.(syscall.Conn), func(fd int) error {
+				return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PRIORITY, way.LastingPriority())
+			})
+		}
+	}
+	if err == nil && way.Front && !datagrams {
+		g.set.recordAcceptedAddress(asked)
+	}
+	return c, err
+}
+
+func (g *Gateway) isMachineAddress(address netip.Addr) bool {
+	if address.String() == g.Host {
+		return true
+	}
+	local, _ := localsock.IsLocal(address) // on error local is false, which is right: an address without a route is not local
+	return local
+}
+
+// routeConnection decides where a container's connection goes, and whether it is allowed. The gateway's address means the machine. Loopback and
+// link-local addresses (cloud metadata) are blocked here, because the firewall's forwarding rules do not see this process's connections.
+func (g *Gateway) routeConnection(asked netip.AddrPort) (sockhook.Way, bool) {
+	switch to := asked.Addr(); {
+	case !g.mayOpenConnections():
+		return sockhook.Way{}, false
+	case to == routing.GatewayAddress:
+		if way, allowed := g.set.rules.Route(g.System, g.Name, asked); way.Redirected {
+			return way, allowed
+		}
+		return g.routeConnection(netip.AddrPortFrom(machineAddress(g.Host), asked.Port()))
+	case containerSubnet.Contains(to), !to.IsGlobalUnicast():
+		return sockhook.Way{}, false
+	}
+	return g.set.rules.Route(g.System, g.Name, asked)
+}
+
+// machineAddress returns an IPv4 address of this machine that a container may reach, preferring the node's host. It is zero if there is none.
+func machineAddress(host string) netip.Addr {
+	usable := func(a netip.Addr) bool { return a.Is4() && a.IsGlobalUnicast() && !containerSubnet.Contains(a) }
+	if own, _ := netip.ParseAddr(host); usable(own) {
+		return own
+	}
+	all, _ := net.InterfaceAddrs()
+	for _, a := range all {
+		if p, _ := netip.ParsePrefix(a.String()); usable(p.Addr()) {
+			return p.Addr()
+		}
+	}
+	return netip.Addr{}
+}
+
+// systemTaggedDialer returns a dialer whose socket priority identifies the container's system, for ports that admit only certain systems.
+func systemTaggedDialer(way sockhook.Way) *net.Dialer {
+	return &net.Dialer{KeepAliveConfig: upstreamKeepAlive, Control: setSocketOptions(optBindAddressNoPort, socketOption{unix.SOL_SOCKET, unix.SO_PRIORITY, way.Priority})}
+}
+
+// dialProxy connects through the node's proxy, and returns once the proxy confirms that an instance has accepted.
+func dialProxy(ctx context.Context, way sockhook.Way, hasListened bool) (net.Conn, error) {
+	dialer, source := systemTaggedDialer(way), routing.FirstSource
+	if hasListened {
+		source = routing.RepeatSource
+	}
+	dialer.LocalAddr = &net.TCPAddr{IP: source.AsSlice()}
+	c, err := dialer.DialContext(ctx, "tcp4", way.To.String())
+	if err != nil {
+		return nil, err
+	}
+	defer context.AfterFunc(ctx, func() { c.Close() })()
+	if _, err := io.ReadFull(c, make([]byte, len(proxyAcceptedLine))); err != nil {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
+}

@@ -1,0 +1,66 @@
+package routing_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/activate/net/routing"
+	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+func shopWith(options string) string {
+	return modeltest.Service("web", `port "http" {}`) + "ingress \"shop.test\" {\nservice = \"web\"\n" + options + "\n}\n"
+}
+
+func TestAnEarlierProxyServesNoGuardedSite(t *testing.T) {
+	t.Parallel()
+	for options, paths := range map[string]int{"compress = true": 1, `forward_auth = "web/verify"`: 0, `path "/a" { text_prefix = true }`: 0} {
+		site := routing.Sites(running(t, shopWith(options)).S, thisNode, nil)[0]
+		text, err := json.Marshal(site)
+		var earlier struct{ Paths []any }
+		var again routing.Site
+		if err != nil || json.Unmarshal(text, &earlier) != nil || json.Unmarshal(text, &again) != nil || len(earlier.Paths) != paths || !reflect.DeepEqual(site, again) {
+			t.Errorf("%s: %s, %v", options, text, err)
+		}
+	}
+}
+
+func TestANodeWithdrawsAnUpstream(t *testing.T) {
+	t.Parallel()
+	c := running(t, shopWith(""))
+	c.Announce(state.AttrAllows, "upstream:nas.test", "n1", "n2", "n3")
+	c.Run(shopWith(`path "/nas" { upstream = "http://nas.test" }`))
+	c.Announce(state.AttrAllows, state.None, "n1")
+	if !routing.Sites(c.S, thisNode, nil)[0].Paths[0].Forbidden || routing.Sites(c.S, "id-n2", nil)[0].Paths[0].Forbidden {
+		t.Error("each node decides for itself")
+	}
+}
+
+func TestHairpins(t *testing.T) {
+	t.Parallel()
+	hosts := running(t, shopWith("")).S.Nodes
+	own, other := hosts.At(thisNode).Host, hosts.At("id-n2").Host
+	router, direct := state.Arrival{Elsewhere: true}, state.Arrival{Nodes: map[string]string{other: "id-n2"}}
+	for _, tc := range []struct {
+		options string
+		arrival state.Arrival
+		want    string
+	}{
+		{"", router, own}, {"", direct, ""}, {"", state.Arrival{}, ""}, {`nodes = ["n2"]`, router, other},
+		{`trusted_proxies = ["192.0.2.1"]`, router, ""}, {"hairpin = false", router, ""}, {"hairpin = true", direct, own},
+	} {
+		c, got := running(t, shopWith(tc.options)), ""
+		c.Must(state.RecordArrival{Host: "shop.test", Arrival: tc.arrival})
+		for _, name := range routing.Build(c.S, routing.Local{Node: thisNode}, routing.Table{}).Hairpins {
+			if got = name.Address.String(); fmt.Sprint(name.In("default"), name.In("other")) != "[shop.test] []" {
+				t.Errorf("%+v is not for its system alone", name)
+			}
+		}
+		if got != tc.want {
+			t.Errorf("%+v: got %q", tc, got)
+		}
+	}
+}

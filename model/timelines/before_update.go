@@ -1,0 +1,185 @@
+package timelines
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/budget"
+	"github.com/isonomia-mesh/isonomia/model/quantity"
+	"github.com/isonomia-mesh/isonomia/model/query"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// This file decides how much time and space the automatic snapshot before an update may take, and describes its expected cost to the user.
+
+// AllowanceBeforeUpdate returns the limits on the cost of the snapshot that a volume or database gets before the newest generation starts.
+func AllowanceBeforeUpdate(s *state.State, store state.InstanceSpec) budget.Allowance {
+	if state.RequiresSnapshot(s, store) {
+		return budget.RequiredSnapshot()
+	}
+	g, _ := s.Generation(store.System, s.Systems.At(store.System).Generation)
+	isStore := func(r state.InstanceSpec) bool { return r.CustodyKey() == store.CustodyKey() }
+	for _, key := range g.Added {
+		added := s.Specs.At(key)
+		if g.Kind == state.KindDeploy && hasNewPackageOrImage(s, g, added) && slices.ContainsFunc(StoresSavedBefore(s, added), isStore) {
+			return budget.BeforeNewProgram()
+		}
+	}
+	return budget.BeforeOtherChange()
+}
+
+// hasNewPackageOrImage reports whether an instance that the generation g adds has a package or an image that its service did not have before.
+func hasNewPackageOrImage(s *state.State, g state.Generation, added state.InstanceSpec) bool {
+	isSame := func(r state.InstanceSpec) bool {
+		return r.Service == added.Service && r.Spec.Package == added.Spec.Package
+	}
+	last, kept := g, true // the generation that removed the service's previous instances, which may have been an undeploy
+	for kept && !slices.ContainsFunc(last.Gone, func(key string) bool { return s.Specs.At(key).Service == added.Service }) {
+		last, kept = s.Generation(g.System, last.Base)
+	}
+	wasReplaced := slices.ContainsFunc(last.Gone, func(key string) bool { return isSame(s.Specs.At(key)) })
+	hasOlderSibling := slices.ContainsFunc(s.ServiceInstances(added.System, added.Service), func(r state.Instance) bool {
+		return r.First < g.Number && !r.Obsolete && isSame(r.InstanceSpec)
+	})
+	return !wasReplaced && !hasOlderSibling
+}
+
+// EndangeredStores returns the instances with managed data that the new instance r could damage directly: r itself and its dependencies.
+func EndangeredStores(s *state.State, r state.InstanceSpec) (stores []state.InstanceSpec) {
+	for _, on := range append([]string{r.Key}, r.DependsOn...) {
+		used := s.Specs.At(on)
+		if d, ok := s.Dependency(on); ok {
+			used = d.InstanceSpec
+		}
+		if used.Managed && query.Endangers(s, r, used) {
+			stores = append(stores, used)
+		}
+	}
+	return stores
+}
+
+// StoresSavedBefore returns the volumes and databases that get a snapshot before the new instance r starts, unless their policy turns that off.
+func StoresSavedBefore(s *state.State, r state.InstanceSpec) []state.InstanceSpec {
+	cannotBeSaved := func(used state.InstanceSpec) bool {
+		return used.Key != r.Key && !used.CopiesLive() && !slices.Contains(r.Spec.Launch.Writes(), used.Service)
+	}
+	return append(slices.DeleteFunc(EndangeredStores(s, r), cannotBeSaved), query.StatesBehind(s, r)...)
+}
+
+// A plan warns of a snapshot before an update only if its pause or its delay is at least this long.
+const (
+	minPauseForWarning = time.Second
+	minDelayForWarning = 10 * time.Second
+)
+
+// DescribeForecast returns the plan's warning about the cost of a snapshot before an update, or "" if the snapshot is cheap.
+func DescribeForecast(s *state.State, store state.InstanceSpec, f budget.Forecast) string {
+	allowed := AllowanceBeforeUpdate(s, store)
+	obstacle := allowed.Obstacle(f)
+	if f.Lack > 0 {
+		obstacle = budget.NoRoom
+	} else if s.Custody.At(store.CustodyKey()).LeavesTimeline() {
+		return ""
+	} else if allowed.Required && state.MustSave(s, s.Instances.At(store.Key)) {
+		obstacle = budget.NoObstacle // the program is stopped anyway, and the limit on pauses applies only to a freeze
+	}
+	switch why := DescribeObstacle(obstacle, f); {
+	case why != "" && allowed.Required:
+		return fmt.Sprintf("this update will probably fail, because %s requires a snapshot first, and the snapshot cannot be taken: %s", store.Service, why)
+	case why != "":
+		return DescribeSkippedSnapshot(s, store, why)
+	case f.IsSmall() || f.Pause() < minPauseForWarning && f.Copy < minDelayForWarning:
+		return ""
+	}
+	return fmt.Sprintf("%s gets a snapshot before this update. The snapshot takes %s, and pauses the programs that use the data for %s",
+		store.Service, formatEstimatedDuration(f.Copy+f.Pause(), f), formatEstimatedDuration(f.Pause(), f))
+}
+
+// DescribeSkippedSnapshot warns that an update goes ahead without a snapshot of a volume or database, and names its newest earlier snapshot.
+func DescribeSkippedSnapshot(s *state.State, store state.InstanceSpec, why string) string {
+	left := "No earlier snapshot exists"
+	if newest, ok := s.NewestOwn(store.CustodyKey(), func(x state.Snapshot) bool { return !x.Bad() }); ok {
+		left = fmt.Sprintf("The newest snapshot is number %d, taken at %s", newest.Generation, newest.At.UTC().Format("2006-01-02 15:04 UTC"))
+	}
+	if AllowanceBeforeUpdate(s, store) != budget.BeforeNewProgram() {
+		return fmt.Sprintf("%s gets no snapshot before this update: %s. %s", store.Service, why, left)
+	}
+	return fmt.Sprintf("%s gets no snapshot before this update, so its data cannot be rolled back if the new version changes it: %s. %s. To require a snapshot before every update, set %s",
+		store.Service, why, left, settingInModelSyntax(s, store.System, "x-isonomia: {backups: {at_upgrade: true}}", "at_upgrade = true"))
+}
+
+// DescribeObstacle tells the user why a snapshot is not taken. It returns "" for NoObstacle.
+func DescribeObstacle(obstacle budget.Obstacle, f budget.Forecast) string {
+	switch {
+	case obstacle == budget.NoRoom:
+		return fmt.Sprintf("the snapshot would take %s of disk space, which is %s more than is available", formatApproximateSize(f.Growth), formatApproximateSize(f.Lack))
+	case obstacle == budget.LongDelay:
+		return fmt.Sprintf("copying %s would take %s", formatApproximateSize(f.NewBytes), formatEstimatedDuration(f.Copy, f))
+	case obstacle == budget.LongPause && f.BusyRead > f.Walk:
+		return fmt.Sprintf("the programs that use the data would be paused for %s, while the snapshot reads %s of files that they are writing", formatEstimatedDuration(f.Pause(), f), formatApproximateSize(f.BusyBytes))
+	case obstacle == budget.LongPause && f.Partial:
+		return fmt.Sprintf("the programs that use the data would be paused for %s, while the snapshot checks more than %d files", formatEstimatedDuration(f.Pause(), f), f.Entries)
+	case obstacle == budget.LongPause:
+		return fmt.Sprintf("the programs that use the data would be paused for %s, while the snapshot checks %d files", formatEstimatedDuration(f.Pause(), f), f.Entries)
+	}
+	return ""
+}
+
+// RemedyForObstacle tells the user what to change if scheduled snapshots are skipped for lack of space, or because they would pause too long.
+func RemedyForObstacle(s *state.State, store state.InstanceSpec, obstacle budget.Obstacle) string {
+	remedy := "Free some disk space, or add a backup remote on another disk"
+	if obstacle == budget.LongPause {
+		remedy = "Snapshots of large files need no pause if the node's data directory is on XFS or btrfs, or if you set " + settingInModelSyntax(s, store.System, "x-isonomia: {mirror: true}", "mirror = true")
+	}
+	if policy := s.PolicyOf(store.CustodyKey()); policy.SecondCopy && policy.Copies == 1 {
+		remedy += ". If the data needs no second copy on another node, set " + settingInModelSyntax(s, store.System, "x-isonomia: {copies: 1}", "copies = 1")
+	}
+	return remedy
+}
+
+func settingInModelSyntax(s *state.State, system, compose, hcl string) string {
+	if in, _ := s.Intent(system, s.Systems.At(system).Intent); query.IsComposeProject(in.Source) {
+		return compose
+	}
+	return hcl
+}
+
+func formatEstimatedDuration(d time.Duration, f budget.Forecast) string {
+	unit := time.Second
+	if d > 2*time.Minute {
+		unit = time.Minute
+	}
+	switch rounded := quantity.Duration(max(d.Round(unit), time.Second)); {
+	case f.Partial:
+		return "at least " + rounded
+	case d < time.Second:
+		return "less than " + rounded
+	default:
+		return "about " + rounded
+	}
+}
+
+func formatApproximateSize(bytes int64) string {
+	if bytes >= 1<<30 {
+		return fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30))
+	}
+	return fmt.Sprintf("%d MiB", max(bytes>>20, 1))
+}
+
+// CannotLeave returns the services whose data should move out of a server (carrier), but cannot, because no instance can dump it any more.
+func CannotLeave(s *state.State, carrier string) (services []string) {
+	system, server, _ := state.SplitCustodyKey(carrier)
+	runs := slices.ContainsFunc(s.ServiceInstances(system, server), func(r state.Instance) bool { return r.RunsServer(carrier) })
+	for _, component := range s.Carried(carrier) {
+		_, service, _ := state.SplitCustodyKey(component)
+		held := s.Custody.At(component)
+		all := s.ServiceInstances(system, service)
+		leaves := func(r state.Instance) bool { return !r.Obsolete && r.CustodyKey() == component && r.Carrier != carrier }
+		canDump := runs && slices.ContainsFunc(all, func(r state.Instance) bool { return held.IsWith(r.InstanceSpec) })
+		if held.Node != "" && slices.ContainsFunc(all, leaves) && !canDump {
+			services = append(services, service)
+		}
+	}
+	return services
+}

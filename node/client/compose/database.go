@@ -1,0 +1,45 @@
+package compose
+
+import (
+	"github.com/compose-spec/compose-go/v2/types"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/activate/image/database"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+func (s *service) isReplicatedPostgres() bool { return s.database.values != nil }
+
+// writeDatabase translates the database key of x-isonomia, which either names an engine or configures PostgreSQL replicas.
+func (t *translator) writeDatabase(s *service) {
+	if !s.isReplicatedPostgres() {
+		t.copyAttributes(s.extension, "database")
+		return
+	}
+	if !s.database.has("replicas") {
+		t.addError(s.database.at, "Write database: {replicas: 1}.", "the database setting has no replicas key")
+	}
+	for _, word := range slices.Concat([]string(s.Command), s.image.Cmd) {
+		if engine := database.EngineOf(word); engine != "" && engine != state.EnginePostgreSQL {
+			t.addError(s.database.at, "Replace the database setting with mirror: true.", "only PostgreSQL can have replicas, not %s", word)
+			break
+		}
+	}
+	t.writeAttribute(s.database.at, "database", string(state.EnginePostgreSQL))
+	t.copyAttributes(s.database, "replicas", "strict")
+	const why = "With replicas, the database server does not run in a container. It runs as an unprivileged process that uses its node's network."
+	for _, key := range []string{"extra_hosts", "read_only", "sysctls", "ulimits"} {
+		if t.docs.exactNode(s.at.withKeys(key)) != nil {
+			t.addWarning(s.at.withKeys(key), why, "%s has no effect on %s", key, s.Name)
+		}
+	}
+	if t.hasOnlyInternalNetworks(s) {
+		t.addWarning(s.at.withKeys("networks"), why, "%s can connect to the outside, although its networks are internal", s.Name)
+	}
+}
+
+// isInitScriptMount reports whether v mounts the init scripts of a replicated PostgreSQL server. Such a mount counts as read-only even without :ro,
+// because it would otherwise become the server's second volume.
+func (s *service) isInitScriptMount(v types.ServiceVolumeConfig) bool {
+	return s.isReplicatedPostgres() && v.Type == types.VolumeTypeBind && database.HasInitScripts(v.Target)
+}

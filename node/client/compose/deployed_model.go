@@ -1,0 +1,89 @@
+package compose
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/client/hcltext"
+)
+
+// This file answers questions about the model that a project was last deployed with.
+
+func (d *Deployed) tree() *element {
+	if d.parsedTree == nil {
+		d.parsedTree = parseTree([]byte(d.Model))
+	}
+	return d.parsedTree
+}
+
+// config returns the deployed model as a node understands it.
+func (d *Deployed) config() (*config.Model, config.Diagnostics) {
+	if d.parsed == nil && d.parseErrors == nil {
+		d.parsed, d.parseErrors = config.ParseKnown(state.Source{Files: map[string][]byte{ModelFile: []byte(d.Model)}})
+	}
+	return d.parsed, d.parseErrors
+}
+
+func (d *Deployed) service(name string) *element { return d.tree().block("service", name) }
+
+func (d *Deployed) hasService(is func(service *element) bool) bool {
+	return slices.ContainsFunc(d.tree().all("service"), is)
+}
+
+// IsCalled reports whether the deployed project has the given name, which may differ from that of its system.
+func (d *Deployed) IsCalled(name string) bool { return d.tree().child("system").hasText(name) }
+
+func (d *Deployed) hasVolume(name string) bool { return d.Labels[name] != "" || d.service(name) != nil }
+
+func (d *Deployed) mountsOfDeployedService(service string) []state.Bind {
+	if m, _ := d.config(); m != nil && m.Service(service) != nil { // an invalid deployed model counts as having no mounts
+		return m.Service(service).Binds()
+	}
+	return nil
+}
+
+// hasMountAt reports whether a service has files, a volume or a path of its node mounted at target.
+func (d *Deployed) hasMountAt(service, target string) bool {
+	s := d.service(service)
+	isVolume := func(volume *element) bool { return volume.child("path").hasText(target) }
+	isHostPath := func(mount string) bool { return strings.HasSuffix(strings.TrimSuffix(mount, ":ro"), ":"+target) }
+	return s.block("mount", target) != nil || slices.ContainsFunc(s.all("volume"), isVolume) || slices.ContainsFunc(s.child("run").child("mounts").texts(), isHostPath)
+}
+
+// secretsOfVariable returns the secrets from which any container gets the value of a variable.
+func (d *Deployed) secretsOfVariable(variable string) map[string]bool {
+	var settings element
+	for _, s := range d.tree().all("service") {
+		env := s.child("run").child("env")
+		settings.body = slices.Concat(settings.body, env.all(variable), env.all(hcltext.Quote(variable)))
+	}
+	return settings.secrets()
+}
+
+// isUnchanged reports whether a service of a new translation is deployed with the same image and inner blocks. It ignores the attributes that
+// different releases generate differently from the same Compose file.
+func (d *Deployed) isUnchanged(service *element) bool {
+	essence := func(s *element) *element {
+		s = withCommandInEntrypoint(s).without(func(e *element) bool {
+			return slices.Contains([]string{"create_paths", "writable", "second_copy"}, e.name) || e.value == "" && len(e.body) == 0
+		})
+		s.body = slices.DeleteFunc(s.body, func(e *element) bool { return e.value != "" && e.name != "image" })
+		return s
+	}
+	deployed := d.service(service.label)
+	return deployed != nil && essence(deployed).equal(essence(service))
+}
+
+// withCommandInEntrypoint returns a copy of a service's block in a form for comparing. Release cb9a0d2 joined the entry point and the command, and a
+// service that differs only in that has not changed.
+func withCommandInEntrypoint(service *element) *element {
+	service = service.without(func(*element) bool { return false })
+	run := service.child("run")
+	if entrypoint, command := run.child("entrypoint"), run.child("command"); entrypoint != nil {
+		entrypoint.value = hclExpression("[" + strings.Join(slices.Concat(entrypoint.items(), command.items()), ", ") + "]")
+		run.body = slices.DeleteFunc(run.body, func(e *element) bool { return e == command })
+	}
+	return service
+}

@@ -1,0 +1,16 @@
+package compose
+
+import "github.com/isonomia-mesh/isonomia/node/api/message/label"
+
+// volumeDisplayNames maps the model's name of each volume and mount to a display name based on the Compose file.
+func (t *translator) volumeDisplayNames() map[string]string {
+	labels := map[string]string{}
+	for name, s := range t.stores {
+		if s.path == "" {
+			labels[name] = label.Volume(s.at[len(s.at)-1]) // the volume's key in the top-level volumes section
+		} else {
+			labels[name] = label.Mount(t.displayPath(s.path))
+		}
+	}
+	return labels
+}

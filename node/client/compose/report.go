@@ -1,0 +1,168 @@
+package compose
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
+	"github.com/isonomia-mesh/isonomia/model/config"
+)
+
+const maxDiagnostics = 1000
+
+type diagnosticReport struct {
+	docs        *yamlDocuments
+	diagnostics config.Diagnostics
+	// fileWarnings holds the text of each warning about the Compose files' content. Warnings about locally missing files are left out.
+	fileWarnings []string
+}
+
+func (r *diagnosticReport) addError(at keyPath, hint, format string, args ...any) {
+	r.addDiagnostic(config.SeverityError, r.docs.sourcePosition(at), hint, fmt.Sprintf(format, args...))
+}
+
+func (r *diagnosticReport) addWarning(at keyPath, hint, format string, args ...any) {
+	summary := fmt.Sprintf(format, args...)
+	r.addDiagnostic(config.SeverityWarning, r.docs.sourcePosition(at), hint, summary)
+	if len(r.fileWarnings) < maxDiagnostics {
+		r.fileWarnings = append(r.fileWarnings, summary)
+	}
+}
+
+func (p *Project) warnOfUnsetVariable(at config.Range, hint, summary string) {
+	p.addDiagnostic(config.SeverityWarning, at, hint, summary)
+	p.unsetWarnings = append(p.unsetWarnings, summary)
+}
+
+// Failures returns the model's errors, followed by the warnings about variables that are not set, which are often their cause.
+func (m *Model) Failures() config.Diagnostics {
+	isUnset := map[string]bool{}
+	for _, summary := range m.project.unsetWarnings {
+		isUnset[m.project.variables.replaceTokensWithVariableNames(summary)] = true
+	}
+	failures := slices.DeleteFunc(slices.Clone(m.Diagnostics), func(d config.Diagnostic) bool {
+		return d.Severity == config.SeverityWarning && !isUnset[d.Summary]
+	})
+	slices.SortStableFunc(failures, func(a, b config.Diagnostic) int { return cmp.Compare(a.Severity, b.Severity) })
+	return failures
+}
+
+func (r *diagnosticReport) addDiagnostic(severity config.Severity, at config.Range, hint, summary string) {
+	full := len(r.diagnostics) >= maxDiagnostics && (severity == config.SeverityWarning || r.diagnostics.HasErrors())
+	if !full && !slices.ContainsFunc(r.diagnostics, func(d config.Diagnostic) bool { return d.Subject == at && d.Summary == summary }) {
+		r.diagnostics = append(r.diagnostics, config.Diagnostic{Severity: severity, Subject: at, Summary: summary, Hint: hint})
+	}
+}
+
+// lazyRegexp compiles a regular expression on first use, so that it does not slow down every start of the program.
+func lazyRegexp(expr string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expr) })
+}
+
+// The Compose and YAML libraries return plain-text errors, so these patterns extract the details.
+var (
+	errorLinePattern        = lazyRegexp(`(?:line |\bL)(\d+)`)
+	errorKeyPathPattern     = lazyRegexp(`(?:^|[ '])((?:services|volumes|networks|secrets|configs)[.\[][^\s:']+)`)
+	errorServicePattern     = lazyRegexp(`service "([^"]+)"(?: .*undefined (\w+) "?([^\s":]+))?`)
+	errorUnknownKeyPattern  = lazyRegexp(`additional properties '([^']+)'| false schema$`)
+	errorBoilerplatePattern = lazyRegexp(`^validating .*?: +|: invalid compose project$`)
+)
+
+func errorPosition(file string, err error) config.Range {
+	at := config.Range{File: file, Line: 1, Column: 1}
+	if found := errorLinePattern().FindStringSubmatch(err.Error()); found != nil {
+		at.Line, _ = strconv.Atoi(found[1])
+	}
+	return at
+}
+
+// reportLoaderError reports an error of the Compose loader at the YAML position that the error's text mentions.
+func (p *Project) reportLoaderError(err error) {
+	if several, ok := err.(interface{ Unwrap() []error }); ok {
+		for _, one := range several.Unwrap() {
+			p.reportLoaderError(one)
+		}
+		return
+	}
+	text := errorBoilerplatePattern().ReplaceAllString(strings.Join(strings.Fields(err.Error()), " "), "")
+	var at keyPath
+	hint := ""
+	if found := errorKeyPathPattern().FindStringSubmatch(text); found != nil {
+		at = strings.FieldsFunc(found[1], func(r rune) bool { return strings.ContainsRune(".[]", r) })
+	} else if found := errorServicePattern().FindStringSubmatch(text); found != nil {
+		if at = (keyPath{"services", found[1]}); found[2] == "service" {
+			at, hint = at.withKeys("depends_on", found[3]), "Check the name of the service. If that service has a profile, enable the profile with --profile."
+		} else if found[2] != "" {
+			at, hint = at.withKeys(found[2]+"s", found[3]), fmt.Sprintf("Add the missing declaration under %ss at the top of the Compose file.", found[2])
+		}
+	}
+	switch found := errorUnknownKeyPattern().FindStringSubmatch(text); {
+	case found != nil:
+		if last := len(at) - 1; found[1] == "" && last >= 0 {
+			at, found[1] = at[:last], at[last]
+		}
+		if hint = "Check the spelling and indentation of the key."; suggest.Name(found[1], allKeyNames()) != "" && !slices.Contains(allKeyNames(), found[1]) {
+			hint = suggest.WayOut(found[1], allKeyNames(), "")
+		}
+		p.addError(at.withKeys(found[1]), hint, "Compose has no key %s", at.withKeys(found[1]))
+	case at != nil:
+		p.addError(at, hint, "%s", text)
+	default:
+		p.addDiagnostic(config.SeverityError, p.guessErrorPosition(err, text), "", text)
+	}
+}
+
+// guessErrorPosition returns the file and line that an error mentions, or else the position of the YAML value at the end of its text.
+func (p *Project) guessErrorPosition(err error, text string) config.Range {
+	for _, doc := range p.docs.all {
+		if strings.Contains(text, absPath(doc.file)) && errorLinePattern().MatchString(text) {
+			return errorPosition(doc.file, err)
+		}
+	}
+	last := strings.Trim(text[strings.LastIndexByte(text, ' ')+1:], `"'`)
+	return cmp.Or(p.docs.findValuePosition(func(value string) bool {
+		return strings.Contains(text, "/"+strings.TrimLeft(value, "./")+":") || strings.Contains(value, last)
+	}), p.docs.sourcePosition(nil))
+}
+
+var (
+	modelPositionPattern = lazyRegexp(regexp.QuoteMeta(ModelFile) + `:(\d+)(:\d+)?`)
+	quotedLinePattern    = lazyRegexp(`^ *(\d*) \|`)
+	secretAdvicePattern  = lazyRegexp(`better \w+ secret set [^,]+, and secret\.\S+ in the model`)
+)
+
+func (m *Model) yamlPosition(line int) config.Range {
+	if line < 1 || line > len(m.origins) {
+		return config.Range{}
+	}
+	return m.project.docs.sourcePosition(m.origins[line-1])
+}
+
+// Relocate rewrites a message about the generated model, so that its positions and quoted lines refer to the Compose file.
+func (m *Model) Relocate(text string) string {
+	var out strings.Builder
+	var at config.Range
+	for line := range strings.Lines(secretAdvicePattern().ReplaceAllString(text, "move the value to .env, where it is treated as a secret")) {
+		if quoted := quotedLinePattern().FindStringSubmatch(line); quoted != nil && at.File != "" {
+			if quoted[1] != "" {
+				_, snippet, _ := strings.Cut(config.Diagnostics{{Subject: at}}.Text(m.project.Source, 0, false), "\n")
+				out.WriteString(snippet)
+			}
+			continue
+		}
+		out.WriteString(modelPositionPattern().ReplaceAllStringFunc(line, func(position string) string {
+			found := modelPositionPattern().FindStringSubmatch(position)
+			number, _ := strconv.Atoi(found[1])
+			if at = m.yamlPosition(number); found[2] != "" {
+				return at.String()
+			}
+			return fmt.Sprintf("%s:%d", at.File, at.Line)
+		}))
+	}
+	return out.String()
+}

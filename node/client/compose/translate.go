@@ -1,0 +1,368 @@
+package compose
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/compose-spec/compose-go/v2/loader"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/hcltext"
+)
+
+// ModelFile is the file name under which the cluster stores the generated HCL model.
+const ModelFile = api.ComposeModelFile
+
+// Model is the result of translating a Compose project. If Diagnostics has an error, no other field is valid.
+type Model struct {
+	Diagnostics config.Diagnostics // errors and warnings, with positions in the YAML files of Project.Source
+	Source      state.Source       // the generated HCL, in the file ModelFile
+	Config      *config.Model
+	Secrets     map[string]string        // the secrets to set in the cluster, by name
+	KeepImages  map[string]time.Duration // how long each service keeps its deployed image; see client.Model
+	Data        map[string]Data          // where existing data may be found, by the volume's service name
+	// KeptPackages lists the deployed packages that services reuse, in the format of client.Model.KeepPackages.
+	KeptPackages map[string]map[string]string
+	// KeptBuilds names the services that keep their image only because of Project.KeepsBuilds.
+	KeptBuilds []string
+	// Selected names the services that a partial deployment takes from the Compose files. It is empty if the whole project is deployed.
+	Selected []string
+	// Translation is what the cluster must remember for the project's next translation.
+	Translation api.Translation
+	// JoinedNetworks names the shared networks that this deployment opens to other projects although the Compose files may be unchanged.
+	JoinedNetworks []string
+
+	// Builds lists the images to build locally. Both Builds and Outside are keyed by a package's Location in the model.
+	Builds  map[string]*Build
+	Outside map[string]string // the local paths of packages outside the project's directory
+
+	skips       map[string]func(rel string, isDir bool) bool // for each package directory, which files are excluded
+	manualSteps []string                                     // steps that the user must do by hand to deploy the generated HCL directly; Text lists them
+	project     *Project
+	tree        *element  // the model that Source is the text of
+	origins     []keyPath // the YAML key that each line of that text came from
+
+	anonymous []MountPoint // the anonymous volumes of the services that are no jobs
+
+	usesLabels bool // at least one ingress entry came from Traefik's labels
+	isParsed   bool // the whole project's model was parsed without errors
+	// withheld has the blocks of the services that lack an optional setting only because they may be unchanged, by their names in the Compose file.
+	withheld map[string]*element
+
+	directories map[string]*writableDir // the project's writable directories, by their volume's service name
+
+	// The remaining fields record the translation's inputs, which the method Stored returns for storing in the cluster.
+	paths       map[string]recordedPath
+	builtTags   map[string]string
+	secretNames map[password]string
+	unapplied   []string
+	labelHosts  []string
+	warnings    []string
+	tracked     *trackedFileHashes // the hashes of the files in writable directories; nil unless FindEdits was called
+}
+
+type translator struct {
+	*Model
+	diagnosticReport
+	variables  *variableTracker
+	open       *element // the block that is being written
+	services   []*service
+	byName     map[string]*service        // services, by their names in the Compose file
+	stores     map[string]*storageService // volumes and packages, by their names in the model
+	writable   []string                   // the project's directories that a service may write to, sorted
+	nameOwners map[string]string          // maps each service name and alias in use to its owner, to detect clashes
+	defaults   xIsonomiaMapping           // the top-level x-isonomia settings
+
+	traefiks    []traefikService  // the services that run Traefik itself
+	labelsError string            // why a first translation with Traefik's labels failed; if set, this translation ignores the labels
+	changed     map[string]bool   // the deployed services that are known to have changed, and so get their optional settings (see access.go)
+	volumeNames map[string]string // each volume's name in the model, by its display label
+}
+
+// Translate generates the HCL model. images holds the configurations of the images that are known, by the service's name in the model.
+func (p *Project) Translate(images map[string]image.Config) *Model {
+	m := p.translateWithValidLabels(images, nil)
+	changed := map[string]bool{}
+	for name, block := range m.withheld {
+		if !p.deployed.isUnchanged(block) {
+			changed[name] = true
+		}
+	}
+	if len(changed) == 0 {
+		return m
+	}
+	return p.translateWithValidLabels(images, changed)
+}
+
+func (p *Project) translateWithValidLabels(images map[string]image.Config, changed map[string]bool) *Model {
+	m := p.translate(images, changed, "")
+	if !m.usesLabels || m.isParsed {
+		return m
+	}
+	// Docker still runs a project whose labels Traefik rejects, so retry without the labels instead of failing.
+	if without := p.translate(images, changed, m.firstError()); without.isParsed {
+		return without
+	}
+	return m
+}
+
+func (p *Project) translate(images map[string]image.Config, changed map[string]bool, labelsError string) *Model {
+	m := &Model{project: p, tree: &element{}, withheld: map[string]*element{}, Secrets: map[string]string{}, Data: map[string]Data{}, KeepImages: map[string]time.Duration{},
+		Builds: map[string]*Build{}, Outside: map[string]string{}, skips: map[string]func(string, bool) bool{},
+		KeptPackages: map[string]map[string]string{}, paths: map[string]recordedPath{}, builtTags: map[string]string{}, secretNames: map[password]string{}}
+	t := &translator{Model: m, open: m.tree, diagnosticReport: diagnosticReport{p.docs, slices.Clone(p.diagnostics), slices.Clone(p.fileWarnings)}, variables: p.variables,
+		byName: map[string]*service{}, stores: map[string]*storageService{}, nameOwners: map[string]string{}, changed: changed, labelsError: labelsError}
+	if p.spec != nil {
+		t.writeProject(images)
+	}
+	if !t.diagnostics.HasErrors() {
+		t.parseModel()
+	}
+	if m.isParsed = !t.diagnostics.HasErrors(); m.isParsed {
+		t.warnOfUnusedMirror()
+	}
+	if !t.diagnostics.HasErrors() {
+		t.applySelection()
+		t.findJoinedNetworks()
+	}
+	for _, d := range t.diagnostics {
+		d.Summary, d.Hint = p.variables.replaceTokensWithVariableNames(d.Summary), p.variables.replaceTokensWithVariableNames(d.Hint)
+		m.Diagnostics = append(m.Diagnostics, d)
+	}
+	for _, summary := range t.diagnosticReport.fileWarnings {
+		m.warnings = append(m.warnings, warningID(p.variables.replaceTokensWithVariableNames(summary)))
+	}
+	slices.SortFunc(m.Diagnostics, func(a, b config.Diagnostic) int {
+		return cmp.Or(cmp.Compare(a.Subject.File, b.Subject.File), a.Subject.Line-b.Subject.Line, cmp.Compare(a.Summary, b.Summary))
+	})
+	return m
+}
+
+func (t *translator) writeProject(images map[string]image.Config) {
+	spec := t.project.spec
+	t.defaults = t.parseXIsonomia(nil, spec.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "secrets", "plain", "shared_paths", "path_owners", keyTraefikLabels)
+	for _, name := range state.SortedKeys(spec.Services) {
+		t.addService(new(spec.Services[name]), images)
+	}
+	t.backupSettings(t.defaults) // called only to validate the keys under backups, even if no service has data
+	t.findWritableMounts()
+	t.nameVolumes()
+	for _, s := range t.services { // read all ingress entries first, because one service's entry may need another service's port
+		if !s.isJob {
+			t.readIngressEntries(s)
+		}
+	}
+	t.readTraefikRoutes()
+	t.Translation.TraefikLabels = t.appliesLabelsByDefault()
+	t.writeAttribute(keyPath{"name"}, "system", toValidModelName(t.requireNoPassword(keyPath{"name"}, spec.Name)))
+	for _, s := range t.services {
+		t.writeService(s)
+	}
+	for _, name := range state.SortedKeys(t.stores) {
+		t.writeStorageService(t.stores[name])
+	}
+	t.writeIngresses()
+	t.findWritableDirs()
+	for _, s := range t.services {
+		if s.lacksOptionalSetting {
+			t.withheld[s.Name] = t.tree.block("service", s.name)
+		}
+	}
+}
+
+// parseModel prints the tree, and validates the text as a node will.
+func (t *translator) parseModel() {
+	var text []byte
+	text, t.origins = t.tree.format()
+	t.Source = state.Source{Files: map[string][]byte{ModelFile: text}, Labels: t.volumeDisplayNames()}
+	parsed, diags := config.ParseKnown(t.Source)
+	for _, d := range diags {
+		d.Subject = t.yamlPosition(d.Subject.Line)
+		d.Summary = hclBooleansToYAML(d.Summary)
+		d.Hint = hclBooleansToYAML(d.Hint)
+		for i, related := range d.Related {
+			d.Related[i] = t.yamlPosition(related.Line)
+			d.Related[i].Note = related.Note
+		}
+		t.diagnostics = append(t.diagnostics, d)
+	}
+	t.Config = parsed
+}
+
+// Text returns the HCL model, headed by a comment that lists the manual steps needed to deploy it instead of the Compose file.
+func (m *Model) Text() string {
+	steps := []string{"add state {} to each service for which the plan warns about the volumes of its image"}
+	for _, name := range state.SortedKeys(m.Secrets) {
+		steps = append(steps, fmt.Sprintf("isonomia secret set --system %s %s", m.Config.System, name))
+	}
+	for _, archive := range state.SortedKeys(m.Builds) {
+		steps = append(steps, fmt.Sprintf("build the image, then: docker save -o %s %q", archive, m.Builds[archive].Tag))
+	}
+	for _, location := range state.SortedKeys(m.Outside) {
+		steps = append(steps, fmt.Sprintf("copy %q to %q", m.Outside[location], location))
+	}
+	steps = append(steps, m.manualSteps...)
+	return "# To deploy this model instead of the Compose file, save it beside the Compose file, and:\n# - " + strings.Join(steps, "\n# - ") + "\n\n" + string(m.Source.Files[ModelFile])
+}
+
+var invalidNameCharPattern = lazyRegexp(`[^a-z0-9]`)
+
+// toValidModelName converts a Compose name to a valid model name. It must depend only on its argument, because volumes' data is looked up by that name.
+func toValidModelName(name string) string {
+	out := strings.Trim(invalidNameCharPattern().ReplaceAllString(strings.ToLower(name), "-"), "-")
+	if out == "" || len(out) > state.MaxNameLength {
+		return withHashSuffix(out, name)
+	}
+	return out
+}
+
+// ServiceName returns the name that a service of a Compose file has in the cluster.
+func ServiceName(written string) string { return toValidModelName(written) }
+
+// SystemName returns the name of the system that a Compose project with the given name deploys.
+func SystemName(project string) string {
+	return toValidModelName(cmp.Or(loader.NormalizeProjectName(project), "default"))
+}
+
+func withHashSuffix(name, of string) string {
+	suffix := fmt.Sprintf("-%.4x", sha256.Sum256([]byte(of)))
+	return strings.TrimPrefix(name[:min(len(name), state.MaxNameLength-len(suffix))]+suffix, "-")
+}
+
+// reserveServiceName assigns a service name in the model to owner, and reports an error if another owner already has it.
+func (t *translator) reserveServiceName(at keyPath, name, owner string) {
+	if other := t.nameOwners[name]; other != "" && other != owner {
+		t.addError(at, "Rename one of the two, so that their names differ.", "%s and %s would both be called %q", other, owner, name)
+		return
+	}
+	t.nameOwners[name] = owner
+}
+
+// write adds an element to the open block, and calls body to write its content.
+func (t *translator) write(e *element, body func()) {
+	outer := t.open
+	outer.body, t.open = append(outer.body, e), e
+	body()
+	t.open = outer
+}
+
+// writeBlock writes an HCL block, and calls body to write its content. An empty label is omitted.
+func (t *translator) writeBlock(at keyPath, kind, label string, body func()) {
+	t.write(&element{at: at, name: kind, label: t.requireNoPassword(at, label)}, body)
+}
+
+func (t *translator) writeAttribute(at keyPath, name string, value any) {
+	t.open.body = append(t.open.body, &element{at: at, name: name, value: hclExpression(t.formatValue(at, value))})
+}
+
+func (t *translator) writeAttributeIfNonZero(at keyPath, name string, value any) {
+	if text := t.formatValue(at, value); !slices.Contains([]string{`""`, `"0s"`, "0", "false", "[]", "{}", "null"}, text) {
+		t.writeAttribute(at, name, hclExpression(text))
+	}
+}
+
+// writeMapAttribute writes a map attribute with one line per entry. It writes nothing for an empty map.
+func writeMapAttribute[V any](t *translator, at keyPath, name string, entries map[string]V) {
+	if len(entries) > 0 {
+		t.write(&element{at: at, name: name, isMap: true}, func() {
+			for _, key := range state.SortedKeys(entries) {
+				t.writeAttribute(at.withKeys(key), t.formatKey(at, key), entries[key])
+			}
+		})
+	}
+}
+
+var unquotedHCLKeyPattern = lazyRegexp(`^[A-Z][A-Z0-9_]*$`) // upper-case keys are never HCL keywords, so they need no quotes
+
+func (t *translator) formatKey(at keyPath, key string) string {
+	if unquotedHCLKeyPattern().MatchString(key) {
+		return key
+	}
+	return t.formatValue(at, key)
+}
+
+func (t *translator) formatValue(at keyPath, value any) string {
+	var parts []string
+	switch v := value.(type) {
+	case nil:
+		return "null"
+	case hclExpression, bool, int, int64, uint32, uint64, float32, float64:
+		return fmt.Sprint(v)
+	case map[string]any:
+		for _, key := range state.SortedKeys(v) {
+			parts = append(parts, t.formatKey(at, key)+" = "+t.formatValue(at, v[key]))
+		}
+		return "{" + strings.Join(parts, ", ") + "}"
+	case []string:
+		for _, item := range v {
+			parts = append(parts, t.formatValue(at, item))
+		}
+	case []any:
+		for _, item := range v {
+			parts = append(parts, t.formatValue(at, item))
+		}
+	default:
+		return hcltext.Quote(t.requireNoPassword(at, fmt.Sprint(v)))
+	}
+	return "[" + strings.Join(parts, ", ") + "]"
+}
+
+// requireNoPassword returns text, and reports an error if it contains a password, because the setting cannot be kept secret.
+func (t *translator) requireNoPassword(at keyPath, text string) string {
+	if token := t.variables.token.FindString(text); token != "" {
+		name := t.variables.passwordForToken(token).name
+		t.addError(at, fmt.Sprintf("If the value is not a password, write %s: {plain: [%s]} at the top of the Compose file.", extensionKey, name),
+			"%s looks like a password, and cannot be kept secret in this setting", name)
+	}
+	return text
+}
+
+// expressionWithSecretRefs returns text as an HCL expression, in which each password token is replaced by a reference to a secret.
+func (t *translator) expressionWithSecretRefs(at keyPath, text string) hclExpression {
+	tokens, between := t.variables.token.FindAllString(text, -1), t.variables.token.Split(text, -1)
+	if len(tokens) == 1 && tokens[0] == text {
+		return hclExpression(t.secretReference(at, text))
+	}
+	var out strings.Builder
+	for i, part := range between {
+		if out.WriteString(hcltext.Escape(part)); i < len(tokens) {
+			out.WriteString("${" + t.secretReference(at, tokens[i]) + "}")
+		}
+	}
+	return hclExpression(`"` + out.String() + `"`)
+}
+
+// secretReference adds a token's password to Model.Secrets, and returns the HCL reference to that secret.
+func (t *translator) secretReference(at keyPath, token string) string {
+	pw := t.variables.passwordForToken(token)
+	if pw.value == "" {
+		return "secret." + toValidSecretName(pw.name)
+	}
+	if len(pw.value) > state.MaxSecret {
+		t.addError(at, "Mount the value as a file instead.", "%s is larger than the %d KiB that a secret may have", pw.name, state.MaxSecret>>10)
+	}
+	first := toValidSecretName(strings.TrimPrefix(pw.scope+"-"+pw.name, "-"))
+	name := first
+	for n := 2; t.isExternalSecret(name) || t.Secrets[name] != "" && t.Secrets[name] != pw.value; n++ {
+		name = fmt.Sprintf("%s-%d", first, n)
+	}
+	t.Secrets[name] = pw.value
+	t.secretNames[pw] = name
+	return "secret." + name
+}
+
+func (t *translator) isExternalSecret(name string) bool {
+	for _, s := range t.project.spec.Secrets {
+		if bool(s.External) && toValidSecretName(s.Name) == name {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,108 @@
+// Package intake reads existing data, a directory or a tar archive, for the import into a volume. It changes nothing and
+// follows no link below its source. An unchanged source always gives the same bytes, so an upload can resume at any offset.
+package intake
+
+import (
+	"archive/tar"
+	"bufio"
+	"compress/gzip"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
+)
+
+var (
+	// ErrInUse means that the source is being written to, so a copy would not be consistent.
+	ErrInUse = errors.New("the source data is being written")
+	// ErrOwner means that a file's user or group ID is outside the range that a container can have.
+	ErrOwner = errors.New("user and group ids in a container cannot be above 65535")
+)
+
+// Source is a directory, or a tar archive with or without gzip.
+type Source struct {
+	Path string
+	Skip func(rel string, isDir bool) bool // optional; reports whether to leave out a file or directory
+	// ForUser means that the volume's service does not start as root. It could not use the deploying user's files, so it becomes their owner.
+	ForUser bool
+}
+
+// Survey is the size and fingerprint of a Source at one moment.
+type Survey struct {
+	Bytes       int64
+	Room        int64  // the bytes that the source takes on disk, which is less than Bytes for sparse files
+	Fingerprint string // a hash that changes when any file or directory of the source changes
+
+	source             Source
+	isArchive, unowned bool
+}
+
+// Survey computes the size and fingerprint of the source from its files' metadata, without reading their contents.
+func (s Source) Survey(ctx context.Context) (Survey, error) {
+	v, sum, writers := Survey{source: s}, sha256.New(), openForWriting()
+	allOwn, beyond := true, error(nil)
+	err := s.walk(ctx, func(e sourceEntry) error {
+		h := e.header
+		if program, open := writers[e.file]; open {
+			return fmt.Errorf("%w: %s has %s open", ErrInUse, program, e.name)
+		}
+		if max(h.Uid, h.Gid) >= volumes.IDs {
+			beyond = fmt.Errorf("%q belongs to %d:%d, and %w", h.Name, h.Uid, h.Gid, ErrOwner)
+		}
+		allOwn, v.isArchive = allOwn && h.Uid == os.Getuid(), e.dir == nil
+		v.Bytes, v.Room = v.Bytes+h.Size, v.Room+min(h.Size, e.room)
+		_, err := fmt.Fprintf(sum, "%q %q %v\n", h.Name, h.Linkname, []any{h.Typeflag, h.Mode, h.Uid, h.Gid, h.Size, h.ModTime.UnixNano(), e.changed})
+		return err
+	})
+	if v.unowned = !hasOwners || allOwn && (s.ForUser || beyond != nil); err == nil && !v.unowned && !v.isArchive {
+		err = beyond
+	}
+	fmt.Fprint(sum, v.unowned)
+	v.Fingerprint = fmt.Sprintf("%.10x", sum.Sum(nil))
+	return v, err
+}
+
+// WriteTar writes the source as a tar archive. If a source directory has changed since Survey, the archive's end marker is left out.
+func (v Survey) WriteTar(ctx context.Context, w io.Writer) error {
+	if v.isArchive {
+		return copyArchive(w, v.source.Path)
+	}
+	out := tar.NewWriter(w)
+	err := v.source.walk(ctx, func(e sourceEntry) error {
+		if v.unowned {
+			e.header.Uid, e.header.Gid = volumes.Unowned, volumes.Unowned
+		}
+		return e.writeToTar(out)
+	})
+	if err != nil {
+		return err
+	}
+	if now, err := v.source.Survey(ctx); err != nil {
+		return err
+	} else if now.Fingerprint != v.Fingerprint {
+		return fmt.Errorf("%w: it changed during the copy", ErrInUse)
+	}
+	return out.Close()
+}
+
+func copyArchive(w io.Writer, name string) error {
+	f, err := os.Open(name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	const gzipMagic = "\x1f\x8b"
+	buffered := bufio.NewReader(f)
+	var plain io.Reader = buffered
+	if head, _ := buffered.Peek(len(gzipMagic)); string(head) == gzipMagic {
+		if plain, err = gzip.NewReader(buffered); err != nil {
+			return err
+		}
+	}
+	_, err = io.Copy(w, plain)
+	return err
+}

@@ -1,0 +1,43 @@
+// Package phrase formats the sentences about API responses that both node/client and the command line need.
+package phrase
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/text/words"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// NotRunning returns a line for each deployed instance that is not working.
+func NotRunning(s api.Status, now time.Time) (lines []string) {
+	for _, in := range s.Instances {
+		if in.Obsolete || in.Ready || in.StoppedBy != "" {
+			continue
+		}
+		line := fmt.Sprintf("%s on %s is %s", words.OneLine(in.Service), words.OneLine(in.Node), in.ShownPhase)
+		if in.Reason != "" {
+			line += ": " + words.OneLine(in.Reason)
+		}
+		if in.NextTry != nil && in.NextTry.After(now) {
+			line += ", tried again in " + in.NextTry.Sub(now).Round(time.Second).String()
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}
+
+// NotDeleted returns an error for the first service data or package that gc could not delete.
+func NotDeleted(gc api.GC) error {
+	for _, s := range gc.States {
+		if s.Error != "" {
+			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the data of %s on %s was not deleted: %s", s.Service, s.Node, s.Error), Hint: "To try again: isonomia gc"}
+		}
+	}
+	for _, n := range gc.Packages {
+		if n.Error != "" {
+			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the unused packages on %s were not deleted: %s", n.Node, n.Error), Hint: "To try again: isonomia gc"}
+		}
+	}
+	return nil
+}

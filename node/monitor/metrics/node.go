@@ -1,0 +1,151 @@
+package metrics
+
+import (
+	"runtime"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/monitor/usage"
+	"github.com/isonomia-mesh/isonomia/node/net/proxy"
+	"github.com/isonomia-mesh/isonomia/raftfsm"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+// Node is the input for the metrics of one node.
+type Node struct {
+	ID, Version string
+	State       *state.State
+	Usage       usage.Reading
+	Raft        raftfsm.Stats
+	Peers       []Peer
+	Store       snapshotstore.Stats
+	Proxy       proxy.Stats
+}
+
+// Peer describes this node's connection to another member.
+type Peer struct {
+	Status  mesh.Status
+	Relayed bool
+	Sample  mesh.Sample // round-trip time and clock offset; zero if there is no measurement
+}
+
+func (n *Node) collect(c *collector) {
+	c.defineMetric("build_info", "Always 1.", "version", "goversion")(1, n.Version, runtime.Version())
+	n.collectServices(c)
+	n.collectMachine(c)
+	n.collectRaft(c)
+	n.collectPeerConnectionMetrics(c)
+	n.collectProxy(c)
+	c.defineMetric("store_objects", "Number of objects in the node's package and snapshot store.")(float64(n.Store.Objects))
+	c.defineMetric("store_damaged_objects", "Number of stored objects that were found damaged and are not replaced yet.")(float64(n.Store.Damaged))
+	c.defineMetric("store_disk_bytes", "Size of the node's package and snapshot store on disk.")(float64(n.Store.Disk))
+}
+
+func (n *Node) collectServices(c *collector) {
+	define := func(name, help string) seriesAdder {
+		return c.defineMetric("service_"+name, help, labelSystem, labelService)
+	}
+	var (
+		cpu            = define("cpu_seconds_total", "CPU time used by all processes of the service.")
+		reservedCPU    = define("cpu_reserved_cores", "CPU cores reserved in the service's resources block.")
+		memory         = define("memory_bytes", "Anonymous and shared memory used by the service, excluding cached files.")
+		reservedMemory = define("memory_reserved_bytes", "Memory reserved in the service's resources block.")
+		restarts       = define("restarts_total", "Number of times the node restarted the service's active instances. Updates are not counted.")
+		connections    = define("connections_total", "Number of connections to the service that have been closed.")
+		received       = define("received_bytes_total", "Bytes received from clients, counted when a connection closes.")
+		sent           = define("sent_bytes_total", "Bytes sent to clients, counted when a connection closes.")
+	)
+	for name, r := range usage.Newest(n.State, n.ID) {
+		labels, needs := []string{name.System, name.Name}, usage.ReservedWith(n.State, r)
+		reservedCPU.addIfKnown(needs.CPU, labels...)
+		reservedMemory.addIfKnown(needs.Memory, labels...)
+		if t, ok := n.Usage.Services[name]; ok {
+			cpu.addIfKnown(t.CPUSeconds, labels...)
+			memory.addIfKnown(t.Memory, labels...)
+			restarts(float64(t.Restarts), labels...)
+			connections.addIfKnown(t.Connections, labels...)
+			received.addIfKnown(t.Received, labels...)
+			sent.addIfKnown(t.Sent, labels...)
+		}
+	}
+}
+
+func (n *Node) collectMachine(c *collector) {
+	has, reserved := usage.Capacity(n.State.Nodes.At(n.ID)), usage.Reserved(n.State, n.ID)
+	c.defineMetric("node_cpu_seconds_total", "CPU time used by the whole machine.").addIfKnown(n.Usage.CPUSeconds)
+	c.defineMetric("node_cpu_reserved_cores", "CPU cores that services have reserved.").addIfKnown(reserved.CPU)
+	c.defineMetric("node_cpu_capacity_cores", "CPU cores of the node, from its attribute named cores.").addIfKnown(has.CPU)
+	c.defineMetric("node_memory_used_bytes", "Memory in use on the machine: total minus available.").addIfKnown(n.Usage.Used.Memory)
+	c.defineMetric("node_memory_reserved_bytes", "Memory that services have reserved.").addIfKnown(reserved.Memory)
+	c.defineMetric("node_memory_capacity_bytes", "Memory of the node, from its attribute named memory.").addIfKnown(has.Memory)
+	c.defineMetric("node_disk_used_bytes", "Space in use (total minus available) on the file system of the data directory.").addIfKnown(n.Usage.Used.Disk)
+	c.defineMetric("node_disk_reserved_bytes", "Disk space that services have reserved.").addIfKnown(reserved.Disk)
+	c.defineMetric("node_disk_capacity_bytes", "Disk space of the node, from its attribute named disk.").addIfKnown(has.Disk)
+	stalls := c.defineMetric("node_stall_seconds_total", "Time that the node's processes spent waiting for cpu, memory or disk, or lost to the hypervisor (steal).", "resource")
+	stalls.addIfKnown(n.Usage.StallSeconds.CPU, "cpu")
+	stalls.addIfKnown(n.Usage.StallSeconds.Memory, "memory")
+	stalls.addIfKnown(n.Usage.StallSeconds.Disk, "disk")
+	stalls.addIfKnown(n.Usage.StallSeconds.Steal, "steal")
+}
+
+func (n *Node) collectRaft(c *collector) {
+	c.defineMetric("raft_has_leader", "1 if the node knows the current Raft leader.").addBool(n.Raft.Leader != "")
+	c.defineMetric("raft_is_leader", "1 if it leads.").addBool(n.Raft.Leading)
+	c.defineMetric("raft_is_voter", "1 if it votes.").addBool(n.Raft.Voter)
+	c.defineMetric("raft_applied_index", "Raft log index of the last command that the node has applied.")(float64(n.Raft.StateIndex))
+	var (
+		term      = c.defineMetric("raft_term", "Current Raft term of the server. The term increases with each election.")
+		committed = c.defineMetric("raft_commit_index", "Log index that a raft server knows to be committed.")
+		proposals = c.defineMetric("raft_pending_proposals", "Number of proposals in progress on the Raft server.")
+		contact   = c.defineMetric("raft_last_contact_seconds", "Time since the Raft server last heard from the leader.")
+		write     = c.defineMetric("raft_write_seconds", "Duration of a raft server's last write to its log, or of the write in progress if that is longer.")
+	)
+	if !slices.ContainsFunc(n.Raft.Servers, func(s raftfsm.Server) bool { return s.ID == n.ID }) {
+		return
+	}
+	term(float64(n.Raft.Term))
+	committed(float64(n.Raft.CommitIndex))
+	proposals(float64(n.Raft.ProposalsBegun))
+	if n.Raft.LeaderContact >= 0 {
+		contact(n.Raft.LeaderContact.Seconds())
+	}
+	if took := max(n.Raft.LastWrite, n.Raft.DiskStall); took > 0 {
+		write(took.Seconds())
+	}
+}
+
+// collectPeerConnectionMetrics aggregates over all peers, because one series per peer would grow with the square of the cluster's size.
+func (n *Node) collectPeerConnectionMetrics(c *collector) {
+	byStatus, relayed := map[mesh.Status]float64{mesh.StatusAlive: 0, mesh.StatusSuspect: 0, mesh.StatusFailed: 0}, 0.0
+	var trips, offsets []float64
+	for _, p := range n.Peers {
+		if p.Status != mesh.StatusAlive && p.Status != mesh.StatusSuspect {
+			byStatus[mesh.StatusFailed]++
+			continue
+		}
+		if byStatus[p.Status]++; p.Relayed {
+			relayed++
+		}
+		if p.Sample.RTT > 0 {
+			trips = append(trips, p.Sample.RTT.Seconds())
+		}
+		if p.Sample.HasOffset {
+			offsets = append(offsets, p.Sample.Offset.Abs().Seconds())
+		}
+	}
+	peers := c.defineMetric("mesh_peers", "Number of other nodes, by gossip status: alive, suspect or failed.", "status")
+	for status, count := range byStatus {
+		peers(count, string(status))
+	}
+	c.defineMetric("mesh_relayed_peers", "Number of nodes that this node reaches only through another node.")(relayed)
+	c.defineMetric("mesh_max_round_trip_seconds", "Longest round-trip time to another node.").addIfKnown(maxOrNil(trips))
+	c.defineMetric("mesh_max_clock_offset_seconds", "Largest difference between this node's clock and another node's.").addIfKnown(maxOrNil(offsets))
+}
+
+func maxOrNil(values []float64) *float64 {
+	if len(values) == 0 {
+		return nil
+	}
+	return new(slices.Max(values))
+}

@@ -1,0 +1,156 @@
+package secrets
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/parsed"
+	"github.com/isonomia-mesh/isonomia/node/security/keyring"
+)
+
+// Snapshots are encrypted with a key for each component. Managers can read it, and each node that has the state or a copy of it.
+// One of those nodes asks the leader when it first needs the key.
+
+func statePurpose(component string, number uint64) string {
+	return fmt.Sprintf("isonomia state %s/%d", component, number)
+}
+
+// Key returns the key that encrypts new snapshots of a component.
+// Afterwards this node's store can read all snapshots of the component.
+func (v *Vault) Key(ctx context.Context, component string) (*[32]byte, error) {
+	s := v.cfg.Replica.State()
+	unread := func(k state.StateKey) bool { return k.Readers[v.cfg.Identity.ID] == nil }
+	if have := s.Keys.At(component); len(have.Keys) == 0 || have.Exposed || slices.ContainsFunc(have.Keys, unread) {
+		index, err := v.cfg.AskKey(ctx, component)
+		if err == nil {
+			s, err = v.cfg.Replica.Wait(ctx, index)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("get the encryption key for the snapshots of %s: %w", component, err)
+		}
+	}
+	if err := v.Use(s); err != nil {
+		return nil, err
+	}
+	keys := s.Keys.At(component).Keys
+	if len(keys) == 0 {
+		return nil, fmt.Errorf("the snapshots of %s have no encryption key", component)
+	}
+	return v.openState(component, keys[len(keys)-1])
+}
+
+// All returns the keys of a component's snapshots that this node can read.
+func (v *Vault) All(component string) (all [][32]byte) {
+	for _, k := range v.cfg.Replica.State().Keys.At(component).Keys {
+		if key, err := v.openState(component, k); err == nil {
+			all = append(all, *key)
+		}
+	}
+	return all
+}
+
+func (v *Vault) openState(component string, k state.StateKey) (*[32]byte, error) {
+	key, err := v.cfg.Identity.Open(statePurpose(component, k.Number), k.Readers[v.cfg.Identity.ID])
+	if err == nil && len(key) != 32 {
+		err = errors.New("the key has the wrong length")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the encryption key for the snapshots of %s: %w", component, err)
+	}
+	return (*[32]byte)(key), nil
+}
+
+// Use gives this node's store the keys of all snapshots that the node may read.
+func (v *Vault) Use(s *state.State) error {
+	v.using.Lock()
+	defer v.using.Unlock()
+	if v.used == s.Keys {
+		return nil
+	}
+	var failed error
+	for component, keys := range s.Keys.All() {
+		for _, k := range keys.Keys {
+			name := statePurpose(component, k.Number)
+			if k.Readers[v.cfg.Identity.ID] == nil || v.opened[name] {
+				continue
+			}
+			key, err := v.openState(component, k)
+			if err == nil {
+				err = v.cfg.UseKeys(*key)
+			}
+			if v.opened == nil {
+				v.opened = map[string]bool{}
+			}
+			v.opened[name], failed = true, errors.Join(failed, err) // told once
+		}
+	}
+	v.used = s.Keys
+	return failed
+}
+
+// Grant gives a node access to the snapshots of a component. It creates a new key if managers cannot read the newest
+// one, or a removed node knows it. It works only on the leader, and returns the log index of the change.
+func (v *Vault) Grant(ctx context.Context, node, component string) (index uint64, err error) {
+	v.granting.Lock()
+	defer v.granting.Unlock()
+	s := v.cfg.Replica.State()
+	if !plan.TrustIn(parsed.Model, s).Allows(node, component, plan.HoldKey) {
+		return 0, &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("%s is not allowed to access the data of %s", s.NodeName(node), component)}
+	}
+	managers, err := v.cfg.Keys(s.Cluster)
+	if err != nil {
+		return 0, err
+	}
+	sealTo := s.Nodes.At(node).SealKey
+	var cmds []state.Command
+	readable := false // the newest key
+	keys := s.Keys.At(component).Keys
+	for _, k := range keys {
+		what := statePurpose(component, k.Number)
+		key := keyring.Keys(managers).Open(k.Managers, what)
+		readable = key != nil
+		if key == nil || k.Readers[node] != nil {
+			continue
+		}
+		sealed, err := mesh.Seal(sealTo, what, key)
+		if err != nil {
+			return 0, err
+		}
+		cmds = append(cmds, state.KeepStateKey{Component: component, Key: state.StateKey{Number: k.Number, Readers: map[string][]byte{node: sealed}}})
+	}
+	if !readable || s.Keys.At(component).Exposed {
+		next, err := v.newStateKey(sealTo, node, component, uint64(len(keys))+1)
+		if err != nil {
+			return 0, err
+		}
+		cmds = append(cmds, next)
+	}
+	if len(cmds) == 0 {
+		return s.Index, nil
+	}
+	res, err := v.cfg.Replica.Propose(ctx, cmds...)
+	if err != nil {
+		return 0, err
+	}
+	for _, r := range res {
+		err = errors.Join(err, r.Err())
+	}
+	return res[0].Index, err
+}
+
+func (v *Vault) newStateKey(sealTo []byte, node, component string, number uint64) (c state.KeepStateKey, err error) {
+	what, key := statePurpose(component, number), make([]byte, 32)
+	_, _ = rand.Read(key) // never fails (crypto/rand)
+	c = state.KeepStateKey{Component: component, Key: state.StateKey{Number: number, Readers: map[string][]byte{}}}
+	if c.Key.Managers, err = v.keyring().Seal(key, what); err == nil {
+		c.Key.Readers[node], err = mesh.Seal(sealTo, what, key)
+	}
+	return c, err
+}
