@@ -6,7 +6,6 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -49,26 +48,24 @@ func TestModelIsPure(t *testing.T) {
 	barred := []string{"os", "net", "sync", "log", "math/rand", "io/ioutil", "os/exec", "syscall", "unsafe", "crypto/rand", module + "internal"}
 	fset := token.NewFileSet()
 	var files []string
-	err := filepath.WalkDir("model", func(path string, _ fs.DirEntry, err error) error {
-		if strings.HasSuffix(path, ".go") {
-			files = append(files, path)
+	for _, p := range list(t) {
+		for _, file := range p.GoFiles {
+			if (decisions + pureText).has(strings.TrimPrefix(p.ImportPath, module)) {
+				files = append(files, filepath.Join(p.Dir, file))
+			}
 		}
-		return err
-	})
-	if err != nil || len(files) < 20 {
-		t.Fatalf("%d files: %v", len(files), err)
+	}
+	if len(files) < 20 {
+		t.Fatalf("only %d files", len(files))
 	}
 	for _, path := range files {
-		if strings.HasSuffix(path, "_test.go") {
-			continue
-		}
 		f, err := parser.ParseFile(fset, path, nil, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, imp := range f.Imports {
 			name, _ := strconv.Unquote(imp.Path.Value)
-			if name == "net/netip" || name == "net/url" { // they only parse
+			if name == "net/netip" || name == "net/url" || pureText.has(strings.TrimPrefix(name, module)) { // they only work on text
 				continue
 			}
 			if slices.ContainsFunc(barred, func(b string) bool { return name == b || strings.HasPrefix(name, b+"/") }) {

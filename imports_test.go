@@ -23,54 +23,50 @@ func (s set) has(name string) bool {
 
 // Each ends with a space, so that + joins them.
 const (
-	basics      set = "internal/bigtemp internal/durable internal/locks internal/memo snapshotstore/paged node/client/poll internal/version internal/wait node/locate internal/linux/... internal/text/... "
 	decisions   set = "model/... "
-	nouns       set = "model/state model/budget model/types model/rights model/image model/migration model/ospackage "
-	apiTypes    set = "node/api internal/text/words "
-	networking  set = "internal/net/... "
-	mirroring   set = "activate/mirror/... "
-	packing     set = "activate/image/... node/client/nix/... snapshotstore/upload node/client/ignore activate/modules/dumps activate/filecopy snapshotstore/tree "
-	reports     set = "node/monitor/doctor node/monitor/graph node/web node/dashboard "
+	nouns       set = "model/state model/budget model/types model/rights model/image model/migration model/ospackage model/storepath "
+	pureText    set = "internal/text/screen internal/text/suggest "
+	containers  set = "activate/image/... activate/filecopy "
+	networking  set = "activate/net/routing activate/net/hosts activate/net/handoff activate/net/floating activate/net/accesslog "
 	proxy       set = "node/net/proxy node/net/forward node/net/ingress node/net/resolver "
-	engines     set = "activate/modules/postgresql activate/modules/mysql activate/modules/redis activate/modules/sqlite activate/modules/git activate/modules/subversion activate/modules/fileset activate/modules/systemd activate/modules/pgserver "
 	testSupport set = "internal/testkit/... internal/compat activate/mirror/syncer/syncertest snapshotstore/backup/remote/remotetest activate/modules/statetest model/modeltest snapshotstore/treetest testcluster/... "
 )
 
-// groups says what a package may import beside its own group and basics. A package is in the first group that has it.
-// TestModelIsPure keeps even basics from model.
+// folders lists the top-level folders from the lowest to the highest. A package imports nothing from a higher folder than its own.
+var folders = []string{"internal", "model", "mesh", "raftfsm", "snapshotstore", "activate", "node", "cli", "testcluster", "."}
+
+// groups says what a package may import beside its own group and internal. A package is in the first group that has it.
+// TestModelIsPure keeps all but pureText from model.
 var groups = []struct{ members, imports set }{
-	{"testcluster/...", "node/api internal/testkit/..."}, // it sees what a user sees
-	{testSupport, decisions + mirroring + "activate snapshotstore snapshotstore/backup/... activate/modules/dumps"},
+	{"testcluster/...", "node/api"}, // it sees what a user sees
+	{testSupport, decisions + "activate activate/mirror/... activate/modules/dumps snapshotstore/..."},
+	{"internal/...", ""},
+	{"mesh/...", ""},
 	{"model/state", ""}, // Apply reads no table that differs between releases
 	{decisions, ""},
-	{apiTypes, ""},
-	{"node/client/phrase", apiTypes},
-	{basics, ""},
-	{networking, decisions},
-	{mirroring, networking},
-	{packing, nouns},
-	{"mesh/...", "internal/net/hostaddr"},
 	{"raftfsm/...", "model/state"},
-	{"snapshotstore/...", "snapshotstore/upload"},
-	{"snapshotstore/backup/...", "snapshotstore/... internal/net/hostaddr"},
-	{"activate/modules/engine", "model/state"},
-	{"activate/... activate/modules/pgserver/...", nouns + networking + mirroring + packing + "activate/modules/engine"},
-	{reports, decisions + apiTypes + networking + "mesh"},
-	{proxy, networking + mirroring + "model/state model/budget mesh"}, // it works without agent and log
-	{"node/client", decisions + apiTypes + packing + "node/client/login node/client/pack node/client/source"},
-	{"node/...", decisions + networking + mirroring + packing + reports + "activate/... activate/modules/engine activate/modules/pgserver snapshotstore/backup/... mesh raftfsm/... snapshotstore/..."},
-	{"cli/...", decisions + mirroring + packing + reports + "snapshotstore/backup/remote internal/net/hostaddr internal/net/redirects mesh node node/api node/build node/client node/security/trust"},
+	{"snapshotstore/...", ""},
+	{networking, decisions},
+	{"activate/...", nouns + "snapshotstore/tree"},
+	{"node/api/...", ""},
+	{proxy, networking + "activate/mirror/... model/state model/budget mesh"}, // it works without agent and log
+	{"node/client/...", decisions + containers + "mesh snapshotstore/tree snapshotstore/upload node/api/... node/locate"},
+	{"node/...", decisions + "activate/... mesh raftfsm/... snapshotstore/..."},
+	{"cli/...", decisions + containers + "activate/mirror/... mesh snapshotstore/tree snapshotstore/upload snapshotstore/backup/remote node node/api/... node/build " +
+		"node/client/... node/dashboard node/locate node/monitor/doctor node/monitor/graph node/security/trust node/web"},
 	{".", "cli"},
 }
 
 // confined are packages that only some may import, whatever their group allows. A user is a package or a file.
 var confined = []struct{ packages, users set }{
 	{testSupport, testSupport},
-	{engines, "node/agent/modules.go"}, // all others use the contracts of activate
+	{"activate/modules/postgresql activate/modules/mysql activate/modules/redis activate/modules/sqlite activate/modules/git activate/modules/subversion " +
+		"activate/modules/fileset activate/modules/systemd activate/modules/pgserver", "node/agent/modules.go"}, // all others use the contracts of activate
 	{"activate/modules/pgserver/pglocal", "activate/modules/pgserver activate/modules/postgresql"},
 	{"snapshotstore/backup/...", "snapshotstore/backup/... node/data/... cli/remotelogin"},
 	{"node/agent", "node node/change node/facts node/server node/view node/data/gc node/data/snapshotter node/data/backuptask node/monitor/observe"},
 	{"node/server", "node"},
+	{"node/client/...", "node/client/... cli/..."},
 }
 
 // libraries says who may use each module of others. All but model may use golang.org/x, and testSupport any.
@@ -81,11 +77,11 @@ var libraries = []struct{ packages, users set }{
 	{"github.com/hashicorp/raft github.com/hashicorp/raft-boltdb/... github.com/hashicorp/go-hclog go.etcd.io/bbolt/...", "raftfsm/..."},
 	{"github.com/hashicorp/serf/... github.com/hashicorp/memberlist github.com/hashicorp/go-msgpack/...", "mesh/..."},
 	{"github.com/quic-go/quic-go/...", "mesh node/net/ingress"},
-	{"github.com/fxamacker/cbor/...", "mesh raftfsm/... node/... node/client/login snapshotstore/backup/... activate/image/..."},
-	{"github.com/klauspost/compress/... github.com/zeebo/blake3", "snapshotstore/... snapshotstore/backup/... snapshotstore/upload cli/... node/server node/net/ingress"},
+	{"github.com/fxamacker/cbor/...", "mesh raftfsm/... node/... snapshotstore/backup/... activate/image/..."},
+	{"github.com/klauspost/compress/... github.com/zeebo/blake3", "snapshotstore/... cli/... node/client/... node/server node/net/ingress"},
 	{"filippo.io/age/...", "snapshotstore/backup/repository node/security/trust"},
 	{"github.com/minio/minio-go/... github.com/pkg/sftp", "snapshotstore/backup/remote"},
-	{"github.com/cilium/ebpf/... github.com/vishvananda/netlink/...", "activate/net/address activate/internal/net/... node/data/drill/sandbox activate/net/floating internal/net/localsock"},
+	{"github.com/cilium/ebpf/... github.com/vishvananda/netlink/...", "activate/net/... node/data/drill/sandbox internal/net/localsock"},
 	{"github.com/mdlayher/...", "activate/net/floating"},
 	{"github.com/libdns/...", "node/net/dnsprovider"},
 	{"github.com/moby/... github.com/opencontainers/runtime-spec/...", "activate/oci activate/process node/server"},
@@ -95,7 +91,7 @@ var libraries = []struct{ packages, users set }{
 	{"github.com/prometheus/... google.golang.org/protobuf/... github.com/wneessen/go-mail/...", "node/monitor/... node/server"},
 	{"github.com/mholt/acmez/... github.com/miekg/dns github.com/pires/go-proxyproto", "node/net/..."},
 	{"github.com/bmatcuk/doublestar/...", "node/client/ignore"},
-	{"github.com/spf13/... github.com/vbauerster/mpb/... github.com/google/go-containerregistry/... github.com/ulikunitz/xz github.com/mattn/go-shellwords github.com/rogpeppe/go-internal/diff", "cli/..."},
+	{"github.com/spf13/... github.com/vbauerster/mpb/... github.com/google/go-containerregistry/... github.com/ulikunitz/xz github.com/mattn/go-shellwords github.com/rogpeppe/go-internal/diff", "cli/... node/client/..."},
 	{"github.com/compose-spec/... github.com/sirupsen/logrus go.yaml.in/yaml/...", "node/client/compose"},
 }
 
@@ -106,6 +102,9 @@ func whyNotImported(file, imported string) string {
 	if !own {
 		return whyNoLibrary(importer, imported)
 	}
+	if rankOfFolder(ours) > rankOfFolder(importer) {
+		return "it is in a higher top-level folder"
+	}
 	for _, c := range confined {
 		if c.packages.has(ours) && !c.users.has(importer) && !c.users.has(file) {
 			return "it is only for " + string(c.users)
@@ -115,12 +114,17 @@ func whyNotImported(file, imported string) string {
 		if !g.members.has(importer) {
 			continue
 		}
-		if g.members.has(ours) || (basics + g.imports).has(ours) {
+		if g.members.has(ours) || ("internal/... " + g.imports).has(ours) {
 			return ""
 		}
 		return "the group " + string(g.members) + " may not"
 	}
 	return importer + " is in no group"
+}
+
+func rankOfFolder(name string) int {
+	top, _, _ := strings.Cut(name, "/")
+	return slices.Index(folders, top)
 }
 
 func whyNoLibrary(importer, imported string) string {

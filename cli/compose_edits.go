@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate/filecopy"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
@@ -74,8 +74,8 @@ func (op *operation) findEditedFiles(ctx context.Context) ([]compose.Edit, error
 		}
 	}
 	keepsData := func(volume string) bool {
-		standing := plan.Standing(has.Standings[volume])
-		return op.req.Imports[volume] == "" && standing != plan.VolumeNew
+		standing := timelines.Standing(has.Standings[volume])
+		return op.req.Imports[volume] == "" && standing != timelines.VolumeNew
 	}
 	edits, hints := op.compose.model.FindEdits(ctx, keepsData, undone)
 	for _, hint := range hints {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -105,7 +105,7 @@ func memberNote(m api.Member) string {
 	for _, key := range slices.Sorted(maps.Keys(m.Attributes)) {
 		_, notSize := strconv.ParseUint(m.Attributes[key], 10, 64)
 		given := !slices.Contains(state.FactNames(), key) || key == state.AttrDisk && notSize != nil
-		if key != "zone" && key != state.AttrNetwork && key != state.AttrDiskOutlook && key != state.AttrRuntime && key != plan.AttrNoMirror && key != types.AttrPostgreSQL && given {
+		if key != "zone" && key != state.AttrNetwork && key != state.AttrDiskOutlook && key != state.AttrRuntime && key != inventory.AttrNoMirror && key != types.AttrPostgreSQL && given {
 			parts = append(parts, key+"="+m.Attributes[key])
 		}
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
@@ -68,7 +68,7 @@ type volumeImport struct {
 	survey  intake.Survey
 
 	isGiven     bool // --import names the volume
-	standing    plan.Standing
+	standing    timelines.Standing
 	wasImported bool // the volume is deployed, and its data began with an import
 }
 
@@ -99,7 +99,7 @@ func (op *operation) importVolumeData(ctx context.Context, m *config.Model) erro
 			}
 			op.sayf("%s gets %s: %s.", oneLine(name), oneLine(source), byteSize(v.survey.Bytes))
 		}
-		op.req.Imports[v.service] = plan.ComingImport
+		op.req.Imports[v.service] = timelines.ComingImport
 	}
 	if op.dryRun {
 		return nil
@@ -131,7 +131,7 @@ func (op *operation) chooseVolumeImports(ctx context.Context, m *config.Model) (
 	}
 	op.imports.replaced = nil
 	for _, v := range choice.chosen {
-		if v.standing == plan.VolumeKept {
+		if v.standing == timelines.VolumeKept {
 			op.imports.replaced = append(op.imports.replaced, v.service)
 		}
 	}
@@ -161,8 +161,8 @@ func (op *operation) findLocalData(ctx context.Context, m *config.Model) (found 
 	}
 	for _, name := range names {
 		v := volumeImport{Data: project.Data[name], service: name, holder: m.VolumeHolder(name), isGiven: given[name] != "",
-			standing: plan.Standing(has.Standings[name]), wasImported: slices.Contains(has.Imported, name)}
-		if hasData := v.standing == plan.VolumeDeployed || v.standing == plan.VolumeKept; !hasData || v.isGiven || op.imports.fromDocker {
+			standing: timelines.Standing(has.Standings[name]), wasImported: slices.Contains(has.Imported, name)}
+		if hasData := v.standing == timelines.VolumeDeployed || v.standing == timelines.VolumeKept; !hasData || v.isGiven || op.imports.fromDocker {
 			found.volumes = append(found.volumes, v.locateLocalData(ctx, given[name], anonymous))
 		}
 	}

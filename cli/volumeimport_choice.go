@@ -5,7 +5,7 @@ import (
 	"io/fs"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
 )
@@ -33,12 +33,12 @@ func chooseImports(found localData, fromDocker bool) (importChoice, error) {
 		isOwn := v.Docker != "" && !v.External
 		hasNamedVolume = hasNamedVolume || (isOwn || v.isGiven) && v.Dir != ""
 		switch {
-		case v.standing == plan.VolumeDeployed && (v.isGiven || isOwn && v.Dir != "" && !v.wasImported):
+		case v.standing == timelines.VolumeDeployed && (v.isGiven || isOwn && v.Dir != "" && !v.wasImported):
 			inUse = append(inUse, v.service)
-		case v.standing == plan.VolumeDeployed && v.Dir != "":
+		case v.standing == timelines.VolumeDeployed && v.Dir != "":
 			imported = append(imported, v.service)
-		case v.standing == plan.VolumeDeployed:
-		case v.Dir == "" && (v.isGiven || v.External && v.standing == plan.VolumeNew):
+		case v.standing == timelines.VolumeDeployed:
+		case v.Dir == "" && (v.isGiven || v.External && v.standing == timelines.VolumeNew):
 			return out, v.wrapError(fs.ErrNotExist)
 		case v.Dir == "" && fromDocker && v.Docker != "":
 			absent = append(absent, v.Docker)

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
 )
 
@@ -40,7 +40,7 @@ func TestChooseImports(t *testing.T) {
 			name, _, _ := strings.Cut(text, " ")
 			is := func(property string) bool { return strings.Contains(text, " "+property) }
 			v := volumeImport{Data: compose.Data{Docker: name, Dir: "/" + name, External: is("external")}, service: name, isGiven: is("given"), wasImported: is("imported")}
-			for _, standing := range []plan.Standing{plan.VolumeTried, plan.VolumeKept, plan.VolumeDeployed} {
+			for _, standing := range []timelines.Standing{timelines.VolumeTried, timelines.VolumeKept, timelines.VolumeDeployed} {
 				if is(string(standing)) {
 					v.standing = standing
 				}

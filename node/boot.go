@@ -15,7 +15,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/mesh"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/facts"
@@ -110,7 +110,7 @@ func selfNode(cfg Config, id *mesh.Identity, at announceAndListenHosts, announce
 		n.Attributes[state.AttrRuntime] = runtime
 	}
 	if cfg.CloseNodePorts {
-		n.Attributes[plan.AttrClosesNodePorts] = "yes"
+		n.Attributes[diff.AttrClosesNodePorts] = "yes"
 	}
 	if at.listen != at.announce {
 		n.Attributes[state.AttrListen] = at.listen

@@ -24,6 +24,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -303,7 +304,7 @@ func (n *Node) openRaft(context.Context) error {
 		RouteToProxy: func(ctx context.Context, host string, number, to int) bool {
 			return n.agent.RouteSharedToProxy(ctx, host, number, to)
 		},
-		RouteFormer: func(ctx context.Context, host string, port plan.FormerPort, to int) bool {
+		RouteFormer: func(ctx context.Context, host string, port diff.FormerPort, to int) bool {
 			return n.agent.RouteFormer(ctx, host, port, to)
 		},
 		Route: func(ctx context.Context, host string, number, to int) bool {

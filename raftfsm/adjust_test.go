@@ -6,6 +6,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -23,7 +24,7 @@ func (s *sim) adjust() {
 	service := services[s.rng.IntN(len(services))]
 	switch s.rng.IntN(4) {
 	case 0:
-		s.adjustTo(state.KindRestart, func(in state.Intent) (plan.Plan, config.Diagnostics) {
+		s.adjustTo(state.KindRestart, func(in state.Intent) (diff.Plan, config.Diagnostics) {
 			return plan.Restarting(s.parse, s.state, in, plan.Restart{Services: []string{service}, Useless: s.rng.IntN(2) == 0})
 		}, nil)
 	case 1:
@@ -33,7 +34,7 @@ func (s *sim) adjust() {
 	case 3:
 		n := 1 + s.rng.IntN(3)
 		in, _ := s.state.Intent(simSystem, s.state.Systems.At(simSystem).Intent)
-		s.adjustTo(state.KindScale, func(in state.Intent) (plan.Plan, config.Diagnostics) {
+		s.adjustTo(state.KindScale, func(in state.Intent) (diff.Plan, config.Diagnostics) {
 			return plan.Scaling(s.parse, s.state, in, service, n)
 		}, plan.WithCount(in.Scaled, service, n))
 	}
@@ -41,7 +42,7 @@ func (s *sim) adjust() {
 
 func (s *sim) halt(on bool, services ...string) {
 	kind := map[bool]string{true: state.KindStop, false: state.KindStart}[on]
-	s.adjustTo(kind, func(in state.Intent) (plan.Plan, config.Diagnostics) {
+	s.adjustTo(kind, func(in state.Intent) (diff.Plan, config.Diagnostics) {
 		return plan.Halting(s.parse, s.state, in, services, on)
 	}, nil)
 }
@@ -55,7 +56,7 @@ func (s *sim) wakeAll() {
 	}
 }
 
-func (s *sim) adjustTo(kind string, to func(state.Intent) (plan.Plan, config.Diagnostics), scaled map[string]int) {
+func (s *sim) adjustTo(kind string, to func(state.Intent) (diff.Plan, config.Diagnostics), scaled map[string]int) {
 	sys := s.state.Systems.At(simSystem)
 	in, ok := s.state.Intent(simSystem, sys.Intent)
 	if !ok {
@@ -68,7 +69,7 @@ func (s *sim) adjustTo(kind string, to func(state.Intent) (plan.Plan, config.Dia
 	}
 	id := fmt.Sprint(kind, len(s.log))
 	s.note("%s: %+v", id, p.Changes)
-	for _, r := range s.apply(p.Commands(plan.Draft{ID: id, Kind: kind, Intent: in.Number, By: "ann", Scaled: scaled, At: s.now})...) {
+	for _, r := range s.apply(p.Commands(diff.Draft{ID: id, Kind: kind, Intent: in.Number, By: "ann", Scaled: scaled, At: s.now})...) {
 		if r.Code != state.OK {
 			s.fatal("%s: %+v", kind, r)
 		}

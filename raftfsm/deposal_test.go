@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -30,7 +30,7 @@ func (s *sim) watchPrimary(n *simNode) {
 		return
 	}
 	report := state.ReportPrimary{Component: simCarrier, Node: n.id, Epoch: st.Custody.At(simCarrier).Epoch}
-	if n.ailment != simSound && all.Failure == "" && s.now.Sub(n.ailing) > plan.DefaultPromotion {
+	if n.ailment != simSound && all.Failure == "" && s.now.Sub(n.ailing) > snapshots.DefaultPromotion {
 		report.Failure = "it ails"
 		s.propose(n, report)
 	} else if n.ailment == simSound && all.Failure != "" && runs {
@@ -129,7 +129,7 @@ var simDeposals = []func(s *sim, primary *simNode){
 		for _, n := range s.nodes {
 			s.ail(n, simCannotStart)
 		}
-		for end := s.now.Add(3 * plan.DefaultPromotion); s.now.Before(end); s.turn() {
+		for end := s.now.Add(3 * snapshots.DefaultPromotion); s.now.Before(end); s.turn() {
 			if s.holder() != last {
 				moves, last = moves+1, s.holder()
 			}

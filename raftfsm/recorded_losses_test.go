@@ -3,7 +3,8 @@ package raftfsm
 import (
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -18,7 +19,7 @@ func (s *sim) recordLosses() {
 	component := snap.CustodyKey()
 	s.accept(state.TakeSnapshot{Snapshot: snap, Epoch: 1}, state.SetRemote{Config: state.RemoteConfig{Name: system, URL: "file:///far"}})
 	s.accept(state.ClaimRemote{Name: system, Revision: s.state.Remotes.At(system).Revision})
-	s.accept(state.RecordTask{Name: system, Claim: s.state.Remotes.At(system).Claim, Copies: map[string]state.OffsiteCopy{component: plan.CopyOf([]state.Snapshot{snap})}})
+	s.accept(state.RecordTask{Name: system, Claim: s.state.Remotes.At(system).Claim, Copies: map[string]state.OffsiteCopy{component: snapshots.CopyOf([]state.Snapshot{snap})}})
 
 	s.accept(state.SwitchOff{ID: a, Epoch: 1, Saved: &state.SavedStates{Snapshots: map[string]string{component: snap.Key(), "no/such/state": snap.Key()}}})
 	s.accept(state.TakeOver{System: system, Service: snap.Service, Container: snap.Container, Node: a, Epoch: 2, Snapshot: 1, At: s.now.Add(time.Hour)})
@@ -45,7 +46,7 @@ func (s *sim) recordDiscard() {
 	s.accept(state.SwitchOff{ID: a, Epoch: 1})
 	discard := state.DiscardData{Components: []string{r.CustodyKey()}}
 	s.apply(discard)
-	s.accept(plan.Diff(s.state, system, plan.Manifest{}).Commands(plan.Draft{ID: "discard", Kind: state.KindUndeploy, At: s.now})...)
+	s.accept(diff.Diff(s.state, system, diff.Manifest{}).Commands(diff.Draft{ID: "discard", Kind: state.KindUndeploy, At: s.now})...)
 	s.accept(discard)
 	s.accept(state.MarkUp{ID: a, Epoch: 2}, state.ReportDiscarded{Component: r.CustodyKey(), Node: a})
 	s.accept(state.SwitchOff{ID: a, Epoch: 2}, state.RemoveNode{ID: a, At: s.now})

@@ -12,8 +12,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
 
@@ -261,8 +263,8 @@ func (s *sim) deploy(id string, src state.Source) {
 		s.note("compose refused: %v", diags)
 		return
 	}
-	p := plan.Diff(s.state, simSystem, man)
-	for _, r := range s.apply(p.Commands(plan.Draft{ID: id, Kind: state.KindDeploy, Source: src, At: s.now})...) {
+	p := diff.Diff(s.state, simSystem, man)
+	for _, r := range s.apply(p.Commands(diff.Draft{ID: id, Kind: state.KindDeploy, Source: src, At: s.now})...) {
 		if r.Code != state.OK {
 			s.t.Fatalf("deploy: %+v", r)
 		}
@@ -281,7 +283,7 @@ func (s *sim) rollback() {
 	}
 	var returns []state.Return
 	if s.rng.IntN(3) > 0 {
-		returns, _ = plan.ChooseReturns(s.state, simSystem, in)
+		returns, _ = timelines.ChooseReturns(s.state, simSystem, in)
 	}
 	man, diags := plan.ComposeRollback(s.state, simSystem, in.Number, returns)
 	if diags.HasErrors() {
@@ -290,8 +292,8 @@ func (s *sim) rollback() {
 	}
 	id := fmt.Sprint("rollback", len(s.log))
 	s.note("%s to intent %d, returns %v", id, in.Number, returns)
-	draft := plan.Draft{ID: id, Kind: state.KindRollback, Source: in.Source, Packages: in.Packages, Target: in.Number, At: s.now}
-	for _, r := range s.apply(plan.Diff(s.state, simSystem, man).Commands(draft)...) {
+	draft := diff.Draft{ID: id, Kind: state.KindRollback, Source: in.Source, Packages: in.Packages, Target: in.Number, At: s.now}
+	for _, r := range s.apply(diff.Diff(s.state, simSystem, man).Commands(draft)...) {
 		if r.Code != state.OK {
 			s.fatal("rollback: %+v", r)
 		}

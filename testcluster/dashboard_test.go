@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	dashboardDir    = "../internal/dashboard"
+	dashboardDir    = "../node/dashboard"
 	dashboardMarkup = "<img id=injected src=x>"
 	dashboardHTTPS  = "127.0.0.1:7443"
 	dashboardGate   = binDir + "/gate"

@@ -19,7 +19,7 @@ func TestDriverOnDRBD(t *testing.T) {
 	soak.Only(t)
 	t.Setenv(RaceEnv, "")
 	c := New(t, 1, WithGuests(1, 1024))
-	compile := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-o", filepath.Join(c.bin, "drbd.test"), "../internal/mirror/drbd")
+	compile := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-o", filepath.Join(c.bin, "drbd.test"), "../activate/mirror/drbd")
 	compile.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := compile.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

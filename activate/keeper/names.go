@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/net/hosts"
 )
 
-// The keeper gives each program the hosts file of its system, and keeps that file up to date. See activate/internal/net/hosts/DESIGN.md.
+// The keeper gives each program the hosts file of its system, and keeps that file up to date. See activate/net/hosts/DESIGN.md.
 
 func (k *keeper) needsHostsFile(spec Spec) bool {
 	return k.views && spec.Names != "" && spec.User != nil

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -21,7 +21,7 @@ func (e *problemChecker) checkBackupRemote(r state.Remote) {
 	} else if r.Damage.Cause != "" {
 		add(RemoteDamaged, r.Damage.Since, remoteFixForCause(r, r.Damage.Cause).nonDestructiveCommand(e.s, r), "backup remote %s is damaged: %s", r.Name, r.Damage.Message)
 	}
-	if r.LoginCA != "" && r.LoginCA != plan.Managers(e.s.Cluster) {
+	if r.LoginCA != "" && r.LoginCA != snapshots.Managers(e.s.Cluster) {
 		add(RemoteLoginExposed, time.Time{}, RemoteHint(r, state.CauseLogin), "a manager node that was removed from the cluster still knows the login of remote %s: replace the login at your storage provider, and then give Isonomia the new login", r.Name)
 	}
 	if !r.Writable() {
@@ -36,7 +36,7 @@ func (e *problemChecker) checkBackupRemote(r state.Remote) {
 			break
 		}
 	}
-	if limit := laterTime(r.Last.At.Add(plan.BackupEvery), r.Since).Add(maxSnapshotLateness); e.seen.Now.After(limit) {
+	if limit := laterTime(r.Last.At.Add(snapshots.BackupEvery), r.Since).Add(maxSnapshotLateness); e.seen.Now.After(limit) {
 		add(BackupTooOld, limit, remoteFixForTask(r, state.TaskBackup).nonDestructiveCommand(e.s, r), "remote %s has no backup%s", r.Name, formatNewerThan(r.Last.At))
 	}
 }
@@ -125,11 +125,11 @@ func OutcomeHint(s *state.State, r state.Remote, task state.RemoteTask) string {
 
 // checkBackupAge reports each backup remote whose copy of the instance's data is too old, whatever the reason.
 func (e *problemChecker) checkBackupAge(r *state.Instance) {
-	if !r.HasSnapshots() || r.Obsolete || e.s.Policy(r.System, r.Service).NotOffsite || plan.BackedUpIn(e.s, r.CustodyKey()) != r.CustodyKey() {
+	if !r.HasSnapshots() || r.Obsolete || e.s.Policy(r.System, r.Service).NotOffsite || snapshots.BackedUpIn(e.s, r.CustodyKey()) != r.CustodyKey() {
 		return
 	}
 	for name, remote := range e.s.Remotes.All() {
-		have, bad := plan.UsableCopy(e.s, name, r.CustodyKey())
+		have, bad := snapshots.UsableCopy(e.s, name, r.CustodyKey())
 		if limit, ok := e.backupDeadline(r, remote, have); ok && remote.Writable() && e.seen.Now.After(limit) {
 			message := fmt.Sprintf("backup remote %s has no copy of %s%s", name, r.Service, formatNewerThan(have.Taken))
 			if bad != 0 {
@@ -154,12 +154,12 @@ func (e *problemChecker) backupDeadline(r *state.Instance, remote state.Remote, 
 			}
 		}
 	}
-	_, scheduled := plan.NextSnapshot(e.s, *r)
+	_, scheduled := snapshots.NextSnapshot(e.s, *r)
 	rests := (r.Halted != "" || r.Phase == state.Sleeping) && !scheduled
 	if !waiting && (rests && have.ID != "" || !e.s.Custody.Has(r.CustodyKey())) {
 		return limit, false
 	}
-	every := plan.AskedInterval(e.s, r.System, r.Service)
+	every := snapshots.AskedInterval(e.s, r.System, r.Service)
 	due := laterTime(have.Taken.Add(every), remote.Since)
 	if have.ID == "" || r.OnDemand != nil || r.Halted != "" {
 		due = laterTime(due, changed)

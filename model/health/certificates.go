@@ -4,19 +4,19 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 func (e *problemChecker) checkCertificates() {
-	for host, need := range plan.CertificateNeeds(e.s) {
+	for host, need := range certs.CertificateNeeds(e.s) {
 		if _, examined := e.seen.Systems[need.System]; examined {
 			e.checkCertificate(need, e.s.Certificates.At(host))
 		}
 	}
 }
 
-func (e *problemChecker) checkCertificate(need plan.CertificateNeed, c state.Certificate) {
+func (e *problemChecker) checkCertificate(need certs.CertificateNeed, c state.Certificate) {
 	addf := func(code Code, since time.Time, format string, args ...any) {
 		e.addProblem(Problem{Code: code, System: need.System, Subject: c.Host, Since: since, Message: fmt.Sprintf(format, args...), Hint: CertificateHint(need)})
 	}
@@ -44,7 +44,7 @@ func (e *problemChecker) checkCertificate(need plan.CertificateNeed, c state.Cer
 }
 
 // CertificateHint returns the command with which a user renews or replaces a host's certificate.
-func CertificateHint(need plan.CertificateNeed) string {
+func CertificateHint(need certs.CertificateNeed) string {
 	if need.Source == state.FromSecrets {
 		return "isonomia secret set " + need.Ingress.TLS.Certificate + " --file FILE"
 	}
@@ -55,7 +55,7 @@ func CertificateHint(need plan.CertificateNeed) string {
 }
 
 // DNSAdvice returns a sentence that tells the user to which node the host's DNS records should point.
-func DNSAdvice(s *state.State, need plan.CertificateNeed) string {
+func DNSAdvice(s *state.State, need certs.CertificateNeed) string {
 	for _, n := range s.Nodes.All() {
 		if n.Serves(need.System, need.Ingress) && n.Takes() {
 			return fmt.Sprintf("the host name must lead to port 80 of a node that serves the host, such as %s (%s)", n.Name, n.Host)

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/drills"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -22,7 +22,7 @@ func (e *problemChecker) checkRestoreDrills(r state.InstanceSpec) {
 			Message: withReason(fmt.Sprintf("the restore drill of %s from remote %s %s", r.Service, remote, what), reason)})
 	}
 	isWatched := every > 0 || !record.Incidental // without scheduled restore drills, do not report shrinking data: it may be a cache that shrinks normally
-	if shrink := plan.Shrink(record); shrink != "" && isWatched {
+	if shrink := drills.Shrink(record); shrink != "" && isWatched {
 		add(Problem{Code: DataShrunk, Message: withReason("the data of "+r.Service+" has shrunk between restore drills", shrink) + e.describeLastGoodBackup(record) + "; if the data was deleted on purpose, accept the smaller size",
 			Hint: "isonomia drill " + r.Service + " --accept-shrink"})
 	}
@@ -31,7 +31,7 @@ func (e *problemChecker) checkRestoreDrills(r state.InstanceSpec) {
 			from(name, DrillFailed, at.Judged.At, "failed", at.Judged.Reason)
 		}
 	}
-	scheduled := plan.ScheduledDrills(e.s, r, e.seen.Now)
+	scheduled := drills.ScheduledDrills(e.s, r, e.seen.Now)
 	if every > 0 && len(scheduled) == 0 {
 		add(Problem{Code: DrillUntried, Message: "the restore drill of " + r.Service + " could not be tried: the service is not backed up to any remote", Hint: "isonomia backup status"})
 	}
@@ -56,7 +56,7 @@ func (e *problemChecker) describeLastGoodBackup(record state.Drills) string {
 	return ""
 }
 
-func (e *problemChecker) restoreDrillDelayReason(d plan.ScheduledDrill) string {
+func (e *problemChecker) restoreDrillDelayReason(d drills.ScheduledDrill) string {
 	if !d.HasCopy(e.s) {
 		return "the remote has no backup of the service yet"
 	}

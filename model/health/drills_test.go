@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/drills"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -40,7 +40,7 @@ func TestDrillProblems(t *testing.T) {
 			drill, random := strings.CutSuffix(drill, "*")
 			remote, verdict, _ := strings.Cut(drill, ":")
 			record.Begun = state.BegunDrill{Remote: remote, Random: random}
-			record, _ = plan.AfterDrill(record, state.Drill{Verdict: state.DrillVerdict(verdict), Backup: fmt.Sprint(i), At: modeltest.Epoch}, nil)
+			record, _ = drills.AfterDrill(record, state.Drill{Verdict: state.DrillVerdict(verdict), Backup: fmt.Sprint(i), At: modeltest.Epoch}, nil)
 		}
 		s.Must(state.RecordDrills{Component: s.Instance("db").CustodyKey(), Drills: record})
 		s.seen.Now, s.seen.Systems = modeltest.Epoch.Add(test.after), map[string]Wanted{"default": {}}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -25,24 +25,24 @@ func (q Quorum) Forecast() string {
 }
 
 // WithoutQuorum predicts which of a system's instances keep serving if the nodes that are down in s cost the cluster its quorum.
-func WithoutQuorum(s *state.State, system string) plan.Plan {
-	p := plan.Plan{System: system, Base: s.Systems.At(system).Generation}
+func WithoutQuorum(s *state.State, system string) diff.Plan {
+	p := diff.Plan{System: system, Base: s.Systems.At(system).Generation}
 	for _, r := range s.SystemInstances(system) {
 		if !r.Answers() {
 			continue
 		}
-		change := plan.Change{Action: plan.ActKeep, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{"the instance keeps serving"}}
+		change := diff.Change{Action: diff.ActKeep, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{"the instance keeps serving"}}
 		if why := stopReasonWithoutQuorum(s, r); why != "" {
-			change.Action, change.Reasons = plan.ActStop, []string{why}
+			change.Action, change.Reasons = diff.ActStop, []string{why}
 		}
 		p.Changes = append(p.Changes, change)
 		for _, on := range r.DependsOn {
-			if d, ok := s.Dependency(on); ok && change.Action == plan.ActKeep && stopReasonWithoutQuorum(s, d) != "" {
+			if d, ok := s.Dependency(on); ok && change.Action == diff.ActKeep && stopReasonWithoutQuorum(s, d) != "" {
 				p.Warnings = append(p.Warnings, fmt.Sprintf("%s on %s would run without its dependency %s on %s", r.Label(), s.NodeName(r.Node), d.Service, s.NodeName(d.Node)))
 			}
 		}
 	}
-	slices.SortFunc(p.Changes, func(a, b plan.Change) int {
+	slices.SortFunc(p.Changes, func(a, b diff.Change) int {
 		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(s.NodeName(a.Node), s.NodeName(b.Node)))
 	})
 	return p
@@ -56,7 +56,7 @@ func stopReasonWithoutQuorum(s *state.State, r state.Instance) string {
 	case s.Nodes.At(r.Node).Down:
 		return "its node is down, and the instance cannot be replaced without a leader"
 	case slices.ContainsFunc(awaited, func(node string) bool { return s.Nodes.At(node).Down }):
-		return "a replica is down, and the primary cannot " + plan.WriteNoun(server) + " without that replica while the cluster has no leader"
+		return "a replica is down, and the primary cannot " + diff.WriteNoun(server) + " without that replica while the cluster has no leader"
 	case len(awaited) > 0 && s.PolicyOf(server).FailsOver() && !r.IsJob(): // the database server keeps serving without a quorum, because its replicas promise not to take over
 	case state.Leased(s, r):
 		return "its lease (the permission to run) expires, because no leader renews the lease"
@@ -67,7 +67,7 @@ func stopReasonWithoutQuorum(s *state.State, r state.Instance) string {
 }
 
 // Unstoppable returns a warning for each instance that the plan would stop, but that may keep running because its node is down.
-func Unstoppable(s *state.State, p plan.Plan) (warnings []string) {
+func Unstoppable(s *state.State, p diff.Plan) (warnings []string) {
 	keys := slices.Clone(p.Gone)
 	for _, halt := range p.Halts {
 		if halt.On {

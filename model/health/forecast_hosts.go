@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/quantity"
 	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -13,7 +13,7 @@ import (
 // ForecastHosts returns warnings about the published hosts that clients could no longer reach if nodes failed or were drained. The argument then is
 // the State after that event and, if a quorum remains, after DNS records and floating IPs have been moved. p predicts what happens to the system's
 // instances.
-func ForecastHosts(s, then *state.State, p plan.Plan) (warnings []string) {
+func ForecastHosts(s, then *state.State, p diff.Plan) (warnings []string) {
 	for _, in := range s.Systems.At(p.System).Ingresses() {
 		for _, ip := range in.Floating {
 			if from, to := s.Addresses.At(ip).Node, then.Addresses.At(ip).Node; from != to && from != "" && to != "" {
@@ -32,10 +32,10 @@ func ForecastHosts(s, then *state.State, p plan.Plan) (warnings []string) {
 }
 
 // forecastBackendLoss returns a warning about the first URL path of the host that would lose all its backend services, or "".
-func forecastBackendLoss(s, then *state.State, p plan.Plan, in state.Ingress, host string) string {
+func forecastBackendLoss(s, then *state.State, p diff.Plan, in state.Ingress, host string) string {
 	for _, path := range slices.Backward(in.Paths) { // go through the ingress's paths from the shortest prefix to the longest
 		now := slices.IndexFunc(path.Backends, func(b state.IngressBackend) bool {
-			return hasLiveInstanceAfterPlan(s, plan.Plan{System: p.System}, b.Service)
+			return hasLiveInstanceAfterPlan(s, diff.Plan{System: p.System}, b.Service)
 		})
 		if now >= 0 && !slices.ContainsFunc(path.Backends, func(b state.IngressBackend) bool { return hasLiveInstanceAfterPlan(then, p, b.Service) }) {
 			if path.Prefix != "/" {
@@ -47,7 +47,7 @@ func forecastBackendLoss(s, then *state.State, p plan.Plan, in state.Ingress, ho
 	return ""
 }
 
-func hasLiveInstanceAfterPlan(s *state.State, p plan.Plan, service string) bool {
+func hasLiveInstanceAfterPlan(s *state.State, p diff.Plan, service string) bool {
 	left := 0
 	for _, r := range s.ServiceInstances(p.System, service) {
 		if !r.Obsolete && r.Halted == "" && !s.Nodes.At(r.Node).Down {
@@ -57,9 +57,9 @@ func hasLiveInstanceAfterPlan(s *state.State, p plan.Plan, service string) bool 
 	for _, c := range p.Changes {
 		switch {
 		case c.Service != service || s.Nodes.At(c.Node).Down:
-		case c.Action == plan.ActStart || c.Action == plan.ActMove:
+		case c.Action == diff.ActStart || c.Action == diff.ActMove:
 			return true
-		case c.Action == plan.ActStop:
+		case c.Action == diff.ActStop:
 			left--
 		}
 	}
@@ -107,7 +107,7 @@ func forecastIngressNodeLoss(s, then *state.State, system string, in state.Ingre
 }
 
 // AbandonedWays warns if the plan's ingresses would stop serving something that clients use now: a node in the DNS records, or HTTPS.
-func AbandonedWays(s *state.State, p plan.Plan) (warnings []string) {
+func AbandonedWays(s *state.State, p diff.Plan) (warnings []string) {
 	sys, before := s.Systems.At(p.System), map[string]state.Ingress{}
 	for _, in := range sys.Ingresses() {
 		for _, host := range in.Hosts {

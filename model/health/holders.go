@@ -6,8 +6,9 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/budget"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 )
 
 // This file checks that a service's newest snapshot is stored on as many nodes as its copies setting asks for.
@@ -69,11 +70,11 @@ func (e *problemChecker) checkFirstSnapshot(r *state.Instance, wanted int) {
 	}
 	p := Problem{Code: CopiesMissing, System: r.System, Service: r.Service, Hint: "isonomia snapshot " + r.Service}
 	var why string
-	switch due, scheduled := plan.NextSnapshot(e.s, *r); {
+	switch due, scheduled := snapshots.NextSnapshot(e.s, *r); {
 	case e.countMembers() < wanted:
 		why = tooFewNodesMessage
 		p.Hint = membersHint
-	case plan.SnapshotInterval(e.s, r.System, r.Service) == 0:
+	case snapshots.SnapshotInterval(e.s, r.System, r.Service) == 0:
 		why = "only snapshots are copied to other nodes, and no snapshot is scheduled; set every to an interval such as 1h"
 	case !scheduled:
 		why = "the service gets no scheduled snapshot while it is stopped"
@@ -95,8 +96,8 @@ func (e *problemChecker) checkHourlySecondCopy(r *state.Instance) {
 	if !e.s.PolicyOf(r.CustodyKey()).SecondCopy || r.Phase != state.Active || e.s.Nodes.At(r.Node).Down || !e.hasOtherManager(r.Node) {
 		return
 	}
-	why := "no other manager node has enough free disk space. " + plan.RemedyForObstacle(e.s, r.InstanceSpec, budget.NoRoom)
-	if id := plan.SecondHolder(e.s, r.System, r.Service); id != "" {
+	why := "no other manager node has enough free disk space. " + timelines.RemedyForObstacle(e.s, r.InstanceSpec, budget.NoRoom)
+	if id := snapshots.SecondHolder(e.s, r.System, r.Service); id != "" {
 		newest, exists := e.newestOwnSnapshot(r.CustodyKey())
 		if !exists || state.HeldByOther(e.s, newest, r.Node) || e.s.Nodes.At(id).Down || !e.isSnapshotCopyOverdue(r, newest, 2) {
 			return
@@ -109,7 +110,7 @@ func (e *problemChecker) checkHourlySecondCopy(r *state.Instance) {
 
 func (e *problemChecker) hasOtherManager(node string) bool {
 	for id, n := range e.s.Nodes.All() {
-		if id != node && plan.MayHoldSecondCopies(n) {
+		if id != node && snapshots.MayHoldSecondCopies(n) {
 			return true
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -55,7 +55,7 @@ func DescribeLoss(s *state.State, loss state.Loss) string {
 	node := s.NodeName(loss.Node)
 	what := fmt.Sprintf("%s continued on another node without the data that %s wrote after %s", service, node, formatUTC(loss.Since))
 	if loss.Base == "" {
-		what = fmt.Sprintf("%s continued from a replica that may be missing %ss made on %s", service, plan.WriteNoun(loss.Component), node)
+		what = fmt.Sprintf("%s continued from a replica that may be missing %ss made on %s", service, diff.WriteNoun(loss.Component), node)
 	}
 	switch {
 	case loss.Stray != 0:

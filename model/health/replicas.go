@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -47,7 +47,7 @@ func Failover(s *state.State, component string) (outlook string, automatic bool)
 	case heir.Node == "":
 		return "no replica is in sync", false
 	case heir.Unproven:
-		return "the replica on " + name + " may be missing recent " + plan.WriteNoun(component) + "s", false
+		return "the replica on " + name + " may be missing recent " + diff.WriteNoun(component) + "s", false
 	case s.Nodes.At(heir.Node).Down:
 		return "the replica that is in sync is on " + name + ", which is down too", false
 	case heir.Problem == reconcile.Unconfirmed:
@@ -148,7 +148,7 @@ func failingPrimaryProblem(s *state.State, r *state.Instance) Problem {
 		outlook, hint = "no running replica is in sync", logsHint(r.InstanceSpec, node)
 	}
 	return Problem{Code: PrimaryFailing, System: r.System, Service: r.Service, Hint: hint,
-		Message: withReason("the primary of "+r.Service+" on "+node+" cannot "+plan.WriteNoun(r.CustodyKey()), all.Failure) + "; " + outlook}
+		Message: withReason("the primary of "+r.Service+" on "+node+" cannot "+diff.WriteNoun(r.CustodyKey()), all.Failure) + "; " + outlook}
 }
 
 // checkLostCommits reports the newest snapshot that was saved from a replica with more commits than its primary, for as long as that snapshot exists.
@@ -156,7 +156,7 @@ func (e *problemChecker) checkLostCommits(r *state.Instance) {
 	for _, snap := range slices.Backward(e.s.ComponentSnapshots(r.CustodyKey())) {
 		if reconcile.HasLostCommits(snap) {
 			e.addProblem(Problem{Code: CommitsLost, System: r.System, Service: r.Service, Since: snap.At, Hint: "isonomia snapshots " + r.Service,
-				Message: fmt.Sprintf("%s has lost %ss in a crash: the replica on %s still had those changes, and its data is kept as snapshot %d", r.Service, plan.WriteNoun(r.CustodyKey()), e.s.NodeName(snap.Node), snap.Generation)})
+				Message: fmt.Sprintf("%s has lost %ss in a crash: the replica on %s still had those changes, and its data is kept as snapshot %d", r.Service, diff.WriteNoun(r.CustodyKey()), e.s.NodeName(snap.Node), snap.Generation)})
 			return
 		}
 	}

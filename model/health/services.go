@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -44,7 +44,7 @@ func (e *problemChecker) checkSystem(system string, wanted Wanted) {
 	for name := range services {
 		e.checkService(system, name, wanted)
 	}
-	for _, x := range plan.StrandedServices(e.s, wanted.equipment) {
+	for _, x := range inventory.StrandedServices(e.s, wanted.equipment) {
 		e.addProblem(Problem{Code: NodesUnequipped, System: system, Subject: x.Services[0], Message: x.Message(), Hint: x.Install})
 	}
 	e.checkDataLosses(system)

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -30,19 +30,19 @@ func (e *problemChecker) checkSnapshots(r *state.Instance) {
 }
 
 func (e *problemChecker) snapshotScheduleProblem(r state.Instance) Problem {
-	due, scheduled := plan.NextSnapshot(e.s, r)
+	due, scheduled := snapshots.NextSnapshot(e.s, r)
 	if !scheduled {
 		return Problem{}
 	}
 	p := Problem{Since: due, Hint: "isonomia snapshot " + r.Service}
-	every := plan.SnapshotInterval(e.s, r.System, r.Service)
+	every := snapshots.SnapshotInterval(e.s, r.System, r.Service)
 	late := min(e.seen.Now.Sub(due), e.seen.Now.Sub(r.At)) // do not count time in which the instance was asleep or stopped
 	if why := e.seen.Instances[r.Key].SnapshotFailure; why != "" {
 		p.Code, p.Message = SnapshotFailing, withReason("the scheduled snapshots of "+r.Service+" fail", why)
 	} else if late > min(max(every, minSnapshotLateness), maxSnapshotLateness) {
 		p.Code, p.Message = SnapshotOverdue, "the scheduled snapshot of "+r.Service+" is overdue"
 	}
-	isUnasked := p.Code != "" && e.s.PolicyOf(r.CustodyKey()).Copies == 1 && plan.WhyScheduled(e.s, r, e.seen.Now) == plan.WhySecondCopy
+	isUnasked := p.Code != "" && e.s.PolicyOf(r.CustodyKey()).Copies == 1 && snapshots.WhyScheduled(e.s, r, e.seen.Now) == snapshots.WhySecondCopy
 	if isUnasked {
 		p.Hint = "isonomia df" // do not suggest a manual snapshot: it would use up the disk space that the automatic hourly snapshot leaves free
 	}
@@ -53,7 +53,7 @@ func (e *problemChecker) snapshotVerificationProblem(r state.Instance) Problem {
 	// A bad snapshot stays a problem until a newer one is verified.
 	snap, _ := e.s.NewestSnapshot(r.CustodyKey(), func(snap state.Snapshot) bool { return snap.Bad() || !snap.Proven.IsZero() })
 	if !snap.Bad() {
-		snap, _ = plan.LastJudged(e.s, r.CustodyKey())
+		snap, _ = snapshots.LastJudged(e.s, r.CustodyKey())
 	}
 	v, name := snap.Verification, fmt.Sprintf("snapshot %d of %s", snap.Generation, r.Service)
 	switch {
@@ -61,7 +61,7 @@ func (e *problemChecker) snapshotVerificationProblem(r state.Instance) Problem {
 		return Problem{Code: SnapshotBad, Since: v.At, Message: withReason(name+" cannot be restored", v.Reason), Hint: "isonomia snapshots " + r.Service}
 	case v.Verdict != state.VerdictUntried:
 		return Problem{}
-	case !plan.Verifiable(snap.Type):
+	case !snapshots.Verifiable(snap.Type):
 		return Problem{Code: SnapshotUnverifiable, Message: withReason("the snapshots of "+r.Service+" are not verified by test restores", v.Reason), Hint: "isonomia snapshots " + r.Service}
 	}
 	p := Problem{Code: SnapshotUntried, Since: v.At, Message: withReason(name+" is not verified by a test restore", v.Reason), Hint: "isonomia check --restore"}
@@ -83,7 +83,7 @@ func (e *problemChecker) walArchiveProblem(r state.Instance) Problem {
 	}
 	snap, ok := e.s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return !x.Archive.GapSince.IsZero() })
 	a := snap.Archive
-	earlier, isBridged := plan.BridgedChain(e.s.ComponentSnapshots(r.CustodyKey()), a)
+	earlier, isBridged := snapshots.BridgedChain(e.s.ComponentSnapshots(r.CustodyKey()), a)
 	if !ok || e.seen.Now.Sub(a.From) >= walArchiveGapReportDuration || isBridged && state.HeldByOther(e.s, earlier, "") {
 		return Problem{}
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -118,7 +119,7 @@ func TestForecastFollowsSteering(t *testing.T) {
 		if test.quorum {
 			then = serving.Steered(then)
 		}
-		if got := strings.Join(ForecastHosts(s.S, then, plan.Plan{System: "default"}), "\n"); !strings.HasPrefix(got, test.want) || (got == "") != (test.want == "") {
+		if got := strings.Join(ForecastHosts(s.S, then, diff.Plan{System: "default"}), "\n"); !strings.HasPrefix(got, test.want) || (got == "") != (test.want == "") {
 			t.Errorf("%+v: %q", test, got)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -17,7 +18,7 @@ type Wanted struct {
 	instances map[string]int      // number of instances, by service
 	needs     map[string][]string // for each service, the services whose addresses it needs
 	unplaced  map[string]string   // why services fit on no node (plan.Unplaced); nil if all are placed
-	equipment []plan.Equipment
+	equipment []inventory.Equipment
 }
 
 // DependsOnNodes reports whether w includes reasons why services fit on no node. Those reasons can change without a new generation.
@@ -32,7 +33,7 @@ func WantedBy(parse config.Parser, s *state.State, system string) Wanted {
 	if diags.HasErrors() {
 		return Wanted{} // an automatic repair also needs the model, so none can have dropped instances, and State still has them all
 	}
-	w := Wanted{instances: map[string]int{}, needs: map[string][]string{}, equipment: plan.EquipmentForFailover(m, in.Excluded)}
+	w := Wanted{instances: map[string]int{}, needs: map[string][]string{}, equipment: inventory.EquipmentForFailover(m, in.Excluded)}
 	if g, _ := s.Generation(system, sys.Generation); g.Kind == state.KindDeploy {
 		return w // a deployment is refused unless all instances fit, so State has them all
 	}

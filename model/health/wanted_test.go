@@ -6,6 +6,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -18,7 +19,7 @@ func TestUsedPackageNeedsNoNode(t *testing.T) {
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
-	s.Must(plan.Diff(s.S, "default", m).Commands(plan.Draft{ID: "tools", Kind: state.KindDeploy, Source: modeltest.Source(text), Packages: packages, At: modeltest.Epoch})...)
+	s.Must(diff.Diff(s.S, "default", m).Commands(diff.Draft{ID: "tools", Kind: state.KindDeploy, Source: modeltest.Source(text), Packages: packages, At: modeltest.Epoch})...)
 	s.repair()
 	s.Decide()
 	s.Drain(s.S.NodeName(s.Instance("web").Node), true)

@@ -9,8 +9,10 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -102,7 +104,7 @@ func Parse(t Tester, text string) *config.Model {
 	return m
 }
 
-func (c *Cluster) Compose(text string) (plan.Manifest, config.Diagnostics) {
+func (c *Cluster) Compose(text string) (diff.Manifest, config.Diagnostics) {
 	return plan.Compose{State: c.S, System: "default", Model: Parse(c.t, text), Packages: c.images(text)}.Run()
 }
 
@@ -119,7 +121,7 @@ func (c *Cluster) images(text string) map[string]string {
 	return trees
 }
 
-func (c *Cluster) MustCompose(text string) plan.Manifest {
+func (c *Cluster) MustCompose(text string) diff.Manifest {
 	c.t.Helper()
 	m, diags := c.Compose(text)
 	if diags.HasErrors() {
@@ -128,15 +130,15 @@ func (c *Cluster) MustCompose(text string) plan.Manifest {
 	return m
 }
 
-func (c *Cluster) Plan(text string) plan.Plan {
+func (c *Cluster) Plan(text string) diff.Plan {
 	c.t.Helper()
-	return plan.Diff(c.S, "default", c.MustCompose(text))
+	return diff.Diff(c.S, "default", c.MustCompose(text))
 }
 
 // Deploy commits a model; its instances are planned.
 func (c *Cluster) Deploy(text string) {
 	c.t.Helper()
-	c.Must(c.Plan(text).Commands(plan.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: Source(text), Packages: c.images(text), At: Epoch})...)
+	c.Must(c.Plan(text).Commands(diff.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: Source(text), Packages: c.images(text), At: Epoch})...)
 }
 
 // Settle advances all instances until the newest generation is complete, and then settles the intent.
@@ -320,7 +322,7 @@ func (c *Cluster) Unchanged(text string) {
 	c.t.Helper()
 	for _, adapt := range []bool{false, true} {
 		m, diags := plan.Compose{State: c.S, System: "default", Model: Parse(c.t, text), Adapt: adapt}.Run()
-		if p := plan.Diff(c.S, "default", m); diags.HasErrors() || !p.Empty() {
+		if p := diff.Diff(c.S, "default", m); diags.HasErrors() || !p.Empty() {
 			c.t.Fatalf("adapt=%t: %v %+v of\n%s", adapt, diags, p, text)
 		}
 	}
@@ -392,11 +394,11 @@ func (c *Cluster) Back(generation uint64) (returns []state.Return, lack []string
 	c.t.Helper()
 	g, _ := c.S.Generation("default", generation)
 	in := c.Intent(g.Intent)
-	returns, lack = plan.ChooseReturns(c.S, "default", in)
+	returns, lack = timelines.ChooseReturns(c.S, "default", in)
 	m, diags := plan.ComposeRollback(c.S, "default", in.Number, returns)
 	if diags.HasErrors() {
 		c.t.Fatal(diags)
 	}
-	c.Must(plan.Diff(c.S, "default", m).Commands(plan.Draft{ID: fmt.Sprint("back", c.Index), Kind: state.KindRollback, Target: in.Number, Source: in.Source, At: Epoch})...)
+	c.Must(diff.Diff(c.S, "default", m).Commands(diff.Draft{ID: fmt.Sprint("back", c.Index), Kind: state.KindRollback, Target: in.Number, Source: in.Source, At: Epoch})...)
 	return returns, lack
 }

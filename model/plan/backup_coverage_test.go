@@ -8,6 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -24,7 +25,7 @@ func TestUndeployedDataGetsAFinalSnapshotEachTime(t *testing.T) {
 	c := withRemote(t, "state {}")
 	want := func(when string, unsaved int) {
 		t.Helper()
-		if got, all := plan.AwaitFinalSnapshot(c.S, "far"), plan.BackedUp(c.S, "far"); len(got) != unsaved || fmt.Sprint(all) != "["+dbData+"]" {
+		if got, all := snapshots.AwaitFinalSnapshot(c.S, "far"), snapshots.BackedUp(c.S, "far"); len(got) != unsaved || fmt.Sprint(all) != "["+dbData+"]" {
 			t.Errorf("%s: %v await a snapshot, and %v are backed up", when, got, all)
 		}
 	}
@@ -65,7 +66,7 @@ func TestBackupGaps(t *testing.T) {
 		for _, step := range tc.steps {
 			step(c)
 		}
-		if got := plan.BackupGaps(c.S, "far", modeltest.Epoch.Add(tc.after)); len(got) != tc.gaps {
+		if got := snapshots.BackupGaps(c.S, "far", modeltest.Epoch.Add(tc.after)); len(got) != tc.gaps {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
@@ -81,8 +82,8 @@ func TestBackupWaitsForTheFirstSnapshotOrFails(t *testing.T) {
 			c.S.Instances = c.S.Instances.Set(key, r)
 		}
 		now := modeltest.Epoch.Add(after)
-		wait, _ := plan.TaskWait(c.S, c.S.Remotes.At("far"), state.TaskBackup, now)
-		if got := plan.BackupGaps(c.S, "far", now); wait > 0 != waits || len(got) != gaps {
+		wait, _ := snapshots.TaskWait(c.S, c.S.Remotes.At("far"), state.TaskBackup, now)
+		if got := snapshots.BackupGaps(c.S, "far", now); wait > 0 != waits || len(got) != gaps {
 			t.Errorf("%s: the backup waits %v, and would lack %v", when, wait, got)
 		}
 	}
@@ -108,7 +109,7 @@ func TestDataThatAnEarlierReleaseUndeployed(t *testing.T) {
 		if tc.forgotten {
 			c.S.Intents = c.S.Intents.Delete(state.SystemKey("default", 1))
 		}
-		if owed, gaps := plan.DecideFormerData(config.ParseKnown, c.S, "far"); len(owed) != tc.owed || len(gaps) != tc.gaps || len(plan.BackedUp(c.S, "far")) > 0 {
+		if owed, gaps := plan.DecideFormerData(config.ParseKnown, c.S, "far"); len(owed) != tc.owed || len(gaps) != tc.gaps || len(snapshots.BackedUp(c.S, "far")) > 0 {
 			t.Errorf("%+v: %v are owed, with the gaps %v", tc, owed, gaps)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -27,7 +27,7 @@ func TestWhatABackupHolds(t *testing.T) {
 	for words, want := range map[string]string{"": "", "a b c": "c", "a+ b+ c d": "db", "a b+": "b", "a+ b c-": "cba"} {
 		c, got := withRemote(t, "state {}"), ""
 		addSnapshots(c, words)
-		for _, snap := range plan.BackupSnapshots(c.S.ServiceSnapshots("default", "db")) {
+		for _, snap := range snapshots.BackupSnapshots(c.S.ServiceSnapshots("default", "db")) {
 			got += snap.ID
 		}
 		if got != want {
@@ -40,9 +40,9 @@ func TestOptOutOutlastsItsService(t *testing.T) {
 	t.Parallel()
 	c := withRemote(t, "state { offsite = false }")
 	addSnapshots(c, "a")
-	deployed := plan.BackedUp(c.S, "far")
+	deployed := snapshots.BackedUp(c.S, "far")
 	c.Run(modeltest.Service("web", ""))
-	if got := append(deployed, plan.BackedUp(c.S, "far")...); len(got) > 0 {
+	if got := append(deployed, snapshots.BackedUp(c.S, "far")...); len(got) > 0 {
 		t.Errorf("backed up: %v", got)
 	}
 }
@@ -59,7 +59,7 @@ func TestRemoteSchedulesSnapshots(t *testing.T) {
 		r := c.Instance("db")
 		r.At = modeltest.Epoch
 		for _, after := range want {
-			if due, scheduled := plan.NextSnapshot(c.S, r); scheduled != (after > 0) || scheduled && due.Sub(r.At) != after {
+			if due, scheduled := snapshots.NextSnapshot(c.S, r); scheduled != (after > 0) || scheduled && due.Sub(r.At) != after {
 				t.Errorf("%s: due at %v (%v), not after %v", block, due, scheduled, after)
 			}
 			addSnapshots(c, "a")
@@ -68,14 +68,14 @@ func TestRemoteSchedulesSnapshots(t *testing.T) {
 }
 
 // pruned adds a backup at each of the times, pruning after each, and returns those that are left, the last first.
-func pruned(s *state.State, keep time.Duration, left []plan.StoredBackup, from time.Time, step time.Duration, n int) []plan.StoredBackup {
+func pruned(s *state.State, keep time.Duration, left []snapshots.StoredBackup, from time.Time, step time.Duration, n int) []snapshots.StoredBackup {
 	r := s.Remotes.At("far")
 	r.Keep = keep
 	for i := range n {
 		at := from.Add(time.Duration(i) * step)
-		left = append([]plan.StoredBackup{{ID: at.String(), At: at, States: map[string]bool{"default/db/process": false}}}, left...)
-		kept := plan.RetainBackups(s, r, left)
-		left = slices.DeleteFunc(left, func(b plan.StoredBackup) bool { return kept[b.ID] == "" })
+		left = append([]snapshots.StoredBackup{{ID: at.String(), At: at, States: map[string]bool{"default/db/process": false}}}, left...)
+		kept := snapshots.RetainBackups(s, r, left)
+		left = slices.DeleteFunc(left, func(b snapshots.StoredBackup) bool { return kept[b.ID] == "" })
 	}
 	return left
 }
@@ -85,11 +85,11 @@ func TestBackupsThinOutWithAge(t *testing.T) {
 	s := withRemote(t, "state {}").S
 	left := pruned(s, 0, nil, modeltest.Epoch, backupDay, 500)
 	left = pruned(s, 0, left, left[0].At.Add(time.Hour), 20*time.Minute, 200)
-	reasons := map[plan.KeepReason]int{}
-	for _, why := range plan.RetainBackups(s, s.Remotes.At("far"), left) {
+	reasons := map[snapshots.KeepReason]int{}
+	for _, why := range snapshots.RetainBackups(s, s.Remotes.At("far"), left) {
 		reasons[why]++
 	}
-	for why, want := range map[plan.KeepReason]int{plan.KeptRecent: 18, plan.KeptHourly: 42, plan.KeptDaily: 28, plan.KeptWeekly: 22, plan.KeptMonthly: 6} {
+	for why, want := range map[snapshots.KeepReason]int{snapshots.KeptRecent: 18, snapshots.KeptHourly: 42, snapshots.KeptDaily: 28, snapshots.KeptWeekly: 22, snapshots.KeptMonthly: 6} {
 		if got := reasons[why]; got < want || got > want+1 {
 			t.Errorf("%d are %s, not %d", got, why, want)
 		}
@@ -116,7 +116,7 @@ func TestLastGoodBackupsStay(t *testing.T) {
 	t.Parallel()
 	s, db := withRemote(t, "state {}").S, "default/db/process"
 	s.Drills = s.Drills.Set(db, state.Drills{Remotes: map[string]state.RemoteDrills{"far": {Passed: state.Drill{Backup: "6"}}}})
-	backups := []plan.StoredBackup{{Broken: true}, {}, {States: map[string]bool{db: false}}, {Broken: true, States: map[string]bool{db: true}},
+	backups := []snapshots.StoredBackup{{Broken: true}, {}, {States: map[string]bool{db: false}}, {Broken: true, States: map[string]bool{db: true}},
 		{States: map[string]bool{db: true}}, {States: map[string]bool{db: true, "default/deleted/process": true}}, {}, {}}
 	for i := range backups {
 		backups[i].ID, backups[i].At = fmt.Sprint(i), modeltest.Epoch.Add(-time.Duration(i)*backupDay)
@@ -124,7 +124,7 @@ func TestLastGoodBackupsStay(t *testing.T) {
 	r := s.Remotes.At("far")
 	r.Keep = time.Hour
 	const want = "map[0:newest 1:newest 2:last copy 3:last verified 4:last verified 6:last drilled]"
-	if got := fmt.Sprint(plan.RetainBackups(s, r, backups)); got != want {
+	if got := fmt.Sprint(snapshots.RetainBackups(s, r, backups)); got != want {
 		t.Errorf("%s, not %s", got, want)
 	}
 }
@@ -137,9 +137,9 @@ func TestStoppedStateGetsALastSnapshot(t *testing.T) {
 		adjust(t, c, state.KindStop, halt(true, "db"), nil)
 		r := c.Instance("db")
 		r.At = modeltest.Epoch.Add(time.Hour)
-		_, last := plan.NextSnapshot(c.S, r)
+		_, last := snapshots.NextSnapshot(c.S, r)
 		c.AddSnapshot("db", state.Snapshot{ID: "b", At: r.At})
-		if _, more := plan.NextSnapshot(c.S, r); last != want || more {
+		if _, more := snapshots.NextSnapshot(c.S, r); last != want || more {
 			t.Errorf("%s: a last one: %v; more: %v", block, last, more)
 		}
 	}
@@ -152,7 +152,7 @@ func TestRestoredImportIsRecovered(t *testing.T) {
 	addSnapshots(c, "a")
 	c.Must(state.TakeSnapshot{Epoch: 1, Foreign: true, Snapshot: state.Snapshot{System: "default", Service: "db", Container: "process", ID: "b", Node: "id-n1"}})
 	for _, want := range []string{"a", "b"} {
-		usable := plan.UsableSnapshots(plan.BackupSnapshots(c.S.ServiceSnapshots("default", "db")), "default/db/process")
+		usable := snapshots.UsableSnapshots(snapshots.BackupSnapshots(c.S.ServiceSnapshots("default", "db")), "default/db/process")
 		if got := usable[len(usable)-1].ID; got != want {
 			t.Errorf("a recovery takes %s, not %s", got, want)
 		}
@@ -166,7 +166,7 @@ func TestRecoveredDataOfAnUndeployedServiceAreBackedUp(t *testing.T) {
 	addSnapshots(old, "a")
 	old.Run(modeltest.Service("web", ""))
 	commitRecovery(t, now, recoveryOf(t, old, now))
-	if got := plan.BackedUp(now.S, "far"); len(got) != 1 {
+	if got := snapshots.BackedUp(now.S, "far"); len(got) != 1 {
 		t.Errorf("backed up: %v", got)
 	}
 }

@@ -9,7 +9,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 )
 
 func photoProject(title, policy string) string {
@@ -50,10 +53,10 @@ func TestSnapshotBeforeUpdateIsForecast(t *testing.T) {
 		cluster.Image = "one"
 		cluster.Run(photoProject("first", ""))
 		cluster.Image = c.image
-		then, stores := cluster.Plan(photoProject("second", c.policy)).StoresBeforeUpdate(cluster.S, plan.Draft{Kind: state.KindDeploy})
+		then, stores := plan.StoresBeforeUpdate(cluster.Plan(photoProject("second", c.policy)), cluster.S, diff.Draft{Kind: state.KindDeploy})
 		got := ""
 		for _, store := range stores {
-			got += plan.DescribeForecast(then, store.InstanceSpec, c.forecast)
+			got += timelines.DescribeForecast(then, store.InstanceSpec, c.forecast)
 		}
 		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: %q", name, got)
@@ -71,7 +74,7 @@ func TestRestoreWithoutRoomIsForecast(t *testing.T) {
 	held.Wanted = "older"
 	cluster.S.Custody = cluster.S.Custody.Set(db.CustodyKey(), held)
 	slow, full := budget.Forecast{Bytes: 1 << 40, BusyRead: time.Hour}, budget.Forecast{Growth: 2 << 30, Lack: 1 << 30}
-	if ofSlow, ofFull := plan.DescribeForecast(cluster.S, db, slow), plan.DescribeForecast(cluster.S, db, full); ofSlow != "" || !strings.Contains(ofFull, "will probably fail") {
+	if ofSlow, ofFull := timelines.DescribeForecast(cluster.S, db, slow), timelines.DescribeForecast(cluster.S, db, full); ofSlow != "" || !strings.Contains(ofFull, "will probably fail") {
 		t.Errorf("got %q and %q", ofSlow, ofFull)
 	}
 }
@@ -118,7 +121,7 @@ func TestOptionalSnapshotGivesWayOnAFullDisk(t *testing.T) {
 		cluster.Announce(state.AttrDisk, "100000000000", "n1")
 		cluster.Announce(state.AttrDiskFree, c.free, "n1")
 		cluster.Decide()
-		surplus := plan.Surplus(cluster.S, "default", func(string) state.StatePolicy { return cluster.S.Policy("default", "db") })
+		surplus := snapshots.Surplus(cluster.S, "default", func(string) state.StatePolicy { return cluster.S.Policy("default", "db") })
 		cluster.Must(state.DropSnapshots{Keys: surplus})
 		if cluster.S.Snapshots.Has(snap.Key()) == c.goes {
 			t.Errorf("%+v: the surplus is %v", c, surplus)

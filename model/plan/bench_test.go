@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -89,7 +90,7 @@ func deployed(b *testing.B, s *state.State, m *config.Model) *state.State {
 	if diags.HasErrors() {
 		b.Fatal(diags)
 	}
-	for i, cmd := range plan.Diff(s, "default", manifest).Commands(plan.Draft{ID: "p", Kind: state.KindDeploy, At: modeltest.Epoch}) {
+	for i, cmd := range diff.Diff(s, "default", manifest).Commands(diff.Draft{ID: "p", Kind: state.KindDeploy, At: modeltest.Epoch}) {
 		var res []state.Result
 		if s, res = state.Apply(s, uint64(i+1), []state.Command{cmd}); res[0].Code != state.OK {
 			b.Fatal(res[0])
@@ -131,8 +132,8 @@ func BenchmarkAdapt(b *testing.B) {
 					b.Fatal(diags)
 				}
 				moved = 0
-				for _, c := range plan.Diff(s, "default", m).Changes {
-					if c.Action == plan.ActMove {
+				for _, c := range diff.Diff(s, "default", m).Changes {
+					if c.Action == diff.ActMove {
 						moved++
 					}
 				}
@@ -162,22 +163,22 @@ func BenchmarkPlan(b *testing.B) {
 		c.Drain("n5", true)
 		drained := c.S
 		c.Drain("n5", false)
-		deploy := func(s *state.State, text string) func() (*state.State, plan.Manifest, config.Diagnostics) {
+		deploy := func(s *state.State, text string) func() (*state.State, diff.Manifest, config.Diagnostics) {
 			model := modeltest.Parse(b, text)
-			return func() (*state.State, plan.Manifest, config.Diagnostics) {
+			return func() (*state.State, diff.Manifest, config.Diagnostics) {
 				m, diags := plan.Compose{State: s, System: "default", Model: model}.Deployment()
 				return s, m, diags
 			}
 		}
 		for _, k := range []struct {
 			name    string
-			compose func() (*state.State, plan.Manifest, config.Diagnostics)
+			compose func() (*state.State, diff.Manifest, config.Diagnostics)
 		}{
 			{"new", deploy(empty, sleepers(services, "s", "1"))},
 			{"unchanged", deploy(c.S, sleepers(services, "s", "2"))},
 			{"upgrade", deploy(c.S, sleepers(services, "s", "3"))},
 			{"others", deploy(c.S, sleepers(services, "t", "3"))},
-			{"rollback", func() (*state.State, plan.Manifest, config.Diagnostics) {
+			{"rollback", func() (*state.State, diff.Manifest, config.Diagnostics) {
 				m, diags := plan.ComposeRollback(drained, "default", 1, nil)
 				return drained, m, diags
 			}},
@@ -188,8 +189,8 @@ func BenchmarkPlan(b *testing.B) {
 					if diags.HasErrors() {
 						b.Fatal(diags)
 					}
-					plan.Strangers(s, "default", m)
-					plan.Diff(s, "default", m).Commands(plan.Draft{ID: "p", Kind: state.KindDeploy, At: modeltest.Epoch})
+					diff.Strangers(s, "default", m)
+					diff.Diff(s, "default", m).Commands(diff.Draft{ID: "p", Kind: state.KindDeploy, At: modeltest.Epoch})
 				}
 				b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N*services), "µs/service")
 			})

@@ -7,6 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -99,7 +100,7 @@ func TestDatabaseDoesNotMoveIntoAnOlderServer(t *testing.T) {
 	c := newPGCluster(t, 1)
 	c.Announce(state.AttrServerVersions, types.PostgreSQL+": postgresql 17.2", "n1")
 	c.Run(`service "db" { type = "postgresql-database" }`)
-	e := plan.CheckLoads(c.S, c.MustCompose(modeltest.CarriedDatabase("")).Instances, nil)
+	e := inventory.CheckLoads(c.S, c.MustCompose(modeltest.CarriedDatabase("")).Instances, nil)
 	if e == nil {
 		t.Fatal("not refused")
 	}

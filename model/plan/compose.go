@@ -58,9 +58,9 @@ type composer struct {
 	services  []*config.Service   // without the excluded, in name order
 	suspended map[string][]string // service -> the pin of its model, while keepPrimariesAfterFailover has replaced that
 	decls     map[string]*config.NodeDecl
-	info      map[string]NodeInfo          // by node id
-	attrs     map[string]map[string]string // by node id: attributes without their provenance
-	previous  map[string][]string          // service -> node ids
+	info      map[string]inventory.NodeInfo // by node id
+	attrs     map[string]map[string]string  // by node id: attributes without their provenance
+	previous  map[string][]string           // service -> node ids
 	preferred map[string]state.Reservation
 	where     map[string][]string          // service -> node ids, which services of a group share
 	nodes     []string                     // ids, in name order
@@ -72,13 +72,13 @@ type composer struct {
 	lacking   map[string]map[string]string // by type: nodes that cannot run it, with the reason
 	fits      map[string][]string          // by askedOf: the nodes that may take such a service
 	moved     map[string]string
-	explained []Placement
+	explained []diff.Placement
 	detached  []string // the services that have lost a dependency to an undeploy
 	named     map[string]*config.Service
 	bound     map[string]*group           // by service: what must be on one node
 	holds     map[string]hostPathLocation // by service; nil if paths of nodes play no part
 	pathUsers []instanceWithHostPaths
-	paths     []PathUse
+	paths     []diff.PathUse
 	lastGone  map[string][]*state.InstanceSpec // by service; nil until lastRemovedInstances needs it
 	numbers   *allotter
 	reserved  map[string]state.Reservation
@@ -116,10 +116,10 @@ func (in Compose) composer() *composer {
 }
 
 // Run composes the manifest. If the diagnostics contain errors, the manifest is not valid.
-func (in Compose) Run() (Manifest, config.Diagnostics) {
+func (in Compose) Run() (diff.Manifest, config.Diagnostics) {
 	c := in.composer()
 	if c.diags.HasErrors() {
-		return Manifest{}, c.diagnosticsToReport()
+		return diff.Manifest{}, c.diagnosticsToReport()
 	}
 	c.recall()
 	warnings, diags := c.in.changeSchemas(c.services)
@@ -131,12 +131,12 @@ func (in Compose) Run() (Manifest, config.Diagnostics) {
 	c.reserve()
 	c.checkVirtualAddresses()
 	if c.diags.HasErrors() {
-		return Manifest{}, c.diagnosticsToReport()
+		return diff.Manifest{}, c.diagnosticsToReport()
 	}
 	services := dependenciesFirst(c.services)
 	for _, s := range services {
 		if c.resolve(s); c.shouldAbort() {
-			return Manifest{}, c.diagnosticsToReport()
+			return diff.Manifest{}, c.diagnosticsToReport()
 		}
 	}
 	c.wake(services)
@@ -149,7 +149,7 @@ func (in Compose) Run() (Manifest, config.Diagnostics) {
 }
 
 func (c *composer) lookUpNodes() {
-	c.info, c.index, c.fits, c.lacking = make(map[string]NodeInfo, c.in.State.Nodes.Len()), map[string]int{}, map[string][]string{}, map[string]map[string]string{}
+	c.info, c.index, c.fits, c.lacking = make(map[string]inventory.NodeInfo, c.in.State.Nodes.Len()), map[string]int{}, map[string][]string{}, map[string]map[string]string{}
 	c.attrs = map[string]map[string]string{}
 	for id, n := range c.in.State.Nodes.All() {
 		c.info[id] = inventory.NewNodeInfo(c.in.Model, n)
@@ -660,8 +660,8 @@ func (c *composer) string(e hcl.Expression, sc config.Scope) string {
 	return v
 }
 
-func (c *composer) manifest() Manifest {
-	m := Manifest{Counters: c.numbers.moved, Policies: policies(c.services), Returns: c.in.Returns, Moves: c.in.Model.Distribution.Moves, Warnings: c.warnings, Moved: c.moved, Placements: c.explained, Paths: c.paths}
+func (c *composer) manifest() diff.Manifest {
+	m := diff.Manifest{Counters: c.numbers.moved, Policies: policies(c.services), Returns: c.in.Returns, Moves: c.in.Model.Distribution.Moves, Warnings: c.warnings, Moved: c.moved, Placements: c.explained, Paths: c.paths}
 	var all []*state.InstanceSpec // the specs themselves are too large to be sorted
 	for _, byNode := range c.instances {
 		all = slices.AppendSeq(all, maps.Values(byNode))

@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
@@ -191,7 +192,7 @@ func TestAnotherReleaseRestartsNothing(t *testing.T) {
 		if diags.HasErrors() {
 			t.Fatal(diags)
 		}
-		entry, err := codec.EncodeCommands(byEarlierRelease(plan.Diff(c.S, "default", m)).Commands(plan.Draft{ID: "earlier", Kind: state.KindDeploy, Source: modeltest.Source(text), At: modeltest.Epoch}))
+		entry, err := codec.EncodeCommands(byEarlierRelease(diff.Diff(c.S, "default", m)).Commands(diff.Draft{ID: "earlier", Kind: state.KindDeploy, Source: modeltest.Source(text), At: modeltest.Epoch}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -217,7 +218,7 @@ func TestAnotherReleaseRestartsNothing(t *testing.T) {
 }
 
 // byEarlierRelease is a plan as a release would have made it whose rule for keys is another one, and which knew nothing of CopyMode.
-func byEarlierRelease(p plan.Plan) plan.Plan {
+func byEarlierRelease(p diff.Plan) diff.Plan {
 	key := func(k string) string { return strings.Replace(k, "/", "/earlier-", 1) }
 	p.Added = slices.Clone(p.Added)
 	for i, r := range p.Added {

@@ -8,9 +8,11 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 )
 
 // postgresImage returns an image with a volume, and more in its service.
@@ -46,13 +48,13 @@ func convert(t *testing.T, c *modeltest.Cluster, want string) {
 				t.Fatalf("the data are in %v, and %d holders are alive: %s", holders, len(alive), c.Where())
 			}
 			system, service, container := state.SplitCustodyKey(holders[0])
-			if why, _ := plan.Garbage(c.S, c.S.Custody.At(holders[0]).Node, system, service, container); why != "" {
+			if why, _ := snapshots.Garbage(c.S, c.S.Custody.At(holders[0]).Node, system, service, container); why != "" {
 				t.Fatalf("gc would delete %s: %s", holders[0], why)
 			}
 		}
 	}
-	if got := c.S.VolumeHolders("default", "data")[0]; got != "default/"+want || plan.VolumeStandings(c.S, "default")["data"] != plan.VolumeDeployed {
-		t.Fatalf("the data are in %s, not in %s: %v", got, want, plan.VolumeStandings(c.S, "default"))
+	if got := c.S.VolumeHolders("default", "data")[0]; got != "default/"+want || timelines.VolumeStandings(c.S, "default")["data"] != timelines.VolumeDeployed {
+		t.Fatalf("the data are in %s, not in %s: %v", got, want, timelines.VolumeStandings(c.S, "default"))
 	}
 }
 
@@ -69,7 +71,7 @@ func TestVolumeHasOneHolder(t *testing.T) {
 	c.Run(plain + modeltest.Pin(`db = ["n2"]`))
 	refused(replicated+modeltest.Pin(`db = ["n3"]`), "only in a later deploy")
 
-	if stopped := plan.Strangers(c.S, "default", c.MustCompose(replicated)); stopped != nil {
+	if stopped := diff.Strangers(c.S, "default", c.MustCompose(replicated)); stopped != nil {
 		t.Errorf("it counts as another system, which stops %v", stopped)
 	}
 	c.Deploy(replicated + modeltest.Service("broken", ""))
@@ -78,7 +80,7 @@ func TestVolumeHasOneHolder(t *testing.T) {
 	c.Decide()
 	convert(t, c, "data/volume")
 	c.Settle()
-	if due, _ := plan.NextSnapshot(c.S, c.Instance("data")); due.After(c.Instance("data").At) {
+	if due, _ := snapshots.NextSnapshot(c.S, c.Instance("data")); due.After(c.Instance("data").At) {
 		t.Errorf("without replicas, the data have no snapshot until %v", due)
 	}
 
@@ -91,7 +93,7 @@ func TestVolumeHasOneHolder(t *testing.T) {
 	refused(strings.ReplaceAll(plain, `"data"`, `"other"`), "data of the type postgresql already exists")
 
 	c.Run(modeltest.Service("other", ""))
-	if got := plan.VolumeStandings(c.S, "default")["data"]; got != plan.VolumeKept {
+	if got := timelines.VolumeStandings(c.S, "default")["data"]; got != timelines.VolumeKept {
 		t.Fatalf("an undeployed server leaves its volume %q, so an import would replace it", got)
 	}
 	c.Deploy(plain)
@@ -184,7 +186,7 @@ func TestHistoryFollowsTheData(t *testing.T) {
 	means("pg", 0, "served")
 	means("pg", plain.Generation, "plain")
 	means("data", served.Generation, "served")
-	if got := plan.Counterpart(backup, "default", c.Instance("pg").InstanceSpec); !got.Has(plain) {
+	if got := snapshots.Counterpart(backup, "default", c.Instance("pg").InstanceSpec); !got.Has(plain) {
 		t.Errorf("in the backup they are %+v", got)
 	}
 

@@ -263,7 +263,7 @@ func (d *failureScenario) predictDataRecovery(s *config.Service, f *Fate) {
 		d.replacementNodes[s.Name] = best.Node
 		if policy.FailsOver() {
 			f.Downtime = max(UntilPromotion, d.downtimeAwaitingReplica(server, best.Node))
-			f.Wait = failureDetectionTime + cmp.Or(policy.TakeOver, DefaultPromotion)
+			f.Wait = failureDetectionTime + cmp.Or(policy.TakeOver, snapshots.DefaultPromotion)
 		}
 		return
 	}

@@ -9,7 +9,10 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -175,18 +178,18 @@ func TestBackupHasOneMoment(t *testing.T) {
 	t.Parallel()
 	a := newAlbum(t, `every = "1m"`, `every = "24h"`)
 	a.play("f1+r1 f2")
-	files := func(going plan.Going) string {
+	files := func(going snapshots.Going) string {
 		var held []state.Snapshot
-		for key := range plan.CutsForBackup(a.S, "far") {
+		for key := range snapshots.CutsForBackup(a.S, "far") {
 			held = append(held, a.S.Snapshots.At(key))
 		}
-		return plan.InStepAmong(a.S, held, "default", going)[albumStore("files")].ID
+		return snapshots.InStepAmong(a.S, held, "default", going)[albumStore("files")].ID
 	}
-	if got := files(plan.AfterLoss); got != "f1" {
+	if got := files(snapshots.AfterLoss); got != "f1" {
 		t.Errorf("a recovery gets %s", got)
 	}
 	a.play("f3 f4 f5 f6")
-	if asked, recovered := files(plan.AsAsked), files(plan.AfterLoss); asked != "f1" || recovered != "f6" {
+	if asked, recovered := files(snapshots.AsAsked), files(snapshots.AfterLoss); asked != "f1" || recovered != "f6" {
 		t.Errorf("beyond the schedule of files, a restore gets %s and a recovery %s", asked, recovered)
 	}
 }
@@ -195,10 +198,10 @@ func TestRetentionKeepsTheNewestCutWhole(t *testing.T) {
 	t.Parallel()
 	a := newAlbum(t, "keep = 1", "keep = 2")
 	a.play("f1+r1 f2+r2 f3 f4")
-	a.Must(state.DropSnapshots{Keys: plan.Surplus(a.S, "default", func(service string) state.StatePolicy { return a.S.Policy("default", service) })})
+	a.Must(state.DropSnapshots{Keys: snapshots.Surplus(a.S, "default", func(service string) state.StatePolicy { return a.S.Policy("default", service) })})
 	var kept []string
 	for _, snap := range a.S.Snapshots.All() {
-		kept = append(kept, fmt.Sprint(snap.ID, plan.MissingFromCut(a.S, snap)))
+		kept = append(kept, fmt.Sprint(snap.ID, snapshots.MissingFromCut(a.S, snap)))
 	}
 	if want := []string{"f2[]", "f4[]", "r1[files]", "r2[]"}; !slices.Equal(kept, want) {
 		t.Errorf("%v, want %v", kept, want)
@@ -216,9 +219,9 @@ func TestScheduledCut(t *testing.T) {
 	} {
 		a := newAlbum(t, tc.files, tc.rows)
 		a.play(tc.history)
-		due, _ := plan.NextSnapshot(a.S, a.Instance("rows"))
+		due, _ := snapshots.NextSnapshot(a.S, a.Instance("rows"))
 		got := ""
-		for _, part := range plan.ScheduledCut(a.S, a.Instance("rows"), due)[1:] {
+		for _, part := range snapshots.ScheduledCut(a.S, a.Instance("rows"), due)[1:] {
 			got += a.S.Instances.At(part.Key).Service + " " + string(part.Kind)
 		}
 		if got != tc.want {
@@ -231,7 +234,7 @@ func TestAskedCutTakesProtectedStoresAlong(t *testing.T) {
 	t.Parallel()
 	for rows, want := range map[string]int{"": 1, "copies = 2": 2, `every = "24h"`: 2} {
 		a := newAlbum(t, "", rows)
-		if parts := plan.AskedCut(a.S, a.Instance("files"), nil, a.now); len(parts) != want {
+		if parts := snapshots.AskedCut(a.S, a.Instance("files"), nil, a.now); len(parts) != want {
 			t.Errorf("with %q: %+v", rows, parts)
 		}
 	}
@@ -241,7 +244,7 @@ func TestMoveIsFollowedByACut(t *testing.T) {
 	t.Parallel()
 	a := newAlbum(t, hourlyWithCopy, hourlyWithCopy)
 	wait := func() time.Duration {
-		due, _ := plan.NextSnapshot(a.S, a.Instance("rows"))
+		due, _ := snapshots.NextSnapshot(a.S, a.Instance("rows"))
 		return due.Sub(a.Instance("rows").At)
 	}
 	a.Drain("n1", true)
@@ -259,10 +262,10 @@ func TestMoveIsFollowedByACut(t *testing.T) {
 func TestWorkerPausesNothingElsewhere(t *testing.T) {
 	t.Parallel()
 	a := newAlbum(t, "", "")
-	parts := plan.AskedCut(a.S, a.Instance("rows"), []string{"files"}, a.now)
+	parts := snapshots.AskedCut(a.S, a.Instance("rows"), []string{"files"}, a.now)
 	for _, isManager := range []bool{true, false} {
 		s := plan.WithNodes(a.S, func(n state.Node) state.Node { n.Server = isManager; return n }, "id-n2")
-		if plan.AdmitsCut(s, "id-n2", "id-n1", plan.StoresOf(s, "default", "rows"), parts) != isManager {
+		if snapshots.AdmitsCut(s, "id-n2", "id-n1", query.StoresOf(s, "default", "rows"), parts) != isManager {
 			t.Errorf("manager: %v", isManager)
 		}
 	}
@@ -277,12 +280,12 @@ func (a *album) deploy(t *testing.T, text string) {
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
-	a.Must(plan.Diff(a.S, "default", m).Commands(plan.Draft{ID: fmt.Sprint("p", a.Index), Kind: state.KindDeploy, Source: modeltest.Source(text), Packages: packages, At: a.now})...)
+	a.Must(diff.Diff(a.S, "default", m).Commands(diff.Draft{ID: fmt.Sprint("p", a.Index), Kind: state.KindDeploy, Source: modeltest.Source(text), Packages: packages, At: a.now})...)
 	a.Settle()
 }
 
-func (a *album) asSource() plan.RestoreSource {
-	return plan.RestoreSource{State: a.S, System: "default", Snapshots: slices.Concat(a.S.ComponentSnapshots(albumStore("files")), a.S.ComponentSnapshots(albumStore("rows")))}
+func (a *album) asSource() snapshots.RestoreSource {
+	return snapshots.RestoreSource{State: a.S, System: "default", Snapshots: slices.Concat(a.S.ComponentSnapshots(albumStore("files")), a.S.ComponentSnapshots(albumStore("rows")))}
 }
 
 func TestUndeployedDataDecidesNoMoment(t *testing.T) {
@@ -295,7 +298,7 @@ func TestUndeployedDataDecidesNoMoment(t *testing.T) {
 			return a.asSource().SnapshotsFor(before, "default")[albumStore("files")].ID
 		},
 		"a recovery": func(a *album, _ *state.State) string {
-			return plan.InStepAmong(a.S, a.asSource().Snapshots, "default", plan.AfterLoss)[albumStore("files")].ID
+			return snapshots.InStepAmong(a.S, a.asSource().Snapshots, "default", snapshots.AfterLoss)[albumStore("files")].ID
 		},
 		"the removal of the node": func(a *album, _ *state.State) string {
 			a.Fenced("n1")

@@ -5,27 +5,29 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/model/drills"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // drilledShop has the stores db and files, which web uses.
-func drilledShop(t *testing.T) (*state.State, plan.DrillScope) {
+func drilledShop(t *testing.T) (*state.State, drills.DrillScope) {
 	t.Helper()
 	c := modeltest.NewCluster(t, 2)
 	c.Upgrade()
 	c.Run(modeltest.Service("db", "state {}") + modeltest.Service("files", "state {}") + modeltest.Service("apart", "state {}") +
 		modeltest.Service("web", `depends_on = ["db", "files"]`) + modeltest.Pin(`db = ["n2"], web = ["n2"], files = ["n1"]`))
-	return c.S, plan.ScopeOfDrill(c.S, c.Instance("db").InstanceSpec, plan.ApplicationOf(c.S, "default", "db"))
+	return c.S, drills.ScopeOfDrill(c.S, c.Instance("db").InstanceSpec, query.ApplicationOf(c.S, "default", "db"))
 }
 
 func TestWhatADrillLeavesOut(t *testing.T) {
 	t.Parallel()
 	s, whole := drilledShop(t)
-	within := func(disk, memory int64) plan.DrillScope {
+	within := func(disk, memory int64) drills.DrillScope {
 		each := map[string]int64{"db": 100 << 20, "files": 100 << 20, "web": 100 << 20}
-		return whole.Within(plan.DrillRoom{Node: "n1", Disk: disk << 20, Memory: memory << 20, Data: each, Used: each})
+		return whole.Within(drills.DrillRoom{Node: "n1", Disk: disk << 20, Memory: memory << 20, Data: each, Used: each})
 	}
 	worker := s.Nodes.At("id-n2")
 	worker.Server = false
@@ -37,7 +39,7 @@ func TestWhatADrillLeavesOut(t *testing.T) {
 	halted.Instances = s.Instances.Set(web.Key, web)
 	state.Reindex(&halted)
 	for _, test := range []struct {
-		scope     plan.DrillScope
+		scope     drills.DrillScope
 		want, why string
 	}{
 		{within(300, 500), "[db files] without []", ""},
@@ -45,10 +47,10 @@ func TestWhatADrillLeavesOut(t *testing.T) {
 		{within(300, 200), "[db] without [files web]", "of memory"},
 		{within(0, 0), "[db] without [files web]", "of disk"},
 		{whole.Without(map[string]string{"files": "no runc"}), "[db] without [files web]", "the service needs files"},
-		{whole.AllowedOn(&withWorker, worker), "[db] without [files web]", "the node is a worker"},
-		{plan.ScopeOfDrill(&halted, whole.Subject, []string{"files", "web"}), "[db files] without [web]", "was not running"},
+		{plan.DrillAllowedOn(whole, &withWorker, worker), "[db] without [files web]", "the node is a worker"},
+		{drills.ScopeOfDrill(&halted, whole.Subject, []string{"files", "web"}), "[db files] without [web]", "was not running"},
 	} {
-		out := plan.JudgeDrill(s, test.scope, plan.DrillFindings{})
+		out := drills.JudgeDrill(s, test.scope, drills.DrillFindings{})
 		got := fmt.Sprint(out.Stores, " without ", state.SortedKeys(out.LeftOut))
 		if got != test.want || !strings.Contains(out.LeftOut["web"], test.why) || len(test.scope.Members())+len(out.LeftOut) != 3 {
 			t.Errorf("%s, %v; want %s, %q", got, out.LeftOut, test.want, test.why)
@@ -59,7 +61,7 @@ func TestWhatADrillLeavesOut(t *testing.T) {
 func TestWhichFaultsFailADrill(t *testing.T) {
 	t.Parallel()
 	// A drill is words: SERVICE:FAULT, "outside", and "cramped". "old" is one that passed before the upgrade.
-	for drills, want := range map[string]string{
+	for records, want := range map[string]string{
 		"web:serve":                   "failed [db files] []",
 		"files:start web:hindered":    "failed [db files] [web]",
 		"files:hindered web:hindered": "passed [db] [files web]",
@@ -80,29 +82,29 @@ func TestWhichFaultsFailADrill(t *testing.T) {
 		"old, db:verify":              "failed [db files] []",
 	} {
 		s, whole := drilledShop(t)
-		var out plan.DrillOutcome
-		for drill := range strings.SplitSeq(drills, ",") {
+		var out drills.DrillOutcome
+		for drill := range strings.SplitSeq(records, ",") {
 			scope := whole
-			var found plan.DrillFindings
+			var found drills.DrillFindings
 			for word := range strings.FieldsSeq(drill) {
 				switch service, kind, isFault := strings.Cut(word, ":"); {
 				case isFault:
-					found.Faults = append(found.Faults, plan.DrillFault{Service: service, Kind: plan.DrillFaultKind(kind), Reason: word, Program: true})
+					found.Faults = append(found.Faults, drills.DrillFault{Service: service, Kind: drills.DrillFaultKind(kind), Reason: word, Program: true})
 				case word == "outside":
 					found.Outside = "example.org"
 				case word == "cramped":
 					scope = whole.OnlyOwn("no room")
 				}
 			}
-			out = plan.JudgeDrill(s, scope, found)
-			record, _ := plan.AfterDrill(state.Drills{}, state.Drill{Verdict: out.Verdict, At: modeltest.Epoch}, nil)
+			out = drills.JudgeDrill(s, scope, found)
+			record, _ := drills.AfterDrill(state.Drills{}, state.Drill{Verdict: out.Verdict, At: modeltest.Epoch}, nil)
 			if drill != "old" {
 				record.Baseline = out.Baseline
 			}
 			s.Drills = s.Drills.Set(whole.Subject.CustodyKey(), record)
 		}
 		if got := fmt.Sprintf("%s %v %v", out.Verdict, out.Stores, state.SortedKeys(out.LeftOut)); got != want {
-			t.Errorf("%s: %s, want %s", drills, got, want)
+			t.Errorf("%s: %s, want %s", records, got, want)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/drills"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -45,7 +46,7 @@ func TestWhereADrillRuns(t *testing.T) {
 			n.Server = !strings.Contains(test.workers, n.Name)
 			s.Nodes = s.Nodes.Set(id, n)
 		}
-		members, _ := plan.DrillMembers(&s, c.Instance("app").InstanceSpec)
+		members, _ := drills.DrillMembers(&s, c.Instance("app").InstanceSpec)
 		if len(members) != 2 || members[0].Service != "db" {
 			t.Fatalf("%+v", members)
 		}
@@ -62,8 +63,8 @@ func TestDrillsNoticeAShrink(t *testing.T) {
 		t.Helper()
 		var d state.Drill
 		record.Begun = state.BegunDrill{Remote: "far", Random: random}
-		record, d = plan.AfterDrill(record, state.Drill{Verdict: state.DrillPassed, Backup: fmt.Sprint(day), Taken: modeltest.Epoch.AddDate(0, 0, day), At: modeltest.Epoch.AddDate(1, 0, 0)},
-			plan.AmountsOf(state.Snapshot{Size: 5000}, map[string]string{"rows.t": rows, "rows.empty": "0"}))
+		record, d = drills.AfterDrill(record, state.Drill{Verdict: state.DrillPassed, Backup: fmt.Sprint(day), Taken: modeltest.Epoch.AddDate(0, 0, day), At: modeltest.Epoch.AddDate(1, 0, 0)},
+			drills.AmountsOf(state.Snapshot{Size: 5000}, map[string]string{"rows.t": rows, "rows.empty": "0"}))
 		if got := record.Remotes["far"].Passed.Backup; d.Reason != reason || (d.Verdict == state.DrillShrunk) != (reason != "") || got != kept {
 			t.Errorf("day %d: %s %q, and backup %s is kept", day, d.Verdict, d.Reason, got)
 		}
@@ -74,7 +75,7 @@ func TestDrillsNoticeAShrink(t *testing.T) {
 	drill(5, false, "36", "table t went from 100 to 36 rows", "3") // a slow loss adds up
 	drill(4, true, "36", "", "3")
 	drill(6, false, "8", "table t went from 100 to 8 rows", "3")
-	if record = plan.AcceptShrink(record); plan.Shrink(record) != "" || record.Remotes["far"].Passed.Backup != "6" {
+	if record = drills.AcceptShrink(record); drills.Shrink(record) != "" || record.Remotes["far"].Passed.Backup != "6" {
 		t.Errorf("%+v", record)
 	}
 	drill(7, false, "1", "", "7")
@@ -89,14 +90,14 @@ func TestTheNextDrill(t *testing.T) {
 	c.Upgrade()
 	c.Run(modeltest.Service("db", `state { drill = "24h" }`))
 	c.Must(state.SetRemote{Config: state.RemoteConfig{Name: "far", URL: "file:///far", Since: modeltest.Epoch}})
-	if next, ok := plan.NextDrill(c.S, modeltest.Epoch); ok {
+	if next, ok := drills.NextDrill(c.S, modeltest.Epoch); ok {
 		t.Errorf("without a copy: %+v", next)
 	}
 	s, component := *c.S, c.Instance("db").CustodyKey()
 	s.Offsite = s.Offsite.Set(state.OffsiteKey("far", component), state.OffsiteCopy{ID: "a"})
 	for last, want := range map[state.DrillVerdict]time.Duration{"": 0, state.DrillPassed: 24 * time.Hour, state.DrillFailed: time.Hour, state.DrillUntried: 10 * time.Minute} {
 		s.Drills = s.Drills.Set(component, state.Drills{Remotes: map[string]state.RemoteDrills{"far": {Last: state.Drill{Verdict: last, At: modeltest.Epoch}}}})
-		if next, ok := plan.NextDrill(&s, modeltest.Epoch); !ok || next.Remote != "far" || next.Due.Sub(modeltest.Epoch) != want {
+		if next, ok := drills.NextDrill(&s, modeltest.Epoch); !ok || next.Remote != "far" || next.Due.Sub(modeltest.Epoch) != want {
 			t.Errorf("after %q: %v at %v", last, ok, next.Due)
 		}
 	}
@@ -117,7 +118,7 @@ func TestDrillWaitsForWALOfItsDatabase(t *testing.T) {
 		db.At = atMinute(started)
 		c.S.Instances = c.S.Instances.Set(db.Key, db)
 		c.S.Offsite = c.S.Offsite.Set(state.OffsiteKey("far", db.Carrier), state.OffsiteCopy{ID: "copy", Taken: atMinute(k.taken)})
-		if got := (plan.ScheduledDrill{Subject: db.InstanceSpec, Remote: "far"}).HasCopy(c.S); got != k.want {
+		if got := (drills.ScheduledDrill{Subject: db.InstanceSpec, Remote: "far"}).HasCopy(c.S); got != k.want {
 			t.Errorf("%+v: %t", k, got)
 		}
 	}
@@ -129,23 +130,23 @@ func TestQueuesMayEmpty(t *testing.T) {
 		Latest: state.Amounts{"bytes": 1 << 19, "rows.orders": 5000, "rows.mails": 0, "rows.jobs": 0}}
 	want := func(shrink string) {
 		t.Helper()
-		if got := plan.Shrink(record); got != shrink {
+		if got := drills.Shrink(record); got != shrink {
 			t.Errorf("%q, want %q", got, shrink)
 		}
 	}
 	want("table jobs went from 400 to 0 rows")
-	if _, err := plan.Exempt(record, "job", true); err == nil || !strings.Contains(err.Error(), "jobs, mails, orders") {
+	if _, err := drills.Exempt(record, "job", true); err == nil || !strings.Contains(err.Error(), "jobs, mails, orders") {
 		t.Errorf("a misspelt table: %v", err)
 	}
-	record, _ = plan.Exempt(record, "jobs", true)
+	record, _ = drills.Exempt(record, "jobs", true)
 	want("")
 	for _, jobs := range []int64{900, 0} {
-		record, _ = plan.AfterDrill(plan.AcceptShrink(record), state.Drill{Verdict: state.DrillPassed}, state.Amounts{"bytes": jobs << 10, "rows.orders": 5000, "rows.jobs": jobs})
+		record, _ = drills.AfterDrill(drills.AcceptShrink(record), state.Drill{Verdict: state.DrillPassed}, state.Amounts{"bytes": jobs << 10, "rows.orders": 5000, "rows.jobs": jobs})
 		want("")
 	}
 	record.Latest = state.Amounts{"rows.orders": 0, "rows.jobs": 50}
 	want("table orders went from 5000 to 0 rows")
-	record, _ = plan.Exempt(plan.AcceptShrink(record), "jobs", false)
+	record, _ = drills.Exempt(drills.AcceptShrink(record), "jobs", false)
 	record.Latest = state.Amounts{"rows.orders": 0, "rows.jobs": 2}
 	want("table jobs went from 50 to 2 rows")
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -16,7 +17,7 @@ func appWith(value, more string) string {
 	return fmt.Sprintf("service \"app\" {\n type = \"process\"\n port \"http\" {}\n run {\n command = [\"run\", self.port.http]\n env = {\n V = %s\n}\n}\n%s\n}\n", value, more)
 }
 
-func composeIn(t *testing.T, c *modeltest.Cluster, e config.Edition, src state.Source) (plan.Manifest, config.Diagnostics) {
+func composeIn(t *testing.T, c *modeltest.Cluster, e config.Edition, src state.Source) (diff.Manifest, config.Diagnostics) {
 	t.Helper()
 	m, diags := e.Parse(config.ParseKnown, src)
 	if diags.HasErrors() {
@@ -36,7 +37,7 @@ func upgradedWith(t *testing.T, e config.Edition, src state.Source) *modeltest.C
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
-	c.Must(plan.Diff(c.S, "default", m).Commands(plan.Draft{ID: "first", Kind: state.KindDeploy, Source: src, At: modeltest.Epoch})...)
+	c.Must(diff.Diff(c.S, "default", m).Commands(diff.Draft{ID: "first", Kind: state.KindDeploy, Source: src, At: modeltest.Epoch})...)
 	c.Settle()
 	c.Upgrade()
 	return c
@@ -90,12 +91,12 @@ func TestStoredModelKeepsItsValues(t *testing.T) {
 func TestEditionOutlivesItsInstances(t *testing.T) {
 	for edition, want := range map[config.Edition]string{config.FirstEdition: "2", config.CurrentEdition: "2.0"} {
 		c := upgradedWith(t, edition, modeltest.Source(appWith("2.0", "")+modeltest.Pin(`app = ["n2", "n3"]`)))
-		adjust := func(p plan.Plan, diags config.Diagnostics) {
+		adjust := func(p diff.Plan, diags config.Diagnostics) {
 			t.Helper()
 			if diags.HasErrors() || len(p.Added) != 1 || p.Added[0].Spec.Env["V"] != want || p.Added[0].Spec.Floating != (edition == config.CurrentEdition) {
 				t.Fatalf("edition %d adds %+v: %v", edition, p.Added, diags)
 			}
-			c.Must(p.Commands(plan.Draft{ID: fmt.Sprint(c.Index), Kind: state.KindAdapt, Intent: 1, At: modeltest.Epoch})...)
+			c.Must(p.Commands(diff.Draft{ID: fmt.Sprint(c.Index), Kind: state.KindAdapt, Intent: 1, At: modeltest.Epoch})...)
 			c.Settle()
 		}
 		adjust(plan.Restarting(config.ParseKnown, c.S, c.Intent(1), plan.Restart{Services: []string{"app"}}))
@@ -169,7 +170,7 @@ func TestProgramThatBindsItsOwnPortsIsNotRestarted(t *testing.T) {
 	src := modeltest.Source(appWith("1", ""))
 	m, _ := composeIn(t, c, config.CurrentEdition, src)
 	m.Instances[0].Spec.Floating = false
-	c.Must(plan.Diff(c.S, "default", m).Commands(plan.Draft{ID: "first", Kind: state.KindDeploy, Source: src, At: modeltest.Epoch})...)
+	c.Must(diff.Diff(c.S, "default", m).Commands(diff.Draft{ID: "first", Kind: state.KindDeploy, Source: src, At: modeltest.Epoch})...)
 	c.Settle()
 	wantNoAdaptation(t, c)
 	if c.Run(appWith("2", "")); !c.Instance("app").Spec.Floating {

@@ -11,6 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -46,7 +47,7 @@ func TestWhichSnapshotsGiveWay(t *testing.T) {
 		}
 		c.Must(state.PinSnapshot{Component: c.Instance("a").CustodyKey(), Node: "id-n1", ID: tc.pinned})
 		var got []string
-		for _, snap := range plan.EvictableSnapshots(c.S, tc.node) {
+		for _, snap := range snapshots.EvictableSnapshots(c.S, tc.node) {
 			got = append(got, snap.ID)
 		}
 		if !slices.Equal(got, tc.want) {
@@ -78,7 +79,7 @@ func TestEverySnapshotKeepsAHolder(t *testing.T) {
 			},
 			"evict": func(t *rapid.T) {
 				seen, id := past[rapid.IntRange(0, len(past)-1).Draw(t, "seen")], node.Draw(t, "node")
-				for _, snap := range plan.EvictableSnapshots(seen, id) {
+				for _, snap := range snapshots.EvictableSnapshots(seen, id) {
 					res := c.Apply(state.EvictSnapshot{Key: snap.Key(), ID: snap.ID, Node: id, Remote: "far", Claim: seen.Remotes.At("far").Claim})
 					if res[0].Code == state.OK && (c.S.IsAwaited(snap) || seen == past[len(past)-1] && slices.Contains(plan.TrustIn(config.ParseKnown, c.S).WantedHolders(c.S.Snapshots.At(snap.Key())), id)) {
 						t.Fatalf("%s has evicted what it needs: %+v", id, snap)
@@ -122,7 +123,7 @@ func TestWhichPackagesGiveWay(t *testing.T) {
 	c.Upgrade()
 	deploy("oldest", "again", "old", "before", "again")
 	var got []string
-	for _, p := range plan.OldPackages(c.S) {
+	for _, p := range snapshots.OldPackages(c.S) {
 		got = append(got, p.Tree)
 	}
 	if !slices.Equal(got, []string{"oldest", "old"}) {

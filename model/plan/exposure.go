@@ -4,12 +4,13 @@ import (
 	"fmt"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // PublicPorts returns the reservations of a manifest's ports that anybody can connect to, sorted by key.
-func PublicPorts(m Manifest) []state.Reservation {
+func PublicPorts(m diff.Manifest) []state.Reservation {
 	public := map[string]state.Reservation{}
 	for _, r := range m.Instances {
 		for _, res := range instanceReservations(r) {

@@ -36,7 +36,7 @@ func HolderPatience(p state.StatePolicy) time.Duration {
 	if wait, ever := snapshots.TakeOverDelay(p); ever {
 		return wait
 	}
-	return DefaultTakeOver
+	return snapshots.DefaultTakeOver
 }
 
 // DescribeFallBack tells the user from which snapshot a service continues after the fallback command cmd. s is the State after the command.

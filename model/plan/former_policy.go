@@ -12,12 +12,12 @@ import (
 // DecideFormerData settles, from the history of deployments, whether the data that an earlier release has undeployed belongs in the backups on a
 // remote. It returns the rows of State.Offsite that add such data. Where the history no longer tells, the data is neither uploaded against its owner's
 // possible wish nor left out in silence: it is a gap.
-func DecideFormerData(parse config.Parser, s *state.State, remote string) (owed map[string]state.OffsiteCopy, gaps []BackupGap) {
+func DecideFormerData(parse config.Parser, s *state.State, remote string) (owed map[string]state.OffsiteCopy, gaps []snapshots.BackupGap) {
 	owed = map[string]state.OffsiteCopy{}
 	for _, component := range snapshots.WithoutBackupChoice(s, remote) {
 		switch policy, known := lastPolicyInHistory(parse, s, component); {
 		case !known:
-			gaps = append(gaps, BackupGap{Component: component,
+			gaps = append(gaps, snapshots.BackupGap{Component: component,
 				Reason: "it was undeployed too long ago to tell whether it may be backed up; deploy it again, or delete it with isonomia gc"})
 		case !policy.NotOffsite:
 			owed[component] = state.OffsiteCopy{ID: snapshots.OwedCopy}

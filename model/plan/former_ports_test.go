@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -26,7 +26,7 @@ func clusterForContainers(t *testing.T) *modeltest.Cluster {
 
 func formerPorts(s *state.State) string {
 	var all []string
-	for _, p := range plan.FormerPorts(s, "") {
+	for _, p := range diff.FormerPorts(s, "") {
 		all = append(all, strings.TrimSpace(fmt.Sprintf("%s:%d %s %s", s.NodeName(p.Node), p.Number, p.Service, p.Publish)))
 	}
 	return strings.Join(all, ", ")

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -73,10 +74,10 @@ func dependents(m *config.Model, services []string) []string {
 
 // Halting returns the plan that stops services of the newest intent together with their dependents, or starts some
 // together with their dependencies.
-func Halting(parse config.Parser, s *state.State, in state.Intent, services []string, on bool) (Plan, config.Diagnostics) {
+func Halting(parse config.Parser, s *state.State, in state.Intent, services []string, on bool) (diff.Plan, config.Diagnostics) {
 	m, diags := StoredModel(parse, s, in)
 	if diags.HasErrors() {
-		return Plan{}, diags
+		return diff.Plan{}, diags
 	}
 	c := composeParsed(s, in, m)
 	c.Halt = map[string]bool{}
@@ -88,34 +89,34 @@ func Halting(parse config.Parser, s *state.State, in state.Intent, services []st
 	}
 	manifest, diags := c.Run()
 	if diags.HasErrors() {
-		return Plan{}, diags
+		return diff.Plan{}, diags
 	}
 	return adjustment(s, in, manifest), nil
 }
 
 // Scaling returns the plan that gives a service of the newest intent another number of instances.
-func Scaling(parse config.Parser, s *state.State, in state.Intent, service string, n int) (Plan, config.Diagnostics) {
+func Scaling(parse config.Parser, s *state.State, in state.Intent, service string, n int) (diff.Plan, config.Diagnostics) {
 	m, diags := StoredModel(parse, s, in)
 	if diags.HasErrors() {
-		return Plan{}, diags
+		return diff.Plan{}, diags
 	}
 	if d := m.Service(service); d != nil && n > 1 && (d.State != nil && d.State.Managed || d.Exclusive != nil && *d.Exclusive) {
-		return Plan{}, config.Diagnostics{config.Problem(d.Range, fmt.Sprintf("service %q can have only one instance", service), "A service is limited to one instance if it has managed data (which Isonomia snapshots and moves) or is exclusive.")}
+		return diff.Plan{}, config.Diagnostics{config.Problem(d.Range, fmt.Sprintf("service %q can have only one instance", service), "A service is limited to one instance if it has managed data (which Isonomia snapshots and moves) or is exclusive.")}
 	}
 	in.Scaled = WithCount(in.Scaled, service, n)
 	manifest, diags := composeParsed(s, in, m).Run()
 	if diags.HasErrors() {
-		return Plan{}, diags
+		return diff.Plan{}, diags
 	}
 	if have := len(instancesOf(manifest, service)); have < n {
-		return Plan{}, config.Diagnostics{config.Problem(config.NoRange, fmt.Sprintf("service %q can have %d instances at most", service, have),
+		return diff.Plan{}, config.Diagnostics{config.Problem(config.NoRange, fmt.Sprintf("service %q can have %d instances at most", service, have),
 			"Scaling sets the number of nodes that run the service. For more instances on each node, set per_node in the model. To see which nodes cannot run the service and why, run isonomia plan --explain.")}
 	}
 	return adjustment(s, in, manifest), nil
 }
 
 // instancesOf returns the first instance of a service on each of its nodes.
-func instancesOf(m Manifest, service string) (of []state.InstanceSpec) {
+func instancesOf(m diff.Manifest, service string) (of []state.InstanceSpec) {
 	for _, r := range m.Instances {
 		if r.Service == service && r.Index == 0 {
 			of = append(of, r)

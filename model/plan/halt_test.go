@@ -8,23 +8,24 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // adjust commits a generation of the newest intent, and settles.
-func adjust(t *testing.T, c *modeltest.Cluster, kind string, make func(config.Parser, *state.State, state.Intent) (plan.Plan, config.Diagnostics), scaled map[string]int) {
+func adjust(t *testing.T, c *modeltest.Cluster, kind string, make func(config.Parser, *state.State, state.Intent) (diff.Plan, config.Diagnostics), scaled map[string]int) {
 	t.Helper()
 	in := c.Intent(c.S.Systems.At("default").Intent)
 	p, diags := make(config.ParseKnown, c.S, in)
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
-	c.Must(p.Commands(plan.Draft{ID: fmt.Sprint(kind, c.Index), Kind: kind, Intent: in.Number, By: "ann", Scaled: scaled, At: modeltest.Epoch})...)
+	c.Must(p.Commands(diff.Draft{ID: fmt.Sprint(kind, c.Index), Kind: kind, Intent: in.Number, By: "ann", Scaled: scaled, At: modeltest.Epoch})...)
 	c.Settle()
 }
 
-func halt(on bool, services ...string) func(config.Parser, *state.State, state.Intent) (plan.Plan, config.Diagnostics) {
-	return func(parse config.Parser, s *state.State, in state.Intent) (plan.Plan, config.Diagnostics) {
+func halt(on bool, services ...string) func(config.Parser, *state.State, state.Intent) (diff.Plan, config.Diagnostics) {
+	return func(parse config.Parser, s *state.State, in state.Intent) (diff.Plan, config.Diagnostics) {
 		return plan.Halting(parse, s, in, services, on)
 	}
 }
@@ -87,8 +88,8 @@ func TestScale(t *testing.T) {
 	c.Upgrade()
 	text := modeltest.Service("web", "")
 	c.Run(text)
-	scale := func(n int) func(config.Parser, *state.State, state.Intent) (plan.Plan, config.Diagnostics) {
-		return func(parse config.Parser, s *state.State, in state.Intent) (plan.Plan, config.Diagnostics) {
+	scale := func(n int) func(config.Parser, *state.State, state.Intent) (diff.Plan, config.Diagnostics) {
+		return func(parse config.Parser, s *state.State, in state.Intent) (diff.Plan, config.Diagnostics) {
 			return plan.Scaling(parse, s, in, "web", n)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 // ChangesOf returns the instances that a past generation added, removed, replaced, moved and reloaded. The reasons name changed attributes, but not
 // the values of commands, variables, files and settings. ok is false if State no longer stores all instances involved.
-func ChangesOf(s *state.State, g state.Generation) (changes []Change, ok bool) {
+func ChangesOf(s *state.State, g state.Generation) (changes []diff.Change, ok bool) {
 	if slices.ContainsFunc(slices.Concat(g.Added, g.Gone), func(key string) bool { return !s.Specs.Has(key) }) {
 		return nil, false
 	}
@@ -37,10 +37,10 @@ func ChangesOf(s *state.State, g state.Generation) (changes []Change, ok bool) {
 	}
 	for _, service := range state.SortedKeys(gone) {
 		for _, old := range gone[service] {
-			changes = append(changes, Change{Action: ActStop, Service: service, Node: old.Node, Index: old.ShownIndex()})
+			changes = append(changes, diff.Change{Action: diff.ActStop, Service: service, Node: old.Node, Index: old.ShownIndex()})
 		}
 	}
-	slices.SortStableFunc(changes, func(a, b Change) int {
+	slices.SortStableFunc(changes, func(a, b diff.Change) int {
 		if a.Service != b.Service {
 			return cmp.Compare(a.Service, b.Service)
 		}

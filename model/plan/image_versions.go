@@ -66,8 +66,8 @@ func CompleteImages(s *state.State, system string, packages map[string]string, g
 }
 
 // NameImages edits the changes between two deployments (intents), so that they name the old and the new container image.
-func NameImages(parse config.Parser, s *state.State, changes []Change, from, to state.Intent) {
-	if !slices.ContainsFunc(changes, func(c Change) bool { return slices.Contains(c.Reasons, diff.PackageChanged) }) {
+func NameImages(parse config.Parser, s *state.State, changes []diff.Change, from, to state.Intent) {
+	if !slices.ContainsFunc(changes, func(c diff.Change) bool { return slices.Contains(c.Reasons, diff.PackageChanged) }) {
 		return
 	}
 	before := ImagesOf(parse, s, from)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -112,7 +113,7 @@ func (c *composer) checkStaticFileRoots(in config.Ingress) {
 }
 
 // ingressConflicts reports the host name and port conflicts for which State.Apply would reject a new manifest.
-func ingressConflicts(s *state.State, system string, model *config.Model, m Manifest) config.Diagnostics {
+func ingressConflicts(s *state.State, system string, model *config.Model, m diff.Manifest) config.Diagnostics {
 	c, found := state.FindIngressConflict(s, system, m.Ingresses, m.Reserve, m.Release)
 	if !found {
 		return nil

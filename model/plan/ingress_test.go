@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -35,7 +36,7 @@ func backendInForce(c *modeltest.Cluster) string {
 func planStaging(t *testing.T, c *modeltest.Cluster, model string) ([]state.Command, config.Diagnostics) {
 	t.Helper()
 	m, diags := plan.Compose{State: c.S, System: "staging", Model: modeltest.Parse(t, model)}.Run()
-	return plan.Diff(c.S, "staging", m).Commands(plan.Draft{ID: fmt.Sprint("staging", c.Index), Kind: state.KindDeploy}), diags
+	return diff.Diff(c.S, "staging", m).Commands(diff.Draft{ID: fmt.Sprint("staging", c.Index), Kind: state.KindDeploy}), diags
 }
 
 func TestIngressChangeRestartsNothing(t *testing.T) {
@@ -56,11 +57,11 @@ func TestIngressChangeRestartsNothing(t *testing.T) {
 	c.Unchanged(site("web", ""))
 	for i, model := range []string{site("web", ""), next} {
 		m, _ := plan.Compose{State: c.S, System: "default", Model: modeltest.Parse(t, model+job)}.Deployment()
-		p := plan.Diff(c.S, "default", m)
+		p := diff.Diff(c.S, "default", m)
 		if len(p.Added) != 1-i {
 			t.Errorf("deployment %d: the job runs %d times", i, len(p.Added))
 		}
-		c.Must(p.Commands(plan.Draft{ID: model, Kind: state.KindDeploy})...)
+		c.Must(p.Commands(diff.Draft{ID: model, Kind: state.KindDeploy})...)
 		c.Settle()
 	}
 	if m, _ := (plan.Compose{State: c.S, System: "default", Model: modeltest.Parse(t, next), Excluded: []string{"web"}}).Run(); len(m.Ingresses) > 0 {
@@ -137,7 +138,7 @@ func TestRedirectToAnotherSystemsUncertifiedHostWarns(t *testing.T) {
 	for chain, want := range map[string]bool{"": true, "issued": false} {
 		s.Certificates = s.Certificates.Set("shop.test", state.Certificate{Host: "shop.test", Issued: state.IssuedCertificate{Chain: chain}})
 		m, diags := plan.Compose{State: &s, System: "staging", Model: model}.Run()
-		warnings := fmt.Sprint(plan.Diff(&s, "staging", m).Warnings)
+		warnings := fmt.Sprint(diff.Diff(&s, "staging", m).Warnings)
 		if diags.HasErrors() || strings.Contains(warnings, "shop.test of system default, which has no certificate") != want {
 			t.Errorf("with the chain %q: %v %v", chain, warnings, diags)
 		}
@@ -216,7 +217,7 @@ func TestIngressWithoutHairpinModeGetsNone(t *testing.T) {
 	model := site("web", "")
 	p := c.Plan(model)
 	p.Ingresses[0].Hairpin = "" // as before release da9688d
-	c.Must(p.Commands(plan.Draft{ID: "old", Kind: state.KindDeploy, Source: modeltest.Source(model), At: modeltest.Epoch})...)
+	c.Must(p.Commands(diff.Draft{ID: "old", Kind: state.KindDeploy, Source: modeltest.Source(model), At: modeltest.Epoch})...)
 	c.Settle()
 	c.Unchanged(model)
 }
@@ -225,7 +226,7 @@ func TestIngressLoginDoesNotWaitForTheVersionThatItGuards(t *testing.T) {
 	t.Parallel()
 	c := publishing(t, site("web", ""))
 	next := site("web", `forward_auth = "login/"`) + modeltest.Service("login", `port "http" {}`)
-	c.Must(c.Plan(next).Commands(plan.Draft{ID: "guard", Kind: state.KindDeploy})...)
+	c.Must(c.Plan(next).Commands(diff.Draft{ID: "guard", Kind: state.KindDeploy})...)
 	if c.S.Systems.At("default").Ingresses()[0].Paths[0].Auth == nil {
 		t.Error("the site is open while the deployment runs")
 	}
@@ -235,12 +236,12 @@ func TestIngressShowsNoOldFilesThatWerePrivate(t *testing.T) {
 	t.Parallel()
 	c := modeltest.NewCluster(t, 1)
 	c.Upgrade()
-	compose := func(files, tree string) (plan.Manifest, config.Diagnostics) {
+	compose := func(files, tree string) (diff.Manifest, config.Diagnostics) {
 		text := fmt.Sprintf("service \"assets\" {\n type = \"package\"\n package = \"./a\"\n}\ningress \"a.example.org\" { files = %q }\n", files)
 		return plan.Compose{State: c.S, System: "default", Model: modeltest.Parse(t, text), Packages: map[string]string{"assets": tree}}.Run()
 	}
 	first, _ := compose("assets/dist", "old")
-	c.Must(plan.Diff(c.S, "default", first).Commands(plan.Draft{ID: "first", Kind: state.KindDeploy})...)
+	c.Must(diff.Diff(c.S, "default", first).Commands(diff.Draft{ID: "first", Kind: state.KindDeploy})...)
 	for change, refused := range map[[2]string]bool{{"assets", "new"}: true, {"assets", "old"}: false, {"assets/dist", "new"}: false} {
 		if _, diags := compose(change[0], change[1]); diags.HasErrors() != refused {
 			t.Error(change, diags)

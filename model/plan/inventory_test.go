@@ -8,11 +8,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-func inventory(text string) state.Source {
+func inventorySource(text string) state.Source {
 	return state.Source{Files: map[string][]byte{"a.hcl": []byte("node \"n1\" {\n properties = { zone = \"model\" }\n}\n"), "01-gen.inventory.json": []byte(text)}}
 }
 
@@ -21,23 +22,23 @@ func TestInfrastructure(t *testing.T) {
 	t.Parallel()
 	c := modeltest.NewCluster(t, 2)
 	c.Must(state.UpdateNode{ID: "id-n1", Attributes: map[string]string{"zone": "own", "rack": "own", "os": "linux"}, Host: "10.0.0.1"})
-	src := inventory(`[{"name":"n1","address":"x","attributes":{"zone":"gen","rack":7,"data":"/x"},"containers":{"redis":{"redisPassword":"p"}}},{"name":"elsewhere"}]`)
+	src := inventorySource(`[{"name":"n1","address":"x","attributes":{"zone":"gen","rack":7,"data":"/x"},"containers":{"redis":{"redisPassword":"p"}}},{"name":"elsewhere"}]`)
 	src.Files["02-gen.inventory.json"] = []byte(`[{"name":"n1","attributes":{"spare":true,"none":null}}]`)
 	m, diags := config.Parse(src, config.Known{})
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
-	infos := plan.Infrastructure(c.S, m)
+	infos := inventory.Infrastructure(c.S, m)
 	if len(infos) != 2 || infos[0].Name != "n1" || infos[1].Name != "n2" {
 		t.Fatalf("%+v", infos)
 	}
 	if got, want := fmt.Sprint(infos[0].Attributes), "map[os:{linux announced} rack:{7 generator} spare:{true generator} zone:{model model}]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	if got := infos[0].Containers["redis"]["redisPassword"]; got != (plan.Value{Text: "p", From: plan.FromGenerator}) {
+	if got := infos[0].Containers["redis"]["redisPassword"]; got != (inventory.Value{Text: "p", From: inventory.FromGenerator}) {
 		t.Errorf("container: %v", got)
 	}
-	if got := plan.Infrastructure(c.S, nil)[0].Attributes["zone"]; got.From != plan.FromNode {
+	if got := inventory.Infrastructure(c.S, nil)[0].Attributes["zone"]; got.From != inventory.FromNode {
 		t.Errorf("without a model: %v", got)
 	}
 }
@@ -46,7 +47,7 @@ func TestInfrastructure(t *testing.T) {
 func TestInventoryIsEvaluated(t *testing.T) {
 	t.Parallel()
 	c := modeltest.NewCluster(t, 1)
-	src := inventory(`[{"name":"n1","attributes":{"rack":"7","zone":"gen"}}]`)
+	src := inventorySource(`[{"name":"n1","attributes":{"rack":"7","zone":"gen"}}]`)
 	src.Files["s.hcl"] = []byte("service \"a\" {\n type = \"process\"\n run { command = [\"run\", node.rack, node.zone] }\n}\n")
 	m, diags := config.Parse(src, config.Known{Modules: types.Names()})
 	if diags.HasErrors() {
@@ -76,7 +77,7 @@ func TestBadInventories(t *testing.T) {
 		`[{"name":"n1","containers":{"redis":{"redisPasword":"p"}}}]`:          `no setting "redisPasword"`,
 		`[{"name":"n1","attributes":{` + strings.TrimSuffix(many, ",") + `}}]`: "more than 200",
 	} {
-		m, diags := config.Parse(inventory(text), config.Known{})
+		m, diags := config.Parse(inventorySource(text), config.Known{})
 		if m != nil || !strings.Contains(diags.Error(), want) || diags[0].Subject.File != "01-gen.inventory.json" || diags[0].Hint == "" {
 			t.Errorf("%.80s: %+v", text, diags)
 		}
@@ -87,7 +88,7 @@ func FuzzInventory(f *testing.F) {
 	f.Add([]byte(`[{"name":"n1","attributes":{"zone":"a","cores":2,"x":true},"containers":{"redis":{"redisPassword":"p"}}}]`))
 	f.Add([]byte(`[{"name":"n1","attributes":{"a":[1]}},{"name":"n1"}]`))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		m, diags := config.Parse(inventory(string(text)), config.Known{})
+		m, diags := config.Parse(inventorySource(string(text)), config.Known{})
 		if (m == nil) != diags.HasErrors() {
 			t.Fatalf("model %v with %v", m, diags)
 		}

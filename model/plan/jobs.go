@@ -20,7 +20,7 @@ const (
 )
 
 // Deployment composes the manifest of a deployment. If the deployment changes any service, all jobs run.
-func (in Compose) Deployment() (Manifest, config.Diagnostics) {
+func (in Compose) Deployment() (diff.Manifest, config.Diagnostics) {
 	in.Jobs = JobsRun
 	m, diags := in.Run()
 	var jobs []string
@@ -135,8 +135,8 @@ func withoutJobs(all []state.InstanceSpec) []state.InstanceSpec {
 	return out
 }
 
-// Jobs tells of each service that the plan adds, replaces or removes whether it is a job.
-func (p *Plan) Jobs(s *state.State) map[string]bool {
+// JobsOf tells of each service that the plan adds, replaces or removes whether it is a job.
+func JobsOf(p *diff.Plan, s *state.State) map[string]bool {
 	jobs := map[string]bool{}
 	for _, key := range p.Gone {
 		r := s.Specs.At(key)

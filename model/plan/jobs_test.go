@@ -7,19 +7,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // deploy is what a node does with a deploy.
-func deploy(t *testing.T, c *modeltest.Cluster, text string) plan.Plan {
+func deploy(t *testing.T, c *modeltest.Cluster, text string) diff.Plan {
 	t.Helper()
 	m, diags := plan.Compose{State: c.S, System: "default", Model: modeltest.Parse(t, text)}.Deployment()
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
-	p := plan.Diff(c.S, "default", m)
+	p := diff.Diff(c.S, "default", m)
 	if !p.Empty() {
-		c.Must(p.Commands(plan.Draft{ID: fmt.Sprint("d", c.Index), Kind: state.KindDeploy, Source: modeltest.Source(text), At: modeltest.Epoch})...)
+		c.Must(p.Commands(diff.Draft{ID: fmt.Sprint("d", c.Index), Kind: state.KindDeploy, Source: modeltest.Source(text), At: modeltest.Epoch})...)
 	}
 	return p
 }
@@ -131,7 +132,7 @@ func TestJobByHand(t *testing.T) {
 	if diags.HasErrors() || len(p.Changes) != 1 {
 		t.Fatalf("%v, %+v", diags, p.Changes)
 	}
-	c.Must(p.Commands(plan.Draft{ID: "again", Kind: state.KindRestart, Intent: in.Number, At: modeltest.Epoch})...)
+	c.Must(p.Commands(diff.Draft{ID: "again", Kind: state.KindRestart, Intent: in.Number, At: modeltest.Epoch})...)
 	for c.Instance("migrate").Phase != state.Starting {
 		c.Advance(c.Instance("migrate"))
 	}
@@ -156,7 +157,7 @@ func TestRunThatCannotBePrepared(t *testing.T) {
 	c.Settle()
 	in := c.Intent(1)
 	p, _ := plan.Restarting(config.ParseKnown, c.S, in, plan.Restart{Services: []string{"migrate"}})
-	c.Must(p.Commands(plan.Draft{ID: "run", Kind: state.KindRun, Intent: in.Number, At: modeltest.Epoch})...)
+	c.Must(p.Commands(diff.Draft{ID: "run", Kind: state.KindRun, Intent: in.Number, At: modeltest.Epoch})...)
 	c.Report(c.Instance("migrate"), state.Failed, "")
 	if g, _ := c.S.Generation("default", 2); !g.Opened || c.Instance("migrate").Run.Ended != state.Failed {
 		t.Errorf("%+v, %+v", g, c.Instance("migrate").Run)

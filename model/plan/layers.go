@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -37,7 +38,7 @@ func (c *composer) chooseWritableLayer(s *config.Service, r *state.InstanceSpec)
 // inheritContainerLayer reports whether r can keep an earlier instance's writable layer, and if so makes r match that instance.
 func (c *composer) inheritContainerLayer(s *config.Service, r *state.InstanceSpec, earlier []*state.InstanceSpec) bool {
 	asBefore := *r
-	if s.Range.Filename == composeModelFileName { // the Compose translation now adds the mount option writable, which is not a change by the user
+	if s.Range.Filename == query.ComposeModelFile { // the Compose translation now adds the mount option writable, which is not a change by the user
 		asBefore.Spec.Launch.Binds = withoutWritableFileOption(r.Spec.Launch.Binds)
 	}
 	for _, old := range earlier {

@@ -101,7 +101,7 @@ func (c *composer) leaseTerm(s *config.Service, group []*config.Service) (term t
 	case term == 0:
 		return statelessLeaseTerm
 	case written && term == state.Unlimited:
-		return DefaultTakeOver // an explicitly exclusive service without automatic take-over gets the default term, which a manual failover waits for
+		return snapshots.DefaultTakeOver // an explicitly exclusive service without automatic take-over gets the default term, which a manual failover waits for
 	case !written && !replicated && term != state.Unlimited && len(c.candidates(s)) < 2:
 		return state.Unlimited
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -43,9 +44,9 @@ func refusalOf(t testing.TB, text string) string {
 	if m != nil {
 		c := modeltest.NewCluster(t, 1)
 		c.Upgrade()
-		var manifest plan.Manifest
+		var manifest diff.Manifest
 		if manifest, diags = (plan.Compose{State: c.S, System: "default", Model: m}).Deployment(); !diags.HasErrors() {
-			plan.Diff(c.S, "default", manifest)
+			diff.Diff(c.S, "default", manifest)
 			return ""
 		}
 	}

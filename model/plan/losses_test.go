@@ -7,6 +7,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -23,12 +24,12 @@ func withNotes(t *testing.T, policy string) *modeltest.Cluster {
 	snap := c.AddSnapshot("notes", state.Snapshot{ID: "backed up", At: modeltest.Epoch, Encrypted: true})
 	c.Must(state.SetRemote{Config: state.RemoteConfig{Name: "far", URL: "file:///far"}})
 	c.Must(state.ClaimRemote{Name: "far", Revision: c.Index})
-	c.Must(state.RecordTask{Name: "far", Claim: c.Index, Copies: map[string]state.OffsiteCopy{notes: plan.CopyOf([]state.Snapshot{snap})}})
+	c.Must(state.RecordTask{Name: "far", Claim: c.Index, Copies: map[string]state.OffsiteCopy{notes: snapshots.CopyOf([]state.Snapshot{snap})}})
 	return c
 }
 
 func surplusOf(c *modeltest.Cluster) []string {
-	return plan.Surplus(c.S, "default", func(string) state.StatePolicy { return state.StatePolicy{Keep: 1} })
+	return snapshots.Surplus(c.S, "default", func(string) state.StatePolicy { return state.StatePolicy{Keep: 1} })
 }
 
 func TestBackupInAnAutomaticTakeOver(t *testing.T) {
@@ -82,7 +83,7 @@ func TestImportHidesNoBackup(t *testing.T) {
 	c := withNotes(t, "")
 	imported := state.Snapshot{System: "default", Service: "notes", Container: "process", Node: "id-n1", ID: "imported", Encrypted: true}
 	c.Must(state.TakeSnapshot{Snapshot: imported, Epoch: 1, Foreign: true})
-	backup := plan.CopyOf(plan.BackupSnapshots(c.S.ComponentSnapshots(notes)))
+	backup := snapshots.CopyOf(snapshots.BackupSnapshots(c.S.ComponentSnapshots(notes)))
 	c.Must(state.RecordTask{Name: "far", Claim: c.S.Remotes.At("far").Claim, Copies: map[string]state.OffsiteCopy{notes: backup}})
 	if best, _ := c.S.Successor(notes, "id-n1"); best.Snapshot.ID != "backed up" {
 		t.Errorf("the best copy is %+v", best)

@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/quantity"
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -47,11 +48,11 @@ func (u MemoryUse) largestMemoryUseOf(system, service string) (most int64) {
 }
 
 // additionalMemoryUse returns how much more memory the services that a plan starts or moves will use on measured nodes, by node and service.
-func (u MemoryUse) additionalMemoryUse(p Plan) map[string]map[string]int64 {
+func (u MemoryUse) additionalMemoryUse(p diff.Plan) map[string]map[string]int64 {
 	all := map[string]map[string]int64{}
 	for _, c := range p.Changes {
 		n, measured := u[c.Node]
-		if !measured || c.Action != ActStart && c.Action != ActMove {
+		if !measured || c.Action != diff.ActStart && c.Action != diff.ActMove {
 			continue
 		}
 		more := u.largestMemoryUseOf(p.System, c.Service) - n.Services[ServiceID{p.System, c.Service}] // subtract the service's current memory use on that node, where a replica may already run
@@ -67,7 +68,7 @@ func (u MemoryUse) additionalMemoryUse(p Plan) map[string]map[string]int64 {
 }
 
 // After returns the expected memory use once the instances of a plan are running.
-func (u MemoryUse) After(p Plan) MemoryUse {
+func (u MemoryUse) After(p diff.Plan) MemoryUse {
 	then := maps.Clone(u)
 	for id, services := range u.additionalMemoryUse(p) {
 		n := then[id]
@@ -80,7 +81,7 @@ func (u MemoryUse) After(p Plan) MemoryUse {
 }
 
 // Warnings names the nodes that lack the memory for the services that a plan starts on them.
-func (u MemoryUse) Warnings(s *state.State, p Plan) (warnings []string) {
+func (u MemoryUse) Warnings(s *state.State, p diff.Plan) (warnings []string) {
 	size := func(bytes int64) string { return quantity.Format(state.AttrMemory, bytes*quantity.Milli) }
 	arrivals := u.additionalMemoryUse(p)
 	then := u.After(p)

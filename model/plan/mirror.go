@@ -27,7 +27,7 @@ func (c *composer) whyNodeCannotStoreMirror(s *config.Service, id string) string
 		return ""
 	}
 	if n.Attributes[state.AttrModules] != "" && !query.NodeAnnounces(n, state.AttrModules, types.Mirror) {
-		return cmp.Or(n.Attributes[AttrNoMirror], "the node has no DRBD: a mirror needs the packages "+strings.Join(inventory.MirrorPackages, " and ")+", and an agent that runs as root")
+		return cmp.Or(n.Attributes[inventory.AttrNoMirror], "the node has no DRBD: a mirror needs the packages "+strings.Join(inventory.MirrorPackages, " and ")+", and an agent that runs as root")
 	}
 	size := c.minMirrorSize()
 	if disk, known := snapshots.AnnouncedDisk(n); known && disk.Left() < size && !c.in.isThere(s, id) && query.NewestInstance(c.in.State, c.in.custodyKeyOf(s)).Node != id {

@@ -70,8 +70,8 @@ func MirrorGrowth(s *state.State, component string, used, free int64) budget.Gro
 }
 
 // TellMirrorSize extends the plan's line for a new mirror with the disk space that the mirror takes, and how much of that is free for programs.
-func (p *Plan) TellMirrorSize(s *state.State, x *Stakes) {
-	i := slices.IndexFunc(p.Changes, func(c Change) bool { return c.Service == state.MirrorService && c.Action == ActStart })
+func TellMirrorSize(p *diff.Plan, s *state.State, x *Stakes) {
+	i := slices.IndexFunc(p.Changes, func(c diff.Change) bool { return c.Service == state.MirrorService && c.Action == diff.ActStart })
 	if i < 0 || x.mirrorService() == nil || s.Custody.Has(state.MirrorKey(p.System)) {
 		return
 	}

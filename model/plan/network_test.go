@@ -9,6 +9,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -44,7 +45,7 @@ func rollBackTo(t *testing.T, c *modeltest.Cluster, intent uint64, returns ...st
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
-	c.Must(plan.Diff(c.S, "default", m).Commands(plan.Draft{ID: "back", Kind: state.KindRollback, Source: c.Intent(intent).Source, Target: intent})...)
+	c.Must(diff.Diff(c.S, "default", m).Commands(diff.Draft{ID: "back", Kind: state.KindRollback, Source: c.Intent(intent).Source, Target: intent})...)
 }
 
 func TestWhichDependentsOutlastAMove(t *testing.T) {

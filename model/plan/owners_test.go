@@ -9,6 +9,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config/language"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/plan/external"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -30,7 +32,7 @@ func newAgency(t *testing.T, bob string) agency {
 	return c
 }
 
-func (c agency) planAs(system, text string) (plan.Plan, map[string]string) {
+func (c agency) planAs(system, text string) (diff.Plan, map[string]string) {
 	c.t.Helper()
 	model, packages := modeltest.Parse(c.t, text), map[string]string{}
 	for _, s := range model.Services {
@@ -42,13 +44,13 @@ func (c agency) planAs(system, text string) (plan.Plan, map[string]string) {
 	if diags.HasErrors() {
 		c.t.Fatalf("%s\n%v", text, diags)
 	}
-	return plan.Diff(c.S, system, m), packages
+	return diff.Diff(c.S, system, m), packages
 }
 
 func (c agency) deployAs(system, kind, text string) {
 	c.t.Helper()
 	p, packages := c.planAs(system, text)
-	c.Must(p.Commands(plan.Draft{ID: fmt.Sprint("p", c.Index), Kind: kind, Source: modeltest.Source(text), Packages: packages, At: modeltest.Epoch})...)
+	c.Must(p.Commands(diff.Draft{ID: fmt.Sprint("p", c.Index), Kind: kind, Source: modeltest.Source(text), Packages: packages, At: modeltest.Epoch})...)
 }
 
 // needs returns whose consent a model needs: the names of systems, and "all" for the right to deploy all systems.
@@ -56,7 +58,7 @@ func (c agency) needs(text string) string {
 	c.t.Helper()
 	p, _ := c.planAs("default", text)
 	var owners []string
-	for _, use := range p.NewUses(c.S, modeltest.Parse(c.t, text), nil) {
+	for _, use := range plan.NewUses(&p, c.S, modeltest.Parse(c.t, text), nil) {
 		owners = append(owners, use.Systems...)
 		if use.ReachesAll != "" {
 			owners = append(owners, "all")
@@ -354,7 +356,7 @@ func TestFormerPortBelongsToItsSystem(t *testing.T) {
 	c.Run(web("n1"))
 	c.Run(web("n2"))
 	p, _ := c.planAs("bob", web("n1"))
-	uses := p.NewUses(c.S, modeltest.Parse(t, web("n1")), nil)
+	uses := plan.NewUses(&p, c.S, modeltest.Parse(t, web("n1")), nil)
 	if len(uses) != 1 || uses[0].String() != "the port 8080 on n1" || !slices.Equal(uses[0].Systems, []string{"default"}) {
 		t.Errorf("%+v", uses)
 	}
@@ -368,11 +370,11 @@ func TestLoginAccountsBelongToTheAdmins(t *testing.T) {
 	common := []rights.Account{{Name: "root", Home: "/root", Shell: "/bin/bash"}, {Name: "www-data", Home: "/var/www", Shell: "/usr/sbin/nologin", UID: 33, GID: 33},
 		{Name: "postgres", Home: "/var/lib/postgresql", Shell: "/bin/bash", UID: 105, GID: 105}, {Name: "nobody", Home: "/", Shell: "/bin/false", UID: 65534, GID: 65534},
 		{Name: "sftp", Home: "/home/sftp", Shell: "/usr/sbin/nologin", UID: 1001, GID: 1001}, {Name: "operator", Home: "/", Shell: "/sbin/nologin", UID: 11}}
-	machines := []plan.MachineAccounts{{Node: "id-n1", Known: true, Accounts: common},
+	machines := []external.MachineAccounts{{Node: "id-n1", Known: true, Accounts: common},
 		{Node: "id-n2", Known: true, Accounts: append(slices.Clone(common), rights.Account{Name: "cloud", Home: "/srv/cloud", UID: 999, GID: 999})}}
-	account := func(name string) plan.Use { return plan.Use{Kind: plan.UseAccount, Name: name} }
-	path := func(name string) plan.Use { return plan.Use{Kind: plan.UsePath, Name: name} }
-	for use, want := range map[plan.Use]string{
+	account := func(name string) external.Use { return external.Use{Kind: external.UseAccount, Name: name} }
+	path := func(name string) external.Use { return external.Use{Kind: external.UsePath, Name: name} }
+	for use, want := range map[external.Use]string{
 		account("www-data"): "", account("nobody"): "", account("root"): "",
 		account("postgres"): "is a login account on n1", account("sftp"): "is a login account on n1", account("cloud"): "is a login account on n2",
 		account("operator"): "is a login account",
@@ -380,19 +382,19 @@ func TestLoginAccountsBelongToTheAdmins(t *testing.T) {
 		path("/srv/media"):  "", path("/srv/cloud/media"): "", path("/var/www"): "",
 		path("/srv"): "of cloud on n2", path("/srv/cloud"): "of cloud on n2", path("/srv/cloud/.ssh/authorized_keys"): "of cloud on n2", path("/root/.ssh"): "of root on n1",
 	} {
-		if got := p.NeedsAdmin(c.S, use, machines, true); (got == "") != (want == "") || !strings.Contains(got, want) {
+		if got := plan.NeedsAdmin(&p, c.S, use, machines, true); (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("%s: %q, want %q", use, got, want)
 		}
 	}
 	c.Announce(state.AttrRoot, "yes", "n2")
-	if got := p.NeedsAdmin(c.S, account("cloud"), machines, true); got != "" {
+	if got := plan.NeedsAdmin(&p, c.S, account("cloud"), machines, true); got != "" {
 		t.Errorf("a deployer who may be root on that node is refused: %s", got)
 	}
-	if p.NeedsAdmin(c.S, account("cloud"), machines, false) == "" {
+	if plan.NeedsAdmin(&p, c.S, account("cloud"), machines, false) == "" {
 		t.Error("a deployer of one system gets a login account where the node allows root")
 	}
-	machines[0] = plan.MachineAccounts{Node: "id-n1"}
-	if got := p.NeedsAdmin(c.S, account("www-data"), machines, false); !strings.Contains(got, "does not answer") {
+	machines[0] = external.MachineAccounts{Node: "id-n1"}
+	if got := plan.NeedsAdmin(&p, c.S, account("www-data"), machines, false); !strings.Contains(got, "does not answer") {
 		t.Errorf("the service's node is silent: %q", got)
 	}
 }

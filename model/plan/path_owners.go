@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -77,7 +78,7 @@ func (c *composer) resolveHostPaths(s *config.Service, r *state.InstanceSpec) {
 			c.fail(s.Range, fmt.Sprintf("service %q is on %s, which %s", s.Name, c.in.State.NodeName(r.Node), why), "Start the agent of that node with the flag shown.")
 			return
 		}
-		use := PathUse{Mount: m, Instance: *r}
+		use := diff.PathUse{Mount: m, Instance: *r}
 		if slices.Contains(nodeSpecificMounts(s), m) {
 			if use.Former = unused(c.holds[s.Name].nodes); len(use.Former) == 0 {
 				use.Choices = unused(c.candidates(s))

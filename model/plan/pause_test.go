@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -79,9 +79,9 @@ func TestFilesInterruptDependents(t *testing.T) {
 	}
 }
 
-func pauseOf(t *testing.T, p plan.Plan, service string) string {
+func pauseOf(t *testing.T, p diff.Plan, service string) string {
 	t.Helper()
-	i := slices.IndexFunc(p.Changes, func(c plan.Change) bool { return c.Service == service })
+	i := slices.IndexFunc(p.Changes, func(c diff.Change) bool { return c.Service == service })
 	if i < 0 {
 		t.Fatalf("%s does not change: %+v", service, p.Changes)
 	}

@@ -414,24 +414,24 @@ func (l *layout) tellMoved() {
 }
 
 // explain returns the reasons for the services that were asked about.
-func (l *layout) explain() []Placement {
-	var out []Placement
+func (l *layout) explain() []diff.Placement {
+	var out []diff.Placement
 	for _, name := range l.in.Explain {
 		i, ok := l.unitOf[name]
 		if !ok {
 			continue
 		}
-		p := Placement{Service: name}
+		p := diff.Placement{Service: name}
 		for k, id := range l.nodes {
 			if slices.Contains(l.where[name], id) {
-				p.On = append(p.On, NodeReason{Node: id, Why: l.together(i, l.solver.Reason(i, k))})
+				p.On = append(p.On, diff.NodeReason{Node: id, Why: l.together(i, l.solver.Reason(i, k))})
 				continue
 			}
 			why := l.refusalOf(i, id)
 			if why == "" {
 				why = l.solver.Reason(i, k)
 			}
-			p.Not = append(p.Not, NodeReason{Node: id, Why: why})
+			p.Not = append(p.Not, diff.NodeReason{Node: id, Why: why})
 		}
 		out = append(out, p)
 	}
@@ -581,7 +581,7 @@ func (c *composer) unstick(s *config.Service, id string) string {
 }
 
 // lackOf describes a required program that the node is known to lack; "" if there is none.
-func lackOf(s *config.Service, node NodeInfo) string {
+func lackOf(s *config.Service, node inventory.NodeInfo) string {
 	known := node.Attributes[state.AttrLacks].Text
 	if known == "" {
 		return ""

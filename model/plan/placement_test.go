@@ -11,6 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -79,7 +80,7 @@ func TestCapacity(t *testing.T) {
 	if got := c.Where(); got != "a@n1 b@n2" {
 		t.Fatal(got)
 	}
-	other := func(text string) (plan.Manifest, config.Diagnostics) {
+	other := func(text string) (diff.Manifest, config.Diagnostics) {
 		return plan.Compose{State: c.S, System: "other", Model: modeltest.Parse(t, text)}.Run()
 	}
 	if m, diags := other(nodes + needs("x", `"1GiB"`)); diags.HasErrors() || c.S.NodeName(m.Instances[0].Node) != "n1" {
@@ -117,8 +118,8 @@ func TestMakingRoom(t *testing.T) {
 	}
 	for _, ch := range p.Changes {
 		switch {
-		case ch.Service == "c" && ch.Action == plan.ActStart:
-		case ch.Action == plan.ActMove && strings.Contains(ch.Reasons[0], "it cannot stay on n") && strings.Contains(ch.Reasons[0], "not enough capacity: the service needs 2 cores, but only 0 of 4 is free"):
+		case ch.Service == "c" && ch.Action == diff.ActStart:
+		case ch.Action == diff.ActMove && strings.Contains(ch.Reasons[0], "it cannot stay on n") && strings.Contains(ch.Reasons[0], "not enough capacity: the service needs 2 cores, but only 0 of 4 is free"):
 		default:
 			t.Errorf("%+v", ch)
 		}
@@ -193,7 +194,7 @@ func TestSticky(t *testing.T) {
 	home, web := c.S.NodeName(c.Instance("db").Node), c.S.NodeName(c.Instance("web").Node)
 	n, _ := c.S.NodeByName(home)
 	c.Must(state.DrainNode{ID: n.ID, On: true})
-	if p := c.Plan(text("")); len(p.Changes) == 0 || p.Changes[0].Action != plan.ActMove {
+	if p := c.Plan(text("")); len(p.Changes) == 0 || p.Changes[0].Action != diff.ActMove {
 		t.Errorf("without sticky: %+v", p.Changes)
 	}
 	for _, sticky := range []string{"stateful", "all"} {
@@ -262,7 +263,7 @@ func TestExplain(t *testing.T) {
 	c := modeltest.NewCluster(t, 6)
 	c.Down("n4")
 	text := nodesWith("zone", "a", "a", "b", "a", "a") + modeltest.Service("a", "constraint {\n attribute = \"zone\"\n value = \"a\"\n}") + modeltest.Service("b", "") + modeltest.Pin(`a = ["n1", "n2", "n3", "n4"]`)
-	explain := func(services ...string) []plan.Placement {
+	explain := func(services ...string) []diff.Placement {
 		m, diags := plan.Compose{State: c.S, System: "default", Model: modeltest.Parse(t, text), Explain: services}.Run()
 		if diags.HasErrors() {
 			t.Fatal(diags)
@@ -307,7 +308,7 @@ func TestWhyStopped(t *testing.T) {
 	}
 	why := map[string]string{}
 	for _, ch := range p.Changes {
-		if ch.Action == plan.ActStop {
+		if ch.Action == diff.ActStop {
 			why[ch.Service] = ch.Reasons[0]
 		}
 	}

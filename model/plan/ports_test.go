@@ -6,6 +6,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -118,7 +119,7 @@ func TestRollbackGetsItsNumbersBack(t *testing.T) {
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
-	c.Must(plan.Diff(c.S, "default", m).Commands(plan.Draft{ID: "back", Kind: state.KindRollback, Target: 1, Source: modeltest.Source(both)})...)
+	c.Must(diff.Diff(c.S, "default", m).Commands(diff.Draft{ID: "back", Kind: state.KindRollback, Target: 1, Source: modeltest.Source(both)})...)
 	c.Settle()
 	if got := c.Ports(); got != was || strings.Join(c.Keys(), " ") != strings.Join(keys, " ") {
 		t.Errorf("got %s, had %s", got, was)
@@ -148,13 +149,13 @@ func TestSystemsRace(t *testing.T) {
 	t.Parallel()
 	c := modeltest.NewCluster(t, 1)
 	m := modeltest.Parse(t, modeltest.Service("a", modeltest.Port))
-	var plans []plan.Plan
+	var plans []diff.Plan
 	for _, system := range []string{"one", "two"} {
 		man, _ := plan.Compose{State: c.S, System: system, Model: m}.Run()
-		plans = append(plans, plan.Diff(c.S, system, man))
+		plans = append(plans, diff.Diff(c.S, system, man))
 	}
-	c.Must(plans[0].Commands(plan.Draft{ID: "1"})...)
-	res := c.Apply(plans[1].Commands(plan.Draft{ID: "2"})...)
+	c.Must(plans[0].Commands(diff.Draft{ID: "1"})...)
+	res := c.Apply(plans[1].Commands(diff.Draft{ID: "2"})...)
 	if got := res[len(res)-1]; got.Code != state.ErrStale || !strings.Contains(got.Message, "was reserved for a meanwhile") {
 		t.Errorf("%+v", got)
 	}
@@ -162,5 +163,5 @@ func TestSystemsRace(t *testing.T) {
 		t.Error("what was refused is still pending")
 	}
 	man, _ := plan.Compose{State: c.S, System: "two", Model: m}.Run()
-	c.Must(plan.Diff(c.S, "two", man).Commands(plan.Draft{ID: "3"})...)
+	c.Must(diff.Diff(c.S, "two", man).Commands(diff.Draft{ID: "3"})...)
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -37,7 +39,7 @@ func TestWhichSecretsARollbackRestores(t *testing.T) {
 		for step := range strings.FieldsSeq("deploy " + c.steps) {
 			playSecretStep(t, cluster, step)
 		}
-		got := plan.SecretsToRestore(cluster.S, cluster.Intent(c.target))
+		got := diff.SecretsToRestore(cluster.S, cluster.Intent(c.target))
 		if text := fmt.Sprint(got.Restored, got.Lost, got.SetByHand); text != c.want {
 			t.Errorf("%s, then back to %d: %s, want %s", c.steps, c.target, text, c.want)
 		}
@@ -55,13 +57,13 @@ func playSecretStep(t *testing.T, c *modeltest.Cluster, step string) {
 		c.Must(set)
 	default:
 		target := c.Intent(c.S.RollbackIntent("default"))
-		restored := plan.SecretsToRestore(c.S, target).Restored
+		restored := diff.SecretsToRestore(c.S, target).Restored
 		then, _ := state.WithRestoredSecrets(c.S, "default", restored)
 		m, diags := plan.ComposeRollback(then, "default", target.Number, nil)
 		if diags.HasErrors() {
 			t.Fatal(diags)
 		}
-		c.Must(plan.Diff(then, "default", m).Commands(plan.Draft{ID: fmt.Sprint("back", c.Index), Kind: state.KindRollback, Target: target.Number,
+		c.Must(diff.Diff(then, "default", m).Commands(diff.Draft{ID: fmt.Sprint("back", c.Index), Kind: state.KindRollback, Target: target.Number,
 			Source: target.Source, RestoresSecrets: restored, At: modeltest.Epoch})...)
 	}
 	if strings.HasPrefix(step, "fail") {
@@ -77,7 +79,7 @@ func TestFirstDeploymentCanKeepRunning(t *testing.T) {
 	for _, keepsRunning := range []bool{false, true} {
 		c := modeltest.NewCluster(t, 1)
 		c.Upgrade()
-		c.Must(c.Plan(text).Commands(plan.Draft{ID: "first", Kind: state.KindDeploy, Source: modeltest.Source(text), At: modeltest.Epoch, KeepsRunning: keepsRunning})...)
+		c.Must(c.Plan(text).Commands(diff.Draft{ID: "first", Kind: state.KindDeploy, Source: modeltest.Source(text), At: modeltest.Epoch, KeepsRunning: keepsRunning})...)
 		c.Fail("agent") // while it is prepared, which holds up the others of any other deployment
 		rolledBack := slices.Contains(c.Decide(), state.KindAuto)
 		if rolledBack == keepsRunning {
@@ -114,7 +116,7 @@ func TestChangesNameTheirImages(t *testing.T) {
 		"built here → wiki:2":           {{}, {Name: "wiki:2"}},
 		"old → new":                     {{}, {}},
 	} {
-		changes := []plan.Change{{Service: "web", Node: node, Reasons: []string{"its package changed", "env TZ changed"}}}
+		changes := []diff.Change{{Service: "web", Node: node, Reasons: []string{"its package changed", "env TZ changed"}}}
 		plan.NameImages(config.ParseKnown, c.S, changes, intent("old", pair[0]), intent("new", pair[1]))
 		if got := changes[0]; got.Image != want || !slices.Equal(got.Reasons, []string{"image " + want, "env TZ changed"}) {
 			t.Errorf("%+v, want %s", got, want)
@@ -135,18 +137,18 @@ func TestFormatOfEarlierSources(t *testing.T) {
 		second + labels + model: {Language: state.LanguageCompose, TraefikLabels: state.TraefikLabelsApply},
 	} {
 		for _, stored := range []state.SourceFormat{{}, {Language: state.LanguageCompose}} {
-			if got := plan.FormatOf(source(text, stored)); got != want {
+			if got := query.FormatOf(source(text, stored)); got != want {
 				t.Errorf("%q: %+v, want %+v", text, got, want)
 			}
 		}
-		if got := plan.FormatOf(source(text, ignored)); got != ignored {
+		if got := query.FormatOf(source(text, ignored)); got != ignored {
 			t.Errorf("%q overrides a complete format: %+v", text, got)
 		}
-		if !plan.IsSameTranslation(source(text, state.SourceFormat{}), source(model, ignored)) || plan.IsSameTranslation(source(text, ignored), source("", ignored)) {
+		if !query.IsSameTranslation(source(text, state.SourceFormat{}), source(model, ignored)) || query.IsSameTranslation(source(text, ignored), source("", ignored)) {
 			t.Errorf("%q is compared wrongly", text)
 		}
 	}
-	if plan.IsComposeProject(modeltest.Source("")) {
+	if query.IsComposeProject(modeltest.Source("")) {
 		t.Error("a model in HCL counts as a Compose project")
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 )
 
 func TestPlanNamesChangesOfProtection(t *testing.T) {
@@ -18,7 +18,7 @@ func TestPlanNamesChangesOfProtection(t *testing.T) {
 		`drill = "24h"`:              "drill changed from never to 24h",
 	} {
 		changes := c.Plan(modeltest.Service("notes", "state {\n"+policy+"\n}")).Changes
-		if len(changes) != 1 || changes[0].Action != plan.ActChange || !changes[0].PolicyOnly || strings.Join(changes[0].Reasons, "; ") != want {
+		if len(changes) != 1 || changes[0].Action != diff.ActChange || !changes[0].PolicyOnly || strings.Join(changes[0].Reasons, "; ") != want {
 			t.Errorf("%s: %+v, want %s", policy, changes, want)
 		}
 	}

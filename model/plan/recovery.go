@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
 	"github.com/isonomia-mesh/isonomia/model/plan/transplant"
 	"github.com/isonomia-mesh/isonomia/model/query"
@@ -33,8 +34,8 @@ type Recovery struct {
 
 // RecoveryPlan is the result of a Recovery.
 type RecoveryPlan struct {
-	Plan     Plan
-	Draft    Draft // the draft's ID and author are not set yet
+	Plan     diff.Plan
+	Draft    diff.Draft // the draft's ID and author are not set yet
 	Services []RecoveredService
 	Warnings []string
 }
@@ -92,8 +93,8 @@ func (r Recovery) Run() (RecoveryPlan, config.Diagnostics) {
 	c.describePlacement(m, old)
 	in := c.intent
 	in.Source.Transplant = &c.adaptation
-	out := RecoveryPlan{Plan: Diff(c.compose.State, r.System, m), Warnings: c.warnings(m),
-		Draft: Draft{Kind: state.KindRecover, Source: in.Source, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: c.compose.Scaled,
+	out := RecoveryPlan{Plan: diff.Diff(c.compose.State, r.System, m), Warnings: c.warnings(m),
+		Draft: diff.Draft{Kind: state.KindRecover, Source: in.Source, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: c.compose.Scaled,
 			Recovered: states, Origin: r.Holder, At: r.At, Why: fmt.Sprintf("generation %d of backup %s", in.Last, r.Backup)}}
 	for _, s := range query.SortedValues(c.services) {
 		out.Services = append(out.Services, *s)
@@ -127,7 +128,7 @@ func (c *recoveryPlanner) chooseSnapshots() (states []state.RecoveredState) {
 	for _, s := range c.services {
 		components[state.CustodyKey(c.System, s.Name, s.Type)] = true
 	}
-	inStep := snapshots.InStepAmong(c.Old, c.Snapshots, c.System, AfterLoss)
+	inStep := snapshots.InStepAmong(c.Old, c.Snapshots, c.System, snapshots.AfterLoss)
 	for _, key := range state.SortedKeys(components) {
 		_, name, typ := state.SplitCustodyKey(key)
 		r := state.RecoveredState{Component: key, ServerSQL: types.Of(typ).Migrates && c.Old.KeepsServerSQL(key)}
@@ -290,7 +291,7 @@ func (c *recoveryPlanner) reduceInstancesToFit() {
 }
 
 // describePlacement records each recovered service's nodes, or the reasons why it has none.
-func (c *recoveryPlanner) describePlacement(m Manifest, old []state.InstanceSpec) {
+func (c *recoveryPlanner) describePlacement(m diff.Manifest, old []state.InstanceSpec) {
 	had := map[string][]int{}
 	for _, r := range old {
 		had[r.Service] = slices.AppendSeq(had[r.Service], maps.Values(r.Spec.Ports))
@@ -323,11 +324,11 @@ func (c *recoveryPlanner) describePlacement(m Manifest, old []state.InstanceSpec
 	}
 }
 
-func (c *recoveryPlanner) warnings(m Manifest) (all []string) {
+func (c *recoveryPlanner) warnings(m diff.Manifest) (all []string) {
 	if sys := c.Old.Systems.At(c.System); sys.Settled != sys.Intent {
 		all = append(all, fmt.Sprintf("a deployment was in progress when the backup was made; generation %d is restored", c.intent.Last))
 	}
-	chosen := snapshots.InStepAmong(c.Old, c.Snapshots, c.System, AfterLoss)
+	chosen := snapshots.InStepAmong(c.Old, c.Snapshots, c.System, snapshots.AfterLoss)
 	for _, snap := range query.SortedValues(chosen) {
 		if apart := snapshots.OutOfStep(c.Old, chosen, snap); len(apart) > 0 {
 			all = append(all, fmt.Sprintf("the snapshot of %s was not taken at the same moment as the snapshots of %s", snap.Service, strings.Join(apart, ", ")))

@@ -9,6 +9,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/transplant"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -29,12 +31,12 @@ func siteOf(t *testing.T, names ...string) *modeltest.Cluster {
 
 func recoveryOf(t *testing.T, old, now *modeltest.Cluster) plan.Recovery {
 	t.Helper()
-	nodes, err := plan.MapNodes(old.S, now.S, nil)
+	nodes, err := transplant.MapNodes(old.S, now.S, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return plan.Recovery{State: now.S, Old: old.S, System: "default", Backup: "b1", Snapshots: old.S.ServiceSnapshots("default", "db"), Nodes: nodes,
-		Holder: "id-" + plan.SortedValues(nodes)[0], Parse: config.ParseKnown, At: modeltest.Epoch}
+		Holder: "id-" + query.SortedValues(nodes)[0], Parse: config.ParseKnown, At: modeltest.Epoch}
 }
 
 // commitRecovery also checks that the leader finds nothing to repair.
@@ -105,11 +107,11 @@ func TestRecoveredNamesLastThroughRepairsAndAnotherRecovery(t *testing.T) {
 
 func TestMapNodes(t *testing.T) {
 	old, now := siteOf(t, "n1", "n2", "n3"), siteOf(t, "m1", "m2")
-	if got, err := plan.MapNodes(old.S, now.S, map[string]string{"n2": "m1", "n3": "m1"}); fmt.Sprint(got) != "map[n1:m2 n2:m1 n3:m1]" {
+	if got, err := transplant.MapNodes(old.S, now.S, map[string]string{"n2": "m1", "n3": "m1"}); fmt.Sprint(got) != "map[n1:m2 n2:m1 n3:m1]" {
 		t.Error(got, err)
 	}
 	for _, given := range []map[string]string{{"n9": "m1"}, {"n1": "n2"}} {
-		if _, err := plan.MapNodes(old.S, now.S, given); err == nil {
+		if _, err := transplant.MapNodes(old.S, now.S, given); err == nil {
 			t.Errorf("%v is accepted", given)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -51,8 +52,8 @@ func TestWhichSettingsAreReloaded(t *testing.T) {
 		`work_mem = secret.key`:                     "restart: [setting work_mem changed, which needs a restart secret key changed]",
 	} {
 		changes := c.Plan(tuned(settings)).Changes
-		i := slices.IndexFunc(changes, func(c plan.Change) bool { return c.Service == "pg" })
-		if got := fmt.Sprintf("%s: %s", changes[i].Action, changes[i].Reasons); got != want || changes[i].Action == plan.ActChange && len(changes) > 1 {
+		i := slices.IndexFunc(changes, func(c diff.Change) bool { return c.Service == "pg" })
+		if got := fmt.Sprintf("%s: %s", changes[i].Action, changes[i].Reasons); got != want || changes[i].Action == diff.ActChange && len(changes) > 1 {
 			t.Errorf("%s: %+v, want %s", settings, changes, want)
 		}
 	}
@@ -151,7 +152,7 @@ func TestStoppedServerIsReplacedToCheckItsSettings(t *testing.T) {
 	c := newTunedCluster(t)
 	key := c.Instance("pg").Key
 	m, _ := plan.Compose{State: c.S, System: "default", Model: modeltest.Parse(t, tuned(`work_mem = "1MB"`)), Halt: map[string]bool{"pg": true, "db": true, "web": true}}.Run()
-	c.Must(plan.Diff(c.S, "default", m).Commands(plan.Draft{ID: "stop", Kind: state.KindStop, Intent: c.S.Systems.At("default").Intent})...)
+	c.Must(diff.Diff(c.S, "default", m).Commands(diff.Draft{ID: "stop", Kind: state.KindStop, Intent: c.S.Systems.At("default").Intent})...)
 	c.Settle()
 	if c.Deploy(tuned(`work_mem = "lots"`)); c.Instance("pg").Key == key {
 		t.Error("nothing would check the value")

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -102,10 +103,10 @@ func (x *replicaPlanner) reasonNodeCannotHostReplica(id string) string {
 	return ""
 }
 
-func (x *replicaPlanner) unsuitableNodesWithReasons() (all []NodeReason) {
+func (x *replicaPlanner) unsuitableNodesWithReasons() (all []diff.NodeReason) {
 	for _, id := range x.nodes {
 		if why := x.reasonNodeCannotHostReplica(id); why != "" && id != x.replication.Primary {
-			all = append(all, NodeReason{Node: id, Why: why})
+			all = append(all, diff.NodeReason{Node: id, Why: why})
 		}
 	}
 	return all
@@ -218,7 +219,7 @@ func WantedReplicas(parse config.Parser, s *state.State, component string, faili
 
 // ReplicaObstacles returns the nodes that cannot have a replica of a server, in name order, each with a reason such as
 // "the node has PostgreSQL 17, but the data needs version 15".
-func ReplicaObstacles(parse config.Parser, s *state.State, component string) []NodeReason {
+func ReplicaObstacles(parse config.Parser, s *state.State, component string) []diff.NodeReason {
 	if x := deployedReplicaPlanner(parse, s, component); x != nil {
 		return x.unsuitableNodesWithReasons()
 	}

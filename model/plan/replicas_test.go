@@ -9,8 +9,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -120,7 +124,7 @@ func (c pgCluster) rollBack(intent uint64) {
 	if diags.HasErrors() {
 		c.t.Fatal(diags)
 	}
-	c.Must(plan.Diff(c.S, "default", m).Commands(plan.Draft{ID: fmt.Sprint("back", c.Index), Kind: state.KindRollback, Target: intent, Source: c.Intent(intent).Source})...)
+	c.Must(diff.Diff(c.S, "default", m).Commands(diff.Draft{ID: fmt.Sprint("back", c.Index), Kind: state.KindRollback, Target: intent, Source: c.Intent(intent).Source})...)
 	c.Settle()
 }
 
@@ -203,12 +207,12 @@ func TestMoveWithoutReplicasIsASwitchover(t *testing.T) {
 	c.Sync("n2")
 	c.has("n1: n2")
 	db, pg := c.Instance("db").InstanceSpec, c.Instance("pg").InstanceSpec
-	if plan.Endangers(c.S, db, db) || plan.Endangers(c.S, db, pg) || !plan.Endangers(c.S, web.InstanceSpec, db) {
+	if query.Endangers(c.S, db, db) || query.Endangers(c.S, db, pg) || !query.Endangers(c.S, web.InstanceSpec, db) {
 		t.Error("the wrong snapshots would be taken ahead")
 	}
 	c.Settle()
 	c.has("n2:")
-	if returns, lack := plan.ChooseReturns(c.S, "default", c.Intent(1)); c.Instance("web").Key != web.Key || c.S.Snapshots.Len()+len(returns)+len(lack) > 0 {
+	if returns, lack := timelines.ChooseReturns(c.S, "default", c.Intent(1)); c.Instance("web").Key != web.Key || c.S.Snapshots.Len()+len(returns)+len(lack) > 0 {
 		t.Errorf("the client restarted, or data are saved or restored: %v %v", returns, lack)
 	}
 }
@@ -243,7 +247,7 @@ func TestReplicaIsReplacedOnlyForLastingTrouble(t *testing.T) {
 	t.Parallel()
 	c := newPGCluster(t, 3)
 	c.replicated("")
-	if why, _ := plan.Garbage(c.S, "id-n2", "default", "pg", types.PostgreSQLServer); why != "" || !plan.Hosts(c.S, "id-n2", modeltest.Server) {
+	if why, _ := snapshots.Garbage(c.S, "id-n2", "default", "pg", types.PostgreSQLServer); why != "" || !snapshots.Hosts(c.S, "id-n2", modeltest.Server) {
 		t.Errorf("the replica's node is not entitled to the data: %s", why)
 	}
 	c.Down("n2")

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -30,16 +31,16 @@ func (r *Restart) of(i state.InstanceSpec) bool {
 func (r *Restart) names(service string) bool { return r != nil && slices.Contains(r.Services, service) }
 
 // Restarting returns the plan that starts instances of the newest intent anew.
-func Restarting(parse config.Parser, s *state.State, in state.Intent, what Restart) (Plan, config.Diagnostics) {
+func Restarting(parse config.Parser, s *state.State, in state.Intent, what Restart) (diff.Plan, config.Diagnostics) {
 	m, diags := StoredModel(parse, s, in)
 	if diags.HasErrors() {
-		return Plan{}, diags
+		return diff.Plan{}, diags
 	}
 	again := composeParsed(s, in, m)
 	again.Restart = &what
 	manifest, diags := again.Run()
 	if diags.HasErrors() {
-		return Plan{}, diags
+		return diff.Plan{}, diags
 	}
 	return adjustment(s, in, manifest), nil
 }

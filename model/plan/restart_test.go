@@ -7,18 +7,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // restart commits a generation in which a service starts anew.
-func restart(t *testing.T, c *modeltest.Cluster, what plan.Restart) plan.Plan {
+func restart(t *testing.T, c *modeltest.Cluster, what plan.Restart) diff.Plan {
 	t.Helper()
 	in := c.Intent(c.S.Systems.At("default").Intent)
 	p, diags := plan.Restarting(config.ParseKnown, c.S, in, what)
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
-	c.Must(p.Commands(plan.Draft{ID: fmt.Sprint("restart", c.Index), Kind: state.KindRestart, Intent: in.Number, At: modeltest.Epoch})...)
+	c.Must(p.Commands(diff.Draft{ID: fmt.Sprint("restart", c.Index), Kind: state.KindRestart, Intent: in.Number, At: modeltest.Epoch})...)
 	return p
 }
 

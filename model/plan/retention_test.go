@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -28,7 +28,7 @@ func addSnapshots(c *modeltest.Cluster, words string) {
 
 // keepTwo drops the surplus, and returns the contents that are left.
 func keepTwo(c *modeltest.Cluster) (left string) {
-	c.Must(state.DropSnapshots{Keys: plan.Surplus(c.S, "default", func(string) state.StatePolicy { return state.StatePolicy{Keep: 2} })})
+	c.Must(state.DropSnapshots{Keys: snapshots.Surplus(c.S, "default", func(string) state.StatePolicy { return state.StatePolicy{Keep: 2} })})
 	for _, snap := range c.S.ServiceSnapshots("default", "db") {
 		left += snap.ID
 	}

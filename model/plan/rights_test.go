@@ -8,6 +8,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -92,7 +93,7 @@ func TestNodeWithoutSomeControllers(t *testing.T) {
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
-	p := plan.Diff(c.S, "default", m)
+	p := diff.Diff(c.S, "default", m)
 	want := "n1 cannot limit the memory and tasks of services: " + noControlGroup
 	if !slices.Equal(p.Warnings, []string{want}) {
 		t.Errorf("warnings: %q", p.Warnings)

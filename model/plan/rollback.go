@@ -10,45 +10,46 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan/transplant"
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // Repair returns the plan that makes an intent fit the nodes as they are now, and prefers nodes with enough free memory. A leader knows which nodes
 // have only just gone down: see Compose.JustDown.
-func (u MemoryUse) Repair(parse config.Parser, s *state.State, in state.Intent, justDown []string) (Plan, config.Diagnostics) {
+func (u MemoryUse) Repair(parse config.Parser, s *state.State, in state.Intent, justDown []string) (diff.Plan, config.Diagnostics) {
 	model, diags := StoredModel(parse, s, in)
 	if diags.HasErrors() {
-		return Plan{}, diags
+		return diff.Plan{}, diags
 	}
 	again := composeParsed(s, in, model)
 	again.JustDown = justDown
 	again.Memory = u
 	m, diags := again.Run()
 	if diags.HasErrors() {
-		return Plan{}, diags
+		return diff.Plan{}, diags
 	}
 	return adjustment(s, in, m), nil
 }
 
 // adjustment returns the plan that leads to another manifest of the newest intent.
-func adjustment(s *state.State, in state.Intent, m Manifest) Plan {
-	p := Diff(s, in.System, m)
+func adjustment(s *state.State, in state.Intent, m diff.Manifest) diff.Plan {
+	p := diff.Diff(s, in.System, m)
 	p.Retry = nil // an adjustment does not retry failed instances
-	p.Changes = slices.DeleteFunc(p.Changes, func(c Change) bool { return c.Action == ActRetry })
-	p.StopsBecause(func(c Change) string {
+	p.Changes = slices.DeleteFunc(p.Changes, func(c diff.Change) bool { return c.Action == diff.ActRetry })
+	p.StopsBecause(func(c diff.Change) string {
 		if slices.ContainsFunc(s.ServiceInstances(in.System, c.Service), func(r state.Instance) bool { return isAbandonedRun(s, r) }) {
 			return DescribeOrphanedJob(c.Service) + ": run it again"
 		}
-		return (*diff.Plan)(&p).ReasonForLeaving(s, c.Service, c.Node) + ", and no other node may run the service now"
+		return p.ReasonForLeaving(s, c.Service, c.Node) + ", and no other node may run the service now"
 	})
 	return p
 }
 
 // ComposeIntent composes an intent's source again on the nodes that are left.
-func ComposeIntent(parse config.Parser, s *state.State, in state.Intent) (Manifest, config.Diagnostics) {
+func ComposeIntent(parse config.Parser, s *state.State, in state.Intent) (diff.Manifest, config.Diagnostics) {
 	m, diags := StoredModel(parse, s, in)
 	if diags.HasErrors() {
-		return Manifest{}, diags
+		return diff.Manifest{}, diags
 	}
 	return composeParsed(s, in, m).Run()
 }
@@ -62,19 +63,19 @@ func composeParsed(s *state.State, in state.Intent, m *config.Model) Compose {
 // ComposeRollback returns the manifest of a settled intent. It has exactly the old instances if all their nodes are up,
 // their numbers are free and their data are the same. Else the intent's source is composed again, and prefers the old
 // instances. Target 0 is the empty manifest. The data stay as they are, except for the returns.
-func ComposeRollback(s *state.State, system string, target uint64, returns []state.Return) (Manifest, config.Diagnostics) {
+func ComposeRollback(s *state.State, system string, target uint64, returns []state.Return) (diff.Manifest, config.Diagnostics) {
 	if target == 0 {
 		return Compose{State: s, System: system, Model: &config.Model{}}.Run()
 	}
 	in, ok := s.Intent(system, target)
 	if !ok {
-		return Manifest{}, config.Diagnostics{config.Problem(config.NoRange, fmt.Sprintf("intent %d of %s is not kept any more", target, system), "To list the generations that you can roll back to, run isonomia history.")}
+		return diff.Manifest{}, config.Diagnostics{config.Problem(config.NoRange, fmt.Sprintf("intent %d of %s is not kept any more", target, system), "To list the generations that you can roll back to, run isonomia history.")}
 	}
 	specs, complete := query.IntentInstances(s, in)
 	specs = withoutJobs(specs)
 	m, diags := StoredModel(config.ParseKnown, s, in)
 	if diags.HasErrors() {
-		return Manifest{}, diags
+		return diff.Manifest{}, diags
 	}
 	if complete && restorable(s, system, specs) && onTimelines(s, specs, returns) && inventory.CheckLoads(s, specs, returns) == nil {
 		back := restore(s, in, m, specs, returns)
@@ -95,7 +96,7 @@ func WithUndoOfRunningDeployment(s *state.State, system string, returns []state.
 	}
 	settled, _ := s.Intent(system, sys.Settled)
 	specs, _ := query.IntentInstances(s, settled)
-	return append(slices.Clip(returns), slices.DeleteFunc(UndoReturns(s, specs), func(undo state.Return) bool {
+	return append(slices.Clip(returns), slices.DeleteFunc(timelines.UndoReturns(s, specs), func(undo state.Return) bool {
 		return slices.ContainsFunc(returns, func(r state.Return) bool { return r.Service == undo.Service })
 	})...)
 }
@@ -128,7 +129,7 @@ func restorable(s *state.State, system string, instances []state.InstanceSpec) b
 
 // restore returns the manifest with exactly these instances. After, Network, OnDemand and Update are not in the key, so a later
 // intent may have changed them in State. They are taken from the intent's model instead.
-func restore(s *state.State, in state.Intent, parsed *config.Model, instances []state.InstanceSpec, returns []state.Return) Manifest {
+func restore(s *state.State, in state.Intent, parsed *config.Model, instances []state.InstanceSpec, returns []state.Return) diff.Manifest {
 	for i, r := range instances {
 		if service := parsed.Service(r.Service); service != nil {
 			instances[i].After, instances[i].OnDemand = slices.Clone(service.ActivatesAfter), onDemand(service)
@@ -149,7 +150,7 @@ func restore(s *state.State, in state.Intent, parsed *config.Model, instances []
 	c.keepOwners()
 	c.setReservationProtocols(instances)
 	kept := slices.DeleteFunc(slices.Clone(parsed.Services), func(s *config.Service) bool { return slices.Contains(in.Excluded, s.Name) })
-	m := Manifest{Instances: instances, Policies: policies(kept), Returns: returns, Moves: parsed.Distribution.Moves}
+	m := diff.Manifest{Instances: instances, Policies: policies(kept), Returns: returns, Moves: parsed.Distribution.Moves}
 	m.Reserve, m.Release = reservationChanges(c.in, c.reserved)
 	m.Digest = DigestInstances(instances, query.SortedValues(c.reserved))
 	diff.Publish(&m, ingressesWithoutExcluded(parsed, in.Excluded))
@@ -157,7 +158,7 @@ func restore(s *state.State, in state.Intent, parsed *config.Model, instances []
 }
 
 // ReturningPackages returns the packages that a rollback needs again, and that may have given way meanwhile.
-func ReturningPackages(s *state.State, rollback Plan, target state.Intent) []string {
+func ReturningPackages(s *state.State, rollback diff.Plan, target state.Intent) []string {
 	if !target.Evictable {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -48,7 +49,7 @@ func TestSecondCopyInterval(t *testing.T) {
 	} {
 		c := secondCopySite(t, k.policy, strings.Fields(k.nodes)...)
 		c.AddSnapshot("db", state.Snapshot{ID: "a", Cut: state.Cut{Pause: k.pause}})
-		if got := plan.SnapshotInterval(c.S, "default", "db"); got != k.want {
+		if got := snapshots.SnapshotInterval(c.S, "default", "db"); got != k.want {
 			t.Errorf("%s: %v, want %v", name, got, k.want)
 		}
 	}
@@ -60,7 +61,7 @@ func TestSecondCopyNeverTakesOver(t *testing.T) {
 	c.Run(modeltest.Service("db", "state { second_copy = true }"))
 	c.Decide()
 	db := c.Instance("db")
-	if due, scheduled := plan.NextSnapshot(c.S, db); !scheduled || due.Sub(db.At) > time.Minute {
+	if due, scheduled := snapshots.NextSnapshot(c.S, db); !scheduled || due.Sub(db.At) > time.Minute {
 		t.Errorf("the first is due after %v", due.Sub(db.At))
 	}
 	if term := c.S.Leases.At(db.LeaseKey()).Wanted.Term; term != state.Unlimited {
@@ -103,7 +104,7 @@ func TestSecondCopiesExpireApart(t *testing.T) {
 	c := secondCopySite(t, "keep = 2", "n1", "n2")
 	expect := func(when, want string) {
 		t.Helper()
-		c.Must(state.DropSnapshots{Keys: plan.Surplus(c.S, "default", func(service string) state.StatePolicy { return plan.Retention(c.S, "default", service) })})
+		c.Must(state.DropSnapshots{Keys: snapshots.Surplus(c.S, "default", func(service string) state.StatePolicy { return snapshots.Retention(c.S, "default", service) })})
 		got := ""
 		for _, snap := range c.S.ServiceSnapshots("default", "db") {
 			got += snap.ID
@@ -133,8 +134,8 @@ func TestSecondCopyLeavesDailyBackups(t *testing.T) {
 	c := secondCopySite(t, "", "n1", "n2")
 	c.S.Remotes = c.S.Remotes.Set("r", state.Remote{})
 	c.AddSnapshot("db", state.Snapshot{ID: "a", At: modeltest.Epoch})
-	for after, want := range map[time.Duration]string{time.Hour: plan.WhySecondCopy, 24 * time.Hour: "every 24h0m0s"} {
-		if got := plan.WhyScheduled(c.S, c.Instance("db"), modeltest.Epoch.Add(after)); got != want {
+	for after, want := range map[time.Duration]string{time.Hour: snapshots.WhySecondCopy, 24 * time.Hour: "every 24h0m0s"} {
+		if got := snapshots.WhyScheduled(c.S, c.Instance("db"), modeltest.Epoch.Add(after)); got != want {
 			t.Errorf("after %v: %q, want %q", after, got, want)
 		}
 	}

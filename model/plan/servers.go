@@ -12,8 +12,8 @@ import (
 )
 
 // ServersOn returns the node's own database servers that deployed services use, or would use after a move to that node, by Server.Name.
-func ServersOn(s *state.State, node string) map[string]Server {
-	used, possible, systems := map[string]Server{}, map[string]Server{}, map[string]bool{}
+func ServersOn(s *state.State, node string) map[string]inventory.Server {
+	used, possible, systems := map[string]inventory.Server{}, map[string]inventory.Server{}, map[string]bool{}
 	for key, policy := range s.Policies.All() {
 		if !policy.Managed {
 			continue
@@ -45,20 +45,20 @@ func ServersOn(s *state.State, node string) map[string]Server {
 
 // databaseServerOnNode returns the database server that a service would use on a node. known is false if that depends on the placement of other
 // services.
-func (c *composer) databaseServerOnNode(s *config.Service, id string) (_ Server, known bool) {
+func (c *composer) databaseServerOnNode(s *config.Service, id string) (_ inventory.Server, known bool) {
 	if !inventory.NeedsServer(s.Type) || !query.IsManaged(s) || s.Carried {
-		return Server{}, false
+		return inventory.Server{}, false
 	}
 	settings := inventory.PlainValues(c.info[id].Containers[s.Type])
 	scope := c.exprScopeBeforePlacement(s, id)
 	for _, name := range state.SortedKeys(s.Settings) {
 		value, diags := config.EvalString(s.Settings[name], scope)
 		if diags.HasErrors() && isPlace(name) {
-			return Server{}, false
+			return inventory.Server{}, false
 		}
 		settings[name] = value
 	}
-	return Server{System: c.in.System, Type: s.Type, Settings: settings}, true
+	return inventory.Server{System: c.in.System, Type: s.Type, Settings: settings}, true
 }
 
 // exprScopeBeforePlacement returns the values for a service's expressions on a node that are known before any service is placed.

@@ -7,8 +7,10 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -29,7 +31,7 @@ func onServers(t *testing.T, n2, n3 string) (c *modeltest.Cluster, model string)
 		if servers := plan.ServersOn(c.S, n.ID); len(servers) != 1 || servers[server].Type == "" {
 			t.Fatalf("%s would ask %v", name, servers)
 		}
-		text := plan.FormatServerVersions(map[string]string{server: "postgresql " + version, types.PostgreSQL: "postgresql 9.6"})
+		text := inventory.FormatServerVersions(map[string]string{server: "postgresql " + version, types.PostgreSQL: "postgresql 9.6"})
 		c.Must(state.UpdateNode{ID: n.ID, Host: n.Host, StateMax: n.StateMax, Attributes: map[string]string{state.AttrServerVersions: text}})
 	}
 	snap := state.Snapshot{System: "default", Service: "db", Container: types.PostgreSQL, Generation: 1, ID: "copy", Node: "id-n1", Server: "postgresql 17.2"}
@@ -43,7 +45,7 @@ func TestMoveToAnOlderServerIsRefused(t *testing.T) {
 	c.Unchanged(model)
 	for node, refused := range map[string]bool{"n1": false, "n2": true, "n3": false} {
 		m := c.MustCompose(model + modeltest.Pin(`db = ["`+node+`"]`))
-		if e := plan.CheckLoads(c.S, m.Instances, nil); (e != nil) != refused {
+		if e := inventory.CheckLoads(c.S, m.Instances, nil); (e != nil) != refused {
 			t.Errorf("on %s: %v", node, e)
 		}
 	}
@@ -51,7 +53,7 @@ func TestMoveToAnOlderServerIsRefused(t *testing.T) {
 		snap := state.Snapshot{System: "default", Service: "db", Container: types.PostgreSQL, ID: "of " + server, Node: "id-n1", Server: server}
 		c.Must(state.TakeSnapshot{Epoch: 1, Snapshot: snap})
 		m := c.MustCompose(model + modeltest.Pin(`db = ["n2"]`))
-		if e := plan.CheckLoads(c.S, m.Instances, []state.Return{plan.ReturnTo(c.S, snap)}); (e != nil) != refused {
+		if e := inventory.CheckLoads(c.S, m.Instances, []state.Return{timelines.ReturnTo(c.S, snap)}); (e != nil) != refused {
 			t.Errorf("a snapshot of %q on n2: %v", server, e)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -40,7 +41,7 @@ func (in Compose) explainUnplacedServices() map[string][]string {
 		if len(p.On) > 0 {
 			continue
 		}
-		members := slices.DeleteFunc(p.Not, func(n NodeReason) bool { return !in.State.IsMember(n.Node) })
+		members := slices.DeleteFunc(p.Not, func(n diff.NodeReason) bool { return !in.State.IsMember(n.Node) })
 		for _, n := range members[:min(len(members), maxObstacles)] {
 			why[p.Service] = append(why[p.Service], "not on "+in.State.NodeName(n.Node)+": "+in.Model.Redact(n.Why))
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -22,7 +23,7 @@ func TestDeployedDatabasesKeepTheirSQLRights(t *testing.T) {
 		for i := range m.Instances {
 			m.Instances[i].Spec.Package = "tree"
 		}
-		warnings := strings.Join(plan.Diff(c.S, m.Instances[0].System, m).Warnings, "\n")
+		warnings := strings.Join(diff.Diff(c.S, m.Instances[0].System, m).Warnings, "\n")
 		c.Run(text)
 		if got := plan.ConfinedSQL(c.S, c.Instance(service).InstanceSpec); got != confined || strings.Contains(warnings, "SQL files of "+service) != warned {
 			t.Errorf("%s is confined: %v; warnings: %q", service, got, warnings)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -40,17 +41,17 @@ func StakesOf(parse config.Parser, s *state.State, system string, voters Voters,
 		return nil
 	}
 	x := &Stakes{voters: voters, now: now}
-	return x.loadModelAndPlacement(composeParsed(s, in, m), (&Plan{System: system}).instancesAfterDeployment(s))
+	return x.loadModelAndPlacement(composeParsed(s, in, m), instancesAfterDeployment((&diff.Plan{System: system}), s))
 }
 
-// Stakes returns the input for estimating the cost of node failures after the plan is carried out and its policies are met, or nil if the system has
+// StakesAfter returns the input for estimating the cost of node failures after the plan is carried out and its policies are met, or nil if the system has
 // no instances. in has the inputs from which the plan for the model m was made.
-func (p *Plan) Stakes(s *state.State, in state.Intent, m *config.Model, voters Voters, now time.Time) *Stakes {
+func StakesAfter(p *diff.Plan, s *state.State, in state.Intent, m *config.Model, voters Voters, now time.Time) *Stakes {
 	then := *s
 	for service, policy := range p.Policies {
 		then.Policies = then.Policies.Set(p.System+"/"+service, policy)
 	}
-	instances := p.instancesAfterDeployment(s)
+	instances := instancesAfterDeployment(p, s)
 	for _, r := range instances {
 		if held := s.Custody.At(r.CustodyKey()); r.Managed && (held.Node != r.Node || held.Carrier != r.Carrier) {
 			then.Custody = then.Custody.Set(r.CustodyKey(), state.Custody{Node: r.Node, Carrier: r.Carrier})
@@ -60,7 +61,7 @@ func (p *Plan) Stakes(s *state.State, in state.Intent, m *config.Model, voters V
 	return x.loadModelAndPlacement(composeParsed(&then, in, m), instances)
 }
 
-func (p *Plan) instancesAfterDeployment(s *state.State) (all []*state.InstanceSpec) {
+func instancesAfterDeployment(p *diff.Plan, s *state.State) (all []*state.InstanceSpec) {
 	halted := map[string]bool{}
 	for _, h := range p.Halts {
 		halted[h.Instance] = h.On
@@ -237,16 +238,16 @@ func (x *Stakes) scheduledCopyInterval(s *config.Service) (every time.Duration, 
 	case !isCopied && !isBackedUp:
 		return 0, false
 	case archives && isCopied:
-		return ArchiveEvery, false
+		return snapshots.ArchiveEvery, false
 	case archives:
-		return ArchiveEvery + snapshots.WALBatchWindow, true
+		return snapshots.ArchiveEvery + snapshots.WALBatchWindow, true
 	}
 	return snapshots.SnapshotInterval(x.in.State, x.in.System, s.Name), !isCopied
 }
 
 // StoresBeforeUpdate returns the State after a plan, and the running instances whose data gets an automatic snapshot first. It omits instances that
 // move, and servers that archive their WAL, which need no pause.
-func (p Plan) StoresBeforeUpdate(s *state.State, d Draft) (then *state.State, running []state.Instance) {
+func StoresBeforeUpdate(p diff.Plan, s *state.State, d diff.Draft) (then *state.State, running []state.Instance) {
 	hasData := func(r state.Instance) bool { return r.Managed }
 	if len(p.Added) == 0 || !slices.ContainsFunc(s.SystemInstances(p.System), hasData) {
 		return s, nil

@@ -15,7 +15,7 @@ import (
 // time until the fence counts towards the policy's wait.
 func promoteAfter(p state.StatePolicy) time.Duration {
 	const untilFence, least = 7 * time.Second, 100 * time.Millisecond
-	return max(cmp.Or(p.TakeOver, DefaultPromotion)-untilFence, least)
+	return max(cmp.Or(p.TakeOver, snapshots.DefaultPromotion)-untilFence, least)
 }
 
 // mayLose returns the greatest age of a snapshot for an automatic takeover, if the policy has a schedule. It allows for

@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -116,7 +117,7 @@ func TestRecoveredApplicationStaysTogether(t *testing.T) {
 }
 
 // deployProject deploys a model as the translation of a Compose file.
-func deployProject(t *testing.T, c *modeltest.Cluster, system, text string) (plan.Manifest, plan.Plan) {
+func deployProject(t *testing.T, c *modeltest.Cluster, system, text string) (diff.Manifest, diff.Plan) {
 	t.Helper()
 	source := state.Source{Files: map[string][]byte{"compose.hcl": []byte(text)}}
 	model, diags := config.ParseKnown(source)
@@ -127,8 +128,8 @@ func deployProject(t *testing.T, c *modeltest.Cluster, system, text string) (pla
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
-	p := plan.Diff(c.S, system, m)
-	c.Must(p.Commands(plan.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: source, At: modeltest.Epoch})...)
+	p := diff.Diff(c.S, system, m)
+	c.Must(p.Commands(diff.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: source, At: modeltest.Epoch})...)
 	return m, p
 }
 
@@ -159,7 +160,7 @@ func TestSpreadProjectStaysSpread(t *testing.T) {
 		t.Fatal(sharing(m.Instances), diags)
 	}
 	source := state.Source{Files: map[string][]byte{"compose.hcl": []byte(unlinkedProject)}}
-	c.Must(plan.Diff(c.S, "default", m).Commands(plan.Draft{ID: "spread", Kind: state.KindDeploy, Source: source, At: modeltest.Epoch})...)
+	c.Must(diff.Diff(c.S, "default", m).Commands(diff.Draft{ID: "spread", Kind: state.KindDeploy, Source: source, At: modeltest.Epoch})...)
 	c.Settle()
 	if p, diags := plan.MemoryUse(nil).Repair(config.ParseKnown, c.S, c.Intent(1), nil); diags.HasErrors() || !p.Empty() {
 		t.Errorf("after the upgrade: %v %v", p.Changes, diags)

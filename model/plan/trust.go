@@ -304,14 +304,14 @@ func DrillNodes(s, then *state.State, members []state.InstanceSpec, home string)
 	return others
 }
 
-// AllowedOn removes from a restore drill the services that a node cannot run, or whose data the node may not receive. s is the current State.
-func (d DrillScope) AllowedOn(s *state.State, n state.Node) DrillScope {
-	return DrillScope(drills.DrillScope(d).WithoutRefused(func(then *state.State, members []state.InstanceSpec) string {
+// DrillAllowedOn removes from a restore drill the services that a node cannot run, or whose data the node may not receive. s is the current State.
+func DrillAllowedOn(d drills.DrillScope, s *state.State, n state.Node) drills.DrillScope {
+	return d.WithoutRefused(func(then *state.State, members []state.InstanceSpec) string {
 		if why := WhyNoDrill(s, then, members, n); why != "" {
 			return "on " + n.Name + ": " + why
 		}
 		return ""
-	}))
+	})
 }
 
 // Verifier returns the node that verifies a snapshot on request: the service's node, or else a holder that is up, or "" if there is none. r is the

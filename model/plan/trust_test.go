@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -59,7 +60,7 @@ func TestTrustOutlastsThePinnedNodes(t *testing.T) {
 	c.Drain("n2", true)
 	c.Drain("n1", true)
 	c.Decide()
-	if c.Decide(); plan.Hosts(c.S, "id-n3", modeltest.Server) {
+	if c.Decide(); snapshots.Hosts(c.S, "id-n3", modeltest.Server) {
 		t.Errorf("the worker gets the data: %s; %s", c.Replicas(), c.Where())
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 )
 
 // TestEverybodyProvesItself: a worker that nobody calls may die two seconds after its start, too. Only what is done may end.
@@ -42,7 +43,7 @@ func TestLockReachesWhatRuns(t *testing.T) {
 		t.Errorf("the same model once more: %+v", p.Changes)
 	}
 	back, diags := plan.ComposeRollback(c.S, "default", 1, nil)
-	if rules := plan.Diff(c.S, "default", back).StopRules; diags.HasErrors() || len(rules) != 1 || rules[0].Lock != nil || rules[0].Drain != plan.DefaultDrain {
+	if rules := diff.Diff(c.S, "default", back).StopRules; diags.HasErrors() || len(rules) != 1 || rules[0].Lock != nil || rules[0].Drain != plan.DefaultDrain {
 		t.Errorf("a rollback sets %+v: %v", rules, diags)
 	}
 }

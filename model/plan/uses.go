@@ -11,31 +11,31 @@ import (
 
 // possibleExternalResources returns the outside resources that the model could use on any node. No user reviews a failover, so services without an
 // instance count too, as do the settings for nodes that a service is not on.
-func (c *composer) possibleExternalResources() []Use {
-	uses := access.UsesOfIngresses(c.ingresses)
+func (c *composer) possibleExternalResources() []external.Use {
+	uses := external.UsesOfIngresses(c.ingresses)
 	for _, s := range c.services {
 		spec := state.Spec{Type: s.Type}
 		if s.Run != nil {
 			spec.User, spec.Launch = s.Run.User, s.Run.Launch
 		}
-		if len(access.OutwardSettings(s.Type)) == 0 || s.Carried {
-			uses = append(uses, access.UsesOfSpec(spec, s.Carried)...)
+		if len(external.OutwardSettings(s.Type)) == 0 || s.Carried {
+			uses = append(uses, external.UsesOfSpec(spec, s.Carried)...)
 			continue
 		}
 		for _, id := range c.nodes {
-			var unknown []Use
+			var unknown []external.Use
 			spec.Settings, unknown = c.evalHostResourceSettings(s, id)
-			uses = slices.Concat(uses, unknown, access.UsesOfSpec(spec, false))
+			uses = slices.Concat(uses, unknown, external.UsesOfSpec(spec, false))
 		}
 	}
 	return uses
 }
 
 // sharedNetworks returns the model's networks that can connect it to other systems.
-func (c *composer) sharedNetworks() (uses []Use) {
+func (c *composer) sharedNetworks() (uses []external.Use) {
 	for _, s := range c.services {
 		for _, name := range (state.InstanceSpec{Network: s.Network}).SharedNetworks() {
-			uses = append(uses, Use{Kind: UseNetwork, Name: name})
+			uses = append(uses, external.Use{Kind: external.UseNetwork, Name: name})
 		}
 	}
 	return uses
@@ -43,16 +43,16 @@ func (c *composer) sharedNetworks() (uses []Use) {
 
 // evalHostResourceSettings evaluates a service's settings that can name a path, socket or account on a node. unknown lists those that need other
 // services.
-func (c *composer) evalHostResourceSettings(s *config.Service, id string) (values map[string]string, unknown []Use) {
+func (c *composer) evalHostResourceSettings(s *config.Service, id string) (values map[string]string, unknown []external.Use) {
 	values = inventory.PlainValues(c.info[id].Containers[s.Type])
-	for _, setting := range access.OutwardSettings(s.Type) {
+	for _, setting := range external.OutwardSettings(s.Type) {
 		expression, isSet := s.Settings[setting.String()]
 		if !isSet {
 			continue
 		}
 		value, diags := config.EvalString(expression, c.exprScopeBeforePlacement(s, id))
 		if diags.HasErrors() {
-			unknown = append(unknown, Use{Kind: UseSetting, Name: setting.String()})
+			unknown = append(unknown, external.Use{Kind: external.UseSetting, Name: setting.String()})
 			continue
 		}
 		values[setting.String()] = value

@@ -44,7 +44,7 @@ type ImageChange struct {
 }
 
 // ImageChanges returns the plan's changes of images and mounts, after which a container might no longer see one of its volumes.
-func (p *Plan) ImageChanges(s *state.State) (changes []ImageChange) {
+func ImageChanges(p *diff.Plan, s *state.State) (changes []ImageChange) {
 	seen := map[string]bool{}
 	for _, r := range p.Returns { // A restored service gets back the data that it had with that image, so it needs no check.
 		seen[r.Service] = !r.Stays
@@ -106,7 +106,7 @@ func lastDeployedInstances(s *state.State, system, service string) (all []state.
 }
 
 // SharedMounts returns the mounts of shared volumes once the plan is carried out, by service.
-func (p *Plan) SharedMounts(s *state.State) map[string][]state.Bind {
+func SharedMounts(p *diff.Plan, s *state.State) map[string][]state.Bind {
 	mounts := map[string][]state.Bind{}
 	add := func(r state.InstanceSpec) {
 		mounts[r.Service] = slices.DeleteFunc(r.Spec.Launch.Binds.List(), func(b state.Bind) bool { return b.Shared == "" })

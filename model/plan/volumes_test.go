@@ -8,8 +8,11 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 )
 
 func volumeService(name string) string {
@@ -31,7 +34,7 @@ func deployImages(t *testing.T, c *modeltest.Cluster, text string) {
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
-	c.Must(plan.Diff(c.S, "default", m).Commands(plan.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: modeltest.Source(text), Packages: packages, At: modeltest.Epoch})...)
+	c.Must(diff.Diff(c.S, "default", m).Commands(diff.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: modeltest.Source(text), Packages: packages, At: modeltest.Epoch})...)
 }
 
 func imageCluster(t *testing.T, text string) *modeltest.Cluster {
@@ -88,7 +91,7 @@ func TestRenamedWriterWaits(t *testing.T) {
 func TestVolumesAreTakenOverTogether(t *testing.T) {
 	t.Parallel()
 	c := imageCluster(t, volumeService("a")+volumeService("b")+imageService("db", mounting("a", "")+mounting("b", "")))
-	if group := plan.SnapshotGroup(c.S, c.Instance("b")); len(group) != 2 {
+	if group := snapshots.SnapshotGroup(c.S, c.Instance("b")); len(group) != 2 {
 		t.Errorf("%d volumes are copied together", len(group))
 	}
 	home := c.Instance("db").Node
@@ -144,7 +147,7 @@ func TestRollbackRestoresOnlyWrittenVolumes(t *testing.T) {
 		c.AddSnapshot(volume, state.Snapshot{ID: volume, Before: 2})
 	}
 	c.Settle()
-	returns, lack := plan.ChooseReturns(c.S, "default", c.Intent(1))
+	returns, lack := timelines.ChooseReturns(c.S, "default", c.Intent(1))
 	if len(returns) != 1 || returns[0].Service != "written" || fmt.Sprint(lack) != "[tables]" {
 		t.Errorf("%+v return, and %v lack a snapshot", returns, lack)
 	}

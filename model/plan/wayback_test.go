@@ -8,7 +8,10 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 )
 
 func nextSecret(s *state.State, name string) state.SetSecret {
@@ -20,7 +23,7 @@ func nextSecret(s *state.State, name string) state.SetSecret {
 func bringing(t *testing.T, c *modeltest.Cluster, names ...string) []state.Command {
 	t.Helper()
 	const text = "service \"web\" {\n type = \"process\"\n run {\n command = [\"web\"]\n env = { P = secret.db }\n}\n}\n"
-	d, then := plan.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: modeltest.Source(text), At: modeltest.Epoch}, c.S
+	d, then := diff.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: modeltest.Source(text), At: modeltest.Epoch}, c.S
 	for _, name := range names {
 		set := nextSecret(c.S, name)
 		for id := range c.S.Nodes.All() {
@@ -33,7 +36,7 @@ func bringing(t *testing.T, c *modeltest.Cluster, names ...string) []state.Comma
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
-	return plan.Diff(then, "default", m).Commands(d)
+	return diff.Diff(then, "default", m).Commands(d)
 }
 
 func TestFailedDeployTakesItsSecretsBack(t *testing.T) {
@@ -90,7 +93,7 @@ func TestWayBackHasDataBehindDependencies(t *testing.T) {
 	t.Parallel()
 	c := imageCluster(t, clientOfImage("1"))
 	front := state.InstanceSpec{System: "default", Service: "front", DependsOn: []string{c.Instance("web").Place()}}
-	if behind := plan.StatesBehind(c.S, front); len(behind) != 1 || behind[0].Service != "tables" {
+	if behind := query.StatesBehind(c.S, front); len(behind) != 1 || behind[0].Service != "tables" {
 		t.Errorf("behind two images: %+v", behind)
 	}
 	deployImages(t, c, clientOfImage("2"))
@@ -100,8 +103,8 @@ func TestWayBackHasDataBehindDependencies(t *testing.T) {
 	c.Fail("web")
 	c.Decide()
 	c.Settle()
-	back, ok := plan.WayBackOf(c.S, "default", 2)
-	returns, _ := plan.ChooseReturns(c.S, "default", c.Intent(1))
+	back, ok := timelines.WayBackOf(c.S, "default", 2)
+	returns, _ := timelines.ChooseReturns(c.S, "default", c.Intent(1))
 	if !ok || back.Generation != 1 || fmt.Sprint(back.Services) != "[tables]" || len(returns) != 1 || returns[0].Snapshot != "before" {
 		t.Errorf("the way back is %+v, with %+v", back, returns)
 	}
@@ -112,7 +115,7 @@ func TestWayBackHasDataBehindDependencies(t *testing.T) {
 	c.Fail("web")
 	c.Decide()
 	c.Settle()
-	if back, _ := plan.WayBackOf(c.S, "default", 4); back.Generation != 1 {
+	if back, _ := timelines.WayBackOf(c.S, "default", 4); back.Generation != 1 {
 		t.Errorf("after a second attempt, the way back is %+v", back)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -35,7 +36,7 @@ type confidentialItemOnWorker struct {
 type confidentialItemsOnWorkers map[confidentialItemOnWorker]bool
 
 // WorkerWarnings lists the data, secrets and keys that a manifest newly gives to workers which are not dedicated to any system.
-func (in Compose) WorkerWarnings(m Manifest) []string {
+func (in Compose) WorkerWarnings(m diff.Manifest) []string {
 	var workers []string
 	for id, n := range in.State.Nodes.Refs("") {
 		if !n.Server && len(n.Systems) == 0 && !n.Left && !n.Removed {

@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -39,7 +40,7 @@ func TestDedicatedWorker(t *testing.T) {
 		trust := plan.TrustIn(config.ParseKnown, c.S)
 		for what, got := range map[string]bool{
 			"an instance":  strings.Contains(c.Where(), "@n2"),
-			"a replica":    plan.Hosts(c.S, "id-n2", modeltest.Server),
+			"a replica":    snapshots.Hosts(c.S, "id-n2", modeltest.Server),
 			"a copy":       slices.Contains(trust.WantedHolders(snap), "id-n2"),
 			"the key":      trust.Allows("id-n2", modeltest.Server, plan.HoldKey),
 			"the ingress":  c.S.Nodes.At("id-n2").Serves("default", c.S.Systems.At("default").Ingresses()[0]),

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -44,7 +44,7 @@ func TestUnsaved(t *testing.T) {
 			tc.before(c)
 			old := c.Instance("db")
 			p := c.Plan(fmt.Sprintf(model, "second"))
-			c.Must(p.Commands(plan.Draft{ID: "upgrade", Kind: state.KindDeploy, At: modeltest.Epoch})...)
+			c.Must(p.Commands(diff.Draft{ID: "upgrade", Kind: state.KindDeploy, At: modeltest.Epoch})...)
 			next := p.Added[0].Key
 			r, kept := c.S.Instances.Get(old.Key)
 			if got := unsaved(next); got != tc.want || tc.want == "" && !(kept && state.MustSave(c.S, r)) {

@@ -12,7 +12,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -115,12 +117,12 @@ func (o *owner) victim() *machine {
 	return m
 }
 
-func (o *owner) commit(kind, text string, manifest plan.Manifest, diags config.Diagnostics) bool {
+func (o *owner) commit(kind, text string, manifest diff.Manifest, diags config.Diagnostics) bool {
 	if diags.HasErrors() {
 		return false
 	}
-	draft := plan.Draft{ID: fmt.Sprint(o.Index), Kind: state.KindDeploy, Source: modeltest.Source(text), Packages: map[string]string{"db": o.Image, "pg": o.Image}, At: o.now}
-	results := o.Apply(plan.Diff(o.S, ownSystem, manifest).Commands(draft)...)
+	draft := diff.Draft{ID: fmt.Sprint(o.Index), Kind: state.KindDeploy, Source: modeltest.Source(text), Packages: map[string]string{"db": o.Image, "pg": o.Image}, At: o.now}
+	results := o.Apply(diff.Diff(o.S, ownSystem, manifest).Commands(draft)...)
 	o.note(kind, o.name, o.more)
 	return results[len(results)-1].Code == state.OK
 }
@@ -165,21 +167,21 @@ func (o *owner) backUp() {
 		o.Must(state.ClaimRemote{Name: ownRemote, Revision: o.S.Remotes.At(ownRemote).Revision})
 	}
 	o.takeSnapshot()
-	for _, component := range plan.BackedUp(o.S, ownRemote) {
-		snaps := plan.BackupSnapshots(o.S.ComponentSnapshots(component))
+	for _, component := range snapshots.BackedUp(o.S, ownRemote) {
+		snaps := snapshots.BackupSnapshots(o.S.ComponentSnapshots(component))
 		if len(snaps) == 0 || !o.canFetch(component, snaps[0].ID) {
 			continue
 		}
 		o.note("backup", snaps[0].Key(), snaps[0].ID)
 
 		o.offsite |= writesIn(snaps[0].ID)
-		o.Must(state.RecordTask{Name: ownRemote, Claim: o.S.Remotes.At(ownRemote).Claim, Copies: map[string]state.OffsiteCopy{component: plan.CopyOf(snaps)}})
+		o.Must(state.RecordTask{Name: ownRemote, Claim: o.S.Remotes.At(ownRemote).Claim, Copies: map[string]state.OffsiteCopy{component: snapshots.CopyOf(snaps)}})
 	}
 }
 
 func (o *owner) evict() {
 	m := o.victim()
-	for _, snap := range plan.EvictableSnapshots(o.S, m.id) {
+	for _, snap := range snapshots.EvictableSnapshots(o.S, m.id) {
 		cmd := state.EvictSnapshot{Key: snap.Key(), ID: snap.ID, Node: m.id, Remote: ownRemote, Claim: o.S.Remotes.At(ownRemote).Claim}
 		if o.acts(m) && m.store[snap.ID] && o.propose(cmd) {
 			o.note("eviction", snap.Key(), m.id)
@@ -222,7 +224,7 @@ func (o *owner) shutDown() {
 		return
 	}
 	off := state.SwitchOff{ID: r.Node, Epoch: o.S.Nodes.At(r.Node).Epoch}
-	if plan.SavesAtShutdown(o.S, r) {
+	if snapshots.SavesAtShutdown(o.S, r) {
 		off.Saved = &state.SavedStates{Snapshots: map[string]string{r.CustodyKey(): o.snapshot(o.machine(r.Node), r.CustodyKey())}}
 	}
 	for _, m := range o.machines {
@@ -282,7 +284,7 @@ func (o *owner) onlyOn(m *machine) (named writes) {
 	}
 	for component, files := range m.files {
 		isUncovered := !o.acts(m) || !m.receipts[component].Covers(o.S, specOf(m, component))
-		if len(plan.LackWrites(o.S, m.id)) > 0 && isUncovered {
+		if len(snapshots.LackWrites(o.S, m.id)) > 0 && isUncovered {
 			named |= files
 		}
 	}
@@ -361,7 +363,7 @@ func (o *owner) goOnWith(kept writes) {
 }
 
 func (o *owner) collect() (named writes) {
-	asked := plan.Collection{System: ownSystem, Keep: []*int{nil, new(0), new(1)}[o.rng.IntN(3)], Strays: o.rng.IntN(3) == 0}
+	asked := snapshots.Collection{System: ownSystem, Keep: []*int{nil, new(0), new(1)}[o.rng.IntN(3)], Strays: o.rng.IntN(3) == 0}
 	before := o.S
 	shown := asked
 	shown.Ending = asked.Forgets(o.S)

@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -163,8 +164,8 @@ func (w *world) turn() {
 		return w.givenUp
 	})
 	w.guarded(func() writes {
-		retention := func(service string) state.StatePolicy { return plan.Retention(w.S, ownSystem, service) }
-		if keys := plan.Surplus(w.S, ownSystem, retention); len(keys) > 0 {
+		retention := func(service string) state.StatePolicy { return snapshots.Retention(w.S, ownSystem, service) }
+		if keys := snapshots.Surplus(w.S, ownSystem, retention); len(keys) > 0 {
 			w.note("retention", keys)
 			w.propose(state.DropSnapshots{Keys: keys})
 		}

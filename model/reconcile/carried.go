@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -39,7 +39,7 @@ func GarbageCopy(s *state.State, r state.InstanceSpec) (why string, last bool) {
 	case r.Carrier != "" && !s.CarrierIsWith(r), slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), needs):
 		return "", false
 	case !known || held.Carrier == r.Carrier:
-		return plan.Garbage(s, r.Node, r.System, r.Service, r.Container)
+		return snapshots.Garbage(s, r.Node, r.System, r.Service, r.Container)
 	case held.Node == "": // the data is in transit, and the move may still fail
 		return "", false
 	case (r.OnMirror() || state.IsMirror(held.Carrier)) && isDeploying(s, r.System): // keep the old copy of the data until the deployment shows that the new copy works

@@ -7,6 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/migration"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -39,12 +40,12 @@ func TestFailoverOfADeploymentThatCannotGoBack(t *testing.T) {
 	for _, name := range []string{"1.sql", "2.sql"} {
 		next, err := migration.Read(name, []byte("ALTER TABLE a DROP b"))
 		all = append(all, next)
-		d := plan.Draft{ID: name, Kind: state.KindDeploy, Source: modeltest.Source(text), Packages: map[string]string{"db": name}, Schemas: map[string]state.Schema{"db": migration.Schema(all)}}
+		d := diff.Draft{ID: name, Kind: state.KindDeploy, Source: modeltest.Source(text), Packages: map[string]string{"db": name}, Schemas: map[string]state.Schema{"db": migration.Schema(all)}}
 		m, diags := plan.Compose{State: c.S, System: "default", Model: modeltest.Parse(t, text), Packages: d.Packages, Schemas: d.Schemas}.Run()
 		if err != nil || diags.HasErrors() {
 			t.Fatal(err, diags)
 		}
-		if c.Must(plan.Diff(c.S, "default", m).Commands(d)...); len(all) == 1 {
+		if c.Must(diff.Diff(c.S, "default", m).Commands(d)...); len(all) == 1 {
 			c.Settle()
 		}
 	}

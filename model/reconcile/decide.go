@@ -11,7 +11,11 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 )
 
 // DownAfter is how long a node must be silent before it is marked down.
@@ -288,7 +292,7 @@ func (d *decision) placeOf(then *state.State, key string) string {
 	if ok && d.old.Composed[memo] != print {
 		m, diags := plan.ComposeIntent(d.v.parser(), then, in)
 		i := slices.IndexFunc(m.Instances, func(r state.InstanceSpec) bool { return r.CustodyKey() == key && then.Nodes.At(r.Node).Takes() })
-		if !diags.HasErrors() && i >= 0 && plan.CheckLoads(then, m.Instances[i:i+1], nil) == nil {
+		if !diags.HasErrors() && i >= 0 && inventory.CheckLoads(then, m.Instances[i:i+1], nil) == nil {
 			return m.Instances[i].Node
 		}
 	}
@@ -422,18 +426,18 @@ func (d *decision) retry(sys state.System, in state.Intent, failed []state.Insta
 func (d *decision) rollback(in state.Intent, ending state.Outcome, why string, fault state.Fault) {
 	sys := d.s.Systems.At(in.System)
 	target, _ := d.s.Intent(in.System, sys.Settled)
-	specs, _ := plan.IntentInstances(d.s, target)
+	specs, _ := query.IntentInstances(d.s, target)
 	before, withdrawn := state.WithoutTrialSecrets(d.s, in.System)
-	m, diags := plan.ComposeRollback(before, in.System, sys.Settled, plan.UndoReturns(d.s, specs))
+	m, diags := plan.ComposeRollback(before, in.System, sys.Settled, timelines.UndoReturns(d.s, specs))
 	if diags.HasErrors() {
 		d.stuck(sys, in, fmt.Sprintf("%s; it cannot be rolled back: %s. %s", why, diags.Error(), diags[0].Hint))
 		d.adapt(sys, in) // until a person acts, what still works must be able to leave a dead node
 		return
 	}
 	if len(withdrawn) > 0 {
-		why += "; " + plan.DescribeWithdrawn(withdrawn)
+		why += "; " + diff.DescribeWithdrawn(withdrawn)
 	}
-	d.propose(plan.Diff(before, in.System, m), plan.Draft{Kind: state.KindAuto, Source: target.Source, Packages: target.Packages, Schemas: target.Schemas,
+	d.propose(diff.Diff(before, in.System, m), diff.Draft{Kind: state.KindAuto, Source: target.Source, Packages: target.Packages, Schemas: target.Schemas,
 		Excluded: target.Excluded, Scaled: target.Scaled, Target: sys.Settled, By: in.By, Why: why, Origin: target.Origin, Ending: ending, Reason: why, Failed: fault,
 		WithdrawsSecrets: len(withdrawn) > 0})
 }
@@ -445,7 +449,7 @@ func (d *decision) stuck(sys state.System, in state.Intent, why string) {
 }
 
 // propose turns a plan into commands. The proposal id is deterministic, so a new leader that repeats the decision creates no duplicate.
-func (d *decision) propose(p plan.Plan, draft plan.Draft) {
+func (d *decision) propose(p diff.Plan, draft diff.Draft) {
 	draft.ID = fmt.Sprintf("leader/%s/%d/%s", p.System, p.Base, draft.Kind)
 	draft.At = d.now
 	d.cmds = append(d.cmds, p.Commands(draft)...)
@@ -463,7 +467,7 @@ func (d *decision) justComposed(sys state.System) bool {
 // move from down or removed nodes to the others. It reports whether it proposed a change.
 func (d *decision) adapt(sys state.System, in state.Intent) bool {
 	justDown := d.recentlyDownNodes()
-	print := d.nodesPrint(sys) + strings.Join(slices.Concat(justDown, d.jobsUnableToStartOnNode(sys, in), plan.CannotLeave(d.s, state.MirrorKey(sys.Name))), " ")
+	print := d.nodesPrint(sys) + strings.Join(slices.Concat(justDown, d.jobsUnableToStartOnNode(sys, in), timelines.CannotLeave(d.s, state.MirrorKey(sys.Name))), " ")
 	if d.old.Composed[sys.Name] == print {
 		return false
 	}
@@ -484,10 +488,10 @@ func (d *decision) adapt(sys state.System, in state.Intent) bool {
 }
 
 // causes returns why an adaptation was needed: the reasons of what moves, starts or stops, or else of what restarts.
-func causes(changes []plan.Change) string {
+func causes(changes []diff.Change) string {
 	var first, second []string
 	for _, c := range changes {
-		if c.Action == plan.ActRestart {
+		if c.Action == diff.ActRestart {
 			second = append(second, c.Reasons...)
 		} else {
 			first = append(first, c.Reasons...)

@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -171,7 +172,7 @@ func TestRollbackTwice(t *testing.T) {
 			t.Fatal(diags)
 		}
 		in := c.Intent(target)
-		c.Must(plan.Diff(c.S, "default", m).Commands(plan.Draft{ID: m.Digest, Kind: state.KindRollback, Target: target, Source: in.Source})...)
+		c.Must(diff.Diff(c.S, "default", m).Commands(diff.Draft{ID: m.Digest, Kind: state.KindRollback, Target: target, Source: in.Source})...)
 		c.Settle()
 		if !slices.Equal(c.Keys(), keys[want]) {
 			t.Errorf("went back to intent %d, not %d", target, want+1)
@@ -298,7 +299,7 @@ func TestDeployIsComposedOnce(t *testing.T) {
 				return config.ParseKnown(src)
 			}}
 			_, memory, _ := reconcile.Decide(c.S, view, reconcile.Memory{}, modeltest.Epoch)
-			deploy := c.Plan(text).Commands(plan.Draft{ID: "p", Kind: state.KindDeploy, Source: modeltest.Source(text), At: modeltest.Epoch.Add(k.deployed)})
+			deploy := c.Plan(text).Commands(diff.Draft{ID: "p", Kind: state.KindDeploy, Source: modeltest.Source(text), At: modeltest.Epoch.Add(k.deployed)})
 			if k.downEarly {
 				c.Down("n2")
 			}

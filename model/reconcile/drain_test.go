@@ -8,6 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -21,8 +22,8 @@ func TestDrain(t *testing.T) {
 	other := map[string]string{"n1": "n2", "n2": "n1"}[on]
 	c.Drain(on, true)
 	then, diags := plan.MemoryUse(nil).Repair(config.ParseKnown, c.S, c.Intent(1), nil)
-	if diags.HasErrors() || then.Empty() || !slices.ContainsFunc(then.Changes, func(ch plan.Change) bool {
-		return ch.Service == "db" && ch.Action == plan.ActMove && strings.Contains(strings.Join(ch.Reasons, " "), "is drained")
+	if diags.HasErrors() || then.Empty() || !slices.ContainsFunc(then.Changes, func(ch diff.Change) bool {
+		return ch.Service == "db" && ch.Action == diff.ActMove && strings.Contains(strings.Join(ch.Reasons, " "), "is drained")
 	}) {
 		t.Fatalf("%+v, %v", then, diags)
 	}
@@ -61,7 +62,7 @@ func TestDrainSaysWhyItStops(t *testing.T) {
 	c.Drain("n1", true)
 	p, diags := plan.MemoryUse(nil).Repair(config.ParseKnown, c.S, c.Intent(1), nil)
 	want := []string{"node n1 is drained, and no other node may run the service now"}
-	if diags.HasErrors() || len(p.Changes) != 1 || p.Changes[0].Action != plan.ActStop || !slices.Equal(p.Changes[0].Reasons, want) {
+	if diags.HasErrors() || len(p.Changes) != 1 || p.Changes[0].Action != diff.ActStop || !slices.Equal(p.Changes[0].Reasons, want) {
 		t.Errorf("%+v, %v", p.Changes, diags)
 	}
 }

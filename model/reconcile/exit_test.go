@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -46,7 +47,7 @@ func TestStoppedJobWaitsForItsNextTime(t *testing.T) {
 		if diags.HasErrors() {
 			t.Fatal(diags)
 		}
-		c.Must(p.Commands(plan.Draft{ID: at.String(), Kind: state.KindDeploy, Source: modeltest.Source(text), At: at})...)
+		c.Must(p.Commands(diff.Draft{ID: at.String(), Kind: state.KindDeploy, Source: modeltest.Source(text), At: at})...)
 		c.Settle()
 	}
 	for after, want := range map[time.Duration]bool{time.Minute: false, 30 * time.Minute: true} {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -47,7 +48,7 @@ func (d *decision) hasRelatedVolumeMoved(component, from string) bool {
 	isOfThisDeath := func(loss state.Loss) bool {
 		return loss.Node == from && loss.Base != "" && loss.At.Sub(d.s.Custody.At(component).Attempt.At).Abs() < time.Minute
 	}
-	for _, mate := range plan.StoresOf(d.s, system, service) {
+	for _, mate := range query.StoresOf(d.s, system, service) {
 		wentBack := slices.ContainsFunc(d.s.LossesOf(mate.CustodyKey()), isOfThisDeath)
 		isInUse := d.s.Custody.At(mate.CustodyKey()).Node != ""
 		if wentBack && isInUse && mate.Service != service {

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -118,7 +118,7 @@ func TestFallBackOrder(t *testing.T) {
 			if got := o.fail(7, !x.passing); got != x.want {
 				t.Errorf("tried %s, want %s", got, x.want)
 			}
-			if why, _ := plan.Garbage(o.S, "id-n1", "default", "db", "process"); why != "" || len(state.Expired(o.S, "default", "db", state.StatePolicy{Keep: 2})) > 0 {
+			if why, _ := snapshots.Garbage(o.S, "id-n1", "default", "db", "process"); why != "" || len(state.Expired(o.S, "default", "db", state.StatePolicy{Keep: 2})) > 0 {
 				t.Errorf("what it may fall back to can be deleted: %q", why)
 			}
 			o.Up("n1")

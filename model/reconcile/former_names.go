@@ -3,7 +3,7 @@ package reconcile
 import (
 	"slices"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -36,7 +36,7 @@ func newestSnapshotInHistory(s *state.State, set state.DataSet, such func(state.
 	if len(all) == 0 {
 		return state.Snapshot{}, false
 	}
-	return slices.MaxFunc(all, plan.CompareInHistory), true
+	return slices.MaxFunc(all, snapshots.CompareInHistory), true
 }
 
 // FormerSource returns the snapshot that a restore request selects, if it was taken under a former name of the service. The caller must then copy the

@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -49,7 +50,7 @@ func (c jobSite) deploy(text string) {
 	if diags.HasErrors() {
 		c.t.Fatal(diags)
 	}
-	c.Must(plan.Diff(c.S, "default", m).Commands(plan.Draft{ID: fmt.Sprint(c.Index), Kind: state.KindDeploy, Source: modeltest.Source(text), At: modeltest.Epoch})...)
+	c.Must(diff.Diff(c.S, "default", m).Commands(diff.Draft{ID: fmt.Sprint(c.Index), Kind: state.KindDeploy, Source: modeltest.Source(text), At: modeltest.Epoch})...)
 }
 
 func (c jobSite) update() { c.deploy(strings.Replace(c.model, `["run"]`, `["run", "2"]`, 1)) }
@@ -61,7 +62,7 @@ func (c jobSite) run() {
 	if diags.HasErrors() {
 		c.t.Fatal(diags)
 	}
-	c.Must(p.Commands(plan.Draft{ID: "run", Kind: state.KindRun, Intent: c.intent().Number, At: modeltest.Epoch})...)
+	c.Must(p.Commands(diff.Draft{ID: "run", Kind: state.KindRun, Intent: c.intent().Number, At: modeltest.Epoch})...)
 }
 
 func (c jobSite) failOver() {
@@ -154,7 +155,7 @@ func TestLateAdaptationDoesNotRepeatAJob(t *testing.T) {
 	if starts := c.finish(); len(starts) != 1 {
 		t.Fatalf("on the node that is back, the job started %d times", len(starts))
 	}
-	results := c.Apply(late.Commands(plan.Draft{ID: "late", Kind: state.KindAdapt, Intent: c.intent().Number})...)
+	results := c.Apply(late.Commands(diff.Draft{ID: "late", Kind: state.KindAdapt, Intent: c.intent().Number})...)
 	if err := results[len(results)-1].Err(); err == nil || !strings.Contains(err.Error(), "has begun") {
 		t.Errorf("the late adaptation: %v", err)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -54,10 +55,10 @@ func TestFenceAndTakeOver(t *testing.T) {
 	if cmds, mem, _ = reconcile.Decide(c.S, c.View(time.Minute), mem, now); len(cmds) != 0 {
 		t.Fatalf("right after: %+v", cmds)
 	}
-	if cmds, mem, _ = reconcile.Decide(c.S, c.View(time.Minute), mem, now.Add(plan.DefaultTakeOver-1)); len(cmds) != 0 {
+	if cmds, mem, _ = reconcile.Decide(c.S, c.View(time.Minute), mem, now.Add(snapshots.DefaultTakeOver-1)); len(cmds) != 0 {
 		t.Fatalf("too early: %+v", cmds)
 	}
-	later := now.Add(plan.DefaultTakeOver)
+	later := now.Add(snapshots.DefaultTakeOver)
 	cmds, mem, _ = reconcile.Decide(c.S, c.View(time.Minute), mem, later)
 	if len(cmds) != 1 {
 		t.Fatalf("after the wait: %+v", cmds)
@@ -157,7 +158,7 @@ func TestNoTakeOverForNobody(t *testing.T) {
 	mem := reconcile.Memory{}
 	for i := range 5 {
 		var cmds []state.Command
-		cmds, mem, _ = reconcile.Decide(c.S, c.View(time.Minute), mem, modeltest.Epoch.Add(time.Duration(i)*plan.DefaultTakeOver/2))
+		cmds, mem, _ = reconcile.Decide(c.S, c.View(time.Minute), mem, modeltest.Epoch.Add(time.Duration(i)*snapshots.DefaultTakeOver/2))
 		for _, cmd := range cmds {
 			if _, ok := cmd.(state.TakeOver); ok {
 				t.Fatalf("%+v", cmd)

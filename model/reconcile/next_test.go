@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
@@ -236,7 +236,7 @@ func TestOrdersOfTwoGenerations(t *testing.T) {
 func TestPartsAreSmall(t *testing.T) {
 	t.Parallel()
 	c := modeltest.NewCluster(t, 1)
-	p := plan.Plan{System: "default", Counters: map[string]int{"ports/shared": 7}}
+	p := diff.Plan{System: "default", Counters: map[string]int{"ports/shared": 7}}
 	for i := range 6000 {
 		key := fmt.Sprintf("%064d/%024d", 1, i)
 		p.Gone = append(p.Gone, key)
@@ -246,9 +246,9 @@ func TestPartsAreSmall(t *testing.T) {
 	}
 	big := []byte(strings.Repeat("0123456789abcdef", 40_000))
 	src := state.Source{Files: map[string][]byte{"a.hcl": big, "empty.hcl": {}, "z.hcl": []byte("# end")}}
-	cmds := p.Commands(plan.Draft{ID: "big", Kind: state.KindDeploy, Source: src})
+	cmds := p.Commands(diff.Draft{ID: "big", Kind: state.KindDeploy, Source: src})
 	for i, cmd := range cmds {
-		if n := encodedBytes(t, cmd); n > plan.PartBytes {
+		if n := encodedBytes(t, cmd); n > diff.PartBytes {
 			t.Errorf("command %d of %d has %d bytes", i, len(cmds), n)
 		}
 	}

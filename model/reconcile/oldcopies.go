@@ -3,7 +3,7 @@ package reconcile
 import (
 	"fmt"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -56,7 +56,7 @@ func (x Receipt) Covers(s *state.State, r state.InstanceSpec) bool {
 func NeedsStray(s *state.State, r state.InstanceSpec, id string) bool {
 	copies := s.Copies(r.CustodyKey())
 	loss, _ := s.AwaitedLoss(r.CustodyKey(), r.Node)
-	if wentOnFromIt := loss.Base == id; !wentOnFromIt && plan.Hosts(s, r.Node, r.CustodyKey()) {
+	if wentOnFromIt := loss.Base == id; !wentOnFromIt && snapshots.Hosts(s, r.Node, r.CustodyKey()) {
 		timeline := s.Custody.At(r.CustodyKey()).Timeline
 		copies = copies.Where(func(x state.Copy) bool { return x.Snapshot.Kind().IsStray() || x.Snapshot.Timeline == timeline })
 	}
@@ -75,7 +75,7 @@ func (x Receipt) Worth(s *state.State, r state.InstanceSpec, dump string) state.
 // run the service or a replica saves the copy later, before overwriting it.
 func SavesAtOnce(s *state.State, component, node string) bool {
 	_, awaited := s.AwaitedLoss(component, node)
-	isLeftAlone := !plan.Hosts(s, node, component) && !s.Custody.At(component).MayReturnTo(node)
+	isLeftAlone := !snapshots.Hosts(s, node, component) && !s.Custody.At(component).MayReturnTo(node)
 	return !s.Nodes.At(node).Down && (s.IsLost(component) || awaited && isLeftAlone)
 }
 

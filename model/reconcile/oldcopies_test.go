@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -108,7 +108,7 @@ func TestRetentionKeepsASnapshotInReach(t *testing.T) {
 	o.Run(modeltest.Service("other", ""))
 	copied, _ := o.S.SnapshotByID(dbCustody, "c")
 	isSurplus := func() bool {
-		return slices.Contains(plan.Surplus(o.S, "default", func(string) state.StatePolicy { return state.StatePolicy{Keep: 1} }), copied.Key())
+		return slices.Contains(snapshots.Surplus(o.S, "default", func(string) state.StatePolicy { return state.StatePolicy{Keep: 1} }), copied.Key())
 	}
 	if !isSurplus() {
 		t.Error("an older snapshot stays while the newest is within reach")

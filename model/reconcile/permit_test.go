@@ -8,6 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -71,11 +72,11 @@ func TestTermsOfLeases(t *testing.T) {
 		want        time.Duration
 	}{
 		"default state":          {stateful(""), eitherNode, state.Unlimited},
-		"scheduled copies":       {stateful(scheduled), eitherNode, plan.DefaultTakeOver},
+		"scheduled copies":       {stateful(scheduled), eitherNode, snapshots.DefaultTakeOver},
 		"a wait":                 {stateful(scheduled + `take_over = "30s"`), eitherNode, 30 * time.Second},
 		"never":                  {stateful(scheduled + `take_over = "never"`), eitherNode, state.Unlimited},
 		"one node only":          {stateful(scheduled), `db = ["n1"]`, state.Unlimited},
-		"written, with state":    {modeltest.Service("db", "exclusive = true\n state {}"), eitherNode, plan.DefaultTakeOver},
+		"written, with state":    {modeltest.Service("db", "exclusive = true\n state {}"), eitherNode, snapshots.DefaultTakeOver},
 		"written, without state": {modeltest.Service("db", "exclusive = true"), eitherNode, 10 * time.Second},
 		"not exclusive":          {modeltest.Service("db", ""), eitherNode, 0},
 		"user of files":          {fileUser, eitherNode, state.Unlimited},
@@ -167,7 +168,7 @@ func TestRemovalWaitsOutLeases(t *testing.T) {
 		if leadFor(c, time.Minute); c.S.Nodes.Has("id-n1") != waits {
 			t.Errorf("%q: the removal waits: %t", policy, !waits)
 		}
-		if leadFor(c, plan.DefaultTakeOver); c.S.Nodes.Has("id-n1") || c.S.Leases.At(dbLease).Binds() {
+		if leadFor(c, snapshots.DefaultTakeOver); c.S.Nodes.Has("id-n1") || c.S.Leases.At(dbLease).Binds() {
 			t.Errorf("%q: the node is not gone: %+v", policy, c.S.Leases.At(dbLease))
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -18,7 +19,7 @@ func siblings(perNode, version int, more ...string) string {
 	return server("web", anyPort, fmt.Sprint("self.index, ", version), append(more, fmt.Sprint("per_node = ", perNode))...)
 }
 
-func changesOf(p plan.Plan) string {
+func changesOf(p diff.Plan) string {
 	var lines []string
 	for _, c := range p.Changes {
 		if c.Index != nil {
@@ -42,7 +43,7 @@ func TestPerNodePlans(t *testing.T) {
 	if got := changesOf(p); got != "restart web1" {
 		t.Fatalf("restart of one: %s %v", got, diags)
 	}
-	c.Must(p.Commands(plan.Draft{ID: "restart", Kind: state.KindRestart, Intent: 2})...)
+	c.Must(p.Commands(diff.Draft{ID: "restart", Kind: state.KindRestart, Intent: 2})...)
 	c.Settle()
 	for _, k := range [][2]string{
 		{siblings(2, 1), ""},

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -159,8 +159,8 @@ func (p PromotePlan) chooseNewPrimary(s *state.State, to string, copies Copies) 
 		return heir, p.noPromotableCopyError()
 	case to == "" && (known.HasAll() || !p.Holder.Down):
 		has := cmp.Or(known.Node, p.Holder.ID)
-		return heir, &Refusal{Message: fmt.Sprintf("the copy of %s on %s may lack %ss that %s has", r.Service, s.NodeName(heir.Node), plan.WriteNoun(component), s.NodeName(has)),
-			Hint: fmt.Sprintf("Bring %s back online if you can. To continue without those %ss: %s", s.NodeName(has), plan.WriteNoun(component), command)}
+		return heir, &Refusal{Message: fmt.Sprintf("the copy of %s on %s may lack %ss that %s has", r.Service, s.NodeName(heir.Node), diff.WriteNoun(component), s.NodeName(has)),
+			Hint: fmt.Sprintf("Bring %s back online if you can. To continue without those %ss: %s", s.NodeName(has), diff.WriteNoun(component), command)}
 	}
 	heir.Status, heir.Unproven = cmp.Or(heir.Status, state.Async), true
 	return heir, nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -86,7 +87,7 @@ func TestTwoSystemsShareANumber(t *testing.T) {
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
-	c.Must(plan.Diff(c.S, "other", m).Commands(plan.Draft{ID: "other", Kind: state.KindDeploy, Source: modeltest.Source(text), Packages: packages, At: modeltest.Epoch})...)
+	c.Must(diff.Diff(c.S, "other", m).Commands(diff.Draft{ID: "other", Kind: state.KindDeploy, Source: modeltest.Source(text), Packages: packages, At: modeltest.Epoch})...)
 	if _, diags := c.Compose(publisher("a", `publish = ["tcp", "udp"]`)); !diags.HasErrors() {
 		t.Error("a takes UDP from the other system")
 	}

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -54,7 +54,7 @@ func (p Pulse) Falters() bool { return p.last.Fault != "" || p.stalled > 0 }
 
 // Failure returns why the primary cannot commit, once that has lasted longer than its policy allows. Otherwise it returns "".
 func (p Pulse) Failure(policy state.StatePolicy) string {
-	patience := cmp.Or(max(policy.TakeOver, 0), plan.DefaultPromotion)
+	patience := cmp.Or(max(policy.TakeOver, 0), snapshots.DefaultPromotion)
 	switch {
 	case p.last.Fault != "" && p.failed >= max(patience, minPrimaryFaultDuration):
 		return p.fault

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 )
 
 // ReplicaTimeout is how long commits wait for a replica that makes no progress, although its node is up.
@@ -79,7 +79,7 @@ func (d *decision) rollBackIfHostingServerStopped(sys state.System, in state.Int
 		return false
 	}
 	for carrier := range d.s.Replication.Prefix(sys.Name + "/") {
-		services := plan.CannotLeave(d.s, carrier)
+		services := timelines.CannotLeave(d.s, carrier)
 		if len(services) == 0 {
 			continue
 		}

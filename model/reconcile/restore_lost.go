@@ -5,8 +5,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 )
 
 // rollBackIfRestoreSourceLost rolls a restore back if all nodes that have its snapshot are down, while the data that it replaces is still reachable.
@@ -43,8 +44,8 @@ func canUndoRestore(s *state.State, sys state.System, component string) bool {
 		return s.IsMember(node) && !s.Nodes.At(node).Down
 	}
 	settled, _ := s.Intent(sys.Name, sys.Settled)
-	specs, _ := plan.IntentInstances(s, settled)
-	return slices.ContainsFunc(plan.UndoReturns(s, specs), func(back state.Return) bool {
+	specs, _ := query.IntentInstances(s, settled)
+	return slices.ContainsFunc(timelines.UndoReturns(s, specs), func(back state.Return) bool {
 		return state.CustodyKey(sys.Name, back.Service, back.Container) == component && s.Copies(component).Reaches(back.Snapshot)
 	})
 }

@@ -6,7 +6,9 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 )
 
 // RestoreRequest is a user's request to replace a service's data with a snapshot. Data from another system, a backup or a point in time is first
@@ -148,18 +150,18 @@ func planRestoreKeepingOldData(s *state.State, r state.Instance, req RestoreRequ
 
 // Compose returns the manifest for a restore by deployment: that of the intent in, with the service on p.Node and, if set, the data of p.Source. The
 // model's placement rules may still put the service on another node.
-func (p RestorePlan) Compose(parse config.Parser, s *state.State, in state.Intent) (plan.Manifest, config.Diagnostics) {
+func (p RestorePlan) Compose(parse config.Parser, s *state.State, in state.Intent) (diff.Manifest, config.Diagnostics) {
 	parsed, diags := plan.StoredModel(parse, s, in)
 	if diags.HasErrors() {
-		return plan.Manifest{}, diags
+		return diff.Manifest{}, diags
 	}
 	c := plan.Compose{State: s, System: in.System, Model: parsed, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: in.Scaled,
 		Halt: map[string]bool{}}
 	if p.Source.Generation != 0 {
-		c.Returns = []state.Return{plan.ReturnTo(s, p.Source)}
+		c.Returns = []state.Return{timelines.ReturnTo(s, p.Source)}
 	}
 	for _, source := range p.With {
-		c.Returns = append(c.Returns, plan.ReturnTo(s, source))
+		c.Returns = append(c.Returns, timelines.ReturnTo(s, source))
 	}
 	for _, r := range s.SystemInstances(in.System) {
 		if r.Obsolete {

@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -75,8 +76,8 @@ func currentIntent(c *modeltest.Cluster) state.Intent {
 	return c.Intent(c.S.Systems.At("default").Intent)
 }
 
-func settlePlan(c *modeltest.Cluster, p plan.Plan, kind string) {
-	c.Must(p.Commands(plan.Draft{ID: fmt.Sprint("p", c.Index), Kind: kind, Source: currentIntent(c).Source, By: "ann", At: modeltest.Epoch})...)
+func settlePlan(c *modeltest.Cluster, p diff.Plan, kind string) {
+	c.Must(p.Commands(diff.Draft{ID: fmt.Sprint("p", c.Index), Kind: kind, Source: currentIntent(c).Source, By: "ann", At: modeltest.Epoch})...)
 	c.Settle()
 }
 
@@ -191,7 +192,7 @@ func checkDeployedRestore(t *testing.T, c *modeltest.Cluster, k restoreSubject, 
 		t.Fatal(diags)
 	}
 	c.Data = "present"
-	settlePlan(c, plan.Diff(c.S, "default", m), state.KindDeploy)
+	settlePlan(c, diff.Diff(c.S, "default", m), state.KindDeploy)
 	r := c.Instance(k.service)
 	if placed := k.carried() || r.Node == p.Node; !placed || r.Phase != state.Active || r.Snapshot != p.Source.ID {
 		t.Errorf("it is %s on %s, with the data %q", r.Phase, r.Node, r.Snapshot)

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -123,7 +123,7 @@ func (p RestorePlan) snapshotUnreachableError() error {
 }
 
 func (p RestorePlan) checkPromotion(s *state.State, req RestoreRequest) error {
-	noun := plan.WriteNoun(p.Instance.CustodyKey())
+	noun := diff.WriteNoun(p.Instance.CustodyKey())
 	switch node := s.Nodes.At(p.Heir.Node); {
 	case node.Down && len(BestCopies(s, p.Instance.CustodyKey(), nil)) > 0:
 		other := s.NodeName(BestCopies(s, p.Instance.CustodyKey(), nil)[0])

@@ -6,7 +6,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -105,7 +105,7 @@ func beginRestore(t *testing.T, c *modeltest.Cluster, service, holder string) (c
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
-	c.Must(plan.Diff(c.S, r.System, m).Commands(plan.Draft{ID: "restore", Kind: state.KindDeploy, Source: in.Source,
+	c.Must(diff.Diff(c.S, r.System, m).Commands(diff.Draft{ID: "restore", Kind: state.KindDeploy, Source: in.Source,
 		Packages: in.Packages, Schemas: in.Schemas, At: modeltest.Epoch})...)
 	return r.CustodyKey()
 }

@@ -5,7 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/query"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -22,7 +23,7 @@ func RestoreMates(s *state.State, first RestoreRequest, with []RestoreRequest) [
 	if first.TakeOver || !isDeployed(first) {
 		return all
 	}
-	application := plan.ApplicationOf(s, first.System, first.Service)
+	application := query.ApplicationOf(s, first.System, first.Service)
 	for _, req := range with {
 		isRepeated := slices.ContainsFunc(all, func(x RestoreRequest) bool { return x.Service == req.Service })
 		if !isRepeated && slices.Contains(application, req.Service) && isDeployed(req) {
@@ -68,7 +69,7 @@ func newestSnapshotGroup(s *state.State, all []RestoreRequest) []state.Snapshot 
 			first = append(first, snap)
 		}
 	}
-	return slices.DeleteFunc(plan.OfOneMoment(s, first), func(x state.Snapshot) bool { return x.Cut.At.IsZero() })
+	return slices.DeleteFunc(query.OfOneMoment(s, first), func(x state.Snapshot) bool { return x.Cut.At.IsZero() })
 }
 
 func snapshotGroupOfFirstRequest(s *state.State, all []RestoreRequest) ([]state.Snapshot, error) {
@@ -81,7 +82,7 @@ func snapshotGroupOfFirstRequest(s *state.State, all []RestoreRequest) ([]state.
 		components = append(components, dataKeyOfRestoreRequest(s, req))
 		services = append(services, req.Service)
 	}
-	whole, found := plan.WholeCut(s, components, func(x state.Snapshot) bool {
+	whole, found := snapshots.WholeCut(s, components, func(x state.Snapshot) bool {
 		if x.Service == named.Service {
 			return x.ID == named.ID
 		}
@@ -104,7 +105,7 @@ func Disagreement(s *state.State, sources []state.Snapshot) string {
 		components = append(components, x.CustodyKey())
 	}
 	carrier := s.Custody.At(components[0]).Carrier
-	for _, r := range plan.StoresOf(s, sources[0].System, sources[0].Service) {
+	for _, r := range query.StoresOf(s, sources[0].System, sources[0].Service) {
 		if ids[r.Service] == "" && r.CustodyKey() != carrier {
 			stay = append(stay, r.Service)
 		}
@@ -117,7 +118,7 @@ func Disagreement(s *state.State, sources []state.Snapshot) string {
 	if len(sources) == 1 || slices.ContainsFunc(sources, isFromElsewhere) || wereReplacedBySameRestore(s, sources) {
 		return ""
 	}
-	if _, agree := plan.WholeCut(s, components, func(x state.Snapshot) bool { return x.ID == ids[x.Service] }); agree {
+	if _, agree := snapshots.WholeCut(s, components, func(x state.Snapshot) bool { return x.ID == ids[x.Service] }); agree {
 		return ""
 	}
 	return fmt.Sprintf("the snapshots of %s were not taken at the same moment, so database rows may refer to files that do not exist", restored)

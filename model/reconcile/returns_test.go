@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 )
 
 // versions is a model of db, with state, of what uses it and of what does not.
@@ -70,7 +71,7 @@ func TestWhatReturns(t *testing.T) {
 	}
 	expect := func(target uint64, want string) {
 		t.Helper()
-		returns, lack := plan.ChooseReturns(c.S, "default", c.Intent(target))
+		returns, lack := timelines.ChooseReturns(c.S, "default", c.Intent(target))
 		var ids []string
 		for _, r := range returns {
 			ids = append(ids, r.Snapshot)
@@ -113,7 +114,7 @@ func TestUnmarkedSnapshotOfAnUpdateReturns(t *testing.T) {
 		c.Deploy(versions("2", "1", "1"))
 		c.Must(state.TakeSnapshot{Epoch: 1, Snapshot: state.Snapshot{System: "default", Service: "db", Container: "process", ID: "unmarked",
 			Node: c.S.Custody.At(dbCustody).Node, At: modeltest.Epoch.Add(afterUpdateBegan)}})
-		if returns, lack := plan.ChooseReturns(c.S, "default", c.Intent(1)); len(returns) != want || len(lack) != 1-want {
+		if returns, lack := timelines.ChooseReturns(c.S, "default", c.Intent(1)); len(returns) != want || len(lack) != 1-want {
 			t.Errorf("with a snapshot %s after the update began: %+v, and no snapshot of %v", afterUpdateBegan, returns, lack)
 		}
 	}

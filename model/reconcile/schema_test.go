@@ -9,13 +9,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/migration"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 const dataOfApp = "default/data/sqlite-database"
 
 // deploySchema deploys a version of web and its database, whose package has these migrations.
-func deploySchema(t *testing.T, c *modeltest.Cluster, version string, files ...string) plan.Plan {
+func deploySchema(t *testing.T, c *modeltest.Cluster, version string, files ...string) diff.Plan {
 	t.Helper()
 	var all []migration.Migration
 	for i, text := range files {
@@ -34,13 +35,13 @@ service "web" {
  depends_on = ["data"]
  run { command = ["run", "` + version + `"] }
 }`
-	d := plan.Draft{ID: fmt.Sprint("schema", c.Index), Kind: state.KindDeploy, Source: modeltest.Source(text), Packages: map[string]string{"data": "package " + version},
+	d := diff.Draft{ID: fmt.Sprint("schema", c.Index), Kind: state.KindDeploy, Source: modeltest.Source(text), Packages: map[string]string{"data": "package " + version},
 		Schemas: map[string]state.Schema{"data": migration.Schema(all)}, At: modeltest.Epoch}
 	m, diags := plan.Compose{State: c.S, System: "default", Model: modeltest.Parse(t, text), Packages: d.Packages, Schemas: d.Schemas}.Run()
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
-	p := plan.Diff(c.S, "default", m)
+	p := diff.Diff(c.S, "default", m)
 	c.Must(p.Commands(d)...)
 	return p
 }
@@ -65,7 +66,7 @@ func TestFirstSchemaChanges(t *testing.T) {
 	c := modeltest.NewCluster(t, 1)
 	text := modeltest.Source("service \"data\" {\n type = \"sqlite-database\"\n package = \"./data\"\n}\n")
 	for i, first := range []string{"a", "a", "b", "b"} {
-		d := plan.Draft{ID: fmt.Sprint(i), Kind: state.KindDeploy, Source: text, Packages: map[string]string{"data": fmt.Sprint("package ", i)},
+		d := diff.Draft{ID: fmt.Sprint(i), Kind: state.KindDeploy, Source: text, Packages: map[string]string{"data": fmt.Sprint("package ", i)},
 			Schemas: map[string]state.Schema{"data": {First: first}}, At: modeltest.Epoch}
 		m, diags := plan.Compose{State: c.S, System: "default", Model: modeltest.Parse(t, string(text.Files["services.hcl"])), Packages: d.Packages, Schemas: d.Schemas}.Run()
 		if diags.HasErrors() {
@@ -74,7 +75,7 @@ func TestFirstSchemaChanges(t *testing.T) {
 		if warned := strings.Contains(strings.Join(m.Warnings, ";"), "migrations/"); warned != (i == 2) {
 			t.Errorf("deployment %d: %q", i, m.Warnings)
 		}
-		c.Must(plan.Diff(c.S, "default", m).Commands(d)...)
+		c.Must(diff.Diff(c.S, "default", m).Commands(d)...)
 		c.Settle()
 	}
 }
@@ -102,7 +103,7 @@ func TestMigrations(t *testing.T) {
 			c.Settle()
 			c.Data = "good"
 			p := deploySchema(t, c, "2", first, tc.migration)
-			if i := slices.IndexFunc(p.Changes, func(x plan.Change) bool { return x.Service == "data" }); i < 0 || !strings.Contains(strings.Join(p.Changes[i].Reasons, ";"), "migration 2.sql runs") {
+			if i := slices.IndexFunc(p.Changes, func(x diff.Change) bool { return x.Service == "data" }); i < 0 || !strings.Contains(strings.Join(p.Changes[i].Reasons, ";"), "migration 2.sql runs") {
 				t.Errorf("the plan says %+v", p.Changes)
 			}
 			service, _, _ := strings.Cut(tc.fails, ",")

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -58,8 +59,8 @@ func (d *decision) replanForReturningNodes(cmds []state.Command) []state.Command
 	return d.cmds
 }
 
-func (d *decision) proposeAutomaticReplan(in state.Intent, p plan.Plan) {
+func (d *decision) proposeAutomaticReplan(in state.Intent, p diff.Plan) {
 	d.v.Memory = d.v.Memory.After(p)                                  // subtract the memory that the plan p uses before the next system is planned
-	d.propose(p, plan.Draft{Kind: state.KindAdapt, Intent: in.Number, // the model's source and packages are omitted, because the deployment (intent) already stores them
+	d.propose(p, diff.Draft{Kind: state.KindAdapt, Intent: in.Number, // the model's source and packages are omitted, because the deployment (intent) already stores them
 		By: state.ByCluster, Why: cmp.Or(causes(p.Changes), "its reservations changed"), Origin: in.Origin})
 }

@@ -6,6 +6,8 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/query"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -41,7 +43,7 @@ func UndeployedToTakeOver(parse config.Parser, s *state.State, system string) (s
 	if len(services) == 0 {
 		return nil
 	}
-	last, _ := plan.LastModel(s, system)
+	last, _ := query.LastModel(s, system)
 	m, diags := plan.StoredModel(parse, s, last)
 	return slices.DeleteFunc(services, func(name string) bool { return !diags.HasErrors() && m.Service(name) == nil })
 }
@@ -77,6 +79,6 @@ func Discardable(s *state.State, components []string) (ready []string, refused m
 // has reached the node meanwhile, as by a restore or as a replica, because that replaces what was there.
 func MustDeleteDiscarded(s *state.State, component, node string) bool {
 	held, hasNewData := s.Custody.Get(component)
-	mayHaveNewData := hasNewData && (plan.Hosts(s, node, component) || held.From == node || held.Attempt.From == node)
+	mayHaveNewData := hasNewData && (snapshots.Hosts(s, node, component) || held.From == node || held.Attempt.From == node)
 	return slices.Contains(s.Nodes.At(node).Discards, component) && !mayHaveNewData
 }

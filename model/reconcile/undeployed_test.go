@@ -9,12 +9,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 func undeployAll(c *modeltest.Cluster) {
-	c.Must(plan.Diff(c.S, "default", plan.Manifest{}).Commands(plan.Draft{ID: fmt.Sprint("down", c.Index), Kind: state.KindUndeploy, At: modeltest.Epoch})...)
+	c.Must(diff.Diff(c.S, "default", diff.Manifest{}).Commands(diff.Draft{ID: fmt.Sprint("down", c.Index), Kind: state.KindUndeploy, At: modeltest.Epoch})...)
 	c.Settle()
 	c.Decide()
 }
@@ -194,7 +195,7 @@ service "tool" {
 	if _, diags := without.Run(); !diags.HasErrors() {
 		t.Error("a needed service is undeployed")
 	}
-	c.Must(plan.Diff(c.S, "default", m).Commands(plan.Draft{ID: "down", Kind: state.KindUndeploy, Source: modeltest.Source(text), Packages: without.Packages, Excluded: without.Excluded})...)
+	c.Must(diff.Diff(c.S, "default", m).Commands(diff.Draft{ID: "down", Kind: state.KindUndeploy, Source: modeltest.Source(text), Packages: without.Packages, Excluded: without.Excluded})...)
 	c.Settle()
 	if adapted := c.Decide(); !slices.Equal(c.Keys(), []string{tool.Key}) || len(adapted) > 0 {
 		t.Errorf("without db: %q, after %q", c.Keys(), adapted)

@@ -8,6 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -27,7 +28,7 @@ func startingDB(t *testing.T, keepsRunning bool) *modeltest.Cluster {
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
-	c.Must(plan.Diff(c.S, "default", m).Commands(plan.Draft{ID: "first", Kind: state.KindDeploy, Source: modeltest.Source(text), At: modeltest.Epoch, KeepsRunning: keepsRunning})...)
+	c.Must(diff.Diff(c.S, "default", m).Commands(diff.Draft{ID: "first", Kind: state.KindDeploy, Source: modeltest.Source(text), At: modeltest.Epoch, KeepsRunning: keepsRunning})...)
 	for _, service := range []string{"db", "setup", "web", "db"} {
 		c.Advance(c.Instance(service))
 	}

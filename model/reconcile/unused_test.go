@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -60,7 +60,7 @@ func TestUnusedDataOutlastTheirNode(t *testing.T) {
 func TestGCEndsDataThatAreOnlyASnapshot(t *testing.T) {
 	t.Parallel()
 	c := leftWithUnusedData(t)
-	if got := (plan.Collection{System: "default"}).Forgets(c.S); !slices.Equal(got, []string{unusedDB}) {
+	if got := (snapshots.Collection{System: "default"}).Forgets(c.S); !slices.Equal(got, []string{unusedDB}) {
 		t.Fatalf("gc ends %q", got)
 	}
 	c.Must(state.StartEmpty{Component: unusedDB, Epoch: c.S.Custody.At(unusedDB).Epoch})

@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -25,7 +26,7 @@ func beginRestart(t *testing.T, c *modeltest.Cluster, service, by string) {
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
-	c.Must(p.Commands(plan.Draft{ID: fmt.Sprint("restart", c.Index), Kind: state.KindRestart, Intent: in.Number, By: by, At: modeltest.Epoch})...)
+	c.Must(p.Commands(diff.Draft{ID: fmt.Sprint("restart", c.Index), Kind: state.KindRestart, Intent: in.Number, By: by, At: modeltest.Epoch})...)
 }
 
 // advanceAll takes every step that the live nodes can take, and lets the leader decide.

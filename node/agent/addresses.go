@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -143,7 +143,7 @@ func goneElsewhere(s *state.State, node string, port int) bool {
 			return isGone(r)
 		}
 	}
-	former, ok := plan.FormerPortAt(s, node, port)
+	former, ok := diff.FormerPortAt(s, node, port)
 	return ok && isGone(former.Reservation)
 }
 
@@ -161,7 +161,7 @@ func (a *Agent) RouteSharedToProxy(ctx context.Context, host string, number, to 
 }
 
 // RouteFormer is RouteSharedToProxy for a former port.
-func (a *Agent) RouteFormer(ctx context.Context, host string, port plan.FormerPort, to int) (held bool) {
+func (a *Agent) RouteFormer(ctx context.Context, host string, port diff.FormerPort, to int) (held bool) {
 	defer a.wake()
 	return a.addresses.route(ctx, port.Number, relayed{host: host, port: to, proxy: true, publish: port.Publish}) == nil
 }

@@ -11,8 +11,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -23,7 +26,7 @@ import (
 )
 
 // Data that an upgrade could damage are saved first, so that a rollback can restore them. This covers the new instance's state, the
-// states of its direct dependencies, and plan.StatesBehind. A state that can be copied while its service runs is saved before anything
+// states of its direct dependencies, and query.StatesBehind. A state that can be copied while its service runs is saved before anything
 // stops. Other states are saved when their service stops; an earlier warm copy keeps that pause short.
 // The state of a service that is stopped or has failed is saved at once. before_update.go has what these snapshots may cost.
 
@@ -36,7 +39,7 @@ func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance)
 	if err := a.fetchWanted(ctx, s, r.InstanceSpec); err != nil {
 		return err
 	}
-	for _, used := range plan.EndangeredStores(s, r.InstanceSpec) {
+	for _, used := range timelines.EndangeredStores(s, r.InstanceSpec) {
 		held := s.Custody.At(used.CustodyKey())
 		at, up := s.Nodes.Get(held.Node)
 		if held.Wanted != "" || s.Custody.At(held.Carrier).Wanted != "" {
@@ -61,7 +64,7 @@ func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance)
 
 // saveStatesBehind saves the data that r can change through other programs.
 func (a *Agent) saveStatesBehind(ctx context.Context, s *state.State, r state.InstanceSpec, generation uint64) error {
-	for _, used := range plan.StatesBehind(s, r) {
+	for _, used := range query.StatesBehind(s, r) {
 		at, up := s.Nodes.Get(s.Custody.At(used.CustodyKey()).Node)
 		if !up || at.Down || s.Policy(used.System, used.Service).NotAtUpgrade || reconcile.IsRestoring(s, r.System) || reconcile.IsNewData(s, used) {
 			continue
@@ -117,9 +120,9 @@ func (a *Agent) cutAhead(ctx context.Context, r state.Instance, generation uint6
 	}
 	q := rpc.CutRequest{System: r.System, Service: r.Service, Why: reconcile.WhyAhead(s, r.CustodyKey(), generation), Before: generation}
 	if reconcile.IsRestoring(s, r.System) {
-		q.Parts = plan.GroupCut(s, r, time.Now())
+		q.Parts = snapshots.GroupCut(s, r, time.Now())
 	} else {
-		q.Parts = plan.AheadCut(s, r, time.Now())
+		q.Parts = snapshots.AheadCut(s, r, time.Now())
 	}
 	_, err := a.Groups.Take(ctx, s, q)
 	if errors.Is(err, activate.ErrBusy) { // it has no data yet
@@ -146,7 +149,7 @@ func (a *Agent) fetchWanted(ctx context.Context, s *state.State, r state.Instanc
 	} else if err != nil {
 		return fmt.Errorf("snapshot %d of %s: %w", snap.Generation, r.Service, err)
 	}
-	if plan.NeedsSecondHolder(s, r.CustodyKey()) {
+	if snapshots.NeedsSecondHolder(s, r.CustodyKey()) {
 		a.awaitSecondHolder(ctx, r, snap.Key())
 	}
 	return ctx.Err()

@@ -8,8 +8,8 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/budget"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/data/forecast"
 	"github.com/isonomia-mesh/isonomia/node/data/snapgroup"
@@ -52,7 +52,7 @@ func (a *Agent) warnOfSkippedSnapshot(s *state.State, r, store state.InstanceSpe
 		reason = "the snapshot does not fit on the disk"
 	}
 	reason = strings.ReplaceAll(reason, "; ", ", ") // semicolons separate the warnings of an instance
-	text := plan.DescribeSkippedSnapshot(s, store, a.instances.withoutSecrets(s, store, reason))
+	text := timelines.DescribeSkippedSnapshot(s, store, a.instances.withoutSecrets(s, store, reason))
 	a.instances.warnings.Store(startWarning{r.Key, store.Service}, text)
 	a.cfg.emit("state-failed", r, "%s", text)
 }

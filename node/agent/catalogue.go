@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/parsed"
@@ -30,7 +31,7 @@ func (c Catalogue) Add(ctx context.Context, snap state.Snapshot, foreign bool) (
 
 func (c Catalogue) add(ctx context.Context, snap state.Snapshot, foreign bool) (state.Snapshot, bool, error) {
 	before := c.cfg.Replica.State()
-	snap.SecondCopy = snap.Why == plan.WhySecondCopy && before.PolicyOf(snap.CustodyKey()).Every == 0
+	snap.SecondCopy = snap.Why == snapshots.WhySecondCopy && before.PolicyOf(snap.CustodyKey()).Every == 0
 	snap.Incidental = snap.Incidental || snap.SecondCopy
 	res, err := c.cfg.Replica.Propose(ctx, state.TakeSnapshot{Snapshot: snap, Epoch: before.Nodes.At(c.cfg.Node).Epoch, Foreign: foreign})
 	if err == nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/image/database"
 	"github.com/isonomia-mesh/isonomia/activate/process"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -62,7 +62,7 @@ func (a *Agent) DatabasesWithLogins(_ context.Context, instance string) (service
 
 func (i *instances) checkDatabase(ctx context.Context, s *state.State, r state.Instance) error {
 	db, ok := i.databaseOf(s, r.InstanceSpec)
-	if !ok || !plan.OpensDataAsTheyAre(s, r.InstanceSpec, db.Volume) {
+	if !ok || !query.OpensDataAsTheyAre(s, r.InstanceSpec, db.Volume) {
 		return nil
 	}
 	i.flushOldDatabaseVersions(ctx, s, db)

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -23,7 +23,7 @@ func TestDiscardedDataOfADeadNode(t *testing.T) {
 				old, component := s.holder(), s.db().CustodyKey()
 				o.begin(old)
 				s.runUntil("the fence", func() bool { return s.state().Nodes.At(old.id).Fenced })
-				s.commit("owner", plan.Diff(s.state(), "default", plan.Manifest{}).Commands(plan.Draft{ID: "down", Kind: state.KindUndeploy, At: time.Now()}))
+				s.commit("owner", diff.Diff(s.state(), "default", diff.Manifest{}).Commands(diff.Draft{ID: "down", Kind: state.KindUndeploy, At: time.Now()}))
 				s.commit("owner", []state.Command{state.DiscardData{Components: []string{component}}})
 				s.ledger.served = nil
 
@@ -32,7 +32,7 @@ func TestDiscardedDataOfADeadNode(t *testing.T) {
 					o.end(old)
 					s.runUntil("the deletion", func() bool { return len(s.state().Nodes.At(old.id).Discards) == 0 })
 				}
-				s.commit("owner", plan.Diff(s.state(), "default", s.log.MustCompose(text)).Commands(plan.Draft{ID: "up", Kind: state.KindDeploy, Source: modeltest.Source(text), At: time.Now()}))
+				s.commit("owner", diff.Diff(s.state(), "default", s.log.MustCompose(text)).Commands(diff.Draft{ID: "up", Kind: state.KindDeploy, Source: modeltest.Source(text), At: time.Now()}))
 				if next == old.name {
 					o.end(old)
 				}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -33,7 +33,7 @@ func (g *Garbage) TakeFinalSnapshot(ctx context.Context, component string) error
 	if err != nil {
 		return err
 	}
-	if _, isSaved := plan.CompleteSnapshot(s, component); isSaved {
+	if _, isSaved := snapshots.CompleteSnapshot(s, component); isSaved {
 		return nil
 	}
 	if s.Custody.At(component).Node != g.cfg.Node || !s.IsDataUnused(component) {

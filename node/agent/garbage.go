@@ -14,8 +14,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -82,7 +82,7 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 				kept = append(kept, api.KeptCopy{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: reason})
 				continue
 			}
-			c := api.CollectedState{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: why, Last: last, At: plan.LastUsed(s, r.CustodyKey(), r.Node)}
+			c := api.CollectedState{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: why, Last: last, At: snapshots.LastUsed(s, r.CustodyKey(), r.Node)}
 			damaged := damagedOf(ctx, mod, in)
 			c.Damaged = damaged != ""
 			if !req.Planned.Allows(c) {

@@ -15,7 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
 	"github.com/isonomia-mesh/isonomia/activate/registry"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -137,7 +137,7 @@ func (a *Agent) maintainMirrors(ctx context.Context) {
 		s := a.cfg.Replica.State()
 		var systems []string
 		for component := range s.Replication.Refs("") {
-			if state.IsMirror(component) && plan.Hosts(s, a.cfg.Node, component) {
+			if state.IsMirror(component) && snapshots.Hosts(s, a.cfg.Node, component) {
 				system, _, _ := state.SplitCustodyKey(component)
 				systems = append(systems, system)
 				a.fetchMirrorEncryptionKeys(ctx, s, component)

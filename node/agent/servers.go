@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -44,7 +45,7 @@ func (v *ServerVersions) Changed() <-chan struct{} { return v.changed }
 
 // watchedServer is a database server with the version that it last reported. That version stays valid while the server is down.
 type watchedServer struct {
-	plan.Server
+	inventory.Server
 	version string
 	file    os.FileInfo // the server's file, as it was when the server was last asked
 	next    time.Time
@@ -69,7 +70,7 @@ func (v *ServerVersions) watchServers(ctx context.Context) {
 			v.refreshServerVersion(ctx, server)
 			versions[name] = server.version
 		}
-		v.publishAttribute(plan.FormatServerVersions(versions))
+		v.publishAttribute(inventory.FormatServerVersions(versions))
 		if next = time.Now().Add(serverFileCheckInterval); len(servers) == 0 {
 			next = time.Time{}
 		}
@@ -158,7 +159,7 @@ func (i *instances) serverVersion(ctx context.Context, in activate.Instance) (st
 }
 
 // checkDumpVersionLoadable returns an error if r's database server cannot load a dump from the server version from. It returns nil if the server does not answer.
-func (i *instances) checkDumpVersionLoadable(ctx context.Context, s *state.State, r state.Instance, from string) *plan.LoadError {
+func (i *instances) checkDumpVersionLoadable(ctx context.Context, s *state.State, r state.Instance, from string) *inventory.LoadError {
 	if from == "" {
 		return nil
 	}
@@ -166,7 +167,7 @@ func (i *instances) checkDumpVersionLoadable(ctx context.Context, s *state.State
 	if types.CheckLoad(from, to) == nil {
 		return nil
 	}
-	return &plan.LoadError{Service: r.Service, Node: i.cfg.Name, From: from, To: to}
+	return &inventory.LoadError{Service: r.Service, Node: i.cfg.Name, From: from, To: to}
 }
 
 // checkServerCanLoad refuses an instance whose database server cannot load the data that it will get. The plan could not check that if its model was
@@ -175,7 +176,7 @@ func (i *instances) checkServerCanLoad(ctx context.Context, s *state.State, r st
 	if _, ok := i.serverVersionerOf(r.Spec.Type); !ok || !r.Managed {
 		return nil
 	}
-	if e := i.checkDumpVersionLoadable(ctx, s, r, plan.ArrivesFrom(s, r.CustodyKey(), r.Node)); e != nil {
+	if e := i.checkDumpVersionLoadable(ctx, s, r, inventory.ArrivesFrom(s, r.CustodyKey(), r.Node)); e != nil {
 		return stays{fmt.Errorf("%w. %s", e, strings.TrimSuffix(e.Hint(), "."))}
 	}
 	return nil

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
@@ -33,7 +33,7 @@ type Handover struct {
 func (a *Agent) Handover(patience time.Duration) *Handover {
 	s := a.cfg.Replica.State()
 	for _, r := range s.Instances.Prefix(a.cfg.Node + "/") {
-		if plan.SavesAtShutdown(s, r) {
+		if snapshots.SavesAtShutdown(s, r) {
 			return &Handover{agent: a, timeLeft: patience, saved: map[string]string{}}
 		}
 	}
@@ -62,7 +62,7 @@ func (h *Handover) snapshotStoppedInstances(ctx context.Context, stopped []state
 	begun := maps.Clone(h.saved)
 	var saves sync.WaitGroup
 	for _, r := range stopped {
-		if begun[r.CustodyKey()] == "" && plan.SavesAtShutdown(s, r) {
+		if begun[r.CustodyKey()] == "" && snapshots.SavesAtShutdown(s, r) {
 			begun[r.CustodyKey()] = r.Key
 			saves.Go(func() { h.snapshotStoppedInstance(ctx, s, r) })
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/budget"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/data/snapgroup"
@@ -75,7 +75,7 @@ func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) 
 
 // TakeTogether is TakeSnapshot for a snapshot group, whose parts may be on several nodes. It returns the snapshots of the
 // wanted parts, in order. If one part fails, the others still get their snapshots.
-func (a *Agent) TakeTogether(ctx context.Context, s *state.State, parts []plan.CutPart, why string) (taken []Taken, err error) {
+func (a *Agent) TakeTogether(ctx context.Context, s *state.State, parts []snapshots.CutPart, why string) (taken []Taken, err error) {
 	all, err := a.Groups.TakeTogether(ctx, s, parts, why)
 	for _, got := range all {
 		taken = append(taken, Taken(got))

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -57,9 +57,9 @@ func (s *site) insist(attempt func() error) {
 	succeeds(s.t, err)
 }
 
-func (s *site) deploy(m plan.Manifest, source state.Source) error {
-	draft := plan.Draft{ID: fmt.Sprint("p", s.state().Index), Kind: state.KindDeploy, Source: source, At: time.Now()}
-	s.commit("owner", plan.Diff(s.state(), "default", m).Commands(draft))
+func (s *site) deploy(m diff.Manifest, source state.Source) error {
+	draft := diff.Draft{ID: fmt.Sprint("p", s.state().Index), Kind: state.KindDeploy, Source: source, At: time.Now()}
+	s.commit("owner", diff.Diff(s.state(), "default", m).Commands(draft))
 	number := s.intent().Number
 	s.settle()
 	if in, _ := s.state().Intent("default", number); in.Outcome != state.Settled {

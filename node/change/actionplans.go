@@ -10,9 +10,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/data/snapshotter"
@@ -163,7 +165,7 @@ func restorePlan(s *state.State, req api.RestoreRequest) (api.ActionPlan, error)
 		p.Plans = append(p.Plans, apiPlan(s, c))
 		p.addDataReplacementSteps(s, d)
 	case reconcile.RestoreInPlace:
-		err = checkLoads(s, []state.InstanceSpec{r.InstanceSpec}, []state.Return{plan.ReturnTo(s, snap)})
+		err = checkLoads(s, []state.InstanceSpec{r.InstanceSpec}, []state.Return{timelines.ReturnTo(s, snap)})
 		p.addDataReplacementSteps(s, d)
 	}
 	if err == nil && d.Method != reconcile.RestoreByTakeOver {
@@ -266,7 +268,7 @@ func predictAPIWhatIfPlan(then *state.State, in state.Intent, quorumLost bool) (
 }
 
 // predictWhatIfPlan returns what would happen to the instances of a deployment in the hypothetical State.
-func predictWhatIfPlan(then *state.State, in state.Intent, quorumLost bool, memory plan.MemoryUse) (plan.Plan, error) {
+func predictWhatIfPlan(then *state.State, in state.Intent, quorumLost bool, memory plan.MemoryUse) (diff.Plan, error) {
 	if quorumLost {
 		return health.WithoutQuorum(then, in.System), nil
 	}
@@ -282,7 +284,7 @@ func predictWhatIfPlan(then *state.State, in state.Intent, quorumLost bool, memo
 	return p, nil
 }
 
-func toAPIWhatIfPlan(then *state.State, p plan.Plan, quorumLost bool) api.Plan {
+func toAPIWhatIfPlan(then *state.State, p diff.Plan, quorumLost bool) api.Plan {
 	out := apiPlan(then, change{plan: p, same: quorumLost || p.Empty()})
 	if quorumLost {
 		out.Outlook, out.Changes = out.Changes, []api.Change{} // without a quorum, there is no leader to make these changes

@@ -9,6 +9,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
@@ -80,7 +81,7 @@ func planAdjustment(s *state.State, system string, req api.PlanRequest) (change,
 		return change{}, &api.Error{Code: api.CodeUsage, Message: state.MirrorService + " is the disk that stores the mirrored data, and has no program to " + req.Kind,
 			Hint: "Specify a service that uses the disk. To stop mirroring, remove the mirror setting and deploy again."}
 	}
-	var p plan.Plan
+	var p diff.Plan
 	var diags config.Diagnostics
 	why := req.Kind + " " + strings.Join(req.Services, ", ")
 	switch req.Kind {
@@ -100,7 +101,7 @@ func planAdjustment(s *state.State, system string, req api.PlanRequest) (change,
 	if diags.HasErrors() {
 		return change{}, InvalidModel(diags, in.Source)
 	}
-	d := plan.Draft{Kind: req.Kind, Intent: in.Number, Why: why}
+	d := diff.Draft{Kind: req.Kind, Intent: in.Number, Why: why}
 	if req.Kind == state.KindScale {
 		d.Scaled = plan.WithCount(in.Scaled, req.Services[0], req.Instances)
 	}
@@ -188,7 +189,7 @@ func restart(s *state.State, in state.Intent, what plan.Restart) (change, error)
 	if diags.HasErrors() {
 		return change{}, InvalidModel(diags, in.Source)
 	}
-	return change{plan: p, draft: plan.Draft{Kind: state.KindRestart, Intent: in.Number, Why: "restart " + strings.Join(what.Services, ", ")}}, nil
+	return change{plan: p, draft: diff.Draft{Kind: state.KindRestart, Intent: in.Number, Why: "restart " + strings.Join(what.Services, ", ")}}, nil
 }
 
 // planReplacement plans the restart of an instance that its node reports as failing, unless it is already being

@@ -13,7 +13,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/parsed"
@@ -73,7 +75,7 @@ func checkUseOfForeignResources(ctx context.Context, s *state.State, u *change, 
 		}
 		model = stored
 	}
-	uses := u.plan.NewUses(s, model, u.draft.Excluded)
+	uses := plan.NewUses(&u.plan, s, model, u.draft.Excluded)
 	if err := authorize(ctx, s, &u.plan, uses); err != nil {
 		return err
 	}
@@ -108,13 +110,13 @@ const snapshotForecastTimeout = 5 * time.Second
 // forecastSnapshots warns about the snapshots before an update that will be skipped, or will be costly. A node that does not answer yields no
 // warning; the deployment then warns when it takes the snapshot.
 func (n *Deployer) forecastSnapshots(ctx context.Context, s *state.State, u *change) (warnings []string) {
-	then, stores := u.plan.StoresBeforeUpdate(s, u.draft)
+	then, stores := plan.StoresBeforeUpdate(u.plan, s, u.draft)
 	asked := map[string]map[string]budget.Allowance{}
 	for _, r := range stores {
 		if asked[r.Node] == nil {
 			asked[r.Node] = map[string]budget.Allowance{}
 		}
-		asked[r.Node][r.Key] = plan.AllowanceBeforeUpdate(then, r.InstanceSpec)
+		asked[r.Node][r.Key] = timelines.AllowanceBeforeUpdate(then, r.InstanceSpec)
 	}
 	ctx, cancel := context.WithTimeout(ctx, snapshotForecastTimeout)
 	defer cancel()
@@ -125,7 +127,7 @@ func (n *Deployer) forecastSnapshots(ctx context.Context, s *state.State, u *cha
 		maps.Copy(forecasts, a.Value)
 	}
 	for _, r := range stores {
-		if warning := plan.DescribeForecast(then, r.InstanceSpec, forecasts[r.Key]); warning != "" {
+		if warning := timelines.DescribeForecast(then, r.InstanceSpec, forecasts[r.Key]); warning != "" {
 			warnings = append(warnings, warning)
 		}
 	}
@@ -135,8 +137,8 @@ func (n *Deployer) forecastSnapshots(ctx context.Context, s *state.State, u *cha
 const instancesWithFilesTimeout = 2 * time.Second
 
 // checkWhichReplacedHaveFiles asks the nodes which of the instances that a plan replaces have data files. State does not record that.
-func (n *Deployer) checkWhichReplacedHaveFiles(ctx context.Context, s *state.State, p *plan.Plan) {
-	if !slices.ContainsFunc(p.Changes, func(c plan.Change) bool { return c.Action == plan.ActRestart && c.Pause == "" }) {
+func (n *Deployer) checkWhichReplacedHaveFiles(ctx context.Context, s *state.State, p *diff.Plan) {
+	if !slices.ContainsFunc(p.Changes, func(c diff.Change) bool { return c.Action == diff.ActRestart && c.Pause == "" }) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.Cluster.QueryTimeout(instancesWithFilesTimeout))
@@ -197,7 +199,7 @@ func (n *Deployer) localOccupiedIngressPorts(ctx context.Context, tls bool) ([]s
 }
 
 // occupiedPortWarnings warns of the nodes on which other programs have the ports that a plan's ingresses need.
-func (n *Deployer) occupiedPortWarnings(ctx context.Context, s *state.State, p plan.Plan) (warnings []string) {
+func (n *Deployer) occupiedPortWarnings(ctx context.Context, s *state.State, p diff.Plan) (warnings []string) {
 	needsTLS := map[string]bool{} // by node id: whether any ingress that the node serves needs TLS
 	for _, id := range cluster.MemberIDs(s) {
 		for _, in := range p.Ingresses {
@@ -237,11 +239,11 @@ func (n *Deployer) plannedFailureCost(ctx context.Context, s *state.State, u *ch
 			return nil, nil
 		}
 	}
-	stakes := u.plan.Stakes(s, in, m, voters, time.Now())
+	stakes := plan.StakesAfter(&u.plan, s, in, m, voters, time.Now())
 	if stakes == nil {
 		return nil, nil
 	}
-	u.plan.TellMirrorSize(s, stakes)
+	plan.TellMirrorSize(&u.plan, s, stakes)
 	cost := view.FailureCost(s, in, stakes.CostOfAny())
 	if isAdjustment {
 		return cost, nil
@@ -261,8 +263,8 @@ func keepsFailureCost(s *state.State, u change, after *api.FailureCost, voters p
 	if after == nil || diags.HasErrors() {
 		return false
 	}
-	unchanged := plan.Plan{System: system}
-	stakes := unchanged.Stakes(s, in, m, voters, time.Now())
+	unchanged := diff.Plan{System: system}
+	stakes := plan.StakesAfter(&unchanged, s, in, m, voters, time.Now())
 	return stakes != nil && isSameFailureCost(view.FailureCost(s, in, stakes.CostOfAny()), after)
 }
 
@@ -274,7 +276,7 @@ func isSameFailureCost(a, b *api.FailureCost) bool {
 }
 
 // mirrorLatencyWarnings warns if the latency between its two nodes would slow down a mirror that the plan creates or moves.
-func (n *Deployer) mirrorLatencyWarnings(ctx context.Context, s *state.State, p plan.Plan, stakes *plan.Stakes) []string {
+func (n *Deployer) mirrorLatencyWarnings(ctx context.Context, s *state.State, p diff.Plan, stakes *plan.Stakes) []string {
 	primary, replica := stakes.MirrorNodes()
 	if replica == "" || !slices.ContainsFunc(p.Added, state.InstanceSpec.IsMirror) {
 		return nil

@@ -18,6 +18,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/plan/external"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -48,7 +51,7 @@ type Deployer struct {
 }
 
 // Authorizer refuses a plan if the caller may not let a system use these resources of other systems or of the machine.
-type Authorizer func(ctx context.Context, s *state.State, p *plan.Plan, uses []plan.NewUse) error
+type Authorizer func(ctx context.Context, s *state.State, p *diff.Plan, uses []external.NewUse) error
 
 // Plan composes the requested change on the newest State.
 func (n *Deployer) Plan(ctx context.Context, req api.PlanRequest, authorize Authorizer) (api.Plan, error) {
@@ -65,7 +68,7 @@ func (n *Deployer) Plan(ctx context.Context, req api.PlanRequest, authorize Auth
 	}
 	u, err := planChange(s, req, schemas)
 	byWorker := access.Node(brief) != "" && s.Nodes.At(access.Node(brief)).Role() == state.RoleWorker
-	nodesUnfit := errors.As(err, new(modelPlacementError)) || len(plan.StrandedServices(s, u.equipment)) > 0
+	nodesUnfit := errors.As(err, new(modelPlacementError)) || len(inventory.StrandedServices(s, u.equipment)) > 0
 	if nodesUnfit && !byWorker { // somebody may just have installed what was missing
 		n.refreshAllNodeFacts(brief, s)
 		if newer, readErr := n.readForPlan(brief); readErr == nil && !haveSameNodeAttributes(s, newer) {
@@ -83,7 +86,7 @@ func (n *Deployer) Plan(ctx context.Context, req api.PlanRequest, authorize Auth
 		return api.Plan{}, err
 	}
 	n.checkWhichReplacedHaveFiles(brief, s, &u.plan)
-	for _, stranded := range plan.StrandedServices(s, u.equipment) {
+	for _, stranded := range inventory.StrandedServices(s, u.equipment) {
 		u.plan.Warnings = append(u.plan.Warnings, stranded.Warning())
 	}
 	u.plan.Warnings = slices.Concat(u.plan.Warnings, health.Unstoppable(s, u.plan), health.AbandonedWays(s, u.plan), n.occupiedPortWarnings(brief, s, u.plan))

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate/image/hostpath"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -20,7 +20,7 @@ import (
 )
 
 // checkHostPaths refuses a plan whose containers mount host paths that are missing on their node, and warns about paths that they cannot use.
-func (n *Deployer) checkHostPaths(ctx context.Context, s *state.State, req api.PlanRequest, p *plan.Plan) error {
+func (n *Deployer) checkHostPaths(ctx context.Context, s *state.State, req api.PlanRequest, p *diff.Plan) error {
 	facts := n.askNodesAboutHostPaths(ctx, s, p.Paths)
 	for _, use := range p.Paths {
 		spec := use.Instance.Spec
@@ -38,12 +38,12 @@ func (n *Deployer) checkHostPaths(ctx context.Context, s *state.State, req api.P
 }
 
 // askNodesAboutHostPaths returns the facts about host paths, by path and node. A node is asked only about paths that it lets services mount.
-func (n *Deployer) askNodesAboutHostPaths(ctx context.Context, s *state.State, uses []plan.PathUse) map[string]map[string]plan.PathFacts {
+func (n *Deployer) askNodesAboutHostPaths(ctx context.Context, s *state.State, uses []diff.PathUse) map[string]map[string]diff.PathFacts {
 	ctx, cancel := context.WithTimeout(ctx, n.Cluster.QueryTimeout(DeployedPackageTimeout))
 	defer cancel()
-	facts, asked := map[string]map[string]plan.PathFacts{}, map[string][]string{}
+	facts, asked := map[string]map[string]diff.PathFacts{}, map[string][]string{}
 	for _, use := range uses {
-		facts[use.From] = map[string]plan.PathFacts{}
+		facts[use.From] = map[string]diff.PathFacts{}
 		for _, id := range slices.Concat([]string{use.Instance.Node}, use.Former, use.Choices) {
 			node, member := s.Nodes.Get(id)
 			if member && !node.Down && rights.Announced(node.Attributes).Refusal(rights.Asked{Mounts: []rights.Mount{use.Mount}}) == "" {
@@ -69,7 +69,7 @@ func (n *Deployer) askNodesAboutHostPaths(ctx context.Context, s *state.State, u
 	return facts
 }
 
-func (n *Deployer) hostPathFactsOnNode(ctx context.Context, node string, paths []string) (map[string]plan.PathFacts, error) {
+func (n *Deployer) hostPathFactsOnNode(ctx context.Context, node string, paths []string) (map[string]diff.PathFacts, error) {
 	if node == n.Cluster.Self {
 		return n.inspectLocalHostPaths(ctx, paths)
 	}
@@ -77,10 +77,10 @@ func (n *Deployer) hostPathFactsOnNode(ctx context.Context, node string, paths [
 }
 
 // inspectLocalHostPaths inspects paths on this node. It returns when ctx ends, even if a network file system hangs.
-func (n *Deployer) inspectLocalHostPaths(ctx context.Context, paths []string) (map[string]plan.PathFacts, error) {
-	done := make(chan map[string]plan.PathFacts, 1)
+func (n *Deployer) inspectLocalHostPaths(ctx context.Context, paths []string) (map[string]diff.PathFacts, error) {
+	done := make(chan map[string]diff.PathFacts, 1)
 	go func() {
-		found := map[string]plan.PathFacts{}
+		found := map[string]diff.PathFacts{}
 		for _, path := range paths {
 			if f, err := inspectHostPath(path); err == nil {
 				found[path] = n.addWhetherPathCreatable(path, f)
@@ -97,7 +97,7 @@ func (n *Deployer) inspectLocalHostPaths(ctx context.Context, paths []string) (m
 }
 
 // addWhetherPathCreatable adds to the facts whether this node would create the host path if it is missing.
-func (n *Deployer) addWhetherPathCreatable(path string, f plan.PathFacts) plan.PathFacts {
+func (n *Deployer) addWhetherPathCreatable(path string, f diff.PathFacts) diff.PathFacts {
 	if !f.Missing {
 		return f
 	}
@@ -110,22 +110,22 @@ func (n *Deployer) addWhetherPathCreatable(path string, f plan.PathFacts) plan.P
 }
 
 // inspectHostPath returns the owner and mode of a host path. It follows the same symlinks as a mount would.
-func inspectHostPath(path string) (plan.PathFacts, error) {
+func inspectHostPath(path string) (diff.PathFacts, error) {
 	fd, err := hostpath.Open(path)
 	switch {
 	case err == unix.ELOOP:
-		return plan.PathFacts{Link: true}, nil
+		return diff.PathFacts{Link: true}, nil
 	case err == unix.ENOENT || err == unix.ENOTDIR:
-		return plan.PathFacts{Missing: true}, nil
+		return diff.PathFacts{Missing: true}, nil
 	case err != nil:
-		return plan.PathFacts{}, err
+		return diff.PathFacts{}, err
 	}
 	defer unix.Close(fd)
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {
-		return plan.PathFacts{}, err
+		return diff.PathFacts{}, err
 	}
-	f := plan.PathFacts{UID: int(st.Uid), GID: int(st.Gid), Mode: os.FileMode(st.Mode).Perm(), HasData: st.Size > 0}
+	f := diff.PathFacts{UID: int(st.Uid), GID: int(st.Gid), Mode: os.FileMode(st.Mode).Perm(), HasData: st.Size > 0}
 	f.Unmapped = hostpath.IsUnmapped(fd)
 	if st.Mode&unix.S_IFMT == unix.S_IFDIR {
 		f.Owners, err = ownersOfDirEntries(fd)

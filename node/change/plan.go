@@ -13,7 +13,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/api/message/wording"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
@@ -25,15 +29,15 @@ import (
 // that shows a plan composes it, and so does the leader that stores it. Composing is deterministic, and the plan's
 // digest proves that both agree.
 type change struct {
-	plan  plan.Plan
-	draft plan.Draft
+	plan  diff.Plan
+	draft diff.Draft
 	model *config.Model // nil unless planModel has composed it
 	// same is true if not even the text of the model differs from that of the newest intent.
 	same bool
 	// strangers are the services that would stop because the model seems to belong to another system.
 	strangers []string
 	// equipment is what the services of a deploy need on the nodes to which they may fail over.
-	equipment []plan.Equipment
+	equipment []inventory.Equipment
 	// public is as in api.Plan.
 	public []state.Reservation
 	// changesSecrets says that the generation sets secrets, or brings back their earlier values.
@@ -94,24 +98,24 @@ func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[
 	if err != nil {
 		return change{}, err
 	}
-	d := plan.Draft{Kind: state.KindDeploy, Source: source, Packages: req.Packages, Schemas: schemas}
+	d := diff.Draft{Kind: state.KindDeploy, Source: source, Packages: req.Packages, Schemas: schemas}
 	model, diags := parsed.Model(d.Source)
 	if diags.HasErrors() {
 		return change{}, InvalidModel(diags, d.Source)
 	}
-	imports, err := plan.ImportReturns(s, system, model, req.Imports)
+	imports, err := timelines.ImportReturns(s, system, model, req.Imports)
 	if err != nil {
 		return change{}, &api.Error{Code: api.CodeConflict, Message: err.Error(), Hint: "Run the command again."}
 	}
 	compose := plan.Compose{State: s, System: system, Model: model, Returns: imports}
 	compose = compose.WithOptions(plan.DeployOptions{Only: req.Only, StartStopped: req.StartStopped, Recreate: req.Recreate, Restart: req.Restart})
 	d.Scaled = compose.Scaled
-	d.KeepsRunning = req.KeepRunning && plan.HasNothingToGoBackTo(s, system)
+	d.KeepsRunning = req.KeepRunning && query.HasNothingToGoBackTo(s, system)
 	return planModel(compose, d)
 }
 
 // planModel composes a parsed model: that of the draft's source, or an empty one. It completes compose from the draft.
-func planModel(compose plan.Compose, d plan.Draft) (change, error) {
+func planModel(compose plan.Compose, d diff.Draft) (change, error) {
 	s, system, model := compose.State, compose.System, compose.Model
 	compose.Packages, compose.Schemas, compose.Excluded, compose.Scaled = d.Packages, d.Schemas, d.Excluded, d.Scaled
 	run := compose.Run
@@ -120,7 +124,7 @@ func planModel(compose plan.Compose, d plan.Draft) (change, error) {
 	}
 	m, diags := run()
 	if diags.HasErrors() {
-		return change{}, modelPlacementError{InvalidModel(plan.WithInstallHints(s, model, diags), d.Source)}
+		return change{}, modelPlacementError{InvalidModel(inventory.WithInstallHints(s, model, diags), d.Source)}
 	}
 	if err := checkLoads(s, m.Instances, m.Returns); err != nil && d.Kind == state.KindDeploy {
 		return change{}, err
@@ -128,7 +132,7 @@ func planModel(compose plan.Compose, d plan.Draft) (change, error) {
 	u := newChange(s, system, m, d)
 	u.model = model
 	if d.Kind == state.KindDeploy {
-		u.strangers, u.equipment = plan.Strangers(s, system, m), plan.EquipmentForFailover(model, d.Excluded)
+		u.strangers, u.equipment = diff.Strangers(s, system, m), inventory.EquipmentForFailover(model, d.Excluded)
 	}
 	if d.Kind == state.KindDeploy && !u.same {
 		u.plan.Warnings = append(u.plan.Warnings, plan.ExposureWarnings(s, model)...)
@@ -152,18 +156,18 @@ func InvalidModel(diags config.Diagnostics, src state.Source) error {
 }
 
 func hasSameFiles(stored, sent state.Source) bool {
-	return maps.EqualFunc(stored.Files, sent.Files, isSameModelFile) || plan.IsSameTranslation(stored, sent)
+	return maps.EqualFunc(stored.Files, sent.Files, isSameModelFile) || query.IsSameTranslation(stored, sent)
 }
 
-func newChange(s *state.State, system string, m plan.Manifest, d plan.Draft) change {
-	u := change{plan: plan.Diff(s, system, m), draft: d}
+func newChange(s *state.State, system string, m diff.Manifest, d diff.Draft) change {
+	u := change{plan: diff.Diff(s, system, m), draft: d}
 	if d.Kind == state.KindUndeploy {
-		u.plan.StopsBecause(func(plan.Change) string { return "it is undeployed" })
+		u.plan.StopsBecause(func(diff.Change) string { return "it is undeployed" })
 	}
 	in, ok := s.Intent(system, s.Systems.At(system).Intent)
 	plan.NameImages(parsed.Model, s, u.plan.Changes, in, state.Intent{System: system, Source: d.Source, Packages: d.Packages})
 	sameText := hasSameFiles(in.Source, d.Source) && maps.Equal(in.Packages, d.Packages) &&
-		plan.IsComposeProject(in.Source) == plan.IsComposeProject(d.Source) &&
+		query.IsComposeProject(in.Source) == query.IsComposeProject(d.Source) &&
 		slices.Equal(in.Excluded, d.Excluded) && (in.Source.Transplant == nil) == (d.Source.Transplant == nil)
 	u.same = u.plan.Empty() && (sameText && ok || !ok && len(m.Instances) == 0) && in.Abort == ""
 	if !u.same {
@@ -178,7 +182,7 @@ func planUndeploy(s *state.State, system string, services []string, keepDependen
 	if !ok {
 		return change{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("nothing is deployed as system %q", system)}
 	}
-	d := plan.Draft{Kind: state.KindUndeploy}
+	d := diff.Draft{Kind: state.KindUndeploy}
 	if len(services) == 0 {
 		return planModel(plan.Compose{State: s, System: system, Model: &config.Model{}, Returns: plan.WithUndoOfRunningDeployment(s, system, nil)}, d)
 	}
@@ -195,7 +199,7 @@ func planUndeploy(s *state.State, system string, services []string, keepDependen
 		return change{}, err
 	}
 	excluded := withIdleMirror(model, slices.Compact(slices.Sorted(slices.Values(slices.Concat(in.Excluded, services)))))
-	isProject := plan.IsComposeProject(in.Source)
+	isProject := query.IsComposeProject(in.Source)
 	if isProject && !slices.ContainsFunc(model.Services, func(svc *config.Service) bool { return !slices.Contains(excluded, svc.Name) }) {
 		return planUndeploy(s, system, nil, false)
 	}
@@ -242,7 +246,7 @@ func explain(s *state.State, req api.PlanRequest, u change, out *api.Plan) error
 	if diags.HasErrors() {
 		return InvalidModel(diags, u.draft.Source)
 	}
-	reasons := func(list []plan.NodeReason) []api.NodeReason {
+	reasons := func(list []diff.NodeReason) []api.NodeReason {
 		named := []api.NodeReason{}
 		for _, r := range list {
 			named = append(named, api.NodeReason{Node: s.NodeName(r.Node), Why: r.Why})
@@ -256,10 +260,10 @@ func explain(s *state.State, req api.PlanRequest, u change, out *api.Plan) error
 }
 
 // explainable returns the services that a plan starts or moves, or all of the model if it does neither, by name.
-func explainable(m *config.Model, p plan.Plan) []string {
+func explainable(m *config.Model, p diff.Plan) []string {
 	var out []string
 	for _, c := range p.Changes {
-		if c.Action == plan.ActStart || c.Action == plan.ActMove {
+		if c.Action == diff.ActStart || c.Action == diff.ActMove {
 			out = append(out, c.Service)
 		}
 	}
@@ -285,7 +289,7 @@ func apiPlan(s *state.State, u change) api.Plan {
 	}
 	p.Ingress = view.IngressChanges(u.plan.IngressChanges)
 	p.Warnings = hinted(u.plan.Warnings)
-	jobs := u.plan.Jobs(s)
+	jobs := plan.JobsOf(&u.plan, s)
 	for _, c := range u.plan.Changes {
 		a := api.Change{Action: string(c.Action), Service: c.Service, Index: c.Index, Node: s.NodeName(c.Node), Reasons: hinted(c.Reasons), Pause: wording.Plain(c.Pause)}
 		a.Job = jobs[c.Service]

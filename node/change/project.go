@@ -9,6 +9,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -44,19 +45,19 @@ func (n *Deployer) ProjectOutline(ctx context.Context, req api.ProjectRequest) (
 
 func (n *Deployer) readComposeProject(_ context.Context, req api.ProjectRequest) (api.DeployedProject, error) {
 	s := n.Cluster.State()
-	in, _ := plan.LastModel(s, req.System)
+	in, _ := query.LastModel(s, req.System)
 	missing := fmt.Sprintf("no Compose project was deployed as system %s", req.System)
 	if req.Generation != 0 {
 		g, _ := s.Generation(req.System, req.Generation)
 		in, _ = s.Intent(req.System, g.Intent)
 		missing = fmt.Sprintf("system %s has no Compose project of generation %d", req.System, req.Generation)
 	}
-	if !plan.IsComposeProject(in.Source) {
+	if !query.IsComposeProject(in.Source) {
 		return api.DeployedProject{}, &api.Error{Code: api.CodeNotFound, Message: missing, Hint: "See isonomia history."}
 	}
 	newest, _ := s.Intent(req.System, s.Systems.At(req.System).Intent)
 	project, err := n.Vault.OpenProject(req.System, in.Source.Project)
-	format := plan.FormatOf(in.Source)
+	format := query.FormatOf(in.Source)
 	translation := &api.Translation{TraefikLabels: format.TraefikLabels == state.TraefikLabelsApply, PrivateNetworks: format.FirstTranslation}
 	return api.DeployedProject{System: req.System, Generation: in.Last, Intent: newest.Number, At: in.At, By: in.By, Project: project, Undeployed: in.Excluded,
 		Model: string(in.Source.Files[api.ComposeModelFile]), Packages: in.Packages, Down: len(newest.Source.Files) == 0,

@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
@@ -71,7 +73,7 @@ func describePromoteCommand(s *state.State, d reconcile.PromotePlan, force bool)
 		p.stepf("The primary starts with its current data, without waiting for any replica.")
 		p.stepf("Each replica is saved as a stray snapshot when its node is up, and is then cloned again from the primary.")
 	default:
-		p.stepf("The primary on %s is demoted: it acknowledges no further %s, and its connections are reset.", d.Holder.Name, plan.WriteNoun(r.CustodyKey()))
+		p.stepf("The primary on %s is demoted: it acknowledges no further %s, and its connections are reset.", d.Holder.Name, diff.WriteNoun(r.CustodyKey()))
 		p.stepf("The replica on %s becomes the primary, with %s: %s.", to, describePromotedData(r), p.Promotion.Loss())
 	}
 	p.warnOfLostWrites(d.RestorePlan)
@@ -241,7 +243,7 @@ const replicaPositionTimeout = 20 * time.Second
 func (n *Restorer) surveyReplicaPositions(ctx context.Context, s *state.State, component string) reconcile.Copies {
 	var nodes []string
 	for id, node := range s.Nodes.Refs("") {
-		had := plan.Hosts(s, id, component) || s.Keys.At(component).ReadBy(id) && plan.TrustIn(parsed.Model, s).Allows(id, component, plan.HoldReplica)
+		had := snapshots.Hosts(s, id, component) || s.Keys.At(component).ReadBy(id) && plan.TrustIn(parsed.Model, s).Allows(id, component, plan.HoldReplica)
 		if had && !node.Down && id != s.Replication.At(component).Primary {
 			nodes = append(nodes, id)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
@@ -57,7 +58,7 @@ func (n *Nodes) Remove(ctx context.Context, req api.RemoveRequest) (api.Removal,
 	out.At = time.Now().UTC()
 	out.Lost = n.Collector.CopiesOnlyOn(ctx, s, node)
 	if node.Down {
-		out.Unasked = plan.LackWrites(s, node.ID)
+		out.Unasked = snapshots.LackWrites(s, node.ID)
 	}
 	if err := n.mayRemove(s, node); err != nil || req.DryRun {
 		return out, err

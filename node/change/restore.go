@@ -9,6 +9,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
@@ -127,7 +128,7 @@ func decideRestore(s *state.State, req api.RestoreRequest) (reconcile.RestorePla
 
 // checkLoads refuses instances whose servers cannot load the data that they would get.
 func checkLoads(s *state.State, instances []state.InstanceSpec, returns []state.Return) error {
-	if e := plan.CheckLoads(s, instances, returns); e != nil {
+	if e := inventory.CheckLoads(s, instances, returns); e != nil {
 		return &api.Error{Code: api.CodeConflict, Message: e.Error(), Hint: e.Hint()}
 	}
 	return nil

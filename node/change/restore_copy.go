@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent"
@@ -100,12 +100,12 @@ func (n *Restorer) CopySnapshot(ctx context.Context, req api.CopySnapshotRequest
 // that the restore can be undone.
 func (n *Restorer) archiveNewestWAL(ctx context.Context, s *state.State, to state.Instance, req api.CopySnapshotRequest) error {
 	component := recovery.SourceServer(s, cmp.Or(req.FromSystem, req.System), to.InstanceSpec)
-	chains := plan.Chains(s.ComponentSnapshots(component))
+	chains := snapshots.Chains(s.ComponentSnapshots(component))
 	if len(chains) == 0 || req.At.IsZero() || req.FromBackup != "" || req.At.After(time.Now()) {
 		return nil
 	}
 	last := chains[len(chains)-1]
-	if _, covered := plan.ChainAt(chains, req.At); !req.At.After(last.Archive.Until) && (!covered || component != to.CustodyKey()) {
+	if _, covered := snapshots.ChainAt(chains, req.At); !req.At.After(last.Archive.Until) && (!covered || component != to.CustodyKey()) {
 		return nil
 	}
 	server, err := view.Custodian(s, last.System, last.Service)

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -73,7 +73,7 @@ func planRestoreOnNamedNode(s *state.State, p reconcile.RestorePlan, why string)
 			Hint: "Check the model's distribution, the services that must be on the same node, and isonomia members."}
 	}
 	restores := p.Source.Generation != 0 && s.IsUpgraded() // a node of the previous release cannot read the field
-	return newChange(s, system, m, plan.Draft{Kind: state.KindDeploy, Source: in.Source, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: in.Scaled,
+	return newChange(s, system, m, diff.Draft{Kind: state.KindDeploy, Source: in.Source, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: in.Scaled,
 		Origin: in.Origin, Why: why, Restores: restores}), checkLoads(s, m.Instances, m.Returns)
 }
 

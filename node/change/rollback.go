@@ -8,7 +8,9 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -28,12 +30,12 @@ func planEffectiveRollback(s *state.State, system string, req api.PlanRequest) (
 		if !u.plan.Empty() && !deploysTheSame(target, settled) {
 			break
 		}
-		if len(plan.SecretsToRestore(s, target).Warnings(false)) > 0 { // the person must learn of those
+		if len(diff.SecretsToRestore(s, target).Warnings(false)) > 0 { // the person must learn of those
 			break
 		}
 		earlier, _ := s.Intent(system, s.LastIntentThatRan(system, target.Parent))
 		if len(earlier.Source.Files) == 0 {
-			if _, failed := plan.WayBackOf(s, system, sys.Intent-1); failed && req.WithState { // it undoes what the failed deploy wrote
+			if _, failed := timelines.WayBackOf(s, system, sys.Intent-1); failed && req.WithState { // it undoes what the failed deploy wrote
 				break
 			}
 			return change{}, noEarlierDeployment()
@@ -61,7 +63,7 @@ func noEarlierDeployment() error {
 // one replaced, or, during a deployment, to the newest settled one.
 func planRollback(s *state.State, system string, req api.PlanRequest, to uint64) (change, error) {
 	s, withdrawn := state.WithoutTrialSecrets(s, system)
-	undo, failed := plan.WayBackOf(s, system, s.Systems.At(system).Intent-1)
+	undo, failed := timelines.WayBackOf(s, system, s.Systems.At(system).Intent-1)
 	mayMeanUndo := failed && req.WithState && req.To == 0
 	target, err := rollbackTarget(s, system, to)
 	if err != nil && mayMeanUndo { // there is nothing earlier that it could mean
@@ -70,7 +72,7 @@ func planRollback(s *state.State, system string, req api.PlanRequest, to uint64)
 	if err != nil {
 		return change{}, err
 	}
-	secrets := plan.SecretsToRestore(s, target)
+	secrets := diff.SecretsToRestore(s, target)
 	var restored map[string]uint64
 	if !req.KeepSecrets && len(secrets.Restored) > 0 {
 		restored = secrets.Restored
@@ -79,7 +81,7 @@ func planRollback(s *state.State, system string, req api.PlanRequest, to uint64)
 	var returns []state.Return
 	if req.WithState {
 		var lack []string
-		if returns, lack = plan.ChooseReturns(s, system, target); len(returns) == 0 || len(lack) > 0 {
+		if returns, lack = timelines.ChooseReturns(s, system, target); len(returns) == 0 || len(lack) > 0 {
 			return change{}, cannotRollBackData(target, lack)
 		}
 	}
@@ -90,10 +92,10 @@ func planRollback(s *state.State, system string, req api.PlanRequest, to uint64)
 	if err := checkLoads(s, m.Instances, m.Returns); err != nil {
 		return change{}, err
 	}
-	u := newChange(s, system, m, plan.Draft{Kind: state.KindRollback, Source: target.Source, Packages: target.Packages, Schemas: target.Schemas,
+	u := newChange(s, system, m, diff.Draft{Kind: state.KindRollback, Source: target.Source, Packages: target.Packages, Schemas: target.Schemas,
 		Excluded: target.Excluded, Scaled: target.Scaled, Target: target.Number, Origin: target.Origin, WithdrawsSecrets: len(withdrawn) > 0, RestoresSecrets: restored})
-	jobs := u.plan.Jobs(s)
-	u.plan.StopsBecause(func(c plan.Change) string {
+	jobs := plan.JobsOf(&u.plan, s)
+	u.plan.StopsBecause(func(c diff.Change) string {
 		if jobs[c.Service] {
 			return "a rollback does not run jobs"
 		}
@@ -103,7 +105,7 @@ func planRollback(s *state.State, system string, req api.PlanRequest, to uint64)
 	u.changesSecrets = len(restored) > 0
 	u.plan.Warnings = append(u.plan.Warnings, secrets.Warnings(req.KeepSecrets)...)
 	if len(withdrawn) > 0 {
-		u.same, u.plan.Warnings = false, append(u.plan.Warnings, plan.DescribeWithdrawn(withdrawn))
+		u.same, u.plan.Warnings = false, append(u.plan.Warnings, diff.DescribeWithdrawn(withdrawn))
 	}
 	if mayMeanUndo && target.Last != undo.Generation {
 		u.plan.Warnings = append(u.plan.Warnings, fmt.Sprintf("this rollback also undoes the last successful deploy. To undo only the failed deploy's changes to the data, add --to %d", undo.Generation))

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -21,7 +21,7 @@ func TestRollbacksPassOverWhatIsNoUpdate(t *testing.T) {
 	deployAs := func(version, instances int) {
 		source := modeltest.Source(model(version))
 		source.Project = []byte("the Compose files")
-		c.Must(c.Plan(model(instances)).Commands(plan.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: source, At: modeltest.Epoch})...)
+		c.Must(c.Plan(model(instances)).Commands(diff.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: source, At: modeltest.Epoch})...)
 		c.Settle()
 	}
 	deploy := func(version int) { deployAs(version, version) }
@@ -51,14 +51,14 @@ func TestRollbackDoesNotCancelARepair(t *testing.T) {
 		return fmt.Sprintf("service \"web\" {\n type = \"process\"\n run { command = [\"v%d\"] }\n}\n", v)
 	}
 	for name, running := range map[string]struct {
-		draft   plan.Draft
+		draft   diff.Draft
 		version int
 		refuses bool
 	}{
-		"a rollback":                       {plan.Draft{Kind: state.KindRollback, Target: 1}, 1, true},
-		"a restore":                        {plan.Draft{Kind: state.KindDeploy, Restores: true}, 2, true},
-		"an update with a restore's words": {plan.Draft{Kind: state.KindDeploy, Why: "restore the old logo"}, 2, false},
-		"the rollback of a failed update":  {plan.Draft{Kind: state.KindRollback, Target: 2}, 2, false},
+		"a rollback":                       {diff.Draft{Kind: state.KindRollback, Target: 1}, 1, true},
+		"a restore":                        {diff.Draft{Kind: state.KindDeploy, Restores: true}, 2, true},
+		"an update with a restore's words": {diff.Draft{Kind: state.KindDeploy, Why: "restore the old logo"}, 2, false},
+		"the rollback of a failed update":  {diff.Draft{Kind: state.KindRollback, Target: 2}, 2, false},
 	} {
 		c := modeltest.NewCluster(t, 1)
 		c.Upgrade()

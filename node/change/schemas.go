@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/model/migration"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
@@ -36,7 +37,7 @@ func (n *Deployer) readSQLPackages(ctx context.Context, s *state.State, req api.
 		return nil, nil, err
 	}
 	schemas = map[string]state.Schema{}
-	for _, db := range plan.Databases(s, cluster.SystemOf(req.System), model, req.Packages) {
+	for _, db := range query.Databases(s, cluster.SystemOf(req.System), model, req.Packages) {
 		rules := state.Schema{Layout: migration.ToolLayout, Skipped: db.Schema.Skipped}
 		f, err := n.forecastMigrations(ctx, s, db, rules)
 		if err != nil {
@@ -97,7 +98,7 @@ func (n *Deployer) sqlPlansForRollback(ctx context.Context, s *state.State, u ch
 	}
 	ctx, cancel := context.WithTimeout(ctx, DeployedPackageTimeout)
 	defer cancel()
-	for _, db := range plan.Databases(s, u.plan.System, model, target.Packages) {
+	for _, db := range query.Databases(s, u.plan.System, model, target.Packages) {
 		restored := slices.ContainsFunc(u.plan.Returns, func(r state.Return) bool { return r.Service == db.Service && !r.Stays })
 		if restored || slices.Contains(target.Excluded, db.Service) {
 			continue
@@ -109,7 +110,7 @@ func (n *Deployer) sqlPlansForRollback(ctx context.Context, s *state.State, u ch
 	return plans
 }
 
-func (n *Deployer) forecastMigrations(ctx context.Context, s *state.State, db plan.Database, rules state.Schema) (f migration.Forecast, err error) {
+func (n *Deployer) forecastMigrations(ctx context.Context, s *state.State, db query.Database, rules state.Schema) (f migration.Forecast, err error) {
 	pkg := migration.Package{Dialect: migration.Dialect(db.Type)}
 	if pkg.Files, err = n.Content.Files(ctx, db.Package); err != nil {
 		return f, err
@@ -128,7 +129,7 @@ func (n *Deployer) forecastMigrations(ctx context.Context, s *state.State, db pl
 }
 
 // deployedSQLPackage returns the SQL package that is currently deployed for a database, or nil if there is none or it is unavailable.
-func (n *Deployer) deployedSQLPackage(ctx context.Context, db plan.Database) *migration.Deployed {
+func (n *Deployer) deployedSQLPackage(ctx context.Context, db query.Database) *migration.Deployed {
 	fetching, cancel := context.WithTimeout(ctx, DeployedPackageTimeout)
 	defer cancel()
 	if !db.Known || db.Deployed != "" && n.Content.Fetch(fetching, db.Deployed) != nil {

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -28,7 +28,7 @@ func TestNewFilesWaitForTheUpgrade(t *testing.T) {
 		return state.Source{Files: map[string][]byte{api.ComposeModelFile: []byte(text)}}
 	}
 	stored := project("# translation 2\n" + first)
-	c.Must(c.Plan(first).Commands(plan.Draft{ID: "up", Kind: state.KindDeploy, Source: stored, At: modeltest.Epoch})...)
+	c.Must(c.Plan(first).Commands(diff.Draft{ID: "up", Kind: state.KindDeploy, Source: stored, At: modeltest.Epoch})...)
 	again := api.PlanRequest{Files: project(first).Files, Language: string(state.LanguageCompose)}
 	if u, err := planChange(c.S, again, nil); err != nil || !reflect.DeepEqual(u.draft.Source.Files, stored.Files) || u.draft.Source.Format != stored.Format {
 		t.Errorf("the same project is stored in a form that cb9a0d2 cannot read: %+v, %v", u.draft.Source, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -20,12 +21,12 @@ import (
 
 // checkNoVolumeDataAbandoned refuses a plan that would leave a volume's data behind, or with AbandonVolumes only warns. Automatic rollbacks and
 // adaptations skip this check, because no user could confirm.
-func (n *Deployer) checkNoVolumeDataAbandoned(ctx context.Context, s *state.State, req api.PlanRequest, p *plan.Plan) error {
-	changes := p.ImageChanges(s)
+func (n *Deployer) checkNoVolumeDataAbandoned(ctx context.Context, s *state.State, req api.PlanRequest, p *diff.Plan) error {
+	changes := plan.ImageChanges(p, s)
 	if len(changes) == 0 {
 		return nil
 	}
-	shared := p.SharedMounts(s)
+	shared := plan.SharedMounts(p, s)
 	for _, c := range changes {
 		was, oldErr := n.volumesOf(ctx, c.Old.Spec)
 		now, err := n.volumesOf(ctx, c.New.Spec)

@@ -22,7 +22,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/mirror/drbd"
 	"github.com/isonomia-mesh/isonomia/activate/modules/dysnomia"
 	"github.com/isonomia-mesh/isonomia/internal/linux/capacity"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -47,7 +47,7 @@ func Of(dir string, own, announced map[string]string, allowed rights.Allowed) ma
 	maps.Copy(out, agent.Installations(context.Background()))
 	out[state.AttrImages] = map[bool]string{true: "yes", false: "no"}[runsImages()]
 	if err := drbd.Installed(); err != nil && len(drbd.MissingPackages()) == 0 {
-		out[plan.AttrNoMirror] = err.Error()
+		out[inventory.AttrNoMirror] = err.Error()
 	}
 	if total, err := memory(); err == nil {
 		out[state.AttrMemory] = strconv.FormatUint(roundSize(withinLimit(total, uint64(capacity.Memory()), announced[state.AttrMemory]), sizeDigits), 10)

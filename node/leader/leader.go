@@ -18,6 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
@@ -192,7 +193,7 @@ func Event(s *state.State, c state.Command) api.Event {
 		return api.Event{Kind: "lease", Message: fmt.Sprintf("the leases of node %s that last up to %v have expired, so the services that needed them may start on other nodes", s.NodeName(c.Node), c.Term)}
 	case state.TakeOver:
 		snap := s.Snapshots.At(state.SnapshotKey(c.System, c.Service, c.Container, c.Snapshot))
-		return api.Event{Kind: "take-over", System: c.System, Service: c.Service, Message: plan.GoesOnFrom(s, snap, c.Node) + ", which is down"}
+		return api.Event{Kind: "take-over", System: c.System, Service: c.Service, Message: snapshots.GoesOnFrom(s, snap, c.Node) + ", which is down"}
 	case state.FallBack:
 		system, service, _ := state.SplitCustodyKey(c.Component)
 		return api.Event{Kind: "take-over", System: system, Service: service, Message: plan.DescribeFallBack(s, c)}

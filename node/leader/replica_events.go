@@ -8,6 +8,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -47,7 +48,7 @@ func replicationEvents(before, s *state.State, component string) (events []api.E
 		tell(api.EventPromotion, heir.Node, "becomes the primary, "+how+before.NodeName(was.Primary)+"; "+promotion.Loss())
 	}
 	if now.Failure != "" && (was.Failure == "" || was.Primary != now.Primary) {
-		events = append(events, api.Event{Kind: api.EventReplica, System: system, Service: service, Message: "the primary on " + s.NodeName(now.Primary) + " cannot " + plan.WriteNoun(component) + ": " + now.Failure})
+		events = append(events, api.Event{Kind: api.EventReplica, System: system, Service: service, Message: "the primary on " + s.NodeName(now.Primary) + " cannot " + diff.WriteNoun(component) + ": " + now.Failure})
 	}
 	for _, x := range now.Replicas {
 		switch old, known := was.Replica(x.Node); {

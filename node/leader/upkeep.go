@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -130,7 +130,7 @@ func expired(s *state.State) []string {
 	}
 	var keys []string
 	for system := range systems {
-		keys = append(keys, plan.Surplus(s, system, func(service string) state.StatePolicy { return plan.Retention(s, system, service) })...)
+		keys = append(keys, snapshots.Surplus(s, system, func(service string) state.StatePolicy { return snapshots.Retention(s, system, service) })...)
 	}
 	slices.Sort(keys)
 	return keys

@@ -3,7 +3,7 @@ package rpc
 import (
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -17,15 +17,15 @@ var (
 
 // CutRequest describes a snapshot group: snapshots of an application's volumes and databases, taken at the same moment.
 type CutRequest struct {
-	System  string         `json:"system"`
-	Service string         `json:"service"` // the service that triggered the snapshot group, which is that of Parts[0]
-	Parts   []plan.CutPart `json:"parts"`
-	Why     string         `json:"why"`
-	Before  uint64         `json:"before"`  // the deployment generation that the snapshots precede; see state.Snapshot.Before
-	Every   time.Duration  `json:"every"`   // interval of the schedule that requested the snapshot group; 0 if no schedule did
-	ForAll  bool           `json:"for_all"` // a user has asked for several volumes or databases
-	Lead    string         `json:"lead"`    // id of the coordinating node
-	Ticket  string         `json:"ticket"`  // identifies this snapshot group in Meet calls
+	System  string              `json:"system"`
+	Service string              `json:"service"` // the service that triggered the snapshot group, which is that of Parts[0]
+	Parts   []snapshots.CutPart `json:"parts"`
+	Why     string              `json:"why"`
+	Before  uint64              `json:"before"`  // the deployment generation that the snapshots precede; see state.Snapshot.Before
+	Every   time.Duration       `json:"every"`   // interval of the schedule that requested the snapshot group; 0 if no schedule did
+	ForAll  bool                `json:"for_all"` // a user has asked for several volumes or databases
+	Lead    string              `json:"lead"`    // id of the coordinating node
+	Ticket  string              `json:"ticket"`  // identifies this snapshot group in Meet calls
 }
 
 func (q CutRequest) service() (system, service string) { return q.System, q.Service }

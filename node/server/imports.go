@@ -16,8 +16,8 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -54,8 +54,8 @@ func (n *Server) getVolumes(r *http.Request) (any, error) {
 		return nil, err
 	}
 	system := cluster.SystemOf(r.URL.Query().Get("system"))
-	out := api.Volumes{Standings: map[string]string{}, Imported: plan.ImportedVolumes(s, system)}
-	for service, standing := range plan.VolumeStandings(s, system) {
+	out := api.Volumes{Standings: map[string]string{}, Imported: timelines.ImportedVolumes(s, system)}
+	for service, standing := range timelines.VolumeStandings(s, system) {
 		out.Standings[service] = string(standing)
 	}
 	return out, nil

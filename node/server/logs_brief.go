@@ -6,7 +6,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -44,7 +44,7 @@ func logStyleOf(s *state.State, q logQuery) logStyle {
 	return logStyle{
 		brief:       q.brief,
 		isScheduled: slices.ContainsFunc(s.ServiceInstances(q.system, q.service), state.Instance.IsJob),
-		isContainer: plan.IsComposeProject(in.Source),
+		isContainer: query.IsComposeProject(in.Source),
 	}
 }
 

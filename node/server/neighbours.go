@@ -8,6 +8,8 @@ import (
 	"github.com/moby/sys/user"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/plan/external"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -18,7 +20,7 @@ import (
 )
 
 // authorizeUses is the change.Authorizer of the routes.
-func (n *Server) authorizeUses(ctx context.Context, s *state.State, p *plan.Plan, uses []plan.NewUse) error {
+func (n *Server) authorizeUses(ctx context.Context, s *state.State, p *diff.Plan, uses []external.NewUse) error {
 	if err := checkAccessToOtherSystems(ctx, s, uses); err != nil {
 		return err
 	}
@@ -26,7 +28,7 @@ func (n *Server) authorizeUses(ctx context.Context, s *state.State, p *plan.Plan
 }
 
 // checkAccessToOtherSystems refuses a change that would give a service access to another system for which the caller has no right.
-func checkAccessToOtherSystems(ctx context.Context, s *state.State, uses []plan.NewUse) error {
+func checkAccessToOtherSystems(ctx context.Context, s *state.State, uses []external.NewUse) error {
 	isForeign := func(system string) bool { return !access.MaySee(ctx, s, system) }
 	for _, use := range uses {
 		if use.ReachesAll != "" && !access.MaySeeAll(ctx, s) {
@@ -46,8 +48,8 @@ func resourceUseDeniedError(why, who string) error {
 
 // checkLoginAccounts refuses new uses of the machines' login accounts and their home directories, unless the caller is an admin.
 // It asks every node that could get the service, because a failover makes no plan that a person sees.
-func (n *Server) checkLoginAccounts(ctx context.Context, s *state.State, p *plan.Plan, uses []plan.NewUse) error {
-	concernsAccount := func(use plan.NewUse) bool { return use.Kind == plan.UseAccount || use.Kind == plan.UsePath }
+func (n *Server) checkLoginAccounts(ctx context.Context, s *state.State, p *diff.Plan, uses []external.NewUse) error {
+	concernsAccount := func(use external.NewUse) bool { return use.Kind == external.UseAccount || use.Kind == external.UsePath }
 	if access.IsAdmin(ctx, s) || !slices.ContainsFunc(uses, concernsAccount) {
 		return nil
 	}
@@ -59,17 +61,17 @@ func (n *Server) checkLoginAccounts(ctx context.Context, s *state.State, p *plan
 	}
 	asking, cancel := context.WithTimeout(ctx, n.cluster.QueryTimeout(change.DeployedPackageTimeout))
 	defer cancel()
-	var machines []plan.MachineAccounts
+	var machines []external.MachineAccounts
 	for _, answer := range peer.Each(nodes, func(id string) ([]rights.Account, error) {
 		if id == n.cluster.Self {
 			return readMachineAccounts(asking, struct{}{})
 		}
 		return rpc.Ask(asking, callAccounts, n.cluster.Peers, id, struct{}{})
 	}) {
-		machines = append(machines, plan.MachineAccounts{Node: answer.Node, Known: answer.Err == nil, Accounts: answer.Value})
+		machines = append(machines, external.MachineAccounts{Node: answer.Node, Known: answer.Err == nil, Accounts: answer.Value})
 	}
 	for _, use := range uses {
-		if why := p.NeedsAdmin(s, use.Use, machines, access.MaySeeAll(ctx, s)); why != "" {
+		if why := plan.NeedsAdmin(p, s, use.Use, machines, access.MaySeeAll(ctx, s)); why != "" {
 			return resourceUseDeniedError(why+", and login accounts belong to the admins", "an admin")
 		}
 	}

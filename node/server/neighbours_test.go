@@ -5,6 +5,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/security/access"
 )
@@ -20,8 +21,8 @@ func TestWhoMayJoinANetwork(t *testing.T) {
 		s.Instances = s.Instances.Set(r.System, state.Instance{InstanceSpec: r})
 	}
 	for network, may := range map[string]bool{"new": true, "proxy": true, "joined": true, "blog_default": true, "vault": false, "bank_default": false, "later_default": false} {
-		p := plan.Plan{System: "shop", Added: []state.InstanceSpec{container("shop", network)}}
-		if err := checkAccessToOtherSystems(access.WithToken(t.Context(), s, "id", ""), s, p.NewUses(s, &config.Model{}, nil)); may != (err == nil) {
+		p := diff.Plan{System: "shop", Added: []state.InstanceSpec{container("shop", network)}}
+		if err := checkAccessToOtherSystems(access.WithToken(t.Context(), s, "id", ""), s, plan.NewUses(&p, s, &config.Model{}, nil)); may != (err == nil) {
 			t.Errorf("%s: %v", network, err)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
 	"github.com/isonomia-mesh/isonomia/activate/modules/dumps"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -164,7 +164,7 @@ func receive(s *state.State, r state.Instance, upload io.Reader, store dumps.Sto
 		return nil, err
 	}
 	node := s.Nodes.At(r.Node)
-	to := dumps.Target{Type: r.Spec.Type, Server: plan.ServerOf(r.InstanceSpec).VersionOn(node), Locale: types.Locale.In(r.Spec.Settings)}
+	to := dumps.Target{Type: r.Spec.Type, Server: inventory.ServerOf(r.InstanceSpec).VersionOn(node), Locale: types.Locale.In(r.Spec.Settings)}
 	if to.Newest = types.MajorVersion(to.Server); to.Newest != 0 {
 		for _, x := range types.Installations(node.Attributes) {
 			to.Newest = max(to.Newest, x.Major)

@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/quantity"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/parsed"
@@ -50,7 +51,7 @@ func FailureCost(s *state.State, in state.Intent, cost plan.Cost, dead ...string
 	labels := Labels(s, in.System, in.Source)
 	out.Message = labels.In(premise + ": " + downtime + "; " + loss + ".")
 	if r := cost.Remedy; r.Kind != "" {
-		message, paste := describeRemedy(r, plan.IsComposeProject(in.Source))
+		message, paste := describeRemedy(r, query.IsComposeProject(in.Source))
 		out.Remedy = &api.Remedy{Kind: string(r.Kind), Message: labels.In(message), Paste: addSystemFlagToCommands(s, in.System, paste)}
 	}
 	return out

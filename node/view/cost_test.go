@@ -41,7 +41,7 @@ func (c costCluster) voters() plan.Voters {
 
 func (c costCluster) planned(model string) *plan.Stakes {
 	p := c.Plan(model)
-	return p.Stakes(c.S, state.Intent{System: "default"}, modeltest.Parse(c.t, model), c.voters(), modeltest.Epoch)
+	return plan.StakesAfter(&p, c.S, state.Intent{System: "default"}, modeltest.Parse(c.t, model), c.voters(), modeltest.Epoch)
 }
 
 func (c costCluster) present(after time.Duration) *plan.Stakes {
@@ -202,7 +202,7 @@ func BenchmarkCost(b *testing.B) {
 	m := modeltest.Parse(b, model)
 	b.Run("plan", func(b *testing.B) {
 		for b.Loop() {
-			p.Stakes(c.S, state.Intent{System: "default"}, m, c.voters(), modeltest.Epoch).CostOfAny()
+			plan.StakesAfter(&p, c.S, state.Intent{System: "default"}, m, c.voters(), modeltest.Epoch).CostOfAny()
 		}
 	})
 	c.Run(model)

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/api/message/wording"
@@ -32,16 +33,16 @@ func GenerationDiff(s *state.State, g state.Generation, limit int) *api.Generati
 	return out
 }
 
-func formatChangeCounts(changes []plan.Change) string {
-	counts := map[plan.Action]int{}
+func formatChangeCounts(changes []diff.Change) string {
+	counts := map[diff.Action]int{}
 	for _, c := range changes {
 		counts[c.Action]++
 	}
 	var parts []string
 	for _, kind := range []struct {
-		action plan.Action
+		action diff.Action
 		word   string
-	}{{plan.ActStart, "added"}, {plan.ActRestart, "replaced"}, {plan.ActMove, "moved"}, {plan.ActStop, "removed"}} {
+	}{{diff.ActStart, "added"}, {diff.ActRestart, "replaced"}, {diff.ActMove, "moved"}, {diff.ActStop, "removed"}} {
 		if n := counts[kind.action]; n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", n, kind.word))
 		}

@@ -1,7 +1,7 @@
 package view
 
 import (
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/api/message/label"
@@ -29,11 +29,11 @@ func Labels(s *state.State, system string, planned ...state.Source) label.Set {
 
 // isHCLSource reports whether a source is an HCL model, as opposed to a Compose project or the empty source of an undeploy.
 func isHCLSource(source state.Source) bool {
-	return len(source.Files) > 0 && !plan.IsComposeProject(source)
+	return len(source.Files) > 0 && !query.IsComposeProject(source)
 }
 
 func labelsOf(source state.Source) label.Set {
-	return label.Set{Compose: plan.IsComposeProject(source), Services: source.Labels}
+	return label.Set{Compose: query.IsComposeProject(source), Services: source.Labels}
 }
 
 // containerPorts returns the port numbers inside the container for an instance's ports. It returns nil outside a Compose project.

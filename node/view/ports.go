@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -26,7 +26,7 @@ func Reach(s *state.State, res state.Reservation) *api.Reach {
 			continue
 		}
 		full := state.FullName(r.System, r.Service)
-		reach := &api.Reach{Expose: config.ExposePublic, Systems: r.Admitted(res.Name), OpenOn: plan.OpenOn(s, r.InstanceSpec, res.Name),
+		reach := &api.Reach{Expose: config.ExposePublic, Systems: r.Admitted(res.Name), OpenOn: diff.OpenOn(s, r.InstanceSpec, res.Name),
 			Name: r.Service, Aliases: r.Aliases(), FullName: full, Hosts: publishedHosts(s, res),
 			VirtualAddress: state.VirtualAddress(full).String(), VirtualPort: r.Spec.VirtualPorts()[res.Name]}
 		if r.Closes(res.Name) {
@@ -63,18 +63,18 @@ func virtualPortsOfClosedPorts(r state.InstanceSpec) map[string]int {
 }
 
 // LeftBehind returns the old ports of a moved service that still forward to a port, on the nodes that are up, sorted by node name.
-func LeftBehind(s *state.State, port state.Reservation) (all []plan.FormerPort) {
+func LeftBehind(s *state.State, port state.Reservation) (all []diff.FormerPort) {
 	if port.Scope != state.PortFixed {
 		return nil
 	}
 	for _, known := range s.KnownPorts.Prefix(state.NumberKey("ports", port.Number, "")) {
-		former, ok := plan.FormerPortAt(s, known.Node, known.Number)
+		former, ok := diff.FormerPortAt(s, known.Node, known.Number)
 		isOwn := ok && former.System == port.System && former.Service == port.Service
 		if isOwn && !s.Nodes.At(known.Node).Down && !s.Reservations.Has(former.Key()) {
 			all = append(all, former)
 		}
 	}
-	slices.SortFunc(all, func(a, b plan.FormerPort) int { return cmp.Compare(s.NodeName(a.Node), s.NodeName(b.Node)) })
+	slices.SortFunc(all, func(a, b diff.FormerPort) int { return cmp.Compare(s.NodeName(a.Node), s.NodeName(b.Node)) })
 	return all
 }
 

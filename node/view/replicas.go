@@ -8,6 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -80,7 +81,7 @@ func describeReplica(s *state.State, component string, x state.Replica, lags hea
 	case state.IsUnmountable(s, component) && state.UntriedCopy(s, component) != x.Node:
 		out.Reason = "this replica also failed when it was tried as the primary"
 	case x.Whole:
-		out.Reason = "the replica has every " + plan.WriteNoun(component) + ", and can still be promoted"
+		out.Reason = "the replica has every " + diff.WriteNoun(component) + ", and can still be promoted"
 	case x.Unproven && x.Status != state.Async:
 		out.Reason = "the replica has not been confirmed to be in sync since the cluster was rebuilt"
 	case lags != nil && out.Lag == nil:

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -44,7 +44,7 @@ func timeOrNil(t time.Time) *time.Time {
 func Snapshots(s *state.State, system, service string) []api.Snapshot {
 	out := []api.Snapshot{}
 	for _, snap := range s.Snapshots.Prefix(system + "/") {
-		if (service == "" || snap.Service == service || snap.Service+"/"+snap.Container == service) && !plan.Superseded(s, snap) {
+		if (service == "" || snap.Service == service || snap.Service+"/"+snap.Container == service) && !snapshots.Superseded(s, snap) {
 			out = append(out, describeListedSnapshot(s, snap))
 		}
 	}
@@ -64,8 +64,8 @@ func Snapshots(s *state.State, system, service string) []api.Snapshot {
 
 // describeListedSnapshot returns a snapshot as lists show it. The newest snapshot of a WAL chain represents the whole chain.
 func describeListedSnapshot(s *state.State, snap state.Snapshot) api.Snapshot {
-	head := plan.LastOfChain(s, snap, func(state.Snapshot) bool { return true })
-	if judged := plan.ChainVerdict(s, head); head.Generation == snap.Generation && snap.Verification.Verdict == "" {
+	head := snapshots.LastOfChain(s, snap, func(state.Snapshot) bool { return true })
+	if judged := snapshots.ChainVerdict(s, head); head.Generation == snap.Generation && snap.Verification.Verdict == "" {
 		snap.Verification, snap.Proven = judged.Verification, judged.Proven
 	}
 	out := Snapshot(s, snap)
@@ -73,7 +73,7 @@ func describeListedSnapshot(s *state.State, snap state.Snapshot) api.Snapshot {
 		out.CoversFrom, out.CoversUntil = snap.Archive.From, snap.Archive.Until
 	}
 	out.InheritedBy = s.InheritedBy(snap)
-	out.CutLacks = plan.MissingFromCut(s, snap)
+	out.CutLacks = snapshots.MissingFromCut(s, snap)
 	out.CutWith = slices.DeleteFunc(slices.Clone(snap.Cut.Stores), func(name string) bool { return name == snap.Service || slices.Contains(out.CutLacks, name) })
 	_, out.Carrier, _ = state.SplitCustodyKey(s.Custody.At(snap.CustodyKey()).Server())
 	return out
@@ -82,8 +82,8 @@ func describeListedSnapshot(s *state.State, snap state.Snapshot) api.Snapshot {
 // snapshotsUnderFormerNames returns the snapshots that were taken under a service's former names, the newest first.
 func snapshotsUnderFormerNames(s *state.State, system, service string) (out []api.Snapshot) {
 	set, _ := s.DataSetCalled(system, service)
-	for _, x := range slices.Backward(slices.SortedStableFunc(slices.Values(s.History(set)), plan.CompareInHistory)) {
-		if x.Service != service && !plan.Superseded(s, x) {
+	for _, x := range slices.Backward(slices.SortedStableFunc(slices.Values(s.History(set)), snapshots.CompareInHistory)) {
+		if x.Service != service && !snapshots.Superseded(s, x) {
 			out = append(out, describeListedSnapshot(s, x))
 		}
 	}

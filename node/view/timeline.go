@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -40,7 +40,7 @@ func Timeline(s *state.State, wanted func(system, service string) bool) []api.Ti
 	}
 	for name, remote := range s.Remotes.All() {
 		all = append(all, backupTimelineEntries(remote)...)
-		copies := plan.OffsiteCopies(s, name)
+		copies := snapshots.OffsiteCopies(s, name)
 		for _, component := range state.SortedKeys(copies) {
 			have := copies[component]
 			snap, _ := s.SnapshotByID(component, have.ID)

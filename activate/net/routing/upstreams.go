@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -91,7 +91,7 @@ func (b *routingTableBuilder) isPortOpenLocally(r *state.Instance, port string) 
 	if scope := r.Spec.Scopes[port]; scope != state.PortFixed {
 		return scope == state.PortShared
 	}
-	former, ok := plan.FormerPortAt(b.s, b.local.Node, r.Spec.Ports[port])
+	former, ok := diff.FormerPortAt(b.s, b.local.Node, r.Spec.Ports[port])
 	return ok && former.System == r.System && former.Service == r.Service
 }
 

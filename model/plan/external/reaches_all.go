@@ -1,4 +1,4 @@
-package access
+package external
 
 import (
 	"net/netip"

@@ -14,7 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/modules/engine"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
@@ -43,7 +43,7 @@ func (d *Store) Extend(ctx context.Context, s *state.State, server engine.ChainS
 
 // fetchWALChain brings a chain's newest snapshot into the local store, unless the chain is extended directly on a backup remote.
 func (d *Store) fetchWALChain(ctx context.Context, s *state.State, head state.Snapshot) error {
-	if d.UseKey(s); plan.GrowsOnRemote(s, head) {
+	if d.UseKey(s); snapshots.GrowsOnRemote(s, head) {
 		return nil
 	}
 	if head.Remote != "" && !slices.Contains(head.Holders, d.cfg.Node) {

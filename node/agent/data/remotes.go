@@ -10,7 +10,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
 	"github.com/isonomia-mesh/isonomia/model/budget"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
@@ -146,7 +146,7 @@ func (d *Store) wrapRemoteError(snap state.Snapshot, err error) error {
 		return RemoteError{fmt.Errorf("%s: %w", failed.Source, failed.Err)}
 	}
 	if errors.Is(err, snapshotstore.ErrMissing) {
-		return fmt.Errorf("%s: the snapshot is damaged on that remote (%w); run 'isonomia backup run' to upload the missing parts again, if the service's files still contain them", plan.RemoteLabel(d.remotes.Holding(snap)), err)
+		return fmt.Errorf("%s: the snapshot is damaged on that remote (%w); run 'isonomia backup run' to upload the missing parts again, if the service's files still contain them", snapshots.RemoteLabel(d.remotes.Holding(snap)), err)
 	}
 	return err
 }

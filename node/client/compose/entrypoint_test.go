@@ -8,6 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -50,7 +51,7 @@ func TestEntrypointOfAnEarlierReleaseRestartsNothing(t *testing.T) {
 	has(t, m, "!host_network") // a service that counts as changed would get it
 
 	c := newSite(t)
-	commit := func(text string) plan.Plan {
+	commit := func(text string) diff.Plan {
 		source := state.Source{Files: map[string][]byte{ModelFile: []byte(text)}}
 		parsed, _ := config.ParseKnown(source)
 		packages := map[string]string{"web": strings.Repeat("ab", 32)}
@@ -58,8 +59,8 @@ func TestEntrypointOfAnEarlierReleaseRestartsNothing(t *testing.T) {
 		if diags.HasErrors() {
 			t.Fatal(diags)
 		}
-		change := plan.Diff(c.S, "default", manifest)
-		c.Must(change.Commands(plan.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: source, Packages: packages, At: modeltest.Epoch})...)
+		change := diff.Diff(c.S, "default", manifest)
+		c.Must(change.Commands(diff.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: source, Packages: packages, At: modeltest.Epoch})...)
 		c.Settle()
 		return change
 	}

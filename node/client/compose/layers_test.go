@@ -8,6 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -27,7 +28,7 @@ func (c site) restart() string {
 		c.t.Fatal(diags)
 	}
 	in := c.Intent(c.S.Systems.At("default").Intent)
-	c.Must(p.Commands(plan.Draft{ID: "restart", Kind: state.KindDeploy, Source: in.Source, Packages: in.Packages, At: modeltest.Epoch})...)
+	c.Must(p.Commands(diff.Draft{ID: "restart", Kind: state.KindDeploy, Source: in.Source, Packages: in.Packages, At: modeltest.Epoch})...)
 	c.Settle()
 	if c.Instance("web").Key == old.Key {
 		c.t.Fatal("web was not restarted")
@@ -114,7 +115,7 @@ func (c site) runWithUnnamedLayers(yaml string) {
 	if diags.HasErrors() {
 		c.t.Fatal(diags)
 	}
-	c.Must(plan.Diff(c.S, "default", manifest).Commands(plan.Draft{ID: "earlier", Kind: state.KindDeploy, Source: source, Packages: in.Packages, At: modeltest.Epoch})...)
+	c.Must(diff.Diff(c.S, "default", manifest).Commands(diff.Draft{ID: "earlier", Kind: state.KindDeploy, Source: source, Packages: in.Packages, At: modeltest.Epoch})...)
 	c.Settle()
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -18,7 +19,7 @@ const writer = web + "    volumes: ['/srv/data:/data']\n"
 
 func pinned(node string) string { return "    x-isonomia: {placement: {nodes: " + node + "}}\n" }
 
-func (c site) run(yaml string) plan.Plan {
+func (c site) run(yaml string) diff.Plan {
 	c.t.Helper()
 	p, err := c.deploy("default", yaml)
 	testkit.Check(c.t, err)
@@ -122,29 +123,29 @@ func TestDeployedServicesKeepTheirUserIDs(t *testing.T) {
 
 func TestPlansCheckPaths(t *testing.T) {
 	t.Parallel()
-	private, full := plan.PathFacts{UID: 999, GID: 999, Mode: fs.ModeDir | 0o750}, plan.PathFacts{HasData: true}
+	private, full := diff.PathFacts{UID: 999, GID: 999, Mode: fs.ModeDir | 0o750}, diff.PathFacts{HasData: true}
 	for _, test := range []struct {
 		owners, user    string
-		here, elsewhere plan.PathFacts
+		here, elsewhere diff.PathFacts
 		want            string
 	}{
 		{owners: "node", here: private},
 		{owners: "node", user: "999", here: private},
 		{owners: "node", user: "5:999", here: private, want: "cannot write"},
 		{owners: "service", here: private, want: "--allow-owners"},
-		{owners: "service", here: plan.PathFacts{Mode: 0o666}},
-		{owners: "node", here: plan.PathFacts{Unmapped: true}, want: "cannot map"},
-		{owners: "node", here: plan.PathFacts{Missing: true}, want: "Fatal:true"},
-		{owners: "node", here: plan.PathFacts{Missing: true, WhyNotCreatable: "it was used"}, want: "not created because it was used"},
-		{owners: "node", here: plan.PathFacts{Missing: true, Creatable: true}, want: "mount its disk first. Fatal:false"},
-		{owners: "node", here: plan.PathFacts{Missing: true, Creatable: true}, elsewhere: full, want: "Fatal:false Abandons:true"},
+		{owners: "service", here: diff.PathFacts{Mode: 0o666}},
+		{owners: "node", here: diff.PathFacts{Unmapped: true}, want: "cannot map"},
+		{owners: "node", here: diff.PathFacts{Missing: true}, want: "Fatal:true"},
+		{owners: "node", here: diff.PathFacts{Missing: true, WhyNotCreatable: "it was used"}, want: "not created because it was used"},
+		{owners: "node", here: diff.PathFacts{Missing: true, Creatable: true}, want: "mount its disk first. Fatal:false"},
+		{owners: "node", here: diff.PathFacts{Missing: true, Creatable: true}, elsewhere: full, want: "Fatal:false Abandons:true"},
 		{owners: "node", here: private, elsewhere: full, want: "Abandons:true"},
 		{owners: "node", here: full, elsewhere: full},
 	} {
 		c := newSite(t)
 		p := c.run(writer + "x-isonomia: {path_owners: " + test.owners + "}")
 		use := p.Paths[0]
-		got := p.JudgePath(c.S, use, map[string]plan.PathFacts{use.Instance.Node: test.here, use.Choices[0]: test.elsewhere}, test.user)
+		got := p.JudgePath(c.S, use, map[string]diff.PathFacts{use.Instance.Node: test.here, use.Choices[0]: test.elsewhere}, test.user)
 		if (got.Text == "") != (test.want == "") || !strings.Contains(fmt.Sprintf("%+v", got), test.want) {
 			t.Errorf("%+v: %+v", test, got)
 		}
@@ -162,7 +163,7 @@ func TestPlanSaysThatANewDirectoryHasOneWriter(t *testing.T) {
 		c := newSite(t)
 		p := c.run(writer + more)
 		use := p.Paths[0]
-		got := p.JudgePath(c.S, use, map[string]plan.PathFacts{use.Instance.Node: {Missing: true, Creatable: true}}, "")
+		got := p.JudgePath(c.S, use, map[string]diff.PathFacts{use.Instance.Node: {Missing: true, Creatable: true}}, "")
 		if got.Fatal || strings.Contains(got.Hint, "--allow-owners /srv/data") != warns {
 			t.Errorf("%s: %+v", more, got)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -40,23 +41,23 @@ func (c site) announce(node string, more map[string]string) {
 }
 
 // deploy commits a Compose file as a system. Its instances are planned.
-func (c site) deploy(system, yaml string) (plan.Plan, error) {
+func (c site) deploy(system, yaml string) (diff.Plan, error) {
 	return c.deployWith(system, yaml, plan.DeployOptions{})
 }
 
-func (c site) deployWith(system, yaml string, options plan.DeployOptions) (plan.Plan, error) {
+func (c site) deployWith(system, yaml string, options plan.DeployOptions) (diff.Plan, error) {
 	project := load(c.t, yaml, files{"app.conf": "green"})
 	m := project.Translate(nil)
 	if m.Diagnostics.HasErrors() {
-		return plan.Plan{}, m.Diagnostics
+		return diff.Plan{}, m.Diagnostics
 	}
 	packages := packagesOf(m.Config)
 	manifest, diags := plan.Compose{State: c.S, System: system, Model: m.Config, Packages: packages}.WithOptions(options).Deployment()
 	if diags.HasErrors() {
-		return plan.Plan{}, diags
+		return diff.Plan{}, diags
 	}
-	p := plan.Diff(c.S, system, manifest)
-	c.Must(p.Commands(plan.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: m.Source, Packages: packages, At: modeltest.Epoch})...)
+	p := diff.Diff(c.S, system, manifest)
+	c.Must(p.Commands(diff.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: m.Source, Packages: packages, At: modeltest.Epoch})...)
 	return p, nil
 }
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
@@ -24,9 +24,9 @@ const (
 	remoteWorkerWaitTimeout = 10 * time.Second // covers a leader election, the setup of a new remote, or the end of a running backup
 	workerPollInterval      = 20 * time.Millisecond
 	// unrecordedUploadLifetime is how long an uploaded snapshot is protected from pruning while it is not yet recorded in State.
-	unrecordedUploadLifetime = plan.BackupEvery
+	unrecordedUploadLifetime = snapshots.BackupEvery
 	// Before local data is deleted, its pack files on the backup remote must have been read back successfully within these periods.
-	evictionReadBackMaxAge = 7 * plan.BackupEvery
+	evictionReadBackMaxAge = 7 * snapshots.BackupEvery
 	lastCopyReadBackMaxAge = 6 * time.Hour
 )
 
@@ -72,9 +72,9 @@ func (m *Manager) Deposit(ctx context.Context, node string, q DepositRequest) (s
 	m.expireUnrecordedUploads(s) // expire on every upload, because a WAL snapshot stays in the cluster State only until the next one replaces it
 	name, kept := q.Snapshot.Remote, s.Snapshots.At(q.Snapshot.Key())
 	switch {
-	case !slices.ContainsFunc(plan.HoldingRemotes(s, q.Snapshot.CustodyKey()), func(r state.Remote) bool { return r.Name == name }):
+	case !slices.ContainsFunc(snapshots.HoldingRemotes(s, q.Snapshot.CustodyKey()), func(r state.Remote) bool { return r.Name == name }):
 		return 0, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("remote %.80q does not accept this service's data", name)}
-	case q.Purpose == depositForEviction && (kept.ID != q.Snapshot.ID || kept.Facts != q.Snapshot.Facts || !plan.MayEvict(s, node, kept)):
+	case q.Purpose == depositForEviction && (kept.ID != q.Snapshot.ID || kept.Facts != q.Snapshot.Facts || !snapshots.MayEvict(s, node, kept)):
 		return 0, &api.Error{Code: api.CodeStale, Message: "the snapshot cannot be moved to the backup remote: it must stay on its node, or has been deleted"}
 	}
 	err = m.withRemoteWorker(ctx, name, func(ctx context.Context, w *remoteWorker, r *Reader) (err error) {
@@ -145,7 +145,7 @@ func (w *remoteWorker) uploadSnapshot(ctx context.Context, r *Reader, s *state.S
 	var readBack time.Duration
 	if q.Purpose == depositForEviction {
 		readBack = evictionReadBackMaxAge
-	} else if plan.OutlivesItsFiles(s, node, q.Snapshot.CustodyKey()) {
+	} else if snapshots.OutlivesItsFiles(s, node, q.Snapshot.CustodyKey()) {
 		readBack = lastCopyReadBackMaxAge
 	}
 	if err := u.Deposit(ctx, readBack); err != nil {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
@@ -50,7 +50,7 @@ type Depot struct {
 
 // RemoteFor returns the backup remote that can hold a service's snapshots, or "". It skips directories on this node's disk, which save no space.
 func (d Depot) RemoteFor(component string) string {
-	for _, r := range plan.HoldingRemotes(d.Manager.cfg.Replica.State(), component) {
+	for _, r := range snapshots.HoldingRemotes(d.Manager.cfg.Replica.State(), component) {
 		if url, err := remote.ParseURL(r.URL); err == nil && (url.Scheme != remote.Directory || !disk.Same(url.Path, d.Dir)) {
 			return r.Name
 		}
@@ -109,7 +109,7 @@ func (d Depot) Sources(snap state.Snapshot) (all []snapshotstore.Source) {
 	if len(snap.Holders) > 0 {
 		all = d.Manager.cfg.Sources(snap.Holders)
 	}
-	name := cmp.Or(d.Holding(snap), plan.BackedUpOn(d.Manager.cfg.Replica.State(), snap))
+	name := cmp.Or(d.Holding(snap), snapshots.BackedUpOn(d.Manager.cfg.Replica.State(), snap))
 	return append(all, remoteSnapshotSource(name, snap.CustodyKey(), d.fetchObjectsViaLeader))
 }
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/health"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -66,7 +66,7 @@ func ManagedStates(s *state.State) (all []state.Instance) {
 func UndeployedStates(s *state.State) (all []state.Instance) {
 	components := map[string]bool{}
 	for name := range s.Remotes.Refs("") {
-		for _, component := range plan.BackedUp(s, name) {
+		for _, component := range snapshots.BackedUp(s, name) {
 			components[component] = true
 		}
 	}
@@ -81,7 +81,7 @@ func UndeployedStates(s *state.State) (all []state.Instance) {
 
 // Status reports when an instance's data was last snapshotted, verified and copied to each backup remote.
 func Status(s *state.State, r state.Instance, now time.Time) api.BackupStatus {
-	component := plan.BackedUpIn(s, r.CustodyKey())
+	component := snapshots.BackedUpIn(s, r.CustodyKey())
 	newest, _ := s.NewestSnapshot(component, func(snap state.Snapshot) bool { return !snap.Bad() })
 	out := api.BackupStatus{System: r.System, Service: r.Service, LastSnapshot: timeOrNil(newest.At), Remotes: []api.OffsiteCopy{}}
 	verified, _ := s.NewestSnapshot(component, func(snap state.Snapshot) bool { return !snap.Proven.IsZero() })
@@ -93,7 +93,7 @@ func Status(s *state.State, r state.Instance, now time.Time) api.BackupStatus {
 		out.RestoreSeconds = secondsPointer(verified.Verification.Took)
 	}
 	for name, remote := range s.Remotes.Refs("") {
-		have, bad := plan.UsableCopy(s, name, component)
+		have, bad := snapshots.UsableCopy(s, name, component)
 		if have.ID != "" {
 			out.Remotes = append(out.Remotes, api.OffsiteCopy{Remote: name, Generation: have.Generation, AgeSeconds: secondsPointer(max(now.Sub(have.Taken), 0)), Bad: bad})
 		} else if bad != 0 || remote.Writable() && !s.Policy(r.System, r.Service).NotOffsite {
@@ -134,14 +134,14 @@ func (m *Manager) listBackups(ctx context.Context, s *state.State, remote state.
 	if err != nil {
 		return nil, err
 	}
-	out, all := make([]api.Backup, len(refs)), make([]plan.StoredBackup, len(refs))
+	out, all := make([]api.Backup, len(refs)), make([]snapshots.StoredBackup, len(refs))
 	err = r.forEachBackup(ctx, refs, func(i int, b Backup, damage error) {
 		out[i], all[i] = describeBackup(remote.Name, b, damage), summarizeForRetention(b, damage)
 	})
 	if err != nil || !remote.Writable() {
 		return out, err
 	}
-	kept := plan.RetainBackups(s, remote, all)
+	kept := snapshots.RetainBackups(s, remote, all)
 	for i, b := range out {
 		out[i].Kept, out[i].Expired = string(kept[b.ID]), kept[b.ID] == ""
 	}
@@ -175,7 +175,7 @@ func backupCoverageWarnings(s *state.State) (warnings []string) {
 		case !r.Managed && usesOnlySharedVolumes(r.Spec.Launch.Binds.List()):
 		case !r.Managed:
 			services[unmanaged] = append(services[unmanaged], name)
-		case p.NotOffsite && plan.BackedUpIn(s, r.CustodyKey()) != r.CustodyKey():
+		case p.NotOffsite && snapshots.BackedUpIn(s, r.CustodyKey()) != r.CustodyKey():
 			services[carried] = append(services[carried], name)
 		case p.NotOffsite:
 			services[optedOut] = append(services[optedOut], name)

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
@@ -68,7 +68,7 @@ func (m *Manager) sendObjects(ctx context.Context, w io.Writer, q ObjectsRequest
 
 // remoteSnapshotSource returns a source that fetches a service's snapshot objects from a backup remote, by calling ask.
 func remoteSnapshotSource(remote, component string, ask func(context.Context, io.Writer, ObjectsRequest) error) snapshotstore.Source {
-	return repository.Sender{Name: plan.RemoteLabel(remote), Send: func(ctx context.Context, w io.Writer, ids []snapshotstore.ID) error {
+	return repository.Sender{Name: snapshots.RemoteLabel(remote), Send: func(ctx context.Context, w io.Writer, ids []snapshotstore.ID) error {
 		return ask(ctx, w, ObjectsRequest{remote, component, ids})
 	}}
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/security/keyring"
@@ -144,9 +144,9 @@ func (m *Manager) Uploading() map[string]bool {
 	keys := map[string]bool{}
 	for name, source := range m.sources.Range {
 		s := source.(*state.State)
-		maps.Copy(keys, plan.CutsForBackup(s, name.(string)))
-		for _, component := range plan.BackedUp(s, name.(string)) {
-			for _, snap := range plan.BackupSnapshots(s.ComponentSnapshots(component)) {
+		maps.Copy(keys, snapshots.CutsForBackup(s, name.(string)))
+		for _, component := range snapshots.BackedUp(s, name.(string)) {
+			for _, snap := range snapshots.BackupSnapshots(s.ComponentSnapshots(component)) {
 				keys[snap.Key()] = true
 			}
 		}

@@ -6,7 +6,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/repository"
@@ -29,8 +29,8 @@ type backedUpClusterState struct {
 func (u *backupRun) isWALOnlyBackup() bool {
 	last := u.lastBackup
 	follows := last.saved.State != nil && last.backup.ID == u.previous.ID
-	return follows && plan.MayBeMinor(u.from.Remotes.At(u.remote.Name), u.next.Snapshots, last.saved.at, u.now()) &&
-		sameState(plan.WithoutChains(u.from), plan.WithoutChains(last.saved.State))
+	return follows && snapshots.MayBeMinor(u.from.Remotes.At(u.remote.Name), u.next.Snapshots, last.saved.at, u.now()) &&
+		sameState(snapshots.WithoutChains(u.from), snapshots.WithoutChains(last.saved.State))
 }
 
 func sameState(a, b *state.State) bool {
@@ -49,7 +49,7 @@ func (w *remoteWorker) cacheBackup(record repository.Backup, saved backedUpClust
 	w.listing.Lock()
 	defer w.listing.Unlock()
 	if w.contents == nil {
-		w.contents = map[string]plan.StoredBackup{}
+		w.contents = map[string]snapshots.StoredBackup{}
 	}
 	w.contents[b.ID] = summarizeForRetention(b, nil)
 	return nil

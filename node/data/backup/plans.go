@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -54,7 +54,7 @@ func Removal(s *state.State, name string, dropSnapshots bool, seal string) (stat
 }
 
 func newestBackedUpSnapshots(s *state.State, name string) (all []state.Snapshot) {
-	copies := plan.OffsiteCopies(s, name)
+	copies := snapshots.OffsiteCopies(s, name)
 	for _, component := range state.SortedKeys(copies) {
 		have := copies[component]
 		snap := state.Snapshot{Generation: have.Generation, ID: have.ID, At: have.Taken}
@@ -78,11 +78,11 @@ func toAPISnapshots(snaps []state.Snapshot) (shown []api.RemoteSnapshot) {
 	return shown
 }
 
-func describeDroppedBackups(all, dropped []plan.StoredBackup) (ids []string, history []api.DroppedHistory) {
+func describeDroppedBackups(all, dropped []snapshots.StoredBackup) (ids []string, history []api.DroppedHistory) {
 	for _, b := range dropped {
 		ids = append(ids, b.ID)
 	}
-	lost := plan.LostWithBackups(all, dropped)
+	lost := snapshots.LostWithBackups(all, dropped)
 	for _, component := range state.SortedKeys(lost) {
 		h := lost[component]
 		system, service, _ := state.SplitCustodyKey(component)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/security/trust"
@@ -106,7 +106,7 @@ func TestRemoteMoves(t *testing.T) {
 
 		move.Plan = s.planned(api.RemotePlanRequest{Set: &move})
 		s.set(move, "")
-		if copies := plan.OffsiteCopies(s.State(), "far"); len(copies) > 0 || s.State().Snapshots.Has(snap.Key()) {
+		if copies := snapshots.OffsiteCopies(s.State(), "far"); len(copies) > 0 || s.State().Snapshots.Has(snap.Key()) {
 			t.Errorf("an empty place holds %v and %v", copies, s.State().OnRemote("far"))
 		}
 		s.set(api.RemoteRequest{ReadOnly: new(bool)}, "")
@@ -221,7 +221,7 @@ func TestBackupsOutliveTheirNode(t *testing.T) {
 			s.do(state.TaskBackup, failure)
 			s.wantSnapshots("a1 b1")
 			must(t, s.readFromRemote(uploaded))
-			if plan.BackedUpOn(s.State(), uploaded) != "far" {
+			if snapshots.BackedUpOn(s.State(), uploaded) != "far" {
 				t.Error("State no longer names the copy")
 			}
 		}

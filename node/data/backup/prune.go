@@ -9,7 +9,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/model/health"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/remote"
@@ -19,7 +19,7 @@ import (
 type pruneSet struct {
 	retentionResult
 	foundDamage bool
-	backups     []plan.StoredBackup
+	backups     []snapshots.StoredBackup
 	damaged     []state.Snapshot       // damaged snapshots that nodes have moved to the remote
 	lastCopies  []api.RemoteSnapshot   // the damaged snapshots of which no other copy exists
 	foreign     []repository.Inventory // lists of the snapshots that other clusters stored on the remote earlier
@@ -93,7 +93,7 @@ func (w *remoteWorker) findPrunable(ctx context.Context, r *Reader, req api.Prun
 		return p, err
 	}
 	p.foundDamage = len(found.Problems)+len(found.Broken) > 0
-	p.backups = plan.PrunedBackups(p.all, p.kept, req.Damaged)
+	p.backups = snapshots.PrunedBackups(p.all, p.kept, req.Damaged)
 	if req.Damaged {
 		s := w.cfg.Replica.State()
 		isWhole := func(snap state.Snapshot) bool { return !slices.Contains(found.BrokenDeposits, snap.Key()) }
@@ -118,7 +118,7 @@ func (p *pruneSet) restrictToPlan(ctx context.Context, r *Reader, agreed *api.Re
 		return err
 	}
 	p.spareLastSnapshotCopies(func(snap state.Snapshot) bool { return !containsAllSnapshots(agreed.Snapshots, toAPISnapshot(snap)) })
-	p.backups = slices.DeleteFunc(p.backups, func(b plan.StoredBackup) bool { return !slices.Contains(agreed.Backups, b.ID) })
+	p.backups = slices.DeleteFunc(p.backups, func(b snapshots.StoredBackup) bool { return !slices.Contains(agreed.Backups, b.ID) })
 	p.foreign = slices.DeleteFunc(p.foreign, func(inv repository.Inventory) bool {
 		return !containsAllSnapshots(agreed.Foreign, inventorySnapshots(inv)...)
 	})

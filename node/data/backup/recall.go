@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/remote"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/repository"
 )
@@ -45,7 +45,7 @@ func withRemoteCaching(ctx context.Context) context.Context {
 
 // canUseCache reports whether a call may be answered from the cache. The caller holds s.mu.
 func (s *cachingStore) canUseCache(ctx context.Context) bool {
-	life := min(max(time.Duration(len(s.objects))*listingCacheTimePerObject, minListingCacheTime), plan.BackupEvery)
+	life := min(max(time.Duration(len(s.objects))*listingCacheTimePerObject, minListingCacheTime), snapshots.BackupEvery)
 	return ctx.Value(cachingContextKey{}) != nil && time.Since(s.listed).Abs() < life
 }
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/health"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/security/trust"
@@ -60,7 +60,7 @@ func (m *Manager) Add(ctx context.Context, req api.RemoteRequest) (out api.Remot
 		return out, &api.Error{Code: api.CodeUsage, Message: "--read-only and --recovery-key-file must be used together: existing backups can be decrypted only with the key of the cluster that wrote them", Hint: existingBackupsHint(req.Name)}
 	}
 	c := &remoteChange{s: s, req: req, creds: credentials{Ring: repository.NewKeyRing()}}
-	c.RemoteConfig = state.RemoteConfig{Name: req.Name, Keep: plan.DefaultBackupKeep, Since: time.Now().UTC(), KeyHolders: plan.KeyHolders(s.Cluster)}
+	c.RemoteConfig = state.RemoteConfig{Name: req.Name, Keep: snapshots.DefaultBackupKeep, Since: time.Now().UTC(), KeyHolders: snapshots.KeyHolders(s.Cluster)}
 	return m.applyRemoteChange(ctx, c)
 }
 
@@ -174,7 +174,7 @@ func (c *remoteChange) parseLogin() error {
 	if before, err := remote.ParseURL(c.s.Remotes.At(c.Name).URL); err == nil && before.Host == c.url.Host && before.Endpoint == c.url.Endpoint {
 		login = login.Replacing(c.creds.Login)
 	}
-	managers := plan.Managers(c.s.Cluster)
+	managers := snapshots.Managers(c.s.Cluster)
 	if c.LoginCA != "" && c.LoginCA != managers && reflect.DeepEqual(login, c.creds.Login) {
 		c.warnings = append(c.warnings, "the credentials are unchanged, so a removed manager node still knows them; the cluster no longer lists this as a problem")
 	}
@@ -201,7 +201,7 @@ func (c *remoteChange) parseSettings() error {
 		return errors.New("--lock must be between 0 and 366d: nobody can delete a locked object, or shorten its lock")
 	case c.Rate != 0 && c.Rate < minUploadBytesPerSecond:
 		return errors.New("--limit-rate must be at least 1kB, or 0 for no limit")
-	case c.req.Lock != nil && c.Lock > 0 && c.Lock < 2*plan.BackupEvery:
+	case c.req.Lock != nil && c.Lock > 0 && c.Lock < 2*snapshots.BackupEvery:
 		c.warnings = append(c.warnings, "object locks are extended with each backup, and backups may be a day apart, so a lock this short can expire between two backups")
 	}
 	return nil
@@ -297,7 +297,7 @@ func (c *remoteChange) takeOverAsWriter(ctx context.Context, store remote.Store,
 		c.KeyHolders = "" // forces a new backup key, because the remote's former writer knows the current one
 	}
 	if c.url.Scheme != remote.Directory {
-		c.LoginCA = cmp.Or(c.LoginCA, plan.Managers(c.s.Cluster))
+		c.LoginCA = cmp.Or(c.LoginCA, snapshots.Managers(c.s.Cluster))
 	}
 	c.Owner = nextWriterName(last, c.s.Cluster)
 	return putWriterMarker(ctx, store, writerMarkerName(c.Owner, c.s.Cluster.Epoch))

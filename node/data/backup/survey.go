@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/remote"
@@ -93,7 +93,7 @@ func impactOfMissingSnapshots(s *state.State, name string, present map[string]re
 	})
 	for _, snap := range slices.DeleteFunc(newestBackedUpSnapshots(s, name), isWhole) {
 		found.LeftBehind = append(found.LeftBehind, toAPISnapshot(snap))
-		found.copies[snap.CustodyKey()] = plan.NoCopy(s, snap.CustodyKey())
+		found.copies[snap.CustodyKey()] = snapshots.NoCopy(s, snap.CustodyKey())
 	}
 	return found
 }
@@ -129,10 +129,10 @@ func (c *remoteChange) addExpiringBackupsToPlan(ctx context.Context, p *api.Remo
 		p.Unread = sanitizeMessage(err.Error())
 		return
 	}
-	p.Backups, p.History = describeDroppedBackups(all, plan.ExpiringBackups(c.s, before, c.Remote, all))
+	p.Backups, p.History = describeDroppedBackups(all, snapshots.ExpiringBackups(c.s, before, c.Remote, all))
 }
 
-func (c *remoteChange) storedBackups(ctx context.Context) ([]plan.StoredBackup, error) {
+func (c *remoteChange) storedBackups(ctx context.Context) ([]snapshots.StoredBackup, error) {
 	r, err := c.openNewLocation(ctx)
 	if err != nil {
 		return nil, err
@@ -142,7 +142,7 @@ func (c *remoteChange) storedBackups(ctx context.Context) ([]plan.StoredBackup, 
 	if err != nil {
 		return nil, err
 	}
-	all := make([]plan.StoredBackup, len(refs))
+	all := make([]snapshots.StoredBackup, len(refs))
 	return all, r.forEachBackup(ctx, refs, func(i int, b Backup, damage error) { all[i] = summarizeForRetention(b, damage) })
 }
 

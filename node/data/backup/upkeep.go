@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/remote"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/repository"
@@ -46,8 +46,8 @@ func (r *Reader) forEachBackup(ctx context.Context, refs []repository.BackupRef,
 	return g.Wait()
 }
 
-func summarizeForRetention(b Backup, damage error) plan.StoredBackup {
-	out := plan.StoredBackup{ID: b.ID, At: b.Time, Broken: damage != nil, States: map[string]bool{}, Chains: map[string]time.Time{}}
+func summarizeForRetention(b Backup, damage error) snapshots.StoredBackup {
+	out := snapshots.StoredBackup{ID: b.ID, At: b.Time, Broken: damage != nil, States: map[string]bool{}, Chains: map[string]time.Time{}}
 	rest := []byte(b.setup)
 	for _, snap := range b.Snapshots {
 		out.States[snap.CustodyKey()] = out.States[snap.CustodyKey()] || !snap.Proven.IsZero()
@@ -70,8 +70,8 @@ func (r *Reader) ReadAll(ctx context.Context, refs []repository.BackupRef) ([]Ba
 // retentionResult lists all backups on a remote, and the reason for keeping each backup that has not expired.
 type retentionResult struct {
 	refs []repository.BackupRef
-	all  []plan.StoredBackup
-	kept map[string]plan.KeepReason
+	all  []snapshots.StoredBackup
+	kept map[string]snapshots.KeepReason
 }
 
 func (w *remoteWorker) applyRetentionPolicy(ctx context.Context, r *Reader, broken []repository.BackupRef) (retentionResult, error) {
@@ -82,11 +82,11 @@ func (w *remoteWorker) applyRetentionPolicy(ctx context.Context, r *Reader, brok
 		return retentionResult{}, err
 	}
 	unread := slices.DeleteFunc(slices.Clone(refs), func(ref repository.BackupRef) bool { return w.contents[ref.ID].ID != "" })
-	read := make([]plan.StoredBackup, len(unread))
+	read := make([]snapshots.StoredBackup, len(unread))
 	if err := r.forEachBackup(ctx, unread, func(i int, b Backup, damage error) { read[i] = summarizeForRetention(b, damage) }); err != nil {
 		return retentionResult{}, err
 	}
-	all, contents := make([]plan.StoredBackup, len(refs)), map[string]plan.StoredBackup{}
+	all, contents := make([]snapshots.StoredBackup, len(refs)), map[string]snapshots.StoredBackup{}
 	for i, ref := range refs {
 		if all[i] = w.contents[ref.ID]; all[i].ID == "" {
 			all[i], read = read[0], read[1:]
@@ -97,7 +97,7 @@ func (w *remoteWorker) applyRetentionPolicy(ctx context.Context, r *Reader, brok
 		}
 	}
 	w.contents = contents
-	return retentionResult{refs, all, plan.RetainBackups(w.cfg.Replica.State(), w.remote, all)}, nil
+	return retentionResult{refs, all, snapshots.RetainBackups(w.cfg.Replica.State(), w.remote, all)}, nil
 }
 
 func containsBackup(refs []repository.BackupRef, ref repository.BackupRef) bool {
@@ -147,7 +147,7 @@ func (w *remoteWorker) checkForDamage(ctx context.Context, r *Reader, readAll bo
 	before := w.cfg.Replica.State().Remotes.At(w.remote.Name)
 	if last := before.Tasks[state.TaskCheck]; readAll {
 		opts.ReadBytes = -1
-	} else if last.Requested <= last.Index && time.Since(before.Damage.Since) < plan.BackupEvery {
+	} else if last.Requested <= last.Index && time.Since(before.Damage.Since) < snapshots.BackupEvery {
 		opts.ReadBytes = 0 // this check only follows up on a repair and is repeated often, so it downloads no data
 	}
 	refs, err := r.Backups(ctx)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
@@ -38,7 +38,7 @@ type backupRun struct {
 
 // backUp makes a backup of s. If some data cannot be read or is unsaved, it completes the backup without that data, and also returns
 // errBackupIncomplete.
-func (w *remoteWorker) backUp(ctx context.Context, r *Reader, s *state.State, unsaved []plan.BackupGap) (taskOutcome, error) {
+func (w *remoteWorker) backUp(ctx context.Context, r *Reader, s *state.State, unsaved []snapshots.BackupGap) (taskOutcome, error) {
 	w.backingUp.Lock()
 	defer w.backingUp.Unlock()
 	w.uploading.RLock()
@@ -50,7 +50,7 @@ func (w *remoteWorker) backUp(ctx context.Context, r *Reader, s *state.State, un
 	if err != nil {
 		return taskOutcome{}, err
 	}
-	for _, gap := range slices.Concat(unsaved, plan.BackupGaps(s, w.remote.Name, time.Now())) {
+	for _, gap := range slices.Concat(unsaved, snapshots.BackupGaps(s, w.remote.Name, time.Now())) {
 		u.gaps = append(u.gaps, gap.String())
 	}
 	out, err := u.run(ctx)
@@ -83,13 +83,13 @@ func (w *remoteWorker) beginBackup(ctx context.Context, r *Reader, s *state.Stat
 	if err := w.uploadKeysForRecovery(ctx, r, s); err != nil {
 		return nil, err
 	}
-	u := &backupRun{remoteWorker: w, from: s, cuts: plan.CutsForBackup(s, w.remote.Name)}
+	u := &backupRun{remoteWorker: w, from: s, cuts: snapshots.CutsForBackup(s, w.remote.Name)}
 	if u.previous, err = w.newestBackup(ctx, r); err != nil {
 		return nil, err
 	}
 	var total int64
-	for _, component := range plan.BackedUp(s, w.remote.Name) {
-		for _, snap := range plan.BackupSnapshots(s.ComponentSnapshots(component)) {
+	for _, component := range snapshots.BackedUp(s, w.remote.Name) {
+		for _, snap := range snapshots.BackupSnapshots(s.ComponentSnapshots(component)) {
 			total += snap.Size
 		}
 	}
@@ -101,9 +101,9 @@ func (w *remoteWorker) beginBackup(ctx context.Context, r *Reader, s *state.Stat
 
 func (u *backupRun) run(ctx context.Context) (taskOutcome, error) {
 	copies := map[string]state.OffsiteCopy{}
-	for _, component := range plan.BackedUp(u.from, u.remote.Name) {
+	for _, component := range snapshots.BackedUp(u.from, u.remote.Name) {
 		if snaps := u.addServiceSnapshots(ctx, component); len(snaps) > 0 {
-			u.next.Snapshots, copies[component] = append(u.next.Snapshots, snaps...), plan.CopyOf(snaps)
+			u.next.Snapshots, copies[component] = append(u.next.Snapshots, snaps...), snapshots.CopyOf(snaps)
 		}
 	}
 	u.addPackages(ctx)
@@ -117,7 +117,7 @@ func (u *backupRun) run(ctx context.Context) (taskOutcome, error) {
 	if err != nil {
 		return taskOutcome{}, err
 	}
-	return taskOutcome{backup: state.BackupRecord{ID: made.ID, At: made.Time.UTC(), Setup: plan.SetupDigest(u.from)}, copies: u.changedOffsiteCopies(copies, made.Time.UTC()),
+	return taskOutcome{backup: state.BackupRecord{ID: made.ID, At: made.Time.UTC(), Setup: snapshots.SetupDigest(u.from)}, copies: u.changedOffsiteCopies(copies, made.Time.UTC()),
 		summary: fmt.Sprintf("backup %s has %s and %s; %s sent", made.ID, countWithNoun(len(copies), "state"), countWithNoun(len(u.next.Packages), "package"), units.Bytes(u.to.Progress().Uploaded))}, nil
 }
 
@@ -125,7 +125,7 @@ func (u *backupRun) run(ctx context.Context) (taskOutcome, error) {
 // from the cluster or from the previous backup.
 func (u *backupRun) addServiceSnapshots(ctx context.Context, component string) []state.Snapshot {
 	candidates := u.from.ComponentSnapshots(component)
-	newest := plan.CopyOf(plan.BackupSnapshots(candidates))
+	newest := snapshots.CopyOf(snapshots.BackupSnapshots(candidates))
 	if u.from.Offsite.Has(state.OffsiteKey(u.remote.Name, component)) { // without an entry in State.Offsite, the previous backup may belong to another cluster
 		for _, snap := range u.previous.SnapshotsOf(component) {
 			if !u.from.Snapshots.Has(snap.Key()) && (newest.ID == "" || snap.Generation < newest.Generation) {
@@ -133,7 +133,7 @@ func (u *backupRun) addServiceSnapshots(ctx context.Context, component string) [
 			}
 		}
 	}
-	wanted, told := plan.CopyOf(plan.BackupSnapshots(candidates)), false
+	wanted, told := snapshots.CopyOf(snapshots.BackupSnapshots(candidates)), false
 	added, uploaded := map[uint64]bool{}, u.from.Offsite.At(state.OffsiteKey(u.remote.Name, component)).Generation
 	if u.from.Remotes.At(u.remote.Name).Tasks[state.TaskBackup].Failure.Cause != "" {
 		uploaded = 0 // the failed backup may have skipped the end of an older WAL chain
@@ -141,8 +141,8 @@ func (u *backupRun) addServiceSnapshots(ctx context.Context, component string) [
 	slices.SortFunc(candidates, func(a, b state.Snapshot) int { return cmp.Compare(a.Generation, b.Generation) })
 	known := u.from
 	for failures, caughtUp := 0, 0; ; {
-		chosen := plan.BackupSnapshots(candidates)
-		chosen = append(chosen, plan.ClosedChains(candidates, chosen, uploaded)...)
+		chosen := snapshots.BackupSnapshots(candidates)
+		chosen = append(chosen, snapshots.ClosedChains(candidates, chosen, uploaded)...)
 		for _, snap := range candidates {
 			if u.cuts[snap.Key()] && !slices.ContainsFunc(chosen, func(x state.Snapshot) bool { return x.Generation == snap.Generation }) {
 				chosen = append(chosen, snap)
@@ -162,7 +162,7 @@ func (u *backupRun) addServiceSnapshots(ctx context.Context, component string) [
 		// Switch to newer snapshots: an upload may take hours, but nodes replace a WAL snapshot every minute and delete the old data.
 		if now := u.cfg.Replica.State(); known.Snapshots.Has(snap.Key()) && !now.Snapshots.Has(snap.Key()) && caughtUp < maxSwitchesToNewerSnapshot && u.fatal == nil {
 			candidates = appendNewerSnapshots(candidates, now.ComponentSnapshots(component))
-			wanted = plan.CopyOf(plan.BackupSnapshots(candidates))
+			wanted = snapshots.CopyOf(snapshots.BackupSnapshots(candidates))
 			known = now
 			caughtUp++
 			continue
@@ -224,7 +224,7 @@ func (u *backupRun) addTrees(ctx context.Context, scope repository.Scope, source
 
 func (u *backupRun) addPackages(ctx context.Context) {
 	// Skip the packages of old generations: a recovery never restores them, and monthly backups would keep every image of a year.
-	packages, sources := plan.BackupPackages(u.from, nil), u.cfg.Sources(nil)
+	packages, sources := snapshots.BackupPackages(u.from, nil), u.cfg.Sources(nil)
 	for _, tree := range state.SortedKeys(packages) {
 		if err := u.addTrees(ctx, PackagesScope, sources, tree); err == nil {
 			u.next.Packages = append(u.next.Packages, tree)
@@ -257,7 +257,7 @@ func (u *backupRun) isIdenticalRetry(copies map[string]state.OffsiteCopy) bool {
 	r := u.from.Remotes.At(u.remote.Name)
 	last := r.Tasks[state.TaskBackup]
 	return len(u.gaps) > 0 && last.Failure.Cause == state.CauseSource && last.Requested <= last.Index &&
-		r.Last.ID == u.previous.ID && r.Last.Setup == plan.SetupDigest(u.from) && time.Since(r.Last.At).Abs() < plan.BackupEvery &&
+		r.Last.ID == u.previous.ID && r.Last.Setup == snapshots.SetupDigest(u.from) && time.Since(r.Last.At).Abs() < snapshots.BackupEvery &&
 		len(u.changedOffsiteCopies(copies, time.Time{})) == 0 && slices.Equal(u.next.Packages, u.previous.Packages)
 }
 
@@ -273,7 +273,7 @@ func (u *backupRun) commit(ctx context.Context) (made repository.Backup, err err
 	if u.next.checkpoint, err = u.to.AddBytes(ctx, StateScope, checkpoint.Bytes()); err != nil {
 		return made, err
 	}
-	u.next.setup = plan.SetupDigest(u.from)
+	u.next.setup = snapshots.SetupDigest(u.from)
 	items, err := u.next.repositoryItems()
 	if err != nil {
 		return made, err
@@ -297,7 +297,7 @@ func (u *backupRun) changedOffsiteCopies(copies map[string]state.OffsiteCopy, at
 	}
 	for component, c := range copies {
 		switch before := u.from.Offsite.At(prefix + component); {
-		case !plan.SameSnapshot(c, before):
+		case !snapshots.SameSnapshot(c, before):
 			c.Uploaded = at
 		case c.Verified != before.Verified:
 			c.Uploaded = before.Uploaded

@@ -14,7 +14,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/health"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/security/keyring"
@@ -49,8 +49,8 @@ type remoteWorker struct {
 
 	recording sync.Mutex // held from reading the remote's entry in State until it is updated
 
-	listing  sync.Mutex                   // guards contents
-	contents map[string]plan.StoredBackup // cached tables of contents, by backup id
+	listing  sync.Mutex                        // guards contents
+	contents map[string]snapshots.StoredBackup // cached tables of contents, by backup id
 
 	broken atomic.Pointer[[]repository.BackupRef] // the backups that the last check found broken
 }
@@ -65,7 +65,7 @@ type taskOutcome struct {
 }
 
 func (w *remoteWorker) run(ctx context.Context) (err error) {
-	if w.remote.Writable() && w.remote.KeyHolders != plan.KeyHolders(w.cluster) {
+	if w.remote.Writable() && w.remote.KeyHolders != snapshots.KeyHolders(w.cluster) {
 		if err := w.rotateBackupKey(ctx); !errors.Is(err, errCredentialsLost) { // lost credentials are reported by the first task
 			return err
 		}
@@ -96,7 +96,7 @@ func (w *remoteWorker) run(ctx context.Context) (err error) {
 // isOutdated reports whether the remote's settings, or the set of managers that know its keys, have changed since the worker started.
 func (w *remoteWorker) isOutdated(s *state.State) bool {
 	return s.Remotes.At(w.remote.Name).Revision != w.remote.Revision || keyring.Exposed(s.Cluster) ||
-		plan.KeyHolders(s.Cluster) != plan.KeyHolders(w.cluster)
+		snapshots.KeyHolders(s.Cluster) != snapshots.KeyHolders(w.cluster)
 }
 
 func (w *remoteWorker) rotateBackupKey(ctx context.Context) error {
@@ -109,7 +109,7 @@ func (w *remoteWorker) rotateBackupKey(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	creds.Ring, cfg.KeyHolders = creds.Ring.Rotated(), plan.KeyHolders(w.cluster)
+	creds.Ring, cfg.KeyHolders = creds.Ring.Rotated(), snapshots.KeyHolders(w.cluster)
 	if cfg.Secret, err = creds.encrypt(cfg.Name, w.managersKeyring()); err != nil {
 		return err
 	}
@@ -125,7 +125,7 @@ func (w *remoteWorker) runDueTasks(ctx context.Context, tasks ...state.RemoteTas
 		s, now := w.cfg.Replica.State(), time.Now()
 		next, pause := tasks[0], maxWorkerSleep
 		for _, task := range tasks {
-			if d, ok := plan.TaskWait(s, s.Remotes.At(w.remote.Name), task, now); ok && d < pause {
+			if d, ok := snapshots.TaskWait(s, s.Remotes.At(w.remote.Name), task, now); ok && d < pause {
 				next, pause = task, d
 			}
 		}
@@ -141,7 +141,7 @@ func (w *remoteWorker) runDueTasks(ctx context.Context, tasks ...state.RemoteTas
 
 // runAndRecordTask runs a task and records its outcome in the Raft log. If it returns an error, the worker stops.
 func (w *remoteWorker) runAndRecordTask(ctx context.Context, s *state.State, task state.RemoteTask, prune api.PruneRequest) (err error) {
-	var unsaved []plan.BackupGap
+	var unsaved []snapshots.BackupGap
 	if task == state.TaskBackup {
 		s, unsaved, err = w.saveUndeployedData(ctx, s)
 	} else if err = w.upkeep.Acquire(ctx, 1); err == nil {
@@ -173,7 +173,7 @@ func (w *remoteWorker) runAndRecordTask(ctx context.Context, s *state.State, tas
 	return w.recordTask(ctx, task, record, out)
 }
 
-func (w *remoteWorker) runTask(ctx context.Context, s *state.State, task state.RemoteTask, prune api.PruneRequest, unsaved []plan.BackupGap) (taskOutcome, error) {
+func (w *remoteWorker) runTask(ctx context.Context, s *state.State, task state.RemoteTask, prune api.PruneRequest, unsaved []snapshots.BackupGap) (taskOutcome, error) {
 	r, err := w.openReader(ctx)
 	if err == nil && w.remote.Writable() {
 		ctx = withListingCache(ctx, r)

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent"
@@ -139,10 +139,10 @@ func (n *Runner) takeSnapshotGroupsForBackup(ctx context.Context, states []state
 	for _, listed := range states {
 		s := n.Cluster.Raft.State()
 		inst, exists := s.Instances.Get(listed.Key)
-		if !exists || tried[inst.Key] || inst.CopiesLive() || len(plan.CutMates(s, inst)) == 0 {
+		if !exists || tried[inst.Key] || inst.CopiesLive() || len(snapshots.CutMates(s, inst)) == 0 {
 			continue
 		}
-		parts := plan.BackupCut(s, inst, time.Now())
+		parts := snapshots.BackupCut(s, inst, time.Now())
 		if len(parts) == 1 {
 			continue
 		}
@@ -170,11 +170,11 @@ func (n *Runner) snapshotForBackup(ctx context.Context, s *state.State, inst sta
 		out.Summary = "the service has not run yet, so it has no data"
 		return out
 	}
-	if _, server, _ := state.SplitCustodyKey(plan.BackedUpIn(s, inst.CustodyKey())); server != inst.Service && (s.Policy(inst.System, inst.Service).Every == 0 || inst.Halted != "") {
+	if _, server, _ := state.SplitCustodyKey(snapshots.BackedUpIn(s, inst.CustodyKey())); server != inst.Service && (s.Policy(inst.System, inst.Service).Every == 0 || inst.Halted != "") {
 		out.Summary = "the service's data is in the snapshot of its database server, " + server
 		return out
 	}
-	if snap, ok := plan.CompleteSnapshot(s, inst.CustodyKey()); ok && inst.Halted != "" && !state.RestsWithData(s, inst) {
+	if snap, ok := snapshots.CompleteSnapshot(s, inst.CustodyKey()); ok && inst.Halted != "" && !state.RestsWithData(s, inst) {
 		out.Summary = snapshotSummary(snap.Generation, false)
 		return out
 	}
@@ -252,7 +252,7 @@ func (n *Runner) awaitBackupTask(ctx context.Context, names []string, task state
 func (n *Runner) snapshotUndeployedForBackup(ctx context.Context, s *state.State, system string, remotes []string) (all []api.BackupOutcome) {
 	components := map[string]bool{}
 	for _, remote := range remotes {
-		for _, component := range plan.UndeployedInBackup(s, remote) {
+		for _, component := range snapshots.UndeployedInBackup(s, remote) {
 			if system == "" || strings.HasPrefix(component, system+"/") {
 				components[component] = true
 			}
@@ -272,7 +272,7 @@ func (n *Runner) snapshotUndeployedForBackup(ctx context.Context, s *state.State
 
 // finalSnapshot returns a snapshot with every write to an undeployed component, and takes it if s has none.
 func (n *Runner) finalSnapshot(ctx context.Context, s *state.State, component string) (state.Snapshot, error) {
-	if snap, ok := plan.CompleteSnapshot(s, component); ok {
+	if snap, ok := snapshots.CompleteSnapshot(s, component); ok {
 		return snap, nil
 	}
 	err := retryDuringElections(ctx, func() (err error) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/model/budget"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/facts"
@@ -139,7 +139,7 @@ func (e *evictor) freeTargetIfReachable(s *state.State, free int64) int64 {
 	if err != nil || free <= space.Free {
 		return free
 	}
-	for _, old := range plan.OldPackages(s) {
+	for _, old := range snapshots.OldPackages(s) {
 		if id, err := snapshotstore.ParseID(old.Tree); err == nil {
 			space.Free += e.packageSize(id)
 		}
@@ -153,7 +153,7 @@ func (e *evictor) freeTargetIfReachable(s *state.State, free int64) int64 {
 func (e *evictor) runEvictionRound(ctx context.Context, q diskSpaceRequest) {
 	s := e.cfg.Replica.State()
 	if s.Index != e.forOthersAt {
-		e.forOthers = e.freeTargetIfReachable(s, facts.FreeToAnnounce(plan.FreeForSecondCopies(s, e.cfg.Node)))
+		e.forOthers = e.freeTargetIfReachable(s, facts.FreeToAnnounce(snapshots.FreeForSecondCopies(s, e.cfg.Node)))
 		e.forOthersAt = s.Index
 	}
 	if e.forOthers > 0 && e.cfg.AnnounceRoom != nil {
@@ -200,8 +200,8 @@ func (e *evictor) deleteRecreatableData(ctx context.Context, s *state.State) err
 
 func (e *evictor) evictSnapshots(ctx context.Context, s *state.State) error {
 	e.forCopies = 0 // do not move one snapshot to a backup remote only to make room for a second copy of another
-	maps.DeleteFunc(e.failed, func(_ string, at time.Time) bool { return time.Since(at) > plan.BackupEvery })
-	snaps := plan.EvictableSnapshots(s, e.cfg.Node)
+	maps.DeleteFunc(e.failed, func(_ string, at time.Time) bool { return time.Since(at) > snapshots.BackupEvery })
+	snaps := snapshots.EvictableSnapshots(s, e.cfg.Node)
 	// Try recently failed snapshots last, so that one damaged snapshot does not block all evictions.
 	slices.SortStableFunc(snaps, func(a, b state.Snapshot) int { return e.failed[a.ID].Compare(e.failed[b.ID]) })
 	for _, snap := range snaps {
@@ -234,7 +234,7 @@ func (e *evictor) evictPackages(ctx context.Context, s *state.State) error {
 		return err
 	}
 	givenUp := map[string]bool{}
-	for _, old := range plan.OldPackages(s) {
+	for _, old := range snapshots.OldPackages(s) {
 		if !e.lacksDiskSpace() {
 			break
 		}
@@ -284,7 +284,7 @@ func treesToRetain(s *state.State, node string, givenUp map[string]bool) snapsho
 	whole := neededPackages(s)
 	maps.Copy(whole, buildOutputs(s))
 	var outlines, going []string
-	for _, old := range plan.OldPackages(s) {
+	for _, old := range snapshots.OldPackages(s) {
 		if givenUp[old.Tree] {
 			delete(whole, old.Tree)
 			going = append(going, old.Tree)

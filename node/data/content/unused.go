@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -41,7 +41,7 @@ func (c *Store) CollectNow(ctx context.Context, dryRun bool) api.CollectedPackag
 // packagesInUseOn returns the packages whose unpacked directories a node uses, or will need at once if a deployment is rolled back.
 func packagesInUseOn(s *state.State, node string) map[string]bool {
 	pkgs, old := map[string]bool{}, map[string]bool{}
-	for _, p := range plan.OldPackages(s) {
+	for _, p := range snapshots.OldPackages(s) {
 		old[p.Tree] = true
 	}
 	for inst := range s.InstancesAndReplicasOn(node) {

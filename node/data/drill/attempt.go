@@ -8,7 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/drills"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/data/backup"
@@ -25,15 +26,15 @@ type drillRun struct {
 	began time.Time
 
 	reader       *backup.Reader
-	backup       string          // id of the backup being tested
-	contents     backup.Backup   // its table of contents
-	backupState  *state.State    // the cluster State stored in the backup
-	openDuration time.Duration   // time taken to open the remote and read the backup's State
-	scope        plan.DrillScope // the services that the drill would run on a node with unlimited resources
+	backup       string            // id of the backup being tested
+	contents     backup.Backup     // its table of contents
+	backupState  *state.State      // the cluster State stored in the backup
+	openDuration time.Duration     // time taken to open the remote and read the backup's State
+	scope        drills.DrillScope // the services that the drill would run on a node with unlimited resources
 	members      map[string]Member
 	memory       map[string]int64 // bytes of memory that each service uses in production
 
-	outcome  plan.DrillOutcome
+	outcome  drills.DrillOutcome
 	report   Report // the node's report on which outcome is based
 	ranOn    string // name of the node that ran the drill
 	onlyRead bool   // the files were only read, not restored; see Order.AsStream
@@ -80,13 +81,13 @@ func (a *drillRun) addNote(format string, args ...any) {
 
 func (a *drillRun) openRemote(ctx context.Context) error {
 	s := a.cfg.Replica.State()
-	subject, deployed := plan.DrillSubject(s, a.subject.System, a.subject.Service)
+	subject, deployed := drills.DrillSubject(s, a.subject.System, a.subject.Service)
 	switch {
 	case a.begun.Attempts > maxInterruptedDrillAttempts:
 		return fmt.Errorf("the restore drill was interrupted %d times", maxInterruptedDrillAttempts)
 	case !deployed || subject.CustodyKey() != a.subject.CustodyKey() || !s.Remotes.Has(a.begun.Remote):
 		return errors.New("the service or the backup remote no longer exists")
-	case !plan.Verifiable(subject.Spec.Type):
+	case !snapshots.Verifiable(subject.Spec.Type):
 		return fmt.Errorf("a service of type %s cannot be isolated from production for a restore drill", subject.Spec.Type)
 	}
 	a.subject = subject
@@ -132,7 +133,7 @@ func (a *drillRun) chooseBackup(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if r, deployed := plan.DrillSubject(a.backupState, a.subject.System, a.subject.Service); deployed && r.CustodyKey() == component {
+		if r, deployed := drills.DrillSubject(a.backupState, a.subject.System, a.subject.Service); deployed && r.CustodyKey() == component {
 			a.contents = b
 			return a.collectApplicationServices(r)
 		}

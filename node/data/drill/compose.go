@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/drills"
+	"github.com/isonomia-mesh/isonomia/model/query"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/security/secrets"
 )
@@ -48,11 +50,11 @@ func NewMember(s *state.State, r state.InstanceSpec) Member {
 
 // collectApplicationServices finds the services that made up the tested service's application when the backup was made.
 func (a *drillRun) collectApplicationServices(subject state.InstanceSpec) error {
-	services := plan.ApplicationOf(a.backupState, subject.System, subject.Service)
-	a.scope = plan.ScopeOfDrill(a.backupState, subject, services)
+	services := query.ApplicationOf(a.backupState, subject.System, subject.Service)
+	a.scope = drills.ScopeOfDrill(a.backupState, subject, services)
 	a.members = map[string]Member{}
 	incomplete := map[string]string{}
-	chosen := snapshotsToRestore(a.cfg.Replica.State(), plan.RestoreSource{State: a.backupState, System: subject.System, Snapshots: a.contents.Snapshots})
+	chosen := snapshotsToRestore(a.cfg.Replica.State(), snapshots.RestoreSource{State: a.backupState, System: subject.System, Snapshots: a.contents.Snapshots})
 	for _, r := range a.scope.Members() {
 		m, err := a.serviceFromBackup(r, chosen)
 		switch {
@@ -69,7 +71,7 @@ func (a *drillRun) collectApplicationServices(subject state.InstanceSpec) error 
 	return a.setRecoveryTimes()
 }
 
-func (a *drillRun) buildDrillOrder(scope plan.DrillScope) Order {
+func (a *drillRun) buildDrillOrder(scope drills.DrillScope) Order {
 	o := NewOrder(a.backupState, a.subject.System)
 	o.Whole = true
 	members := scope.Members()
@@ -93,7 +95,7 @@ func (a *drillRun) verifyCommandFor(r state.InstanceSpec) state.Argv {
 	s := a.cfg.Replica.State()
 	now := s.Policy(r.System, r.Service).Verify
 	then := a.backupState.Policy(r.System, r.Service).Verify
-	if today, _ := plan.DrillSubject(s, r.System, r.Service); now == then || now == "" || r.Spec.Package == today.Spec.Package {
+	if today, _ := drills.DrillSubject(s, r.System, r.Service); now == then || now == "" || r.Spec.Package == today.Spec.Package {
 		return now
 	}
 	a.addNote("the backup has an earlier package of %s, so the current verify command did not run", r.Service)

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -33,7 +33,7 @@ func TestDrillLoadsWhatARestoreWould(t *testing.T) {
 		newest := test.newest
 		newest.System, newest.Service, newest.Container, newest.Generation, newest.ID, newest.At = rows.System, rows.Service, rows.Container, 2, "newest", rows.At.Add(time.Hour)
 
-		from := plan.RestoreSource{State: c.S, System: "default", Snapshots: []state.Snapshot{newest, rows, files}}
+		from := snapshots.RestoreSource{State: c.S, System: "default", Snapshots: []state.Snapshot{newest, rows, files}}
 		drilled, restored := snapshotsToRestore(c.S, from)[rows.CustodyKey()], from.SnapshotsFor(c.S, "default")[rows.CustodyKey()]
 		if drilled.ID != test.want || restored.ID != test.want {
 			t.Errorf("%s: the drill loads %q and a restore %q, want %q", name, drilled.ID, restored.ID, test.want)

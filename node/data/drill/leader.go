@@ -14,7 +14,8 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/drills"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
@@ -106,7 +107,7 @@ func nextDrill(s *state.State, now time.Time) (_ queuedDrill, due time.Time, ok 
 			return queuedDrill{subject: r, begun: record.Begun}, now, true
 		}
 	}
-	scheduled, ok := plan.NextDrill(s, now)
+	scheduled, ok := drills.NextDrill(s, now)
 	return queuedDrill{subject: scheduled.Subject, begun: state.BegunDrill{Remote: scheduled.Remote}}, scheduled.Due, ok
 }
 
@@ -141,7 +142,7 @@ func (d *Service) Drill(ctx context.Context, asked api.DrillRequest, tell func(a
 }
 
 func findServiceToDrill(s *state.State, asked api.DrillRequest) (state.InstanceSpec, error) {
-	r, ok := plan.DrillSubject(s, asked.System, asked.Service)
+	r, ok := drills.DrillSubject(s, asked.System, asked.Service)
 	if !ok && asked.Service == state.MirrorService {
 		return r, &api.Error{Code: api.CodeUsage, Message: asked.Service + " is only a disk, and has no backups of its own", Hint: "Run the drill for a service whose data is on that disk; isonomia backup status lists the services."}
 	}
@@ -179,7 +180,7 @@ func newDrillRequest(s *state.State, asked api.DrillRequest) (queuedDrill, error
 func remotesByDrillPriority(s *state.State, component string) []string {
 	drills := s.Drills.At(component).Remotes
 	rank := func(name string) int {
-		copied := s.Offsite.Has(state.OffsiteKey(name, plan.BackedUpIn(s, component)))
+		copied := s.Offsite.Has(state.OffsiteKey(name, snapshots.BackedUpIn(s, component)))
 		return slices.Index([]bool{copied && drills[name].Last.Verdict != state.DrillPassed, copied, true}, true)
 	}
 	return slices.SortedFunc(maps.Keys(maps.Collect(s.Remotes.All())), func(a, b string) int {
@@ -197,11 +198,11 @@ func (d *Service) Accept(ctx context.Context, asked api.DrillRequest) (api.Accep
 	var refusal error
 	err = d.updateDrillRecord(ctx, r.CustodyKey(), func(record *state.Drills) {
 		if table := cmp.Or(asked.Exempt, asked.Watch); table != "" {
-			*record, refusal = plan.Exempt(*record, table, asked.Exempt != "")
-		} else if out.Shrink = plan.Shrink(*record); out.Shrink != "" {
-			*record = plan.AcceptShrink(*record)
+			*record, refusal = drills.Exempt(*record, table, asked.Exempt != "")
+		} else if out.Shrink = drills.Shrink(*record); out.Shrink != "" {
+			*record = drills.AcceptShrink(*record)
 		}
-		out.Exempt = strings.Join(plan.ExemptTables(*record), ", ")
+		out.Exempt = strings.Join(drills.ExemptTables(*record), ", ")
 	})
 	if refusal != nil {
 		err = &api.Error{Code: api.CodeNotFound, Message: refusal.Error(), Hint: "If the table is new, try again after the next restore drill has counted its rows."}

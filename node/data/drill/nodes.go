@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/drills"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -24,11 +25,13 @@ const freeResourcesQueryTimeout = 30 * time.Second
 
 type nodeDrillPlan struct {
 	node     string // node id
-	scope    plan.DrillScope
+	scope    drills.DrillScope
 	asStream bool
 }
 
-func hasNoExtraServices(scope plan.DrillScope) bool { return len(scope.Members()) == len(scope.Own()) }
+func hasNoExtraServices(scope drills.DrillScope) bool {
+	return len(scope.Members()) == len(scope.Own())
+}
 
 func (a *drillRun) candidateNodes() ([]string, error) {
 	s := a.cfg.Replica.State()
@@ -46,7 +49,7 @@ func (a *drillRun) candidateNodes() ([]string, error) {
 func (a *drillRun) planForNode(ctx context.Context, node string) nodeDrillPlan {
 	s := a.cfg.Replica.State()
 	name := s.NodeName(node)
-	scope := a.scope.AllowedOn(s, s.Nodes.At(node))
+	scope := plan.DrillAllowedOn(a.scope, s, s.Nodes.At(node))
 	if hasNoExtraServices(scope) {
 		return nodeDrillPlan{node: node, scope: scope}
 	}
@@ -118,8 +121,8 @@ func (a *drillRun) tryDrillOnNodes(ctx context.Context) error {
 }
 
 func wasUnableToRun(t nodeDrillPlan, r Report) bool {
-	return r.Verdict == state.DrillUntried || slices.ContainsFunc(r.Faults, func(f plan.DrillFault) bool {
-		return f.Kind == plan.DrillHindered && t.scope.IsOwn(f.Service)
+	return r.Verdict == state.DrillUntried || slices.ContainsFunc(r.Faults, func(f drills.DrillFault) bool {
+		return f.Kind == drills.DrillHindered && t.scope.IsOwn(f.Service)
 	})
 }
 
@@ -160,7 +163,7 @@ func (a *drillRun) tryOnNode(ctx context.Context, t nodeDrillPlan) (Report, erro
 	return report, nil
 }
 
-func (a *drillRun) evaluateReport(t nodeDrillPlan, r Report) plan.DrillOutcome {
+func (a *drillRun) evaluateReport(t nodeDrillPlan, r Report) drills.DrillOutcome {
 	if t.asStream {
 		t.scope.LeftOut = maps.Clone(t.scope.LeftOut)
 		for _, m := range t.scope.Own() {
@@ -168,7 +171,7 @@ func (a *drillRun) evaluateReport(t nodeDrillPlan, r Report) plan.DrillOutcome {
 		}
 		delete(t.scope.LeftOut, a.subject.Service)
 	}
-	outcome := plan.JudgeDrill(a.cfg.Replica.State(), t.scope, r.DrillFindings)
+	outcome := drills.JudgeDrill(a.cfg.Replica.State(), t.scope, r.DrillFindings)
 	if r.Verdict != state.DrillPassed || t.asStream {
 		outcome.Verdict = r.Verdict
 		outcome.Reason = r.Reason
@@ -177,7 +180,7 @@ func (a *drillRun) evaluateReport(t nodeDrillPlan, r Report) plan.DrillOutcome {
 }
 
 // shouldReplaceOutcome reports whether a new outcome is more informative than the previous one. It adds a note about the discarded outcome.
-func (a *drillRun) shouldReplaceOutcome(next plan.DrillOutcome) bool {
+func (a *drillRun) shouldReplaceOutcome(next drills.DrillOutcome) bool {
 	switch was := a.outcome; {
 	case was.Verdict == state.DrillUntried:
 		a.addNote("could not try %s", was.Reason)
@@ -193,7 +196,7 @@ func (a *drillRun) shouldReplaceOutcome(next plan.DrillOutcome) bool {
 	return true
 }
 
-func (a *drillRun) setOutcome(outcome plan.DrillOutcome, r Report, node string) {
+func (a *drillRun) setOutcome(outcome drills.DrillOutcome, r Report, node string) {
 	a.outcome = outcome
 	a.report = r
 	a.ranOn = node

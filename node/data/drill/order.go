@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/drills"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
@@ -124,9 +124,9 @@ type Report struct {
 	NoRoom  bool          `json:",omitempty"` // the drill could not run because the node lacks resources
 	Unread  string        `json:",omitempty"` // why a containerized database could not read all of its data
 
-	plan.DrillFindings
+	drills.DrillFindings
 	OtherAmounts map[string]state.Amounts `json:",omitempty"` // how much data each of the other tested services has
-	Room         plan.DrillRoom           `json:",omitzero"`
+	Room         drills.DrillRoom         `json:",omitzero"`
 	Refused      map[string]string        `json:",omitempty"` // by service name, why the node cannot run that service
 }
 

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/drills"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/data/backup"
@@ -64,7 +64,7 @@ func (a *drillRun) runOrderOnNode(ctx context.Context, node string, o Order, tel
 	} else if err == nil {
 		r, err = a.sendOrder(ctx, node, o, tell)
 	}
-	r.Faults = slices.DeleteFunc(r.Faults, func(f plan.DrillFault) bool { // Workers are untrusted, so ignore faults that they report for services outside this drill.
+	r.Faults = slices.DeleteFunc(r.Faults, func(f drills.DrillFault) bool { // Workers are untrusted, so ignore faults that they report for services outside this drill.
 		return !slices.ContainsFunc(o.Members, func(m Member) bool { return m.Spec.Service == f.Service })
 	})
 	switch {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/drills"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -83,11 +83,11 @@ func (a *drillRun) addResultToDrillRecord(record *state.Drills, store string, d 
 	}
 	interrupted := record.Begun
 	record.Begun = a.begun
-	*record, d = plan.AfterDrill(*record, d, a.dataAmountsOf(store))
+	*record, d = drills.AfterDrill(*record, d, a.dataAmountsOf(store))
 	if !isSubject {
 		record.Begun = interrupted
 	}
-	switch shrink := plan.Shrink(*record); {
+	switch shrink := drills.Shrink(*record); {
 	case shrink == "":
 	case !isSubject:
 		a.addNote("the data of %s has shrunk: %s", store, shrink)

@@ -8,20 +8,20 @@ import (
 	"strings"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // snapshotsToRestore returns the snapshots that a restore of the whole system from a backup would load, by component. Data that such a restore would
 // skip or refuse gets its newest snapshot, so that the drill shows what is wrong with it.
-func snapshotsToRestore(now *state.State, from plan.RestoreSource) map[string]state.Snapshot {
+func snapshotsToRestore(now *state.State, from snapshots.RestoreSource) map[string]state.Snapshot {
 	chosen := from.SnapshotsFor(now, from.System)
 	for _, x := range from.Snapshots {
 		if _, has := chosen[x.CustodyKey()]; has || x.System != from.System {
 			continue
 		}
 		chosen[x.CustodyKey()] = x
-		if usable := plan.UsableSnapshots(from.Snapshots, x.CustodyKey()); len(usable) > 0 {
+		if usable := snapshots.UsableSnapshots(from.Snapshots, x.CustodyKey()); len(usable) > 0 {
 			chosen[x.CustodyKey()] = usable[len(usable)-1]
 		}
 	}
@@ -89,7 +89,7 @@ func (a *drillRun) databasesNewerThan(snap state.Snapshot) (databases []string) 
 		if !snap.IsChain() || m.Spec.Carrier != snap.CustodyKey() {
 			continue
 		}
-		if _, covered := plan.EarliestDrillTarget(a.backupState, m.Spec, snap.Archive); !covered {
+		if _, covered := snapshots.EarliestDrillTarget(a.backupState, m.Spec, snap.Archive); !covered {
 			databases = append(databases, service)
 		}
 	}
@@ -106,7 +106,7 @@ func (a *drillRun) recoveryTimeInWALChain(chain state.Archive, isOnlyStore bool)
 	if !a.begun.Random || !isOnlyStore {
 		return end
 	}
-	from, _ := plan.EarliestDrillTarget(a.backupState, a.scope.Subject, chain)
+	from, _ := snapshots.EarliestDrillTarget(a.backupState, a.scope.Subject, chain)
 	return end.Add(-rand.N(max(end.Sub(from), 1)).Truncate(time.Microsecond))
 }
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
 	"github.com/isonomia-mesh/isonomia/model/budget"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
 
@@ -38,7 +38,7 @@ func (r Refusal) Error() string { return r.Reason }
 // Judge returns a Refusal if the forecast exceeds what is allowed, so that the snapshot must not start.
 func Judge(allowed budget.Allowance, f budget.Forecast) error {
 	if obstacle := allowed.Obstacle(f); obstacle != budget.NoObstacle {
-		return Refusal{obstacle, plan.DescribeObstacle(obstacle, f)}
+		return Refusal{obstacle, timelines.DescribeObstacle(obstacle, f)}
 	}
 	return nil
 }

@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
@@ -31,7 +31,7 @@ func (n *Collector) Copies(ctx context.Context, s *state.State, system, service 
 func withoutContainedCopies(s *state.State, all state.Copies) state.Copies {
 	return all.Where(func(x state.Copy) bool {
 		if x.Kind == state.CopySnapshot {
-			return !plan.Superseded(s, *x.Snapshot)
+			return !snapshots.Superseded(s, *x.Snapshot)
 		}
 		return !state.IsMirror(x.Component) && (x.Kind != state.CopyLive || s.Custody.At(x.Component).Server() == "")
 	})
@@ -68,11 +68,11 @@ func (n *Collector) findLeftoverDataCopies(ctx context.Context, s *state.State, 
 			isListed := slices.ContainsFunc(known, func(x state.Copy) bool {
 				return x.Component == component && x.Node == a.Node && !x.IsStored()
 			})
-			isInUse := plan.Hosts(s, a.Node, component) && !s.IsLost(component)
+			isInUse := snapshots.Hosts(s, a.Node, component) && !s.IsLost(component)
 			if isListed || isInUse {
 				continue
 			}
-			old := state.Copy{Kind: state.CopyOld, Component: component, Node: a.Node, InReach: true, At: plan.LastUsed(s, component, a.Node), Snapshot: &state.Snapshot{}}
+			old := state.Copy{Kind: state.CopyOld, Component: component, Node: a.Node, InReach: true, At: snapshots.LastUsed(s, component, a.Node), Snapshot: &state.Snapshot{}}
 			out = append(out, describeDataCopy(s, old, !a.Value[component]))
 		}
 	}
@@ -85,7 +85,7 @@ func (n *Collector) CopiesOnlyOn(ctx context.Context, s *state.State, node state
 	for _, x := range all.LostWithout(state.On(node.ID)) {
 		lost = append(lost, describeDataCopy(s, x, true))
 	}
-	for _, system := range plan.LackWrites(s, node.ID) { // only these systems matter: in the others, the live data contains everything that moves have left behind
+	for _, system := range snapshots.LackWrites(s, node.ID) { // only these systems matter: in the others, the live data contains everything that moves have left behind
 		files := n.findLeftoverDataCopies(ctx, s, system, []string{node.ID}, all)
 		lost = append(lost, slices.DeleteFunc(files, func(x api.DataCopy) bool { return !x.Only })...)
 	}

@@ -11,8 +11,8 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -56,7 +56,7 @@ func (n *Collector) Collect(ctx context.Context, req api.GCRequest) (api.GC, err
 	if err := CheckServicesKnown(n.Cluster.State(), req, out.States); err != nil && !req.Undeployed && len(out.Unreached) == 0 {
 		return api.GC{}, err
 	}
-	asked := plan.Collection{System: req.System, Services: req.Services, Keep: req.Keep, Strays: req.Strays}
+	asked := snapshots.Collection{System: req.System, Services: req.Services, Keep: req.Keep, Strays: req.Strays}
 	out.States = append(out.States, n.forgetLost(ctx, req, asked)...)
 	if req.Undeployed {
 		if err := n.discardRest(ctx, req, &out, unreached); err != nil {
@@ -112,7 +112,7 @@ func (n *Collector) askAllForGarbage(ctx context.Context, req api.GCRequest) (ou
 }
 
 // forgetLost ends the custodies of undeployed services whose data are on no node.
-func (n *Collector) forgetLost(ctx context.Context, req api.GCRequest, asked plan.Collection) (out []api.CollectedState) {
+func (n *Collector) forgetLost(ctx context.Context, req api.GCRequest, asked snapshots.Collection) (out []api.CollectedState) {
 	s := n.Cluster.State()
 	for _, component := range asked.Forgets(s) {
 		held := s.Custody.At(component)
@@ -136,7 +136,7 @@ func (n *Collector) forgetLost(ctx context.Context, req api.GCRequest, asked pla
 }
 
 // dropBeyond drops the snapshots that were asked for, and marks the collected states of which none stays.
-func (n *Collector) dropBeyond(ctx context.Context, req api.GCRequest, asked plan.Collection, before *state.State, collected []api.CollectedState) ([]api.DroppedSnapshot, error) {
+func (n *Collector) dropBeyond(ctx context.Context, req api.GCRequest, asked snapshots.Collection, before *state.State, collected []api.CollectedState) ([]api.DroppedSnapshot, error) {
 	out := []api.DroppedSnapshot{}
 	if req.Keep == nil && !req.Strays {
 		return out, nil
@@ -177,8 +177,8 @@ func (n *Collector) dropBeyond(ctx context.Context, req api.GCRequest, asked pla
 	return out, nil
 }
 
-// ending returns plan.Collection.Ending for the states that a dry run has found.
-func ending(s *state.State, asked plan.Collection, found []api.CollectedState) []string {
+// ending returns snapshots.Collection.Ending for the states that a dry run has found.
+func ending(s *state.State, asked snapshots.Collection, found []api.CollectedState) []string {
 	components := asked.Forgets(s)
 	for _, c := range found {
 		if c.Last {
@@ -194,7 +194,7 @@ func sparedStrays(s *state.State, req api.GCRequest, dropped []api.DroppedSnapsh
 	for _, snap := range s.Snapshots.Prefix(req.System + "/") {
 		isAsked := req.Strays && (len(req.Services) == 0 || slices.Contains(req.Services, snap.Service))
 		goes := slices.ContainsFunc(dropped, func(x api.DroppedSnapshot) bool { return x.ID == snap.ID && x.Generation == snap.Generation })
-		if isAsked && !goes && plan.HasLostWrites(s, snap) {
+		if isAsked && !goes && snapshots.HasLostWrites(s, snap) {
 			kept = append(kept, api.KeptCopy{Service: snap.Service, Container: snap.Container,
 				Why: fmt.Sprintf("stray snapshot %d contains writes that are missing from the service's current data, and that problem is not resolved yet", snap.Generation)})
 		}
@@ -287,7 +287,7 @@ func (n *Collector) StartWithEmptyData(ctx context.Context, s *state.State, comp
 	// Remove old data on all nodes first, or the service could start on it.
 	system, service, _ := state.SplitCustodyKey(component)
 	for _, a := range rpc.OnEach(ctx, callGC, n.Cluster.Up, cluster.IDsByName(s), api.GCRequest{System: system, Services: []string{service}}, n.collectHere) {
-		if a.Err != nil && plan.Hosts(s, a.Node, component) {
+		if a.Err != nil && snapshots.Hosts(s, a.Node, component) {
 			return fmt.Errorf("cannot check %s for old data of %s: %w", s.NodeName(a.Node), service, a.Err)
 		}
 		for _, old := range a.Value.States {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/data/backup"
@@ -16,7 +16,7 @@ import (
 // SourceServer returns the custody key under which a system stores the data of a database server, or of a database inside such a server.
 func SourceServer(s *state.State, system string, of state.InstanceSpec) string {
 	if of.DataVolume() != "" {
-		return plan.NameAmong(s, plan.Counterpart(s, system, of), nil, "", 0)
+		return snapshots.NameAmong(s, snapshots.Counterpart(s, system, of), nil, "", 0)
 	}
 	_, service, container := state.SplitCustodyKey(cmp.Or(of.Server(), of.CustodyKey()))
 	return cmp.Or(s.Custody.At(state.CustodyKey(system, of.Service, of.Container)).Server(), state.CustodyKey(system, service, container))
@@ -40,8 +40,8 @@ func (r *Recoverer) fetchWALChainForTime(ctx context.Context, s *state.State, co
 	} else if _, err := remoteNamed(s, req.Remote); err != nil {
 		return state.Snapshot{}, err
 	}
-	if snap, ok := plan.ChainAt(q.seen, req.At); ok {
-		if staysThere := !slices.Contains(snap.Holders, r.cfg.Node) && snap.CustodyKey() == to.DataKey() && plan.GrowsOnRemote(s, snap); staysThere {
+	if snap, ok := snapshots.ChainAt(q.seen, req.At); ok {
+		if staysThere := !slices.Contains(snap.Holders, r.cfg.Node) && snap.CustodyKey() == to.DataKey() && snapshots.GrowsOnRemote(s, snap); staysThere {
 			return snap, nil
 		}
 		err := r.cfg.FetchSnapshot(ctx, s, snap)
@@ -49,7 +49,7 @@ func (r *Recoverer) fetchWALChainForTime(ctx context.Context, s *state.State, co
 			return snap, nil
 		}
 		trouble = fmt.Sprintf("; snapshot %d cannot be read: %v", snap.Generation, err)
-	} else if earlier, later, isBridged := plan.BridgeAt(q.seen, req.At); isBridged {
+	} else if earlier, later, isBridged := snapshots.BridgeAt(q.seen, req.At); isBridged {
 		snap, err := r.cfg.Bridge(ctx, s, earlier, later)
 		if err == nil {
 			return snap, nil
@@ -93,7 +93,7 @@ func (q *pointInTimeSearch) searchRemote(ctx context.Context, s *state.State, re
 		}
 	}
 	q.seen = append(q.seen, snaps...)
-	snap, ok := plan.ChainAt(snaps, q.req.At)
+	snap, ok := snapshots.ChainAt(snaps, q.req.At)
 	if !ok {
 		return none, nil
 	}
@@ -113,13 +113,13 @@ func (q *pointInTimeSearch) timeNotCoveredError(trouble string) error {
 		code, what = api.CodeFailed, "cannot be restored from"
 	}
 	return &api.Error{Code: code, Hint: fmt.Sprintf("Nothing was changed. See isonomia snapshots %s --system %s.", service, system),
-		Message: fmt.Sprintf("%s %s the WAL archive of %s, which covers %s%s", q.req.At.UTC().Format(time.RFC3339Nano), what, service, cmp.Or(plan.DescribeCoverage(q.seen), "no time"), trouble)}
+		Message: fmt.Sprintf("%s %s the WAL archive of %s, which covers %s%s", q.req.At.UTC().Format(time.RFC3339Nano), what, service, cmp.Or(snapshots.DescribeCoverage(q.seen), "no time"), trouble)}
 }
 
 // newestDataKey returns the custody key whose snapshots have the newest data of from: either from itself, or its database server. s and snaps belong
 // to the source of the copy.
 func newestDataKey(s *state.State, snaps []state.Snapshot, from string, to state.InstanceSpec, generation uint64) string {
-	if to.Carrier != "" && generation == 0 && plan.ComesInCarrier(s, snaps, from) {
+	if to.Carrier != "" && generation == 0 && snapshots.ComesInCarrier(s, snaps, from) {
 		return s.Custody.At(from).Carrier
 	}
 	return from

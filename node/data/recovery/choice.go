@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -38,12 +38,12 @@ func (o snapshotCatalog) chooseSnapshot(s *state.State, to state.InstanceSpec, r
 	if err != nil || !req.WholeSystem || req.Generation != 0 {
 		return snap, err
 	}
-	chosen := plan.RestoreSource{State: o.state, System: snap.System, Snapshots: o.snaps}.SnapshotsFor(s, to.System)
+	chosen := snapshots.RestoreSource{State: o.state, System: snap.System, Snapshots: o.snaps}.SnapshotsFor(s, to.System)
 	if inStep, ok := chosen[snap.CustodyKey()]; ok {
 		snap = inStep
 		snap.Why = ""
 	}
-	if apart := plan.OutOfStep(o.state, chosen, snap); len(apart) > 0 {
+	if apart := snapshots.OutOfStep(o.state, chosen, snap); len(apart) > 0 {
 		snap.Why = "; not of one moment with " + strings.Join(apart, ", ")
 	}
 	return snap, nil
@@ -52,12 +52,12 @@ func (o snapshotCatalog) chooseSnapshot(s *state.State, to state.InstanceSpec, r
 // snapshotFor finds the snapshot for a service, and reports whether the source had such data at all. If it had not, the error's Where is set, which
 // tells the client that it may skip the service.
 func (o snapshotCatalog) snapshotFor(to state.InstanceSpec, req api.CopySnapshotRequest) (_ state.Snapshot, existed bool, _ error) {
-	set := plan.Counterpart(o.state, cmp.Or(req.FromSystem, to.System), to)
+	set := snapshots.Counterpart(o.state, cmp.Or(req.FromSystem, to.System), to)
 	existed = slices.ContainsFunc(set.Names, func(name string) bool {
 		isKeptOut := req.FromBackup != "" && o.state.PolicyOf(name).NotOffsite // the user has excluded this data from backups
 		return o.state.Custody.Has(name) && !isKeptOut
 	})
-	name := cmp.Or(req.FromComponent, plan.NameAmong(o.state, set, o.snaps, req.Service, req.Generation))
+	name := cmp.Or(req.FromComponent, snapshots.NameAmong(o.state, set, o.snaps, req.Service, req.Generation))
 	snaps := o.snaps
 	if set.Volume != "" || req.FromComponent != "" {
 		snaps = slices.DeleteFunc(slices.Clone(snaps), func(x state.Snapshot) bool { return !set.Has(x) })

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/data/backup"
@@ -102,7 +102,7 @@ func (r *Recoverer) fetchFromBackup(ctx context.Context, s *state.State, to stat
 	component := snap.CustodyKey()
 	snap.Why = ", from backup " + src.backup.ID + snap.Why
 	if req.Generation == 0 {
-		for _, reason := range plan.PassedOver(src.state, src.backup.Snapshots, snap) {
+		for _, reason := range snapshots.PassedOver(src.state, src.backup.Snapshots, snap) {
 			snap.Why += fmt.Sprintf("; %.120s", reason)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
@@ -54,7 +54,7 @@ func (o *Offline) Find(system, service string, generation uint64) (api.BackedUpS
 			continue
 		}
 		if set := findDataSet(o.src.state, x.System, service); set.Has(x) {
-			components = append(components, plan.NameAmong(o.src.state, set, o.src.backup.Snapshots, service, generation))
+			components = append(components, snapshots.NameAmong(o.src.state, set, o.src.backup.Snapshots, service, generation))
 		} else if service == x.Service || service == x.Service+"/"+x.Container {
 			components = append(components, x.CustodyKey())
 		}
@@ -89,7 +89,7 @@ func findDataSet(s *state.State, system, service string) state.DataSet {
 
 // PassedOver explains why the snapshot that Find has chosen is not the newest that the cluster had.
 func (o *Offline) PassedOver(best api.BackedUpSnapshot) []string {
-	return plan.PassedOver(o.src.state, o.src.backup.Snapshots, state.Snapshot{System: best.System, Service: best.Service, Container: best.Type, Generation: best.Generation})
+	return snapshots.PassedOver(o.src.state, o.src.backup.Snapshots, state.Snapshot{System: best.System, Service: best.Service, Container: best.Type, Generation: best.Generation})
 }
 
 // ExportPart downloads the file or directory at path of a snapshot into the directory scratch, and then writes it to w as a tar archive. An empty

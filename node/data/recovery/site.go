@@ -11,7 +11,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/transplant"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/security/keyring"
@@ -154,7 +154,7 @@ func (t *clusterRecovery) planAllSystems(s *state.State) (err error) {
 	}
 	t.out = api.SiteRecovery{Backup: backupNameOf(t.src.backup.BackupRef), Cluster: old.Cluster.ID, Warnings: t.src.warnings,
 		Systems: []api.RecoveredSystem{}, Remotes: []string{}, Receivers: []string{}}
-	if t.out.Nodes, err = plan.MapNodes(old, s, t.req.Nodes); err != nil {
+	if t.out.Nodes, err = transplant.MapNodes(old, s, t.req.Nodes); err != nil {
 		return usageError(err)
 	}
 	names, err := chosenSystems(old, t.req.Systems)

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/data/backup"
@@ -144,7 +144,7 @@ func isBackupDamage(err error) bool {
 // pickSnapshot returns the given generation of a service's snapshots, or the best one if generation is 0. where names the source in errors.
 func pickSnapshot(snaps []state.Snapshot, component string, generation uint64, where string) (state.Snapshot, error) {
 	system, service, typ := state.SplitCustodyKey(component)
-	if usable := plan.UsableSnapshots(snaps, component); generation == 0 && len(usable) > 0 && !usable[len(usable)-1].Bad() {
+	if usable := snapshots.UsableSnapshots(snaps, component); generation == 0 && len(usable) > 0 && !usable[len(usable)-1].Bad() {
 		return usable[len(usable)-1], nil
 	}
 	var have []string

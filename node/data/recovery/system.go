@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -78,7 +79,7 @@ func describeService(s *state.State, of plan.RecoveredService) api.RecoveredServ
 func (t *clusterRecovery) warnAboutLostUndeployedData(system string, deployed []plan.RecoveredService) (warnings []string) {
 	for component := range t.src.state.Custody.Prefix(system + "/") {
 		_, name, _ := state.SplitCustodyKey(component)
-		if !state.IsMirror(component) && len(t.src.backup.SnapshotsOf(plan.BackedUpIn(t.src.state, component))) == 0 && !slices.ContainsFunc(deployed, func(s plan.RecoveredService) bool { return s.Name == name }) {
+		if !state.IsMirror(component) && len(t.src.backup.SnapshotsOf(snapshots.BackedUpIn(t.src.state, component))) == 0 && !slices.ContainsFunc(deployed, func(s plan.RecoveredService) bool { return s.Name == name }) {
 			warnings = append(warnings, fmt.Sprintf("%s was not deployed, and its data is not in this backup; an older backup may have it", name))
 		}
 	}
@@ -171,8 +172,8 @@ func (t *clusterRecovery) createSystem(ctx context.Context, sys *api.RecoveredSy
 		if err != nil {
 			return err
 		}
-		carried := plan.ComesInCarrier(t.src.state, t.src.backup.Snapshots, component)
-		if !carried && len(plan.UsableSnapshots(got, component)) == 0 && len(got) < len(t.src.backup.SnapshotsOf(component)) && !t.req.AllowEmpty {
+		carried := snapshots.ComesInCarrier(t.src.state, t.src.backup.Snapshots, component)
+		if !carried && len(snapshots.UsableSnapshots(got, component)) == 0 && len(got) < len(t.src.backup.SnapshotsOf(component)) && !t.req.AllowEmpty {
 			_, service, _ := state.SplitCustodyKey(component)
 			sys.Action = api.RecoveryRefuse
 			sys.Reason = fmt.Sprintf("the data of %s is damaged in this backup: choose another backup with --backup, or start without the data with --allow-empty", service)
@@ -224,7 +225,7 @@ func (t *clusterRecovery) fetchServiceSnapshots(ctx context.Context, sys *api.Re
 		return nil, err
 	}
 	for {
-		wanted := slices.DeleteFunc(plan.UsableSnapshots(snaps, component), func(x state.Snapshot) bool { return fetched[x.Generation] })
+		wanted := slices.DeleteFunc(snapshots.UsableSnapshots(snaps, component), func(x state.Snapshot) bool { return fetched[x.Generation] })
 		if len(wanted) == 0 {
 			return snaps, nil
 		}
@@ -273,7 +274,7 @@ func (t *clusterRecovery) resumeSystem(ctx context.Context, sys *api.RecoveredSy
 		}
 		held := state.HoldSnapshots{Node: t.cfg.Node}
 		for _, snap := range t.cfg.Replica.State().ComponentSnapshots(component) {
-			if slices.ContainsFunc(plan.UsableSnapshots(got, component), func(x state.Snapshot) bool { return x.ID == snap.ID && x.Remote == "" }) {
+			if slices.ContainsFunc(snapshots.UsableSnapshots(got, component), func(x state.Snapshot) bool { return x.ID == snap.ID && x.Remote == "" }) {
 				held.Items = append(held.Items, state.HeldSnapshot{Key: snap.Key(), ID: snap.ID})
 			}
 		}

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/budget"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/data/forecast"
 	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
@@ -55,7 +55,7 @@ func (m *Manager) WithinAllowance(ctx context.Context, s *state.State, r state.I
 	if err := m.RefusalBefore(r, generation); err != nil {
 		return err
 	}
-	allowed := plan.AllowanceBeforeUpdate(s, r.InstanceSpec)
+	allowed := timelines.AllowanceBeforeUpdate(s, r.InstanceSpec)
 	err := m.checkCostBeforeCopy(ctx, s, r, allowed)
 	if limit := allowed.DelayLimit(); err == nil && limit > 0 {
 		tooLong := forecast.Refusal{Obstacle: budget.LongDelay, Reason: fmt.Sprintf("copying the data did not finish within %v", limit)}
@@ -161,7 +161,7 @@ func (m *Manager) WarmBeforeStop(ctx context.Context, s *state.State, old state.
 		}
 		f.Walk *= 2 // count the file scan twice, because the module also walks the files of a stopped service
 		m.updateSnapshots.Store(old.CustodyKey(), preUpdateSnapshotStatus{generation: generation, forecast: f})
-		return forecast.Judge(plan.AllowanceBeforeUpdate(s, old.InstanceSpec), f)
+		return forecast.Judge(timelines.AllowanceBeforeUpdate(s, old.InstanceSpec), f)
 	})
 }
 
@@ -170,7 +170,7 @@ func (m *Manager) DumpAfterStop(ctx context.Context, s *state.State, r state.Ins
 	known := m.preUpdateSnapshotStatusOf(r.CustodyKey(), s.Systems.At(r.System).Generation)
 	if err = known.refusal; err == nil {
 		began := time.Now()
-		limit := plan.AllowanceBeforeUpdate(s, r.InstanceSpec).PauseLimit(known.forecast)
+		limit := timelines.AllowanceBeforeUpdate(s, r.InstanceSpec).PauseLimit(known.forecast)
 		err = runWithDeadline(ctx, began.Add(limit), pauseTooLongError(limit), func(ctx context.Context) (err error) {
 			d, err = m.cfg.Dump(ctx, s, r, data.Ended)
 			return err

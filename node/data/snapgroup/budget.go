@@ -10,8 +10,10 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/model/budget"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/query"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/data/forecast"
 	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
@@ -26,8 +28,8 @@ const pauseForecastValidity = 5 * time.Second
 func snapshotCostLimitsFor(s *state.State, q rpc.CutRequest, r state.Instance, why string) budget.Allowance {
 	switch {
 	case q.Before > 0:
-		return plan.AllowanceBeforeUpdate(s, r.InstanceSpec)
-	case why == plan.WhySecondCopy:
+		return timelines.AllowanceBeforeUpdate(s, r.InstanceSpec)
+	case why == snapshots.WhySecondCopy:
 		return budget.DefaultCopy()
 	}
 	return budget.RequiredSnapshot()
@@ -37,7 +39,7 @@ func snapshotCostLimitsFor(s *state.State, q rpc.CutRequest, r state.Instance, w
 func (c *localGroup) runWithinCostLimits(ctx context.Context, s *state.State, x *groupStore, work func(context.Context) error) error {
 	_, freezes := c.manager.cfg.Writers(s, x.instance)
 	switch {
-	case plan.IsArchiving(x.instance):
+	case snapshots.IsArchiving(x.instance):
 	case c.request.Before > 0:
 		return c.manager.WithinAllowance(ctx, s, x.instance, c.request.Before, work)
 	case c.request.Every == 0 && x.part.Wanted: // a user has asked for this snapshot, and may have removed the cause of earlier refusals
@@ -83,7 +85,7 @@ func (m *Manager) checkSpaceForSecondCopy(ctx context.Context, s *state.State, r
 		return nil
 	}
 	var size, growth int64
-	for _, store := range plan.StoresOf(s, r.System, r.Service) {
+	for _, store := range query.StoresOf(s, r.System, r.Service) {
 		if store.Node != m.cfg.Node || !s.PolicyOf(store.CustodyKey()).SecondCopy {
 			continue
 		}

@@ -11,7 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/query"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
@@ -93,7 +94,7 @@ func (m *Manager) newBarrier(s *state.State, q rpc.CutRequest) (_ *barrier, node
 		b.cut.Stores = append(b.cut.Stores, r.Service)
 	}
 	slices.Sort(b.cut.Stores)
-	b.moment = func() time.Time { return plan.NextMoment(m.cfg.Cluster.State(), q.System, time.Now()) }
+	b.moment = func() time.Time { return snapshots.NextMoment(m.cfg.Cluster.State(), q.System, time.Now()) }
 	b.timeout = func(node string, step rpc.CutStep) time.Duration {
 		if step == rpc.CutWarm && node == m.cfg.Node && !q.ForAll {
 			return min(max(q.Every/2, minWarmStepTimeout), maxWarmStepTimeout)
@@ -155,7 +156,7 @@ func (m *Manager) HandleCut(ctx context.Context, q rpc.CutRequest) (map[string]r
 	if err != nil {
 		return nil, err
 	}
-	if !plan.AdmitsCut(s, q.Lead, m.cfg.Node, plan.StoresOf(s, q.System, q.Service), q.Parts) {
+	if !snapshots.AdmitsCut(s, q.Lead, m.cfg.Node, query.StoresOf(s, q.System, q.Service), q.Parts) {
 		return nil, &api.Error{Code: api.CodeDenied, Message: s.NodeName(q.Lead) + " is not allowed to request these snapshots"}
 	}
 	if q.Every > 0 && s.Nodes.At(q.Lead).Server {

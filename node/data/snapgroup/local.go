@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
 	"github.com/isonomia-mesh/isonomia/model/budget"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -46,7 +46,7 @@ const warmCopyMaxAge = 10 * time.Second
 
 type groupStore struct {
 	storeResult
-	part       plan.CutPart
+	part       snapshots.CutPart
 	why        string
 	instance   state.Instance
 	method     captureMethod
@@ -201,9 +201,9 @@ func (c *localGroup) waitAtBarrier(ctx context.Context, step rpc.CutStep) {
 func (c *localGroup) chooseMethodAndPrecopy(ctx context.Context, x *groupStore) error {
 	s := c.manager.cfg.Cluster.State()
 	r := x.instance
-	hasOnlyDefaults := s.PolicyOf(r.CustodyKey()).Copies == 1 && plan.AskedInterval(s, r.System, r.Service) == 0
+	hasOnlyDefaults := s.PolicyOf(r.CustodyKey()).Copies == 1 && snapshots.AskedInterval(s, r.System, r.Service) == 0
 	isExtra := hasOnlyDefaults && x.part.Kind == state.SnapshotBystander
-	if isUnasked := x.why == plan.WhySecondCopy || isExtra; isUnasked && !c.isRequestedStore(x) {
+	if isUnasked := x.why == snapshots.WhySecondCopy || isExtra; isUnasked && !c.isRequestedStore(x) {
 		if err := c.checkSpace(); err != nil {
 			return err
 		}
@@ -262,7 +262,7 @@ func (c *localGroup) renewWarmCopy(ctx context.Context, x *groupStore) (err erro
 
 func (c *localGroup) chooseCaptureMethod(ctx context.Context, s *state.State, x *groupStore) captureMethod {
 	r := x.instance
-	if plan.IsArchiving(r) {
+	if snapshots.IsArchiving(r) {
 		return captureByWALPosition
 	}
 	_, freezes := c.manager.cfg.Writers(s, r)
@@ -466,10 +466,10 @@ func (c *localGroup) addToCatalogue(ctx context.Context, x *groupStore, at time.
 	return err
 }
 
-func snapshotReason(s *state.State, q rpc.CutRequest, part plan.CutPart) string {
+func snapshotReason(s *state.State, q rpc.CutRequest, part snapshots.CutPart) string {
 	switch {
 	case q.Every > 0 && part.Kind == state.SnapshotRegular:
-		return plan.WhyScheduled(s, s.Instances.At(part.Key), time.Now())
+		return snapshots.WhyScheduled(s, s.Instances.At(part.Key), time.Now())
 	case part.Wanted || q.Before > 0:
 		return q.Why
 	}
@@ -477,11 +477,11 @@ func snapshotReason(s *state.State, q rpc.CutRequest, part plan.CutPart) string 
 }
 
 func (c *localGroup) takeSeparateSnapshot(ctx context.Context, s *state.State, x *groupStore) (Taken, error) {
-	if plan.IsArchiving(x.instance) {
+	if snapshots.IsArchiving(x.instance) {
 		return c.manager.takeWALSnapshot(ctx, x.instance, c.request.Why)
 	}
 	alone := c.request
-	alone.Parts = []plan.CutPart{x.part}
+	alone.Parts = []snapshots.CutPart{x.part}
 	return c.manager.Take(ctx, s, alone)
 }
 

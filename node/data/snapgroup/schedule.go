@@ -11,8 +11,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/budget"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/data/forecast"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
@@ -47,16 +48,16 @@ func (m *Manager) Run(ctx context.Context) {
 	defer close(m.ended)
 	taking.Go(func() { m.cfg.Archives.Run(ctx) })
 	m.cfg.EachManaged(ctx, func(s *state.State, r state.Instance) {
-		due, scheduled := plan.NextSnapshot(s, r)
-		every := plan.SnapshotInterval(s, r.System, r.Service)
+		due, scheduled := snapshots.NextSnapshot(s, r)
+		every := snapshots.SnapshotInterval(s, r.System, r.Service)
 		now := time.Now()
-		if !scheduled || !plan.SnapshotIsDue(due, every, now) || !m.schedule.mayBeginSnapshot(s, r.Key, due, every) {
+		if !scheduled || !snapshots.SnapshotIsDue(due, every, now) || !m.schedule.mayBeginSnapshot(s, r.Key, due, every) {
 			return
 		}
-		if overdue := now.Sub(due); overdue.Abs() < plan.CutDelay(s, r, now) {
+		if overdue := now.Sub(due); overdue.Abs() < snapshots.CutDelay(s, r, now) {
 			return
 		}
-		q := rpc.CutRequest{System: r.System, Service: r.Service, Parts: plan.ScheduledCut(s, r, now), Every: every}
+		q := rpc.CutRequest{System: r.System, Service: r.Service, Parts: snapshots.ScheduledCut(s, r, now), Every: every}
 		uncover := m.schedule.markRunning(q)
 		ahead, done := context.WithTimeout(ctx, maxScheduledStartDelay)
 		taking.Go(func() {
@@ -70,7 +71,7 @@ func (m *Manager) Run(ctx context.Context) {
 
 // takeDueSnapshot leads one scheduled snapshot group. It returns nil unless r's snapshot has failed.
 func (m *Manager) takeDueSnapshot(ctx context.Context, s *state.State, r state.Instance, due time.Time, q rpc.CutRequest) *missedSnapshot {
-	isSecondCopy := plan.WhyScheduled(s, r, time.Now()) == plan.WhySecondCopy
+	isSecondCopy := snapshots.WhyScheduled(s, r, time.Now()) == snapshots.WhySecondCopy
 	if isSecondCopy {
 		if err := m.checkSpaceForSecondCopy(ctx, s, r); err != nil {
 			return &missedSnapshot{due: due, retry: time.Now().Add(retryPauseAfterFailure), why: describeFailureWithRemedy(s, r, err, budget.NoRoom)}
@@ -88,7 +89,7 @@ func (m *Manager) takeDueSnapshot(ctx context.Context, s *state.State, r state.I
 	}
 	pause = min(q.Every, pause)
 	if isSecondCopy {
-		pause = max(pause, plan.RestAfter(taken.Pause))
+		pause = max(pause, snapshots.RestAfter(taken.Pause))
 	}
 	why := state.BriefReason(err.Error())
 	if refusal, ok := errors.AsType[forecast.Refusal](err); ok {
@@ -99,7 +100,7 @@ func (m *Manager) takeDueSnapshot(ctx context.Context, s *state.State, r state.I
 }
 
 func describeFailureWithRemedy(s *state.State, r state.Instance, err error, obstacle budget.Obstacle) string {
-	return state.BriefReason(err.Error()) + ". " + plan.RemedyForObstacle(s, r.InstanceSpec, obstacle)
+	return state.BriefReason(err.Error()) + ". " + timelines.RemedyForObstacle(s, r.InstanceSpec, obstacle)
 }
 
 func (sc *snapshotSchedule) recordFailure(key string, missed *missedSnapshot) {
@@ -116,7 +117,7 @@ func (sc *snapshotSchedule) mayBeginSnapshot(s *state.State, key string, due tim
 	defer sc.mu.Unlock()
 	maps.DeleteFunc(sc.failed, func(key string, _ missedSnapshot) bool { return !s.Instances.Has(key) })
 	for q := range sc.running {
-		i := slices.IndexFunc(q.Parts, func(part plan.CutPart) bool { return part.Key == key })
+		i := slices.IndexFunc(q.Parts, func(part snapshots.CutPart) bool { return part.Key == key })
 		isOverdue := q.Every > 2*every && time.Since(due) > every/2
 		if i == 0 || i > 0 && !isOverdue {
 			return false
@@ -153,7 +154,7 @@ func (m *Manager) Failures(s *state.State) map[string]string {
 	defer m.schedule.mu.Unlock()
 	reasons := map[string]string{}
 	for key, missed := range m.schedule.failed {
-		if due, _ := plan.NextSnapshot(s, s.Instances.At(key)); due.Equal(missed.due) {
+		if due, _ := snapshots.NextSnapshot(s, s.Instances.At(key)); due.Equal(missed.due) {
 			reasons[key] = missed.why
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/locks"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/data/forecast"
@@ -96,16 +96,16 @@ type Taken struct {
 
 // TakeOne takes a requested snapshot of one instance's data.
 func (m *Manager) TakeOne(ctx context.Context, r state.Instance, why string) (Taken, error) {
-	if plan.IsArchiving(r) {
+	if snapshots.IsArchiving(r) {
 		return m.takeWALSnapshot(ctx, r, why)
 	}
 	s := m.cfg.Cluster.State()
-	return m.Take(ctx, s, rpc.CutRequest{System: r.System, Service: r.Service, Parts: plan.AskedCut(s, r, nil, time.Now()), Why: why})
+	return m.Take(ctx, s, rpc.CutRequest{System: r.System, Service: r.Service, Parts: snapshots.AskedCut(s, r, nil, time.Now()), Why: why})
 }
 
 // TakeTogether takes a requested snapshot group, whose parts may be on several nodes. It returns the snapshots of the wanted parts, in order. If one
 // part fails, the others still get their snapshots.
-func (m *Manager) TakeTogether(ctx context.Context, s *state.State, parts []plan.CutPart, why string) (taken []Taken, err error) {
+func (m *Manager) TakeTogether(ctx context.Context, s *state.State, parts []snapshots.CutPart, why string) (taken []Taken, err error) {
 	r := s.Instances.At(parts[0].Key)
 	q := rpc.CutRequest{System: r.System, Service: r.Service, Parts: parts, Why: why, ForAll: true}
 	outcomes := m.leadGroup(ctx, s, q)

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -92,7 +92,7 @@ func (n *Snapshotter) GroupMembers(s *state.State, r state.Instance, asked *api.
 	if !s.Nodes.At(n.Cluster.Self).Server {
 		return nil
 	}
-	for _, mate := range plan.CutMates(s, r) {
+	for _, mate := range snapshots.CutMates(s, r) {
 		if slices.Contains(asked.Services(), mate.Service) {
 			mates = append(mates, api.Store{Service: mate.Service})
 		}
@@ -114,7 +114,7 @@ func (n *Snapshotter) snapshotTogether(ctx context.Context, s *state.State, r st
 	if err := CheckGroup(r.Service, req.With, new(n.GroupMembers(s, r, req.With))); err != nil {
 		return api.SnapshotTaken{}, err
 	}
-	all, err := n.Agent.TakeTogether(ctx, s, plan.AskedCut(s, r, req.With.Services(), time.Now()), req.Why)
+	all, err := n.Agent.TakeTogether(ctx, s, snapshots.AskedCut(s, r, req.With.Services(), time.Now()), req.Why)
 	if err != nil {
 		failure := *cluster.AsError(err)
 		failure.Message = strings.ReplaceAll(err.Error(), "\n", "; ")

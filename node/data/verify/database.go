@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/image/database"
 	"github.com/isonomia-mesh/isonomia/model/health"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/data/drill"
 	"github.com/isonomia-mesh/isonomia/node/data/drill/inside"
@@ -75,7 +75,7 @@ func (v *Verifier) newDatabaseDrillOrder(s *state.State, db Database, snap state
 	if v.cfg.Objects == nil || !slices.Contains(snap.Holders, v.cfg.Node) {
 		return o, errors.New("this node does not store the snapshot; isonomia drill can test it from a backup remote")
 	}
-	members := plan.WithVolumes(s, db.Spec)
+	members := query.WithVolumes(s, db.Spec)
 	o = drill.NewOrder(s, db.Spec.System)
 	for n, r := range members {
 		m := drill.NewMember(s, r)
@@ -83,7 +83,7 @@ func (v *Verifier) newDatabaseDrillOrder(s *state.State, db Database, snap state
 			return o, err
 		}
 		if r.Managed {
-			m.Snapshot, m.Keys = plan.SnapshotBeside(s, r.CustodyKey(), snap), v.cfg.Keys.All(r.CustodyKey())
+			m.Snapshot, m.Keys = query.SnapshotBeside(s, r.CustodyKey(), snap), v.cfg.Keys.All(r.CustodyKey())
 		}
 		if o.Add(m); r.Service == db.DataService {
 			o.AfterSubject = len(members) - 1 - n

@@ -20,8 +20,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/programs"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/model/drills"
 	"github.com/isonomia-mesh/isonomia/model/health"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -85,7 +85,7 @@ func (d *drillRun) reportCapacity(ctx context.Context) drill.Report {
 		return drill.Report{Verdict: state.DrillUntried, Reason: err.Error()}
 	}
 	report := drill.Report{Verdict: state.DrillPassed, Refused: map[string]string{},
-		Room: plan.DrillRoom{Disk: space.Budget(), Memory: confine.AvailableMemory(), Data: map[string]int64{}}}
+		Room: drills.DrillRoom{Disk: space.Budget(), Memory: confine.AvailableMemory(), Data: map[string]int64{}}}
 	for _, m := range d.input.Members {
 		report.Room.Data[m.Spec.Service] = d.cfg.States.RoomForDrill(ctx, m.Snapshot)
 		err := d.checkCanRunService(ctx, m)
@@ -283,7 +283,7 @@ func (d *drillRun) checkHashesOnly(ctx context.Context, from drill.Sources) (err
 		err = files.ReadThrough(ctx, root, func(done int64) { progress(done, m.Snapshot.Size) })
 	}
 	if err == nil {
-		d.report.Amounts = plan.AmountsOf(m.Snapshot, nil)
+		d.report.Amounts = drills.AmountsOf(m.Snapshot, nil)
 	}
 	return markUntriedIfUnreachable(err)
 }

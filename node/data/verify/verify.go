@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -68,7 +69,7 @@ func (v *Verifier) Run(ctx context.Context) {
 	v.cfg.Scratch.Use(ctx, func() {}) // deletes the files that a killed agent left
 	ctx = runner.InBackground(ctx)
 	v.cfg.EachManaged(ctx, func(s *state.State, r state.Instance) {
-		if _, due := plan.DueVerification(s, r, time.Now()); !due {
+		if _, due := snapshots.DueVerification(s, r, time.Now()); !due {
 			return
 		}
 		v.cfg.Scratch.Use(ctx, func() {
@@ -76,7 +77,7 @@ func (v *Verifier) Run(ctx context.Context) {
 			if err != nil {
 				return
 			}
-			if snap, due := plan.DueVerification(s, s.Instances.At(r.Key), time.Now()); due {
+			if snap, due := snapshots.DueVerification(s, s.Instances.At(r.Key), time.Now()); due {
 				v.verifySnapshot(ctx, s, r, snap)
 			}
 		})
@@ -148,7 +149,7 @@ func checkVerifiable(r state.Instance, snap state.Snapshot) error {
 	switch {
 	case r.Key == "":
 		return errors.New("the service is not deployed")
-	case !plan.Verifiable(r.Spec.Type):
+	case !snapshots.Verifiable(r.Spec.Type):
 		return fmt.Errorf("a service of the type %q cannot be restored for a test without touching its live data", snap.Type)
 	}
 	return nil

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/modules/engine"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -35,7 +35,7 @@ const (
 
 // archiveWALToChain adds the newest WAL to the server's chain. It then takes a new base backup if no chain can be continued, or if the mode asks for it.
 func (m *Manager) archiveWALToChain(ctx context.Context, ar *archiver, r state.Instance, how archiveMode, label func(*state.Snapshot)) (state.Snapshot, error) {
-	w, base := &archiveRun{Manager: m, stranded: plan.ChainStranded(ar.wal.since, time.Now()) && time.Now().After(ar.base.retry)}, how == archiveWithBaseBackup
+	w, base := &archiveRun{Manager: m, stranded: snapshots.ChainStranded(ar.wal.since, time.Now()) && time.Now().After(ar.base.retry)}, how == archiveWithBaseBackup
 	err := w.connectAndMarkWALEnd(ctx, r, how)
 	if err == nil && base {
 		err = w.extendChain(ctx, nil)
@@ -49,7 +49,7 @@ func (m *Manager) archiveWALToChain(ctx context.Context, ar *archiver, r state.I
 			return w.head, err
 		}
 	}
-	if ar.wal.recordResult(err, plan.ArchiveEvery); err == nil {
+	if ar.wal.recordResult(err, snapshots.ArchiveEvery); err == nil {
 		ar.cut, ar.lastChecked, ar.replicaSyncIndex = w.cut, time.Now(), lastReplicaSyncIndex(w.state, r.CustodyKey())
 	}
 	return w.head, err
@@ -84,7 +84,7 @@ func (w *archiveRun) markWALEnd(ctx context.Context, how archiveMode) (err error
 		cut = w.server.CutWithin
 	}
 	w.cut, err = cut(ctx)
-	w.head, _ = plan.OpenChain(w.state, w.target.Spec.CustodyKey(), w.cut.Lineage)
+	w.head, _ = snapshots.OpenChain(w.state, w.target.Spec.CustodyKey(), w.cut.Lineage)
 	return err
 }
 
@@ -130,7 +130,7 @@ func (w *archiveRun) recordSnapshot(ctx context.Context, snap state.Snapshot, la
 	if snap.Why, snap.Archive.Routine = WhyRoutine, label == nil; label != nil {
 		label(&snap)
 	}
-	snap, err := w.cfg.Record(ctx, w.target.Spec, plan.WithContents(w.state, snap))
+	snap, err := w.cfg.Record(ctx, w.target.Spec, snapshots.WithContents(w.state, snap))
 	if err == nil {
 		w.head = snap
 	}

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -25,7 +25,7 @@ func (m *Manager) Reserve(ctx context.Context, r state.Instance) (_ *Position, o
 	}
 	if p.work.connectToServer(ctx, r) == nil { // if connecting fails, the regular archiving run reports the cause
 		newest, _ := p.work.state.NewestSnapshot(r.CustodyKey(), nil)
-		ok = newest.IsChain() && !plan.ChainVerdict(p.work.state, newest).Bad()
+		ok = newest.IsChain() && !snapshots.ChainVerdict(p.work.state, newest).Bad()
 	}
 	if !ok {
 		p.Release()

@@ -15,8 +15,8 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/modules/engine"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
@@ -134,7 +134,7 @@ func (m *Manager) archiveIfDue(ctx context.Context, ar *archiver, component stri
 		return
 	}
 	s, l, now := m.cfg.Cluster.State(), module.Spool(m.cfg.StateDir(component)), time.Now()
-	spooled, err := l.PruneSpool(func(lineage string) string { return plan.ArchivedWAL(s, component, lineage, m.cfg.Node) })
+	spooled, err := l.PruneSpool(func(lineage string) string { return snapshots.ArchivedWAL(s, component, lineage, m.cfg.Node) })
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		m.cfg.Log.Warn("cannot delete old files from the WAL spool directory", "component", component, "err", err)
 	}
@@ -145,12 +145,12 @@ func (m *Manager) archiveIfDue(ctx context.Context, ar *archiver, component stri
 		return
 	}
 	lineage, _ := l.Lineage() // an error here recurs and is reported in archiveWALToChain
-	head, open := plan.OpenChain(s, component, lineage)
-	base := (!open || plan.BaseBackupDue(s, head, now) && !r.Obsolete) && now.After(ar.base.retry)
+	head, open := snapshots.OpenChain(s, component, lineage)
+	base := (!open || snapshots.BaseBackupDue(s, head, now) && !r.Obsolete) && now.After(ar.base.retry)
 	joined := ar.replicaSyncIndex < lastReplicaSyncIndex(s, component) // a new replica lacks the WAL from before it was cloned
 	// Archive soon after a database starts, because a restore drill needs a recoverable time at which the database was running.
-	due := spooled >= maxSpooledSegments || !ar.wal.since.IsZero() || plan.StartedSince(s, r, head.Archive.Until, now) || plan.LacksDatabase(s, head)
-	if !due && now.Sub(ar.lastChecked) >= plan.ArchiveEvery {
+	due := spooled >= maxSpooledSegments || !ar.wal.since.IsZero() || snapshots.StartedSince(s, r, head.Archive.Until, now) || snapshots.LacksDatabase(s, head)
+	if !due && now.Sub(ar.lastChecked) >= snapshots.ArchiveEvery {
 		activity, _ := l.Activity(ctx) // an error here also recurs in archiveWALToChain
 		ar.lastChecked, due = now, spooled > 0 || activity != ar.cut.Activity
 	}
@@ -189,7 +189,7 @@ func (m *Manager) Snapshot(ctx context.Context, r state.Instance, label func(*st
 	defer func() { <-ar.busy }()
 	s := m.cfg.Cluster.State()
 	newest, _ := s.NewestSnapshot(r.CustodyKey(), nil)
-	if label != nil && plan.ChainVerdict(s, newest).Bad() {
+	if label != nil && snapshots.ChainVerdict(s, newest).Bad() {
 		return m.archiveWALToChain(ctx, ar, r, archiveWithBaseBackup, label)
 	}
 	return m.archiveWALToChain(ctx, ar, r, archiveWholeSegment, label)

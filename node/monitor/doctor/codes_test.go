@@ -22,5 +22,5 @@ func TestChecksAreDocumented(t *testing.T) {
 		}
 		sections = append(sections, table.String())
 	}
-	testkit.CheckGenerated(t, "../../docs/appendix/DOCTOR.md", testkit.GeneratedSections, strings.Join(sections, "\n"), *update)
+	testkit.CheckGenerated(t, "../../../docs/appendix/DOCTOR.md", testkit.GeneratedSections, strings.Join(sections, "\n"), *update)
 }

@@ -35,7 +35,7 @@ var computedKinds = map[string][]string{
 // TestKindsAreDocumented compares the tables of event kinds with the source, in both directions.
 func TestKindsAreDocumented(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/appendix/EVENTS.md")
+	page, err := os.ReadFile("../../../docs/appendix/EVENTS.md")
 	testkit.Check(t, err)
 	used := usedKinds(t)
 	documented := map[string]bool{}

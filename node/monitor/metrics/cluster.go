@@ -3,8 +3,9 @@ package metrics
 import (
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/health"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/monitor/usage"
 )
@@ -50,7 +51,7 @@ func (k *Cluster) collect(c *collector) {
 
 func (k *Cluster) collectCertificates(c *collector) {
 	expiry := c.defineMetric("cluster_certificate_expiry_timestamp_seconds", "When the TLS certificate of an ingress host expires.", labelSystem, "host")
-	for host, need := range plan.CertificateNeeds(k.State) {
+	for host, need := range certs.CertificateNeeds(k.State) {
 		expiry.addTimestamp(k.State.Certificates.At(host).Issued.NotAfter, need.System, host)
 	}
 }
@@ -97,13 +98,13 @@ func (k *Cluster) collectBackups(c *collector) {
 		backedUp.addTimestamp(r.Last.At, name)
 	}
 	for of, component := range managedDataKeys(s) {
-		newest, _ := s.NewestSnapshot(plan.BackedUpIn(s, component), func(x state.Snapshot) bool { return !x.Bad() })
+		newest, _ := s.NewestSnapshot(snapshots.BackedUpIn(s, component), func(x state.Snapshot) bool { return !x.Bad() })
 		taken.addTimestamp(newest.At, of.System, of.Name)
-		verified.addTimestamp(lastVerifiedAt(s.ComponentSnapshots(plan.BackedUpIn(s, component))), of.System, of.Name)
+		verified.addTimestamp(lastVerifiedAt(s.ComponentSnapshots(snapshots.BackedUpIn(s, component))), of.System, of.Name)
 		drill, _ := s.Drills.At(component).LastPassed()
 		drilled.addTimestamp(drill.At, of.System, of.Name)
 		for remote := range s.Remotes.All() {
-			if have, _ := plan.UsableCopy(s, remote, component); !s.Policy(of.System, of.Name).NotOffsite {
+			if have, _ := snapshots.UsableCopy(s, remote, component); !s.Policy(of.System, of.Name).NotOffsite {
 				offsite.addTimestamp(have.Taken, of.System, of.Name, remote)
 			}
 		}

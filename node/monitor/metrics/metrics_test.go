@@ -23,7 +23,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the table of docs/appendix/METRIC-NAMES.md")
 
-const root = "../../../../"
+const root = "../../../"
 
 func read(t *testing.T, name string) string {
 	t.Helper()

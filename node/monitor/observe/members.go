@@ -10,7 +10,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
@@ -51,7 +51,7 @@ func (n *Members) List() api.Members {
 func (n *Members) Inventory(s *state.State, m *config.Model) []api.InventoryNode {
 	gossip := n.gossip()
 	out := []api.InventoryNode{}
-	for _, info := range plan.Infrastructure(s, m) {
+	for _, info := range inventory.Infrastructure(s, m) {
 		node := s.Nodes.At(info.ID)
 		a := api.InventoryNode{Name: info.Name, Address: node.Host, Status: memberStatus(node, gossip[info.ID], info.ID == n.Cluster.Self),
 			Attributes: map[string]string{}, Containers: map[string]map[string]string{}, Provenance: map[string]string{}}

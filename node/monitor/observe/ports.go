@@ -9,6 +9,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/net/relay"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
@@ -28,8 +29,8 @@ func (n *Observer) NotAnswering(ctx context.Context, s *state.State, system stri
 // askUnanswered also returns the nodes that did not reply.
 func (n *Observer) askUnanswered(ctx context.Context, s *state.State, system string, index uint64, patience time.Duration) (map[string]map[string]string, map[string]bool) {
 	out, unheard := map[string]map[string]string{}, map[string]bool{}
-	inSystem := func(p plan.FormerPort) bool { return system == "" || p.System == system }
-	if !relay.AnySharedPort(s, system) && !slices.ContainsFunc(plan.FormerPorts(s, ""), inSystem) {
+	inSystem := func(p diff.FormerPort) bool { return system == "" || p.System == system }
+	if !relay.AnySharedPort(s, system) && !slices.ContainsFunc(diff.FormerPorts(s, ""), inSystem) {
 		return out, unheard
 	}
 	var up []string

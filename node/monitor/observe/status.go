@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
@@ -107,7 +108,7 @@ func (n *Observer) WatchEvent(ctx context.Context, s *state.State, system string
 	if !ev.Done {
 		ev.AwaitedNodes = state.AwaitedNodes(s, system)
 	}
-	if back, ok := plan.WayBackOf(s, system, number); ok && len(back.Services) > 0 {
+	if back, ok := timelines.WayBackOf(s, system, number); ok && len(back.Services) > 0 {
 		ev.WayBack = view.Labels(s, system).In(back.String())
 	}
 	if ev.Done { // the caller may connect to a shared port at once, on any node

@@ -7,8 +7,8 @@ import (
 
 	"github.com/mholt/acmez/v3/acme"
 
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/health"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -64,7 +64,7 @@ func (m *Manager) registerACMEAccount(ctx context.Context, c *acmeClient, eab ac
 	if eab.MACKey != "" {
 		err = account.SetExternalAccountBinding(ctx, &c.Client, eab)
 	} else if meta.ExternalAccountRequired {
-		err = withFailureKind(plan.SetbackInput, errors.New("the CA needs an external account: isonomia certificates settings --eab-key-id ID --eab-key-file FILE"))
+		err = withFailureKind(certs.SetbackInput, errors.New("the CA needs an external account: isonomia certificates settings --eab-key-id ID --eab-key-file FILE"))
 	}
 	if err != nil {
 		return err

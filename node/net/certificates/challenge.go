@@ -15,7 +15,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/net/dnsprovider"
@@ -43,7 +43,7 @@ func (j *hostCertificateJob) completeACMEChallenge(ctx context.Context, c *acmeC
 	switch i := slices.IndexFunc(authz.Challenges, func(ch acme.Challenge) bool { return ch.Type == kind && len(ch.KeyAuthorization) <= maxChallengeBytes }); {
 	case authz.Status != acme.StatusPending:
 	case i < 0:
-		return withFailureKind(plan.SetbackRejected, fmt.Errorf("the CA does not offer the challenge %s", kind))
+		return withFailureKind(certs.SetbackRejected, fmt.Errorf("the CA does not offer the challenge %s", kind))
 	case authz.Challenges[i].Status == acme.StatusPending: // if the challenge is not pending, an earlier leader has already asked the CA to validate it
 		if doubt, err = present(ctx, authz.Challenges[i]); err != nil {
 			return err
@@ -58,7 +58,7 @@ func (j *hostCertificateJob) completeACMEChallenge(ctx context.Context, c *acmeC
 	if err = simplifyACMEError(err); err != nil && doubt != "" {
 		err = fmt.Errorf("%s, and %w", doubt, err)
 	}
-	return cmp.Or(j.withdrawACMEChallenge(ctx), withFailureKind(plan.SetbackValidation, err))
+	return cmp.Or(j.withdrawACMEChallenge(ctx), withFailureKind(certs.SetbackValidation, err))
 }
 
 // recordACMEChallenge commits a challenge to State before anything acts on it, so that any later leader can clean it up.
@@ -97,7 +97,7 @@ func (j *hostCertificateJob) publishHTTP01Challenge(ctx context.Context, ch acme
 		return "", nil
 	}
 	doubt = "the response to the CA's HTTP challenge has not reached " + strings.Join(lacking, ", ")
-	if f := j.Have.Failure; f.Count > 0 && (j.Have.Requested || time.Since(f.Since) > plan.DNSPatience) {
+	if f := j.Have.Failure; f.Count > 0 && (j.Have.Requested || time.Since(f.Since) > certs.DNSPatience) {
 		return doubt, nil
 	}
 	// A proxy keeps running without its agent, and then lacks the token. If such a proxy answered the CA, the order would fail.

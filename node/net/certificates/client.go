@@ -19,8 +19,8 @@ import (
 
 	"github.com/mholt/acmez/v3/acme"
 
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/health"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 )
 
 const (
@@ -93,7 +93,7 @@ func (c *acmeClient) classifyError(err error) *attemptError {
 			e.until, _ = http.ParseTime(after)
 		}
 	case c.status >= http.StatusBadRequest && c.status < http.StatusInternalServerError:
-		e.kind = plan.SetbackRejected
+		e.kind = certs.SetbackRejected
 	}
 	return e
 }

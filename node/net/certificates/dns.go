@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -74,7 +74,7 @@ func (j *hostCertificateJob) describeDNSProblem(ctx context.Context, addresses [
 	if addresses[0].IsLoopback() { // /etc/hosts often maps the machine's own name to loopback, which hides the real record
 		return ""
 	}
-	if !slices.ContainsFunc(addresses, func(a netip.Addr) bool { return plan.CAMayReach(j.Need.Origin, a) }) {
+	if !slices.ContainsFunc(addresses, func(a netip.Addr) bool { return certs.CAMayReach(j.Need.Origin, a) }) {
 		return fmt.Sprintf("%s points to %s, which is not a public address", j.host, addresses[0])
 	}
 	for _, n := range j.s.Nodes.All() {

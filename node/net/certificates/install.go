@@ -16,7 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -131,7 +131,7 @@ func (m *Manager) installCertificates(ctx context.Context, fetched map[string]ro
 
 // keepUntilWildcardIsIssued keeps a host's certificate after a wildcard host of the same system has replaced it, until the wildcard has a certificate.
 func keepUntilWildcardIsIssued(s *state.State, node string, had, next map[string]routing.Certificate) {
-	needs := plan.CertificateNeeds(s)
+	needs := certs.CertificateNeeds(s)
 	for host, c := range had {
 		wildcard := needs[state.Wildcard(host)]
 		if needs[host].Host == "" && wildcard.Host != "" && next[wildcard.Host].Chain == "" &&
@@ -227,10 +227,10 @@ func (m *Manager) KeysFor(node string, hosts []string) (map[string]routing.Certi
 }
 
 // hostsServedBy returns the HTTPS hosts of a node. It omits a host that has moved to another system, until the leader has updated the host's record.
-func hostsServedBy(s *state.State, node string) map[string]plan.CertificateNeed {
-	needs := plan.CertificateNeeds(s)
+func hostsServedBy(s *state.State, node string) map[string]certs.CertificateNeed {
+	needs := certs.CertificateNeeds(s)
 	n, member := s.Nodes.Get(node)
-	maps.DeleteFunc(needs, func(host string, need plan.CertificateNeed) bool {
+	maps.DeleteFunc(needs, func(host string, need certs.CertificateNeed) bool {
 		return !member || n.Left || !n.Serves(need.System, need.Ingress) || s.Certificates.At(host).System != need.System
 	})
 	return needs

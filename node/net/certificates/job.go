@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/health"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/security/keyring"
@@ -21,9 +21,9 @@ const maxReasonBytes = 600 // size limit in bytes for the reason of a failure
 
 type hostCertificateJob struct {
 	*Manager
-	plan.CertificateCase
+	certs.CertificateCase
 	host   string
-	step   plan.CertificateStep
+	step   certs.CertificateStep
 	s      *state.State // the State from which the step was decided
 	keys   keyring.Keys
 	cancel func()
@@ -31,7 +31,7 @@ type hostCertificateJob struct {
 
 // attemptError classifies a failed attempt to obtain a certificate. Any other error counts as temporary (plan.SetbackPassing).
 type attemptError struct {
-	kind  plan.Setback
+	kind  certs.Setback
 	err   error
 	until time.Time // no retry can succeed before this time
 }
@@ -40,7 +40,7 @@ func (e *attemptError) Error() string { return e.err.Error() }
 func (e *attemptError) Unwrap() error { return e.err }
 
 // withFailureKind wraps err in an attemptError of the given kind, unless err is nil or already classified.
-func withFailureKind(kind plan.Setback, err error) error {
+func withFailureKind(kind certs.Setback, err error) error {
 	if _, has := errors.AsType[*attemptError](err); has || err == nil {
 		return err
 	}
@@ -48,25 +48,25 @@ func withFailureKind(kind plan.Setback, err error) error {
 }
 
 func (j *hostCertificateJob) waitsForExternalService() bool {
-	return j.Need.Source == state.FromACME && j.step != plan.CertificateTidy
+	return j.Need.Source == state.FromACME && j.step != certs.CertificateTidy
 }
 
 func (j *hostCertificateJob) run(ctx context.Context) error {
 	switch j.step {
-	case plan.CertificateTidy:
+	case certs.CertificateTidy:
 		return j.commitCertificateRecord(ctx, j.Tidied())
-	case plan.CertificateDrop:
+	case certs.CertificateDrop:
 		return j.propose(ctx, state.RecordCertificate{Certificate: j.Have, Drop: true})
-	case plan.CertificateCleanUp:
+	case certs.CertificateCleanUp:
 		defer j.txtLocks.Lock(challengeRecordName(j.host))()
 		return j.withdrawACMEChallenge(ctx)
-	case plan.CertificateCheckDNS:
+	case certs.CertificateCheckDNS:
 		return j.checkDNS(ctx)
-	case plan.CertificateObtain:
+	case certs.CertificateObtain:
 		return j.obtainCertificate(ctx)
-	case plan.CertificateAsk:
+	case certs.CertificateAsk:
 		return j.fetchRenewalWindow(ctx)
-	case plan.CertificateWait:
+	case certs.CertificateWait:
 	}
 	return nil
 }
@@ -111,7 +111,7 @@ func (j *hostCertificateJob) obtainCertificate(ctx context.Context) error {
 }
 
 func (j *hostCertificateJob) recordFailure(ctx context.Context, cause error) error {
-	setback, _ := errors.AsType[*attemptError](withFailureKind(plan.SetbackPassing, cause))
+	setback, _ := errors.AsType[*attemptError](withFailureKind(certs.SetbackPassing, cause))
 	reason := health.PlainText(cause.Error(), maxReasonBytes)
 	if err := j.commitCertificateRecord(ctx, j.WithFailure(setback.kind, reason, setback.until)); err != nil {
 		return err
@@ -150,7 +150,7 @@ func (j *hostCertificateJob) readCertificateFromSecrets() (issued state.IssuedCe
 		return issued, err
 	}
 	if issued, err = j.validateAndEncryptKeyPair(chain, key); err != nil {
-		return issued, withFailureKind(plan.SetbackInput, fmt.Errorf("secrets %s and %s: %w", names.Certificate, names.Key, err))
+		return issued, withFailureKind(certs.SetbackInput, fmt.Errorf("secrets %s and %s: %w", names.Certificate, names.Key, err))
 	}
 	return issued, nil
 }
@@ -158,7 +158,7 @@ func (j *hostCertificateJob) readCertificateFromSecrets() (issued state.IssuedCe
 func (j *hostCertificateJob) readSecret(name string) ([]byte, error) {
 	value, ok := secrets.NewestValue(j.s.Secrets.At(state.SecretKey(j.Have.System, name)), j.keys)
 	if !ok {
-		return nil, withFailureKind(plan.SetbackInput, fmt.Errorf("secret %s is not set, or cannot be read any more", name))
+		return nil, withFailureKind(certs.SetbackInput, fmt.Errorf("secret %s is not set, or cannot be read any more", name))
 	}
 	return value, nil
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/certs"
 )
 
 // Let's Encrypt reads from replicas of its database. So for a moment it may not find an order, an authorization or a certificate
@@ -77,5 +77,5 @@ func (j *hostCertificateJob) fetchChainRetryingCALag(ctx context.Context, c *acm
 
 // markACMEOrderResumable marks a failure so that the next attempt continues the same ACME order.
 func markACMEOrderResumable(e *attemptError) error {
-	return &attemptError{kind: plan.SetbackPassing, err: fmt.Errorf("%s: %w", notDownloadedPrefix, e.err), until: e.until}
+	return &attemptError{kind: certs.SetbackPassing, err: fmt.Errorf("%s: %w", notDownloadedPrefix, e.err), until: e.until}
 }

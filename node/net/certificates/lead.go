@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -76,19 +76,19 @@ func (t *leaderTerm) startDueCertificateSteps(ctx context.Context, s *state.Stat
 	}
 	busy := map[bool]int{}
 	for host, j := range t.running {
-		if busy[j.waitsForExternalService()]++; j.Need.Inputs != needs[host].Inputs && j.step == plan.CertificateObtain {
+		if busy[j.waitsForExternalService()]++; j.Need.Inputs != needs[host].Inputs && j.step == certs.CertificateObtain {
 			j.cancel()
 		}
 	}
 	for host, need := range needs {
 		have := s.Certificates.At(host)
-		j := &hostCertificateJob{Manager: t.Manager, host: host, s: s, keys: keys, CertificateCase: plan.CertificateCase{Need: need, Have: have, Now: now,
+		j := &hostCertificateJob{Manager: t.Manager, host: host, s: s, keys: keys, CertificateCase: certs.CertificateCase{Need: need, Have: have, Now: now,
 			KeyLost: keys.Open(have.Issued.Key, hostKeyEncryptionPurpose(host)) == nil, DNSChecked: t.dnsChecked[host]}}
 		var at time.Time
 		if j.step, at = j.Next(); !at.IsZero() && (wake.IsZero() || at.Before(wake)) {
 			wake = at
 		}
-		if j.step != plan.CertificateWait && t.running[host] == nil && busy[j.waitsForExternalService()] < maxSteps {
+		if j.step != certs.CertificateWait && t.running[host] == nil && busy[j.waitsForExternalService()] < maxSteps {
 			busy[j.waitsForExternalService()]++
 			t.startJob(ctx, j)
 		}
@@ -109,11 +109,11 @@ func (t *leaderTerm) startJob(ctx context.Context, j *hostCertificateJob) {
 }
 
 // certificateNeedsWithUnused is like plan.CertificateNeeds, but adds an empty entry for each host whose certificate is no longer used.
-func certificateNeedsWithUnused(s *state.State) map[string]plan.CertificateNeed {
-	needs := plan.CertificateNeeds(s)
+func certificateNeedsWithUnused(s *state.State) map[string]certs.CertificateNeed {
+	needs := certs.CertificateNeeds(s)
 	for host := range s.Certificates.Refs("") {
 		if _, needed := needs[host]; !needed {
-			needs[host] = plan.CertificateNeed{}
+			needs[host] = certs.CertificateNeed{}
 		}
 	}
 	return needs

@@ -8,7 +8,7 @@ import (
 	"crypto/x509/pkix"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -48,7 +48,7 @@ func (j *hostCertificateJob) signWithLocalCA(ctx context.Context) (issued state.
 		return issued, err
 	}
 	issued, err = j.validateAndEncryptKeyPair([]byte(chainPEM(der)), j.keys.Open(box, hostKeyEncryptionPurpose(j.host)))
-	issued.Origin = plan.LocalOrigin(ca)
+	issued.Origin = certs.LocalOrigin(ca)
 	return issued, err
 }
 
@@ -76,7 +76,7 @@ func (m *Manager) localCA(ctx context.Context) (state.LocalCA, *ecdsa.PrivateKey
 // renewRootCertificate re-signs a root certificate made by an earlier release, if that is due. Its name and key stay, so clients may trust either root.
 func (m *Manager) renewRootCertificate(ctx context.Context, ca state.LocalCA, key *ecdsa.PrivateKey) (state.LocalCA, error) {
 	old, err := parseLeafCertificate(ca.Root)
-	if err != nil || !plan.RootIsDue(old.NotBefore, old.NotAfter, time.Now()) {
+	if err != nil || !certs.RootIsDue(old.NotBefore, old.NotAfter, time.Now()) {
 		return ca, err
 	}
 	if ca, err = m.signRootCertificate(ctx, ca, key, old); err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -43,7 +43,7 @@ func (j *hostCertificateJob) orderFromCA(ctx context.Context) (issued state.Issu
 		return issued, c.classifyError(err)
 	}
 	issued, err = j.validateAndEncryptKeyPair(chain, j.keys.Open(j.Have.Order.Key, hostKeyEncryptionPurpose(j.host)))
-	return issued, withFailureKind(plan.SetbackRejected, err)
+	return issued, withFailureKind(certs.SetbackRejected, err)
 }
 
 func (j *hostCertificateJob) fetchCertificateChain(ctx context.Context, c *acmeClient) ([]byte, error) {
@@ -83,7 +83,7 @@ func (j *hostCertificateJob) advanceACMEOrder(ctx context.Context, c *acmeClient
 	if o.Status == acme.StatusPending {
 		return nil
 	}
-	return withFailureKind(plan.SetbackRejected, simplifyACMEError(*cmp.Or(o.Error, &acme.Problem{Type: o.Status, Detail: "the certificate order has ended"})))
+	return withFailureKind(certs.SetbackRejected, simplifyACMEError(*cmp.Or(o.Error, &acme.Problem{Type: o.Status, Detail: "the certificate order has ended"})))
 }
 
 func (j *hostCertificateJob) resumeOrCreateOrder(ctx context.Context, c *acmeClient) (o acme.Order, err error) {

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -41,8 +41,8 @@ func (m *Manager) proposeWithRetry(ctx context.Context, decide func(*state.State
 func (m *Manager) Renew(ctx context.Context, host string, may func(system string) bool) (out api.Certificate, err error) {
 	host = strings.ToLower(strings.TrimSuffix(host, "."))
 	err = m.proposeWithRetry(ctx, func(s *state.State) (state.Command, error) {
-		need, needed := plan.CertificateNeeds(s)[host]
-		k := plan.CertificateCase{Need: need, Have: s.Certificates.At(host), Now: time.Now()}
+		need, needed := certs.CertificateNeeds(s)[host]
+		k := certs.CertificateCase{Need: need, Have: s.Certificates.At(host), Now: time.Now()}
 		k.Have, out = k.Tidied(), describeCertificate(s, k)
 		switch earliest := k.EarliestRequest(); {
 		case !needed || !may(need.System):

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/monitor/notify"
@@ -54,10 +54,10 @@ func applySettingsRequest(s state.ACMESettings, req api.CertificateSettingsReque
 func parseACMEDirectoryURL(text string) (string, error) {
 	switch text {
 	case "letsencrypt":
-		return plan.LetsEncrypt, nil
+		return certs.LetsEncrypt, nil
 	case "letsencrypt-staging":
-		return plan.LetsEncryptStaging, nil
-	case plan.LocalDirectory:
+		return certs.LetsEncryptStaging, nil
+	case certs.LocalDirectory:
 		return text, nil
 	}
 	if u, err := url.Parse(text); err != nil || u.Scheme != "https" || u.Hostname() == "" || u.User != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/net/dnsprovider"
@@ -53,7 +53,7 @@ func (j *hostCertificateJob) openTXTRecord(by state.DNSProvider, record string) 
 	if errors.Is(err, dnsprovider.ErrHookUser) {
 		return nil, err
 	}
-	return name, withFailureKind(plan.SetbackInput, err)
+	return name, withFailureKind(certs.SetbackInput, err)
 }
 
 // writeTXTRecord calls write, which creates or deletes the TXT record of the challenge that State records.

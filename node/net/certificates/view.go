@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/health"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/api/message/hint"
@@ -15,7 +15,7 @@ import (
 func List(s *state.State, now time.Time, maySee func(system string) bool) []api.Certificate {
 	needs, all := certificateNeedsWithUnused(s), []api.Certificate{}
 	for _, host := range state.SortedKeys(needs) {
-		c := describeCertificate(s, plan.CertificateCase{Need: needs[host], Have: s.Certificates.At(host), Now: now})
+		c := describeCertificate(s, certs.CertificateCase{Need: needs[host], Have: s.Certificates.At(host), Now: now})
 		if maySee(c.System) && (c.State != api.CertificateUnused || c.Serial != "") {
 			all = append(all, c)
 		}
@@ -23,7 +23,7 @@ func List(s *state.State, now time.Time, maySee func(system string) bool) []api.
 	return all
 }
 
-func describeCertificate(s *state.State, k plan.CertificateCase) api.Certificate {
+func describeCertificate(s *state.State, k certs.CertificateCase) api.Certificate {
 	k.Have = k.Tidied()
 	c := k.Have
 	out := api.Certificate{Host: c.Host, System: c.System, State: api.CertificateValid, Source: string(cmp.Or(c.Issued.Source, k.Need.Source)),
@@ -50,7 +50,7 @@ func describeCertificate(s *state.State, k plan.CertificateCase) api.Certificate
 	return out
 }
 
-func certificateFailureHint(need plan.CertificateNeed) string {
+func certificateFailureHint(need certs.CertificateNeed) string {
 	if need.System == api.DefaultSystem {
 		return health.CertificateHint(need)
 	}
@@ -69,7 +69,7 @@ func Root(s *state.State) (api.LocalRoot, error) {
 // Settings returns the certificate settings, without the secret external account key.
 func Settings(s *state.State) api.CertificateSettings {
 	have, account := s.Cluster.Issuers.Settings, s.Cluster.Issuers.Account
-	out := api.CertificateSettings{Directory: cmp.Or(have.Directory, plan.LetsEncrypt), Default: have.Directory == "", CA: have.Roots, Email: have.Email,
+	out := api.CertificateSettings{Directory: cmp.Or(have.Directory, certs.LetsEncrypt), Default: have.Directory == "", CA: have.Roots, Email: have.Email,
 		Resolver: have.Resolver, EABKeyID: have.EABKeyID, Hooks: []api.DNSHook{}}
 	if account.Directory == out.Directory {
 		out.Account = account.URL

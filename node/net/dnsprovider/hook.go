@@ -13,8 +13,8 @@ import (
 	"github.com/libdns/libdns"
 
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/monitor/notify"
 )
@@ -40,7 +40,7 @@ type hookBackend struct {
 var ErrHookUser = errors.New("the DNS hook cannot run")
 
 func newHook(cfg Config, p state.DNSProvider, secrets map[string][]byte, name string) (*hookBackend, error) {
-	set, err := plan.DNSHookFor(cfg.State, cfg.System, p.Hook, p.Env)
+	set, err := certs.DNSHookFor(cfg.State, cfg.System, p.Hook, p.Env)
 	if err != nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/net/hostaddr"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/net/forward"
 	"github.com/isonomia-mesh/isonomia/node/net/proxy"
@@ -98,7 +98,7 @@ func sharedAndMovedPortSockets(s *state.State, node string) map[routing.Target]k
 	if !hostaddr.IsLoopback(host) && s.Nodes.At(node).Redirects() {
 		host = ""
 	}
-	for _, p := range plan.FormerPorts(s, node) {
+	for _, p := range diff.FormerPorts(s, node) {
 		hasUDP := p.Publish == "" || slices.ContainsFunc(p.Publish.Endpoints(), func(e state.Endpoint) bool { return e.UDP })
 		sockets[routing.Target{System: p.System, Service: p.Service, Port: p.Name}] = keeper.ProxySocket{Host: host, TCP: true, UDP: hasUDP}
 	}

@@ -25,7 +25,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/memo"
 	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -69,7 +69,7 @@ type Config struct {
 	// RouteToProxy is like Route, for a port that the keeper holds for the proxy.
 	RouteToProxy func(ctx context.Context, host string, number, to int) (held bool)
 	// RouteFormer is like RouteToProxy, for a former port.
-	RouteFormer func(ctx context.Context, host string, port plan.FormerPort, to int) (held bool)
+	RouteFormer func(ctx context.Context, host string, port diff.FormerPort, to int) (held bool)
 }
 
 // Relay serves this node's side of all shared ports.
@@ -200,7 +200,7 @@ func (r *Relay) arrange(ctx context.Context) (again time.Time) {
 	wanted, host, sockets := wantedPorts(s, r.cfg.Node, shared), s.ListenHost(r.cfg.Node), r.proxySockets()
 	r.buildFallbackRoutingTable(s, len(shared) > 0)
 	published := map[string]state.Publication{}
-	for _, p := range plan.FormerPorts(s, r.cfg.Node) {
+	for _, p := range diff.FormerPorts(s, r.cfg.Node) {
 		if r.cfg.RouteFormer != nil && sockets[targetOf(p.Reservation)].IsValid() && reconcile.Relays(s, r.cfg.Node, p.Reservation) {
 			wanted[p.Key()] = p.Reservation
 			published[p.Key()] = p.Publish
@@ -258,7 +258,7 @@ func (r *Relay) open(ctx context.Context, p *port) {
 // If the keeper cannot have the port, listen tries to bind it. It returns nil if the proxy listens instead.
 func (r *Relay) listen(ctx context.Context, p *port) (net.Listener, error) {
 	if p.r.Scope == state.PortFixed { // only the keeper can limit a former port to where it is published
-		p.behind = r.cfg.RouteFormer(ctx, p.host, plan.FormerPort{Reservation: p.r, Publish: p.publish}, int(p.socket.Port()))
+		p.behind = r.cfg.RouteFormer(ctx, p.host, diff.FormerPort{Reservation: p.r, Publish: p.publish}, int(p.socket.Port()))
 		if !p.behind {
 			return nil, errors.New("the keeper process cannot open the port")
 		}

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -123,7 +123,7 @@ func (r *dnsRecordUpdater) planRecordChange(s *state.State, live []string) (inUs
 	for _, value := range change.Add {
 		inUse[value] = wanted[value]
 	}
-	return inUse, change, fmt.Sprint(plan.ProviderInputs(s, r.System, r.Ingress.DNS.Provider), r.Ingress.DNS.TTL, wanted, foreign), wake
+	return inUse, change, fmt.Sprint(certs.ProviderInputs(s, r.System, r.Ingress.DNS.Provider), r.Ingress.DNS.TTL, wanted, foreign), wake
 }
 
 // commitRecords stores next in State, with the values that are in use or may be cached by resolvers. It returns when the first of these expires.
@@ -173,7 +173,7 @@ func (r *dnsRecordUpdater) tryUpdate(ctx context.Context, s *state.State) error 
 
 func (r *dnsRecordUpdater) openProvider(s *state.State) error {
 	provider := r.Ingress.DNS.Provider
-	inputs := plan.ProviderInputs(s, r.System, provider)
+	inputs := certs.ProviderInputs(s, r.System, provider)
 	if r.name != nil && inputs == r.inputs {
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -271,7 +271,7 @@ func OfUser(ctx context.Context, s *state.State, system, service string) error {
 				return nil
 			}
 		}
-		for _, d := range plan.StatesBehind(s, r.InstanceSpec) {
+		for _, d := range query.StatesBehind(s, r.InstanceSpec) {
 			if d.System == system && d.Service == service {
 				return nil
 			}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/parsed"
 	"github.com/isonomia-mesh/isonomia/node/security/trust"
@@ -127,7 +128,7 @@ func vetStray(s *state.State, from string, c state.TakeSnapshot) error {
 	if !s.Keys.At(component).ReadBy(from) {
 		return fmt.Errorf("%s never had the data of %.80q", s.NodeName(from), component)
 	}
-	if snap, known := s.SnapshotByID(component, c.Snapshot.ID); known && !plan.Hosts(s, from, component) {
+	if snap, known := s.SnapshotByID(component, c.Snapshot.ID); known && !snapshots.Hosts(s, from, component) {
 		return fmt.Errorf("snapshot %d of %s already contains this data", snap.Generation, snap.Service)
 	}
 	return nil

@@ -13,7 +13,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/mesh"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -81,7 +81,7 @@ func renewalDue(der []byte, now time.Time) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, fmt.Errorf("read the certificate: %w", err)
 	}
-	if plan.ClockWasAhead(c.NotBefore, now) {
+	if certs.ClockWasAhead(c.NotBefore, now) {
 		return now, nil
 	}
 	return c.NotBefore.Add(c.NotAfter.Sub(c.NotBefore) / 2), nil

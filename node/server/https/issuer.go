@@ -16,7 +16,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
@@ -124,7 +124,7 @@ func deriveAuthority(secret []byte, c state.Cluster, role string, now time.Time)
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, SubjectKeyId: id[:20],
 		NotBefore: c.Created.Add(-certificateBackdateMargin), NotAfter: c.Created.UTC().AddDate(caValidityYears, 0, 0),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
-	if plan.ClockWasAhead(template.NotBefore, now) { // the cluster was created by a clock set in the future, so clients would reject its start date; the CA's name and key stay the same
+	if certs.ClockWasAhead(template.NotBefore, now) { // the cluster was created by a clock set in the future, so clients would reject its start date; the CA's name and key stay the same
 		template.NotBefore, template.SerialNumber = time.Unix(0, 0), big.NewInt(2)
 	}
 	der, err := x509.CreateCertificate(nil, template, template, ca.key.Public(), ca.key) // a nil random source makes the signature deterministic (RFC 6979)

@@ -16,7 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/server/route"
 )
 
-const root = "../../../.."
+const root = "../../.."
 
 type tree struct {
 	api.Node

@@ -25,7 +25,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/drills"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -141,7 +141,7 @@ func (c *sandboxDrill) prepareAllServices(ctx context.Context) error {
 		}
 		_, isDatabase := c.databaseServerOf(m.Member)
 		m.isProgram = m.Spec.Spec.Type == types.Process && !isDatabase
-		if err := c.recordFault(m.Spec.Service, m, plan.DrillHindered, err); err != nil {
+		if err := c.recordFault(m.Spec.Service, m, drills.DrillHindered, err); err != nil {
 			return err
 		}
 	}
@@ -152,9 +152,9 @@ func (c *sandboxDrill) prepareAllServices(ctx context.Context) error {
 func (c *sandboxDrill) checkFinalStatus(ctx context.Context, m *drilledService, page error) error {
 	switch {
 	case m.phase == serviceWaiting:
-		return c.recordFault(m.Spec.Service, m, plan.DrillHindered, errors.New("it needs "+c.missingDependency(m)))
+		return c.recordFault(m.Spec.Service, m, drills.DrillHindered, errors.New("it needs "+c.missingDependency(m)))
 	case m.phase == serviceUp && c.Whole:
-		return c.recordFault(m.Spec.Service, m, plan.DrillNotServing, cmp.Or(c.exitError(ctx, m), page))
+		return c.recordFault(m.Spec.Service, m, drills.DrillNotServing, cmp.Or(c.exitError(ctx, m), page))
 	}
 	return nil
 }
@@ -328,7 +328,7 @@ func (c *sandboxDrill) restoreSnapshot(ctx context.Context, m drill.Member) erro
 	}
 	facts, err := c.node.States.Facts(ctx, t.Stage, m.Snapshot)
 	if err == nil {
-		c.recordDataAmounts(m, plan.AmountsOf(m.Snapshot, facts))
+		c.recordDataAmounts(m, drills.AmountsOf(m.Snapshot, facts))
 	}
 	return err
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -39,7 +39,7 @@ func Settings(m drill.Member) map[string]string {
 }
 
 // ServerKey identifies the database server of an instance. All databases on one server have the same key.
-func ServerKey(r state.InstanceSpec) string { return r.Node + " " + plan.ServerOf(r).Name() }
+func ServerKey(r state.InstanceSpec) string { return r.Node + " " + inventory.ServerOf(r).Name() }
 
 // OpenStore opens the snapshot store in a drill's data directory, with the encryption keys from the order.
 func OpenStore(dir string, o drill.Order) (*snapshotstore.Store, error) {

@@ -12,7 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/drills"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -112,7 +112,7 @@ func (c *sandboxDrill) loadData(ctx context.Context, m *drilledService) error {
 	} else if m.Carried && m.IsTested() {
 		err = c.measureHostedDatabase(ctx, m.Member)
 	}
-	return c.recordFault(m.Spec.Service, m, plan.DrillDamaged, err)
+	return c.recordFault(m.Spec.Service, m, drills.DrillDamaged, err)
 }
 
 func (c *sandboxDrill) launchService(ctx context.Context, m *drilledService, results chan<- startResult) {
@@ -152,7 +152,7 @@ func (c *sandboxDrill) handleStartResult(ctx context.Context, m *drilledService,
 	}
 	if err != nil {
 		m.phase = serviceDown
-		return c.recordFault(m.Spec.Service, m, plan.DrillNotStarted, fmt.Errorf("%s does not start: %w", m.Spec.Service, err))
+		return c.recordFault(m.Spec.Service, m, drills.DrillNotStarted, fmt.Errorf("%s does not start: %w", m.Spec.Service, err))
 	}
 	m.phase = serviceUp
 	if m.firstUp.IsZero() {
@@ -179,8 +179,8 @@ func (c *sandboxDrill) mayHaveStartedTooEarly(m *drilledService) bool {
 
 // retryFailedStarts lets the programs that failed to start try again, because another service has come up.
 func (c *sandboxDrill) retryFailedStarts() {
-	c.report.Faults = slices.DeleteFunc(c.report.Faults, func(f plan.DrillFault) bool {
-		retry := f.Program && f.Kind == plan.DrillNotStarted
+	c.report.Faults = slices.DeleteFunc(c.report.Faults, func(f drills.DrillFault) bool {
+		retry := f.Program && f.Kind == drills.DrillNotStarted
 		if retry {
 			c.serviceByName(f.Service).phase = serviceWaiting
 		}
@@ -217,19 +217,19 @@ func (c *sandboxDrill) restartExitedPrograms(ctx context.Context) (again bool) {
 }
 
 // recordFault reports a fault of the named service, which was observed while running the service "in". It returns err if the fault ends the drill.
-func (c *sandboxDrill) recordFault(service string, in *drilledService, kind plan.DrillFaultKind, err error) error {
+func (c *sandboxDrill) recordFault(service string, in *drilledService, kind drills.DrillFaultKind, err error) error {
 	if err == nil {
 		return nil
 	}
-	isFatal := kind == plan.DrillDamaged || !c.Whole
+	isFatal := kind == drills.DrillDamaged || !c.Whole
 	if db, isDatabase := c.databaseServerOf(in.Member); data.Hindered(err) {
-		kind = plan.DrillHindered
+		kind = drills.DrillHindered
 	} else if isDatabase && db.ShowsDamage(err.Error()) {
-		kind = plan.DrillDamaged
+		kind = drills.DrillDamaged
 		isFatal = true
 	}
 	_, reason := Judge(err)
-	c.report.Faults = append(c.report.Faults, plan.DrillFault{Service: service, Kind: kind, Reason: reason, Program: in.isProgram})
+	c.report.Faults = append(c.report.Faults, drills.DrillFault{Service: service, Kind: kind, Reason: reason, Program: in.isProgram})
 	if isFatal {
 		return err
 	}

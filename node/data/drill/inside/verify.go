@@ -20,7 +20,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/drills"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -41,7 +41,7 @@ func (c *sandboxDrill) verifyAllData(ctx context.Context) error {
 	for _, store := range stores {
 		c.sendProgress(drill.Verifying, store.Member)
 		for _, m := range c.servicesInPhase(serviceUp) {
-			if err := c.recordFault(store.Spec.Service, m, plan.DrillNotVerified, c.readDatabase(ctx, m.Member, store.Spec.Service)); err != nil {
+			if err := c.recordFault(store.Spec.Service, m, drills.DrillNotVerified, c.readDatabase(ctx, m.Member, store.Spec.Service)); err != nil {
 				return err
 			}
 		}
@@ -71,12 +71,12 @@ func (c *sandboxDrill) verifyVolumeOrDatabase(ctx context.Context, store *drille
 	}
 	if ended := c.exitError(ctx, m); ended != nil {
 		m.phase = serviceDown
-		return c.recordFault(m.Spec.Service, m, plan.DrillNotStarted, ended)
+		return c.recordFault(m.Spec.Service, m, drills.DrillNotStarted, ended)
 	}
 	if err != nil && c.Whole {
 		err = fmt.Errorf("%s: %w", store.Spec.Service, err)
 	}
-	return c.recordFault(store.Spec.Service, m, plan.DrillNotVerified, err)
+	return c.recordFault(store.Spec.Service, m, drills.DrillNotVerified, err)
 }
 
 // mayFindPortClosed reports whether m's connections may be refused by another program that has just started and cannot show that it is ready.
@@ -191,7 +191,7 @@ func (c *sandboxDrill) measureHostedDatabase(ctx context.Context, m drill.Member
 	}
 	facts, err := c.node.States.Facts(ctx, t.Stage, d.Snapshot)
 	if err == nil {
-		c.recordDataAmounts(m, plan.AmountsOf(d.Snapshot, facts))
+		c.recordDataAmounts(m, drills.AmountsOf(d.Snapshot, facts))
 	}
 	return err
 }
