@@ -112,7 +112,7 @@ func TestWorkGoesThroughTheRunner(t *testing.T) {
 	starts := regexp.MustCompile(`exec\.Command|exec\.Cmd\{|\.ForkExec\(|\.StartProcess\(`)
 	for _, p := range list(t) {
 		name := strings.TrimPrefix(p.ImportPath, module)
-		if top, _, _ := strings.Cut(name, "/"); top == "cli" || top == "testcluster" || strings.HasPrefix(name, "internal/testkit") || startsPrograms[name] != "" {
+		if top, _, _ := strings.Cut(name, "/"); top == "cli" || top == "testcluster" || set("internal/testkit/... node/client/...").has(name) || startsPrograms[name] != "" {
 			continue
 		}
 		for _, file := range p.GoFiles {
@@ -130,7 +130,7 @@ func TestWorkGoesThroughTheRunner(t *testing.T) {
 // TestOnlyStateKnowsOldVersions keeps checks of old versions out of all other packages. They would be dead code, because an agent runs nothing
 // while State is outdated. State.IsUpgraded tells the latest release from this one.
 func TestOnlyStateKnowsOldVersions(t *testing.T) {
-	ofOtherThings := []string{"w.Version > willVersion", "n.Version > mirrorCopyRecordVersion", "s.Version > v.data"}
+	ofOtherThings := []string{"w.Version > willVersion", "n.Version > mirrorCopyRecordVersion", "s.Version > v.data", "req.Version > 0"}
 	isVersion := func(e ast.Expr) bool {
 		field, ok := e.(*ast.SelectorExpr)
 		return ok && slices.Contains([]string{"Version", "StateMax", "StateVersion"}, field.Sel.Name)

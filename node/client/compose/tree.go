@@ -145,7 +145,7 @@ func (e *element) equal(other *element) bool {
 // expression returns an attribute's parsed value. For anything else, it returns null.
 func (e *element) expression() hclsyntax.Expression {
 	if e != nil && e.value != "" {
-		if value, diags := hclsyntax.ParseExpression([]byte(e.value), ModelFile, hcl.InitialPos); !diags.HasErrors() {
+		if value, diags, excess := syntax.Expression([]byte(e.value), ModelFile, hcl.InitialPos); excess == nil && !diags.HasErrors() {
 			return value
 		}
 	}
