@@ -190,7 +190,7 @@ func (h *hostile) replays() {
 // routes asks for all that nodes answer each other.
 func (h *hostile) routes() {
 	tryCallsAsWorker(h.ctx, h.t, h.w, h.to, &h.read)
-	leaf, err := h.w.peers.Sign(h.ctx, h.to.id.ID, h.w.id.Public())
+	leaf, err := rpc.Ask[[]byte](h.ctx, rpc.Sign, h.w.peers, h.to.id.ID, h.w.id.Public())
 	if err != nil {
 		h.t.Fatal(err)
 	}
@@ -211,7 +211,7 @@ func (h *hostile) api() {
 			method, path, _ := strings.Cut(pattern, " ")
 			path = regexp.MustCompile(`\{.*\}`).ReplaceAllString(path, "db")
 			ctx, cancel := context.WithTimeout(h.ctx, 5*time.Second)
-			resp, err := h.w.peers.Stream(ctx, h.to.id.ID, method, path+"?service=theirs", body)
+			resp, err := rpc.Open(ctx, rawCall(method, path+"?service=theirs"), h.w.peers, h.to.id.ID, body)
 			if err == nil {
 				_, _ = io.Copy(&h.read, resp.Body)
 				resp.Body.Close()
@@ -234,7 +234,7 @@ func (h *hostile) api() {
 // objects asks for the packages of others, whose ids State has, and for how its own ones differ from those.
 func (h *hostile) objects(theirs, own string) {
 	get := func(path string, body []byte) (err error) {
-		resp, err := h.w.peers.Blob(h.ctx, h.to.id.ID, http.MethodPost, path, body)
+		resp, err := rpc.Open(h.ctx, rpc.Call[[]byte, rpc.Stream]{Pattern: "POST " + path, Bulk: true}, h.w.peers, h.to.id.ID, body)
 		if err != nil {
 			return err
 		}
@@ -355,7 +355,7 @@ func (h *hostile) states(generation uint64) {
 			}
 		}
 		body, _ := json.Marshal(component)
-		if _, err := h.w.peers.Call(h.ctx, h.to.id.ID, http.MethodPost, "/state-key", body); api.CodeOf(err) != api.CodeDenied {
+		if _, err := rpc.Ask(h.ctx, rawCall(http.MethodPost, "/state-key"), h.w.peers, h.to.id.ID, body); api.CodeOf(err) != api.CodeDenied {
 			h.t.Errorf("the key of others' snapshots: %v", err)
 		}
 		if err := h.w.content.Fetch(h.ctx, snap.ID); err == nil {

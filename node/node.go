@@ -45,7 +45,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/parsed"
 	"github.com/isonomia-mesh/isonomia/node/rebuild"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 	"github.com/isonomia-mesh/isonomia/node/security/access"
 	"github.com/isonomia-mesh/isonomia/node/security/secrets"
 	"github.com/isonomia-mesh/isonomia/node/security/trust"
@@ -70,7 +69,7 @@ type Node struct {
 	fsm     *raftfsm.Node
 	store   *snapshotstore.Store
 	keeper  *keeper.Client
-	peers   *peer.Client
+	peers   *rpc.Client
 	states  *data.Store // of services
 	agent   *agent.Agent
 	api     *server.Server
@@ -267,7 +266,7 @@ func (n *Node) openMesh(ctx context.Context) error {
 		return err
 	}
 	n.onClose(func() { n.logClose("mesh", n.mesh.Close()) })
-	n.peers = peer.New(n.mesh.Dial)
+	n.peers = rpc.NewClient(n.mesh.Dial)
 	n.onClose(n.peers.Close)
 	if len(f.Join) > 0 {
 		if err := n.mesh.Rejoin(f.Join...); err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/node/security/trust"
 )
 
@@ -62,23 +62,23 @@ func (g ghost) gets(t *testing.T, from *testNode) (got []string) {
 		t.Fatal(err)
 	}
 	defer m.Close()
-	c := peer.New(m.Dial)
+	c := rpc.NewClient(m.Dial)
 	defer c.Close()
 	return given(ctx, c, from)
 }
 
 // given returns what a node gives to a client of the mesh.
-func given(ctx context.Context, c *peer.Client, from *testNode) (got []string) {
-	if resp, err := c.Blob(ctx, from.id.ID, http.MethodGet, "/journal", nil); err == nil {
+func given(ctx context.Context, c *rpc.Client, from *testNode) (got []string) {
+	if resp, err := rpc.Open(ctx, rpc.Call[[]byte, rpc.Stream]{Pattern: "GET /journal", Bulk: true}, c, from.id.ID, nil); err == nil {
 		if b, _ := io.ReadAll(resp.Body); len(b) > 0 {
 			got = append(got, "State")
 		}
 		resp.Body.Close()
 	}
-	if b, err := c.Call(ctx, from.id.ID, http.MethodGet, "/v1/snapshots/archive?service=notes", nil); err == nil && strings.Contains(string(b), "database.sqlite") {
+	if b, err := rpc.Ask(ctx, rawCall(http.MethodGet, "/v1/snapshots/archive?service=notes"), c, from.id.ID, nil); err == nil && strings.Contains(string(b), "database.sqlite") {
 		got = append(got, "a snapshot")
 	}
-	if b, err := c.Call(ctx, from.id.ID, http.MethodPost, "/v1/tokens", []byte(`{}`)); err == nil && strings.Contains(string(b), "iso2") {
+	if b, err := rpc.Ask(ctx, rawCall(http.MethodPost, "/v1/tokens"), c, from.id.ID, []byte(`{}`)); err == nil && strings.Contains(string(b), "iso2") {
 		got = append(got, "a token")
 	}
 	return got

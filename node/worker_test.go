@@ -15,6 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/node/security/access"
 	"github.com/isonomia-mesh/isonomia/node/server"
 )
@@ -89,7 +90,7 @@ func TestWorkerDecidesNothing(t *testing.T) {
 		{"POST", "/v1/recover", api.RecoverRequest{}}, {"GET", "/v1/ingress/log", nil},
 	} {
 		body, _ := json.Marshal(ask.body)
-		if _, err := w.peers.Call(ctx, n1.id.ID, ask.method, ask.path, body); api.CodeOf(err) != api.CodeDenied {
+		if _, err := rpc.Ask(ctx, rawCall(ask.method, ask.path), w.peers, n1.id.ID, body); api.CodeOf(err) != api.CodeDenied {
 			t.Errorf("%s %s: %v", ask.method, ask.path, err)
 		}
 	}
@@ -112,7 +113,7 @@ func TestWorkerDecidesNothing(t *testing.T) {
 	if err != nil || s.Systems.Has("evil") || s.Builds.Len() > 0 || s.Tokens.Has("x") || s.Nodes.At(other.ID).Host != other.Host {
 		t.Errorf("State has what a worker wanted: %v", err)
 	}
-	if _, err := w.peers.Call(ctx, n1.id.ID, http.MethodGet, "/v1/members", nil); err != nil {
+	if _, err := rpc.Ask(ctx, rawCall(http.MethodGet, "/v1/members"), w.peers, n1.id.ID, nil); err != nil {
 		t.Errorf("it may not look at State: %v", err)
 	}
 }
@@ -140,4 +141,9 @@ func TestRights(t *testing.T) {
 type replacement struct {
 	api.DeployRequest
 	Useless string `json:"useless"`
+}
+
+// rawCall is a call whose bodies are sent as they are.
+func rawCall(method, path string) rpc.Call[[]byte, []byte] {
+	return rpc.Call[[]byte, []byte]{Pattern: method + " " + path}
 }

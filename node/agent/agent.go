@@ -36,7 +36,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/data/verify"
 	"github.com/isonomia-mesh/isonomia/node/data/wal"
 	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
@@ -91,7 +91,7 @@ type Config struct {
 	Keeper  *keeper.Client
 	Chores  *chores.Set
 	States  *data.Store // of services
-	Peers   *peer.Client
+	Peers   *rpc.Client
 	Routes  Routes // optional
 	Log     *slog.Logger
 	// Objects and Keys are those of States. Without them, databases in images are verified only as files.

@@ -15,7 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
@@ -66,7 +66,7 @@ func (m *machine) startAgent() {
 	h := host{keeper: steppedKeeper{m.keeper, l}, boottime: m.site.boottime, openModules: l.openModules, sweepOneOffs: func(context.Context) error { return nil }}
 	l.Agent = newOn(h, Config{
 		Dir: m.dir, Packages: filepath.Join(m.dir, "packages"), Node: m.id, Name: m.name, Log: log,
-		Replica: l, Leader: l.leader, AskLease: l.askLease, Peers: peer.New(l.dial), Probe: l.probe,
+		Replica: l, Leader: l.leader, AskLease: l.askLease, Peers: rpc.NewClient(l.dial), Probe: l.probe,
 		States:       data.New(data.Config{Node: m.id, Objects: m.store, Fetch: l.fetch, Log: log}),
 		Emit:         func(e api.Event) { fmt.Fprintln(l, "event", e.Kind, e.Service, e.Message) },
 		ReleasePorts: func(state.InstanceSpec) {},

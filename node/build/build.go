@@ -31,7 +31,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/chores"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
@@ -59,7 +59,7 @@ type Config struct {
 	Fetch   func(ctx context.Context, tree string) error                 // brings a tree into Store, from whichever node has it
 	Hold    func(ctx context.Context, node string, trees []string) error // has another node keep trees
 	Chores  *chores.Set
-	Peers   *peer.Client
+	Peers   *rpc.Client
 	Emit    func(api.Event)
 	Log     *slog.Logger
 }

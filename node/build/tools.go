@@ -11,7 +11,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 )
 
 // CallLacks is the RPC that asks another node whether it fails one of a build's requirements.
@@ -45,7 +44,7 @@ func (b *Builder) nodesFailingRequirements(ctx context.Context, nodes, requireme
 	}
 	ctx, cancel := context.WithTimeout(ctx, requirementCheckTimeout)
 	defer cancel()
-	for _, answer := range peer.Each(nodes, func(id string) (bool, error) {
+	for _, answer := range rpc.Each(nodes, func(id string) (bool, error) {
 		if id == b.cfg.Node {
 			return Lacks(ctx, requirements)
 		}

@@ -20,7 +20,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/parsed"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 	"github.com/isonomia-mesh/isonomia/node/security/access"
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
@@ -121,7 +120,7 @@ func (n *Deployer) forecastSnapshots(ctx context.Context, s *state.State, u *cha
 	ctx, cancel := context.WithTimeout(ctx, snapshotForecastTimeout)
 	defer cancel()
 	forecasts := map[string]budget.Forecast{}
-	for _, a := range peer.Each(state.SortedKeys(asked), func(id string) (map[string]budget.Forecast, error) {
+	for _, a := range rpc.Each(state.SortedKeys(asked), func(id string) (map[string]budget.Forecast, error) {
 		return rpc.On(ctx, callForecast, n.Cluster.All, id, asked[id], n.Agent.HandleForecast)
 	}) {
 		maps.Copy(forecasts, a.Value)
@@ -150,7 +149,7 @@ func (n *Deployer) checkWhichReplacedHaveFiles(ctx context.Context, s *state.Sta
 		}
 	}
 	hasFiles := map[string]bool{}
-	for _, a := range peer.Each(state.SortedKeys(byNode), func(id string) ([]string, error) {
+	for _, a := range rpc.Each(state.SortedKeys(byNode), func(id string) ([]string, error) {
 		return rpc.On(ctx, callInstancesWithFiles, n.Cluster.All, id, byNode[id], n.instancesWithFiles)
 	}) {
 		for _, key := range byNode[a.Node] { // if the node does not answer, assume files if the instance could not run beside its predecessor either

@@ -14,7 +14,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/parsed"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 	"github.com/isonomia-mesh/isonomia/node/security/access"
 	"github.com/isonomia-mesh/isonomia/node/security/keyring"
 )
@@ -122,7 +121,7 @@ func (n *Nodes) depose(ctx context.Context, node state.Node) error {
 	defer cancel()
 	n.Upkeep.Shun(node.ID, shunFor)
 	others := slices.DeleteFunc(n.Cluster.Voters(), func(id string) bool { return id == node.ID || id == n.Cluster.Self })
-	for _, a := range peer.Each(others, func(id string) (rpc.None, error) {
+	for _, a := range rpc.Each(others, func(id string) (rpc.None, error) {
 		return rpc.Ask(elect, callShun, n.Cluster.Peers, id, rpc.Text(node.ID))
 	}) {
 		if a.Err != nil {

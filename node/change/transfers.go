@@ -9,7 +9,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 )
 
 // Transfers asks the nodes that are copying this node's packages, and those where an instance of the system waits for its package or its data. A
@@ -25,7 +24,7 @@ func (n *Deployer) Transfers(ctx context.Context, system string) []api.Transfer 
 	}
 	slices.Sort(nodes)
 	all := []api.Transfer{}
-	for _, a := range peer.Each(slices.Compact(nodes), func(id string) ([]api.Transfer, error) { return n.transfersTo(ctx, id) }) {
+	for _, a := range rpc.Each(slices.Compact(nodes), func(id string) ([]api.Transfer, error) { return n.transfersTo(ctx, id) }) {
 		for _, t := range a.Value {
 			if t.Node = s.NodeName(a.Node); slices.Contains(ours, t.Of) {
 				all = append(all, t)

@@ -14,7 +14,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/journal"
 	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
@@ -24,7 +23,7 @@ type Client struct {
 	Raft       *raftfsm.Node
 	Replica    Replica
 	Mesh       *mesh.Mesh
-	Peers      *peer.Client
+	Peers      *rpc.Client
 
 	// These make calls to other nodes. Up skips the nodes that are down, and Present all that cannot be expected to answer promptly.
 	All, Up, Present rpc.Cluster
@@ -34,7 +33,7 @@ type Client struct {
 }
 
 // New returns the Client of a node. recall is as in journal.File.Recall.
-func New(self, name string, replica Replica, m *mesh.Mesh, peers *peer.Client, saved journal.File, recall func() *state.State) *Client {
+func New(self, name string, replica Replica, m *mesh.Mesh, peers *rpc.Client, saved journal.File, recall func() *state.State) *Client {
 	c := &Client{Self: self, Name: name, Raft: replica.Node, Replica: replica, Mesh: m, Peers: peers, journal: saved, recall: recall}
 	c.All = rpc.Cluster{Self: self, Peers: peers, Raft: replica, AsError: AsError, QueryTimeout: c.QueryTimeout, Name: func(id string) string { return recall().NodeName(id) }}
 	c.Up, c.Present = c.All.Skipping(c.skipReasonIfDown), c.All.Skipping(c.WhyUnresponsive)

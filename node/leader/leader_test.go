@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
@@ -181,7 +181,7 @@ func TestGrantLease(t *testing.T) {
 		{"up", up, up, nil, ""},
 		{"down", down, down, nil, api.CodeConflict},
 		{"marked down meanwhile", up, down, nil, api.CodeConflict},
-		{"another one leads", up, up, raftfsm.ErrNotLeader, peer.ErrNoLeader.Code},
+		{"another one leads", up, up, raftfsm.ErrNotLeader, rpc.ErrNoLeader.Code},
 	} {
 		r := &replica{s: c.before}
 		prove := func(context.Context) (uint64, error) { r.s = c.after; return 0, c.proof }

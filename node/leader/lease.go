@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
@@ -23,7 +23,7 @@ func (l *Leader) GrantLease(ctx context.Context, node string, epoch uint64) erro
 	}
 	if _, err := l.cfg.ReadIndex(ctx); err != nil {
 		if errors.Is(err, raftfsm.ErrNotLeader) {
-			return peer.ErrNoLeader
+			return rpc.ErrNoLeader
 		}
 		return err
 	}

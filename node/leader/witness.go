@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
 
 const (
@@ -44,7 +44,7 @@ func (w *watchman) probeThroughOtherServers(ctx context.Context, id string, v re
 	defer w.end(w.inquiring, id)
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout+v.Slack[id])
 	defer cancel()
-	peer.Each(w.chooseIndirectProbers(v), func(witness string) (struct{}, error) {
+	rpc.Each(w.chooseIndirectProbers(v), func(witness string) (struct{}, error) {
 		err := w.cfg.Reach(ctx, witness, id)
 		if err == nil {
 			w.mu.Lock()

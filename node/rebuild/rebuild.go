@@ -21,7 +21,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/journal"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
@@ -56,7 +56,7 @@ type Config struct {
 	Name    string // and its name
 	Replica Replica
 	Journal journal.File
-	Peers   *peer.Client
+	Peers   *rpc.Client
 	Members func() []string // ids of all nodes that were ever heard of
 	// Authority returns the cluster with a CA whose key this node can open, and whether that is another one than before.
 	Authority func(c state.Cluster, recoveryKey string) (_ state.Cluster, renewed bool, err error)

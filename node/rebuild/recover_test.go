@@ -13,7 +13,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
@@ -118,7 +118,7 @@ func TestSurveyAwaitsAnAgentThatStarts(t *testing.T) {
 	}
 	var down atomic.Bool
 	down.Store(true)
-	peers := peer.New(func(ctx context.Context, _ string, _ mesh.Proto) (net.Conn, error) {
+	peers := rpc.NewClient(func(ctx context.Context, _ string, _ mesh.Proto) (net.Conn, error) {
 		if down.Load() {
 			return nil, errors.New("no route to host")
 		}

@@ -16,7 +16,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
@@ -134,7 +133,7 @@ func (r *Rebuilder) surveyThese(ctx context.Context, nodes []string) surveys {
 	defer cancel()
 	found := surveys{}
 	own, _ := r.Known()
-	for _, a := range peer.Each(nodes, func(id string) (Survey, error) { return r.surveyOf(ctx, id) }) {
+	for _, a := range rpc.Each(nodes, func(id string) (Survey, error) { return r.surveyOf(ctx, id) }) {
 		if n, member := own.Nodes.Get(a.Node); member && !n.Server && own.HasRoles() && own.Nodes.At(r.cfg.Node).Server {
 			a.Value.worker = true
 		}

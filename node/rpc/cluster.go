@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 )
 
 const membersHint = "See isonomia members."
@@ -22,7 +21,7 @@ const membersHint = "See isonomia members."
 // Cluster is one node's view of the cluster, for calls that the local node may have to answer itself.
 type Cluster struct {
 	Self  string
-	Peers *peer.Client
+	Peers *Client
 	Raft  Raft
 
 	Name         func(node string) string
@@ -69,7 +68,7 @@ func OnEach[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, nodes []str
 		ctx, cancel = context.WithTimeout(ctx, cl.QueryTimeout(c.Timeout))
 		defer cancel()
 	}
-	return peer.Each(nodes, func(node string) (A, error) {
+	return Each(nodes, func(node string) (A, error) {
 		if node == cl.Self {
 			return here(ctx, q)
 		}
@@ -102,9 +101,9 @@ func Proxy[Q, A any](c Call[Q, A], w http.ResponseWriter, r *http.Request, cl Cl
 	if err != nil {
 		return err
 	}
-	transport := cl.Peers.Transport()
+	transport := cl.Peers.rpc.Transport
 	if cl.forSession {
-		transport = cl.Peers.SessionTransport()
+		transport = cl.Peers.session.Transport
 	}
 	proxy := &httputil.ReverseProxy{Transport: transport, FlushInterval: -1,
 		ErrorLog: log.New(io.Discard, "", 0), // no logging is needed: the client sees the stream break off
@@ -119,7 +118,7 @@ func Proxy[Q, A any](c Call[Q, A], w http.ResponseWriter, r *http.Request, cl Cl
 }
 
 // Answers are the results of OnEach, in the order of its nodes argument.
-type Answers[A any] []peer.Answer[A]
+type Answers[A any] []Answer[A]
 
 // Split returns the successful answers, and the reason for each missing answer, both by node id.
 func (all Answers[A]) Split() (values map[string]A, missing map[string]string) {
@@ -137,7 +136,7 @@ func (all Answers[A]) Split() (values map[string]A, missing map[string]string) {
 // Silent returns the ids of the nodes that gave no answer for an unknown reason: they are neither known to be absent, nor too old.
 func (all Answers[A]) Silent() (nodes []string) {
 	for _, a := range all {
-		hasReason := errors.As(a.Err, new(AbsentError)) || errors.Is(a.Err, peer.ErrNoRoute)
+		hasReason := errors.As(a.Err, new(AbsentError)) || errors.Is(a.Err, ErrNoRoute)
 		if a.Err != nil && !hasReason || errors.Is(a.Err, AbsentError(Silent)) {
 			nodes = append(nodes, a.Node)
 		}
@@ -152,7 +151,7 @@ func missingAnswerReason(err error) string {
 	switch {
 	case errors.As(err, new(AbsentError)):
 		return err.Error()
-	case errors.Is(err, peer.ErrNoRoute):
+	case errors.Is(err, ErrNoRoute):
 		return "the node's release is too old"
 	}
 	return Silent
@@ -163,7 +162,7 @@ func (cl Cluster) toUserError(node string, err error) error {
 	if err == nil || errors.As(err, new(*api.Error)) {
 		return err
 	}
-	if errors.As(err, new(AbsentError)) || errors.Is(err, peer.ErrNoRoute) {
+	if errors.As(err, new(AbsentError)) || errors.Is(err, ErrNoRoute) {
 		return &api.Error{Code: api.CodeUnreachable, Message: "ask " + cl.Name(node) + ": " + missingAnswerReason(err), Hint: membersHint}
 	}
 	if transport := (*url.Error)(nil); errors.As(err, &transport) {

@@ -8,21 +8,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 	"github.com/isonomia-mesh/isonomia/node/security/keyring"
 )
 
 const leaderRetryPause = 50 * time.Millisecond
 
-// notLeaderText is the message that releases before State version 17 send and check, instead of api.Error.NotLeader.
-const notLeaderText = "the leader has just changed"
-
 // errNotLeader tells the caller that this node is not the leader, and has not started the call.
-var errNotLeader = &api.Error{Code: api.CodeNoQuorum, NotLeader: true, Message: notLeaderText}
-
-func isNotLeader(refusal *api.Error) bool {
-	return refusal.NotLeader || refusal.Message == notLeaderText
-}
+var errNotLeader = &api.Error{Code: api.CodeNoQuorum, NotLeader: true, Message: "the leader has just changed"}
 
 // Raft is the part of raftfsm.Node that finds the leader.
 type Raft interface {
@@ -82,10 +74,10 @@ func tryCallOnLeader[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, q 
 	})
 	var refusal *api.Error
 	switch {
-	case err == nil, errors.Is(err, peer.ErrNoRoute):
+	case err == nil, errors.Is(err, ErrNoRoute):
 		return answer, false, err
 	case errors.As(err, &refusal):
-		repeatable = repeatable || isNotLeader(refusal)
+		repeatable = repeatable || refusal.NotLeader
 		return answer, repeatable && refusal.Code == api.CodeNoQuorum, err
 	case !repeatable:
 		return answer, false, &api.Error{Code: api.CodeNoQuorum, Message: "the leader's answer was lost: " + err.Error(),

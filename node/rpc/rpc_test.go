@@ -20,7 +20,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 	"github.com/isonomia-mesh/isonomia/node/security/keyring"
 )
 
@@ -51,7 +50,7 @@ func clusterWith(t *testing.T, failedDials int32, h http.HandlerFunc) Cluster {
 	srv := httptest.NewServer(h)
 	t.Cleanup(srv.Close)
 	var dials atomic.Int32
-	peers := peer.New(func(ctx context.Context, _ string, _ mesh.Proto) (net.Conn, error) {
+	peers := NewClient(func(ctx context.Context, _ string, _ mesh.Proto) (net.Conn, error) {
 		if dials.Add(1) <= failedDials {
 			return nil, mesh.ErrUnreachable
 		}
@@ -65,11 +64,8 @@ func TestOnlyIdempotentCallsArriveTwice(t *testing.T) {
 	t.Parallel()
 	answers := func(http.ResponseWriter) {}
 	hangsUp := func(http.ResponseWriter) { panic(http.ErrAbortHandler) }
-	deposed := func(w http.ResponseWriter) { refuse(w, peer.ErrNoLeader) }
+	deposed := func(w http.ResponseWriter) { refuse(w, ErrNoLeader) }
 	byCode := func(w http.ResponseWriter) { refuse(w, &api.Error{Code: api.CodeNoQuorum, NotLeader: true}) }
-	byText := func(w http.ResponseWriter) {
-		refuse(w, &api.Error{Code: api.CodeNoQuorum, Message: "the leader has just changed"})
-	}
 	denies := func(w http.ResponseWriter) { refuse(w, &api.Error{Code: api.CodeDenied}) }
 	for name, tc := range map[string]struct {
 		idempotent, patiently bool
@@ -81,7 +77,6 @@ func TestOnlyIdempotentCallsArriveTwice(t *testing.T) {
 		"unsent":                  {failedDials: 2, first: answers, arrivals: 1, succeeds: true},
 		"not begun":               {first: func(w http.ResponseWriter) { refuse(w, errNotLeader) }, arrivals: 2, succeeds: true},
 		"not begun, other words":  {first: byCode, arrivals: 2, succeeds: true},
-		"not begun, old release":  {first: byText, arrivals: 2, succeeds: true},
 		"lost answer":             {first: hangsUp, arrivals: 1},
 		"deposed":                 {first: deposed, arrivals: 1},
 		"idempotent, lost answer": {idempotent: true, first: hangsUp, arrivals: 2, succeeds: true},
@@ -117,7 +112,7 @@ func TestLeaderRepeatsItsOwnWorkOnlyIfSafe(t *testing.T) {
 		idempotent bool
 		first      error
 		runs       int
-	}{{false, peer.ErrNoLeader, 1}, {true, peer.ErrNoLeader, 2}, {true, io.EOF, 1}, {false, keyring.ErrExposed, 2}} {
+	}{{false, ErrNoLeader, 1}, {true, ErrNoLeader, 2}, {true, io.EOF, 1}, {false, keyring.ErrExposed, 2}} {
 		runs := 0
 		call := Call[None, None]{Idempotent: tc.idempotent, Timeout: time.Minute}
 		_, err := OnLeader(t.Context(), call, cl, None{}, func(context.Context, None) (None, error) {
@@ -194,7 +189,7 @@ func TestServing(t *testing.T) {
 		{"POST", "/lease", "3", ""},
 		{"POST", "/lease", "", api.CodeUsage},
 		{"POST", "/text", "a/b", "a/b"},
-		{"POST", "/text", strings.Repeat("x", peer.MaxBody+1), api.CodeUsage},
+		{"POST", "/text", strings.Repeat("x", MaxBody+1), api.CodeUsage},
 		{"POST", "/no-callers", "", api.CodeDenied},
 		{"POST", "/no-service", "", api.CodeDenied},
 	} {

@@ -7,7 +7,6 @@ import (
 	"net/http"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 )
 
 // Func is a function that serves a call.
@@ -137,7 +136,7 @@ func (s Spec) authorizeAndRead(g Gate, w http.ResponseWriter, r *http.Request, q
 }
 
 func (s Spec) readRequest(w http.ResponseWriter, r *http.Request, q any) ([]byte, error) {
-	limit := int64(peer.MaxBody)
+	limit := int64(MaxBody)
 	if s.From == Managers { // a request for a restore drill is as large as a deployment's model
 		limit = api.MaxRequest
 	}

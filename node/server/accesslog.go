@@ -18,15 +18,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/net/proxy"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 	"github.com/isonomia-mesh/isonomia/node/security/access"
 )
 
 const (
-	accessLogTimeout          = 10 * time.Second      // long, because a search may read a node's whole log
-	maxAccessLogResponseBytes = 32 << 20              // size limit in bytes for the access log entries in one response
-	maxAccessLogPageBytes     = peer.MaxBody - 64<<10 // size limit in bytes for the access log entries from one node
-	cursorStartTimeKey        = "_"                   // key of the first request's time in a cursor; no node can have this name
+	accessLogTimeout          = 10 * time.Second     // long, because a search may read a node's whole log
+	maxAccessLogResponseBytes = 32 << 20             // size limit in bytes for the access log entries in one response
+	maxAccessLogPageBytes     = rpc.MaxBody - 64<<10 // size limit in bytes for the access log entries from one node
+	cursorStartTimeKey        = "_"                  // key of the first request's time in a cursor; no node can have this name
 )
 
 type accessLogQuery struct {

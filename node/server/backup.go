@@ -15,7 +15,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/data/backup"
 	"github.com/isonomia-mesh/isonomia/node/data/drill"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 	"github.com/isonomia-mesh/isonomia/node/security/access"
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
@@ -178,7 +177,7 @@ func (n *Server) postDrill(w http.ResponseWriter, r *http.Request) {
 	case leader == n.cluster.Self:
 		n.runDrillAsLeader(r.Context(), w, req)
 	case leader == "" || access.Node(r.Context()) != "":
-		writeError(w, peer.ErrNoLeader)
+		writeError(w, rpc.ErrNoLeader)
 	default:
 		if err := rpc.Proxy(callDrill, w, r, n.cluster.All, leader, req, nil); err != nil {
 			writeError(w, err)

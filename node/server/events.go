@@ -21,7 +21,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/monitor/events"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 	"github.com/isonomia-mesh/isonomia/node/security/access"
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
@@ -145,17 +144,17 @@ func (n *streams) peerEvents(w http.ResponseWriter, r *http.Request, call jsonLi
 	s, slack := n.cluster.State(), n.cluster.QueryTimeout(0)
 	out := map[string][]string{}
 	var silent []string
-	for _, a := range peer.Each(n.others(s, ""), func(id string) ([]byte, error) {
+	for _, a := range rpc.Each(n.others(s, ""), func(id string) ([]byte, error) {
 		if s.Nodes.At(id).Down {
 			return nil, cluster.ErrNodeIsDown
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), n.patience(id)+slack)
 		defer cancel()
-		resp, err := rpc.Open(ctx, call, n.cluster.Peers, id, rpc.None{}) //nolint:bodyclose // peer.Read closes it
+		resp, err := rpc.Open(ctx, call, n.cluster.Peers, id, rpc.None{}) //nolint:bodyclose // rpc.Read closes it
 		if err != nil {
 			return nil, err
 		}
-		return peer.Read(resp, id, maxGathered)
+		return rpc.Read(resp, id, maxGathered)
 	}) {
 		if a.Err != nil {
 			n.log.Debug("cannot fetch the events of another node", "call", call.Pattern, "node", s.NodeName(a.Node), "err", a.Err)

@@ -15,7 +15,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 )
 
 const (
@@ -37,7 +36,7 @@ type logLines = iter.Seq[api.LogLine]
 func (n *streams) fetchPeerLogs(ctx context.Context, q logQuery, missing func(node string)) (all []logLines) {
 	s := n.cluster.State()
 	q.follow = false
-	for _, a := range peer.Each(n.others(s, q.node), func(id string) (logLines, error) {
+	for _, a := range rpc.Each(n.others(s, q.node), func(id string) (logLines, error) {
 		if s.Nodes.At(id).Down {
 			return nil, cluster.ErrNodeIsDown
 		}

@@ -15,7 +15,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/change"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 	"github.com/isonomia-mesh/isonomia/node/security/access"
 )
 
@@ -62,7 +61,7 @@ func (n *Server) checkLoginAccounts(ctx context.Context, s *state.State, p *diff
 	asking, cancel := context.WithTimeout(ctx, n.cluster.QueryTimeout(change.DeployedPackageTimeout))
 	defer cancel()
 	var machines []external.MachineAccounts
-	for _, answer := range peer.Each(nodes, func(id string) ([]rights.Account, error) {
+	for _, answer := range rpc.Each(nodes, func(id string) ([]rights.Account, error) {
 		if id == n.cluster.Self {
 			return readMachineAccounts(asking, struct{}{})
 		}

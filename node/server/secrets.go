@@ -9,7 +9,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 	"github.com/isonomia-mesh/isonomia/node/security/access"
 	"github.com/isonomia-mesh/isonomia/node/security/secrets"
 )
@@ -103,7 +102,7 @@ func (n vaultDoor) askKey(ctx context.Context, component string) (uint64, error)
 // handleKey serves another node's askKey.
 func (n vaultDoor) handleKey(ctx context.Context, component string) (uint64, error) {
 	if !n.cluster.Raft.IsLeader() {
-		return 0, peer.ErrNoLeader
+		return 0, rpc.ErrNoLeader
 	}
 	return n.vault.Grant(ctx, access.Node(ctx), component)
 }

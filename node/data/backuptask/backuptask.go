@@ -22,7 +22,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/data/backup"
 	"github.com/isonomia-mesh/isonomia/node/data/snapshotter"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 	"github.com/isonomia-mesh/isonomia/node/view"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
@@ -346,7 +345,7 @@ func (n *Runner) ManagersWithoutRemoteDir(ctx context.Context, remote string) (n
 			managers = append(managers, id)
 		}
 	}
-	for _, a := range peer.Each(managers, func(id string) (rpc.None, error) {
+	for _, a := range rpc.Each(managers, func(id string) (rpc.None, error) {
 		return rpc.Ask(ctx, callSharesRemote, n.Cluster.Peers, id, rpc.Text(remote))
 	}) {
 		if a.Err != nil {

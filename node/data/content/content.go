@@ -23,7 +23,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/locks"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
@@ -42,7 +42,7 @@ type Config struct {
 	Dir     string // where packages are laid out
 	Objects *snapshotstore.Store
 	Replica Replica
-	Peers   *peer.Client
+	Peers   *rpc.Client
 	Probe   func(ctx context.Context, node string) error // returns nil if the node answers
 	Asker   func(ctx context.Context) string             // id of the node that a request came from
 	// Move renames the directory of a package, unless it is needed, and reports whether the package is gone from here. Nothing

@@ -21,7 +21,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/treetest"
@@ -74,7 +74,7 @@ func newStores(t *testing.T, s *state.State) testStores {
 	first := ""
 	for id := range s.Nodes.All() {
 		first = cmp.Or(first, id)
-		peers := peer.New(dial)
+		peers := rpc.NewClient(dial)
 		c, err := Open(Config{Node: id, Dir: packagesDir(t), Objects: objects(t, snapshotstore.Options{}), Replica: &replica{s: s, leader: first}, Peers: peers,
 			Probe: func(ctx context.Context, node string) error {
 				conn, err := dial(ctx, node, mesh.ProtoRPC)

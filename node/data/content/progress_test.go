@@ -11,7 +11,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/treetest"
 )
 
@@ -45,7 +45,7 @@ func TestFetchOfOneLargeFileResumesAfterACut(t *testing.T) {
 	var read, dials atomic.Int64
 	var shown atomic.Pointer[[]api.Transfer]
 	cut := func() bool { return read.Load() > size/2 && dials.Load() < failedDials }
-	to.cfg.Peers = peer.New(func(ctx context.Context, _ string, _ mesh.Proto) (net.Conn, error) {
+	to.cfg.Peers = rpc.NewClient(func(ctx context.Context, _ string, _ mesh.Proto) (net.Conn, error) {
 		if cut() {
 			dials.Add(1)
 			now, _ := to.TransfersTo(ctx, "to")

@@ -12,13 +12,12 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
 // source is another node as a source of objects.
 type source struct {
-	peers *peer.Client
+	peers *rpc.Client
 	id    string
 	name  string
 }
@@ -117,7 +116,7 @@ func (c *Store) HandleBlobs(mux *http.ServeMux) {
 // take a part for the whole.
 func (c *Store) answer(send func(w http.ResponseWriter, r *http.Request, body []byte) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, peer.MaxBody))
+		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, rpc.MaxBody))
 		if err == nil {
 			err = send(w, r, body)
 		}

@@ -16,7 +16,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/treetest"
 )
@@ -54,7 +54,7 @@ func TestDeltasBetweenNodes(t *testing.T) {
 		routes.ServeHTTP(w, r)
 	}))
 	defer srv.Close()
-	src := source{peer.New(func(ctx context.Context, _ string, _ mesh.Proto) (net.Conn, error) {
+	src := source{rpc.NewClient(func(ctx context.Context, _ string, _ mesh.Proto) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", srv.Listener.Addr().String())
 	}), "n2", "n2"}
 	defer src.peers.Close()

@@ -18,7 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
@@ -34,7 +34,7 @@ const (
 type Config struct {
 	Node         string
 	Replica      *raftfsm.Node
-	Peers        *peer.Client
+	Peers        *rpc.Client
 	Store        *snapshotstore.Store
 	ManagersKeys func(state.Cluster) ([][]byte, error)
 	Run          Runner
@@ -132,7 +132,7 @@ func (d *Service) Drill(ctx context.Context, asked api.DrillRequest, tell func(a
 			return nil
 		case <-time.After(dueDrillPollInterval):
 			if queue != nil && !d.cfg.Replica.IsLeader() {
-				return peer.ErrNoLeader
+				return rpc.ErrNoLeader
 			} else if queue != nil {
 				tell(api.DrillEvent{Step: "waiting for another restore drill to finish"})
 			}

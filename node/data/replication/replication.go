@@ -19,7 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
 
 const (
@@ -41,7 +41,7 @@ type Config struct {
 	Node    string
 	Cluster Cluster
 	Modules map[string]activate.Replicator // replication modules by service type, which is also the last part of a server's data key (custody key)
-	Peers   *peer.Client
+	Peers   *rpc.Client
 	Log     *slog.Logger
 
 	Emit      func(api.Event)

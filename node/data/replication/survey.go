@@ -8,13 +8,13 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
 
 // Survey asks the given nodes, which may include this one, how much of a server's data they have. Nodes that do not answer are left out.
 func (m *Manager) Survey(ctx context.Context, component string, nodes []string, timeout time.Duration) reconcile.Copies {
 	copies := reconcile.Copies{}
-	for _, a := range peer.Each(nodes, func(node string) (Answer, error) {
+	for _, a := range rpc.Each(nodes, func(node string) (Answer, error) {
 		if node != m.cfg.Node {
 			return m.ask(ctx, node, timeout, Question{Kind: askDataPosition, Component: component})
 		}

@@ -20,7 +20,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/data/forecast"
 	"github.com/isonomia-mesh/isonomia/node/data/wal"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 )
 
 // Cluster gives access to this node's copy of the replicated cluster State.
@@ -34,7 +33,7 @@ type Config struct {
 	Node, Name string // this node's id and name
 	Dir        string // the node's data directory
 	Cluster    Cluster
-	Peers      *peer.Client
+	Peers      *rpc.Client
 	States     *data.Store
 	Archives   *wal.Manager // Manager.Run also runs the WAL archiver
 	Log        *slog.Logger

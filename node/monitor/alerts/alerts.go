@@ -18,7 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
 
 const (
@@ -137,7 +137,7 @@ func (a *Alerter) checkAlerts(ctx context.Context, now time.Time) {
 func (a *Alerter) checkWithQuorum(ctx context.Context, now time.Time) error {
 	leader := a.cfg.Replica.Leader()
 	if leader == "" {
-		return peer.ErrNoLeader
+		return rpc.ErrNoLeader
 	}
 	if err := a.moveOutageAlertToState(ctx, now); err != nil || leader != a.cfg.Node {
 		a.leadingSince = time.Time{}
@@ -149,7 +149,7 @@ func (a *Alerter) checkWithQuorum(ctx context.Context, now time.Time) error {
 	}
 	seen := a.cfg.Observe(ctx, s, healthObservationTimeout(s))
 	if seen.Leader != a.cfg.Node || a.cfg.Replica.Leader() != a.cfg.Node {
-		return peer.ErrNoLeader
+		return rpc.ErrNoLeader
 	}
 	if a.leadingSince.IsZero() {
 		a.leadingSince = now

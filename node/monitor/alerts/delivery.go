@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/monitor/notify"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
 
 // maxRetryPauseInCheckIntervals is the longest pause after a failed delivery, as a multiple of the check interval.
@@ -113,7 +113,7 @@ func (a *Alerter) recordDeliveryAttempt(ctx context.Context, at *deliveryAttempt
 		return nil
 	}
 	if a.cfg.Replica.Leader() == "" {
-		return peer.ErrNoLeader
+		return rpc.ErrNoLeader
 	}
 	return a.proposeAlerts(ctx, at.resultCommand(al))
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/monitor/notify"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
 
 // While the Raft log cannot be written, each raft server keeps the no_quorum alert in a file, and merges it with those of the servers that it
@@ -69,7 +69,7 @@ func noQuorumAlert(s *state.State, seen health.Observations, cause error) proble
 	seen.Leader = ""
 	problems := slices.DeleteFunc(health.Problems(s, seen), func(p health.Problem) bool { return p.Code != health.NoQuorum })
 	p := &problems[0]
-	if !errors.Is(cause, peer.ErrNoLeader) {
+	if !errors.Is(cause, rpc.ErrNoLeader) {
 		p.Message = "the cluster's Raft log cannot be written: " + cause.Error()
 	}
 	if sick := seen.Nodes[seen.Self].Sick; sick != "" {
@@ -79,12 +79,12 @@ func noQuorumAlert(s *state.State, seen health.Observations, cause error) proble
 	return newProblemCheckResult(s, problems)
 }
 
-func (a *Alerter) askServersAboutOutage(ctx context.Context, s *state.State, seen health.Observations) []peer.Answer[Outage] {
+func (a *Alerter) askServersAboutOutage(ctx context.Context, s *state.State, seen health.Observations) []rpc.Answer[Outage] {
 	ctx, cancel := context.WithTimeout(ctx, maxObserveTimeout)
 	defer cancel()
 	others := slices.DeleteFunc(slices.Sorted(maps.Keys(s.Cluster.Sealed)), func(id string) bool { return id == a.cfg.Node || seen.Nodes[id].Silent })
-	answers := peer.Each(others, func(id string) (Outage, error) { return a.cfg.AskOutage(ctx, id) })
-	return slices.DeleteFunc(answers, func(answer peer.Answer[Outage]) bool { return answer.Err != nil })
+	answers := rpc.Each(others, func(id string) (Outage, error) { return a.cfg.AskOutage(ctx, id) })
+	return slices.DeleteFunc(answers, func(answer rpc.Answer[Outage]) bool { return answer.Err != nil })
 }
 
 // stateWithOnlyAlert returns a copy of s whose only alert is the given one (or none, if it is zero). It also clears the receivers' failures, which

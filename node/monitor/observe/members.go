@@ -14,7 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
 
 // Members describes the members of the cluster and their health, without asking them.
@@ -212,7 +212,7 @@ func (n *Members) AddRoundTripsAndClockOffsets(ctx context.Context, list []api.M
 			unknown = append(unknown, id)
 		}
 	}
-	peer.Each(unknown, func(id string) (struct{}, error) { return struct{}{}, n.Cluster.Mesh.Probe(ctx, id) })
+	rpc.Each(unknown, func(id string) (struct{}, error) { return struct{}{}, n.Cluster.Mesh.Probe(ctx, id) })
 	for i := range list {
 		s, _ := n.Cluster.Mesh.Sample(list[i].ID)
 		list[i].RTT = s.RTT

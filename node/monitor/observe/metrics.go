@@ -15,7 +15,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/monitor/metrics"
 	"github.com/isonomia-mesh/isonomia/node/parsed"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 )
 
 // scrapeTimeout is how long another node may take for its metrics. Prometheus waits 10 s by default.
@@ -82,7 +81,7 @@ func (n *Observer) scrapeLocalServiceMetrics(ctx context.Context, instance rpc.T
 		if t.Instance.Node != n.Cluster.Self || t.Name(s) != name {
 			continue
 		}
-		text, err := t.Fetch(ctx, n.Dir, n.Agent.InstancePorts(t.Instance.Key), peer.MaxBody)
+		text, err := t.Fetch(ctx, n.Dir, n.Agent.InstancePorts(t.Instance.Key), rpc.MaxBody)
 		if err != nil {
 			return nil, &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("scrape %s: %v", name, err)}
 		}

@@ -19,7 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/net/dnsprovider"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
 
 const (
@@ -117,7 +117,7 @@ func (j *hostCertificateJob) awaitProxiesUpToDate(ctx context.Context) (ready in
 			serving = append(serving, id)
 		}
 	}
-	for _, answer := range peer.Each(serving, func(id string) (bool, error) { return j.awaitNodeProxyAtIndex(ctx, id, s.Index), nil }) {
+	for _, answer := range rpc.Each(serving, func(id string) (bool, error) { return j.awaitNodeProxyAtIndex(ctx, id, s.Index), nil }) {
 		if answer.Value {
 			ready++
 		} else {

@@ -21,7 +21,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 	"github.com/isonomia-mesh/isonomia/node/security/keyring"
 )
 
@@ -196,7 +195,7 @@ func (m *Manager) fetchPrivateKeys(ctx context.Context, hosts []string) map[stri
 	ctx, done := context.WithTimeout(ctx, fetchPrivateKeysTimeout)
 	defer done()
 	s, found := m.cfg.Known(), map[string]routing.Certificate{}
-	for _, answer := range peer.Each(state.SortedKeys(s.Cluster.Sealed), func(id string) (map[string]routing.Certificate, error) {
+	for _, answer := range rpc.Each(state.SortedKeys(s.Cluster.Sealed), func(id string) (map[string]routing.Certificate, error) {
 		got, err := m.cfg.AskKeys(ctx, id, hosts)
 		maps.DeleteFunc(got, func(host string, c routing.Certificate) bool { return c.Chain != s.Certificates.At(host).Issued.Chain })
 		if len(got) == len(hosts) {

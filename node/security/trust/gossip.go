@@ -16,7 +16,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 )
 
 // A new gossip key is not sent by gossip, which a removed node could read. State holds its salt and hash. Managers
@@ -130,7 +129,7 @@ func (u *Upkeep) keysOf(ctx context.Context, nodes []string) (all [][][]byte) {
 	ctx, cancel := context.WithTimeout(ctx, keysWithin)
 	defer cancel()
 	nodes = slices.DeleteFunc(nodes, func(id string) bool { return id == u.cfg.Identity.ID })
-	for _, a := range peer.Each(nodes, func(id string) ([][]byte, error) {
+	for _, a := range rpc.Each(nodes, func(id string) ([][]byte, error) {
 		return rpc.Ask(ctx, rpc.GossipKeys, u.cfg.Peers, id, rpc.None{})
 	}) {
 		if a.Err == nil && len(a.Value) > 0 && !slices.ContainsFunc(a.Value, func(k []byte) bool { return len(k) != gossipKeySize }) {

@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
 
 // Replica is this node's part in the replicated log.
@@ -35,7 +35,7 @@ type Config struct {
 	Identity *mesh.Identity
 	Mesh     Mesh
 	Replica  Replica
-	Peers    *peer.Client
+	Peers    *rpc.Client
 	Log      *slog.Logger
 	// RecoveryFile is the path for a recovery key that the cluster creates by itself, with no operator to receive it.
 	RecoveryFile string

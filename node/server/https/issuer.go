@@ -20,7 +20,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
-	"github.com/isonomia-mesh/isonomia/node/rpc/peer"
 )
 
 // The cluster's internal CA signs no HTTPS certificates, because browsers reject Ed25519, and they must not authenticate a node. Managers and workers
@@ -55,7 +54,7 @@ type Issuer struct {
 	State  func() *state.State
 	Leader func() string
 	Keys   func(state.Cluster) ([][]byte, error) // returns the managers' keys, the current one first
-	Peers  *peer.Client
+	Peers  *rpc.Client
 }
 
 // Sign gets a certificate for this node, locally or from another node. Any raft server can sign, so it needs neither a quorum nor an upgraded leader.

@@ -1,4 +1,4 @@
-package peer
+package rpc
 
 import (
 	"context"
@@ -20,7 +20,7 @@ func serving(t *testing.T, mux *http.ServeMux) *Client {
 	t.Helper()
 	srv := httptest.NewServer(mux)
 	t.Cleanup(srv.Close)
-	c := New(func(ctx context.Context, node string, _ mesh.Proto) (net.Conn, error) {
+	c := NewClient(func(ctx context.Context, node string, _ mesh.Proto) (net.Conn, error) {
 		if node == "dead" {
 			return nil, mesh.ErrUnreachable
 		}
@@ -44,7 +44,7 @@ func TestAnswers(t *testing.T) {
 	mux.HandleFunc("GET /broken", func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "alas", http.StatusInternalServerError) })
 	mux.HandleFunc("GET /large", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, MaxBody+1)) })
 	c := serving(t, mux)
-	if got, err := c.Call(t.Context(), "a", http.MethodPost, "/double", []byte("21")); err != nil || string(got) != "[21,21]" {
+	if got, err := Ask(t.Context(), Call[[]byte, []byte]{Pattern: "POST /double"}, c, "a", []byte("21")); err != nil || string(got) != "[21,21]" {
 		t.Error(got, err)
 	}
 	for path, holds := range map[string]func(error) bool{
@@ -53,14 +53,14 @@ func TestAnswers(t *testing.T) {
 		"/large":   func(err error) bool { return strings.Contains(err.Error(), "too large") },
 		"/unknown": func(err error) bool { return errors.Is(err, ErrNoRoute) },
 	} {
-		if _, err := c.Call(t.Context(), "a", http.MethodGet, path, nil); err == nil || !holds(err) {
+		if _, err := Ask(t.Context(), Call[[]byte, []byte]{Pattern: "GET " + path}, c, "a", nil); err == nil || !holds(err) {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
-	if _, err := c.Call(t.Context(), "", http.MethodGet, "/", nil); !errors.Is(err, ErrNoLeader) {
+	if _, err := Ask(t.Context(), Call[[]byte, []byte]{Pattern: "GET /"}, c, "", nil); !errors.Is(err, ErrNoLeader) {
 		t.Errorf("no node: %v", err)
 	}
-	if _, err := c.Call(t.Context(), "dead", http.MethodGet, "/", nil); !errors.Is(err, mesh.ErrUnreachable) {
+	if _, err := Ask(t.Context(), Call[[]byte, []byte]{Pattern: "GET /"}, c, "dead", nil); !errors.Is(err, mesh.ErrUnreachable) {
 		t.Errorf("a dead node: %v", err)
 	}
 }

@@ -1,13 +1,6 @@
-// Package peer is the HTTP client for requests to other nodes.
-//
-// Nodes speak HTTP/1.1 on mesh streams: a stream is a connection, and the host of a URL is the node's id. net/http
-// provides deadlines, streaming bodies and routing. The other node is identified by its key, not by a header.
-//
-// The agent makes its calls through the declarations of node/rpc.
-package peer
+package rpc
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -33,15 +26,18 @@ var (
 	ErrNoRoute = errors.New("the node's release does not support this request")
 )
 
-// Client asks other nodes.
+// Client is the HTTP client for requests to other nodes.
+//
+// Nodes speak HTTP/1.1 on mesh streams: a stream is a connection, and the host of a URL is the node's id. net/http
+// provides deadlines, streaming bodies and routing. The other node is identified by its key, not by a header.
 type Client struct {
 	rpc     *http.Client
 	blob    *http.Client // large transfers use separate streams, so that short requests do not wait behind them
-	session *http.Client
+	session *http.Client // for a connection that must outlast a slow machine's silence. See mesh.ProtoSession
 }
 
-// New returns a Client that opens its streams with dial.
-func New(dial func(ctx context.Context, node string, p mesh.Proto) (net.Conn, error)) *Client {
+// NewClient returns a Client that opens its streams with dial.
+func NewClient(dial func(ctx context.Context, node string, p mesh.Proto) (net.Conn, error)) *Client {
 	client := func(p mesh.Proto) *http.Client {
 		return &http.Client{Transport: &http.Transport{
 			DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
@@ -64,21 +60,6 @@ func (c *Client) Close() {
 	c.session.CloseIdleConnections()
 }
 
-// Transport is for requests that are passed on as they are.
-func (c *Client) Transport() http.RoundTripper { return c.rpc.Transport }
-
-// SessionTransport is Transport for a connection that must outlast a slow machine's silence. See mesh.ProtoSession.
-func (c *Client) SessionTransport() http.RoundTripper { return c.session.Transport }
-
-// Call makes one request and returns the body of its answer. A refusal is the *api.Error that the node gave.
-func (c *Client) Call(ctx context.Context, node, method, path string, body []byte) ([]byte, error) {
-	r, err := c.Stream(ctx, node, method, path, body)
-	if err != nil {
-		return nil, err
-	}
-	return Read(r, node, MaxBody)
-}
-
 // Read returns the body of a node's answer if it has at most so many bytes.
 func Read(r *http.Response, node string, limit int64) ([]byte, error) {
 	defer r.Body.Close()
@@ -92,35 +73,21 @@ func Read(r *http.Response, node string, limit int64) ([]byte, error) {
 	return b, nil
 }
 
-// Stream is Call for an answer of any length, whose body the caller closes.
-func (c *Client) Stream(ctx context.Context, node, method, path string, body []byte) (*http.Response, error) {
-	return open(ctx, c.rpc, node, method, path, bytes.NewReader(body))
-}
-
-// Blob is Stream for large answers.
-func (c *Client) Blob(ctx context.Context, node, method, path string, body []byte) (*http.Response, error) {
-	return open(ctx, c.blob, node, method, path, bytes.NewReader(body))
-}
-
-// Send posts a body of any length, and returns when the node has answered that it took it.
-func (c *Client) Send(ctx context.Context, node, path string, body io.Reader) error {
-	r, err := open(ctx, c.blob, node, http.MethodPost, path, body)
-	if err != nil {
-		return err
-	}
-	_, err = Read(r, node, MaxBody)
-	return err
-}
-
-func open(ctx context.Context, c *http.Client, node, method, path string, body io.Reader) (*http.Response, error) {
+// open sends a request, and returns the answer, whose body the caller closes. A refusal is the *api.Error that the node gave.
+func (c *Client) open(ctx context.Context, s Spec, node string, body io.Reader) (*http.Response, error) {
 	if node == "" {
 		return nil, ErrNoLeader
 	}
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+node+path, body)
+	method, uri := s.methodAndURI()
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+node+uri, body)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := c.Do(req)
+	client := c.rpc
+	if s.Bulk {
+		client = c.blob
+	}
+	resp, err := client.Do(req)
 	if err != nil {
 		return nil, fmt.Errorf("ask node %.8s: %w", node, err)
 	}
@@ -158,9 +125,4 @@ func Each[T any](nodes []string, ask func(node string) (T, error)) []Answer[T] {
 	}
 	wg.Wait()
 	return all
-}
-
-// Sign asks the leader for a certificate for a member's key.
-func (c *Client) Sign(ctx context.Context, leader string, key []byte) ([]byte, error) {
-	return c.Call(ctx, leader, http.MethodPost, "/sign", key)
 }
