@@ -43,10 +43,6 @@ func (c *console) withAlerts(run func(*cobra.Command, *api.Client, api.Alerts, [
 	})
 }
 
-func (c *console) printJSONOrText(v any, text string) error {
-	return c.access().Answer(v, func() string { return text })
-}
-
 func renderAlerts(all api.Alerts, now time.Time, p painter, width int) string {
 	var b strings.Builder
 	problems := make([]api.Problem, len(all.Alerts))

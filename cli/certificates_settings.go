@@ -30,11 +30,11 @@ func newCertificateSettingsCommand(c *console) *cobra.Command {
 				}
 			}
 			if req.CA != nil {
-				if *req.CA, err = c.readSettingFile(cmd.Context(), *req.CA, "certificate"); err != nil {
+				if *req.CA, err = c.readSettingFile(*req.CA, "certificate"); err != nil {
 					return err
 				}
 			}
-			if req.EABKey, err = c.readSettingFile(cmd.Context(), eabFile, "key"); err != nil {
+			if req.EABKey, err = c.readSettingFile(eabFile, "key"); err != nil {
 				return err
 			}
 			if req == (api.CertificateSettingsRequest{}) {

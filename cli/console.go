@@ -142,6 +142,15 @@ func (c *console) printJSON(v any) error {
 	return enc.Encode(v)
 }
 
+// printJSONOrText prints v under --json, and otherwise text.
+func (c *console) printJSONOrText(v any, text string) error {
+	if c.json {
+		return c.printJSON(v)
+	}
+	_, err := fmt.Fprint(c.out, text)
+	return err
+}
+
 // printList is printJSON for a list, which is never null.
 func printList[T any](c *console, list []T) error {
 	if list == nil {
@@ -226,3 +235,12 @@ func (c *console) endUploads(ctx context.Context) {
 }
 
 const socketName = locate.SocketName
+
+// askOrWarn is for a command that scripts run without --yes: a person is asked, and a script is warned.
+func (c *console) askOrWarn(ctx context.Context, yes bool, warning, question string) error {
+	fmt.Fprint(c.err, renderWarnings([]string{warning}, painter{c.colorErr}, c.wrapWidth()))
+	if yes || !c.canAsk || c.json {
+		return nil
+	}
+	return c.confirm(ctx, question)
+}

@@ -12,11 +12,6 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
-
-	"github.com/isonomia-mesh/isonomia/cli/modules"
-	"github.com/isonomia-mesh/isonomia/cli/numbers"
-	"github.com/isonomia-mesh/isonomia/cli/people"
-	"github.com/isonomia-mesh/isonomia/cli/secrets"
 )
 
 // Main runs one command line (without the program's name) and returns the exit code. SIGINT and SIGTERM end the command
@@ -116,10 +111,10 @@ func newRootCommand(c *console) *cobra.Command {
 		&cobra.Group{ID: groupOther, Title: "Other:"},
 	)
 	addGroup(root, groupDaily, newUpCommand(c), newDownCommand(c), newPSCommand(c), newPullCommand(c), newImagesCommand(c), newStatusCommand(c), newLogsCommand(c), newExecCommand(c), newRunCommand(c), newCopyCommand(c), newRestartCommand(c), newRollbackCommand(c))
-	addGroup(root, groupCluster, newAgentCommand(c), newDevCommand(c), newNodeCommand(c), people.Token(c.access()), people.Login(c.access()), newContextCommand(c), people.People(c.access()), newAPITokenCommand(c), newCACommand(c), newMembersCommand(c), newClusterCommand(c), newInfrastructureCommand(c), newWhatIfCommand(c), newDrainCommand(c), newLeaveCommand(c), newRemoveCommand(c), newRecoverCommand(c), newReconstructCommand(c), secrets.RecoveryKey(c.forSecrets()))
-	addGroup(root, groupDeploy, newDeployCommand(c), secrets.Command(c.forSecrets()), newInitCommand(c), newPlanCommand(c), newUndeployCommand(c), newAbortCommand(c), newStopCommand(c), newStartCommand(c), newScaleCommand(c), modules.Command(c.forModules()))
+	addGroup(root, groupCluster, newAgentCommand(c), newDevCommand(c), newNodeCommand(c), newTokenCommand(c), newLoginCommand(c), newContextCommand(c), newPeopleCommand(c), newAPITokenCommand(c), newCACommand(c), newMembersCommand(c), newClusterCommand(c), newInfrastructureCommand(c), newWhatIfCommand(c), newDrainCommand(c), newLeaveCommand(c), newRemoveCommand(c), newRecoverCommand(c), newReconstructCommand(c), newRecoveryKeyCommand(c))
+	addGroup(root, groupDeploy, newDeployCommand(c), newSecretCommand(c), newInitCommand(c), newPlanCommand(c), newUndeployCommand(c), newAbortCommand(c), newStopCommand(c), newStartCommand(c), newScaleCommand(c), newModuleCommand(c))
 	addGroup(root, groupState, newSnapshotCommand(c), newSnapshotsCommand(c), newRestoreCommand(c), newPromoteCommand(c), newDrillCommand(c), newBackupCommand(c), newCheckCommand(c), newGCCommand(c))
-	addGroup(root, groupLook, newPortForwardCommand(c), newTopCommand(c), newDFCommand(c), newUICommand(c), newAlertsCommand(c), newCertificatesCommand(c), newGraphCommand(c), newDocumentCommand(c), newHistoryCommand(c), newPortsCommand(c), newIngressCommand(c), newAddressesCommand(c), numbers.Command(c.access(), systemFlag, between(1, -1)), newEventsCommand(c), newAuditCommand(c), newDoctorCommand(c), newProfileCommand(c))
+	addGroup(root, groupLook, newPortForwardCommand(c), newTopCommand(c), newDFCommand(c), newUICommand(c), newAlertsCommand(c), newCertificatesCommand(c), newGraphCommand(c), newDocumentCommand(c), newHistoryCommand(c), newPortsCommand(c), newIngressCommand(c), newAddressesCommand(c), newIDsCommand(c), newEventsCommand(c), newAuditCommand(c), newDoctorCommand(c), newProfileCommand(c))
 	addGroup(root, groupOther, newConfigCommand(c), newImportCommand(c), newVersionCommand(c), newCompletionCommand())
 	root.AddCommand(append(agentHelpers(), newManualCommand())...)
 	root.SetHelpCommand(newHelpCommand())

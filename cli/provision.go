@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/isonomia-mesh/isonomia/cli/people"
 	"github.com/isonomia-mesh/isonomia/cli/provision"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/ospackage"
@@ -110,7 +109,7 @@ func newNodeAddCommand(c *console) *cobra.Command {
 			if o.Role != "manager" && o.Role != state.RoleWorker {
 				return usagef("use manager or worker", "--role %q is not known", o.Role)
 			}
-			if err := people.CheckDedication(o.Role, o.Systems, cmd.Flags().Changed("system")); err != nil {
+			if err := checkDedication(o.Role, o.Systems, cmd.Flags().Changed("system")); err != nil {
 				return err
 			}
 			if o.Person = cmp.Or(o.Person, defaultUserName(c.getenv)); !state.ValidName(o.Person) {
@@ -140,7 +139,7 @@ func newNodeAddCommand(c *console) *cobra.Command {
 	f.register(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&o.Role, "role", "manager", "`ROLE` of the nodes that join: manager or worker")
-	flags.StringSliceVar(&o.Systems, "system", nil, people.DedicationUsage)
+	flags.StringSliceVar(&o.Systems, "system", nil, dedicationUsage)
 	flags.StringToStringVar(&f.advertise, "advertise", nil, "`HOST=ADDRESS` at which other nodes reach that machine (repeatable; default: the address of its default route)")
 	flags.Lookup("advertise").DefValue = "" // otherwise --help shows "[]" as the default
 	flags.StringSliceVar(&o.Ignore, "ignore", nil, "continue even if the doctor check with this `CODE` fails, such as peer_udp behind a NAT (repeatable)")

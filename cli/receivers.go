@@ -194,7 +194,7 @@ func (f alertReceiverFiles) read(ctx context.Context, c *console, req *api.Recei
 	if f.url == "-" && f.secret == "-" {
 		return usagef("Put one of them into a file, and use --url-file or --secret-file.", "the URL and the secret cannot both come from standard input")
 	}
-	urls, err := c.readSettingFile(ctx, f.url, "URL")
+	urls, err := c.readSettingFile(f.url, "URL")
 	if err != nil {
 		return err
 	}
@@ -203,21 +203,21 @@ func (f alertReceiverFiles) read(ctx context.Context, c *console, req *api.Recei
 			e.URLs = append(e.URLs, line)
 		}
 	}
-	if e.Secret, err = c.readSettingFile(ctx, f.secret, "secret"); err != nil {
+	if e.Secret, err = c.readSettingFile(f.secret, "secret"); err != nil {
 		return err
 	}
-	e.CA, err = c.readSettingFile(ctx, f.ca, "certificate")
+	e.CA, err = c.readSettingFile(f.ca, "certificate")
 	return err
 }
 
 // readSettingFile returns the trimmed text of a file. The name "-" reads standard input, and "" returns an empty string.
-func (c *console) readSettingFile(ctx context.Context, file, what string) (_ string, err error) {
+func (c *console) readSettingFile(file, what string) (_ string, err error) {
 	var text []byte
 	switch file {
 	case "":
 		return "", nil
 	case "-":
-		in, failed := c.forSecrets().Value(ctx, "The "+what+" (not shown): ")
+		in, failed := c.secretInput("The " + what + " (not shown): ")
 		if failed != nil {
 			return "", failed
 		}

@@ -7,7 +7,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/isonomia-mesh/isonomia/cli/people"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -122,10 +121,7 @@ func TestGoldenText(t *testing.T) {
 		"members-bare": func(p painter, w int) string { return renderMembers(bare, p, w) },
 		"history":      func(p painter, w int) string { return renderHistory(history, epoch, p, w) },
 		"ports":        func(p painter, w int) string { return renderPorts(ports, p, w) },
-		"tokens": func(p painter, w int) string {
-			head, rows := people.TokenTable(tokens, epoch, duration)
-			return plainTable(p, w, head, rows)
-		},
+		"tokens":       func(p painter, w int) string { return renderTokens(tokens, epoch, p, w) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

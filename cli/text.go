@@ -71,3 +71,16 @@ func (t *table) head(p painter, names ...string) {
 
 // render lays the table out; width 0 never folds.
 func (t *table) render(width int) string { return t.Render(width) }
+
+func plainTable(p painter, width int, head []string, rows [][]string) string {
+	var t table
+	t.head(p, head...)
+	for _, row := range rows {
+		cells := make([]cell, len(row))
+		for i, text := range row {
+			cells[i] = plain(text)
+		}
+		t.row(cells...)
+	}
+	return t.render(width)
+}

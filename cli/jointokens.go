@@ -1,4 +1,4 @@
-package people
+package cli
 
 import (
 	"fmt"
@@ -13,22 +13,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Token returns the command isonomia token, which manages the join tokens of nodes.
-func Token(c Console) *cobra.Command {
+// newTokenCommand returns the command isonomia token, which manages the join tokens of nodes.
+func newTokenCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "token",
 		Short:   "Create, list and revoke tokens with which new nodes join",
 		Example: "  isonomia token create > token.txt\n  isonomia token list",
-		Args:    c.None,
+		Args:    subcommandOnly,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return &api.Error{Code: api.CodeUsage, Message: "token needs a subcommand: create, list or revoke", Hint: "see isonomia token --help"}
 		},
 	}
-	cmd.AddCommand(createToken(c), listTokens(c), revokeToken(c))
+	cmd.AddCommand(newTokenCreateCommand(c), newTokenListCommand(c), newTokenRevokeCommand(c))
 	return cmd
 }
 
-func createToken(c Console) *cobra.Command {
+func newTokenCreateCommand(c *console) *cobra.Command {
 	req := api.TokenRequest{}
 	var systems []string
 	cmd := &cobra.Command{
@@ -40,15 +40,15 @@ func createToken(c Console) *cobra.Command {
 			"A worker receives the data, secrets and TLS keys of any system that it runs or serves. With --system, the worker is dedicated:\n" +
 			"it runs and serves only those systems, although it can still read the configuration of all systems.",
 		Example: "  isonomia token create > token.txt\n  isonomia token create --uses 5 --ttl 10m\n  isonomia token create --role worker --system shop\n  isonomia agent --join 10.0.0.1:7878 --token-file token.txt",
-		Args:    c.Exact(0), ValidArgsFunction: cobra.NoFileCompletions,
+		Args:    noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if req.Uses < 1 || req.TTL <= 0 {
 				return &api.Error{Code: api.CodeUsage, Message: "--uses and --ttl must be positive", Hint: "for example --uses 3 --ttl 10m"}
 			}
-			if err := CheckDedication(req.Role, systems, cmd.Flags().Changed("system")); err != nil {
+			if err := checkDedication(req.Role, systems, cmd.Flags().Changed("system")); err != nil {
 				return err
 			}
-			client, err := c.Client()
+			client, err := c.client()
 			if err != nil {
 				return err
 			}
@@ -56,22 +56,22 @@ func createToken(c Console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.Answer(token, func() string { return token.Token + "\n" })
+			return c.printJSONOrText(token, token.Token+"\n")
 		},
 	}
 	cmd.Flags().StringVar(&req.Role, "role", "manager", "`ROLE` of the nodes that join: manager, or worker for machines that you trust less")
-	cmd.Flags().StringSliceVar(&systems, "system", nil, DedicationUsage)
+	cmd.Flags().StringSliceVar(&systems, "system", nil, dedicationUsage)
 	cmd.Flags().IntVar(&req.Uses, "uses", 1, "`NUMBER` of nodes that may join with the token")
 	cmd.Flags().DurationVar(&req.TTL, "ttl", time.Hour, "`DURATION` for which the token is valid")
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions([]string{"manager", "worker"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
-// DedicationUsage describes the flag --system of the commands that add workers.
-const DedicationUsage = "with --role worker: dedicate the workers to the project or system of this `NAME`, so that they get nothing of other systems (repeatable)"
+// dedicationUsage describes the flag --system of the commands that add workers.
+const dedicationUsage = "with --role worker: dedicate the workers to the project or system of this `NAME`, so that they get nothing of other systems (repeatable)"
 
-// CheckDedication checks the flag --system of those commands. An empty value must not stand for all systems.
-func CheckDedication(role string, systems []string, given bool) error {
+// checkDedication checks the flag --system of those commands. An empty value must not stand for all systems.
+func checkDedication(role string, systems []string, given bool) error {
 	if !given {
 		return nil
 	}
@@ -84,15 +84,11 @@ func CheckDedication(role string, systems []string, given bool) error {
 	return nil
 }
 
-func listTokens(c Console) *cobra.Command {
+func newTokenListCommand(c *console) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the tokens for joining the cluster, without their secrets", Example: "  isonomia token list",
-		Args: c.Exact(0), ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			client, err := c.Client()
-			if err != nil {
-				return err
-			}
+		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			tokens, err := client.Tokens(cmd.Context())
 			if err != nil {
 				return err
@@ -100,18 +96,16 @@ func listTokens(c Console) *cobra.Command {
 			if tokens == nil {
 				tokens = []api.Token{}
 			}
-			return c.Answer(tokens, func() string {
-				if len(tokens) == 0 {
-					return c.Empty("There are no tokens.\n")
-				}
-				return c.Table(TokenTable(tokens, c.Now(), c.Duration))
-			})
-		},
+			if len(tokens) == 0 {
+				return c.printJSONOrText(tokens, c.emptyListMessage("There are no tokens.\n"))
+			}
+			return c.printJSONOrText(tokens, renderTokens(tokens, c.now(), c.paint(), c.wrapWidth()))
+		}),
 	}
 }
 
-// TokenTable returns the header and the rows of isonomia token list.
-func TokenTable(tokens []api.Token, now time.Time, duration func(time.Duration) string) (head []string, rows [][]string) {
+func renderTokens(tokens []api.Token, now time.Time, p painter, width int) string {
+	var rows [][]string
 	for _, tok := range tokens {
 		expires := "in " + duration(tok.Expires.Sub(now))
 		if !tok.Expires.After(now) {
@@ -123,22 +117,18 @@ func TokenTable(tokens []api.Token, now time.Time, duration func(time.Duration) 
 		}
 		rows = append(rows, []string{tok.ID, role, strconv.Itoa(tok.UsesLeft), expires, duration(now.Sub(tok.Created)) + " ago", tok.By})
 	}
-	return []string{"ID", "ROLE", "USES LEFT", "EXPIRES", "CREATED", "BY"}, rows
+	return plainTable(p, width, []string{"ID", "ROLE", "USES LEFT", "EXPIRES", "CREATED", "BY"}, rows)
 }
 
-func revokeToken(c Console) *cobra.Command {
+func newTokenRevokeCommand(c *console) *cobra.Command {
 	return &cobra.Command{
 		Use: "revoke ID", Short: "Revoke a token; nodes that have joined with it stay in the cluster", Example: "  isonomia token revoke 3f9a1c",
-		Args: c.Exact(1), ValidArgsFunction: c.TokenIDs,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			client, err := c.Client()
-			if err != nil {
-				return err
-			}
+		Args: exactlyOne, ValidArgsFunction: completeTokens(c),
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			if err := client.RevokeToken(cmd.Context(), args[0]); err != nil {
 				return err
 			}
-			return c.Answer(map[string]string{"id": args[0]}, func() string { return fmt.Sprintf("Revoked %s.\n", args[0]) })
-		},
+			return c.printJSONOrText(map[string]string{"id": args[0]}, fmt.Sprintf("Revoked %s.\n", args[0]))
+		}),
 	}
 }

@@ -1,4 +1,4 @@
-package numbers
+package cli
 
 import (
 	"maps"
@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-func imported(t *testing.T, files ...string) string {
+func importedIDs(t *testing.T, files ...string) string {
 	t.Helper()
 	all := ids.Resources{}
 	for _, text := range files {
@@ -18,19 +18,19 @@ func imported(t *testing.T, files ...string) string {
 			t.Fatal(err)
 		}
 	}
-	return blocks(all)
+	return idBlocks(all)
 }
 
-func exported(c *modeltest.Cluster) ids.Assignments {
+func exportedIDs(c *modeltest.Cluster) ids.Assignments {
 	var all []api.Reservation
 	for _, r := range c.S.Reservations.All() {
 		all = append(all, api.Reservation{Service: r.Service, Name: r.Name, Resource: r.Resource, Number: r.Number, Scope: string(r.Scope),
 			Node: strings.TrimPrefix(r.Node, "id-"), Last: c.S.Counters.At(r.Counter())})
 	}
-	return assignments(all, "")
+	return idAssignments(all, "")
 }
 
-func cluster(t *testing.T) *modeltest.Cluster {
+func clusterForIDs(t *testing.T) *modeltest.Cluster {
 	c := modeltest.NewCluster(t, 2)
 	c.Upgrade()
 	return c
@@ -40,18 +40,18 @@ func cluster(t *testing.T) *modeltest.Cluster {
 func TestAsDynamicDisnix(t *testing.T) {
 	t.Parallel()
 	const asks = "port \"main\" {}\nids = [\"slots\"]\n"
-	ranges := imported(t, `{ ports = { min = 3000; max = 4000; scope = "machine"; }; slots = { min = 3000; max = 4000; }; }`)
+	ranges := importedIDs(t, `{ ports = { min = 3000; max = 4000; scope = "machine"; }; slots = { min = 3000; max = 4000; }; }`)
 	a, b, other := modeltest.Service("a", asks+"instances = 2"), modeltest.Service("b", asks), modeltest.Service("c", asks)
 	whole := ranges + a + b + other + modeltest.Pin(`b = ["n2"], c = ["n1"]`)
-	c := cluster(t)
+	c := clusterForIDs(t)
 	c.Run(whole)
-	if got := exported(c).IDs["ports"]; !maps.Equal(got, map[string]int{"a": 3000, "b": 3001, "c": 3001}) {
+	if got := exportedIDs(c).IDs["ports"]; !maps.Equal(got, map[string]int{"a": 3000, "b": 3001, "c": 3001}) {
 		t.Errorf("unique on each machine: %v", got)
 	}
 	c.Run(ranges + a + other)
 	c.Run(whole)
 	c.Unchanged(whole)
-	if got := exported(c).IDs["slots"]; !maps.Equal(got, map[string]int{"a": 3000, "b": 3003, "c": 3002}) {
+	if got := exportedIDs(c).IDs["slots"]; !maps.Equal(got, map[string]int{"a": 3000, "b": 3003, "c": 3002}) {
 		t.Errorf("removed and added again: %v", got)
 	}
 }
@@ -60,16 +60,16 @@ func TestAsDynamicDisnix(t *testing.T) {
 func TestExportAndImport(t *testing.T) {
 	t.Parallel()
 	web := modeltest.Service("web", "instances = 2\nport \"http\" {}\nport \"admin\" { assign = \"shared\" }")
-	old, fresh := cluster(t), cluster(t)
+	old, fresh := clusterForIDs(t), clusterForIDs(t)
 	old.Run(modeltest.Service("a", `port "main" {}`) + web + modeltest.Service("z", `port "main" {}`) + modeltest.Pin(`a = ["n2"], z = ["n2"]`))
 	old.Run(web)
 	next := web + modeltest.Service("b", "instances = 2\nport \"main\" {}\nport \"all\" { assign = \"shared\" }")
-	fresh.Run(next + imported(t, exported(old).Nix()))
+	fresh.Run(next + importedIDs(t, exportedIDs(old).Nix()))
 	old.Run(next)
-	if got, want := exported(fresh).Nix(), exported(old).Nix(); got != want || !strings.Contains(got, `"web.http@n2" = 8001;`) {
+	if got, want := exportedIDs(fresh).Nix(), exportedIDs(old).Nix(); got != want || !strings.Contains(got, `"web.http@n2" = 8001;`) {
 		t.Errorf("%s\nwant %s", got, want)
 	}
-	if p := cluster(t).Plan(web + `ids "ports" { assigned = { "web.admin" = 80 } }`); len(p.Warnings) != 1 || !strings.Contains(p.Warnings[0], "web.admin does not get its assigned number 80") {
+	if p := clusterForIDs(t).Plan(web + `ids "ports" { assigned = { "web.admin" = 80 } }`); len(p.Warnings) != 1 || !strings.Contains(p.Warnings[0], "web.admin does not get its assigned number 80") {
 		t.Errorf("%q", p.Warnings)
 	}
 }

@@ -1,5 +1,4 @@
-// Package modules implements isonomia module. A module is the code that starts, stops and snapshots the services of one type.
-package modules
+package cli
 
 import (
 	"cmp"
@@ -9,89 +8,74 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/cli/people"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Console holds the functions of the cli's console that these commands need.
-type Console struct {
-	people.Console
-	Exec     func(cmd *cobra.Command, req api.ExecRequest) error // runs a remote command with this process's streams, and passes on its exit code
-	Flag     func(cmd *cobra.Command, system *string)
-	Services cobra.CompletionFunc
-}
-
-// Command returns the command isonomia module.
-func Command(c Console) *cobra.Command {
+// newModuleCommand returns the command isonomia module.
+func newModuleCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "module",
 		Short:   "List the modules that run services, and call a module by hand",
 		Long:    "A module is the code that starts, stops and snapshots the services of one type. Most modules are built into Isonomia. The others are programs that follow Dysnomia's protocol, for services of type dysnomia.",
 		Example: "  isonomia module list\n  isonomia module run accounts snapshot\n  isonomia module shell accounts",
-		Args:    c.None,
+		Args:    subcommandOnly,
 		RunE: func(*cobra.Command, []string) error {
 			return &api.Error{Code: api.CodeUsage, Message: "module needs a subcommand: list, run or shell", Hint: "see isonomia module --help"}
 		},
 	}
-	cmd.AddCommand(list(c), run(c), shell(c))
+	cmd.AddCommand(newModuleListCommand(c), newModuleRunCommand(c), newModuleShellCommand(c))
 	return cmd
 }
 
-// Found is a module, its origin, and the nodes that have it from that origin.
-type Found struct {
+// foundModule is a module, its origin, and the nodes that have it from that origin.
+type foundModule struct {
 	Module string   `json:"module"`
 	From   string   `json:"from"` // a directory; "isonomia" for a built-in module
 	Nodes  []string `json:"nodes"`
 }
 
-const own = "isonomia"
+const builtInOrigin = "isonomia"
 
-func list(c Console) *cobra.Command {
+func newModuleListCommand(c *console) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the modules of all nodes, and where they come from", Example: "  isonomia module list",
 		Long: "List the modules of all nodes, and where they come from. A built-in module is listed for the nodes that have the programs it needs. A module that was\n" +
 			"installed a moment ago is shown within a minute. Modules in packages are not listed.",
-		Args: c.Exact(0), ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			client, err := c.Client()
-			if err != nil {
-				return err
-			}
+		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			members, err := client.Members(cmd.Context())
 			if err != nil {
 				return err
 			}
-			found := Of(members.Members)
-			return c.Answer(found, func() string {
-				var rows [][]string
-				for _, f := range found {
-					nodes := strings.Join(f.Nodes, ", ")
-					if len(f.Nodes) == len(members.Members) && len(f.Nodes) > 1 {
-						nodes = "all"
-					}
-					rows = append(rows, []string{f.Module, f.From, nodes})
+			found := modulesOf(members.Members)
+			var rows [][]string
+			for _, f := range found {
+				nodes := strings.Join(f.Nodes, ", ")
+				if len(f.Nodes) == len(members.Members) && len(f.Nodes) > 1 {
+					nodes = "all"
 				}
-				return c.Table([]string{"MODULE", "FROM", "NODES"}, rows)
-			})
-		},
+				rows = append(rows, []string{f.Module, f.From, nodes})
+			}
+			return c.printJSONOrText(found, plainTable(c.paint(), c.wrapWidth(), []string{"MODULE", "FROM", "NODES"}, rows))
+		}),
 	}
 }
 
-// Of returns the modules that the members have, built-in ones first.
-func Of(members []api.Member) []Found {
-	all := []Found{}
+// modulesOf returns the modules that the members have, built-in ones first.
+func modulesOf(members []api.Member) []foundModule {
+	all := []foundModule{}
 	add := func(module, from, node string) {
-		i := slices.IndexFunc(all, func(f Found) bool { return f.Module == module && f.From == from })
+		i := slices.IndexFunc(all, func(f foundModule) bool { return f.Module == module && f.From == from })
 		if i < 0 {
-			i, all = len(all), append(all, Found{Module: module, From: from})
+			i, all = len(all), append(all, foundModule{Module: module, From: from})
 		}
 		all[i].Nodes = append(all[i].Nodes, node)
 	}
 	for _, m := range members {
 		for typ := range strings.SplitSeq(m.Attributes[state.AttrModules], ",") {
 			if typ != "" {
-				add(typ, own, m.Name)
+				add(typ, builtInOrigin, m.Name)
 			}
 		}
 		for file := range strings.SplitSeq(m.Attributes[state.AttrDysnomia], ",") {
@@ -100,19 +84,19 @@ func Of(members []api.Member) []Found {
 			}
 		}
 	}
-	rank := map[string]int{own: -1}
-	slices.SortStableFunc(all, func(a, b Found) int {
+	rank := map[string]int{builtInOrigin: -1}
+	slices.SortStableFunc(all, func(a, b foundModule) int {
 		return cmp.Or(rank[a.From]-rank[b.From], strings.Compare(a.Module, b.Module), strings.Compare(a.From, b.From))
 	})
 	return all
 }
 
-// call is the shell script that calls a service's Dysnomia module. It fails for services of other types.
-const call = `[ -n "$this_dysnomia_module" ] || { echo "this service is not of type dysnomia: it has no module to run by hand" >&2; exit 2; }
+// callModuleScript is the shell script that calls a service's Dysnomia module. It fails for services of other types.
+const callModuleScript = `[ -n "$this_dysnomia_module" ] || { echo "this service is not of type dysnomia: it has no module to run by hand" >&2; exit 2; }
 case "$this_dysnomia_module" in */bin/wrapper) exec "$this_dysnomia_module" "$0" "$this_container";; esac
 exec "$this_dysnomia_module" "$0" "$this_component" "$this_container"`
 
-func run(c Console) *cobra.Command {
+func newModuleRunCommand(c *console) *cobra.Command {
 	var req api.ExecRequest
 	cmd := &cobra.Command{
 		Use:   "run SERVICE[@NODE] OPERATION",
@@ -132,19 +116,19 @@ func run(c Console) *cobra.Command {
 			if len(args) == 1 {
 				return []string{"activate", "collect-garbage", "deactivate", "lock", "restore", "snapshot", "unlock"}, cobra.ShellCompDirectiveNoFileComp
 			}
-			return c.Services(cmd, args, typed)
+			return completeServices(c)(cmd, args, typed)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Service, req.Node, _ = strings.Cut(args[0], "@")
-			req.Command = []string{"/bin/sh", "-c", call, args[1]}
-			return c.Exec(cmd, req)
+			req.Command = []string{"/bin/sh", "-c", callModuleScript, args[1]}
+			return c.execSurely(cmd, req)
 		},
 	}
-	c.Flag(cmd, &req.System)
+	systemFlag(cmd, &req.System)
 	return cmd
 }
 
-func shell(c Console) *cobra.Command {
+func newModuleShellCommand(c *console) *cobra.Command {
 	var req api.ExecRequest
 	cmd := &cobra.Command{
 		Use:   "shell SERVICE[@NODE]",
@@ -152,12 +136,12 @@ func shell(c Console) *cobra.Command {
 		Long: "Open a shell on a service's node, with the environment that the service's module gets. For a database, the command opens the database client.\n" +
 			"isonomia exec does the same, and can also run a single command.",
 		Example: "  isonomia module shell accounts",
-		Args:    c.Exact(1), ValidArgsFunction: c.Services,
+		Args:    exactlyOne, ValidArgsFunction: completeServices(c),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Service, req.Node, _ = strings.Cut(args[0], "@")
-			return c.Exec(cmd, req)
+			return c.execSurely(cmd, req)
 		},
 	}
-	c.Flag(cmd, &req.System)
+	systemFlag(cmd, &req.System)
 	return cmd
 }

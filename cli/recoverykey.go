@@ -1,4 +1,4 @@
-package secrets
+package cli
 
 import (
 	"cmp"
@@ -14,10 +14,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-const replacement = "this replaces the recovery key: the previous key will not open new backups. Keep the previous key until the next backup has been made."
+const recoveryKeyReplacementWarning = "this replaces the recovery key: the previous key will not open new backups. Keep the previous key until the next backup has been made."
 
-// RecoveryKey returns the command isonomia recovery-key, which replaces or confirms the cluster's recovery key.
-func RecoveryKey(c Console) *cobra.Command {
+// newRecoveryKeyCommand returns the command isonomia recovery-key, which replaces or confirms the cluster's recovery key.
+func newRecoveryKeyCommand(c *console) *cobra.Command {
 	var confirm, yes bool
 	cmd := &cobra.Command{
 		Use:   "recovery-key FILE",
@@ -26,26 +26,22 @@ func RecoveryKey(c Console) *cobra.Command {
 			"see isonomia recover. The previous recovery key then decrypts only the backups that already exist.\n\n" +
 			"The first node of a cluster writes a recovery key into its data directory, as recovery.key. To keep that key, move it to a safe place, and run this command on your copy with --confirm.",
 		Example: "  isonomia recovery-key /media/usb/recovery.key\n  isonomia recovery-key --confirm /media/usb/recovery.key",
-		Args:    c.Exact(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			client, err := c.Client()
-			if err != nil {
-				return err
-			}
+		Args:    exactlyOne,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			act, done := makeRecoveryKey, "The recovery key is in %s. Keep it outside of the cluster.\n"
 			if confirm {
 				act, done = confirmRecoveryKey, "%s is the recovery key of this cluster. Keep it outside of the cluster.\n"
 			}
-			if _, err := os.Lstat(args[0]); !confirm && err != nil && c.Consent != nil { // a file that exists is refused below
-				if err := c.Consent(cmd.Context(), yes, replacement, "Replace the recovery key?"); err != nil {
+			if _, err := os.Lstat(args[0]); !confirm && err != nil { // a file that exists is refused below
+				if err := c.askOrWarn(cmd.Context(), yes, recoveryKeyReplacementWarning, "Replace the recovery key?"); err != nil {
 					return err
 				}
 			}
 			if err := act(cmd.Context(), client, args[0]); err != nil {
 				return err
 			}
-			return c.Answer(map[string]string{"file": args[0]}, func() string { return fmt.Sprintf(done, args[0]) })
-		},
+			return c.printJSONOrText(map[string]string{"file": args[0]}, fmt.Sprintf(done, args[0]))
+		}),
 	}
 	cmd.Flags().BoolVar(&confirm, "confirm", false, "do not create a key: check that FILE is the current recovery key, and record that you have a copy")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation at a terminal")

@@ -1,4 +1,4 @@
-package modules
+package cli
 
 import (
 	"fmt"
@@ -7,10 +7,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// TestOf: one line for a module from one place, with the nodes that have it; Isonomia's own come first.
-func TestOf(t *testing.T) {
+// TestModulesOf: one line for a module from one place, with the nodes that have it; Isonomia's own come first.
+func TestModulesOf(t *testing.T) {
 	t.Parallel()
-	got := Of([]api.Member{
+	got := modulesOf([]api.Member{
 		{Name: "n1", Attributes: map[string]string{"modules": "git-repository,process", "dysnomia": "/usr/libexec/dysnomia/mongo-database,/etc/isonomia/modules/a"}},
 		{Name: "n2", Attributes: map[string]string{"modules": "process", "dysnomia": "/usr/libexec/dysnomia/mongo-database"}},
 		{Name: "n3", Attributes: map[string]string{"modules": "process", "dysnomia": "none"}},

@@ -1,10 +1,11 @@
-package secrets
+package cli
 
 import (
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -13,7 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
 )
 
-func newImportCommand(c Console) *cobra.Command {
+func newSecretImportCommand(c *console) *cobra.Command {
 	var req api.SecretsRequest
 	cmd := &cobra.Command{
 		Use:   "import [FILE]",
@@ -22,9 +23,7 @@ func newImportCommand(c Console) *cobra.Command {
 			"variables of your shell. Empty values are skipped, and secrets that the file does not list are kept.\n" +
 			"If the file has a mistake, no secret is set. A service that uses several changed secrets restarts only once.",
 		Example: "  isonomia secret import .env\n  sops -d prod.env | isonomia secret import --system shop",
-		Args: func(cmd *cobra.Command, args []string) error {
-			return c.Exact(min(len(args), 1))(cmd, args)
-		},
+		Args:    oneOrNone,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			text, err := readEnvFile(cmd.InOrStdin(), args)
 			if err == nil {
@@ -33,7 +32,7 @@ func newImportCommand(c Console) *cobra.Command {
 			if err != nil {
 				return &api.Error{Code: api.CodeUsage, Message: "no secret was set: " + err.Error()}
 			}
-			client, err := c.Client()
+			client, err := c.client()
 			if err != nil {
 				return err
 			}
@@ -41,15 +40,14 @@ func newImportCommand(c Console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.Answer(done, func() (text string) {
-				for _, s := range done {
-					text += c.said(s)
-				}
-				return text
-			})
+			var said strings.Builder
+			for _, s := range done {
+				said.WriteString(c.describeSecretSet(s))
+			}
+			return c.printJSONOrText(done, said.String())
 		},
 	}
-	c.Flag(cmd, &req.System)
+	systemFlag(cmd, &req.System)
 	return cmd
 }
 
@@ -62,14 +60,14 @@ func readEnvFile(from io.Reader, args []string) ([]byte, error) {
 		defer f.Close()
 		from = f
 	}
-	text, err := io.ReadAll(io.LimitReader(from, maxInput+1))
-	if len(text) > maxInput {
-		return nil, fmt.Errorf("the file is larger than %d MiB", maxInput>>20)
+	text, err := io.ReadAll(io.LimitReader(from, maxSecretInput+1))
+	if len(text) > maxSecretInput {
+		return nil, fmt.Errorf("the file is larger than %d MiB", maxSecretInput>>20)
 	}
 	return text, err
 }
 
-func (c Console) parseSecretValues(text []byte) (map[string][]byte, error) {
+func (c *console) parseSecretValues(text []byte) (map[string][]byte, error) {
 	env, err := compose.ParseSecrets(text)
 	if err != nil {
 		return nil, err
@@ -78,8 +76,8 @@ func (c Console) parseSecretValues(text []byte) (map[string][]byte, error) {
 	for _, name := range state.SortedKeys(env) {
 		if env[name] != "" {
 			values[name] = []byte(env[name])
-		} else if c.Note != nil {
-			c.Note(name + " is empty, and is left out of the import")
+		} else {
+			c.note(name + " is empty, and is left out of the import")
 		}
 	}
 	if len(values) == 0 {
