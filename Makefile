@@ -176,7 +176,7 @@ SERVERS ?= postgresql:postgresql=16 postgresql:postgresql=17 postgresql:postgres
 servers: deps ## the tests of the database modules on each of SERVERS, which micromamba installs from conda-forge
 	@failed=; for server in $(SERVERS); do module=$${server%%:*}; echo "== $$server"; \
 	  ISONOMIA_TEST_PROGRAMS=$$($(INSTALL) --server $${server#*:})/bin; export ISONOMIA_TEST_PROGRAMS; \
-	  $(GOTEST) -- ./activate/$$module && { [ $$module != postgresql ] || { $(SOAK) versions && $(GOTEST) -timeout 20m -run FailoverRounds -- ./testcluster; }; } || failed+=" $$server"; done; \
+	  $(GOTEST) -- ./activate/modules/$$module && { [ $$module != postgresql ] || { $(SOAK) versions && $(GOTEST) -timeout 20m -run FailoverRounds -- ./testcluster; }; } || failed+=" $$server"; done; \
 	[ -z "$$failed" ] || { echo "== FAILED:$$failed"; exit 1; }
 
 dysnomia: ## Dysnomia's own modules, which no registry has, from the directory DYSNOMIA_MODULES
