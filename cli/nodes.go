@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -238,10 +239,8 @@ func (d *drain) depart(ctx context.Context, client *api.Client, node string) err
 			told = err.Error()
 			d.sayf("%s.", oneLine(told))
 		}
-		select {
-		case <-ctx.Done():
+		if wait.For(ctx, firstPollInterval); ctx.Err() != nil {
 			return withHint(err, "the node stays drained, and leaves the cluster as soon as it can; to cancel: isonomia drain --undo "+node)
-		case <-time.After(firstPollInterval):
 		}
 	}
 }
@@ -265,10 +264,8 @@ func (d *drain) await(ctx context.Context, client *api.Client, node string, plan
 			}
 			told, said[now] = now, true
 		}
-		select {
-		case <-ctx.Done():
+		if wait.For(ctx, firstPollInterval); ctx.Err() != nil {
 			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("some services are still on %s: %s", node, told), Hint: "The drain continues; see isonomia status --all and isonomia events."}
-		case <-time.After(firstPollInterval):
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -127,20 +129,14 @@ func sayClosed(w io.Writer, r api.Reconstruction) {
 
 // awaitLeader waits until the node answers again and knows a leader.
 func (c *console) awaitLeader(cmd *cobra.Command, client *api.Client) error {
-	late := time.After(reconstructedWithin)
-	for {
-		s, err := client.Status(cmd.Context(), "default", true)
-		if err == nil && s.Leader != "" && s.Index > 0 {
-			return nil
-		}
-		select {
-		case <-cmd.Context().Done():
-			return cmd.Context().Err()
-		case <-late:
-			return &api.Error{Code: api.CodeNoQuorum, Message: fmt.Sprintf("the rebuilt cluster still has no leader after %v", reconstructedWithin), Hint: "See the agent's log."}
-		case <-time.After(firstPollInterval):
-		}
+	ctx := cmd.Context()
+	if wait.Retry(ctx, reconstructedWithin, firstPollInterval, func() bool {
+		s, err := client.Status(ctx, "default", true)
+		return err == nil && s.Leader != "" && s.Index > 0
+	}) {
+		return nil
 	}
+	return cmp.Or[error](ctx.Err(), &api.Error{Code: api.CodeNoQuorum, Message: fmt.Sprintf("the rebuilt cluster still has no leader after %v", reconstructedWithin), Hint: "See the agent's log."})
 }
 
 func renderReconstruction(w io.Writer, r api.Reconstruction, p painter, width int) {

@@ -67,10 +67,7 @@ func (l *looks) begin() chan struct{} { return *l.next.Swap(new(make(chan struct
 
 // ask has a round begin soon.
 func (l *looks) ask() {
-	select {
-	case l.wanted <- struct{}{}:
-	default:
-	}
+	wait.Signal(l.wanted)
 }
 
 // lookAgain returns when this node has examined its machine anew, and has tried to announce any change.

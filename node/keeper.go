@@ -7,6 +7,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/net/acceptor"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -61,10 +62,7 @@ func (n *Node) startKeeper(ctx context.Context) error {
 		return err
 	}
 	n.logClose("second keeper client", k.Close())
-	select {
-	case n.keeperStarted <- struct{}{}:
-	default:
-	}
+	wait.Signal(n.keeperStarted)
 	return nil
 }
 

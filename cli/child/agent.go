@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -89,15 +90,12 @@ func (n *Agent) AwaitAnswer(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		timer := time.NewTimer(pollPause)
-		select {
-		case <-n.Exited:
-			timer.Stop()
-			return n.Ended()
-		case <-ctx.Done():
-			timer.Stop()
+		wait.For(ctx, pollPause, n.Exited)
+		if ended := n.Ended(); ended != nil {
+			return ended
+		}
+		if ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
-		case <-timer.C:
 		}
 	}
 }
@@ -145,11 +143,9 @@ func (n *Agent) Stop() {
 		return // it was never started
 	}
 	_ = n.cmd.Process.Signal(syscall.SIGTERM) // it may have ended: then Exited is closed soon
-	timer := time.NewTimer(EndLimit)
-	defer timer.Stop()
 	select {
 	case <-n.Exited:
-	case <-timer.C:
+	case <-time.After(EndLimit):
 		_ = n.cmd.Process.Kill()
 		<-n.Exited
 	}

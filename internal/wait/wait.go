@@ -4,6 +4,7 @@ package wait
 
 import (
 	"context"
+	"iter"
 	"reflect"
 	"time"
 )
@@ -56,4 +57,47 @@ func Rest(ctx context.Context, began time.Time, signals ...<-chan struct{}) {
 
 func receive[T any](c <-chan T) reflect.SelectCase {
 	return reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(c)}
+}
+
+// Signal puts a signal into c, which must have room for one, unless one is there already. It never blocks.
+func Signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// Changes yields at once, and again after each signal from the channel that watch returns, until ctx ends. It watches
+// before it first yields, so that no change is missed.
+func Changes(ctx context.Context, watch func() (changed <-chan struct{}, stop func())) func(yield func() bool) {
+	return func(yield func() bool) {
+		changed, stop := watch()
+		defer stop()
+		for ctx.Err() == nil && yield() {
+			Until(ctx, time.Time{}, changed)
+		}
+	}
+}
+
+// While waits until holds reports false or ctx ends. It asks again after each of the Changes.
+func While(ctx context.Context, watch func() (changed <-chan struct{}, stop func()), holds func() bool) {
+	Changes(ctx, watch)(holds)
+}
+
+// Ticks yields the time once in every period, until ctx ends. It drops the ticks that a slow loop misses.
+func Ticks(ctx context.Context, period time.Duration) iter.Seq[time.Time] {
+	return func(yield func(time.Time) bool) {
+		ticker := time.NewTicker(period)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case now := <-ticker.C:
+				if !yield(now) {
+					return
+				}
+			}
+		}
+	}
 }

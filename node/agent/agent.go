@@ -251,10 +251,7 @@ func LogDir(dir, system string) string { return filepath.Join(dir, "logs", syste
 
 // wake makes the loop look again.
 func (a *Agent) wake() {
-	select {
-	case a.changed <- struct{}{}:
-	default:
-	}
+	wait.Signal(a.changed)
 }
 
 func (a *Agent) wakeLater(d time.Duration) { time.AfterFunc(d, a.wake) }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -41,10 +42,7 @@ func (c *Collations) recordUse(component string, use types.CollationUse) {
 		return
 	}
 	c.found[component] = use
-	select {
-	case c.changed <- struct{}{}:
-	default:
-	}
+	wait.Signal(c.changed)
 }
 
 func (a *Agent) watchCollations(ctx context.Context) {

@@ -55,11 +55,7 @@ func (g *Garbage) TakeFinalSnapshot(ctx context.Context, component string) error
 
 // awaitUse returns when a component gets an instance, or when ctx ends.
 func (g *Garbage) awaitUse(ctx context.Context, component string) {
-	changed, stop := g.cfg.Replica.Watch()
-	defer stop()
-	for ctx.Err() == nil && g.cfg.Replica.State().IsDataUnused(component) {
-		wait.Until(ctx, time.Time{}, changed)
-	}
+	wait.While(ctx, g.cfg.Replica.Watch, func() bool { return g.cfg.Replica.State().IsDataUnused(component) })
 }
 
 func (g *Garbage) snapshotUnusedData(ctx context.Context, s *state.State, component string) error {

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -14,14 +15,8 @@ const goneEvery = 5 * time.Second
 
 // watchStates looks for the states of what is active here. Without it, a service whose data are gone would be "active" until its next start.
 func (i *instances) watchStates(ctx context.Context) {
-	t := time.NewTicker(goneEvery)
-	defer t.Stop()
-	for suspects := map[string]bool{}; ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-		}
+	suspects := map[string]bool{}
+	for range wait.Ticks(ctx, goneEvery) {
 		s, gone := i.cfg.Replica.State(), map[string]string{}
 		for r := range i.active(s) {
 			if r.Obsolete || i.own.busy(r.Key) || i.isMirrorUnavailable(r.InstanceSpec) {

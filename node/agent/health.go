@@ -11,6 +11,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/mirror/syncer"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
@@ -38,17 +39,10 @@ type illness struct {
 
 // watchHealth probes active instances. It only records the results; reconcile.Next decides what to do.
 func (i *instances) watchHealth(ctx context.Context) {
-	t := time.NewTicker(healthEvery)
-	defer t.Stop()
 	c := &checks{of: map[string]*checked{}, slots: make(chan struct{}, maxProbes)}
 	defer c.probes.Wait()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-t.C:
-			i.checkHealth(ctx, now, c)
-		}
+	for now := range wait.Ticks(ctx, healthEvery) {
+		i.checkHealth(ctx, now, c)
 	}
 }
 

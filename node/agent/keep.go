@@ -62,14 +62,7 @@ func (a *Agent) keepSnapshots(ctx context.Context) {
 
 // eachManaged visits this node's instances with managed state in rounds until ctx ends, each with the newest State.
 func (a *Agent) eachManaged(ctx context.Context, visit func(*state.State, state.Instance)) {
-	t := time.NewTicker(keepEvery)
-	defer t.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-		}
+	for range wait.Ticks(ctx, keepEvery) {
 		for key, listed := range a.cfg.Replica.State().Instances.Refs(a.cfg.Node + "/") {
 			if s := a.cfg.Replica.State(); listed.Managed && ctx.Err() == nil && s.Instances.Has(key) {
 				visit(s, s.Instances.At(key))

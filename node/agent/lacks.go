@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/programs"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -59,10 +60,7 @@ func (l *Lacks) meet(err error) {
 		return
 	}
 	l.found[text] = time.Now()
-	select {
-	case l.changed <- struct{}{}:
-	default:
-	}
+	wait.Signal(l.changed)
 }
 
 // due merges the announced list into l, and returns the programs to check again.

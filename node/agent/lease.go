@@ -46,10 +46,7 @@ func (l *lease) set(until time.Duration) {
 }
 
 func (l *lease) review() {
-	select {
-	case l.needs <- struct{}{}:
-	default:
-	}
+	wait.Signal(l.needs)
 }
 
 func (l *lease) deadlines() (until, latest time.Duration) {

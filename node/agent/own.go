@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -188,10 +189,7 @@ func (o *own) clearRunning(key string) {
 	}
 	reported := o.running[key].reported // a step that failed may come again at once
 	if delete(o.running, key); reported && len(o.running) == 0 {
-		select {
-		case o.stepsOver <- struct{}{}:
-		default:
-		}
+		wait.Signal(o.stepsOver)
 	}
 }
 

@@ -93,10 +93,7 @@ func (v *ServerVersions) serversToWatch(s *state.State, known map[string]*watche
 func (v *ServerVersions) publishAttribute(text string) {
 	was := cmp.Or(v.Attribute(), state.None)
 	if v.attribute.Store(&text); text != was {
-		select {
-		case v.changed <- struct{}{}:
-		default:
-		}
+		wait.Signal(v.changed)
 	}
 }
 

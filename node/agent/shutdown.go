@@ -106,11 +106,7 @@ func (h *Handover) Await(ctx context.Context) *state.SavedStates {
 	ctx, cancel := context.WithTimeout(ctx, h.timeLeft)
 	defer cancel()
 	cfg := h.agent.cfg
-	changed, stop := cfg.Replica.Watch()
-	defer stop()
-	for len(h.servicesNotYetCopied()) > 0 && ctx.Err() == nil {
-		wait.Until(ctx, time.Time{}, changed)
-	}
+	wait.While(ctx, cfg.Replica.Watch, func() bool { return len(h.servicesNotYetCopied()) > 0 })
 	if unsent := h.servicesNotYetCopied(); len(unsent) > 0 {
 		cfg.Log.Warn("the final snapshots were not copied elsewhere, so the latest writes exist only on this node", "services", unsent)
 	}

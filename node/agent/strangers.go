@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -34,10 +35,7 @@ func (s *Strangers) meet(err error) {
 	defer s.mu.Unlock()
 	if !s.ports[taken.Port] {
 		s.ports[taken.Port] = true
-		select {
-		case s.changed <- struct{}{}:
-		default:
-		}
+		wait.Signal(s.changed)
 	}
 }
 

@@ -51,11 +51,8 @@ type downtime struct {
 
 // Run watches, on every node, which nodes State has down or away, until ctx ends.
 func (l *Leader) Run(ctx context.Context) error {
-	changed, stop := l.cfg.Replica.Watch()
-	defer stop()
-	for ctx.Err() == nil {
+	for range wait.Changes(ctx, l.cfg.Replica.Watch) {
 		l.down.look(l.cfg.Replica.State(), time.Now())
-		wait.Until(ctx, time.Time{}, changed)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 )
@@ -48,14 +49,7 @@ func newWatchman(l *Leader) *watchman {
 func (w *watchman) run(ctx context.Context) {
 	var probes sync.WaitGroup
 	defer probes.Wait()
-	t := time.NewTicker(probeEvery)
-	defer t.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-		}
+	for range wait.Ticks(ctx, probeEvery) {
 		v := w.tick()
 		for _, id := range w.unresponsiveRaftServers(v) {
 			if w.cfg.Reach != nil && w.begin(w.inquiring, id) {
@@ -164,10 +158,7 @@ func (w *watchman) look() reconcile.View {
 		wake = wake || down && d < v.UpBelow(id) || !down && d >= v.DownAfter(id)
 	}
 	if wake {
-		select {
-		case w.changed <- struct{}{}:
-		default:
-		}
+		wait.Signal(w.changed)
 	}
 	return v
 }

@@ -89,10 +89,7 @@ func (m *Manager) Lead(ctx context.Context, _ uint64) {
 			workers.Go(func() {
 				m.runWorker(ctx, s, name)
 				running.Delete(name)
-				select {
-				case ended <- struct{}{}:
-				default:
-				}
+				wait.Signal(ended)
 			})
 		}
 		wait.Until(ctx, time.Time{}, changed, ended)
@@ -108,11 +105,7 @@ func (m *Manager) runWorker(ctx context.Context, s *state.State, name string) {
 	w := &remoteWorker{Manager: m, remote: s.Remotes.At(name), cluster: s.Cluster}
 	watching.Go(func() {
 		defer cancel()
-		changed, stop := m.cfg.Replica.Watch()
-		defer stop()
-		for ctx.Err() == nil && !w.isOutdated(m.cfg.Replica.State()) {
-			wait.Until(ctx, time.Time{}, changed)
-		}
+		wait.While(ctx, m.cfg.Replica.Watch, func() bool { return !w.isOutdated(m.cfg.Replica.State()) })
 	})
 	if err := w.run(ctx); err != nil && ctx.Err() == nil && !w.isOutdated(m.cfg.Replica.State()) {
 		m.cfg.Log.Warn("a task on a backup remote failed", "remote", name, "err", err)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -64,10 +65,7 @@ func (c *Store) requestEviction(ctx context.Context, q diskSpaceRequest) {
 	case c.wanted <- q:
 	case <-ctx.Done():
 	}
-	select {
-	case <-q.done:
-	case <-ctx.Done():
-	}
+	wait.Until(ctx, time.Time{}, q.done)
 }
 
 // Relieve makes room after a write has failed on a full disk. Many writes fail at once, so concurrent callers share one eviction round.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/modules/engine"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -115,7 +116,7 @@ func (r *replicaLoop) rebuildReplicaData(ctx context.Context, s *state.State, st
 	if err := standby.Release(ctx, rule); err != nil {
 		return err
 	}
-	defer notifyNonBlocking(r.wake)
+	defer wait.Signal(r.wake)
 	if d.Remedy == engine.Demote {
 		return standby.Demote(rule)
 	}

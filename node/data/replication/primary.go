@@ -174,7 +174,7 @@ func (p *primaryLoop) renewWALBarrier(ctx context.Context, s *state.State) {
 			return
 		}
 		result <- walBarrier{all.Revision, position}
-		notifyNonBlocking(p.wake)
+		wait.Signal(p.wake)
 	})
 }
 

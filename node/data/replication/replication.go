@@ -136,13 +136,6 @@ func (m *Manager) newControlLoop(component string) controlLoop {
 	return controlLoop{Manager: m, component: component, wake: make(chan struct{}, 1)}
 }
 
-func notifyNonBlocking(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // wakeIfAffected wakes the loop only if s changes something about its server, so that unrelated deployments cause no database queries.
 func (l *controlLoop) wakeIfAffected(s *state.State) {
 	server, runs := reconcile.ReplicatedServer(s, l.component)
@@ -150,7 +143,7 @@ func (l *controlLoop) wakeIfAffected(s *state.State) {
 	blocked := state.CommitRuleOf(s, l.component, l.cfg.Node).Blocked
 	if now := fmt.Sprint(s.Replication.At(l.component), server.Key, server.Phase, runs, due, blocked); now != l.seen {
 		l.seen = now
-		notifyNonBlocking(l.wake)
+		wait.Signal(l.wake)
 	}
 }
 
@@ -176,7 +169,7 @@ func (m *Manager) startAndWakeLoops(ctx context.Context, loops *sync.WaitGroup, 
 		loops.Go(func() {
 			run(ctx)
 			m.withLock(forget)
-			notifyNonBlocking(m.ended)
+			wait.Signal(m.ended)
 		})
 	}
 	s := m.cfg.Cluster.State()

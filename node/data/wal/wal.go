@@ -15,6 +15,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/modules/engine"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -101,13 +102,13 @@ func (m *Manager) Run(ctx context.Context) {
 	defer stop()
 	var working sync.WaitGroup
 	defer working.Wait()
-	for {
-		var again <-chan time.Time
+	for ctx.Err() == nil {
+		var again time.Time
 		for component, all := range m.cfg.Cluster.State().Replication.All() {
 			if _, replica := all.Replica(m.cfg.Node); !replica && all.Primary != m.cfg.Node || state.IsMirror(component) {
 				continue
 			}
-			again = time.After(archiveCheckInterval)
+			again = time.Now().Add(archiveCheckInterval)
 			ar := m.archiverOf(component)
 			select {
 			case ar.busy <- struct{}{}:
@@ -118,12 +119,7 @@ func (m *Manager) Run(ctx context.Context) {
 			default:
 			}
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-		case <-again:
-		}
+		wait.Until(ctx, again, changed)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/monitor/notify"
@@ -69,10 +70,7 @@ func (a *Alerter) startDelivery(ctx context.Context, al health.Alerting, notice 
 	a.senders.Go(func() {
 		at.err = a.sendNotification(ctx, al.State, notice.Receiver, buildNotification(al.State, notice, present))
 		at.ended.Store(true)
-		select {
-		case a.finished <- struct{}{}:
-		default:
-		}
+		wait.Signal(a.finished)
 	})
 	return at
 }

@@ -99,10 +99,7 @@ func (l *Log) Add(e api.Event) {
 		}
 	}
 	for c := range l.wakes {
-		select {
-		case c <- struct{}{}:
-		default:
-		}
+		wait.Signal(c)
 	}
 }
 

@@ -72,10 +72,7 @@ func (a *sampleArchive) add(s usageSample) {
 			break
 		}
 	}
-	select {
-	case a.added <- struct{}{}:
-	default:
-	}
+	wait.Signal(a.added)
 }
 
 func (a *sampleArchive) pendingRecords() []*pendingRecord {
@@ -191,10 +188,7 @@ func (a *sampleArchive) readSamples(ctx context.Context, since, until time.Time,
 		}()
 	case <-ctx.Done():
 	}
-	select {
-	case <-done:
-	case <-ctx.Done():
-	}
+	wait.Until(ctx, time.Time{}, done)
 	return ctx.Err()
 }
 

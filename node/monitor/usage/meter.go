@@ -113,10 +113,7 @@ func (m *Meter) measure(ctx context.Context, requests accesslog.Stats) time.Time
 
 // Read returns the current usage, measuring anew unless that was just done. If ctx ends first, it returns the previous measurement.
 func (m *Meter) Read(ctx context.Context) Reading {
-	select {
-	case <-m.requestMeasurement():
-	case <-ctx.Done():
-	}
+	wait.Until(ctx, time.Time{}, m.requestMeasurement())
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if time.Since(m.ledger.at) > 2*Step {
@@ -138,10 +135,7 @@ func (m *Meter) requestMeasurement() <-chan struct{} {
 		close(done)
 		return done
 	}
-	select {
-	case m.asked <- struct{}{}:
-	default:
-	}
+	wait.Signal(m.asked)
 	return m.measured
 }
 

@@ -85,7 +85,7 @@ func (n *Network) Follow(ctx context.Context, s *state.State, ill map[string]str
 	}
 	if s != n.wanted.state || boot != n.wanted.keeper || !maps.EqualFunc(ill, n.wanted.ill, sameKeys) {
 		n.wanted = desiredConfig{n.wanted.version + 1, s, ill, boot, before.renewals}
-		notifyNonBlocking(n.changed)
+		wait.Signal(n.changed)
 	}
 	n.mu.Unlock()
 	if boot != before.keeper || s.Specs != before.state.Specs {
@@ -100,7 +100,7 @@ func (n *Network) KeeperRenewed() {
 	if n.wanted.state != nil {
 		n.wanted.version++
 		n.wanted.renewals++
-		notifyNonBlocking(n.changed)
+		wait.Signal(n.changed)
 	}
 }
 
@@ -113,7 +113,7 @@ func (n *Network) Await(ctx context.Context, s *state.State) {
 		if applied.version == wanted.version || applied.keeper == wanted.keeper && !s.Newer(applied.state) {
 			return
 		}
-		notifyNonBlocking(n.awaited)
+		wait.Signal(n.awaited)
 		select {
 		case <-passed:
 		case <-n.ended:
@@ -121,13 +121,6 @@ func (n *Network) Await(ctx context.Context, s *state.State) {
 		case <-ctx.Done():
 			return
 		}
-	}
-}
-
-func notifyNonBlocking(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }
 

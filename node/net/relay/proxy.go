@@ -32,13 +32,6 @@ type proxyState struct {
 	agent    string // the HOST:PORT at which the proxy reaches the relay
 }
 
-func notifyNonBlocking(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // Complete returns a copy of the routing table, with the other nodes' addresses and reachability and this agent's address filled in.
 func (r *Relay) Complete(t routing.Table) routing.Table {
 	if t.IsEmpty() || r.cfg.Addresses == nil {
@@ -64,7 +57,7 @@ func (r *Relay) Follow(t routing.Table, sockets map[routing.Target]netip.AddrPor
 	r.proxy.mu.Lock()
 	defer r.proxy.mu.Unlock()
 	if !r.proxy.followed || !maps.Equal(sockets, r.proxy.sockets) {
-		notifyNonBlocking(r.proxy.changed)
+		wait.Signal(r.proxy.changed)
 	}
 	r.proxy.table, r.proxy.sockets, r.proxy.followed = t, maps.Clone(sockets), true
 	r.engine.SetTable(t)
@@ -96,14 +89,14 @@ func (r *Relay) serveLocalProxyConns(ctx context.Context) {
 		r.proxy.mu.Lock()
 		r.proxy.agent = l.Addr().String()
 		r.proxy.mu.Unlock()
-		notifyNonBlocking(r.proxy.outdated)
+		wait.Signal(r.proxy.outdated)
 		r.conns.Go(func() { r.engine.ServeLinks(ctx, l) })
 	}
 	for ; ctx.Err() == nil; wait.For(ctx, addressCheckInterval) {
 		r.probePeers(ctx, r.lastRoutingTable())
 		t := r.lastRoutingTable()
 		if !maps.EqualFunc(t.Peers, r.Complete(t).Peers, haveSameReachability) {
-			notifyNonBlocking(r.proxy.outdated)
+			wait.Signal(r.proxy.outdated)
 		}
 	}
 }

@@ -142,10 +142,7 @@ func startWorker[T any](ctx context.Context, running *sync.WaitGroup, subject T,
 
 func (w *hostOrAddressWorker[T]) notify(subject T) {
 	w.subject.Store(&subject)
-	select {
-	case w.changed <- struct{}{}:
-	default:
-	}
+	wait.Signal(w.changed)
 }
 
 // retrySchedule decides when to call a DNS provider or hook again. goal is a fingerprint of the desired configuration.
