@@ -45,7 +45,7 @@ func newFakeNode(t *testing.T) *fakeNode {
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	n := &fakeNode{socket: filepath.Join(dir, socketName), mux: http.NewServeMux()}
-	n.mux.HandleFunc("POST /v1/sequence", n.runSequence)
+	n.mux.HandleFunc("/v1/sequence", n.runSequence) // without a method, so that a test can register its own for POST
 	n.listen(t)
 	return n
 }

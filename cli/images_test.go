@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -29,8 +30,11 @@ func TestImagesAreBroughtOnce(t *testing.T) {
 	n.mux.HandleFunc("GET /v1/members", func(w http.ResponseWriter, _ *http.Request) {
 		json.NewEncoder(w).Encode(api.Members{Members: []api.Member{{Name: "n1", Attributes: map[string]string{state.AttrOS: "linux", state.AttrArch: "arm64"}}}})
 	})
-	n.mux.HandleFunc("POST /v1/objects/image", func(w http.ResponseWriter, _ *http.Request) {
-		_ = json.NewEncoder(w).Encode(api.ImageReply{})
+	n.mux.HandleFunc("POST /v1/objects/image", func(w http.ResponseWriter, r *http.Request) {
+		var asked api.ImageRequest
+		_ = json.NewDecoder(r.Body).Decode(&asked)
+		uploaded := slices.DeleteFunc(asked.Layers, func(l api.ImageLayer) bool { return l.Tree == "" })
+		_ = json.NewEncoder(w).Encode(api.ImageReply{Layers: uploaded})
 	})
 	reg, fetched := registry.New(registry.Logger(log.New(io.Discard, "", 0))), 0
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -29,14 +29,13 @@ func TestWhichRecordsCount(t *testing.T) {
 		"removed":         {func(s *state.State, _ *record) { builder(s, true, true) }, "removed"},
 		"a worker":        {func(s *state.State, _ *record) { builder(s, false, false) }, "worker"},
 		"not signed":      {func(_ *state.State, r *record) { r.Signature = nil }, "not signed by n1"},
-		"not upgraded":    {func(s *state.State, r *record) { s.Version, r.Signature = 2, nil }, "<nil>"},
 		"deployed before the upgrade": {func(s *state.State, r *record) {
 			r.Signature = nil
 			s.Systems = s.Systems.Set("shop", state.System{Intent: 1})
 			s.Intents = s.Intents.Set(state.SystemKey("shop", 1), state.Intent{Packages: map[string]string{"web": r.Output}})
 		}, "<nil>"},
 	} {
-		s := &state.State{Version: 3}
+		s := &state.State{Version: state.StateVersion}
 		builder(s, true, false)
 		r := sign(s, key, record{Input: "in", Output: "out", Origin: "id"})
 		c.change(s, &r)

@@ -25,6 +25,7 @@ var computedKinds = map[string][]string{
 	"kind": nil, // a parameter or variable, whose values are found where they are passed or assigned
 	"d.Kind": {state.KindDeploy, state.KindUndeploy, state.KindRollback, state.KindRestart, state.KindStop,
 		state.KindStart, state.KindScale, state.KindRun},
+	"e.Kind":            nil, // a copy of another event
 	"c.Kind":            {state.KindAdapt, state.KindAuto},
 	"string(c.Outcome)": {string(state.Settled), string(state.Stuck)},
 	"state.KindRecover": {state.KindRecover},
@@ -78,7 +79,7 @@ func usedKinds(t *testing.T) map[string]bool {
 
 // walkSource visits the syntax of the packages below node, without their tests.
 func walkSource(t *testing.T, visit func(ast.Node)) {
-	err := filepath.WalkDir("..", func(path string, _ fs.DirEntry, err error) error {
+	err := filepath.WalkDir("../..", func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 			return err
 		}

@@ -25,7 +25,7 @@ func (r *replica) Propose(_ context.Context, cmds ...state.Command) ([]state.Res
 // Managers read every value, also after their key was changed, and a node what runs there; nobody else does.
 func TestWhoReadsSecrets(t *testing.T) {
 	t.Parallel()
-	r := &replica{&state.State{Version: 3, Cluster: state.Cluster{ID: "c"}}}
+	r := &replica{&state.State{Version: state.StateVersion, Cluster: state.Cluster{ID: "c"}}}
 	keys := [][]byte{bytes.Repeat([]byte{1}, 32)}
 	vaultOf := func(name string) *Vault {
 		id, err := mesh.LoadIdentity(t.TempDir())
@@ -90,7 +90,7 @@ func TestPasswordsAreMade(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &replica{&state.State{Version: 3, Cluster: state.Cluster{ID: "c"}}}
+	r := &replica{&state.State{Version: state.StateVersion, Cluster: state.Cluster{ID: "c"}}}
 	r.s.Nodes = r.s.Nodes.Set(id.ID, state.Node{ID: id.ID, Name: "n1", SealKey: id.SealPub})
 	v := New(Config{Identity: id, Replica: r, Keys: func(state.Cluster) ([][]byte, error) { return [][]byte{make([]byte, 32)}, nil }, Emit: func(api.Event) {}})
 	var specs []state.InstanceSpec
@@ -121,7 +121,7 @@ func TestPasswordsAreMade(t *testing.T) {
 // readable where they are.
 func TestStateKeys(t *testing.T) {
 	t.Parallel()
-	r := &replica{&state.State{Version: 3, Cluster: state.Cluster{ID: "c"}}}
+	r := &replica{&state.State{Version: state.StateVersion, Cluster: state.Cluster{ID: "c"}}}
 	managers := [][]byte{bytes.Repeat([]byte{1}, 32)}
 	var leader *Vault
 	stores := map[string]int{}
