@@ -54,11 +54,11 @@ func TestDownMergesWithAnotherDeployment(t *testing.T) {
 		var lastSteps atomic.Value
 		n.mux.HandleFunc("POST /v1/sequence", func(w http.ResponseWriter, r *http.Request) {
 			steps, _ := io.ReadAll(r.Body)
+			failure := api.Error{Code: api.CodeDenied}
 			if isFirst := lastSteps.Swap(string(steps)) == nil; isFirst {
-				writeError(w, api.Error{Code: api.CodeOutdated})
-			} else {
-				writeError(w, api.Error{Code: api.CodeDenied})
+				failure.Code = api.CodeOutdated
 			}
+			_ = json.NewEncoder(w).Encode(api.StepResult{Failure: &failure})
 		})
 		got := invoke(t, n.fakeNode, strings.Fields("down -p shop --volumes --yes"))
 		if steps, _ := lastSteps.Load().(string); !strings.Contains(steps, `"new"`) || strings.Contains(steps, `"old"`) {

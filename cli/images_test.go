@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -21,20 +20,27 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
 // TestImagesAreBroughtOnce: what the node has of an image is neither fetched nor unpacked again, wherever it comes from.
 func TestImagesAreBroughtOnce(t *testing.T) {
 	t.Parallel()
-	n, _ := storeNode(t)
+	n, store := storeNode(t)
 	n.mux.HandleFunc("GET /v1/members", func(w http.ResponseWriter, _ *http.Request) {
 		json.NewEncoder(w).Encode(api.Members{Members: []api.Member{{Name: "n1", Attributes: map[string]string{state.AttrOS: "linux", state.AttrArch: "arm64"}}}})
 	})
 	n.mux.HandleFunc("POST /v1/objects/image", func(w http.ResponseWriter, r *http.Request) {
 		var asked api.ImageRequest
 		_ = json.NewDecoder(r.Body).Decode(&asked)
-		uploaded := slices.DeleteFunc(asked.Layers, func(l api.ImageLayer) bool { return l.Tree == "" })
-		_ = json.NewEncoder(w).Encode(api.ImageReply{Layers: uploaded})
+		var has api.ImageReply
+		for _, l := range asked.Layers {
+			id, _ := snapshotstore.ParseID(l.Tree)
+			if info, err := store.Info(id); err == nil {
+				has.Layers = append(has.Layers, api.ImageLayer{Digest: l.Digest, Tree: l.Tree, Size: int64(info.Bytes)})
+			}
+		}
+		_ = json.NewEncoder(w).Encode(has)
 	})
 	reg, fetched := registry.New(registry.Logger(log.New(io.Discard, "", 0))), 0
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -83,10 +89,10 @@ service "file" {
 			t.Errorf("notes: %q", op.notes)
 		}
 	}
-	if len(trees) != 1 {
-		t.Errorf("one image became %v", trees)
+	if len(trees) != 2 { // a package records the digest of the manifest, which the file lacks
+		t.Errorf("an image from two sources became %v", trees)
 	}
-	if fetched != 5 { // three layers, and the configuration twice
+	if fetched != 2 { // the configuration twice; the layers have come from the file
 		t.Errorf("the registry was asked for %d blobs", fetched)
 	}
 }
