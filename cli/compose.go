@@ -1,38 +1,27 @@
 package cli
 
 import (
-	"cmp"
-	"context"
 	"fmt"
-	"maps"
 	"os"
-	"path/filepath"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
 	"github.com/isonomia-mesh/isonomia/node/client/source"
 )
 
-// composeState holds the Compose flags of a command, and the project and model that it has loaded, if any.
+// composeState holds the Compose flags of a command, and the model that it has translated, if any.
 type composeState struct {
-	flags   compose.Options
-	project *compose.Project
-	model   *compose.Model
+	flags compose.Options
+	model *compose.Model
 
 	projectName string // the value of -p, as in docker compose
 	parentDir   string // the parent directory in which findParentProject found the Compose file
 	// omitsRepeatedWarnings hides the warnings that the last deployment already showed, to keep the output of frequent commands short.
 	omitsRepeatedWarnings bool
-	// load loads the project together with the cluster's record of its last deployment. It is nil for commands that use no cluster.
-	load func(context.Context, compose.Options) (*compose.Project, error)
 }
 
 // addComposeFlags is like addProjectFlags, but also documents the command's DIR argument.
@@ -52,21 +41,18 @@ func (c *console) addProjectFlags(cmd *cobra.Command) {
 	_ = cmd.RegisterFlagCompletionFunc("profile", cobra.NoFileCompletions)
 }
 
+// options returns the Compose flags, with the environment that they imply.
+func (p *composeState) options() compose.Options {
+	opts := p.flags
+	if p.projectName != "" {
+		opts.Environ = append(os.Environ(), "COMPOSE_PROJECT_NAME="+p.projectName)
+	}
+	return opts
+}
+
 // loadOptions returns the options for loading a command's path argument, and reports whether that path is a Compose project.
 func (p *composeState) loadOptions(path string) (opts compose.Options, ok bool) {
-	opts = p.flags
-	opts.Dir, opts.Environ = path, os.Environ()
-	if p.projectName != "" {
-		opts.Environ = append(opts.Environ, "COMPOSE_PROJECT_NAME="+p.projectName)
-	}
-	info, err := os.Stat(path)
-	switch ext := strings.ToLower(filepath.Ext(path)); {
-	case (ext == ".yaml" || ext == ".yml") && (err != nil || !info.IsDir()):
-		opts.Files = append([]string{path}, opts.Files...)
-	case len(opts.Files) > 0 && path != ".":
-		opts.Files = append([]string{cmp.Or(compose.FileIn(path), path)}, opts.Files...)
-	}
-	return opts, len(opts.Files) > 0 || compose.FileIn(path) != "" && checkNoModel(path) == nil
+	return client.FindCompose(path, p.options())
 }
 
 // toComposePositions rewrites the positions in a message about the generated model, so that they point into the Compose file.
@@ -83,76 +69,26 @@ func (p *composeState) allToComposePositions(texts []string) {
 	}
 }
 
-// loadCompose loads and translates a Compose project. It is the counterpart of loadModel, which loads HCL.
-func (c *console) loadCompose(ctx context.Context, opts compose.Options, load client.LoadOptions) (*client.Model, error) {
-	if len(load.Values) > 0 {
-		return nil, usagef("set the variables of a Compose file in the environment, in .env or with --env-file", "--var and --var-file are not for a Compose file; they apply only to HCL models")
+// showComposeDiagnostics prints the warnings of a translation that were not shown yet. With --json, it leaves them in m.Warnings instead.
+func (c *console) showComposeDiagnostics(m *client.Model) {
+	before := c.compose.model
+	if c.compose.model = m.Compose; c.json {
+		return
 	}
-	var err error
-	if c.compose.load == nil {
-		c.compose.project = compose.Load(ctx, opts)
-		c.compose.project.PackagesData = true
-		c.compose.project.Nodes = []api.ContainerRights{{}} // assume one node that grants containers no extra rights
-	} else if c.compose.project, err = c.compose.load(ctx, opts); err != nil {
-		return nil, err
-	}
-	warnings, err := c.translateProject(nil)
-	if err != nil {
-		return nil, err
-	}
-	m := c.compose.model
-	for _, svc := range m.Config.Services {
-		for i, pkg := range svc.Packages {
-			if !pkg.Remote() && m.Builds[pkg.Location] == nil { // use absolute paths, because some packages are outside the project
-				svc.Packages[i].Location = cmp.Or(m.Outside[pkg.Location], filepath.Join(c.compose.project.Dir, pkg.Location))
-			}
-		}
-	}
-	return &client.Model{Source: m.Source, Config: m.Config, Warnings: warnings, Skip: m.Skips, KeepImages: m.KeepImages, KeepPackages: m.KeptPackages}, source.AddInventories(ctx, load.Inventories, m.Source)
-}
-
-// translateProject generates the Compose project's model, and prints the warnings not yet shown. With --json it returns them instead.
-func (c *console) translateProject(images map[string]image.Config) (warnings []string, err error) {
-	m, yaml := c.compose.project.Translate(images), c.compose.project.Source
-	if m.Diagnostics.HasErrors() {
-		return nil, c.modelError(&client.ModelError{Diagnostics: m.Failures(), Source: yaml})
-	}
-	shown := cmp.Or(c.compose.model, &compose.Model{}).Diagnostics
+	m.Warnings = nil
 	repeated := 0
-	for _, d := range m.Diagnostics {
-		switch one := (config.Diagnostics{d}); {
-		case slices.ContainsFunc(shown, func(old config.Diagnostic) bool { return old.Subject == d.Subject && old.Summary == d.Summary }):
-		case c.json:
-			warnings = append(warnings, one.Error()+". "+d.Hint)
-		case c.compose.omitsRepeatedWarnings && m.WasShown(d):
+	for _, d := range m.Compose.Diagnostics {
+		switch {
+		case before != nil && client.HasDiagnostic(before.Diagnostics, d):
+		case c.compose.omitsRepeatedWarnings && m.Compose.WasShown(d):
 			repeated++
 		default:
-			fmt.Fprintln(c.err, one.Text(yaml, c.width, c.colorErr))
+			fmt.Fprintln(c.err, config.Diagnostics{d}.Text(m.YAML, c.width, c.colorErr))
 		}
 	}
-	if repeated > 0 && c.compose.model == nil {
+	if repeated > 0 && before == nil {
 		c.note("the Compose files still have " + count(repeated, "warning") + " that the last deployment already showed. To see the warnings again: isonomia config check")
 	}
-	c.compose.model = m
-	return warnings, nil
-}
-
-// uploadComposeImages uploads the images, and then translates the project again, because only the images reveal which services have volumes.
-func (op *operation) uploadComposeImages(ctx context.Context, m *client.Model) error {
-	images := map[string]image.Config{}
-	m.Inspect = func(service string, c image.Config) { images[service] = c }
-	if err := op.upload(ctx, m); err != nil {
-		return err
-	}
-	warnings, err := op.translateProject(images)
-	maps.Copy(op.req.Files, op.compose.model.Source.Files)
-	op.req.Labels, op.req.Language = op.compose.model.Source.Labels, string(state.LanguageCompose)
-	op.req.Translation = &op.compose.model.Translation
-	op.notes, op.secrets = append(op.notes, warnings...), op.compose.model.Secrets
-	if err == nil {
-		op.addProjectToRequest()
-	}
-	return err
 }
 
 func newConfigConvertCommand(c *console) *cobra.Command {
@@ -170,9 +106,9 @@ func newConfigConvertCommand(c *console) *cobra.Command {
 			if !ok && compose.FileIn(opts.Dir) == "" { // accept a directory that also has an HCL file, which the shell's redirection may just have created
 				return source.Invalid(opts.Dir, "there is no Compose file in %q", opts.Dir)
 			}
-			loaded, err := c.loadCompose(cmd.Context(), opts, client.LoadOptions{})
+			loaded, err := client.Convert(cmd.Context(), client.LoadOptions{Compose: opts, Loaded: c.showDiagnostics})
 			if err != nil {
-				return err
+				return c.renderModelError(err)
 			}
 			m := c.compose.model
 			if c.json {

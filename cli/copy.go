@@ -99,7 +99,7 @@ func (c *console) copyToService(ctx context.Context, client *api.Client, req api
 	if err != nil {
 		return err
 	}
-	return runPiped(func(w io.Writer) error {
+	return filecopy.RunPiped(func(w io.Writer) error {
 		return filecopy.Pack(w, filecopy.At(source).WithOwners(req.Owners), req.Top, c.note)
 	},
 		func(r io.Reader) error { return client.Copy(ctx, req, r, io.Discard, c.note) })
@@ -115,29 +115,6 @@ func (c *console) copyFromService(ctx context.Context, client *api.Client, req a
 	} else if req.Owners {
 		c.note("the copied files will belong to you, because only root can preserve their owners. To get a tar archive with the owners, give - as the destination")
 	}
-	return runPiped(func(w io.Writer) error { return client.Copy(ctx, req, http.NoBody, w, c.note) },
+	return filecopy.RunPiped(func(w io.Writer) error { return client.Copy(ctx, req, http.NoBody, w, c.note) },
 		func(r io.Reader) error { return filecopy.Unpack(r, to, req.Top, c.note) })
-}
-
-// runPiped connects write to read through a pipe, and returns the first error. Both must succeed, because an archive that is cut off between two
-// files looks complete to its reader.
-func runPiped(write func(io.Writer) error, read func(io.Reader) error) error {
-	r, w := io.Pipe()
-	defer r.Close()
-	written := make(chan error, 1)
-	go func() {
-		err := write(w)
-		written <- err
-		w.CloseWithError(err)
-	}()
-	err := read(r)
-	if err == nil {
-		_, _ = io.Copy(io.Discard, r) // drain the archive's trailer, so that write can finish
-	}
-	select {
-	case first := <-written:
-		return cmp.Or(first, err)
-	default:
-		return err
-	}
 }

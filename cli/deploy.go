@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -35,29 +36,20 @@ type operation struct {
 	client *api.Client
 	req    api.PlanRequest
 
-	dryRun               bool
-	yes, noWait, rebuild bool
-	insecure             []string // registries
-	inventories          []string
-	given                []config.Argument // values for variables
-	replace              bool              // deploy: replace the system even if the model seems unrelated
-	givenSystem          func() bool
-	deleteState          bool             // undeploy: also delete the services' state
-	removal              *compose.Removal // down: what it does to a Compose project
-	deleted              []api.CollectedState
-	timeout              time.Duration // of watching; 0 means none
-	why                  string
-	notes                []string          // warnings about packages, shown with the plan
-	secrets              map[string]string // of a Compose project
-	imports              volumeImportFlags
-	options              deployOptions
-	project              deployedProject
-	edits                fileEditState
-	pulled               *undeployedPulls    // nil if there are none
-	dependents           map[string][]string // by service: those that wait for it to start
-	asksOnlyIfItCan      bool                // as in Docker, a script needs no --yes unless data would be lost
-	readAgain            func() error        // prepares req again; nil unless it takes something over from the current deployment
-	accepted             bool                // the cluster has the change
+	dryRun          bool
+	yes, noWait     bool
+	replace         bool // deploy: replace the system even if the model seems unrelated
+	givenSystem     func() bool
+	deleteState     bool             // undeploy: also delete the services' state
+	removal         *compose.Removal // down: what it does to a Compose project
+	deleted         []api.CollectedState
+	timeout         time.Duration // of watching; 0 means none
+	why             string
+	options         client.DeployOptions
+	prepared        *client.Change // the deployment of a model, once readModel has run
+	asksOnlyIfItCan bool           // as in Docker, a script needs no --yes unless data would be lost
+	readAgain       func() error   // prepares req again; nil unless it takes something over from the current deployment
+	accepted        bool           // the cluster has the change
 }
 
 func newDeployCommand(c *console) *cobra.Command {
@@ -91,7 +83,7 @@ func newDeployCommand(c *console) *cobra.Command {
 // deployFlags adds the flags that deploy and up share beside those of the model.
 func (op *operation) deployFlags(cmd *cobra.Command) {
 	op.flags(cmd)
-	op.options.register(cmd)
+	addDeployOptionFlags(cmd, &op.options)
 	op.volumesFlag(cmd)
 	cmd.Flags().BoolVar(&op.replace, "replace", false, "replace the services that are deployed under this name, even if the new files seem unrelated to them")
 }
@@ -115,9 +107,11 @@ func (op *operation) deploy(ctx context.Context, dir string) error {
 	if op.dryRun {
 		return op.showDeployPlan(ctx)
 	}
-	op.readAgain = op.newRereader(ctx, dir)
-	defer op.warnOfUncopiedEdits()
-	return op.execute(ctx)
+	err := op.execute(ctx)
+	if op.accepted && op.prepared.Edits.AwaitCopy() {
+		op.note("the edited files were not copied, because the deployment had to finish first. Run this command again once it has")
+	}
+	return err
 }
 
 func (op *operation) volumesFlag(cmd *cobra.Command) { abandonFlag(cmd, &op.req.AbandonVolumes) }
@@ -231,29 +225,19 @@ func (op *operation) begin() error {
 
 // change returns what the operation asks for.
 func (op *operation) change(ctx context.Context) *client.Change {
-	ch := &client.Change{Request: op.req, Why: op.why, Warnings: op.notes, Secrets: op.secrets, Replace: op.replace, DeleteState: op.deleteState, ProposalTimeout: op.timeout,
-		DeleteOnly: op.deletedServices(), WaitTimeout: op.timeout, UpdatesProject: op.project.mayDiffer}
+	ch := cmp.Or(op.prepared, &client.Change{Request: op.req})
+	ch.Why, ch.Replace, ch.ProposalTimeout, ch.WaitTimeout = op.why, op.replace, op.timeout, op.timeout
+	ch.DeleteState, ch.DeleteOnly = op.deleteState, op.deletedServices()
 	if op.readAgain != nil {
-		ch.Merge = func() error {
+		ch.Merge = func(context.Context) error {
 			err := op.readAgain()
-			ch.Request, ch.Warnings, ch.Secrets, ch.UpdatesProject = op.req, op.notes, op.secrets, op.project.mayDiffer
-			ch.DeleteState, ch.DeleteOnly = op.deleteState, op.deletedServices()
+			ch.Request, ch.DeleteState, ch.DeleteOnly = op.req, op.deleteState, op.deletedServices()
 			return err
 		}
 	}
 	if op.kind != runKind {
-		ch.Approve = func(plan api.Plan) error {
-			if err := op.refuseToReopenSites(ctx, plan); err != nil {
-				return err
-			}
-			if err := op.consent(ctx, ch, plan); err != nil {
-				return err
-			}
-			if len(plan.Strangers) > 0 && !ch.Replace { // the leader will refuse the deployment
-				return nil
-			}
-			return op.copyEditedFiles(ctx, ch, isEditNotMountedYet)
-		}
+		ch.Review = func(plan api.Plan) error { return op.review(ctx, plan) }
+		ch.Approve = func(plan api.Plan) error { return op.consent(ctx, ch, plan) }
 	}
 	if !op.yes && !op.cannotAsk() {
 		ch.Replans = math.MaxInt // a person sees each plan
@@ -269,16 +253,12 @@ func (op *operation) execute(ctx context.Context) error {
 	if op.dryRun {
 		return op.showPlanOnly(ctx)
 	}
-	d, err := op.newWorkflowClient(op.client, op.progressShowingOnlyNotes()).Submit(ctx, op.change(ctx))
+	d, err := op.workflow().Submit(ctx, op.change(ctx))
 	if err != nil {
-		return err
+		return op.renderModelError(err)
 	}
 	defer d.Close()
 	op.accepted = true
-	op.forgetPulledImages()
-	if d.Plan.KeepsRunning {
-		d.Until = op.newPartialStartCheck()
-	}
 	if op.timeout == 0 {
 		d.NodePatience = deadNodePatience
 	}
@@ -323,10 +303,10 @@ func (op *operation) checkServices(ctx context.Context) error {
 }
 
 func (op *operation) finish(ctx context.Context, d *client.Deployment, last api.WatchEvent) error {
-	if err := op.copyRemainingEditedFiles(ctx, d); err != nil {
-		return err
+	d.WatchRestart = func(ctx context.Context, restart *client.Deployment) (api.WatchEvent, error) {
+		return op.watch(ctx, op.client, restart, op.timeout)
 	}
-	gc, err := op.newWorkflowClient(op.client, op.progressShowingOnlyNotes()).Finish(ctx, d)
+	gc, err := op.workflow().Finish(ctx, d)
 	if gc != nil {
 		if op.deleted = gc.States; !op.json {
 			renderGC(op.out, *gc, label.Set{Services: last.Status.Labels}, op.now())
@@ -348,23 +328,28 @@ func (op *operation) result(reply api.DeployReply, outcome, why string) error {
 		Outcome string               `json:"outcome,omitempty"`
 		Why     string               `json:"why,omitempty"`
 		Deleted []api.CollectedState `json:"deleted_states,omitempty"`
-		editedFiles
-	}{reply, outcome, why, op.deleted, op.edits.editedFiles})
+		client.EditedFiles
+	}{reply, outcome, why, op.deleted, cmp.Or(op.prepared, &client.Change{}).Edits})
 }
 
-// consent shows the plan and asks.
-func (op *operation) consent(ctx context.Context, ch *client.Change, plan api.Plan) error {
+// review shows the plan, unless it must be refused.
+func (op *operation) review(ctx context.Context, plan api.Plan) error {
+	if err := op.refuseToReopenSites(ctx, plan); err != nil {
+		return err
+	}
 	op.compose.allToComposePositions(plan.Warnings)
 	op.planWarnings = plan.Warnings
 	op.printContext()
 	fmt.Fprint(op.talk(), op.addContextToHintCommands(renderPlan(plan, op.paint(), op.wrapWidth())))
-	if err := op.confirmJoinedNetworks(ctx); err != nil {
-		return err
-	}
+	return nil
+}
+
+// consent asks whether to apply the plan that review has shown.
+func (op *operation) consent(ctx context.Context, ch *client.Change, plan api.Plan) error {
 	others := ch.Others(plan)
 	switch {
 	case op.asksOnlyIfItCan && op.cannotAsk() && !op.yes:
-		return op.checkNoDataLossRisk()
+		return op.checkNoDataLossRisk(ch)
 	case len(plan.Strangers) > 0 && !ch.Replace && !op.yes:
 		ch.Replace = true // if the answer is yes
 		return op.confirm(ctx, fmt.Sprintf("These files seem unrelated to the running services %s, which the deployment would stop. Go on?", oneLine(strings.Join(plan.Strangers, ", "))))
@@ -378,4 +363,27 @@ func (op *operation) consent(ctx context.Context, ch *client.Change, plan api.Pl
 		question = fmt.Sprintf("Undeploy, and delete the current data of %s? A last snapshot is kept.", op.whoseDataIsDeleted())
 	}
 	return op.confirm(ctx, question)
+}
+
+// addDeployOptionFlags adds the deploy flags to cmd. Their defaults depend on o.LikeUp.
+func addDeployOptionFlags(cmd *cobra.Command, o *client.DeployOptions) {
+	flags := cmd.Flags()
+	policy := "follow pull_policy, or always pull if it is not set"
+	if o.LikeUp {
+		policy = "follow pull_policy, or pull only missing images if it is not set"
+		flags.BoolVar(&o.Build, "build", false, "rebuild the images of services that have a build section, even if an image is already deployed")
+	} else {
+		flags.StringSliceVar(&o.Services, "service", nil, "apply only the changes to this `SERVICE` of a Compose file, and to its dependencies (repeatable)")
+		_ = cmd.RegisterFlagCompletionFunc("service", cobra.NoFileCompletions)
+	}
+	flags.StringVar((*string)(&o.Pull), "pull", string(client.PullByPolicy), "`WHEN` to pull an image from its registry: always, missing, never, or policy ("+policy+")")
+	_ = cmd.RegisterFlagCompletionFunc("pull", cobra.FixedCompletions([]string{"always", "missing", "never", "policy"}, cobra.ShellCompDirectiveNoFileComp))
+	flags.BoolVar(&o.NoBuild, "no-build", false, "do not build the images of a Compose file; services keep their deployed images")
+	flags.BoolVar(&o.NoDeps, "no-deps", false, "do not update the dependencies of the named services")
+	flags.BoolVar(&o.RemoveOrphans, "remove-orphans", !o.LikeUp, "stop the services that are no longer in the Compose file")
+	flags.BoolVar(&o.Recreate, "force-recreate", false, "restart the services even if their configuration and images have not changed, and apply the privileges and devices that nodes have newly allowed")
+	flags.BoolVar(&o.StartStopped, "start-stopped", o.LikeUp, "also start the services that a user has stopped")
+	flags.BoolVar(&o.KeepRunning, "keep-running", o.LikeUp, "if a service fails in the first deployment, leave the other services running")
+	flags.BoolVar(&o.CopyEdits, "copy-edits", false, "copy the edited files that git tracks into the volumes of the project's directories without asking, and restart the services that mount them")
+	flags.BoolVar(&o.ForgetEdits, "forget-edits", false, "do not copy those edited files, and do not list them again until they are edited again")
 }

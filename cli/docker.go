@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
+	"github.com/isonomia-mesh/isonomia/node/client/source"
 )
 
 // This file has the code shared by the commands that imitate docker compose: up, down, ps, pull and images.
@@ -84,7 +85,7 @@ func (c *console) projectDir() string { return cmp.Or(c.compose.parentDir, c.dir
 // findParentProject searches the parent directories for a Compose file, as Docker does, unless the flags or the current directory select a project.
 func (c *console) findParentProject() {
 	here := c.projectDir()
-	if _, isProject := c.compose.loadOptions(here); isProject || checkNoModel(here) != nil {
+	if _, isProject := c.compose.loadOptions(here); isProject || source.CheckNoModel(here) != nil {
 		return
 	}
 	for dir, _ := filepath.Abs(here); dir != filepath.Dir(dir); {
@@ -100,7 +101,7 @@ func (c *console) findParentProject() {
 func (c *console) lacksLocalProject(cmd *cobra.Command) bool {
 	_, isProject := c.compose.loadOptions(c.projectDir())
 	_, hasDockerfile := scaffold.ExposedPort(os.DirFS("."))
-	return cmd.Flags().Changed("system") && !isProject && !hasDockerfile && checkNoModel(".") == nil
+	return cmd.Flags().Changed("system") && !isProject && !hasDockerfile && source.CheckNoModel(".") == nil
 }
 
 // runsContainerOrProcess reports whether an instance runs a container or process, rather than being a volume, package or replicated disk.

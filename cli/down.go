@@ -44,7 +44,7 @@ func newDownCommand(c *console) *cobra.Command {
 			if err := op.begin(); err != nil {
 				return err
 			}
-			if err := op.sureOfSystem(cmd.Context(), cmd, op.client, clusterServiceNames(args)); err != nil {
+			if err := op.sureOfSystem(cmd.Context(), cmd, op.client, compose.ServiceNames(args)); err != nil {
 				return err
 			}
 			return op.down(cmd.Context(), down)
@@ -86,7 +86,7 @@ func (op *operation) prepareDown(ctx context.Context, down compose.Down, status 
 	if down.History, err = op.composeHistory(ctx, down.Volumes); err != nil {
 		return err
 	}
-	op.req.Services, op.deleteState, op.removal, op.req.MergedWith = clusterServiceNames(down.Named), down.Volumes, nil, nil
+	op.req.Services, op.deleteState, op.removal, op.req.MergedWith = compose.ServiceNames(down.Named), down.Volumes, nil, nil
 	runs := len(op.req.Services) > 0 || len(status.Instances)+len(status.Services) > 0
 	if len(down.History) > 0 { // an HCL model has neither other files nor kinds of volumes
 		if runs, err = op.limitToRemoval(ctx, down, status); err != nil {
@@ -150,7 +150,7 @@ func (op *operation) filesToTakeDown(ctx context.Context, named []string, last *
 	project := compose.Load(ctx, opts)
 	if failures := project.LoadErrors(); len(failures) > 0 {
 		op.sayf("To remove all services of the project without reading its files, use -p %s without -f.", op.req.System)
-		return nil, op.modelError(&client.ModelError{Diagnostics: failures, Source: project.Source})
+		return nil, op.renderModelError(&client.ModelError{Diagnostics: failures, Source: project.Source})
 	}
 	return project, nil
 }

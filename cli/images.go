@@ -12,6 +12,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/compose"
 	"github.com/isonomia-mesh/isonomia/node/client/pack"
 )
 
@@ -40,7 +41,7 @@ func newImagesCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if named := clusterServiceNames(args); len(named) > 0 {
+			if named := compose.ServiceNames(args); len(named) > 0 {
 				rows = slices.DeleteFunc(rows, func(row api.ServiceImage) bool { return !slices.Contains(named, row.Service) })
 			}
 			if !o.noCheck && !o.quiet && o.format == tableFormat {

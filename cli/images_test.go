@@ -85,8 +85,8 @@ service "file" {
 			t.Fatal(err)
 		}
 		trees[op.req.Packages["web"]], trees[op.req.Packages["file"]] = true, true
-		if len(op.notes) != 4 || !strings.Contains(op.notes[0], "/data") || !strings.Contains(op.notes[1], "port 80") {
-			t.Errorf("notes: %q", op.notes)
+		if len(op.prepared.Warnings) != 4 || !strings.Contains(op.prepared.Warnings[0], "/data") || !strings.Contains(op.prepared.Warnings[1], "port 80") {
+			t.Errorf("notes: %q", op.prepared.Warnings)
 		}
 	}
 	if len(trees) != 2 { // a package records the digest of the manifest, which the file lacks

@@ -13,11 +13,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/cli/scaffold"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
-	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/ospackage"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
 	"github.com/isonomia-mesh/isonomia/node/client/ignore"
+	"github.com/isonomia-mesh/isonomia/node/client/source"
 )
 
 type initResult struct {
@@ -103,7 +103,7 @@ func (c *console) initProject(dir string, f initFlags) (r initResult, err error)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return r, usagef("give the directory of your project", "%v", err)
 	}
-	if err := checkNoModel(dir); err != nil {
+	if err := source.CheckNoModel(dir); err != nil {
 		return r, err
 	}
 	if file := compose.FileIn(dir); file != "" && !f.noCompose {
@@ -145,17 +145,6 @@ func (c *console) initCompose(dir, file string, asked scaffold.Options) (initRes
 	g := scaffold.Guess{Kind: scaffold.Compose, Found: "a Compose file (" + filepath.Base(file) + ")", Packages: []string{ospackage.Runtime}}
 	g.Notes = []string{instead, "If the nodes lack a container runtime: " + c.adaptHintToCommandLine(ospackage.Command(g.Packages, "NODE..."))}
 	return initResult{Guess: g, Written: []string{}, Next: c.stepsAfterInit(dir)}, nil
-}
-
-func checkNoModel(dir string) error {
-	entries, err := os.ReadDir(dir)
-	for _, e := range entries {
-		if name := strings.ToLower(e.Name()); config.IsModelFile(name) && !strings.HasPrefix(name, ".") { // compared in lower case, because the file system may ignore case
-			return &api.Error{Code: api.CodeConflict, Message: filepath.Join(dir, e.Name()) + " exists, so nothing was written",
-				Hint: "All *.hcl files in a directory together form its model. Edit the existing file, or move it away."}
-		}
-	}
-	return err
 }
 
 // ensureIgnoreFile writes an ignore file for the package in dir, or checks that the existing one excludes private files.

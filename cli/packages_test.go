@@ -244,8 +244,8 @@ func TestBuildForAll(t *testing.T) {
 	if err != nil || !maps.Equal(trees, want) {
 		t.Errorf("got %v, %v", trees, err)
 	}
-	if len(op.notes) != 1 || !strings.Contains(op.notes[0], "web cannot run on nodes with linux/riscv64") || !strings.Contains(op.notes[0], "no compiler") {
-		t.Errorf("notes: %q", op.notes)
+	if len(op.prepared.Warnings) != 1 || !strings.Contains(op.prepared.Warnings[0], "web cannot run on nodes with linux/riscv64") || !strings.Contains(op.prepared.Warnings[0], "no compiler") {
+		t.Errorf("notes: %q", op.prepared.Warnings)
 	}
 }
 
@@ -272,7 +272,7 @@ func TestBuild(t *testing.T) {
 		return &config.Model{Services: []*config.Service{svc}}
 	}
 	op, out := newOperation(n)
-	op.rebuild = true
+	op.options.Rebuild = true
 	trees, err := op.packages(t.Context(), dir, service("web"))
 	if err != nil || trees["web"] != strings.Repeat("ab", 32) {
 		t.Errorf("got %v, %v", trees, err)
@@ -330,6 +330,11 @@ func TestFileThatGoesWhileItIsSent(t *testing.T) {
 
 // packages uploads the packages of a model that was not read from files.
 func (op *operation) packages(ctx context.Context, dir string, m *config.Model) (map[string]string, error) {
-	err := op.upload(ctx, &client.Model{Dir: dir, Config: m})
-	return op.req.Packages, err
+	progress, end := op.beginUpload()
+	defer end()
+	ch, err := op.newWorkflowClient(op.client, progress).Upload(ctx, &client.Model{Dir: dir, Config: m}, client.UploadOptions{System: op.req.System, Rebuild: op.options.Rebuild})
+	if op.prepared = ch; err != nil {
+		return nil, err
+	}
+	return ch.Request.Packages, nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/text/words"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client"
 	"github.com/isonomia-mesh/isonomia/node/client/phrase"
 )
 
@@ -35,13 +36,13 @@ func newPlanCommand(c *console) *cobra.Command {
 			if err := op.readModel(cmd.Context(), directory(args)); err != nil {
 				return err
 			}
-			op.req.Explain = op.composeToModelNames(explain)
+			op.prepared.Request.Explain = op.composeToModelNames(explain)
 			return op.showDeployPlan(cmd.Context())
 		},
 	}
 	systemFlag(cmd, &op.req.System)
 	op.modelFlags(cmd)
-	op.options.register(cmd)
+	addDeployOptionFlags(cmd, &op.options)
 	op.volumesFlag(cmd)
 	cmd.Flags().StringSliceVar(&explain, "explain", nil, "also show why each `SERVICE` is placed on its node, and not on another node")
 	cmd.Flags().Lookup("explain").NoOptDefVal = "*"
@@ -51,15 +52,15 @@ func newPlanCommand(c *console) *cobra.Command {
 
 // showDeployPlan shows what the model that was read would change.
 func (op *operation) showDeployPlan(ctx context.Context) error {
-	plan, err := op.newWorkflowClient(op.client, op.progressShowingOnlyNotes()).Plan(ctx, op.change(ctx))
+	plan, err := op.workflow().Plan(ctx, op.change(ctx))
 	if err != nil {
 		return err
 	}
 	if op.compose.allToComposePositions(plan.Warnings); op.json {
 		return op.printJSON(struct {
 			api.Plan
-			editedFiles
-		}{plan, op.edits.editedFiles})
+			client.EditedFiles
+		}{plan, op.prepared.Edits})
 	}
 	op.printContext()
 	_, err = op.out.Write([]byte(op.addContextToHintCommands(renderPlan(plan, op.paint(), op.wrapWidth()))))

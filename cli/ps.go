@@ -13,6 +13,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/compose"
 )
 
 // containerState is an instance's phase in Docker's terms, such as running or exited.
@@ -82,10 +83,10 @@ func newPSCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := knownServices(status, clusterServiceNames(args)); err != nil && len(status.Instances) > 0 {
+			if err := knownServices(status, compose.ServiceNames(args)); err != nil && len(status.Instances) > 0 {
 				return err
 			}
-			return c.printContainers(o.filterRows(containerRows(status, c.now()), clusterServiceNames(args)), o)
+			return c.printContainers(o.filterRows(containerRows(status, c.now()), compose.ServiceNames(args)), o)
 		}),
 	}
 	systemFlag(cmd, &o.system)

@@ -22,7 +22,7 @@ func (op *operation) refuseToReopenSites(ctx context.Context, plan api.Plan) err
 	} else if err != nil {
 		return err
 	}
-	target := compose.Deployed{DeployedProject: project, Secret: op.deployedSecrets(ctx, plan.System)}
+	target := compose.Deployed{DeployedProject: project, Secret: op.workflow().DeployedSecrets(ctx, plan.System)}
 	hosts, err := target.HostsOfOldLabels(ctx)
 	for _, c := range opened {
 		if slices.Contains(hosts, c.Host) {

@@ -34,7 +34,7 @@ func TestFilesAsSavedGiveTheSameResult(t *testing.T) {
 	read := func(files map[string]string) []any {
 		writeFiles(t, dir, files)
 		op, _ := newOperation(n)
-		op.inventories, op.given = []string{at("nodes.json")}, []config.Argument{{File: at("p.vars.hcl.json")}}
+		op.options.Inventories, op.options.Values = []string{at("nodes.json")}, []config.Argument{{File: at("p.vars.hcl.json")}}
 		cfg, cfgErr := node.LoadConfig(at("agent.hcl"))
 		token, tokenErr := readToken("", at("token"), nil)
 		fromShell, shellErr := readToken("", "", func(string) string { return strings.ReplaceAll(files["token"], "\x00", "") })

@@ -1,21 +1,16 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"runtime/debug"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/cli/scaffold"
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
 	"github.com/isonomia-mesh/isonomia/node/client/source"
@@ -29,12 +24,15 @@ func (op *operation) modelFlags(cmd *cobra.Command) {
 
 // inputFlags adds those of modelFlags that do not say where the model is.
 func (op *operation) inputFlags(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&op.rebuild, "rebuild", false, "build all images and packages again, even if nothing has changed")
-	cmd.Flags().StringArrayVar(&op.inventories, "inventory", nil, "`FILE` with attributes of nodes as JSON, or a program that prints such a file (repeatable)")
+	cmd.Flags().BoolVar(&op.options.Rebuild, "rebuild", false, "build all images and packages again, even if nothing has changed")
+	cmd.Flags().StringArrayVar(&op.options.Inventories, "inventory", nil, "`FILE` with attributes of nodes as JSON, or a program that prints such a file (repeatable)")
 	_ = cmd.MarkFlagFilename("inventory")
-	valueFlags(cmd, &op.given)
-	op.imports.register(cmd)
-	insecureFlag(cmd, &op.insecure)
+	valueFlags(cmd, &op.options.Values)
+	cmd.Flags().StringArrayVar(&op.options.Imports, "import", nil, "`VOLUME=SOURCE`: fill a volume that is not deployed yet from a directory, a tar archive or the Docker volume docker:NAME (repeatable)")
+	cmd.Flags().BoolVar(&op.options.FromDocker, "from-docker", false, "fill the project's volumes that are not deployed yet with the data of the matching Docker volumes on this machine")
+	cmd.Flags().BoolVar(&op.options.StartEmpty, "start-empty", false, "let new volumes that get no import start empty, although Docker has data for them on this machine")
+	_ = cmd.RegisterFlagCompletionFunc("import", cobra.NoFileCompletions)
+	insecureFlag(cmd, &op.options.InsecureRegistries)
 	op.givenSystem = func() bool { return cmd.Flags().Changed("system") }
 }
 
@@ -51,121 +49,82 @@ func valueFlags(cmd *cobra.Command, given *[]config.Argument) {
 	_ = cmd.MarkFlagFilename("var-file")
 }
 
-// readModel reads and checks the model in dir, sends its packages to the node and completes the request with both.
-func (op *operation) readModel(ctx context.Context, dir string) error {
+// readModel prepares the deployment of the model in dir, which sends its packages to the node.
+func (op *operation) readModel(ctx context.Context, dir string) (err error) {
 	debug.SetGCPercent(400) // a command ends before its memory matters
-	m, err := op.loadForCluster(ctx, dir)
-	if err != nil {
-		return err
+	if op.prepared, err = op.workflow().Prepare(ctx, dir, op.deployOptions(ctx, dir)); err != nil {
+		return op.renderModelError(err)
 	}
-	if err := op.applyDeployOptions(ctx, m); err != nil {
-		return err
-	}
-	op.dependents = dependentsByService(m.Config)
-	removeImages, err := op.buildImages(ctx, m)
-	defer removeImages()
-	if err != nil {
-		return err
-	}
-	if op.compose.model != nil {
-		err = op.uploadComposeImages(ctx, m)
-	} else {
-		err = op.upload(ctx, m)
-	}
-	if err != nil {
-		return err
-	}
-	if err := op.importVolumeData(ctx, m.Config); err != nil {
-		return err
-	}
-	return op.offerToCopyEditedFiles(ctx)
-}
-
-// newRereader returns a function that repeats readModel, to merge the project with a newer deployment. It refuses Compose and env files that were
-// edited meanwhile, unless a person will see the new plan.
-func (op *operation) newRereader(ctx context.Context, dir string) func() error {
-	if op.compose.project == nil || op.project.fromCluster || !op.yes && !op.cannotAsk() {
-		return func() error { return op.readModel(ctx, dir) }
-	}
-	project := op.compose.project
-	typed := project.ReadInputs()
-	return func() error {
-		if !maps.EqualFunc(typed, project.ReadInputs(), bytes.Equal) {
-			return &api.Error{Code: api.CodeConflict, Message: "nothing was changed: the project's files were edited while this command waited for another deployment",
-				Hint: "To deploy the files as they are now, run the command again."}
-		}
-		return op.readModel(ctx, dir)
-	}
-}
-
-// loadForCluster is loadModel with what the cluster knows of a Compose project. It also settles which system is meant.
-func (op *operation) loadForCluster(ctx context.Context, dir string) (m *client.Model, err error) {
-	if err := op.options.check(); err != nil {
-		return nil, err
-	}
-	op.compose.load = op.loadProject
-	op.compose.omitsRepeatedWarnings = op.options.isUp
-	load := client.LoadOptions{Values: op.given, Inventories: op.inventories}
-	if op.project.fromCluster {
-		m, err = op.loadCompose(ctx, op.compose.flags, load)
-	} else {
-		m, err = op.loadModel(ctx, dir, load)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if system := m.Config.System; system != "" && op.givenSystem != nil && !op.givenSystem() {
-		op.req.System, op.console.system = system, system
-	}
-	return m, nil
-}
-
-func (op *operation) upload(ctx context.Context, m *client.Model) error {
-	for _, w := range m.Warnings {
-		op.warn(w) // before anything is sent
-	}
-	show := op.display()
-	defer show.Close()
-	ch, err := op.newWorkflowClient(op.client, op.uploadProgress(show)).Upload(ctx, m, client.UploadOptions{System: op.req.System, Rebuild: op.rebuild,
-		InsecureRegistries: strings.Join(op.insecure, ",")})
-	if err != nil {
-		return err
-	}
-	op.req.Files, op.req.Packages, op.notes = ch.Request.Files, ch.Request.Packages, ch.Warnings
-	op.req.Images, op.req.Language = ch.Request.Images, ch.Request.Language
-	if op.json {
-		op.notes = slices.Concat(m.Warnings, op.notes)
-	}
+	op.prepared.Request.AbandonVolumes = op.req.AbandonVolumes
+	op.req = op.prepared.Request
 	return nil
 }
 
-// loadModel reads a model, and renders what the parser says for this terminal.
-func (c *console) loadModel(ctx context.Context, dir string, opts client.LoadOptions) (*client.Model, error) {
-	project, ok := c.compose.loadOptions(dir)
-	if !ok {
-		project.Implied = c.implyCompose(dir)
+// deployOptions returns the flags, with callbacks that use this terminal.
+func (op *operation) deployOptions(ctx context.Context, dir string) client.DeployOptions {
+	o := op.options
+	o.Getenv, o.Compose, o.DryRun, o.BuildOutput, o.BeginUpload = op.getenv, op.compose.options(), op.dryRun, op.err, op.beginUpload
+	if !o.FromCluster {
+		o.Compose.Implied = op.implyCompose(dir)
 	}
-	if ok || project.Implied != "" {
-		return c.loadCompose(ctx, project, opts)
-	} else if len(project.EnvFiles)+len(project.Profiles) > 0 {
-		return nil, usagef("specify the Compose file; for an HCL model, use --var and --var-file instead", "--env-file and --profile are only for a Compose file")
+	if o.DefaultSystem = op.req.System; op.givenSystem == nil || op.givenSystem() {
+		o.System = op.req.System
 	}
-	opts.Getenv = c.getenv
-	m, err := client.Load(ctx, dir, opts)
-	if invalid, ok := errors.AsType[*client.ModelError](err); ok {
-		return nil, c.modelError(invalid)
+	op.compose.omitsRepeatedWarnings = o.LikeUp
+	o.Loaded = func(m *client.Model) {
+		if op.showDiagnostics(m); o.System == "" && m.Config.System != "" {
+			op.console.system = m.Config.System
+		}
 	}
-	if err == nil && len(m.Diagnostics) > 0 && !c.json {
+	if !op.yes && !op.cannotAsk() {
+		o.Confirm = func(question string) error { return op.confirm(ctx, question) }
+	}
+	return o
+}
+
+// workflow returns a client that reports on this terminal. With --json, its warnings go into the plan.
+func (op *operation) workflow() *client.Client {
+	progress := op.progressShowingOnlyNotes()
+	if progress.Notice = op.note; !op.json {
+		progress.Warning = op.warn
+	}
+	return op.newWorkflowClient(op.client, progress)
+}
+
+func (c *console) beginUpload() (progress client.Progress, end func()) {
+	show := c.display()
+	return c.uploadProgress(show), show.Close
+}
+
+// loadModel reads a Compose project or HCL model without a cluster, and renders what the parser says for this terminal.
+func (c *console) loadModel(ctx context.Context, dir string, opts client.LoadOptions) (m *client.Model, err error) {
+	var isProject bool
+	opts.Getenv, opts.Loaded = c.getenv, c.showDiagnostics
+	opts.Compose, isProject = c.compose.loadOptions(dir)
+	if opts.Compose.Implied = c.implyCompose(dir); isProject || opts.Compose.Implied != "" {
+		m, err = client.Convert(ctx, opts)
+	} else {
+		m, err = client.Load(ctx, dir, opts)
+	}
+	return m, c.renderModelError(err)
+}
+
+func (c *console) showDiagnostics(m *client.Model) {
+	if m.Compose != nil {
+		c.showComposeDiagnostics(m)
+	} else if len(m.Diagnostics) > 0 && !c.json {
 		fmt.Fprintln(c.err, m.Diagnostics.Text(m.Source, c.width, c.colorErr))
 	}
-	return m, err
 }
 
 // implyCompose returns and shows the Compose file for a directory that has a Dockerfile and no model; otherwise "".
 // Commands that read no model ignore such a directory: its project may be deployed from elsewhere, as another system.
 func (c *console) implyCompose(dir string) string {
+	if _, isProject := c.compose.loadOptions(dir); isProject {
+		return ""
+	}
 	port, found := scaffold.ExposedPort(os.DirFS(dir))
-	if !found || checkNoModel(dir) != nil {
+	if !found || source.CheckNoModel(dir) != nil {
 		return ""
 	}
 	text := compose.ForDockerfile(port)
@@ -175,7 +134,12 @@ func (c *console) implyCompose(dir string) string {
 	return text
 }
 
-func (c *console) modelError(invalid *client.ModelError) error {
+// renderModelError formats the diagnostics of a *client.ModelError for this terminal. It returns other errors as they are.
+func (c *console) renderModelError(err error) error {
+	invalid, ok := errors.AsType[*client.ModelError](err)
+	if !ok {
+		return err
+	}
 	e := explain(invalid)
 	for i, d := range invalid.Diagnostics {
 		e.Diagnostics[i] = config.Diagnostics{d}.Text(invalid.Source, c.width, c.colorErr && !c.json)

@@ -3,20 +3,18 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
 func newUpCommand(c *console) *cobra.Command {
-	op := &operation{console: c, kind: deployKind, asksOnlyIfItCan: true, options: deployOptions{isUp: true}}
+	op := &operation{console: c, kind: deployKind, asksOnlyIfItCan: true, options: client.DeployOptions{LikeUp: true}}
 	var waitSeconds uint
 	cmd := &cobra.Command{
 		Use:   "up [SERVICE...]",
@@ -37,8 +35,7 @@ func newUpCommand(c *console) *cobra.Command {
 			"  isonomia up --system shop --pull always   # outside the project's directory",
 		ValidArgsFunction: completeServices(c),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			op.options.services = args
-			op.project.fromCluster = op.lacksLocalProject(cmd)
+			op.options.Services, op.options.FromCluster = args, op.lacksLocalProject(cmd)
 			if waitSeconds > 0 {
 				op.timeout = time.Duration(min(waitSeconds, maxWaitSeconds)) * time.Second
 			}
@@ -59,55 +56,19 @@ func newUpCommand(c *console) *cobra.Command {
 const maxWaitSeconds = 1 << 30 // a larger value could overflow a time.Duration
 
 // checkNoDataLossRisk returns a usage error if up or down could lose data. If it passes, they may run without a terminal and without --yes.
-func (op *operation) checkNoDataLossRisk() error {
+func (op *operation) checkNoDataLossRisk(ch *client.Change) error {
 	what := ""
 	switch {
 	case op.deleteState:
 		what = "--volumes deletes data"
 	case op.req.AbandonVolumes:
 		what = "--abandon-volumes leaves data behind"
-	case len(op.imports.replaced) > 0:
-		what = "the import replaces the data of " + strings.Join(op.imports.replaced, ", ")
+	case len(ch.ReplacesData) > 0:
+		what = "the import replaces the data of " + strings.Join(ch.ReplacesData, ", ")
 	default:
 		return nil
 	}
 	return usagef("add --yes to go ahead without being asked for confirmation", "%s, and there is no terminal to ask on", what)
-}
-
-func dependentsByService(m *config.Model) map[string][]string {
-	dependents := map[string][]string{}
-	for _, svc := range m.Services {
-		for _, needed := range slices.Concat(slices.Collect(maps.Values(svc.DependsOn)), svc.ActivatesAfter) {
-			dependents[needed] = append(dependents[needed], svc.Name)
-		}
-	}
-	return dependents
-}
-
-// newPartialStartCheck returns a predicate that ends the watch of a deployment that is not rolled back, once a service has failed and all services
-// that do not depend on it are running. The cluster retries failed services forever.
-func (op *operation) newPartialStartCheck() func(api.WatchEvent) bool {
-	blocked := map[string]bool{}
-	var block func(service string)
-	block = func(service string) {
-		if blocked[service] {
-			return
-		}
-		blocked[service] = true
-		for _, dependent := range op.dependents[service] {
-			block(dependent)
-		}
-	}
-	return func(ev api.WatchEvent) bool {
-		for _, in := range ev.Status.Instances {
-			// A failed instance may have been started again between two events.
-			if !in.Obsolete && (in.Phase == api.PhaseFailed || in.NoDeadline || ev.Outcome == api.OutcomeStuck && in.Retried && in.Phase != api.PhaseActive) {
-				block(in.Service)
-			}
-		}
-		isUnderWay := func(svc api.ServiceStatus) bool { return !svc.Settled && !blocked[svc.Name] }
-		return ev.Outcome == api.OutcomeStuck && !slices.ContainsFunc(ev.Status.Services, isUnderWay)
-	}
 }
 
 // reportPartialFailure lists the services that keep running after a failed deployment that was not rolled back, and adapts err to say so.

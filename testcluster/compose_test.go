@@ -5,6 +5,8 @@ package testcluster
 import (
 	"strings"
 	"testing"
+
+	goclient "github.com/isonomia-mesh/isonomia/node/client"
 )
 
 const composeFile = `name: my_shop
@@ -59,6 +61,14 @@ func TestCompose_Long(t *testing.T) {
 	says(t, cli(t, p.node, "logs", "web"), ExitFailed, "--system")
 	says(t, p.cli("snapshot", "my-db"), 0) // the image's volume is managed state
 	says(t, p.cli("deploy", "--yes", p.dir), 0, "Unchanged")
+
+	p.write(".env", "DB_PASSWORD=hush-go\n")
+	program := &goclient.Client{API: p.node.API(), CacheDir: t.TempDir()}
+	change, err := program.Prepare(t.Context(), p.dir, goclient.DeployOptions{})
+	succeeded(t, err)
+	_, err = program.Apply(t.Context(), change)
+	succeeded(t, err)
+	p.prints("web", "echo $URL", "db://me:hush-go@My_DB")
 
 	p.write(".env", "DB_PASSWORD=hush-two\n")
 	p.write("conf/web.conf", "v2\n")

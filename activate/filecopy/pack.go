@@ -132,3 +132,26 @@ func (p tarPacker) addDir(parent *os.Root, file string, h *tar.Header) error {
 	}
 	return nil
 }
+
+// RunPiped connects write to read through a pipe, and returns the first error. Both must succeed, because an archive that is cut off between two
+// files looks complete to its reader.
+func RunPiped(write func(io.Writer) error, read func(io.Reader) error) error {
+	r, w := io.Pipe()
+	defer r.Close()
+	written := make(chan error, 1)
+	go func() {
+		err := write(w)
+		written <- err
+		w.CloseWithError(err)
+	}()
+	err := read(r)
+	if err == nil {
+		_, _ = io.Copy(io.Discard, r) // drain the archive's trailer, so that write can finish
+	}
+	select {
+	case first := <-written:
+		return cmp.Or(first, err)
+	default:
+		return err
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,7 +23,8 @@ const (
 
 var errProposalTimeout = errors.New("timeout")
 
-// Change is a requested change to a system. Client.Upload returns a Change for a deploy; for other kinds, such as a rollback, fill in Request.
+// Change is a requested change to a system. Client.Prepare and Client.Upload return a Change for a deploy; for other kinds, such as a
+// rollback, fill in Request.
 type Change struct {
 	Request  api.PlanRequest
 	Why      string   // a reason to record in the system's history
@@ -37,6 +39,8 @@ type Change struct {
 	DeleteState bool
 	// DeleteOnly limits DeleteState to these services, which may include some that were undeployed earlier.
 	DeleteOnly []string
+	// Review, if set, is called with a plan before Approve and before DeployOptions.Confirm is asked about it. It returns an error to reject the plan.
+	Review func(api.Plan) error
 	// Approve, if set, is called with each non-empty plan, and returns an error to reject it. Only an approved plan is applied. It may set Replace.
 	Approve func(api.Plan) error
 	// Replans is how many times to plan again if somebody else deploys in the meantime. 0 means 15, and a negative value means never.
@@ -47,7 +51,35 @@ type Change struct {
 	// WaitTimeout limits the wait for other deployments of the system; 0 means no limit.
 	WaitTimeout time.Duration
 	// Merge prepares the change again, when the deployment in Request.MergedWith has been replaced. Without it, Submit then fails.
-	Merge func() error
+	Merge func(context.Context) error
+
+	// ReplacesData is set by Prepare to the volumes whose retained data an import will overwrite. Without Approve, such a change is refused.
+	ReplacesData []string
+	// Edits is kept up to date by Prepare, Submit and Finish.
+	Edits EditedFiles
+
+	prepared *preparation // nil unless the change comes from Prepare
+}
+
+// approve gets all the consent that a plan needs, and then copies the edited files that running services mount.
+func (ch *Change) approve(ctx context.Context, plan api.Plan) (err error) {
+	if ch.Review != nil {
+		err = ch.Review(plan)
+	}
+	if err == nil && ch.prepared != nil {
+		err = ch.prepared.confirmJoinedNetworks()
+	}
+	switch {
+	case err != nil:
+	case ch.Approve != nil:
+		err = ch.Approve(plan)
+	case len(ch.ReplacesData) > 0:
+		err = usagef("set Change.Approve to accept that", "nothing was changed: the import replaces the data of %s", strings.Join(ch.ReplacesData, ", "))
+	}
+	if willBeRefused := len(plan.Strangers) > 0 && !ch.Replace; err != nil || ch.prepared == nil || willBeRefused {
+		return err
+	}
+	return ch.prepared.copyEditedFiles(ctx, isEditNotMountedYet)
 }
 
 // Deployment is a change that the cluster has accepted. To watch one that was made elsewhere, fill in DeployReply.
@@ -68,7 +100,10 @@ type Deployment struct {
 	Waited time.Duration
 	// UpdatesProject is true if the change replaced the Compose project stored in the cluster with a different one.
 	UpdatesProject bool
+	// WatchRestart, if set, replaces Client.Watch for the restart that follows when Finish has copied edited files.
+	WatchRestart func(context.Context, *Deployment) (api.WatchEvent, error)
 
+	prepared  *preparation
 	only      []string      // the services that a deploy is about; empty means all
 	last      api.Status    // the last that Watch saw
 	gcRequest api.GCRequest // the request that deletes the undeployed services' data
@@ -119,6 +154,12 @@ func (c *Client) Submit(ctx context.Context, ch *Change) (*Deployment, error) {
 		return nil, err
 	}
 	d.System, d.only = cmp.Or(d.System, ch.Request.System), ch.Request.Only
+	if d.prepared = ch.prepared; d.prepared != nil {
+		d.prepared.forgetPulledImages()
+		if d.Plan.KeepsRunning {
+			d.Until = newPartialStartCheck(dependentsByService(d.prepared.model.Config))
+		}
+	}
 	switch d.Kind {
 	case api.KindRestart, api.KindStart, api.KindScale, api.KindRun:
 		d.Services = ch.Request.Services
@@ -198,7 +239,7 @@ func (c *Client) mergeAtTurn(ctx context.Context, place *queuePlace, ch *Change,
 	if _, err := place.awaitTurn(ctx); err != nil {
 		return err
 	}
-	if err := ch.Merge(); err != nil {
+	if err := ch.Merge(ctx); err != nil {
 		return err
 	}
 	d.Close()

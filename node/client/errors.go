@@ -42,6 +42,10 @@ type ServiceError struct {
 func (e *ServiceError) Error() string { return e.Err.Message }
 func (e *ServiceError) Unwrap() error { return &e.Err }
 
+func usagef(hint, format string, args ...any) error {
+	return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf(format, args...), Hint: hint}
+}
+
 func asAPIError(err error) *api.Error {
 	if e, ok := errors.AsType[*api.Error](err); ok {
 		return e

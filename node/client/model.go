@@ -8,6 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/client/compose"
 	"github.com/isonomia-mesh/isonomia/node/client/ignore"
 	"github.com/isonomia-mesh/isonomia/node/client/source"
 )
@@ -22,6 +23,10 @@ type LoadOptions struct {
 	Inventories []string
 	// Getenv reads the values of variables from the environment. The default is os.Getenv.
 	Getenv func(name string) string
+	// Compose selects the files, profiles and variables of a Compose project. Its Environ defaults to os.Environ().
+	Compose compose.Options
+	// Loaded, if set, receives the model after each reading or translation. It may remove the Warnings that it has shown.
+	Loaded func(*Model)
 }
 
 // Model is a model that Load has read and checked.
@@ -30,6 +35,9 @@ type Model struct {
 	Source      state.Source // the model's files, which are sent to the cluster
 	Config      *config.Model
 	Diagnostics config.Diagnostics // the parser's warnings
+	// Compose is the translation of a Compose project, whose diagnostics refer to the files in YAML. It is nil for an HCL model.
+	Compose *compose.Model
+	YAML    state.Source
 	// Warnings are about files that would probably be uploaded or omitted by mistake.
 	Warnings []string
 	// Skip, if set, excludes further entries from the package in dir, in addition to those in its ignore file.
@@ -49,8 +57,11 @@ type Model struct {
 	ignored map[string]ignore.Rules
 }
 
-// Load reads and validates the model in dir, without contacting a cluster. Errors in the model's text are returned as a *ModelError.
+// Load reads and validates the HCL model in dir, without contacting a cluster. Errors in the model's text are returned as a *ModelError.
 func Load(ctx context.Context, dir string, opts LoadOptions) (*Model, error) {
+	if len(opts.Compose.EnvFiles)+len(opts.Compose.Profiles) > 0 {
+		return nil, usagef("specify the Compose file; for an HCL model, use --var and --var-file instead", "--env-file and --profile are only for a Compose file")
+	}
 	if opts.Getenv == nil {
 		opts.Getenv = os.Getenv
 	}
@@ -71,5 +82,6 @@ func Load(ctx context.Context, dir string, opts LoadOptions) (*Model, error) {
 	if m.ignored, m.Warnings, err = loadIgnoreRules(dir, m.Config); err != nil {
 		return nil, err
 	}
+	callIfSet(opts.Loaded, m)
 	return m, nil
 }

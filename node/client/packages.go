@@ -35,6 +35,13 @@ type UploadOptions struct {
 // Upload sends the node the parts of a model's packages and images that it lacks, and has the cluster run their builds. It returns the Change that
 // deploys the model. An interrupted upload is resumed.
 func (c *Client) Upload(ctx context.Context, m *Model, opts UploadOptions) (*Change, error) {
+	if m.Compose != nil { // the Change would ignore the deployed project, its secrets and the data on this machine
+		return nil, usagef("use Client.Prepare", "Upload cannot deploy a Compose project")
+	}
+	return c.upload(ctx, m, opts)
+}
+
+func (c *Client) upload(ctx context.Context, m *Model, opts UploadOptions) (*Change, error) {
 	s := &modelUpload{Client: c, model: m, system: cmp.Or(opts.System, m.Config.System, api.DefaultSystem), rebuild: opts.Rebuild,
 		insecure: opts.InsecureRegistries, outages: map[string]error{},
 		remote: pack.RemoteStore(c.API), cache: cmp.Or(c.CacheDir, pack.CacheDir(os.Getenv)),

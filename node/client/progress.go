@@ -15,6 +15,10 @@ import (
 type Progress struct {
 	// Note receives messages for the user, for example that a connection broke and is being retried.
 	Note func(text string)
+	// Notice receives advice that is no part of a change's progress.
+	Notice func(text string)
+	// Warning receives the warnings of Prepare before anything is sent. If it is nil, they become warnings of the plan.
+	Warning func(text string)
 	// Task is called when a download, upload or build begins, advances and ends. Only one task runs at a time.
 	Task func(Task)
 	// Build receives the log of a build, and then its result.
@@ -39,6 +43,8 @@ func callIfSet[T any](callback func(T), value T) {
 }
 
 func (c *Client) showNote(text string) { callIfSet(c.Progress.Note, text) }
+
+func (c *Client) showNotef(format string, args ...any) { c.showNote(fmt.Sprintf(format, args...)) }
 
 type taskProgressReporter struct {
 	name     string

@@ -105,8 +105,8 @@ func (a *planApprover) nextApprovedPlan(ctx context.Context) (api.Plan, error) {
 	if a.withSecrets != nil && len(unset) > 0 {
 		return plan, &api.Error{Code: api.CodeConflict, Message: "somebody else has just set the secret " + unset[0], Hint: "See isonomia secret history " + unset[0] + "."}
 	}
-	if a.change.Approve != nil && (len(unset) > 0 || !plan.Empty && plan.Settled == nil && !isCoveredByApproval(a.withSecrets, plan)) {
-		err = a.change.Approve(plan)
+	if len(unset) > 0 || !plan.Empty && plan.Settled == nil && !isCoveredByApproval(a.withSecrets, plan) {
+		err = a.change.approve(ctx, plan)
 	}
 	if err != nil || len(unset) == 0 {
 		return plan, err

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -183,4 +185,41 @@ func deploymentError(in *api.Instance, code, what, why string) error {
 	}
 	return &ServiceError{Service: in.Service, Node: in.Node, Output: in.Output,
 		Err: api.Error{Code: code, Message: appendReason(what, cmp.Or(why, in.Reason)), Where: in.Service + " on " + in.Node, Hint: "see isonomia logs " + in.Service}}
+}
+
+// dependentsByService returns, for each service, those that wait for it to start.
+func dependentsByService(m *config.Model) map[string][]string {
+	dependents := map[string][]string{}
+	for _, svc := range m.Services {
+		for _, needed := range slices.Concat(slices.Collect(maps.Values(svc.DependsOn)), svc.ActivatesAfter) {
+			dependents[needed] = append(dependents[needed], svc.Name)
+		}
+	}
+	return dependents
+}
+
+// newPartialStartCheck returns a predicate that ends the watch of a deployment that is not rolled back, once a service has failed and all services
+// that do not depend on it are running. The cluster retries failed services forever.
+func newPartialStartCheck(dependents map[string][]string) func(api.WatchEvent) bool {
+	blocked := map[string]bool{}
+	var block func(service string)
+	block = func(service string) {
+		if blocked[service] {
+			return
+		}
+		blocked[service] = true
+		for _, dependent := range dependents[service] {
+			block(dependent)
+		}
+	}
+	return func(ev api.WatchEvent) bool {
+		for _, in := range ev.Status.Instances {
+			// A failed instance may have been started again between two events.
+			if !in.Obsolete && (in.Phase == api.PhaseFailed || in.NoDeadline || ev.Outcome == api.OutcomeStuck && in.Retried && in.Phase != api.PhaseActive) {
+				block(in.Service)
+			}
+		}
+		isUnderWay := func(svc api.ServiceStatus) bool { return !svc.Settled && !blocked[svc.Name] }
+		return ev.Outcome == api.OutcomeStuck && !slices.ContainsFunc(ev.Status.Services, isUnderWay)
+	}
 }

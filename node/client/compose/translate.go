@@ -226,6 +226,14 @@ func toValidModelName(name string) string {
 // ServiceName returns the name that a service of a Compose file has in the cluster.
 func ServiceName(written string) string { return toValidModelName(written) }
 
+// ServiceNames converts service names of a Compose file to the names that those services have in the cluster.
+func ServiceNames(written []string) (names []string) {
+	for _, name := range written {
+		names = append(names, ServiceName(name))
+	}
+	return names
+}
+
 // SystemName returns the name of the system that a Compose project with the given name deploys.
 func SystemName(project string) string {
 	return toValidModelName(cmp.Or(loader.NormalizeProjectName(project), "default"))

@@ -92,3 +92,15 @@ func Invalid(where, format string, args ...any) error {
 }
 
 func mebibytes(n int) string { return fmt.Sprintf("%d MiB", n>>20) }
+
+// CheckNoModel returns an error if dir contains an HCL model, or cannot be read.
+func CheckNoModel(dir string) error {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if name := strings.ToLower(e.Name()); config.IsModelFile(name) && !strings.HasPrefix(name, ".") { // compared in lower case, because the file system may ignore case
+			return &api.Error{Code: api.CodeConflict, Message: filepath.Join(dir, e.Name()) + " exists, so nothing was written",
+				Hint: "All *.hcl files in a directory together form its model. Edit the existing file, or move it away."}
+		}
+	}
+	return err
+}

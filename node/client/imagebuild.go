@@ -1,19 +1,18 @@
-package cli
+package client
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
 
-	"github.com/isonomia-mesh/isonomia/cli/scaffold"
 	"github.com/isonomia-mesh/isonomia/internal/bigtemp"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/client"
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
 	"github.com/isonomia-mesh/isonomia/node/client/source"
 )
@@ -24,16 +23,16 @@ type imageBuild struct {
 	build *compose.Build
 }
 
-func (op *operation) imageBuilds(m *client.Model) (all []imageBuild) {
+func (p *preparation) imageBuilds(m *Model) (all []imageBuild) {
 	for _, svc := range m.Config.Services {
 		for i, pkg := range svc.Packages {
 			var build *compose.Build
 			switch {
 			case !pkg.Image || pkg.Remote() || m.KeepPackages[svc.Name] != nil:
-			case op.compose.model != nil:
-				build = op.compose.model.Builds[pkg.Location]
+			case p.model.Compose != nil:
+				build = p.model.Compose.Builds[pkg.Location]
 			default:
-				build = compose.DockerfileBuild(filepath.Join(m.Dir, pkg.Location), scaffold.Name("isonomia-"+op.req.System)+"-"+svc.Name)
+				build = compose.DockerfileBuild(filepath.Join(m.Dir, pkg.Location), "isonomia-"+p.change.Request.System+"-"+svc.Name)
 			}
 			if build != nil {
 				all = append(all, imageBuild{svc, &svc.Packages[i], build})
@@ -44,35 +43,35 @@ func (op *operation) imageBuilds(m *client.Model) (all []imageBuild) {
 }
 
 // buildImages builds images into temporary archives, and points the model's packages to them. Call remove afterwards, even after an error.
-func (op *operation) buildImages(ctx context.Context, m *client.Model) (remove func(), err error) {
-	all := op.imageBuilds(m)
+func (p *preparation) buildImages(ctx context.Context, m *Model) (remove func(), err error) {
+	all := p.imageBuilds(m)
 	if len(all) == 0 {
 		return func() {}, nil
 	}
-	if i := slices.IndexFunc(all, func(b imageBuild) bool { return b.build.Context != "" }); i >= 0 && op.options.noBuild {
+	if i := slices.IndexFunc(all, func(b imageBuild) bool { return b.build.Context != "" }); i >= 0 && p.NoBuild {
 		return func() {}, all[i].buildError(errors.New("the service has no deployed image, and --no-build forbids building one"), "leave out --no-build")
 	}
 	dir, err := os.MkdirTemp(bigtemp.Dir(), "isonomia-images-")
 	if err != nil {
 		return func() {}, err
 	}
-	return func() { os.RemoveAll(dir) }, op.saveImages(ctx, all, dir)
+	return func() { os.RemoveAll(dir) }, p.saveImages(ctx, all, dir)
 }
 
-func (op *operation) saveImages(ctx context.Context, all []imageBuild, dir string) error {
-	members, err := op.client.Members(ctx)
+func (p *preparation) saveImages(ctx context.Context, all []imageBuild, dir string) error {
+	members, err := p.API.Members(ctx)
 	if err != nil {
 		return err
 	}
-	builder, err := compose.FindBuilder(ctx, op.getenv(compose.BuilderVariable))
+	builder, err := compose.FindBuilder(ctx, p.Getenv(compose.BuilderVariable))
 	if err != nil {
 		return cmp.Or(ctx.Err(), all[0].buildError(err, "install an image builder (apt install buildah), or specify one in "+compose.BuilderVariable))
 	}
 	saved := map[[2]string]string{} // archive paths by platform and location, because services may share an image
 	for _, b := range all {
 		platform, err := source.ImageSystem(b.svc, *b.pkg, members.Members)
-		if err != nil && op.compose.model != nil {
-			err = withHint(err, "give the service a platform, such as linux/amd64")
+		if err != nil && p.model.Compose != nil {
+			err = amendError(err, "", "give the service a platform, such as linux/amd64")
 		}
 		if err != nil {
 			return err
@@ -80,8 +79,8 @@ func (op *operation) saveImages(ctx context.Context, all []imageBuild, dir strin
 		key := [2]string{platform, b.pkg.Location}
 		if saved[key] == "" {
 			saved[key] = filepath.Join(dir, filepath.Base(platform)+"-"+b.svc.Name+".image.tar")
-			op.sayf("Making the image of %s with %s.", b.svc.Name, filepath.Base(string(builder)))
-			if err := builder.Make(ctx, b.build, compose.BuildOptions{Platform: platform, Archive: saved[key], NoCache: op.rebuild, Output: op.err}); err != nil {
+			p.showNotef("Making the image of %s with %s.", b.svc.Name, filepath.Base(string(builder)))
+			if err := builder.Make(ctx, b.build, compose.BuildOptions{Platform: platform, Archive: saved[key], NoCache: p.Rebuild, Output: cmp.Or(p.BuildOutput, io.Discard)}); err != nil {
 				return cmp.Or(ctx.Err(), b.buildError(err, "see the output of the image builder above"))
 			}
 		}

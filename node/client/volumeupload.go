@@ -1,4 +1,4 @@
-package cli
+package client
 
 import (
 	"context"
@@ -10,9 +10,10 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/isonomia-mesh/isonomia/cli/progress"
+	"github.com/isonomia-mesh/isonomia/internal/text/words"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/poll"
 )
 
 const (
@@ -22,22 +23,21 @@ const (
 )
 
 // uploadVolumeImport uploads a volume's data, resuming after interruptions, and returns the ID of the resulting snapshot.
-func (op *operation) uploadVolumeImport(ctx context.Context, v volumeImport) (string, error) {
+func (p *preparation) uploadVolumeImport(ctx context.Context, v volumeImport) (string, error) {
 	var read atomic.Int64
-	show := progress.Lines(op.talk(), 0)
-	defer showProgress(ctx, show, func(context.Context) string {
-		return fmt.Sprintf("%s: %s of %s", v.service, byteSize(read.Load()), byteSize(max(read.Load(), v.survey.Bytes)))
+	defer poll.Report(ctx, p.showNote, func(context.Context) string {
+		return fmt.Sprintf("%s: %s of %s", v.service, words.ByteSize(read.Load()), words.ByteSize(max(read.Load(), v.survey.Bytes)))
 	})()
-	req := api.ImportRequest{System: op.req.System, Service: v.holder.Name, Server: v.holder.Replicates(), Source: v.survey.Fingerprint, Room: v.survey.Room}
+	req := api.ImportRequest{System: p.change.Request.System, Service: v.holder.Name, Server: v.holder.Replicates(), Source: v.survey.Fingerprint, Room: v.survey.Room}
 	for tries, furthest := 1, int64(0); ; tries++ {
-		at, err := op.client.BeginImport(ctx, req)
+		at, err := p.API.BeginImport(ctx, req)
 		if at.Received > furthest {
 			tries, furthest = 1, at.Received
-			show.Line("Resuming the upload after the " + byteSize(at.Received) + " that the node has already received.")
+			p.showNote("Resuming the upload after the " + words.ByteSize(at.Received) + " that the node has already received.")
 		}
 		if err == nil && at.Snapshot == "" {
 			read.Store(0)
-			at, err = op.uploadRestOfVolumeImport(ctx, req, v, &skipPrefixWriter{from: at.Received, read: &read})
+			at, err = p.uploadRestOfVolumeImport(ctx, req, v, &skipPrefixWriter{from: at.Received, read: &read})
 		}
 		if interrupted := api.CodeOf(err) == api.CodeUnreachable || api.CodeOf(err) == api.CodeStale; !interrupted || tries == maxImportAttempts {
 			return at.Snapshot, err
@@ -46,7 +46,7 @@ func (op *operation) uploadVolumeImport(ctx context.Context, v volumeImport) (st
 	}
 }
 
-func (op *operation) uploadRestOfVolumeImport(ctx context.Context, req api.ImportRequest, v volumeImport, tail *skipPrefixWriter) (api.Import, error) {
+func (p *preparation) uploadRestOfVolumeImport(ctx context.Context, req api.ImportRequest, v volumeImport, tail *skipPrefixWriter) (api.Import, error) {
 	body, w := io.Pipe()
 	compressed, err := zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
 	if err != nil {
@@ -62,7 +62,7 @@ func (op *operation) uploadRestOfVolumeImport(ctx context.Context, req api.Impor
 		w.CloseWithError(err)
 		written <- err
 	}()
-	at, err := op.client.SendImport(ctx, req, tail.from, body)
+	at, err := p.API.SendImport(ctx, req, tail.from, body)
 	body.Close()
 	if ofSource := <-written; ofSource != nil && !errors.Is(ofSource, io.ErrClosedPipe) {
 		return api.Import{}, ofSource

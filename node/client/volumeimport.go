@@ -1,4 +1,4 @@
-package cli
+package client
 
 import (
 	"cmp"
@@ -11,8 +11,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/spf13/cobra"
-
+	"github.com/isonomia-mesh/isonomia/internal/text/words"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/timelines"
@@ -24,22 +23,8 @@ import (
 
 const dockerVolumePrefix = "docker:"
 
-type volumeImportFlags struct {
-	given      []string
-	fromDocker bool
-	startEmpty bool
-	replaced   []string // the volumes whose retained data the import will overwrite
-}
-
-func (f *volumeImportFlags) register(cmd *cobra.Command) {
-	cmd.Flags().StringArrayVar(&f.given, "import", nil, "`VOLUME=SOURCE`: fill a volume that is not deployed yet from a directory, a tar archive or the Docker volume docker:NAME (repeatable)")
-	cmd.Flags().BoolVar(&f.fromDocker, "from-docker", false, "fill the project's volumes that are not deployed yet with the data of the matching Docker volumes on this machine")
-	cmd.Flags().BoolVar(&f.startEmpty, "start-empty", false, "let new volumes that get no import start empty, although Docker has data for them on this machine")
-	_ = cmd.RegisterFlagCompletionFunc("import", cobra.NoFileCompletions)
-}
-
-// parseImportSources parses the --import flags, and returns each source by the name of its volume's service.
-func (f *volumeImportFlags) parseImportSources(m *config.Model, labels label.Set) (map[string]string, error) {
+// parseImportSources parses DeployOptions.Imports, and returns each source by the name of its volume's service.
+func (p *preparation) parseImportSources(m *config.Model, labels label.Set) (map[string]string, error) {
 	var volumes []string
 	for _, svc := range m.Services {
 		if svc.DataVolume() != "" {
@@ -47,7 +32,7 @@ func (f *volumeImportFlags) parseImportSources(m *config.Model, labels label.Set
 		}
 	}
 	all := map[string]string{}
-	for _, arg := range f.given {
+	for _, arg := range p.Imports {
 		volume, source, _ := strings.Cut(arg, "=")
 		if !slices.Contains(volumes, volume) {
 			volume = labels.Find(volume)
@@ -78,34 +63,34 @@ func (v volumeImport) fromDockerVolume(ctx context.Context, name string) volumeI
 }
 
 // importVolumeData uploads local data for the volumes that have none yet, and adds it to the request. A dry run only inspects the data.
-func (op *operation) importVolumeData(ctx context.Context, m *config.Model) error {
-	all, err := op.chooseVolumeImports(ctx, m)
-	if op.req.Imports = nil; err != nil || len(all) == 0 {
+func (p *preparation) importVolumeData(ctx context.Context, m *config.Model) error {
+	all, err := p.chooseVolumeImports(ctx, m)
+	if p.change.Request.Imports = nil; err != nil || len(all) == 0 {
 		return err
 	}
-	op.req.Imports = map[string]string{}
+	p.change.Request.Imports = map[string]string{}
 	for i := range all { // inspect all sources first, so that a rejected one does not waste the uploads before it
 		v := &all[i]
-		switch err := op.inspectVolumeImport(ctx, v); {
-		case errors.Is(err, intake.ErrInUse) && op.dryRun:
-			op.notes = append(op.notes, fmt.Sprintf("a deploy would not import %s now: %v", v.Shown, err))
+		switch err := p.inspectVolumeImport(ctx, v); {
+		case errors.Is(err, intake.ErrInUse) && p.DryRun:
+			p.change.Warnings = append(p.change.Warnings, fmt.Sprintf("a deploy would not import %s now: %v", v.Shown, err))
 		case err != nil:
 			return v.wrapError(err)
 		default:
-			name := cmp.Or(op.req.Labels[v.service], v.service)
+			name := cmp.Or(p.change.Request.Labels[v.service], v.service)
 			source := v.Shown
 			if name == label.Mount(source) {
 				source = "a copy of that directory"
 			}
-			op.sayf("%s gets %s: %s.", oneLine(name), oneLine(source), byteSize(v.survey.Bytes))
+			p.showNotef("%s gets %s: %s.", words.OneLine(name), words.OneLine(source), words.ByteSize(v.survey.Bytes))
 		}
-		op.req.Imports[v.service] = timelines.ComingImport
+		p.change.Request.Imports[v.service] = timelines.ComingImport
 	}
-	if op.dryRun {
+	if p.DryRun {
 		return nil
 	}
 	for _, v := range all {
-		if op.req.Imports[v.service], err = op.uploadVolumeImport(ctx, v); err != nil {
+		if p.change.Request.Imports[v.service], err = p.uploadVolumeImport(ctx, v); err != nil {
 			return v.wrapError(err)
 		}
 	}
@@ -113,39 +98,39 @@ func (op *operation) importVolumeData(ctx context.Context, m *config.Model) erro
 }
 
 // chooseVolumeImports returns the data to import. It fails if an import would have no effect, or if a volume would start empty beside its data.
-func (op *operation) chooseVolumeImports(ctx context.Context, m *config.Model) ([]volumeImport, error) {
-	if op.imports.fromDocker && op.compose.project == nil {
+func (p *preparation) chooseVolumeImports(ctx context.Context, m *config.Model) ([]volumeImport, error) {
+	if p.FromDocker && p.project == nil {
 		return nil, usagef("for an HCL model, use --import", "--from-docker needs a Compose file")
 	}
-	found, err := op.findLocalData(ctx, m)
+	found, err := p.findLocalData(ctx, m)
 	if err != nil {
 		return nil, err
 	}
-	choice, err := chooseImports(found, op.imports.fromDocker)
+	choice, err := chooseImports(found, p.FromDocker)
 	if err != nil {
 		return nil, err
 	}
-	op.notes = append(op.notes, choice.notes...)
-	if err := op.settleUndecidedData(ctx, &choice); err != nil {
+	p.change.Warnings = append(p.change.Warnings, choice.notes...)
+	if err := p.settleUndecidedData(&choice); err != nil {
 		return nil, err
 	}
-	op.imports.replaced = nil
+	p.change.ReplacesData = nil
 	for _, v := range choice.chosen {
 		if v.standing == timelines.VolumeKept {
-			op.imports.replaced = append(op.imports.replaced, v.service)
+			p.change.ReplacesData = append(p.change.ReplacesData, v.service)
 		}
 	}
 	return choice.chosen, nil
 }
 
 // findLocalData looks on this machine for the data of the volumes that might get an import.
-func (op *operation) findLocalData(ctx context.Context, m *config.Model) (found localData, err error) {
-	given, err := op.imports.parseImportSources(m, label.Set{Services: op.req.Labels})
+func (p *preparation) findLocalData(ctx context.Context, m *config.Model) (found localData, err error) {
+	given, err := p.parseImportSources(m, label.Set{Services: p.change.Request.Labels})
 	if err != nil {
 		return found, err
 	}
-	project := cmp.Or(op.compose.model, &compose.Model{})
-	anonymous := sync.OnceValue(func() map[compose.MountPoint]string { return op.compose.project.DockerAnonymousVolumes(ctx) })
+	project := cmp.Or(p.model.Compose, &compose.Model{})
+	anonymous := sync.OnceValue(func() map[compose.MountPoint]string { return p.project.DockerAnonymousVolumes(ctx) })
 	for _, at := range project.NewAnonymousVolumes() {
 		if anonymous()[at] != "" {
 			found.anonymous = append(found.anonymous, at)
@@ -155,14 +140,14 @@ func (op *operation) findLocalData(ctx context.Context, m *config.Model) (found 
 	if len(names) == 0 {
 		return found, nil
 	}
-	has, err := op.client.Volumes(ctx, op.req.System)
+	has, err := p.API.Volumes(ctx, p.change.Request.System)
 	if err != nil {
 		return found, err
 	}
 	for _, name := range names {
 		v := volumeImport{Data: project.Data[name], service: name, holder: m.VolumeHolder(name), isGiven: given[name] != "",
 			standing: timelines.Standing(has.Standings[name]), wasImported: slices.Contains(has.Imported, name)}
-		if hasData := v.standing == timelines.VolumeDeployed || v.standing == timelines.VolumeKept; !hasData || v.isGiven || op.imports.fromDocker {
+		if hasData := v.standing == timelines.VolumeDeployed || v.standing == timelines.VolumeKept; !hasData || v.isGiven || p.FromDocker {
 			found.volumes = append(found.volumes, v.locateLocalData(ctx, given[name], anonymous))
 		}
 	}
@@ -191,24 +176,24 @@ func (v volumeImport) locateLocalData(ctx context.Context, source string, anonym
 
 // settleUndecidedData lets the user choose whether to import the data that Docker has. --yes is no choice: on a server those volumes hold the
 // site's data, and on a laptop test data.
-func (op *operation) settleUndecidedData(ctx context.Context, choice *importChoice) error {
+func (p *preparation) settleUndecidedData(choice *importChoice) error {
 	if len(choice.offered)+len(choice.anonymous) == 0 {
 		return nil
 	}
 	situation, choices := choice.describeUndecided()
 	switch {
-	case op.imports.startEmpty:
-		op.notes = append(op.notes, situation+". That data is not copied")
+	case p.StartEmpty:
+		p.change.Warnings = append(p.change.Warnings, situation+". That data is not copied")
 		return nil
-	case op.dryRun:
-		op.notes = append(op.notes, situation+". A deployment needs a choice: "+choices)
+	case p.DryRun:
+		p.change.Warnings = append(p.change.Warnings, situation+". A deployment needs a choice: "+choices)
 		return nil
-	case op.yes || op.cannotAsk():
+	case p.Confirm == nil:
 		return usagef(choices, "nothing was changed: %s", situation)
 	}
-	op.sayf("%s.", oneLine(situation))
+	p.showNotef("%s.", words.OneLine(situation))
 	if len(choice.anonymous) == 0 {
-		err := op.confirm(ctx, "Start with a copy of that data?")
+		err := p.Confirm("Start with a copy of that data?")
 		if err == nil {
 			choice.chosen = append(choice.chosen, choice.offered...)
 		}
@@ -216,14 +201,14 @@ func (op *operation) settleUndecidedData(ctx context.Context, choice *importChoi
 			return err
 		}
 	}
-	err := op.confirm(ctx, "Start without that data?")
+	err := p.Confirm("Start without that data?")
 	if api.CodeOf(err) == api.CodeAborted {
 		return &api.Error{Code: api.CodeAborted, Message: "nothing was changed: you did not confirm", Hint: choices}
 	}
 	return err
 }
 
-func (op *operation) inspectVolumeImport(ctx context.Context, v *volumeImport) (err error) {
+func (p *preparation) inspectVolumeImport(ctx context.Context, v *volumeImport) (err error) {
 	if users := compose.DockerUsers(ctx, cmp.Or(v.Docker, v.Dir)); len(users) > 0 {
 		return fmt.Errorf("%w: Docker runs %s", intake.ErrInUse, strings.Join(users, ", "))
 	}
@@ -235,7 +220,7 @@ func (op *operation) inspectVolumeImport(ctx context.Context, v *volumeImport) (
 		}
 		if source.Skip = o.Skips; len(o.Private) > 0 {
 			text, hint := o.Warning(v.Shown)
-			op.notes = append(op.notes, text+". "+hint)
+			p.change.Warnings = append(p.change.Warnings, text+". "+hint)
 		}
 	}
 	if v.survey, err = source.Survey(ctx); err != nil || v.survey.Bytes > 0 || v.Docker == "" {
@@ -245,7 +230,7 @@ func (op *operation) inspectVolumeImport(ctx context.Context, v *volumeImport) (
 	if v.External {
 		return &api.Error{Code: api.CodeConflict, Message: "the volume is empty", Hint: fmt.Sprintf("%s. Specify the directory that contains the data, or an empty directory: --import %s=PATH.", elsewhere, v.service)}
 	}
-	op.notes = append(op.notes, v.Shown+" is empty. "+elsewhere)
+	p.change.Warnings = append(p.change.Warnings, v.Shown+" is empty. "+elsewhere)
 	return nil
 }
 

@@ -1,0 +1,265 @@
+package client
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/compose"
+)
+
+// PullMode says when an image is pulled from its registry.
+type PullMode string
+
+// The values of DeployOptions.Pull.
+const (
+	PullByPolicy PullMode = "policy" // follow the pull_policy of the Compose file
+	PullAlways   PullMode = "always"
+	PullMissing  PullMode = "missing"
+	PullNever    PullMode = "never"
+)
+
+// DeployOptions configure Client.Prepare. Most fields correspond to the flags of isonomia up.
+type DeployOptions struct {
+	LoadOptions
+	// System defaults to the name in the project or model, then to DefaultSystem, and then to api.DefaultSystem.
+	System, DefaultSystem string
+	FromCluster           bool // deploy the Compose files that the cluster stores, instead of local files
+	DryRun                bool // the change is only for Client.Plan, so no data is uploaded and no question is asked
+	// LikeUp keeps the deployed images, and the services of profiles that are not enabled, as docker compose up does.
+	LikeUp bool
+
+	Services                                                   []string // service names as in the Compose file; empty means all services
+	NoDeps, RemoveOrphans, Recreate, StartStopped, KeepRunning bool
+
+	Pull                    PullMode // the default is PullByPolicy
+	Build, NoBuild, Rebuild bool
+	InsecureRegistries      []string
+
+	Imports                []string // each is VOLUME=SOURCE
+	FromDocker, StartEmpty bool
+
+	// These say what becomes of edited files in mounted directories. IgnoreEdits does not look for them.
+	CopyEdits, ForgetEdits, IgnoreEdits bool
+
+	// Confirm asks a person, and returns an error with api.CodeAborted for a no. If it is nil, edited files are not copied, and other
+	// questions are errors that name the option to set.
+	Confirm func(question string) error
+	// BeginUpload, if set, returns the callbacks that replace Client.Progress while packages and images are sent, until end is called.
+	BeginUpload func() (progress Progress, end func())
+	// BuildOutput receives the output of the image builder.
+	BuildOutput io.Writer
+}
+
+// preparation turns a Compose project or HCL model into a Change, and keeps what Submit and Finish need to complete it.
+type preparation struct {
+	*Client
+	DeployOptions
+	dir    string
+	change *Change
+
+	model   *Model
+	project *compose.Project  // nil for an HCL model
+	last    *compose.Deployed // the project's last deployment; nil if there is none
+	pulled  *undeployedPulls  // nil if there are none
+}
+
+func (c *Client) newPreparation(dir string, opts DeployOptions) *preparation {
+	if opts.Pull = cmp.Or(opts.Pull, PullByPolicy); opts.Getenv == nil {
+		opts.Getenv = os.Getenv
+	}
+	p := &preparation{Client: c, DeployOptions: opts, dir: dir}
+	p.change = &Change{Request: api.PlanRequest{Kind: api.KindDeploy, System: cmp.Or(opts.System, opts.DefaultSystem, api.DefaultSystem)}, prepared: p}
+	return p
+}
+
+// Prepare returns the Change that deploys the Compose project or HCL model in dir, which may also be the path of a Compose file. It merges a project
+// with its last deployment, builds and uploads images and packages, and uploads the first data of new volumes. If somebody else deploys first, Submit
+// repeats these steps in the same Change, so do not copy it. Errors in the files are returned as a *ModelError.
+func (c *Client) Prepare(ctx context.Context, dir string, opts DeployOptions) (*Change, error) {
+	p := c.newPreparation(dir, opts)
+	if err := p.prepare(ctx); err != nil {
+		return nil, err
+	}
+	p.change.Merge = p.newRereader()
+	return p.change, nil
+}
+
+func (p *preparation) prepare(ctx context.Context) error {
+	p.change.Warnings = nil
+	if err := p.load(ctx); err != nil {
+		return err
+	}
+	m := p.model
+	if err := p.applyDeployOptions(ctx, m); err != nil {
+		return err
+	}
+	removeImages, err := p.buildImages(ctx, m)
+	defer removeImages()
+	if err != nil {
+		return err
+	}
+	if m.Compose != nil {
+		err = p.uploadProject(ctx)
+	} else {
+		err = p.uploadPackages(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	if err := p.importVolumeData(ctx, m.Config); err != nil {
+		return err
+	}
+	return p.offerToCopyEditedFiles(ctx)
+}
+
+// newRereader returns a function that repeats prepare, to merge the project with a newer deployment. It refuses Compose and env files that were
+// edited meanwhile, unless a person will see the new plan.
+func (p *preparation) newRereader() func(context.Context) error {
+	if p.project == nil || p.FromCluster || p.Confirm != nil {
+		return p.prepare
+	}
+	project := p.project
+	typed := project.ReadInputs()
+	return func(ctx context.Context) error {
+		if !maps.EqualFunc(typed, project.ReadInputs(), bytes.Equal) {
+			return &api.Error{Code: api.CodeConflict, Message: "nothing was changed: the project's files were edited while this command waited for another deployment",
+				Hint: "To deploy the files as they are now, run the command again."}
+		}
+		return p.prepare(ctx)
+	}
+}
+
+// load reads the model, with what the cluster knows of a Compose project. It also settles which system is meant.
+func (p *preparation) load(ctx context.Context) (err error) {
+	if err := p.checkOptions(); err != nil {
+		return err
+	}
+	if opts, isProject := FindCompose(p.dir, p.Compose); isProject || p.FromCluster {
+		p.model, err = p.loadProject(ctx, opts)
+	} else {
+		p.model, err = Load(ctx, p.dir, p.LoadOptions)
+	}
+	if err == nil && p.System == "" {
+		p.change.Request.System = cmp.Or(p.model.Config.System, p.change.Request.System)
+	}
+	return err
+}
+
+func (p *preparation) warn(texts ...string) {
+	if p.Progress.Warning == nil {
+		p.change.Warnings = append(p.change.Warnings, texts...)
+		return
+	}
+	for _, text := range texts {
+		p.Progress.Warning(text)
+	}
+}
+
+func (p *preparation) uploadModel(ctx context.Context, m *Model) (*Change, error) {
+	c := *p.Client
+	if p.BeginUpload != nil {
+		var end func()
+		c.Progress, end = p.BeginUpload()
+		defer end()
+	}
+	return c.upload(ctx, m, UploadOptions{System: p.change.Request.System, Rebuild: p.Rebuild, InsecureRegistries: strings.Join(p.InsecureRegistries, ",")})
+}
+
+func (p *preparation) uploadPackages(ctx context.Context) error {
+	p.warn(p.model.Warnings...) // before anything is sent
+	sent, err := p.uploadModel(ctx, p.model)
+	if err != nil {
+		return err
+	}
+	req := &p.change.Request
+	req.Files, req.Packages, req.Images, req.Language = sent.Request.Files, sent.Request.Packages, sent.Request.Images, sent.Request.Language
+	p.change.Warnings = append(p.change.Warnings, sent.Warnings...)
+	return nil
+}
+
+// uploadProject uploads the images that the first translation names, and then translates the project again, because only the images reveal their
+// volumes, ports, users and health checks.
+func (p *preparation) uploadProject(ctx context.Context) error {
+	images := map[string]image.Config{}
+	p.model.Inspect = func(service string, c image.Config) { images[service] = c }
+	if err := p.uploadPackages(ctx); err != nil {
+		return err
+	}
+	m, err := translate(p.project, images, p.model.Compose.Diagnostics, p.LoadOptions)
+	if err != nil {
+		return err
+	}
+	p.warn(m.Warnings...)
+	p.model.Compose = m.Compose
+	req := &p.change.Request
+	maps.Copy(req.Files, m.Source.Files)
+	req.Labels, req.Language, req.Translation = m.Source.Labels, string(state.LanguageCompose), &m.Compose.Translation
+	p.change.Secrets = m.Compose.Secrets
+	p.addProjectToRequest()
+	return nil
+}
+
+func (p *preparation) configureProject(project *compose.Project) {
+	project.KeepsImages = p.LikeUp || p.Pull == PullMissing || p.Pull == PullNever
+	project.KeepsBuilds = p.NoBuild || p.LikeUp && !p.Build && !p.Rebuild
+	project.Selection = compose.Selection{Services: p.Services, NoDeps: p.NoDeps, KeepsOthers: p.LikeUp || len(p.Services) > 0 || !p.RemoveOrphans,
+		KeepsOrphans: !p.RemoveOrphans || len(p.Services) > 0 && !p.LikeUp, Recreates: p.Recreate}
+}
+
+func (p *preparation) checkOptions() error {
+	switch {
+	case !slices.Contains([]PullMode{PullByPolicy, PullAlways, PullMissing, PullNever}, p.Pull):
+		return usagef("write always, missing, never or policy", "--pull cannot be %q", p.Pull)
+	case p.Build && p.NoBuild:
+		return usagef("use only one of the two flags", "--build and --no-build exclude each other, so they cannot be used together")
+	case p.CopyEdits && p.ForgetEdits:
+		return usagef("use only one of the two flags", "--copy-edits and --forget-edits exclude each other, so they cannot be used together")
+	}
+	return nil
+}
+
+// applyDeployOptions applies the options to the model and the request. It must run before the packages are uploaded.
+func (p *preparation) applyDeployOptions(ctx context.Context, m *Model) error {
+	if m.Compose == nil && len(p.Services) > 0 {
+		return usagef("deploy the whole HCL model, without naming services", "only the services of a Compose file can be deployed one by one")
+	}
+	if m.Compose == nil && p.LikeUp && p.Pull == PullByPolicy { // an HCL model has no pull_policy
+		p.Pull = PullMissing
+	}
+	keep := map[PullMode]time.Duration{PullAlways: 0, PullMissing: compose.ForEver, PullNever: compose.ForEver}
+	if howLong, overrides := keep[p.Pull]; overrides {
+		m.KeepImages = map[string]time.Duration{}
+		for _, svc := range m.Config.Services {
+			m.KeepImages[svc.Name] = howLong
+		}
+	}
+	m.NeverPull = p.Pull == PullNever
+	m.AlwaysPull = p.Pull == PullAlways
+	p.change.Request.StartStopped = p.StartStopped
+	p.change.Request.KeepRunning = p.KeepRunning && !p.FromDocker // with --from-docker, a failure stops everything, so that Docker can run the project again
+	p.change.Request.Recreate = nil
+	for _, svc := range m.Config.Services {
+		if p.Recreate && svc.Run != nil && p.isServiceSelected(svc.Name) {
+			p.change.Request.Recreate = append(p.change.Request.Recreate, svc.Name)
+		}
+	}
+	return p.usePulledImages(ctx, m)
+}
+
+// isServiceSelected reports whether Services names a service. If it names none, every service being deployed is selected.
+func (p *preparation) isServiceSelected(service string) bool {
+	if len(p.Services) > 0 {
+		return slices.Contains(compose.ServiceNames(p.Services), service)
+	}
+	return p.model.Compose == nil || len(p.model.Compose.Selected) == 0 || slices.Contains(p.model.Compose.Selected, service)
+}

@@ -1,0 +1,199 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/pack"
+)
+
+// PullOptions configure Client.PullImages.
+type PullOptions struct {
+	IncludeDeps    bool // also pull the images of the named services' dependencies
+	IgnoreFailures bool // report an image that cannot be pulled to Progress.Warning, and go on
+}
+
+// PulledImage is the result of Client.PullImages for one service.
+type PulledImage struct {
+	api.ImageVersion
+	Service string `json:"service"`
+	// Replaces is the package that the service ran at the time of the pull, or "" if it was not deployed. If somebody deploys another image in the
+	// meantime, the next up ignores this pull.
+	Replaces string `json:"replaces,omitempty"`
+	Changed  bool   `json:"changed"` // the pulled image differs from the one that the service runs
+	// Running is the image that the service runs, if it is deployed.
+	Running api.ServiceImage `json:"-"`
+}
+
+// PullImages uploads the newest images of the project in dir, and restarts nothing. The next deployment from this machine that would keep the deployed
+// images uses them instead.
+func (c *Client) PullImages(ctx context.Context, dir string, project DeployOptions, o PullOptions) ([]PulledImage, error) {
+	project.LikeUp, project.Pull, project.RemoveOrphans = true, PullAlways, true
+	p := c.newPreparation(dir, project)
+	if err := p.load(ctx); err != nil {
+		return nil, err
+	}
+	pending, err := p.loadUndeployedPulls(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var results []PulledImage
+	var failed error
+	for _, svc := range p.servicesToPull(p.model, o) {
+		version, err := p.pullServiceImage(ctx, svc)
+		if err != nil && (!o.IgnoreFailures || ctx.Err() != nil) {
+			failed = err
+			break
+		}
+		if err != nil {
+			p.warn(asAPIError(err).Message)
+			continue
+		}
+		running := pending.running[svc.Name]
+		result := PulledImage{ImageVersion: version, Service: svc.Name, Running: running, Replaces: running.Package, Changed: version.Digest != running.Digest}
+		pending.byService[svc.Name] = result
+		results = append(results, result)
+	}
+	if err := pending.save(); err != nil {
+		return nil, fmt.Errorf("save the list of pulled images: %w", err)
+	}
+	return results, failed
+}
+
+// servicesToPull returns the selected services, plus all others that use the same images, because in Docker a pull updates a tag for all of them.
+func (p *preparation) servicesToPull(m *Model, o PullOptions) (chosen []*config.Service) {
+	nameOf := func(svc *config.Service) string {
+		if len(svc.Packages) == 0 || !svc.Packages[0].Registry {
+			return ""
+		}
+		return svc.Packages[0].Location
+	}
+	wanted := map[string]bool{}
+	for _, svc := range m.Config.Services {
+		isDependency := o.IncludeDeps && m.KeepPackages[svc.Name] == nil
+		wanted[nameOf(svc)] = wanted[nameOf(svc)] || p.isServiceSelected(svc.Name) || isDependency
+	}
+	var others []*config.Service // services that the user did not name are pulled last, so that an error names a requested service
+	for _, svc := range m.Config.Services {
+		switch name := nameOf(svc); {
+		case name == "" || !wanted[name]:
+		case p.isServiceSelected(svc.Name):
+			chosen = append(chosen, svc)
+		default:
+			others = append(others, svc)
+		}
+	}
+	return append(chosen, others...)
+}
+
+// pullServiceImage fetches one service's image from its registry, and uploads it to the cluster.
+func (p *preparation) pullServiceImage(ctx context.Context, svc *config.Service) (api.ImageVersion, error) {
+	only := *p.model.Config
+	only.Services = []*config.Service{svc}
+	ch, err := p.uploadModel(ctx, &Model{Config: &only, Inspect: func(string, image.Config) {}, AlwaysPull: true})
+	if err != nil {
+		return api.ImageVersion{}, err
+	}
+	return ch.Request.Images[state.SortedKeys(ch.Request.Images)[0]], nil
+}
+
+// undeployedPulls records, in a file in the local cache, the images that pull has fetched for a system and that are not deployed yet.
+type undeployedPulls struct {
+	file      string
+	byService map[string]PulledImage
+	running   map[string]api.ServiceImage // the currently deployed images, by service
+}
+
+// undeployedPullsDir returns the cache directory for the system's pulled images, which has one file per cluster.
+func (p *preparation) undeployedPullsDir() string {
+	return filepath.Join(cmp.Or(p.CacheDir, pack.CacheDir(p.Getenv)), "pulled", p.change.Request.System)
+}
+
+// loadUndeployedPulls reads the system's pulled images from the cache, dropping those whose service has been given another image since.
+func (p *preparation) loadUndeployedPulls(ctx context.Context) (*undeployedPulls, error) {
+	status, err := p.API.Status(ctx, p.change.Request.System, false)
+	if err != nil {
+		return nil, err
+	}
+	rows, err := p.API.Images(ctx, p.change.Request.System)
+	if err != nil {
+		return nil, err
+	}
+	pulls := &undeployedPulls{file: filepath.Join(p.undeployedPullsDir(), fmt.Sprintf("%.8x.json", sha256.Sum256([]byte(status.Cluster)))),
+		running: map[string]api.ServiceImage{}}
+	for _, row := range rows {
+		pulls.running[row.Service] = row
+	}
+	if raw, err := os.ReadFile(pulls.file); err != nil || json.Unmarshal(raw, &pulls.byService) != nil || pulls.byService == nil {
+		pulls.byService = map[string]PulledImage{} // the file is only a cache, so start empty on any error
+	}
+	maps.DeleteFunc(pulls.byService, func(service string, pulled PulledImage) bool {
+		running, runs := pulls.running[service]
+		return runs && running.Package != pulled.Replaces
+	})
+	return pulls, nil
+}
+
+func (p *undeployedPulls) save() error {
+	maps.DeleteFunc(p.byService, func(_ string, pulled PulledImage) bool { return !pulled.Changed })
+	if len(p.byService) == 0 {
+		err := os.RemoveAll(p.file)
+		_ = os.Remove(filepath.Dir(p.file)) // fails harmlessly if the directory has another cluster's file
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(p.file), 0o700); err != nil {
+		return err
+	}
+	raw, _ := json.Marshal(p.byService) // marshalling these plain structs cannot fail
+	return durable.WriteFile(p.file, raw, 0o600)
+}
+
+// usePulledImages makes services that would keep their deployed image use the image from an earlier pull instead.
+func (p *preparation) usePulledImages(ctx context.Context, m *Model) (err error) {
+	if _, err := os.Stat(p.undeployedPullsDir()); err != nil || p.model.Compose == nil && !p.LikeUp {
+		return nil
+	}
+	if p.pulled, err = p.loadUndeployedPulls(ctx); err != nil {
+		return err
+	}
+	m.PulledImages = map[string]string{}
+	for _, svc := range m.Config.Services {
+		pulled, has := p.pulled.byService[svc.Name]
+		isSameName := func(pkg config.Package) bool { return m.Config.Redact(pkg.Location) == pulled.Name }
+		isNewName := p.LikeUp && p.Pull == PullByPolicy && p.pulled.running[svc.Name].Name != pulled.Name
+		if has && (m.KeepImages[svc.Name] > 0 || isNewName) && slices.ContainsFunc(svc.Packages, isSameName) {
+			m.PulledImages[svc.Name] = pulled.Digest
+		}
+	}
+	return nil
+}
+
+// forgetPulledImages drops the pulled images that the accepted deployment uses. So after a rollback, the next up keeps the restored image.
+func (p *preparation) forgetPulledImages() {
+	if p.pulled == nil {
+		return
+	}
+	maps.DeleteFunc(p.pulled.byService, func(service string, pulled PulledImage) bool {
+		for key, id := range p.change.Request.Packages {
+			if name, _ := config.SplitPackageKey(key); name == service && id != pulled.Replaces {
+				return true
+			}
+		}
+		return false
+	})
+	if err := p.pulled.save(); err != nil {
+		p.warn("could not update the list of pulled images, so the next deployment may use them again: " + err.Error())
+	}
+}
