@@ -15,9 +15,8 @@ func newAbortCommand(c *console) *cobra.Command {
 		Short: "Cancel the running deployment and roll it back",
 		Long: "Cancel the deployment that is in progress, and roll back to what ran before that deployment. The command waits until the\n" +
 			"rollback has finished.",
-		Example:           "  isonomia abort\n  isonomia abort --no-wait --system staging",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia abort\n  isonomia abort --no-wait --system staging",
+		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := op.connect(); err != nil {
 				return err

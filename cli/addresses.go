@@ -16,19 +16,17 @@ func newAddressesCommand(c *console) *cobra.Command {
 		Short: "List floating IP addresses and the public addresses of nodes",
 		Long: "List the IP addresses at which clients reach the cluster's ingress, which is its built-in reverse proxy. A floating address\n" +
 			"moves between nodes. A node's public address always belongs to that node, and is used in DNS records.",
-		Example:           "  isonomia addresses",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia addresses",
+		Args:    noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			return c.printAddresses(client.Addresses(cmd.Context()))
 		}),
 	}
 	cmd.AddCommand(newAddAddressCommand(c), &cobra.Command{
-		Use:               "remove ADDRESS",
-		Short:             "Remove a floating address or a node's public address",
-		Example:           "  isonomia addresses remove 192.168.1.50",
-		Args:              between(1, 1),
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Use:     "remove ADDRESS",
+		Short:   "Remove a floating address or a node's public address",
+		Example: "  isonomia addresses remove 192.168.1.50",
+		Args:    between(1, 1),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			return c.printAddresses(client.RemoveAddress(cmd.Context(), args[0]))
 		}),
@@ -52,8 +50,7 @@ func newAddAddressCommand(c *console) *cobra.Command {
 		Example: "  isonomia addresses add 192.168.1.50 --floating\n" +
 			"  isonomia addresses add 203.0.113.5 --floating -- /opt/assign-address\n" +
 			"  isonomia addresses add 203.0.113.9 --on n4",
-		Args:              between(1, -1),
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Args: between(1, -1),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			if len(args) > 1 && cmd.ArgsLenAtDash() != 1 {
 				return usagef("add one address at a time, and put -- before the command of a hook", "too many arguments: expected one address")
@@ -104,9 +101,8 @@ func newAdoptCommand(c *console) *cobra.Command {
 		Long: "Allow the cluster to replace the existing A, AAAA and CNAME records of a host. Use this command for foreign records, which\n" +
 			"are records that this cluster did not create, such as those of a former server or of a lost cluster.\n\n" +
 			"The records are replaced as soon as a node can serve the host. To see the records first, run isonomia ingress.",
-		Example:           "  isonomia ingress adopt shop.example.org --system shop",
-		Args:              between(1, 1),
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia ingress adopt shop.example.org --system shop",
+		Args:    between(1, 1),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			req.Host = args[0]
 			done, err := client.AdoptRecords(cmd.Context(), req)

@@ -64,8 +64,7 @@ func newAgentCommand(c *console) *cobra.Command {
 			"  isonomia agent --advertise 10.0.0.2:7878 --attribute zone=a\n" +
 			"  isonomia agent --bootstrap --prepare && systemctl enable --now isonomia\n" +
 			"  isonomia agent --bootstrap --print-unit > /etc/systemd/system/isonomia.service",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return runAgentCommand(cmd, c, f)
 		},

@@ -15,7 +15,7 @@ import (
 const noReceiversMessage = "There are no receivers for alerts, so nobody is notified of problems. To add one, see isonomia alerts receiver add --help.\n"
 
 func newAlertsCommand(c *console) *cobra.Command {
-	cmd := &cobra.Command{
+	return withSubcommands(&cobra.Command{
 		Use:   "alerts",
 		Short: "Show alerts, and configure who is notified",
 		Long: "Show the current problems of the cluster and of everything that is deployed, and which receivers have been notified of each\n" +
@@ -23,13 +23,10 @@ func newAlertsCommand(c *console) *cobra.Command {
 			"channel.\n\n" +
 			"This command also works while the cluster has no leader.",
 		Example: "  isonomia alerts\n  isonomia alerts receiver add ops slack < url.txt\n  isonomia alerts test\n  isonomia alerts silence --on n3 --for 2h",
-		Args:    subcommandOnly,
 		RunE: c.withAlerts(func(_ *cobra.Command, _ *api.Client, all api.Alerts, _ []string) error {
 			return c.printJSONOrText(all, c.addContextToHintCommands(renderAlerts(all, c.now(), c.paint(), c.wrapWidth())))
 		}),
-	}
-	cmd.AddCommand(newReceiverCommand(c), newAlertsTestCommand(c), newSilenceCommand(c), newAlertsTimingCommand(c))
-	return cmd
+	}, newReceiverCommand(c), newAlertsTestCommand(c), newSilenceCommand(c), newAlertsTimingCommand(c))
 }
 
 // withAlerts is like withClient, but first fetches the current alerts and alert settings, and passes them to run.
@@ -148,11 +145,10 @@ func alertTimingSettings(t *api.AlertTiming) []alertTimingSetting {
 
 func newAlertsTimingCommand(c *console) *cobra.Command {
 	return &cobra.Command{
-		Use:               "timing [NAME=DURATION...]",
-		Short:             "Show or change how soon and how often alerts are sent",
-		Example:           "  isonomia alerts timing\n  isonomia alerts timing delay=5m repeat=24h",
-		Args:              cobra.ArbitraryArgs,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Use:     "timing [NAME=DURATION...]",
+		Short:   "Show or change how soon and how often alerts are sent",
+		Example: "  isonomia alerts timing\n  isonomia alerts timing delay=5m repeat=24h",
+		Args:    cobra.ArbitraryArgs,
 		RunE: c.withAlerts(func(cmd *cobra.Command, client *api.Client, all api.Alerts, args []string) (err error) {
 			times := alertTimingSettings(&all.Timing)
 			for _, arg := range args {

@@ -1,10 +1,8 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,16 +12,12 @@ import (
 )
 
 func newAPITokenCommand(c *console) *cobra.Command {
-	cmd := &cobra.Command{
+	return withSubcommands(&cobra.Command{
 		Use:     "api-token",
 		Short:   "Create, list and revoke tokens for the HTTPS API",
 		Long:    "An API token lets a program or a browser use the API, the dashboard and the metrics of an agent that runs with --https.",
 		Example: "  isonomia api-token create ci --role deployer --system shop > token.txt\n  isonomia api-token list",
-		Args:    subcommandOnly,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(newAPITokenCreateCommand(c), newAPITokenListCommand(c), newAPITokenRevokeCommand(c))
-	return cmd
+	}, newAPITokenCreateCommand(c), newAPITokenListCommand(c), newAPITokenRevokeCommand(c))
 }
 
 func newAPITokenCreateCommand(c *console) *cobra.Command {
@@ -36,7 +30,7 @@ func newAPITokenCreateCommand(c *console) *cobra.Command {
 			"The roles reader, deployer and admin are the same as for users. The role metrics may only read metrics. Send only tokens\n" +
 			"with the role metrics to worker nodes, because workers are not trusted.",
 		Example: "  isonomia api-token create ci --role deployer --system shop > token.txt\n  isonomia api-token create prometheus --role metrics --ttl 8760h",
-		Args:    exactlyOne, ValidArgsFunction: cobra.NoFileCompletions,
+		Args:    exactlyOne,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			if cmd.Flags().Changed("ttl") && req.TTL <= 0 {
 				return usagef("every token must expire; for one year, use --ttl 8760h", "--ttl must be positive")
@@ -60,7 +54,7 @@ func newAPITokenCreateCommand(c *console) *cobra.Command {
 func newAPITokenListCommand(c *console) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List your API tokens, or all API tokens if you are an admin", Example: "  isonomia api-token list",
-		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		Args: noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			tokens, err := client.APITokens(cmd.Context())
 			if err != nil {
@@ -75,7 +69,7 @@ func newAPITokenListCommand(c *console) *cobra.Command {
 				if t.Expires.After(c.now()) {
 					expires = t.Expires.Local().Format(time.DateTime)
 				}
-				rows = append(rows, []string{t.Name, t.Role, cmp.Or(strings.Join(t.Systems, ", "), "all systems"), expires, t.By})
+				rows = append(rows, []string{t.Name, t.Role, systemsOrAll(t.Systems), expires, t.By})
 			}
 			return c.printJSONOrText(tokens, plainTable(c.paint(), c.wrapWidth(), []string{"NAME", "ROLE", "SYSTEMS", "EXPIRES", "CREATED BY"}, rows))
 		}),

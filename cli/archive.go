@@ -23,9 +23,8 @@ func newSnapshotExportCommand(c *console) *cobra.Command {
 		Long: "Write a snapshot of a volume or database as a plain tar archive, so that you can use the data elsewhere. The command exports\n" +
 			"the newest snapshot, unless GENERATION gives the number of another snapshot.\n\n" +
 			"If the type of the service has changed, write SERVICE/TYPE to export a snapshot that was taken under the earlier type.",
-		Example:           "  isonomia snapshots export uploads -o uploads.tar\n  isonomia snapshots export uploads@12 | tar -tv",
-		Args:              between(1, 1),
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia snapshots export uploads -o uploads.tar\n  isonomia snapshots export uploads@12 | tar -tv",
+		Args:    between(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			service, generation, err := parseGeneration(args[0])
 			if err != nil {
@@ -65,8 +64,7 @@ func newSnapshotImportCommand(c *console) *cobra.Command {
 		Example: "  isonomia snapshots import uploads uploads.tar && isonomia restore uploads\n" +
 			"  tar -C /old/data -c . | isonomia snapshots import uploads\n" +
 			"  pg_dump --format=custom shop | isonomia snapshots import db",
-		Args:              between(1, 2),
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Args: between(1, 2),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			var in io.Reader = c.in
 			if len(args) == 2 {
@@ -102,9 +100,8 @@ func newSnapshotDiffCommand(c *console) *cobra.Command {
 		Short: "Show which files differ between two snapshots",
 		Long: "Show which files differ between two snapshots of a volume or service. Each GENERATION is the number of a snapshot. Without a\n" +
 			"second number, the first snapshot is compared with the newest snapshot.",
-		Example:           "  isonomia snapshots diff uploads@11\n  isonomia snapshots diff uploads@11 12 --json",
-		Args:              between(1, 2),
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia snapshots diff uploads@11\n  isonomia snapshots diff uploads@11 12 --json",
+		Args:    between(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			service, from, err := parseGeneration(args[0])
 			var to uint64
@@ -122,11 +119,7 @@ func newSnapshotDiffCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if c.json {
-				return c.printJSON(diff)
-			}
-			_, err = io.WriteString(c.out, renderDiff(diff, c.paint()))
-			return err
+			return c.printJSONOrText(diff, renderDiff(diff, c.paint()))
 		},
 	}
 	systemFlag(cmd, &system)
@@ -167,9 +160,8 @@ func newCheckCommand(c *console) *cobra.Command {
 			"The exit code is 1 if anything was damaged, even if the damage was repaired, because you should replace a disk that damages\n" +
 			"files. The exit code is also 1 if a node could not be reached, or if a test restore failed or lacked the disk space or\n" +
 			"programs that it needs.",
-		Example:           "  isonomia check\n  isonomia check --restore\n  isonomia check --json | jq '.[].problems'",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia check\n  isonomia check --restore\n  isonomia check --json | jq '.[].problems'",
+		Args:    noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			began := time.Now()
 			stop := showProgress(cmd.Context(), progress.Lines(c.talk(), 0), func(context.Context) string {

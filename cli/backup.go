@@ -16,7 +16,7 @@ import (
 )
 
 func newBackupCommand(c *console) *cobra.Command {
-	cmd := &cobra.Command{
+	return withSubcommands(&cobra.Command{
 		Use:   "backup",
 		Short: "Back up the cluster to S3, SFTP or a directory",
 		Long: "Manage backups outside the cluster. Backups are stored on a remote, which is an S3 bucket, an SFTP server or a directory.\n" +
@@ -24,12 +24,8 @@ func newBackupCommand(c *console) *cobra.Command {
 			"A backup is encrypted. It contains the deployments, secrets, images and packages, and the data of all volumes and databases\n" +
 			"that Isonomia manages. See docs/guides/BACKUP.md.",
 		Example: "  isonomia backup remote add nas file:///mnt/nas/isonomia\n  isonomia backup run\n  isonomia backup status",
-		Args:    subcommandOnly,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(newRemoteCommand(c), newBackupRunCommand(c), newBackupStatusCommand(c), newBackupListCommand(c), newBackupCheckCommand(c), newBackupPruneCommand(c),
-		newBackupFetchCommand(c))
-	return cmd
+	}, newRemoteCommand(c), newBackupRunCommand(c), newBackupStatusCommand(c), newBackupListCommand(c), newBackupCheckCommand(c), newBackupPruneCommand(c),
+		withFileArguments(newBackupFetchCommand(c)))
 }
 
 func newBackupRunCommand(c *console) *cobra.Command {
@@ -61,7 +57,7 @@ func newBackupCheckCommand(c *console) *cobra.Command {
 }
 
 func backupTaskCommand(c *console, task api.BackupTask, req *api.BackupRequest, cmd *cobra.Command) *cobra.Command {
-	cmd.Use, cmd.Args, cmd.ValidArgsFunction = string(task), noArguments, cobra.NoFileCompletions
+	cmd.Use, cmd.Args = string(task), noArguments
 	cmd.Flags().StringVar(&req.Name, "remote", "", "use only the backup remote with this `NAME`")
 	cmd.RunE = c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 		return runBackupTask(cmd.Context(), c, client, task, *req)
@@ -127,9 +123,8 @@ func newBackupStatusCommand(c *console) *cobra.Command {
 			"VERIFIED is the last test restore of any copy. PROVEN is the last restore drill, which restores the data from a remote and\n" +
 			"starts the application on it. RESTORES IN is the time that the restore took in the last drill or, without a drill, in the\n" +
 			"last test restore.",
-		Example:           "  isonomia backup status\n  isonomia backup status --json | jq '.[] | select(.last_offsite == null)'",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia backup status\n  isonomia backup status --json | jq '.[] | select(.last_offsite == null)'",
+		Args:    noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			list, err := client.BackupStatus(cmd.Context(), system)
 			if err != nil {
@@ -228,9 +223,8 @@ func newBackupListCommand(c *console) *cobra.Command {
 		Short: "List the backups on the remotes",
 		Long: "List the backups on the remotes (backup destinations), newest first. The column KEPT shows why the retention policy keeps\n" +
 			"each backup. With --json, the output also lists the snapshots in each backup.",
-		Example:           "  isonomia backup list\n  isonomia backup list --remote nas --json",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia backup list\n  isonomia backup list --remote nas --json",
+		Args:    noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			list, failure := listBackups(cmd.Context(), client, only)
 			switch {

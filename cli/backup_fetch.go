@@ -69,9 +69,6 @@ func newBackupFetchCommand(c *console) *cobra.Command {
 
 func (c *console) showBackupContents(all api.BackupContents, system string) error {
 	all.Snapshots = slices.DeleteFunc(all.Snapshots, func(s api.BackedUpSnapshot) bool { return system != "" && s.System != system })
-	if c.json {
-		return c.printJSON(all)
-	}
 	var backups, snaps table
 	backups.head(c.paint(), "BACKUP", "TIME", "AGO")
 	for _, b := range all.Backups {
@@ -81,8 +78,7 @@ func (c *console) showBackupContents(all api.BackupContents, system string) erro
 	for _, s := range all.Snapshots {
 		snaps.row(plain(s.System), plain(s.Service), plain(s.Type), plain(number(s.Generation)), plain(ago(c.now(), s.At)), plain(byteSize(s.Size)), plain(s.Verdict))
 	}
-	_, err := fmt.Fprintf(c.out, "%s\nBackup %s holds:\n%s", backups.render(c.wrapWidth()), oneLine(all.Backup.ID), snaps.render(c.wrapWidth()))
-	return err
+	return c.printJSONOrText(all, fmt.Sprintf("%s\nBackup %s holds:\n%s", backups.render(c.wrapWidth()), oneLine(all.Backup.ID), snaps.render(c.wrapWidth())))
 }
 
 func (c *console) fetchServiceBackup(ctx context.Context, backup *node.OfflineBackup, system string, args []string, archive, part string) error {

@@ -16,7 +16,7 @@ func newCACommand(c *console) *cobra.Command {
 			"Worker nodes have a separate CA. Trust the workers' CA only for scraping metrics, because a worker can get a certificate for\n" +
 			"any name from that CA.",
 		Example: "  isonomia ca > ca.pem\n  isonomia ca --workers > /etc/prometheus/isonomia-ca.pem",
-		Args:    noArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		Args:    noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			ca, err := client.Authorities(cmd.Context())
 			if err != nil {

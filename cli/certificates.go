@@ -17,11 +17,10 @@ const renewalPollInterval = 200 * time.Millisecond
 
 func newCertificatesCommand(c *console) *cobra.Command {
 	list := &cobra.Command{
-		Use:               "list",
-		Short:             "List the TLS certificates of all published hosts",
-		Example:           "  isonomia certificates list --json",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Use:     "list",
+		Short:   "List the TLS certificates of all published hosts",
+		Example: "  isonomia certificates list --json",
+		Args:    noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			all, err := client.Certificates(cmd.Context())
 			if err != nil {
@@ -39,9 +38,8 @@ func newCertificatesCommand(c *console) *cobra.Command {
 		Long: "Print the root certificate of the cluster's local CA, in PEM format. The local CA signs certificates for hosts that no\n" +
 			"public CA serves, such as shop.localhost.\n\n" +
 			"A client that trusts this root accepts certificates from this cluster for every host name.",
-		Example:           "  isonomia certificates root > root.pem",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia certificates root > root.pem",
+		Args:    noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			root, err := client.LocalRoot(cmd.Context())
 			if err != nil {
@@ -50,17 +48,14 @@ func newCertificatesCommand(c *console) *cobra.Command {
 			return c.printJSONOrText(root, root.Certificate)
 		}),
 	}
-	cmd := &cobra.Command{
+	return withSubcommands(&cobra.Command{
 		Use:   "certificates",
 		Short: "Show and renew the TLS certificates of published hosts",
 		Long: "Show and renew the TLS certificates of the hosts that are published through the ingress, which is the built-in reverse\n" +
 			"proxy. The cluster obtains and renews these certificates automatically. Without a subcommand, the certificates are listed.",
 		Example: "  isonomia certificates\n  isonomia certificates renew shop.example.org\n  isonomia certificates settings --email ops@example.org",
-		Args:    subcommandOnly,
 		RunE:    list.RunE,
-	}
-	cmd.AddCommand(list, newCertificateRenewCommand(c), root, newCertificateSettingsCommand(c), newDNSHookCommand(c))
-	return cmd
+	}, list, newCertificateRenewCommand(c), root, newCertificateSettingsCommand(c), newDNSHookCommand(c))
 }
 
 func renderCertificates(all []api.Certificate, now time.Time, p painter, width int) string {

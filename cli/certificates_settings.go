@@ -21,8 +21,7 @@ func newCertificateSettingsCommand(c *console) *cobra.Command {
 			"default, give an empty value.",
 		Example: "  isonomia certificates settings --email ops@example.org\n" +
 			"  isonomia certificates settings --directory https://ca.lan/dir --ca-file ca.pem",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Args: noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) (err error) {
 			for name, field := range map[string]**string{"directory": &req.Directory, "ca-file": &req.CA, "email": &req.Email, "resolver": &req.Resolver, "eab-key-id": &req.EABKeyID} {
 				if flag := cmd.Flag(name); flag.Changed {
@@ -87,9 +86,8 @@ func newDNSHookCommand(c *console) *cobra.Command {
 			"\"delete NAME TYPE VALUE\".\n\n" +
 			"Every node can read the hook's command line, so do not put credentials into it. Store credentials as secrets, and pass them\n" +
 			"to the hook with dns_env.",
-		Example:           "  isonomia certificates hook set cloudflare --env CF_TOKEN -- /opt/cf-hook",
-		Args:              between(2, -1),
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia certificates hook set cloudflare --env CF_TOKEN -- /opt/cf-hook",
+		Args:    between(2, -1),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			hook.Name, hook.Command = args[0], args[1:]
 			return c.printCertificateSettings(client.SetDNSHook(cmd.Context(), hook))
@@ -99,22 +97,17 @@ func newDNSHookCommand(c *console) *cobra.Command {
 	set.Flags().StringSliceVar(&hook.Systems, "system", nil, "allow only these `SYSTEMS` (deployed projects) to use the hook")
 	set.Flags().StringVar(&hook.User, "user", "", "run the hook as `USER` (default: nobody)")
 	set.Flags().DurationVar(&hook.Wait, "wait", 0, "maximum `TIME` to wait for a record to reach the name servers (default: 5m)")
-	cmd := &cobra.Command{
+	return withSubcommands(&cobra.Command{
 		Use:     "hook",
 		Short:   "Configure programs (hooks) that write DNS records",
 		Example: set.Example,
-		Args:    subcommandOnly,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(set, &cobra.Command{
-		Use:               "remove NAME",
-		Short:             "Remove a DNS hook",
-		Example:           "  isonomia certificates hook remove cloudflare",
-		Args:              between(1, 1),
-		ValidArgsFunction: cobra.NoFileCompletions,
+	}, set, &cobra.Command{
+		Use:     "remove NAME",
+		Short:   "Remove a DNS hook",
+		Example: "  isonomia certificates hook remove cloudflare",
+		Args:    between(1, 1),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			return c.printCertificateSettings(client.RemoveDNSHook(cmd.Context(), args[0]))
 		}),
 	})
-	return cmd
 }

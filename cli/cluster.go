@@ -13,15 +13,11 @@ import (
 )
 
 func newClusterCommand(c *console) *cobra.Command {
-	cmd := &cobra.Command{
+	return withSubcommands(&cobra.Command{
 		Use:     "cluster",
 		Short:   "Show and change the settings of the cluster",
 		Example: "  isonomia cluster show\n  isonomia cluster set timing=wan",
-		Args:    subcommandOnly,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(newClusterShowCommand(c), newClusterSetCommand(c))
-	return cmd
+	}, newClusterShowCommand(c), newClusterSetCommand(c))
 }
 
 func newClusterShowCommand(c *console) *cobra.Command {
@@ -30,9 +26,8 @@ func newClusterShowCommand(c *console) *cobra.Command {
 		Short: "Show the cluster's settings and the timeouts in effect",
 		Long: "Show the cluster's settings, the latencies that this node has measured, and the timeouts that this node uses. This command\n" +
 			"also works while the cluster has no leader.",
-		Example:           "  isonomia cluster show\n  isonomia cluster show --json",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia cluster show\n  isonomia cluster show --json",
+		Args:    noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			cluster, err := client.Cluster(cmd.Context())
 			if err != nil {
@@ -86,9 +81,6 @@ func parseClusterSetting(text string) (api.Settings, error) {
 }
 
 func printCluster(c *console, cluster api.Cluster) error {
-	if c.json {
-		return c.printJSON(cluster)
-	}
 	var b strings.Builder
 	row := func(name, value string) { fmt.Fprintf(&b, "%-21s%s\n", name, oneLine(value)) }
 	span := func(name string, d, unit time.Duration, note string) {
@@ -113,6 +105,5 @@ func printCluster(c *console, cluster api.Cluster) error {
 	if t.Backoff > 1 {
 		b.WriteString("\nThe timeouts are temporarily longer, because this node was overloaded or lost contact with the leader several times.\n")
 	}
-	_, err := fmt.Fprint(c.out, b.String())
-	return err
+	return c.printJSONOrText(cluster, b.String())
 }

@@ -40,6 +40,22 @@ func newCompletionCommand() *cobra.Command {
 	}
 }
 
+// completeNoFilesByDefault reverses cobra's default for cmd and all commands below it, because few arguments are files.
+func completeNoFilesByDefault(cmd *cobra.Command) {
+	if cmd.ValidArgsFunction == nil && cmd.ValidArgs == nil {
+		cmd.ValidArgsFunction = cobra.NoFileCompletions
+	}
+	for _, sub := range cmd.Commands() {
+		completeNoFilesByDefault(sub)
+	}
+}
+
+// withFileArguments lets the shell complete a command's arguments as file names.
+func withFileArguments(cmd *cobra.Command) *cobra.Command {
+	cmd.ValidArgsFunction = cobra.FixedCompletions(nil, cobra.ShellCompDirectiveDefault)
+	return cmd
+}
+
 // completer returns a completion function that asks the node for candidates, and omits those already typed. Without a
 // node it offers nothing.
 func completer(c *console, list func(context.Context, *cobra.Command, *api.Client) []string) cobra.CompletionFunc {
@@ -59,20 +75,14 @@ func completer(c *console, list func(context.Context, *cobra.Command, *api.Clien
 func completeServices(c *console) cobra.CompletionFunc {
 	return completer(c, func(ctx context.Context, cmd *cobra.Command, client *api.Client) []string {
 		system, _ := cmd.Flags().GetString("system")
-		status, err := client.Status(ctx, system, false)
-		if err != nil {
-			return nil
-		}
+		status, _ := client.Status(ctx, system, false)
 		return serviceNames(status)
 	})
 }
 
 func completeNodes(c *console) cobra.CompletionFunc {
 	return completer(c, func(ctx context.Context, _ *cobra.Command, client *api.Client) []string {
-		members, err := client.Members(ctx)
-		if err != nil {
-			return nil
-		}
+		members, _ := client.Members(ctx)
 		var names []string
 		for _, m := range members.Members {
 			names = append(names, m.Name)
@@ -83,10 +93,7 @@ func completeNodes(c *console) cobra.CompletionFunc {
 
 func completeTokens(c *console) cobra.CompletionFunc {
 	return completer(c, func(ctx context.Context, _ *cobra.Command, client *api.Client) []string {
-		tokens, err := client.Tokens(ctx)
-		if err != nil {
-			return nil
-		}
+		tokens, _ := client.Tokens(ctx)
 		var ids []string
 		for _, t := range tokens {
 			ids = append(ids, t.ID)
@@ -98,10 +105,7 @@ func completeTokens(c *console) cobra.CompletionFunc {
 func completeGenerations(c *console) cobra.CompletionFunc {
 	return completer(c, func(ctx context.Context, cmd *cobra.Command, client *api.Client) []string {
 		system, _ := cmd.Flags().GetString("system")
-		entries, err := client.History(ctx, system, false)
-		if err != nil {
-			return nil
-		}
+		entries, _ := client.History(ctx, system, false)
 		newestFirst(entries)
 		var offers []string
 		for _, e := range entries {

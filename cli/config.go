@@ -14,15 +14,11 @@ import (
 )
 
 func newConfigCommand(c *console) *cobra.Command {
-	cmd := &cobra.Command{
+	return withSubcommands(&cobra.Command{
 		Use:     "config",
 		Short:   "Check, convert and show Compose files and HCL models",
 		Example: "  isonomia config check\n  isonomia config show --system shop\n  isonomia config fmt ./shop",
-		Args:    subcommandOnly,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(newConfigCheckCommand(c), newConfigConvertCommand(c), newConfigFormatCommand(c), newConfigShowCommand(c))
-	return cmd
+	}, newConfigCheckCommand(c), withFileArguments(newConfigConvertCommand(c)), newConfigFormatCommand(c), newConfigShowCommand(c))
 }
 
 func newConfigCheckCommand(c *console) *cobra.Command {

@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"fmt"
-	"io"
 	"path"
 	"strings"
 	"time"
@@ -25,28 +24,20 @@ func newConfigShowCommand(c *console) *cobra.Command {
 			"Secrets appear by name, without their values.\n\n" +
 			"For a Compose project, the command prints the YAML files as you wrote them, even after isonomia down. To see the HCL model\n" +
 			"that Isonomia generated from those files, give compose.hcl as FILE.",
-		Example:           "  isonomia config show\n  isonomia config show --system shop compose.yaml > compose.yaml\n  isonomia config show --generation 12",
-		Args:              oneOrNone,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia config show\n  isonomia config show --system shop compose.yaml > compose.yaml\n  isonomia config show --generation 12",
+		Args:    oneOrNone,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			m, err := readDeployedFiles(cmd.Context(), client, system, generation)
 			if err != nil {
 				return err
 			}
-			if len(args) > 0 {
-				if err := m.keepOnlyFile(args[0]); err != nil {
-					return err
-				}
+			if len(args) == 0 {
+				return c.printJSONOrText(m, renderModel(m))
 			}
-			switch {
-			case c.json:
-				return c.printJSON(m)
-			case len(args) > 0:
-				_, err = c.out.Write(m.Files[args[0]])
-			default:
-				_, err = io.WriteString(c.out, renderModel(m))
+			if err := m.keepOnlyFile(args[0]); err != nil {
+				return err
 			}
-			return err
+			return c.printJSONOrText(m, string(m.Files[args[0]]))
 		}),
 	}
 	systemFlag(cmd, &system)

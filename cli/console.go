@@ -151,6 +151,15 @@ func (c *console) printJSONOrText(v any, text string) error {
 	return err
 }
 
+// printJSONOrSayf prints v under --json, and otherwise says a sentence.
+func (c *console) printJSONOrSayf(v any, format string, args ...any) error {
+	if c.json {
+		return c.printJSON(v)
+	}
+	c.sayf(format, args...)
+	return nil
+}
+
 // printList is printJSON for a list, which is never null.
 func printList[T any](c *console, list []T) error {
 	if list == nil {

@@ -31,7 +31,7 @@ func newContextCommand(c *console) *cobra.Command {
 	}
 	cmd.AddCommand(&cobra.Command{
 		Use: "list", Short: "List the contexts, with the manager nodes of each cluster", Example: "  isonomia context list",
-		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		Args: noArguments,
 		RunE: cmd.RunE,
 	}, &cobra.Command{
 		Use: "use NAME", Short: "Make a context the current one", Example: "  isonomia context use prod",
@@ -83,11 +83,7 @@ func newContextRemoveCommand(c *console) *cobra.Command {
 }
 
 func (c *console) printContextChange(name, how string) error {
-	if c.json {
-		return c.printJSON(map[string]string{"name": name})
-	}
-	c.sayf("Context %s %s.", name, how)
-	return nil
+	return c.printJSONOrSayf(map[string]string{"name": name}, "Context %s %s.", name, how)
 }
 
 func (c *console) listContexts() error {

@@ -96,8 +96,7 @@ func (d *systemDescriber) loadSystemGraph(cmd *cobra.Command, args []string) (ap
 		return api.Graph{}, usagef(forModel, "--var and --var-file need the directory of a model as an argument")
 	}
 	g, err := d.fetchDeployedGraph(cmd.Context())
-	var e *api.Error
-	if errors.As(err, &e) && e.Code == api.CodeUnreachable {
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeUnreachable {
 		e.Hint = strings.TrimPrefix(strings.TrimSuffix(e.Hint, ".")+"; "+forModel, "; ")
 	}
 	return g, err

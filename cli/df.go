@@ -24,9 +24,8 @@ func newDFCommand(c *console) *cobra.Command {
 			"STORE is snapshots, images and packages. TEMP is temporary files of database\n" +
 			"dumps, builds and test restores. OTHER is everything else on that file system. RESERVE is the space that snapshots leave\n" +
 			"free for the services.",
-		Example:           "  isonomia df\n  isonomia df n2 --json",
-		Args:              between(0, 1),
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia df\n  isonomia df n2 --json",
+		Args:    between(0, 1),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			disks, err := client.Disks(cmd.Context(), strings.Join(args, ""))
 			if err != nil {

@@ -43,9 +43,8 @@ func newDoctorCommand(c *console) *cobra.Command {
 		Example: "  isonomia doctor\n" +
 			"  isonomia doctor --peer 10.0.0.1         # before this machine joins\n" +
 			"  isonomia doctor --bundle report.json    # for a bug report",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE:              func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), c) },
+		Args: noArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), c) },
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.data, "data", "", "the agent's data `DIR` (default: the data directory of this machine's node)")

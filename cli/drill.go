@@ -25,9 +25,8 @@ func newDrillCommand(c *console) *cobra.Command {
 			"result applies to every volume and database of the application, except those that the drill reports as left out.\n\n" +
 			"The exit code is 1 if the drill failed, could not be run, or found that the data has shrunk. A drill that has started\n" +
 			"continues if you interrupt this command, and isonomia events shows its result.",
-		Example:           "  isonomia drill db\n  isonomia drill db --random --remote offsite\n  isonomia drill db --accept-shrink\n  isonomia drill db --exempt jobs",
-		Args:              between(1, 1),
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia drill db\n  isonomia drill db --random --remote offsite\n  isonomia drill db --accept-shrink\n  isonomia drill db --exempt jobs",
+		Args:    between(1, 1),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			req.Service = args[0]
 			if accept || req.Exempt+req.Watch != "" {

@@ -52,8 +52,7 @@ func explain(err error) *api.Error {
 // fail reports err in the form asked for and returns the exit code.
 func (c *console) fail(err error) int {
 	e := explain(err)
-	var failed *client.ServiceError
-	errors.As(err, &failed)
+	failed, _ := errors.AsType[*client.ServiceError](err)
 	if c.json {
 		c.failJSON(e, failed)
 	} else {

@@ -41,9 +41,8 @@ func newGCCommand(c *console) *cobra.Command {
 			"Without --service, the command also deletes the unused images, packages and build outputs of all projects, and their disk\n" +
 			"space is freed immediately. Anything that a rollback or a running deployment needs is kept. The disk space of deleted\n" +
 			"snapshots is freed within a few hours.",
-		Example:           "  isonomia gc\n  isonomia gc --service volume-uploads --keep 0 --yes",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia gc\n  isonomia gc --service volume-uploads --keep 0 --yes",
+		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("keep") {
 				g.req.Keep = &g.keep

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
@@ -24,7 +23,7 @@ func newIDsCommand(c *console) *cobra.Command {
 		Long: "Print the ports, user ids and other numbers of a system's services, in the form of Dynamic Disnix's ids.nix. A service with\n" +
 			"several ports has an entry SERVICE.PORT for each. A number that differs on another node has an entry that ends in @NODE.",
 		Example: "  isonomia ids export > ids.nix\n  isonomia ids export --system prod --json",
-		Args:    noArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		Args:    noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			all, err := client.Ports(cmd.Context())
 			if err != nil {
@@ -35,14 +34,11 @@ func newIDsCommand(c *console) *cobra.Command {
 		}),
 	}
 	systemFlag(export, &system)
-	cmd := &cobra.Command{
+	return withSubcommands(&cobra.Command{
 		Use:     "ids",
 		Short:   "Export and import the ports and ids of services",
 		Example: "  isonomia ids export > ids.nix\n  isonomia ids import ids.nix > shop/ids.hcl",
-		Args:    subcommandOnly,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(export, &cobra.Command{
+	}, export, withFileArguments(&cobra.Command{
 		Use:   "import FILE...",
 		Short: "Convert Disnix files with ports and ids to blocks of an HCL model",
 		Long: "Read ids.nix, idresources.nix or ports.nix of Dynamic Disnix, or what isonomia ids export has printed, and print ids blocks.\n" +
@@ -53,27 +49,24 @@ func newIDsCommand(c *console) *cobra.Command {
 			all := ids.Resources{}
 			for _, name := range files {
 				if err := readIDs(all, name); err != nil {
-					return &api.Error{Code: api.CodeInvalidModel, Where: name, Message: err.Error()}
+					return err
 				}
 			}
 			text := idBlocks(all)
 			return c.printJSONOrText(map[string]string{"model": text}, text)
 		},
-	})
-	return cmd
+	}))
 }
 
 func readIDs(into ids.Resources, name string) error {
-	f, err := os.Open(name)
-	if err != nil {
-		return err
+	text, err := textfile.ReadFile(name, ids.MaxFile)
+	if err == nil {
+		err = into.Read(text)
 	}
-	defer f.Close()
-	text, err := textfile.Read(f, ids.MaxFile)
 	if err != nil {
-		return err
+		return &api.Error{Code: api.CodeInvalidModel, Where: name, Message: err.Error()}
 	}
-	return into.Read(text)
+	return nil
 }
 
 // idAssignments returns the numbers that were allocated to the services of a system. It omits fixed ports, which the model has already.

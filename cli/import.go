@@ -36,7 +36,7 @@ func newImportCommand(c *console) *cobra.Command {
 		Args:    noArguments,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newImportDisnixCommand(c), newImportDysnomiaCommand(c))
+	cmd.AddCommand(withFileArguments(newImportDisnixCommand(c)), withFileArguments(newImportDysnomiaCommand(c)))
 	return cmd
 }
 
@@ -63,11 +63,7 @@ func newImportDisnixCommand(c *console) *cobra.Command {
 				return &api.Error{Code: api.CodeInvalidModel, Message: fmt.Sprintf("the model is written to %s, but needs a correction: %v", dir, diags),
 					Hint: fmt.Sprintf("Read %s in that directory. isonomia config check shows where the mistakes are.", importReportFile)}
 			}
-			if c.json {
-				return c.printJSON(map[string]any{"directory": dir, "notes": m.Notes})
-			}
-			_, err = fmt.Fprintf(c.out, "%s\nWrote the model to %s, and saved this list there as %s.\n", m.Report(), dir, importReportFile)
-			return err
+			return c.printJSONOrText(map[string]any{"directory": dir, "notes": m.Notes}, fmt.Sprintf("%s\nWrote the model to %s, and saved this list there as %s.\n", m.Report(), dir, importReportFile))
 		},
 	}
 	cmd.Flags().StringVarP(&dir, "output", "o", "model", "`DIR` to create")
@@ -78,12 +74,8 @@ func newImportDisnixCommand(c *console) *cobra.Command {
 func convertDisnixManifest(manifest, idsFile string) (m disnix.Model, err error) {
 	numbers := ids.Resources{}
 	if idsFile != "" {
-		text, err := textfile.ReadFile(idsFile, ids.MaxFile)
-		if err == nil {
-			err = numbers.Read(text)
-		}
-		if err != nil {
-			return m, &api.Error{Code: api.CodeInvalidModel, Where: idsFile, Message: err.Error()}
+		if err := readIDs(numbers, idsFile); err != nil {
+			return m, err
 		}
 	}
 	text, err := textfile.ReadFile(manifest, disnix.MaxManifest)

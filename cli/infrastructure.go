@@ -16,9 +16,8 @@ func newInfrastructureCommand(c *console) *cobra.Command {
 			"The output consists of node blocks that you can copy into an HCL model. A comment shows where each value comes from: the\n" +
 			"node itself, an inventory file, or the deployed model.\n\n" +
 			"With --json, the output is an inventory file for isonomia deploy --inventory.",
-		Example:           "  isonomia infrastructure > infrastructure.hcl\n  isonomia infrastructure --json | jq '.[].attributes.zone'",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia infrastructure > infrastructure.hcl\n  isonomia infrastructure --json | jq '.[].attributes.zone'",
+		Args:    noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			nodes, err := client.Infrastructure(cmd.Context(), system)
 			if err != nil {

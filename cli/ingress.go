@@ -20,9 +20,8 @@ func newIngressCommand(c *console) *cobra.Command {
 		Short: "List the published hosts, and the services behind them",
 		Long: "List the host names that are published through the ingress, which is the built-in reverse proxy. For each host, the command\n" +
 			"shows its certificate, the nodes that serve it, and the service that receives its requests.",
-		Example:           "  isonomia ingress\n  isonomia ingress --json | jq -r '.[].urls[]'",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia ingress\n  isonomia ingress --json | jq -r '.[].urls[]'",
+		Args:    noArguments,
 	}
 	system := cmd.Flags().String("system", "", "show only the system (deployed project) with this `NAME`")
 	_ = cmd.RegisterFlagCompletionFunc("system", cobra.NoFileCompletions)

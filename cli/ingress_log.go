@@ -29,8 +29,7 @@ func newAccessLogCommand(c *console) *cobra.Command {
 			"request, the body sizes of the request and the response in bytes, the duration, and the service that answered.",
 		Example: "  isonomia ingress log -f --system shop\n  isonomia ingress log --all --status 500 --since 1h\n" +
 			"  isonomia ingress log --slower-than 2s --since 12h\n  isonomia ingress log --json | jq .response_bytes",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Args: noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, _ *api.Client, _ []string) (err error) {
 			if query.Since, err = parseTimeFlag("--since", since, c.now()); err != nil {
 				return err

@@ -15,17 +15,14 @@ import (
 
 // newTokenCommand returns the command isonomia token, which manages the join tokens of nodes.
 func newTokenCommand(c *console) *cobra.Command {
-	cmd := &cobra.Command{
+	return withSubcommands(&cobra.Command{
 		Use:     "token",
 		Short:   "Create, list and revoke tokens with which new nodes join",
 		Example: "  isonomia token create > token.txt\n  isonomia token list",
-		Args:    subcommandOnly,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return &api.Error{Code: api.CodeUsage, Message: "token needs a subcommand: create, list or revoke", Hint: "see isonomia token --help"}
 		},
-	}
-	cmd.AddCommand(newTokenCreateCommand(c), newTokenListCommand(c), newTokenRevokeCommand(c))
-	return cmd
+	}, newTokenCreateCommand(c), newTokenListCommand(c), newTokenRevokeCommand(c))
 }
 
 func newTokenCreateCommand(c *console) *cobra.Command {
@@ -40,7 +37,7 @@ func newTokenCreateCommand(c *console) *cobra.Command {
 			"A worker receives the data, secrets and TLS keys of any system that it runs or serves. With --system, the worker is dedicated:\n" +
 			"it runs and serves only those systems, although it can still read the configuration of all systems.",
 		Example: "  isonomia token create > token.txt\n  isonomia token create --uses 5 --ttl 10m\n  isonomia token create --role worker --system shop\n  isonomia agent --join 10.0.0.1:7878 --token-file token.txt",
-		Args:    noArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if req.Uses < 1 || req.TTL <= 0 {
 				return &api.Error{Code: api.CodeUsage, Message: "--uses and --ttl must be positive", Hint: "for example --uses 3 --ttl 10m"}
@@ -87,7 +84,7 @@ func checkDedication(role string, systems []string, given bool) error {
 func newTokenListCommand(c *console) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the tokens for joining the cluster, without their secrets", Example: "  isonomia token list",
-		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		Args: noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			tokens, err := client.Tokens(cmd.Context())
 			if err != nil {

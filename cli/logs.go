@@ -183,15 +183,12 @@ func newAuditCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-func newEventsCommand(c *console) *cobra.Command { return eventsCommand(c, api.EventQuery{}) }
-
 func eventsCommand(c *console, query api.EventQuery) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:               "events",
-		Short:             "Show cluster events, such as crashes, restarts and new nodes",
-		Example:           "  isonomia events\n  isonomia events -f --tail 0\n  isonomia events --service web\n  isonomia events --json | jq -r .kind",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Use:     "events",
+		Short:   "Show cluster events, such as crashes, restarts and new nodes",
+		Example: "  isonomia events\n  isonomia events -f --tail 0\n  isonomia events --service web\n  isonomia events --json | jq -r .kind",
+		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := c.connect(); err != nil {
 				return err

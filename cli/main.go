@@ -12,6 +12,8 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // Main runs one command line (without the program's name) and returns the exit code. SIGINT and SIGTERM end the command
@@ -67,7 +69,7 @@ const (
 )
 
 func newRootCommand(c *console) *cobra.Command {
-	root := &cobra.Command{
+	root := withSubcommands(&cobra.Command{
 		Use:   "isonomia",
 		Short: "Run Docker Compose projects on several machines",
 		Long: "Isonomia runs Docker Compose projects on one or several Linux machines, and adds HTTPS, failover and tested backups. " +
@@ -80,9 +82,7 @@ func newRootCommand(c *console) *cobra.Command {
 			"  isonomia dev .    # try the project in a cluster on this machine, as root",
 		SilenceErrors: true,
 		SilenceUsage:  true,
-		Args:          subcommandOnly,
-		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
+	})
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
 		if cmd.Flags().Changed("context") && c.context == "" { // an unset variable of a script must not mean the current one
@@ -110,16 +110,27 @@ func newRootCommand(c *console) *cobra.Command {
 		&cobra.Group{ID: groupLook, Title: "Monitoring and troubleshooting:"},
 		&cobra.Group{ID: groupOther, Title: "Other:"},
 	)
-	addGroup(root, groupDaily, newUpCommand(c), newDownCommand(c), newPSCommand(c), newPullCommand(c), newImagesCommand(c), newStatusCommand(c), newLogsCommand(c), newExecCommand(c), newRunCommand(c), newCopyCommand(c), newRestartCommand(c), newRollbackCommand(c))
-	addGroup(root, groupCluster, newAgentCommand(c), newDevCommand(c), newNodeCommand(c), newTokenCommand(c), newLoginCommand(c), newContextCommand(c), newPeopleCommand(c), newAPITokenCommand(c), newCACommand(c), newMembersCommand(c), newClusterCommand(c), newInfrastructureCommand(c), newWhatIfCommand(c), newDrainCommand(c), newLeaveCommand(c), newRemoveCommand(c), newRecoverCommand(c), newReconstructCommand(c), newRecoveryKeyCommand(c))
+	addGroup(root, groupDaily, newUpCommand(c), newDownCommand(c), newPSCommand(c), newPullCommand(c), newImagesCommand(c), newStatusCommand(c), newLogsCommand(c), newExecCommand(c), newRunCommand(c), withFileArguments(newCopyCommand(c)), newRestartCommand(c), newRollbackCommand(c))
+	addGroup(root, groupCluster, newAgentCommand(c), newDevCommand(c), newNodeCommand(c), newTokenCommand(c), newLoginCommand(c), newContextCommand(c), newPeopleCommand(c), newAPITokenCommand(c), newCACommand(c), newMembersCommand(c), newClusterCommand(c), newInfrastructureCommand(c), newWhatIfCommand(c), newDrainCommand(c), newLeaveCommand(c), newRemoveCommand(c), newRecoverCommand(c), newReconstructCommand(c), withFileArguments(newRecoveryKeyCommand(c)))
 	addGroup(root, groupDeploy, newDeployCommand(c), newSecretCommand(c), newInitCommand(c), newPlanCommand(c), newUndeployCommand(c), newAbortCommand(c), newStopCommand(c), newStartCommand(c), newScaleCommand(c), newModuleCommand(c))
 	addGroup(root, groupState, newSnapshotCommand(c), newSnapshotsCommand(c), newRestoreCommand(c), newPromoteCommand(c), newDrillCommand(c), newBackupCommand(c), newCheckCommand(c), newGCCommand(c))
-	addGroup(root, groupLook, newPortForwardCommand(c), newTopCommand(c), newDFCommand(c), newUICommand(c), newAlertsCommand(c), newCertificatesCommand(c), newGraphCommand(c), newDocumentCommand(c), newHistoryCommand(c), newPortsCommand(c), newIngressCommand(c), newAddressesCommand(c), newIDsCommand(c), newEventsCommand(c), newAuditCommand(c), newDoctorCommand(c), newProfileCommand(c))
+	addGroup(root, groupLook, newPortForwardCommand(c), newTopCommand(c), newDFCommand(c), newUICommand(c), newAlertsCommand(c), newCertificatesCommand(c), newGraphCommand(c), newDocumentCommand(c), newHistoryCommand(c), newPortsCommand(c), newIngressCommand(c), newAddressesCommand(c), newIDsCommand(c), eventsCommand(c, api.EventQuery{}), newAuditCommand(c), newDoctorCommand(c), newProfileCommand(c))
 	addGroup(root, groupOther, newConfigCommand(c), newImportCommand(c), newVersionCommand(c), newCompletionCommand())
-	root.AddCommand(append(agentHelpers(), newManualCommand())...)
+	root.AddCommand(append(agentHelpers(), withFileArguments(newManualCommand()))...)
 	root.SetHelpCommand(newHelpCommand())
+	completeNoFilesByDefault(root)
 	foldHelp(root, min(c.width, 100))
 	return root
+}
+
+// withSubcommands makes cmd a command that takes no arguments of its own. Unless it has a RunE, it shows its help.
+func withSubcommands(cmd *cobra.Command, subcommands ...*cobra.Command) *cobra.Command {
+	cmd.Args = subcommandOnly
+	if cmd.RunE == nil {
+		cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+	}
+	cmd.AddCommand(subcommands...)
+	return cmd
 }
 
 func addGroup(root *cobra.Command, id string, commands ...*cobra.Command) {

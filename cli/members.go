@@ -23,14 +23,9 @@ func newMembersCommand(c *console) *cobra.Command {
 			"RTT is the round-trip time to a node, measured from the node that answers this command. CLOCK shows how far a node's clock\n" +
 			"is ahead of (+) or behind (-) the clock of the answering node, with an error of up to half the RTT. Both columns are empty\n" +
 			"for the answering node itself, and for a node that does not respond.",
-		Example:           "  isonomia members\n  isonomia members --json | jq -r '.[] | select(.status==\"alive\").name'",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			client, err := c.client()
-			if err != nil {
-				return err
-			}
+		Example: "  isonomia members\n  isonomia members --json | jq -r '.[] | select(.status==\"alive\").name'",
+		Args:    noArguments,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			members, err := client.Members(cmd.Context())
 			if err != nil {
 				return err
@@ -41,7 +36,7 @@ func newMembersCommand(c *console) *cobra.Command {
 			_, err = c.out.Write([]byte(renderMembers(members, c.paint(), c.wrapWidth())))
 			c.warn(members.Warning)
 			return err
-		},
+		}),
 	}
 }
 

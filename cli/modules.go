@@ -14,18 +14,15 @@ import (
 
 // newModuleCommand returns the command isonomia module.
 func newModuleCommand(c *console) *cobra.Command {
-	cmd := &cobra.Command{
+	return withSubcommands(&cobra.Command{
 		Use:     "module",
 		Short:   "List the modules that run services, and call a module by hand",
 		Long:    "A module is the code that starts, stops and snapshots the services of one type. Most modules are built into Isonomia. The others are programs that follow Dysnomia's protocol, for services of type dysnomia.",
 		Example: "  isonomia module list\n  isonomia module run accounts snapshot\n  isonomia module shell accounts",
-		Args:    subcommandOnly,
 		RunE: func(*cobra.Command, []string) error {
 			return &api.Error{Code: api.CodeUsage, Message: "module needs a subcommand: list, run or shell", Hint: "see isonomia module --help"}
 		},
-	}
-	cmd.AddCommand(newModuleListCommand(c), newModuleRunCommand(c), newModuleShellCommand(c))
-	return cmd
+	}, newModuleListCommand(c), newModuleRunCommand(c), newModuleShellCommand(c))
 }
 
 // foundModule is a module, its origin, and the nodes that have it from that origin.
@@ -42,7 +39,7 @@ func newModuleListCommand(c *console) *cobra.Command {
 		Use: "list", Short: "List the modules of all nodes, and where they come from", Example: "  isonomia module list",
 		Long: "List the modules of all nodes, and where they come from. A built-in module is listed for the nodes that have the programs it needs. A module that was\n" +
 			"installed a moment ago is shown within a minute. Modules in packages are not listed.",
-		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		Args: noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			members, err := client.Members(cmd.Context())
 			if err != nil {

@@ -35,8 +35,7 @@ func newWhatIfCommand(c *console) *cobra.Command {
 			Args:              between(1, -1),
 			ValidArgsFunction: completeNodes(c),
 			RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
-				ctx := cmd.Context()
-				plans, err := client.WhatIf(ctx, api.WhatIfRequest{Nodes: args, Drained: what.drained})
+				plans, err := client.WhatIf(cmd.Context(), api.WhatIfRequest{Nodes: args, Drained: what.drained})
 				if err != nil {
 					return err
 				}

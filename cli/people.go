@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -22,7 +23,7 @@ func newLoginCommand(c *console) *cobra.Command {
 			"and role. If no manager can be reached directly, a worker relays the connection.\n\n" +
 			"The login is stored in ~/.config/isonomia, and becomes the current context; --context sets the context's name. Other logins are kept.",
 		Example: "  isonomia login ann@n1:7878 --token-file token.txt",
-		Args:    exactlyOne, ValidArgsFunction: cobra.NoFileCompletions,
+		Args:    exactlyOne,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name, addr, err := login.Split(args[0])
 			if err != nil {
@@ -32,7 +33,7 @@ func newLoginCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			l, err := login.Contexts(login.Dir(c.getenv)).Enter(cmd.Context(), c.requestedContext(), name, addr, token)
+			l, err := c.contexts().Enter(cmd.Context(), c.requestedContext(), name, addr, token)
 			if err != nil {
 				return err
 			}
@@ -47,31 +48,25 @@ func newLoginCommand(c *console) *cobra.Command {
 }
 
 func systemsOrAll(names []string) string {
-	if len(names) == 0 {
-		return "all systems"
-	}
-	return strings.Join(names, ", ")
+	return cmp.Or(strings.Join(names, ", "), "all systems")
 }
 
 // newPeopleCommand returns the command isonomia people.
 func newPeopleCommand(c *console) *cobra.Command {
-	cmd := &cobra.Command{
+	return withSubcommands(&cobra.Command{
 		Use:     "people",
 		Short:   "List, invite and revoke the users who log in remotely",
 		Example: "  isonomia people list\n  isonomia people invite ann --role deployer > token.txt",
-		Args:    subcommandOnly,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return &api.Error{Code: api.CodeUsage, Message: "people needs a subcommand: list, invite or revoke", Hint: "see isonomia people --help"}
 		},
-	}
-	cmd.AddCommand(newPeopleListCommand(c), newPeopleInviteCommand(c), newPeopleRevokeCommand(c))
-	return cmd
+	}, newPeopleListCommand(c), newPeopleInviteCommand(c), newPeopleRevokeCommand(c))
 }
 
 func newPeopleListCommand(c *console) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the users who have access to the cluster, or are invited", Example: "  isonomia people list",
-		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		Args: noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			people, err := client.People(cmd.Context())
 			if err != nil {
@@ -103,7 +98,7 @@ func newPeopleInviteCommand(c *console) *cobra.Command {
 		Long: "Create and print a token with which a user logs in once, from one machine. Give the token to that user privately.\n\n" +
 			"A reader sees status and logs. A deployer can also deploy, and read and change the data of services. An admin may do everything.",
 		Example: "  isonomia people invite ann --role deployer > token.txt\n  isonomia people invite bob --role deployer --system shop --ttl 24h",
-		Args:    exactlyOne, ValidArgsFunction: cobra.NoFileCompletions,
+		Args:    exactlyOne,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			req.Name = args[0]
 			token, err := client.Invite(cmd.Context(), req)
@@ -124,7 +119,7 @@ func newPeopleRevokeCommand(c *console) *cobra.Command {
 	return &cobra.Command{
 		Use: "revoke NAME", Short: "Revoke a user's access from all machines", Example: "  isonomia people revoke ann",
 		Long: "Revoke a user's access: all keys and tokens for that name are refused from now on. Services that the user deployed keep running.",
-		Args: exactlyOne, ValidArgsFunction: cobra.NoFileCompletions,
+		Args: exactlyOne,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			if err := client.RevokePerson(cmd.Context(), args[0]); err != nil {
 				return err

@@ -16,16 +16,11 @@ import (
 func newPortsCommand(c *console) *cobra.Command {
 	traffic := false
 	cmd := &cobra.Command{
-		Use:               "ports [--traffic]",
-		Short:             "List the ports and numeric ids that are reserved for services",
-		Example:           "  isonomia ports\n  isonomia ports --traffic\n  isonomia ports --json | jq '.[] | select(.service==\"web\").number'",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			client, err := c.client()
-			if err != nil {
-				return err
-			}
+		Use:     "ports [--traffic]",
+		Short:   "List the ports and numeric ids that are reserved for services",
+		Example: "  isonomia ports\n  isonomia ports --traffic\n  isonomia ports --json | jq '.[] | select(.service==\"web\").number'",
+		Args:    noArguments,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			ports, err := client.Ports(cmd.Context())
 			if err != nil {
 				return err
@@ -43,7 +38,7 @@ func newPortsCommand(c *console) *cobra.Command {
 			}
 			_, err = c.out.Write([]byte(render(ports, c.paint(), c.wrapWidth())))
 			return err
-		},
+		}),
 	}
 	cmd.Flags().BoolVar(&traffic, "traffic", false, "show the number of closed connections of each port, and the bytes received from and sent to clients")
 	return cmd

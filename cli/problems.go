@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -74,11 +73,8 @@ func (c *console) showOverview(ctx context.Context, client *api.Client, stale bo
 		return withHint(err, "to see what this node knows itself: isonomia status --all --stale")
 	case err != nil:
 		return err
-	case c.json:
-		return c.printJSON(all)
 	}
-	_, err = fmt.Fprint(c.out, c.addContextToHintCommands(renderOverview(all, c.now(), c.paint(), c.wrapWidth())))
-	return err
+	return c.printJSONOrText(all, c.addContextToHintCommands(renderOverview(all, c.now(), c.paint(), c.wrapWidth())))
 }
 
 func renderOverview(all api.Overview, now time.Time, p painter, width int) string {

@@ -42,11 +42,7 @@ func newProfileCommand(c *console) *cobra.Command {
 			if err != nil {
 				return cmp.Or(refused, err)
 			}
-			if c.json {
-				return c.printJSON(map[string]string{"file": file})
-			}
-			_, err = fmt.Fprintf(c.out, "Saved the profile. To read it: go tool pprof -top %s\n", file)
-			return err
+			return c.printJSONOrText(map[string]string{"file": file}, fmt.Sprintf("Saved the profile. To read it: go tool pprof -top %s\n", file))
 		}),
 	}
 	cmd.Flags().StringVar(&node, "on", "", "`NAME` of the node to profile (default: the node that answers this command)")

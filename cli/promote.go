@@ -19,9 +19,8 @@ func newPromoteCommand(c *console) *cobra.Command {
 			"of the data, unless you give --to. It shows the plan, asks for confirmation, and waits for the new primary.\n\n" +
 			"If the current primary works, it hands over in a planned switchover. If the primary has failed or its node is down, it is\n" +
 			"replaced without its cooperation. No acknowledged write is lost, unless the plan warns of that.",
-		Example:           "  isonomia promote postgres --dry-run\n  isonomia promote postgres --to n2",
-		Args:              between(1, 1),
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia promote postgres --dry-run\n  isonomia promote postgres --to n2",
+		Args:    between(1, 1),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			ctx := cmd.Context()
 			if err := c.sureOfSystem(ctx, cmd, client, args); err != nil {

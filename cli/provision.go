@@ -23,17 +23,14 @@ import (
 )
 
 func newNodeCommand(c *console) *cobra.Command {
-	cmd := &cobra.Command{
+	return withSubcommands(&cobra.Command{
 		Use:     "node",
 		Short:   "Install, list, upgrade and uninstall nodes over ssh",
 		Example: "  isonomia node add root@n1 root@n2 root@n3\n  isonomia node upgrade",
-		Args:    subcommandOnly,
 		RunE: func(*cobra.Command, []string) error {
 			return usagef("see isonomia node --help", "node needs one of the subcommands add, list, upgrade and uninstall")
 		},
-	}
-	cmd.AddCommand(append(nodeHelpers(c), newNodeAddCommand(c), newNodeListCommand(c), newNodeUpgradeCommand(c), newNodeUninstallCommand(c))...)
-	return cmd
+	}, append(nodeHelpers(c), newNodeAddCommand(c), newNodeListCommand(c), newNodeUpgradeCommand(c), newNodeUninstallCommand(c))...)
 }
 
 func newNodeListCommand(c *console) *cobra.Command {
@@ -50,7 +47,6 @@ type sshFlags struct {
 }
 
 func (f *sshFlags) register(cmd *cobra.Command) {
-	cmd.ValidArgsFunction = cobra.NoFileCompletions
 	flags := cmd.Flags()
 	flags.StringVar(&f.from, "from", "", "`PATH` of the release to install: the directory that make dist creates, one of its files, or an executable (default: this program)")
 	flags.StringArrayVarP(&f.ssh, "ssh-option", "o", nil, "`OPTION` for ssh, such as IdentityFile=~/.ssh/servers (repeatable)")

@@ -21,28 +21,23 @@ var receiverKinds = []state.ReceiverKind{state.ReceiverWebhook, state.ReceiverSl
 	state.ReceiverMail, state.ReceiverAlertmanager, state.ReceiverCommand, state.ReceiverHeartbeat}
 
 func newReceiverCommand(c *console) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     "receiver",
-		Short:   "Configure the receivers to which alerts are sent",
-		Example: "  isonomia alerts receiver add ops slack < url.txt\n  isonomia alerts receiver list",
-		Args:    subcommandOnly,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
 	list := &cobra.Command{
-		Use:               "list",
-		Short:             "List the receivers of alerts, without their secret URLs",
-		Example:           "  isonomia alerts receiver list --json",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Use:     "list",
+		Short:   "List the receivers of alerts, without their secret URLs",
+		Example: "  isonomia alerts receiver list --json",
+		Args:    noArguments,
 		RunE: c.withAlerts(func(_ *cobra.Command, _ *api.Client, all api.Alerts, _ []string) error {
 			return c.printJSONOrText(all.Receivers, renderAlertReceivers(all.Receivers, c.now(), c.paint(), c.wrapWidth()))
 		}),
 	}
-	cmd.AddCommand(newReceiverAddCommand(c), list,
+	return withSubcommands(&cobra.Command{
+		Use:     "receiver",
+		Short:   "Configure the receivers to which alerts are sent",
+		Example: "  isonomia alerts receiver add ops slack < url.txt\n  isonomia alerts receiver list",
+	}, newReceiverAddCommand(c), list,
 		newReceiverChangeCommand(c, "remove", "Remove receivers of alerts", (*api.Client).RemoveReceiver),
 		newReceiverChangeCommand(c, "mute", "Stop sending alerts to receivers until they are unmuted", (*api.Client).MuteReceiver),
 		newReceiverChangeCommand(c, "unmute", "Resume sending alerts to muted receivers", (*api.Client).UnmuteReceiver))
-	return cmd
 }
 
 func renderAlertReceivers(receivers []api.Receiver, now time.Time, p painter, width int) string {
@@ -128,13 +123,12 @@ func newReceiverAddCommand(c *console) *cobra.Command {
 			"  isonomia alerts receiver add admins mail smtp://bot@example.org \\\n" +
 			"    --secret-file password.txt --from bot@example.org --to ops@example.org\n" +
 			"  isonomia alerts receiver add sms command --severity critical -- /opt/sms",
-		Args:              between(2, -1),
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Args: between(2, -1),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			if err := parseReceiverArgs(&req, args); err != nil {
 				return err
 			}
-			if err := files.read(cmd.Context(), c, &req); err != nil {
+			if err := files.read(c, &req); err != nil {
 				return err
 			}
 			added, err := client.AddReceiver(cmd.Context(), req)
@@ -186,7 +180,7 @@ func hasURLPassword(raw string) (has bool) {
 	return has
 }
 
-func (f alertReceiverFiles) read(ctx context.Context, c *console, req *api.ReceiverRequest) (err error) {
+func (f alertReceiverFiles) read(c *console, req *api.ReceiverRequest) (err error) {
 	e := &req.Endpoint
 	if len(e.URLs) == 0 && state.ReceiverKind(req.Kind) != state.ReceiverCommand {
 		f.url = cmp.Or(f.url, "-")

@@ -17,7 +17,7 @@ func TestReceiverURLsAsSaved(t *testing.T) {
 	for how, text := range testkit.AsSaved("http://a.example.org \n\nhttp://b.example.org\n") {
 		file, req := filepath.Join(t.TempDir(), "urls"), api.ReceiverRequest{Kind: "alertmanager"}
 		os.WriteFile(file, text, 0o600)
-		if err := (alertReceiverFiles{url: file}).read(t.Context(), &console{}, &req); err != nil || !slices.Equal(req.Endpoint.URLs, []string{"http://a.example.org", "http://b.example.org"}) {
+		if err := (alertReceiverFiles{url: file}).read(&console{}, &req); err != nil || !slices.Equal(req.Endpoint.URLs, []string{"http://a.example.org", "http://b.example.org"}) {
 			t.Errorf("%s: %q, %v", how, req.Endpoint.URLs, err)
 		}
 	}

@@ -31,9 +31,8 @@ func newReconstructCommand(c *console) *cobra.Command {
 			"the newest journal. The command first shows what each node has, and which nodes do not respond.\n\n" +
 			"Changes from the last seconds before the loss may be missing. Running services are not restarted. The command refuses to run\n" +
 			"while any node still has a leader or a raft log.",
-		Example:           "  isonomia reconstruct\n  isonomia reconstruct --from n2\n  isonomia reconstruct --yes --json",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia reconstruct\n  isonomia reconstruct --from n2\n  isonomia reconstruct --yes --json",
+		Args:    noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			return rebuild(c, cmd, client, rebuilding[api.Reconstruction]{
 				key: &key, yes: yes, question: "Rebuild the cluster from this journal?", render: renderReconstruction,
@@ -90,11 +89,7 @@ func rebuild[R any](c *console, cmd *cobra.Command, client *api.Client, b rebuil
 	if err != nil {
 		return err
 	}
-	if c.json {
-		return c.printJSON(done)
-	}
-	c.sayf("%s", b.done(done))
-	return nil
+	return c.printJSONOrSayf(done, "%s", b.done(done))
 }
 
 // recoveryKey is the cluster's recovery key, read from a file.

@@ -36,8 +36,7 @@ func newRecoverCommand(c *console) *cobra.Command {
 			recoverSiteHelp + "\n\n" + remotelogin.Help,
 		Example: "  isonomia recover\n  isonomia recover --recovery-key-file recovery.key\n  isonomia recover --yes --json\n" +
 			"  isonomia recover --from s3://backups/shop --recovery-key-file recovery.key",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Args: noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			if site.hasAnyFlag() {
 				return site.run(cmd.Context(), client, &key, yes)

@@ -20,17 +20,13 @@ import (
 )
 
 func newRemoteCommand(c *console) *cobra.Command {
-	cmd := &cobra.Command{
+	return withSubcommands(&cobra.Command{
 		Use:   "remote",
 		Short: "Add, list, change and remove backup destinations (remotes)",
 		Long: "A remote is a destination for backups: an S3 bucket, an SFTP server or a directory. The cluster backs up to every writable\n" +
 			"remote automatically.",
 		Example: "  isonomia backup remote add nas file:///mnt/nas/isonomia\n  isonomia backup remote list",
-		Args:    subcommandOnly,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(newRemoteAddCommand(c), newRemoteListCommand(c), newRemoteSetCommand(c), newRemoteRemoveCommand(c))
-	return cmd
+	}, newRemoteAddCommand(c), newRemoteListCommand(c), newRemoteSetCommand(c), newRemoteRemoveCommand(c))
 }
 
 type remoteFlags struct {
@@ -122,8 +118,7 @@ func newRemoteAddCommand(c *console) *cobra.Command {
 		Example: "  isonomia backup remote add nas file:///mnt/nas/isonomia\n" +
 			"  isonomia backup remote add s3 s3://backups/prod --lock 30d --keep 2y\n" +
 			"  isonomia backup remote add box sftp://me@example.org/~/prod --ssh-key-file key",
-		Args:              between(2, 2),
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Args: between(2, 2),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			f.req.ReadOnly = &f.readOnly
 			req, err := f.buildRequest(cmd.Context(), c, args[0], args[1])
@@ -156,9 +151,8 @@ func newRemoteSetCommand(c *console) *cobra.Command {
 			"are tested before they are saved. In a terminal, the command asks for confirmation if snapshots or backups would be lost.\n\n" +
 			"--writable makes this cluster the only cluster that writes to the remote and deletes its old backups. The cluster that wrote\n" +
 			"to the remote until now can make no more backups there.\n\n" + remotelogin.Help,
-		Example:           "  isonomia backup remote set s3 --login\n  isonomia backup remote set nas --keep 90d --limit-rate 2MiB\n  isonomia backup remote set nas --writable",
-		Args:              exactlyOne,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia backup remote set s3 --login\n  isonomia backup remote set nas --keep 90d --limit-rate 2MiB\n  isonomia backup remote set nas --writable",
+		Args:    exactlyOne,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) (err error) {
 			login = login || slices.ContainsFunc([]string{"ssh-key-file", "password-file", "host-key", "ca-file"}, cmd.Flags().Changed)
 			switch {
@@ -231,11 +225,10 @@ func printRemoteChange(c *console, r api.RemoteChanged, what string) error {
 
 func newRemoteListCommand(c *console) *cobra.Command {
 	return &cobra.Command{
-		Use:               "list",
-		Short:             "List the backup remotes",
-		Example:           "  isonomia backup remote list\n  isonomia backup remote list --json",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Use:     "list",
+		Short:   "List the backup remotes",
+		Example: "  isonomia backup remote list\n  isonomia backup remote list --json",
+		Args:    noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			list, err := client.Remotes(cmd.Context())
 			switch {
@@ -279,9 +272,8 @@ func newRemoteRemoveCommand(c *console) *cobra.Command {
 		Short: "Stop backing up to a remote",
 		Long: "Remove a remote (a backup destination), with its credentials and keys, from the cluster. The backups on the remote are not\n" +
 			"deleted, and the current recovery key can still decrypt them.",
-		Example:           "  isonomia backup remote remove nas",
-		Args:              exactlyOne,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia backup remote remove nas",
+		Args:    exactlyOne,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			if consent.dryRun {
 				return showRemotePlan(cmd.Context(), c, client, api.RemotePlanRequest{Remove: args[0]})

@@ -22,9 +22,8 @@ func newSnapshotSalvageCommand(c *console) *cobra.Command {
 			"If you give paths, the missing files below those paths are added to the running service. The path . means all files. No file\n" +
 			"is overwritten.\n\n" +
 			"--dismiss clears the problem writes_lost from isonomia status, and deletes nothing.",
-		Example:           "  isonomia snapshots salvage uploads\n  isonomia snapshots salvage uploads 2027/01\n  isonomia snapshots salvage uploads --dismiss",
-		Args:              between(1, math.MaxInt),
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia snapshots salvage uploads\n  isonomia snapshots salvage uploads 2027/01\n  isonomia snapshots salvage uploads --dismiss",
+		Args:    between(1, math.MaxInt),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) (err error) {
 			if req.Service, req.Generation, err = parseGeneration(args[0]); err != nil {
 				return err
@@ -127,9 +126,5 @@ func (c *console) startServiceWithoutData(ctx context.Context, client *api.Clien
 	if err != nil {
 		return err
 	}
-	if c.json {
-		return c.printJSON(done)
-	}
-	c.sayf("%s starts empty; see isonomia status.", oneLine(req.Service))
-	return nil
+	return c.printJSONOrSayf(done, "%s starts empty; see isonomia status.", oneLine(req.Service))
 }

@@ -20,19 +20,16 @@ const maxSecretInput = 1 << 20
 
 // newSecretCommand returns the command isonomia secret.
 func newSecretCommand(c *console) *cobra.Command {
-	cmd := &cobra.Command{
+	return withSubcommands(&cobra.Command{
 		Use:   "secret",
 		Short: "Set, list, show and remove passwords and keys for services",
 		Long: "Manage secrets, such as passwords and keys, for services. An HCL model refers to a secret as secret.NAME. The cluster stores secrets encrypted.\n" +
 			"Only managers, and the nodes that run a service which uses a secret, can read that secret.",
 		Example: "  isonomia secret set db-password < password.txt\n  isonomia secret list",
-		Args:    subcommandOnly,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return &api.Error{Code: api.CodeUsage, Message: "secret needs a subcommand: set, import, list, show, history or remove", Hint: "see isonomia secret --help"}
 		},
-	}
-	cmd.AddCommand(newSecretSetCommand(c), newSecretImportCommand(c), newSecretListCommand(c), newSecretShowCommand(c), newSecretHistoryCommand(c), newSecretRemoveCommand(c))
-	return cmd
+	}, newSecretSetCommand(c), withFileArguments(newSecretImportCommand(c)), newSecretListCommand(c), newSecretShowCommand(c), newSecretHistoryCommand(c), newSecretRemoveCommand(c))
 }
 
 func newSecretSetCommand(c *console) *cobra.Command {
@@ -106,7 +103,7 @@ func newSecretListCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the secrets of a system, without their values", Example: "  isonomia secret list\n  isonomia secret list --system shop",
 		Long: "List the secrets of a system, without their values. The list shows which services use each secret, and which workers could read it. Managers can read all secrets.",
-		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		Args: noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			all, err := client.Secrets(cmd.Context(), system)
 			if err != nil {

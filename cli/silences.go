@@ -22,9 +22,8 @@ func newSilenceCommand(c *console) *cobra.Command {
 		Long: "Suppress one alert, given by its id, or all alerts that match the flags. If a problem still exists when the silence ends,\n" +
 			"its alert is sent at that time.\n\n" +
 			"A critical problem stops the calls to heartbeat receivers even while it is silenced.",
-		Example:           "  isonomia alerts silence --on n3 --for 2h --why 'new disk'\n  isonomia alerts silence --system shop --code snapshot_overdue\n  isonomia alerts silence list",
-		Args:              oneOrNone,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Example: "  isonomia alerts silence --on n3 --for 2h --why 'new disk'\n  isonomia alerts silence --system shop --code snapshot_overdue\n  isonomia alerts silence list",
+		Args:    oneOrNone,
 		RunE: c.withAlerts(func(cmd *cobra.Command, client *api.Client, all api.Alerts, args []string) error {
 			req.Alert, req.System = cmp.Or(args...), cmp.Or(systems...)
 			switch i := slices.IndexFunc(all.Alerts, func(a api.Alert) bool { return a.ID == req.Alert }); {
@@ -58,11 +57,10 @@ func newSilenceCommand(c *console) *cobra.Command {
 
 func newSilenceListCommand(c *console) *cobra.Command {
 	return &cobra.Command{
-		Use:               "list",
-		Short:             "List the active silences",
-		Example:           "  isonomia alerts silence list",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Use:     "list",
+		Short:   "List the active silences",
+		Example: "  isonomia alerts silence list",
+		Args:    noArguments,
 		RunE: c.withAlerts(func(_ *cobra.Command, _ *api.Client, all api.Alerts, _ []string) error {
 			return c.printJSONOrText(all.Silences, renderSilences(all.Silences, c.now(), c.paint(), c.wrapWidth()))
 		}),
@@ -71,11 +69,10 @@ func newSilenceListCommand(c *console) *cobra.Command {
 
 func newSilenceEndCommand(c *console) *cobra.Command {
 	return &cobra.Command{
-		Use:               "end ID",
-		Short:             "End a silence",
-		Example:           "  isonomia alerts silence end k3xq7a2mfd",
-		Args:              exactlyOne,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Use:     "end ID",
+		Short:   "End a silence",
+		Example: "  isonomia alerts silence end k3xq7a2mfd",
+		Args:    exactlyOne,
 		RunE: c.withAlerts(func(cmd *cobra.Command, client *api.Client, all api.Alerts, args []string) error {
 			id, system := args[0], ""
 			if i := slices.IndexFunc(all.Silences, func(s api.Silence) bool { return s.ID == id }); i >= 0 {

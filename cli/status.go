@@ -25,14 +25,9 @@ func newStatusCommand(c *console) *cobra.Command {
 			"the cluster, with each cause above its consequences. Problems do not affect the exit code.\n\n" +
 			"The cluster's leader confirms the answer, so the status includes every accepted change. With --stale, the node reports its\n" +
 			"own information instead, and shows how old that information is. --stale also works while the cluster has no leader.",
-		Example:           "  isonomia status\n  isonomia status --json | jq .settled\n  isonomia status --all --json | jq .problems\n  isonomia status --stale --node /var/lib/isonomia/api.sock",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			client, err := c.client()
-			if err != nil {
-				return err
-			}
+		Example: "  isonomia status\n  isonomia status --json | jq .settled\n  isonomia status --all --json | jq .problems\n  isonomia status --stale --node /var/lib/isonomia/api.sock",
+		Args:    noArguments,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			if all && cmd.Flags().Changed("system") {
 				return usagef("use only one of the two flags", "--all and --system contradict each other")
 			}
@@ -50,15 +45,11 @@ func newStatusCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if c.json {
-				if status.Instances == nil {
-					status.Instances = []api.Instance{}
-				}
-				return c.printJSON(status)
+			if status.Instances == nil {
+				status.Instances = []api.Instance{}
 			}
-			_, err = c.out.Write([]byte(c.addContextToHintCommands(renderStatus(status, c.now(), c.paint(), c.wrapWidth()))))
-			return err
-		},
+			return c.printJSONOrText(status, c.addContextToHintCommands(renderStatus(status, c.now(), c.paint(), c.wrapWidth())))
+		}),
 	}
 	systemFlag(cmd, &system)
 	cmd.Flags().BoolVar(&all, "all", false, "show all systems (deployed projects)")

@@ -32,11 +32,7 @@ func (c *console) showUsageHistory(ctx context.Context, client *api.Client, view
 	if err != nil {
 		return err
 	}
-	if c.json {
-		return c.printJSON(report)
-	}
-	_, err = fmt.Fprint(c.out, topHistoryView{view, report, c.paint()}.render())
-	return err
+	return c.printJSONOrText(report, topHistoryView{view, report, c.paint()}.render())
 }
 
 // topHistoryView renders the past usage that "top --since" shows.

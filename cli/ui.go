@@ -30,7 +30,7 @@ func newUICommand(c *console) *cobra.Command {
 			"permissions.\n\n" +
 			"To open the dashboard from another computer, forward any local port to it, for example: ssh -L 7879:127.0.0.1:7879 HOST",
 		Example: "  isonomia ui --open\n  isonomia ui --port 9000 --json",
-		Args:    noArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		Args:    noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			if port < 0 || port > math.MaxUint16 {
 				return usagef("for example --port 9000", "--port must be between 0 and %d", math.MaxUint16)

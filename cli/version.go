@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"fmt"
-	"io"
 	"runtime"
 	"time"
 
@@ -14,26 +13,21 @@ import (
 
 func newVersionCommand(c *console) *cobra.Command {
 	return &cobra.Command{
-		Use:               "version",
-		Short:             "Print the versions of this program and of the node",
-		Example:           "  isonomia version",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Use:     "version",
+		Short:   "Print the versions of this program and of the node",
+		Example: "  isonomia version",
+		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			remote := askVersion(cmd.Context(), c)
-			if c.json {
-				return c.printJSON(struct {
-					Version string       `json:"version"`
-					Go      string       `json:"go"`
-					Node    *api.Version `json:"node,omitempty"`
-				}{ownVersion(), runtime.Version(), remote})
-			}
 			text := fmt.Sprintf("isonomia %s (%s)\n", ownVersion(), runtime.Version())
 			if remote != nil {
 				text += fmt.Sprintf("node %s runs %s (%s)\n", oneLine(remote.Node), oneLine(remote.Version), oneLine(remote.Go))
 			}
-			_, err := io.WriteString(c.out, text)
-			return err
+			return c.printJSONOrText(struct {
+				Version string       `json:"version"`
+				Go      string       `json:"go"`
+				Node    *api.Version `json:"node,omitempty"`
+			}{ownVersion(), runtime.Version(), remote}, text)
 		},
 	}
 }

@@ -16,10 +16,10 @@ type containerSettings map[string]map[string]string
 
 // targetMachine is a machine in Disnix's infrastructure model. It becomes a node.
 type targetMachine struct {
-	disnixName, name string // the name in Disnix, and the name in the model
-	system           string // the Nix system, such as x86_64-linux
-	properties       map[string]string
-	containers       containerSettings
+	name       string // the name in the model
+	system     string // the Nix system, such as x86_64-linux
+	properties map[string]string
+	containers containerSettings
 }
 
 // service is a Disnix service. It merges the manifest's entries for one name, of which there is one per platform.
@@ -61,7 +61,7 @@ func readSystem(root *xmlElement) (*disnixSystem, error) {
 		if s.targets[e.nixAttributeName()] != nil {
 			return nil, e.errorf("target %q appears twice in the manifest", e.nixAttributeName())
 		}
-		s.targets[e.nixAttributeName()] = &targetMachine{disnixName: e.nixAttributeName(), system: e.childText("system"), properties: e.child("properties").flattenAttributeSet(","), containers: readContainers(e.child("containers"))}
+		s.targets[e.nixAttributeName()] = &targetMachine{system: e.childText("system"), properties: e.child("properties").flattenAttributeSet(","), containers: readContainers(e.child("containers"))}
 		for _, tag := range disnixConnectionTags {
 			e.child(tag)
 		}
