@@ -9,12 +9,14 @@ import (
 	"os"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/isonomia-mesh/isonomia/internal/net/localsock"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-const localRetryInterval = 100 * time.Millisecond
+const (
+	localRetryInterval = 100 * time.Millisecond
+	rootCgroup         = 1 // id of the control group of the kernel's threads
+)
 
 // drbdConnector makes the loopback connections to this node's DRBD, and checks that they really reach DRBD. Its methods wait without a timeout.
 type drbdConnector struct {
@@ -44,7 +46,7 @@ func (k drbdConnector) acceptDRBDConnection(ctx context.Context, door *net.TCPLi
 		if err != nil {
 			return nil, err
 		}
-		if err = k.checkSocketIsDRBD(c.RemoteAddr().(*net.TCPAddr).AddrPort(), k.pair.Relay, unix.BPF_TCP_ESTABLISHED); err == nil {
+		if err = k.checkSocketIsDRBD(c.RemoteAddr().(*net.TCPAddr).AddrPort(), k.pair.Relay, false); err == nil {
 			return c, nil
 		}
 		c.Close()
@@ -70,23 +72,25 @@ func (k drbdConnector) dial(ctx context.Context) (*net.TCPConn, error) {
 }
 
 func (k drbdConnector) isDRBDListening() bool {
-	err := k.checkSocketIsDRBD(k.pair.Own, netip.AddrPortFrom(netip.IPv4Unspecified(), 0), unix.BPF_TCP_LISTEN)
-	if err != nil && !errors.Is(err, unix.ENOENT) {
+	err := k.checkSocketIsDRBD(k.pair.Own, netip.AddrPortFrom(netip.IPv4Unspecified(), 0), true)
+	if err != nil && !errors.Is(err, localsock.ErrNotFound) {
 		k.report(fmt.Errorf("the mirror's relay process does not connect to %s, because the listener there may not be DRBD: %w", k.pair.Own, err))
 	}
 	return err == nil
 }
 
 // checkSocketIsDRBD returns an error unless a socket belongs to the kernel. Root as owner is not enough, as root's daemons connect for others.
-func (k drbdConnector) checkSocketIsDRBD(local, remote netip.AddrPort, state uint8) error {
-	switch o, err := lookUpSocketOwner(local, remote); {
+func (k drbdConnector) checkSocketIsDRBD(local, remote netip.AddrPort, listens bool) error {
+	o, err := localsock.FindOnLoopback(localsock.TCP, local, remote)
+	cgroup := uint32(o.Cgroup) // the upper 32 bits may hold a generation number
+	switch {
 	case err != nil:
 		return fmt.Errorf("the owner of its socket cannot be checked with the kernel module tcp_diag: %w", err)
-	case o.state != state || o.inode == 0: // a closed socket appears to belong to root
+	case listens && !o.Listening || !listens && !o.Established || o.Inode == 0: // a closed socket appears to belong to root
 		return errors.New("its socket was closed before the owner could be checked")
-	case k.pair.Simulated && int(o.uid) == os.Geteuid():
-	case o.uid != 0 || o.cgroup > rootCgroup:
-		return fmt.Errorf("its socket belongs to user %d in control group %d, not to the kernel", o.uid, o.cgroup)
+	case k.pair.Simulated && int(o.UID) == os.Geteuid():
+	case o.UID != 0 || cgroup > rootCgroup:
+		return fmt.Errorf("its socket belongs to user %d in control group %d, not to the kernel", o.UID, cgroup)
 	}
 	return nil
 }

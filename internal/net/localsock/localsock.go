@@ -49,6 +49,7 @@ func (p Protocol) String() string {
 type Socket struct {
 	Established, Listening bool
 	RemotePort             uint16 // 0 if the socket is not connected
+	UID, Inode             uint32 // both are 0 if no process has the socket
 	// Cgroup is the id of the control group in which the socket was created. It is 0 for a closed connection that lingers, as in TIME_WAIT.
 	Cgroup   uint64
 	Priority uint32 // the socket's SO_PRIORITY option
@@ -59,6 +60,16 @@ var ErrNotFound error = unix.ENOENT
 
 // Find returns the socket that would receive a packet from remote to local. The result may be a listening socket.
 func Find(protocol Protocol, local, remote netip.AddrPort) (Socket, error) {
+	return find(protocol, local, remote, 0)
+}
+
+// FindOnLoopback is Find for a packet that arrives on the loopback interface. Find would miss a listener that is bound to that interface.
+func FindOnLoopback(protocol Protocol, local, remote netip.AddrPort) (Socket, error) {
+	const loopbackIndex = 1
+	return find(protocol, local, remote, loopbackIndex)
+}
+
+func find(protocol Protocol, local, remote netip.AddrPort, device uint32) (Socket, error) {
 	if protocol == UDP { // for UDP, the kernel interprets the request's two addresses in reverse
 		local, remote = remote, local
 	}
@@ -66,6 +77,7 @@ func Find(protocol Protocol, local, remote netip.AddrPort) (Socket, error) {
 	if local.Addr().Unmap().Is4() {
 		r.Family = unix.AF_INET
 	}
+	r.ID.Interface = device
 	binary.BigEndian.PutUint16(r.ID.RemotePort[:], remote.Port())
 	copy(r.ID.Local[:], local.Addr().Unmap().AsSlice())
 	copy(r.ID.Remote[:], remote.Addr().Unmap().AsSlice())
@@ -97,7 +109,7 @@ type (
 	socketID struct {
 		LocalPort, RemotePort [2]byte
 		Local, Remote         [16]byte
-		_                     uint32
+		Interface             uint32
 		Cookie                uint64
 	}
 	diagRequest struct {
@@ -111,7 +123,8 @@ type (
 	diagResponse struct {
 		_, State, _, _ uint8
 		ID             socketID
-		_              [5]uint32
+		_              [3]uint32
+		UID, Inode     uint32
 	}
 )
 
@@ -152,7 +165,7 @@ func parseSocket(data []byte) (Socket, error) {
 	if err != nil {
 		return Socket{}, err
 	}
-	s := Socket{Established: a.State == unix.BPF_TCP_ESTABLISHED, Listening: a.State == unix.BPF_TCP_LISTEN, RemotePort: binary.BigEndian.Uint16(a.ID.RemotePort[:])}
+	s := Socket{Established: a.State == unix.BPF_TCP_ESTABLISHED, Listening: a.State == unix.BPF_TCP_LISTEN, RemotePort: binary.BigEndian.Uint16(a.ID.RemotePort[:]), UID: a.UID, Inode: a.Inode}
 	attributes, err := nl.ParseRouteAttr(data[size:])
 	for _, attribute := range attributes {
 		switch attribute.Attr.Type {
