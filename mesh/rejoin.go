@@ -71,10 +71,7 @@ func newRejoin(m *Mesh) *rejoin {
 
 // wake requests a round now.
 func (r *rejoin) wake() {
-	select {
-	case r.woken <- struct{}{}:
-	default:
-	}
+	wait.Wake(r.woken)
 }
 
 // lost schedules the first try of a node that gossip has declared failed. If it lives, it usually refutes that sooner.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
@@ -175,10 +176,7 @@ func (f *feed) readPings() {
 		if _, err := f.conn.Read(b[:]); err != nil || b[0] != pingByte {
 			return
 		}
-		select {
-		case f.pings <- struct{}{}:
-		default:
-		}
+		wait.Wake(f.pings)
 	}
 }
 

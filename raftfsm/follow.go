@@ -104,10 +104,7 @@ func (n *Node) Following() string {
 
 // suspect records that the leader did not answer. The feed may be dead, and the leader that it named out of date.
 func (f *following) suspect() {
-	select {
-	case f.doubt <- struct{}{}:
-	default:
-	}
+	wait.Wake(f.doubt)
 }
 
 // isServer reports whether this node is in its own copy of raft's configuration.
@@ -164,14 +161,8 @@ func (f *following) run() {
 
 // sleep waits for d. It returns false if the node closes first.
 func (f *following) sleep(d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-f.n.closing:
-		return false
-	}
+	wait.For(context.Background(), d, f.n.closing)
+	return !isClosed(f.n.closing)
 }
 
 // rest drops the follower's state on a raft server: the leader named by the feed, and the files once raft's log has caught up.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
@@ -120,10 +121,7 @@ func (m *machine) entry(s *state.State, l *raft.Log) (*state.State, any) {
 	}
 	if m.every > 0 && next.Index/m.every != s.Index/m.every {
 		m.comparedBefore.Store(m.compareAt.Swap(next))
-		select {
-		case m.newCompareAt <- struct{}{}:
-		default:
-		}
+		wait.Wake(m.newCompareAt)
 	}
 	return next, results
 }
@@ -270,10 +268,7 @@ func (n *notifier) tell() {
 	close(n.changed)
 	n.changed = make(chan struct{})
 	for w := range n.wakes {
-		select {
-		case w <- struct{}{}:
-		default: // a wake-up is already pending
-		}
+		wait.Wake(w) // a wake-up is already pending
 	}
 }
 

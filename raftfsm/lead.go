@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -16,23 +17,13 @@ func (n *Node) Lead(ctx context.Context, f func(ctx context.Context, term uint64
 	for ctx.Err() == nil && !isClosed(n.dead) {
 		r, changed := n.roles.look()
 		if !r.Leading || n.Err() != nil {
-			idle(ctx, n.dead, changed, nil)
+			wait.Until(ctx, time.Time{}, n.dead, changed)
 			continue
 		}
 		n.leadTerm(ctx, r.Term, f)
 		if now, changed := n.roles.look(); now == r {
-			idle(ctx, n.dead, changed, time.After(n.cfg.Timing.Heartbeat))
+			wait.For(ctx, n.cfg.Timing.Heartbeat, n.dead, changed)
 		}
-	}
-}
-
-// idle waits for a change of role, a timer that may be nil, or the end of ctx or the node.
-func idle(ctx context.Context, dead, changed <-chan struct{}, timer <-chan time.Time) {
-	select {
-	case <-changed:
-	case <-timer:
-	case <-ctx.Done():
-	case <-dead:
 	}
 }
 

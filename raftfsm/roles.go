@@ -4,6 +4,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
 // role is this server's view of leadership at one moment.
@@ -31,10 +33,7 @@ func newRoles(id string, r *raft.Raft) *roles {
 	rs.obs = raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
 		case raft.RaftState, raft.LeaderObservation:
-			select {
-			case rs.wake <- struct{}{}:
-			default:
-			}
+			wait.Wake(rs.wake)
 		}
 		return false
 	})

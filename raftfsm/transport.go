@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"context"
 	"errors"
 	"io"
 	"sync"
@@ -8,6 +9,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
 var (
@@ -244,17 +247,11 @@ func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 // spare. hold waits at most four times, because raft checks only between heartbeats whether it still leads.
 func (t *transport) hold(id raft.ServerID, term uint64) {
 	for range 4 {
-		wait, hurry := t.untilDue(id, term)
-		if wait <= 0 {
+		left, hurry := t.untilDue(id, term)
+		if left <= 0 {
 			return
 		}
-		due := time.NewTimer(wait)
-		select {
-		case <-due.C:
-		case <-hurry:
-		case <-t.done:
-		}
-		due.Stop()
+		wait.For(context.Background(), left, hurry, t.done)
 	}
 }
 

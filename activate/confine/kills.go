@@ -1,6 +1,7 @@
 package confine
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
 // Kills counts the OOM kills in a cgroup.
@@ -115,11 +117,9 @@ func (g *Group) OnOutOfMemory(f func()) (err error) {
 				return
 			}
 			// An out-of-memory event also fires for parent cgroups. Such an event concerns this cgroup only if one of its processes is killed.
-			for give := time.Now().Add(oomKillDelay); time.Now().Before(give); time.Sleep(5 * time.Millisecond) {
-				if g.OutOfMemory() {
-					f()
-					return
-				}
+			if wait.Retry(context.Background(), oomKillDelay, 5*time.Millisecond, g.OutOfMemory) {
+				f()
+				return
 			}
 		}
 	}()

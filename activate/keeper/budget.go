@@ -10,6 +10,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/shortage"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
 const (
@@ -82,12 +83,8 @@ func (k *keeper) enforceMemoryBudget(ctx context.Context) {
 	if k.budget.Budget != nil {
 		defer k.budget.Close()
 	}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(l.runIteration()):
-		}
+	for ctx.Err() == nil {
+		wait.For(ctx, l.runIteration())
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/net/gateway"
 	"github.com/isonomia-mesh/isonomia/activate/net/hosts"
 	"github.com/isonomia-mesh/isonomia/activate/oci"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
 // maxInstances is how many starts are kept, the exited ones that nobody has forgotten included.
@@ -310,10 +311,7 @@ func (w *watcher) mark(id string) {
 		return
 	}
 	w.dirty[id] = struct{}{}
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
+	wait.Wake(w.wake)
 }
 
 // changed wakes the watchers of id.

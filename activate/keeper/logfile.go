@@ -2,6 +2,7 @@ package keeper
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/budget"
 )
 
@@ -64,10 +66,7 @@ func (l *logFile) awaitRoom(stream byte, patience time.Duration) {
 	}
 	emptied := l.emptied
 	l.mu.Unlock()
-	select {
-	case <-emptied:
-	case <-time.After(patience):
-	}
+	wait.For(context.Background(), patience, emptied)
 }
 
 // append adds a record to what is to be written, or returns false if the disk is too far behind.
@@ -232,12 +231,8 @@ func (l *logFile) sync(patience time.Duration) {
 	l.mu.Lock()
 	idle := l.idle
 	l.mu.Unlock()
-	if idle == nil {
-		return
-	}
-	select {
-	case <-idle:
-	case <-time.After(patience):
+	if idle != nil {
+		wait.For(context.Background(), patience, idle)
 	}
 }
 

@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -16,6 +17,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -227,10 +229,7 @@ func (k *keeper) noticed(in *instance, n notice, pid int) {
 	news := *now != before
 	in.mu.Unlock()
 	if matters {
-		select {
-		case in.said <- struct{}{}:
-		default:
-		}
+		wait.Wake(in.said)
 	}
 	if news {
 		k.changed(in.spec.ID)
@@ -299,11 +298,7 @@ func (k *keeper) settled(in *instance) {
 		_, err = c.Write([]byte(barrierName + "=" + barrier))
 		return err
 	})
-	if err != nil {
-		return
-	}
-	select {
-	case <-seen:
-	case <-time.After(time.Second):
+	if err == nil {
+		wait.For(context.Background(), time.Second, seen)
 	}
 }

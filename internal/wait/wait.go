@@ -101,3 +101,11 @@ func Ticks(ctx context.Context, period time.Duration) iter.Seq[time.Time] {
 		}
 	}
 }
+
+// Wake signals on a buffered channel without blocking. A signal that still waits there stands for this one too.
+func Wake(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/internal/locks"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/scancache"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
@@ -124,10 +125,7 @@ func (x *writing) flushBeside() (wait func()) {
 // wrote counts bytes of files.
 func (x *writing) wrote(n uint64) {
 	if x.written.Add(n)%flushEvery < n && x.dirty.Load() > x.each { // few files are synced one by one instead
-		select {
-		case x.flush <- struct{}{}:
-		default:
-		}
+		wait.Wake(x.flush)
 	}
 }
 

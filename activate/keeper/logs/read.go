@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
 // followEvery is how often a followed log is polled.
@@ -48,11 +50,7 @@ func Read(ctx context.Context, dir, name string, opts Options) iter.Seq2[Line, e
 			case !opts.Follow:
 				return
 			default:
-				select {
-				case <-ctx.Done():
-					return
-				case <-time.After(followEvery):
-				}
+				wait.For(ctx, followEvery)
 			}
 			if ctx.Err() != nil {
 				return

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
 const (
@@ -31,9 +33,7 @@ func Await(ctx context.Context, within time.Duration, ask func() error) error {
 		if err == nil || time.Now().After(end) {
 			return err
 		}
-		select {
-		case <-time.After(askAgain):
-		case <-ctx.Done():
+		if wait.For(ctx, askAgain); ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/modules/dbserver"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
 const (
@@ -77,9 +78,7 @@ func (s server) openConsistentView(ctx context.Context, name string, attempts, l
 		if !errors.As(err, &busy) || n == attempts || n >= minFreezeAttempts && time.Now().After(end) {
 			return nil, err
 		}
-		select {
-		case <-time.After(min(time.Since(began), maxFreezeRetryPause)): // let the application run
-		case <-ctx.Done():
+		if wait.For(ctx, min(time.Since(began), maxFreezeRetryPause)); ctx.Err() != nil { // let the application run
 			return nil, errors.Join(context.Cause(ctx), err)
 		}
 	}

@@ -32,6 +32,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/registry"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/migration"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -223,19 +224,13 @@ func (m *Module) stop(ctx context.Context, in activate.Instance) error {
 	return m.Deactivate(in)
 }
 
-func (c component) close(ctx context.Context, patience time.Duration) error {
-	end := time.Now().Add(patience)
-	for {
-		_, err := c.ask(ctx, admits(c.name, false)+fmt.Sprintf("SELECT json_build_array(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE datname = %s;\n", literal(c.name))+
+func (c component) close(ctx context.Context, patience time.Duration) (err error) {
+	wait.Retry(ctx, patience, 50*time.Millisecond, func() bool {
+		_, err = c.ask(ctx, admits(c.name, false)+fmt.Sprintf("SELECT json_build_array(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE datname = %s;\n", literal(c.name))+
 			rename(c.name, c.name+stopped))
-		if err == nil || time.Now().After(end) || ctx.Err() != nil {
-			return err
-		}
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-ctx.Done():
-		}
-	}
+		return err == nil
+	})
+	return err
 }
 
 // Delete drops the database and what it replaced, if it is garbage.

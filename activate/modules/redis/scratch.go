@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -114,7 +115,7 @@ func (s scratchServer) run(ctx context.Context, conf string, use func(*conn) err
 
 // connectWhenLoaded returns a connection once the server has read its files.
 func (s scratchServer) connectWhenLoaded(ctx context.Context, socket string) (*conn, error) {
-	for {
+	for ; ctx.Err() == nil; wait.For(ctx, scratchPollInterval) {
 		if c, err := dialPlain(ctx, "unix", socket); err == nil {
 			c.renamed = s.w.renamed
 			_, _ = c.do("AUTH", ownUser, scratchSecret) // the error is ignored, because AUTH is needed only if there is an ACL file
@@ -123,12 +124,8 @@ func (s scratchServer) connectWhenLoaded(ctx context.Context, socket string) (*c
 			}
 			c.close()
 		}
-		select {
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		case <-time.After(scratchPollInterval):
-		}
 	}
+	return nil, context.Cause(ctx)
 }
 
 type logTail []byte

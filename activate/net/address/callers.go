@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
 // Usage says how much an address is in use. Health checks connect to the instance port, so they do not count.
@@ -101,10 +103,7 @@ func (w *waiting) note(at netip.AddrPort, somebody bool) {
 		delete(w.at, at)
 	}
 	for c := range w.watchers {
-		select {
-		case c <- struct{}{}:
-		default:
-		}
+		wait.Wake(c)
 	}
 }
 

@@ -70,10 +70,7 @@ func (f *Files) readInotifyEvents(events *os.File, changed chan<- struct{}) {
 		for rest := buf[:n]; len(rest) >= header; {
 			end := header + binary.NativeEndian.Uint32(rest[lengthAt:])
 			if f.forceSourceReload(unix.ByteSliceToString(rest[header:end])) {
-				select {
-				case changed <- struct{}{}:
-				default:
-				}
+				wait.Wake(changed)
 			}
 			rest = rest[end:]
 		}

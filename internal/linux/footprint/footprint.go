@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
 const (
@@ -30,16 +32,9 @@ func Release() {
 // ReleaseAfterBursts calls Release each time that a burst of allocations has ended, until ctx ends. The start of the process counts as
 // a burst. A steady load never causes a call, because the process would need the memory again at once.
 func ReleaseAfterBursts(ctx context.Context) {
-	ticker := time.NewTicker(sampleInterval)
-	defer ticker.Stop()
 	allocated := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 	bursts := allocationBurstDetector{peak: minBurstBytes}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for wait.For(ctx, sampleInterval); ctx.Err() == nil; wait.For(ctx, sampleInterval) {
 		metrics.Read(allocated)
 		if bursts.hasBurstEnded(allocated[0].Value.Uint64()) {
 			Release()
