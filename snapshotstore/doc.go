@@ -20,7 +20,7 @@
 //
 // # The directory of a store (pack.go)
 //
-//	DIR/lock               locked with flock: one writer, or many readers
+//	DIR/lock               locked with flock by the process that uses the store
 //	DIR/store              "isonomia store 1\n"
 //	DIR/scans/state-NAME   scan caches of PutState: see package scancache. They may be deleted
 //	DIR/scans/warm-NAME    the same, of warm copies of RestoreState

@@ -8,12 +8,11 @@ import (
 
 // Reasons that callers may test for, with errors.Is.
 var (
-	ErrMissing  = errors.New("object is not in the store")
-	ErrInUse    = errors.New("the node's store is in use by another process")
-	ErrReadOnly = errors.New("the node's store is open for reading only")
-	ErrClosed   = errors.New("store is closed")
-	ErrNoKey    = errors.New("the node's store has no encryption key for the object")
-	ErrFormat   = errors.New("unknown store format")
+	ErrMissing = errors.New("object is not in the store")
+	ErrInUse   = errors.New("the node's store is in use by another process")
+	ErrClosed  = errors.New("store is closed")
+	ErrNoKey   = errors.New("the node's store has no encryption key for the object")
+	ErrFormat  = errors.New("unknown store format")
 )
 
 // MissingError names an object that the store does not have. It is ErrMissing.

@@ -18,7 +18,7 @@ import (
 func (ps *packs) load() error {
 	byState := map[string][]uint32{}
 	files, err := os.ReadDir(ps.dir)
-	if err != nil && !(ps.opts.ReadOnly && errors.Is(err, fs.ErrNotExist)) {
+	if err != nil {
 		return err
 	}
 	for _, f := range files {
@@ -59,9 +59,6 @@ func parsePackName(name string) (num uint32, state string, ok bool) {
 }
 
 func (ps *packs) dropTemps(nums []uint32) error {
-	if ps.opts.ReadOnly {
-		return nil
-	}
 	for _, num := range nums {
 		if err := ps.disk.Remove(ps.packPath(num, disk.TempSuffix)); err != nil {
 			return err
@@ -102,10 +99,6 @@ func (ps *packs) loadOpen(num uint32) error {
 	entries, end := scanRecords(f, size, ps.goodRecord)
 	f.Close()
 	p := &pack{num: num, created: ps.tickOf(created), size: end}
-	if ps.opts.ReadOnly {
-		ps.addPack(p, entries, ps.index.set)
-		return nil
-	}
 	if len(entries) == 0 {
 		return ps.disk.Remove(path)
 	}
@@ -190,9 +183,6 @@ func (ps *packs) loadAside() error {
 		num, id, ok := parseAside(f.Name())
 		l, here := ps.index.lookup(id)
 		if !ok || here && (ps.files[num] == nil || l.pack == num && ps.isGood(id, l)) {
-			if ps.opts.ReadOnly {
-				continue
-			}
 			if err := ps.disk.Remove(filepath.Join(ps.asideDir, f.Name())); err != nil {
 				return err
 			}

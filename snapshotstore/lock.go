@@ -1,33 +1,28 @@
 package snapshotstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"golang.org/x/sys/unix"
 )
 
-// lockDir locks a store: shared for readers, exclusive for the writer. The kernel unlocks it when the process dies,
+// lockDir locks a store for this process. The kernel unlocks it when the process dies,
 // however it dies.
-func lockDir(dir, path string, shared bool) (*os.File, error) {
-	flags, how := os.O_RDWR|os.O_CREATE, unix.LOCK_EX
-	if shared {
-		flags, how = os.O_RDONLY, unix.LOCK_SH
-	}
-	f, err := os.OpenFile(path, flags, 0o600)
+func lockDir(dir string) (*os.File, error) {
+	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("open store %q: %w", dir, err)
 	}
-	err = unix.Flock(int(f.Fd()), how|unix.LOCK_NB)
-	for err == unix.EINTR {
-		err = unix.Flock(int(f.Fd()), how|unix.LOCK_NB)
+	for err = unix.EINTR; errors.Is(err, unix.EINTR); {
+		err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	}
 	if err == nil {
-		if !shared {
-			noteHolder(f)
-		}
+		noteHolder(f)
 		return f, nil
 	}
 	defer f.Close()
@@ -53,9 +48,5 @@ func readHolder(f *os.File) string {
 // unlockDir unlocks a store explicitly. Closing the file is not enough: a child process that is being started shares
 // the lock until its exec.
 func unlockDir(f *os.File) error {
-	err := unix.Flock(int(f.Fd()), unix.LOCK_UN)
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
-	return err
+	return cmp.Or(unix.Flock(int(f.Fd()), unix.LOCK_UN), f.Close())
 }

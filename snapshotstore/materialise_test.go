@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
@@ -58,15 +59,15 @@ func TestMaterialiseRefusesWhatIsNotOurs(t *testing.T) {
 	b := putTree(t, s, files(t, map[string]string{"x": "y"}))
 	dest := filepath.Join(outDir(t), "out")
 	check(t, os.Mkdir(dest, 0o755))
-	if err := s.Materialise(ctxb, a.Root, dest); !errors.Is(err, ErrExists) {
+	if err := s.Materialise(ctxb, a.Root, dest); !errors.Is(err, directory.ErrExists) {
 		t.Fatal(err)
 	}
-	if err := s.RemoveTree(dest); !errors.Is(err, ErrExists) {
+	if err := s.RemoveTree(dest); !errors.Is(err, directory.ErrExists) {
 		t.Fatal(err)
 	}
 	check(t, os.Remove(dest))
 	check(t, s.Materialise(ctxb, a.Root, dest))
-	if err := s.Materialise(ctxb, b.Root, dest); !errors.Is(err, ErrExists) {
+	if err := s.Materialise(ctxb, b.Root, dest); !errors.Is(err, directory.ErrExists) {
 		t.Fatal(err)
 	}
 }

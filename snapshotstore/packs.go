@@ -72,11 +72,8 @@ func (ps *packs) close() (was bool, err error) {
 func (ps *packs) writable() error {
 	ps.mu.RLock()
 	defer ps.mu.RUnlock()
-	switch {
-	case ps.closed:
+	if ps.closed {
 		return ErrClosed
-	case ps.opts.ReadOnly:
-		return ErrReadOnly
 	}
 	return ps.index.err()
 }

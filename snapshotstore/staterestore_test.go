@@ -18,6 +18,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
@@ -51,7 +52,7 @@ func TestRestoreReplaces(t *testing.T) {
 	verified(t, s, info.Root, dest)
 	file := filepath.Join(filepath.Dir(dest), "file")
 	check(t, os.WriteFile(file, nil, 0o600))
-	if _, err := s.RestoreState(ctxb, info.Root, file, RestoreOptions{}); !errors.Is(err, ErrExists) {
+	if _, err := s.RestoreState(ctxb, info.Root, file, RestoreOptions{}); !errors.Is(err, directory.ErrExists) {
 		t.Fatal(err)
 	}
 }
@@ -132,18 +133,17 @@ func TestRestoreOwner(t *testing.T) {
 	if got, want := describeState(t, dest), describeState(t, dir); got != want {
 		t.Fatalf("got\n%s\nwant\n%s", got, want)
 	}
-	owner := &Owner{UID: 4242, GID: 4343}
+	verified(t, s, info.Root, dest)
+	check(t, filepath.WalkDir(dir, func(path string, _ os.DirEntry, err error) error {
+		return errors.Join(err, os.Lchown(path, 4242, 4343))
+	}))
+	check(t, unix.Chmod(filepath.Join(dir, "run/script"), 0o4751))
 	restore(t, s, info.Root, dest, RestoreOptions{Warm: true}) // the owner is what changes last: it takes set-uid away
-	restore(t, s, info.Root, dest, RestoreOptions{Owner: owner})
+	restore(t, s, putState(t, s, dir, StateOptions{NoCache: true}).Root, dest, RestoreOptions{})
 	if list := describeState(t, dest); strings.Contains(list, "1001:") || !strings.Contains(list, "104751 4242:4343") {
 		t.Fatal(list)
 	}
-	diffs, err := s.VerifyState(ctxb, info.Root, dest, VerifyOptions{Owner: owner})
-	check(t, err)
-	if len(diffs) != 0 {
-		t.Fatal(diffs)
-	}
-	diffs, err = s.VerifyState(ctxb, info.Root, dest, VerifyOptions{Most: 3})
+	diffs, err := s.VerifyState(ctxb, info.Root, dest, VerifyOptions{Most: 3})
 	check(t, err)
 	if len(diffs) != 3 || !strings.Contains(diffs[0].What, "owner 4242:4343") {
 		t.Fatal(diffs)

@@ -29,8 +29,6 @@ const (
 type Options struct {
 	// Keys of KeyedNaming: see UseKeys. Without one, the store refuses keyed objects (ErrNoKey).
 	Keys [][32]byte
-	// ReadOnly shares the store with other readers and changes nothing.
-	ReadOnly bool
 	// Grace is how long Collect spares an object after it was stored or looked up; default 10 minutes, negative for
 	// none. It must cover the time from an upload until the caller passes the new root to Collect.
 	Grace time.Duration
@@ -96,12 +94,10 @@ type Store struct {
 // another process uses the store, and ErrFormat for an unknown format.
 func Open(dir string, opts Options) (_ *Store, err error) {
 	s := newStoreAt(dir, opts.withDefaults())
-	if !s.opts.ReadOnly {
-		if err := s.makeDirs(); err != nil {
-			return nil, err
-		}
+	if err := s.makeDirs(); err != nil {
+		return nil, err
 	}
-	if s.lock, err = lockDir(dir, filepath.Join(dir, "lock"), s.opts.ReadOnly); err != nil {
+	if s.lock, err = lockDir(dir); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -117,7 +113,7 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 		return nil, err
 	}
 	err = s.packs.load()
-	if err == nil && !opts.ReadOnly {
+	if err == nil {
 		err = scancache.Trim(s.disk, filepath.Join(dir, "scans"))
 	}
 	if err != nil {
@@ -156,7 +152,7 @@ func (s *Store) makeDirs() error {
 func (s *Store) checkFormat() error {
 	path := filepath.Join(s.dir, "store")
 	have, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) && !s.opts.ReadOnly {
+	if errors.Is(err, fs.ErrNotExist) {
 		if err := s.writeFormat(); err != nil {
 			return fmt.Errorf("make store %q: %w", s.dir, err)
 		}
@@ -185,10 +181,7 @@ func (s *Store) Close() error {
 	if was {
 		return nil
 	}
-	if lerr := unlockDir(s.lock); err == nil {
-		err = lerr
-	}
-	if err != nil {
+	if err := cmp.Or(err, unlockDir(s.lock)); err != nil {
 		return fmt.Errorf("close store %q: %w", s.dir, err)
 	}
 	return nil

@@ -36,20 +36,11 @@ func TestLock(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "store")
 	s := openStore(t, dir, Options{})
 	info := putTree(t, s, sample(t))
-	for _, ro := range []bool{false, true} {
-		if _, err := Open(dir, Options{ReadOnly: ro}); !errors.Is(err, ErrInUse) || !strings.Contains(err.Error(), "pid") {
-			t.Fatalf("opened twice: %v", err)
-		}
+	if _, err := Open(dir, Options{}); !errors.Is(err, ErrInUse) || !strings.Contains(err.Error(), "pid") {
+		t.Fatalf("opened twice: %v", err)
 	}
 	check(t, s.Close())
-	a, b := openStore(t, dir, Options{ReadOnly: true}), openStore(t, dir, Options{ReadOnly: true})
-	mustHave(t, a, info.Root, true)
-	if _, err := b.PutTree(context.Background(), sample(t)); !errors.Is(err, ErrReadOnly) {
-		t.Fatal(err)
-	}
-	if _, err := Open(dir, Options{}); !errors.Is(err, ErrInUse) {
-		t.Fatalf("a writer beside readers: %v", err)
-	}
+	mustHave(t, openStore(t, dir, Options{}), info.Root, true)
 }
 
 func TestClosed(t *testing.T) {
@@ -183,7 +174,9 @@ func TestEveryFlippedBitIsFound(t *testing.T) {
 }
 
 func flippedIsFound(t *testing.T, dir, path string, at int, root ID, plains map[ID]string) {
-	s, err := Open(dir, Options{ReadOnly: true})
+	copied := t.TempDir() // a store moves what is damaged aside
+	check(t, os.CopyFS(copied, os.DirFS(dir)))
+	s, err := Open(copied, Options{})
 	if err != nil {
 		if !errors.Is(err, ErrFormat) {
 			t.Fatalf("%s byte %d: %v", path, at, err)

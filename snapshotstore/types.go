@@ -14,18 +14,14 @@ type (
 	EntryError = tree.EntryError
 	Change     = tree.Change
 
-	Owner          = directory.Owner
 	RestoreOptions = directory.RestoreOptions
 	RestoreInfo    = directory.RestoreInfo
 	VerifyOptions  = directory.VerifyOptions
 	Difference     = directory.Difference
 )
 
-// Errors of subpackages, for errors.Is.
-var (
-	ErrExists = directory.ErrExists
-	ErrTar    = archive.ErrTar
-)
+// ErrTar is archive.ErrTar, for errors.Is.
+var ErrTar = archive.ErrTar
 
 // ParseID reads what ID.String returns.
 func ParseID(s string) (ID, error) { return tree.ParseID(s) }

@@ -7,14 +7,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// expected returns the owner that an entry of a snapshot must have. ok is false if any owner will do, because only root
-// can change owners.
-func (o *Owner) expected(e *tree.Entry, isRoot bool) (owner Owner, ok bool) {
-	if o != nil {
-		return *o, true
-	}
-	return Owner{e.UID, e.GID}, isRoot
-}
+// hasOwnerOf reports whether a file has the user and group of an entry. That matters only to root, as nobody else can change owners.
+func (st *fileStat) hasOwnerOf(e *tree.Entry) bool { return st.uid == e.UID && st.gid == e.GID }
 
 // mode returns the permissions of an entry. Entries of a package are read-only.
 func (x *writing) mode(e *tree.Entry) uint32 {
@@ -33,9 +27,9 @@ func (d *outputDir) metaAt(x *output) error {
 	if err != nil {
 		return err
 	}
-	if o, ok := d.owner.expected(&x.Entry, d.isRoot); ok && (o != Owner{st.uid, st.gid}) {
+	if d.isRoot && !st.hasOwnerOf(&x.Entry) {
 		d.changed = true
-		if err := chownAt(d.f, x.Name, o.UID, o.GID); err != nil {
+		if err := chownAt(d.f, x.Name, x.UID, x.GID); err != nil {
 			return err
 		}
 	}
@@ -77,12 +71,10 @@ func (d *outputDir) finish(e *tree.Entry) error {
 // meta sets owner, mode and attributes of an open file or directory that st describes. It reports whether any was
 // different.
 func (x *writing) meta(f *os.File, e *tree.Entry, st *fileStat, fresh bool) (changed bool, err error) {
-	if x.version == tree.Snapshot {
-		if o, ok := x.owner.expected(e, x.isRoot); ok && (o != Owner{st.uid, st.gid}) {
-			changed = true
-			if err := f.Chown(int(o.UID), int(o.GID)); err != nil {
-				return true, err
-			}
+	if x.version == tree.Snapshot && x.isRoot && !st.hasOwnerOf(e) {
+		changed = true
+		if err := f.Chown(int(e.UID), int(e.GID)); err != nil {
+			return true, err
 		}
 	}
 	if mode := x.mode(e); changed || st.mode != mode { // chown clears set-uid

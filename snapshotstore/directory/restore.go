@@ -13,13 +13,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// Owner is a user and a group, by number.
-type Owner struct{ UID, GID uint32 }
-
 // RestoreOptions configure Restore.
 type RestoreOptions struct {
-	// Owner is given to every entry instead of the one in the snapshot.
-	Owner *Owner
 	// Warm builds a warm copy beside dest and leaves dest untouched. The next Restore to the same dest writes only the
 	// differences from that copy.
 	Warm bool
@@ -71,7 +66,7 @@ func (w *Writer) restore(ctx context.Context, root tree.ID, dest string, opts Re
 		return RestoreInfo{}, fmt.Errorf("the path to restore into is not a directory: %w", ErrExists)
 	}
 	x := w.writing(tree.Snapshot)
-	x.key, x.owner = key, opts.Owner
+	x.key = key
 	if err := w.warm(ctx, t, top, x, opts.Warm); err != nil {
 		return RestoreInfo{}, err
 	}

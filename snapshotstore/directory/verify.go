@@ -16,9 +16,6 @@ import (
 
 // VerifyOptions configure Verify.
 type VerifyOptions struct {
-	// Owner that every entry must have instead of the one in the snapshot. Without it, owners are compared if the
-	// process is root.
-	Owner *Owner
 	// Most is the maximum number of differences to return; default 100.
 	Most int
 }
@@ -30,6 +27,7 @@ func (d Difference) String() string { return d.Path + ": " + d.What }
 
 // Verify reads a directory and returns the first differences from a snapshot: in content, metadata and times. They are
 // in the order of tree.Reader.Walk. Verify needs the lists and directories of the snapshot, not its chunks.
+// It compares owners only if the process is root.
 func (w *Writer) Verify(ctx context.Context, root tree.ID, dir string, opts VerifyOptions) ([]Difference, error) {
 	diffs, err := w.verify(ctx, root, dir, opts)
 	if err != nil {
@@ -285,8 +283,8 @@ func (v *verifier) metaOpen(f *os.File, e *tree.Entry) ([]string, error) {
 }
 
 func (v *verifier) meta(e *tree.Entry, st *fileStat, xattrs []tree.Xattr) (what []string) {
-	if o, ok := v.opts.Owner.expected(e, v.isRoot); ok && (o != Owner{st.uid, st.gid}) {
-		what = append(what, fmt.Sprintf("owner %d:%d, not %d:%d", st.uid, st.gid, o.UID, o.GID))
+	if v.isRoot && !st.hasOwnerOf(e) {
+		what = append(what, fmt.Sprintf("owner %d:%d, not %d:%d", st.uid, st.gid, e.UID, e.GID))
 	}
 	if e.Kind != tree.Symlink && st.mode != e.Mode {
 		what = append(what, fmt.Sprintf("mode %04o, not %04o", st.mode, e.Mode))

@@ -44,7 +44,6 @@ const syncEachMost = 48
 type writing struct {
 	version tree.Version
 	key     *tree.Key // of a snapshot
-	owner   *Owner    // nil: use the owners in the tree
 	known   *scancache.Dir
 	next    *scancache.Writer // nil if no cache is written
 

@@ -77,8 +77,7 @@ func (d *outputDir) startFile(x *output, rel string) error {
 
 // hasMeta reports whether a file that the cache knows has the right metadata.
 func (d *outputDir) hasMeta(x *output) bool {
-	o, ok := d.owner.expected(&x.Entry, d.isRoot)
-	return (!ok || o == Owner{x.stat.uid, x.stat.gid}) && x.stat.mode == x.Mode && x.stat.mtime == x.Time &&
+	return (!d.isRoot || x.stat.hasOwnerOf(&x.Entry)) && x.stat.mode == x.Mode && x.stat.mtime == x.Time &&
 		slices.Equal(x.known.Entry.Xattrs, x.Xattrs)
 }
 

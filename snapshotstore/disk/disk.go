@@ -3,9 +3,12 @@
 package disk
 
 import (
+	"cmp"
 	"io"
 	"os"
 	"path/filepath"
+
+	"github.com/isonomia-mesh/isonomia/internal/durable"
 )
 
 // Disk changes files and directories.
@@ -37,14 +40,7 @@ func (OS) Reopen(path string) (File, error) { return os.OpenFile(path, os.O_RDWR
 func (OS) Rename(from, to string) error     { return os.Rename(from, to) }
 func (OS) Remove(path string) error         { return os.Remove(path) }
 
-func (OS) SyncDir(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	return d.Sync()
-}
+func (OS) SyncDir(path string) error { return durable.SyncDir(path) }
 
 // TempSuffix ends the names of files that are not complete. A store removes them when it is opened.
 const TempSuffix = ".tmp"
@@ -60,10 +56,7 @@ func WriteFile(d Disk, path string, data []byte) error {
 	if err == nil {
 		err = f.Sync()
 	}
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
-	if err == nil {
+	if err = cmp.Or(err, f.Close()); err == nil {
 		err = d.Rename(temp, path)
 	}
 	if err != nil {

@@ -90,7 +90,7 @@ func readRecorded(t *testing.T, r *Repository) {
 	check(t, verifyValues(t.Context(), r, refs[1]))
 	store, root, dest := newStore(t), must(r.Backup(t.Context(), refs[0])).Items[0].Roots[0], filepath.Join(t.TempDir(), "state")
 	check(t, store.Fetch(t.Context(), root, []snapshotstore.Source{r.Source(testScope)}, snapshotstore.FetchOptions{Patient: true}))
-	must(store.RestoreState(t.Context(), root, dest, snapshotstore.RestoreOptions{Owner: &snapshotstore.Owner{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}}))
+	must(store.RestoreState(t.Context(), root, dest, snapshotstore.RestoreOptions{}))
 	sameFiles(t, writeFiles(t, recordedFiles), dest)
 }
 
