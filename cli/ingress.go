@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/internal/text/words"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/api/message/hint"
@@ -168,11 +169,11 @@ func describeIngressPathRules(path api.IngressPath) string {
 	add(path.Protocol != "http", path.Protocol)
 	add(len(path.Allow) > 0, "from "+strings.Join(path.Allow, ", "))
 	add(len(path.Users) > 0, "password of "+strings.Join(path.Users, ", "))
-	add(path.MaxBody > 0, "up to "+words.ByteSize(path.MaxBody))
+	add(path.MaxBody > 0, "up to "+units.Bytes(path.MaxBody))
 	add(path.ForwardAuth != "", "admitted by "+path.ForwardAuth)
 	add(path.Affinity != "", "affinity by "+path.Affinity)
 	add(path.Compress, "compressed")
-	add(path.BufferRequests > 0, "buffers "+words.ByteSize(path.BufferRequests))
+	add(path.BufferRequests > 0, "buffers "+units.Bytes(path.BufferRequests))
 	add(path.BufferUploads, "buffers uploads")
 	add(path.MaxRequests > 0, fmt.Sprintf("%d at a time", path.MaxRequests))
 	return strings.Join(rules, "; ")

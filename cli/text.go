@@ -3,6 +3,7 @@ package cli
 import (
 	"io"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/internal/text/words"
 )
 
@@ -27,7 +28,7 @@ func (p painter) cyan(text string) string   { return p.wrap("36", text) }
 var (
 	cleanText, oneLine, tame = words.Clean, words.OneLine, words.Tame
 	indent, fold             = words.Indent, words.Fold
-	duration, ago, byteSize  = words.Duration, words.Ago, words.ByteSize
+	duration, ago, byteSize  = units.Duration, words.Ago, units.Bytes
 	count, nearest           = words.Count, words.Nearest
 )
 

@@ -2,7 +2,9 @@ package mesh
 
 import (
 	"context"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"time"
 )
@@ -74,10 +76,7 @@ func (s *listeners) deliver(ctx context.Context, p Proto, c *Conn) {
 func (s *listeners) close() {
 	s.mu.Lock()
 	s.closed = true
-	var all []*listener
-	for _, l := range s.open {
-		all = append(all, l)
-	}
+	all := slices.Collect(maps.Values(s.open))
 	s.mu.Unlock()
 	for _, l := range all {
 		_ = l.Close()

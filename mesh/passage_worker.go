@@ -3,6 +3,7 @@ package mesh
 import (
 	"context"
 	"crypto/ed25519"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -77,13 +78,10 @@ func (ps *userTunnelSet) remove(p *userTunnel) {
 	delete(ps.open, p.name)
 }
 
-func (ps *userTunnelSet) list() (all []*userTunnel) {
+func (ps *userTunnelSet) list() []*userTunnel {
 	ps.mu.RLock()
 	defer ps.mu.RUnlock()
-	for _, p := range ps.open {
-		all = append(all, p)
-	}
-	return all
+	return slices.Collect(maps.Values(ps.open))
 }
 
 // enqueueFromUser queues a user's envelope for forwarding if its MAC is valid. It never blocks.

@@ -35,8 +35,8 @@ type Client struct {
 }
 
 type hello struct {
-	version, pid int
-	boot         string
+	pid  int
+	boot string
 }
 
 // Connect connects to the keeper of dir. It returns ErrNotRunning if none answers, and ErrVersion if the keeper is too old or too new.
@@ -412,7 +412,7 @@ func (n *conn) greet(ctx context.Context) (hello, error) {
 		return hello{}, fmt.Errorf("greet keeper: %w", n.why(ctx, err))
 	}
 	_ = n.SetDeadline(time.Time{})
-	return hello{version: r.Version, pid: r.PID, boot: r.Boot}, nil
+	return hello{pid: r.PID, boot: r.Boot}, nil
 }
 
 // exchange sends req and joins the frames of its reply.

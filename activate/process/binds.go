@@ -11,6 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
+	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -22,7 +23,7 @@ func bindMountsOf(in activate.Instance, c image.Config) (all []confine.Bind) {
 	for _, v := range volumesOf(in, c) {
 		b := confine.Bind{From: v.dir(), At: v.At, ReadOnly: v.ReadOnly, Volume: true, Shared: v.Shared != ""}
 		if v.Subpath != "" {
-			b.From, b.NoLinks = filepath.Join(resolveExistingSymlinks(b.From), v.Subpath), true
+			b.From, b.NoLinks = filepath.Join(statedir.RealPath(b.From), v.Subpath), true
 		}
 		all = append(all, b)
 	}
@@ -32,23 +33,15 @@ func bindMountsOf(in activate.Instance, c image.Config) (all []confine.Bind) {
 		case m.IsVolume() || isCopiedToLayer(m):
 			continue
 		case m.File != "":
-			b.From = filepath.Join(resolveExistingSymlinks(filepath.Dir(in.FilesDir())), filepath.Base(in.FilesDir()), m.File)
+			b.From = filepath.Join(statedir.RealPath(filepath.Dir(in.FilesDir())), filepath.Base(in.FilesDir()), m.File)
 		case m.Subpath == "":
-			b.From = resolveExistingSymlinks(packageLinksDir(in, m))
+			b.From = statedir.RealPath(packageLinksDir(in, m))
 		default:
-			b.From = resolveExistingSymlinks(filepath.Join(in.Uses[m.Package], m.Subpath)) // checkBinds has verified that the path stays inside the package
+			b.From = statedir.RealPath(filepath.Join(in.Uses[m.Package], m.Subpath)) // checkBinds has verified that the path stays inside the package
 		}
 		all = append(all, b)
 	}
 	return all
-}
-
-// resolveExistingSymlinks resolves the symlinks in the part of path that exists. No service may be able to change the path.
-func resolveExistingSymlinks(path string) string {
-	if resolved, err := filepath.EvalSymlinks(path); err == nil || path == filepath.Dir(path) {
-		return resolved
-	}
-	return filepath.Join(resolveExistingSymlinks(filepath.Dir(path)), filepath.Base(path))
 }
 
 // packageLinksDir returns the directory for hard links to a package's files, needed because only the service's user may enter the package.

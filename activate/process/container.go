@@ -86,7 +86,7 @@ func addContainerSpec(in activate.Instance, s keeper.Spec) (keeper.Spec, error) 
 	if _, err := devices.Find(in.Spec.Launch.Container); err != nil { // fail early, before the running instance is stopped to make way for this one
 		return s, err
 	}
-	c, err := readImage(in.Package)
+	c, err := ImageConfig(in.Package)
 	if err != nil {
 		return s, err
 	}

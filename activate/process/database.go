@@ -54,7 +54,7 @@ func recogniseDatabaseServer(in activate.Instance) (database.Server, bool) {
 
 // VolumeFiles returns a function that reads the files which an instance would find in its volumes on this node.
 func VolumeFiles(in activate.Instance) database.Files {
-	c, _ := readImage(in.Package) // the error is ignored, as in DatabaseOf
+	c, _ := ImageConfig(in.Package) // the error is ignored, as in DatabaseOf
 	all := volumesOf(in, c)
 	var binds []state.Bind
 	for _, v := range all {

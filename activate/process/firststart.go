@@ -55,7 +55,7 @@ func forEachUninitializedVolume(in activate.Instance, visit func(firststart.Volu
 	if !in.Spec.Launch.Image {
 		return nil
 	}
-	c, err := readImage(in.Package)
+	c, err := ImageConfig(in.Package)
 	if err != nil {
 		return err
 	}

@@ -14,7 +14,7 @@ func OwnerOfNewPath(in activate.Instance, m rights.Mount) (hostpath.Owner, error
 	if !slices.Contains(rights.NodeOwners(in.Spec.Launch), m.From) {
 		return hostpath.Owner{Mapped: service, Unmapped: service}, nil
 	}
-	c, err := readImage(in.Package)
+	c, err := ImageConfig(in.Package)
 	if err != nil {
 		return hostpath.Owner{}, err
 	}

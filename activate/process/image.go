@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/image/hostpath"
+	"github.com/isonomia-mesh/isonomia/activate/image/layer"
 	"github.com/isonomia-mesh/isonomia/activate/image/rootfs"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/net/hosts"
@@ -32,8 +33,8 @@ import (
 // maxAccounts bounds the size of an image's /etc/passwd and /etc/group.
 const maxAccounts = 1 << 20
 
-// readImage returns the image configuration of a package.
-func readImage(pkg string) (image.Config, error) {
+// ImageConfig returns the image configuration of a package.
+func ImageConfig(pkg string) (image.Config, error) {
 	f, err := os.Open(filepath.Join(pkg, image.ConfigFile))
 	if err != nil {
 		return image.Config{}, err
@@ -48,7 +49,7 @@ func readImage(pkg string) (image.Config, error) {
 
 // asImageSays returns the instance with the image's configuration as defaults for the model's.
 func asImageSays(in activate.Instance) (activate.Instance, image.Config, error) {
-	c, err := readImage(in.Package)
+	c, err := ImageConfig(in.Package)
 	if err != nil {
 		return in, c, err
 	}
@@ -190,7 +191,7 @@ func furnish(in activate.Instance, user *keeper.User) error {
 	if !in.Spec.Launch.Image {
 		return nil
 	}
-	c, err := readImage(in.Package)
+	c, err := ImageConfig(in.Package)
 	if err != nil {
 		return err
 	}
@@ -285,13 +286,8 @@ func machineFiles(files *rootfs.FS, c image.Config, in activate.Instance, user *
 
 // readAccounts returns a file of the image, or "" if it is missing or too large.
 func readAccounts(files *rootfs.FS, name string) string {
-	f, err := files.Open(name)
+	text, err := layer.ReadFile(files, name, maxAccounts)
 	if err != nil {
-		return ""
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, maxAccounts+1))
-	if err != nil || len(text) > maxAccounts {
 		return ""
 	}
 	return string(text)
@@ -320,7 +316,7 @@ func ownPorts(s activate.Spec) (list []keeper.Own, err error) {
 // Dress gives the files of a flat image their final modes: writable for the owner, and otherwise as the image
 // records. It returns an error if the package has no image. A second call does nothing.
 func Dress(pkg string) error {
-	c, err := readImage(pkg)
+	c, err := ImageConfig(pkg)
 	if err != nil || len(c.Layers) > 0 {
 		return err
 	}

@@ -7,11 +7,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/model/image"
 )
-
-// ImageConfig returns the configuration of the image in a package's directory.
-func ImageConfig(pkg string) (image.Config, error) { return readImage(pkg) }
 
 // explainImageHealthError adds to a health check's error that the check is the image's HEALTHCHECK, which the model does not show.
 func explainImageHealthError(h *activate.Health, err error) error {
@@ -30,7 +26,7 @@ func checkOnceListening(in activate.Instance, check probe) probe {
 	}
 	listens := probeAllPorts(in)
 	if len(in.Spec.Ports) == 0 && usesNetworkGateway(in) {
-		if c, _ := readImage(in.Package); len(c.Ports) > 0 && len(c.Volumes) > 0 {
+		if c, _ := ImageConfig(in.Package); len(c.Ports) > 0 && len(c.Volumes) > 0 {
 			listens = probeAnyListener
 		}
 	}

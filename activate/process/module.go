@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -117,14 +118,9 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 }
 
 func sortedPorts(s activate.Spec) []string {
-	names := make([]string, 0, len(s.Ports))
-	for name := range s.Ports {
-		names = append(names, name)
-	}
-	slices.SortFunc(names, func(a, b string) int {
+	return slices.SortedFunc(maps.Keys(s.Ports), func(a, b string) int {
 		return cmp.Or(s.Ports[a]-s.Ports[b], strings.Compare(a, b))
 	})
-	return names
 }
 
 // spec returns the keeper's spec for the instance.

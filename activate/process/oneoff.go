@@ -51,7 +51,7 @@ func (o OneOffs) Start(ctx context.Context, in activate.Instance) (out OneOff, e
 	}
 	out.Command = in.Spec.Command
 	if in.Spec.Launch.Image && !in.Spec.Launch.Bare {
-		c, err := readImage(in.Package)
+		c, err := ImageConfig(in.Package)
 		if err != nil {
 			return out, err
 		}

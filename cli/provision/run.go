@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/isonomia-mesh/isonomia/internal/text/words"
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client/login"
 )
@@ -109,7 +109,7 @@ func (r *commandRun) connectAndInspectMachines(ctx context.Context, keepPackages
 		if p.format == Plain && p.sha256 == m.survey.sha256 {
 			return m.startInstaller(nil)
 		}
-		r.printProgressf(m, "sending %s (%s)", p.name, words.ByteSize(int64(len(p.data()))))
+		r.printProgressf(m, "sending %s (%s)", p.name, units.Bytes(int64(len(p.data()))))
 		return m.startInstaller(p)
 	})
 }

@@ -3,7 +3,6 @@ package health
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
@@ -109,11 +108,8 @@ func describeUnreachableHost(s *state.State, system string, in state.Ingress, ho
 
 func joinNodeNames(s *state.State, verdicts []serving.Verdict) string {
 	var names []string
-	for _, v := range verdicts[:min(len(verdicts), maxItemsInMessage)] {
+	for _, v := range verdicts {
 		names = append(names, s.NodeName(v.Node))
 	}
-	if more := len(verdicts) - len(names); more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names, ", "), more)
-	}
-	return strings.Join(names, ", ")
+	return joinTruncated(names)
 }

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -125,14 +125,10 @@ const maxPortsInMessage = 5
 
 func (p Ports) describeClosedPorts(closed []Port, comparison string) string {
 	var names []string
-	for _, port := range closed[:min(len(closed), maxPortsInMessage)] {
+	for _, port := range closed {
 		names = append(names, port.String())
 	}
-	text := "the container does not listen on port " + strings.Join(names, ", ")
-	if more := len(closed) - len(names); more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	text += comparison
+	text := "the container does not listen on port " + query.ListAtMost(names, maxPortsInMessage) + comparison
 	if i := slices.IndexFunc(closed, func(port Port) bool { return hasPortNumber(p.Loopback, port.Number) }); i >= 0 {
 		text += fmt.Sprintf("; %v is bound to loopback only: configure the application to listen on 0.0.0.0", closed[i])
 	}

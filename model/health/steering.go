@@ -2,8 +2,8 @@ package health
 
 import (
 	"fmt"
-	"strings"
 
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -92,9 +92,4 @@ func (e *problemChecker) checkDNSRecords(k serving.Kept) {
 	e.addProblem(p)
 }
 
-func joinTruncated(values []string) string {
-	if len(values) > maxItemsInMessage {
-		return fmt.Sprintf("%s and %d more", strings.Join(values[:maxItemsInMessage], ", "), len(values)-maxItemsInMessage)
-	}
-	return strings.Join(values, ", ")
-}
+func joinTruncated(values []string) string { return query.ListAtMost(values, maxItemsInMessage) }

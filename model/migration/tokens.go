@@ -2,6 +2,7 @@ package migration
 
 import (
 	"iter"
+	"slices"
 	"strings"
 )
 
@@ -140,21 +141,11 @@ const (
 )
 
 func (s sqlStatement) startsWithAny(phrases ...string) bool {
-	for _, p := range phrases {
-		if strings.HasPrefix(s.head, p+" ") {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(phrases, func(p string) bool { return strings.HasPrefix(s.head, p+" ") })
 }
 
 func (s sqlStatement) containsAny(phrases ...string) bool {
-	for _, p := range phrases {
-		if strings.Contains(s.head, " "+p+" ") {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(phrases, func(p string) bool { return strings.Contains(s.head, " "+p+" ") })
 }
 
 // splitStatements yields the statements of a text. The body of an SQLite trigger or of PostgreSQL's BEGIN ATOMIC is part of the enclosing statement.

@@ -32,12 +32,17 @@ func (r *Restart) names(service string) bool { return r != nil && slices.Contain
 
 // Restarting returns the plan that starts instances of the newest intent anew.
 func Restarting(parse config.Parser, s *state.State, in state.Intent, what Restart) (diff.Plan, config.Diagnostics) {
+	return replan(parse, s, in, func(again *Compose) { again.Restart = &what })
+}
+
+// replan composes the stored model of an intent again, with the inputs that adjust sets, and returns what changes.
+func replan(parse config.Parser, s *state.State, in state.Intent, adjust func(*Compose)) (diff.Plan, config.Diagnostics) {
 	m, diags := StoredModel(parse, s, in)
 	if diags.HasErrors() {
 		return diff.Plan{}, diags
 	}
 	again := composeParsed(s, in, m)
-	again.Restart = &what
+	adjust(&again)
 	manifest, diags := again.Run()
 	if diags.HasErrors() {
 		return diff.Plan{}, diags

@@ -17,18 +17,7 @@ import (
 // Repair returns the plan that makes an intent fit the nodes as they are now, and prefers nodes with enough free memory. A leader knows which nodes
 // have only just gone down: see Compose.JustDown.
 func (u MemoryUse) Repair(parse config.Parser, s *state.State, in state.Intent, justDown []string) (diff.Plan, config.Diagnostics) {
-	model, diags := StoredModel(parse, s, in)
-	if diags.HasErrors() {
-		return diff.Plan{}, diags
-	}
-	again := composeParsed(s, in, model)
-	again.JustDown = justDown
-	again.Memory = u
-	m, diags := again.Run()
-	if diags.HasErrors() {
-		return diff.Plan{}, diags
-	}
-	return adjustment(s, in, m), nil
+	return replan(parse, s, in, func(again *Compose) { again.JustDown, again.Memory = justDown, u })
 }
 
 // adjustment returns the plan that leads to another manifest of the newest intent.

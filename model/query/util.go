@@ -33,8 +33,10 @@ func Intersect(a, b []string) []string {
 }
 
 // ShortList joins up to five names for a message, and adds how many more there are.
-func ShortList(names []string) string {
-	const most = 5
+func ShortList(names []string) string { return ListAtMost(names, 5) }
+
+// ListAtMost joins the first names with commas, and counts the rest.
+func ListAtMost(names []string, most int) string {
 	if len(names) > most {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
 	}

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/isonomia-mesh/isonomia/activate/image/layer"
-	"github.com/isonomia-mesh/isonomia/internal/text/words"
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client/pack"
@@ -84,7 +84,7 @@ func (s *imageUpload) withDownloadProgress(ctx context.Context, get func(progres
 		if all.Load() == 0 {
 			return ""
 		}
-		return fmt.Sprintf("%s: %s of %s", m.name, words.ByteSize(done.Load()), words.ByteSize(all.Load()))
+		return fmt.Sprintf("%s: %s of %s", m.name, units.Bytes(done.Load()), units.Bytes(all.Load()))
 	})()
 	err := get(func(came, total int64) {
 		done.Store(came)

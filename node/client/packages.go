@@ -12,7 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/isonomia-mesh/isonomia/internal/text/words"
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -62,7 +62,7 @@ func (c *Client) upload(ctx context.Context, m *Model, opts UploadOptions) (*Cha
 		}
 	}
 	if s.objects > 0 {
-		c.showNote(fmt.Sprintf("Sent %s of files that the node did not have.", words.ByteSize(s.remote.Sent())))
+		c.showNote(fmt.Sprintf("Sent %s of files that the node did not have.", units.Bytes(s.remote.Sent())))
 	}
 	return &Change{Request: api.PlanRequest{System: s.system, Kind: api.KindDeploy, Language: string(state.LanguageHCL), Files: m.Source.Files, Packages: s.trees, Images: s.versions}, Warnings: s.notes}, nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/internal/text/words"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client/poll"
@@ -76,7 +77,7 @@ func describeTransfers(all []api.Transfer) string {
 	var parts []string
 	for _, t := range all {
 		if t.Total > 0 {
-			parts = append(parts, words.OneLine(fmt.Sprintf("copying a %s to %s: %s of %s", t.Kind, t.Node, words.ByteSize(t.Done), words.ByteSize(t.Total))))
+			parts = append(parts, words.OneLine(fmt.Sprintf("copying a %s to %s: %s of %s", t.Kind, t.Node, units.Bytes(t.Done), units.Bytes(t.Total))))
 		}
 	}
 	if more := len(parts) - maxShownTransfers; more > 0 {

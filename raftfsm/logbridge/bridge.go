@@ -6,6 +6,7 @@ import (
 	"io"
 	"log"
 	"log/slog"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/go-hclog"
@@ -65,12 +66,7 @@ func levelOf(l hclog.Level, msg string) slog.Level {
 }
 
 func hasPrefix(list []string, msg string) bool {
-	for _, p := range list {
-		if strings.HasPrefix(msg, p) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(list, func(p string) bool { return strings.HasPrefix(msg, p) })
 }
 
 // Log writes one line.

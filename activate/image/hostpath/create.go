@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -66,9 +67,7 @@ func (c *Creator) NoteMounted(paths ...string) error {
 	if len(lines) == 0 {
 		return nil
 	}
-	for path := range c.mounted {
-		lines = append(lines, path)
-	}
+	lines = slices.AppendSeq(lines, maps.Keys(c.mounted))
 	slices.Sort(lines)
 	c.mounted = nil // drop the cache, so that the next call reads what was actually written to disk
 	return durable.WriteFile(c.Record, []byte(strings.Join(slices.Compact(lines), "\n")+"\n"), 0o600)

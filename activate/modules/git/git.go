@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -405,12 +406,7 @@ func readRefs(root *os.Root) (string, error) {
 		}
 	}
 	var out strings.Builder
-	names := make([]string, 0, len(all))
-	for name := range all {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	for _, name := range names {
+	for _, name := range slices.Sorted(maps.Keys(all)) {
 		fmt.Fprintf(&out, "%s %s\n", all[name], name)
 	}
 	return out.String(), nil

@@ -79,7 +79,7 @@ func (l Link) open() (*os.Root, string, error) {
 	return nil, "", fmt.Errorf("%s: %w", parent, ErrNotAllowed)
 }
 
-// RealPath follows the links in as much of an absolute path as exists.
+// RealPath follows the links in as much of an absolute path as exists. A service that can change the path can change the result.
 func RealPath(path string) string {
 	path = filepath.Clean(path)
 	if real, err := filepath.EvalSymlinks(path); err == nil || path == "/" {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -204,10 +205,7 @@ func (t *Table) Get(host string, port int) (Status, bool) {
 // List returns all addresses, in the order of their hosts and numbers.
 func (t *Table) List() []Status {
 	t.mu.Lock()
-	var all []*address
-	for _, a := range t.addresses {
-		all = append(all, a)
-	}
+	all := slices.Collect(maps.Values(t.addresses))
 	t.mu.Unlock()
 	list := make([]Status, 0, len(all))
 	for _, a := range all {

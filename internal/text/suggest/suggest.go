@@ -23,7 +23,7 @@ func Name(name string, from []string) string {
 		if d := utf8.RuneCountInString(f) - utf8.RuneCountInString(name); d > bestDistance || -d > bestDistance || f == name {
 			continue
 		}
-		d := editDistance(folded, fold(f), bestDistance)
+		d := Distance(folded, fold(f), bestDistance)
 		if d < bestDistance || d == bestDistance && best != "" && f < best {
 			best, bestDistance = f, d
 		}
@@ -49,9 +49,9 @@ func fold(s string) []rune {
 	return []rune(strings.ReplaceAll(strings.ToLower(s), "_", "-"))
 }
 
-// editDistance counts inserted, removed and replaced characters, and neighbours that changed places.
+// Distance counts inserted, removed and replaced characters, and neighbours that changed places.
 // It stops counting above limit.
-func editDistance(a, b []rune, limit int) int {
+func Distance(a, b []rune, limit int) int {
 	for len(a) > 0 && len(b) > 0 && a[0] == b[0] {
 		a, b = a[1:], b[1:]
 	}

@@ -1,12 +1,16 @@
 package words
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
+)
 
 // Nearest finds the candidate that was probably meant by word; "" when none is close.
 func Nearest(word string, candidates []string) string {
 	best, bestDistance := "", max(1, len(word)/3)+1
 	for _, c := range candidates {
-		d := distance(word, c)
+		d := suggest.Distance([]rune(word), []rune(c), bestDistance)
 		if len(word) >= 3 && strings.HasPrefix(c, word) {
 			d = min(d, 1)
 		}
@@ -15,28 +19,4 @@ func Nearest(word string, candidates []string) string {
 		}
 	}
 	return best
-}
-
-// distance counts the letters to insert, delete, change or swap with their neighbour to get from a to b.
-func distance(a, b string) int {
-	before, prev := make([]int, len(b)+1), make([]int, len(b)+1)
-	for j := range prev {
-		prev[j] = j
-	}
-	for i := 1; i <= len(a); i++ {
-		row := make([]int, len(b)+1)
-		row[0] = i
-		for j := 1; j <= len(b); j++ {
-			cost := 1
-			if a[i-1] == b[j-1] {
-				cost = 0
-			}
-			row[j] = min(prev[j]+1, row[j-1]+1, prev[j-1]+cost)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				row[j] = min(row[j], before[j-2]+1)
-			}
-		}
-		before, prev = prev, row
-	}
-	return prev[len(b)]
 }

@@ -1,4 +1,4 @@
-// Package words formats durations, sizes and tables for people, and makes untrusted text safe for a terminal.
+// Package words formats ages, counts and tables for people, and makes untrusted text safe for a terminal.
 package words
 
 import (
@@ -63,19 +63,13 @@ func Indent(text, prefix string) string {
 	return b.String()
 }
 
-// Duration formats d in its largest unit. Below ten minutes or ten hours it adds the next smaller unit, as in 3m05s.
-func Duration(d time.Duration) string { return units.Duration(d) }
-
 // Ago formats the time from t to now. It returns "" for the zero time.
 func Ago(now, t time.Time) string {
 	if t.IsZero() {
 		return ""
 	}
-	return Duration(now.Sub(t))
+	return units.Duration(now.Sub(t))
 }
-
-// ByteSize returns a size in the unit that leaves one to three digits.
-func ByteSize(n int64) string { return units.Bytes(n) }
 
 // Count returns "1 service", "2 services".
 func Count(n int, noun string) string {

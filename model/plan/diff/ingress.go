@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/certs"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -71,8 +72,6 @@ func (p *Plan) ingressWarnings(s *state.State) (warnings []string) {
 	return slices.Concat(warnings, p.dnsAndFloatingAddressWarnings(s), certs.IssuerNotes(s, p.System, p.Ingresses))
 }
 
-const maxNodesInWarning = 5
-
 // dnsAndFloatingAddressWarnings warns of floating addresses and DNS records that will not work as the model asks.
 func (p *Plan) dnsAndFloatingAddressWarnings(s *state.State) (warnings []string) {
 	kept := map[string]bool{}
@@ -127,8 +126,6 @@ func dnsRecordWarnings(s *state.State, system string, in state.Ingress) (warning
 }
 
 func abbreviateNodeNames(names []string) string {
-	if slices.Sort(names); len(names) > maxNodesInWarning {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNodesInWarning], ", "), len(names)-maxNodesInWarning)
-	}
-	return strings.Join(names, ", ")
+	slices.Sort(names)
+	return query.ShortList(names)
 }

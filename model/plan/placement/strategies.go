@@ -100,22 +100,12 @@ func (s *Solver) greedy(_ int, options []int) (int, string, func(int) string) {
 }
 
 func (s *Solver) highestBidder(_ int, options []int) (int, string, func(int) string) {
-	n := options[0]
-	for _, m := range options[1:] {
-		if s.bid(m) > s.bid(n) {
-			n = m
-		}
-	}
+	n := slices.MaxFunc(options, func(a, b int) int { return cmp.Compare(s.bid(a), s.bid(b)) })
 	return n, "this node has the most free capacity, " + s.amount(s.p.Dimension, s.bid(n)), s.whyOutbid(n, s.bid(n), "less")
 }
 
 func (s *Solver) lowestBidder(_ int, options []int) (int, string, func(int) string) {
-	n := options[0]
-	for _, m := range options[1:] {
-		if s.bid(m) < s.bid(n) {
-			n = m
-		}
-	}
+	n := slices.MinFunc(options, func(a, b int) int { return cmp.Compare(s.bid(a), s.bid(b)) })
 	return n, "this node has the least free capacity that is still enough, " + s.amount(s.p.Dimension, s.bid(n)), s.whyOutbid(n, s.bid(n), "more")
 }
 

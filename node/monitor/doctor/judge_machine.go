@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
-	"github.com/isonomia-mesh/isonomia/internal/text/words"
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
 )
 
 const (
@@ -145,7 +145,7 @@ func (j *checker) checkResourceLimits(m Machine) {
 	} else {
 		j.addFindingf(CodeOpenFiles, OK, "a process may have %d open files", m.OpenFiles)
 	}
-	if size := words.ByteSize(int64(m.UDPBuffer)); m.UDPBuffer < WantedUDPBuffer {
+	if size := units.Bytes(int64(m.UDPBuffer)); m.UDPBuffer < WantedUDPBuffer {
 		j.addFindingf(CodeUDPBuffers, Warning, "UDP buffers hold only %s", size).
 			setEffectAndRemedy("Transfers of packages and snapshots between nodes cannot use the full speed of a fast network.", fmt.Sprintf("sudo sysctl -w net.core.rmem_max=%d net.core.wmem_max=%[1]d", WantedUDPBuffer))
 	} else {
@@ -166,7 +166,7 @@ func (j *checker) checkDisk(d Disk) {
 	} else {
 		j.addFindingf(CodeDataWrite, Failure, "%s cannot be written: %v", dir, stripPathFromError(d.WriteErr)).setEffectAndRemedy(noWrites, remedyForWriteError(d.WriteErr, dir, mount))
 	}
-	j.checkFreeSpace(CodeDataSpace, d.Size, d.Free, d.Reserve, words.ByteSize(d.Free)+" of "+words.ByteSize(d.Size), "sudo du -xh -d 2 "+mount+" | sort -h | tail")
+	j.checkFreeSpace(CodeDataSpace, d.Size, d.Free, d.Reserve, units.Bytes(d.Free)+" of "+units.Bytes(d.Size), "sudo du -xh -d 2 "+mount+" | sort -h | tail")
 	j.checkFreeSpace(CodeDataInodes, int64(d.Inodes), int64(d.InodesFree), int64(d.InodesReserve), fmt.Sprintf("%d of %d inodes", d.InodesFree, d.Inodes),
 		"sudo du -x --inodes -d 2 "+mount+" | sort -n | tail")
 	if d.WriteErr == nil {
