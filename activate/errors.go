@@ -10,7 +10,6 @@ import (
 // PortTakenError says that another process uses a port that the instance must bind.
 type PortTakenError struct {
 	Name    string // the port's name in the model
-	Host    string
 	Port    int
 	PID     int    // 0: the process is not visible to the agent, or has ended
 	Program string // the command line, shortened

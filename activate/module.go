@@ -36,7 +36,6 @@ type Running struct {
 	PID       int // 0 if the instance is not a process
 	StartedAt time.Time
 	Age       time.Duration // since StartedAt, on a monotonic clock
-	Dropped   uint64        // lines of output that were not kept
 	Exit      *Exit         // nil while it runs
 	Ending    bool          // it was told to stop, or its main process has ended and others remain
 	Hung      bool          // it sent WATCHDOG=trigger, or missed Spec.Watchdog

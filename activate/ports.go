@@ -48,10 +48,10 @@ func CheckPort(ctx context.Context, name, host string, port int, mine func(pid i
 		strangers = slices.DeleteFunc(strangers, func(pid int) bool { return !slices.Contains(still, pid) })
 	}
 	if len(strangers) > 0 {
-		return &PortTakenError{Name: name, Host: host, Port: port, PID: strangers[0], Program: program(strangers[0])}
+		return &PortTakenError{Name: name, Port: port, PID: strangers[0], Program: program(strangers[0])}
 	}
 	if len(pids) == 0 && !mine(0) {
-		return &PortTakenError{Name: name, Host: host, Port: port}
+		return &PortTakenError{Name: name, Port: port}
 	}
 	return nil
 }

@@ -346,15 +346,6 @@ func (n *Node) Wait(ctx context.Context, index uint64) (*state.State, error) {
 	}
 }
 
-// Checkpoint writes State to disk now.
-func (n *Node) Checkpoint(ctx context.Context) error {
-	_, err := await(ctx, n, n.raft.Snapshot)
-	if errors.Is(err, raft.ErrNothingNewToSnapshot) {
-		return nil
-	}
-	return err
-}
-
 // closeGrace bounds each step of Close that waits for others.
 const closeGrace = time.Second
 

@@ -54,7 +54,7 @@ func TestDiskWatch(t *testing.T) {
 	if err := d.Do(func() error { return bad }); !errors.Is(err, bad) || d.Healthy() {
 		t.Error("a failed write leaves it healthy")
 	}
-	if _, err := d.LastWrite(); !errors.Is(err, bad) {
+	if err := d.Fault(); !errors.Is(err, bad) {
 		t.Errorf("last error %v", err)
 	}
 	slow := diskwatch.New(time.Nanosecond, nil, slog.New(slog.DiscardHandler))

@@ -85,26 +85,21 @@ type Stats struct {
 	Voter          bool
 	Term           uint64
 	StateIndex     uint64 // of the last command in State
-	LastIndex      uint64 // of the log
 	CommitIndex    uint64
 	Servers        []Server
 	LeaderContact  time.Duration // since this follower heard the leader; 0 on the leader, -1 = never
 	DiskStall      time.Duration // of the write under way
 	LastWrite      time.Duration // how long the last write took
-	DiskError      error         // of the last write that failed
-	Eligible       bool
-	ProposalsBegun int    // proposals in flight on this node as the leader
-	Following      string // the server whose feed State comes from; "" on a raft server
-	Followers      int    // number of nodes that follow this server
+	ProposalsBegun int           // proposals in flight on this node as the leader
+	Followers      int           // number of nodes that follow this server
 }
 
 // Stats returns the present figures.
 func (n *Node) Stats() Stats {
 	r, _ := n.roles.look()
 	s := Stats{Leader: r.Leader, Leading: r.Leading, Term: r.Term, StateIndex: n.State().Index, Servers: n.Servers(),
-		LastIndex: n.raft.LastIndex(), CommitIndex: n.raft.CommitIndex(), DiskStall: n.DiskStall(),
-		Eligible: n.Eligible(), ProposalsBegun: n.calls.underWay(), Following: n.Following(), Followers: n.feeds.count()}
-	s.LastWrite, s.DiskError = n.disk.LastWrite()
+		CommitIndex: n.raft.CommitIndex(), DiskStall: n.DiskStall(),
+		LastWrite: n.disk.LastWrite(), ProposalsBegun: n.calls.underWay(), Followers: n.feeds.count()}
 	for _, v := range s.Servers {
 		s.Voter = s.Voter || v.ID == n.cfg.ID && v.Voter
 	}

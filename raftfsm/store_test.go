@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -195,4 +196,13 @@ func reindexed(m *member) *state.State {
 	s := *m.State()
 	state.Reindex(&s)
 	return &s
+}
+
+// Checkpoint writes State to disk now.
+func (n *Node) Checkpoint(ctx context.Context) error {
+	_, err := await(ctx, n, n.raft.Snapshot)
+	if errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		return nil
+	}
+	return err
 }

@@ -190,7 +190,7 @@ func (m *Module) Observe(ctx context.Context) ([]activate.Running, error) {
 }
 
 func running(inst string, attempt int, s keeper.Status) activate.Running {
-	r := activate.Running{ID: inst, Attempt: attempt, PID: s.PID, StartedAt: s.StartedAt, Age: s.Age, Dropped: s.Dropped,
+	r := activate.Running{ID: inst, Attempt: attempt, PID: s.PID, StartedAt: s.StartedAt, Age: s.Age,
 		Ending: s.State == keeper.Stopping, Start: s.ID, Ports: s.Ports, Hung: s.Hung, Armed: s.State == keeper.Armed}
 	if s.State == keeper.Exited {
 		e := exit(*s.Exit)

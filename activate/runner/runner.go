@@ -66,10 +66,9 @@ type Command struct {
 	Enter func() error
 }
 
-// User is the user and groups that a program runs as.
+// User is the user and group that a program runs as.
 type User struct {
 	UID, GID uint32
-	Groups   []uint32 // beside GID
 }
 
 // LookupUser returns the system user called name, for servers that authenticate by peer credentials. It returns nil if
@@ -300,7 +299,7 @@ func prepare(ctx context.Context, c Command) (*exec.Cmd, *tail, context.CancelFu
 	cmd.WaitDelay = waitDelay
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if c.User != nil {
-		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: c.User.UID, Gid: c.User.GID, Groups: c.User.Groups}
+		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: c.User.UID, Gid: c.User.GID}
 	}
 	if c.Isolated && CanIsolate() {
 		isolateInNamespaces(cmd.SysProcAttr)

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -56,7 +57,7 @@ func TestLanguageIsDocumented(t *testing.T) {
 			}
 		}
 	}
-	for _, name := range language.Names() {
+	for _, name := range slices.Sorted(maps.Keys(language.Blocks)) {
 		if !slices.Contains(found, name) {
 			t.Errorf("no page has a line <!-- block: %s -->, with an empty line after it", name)
 		}
@@ -157,7 +158,7 @@ service "postgres" {
   provides_container "postgresql-database" {}
 }
 `
-	for _, name := range language.Names() {
+	for _, name := range slices.Sorted(maps.Keys(language.Blocks)) {
 		b := language.Blocks[name]
 		if b.Any.Name != "" {
 			b.Attributes = append(b.Attributes, b.Any)

@@ -89,15 +89,12 @@ func SameSnapshot(a, b state.OffsiteCopy) bool {
 }
 
 // BackupPackages returns the packages that go into a backup, each with the service that needs it to be recovered. The service is empty for packages
-// that only a rollback needs: those of the previous deployment, and older ones that the previous backup had.
-func BackupPackages(s *state.State, previous []string) map[string]string {
-	packages, had := map[string]string{}, map[string]bool{}
-	for _, tree := range previous {
-		had[tree] = true
-	}
+// that only a rollback needs: those of the previous deployment.
+func BackupPackages(s *state.State) map[string]string {
+	packages := map[string]string{}
 	for _, in := range s.Intents.Refs("") {
 		for _, tree := range in.Packages {
-			if had[tree] || isCurrentOrRollbackTarget(s, in) {
+			if isCurrentOrRollbackTarget(s, in) {
 				packages[tree] = ""
 			}
 		}

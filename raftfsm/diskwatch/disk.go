@@ -134,10 +134,10 @@ func (d *Disk) Fault() error {
 	return d.err
 }
 
-func (d *Disk) LastWrite() (time.Duration, error) {
+func (d *Disk) LastWrite() time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.last, d.err
+	return d.last
 }
 
 // Logs is a LogStore whose appends are timed. Deletions are not, but an append that waits for one is.

@@ -28,7 +28,6 @@ const Type = "postgresql"
 type Module struct {
 	*registry.Registry
 	run *process.Module
-	log *slog.Logger
 
 	standbys, copies, setups *process.Module
 	collationCache           sync.Map // maps a server's state directory to its cachedCollationUse
@@ -46,7 +45,7 @@ var _ interface {
 
 // New returns the module. It records the servers' data in a registry in dir, and runs the servers under the keeper (process supervisor) k.
 func New(dir string, k *keeper.Client, log *slog.Logger) *Module {
-	return &Module{Registry: registry.Open(dir), run: process.NewFor(Type, k, log), log: log,
+	return &Module{Registry: registry.Open(dir), run: process.NewFor(Type, k, log),
 		standbys: process.NewFor(standbyModuleName, k, log), copies: process.NewFor(copyModuleName, k, log), setups: process.NewFor(imageSetupModuleName, k, log)}
 }
 

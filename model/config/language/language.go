@@ -3,7 +3,6 @@
 package language
 
 import (
-	"maps"
 	"slices"
 	"strings"
 )
@@ -248,6 +247,3 @@ func byName(list ...Block) map[string]Block {
 	}
 	return out
 }
-
-// Names returns those of all blocks, in order.
-func Names() []string { return slices.Sorted(maps.Keys(Blocks)) }

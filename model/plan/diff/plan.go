@@ -74,8 +74,6 @@ type Plan struct {
 	Moves     int // number of instances that move to another node
 	Warnings  []string
 	Moved     map[string]string // the reason why a service leaves a node, by MovedKey
-	// Placements explain why each service runs on its nodes, if the user asked for that.
-	Placements []Placement
 	// Ingresses replace the system's current ingresses if IngressChanges is not empty.
 	Ingresses      []state.Ingress
 	IngressChanges []state.IngressChange
@@ -105,7 +103,7 @@ func (all instanceSpecsByKey) serviceNames() map[string]bool {
 
 // Diff returns the plan from the newest generation of a system to a manifest.
 func Diff(s *state.State, system string, m Manifest) Plan {
-	p := Plan{System: system, Base: s.Systems.At(system).Generation, Digest: m.Digest, Reserve: m.Reserve, Returns: m.Returns, Moves: m.Moves, Warnings: m.Warnings, Moved: m.Moved, Placements: m.Placements, Paths: m.Paths}
+	p := Plan{System: system, Base: s.Systems.At(system).Generation, Digest: m.Digest, Reserve: m.Reserve, Returns: m.Returns, Moves: m.Moves, Warnings: m.Warnings, Moved: m.Moved, Paths: m.Paths}
 	now, wanted := make(instanceSpecsByKey, len(m.Instances)), make(instanceSpecsByKey, len(m.Instances))
 	for i := range m.Instances {
 		wanted[m.Instances[i].Key] = &m.Instances[i]
@@ -125,7 +123,7 @@ func Diff(s *state.State, system string, m Manifest) Plan {
 		if now[r.Key] == nil {
 			p.Added = append(p.Added, r)
 		} else {
-			p.addChangesOfKeptInstance(s, s.Instances.Ref(r.Key), r)
+			p.addChangesOfKeptInstance(s.Instances.Ref(r.Key), r)
 		}
 	}
 	for _, k := range m.Release {
@@ -142,12 +140,12 @@ func Diff(s *state.State, system string, m Manifest) Plan {
 	p.fillChangesWithReasons(s, now, wanted)
 	p.ExplainPauses(s, nil)
 	p.Warnings = append(p.Warnings, p.hostGatewayWarnings(s)...)
-	p.Warnings = slices.Concat(p.Warnings, p.tooManyDataMovesWarnings(wanted), p.idleSnapshotWarnings(s, wanted), p.specialRightsWarnings(s), p.databaseAdoptionWarnings(s), sqlRightsWarnings(s, wanted), p.unenforcedLimitWarnings(s), p.plaintextPasswordWarnings(s), p.unclosablePortWarnings(s, wanted), p.ingressWarnings(s), p.missingStaticFilesWarnings(s, m), p.sharedNetworkWarnings(s), p.lostAuthServiceWarnings(s, m), p.relayedPortWarnings(s, wanted), p.reassignedPortWarnings(s))
+	p.Warnings = slices.Concat(p.Warnings, p.tooManyDataMovesWarnings(wanted), p.idleSnapshotWarnings(s, wanted), p.specialRightsWarnings(s), p.databaseAdoptionWarnings(s), sqlRightsWarnings(s, wanted), p.unenforcedLimitWarnings(s), p.plaintextPasswordWarnings(), p.unclosablePortWarnings(s, wanted), p.ingressWarnings(s), p.missingStaticFilesWarnings(s, m), p.sharedNetworkWarnings(s), p.lostAuthServiceWarnings(s, m), p.relayedPortWarnings(s, wanted), p.reassignedPortWarnings(s))
 	return p
 }
 
 // addChangesOfKeptInstance records what changes for an instance that is in both generations.
-func (p *Plan) addChangesOfKeptInstance(s *state.State, old *state.Instance, r state.InstanceSpec) {
+func (p *Plan) addChangesOfKeptInstance(old *state.Instance, r state.InstanceSpec) {
 	if why, failed := old.Failure(); failed {
 		p.Retry = append(p.Retry, r.Key)
 		p.Changes = append(p.Changes, Change{Action: ActRetry, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{"it failed: " + why}})

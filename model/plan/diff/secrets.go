@@ -21,7 +21,7 @@ var (
 )
 
 // plaintextPasswordWarnings names environment variables of new instances that seem to hold a password, which every node could read.
-func (p *Plan) plaintextPasswordWarnings(s *state.State) (warnings []string) {
+func (p *Plan) plaintextPasswordWarnings() (warnings []string) {
 	told := map[string]bool{}
 	for _, r := range p.Added {
 		for _, name := range state.SortedKeys(r.Spec.Env) {

@@ -224,7 +224,7 @@ func (u *backupRun) addTrees(ctx context.Context, scope repository.Scope, source
 
 func (u *backupRun) addPackages(ctx context.Context) {
 	// Skip the packages of old generations: a recovery never restores them, and monthly backups would keep every image of a year.
-	packages, sources := snapshots.BackupPackages(u.from, nil), u.cfg.Sources(nil)
+	packages, sources := snapshots.BackupPackages(u.from), u.cfg.Sources(nil)
 	for _, tree := range state.SortedKeys(packages) {
 		if err := u.addTrees(ctx, PackagesScope, sources, tree); err == nil {
 			u.next.Packages = append(u.next.Packages, tree)
