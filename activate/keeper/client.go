@@ -204,25 +204,34 @@ func (c *Client) Usage(ctx context.Context, host string, port int) (AddressUsage
 // Callers calls tell with the ports at which a client waits for an instance, and again whenever they change. It returns
 // when ctx ends or when the keeper does.
 func (c *Client) Callers(ctx context.Context, tell func(ports []int)) error {
+	return c.subscribe(ctx, request{Op: opCallers}, func(r reply) bool {
+		tell(r.Callers)
+		return true
+	})
+}
+
+// subscribe sends a request on a connection of its own, and passes each reply to f until f returns false.
+func (c *Client) subscribe(ctx context.Context, req request, f func(reply) bool) error {
 	n, _, err := dial(ctx, c.dir)
 	if err != nil {
 		return err
 	}
 	defer n.Close()
 	defer context.AfterFunc(ctx, func() { n.Close() })()
-	if err := writeFrame(n, request{Op: opCallers}); err != nil {
+	if err := writeFrame(n, req); err != nil {
 		return n.why(ctx, err)
 	}
 	for {
 		r, err := n.receive()
-		var re *remoteError
-		if errors.As(err, &re) {
+		if re, ok := errors.AsType[*remoteError](err); ok {
 			return re.err
 		}
 		if err != nil {
 			return n.why(ctx, err)
 		}
-		tell(r.Callers)
+		if !f(r) {
+			return nil
+		}
 	}
 }
 
@@ -258,26 +267,9 @@ func (c *Client) shutdown(ctx context.Context, req request) error {
 // only. It returns when f returns false (nil), when ctx ends or when the keeper ends. An unknown id is Forgotten.
 // Changes in quick succession may be seen as one.
 func (c *Client) Watch(ctx context.Context, id string, f func(Status) bool) error {
-	n, _, err := dial(ctx, c.dir)
-	if err != nil {
-		return err
-	}
-	defer n.Close()
-	defer context.AfterFunc(ctx, func() { n.Close() })()
-	if err := writeFrame(n, request{Op: opWatch, ID: id}); err != nil {
-		return n.why(ctx, err)
-	}
-	for {
-		r, err := n.receive()
-		if err != nil {
-			return n.why(ctx, err)
-		}
-		for _, s := range r.List {
-			if !f(s) {
-				return nil
-			}
-		}
-	}
+	return c.subscribe(ctx, request{Op: opWatch, ID: id}, func(r reply) bool {
+		return !slices.ContainsFunc(r.List, func(s Status) bool { return !f(s) })
+	})
 }
 
 // Await watches id until it is exited or forgotten, and returns its last status.
