@@ -14,9 +14,8 @@ import (
 )
 
 const (
-	dialTimeout   = 5 * time.Second // of Dial when ctx has no deadline
-	dialStagger   = 200 * time.Millisecond
-	maxCandidates = 8
+	dialTimeout = 5 * time.Second // of Dial when ctx has no deadline
+	dialStagger = 200 * time.Millisecond
 )
 
 // Dial opens a stream of protocol p to the node with that id. It reuses an existing connection, even one that the peer
@@ -128,7 +127,7 @@ func (m *Mesh) dialPatiently(ctx context.Context, k linkKey, leave func()) (*lin
 
 // race dials the node's addresses, and the path that a search finds. A known relay goes first.
 func (m *Mesh) race(ctx context.Context, k linkKey) (*link, error) {
-	addrs := m.candidates(k.id)
+	addrs := m.table.candidates(k.id)
 	if len(addrs) == 0 {
 		return nil, ErrUnknownNode
 	}
@@ -205,22 +204,8 @@ func raceEach[T, L any](ctx context.Context, list []T, try func(context.Context,
 	return nil, errors.Join(errs...)
 }
 
-// candidates returns the addresses to try for a node: those in the table, then those from Config.Known.
-func (m *Mesh) candidates(id string) []string {
-	addrs := m.table.candidates(id)
-	if m.cfg.Known != nil {
-		for _, p := range m.cfg.Known() {
-			if p.ID == id {
-				addrs = append(addrs, p.Addrs...)
-			}
-		}
-	}
-	addrs = unique(addrs)
-	return addrs[:min(len(addrs), maxCandidates)]
-}
-
 // Addresses returns each host:port at which a node may be, the best first.
-func (m *Mesh) Addresses(id string) []string { return m.candidates(id) }
+func (m *Mesh) Addresses(id string) []string { return m.table.candidates(id) }
 
 // dialAddr connects to the node at addr and exchanges hellos. An empty want accepts any member. The returned link is already in m.links.
 func (m *Mesh) dialAddr(ctx context.Context, addr, want string, c class) (*link, error) {

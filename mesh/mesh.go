@@ -45,8 +45,6 @@ type Config struct {
 	// Carry returns the ids of the nodes to which this node carries the connections of the person with that key, or an
 	// error if there is no such person. Optional: without it nothing is carried.
 	Carry func(pub ed25519.PublicKey) (managers []string, err error)
-	// Known returns further nodes to connect to, with addresses to try. It is called often. Optional.
-	Known func() []Peer
 
 	GossipKey     []byte              // 32 bytes
 	OldGossipKeys [][]byte            // still accepted; optional
@@ -96,7 +94,7 @@ type Mesh struct {
 	once   sync.Once
 }
 
-// Open binds the socket, starts gossip, and starts connecting to the nodes from the peers file and Config.Known. It
+// Open binds the socket, starts gossip, and starts connecting to the nodes from the peers file. It
 // does not wait for them. ctx limits only Open itself. On error Open undoes everything. A *TwinError means that this
 // node is already running elsewhere.
 func Open(ctx context.Context, cfg Config) (*Mesh, error) {
@@ -332,7 +330,7 @@ func (m *Mesh) Resolve(id string) (string, bool) {
 	if id == m.id.ID {
 		return m.Addr(), true
 	}
-	if addrs := m.candidates(id); len(addrs) > 0 {
+	if addrs := m.table.candidates(id); len(addrs) > 0 {
 		return addrs[0], true
 	}
 	return "", false

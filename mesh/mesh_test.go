@@ -166,12 +166,14 @@ func TestReopenFindsTheOthers(t *testing.T) {
 	awaitStatus(t, StatusAlive, openTest(t, ca), openTest(t, cb))
 }
 
-func TestKnownIsEnough(t *testing.T) {
+func TestPeersFileIsEnough(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t)
 	a := c.start(t, "a")
 	cfg := c.config(t, "b")
-	cfg.Known = func() []Peer { return []Peer{{ID: a.ID(), Addrs: []string{blackholeAddr, a.Addr()}}} }
+	if err := savePeers(cfg.Dir, peersRecord{Peers: []Peer{{ID: a.ID(), Addrs: []string{blackholeAddr, a.Addr()}}}}); err != nil {
+		t.Fatal(err)
+	}
 	awaitStatus(t, StatusAlive, a, openTest(t, cfg))
 }
 

@@ -108,7 +108,6 @@ func (r *rejoin) round(ctx context.Context) time.Duration {
 	if !r.exchanges.canRunNow() || len(r.slots) == cap(r.slots) {
 		return retryFirst / 4
 	}
-	r.learnKnown()
 	living := r.m.gossip.living()
 	ids, next1 := r.dueNodes(now, len(living))
 	joins, next2 := r.dueAddrs(now, living)
@@ -187,27 +186,6 @@ func (r *rejoin) dueAddrs(now time.Time, living map[string]bool) (joins []*joinA
 	}
 	slices.SortStableFunc(joins, func(a, b *joinAddr) int { return a.retry.next.Compare(b.retry.next) })
 	return joins, next
-}
-
-// learnKnown adds the nodes of Config.Known to the table.
-func (r *rejoin) learnKnown() {
-	if r.m.cfg.Known == nil {
-		return
-	}
-	t := r.m.table
-	for _, known := range r.m.cfg.Known() {
-		if known.ID == r.m.id.ID || !validID(known.ID) || t.lookup(known.ID) != nil {
-			continue
-		}
-		t.mu.Lock()
-		p := t.getLocked(known.ID)
-		for i := len(known.Addrs) - 1; i >= 0; i-- {
-			if checkAddr(known.Addrs[i]) == nil {
-				t.rememberLocked(p, known.Addrs[i])
-			}
-		}
-		t.mu.Unlock()
-	}
 }
 
 func (r *rejoin) tryNode(ctx context.Context, id string) {

@@ -352,7 +352,9 @@ func TestGossipKeyRotation(t *testing.T) {
 	})
 	// One that missed the rotation cannot gossip, but can ask for the key.
 	late := c.config(t, "late")
-	late.Known = func() []Peer { return []Peer{{ID: a.ID(), Addrs: []string{a.Addr()}}} }
+	if err := savePeers(late.Dir, peersRecord{Peers: []Peer{{ID: a.ID(), Addrs: []string{a.Addr()}}}}); err != nil {
+		t.Fatal(err)
+	}
 	d := openTest(t, late)
 	echo(t, a, ProtoRPC)
 	if _, err := call(t.Context(), d, a.ID(), ProtoRPC, "the key, please"); err != nil {

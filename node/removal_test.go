@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -55,9 +57,12 @@ func (g ghost) gets(t *testing.T, from *testNode) (got []string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	m, err := mesh.Open(ctx, mesh.Config{Identity: g.id, Bind: ownAddress() + ":0", Dir: t.TempDir(), GossipKey: g.key,
-		Cert: func() ([][]byte, error) { return g.chain, nil }, Trust: func(ed25519.PublicKey, []*x509.Certificate) error { return nil },
-		Known: func() []mesh.Peer { return []mesh.Peer{{ID: from.id.ID, Addrs: []string{from.mesh.Addr()}}} }})
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "peers"), fmt.Appendf(nil, "isonomia peers 1\nnode %s %s\nend 1\n", from.id.ID, from.mesh.Addr()), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	m, err := mesh.Open(ctx, mesh.Config{Identity: g.id, Bind: ownAddress() + ":0", Dir: dir, GossipKey: g.key,
+		Cert: func() ([][]byte, error) { return g.chain, nil }, Trust: func(ed25519.PublicKey, []*x509.Certificate) error { return nil }})
 	if err != nil {
 		t.Fatal(err)
 	}
