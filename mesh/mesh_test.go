@@ -171,7 +171,12 @@ func TestPeersFileIsEnough(t *testing.T) {
 	c := newTestCluster(t)
 	a := c.start(t, "a")
 	cfg := c.config(t, "b")
-	if err := savePeers(cfg.Dir, peersRecord{Peers: []Peer{{ID: a.ID(), Addrs: []string{blackholeAddr, a.Addr()}}}}); err != nil {
+	silent, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	if err := savePeers(cfg.Dir, peersRecord{Peers: []Peer{{ID: a.ID(), Addrs: []string{silent.LocalAddr().String(), a.Addr()}}}}); err != nil {
 		t.Fatal(err)
 	}
 	awaitStatus(t, StatusAlive, a, openTest(t, cfg))

@@ -268,7 +268,7 @@ func (n *notifier) tell() {
 	close(n.changed)
 	n.changed = make(chan struct{})
 	for w := range n.wakes {
-		wait.Wake(w) // a wake-up is already pending
+		wait.Wake(w)
 	}
 }
 

@@ -132,7 +132,7 @@ func (b Beside) credentialWithoutProcess(c runner.Command) *syscall.Credential {
 	case b.As != nil:
 		return b.As.credential()
 	case c.User != nil:
-		return &syscall.Credential{Uid: c.User.UID, Gid: c.User.GID, Groups: c.User.Groups}
+		return &syscall.Credential{Uid: c.User.UID, Gid: c.User.GID}
 	}
 	return nil
 }
