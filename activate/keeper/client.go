@@ -440,15 +440,12 @@ func (n *conn) receive() (reply, error) {
 
 // dead reports whether the keeper has closed the connection. It sends nothing.
 func (n *conn) dead() bool {
-	raw, err := n.SyscallConn()
-	if err != nil {
-		return true
-	}
 	dead := true
-	_ = raw.Control(func(fd uintptr) {
+	_ = unixnet.WithFD(n, func(fd int) error {
 		p := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN | unix.POLLRDHUP}}
 		k, err := unix.Poll(p, 0)
 		dead = err == nil && k > 0 // an idle connection has nothing to read
+		return err
 	})
 	return dead
 }

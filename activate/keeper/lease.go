@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 )
 
 // Lease says until when the leased starts may run. Unless it is renewed or has an Extension, all their processes are
@@ -78,17 +80,8 @@ func (c *leaseClock) cut(l Lease) error {
 
 // arm has the timer fire at a time. Called with mu held.
 func (c *leaseClock) arm(at time.Duration) error {
-	raw, err := c.timer.SyscallConn()
-	if err != nil {
-		return err
-	}
-	var settime error
 	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(max(int64(at), 1))} // 0 would disarm it
-	err = raw.Control(func(fd uintptr) { settime = unix.TimerfdSettime(int(fd), unix.TFD_TIMER_ABSTIME, &spec, nil) })
-	if err == nil {
-		err = settime
-	}
-	return err
+	return unixnet.WithFD(c.timer, func(fd int) error { return unix.TimerfdSettime(fd, unix.TFD_TIMER_ABSTIME, &spec, nil) })
 }
 
 // deadlines returns when a leased start gets its stop signal, and when it is killed. Called with mu held.

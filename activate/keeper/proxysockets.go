@@ -10,6 +10,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 )
 
 // ProxySocket is an address at which the keeper listens for the proxy.
@@ -38,22 +40,13 @@ func (h *proxyListener) close() {
 // takeDescriptor stores a duplicate of a socket's file descriptor, and closes the original.
 func (h *proxyListener) takeDescriptor(socket io.Closer, at net.Addr) error {
 	defer socket.Close()
-	raw, err := socket.(syscall.Conn).SyscallConn()
-	if err != nil {
-		return err
-	}
-	return withRawFD(raw, func(fd int) error {
+	return unixnet.WithFD(socket.(syscall.Conn), func(fd int) error {
 		fd, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
 		if err == nil {
 			h.Address, h.FDs = at.String(), append(h.FDs, fd)
 		}
 		return err
 	})
-}
-
-func withRawFD(raw syscall.RawConn, f func(fd int) error) (failed error) {
-	err := raw.Control(func(fd uintptr) { failed = f(int(fd)) })
-	return errors.Join(err, failed)
 }
 
 func (s ProxySocket) open() (proxyListener, error) {
@@ -79,8 +72,9 @@ func (h *proxyListener) listen() error {
 	tcp, udp := "tcp", "udp"
 	if h.Spec.Loopback {
 		tcp, udp = "tcp4", "udp4"
-		how.Control = func(_, _ string, raw syscall.RawConn) error {
-			return withRawFD(raw, func(fd int) error { return unix.BindToDevice(fd, "lo") })
+		how.Control = func(_, _ string, raw syscall.RawConn) (failed error) {
+			err := raw.Control(func(fd uintptr) { failed = unix.BindToDevice(int(fd), "lo") })
+			return errors.Join(err, failed)
 		}
 	}
 	if h.Spec.TCP {

@@ -2,13 +2,13 @@ package keeper
 
 import (
 	"cmp"
-	"errors"
 	"net"
 	"os"
 	"strconv"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -28,13 +28,7 @@ func isProcessAlive(pid int) bool {
 
 // enableSenderCredentials has the kernel name the sender of each message from now on.
 func enableSenderCredentials(conn *net.UnixConn) error {
-	raw, err := conn.SyscallConn()
-	if err != nil {
-		return err
-	}
-	var failed error
-	err = raw.Control(func(fd uintptr) { failed = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_PASSCRED, 1) })
-	return errors.Join(err, failed)
+	return unixnet.WithFD(conn, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PASSCRED, 1) })
 }
 
 // receiveNotifyMessage reads a message and its sender's pid. The credentials fill the control buffer, so the kernel closes all

@@ -23,6 +23,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/net/address"
 	"github.com/isonomia-mesh/isonomia/activate/net/gateway"
 	"github.com/isonomia-mesh/isonomia/activate/net/sockhook"
+	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 )
 
 // A keeper is replaced in place: its process executes the new program, so its children keep their parent and their process ids.
@@ -212,13 +213,11 @@ func (i *inheritance) add(fd int) (int, error) {
 
 // of is like add, for a file or connection.
 func (i *inheritance) of(c syscall.Conn) (kept int, err error) {
-	raw, err := c.SyscallConn()
-	if err != nil {
-		return 0, err
-	}
-	var failed error
-	err = raw.Control(func(fd uintptr) { kept, failed = i.add(int(fd)) })
-	return kept, errors.Join(err, failed)
+	err = unixnet.WithFD(c, func(fd int) (err error) {
+		kept, err = i.add(fd)
+		return err
+	})
+	return kept, err
 }
 
 func (i *inheritance) close() {

@@ -24,6 +24,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/internal/linux/apparmor"
 	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
+	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 )
 
 // Beside is an operator's command that runs in the environment of a service's program.
@@ -307,7 +308,7 @@ func OpenTerminal() (ours, theirs *os.File, err error) {
 		return nil, nil, fmt.Errorf("open a terminal: %w", err)
 	}
 	var n int
-	err = withDescriptor(ours, func(fd int) (err error) {
+	err = unixnet.WithFD(ours, func(fd int) (err error) {
 		if n, err = unix.IoctlGetInt(fd, unix.TIOCGPTN); err != nil {
 			return err
 		}
@@ -325,20 +326,7 @@ func OpenTerminal() (ours, theirs *os.File, err error) {
 
 // ResizeTerminal sets the size of a terminal.
 func ResizeTerminal(t *os.File, rows, columns uint16) error {
-	return withDescriptor(t, func(fd int) error {
+	return unixnet.WithFD(t, func(fd int) error {
 		return unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Row: rows, Col: columns})
 	})
-}
-
-// withDescriptor calls use with the descriptor of f. f.Fd would make the file blocking, and so turn off its deadlines.
-func withDescriptor(f *os.File, use func(fd int) error) error {
-	raw, err := f.SyscallConn()
-	if err != nil {
-		return err
-	}
-	var failed error
-	if err := raw.Control(func(fd uintptr) { failed = use(int(fd)) }); err != nil {
-		return err
-	}
-	return failed
 }

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate/mirror/detached"
+	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 )
 
 // A relay starts its TCP connection to another node with preambleMagic and the mirror's 16-byte tag. No TLS record starts with the first byte.
@@ -49,18 +50,15 @@ func HandOver(proxyDir string, c *net.TCPConn) error {
 	if err != nil {
 		return err
 	}
-	raw, err := c.SyscallConn()
-	if err != nil {
-		return err
-	}
 	relay, err := relaySocketForTag(proxyDir, pair).Dial()
 	if err != nil {
 		return err
 	}
 	defer relay.Close()
-	var unsent error
-	err = raw.Control(func(fd uintptr) { _, _, unsent = relay.WriteMsgUnix([]byte{0}, unix.UnixRights(int(fd)), nil) })
-	return errors.Join(err, unsent)
+	return unixnet.WithFD(c, func(fd int) error {
+		_, _, err := relay.WriteMsgUnix([]byte{0}, unix.UnixRights(fd), nil)
+		return err
+	})
 }
 
 func receiveConnection(proxy *net.UnixConn) (*net.TCPConn, error) {

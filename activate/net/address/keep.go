@@ -11,6 +11,8 @@ import (
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
+
+	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 )
 
 // Kept describes a Table and its open descriptors, so that the keeper's next program can take it over after an exec.
@@ -124,16 +126,14 @@ func (a *address) keep(inherit func(fd int) (int, error)) (KeptAddress, error) {
 		if d != a.door && a.t.sides.doors[d.at] != d {
 			continue // it was given up
 		}
-		raw, err := d.l.SyscallConn()
+		err := unixnet.WithFD(d.l, func(fd int) error {
+			kept, err := inherit(fd)
+			fds = append(fds, kept)
+			return err
+		})
 		if err != nil {
 			return KeptAddress{}, err
 		}
-		var kept int
-		var failed error
-		if err := raw.Control(func(fd uintptr) { kept, failed = inherit(int(fd)) }); err != nil || failed != nil {
-			return KeptAddress{}, errors.Join(err, failed)
-		}
-		fds = append(fds, kept)
 	}
 	return KeptAddress{Spec: a.spec, Door: fds[0], Sides: fds[1:]}, nil
 }

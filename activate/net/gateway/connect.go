@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/activate/net/sockhook"
 	"github.com/isonomia-mesh/isonomia/internal/net/localsock"
+	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -50,7 +51,7 @@ func (g *Gateway) dialDestination(datagrams bool, asked netip.AddrPort) (c net.C
 		// Clear the low bits of the socket priority (which identifies the container's system), because network devices act on them. For a local
 		// destination the priority stays, because a listener with a full queue also filters later packets.
 		if err == nil && !g.isMachineAddress(way.To.Addr()) {
-			_ = withFD(c.(syscall.Conn), func(fd int) error {
+			_ = unixnet.WithFD(c.(syscall.Conn), func(fd int) error {
 				return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PRIORITY, way.LastingPriority())
 			})
 		}

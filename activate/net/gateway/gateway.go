@@ -21,6 +21,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/activate/net/sockhook"
+	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 )
 
 const (
@@ -115,7 +116,7 @@ func (g *Gateway) openListeners() error {
 	}
 	g.raw = raw.(*net.IPConn)
 	for _, c := range []syscall.Conn{g.raw, g.udp} { // enlarge the receive buffers, for bursts
-		_ = withFD(c, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 1<<20) })
+		_ = unixnet.WithFD(c, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 1<<20) })
 	}
 	return cmp.Or(filterSYNs(g.tcp, 0, filterDropPacket, filterKeepPacket), filterSYNs(g.raw, ipHeaderBytes, filterKeepPacket, filterDropPacket))
 }
@@ -129,7 +130,7 @@ func (g *Gateway) attachSocketLookup() error {
 	}
 	defer sockets.Close()
 	for protocol, c := range map[uint32]syscall.Conn{unix.IPPROTO_TCP: g.tcp, unix.IPPROTO_UDP: g.udp} {
-		if err := withFD(c, func(fd int) error { return sockets.Put(protocol, uint64(fd)) }); err != nil {
+		if err := unixnet.WithFD(c, func(fd int) error { return sockets.Put(protocol, uint64(fd)) }); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
+	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 )
 
 // Kept is the state of a Set that survives an in-place upgrade of this process. UDP flows restart, and containers retransmit unanswered SYNs.
@@ -55,7 +56,7 @@ func (s *Set) Keep(inherit func(fd int) (int, error)) (k Kept, err error) {
 	for _, g := range s.byStart {
 		files := map[string]int{}
 		for name, c := range map[string]syscall.Conn{"inner": g.inner, "outer": g.outer, "steering": g.socketLookupLink, "tcp": g.tcp, "udp": g.udp, "raw": g.raw} {
-			err = cmp.Or(err, withFD(c, func(fd int) (err error) { files[name], err = inherit(fd); return err }))
+			err = cmp.Or(err, unixnet.WithFD(c, func(fd int) (err error) { files[name], err = inherit(fd); return err }))
 		}
 		k.Gateways = append(k.Gateways, gatewayHandover{g.Owner, files})
 	}

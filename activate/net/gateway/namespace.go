@@ -16,6 +16,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
+	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 )
 
 const (
@@ -42,7 +43,7 @@ func inNamespace(ns *os.File, f func() error) error {
 		return err
 	}
 	defer unix.Close(home)
-	if err := withFD(ns, func(fd int) error { return unix.Setns(fd, unix.CLONE_NEWNET) }); err != nil {
+	if err := unixnet.WithFD(ns, func(fd int) error { return unix.Setns(fd, unix.CLONE_NEWNET) }); err != nil {
 		return fmt.Errorf("enter the container's network: %w", err)
 	}
 	err = f()
@@ -61,14 +62,6 @@ func InProcess(pid int, f func() error) error {
 	}
 	defer ns.Close()
 	return inNamespace(ns, f)
-}
-
-func withFD(c syscall.Conn, f func(fd int) error) (failed error) {
-	raw, err := c.SyscallConn()
-	if err == nil {
-		err = raw.Control(func(fd uintptr) { failed = f(int(fd)) })
-	}
-	return cmp.Or(err, failed)
 }
 
 func newNamespace() (ns *os.File, err error) {

@@ -8,6 +8,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 )
 
 // Sizes of the IP and TCP headers without options, offsets of their fields, and TCP flags.
@@ -38,7 +40,7 @@ func filterSYNs(c syscall.Conn, tcpOffset, syn, other uint32) error {
 }
 
 func attachFilter(c syscall.Conn, code []unix.SockFilter) error {
-	return withFD(c, func(fd int) error {
+	return unixnet.WithFD(c, func(fd int) error {
 		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(code)), Filter: &code[0]})
 	})
 }

@@ -6,6 +6,8 @@ import (
 	"os"
 
 	"github.com/vishvananda/netlink"
+
+	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 )
 
 // This file supports containers that run a VPN, and other containers that share such a container's network.
@@ -30,7 +32,7 @@ func (g *Gateway) RouteServicesDirectly() error {
 
 // Namespace opens the network namespace of the container. The caller must close the file.
 func (g *Gateway) Namespace() (ns *os.File, err error) {
-	err = withFD(g.inner, func(fd int) (err error) {
+	err = unixnet.WithFD(g.inner, func(fd int) (err error) {
 		ns, err = dupFile(fd)
 		return err
 	})

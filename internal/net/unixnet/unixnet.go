@@ -1,8 +1,10 @@
-// Package unixnet closes listeners so that their port is free at once, and identifies the process at the other end of a Unix socket.
+// Package unixnet closes listeners so that their port is free at once, identifies the process at the other end of a Unix socket,
+// and gives access to descriptors.
 package unixnet
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -19,9 +21,7 @@ import (
 // so Release also shuts the socket down first.
 func Release(l net.Listener) {
 	if c, ok := l.(syscall.Conn); ok {
-		if raw, err := c.SyscallConn(); err == nil {
-			_ = raw.Control(func(fd uintptr) { _ = syscall.Shutdown(int(fd), syscall.SHUT_RD) })
-		}
+		_ = WithFD(c, func(fd int) error { return syscall.Shutdown(fd, syscall.SHUT_RD) })
 	}
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
@@ -36,20 +36,16 @@ type Peer struct {
 
 // PeerOf returns the process at the other end of c. The caller must close the Peer.
 func PeerOf(c *net.UnixConn) (Peer, error) {
-	raw, err := c.SyscallConn()
-	if err != nil {
-		return Peer{}, err
-	}
 	var cred *unix.Ucred
-	var failed error
 	handle := -1
-	err = raw.Control(func(fd uintptr) {
-		cred, failed = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
-		if h, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_PEERPIDFD); err == nil {
+	err := WithFD(c, func(fd int) (err error) {
+		cred, err = unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
+		if h, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PEERPIDFD); err == nil {
 			handle = h
 		}
+		return err
 	})
-	if err := errors.Join(err, failed); err != nil {
+	if err != nil {
 		return Peer{}, fmt.Errorf("read the credentials of the Unix socket's peer: %w", err)
 	}
 	return Peer{UID: int(cred.Uid), GID: int(cred.Gid), PID: int(cred.Pid), handle: handle}, nil
@@ -114,4 +110,13 @@ func (p Peer) Kill() (err error) {
 		return fmt.Errorf("kill process %d: %w", p.PID, err)
 	}
 	return nil
+}
+
+// WithFD calls use with the descriptor of a socket or file. Its Fd method would make it blocking, and so turn off its deadlines.
+func WithFD(c syscall.Conn, use func(fd int) error) (failed error) {
+	raw, err := c.SyscallConn()
+	if err == nil {
+		err = raw.Control(func(fd uintptr) { failed = use(int(fd)) })
+	}
+	return cmp.Or(err, failed)
 }
