@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/internal/text/words"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -82,7 +83,7 @@ func (p *preparation) importVolumeData(ctx context.Context, m *config.Model) err
 			if name == label.Mount(source) {
 				source = "a copy of that directory"
 			}
-			p.showNotef("%s gets %s: %s.", words.OneLine(name), words.OneLine(source), words.ByteSize(v.survey.Bytes))
+			p.showNotef("%s gets %s: %s.", words.OneLine(name), words.OneLine(source), units.Bytes(v.survey.Bytes))
 		}
 		p.change.Request.Imports[v.service] = timelines.ComingImport
 	}

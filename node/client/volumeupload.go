@@ -10,7 +10,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/isonomia-mesh/isonomia/internal/text/words"
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client/poll"
@@ -26,14 +26,14 @@ const (
 func (p *preparation) uploadVolumeImport(ctx context.Context, v volumeImport) (string, error) {
 	var read atomic.Int64
 	defer poll.Report(ctx, p.showNote, func(context.Context) string {
-		return fmt.Sprintf("%s: %s of %s", v.service, words.ByteSize(read.Load()), words.ByteSize(max(read.Load(), v.survey.Bytes)))
+		return fmt.Sprintf("%s: %s of %s", v.service, units.Bytes(read.Load()), units.Bytes(max(read.Load(), v.survey.Bytes)))
 	})()
 	req := api.ImportRequest{System: p.change.Request.System, Service: v.holder.Name, Server: v.holder.Replicates(), Source: v.survey.Fingerprint, Room: v.survey.Room}
 	for tries, furthest := 1, int64(0); ; tries++ {
 		at, err := p.API.BeginImport(ctx, req)
 		if at.Received > furthest {
 			tries, furthest = 1, at.Received
-			p.showNote("Resuming the upload after the " + words.ByteSize(at.Received) + " that the node has already received.")
+			p.showNote("Resuming the upload after the " + units.Bytes(at.Received) + " that the node has already received.")
 		}
 		if err == nil && at.Snapshot == "" {
 			read.Store(0)
