@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 )
 
 const (
@@ -206,10 +207,5 @@ func (n *Node) emitAddressEvent(format string, args ...any) {
 }
 
 func isOnlyNodeInCluster(s *state.State, self string) bool {
-	for id, node := range s.Nodes.All() {
-		if id != self && !node.Left && !node.Removed {
-			return false
-		}
-	}
-	return s.Nodes.Has(self)
+	return s.Nodes.Has(self) && !slices.ContainsFunc(cluster.MemberIDs(s), func(id string) bool { return id != self })
 }

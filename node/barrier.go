@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -31,16 +30,13 @@ func (n *Node) refuseServicesOfOutdatedState(ctx context.Context) error {
 
 // awaitUsableState returns when this node knows a State that is not outdated, or with ctx's error.
 func (n *Node) awaitUsableState(ctx context.Context) error {
-	changed, stop := n.fsm.Watch()
-	defer stop()
 	wasOutdated := n.known().IsOutdated()
 	if wasOutdated && n.known().Systems.Len() > 0 {
 		n.log.Info("no service starts until a leader has upgraded the cluster state, which needs more than half of the voting nodes")
 	}
-	for n.known().Cluster.ID == "" || n.known().IsOutdated() {
-		if wait.Until(ctx, time.Time{}, changed); ctx.Err() != nil {
-			return ctx.Err()
-		}
+	wait.While(ctx, n.fsm.Watch, func() bool { return n.known().Cluster.ID == "" || n.known().IsOutdated() })
+	if ctx.Err() != nil {
+		return ctx.Err()
 	}
 	if wasOutdated { // after a crash, an outdated journal beside running services would keep the agent from starting
 		n.logClose("journal", n.journal.Write(n.known()))

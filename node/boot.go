@@ -64,9 +64,7 @@ func enter(ctx context.Context, cfg Config, id *mesh.Identity, address *nodeAddr
 // bootstrap makes a CA and the first node's certificate, and stores them with the Init command for the log.
 func bootstrap(cfg Config, id *mesh.Identity, address *nodeAddressWatcher) (*trust.Cluster, error) {
 	raw := make([]byte, 16+32)
-	if _, err := rand.Read(raw); err != nil {
-		return nil, fmt.Errorf("generate a cluster id: %w", err)
-	}
+	_, _ = rand.Read(raw) // never fails (crypto/rand)
 	cluster := hex.EncodeToString(raw[:16])
 	ca, sealed, err := trust.NewAuthority(cluster, map[string][]byte{id.ID: id.SealPub})
 	if err != nil {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -166,9 +167,7 @@ func (c Config) complete() (Config, error) {
 	if _, err := c.ServiceLog.parseLogLimits(); err != nil {
 		return c, err
 	}
-	if c.Bind == "" {
-		c.Bind = "0.0.0.0:7878"
-	}
+	c.Bind = cmp.Or(c.Bind, "0.0.0.0:7878")
 	for _, hp := range append([]string{c.Bind}, c.Join...) {
 		if _, _, err := net.SplitHostPort(hp); err != nil {
 			return c, fmt.Errorf("address %q is not HOST:PORT", hp)

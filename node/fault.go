@@ -29,9 +29,9 @@ func (n *Node) faultLoop(ctx context.Context) error {
 	case <-n.fsm.Failed():
 	}
 	err := n.fsm.Err()
-	diverged := (*raftfsm.DivergedError)(nil)
+	diverged, _ := errors.AsType[*raftfsm.DivergedError](err)
 	fault := faultUpgrade
-	if errors.As(err, &diverged) {
+	if diverged != nil {
 		fault = faultDiverged
 	}
 	n.log.Error("this node no longer applies the cluster's Raft log; its services keep running", "reason", err)

@@ -53,9 +53,7 @@ func (n *Node) leaveLoop(ctx context.Context) error {
 			return err
 		}
 	}
-	changed, stop := n.fsm.Watch()
-	defer stop()
-	for ctx.Err() == nil {
+	for range wait.Changes(ctx, n.fsm.Watch) {
 		if n.fsm.State().Nodes.At(n.id.ID).Left {
 			n.log.Info("this node has left the cluster: its services and its keeper process are being stopped")
 			wait.For(ctx, leavePause)
@@ -71,7 +69,6 @@ func (n *Node) leaveLoop(ctx context.Context) error {
 			}
 			return errRemoved
 		}
-		wait.Until(ctx, time.Time{}, changed)
 	}
 	return nil
 }

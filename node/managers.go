@@ -76,7 +76,7 @@ func (n *Node) openManagers(snapshots *snapshotter.Snapshotter) {
 		Meter: n.meter, Visitors: n.visitors, Network: n.network, Dir: n.cfg.Dir, Version: Version, Log: n.log, GoneSince: n.leader.GoneSince}
 	n.alerts = n.newAlerter()
 	n.drills = drill.New(drill.Config{Node: n.id.ID, Replica: n.fsm, Peers: n.peers, Store: n.store, ManagersKeys: n.upkeep.ManagersKeys,
-		Run: n.agent.Drill, MemoryUse: n.observer.MemoryUseByService, Emit: n.emit, Log: n.log})
+		Run: n.agent.Verifier.Drill, MemoryUse: n.observer.MemoryUseByService, Emit: n.emit, Log: n.log})
 	n.backupTasks = &backuptask.Runner{Cluster: n.cluster, Agent: n.agent, Snapshots: snapshots}
 	n.backups = n.newBackupManager()
 	n.certificates, n.steering = n.newCertificates(), n.newSteering()

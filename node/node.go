@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -380,8 +381,7 @@ func (n *Node) bootstrapRaft(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	err := n.fsm.Bootstrap(ctx, part.Init)
-	var refused *state.ResultError
-	if err != nil && !(errors.As(err, &refused) && refused.Result.Code == state.ErrInitialised) {
+	if refused, ok := errors.AsType[*state.ResultError](err); err != nil && (!ok || refused.Result.Code != state.ErrInitialised) {
 		return fmt.Errorf("make the cluster: %w", err)
 	}
 	return n.trust.Change(func(f *trust.File) { f.Init = nil })
@@ -472,26 +472,18 @@ func lockFile(path string) (unlock func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("open lock: %w", err)
 	}
-	if err := flock(f); err != nil {
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		defer f.Close()
 		b, _ := os.ReadFile(path)
-		return nil, fmt.Errorf("another agent is using this data directory (pid %s)", firstLine(b))
+		pid, _, _ := strings.Cut(string(b), "\n")
+		return nil, fmt.Errorf("another agent is using this data directory (pid %s)", pid)
 	}
 	_ = f.Truncate(0)
 	_, _ = fmt.Fprintf(f, "%d\n", os.Getpid())
 	return func() {
-		unflock(f) // closing alone leaves the lock to a child that is between fork and exec
+		_ = syscall.Flock(int(f.Fd()), syscall.LOCK_UN) // closing alone leaves the lock to a child that is between fork and exec
 		_ = f.Close()
 	}, nil
-}
-
-func firstLine(b []byte) string {
-	for i, c := range b {
-		if c == '\n' {
-			return string(b[:i])
-		}
-	}
-	return string(b)
 }
 
 // executable returns the path of this binary, for the keeper. If the file was replaced, that is the new one.

@@ -54,8 +54,7 @@ func (n *Node) enrol(ctx context.Context, key ed25519.PublicKey, req joinRequest
 		return nil, &mesh.Refused{Code: string(r.Code), Message: r.Message}
 	}
 	if err := n.cluster.Propose(ctx, ask); err != nil {
-		refused := (*state.ResultError)(nil)
-		return nil, &mesh.Refused{Code: "failed", Message: err.Error(), Retry: !errors.As(err, &refused)}
+		return nil, &mesh.Refused{Code: "failed", Message: err.Error(), Retry: !errors.As(err, new(*state.ResultError))}
 	}
 	p := n.fsm.State().People.At(ask.ID)
 	n.emit(api.Event{Kind: "login", Message: fmt.Sprintf("%s may log in with another key (role %s, invited by %s)", p.Name, p.Role, p.By)})

@@ -109,3 +109,13 @@ func Wake(c chan<- struct{}) {
 	default:
 	}
 }
+
+// Detach returns a context with the values of request that outlives it. It ends when stop is closed.
+func Detach(request context.Context, stop <-chan struct{}) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(request))
+	go func() {
+		Until(ctx, time.Time{}, stop)
+		cancel()
+	}()
+	return ctx, cancel
+}

@@ -35,12 +35,6 @@ type Garbage struct {
 	deleting  locks.ByName // by component: held during a deletion, so that no instance is prepared meanwhile
 }
 
-// Collect is Run without the copies that were kept.
-func (g *Garbage) Collect(ctx context.Context, req api.GCRequest) ([]api.CollectedState, error) {
-	out, _, err := g.Run(ctx, req)
-	return out, err
-}
-
 // Run deletes this node's garbage of the requested services. kept are the copies that must stay for now.
 func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.CollectedState, kept []api.KeptCopy, err error) {
 	s, err := g.cfg.Replica.Read(ctx)

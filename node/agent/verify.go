@@ -14,7 +14,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/data/drill"
 	"github.com/isonomia-mesh/isonomia/node/data/drill/inside"
 	"github.com/isonomia-mesh/isonomia/node/data/verify"
 )
@@ -46,16 +45,6 @@ func (a *Agent) newVerifier() *verify.Verifier {
 			return all
 		},
 	})
-}
-
-// Drill runs the restore drill that the leader has ordered, and passes its progress to tell.
-func (a *Agent) Drill(ctx context.Context, o drill.Order, from drill.Sources, tell func(drill.Message)) drill.Report {
-	return a.Verifier.Drill(ctx, o, from, tell)
-}
-
-// DescribeVerification returns a verification as the API shows it.
-func DescribeVerification(s *state.State, v state.Verification) api.Verification {
-	return verify.Describe(s, v)
 }
 
 // scratchTarget returns a temporary instance like r in the emptied scratch directory. It gets its own module, whose records are in that directory

@@ -177,7 +177,7 @@ func (s *site) loseHolderInOrder() {
 func (s *site) collect(node string) {
 	s.insist(func() error {
 		err := s.machine(node).request(func(ctx context.Context, a *Agent) error {
-			_, err := a.Garbage.Collect(ctx, api.GCRequest{System: "default"})
+			_, _, err := a.Garbage.Run(ctx, api.GCRequest{System: "default"})
 			return err
 		})
 		s.settle()

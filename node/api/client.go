@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -279,9 +280,7 @@ func (c *Client) do(ctx context.Context, method, path, contentType string, body 
 func decodeError(status int, raw []byte) *Error {
 	e := &Error{}
 	if json.Unmarshal(raw, e) == nil && e.Message != "" {
-		if e.Code == "" {
-			e.Code = CodeFailed
-		}
+		e.Code = cmp.Or(e.Code, CodeFailed)
 		if e.Code == CodeNotFound && e.Hint == "" && strings.HasPrefix(e.Message, "there is no ") && strings.Contains(e.Message, " /v1/") {
 			e.Hint = "The node may run an earlier release: compare with isonomia version, and upgrade it."
 		}

@@ -3,6 +3,7 @@ package api
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -240,9 +241,7 @@ func decodeLine[T any](raw []byte) (T, error) {
 		Error *Error `json:"error"`
 	}
 	if bytes.Contains(raw, []byte(`"error"`)) && json.Unmarshal(raw, &failure) == nil && failure.Error != nil {
-		if failure.Error.Code == "" {
-			failure.Error.Code = CodeFailed
-		}
+		failure.Error.Code = cmp.Or(failure.Error.Code, CodeFailed)
 		return item, failure.Error
 	}
 	return item, nil

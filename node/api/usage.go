@@ -91,9 +91,5 @@ func (c *Client) Usage(ctx context.Context, system string) (Usage, error) {
 
 // ServiceUsageHistory returns what a service has used in the last hour, on each node.
 func (c *Client) ServiceUsageHistory(ctx context.Context, system, service string) (UsageHistory, error) {
-	return c.usageHistory(ctx, url.Values{"system": {system}, "service": {service}})
-}
-
-func (c *Client) usageHistory(ctx context.Context, q url.Values) (UsageHistory, error) {
-	return call[UsageHistory](ctx, c, queryTimeout, http.MethodGet, "/v1/usage/history?"+q.Encode(), nil)
+	return call[UsageHistory](ctx, c, queryTimeout, http.MethodGet, "/v1/usage/history?"+url.Values{"system": {system}, "service": {service}}.Encode(), nil)
 }

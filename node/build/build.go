@@ -207,7 +207,10 @@ func (b *Builder) here(ctx context.Context, req api.BuildRequest, log func(strin
 	start := time.Now()
 	tree, err := b.run(ctx, req, log)
 	if err != nil {
-		why, _, _ := strings.Cut(err.Error(), quotation)
+		why := err.Error()
+		if failed, ours := errors.AsType[*failure](err); ours {
+			why, err = "build: "+failed.why, failed.api()
+		}
 		b.emit(req, "failed: "+why)
 		return api.BuildEvent{}, err
 	}
@@ -273,19 +276,15 @@ func (b *Builder) run(ctx context.Context, req api.BuildRequest, log func(string
 	if err == nil {
 		return tree, nil
 	}
-	var failed *failure
-	ours := errors.As(err, &failed)
 	switch cause := context.Cause(ctx); {
 	case errors.Is(cause, errTimeout):
 		late := &failure{why: fmt.Sprintf("the build took longer than its timeout of %v", req.Timeout)}
-		if ours {
+		if failed, ours := errors.AsType[*failure](err); ours {
 			late.last = failed.last
 		}
-		return "", late.api()
+		return "", late
 	case cause != nil:
 		return "", cause
-	case ours:
-		return "", failed.api()
 	}
 	return "", err
 }
@@ -325,8 +324,7 @@ func (b *Builder) runAsChore(ctx context.Context, box *sandbox, req api.BuildReq
 		err = box.run(ctx, req, log)
 		return err == nil
 	})
-	var failed *failure
-	if lack != nil && errors.As(err, &failed) {
+	if failed, ours := errors.AsType[*failure](err); ours && lack != nil {
 		failed.why += ": " + lack.Error()
 		failed.hint = "A build can use only the memory that the node's services leave free. Add swap or memory, or build elsewhere and deploy the result."
 	}
@@ -334,9 +332,6 @@ func (b *Builder) runAsChore(ctx context.Context, box *sandbox, req api.BuildReq
 }
 
 var errTimeout = errors.New("the build took longer than its timeout")
-
-// quotation stands between the reason of a failure and the output of the build.
-const quotation = "; its last lines:"
 
 // failure is a build that failed by its own fault, with the end of its output.
 type failure struct {
@@ -349,7 +344,7 @@ func (e *failure) Error() string {
 	if len(e.last) == 0 {
 		return e.why
 	}
-	return e.why + quotation + "\n  " + strings.Join(e.last, "\n  ")
+	return e.why + "; its last lines:\n  " + strings.Join(e.last, "\n  ")
 }
 
 func (e *failure) api() error {

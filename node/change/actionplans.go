@@ -221,7 +221,7 @@ func (p *actionPlan) addTakeOverSteps(s *state.State, d reconcile.RestorePlan, f
 		p.warnf("%s may still be running on %s: switch that machine off if you can", r.Service, holder.Name)
 	}
 	in, _ := s.Intent(r.System, s.Systems.At(r.System).Intent)
-	moves, err := predictAPIWhatIfPlan(d.After(s), in, false)
+	moves, err := predictAPIWhatIfPlan(d.After(s), in)
 	p.Plans = append(p.Plans, moves)
 	return err
 }
@@ -259,12 +259,12 @@ func WhatIf(s, then *state.State, quorum *api.Quorum, memory plan.MemoryUse, vis
 	return plans, nil
 }
 
-func predictAPIWhatIfPlan(then *state.State, in state.Intent, quorumLost bool) (api.Plan, error) {
-	p, err := predictWhatIfPlan(then, in, quorumLost, nil)
+func predictAPIWhatIfPlan(then *state.State, in state.Intent) (api.Plan, error) {
+	p, err := predictWhatIfPlan(then, in, false, nil)
 	if err != nil {
 		return api.Plan{}, err
 	}
-	return toAPIWhatIfPlan(then, p, quorumLost), nil
+	return toAPIWhatIfPlan(then, p, false), nil
 }
 
 // predictWhatIfPlan returns what would happen to the instances of a deployment in the hypothetical State.

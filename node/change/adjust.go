@@ -52,9 +52,7 @@ func CheckDeployed(s *state.State, system string, services []string, node string
 		switch {
 		case len(at) == 0:
 			hint := config.Suggestion(name, state.KnownServices(s, system))
-			if hint == "" {
-				hint = "See isonomia status."
-			}
+			hint = cmp.Or(hint, "See isonomia status.")
 			return "", &api.Error{Code: api.CodeNotFound, Where: name, Message: fmt.Sprintf("no service %q is deployed as part of system %s", name, system), Hint: hint}
 		case id != "" && !slices.Contains(at, id):
 			return "", &api.Error{Code: api.CodeNotFound, Where: name, Message: fmt.Sprintf("%s does not run on %s", name, node), Hint: "See isonomia status."}

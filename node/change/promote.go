@@ -198,7 +198,7 @@ func describeFailoverPromotion(s *state.State, d reconcile.RestorePlan, force bo
 		p.warnf("%s may still answer clients on %s: switch that machine off if you can", r.Service, d.Holder.Name)
 	}
 	in, _ := s.Intent(r.System, s.Systems.At(r.System).Intent)
-	moves, err := predictAPIWhatIfPlan(d.After(s), in, false)
+	moves, err := predictAPIWhatIfPlan(d.After(s), in)
 	p.Plans = append(p.Plans, moves)
 	return p.ActionPlan, err
 }

@@ -39,7 +39,7 @@ func (n *Deployer) readSQLPackages(ctx context.Context, s *state.State, req api.
 	schemas = map[string]state.Schema{}
 	for _, db := range query.Databases(s, cluster.SystemOf(req.System), model, req.Packages) {
 		rules := state.Schema{Layout: migration.ToolLayout, Skipped: db.Schema.Skipped}
-		f, err := n.forecastMigrations(ctx, s, db, rules)
+		f, err := n.forecastMigrations(ctx, db, rules)
 		if err != nil {
 			return nil, nil, fmt.Errorf("the package of %s: %w", db.Service, err)
 		}
@@ -103,14 +103,14 @@ func (n *Deployer) sqlPlansForRollback(ctx context.Context, s *state.State, u ch
 		if restored || slices.Contains(target.Excluded, db.Service) {
 			continue
 		}
-		if f, err := n.forecastMigrations(ctx, s, db, target.Schemas[db.Service]); err == nil && len(f.Run) > 0 {
+		if f, err := n.forecastMigrations(ctx, db, target.Schemas[db.Service]); err == nil && len(f.Run) > 0 {
 			plans = appendSQLPlan(plans, db.Service, f)
 		}
 	}
 	return plans
 }
 
-func (n *Deployer) forecastMigrations(ctx context.Context, s *state.State, db query.Database, rules state.Schema) (f migration.Forecast, err error) {
+func (n *Deployer) forecastMigrations(ctx context.Context, db query.Database, rules state.Schema) (f migration.Forecast, err error) {
 	pkg := migration.Package{Dialect: migration.Dialect(db.Type)}
 	if pkg.Files, err = n.Content.Files(ctx, db.Package); err != nil {
 		return f, err

@@ -56,9 +56,7 @@ func Of(dir string, own, announced map[string]string, allowed rights.Allowed) ma
 		out[state.AttrDisk] = strconv.FormatUint(roundSize(uint64(has.Size), sizeDigits), 10)
 		out[state.AttrDiskFree] = steadyFree(uint64(has.Free), announced[state.AttrDiskFree])
 	}
-	for k, v := range own {
-		out[k] = v
-	}
+	maps.Copy(out, own)
 	out[state.DataAttribute] = dir
 	return out
 }

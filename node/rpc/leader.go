@@ -85,3 +85,25 @@ func tryCallOnLeader[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, q 
 	}
 	return answer, true, err
 }
+
+// maxProposeAttempts is how often a change is attempted if it conflicts with the leader's change of the same record.
+const maxProposeAttempts = 5
+
+// ProposeWithRetry proposes the command that decide derives from the newest State, and retries on a conflict. A nil command does nothing.
+func ProposeWithRetry(ctx context.Context, read func(context.Context) (*state.State, error), propose func(context.Context, state.Command) error,
+	decide func(*state.State) (state.Command, error)) error {
+	for try := 1; ; try++ {
+		s, err := read(ctx)
+		if err != nil {
+			return err
+		}
+		c, err := decide(s)
+		if err != nil || c == nil {
+			return err
+		}
+		err = propose(ctx, c)
+		if refused, ok := errors.AsType[*state.ResultError](err); !ok || refused.Result.Code != state.ErrStale || try == maxProposeAttempts {
+			return err
+		}
+	}
+}

@@ -38,7 +38,7 @@ type accessLogPage struct {
 	Entries    []accesslog.Entry
 	End        accesslog.Cursor
 	Truncated  bool
-	SlowerThan time.Duration // the duration filter that the node has applied; zero from earlier releases, which ignore that filter
+	SlowerThan time.Duration // the duration filter that the node has applied; release cb9a0d2 checks it
 }
 
 func parseAccessLogQuery(r *http.Request, s *state.State) (q accessLogQuery, err error) {
@@ -98,10 +98,6 @@ func (n *streams) getAccessLog(r *http.Request) (any, error) {
 func mergeAccessLogs(s *state.State, q accessLogQuery, pages map[string]accessLogPage) api.AccessLog {
 	out, all := api.AccessLog{Missing: map[string]string{}}, []api.AccessEntry{}
 	for _, id := range state.SortedKeys(pages) {
-		if pages[id].SlowerThan != q.SlowerThan {
-			out.Missing[s.NodeName(id)] = "the node's release is too old to filter for slow requests"
-			continue
-		}
 		q.Cursors.Set(s.NodeName(id), strconv.FormatInt(int64(pages[id].End), 10))
 		out.Truncated = out.Truncated || pages[id].Truncated
 		for _, e := range pages[id].Entries {

@@ -11,15 +11,14 @@ import (
 
 // lines sends JSON values, one per line, each at once.
 type lines struct {
-	w   http.ResponseWriter
 	rc  *http.ResponseController
 	enc *json.Encoder
-	mu  sync.Mutex // guards w: builds log from two goroutines
+	mu  sync.Mutex // guards rc and enc: builds log from two goroutines
 }
 
 func newLines(w http.ResponseWriter) *lines {
 	w.Header().Set("Content-Type", "application/x-ndjson")
-	return &lines{w: w, rc: http.NewResponseController(w), enc: json.NewEncoder(w)}
+	return &lines{rc: http.NewResponseController(w), enc: json.NewEncoder(w)}
 }
 
 func (l *lines) send(v any) error {

@@ -60,7 +60,7 @@ func (n *streams) fetchPeerLog(ctx context.Context, id, name string, q logQuery,
 	ctx, cancel := context.WithCancel(ctx)
 	silence := time.AfterFunc(n.patience(id)+n.cluster.Raft.Slack(id), cancel)
 	defer silence.Stop()
-	resp, err := rpc.Open(ctx, q.call(), n.cluster.Peers, id, rpc.None{}) //nolint:bodyclose // closed when its lines are read, or by the end of ctx
+	resp, err := rpc.Open(ctx, callLogs.WithQuery(q.values()), n.cluster.Peers, id, rpc.None{}) //nolint:bodyclose // closed when its lines are read, or by the end of ctx
 	if err != nil {
 		return nil, err
 	}

@@ -80,8 +80,6 @@ func (q logQuery) matches(at time.Time, text string) bool {
 	return (q.until.IsZero() || !at.After(q.until)) && (q.pattern == nil || q.pattern.MatchString(text))
 }
 
-func (q logQuery) call() jsonLinesCall { return callLogs.WithQuery(q.values()) }
-
 func (q logQuery) values() url.Values {
 	v := url.Values{"system": {q.system}, "service": {q.service}, "tail": {fmt.Sprint(q.tail)}}
 	if q.follow {

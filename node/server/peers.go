@@ -101,11 +101,6 @@ func (n *Server) gate() rpc.Gate {
 		}}
 }
 
-// servePeers answers RPC and blob streams until ctx ends.
-func (n *Server) servePeers(ctx context.Context) error {
-	return n.serveCalls(ctx, n.peerHandlers(), n.handler())
-}
-
 // ServeSnapshots lets other nodes copy snapshots until ctx ends. It is for a node that shuts down, once Serve has returned.
 func (n *Server) ServeSnapshots(ctx context.Context) {
 	needed := []string{rpc.Objects.Pattern, rpc.Deltas.Pattern, rpc.Forward.Pattern, rpc.ReadIndex.Pattern}

@@ -157,8 +157,8 @@ func (n *Server) watchHealth(ctx context.Context) <-chan struct{} {
 	go func() {
 		for wait.Until(ctx, next); ctx.Err() == nil; wait.Until(ctx, next) {
 			before := sum
-			if sum, next = look(); sum != before && len(changed) == 0 {
-				changed <- struct{}{}
+			if sum, next = look(); sum != before {
+				wait.Signal(changed)
 			}
 		}
 	}()

@@ -7,7 +7,6 @@ import (
 	"context"
 	"log/slog"
 	"net"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -106,7 +105,7 @@ func (n *Server) Serve(ctx context.Context, socket net.Listener, start fresh.Sta
 	g, ctx := errgroup.WithContext(ctx)
 	n.stopping = ctx.Done()
 	defer n.imports.uploads.Close()
-	g.Go(func() error { return n.servePeers(ctx) })
+	g.Go(func() error { return n.serveCalls(ctx, n.peerHandlers(), n.handler()) })
 	g.Go(func() error { return n.servePeople(ctx, start) })
 	g.Go(func() error { return n.serveSocket(ctx, socket, start) })
 	return g.Wait()
@@ -119,10 +118,5 @@ func (n *Server) AskKey(ctx context.Context, component string) (uint64, error) {
 
 // outliveClient returns a context for work that continues if the client disconnects. It ends when the server stops.
 func (n *Server) outliveClient(request context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(request))
-	go func() {
-		wait.Until(ctx, time.Time{}, n.stopping)
-		cancel()
-	}()
-	return ctx, cancel
+	return wait.Detach(request, n.stopping)
 }

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
@@ -94,17 +95,9 @@ func (n *sessions) emitSessionEvent(r *http.Request, inst state.Instance, user, 
 // contextWhileStateHolds returns a context that is cancelled as soon as holds is false for the current State.
 func (n *sessions) contextWhileStateHolds(ctx context.Context, inst state.Instance, holds func(*state.State) bool) (_ context.Context, done func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	changed, stop := n.cluster.Raft.Watch()
 	go func() {
-		defer stop()
-		for holds(n.cluster.State()) {
-			select {
-			case <-changed:
-			case <-ctx.Done():
-				return
-			}
-		}
-		cancel(sessionInterruptedError(inst))
+		wait.While(ctx, n.cluster.Raft.Watch, func() bool { return holds(n.cluster.State()) })
+		cancel(sessionInterruptedError(inst)) // has no effect if ctx has ended
 	}()
 	return ctx, func() { cancel(nil) }
 }

@@ -92,9 +92,7 @@ func open(size *api.TerminalSize) (*streams, error) {
 		}
 		_ = process.ResizeTerminal(ours, size.Rows, size.Columns)
 		s.input, s.terminal, s.outputs = ours, size.Type, map[byte]*os.File{api.FrameOutput: ours}
-		if s.terminal == "" {
-			s.terminal = "dumb"
-		}
+		s.terminal = cmp.Or(s.terminal, "dumb")
 		s.ours, s.theirs = []*os.File{ours}, []*os.File{theirs, theirs, theirs}
 		return s, nil
 	}

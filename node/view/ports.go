@@ -2,6 +2,7 @@ package view
 
 import (
 	"cmp"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -54,11 +55,7 @@ func virtualPortsOfClosedPorts(r state.InstanceSpec) map[string]int {
 		return nil
 	}
 	ports := r.Spec.VirtualPorts()
-	for name := range ports {
-		if !r.Closes(name) {
-			delete(ports, name)
-		}
-	}
+	maps.DeleteFunc(ports, func(name string, _ int) bool { return !r.Closes(name) })
 	return ports
 }
 

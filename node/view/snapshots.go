@@ -11,6 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/data/verify"
 )
 
 // MaxPaths bounds the paths in one answer about the content of snapshots.
@@ -22,7 +23,7 @@ func Snapshot(s *state.State, snap state.Snapshot) api.Snapshot {
 		Generation: snap.Generation, Size: snap.Size, Stored: snap.Stored, Files: snap.Files, At: snap.At, Node: s.NodeName(snap.Node), Why: snap.Why,
 		Holders: []string{}, Stray: snap.Kind().IsStray(), Encrypted: snap.Encrypted, Checked: timeOrNil(snap.Checked), Proven: timeOrNil(snap.Proven), Server: snap.Server, Remote: snap.Remote}
 	if snap.Verification.Verdict != "" {
-		out.Verification = agent.DescribeVerification(s, snap.Verification)
+		out.Verification = verify.Describe(s, snap.Verification)
 	}
 	for _, id := range snap.Holders {
 		if !s.Removed.Has(id) {

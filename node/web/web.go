@@ -3,6 +3,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -117,9 +118,7 @@ var contentTypes = map[string]string{
 
 func (s Site) serveFile(w http.ResponseWriter, r *http.Request) {
 	name := strings.TrimPrefix(r.URL.Path, "/")
-	if name == "" {
-		name = "index.html"
-	}
+	name = cmp.Or(name, "index.html")
 	missing := &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no %s %.200s", r.Method, r.URL.Path)}
 	if s.Files == nil {
 		missing.Hint = "This node serves only /metrics. Managers serve the dashboard."

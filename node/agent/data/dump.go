@@ -13,7 +13,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
-	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
 )
 
 const (
@@ -39,9 +38,6 @@ type DumpError struct{ Err error }
 
 func (e DumpError) Error() string { return e.Err.Error() }
 func (e DumpError) Unwrap() error { return e.Err }
-
-// IsUnreadable reports whether a dump failed because of a damaged disk or file system.
-func IsUnreadable(err error) bool { return directory.IsUnreadable(err) }
 
 // Users says what the writers of a state do during a dump.
 type Users int

@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 )
 
 // This file translates devices, privileges and network_mode.
@@ -106,7 +107,7 @@ func (t *translator) writeHostNetworkPorts(s *service) {
 		ports[number] = s.at.withKeys("expose")
 	}
 	for _, number := range slices.Sorted(maps.Keys(ports)) {
-		t.writeBlock(ports[number], "port", portName(number), func() {
+		t.writeBlock(ports[number], "port", label.Port(number), func() {
 			t.writeAttribute(ports[number], "assign", number)
 			t.writeAttribute(ports[number], "expose", config.ExposePublic)
 		})

@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/model/config/language"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 )
 
 // extensionKey is the YAML key for settings that Compose has no syntax for. Most are model attributes, which the model's parser validates.
@@ -233,7 +234,7 @@ func (t *translator) writeIngressEntry(e ingressEntry, seen map[string]string) {
 		e.values["hosts"] = append([]any{e.host}, asList(e.values["hosts"])...)
 	}
 	if e.port != 0 {
-		e.values["service"], e.values["port"] = e.service, portName(e.port)
+		e.values["service"], e.values["port"] = e.service, label.Port(e.port)
 	}
 	var own []string
 	if e.path != "/" || parseScalar(e.values["exact"]) == true {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
+	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 )
 
 // servicePort identifies a container port of a service, by the service's name in the model.
@@ -73,7 +74,7 @@ func (t *translator) resolveForwardAuth(e *ingressEntry, address string) {
 		t.addError(e.at.withKeys("forward_auth"), fmt.Sprintf("Write %s:80/%s, with the port inside the container.", name, path), "forward_auth does not say which port of the service to use")
 		return
 	}
-	e.auth, e.values["forward_auth"] = servicePort{s.name, port}, fmt.Sprintf("%s:%s/%s", s.name, portName(port), path)
+	e.auth, e.values["forward_auth"] = servicePort{s.name, port}, fmt.Sprintf("%s:%s/%s", s.name, label.Port(port), path)
 }
 
 func (t *translator) ingressPorts(s *service) map[int]keyPath {

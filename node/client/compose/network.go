@@ -113,8 +113,6 @@ type portBlock struct {
 	endpoints []string // the value of the model's publish attribute
 }
 
-func portName(target int) string { return label.Port(target) }
-
 // writePorts declares the ports that are published or used by an ingress. Other ports are reachable only inside the system, by service name.
 func (t *translator) writePorts(s *service) {
 	if s.hostNetwork {
@@ -143,7 +141,7 @@ func (t *translator) writePorts(s *service) {
 	}
 	for _, target := range slices.Sorted(maps.Keys(ports)) {
 		p := ports[target]
-		t.writeBlock(p.at, "port", portName(target), func() {
+		t.writeBlock(p.at, "port", label.Port(target), func() {
 			t.writeAttributeIfNonZero(p.at, "assign", p.number)
 			t.writeAttribute(p.at, "to", target)
 			t.writeAttribute(p.at, "expose", map[bool]string{true: config.ExposePublic, false: config.ExposeCluster}[p.public])

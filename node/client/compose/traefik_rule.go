@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -91,9 +92,7 @@ func readTraefikRule(rule string) (matches []requestMatch, problem string) {
 }
 
 func (r *traefikRuleParser) recordProblem(problem string) {
-	if r.problem == "" {
-		r.problem = problem
-	}
+	r.problem = cmp.Or(r.problem, problem)
 }
 
 func (r *traefikRuleParser) failAndMatchAll(problem string) []requestMatch {

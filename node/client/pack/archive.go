@@ -4,6 +4,7 @@ import (
 	"archive/zip"
 	"bufio"
 	"bytes"
+	"cmp"
 	"compress/bzip2"
 	"compress/gzip"
 	"errors"
@@ -112,9 +113,7 @@ func (u *Unpacker) zipped(f *zip.File) error {
 	mode := f.Mode()
 	e := entry{name: clean(f.Name), mode: mode.Perm(), time: f.Modified}
 	if mode.IsDir() {
-		if e.mode == 0 {
-			e.mode = 0o755
-		}
+		e.mode = cmp.Or(e.mode, 0o755)
 		return u.directory(e)
 	}
 	content, err := f.Open()

@@ -199,8 +199,7 @@ func (b *layerDownloader) requestLayerRange(ctx context.Context, d v1.Descriptor
 }
 
 func isRetryableDownloadError(err error) bool {
-	var said *transport.Error
-	if errors.As(err, &said) {
+	if said, ok := errors.AsType[*transport.Error](err); ok {
 		return said.StatusCode >= http.StatusInternalServerError || said.StatusCode == http.StatusTooManyRequests || said.StatusCode == http.StatusRequestTimeout
 	}
 	return err != nil && !errors.Is(err, errPlainHTTP) && !errors.Is(err, errRetryLater) && !errors.As(err, new(*fs.PathError))

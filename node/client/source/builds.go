@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -34,9 +35,7 @@ func Build(members []api.Member, svc *config.Service, pkg config.Package, trees 
 		one.System = system
 		tree, err := build(one)
 		if err != nil {
-			if first == nil {
-				first = err
-			}
+			first = cmp.Or(first, err)
 			why, _, _ := strings.Cut(err.Error(), "\n")
 			notes = append(notes, fmt.Sprintf("service %s cannot run on nodes with %s, because its build for that platform failed: %s. If the service need not run on those nodes, write package = { %q = \"./%s\" }, with an entry for each platform on which it may run",
 				svc.Name, system, why, other(systems, system), pkg.Location))

@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
 )
 
 // Store is the part of data.Store that takes snapshots.
@@ -54,7 +55,7 @@ const (
 //   - Any other failure, such as a full disk, is returned. The caller must then keep the copy.
 func (v Saver) Save(ctx context.Context, s *state.State, t data.Target, occasion Occasion) (data.Dumped, error) {
 	d, failure := v.dump(ctx, s, t, occasion)
-	if failure == nil || ctx.Err() != nil || !IsDamage(failure) && !data.IsUnreadable(failure) {
+	if failure == nil || ctx.Err() != nil || !IsDamage(failure) && !directory.IsUnreadable(failure) {
 		return d, failure
 	}
 	isLost := errors.As(failure, new(*activate.LostError))
@@ -114,7 +115,7 @@ func rawFilesAfterFailedDump(ctx context.Context, t data.Target, failure error, 
 		}
 		p.Ownership = types.HasPlainFiles(in.Type)
 		return p, err
-	case !data.IsUnreadable(failure) && occasion != Detached: // the other module types do not validate their data, so a program may still be using the files
+	case !directory.IsUnreadable(failure) && occasion != Detached: // the other module types do not validate their data, so a program may still be using the files
 	case replicates:
 		return t.Module.Dump(ctx, in, "", true)
 	case types.Runs(in.Type):

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -166,7 +167,7 @@ func (m *Manager) HandleCut(ctx context.Context, q rpc.CutRequest) (map[string]r
 		return rpc.Ask(ctx, rpc.Meet, m.cfg.Peers, q.Lead, rpc.MeetRequest{Ticket: q.Ticket, Step: step, Apart: apart})
 	}
 	// The leading node may continue without this node and cancel its request. The data copied by then is still worth a snapshot.
-	lasting, cancel := m.detachFromRequest(ctx)
+	lasting, cancel := wait.Detach(ctx, m.ended)
 	defer cancel()
 	answers := map[string]rpc.CutAnswer{}
 	for key, got := range m.takeLocalSnapshots(lasting, s, q, meet) {

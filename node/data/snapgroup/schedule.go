@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -137,15 +136,6 @@ func (sc *snapshotSchedule) markRunning(q rpc.CutRequest) (done func()) {
 		defer sc.mu.Unlock()
 		delete(sc.running, &q)
 	}
-}
-
-func (m *Manager) detachFromRequest(request context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(request))
-	go func() {
-		wait.Until(ctx, time.Time{}, m.ended)
-		cancel()
-	}()
-	return ctx, cancel
 }
 
 // Failures returns, by instance key, why the scheduled snapshots that are due could not be taken.

@@ -4,6 +4,7 @@
 package disk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -220,9 +221,7 @@ func (w *Watch) judge(now time.Time, stall time.Duration, fault error) (is, was 
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	c := w.last
-	if c.err == nil {
-		c.err = fault
-	}
+	c.err = cmp.Or(c.err, fault)
 	if c.stall = stall; !w.began.IsZero() {
 		c.stall = max(c.stall, now.Sub(w.began))
 	}

@@ -26,7 +26,7 @@ func (m *Memory) Find() (string, error) {
 		sum := sha256.Sum256([]byte(m.Data))
 		name := "isonomia-" + hex.EncodeToString(sum[:6])
 		for _, above := range []string{os.Getenv("XDG_RUNTIME_DIR"), "/run", "/dev/shm"} {
-			if above == "" || !inMemory(above) {
+			if above == "" || !InMemory(above) {
 				continue
 			}
 			dir := filepath.Join(above, name)
@@ -47,7 +47,8 @@ func (m *Memory) Leave() {
 	}
 }
 
-func inMemory(path string) bool {
+// InMemory reports whether the files at path are lost when the machine is switched off.
+func InMemory(path string) bool {
 	var fs unix.Statfs_t
 	err := unix.Statfs(path, &fs)
 	return err == nil && (int64(fs.Type) == unix.TMPFS_MAGIC || int64(fs.Type) == unix.RAMFS_MAGIC)

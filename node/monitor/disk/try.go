@@ -13,6 +13,3 @@ func TryWrite(dir string) error { return tryWriting(filepath.Join(dir, "disk.pro
 func (s Space) Reserve() (bytes int64, inodes uint64) {
 	return budget.NodeReserve(s.Size), min(fewInodes, s.Inodes/100)
 }
-
-// InMemory reports whether the files at path are lost when the machine is switched off.
-func InMemory(path string) bool { return inMemory(path) }

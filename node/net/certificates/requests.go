@@ -3,7 +3,6 @@ package certificates
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"strings"
@@ -12,35 +11,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
 
-const (
-	maxProposeAttempts = 5 // how often a change is attempted if it conflicts with the leader's change of the same record
-	maxHooks           = 32
-)
-
-// proposeWithRetry proposes the command that decide derives from the newest State, and retries on a conflict. A nil command does nothing.
-func (m *Manager) proposeWithRetry(ctx context.Context, decide func(*state.State) (state.Command, error)) error {
-	for try := 1; ; try++ {
-		s, err := m.cfg.Replica.Read(ctx)
-		if err != nil {
-			return err
-		}
-		c, err := decide(s)
-		if err != nil || c == nil {
-			return err
-		}
-		err = m.cfg.Propose(ctx, c)
-		if refused, ok := errors.AsType[*state.ResultError](err); !ok || refused.Result.Code != state.ErrStale || try == maxProposeAttempts {
-			return err
-		}
-	}
-}
+const maxHooks = 32
 
 // Renew asks the leader to get a new certificate now, ignoring the retry back-off and a failed DNS check.
 func (m *Manager) Renew(ctx context.Context, host string, may func(system string) bool) (out api.Certificate, err error) {
 	host = strings.ToLower(strings.TrimSuffix(host, "."))
-	err = m.proposeWithRetry(ctx, func(s *state.State) (state.Command, error) {
+	err = rpc.ProposeWithRetry(ctx, m.cfg.Replica.Read, m.cfg.Propose, func(s *state.State) (state.Command, error) {
 		need, needed := certs.CertificateNeeds(s)[host]
 		k := certs.CertificateCase{Need: need, Have: s.Certificates.At(host), Now: time.Now()}
 		k.Have, out = k.Tidied(), describeCertificate(s, k)
@@ -64,7 +43,7 @@ func (m *Manager) Renew(ctx context.Context, host string, may func(system string
 
 // Configure changes the cluster's certificate settings. It needs the managers' encryption keys.
 func (m *Manager) Configure(ctx context.Context, req api.CertificateSettingsRequest) (api.CertificateSettings, error) {
-	err := m.proposeWithRetry(ctx, func(s *state.State) (state.Command, error) {
+	err := rpc.ProposeWithRetry(ctx, m.cfg.Replica.Read, m.cfg.Propose, func(s *state.State) (state.Command, error) {
 		have := s.Cluster.Issuers
 		settings, eabKey, err := applySettingsRequest(have.Settings, req)
 		if err != nil {
@@ -118,7 +97,7 @@ func (m *Manager) RemoveHook(ctx context.Context, name string) (api.CertificateS
 }
 
 func (m *Manager) changeDNSHooks(ctx context.Context, edit func(*state.State, map[string]state.DNSHook) error) (api.CertificateSettings, error) {
-	err := m.proposeWithRetry(ctx, func(s *state.State) (state.Command, error) {
+	err := rpc.ProposeWithRetry(ctx, m.cfg.Replica.Read, m.cfg.Propose, func(s *state.State) (state.Command, error) {
 		settings := s.Cluster.Issuers.Settings
 		settings.Hooks = maps.Collect(maps.All(settings.Hooks))
 		return state.SetIssuers{Settings: &settings}, edit(s, settings.Hooks)

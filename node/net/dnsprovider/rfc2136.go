@@ -1,6 +1,7 @@
 package dnsprovider
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"fmt"
@@ -58,9 +59,7 @@ func (u *rfc2136Backend) describeErrorCode(code int) string {
 		dns.RcodeNotAuth: fmt.Sprintf("does not know the key %s with %s, does not let it change %s, or does not have its zone", u.KeyName, u.Algorithm, u.name),
 		dns.RcodeRefused: fmt.Sprintf("does not let the key %s change %s", u.KeyName, u.name),
 	}[code]
-	if why == "" {
-		why = "fails"
-	}
+	why = cmp.Or(why, "fails")
 	return fmt.Sprintf("%s (%s)", why, dns.RcodeToString[code])
 }
 

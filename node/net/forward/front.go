@@ -177,10 +177,6 @@ func acceptLoop(ctx context.Context, l net.Listener, take func(net.Conn)) {
 }
 
 func isTemporaryAcceptError(err error) bool {
-	for _, e := range []error{syscall.ECONNABORTED, syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.EINTR} {
-		if errors.Is(err, e) {
-			return true
-		}
-	}
-	return false
+	transient := []error{syscall.ECONNABORTED, syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.EINTR}
+	return slices.ContainsFunc(transient, func(e error) bool { return errors.Is(err, e) })
 }

@@ -10,9 +10,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// HealthPath is the URL path at which a load balancer can check whether to send clients to this node.
-const HealthPath = routing.HealthPath
-
 // SetUnbound tells the server which ingress ports could not be bound, so that its health check can report them.
 func (s *Server) SetUnbound(ports []state.Obstacle) { s.unbound.Store(&ports) }
 

@@ -33,7 +33,7 @@ func TestPlainUntilHTTPSWorks(t *testing.T) {
 func TestHealthPathNeedsPortAndCertificate(t *testing.T) {
 	t.Parallel()
 	f := start(t, says("web"))
-	health := func(host string) string { return f.ask("GET http://" + host + HealthPath).body }
+	health := func(host string) string { return f.ask("GET http://" + host + routing.HealthPath).body }
 	f.publish(func(s *routing.Site) { s.TLS = state.TLSAuto }, routing.Site{Hosts: []string{"plain.test"}, TLS: state.TLSOff})
 	equal(t, "error", f.SetCertificates(nil), nil)
 	equal(t, "the CA must get through", health("shop.test"), "ok\n")

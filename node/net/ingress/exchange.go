@@ -68,7 +68,7 @@ func (s *Server) newExchange(w http.ResponseWriter, r *http.Request) *httpExchan
 		x.entry.System, x.entry.Site = x.site.System, x.site.Hosts[0]
 	}
 	switch {
-	case x.entry.Path == HealthPath: // the health check is public, and must not wait for the lookup of the client's identity
+	case x.entry.Path == routing.HealthPath: // the health check is public, and must not wait for the lookup of the client's identity
 	case x.site != nil:
 		x.client = x.site.identifyClient(*from, r.Header)
 	default:
@@ -182,7 +182,7 @@ func (x *httpExchange) setFinalDeadlines() {
 
 func (x *httpExchange) logAndCount() {
 	e := x.entry
-	if e.Path == HealthPath && e.Failure == "" {
+	if e.Path == routing.HealthPath && e.Failure == "" {
 		return
 	}
 	e.Time, e.Duration = e.Time.UTC(), time.Since(e.Time)

@@ -34,7 +34,7 @@ func (x *httpExchange) dispatch() *requestError {
 		return errConnect
 	case !strings.HasPrefix(x.entry.Path, "/") || !isValidForHTTP1(r):
 		return errBadTarget
-	case x.entry.Path == HealthPath:
+	case x.entry.Path == routing.HealthPath:
 		x.answerHealthCheck()
 	case answer != "":
 		x.reply(http.StatusOK, plainTextContentType, answer)

@@ -74,7 +74,7 @@ func TestHosts(t *testing.T) {
 	equal(t, "Alt-Svc", send(client, get(shop+":8443")).header.Get("Alt-Svc"), fmt.Sprintf(`h3=":%d"`, normalizedAddrPort(f.udp.LocalAddr()).Port()))
 	equal(t, "to HTTPS", f.ask("POST /a%2F?b", "X-Forwarded-Proto: https").header.Get("Location"), shop+"/a%2F?b")
 	equal(t, "to another port", f.ask("GET http://shop.test:8080/").header.Get("Location"), fmt.Sprintf("%s:%d/", shop, f.tlsPort.Load()))
-	equal(t, "health", f.ask("GET http://other.test"+HealthPath).body, "ok\n")
+	equal(t, "health", f.ask("GET http://other.test"+routing.HealthPath).body, "ok\n")
 	f.SetChallenges([]routing.Challenge{{Token: "t", Answer: "t.key"}})
 	equal(t, "challenge", f.ask("GET "+routing.ChallengePath+"t").body, "t.key")
 	equal(t, "another's challenge", f.ask("GET "+routing.ChallengePath+"u").status, 308)

@@ -15,32 +15,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/monitor/notify"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
 
 const (
-	maxProposeAttempts  = 5       // how often a change is attempted if it conflicts with the leader's change of the same record
 	maxSettingsBytes    = 2 << 10 // size limit in bytes for the settings of one address
 	maxAddressesPerNode = 4
 	addressHint         = "See isonomia addresses add --help."
 )
-
-// proposeWithRetry proposes the command that decide derives from the newest State, and retries on a conflict. A nil command does nothing.
-func (m *Manager) proposeWithRetry(ctx context.Context, decide func(*state.State) (state.Command, error)) error {
-	for try := 1; ; try++ {
-		s, err := m.cfg.Read(ctx)
-		if err != nil {
-			return err
-		}
-		c, err := decide(s)
-		if err != nil || c == nil {
-			return err
-		}
-		err = m.cfg.Propose(ctx, c)
-		if refused, ok := errors.AsType[*state.ResultError](err); !ok || refused.Result.Code != state.ErrStale || try == maxProposeAttempts {
-			return err
-		}
-	}
-}
 
 func parseAddress(text string) (string, error) {
 	ip, err := netip.ParseAddr(text)
@@ -59,7 +41,7 @@ func (m *Manager) AddAddress(ctx context.Context, req api.AddressRequest) error 
 	if err := validateAddressRequest(req, m.cfg.AllowRoot); err != nil {
 		return &api.Error{Code: api.CodeUsage, Message: err.Error(), Hint: addressHint}
 	}
-	return m.proposeWithRetry(ctx, func(s *state.State) (state.Command, error) {
+	return rpc.ProposeWithRetry(ctx, m.cfg.Read, m.cfg.Propose, func(s *state.State) (state.Command, error) {
 		have := s.Addresses.At(ip)
 		next, err := state.Address{IP: ip, Revision: have.Revision}, error(nil)
 		if !req.Floating {
@@ -132,7 +114,7 @@ func (m *Manager) RemoveAddress(ctx context.Context, text string) error {
 	if err != nil {
 		return err
 	}
-	return m.proposeWithRetry(ctx, func(s *state.State) (state.Command, error) {
+	return rpc.ProposeWithRetry(ctx, m.cfg.Read, m.cfg.Propose, func(s *state.State) (state.Command, error) {
 		have, known := s.Addresses.Get(ip)
 		if !known {
 			return nil, &api.Error{Code: api.CodeNotFound, Message: "the cluster has no address " + ip, Hint: "See isonomia addresses."}
@@ -144,7 +126,7 @@ func (m *Manager) RemoveAddress(ctx context.Context, text string) error {
 // Adopt takes ownership of a host's DNS records that the cluster did not create, as the leader last listed them. The leader then replaces them.
 func (m *Manager) Adopt(ctx context.Context, system, text string, confirmed bool) (out api.Adopted, err error) {
 	out.Host, _ = config.CanonicalHost(text) // an invalid host name is reported as "not found" below
-	err = m.proposeWithRetry(ctx, func(s *state.State) (state.Command, error) {
+	err = rpc.ProposeWithRetry(ctx, m.cfg.Read, m.cfg.Propose, func(s *state.State) (state.Command, error) {
 		all := serving.KeptHosts(s)
 		i := slices.IndexFunc(all, func(k serving.Kept) bool { return k.Host == out.Host && k.System == system })
 		if i < 0 {

@@ -116,7 +116,7 @@ func (v *Vault) SetAll(ctx context.Context, req api.SecretsRequest) ([]api.Secre
 func (v *Vault) changes(s *state.State, all api.SecretsRequest) (out []api.SecretSet, cmds []state.Command, err error) {
 	for _, name := range state.SortedKeys(all.Values) {
 		req := api.SecretRequest{System: all.System, Name: name, Value: all.Values[name], By: all.By}
-		if err := check(s, req); err != nil {
+		if err := check(req); err != nil {
 			return nil, nil, err
 		}
 		secret := s.Secrets.At(state.SecretKey(req.System, name))
@@ -144,7 +144,7 @@ func (v *Vault) changes(s *state.State, all api.SecretsRequest) (out []api.Secre
 func (v *Vault) SealAll(s *state.State, system, by string, values map[string][]byte) (all []state.SetSecret, err error) {
 	for _, name := range state.SortedKeys(values) {
 		req := api.SecretRequest{System: system, Name: name, Value: values[name], By: by}
-		if err := check(s, req); err != nil {
+		if err := check(req); err != nil {
 			return nil, err
 		}
 		sealed, err := v.seal(s, req, s.Secrets.At(state.SecretKey(system, name)).NextNumber())
@@ -175,7 +175,7 @@ func hiddenBytes(req api.SecretRequest) string {
 
 var plainText = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
 
-func check(s *state.State, req api.SecretRequest) error {
+func check(req api.SecretRequest) error {
 	switch {
 	case !state.ValidSecret(req.Name) && !state.IsMadeSecret(req.Name):
 		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not a valid name for a secret", req.Name), Hint: "Use letters, digits, hyphens and underscores; the first character must be a letter."}

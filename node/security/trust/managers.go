@@ -35,7 +35,7 @@ func managersKeys(ca *mesh.CA, c state.Cluster) ([][]byte, error) {
 	if err != nil || len(c.Former) == 0 {
 		return [][]byte{key}, err
 	}
-	former, err := Decrypt(key, c.Former, formerKeys)
+	former, err := keyring.Decrypt(key, c.Former, formerKeys)
 	if err != nil {
 		return [][]byte{key}, fmt.Errorf("read the managers' previous keys: %w", err)
 	}
@@ -52,26 +52,11 @@ func (u *Upkeep) ManagersKeys(c state.Cluster) ([][]byte, error) {
 	return managersKeys(ca, c)
 }
 
-// DecryptWithAny is Decrypt with the first of the managers' keys that fits. It returns nil if none does.
-func DecryptWithAny(managers [][]byte, sealed []byte, purpose string) []byte {
-	return keyring.Keys(managers).Open(sealed, purpose)
-}
-
 // keepFormer encrypts the former managers' keys with the key derived from the next CA, for storing in State.
 func keepFormer(former [][]byte, next *mesh.CA) ([]byte, error) {
 	key, err := managersKey(next)
 	if err != nil {
 		return nil, err
 	}
-	return Encrypt(key, slices.Concat(former[:min(len(former), maxFormerKeys)]...), formerKeys)
-}
-
-// Encrypt encrypts with a key of 32 bytes (AES-256-GCM). purpose says what it is, and must be the same in Decrypt.
-func Encrypt(key, plaintext []byte, purpose string) ([]byte, error) {
-	return keyring.Encrypt(key, plaintext, purpose)
-}
-
-// Decrypt is the inverse of Encrypt.
-func Decrypt(key, sealed []byte, purpose string) ([]byte, error) {
-	return keyring.Decrypt(key, sealed, purpose)
+	return keyring.Encrypt(key, slices.Concat(former[:min(len(former), maxFormerKeys)]...), formerKeys)
 }

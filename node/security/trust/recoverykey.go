@@ -11,6 +11,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/security/keyring"
 )
 
 // Anybody can encrypt to the public half of a recovery key, so backups are signed too. The signing key is derived from the recovery key, so the one
@@ -58,7 +59,7 @@ func (k RecoveryKey) toStateRecord(ca *mesh.CA) (state.Recovery, error) {
 	r := state.Recovery{Recipient: k.Recipient}
 	managers, err := managersKey(ca)
 	if err == nil {
-		r.Signer, err = Encrypt(managers, k.Signer.Seed(), backupSigningKeyLabel)
+		r.Signer, err = keyring.Encrypt(managers, k.Signer.Seed(), backupSigningKeyLabel)
 	}
 	if err == nil {
 		r.Sealed, err = sealToRecovery(ca, k.Recipient)
@@ -93,7 +94,7 @@ func (u *Upkeep) RecoveryRecipients(c state.Cluster) ([]RecoveryRecipient, error
 }
 
 func decryptBackupSigningKey(managers [][]byte, sealed []byte) ed25519.PrivateKey {
-	if seed := DecryptWithAny(managers, sealed, backupSigningKeyLabel); len(seed) == ed25519.SeedSize {
+	if seed := keyring.Keys(managers).Open(sealed, backupSigningKeyLabel); len(seed) == ed25519.SeedSize {
 		return ed25519.NewKeyFromSeed(seed)
 	}
 	return nil
