@@ -65,16 +65,11 @@ func newLooks() *looks {
 // begin returns the channel to close at the end of this round.
 func (l *looks) begin() chan struct{} { return *l.next.Swap(new(make(chan struct{}))) }
 
-// ask has a round begin soon.
-func (l *looks) ask() {
-	wait.Signal(l.wanted)
-}
-
 // lookAgain returns when this node has examined its machine anew, and has tried to announce any change.
 func (n *Node) lookAgain(ctx context.Context) error {
 	n.agent.Lacks.Expire()
 	looked := *n.looks.next.Load()
-	n.looks.ask()
+	wait.Signal(n.looks.wanted)
 	wait.Until(ctx, time.Time{}, looked)
 	return ctx.Err()
 }

@@ -13,6 +13,8 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -97,19 +99,14 @@ func (c *Client) Members(ctx context.Context) (Members, error) {
 
 // Status shows a system. A consistent read asks the leader first; the other kind answers without a quorum.
 func (c *Client) Status(ctx context.Context, system string, consistent bool) (Status, error) {
-	return c.status(ctx, url.Values{"system": {system}}, consistent)
+	q := encodeQuery(url.Values{"system": {system}}, map[string]any{"consistent": consistent})
+	return call[Status](ctx, c, queryTimeout, http.MethodGet, "/v1/status?"+q, nil)
 }
 
 // StatusWithTraffic is Status with what went through the addresses of each instance.
 func (c *Client) StatusWithTraffic(ctx context.Context, system string, consistent bool) (Status, error) {
-	return c.status(ctx, url.Values{"system": {system}, "traffic": {"1"}}, consistent)
-}
-
-func (c *Client) status(ctx context.Context, q url.Values, consistent bool) (Status, error) {
-	if consistent {
-		q.Set("consistent", "1")
-	}
-	return call[Status](ctx, c, queryTimeout, http.MethodGet, "/v1/status?"+q.Encode(), nil)
+	q := encodeQuery(url.Values{"system": {system}, "traffic": {"1"}}, map[string]any{"consistent": consistent})
+	return call[Status](ctx, c, queryTimeout, http.MethodGet, "/v1/status?"+q, nil)
 }
 
 // Ports lists the numbers that services hold.
@@ -120,11 +117,8 @@ func (c *Client) Ports(ctx context.Context) ([]Reservation, error) {
 // History lists the generations of a system as the node sends them. A consistent read asks the leader first; the other
 // kind answers without a quorum.
 func (c *Client) History(ctx context.Context, system string, consistent bool) ([]HistoryEntry, error) {
-	q := url.Values{"system": {system}}
-	if consistent {
-		q.Set("consistent", "1")
-	}
-	return call[[]HistoryEntry](ctx, c, queryTimeout, http.MethodGet, "/v1/history?"+q.Encode(), nil)
+	q := encodeQuery(url.Values{"system": {system}}, map[string]any{"consistent": consistent})
+	return call[[]HistoryEntry](ctx, c, queryTimeout, http.MethodGet, "/v1/history?"+q, nil)
 }
 
 // Tokens lists the tokens, never their secrets.
@@ -155,13 +149,12 @@ func (c *Client) RevokeToken(ctx context.Context, id string) error {
 func (c *Client) Missing(ctx context.Context, ids []string) ([]string, error) {
 	c.uploading.Store(true)
 	var missing []string
-	for len(ids) > 0 {
-		n := min(len(ids), maxMissing)
-		reply, err := call[MissingReply](ctx, c, changeTimeout, http.MethodPost, "/v1/objects/missing", MissingRequest{IDs: ids[:n]})
+	for batch := range slices.Chunk(ids, maxMissing) {
+		reply, err := call[MissingReply](ctx, c, changeTimeout, http.MethodPost, "/v1/objects/missing", MissingRequest{IDs: batch})
 		if err != nil {
 			return nil, err
 		}
-		missing, ids = append(missing, reply.IDs...), ids[n:]
+		missing = append(missing, reply.IDs...)
 	}
 	return missing, nil
 }
@@ -198,6 +191,20 @@ func (c *Client) Deploy(ctx context.Context, req DeployRequest) (DeployReply, er
 func (c *Client) Abort(ctx context.Context, req AbortRequest) error {
 	_, err := call[struct{}](ctx, c, changeTimeout, http.MethodPost, "/v1/abort", req)
 	return err
+}
+
+// encodeQuery encodes q with those optional parameters that do not have their type's zero value.
+func encodeQuery(q url.Values, optional map[string]any) string {
+	for name, value := range optional {
+		if at, isTime := value.(time.Time); isTime && !at.IsZero() {
+			q.Set(name, at.UTC().Format(time.RFC3339Nano))
+		} else if on, isFlag := value.(bool); isFlag && on {
+			q.Set(name, "1")
+		} else if !isTime && !reflect.ValueOf(value).IsZero() {
+			q.Set(name, fmt.Sprint(value))
+		}
+	}
+	return q.Encode()
 }
 
 // call sends one request and decodes its answer. An empty answer leaves the zero value.

@@ -80,9 +80,6 @@ type GraphNode struct {
 
 // Graph returns the service graph of a deployed system. If consistent is set, the node first catches up with the leader.
 func (c *Client) Graph(ctx context.Context, system string, consistent bool) (Graph, error) {
-	q := url.Values{"system": {system}}
-	if consistent {
-		q.Set("consistent", "1")
-	}
-	return call[Graph](ctx, c, queryTimeout, http.MethodGet, "/v1/graph?"+q.Encode(), nil)
+	q := encodeQuery(url.Values{"system": {system}}, map[string]any{"consistent": consistent})
+	return call[Graph](ctx, c, queryTimeout, http.MethodGet, "/v1/graph?"+q, nil)
 }

@@ -34,9 +34,6 @@ type HistoryQuery struct {
 
 // HistoryWithChanges is like History, but also fills in the Diff and Failure of each entry.
 func (c *Client) HistoryWithChanges(ctx context.Context, query HistoryQuery) ([]HistoryEntry, error) {
-	q := url.Values{"system": {query.System}, "changes": {"1"}, "generation": {strconv.FormatUint(query.Generation, 10)}}
-	if query.Consistent {
-		q.Set("consistent", "1")
-	}
-	return call[[]HistoryEntry](ctx, c, queryTimeout, http.MethodGet, "/v1/history?"+q.Encode(), nil)
+	q := encodeQuery(url.Values{"system": {query.System}, "changes": {"1"}, "generation": {strconv.FormatUint(query.Generation, 10)}}, map[string]any{"consistent": query.Consistent})
+	return call[[]HistoryEntry](ctx, c, queryTimeout, http.MethodGet, "/v1/history?"+q, nil)
 }

@@ -144,16 +144,7 @@ func (c *Client) SetMaintenance(ctx context.Context, req MaintenanceRequest) ([]
 // AccessLog returns the newest requests that match, from all nodes.
 func (c *Client) AccessLog(ctx context.Context, query AccessLogQuery) (AccessLog, error) {
 	q := url.Values{"tail": {tailText(query.Tail)}, "all": {strconv.FormatBool(query.All)}, "status": {strconv.Itoa(query.MinStatus)}}
-	for name, value := range map[string]string{"system": query.System, "host": query.Host, "service": query.Service, "node": query.Node, "after": query.After} {
-		if value != "" {
-			q.Set(name, value)
-		}
-	}
-	if query.SlowerThan > 0 {
-		q.Set("slower_than", query.SlowerThan.String())
-	}
-	if !query.Since.IsZero() {
-		q.Set("since", query.Since.UTC().Format(time.RFC3339Nano))
-	}
-	return call[AccessLog](ctx, c, changeTimeout, http.MethodGet, "/v1/ingress/log?"+q.Encode(), nil)
+	optional := map[string]any{"system": query.System, "host": query.Host, "service": query.Service, "node": query.Node, "after": query.After,
+		"slower_than": max(query.SlowerThan, 0), "since": query.Since}
+	return call[AccessLog](ctx, c, changeTimeout, http.MethodGet, "/v1/ingress/log?"+encodeQuery(q, optional), nil)
 }

@@ -99,43 +99,19 @@ func (c *Client) Watch(ctx context.Context, system string, intent uint64) iter.S
 
 // Logs streams log lines; with Follow until ctx ends.
 func (c *Client) Logs(ctx context.Context, query LogQuery) iter.Seq2[LogLine, error] {
-	q := url.Values{"tail": {tailText(query.Tail)}}
-	for name, value := range map[string]string{"system": query.System, "service": query.Service, "node": query.Node, "grep": query.Grep} {
-		if value != "" {
-			q.Set(name, value)
-		}
-	}
-	if query.Follow {
-		q.Set("follow", "1")
-	}
-	if query.Brief {
-		q.Set("brief", "1")
-	}
-	if !query.Since.IsZero() {
-		q.Set("since", query.Since.UTC().Format(time.RFC3339Nano))
-	}
-	if !query.Until.IsZero() {
-		q.Set("until", query.Until.UTC().Format(time.RFC3339Nano))
-	}
-	return stream(ctx, c, http.MethodGet, "/v1/logs?"+q.Encode(), nil, unless[LogLine](query.Follow), query.Unanswered)
+	q := encodeQuery(url.Values{"tail": {tailText(query.Tail)}}, map[string]any{"system": query.System, "service": query.Service, "node": query.Node,
+		"grep": query.Grep, "follow": query.Follow, "brief": query.Brief, "since": query.Since, "until": query.Until})
+	return stream(ctx, c, http.MethodGet, "/v1/logs?"+q, nil, unless[LogLine](query.Follow), query.Unanswered)
 }
 
 // Events streams what nodes noticed; with Follow until ctx ends.
 func (c *Client) Events(ctx context.Context, query EventQuery) iter.Seq2[Event, error] {
-	q := url.Values{"tail": {tailText(query.Tail)}}
-	if query.Follow {
-		q.Set("follow", "1")
-	}
-	for name, value := range map[string]string{"system": query.System, "service": query.Service} {
-		if value != "" {
-			q.Set(name, value)
-		}
-	}
+	q := encodeQuery(url.Values{"tail": {tailText(query.Tail)}}, map[string]any{"system": query.System, "service": query.Service, "follow": query.Follow})
 	path := "/v1/events?"
 	if query.Audit {
 		path = "/v1/audit?"
 	}
-	return stream(ctx, c, http.MethodGet, path+q.Encode(), nil, unless[Event](query.Follow), query.Unanswered)
+	return stream(ctx, c, http.MethodGet, path+q, nil, unless[Event](query.Follow), query.Unanswered)
 }
 
 // tailText returns a number of lines as text; "all" is a number that no ring can have.
@@ -217,19 +193,12 @@ func readLine(r *bufio.Reader, limit int) ([]byte, error) {
 			return nil, io.ErrUnexpectedEOF
 		case err != nil:
 			return nil, err
-		case len(trimEnd(line)) == 0:
+		case len(bytes.TrimRight(line, "\r\n")) == 0:
 			line = line[:0]
 		default:
-			return trimEnd(line), nil
+			return bytes.TrimRight(line, "\r\n"), nil
 		}
 	}
-}
-
-func trimEnd(line []byte) []byte {
-	for len(line) > 0 && (line[len(line)-1] == '\n' || line[len(line)-1] == '\r') {
-		line = line[:len(line)-1]
-	}
-	return line
 }
 
 func decodeLine[T any](raw []byte) (T, error) {

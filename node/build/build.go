@@ -209,7 +209,7 @@ func (b *Builder) here(ctx context.Context, req api.BuildRequest, log func(strin
 	if err != nil {
 		why := err.Error()
 		if failed, ours := errors.AsType[*failure](err); ours {
-			why, err = "build: "+failed.why, failed.api()
+			why, err = "build: "+failed.why, failed.Unwrap()
 		}
 		b.emit(req, "failed: "+why)
 		return api.BuildEvent{}, err
@@ -347,7 +347,8 @@ func (e *failure) Error() string {
 	return e.why + "; its last lines:\n  " + strings.Join(e.last, "\n  ")
 }
 
-func (e *failure) api() error {
+// Unwrap returns the failure as the API reports it.
+func (e *failure) Unwrap() error {
 	return &api.Error{Code: api.CodeBuildFailed, Message: "build: " + e.Error(), Hint: e.hint}
 }
 

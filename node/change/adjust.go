@@ -23,8 +23,7 @@ import (
 func adjustable(s *state.State, system string) (state.Intent, error) {
 	sys := s.Systems.At(system)
 	in, ok := s.Intent(system, sys.Intent)
-	switch {
-	case !ok:
+	if !ok {
 		return in, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("nothing is deployed as system %q", system), Hint: "See isonomia status."}
 	}
 	if g, running := state.RunningChange(s, system, state.KindRestart); running {

@@ -55,7 +55,7 @@ func (n *Deployer) askNodesAboutHostPaths(ctx context.Context, s *state.State, u
 	var asking sync.WaitGroup
 	for id, paths := range asked {
 		asking.Go(func() {
-			found, _ := n.hostPathFactsOnNode(ctx, id, paths) // the error is ignored, because plan.JudgePath handles nodes that do not answer
+			found, _ := rpc.On(ctx, callPaths, n.Cluster.All, id, paths, n.inspectLocalHostPaths) // the error is ignored, because plan.JudgePath handles nodes that do not answer
 			mu.Lock()
 			defer mu.Unlock()
 			for _, path := range paths {
@@ -67,13 +67,6 @@ func (n *Deployer) askNodesAboutHostPaths(ctx context.Context, s *state.State, u
 	}
 	asking.Wait()
 	return facts
-}
-
-func (n *Deployer) hostPathFactsOnNode(ctx context.Context, node string, paths []string) (map[string]diff.PathFacts, error) {
-	if node == n.Cluster.Self {
-		return n.inspectLocalHostPaths(ctx, paths)
-	}
-	return rpc.Ask(ctx, callPaths, n.Cluster.Peers, node, paths)
 }
 
 // inspectLocalHostPaths inspects paths on this node. It returns when ctx ends, even if a network file system hangs.

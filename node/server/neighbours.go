@@ -61,12 +61,7 @@ func (n *Server) checkLoginAccounts(ctx context.Context, s *state.State, p *diff
 	asking, cancel := context.WithTimeout(ctx, n.cluster.QueryTimeout(change.DeployedPackageTimeout))
 	defer cancel()
 	var machines []external.MachineAccounts
-	for _, answer := range rpc.Each(nodes, func(id string) ([]rights.Account, error) {
-		if id == n.cluster.Self {
-			return readMachineAccounts(asking, struct{}{})
-		}
-		return rpc.Ask(asking, callAccounts, n.cluster.Peers, id, struct{}{})
-	}) {
+	for _, answer := range rpc.OnEach(asking, callAccounts, n.cluster.All, nodes, struct{}{}, readMachineAccounts) {
 		machines = append(machines, external.MachineAccounts{Node: answer.Node, Known: answer.Err == nil, Accounts: answer.Value})
 	}
 	for _, use := range uses {

@@ -66,7 +66,7 @@ func (l *Login) openStream(ctx context.Context, m *managerConn) (net.Conn, error
 	if err != nil {
 		return nil, l.explain(err)
 	}
-	return l.heard(c), nil
+	return heard{c, l}, nil
 }
 
 // setManager replaces the current manager with m, which may be nil. The caller holds l.connecting.

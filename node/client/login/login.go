@@ -170,9 +170,6 @@ func (l *Login) known() storedLogin {
 	return l.file
 }
 
-// heard wraps c so that a refusal by the manager becomes a readable error. A refusal shows only after the first request.
-func (l *Login) heard(c net.Conn) net.Conn { return heard{c, l} }
-
 type heard struct {
 	net.Conn
 	login *Login
@@ -229,12 +226,7 @@ func idOf(cert *x509.Certificate) string {
 
 // Split reads NAME@HOST:PORT; the port may be left out.
 func Split(at string) (name, addr string, err error) {
-	for i := range at {
-		if at[i] == '@' {
-			name, addr = at[:i], at[i+1:]
-			break
-		}
-	}
+	name, addr, _ = strings.Cut(at, "@")
 	if name == "" || addr == "" {
 		return "", "", &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not NAME@HOST:PORT", at)}
 	}

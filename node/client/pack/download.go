@@ -70,8 +70,7 @@ func Download(ctx context.Context, cache, url, digest string, progress func(came
 		if err = download(ctx, path, url, digest, progress); err == nil {
 			return path, nil
 		}
-		var refused *refusedError
-		if ctx.Err() != nil || errors.As(err, &refused) || errors.As(err, new(*DigestError)) {
+		if ctx.Err() != nil || errors.As(err, new(*refusedError)) || errors.As(err, new(*DigestError)) {
 			break
 		}
 	}

@@ -109,7 +109,10 @@ func openIndex(files savedImageFS, raw []byte, system string, more int) (layered
 		l.digests = append(l.digests, layer.Digest.String())
 		l.layers = append(l.layers, func() (io.ReadCloser, error) {
 			f, err := files.Open(blobPath(layer.Digest))
-			return checked{f, bufio.NewReaderSize(f, 1<<20), sha256.New(), layer.Digest.Hex}.orError(err)
+			if err != nil {
+				return nil, err
+			}
+			return checked{f, bufio.NewReaderSize(f, 1<<20), sha256.New(), layer.Digest.Hex}, nil
 		})
 	}
 	return l, nil

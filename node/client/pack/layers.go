@@ -290,13 +290,6 @@ type checked struct {
 	want string
 }
 
-func (c checked) orError(err error) (io.ReadCloser, error) {
-	if err != nil {
-		return nil, err
-	}
-	return c, nil
-}
-
 func (c checked) Read(b []byte) (int, error) {
 	n, err := c.from.Read(b)
 	c.sum.Write(b[:n])

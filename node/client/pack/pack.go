@@ -148,11 +148,8 @@ func (u *Unpacker) file(e entry, content io.Reader) error {
 
 // dress gives an entry the mode and times that the archive has.
 func (u *Unpacker) dress(e entry) error {
-	disk, ok := u.root.(upload.Disk)
-	if !ok {
-		return u.root.Chmod(e.name, e.mode)
-	}
-	if err := u.root.Chmod(e.name, e.mode); err != nil {
+	disk, isOnDisk := u.root.(upload.Disk)
+	if err := u.root.Chmod(e.name, e.mode); err != nil || !isOnDisk {
 		return err
 	}
 	return disk.Chtimes(e.name, e.time, e.time)
