@@ -64,7 +64,7 @@ func TestHintsCanBePasted(t *testing.T) {
 				t.Errorf("%s: %q: there is no such flag", at, m[0])
 			}
 		}
-		completes := []string{"Hint", "hint", "Errorf", "usagef", "withHint", "sayf", "warn", "addWarning", "hinted", "adaptHintToCommandLine", "ForSystem"}
+		completes := []string{"Hint", "hint", "Errorf", "usagef", "withHint", "sayf", "printJSONOrSayf", "warn", "addWarning", "hinted", "adaptHintToCommandLine", "ForSystem"}
 		noHint := []string{"Long", "Short", "Example", "StringVar", "why"}
 		safe := func(name string) bool { return slices.Contains(completes, name) || slices.Contains(noHint, name) }
 		if strings.HasPrefix(at.Filename, "../cli/") && hint.ForSystem("shop", text) != text && !slices.ContainsFunc(within, safe) {
