@@ -189,7 +189,7 @@ func (n *Node) watchMachineAddresses(ctx context.Context) error {
 		case now != before:
 			n.emitAddressEvent("the node's address is now %s, and was %s: its services restart", now.listen, before.listen)
 			missing = false
-			wait.Signal(o.changed)
+			wait.Wake(o.changed)
 		case missing && !wasMissing:
 			n.emitAddressEvent("the machine no longer has the node's address %s: the node waits until the address is back", now.listen)
 		case wasMissing && !missing:

@@ -69,7 +69,7 @@ func (l *looks) begin() chan struct{} { return *l.next.Swap(new(make(chan struct
 func (n *Node) lookAgain(ctx context.Context) error {
 	n.agent.Lacks.Expire()
 	looked := *n.looks.next.Load()
-	wait.Signal(n.looks.wanted)
+	wait.Wake(n.looks.wanted)
 	wait.Until(ctx, time.Time{}, looked)
 	return ctx.Err()
 }

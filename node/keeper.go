@@ -62,7 +62,7 @@ func (n *Node) startKeeper(ctx context.Context) error {
 		return err
 	}
 	n.logClose("second keeper client", k.Close())
-	wait.Signal(n.keeperStarted)
+	wait.Wake(n.keeperStarted)
 	return nil
 }
 

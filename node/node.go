@@ -314,7 +314,7 @@ func (n *Node) openRaft(context.Context) error {
 		Dial: func(ctx context.Context, id string) (net.Conn, error) { return n.mesh.Dial(ctx, id, mesh.ProtoProxy) }})
 	n.content, err = content.Open(content.Config{Node: n.id.ID, Dir: n.dir.packages(), Objects: n.store, Replica: n.fsm, Peers: n.peers, Probe: n.mesh.Probe, Asker: access.Node,
 		Evict: func(ctx context.Context, snap state.Snapshot) (string, error) { return n.depot().Evict(ctx, snap) }, Emit: n.emit, Stages: n.dir.join("stage"),
-		AnnounceRoom: func() { wait.Signal(n.looks.wanted) },
+		AnnounceRoom: func() { wait.Wake(n.looks.wanted) },
 		Move:         func(pkg, to string, needed func() bool) (bool, error) { return n.agent.MovePackage(pkg, to, needed) }, Log: n.log})
 	if err != nil {
 		return err

@@ -59,14 +59,6 @@ func receive[T any](c <-chan T) reflect.SelectCase {
 	return reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(c)}
 }
 
-// Signal puts a signal into c, which must have room for one, unless one is there already. It never blocks.
-func Signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // Changes yields at once, and again after each signal from the channel that watch returns, until ctx ends. It watches
 // before it first yields, so that no change is missed.
 func Changes(ctx context.Context, watch func() (changed <-chan struct{}, stop func())) func(yield func() bool) {

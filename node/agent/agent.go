@@ -251,7 +251,7 @@ func LogDir(dir, system string) string { return filepath.Join(dir, "logs", syste
 
 // wake makes the loop look again.
 func (a *Agent) wake() {
-	wait.Signal(a.changed)
+	wait.Wake(a.changed)
 }
 
 func (a *Agent) wakeLater(d time.Duration) { time.AfterFunc(d, a.wake) }

@@ -42,7 +42,7 @@ func (c *Collations) recordUse(component string, use types.CollationUse) {
 		return
 	}
 	c.found[component] = use
-	wait.Signal(c.changed)
+	wait.Wake(c.changed)
 }
 
 func (a *Agent) watchCollations(ctx context.Context) {

@@ -60,7 +60,7 @@ func (l *Lacks) meet(err error) {
 		return
 	}
 	l.found[text] = time.Now()
-	wait.Signal(l.changed)
+	wait.Wake(l.changed)
 }
 
 // due merges the announced list into l, and returns the programs to check again.

@@ -46,7 +46,7 @@ func (l *lease) set(until time.Duration) {
 }
 
 func (l *lease) review() {
-	wait.Signal(l.needs)
+	wait.Wake(l.needs)
 }
 
 func (l *lease) deadlines() (until, latest time.Duration) {

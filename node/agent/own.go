@@ -189,7 +189,7 @@ func (o *own) clearRunning(key string) {
 	}
 	reported := o.running[key].reported // a step that failed may come again at once
 	if delete(o.running, key); reported && len(o.running) == 0 {
-		wait.Signal(o.stepsOver)
+		wait.Wake(o.stepsOver)
 	}
 }
 

@@ -93,7 +93,7 @@ func (v *ServerVersions) serversToWatch(s *state.State, known map[string]*watche
 func (v *ServerVersions) publishAttribute(text string) {
 	was := cmp.Or(v.Attribute(), state.None)
 	if v.attribute.Store(&text); text != was {
-		wait.Signal(v.changed)
+		wait.Wake(v.changed)
 	}
 }
 

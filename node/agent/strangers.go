@@ -35,7 +35,7 @@ func (s *Strangers) meet(err error) {
 	defer s.mu.Unlock()
 	if !s.ports[taken.Port] {
 		s.ports[taken.Port] = true
-		wait.Signal(s.changed)
+		wait.Wake(s.changed)
 	}
 }
 

@@ -158,7 +158,7 @@ func (w *watchman) look() reconcile.View {
 		wake = wake || down && d < v.UpBelow(id) || !down && d >= v.DownAfter(id)
 	}
 	if wake {
-		wait.Signal(w.changed)
+		wait.Wake(w.changed)
 	}
 	return v
 }

@@ -158,7 +158,7 @@ func (n *Server) watchHealth(ctx context.Context) <-chan struct{} {
 		for wait.Until(ctx, next); ctx.Err() == nil; wait.Until(ctx, next) {
 			before := sum
 			if sum, next = look(); sum != before {
-				wait.Signal(changed)
+				wait.Wake(changed)
 			}
 		}
 	}()

@@ -89,7 +89,7 @@ func (m *Manager) Lead(ctx context.Context, _ uint64) {
 			workers.Go(func() {
 				m.runWorker(ctx, s, name)
 				running.Delete(name)
-				wait.Signal(ended)
+				wait.Wake(ended)
 			})
 		}
 		wait.Until(ctx, time.Time{}, changed, ended)

@@ -116,7 +116,7 @@ func (r *replicaLoop) rebuildReplicaData(ctx context.Context, s *state.State, st
 	if err := standby.Release(ctx, rule); err != nil {
 		return err
 	}
-	defer wait.Signal(r.wake)
+	defer wait.Wake(r.wake)
 	if d.Remedy == engine.Demote {
 		return standby.Demote(rule)
 	}

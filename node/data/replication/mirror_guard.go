@@ -211,7 +211,7 @@ func (x *mirror) abandonLocked(ctx context.Context, why string) error {
 	x.unmounting.Store(true)
 	defer x.unmounting.Store(false)
 	defer x.cfg.Mirror.Changed()
-	defer wait.Signal(x.wake)
+	defer wait.Wake(x.wake)
 	if err := syncer.Kill(x.cfg.Mirror.DataDir, x.system); err != nil {
 		return err
 	}

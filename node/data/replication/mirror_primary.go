@@ -30,7 +30,7 @@ func (m *Manager) PrepareMirror(ctx context.Context, system string, bytes int64)
 		return err
 	}
 	x := m.mirrorFor(state.MirrorKey(system))
-	wait.Signal(m.ended) // wakes Run, which starts the new mirror's loops
+	wait.Wake(m.ended) // wakes Run, which starts the new mirror's loops
 	if m.cfg.Cluster.State().Custody.Has(x.component) {
 		return x.awaitSync(ctx)
 	}

@@ -174,7 +174,7 @@ func (p *primaryLoop) renewWALBarrier(ctx context.Context, s *state.State) {
 			return
 		}
 		result <- walBarrier{all.Revision, position}
-		wait.Signal(p.wake)
+		wait.Wake(p.wake)
 	})
 }
 

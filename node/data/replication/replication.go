@@ -143,7 +143,7 @@ func (l *controlLoop) wakeIfAffected(s *state.State) {
 	blocked := state.CommitRuleOf(s, l.component, l.cfg.Node).Blocked
 	if now := fmt.Sprint(s.Replication.At(l.component), server.Key, server.Phase, runs, due, blocked); now != l.seen {
 		l.seen = now
-		wait.Signal(l.wake)
+		wait.Wake(l.wake)
 	}
 }
 
@@ -169,7 +169,7 @@ func (m *Manager) startAndWakeLoops(ctx context.Context, loops *sync.WaitGroup, 
 		loops.Go(func() {
 			run(ctx)
 			m.withLock(forget)
-			wait.Signal(m.ended)
+			wait.Wake(m.ended)
 		})
 	}
 	s := m.cfg.Cluster.State()

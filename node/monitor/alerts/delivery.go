@@ -70,7 +70,7 @@ func (a *Alerter) startDelivery(ctx context.Context, al health.Alerting, notice 
 	a.senders.Go(func() {
 		at.err = a.sendNotification(ctx, al.State, notice.Receiver, buildNotification(al.State, notice, present))
 		at.ended.Store(true)
-		wait.Signal(a.finished)
+		wait.Wake(a.finished)
 	})
 	return at
 }

@@ -232,7 +232,7 @@ func (w *Watch) judge(now time.Time, stall time.Duration, fault error) (is, was 
 		w.filling = w.filling.After(now, c.Size, c.Free, budget.NodeReserve(c.Size))
 	}
 	if w.health.text != was.text || w.filling.Outlook() != outlook {
-		wait.Signal(w.changed)
+		wait.Wake(w.changed)
 	}
 	return w.health, was
 }

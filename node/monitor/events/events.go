@@ -99,7 +99,7 @@ func (l *Log) Add(e api.Event) {
 		}
 	}
 	for c := range l.wakes {
-		wait.Signal(c)
+		wait.Wake(c)
 	}
 }
 

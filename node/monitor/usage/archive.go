@@ -72,7 +72,7 @@ func (a *sampleArchive) add(s usageSample) {
 			break
 		}
 	}
-	wait.Signal(a.added)
+	wait.Wake(a.added)
 }
 
 func (a *sampleArchive) pendingRecords() []*pendingRecord {

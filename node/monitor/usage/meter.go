@@ -135,7 +135,7 @@ func (m *Meter) requestMeasurement() <-chan struct{} {
 		close(done)
 		return done
 	}
-	wait.Signal(m.asked)
+	wait.Wake(m.asked)
 	return m.measured
 }
 

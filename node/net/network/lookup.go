@@ -70,7 +70,7 @@ func (h *hostAddressCache) startLookup(ctx context.Context, host string) <-chan 
 		defer close(done)
 		if addresses := h.lookUp(ctx, host); len(addresses) > 0 {
 			h.answers.Store(host, addresses)
-			wait.Signal(h.answered)
+			wait.Wake(h.answered)
 		}
 	}()
 	return done

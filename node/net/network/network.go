@@ -85,7 +85,7 @@ func (n *Network) Follow(ctx context.Context, s *state.State, ill map[string]str
 	}
 	if s != n.wanted.state || boot != n.wanted.keeper || !maps.EqualFunc(ill, n.wanted.ill, sameKeys) {
 		n.wanted = desiredConfig{n.wanted.version + 1, s, ill, boot, before.renewals}
-		wait.Signal(n.changed)
+		wait.Wake(n.changed)
 	}
 	n.mu.Unlock()
 	if boot != before.keeper || s.Specs != before.state.Specs {
@@ -100,7 +100,7 @@ func (n *Network) KeeperRenewed() {
 	if n.wanted.state != nil {
 		n.wanted.version++
 		n.wanted.renewals++
-		wait.Signal(n.changed)
+		wait.Wake(n.changed)
 	}
 }
 
@@ -113,7 +113,7 @@ func (n *Network) Await(ctx context.Context, s *state.State) {
 		if applied.version == wanted.version || applied.keeper == wanted.keeper && !s.Newer(applied.state) {
 			return
 		}
-		wait.Signal(n.awaited)
+		wait.Wake(n.awaited)
 		select {
 		case <-passed:
 		case <-n.ended:

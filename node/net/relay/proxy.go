@@ -57,7 +57,7 @@ func (r *Relay) Follow(t routing.Table, sockets map[routing.Target]netip.AddrPor
 	r.proxy.mu.Lock()
 	defer r.proxy.mu.Unlock()
 	if !r.proxy.followed || !maps.Equal(sockets, r.proxy.sockets) {
-		wait.Signal(r.proxy.changed)
+		wait.Wake(r.proxy.changed)
 	}
 	r.proxy.table, r.proxy.sockets, r.proxy.followed = t, maps.Clone(sockets), true
 	r.engine.SetTable(t)
@@ -89,14 +89,14 @@ func (r *Relay) serveLocalProxyConns(ctx context.Context) {
 		r.proxy.mu.Lock()
 		r.proxy.agent = l.Addr().String()
 		r.proxy.mu.Unlock()
-		wait.Signal(r.proxy.outdated)
+		wait.Wake(r.proxy.outdated)
 		r.conns.Go(func() { r.engine.ServeLinks(ctx, l) })
 	}
 	for ; ctx.Err() == nil; wait.For(ctx, addressCheckInterval) {
 		r.probePeers(ctx, r.lastRoutingTable())
 		t := r.lastRoutingTable()
 		if !maps.EqualFunc(t.Peers, r.Complete(t).Peers, haveSameReachability) {
-			wait.Signal(r.proxy.outdated)
+			wait.Wake(r.proxy.outdated)
 		}
 	}
 }

@@ -52,7 +52,7 @@ func (s *tunnelSession) run(ctx context.Context, stream net.Conn) {
 
 func (s *tunnelSession) useStream(stream net.Conn) {
 	s.Carry(stream)
-	wait.Signal(s.lost)
+	wait.Wake(s.lost)
 }
 
 // reconnect tries to get a new stream for the tunnel, for up to resumeTimeout, and reports whether it did.

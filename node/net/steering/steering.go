@@ -142,7 +142,7 @@ func startWorker[T any](ctx context.Context, running *sync.WaitGroup, subject T,
 
 func (w *hostOrAddressWorker[T]) notify(subject T) {
 	w.subject.Store(&subject)
-	wait.Signal(w.changed)
+	wait.Wake(w.changed)
 }
 
 // retrySchedule decides when to call a DNS provider or hook again. goal is a fingerprint of the desired configuration.

@@ -43,7 +43,7 @@ func (b *probeResults) load() serving.Findings {
 
 func (b *probeResults) publish(found serving.Findings) {
 	b.latest.Store(&found)
-	wait.Signal(b.changed)
+	wait.Wake(b.changed)
 }
 
 // Visits returns the results of the port probes and redirect checks that this node has run as the leader.
