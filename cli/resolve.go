@@ -67,7 +67,7 @@ func findSnapshot(ctx context.Context, client *api.Client, system, service strin
 		return api.Snapshot{}, err
 	}
 	if generation == 0 {
-		list = newestSnapshots(list)
+		list = api.NewestSnapshots(list)
 	}
 	for _, s := range list {
 		if generation == 0 || s.Generation == generation {

@@ -4,13 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -53,46 +51,8 @@ func (s *restoreSourceFlags) check(cmd *cobra.Command) (err error) {
 	return nil
 }
 
-// buildRestoreRequests returns a restore request for each volume or database that the command selects. how holds the settings common to all.
-func (s restoreSourceFlags) buildRestoreRequests(ctx context.Context, client *api.Client, how api.RestoreRequest, args []string, together bool) ([]api.RestoreRequest, error) {
-	if how.TakeOver && len(args) == 0 {
-		return takeOverRequests(ctx, client, how.System, how.Force)
-	}
-	if together {
-		return applicationRestoreRequests(ctx, client, how.System, args)
-	}
-	wanted, err := s.restoreRequestPerService(ctx, client, how.System, args)
-	if err != nil {
-		return nil, err
-	}
-	wanted[0].TakeOver = how.TakeOver
-	wanted[0].Force = how.Force
-	if s.isSet() { // copySnapshots groups these requests later, once the snapshots are copied
-		return wanted, nil
-	}
-	return groupRestoreRequests(ctx, client, wanted)
-}
-
-// restoreRequestPerService returns a restore request for the named service, or for every service with managed data if none is named.
-func (s restoreSourceFlags) restoreRequestPerService(ctx context.Context, client *api.Client, system string, args []string) (all []api.RestoreRequest, _ error) {
-	if !s.isSet() || len(args) == 1 {
-		return restoreRequests(ctx, client, system, args)
-	}
-	services, err := managedServices(ctx, client, system)
-	if err == nil && len(services) == 0 {
-		err = &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no service of system %s has managed state (data that Isonomia snapshots and restores)", system), Hint: "Deploy the system first."}
-	}
-	for _, service := range services {
-		all = append(all, api.RestoreRequest{System: system, Service: service})
-	}
-	return all, err
-}
-
 // describeSourceAndTarget returns the part of the confirmation prompt that says where the data comes from, and which system receives it.
 func (s restoreSourceFlags) describeSourceAndTarget(system string) string {
-	if !s.isSet() {
-		return ""
-	}
 	text := fmt.Sprintf(" in system %s with the data of system %s", system, cmp.Or(s.system, system))
 	if s.backup != "" {
 		text += " in backup " + s.backup
@@ -103,31 +63,26 @@ func (s restoreSourceFlags) describeSourceAndTarget(system string) string {
 	return text
 }
 
-// warnOfSideEffects prints the node's warnings about what else is copied along with another system's data.
-func (s restoreSourceFlags) warnOfSideEffects(ctx context.Context, c *console, client *api.Client, wanted []api.RestoreRequest) error {
-	if s.system == "" {
-		return nil
-	}
-	for _, req := range wanted {
-		shown, err := client.PlanCopySnapshot(ctx, api.CopySnapshotRequest{System: req.System, Service: req.Service, FromSystem: s.system})
-		if code := api.CodeOf(err); code == api.CodeNotFound || code == api.CodeConflict { // the copy itself will report the error
-			continue
-		}
+// copySnapshots asks for confirmation unless yes is set, and has the node copy the source's snapshots. It returns the requests that restore the copies.
+func (s restoreSourceFlags) copySnapshots(ctx context.Context, c *console, client *api.Client, asked api.RestoreRequest, yes bool) ([]api.RestoreRequest, error) {
+	req := api.WholeCopyRequest{CopySnapshotRequest: api.CopySnapshotRequest{System: asked.System, Service: asked.Service, Generation: asked.Generation,
+		FromSystem: s.system, FromBackup: backupSelectorWithZone(s.backup), Remote: s.remote, At: s.target}}
+	if !yes || s.system != "" || req.Service == "" { // show what the node would copy, and pin the request to that
+		shown, err := client.CopyForRestore(ctx, api.WholeCopyRequest{CopySnapshotRequest: req.CopySnapshotRequest, DryRun: true})
 		if err != nil {
-			return err
+			return nil, err
 		}
+		req.Services = shown.Services
 		fmt.Fprint(c.talk(), renderWarnings(shown.Warnings, c.paint(), c.wrapWidth()))
+		if shown.Backup != "" {
+			req.FromBackup, s.backup = shown.Backup, shown.Backup
+			fmt.Fprintf(c.talk(), "Backup %s was made %s ago.\n", oneLine(shown.Backup), ago(c.now(), shown.BackupAt))
+		}
 	}
-	return nil
-}
-
-// copySnapshots copies all source snapshots into this system before anything is restored, and returns the requests that restore the copies. With
-// several services, it skips those that the source lacks, and databases whose server is restored as a whole.
-func (s restoreSourceFlags) copySnapshots(ctx context.Context, c *console, client *api.Client, wanted []api.RestoreRequest) (copied []api.RestoreRequest, err error) {
-	if !s.isSet() {
-		return wanted, nil
+	err := c.needsYes(yes, "restore")
+	if err == nil && !yes {
+		err = c.confirm(ctx, c.restoreQuestion(req.Services, asked.TakeOver, s.describeSourceAndTarget(req.System)))
 	}
-	wanted, carriers, err := sortServersBeforeDatabases(ctx, client, wanted)
 	if err != nil {
 		return nil, err
 	}
@@ -139,46 +94,14 @@ func (s restoreSourceFlags) copySnapshots(ctx context.Context, c *console, clien
 		show.Line("Taking the data of " + s.target.Format(time.RFC3339Nano) + " from the WAL archive. The service keeps running in the meantime.")
 	}
 	defer show.Meter(doing).End()
-	for _, req := range wanted {
-		if server := carriers[req.Service]; slices.Contains(restoredServices(copied), server) {
-			show.Line(oneLine(fmt.Sprintf("The data of %s is restored as part of the data of %s.", req.Service, server)))
-			continue
-		}
-		var snap api.Snapshot
-		snap, err = client.CopySnapshot(ctx, api.CopySnapshotRequest{System: req.System, Service: req.Service, Generation: req.Generation,
-			FromSystem: s.system, FromBackup: backupSelectorWithZone(s.backup), Remote: s.remote, At: s.target, WholeSystem: len(wanted) > 1})
-		switch {
-		case err == nil:
-			req.Service, req.Generation = snap.Service, snap.Generation
-			copied = append(copied, req)
-			show.Line(oneLine(fmt.Sprintf("Copied the data to this system as snapshot %d of %s (%s).", snap.Generation, req.Service, snap.Why)))
-		case len(wanted) > 1 && api.CodeOf(err) == api.CodeNotFound && explain(err).Where == req.Service:
-			show.Line(oneLine(fmt.Sprintf("%s keeps its data: %s.", req.Service, explain(err).Message)))
-		default:
-			return nil, err
-		}
+	copied, err := client.CopyForRestore(ctx, req)
+	for _, note := range copied.Notes {
+		show.Line(oneLine(note))
 	}
-	if len(copied) == 0 {
-		return nil, err
+	for i := range copied.Restores {
+		copied.Restores[i].TakeOver, copied.Restores[i].Force = asked.TakeOver, asked.Force
 	}
-	return groupRestoreRequests(ctx, client, copied)
-}
-
-// sortServersBeforeDatabases puts databases after the servers that host them, and returns the server of each such database.
-func sortServersBeforeDatabases(ctx context.Context, client *api.Client, wanted []api.RestoreRequest) (_ []api.RestoreRequest, carriers map[string]string, _ error) {
-	if len(wanted) == 1 {
-		return wanted, nil, nil
-	}
-	status, err := client.Status(ctx, wanted[0].System, true)
-	carriers = map[string]string{}
-	for _, in := range status.Instances {
-		if !in.Obsolete && in.Carrier != state.MirrorService {
-			carriers[in.Service] = in.Carrier
-		}
-	}
-	return slices.SortedStableFunc(slices.Values(wanted), func(a, b api.RestoreRequest) int {
-		return cmp.Compare(carriers[a.Service], carriers[b.Service])
-	}), carriers, err
+	return copied.Restores, err
 }
 
 // parseRestoreTime parses the value of "restore --at". The seconds may have a fraction.

@@ -11,17 +11,17 @@ import (
 )
 
 // confirmRestore shows which snapshot each service would get, and asks for confirmation. It pins the requests to the snapshots shown.
-func (c *console) confirmRestore(ctx context.Context, client *api.Client, wanted []api.RestoreRequest, from *restoreSourceFlags) error {
+func (c *console) confirmRestore(ctx context.Context, client *api.Client, groups []api.RestoreRequest) error {
 	if err := c.needsYes(false, "restore"); err != nil {
 		return err
 	}
-	if from.isSet() {
-		c.resolveBackupID(ctx, client, from)
-	}
-
 	var warnings []string
-	for i := 0; i < len(wanted) && !from.isSet(); i++ {
+	wanted := restoreOfEachMember(groups...)
+	for i := range wanted {
 		req := &wanted[i]
+		if j := slices.Index(groups, *req); j >= 0 { // pin the request that is sent
+			req = &groups[j]
+		}
 		shown, err := client.PlanRestore(ctx, *req)
 		if err != nil {
 			return err
@@ -43,10 +43,16 @@ func (c *console) confirmRestore(ctx context.Context, client *api.Client, wanted
 	}
 	slices.Sort(warnings)
 	fmt.Fprint(c.talk(), renderWarnings(slices.Compact(warnings), c.paint(), c.wrapWidth()))
-	if wanted[0].TakeOver {
-		return c.confirm(ctx, fmt.Sprintf("Continue %s from a snapshot on another node? %s", c.labels.In(strings.Join(restoredServices(wanted), ", ")), leftOnOldNodeNote))
+	return c.confirm(ctx, c.restoreQuestion(restoredServices(wanted), wanted[0].TakeOver, ""))
+}
+
+// restoreQuestion asks whether to replace the data of services. source says where the new data comes from, unless that is their own snapshots.
+func (c *console) restoreQuestion(services []string, takeOver bool, source string) string {
+	names := c.labels.In(oneLine(strings.Join(services, ", ")))
+	if takeOver {
+		return fmt.Sprintf("Continue %s from a snapshot on another node? %s", names, leftOnOldNodeNote)
 	}
-	return c.confirm(ctx, fmt.Sprintf("Replace the data of %s%s? The current data is kept as a snapshot.", c.labels.In(strings.Join(restoredServices(wanted), ", ")), from.describeSourceAndTarget(wanted[0].System)))
+	return fmt.Sprintf("Replace the data of %s%s? The current data is kept as a snapshot.", names, source)
 }
 
 const leftOnOldNodeNote = "Newer data stays on the old node, where the service may still be running."
@@ -63,34 +69,4 @@ func dataAgeNote(at, now time.Time) string {
 		return ""
 	}
 	return fmt.Sprintf(" (%s old)", ago(now, at))
-}
-
-// resolveBackupID resolves --from-backup to a backup ID, and prints its age. An invalid value is reported later, when the snapshot is copied.
-func (c *console) resolveBackupID(ctx context.Context, client *api.Client, from *restoreSourceFlags) {
-	if from.backup == "" || from.at != "" {
-		return
-	}
-	remote := from.remote
-	if remote == "" {
-		remotes, _ := client.Remotes(ctx)
-		if len(remotes) != 1 {
-			return
-		}
-		remote = remotes[0].Name
-	}
-	all, _ := client.Backups(ctx, remote)
-	selector := backupSelectorWithZone(from.backup)
-	until, notATime := time.Parse(time.RFC3339, selector)
-	for _, b := range all {
-		isMeant := selector == api.LatestBackup || notATime == nil && !b.At.Truncate(time.Second).After(until)
-		if isMeant && b.Damage != "" {
-			return // the node refuses the restore, and suggests the next readable backup
-		} else if isMeant {
-			from.backup = b.ID
-		}
-		if strings.HasPrefix(b.ID, from.backup) {
-			fmt.Fprintf(c.talk(), "Backup %s was made %s ago.\n", oneLine(b.ID), ago(c.now(), b.At))
-			return
-		}
-	}
 }

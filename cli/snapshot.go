@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/api/message/wording"
 )
@@ -39,7 +38,7 @@ func newSnapshotsCommand(c *console) *cobra.Command {
 				return err
 			}
 			if latest {
-				list = newestSnapshots(list)
+				list = api.NewestSnapshots(list)
 			}
 			if c.json {
 				return printList(c, list)
@@ -66,12 +65,6 @@ func newSnapshotsCommand(c *console) *cobra.Command {
 	cmd.MarkFlagsMutuallyExclusive("latest", "copies")
 	cmd.AddCommand(newSnapshotSalvageCommand(c), newSnapshotDiffCommand(c), newSnapshotExportCommand(c), newSnapshotImportCommand(c), newSnapshotResolveCommand(c))
 	return cmd
-}
-
-// newestSnapshots returns the newest snapshot of each service and container, ignoring strays. list must be sorted newest first.
-func newestSnapshots(list []api.Snapshot) []api.Snapshot {
-	list = slices.DeleteFunc(list, func(s api.Snapshot) bool { return s.Stray })
-	return slices.CompactFunc(list, func(a, b api.Snapshot) bool { return a.Service == b.Service && a.Container == b.Container })
 }
 
 func renderSnapshots(list []api.Snapshot, now time.Time, p painter, width int) string {
@@ -147,7 +140,8 @@ func newSnapshotCommand(c *console) *cobra.Command {
 				return err
 			}
 			if c.json {
-				return printList(c, sortByServiceOrder(args, taken, func(s api.SnapshotTaken) string { return s.Service }))
+				slices.SortStableFunc(taken, func(a, b api.SnapshotTaken) int { return slices.Index(args, a.Service) - slices.Index(args, b.Service) })
+				return printList(c, taken)
 			}
 			if len(taken) == 0 {
 				c.sayf("No service of system %s has managed state (data that Isonomia snapshots).", system)
@@ -161,7 +155,7 @@ func newSnapshotCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// servicesToSnapshot is like managedServices, but fails for a system without services, whose volumes
+// servicesToSnapshot returns the services with managed state. It fails for a system without services, whose volumes
 // may well have data that the caller believes to be saved.
 func servicesToSnapshot(ctx context.Context, client *api.Client, system string) ([]string, error) {
 	status, err := client.Status(ctx, system, true)
@@ -172,23 +166,7 @@ func servicesToSnapshot(ctx context.Context, client *api.Client, system string) 
 		return nil, &api.Error{Code: api.CodeNotFound, Message: "no snapshot was taken, because nothing is deployed as system " + system,
 			Hint: "Take the snapshot before isonomia down, or use isonomia stop instead. isonomia backup run also saves undeployed data."}
 	}
-	return managedServicesIn(status), nil
-}
-
-// managedServices returns the names of the deployed services that have managed state.
-func managedServices(ctx context.Context, client *api.Client, system string) ([]string, error) {
-	status, err := client.Status(ctx, system, true)
-	return managedServicesIn(status), err
-}
-
-func managedServicesIn(status api.Status) (services []string) {
-	for _, in := range status.Instances {
-		if in.Managed && !in.Obsolete && in.Container != state.MirrorContainer {
-			services = append(services, in.Service)
-		}
-	}
-	slices.Sort(services)
-	return slices.Compact(services)
+	return new(status.ManagedStores()).Services(), nil
 }
 
 func snapshotText(s api.SnapshotTaken) string {
@@ -273,47 +251,48 @@ func newRestoreCommand(c *console) *cobra.Command {
 			if empty {
 				return c.startServiceWithoutData(cmd.Context(), client, api.StartEmptyRequest{System: system, Service: args[0], DryRun: dryRun}, yes)
 			}
-			if node != "" {
-				return c.restoreOnto(cmd.Context(), system, args[0], node, yes, dryRun)
+			asked, err := parseRestoreArgs(api.RestoreRequest{System: system, TakeOver: takeOver, Force: force}, args, together)
+			if err != nil {
+				return err
 			}
-			wanted, err := from.buildRestoreRequests(cmd.Context(), client, api.RestoreRequest{System: system, TakeOver: takeOver, Force: force}, args, together)
+			if node != "" {
+				return c.restoreOnto(cmd.Context(), asked, node, yes, dryRun)
+			}
+			wanted := []api.RestoreRequest{asked}
+			if from.isSet() {
+				wanted, err = from.copySnapshots(cmd.Context(), c, client, asked, yes)
+			} else if len(args) == 0 || together {
+				wanted, err = client.PlanWholeRestore(cmd.Context(), api.WholeRestoreRequest(asked))
+			}
 			if err != nil {
 				return err
 			}
 			if dryRun {
-				return showDryRun(cmd.Context(), c, client.PlanRestore, wanted...)
+				return showDryRun(cmd.Context(), c, client.PlanRestore, restoreOfEachMember(wanted...)...)
 			}
-			if err := from.warnOfSideEffects(cmd.Context(), c, client, wanted); err != nil {
-				return err
-			}
-			if !yes {
-				if err := c.confirmRestore(cmd.Context(), client, wanted, &from); err != nil {
+			if !yes && !from.isSet() {
+				if err := c.confirmRestore(cmd.Context(), client, wanted); err != nil {
 					return err
 				}
-			} else if len(wanted) > 1 { // a new backup may appear between their copies
-				c.resolveBackupID(cmd.Context(), client, &from)
-			}
-			if wanted, err = from.copySnapshots(cmd.Context(), c, client, wanted); err != nil {
-				return err
 			}
 			if takeOver && !force && !c.json {
 				c.sayf("If %s has a lease (a time-limited permission to run on its old node), this waits until it expires.", c.labels.In(strings.Join(restoredServices(wanted), " or ")))
 			}
-			done, err := restoreAll(cmd.Context(), client, wanted, func(one api.Restored) {
+			groups, err := restoreAll(cmd.Context(), client, wanted, func(one api.Restored) {
 				if !c.json {
 					sayRestored(c, one)
 				}
 			})
 			if !c.json {
-				printUndoCommands(c, wanted, done)
+				printUndoCommands(c, groups)
 			}
 			switch {
 			case err != nil || !c.json:
 				return err
 			case len(args) == 1 && !together:
-				return c.printJSON(done[0])
+				return c.printJSON(groups[0][0])
 			}
-			return printList(c, done)
+			return printList(c, slices.Concat(groups...))
 		}),
 	}
 	systemFlag(cmd, &system)
@@ -332,18 +311,19 @@ func newRestoreCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// restoreAll performs restores in order. A take-over ends with the command, so that Ctrl-C can withdraw it while it waits
-// for a lease.
-func restoreAll(ctx context.Context, client *api.Client, wanted []api.RestoreRequest, each func(api.Restored)) (done []api.Restored, err error) {
+// restoreAll performs restores in order, and returns the results of each group. A take-over ends with the command, so that Ctrl-C can withdraw it
+// while it waits for a lease.
+func restoreAll(ctx context.Context, client *api.Client, wanted []api.RestoreRequest, each func(api.Restored)) (done [][]api.Restored, err error) {
 	note := func(first api.Restored) {
-		for _, one := range append([]api.Restored{first}, *cmp.Or(first.With, &[]api.Restored{})...) {
-			one.With = nil
-			done = append(done, one)
+		group := append([]api.Restored{first}, *cmp.Or(first.With, &[]api.Restored{})...)
+		group[0].With = nil
+		done = append(done, group)
+		for _, one := range group {
 			each(one)
 		}
 	}
 	if !wanted[0].TakeOver {
-		_, err = runRequestsOnNode(ctx, client, api.StepRestore, firstRestoreOfEachGroup(wanted), note)
+		_, err = runRequestsOnNode(ctx, client, api.StepRestore, wanted, note)
 		return done, err
 	}
 	for _, req := range wanted {
@@ -357,47 +337,31 @@ func restoreAll(ctx context.Context, client *api.Client, wanted []api.RestoreReq
 }
 
 // restoreOnto restores a snapshot on another node. That is a deployment, so it plans, asks and watches like one.
-func (c *console) restoreOnto(ctx context.Context, system, what, node string, yes, dryRun bool) error {
-	service, generation, err := parseGeneration(what)
-	if err != nil {
-		return err
-	}
+func (c *console) restoreOnto(ctx context.Context, asked api.RestoreRequest, node string, yes, dryRun bool) error {
 	op := &operation{console: c, kind: restoreKind, yes: yes, dryRun: dryRun}
-	op.req = api.PlanRequest{System: system, Services: []string{service}, Node: node, Snapshot: generation}
+	op.req = api.PlanRequest{System: asked.System, Services: []string{asked.Service}, Node: node, Snapshot: asked.Generation}
 	if err := op.begin(); err != nil {
 		return err
 	}
 	return op.execute(ctx)
 }
 
-// restoreRequests returns a request for the named service, or else for every service with managed state and a snapshot.
-func restoreRequests(ctx context.Context, client *api.Client, system string, args []string) ([]api.RestoreRequest, error) {
-	if len(args) == 1 {
-		service, generation, err := parseGeneration(args[0])
-		return []api.RestoreRequest{{System: system, Service: service, Generation: generation}}, err
+// parseRestoreArgs adds the services and snapshots that the arguments name to req.
+func parseRestoreArgs(req api.RestoreRequest, args []string, together bool) (api.RestoreRequest, error) {
+	if together {
+		req.With = &api.Stores{}
 	}
-	managed, err := managedServices(ctx, client, system)
-	if err != nil {
-		return nil, err
-	}
-	list, err := client.Snapshots(ctx, system, "")
-	if err != nil {
-		return nil, err
-	}
-	var out []api.RestoreRequest
-	for _, s := range newestSnapshots(list) {
-		if s.Service = cmp.Or(s.InheritedBy, s.Service); slices.Contains(restoredServices(out), s.Service) {
-			continue
+	for i, arg := range args {
+		switch service, generation, err := parseGeneration(arg); {
+		case err != nil:
+			return req, err
+		case i == 0:
+			req.Service, req.Generation = service, generation
+		default:
+			*req.With = append(*req.With, api.Store{Service: service, Generation: generation})
 		}
-		if !slices.Contains(managed, s.Service) || s.Carrier != "" { // it returns with its server
-			continue
-		}
-		out = append(out, api.RestoreRequest{System: system, Service: s.Service})
 	}
-	if len(out) == 0 {
-		return nil, &api.Error{Code: api.CodeNotFound, Message: "no service has a snapshot to restore", Hint: "See isonomia snapshots."}
-	}
-	return out, nil
+	return req, nil
 }
 
 func restoredServices(reqs []api.RestoreRequest) (names []string) {

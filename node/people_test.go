@@ -1,7 +1,9 @@
 package node
 
 import (
+	"bytes"
 	"crypto/ed25519"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +16,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client/login"
@@ -72,8 +75,14 @@ func TestPersonFromElsewhere(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, req := range []api.CopySnapshotRequest{{System: "shop", FromSystem: "other"}, {System: "other", FromSystem: "shop"}, {System: "shop", FromSystem: "other", FromBackup: api.LatestBackup}} {
-		if _, err := c.CopySnapshot(t.Context(), req); api.CodeOf(err) != api.CodeDenied {
-			t.Errorf("she copied data, %+v: %v", req, err)
+		body, _ := json.Marshal(req)
+		for _, path := range []string{"/v1/snapshots/copy", "/v1/restore/whole/copy"} {
+			post, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, path, bytes.NewReader(body))
+			resp, err := c.RoundTrip(post)
+			testkit.Check(t, err)
+			if resp.Body.Close(); resp.StatusCode != http.StatusForbidden {
+				t.Errorf("she sent %s to %s: %s", body, path, resp.Status)
+			}
 		}
 	}
 	if seen := systemsSeen(t, c); !slices.Equal(seen, []string{"", "shop"}) {

@@ -35,12 +35,16 @@ func (c *Client) PlanSnapshot(ctx context.Context, req SnapshotRequest) (ActionP
 	return call[ActionPlan](ctx, c, changeTimeout, http.MethodPost, "/v1/snapshots/plan", req)
 }
 
-// PlanCopySnapshot returns the warnings that restoring the copied snapshot would give. It does not check that the snapshot exists.
-func (c *Client) PlanCopySnapshot(ctx context.Context, req CopySnapshotRequest) (ActionPlan, error) {
-	return call[ActionPlan](ctx, c, changeTimeout, http.MethodPost, "/v1/snapshots/copy/plan", req)
-}
-
 // PlanRestore returns what Restore would do, or the error with which it would be refused.
 func (c *Client) PlanRestore(ctx context.Context, req RestoreRequest) (ActionPlan, error) {
 	return call[ActionPlan](ctx, c, changeTimeout, http.MethodPost, "/v1/restore/plan", req)
+}
+
+// WholeRestoreRequest is the body of POST /v1/restore/whole/plan. Without a Service, it selects everything that has a snapshot or, with TakeOver, whose
+// node is down. An empty list in With selects the rest of the Service's application.
+type WholeRestoreRequest RestoreRequest
+
+// PlanWholeRestore returns the requests of a restore in their order, one for each group that is restored together.
+func (c *Client) PlanWholeRestore(ctx context.Context, req WholeRestoreRequest) ([]RestoreRequest, error) {
+	return call[[]RestoreRequest](ctx, c, stateTimeout, http.MethodPost, "/v1/restore/whole/plan", req)
 }

@@ -206,8 +206,6 @@ type Status struct {
 	DrainedReplicas []DrainedReplica `json:"drained_replicas,omitempty"`
 	// FailureCost is by the copies that exist. It is absent if no live node has a service, and in a WatchEvent.
 	FailureCost *FailureCost `json:"failure_cost,omitempty"`
-	// StrandedUndeployed names the undeployed services of the last deployment whose data is on a node that is down. A take-over accepts them.
-	StrandedUndeployed []string `json:"stranded_undeployed,omitempty"`
 	// Compose says that the system is a Compose project.
 	Compose bool `json:"compose,omitempty"`
 	// Labels has the Instance.Label of each volume and mount, by service. It includes those of earlier deployments.

@@ -140,7 +140,24 @@ type CopySnapshotRequest struct {
 	WholeSystem bool `json:"whole_system,omitempty"`
 }
 
-// CopySnapshot copies a snapshot from another system or from a backup, and makes it the service's newest snapshot. It does not restore it.
-func (c *Client) CopySnapshot(ctx context.Context, req CopySnapshotRequest) (Snapshot, error) {
-	return call[Snapshot](ctx, c, stateTimeout, http.MethodPost, "/v1/snapshots/copy", req)
+// WholeCopyRequest is the body of POST /v1/restore/whole/copy. Without a Service, it selects every volume and database of the system.
+type WholeCopyRequest struct {
+	CopySnapshotRequest
+	DryRun   bool     `json:"dry_run,omitempty"`  // select the services and the backup, but copy nothing
+	Services []string `json:"services,omitempty"` // from a dry run; if it is set, a request that selects other services is refused
+}
+
+// WholeCopy is the answer of POST /v1/restore/whole/copy.
+type WholeCopy struct {
+	Services []string         `json:"services"`           // the selected volumes and databases
+	Backup   string           `json:"backup,omitempty"`   // in a dry run: the id of the selected backup, to send as FromBackup
+	BackupAt time.Time        `json:"backup_at,omitzero"` // when that backup was made
+	Warnings []string         `json:"warnings,omitempty"` // in a dry run: what else is copied along with another system's data
+	Notes    []string         `json:"notes,omitempty"`    // for each service, a sentence that says what was copied, or why nothing was
+	Restores []RestoreRequest `json:"restores,omitempty"` // the requests that restore the copies, in their order
+}
+
+// CopyForRestore copies the snapshots for a restore from another system, a backup or a WAL archive. It replaces no data.
+func (c *Client) CopyForRestore(ctx context.Context, req WholeCopyRequest) (WholeCopy, error) {
+	return call[WholeCopy](ctx, c, stateTimeout, http.MethodPost, "/v1/restore/whole/copy", req)
 }

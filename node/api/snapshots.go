@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 )
 
@@ -45,6 +46,12 @@ type Snapshot struct {
 	CutLacks []string `json:"cut_lacks,omitempty"`
 }
 
+// NewestSnapshots returns the newest snapshot of each service and container, ignoring strays. list must be sorted newest first.
+func NewestSnapshots(list []Snapshot) []Snapshot {
+	list = slices.DeleteFunc(list, func(s Snapshot) bool { return s.Stray })
+	return slices.CompactFunc(list, func(a, b Snapshot) bool { return a.Service == b.Service && a.Container == b.Container })
+}
+
 // SnapshotRequest is the body of POST /v1/snapshots.
 type SnapshotRequest struct {
 	System  string `json:"system"`
@@ -69,9 +76,9 @@ type SnapshotTaken struct {
 
 // RestoreRequest is the body of POST /v1/restore.
 type RestoreRequest struct {
-	System     string `json:"system"`
+	System     string `json:"system,omitempty"`
 	Service    string `json:"service"`
-	Generation uint64 `json:"generation"` // 0: the newest
+	Generation uint64 `json:"generation,omitempty"` // 0: the newest
 	// TakeOver lets a state whose node is down go on elsewhere from the snapshot. Data that the node wrote later are
 	// only on that node.
 	TakeOver bool `json:"take_over,omitempty"`

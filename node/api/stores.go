@@ -1,5 +1,7 @@
 package api
 
+import "slices"
+
 // Store names a volume or database and, in a restore, the number of its snapshot.
 type Store struct {
 	Service    string `json:"service"`
@@ -23,4 +25,19 @@ func (s *Stores) Services() (names []string) {
 		names = append(names, store.Service)
 	}
 	return names
+}
+
+// Except returns the list without the services of others.
+func (s Stores) Except(others *Stores) Stores {
+	return slices.DeleteFunc(slices.Clone(s), func(x Store) bool { return slices.Contains(others.Services(), x.Service) })
+}
+
+// ManagedStores returns the deployed services that have managed state.
+func (s Status) ManagedStores() (stores Stores) {
+	for _, in := range s.Instances {
+		if in.Managed && !in.Obsolete && in.Container != "mirror" { // a mirrored disk only holds the data of other services
+			stores = append(stores, Store{Service: in.Service})
+		}
+	}
+	return slices.Compact(stores) // instances are sorted by service
 }

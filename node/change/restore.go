@@ -3,6 +3,7 @@ package change
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"log/slog"
 	"slices"
 	"time"
@@ -187,4 +188,80 @@ func (n *Restorer) awaitLeaseExpiry(ctx context.Context, p reconcile.RestorePlan
 		}
 	}
 	return lease, err
+}
+
+// PlanWholeRestore selects what to restore, and returns one request for each application. It fails if the plan of any of several restores fails.
+func (n *Restorer) PlanWholeRestore(ctx context.Context, asked api.WholeRestoreRequest) ([]api.RestoreRequest, error) {
+	req := api.RestoreRequest(asked)
+	req.System = cluster.SystemOf(req.System)
+	s, err := n.Cluster.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	status := view.Status(s, req.System, nil)
+	switch {
+	case !req.At.IsZero(), req.Service == "" && (req.Generation != 0 || req.With != nil), req.TakeOver && req.With != nil:
+		return nil, &api.Error{Code: api.CodeUsage, Message: `"generation" and "with" need a service, a take-over cannot have "with", and "at" needs a copy first`}
+	case req.With != nil:
+		return n.restoreOfApplication(ctx, req, status.ManagedStores())
+	case req.Service != "":
+		return []api.RestoreRequest{req}, nil
+	case req.TakeOver:
+		return n.takeOverRequests(ctx, s, status, req.Force)
+	}
+	managed, stores := status.ManagedStores(), api.Stores{}
+	for _, snap := range api.NewestSnapshots(view.Snapshots(s, req.System, "")) {
+		store := api.Store{Service: cmp.Or(snap.InheritedBy, snap.Service)}
+		if slices.Contains(managed, store) && !slices.Contains(stores, store) && snap.Carrier == "" { // a database returns with its server
+			stores = append(stores, store)
+		}
+	}
+	if len(stores) == 0 {
+		return nil, &api.Error{Code: api.CodeNotFound, Message: "no service has a snapshot to restore", Hint: "See isonomia snapshots."}
+	}
+	return n.groupRestores(ctx, req.System, stores)
+}
+
+// takeOverRequests returns a take-over (a restore on another node) for each volume or database whose node is down. It fails if any plan fails.
+func (n *Restorer) takeOverRequests(ctx context.Context, s *state.State, status api.Status, force bool) (each []api.RestoreRequest, _ error) {
+	var stranded []string
+	for _, in := range status.Instances {
+		if in.Stranded && in.Carrier == "" {
+			stranded = append(stranded, n.servicesToTakeOver(ctx, status, in)...)
+		}
+	}
+	if len(stranded) == 0 {
+		stranded = reconcile.UndeployedToTakeOver(parsed.Model, s, status.System)
+	}
+	if len(stranded) == 0 {
+		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("there is nothing to take over: no data of system %s is on a node that is down", status.System),
+			Hint: "See isonomia status."}
+	}
+	for _, service := range stranded {
+		req := api.RestoreRequest{System: status.System, Service: service, TakeOver: true, Force: force}
+		if _, err := n.PreviewRestore(ctx, req); api.CodeOf(err) == api.CodeNotFound && len(stranded) > 1 {
+			return nil, &api.Error{Code: api.CodeNotFound, Message: cluster.AsError(err).Message,
+				Hint: "nothing was done. Start the failed node again. If that machine is gone for good, isonomia remove restarts the services whose data has a copy elsewhere"}
+		} else if err != nil {
+			return nil, err
+		}
+		each = append(each, req)
+	}
+	return each, nil
+}
+
+// servicesToTakeOver returns the service of an instance on a dead node or, for a mirror disk without a replica, the services that use the disk.
+func (n *Restorer) servicesToTakeOver(ctx context.Context, status api.Status, in api.Instance) (services []string) {
+	if in.Container != state.MirrorContainer {
+		return []string{in.Service}
+	}
+	if _, err := n.PreviewRestore(ctx, api.RestoreRequest{System: in.System, Service: in.Service, TakeOver: true}); api.CodeOf(err) != api.CodeNotFound {
+		return []string{in.Service}
+	}
+	for _, store := range status.Instances {
+		if store.Stranded && store.Carrier == in.Service {
+			services = append(services, store.Service)
+		}
+	}
+	return services
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
@@ -149,6 +151,82 @@ func (n *Restorer) extractDatabaseFromServerSnapshot(ctx context.Context, s *sta
 		}
 		return view.Snapshot(n.Cluster.State(), snap), err
 	})
+}
+
+// CopyForRestore selects the services and the backup of a restore, and copies their snapshots. backups lists the backups on a remote, newest first.
+func (n *Restorer) CopyForRestore(ctx context.Context, s *state.State, req api.WholeCopyRequest, backups func(context.Context, string) ([]api.Backup, error)) (out api.WholeCopy, err error) {
+	status := view.Status(s, req.System, nil)
+	if out.Services = []string{req.Service}; req.Service == "" {
+		out.Services = new(status.ManagedStores()).Services()
+	}
+	switch {
+	case req.Service == "" && (req.Generation != 0 || !req.At.IsZero() || req.FromCarrier != 0 || req.FromComponent != ""):
+		return out, &api.Error{Code: api.CodeUsage, Message: "a time, a snapshot number or a former name is for one service, and none was named"}
+	case len(out.Services) == 0:
+		return out, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no service of system %s has managed state (data that Isonomia snapshots and restores)", req.System), Hint: "Deploy the system first."}
+	case req.Services != nil && !slices.Equal(req.Services, out.Services):
+		return out, outdatedPlan("the restore would be of " + strings.Join(out.Services, ", "))
+	case req.FromBackup != "" && req.At.IsZero() && (req.DryRun || len(out.Services) > 1): // a new backup may appear between their copies
+		if out.Backup, out.BackupAt, err = recovery.SelectBackup(ctx, s, req.CopySnapshotRequest, backups); err != nil {
+			return out, err
+		}
+		req.FromBackup = cmp.Or(out.Backup, req.FromBackup)
+	}
+	if !req.DryRun {
+		return n.copySnapshots(ctx, status, req.CopySnapshotRequest, out)
+	}
+	for _, req.Service = range out.Services {
+		shown, err := n.PreviewCopySnapshot(ctx, req.CopySnapshotRequest)
+		if code := api.CodeOf(err); err != nil && code != api.CodeNotFound && code != api.CodeConflict { // the copy itself will report these two
+			return out, err
+		}
+		out.Warnings = append(out.Warnings, shown.Warnings...)
+	}
+	return out, nil
+}
+
+// copySnapshots copies all source snapshots into this system before anything is restored, and adds the requests that restore the copies to out. With
+// several services, it skips those that the source lacks, and databases whose server is restored as a whole.
+func (n *Restorer) copySnapshots(ctx context.Context, status api.Status, req api.CopySnapshotRequest, out api.WholeCopy) (_ api.WholeCopy, err error) {
+	servers := map[string]string{} // by database
+	for _, in := range status.Instances {
+		if !in.Obsolete && in.Carrier != state.MirrorService {
+			servers[in.Service] = in.Carrier
+		}
+	}
+	var copied api.Stores
+	req.WholeSystem = req.WholeSystem || len(out.Services) > 1
+	serversFirst := func(a, b string) int { return cmp.Compare(servers[a], servers[b]) }
+	for _, req.Service = range slices.SortedStableFunc(slices.Values(out.Services), serversFirst) {
+		if server := servers[req.Service]; slices.Contains(copied.Services(), server) {
+			out.Notes = append(out.Notes, fmt.Sprintf("The data of %s is restored as part of the data of %s.", req.Service, server))
+			continue
+		}
+		var snap api.Snapshot
+		switch snap, err = n.CopySnapshot(ctx, req); {
+		case err == nil:
+			copied = append(copied, api.Store{Service: snap.Service, Generation: snap.Generation})
+			out.Notes = append(out.Notes, fmt.Sprintf("Copied the data to this system as snapshot %d of %s (%s).", snap.Generation, snap.Service, snap.Why))
+		case api.CodeOf(err) == api.CodeNotFound && cluster.AsError(err).Where == req.Service:
+			out.Notes = append(out.Notes, fmt.Sprintf("%s keeps its data: %s.", req.Service, cluster.AsError(err).Message))
+		default:
+			return out, afterCopies(err, copied)
+		}
+	}
+	if len(copied) > 0 {
+		out.Restores, err = n.groupRestores(ctx, req.System, copied)
+	}
+	return out, afterCopies(err, copied)
+}
+
+// afterCopies adds to an error which services have got a copy, because a later restore would choose that as their newest snapshot.
+func afterCopies(err error, copied api.Stores) error {
+	if err == nil || len(copied) == 0 {
+		return err
+	}
+	e := *cluster.AsError(err)
+	e.Message += "; nothing was restored, but the copy is now the newest snapshot of " + strings.Join(copied.Services(), ", ")
+	return &e
 }
 
 // The rest of this file lets requests reach snapshots that were taken under a service's former name. See state.DataSet.

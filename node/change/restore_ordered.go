@@ -319,3 +319,40 @@ func (p *actionPlan) addSnapshotGroupMembers(s *state.State, source state.Snapsh
 	}
 	return nil
 }
+
+// groupRestores groups restores by application, so that each group uses snapshots from the same moment.
+func (n *Restorer) groupRestores(ctx context.Context, system string, stores api.Stores) (groups []api.RestoreRequest, err error) {
+	for len(stores) > 0 {
+		group := api.RestoreRequest{System: system, Service: stores[0].Service, Generation: stores[0].Generation}
+		if len(groups)+len(stores) > 1 { // a single restore reports its own errors
+			if group, err = n.planRestoreGroup(ctx, group, stores[1:]); err != nil {
+				return nil, err
+			}
+		}
+		groups, stores = append(groups, group), stores[1:].Except(group.With)
+	}
+	return groups, nil
+}
+
+// planRestoreGroup adds to req those of rest that are restored with it, and selects their snapshots.
+func (n *Restorer) planRestoreGroup(ctx context.Context, req api.RestoreRequest, rest api.Stores) (api.RestoreRequest, error) {
+	req.With = &rest
+	shown, err := n.PreviewRestore(ctx, req)
+	if req.With = nil; len(shown.With) > 0 {
+		req.Generation, req.With = shown.Generation, &shown.With
+	}
+	return req, err
+}
+
+// restoreOfApplication restores the named volumes and databases together. If only one is named, those of rest in its application are restored too.
+func (n *Restorer) restoreOfApplication(ctx context.Context, req api.RestoreRequest, rest api.Stores) ([]api.RestoreRequest, error) {
+	if len(*req.With) > 0 {
+		rest = *req.With
+	}
+	group, err := n.planRestoreGroup(ctx, req, rest)
+	if err == nil && len(group.With.All()) < max(len(*req.With), 1) {
+		err = &api.Error{Code: api.CodeConflict, Hint: "See isonomia snapshots, or restore each volume or database separately.",
+			Message: "--together is for several volumes or databases of one application, but found only " + strings.Join(append([]string{req.Service}, group.With.Services()...), ", ")}
+	}
+	return []api.RestoreRequest{group}, err
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"slices"
 	"time"
 
@@ -66,11 +67,14 @@ func (n *Server) deleteBackupRemote(r *http.Request) (any, error) {
 	return backup.Describe(remote), nil
 }
 
-func (n *Server) getBackups(r *http.Request) (any, error) {
-	query := r.URL.Query()
-	all, err := rpc.OnLeader(r.Context(), callBackups.WithQuery(query), n.cluster.All, rpc.None{}, func(ctx context.Context, _ rpc.None) ([]api.Backup, error) {
-		return n.cfg.Backups.List(ctx, query.Get("remote"))
+func (n *Server) listBackups(ctx context.Context, remote string) ([]api.Backup, error) {
+	return rpc.OnLeader(ctx, callBackups.WithQuery(url.Values{"remote": {remote}}), n.cluster.All, rpc.None{}, func(ctx context.Context, _ rpc.None) ([]api.Backup, error) {
+		return n.cfg.Backups.List(ctx, remote)
 	})
+}
+
+func (n *Server) getBackups(r *http.Request) (any, error) {
+	all, err := n.listBackups(r.Context(), r.URL.Query().Get("remote"))
 	s := n.cluster.Raft.State()
 	for i, b := range all {
 		all[i].Snapshots = slices.DeleteFunc(b.Snapshots, func(snap api.BackupSnapshot) bool { return !access.MaySee(r.Context(), s, snap.System) })

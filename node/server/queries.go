@@ -8,11 +8,9 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
-	"github.com/isonomia-mesh/isonomia/node/parsed"
 	"github.com/isonomia-mesh/isonomia/node/security/access"
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
@@ -42,7 +40,6 @@ func (n *Server) getStatus(r *http.Request) (any, error) {
 	}
 	st := n.cfg.Observer.Overview(r.Context(), s, []string{cluster.SystemOf(r.URL.Query().Get("system"))}, stale).Systems[0]
 	st.DrainedReplicas = view.DrainedReplicas(s, st.System)
-	st.StrandedUndeployed = reconcile.UndeployedToTakeOver(parsed.Model, s, st.System)
 	if r.URL.Query().Get("traffic") != "" {
 		view.AddTraffic(s, st.Instances, n.cfg.Observer.Ways(r.Context(), s))
 	}

@@ -333,6 +333,14 @@ func (n *Server) snapshotRoutes() []route.Route {
 		ID: "planRestore", Summary: "Show what a restore would do",
 		Body: route.JSON[api.RestoreRequest]("service"), Answer: route.JSON[api.ActionPlan](),
 	}, {
+		Pattern: "POST /v1/restore/whole/plan", Right: access.See, Handler: handle(asked(n.cfg.Restorer.PlanWholeRestore)),
+		ID: "planWholeRestore", Summary: "Select, group and order the restores of a system or an application",
+		Body: route.JSON[api.WholeRestoreRequest](), Answer: route.JSON[[]api.RestoreRequest](),
+	}, {
+		Pattern: "POST /v1/restore/whole/copy", Right: access.Deploy, Handler: handle(asked(n.postWholeCopy)),
+		ID: "copyForRestore", Summary: "Copy snapshots from another system or a backup, and plan their restore",
+		Body: route.JSON[api.WholeCopyRequest](), Answer: route.JSON[api.WholeCopy](),
+	}, {
 		Pattern: "POST /v1/restore", Right: access.Deploy, Handler: handle(asked(n.cfg.Restorer.Restore)),
 		ID: "restore", Summary: "Restore a snapshot",
 		Body: route.JSON[api.RestoreRequest]("service"), Answer: route.JSON[api.Restored](),

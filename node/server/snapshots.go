@@ -45,16 +45,30 @@ func (n *Server) getCopies(r *http.Request) (any, error) {
 	return n.cfg.Collector.Copies(r.Context(), s, cluster.SystemOf(r.URL.Query().Get("system")), r.URL.Query().Get("service")), nil
 }
 
-func (n *Server) postCopySnapshot(ctx context.Context, req api.CopySnapshotRequest) (api.Snapshot, error) {
-	s, err := n.cluster.Read(ctx)
-	if err != nil {
-		return api.Snapshot{}, err
+// stateForCopy returns the leader's State, unless the caller may not copy data from the system.
+func stateForCopy(ctx context.Context, c *cluster.Client, from string) (*state.State, error) {
+	s, err := c.Read(ctx)
+	if err == nil && !access.MaySee(ctx, s, from) { // MaySee is enough, because a user has the same role in all their systems
+		return nil, &api.Error{Code: api.CodeDenied, Message: "refused: copying this snapshot needs the right to deploy system " + from + " too", Hint: "Ask an admin."}
 	}
-	if !access.MaySee(ctx, s, req.FromSystem) { // MaySee is enough, because a user has the same role in all their systems
-		return api.Snapshot{}, &api.Error{Code: api.CodeDenied, Message: "refused: copying this snapshot needs the right to deploy system " + req.FromSystem + " too", Hint: "Ask an admin."}
+	return s, err
+}
+
+func (n *Server) postCopySnapshot(ctx context.Context, req api.CopySnapshotRequest) (api.Snapshot, error) {
+	if _, err := stateForCopy(ctx, n.cluster, req.FromSystem); err != nil {
+		return api.Snapshot{}, err
 	}
 	req.System = cluster.SystemOf(req.System)
 	return n.cfg.Restorer.CopySnapshot(ctx, req)
+}
+
+func (n *Server) postWholeCopy(ctx context.Context, req api.WholeCopyRequest) (api.WholeCopy, error) {
+	s, err := stateForCopy(ctx, n.cluster, req.FromSystem)
+	if err != nil {
+		return api.WholeCopy{}, err
+	}
+	req.System = cluster.SystemOf(req.System)
+	return n.cfg.Restorer.CopyForRestore(ctx, s, req, n.listBackups)
 }
 
 // Requests about the content of snapshots: export and import as plain archives, differences between two, and a check of

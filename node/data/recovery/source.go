@@ -132,6 +132,27 @@ func selectBackups(all []repository.BackupRef, selector string) ([]repository.Ba
 	return found, nil
 }
 
+// SelectBackup returns the id and time of the backup from which Copy would read. The id is empty for a damaged one, so that Copy suggests the next.
+func SelectBackup(ctx context.Context, s *state.State, req api.CopySnapshotRequest, list func(context.Context, string) ([]api.Backup, error)) (id string, at time.Time, _ error) {
+	cfg, err := remoteNamed(s, req.Remote)
+	if err != nil {
+		return "", at, err
+	}
+	all, err := list(ctx, cfg.Name)
+	if err != nil {
+		return "", at, err
+	}
+	var refs []repository.BackupRef
+	for _, b := range all {
+		refs = append(refs, repository.BackupRef{ID: b.ID, Time: b.At})
+	}
+	found, err := selectBackups(refs, req.FromBackup)
+	if err != nil || all[slices.Index(refs, found[0])].Damage != "" {
+		return "", at, err
+	}
+	return found[0].ID, found[0].Time, nil
+}
+
 // isBackupDamage reports whether the remote is reachable but the requested data is damaged or missing. Only then may older data be used instead.
 func isBackupDamage(err error) bool {
 	if errors.Is(err, remote.ErrUnavailable) || errors.Is(err, remote.ErrCapped) || errors.Is(err, remote.ErrMissing) {
