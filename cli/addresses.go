@@ -71,11 +71,8 @@ func (c *console) printAddresses(all []api.Address, err error) error {
 	switch {
 	case err != nil:
 		return err
-	case c.json:
-		return printList(c, all)
 	case len(all) == 0:
-		_, err = fmt.Fprint(c.out, c.emptyListMessage("No floating or public addresses are configured. To add one: isonomia addresses add --help\n"))
-		return err
+		return printListOrText(c, all, c.emptyListMessage("No floating or public addresses are configured. To add one: isonomia addresses add --help\n"))
 	}
 	var rows [][]string
 	var warnings []string
@@ -89,8 +86,7 @@ func (c *console) printAddresses(all []api.Address, err error) error {
 			warnings = append(warnings, a.Address+": "+fault)
 		}
 	}
-	_, err = fmt.Fprint(c.out, plainTable(c.paint(), c.wrapWidth(), []string{"ADDRESS", "KIND", "ON", "SYSTEMS", "HOOK"}, rows)+renderWarnings(warnings, c.paint(), c.wrapWidth()))
-	return err
+	return printListOrText(c, all, plainTable(c.paint(), c.wrapWidth(), []string{"ADDRESS", "KIND", "ON", "SYSTEMS", "HOOK"}, rows)+renderWarnings(warnings, c.paint(), c.wrapWidth()))
 }
 
 func newAdoptCommand(c *console) *cobra.Command {

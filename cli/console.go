@@ -168,6 +168,11 @@ func printList[T any](c *console, list []T) error {
 	return c.printJSON(list)
 }
 
+// printListOrText is printJSONOrText for a list.
+func printListOrText[T any](c *console, list []T, text string) error {
+	return c.printJSONOrText(append([]T{}, list...), text)
+}
+
 // printLine writes v as one line of JSON, the format of streams.
 func (c *console) printLine(v any) error { return json.NewEncoder(c.out).Encode(v) }
 

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -30,9 +29,6 @@ func newDFCommand(c *console) *cobra.Command {
 			disks, err := client.Disks(cmd.Context(), strings.Join(args, ""))
 			if err != nil {
 				return err
-			}
-			if c.json {
-				return printList(c, disks)
 			}
 			return c.showDisks(disks)
 		}),
@@ -66,8 +62,7 @@ func (c *console) showDisks(disks []api.NodeDisk) error {
 	if hasServices {
 		text += "\n" + services.render(c.wrapWidth())
 	}
-	_, err := fmt.Fprint(c.out, text+c.renderMirrorUsage(disks))
-	return err
+	return printListOrText(c, disks, text+c.renderMirrorUsage(disks))
 }
 
 // renderMirrorUsage returns a table of the disk usage inside each mirror (replicated disk), or "" if there are no mirrors.

@@ -23,11 +23,7 @@ func newInfrastructureCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if c.json {
-				return printList(c, nodes)
-			}
-			_, err = c.out.Write([]byte(source.Infrastructure(nodes, c.paint().dim)))
-			return err
+			return printListOrText(c, nodes, source.Infrastructure(nodes, c.paint().dim))
 		}),
 	}
 	systemFlag(cmd, &system)

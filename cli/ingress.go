@@ -31,19 +31,15 @@ func newIngressCommand(c *console) *cobra.Command {
 		switch {
 		case err != nil:
 			return err
-		case c.json:
-			return printList(c, all)
 		case len(all) == 0:
-			fmt.Fprint(c.out, c.emptyListMessage("Nothing is published. To publish a host, add x-isonomia: {ingress: shop.example.org} to a Compose service, or "+
+			return printListOrText(c, all, c.emptyListMessage("Nothing is published. To publish a host, add x-isonomia: {ingress: shop.example.org} to a Compose service, or "+
 				"ingress \"shop.example.org\" { service = \"web\" } to an HCL model.\n"))
-			return nil
 		}
 		var parts []string
 		for _, in := range all {
 			parts = append(parts, renderIngress(in, c.paint(), c.wrapWidth()))
 		}
-		_, err = fmt.Fprint(c.out, strings.Join(parts, "\n"))
-		return err
+		return printListOrText(c, all, strings.Join(parts, "\n"))
 	})
 	cmd.AddCommand(newAccessLogCommand(c), newMaintenanceCommand(c), newAdoptCommand(c))
 	return cmd

@@ -90,11 +90,8 @@ func newTokenListCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if tokens == nil {
-				tokens = []api.Token{}
-			}
 			if len(tokens) == 0 {
-				return c.printJSONOrText(tokens, c.emptyListMessage("There are no tokens.\n"))
+				return printListOrText(c, tokens, c.emptyListMessage("There are no tokens.\n"))
 			}
 			return c.printJSONOrText(tokens, renderTokens(tokens, c.now(), c.paint(), c.wrapWidth()))
 		}),

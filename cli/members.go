@@ -30,10 +30,7 @@ func newMembersCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if c.json {
-				return printList(c, members.Members)
-			}
-			_, err = c.out.Write([]byte(renderMembers(members, c.paint(), c.wrapWidth())))
+			err = printListOrText(c, members.Members, renderMembers(members, c.paint(), c.wrapWidth()))
 			c.warn(members.Warning)
 			return err
 		}),

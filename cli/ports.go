@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -25,19 +24,14 @@ func newPortsCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if c.json {
-				return printList(c, ports)
-			}
 			if len(ports) == 0 {
-				fmt.Fprint(c.out, c.emptyListMessage("No ports or ids are reserved.\n"))
-				return nil
+				return printListOrText(c, ports, c.emptyListMessage("No ports or ids are reserved.\n"))
 			}
 			render := renderPorts
 			if traffic {
 				render = renderTraffic
 			}
-			_, err = c.out.Write([]byte(render(ports, c.paint(), c.wrapWidth())))
-			return err
+			return printListOrText(c, ports, render(ports, c.paint(), c.wrapWidth()))
 		}),
 	}
 	cmd.Flags().BoolVar(&traffic, "traffic", false, "show the number of closed connections of each port, and the bytes received from and sent to clients")

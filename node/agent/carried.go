@@ -100,13 +100,9 @@ func (g *Garbage) forgetVanishedDatabases(ctx context.Context, s *state.State, r
 				continue
 			}
 			c := api.CollectedState{Service: service, Container: container, Node: g.cfg.Name, Why: "the database is not deployed, and " + server.Service + " no longer has it"}
-			if !req.DryRun {
-				if err := g.endCustody(ctx, s, state.InstanceSpec{System: system, Service: service, Container: container}, ""); err != nil {
-					c.Error = err.Error()
-				}
-				c.Deleted = c.Error == ""
-			}
-			out = append(out, c)
+			out = append(out, deleteUnlessDryRun(req, c, func() error {
+				return g.endCustody(ctx, s, state.InstanceSpec{System: system, Service: service, Container: container}, "")
+			}))
 		}
 	}
 	return out

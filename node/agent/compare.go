@@ -116,11 +116,7 @@ func (a *Agent) HandleVisit(ctx context.Context, q rpc.VisitRequest) (health.Ans
 
 // sendTestRequest sends one HTTP request to a running instance, or only connects to it if request is false.
 func (i *instances) sendTestRequest(ctx context.Context, s *state.State, r state.Instance, v state.Visit, request bool) health.Answer {
-	m := i.modules.of(r.Spec.Type)
-	if m == nil {
-		return health.Answer{}
-	}
-	visitable, ok := m.Module.(activate.Visitable)
+	visitable, ok := moduleAs[activate.Visitable](i.modules, r.Spec.Type)
 	if !ok {
 		return health.Answer{}
 	}

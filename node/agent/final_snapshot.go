@@ -44,18 +44,13 @@ func (g *Garbage) TakeFinalSnapshot(ctx context.Context, component string) error
 	defer watching.Wait()
 	defer cancel(nil)
 	watching.Go(func() {
-		g.awaitUse(ctx, component)
+		wait.While(ctx, g.cfg.Replica.Watch, func() bool { return g.cfg.Replica.State().IsDataUnused(component) })
 		cancel(errDataInUse)
 	})
 	if err := g.snapshotUnusedData(ctx, s, component); err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
 	return nil
-}
-
-// awaitUse returns when a component gets an instance, or when ctx ends.
-func (g *Garbage) awaitUse(ctx context.Context, component string) {
-	wait.While(ctx, g.cfg.Replica.Watch, func() bool { return g.cfg.Replica.State().IsDataUnused(component) })
 }
 
 func (g *Garbage) snapshotUnusedData(ctx context.Context, s *state.State, component string) error {

@@ -88,11 +88,8 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 			}
 			if damaged != "" && !last && !req.Strays {
 				c.Error = "the damaged data is not in any snapshot: isonomia gc --strays deletes it"
-			} else if !req.DryRun {
-				if err := g.deleteState(ctx, g.instances.targetIn(mod, r, in), damaged != "" && req.Strays); err != nil {
-					c.Error = err.Error()
-				}
-				c.Deleted = c.Error == ""
+			} else {
+				c = deleteUnlessDryRun(req, c, func() error { return g.deleteState(ctx, g.instances.targetIn(mod, r, in), damaged != "" && req.Strays) })
 			}
 			out = append(out, c)
 		}
@@ -174,22 +171,21 @@ func (g *Garbage) dropDamaged(ctx context.Context, mod activate.Module, in activ
 	if !req.Planned.Allows(c) {
 		return nil
 	}
-	if !req.DryRun {
-		if err := m.DropDamaged(ctx, in); err != nil {
-			c.Error = err.Error()
-		}
-		c.Deleted = c.Error == ""
-	}
-	return []api.CollectedState{c}
+	return []api.CollectedState{deleteUnlessDryRun(req, c, func() error { return m.DropDamaged(ctx, in) })}
 }
 
 // removePath deletes a file or directory that is no state, unless the request is a dry run.
 func (g *Garbage) removePath(req api.GCRequest, path, service, why string) api.CollectedState {
 	c := api.CollectedState{Service: service, Node: g.cfg.Name, Why: why}
+	return deleteUnlessDryRun(req, c, func() error { return statedir.Remove(path) })
+}
+
+// deleteUnlessDryRun deletes what c describes, and returns c with the outcome.
+func deleteUnlessDryRun(req api.GCRequest, c api.CollectedState, remove func() error) api.CollectedState {
 	if req.DryRun {
 		return c
 	}
-	if err := statedir.Remove(path); err != nil {
+	if err := remove(); err != nil {
 		c.Error = err.Error()
 	}
 	c.Deleted = c.Error == ""

@@ -78,11 +78,7 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, c *checks) {
 		if h == nil {
 			continue
 		}
-		m := i.modules.of(r.Spec.Type)
-		if m == nil {
-			continue
-		}
-		check, ok := m.Module.(activate.HealthChecker)
+		check, ok := moduleAs[activate.HealthChecker](i.modules, r.Spec.Type)
 		if !ok {
 			continue
 		}

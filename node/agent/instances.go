@@ -493,11 +493,7 @@ func (i *instances) othersWrite(r state.InstanceSpec) bool {
 
 // lastWords returns the last output of an instance, if its module has it.
 func (i *instances) lastWords(ctx context.Context, in activate.Instance) string {
-	m, err := i.modules.get(in.Type)
-	if err != nil {
-		return ""
-	}
-	teller, ok := m.Module.(activate.OutputReader)
+	teller, ok := moduleAs[activate.OutputReader](i.modules, in.Type)
 	if !ok {
 		return ""
 	}

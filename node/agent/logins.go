@@ -69,12 +69,8 @@ func (l *Logins) settle(ctx context.Context, s *state.State) {
 
 // set updates the logins of one database.
 func (l *Logins) set(ctx context.Context, s *state.State, r state.Instance) error {
-	m := l.modules.of(r.Spec.Type)
-	if m == nil || r.Phase != state.Active {
-		return nil
-	}
-	keeper, ok := m.Module.(activate.LoginSetter)
-	if !ok {
+	keeper, ok := moduleAs[activate.LoginSetter](l.modules, r.Spec.Type)
+	if !ok || r.Phase != state.Active {
 		return nil
 	}
 	defer l.busy.Lock(r.Key)()

@@ -305,3 +305,11 @@ func (all modules) launching() bool {
 	}
 	return false
 }
+
+// moduleAs returns the module of a type, if there is one and it has the ability.
+func moduleAs[Ability any](all modules, typ string) (able Ability, ok bool) {
+	if m := all.of(typ); m != nil {
+		able, ok = m.Module.(Ability)
+	}
+	return able, ok
+}

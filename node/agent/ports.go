@@ -32,10 +32,8 @@ const (
 
 // mainProcess returns the pid and age of an instance's main process. It asks the process supervisor, as the last observation may be too old.
 func (i *instances) mainProcess(ctx context.Context, r state.Instance) (pid int, age time.Duration, err error) {
-	if m := i.modules.of(r.Spec.Type); m != nil {
-		if programs, ok := m.Module.(*process.Module); ok {
-			return programs.MainProcess(ctx, r.Key)
-		}
+	if programs, ok := moduleAs[*process.Module](i.modules, r.Spec.Type); ok {
+		return programs.MainProcess(ctx, r.Key)
 	}
 	return 0, 0, activate.ErrNotRunning
 }
