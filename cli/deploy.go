@@ -332,11 +332,8 @@ func (op *operation) result(reply api.DeployReply, outcome, why string) error {
 	}{reply, outcome, why, op.deleted, cmp.Or(op.prepared, &client.Change{}).Edits})
 }
 
-// review shows the plan, unless it must be refused.
-func (op *operation) review(ctx context.Context, plan api.Plan) error {
-	if err := op.refuseToReopenSites(ctx, plan); err != nil {
-		return err
-	}
+// review shows the plan.
+func (op *operation) review(_ context.Context, plan api.Plan) error {
 	op.compose.allToComposePositions(plan.Warnings)
 	op.planWarnings = plan.Warnings
 	op.printContext()

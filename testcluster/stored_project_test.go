@@ -5,6 +5,7 @@ package testcluster
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit/release"
@@ -12,6 +13,7 @@ import (
 
 // TestStoredProjectOfARelease_Long lets a release store two deployments of a Compose project, and a container's writable layer.
 // After the upgrade the container keeps its files, and the project can be shown, deployed and rolled back without its checkout.
+// A site that the release published for labels without traefik.enable is closed by the next deployment, and stays closed.
 //
 //ci:core
 //ci:releases
@@ -38,6 +40,10 @@ func storedProjectOfARelease(t *testing.T, r release.Release, upgrade func(*test
 	p.write(".env", "DB_PASSWORD=second-word\nTZ=CET\n")
 	deployed(t, p.up(services))
 	p.prints("blog", "echo post >/posts/a; echo layer >/own; busybox chown 33 /own; busybox rm /bin/touch; echo more >>/notes; busybox sync", "")
+	site := newComposeProject(t, c.Node(0), "site")
+	notEnabled := composeService("admin", "nodes: n2", "labels: {traefik.http.routers.admin.rule: 'Host(`admin.test`)', traefik.http.services.admin.loadbalancer.server.port: 80}")
+	deployed(t, site.up(notEnabled))
+	says(t, site.cli("ingress"), ExitDone, "admin.test")
 	const values = "echo $DB_PASSWORD $TZ; cat /posts/a"
 	isAsTheReleaseLeftIt := func() {
 		t.Helper()
@@ -56,6 +62,12 @@ func storedProjectOfARelease(t *testing.T, r release.Release, upgrade func(*test
 	succeeded(t, os.Remove(filepath.Join(p.dir, ".env")))
 	deployed(t, p.up(services))
 	isAsTheReleaseLeftIt()
+
+	deployed(t, site.up(notEnabled))
+	says(t, site.cli("rollback", "--yes"), ExitFailed, "may publish more of admin.test")
+	if listed := site.cli("ingress"); listed.Failure() != nil || strings.Contains(listed.Stdout, "admin.test") {
+		t.Errorf("the site that Traefik kept private is still published: %v", listed)
+	}
 
 	deployed(t, p.cli("rollback", "--yes", "--to", "1"))
 	p.prints("blog", values, "first-word UTC post")

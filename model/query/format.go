@@ -34,6 +34,11 @@ func FormatOf(source state.Source) state.SourceFormat {
 	return format
 }
 
+// HasOldLabelRules reports whether release cb9a0d2 or an earlier one translated a model from a Compose project. Later ones record this field.
+func HasOldLabelRules(source state.Source) bool {
+	return IsComposeProject(source) && source.Format.TraefikLabels == ""
+}
+
 func splitLeadingComments(source state.Source) (comments []string, model []byte) {
 	for model = source.Files[ComposeModelFile]; bytes.HasPrefix(model, []byte("#")); {
 		var line []byte

@@ -15,7 +15,7 @@ const (
 )
 
 // SourceFormat records a model's source language and the defaults that applied. It is empty in intents from before Version 22, so read it with
-// plan.FormatOf.
+// query.FormatOf.
 type SourceFormat struct {
 	Language SourceLanguage `cbor:"1,keyasint,omitempty" json:"language,omitempty"`
 	// FirstTranslation says that some services were translated by the rules of release a471ed3, which shared no network with other projects.

@@ -471,8 +471,6 @@ type Plan struct {
 	Base   uint64 `json:"base"`
 	Digest string `json:"digest"`
 	Empty  bool   `json:"empty"` // nothing would change
-	// Target is the generation to which a rollback leads.
-	Target uint64 `json:"target,omitempty"`
 	// Settled is set if the plan is empty and the system has settled. It is the answer that a deploy would get, so the
 	// client need not ask.
 	Settled *DeployReply `json:"settled,omitempty"`

@@ -32,6 +32,9 @@ func (n *Deployer) checkPlan(ctx context.Context, s *state.State, req api.PlanRe
 			return err
 		}
 	}
+	if err := n.checkNoSiteReopened(ctx, s, u); err != nil {
+		return err
+	}
 	if err := n.checkHostPaths(ctx, s, req, p); err != nil {
 		return err
 	}

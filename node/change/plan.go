@@ -284,9 +284,6 @@ func apiPlan(s *state.State, u change) api.Plan {
 		return out
 	}
 	p.KeepsRunning = u.draft.KeepsRunning
-	if target, ok := s.Intent(p.System, u.draft.Target); ok && u.draft.Kind == state.KindRollback {
-		p.Target = target.Last
-	}
 	p.Ingress = view.IngressChanges(u.plan.IngressChanges)
 	p.Warnings = hinted(u.plan.Warnings)
 	jobs := plan.JobsOf(&u.plan, s)

@@ -76,7 +76,7 @@ func (p *preparation) confirmJoinedNetworks() error {
 // machine, it fetches only an outline at first, because the audit log records who has read the stored files and values.
 func (p *preparation) lastDeployment(ctx context.Context, system string) (last *compose.Deployed, err error) {
 	req := api.ProjectRequest{System: system}
-	last = &compose.Deployed{Secret: p.DeployedSecrets(ctx, system)}
+	last = &compose.Deployed{Secret: p.deployedSecrets(ctx, system)}
 	if p.FromCluster {
 		last.DeployedProject, err = p.API.Project(ctx, req)
 	} else {
@@ -97,8 +97,8 @@ func (p *preparation) lastDeployment(ctx context.Context, system string) (last *
 	return last, err
 }
 
-// DeployedSecrets returns the function for compose.Deployed.Secret.
-func (c *Client) DeployedSecrets(ctx context.Context, system string) func(name string) (string, error) {
+// deployedSecrets returns the function for compose.Deployed.Secret.
+func (c *Client) deployedSecrets(ctx context.Context, system string) func(name string) (string, error) {
 	return func(name string) (string, error) {
 		secret, err := c.API.RevealSecret(ctx, api.SecretRequest{System: system, Name: name})
 		if api.CodeOf(err) == api.CodeNotFound {

@@ -93,7 +93,7 @@ type Project struct {
 	fromCluster bool              // the project was loaded from the cluster by LoadStored, not from a local checkout
 	storedRoot  string            // the temporary directory of LoadStored
 
-	hostsOfOldLabels func() ([]string, error) // calls Deployed.HostsOfOldLabels once, and only if needed, because that reads the stored files
+	hostsOfOldLabels func() ([]string, error) // calls Deployed.findHostsOfOldLabels once, and only if needed, because that reads the stored files
 }
 
 // FileIn returns the path of the Compose file in a directory, or "".
@@ -120,7 +120,7 @@ func newProject(ctx context.Context, deployed *Deployed) *Project {
 	p := &Project{diagnosticReport: diagnosticReport{docs: &yamlDocuments{interpolated: map[string]string{}}}, Source: state.Source{Files: map[string][]byte{}}, variables: newVariableTracker(),
 		secrets: map[string]string{}, missingIncludeEnvs: map[string][]*yaml.Node{}}
 	p.setLastDeployment(deployed)
-	p.hostsOfOldLabels = sync.OnceValues(func() ([]string, error) { return deployed.HostsOfOldLabels(ctx) })
+	p.hostsOfOldLabels = sync.OnceValues(func() ([]string, error) { return deployed.findHostsOfOldLabels(ctx) })
 	return p
 }
 

@@ -63,8 +63,8 @@ func (s *blockSelector) isOrphan(name string) bool {
 	return b != nil && b.isComposeService && !s.project.declaresService(name)
 }
 
-// HostsOfOldLabels returns the hosts whose ingresses release cb9a0d2 made of Traefik's labels. Only the stored Compose files tell.
-func (d *Deployed) HostsOfOldLabels(ctx context.Context) (hosts []string, err error) {
+// findHostsOfOldLabels returns the hosts whose ingresses release cb9a0d2 made of Traefik's labels. Only the stored Compose files tell.
+func (d *Deployed) findHostsOfOldLabels(ctx context.Context) (hosts []string, err error) {
 	if d == nil || d.Project == nil {
 		return nil, nil
 	}
