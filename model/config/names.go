@@ -100,7 +100,7 @@ func (n *named) needs(e hclsyntax.Expression) bool {
 	if n.seenFrom != "" {
 		return len(syntax.Variables(e)) > 0
 	}
-	return slices.ContainsFunc(syntax.Variables(e), func(t hcl.Traversal) bool { return isNamedRoot(t.RootName()) }) || n.read.texts && callsText(e)
+	return slices.ContainsFunc(syntax.Variables(e), func(t hcl.Traversal) bool { return isNamedRoot(t.RootName()) }) || callsText(e)
 }
 
 // parts counts those of an expression.

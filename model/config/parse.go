@@ -82,7 +82,7 @@ type parser struct {
 
 func newParser(src state.Source, known Known) *parser {
 	rep := &Reporter{budget: &Budget{Unlimited: known.Deployed}}
-	read := &reader{src: src, rep: rep, text: known.Text, texts: UsesTexts(src.Files)}
+	read := &reader{src: src, rep: rep, text: known.Text}
 	return &parser{
 		src: src, known: known, rep: rep, read: read,
 		model:    &Model{IDs: map[string]IDRanges{}, Inventory: map[string]*NodeDecl{}, Distribution: emptyDistribution()},

@@ -58,7 +58,6 @@ type reader struct {
 	rep   *Reporter
 	names *named                            // nil until the variables and locals are known
 	text  func(name string) ([]byte, error) // as in Known
-	texts bool                              // file or template may be called
 	// verbatim has the warnings of noteVerbatim. In the Reporter they would count as problems, and many would refuse a stored model.
 	verbatim Diagnostics
 }

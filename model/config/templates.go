@@ -40,7 +40,7 @@ func (t templates) files(d *serviceDecl, c content, built bool) *attribute {
 	all := &hclsyntax.ObjectConsExpr{SrcRange: at, OpenRange: at}
 	for _, file := range t.in(dir) {
 		name := strings.TrimSuffix(strings.TrimPrefix(file, dir+"/"), state.TemplateSuffix)
-		names, t.read.texts, t.read.names.nodes = append(names, name), true, 0
+		names, t.read.names.nodes = append(names, name), 0
 		all.Items = append(all.Items, hclsyntax.ObjectConsItem{KeyExpr: text(name), ValueExpr: t.read.names.text(call("template", text(file)))})
 	}
 	if len(names) == 0 {

@@ -30,16 +30,6 @@ var textFunctions = []string{"file", "template"}
 
 func isTextFunction(name string) bool { return slices.Contains(textFunctions, name) }
 
-// UsesTexts reports whether a model may call file or template. Most do not, and need no look at every expression.
-func UsesTexts(files map[string][]byte) bool {
-	for _, text := range files {
-		if bytes.Contains(text, []byte("file(")) || bytes.Contains(text, []byte("template(")) {
-			return true
-		}
-	}
-	return false
-}
-
 func callsText(e hclsyntax.Expression) (found bool) {
 	_ = hclsyntax.VisitAll(e, func(x hclsyntax.Node) hcl.Diagnostics {
 		call, ok := x.(*hclsyntax.FunctionCallExpr)
