@@ -133,8 +133,7 @@ type Differences struct {
 	Project bool     `json:"project,omitempty"` // the request's project differs from the stored project
 }
 
-// Compare tells which of a deployment's values differ from the stored ones. The error has CodeNotFound if the node is of an
-// earlier release.
+// Compare tells which of a deployment's values differ from the stored ones.
 func (c *Client) Compare(ctx context.Context, req CompareRequest) (Differences, error) {
 	return call[Differences](ctx, c, changeTimeout, http.MethodPost, "/v1/deploy/compare", req)
 }

@@ -95,7 +95,7 @@ func (s *imageUpload) ensureUploaded(ctx context.Context) (k pack.Known, err err
 	if s.pkg.Registry {
 		req.Reference, get = s.pkg.Location, s.uploadFromRegistry
 	}
-	if s.has, err = s.API.FindImage(ctx, req); err != nil && api.CodeOf(err) != api.CodeNotFound { // a node of an earlier release lacks the FindImage route
+	if s.has, err = s.API.FindImage(ctx, req); err != nil {
 		return k, err
 	}
 	if s.rebuild || s.svc.IsContainer() {

@@ -174,7 +174,7 @@ func (f *Forwarder) Receive(ctx context.Context, from string, req Request, join 
 		return (ok || req.isForMirrorSyncer()) && req.Node == t.Node && t.isMember(from)
 	})
 	if t == nil {
-		return fmt.Errorf(noInstanceRefusalPrefix+"%s/%s on this node serves port %q", req.Target.System, req.Target.Service, req.Target.Port)
+		return fmt.Errorf("no instance of %s/%s on this node serves port %q", req.Target.System, req.Target.Service, req.Target.Port)
 	}
 	u, _ := t.upstreamOnNode(req.Target, t.Node)
 	if u.LastResort && !req.Insist && len(t.byTarget[req.Target].Upstreams) > 1 {

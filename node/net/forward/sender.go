@@ -72,9 +72,6 @@ func (f *Forwarder) askNodeWhoOpenedConn(ctx context.Context, node string, c rou
 	if sender, ok := strings.CutPrefix(string(refusal), connOpenerAnswerPrefix); ok {
 		return routing.Sender(sender)
 	}
-	if strings.HasPrefix(string(refusal), noInstanceRefusalPrefix) || refusal == ErrMalformed { // the node runs an earlier release, which does not know this question
-		return routing.SenderMachine
-	}
 	return routing.SenderUnknown
 }
 

@@ -58,9 +58,6 @@ const (
 	errMeshUnreachable     Refusal = "the mesh does not reach the node"
 )
 
-// noInstanceRefusalPrefix starts the refusal of a request for a route that the node does not serve.
-const noInstanceRefusalPrefix = "no instance of "
-
 func (r Refusal) Error() string { return string(r) }
 
 // nodeAnswered reports whether a request reached the other node: err is nil, or is a refusal from that node.
