@@ -73,20 +73,24 @@ func TestJSONOfTheAPI_Long(t *testing.T) {
 	if !slices.Contains(offered, "Status.instances[].service: string") {
 		t.Fatalf("the fields were not found: %q", offered)
 	}
-	for _, gone := range unannounced(t, missing(fields(release.Latest.Source(t)), offered)) {
+	isOfRequest := regexp.MustCompile(`^\w+Request\..* is always there$`).MatchString // programs write requests, so those may omit a field
+	for _, gone := range unannounced(t, slices.DeleteFunc(missing(fields(release.Latest.Source(t)), offered), isOfRequest)) {
 		t.Errorf("no longer as in %s: %s", release.Latest, gone)
 	}
 }
 
-// printer matches the functions by which commands print their first argument as JSON.
-var printer = regexp.MustCompile(`\.(printJSON|printLine|Answer)$`)
+// printer matches the methods by which commands print their first argument as JSON, and listPrinter the functions that print their second.
+var (
+	printer     = regexp.MustCompile(`\.(printJSON\w*|printLine|Answer)$`)
+	listPrinter = regexp.MustCompile(`^printList(OrText)?$`)
+)
 
 // documents returns the fields of the command line's JSON, by position in the source: what it passes to a printer,
 // its structs with JSON tags, and its literals of map[string]any.
 func documents(t *testing.T, tree string) map[string][]string {
 	t.Helper()
 	found := map[string][]string{}
-	for _, p := range load(t, tree, packages.NeedSyntax|packages.NeedTypesInfo, "./cli/...") {
+	for _, p := range load(t, tree, packages.NeedSyntax|packages.NeedTypesInfo, "./cli/...", "./node/client/...") {
 		for expr, info := range p.TypesInfo.Types {
 			at := p.Fset.Position(expr.Pos()).String()
 			switch expr := expr.(type) {
@@ -99,8 +103,11 @@ func documents(t *testing.T, tree string) map[string][]string {
 					found[at] = fieldsOfValue(p.TypesInfo, expr)
 				}
 			case *ast.CallExpr:
-				if printer.MatchString(types.ExprString(expr.Fun)) {
+				switch name := types.ExprString(expr.Fun); {
+				case printer.MatchString(name):
 					found[at] = fieldsOfValue(p.TypesInfo, expr.Args[0])
+				case listPrinter.MatchString(name):
+					found[at] = fieldsOfValue(p.TypesInfo, expr.Args[1])
 				}
 			}
 		}
