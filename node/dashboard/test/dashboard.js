@@ -177,7 +177,7 @@ await step("a node is drained, and all actions are audited", async () => {
 });
 
 await step("a deployment that a drain has adapted still counts as a success", async () => {
-  const { generation } = JSON.parse(await cluster("history", "--json")).find(({ continued }) => continued);
+  const generation = JSON.parse(await cluster("history", "--json")).find(({ kind }) => kind === "adapt").generation - 1;
   await visit(`${SYSTEM}/history?generation=${generation}`);
   await see(`Generation ${generation}`, ".history li:has(> .sign[data-tone=good])");
   await gone("Superseded", ".history");
