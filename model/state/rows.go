@@ -100,19 +100,3 @@ func (r untypedTable) each(prefix string, yield func(string, any) bool) {
 	}
 	t.Ascend(prefix, func(key string, value any) bool { return strings.HasPrefix(key, prefix) && yield(key, value) })
 }
-
-//go:noinline
-func (r untypedTable) last(prefix string) (last string, found any) {
-	t := readableBTree(r)
-	if t == nil {
-		return "", nil
-	}
-	t.Descend(prefix+"\xff", func(key string, value any) bool {
-		if strings.HasPrefix(key, prefix) {
-			last = key
-			found = value
-		}
-		return false
-	})
-	return last, found
-}
