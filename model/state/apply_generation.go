@@ -241,7 +241,9 @@ func intentOf(s *State, p Pending, sys *System) Intent {
 	if s.Version >= thirdRelease {
 		in.Source.Transplant = b.Transplant
 	}
-	in.Restores = b.Restores && s.Version >= seventhRelease
+	if s.Version >= seventhRelease {
+		in.Restores, in.Switchover = b.Restores, b.Switchover
+	}
 	in.Source.Files, in.Packages = map[string][]byte{}, map[string]string{}
 	for _, part := range p.Parts {
 		maps.Copy(in.Packages, part.Packages)

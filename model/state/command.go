@@ -200,8 +200,9 @@ type Begin struct {
 	// Labels are those of the new intent's Source.
 	Labels map[string]string `cbor:"30,keyasint,omitempty" json:",omitempty"`
 
-	// Restores is that of the new intent. Since Version 25.
-	Restores bool `cbor:"31,keyasint,omitempty" json:",omitempty"`
+	// Restores and Switchover are those of the new intent. Since Version 25.
+	Restores   bool `cbor:"31,keyasint,omitempty" json:",omitempty"`
+	Switchover bool `cbor:"32,keyasint,omitempty" json:",omitempty"`
 }
 
 // Part carries the instances that change, reservations and source files of a begun generation, at most plan.PartBytes.

@@ -1,17 +1,35 @@
 package state
 
-import "strings"
-
-// WhySwitchover is the prefix of Intent.Why for a deployment that only moves a server's primary to another node.
-const WhySwitchover = "promote "
+import (
+	"bytes"
+	"maps"
+	"strings"
+)
 
 // RollbackIntent returns the number of the deployment before the last successful one. It skips switchovers, because a rollback does not undo them.
 func (s *State) RollbackIntent(system string) uint64 {
 	in, _ := s.Intent(system, s.Systems.At(system).Settled)
-	for in.Kind == KindDeploy && strings.HasPrefix(in.Why, WhySwitchover) {
+	for in.Switchover || !s.IsUpgraded() && s.isUnmarkedSwitchover(in) {
 		in, _ = s.Intent(system, in.Parent)
 	}
 	return s.LastIntentThatRan(system, in.Parent)
+}
+
+// isUnmarkedSwitchover recognizes a switchover in State before seventhRelease, where only Why named it. A person's --why may begin with the same
+// word, but a switchover never changes the files or the packages.
+func (s *State) isUnmarkedSwitchover(in Intent) bool {
+	parent, kept := s.Intent(in.System, in.Parent)
+	isUpdate := kept && (!maps.EqualFunc(in.Source.Files, parent.Source.Files, bytes.Equal) || !maps.Equal(in.Packages, parent.Packages))
+	return in.Kind == KindDeploy && strings.HasPrefix(in.Why, "promote ") && !isUpdate
+}
+
+// markSwitchovers sets Intent.Switchover when State is upgraded to seventhRelease.
+func markSwitchovers(s *State) {
+	for key, in := range s.Intents.All() {
+		if in.Switchover = s.isUnmarkedSwitchover(in); in.Switchover {
+			s.Intents = s.Intents.Set(key, in)
+		}
+	}
 }
 
 // LastIntentThatRan returns a successful intent, or the one before it if it only took the whole system down. After down and up, people who roll back

@@ -272,6 +272,8 @@ type Intent struct {
 	Secrets map[string]uint64 `cbor:"33,keyasint,omitempty" json:",omitempty"`
 	// Restores says that it deploys the same files again, to restore snapshots. Since Version 25.
 	Restores bool `cbor:"34,keyasint,omitempty" json:",omitempty"`
+	// Switchover says that it deploys the same files again, to move a server's primary to another node. Since Version 25.
+	Switchover bool `cbor:"35,keyasint,omitempty" json:",omitempty"`
 }
 
 // Fault describes the instance that made a deployment fail. It outlives that instance, which the rollback drops.

@@ -99,7 +99,9 @@ func planSwitchover(s *state.State, system string, req api.PlanRequest) (change,
 			return change{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s cannot run on %s: %s", r.Service, to.Name, o.Why), Hint: "Choose another node, or see isonomia members."}
 		}
 	}
-	return planRestoreOnNamedNode(s, reconcile.RestorePlan{Instance: r, Node: to.ID}, state.WhySwitchover+r.Service+" on "+to.Name)
+	c, err := planRestoreOnNamedNode(s, reconcile.RestorePlan{Instance: r, Node: to.ID}, "promote "+r.Service+" on "+to.Name)
+	c.draft.Switchover = s.IsUpgraded() // a node of the previous release cannot read the field
+	return c, err
 }
 
 func (n *Restorer) Promote(ctx context.Context, req api.PromoteRequest) (out api.Promoted, err error) {

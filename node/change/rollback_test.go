@@ -45,6 +45,30 @@ func TestRollbacksPassOverWhatIsNoUpdate(t *testing.T) {
 	}
 }
 
+// Only a real switchover is passed over, whatever a person gave as the reason for an update, and whichever release recorded it.
+func TestRollbackPassesOverSwitchoversOnly(t *testing.T) {
+	t.Parallel()
+	for _, stored := range []int{state.StateVersion - 1, state.StateVersion} {
+		c := modeltest.NewClusterOfVersion(t, 1, stored)
+		deploy := func(version int, d diff.Draft) {
+			text := fmt.Sprintf("service \"web\" {\n type = \"process\"\n run { command = [\"v%d\"] }\n}\n", version)
+			d.ID, d.Kind, d.Source, d.At = fmt.Sprint("p", c.Index), state.KindDeploy, modeltest.Source(text), modeltest.Epoch
+			c.Must(c.Plan(text).Commands(d)...)
+			c.Settle()
+		}
+		deploy(1, diff.Draft{})
+		deploy(2, diff.Draft{})
+		deploy(3, diff.Draft{Why: "promote the new checkout to production"})
+		deploy(3, diff.Draft{Why: "promote db on n2", Switchover: c.S.IsUpgraded()})
+		for _, when := range []string{"before", "after"} {
+			if u, err := planEffectiveRollback(c.S, "default", api.PlanRequest{}); err != nil || u.draft.Target != 2 {
+				t.Errorf("stored with version %d, %s the upgrade: the rollback goes to deployment %d instead of 2: %v", stored, when, u.draft.Target, err)
+			}
+			c.Upgrade()
+		}
+	}
+}
+
 func TestRollbackDoesNotCancelARepair(t *testing.T) {
 	t.Parallel()
 	version := func(v int) string {
