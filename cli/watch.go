@@ -175,8 +175,8 @@ func phaseLine(in api.Instance, p painter) string {
 		phase = paint(phase)
 	}
 	line := fmt.Sprintf("  %s on %s: %s", oneLine(displayName(in.Service, in.Label, in.Index)), oneLine(in.Node), phase)
-	if by, stoppedByHand := strings.CutPrefix(in.Reason, "stopped by "); stoppedByHand && in.Phase == api.PhaseStopped {
-		line += " by " + oneLine(by)
+	if in.StoppedBy != "" && in.Phase == api.PhaseStopped {
+		line += " by " + oneLine(in.StoppedBy)
 	} else if in.Reason != "" && in.Phase != api.PhaseActive {
 		line += ", " + oneLine(in.Reason)
 	}
