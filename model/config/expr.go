@@ -454,6 +454,7 @@ type names struct {
 	attrs       []string        // of the node
 	placed      string          // the node's name; "" before placement, when its attributes are not known
 	others      map[string]bool // services of the model that are not in deps
+	model       *Model          // records what the expressions use; nil once the model has been read
 }
 
 // depNames are the names that an expression may use of a dependency.
@@ -610,6 +611,9 @@ func (n names) checkInstance(path []step, i int, what string, d depNames, extra 
 }
 
 func (n names) checkNode(path []step, rep *Reporter) {
+	if n.model != nil && len(path) > 1 && path[1].name == "name" {
+		n.model.UsesNodeName = true
+	}
 	if n.placed == "" || len(path) < 2 || path[1].name == "name" || slices.Contains(n.attrs, path[1].name) {
 		return
 	}

@@ -34,6 +34,8 @@ type Model struct {
 	Expose string
 	// NetworkAttribute is the first expose, allow or aliases in the model; zero if there is none.
 	NetworkAttribute Named
+	// UsesNodeName says that a service's settings or files contain the name of its node.
+	UsesNodeName bool
 
 	redactor *strings.Replacer // nil without sensitive variables
 }

@@ -220,6 +220,7 @@ func (p *parser) checkExprs(d *serviceDecl) {
 		return
 	}
 	n, ctx := namesFor(p.services, d), newContext(nil)
+	n.model = p.model
 	if slices.ContainsFunc(d.exprs, func(e boundExpr) bool { return !syntax.IsLiteral(e.expr) }) {
 		ctx = n.unknownContext(0)
 	}

@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"bytes"
 	"fmt"
 	"maps"
 	"slices"
@@ -344,7 +343,7 @@ func (c *recoveryPlanner) warnings(m diff.Manifest) (all []string) {
 		}
 	}
 	renames := slices.ContainsFunc(state.SortedKeys(c.Nodes), func(name string) bool { return c.Nodes[name] != name })
-	if renames && slices.ContainsFunc(query.SortedValues(c.intent.Source.Files), func(text []byte) bool { return bytes.Contains(text, []byte("node.name")) }) {
+	if renames && c.model.UsesNodeName {
 		all = append(all, "the model uses node.name, which now returns the names of the new nodes")
 	}
 	return all

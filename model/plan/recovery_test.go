@@ -89,6 +89,16 @@ func TestRecoveryPlaces(t *testing.T) {
 	}
 }
 
+func TestRecoveryWarnsOfNodeNamesOnlyIfTheyAreUsed(t *testing.T) {
+	for value, warns := range map[string]bool{`node.name`: true, `"on ${node["name"]}"`: true, `"node.name=es01"`: false, `"x" /* node.name */`: false} {
+		old, now := siteOf(t, "n1"), siteOf(t, "m1")
+		old.Run("service \"a\" {\n type = \"process\"\n run { command = [\"a\", " + value + "] }\n}\n")
+		if p := commitRecovery(t, now, recoveryOf(t, old, now)); strings.Contains(fmt.Sprint(p.Warnings), "node.name") != warns {
+			t.Errorf("with %s: %q", value, p.Warnings)
+		}
+	}
+}
+
 func TestRecoveredNamesLastThroughRepairsAndAnotherRecovery(t *testing.T) {
 	old, now, third := siteOf(t, "n1", "n2", "n3"), siteOf(t, "m1", "m2", "m3"), siteOf(t, "k1", "k2", "k3")
 	old.Run(modeltest.Service("a", "") + modeltest.Pin(`a = ["n2", "n3"]`))
