@@ -22,7 +22,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           # The newest patch release. go.mod names the oldest, which lacks later security fixes and cannot build nfpm.
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache: false # a release must not depend on what another workflow has cached
 

@@ -318,8 +318,8 @@ func (v *View) restrict() error {
 
 // landlock denies the calling thread the handled rights, except where rules allows them.
 func landlock(handled uint64, rules func(set int) error) error {
-	attr := unix.LandlockRulesetAttr{Access_fs: handled}
-	set, _, errno := unix.Syscall(unix.SYS_LANDLOCK_CREATE_RULESET, uintptr(unsafe.Pointer(&attr)), unsafe.Sizeof(attr.Access_fs), 0)
+	attr := unix.LandlockRulesetAttr{Handled_access_fs: handled}
+	set, _, errno := unix.Syscall(unix.SYS_LANDLOCK_CREATE_RULESET, uintptr(unsafe.Pointer(&attr)), unsafe.Sizeof(attr.Handled_access_fs), 0)
 	if errno != 0 {
 		return errno
 	}

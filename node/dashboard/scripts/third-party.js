@@ -4,7 +4,7 @@ import fs from "node:fs";
 const TARGET = "web/third-party";
 const ICONS = `activity archive arrow-right bell box boxes check chevron-right circle-check circle-dashed circle-pause circle-x
   cloud-upload copy database folder git-commit-horizontal info layout-dashboard loader-circle lock log-out menu minus monitor moon
-  play plus power power-off rotate-cw scaling scroll-text search server shield-check camera sun terminal triangle-alert undo-2
+  play plus power power-off rotate-cw scaling scroll-text search server shield-check camera sun terminal triangle-exclamation-point undo-2
   wifi-off x arrow-down-to-line clock`.split(/\s+/);
 
 const read = (path) => fs.readFileSync(`node_modules/${path}`);

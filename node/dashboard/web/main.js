@@ -11,7 +11,9 @@ const ADVICE = "The node may run a different release than the dashboard. Reload 
 function App() {
   const key = useStore(token); // nothing that one token has read is shown to the next
   const [error] = useErrorBoundary(reportError);
-  if (error) return html`<main>${empty("triangle-alert", "This page cannot be shown", ADVICE, "isonomia status --all")}</main>`;
+  if (error) {
+    return html`<main>${empty("triangle-exclamation-point", "This page cannot be shown", ADVICE, "isonomia status --all")}</main>`;
+  }
   return key ? h(Shell, { key }) : h(SignIn, null);
 }
 

@@ -12,7 +12,7 @@ const UNKNOWN = { tone: "quiet", shape: "circle-dashed", verdicts: [] };
 const LOOKS = [
   { tone: "bad", shape: "circle-x", verdicts: ["down", "critical", "failed", "rolled_back", "stuck", "bad", "firing"] },
   { tone: "bad", shape: "wifi-off", verdicts: ["offline"] },
-  { tone: "warn", shape: "triangle-alert", verdicts: ["degraded", "warning", "suspect", "aborted", "stale"] },
+  { tone: "warn", shape: "triangle-exclamation-point", verdicts: ["degraded", "warning", "suspect", "aborted", "stale"] },
   UNKNOWN,
   { tone: "busy", shape: "loader-circle", verdicts: ["deploying", "running", "connecting"] },
   {
