@@ -4,6 +4,8 @@ go 1.27.0
 
 ignore node_modules // some npm packages bring Go files
 
+// hashicorp/raft stays at v1.7, because v1.8.0 is not approved for this project. That also holds back serf and memberlist:
+// their next releases need a go-metrics without the package compat, which raft v1.7 imports.
 require (
 	filippo.io/age v1.4.0
 	github.com/anishathalye/porcupine v1.3.1

@@ -140,7 +140,7 @@ func examineLogin(ctx context.Context, l *login.Login, further []string) doctor.
 	person := l.Person()
 	o := doctor.Observed{Login: &doctor.Login{Name: person.Name, Role: person.Role}}
 	for _, m := range person.Managers {
-		o.Peers = append(o.Peers, doctor.Peer{Address: m.Address, Known: doctor.Known{ID: m.ID}})
+		o.Peers = append(o.Peers, doctor.Peer{Address: m.Address, ID: m.ID})
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() { o.Peers = doctor.Survey(ctx, doctor.Stranger, o.Peers, further) })

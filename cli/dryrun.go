@@ -54,8 +54,8 @@ func (op *operation) showPlanOnly(ctx context.Context) error {
 
 func renderActionPlan(plan api.ActionPlan, p painter, width int) string {
 	var b strings.Builder
-	steps := table{}
-	steps.Indent = "  "
+	steps := table{
+		Indent: "  "}
 	for i, step := range plan.Steps {
 		steps.row(plain(fmt.Sprintf("%d.", i+1)), plain(step))
 	}

@@ -39,7 +39,7 @@ type graphCommand struct {
 }
 
 func newGraphCommand(c *console) *cobra.Command {
-	p := &graphCommand{systemDescriber: systemDescriber{console: c}}
+	p := &graphCommand{console: c}
 	cmd := &cobra.Command{
 		Use:   "graph [DIR]",
 		Short: "Draw a diagram of services and their dependencies",

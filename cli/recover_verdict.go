@@ -87,7 +87,7 @@ func (r *siteRecovery) awaitRecoveredSystem(ctx context.Context, node *api.Clien
 	var replaced error // set if a newer deployment supersedes the recovery; read only after watched is closed
 	go func() {
 		defer close(watched)
-		d := &client.Deployment{DeployReply: api.DeployReply{System: sys.Name, Intent: sys.Intent, Generation: 1}, Kind: restoreKind}
+		d := &client.Deployment{System: sys.Name, Intent: sys.Intent, Generation: 1, Kind: restoreKind}
 		if ev, err := r.watch(looking, node, d, 0); ev.Outcome == api.OutcomeSuperseded { // any other outcome is ignored, since the watcher only shows progress
 			replaced = err
 			stop()

@@ -65,8 +65,8 @@ func (s restoreSourceFlags) describeSourceAndTarget(system string) string {
 
 // copySnapshots asks for confirmation unless yes is set, and has the node copy the source's snapshots. It returns the requests that restore the copies.
 func (s restoreSourceFlags) copySnapshots(ctx context.Context, c *console, client *api.Client, asked api.RestoreRequest, yes bool) ([]api.RestoreRequest, error) {
-	req := api.WholeCopyRequest{CopySnapshotRequest: api.CopySnapshotRequest{System: asked.System, Service: asked.Service, Generation: asked.Generation,
-		FromSystem: s.system, FromBackup: backupSelectorWithZone(s.backup), Remote: s.remote, At: s.target}}
+	req := api.WholeCopyRequest{System: asked.System, Service: asked.Service, Generation: asked.Generation,
+		FromSystem: s.system, FromBackup: backupSelectorWithZone(s.backup), Remote: s.remote, At: s.target}
 	if !yes || s.system != "" || req.Service == "" { // show what the node would copy, and pin the request to that
 		shown, err := client.CopyForRestore(ctx, api.WholeCopyRequest{CopySnapshotRequest: req.CopySnapshotRequest, DryRun: true})
 		if err != nil {

@@ -82,7 +82,7 @@ func TestPassagesAreBounded(t *testing.T) {
 	for person := range byte(10) {
 		for i := range byte(maxVisits + 1) {
 			want := i < maxVisits && person < maxUserTunnels/maxVisits
-			if all.add(&userTunnel{tunnelCredentials: tunnelCredentials{name: shortNodeID{person, i}}, person: []byte{person}}) != want {
+			if all.add(&userTunnel{name: shortNodeID{person, i}, person: []byte{person}}) != want {
 				t.Fatalf("passage %d of person %d: want %v", i, person, want)
 			}
 		}

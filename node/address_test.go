@@ -10,7 +10,7 @@ import (
 func TestListenAndAnnounce(t *testing.T) {
 	t.Parallel()
 	const own, vpn, public, name = "10.0.0.1", "10.8.0.1", "192.0.2.7", "m1.example"
-	m := savedHostAddresses{Choice: hostaddr.Choice{IP: netip.MustParseAddr(own)}}
+	m := savedHostAddresses{IP: netip.MustParseAddr(own)}
 	for _, step := range []struct { // one machine over time
 		what, bind, advertise, resolved, has string
 		want                                 announceAndListenHosts

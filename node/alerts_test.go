@@ -24,7 +24,7 @@ func TestRightsToAlerts(t *testing.T) {
 		}
 	}
 	silence := func(system string) api.SilenceRequest {
-		return api.SilenceRequest{AlertMatch: api.AlertMatch{System: system, Code: "snapshot_bad"}, For: time.Hour}
+		return api.SilenceRequest{System: system, Code: "snapshot_bad", For: time.Hour}
 	}
 	for _, system := range []string{api.DefaultSystem, "other"} {
 		req := api.PlanRequest{Kind: "deploy", System: system, Files: map[string][]byte{"services.hcl": []byte(`service "db" { type = "sqlite-database" }`)}}

@@ -104,7 +104,7 @@ func (p paths) loadPeerProber() (mesh.Surveyor, error) {
 func (p paths) peersWithNamesFromJournal(remembered []mesh.Peer) (peers []doctor.Peer) {
 	s, err := p.journal().Read()
 	for _, r := range remembered {
-		peer := doctor.Peer{Address: cmp.Or(r.Addrs...), Known: doctor.Known{ID: r.ID}}
+		peer := doctor.Peer{Address: cmp.Or(r.Addrs...), ID: r.ID}
 		if err == nil {
 			known := s.Nodes.At(r.ID)
 			if peer.Name = known.Name; known.Left || known.Removed {

@@ -32,7 +32,7 @@ type simDRBD struct {
 }
 
 func (d *simDRBD) down() {
-	*d = simDRBD{MirrorCopy: reconcile.MirrorCopy{MirrorNotes: d.MirrorNotes, Disk: min(d.Disk, reconcile.DiskDown)}, last: d.last, partial: d.partial}
+	*d = simDRBD{MirrorNotes: d.MirrorNotes, Disk: min(d.Disk, reconcile.DiskDown), last: d.last, partial: d.partial}
 }
 
 // losePower also ends the trust in the copy.

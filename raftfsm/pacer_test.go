@@ -63,7 +63,7 @@ func TestUnrest(t *testing.T) {
 func TestOneOfTwoRivalsGivesWay(t *testing.T) {
 	t.Parallel()
 	bid := func(id string, term, index uint64) *raft.RequestPreVoteRequest {
-		return &raft.RequestPreVoteRequest{RPCHeader: raft.RPCHeader{ID: []byte(id)}, Term: 9, LastLogTerm: term, LastLogIndex: index}
+		return &raft.RequestPreVoteRequest{ID: []byte(id), Term: 9, LastLogTerm: term, LastLogIndex: index}
 	}
 	givesWay := func(own, other *raft.RequestPreVoteRequest, after time.Duration) bool {
 		var r preVoteTieBreaker

@@ -54,7 +54,7 @@ func TestTornVoteElectsNobody(t *testing.T) {
 		{"the earlier candidate lacks an entry", "a", 3, 0, false},
 		{"the vote is still free", "b", 3, 1, true},
 	} {
-		request := raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: config.ProtocolVersion, Addr: []byte(vote.candidate)},
+		request := raft.RequestVoteRequest{ProtocolVersion: config.ProtocolVersion, Addr: []byte(vote.candidate),
 			Term: vote.term, LastLogIndex: vote.log, LastLogTerm: vote.log}
 		var answer raft.RequestVoteResponse
 		if err := wire.RequestVote(config.LocalID, address, &request, &answer); err != nil || answer.Granted != vote.granted {

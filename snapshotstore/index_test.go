@@ -106,7 +106,7 @@ func putChunks(t testing.TB, s *Store, count int) ID {
 		for n := range 16 {
 			id, err := d.objects.Emit(binary.LittleEndian.AppendUint64(nil, uint64(first+n)))
 			check(t, err)
-			file.Refs = append(file.Refs, tree.Ref{ID: id, Totals: Totals{Bytes: 8}})
+			file.Refs = append(file.Refs, tree.Ref{ID: id, Bytes: 8})
 		}
 		check(t, dir.Add(&file, ID{}))
 	}

@@ -52,7 +52,7 @@ func (p *spillBatch) storeOrSpillChunk(ctx context.Context, plain []byte) (ID, e
 	case err != nil || known:
 		return id, err
 	case spills:
-		return id, p.bufferChunk(tree.Ref{ID: id, Totals: Totals{Bytes: uint64(len(plain))}}, p.encodeAndEncrypt(plain))
+		return id, p.bufferChunk(tree.Ref{ID: id, Bytes: uint64(len(plain))}, p.encodeAndEncrypt(plain))
 	}
 	n, err := packs.putSealed(id, plain, KeyedNaming, p.d.sealer)
 	p.d.stored.Add(uint64(n))

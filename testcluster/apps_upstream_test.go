@@ -25,24 +25,24 @@ type upstreamApp struct {
 
 var upstreamApps = []upstreamApp{
 	{
-		composeApp: composeApp{name: "wordpress", port: 8080, front: "wordpress", store: "db", page: "/?feed=comments-rss2"},
-		files:      "volume-wordpress",
-		client:     func(b *appBrowser) appClient { return wordpressClient{b} },
+		name: "wordpress", port: 8080, front: "wordpress", store: "db", page: "/?feed=comments-rss2",
+		files:  "volume-wordpress",
+		client: func(b *appBrowser) appClient { return wordpressClient{b} },
 	},
 	{
-		composeApp: composeApp{name: "gitea-postgres", port: 3000, front: "gitea", store: "db", page: giteaRepo + "/labels"},
-		files:      "volume-git",
-		client:     func(b *appBrowser) appClient { return &giteaClient{appBrowser: b} },
+		name: "gitea-postgres", port: 3000, front: "gitea", store: "db", page: giteaRepo + "/labels",
+		files:  "volume-git",
+		client: func(b *appBrowser) appClient { return &giteaClient{appBrowser: b} },
 	},
 	{
-		composeApp: composeApp{name: "gitea-sqlite", port: 3000, front: "server", store: "server", page: giteaRepo + "/labels"},
-		files:      "dir-gitea",
-		client:     func(b *appBrowser) appClient { return &giteaClient{appBrowser: b, sshPort: 222} },
+		name: "gitea-sqlite", port: 3000, front: "server", store: "server", page: giteaRepo + "/labels",
+		files:  "dir-gitea",
+		client: func(b *appBrowser) appClient { return &giteaClient{appBrowser: b, sshPort: 222} },
 	},
 	{
-		composeApp: composeApp{name: "node-red", port: 1880, front: "node-red", store: "node-red", page: "/home"},
-		files:      "volume-data",
-		client:     func(b *appBrowser) appClient { return nodeREDClient{b} },
+		name: "node-red", port: 1880, front: "node-red", store: "node-red", page: "/home",
+		files:  "volume-data",
+		client: func(b *appBrowser) appClient { return nodeREDClient{b} },
 	},
 }
 

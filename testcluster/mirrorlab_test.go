@@ -175,7 +175,7 @@ func startUserModePair(t *testing.T, options ...Option) *Cluster {
 // idleMirrorLab has the project for some kinds of writes, and nothing deployed.
 func idleMirrorLab(t *testing.T, c *Cluster, kinds ...writeKind) *mirrorLab {
 	needs(t, "/bin/busybox")
-	l := &mirrorLab{mirrorSite: mirrorSite{t: t, c: c, system: labSystem}, services: labWeb, browser: ingressAt(t, c.Node(0))}
+	l := &mirrorLab{t: t, c: c, system: labSystem, services: labWeb, browser: ingressAt(t, c.Node(0))}
 	l.browser.client.Timeout = time.Minute
 	t.Cleanup(l.explainFailure)
 	l.project = volumeProject{t, c.Node(0), writeModel(t, nil, nil), labSystem}

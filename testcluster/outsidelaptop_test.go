@@ -105,7 +105,7 @@ func (l *ownerLaptop) insist(format string, args ...any) ownerCommand {
 func (l *ownerLaptop) keepLooking(ctx context.Context) {
 	repeatEvery(ctx, lookPause, func() {
 		var all api.Overview
-		look := statusLook{period: period{from: l.now()}}
+		look := statusLook{from: l.now()}
 		if err := l.query(ctx, &all, "status --all"); err != nil {
 			look.failure = err.Error()
 		}

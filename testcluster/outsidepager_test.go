@@ -71,7 +71,7 @@ func (p *outsidePager) note(a api.Alert) {
 func (p *outsidePager) keepListening(ctx context.Context) {
 	p.lastBeat.Store(int64(p.now()))
 	repeatEvery(ctx, time.Second/2, func() {
-		a := api.Alert{ID: heartbeatMissing, Status: api.AlertResolved, Problem: api.Problem{Code: heartbeatMissing, Message: "the cluster does not call"}}
+		a := api.Alert{ID: heartbeatMissing, Status: api.AlertResolved, Code: heartbeatMissing, Message: "the cluster does not call"}
 		if p.now()-time.Duration(p.lastBeat.Load()) > time.Duration(p.grace.Load()) {
 			a.Status = api.AlertFiring
 		}

@@ -25,7 +25,7 @@ func soundJournal() outsideJournal {
 			{period: spanning(110, 120), line: "snapshot", code: ExitNoQuorum},
 		},
 		faults:  []struckFault{{period: spanning(100, 200), name: "power-off", cause: "n1"}},
-		pages:   []pagerAlert{{spanning(120, 205), api.Alert{Problem: api.Problem{Code: "node_down", Node: "n1"}}}},
+		pages:   []pagerAlert{{spanning(120, 205), api.Alert{Code: "node_down", Node: "n1"}}},
 		demands: []healDemand{{at: 120 * time.Second, despite: true}, {at: 200 * time.Second}},
 		rewinds: []dataRewind{
 			{app: notesApp, saved: spanning(50, 52), loads: spanning(60, 62), exact: true},
@@ -75,7 +75,7 @@ func (j outsideJournal) changeLooks(p period, to statusLook) {
 	}
 }
 
-var slowSitePage = pagerAlert{spanning(300, 310), api.Alert{Problem: api.Problem{Code: "site_slow", System: string(albumApp)}}}
+var slowSitePage = pagerAlert{spanning(300, 310), api.Alert{Code: "site_slow", System: string(albumApp)}}
 
 func TestOutsideRulesLetASlowSitePage(t *testing.T) {
 	j := soundJournal()

@@ -155,7 +155,7 @@ func (b *browsers) keepVisiting(ctx context.Context, app webApp, most crowd) {
 
 // visit writes under a name, or reads if that is empty.
 func (b *browsers) visit(ctx context.Context, app webApp, writes string) {
-	v, body := pageVisit{app: app, wrote: writes, period: period{from: b.now()}}, ""
+	v, body := pageVisit{app: app, wrote: writes, from: b.now()}, ""
 	if writes != "" {
 		body = uploadOf(writes)
 	}
@@ -170,7 +170,7 @@ func (b *browsers) visit(ctx context.Context, app webApp, writes string) {
 
 // audit reads all that an application has, and returns the node that has it.
 func (b *browsers) audit(ctx context.Context, app webApp) (_ dataAudit, node string, err error) {
-	a := dataAudit{app: app, period: period{from: b.now()}, has: map[string]bool{}}
+	a := dataAudit{app: app, from: b.now(), has: map[string]bool{}}
 	header, page, err := b.ask(ctx, app, b.resolve(ctx, app.host()), "all", "")
 	for line := range strings.SplitSeq(page, "\n") {
 		sum, name, _ := strings.Cut(line, "  ")

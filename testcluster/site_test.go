@@ -260,7 +260,7 @@ func killDuringRecovery(t *testing.T, n *Node, keyFile, fetching string) {
 	succeeded(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), smokeTimeout)
 	defer cancel()
-	for ev, err := range n.API().RecoverSite(ctx, api.SiteRecoveryRequest{BackupSource: api.BackupSource{URL: siteRemote, RecoveryKey: string(key)}}) {
+	for ev, err := range n.API().RecoverSite(ctx, api.SiteRecoveryRequest{URL: siteRemote, RecoveryKey: string(key)}) {
 		succeeded(t, err)
 		if strings.Contains(ev.Fetching, fetching) {
 			n.KillAgent()

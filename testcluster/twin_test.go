@@ -179,7 +179,7 @@ func startTwins(t *testing.T, hosts int) *twins {
 		i := instances[slices.IndexFunc(instances, func(i Instance) bool { return i.Service == s.name })]
 		p := &twinPair{twinService: s, host: c.NodeNamed(i.Node)}
 		side := func(port int) *twinSide {
-			side := &twinSide{twinClient: twinClient{c: c, address: fmt.Sprint(p.host.Address(), ":", port), open: s.open}}
+			side := &twinSide{c: c, address: fmt.Sprint(p.host.Address(), ":", port), open: s.open}
 			clients.Go(func() { side.run(t.Context()) })
 			return side
 		}

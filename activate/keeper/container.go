@@ -87,7 +87,7 @@ func (k *keeper) runContainer(in *instance, stdout, stderr *os.File) (_ <-chan s
 		return nil, err
 	}
 	group, version1 := in.group.Dirs()
-	launch := oci.Launch{Bundle: oci.Bundle{Cgroup: group}, Stdout: stdout, Stderr: stderr}
+	launch := oci.Launch{Cgroup: group, Stdout: stdout, Stderr: stderr}
 	if launch.Launcher, err = k.ensureLauncher(); err != nil {
 		return nil, err
 	}

@@ -94,7 +94,7 @@ func statDevice(name string) (d Device, isDevice bool) {
 	if err != nil || !rights.IsDevicePath(resolved) || unix.Lstat(resolved, &st) != nil {
 		return d, false
 	}
-	d = Device{Device: rights.Device{From: resolved}, mode: st.Mode, group: st.Gid, number: uint64(st.Rdev)} //nolint:unconvert // its type differs between architectures
+	d = Device{From: resolved, mode: st.Mode, group: st.Gid, number: uint64(st.Rdev)} //nolint:unconvert // its type differs between architectures
 	return d, d.isBlock() || st.Mode&unix.S_IFMT == unix.S_IFCHR
 }
 

@@ -13,7 +13,7 @@ import (
 func TestDisksAndMemoryAreKnownByTheirNumbers(t *testing.T) {
 	t.Parallel()
 	device := func(kind, major, minor uint32) Device {
-		return Device{Device: rights.Device{From: "/dev/harmless"}, mode: kind, number: unix.Mkdev(major, minor)}
+		return Device{From: "/dev/harmless", mode: kind, number: unix.Mkdev(major, minor)}
 	}
 	withRoot := DeviceRights{DisksAndMemory: true}
 	for _, d := range []Device{device(unix.S_IFBLK, 8, 0), device(unix.S_IFCHR, 1, 1), device(unix.S_IFCHR, 10, 237)} {

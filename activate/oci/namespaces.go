@@ -35,8 +35,8 @@ func (c *Config) JoinNamespaces(network *os.File, service confine.User, unshare 
 		network.Close()
 		return Namespaces{}, fmt.Errorf("find the user namespace of the shared network: %w", err)
 	}
-	n := Namespaces{Net: network}
-	n.Layers = os.NewFile(uintptr(users), "user namespace")
+	n := Namespaces{Net: network,
+		Layers: os.NewFile(uintptr(users), "user namespace")}
 	return c.addIDMapNamespaces(n, service, unshare)
 }
 

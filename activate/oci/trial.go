@@ -50,7 +50,7 @@ func runTrialInRoot(runtime string, root confine.Root) error {
 				return err
 			}
 			defer launcher.closeAndWait()
-			return runTrialContainer(Launch{Bundle: Bundle{Cgroup: group.Name()}, Launcher: launcher.input, timeout: trialTimeout}, runtime, root)
+			return runTrialContainer(Launch{Cgroup: group.Name(), Launcher: launcher.input, timeout: trialTimeout}, runtime, root)
 		})
 	})
 }

@@ -48,7 +48,7 @@ type addNodesCommand struct {
 
 // Add turns the targets into nodes of the client's cluster, or of a new cluster. It checks all machines before it changes any.
 func Add(ctx context.Context, o AddOptions) (Report, error) {
-	a := &addNodesCommand{commandRun: commandRun{Options: o.Options}, opts: o}
+	a := &addNodesCommand{Options: o.Options, opts: o}
 	err := a.planSetupSteps(ctx)
 	if err == nil {
 		err = a.choosePackages()

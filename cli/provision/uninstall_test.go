@@ -34,7 +34,7 @@ func TestPlanRemoval(t *testing.T) {
 		{func(f *Facts) { f.Maintains = false }, []api.Member{self, other}, "does not support this command"},
 		{func(f *Facts) { f.KeepData = "why" }, []api.Member{self, other}, "not deleted: why"},
 	} {
-		m := &machine{Target: Target{Name: "a"}, facts: Facts{Name: "a", NodeID: "a", Cluster: "c", Runs: true, Enabled: true, Maintains: true}}
+		m := &machine{Name: "a", facts: Facts{Name: "a", NodeID: "a", Cluster: "c", Runs: true, Enabled: true, Maintains: true}}
 		c.change(&m.facts)
 		r, err := planUninstall(m, clusterInfo{"c", c.members}, true)
 		if got := fmt.Sprintf("%+v %v", r, err); !strings.Contains(got, c.want) {

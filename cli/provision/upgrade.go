@@ -32,7 +32,7 @@ type upgradeRun struct {
 
 // Upgrade installs the source's program on the targets, or on all members, one node at a time. It stops at the first problem.
 func Upgrade(ctx context.Context, o UpgradeOptions) (Report, error) {
-	u := &upgradeRun{commandRun: commandRun{Options: o.Options}, opts: o}
+	u := &upgradeRun{Options: o.Options, opts: o}
 	err := u.planUpgradeSteps(ctx)
 	if err == nil {
 		err = u.upgradeAllNodes(ctx)

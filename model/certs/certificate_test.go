@@ -55,8 +55,8 @@ type certificateLife struct {
 }
 
 func newCertificateLife() *certificateLife {
-	return &certificateLife{CertificateCase: CertificateCase{Now: time.Unix(1_800_000_000, 0),
-		Need: CertificateNeed{Host: "shop.test", System: "shop", Source: state.FromACME, Origin: LetsEncrypt}}}
+	return &certificateLife{Now: time.Unix(1_800_000_000, 0),
+		Need: CertificateNeed{Host: "shop.test", System: "shop", Source: state.FromACME, Origin: LetsEncrypt}}
 }
 
 // run returns when attempts were made, counted from its start.

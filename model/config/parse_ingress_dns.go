@@ -125,8 +125,8 @@ func (r *reader) readNameServer(a *attribute) string {
 	}
 	host, port := text, nameServerPort
 	if _, err := netip.ParseAddr(text); err != nil && !strings.HasSuffix(text, "]") {
-		if i := strings.LastIndex(text, ":"); i >= 0 {
-			host, port = text[:i], text[i+1:]
+		if before, after, found := strings.CutLast(text, ":"); found {
+			host, port = before, after
 		}
 	}
 	if number, err := strconv.ParseUint(port, 10, 16); err == nil && number != 0 {

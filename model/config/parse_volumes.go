@@ -71,7 +71,7 @@ func (p *parser) readVolumeBlock(d *serviceDecl, b block) {
 
 func (p *parser) readMountBlock(d *serviceDecl, b block) {
 	c := p.read.content(b.body, shape("mount", fmt.Sprintf("mount %q", b.name.text)))
-	m := volumeOrMountDecl{Bind: state.Bind{ReadOnly: true}, at: b.at}
+	m := volumeOrMountDecl{ReadOnly: true, at: b.at}
 	switch source, text := c.has("source"), c.has("content"); {
 	case (source == nil) == (text == nil):
 		p.rep.fail(b.at, `Write either source = "${package.NAME}/PATH" or content = "TEXT".`, "mount %q needs either source or content", b.name.text)

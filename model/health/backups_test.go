@@ -14,7 +14,7 @@ func TestBackupProblems(t *testing.T) {
 	t.Parallel()
 	failing := map[state.RemoteTask]state.TaskRecord{state.TaskBackup: {Failure: state.RemoteFailure{Cause: state.CauseFull, Message: "over quota"}}}
 	readOnly := func(why state.ReadOnlyReason) state.Remote {
-		return state.Remote{RemoteConfig: state.RemoteConfig{ReadOnly: why}, Tasks: failing}
+		return state.Remote{ReadOnly: why, Tasks: failing}
 	}
 	const hourly = `every = "1h"`
 	for name, test := range map[string]struct {
@@ -57,7 +57,7 @@ func TestLastWritesOfAStoppedServiceAreMissed(t *testing.T) {
 	t.Parallel()
 	s := newScene(t, modeltest.Service("db", `state { every = "1h" }`))
 	s.AddSnapshot("db", state.Snapshot{ID: "old", At: modeltest.Epoch})
-	r, remote := s.Instance("db"), state.Remote{RemoteConfig: state.RemoteConfig{Name: "far"}}
+	r, remote := s.Instance("db"), state.Remote{Name: "far"}
 	r.Halted, r.Phase, r.At = "ann", state.Stopped, modeltest.Epoch.Add(9*time.Hour)
 	s.S.Remotes = s.S.Remotes.Set(remote.Name, remote)
 	limit, ok := (&problemChecker{s: s.S}).backupDeadline(&r, remote, state.OffsiteCopy{ID: "old", Taken: modeltest.Epoch})
@@ -72,7 +72,7 @@ func TestHintGivesUpNoLastCopy(t *testing.T) {
 	snap := s.AddSnapshot("db", state.Snapshot{ID: "old", At: modeltest.Epoch})
 	snap.Holders, snap.Remote = nil, "far"
 	s.S.Snapshots = s.S.Snapshots.Set(snap.Key(), snap)
-	s.S.Remotes = s.S.Remotes.Set("far", state.Remote{RemoteConfig: state.RemoteConfig{Name: "far"}, Damage: state.RemoteFailure{Cause: state.CauseLost}})
+	s.S.Remotes = s.S.Remotes.Set("far", state.Remote{Name: "far", Damage: state.RemoteFailure{Cause: state.CauseLost}})
 	if got := fmt.Sprint(Problems(s.S, s.seen)); !strings.Contains(got, "prune --damaged --remote far --dry-run") {
 		t.Error(got)
 	}

@@ -78,7 +78,7 @@ func TestHostOfACheckReachesTheSpec(t *testing.T) {
 func TestJudgeVisit(t *testing.T) {
 	t.Parallel()
 	const deadline = 30 * time.Second
-	plain := state.Instance{InstanceSpec: state.InstanceSpec{Spec: state.Spec{StartWait: deadline}}}
+	plain := state.Instance{Spec: state.Spec{StartWait: deadline}}
 	checked := plain
 	checked.Spec.Health = &state.HealthSpec{Command: []string{"true"}}
 	passes, warns := Verdict{}, Verdict{Patience: WarningPatience}
@@ -148,7 +148,7 @@ func TestAnswerByRequests(t *testing.T) {
 		{"too few to tell", nil, []Tally{good, good}, NotAsked},
 		{"it sleeps", &state.OnDemand{}, []Tally{{}, good, good}, NotAsked},
 	} {
-		if got := AnswerByRequests(state.Instance{InstanceSpec: state.InstanceSpec{OnDemand: test.onDemand}}, test.periods); got.Reception != test.want {
+		if got := AnswerByRequests(state.Instance{OnDemand: test.onDemand}, test.periods); got.Reception != test.want {
 			t.Errorf("%s: %+v", test.name, got)
 		}
 	}

@@ -19,9 +19,8 @@ type Name struct {
 // ParseName splits an image name into repository, tag and digest, without validating it.
 func ParseName(text string) (n Name) {
 	n.Repository, n.Digest, _ = strings.Cut(text, "@")
-	if colon := strings.LastIndexByte(n.Repository, ':'); colon > strings.LastIndexByte(n.Repository, '/') {
-		n.Tag = n.Repository[colon+1:]
-		n.Repository = n.Repository[:colon]
+	if repository, tag, found := strings.CutLast(n.Repository, ":"); found && !strings.Contains(tag, "/") {
+		n.Repository, n.Tag = repository, tag
 	}
 	if text != "" && n.Digest == "" {
 		n.Tag = cmp.Or(n.Tag, "latest")

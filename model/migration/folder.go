@@ -183,7 +183,7 @@ func (f *Folder) loadFiles(names []string) error {
 		all.add(name)
 	}
 	for _, name := range names {
-		file := File{Migration: Migration{Name: name}, Path: path.Join(f.dir, name), kind: all.classifyFile(name), key: executionSortKey(name)}
+		file := File{Name: name, Path: path.Join(f.dir, name), kind: all.classifyFile(name), key: executionSortKey(name)}
 		why := f.exclusionReason(file)
 		switch {
 		case f.layout == PlainLayout && isFoundByOldRelease(file.Path):

@@ -27,9 +27,9 @@ func newMigrationHistory(done []Done) migrationHistory {
 	}
 	for _, d := range done {
 		name, run := d.Name, 1
-		if i := strings.LastIndex(name, runNumberSeparator); i >= 0 {
-			if n, err := strconv.Atoi(name[i+1:]); err == nil {
-				name, run = name[:i], n
+		if file, number, found := strings.CutLast(name, runNumberSeparator); found {
+			if n, err := strconv.Atoi(number); err == nil {
+				name, run = file, n
 			}
 		}
 		if id := migrationID(name); run > r.runs[id] {

@@ -19,7 +19,7 @@ func NewUses(p *diff.Plan, s *state.State, model *config.Model, excluded []strin
 	all = newlyUsedNetworks(p, s)
 	for _, taken := range p.TakenFormerPorts(s) {
 		if taken.System != p.System {
-			all = append(all, external.NewUse{Use: external.Use{Kind: external.UsePort, Name: fmt.Sprintf("%d on %s", taken.Number, s.NodeName(taken.Node))}, Systems: []string{taken.System}})
+			all = append(all, external.NewUse{Kind: external.UsePort, Name: fmt.Sprintf("%d on %s", taken.Number, s.NodeName(taken.Node)), Systems: []string{taken.System}})
 		}
 	}
 	wanted := Compose{State: s, System: p.System, Model: model, Excluded: excluded, Adapt: true}.composer().possibleExternalResources()

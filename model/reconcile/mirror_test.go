@@ -82,8 +82,8 @@ func TestStatesGoOnFromSnapshotsWithoutTheirMirror(t *testing.T) {
 	t.Parallel()
 	c, primary, replica := modeltest.NewMirrored(t, "")
 	third := strings.NewReplacer(primary, "", replica, "").Replace("n1n2n3")
-	old := reconcile.MirrorCopy{Disk: reconcile.DiskDown}
-	old.Lineage = c.S.Replication.At(modeltest.Mirror).Lineage()
+	old := reconcile.MirrorCopy{Disk: reconcile.DiskDown,
+		Lineage: c.S.Replication.At(modeltest.Mirror).Lineage()}
 	c.Fenced(primary)
 	c.Fenced(replica)
 	for _, service := range []string{"db", "web"} {

@@ -97,8 +97,8 @@ func TestCopiesAreComparedEachWeek(t *testing.T) {
 func TestDifferingReplicaIsSavedBeforeItIsRepaired(t *testing.T) {
 	t.Parallel()
 	c, primary, replica := modeltest.NewMirrored(t, "")
-	own := reconcile.MirrorCopy{Disk: reconcile.DiskCurrent, Link: reconcile.LinkInSync}
-	own.Lineage = c.S.Replication.At(modeltest.Mirror).Lineage()
+	own := reconcile.MirrorCopy{Disk: reconcile.DiskCurrent, Link: reconcile.LinkInSync,
+		Lineage: c.S.Replication.At(modeltest.Mirror).Lineage()}
 	c.Must(state.ReportComparison{Component: modeltest.Mirror, Node: "id-" + primary, Replica: "id-" + replica, Base: replicaOf(c).Revision, At: modeltest.Epoch, Differs: true})
 	early := markReplica(c, state.CatchingUp)
 	if step := reconcile.NextForMirror(c.S, modeltest.Mirror, "id-"+replica, own); step != reconcile.MirrorSave || accepts(c, early) {

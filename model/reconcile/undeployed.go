@@ -20,8 +20,8 @@ func strandedUndeployed(s *state.State, system, service string) (state.Instance,
 	}
 	for component, held := range s.Custody.Prefix(state.CustodyKey(system, service, "")) {
 		_, _, container := state.SplitCustodyKey(component)
-		r := state.Instance{InstanceSpec: state.InstanceSpec{System: system, Service: service, Container: container, Node: cmp.Or(held.Node, held.From),
-			Managed: true, Carrier: held.Carrier, Replicates: s.Replication.Has(component)}}
+		r := state.Instance{System: system, Service: service, Container: container, Node: cmp.Or(held.Node, held.From),
+			Managed: true, Carrier: held.Carrier, Replicates: s.Replication.Has(component)}
 		if holder, stranded := nodeWithUnreachableData(s, r); stranded && holder.Down {
 			return r, true
 		}

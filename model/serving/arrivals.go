@@ -30,7 +30,7 @@ func LossOf(s *state.State, system string, in state.Ingress, host string) Loss {
 		if i := slices.IndexFunc(verdicts, func(v Verdict) bool { return v.Node == id }); i >= 0 && verdicts[i].Fails() {
 			loss.Nodes = append(loss.Nodes, verdicts[i])
 		} else if !s.IsMember(id) || s.Nodes.At(id).Down {
-			loss.Nodes = append(loss.Nodes, Verdict{Node: id, Obstacle: state.Obstacle{Kind: Gone}})
+			loss.Nodes = append(loss.Nodes, Verdict{Node: id, Kind: Gone})
 		}
 	}
 	sortByName(s, loss.Nodes)

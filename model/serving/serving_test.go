@@ -197,7 +197,7 @@ func TestLoginOfAnotherSystem(t *testing.T) {
 		"blog":  {Shared: []string{"proxy"}},
 		"apart": {Aliases: []string{"authelia"}},
 	} {
-		r := state.Instance{InstanceSpec: state.InstanceSpec{System: system, Service: "web", Network: &network}}
+		r := state.Instance{System: system, Service: "web", Network: &network}
 		r.Spec.Launch.Container.Enabled = true
 		s.Instances = s.Instances.Set(system, r)
 	}

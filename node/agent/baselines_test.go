@@ -17,7 +17,7 @@ func TestBaselineLastsForOneDeployment(t *testing.T) {
 		s.Intents = s.Intents.Set(state.SystemKey("shop", 1), state.Intent{At: time.Unix(second, 1)})
 		return s
 	}
-	path, r := filepath.Join(t.TempDir(), "baselines.json"), state.Instance{InstanceSpec: state.InstanceSpec{System: "shop", Service: "web"}}
+	path, r := filepath.Join(t.TempDir(), "baselines.json"), state.Instance{System: "shop", Service: "web"}
 	served := health.Answer{Reception: health.Served, Text: "200 OK"}
 	if err := (&baselineResponseFile{path: path}).put(deployedAt(1), r, state.Visit{}, served); err != nil {
 		t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 func TestNothingIsWellBeforeItIsReadyAfterABoot(t *testing.T) {
 	t.Parallel()
 	o, s := newOwn("n1", ""), &state.State{}
-	s.Instances = s.Instances.Set("n1/web", state.Instance{Phase: state.Active, InstanceSpec: state.InstanceSpec{Key: "n1/web", Node: "n1"}})
+	s.Instances = s.Instances.Set("n1/web", state.Instance{Phase: state.Active, Key: "n1/web", Node: "n1"})
 	runs := []look{{running: []activate.Running{{ID: "n1/web", PID: 7}}}}
 	for _, k := range []struct {
 		name     string

@@ -65,7 +65,7 @@ func (k *fakeKeeper) Start(_ context.Context, spec keeper.Spec) (keeper.Status, 
 		if !k.allows(spec) {
 			return keeper.Status{}, keeper.ErrNoLease
 		}
-		k.starts[spec.ID] = &fakeStart{spec: spec, Status: keeper.Status{ID: spec.ID, State: keeper.Running, StartedAt: time.Now()}}
+		k.starts[spec.ID] = &fakeStart{spec: spec, ID: spec.ID, State: keeper.Running, StartedAt: time.Now()}
 		k.news.send()
 	}
 	return k.starts[spec.ID].Status, nil

@@ -159,8 +159,8 @@ func (n *Restorer) planAndDeploy(ctx context.Context, req api.PlanRequest, by st
 		if err != nil {
 			return rep, err
 		}
-		rep, err = n.Deployer.submit(ctx, Submission{Origin: n.Cluster.Self, DeployRequest: api.DeployRequest{PlanRequest: req, Proposal: rand.Text(),
-			Base: c.plan.Base, Digest: c.plan.Digest, By: by}})
+		rep, err = n.Deployer.submit(ctx, Submission{Origin: n.Cluster.Self, PlanRequest: req, Proposal: rand.Text(),
+			Base: c.plan.Base, Digest: c.plan.Digest, By: by})
 		if e := (*api.Error)(nil); !errors.As(err, &e) || e.Code != api.CodeStale || attempt == 3 {
 			return rep, err
 		}

@@ -344,5 +344,5 @@ func (c *Client) Abort(ctx context.Context, system string) (*Deployment, error) 
 		return nil, err
 	}
 	newest := slices.MaxFunc(entries, func(a, b api.HistoryEntry) int { return cmp.Compare(a.Generation, b.Generation) })
-	return &Deployment{DeployReply: api.DeployReply{System: system, Generation: newest.Generation, Intent: newest.Intent}, Kind: api.KindDeploy}, nil
+	return &Deployment{System: system, Generation: newest.Generation, Intent: newest.Intent, Kind: api.KindDeploy}, nil
 }

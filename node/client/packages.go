@@ -215,8 +215,7 @@ func stageFileForUpload(path string, stage *upload.Stage) error {
 
 func downloadError(svc *config.Service, pkg config.Package, err error) error {
 	e := &api.Error{Code: api.CodeInvalidModel, Where: config.Line(pkg.Range), Message: fmt.Sprintf("package of service %q: %v", svc.Name, err)}
-	var other *pack.DigestError
-	if errors.As(err, &other) {
+	if other, ok := errors.AsType[*pack.DigestError](err); ok {
 		e.Hint = fmt.Sprintf("If the downloaded file is the one that you want, write %s#sha256=%s.", pkg.Location, other.Got)
 	}
 	return e
@@ -260,11 +259,10 @@ func (s *modelUpload) uploadMissingObjects(ctx context.Context, svc *config.Serv
 
 // packageError returns an error from the node unchanged, and reports a local error as an error in the model.
 func packageError(svc *config.Service, err error) error {
-	var said *api.Error
 	var here *tree.EntryError
 	if errors.As(err, &here) && !errors.Is(here, context.Canceled) { // prefer the local file error, which also causes a connection error
 		err = here
-	} else if errors.As(err, &said) {
+	} else if said, ok := errors.AsType[*api.Error](err); ok {
 		return said
 	}
 	return source.Invalid(config.Line(svc.Range), "package of service %q: %v", svc.Name, err)

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/model/timelines"
-	"github.com/isonomia-mesh/isonomia/node/client/compose"
 )
 
 func TestChooseImports(t *testing.T) {
@@ -39,7 +38,7 @@ func TestChooseImports(t *testing.T) {
 		for text := range strings.SplitSeq(c.volumes, ", ") {
 			name, _, _ := strings.Cut(text, " ")
 			is := func(property string) bool { return strings.Contains(text, " "+property) }
-			v := volumeImport{Data: compose.Data{Docker: name, Dir: "/" + name, External: is("external")}, service: name, isGiven: is("given"), wasImported: is("imported")}
+			v := volumeImport{Docker: name, Dir: "/" + name, External: is("external"), service: name, isGiven: is("given"), wasImported: is("imported")}
 			for _, standing := range []timelines.Standing{timelines.VolumeTried, timelines.VolumeKept, timelines.VolumeDeployed} {
 				if is(string(standing)) {
 					v.standing = standing

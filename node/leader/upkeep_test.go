@@ -33,7 +33,7 @@ func TestRetentionSparesWhatIsBeingUploaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*trimEvery)
 		defer cancel()
-		r := &trimmedReplica{replica: replica{s: c.S}}
+		r := &trimmedReplica{s: c.S}
 		New(Config{Replica: r, Uploading: func() map[string]bool { return map[string]bool{keys[0]: true} }}).trimSnapshots(ctx)
 		if !slices.Equal(r.dropped, keys[1:2]) {
 			t.Errorf("dropped: %v", r.dropped)

@@ -70,7 +70,7 @@ func forwardablePorts(s *state.State, r state.Instance, asked string) ([]forward
 	case i >= 0:
 		return all[i : i+1], nil
 	case isNumber && inContainer:
-		return []forwardablePort{{ForwardPort: api.ForwardPort{Port: asked, Number: int(number)}}}, nil
+		return []forwardablePort{{Port: asked, Number: int(number)}}, nil
 	}
 	var known []string
 	for _, p := range all {

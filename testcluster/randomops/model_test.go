@@ -20,11 +20,11 @@ type told struct {
 
 func web(v Version) Project { return Project{Web: {v, []Data{"files", "orders"}}} }
 
-func typed(v Verb) []Outcome { return []Outcome{{Command: Command{Verb: v, File: web(1)}}} }
+func typed(v Verb) []Outcome { return []Outcome{{Verb: v, File: web(1)}} }
 
 func failed(v Verb) []Outcome { return []Outcome{{Command{Verb: v, File: web(1)}, true}} }
 
-func up(v Version) []Outcome { return []Outcome{{Command: Command{Verb: Up, File: web(v)}}} }
+func up(v Version) []Outcome { return []Outcome{{Verb: Up, File: web(v)}} }
 
 func sees(outcomes []Outcome, v Version, records ...int) told {
 	return told{outcomes: outcomes, version: v, orders: records, files: records}

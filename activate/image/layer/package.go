@@ -55,7 +55,7 @@ func writeDir(objects *tree.Writer, entries ...tree.Entry) (tree.Ref, error) {
 
 // Ref returns a reference to a layer's file tree, whose index and data files total size bytes.
 func Ref(id tree.ID, size int64) tree.Ref {
-	return tree.Ref{ID: id, Totals: tree.Totals{Entries: 2, Files: 2, Bytes: uint64(size)}}
+	return tree.Ref{ID: id, Entries: 2, Files: 2, Bytes: uint64(size)}
 }
 
 // Find returns the file tree of one image layer within a package in the snapshot store.

@@ -77,7 +77,7 @@ func Stack(layers []Layer) ([]Diff, error) {
 }
 
 func newImplicitDir() *mergedTreeNode {
-	return &mergedTreeNode{Change: &Change{Entry: Entry{Kind: Directory, Mode: 0o755}}, children: map[string]*mergedTreeNode{}}
+	return &mergedTreeNode{Change: &Change{Kind: Directory, Mode: 0o755}, children: map[string]*mergedTreeNode{}}
 }
 
 func (m *layerMerger) applyLayer(l Layer) error {
@@ -209,9 +209,9 @@ func (m *layerMerger) appendDirDiff(out Diff, dir string, before, after map[stri
 		at, n := path.Join(dir, name), after[name]
 		switch {
 		case n == nil:
-			out = append(out, Change{Entry: Entry{Path: at, Kind: Absent}})
+			out = append(out, Change{Path: at, Kind: Absent})
 		case n.Kind == File && first[n.Change] != "":
-			out = append(out, Change{Entry: Entry{Path: at, Kind: HardLink, Target: first[n.Change]}})
+			out = append(out, Change{Path: at, Kind: HardLink, Target: first[n.Change]})
 		default:
 			c := *n.Change
 			c.Path, first[n.Change] = at, at

@@ -12,7 +12,7 @@ import (
 
 // replicaFiles returns a standby whose data are only the files that make them a replica's.
 func replicaFiles(t *testing.T) (*rig, Standby) {
-	r, s := &rig{t: t}, Standby{Server: Server{Layout: Layout(t.TempDir())}}
+	r, s := &rig{t: t}, Standby{Layout: Layout(t.TempDir())}
 	r.must(s.MakeDirs(), os.Mkdir(s.Data(), 0o700), s.WriteData(versionFile, "15"), s.WriteData(standbySignalFile, ""), s.WriteData(lineageFile, "ours"))
 	return r, s
 }

@@ -102,7 +102,7 @@ func onLinkInterfaceIndex(ip netip.Addr, family int) (int, error) {
 // netlinkAddr describes the address as a single host, deprecated from the start. So the kernel never uses it as a source address, and the node never
 // chooses it as its own.
 func (p floatingIPInterface) netlinkAddr() (netlink.Link, *netlink.Addr) {
-	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: p.link.Index, Name: p.link.Name}},
+	return &netlink.Device{Index: p.link.Index, Name: p.link.Name},
 		&netlink.Addr{IPNet: &net.IPNet{IP: p.ip.AsSlice(), Mask: net.CIDRMask(p.ip.BitLen(), p.ip.BitLen())},
 			ValidLft: int(addressLifetime / time.Second), Flags: unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE}
 }

@@ -130,7 +130,7 @@ func TestContainerSeesItsClient(t *testing.T) {
 
 func TestNoRouteLeadsToTheMachinesLoopback(t *testing.T) {
 	t.Parallel()
-	g := &Gateway{set: NewSet(sockhook.New(), nil), Owner: Owner{Host: "192.0.2.1"}}
+	g := &Gateway{set: NewSet(sockhook.New(), nil), Host: "192.0.2.1"}
 	for asked, want := range map[string]string{"127.0.0.1:80": "", "0.0.0.0:80": "", "224.0.0.1:80": "", "172.29.254.249:80": "192.0.2.1:80", "192.0.2.9:80": "192.0.2.9:80"} {
 		if way, ok := g.routeConnection(netip.MustParseAddrPort(asked)); ok != (want != "") || ok && way.To.String() != want {
 			t.Errorf("%s: %v, %v", asked, way.To, ok)

@@ -102,7 +102,7 @@ func configureInterface(name string, address netip.Addr, route netlink.Route) er
 	if err != nil {
 		return err
 	}
-	return cmp.Or(netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}),
+	return cmp.Or(netlink.LinkSetUp(&netlink.Device{Name: "lo"}),
 		netlink.AddrAdd(link, &netlink.Addr{IPNet: &net.IPNet{IP: address.AsSlice(), Mask: net.CIDRMask(subnetBits, 32)}}),
 		netlink.LinkSetUp(link), netlink.RouteAdd(&route))
 }

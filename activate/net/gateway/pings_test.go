@@ -49,7 +49,7 @@ func openForPings(t *testing.T) (*Gateway, *net.IPConn) {
 	check(t, err)
 	t.Cleanup(func() { machine.Close() })
 	check(t, inNamespace(machine, func() error {
-		loopback := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo", Index: 1}}
+		loopback := &netlink.Device{Name: "lo", Index: 1}
 		if err := netlink.LinkSetUp(loopback); err != nil {
 			return err
 		}

@@ -11,7 +11,7 @@ func TestEntrance(t *testing.T) {
 	table := Table{Node: "here", Peers: map[string]Peer{"down": {Down: true}}}
 	site := func(paths ...string) (s Site) { // each has the nodes of its instances
 		for _, nodes := range paths {
-			route := Route{Target: Target{Service: nodes}}
+			route := Route{Service: nodes}
 			for node := range strings.FieldsSeq(nodes) {
 				route.Upstreams = append(route.Upstreams, Upstream{Node: node})
 			}

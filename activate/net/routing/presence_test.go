@@ -19,7 +19,7 @@ func TestOnlyRunningServicesArePresent(t *testing.T) {
 		{state.Active, Peer{Down: true}, false}, {state.Active, Peer{Unreachable: true}, false},
 	} {
 		b := routingTableBuilder{local: Local{Node: "here"}, table: Table{Peers: map[string]Peer{"there": row.peer}}}
-		r := &state.Instance{Phase: row.phase, InstanceSpec: state.InstanceSpec{System: "shop", Service: "db", Node: "there"}}
+		r := &state.Instance{Phase: row.phase, System: "shop", Service: "db", Node: "there"}
 		b.addPingPresence(Name{}, []*state.Instance{r}, []Route{{Systems: Systems{"shop"}}})
 		runsForShopOnly := func(p Presence) bool { return len(p.Nodes) > 0 && p.Systems.Admit("shop") && !p.Systems.Admit("blog") }
 		if live := b.table.LivePresences(); slices.ContainsFunc(live, runsForShopOnly) != row.present {

@@ -45,8 +45,8 @@ func FormerPortAt(s *state.State, node string, number int) (FormerPort, bool) {
 	}
 	name := r.PublishedAt(number)
 	p := FormerPort{
-		Reservation: state.Reservation{System: r.System, Service: r.Service, Name: name, Resource: "ports", Scope: state.PortFixed, Node: node, Number: number},
-		Publish:     r.Publication(name),
+		System: r.System, Service: r.Service, Name: name, Resource: "ports", Scope: state.PortFixed, Node: node, Number: number,
+		Publish: r.Publication(name),
 	}
 	if !isPublishableOnNode(s.Nodes.At(node), p.Publish) || isPortUsedByOther(s, p.Reservation) {
 		return FormerPort{}, false

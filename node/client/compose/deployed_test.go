@@ -21,7 +21,7 @@ func deploy(t *testing.T, m *Model) *Deployed {
 	t.Helper()
 	has(t, m)
 	raw, err := json.Marshal(m.Stored())
-	d := &Deployed{DeployedProject: api.DeployedProject{Generation: 7, Model: string(m.Source.Files[ModelFile]), Packages: map[string]string{}, Translation: new(m.Translation)}}
+	d := &Deployed{Generation: 7, Model: string(m.Source.Files[ModelFile]), Packages: map[string]string{}, Translation: new(m.Translation)}
 	if err != nil || json.Unmarshal(raw, &d.Project) != nil {
 		t.Fatal(err)
 	}

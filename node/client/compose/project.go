@@ -117,7 +117,7 @@ func Load(ctx context.Context, opts Options) *Project {
 
 func newProject(ctx context.Context, deployed *Deployed) *Project {
 	logrus.SetOutput(io.Discard) // silence the Compose loader: its warnings have no line numbers, and may quote part of a password
-	p := &Project{diagnosticReport: diagnosticReport{docs: &yamlDocuments{interpolated: map[string]string{}}}, Source: state.Source{Files: map[string][]byte{}}, variables: newVariableTracker(),
+	p := &Project{docs: &yamlDocuments{interpolated: map[string]string{}}, Source: state.Source{Files: map[string][]byte{}}, variables: newVariableTracker(),
 		secrets: map[string]string{}, missingIncludeEnvs: map[string][]*yaml.Node{}}
 	p.setLastDeployment(deployed)
 	p.hostsOfOldLabels = sync.OnceValues(func() ([]string, error) { return deployed.findHostsOfOldLabels(ctx) })

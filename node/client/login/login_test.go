@@ -80,7 +80,7 @@ func store(t *testing.T, c Contexts, name string) mesh.Token {
 	ca, err := mesh.NewCA(name)
 	must(t, err)
 	must(t, os.MkdirAll(c.contextDir(name), 0o700))
-	must(t, storedLogin{Entrance: api.Entrance{Cluster: name, Name: "ann", CA: ca.Cert.Raw}}.write(c.contextDir(name)))
+	must(t, storedLogin{Cluster: name, Name: "ann", CA: ca.Cert.Raw}.write(c.contextDir(name)))
 	return mesh.Token{CAFingerprint: ca.Fingerprint()}
 }
 

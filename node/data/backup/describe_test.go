@@ -29,7 +29,7 @@ func TestBadSnapshotIsNoFreshCopy(t *testing.T) {
 		untried := c.AddSnapshot("db", state.Snapshot{ID: "untried", At: now.Add(-8 * time.Hour)})
 		bad := c.AddSnapshot("db", state.Snapshot{ID: "bad", At: now.Add(-time.Minute)})
 		c.Judge(bad, state.VerdictBad)
-		c.S.Remotes = c.S.Remotes.Set("far", state.Remote{RemoteConfig: state.RemoteConfig{Name: "far"}, Last: state.BackupRecord{At: test.backup}})
+		c.S.Remotes = c.S.Remotes.Set("far", state.Remote{Name: "far", Last: state.BackupRecord{At: test.backup}})
 		c.S.Offsite = c.S.Offsite.Set(state.OffsiteKey("far", bad.CustodyKey()), state.OffsiteCopy{Generation: 3, ID: bad.ID, Taken: bad.At, Verified: test.verified})
 
 		got := Status(c.S, c.Instance("db"), now)

@@ -56,7 +56,7 @@ func (c *remoteChange) openNewLocation(ctx context.Context) (r *Reader, err erro
 
 // assessImpact compares what the remote's new location contains with what s says the remote has.
 func (c *remoteChange) assessImpact(ctx context.Context, s *state.State) (remoteChangeImpact, error) {
-	found := remoteChangeImpact{RemotePlan: api.RemotePlan{Remote: c.Name}}
+	found := remoteChangeImpact{Remote: c.Name}
 	if isNew := c.Revision == 0; isNew || !c.changesURL() && !c.requestsWriteAccess() {
 		return found, nil
 	}
@@ -86,7 +86,7 @@ func (c *remoteChange) assessImpact(ctx context.Context, s *state.State) (remote
 func impactOfMissingSnapshots(s *state.State, name string, present map[string]repository.Presence) remoteChangeImpact {
 	isWhole := func(snap state.Snapshot) bool { return present[snap.Key()] == repository.Whole }
 	last := toAPISnapshots(slices.DeleteFunc(s.OnlyOnRemote(name), isWhole))
-	found := remoteChangeImpact{RemotePlan: api.RemotePlan{Remote: name, Snapshots: last}, copies: map[string]state.OffsiteCopy{}}
+	found := remoteChangeImpact{Remote: name, Snapshots: last, copies: map[string]state.OffsiteCopy{}}
 	found.released = slices.DeleteFunc(s.OnRemote(name), func(snap state.Snapshot) bool {
 		hasLastFiles := present[snap.Key()] == repository.Partial && containsAllSnapshots(last, toAPISnapshot(snap))
 		return isWhole(snap) || hasLastFiles

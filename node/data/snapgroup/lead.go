@@ -136,7 +136,7 @@ func (m *Manager) askNodeToJoin(ctx context.Context, s *state.State, node string
 		case answer.Snapshot.ID == "":
 			all[part.Key] = storeResult{err: errors.New(cmp.Or(answer.Failure, m.cfg.Changing(r).Error()))}
 		default:
-			all[part.Key] = storeResult{Taken: Taken{Snapshot: answer.Snapshot, New: answer.New, Pause: answer.Pause, Left: answer.Left}}
+			all[part.Key] = storeResult{Snapshot: answer.Snapshot, New: answer.New, Pause: answer.Pause, Left: answer.Left}
 		}
 	}
 	return all

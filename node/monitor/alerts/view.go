@@ -16,8 +16,8 @@ const notificationVersion = 1
 
 func toAPIAlert(s *state.State, a state.Alert) api.Alert {
 	out := api.Alert{ID: a.ID, Status: api.AlertResolved, Subject: a.Subject, Resolved: a.Resolved.UTC(), Flapping: health.Flapping(a),
-		Problem: api.Problem{Code: a.Code, Severity: a.Severity, System: a.System, Service: a.Service, Node: a.Node, Since: a.Started.UTC(),
-			Message: view.Hinted(s, a.System, a.Message), Hint: view.Hinted(s, a.System, a.Hint)}}
+		Code: a.Code, Severity: a.Severity, System: a.System, Service: a.Service, Node: a.Node, Since: a.Started.UTC(),
+		Message: view.Hinted(s, a.System, a.Message), Hint: view.Hinted(s, a.System, a.Hint)}
 	if a.Firing() {
 		out.Status = api.AlertFiring
 	}
@@ -88,7 +88,7 @@ func buildNotification(s *state.State, notice health.Notice, present problemChec
 
 func toAPISilence(s state.Silence) api.Silence {
 	return api.Silence{ID: s.ID, Until: s.Until.UTC(), Why: s.Why, By: s.By,
-		AlertMatch: api.AlertMatch{Alert: s.Alert, Code: s.Code, System: s.System, Service: s.Service, Node: s.Node}}
+		Alert: s.Alert, Code: s.Code, System: s.System, Service: s.Service, Node: s.Node}
 }
 
 // List returns the alert settings, and the alerts and silences that concern the cluster or a system that the caller may see.

@@ -38,7 +38,7 @@ func (c Cluster) Peers() (peers []Peer) {
 	for _, m := range c.Members {
 		if m.Status != "left" && m.Status != "removed" && m.Address != "" {
 			peers = append(peers, Peer{Name: m.Name, Address: m.Address, ClockOffset: m.ClockOffset,
-				Known: Known{ID: m.ID, Status: m.Status, Via: m.Via, Self: m.ID == c.Version.ID}})
+				ID: m.ID, Status: m.Status, Via: m.Via, Self: m.ID == c.Version.ID})
 		}
 	}
 	return peers

@@ -16,10 +16,10 @@ import (
 
 func sound() Observed {
 	return Observed{
-		Node: &Node{Settings: Settings{Dir: "/it's data", Bind: ":7878"}, Member: true, PortTried: true, Keeper: Keeper{Runs: true},
+		Node: &Node{Dir: "/it's data", Bind: ":7878", Member: true, PortTried: true, Keeper: Keeper{Runs: true},
 			Machine: &Machine{Root: true, Features: map[Code]error{}, OpenFiles: minOpenFiles, UDPBuffer: WantedUDPBuffer, ClockSynchronised: true},
 			Disk:    &Disk{Path: "/it's data", Size: 100, Free: 50, Reserve: 5}},
-		Peers: []Peer{{Address: "it's:7878", MTU: 1260, Known: Known{ID: "b"}, Found: Found{PresentedID: "b", DirectMTU: 1228, RelayMTU: 1260}}},
+		Peers: []Peer{{Address: "it's:7878", MTU: 1260, ID: "b", PresentedID: "b", DirectMTU: 1228, RelayMTU: 1260}},
 	}
 }
 

@@ -22,7 +22,7 @@ func TestFetchIsBounded(t *testing.T) {
 	defer service.Close()
 	at := netip.MustParseAddrPort(service.Listener.Addr().String())
 	for path, want := range map[string]string{"/own?a=b": "/own?a=b <nil>", "/moved": "status 302", "/far-too-long": "more than 10 bytes"} {
-		target := Target{Endpoint: Endpoint{Port: "http", Path: path}}
+		target := Target{Port: "http", Path: path}
 		target.Instance.PerNode, target.Instance.Spec = true, state.Spec{Host: at.Addr().String(), Floating: true}
 		text, err := target.Fetch(t.Context(), "", map[string]int{"http": int(at.Port())}, 10)
 		if got := fmt.Sprintf("%s %v", text, err); !strings.Contains(got, want) {

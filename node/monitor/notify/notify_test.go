@@ -25,8 +25,8 @@ const markup = "<!channel> @everyone ``` *bold* [a](b) $(echo expanded) & é"
 func sample(alerts int, message string) api.Notification {
 	n := api.Notification{ID: "message", Cluster: "cluster", Status: api.AlertFiring}
 	for i := range alerts {
-		n.Alerts = append(n.Alerts, api.Alert{ID: fmt.Sprint("alert", i), Status: api.AlertFiring, Problem: api.Problem{Code: "service_unavailable",
-			Severity: api.SeverityCritical, System: "shop", Service: "web", Since: time.Now().Add(-time.Minute), Message: message, Hint: "isonomia logs web"}})
+		n.Alerts = append(n.Alerts, api.Alert{ID: fmt.Sprint("alert", i), Status: api.AlertFiring, Code: "service_unavailable",
+			Severity: api.SeverityCritical, System: "shop", Service: "web", Since: time.Now().Add(-time.Minute), Message: message, Hint: "isonomia logs web"})
 		if i > 0 { // no two alerts are about the same
 			n.Alerts[i].Service += fmt.Sprint(i)
 		}
@@ -35,7 +35,7 @@ func sample(alerts int, message string) api.Notification {
 }
 
 func target(kind state.ReceiverKind, urls ...string) Target {
-	return Target{Kind: kind, Endpoint: api.Endpoint{URLs: urls}}
+	return Target{Kind: kind, URLs: urls}
 }
 
 // posted returns the request that a notification becomes.
@@ -134,8 +134,8 @@ func TestSilentServersAreLeft(t *testing.T) {
 
 func TestCommand(t *testing.T) {
 	t.Parallel()
-	to := Target{Kind: state.ReceiverCommand, Endpoint: api.Endpoint{Secret: "canary",
-		Command: []string{"/bin/sh", "-c", `exec >&2; echo "uid $(id -u), $# arguments, $ISONOMIA_ALERT_SECRET, $(env | grep -c expanded)"; cat; exit 3`}}}
+	to := Target{Kind: state.ReceiverCommand, Secret: "canary",
+		Command: []string{"/bin/sh", "-c", `exec >&2; echo "uid $(id -u), $# arguments, $ISONOMIA_ALERT_SECRET, $(env | grep -c expanded)"; cat; exit 3`}}
 	uid := os.Geteuid()
 	if uid == 0 {
 		uid = 65534
@@ -158,7 +158,7 @@ func TestCommand(t *testing.T) {
 func TestCheck(t *testing.T) {
 	t.Parallel()
 	mail := func(url, to string) Target {
-		return Target{Kind: state.ReceiverMail, Endpoint: api.Endpoint{URLs: []string{url}, From: "a@example.org", To: []string{to}}}
+		return Target{Kind: state.ReceiverMail, URLs: []string{url}, From: "a@example.org", To: []string{to}}
 	}
 	for want, to := range map[string]Target{
 		"kind of receiver must":       target("canary"),

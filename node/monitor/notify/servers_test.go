@@ -67,8 +67,8 @@ func TestMail(t *testing.T) {
 		{"smtp://", ports.StartTLS, "", "", "certificate"},
 		{"smtps://", ports.TLS, "", "", "certificate"},
 	} {
-		to := Target{Kind: state.ReceiverMail, Endpoint: api.Endpoint{URLs: []string{fmt.Sprint(test.url, "127.0.0.1:", test.port)}, Secret: test.password, CA: test.ca,
-			Label: "Zürich", From: "Cluster <a@example.org>", To: []string{"b@example.org", "c@example.org"}}}
+		to := Target{Kind: state.ReceiverMail, URLs: []string{fmt.Sprint(test.url, "127.0.0.1:", test.port)}, Secret: test.password, CA: test.ca,
+			Label: "Zürich", From: "Cluster <a@example.org>", To: []string{"b@example.org", "c@example.org"}}
 		err := errors.Join(to.Check(), to.Send(t.Context(), sample(2, markup+"\r\n.\r\nBcc: d@example.org")))
 		if err != nil || test.fails != "" {
 			if text := fmt.Sprint(err); test.fails == "" || !strings.Contains(text, test.fails) || strings.Contains(text, "canary") {
@@ -87,8 +87,8 @@ func TestMail(t *testing.T) {
 		}
 	}
 	for refused, partial := range map[string]bool{"gone@example.org": true, "busy@example.org": false} {
-		to := Target{Kind: state.ReceiverMail, Endpoint: api.Endpoint{URLs: []string{fmt.Sprint("smtp+plain://127.0.0.1:", ports.Plain)},
-			From: "a@example.org", To: []string{refused, "b@example.org"}}}
+		to := Target{Kind: state.ReceiverMail, URLs: []string{fmt.Sprint("smtp+plain://127.0.0.1:", ports.Plain)},
+			From: "a@example.org", To: []string{refused, "b@example.org"}}
 		failure, _ := errors.AsType[*Error](to.Send(t.Context(), sample(1, "")))
 		if failure == nil || failure.Partial != partial || !strings.Contains(failure.Reason, refused) {
 			t.Fatalf("with %s: %+v", refused, failure)

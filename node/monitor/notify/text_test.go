@@ -8,9 +8,9 @@ import (
 
 func TestCauseComesFirst(t *testing.T) {
 	t.Parallel()
-	dead := api.Alert{ID: "a", Status: api.AlertFiring, Problem: api.Problem{Code: "node_down", Severity: api.SeverityWarning, Node: "n3", Message: "n3 is down", Hint: "isonomia doctor"}}
-	out := api.Alert{ID: "b", Status: api.AlertFiring, Problem: api.Problem{Code: "service_unavailable", Severity: api.SeverityCritical, System: "shop", Message: "db is out", Cause: &dead.Problem}}
-	over := api.Alert{ID: "c", Status: api.AlertResolved, Problem: api.Problem{Code: "node_sick", Node: "n2", Message: "n2 is full"}}
+	dead := api.Alert{ID: "a", Status: api.AlertFiring, Code: "node_down", Severity: api.SeverityWarning, Node: "n3", Message: "n3 is down", Hint: "isonomia doctor"}
+	out := api.Alert{ID: "b", Status: api.AlertFiring, Code: "service_unavailable", Severity: api.SeverityCritical, System: "shop", Message: "db is out", Cause: &dead.Problem}
+	over := api.Alert{ID: "c", Status: api.AlertResolved, Code: "node_sick", Node: "n2", Message: "n2 is full"}
 	const since, follows = "  since 0001-01-01 00:00 UTC, id ", "  isonomia doctor\ncauses CRITICAL shop: db is out\n"
 	for _, c := range []struct {
 		alerts      []api.Alert

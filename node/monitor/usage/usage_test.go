@@ -25,8 +25,8 @@ func having(names ...string) *state.State {
 	s := &state.State{}
 	for _, name := range names {
 		service, _, _ := strings.Cut(name, ".")
-		s.Instances = s.Instances.Set("n/"+name, state.Instance{Phase: state.Active, InstanceSpec: state.InstanceSpec{Key: "n/" + name, Node: "n", System: "shop", Service: service,
-			Needs: map[string]int64{state.AttrCores: 500}, Spec: state.Spec{Ports: map[string]int{"http": 80}}}})
+		s.Instances = s.Instances.Set("n/"+name, state.Instance{Phase: state.Active, Key: "n/" + name, Node: "n", System: "shop", Service: service,
+			Needs: map[string]int64{state.AttrCores: 500}, Spec: state.Spec{Ports: map[string]int{"http": 80}}})
 	}
 	return s
 }

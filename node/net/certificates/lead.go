@@ -82,8 +82,8 @@ func (t *leaderTerm) startDueCertificateSteps(ctx context.Context, s *state.Stat
 	}
 	for host, need := range needs {
 		have := s.Certificates.At(host)
-		j := &hostCertificateJob{Manager: t.Manager, host: host, s: s, keys: keys, CertificateCase: certs.CertificateCase{Need: need, Have: have, Now: now,
-			KeyLost: keys.Open(have.Issued.Key, hostKeyEncryptionPurpose(host)) == nil, DNSChecked: t.dnsChecked[host]}}
+		j := &hostCertificateJob{Manager: t.Manager, host: host, s: s, keys: keys, Need: need, Have: have, Now: now,
+			KeyLost: keys.Open(have.Issued.Key, hostKeyEncryptionPurpose(host)) == nil, DNSChecked: t.dnsChecked[host]}
 		var at time.Time
 		if j.step, at = j.Next(); !at.IsZero() && (wake.IsZero() || at.Before(wake)) {
 			wake = at

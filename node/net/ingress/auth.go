@@ -117,7 +117,7 @@ func (q forwardAuthRequest) rewrite(r *httputil.ProxyRequest) {
 func (q forwardAuthRequest) RoundTrip(r *http.Request) (*http.Response, error) {
 	x := q.exchange
 	target := routing.Target{System: x.site.System, Service: q.auth.Service, Port: q.auth.Port}
-	s := upstreamSelection{upstreamDestination: upstreamDestination{target: target, outside: q.auth.Upstream, https: q.auth.HTTPS}, quotaAccount: x.holder}
+	s := upstreamSelection{target: target, outside: q.auth.Upstream, https: q.auth.HTTPS, quotaAccount: x.holder}
 	if l := q.login; l != nil {
 		s.target = routing.Target{System: l.System, Service: l.Service, Port: cmp.Or(l.Port, routing.AnyPort)}
 		s.number = l.Number

@@ -113,7 +113,7 @@ type instance struct {
 
 func newInstance(t testing.TB, node string, handler http.HandlerFunc) *instance {
 	ln := must(net.Listen("tcp", "127.0.0.1:0"))
-	in := &instance{Upstream: routing.Upstream{Node: node, Address: ln.Addr().String(), Version: ln.Addr().String()}}
+	in := &instance{Node: node, Address: ln.Addr().String(), Version: ln.Addr().String()}
 	server := &http.Server{Handler: handler, Protocols: new(http.Protocols), ErrorLog: discardLog, ConnState: func(_ net.Conn, s http.ConnState) {
 		switch s {
 		case http.StateNew:
@@ -167,7 +167,7 @@ func echoes(w http.ResponseWriter, r *http.Request) {
 }
 
 func to(prefix, service string) routing.Path {
-	return routing.Path{Prefix: prefix, Backends: []routing.Backend{{Target: routing.Target{Service: service}, Weight: 1}}}
+	return routing.Path{Prefix: prefix, Backends: []routing.Backend{{Service: service, Weight: 1}}}
 }
 
 func networks(text string) []netip.Prefix { return []netip.Prefix{netip.MustParsePrefix(text)} }

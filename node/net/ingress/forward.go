@@ -84,7 +84,7 @@ func isSafeMethod(method string) bool {
 func (x *httpExchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	rule := x.match.rule
 	s := upstreamSelection{quotaAccount: x.holder, maxRequests: rule.MaxRequests, upload: &x.upload,
-		upstreamDestination: upstreamDestination{outside: rule.Upstream, h2c: rule.Protocol == state.UpstreamH2C && r.Header["Upgrade"] == nil}}
+		outside: rule.Upstream, h2c: rule.Protocol == state.UpstreamH2C && r.Header["Upgrade"] == nil}
 	if rule.UpstreamTLS != nil {
 		s.https, s.tls = true, *rule.UpstreamTLS
 	}

@@ -14,7 +14,7 @@ import (
 func TestOnlyNeededPortsArePublic(t *testing.T) {
 	type sockets = map[string]keeper.ProxySocket
 	peers := map[string]routing.Peer{"other": {}}
-	on := func(node string) []routing.Route { return []routing.Route{{Target: routing.Target{Node: node}}} }
+	on := func(node string) []routing.Route { return []routing.Route{{Node: node}} }
 	for name, c := range map[string]struct {
 		host  string
 		table routing.Table
@@ -48,7 +48,7 @@ func (noRelay) Complete(t routing.Table) routing.Table { return t }
 func TestStaleStateKeepsTheRoutes(t *testing.T) {
 	files := newProxyFiles(proxy.Home(t.TempDir()), nil)
 	table := routing.Table{Routes: []routing.Route{{ID: 7}}, LastRoute: 7}
-	testkit.Check(t, files.writeAndSendToProxy(t.Context(), proxy.FileRoutes, routesFile{Routes: proxy.Routes{Table: table}, Keeper: "k", Index: 10}))
+	testkit.Check(t, files.writeAndSendToProxy(t.Context(), proxy.FileRoutes, routesFile{Table: table, Keeper: "k", Index: 10}))
 	for name, c := range map[string]struct {
 		keeper       string
 		epoch, index uint64

@@ -17,7 +17,7 @@ func TestNodeIsRefusedOnlyIfNoWayReachesIt(t *testing.T) {
 	alive, address := false, links.Addr().String()
 	r := New(Config{Node: "here", Known: func() *state.State { return new(state.State) },
 		Alive: func(string) bool { return alive }, Addresses: func(string) []string { return []string{address} }})
-	route := routing.Route{Target: routing.Target{Node: "far"}}
+	route := routing.Route{Node: "far"}
 	table := routing.Table{Node: "here", Peers: map[string]routing.Peer{"far": {Down: true}}, Routes: []routing.Route{route}}
 	if r.probePeers(t.Context(), r.Complete(table)); r.Complete(table).Refuses(route) {
 		t.Error("a node that lacks only its agent is refused")

@@ -38,7 +38,7 @@ func (m *Manager) LeadRecords(ctx context.Context, _ uint64) {
 	runWorkers(ctx, m, m.cfg.Knocked, func(s *state.State) map[string]rateLimitedHost {
 		hosts, used := map[string]rateLimitedHost{}, map[string]*semaphore.Weighted{}
 		for host := range s.DNSRecords.Refs("") { // the next loop overwrites hosts that are still managed; the others are dropped from State
-			hosts[host] = rateLimitedHost{Kept: serving.Kept{Host: host}}
+			hosts[host] = rateLimitedHost{Host: host}
 		}
 		for _, k := range serving.KeptHosts(s) {
 			provider := fmt.Sprint(k.System, k.Ingress.DNS.Provider)

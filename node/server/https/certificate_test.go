@@ -23,8 +23,8 @@ func certified(t *testing.T, node string) *apiListener {
 	s.Nodes = s.Nodes.Set("m1", state.Node{Name: "m1", Server: true}).Set("w1", state.Node{Name: "w1"})
 	issuer := Issuer{Node: node, State: func() *state.State { return s }, Leader: func() string { return "" },
 		Keys: func(c state.Cluster) ([][]byte, error) { return [][]byte{c.CA}, nil }}
-	l := &apiListener{Config: Config{Settings: Settings{Listen: ":7443", Names: []string{"M1", "2001:db8:0::1"}}, Node: node,
-		File: filepath.Join(t.TempDir(), "https.pem"), State: issuer.State, Sign: issuer.Sign}}
+	l := &apiListener{Listen: ":7443", Names: []string{"M1", "2001:db8:0::1"}, Node: node,
+		File: filepath.Join(t.TempDir(), "https.pem"), State: issuer.State, Sign: issuer.Sign}
 	testkit.Check(t, l.refreshCertificate(t.Context(), time.Now()))
 	return l
 }
@@ -80,7 +80,7 @@ func TestRenewal(t *testing.T) {
 func TestOwnCertificateIsReloaded(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	l := &apiListener{Config: Config{Settings: Settings{CertFile: filepath.Join(dir, "cert"), KeyFile: filepath.Join(dir, "key")}}}
+	l := &apiListener{CertFile: filepath.Join(dir, "cert"), KeyFile: filepath.Join(dir, "key")}
 	first, second := certified(t, "m1").File, certified(t, "w1").File
 	for i, step := range []struct {
 		from, to, serves string

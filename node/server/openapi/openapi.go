@@ -166,7 +166,7 @@ func (s *schemaBuilder) buildResponses(rt route.Route) *openapi3.Responses {
 	success := &openapi3.Response{Description: &description, Content: s.buildContent(rt.Answer), Headers: openapi3.Headers{}}
 	for _, p := range rt.Params {
 		if p.In == route.InAnswerHeader {
-			success.Headers[p.Name] = &openapi3.HeaderRef{Value: &openapi3.Header{Parameter: openapi3.Parameter{Description: p.Description, Schema: s.schemaOf(p.Type)}}}
+			success.Headers[p.Name] = &openapi3.HeaderRef{Value: &openapi3.Header{Description: p.Description, Schema: s.schemaOf(p.Type)}}
 		}
 	}
 	all := openapi3.NewResponses(openapi3.WithStatus(status, &openapi3.ResponseRef{Value: success}))

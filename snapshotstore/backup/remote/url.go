@@ -112,8 +112,8 @@ func parseURL(text string) (URL, error) {
 // urlContainsPassword checks the raw text, because url.Parse would mistake a password containing '/', '?' or '#' for a port and a path.
 func urlContainsPassword(text string) bool {
 	_, rest, _ := strings.Cut(text, "://")
-	at := strings.LastIndex(rest, "@")
-	return at >= 0 && rest[0] != '/' && strings.Contains(rest[:at], ":")
+	user, _, found := strings.CutLast(rest, "@")
+	return found && rest[0] != '/' && strings.Contains(user, ":")
 }
 
 func isPrintable(s string) bool {

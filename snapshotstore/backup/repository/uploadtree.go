@@ -38,7 +38,7 @@ type treeUpload struct {
 }
 
 func (u *Upload) uploadTree(ctx context.Context, scope Scope, root tree.ID, sources []snapshotstore.Source) (packsOfTree, error) {
-	t := &treeUpload{Upload: u, packsOfTree: packsOfTree{packs: set[*pack]{}}, scope: scope, sources: sources}
+	t := &treeUpload{Upload: u, packs: set[*pack]{}, scope: scope, sources: sources}
 	group, ctx := errgroup.WithContext(ctx)
 	batches := make(chan []childReference)
 	for range parallelBatches {

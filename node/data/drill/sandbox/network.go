@@ -12,7 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/hostaddr"
 )
 
-var loopback = &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo", Index: 1}}
+var loopback = &netlink.Device{Name: "lo", Index: 1}
 
 // setUpNetwork brings up the loopback interface, and makes the given addresses and host names lead to it.
 func setUpNetwork(hosts []string) error {
