@@ -10,7 +10,7 @@ import (
 )
 
 // The first three releases pin raft v1.8.0, which is not approved. Their code is built unchanged, with the go.mod of the
-// third and these edits. One go.mod for all lets them share compiled libraries with each other and with this tree.
+// third and these edits. One go.mod for all lets them share compiled libraries with each other.
 var (
 	releasesWithReplacedLibraries = []Release{First, Second, Third}
 	goModEdits                    = []string{
@@ -35,7 +35,7 @@ func (r Release) rewriteGoMod(root, source string) error {
 		return nil
 	}
 	mod, errMod := runCommand(root, "git", "show", string(Third)+":go.mod")
-	sums, errSums := runCommand(root, "git", "show", string(r)+":go.sum", string(Third)+":go.sum", "HEAD:go.sum")
+	sums, errSums := runCommand(root, "git", "show", string(r)+":go.sum", string(Third)+":go.sum", string(Sixth)+":go.sum")
 	if err := errors.Join(errMod, errSums); err != nil {
 		return err
 	}
