@@ -147,14 +147,9 @@ func (m *stepMeter) chargeFormatCall(args []*evaluatedExpr) {
 	}
 }
 
-// firstNotNull reduces arguments of one type to the one that coalesce would choose, carrying the cty marks of all arguments.
+// firstNotNull reduces arguments of one type to the one that coalesce would choose.
 func firstNotNull(args []*evaluatedExpr) []*evaluatedExpr {
 	first := args[max(0, slices.IndexFunc(args, func(a *evaluatedExpr) bool { return !a.value.IsNull() }))]
-	marks := make([]cty.ValueMarks, len(args))
-	for i, a := range args {
-		_, marks[i] = a.value.UnmarkDeep()
-	}
-	first.value = first.value.WithMarks(marks...)
 	return []*evaluatedExpr{first}
 }
 
