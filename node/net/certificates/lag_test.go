@@ -92,10 +92,9 @@ func TestOrderOutlastsAnOutdatedStatus(t *testing.T) {
 		fmt.Fprint(out, body)
 	})
 	w.deploy(shopIngress)
-	w.await(shop, func(c state.Certificate) bool { return c.Failure.Count > 0 })
-	w.must(w.renew())
 	w.served(shop, "")
 	w.wantOrders(1)
+	w.wantNoFailedAttempt()
 	if finalizations.Load() < 2 {
 		t.Error("the outdated status did not lead to a second finalization")
 	}
