@@ -103,6 +103,8 @@ func copyArchive(w io.Writer, name string) error {
 			return err
 		}
 	}
-	_, err = io.Copy(w, plain)
+	if _, err = io.Copy(w, plain); errors.Is(err, io.ErrUnexpectedEOF) {
+		return errors.New("the archive is truncated: create or copy it again")
+	}
 	return err
 }
