@@ -2,12 +2,15 @@ package compose
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+
+	"github.com/compose-spec/compose-go/v2/template"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -81,6 +84,26 @@ func errorPosition(file string, err error) config.Range {
 	return at
 }
 
+// reportEnvError reports why an env file cannot be read. It quotes nothing from the file, which may contain passwords.
+func (p *Project) reportEnvError(file string, lines []string, err error) {
+	lineWith := func(text string) config.Range { // the library gives no line for an error of interpolation
+		i := slices.IndexFunc(lines, func(line string) bool { return !strings.HasPrefix(line, "#") && strings.Contains(line, text) })
+		return config.Range{File: file, Line: max(i, 0) + 1, Column: 1}
+	}
+	at := errorPosition(file, err)
+	if missing, ok := errors.AsType[*template.MissingRequiredError](err); ok {
+		first, second := lineWith("${"+missing.Variable+":?"), lineWith("${"+missing.Variable+"?")
+		at.Line = max(first.Line, second.Line)
+		p.addDiagnostic(config.SeverityError, at, "Set that variable in an earlier line, or in the environment.", "this line requires a variable that has no value")
+		return
+	}
+	if invalid, ok := errors.AsType[*template.InvalidTemplateError](err); ok {
+		start, _, _ := strings.Cut(invalid.Template, "\n")
+		at = lineWith(start)
+	}
+	p.addDiagnostic(config.SeverityError, at, "Write NAME=VALUE, close all quotes, and put a value with a dollar sign in single quotes.", "this env file cannot be read")
+}
+
 // reportLoaderError reports an error of the Compose loader at the YAML position that the error's text mentions.
 func (p *Project) reportLoaderError(err error) {
 	if several, ok := err.(interface{ Unwrap() []error }); ok {
@@ -100,6 +123,9 @@ func (p *Project) reportLoaderError(err error) {
 		} else if found[2] != "" {
 			at, hint = at.withKeys(found[2]+"s", found[3]), fmt.Sprintf("Add the missing declaration under %ss at the top of the Compose file.", found[2])
 		}
+	}
+	if strings.HasSuffix(text, "invalid command line string") {
+		text, hint = "the command cannot be split into words", "Close all quotes, and put words with parentheses in quotes. Or write the command as a list."
 	}
 	switch found := errorUnknownKeyPattern().FindStringSubmatch(text); {
 	case found != nil:

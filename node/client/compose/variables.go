@@ -223,7 +223,7 @@ func (p *Project) parseEnv(file envFile, outer, earlier types.Mapping) types.Map
 		return p.enforceExpansionLimit(value), ok
 	}, "")
 	if err != nil {
-		p.addDiagnostic(config.SeverityError, errorPosition(file.path, err), "Write NAME=VALUE, close all quotes, and put a value with a dollar sign in single quotes.", "this env file cannot be read")
+		p.reportEnvError(file.path, lines, err)
 	}
 	for i, line := range lines {
 		if !strings.HasPrefix(line, "#") && slices.ContainsFunc(variablesWithoutDefault(line), func(name string) bool { return unset[name] }) {
