@@ -36,5 +36,5 @@ func hclMapAttribute(name string, expressions map[string]string) string {
 }
 
 func hclBlock(kind, label, body string) string {
-	return fmt.Sprintf("%s %s {\n%s}\n", kind, hcltext.Quote(label), body)
+	return fmt.Sprintf("%s %s {\n%s}\n", kind, hcltext.Label(label), body)
 }

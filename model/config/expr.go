@@ -314,7 +314,7 @@ func (it item) text(rep *Reporter) (string, bool) {
 	if err != nil || !s.IsKnown() {
 		return "", err == nil
 	}
-	if text := s.AsString(); !strings.Contains(text, "\x00") {
+	if text := written.RestoreCharacters(s.AsString()); !strings.Contains(text, "\x00") {
 		return text, true
 	}
 	rep.fail(it.at, "Remove the zero character (NUL), because it cannot be passed to a program.", "the string contains a zero character (NUL)")
@@ -390,7 +390,7 @@ func elements(v cty.Value, at hcl.Range) []item {
 	for k, e := range written.Elements(v) {
 		x := item{value: written.Text(e), at: at, keyAt: at}
 		if k.Type() == cty.String {
-			x.key = k.AsString()
+			x.key = written.RestoreCharacters(k.AsString())
 		}
 		out = append(out, x)
 	}

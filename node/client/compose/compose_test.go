@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -56,6 +57,7 @@ func TestTranslation(t *testing.T) {
 			[]string{`"setup" { type = "job"`, `depends_on = ["setup"]`, "!off", "!none"}},
 		"program": {web + "    entrypoint: sh -c\n    command: ['a b']\n    restart: unless-stopped\n    stop_signal: '3'\n    healthcheck: {test: 'true', retries: 9}\n    ulimits: {nofile: 9}", nil,
 			[]string{`entrypoint = ["sh", "-c"] command = ["a b"]`, `"always"`, "SIGQUIT", `["/bin/sh", "-c", "true"] interval = "30s" timeout = "30s" retries = 9`, `"9:9"`}},
+		"backslashes in a command, as since Docker Compose 5.2": {web + `    command: tr -d "\n" '\n'`, nil, []string{`["tr", "-d", "\n", "\\n"]`}},
 		"deploy": {web + "    deploy: {replicas: 3, resources: {limits: {cpus: '0.3', memory: 1G}, reservations: {memory: 64M}}}\n" +
 			"  api: {image: api, deploy: {replicas: 4, placement: {max_replicas_per_node: 3, constraints: [node.labels.zone==a]}}}", nil,
 			[]string{"per_node = 3", `memory_limit = "1024MiB" cores_limit = 0.3 `, `resources { memory = "64MiB" }`, "instances = 2 per_node = 2", `attribute = "zone"`}},
@@ -117,6 +119,22 @@ func TestValuesStayText(t *testing.T) {
 	}
 }
 
+func TestCharactersStayAsWritten(t *testing.T) {
+	t.Parallel()
+	const name = "cafe\u0301-\u2126.txt" // HCL would compose the accent, and turn the ohm sign into an omega
+	m := load(t, web+"    volumes: ['./"+name+":/x:ro']", files{name: "x"}).Translate(nil)
+	has(t, m)
+	var locations []string
+	for _, s := range m.Config.Services {
+		for _, pkg := range s.Packages {
+			locations = append(locations, pkg.Location)
+		}
+	}
+	if !slices.Contains(locations, name) {
+		t.Errorf("no package is at %+q: %+q", name, locations)
+	}
+}
+
 func TestPasswordsBecomeSecrets(t *testing.T) {
 	t.Parallel()
 	p := load(t, web+`    command: serve --password "$DB_PASSWORD"
@@ -153,7 +171,8 @@ func TestDiagnosticsNameTheLine(t *testing.T) {
 		aliases += fmt.Sprintf("x-%d: &a%[1]d [*a%d, *a%[2]d]\n", i+1, i)
 		variables += fmt.Sprintf("V%d=$V%d$V%[2]d\n", i+1, i)
 	}
-	more := files{".env": "PASSWORD=hush", "open.env": "A=1\nB='hush", "cut.env": "\nTOKEN=a$hush", "bomb.env": variables, "conf/x": "", "base.yaml": "services:\n  b:\n    pid: host"}
+	more := files{".env": "PASSWORD=hush", "open.env": "A=1\nB='hush", "cut.env": "\nTOKEN=a$hush", "bomb.env": variables,
+		"brace.env": "A=1\nB=2\nC=a${hush", "need.env": "A=1\n\nB=${hush:?set it}", "conf/x": "", "base.yaml": "services:\n  b:\n    pid: host"}
 	for yaml, want := range map[string]string{
 		web + "    gpus: all":                                             "compose.yaml:4 error gpus",
 		web + "    devices: [nvidia.com/gpu=all]":                         "compose.yaml:4 error CDI",
@@ -183,6 +202,9 @@ func TestDiagnosticsNameTheLine(t *testing.T) {
 		web + "    x-isonomai: {}":                                        "compose.yaml:4 warning x-isonomia?",
 		web + "    extends: {file: base.yaml, service: b}":                "base.yaml:3 error pid",
 		web + "    env_file: open.env":                                    "open.env:2 error cannot be read",
+		web + "    env_file: brace.env":                                   "brace.env:3 error cannot be read",
+		web + "    env_file: need.env":                                    "need.env:3 error requires a variable",
+		web + "    command: rule Host(a)":                                 "compose.yaml:4 error parentheses in quotes",
 		web + "    env_file: cut.env":                                     "cut.env:2 warning not set",
 		web + "    env_file: bomb.env":                                    "compose.yaml:1 error expand",
 		web + "  Web: {image: x}":                                         "compose.yaml:2 error both be called",

@@ -10,6 +10,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/isonomia-mesh/isonomia/model/config/syntax"
+	"github.com/isonomia-mesh/isonomia/model/config/written"
 	"github.com/isonomia-mesh/isonomia/node/client/hcltext"
 )
 
@@ -76,7 +77,7 @@ func (e *element) format() (text []byte, origins []keyPath) {
 		case e.isMap:
 			line(e.at, e.name+" = {")
 		case e.label != "":
-			line(e.at, e.name+" "+hcltext.Quote(e.label)+" {")
+			line(e.at, e.name+" "+hcltext.Label(e.label)+" {")
 		default:
 			line(e.at, e.name+" {")
 		}
@@ -172,7 +173,7 @@ func (e *element) texts() (texts []string) {
 					text.WriteString(literal.Val.AsString())
 				}
 			}
-			texts = append(texts, text.String())
+			texts = append(texts, written.RestoreCharacters(text.String()))
 		}
 		return nil
 	})

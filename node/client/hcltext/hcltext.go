@@ -5,14 +5,20 @@ import (
 	"fmt"
 	"strings"
 	"unicode"
+
+	"github.com/isonomia-mesh/isonomia/model/config/written"
 )
 
 // Quote returns an HCL string literal whose value is exactly text.
 func Quote(text string) string { return `"` + Escape(text) + `"` }
 
+// Label is like Quote, for the label of a block. A label is not evaluated, so it has no placeholders.
+func Label(text string) string { return written.RestoreCharacters(Quote(text)) }
+
 // Escape is like Quote, without the quotation marks. Unlike hclwrite it handles "$${", and its result may be followed by an interpolation.
 func Escape(text string) string {
 	var b strings.Builder
+	text = written.ProtectCharacters(text)
 	for i, r := range text {
 		isSign := r == '$' || r == '%'
 		switch {
