@@ -86,6 +86,17 @@ func TestDeploymentStaysSuccessfulWhenReplacedDuringRestart(t *testing.T) {
 	}
 }
 
+func TestGenerationThatSettledBeforeTheUpgradeStaysSettled(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 2)
+	c.Run(threeServices("1", "1", "1"))
+	c.Upgrade()
+	beginRestart(t, c, "web", "ann")
+	if g, _ := c.S.Generation("default", 1); g.Outcome != state.Settled {
+		t.Errorf("the outcome is %q", g.Outcome)
+	}
+}
+
 func TestDeploymentsWithADeadNode(t *testing.T) {
 	t.Parallel()
 	c := modeltest.NewCluster(t, 2)

@@ -281,6 +281,17 @@ func restoreSuccessOfReplacedIntents(s *State) {
 	}
 }
 
+// recordSettledGenerations gives the generations that settled before seventhRelease their outcome, so that a later failover does not hide it.
+func recordSettledGenerations(s *State) {
+	for _, sys := range s.Systems.All() {
+		in, _ := s.Intent(sys.Name, sys.Intent)
+		if g, kept := s.Generation(sys.Name, in.Last); kept && in.Outcome == Settled {
+			g.Outcome = Settled
+			s.Gens = s.Gens.Set(SystemKey(sys.Name, g.Number), g)
+		}
+	}
+}
+
 // addSaver adds an instance that only saves the state of a service where it is, if the service has no instance there.
 func addSaver(s *State, spec InstanceSpec, g Generation, at time.Time) {
 	saver, needed := Saver(s, spec)

@@ -68,6 +68,7 @@ func (t *tx) upgrade(c Upgrade) Result {
 	}
 	if t.s.Version < seventhRelease && c.Version >= seventhRelease {
 		restoreSuccessOfReplacedIntents(t.s)
+		recordSettledGenerations(t.s)
 		markSwitchovers(t.s)
 	}
 	t.s.Version = c.Version
