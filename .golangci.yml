@@ -24,6 +24,9 @@ linters:
       # what they mean to fs.WalkDir, and system calls return bare numbers.
       - source: '[!=]= (io\.(EOF|ErrUnexpectedEOF)|fs\.Skip(Dir|All)|(unix|syscall)\.E[A-Z]+)\b'
         linters: [errorlint]
+      # age has deprecated X25519 in favour of post-quantum keys. Recovery keys and remotes are stored in that format, and must keep opening.
+      - text: 'SA1019: filippo\.io/age\.(GenerateX25519Identity|ParseX25519Recipient) '
+        linters: [staticcheck]
       # A test that loses an error fails at what it then finds.
       - path: _test\.go
         linters: [errcheck]
