@@ -22,6 +22,9 @@ const reasonUndeployed = "after it was undeployed"
 // leftoverPatience is how long a final snapshot waits for programs that were undeployed while this node was down, and that may still write.
 const leftoverPatience = time.Minute
 
+// startupPatience is how long it waits for an agent that has just started to begin stopping them. Until then their data does not count as stopped.
+const startupPatience = 10 * time.Second
+
 var errDataInUse = &api.Error{Code: api.CodeConflict, Message: "a deployment is changing the service at the moment", Hint: "Try again when the deployment has ended; see isonomia status."}
 
 // TakeFinalSnapshot saves the files of an undeployed component for a backup, unless a snapshot already has every write. It gives way to a deployment
@@ -54,7 +57,12 @@ func (g *Garbage) TakeFinalSnapshot(ctx context.Context, component string) error
 }
 
 func (g *Garbage) snapshotUnusedData(ctx context.Context, s *state.State, component string) error {
-	t, err := g.quietUnusedData(ctx, s, component)
+	var t data.Target
+	var err error
+	wait.Retry(ctx, startupPatience, lastSnapshotRetryPause, func() bool {
+		t, err = g.quietUnusedData(ctx, s, component)
+		return !errors.Is(err, errDataNotFound)
+	})
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
 
+var errDataNotFound = errors.New("cannot find the data of an undeployed service on its disk")
+
 // StoreUnused takes a last snapshot of an undeployed service's data, and makes that snapshot the data's owner (custody), so that this node can leave
 // the cluster. It deletes nothing, and does nothing unless state.CanStoreUnused holds.
 func (g *Garbage) StoreUnused(ctx context.Context, component string) error {
@@ -51,5 +53,5 @@ func (g *Garbage) findStoppedData(ctx context.Context, component, carrier string
 			}
 		}
 	}
-	return data.Target{}, errors.Join(fmt.Errorf("node %s cannot find the data of an undeployed service on its disk", g.cfg.Name), failures)
+	return data.Target{}, errors.Join(fmt.Errorf("node %s %w", g.cfg.Name, errDataNotFound), failures)
 }
