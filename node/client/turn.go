@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/words"
@@ -11,8 +12,8 @@ import (
 )
 
 const (
-	turnPollInterval  = 200 * time.Millisecond
-	leaveQueueTimeout = 2 * time.Second
+	turnPollInterval    = 200 * time.Millisecond
+	queueRequestTimeout = 2 * time.Second
 )
 
 // queuePlace is a change's place among the deployments that wait for their system.
@@ -65,12 +66,47 @@ func (q *queuePlace) keepWaitingFor(first string) error {
 	return nil
 }
 
+// claim takes a place even if nothing comes first, so that later deployments wait behind it.
+func (q *queuePlace) claim(ctx context.Context) {
+	if q.since.IsZero() {
+		q.since = time.Now()
+	}
+	ctx, cancel := context.WithTimeout(ctx, queueRequestTimeout)
+	defer cancel()
+	q.request.Waited = max(time.Since(q.since), time.Millisecond)
+	_, _ = q.API.Turn(ctx, q.request) // without a place, a deployment can only make the deletion fail
+}
+
+// hold keeps the place until release is called. A deployment that started between two deletions would find half of its data.
+func (q *queuePlace) hold(ctx context.Context) (release func()) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var renewing sync.WaitGroup
+	q.claim(ctx)
+	renewing.Go(func() {
+		for wait.For(ctx, turnPollInterval); ctx.Err() == nil; wait.For(ctx, turnPollInterval) {
+			q.claim(context.WithoutCancel(ctx)) // a cancelled request could arrive after the one that leaves
+		}
+	})
+	return sync.OnceFunc(func() {
+		cancel()
+		renewing.Wait()
+		q.leave(ctx)
+	})
+}
+
+// DeleteData deletes the data of undeployed services. Deployments of the system wait meanwhile.
+func (c *Client) DeleteData(ctx context.Context, req api.GCRequest) (api.GC, error) {
+	place := &queuePlace{Client: c, request: api.TurnRequest{System: req.System, Kind: api.KindUndeploy, Ticket: newProposalID()}}
+	defer place.hold(ctx)()
+	return c.API.GC(ctx, req)
+}
+
 // leave gives up the place. If that fails, the place expires.
 func (q *queuePlace) leave(ctx context.Context) {
 	if q.since.IsZero() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveQueueTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), queueRequestTimeout)
 	defer cancel()
 	q.request.Leave = true
 	_, _ = q.API.Turn(ctx, q.request)
