@@ -66,7 +66,7 @@ func ComposeRollback(s *state.State, system string, target uint64, returns []sta
 	if diags.HasErrors() {
 		return diff.Manifest{}, diags
 	}
-	if complete && restorable(s, system, specs) && onTimelines(s, specs, returns) && inventory.CheckLoads(s, specs, returns) == nil {
+	if renumbered := keepUserIDsOfUnchangedContainers(s, specs); complete && !renumbered && restorable(s, system, specs) && onTimelines(s, specs, returns) && inventory.CheckLoads(s, specs, returns) == nil {
 		back := restore(s, in, m, specs, returns)
 		return back, ingressConflicts(s, system, m, back)
 	}
@@ -74,6 +74,20 @@ func ComposeRollback(s *state.State, system string, target uint64, returns []sta
 	again.Prefer, again.Returns, again.Jobs = specs, returns, JobsGone
 	back, diags := again.Run()
 	return back, append(diags, ingressConflicts(s, system, m, back)...)
+}
+
+// keepUserIDsOfUnchangedContainers gives each container that still runs as in specs its present user id, and reports whether that changed any. A
+// container gets another id after down and up, which is no reason for a rollback to restart it.
+func keepUserIDsOfUnchangedContainers(s *state.State, specs []state.InstanceSpec) (changed bool) {
+	for i, old := range specs {
+		for _, now := range s.ServiceInstances(old.System, old.Service) {
+			layer := now.Spec.Launch.Container.Layer
+			if !now.Obsolete && layer != "" && layer == old.Spec.Launch.Container.Layer && now.Spec.UID != old.Spec.UID {
+				specs[i].Spec.UID, changed = now.Spec.UID, true
+			}
+		}
+	}
+	return changed
 }
 
 // WithUndoOfRunningDeployment adds to returns what undoes the restores and migrations of a deployment that has not succeeded, for a change that ends

@@ -82,6 +82,22 @@ func TestLayerLastsUntilTheContainerIsReplaced(t *testing.T) {
 	}
 }
 
+func TestRollbackAfterDownAndUpLeavesUnchangedContainers(t *testing.T) {
+	t.Parallel()
+	c := newSite(t)
+	c.run(web + "  worker: {image: web}")
+	target, first := c.S.Systems.At("default").Intent, c.Instance("web")
+	c.run(otherService)
+	c.run(web)
+	if c.Instance("web").Spec.UID == first.Spec.UID {
+		t.Fatal("web has its first user id again, so this test shows nothing")
+	}
+	back, diags := plan.ComposeRollback(c.S, "default", target, nil)
+	if p := diff.Diff(c.S, "default", back); diags.HasErrors() || len(p.Added) != 1 || p.Added[0].Service != "worker" {
+		t.Errorf("the rollback starts %v: %v", p.Added, diags)
+	}
+}
+
 func TestLayerOutlastsTheAbsenceOfItsNode(t *testing.T) {
 	t.Parallel()
 	c := newSite(t)
