@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -66,28 +67,46 @@ func ComposeRollback(s *state.State, system string, target uint64, returns []sta
 	if diags.HasErrors() {
 		return diff.Manifest{}, diags
 	}
-	if renumbered := keepUserIDsOfUnchangedContainers(s, specs); complete && !renumbered && restorable(s, system, specs) && onTimelines(s, specs, returns) && inventory.CheckLoads(s, specs, returns) == nil {
+	if edited := keepUnchangedContainers(s, system, specs); complete && !edited && restorable(s, system, specs) && onTimelines(s, specs, returns) && inventory.CheckLoads(s, specs, returns) == nil {
 		back := restore(s, in, m, specs, returns)
 		return back, ingressConflicts(s, system, m, back)
 	}
 	again := composeParsed(s, in, m)
 	again.Prefer, again.Returns, again.Jobs = specs, returns, JobsGone
+	again.Halt = withServicesRemovedWhileStopped(again.Halt, s, specs)
 	back, diags := again.Run()
 	return back, append(diags, ingressConflicts(s, system, m, back)...)
 }
 
-// keepUserIDsOfUnchangedContainers gives each container that still runs as in specs its present user id, and reports whether that changed any. A
-// container gets another id after down and up, which is no reason for a rollback to restart it.
-func keepUserIDsOfUnchangedContainers(s *state.State, specs []state.InstanceSpec) (changed bool) {
+// withServicesRemovedWhileStopped adds to a Compose.Halt the services of specs that were stopped and then removed, because they return as they were.
+func withServicesRemovedWhileStopped(halt map[string]bool, s *state.State, specs []state.InstanceSpec) map[string]bool {
+	all := map[string]bool{}
+	maps.Copy(all, halt)
+	for _, r := range specs {
+		isDeployed := slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(now state.Instance) bool { return !now.Obsolete })
+		if r.Halted != "" && !isDeployed {
+			all[r.Service] = true
+		}
+	}
+	return all
+}
+
+// keepUnchangedContainers edits specs so that a rollback leaves alone each container that is already as they want it, and reports whether it has edited
+// any. Such a container may have got another user id by down and up, or have been restarted, and neither is a reason to restart it again.
+func keepUnchangedContainers(s *state.State, system string, specs []state.InstanceSpec) (edited bool) {
+	if sys := s.Systems.At(system); sys.Settled != sys.Intent { // the present containers may be the ones that have failed
+		return false
+	}
 	for i, old := range specs {
-		for _, now := range s.ServiceInstances(old.System, old.Service) {
+		for _, now := range s.ServiceInstances(system, old.Service) {
 			layer := now.Spec.Launch.Container.Layer
-			if !now.Obsolete && layer != "" && layer == old.Spec.Launch.Container.Layer && now.Spec.UID != old.Spec.UID {
-				specs[i].Spec.UID, changed = now.Spec.UID, true
+			isSame := !now.Obsolete && now.Slot() == old.Slot() && layer != "" && layer == old.Spec.Launch.Container.Layer
+			if isSame && (now.Spec.UID != old.Spec.UID || now.Spec.Restarted != old.Spec.Restarted) {
+				specs[i].Spec.UID, specs[i].Spec.Restarted, edited = now.Spec.UID, now.Spec.Restarted, true
 			}
 		}
 	}
-	return changed
+	return edited
 }
 
 // WithUndoOfRunningDeployment adds to returns what undoes the restores and migrations of a deployment that has not succeeded, for a change that ends

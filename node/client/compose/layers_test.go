@@ -82,19 +82,23 @@ func TestLayerLastsUntilTheContainerIsReplaced(t *testing.T) {
 	}
 }
 
-func TestRollbackAfterDownAndUpLeavesUnchangedContainers(t *testing.T) {
+func TestRollbackLeavesUnchangedContainers(t *testing.T) {
 	t.Parallel()
 	c := newSite(t)
 	c.run(web + "  worker: {image: web}")
 	target, first := c.S.Systems.At("default").Intent, c.Instance("web")
+	stop, _ := plan.Halting(config.ParseKnown, c.S, c.Intent(target), []string{"worker"}, true)
+	c.Must(stop.Commands(diff.Draft{ID: "stop", Kind: state.KindStop, Intent: target, By: "ann", At: modeltest.Epoch})...)
+	c.Settle()
 	c.run(otherService)
 	c.run(web)
+	c.restart()
 	if c.Instance("web").Spec.UID == first.Spec.UID {
 		t.Fatal("web has its first user id again, so this test shows nothing")
 	}
 	back, diags := plan.ComposeRollback(c.S, "default", target, nil)
-	if p := diff.Diff(c.S, "default", back); diags.HasErrors() || len(p.Added) != 1 || p.Added[0].Service != "worker" {
-		t.Errorf("the rollback starts %v: %v", p.Added, diags)
+	if p := diff.Diff(c.S, "default", back); diags.HasErrors() || len(p.Added) != 1 || p.Added[0].Service != "worker" || p.Added[0].Halted == "" {
+		t.Errorf("the rollback should add only worker, and stopped, but adds %v: %v", p.Added, diags)
 	}
 }
 
