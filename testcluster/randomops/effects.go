@@ -59,6 +59,9 @@ func (s step) effect(w world, o Outcome) []world {
 		return append([]world{w}, s.changeServices(w, o.Command)...)
 	case o.Verb == Up:
 		w = w.clone()
+		if o.deploysBrokenVersion() { // it has run, and was rolled back
+			w.updates = append(w.updates, s.number)
+		}
 		for service := range w.deployed {
 			if w.runs[service] == no && o.names(service) {
 				w.runs[service] = perhaps
