@@ -59,6 +59,9 @@ type Payload struct {
 	// read it, and only until the next Start.
 	Dir string
 
+	// HostPath says that Dir is a host path, which may be a single file. No symlink is followed on the way to it.
+	HostPath bool
+
 	// Facts are measurements that Dump took, for Verify and for people: the rows of each table, a revision. They are small, and
 	// equal for equal states. They are nil for an imported archive; Verify then only checks the integrity of the loaded state.
 	Facts map[string]string

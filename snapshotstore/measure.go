@@ -34,7 +34,7 @@ func (s *Store) Measure(ctx context.Context, dir string, opts StateOptions, limi
 		}
 		return id, nil
 	}
-	_, err = directory.Scan(ctx, dir, d.objects, directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Log: s.log,
+	_, err = directory.Scan(ctx, dir, d.objects, directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Log: s.log, HostPath: opts.HostPath,
 		Known: cache.Root(), AnyDevice: opts.CacheDir != "", Has: func(e *tree.Entry) bool { return s.hasContent(ctx, e) }})
 	if errors.Is(err, errMeasureLimitReached) {
 		err = nil

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/paged"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
@@ -64,7 +65,7 @@ func (s *Store) PutOutline(ctx context.Context, dir string, opts StateOptions) (
 	if err != nil {
 		return nil, err
 	}
-	if o.dir, err = os.OpenRoot(dir); err != nil {
+	if o.dir, err = directory.OpenRoot(dir, opts.HostPath); err != nil {
 		return nil, err
 	}
 	s.lenders.Store(o, nil)

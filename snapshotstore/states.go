@@ -28,6 +28,8 @@ type StateOptions struct {
 	CacheDir string
 	// RoomToClone is that of directory.ScanOptions.
 	RoomToClone uint64
+	// HostPath is that of directory.ScanOptions.
+	HostPath bool
 	// NoCache reads every file and leaves the scan cache as it is.
 	NoCache bool
 	// Quiet means that no running program can write to the directory. It saves a syncfs.
@@ -71,6 +73,8 @@ type StateInfo struct {
 	AtRest  bool     // as in directory.Scanned
 	Skipped uint64   // sockets and devices, which are left out
 	Left    []string // the first skipped entries, each with its kind
+	File    string   // as in directory.Scanned
+	Mounts  []string // likewise
 }
 
 // PutState takes a snapshot of a directory: see directory.Scan. If PutState returns no error, the snapshot is on disk.
@@ -120,7 +124,7 @@ func (s *Store) newStatePut(ctx context.Context, opts StateOptions, elsewhere fu
 	}
 	p := &statePut{s: s, opts: opts, key: key}
 	p.objects = s.snapshotWriter(key, by, &p.stored)
-	p.scan = directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Quiet: opts.Quiet, Salvage: opts.Salvage, Log: s.log,
+	p.scan = directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Quiet: opts.Quiet, Salvage: opts.Salvage, HostPath: opts.HostPath, Log: s.log,
 		AnyDevice: opts.CacheDir != "", RoomToClone: opts.RoomToClone, Visit: opts.Visit, TempDir: s.dir, Trees: s.trees, HasChunk: s.packs.touch, Has: func(e *tree.Entry) bool { return s.hasContent(ctx, e) }}
 	if elsewhere != nil {
 		p.scan.Has = func(e *tree.Entry) bool { return s.hasContentHereOrElsewhere(ctx, e, elsewhere) }
@@ -138,7 +142,7 @@ func (s *Store) newStatePut(ctx context.Context, opts StateOptions, elsewhere fu
 // root completes the snapshot of what a scan has found.
 func (p *statePut) root(ctx context.Context, found directory.Scanned) (StateInfo, error) {
 	info := StateInfo{Totals: found.Top.Dir.Totals, Read: found.Read, Unchanged: found.Unchanged, Changed: found.Changed,
-		AtRest: found.AtRest, Skipped: found.Skipped, Left: found.Left}
+		AtRest: found.AtRest, Skipped: found.Skipped, Left: found.Left, File: found.File, Mounts: found.Mounts}
 	err := p.s.putRoot(ctx, p.objects, p.objects.Root(found.Top, found.Content), p.opts.Known, &info)
 	info.Stored = p.stored.Load()
 	return info, err
@@ -199,7 +203,7 @@ func (s *Store) SendState(ctx context.Context, dir string, opts StateOptions, ca
 			stored.Add(uint64(len(f.Stored)))
 			return id, send(id, f.Stored)
 		})
-		found, err := directory.Scan(ctx, dir, objects, directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Quiet: true, Log: s.log})
+		found, err := directory.Scan(ctx, dir, objects, directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Quiet: true, HostPath: opts.HostPath, Log: s.log})
 		if err != nil {
 			return err
 		}
@@ -283,6 +287,11 @@ func (s *Store) openCacheIn(dir, kind, name string, key *tree.Key) *scancache.Ca
 // RestoreState makes dest identical to the snapshot: see directory.Writer.Restore.
 func (s *Store) RestoreState(ctx context.Context, root ID, dest string, opts RestoreOptions) (RestoreInfo, error) {
 	return s.dirs.Restore(ctx, root, dest, opts)
+}
+
+// CompareState tells what a restore into a host path would change: see directory.Writer.Compare.
+func (s *Store) CompareState(ctx context.Context, root ID, path string, opts directory.InPlace) (directory.Changes, error) {
+	return s.dirs.Compare(ctx, root, path, opts)
 }
 
 // StateRoom returns the size of a snapshot's files when restored, not counting holes.

@@ -3,8 +3,11 @@ package directory
 import (
 	"bytes"
 	"errors"
+	"io"
 	"io/fs"
 	"os"
+	"slices"
+	"strconv"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -60,6 +63,9 @@ func readlinkAt(dir *os.File, name string) (string, error) {
 		n, err = unix.Readlinkat(int(dir.Fd()), name, buf[:])
 		return err
 	})
+	if err == unix.EINVAL { // it is not a symlink
+		err = errReplaced
+	}
 	if err != nil {
 		return "", pathError("readlink", name, err)
 	}
@@ -89,30 +95,73 @@ func linkAt(from *os.File, old string, dir *os.File, name string) error {
 	}))
 }
 
-func unlinkAt(dir *os.File, name string) error {
-	return pathError("remove", name, retry(func() error { return unix.Unlinkat(int(dir.Fd()), name, 0) }))
+func unlinkAt(dir *os.File, name string, flags int) error {
+	return pathError("remove", name, retry(func() error { return unix.Unlinkat(int(dir.Fd()), name, flags) }))
 }
 
-func chownAt(dir *os.File, name string, uid, gid uint32) error {
-	return pathError("chown", name, retry(func() error {
-		return unix.Fchownat(int(dir.Fd()), name, int(uid), int(gid), unix.AT_SYMLINK_NOFOLLOW)
-	}))
+// errReplaced says that a name no longer leads to the file that it led to a moment ago.
+var errReplaced = errors.New("another program has replaced the file")
+
+// openRegular opens an existing regular file. It does not block on a fifo that has taken the file's place.
+func openRegular(dir *os.File, name string, flags int) (*os.File, fileStat, error) {
+	return openKind(dir, name, tree.File, flags|unix.O_NONBLOCK|unix.O_NOCTTY)
 }
 
-// chmodAt is the exception that follows symlinks. The caller must have created name, or checked that it is not a symlink.
-func chmodAt(dir *os.File, name string, mode uint32) error {
-	return pathError("chmod", name, retry(func() error { return unix.Fchmodat(int(dir.Fd()), name, mode, 0) }))
+// openKind opens an entry that must be of a kind. With unix.O_PATH that may be a symlink.
+func openKind(dir *os.File, name string, kind tree.Kind, flags int) (*os.File, fileStat, error) {
+	f, err := openFileAt(dir, name, flags, 0)
+	if err != nil {
+		return nil, fileStat{}, err
+	}
+	st, err := statFile(f)
+	if err == nil && st.kind != kind {
+		err = errReplaced
+	}
+	if err != nil {
+		f.Close()
+		return nil, st, err
+	}
+	return f, st, nil
 }
 
-// setTimeAt sets the time of modification and leaves that of access.
-func setTimeAt(dir *os.File, name string, t tree.Time) error {
+// procPath returns a path that leads to an open file itself, whatever has happened to its name. It is for calls that refuse unix.O_PATH.
+func procPath(f *os.File) string { return "/proc/self/fd/" + strconv.Itoa(int(f.Fd())) }
+
+// chmodAt changes the mode of an entry that may be unreadable. fchmodat(2) would follow a symlink that has taken its place.
+func chmodAt(dir *os.File, name string, kind tree.Kind, mode uint32) error {
+	f, _, err := openKind(dir, name, kind, unix.O_PATH)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return chmodPinned(f, mode)
+}
+
+// chmodPinned, chownPinned and setTimePinned work on a file that was opened with unix.O_PATH.
+func chmodPinned(f *os.File, mode uint32) error {
+	return pathError("chmod", f.Name(), retry(func() error { return unix.Chmod(procPath(f), mode) }))
+}
+
+func chownPinned(f *os.File, uid, gid uint32) error {
+	return pathError("chown", f.Name(), retry(func() error { return unix.Fchownat(int(f.Fd()), "", int(uid), int(gid), unix.AT_EMPTY_PATH) }))
+}
+
+func setTimePinned(f *os.File, t tree.Time) error {
 	times := []unix.Timespec{{Nsec: unix.UTIME_OMIT}, {Sec: t.Sec, Nsec: int64(t.Nsec)}}
-	return pathError("set time of", name, retry(func() error {
-		return unix.UtimesNanoAt(int(dir.Fd()), name, times, unix.AT_SYMLINK_NOFOLLOW)
-	}))
+	return pathError("set time of", f.Name(), retry(func() error { return unix.UtimesNanoAt(unix.AT_FDCWD, procPath(f), times, 0) }))
 }
 
-// setTime is setTimeAt for an open file: futimens(3), which package unix lacks.
+// sortedNames lists an open directory from its beginning.
+func sortedNames(dir *os.File) ([]string, error) {
+	if _, err := dir.Seek(0, io.SeekStart); err != nil {
+		return nil, err
+	}
+	names, err := dir.Readdirnames(-1)
+	slices.Sort(names)
+	return slices.Compact(names), err // a name that is made anew meanwhile can come twice
+}
+
+// setTime sets the time of modification and leaves that of access. It is futimens(3), which package unix lacks.
 func setTime(f *os.File, t tree.Time) error {
 	times := [2]unix.Timespec{{Nsec: unix.UTIME_OMIT}, {Sec: t.Sec, Nsec: int64(t.Nsec)}}
 	return pathError("set time of", f.Name(), retry(func() error {

@@ -30,7 +30,21 @@ type reflinkCloneSet struct {
 }
 
 func newCloneSet(of string, opts ScanOptions) *reflinkCloneSet {
-	return &reflinkCloneSet{dir: filepath.Dir(of), enough: cmp.Or(opts.RoomToClone, math.MaxUint64)} // create the clones in the parent directory, because a program may watch the directory itself for new files
+	dir := filepath.Dir(of) // create the clones in the parent directory, because a program may watch the directory itself for new files
+	if opts.HostPath && isMountedDir(of) {
+		dir = of
+	}
+	return &reflinkCloneSet{dir: dir, enough: cmp.Or(opts.RoomToClone, math.MaxUint64)}
+}
+
+func isMountedDir(path string) bool {
+	dir, file, err := OpenHostPath(path)
+	if err != nil {
+		return false
+	}
+	defer dir.Close()
+	st, err := statFile(dir)
+	return err == nil && file == "" && st.isMount
 }
 
 // hasRoomForClone reports whether one more file may be cloned. onDisk is any open file on the same file system.

@@ -6,6 +6,8 @@ import (
 	"os"
 	"slices"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
@@ -17,6 +19,9 @@ func (x *writing) mode(e *tree.Entry) uint32 {
 	if x.version == tree.Package {
 		return e.Mode & 0o555
 	}
+	if x.place != nil {
+		return x.place.mode(e)
+	}
 	return e.Mode
 }
 
@@ -25,25 +30,29 @@ func (d *outputDir) metaAt(x *output) error {
 	if d.version == tree.Package {
 		return nil
 	}
-	st, err := statAt(d.f, x.Name)
+	f, st, err := openKind(d.f, x.Name, x.Kind, unix.O_PATH)
 	if err != nil {
 		return err
 	}
+	defer f.Close()
+	if st.links > 1 {
+		return errReplaced
+	}
 	if d.isRoot && !st.hasOwnerOf(&x.Entry) {
 		d.changed = true
-		if err := chownAt(d.f, x.Name, x.UID, x.GID); err != nil {
+		if err := chownPinned(f, x.UID, x.GID); err != nil {
 			return err
 		}
 	}
 	if x.Kind != tree.Symlink && st.mode != x.Mode {
 		d.changed = true
-		if err := chmodAt(d.f, x.Name, x.Mode); err != nil {
+		if err := chmodPinned(f, x.Mode); err != nil {
 			return err
 		}
 	}
 	if st.mtime != x.Time {
 		d.changed = true
-		return setTimeAt(d.f, x.Name, x.Time)
+		return setTimePinned(f, x.Time)
 	}
 	return nil
 }
@@ -60,7 +69,7 @@ func (d *outputDir) finish(e *tree.Entry) error {
 	}
 	if d.version == tree.Snapshot && st.mtime != e.Time {
 		changed = true
-		if err := setTimeAt(d.f, ".", e.Time); err != nil {
+		if err := setTime(d.f, e.Time); err != nil {
 			return err
 		}
 	}

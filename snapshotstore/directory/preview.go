@@ -38,10 +38,11 @@ type Preview struct {
 type Workload struct {
 	Files, Bytes uint64
 
-	dir     string
-	samples []samplePosition // one sample for every stride bytes
-	stride  uint64
-	next    uint64 // the byte count at which the next sample is taken
+	dir        string
+	isHostPath bool
+	samples    []samplePosition // one sample for every stride bytes
+	stride     uint64
+	next       uint64 // the byte count at which the next sample is taken
 }
 
 type samplePosition struct {
@@ -56,7 +57,7 @@ func PreviewOf(ctx context.Context, dir string, objects *tree.Writer, opts ScanO
 	s := newScan(ctx, objects, opts)
 	p := &previewWalk{maxEntries: maxEntries, deadline: deadline, busySince: tree.TimeOf(opts.Now.Add(-recentWriteWindow)), clones: newCloneSet(dir, opts)}
 	for _, w := range []*Workload{&p.Changed, &p.Uncloned, &p.Busy} {
-		w.dir = dir
+		w.dir, w.isHostPath = dir, opts.HostPath
 		w.stride = sampleBytes
 	}
 	s.preview = p
@@ -124,7 +125,7 @@ func (w *Workload) countFile(path string, st *fileStat) {
 
 // Sample calls each with up to eight sections of the files, of up to 4 MiB each. Files that cannot be opened are skipped.
 func (w *Workload) Sample(each func(io.Reader)) {
-	root, err := os.OpenRoot(w.dir)
+	root, err := OpenRoot(w.dir, w.isHostPath)
 	if err != nil {
 		return
 	}

@@ -20,6 +20,9 @@ type RestoreOptions struct {
 	Warm bool
 	// Discard removes the old dest instead of keeping it.
 	Discard bool
+	// InPlace, unless it is nil, says that dest is a host path, which is changed directly: see inplace.go. A directory must exist. After an error or
+	// a crash dest is a mixture of both states, until a later Restore of any snapshot succeeds.
+	InPlace *InPlace
 }
 
 // RestoreInfo describes the result of Restore.
@@ -46,6 +49,9 @@ func (w *Writer) Restore(ctx context.Context, root tree.ID, dest string, opts Re
 }
 
 func (w *Writer) restore(ctx context.Context, root tree.ID, dest string, opts RestoreOptions) (RestoreInfo, error) {
+	if opts.InPlace != nil {
+		return w.restoreInPlace(ctx, root, dest, *opts.InPlace)
+	}
 	key, err := w.Key(root)
 	if err != nil {
 		return RestoreInfo{}, err

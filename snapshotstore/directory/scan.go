@@ -41,6 +41,9 @@ type ScanOptions struct {
 	// Now is the time at which the scan begins.
 	Now time.Time
 
+	// HostPath says that the directory is a host path, and so may be a single file: see hostpath.go.
+	HostPath bool
+
 	// Known is the cache from the last scan of this directory, and Next receives the new cache. Without Known every
 	// file is read.
 	Known *scancache.Dir
@@ -94,6 +97,8 @@ type Scanned struct {
 	AtRest  bool
 	Skipped uint64   // sockets and devices
 	Left    []string // the first of them, for people: "app.sock (a socket)"
+	File    string   // the name of a host path that is a single file
+	Mounts  []string // the directories in the tree on which something is mounted
 }
 
 // Scan converts a directory to the objects of a tree, children before parents.
@@ -121,16 +126,17 @@ func newScan(ctx context.Context, objects *tree.Writer, opts ScanOptions) *scan 
 
 // top scans the root directory.
 func (s *scan) top(dir string) (*item, error) {
-	top, err := openDir(dir)
+	top, file, err := openTop(dir, s.opts.HostPath)
 	if err != nil {
 		return nil, err
 	}
 	defer top.Close()
-	if s.opts.Next != nil && !s.opts.Quiet {
-		// Syncing cleans the pages that were written through memory maps. So the next write to such a page updates the file's times.
-		if err := syncFS(top); err != nil {
-			return nil, err
-		}
+	if err := s.cleanMappedPages(top); err != nil {
+		return nil, err
+	}
+	if file != "" {
+		s.fileName = file
+		return s.singleFile(top, file)
 	}
 	st, err := statFile(top)
 	if err != nil {
@@ -143,9 +149,31 @@ func (s *scan) top(dir string) (*item, error) {
 	return x, s.dir(top, x, ".", 0, s.opts.Known)
 }
 
+// cleanMappedPages syncs the file system of f. That cleans the pages that were written through memory maps, so the next write to such a page updates
+// the file's times.
+func (s *scan) cleanMappedPages(f *os.File) error {
+	if s.opts.Next == nil || s.opts.Quiet {
+		return nil
+	}
+	return syncFS(f)
+}
+
+// singleFile scans one file as a directory that has nothing else. The real directory is not part of the data.
+func (s *scan) singleFile(dir *os.File, name string) (*item, error) {
+	x := &item{Entry: tree.Entry{Kind: tree.Dir, Mode: tree.ModeDir}}
+	d := s.newDir(dir, ".", 0, s.opts.Known)
+	if err := d.window([]string{name}); err != nil {
+		return nil, err
+	}
+	if s.seen.Files != 1 || d.added != 1 {
+		return nil, &tree.EntryError{Path: name, Err: errReplaced}
+	}
+	return x, d.finish(x)
+}
+
 func (s *scan) result(top *item) Scanned {
 	return Scanned{Top: &top.Entry, Content: top.content, Cached: top.cached, Read: s.read.Load(), Unchanged: s.unchanged,
-		AtRest: !s.isRecent.Load() && s.changed.Load() == 0, Changed: s.changed.Load(), Skipped: s.skipped, Left: s.left}
+		AtRest: !s.isRecent.Load() && s.changed.Load() == 0, Changed: s.changed.Load(), Skipped: s.skipped, Left: s.left, File: s.fileName, Mounts: s.mounts}
 }
 
 // scan is one call of Scan. Fields that are not atomic belong to the goroutine that goes through the directories.
@@ -160,6 +188,8 @@ type scan struct {
 	unchanged uint64
 	skipped   uint64
 	left      []string
+	fileName  string           // as in Scanned
+	mounts    []string         // likewise
 	clones    *reflinkCloneSet // nil unless it is a Capture
 	listed    *paged.Log       // the same: see listing
 	preview   *previewWalk     // nil unless it is PreviewOf
@@ -229,12 +259,7 @@ func (s *scan) dir(f *os.File, x *item, rel string, depth int, known *scancache.
 	} else if err != nil {
 		return tree.At(rel, err)
 	}
-	d := &scanDir{scan: s, f: f, rel: rel, depth: depth, known: known, records: s.opts.Next.Dir()}
-	if s.clones != nil || s.preview != nil {
-		d.listing = new(capturedListing)
-	} else {
-		d.entries = s.objects.Dir()
-	}
+	d := s.newDir(f, rel, depth, known)
 	for some := range slices.Chunk(names, atOnce) {
 		if err := d.window(some); err != nil {
 			return err
@@ -246,8 +271,23 @@ func (s *scan) dir(f *os.File, x *item, rel string, depth int, known *scancache.
 			return &tree.EntryError{Path: rel, Err: err}
 		}
 	}
+	return d.finish(x)
+}
+
+func (s *scan) newDir(f *os.File, rel string, depth int, known *scancache.Dir) *scanDir {
+	d := &scanDir{scan: s, f: f, rel: rel, depth: depth, known: known, records: s.opts.Next.Dir()}
+	if s.clones != nil || s.preview != nil {
+		d.listing = new(capturedListing)
+	} else {
+		d.entries = s.objects.Dir()
+	}
+	return d
+}
+
+// finish completes the directory's own entry.
+func (d *scanDir) finish(x *item) (err error) {
 	if x.listing = d.listing; x.listing != nil {
-		x.listing.flushToLog(s.listed)
+		x.listing.flushToLog(d.listed)
 		return nil
 	}
 	x.Dir, x.content, err = d.entries.Finish()
@@ -267,7 +307,7 @@ func (s *scan) names(f *os.File, rel string) ([]string, error) {
 		}
 		if err == io.EOF {
 			slices.Sort(names)
-			return names, nil
+			return slices.Compact(names), nil // a name that is made anew meanwhile can come twice
 		}
 		if s.canSkipReadError(err) {
 			slices.Sort(names)
@@ -292,6 +332,7 @@ type scanDir struct {
 	entries *tree.DirWriter
 	listing *capturedListing // in the place of entries, in a Capture
 	records *scancache.DirWriter
+	added   int // entries so far
 }
 
 // window scans a batch of names and adds them in order: directories in this goroutine, files on the workers. It returns
@@ -355,6 +396,10 @@ func (d *scanDir) look(x *item) error {
 			d.leave(fmt.Sprintf("%.100s... (too deep in its directories)", rel))
 			return nil
 		}
+		if x.gone = isKernelMount(d.f, x.Name, &x.stat); x.gone {
+			d.leave(rel + " (a file system of the kernel)")
+			return nil
+		}
 		err = d.lookKind(rel, x)
 	} else {
 		err = d.skipIfUnreadable(x, err)
@@ -368,7 +413,7 @@ func (d *scanDir) look(x *item) error {
 
 // isGone reports whether an error means that an entry was just removed or replaced.
 func isGone(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.ELOOP)
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.ELOOP) || errors.Is(err, errReplaced)
 }
 
 func (d *scanDir) lookKind(rel string, x *item) (err error) {
@@ -420,6 +465,12 @@ func (d *scanDir) child(rel string, x *item) error {
 		return d.skipIfUnreadable(x, err)
 	}
 	defer sub.Close()
+	if x.stat.isMount {
+		d.mounts = append(d.mounts, rel)
+		if err := d.cleanMappedPages(sub); err != nil {
+			return err
+		}
+	}
 	if err := d.meta(&x.Entry, &x.stat, sub); err != nil {
 		return err
 	}
@@ -472,6 +523,7 @@ func (d *scanDir) add(x *item) error {
 	if x.gone {
 		return nil
 	}
+	d.added++
 	d.noteTime(&x.stat)
 	rel := tree.Join(d.rel, x.Name)
 	if d.preview != nil {

@@ -198,7 +198,7 @@ func (d *verifyDir) compare(e *tree.Entry) ([]string, error) {
 	case err != nil:
 		return nil, err
 	case e.Kind == tree.HardLink:
-		if !d.sameFile(e.Target, &st) {
+		if !isSameFile(d.top, e.Target, &st) {
 			return []string{fmt.Sprintf("should be a hard link to %q, but is a separate file", e.Target)}, nil
 		}
 		return nil, nil
@@ -220,9 +220,9 @@ func (d *verifyDir) compare(e *tree.Entry) ([]string, error) {
 	return what, nil
 }
 
-// sameFile reports whether a path of the directory leads to the file that st describes.
-func (d *verifyDir) sameFile(path string, st *fileStat) bool {
-	dir, name, err := parentOf(d.top, path)
+// isSameFile reports whether a path below top leads to the file that st describes.
+func isSameFile(top *os.File, path string, st *fileStat) bool {
+	dir, name, err := parentOf(top, path)
 	if err != nil {
 		return false
 	}
@@ -248,17 +248,16 @@ func (d *verifyDir) compareFile(e *tree.Entry) ([]string, error) {
 	if st.size != e.Size {
 		what = append(what, fmt.Sprintf("%d bytes, not %d", st.size, e.Size))
 	}
-	at, same, err := d.content(f, &st, e)
+	at, same, err := compareContent(d.ctx, d.trees, &existingFile{f: f, size: st.size, key: d.key}, e)
 	if err == nil && !same && st.size >= e.Size {
 		what = append(what, fmt.Sprintf("different content, at or after byte %d", at))
 	}
 	return what, err
 }
 
-// content compares the bytes of a file. If they are not the same it returns where the first leaf that differs begins.
-func (v *verifier) content(f *os.File, st *fileStat, e *tree.Entry) (at uint64, same bool, err error) {
-	existing := &existingFile{f: f, size: st.size, key: v.key}
-	for l, err := range v.trees.Leaves(v.ctx, e, tree.Snapshot) {
+// compareContent compares the bytes of a file. If they are not the same it returns where the first leaf that differs begins.
+func compareContent(ctx context.Context, trees *tree.Reader, existing *existingFile, e *tree.Entry) (at uint64, same bool, err error) {
+	for l, err := range trees.Leaves(ctx, e, tree.Snapshot) {
 		if err == nil {
 			same, err = existing.reads(l)
 		}

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"os"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -46,6 +46,7 @@ type writing struct {
 	key     *tree.Key // of a snapshot
 	known   *scancache.Dir
 	next    *scancache.Writer // nil if no cache is written
+	place   *place            // nil unless the directory is a host path
 
 	trees   *tree.Reader
 	ctx     context.Context // of run
@@ -79,6 +80,11 @@ func (x *writing) run(ctx context.Context, parent *os.Root, name string, e *tree
 		return 0, err
 	}
 	defer x.top.Close()
+	return x.fill(ctx, e)
+}
+
+// fill is run for the open directory x.top.
+func (x *writing) fill(ctx context.Context, e *tree.Entry) (cached uint64, err error) {
 	x.each = syncEachMost
 	if x.fresh && e.Dir.Entries > syncEachMost {
 		x.each = 0
@@ -87,7 +93,11 @@ func (x *writing) run(ctx context.Context, parent *os.Root, name string, e *tree
 	defer x.cancel(nil)
 	d := &outputDir{writing: x, f: x.top, rel: ".", known: x.known, fresh: x.fresh}
 	flushed, filled := x.flushBeside(), x.startWorkers()
-	cached, err = d.write(e)
+	if x.place != nil && x.place.File {
+		err = d.writeOnly(x.place.file)
+	} else {
+		cached, err = d.write(e)
+	}
 	filled()
 	flushed()
 	if cause := context.Cause(x.ctx); cause != nil {
@@ -194,6 +204,12 @@ func (d *outputDir) write(e *tree.Entry) (cached uint64, err error) {
 	return d.records.Finish(), nil
 }
 
+// writeOnly makes one entry, and leaves the rest of the directory as it is.
+func (d *outputDir) writeOnly(e *tree.Entry) error {
+	d.have = []string{e.Name}
+	return tree.At(e.Name, d.entry(&output{Entry: *e}, e.Name))
+}
+
 // list reads the names that already exist in the directory.
 func (d *outputDir) list() error {
 	if d.depth > d.trees.Limits(d.version).Depth {
@@ -203,13 +219,12 @@ func (d *outputDir) list() error {
 		return nil
 	}
 	st, err := statFile(d.f)
-	if err == nil && st.mode&0o700 != 0o700 {
+	if err == nil && st.mode&0o700 != 0o700 && !d.isRoot {
 		err = d.f.Chmod(0o700)
 	}
 	if err == nil {
-		d.have, err = d.f.Readdirnames(-1)
+		d.have, err = sortedNames(d.f)
 	}
-	slices.Sort(d.have)
 	return err
 }
 
@@ -258,8 +273,13 @@ func (d *outputDir) record(some []*output) {
 // removeBefore removes the existing names that sort before name and are not in the tree. "" means all remaining names.
 func (d *outputDir) removeBefore(name string) error {
 	for len(d.have) > 0 && (name == "" || d.have[0] < name) {
-		if err := d.remove(d.have[0]); err != nil {
-			return &tree.EntryError{Path: tree.Join(d.rel, d.have[0]), Err: err}
+		rel := tree.Join(d.rel, d.have[0])
+		st, err := statAt(d.f, d.have[0])
+		if err == nil && !d.place.spares(rel, &st) {
+			err = d.remove(d.have[0])
+		}
+		if err := ignoreNotExist(err); err != nil {
+			return tree.At(rel, err)
 		}
 		d.have = d.have[1:]
 	}
@@ -269,16 +289,12 @@ func (d *outputDir) removeBefore(name string) error {
 // remove removes a name with all beneath it. It does not follow symlinks.
 func (d *outputDir) remove(name string) error {
 	d.changed = true
-	err := unlinkAt(d.f, name)
-	if !errors.Is(err, unix.EISDIR) && !errors.Is(err, unix.EPERM) {
-		return err
+	r := &removal{ctx: d.ctx}
+	if d.place != nil {
+		r.limits = &d.trees.Snapshots
 	}
-	root, err := os.OpenRoot(fmt.Sprintf("/proc/self/fd/%d", d.f.Fd()))
-	if err != nil {
-		return err
-	}
-	defer root.Close()
-	return removeAll(root, name)
+	_, err := r.remove(d.f, name, tree.Join(d.rel, name))
+	return err
 }
 
 // entry makes one entry, or lets a worker begin with it.
@@ -288,10 +304,15 @@ func (d *outputDir) entry(x *output, rel string) (err error) {
 	}
 	if len(d.have) > 0 && d.have[0] == x.Name {
 		d.have = d.have[1:]
-		if x.stat, err = statAt(d.f, x.Name); err != nil {
+		if x.stat, err = statAt(d.f, x.Name); ignoreNotExist(err) != nil {
 			return err
 		}
-		x.exists = true
+		x.exists = err == nil
+	}
+	if x.exists && d.place != nil {
+		if done, err := d.keepsExisting(x, rel); done || err != nil {
+			return err
+		}
 	}
 	if x.exists && x.Kind != tree.HardLink && (x.stat.kind != x.Kind || x.Kind != tree.Dir && x.stat.links > 1) {
 		if err := d.remove(x.Name); err != nil {
@@ -309,12 +330,11 @@ func (d *outputDir) entry(x *output, rel string) (err error) {
 		return d.symlink(x)
 	case tree.Fifo:
 		if !x.exists {
-			err = mkfifoAt(d.f, x.Name, 0o600)
+			if err := mkfifoAt(d.f, x.Name, 0o600); err != nil {
+				return err
+			}
 		}
-		if err == nil {
-			err = d.metaAt(x)
-		}
-		return err
+		return d.metaAt(x)
 	case tree.HardLink:
 		return d.hardLink(x)
 	}
@@ -335,8 +355,11 @@ func (d *outputDir) child(x *output, rel string) error {
 	}
 	defer sub.Close()
 	below := &outputDir{writing: d.writing, f: sub, rel: rel, depth: d.depth + 1, known: known, fresh: !x.exists}
-	x.cached, err = below.write(&x.Entry)
-	return err
+	if x.cached, err = below.write(&x.Entry); err != nil || !x.exists || !x.stat.isMount {
+		return err
+	}
+	d.files.Wait()
+	return syncFS(sub)
 }
 
 func (d *outputDir) symlink(x *output) error {
@@ -385,7 +408,32 @@ func (d *outputDir) hardLink(x *output) error {
 		}
 	}
 	d.changed = true
-	return linkAt(from, name, d.f, x.Name)
+	if err := linkAt(from, name, d.f, x.Name); !errors.Is(err, unix.EXDEV) {
+		return err
+	}
+	return d.copyOf(from, name, x)
+}
+
+// copyOf makes a separate file in place of a hard link, whose target is now on another mount.
+func (d *outputDir) copyOf(dir *os.File, name string, x *output) error {
+	from, st, err := openRegular(dir, name, unix.O_RDONLY)
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	e := &tree.Entry{Kind: tree.File, Mode: st.mode, Meta: st.meta()}
+	if e.Xattrs, err = readXattrs(from); err != nil {
+		return err
+	}
+	to, err := openFileAt(d.f, x.Name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	defer to.Close()
+	if _, err := io.Copy(to, from); err != nil {
+		return err
+	}
+	return d.finishFile(to, e, true)
 }
 
 // parentOf opens the directory of a path beneath top and returns the last name of the path.

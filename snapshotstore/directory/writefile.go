@@ -62,7 +62,7 @@ func (d *outputDir) startFile(x *output, rel string) error {
 	if !x.exists {
 		flags |= os.O_CREATE | os.O_EXCL
 	} else if x.stat.mode&0o600 != 0o600 && !d.isRoot {
-		if err := chmodAt(d.f, x.Name, 0o600); err != nil {
+		if err := chmodAt(d.f, x.Name, tree.File, 0o600); err != nil {
 			return err
 		}
 	}
@@ -89,23 +89,28 @@ func (x *writing) writeFile(f *os.File, o *output) error {
 	if o.exists && written == 0 {
 		x.reused.Add(1)
 	}
-	st, err := statFile(f)
-	if err != nil {
-		return err
-	}
-	if _, err := x.meta(f, &o.Entry, &st, !o.exists); err != nil {
-		return err
-	}
-	if x.version == tree.Snapshot {
-		if err := setTime(f, o.Time); err != nil {
-			return err
-		}
-	}
-	if err := x.settle(f); err != nil || x.next == nil {
+	if err := x.finishFile(f, &o.Entry, !o.exists); err != nil || x.next == nil {
 		return err
 	}
 	o.stat, err = statFile(f)
 	return err
+}
+
+// finishFile gives a file the metadata of its entry.
+func (x *writing) finishFile(f *os.File, e *tree.Entry, fresh bool) error {
+	st, err := statFile(f)
+	if err != nil {
+		return err
+	}
+	if _, err := x.meta(f, e, &st, fresh); err != nil {
+		return err
+	}
+	if x.version == tree.Snapshot {
+		if err := setTime(f, e.Time); err != nil {
+			return err
+		}
+	}
+	return x.settle(f)
 }
 
 // content writes the parts of a file that differ from the entry, and returns the number of bytes written.

@@ -32,11 +32,14 @@ type Locator interface {
 	Locate(ctx context.Context, in activate.Instance, final bool) (activate.Payload, Describe, error)
 }
 
-// Dump implements a module's Dump method with its Locate method.
+// Dump implements a module's Dump method with its Locate method. A host path gets no facts, because only the store's scan walks it.
 func Dump(ctx context.Context, m Locator, in activate.Instance, final bool) (activate.Payload, error) {
 	p, describe, err := m.Locate(ctx, in, final)
 	if err != nil {
 		return activate.Payload{}, err
+	}
+	if p.HostPath {
+		return p, nil
 	}
 	var s Survey
 	if err := Walk(p.Dir, s.addEntry); err != nil {

@@ -26,7 +26,7 @@ func (d *Store) Preview(ctx context.Context, s *state.State, t Target, files sta
 	if err != nil {
 		return directory.Preview{}, DumpError{err}
 	}
-	opts := snapshotstore.StateOptions{Name: t.Spec.CustodyKey(), CacheDir: t.scanCacheDir(), NoCache: how.NoCache}
+	opts := snapshotstore.StateOptions{Name: t.Spec.CustodyKey(), HostPath: p.HostPath, CacheDir: t.scanCacheDir(), NoCache: how.NoCache}
 	if d.cfg.Keys != nil {
 		if keys := d.cfg.Keys.All(opts.Name); len(keys) > 0 { // d.Key is avoided because it may write to the log, which a plan must not do
 			opts.Key = &keys[len(keys)-1]

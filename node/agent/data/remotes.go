@@ -75,7 +75,7 @@ func (d *Store) storeLocallyOrOnRemote(ctx context.Context, s *state.State, t Ta
 	case remote != "":
 		places = space.Disk().Places(d.estimateStoreGrowth(ctx, s, component, space, p.Dir), hurried)
 	case users == Running && !space.Disk().Admits(d.estimateStoreGrowth(ctx, s, component, space, p.Dir)):
-		if err := d.reserveSpaceForFiles(ctx, t, space, p.Dir); err != nil {
+		if err := d.reserveSpaceForFiles(ctx, t, space, p.Payload); err != nil {
 			return Dumped{}, err
 		}
 	}
@@ -186,7 +186,7 @@ func (d *Store) CompleteWarmCopy(ctx context.Context, s *state.State, t Target, 
 		return sent, err
 	}
 	defer d.releaseDump(from)
-	info, err := d.cfg.Objects.PutState(ctx, from.Dir, snapshotstore.StateOptions{Name: component, CacheDir: t.scanCacheDir(), Key: warm.key, Over: warm.outline})
+	info, err := d.cfg.Objects.PutState(ctx, from.Dir, snapshotstore.StateOptions{Name: component, HostPath: from.HostPath, CacheDir: t.scanCacheDir(), Key: warm.key, Over: warm.outline})
 	if err != nil {
 		return sent, err
 	}

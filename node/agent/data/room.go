@@ -75,18 +75,18 @@ func (d *Store) budgetWithEmptyStore(space disk.Space) int64 {
 }
 
 // reserveSpaceForFiles is like reserveSpace, for the snapshot of a directory that fits only if it compresses well. It measures the compressed size first.
-func (d *Store) reserveSpaceForFiles(ctx context.Context, t Target, space disk.Space, dir string) error {
+func (d *Store) reserveSpaceForFiles(ctx context.Context, t Target, space disk.Space, p activate.Payload) error {
 	component := t.Spec.CustodyKey()
 	key, err := d.Key(ctx, component)
 	if err != nil {
 		return err
 	}
-	need, err := d.cfg.Objects.Measure(ctx, dir, snapshotstore.StateOptions{Name: component, CacheDir: t.scanCacheDir(), Key: key}, d.budgetWithEmptyStore(space))
+	need, err := d.cfg.Objects.Measure(ctx, p.Dir, snapshotstore.StateOptions{Name: component, HostPath: p.HostPath, CacheDir: t.scanCacheDir(), Key: key}, d.budgetWithEmptyStore(space))
 	if err != nil {
 		return err
 	}
 	if err := d.reserveSpace(ctx, d.cfg.Objects.Dir(), need); err != nil {
-		return addBackupRemoteHint(fmt.Errorf("a second copy of the data (%s) does not fit on the disk: %w", units.Bytes(disk.Used(ctx, dir)), err))
+		return addBackupRemoteHint(fmt.Errorf("a second copy of the data (%s) does not fit on the disk: %w", units.Bytes(disk.Used(ctx, p.Dir)), err))
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
@@ -41,7 +42,7 @@ func (d *Store) Salvage(ctx context.Context, s *state.State, t Target, base, str
 	if err != nil {
 		return nil, err
 	}
-	root, err := os.OpenRoot(live.Dir)
+	root, err := directory.OpenRoot(live.Dir, live.HostPath)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,223 @@
+package directory
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
+)
+
+// A restore in place changes a host path itself, which may be a mount point and so cannot be swapped. It first deletes all that differs from the
+// snapshot (prune.go), and then creates what is missing. So it needs no more space than the larger of the two states.
+//
+// It does not write into an existing file, which may have a hard link outside the path. The exceptions are files that others have mounted.
+
+// InPlace configures a restore into a host path.
+type InPlace struct {
+	// File says that the snapshot is that of a single file.
+	File bool
+	// Mounts are the mount points that were below the path when the snapshot was taken. Any other mount is left alone, unless the snapshot has
+	// files in its place.
+	Mounts []string
+	// MaySetID, unless it is nil, reports whether a new file may be set-uid or set-gid with this id. If not, the file lacks that bit.
+	MaySetID func(id uint32) bool
+}
+
+// inPlaceTries is how often a restore begins again because another program has changed the directory.
+const inPlaceTries = 3
+
+// place is an open host path, and the snapshot that it is compared with.
+type place struct {
+	InPlace
+	trees *tree.Reader
+	key   *tree.Key
+	dir   *os.File    // nil if the path is a directory that does not exist
+	top   *tree.Entry // of dir
+	file  *tree.Entry // the only entry of dir that belongs to the path, if that is a single file
+	// stale has the paths of the files that differ from the snapshot, but must keep their inodes.
+	stale map[string]bool
+}
+
+func (w *Writer) openPlace(ctx context.Context, root tree.ID, path string, opts InPlace) (_ *place, err error) {
+	p := &place{InPlace: opts, trees: w.Trees, stale: map[string]bool{}}
+	if p.key, err = w.Key(root); err != nil {
+		return nil, err
+	}
+	if p.top, err = w.Trees.Root(root, tree.Snapshot); err != nil {
+		return nil, err
+	}
+	var file string
+	switch p.dir, file, err = OpenHostPath(path); {
+	case errors.Is(err, fs.ErrNotExist) && opts.File:
+		if p.dir, file, err = openParent(path); err != nil {
+			return p, err
+		}
+	case err != nil:
+		return p, err
+	case opts.File && file == "":
+		err = errors.New("the snapshot is that of a single file, but the path is a directory")
+	case !opts.File && file != "":
+		err = errors.New("the snapshot is that of a directory, but the path is a file")
+	}
+	if err == nil && opts.File {
+		p.file, err = onlyFile(ctx, w.Trees, p.top, file)
+	}
+	if err != nil {
+		p.dir.Close()
+		return nil, err
+	}
+	return p, nil
+}
+
+// onlyFile returns the file of a single file's snapshot, under the name that it is to have.
+func onlyFile(ctx context.Context, trees *tree.Reader, top *tree.Entry, name string) (*tree.Entry, error) {
+	for e, err := range trees.Entries(ctx, top, tree.Snapshot) {
+		if err != nil {
+			return nil, err
+		}
+		if e.Kind == tree.File && top.Dir.Entries == 1 {
+			e.Name = name
+			return e, nil
+		}
+	}
+	return nil, errors.New("the snapshot is not that of a single file")
+}
+
+// Changes is what a restore in place would do. It counts all entries but directories.
+type Changes struct {
+	Deleted, Replaced, Added uint64
+	DeletedBytes             uint64
+	Examples                 []string // the first deleted paths
+}
+
+// Compare tells what a restore in place would change, judging files by their size and metadata. It needs the lists and directories of the snapshot,
+// not its chunks. It returns an error if that restore is bound to fail, which for a full disk is unix.ENOSPC. A missing path counts as empty.
+func (w *Writer) Compare(ctx context.Context, root tree.ID, path string, opts InPlace) (Changes, error) {
+	p, err := w.openPlace(ctx, root, path, opts)
+	if errors.Is(err, fs.ErrNotExist) && p != nil {
+		return Changes{Added: p.top.Dir.Files}, nil
+	}
+	if err != nil {
+		return Changes{}, fmt.Errorf("compare %s with the snapshot: %w", path, err)
+	}
+	defer p.dir.Close()
+	c := newPruning(ctx, p, true)
+	if err := c.run(); err != nil {
+		return Changes{}, fmt.Errorf("compare %s with the snapshot: %w", path, err)
+	}
+	return c.Changes, nil
+}
+
+func (w *Writer) restoreInPlace(ctx context.Context, root tree.ID, path string, opts InPlace) (info RestoreInfo, err error) {
+	defer w.locks.Lock(path)()
+	for range inPlaceTries {
+		if info, err = w.tryInPlace(ctx, root, path, opts); !isInterference(err) {
+			return info, err
+		}
+	}
+	return info, fmt.Errorf("another program keeps changing the files: %w", err)
+}
+
+// isInterference reports whether an error means that an entry was created, removed or replaced by another program.
+func isInterference(err error) bool {
+	var at *tree.EntryError
+	return errors.As(err, &at) && (isGone(err) || errors.Is(err, fs.ErrExist) || errors.Is(err, unix.EISDIR))
+}
+
+func (w *Writer) tryInPlace(ctx context.Context, root tree.ID, path string, opts InPlace) (RestoreInfo, error) {
+	p, err := w.openPlace(ctx, root, path, opts)
+	if err != nil {
+		return RestoreInfo{}, err
+	}
+	defer p.dir.Close()
+	if err := newPruning(ctx, p, false).run(); err != nil {
+		return RestoreInfo{}, err
+	}
+	x := w.writing(tree.Snapshot)
+	x.key, x.top, x.place = p.key, p.dir, p
+	if _, err := x.fill(ctx, p.top); err != nil {
+		return RestoreInfo{}, err
+	}
+	// An interrupted restore may have written files that this one found complete, but that are not on disk yet.
+	return RestoreInfo{Totals: p.top.Dir.Totals, Written: x.written.Load(), Reused: x.reused.Load()}, syncFS(p.dir)
+}
+
+// spares reports whether an entry that the snapshot lacks stays all the same, because no snapshot could bring it back.
+func (p *place) spares(rel string, st *fileStat) bool {
+	return p != nil && (st.kind == 0 || p.trees.Snapshots.LeavesOut(rel, st.kind == tree.Dir))
+}
+
+// isNewMount reports whether a disk was mounted on a directory that was empty when the snapshot was taken. The snapshot says nothing about that disk.
+func (p *place) isNewMount(rel string, st *fileStat, e *tree.Entry) bool {
+	return st.isMount && e.Kind == tree.Dir && e.Dir.Entries == 0 && !slices.Contains(p.Mounts, rel)
+}
+
+// keepsInode reports whether a file is overwritten instead of replaced. A mount point cannot be replaced, and a container that has mounted a single
+// file would go on seeing the old one.
+func (p *place) keepsInode(st *fileStat) bool {
+	return st.kind == tree.File && (st.isMount || p.File && st.links == 1)
+}
+
+// mode returns the permissions that a new entry gets.
+func (p *place) mode(e *tree.Entry) uint32 {
+	mode := e.Mode
+	if e.Kind != tree.File || p.MaySetID == nil {
+		return mode
+	}
+	if !p.MaySetID(e.UID) {
+		mode &^= unix.S_ISUID
+	}
+	if !p.MaySetID(e.GID) {
+		mode &^= unix.S_ISGID
+	}
+	return mode
+}
+
+// resembles reports whether an entry other than a directory has the kind, size and metadata that the snapshot records.
+func (p *place) resembles(st *fileStat, e *tree.Entry) bool {
+	hasMode := e.Kind == tree.Symlink || st.mode == e.Mode || st.mode == p.mode(e)
+	hasOwner := st.hasOwnerOf(e) || os.Geteuid() != 0
+	return st.kind == e.Kind && st.mtime == e.Time && hasMode && hasOwner && (e.Kind != tree.File || st.size == e.Size)
+}
+
+// keepsExisting decides about an entry that pruning has left. It reports whether there is nothing more to do for the entry.
+func (d *outputDir) keepsExisting(x *output, rel string) (done bool, err error) {
+	switch p := d.place; {
+	case p.isNewMount(rel, &x.stat, &x.Entry):
+		return true, nil
+	case x.Kind == tree.HardLink, x.Kind == tree.Dir && x.stat.kind == tree.Dir:
+		return false, nil
+	case x.Kind == tree.File && p.stale[rel] && p.keepsInode(&x.stat):
+		return true, d.overwrite(x)
+	case p.resembles(&x.stat, &x.Entry):
+		d.reused.Add(1)
+		return true, nil
+	}
+	x.exists = false
+	return false, d.remove(x.Name)
+}
+
+// overwrite gives an existing file the content and metadata of its entry.
+func (d *outputDir) overwrite(x *output) error {
+	f, st, err := openRegular(d.f, x.Name, unix.O_RDWR)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if x.stat = st; !d.place.keepsInode(&st) {
+		return errReplaced
+	}
+	if setID := uint32(unix.S_ISUID | unix.S_ISGID); st.mode&setID != 0 { // root's writes do not clear these bits
+		if err := chmodFile(f, st.mode&^setID); err != nil {
+			return err
+		}
+	}
+	return cmp.Or(d.writeFile(f, x), f.Sync())
+}
