@@ -48,15 +48,30 @@ func (c *console) localNames() compose.Names {
 	return *c.compose.names
 }
 
+// isLocalProjectOf reports whether the command line means that the local Compose files are those of a system, as opposed to another project that it
+// names. last is the system's last deployment, or nil if that is not known.
+func (c *console) isLocalProjectOf(system string, last *compose.Deployed) bool {
+	opts, isProject := c.compose.loadOptions(c.projectDir())
+	if !isProject {
+		return false
+	}
+	own := compose.SystemName(c.localNames().Project)
+	return len(opts.Files) > 0 || own == system || systemCalled(c.getenv("ISONOMIA_SYSTEM")) == system || last != nil && last.IsCalled(own)
+}
+
 // namesOfSystem returns localNames if they are those of the system, and otherwise only the system's name.
 func (c *console) namesOfSystem(system string) compose.Names {
-	switch names := c.localNames(); {
-	case names.Project != "" && compose.SystemName(names.Project) == system:
+	names := c.localNames()
+	if names.Project != "" && compose.SystemName(names.Project) == system {
 		return names
-	case systemCalled(c.getenv("ISONOMIA_SYSTEM")) == system: // up deploys the local files as that system
-		return compose.Names{Project: c.getenv("ISONOMIA_SYSTEM"), Services: names.Services}
 	}
-	return compose.Names{Project: system}
+	if names.Project = system; systemCalled(c.getenv("ISONOMIA_SYSTEM")) == system {
+		names.Project = c.getenv("ISONOMIA_SYSTEM")
+	}
+	if !c.isLocalProjectOf(system, nil) {
+		names.Services = nil
+	}
+	return names
 }
 
 func (c *console) projectDir() string { return cmp.Or(c.compose.parentDir, c.dir, ".") }

@@ -141,8 +141,8 @@ func (op *operation) limitToRemoval(ctx context.Context, down compose.Down, stat
 // localProject returns the local Compose project, or nil if the command is about the whole system. As in Docker, -p without -f ignores the current
 // directory. So does --system, unless the directory has that system's project.
 func (op *operation) localProject(ctx context.Context, named []string, last *compose.Deployed) (*compose.Project, error) {
-	opts, isProject := op.compose.loadOptions(op.projectDir())
-	if !isProject || len(opts.Files) == 0 && op.compose.projectName != "" || !op.isProjectOfSystem(opts, last) {
+	opts, _ := op.compose.loadOptions(op.projectDir())
+	if len(opts.Files) == 0 && op.compose.projectName != "" || !op.isLocalProjectOf(op.req.System, last) {
 		return nil, nil
 	}
 	opts.Services, opts.Deployed = named, last

@@ -52,8 +52,8 @@ func (op *operation) findFilesToRun(ctx context.Context) (found bool, err error)
 	} else if err != nil {
 		return false, err
 	}
-	opts, isProject := op.compose.loadOptions(op.projectDir())
-	if isProject && (outline.Intent == 0 || op.isProjectOfSystem(opts, &compose.Deployed{DeployedProject: outline})) {
+	_, isProject := op.compose.loadOptions(op.projectDir())
+	if isProject && outline.Intent == 0 || op.isLocalProjectOf(op.req.System, &compose.Deployed{DeployedProject: outline}) {
 		return true, nil
 	}
 	op.options.FromCluster = true
@@ -61,15 +61,6 @@ func (op *operation) findFilesToRun(ctx context.Context) (found bool, err error)
 		return false, usagef("run the command in the project's directory, or use isonomia up --build", "--build needs the project's Compose file and its sources")
 	}
 	return outline.Project != nil && outline.Translation != nil, nil
-}
-
-// isProjectOfSystem reports whether the command line means the local files, as opposed to another project that it names.
-func (op *operation) isProjectOfSystem(opts compose.Options, last *compose.Deployed) bool {
-	if len(opts.Files) > 0 || op.getenv("ISONOMIA_SYSTEM") == op.req.System {
-		return true
-	}
-	name, _ := compose.SystemOf(opts)
-	return name == op.req.System || last.IsCalled(name)
 }
 
 // runInProject starts what a service needs, and then runs the command in a container that is made from the Compose files.

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
 )
@@ -48,7 +49,15 @@ func newScaleCommand(c *console) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		isLocal := op.isProjectOfSystemHere(op.req.System)
+		var last *compose.Deployed
+		if status.Compose {
+			outline, err := op.client.ProjectOutline(cmd.Context(), api.ProjectRequest{System: op.req.System})
+			if err != nil {
+				return err
+			}
+			last = &compose.Deployed{DeployedProject: outline}
+		}
+		isLocal := op.isLocalProjectOf(op.req.System, last)
 		if !status.Compose && (len(status.Instances) > 0 || !isLocal) {
 			return scaleNodes(cmd, args)
 		}
@@ -74,14 +83,4 @@ func parseScale(args []string) (map[string]int, error) {
 		counts[service] = n
 	}
 	return counts, nil
-}
-
-// isProjectOfSystemHere reports whether the command's Compose files are those of a system.
-func (c *console) isProjectOfSystemHere(system string) bool {
-	opts, isProject := c.compose.loadOptions(c.projectDir())
-	if !isProject {
-		return false
-	}
-	name, _ := compose.SystemOf(opts)
-	return name == system || len(opts.Files) > 0
 }
