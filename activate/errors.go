@@ -109,3 +109,11 @@ type LostError struct {
 func (e *LostError) Error() string {
 	return fmt.Sprintf("the state of %s is lost: %s; isonomia restore %[1]s restores the data from a snapshot", e.Service, e.What)
 }
+
+// NotExecutedError says that the program of a command is missing from its container, or cannot be executed.
+type NotExecutedError struct {
+	ExitCode int // as a shell would report it
+	Err      error
+}
+
+func (e *NotExecutedError) Error() string { return e.Err.Error() }

@@ -79,6 +79,7 @@ func newRunCommand(c *console) *cobra.Command {
 			if err := refuseFlags(cmd, "running a job's own command", jobRunFlags...); err != nil {
 				return err
 			}
+			container.WorkingDir = req.Workdir
 			return op.runInProject(cmd, req, container)
 		} else if !hasFiles {
 			if plan, err = op.planOneOff(cmd.Context(), req); err != nil {

@@ -58,6 +58,9 @@ func TestCompose_Long(t *testing.T) {
 	says(t, p.cli("run", "--entrypoint", "sh -ec", "my-db", "--", "test ! -e /data/row; echo other > /data/row"), 0) // its anonymous volume is not the service's
 	p.prints("my-db", "cat /data/row", "kept")
 	says(t, p.cli("exec", "--index", "2", "web", "sh", "-c", "echo replica $ISONOMIA_INDEX"), 0, "replica 1")
+	says(t, p.cli("exec", "web", "no-such-program"), 127, "not found")
+	says(t, p.cli("exec", "web", "/etc/web.conf"), 126)
+	says(t, p.cli("run", "--workdir", "/new/directory", "setup", "--", "pwd"), 0, "/new/directory")
 	says(t, p.cli("run", "setup", "--", "echo looked > /data/setup; echo looked > /unused/file; exit 7"), 7)
 	p.prints("web", "cat /data/setup", "looked")
 	deployed(t, p.cli("run", "setup"))

@@ -271,7 +271,20 @@ func (b Beside) runInContainer(ctx context.Context, container oci.Bundle, pid in
 	if err := confine.Join(pid); err != nil {
 		return 0, err
 	}
-	return container.Exec(ctx, e)
+	code, err := container.Exec(ctx, e)
+	return code, withShellExitCode(err)
+}
+
+// withShellExitCode recognises the words in which runc and crun say that they cannot execute a program.
+func withShellExitCode(err error) error {
+	says := func(words string) bool { return err != nil && strings.Contains(strings.ToLower(err.Error()), words) }
+	switch {
+	case !says("exec: ") && !says("executable"):
+		return err
+	case says("not found"), says("no such file"):
+		return &activate.NotExecutedError{ExitCode: 127, Err: err}
+	}
+	return &activate.NotExecutedError{ExitCode: 126, Err: err}
 }
 
 func probeContainer(ctx context.Context, pid int, argv, env []string) error {

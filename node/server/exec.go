@@ -3,12 +3,14 @@ package server
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/filecopy"
 	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -68,7 +70,12 @@ func (n *sessions) serveCommand(ctx context.Context, w http.ResponseWriter, r *h
 	}
 	return serveSession(ctx, w, r, req.Terminal, func(ctx context.Context, b process.Beside) (int, error) {
 		if !req.Detach {
-			return guarded(ctx, b, func() {})
+			code, err := guarded(ctx, b, func() {})
+			if e, ok := errors.AsType[*activate.NotExecutedError](err); ok { // scripts test for a program by this exit code
+				_, err = fmt.Fprintln(b.Stderr, "isonomia:", e)
+				return e.ExitCode, err
+			}
+			return code, err
 		}
 		return 0, session.Detach(ctx, func(ctx context.Context, b process.Beside, ready func()) error {
 			_, err := guarded(ctx, b, ready)

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -24,6 +25,7 @@ type OneOff struct {
 	Service         string   // as the user typed it
 	Volumes         []string // in the short syntax of a Compose file
 	CapAdd, CapDrop []string
+	WorkingDir      string // the container creates it if it is missing
 }
 
 // applyOneOff changes the service of a one-off command as its flags say.
@@ -39,6 +41,7 @@ func (p *Project) applyOneOff() {
 		if s.GetScale() == 0 { // a usual way to keep up from starting a tool
 			s.SetScale(1)
 		}
+		s.WorkingDir = cmp.Or(o.WorkingDir, s.WorkingDir)
 		s.CapAdd, s.CapDrop = replaceItems(s.CapAdd, o.CapDrop, o.CapAdd), replaceItems(s.CapDrop, o.CapAdd, o.CapDrop)
 		for _, text := range o.Volumes {
 			if v, ok := p.parseOneOffVolume(text); ok {
