@@ -67,7 +67,7 @@ func BenchmarkIngress(b *testing.B) {
 			for protocol, args := range map[string][]string{"h1": {"--h1", "-c64"}, "h2": {"-c8", "-m8"}} {
 				const seconds = 2
 				_, _, before := procCost(n, s.pid(b, n))
-				requests := s.load(b, n, append(args, "-D", fmt.Sprint(seconds)))
+				requests := s.load(b, n, n, "/", append(args, "-D", fmt.Sprint(seconds)))
 				own, mapped, after := procCost(n, s.pid(b, n))
 				m.add(s.name+"-"+protocol+"-req/s", requests/seconds)
 				m.add(s.name+"-"+protocol+"-cpu-µs/req", float64((after-before).Microseconds())/requests)
@@ -94,7 +94,7 @@ func BenchmarkIdleClients(b *testing.B) {
 				clients := make([]*http.Transport, 10_000)
 				for i := range clients {
 					var err error
-					if clients[i], err = s.visit(n, protocol == "h2"); err != nil {
+					if clients[i], err = s.visit(n, "/", protocol == "h2"); err != nil {
 						b.Fatal(err)
 					}
 				}
@@ -153,7 +153,7 @@ func startFrontServers(b *testing.B) (*Node, []frontServer) {
 	run("haproxy", 8445, benchHaproxy, "/usr/sbin/haproxy", "-f")
 	for _, s := range servers {
 		Await(b, s.name, ReadyTimeout, func() error {
-			client, err := s.visit(n, false)
+			client, err := s.visit(n, "/", false)
 			client.CloseIdleConnections()
 			return err
 		})
@@ -161,11 +161,11 @@ func startFrontServers(b *testing.B) (*Node, []frontServer) {
 	return n, servers
 }
 
-// visit fetches the page, and keeps the connection.
-func (s frontServer) visit(n *Node, http2 bool) (*http.Transport, error) {
+// visit fetches a page of 1 KiB, and keeps the connection.
+func (s frontServer) visit(n *Node, path string, http2 bool) (*http.Transport, error) {
 	client := siteTransport(n, nil, http2)
 	client.TLSClientConfig.InsecureSkipVerify = true
-	response, err := (&http.Client{Transport: client}).Get(fmt.Sprintf("https://%s:%d", loadHost, s.port))
+	response, err := (&http.Client{Transport: client}).Get(fmt.Sprintf("https://%s:%d%s", loadHost, s.port, path))
 	if err != nil {
 		return client, err
 	}
@@ -186,8 +186,8 @@ func (s frontServer) pid(b *testing.B, n *Node) int {
 }
 
 // load runs h2load, and returns how many requests were answered.
-func (s frontServer) load(b *testing.B, n *Node, args []string) float64 {
-	r := n.Exec(b.Context(), "/usr/bin/h2load", append(args, fmt.Sprintf("--connect-to=%s:%d", n.Address(), s.port), fmt.Sprintf("https://%s:%d/", loadHost, s.port))...)
+func (s frontServer) load(b *testing.B, client, server *Node, path string, args []string) float64 {
+	r := client.Exec(b.Context(), "/usr/bin/h2load", append(args, fmt.Sprintf("--connect-to=%s:%d", server.Address(), s.port), fmt.Sprintf("https://%s:%d%s", loadHost, s.port, path))...)
 	found := regexp.MustCompile(`([1-9]\d*) succeeded, 0 failed`).FindStringSubmatch(r.Stdout)
 	if found == nil {
 		b.Fatalf("%s: %s%s", s.name, r.Stdout, r.Stderr)
