@@ -100,7 +100,7 @@ func (f *agentFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.httpsCert, "https-cert", "", "PEM `FILE` with your own certificate and chain for --https, reloaded when it changes (default: a certificate signed by the cluster)")
 	flags.StringVar(&f.httpsKey, "https-key", "", "PEM `FILE` with the key of --https-cert")
 	flags.StringSliceVar(&f.allowUpstreams, "allow-upstream", nil, "allow ingresses to forward requests to the external server `HOST[:PORT]`, or to a network such as 192.168.1.0/24 (repeatable)")
-	flags.BoolVar(&f.closeNodePorts, "close-node-ports", false, "keep containers from the ports of this machine's own programs, except through an extra host with the address host-gateway")
+	flags.BoolVar(&f.closeNodePorts, "close-node-ports", false, "keep containers from the ports of this machine's own programs, except through an extra host with the address host-gateway; --close-node-ports=false leaves them open (default: close them while a firewall is active)")
 	flags.StringVar(&f.ingressAddress, "ingress-address", "", "serve ingresses only on this IP `ADDRESS` (default: all addresses)")
 	flags.IntVar(&f.ingress.HTTP, "ingress-http-port", 0, "`PORT` on which ingresses serve HTTP (default 80, or 8080 if the agent may not bind port 80)")
 	flags.IntVar(&f.ingress.HTTPS, "ingress-https-port", 0, "TCP and UDP `PORT` on which ingresses serve HTTPS (default 443, or 8443 if the agent may not bind port 443)")
@@ -294,7 +294,7 @@ func (f *agentFlags) nodeConfig(given func(flag string) bool) (node.Config, erro
 		}
 	}
 	if given("close-node-ports") {
-		cfg.CloseNodePorts = f.closeNodePorts
+		cfg.CloseNodePorts = &f.closeNodePorts
 	}
 	if given("ingress-http-port") {
 		cfg.Ingress.HTTP = f.ingress.HTTP

@@ -141,7 +141,7 @@ func newNodeAddCommand(c *console) *cobra.Command {
 	flags.StringSliceVar(&o.Ignore, "ignore", nil, "continue even if the doctor check with this `CODE` fails, such as peer_udp behind a NAT (repeatable)")
 	flags.StringSliceVar(&o.Packages, "install", nil, "also install this `PACKAGE` of the Linux distribution, with apt-get or dnf (repeatable)")
 	flags.BoolVar(&o.Runtime, "containers", false, "install runc on machines that have no container runtime; with --containers=false, neither install it nor ask")
-	flags.BoolVar(&closeNodePorts, "close-node-ports", false, "keep containers from the ports of each new machine's own programs; --close-node-ports=false leaves them open (default: close them on machines with an active firewall)")
+	flags.BoolVar(&closeNodePorts, "close-node-ports", false, "keep containers from the ports of each new machine's own programs; --close-node-ports=false leaves them open (default: close them while a firewall is active)")
 	flags.StringVar(&o.Person, "as", "", "your user `NAME` in a new cluster (default: your user name on this computer)")
 	flags.StringVar(&o.KeyFile, "recovery-key-file", "", "write the recovery key of a new cluster to this new `FILE` (default: a file next to your saved login)")
 	_ = cmd.MarkFlagFilename("recovery-key-file")

@@ -107,7 +107,7 @@ func selfNode(cfg Config, id *mesh.Identity, at announceAndListenHosts, announce
 	if runtime := workingContainerRuntime(cfg, announced); runtime != "" {
 		n.Attributes[state.AttrRuntime] = runtime
 	}
-	if cfg.CloseNodePorts {
+	if cfg.CloseNodePorts != nil && *cfg.CloseNodePorts {
 		n.Attributes[diff.AttrClosesNodePorts] = "yes"
 	}
 	if at.listen != at.announce {

@@ -53,8 +53,9 @@ type Config struct {
 	Log        *slog.Logger // default: to standard error
 	// IngressAddress is the only IP address on which ingresses are served; default: all.
 	IngressAddress string
-	// CloseNodePorts keeps containers from the ports of the machine's own programs, except through host-gateway.
-	CloseNodePorts bool
+	// CloseNodePorts keeps containers from the ports of the machine's own programs, except through host-gateway. If it is nil, they are
+	// closed while the machine has an active firewall.
+	CloseNodePorts *bool
 
 	// CheckImages asks registries for newer images when the dashboard requests that. It is optional.
 	CheckImages server.ImageChecker
@@ -96,7 +97,7 @@ type configFile struct {
 	IngressHTTPSPort  int               `hcl:"ingress_https_port,optional"`
 	IngressAddress    string            `hcl:"ingress_address,optional"`
 	AllowUpstreams    []string          `hcl:"allow_upstreams,optional"`
-	CloseNodePorts    bool              `hcl:"close_node_ports,optional"`
+	CloseNodePorts    *bool             `hcl:"close_node_ports,optional"`
 }
 
 // ErrTokenFile means that only the token_file of a configuration could not be read. LoadConfig returns the rest with it.

@@ -41,7 +41,7 @@ allow_capabilities = ["NET_RAW"]
 allow_paths = ["/media"]
 `))
 	want := Config{Dir: "/srv/isonomia", Bind: "0.0.0.0:7000", Advertise: "10.0.0.1:7000", Name: "m1", Join: []string{"10.0.0.2:7000", "m3:7000"},
-		Token: "iso1.secret", Attributes: map[string]string{"zone": "a", "disk": "ssd"}, Allowed: rights.Allowed{Root: true, Capabilities: []string{"NET_RAW"}, Paths: []string{"/media"}}, LogFormat: "json", CloseNodePorts: true}
+		Token: "iso1.secret", Attributes: map[string]string{"zone": "a", "disk": "ssd"}, Allowed: rights.Allowed{Root: true, Capabilities: []string{"NET_RAW"}, Paths: []string{"/media"}}, LogFormat: "json", CloseNodePorts: new(true)}
 	if diff := cmp.Diff(want, got, cmpopts.IgnoreUnexported(Config{})); err != nil || diff != "" {
 		t.Errorf("%v\n%s", err, diff)
 	}

@@ -25,9 +25,6 @@ func FindAgent(dir string) doctor.Process {
 	return machine.FindAgent(paths(dir).socket(), paths(dir).lock())
 }
 
-// ActiveFirewall returns the name of a firewall that drops this machine's incoming connections by default, or "".
-func ActiveFirewall(ctx context.Context) string { return machine.ActiveFirewall(ctx) }
-
 // Examine runs the checks of "isonomia doctor" for an agent with this configuration, including connections to its peers and to further HOST:PORTs. An
 // agent may be running. Without cfg.Bind, it tests the port that the node used last.
 func Examine(ctx context.Context, cfg Config, further []string) doctor.Observed {
@@ -52,7 +49,7 @@ func Examine(ctx context.Context, cfg Config, further []string) doctor.Observed 
 			n.Machine = machine.TryKernel(n.Agent.PID)
 			n.Disk = machine.TryDisk(ctx, cfg.Dir, n.Machine)
 		})
-		local.Go(func() { n.ActiveFirewall = ActiveFirewall(ctx) })
+		local.Go(func() { n.ActiveFirewall = machine.ActiveFirewall(ctx) })
 		if n.Member, n.Left = machine.Exists(dir.cluster()), machine.Exists(dir.join(leftFile)); n.Member {
 			as, n.IdentityErr = dir.loadPeerProber()
 			local.Go(func() { n.Keeper = machine.AskKeeper(ctx, cfg.Dir) })

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 
+	"github.com/isonomia-mesh/isonomia/node/monitor/machine"
 	"github.com/isonomia-mesh/isonomia/node/net/forward"
 	"github.com/isonomia-mesh/isonomia/node/net/network"
 	"github.com/isonomia-mesh/isonomia/node/net/proxy"
@@ -23,7 +24,18 @@ func (n *Node) openNetwork(context.Context) error {
 	}
 	address, _ := netip.ParseAddr(n.cfg.IngressAddress) // the zero address if none is configured
 	n.network = network.New(network.Config{Dir: n.cfg.Dir, Node: n.id.ID, Bind: n.cfg.Bind, Ports: n.cfg.Ingress, Address: address.Unmap(), Credentials: credentials,
-		Keeper: n.keeper, Relay: n.relay, Secret: n.vault.IngressValue, Log: n.log, CloseNodePorts: n.cfg.CloseNodePorts})
+		Keeper: n.keeper, Relay: n.relay, Secret: n.vault.IngressValue, Log: n.log})
+	return nil
+}
+
+// decideNodePorts closes the machine's own ports to containers while a firewall is active, unless the configuration decides.
+func (n *Node) decideNodePorts(ctx context.Context) error {
+	if forced := n.cfg.CloseNodePorts; forced != nil {
+		n.network.SetCloseNodePorts(*forced)
+	} else {
+		machine.WatchFirewall(ctx, n.network.SetCloseNodePorts)
+	}
+	<-ctx.Done()
 	return nil
 }
 

@@ -439,6 +439,7 @@ func (n *Node) serve(told context.Context) error {
 		run(n.content.Run)
 		return n.journal.Keep(ctx, n.fsm, n.log)
 	})
+	run(n.decideNodePorts)
 	run(n.leaveLoop)
 	run(n.rebuild.Run)
 	run(n.leader.Run)

@@ -79,7 +79,7 @@ func TestImageWithReplicasAdmitsOnlyItsNetworks_Long(t *testing.T) {
   db: {image: ./postgres.tar, environment: {POSTGRES_USER: shop, POSTGRES_PASSWORD_FILE: /run/secrets/pw}, secrets: [pw],
     volumes: ["data:/var/lib/postgresql/data", "./init:/docker-entrypoint-initdb.d"], `+withReplica+`}
 volumes: {data: }
-networks: {front: }
+networks: {front: , default: {internal: true}}
 secrets: {pw: {environment: PASSWORD}}
 `))
 	primary := c.NodeNamed(p.awaitPair(""))
@@ -103,4 +103,6 @@ secrets: {pw: {environment: PASSWORD}}
 			t.Errorf("a program of %s connects", n.Name)
 		}
 	}
+	leaveNetwork := fmt.Sprintf(`COPY t TO PROGRAM 'case $(psql -h %s -p 7878 2>&1) in *"not permitted"*) ;; *) exit 1; esac'`, primary.Address())
+	deployed(t, p.cli("exec", "app", "--", "psql", "-c", leaveNetwork, "postgres://shop@db"))
 }

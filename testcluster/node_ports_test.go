@@ -76,7 +76,7 @@ type portsScene struct {
 
 // TestServicesAreNotTheirNode_Long: a service does not pass for its node at an ingress, and a node can close its own ports to containers.
 func TestServicesAreNotTheirNode_Long(t *testing.T) {
-	needs(t, "/usr/*bin/runc", "/bin/busybox", "/usr/bin/curl", "/usr/bin/python3")
+	needs(t, "/usr/*bin/runc", "/bin/busybox", "/usr/bin/curl", "/usr/bin/python3", "/usr/sbin/nft")
 	c, dir := real(t, 2), t.TempDir()
 	makeImage(t, isolationImage, dir)
 	s := portsScene{T: t, c: c, n: c.Node(0), other: c.Node(1), image: map[string]string{"image.tar": filepath.Join(dir, "image.tar")}}
@@ -153,6 +153,11 @@ func (s portsScene) checkNodePorts() {
 	s.serve("0.0.0.0", "5000", "80") // the ingress has that port for TCP
 	s.awaitAppReachesMachine(true)
 	says(s.T, s.busybox("blog", "app", "touch", "/tmp/same-container"), 0)
+	says(s.T, s.n.Exec(s.Context(), "/usr/sbin/nft", "add table inet own; add chain inet own input { type filter hook input priority 0; }; add rule inet own input iif != lo tcp dport 5000 drop"), 0)
+	s.awaitAppReachesMachine(false)
+	s.n.Restart(WithArgs("--close-node-ports=false", "--allow-root"))
+	s.awaitAppReachesMachine(true)
+	says(s.T, s.n.Exec(s.Context(), "/usr/sbin/nft", "delete table inet own"), 0)
 	closing := WithArgs("--close-node-ports", "--allow-root")
 	s.n.Restart(closing)
 	s.awaitAppReachesMachine(false)

@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/activate/net/sockhook"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 const (
@@ -34,7 +35,7 @@ type routingTableChunk struct {
 // restart of the agent, but not of the keeper. A keeper that cannot redirect ignores it.
 func (c *Client) SetNetwork(ctx context.Context, table routing.Table, frontPort, dnsPort int) error {
 	t := sockhook.Table{Redirects: table.Redirects, Closed: table.Closed, Open: publicPorts(table), FrontPort: frontPort, DNSPort: dnsPort, Internal: table.Internal}
-	t.CloseNodePorts = table.CloseNodePorts
+	t.CloseNodePorts, t.ImageServers = table.CloseNodePorts, table.ImageServers
 	t.Presences = table.LivePresences()
 	t.Node, t.Hosts, t.Refused = table.Node, table.Hosts, map[routing.RouteID]bool{}
 	for _, route := range table.Routes {
@@ -162,6 +163,7 @@ func (k *keeper) removeNetworkRules(in *instance) {
 
 func (s Spec) socketHookRules() sockhook.Start {
 	st := sockhook.Start{System: s.System, Closed: slices.Clone(s.Closed), CloseAll: s.Root != nil && !s.Launch.Container.HostNetwork, Exempt: s.OwnNetwork, ServicesOnly: s.ServicesOnly}
+	st.Name = state.FullName(s.System, s.Service)
 	floating := s.Floating
 	if s.System == "" { // this spec has passed through an earlier release, in which sockets handed to the program may have the declared port numbers
 		st.System, floating = filepath.Base(s.LogDir), s.Launch.Sockets == ""

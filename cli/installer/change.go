@@ -51,8 +51,8 @@ func (i *installer) runSteps(ctx context.Context, req provision.Request) (err er
 			err = i.installProgram(ctx)
 		case provision.StepConfigure:
 			err = i.writeConfiguration(ctx)
-		case provision.StepCloseNodePorts:
-			err = i.enableCloseNodePortsSetting()
+		case provision.StepCloseNodePorts, provision.StepOpenNodePorts:
+			err = i.writeCloseNodePortsSetting(step == provision.StepCloseNodePorts)
 		case provision.StepBootstrap, provision.StepJoin:
 			err = i.prepareFirstStart(ctx, step, req)
 		case provision.StepStart:
@@ -165,12 +165,12 @@ func (i *installer) writeConfiguration(ctx context.Context) error {
 	return i.writeFileWithUndo(unitFile, strings.NewReader(printed), 0o644)
 }
 
-func (i *installer) enableCloseNodePortsSetting() error {
+func (i *installer) writeCloseNodePortsSetting(closed bool) error {
 	text, err := textfile.ReadFile(configFile, textfile.MaxSetting)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return i.writeFileWithUndo(configFile, strings.NewReader(string(text)+"\nclose_node_ports = true\n"), 0o644)
+	return i.writeFileWithUndo(configFile, strings.NewReader(fmt.Sprintf("%s\nclose_node_ports = %t\n", text, closed)), 0o644)
 }
 
 // prepareFirstStart runs "agent --prepare", so that the agent's next start creates or joins a cluster.

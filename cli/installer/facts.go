@@ -76,7 +76,7 @@ func (i *installer) inspectMachine(ctx context.Context) (f provision.Facts, err 
 		return f, err
 	}
 	if f.Cluster == "" {
-		f.Firewall, f.PortsUnset = node.ActiveFirewall(ctx), i.isCloseNodePortsUnset(f.HasUnit)
+		f.PortsUnset = i.isCloseNodePortsUnset(f.HasUnit)
 	}
 	err = i.resolveNameAndAddress(&f)
 	i.facts, i.pid = f, agent.PID
@@ -87,7 +87,7 @@ var closeNodePortsPattern = regexp.MustCompile(`(?m)^\s*close_node_ports\s*=`)
 
 func (i *installer) isCloseNodePortsUnset(hasUnit bool) bool {
 	text, _ := textfile.ReadFile(configFile, textfile.MaxSetting) // treat a missing file as empty
-	return !i.cfg.CloseNodePorts && !closeNodePortsPattern.Match(text) && (!hasUnit || i.file == configFile)
+	return i.cfg.CloseNodePorts == nil && !closeNodePortsPattern.Match(text) && (!hasUnit || i.file == configFile)
 }
 
 func executableOfProcess(pid int) string { return fmt.Sprintf("/proc/%d/exe", pid) }

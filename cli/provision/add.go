@@ -24,7 +24,7 @@ type AddOptions struct {
 	Person  string   // the admin's user name, if a new cluster is created
 	KeyFile string   // where to store a new cluster's recovery key; by default in Dir
 
-	// CloseNodePorts sets close_node_ports on new nodes. If it is nil, the setting is enabled on machines with an active firewall.
+	// CloseNodePorts sets close_node_ports on new nodes. If it is nil, each node follows its firewall.
 	CloseNodePorts *bool
 
 	Packages []string // packages of the Linux distribution to install on all machines

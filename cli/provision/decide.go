@@ -62,22 +62,18 @@ func stepsToAddMachine(m *machine, earlier []*machine, c clusterInfo) (steps []S
 	return steps, nil
 }
 
-// withCloseNodePortsStep adds StepCloseNodePorts for a new node if the user chose it, or, if choice is nil, if the machine has an active firewall. note is a
-// message for the user, or "".
+// withCloseNodePortsStep adds the step that writes the user's choice of close_node_ports on a new node. note is a message for the user, or "".
 func withCloseNodePortsStep(steps []Step, f Facts, choice *bool) (_ []Step, note string) {
-	const effect = "containers will reach this machine's own ports only through host-gateway"
-	chosen, declined := choice != nil && *choice, choice != nil && !*choice
+	step := StepOpenNodePorts
 	switch {
-	case declined || !chosen && f.Firewall == "":
+	case choice == nil:
 		return steps, ""
 	case f.Cluster != "" || !f.PortsUnset:
 		return steps, "the node's setting close_node_ports stays as it is; to change it, edit the agent's configuration on that machine, and restart the agent"
-	case chosen:
-		note = effect
-	default:
-		note = fmt.Sprintf("the firewall (%s) is active, so %s; --close-node-ports=false leaves those ports open", f.Firewall, effect)
+	case *choice:
+		step, note = StepCloseNodePorts, "containers will reach this machine's own ports only through host-gateway"
 	}
-	return slices.Insert(steps, slices.Index(steps, StepConfigure)+1, StepCloseNodePorts), note
+	return slices.Insert(steps, slices.Index(steps, StepConfigure)+1, step), note
 }
 
 func checkMayJoin(f Facts, c clusterInfo) error {

@@ -129,9 +129,8 @@ func TestOnlyNewNodesCloseTheirPorts(t *testing.T) {
 	}{
 		{Facts{PortsUnset: true}, nil, open, ""},
 		{Facts{PortsUnset: true}, new(true), closed, "host-gateway"},
-		{Facts{PortsUnset: true, Firewall: "ufw"}, nil, closed, "--close-node-ports=false"},
-		{Facts{PortsUnset: true, Firewall: "ufw"}, new(false), open, ""},
-		{Facts{Firewall: "ufw"}, nil, open, "stays as it is"},
+		{Facts{PortsUnset: true}, new(false), "configure, open_node_ports, join", ""},
+		{Facts{}, new(false), open, "stays as it is"},
 		{Facts{Cluster: "c"}, new(true), open, "stays as it is"},
 	} {
 		steps, note := withCloseNodePortsStep([]Step{StepConfigure, StepJoin}, c.facts, c.choice)

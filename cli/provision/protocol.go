@@ -45,6 +45,7 @@ const (
 	StepInstall        Step = "install"
 	StepConfigure      Step = "configure"
 	StepCloseNodePorts Step = "close_node_ports"
+	StepOpenNodePorts  Step = "open_node_ports"
 	StepBootstrap      Step = "bootstrap"
 	StepJoin           Step = "join"
 	StepStart          Step = "start"
@@ -119,14 +120,13 @@ type Facts struct {
 	ByHand        bool `json:"by_hand"`        // the running agent was not started by the systemd unit
 	StopsServices bool `json:"stops_services"` // restarting the agent would stop or move the node's services
 
-	// Installers of earlier releases leave Maintains, PackageManager, LacksRuntime, KeepData, Firewall and PortsUnset empty.
+	// Installers of earlier releases leave Maintains, PackageManager, LacksRuntime, KeepData and PortsUnset empty.
 	Maintains      bool   `json:"maintains"`       // the installer supports OpPackages and OpUninstall
 	PackageManager string `json:"package_manager"` // apt-get or dnf; empty if the machine has neither
 	LacksRuntime   bool   `json:"lacks_runtime"`   // the machine has no container runtime
 	KeepData       string `json:"keep_data"`       // why Dir must not be deleted; empty if it may be
-	// Firewall and PortsUnset are set only for a machine that is not yet a member.
-	Firewall   string `json:"firewall"`    // the name of the active firewall, or ""
-	PortsUnset bool   `json:"ports_unset"` // close_node_ports is not set, and the agent would read it from the default configuration file
+	// PortsUnset is set only for a machine that is not yet a member.
+	PortsUnset bool `json:"ports_unset"` // close_node_ports is not set, and the agent would read it from the default configuration file
 
 	Offered   Program `json:"offered"`
 	Installed Program `json:"installed"`

@@ -14,5 +14,5 @@
 # allow_host_network = true
 # allow_privileged   = true
 
-# A firewall does not keep containers from this machine's own servers. This setting does:
+# Containers cannot reach this machine's own servers while a firewall is active. To decide it yourself, write true or false:
 # close_node_ports = true

@@ -68,7 +68,7 @@ func (p *parser) setPostgresImagePort(d *serviceDecl) {
 			p.rep.fail(port.Range, "Remove the IP address: the port is opened at the address of whichever node runs the primary.", "service %q has replicas, and cannot stay at the fixed address %s", d.Name, at)
 		}
 	}
-	d.Network.Publish, d.Network.Internal = nil, false
+	d.Network.Publish = nil
 }
 
 // mergeVolumesIntoDBServers removes from the model each shared volume whose data a replicated database server manages itself.

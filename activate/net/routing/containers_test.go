@@ -54,3 +54,20 @@ func TestNeighboursTakeNoName(t *testing.T) {
 		t.Error(blog.Abroad)
 	}
 }
+
+func TestInternalContainersReachNoPublicPortOfOtherNetworks(t *testing.T) {
+	t.Parallel()
+	of := func(system, name string, network state.Network) serviceInstances {
+		r := &state.Instance{}
+		r.System, r.Service, r.Spec.Launch.Container.Enabled, r.Network = system, name, true, &network
+		return serviceInstances{system, name, []*state.Instance{r}}
+	}
+	web := of("blog", "web", state.Network{Closed: []string{"admin", "metrics"}, Allow: map[string][]string{"metrics": {"shop"}}})
+	var b routingTableBuilder
+	b.collectContainerNetworks([]serviceInstances{web, of("shop", "api", state.Network{}), of("shop", "inner", state.Network{Internal: true})})
+	for port, want := range map[string][]string{"http": {"inner.shop.internal"}, "metrics": nil} {
+		if got := b.containersDeniedAccess(web.instances, port); !slices.Equal(got, want) {
+			t.Errorf("%s: %v", port, got)
+		}
+	}
+}

@@ -31,3 +31,18 @@ func ResolverAddress(system string) netip.Addr {
 	sum := sha256.Sum256([]byte(system))
 	return netip.AddrFrom4([4]byte{127, 64 | sum[0]>>2, sum[1], sum[2]})
 }
+
+// internalResolverBits are set in the second byte of every InternalResolverAddress.
+const internalResolverBits = 0xc0
+
+// InternalResolverAddress returns the address in 127.192.0.0/10 at which the proxy receives the DNS queries of a system's internal containers.
+func InternalResolverAddress(system string) netip.Addr {
+	b := ResolverAddress(system).As4()
+	b[1] |= internalResolverBits
+	return netip.AddrFrom4(b)
+}
+
+// ForwardsQueries reports whether the DNS queries that arrive at a local address may be sent on to other name servers.
+func ForwardsQueries(local netip.Addr) bool {
+	return !local.Is4() || local.As4()[1]&internalResolverBits != internalResolverBits
+}

@@ -21,7 +21,11 @@ func (b *routingTableBuilder) collectContainerNetworks(services []serviceInstanc
 				b.members[name] = addToSortedSet(b.members[name], v.system)
 			}
 		}
-		here := filterInstances(containers, func(r *state.Instance) bool { return r.Node == b.local.Node })
+		if slices.ContainsFunc(containers, func(r *state.Instance) bool { return r.IsImageServer() }) {
+			b.table.ImageServers = append(b.table.ImageServers, state.FullName(v.system, v.name))
+		}
+		// The replicas of a database image are no instances, and may run on any node.
+		here := filterInstances(containers, func(r *state.Instance) bool { return r.Node == b.local.Node || r.IsImageServer() })
 		if len(here) > 0 && !slices.ContainsFunc(here, func(r *state.Instance) bool { return !r.IsInternal() }) {
 			b.table.Internal = append(b.table.Internal, state.FullName(v.system, v.name))
 		}
@@ -60,17 +64,24 @@ func (b *routingTableBuilder) systemsSharingNetwork(system, service string) (oth
 }
 
 // containersDeniedAccess returns the full names of the containers that must not connect to a service's port because they share no network with it. It
-// considers the service's own system, and the systems that only a shared network admits to the port.
+// considers the service's own system, the systems that only a shared network admits to the port, and the internal containers of all systems.
 func (b *routingTableBuilder) containersDeniedAccess(instances []*state.Instance, port string) (names []string) {
-	system, service := instances[0].System, instances[0].Service
-	own := b.networks[system][service]
-	guests := slices.DeleteFunc(b.systemsSharingNetwork(system, service), func(guest string) bool {
-		return port != AnyPort && slices.ContainsFunc(instances, func(r *state.Instance) bool { return Systems(r.Admitted(port)).Admit(guest) })
-	})
-	for _, system := range append(guests, system) {
-		for other, networks := range b.networks[system] {
-			if len(own) > 0 && !slices.ContainsFunc(networks, func(n string) bool { return slices.Contains(own, n) }) {
-				names = append(names, state.FullName(system, other))
+	own := b.networks[instances[0].System][instances[0].Service]
+	if len(own) == 0 {
+		return nil
+	}
+	neighbours := b.systemsSharingNetwork(instances[0].System, instances[0].Service)
+	for system, services := range b.networks {
+		isNamed := slices.ContainsFunc(instances, func(r *state.Instance) bool { return slices.Contains(r.Admitted(port), system) })
+		isPublic := port != AnyPort && slices.ContainsFunc(instances, func(r *state.Instance) bool { return !r.Closes(port) })
+		needsNetwork := system == instances[0].System || !isNamed && !isPublic && slices.Contains(neighbours, system)
+		if !needsNetwork && (isNamed || !isPublic || len(b.table.Internal) == 0) {
+			continue
+		}
+		for service, networks := range services {
+			name := state.FullName(system, service)
+			if (needsNetwork || b.isInternal(name)) && !slices.ContainsFunc(networks, func(n string) bool { return slices.Contains(own, n) }) {
+				names = append(names, name)
 			}
 		}
 	}
@@ -78,15 +89,21 @@ func (b *routingTableBuilder) containersDeniedAccess(instances []*state.Instance
 	return names
 }
 
-// containersDeniedDatabaseAccess returns the containers that must not connect to the real addresses of a replicated database image, which has one
-// port. It returns nil for other services.
-func (b *routingTableBuilder) containersDeniedDatabaseAccess(instances []*state.Instance) []string {
-	for _, r := range instances {
-		if ports := state.SortedKeys(r.Spec.Ports); r.IsImageServer() && len(ports) > 0 {
-			return b.containersDeniedAccess([]*state.Instance{r}, ports[0])
+func (b *routingTableBuilder) isInternal(name string) bool {
+	return slices.Contains(b.table.Internal, name)
+}
+
+// containersDeniedAt returns the containers that must not connect to a closed port number of this node. Several services hold one number if they
+// use different protocols, or during a deployment. A container is then admitted if one of them admits it.
+func (b *routingTableBuilder) containersDeniedAt(holders []*state.Instance, port func(*state.Instance) string) (names []string) {
+	for i, r := range holders {
+		denied := b.containersDeniedAccess([]*state.Instance{r}, port(r))
+		if i == 0 {
+			names = denied
 		}
+		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !slices.Contains(denied, name) })
 	}
-	return nil
+	return names
 }
 
 // addCrossSystemNames makes a service's short names resolve in the other systems that share a network with it, unless they are ambiguous there.

@@ -43,6 +43,10 @@ func (b *routingTableBuilder) claimRedirect(redirect Redirect, host netip.Addr, 
 // addRedirects redirects the ports of a virtual address to a route. For a route to a single node, it also redirects the instances' real address.
 func (b *routingTableBuilder) addRedirects(virtual netip.Addr, route Route, instances []*state.Instance) {
 	redirect := Redirect{Route: route.ID, Systems: route.Systems, Direct: b.proxyBypassAddress(route, instances), Apart: b.containersDeniedAccess(instances, route.Port)}
+	atRealAddress := redirect
+	if len(route.Systems) == 0 { // as under Docker, a public port is open at its node's address to every container that can leave its networks
+		atRealAddress.Apart = slices.DeleteFunc(slices.Clone(redirect.Apart), func(name string) bool { return !b.isInternal(name) })
+	}
 	for _, r := range instances {
 		var by redirectPriority
 		if !r.Obsolete {
@@ -67,7 +71,7 @@ func (b *routingTableBuilder) addRedirects(virtual netip.Addr, route Route, inst
 			// same machine, which accepts direct connections only from that node's own services.
 			stays := host.IsLoopback() || slices.Contains(b.resolveHost(b.s.ListenHost(b.local.Node)), host)
 			if !stays || r.Node != b.local.Node && r.Closes(route.Port) {
-				b.claimRedirect(redirect, host, r.Spec.Ports[route.Port], by)
+				b.claimRedirect(atRealAddress, host, r.Spec.Ports[route.Port], by)
 			}
 		}
 	}
@@ -129,8 +133,9 @@ func (b *routingTableBuilder) addClosedPorts() {
 		}
 	}
 	for _, at := range slices.SortedFunc(maps.Keys(holders), func(x, y address) int { return cmp.Or(x.port-y.port, cmp.Compare(x.host, y.host)) }) {
-		if systems := b.systemsAllowedToConnect(holders[at], func(r *state.Instance) string { return state.PortName(*r, at.port) }); systems != nil {
-			b.table.Closed = append(b.table.Closed, ClosedPort{Host: at.host, Port: at.port, Systems: systems, Apart: b.containersDeniedDatabaseAccess(holders[at])})
+		name := func(r *state.Instance) string { return state.PortName(*r, at.port) }
+		if systems := b.systemsAllowedToConnect(holders[at], name); systems != nil {
+			b.table.Closed = append(b.table.Closed, ClosedPort{Host: at.host, Port: at.port, Systems: systems, Apart: b.containersDeniedAt(holders[at], name)})
 		}
 	}
 }

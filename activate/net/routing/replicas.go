@@ -107,8 +107,16 @@ func (b *routingTableBuilder) addClosedReplicaPorts() {
 			systems = b.table.Routes[i].Systems
 		}
 		if systems != nil {
-			apart := b.containersDeniedDatabaseAccess(b.serverInstancesOn(component, all.Primary))
+			apart := b.containersDeniedAt(b.serverInstancesOn(component, all.Primary), onlyPortName)
 			b.table.Closed = append(b.table.Closed, ClosedPort{Host: b.s.ListenHost(b.local.Node), Port: replica.Port, Systems: systems, Apart: apart})
 		}
 	}
+}
+
+// onlyPortName returns the name of the one port that a replicated server has.
+func onlyPortName(r *state.Instance) string {
+	for name := range r.Spec.Ports {
+		return name
+	}
+	return ""
 }

@@ -24,6 +24,8 @@ type Table struct {
 	Hosts map[string][]netip.Addr `json:"hosts,omitempty"`
 	// Internal has the full names of this node's containers that may connect only to other services, and not to the outside.
 	Internal []string `json:"internal,omitempty"`
+	// ImageServers has the full names of the replicated database images. They run in the node's network, but Internal and Apart apply to them.
+	ImageServers []string `json:"image_servers,omitempty"`
 	// Presences say where the service behind each virtual address runs, for answering pings. They are set only on a node that runs containers.
 	Presences []Presence `json:"presences,omitempty"`
 	// Hairpins resolve a system's public host names, for its own services, to a node that serves those hosts. They have real IP addresses and no Full
@@ -33,7 +35,7 @@ type Table struct {
 	Mirrors map[string]string `json:"mirrors,omitempty"`
 	// HasMirror means that this node stores one of the two copies of a mirrored disk.
 	HasMirror bool `json:"has_mirror,omitempty"`
-	// CloseNodePorts blocks containers from connecting to the machine's own programs. The agent sets it from its configuration.
+	// CloseNodePorts blocks containers from connecting to the machine's own programs. The agent sets it, from its configuration or the firewall.
 	CloseNodePorts bool `json:"close_node_ports,omitempty"`
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/cilium/ebpf/asm"
 
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
+	"github.com/isonomia-mesh/isonomia/internal/net/localsock"
 )
 
 // The keeper (process supervisor) opens the connections of containers, so this file applies the rules to them in Go instead of in BPF.
@@ -34,19 +35,37 @@ func (h *Hooks) Route(system, caller string, asked netip.AddrPort) (w Way, allow
 	defer h.mu.Unlock()
 	own := h.stamps.stampForSystem(system)
 	w = Way{To: asked, Priority: int(own)}
+	isInternal := slices.Contains(h.internal, caller)
 	for _, at := range []netip.AddrPort{asked, netip.AddrPortFrom(asked.Addr(), 0)} {
 		for _, by := range []systemStamp{own, 0} {
 			k := destinationKey(at)
 			k.Stamp = by
 			if v, found := h.written[k]; found {
 				w.Instances, w.To = h.containers[at].Instances, v.redirectDestination(system, asked)
+				if v.Action == actionRedirectDNS && isInternal {
+					w.To = netip.AddrPortFrom(routing.InternalResolverAddress(system), w.To.Port())
+				}
 				w.Redirected = w.To != asked
 				w.Front = w.To.Addr().IsLoopback() && h.written[ruleKey{Kind: ruleKindTablePort, Port: v.Port}].Action == actionCheckProxyRules
-				return w, v.Action != actionDeny && !slices.Contains(h.containers[at].Apart, caller)
+				return w, v.Action != actionDeny && !slices.Contains(h.containers[at].Apart, caller) && (w.Redirected || !h.isClosedTo(caller, asked))
 			}
 		}
 	}
-	return w, !slices.Contains(h.internal, caller) && !slices.Contains(h.containers[asked].Apart, caller)
+	return w, !isInternal && !h.isClosedTo(caller, asked)
+}
+
+// anyNodeAddress returns the key of Hooks.containers for a closed port, which is closed at all addresses of the node.
+func anyNodeAddress(port uint16) netip.AddrPort {
+	return netip.AddrPortFrom(netip.IPv4Unspecified(), port)
+}
+
+// isClosedTo reports whether a real address leads to a port of this node that does not admit the calling container. The caller must hold h.mu.
+func (h *Hooks) isClosedTo(caller string, to netip.AddrPort) bool {
+	if !slices.Contains(h.containers[anyNodeAddress(to.Port())].Apart, caller) {
+		return false
+	}
+	local, err := localsock.IsLocal(to.Addr())
+	return local || err != nil
 }
 
 // redirectDestination returns the destination to which the rule redirects asked. It mirrors the BPF code of rewriteDestination.
@@ -67,15 +86,8 @@ func (v ruleValue) redirectDestination(system string, asked netip.AddrPort) neti
 func (t Table) containerRedirects() map[netip.AddrPort]routing.Redirect {
 	all := map[netip.AddrPort]routing.Redirect{}
 	for _, c := range t.Closed {
-		if len(c.Apart) == 0 {
-			continue
-		}
-		hosts := t.Hosts[t.Node] // used if c.Host is a DNS name and not an IP address
-		if host, err := netip.ParseAddr(c.Host); err == nil {
-			hosts = []netip.Addr{host}
-		}
-		for _, host := range hosts {
-			all[netip.AddrPortFrom(host, uint16(c.Port))] = routing.Redirect{Apart: c.Apart}
+		if len(c.Apart) > 0 {
+			all[anyNodeAddress(uint16(c.Port))] = routing.Redirect{Apart: c.Apart}
 		}
 	}
 	for _, r := range t.Redirects {

@@ -235,7 +235,7 @@ func (h *Hooks) Adopt(kept Kept) error {
 	var v ruleValue
 	entries := h.kernel.rules.Iterate()
 	for entries.Next(&at, &v) {
-		if at.Kind != ruleKindCgroup && at.Kind != ruleKindCgroupPort {
+		if !at.Kind.belongsToStart() {
 			h.written[at] = v
 		}
 	}

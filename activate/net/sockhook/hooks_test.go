@@ -121,6 +121,33 @@ func TestServicesOnly(t *testing.T) {
 	l.as(machine).reaches(db, true, notInTable)
 }
 
+func TestImageServersStayInTheirNetworks(t *testing.T) {
+	l, table := shopLab(t), shopTable()
+	l.start("db", Start{System: "shop", Name: "db", CloseAll: true, Open: []int{8005}})
+	own, service := l.as("db").serve("127.0.0.1:8005"), l.as("shop").serve(localPort)
+	outside, local, nameServer := l.as(stranger).serve(":8006"), l.as(machine).serve("127.0.0.1:8007"), l.serve("127.0.0.53:53")
+	table.ImageServers = []string{"db"}
+	l.must(l.Set(table))
+	l.as("db").reaches(outside, true, "10.9.0.2:8006")
+
+	table.Internal = []string{"db"}
+	l.must(l.Set(table))
+	l.reaches(outside, false, "10.9.0.2:8006", "[fd09::2]:8006")
+	l.reaches(nameServer, false, "127.0.0.53:53")
+	l.fails("127.0.0.1:8007", unix.EPERM)
+	l.send(l.socket("udp", ":0"), "127.0.0.1:8007", local.udp, true)
+	l.reaches(own, true, "127.0.0.1:8005")
+	l.reaches(service, true, localPort)
+	l.as("shop").reaches(outside, true, "10.9.0.2:8006")
+
+	for i := range table.Closed {
+		table.Closed[i].Apart = []string{"db"}
+	}
+	table.Internal = nil
+	l.must(l.Set(table))
+	l.as("db").reaches(service, false, localPort)
+}
+
 func TestNameServer(t *testing.T) {
 	l := shopLab(t)
 	for _, system := range []string{"shop", "other"} {

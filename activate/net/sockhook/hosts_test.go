@@ -99,15 +99,18 @@ func TestRefusedRouteStillTakesDatagrams(t *testing.T) {
 }
 
 func TestRoutesOfContainers(t *testing.T) {
-	t.Parallel()
+	newLab(t) // gives this node the address 10.9.0.1
 	shop := routing.Systems{"shop"}
-	table := Table{Closed: []routing.ClosedPort{{Host: "192.0.2.1", Port: 80, Systems: shop, Apart: []string{"web"}}},
-		Redirects: []routing.Redirect{{From: netip.MustParseAddrPort("240.0.0.1:0"), Systems: shop, Slot: 3, FrontPort: 99, Apart: []string{"web"}}}}
+	table := Table{Closed: []routing.ClosedPort{{Host: "10.9.0.1", Port: 80, Systems: shop, Apart: []string{"web"}}, {Host: "n1.example", Port: 81, Systems: shop, Apart: []string{"web"}}},
+		Redirects: []routing.Redirect{{From: netip.MustParseAddrPort("240.0.0.1:0"), Systems: shop, Slot: 3, FrontPort: 99, Apart: []string{"web"}}}, DNSPort: 98}
 	h := New()
-	h.written, h.containers = table.toBPFRules(h.stamps), table.containerRedirects()
+	h.written, h.containers, h.internal = table.toBPFRules(h.stamps), table.containerRedirects(), []string{"inner"}
 	for _, c := range []struct{ system, caller, asked, want string }{
 		{"shop", "api", "240.0.0.1:258", "127.3.1.2:99"}, {"shop", "web", "240.0.0.1:258", ""}, {"blog", "api", "240.0.0.1:258", ""},
-		{"shop", "api", "192.0.2.1:80", "192.0.2.1:80"}, {"blog", "api", "192.0.2.1:80", ""}, {"shop", "web", "192.0.2.1:80", ""},
+		{"shop", "api", "10.9.0.1:80", "10.9.0.1:80"}, {"blog", "api", "10.9.0.1:80", ""}, {"shop", "web", "10.9.0.1:80", ""},
+		{"shop", "web", "10.9.0.1:81", ""}, {"shop", "web", "10.9.0.2:81", "10.9.0.2:81"}, {"shop", "inner", "10.9.0.2:81", ""},
+		{"shop", "api", containerNameServer.String(), routing.ResolverAddress("shop").String() + ":98"},
+		{"shop", "inner", containerNameServer.String(), routing.InternalResolverAddress("shop").String() + ":98"},
 	} {
 		if way, ok := h.Route(c.system, c.caller, netip.MustParseAddrPort(c.asked)); ok != (c.want != "") || ok && way.To.String() != c.want {
 			t.Errorf("%v: %v, %v", c, way.To, ok)

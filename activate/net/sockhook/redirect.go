@@ -81,6 +81,7 @@ func (f ipFamily) emitIdentifyCaller(p *bpfBuilder) {
 // emitRedirectLookup emits code that puts the requested address's redirect in targetRuleReg, or else rejects the call or jumps to unchanged.
 func (p *bpfBuilder) emitRedirectLookup(unchanged string) {
 	p.rejectDirectProxyAccess()
+	p.rejectOutsideNetworks()
 	p.copyWords(stackReg, stackRuleKeyOffset, stackReg, stackRequestedOffset, keySize)
 	find := func() {
 		p.copyField(stackReg, stackRuleKeyOffset+keyStampOffset, callerRuleReg, valueStampOffset, asm.Word)

@@ -27,7 +27,8 @@ type Table struct {
 	Hosts   map[string][]netip.Addr  `json:"hosts,omitempty"`
 	Refused map[routing.RouteID]bool `json:"refused,omitempty"` // routes whose connect calls must fail; only for TCP, because a UDP socket would stay refused
 
-	// Internal and CloseNodePorts are copies of the fields with these names in routing.Table.
+	// Internal, ImageServers and CloseNodePorts are copies of the fields with these names in routing.Table.
+	ImageServers   []string `json:"image_servers,omitempty"`
 	Internal       []string `json:"internal,omitempty"`
 	CloseNodePorts bool     `json:"close_node_ports,omitempty"`
 
@@ -59,7 +60,8 @@ func (t Table) Check() error {
 // Start describes the network permissions of one run of a program, whose processes form one control group.
 type Start struct {
 	System string
-	Closed []int // ports that only System and the machine's own programs may reach, unless the Table says otherwise
+	Name   string // the service's full name
+	Closed []int  // ports that only System and the machine's own programs may reach, unless the Table says otherwise
 	// CloseAll restricts access, as Closed does, to every port that the processes bind, except the ports in Open.
 	CloseAll bool
 	Open     []int
@@ -72,13 +74,21 @@ type ruleKind uint16
 
 // The kinds of BPF rules, each with the key fields that it uses. A rule with Stamp 0 applies to all systems that have no rule of their own.
 const (
-	ruleKindCgroup       ruleKind = iota + 1 // key: a cgroup id in Addr. Says which system the processes belong to.
-	ruleKindCgroupPort                       // key: Port. Says whether a Start opens or closes this local port.
-	ruleKindTablePort                        // key: Port, Stamp. Says whether the Table opens or closes this local port.
-	ruleKindProxyAddress                     // key: Addr, Stamp, and Port for a routing slot. Says which systems may use this address of the proxy.
-	ruleKindDestination                      // key: Addr, Port (0 for all other ports), Stamp. Says where a connection goes.
-	ruleKindNodeAddress                      // key: IP family and byte offset in Port, a node's tag in Stamp. Holds four bytes of that node's IP address.
+	ruleKindCgroup             ruleKind = iota + 1 // key: a cgroup id in Addr. Says which system the processes belong to.
+	ruleKindCgroupPort                             // key: Port. Says whether a Start opens or closes this local port.
+	ruleKindTablePort                              // key: Port, Stamp. Says whether the Table opens or closes this local port.
+	ruleKindProxyAddress                           // key: Addr, Stamp, and Port for a routing slot. Says which systems may use this address of the proxy.
+	ruleKindDestination                            // key: Addr, Port (0 for all other ports), Stamp. Says where a connection goes.
+	ruleKindNodeAddress                            // key: IP family and byte offset in Port, a node's tag in Stamp. Holds four bytes of that node's IP address.
+	ruleKindCgroupService                          // key: a cgroup id in Addr. Says which service the processes of an image belong to.
+	ruleKindOwnPort                                // key: Port, a service's tag in Stamp. Says that the service itself listens there.
+	ruleKindServiceDestination                     // key: Addr, Port (0 for all other ports), a service's tag in Stamp. Says whether its networks let the service connect.
 )
+
+// belongsToStart reports whether the rules of this kind come from a Start, and not from the Table.
+func (k ruleKind) belongsToStart() bool {
+	return k == ruleKindCgroup || k == ruleKindCgroupPort || k == ruleKindCgroupService || k == ruleKindOwnPort
+}
 
 type ruleAction uint16
 
@@ -147,6 +157,7 @@ var connectionRefusedRule = ruleValue{Action: actionRedirect, Addr: [4]byte{127,
 func (t Table) toBPFRules(s systemStampTable) ruleSet {
 	all := ruleSet{}
 	t.addHostRules(all)
+	t.addImageServerRules(all)
 	only := func(systems routing.Systems, k ruleKey, v ruleValue) {
 		all[k] = ruleValue{Action: actionDeny}
 		for _, system := range systems {
@@ -234,6 +245,7 @@ func (st Start) toBPFRules(group uint64, s systemStampTable) ruleSet {
 		own.Port = servicesOnlyFlag
 	}
 	all := ruleSet{self: own}
+	st.addServiceRules(all, self)
 	for _, port := range st.Open {
 		all[ruleKey{Kind: ruleKindCgroupPort, Port: portBytes(port)}] = ruleValue{Action: actionAllow}
 	}

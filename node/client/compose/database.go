@@ -33,9 +33,6 @@ func (t *translator) writeDatabase(s *service) {
 			t.addWarning(s.at.withKeys(key), why+" Remove this key, or the replicas.", "%s has no effect on %s", key, s.Name)
 		}
 	}
-	if t.hasOnlyInternalNetworks(s) {
-		t.addWarning(s.at.withKeys("networks"), why+" To keep the server from connecting to the outside, use mirror: true instead of replicas.", "%s can connect to the outside, although its networks are internal", s.Name)
-	}
 }
 
 func (s *service) runsDatabase() bool {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -194,6 +195,9 @@ func (r *replicaLoop) primaryAddress(s *state.State) engine.Upstream {
 	if server, _ := reconcile.ReplicatedServer(s, r.component); server.Node == r.task.primary {
 		for _, port := range server.Spec.Ports {
 			up.Host, up.Port = s.AnnouncedHost(server.InstanceSpec), port
+		}
+		if _, err := netip.ParseAddr(up.Host); err != nil && server.IsInternal() && s.Nodes.At(r.cfg.Node).Redirects() { // an internal server cannot resolve the node's name
+			up.Host = state.VirtualAddress(state.FullName(server.System, s.NodeName(server.Node)+"."+server.Service)).String()
 		}
 	}
 	return up

@@ -144,9 +144,9 @@ func TestOpenNodePortsBehindAFirewallAreAdvice(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		firewall string
-		closed   bool
+		closed   *bool
 		want     Status
-	}{{"", false, ""}, {"ufw", false, Note}, {"ufw", true, OK}} {
+	}{{"", nil, ""}, {"ufw", new(false), Note}, {"ufw", nil, OK}, {"", new(true), OK}} {
 		o := sound()
 		o.Node.ActiveFirewall, o.Node.CloseNodePorts = c.firewall, c.closed
 		var got Status

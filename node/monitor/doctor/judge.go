@@ -98,14 +98,14 @@ const cannotManageServicesMessage = "No service can be started or stopped on thi
 
 func (j *checker) checkNodePortsAreClosed(n Node) {
 	switch {
-	case n.CloseNodePorts:
+	case n.CloseNodePorts == nil && n.ActiveFirewall != "", n.CloseNodePorts != nil && *n.CloseNodePorts:
 		j.addFindingf(CodeNodePorts, OK, "the ports of this machine's own programs are closed to containers")
 	case n.ActiveFirewall != "":
-		remedy := "isonomia agent --help  # restart the agent with --close-node-ports"
+		remedy := "isonomia agent --help  # restart the agent without --close-node-ports=false"
 		if n.File != "" {
-			remedy = "${EDITOR:-vi} " + shellword.Quote(n.File) + "  # set close_node_ports = true, and restart the agent"
+			remedy = "${EDITOR:-vi} " + shellword.Quote(n.File) + "  # remove close_node_ports = false, and restart the agent"
 		}
-		j.addFindingf(CodeNodePorts, Note, "the firewall (%s) does not apply to containers, and this node does not close its own ports to them", n.ActiveFirewall).
+		j.addFindingf(CodeNodePorts, Note, "the firewall (%s) does not apply to containers, because close_node_ports is false", n.ActiveFirewall).
 			setEffectAndRemedy("Containers can connect to this machine's own servers, also at ports that the firewall blocks.", remedy)
 	}
 }

@@ -33,7 +33,7 @@ type Node struct {
 	PortErr        error
 	PortTried      bool
 	Firewall       string // the program that manages the firewall, or "" if none is known
-	ActiveFirewall string // the firewall that drops incoming connections by default, or "" if none is found
+	ActiveFirewall string // the firewall that blocks incoming connections, or "" if none is found
 	Unit           bool   // systemd has a unit for the agent
 
 	Agent  Process
@@ -54,7 +54,7 @@ type Settings struct {
 	AllowDevices      []string `json:"allow_devices,omitempty"`
 	AllowHostNetwork  bool     `json:"allow_host_network,omitempty"`
 	AllowPrivileged   bool     `json:"allow_privileged,omitempty"`
-	CloseNodePorts    bool     `json:"close_node_ports,omitempty"`
+	CloseNodePorts    *bool    `json:"close_node_ports,omitempty"`
 }
 
 // Process describes the agent's process.

@@ -108,7 +108,7 @@ func (a *networkConfigApplier) apply(ctx context.Context, in desiredConfig) (sta
 		filesErr = a.publishRoutes(ctx)
 	}
 	shared := a.sharedPortSockets(in.state)
-	keeperErr := errors.Join(socketsErr, a.setKernelRedirectRules(ctx, shared), a.writeServiceNamesToHosts(ctx))
+	keeperErr := errors.Join(socketsErr, a.setKernelRedirectRules(ctx, shared, in.closeNodePorts), a.writeServiceNamesToHosts(ctx))
 	a.cfg.Relay.Follow(a.stored.Table, shared)
 
 	err := errors.Join(filesErr, keeperErr)
@@ -194,9 +194,9 @@ func (a *networkConfigApplier) sharedPortSockets(s *state.State) map[routing.Tar
 
 // setKernelRedirectRules sends the redirect rules to the kernel. It also blocks direct access to the proxy's sockets behind shared ports and the ports of moved
 // services, because clients must use the service's address.
-func (a *networkConfigApplier) setKernelRedirectRules(ctx context.Context, shared map[routing.Target]netip.AddrPort) error {
+func (a *networkConfigApplier) setKernelRedirectRules(ctx context.Context, shared map[routing.Target]netip.AddrPort, closeNodePorts bool) error {
 	r := kernelRules{a.stored.Table, a.socketPort(proxy.SocketFront), a.socketPort(proxy.SocketDNS)}
-	r.table.CloseNodePorts = a.cfg.CloseNodePorts
+	r.table.CloseNodePorts = closeNodePorts
 	r.table.Closed = slices.Clip(r.table.Closed)
 	for _, route := range r.table.Routes {
 		if at, ok := shared[route.Target]; ok {

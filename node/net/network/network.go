@@ -37,8 +37,6 @@ type Config struct {
 	Relay       Relay
 	Secret      func(s *state.State, system, name string) []byte
 	Log         *slog.Logger
-
-	CloseNodePorts bool // see routing.Table.CloseNodePorts
 }
 
 // Network keeps a node's network configuration in line with the State that its agent acts on.
@@ -49,6 +47,7 @@ type Network struct {
 	changed chan struct{} // signals that wanted has changed; capacity 1
 	awaited chan struct{} // signals that a caller is blocked in Await; capacity 1
 	ended   chan struct{}
+	decided chan struct{} // signals that SetCloseNodePorts has been called; capacity 1
 
 	mu      sync.Mutex // guards the fields below
 	wanted  desiredConfig
@@ -65,13 +64,15 @@ type desiredConfig struct {
 	ill      map[string]string
 	keeper   string // boot id of the keeper (process supervisor)
 	renewals int    // counts the calls of KeeperRenewed
+
+	closeNodePorts bool
 }
 
 // New returns a Network, which stays idle until Run is called.
 func New(cfg Config) *Network {
 	return &Network{cfg: cfg, files: newProxyFiles(proxy.Home(cfg.Dir), cfg.Credentials),
 		ports:   sync.OnceValue(func() Ports { return cfg.Ports.withDefaults(context.Background()) }),
-		changed: make(chan struct{}, 1), awaited: make(chan struct{}, 1), ended: make(chan struct{}), passed: make(chan struct{})}
+		changed: make(chan struct{}, 1), awaited: make(chan struct{}, 1), ended: make(chan struct{}), decided: make(chan struct{}, 1), passed: make(chan struct{})}
 }
 
 // Follow asks Run to apply a State. ill has the keys of the local instances that fail their health check. After a deployment or a restart of the
@@ -84,7 +85,7 @@ func (n *Network) Follow(ctx context.Context, s *state.State, ill map[string]str
 		s = before.state
 	}
 	if s != n.wanted.state || boot != n.wanted.keeper || !maps.EqualFunc(ill, n.wanted.ill, sameKeys) {
-		n.wanted = desiredConfig{n.wanted.version + 1, s, ill, boot, before.renewals}
+		n.wanted = desiredConfig{n.wanted.version + 1, s, ill, boot, before.renewals, before.closeNodePorts}
 		wait.Wake(n.changed)
 	}
 	n.mu.Unlock()
@@ -102,6 +103,18 @@ func (n *Network) KeeperRenewed() {
 		n.wanted.renewals++
 		wait.Wake(n.changed)
 	}
+}
+
+// SetCloseNodePorts sets routing.Table.CloseNodePorts. Run applies nothing before the first call, so that a restart of the agent opens no port.
+func (n *Network) SetCloseNodePorts(closed bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if closed != n.wanted.closeNodePorts && n.wanted.state != nil {
+		n.wanted.version++
+		wait.Wake(n.changed)
+	}
+	n.wanted.closeNodePorts = closed
+	wait.Wake(n.decided)
 }
 
 // Await returns when a State passed to Follow has been applied, or that has failed. A failure is reported as a problem, and stops no service.
@@ -136,6 +149,7 @@ const (
 // Run applies each State passed to Follow, until ctx ends. The network configuration stays in effect after Run returns.
 func (n *Network) Run(ctx context.Context) error {
 	defer close(n.ended)
+	wait.Until(ctx, time.Time{}, n.decided)
 	a, retry := n.newConfigApplier(), wait.Backoff{First: minRetryDelay, Most: maxRetryDelay}
 	for wait.Until(ctx, time.Time{}, n.changed); ctx.Err() == nil; {
 		n.mu.Lock()

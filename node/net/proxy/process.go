@@ -70,7 +70,7 @@ func (p *proxyProcess) loadConfigFile(name File, content []byte) error {
 		}
 		systems := map[netip.Addr]string{}
 		for _, name := range r.Table.AllNames() {
-			systems[routing.ResolverAddress(name.System)] = name.System
+			systems[routing.ResolverAddress(name.System)], systems[routing.InternalResolverAddress(name.System)] = name.System, name.System
 		}
 		p.ingress.SetUnbound(r.Unbound)
 		p.ingress.SetSites(r.Sites) // set the sites before the routing table, so that a request whose route disappears finds the site's new service

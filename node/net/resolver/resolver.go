@@ -59,16 +59,24 @@ func readUpstreams(path string) (servers []string) {
 // SetNames replaces the service names that the resolver answers for.
 func (r *Resolver) SetNames(names []routing.Name) { r.zone.Store(newZone(names)) }
 
-// handleQuery answers a DNS message from a service of system by calling send, at once or from another goroutine. If the message is not a query, it
-// sends nothing and returns false.
-func (r *Resolver) handleQuery(system, network string, message []byte, send func([]byte)) bool {
+// client describes the sender of a query.
+type client struct {
+	system   string
+	network  string // "tcp" or "udp"
+	internal bool   // the client may not reach the outside, and a forwarded name could carry data there
+}
+
+// handleQuery answers a DNS message by calling send, at once or from another goroutine. If the message is not a query, it sends nothing and returns
+// false.
+func (r *Resolver) handleQuery(from client, message []byte, send func([]byte)) bool {
+	system, network := from.system, from.network
 	query := new(dns.Msg)
 	if query.Unpack(message) != nil || query.Response {
 		return false
 	}
 	if reply := r.answerLocally(system, query); reply != nil {
 		send(packReply(network, query, reply))
-	} else if !r.tryCountForwardedQueries(system, 1) {
+	} else if from.internal || !r.tryCountForwardedQueries(system, 1) {
 		send(packReply(network, query, newReply(query, dns.RcodeServerFailure)))
 	} else {
 		go func() {
@@ -174,13 +182,13 @@ func askUpstream(ctx context.Context, network, server string, query *dns.Msg) *d
 	if opt := query.IsEdns0(); opt != nil {
 		opt.SetUDPSize(min(opt.UDPSize(), maxDatagramBytes))
 	}
-	client := dns.Client{Net: network, Timeout: upstreamTimeout, UDPSize: maxDatagramBytes}
-	conn, err := client.DialContext(ctx, server)
+	asker := dns.Client{Net: network, Timeout: upstreamTimeout, UDPSize: maxDatagramBytes}
+	conn, err := asker.DialContext(ctx, server)
 	if err != nil {
 		return nil
 	}
 	context.AfterFunc(ctx, func() { conn.Close() })
-	reply, _, err := client.ExchangeWithConnContext(ctx, query, conn)
+	reply, _, err := asker.ExchangeWithConnContext(ctx, query, conn)
 	if err != nil || reply.Rcode == dns.RcodeServerFailure || reply.Rcode == dns.RcodeRefused {
 		return nil
 	}

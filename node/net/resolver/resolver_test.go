@@ -79,7 +79,7 @@ func TestASilentUpstreamHoldsUpNoService(t *testing.T) {
 		t.Helper()
 		query, _ := new(dns.Msg).SetQuestion(name, dns.TypeA).Pack()
 		replies, reply, got := make(chan []byte, 1), new(dns.Msg), "waits"
-		if r.handleQuery(system, "udp", query, func(b []byte) { replies <- b }); len(replies) > 0 && reply.Unpack(<-replies) == nil {
+		if r.handleQuery(client{system: system, network: "udp"}, query, func(b []byte) { replies <- b }); len(replies) > 0 && reply.Unpack(<-replies) == nil {
 			got = summary(reply)
 		}
 		if got != want {
@@ -92,6 +92,20 @@ func TestASilentUpstreamHoldsUpNoService(t *testing.T) {
 	ask("shop", "example.org.", "SERVFAIL")
 	ask("shop", "db.", "NOERROR 240.0.0.1")
 	ask("blog", "example.org.", "waits")
+}
+
+func TestInternalContainersGetOnlyServiceNames(t *testing.T) {
+	r := New(func() []string { t.Error("a query was forwarded"); return nil })
+	r.SetNames(names)
+	from := SystemAt(func(netip.Addr) string { return "shop" }).clientAt("udp", routing.InternalResolverAddress("shop"))
+	for name, want := range map[string]string{"db.": "NOERROR 240.0.0.1", "data.example.org.": "SERVFAIL"} {
+		query, _ := new(dns.Msg).SetQuestion(name, dns.TypeA).Pack()
+		replies, reply := make(chan []byte, 1), new(dns.Msg)
+		r.handleQuery(from, query, func(b []byte) { replies <- b })
+		if testkit.Check(t, reply.Unpack(<-replies)); summary(reply) != want {
+			t.Errorf("%s: got %s, want %s", name, summary(reply), want)
+		}
+	}
 }
 
 func TestASlowUpstreamStillAnswers(t *testing.T) {
@@ -120,7 +134,7 @@ func FuzzQuery(f *testing.F) {
 	r := New(nil)
 	r.SetNames(names)
 	f.Fuzz(func(t *testing.T, query []byte) {
-		r.handleQuery("shop", "udp", query, func(b []byte) {
+		r.handleQuery(client{system: "shop", network: "udp"}, query, func(b []byte) {
 			if reply := new(dns.Msg); reply.Unpack(b) != nil || !reply.Response || len(b) > maxDatagramBytes {
 				t.Errorf("answered %x", b)
 			}

@@ -10,6 +10,8 @@ import (
 	"github.com/miekg/dns"
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/netutil"
+
+	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 )
 
 // This file does not use dns.Server, which starts a goroutine for each datagram and does not report the datagram's destination address.
@@ -23,6 +25,10 @@ const (
 // SystemAt returns the system whose DNS queries arrive at a local address. If it returns "", only fully qualified service names resolve.
 type SystemAt func(local netip.Addr) string
 
+func (systemAt SystemAt) clientAt(network string, local netip.Addr) client {
+	return client{system: systemAt(local.Unmap()), network: network, internal: !routing.ForwardsQueries(local.Unmap())}
+}
+
 // ServePacket answers queries on an IPv4 UDP socket until the socket is closed.
 func (r *Resolver) ServePacket(conn net.PacketConn, systemAt SystemAt) error {
 	socket := ipv4.NewPacketConn(conn)
@@ -30,7 +36,7 @@ func (r *Resolver) ServePacket(conn net.PacketConn, systemAt SystemAt) error {
 		return fmt.Errorf("ask for the destinations of DNS queries: %w", err)
 	}
 	for buf := make([]byte, maxDatagramBytes); ; {
-		n, arrival, client, err := socket.ReadFrom(buf)
+		n, arrival, sender, err := socket.ReadFrom(buf)
 		if err != nil {
 			return err
 		}
@@ -38,8 +44,8 @@ func (r *Resolver) ServePacket(conn net.PacketConn, systemAt SystemAt) error {
 			continue
 		}
 		local, _ := netip.AddrFromSlice(arrival.Dst)
-		r.handleQuery(systemAt(local.Unmap()), "udp", buf[:n], func(reply []byte) {
-			_, _ = socket.WriteTo(reply, &ipv4.ControlMessage{Src: arrival.Dst}, client) // if the reply is lost, the client retries
+		r.handleQuery(systemAt.clientAt("udp", local), buf[:n], func(reply []byte) {
+			_, _ = socket.WriteTo(reply, &ipv4.ControlMessage{Src: arrival.Dst}, sender) // if the reply is lost, the client retries
 		})
 	}
 }
@@ -54,17 +60,17 @@ func (r *Resolver) Serve(l net.Listener, systemAt SystemAt) error {
 			time.Sleep(acceptRetryPause)
 		default:
 			local, _ := netip.ParseAddrPort(conn.LocalAddr().String())
-			go r.serveConn(&dns.Conn{Conn: conn}, systemAt(local.Addr().Unmap()))
+			go r.serveConn(&dns.Conn{Conn: conn}, systemAt.clientAt("tcp", local.Addr()))
 		}
 	}
 }
 
-func (r *Resolver) serveConn(conn *dns.Conn, system string) {
+func (r *Resolver) serveConn(conn *dns.Conn, from client) {
 	defer conn.Close()
 	buf, replies := make([]byte, maxDatagramBytes), make(chan []byte, 1)
 	for conn.SetReadDeadline(time.Now().Add(idleTimeout)) == nil {
 		n, err := conn.Read(buf)
-		if err != nil || !r.handleQuery(system, "tcp", buf[:n], func(reply []byte) { replies <- reply }) {
+		if err != nil || !r.handleQuery(from, buf[:n], func(reply []byte) { replies <- reply }) {
 			return
 		}
 		_ = conn.SetWriteDeadline(time.Now().Add(idleTimeout)) // if this fails, Write fails too
