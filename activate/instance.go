@@ -141,6 +141,8 @@ type Spec struct {
 	OfCompose bool              // it is a service of a Compose project
 	// ServicesOnly keeps the machine's own programs from its closed ports.
 	ServicesOnly bool
+	// Addresses are those of a container.
+	Addresses state.ContainerAddresses `json:",omitzero"`
 	// Floating makes each start listen on its own instance ports; Ports are then the addresses in front of them. The
 	// instance ports replace state.PortPlaceholder in Command, Env, Files and Health.
 	Floating bool

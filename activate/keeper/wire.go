@@ -200,6 +200,8 @@ type Spec struct {
 	Floating bool `json:"floating,omitempty"`
 	// OwnNetwork exempts a program with a network namespace of its own from redirects and closed ports.
 	OwnNetwork bool `json:"own_network,omitempty"`
+	// Addresses are those of a container with its own network.
+	Addresses state.ContainerAddresses `json:"addresses,omitzero"`
 	// Leased says that the start may run only while the node has a lease. See Lease.
 	Leased bool `json:"leased,omitempty"`
 	// Woken is set by the keeper when it arms the start.

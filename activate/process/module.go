@@ -166,7 +166,7 @@ func (m *Module) spec(in activate.Instance) (keeper.Spec, error) {
 		Ports: own, Sockets: in.Spec.Sockets, Host: in.Spec.Host, ID: start, Argv: append(argv, in.Spec.Args...), Env: env, Dir: inCopy(in, dir), User: id.user,
 		LogDir: in.LogDir, LogName: in.LogName(), Notify: notify, Grace: in.Spec.StopGrace(), Launch: in.Spec.Launch, Leased: in.Exclusive, Watchdog: in.Spec.Watchdog,
 		System: in.System, Service: in.Service, Instance: in.ID, OwnNetwork: usesNetworkGateway(in), Closed: in.Spec.Closed, ServicesOnly: in.Spec.ServicesOnly, Floating: in.Spec.Floating, NotifyAccess: access,
-		Reserved: in.Spec.Needs[state.AttrMemory] / needsUnit, Database: isDatabase,
+		Reserved: in.Spec.Needs[state.AttrMemory] / needsUnit, Database: isDatabase, Addresses: in.Spec.Addresses,
 		Limits: limits(in), Tmp: privateTmp(in, id, m.keeper.Home()), Root: root, Closures: nixClosureDirs(in), Own: ports, Names: systemForHostsFile(in, id),
 	})
 }

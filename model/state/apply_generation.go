@@ -167,6 +167,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 	for _, key := range g.Gone {
 		t.retire(key, b.Base)
 	}
+	reserveAddresses(t.s, g)
 	if b.Intent == 0 {
 		transferRememberedPorts(t.s, b.System, fixedBefore)
 	}

@@ -67,6 +67,11 @@ type Container struct {
 	NetworkOf string `cbor:"59,keyasint,omitempty" json:"network_of,omitempty"`
 	// HasNeighbours is set if another container joins this container's network namespace through NetworkOf.
 	HasNeighbours bool `cbor:"60,keyasint,omitempty" json:"has_neighbours,omitempty"`
+
+	// The remaining fields were added in seventhRelease.
+
+	// Subnets lists what the model says about the container's addresses: see InstanceSpec.DeclaredSubnets.
+	Subnets string `cbor:"70,keyasint,omitempty" json:"subnets,omitempty"`
 }
 
 // HasGateway reports whether the service is a container whose connections go through a network gateway in the keeper (process supervisor).

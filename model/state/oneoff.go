@@ -18,6 +18,8 @@ type OneOff struct {
 	EntrypointWords int `cbor:"3,keyasint,omitempty" json:",omitempty"`
 	// Ended says that the record only remembers on which node and with which user id the command has used host paths, for the service's first start.
 	Ended bool `cbor:"4,keyasint,omitempty" json:",omitempty"`
+	// Addresses are set by Apply.
+	Addresses StoredAddresses `cbor:"95,keyasint,omitempty" json:",omitempty"`
 }
 
 // BeginOneOff is the command that records a one-off container. Since Version 25.
@@ -37,7 +39,7 @@ func (EndOneOff) command()   {}
 func (s *State) OpenOneOffs(node string) iter.Seq[*Instance] {
 	return func(yield func(*Instance) bool) {
 		for _, o := range s.OneOffs.Refs(node) {
-			if !o.Ended && !yield(&Instance{InstanceSpec: o.InstanceSpec}) {
+			if !o.Ended && !yield(&Instance{InstanceSpec: o.InstanceSpec, Addresses: o.Addresses}) {
 				return
 			}
 		}
@@ -68,6 +70,7 @@ func (t *tx) beginOneOff(c BeginOneOff) Result {
 	case !reserveOwnerOfHostPaths(t.s, o.InstanceSpec):
 		return refuse(ErrStale, "the user id of %s was reserved meanwhile", o.Service)
 	default:
+		o.Addresses = oneOffAddresses(t.s, o.InstanceSpec)
 		t.s.OneOffs = t.s.OneOffs.Set(o.Key, o)
 	}
 	return Result{}

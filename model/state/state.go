@@ -518,6 +518,8 @@ type Instance struct {
 	Reloading *Reloading `cbor:"60,keyasint,omitempty" json:",omitempty"`
 	// UnreadyClaim is the claim for which its node has last reported Unready. Since Version 24.
 	UnreadyClaim uint64 `cbor:"66,keyasint,omitempty" json:",omitempty"`
+	// Addresses are the IP addresses that are reserved for a container: see container_addresses.go. Since Version 25.
+	Addresses StoredAddresses `cbor:"95,keyasint,omitempty" json:",omitempty"`
 }
 
 // Phase is a stage in the life of an instance. Claims and reports set it; the leader sets only the phases marked "leader".

@@ -110,7 +110,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 	}
 	in.Holds = i.holdsOf(&r)
 	i.setAllowedDevices(&in.Spec)
-	in.Spec.ServicesOnly = s.ServicesOnly(r)
+	in.Spec.ServicesOnly, in.Spec.Addresses = s.ServicesOnly(r), s.ContainerAddresses(r)
 	in.Spec.Published = routing.IsPublished(s, r.System, r.Service)
 	deployed, _ := query.LastModel(s, r.System)
 	in.Spec.OfCompose = query.IsComposeProject(deployed.Source)

@@ -39,7 +39,7 @@ func (o *Order) Add(m Member) {
 
 // NewMember describes a service instance for a drill order. The caller adds its snapshot and secrets.
 func NewMember(s *state.State, r state.InstanceSpec) Member {
-	m := Member{Spec: r, Places: []Place{productionAddresses(s, r)}}
+	m := Member{Spec: r, Places: []Place{productionAddresses(s, r)}, Addresses: s.ContainerAddresses(r)}
 	for _, other := range s.ServiceInstances(r.System, r.Service) {
 		if other.Node != r.Node && !other.Obsolete && other.Index == 0 {
 			m.Places = append(m.Places, productionAddresses(s, other.InstanceSpec))

@@ -50,6 +50,8 @@ type Member struct {
 	Target   time.Time `json:",omitzero"`  // the point in time to recover to, if the snapshot is a WAL chain
 	Carried  bool      `json:",omitempty"` // the service's data is part of its database server's snapshot
 
+	Addresses state.ContainerAddresses `json:",omitzero"` // as in production
+
 	After    []string      `json:",omitempty"` // services that must be running before this one starts, if they are in the drill
 	Visits   []state.Visit `json:",omitempty"` // the HTTP requests that test the service's ingresses
 	Verify   []string      `json:",omitempty"`

@@ -268,7 +268,7 @@ func mergeMaps(below, above map[string]string) map[string]string {
 func (c *sandboxDrill) instanceOf(m drill.Member) (state.Instance, activate.Instance) {
 	r := c.state.ServiceInstances(m.Spec.System, m.Spec.Service)[0]
 	in := c.agent.Instance(c.state, r.InstanceSpec, 0)
-	in.Node = m.Places[0].Node
+	in.Node, in.Spec.Addresses = m.Places[0].Node, m.Addresses
 	in.Attempt = max(c.serviceByName(r.Service).attempts, 1)
 	in.Spec.StartDeadline = drillDeadlineMultiplier * in.Spec.ReadyWithin()
 	if h := in.Spec.Health; h != nil {
