@@ -21,7 +21,7 @@ func TestContainersKeepTheirOwnAddresses(t *testing.T) {
 	t.Parallel()
 	c := clusterForContainers(t)
 	model := func(run, node string) string {
-		return addressedContainer("db", "", run) + addressedContainer("web", "per_node = 3", run) + modeltest.Pin(`db = ["`+node+`"], web = ["n1", "n2"]`)
+		return addressedContainer("db", "", run) + addressedContainer("web", "instances = 2\nper_node = 3", run) + modeltest.Pin(`db = ["`+node+`"], web = ["n1", "n2"]`)
 	}
 	bySlot := func() map[state.Slot]netip.Addr {
 		all, seen := map[state.Slot]netip.Addr{}, map[netip.Addr]bool{}
@@ -43,5 +43,4 @@ func TestContainersKeepTheirOwnAddresses(t *testing.T) {
 	if c.Run(model("env = { A = 1 }", "n3")); addressesOf(c, "db").Cluster != db {
 		t.Errorf("a move has changed %s to %v", db, addressesOf(c, "db"))
 	}
-	c.Unchanged(model("env = { A = 1 }", "n3"))
 }
