@@ -64,11 +64,11 @@ func (c *composer) dependenciesThatRestart(s *config.Service, r, other state.Ins
 	r.Follows = query.Intersect(r.Follows, other.Follows)
 	for i, fixed := range r.FixedDependencies() {
 		name := dependencyName(c.in.State, r.DependsOn[i])
-		if slices.Contains(r.Follows, name) { // a dependency that gains or loses an anonymous volume has no other data for that
-			fixed = strings.TrimSuffix(fixed, "#")
+		shared := slices.IndexFunc(other.DependsOn, func(on string) bool { return dependencyName(c.in.State, on) == name })
+		if shared >= 0 && !strings.Contains(other.DependsOn[shared], "#") { // a dependency that gains or loses an anonymous volume has no other data for that
+			fixed, _, _ = strings.Cut(fixed, "#")
 		}
-		isShared := slices.ContainsFunc(other.DependsOn, func(on string) bool { return dependencyName(c.in.State, on) == name })
-		if name == "" || isShared || c.in.Model.Service(name) != nil && !c.mayRunWithout(s, name) {
+		if name == "" || shared >= 0 || c.in.Model.Service(name) != nil && !c.mayRunWithout(s, name) {
 			entries = append(entries, fixed)
 		}
 	}

@@ -18,7 +18,7 @@ type Jobs int
 const (
 	JobsStay Jobs = iota // jobs that have run stay as they are
 	JobsRun              // for a deployment: each job runs once
-	JobsGone             // for a rollback: the manifest has no jobs
+	JobsGone             // for a rollback: no job runs
 )
 
 // Deployment composes the manifest of a deployment. If the deployment changes any service, all its jobs run.
@@ -67,7 +67,7 @@ func (c *composer) settleJob(s *config.Service) bool {
 		c.where[s.Name] = append(c.where[s.Name], r.Node)
 	}
 	for _, old := range c.in.State.ServiceInstances(c.in.System, s.Name) {
-		if c.in.Jobs == JobsGone || !old.Job || old.Obsolete {
+		if !old.Job || old.Obsolete || c.in.Jobs == JobsGone && !outlastsRollback(old) {
 			continue
 		}
 		// A deployment would wait for a Compose job that it is not about, or fail with it. So the job is stopped, unless it has begun.
@@ -155,6 +155,21 @@ func withoutJobs(all []state.InstanceSpec) []state.InstanceSpec {
 		}
 	}
 	return out
+}
+
+// outlastsRollback reports whether r is a Compose job that has nothing left to do. Like any finished container, it keeps its exit code, log and files.
+func outlastsRollback(r state.Instance) bool {
+	return r.IsComposeJob() && !r.Obsolete && (r.Phase == state.Done || r.Rests())
+}
+
+// jobsThatOutlastRollback returns the present instances that stay beside those of a rollback to an intent with the model m.
+func jobsThatOutlastRollback(s *state.State, in state.Intent, m *config.Model) (jobs []state.InstanceSpec) {
+	for r := range s.SystemRefs(in.System) {
+		if job := m.Service(r.Service); job != nil && job.Type == types.Job && outlastsRollback(*r) && !slices.Contains(in.Excluded, r.Service) {
+			jobs = append(jobs, r.InstanceSpec)
+		}
+	}
+	return jobs
 }
 
 // JobsOf tells of each service that the plan adds, replaces or removes whether it is a job.

@@ -1,8 +1,10 @@
 package plan
 
 import (
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
@@ -34,6 +36,17 @@ func (c *composer) chooseWritableLayer(s *config.Service, r *state.InstanceSpec)
 		identity.Spec.Restarted = r.Spec.Restarted
 	}
 	r.Spec.Launch.Container.Layer = instanceID(identity)
+	if len(earlier) > 0 && c.in.State.IsUpgraded() { // a node may not have deleted the layer of an earlier container with this definition yet
+		r.Spec.Launch.Container.Layer += fmt.Sprint(layerGenerationSeparator, c.in.State.Systems.At(r.System).Generation+1)
+	}
+}
+
+const layerGenerationSeparator = "-"
+
+// layerDefinition returns the part of a layer's name that stays if its container is removed and created again.
+func layerDefinition(r state.InstanceSpec) string {
+	definition, _, _ := strings.Cut(r.Spec.Launch.Container.Layer, layerGenerationSeparator)
+	return definition
 }
 
 // inheritContainerLayer reports whether r can keep an earlier instance's writable layer, and if so makes r match that instance.
@@ -46,8 +59,10 @@ func (c *composer) inheritContainerLayer(s *config.Service, r *state.InstanceSpe
 		wanted := *r
 		if hasUnnamedWritableLayer(old) {
 			wanted = asBefore
+		} else if c.isRemoved(old) {
+			continue
 		}
-		if old.Index == r.Index && instanceID(containerIdentity(*old)) == instanceID(containerIdentity(c.withMountsOf(old, wanted))) {
+		if old.Index == r.Index && instanceID(containerIdentity(*old)) == instanceID(containerIdentity(c.withRoleOf(s, old, c.withMountsOf(old, wanted)))) {
 			*r = wanted
 			r.Spec.Launch.Container.Layer = old.Spec.Launch.Container.Layer
 			return true
@@ -58,6 +73,30 @@ func (c *composer) inheritContainerLayer(s *config.Service, r *state.InstanceSpe
 		return true
 	}
 	return c.inheritLayerInMove(r, earlier)
+}
+
+// isRemoved reports whether a person has removed the container of an earlier instance, as with down or by scaling. Its files are then gone for good.
+func (c *composer) isRemoved(old *state.InstanceSpec) bool {
+	s := c.in.State
+	hasItsPlace := func(r state.Instance) bool { return !r.Obsolete && r.Index == old.Index }
+	return !c.in.Adapt && s.IsUpgraded() && !slices.ContainsFunc(s.ServiceInstances(old.System, old.Service), hasItsPlace) && !mayComeBack(s, old.System, old.Service)
+}
+
+// withRoleOf returns a new instance with those settings of an ended container that come from its role, and not from its definition. A Compose service
+// is a job while another one waits for it, and has no restart policy while a command waits for its exit code.
+func (c *composer) withRoleOf(s *config.Service, old *state.InstanceSpec, r state.InstanceSpec) state.InstanceSpec {
+	if now := c.in.State.Instances.At(old.Key); !followsDocker(c.in.State, s) || now.Phase.Alive() && now.Exit == nil {
+		return r
+	}
+	is, was := &r.Spec, old.Spec
+	if old.Job != r.Job {
+		is.Type, is.StartWait, is.Health, is.Launch.Supervision = was.Type, was.StartWait, was.Health, was.Launch.Supervision
+		is.Ports, is.Scopes, is.Floating = was.Ports, was.Scopes, was.Floating
+	}
+	if policy, before := &is.Launch.Supervision, was.Launch.Supervision; c.in.starts(s.Name) && (policy.Restart == state.RestartNo || before.Restart == state.RestartNo) {
+		policy.Restart, policy.MaxRestarts = before.Restart, before.MaxRestarts
+	}
+	return r
 }
 
 // inheritLayerInMove gives r the layer name of its predecessor if a drain or failover moves it. The spec may then differ in values that depend on the
@@ -113,9 +152,9 @@ func withoutWritableFileOption(binds state.Binds) state.Binds {
 
 // layerPredecessors returns the earlier instances whose container a service's new instance on a node may continue, the likeliest first.
 func (c *composer) layerPredecessors(service, node string) (all []*state.InstanceSpec) {
-	for i := range c.in.Prefer {
-		if c.in.Prefer[i].Service == service {
-			all = append(all, &c.in.Prefer[i])
+	for _, old := range c.in.Prefer {
+		if old.Service == service {
+			all = append(all, new(c.in.preferredFor(old)))
 		}
 	}
 	var elsewhere, obsolete []*state.InstanceSpec
@@ -157,10 +196,13 @@ func (c *composer) lastRemovedInstances(service string) []*state.InstanceSpec {
 // KeepsUnusedLayer reports whether a node must keep a writable layer of a service although none of its instances has that layer.
 // A deployment that fails brings the old containers back, and so does a node that returns.
 func KeepsUnusedLayer(s *state.State, node, system, service string) bool {
+	return s.Nodes.At(node).Down || mayComeBack(s, system, service)
+}
+
+// mayComeBack reports whether containers that a service has had may run again without a person's command.
+func mayComeBack(s *state.State, system, service string) bool {
 	in, deployed := s.Intent(system, s.Systems.At(system).Intent)
 	switch {
-	case s.Nodes.At(node).Down:
-		return true
 	case !deployed || slices.Contains(in.Excluded, service):
 		return false
 	case in.Outcome == state.Running && in.Kind != state.KindUndeploy:

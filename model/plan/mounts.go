@@ -27,7 +27,8 @@ func (c *composer) hasListing(volume string) bool {
 }
 
 // withMountsOf returns a new instance with those of an old one's mounts that are no reason for a new container. Edits in a volume are none, as under
-// Docker, unless the new instance is to run beside the old one. Neither is the step from an ordinary package to a listed one, or to a volume.
+// Docker, unless the new instance is to run beside the old one. Neither is the step from an ordinary package to a listed one, or to a volume,
+// nor that of an anonymous volume from the service's own data to a volume service.
 func (c *composer) withMountsOf(old *state.InstanceSpec, r state.InstanceSpec) state.InstanceSpec {
 	binds, earlier := r.Spec.Launch.Binds.List(), old.Spec.Launch.Binds.List()
 	uses := map[string]string{}
@@ -35,7 +36,11 @@ func (c *composer) withMountsOf(old *state.InstanceSpec, r state.InstanceSpec) s
 	for i, b := range binds {
 		at := slices.IndexFunc(earlier, func(o state.Bind) bool { return o.At == b.At })
 		switch {
+		case at < 0 && b.IsAnonymous() && old.Managed: // a volume of the image, which the node has mounted without a bind
+			binds[i] = state.Bind{}
 		case at < 0:
+		case b.IsAnonymous() && earlier[at].Own != "":
+			binds[i].Own, binds[i].Shared = earlier[at].Own, ""
 		case earlier[at].Package != "" && !earlier[at].Listed && (b.Listed || c.hasListing(b.Shared)):
 			delete(uses, b.Package)
 			binds[i], uses[earlier[at].Package] = earlier[at], old.Spec.Uses[earlier[at].Package]
@@ -45,6 +50,7 @@ func (c *composer) withMountsOf(old *state.InstanceSpec, r state.InstanceSpec) s
 			binds[i].Revision = earlier[at].Revision
 		}
 	}
+	binds = slices.DeleteFunc(binds, func(b state.Bind) bool { return b.At == "" })
 	if r.Spec.Launch.Binds = state.BindsOf(binds); len(uses) > 0 {
 		r.Spec.Uses = uses
 	}

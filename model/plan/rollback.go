@@ -67,7 +67,7 @@ func ComposeRollback(s *state.State, system string, target uint64, returns []sta
 		return diff.Manifest{}, diags
 	}
 	if complete && restorable(s, system, specs) && onTimelines(s, specs, returns) && inventory.CheckLoads(s, specs, returns) == nil {
-		back := restore(s, in, m, specs, returns)
+		back := restore(s, in, m, append(specs, jobsThatOutlastRollback(s, in, m)...), returns)
 		return back, ingressConflicts(s, system, m, back)
 	}
 	again := composeParsed(s, in, m)
@@ -92,14 +92,14 @@ func besideStrandedData(s *state.State, specs []state.InstanceSpec) []state.Inst
 	return specs
 }
 
-// unchangedSuccessor returns the instance that runs in the place of old with the same program, but has been restarted since, or has got another user id
+// unchangedSuccessor returns the instance that runs in the place of old with the same program, but has been restarted since, or has got another user id and layer
 // by down and up. Neither is a reason for a rollback to restart it again.
 func unchangedSuccessor(s *state.State, old state.InstanceSpec) (state.InstanceSpec, bool) {
 	if sys := s.Systems.At(old.System); sys.Settled != sys.Intent { // the present instances may be the ones that have failed
 		return old, false
 	}
 	for _, now := range s.ServiceInstances(old.System, old.Service) {
-		isRenumbered := now.Spec.UID != old.Spec.UID || now.Spec.Restarted != old.Spec.Restarted
+		isRenumbered := now.Spec.UID != old.Spec.UID || now.Spec.Restarted != old.Spec.Restarted || now.Spec.Launch.Container.Layer != old.Spec.Launch.Container.Layer
 		if !now.Obsolete && now.Slot() == old.Slot() && isRenumbered && isSameProgram(now.InstanceSpec, old) {
 			return now.InstanceSpec, true
 		}
@@ -108,8 +108,8 @@ func unchangedSuccessor(s *state.State, old state.InstanceSpec) (state.InstanceS
 }
 
 func isSameProgram(a, b state.InstanceSpec) bool {
-	layer := a.Spec.Launch.Container.Layer
-	return layer == b.Spec.Launch.Container.Layer && (layer != "" || instanceID(containerIdentity(a)) == instanceID(containerIdentity(b)))
+	layer := layerDefinition(a)
+	return layer == layerDefinition(b) && (layer != "" || instanceID(containerIdentity(a)) == instanceID(containerIdentity(b)))
 }
 
 // preferredFor returns an instance of Compose.Prefer with the numbers that leave its unchanged successor running, if this is a rollback.
@@ -118,7 +118,8 @@ func (in Compose) preferredFor(old state.InstanceSpec) state.InstanceSpec {
 		return old
 	}
 	now, _ := unchangedSuccessor(in.State, old)
-	if old.Spec.Restarted = now.Spec.Restarted; in.rangeOf(state.Reservation{Resource: "uids", Scope: state.PortShared}).Contains(now.Spec.UID) {
+	old.Spec.Restarted, old.Spec.Launch.Container.Layer = now.Spec.Restarted, now.Spec.Launch.Container.Layer
+	if in.rangeOf(state.Reservation{Resource: "uids", Scope: state.PortShared}).Contains(now.Spec.UID) {
 		old.Spec.UID = now.Spec.UID
 	}
 	return old

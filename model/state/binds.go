@@ -37,6 +37,12 @@ type Bind struct {
 // IsVolume reports whether b mounts a volume, whose data outlives the container.
 func (b Bind) IsVolume() bool { return b.Own != "" || b.Shared != "" }
 
+// AnonymousVolumePrefix begins the name of a volume service that holds an anonymous volume of a Compose service.
+const AnonymousVolumePrefix = "anonymous-"
+
+// IsAnonymous reports whether b mounts such a volume service.
+func (b Bind) IsAnonymous() bool { return strings.HasPrefix(b.Shared, AnonymousVolumePrefix) }
+
 // Binds is a list of Bind as JSON, so that Launch is comparable.
 type Binds string
 

@@ -15,15 +15,13 @@ import (
 // Replicas and jobs cannot have managed data of their own. So each of their anonymous volumes is a service of type volume, whose name follows from
 // the container's service and path.
 
-const anonymousPrefix = "anonymous-"
-
 var notInName = regexp.MustCompile(`[^a-z0-9]+`)
 
 // AnonymousName returns the name of the volume service that holds the anonymous volume of a service at a clean, absolute path. Data is looked up by
 // this name, so it must never change.
 func AnonymousName(service, at string) string {
-	name := anonymousPrefix + strings.TrimSuffix(notInName.ReplaceAllString(service+strings.ToLower(at), "-"), "-")
-	isUnambiguous := strings.ReplaceAll(strings.TrimPrefix(name, anonymousPrefix), "-", "/") == service+at
+	name := state.AnonymousVolumePrefix + strings.TrimSuffix(notInName.ReplaceAllString(service+strings.ToLower(at), "-"), "-")
+	isUnambiguous := strings.ReplaceAll(strings.TrimPrefix(name, state.AnonymousVolumePrefix), "-", "/") == service+at
 	if isUnambiguous && len(name) <= state.MaxNameLength {
 		return name
 	}
@@ -32,7 +30,7 @@ func AnonymousName(service, at string) string {
 }
 
 // IsAnonymousName reports whether a volume service of a Compose project got its name from AnonymousName.
-func IsAnonymousName(volume string) bool { return strings.HasPrefix(volume, anonymousPrefix) }
+func IsAnonymousName(volume string) bool { return strings.HasPrefix(volume, state.AnonymousVolumePrefix) }
 
 func shortHash(text string) string { return fmt.Sprintf("%.4x", sha256.Sum256([]byte(text))) }
 

@@ -34,3 +34,15 @@ func TestRestartReachesOnlyEnabledDependents(t *testing.T) {
 		}
 	}
 }
+
+func TestVolumeOfADependencyRestartsNoDependent(t *testing.T) {
+	t.Parallel()
+	const project = web + "    depends_on: [worker]\n  worker:\n    image: worker\n"
+	c := newSite(t)
+	c.run(project)
+	for _, keys := range []string{"    volumes: [/cache]", ""} {
+		if changed := changedServices(c.run(project + keys)); changed != "worker" {
+			t.Errorf("with %q, the plan changes %s", keys, changed)
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
@@ -69,6 +70,59 @@ func TestLayerLastsUntilTheContainerIsReplaced(t *testing.T) {
 	}
 	if c.run(otherService); plan.KeepsUnusedLayer(c.S, node, "default", "web") {
 		t.Error("a removed service keeps its layer")
+	}
+}
+
+// A node may not have deleted the layer of the earlier container yet.
+func TestContainerThatComesBackIsNew(t *testing.T) {
+	t.Parallel()
+	const twice = web + "    scale: 2\n"
+	for name, between := range map[string]string{"removed": otherService, "changed": twice + "    user: '5'", "scaled down": web} {
+		c := newSite(t)
+		second := func(p diff.Plan) string {
+			return p.Added[slices.IndexFunc(p.Added, func(r state.InstanceSpec) bool { return r.Index == 1 })].LastingLayer()
+		}
+		first := second(c.run(twice))
+		if c.run(between); second(c.run(twice)) == first {
+			t.Errorf("a container that was %s gets its layer again", name)
+		}
+	}
+}
+
+func TestOtherRoleKeepsTheContainer(t *testing.T) {
+	t.Parallel()
+	const waiter = "  app: {image: app, depends_on: {web: {condition: service_completed_successfully}}}"
+	for name, c := range map[string]struct {
+		keys, change string
+		volumes      []string // of the image
+	}{
+		"awaited":                    {change: waiter},
+		"awaited with a policy":      {keys: "    restart: on-failure\n", change: waiter},
+		"giving the exit code":       {change: "    restart: always"},
+		"awaited with volumes":       {keys: "    volumes: [/cache]\n", volumes: []string{"/data"}, change: waiter},
+		"scaled with a volume":       {keys: "    volumes: [/cache]\n", change: "    scale: 2"},
+		"scaled with image's volume": {volumes: []string{"/data"}, change: "    scale: 2"},
+	} {
+		s := newSite(t)
+		layerAfter := func(yaml string) string {
+			m := load(t, yaml, nil).Translate(map[string]image.Config{"web": {Volumes: c.volumes}})
+			if _, err := s.commit("default", m, plan.DeployOptions{StartStopped: true}); err != nil {
+				t.Fatal(err)
+			}
+			s.Settle()
+			all := s.S.ServiceInstances("default", "web")
+			return all[slices.IndexFunc(all, func(r state.Instance) bool { return r.Index == 0 && !r.Obsolete })].LastingLayer()
+		}
+		first := layerAfter(web + c.keys)
+		if !strings.Contains(c.change, "scale") {
+			s.finish("web")
+		}
+		if layerAfter(web+c.keys+c.change) != first {
+			t.Errorf("%s: the container is replaced", name)
+		}
+		if c.change == waiter && c.volumes == nil && layerAfter(web+c.keys) != first {
+			t.Errorf("%s: the container is replaced when it is no job any more", name)
+		}
 	}
 }
 
