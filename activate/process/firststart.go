@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -179,10 +180,10 @@ func endVolumeInitialization(in activate.Instance, outcome error) error {
 		}
 		return v.Complete()
 	})
-	if err != nil {
-		return err
+	if err == nil {
+		err = markLayerInitialized(in)
 	}
-	return outcome
+	return cmp.Or(err, outcome)
 }
 
 // KeepNewVolumes makes the new volumes of an instance permanent although its program has not been ready. The agent calls it before

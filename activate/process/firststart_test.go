@@ -85,3 +85,29 @@ func TestOnlyUnfinishedVolumesAreSetAside(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAnInterruptedFirstStartEmptiesTheLayer(t *testing.T) {
+	t.Parallel()
+	testkit.NeedOverlays(t)
+	r := newRig(t)
+	for name, c := range map[string]struct {
+		steps []func(activate.Instance) error
+		stays bool
+	}{
+		"never-started": {nil, true},
+		"interrupted":   {[]func(activate.Instance) error{markLayerInitializing}, false},
+		"succeeded":     {[]func(activate.Instance) error{markLayerInitializing, KeepNewVolumes}, true},
+	} {
+		in := r.inImage(name)
+		in.LayerDir, in.Spec.Launch.Container.Layer = filepath.Join(t.TempDir(), "layer"), "first"
+		file := filepath.Join(in.LayerDir, "note")
+		testkit.Check(t, makePersistentLayer(in))
+		testkit.Check(t, os.WriteFile(file, nil, 0o600))
+		for _, step := range append(c.steps, makePersistentLayer) {
+			testkit.Check(t, step(in))
+		}
+		if _, err := os.Stat(file); (err == nil) != c.stays {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

@@ -3,7 +3,9 @@ package process
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -12,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/image/rootfs"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/oci"
+	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/model/image"
 )
 
@@ -20,6 +23,9 @@ import (
 
 // layerLastInstanceFile is a file in LayerDir with the id of the instance that last used the writable layer.
 const layerLastInstanceFile = "instance"
+
+// layerInitializingFile is in LayerDir from the start of a program on a new volume until that program is ready or has succeeded.
+const layerInitializingFile = "initializing"
 
 // generatedFilesLayerDir returns the directory for the files that cover those of the image. It is made anew for each start. For a container
 // it is a lower layer, and for a process the writable layer itself.
@@ -77,20 +83,36 @@ func prepareWritableLayer(in activate.Instance, c image.Config, files *rootfs.FS
 	return copyWritableFiles(in, c, files)
 }
 
-// makePersistentLayer creates the container's lasting writable layer, and empties it while a volume is new. Such a volume is reset after an
-// interrupted first start, and the layer must not tell the entry point that the volume has been initialised. A container that has exited by
-// itself keeps both.
+// makePersistentLayer creates the container's lasting writable layer, and empties it after an interrupted first start. A new volume is reset
+// then, and the layer must not tell the entry point that the volume has been initialised. A container that has exited by itself keeps both.
 func makePersistentLayer(in activate.Instance) error {
 	hasNewVolume := false
 	err := forEachUninitializedVolume(in, func(_ firststart.Volume, n firststart.Note) error {
 		hasNewVolume = hasNewVolume || n.Exited[containerKey(in)] != in.Spec.Launch.Container.Layer
 		return nil
 	})
-	if err == nil && hasNewVolume {
+	if _, missing := os.Lstat(filepath.Join(in.LayerDir, layerInitializingFile)); err == nil && hasNewVolume && missing == nil {
 		err = os.RemoveAll(in.LayerDir)
 	}
 	if err != nil {
 		return err
 	}
 	return cmp.Or(oci.MakeLayer(in.LayerDir), os.WriteFile(filepath.Join(in.LayerDir, layerLastInstanceFile), []byte(in.ID), 0o600))
+}
+
+func markLayerInitializing(in activate.Instance) error {
+	if in.LayerDir == "" || checkVolumesInitialized(in) == nil {
+		return nil
+	}
+	return durable.WriteFile(filepath.Join(in.LayerDir, layerInitializingFile), nil, 0o600)
+}
+
+func markLayerInitialized(in activate.Instance) error {
+	if in.LayerDir == "" {
+		return nil
+	}
+	if err := os.Remove(filepath.Join(in.LayerDir, layerInitializingFile)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }

@@ -138,6 +138,9 @@ func (m *Module) launch(ctx context.Context, in activate.Instance, spec keeper.S
 			return keeper.Status{}, err
 		}
 	}
+	if err := markLayerInitializing(in); err != nil {
+		return keeper.Status{}, err
+	}
 	loadImageProfile(in)
 	chooseRuntime(ctx, in, spec.Container)
 	ctx, cancel := withinLaunch(ctx, in)
