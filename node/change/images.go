@@ -46,6 +46,7 @@ func (n *Images) Find(ctx context.Context, s *state.State, req api.ImageRequest,
 	if req.Reference == "" {
 		return out
 	}
+	intents = slices.DeleteFunc(intents, func(in state.Intent) bool { return in.Outcome == state.RolledBack || in.Outcome == state.Aborted }) // its tag may have a fix now
 	if newest, ok := s.Intent(req.System, s.Systems.At(req.System).Intent); ok && !newest.Outcome.Final() {
 		intents = append([]state.Intent{newest}, intents...) // prefer the running deployment's image, or a second deploy would undo the update that is under way
 	}

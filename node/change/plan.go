@@ -156,6 +156,9 @@ func planModel(compose plan.Compose, d diff.Draft) (change, error) {
 	if d.Kind == state.KindDeploy {
 		u.strangers, u.equipment = diff.Strangers(s, system, m), inventory.EquipmentForFailover(model, d.Excluded)
 	}
+	if len(query.Intersect(u.strangers, compose.Only)) > 0 { // the command names the service, and scales it to zero
+		u.strangers = nil
+	}
 	if d.Kind == state.KindDeploy && !u.same {
 		u.plan.Warnings = append(u.plan.Warnings, plan.ExposureWarnings(s, model)...)
 		u.plan.Warnings = append(u.plan.Warnings, compose.WorkerWarnings(m)...)

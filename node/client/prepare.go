@@ -229,6 +229,7 @@ func (p *preparation) uploadProject(ctx context.Context) error {
 	req := &p.change.Request
 	maps.Copy(req.Files, m.Source.Files)
 	req.Labels, req.Language, req.Translation = m.Source.Labels, string(state.LanguageCompose), &m.Compose.Translation
+	req.Recreate = append(req.Recreate, m.Compose.Respelled(req.Packages)...)
 	p.change.Secrets = m.Compose.Secrets
 	p.addProjectToRequest()
 	return nil

@@ -9,7 +9,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -157,6 +156,20 @@ func (p *undeployedPulls) add(service string, version api.ImageVersion) PulledIm
 	return p.byService[service]
 }
 
+// find returns the pulled image that waits for a service under a name. As in Docker, a service that is new to the name gets what was pulled for another.
+func (p *undeployedPulls) find(service, name string) (PulledImage, bool) {
+	candidates := []string{service}
+	if p.running[service].Name != name {
+		candidates = append(candidates, state.SortedKeys(p.byService)...)
+	}
+	for _, candidate := range candidates {
+		if pulled, has := p.byService[candidate]; has && pulled.Build == "" && pulled.Name == name {
+			return pulled, true
+		}
+	}
+	return PulledImage{}, false
+}
+
 // addBuild records a built image for all services that use its tag.
 func (p *undeployedPulls) addBuild(m *compose.Model, tag, id string) {
 	for _, service := range m.ServicesWithBuiltTag(tag) {
@@ -207,11 +220,12 @@ func (p *preparation) usePulledImages(ctx context.Context, m *Model) (err error)
 	}
 	m.PulledImages = map[string]string{}
 	for _, svc := range m.Config.Services {
-		pulled, has := p.pulled.byService[svc.Name]
-		isSameName := func(pkg config.Package) bool { return m.Config.Redact(pkg.Location) == pulled.Name }
-		isNewName := p.LikeUp && p.Pull == PullByPolicy && p.pulled.running[svc.Name].Name != pulled.Name
-		if has && pulled.Build == "" && (m.KeepImages[svc.Name] > 0 || isNewName) && slices.ContainsFunc(svc.Packages, isSameName) {
-			m.PulledImages[svc.Name] = pulled.Digest
+		for _, pkg := range svc.Packages {
+			pulled, has := p.pulled.find(svc.Name, m.Config.Redact(pkg.Location))
+			isNewName := p.LikeUp && p.Pull == PullByPolicy && p.pulled.running[svc.Name].Name != pulled.Name
+			if has && (m.KeepImages[svc.Name] > 0 || isNewName) {
+				m.PulledImages[svc.Name] = pulled.Digest
+			}
 		}
 	}
 	return nil

@@ -7,7 +7,8 @@ import (
 )
 
 // Strangers returns the services that a manifest would stop, if the manifest has nothing in common with the running system.
-// The model is then probably meant for another system, or is incomplete. It returns nil if any running service continues.
+// The model is then probably meant for another system, or is incomplete. It returns nil if any running service continues, or if a
+// container of the system comes back.
 func Strangers(s *state.State, system string, m Manifest) []string {
 	wanted := map[string][]*state.InstanceSpec{} // the manifest's instances, by service name
 	for i := range m.Instances {
@@ -21,6 +22,15 @@ func Strangers(s *state.State, system string, m Manifest) []string {
 		case wanted[old.Service] == nil:
 			stops[old.Service] = true
 		case slices.ContainsFunc(wanted[old.Service], func(r *state.InstanceSpec) bool { return isVersionOfSameService(r, &old.InstanceSpec) }):
+			return nil
+		}
+	}
+	if len(stops) == 0 {
+		return nil
+	}
+	for _, old := range s.Specs.Refs("") {
+		comesBack := func(r *state.InstanceSpec) bool { return isVersionOfSameService(r, old) }
+		if old.System == system && old.Spec.Launch.Container.Enabled && slices.ContainsFunc(wanted[old.Service], comesBack) {
 			return nil
 		}
 	}

@@ -161,14 +161,7 @@ const ForEver = time.Duration(math.MaxInt64)
 
 // imageTagRefreshInterval returns how long the service's pull_policy keeps a deployed image before its tag is resolved again.
 func (t *translator) imageTagRefreshInterval(s *service) time.Duration {
-	if t.project.KeepsImages && s.PullPolicy == "" {
-		// Keep the image only if its name is already deployed. For a new name, the cluster might have an outdated image, such as one that failed.
-		if t.project.deployed.hasService(func(deployed *element) bool { return deployed.child("image").hasText(s.Image) }) {
-			return ForEver
-		}
-		return 0
-	}
-	if t.project.KeepsImages && (s.PullPolicy == types.PullPolicyMissing || s.PullPolicy == types.PullPolicyIfNotPresent) {
+	if t.project.KeepsImages && (s.PullPolicy == "" || s.PullPolicy == types.PullPolicyMissing || s.PullPolicy == types.PullPolicyIfNotPresent) {
 		return ForEver
 	}
 	_, tag, _ := strings.Cut(path.Base(s.Image), ":")

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -51,6 +52,44 @@ func (d *Deployed) hasMountAt(service, target string) bool {
 	isVolume := func(volume *element) bool { return volume.child("path").hasText(target) }
 	isHostPath := func(mount string) bool { return strings.HasSuffix(strings.TrimSuffix(mount, ":ro"), ":"+target) }
 	return s.block("mount", target) != nil || slices.ContainsFunc(s.all("volume"), isVolume) || slices.ContainsFunc(s.child("run").child("mounts").texts(), isHostPath)
+}
+
+// Respelled returns the services with a change for which Docker replaces a container, although it means nothing to the cluster: another name for
+// the same image, or another order of the mounts. packages are those of the deployment.
+func (m *Model) Respelled(packages map[string]string) (names []string) {
+	d, hasSameImage := &m.project.deployed, map[string]bool{}
+	for key, id := range packages {
+		service, _ := config.SplitPackageKey(key)
+		hasSameImage[service] = hasSameImage[service] || d.Packages[key] == id
+	}
+	for _, now := range cmp.Or(m.Surroundings, m).tree.all("service") {
+		before := d.service(now.label)
+		if before.child("image") == nil || now.child("image") == nil || !hasSameImage[now.label] {
+			continue
+		}
+		if !now.child("image").equal(before.child("image")) || isReordered(mountTargets(now), mountTargets(before)) {
+			names = append(names, now.label)
+		}
+	}
+	return names
+}
+
+func isReordered(now, before []string) bool {
+	sharedWith := func(targets, others []string) []string {
+		return slices.DeleteFunc(slices.Clone(targets), func(target string) bool { return !slices.Contains(others, target) })
+	}
+	return !slices.Equal(sharedWith(now, before), sharedWith(before, now))
+}
+
+func mountTargets(service *element) (targets []string) {
+	for _, e := range service.body {
+		if e.name == "mount" {
+			targets = append(targets, hcltext.Quote(e.label))
+		} else if at := e.child("path"); e.name == "volume" && at != nil {
+			targets = append(targets, string(at.value))
+		}
+	}
+	return targets
 }
 
 // secretsOfVariable returns the secrets from which any container gets the value of a variable.

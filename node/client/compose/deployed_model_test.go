@@ -11,16 +11,34 @@ import (
 
 func TestValuesDoNotPassForPartsOfTheDeployedModel(t *testing.T) {
 	t.Parallel()
-	p := load(t, web+"    environment: {A: secret.API_TOKEN, IMAGE: 'other:1'}", nil)
+	p := load(t, web+"    environment: {A: secret.API_TOKEN}", nil)
 	first := p.Translate(nil)
 	if secrets := parseTree([]byte(withTexts(first))).secrets(); len(secrets) > 0 {
 		t.Errorf("the model refers to %v", secrets)
 	}
-	write(t, p, "compose.yaml", web+"  other: {image: 'other:1'}")
-	p = reload(t, p, deploy(t, first))
-	p.KeepsImages = true
-	if keep := p.Translate(nil).KeepImages; keep["web"] != ForEver || keep["other"] != 0 {
-		t.Errorf("the images are kept for %v", keep)
+}
+
+func TestRespelledServices(t *testing.T) {
+	t.Parallel()
+	const deployed = "image: web, volumes: [/a, './app.conf:/b:ro']"
+	project := func(keys string) string { return "services: {web: {" + keys + "}}" }
+	p := load(t, project(deployed), files{"app.conf": "green"})
+	d := deploy(t, p.Translate(nil))
+	d.Packages = map[string]string{"web": "same"}
+	for _, c := range []struct {
+		keys, image string
+		want        bool
+	}{
+		{deployed, "same", false},
+		{"image: web, volumes: [/c, /a]", "same", false},
+		{"image: web, volumes: ['./app.conf:/b:ro', /a]", "same", true},
+		{"image: 'web:1'", "same", true},
+		{"image: 'web:2'", "other", false},
+	} {
+		write(t, p, "compose.yaml", project(c.keys))
+		if got := reload(t, p, d).Translate(nil).Respelled(map[string]string{"web": c.image}); (got != nil) != c.want {
+			t.Errorf("%+v: %v", c, got)
+		}
 	}
 }
 

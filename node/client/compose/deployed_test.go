@@ -286,14 +286,14 @@ func TestBuildsAreKeptUntilAskedFor(t *testing.T) {
 	}
 }
 
-func TestUpLooksUpOnlyNewNames(t *testing.T) {
+func TestUpKeepsAnyImageThatTheSystemHasHad(t *testing.T) {
 	t.Parallel()
 	p := load(t, "services: {a: {image: 'a:1'}, b: {image: b}, c: {image: c, pull_policy: always}}", nil)
 	d := deploy(t, p.Translate(nil))
 	write(t, p, "compose.yaml", "services: {a: {image: 'a:2'}, b: {image: b}, c: {image: c, pull_policy: always}}")
 	p = reload(t, p, d)
 	p.KeepsImages = true
-	if got := p.Translate(nil).KeepImages; got["a"] != 0 || got["b"] != ForEver || got["c"] != 0 {
+	if got := p.Translate(nil).KeepImages; got["a"] != ForEver || got["b"] != ForEver || got["c"] != 0 {
 		t.Errorf("%v", got)
 	}
 }

@@ -292,7 +292,7 @@ func (p *Project) runComposeLoader(ctx context.Context, details types.ConfigDeta
 		s.Environment = p.variables.revealAll(p.markedEnvironments[name]).ToMappingWithEquals()
 		p.spec.Services[name] = s
 	}
-	if len(p.spec.Services) == 0 {
+	if len(p.spec.Services) == 0 && len(p.scale) == 0 {
 		p.addError(keyPath{"services"}, "Add a service, or enable services with --profile. To stop all services, undeploy the system.", "the project has no service to run")
 	}
 	p.reportUnsupportedKeys(found)

@@ -51,17 +51,16 @@ func (s *blockSelector) refuseScaleOfOtherServices() {
 	}
 }
 
-// detachFromAbsentServices takes the services that are scaled to zero, or that --no-deps leaves undeployed, out of the dependencies of the others.
-// Those would otherwise bring them along.
+// detachFromAbsentServices takes the services that get no container out of the dependencies of the others, which would otherwise bring them along.
+// Such a service is scaled to zero, was removed, or is left undeployed by --no-deps.
 func (s *blockSelector) detachFromAbsentServices() {
-	isAbsent := func(name string) bool {
-		next := findBlockByName(s.next.services, name)
-		return s.scalesToZero(name) || s.NoDeps && next != nil && next.isComposeService && s.chosen[name] == nil
-	}
-	isGone := func(quoted string) bool { return isAbsent(strings.Trim(quoted, `"`)) }
 	for _, b := range s.chosen {
-		isMissed := func(name string) bool { return isAbsent(name) && (b.isSelected || s.scalesToZero(name)) }
-		if !slices.ContainsFunc(b.needs, isMissed) {
+		isAbsent := func(name string) bool {
+			sharesNetwork := b.tree.child("run").child("network_of").hasText(name)
+			return s.scalesToZero(name) || s.chosen[name] == nil && s.isComposeService(name) && !sharesNetwork
+		}
+		isGone := func(quoted string) bool { return isAbsent(strings.Trim(quoted, `"`)) }
+		if !slices.ContainsFunc(b.needs, isAbsent) {
 			continue
 		}
 		b.needs = slices.DeleteFunc(slices.Clone(b.needs), isAbsent)
@@ -74,6 +73,11 @@ func (s *blockSelector) detachFromAbsentServices() {
 			return len(left) == 0
 		})
 	}
+}
+
+// isComposeService reports whether a name is that of a Compose service, in the files or in the deployed model.
+func (s *blockSelector) isComposeService(name string) bool {
+	return s.tree.block("service", name).child("image") != nil || s.project.deployed.service(name).child("image") != nil
 }
 
 // isCountAttribute reports whether an attribute of a service's block is one that writeReplicaSettings writes.

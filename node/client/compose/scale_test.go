@@ -3,6 +3,8 @@ package compose
 import (
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
 )
 
 func TestScale(t *testing.T) {
@@ -49,6 +51,28 @@ func TestScaleToZeroRemovesADependency(t *testing.T) {
 	p = Load(t.Context(), Options{Dir: p.Dir, Deployed: deploy(t, p.Translate(nil)), Scale: map[string]int{"db": 0}})
 	p.Selection = Selection{Services: []string{"db"}, KeepsOthers: true}
 	has(t, p.Translate(nil), `depends_on = ["cache"]`, `!"db"`)
+}
+
+func TestScaleOfTheLastServiceToZero(t *testing.T) {
+	t.Parallel()
+	c := newSite(t)
+	c.run(web)
+	p := load(t, web, nil)
+	p = Load(t.Context(), Options{Dir: p.Dir, Deployed: deploy(t, p.Translate(nil)), Scale: map[string]int{"web": 0}})
+	p.Selection = Selection{Services: []string{"web"}, KeepsOthers: true}
+	if change, err := c.commit("default", p.Translate(nil), plan.DeployOptions{}); err != nil || len(change.Gone) != 1 {
+		t.Errorf("%v are removed: %v", change.Gone, err)
+	}
+}
+
+func TestUnchangedServiceBringsBackNoRemovedDependency(t *testing.T) {
+	t.Parallel()
+	p := load(t, web+"    depends_on: [db]\n  db: {image: db}\n  cache: {image: cache}", nil)
+	d := deploy(t, p.Translate(nil))
+	d.Undeployed = []string{"db"}
+	p = reload(t, p, d)
+	p.Selection = Selection{Services: []string{"cache"}, KeepsOthers: true}
+	has(t, p.Translate(nil), `service "web"`, `!"db"`)
 }
 
 func TestScaleOfAServiceThatIsLeftOut(t *testing.T) {
