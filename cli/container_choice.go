@@ -71,11 +71,12 @@ func (op *operation) checkoutOf(ctx context.Context, status api.Status) (last *c
 		return nil, nil, nil
 	}
 	history, err := op.composeHistory(ctx, false)
-	if len(history) == 0 {
+	if err != nil {
 		return nil, nil, err
 	}
-	files, err = op.localProject(ctx, nil, history[0])
-	return history[0], files, err
+	last = append(history, &compose.Deployed{})[0]
+	files, err = op.localProject(ctx, nil, last)
+	return last, files, err
 }
 
 // addStopTimeoutFlag adds Docker's -t to a command that has waitFlags. Docker also calls it --timeout, so that flag takes a number without a unit for it.

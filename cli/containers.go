@@ -106,7 +106,7 @@ func newContainerRow(in api.Instance, number int, names compose.Names, now time.
 	if row.State == containerRunning {
 		row.Health = healthOf(in)
 	}
-	if row.State != containerExited {
+	if row.State != containerExited && !in.NeverStarted {
 		row.Publishers = append(row.Publishers, publishersOf(in)...)
 	}
 	var ports []string
@@ -136,6 +136,8 @@ func describeContainer(in api.Instance, age string) (containerState, string) {
 		exited = fmt.Sprintf("Exited (%d) %s ago", *code, age)
 	}
 	switch {
+	case in.NeverStarted:
+		return containerCreated, "Created"
 	case in.StoppedBy != "":
 		return containerExited, exited + ", stopped by " + in.StoppedBy
 	case in.Phase == api.PhaseDone:

@@ -15,7 +15,7 @@ func newKillCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "kill [SERVICE...]",
 		Short: "Kill services, or send them a signal",
-		Long: "Send a signal to the main process of each running container of the services. The default is KILL.\n\n" +
+		Long: "Send a signal to the main process of each running container of the services, and to their one-off commands. The default is KILL.\n\n" +
 			"A container of a Compose project that exits after KILL, or after its own stop signal, stays stopped until you run isonomia start\n" +
 			"or isonomia up. Any other exit is handled by the service's restart policy.\n\n" + allServices,
 		Example:           "  isonomia kill worker\n  isonomia kill -s HUP proxy",
@@ -30,6 +30,9 @@ func newKillCommand(c *console) *cobra.Command {
 				if withOrphans && len(args) == 0 && runsContainerOrProcess(in) && !in.Obsolete && !slices.Contains(req.Services, in.Service) {
 					req.Services = append(req.Services, in.Service)
 				}
+			}
+			if req.OneOffsOf = slices.Concat(req.Services, args); len(args) == 0 && chosen.files != nil {
+				req.OneOffsOf = append(req.OneOffsOf, chosen.files.EnabledServices()...)
 			}
 			sent, err := op.client.Signal(cmd.Context(), req)
 			if err != nil {
@@ -49,7 +52,11 @@ func (c *console) showSignalled(sent []api.Signalled, signal string) error {
 		return c.printJSON(sent)
 	}
 	for _, in := range sent {
-		c.sayf("Sent %s to %s on %s.", signal, api.InstanceLabel(in.Service, in.Index), in.Node)
+		target := api.InstanceLabel(in.Service, in.Index)
+		if in.OneOff {
+			target = "a one-off command of " + in.Service
+		}
+		c.sayf("Sent %s to %s on %s.", signal, target, in.Node)
 	}
 	if len(sent) == 0 {
 		c.sayf("No container to kill")

@@ -3,6 +3,7 @@ package cli
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
@@ -32,6 +33,9 @@ func TestPS(t *testing.T) {
 		}
 	}
 	wantContains(t, ps("--format {{.Name}}={{.State}}"), "shop-dns-1=running\n")
+	if row := newContainerRow(api.Instance{Phase: api.PhaseStopped, StoppedBy: "ann", NeverStarted: true}, 1, compose.Names{}, time.Now()); row.State != containerCreated {
+		t.Errorf("a container that has never run is %s", row.State)
+	}
 	local := api.Instance{Ports: map[string]int{"p80": 8080}, ClosedPorts: map[string]int{"p80": 8080}, PublishedAs: map[string][]string{"p80": {"127.0.0.1/tcp"}}}
 	wantContains(t, publishersOf(local)[0].text(), "127.0.0.1:8080->")
 	for line, want := range map[string]string{"port dns 53": "192.0.2.1:5353\n", "port --protocol udp dns 53": "[2001:db8::1]:5353\n", "port dns 80": "", "port --index 2 dns 53": "", "port worker 53": ""} {

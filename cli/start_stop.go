@@ -105,6 +105,9 @@ func (op *operation) startOrStop(cmd *cobra.Command, named []string) error {
 	if err != nil {
 		return err
 	}
+	if op.kind == startKind && chosen.files != nil && len(servicesWithContainers(chosen.status, nil)) > 0 {
+		return op.startInCheckout(ctx, chosen, named)
+	}
 	switch op.req.Services = chosen.services; {
 	case len(chosen.services) == 0 && op.kind == startKind:
 		op.req.Services = named // none of them has a container, which the cluster reports
@@ -123,12 +126,40 @@ func (op *operation) startOrStop(cmd *cobra.Command, named []string) error {
 		return &api.Error{Code: api.CodeNotFound, Message: "nothing is deployed as system " + op.req.System, Hint: "to deploy the project: isonomia up"}
 	case len(op.req.Services) == 0:
 		return op.reportNothingRuns(chosen.status)
-	case op.kind != stopKind && chosen.files != nil:
-		if op.prepared, err = op.workflow().PrepareEdits(ctx, op.req, chosen.files, chosen.last, op.deployOptions(ctx, chosen.files.Dir)); err != nil {
-			return err
-		}
+	case op.kind == restartKind && chosen.files != nil:
+		return op.executeWithEdits(ctx, chosen)
 	}
 	return op.execute(ctx)
+}
+
+func (op *operation) executeWithEdits(ctx context.Context, chosen containerChoice) (err error) {
+	if op.prepared, err = op.workflow().PrepareEdits(ctx, op.req, chosen.files, chosen.last, op.deployOptions(ctx, chosen.files.Dir)); err != nil {
+		return err
+	}
+	return op.execute(ctx)
+}
+
+// startInCheckout takes the dependencies from the local files. As in Docker, a service without a container is an error only if another waits for it.
+func (op *operation) startInCheckout(ctx context.Context, chosen containerChoice, named []string) (err error) {
+	if err := knownServices(chosen.status, chosen.services); err != nil {
+		return err
+	}
+	for _, name := range named {
+		if !slices.Contains(chosen.services, name) {
+			op.note(fmt.Sprintf("%s has no container to start. To create it: isonomia up %[1]s", name))
+		}
+	}
+	start := chosen.files.PlanStart(named, serviceNames(chosen.status))
+	if op.req.Services, op.req.NoDeps = start.Services, true; len(start.Services) > 0 {
+		err = op.executeWithEdits(ctx, chosen)
+	} else if start.Blocked == "" {
+		err = op.reportNothingRuns(chosen.status)
+	}
+	if err == nil && start.Blocked != "" {
+		return &api.Error{Code: api.CodeNotFound, Where: start.Blocked, Message: fmt.Sprintf("%s waits for %s, which has no container", start.Blocked, start.Missing),
+			Hint: "To create and start both: isonomia up " + start.Blocked}
+	}
+	return err
 }
 
 // runningServices returns the chosen services that are neither stopped nor jobs.

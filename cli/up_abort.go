@@ -67,7 +67,9 @@ func (u *upOperation) followUntilExit(ctx context.Context, began time.Time) erro
 	endOutput := u.followOutput(ctx, status, services, began)
 	code, err := u.awaitAbort(ctx, awaited)
 	if err == nil {
-		err = u.stopSilently(ctx, services)
+		err = u.stopSilently(ctx, slices.DeleteFunc(slices.Clone(services), func(name string) bool { // as in Docker, dependencies keep running
+			return len(u.options.Services) > 0 && name != from && !slices.Contains(compose.ServiceNames(u.options.Services), name)
+		}))
 	}
 	if err = cmp.Or(err, endOutput()); err == nil && u.abort.codeFrom != "" {
 		code, err = u.exitCodeOf(ctx, from)
@@ -75,7 +77,7 @@ func (u *upOperation) followUntilExit(ctx context.Context, began time.Time) erro
 	if err != nil {
 		return err
 	}
-	u.sayf("All containers have stopped. The exit code is %d.", code)
+	u.sayf("The containers have stopped. The exit code is %d.", code)
 	return exitStatus(code)
 }
 

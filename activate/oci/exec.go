@@ -39,7 +39,7 @@ const (
 // Exec runs a command, and returns its exit code as a shell would. When ctx ends, the command gets SIGHUP, and then
 // SIGKILL. The calling thread must be locked, and end afterwards.
 func (b Bundle) Exec(ctx context.Context, e Exec) (int, error) {
-	dir, err := os.MkdirTemp(b.path(""), "exec")
+	dir, err := os.MkdirTemp(b.path(""), execDirPrefix)
 	if err != nil {
 		return 0, err
 	}
@@ -118,10 +118,30 @@ func (b Bundle) writeExecProcessSpec(path string, e Exec) error {
 	return os.WriteFile(path, text, 0o600)
 }
 
-// signalExecCommand signals the process group of a command, if its pid is still one of the container.
+// execDirPrefix begins the name of the directory that the bundle has for each running Exec.
+const execDirPrefix = "exec"
+
+// Commands returns the pids of the commands that Exec is running in the container.
+func (b Bundle) Commands() (pids []int) {
+	files, _ := filepath.Glob(filepath.Join(b.path(execDirPrefix+"*"), pidFile)) // the pattern is valid
+	for _, file := range files {
+		if pid, runs := b.execCommand(file); runs {
+			pids = append(pids, pid)
+		}
+	}
+	return pids
+}
+
+// execCommand returns the pid of a command, and whether it is still one of the container.
+func (b Bundle) execCommand(pidFile string) (pid int, runs bool) {
+	pid, _ = readNumberFile(pidFile)
+	group, err := confine.Of(strconv.Itoa(pid))
+	return pid, err == nil && filepath.Base(group) == filepath.Base(b.Cgroup)
+}
+
+// signalExecCommand signals the process group of a command.
 func (b Bundle) signalExecCommand(pidFile string, sig syscall.Signal) {
-	pid, _ := readNumberFile(pidFile)
-	if group, err := confine.Of(strconv.Itoa(pid)); err == nil && filepath.Base(group) == filepath.Base(b.Cgroup) {
+	if pid, runs := b.execCommand(pidFile); runs {
 		_ = syscall.Kill(-pid, sig)
 	}
 }

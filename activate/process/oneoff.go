@@ -7,6 +7,8 @@ import (
 	"math"
 	"os"
 	"strconv"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -32,6 +34,34 @@ type OneOff struct {
 	Entrypoint []string // the image's entry point, unless the model disables it
 	Command    []string // the command that the service itself runs, as its model gives it
 	Default    []string // the whole command line of the service, with what its image adds
+}
+
+// Signal sends a signal to the command in a one-off container, and reports whether there is one. Under Docker, that command is process 1 unless the
+// container has an init. So it gets only the signals that it handles, and those that cannot be handled.
+func (o OneOff) Signal(signal syscall.Signal, hasInit bool) bool {
+	container, ok := oci.BundleOf(o.PID)
+	if !ok {
+		return false
+	}
+	commands := container.Commands()
+	for _, pid := range commands {
+		if hasInit || signal == syscall.SIGKILL || signal == syscall.SIGSTOP || signal == syscall.SIGCONT || handlesSignal(pid, signal) {
+			_ = syscall.Kill(pid, signal) // it may have ended by itself
+		}
+	}
+	return len(commands) > 0
+}
+
+// handlesSignal reports whether a process has a handler for a signal, or blocks it in order to wait for it.
+func handlesSignal(pid int, signal syscall.Signal) bool {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // a process that has ended handles none
+	for line := range strings.Lines(string(status)) {
+		name, value, _ := strings.Cut(strings.TrimSpace(line), ":\t")
+		if mask, _ := strconv.ParseUint(value, 16, 64); (name == "SigCgt" || name == "SigBlk") && mask>>(signal-1)&1 == 1 {
+			return true
+		}
+	}
+	return false
 }
 
 // StartID returns the id under which the keeper (process supervisor) knows a one-off instance.

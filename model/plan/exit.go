@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -14,6 +15,17 @@ import (
 // followsDocker reports whether s is a service of a Compose project, in a cluster that records exits and can stop a dependency alone.
 func followsDocker(st *state.State, s *config.Service) bool {
 	return s != nil && s.HasImage() && s.Range.Filename == query.ComposeModelFile && st.IsUpgraded()
+}
+
+// StartingOnly is like Halting for a start, but leaves the containers that the services depend on as they are.
+func StartingOnly(parse config.Parser, s *state.State, in state.Intent, services []string) (diff.Plan, config.Diagnostics) {
+	return replan(parse, s, in, func(c *Compose) {
+		c.Halt = map[string]bool{}
+		for _, name := range services {
+			c.Halt[name] = false
+		}
+		*c = c.runningFinishedAgain()
+	})
 }
 
 // starts reports whether a person has asked that a service runs.

@@ -30,7 +30,7 @@ type oneOffCommandTracker struct {
 	running  map[*oneOffCommand]bool
 	excluded map[stateName]int
 
-	attended sync.Map // the keys of the containers in State.OneOffs whose command has arrived
+	attended sync.Map // the containers in State.OneOffs whose command has arrived, by key; the value is their *process.OneOff once they run
 }
 
 type oneOffCommand struct {
@@ -103,9 +103,17 @@ func (a *Agent) runOneOff(ctx context.Context, r state.Instance, layerDir string
 	}
 	started, err := i.oneOffs.programs.Start(ctx, in)
 	if unlock(); err == nil && ctx.Err() == nil {
+		i.oneOffs.attended.CompareAndSwap(r.Key, nil, &started)
 		err = run(ctx, started)
 	}
 	return cmp.Or(context.Cause(ctx), err)
+}
+
+// RunningOneOff returns a container of State.OneOffs that runs on this node, or nil.
+func (a *Agent) RunningOneOff(key string) *process.OneOff {
+	value, _ := a.instances.oneOffs.attended.Load(key)
+	started, _ := value.(*process.OneOff)
+	return started
 }
 
 // snapshotWriterKey returns the key of the instance that a snapshot pauses together with a one-off instance like r.

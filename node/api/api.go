@@ -124,6 +124,8 @@ type Instance struct {
 	ChangedFiles []string `json:"changed_files,omitempty"`
 	// StoppedBy names the person who stopped the service. It stays stopped until somebody starts it.
 	StoppedBy string `json:"stopped_by,omitempty"`
+	// NeverStarted says that the instance has been stopped since it was created, as after isonomia create.
+	NeverStarted bool `json:"never_started,omitempty"`
 	// Traffic is what went through its node's address for each port, by name. Instances of one service on one node share their addresses.
 	Traffic map[string]Traffic `json:"traffic,omitempty"`
 

@@ -73,6 +73,8 @@ type DeployedProject struct {
 	// Undeployed names the model's services that were undeployed. Down is set if the whole system was undeployed.
 	Undeployed []string `json:"undeployed,omitempty"`
 	Down       bool     `json:"down,omitempty"`
+	// OneOffVolumes names the volumes that the system's running one-off commands mount.
+	OneOffVolumes []string `json:"one_off_volumes,omitempty"`
 	// Labels maps the model's service name of each volume and mount to its name in the Compose files, for all generations in the history.
 	Labels map[string]string `json:"labels,omitempty"`
 	// Translation is the PlanRequest.Translation of the deployment. It is absent only in the answer of an older node.

@@ -16,6 +16,8 @@ type Exit struct {
 type SignalRequest struct {
 	System   string   `json:"system"`
 	Services []string `json:"services"`
+	// OneOffsOf names the services whose one-off commands get the signal too. They need not be deployed.
+	OneOffsOf []string `json:"one_offs_of,omitempty"`
 	// Signal is a name or a number, such as HUP or 9. After KILL or its own stop signal, a container of a Compose project stays stopped.
 	Signal string `json:"signal"`
 }
@@ -25,6 +27,7 @@ type Signalled struct {
 	Service string `json:"service"`
 	Node    string `json:"node"`
 	Index   *int   `json:"index,omitempty"`
+	OneOff  bool   `json:"one_off,omitempty"`
 }
 
 // Signal sends a signal to the running programs of some services. After KILL, it returns once they have ended.

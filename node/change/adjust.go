@@ -100,7 +100,11 @@ func planAdjustment(s *state.State, system string, req api.PlanRequest) (change,
 		p, diags = plan.Scaling(parsed.Model, s, in, req.Services[0], req.Instances)
 		why += fmt.Sprintf(" to %d", req.Instances)
 	default:
-		p, diags = plan.Halting(parsed.Model, s, in, req.Services, req.Kind == state.KindStop)
+		if req.Kind == state.KindStart && req.NoDeps {
+			p, diags = plan.StartingOnly(parsed.Model, s, in, req.Services)
+		} else {
+			p, diags = plan.Halting(parsed.Model, s, in, req.Services, req.Kind == state.KindStop)
+		}
 	}
 	if diags.HasErrors() {
 		return change{}, InvalidModel(diags, in.Source)

@@ -63,7 +63,18 @@ func (n *Deployer) readComposeProject(_ context.Context, req api.ProjectRequest)
 	translation := &api.Translation{TraefikLabels: format.TraefikLabels == state.TraefikLabelsApply, PrivateNetworks: format.FirstTranslation}
 	return api.DeployedProject{System: req.System, Generation: in.Last, Intent: newest.Number, At: in.At, By: in.By, Project: project, Undeployed: in.Excluded,
 		Model: string(in.Source.Files[api.ComposeModelFile]), Packages: in.Packages, Down: len(newest.Source.Files) == 0,
-		Labels: view.Labels(s, req.System).Services, Translation: translation, Nodes: containerRights(s, req.System)}, err
+		Labels: view.Labels(s, req.System).Services, Translation: translation, Nodes: containerRights(s, req.System), OneOffVolumes: oneOffVolumes(s, req.System)}, err
+}
+
+func oneOffVolumes(s *state.State, system string) (names []string) {
+	for r := range s.OpenOneOffs("") {
+		for _, b := range r.Spec.Launch.Binds.List() {
+			if r.System == system && b.Shared != "" {
+				names = append(names, b.Shared)
+			}
+		}
+	}
+	return names
 }
 
 // containerRights returns the devices and privileges that each node of a system grants to containers.

@@ -28,7 +28,7 @@ const observeWithin = 2 * time.Second
 
 // postExec opens a session on the node that runs the service. Any other node passes the connection on.
 func (n *sessions) postExec(w http.ResponseWriter, r *http.Request, req api.ExecRequest, body []byte) error {
-	inst, err := instanceToEnter(n.cluster.State(), n.cluster.Self, req)
+	inst, err := instanceOrOneOffToEnter(n.cluster.State(), n.cluster.Self, req)
 	switch {
 	case err != nil:
 		return err
@@ -129,6 +129,9 @@ func (n *sessions) target(r *http.Request, inst state.Instance, user string, wit
 	t = session.Target{User: user, MayBeRoot: n.maySessionRunAsRoot(r, inst)}
 	observed := func() bool {
 		t.PID = n.agent.Observed()[inst.Key].PID
+		if oneOff := n.agent.RunningOneOff(inst.Key); oneOff != nil {
+			t.PID, t.Given = oneOff.PID, oneOff.Given
+		}
 		return t.PID != 0 || !types.Runs(inst.Spec.Type) && !inst.IsImageServer()
 	}
 	if !wait.Retry(ctx, observeWithin, observeWithin/100, observed) {
@@ -146,7 +149,9 @@ func (n *sessions) target(r *http.Request, inst state.Instance, user string, wit
 	if t.Shell, err = shell(n.agent, inst, withCommand); err != nil {
 		return t, err
 	}
-	t.Given, err = n.agent.Environment(ctx, inst.Key)
+	if t.Given == nil {
+		t.Given, err = n.agent.Environment(ctx, inst.Key)
+	}
 	return t, err
 }
 
@@ -177,9 +182,23 @@ func isStartingProgram(r state.Instance) bool {
 	return r.Phase == state.Starting && types.Runs(r.Spec.Type) && !r.Job && !r.IsJob()
 }
 
-// instanceToEnter finds an active instance, or else one that is starting.
+// instanceOrOneOffToEnter falls back on the container of a one-off command, as docker compose exec does.
+func instanceOrOneOffToEnter(s *state.State, here string, req api.ExecRequest) (state.Instance, error) {
+	inst, err := instanceToEnter(s, here, req)
+	if err == nil || req.Index != nil {
+		return inst, err
+	}
+	for r := range s.OpenOneOffs("") {
+		if r.System == cluster.SystemOf(req.System) && r.Service == req.Service && (req.Node == "" || s.NodeName(r.Node) == req.Node) {
+			return *r, nil
+		}
+	}
+	return inst, err
+}
+
+// instanceToEnter finds an active instance that has not finished, or else one that is starting.
 func instanceToEnter(s *state.State, here string, req api.ExecRequest) (state.Instance, error) {
-	inst, err := findInstance(s, here, req, isActive)
+	inst, err := findInstance(s, here, req, func(r state.Instance) bool { return isActive(r) && !r.HasFinished() })
 	if api.CodeOf(err) != api.CodeConflict {
 		return inst, err
 	}

@@ -41,6 +41,11 @@ func (n *Server) postSignal(ctx context.Context, req api.SignalRequest) ([]api.S
 	if err != nil {
 		return nil, err
 	}
+	for r := range s.OpenOneOffs("") {
+		if r.System == cluster.SystemOf(req.System) && slices.Contains(req.OneOffsOf, r.Service) {
+			targets = append(targets, *r)
+		}
+	}
 	sent, killed := []api.Signalled{}, []string{}
 	for _, r := range targets {
 		ran, err := rpc.On(ctx, callSignal, n.cluster.Up, r.Node, signalOrder{r.Key, signal, access.Asker(ctx, "")}, n.handleSignal)
@@ -50,8 +55,8 @@ func (n *Server) postSignal(ctx context.Context, req api.SignalRequest) ([]api.S
 		if !ran {
 			continue
 		}
-		sent = append(sent, api.Signalled{Service: r.Service, Node: s.NodeName(r.Node), Index: r.ShownIndex()})
-		if signal == syscall.SIGKILL && reconcile.RecordsExit(s, r.InstanceSpec) && r.OnDemand == nil && !r.Obsolete {
+		sent = append(sent, api.Signalled{Service: r.Service, Node: s.NodeName(r.Node), Index: r.ShownIndex(), OneOff: s.OneOffs.Has(r.Key)})
+		if signal == syscall.SIGKILL && reconcile.RecordsExit(s, r.InstanceSpec) && r.OnDemand == nil && !r.Obsolete && !s.OneOffs.Has(r.Key) {
 			killed = append(killed, r.Key)
 		}
 	}
@@ -90,6 +95,9 @@ func (n *Server) awaitKilled(ctx context.Context, keys []string) error {
 }
 
 func (n *Server) handleSignal(ctx context.Context, order signalOrder) (bool, error) {
+	if oneOff := n.cfg.Agent.RunningOneOff(order.Instance); oneOff != nil {
+		return oneOff.Signal(order.Signal, n.cluster.State().OneOffs.At(order.Instance).Spec.Launch.Container.Init), nil
+	}
 	r, ok := n.cluster.State().Instances.Get(order.Instance)
 	if !ok || r.Node != n.cluster.Self {
 		return false, nil

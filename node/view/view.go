@@ -88,6 +88,7 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 		i.Mirror = &api.MirrorDisk{Size: m.Size, Used: m.Used, Held: m.Held}
 	}
 	i.Restarts, i.StaysDown, i.StoppedBy = o.Restarts, o.StaysDown, r.Halted
+	i.NeverStarted = r.Halted != "" && r.Exit == nil && (r.Phase == state.Planned || r.Phase == state.Prepared)
 	describeExit(&i, r, o)
 	if o.ChangedFiles != "" {
 		i.ChangedFiles = strings.Split(o.ChangedFiles, "\n")

@@ -2,6 +2,7 @@ package compose
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
@@ -130,6 +131,39 @@ func TestFailedJobStopsNoServiceThatRuns(t *testing.T) {
 		c.Settle()
 		if c.up(withMigration, "look"); c.Instance("app").Phase != state.Active || c.Instance("web").Phase != state.Active {
 			t.Errorf("after %s, app is %s and web is %s", name, c.Instance("app").Phase, c.Instance("web").Phase)
+		}
+	}
+}
+
+func TestFinishedJobOutlastsARollback(t *testing.T) {
+	t.Parallel()
+	for _, isRecomposed := range []bool{false, true} {
+		c := newSite(t)
+		c.up(withMigration)
+		target := c.newestIntent().Number
+		if c.up(withMigration + "    user: '5'"); isRecomposed {
+			c.adjust(state.KindRestart, "look")
+			c.Settle()
+		}
+		job := c.Instance("mig")
+		back, diags := plan.ComposeRollback(c.S, "default", target, nil)
+		if diags.HasErrors() || !slices.ContainsFunc(back.Instances, func(r state.InstanceSpec) bool { return r.Key == job.Key }) {
+			t.Errorf("the rollback drops the job (recomposed: %t): %v", isRecomposed, diags)
+		}
+	}
+}
+
+func TestStartFollowsTheFiles(t *testing.T) {
+	t.Parallel()
+	p := load(t, withMigration, nil)
+	for _, c := range []struct{ named, withContainers, want, missing string }{
+		{"web", "app look mig web", "mig app web", ""},
+		{"web", "look mig", "mig", ""},
+		{"", "app look orphan web", "look", "mig"},
+		{"mig", "look", "", ""},
+	} {
+		if got := p.PlanStart(strings.Fields(c.named), strings.Fields(c.withContainers)); strings.Join(got.Services, " ") != c.want || got.Missing != c.missing {
+			t.Errorf("%+v: %+v", c, got)
 		}
 	}
 }

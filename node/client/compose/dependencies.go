@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/compose-spec/compose-go/v2/types"
@@ -33,6 +34,52 @@ func (p *Project) WithRestartingDependents(services []string) []string {
 		}
 	}
 	return all
+}
+
+// Start is what docker compose start does with the containers that exist. All names are the model's.
+type Start struct {
+	Services []string // those that have a container and can start, with their dependencies
+	// Blocked is a service that waits for the health or the end of Missing, which has no container. Both are empty if all services can start.
+	Blocked, Missing string
+}
+
+// PlanStart follows the dependencies in the files, from the named services or else from all enabled ones.
+func (p *Project) PlanStart(named, withContainers []string) (plan Start) {
+	declared := map[string]types.ServiceConfig{}
+	for _, s := range append(slices.Collect(maps.Values(p.spec.AllServices())), p.scaledToZero...) {
+		declared[toValidModelName(s.Name)] = s
+	}
+	canStart := map[string]bool{}
+	var visit func(name string) bool
+	visit = func(name string) bool {
+		if can, isKnown := canStart[name]; isKnown {
+			return can
+		}
+		canStart[name] = true
+		for _, written := range state.SortedKeys(declared[name].DependsOn) {
+			how, on := declared[name].DependsOn[written], toValidModelName(written)
+			if !how.Required && !p.Enables(on) {
+				continue
+			}
+			isAwaited := how.Required && how.Condition != types.ServiceConditionStarted && !slices.Contains(p.withoutReplicas, on)
+			if !visit(on) {
+				canStart[name] = false
+			} else if isAwaited && !slices.Contains(withContainers, on) {
+				canStart[name], plan.Blocked, plan.Missing = false, name, on
+			}
+		}
+		if canStart[name] && slices.Contains(withContainers, name) {
+			plan.Services = append(plan.Services, name)
+		}
+		return canStart[name]
+	}
+	if len(named) == 0 {
+		named = slices.Sorted(slices.Values(p.EnabledServices()))
+	}
+	for _, name := range named {
+		visit(name)
+	}
+	return plan
 }
 
 // writeDependencies translates depends_on. Docker does not wait for a dependency to be healthy unless a condition says so, and some projects have a

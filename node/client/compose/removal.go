@@ -51,7 +51,7 @@ type KeptBecause string
 const (
 	KeptProjectPath KeptBecause = "it is part of the project"
 	KeptExternal    KeptBecause = "it is external"
-	KeptInUse       KeptBecause = "a service that keeps running uses it"
+	KeptInUse       KeptBecause = "a container that keeps running uses it"
 	KeptUnknown     KeptBecause = "it may be external"
 )
 
@@ -171,9 +171,10 @@ func (r *remover) removeStores(named []string) {
 	}
 }
 
-// isNeeded reports whether a container that keeps running mounts a volume or package.
+// isNeeded reports whether a container that keeps running mounts a volume or package. As in Docker, one-off commands end only with the orphans.
 func (r *remover) isNeeded(store string) bool {
-	return slices.ContainsFunc(r.deployed, func(s *config.Service) bool {
+	endsOneOffs := len(r.Named) == 0 && (r.RemoveOrphans || r.Files == nil)
+	return !endsOneOffs && slices.Contains(r.History[0].OneOffVolumes, store) || slices.ContainsFunc(r.deployed, func(s *config.Service) bool {
 		needs := slices.Concat(slices.Collect(maps.Values(s.DependsOn)), s.Uses, mountedVolumes(s))
 		return s.HasImage() && !slices.Contains(r.Undeploy, s.Name) && slices.Contains(needs, store)
 	})
@@ -338,8 +339,14 @@ func (p *Project) enabledServices() []types.ServiceConfig {
 }
 
 // Enables reports whether the files have a service in an enabled profile. name is its name in the model.
-func (p *Project) Enables(name string) bool {
-	return slices.ContainsFunc(p.enabledServices(), func(s types.ServiceConfig) bool { return toValidModelName(s.Name) == name })
+func (p *Project) Enables(name string) bool { return slices.Contains(p.EnabledServices(), name) }
+
+// EnabledServices returns the model's names of the services for which Enables is true.
+func (p *Project) EnabledServices() (names []string) {
+	for _, s := range p.enabledServices() {
+		names = append(names, toValidModelName(s.Name))
+	}
+	return names
 }
 
 // DeclaresService is declaresService for other packages.

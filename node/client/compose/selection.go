@@ -110,13 +110,10 @@ func (t *translator) applySelection() {
 		s.addDependencies(b)
 	}
 	services := slices.Collect(maps.Values(s.chosen))
-	if len(services) == 0 && !t.diagnostics.HasErrors() {
-		t.addError(keyPath{"services"}, "To remove all containers, use the command down.", "the command leaves no service to run")
-	}
 	isAllNew := func(chosen, next []*modelBlock) bool {
 		return len(chosen) == len(next) && !slices.ContainsFunc(chosen, func(b *modelBlock) bool { return b.isDeployed })
 	}
-	if t.diagnostics.HasErrors() || isAllNew(services, s.next.services) && isAllNew(ingresses, s.next.ingresses) {
+	if t.diagnostics.HasErrors() || len(services) > 0 && isAllNew(services, s.next.services) && isAllNew(ingresses, s.next.ingresses) {
 		return
 	}
 	s.recordUndeployedChanges(s.keepDeployedValues(slices.Concat(services, ingresses)))
@@ -289,7 +286,7 @@ func (s *blockSelector) chooseUnchangedServices() {
 	var orphans []string
 	for _, b := range s.old.services {
 		switch {
-		case s.chosen[b.name] == nil && s.mayServeOneOff(b):
+		case s.chosen[b.name] == nil && (s.mayServeOneOff(b) || slices.Contains(s.project.deployed.OneOffVolumes, b.name)):
 			s.chosen[b.name] = b
 		case !b.isComposeService || s.chosen[b.name] != nil || s.scalesToZero(b.name):
 		case s.project.declaresService(b.name):
