@@ -184,8 +184,13 @@ func (c *comparer) playWithIsonomia(t *testing.T, script comparison.Script, dock
 	judge, allowed := comparison.Judge{Script: script, Docker: docker}, map[comparison.Row]int{}
 	for i, step := range script.Steps {
 		r := u.play(script, i)
-		if flag, row := judge.Confirmation(r.Stderr); flag != "" && r.Code != ExitDone {
-			r = u.shell(step.Command.With(flag).String())
+		for typed := step.Command; r.Code != ExitDone; {
+			flag, row := judge.Confirmation(r.Stderr)
+			if flag == "" || slices.Contains(typed.Flags, flag) {
+				break
+			}
+			typed = typed.With(flag)
+			r = u.shell(typed.String())
 			allowed[row]++
 		}
 		if row := judge.Ending(r.Stderr); row != "" {

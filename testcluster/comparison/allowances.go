@@ -26,9 +26,15 @@ type question struct {
 	isDue func(history) bool
 }
 
+const abandon = "--abandon-volumes"
+
 var questions = []question{
-	{rowDeletion, "--yes", func(h history) bool { c := h.now().Command; return c.is("down", "rm") && c.has("-v") || c.has("-V") }},
+	{rowDeletion, "--yes", func(h history) bool {
+		c := h.now().Command
+		return c.is("down", "rm") && c.has("-v") || c.has("-V") || h.hasWrittenToDroppedImageVolume()
+	}},
 	{rowMountedFiles, "--copy-edits", history.hasEditedAndWrittenMount},
+	{rowDeletion, abandon, history.hasWrittenToDroppedImageVolume},
 }
 
 // refusesMixedVersions reports whether up has refused to add replicas of a new version to those of an old one. No later step can undo that difference.
@@ -58,6 +64,8 @@ var allowances = []allowance{
 	{rowReplicas, history.isRestartOfFirstReplica},
 	{rowMountedFiles, history.isEditOnItsWay},
 	{rowMountedFiles, history.isRestartForEdit},
+	{rowMountedFiles, func(h history, d Difference) bool { return h.isLogOfRestart(d, history.isRestartForEdit) }},
+	{rowReplicas, func(h history, d Difference) bool { return h.isLogOfRestart(d, history.isRestartOfFirstReplica) }},
 	{rowDeletion, history.isKeptInAnonymousVolume},
 	{rowReplicas, history.isSharedByReplicas},
 }
@@ -155,6 +163,21 @@ func (h history) isRestartForEdit(d Difference) bool {
 	return d.Kind == Started && d.Ours != "" && h.now().Command.is("up", "start", "restart", "run", "scale", "create") && h.undeliveredEdits(d.Service, len(h)-1) != nil
 }
 
+// isLogOfRestart allows a log to repeat the line of a start, if an earlier step had a restart that isAllowed describes.
+func (h history) isLogOfRestart(d Difference, isAllowed func(history, Difference) bool) bool {
+	distinct := func(log string) []string { return slices.Compact(slices.Collect(strings.Lines(log))) }
+	if d.Kind != Printed || !h.now().Command.is("logs") || len(d.Ours) < len(d.Docker) || !slices.Equal(distinct(d.Ours), distinct(d.Docker)) {
+		return false
+	}
+	started := Subject{Kind: Started, Service: h.now().Command.Services[0]}
+	for i, m := range h {
+		if m.ours[started] != m.docker[started] && isAllowed(h[:i+1], Difference{started, m.docker[started], m.ours[started]}) {
+			return true
+		}
+	}
+	return false
+}
+
 func (h history) hasEditedAndWrittenMount() bool {
 	for _, top := range []string{"site", "app.conf"} {
 		if slices.ContainsFunc(h, func(m moment) bool { return strings.HasPrefix(m.Edit.File, top) }) &&
@@ -169,13 +192,27 @@ func isInAnonymousVolume(d Difference) bool {
 	return d.Kind == File && (strings.HasPrefix(d.Name, anonymousVolume+"/") || strings.HasPrefix(d.Name, ImageVolume+"/"))
 }
 
-// isKeptInAnonymousVolume allows a file that Docker has left behind with a removed container.
+// hasWrittenToDroppedImageVolume reports whether a service has a file in the volume of an image that it no longer has. Docker drops that file unasked.
+func (h history) hasWrittenToDroppedImageVolume() bool {
+	return slices.ContainsFunc(h, func(m moment) bool {
+		return m.Command.is("exec") && strings.Contains(m.Command.Words, ImageVolume) && m.hasImageVolume(m.Command.Services[0]) &&
+			!h.now().project.has(m.Command.Services[0], keyImage, release3)
+	})
+}
+
+// hasImageVolume reports whether the containers of a service run the release that declares ImageVolume.
+func (m moment) hasImageVolume(service string) bool {
+	return strings.HasPrefix(m.docker[Subject{Variable, service, "RELEASE"}], "=3")
+}
+
+// isKeptInAnonymousVolume allows a file that Docker has left behind with a removed container, or with an image that declared the volume.
 func (h history) isKeptInAnonymousVolume(d Difference) bool {
 	if !isInAnonymousVolume(d) || d.Docker != "" {
 		return false
 	}
 	for _, m := range slices.Backward(h) {
-		if m.docker[Subject{Kind: Listed, Service: d.Service}] == "" {
+		hasOtherImage := m.docker[Subject{Kind: Running, Service: d.Service}] != "" && !m.hasImageVolume(d.Service)
+		if m.docker[Subject{Kind: Listed, Service: d.Service}] == "" || hasOtherImage && strings.HasPrefix(d.Name, ImageVolume) && h.now().hasImageVolume(d.Service) {
 			return true
 		}
 	}
