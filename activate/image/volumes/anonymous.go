@@ -30,7 +30,9 @@ func AnonymousName(service, at string) string {
 }
 
 // IsAnonymousName reports whether a volume service of a Compose project got its name from AnonymousName.
-func IsAnonymousName(volume string) bool { return strings.HasPrefix(volume, state.AnonymousVolumePrefix) }
+func IsAnonymousName(volume string) bool {
+	return strings.HasPrefix(volume, state.AnonymousVolumePrefix)
+}
 
 func shortHash(text string) string { return fmt.Sprintf("%.4x", sha256.Sum256([]byte(text))) }
 
