@@ -61,6 +61,10 @@ type Instance struct {
 	Package  string            // the materialised package, a read-only directory; absolute
 	Uses     map[string]string // the package directories of the services that it uses, by service name
 	StateDir string            // persistent files; absolute
+	// HostPath is where a volume has its files instead of in StateDir. It is empty in verifications and drills, which must not touch that path.
+	HostPath string `json:",omitempty"`
+	// HostPathMounts describes the mounts of Spec.Launch.Mounts that lie in such a volume.
+	HostPathMounts []state.Bind `json:"-"`
 	// Temporary says that StateDir is deleted when the instance ends, and so must not receive the service's data.
 	Temporary bool
 	RunDir    string // sockets and temporary files; absolute, recreated at every start

@@ -101,7 +101,7 @@ func strayMark(s api.Snapshot) string {
 
 func newSnapshotCommand(c *console) *cobra.Command {
 	var system, why string
-	var dryRun bool
+	var dryRun, newDisk bool
 	cmd := &cobra.Command{
 		Use:   "snapshot [SERVICE...]",
 		Short: "Take a snapshot of volumes and databases",
@@ -113,6 +113,9 @@ func newSnapshotCommand(c *console) *cobra.Command {
 		Example:           "  isonomia snapshot\n  isonomia snapshot uploads\n  isonomia snapshot --why 'before the migration' db_data uploads --json",
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
+			if newDisk && len(args) != 1 {
+				return &api.Error{Code: api.CodeUsage, Message: "--new-disk needs exactly one host path", Hint: "For example: isonomia snapshot --new-disk /srv/uploads"}
+			}
 			if len(args) == 0 {
 				var err error
 				if args, err = servicesToSnapshot(cmd.Context(), client, system); err != nil {
@@ -121,7 +124,7 @@ func newSnapshotCommand(c *console) *cobra.Command {
 			}
 			var requests []api.SnapshotRequest
 			for _, service := range args {
-				requests = append(requests, api.SnapshotRequest{System: system, Service: service, Why: why})
+				requests = append(requests, api.SnapshotRequest{System: system, Service: service, Why: why, NewDisk: newDisk})
 			}
 			if dryRun {
 				return showDryRun(cmd.Context(), c, client.PlanSnapshot, requests...)
@@ -151,6 +154,7 @@ func newSnapshotCommand(c *console) *cobra.Command {
 	}
 	systemFlag(cmd, &system)
 	addDryRunFlag(cmd, &dryRun)
+	cmd.Flags().BoolVar(&newDisk, "new-disk", false, "accept that the given host path is on another file system, because you have moved its data there")
 	cmd.Flags().StringVar(&why, "why", "", "`REASON` to show in isonomia snapshots")
 	return cmd
 }

@@ -89,11 +89,31 @@ func renderStatus(s api.Status, now time.Time, p painter, width int) string {
 	if s.FailureCost != nil {
 		text += "\n" + renderNodeFailureImpact(s.FailureCost, p, width)
 	}
+	text += renderDataWithoutBackup(s, width)
 	text += renderProblems(s.Problems, s.System, now, p, width)
 	if len(s.Systems) > 0 {
 		text += "\nDeployed systems: " + oneLine(strings.Join(s.Systems, ", ")) + " (--system, or --all).\n"
 	} else if len(s.Others) > 0 {
 		text += "\nNot shown: " + count(len(s.Others), "other system") + " (--all).\n"
+	}
+	return text
+}
+
+// renderDataWithoutBackup returns a line for each reason why data has no backup.
+func renderDataWithoutBackup(s api.Status, width int) (text string) {
+	names := map[string][]string{}
+	for _, d := range s.WithoutBackup {
+		name := cmp.Or(d.Path, s.Labels[d.Service], d.Service)
+		if d.Node != "" {
+			name += " on " + d.Node
+		}
+		names[d.Reason] = append(names[d.Reason], name)
+	}
+	for _, reason := range state.SortedKeys(names) {
+		text += "\n" + strings.Join(fold(oneLine("No backup of "+strings.Join(names[reason], ", ")+": "+reason), width), "\n")
+	}
+	if text != "" {
+		text += "\n"
 	}
 	return text
 }

@@ -17,7 +17,7 @@ func groupSnapshotRequests(ctx context.Context, client *api.Client, each []api.S
 		stores = append(stores, api.Store{Service: req.Service})
 	}
 	for len(stores) > 0 {
-		req, rest := api.SnapshotRequest{System: each[0].System, Service: stores[0].Service, Why: each[0].Why}, stores[1:]
+		req, rest := api.SnapshotRequest{System: each[0].System, Service: stores[0].Service, Why: each[0].Why, NewDisk: each[0].NewDisk}, stores[1:]
 		if len(rest) > 0 { // ignore errors, which the snapshot request itself will report
 			if shown, _ := client.PlanSnapshot(ctx, api.SnapshotRequest{System: req.System, Service: req.Service, With: &rest}); len(shown.With) > 0 {
 				req.With = &shown.With

@@ -16,9 +16,11 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/image/database"
+	"github.com/isonomia-mesh/isonomia/activate/image/hostpath"
 	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -45,7 +47,7 @@ func recogniseDatabaseServer(in activate.Instance) (database.Server, bool) {
 		return database.Server{}, false
 	}
 	p := database.Program{Named: l.Database, Command: c.Command(in.Spec.Command, true), Default: c.Cmd,
-		Env: filled.Spec.Env, Dir: filled.Spec.Dir, Volumes: volumes.Of(l, c.Volumes)}
+		Env: filled.Spec.Env, Dir: filled.Spec.Dir, Volumes: slices.Concat(volumes.Of(l, c.Volumes), in.HostPathMounts)}
 	if !l.Bare {
 		p.Entrypoint = c.Entrypoint
 	}
@@ -60,16 +62,32 @@ func VolumeFiles(in activate.Instance) database.Files {
 	for _, v := range all {
 		binds = append(binds, v.Bind)
 	}
+	mounts := rights.Mounts(in.Spec.Launch)
+	for _, m := range mounts {
+		binds = append(binds, state.Bind{At: m.At})
+	}
 	return func(at string) string {
 		i, below := database.VolumeAt(binds, at)
 		if i < 0 {
 			return ""
+		}
+		if i >= len(all) {
+			return readHostFileHead(mounts[i-len(all)].From, below)
 		}
 		if note, _ := all[i].stored.Note(); note != nil && note.HasWriters() { // these files are from an unfinished first start, and a changed container moves them aside
 			return ""
 		}
 		return readFileHead(all[i].stored.Dir(), path.Join(all[i].Subpath, below))
 	}
+}
+
+func readHostFileHead(dir, name string) string {
+	fd, err := hostpath.Open(dir)
+	if err != nil {
+		return ""
+	}
+	defer syscall.Close(fd)
+	return readFileHead(fmt.Sprint("/proc/self/fd/", fd), name)
 }
 
 // readFileHead returns the beginning of a regular file below dir, or "" if there is no such file.

@@ -41,6 +41,7 @@ type Entry struct {
 	Boot      time.Duration     `json:"boot"` // CLOCK_BOOTTIME when it was activated
 
 	CarrierSockets string `json:"carrier_sockets,omitempty"` // see activate.Instance
+	HostPath       string `json:"host_path,omitempty"`
 }
 
 // Registry is the marks of one module. Its Watch implements that of a module that starts no processes.
@@ -250,7 +251,7 @@ func (e Entry) Running() activate.Running {
 // Instance returns an instance with the fields that the entry records.
 func (e Entry) Instance() activate.Instance {
 	return activate.Instance{ID: e.ID, Attempt: e.Attempt, Service: e.Service, Container: e.Container, Type: e.Type, StateDir: e.StateDir, Settings: e.Settings,
-		Cluster: e.Cluster, System: e.System, Carried: e.CarrierSockets != "", CarrierSockets: e.CarrierSockets}
+		Cluster: e.Cluster, System: e.System, Carried: e.CarrierSockets != "", CarrierSockets: e.CarrierSockets, HostPath: e.HostPath}
 }
 
 // Watch calls changed at the start and whenever the registry changes, until ctx ends.
@@ -278,7 +279,7 @@ func (l *Registry) tell() {
 func (l *Registry) write(path string, in activate.Instance) error {
 	b, err := json.MarshalIndent(Entry{ID: in.ID, Attempt: in.Attempt, Service: in.Service, Container: in.Container, Type: in.Type,
 		StateDir: in.StateDir, Settings: in.WrittenSettings(), Cluster: in.Cluster, System: in.System, Started: time.Now().UTC(), Boot: boottime(),
-		CarrierSockets: in.CarrierSockets}, "", "\t")
+		CarrierSockets: in.CarrierSockets, HostPath: in.HostPath}, "", "\t")
 	if err != nil {
 		return err
 	}

@@ -34,6 +34,7 @@ type serviceDecl struct {
 	takeOverAt  hcl.Range
 	hasState    bool // of an image with replicas: it has a state block
 	hasCopies   bool // its state block says how many
+	hasOffsite  bool // its state block says whether backups have its data
 	healthPort  located
 	apart       []located // services that it names in anti_affinity
 	container   located   // the service that it names as the provider of its container
@@ -113,6 +114,7 @@ func (p *parser) service(b block) {
 	p.read.finishHealthAndRestartPolicy(d)
 	p.settings(d, c.has("settings"))
 	defaultState(d)
+	p.readHostPath(d, c.has("host_path"))
 	p.readPostgreSQLServer(d, c)
 	if p.first(b, fmt.Sprintf("service %q", d.Name)) {
 		p.services[d.Name] = d
@@ -672,7 +674,7 @@ func (p *parser) state(d *serviceDecl, b block) {
 	if a := c.has("take_over"); a != nil {
 		d.takeOverAt = a.nameAt
 	}
-	d.hasCopies = c.has("copies") != nil
+	d.hasCopies, d.hasOffsite = c.has("copies") != nil, c.has("offsite") != nil
 	wantsOneCopy := d.hasCopies && d.State.Copies == 1
 	d.State.SecondCopy = p.read.boolOf(c.has("second_copy"), false) && !wantsOneCopy
 	d.State.Freeze = p.read.boolOf(c.has("freeze"), d.State.SecondCopy && d.State.Every == 0)

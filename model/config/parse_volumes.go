@@ -183,6 +183,9 @@ func (p *parser) attachSharedVolume(d *serviceDecl, b *volumeOrMountDecl) {
 		}
 		return
 	}
+	if v.HostPath != "" {
+		p.rep.fail(b.at, "Mount the path with mounts in the run block.", "volume %q has a host_path, so no volume block can name it", v.Name)
+	}
 	b.NoSeed = b.NoSeed || len(v.Packages) > 0 || b.Subpath != ""
 	if slices.Contains(slices.Collect(maps.Values(d.DependsOn)), v.Name) {
 		return

@@ -64,6 +64,10 @@ type Service struct {
 	// Packages are where its files come from: one for all nodes, or one for each system.
 	Packages []Package
 
+	// HostPath is the fixed place of a volume. HostPaths names the managed volumes with such a place that the service mounts, in name order.
+	HostPath  string
+	HostPaths []string
+
 	// Description and Group are for people, and no part of any instance.
 	Description, Group string
 

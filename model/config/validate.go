@@ -24,6 +24,7 @@ func (p *parser) validate() {
 	p.orderJobs()
 	p.enterContainers()
 	p.attachVolumesAndMounts()
+	p.attachHostPaths()
 	p.addMirroredDisk()
 	checkPackages(p)
 	checkIDs(p)

@@ -149,7 +149,7 @@ func AfterDrill(record state.Drills, d state.Drill, amounts state.Amounts) (stat
 // writerToStartForVolume returns the program that a drill starts to test a shared volume: the writer of the volume with the fewest dependencies.
 func writerToStartForVolume(s *state.State, volume state.InstanceSpec) (writer state.InstanceSpec, found bool) {
 	for r := range s.SystemRefs(volume.System) {
-		if !r.Obsolete && !r.Job && !r.IsJob() && slices.Contains(r.Spec.Launch.Writes(), volume.Service) && (!found || len(r.DependsOn) < len(writer.DependsOn)) {
+		if !r.Obsolete && !r.Job && !r.IsJob() && r.WritesTo(volume) && (!found || len(r.DependsOn) < len(writer.DependsOn)) {
 			writer, found = r.InstanceSpec, true
 		}
 	}

@@ -310,6 +310,9 @@ func dependenciesFirst(services []*config.Service) []*config.Service {
 		for _, alias := range state.SortedKeys(s.DependsOn) {
 			visit(byName[s.DependsOn[alias]])
 		}
+		for _, name := range s.HostPaths {
+			visit(byName[name])
+		}
 		out = append(out, s)
 	}
 	for _, s := range services {
@@ -421,7 +424,7 @@ func (c *composer) key(r state.InstanceSpec) string {
 // dependencies returns the instances that must be active before the instance starts. Of each dependency that is the preferred
 // instance, or all of them if its expressions name all.
 func (c *composer) dependencies(s *config.Service, node string) []state.InstanceSpec {
-	var out []state.InstanceSpec
+	out := c.hostPathsOn(s, node)
 	for _, alias := range state.SortedKeys(s.DependsOn) {
 		target := s.DependsOn[alias]
 		for _, n := range c.usedNodes(s, node, alias, target) {
@@ -587,7 +590,8 @@ func (c *composer) spec(s *config.Service, node string, index int) state.Spec {
 	uid := c.reserved[state.Reservation{System: c.in.System, Service: s.Name, Resource: "uids"}.Key()].Number
 	system := config.SystemOf(sc.NodeAttrs)
 	pkg, _ := s.PackageFor(system, c.in.Packages)
-	sp := state.Spec{Type: s.Type, Package: pkg, Uses: uses(c, s, system), Host: sc.Host, Ports: ports, Scopes: scopes, UID: uid, Sockets: sc.Sockets, Schema: c.in.schema(s)}
+	sp := state.Spec{Type: s.Type, Package: pkg, Uses: uses(c, s, system), Host: sc.Host, Ports: ports, Scopes: scopes, UID: uid, Sockets: sc.Sockets, Schema: c.in.schema(s),
+		HostPath: s.HostPath}
 	for _, resource := range s.IDs {
 		if resource != "uids" {
 			sp.IDs = append(sp.IDs, c.reserved[c.in.idOf(s, resource, node).Key()])
@@ -719,7 +723,7 @@ func (c *composer) fail(where hcl.Range, summary, hint string) {
 // exclusive reports whether the service's instance on a node must be the only one that runs. It must if the model says so, if its
 // state is managed, or if it works on the files of an exclusive service.
 func (c *composer) exclusive(s *config.Service, node string) bool {
-	if s.All || s.Instances > 1 {
+	if s.All || s.Instances > 1 || isHostPath(s) { // a host path never fails over, so it needs no lease
 		return false
 	}
 	if s.Exclusive != nil {

@@ -207,6 +207,9 @@ func (d *failureScenario) outcomeOfService(s *config.Service) Fate {
 	case s.Carried: // A hosted database has the same outcome as its server.
 	case d.hasSurvivingInstance(s.Name):
 		f.Downtime = d.downtimeOfSurvivor(s)
+	case isHostPath(s) && (s.State.SharedPath || !s.State.Managed): // it follows its containers, which count unsaved files as lost
+		f.Downtime = UntilSpare
+		return f
 	case query.IsManaged(s) && !d.hasOnlyProjectFiles(s):
 		d.predictDataRecovery(s, &f)
 	case isClusterMember:
@@ -218,10 +221,21 @@ func (d *failureScenario) outcomeOfService(s *config.Service) Fate {
 	if fellowsHaveData || len(query.Intersect(d.dead, d.where[s.Name])) == 0 {
 		return f
 	}
-	if f.Path = d.dataPaths[s.Name]; f.Path != "" || d.hasUnmanagedData(s) {
+	if f.Path = d.unsavedHostPath(s); f.Path != "" || d.hasUnmanagedData(s) {
 		f.Loss = LosesAll
 	}
 	return f
+}
+
+// unsavedHostPath returns a host path to which a service writes, and that has no snapshots, or "".
+func (d *failureScenario) unsavedHostPath(s *config.Service) string {
+	for _, m := range nodeSpecificMounts(s) {
+		v := d.hostPathVolumeOf(m.From)
+		if isSaved := v != nil && v.State.Managed && slices.Equal(d.where[v.Name], d.where[s.Name]); !m.ReadOnly && !isSaved {
+			return d.in.Model.Redact(m.From)
+		}
+	}
+	return ""
 }
 
 // downtimeOfSurvivor returns the downtime of a service whose own node is still up, but which may need a replica or a leader.
@@ -291,7 +305,7 @@ func (d *failureScenario) predictDataRecovery(s *config.Service, f *Fate) {
 // predictTakeOver shortens the downtime in f if another node would automatically continue from the service's snapshot.
 func (d *failureScenario) predictTakeOver(s *config.Service, f *Fate) {
 	wait, ever := snapshots.TakeOverDelay(d.dataPolicyOf(s))
-	if !ever || d.dataPolicyOf(d.failoverUnitOf(s)).Replicas > 0 {
+	if !ever || isHostPath(s) || d.dataPolicyOf(d.failoverUnitOf(s)).Replicas > 0 {
 		return
 	}
 	if !d.planned {

@@ -44,11 +44,14 @@ func (c *composer) mayRunWithout(s *config.Service, name string) bool {
 // keyDespiteDependencies returns the key of the deployed container that differs from r only in dependencies that it can gain or lose while it runs, or "".
 func (c *composer) keyDespiteDependencies(r state.InstanceSpec) string {
 	s := c.named[r.Service]
-	if !followsDocker(c.in.State, s) && !slices.Contains(c.detached, r.Service) {
+	mayDetach := followsDocker(c.in.State, s) || slices.Contains(c.detached, r.Service)
+	if !mayDetach && r.Spec.Launch.Mounts == "" {
 		return ""
 	}
 	idBeside := func(x, other state.InstanceSpec) string {
-		x.DependsOn, x.Follows = c.dependenciesThatRestart(s, x, other), nil
+		if x = c.withSharedHostPathsOnly(x, other); mayDetach {
+			x.DependsOn, x.Follows = c.dependenciesThatRestart(s, x, other), nil
+		}
 		return instanceID(x)
 	}
 	for _, old := range c.existing[serviceOn{r.Service, r.Node}] {

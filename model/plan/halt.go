@@ -17,7 +17,7 @@ const asked = "request"
 // halted returns the value of Halted for r; "" if r should run. An instance stays halted if it is unchanged, or changes only
 // in an adaptation or in the deployment of other services. A service that was stopped and then removed returns stopped in a rollback.
 func (c *composer) halted(r state.InstanceSpec) string {
-	if r.IsMirror() { // the data of stopped services stay readable, and mirrored
+	if r.IsMirror() || r.Spec.HostPath != "" { // the data of stopped services stay readable, and mirrored
 		return ""
 	}
 	if on, said := c.in.Halt[r.Service]; said {
@@ -78,7 +78,7 @@ func dependenciesOf(s *config.Service) []string { return slices.Collect(maps.Val
 
 // dependents returns the given services and all that depend on them, directly or not, in name order.
 func dependents(m *config.Model, services []string) []string {
-	return withDependents(m, services, dependenciesOf)
+	return withDependents(m, services, func(s *config.Service) []string { return slices.Concat(dependenciesOf(s), s.HostPaths) })
 }
 
 // withDependents is dependents for those dependencies of a service that counted returns.

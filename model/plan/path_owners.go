@@ -83,8 +83,10 @@ func (c *composer) resolveHostPaths(s *config.Service, r *state.InstanceSpec) {
 			if use.Former = unused(c.holds[s.Name].nodes); len(use.Former) == 0 {
 				use.Choices = unused(c.candidates(s))
 			}
-			if !m.ReadOnly {
-				c.warnOnce("%s stays on %s, because its data is in the host path %s, which is in no snapshot or backup: back that path up yourself, or use a named volume", s.Name, c.in.nodeNames(c.where[s.Name]), m.From)
+			if !m.ReadOnly && rights.IsDataPath(m.From) && c.hostPathVolumeOf(m.From) == nil {
+				c.warnOnce(`%s stays on %s, because its data is in the host path %s, which is in no snapshot or backup: add a service with type = "volume" and host_path = %[3]q`, s.Name, c.in.nodeNames(c.where[s.Name]), m.From)
+			} else if !m.ReadOnly {
+				c.note("%s stays on %s, because it writes to host paths there", s.Name, c.in.nodeNames(c.where[s.Name]))
 			}
 		}
 		if s.IsContainer() {

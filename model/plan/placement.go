@@ -49,6 +49,14 @@ type layout struct {
 func (c *composer) place() {
 	c.where, c.moved = map[string][]string{}, map[string]string{}
 	c.bind()
+	all := c.services
+	c.services = slices.DeleteFunc(slices.Clone(all), isHostPath)
+	c.placeServices()
+	c.services = all
+	c.placeHostPaths(query.FilterServices(all, isHostPath))
+}
+
+func (c *composer) placeServices() {
 	c.keepPrimariesAfterFailover()
 	c.relocateAbandonedFailovers()
 	c.returnToRecoveredNodes()

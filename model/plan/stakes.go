@@ -130,6 +130,8 @@ func (x *Stakes) recordServiceLocation(s *config.Service) {
 	}
 	if path := firstWrittenHostPath(s); path != "" {
 		x.dataPaths[s.Name] = x.in.Model.Redact(path)
+	} else if isHostPath(s) && !s.State.SharedPath {
+		x.dataPaths[s.Name] = x.in.Model.Redact(s.HostPath)
 	}
 }
 

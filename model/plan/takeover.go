@@ -75,6 +75,8 @@ func takeOverAlone(s *state.State, key string, now time.Time) (cmd state.TakeOve
 		return cmd, 0, "the service has no data yet"
 	case !member || !n.Down:
 		return cmd, 0, "a failover needs a node that is marked down, and the service's node is up"
+	case policy.HostPath != "":
+		return cmd, 0, "the host path " + policy.HostPath + " exists only on the node that is down"
 	case c.Node == "" && s.Copies(key).Reaches(c.Snapshot):
 		return cmd, 0, "the service's data is already moving"
 	case state.IsMirror(c.Carrier):

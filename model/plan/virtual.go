@@ -192,6 +192,7 @@ func (c *composer) identicalInstance(r state.InstanceSpec) *state.Instance {
 // changed those placements without a restart.
 func restoreDependencyPlacements(s *state.State, m *config.Model, instances []state.InstanceSpec) {
 	dropLaterDependencies(s, m, instances)
+	relinkHostPaths(s, m, instances)
 	c := &composer{in: Compose{State: s, Model: m}, where: map[string][]string{}}
 	c.lookUpNodes()
 	places := map[serviceOn]string{}

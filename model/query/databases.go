@@ -69,7 +69,7 @@ func OpensDataAsTheyAre(s *state.State, r state.InstanceSpec, volume state.Bind)
 	}
 	for o := range s.SystemRefs(r.System) {
 		hasOpenedThem := o.Service == r.Service && o.Phase == state.Active && o.Spec.Package == r.Spec.Package && o.Spec.Launch.Binds == r.Spec.Launch.Binds
-		mayConvert := o.Job && !o.Obsolete && slices.Contains(o.Spec.Launch.Writes(), volume.Shared)
+		mayConvert := o.Job && !o.Obsolete && o.WritesTo(holder)
 		if hasOpenedThem || mayConvert {
 			return false
 		}

@@ -1,8 +1,6 @@
 package query
 
 import (
-	"slices"
-
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -33,7 +31,7 @@ func StatesBehind(s *state.State, r state.InstanceSpec) (states []state.Instance
 
 // MountsReadOnly reports whether used is a volume to which the instance user does not write.
 func MountsReadOnly(user, used state.InstanceSpec) bool {
-	return used.Spec.Type == types.Volume && !slices.Contains(user.Spec.Launch.Writes(), used.Service)
+	return used.Spec.Type == types.Volume && !user.WritesTo(used)
 }
 
 // WantedInstance returns one instance of a service in the newest generation, if the service has any.

@@ -83,6 +83,10 @@ func Of(s state.Spec) Asked {
 	case types.MySQL:
 		programs := types.MySQLPrograms.In(s.Settings)
 		a.Root = types.MySQLUsername.In(s.Settings) == root && programs != "" && (!IsWithin(programs, "/usr") || strings.Contains(programs, ":")) // it goes into a PATH
+	case types.Volume:
+		if s.HostPath != "" { // its snapshots read the path, and its restores write to it
+			a.Mounts = []Mount{{From: s.HostPath}}
+		}
 	case types.Fileset:
 		a.Link = types.FilesetTargetDir.In(s.Settings)
 	case types.Package:

@@ -77,7 +77,7 @@ func AwaitFinalSnapshot(s *state.State, remote string) []string {
 }
 
 // BackupGaps returns the data of which a backup made now would lack more than its schedule allows: its node is down, its snapshot is overdue,
-// or it has none yet.
+// it has none yet, or it is a host path on a second node.
 func BackupGaps(s *state.State, remote string, now time.Time) (gaps []BackupGap) {
 	for _, component := range ownedByNodes(s, remote) {
 		node := s.Nodes.At(s.Custody.At(component).Node)
@@ -92,7 +92,7 @@ func BackupGaps(s *state.State, remote string, now time.Time) (gaps []BackupGap)
 			gaps = append(gaps, BackupGap{component, "it has no snapshot yet; isonomia backup run takes one now"})
 		}
 	}
-	return gaps
+	return append(gaps, hostPathGaps(s)...)
 }
 
 // firstSnapshotDue returns when the first snapshot of a component is scheduled. isAwaited is false if it has one, or has never run.

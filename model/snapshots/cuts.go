@@ -154,8 +154,8 @@ func servicesWrittenByNewInstances(s *state.State, system string) map[string]boo
 	g, _ := s.Generation(system, s.Systems.At(system).Generation)
 	for _, key := range g.Added {
 		added := s.Instances.At(key).InstanceSpec
-		for _, volume := range added.Spec.Launch.Writes() {
-			endangered[volume] = true
+		for _, volume := range query.WithVolumes(s, added) {
+			endangered[volume.Service] = endangered[volume.Service] || added.WritesTo(volume)
 		}
 		for _, behind := range query.StatesBehind(s, added) {
 			endangered[behind.Service] = true
@@ -251,10 +251,9 @@ func SnapshotGroup(s *state.State, r state.Instance) []state.Instance {
 	for i := 0; i < len(group); i++ {
 		for _, key := range s.UsersOf(group[i].InstanceSpec) {
 			user := s.Instances.At(key)
-			writes := user.Spec.Launch.Writes()
 			for _, on := range user.DependsOn {
 				v := s.Instances.At(on)
-				if !seen[on] && v.Managed && !v.Obsolete && v.Phase == state.Active && slices.Contains(writes, v.Service) && slices.Contains(writes, group[i].Service) {
+				if !seen[on] && v.Managed && !v.Obsolete && v.Phase == state.Active && user.WritesTo(v.InstanceSpec) && user.WritesTo(group[i].InstanceSpec) {
 					seen[on], group = true, append(group, v)
 				}
 			}

@@ -156,6 +156,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 	}
 	for _, part := range p.Parts { // before instances are retired: whether their state moves depends on the new ones
 		for _, spec := range part.Added {
+			t.followHostPath(spec)
 			addInstance(t.s, spec, g, b.At)
 		}
 	}
@@ -197,6 +198,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 			}
 		}
 	}
+	excludeAbandonedHostPaths(t.s, b.System)
 	for p := range t.s.refsUnder(b.System + "/") {
 		if p.Obsolete && (p.SaveFailed || p.Phase.Gone()) { // the others would be stored as they are
 			r := *p

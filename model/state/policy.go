@@ -66,8 +66,13 @@ type StatePolicy struct {
 	Mirror bool `cbor:"70,keyasint,omitempty" json:",omitempty"`
 	// MirrorFree is how many bytes the model wants free on a mirror's own disk; 0 = the default. Since Version 20.
 	MirrorFree int64 `cbor:"71,keyasint,omitempty" json:",omitempty"`
-	// Former says that the service no longer has managed state. Of its last policy only NotOffsite is kept. Since Version 25.
+	// Former says that the service no longer has managed state. Of its last policy only what backups need is kept. Since Version 25.
 	Former bool `cbor:"85,keyasint,omitempty" json:",omitempty"`
+	// HostPath is that of the volume's Spec, and SharedPath says that all nodes have the same files there. AnySize says that the model asks for
+	// its backups explicitly. Since Version 25.
+	HostPath   string `cbor:"97,keyasint,omitempty" json:",omitempty"`
+	SharedPath bool   `cbor:"98,keyasint,omitempty" json:",omitempty"`
+	AnySize    bool   `cbor:"99,keyasint,omitempty" json:",omitempty"`
 }
 
 // FailsOver reports whether a replica is promoted without a person.

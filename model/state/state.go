@@ -430,6 +430,8 @@ type Spec struct {
 	Sockets map[string]string `cbor:"23,keyasint,omitempty" json:",omitempty"`
 	// Schema is the result of the migrations in a database's package; nil = there are none.
 	Schema *Schema `cbor:"30,keyasint,omitempty" json:",omitempty"`
+	// HostPath is the directory or file of its node in which a volume has its data: see hostpaths.go. Since Version 25.
+	HostPath string `cbor:"97,keyasint,omitempty" json:",omitempty"`
 }
 
 // Packages returns the ids of all trees that must be unpacked on the instance's node.

@@ -51,7 +51,7 @@ func (s *State) redeployedAfter(snap Snapshot) (generation uint64) {
 func retirePolicy(s *State, key string) {
 	was, had := s.Policies.Get(key)
 	if s.Policies = s.Policies.Delete(key); had && s.Version >= seventhRelease {
-		s.Policies = s.Policies.Set(key, StatePolicy{Former: true, NotOffsite: was.NotOffsite})
+		s.Policies = s.Policies.Set(key, StatePolicy{Former: true, NotOffsite: was.NotOffsite, HostPath: was.HostPath, AnySize: was.AnySize})
 	}
 }
 

@@ -54,6 +54,10 @@ func (t *tx) replaceUndeployedDataBySnapshot(component string, c GiveUpState) Re
 	if newest, _ := t.s.NewestSnapshot(component, nil); newest.ID != c.ToSnapshot {
 		return refuse(ErrStale, "the last snapshot of %s is not its newest one", c.Service)
 	}
-	putCustody(t.s, component, Custody{Snapshot: c.ToSnapshot, Epoch: t.index, Timeline: held.Timeline})
+	stored := Custody{Snapshot: c.ToSnapshot, Epoch: t.index, Timeline: held.Timeline}
+	if t.s.PolicyOf(component).HostPath != "" { // its files may change at any time, so a deployment on this node must not restore the snapshot
+		stored.From = c.Node
+	}
+	putCustody(t.s, component, stored)
 	return Result{}
 }

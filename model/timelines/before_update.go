@@ -62,7 +62,7 @@ func EndangeredStores(s *state.State, r state.InstanceSpec) (stores []state.Inst
 // StoresSavedBefore returns the volumes and databases that get a snapshot before the new instance r starts, unless their policy turns that off.
 func StoresSavedBefore(s *state.State, r state.InstanceSpec) []state.InstanceSpec {
 	cannotBeSaved := func(used state.InstanceSpec) bool {
-		return used.Key != r.Key && !used.CopiesLive() && !slices.Contains(r.Spec.Launch.Writes(), used.Service)
+		return used.Key != r.Key && !used.CopiesLive() && !r.WritesTo(used)
 	}
 	return append(slices.DeleteFunc(EndangeredStores(s, r), cannotBeSaved), query.StatesBehind(s, r)...)
 }

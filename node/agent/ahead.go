@@ -50,7 +50,7 @@ func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance)
 		}
 		err := a.snapshotDataBeforeUpdate(ctx, s, r.InstanceSpec, used, func() error {
 			err := a.saveOneAhead(ctx, s, used, used.Key == r.Key, at.ID, g.Number)
-			if err == nil && slices.Contains(r.Spec.Launch.Writes(), used.Service) {
+			if err == nil && r.WritesTo(used) {
 				err = a.cutAhead(ctx, s.Instances.At(used.Key), g.Number)
 			}
 			return err

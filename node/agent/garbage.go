@@ -79,6 +79,9 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 				continue
 			}
 			c := api.CollectedState{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: why, Last: last, At: snapshots.LastUsed(s, r.CustodyKey(), r.Node)}
+			if in.HostPath != "" {
+				c.Why += "; the files in " + in.HostPath + " stay, and only leave snapshots and backups"
+			}
 			damaged := damagedOf(ctx, mod, in)
 			c.Damaged = damaged != ""
 			if !req.Planned.Allows(c) {
@@ -220,7 +223,7 @@ func (g *Garbage) ownerOf(in activate.Instance) (r state.InstanceSpec, ok bool) 
 	name, onMirror := strings.CutPrefix(name, types.MirroredStates+"/")
 	service, _ := splitDataDirName(name)
 	r = state.InstanceSpec{System: system, Service: service, Node: g.cfg.Node, Container: in.Container, Managed: true}
-	r.Spec.Type, r.Carrier = in.Type, hostingServerKey(in)
+	r.Spec.Type, r.Spec.HostPath, r.Carrier = in.Type, in.HostPath, hostingServerKey(in)
 	if onMirror {
 		r.Carrier = state.MirrorKey(system)
 	}
@@ -300,7 +303,7 @@ func (g *Garbage) awaitDeletion(_ context.Context, _ *state.State, r state.Insta
 // giveUpState takes a last snapshot of a state and ends its custody.
 func (g *Garbage) giveUpState(ctx context.Context, s *state.State, t data.Target) error {
 	r := t.Spec
-	if s.Custody.At(r.CustodyKey()).Node == g.cfg.Node { // else the snapshot that is on its way is the last one
+	if s.Custody.At(r.CustodyKey()).Node == g.cfg.Node && r.Spec.HostPath == "" { // else the snapshot that is on its way is the last one, or the files stay
 		if _, err := g.lastSnapshot(ctx, s, t, "before its state was deleted"); err != nil {
 			return err
 		}

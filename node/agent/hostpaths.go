@@ -11,6 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 func newPathCreator(cfg Config) *hostpath.Creator {
@@ -94,4 +95,20 @@ func checkStandardSymlinkMounts(allowed rights.Allowed, asked rights.Asked) erro
 		}
 	}
 	return nil
+}
+
+// AcceptDisk records that a host path's data is on the file systems that hold the path now.
+func (a *Agent) AcceptDisk(r state.InstanceSpec) error {
+	return hostpath.Identity(a.instances.dir.serviceDataDir(r)).Record(r.Spec.HostPath)
+}
+
+// keepsHostPath reports whether a host path keeps its files, although a snapshot is on its way to it. Only a restore that was asked for may replace
+// files there. When the path's former node has left, its snapshot fills only a path that has none.
+func (a *Agent) keepsHostPath(ctx context.Context, c state.Custody, r state.InstanceSpec) bool {
+	isUnasked := c.From != "" || c.TakingOver() && !c.IsRecovered()
+	if r.Spec.HostPath == "" || !isUnasked || !hostpath.HasFiles(ctx, r.Spec.HostPath) {
+		return false
+	}
+	a.cfg.emit(api.EventLeftOut, r, "%s already has files on %s, so its snapshot was not restored; to replace them: isonomia restore %s", r.Spec.HostPath, a.cfg.Name, r.Service)
+	return true
 }

@@ -109,6 +109,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 		in.Credential = s.Credential(r.System, r.Service)
 	}
 	in.Holds = i.holdsOf(&r)
+	in.HostPath, in.HostPathMounts = r.Spec.HostPath, query.HostPathMounts(s, r)
 	i.setAllowedDevices(&in.Spec)
 	in.Spec.ServicesOnly, in.Spec.Addresses = s.ServicesOnly(r), s.ContainerAddresses(r)
 	in.Spec.Published = routing.IsPublished(s, r.System, r.Service)
@@ -169,7 +170,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 func groups(s *state.State, r state.InstanceSpec) []int {
 	var out []int
 	for _, key := range r.DependsOn {
-		if d := s.Specs.At(key); d.Node == r.Node && d.Spec.Type != types.Process && d.Spec.UID != 0 {
+		if d := s.Specs.At(key); d.Node == r.Node && d.Spec.Type != types.Process && d.Spec.UID != 0 && d.Spec.HostPath == "" {
 			out = append(out, d.Spec.UID)
 		}
 	}
@@ -207,7 +208,7 @@ func (i *instances) check(ctx context.Context, s *state.State, r state.Instance)
 // checkStateDir refuses to start an instance whose state should be here if its directory is gone: the service would
 // silently begin with no data. Types that keep their state in a database server have no directory.
 func (i *instances) checkStateDir(_ context.Context, s *state.State, r state.Instance) error {
-	if !r.Managed || s.Custody.At(r.CustodyKey()).Node != i.cfg.Node || !types.Of(r.Spec.Type).StateDir {
+	if !r.Managed || s.Custody.At(r.CustodyKey()).Node != i.cfg.Node || !types.Of(r.Spec.Type).StateDir || r.Spec.HostPath != "" {
 		return nil
 	}
 	dir := i.dir.serviceDataDir(r.InstanceSpec)

@@ -217,6 +217,10 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 		a.stateFailed(ctx, r, f, "restoring its state", fmt.Errorf("snapshot %.12q is not in the cluster's list of snapshots", c.Snapshot))
 		return
 	}
+	if a.keepsHostPath(ctx, c, r.InstanceSpec) {
+		a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Restored, Claim: r.Claim, Snapshot: &state.Snapshot{ID: snap.ID}})
+		return
+	}
 	err := a.instances.stopPatiently(ctx, s, r)
 	if err == nil {
 		err = a.cfg.States.Reach(ctx, s, snap)

@@ -53,6 +53,7 @@ func (i *instances) scratchTarget(ctx context.Context, s *state.State, r state.I
 	dir := i.dir.scratch()
 	in := i.of(s, r.InstanceSpec, 0)
 	in.ID, in.StateDir, in.RunDir, in.Known = in.ID+".scratch", filepath.Join(dir, "restored"), filepath.Join(dir, "run"), false
+	in.HostPath = ""
 	m, err := i.host.openModules(paths(dir)).stateful(r.Spec.Type)
 	if err != nil {
 		return data.Target{}, err

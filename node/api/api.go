@@ -220,6 +220,16 @@ type Status struct {
 	Volumes []NamedVolume `json:"volumes,omitempty"`
 	// Remedies say what brings back the services that wait for a node that is down. A WatchEvent has none.
 	Remedies []OutageRemedy `json:"remedies,omitempty"`
+	// WithoutBackup lists the data that no backup remote has. A WatchEvent has none.
+	WithoutBackup []UnsavedData `json:"without_backup,omitempty"`
+}
+
+// UnsavedData is a volume, database or host path that has no backup.
+type UnsavedData struct {
+	Service string `json:"service"`
+	Path    string `json:"path,omitempty"` // of a host path
+	Node    string `json:"node,omitempty"` // set if the path is in no snapshot either; Service then writes to it there
+	Reason  string `json:"reason"`
 }
 
 // Deployed says where the running model of a system came from.

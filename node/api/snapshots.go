@@ -59,6 +59,8 @@ type SnapshotRequest struct {
 	Why     string `json:"why,omitempty"`
 	// With are stores to cut at the same moment. The plan says which can be.
 	With *Stores `json:"with,omitempty"`
+	// NewDisk says that the data of Service, a host path, has been moved to the file system that holds the path now. It excludes With.
+	NewDisk bool `json:"new_disk,omitempty"`
 }
 
 // SnapshotTaken is the answer of POST /v1/snapshots.

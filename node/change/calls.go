@@ -70,6 +70,7 @@ func (n *Deployer) PeerHandlers() []rpc.Handler {
 		rpc.Serve(callRoundTrip, n.roundTripTimeTo),
 		rpc.Serve(callRefreshNodeFacts, n.refreshNodeFacts),
 		rpc.Serve(callPaths, n.inspectLocalHostPaths),
+		rpc.Serve(callPathSizes, measureHostPaths),
 		rpc.Serve(callOrphans, n.handleOrphanedVolumes),
 		rpc.Serve(callTakenPorts, n.localOccupiedIngressPorts),
 		rpc.Serve(rpc.Transfers, n.handleTransfers),

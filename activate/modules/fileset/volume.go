@@ -9,6 +9,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/image/firststart"
+	"github.com/isonomia-mesh/isonomia/activate/image/hostpath"
 	"github.com/isonomia-mesh/isonomia/activate/image/listing"
 	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
 	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
@@ -65,6 +66,9 @@ func (m *Volume) Create(_ context.Context, in activate.Instance) error {
 
 // Start lets programs mount the volume. If no program has become ready on it yet and its package has changed, it is filled again.
 func (m *Volume) Start(ctx context.Context, in activate.Instance) error {
+	if in.HostPath != "" {
+		return m.startHostPath(in)
+	}
 	if err := m.Create(ctx, in); err != nil {
 		return err
 	}
@@ -86,6 +90,9 @@ func (m *Volume) Dump(ctx context.Context, in activate.Instance, _ string, final
 
 // Locate implements statedir.Locator.
 func (m *Volume) Locate(ctx context.Context, in activate.Instance, final bool) (activate.Payload, statedir.Describe, error) {
+	if in.HostPath != "" {
+		return locateHostPath(in, final)
+	}
 	note, err := volumeOf(in).Note()
 	switch {
 	case note == nil || !note.HasWriters():
@@ -112,6 +119,9 @@ func (m *Volume) Locate(ctx context.Context, in activate.Instance, final bool) (
 
 // Load puts the payload's directory in the place of the volume, with its owners and modes.
 func (m *Volume) Load(_ context.Context, in activate.Instance, p activate.Payload) error {
+	if in.HostPath != "" {
+		return fmt.Errorf("the host path %s can only be restored in place", in.HostPath)
+	}
 	owner, err := statedir.OwnerOf(in.Spec)
 	if err != nil {
 		return err
@@ -147,9 +157,12 @@ func (m *Volume) Verify(ctx context.Context, in activate.Instance, p activate.Pa
 	return (&Module{m.Directory}).Verify(ctx, in, p)
 }
 
-// Delete removes the volume and its first-start marker, if the volume was marked as garbage.
+// Delete removes the volume and its first-start marker, if the volume was marked as garbage. Of a host path it removes only the records.
 func (m *Volume) Delete(ctx context.Context, in activate.Instance) error {
 	if err := forgetListing(in); err != nil {
+		return err
+	}
+	if err := hostpath.Identity(in.StateDir).Forget(); err != nil {
 		return err
 	}
 	if err := m.Directory.Delete(ctx, in); err != nil {

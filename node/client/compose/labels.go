@@ -18,5 +18,10 @@ func (t *translator) volumeDisplayNames() map[string]string {
 			labels[name] = label.Mount(t.displayPath(s.path))
 		}
 	}
+	for _, service := range t.tree.all("service") {
+		if name := hostPathOfBlock(service); name != "" {
+			labels[service.label] = label.HostPath(name)
+		}
+	}
 	return labels
 }

@@ -113,12 +113,15 @@ func (r *remover) readHistory() error {
 func (r *remover) resolveNames() (containers, stores []string, _ error) {
 	for _, typed := range r.Named {
 		name := toValidModelName(typed)
-		if strings.HasPrefix(typed, ".") {
+		if strings.HasPrefix(typed, ".") || strings.HasPrefix(typed, "/") {
 			name = label.Set{Services: r.labels}.Find(typed)
 		}
 		switch s := r.known[name]; {
 		case s != nil && s.HasImage() || r.Files != nil && r.Files.declaresService(name):
 			containers = append(containers, name)
+		case s != nil && s.HostPath != "":
+			return nil, nil, &api.Error{Code: api.CodeUsage, Where: typed, Message: "down never removes or deletes the host path " + s.HostPath,
+				Hint: "Delete the files on the node yourself. To take the path out of backups, use x-isonomia: {host_paths: {" + s.HostPath + ": skip}}."}
 		case s != nil || r.labels[name] != "" || slices.Contains(r.allVolumes(), name):
 			stores = append(stores, name)
 		default:
@@ -165,7 +168,7 @@ func (r *remover) removeContainers(containers, stores []string) {
 // removeStores undeploys the volumes and mounts that are named or deleted. Without names it undeploys all that no remaining container needs.
 func (r *remover) removeStores(named []string) {
 	for _, s := range r.deployed {
-		if !s.HasImage() && (slices.Contains(named, s.Name) || slices.Contains(r.Delete, s.Name) || len(r.Named) == 0 && !r.isNeeded(s.Name)) {
+		if !s.HasImage() && (slices.Contains(named, s.Name) || slices.Contains(r.Delete, s.Name) || (len(r.Named) == 0 || s.HostPath != "") && !r.isNeeded(s.Name)) {
 			r.Undeploy = append(r.Undeploy, s.Name)
 		}
 	}
@@ -176,7 +179,8 @@ func (r *remover) isNeeded(store string) bool {
 	endsOneOffs := len(r.Named) == 0 && (r.RemoveOrphans || r.Files == nil)
 	return !endsOneOffs && slices.Contains(r.History[0].OneOffVolumes, store) || slices.ContainsFunc(r.deployed, func(s *config.Service) bool {
 		needs := slices.Concat(slices.Collect(maps.Values(s.DependsOn)), s.Uses, mountedVolumes(s))
-		return s.HasImage() && !slices.Contains(r.Undeploy, s.Name) && slices.Contains(needs, store)
+		writesPath := s.Run != nil && r.known[store] != nil && s.Run.Launch.WritesHostPath(r.known[store].HostPath)
+		return s.HasImage() && !slices.Contains(r.Undeploy, s.Name) && (slices.Contains(needs, store) || writesPath)
 	})
 }
 
@@ -240,7 +244,7 @@ func (r *remover) deleteVolume(volume string) {
 func (r *remover) allVolumes() []string {
 	names := map[string]bool{}
 	for _, s := range r.known {
-		if s.DataVolume() != "" {
+		if s.DataVolume() != "" && s.HostPath == "" {
 			names[s.DataVolume()] = true
 		}
 	}

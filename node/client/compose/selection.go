@@ -58,6 +58,9 @@ func findBlockByName(all []*modelBlock, name string) *modelBlock {
 // blocksOf returns the blocks of a model's tree. m is the same model, parsed, and says what each block needs.
 func blocksOf(tree *element, m *config.Model, isDeployed bool) (out modelBlocks) {
 	for _, e := range tree.all("service") {
+		if hostPathOfBlock(e) != "" { // writeHostPathVolumes derives these from the chosen blocks
+			continue
+		}
 		b := &modelBlock{tree: e, name: e.label, isDeployed: isDeployed}
 		if s := m.Service(e.label); s != nil { // the parser has merged the data volume of a database server into that server's service
 			b.needs, b.isComposeService = slices.Concat(slices.Collect(maps.Values(s.DependsOn)), s.Uses, s.ActivatesAfter), s.HasImage()

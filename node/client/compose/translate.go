@@ -86,6 +86,8 @@ type translator struct {
 	labelsError string            // why a first translation with Traefik's labels failed; if set, this translation ignores the labels
 	changed     map[string]bool   // the deployed services that are known to have changed, and so get their optional settings (see access.go)
 	volumeNames map[string]string // each volume's name in the model, by its display label
+
+	hostPathChoices map[string]string // the values of x-isonomia.host_paths, by path
 }
 
 // Translate generates the HCL model. images holds the configurations of the images that are known, by the service's name in the model.
@@ -146,7 +148,8 @@ func (p *Project) translate(images map[string]image.Config, changed map[string]b
 
 func (t *translator) writeProject(images map[string]image.Config) {
 	spec := t.project.spec
-	t.defaults = t.parseXIsonomia(nil, spec.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "secrets", "plain", "shared_paths", "path_owners", keyTraefikLabels)
+	t.defaults = t.parseXIsonomia(nil, spec.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "secrets", "plain", "shared_paths", "path_owners", keyHostPaths, keyTraefikLabels)
+	t.hostPathChoices = t.readHostPathChoices()
 	t.refuseListsOfPasswords()
 	for _, name := range state.SortedKeys(spec.Services) {
 		t.addService(new(spec.Services[name]), images)
@@ -179,6 +182,7 @@ func (t *translator) writeProject(images map[string]image.Config) {
 
 // parseModel prints the tree, and validates the text as a node will.
 func (t *translator) parseModel() {
+	t.writeHostPathVolumes()
 	var text []byte
 	text, t.origins = t.tree.format()
 	t.Source = state.Source{Files: map[string][]byte{ModelFile: text}, Labels: t.volumeDisplayNames()}

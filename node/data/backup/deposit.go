@@ -70,6 +70,9 @@ func (m *Manager) Deposit(ctx context.Context, node string, q DepositRequest) (s
 		return 0, err
 	}
 	m.expireUnrecordedUploads(s) // expire on every upload, because a WAL snapshot stays in the cluster State only until the next one replaces it
+	if err := snapshots.CheckSize(s, q.Snapshot.CustodyKey(), q.Snapshot.Size); err != nil {
+		return 0, &api.Error{Code: api.CodeConflict, Message: err.Error()}
+	}
 	name, kept := q.Snapshot.Remote, s.Snapshots.At(q.Snapshot.Key())
 	switch {
 	case !slices.ContainsFunc(snapshots.HoldingRemotes(s, q.Snapshot.CustodyKey()), func(r state.Remote) bool { return r.Name == name }):

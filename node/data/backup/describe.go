@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -172,7 +173,7 @@ func backupCoverageWarnings(s *state.State) (warnings []string) {
 		p, name := s.Policy(r.System, r.Service), r.System+"/"+r.Service
 		switch {
 		case r.Obsolete || r.IsMirror() || r.Spec.Type == types.Echo || r.Spec.Type == types.Package:
-		case !r.Managed && usesOnlySharedVolumes(r.Spec.Launch.Binds.List()):
+		case !r.Managed && (r.Spec.HostPath != "" || usesOnlySharedVolumes(slices.Concat(r.Spec.Launch.Binds.List(), query.HostPathMounts(s, r.InstanceSpec)))):
 		case !r.Managed:
 			services[unmanaged] = append(services[unmanaged], name)
 		case p.NotOffsite && snapshots.BackedUpIn(s, r.CustodyKey()) != r.CustodyKey():

@@ -187,6 +187,9 @@ func appendNewerSnapshots(candidates, present []state.Snapshot) []state.Snapshot
 
 func (u *backupRun) addSnapshot(ctx context.Context, snap state.Snapshot, askHolders bool) error {
 	component := snap.CustodyKey()
+	if err := snapshots.CheckSize(u.from, component, snap.Size); err != nil {
+		return err
+	}
 	if err := u.cfg.Store.UseStateKeys(u.reader.SnapshotKeys(u.from, component)...); err != nil {
 		return err
 	}

@@ -55,6 +55,7 @@ func (n *Runner) Run(ctx, lasting context.Context, kind state.RemoteTask, req ap
 	out := api.BackupReport{Snapshots: []api.BackupOutcome{}}
 	if task == state.TaskBackup {
 		out.Snapshots = append(n.snapshotAllForBackup(lasting, s, req.System), n.snapshotUndeployedForBackup(lasting, s, req.System, names)...)
+		out.Snapshots = append(out.Snapshots, unsavedHostPaths(s, req.System)...)
 	}
 	index, err := n.requestBackupTask(lasting, names, task)
 	if err != nil {
@@ -127,6 +128,18 @@ func (n *Runner) snapshotAllForBackup(ctx context.Context, s *state.State, syste
 		}
 	}
 	return out
+}
+
+// unsavedHostPaths names the host paths that the backup does not have.
+func unsavedHostPaths(s *state.State, only string) (all []api.BackupOutcome) {
+	for system := range s.Systems.Refs("") {
+		for _, d := range view.UnsavedHostPaths(s, system) {
+			if only == "" || system == only {
+				all = append(all, api.BackupOutcome{Name: system + "/" + d.Service, Summary: fmt.Sprintf("%s on %s is not backed up: %s", d.Path, d.Node, d.Reason)})
+			}
+		}
+	}
+	return all
 }
 
 const snapshotReasonBackup = "backup"
@@ -261,6 +274,9 @@ func (n *Runner) snapshotUndeployedForBackup(ctx context.Context, s *state.State
 		out := api.BackupOutcome{Name: state.LeaseKeyOf(component)}
 		if snap, err := n.finalSnapshot(ctx, s, component); err != nil {
 			out.Failure, out.Hint = "no snapshot of this undeployed data: "+cluster.AsError(err).Message, cluster.AsError(err).Hint
+			if system, service, _ := state.SplitCustodyKey(component); out.Hint == "" && s.PolicyOf(component).HostPath != "" {
+				out.Hint = view.Hinted(s, system, "If you no longer need backups of this host path: isonomia gc --service "+service)
+			}
 		} else {
 			out.Summary = fmt.Sprintf("snapshot %d, not deployed", snap.Generation)
 		}

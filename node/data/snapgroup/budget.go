@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/activate/image/hostpath"
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/query"
@@ -76,21 +77,27 @@ func compareByPredictedPause(x, y *groupStore) int {
 }
 
 // checkSpaceForSecondCopy returns an error if the default hourly snapshots of r's application would leave too little space on this node's disk.
+// Host paths count only for each other, so that a large one does not cost the volumes their second copy.
 func (m *Manager) checkSpaceForSecondCopy(ctx context.Context, s *state.State, r state.Instance) error {
 	space, err := disk.SpaceAt(m.cfg.Dir)
 	if err != nil {
 		return err
 	}
-	if all := space.Size - space.Free; space.Disk().Spares(all, all) { // even a copy of everything on the disk would fit
+	isHostPath := r.Spec.HostPath != ""                                               // it may be on another disk
+	if all := space.Size - space.Free; !isHostPath && space.Disk().Spares(all, all) { // even a copy of everything on the disk would fit
 		return nil
 	}
 	var size, growth int64
 	for _, store := range query.StoresOf(s, r.System, r.Service) {
-		if store.Node != m.cfg.Node || !s.PolicyOf(store.CustodyKey()).SecondCopy {
+		if store.Node != m.cfg.Node || !s.PolicyOf(store.CustodyKey()).SecondCopy || store.Spec.HostPath != "" && !isHostPath {
 			continue
 		}
 		t, _ := m.cfg.Target(s, store) // only the data directory is needed, which is set even after an error
 		used := disk.Used(ctx, t.Instance.StateDir)
+		if store.Spec.HostPath != "" {
+			files, _ := hostpath.Measure(ctx, store.Spec.HostPath, space.Size) // its snapshot reports a path that cannot be opened
+			used = files.Bytes
+		}
 		held, _ := s.NewestSnapshot(store.CustodyKey(), func(x state.Snapshot) bool { return slices.Contains(x.Holders, m.cfg.Node) })
 		size += used
 		growth += max(used-held.Size, 0)

@@ -68,8 +68,8 @@ type localGroup struct {
 	moment     state.Cut
 	isLate     bool // the other nodes have continued the snapshot group without this node
 	release    []func()
-	// checkSpace returns an error if the disk has no space to spare for snapshots that nobody requested.
-	checkSpace func() error
+	// checkSpace returns an error if the disk has no space to spare for snapshots that nobody requested, by whether they are of a host path.
+	checkSpace map[bool]func() error
 }
 
 func (m *Manager) takeLocalSnapshots(ctx context.Context, s *state.State, q rpc.CutRequest, meet barrierWaitFunc) storeResults {
@@ -86,7 +86,10 @@ func (m *Manager) takeLocalSnapshots(ctx context.Context, s *state.State, q rpc.
 		}
 	}
 	slices.SortFunc(c.stores, func(x, y *groupStore) int { return cmp.Compare(x.part.Key, y.part.Key) })
-	c.checkSpace = sync.OnceValue(func() error { return m.checkSpaceForSecondCopy(ctx, s, c.stores[0].instance) })
+	c.checkSpace = map[bool]func() error{}
+	for _, x := range c.stores {
+		c.checkSpace[x.instance.Spec.HostPath != ""] = sync.OnceValue(func() error { return m.checkSpaceForSecondCopy(ctx, s, x.instance) })
+	}
 	c.run(ctx)
 	for _, x := range c.stores {
 		if x.method == captureSeparately && x.part.Wanted && x.err == nil {
@@ -202,10 +205,13 @@ func (c *localGroup) waitAtBarrier(ctx context.Context, step rpc.CutStep) {
 func (c *localGroup) chooseMethodAndPrecopy(ctx context.Context, x *groupStore) error {
 	s := c.manager.cfg.Cluster.State()
 	r := x.instance
+	if err := c.manager.checkHostPath(ctx, s, r); err != nil {
+		return x.wrapError(err)
+	}
 	hasOnlyDefaults := s.PolicyOf(r.CustodyKey()).Copies == 1 && snapshots.AskedInterval(s, r.System, r.Service) == 0
 	isExtra := hasOnlyDefaults && x.part.Kind == state.SnapshotBystander
 	if isUnasked := x.why == snapshots.WhySecondCopy || isExtra; isUnasked && !c.isRequestedStore(x) {
-		if err := c.checkSpace(); err != nil {
+		if err := c.checkSpace[r.Spec.HostPath != ""](); err != nil {
 			return err
 		}
 	}

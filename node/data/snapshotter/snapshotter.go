@@ -68,6 +68,9 @@ func (n *Snapshotter) TakeNow(ctx context.Context, req api.SnapshotRequest) (api
 		return api.SnapshotTaken{}, err
 	}
 	req.Why = cmp.Or(req.Why, "asked for")
+	if req.NewDisk && (inst.Spec.HostPath == "" || len(req.With.All()) > 0) {
+		return api.SnapshotTaken{}, &api.Error{Code: api.CodeUsage, Message: "only a single host path can have a new disk, and " + req.Service + " is none", Hint: "Name the host path; see isonomia status."}
+	}
 	if len(req.With.All()) > 0 {
 		return n.snapshotTogether(ctx, s, inst, req)
 	}
@@ -75,6 +78,11 @@ func (n *Snapshotter) TakeNow(ctx context.Context, req api.SnapshotRequest) (api
 		return api.SnapshotTaken{Snapshot: view.Snapshot(n.Cluster.State(), snap), LeftOut: []string{}}, nil
 	}
 	return rpc.On(ctx, callSnapshot, n.Cluster.All, inst.Node, req, func(ctx context.Context, req api.SnapshotRequest) (api.SnapshotTaken, error) {
+		if req.NewDisk {
+			if err := n.Agent.AcceptDisk(inst.InstanceSpec); err != nil {
+				return api.SnapshotTaken{}, err
+			}
+		}
 		t, err := n.Agent.TakeSnapshot(ctx, inst, req.Why)
 		if err != nil {
 			return api.SnapshotTaken{}, err

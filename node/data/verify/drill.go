@@ -90,7 +90,8 @@ func (d *drillRun) reportCapacity(ctx context.Context) drill.Report {
 		report.Room.Data[m.Spec.Service] = d.cfg.States.RoomForDrill(ctx, m.Snapshot)
 		err := d.checkCanRunService(ctx, m)
 		for _, mount := range rights.Mounts(m.Spec.Spec.Launch) {
-			if err == nil {
+			isRestored := slices.ContainsFunc(d.input.Members, func(v drill.Member) bool { return v.Spec.Spec.HostPath != "" && mount.Within(v.Spec.Spec.HostPath) })
+			if err == nil && !isRestored {
 				_, err = os.Stat(mount.From)
 			}
 		}

@@ -40,6 +40,7 @@ func (n *Observer) Overview(ctx context.Context, s *state.State, systems []strin
 		view.AddRemedies(&st, s, seen.Remedies[system])
 		view.AddVersions(&st, parsed.Model, s)
 		view.AddVolumes(&st, s)
+		st.WithoutBackup = view.WithoutBackup(s, system)
 		if seen.Leader != "" { // the failure cost needs a leader, because without one State does not know which nodes are up
 			st.FailureCost = n.costs.costOf(s, system, plan.VotersIn(s, seen.Voters))
 		}

@@ -17,6 +17,9 @@ func Volume(name string) string { return "volume " + name }
 // Mount returns the label of a file or directory of the project, whose path is relative to the Compose file.
 func Mount(source string) string { return "mount " + source }
 
+// HostPath returns the label of a directory or file of a node.
+func HostPath(name string) string { return "path " + name }
+
 // Port returns the name that the model gives to a port inside a container.
 func Port(number int) string { return "p" + strconv.Itoa(number) }
 
@@ -52,7 +55,7 @@ func (s Set) Find(typed string) string {
 		mount = "./" + mount
 	}
 	for service, label := range s.Services {
-		if label == typed || label == Volume(typed) || strings.HasPrefix(typed, ".") && label == Mount(mount) {
+		if label == typed || label == Volume(typed) || label == HostPath(mount) || strings.HasPrefix(typed, ".") && label == Mount(mount) {
 			return service
 		}
 	}

@@ -269,6 +269,7 @@ func (c *sandboxDrill) instanceOf(m drill.Member) (state.Instance, activate.Inst
 	r := c.state.ServiceInstances(m.Spec.System, m.Spec.Service)[0]
 	in := c.agent.Instance(c.state, r.InstanceSpec, 0)
 	in.Node, in.Spec.Addresses = m.Places[0].Node, m.Addresses
+	in.HostPath = "" // a host path is restored like any volume, and mountHostPath shows it at its place
 	in.Attempt = max(c.serviceByName(r.Service).attempts, 1)
 	in.Spec.StartDeadline = drillDeadlineMultiplier * in.Spec.ReadyWithin()
 	if h := in.Spec.Health; h != nil {

@@ -141,7 +141,9 @@ func (c *sandboxDrill) handleStartResult(ctx context.Context, m *drilledService,
 	switch {
 	case err == nil:
 		_, in := c.instanceOf(m.Member)
-		err = activate.Untried(c.routeAddresses(ctx, m.Member, in))
+		if err = activate.Untried(c.mountHostPath(ctx, m.Member)); err == nil {
+			err = activate.Untried(c.routeAddresses(ctx, m.Member, in))
+		}
 	case errors.As(err, &exited) && m.hasCompleted(exited.Exit):
 		err = nil
 	case errors.Is(err, keeper.ErrContainer), exited != nil && isResourceConflict(exited.Exit, err): // these failures do not show that the data is bad

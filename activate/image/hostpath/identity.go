@@ -1,0 +1,156 @@
+package hostpath
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/model/rights"
+)
+
+// Identity is the data directory of a host path's volume. A file there records the file systems that hold the path, so that the directory below an
+// unmounted disk is not mistaken for the data.
+type Identity string
+
+// fileSystem is a mount. Device numbers and mount ids are left out, because they change with a reboot.
+type fileSystem struct {
+	MountPoint string `json:"mount_point"`
+	Type       string `json:"type"`
+	ID         string `json:"id,omitempty"` // empty if the file system has no lasting id
+}
+
+func (f fileSystem) isSameAs(other fileSystem) bool {
+	return f.MountPoint == other.MountPoint && f.Type == other.Type && (f.ID == other.ID || f.ID == "" || other.ID == "")
+}
+
+// OtherFileSystemError says that a host path, or a part of it, is no longer on the file system that had its data.
+type OtherFileSystemError struct{ Path, MountPoint string }
+
+func (e *OtherFileSystemError) Error() string {
+	return fmt.Sprintf("%s is no longer on the file system that was mounted at %s", e.Path, e.MountPoint)
+}
+
+func (dir Identity) file() string { return filepath.Join(string(dir), "file-systems.json") }
+
+// Record accepts the file systems that hold a host path now. The path need not exist yet.
+func (dir Identity) Record(path string) error {
+	now, err := fileSystemsOf(path)
+	if err != nil {
+		return err
+	}
+	return dir.write(now)
+}
+
+// Check returns an *OtherFileSystemError unless all recorded file systems still hold the host path. It records those that are new inside the path.
+func (dir Identity) Check(path string) error {
+	var recorded []fileSystem
+	text, err := os.ReadFile(dir.file())
+	if err == nil {
+		err = json.Unmarshal(text, &recorded)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("read which file systems held %s: %w", path, err)
+	}
+	now, err := fileSystemsOf(path)
+	if err != nil {
+		return err
+	}
+	for _, was := range recorded {
+		if !slices.ContainsFunc(now, was.isSameAs) {
+			return &OtherFileSystemError{Path: path, MountPoint: was.MountPoint}
+		}
+	}
+	if slices.Equal(recorded, now) {
+		return nil
+	}
+	return dir.write(now)
+}
+
+// Forget deletes the record.
+func (dir Identity) Forget() error {
+	if err := os.Remove(dir.file()); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+func (dir Identity) write(all []fileSystem) error {
+	text, _ := json.Marshal(all) // cannot fail for plain structs
+	return durable.WriteFile(dir.file(), text, 0o600)
+}
+
+// fileSystemsOf returns the file system that contains a path, followed by those that are mounted inside it.
+func fileSystemsOf(path string) ([]fileSystem, error) {
+	path = Resolve(path)
+	if fd, err := Open(path); err == nil { // an automounter mounts a disk only when it is accessed
+		_ = unix.Faccessat(fd, ".", unix.F_OK, 0)
+		unix.Close(fd)
+	}
+	table, err := os.ReadFile("/proc/self/mounts")
+	if err != nil {
+		return nil, err
+	}
+	all := mountsHolding(string(table), path)
+	for i := range all {
+		all[i].ID = lastingID(all[i])
+	}
+	return all, nil
+}
+
+var unescapeMountPoint = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
+
+// mountsHolding returns the visible mounts of a mount table that hold a part of a path, sorted by mount point.
+func mountsHolding(table, path string) []fileSystem {
+	types := map[string]string{}
+	for line := range strings.Lines(table) {
+		if f := strings.Split(line, " "); len(f) > 2 {
+			types[unescapeMountPoint.Replace(f[1])] = f[2] // of two mounts at one point, the later one is visible
+		}
+	}
+	top := path
+	for types[top] == "" && top != "/" {
+		top = filepath.Dir(top)
+	}
+	all := []fileSystem{{MountPoint: top, Type: types[top]}}
+	for point, typ := range types {
+		if point != top && rights.IsWithin(point, path) {
+			all = append(all, fileSystem{MountPoint: point, Type: typ})
+		}
+	}
+	slices.SortFunc(all, func(a, b fileSystem) int { return strings.Compare(a.MountPoint, b.MountPoint) })
+	return all
+}
+
+// getFileSystemUUID is the ioctl FS_IOC_GETFSUUID of Linux 6.9.
+const getFileSystemUUID = 0x80111500
+
+// lastingID returns an id that tells two disks apart and survives a reboot, or "" if the file system has none.
+func lastingID(f fileSystem) string {
+	var system unix.Statfs_t
+	switch f.Type {
+	case "ext2", "ext3", "ext4", "btrfs": // these derive the id from their UUID, and the others from the device number
+		if unix.Statfs(f.MountPoint, &system) == nil {
+			return fmt.Sprintf("%08x%08x", uint32(system.Fsid.Val[0]), uint32(system.Fsid.Val[1]))
+		}
+	case "xfs":
+		fd, err := unix.Open(f.MountPoint, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+		if err != nil {
+			return ""
+		}
+		defer unix.Close(fd)
+		var uuid [17]byte // its length, and up to 16 bytes
+		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), getFileSystemUUID, uintptr(unsafe.Pointer(&uuid))); errno == 0 {
+			return fmt.Sprintf("%x", uuid[1:])
+		}
+	}
+	return ""
+}

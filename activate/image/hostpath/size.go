@@ -1,0 +1,47 @@
+package hostpath
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
+)
+
+// Size is the number and the total length of the regular files in a host path.
+type Size struct {
+	Files, Bytes int64
+	Partial      bool // counting was given up, so the path has at least this much
+}
+
+// Measure counts the files in a host path, until ctx ends or they have more than enough bytes.
+func Measure(ctx context.Context, path string, enough int64) (size Size, _ error) {
+	fd, err := Open(path)
+	if err != nil {
+		return size, &fs.PathError{Op: "open", Path: path, Err: err}
+	}
+	defer unix.Close(fd)
+	var top unix.Stat_t
+	if err := unix.Fstat(fd, &top); err != nil || top.Mode&unix.S_IFMT != unix.S_IFDIR {
+		return Size{Files: 1, Bytes: top.Size}, err
+	}
+	err = statedir.Walk(fmt.Sprintf("/proc/self/fd/%d/.", fd), func(e *statedir.Entry) error {
+		if size.Partial = size.Bytes > enough || ctx.Err() != nil; size.Partial {
+			return fs.SkipAll
+		}
+		if e.Is(unix.S_IFREG) {
+			size.Files, size.Bytes = size.Files+1, size.Bytes+int64(e.Size)
+		}
+		return nil
+	})
+	size.Partial = size.Partial || err != nil // what cannot be read is the snapshot's error
+	return size, nil
+}
+
+// HasFiles reports whether a host path is a file, or a directory with a file somewhere in it.
+func HasFiles(ctx context.Context, path string) bool {
+	size, err := Measure(ctx, path, 0)
+	return err == nil && (size.Files > 0 || size.Partial)
+}

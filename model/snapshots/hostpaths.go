@@ -1,0 +1,85 @@
+package snapshots
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// MaxUnaskedHostPath is the size in bytes up to which a host path is backed up without an explicit choice. A larger one is often a media library,
+// whose upload would take days and cost money.
+const MaxUnaskedHostPath = 100e9
+
+// HasSizeLimit reports whether a component is a host path that goes into backups only up to MaxUnaskedHostPath.
+func HasSizeLimit(s *state.State, component string) bool {
+	p := s.PolicyOf(component)
+	return p.HostPath != "" && !p.AnySize && !p.NotOffsite
+}
+
+// CheckSize returns an error if a component of the given size may not be uploaded until a user has chosen so.
+func CheckSize(s *state.State, component string, size int64) error {
+	if size <= MaxUnaskedHostPath || !HasSizeLimit(s, component) {
+		return nil
+	}
+	name := s.PolicyOf(component).HostPath
+	return fmt.Errorf("%s has more than 100 GB, so its backups need a choice: %s", name, HowToChoose(name))
+}
+
+// HowToChoose says how to include a host path in backups, or to exclude it.
+func HowToChoose(name string) string {
+	return fmt.Sprintf("deploy with x-isonomia: {host_paths: {%s: backup}}, or with skip instead of backup (in HCL, set offsite in its state block)", name)
+}
+
+// UnsavedHostPath is a host path to which a service writes on a node, and that is in no snapshot although nobody has excluded it.
+type UnsavedHostPath struct {
+	Service, Node, Path string
+	// SavedOn is the other node whose files at that path are saved. It is empty if the deployed model has no volume for the path.
+	SavedOn string
+}
+
+// UnsavedHostPaths returns such paths of a system.
+func UnsavedHostPaths(s *state.State, system string) (all []UnsavedHostPath) {
+	var volumes, writers []*state.Instance
+	for r := range s.SystemRefs(system) {
+		if !r.Obsolete && r.Spec.HostPath != "" {
+			volumes = append(volumes, r)
+		} else if !r.Obsolete && r.Spec.Launch.Mounts != "" {
+			writers = append(writers, r)
+		}
+	}
+	for _, r := range writers {
+		for _, name := range rights.OutermostPaths(slices.DeleteFunc(r.Spec.Launch.Writes(), func(name string) bool { return !rights.IsDataPath(name) })) {
+			u, isCovered := UnsavedHostPath{Service: r.Service, Node: r.Node, Path: name}, false
+			for _, v := range volumes {
+				if !v.Managed {
+					isCovered = isCovered || v.Spec.HostPath == name
+				} else if rights.IsWithin(name, v.Spec.HostPath) {
+					p := s.Policy(system, v.Service)
+					u.SavedOn, isCovered = v.Node, isCovered || v.Node == r.Node || p.SharedPath || p.NotOffsite
+				}
+			}
+			if !isCovered && !slices.ContainsFunc(all, func(o UnsavedHostPath) bool { return o.Node == u.Node && o.Path == u.Path }) {
+				all = append(all, u)
+			}
+		}
+	}
+	return all
+}
+
+// hostPathGaps returns the host paths of which a backup has only one node's files, although services write to them on several.
+func hostPathGaps(s *state.State) (gaps []BackupGap) {
+	for system := range s.Systems.Refs("") {
+		for _, u := range UnsavedHostPaths(s, system) {
+			if u.SavedOn != "" {
+				gaps = append(gaps, BackupGap{state.CustodyKey(system, u.Service, ""),
+					fmt.Sprintf("%s is saved only on %s, not on %s; %s", u.Path, s.NodeName(u.SavedOn), s.NodeName(u.Node), OneNodeHint)})
+			}
+		}
+	}
+	return gaps
+}
+
+// OneNodeHint says what to do about a host path to which services write on several nodes.
+const OneNodeHint = "run its services on one node, list it under shared_paths if all nodes have the same files there, or skip it under host_paths"

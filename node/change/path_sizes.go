@@ -1,0 +1,100 @@
+package change
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate/image/hostpath"
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
+	"github.com/isonomia-mesh/isonomia/internal/text/words"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/rpc"
+)
+
+// measuringTime is how long a plan lets a node count the files in its host paths.
+const measuringTime = 5 * time.Second
+
+var callPathSizes = rpc.Call[[]string, map[string]hostpath.Size]{Pattern: "POST /path-sizes", From: rpc.Managers, Idempotent: true, Timeout: 2 * measuringTime}
+
+// describeNewHostPaths states the size of each host path that the plan adds to snapshots and backups.
+func (n *Deployer) describeNewHostPaths(ctx context.Context, s *state.State, p *diff.Plan) {
+	added := slices.DeleteFunc(slices.Clone(p.Added), func(r state.InstanceSpec) bool {
+		return r.Spec.HostPath == "" || !r.Managed || s.Policy(r.System, r.Service).Managed && s.Custody.At(r.CustodyKey()).Node == r.Node
+	})
+	slices.SortFunc(added, func(a, b state.InstanceSpec) int { return strings.Compare(a.Spec.HostPath, b.Spec.HostPath) })
+	asked := map[string][]string{}
+	for _, r := range added {
+		if node := s.Nodes.At(r.Node); !node.Down && rights.Announced(node.Attributes).Refusal(rights.Of(r.Spec)) == "" {
+			asked[r.Node] = append(asked[r.Node], r.Spec.HostPath)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, callPathSizes.Timeout)
+	defer cancel()
+	sizes := map[string]hostpath.Size{}
+	for _, a := range rpc.Each(state.SortedKeys(asked), func(id string) (map[string]hostpath.Size, error) {
+		return rpc.On(ctx, callPathSizes, n.Cluster.All, id, asked[id], measureHostPaths)
+	}) {
+		maps.Copy(sizes, a.Value)
+	}
+	for _, r := range added {
+		policy, isChanged := p.Policies[r.Service]
+		if !isChanged {
+			policy = s.Policy(r.System, r.Service)
+		}
+		size, isKnown := sizes[r.Spec.HostPath]
+		text := fmt.Sprintf("%s on %s (%s)", r.Spec.HostPath, s.NodeName(r.Node), describeSize(size, isKnown))
+		switch {
+		case policy.NotOffsite:
+			p.Notes = append(p.Notes, text+" is part of snapshots, but not of backups")
+		case size.Bytes > snapshots.MaxUnaskedHostPath && !policy.AnySize:
+			p.Warnings = append(p.Warnings, fmt.Sprintf("%s has more than 100 GB, so backups fail until you choose: %s", text, snapshots.HowToChoose(r.Spec.HostPath)))
+		default:
+			p.Notes = append(p.Notes, text+" is part of snapshots and backups")
+		}
+	}
+}
+
+func describeSize(size hostpath.Size, isKnown bool) string {
+	text := fmt.Sprintf("%s in %s", units.Bytes(size.Bytes), words.Count(int(size.Files), "file"))
+	switch {
+	case !isKnown:
+		return "size unknown"
+	case size.Partial:
+		return "at least " + text
+	}
+	return text
+}
+
+// measureHostPaths measures paths of this node. A missing path has no files. It returns when ctx ends, even if a network file system hangs.
+func measureHostPaths(ctx context.Context, paths []string) (map[string]hostpath.Size, error) {
+	counting, cancel := context.WithTimeout(ctx, measuringTime)
+	defer cancel()
+	type answer struct {
+		path string
+		size hostpath.Size
+	}
+	answers, sizes := make(chan answer, len(paths)), map[string]hostpath.Size{}
+	for _, path := range paths {
+		go func() {
+			size, _ := hostpath.Measure(counting, path, math.MaxInt64)
+			answers <- answer{path, size}
+		}()
+	}
+	for range paths {
+		select {
+		case a := <-answers:
+			sizes[a.path] = a.size
+		case <-ctx.Done():
+			return sizes, nil
+		}
+	}
+	return sizes, nil
+}

@@ -1,0 +1,55 @@
+package view
+
+import (
+	"github.com/isonomia-mesh/isonomia/model/query"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// WithoutBackup lists the data of a system's deployed services that no backup remote has.
+func WithoutBackup(s *state.State, system string) (all []api.UnsavedData) {
+	for r := range s.SystemRefs(system) {
+		if why := whyNoBackup(s, r.InstanceSpec); why != "" && !r.Obsolete {
+			all = append(all, api.UnsavedData{Service: r.Service, Path: r.Spec.HostPath, Reason: why})
+		}
+	}
+	return append(all, UnsavedHostPaths(s, system)...)
+}
+
+// UnsavedHostPaths lists the host paths to which a system writes, and that are in no snapshot although nobody has excluded them.
+func UnsavedHostPaths(s *state.State, system string) (all []api.UnsavedData) {
+	deployed, _ := query.LastModel(s, system)
+	for _, u := range snapshots.UnsavedHostPaths(s, system) {
+		d := api.UnsavedData{Service: u.Service, Path: u.Path, Node: s.NodeName(u.Node), Reason: "the model has no volume with this host_path"}
+		if u.SavedOn != "" {
+			d.Reason = "a host path is saved on only one node"
+		} else if query.IsComposeProject(deployed.Source) {
+			d.Reason = "the next isonomia up adds host paths to backups"
+		}
+		all = append(all, d)
+	}
+	return all
+}
+
+func whyNoBackup(s *state.State, r state.InstanceSpec) string {
+	if !r.Managed && r.Spec.HostPath != "" {
+		return "skipped on purpose"
+	}
+	if !r.HasSnapshots() || s.IsUnchangedMount(r.CustodyKey()) {
+		return ""
+	}
+	component := snapshots.BackedUpIn(s, r.CustodyKey())
+	if s.PolicyOf(component).NotOffsite {
+		return "offsite is false"
+	}
+	for remote := range s.Remotes.Refs("") {
+		if have, _ := snapshots.UsableCopy(s, remote, component); have.ID != "" {
+			return ""
+		}
+	}
+	if _, hasRemote := snapshots.BackedUpSince(s, r.System, r.Service); !hasRemote {
+		return "there is no backup remote; see isonomia backup remote add --help"
+	}
+	return "not uploaded yet; isonomia backup run does that now"
+}
