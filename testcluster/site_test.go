@@ -32,13 +32,13 @@ func addSiteRemote(t *testing.T, n *Node) string {
 }
 
 // replaceSite destroys a cluster, and returns a new one with the nodes m1, m2 ... that sees its remote.
-func replaceSite(t *testing.T, old *Cluster, nodes int) *Cluster {
+func replaceSite(t *testing.T, old *Cluster, nodes int, options ...Option) *Cluster {
 	t.Helper()
 	for _, n := range old.Nodes() {
 		n.PowerOff()
 		n.Wipe()
 	}
-	c := New(t, nodes)
+	c := New(t, nodes, options...)
 	for i, n := range c.Nodes() {
 		n.Name = fmt.Sprint("m", i+1)
 	}
