@@ -14,7 +14,7 @@ import (
 func (p *Plan) specialRightsNotes(s *state.State) []string {
 	on, asked := map[string][]string{}, map[string]rights.Asked{}
 	for _, r := range p.Added {
-		if a := rights.Of(r.Spec); a.Root || a.Gains() != "" {
+		if a := rights.Of(r.Spec); r.Spec.HostPath == "" && (a.Root || a.Gains() != "") {
 			on[r.Service], asked[r.Service] = append(on[r.Service], s.NodeName(r.Node)), a
 		}
 	}

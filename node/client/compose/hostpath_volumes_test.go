@@ -29,17 +29,17 @@ func mounting(paths ...string) string {
 func TestWhichHostPathsGetVolumes(t *testing.T) {
 	t.Parallel()
 	for yaml, want := range map[string]string{
-		mounting("/srv/a/b", "/srv/a", "/srv/a-b", "/srv/a/"):                                                   "/srv/a /srv/a-b",
-		mounting("/srv:ro", "/srv/a", "/media:ro"):                                                              "/srv/a",
-		mounting("/", "/etc", "/var/run/x", "/srv/app.sock", "/lib/modules", "/etc/hosts", "/etc/letsencrypt"):  "/etc/letsencrypt",
-		mounting("/DATA/a", "/data/a", "/data-a"):                                                               "/DATA/a /data-a /data/a",
-		mounting("/srv", "/srv/db") + "x-isonomia: {host_paths: {/srv/: skip}}":                                 "/srv(skipped) /srv/db",
-		mounting("/srv/a", "/srv/b") + "x-isonomia: {host_paths: {/srv/a: backup}}":                             "/srv/a(any size) /srv/b",
-		mounting("/srv/a", "/srv/b") + "x-isonomia: {backups: {managed: false}, host_paths: {/srv/a: backup}}":  "/srv/a(any size) /srv/b(skipped)",
-		mounting("/srv", "/srv/db") + "x-isonomia: {host_paths: {/srv/db: skip}}":                               "saved as a whole",
-		mounting("/srv/a") + "x-isonomia: {host_paths: {/srv: skip}}":                                           "no service mounts the host path /srv",
-		mounting("/srv/a") + "x-isonomia: {host_paths: {/srv/a: never}}":                                        "not a choice",
-		web + "    volumes: ['d:/data']\nvolumes: {d: {driver_opts: {type: none, o: bind, device: /srv/data}}}": "/srv/data",
+		mounting("/srv/a/b", "/srv/a", "/srv/a-b", "/srv/a/"):                                                     "/srv/a /srv/a-b",
+		mounting("/srv:ro", "/srv/a", "/media:ro"):                                                                "/srv/a",
+		mounting("/", "/etc", "/var/run/x", "/srv/app.sock", "/lib/modules", "/etc/hosts", "/etc/letsencrypt"):    "/etc/letsencrypt",
+		mounting("/DATA/a", "/data/a", "/data-a"):                                                                 "/DATA/a /data-a /data/a",
+		mounting("/srv", "/srv/db") + "x-isonomia: {host_paths: {/srv/: skip}}":                                   "/srv(skipped) /srv/db",
+		mounting("/srv/a", "/srv/b") + "x-isonomia: {host_paths: {/srv/a: backup}}":                               "/srv/a(any size) /srv/b",
+		mounting("/srv/a", "/srv/b") + "x-isonomia: {backups: {managed: false}, host_paths: {/srv/a: backup}}":    "/srv/a(any size) /srv/b(skipped)",
+		mounting("/srv", "/srv/db") + "x-isonomia: {host_paths: {/srv/db: skip}}":                                 "saved as a whole",
+		mounting("/srv/a") + "x-isonomia: {host_paths: {/srv: skip}}":                                             "no service mounts the host path /srv",
+		mounting("/srv/a") + "x-isonomia: {host_paths: {/srv/a: never}}":                                          "not a choice",
+		web + "    volumes: ['db:/data']\nvolumes: {db: {driver_opts: {type: none, o: bind, device: /srv/data}}}": "/srv/data",
 	} {
 		m := load(t, yaml, nil).Translate(nil)
 		if m.Diagnostics.HasErrors() {

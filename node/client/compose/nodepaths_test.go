@@ -73,7 +73,7 @@ func TestPathsKeepTheirUsersTogether(t *testing.T) {
 		t.Errorf("the move is not checked: %+v", p.Paths)
 	}
 	c.run(writer + reader)
-	c.comesTo("files@" + home + " web@" + other) // deployed apart
+	c.comesTo("files@" + home + " path-srv-data@" + other + " web@" + other) // deployed apart
 	c.run("services: {idle: {image: web}}")
 	if c.run(strings.Replace(writer, "web:", "renamed:", 1)); c.nodeOf("renamed") != other {
 		t.Error(c.Where())
@@ -89,7 +89,7 @@ func TestNoTakeOverWithoutThePath(t *testing.T) {
 	c.run(web + "    volumes: ['/srv/data:/data', 'db:/db']\nvolumes: {db: }\nx-isonomia: {copies: 2, backups: {every: 1h}}")
 	voters := plan.VotersIn(c.S, []string{"id-n1", "id-n2", "id-n3"})
 	cost := plan.StakesOf(config.ParseKnown, c.S, "default", voters, modeltest.Epoch).CostOfAny()
-	if !cost.Down[0].Stranded || !slices.ContainsFunc(cost.Lost, func(f plan.Fate) bool { return f.Path == "/srv/data" }) {
+	if !cost.Down[0].Stranded || !slices.ContainsFunc(cost.Lost, func(f plan.Fate) bool { return f.Service == "path-srv-data" }) {
 		t.Errorf("a dead node costs %+v", cost)
 	}
 	c.Fenced(c.nodeOf("web"))

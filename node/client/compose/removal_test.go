@@ -45,7 +45,7 @@ func deployedInTurn(t *testing.T) (dir string, history []*Deployed) {
 func TestDown(t *testing.T) {
 	t.Parallel()
 	const (
-		ofBase  = "db dir-pg dir-uploads file-state-db files-conf pg volume-cache volume-db volume-ext web"
+		ofBase  = "db dir-pg dir-uploads file-state-db files-conf path-srv pg volume-cache volume-db volume-ext web"
 		ofTools = " tool volume-both volume-own volume-theirs"
 		ofDebug = " debug volume-traces"
 	)
@@ -64,14 +64,15 @@ func TestDown(t *testing.T) {
 		"-v":                                  {undeploy: ofBase, delete: "db web volume-cache volume-db"},
 		"-v --remove-orphans":                 {undeploy: ofBase + ofTools, delete: "db web volume-both volume-cache volume-db"},
 		"-v --tools":                          {undeploy: "tool volume-own volume-theirs", delete: "tool volume-own"},
-		"web":                                 {undeploy: "web"},
-		"-v web":                              {undeploy: "web volume-cache", delete: "web volume-cache"},
+		"web":                                 {undeploy: "web path-srv"},
+		"-v web":                              {undeploy: "web path-srv volume-cache", delete: "web volume-cache"},
 		"-v debug":                            {undeploy: ofDebug, delete: ofDebug},
 		"-v pg":                               {undeploy: "pg"},
 		"-v ./pg":                             {undeploy: "pg", delete: "pg"},
-		"-v dir-uploads":                      {undeploy: "web dir-uploads", delete: "dir-uploads"},
-		"-v web volume-ext":                   {undeploy: "web volume-ext", delete: "web volume-ext"},
+		"-v dir-uploads":                      {undeploy: "web dir-uploads path-srv", delete: "dir-uploads"},
+		"-v web volume-ext":                   {undeploy: "web path-srv volume-ext", delete: "web volume-ext"},
 		"-v volume-both":                      {refusal: "other Compose files"},
+		"-v /srv":                             {refusal: "never removes or deletes the host path /srv"},
 		"-v cache":                            {refusal: "no service, volume or mount cache"},
 		"-v --no-files":                       {undeploy: ofBase + ofTools + ofDebug, delete: "db web tool volume-both volume-cache volume-db volume-own" + ofDebug},
 		"-v --no-files --when-down":           {delete: "db web tool volume-both volume-cache volume-db volume-own" + ofDebug, edit: func(d *Deployed) { d.Down = true }},
