@@ -92,7 +92,7 @@ func tableOf(b language.Block) string {
 // frames are models with a place for one attribute of a block. The lines between <...> are there unless the attribute is named in them.
 var frames = map[string]string{
 	"model":                   "%s",
-	"service":                 "service \"x\" {\n%s\n<-replicas|strict|version: type = \"postgresql\">\n<-strict: replicas = 1>\n<type|settings|before|container|replicas|strict|version: type = \"process\">\n<-overlap|time_zone: every = \"1h\">\n<-isolation|networks|shared_networks|internal|database: image = \"x\">\n<-networks|shared_networks|internal: isolation = \"container\">\n<-aliases: port \"http\" {}>\n<-start_if_unready|restart_with: depends_on = [\"store\"]>\n<-before: type = \"job\">\n<settings|container|replicas|strict|version: run { command = [\"x\"] }>\n<-settings: type = \"git-repository\">\n<-container: type = \"postgresql-database\">\n}",
+	"service":                 "service \"x\" {\n%s\n<-replicas|strict|version: type = \"postgresql\">\n<-strict: replicas = 1>\n<-host_path: type = \"volume\">\n<type|host_path|settings|before|container|replicas|strict|version: type = \"process\">\n<-overlap|time_zone: every = \"1h\">\n<-isolation|networks|shared_networks|internal|database: image = \"x\">\n<-networks|shared_networks|internal: isolation = \"container\">\n<-aliases: port \"http\" {}>\n<-start_if_unready|restart_with: depends_on = [\"store\"]>\n<-before: type = \"job\">\n<host_path|settings|container|replicas|strict|version: run { command = [\"x\"] }>\n<-settings: type = \"git-repository\">\n<-container: type = \"postgresql-database\">\n}",
 	"build":                   "service \"x\" {\n type = \"process\"\n package = \"./x\"\n run { command = [\"x\"] }\n build {\n%s\n<command: command = [\"make\"]>\n}\n}",
 	"port":                    "service \"x\" {\n type = \"process\"\n run { command = [\"x\"] }\n<-publish: image = \"x\">\n<-publish: isolation = \"container\">\n port \"http\" {\n%s\n<-allow: expose = \"cluster\">\n<-at_once: accept = \"nowait\">\n}\n}",
 	"on_demand":               "service \"x\" {\n type = \"process\"\n state {}\n port \"http\" {}\n run { command = [\"x\", self.port.http] }\n on_demand {\n%s\n<-time_zone: every = \"1h\">\n}\n}",
@@ -151,6 +151,7 @@ service "vpn" {
   type      = "process"
   image     = "vpn"
   isolation = "container"
+  run { mounts = ["/srv/uploads:/uploads"] }
 }
 service "postgres" {
   type = "process"
