@@ -55,7 +55,7 @@ func (t *tx) replaceUndeployedDataBySnapshot(component string, c GiveUpState) Re
 		return refuse(ErrStale, "the last snapshot of %s is not its newest one", c.Service)
 	}
 	stored := Custody{Snapshot: c.ToSnapshot, Epoch: t.index, Timeline: held.Timeline}
-	if t.s.PolicyOf(component).HostPath != "" { // its files may change at any time, so a deployment on this node must not restore the snapshot
+	if t.s.Policies.At(LeaseKeyOf(component)).HostPath != "" { // its files may change at any time, so a deployment on this node must not restore the snapshot
 		stored.From = c.Node
 	}
 	putCustody(t.s, component, stored)
