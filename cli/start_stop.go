@@ -105,7 +105,7 @@ func (op *operation) startOrStop(cmd *cobra.Command, named []string) error {
 	if err != nil {
 		return err
 	}
-	if op.kind == startKind && chosen.files != nil && len(servicesWithContainers(chosen.status, nil)) > 0 {
+	if op.kind != stopKind && op.req.Node == "" && chosen.files != nil && len(servicesWithContainers(chosen.status, nil)) > 0 {
 		return op.startInCheckout(ctx, chosen, named)
 	}
 	switch op.req.Services = chosen.services; {
@@ -113,12 +113,6 @@ func (op *operation) startOrStop(cmd *cobra.Command, named []string) error {
 		op.req.Services = named // none of them has a container, which the cluster reports
 	case len(named) == 0 && op.kind == restartKind && !chosen.status.Compose:
 		op.req.Services = runningServices(chosen)
-	case op.kind == restartKind && chosen.files != nil && !op.req.NoDeps && op.req.Node == "":
-		// The cluster would also restart orphans, and the services of profiles that are not enabled.
-		deployed := serviceNames(chosen.status)
-		op.req.NoDeps, op.req.Services = true, slices.DeleteFunc(chosen.files.WithRestartingDependents(chosen.services), func(name string) bool {
-			return !slices.Contains(deployed, name) && !slices.Contains(chosen.services, name)
-		})
 	}
 	op.req.NoDeps = op.req.NoDeps || len(named) == 0 // other dependents are not in the Compose files, or not in an enabled profile
 	switch {
@@ -139,7 +133,8 @@ func (op *operation) executeWithEdits(ctx context.Context, chosen containerChoic
 	return op.execute(ctx)
 }
 
-// startInCheckout takes the dependencies from the local files. As in Docker, a service without a container is an error only if another waits for it.
+// startInCheckout starts or restarts by the dependencies in the local files, because the cluster's include orphans and disabled profiles.
+// As in Docker, a service without a container is an error only if another waits for it.
 func (op *operation) startInCheckout(ctx context.Context, chosen containerChoice, named []string) (err error) {
 	if err := knownServices(chosen.status, chosen.services); err != nil {
 		return err
@@ -150,6 +145,9 @@ func (op *operation) startInCheckout(ctx context.Context, chosen containerChoice
 		}
 	}
 	start := chosen.files.PlanStart(named, serviceNames(chosen.status))
+	if op.kind == restartKind {
+		start = chosen.files.PlanRestart(named, serviceNames(chosen.status), op.req.NoDeps)
+	}
 	if op.req.Services, op.req.NoDeps = start.Services, true; len(start.Services) > 0 {
 		err = op.executeWithEdits(ctx, chosen)
 	} else if start.Blocked == "" {

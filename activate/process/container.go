@@ -16,6 +16,8 @@ import (
 	accounts "github.com/moby/sys/user"
 	"github.com/opencontainers/runtime-spec/specs-go"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/image/rootfs"
@@ -135,11 +137,25 @@ func withoutProcessVariables(in activate.Instance, c image.Config, env []string)
 // hasFilesOutsideVolumes reports whether a container has stored files directly in its data directory. Releases up to cb9a0d2 named that directory
 // to every container, and a program that has used it must find its data again.
 func hasFilesOutsideVolumes(in activate.Instance, c image.Config) bool {
+	if _, err := unix.Getxattr(in.StateDir, onlyVolumesAttribute, nil); err == nil {
+		return false
+	}
 	var own []string
 	for _, v := range volumesOf(in, c) {
 		own = append(own, cmp.Or(v.Own, image.VolumeDir(v.At)))
 	}
 	return volumes.HasFiles(in.StateDir, ".", own...)
+}
+
+// onlyVolumesAttribute marks a data directory that its container does not know of. Any other files in it are volumes that are mounted no more.
+const onlyVolumesAttribute = "user.isonomia.only-volumes"
+
+// markOnlyVolumes sets that attribute if a container starts without STATE_DIRECTORY in its environment.
+func markOnlyVolumes(in activate.Instance, env []string) {
+	isTold := slices.ContainsFunc(env, func(entry string) bool { return strings.HasPrefix(entry, "STATE_DIRECTORY=") })
+	if in.Spec.OfCompose && in.Managed && !isTold {
+		_ = unix.Setxattr(in.StateDir, onlyVolumesAttribute, []byte("yes"), unix.XATTR_CREATE) // without it, an abandoned volume only brings the variable back
+	}
 }
 
 // chooseRuntime selects a working OCI runtime for a container if the machine has several. If none passes its test, the first is used.

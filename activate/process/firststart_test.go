@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/model/image"
 )
 
 func TestOnlyUnfinishedVolumesAreSetAside(t *testing.T) {
@@ -108,6 +109,18 @@ func TestOnlyAnInterruptedFirstStartEmptiesTheLayer(t *testing.T) {
 		}
 		if _, err := os.Stat(file); (err == nil) != c.stays {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestAbandonedVolumeIsNoUseOfTheStateDirectory(t *testing.T) {
+	t.Parallel()
+	for env, isUsed := range map[string]bool{"STATE_DIRECTORY=/state": true, "PATH=/bin": false} {
+		in := activate.Instance{StateDir: t.TempDir(), Managed: true, Spec: activate.Spec{OfCompose: true}}
+		markOnlyVolumes(in, []string{env})
+		testkit.Check(t, os.WriteFile(filepath.Join(in.StateDir, "rows"), nil, 0o600))
+		if hasFilesOutsideVolumes(in, image.Config{}) != isUsed {
+			t.Errorf("after a start with %s, the files count as the container's: %t", env, !isUsed)
 		}
 	}
 }

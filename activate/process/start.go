@@ -138,6 +138,7 @@ func (m *Module) launch(ctx context.Context, in activate.Instance, spec keeper.S
 			return keeper.Status{}, err
 		}
 	}
+	markOnlyVolumes(in, spec.Env)
 	if err := markLayerInitializing(in); err != nil {
 		return keeper.Status{}, err
 	}

@@ -212,7 +212,8 @@ func (p *undeployedPulls) save() error {
 
 // usePulledImages makes services that would keep their deployed image use the image from an earlier pull instead.
 func (p *preparation) usePulledImages(ctx context.Context, m *Model) (err error) {
-	if _, err := os.Stat(p.undeployedPullsDir()); err != nil || p.model.Compose == nil && !p.LikeUp {
+	pullsForOthers := m.AlwaysPull && m.Compose != nil && len(m.Compose.Selected) > 0 // see forgetPulledImages
+	if _, err := os.Stat(p.undeployedPullsDir()); err != nil && !pullsForOthers || m.Compose == nil && !p.LikeUp {
 		return nil
 	}
 	if p.pulled, err = p.loadUndeployedPulls(ctx); err != nil {
@@ -232,6 +233,7 @@ func (p *preparation) usePulledImages(ctx context.Context, m *Model) (err error)
 }
 
 // forgetPulledImages drops the pulled images that the accepted deployment uses. So after a rollback, the next up keeps the restored image.
+// As in Docker, a tag that --pull always has looked up now stands for that image also in the services that were left out.
 func (p *preparation) forgetPulledImages() {
 	if p.pulled == nil {
 		return
@@ -245,6 +247,14 @@ func (p *preparation) forgetPulledImages() {
 		}
 		return false
 	})
+	for _, version := range p.change.Request.Images {
+		for service, running := range p.pulled.running {
+			isLeftOut := p.model.Compose != nil && p.model.Compose.KeptPackages[service] != nil
+			if p.Pull == PullAlways && isLeftOut && version.Name != "" && running.Name == version.Name {
+				p.pulled.add(service, version)
+			}
+		}
+	}
 	if err := p.pulled.save(); err != nil {
 		p.warn("could not update the list of pulled images, so the next deployment may use them again: " + err.Error())
 	}

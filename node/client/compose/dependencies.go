@@ -12,9 +12,9 @@ import (
 // dependencyAttributes are the attributes that writeDependencies writes. Each is a list of services.
 var dependencyAttributes = []string{"depends_on", "start_if_unready", "restart_with"}
 
-// WithRestartingDependents adds to services the enabled ones that depend on them with restart: true, directly or not. All names are the model's.
+// withRestartingDependents adds to services the enabled ones that depend on them with restart: true, directly or not. All names are the model's.
 // As in Docker, naming a service enables its profiles.
-func (p *Project) WithRestartingDependents(services []string) []string {
+func (p *Project) withRestartingDependents(services []string) []string {
 	candidates := p.enabledServices()
 	for _, named := range p.spec.DisabledServices {
 		for _, other := range p.spec.DisabledServices {
@@ -36,20 +36,46 @@ func (p *Project) WithRestartingDependents(services []string) []string {
 	return all
 }
 
-// Start is what docker compose start does with the containers that exist. All names are the model's.
+// Start is what docker compose start or restart does with the containers that exist. All names are the model's.
 type Start struct {
-	Services []string // those that have a container and can start, with their dependencies
+	Services []string // those that have a container and can start
 	// Blocked is a service that waits for the health or the end of Missing, which has no container. Both are empty if all services can start.
 	Blocked, Missing string
 }
 
 // PlanStart follows the dependencies in the files, from the named services or else from all enabled ones.
-func (p *Project) PlanStart(named, withContainers []string) (plan Start) {
+func (p *Project) PlanStart(named, withContainers []string) Start {
+	return p.planInOrder(p.namedOrEnabled(named), withContainers, func(on string, how types.ServiceDependency) bool { return how.Required || p.Enables(on) })
+}
+
+// PlanRestart is like PlanStart, but adds no dependencies. It adds the dependents with restart: true, unless noDeps is set.
+func (p *Project) PlanRestart(named, withContainers []string, noDeps bool) Start {
+	services := p.namedOrEnabled(named)
+	if !noDeps {
+		services = p.withRestartingDependents(services)
+	}
+	return p.planInOrder(services, withContainers, func(on string, how types.ServiceDependency) bool { return how.Restart && slices.Contains(services, on) })
+}
+
+func (p *Project) namedOrEnabled(named []string) []string {
+	if len(named) > 0 {
+		return named
+	}
+	return slices.Sorted(slices.Values(p.EnabledServices()))
+}
+
+// declaredServices returns the services of all profiles, also those without replicas, by their names in the model.
+func (p *Project) declaredServices() map[string]types.ServiceConfig {
 	declared := map[string]types.ServiceConfig{}
 	for _, s := range append(slices.Collect(maps.Values(p.spec.AllServices())), p.scaledToZero...) {
 		declared[toValidModelName(s.Name)] = s
 	}
-	canStart := map[string]bool{}
+	return declared
+}
+
+// planInOrder starts services after those of their dependencies for which counts is true.
+func (p *Project) planInOrder(services, withContainers []string, counts func(on string, how types.ServiceDependency) bool) (plan Start) {
+	declared, canStart := p.declaredServices(), map[string]bool{}
 	var visit func(name string) bool
 	visit = func(name string) bool {
 		if can, isKnown := canStart[name]; isKnown {
@@ -58,13 +84,12 @@ func (p *Project) PlanStart(named, withContainers []string) (plan Start) {
 		canStart[name] = true
 		for _, written := range state.SortedKeys(declared[name].DependsOn) {
 			how, on := declared[name].DependsOn[written], toValidModelName(written)
-			if !how.Required && !p.Enables(on) {
-				continue
-			}
 			isAwaited := how.Required && how.Condition != types.ServiceConditionStarted && !slices.Contains(p.withoutReplicas, on)
-			if !visit(on) {
+			switch {
+			case !counts(on, how):
+			case !visit(on):
 				canStart[name] = false
-			} else if isAwaited && !slices.Contains(withContainers, on) {
+			case isAwaited && !slices.Contains(withContainers, on):
 				canStart[name], plan.Blocked, plan.Missing = false, name, on
 			}
 		}
@@ -73,10 +98,7 @@ func (p *Project) PlanStart(named, withContainers []string) (plan Start) {
 		}
 		return canStart[name]
 	}
-	if len(named) == 0 {
-		named = slices.Sorted(slices.Values(p.EnabledServices()))
-	}
-	for _, name := range named {
+	for _, name := range services {
 		visit(name)
 	}
 	return plan

@@ -29,7 +29,7 @@ func TestRestartReachesOnlyEnabledDependents(t *testing.T) {
   admin: {image: admin, profiles: [tools], depends_on: {db: {condition: service_started, restart: true}}}
   shell: {image: shell, profiles: [tools], depends_on: {admin: {condition: service_started, restart: true}}}`, nil)
 	for named, want := range map[string][]string{"db": {"db", "web", "proxy"}, "admin": {"admin", "shell"}} {
-		if got := p.WithRestartingDependents([]string{named}); !slices.Equal(got, want) {
+		if got := p.PlanRestart([]string{named}, []string{"admin", "db", "proxy", "shell", "web", "worker"}, false).Services; !slices.Equal(got, want) {
 			t.Errorf("%s: %v, want %v", named, got, want)
 		}
 	}

@@ -39,7 +39,20 @@ func (r *diagnosticReport) addUnknownServiceError(name string, known []string) {
 }
 
 func (s *blockSelector) scalesToZero(service string) bool {
-	return slices.Contains(s.project.withoutReplicas, service) && s.includes(service)
+	return slices.Contains(s.project.withoutReplicas, service) && (s.includes(service) || !s.NoDeps && s.isDependencyOfNamed(service))
+}
+
+// isDependencyOfNamed reports whether a service on the command line depends on a service, directly or not.
+func (s *blockSelector) isDependencyOfNamed(service string) bool {
+	declared, found := s.project.declaredServices(), ServiceNames(s.Services)
+	for i := 0; i < len(found); i++ {
+		for written := range declared[found[i]].DependsOn {
+			if on := toValidModelName(written); !slices.Contains(found, on) {
+				found = append(found, on)
+			}
+		}
+	}
+	return slices.Contains(found, service)
 }
 
 // refuseScaleOfOtherServices reports a --scale that would have no effect.

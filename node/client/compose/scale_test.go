@@ -53,6 +53,14 @@ func TestScaleToZeroRemovesADependency(t *testing.T) {
 	has(t, p.Translate(nil), `depends_on = ["cache"]`, `!"db"`)
 }
 
+func TestScaleOfADependencyToZero(t *testing.T) {
+	t.Parallel()
+	p := load(t, web+"    depends_on: [worker]\n  worker: {image: worker, depends_on: [db]}\n  db: {image: db}", nil)
+	p = Load(t.Context(), Options{Dir: p.Dir, Scale: map[string]int{"worker": 0}})
+	p.Selection = Selection{Services: []string{"web"}, KeepsOthers: true}
+	has(t, p.Translate(nil), `service "web"`, `service "db"`, `!"worker"`)
+}
+
 func TestScaleOfTheLastServiceToZero(t *testing.T) {
 	t.Parallel()
 	c := newSite(t)

@@ -243,7 +243,7 @@ func (s *blockSelector) chooseSelectedServices() {
 	}
 	for _, absent := range s.project.scaledToZero { // as in Docker, its dependencies start all the same
 		for name := range absent.DependsOn {
-			if b := findBlockByName(s.next.services, toValidModelName(name)); b != nil && !s.NoDeps && s.isNamedOnCommandLine(toValidModelName(absent.Name)) {
+			if b := findBlockByName(s.next.services, toValidModelName(name)); b != nil && !s.NoDeps && s.scalesToZero(toValidModelName(absent.Name)) {
 				take(b)
 			}
 		}
