@@ -201,10 +201,25 @@ func TestRetentionKeepsTheNewestCutWhole(t *testing.T) {
 	a.Must(state.DropSnapshots{Keys: snapshots.Surplus(a.S, "default", func(service string) state.StatePolicy { return a.S.Policy("default", service) })})
 	var kept []string
 	for _, snap := range a.S.Snapshots.All() {
-		kept = append(kept, fmt.Sprint(snap.ID, snapshots.MissingFromCut(a.S, snap)))
+		_, missing := snapshots.MembersOfCut(a.S, snap)
+		kept = append(kept, fmt.Sprint(snap.ID, missing))
 	}
 	if want := []string{"f2[]", "f4[]", "r1[files]", "r2[]"}; !slices.Equal(kept, want) {
 		t.Errorf("%v, want %v", kept, want)
+	}
+}
+
+func TestLargeCutIsNotListed(t *testing.T) {
+	t.Parallel()
+	a := newAlbum(t, "keep = 9", "keep = 9")
+	cut := state.Cut{At: a.now, Stores: append(strings.Fields(strings.Repeat("other ", 1000)), "files", "rows")}.Compact()
+	files := a.AddSnapshot("files", state.Snapshot{ID: "f1", At: a.now, Cut: cut})
+	if _, missing := snapshots.MembersOfCut(a.S, files); len(files.Cut.Stores) > 0 || !slices.Equal(missing, []string{"rows"}) {
+		t.Errorf("the snapshot lists %d members, and lacks %v", len(files.Cut.Stores), missing)
+	}
+	a.AddSnapshot("rows", state.Snapshot{ID: "r1", At: a.now, Cut: cut})
+	if a.play("f2"); a.restored(0) != "f1 r1" {
+		t.Errorf("a restore chooses %s", a.restored(0))
 	}
 }
 

@@ -39,7 +39,7 @@ func CutMates(s *state.State, r state.Instance) []state.Instance {
 		return nil
 	}
 	mates := slices.DeleteFunc(query.StoresOf(s, r.System, r.Service), func(x state.Instance) bool { return x.Service == r.Service || !canBeCut(x) })
-	if len(mates) >= state.MaxCutStores {
+	if len(mates) >= state.MaxCutStores && !s.IsUpgraded() {
 		return nil
 	}
 	return mates
@@ -167,7 +167,7 @@ func servicesWrittenByNewInstances(s *state.State, system string) map[string]boo
 // needsGroupSnapshotAfterMove reports whether a volume's newest snapshot was taken for a move. A move saves each volume or database separately as it
 // stops, so the application has no consistent set of snapshots afterwards.
 func needsGroupSnapshotAfterMove(s *state.State, r state.Instance, newest state.Snapshot) bool {
-	isOfMove := newest.Node != r.Node && len(newest.Cut.Stores) == 0 && !newest.Cut.Restored && newest.Kind().ServesTakeOver()
+	isOfMove := newest.Node != r.Node && newest.Cut.Size() == 0 && !newest.Cut.Restored && newest.Kind().ServesTakeOver()
 	isScheduled := func(mate state.Instance) bool { return SnapshotInterval(s, mate.System, mate.Service) > 0 }
 	return r.Spec.Type == types.Volume && isOfMove && newest.At.Before(r.At.Add(firstSecondCopyDelay)) && slices.ContainsFunc(CutMates(s, r), isScheduled)
 }

@@ -9,16 +9,34 @@ import (
 
 // This file finds the snapshots that were taken at the same moment, as a snapshot group (cut).
 
-// MissingFromCut returns the services that should be in a snapshot's group, but have no snapshot of that moment.
-func MissingFromCut(s *state.State, snap state.Snapshot) []string {
-	return slices.DeleteFunc(slices.Clone(snap.Cut.Stores), func(service string) bool {
-		for _, x := range s.Snapshots.Refs(snap.System + "/" + service + "/") {
-			if snap.Cut.Includes(*x) {
-				return true
-			}
+// MembersOfCut returns the other services that have a snapshot in a snapshot's group, and those that should have one but do not.
+func MembersOfCut(s *state.State, snap state.Snapshot) (present, missing []string) {
+	services := snap.Cut.Stores
+	if snap.Cut.Unlisted > 0 {
+		for _, r := range query.StoresOf(s, snap.System, snap.Service) {
+			services = append(services, r.Service)
 		}
-		return false
-	})
+	}
+	for _, service := range services {
+		if !hasSnapshotIn(s, snap.System, service, snap.Cut) {
+			missing = append(missing, service)
+		} else if service != snap.Service {
+			present = append(present, service)
+		}
+	}
+	if len(present)+1 >= snap.Cut.Unlisted && snap.Cut.Unlisted > 0 { // the others were not in the group
+		return present, nil
+	}
+	return present, missing
+}
+
+func hasSnapshotIn(s *state.State, system, service string, cut state.Cut) bool {
+	for _, x := range s.Snapshots.Refs(system + "/" + service + "/") {
+		if cut.Includes(*x) {
+			return true
+		}
+	}
+	return false
 }
 
 // WholeCut returns one snapshot per component from the newest snapshot group that has all the components. It considers only snapshots that match

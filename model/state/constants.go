@@ -88,7 +88,7 @@ const maxRotatedStateKeys = 10000
 // MaxProjectBytes bounds the Compose files and variables of a deployment, compressed and encrypted.
 const MaxProjectBytes = 256 << 10
 
-// MaxCutStores bounds the stores that are cut together.
+// MaxCutStores bounds the stores that a snapshot group lists by name. Before seventhRelease no group was larger.
 const MaxCutStores = 32
 
 // maxLosses is how many losses of one component are remembered.

@@ -20,17 +20,30 @@ type Cut struct {
 	Pause time.Duration `cbor:"4,keyasint,omitempty" json:",omitempty"`
 	// Restored is set if an earlier snapshot has the same data. That implies a restore, which abandoned the snapshots between the two.
 	Restored bool `cbor:"5,keyasint,omitempty" json:",omitempty"`
+	// Unlisted replaces Stores in a large group by its length, because each member's snapshot would repeat the list. Since Version 25.
+	Unlisted int `cbor:"6,keyasint,omitempty" json:",omitempty"`
 }
 
 // IsZero reports whether c is empty, so that an empty list and a nil list have the same encoding.
 func (c Cut) IsZero() bool {
-	return c.Since.IsZero() && c.At.IsZero() && len(c.Stores) == 0 && c.Pause == 0 && !c.Restored
+	return c.Since.IsZero() && c.At.IsZero() && c.Size() == 0 && c.Pause == 0 && !c.Restored
+}
+
+// Size returns how many services were to be snapshotted together at At.
+func (c Cut) Size() int { return len(c.Stores) + c.Unlisted }
+
+// Compact returns c as State records it.
+func (c Cut) Compact() Cut {
+	if len(c.Stores) > MaxCutStores {
+		c.Stores, c.Unlisted = nil, len(c.Stores)
+	}
+	return c
 }
 
 // Includes reports whether x, a snapshot of the same system, belongs to this snapshot group.
 func (c Cut) Includes(x Snapshot) bool {
 	spans := !c.At.Before(x.Cut.Since) && !c.At.After(x.Cut.At)
-	return spans && slices.Contains(c.Stores, x.Service)
+	return spans && (c.Unlisted > 0 || slices.Contains(c.Stores, x.Service))
 }
 
 func sanitizeSnapshotGroup(s *State, snap Snapshot) (c Cut) {
@@ -45,13 +58,16 @@ func sanitizeSnapshotGroup(s *State, snap Snapshot) (c Cut) {
 		c.Since = snap.Cut.At
 		c.At = snap.Cut.At
 		c.Stores = stores
+		if s.Version >= seventhRelease && len(stores) == 0 {
+			c.Unlisted = max(snap.Cut.Unlisted, 0)
+		}
 	}
 	return c
 }
 
 // extendToLaterSnapshotGroup returns c extended to the later snapshot group next, which found the data unchanged and reuses the snapshot.
 func (c Cut) extendToLaterSnapshotGroup(next Cut) Cut {
-	c.Stores = next.Stores
+	c.Stores, c.Unlisted = next.Stores, next.Unlisted
 	if next.Pause > 0 {
 		c.Pause = next.Pause
 	}
@@ -147,7 +163,7 @@ func matchSnapshotGroups(stores []Candidates) []Snapshot {
 func largestSnapshotGroup(stores []Candidates) (widest Cut, found bool) {
 	most := 0
 	for _, own := range stores {
-		if len(own) == 0 || len(own[0].Cut.Stores) == 0 {
+		if len(own) == 0 || own[0].Cut.Size() == 0 {
 			continue
 		}
 		cut := own[0].Cut

@@ -74,8 +74,7 @@ func describeListedSnapshot(s *state.State, snap state.Snapshot) api.Snapshot {
 		out.CoversFrom, out.CoversUntil = snap.Archive.From, snap.Archive.Until
 	}
 	out.InheritedBy = s.InheritedBy(snap)
-	out.CutLacks = snapshots.MissingFromCut(s, snap)
-	out.CutWith = slices.DeleteFunc(slices.Clone(snap.Cut.Stores), func(name string) bool { return name == snap.Service || slices.Contains(out.CutLacks, name) })
+	out.CutWith, out.CutLacks = snapshots.MembersOfCut(s, snap)
 	_, out.Carrier, _ = state.SplitCustodyKey(s.Custody.At(snap.CustodyKey()).Server())
 	return out
 }

@@ -444,7 +444,7 @@ func (c *localGroup) addToCatalogue(ctx context.Context, x *groupStore, at time.
 	r := x.instance
 	var cut state.Cut
 	if !c.isLate && len(c.moment.Stores) > 1 && x.method != captureByDump {
-		cut = c.moment
+		cut = c.moment.Compact()
 	}
 	if x.method == captureByWALPosition {
 		x.New = true
