@@ -64,6 +64,7 @@ func (s restoreSourceFlags) describeSourceAndTarget(system string) string {
 }
 
 // copySnapshots asks for confirmation unless yes is set, and has the node copy the source's snapshots. It returns the requests that restore the copies.
+// If those delete files in a host path, it shows their plans and asks again.
 func (s restoreSourceFlags) copySnapshots(ctx context.Context, c *console, client *api.Client, asked api.RestoreRequest, yes bool) ([]api.RestoreRequest, error) {
 	req := api.WholeCopyRequest{System: asked.System, Service: asked.Service, Generation: asked.Generation,
 		FromSystem: s.system, FromBackup: backupSelectorWithZone(s.backup), Remote: s.remote, At: s.target}
@@ -86,6 +87,17 @@ func (s restoreSourceFlags) copySnapshots(ctx context.Context, c *console, clien
 	if err != nil {
 		return nil, err
 	}
+	copied, err := s.copy(ctx, c, client, req)
+	for i := range copied.Restores {
+		copied.Restores[i].TakeOver, copied.Restores[i].Force = asked.TakeOver, asked.Force
+	}
+	if err == nil && copied.HasHostPaths && !yes {
+		err = c.confirmRestore(ctx, client, copied.Restores)
+	}
+	return copied.Restores, err
+}
+
+func (s restoreSourceFlags) copy(ctx context.Context, c *console, client *api.Client, req api.WholeCopyRequest) (api.WholeCopy, error) {
 	show := c.display()
 	defer show.Close()
 	doing := "copying"
@@ -98,10 +110,7 @@ func (s restoreSourceFlags) copySnapshots(ctx context.Context, c *console, clien
 	for _, note := range copied.Notes {
 		show.Line(oneLine(note))
 	}
-	for i := range copied.Restores {
-		copied.Restores[i].TakeOver, copied.Restores[i].Force = asked.TakeOver, asked.Force
-	}
-	return copied.Restores, err
+	return copied, err
 }
 
 // parseRestoreTime parses the value of "restore --at". The seconds may have a fraction.

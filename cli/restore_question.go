@@ -39,6 +39,9 @@ func (c *console) confirmRestore(ctx context.Context, client *api.Client, groups
 			return c.confirm(ctx, takeOverQuestion(shown, c.now()))
 		}
 		fmt.Fprintln(c.talk(), oneLine(shown.Summary+dataAgeNote(shown.At, c.now())+"."))
+		if shown.HostPath != nil {
+			fmt.Fprintln(c.talk(), oneLine(shown.HostPath.String()))
+		}
 		warnings = append(warnings, shown.Warnings...)
 	}
 	slices.Sort(warnings)

@@ -392,6 +392,9 @@ func sayRestored(c *console, done api.Restored) {
 	}
 	c.sayf("%s on %s has the data of snapshot %d again (%s). The list of snapshots shows the restored data as snapshot %d. The service was stopped for %v.", oneLine(done.Service), oneLine(done.Node),
 		done.Generation, byteSize(done.Size), done.Now, done.Pause.Round(time.Millisecond))
+	if p := done.HostPath; p != nil {
+		c.sayf("Files in %s: %d deleted, %d replaced, %d brought back.", oneLine(p.Path), p.Deleted, p.Replaced, p.Added)
+	}
 	if done.Warning != "" {
 		c.sayf("warning: %s", oneLine(c.labels.In(done.Warning)))
 	}

@@ -206,13 +206,32 @@ func TestRestoreInPlaceOnAFullDisk(t *testing.T) {
 	verified(t, s, second.Root, dir)
 }
 
-func TestRestoreInPlaceWithholdsSetID(t *testing.T) {
-	s, from, dir := stateStore(t, Options{}), files(t, map[string]string{"program": "x"}), t.TempDir()
-	check(t, unix.Chmod(from+"/program", 0o6755))
-	restore(t, s, putState(t, s, from, hostPath).Root, dir, RestoreOptions{InPlace: &directory.InPlace{MaySetID: func(uint32) bool { return false }}})
-	if mode := lstat(t, dir+"/program").Mode & 0o7777; mode != 0o755 {
-		t.Errorf("mode %o", mode)
+func TestUnprivilegedHostPath(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
 	}
+	s, dir := stateStore(t, Options{}), files(t, map[string]string{"program": "x", "public": "p", "secret": "s", "d/secret": "s", "lost+found/f": "f"})
+	check(t, errors.Join(unix.Chmod(dir+"/program", 0o6755), unix.Chmod(dir+"/secret", 0o640), unix.Chmod(dir+"/d/secret", 0o600), unix.Chmod(dir+"/lost+found", 0o700)))
+	info, unprivileged := putState(t, s, dir, StateOptions{HostPath: true, Unprivileged: true}), RestoreOptions{InPlace: &directory.InPlace{Unprivileged: true}}
+	if info.Files != 2 || len(info.Left) != 3 {
+		t.Fatalf("%+v", info)
+	}
+	check(t, os.Remove(dir+"/program"))
+	restore(t, s, info.Root, dir, unprivileged)
+	if mode := lstat(t, dir+"/program").Mode & 0o7777; mode != 0o755 {
+		t.Errorf("the restore has made a program of root with mode %o", mode)
+	}
+	if _, err := s.RestoreState(ctxb, putState(t, s, files(t, map[string]string{"secret": "forged"}), hostPath).Root, dir, unprivileged); !errors.Is(err, fs.ErrPermission) {
+		t.Errorf("a restore over root's file: %v", err)
+	}
+	for calls := range 12 { // what an interrupted restore has begun is not taken for root's
+		_, _ = s.RestoreState(&cancelledAfter{Context: ctxb, calls: calls}, info.Root, dir, unprivileged)
+		restore(t, s, putState(t, s, t.TempDir(), hostPath).Root, dir, unprivileged)
+		if left := strings.Count(describeState(t, dir), "\n"); left != 6 {
+			t.Fatalf("want root's files and their directories:\n%s", describeState(t, dir))
+		}
+	}
+	hasText(t, dir+"/d/secret", "s")
 }
 
 func TestHostPathThroughASymlinkIsRefused(t *testing.T) {

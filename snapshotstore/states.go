@@ -28,8 +28,8 @@ type StateOptions struct {
 	CacheDir string
 	// RoomToClone is that of directory.ScanOptions.
 	RoomToClone uint64
-	// HostPath is that of directory.ScanOptions.
-	HostPath bool
+	// HostPath and Unprivileged are those of directory.ScanOptions.
+	HostPath, Unprivileged bool
 	// NoCache reads every file and leaves the scan cache as it is.
 	NoCache bool
 	// Quiet means that no running program can write to the directory. It saves a syncfs.
@@ -124,7 +124,7 @@ func (s *Store) newStatePut(ctx context.Context, opts StateOptions, elsewhere fu
 	}
 	p := &statePut{s: s, opts: opts, key: key}
 	p.objects = s.snapshotWriter(key, by, &p.stored)
-	p.scan = directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Quiet: opts.Quiet, Salvage: opts.Salvage, HostPath: opts.HostPath, Log: s.log,
+	p.scan = directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Quiet: opts.Quiet, Salvage: opts.Salvage, HostPath: opts.HostPath, Unprivileged: opts.Unprivileged, Log: s.log,
 		AnyDevice: opts.CacheDir != "", RoomToClone: opts.RoomToClone, Visit: opts.Visit, TempDir: s.dir, Trees: s.trees, HasChunk: s.packs.touch, Has: func(e *tree.Entry) bool { return s.hasContent(ctx, e) }}
 	if elsewhere != nil {
 		p.scan.Has = func(e *tree.Entry) bool { return s.hasContentHereOrElsewhere(ctx, e, elsewhere) }
@@ -203,7 +203,7 @@ func (s *Store) SendState(ctx context.Context, dir string, opts StateOptions, ca
 			stored.Add(uint64(len(f.Stored)))
 			return id, send(id, f.Stored)
 		})
-		found, err := directory.Scan(ctx, dir, objects, directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Quiet: true, HostPath: opts.HostPath, Log: s.log})
+		found, err := directory.Scan(ctx, dir, objects, directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Quiet: true, HostPath: opts.HostPath, Unprivileged: opts.Unprivileged, Log: s.log})
 		if err != nil {
 			return err
 		}

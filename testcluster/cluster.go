@@ -56,6 +56,7 @@ type config struct {
 	cgroups    bool
 	syncs      bool
 	fakeDRBD   bool
+	hostPaths  bool
 	ext4       bool // the disk is one; else it is in memory
 
 	guests, guestMegabytes int

@@ -80,6 +80,9 @@ func (m *machine) switchOn(hostname string) error {
 	if m.guest != nil {
 		return m.guest.boot(h)
 	}
+	if m.c.config.hostPaths {
+		return m.mountRemovableDisk()
+	}
 	return nil
 }
 
@@ -96,10 +99,17 @@ func (m *machine) bringUp(h *host, hostname string) (err error) {
 	if err := m.c.network.attach(h, m.number, m.at()); err != nil {
 		return err
 	}
+	binds := map[string]string{dataDir: m.disk, etcDir: m.etc, binDir: m.c.bin, "/etc/hosts": m.hostsFile()}
+	if m.c.config.hostPaths {
+		if err := m.makeHostPathDirs(); err != nil {
+			return err
+		}
+		binds[hostPathsDir] = m.hostPath(hostPathsDir)
+	}
 	return h.setup(hostSetup{
 		Hostname: hostname,
 		Hide:     append([]string{baseDir()}, privateDirs...),
-		Binds:    map[string]string{dataDir: m.disk, etcDir: m.etc, binDir: m.c.bin, "/etc/hosts": m.hostsFile()},
+		Binds:    binds,
 		Cgroups:  m.c.groups,
 	})
 }

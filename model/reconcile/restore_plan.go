@@ -132,6 +132,11 @@ func planRestoreKeepingOldData(s *state.State, r state.Instance, req RestoreRequ
 	if req.Generation == 0 && source.Kind() == state.SnapshotRoutine && r.Phase == state.Active {
 		return RestorePlan{}, pointInTimeRequiredError(s, r)
 	}
+	if req.Onto == "" {
+		if err := CheckHostPathRestore(s, r.InstanceSpec); err != nil {
+			return RestorePlan{}, err
+		}
+	}
 	p := RestorePlan{Method: RestoreByDeployment, Instance: r, Source: source, Present: SavedFirst, Node: r.Node}
 	p.Stops = slices.DeleteFunc(s.UsersOf(r.InstanceSpec), func(key string) bool { return s.Instances.At(key).Rests() })
 	if _, _, stored := state.InStore(s, r); stored {

@@ -106,7 +106,7 @@ func (a *Agent) AcceptDisk(r state.InstanceSpec) error {
 // files there. When the path's former node has left, its snapshot fills only a path that has none.
 func (a *Agent) keepsHostPath(ctx context.Context, c state.Custody, r state.InstanceSpec) bool {
 	isUnasked := c.From != "" || c.TakingOver() && !c.IsRecovered()
-	if r.Spec.HostPath == "" || !isUnasked || !hostpath.HasFiles(ctx, r.Spec.HostPath) {
+	if r.Spec.HostPath == "" || !isUnasked || a.instances.stage(r).InPlace() || !hostpath.HasFiles(ctx, r.Spec.HostPath) {
 		return false
 	}
 	a.cfg.emit(api.EventLeftOut, r, "%s already has files on %s, so its snapshot was not restored; to replace them: isonomia restore %s", r.Spec.HostPath, a.cfg.Name, r.Service)

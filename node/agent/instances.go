@@ -365,6 +365,9 @@ func (i *instances) targetOf(s *state.State, r state.Instance) (data.Target, err
 
 func (i *instances) targetIn(m activate.Stateful, r state.InstanceSpec, in activate.Instance) data.Target {
 	t := data.Target{Spec: r, Instance: in, Module: m, Stage: i.stage(r)}
+	if in.HostPath != "" {
+		t.HostPath = i.hostPathRights(r, in.StateDir)
+	}
 	if r.OnMirror() {
 		t.Mirror = &data.Mirror{Dumps: data.Stage(i.dir.stage(r.System, r.Service)),
 			MakeRoom: func(ctx context.Context, bytes int64) error { return i.replication.MakeRoom(ctx, r.System, bytes) }}
@@ -439,6 +442,9 @@ func (i *instances) load(ctx context.Context, s *state.State, r state.Instance, 
 	t, err := i.targetOf(s, r)
 	if err != nil {
 		return data.Loaded{}, err
+	}
+	if err := i.checkHostPathRights(ctx, s, r); err != nil {
+		return data.Loaded{}, activate.Untried(err)
 	}
 	defer i.oneOffs.stopAndBlockDataWriters(r.System, r.Service)()
 	var omitted restoreOmissions

@@ -32,7 +32,7 @@ const (
 // pause and is ignored, unless the disk is full.
 func (a *Agent) warm(ctx context.Context, s *state.State, r state.Instance) error {
 	c, ok := s.Custody.Get(r.CustodyKey())
-	if from, up := s.Nodes.Get(c.Node); !ok || !r.HasSnapshots() || c.Node == a.cfg.Node && !mustMoveOntoOrOffMirror(s, r.InstanceSpec) || !up || from.Down {
+	if from, up := s.Nodes.Get(c.Node); !ok || !r.HasSnapshots() || r.Spec.HostPath != "" || c.Node == a.cfg.Node && !mustMoveOntoOrOffMirror(s, r.InstanceSpec) || !up || from.Down {
 		return nil
 	}
 	if r.Replicates {

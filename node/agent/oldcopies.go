@@ -38,6 +38,10 @@ func (a *Agent) saveOldCopyBeforeRestore(ctx context.Context, s *state.State, r 
 	}
 	if mayHaveUnsavedWrites(s, t) {
 		d, err := a.dumpOldCopy(ctx, s, r, t, by)
+		if t.Instance.HostPath != "" && s.Copies(r.CustodyKey()).Reaches(d.Snapshot.ID) { // nothing was written since the last snapshot
+			a.cfg.States.Settle(d.Snapshot)
+			d = data.Dumped{}
+		}
 		if err == nil && d.Snapshot.ID != "" {
 			err = a.Garbage.addStraySnapshot(ctx, s, t, d, reasonBeforeReplacement)
 		}
@@ -80,6 +84,8 @@ func mayHaveUnsavedWrites(s *state.State, t data.Target) bool {
 	takingOver := s.Custody.At(t.Spec.CustodyKey()).TakingOver()
 	isReplica, newest := isReplicaData(s, t)
 	switch {
+	case t.Instance.HostPath != "" && !t.Stage.InPlace(): // any program of the machine may have written there since
+		return true
 	case isReplica:
 		return newest && (takingOver || reconcile.RestoresUnsaved(s, t.Spec.CustodyKey()))
 	case t.Spec.Replicates && takingOver: // a promoted server accepts commits before it is reported active
@@ -104,7 +110,7 @@ func (a *Agent) dumpOldCopy(ctx context.Context, s *state.State, r state.Instanc
 // errors are left to saveOldCopyBeforeRestore, because the copy's database server may not run yet.
 func (a *Agent) saveOldCopyInAdvance(ctx context.Context, s *state.State, r state.Instance) error {
 	t, err := a.instances.targetOf(s, r)
-	if err != nil || !mayHaveUnsavedWrites(s, t) || !hasStoppedDataCopy(ctx, t) {
+	if err != nil || r.Spec.HostPath != "" || !mayHaveUnsavedWrites(s, t) || !hasStoppedDataCopy(ctx, t) {
 		return nil
 	}
 	d, err := a.cfg.oldDataSaver().Save(ctx, s, t, olddata.InBackground)

@@ -2,8 +2,11 @@ package api
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
 )
 
 // ActionPlan is the dry-run result of a drain, a snapshot or a restore. Dry runs have their own routes, because an earlier release would ignore a
@@ -23,6 +26,31 @@ type ActionPlan struct {
 	Lost bool `json:"lost,omitempty"`
 	// With lists the other volumes and databases of the request that are handled together with its service.
 	With Stores `json:"with,omitempty"`
+	// HostPath says what a restore would change, if the data of the request's service is in a host path.
+	HostPath *HostPathChange `json:"host_path,omitempty"`
+}
+
+// HostPathChange counts the files that a restore would change in a host path, judging by their sizes, times, owners and modes.
+type HostPathChange struct {
+	Path         string   `json:"path"`
+	Node         string   `json:"node"`
+	Deleted      uint64   `json:"deleted"` // files that the snapshot lacks
+	DeletedBytes uint64   `json:"deleted_bytes"`
+	FirstDeleted []string `json:"first_deleted,omitempty"` // a few of them, relative to the path
+	Replaced     uint64   `json:"replaced"`
+	Added        uint64   `json:"added"` // files that only the snapshot has
+}
+
+func (c HostPathChange) String() string {
+	deleted := fmt.Sprintf("%d files", c.Deleted)
+	if c.Deleted == 1 {
+		deleted = "1 file"
+	}
+	if c.Deleted > 0 {
+		examples := fmt.Sprintf("%q", c.FirstDeleted)
+		deleted += fmt.Sprintf(" (%s, such as %s)", units.Bytes(int64(c.DeletedBytes)), examples[1:len(examples)-1])
+	}
+	return fmt.Sprintf("In %s on %s, the restore deletes %s, replaces %d and brings back %d.", c.Path, c.Node, deleted, c.Replaced, c.Added)
 }
 
 // PlanDrain returns what Drain would do, or the error with which it would be refused.

@@ -155,6 +155,8 @@ type WholeCopy struct {
 	Warnings []string         `json:"warnings,omitempty"` // in a dry run: what else is copied along with another system's data
 	Notes    []string         `json:"notes,omitempty"`    // for each service, a sentence that says what was copied, or why nothing was
 	Restores []RestoreRequest `json:"restores,omitempty"` // the requests that restore the copies, in their order
+	// HasHostPaths says that a restore would replace a host path. Its plan, which counts the deleted files, can be made only now.
+	HasHostPaths bool `json:"has_host_paths,omitempty"`
 }
 
 // CopyForRestore copies the snapshots for a restore from another system, a backup or a WAL archive. It replaces no data.

@@ -120,6 +120,8 @@ type Restored struct {
 	Warning string `json:"warning,omitempty"`
 	// With answers for those of the request.
 	With *[]Restored `json:"with,omitempty"`
+	// HostPath says what the restore has changed, if the data is in a host path that services use.
+	HostPath *HostPathChange `json:"host_path,omitempty"`
 }
 
 // Kinds of events about data that are in no snapshot.

@@ -128,6 +128,9 @@ func (n *Restorer) PreviewRestore(ctx context.Context, req api.RestoreRequest) (
 		p, err := restorePlan(n.withNomineeOf(ctx, s, req), req)
 		r, _ := reconcile.StateInstance(s, req.System, req.Service) // the error is ignored: without an instance the plan promotes no replica, so r is not used
 		n.warnAboutPromotionCandidate(ctx, s, r.DataKey(), &p)
+		if err == nil {
+			err = n.addHostPathChange(ctx, s, req, &p)
+		}
 		return p, err
 	})
 }

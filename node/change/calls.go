@@ -7,6 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
@@ -29,6 +30,9 @@ var (
 	callRestoreRemarks = rpc.Call[restoreRemarksRequest, api.Restored]{Pattern: "POST /restore-remarks", From: rpc.Managers, Idempotent: true}
 	callTakenPorts     = rpc.Call[bool, []string]{Pattern: "POST /taken-ports", From: rpc.Managers, Idempotent: true, Timeout: cluster.ObservePatience}
 )
+
+// callCompareHostPath has no Timeout, because it walks the files of a host path, and may have to fetch the snapshot.
+var callCompareHostPath = rpc.Call[agent.HostPathComparison, api.HostPathChange]{Pattern: "POST /compare-host-path", From: rpc.Managers, Idempotent: true}
 
 // callStoreUnused has no Timeout, because it takes a snapshot of the unused volume or database that it names.
 var callStoreUnused = rpc.Call[string, struct{}]{Pattern: "POST /store-unused", From: rpc.Managers, Idempotent: true}
@@ -81,6 +85,7 @@ func (n *Deployer) PeerHandlers() []rpc.Handler {
 func (n *Restorer) PeerHandlers() []rpc.Handler {
 	return []rpc.Handler{
 		rpc.Serve(callLoginDatabases, n.Agent.DatabasesWithLogins),
+		rpc.Serve(callCompareHostPath, n.Agent.CompareHostPath),
 		rpc.Serve(callRestoreRemarks, n.handleRestoreRemarks),
 	}
 }

@@ -95,6 +95,7 @@ func (n *Deployer) Plan(ctx context.Context, req api.PlanRequest, authorize Auth
 	cost, disagreements := n.plannedFailureCost(brief, s, &u, voters)
 	u.plan.Warnings = append(u.plan.Warnings, disagreements...)
 	u.plan.Warnings = append(u.plan.Warnings, n.forecastSnapshots(ctx, s, &u)...)
+	u.plan.Warnings = append(u.plan.Warnings, n.hostPathRestoreWarnings(ctx, s, u.plan.System, u.plan.Returns)...)
 	n.describeNewHostPaths(ctx, s, &u.plan)
 	if len(req.NewSecrets) > 0 && takesSecrets(req) {
 		u.same = false // a secret that only an ingress uses gets a generation too, so that a rollback can undo it

@@ -127,10 +127,17 @@ func decideRestore(s *state.State, req api.RestoreRequest) (reconcile.RestorePla
 	return p, checkAdaptation(p.After(s), req.System, func(component string) bool { return component == p.Instance.CustodyKey() })
 }
 
-// checkLoads refuses instances whose servers cannot load the data that they would get.
+// checkLoads refuses instances whose servers cannot load the data that they would get, or whose host paths may not be replaced.
 func checkLoads(s *state.State, instances []state.InstanceSpec, returns []state.Return) error {
 	if e := inventory.CheckLoads(s, instances, returns); e != nil {
 		return &api.Error{Code: api.CodeConflict, Message: e.Error(), Hint: e.Hint()}
+	}
+	for _, r := range instances {
+		if slices.ContainsFunc(returns, func(x state.Return) bool { return x.Service == r.Service && x.Snapshot != "" }) {
+			if _, err := view.RefusalAsAPI(r, reconcile.CheckHostPathRestore(s, r)); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }

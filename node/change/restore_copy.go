@@ -206,6 +206,7 @@ func (n *Restorer) copySnapshots(ctx context.Context, status api.Status, req api
 		switch snap, err = n.CopySnapshot(ctx, req); {
 		case err == nil:
 			copied = append(copied, api.Store{Service: snap.Service, Generation: snap.Generation})
+			out.HasHostPaths = out.HasHostPaths || n.Cluster.Raft.State().Policy(req.System, snap.Service).HostPath != ""
 			out.Notes = append(out.Notes, fmt.Sprintf("Copied the data to this system as snapshot %d of %s (%s).", snap.Generation, snap.Service, snap.Why))
 		case api.CodeOf(err) == api.CodeNotFound && cluster.AsError(err).Where == req.Service:
 			out.Notes = append(out.Notes, fmt.Sprintf("%s keeps its data: %s.", req.Service, cluster.AsError(err).Message))

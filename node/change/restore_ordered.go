@@ -82,8 +82,14 @@ func planRestoreOnNamedNode(s *state.State, p reconcile.RestorePlan, why string)
 func (n *Restorer) restoreAsDeployment(ctx context.Context, s *state.State, plans []reconcile.RestorePlan, by string) (api.Restored, error) {
 	began := time.Now().UTC()
 	var sources []state.Snapshot
+	changes := map[string]*api.HostPathChange{}
 	for _, p := range plans {
 		sources = append(sources, p.Source)
+		if change, err := compareHostPath(ctx, n.Cluster, n.Agent, p.Instance, p.Source); err != nil {
+			return api.Restored{}, err
+		} else if change != nil {
+			changes[p.Instance.Service] = change
+		}
 		fetchesItself := p.Instance.Node != n.Cluster.Self && (len(plans) > 1 || slices.Contains(p.Source.Holders, p.Instance.Node))
 		if fetchesItself {
 			continue
@@ -106,6 +112,9 @@ func (n *Restorer) restoreAsDeployment(ctx context.Context, s *state.State, plan
 		return api.Restored{}, err
 	}
 	in, pause, err := n.awaitDeploymentOutcome(ctx, servicesStoppedByRestores(s, plans), rep)
+	if err == nil && in.Outcome == state.RolledBack && len(changes) > 0 {
+		in, err = n.awaitUndo(ctx, in)
+	}
 	if err != nil {
 		return api.Restored{}, err
 	}
@@ -120,6 +129,7 @@ func (n *Restorer) restoreAsDeployment(ctx context.Context, s *state.State, plan
 		out.Generation = p.Source.Generation
 		out.Size = p.Source.Size
 		out.Pause = pause
+		out.HostPath = changes[out.Service]
 		out.Safety, out.Now = p.Recorded(s, n.Cluster.Raft.State())
 		all = append(all, out)
 	}

@@ -146,7 +146,7 @@ func (n *Server) putArchive(r *http.Request) (any, error) {
 	}
 	var info snapshotstore.StateInfo
 	warnings, err := receive(s, inst, r.Body, func(file string, content io.Reader) (err error) {
-		info, err = n.cfg.Store.ImportTar(r.Context(), content, snapshotstore.ImportOptions{Foreign: true, Owners: volumes.OwnersFor(inst.InstanceSpec), Key: key, File: file,
+		info, err = n.cfg.Store.ImportTar(r.Context(), content, snapshotstore.ImportOptions{Foreign: true, Owners: volumes.OwnersIn(s, inst.InstanceSpec), Key: key, File: file,
 			Limits: snapshotstore.Limits{Bytes: uint64(max(space.Free, 1))}})
 		return err
 	})

@@ -181,12 +181,25 @@ func exchangeAt(dir *os.File, a, b string) error {
 
 // readXattrs returns the attributes that snapshots keep, in order. A file system without attributes has none.
 func readXattrs(f *os.File) ([]tree.Xattr, error) {
+	names, err := listXattrs(f)
+	if err != nil {
+		return nil, err
+	}
+	return readListedXattrs(f, names)
+}
+
+// listXattrs returns the names of all attributes, each followed by a NUL.
+func listXattrs(f *os.File) ([]byte, error) {
 	names, err := growing(func(buf []byte) (n int, err error) { return unix.Flistxattr(int(f.Fd()), buf) })
-	if errors.Is(err, unix.ENOTSUP) || len(names) == 0 && err == nil {
+	if errors.Is(err, unix.ENOTSUP) {
 		return nil, nil
 	}
-	if err != nil {
-		return nil, pathError("list attributes of", f.Name(), err)
+	return names, pathError("list attributes of", f.Name(), err)
+}
+
+func readListedXattrs(f *os.File, names []byte) ([]tree.Xattr, error) {
+	if len(names) == 0 {
+		return nil, nil
 	}
 	var out []tree.Xattr
 	for raw := range bytes.SplitSeq(names, []byte{0}) {

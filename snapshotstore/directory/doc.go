@@ -11,5 +11,6 @@
 //	others      refused                              fifos; sockets and devices are left out
 //	a change    ends the scan                        is counted
 //
-// Every entry below the top directory is opened relative to its open parent (openat), and no symlink is followed.
+// Every entry below the top directory is opened relative to its open parent (openat), and no symlink is followed. Owners, modes
+// and times are set on open files, so that they cannot reach a file that has taken the name meanwhile.
 package directory

@@ -75,6 +75,19 @@ func OpenRoot(path string, isHostPath bool) (*os.Root, error) {
 	return os.OpenRoot(procPath(dir))
 }
 
+// isPrivateToRoot reports whether no user but root can read a file or list a directory.
+func isPrivateToRoot(dir *os.File, name string, st *fileStat) bool {
+	const groupReads, othersRead = 0o040, 0o004
+	if st.uid != 0 || st.mode&othersRead != 0 || st.kind != tree.File && st.kind != tree.Dir {
+		return false
+	}
+	if st.mode&groupReads == 0 { // with an access control list, the group's bits bound all its entries
+		return true
+	}
+	_, noList := unix.Lgetxattr(procPath(dir)+"/"+name, "system.posix_acl_access", nil)
+	return st.gid == 0 && noList != nil
+}
+
 // kernelFileSystems have no data. Their files may be endless, or change the machine when they are written.
 var kernelFileSystems = []uint32{unix.PROC_SUPER_MAGIC, unix.SYSFS_MAGIC, unix.CGROUP_SUPER_MAGIC, unix.CGROUP2_SUPER_MAGIC, unix.DEVPTS_SUPER_MAGIC,
 	unix.NSFS_MAGIC, unix.DEBUGFS_MAGIC, unix.TRACEFS_MAGIC, unix.SECURITYFS_MAGIC, unix.BPF_FS_MAGIC, unix.EFIVARFS_MAGIC}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -26,8 +27,9 @@ type InPlace struct {
 	// Mounts are the mount points that were below the path when the snapshot was taken. Any other mount is left alone, unless the snapshot has
 	// files in its place.
 	Mounts []string
-	// MaySetID, unless it is nil, reports whether a new file may be set-uid or set-gid with this id. If not, the file lacks that bit.
-	MaySetID func(id uint32) bool
+	// Unprivileged says that the snapshot's owner may not act as root in the path. Files that only root can read are then left alone, and new files
+	// are not set-uid or set-gid for an id of the operating system.
+	Unprivileged bool
 }
 
 // inPlaceTries is how often a restore begins again because another program has changed the directory.
@@ -95,6 +97,7 @@ type Changes struct {
 	Deleted, Replaced, Added uint64
 	DeletedBytes             uint64
 	Examples                 []string // the first deleted paths
+	Growth                   int64    // bytes by which the files grow on the file system of the path itself
 }
 
 // Compare tells what a restore in place would change, judging files by their size and metadata. It needs the lists and directories of the snapshot,
@@ -102,7 +105,7 @@ type Changes struct {
 func (w *Writer) Compare(ctx context.Context, root tree.ID, path string, opts InPlace) (Changes, error) {
 	p, err := w.openPlace(ctx, root, path, opts)
 	if errors.Is(err, fs.ErrNotExist) && p != nil {
-		return Changes{Added: p.top.Dir.Files}, nil
+		return p.compareWithNothing(ctx, path)
 	}
 	if err != nil {
 		return Changes{}, fmt.Errorf("compare %s with the snapshot: %w", path, err)
@@ -113,6 +116,21 @@ func (w *Writer) Compare(ctx context.Context, root tree.ID, path string, opts In
 		return Changes{}, fmt.Errorf("compare %s with the snapshot: %w", path, err)
 	}
 	return c.Changes, nil
+}
+
+// compareWithNothing is Compare for a path that is missing, and so would be created on the file system above it.
+func (p *place) compareWithNothing(ctx context.Context, path string) (Changes, error) {
+	above, err := openDir(filepath.Dir(path))
+	for ; errors.Is(err, fs.ErrNotExist); above, err = openDir(filepath.Dir(path)) {
+		path = filepath.Dir(path)
+	}
+	if err != nil {
+		return Changes{}, err
+	}
+	defer above.Close()
+	c := newPruning(ctx, p, true)
+	err = c.onFileSystem(above, func() error { return c.noteAdded(p.top) })
+	return c.Changes, err
 }
 
 func (w *Writer) restoreInPlace(ctx context.Context, root tree.ID, path string, opts InPlace) (info RestoreInfo, err error) {
@@ -149,9 +167,30 @@ func (w *Writer) tryInPlace(ctx context.Context, root tree.ID, path string, opts
 	return RestoreInfo{Totals: p.top.Dir.Totals, Written: x.written.Load(), Reused: x.reused.Load()}, syncFS(p.dir)
 }
 
-// spares reports whether an entry that the snapshot lacks stays all the same, because no snapshot could bring it back.
-func (p *place) spares(rel string, st *fileStat) bool {
-	return p != nil && (st.kind == 0 || p.trees.Snapshots.LeavesOut(rel, st.kind == tree.Dir))
+// isUnsaved reports whether snapshots leave out an entry that may have data. Nothing could bring it back, so it is never deleted.
+func (p *place) isUnsaved(dir *os.File, name, rel string, st *fileStat) bool {
+	return p != nil && (p.trees.Snapshots.LeavesOut(rel, st.kind == tree.Dir) || p.hides(dir, name, st))
+}
+
+// unfinishedMode is the mode of root's new files and directories until they are complete. It tells them from root's own after a crash.
+const unfinishedMode = unix.S_ISVTX
+
+// hides reports whether an entry is left out of snapshots because only root can read it.
+func (p *place) hides(dir *os.File, name string, st *fileStat) bool {
+	return p.Unprivileged && st.mode&^unix.S_ISGID != unfinishedMode && isPrivateToRoot(dir, name, st)
+}
+
+// newMode returns the mode with which an entry is created, given the usual one.
+func (x *writing) newMode(usual uint32) uint32 {
+	if x.place != nil && x.isRoot {
+		return unfinishedMode
+	}
+	return usual
+}
+
+// spares reports whether an entry that the snapshot lacks stays. A socket or a device goes only with its directory.
+func (p *place) spares(dir *os.File, name, rel string, st *fileStat) bool {
+	return p != nil && st.kind == 0 || p.isUnsaved(dir, name, rel, st)
 }
 
 // isNewMount reports whether a disk was mounted on a directory that was empty when the snapshot was taken. The snapshot says nothing about that disk.
@@ -165,16 +204,19 @@ func (p *place) keepsInode(st *fileStat) bool {
 	return st.kind == tree.File && (st.isMount || p.File && st.links == 1)
 }
 
+// firstUserID is the lowest id that distributions do not keep for the system.
+const firstUserID = 1000
+
 // mode returns the permissions that a new entry gets.
 func (p *place) mode(e *tree.Entry) uint32 {
 	mode := e.Mode
-	if e.Kind != tree.File || p.MaySetID == nil {
+	if e.Kind != tree.File || !p.Unprivileged {
 		return mode
 	}
-	if !p.MaySetID(e.UID) {
+	if e.UID < firstUserID {
 		mode &^= unix.S_ISUID
 	}
-	if !p.MaySetID(e.GID) {
+	if e.GID < firstUserID {
 		mode &^= unix.S_ISGID
 	}
 	return mode

@@ -47,6 +47,7 @@ func (p *pruning) onFileSystem(dir *os.File, walk func() error) error {
 	if err := walk(); err != nil || !p.counts {
 		return err
 	}
+	p.Growth = p.growth // the outermost mount ends last
 	var disk unix.Statfs_t
 	if unix.Fstatfs(int(dir.Fd()), &disk) != nil || disk.Blocks == 0 { // some file systems state no size
 		return nil
@@ -91,7 +92,7 @@ func (p *pruning) directory(dir *os.File, rel string, e *tree.Entry) error {
 func (p *pruning) extra(dir *os.File, rel, name string) error {
 	path := tree.Join(rel, name)
 	st, err := statAt(dir, name)
-	if err == nil && !p.spares(path, &st) {
+	if err == nil && !p.spares(dir, name, path, &st) {
 		_, err = p.removal(p.noteDeleted).remove(dir, name, path)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -101,7 +102,7 @@ func (p *pruning) extra(dir *os.File, rel, name string) error {
 }
 
 func (p *pruning) removal(note func(rel string, st *fileStat)) *removal {
-	return &removal{ctx: p.ctx, limits: &p.trees.Snapshots, counts: p.counts, note: func(rel string, st *fileStat) {
+	return &removal{ctx: p.ctx, place: p.place, counts: p.counts, note: func(rel string, st *fileStat) {
 		if st.links == 1 {
 			p.growth -= int64(st.allocated)
 		}
@@ -129,6 +130,8 @@ func (p *pruning) entry(dir *os.File, rel string, e *tree.Entry) error {
 		return nil
 	case isKernelMount(dir, e.Name, &st):
 		return errors.New("a file system of the kernel is mounted where the snapshot has data: unmount it")
+	case p.hides(dir, e.Name, &st):
+		return fmt.Errorf("only root can read it, so no snapshot can save it before it is replaced: move it away (%w)", fs.ErrPermission)
 	case st.kind == tree.Dir && e.Kind == tree.Dir:
 		return p.child(dir, rel, e, &st)
 	}
@@ -150,7 +153,7 @@ func (p *pruning) entry(dir *os.File, rel string, e *tree.Entry) error {
 	if gone, err := p.removal(note).remove(dir, e.Name, rel); err != nil {
 		return err
 	} else if !gone {
-		return fmt.Errorf("the snapshot has another kind of file in the place of this mount point, or of this directory with a mount below it: %w", unix.EBUSY)
+		return fmt.Errorf("the snapshot has another kind of file in this place, which has a mount or files that no snapshot can save: %w", unix.EBUSY)
 	}
 	if replaces {
 		return p.noteGrowth(e)

@@ -14,7 +14,7 @@ import (
 // removal deletes an entry with all below it. It follows no symlink, and leaves mounts and the directories above them.
 type removal struct {
 	ctx    context.Context
-	limits *tree.Limits                   // unless it is nil, what lies too deep for a snapshot stays too
+	place  *place                         // unless it is nil, what its snapshots leave out stays too
 	counts bool                           // nothing is deleted
 	note   func(rel string, st *fileStat) // unless it is nil, it gets each entry that is not a directory
 }
@@ -28,7 +28,7 @@ func (r *removal) remove(dir *os.File, name, rel string) (gone bool, err error) 
 	if err != nil {
 		return true, ignoreNotExist(err)
 	}
-	if st.isMount || r.limits != nil && r.limits.LeavesOut(rel, st.kind == tree.Dir) {
+	if st.isMount || r.place.isUnsaved(dir, name, rel, &st) {
 		return false, nil
 	}
 	if err := st.checkUnprotected(); err != nil {

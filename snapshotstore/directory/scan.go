@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -43,6 +44,8 @@ type ScanOptions struct {
 
 	// HostPath says that the directory is a host path, and so may be a single file: see hostpath.go.
 	HostPath bool
+	// Unprivileged leaves out the entries that only root can read.
+	Unprivileged bool
 
 	// Known is the cache from the last scan of this directory, and Next receives the new cache. Without Known every
 	// file is read.
@@ -82,6 +85,7 @@ type Visited struct {
 	Kind      tree.Kind // tree.File for a hard link too
 	Size      uint64
 	Unchanged bool // it is a file whose inode is as the cache knows it
+	IsPlain   bool // the scan has opened it, and has found no capability, and neither the flag immutable nor append-only
 }
 
 // Scanned is the result of a scan.
@@ -143,7 +147,7 @@ func (s *scan) top(dir string) (*item, error) {
 		return nil, err
 	}
 	x := &item{Entry: tree.Entry{Kind: tree.Dir}}
-	if err := s.meta(&x.Entry, &st, top); err != nil {
+	if err := s.meta(x, &st, top); err != nil {
 		return nil, &tree.EntryError{Path: ".", Err: err}
 	}
 	return x, s.dir(top, x, ".", 0, s.opts.Known)
@@ -214,6 +218,7 @@ type item struct {
 	earlier *scancache.File  // the cache record, if it is not
 	clone   *os.File         // of a captured file that is still to be read
 	listing *capturedListing // of a captured directory
+	isPlain bool             // as in Visited
 	racy    bool             // the next scan must read it again
 	content tree.ID          // of a directory
 	cached  uint64           // of a directory: its records in the next cache
@@ -396,6 +401,10 @@ func (d *scanDir) look(x *item) error {
 			d.leave(fmt.Sprintf("%.100s... (too deep in its directories)", rel))
 			return nil
 		}
+		if x.gone = d.opts.Unprivileged && isPrivateToRoot(d.f, x.Name, &x.stat); x.gone {
+			d.leave(rel + " (only root can read it)")
+			return nil
+		}
 		if x.gone = isKernelMount(d.f, x.Name, &x.stat); x.gone {
 			d.leave(rel + " (a file system of the kernel)")
 			return nil
@@ -443,7 +452,7 @@ func (d *scanDir) lookKind(rel string, x *item) (err error) {
 }
 
 // meta sets the metadata of an entry, which is open as f.
-func (s *scan) meta(e *tree.Entry, st *fileStat, f *os.File) (err error) {
+func (s *scan) meta(e *item, st *fileStat, f *os.File) error {
 	if s.isPackage {
 		e.Mode = tree.ModeFile
 		if e.Kind == tree.Dir || st.mode&0o100 != 0 {
@@ -452,7 +461,11 @@ func (s *scan) meta(e *tree.Entry, st *fileStat, f *os.File) (err error) {
 		return nil
 	}
 	e.Mode, e.Meta = st.mode, st.meta()
-	e.Xattrs, err = readXattrs(f)
+	names, err := listXattrs(f)
+	if err == nil {
+		e.isPlain = !st.isFixed && !bytes.Contains(names, []byte("security.capability"))
+		e.Xattrs, err = readListedXattrs(f, names)
+	}
 	if s.canSkipReadError(err) { // the content matters more
 		return nil
 	}
@@ -471,7 +484,7 @@ func (d *scanDir) child(rel string, x *item) error {
 			return err
 		}
 	}
-	if err := d.meta(&x.Entry, &x.stat, sub); err != nil {
+	if err := d.meta(x, &x.stat, sub); err != nil {
 		return err
 	}
 	return d.dir(sub, x, rel, d.depth+1, d.known.Dir(x.Name))
@@ -530,7 +543,7 @@ func (d *scanDir) add(x *item) error {
 		return d.preview.countEntry(d.f, rel, x)
 	}
 	if d.opts.Visit != nil {
-		if err := d.opts.Visit(Visited{In: d.f, Path: rel, Kind: x.stat.kind, Size: x.stat.size, Unchanged: x.known != nil}); err != nil {
+		if err := d.opts.Visit(Visited{In: d.f, Path: rel, Kind: x.stat.kind, Size: x.stat.size, Unchanged: x.known != nil, IsPlain: x.isPlain}); err != nil {
 			return tree.At(rel, err)
 		}
 	}
@@ -588,7 +601,7 @@ func (d *scanDir) readFile(f *os.File, x *item) (same bool, err error) {
 		return false, d.change()
 	}
 	x.stat = before
-	if err := d.meta(&x.Entry, &before, f); err != nil {
+	if err := d.meta(x, &before, f); err != nil {
 		return false, err
 	}
 	if x.clone = d.clones.tryClone(f, &before); x.clone != nil {

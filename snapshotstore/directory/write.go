@@ -275,7 +275,7 @@ func (d *outputDir) removeBefore(name string) error {
 	for len(d.have) > 0 && (name == "" || d.have[0] < name) {
 		rel := tree.Join(d.rel, d.have[0])
 		st, err := statAt(d.f, d.have[0])
-		if err == nil && !d.place.spares(rel, &st) {
+		if err == nil && !d.place.spares(d.f, d.have[0], rel, &st) {
 			err = d.remove(d.have[0])
 		}
 		if err := ignoreNotExist(err); err != nil {
@@ -289,11 +289,7 @@ func (d *outputDir) removeBefore(name string) error {
 // remove removes a name with all beneath it. It does not follow symlinks.
 func (d *outputDir) remove(name string) error {
 	d.changed = true
-	r := &removal{ctx: d.ctx}
-	if d.place != nil {
-		r.limits = &d.trees.Snapshots
-	}
-	_, err := r.remove(d.f, name, tree.Join(d.rel, name))
+	_, err := (&removal{ctx: d.ctx, place: d.place}).remove(d.f, name, tree.Join(d.rel, name))
 	return err
 }
 
@@ -344,7 +340,7 @@ func (d *outputDir) entry(x *output, rel string) (err error) {
 func (d *outputDir) child(x *output, rel string) error {
 	known := d.known.Dir(x.Name)
 	if !x.exists {
-		if err := mkdirAt(d.f, x.Name, 0o700); err != nil {
+		if err := mkdirAt(d.f, x.Name, d.newMode(0o700)); err != nil {
 			return err
 		}
 		known = nil
@@ -425,7 +421,7 @@ func (d *outputDir) copyOf(dir *os.File, name string, x *output) error {
 	if e.Xattrs, err = readXattrs(from); err != nil {
 		return err
 	}
-	to, err := openFileAt(d.f, x.Name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	to, err := openFileAt(d.f, x.Name, os.O_RDWR|os.O_CREATE|os.O_EXCL, d.newMode(0o600))
 	if err != nil {
 		return err
 	}

@@ -66,7 +66,7 @@ func (d *outputDir) startFile(x *output, rel string) error {
 			return err
 		}
 	}
-	f, err := openFileAt(d.f, x.Name, flags, 0o600)
+	f, err := openFileAt(d.f, x.Name, flags, d.newMode(0o600))
 	if err != nil {
 		return err
 	}

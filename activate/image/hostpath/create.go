@@ -160,6 +160,19 @@ func (c *Creator) Create(path string, owner Owner) error {
 	return nil
 }
 
+// Recreate creates a directory for a restore, although services have used it before. The caller has checked that the node allows the path, and
+// that its disks are mounted. If those disks are known, even the allowed directory itself may be missing.
+func (c *Creator) Recreate(path string, disks Identity) error {
+	unused := &Creator{Allowed: c.Allowed, AsRoot: c.AsRoot, mounted: map[string]bool{}}
+	if _, err := os.Lstat(disks.file()); err == nil {
+		if unused.Allowed = []string{"/"}; ResolvesInto(path, c.AsRoot) {
+			unused.AsRoot = unused.Allowed
+		}
+	}
+	self := IDs{UID: os.Geteuid(), GID: os.Getegid()}
+	return unused.Create(path, Owner{self, self})
+}
+
 // makeDirAt creates and opens a directory. isNew is false if a concurrently starting container created it first.
 func makeDirAt(parent *os.File, name string) (dir *os.File, isNew bool, err error) {
 	made := unix.Mkdirat(int(parent.Fd()), name, 0o755)

@@ -52,15 +52,7 @@ func (dir Identity) Record(path string) error {
 
 // Check returns an *OtherFileSystemError unless all recorded file systems still hold the host path. It records those that are new inside the path.
 func (dir Identity) Check(path string) error {
-	var recorded []fileSystem
-	text, err := os.ReadFile(dir.file())
-	if err == nil {
-		err = json.Unmarshal(text, &recorded)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("read which file systems held %s: %w", path, err)
-	}
-	now, err := fileSystemsOf(path)
+	recorded, now, err := dir.thenAndNow(path)
 	if err != nil {
 		return err
 	}
@@ -73,6 +65,33 @@ func (dir Identity) Check(path string) error {
 		return nil
 	}
 	return dir.write(now)
+}
+
+// CheckMounted returns an error if nothing is mounted where a file system of the host path was. Unlike Check, it accepts a replaced disk.
+func (dir Identity) CheckMounted(path string) error {
+	recorded, now, err := dir.thenAndNow(path)
+	if err != nil {
+		return err
+	}
+	for _, was := range recorded {
+		isReplaced := func(f fileSystem) bool { return f.MountPoint == was.MountPoint }
+		if isCovered := rights.IsWithin(now[0].MountPoint, was.MountPoint); !isCovered && !slices.ContainsFunc(now, isReplaced) {
+			return fmt.Errorf("no disk is mounted at %s", was.MountPoint)
+		}
+	}
+	return nil
+}
+
+func (dir Identity) thenAndNow(path string) (recorded, now []fileSystem, err error) {
+	text, err := os.ReadFile(dir.file())
+	if err == nil {
+		err = json.Unmarshal(text, &recorded)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, nil, fmt.Errorf("read which file systems held %s: %w", path, err)
+	}
+	now, err = fileSystemsOf(path)
+	return recorded, now, err
 }
 
 // Forget deletes the record.

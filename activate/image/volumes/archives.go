@@ -2,12 +2,15 @@ package volumes
 
 import (
 	"archive/tar"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"github.com/isonomia-mesh/isonomia/internal/xattr"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -17,19 +20,45 @@ import (
 // setIDBits are the setuid and setgid bits. They would give a container's program the rights of an account on the machine that unpacks it.
 const setIDBits = 0o6000
 
-// Owners maps the user and group IDs in an archive to the IDs stored on disk. No ID maps to an account of the host: files stored with ID 0 are given
-// to the service when they are loaded.
-type Owners struct{ shared, container bool }
+// Owners maps the user and group IDs in an archive to the IDs stored on disk. Outside host paths, no ID maps to an account of the host: files
+// stored with ID 0 are given to the service when they are loaded.
+type Owners struct {
+	shared, container bool
+	// A host path has no idmapped mount of its own. It stores the node's IDs, or else those of the service that writes to it.
+	hasNodeIDs bool
+	writer     uint32
+}
 
 // OwnersFor returns the id mapping for an instance's data.
 func OwnersFor(r state.InstanceSpec) Owners {
 	return Owners{shared: r.Container == types.Volume, container: r.Spec.Launch.Container.Enabled}
 }
 
+// OwnersIn is OwnersFor for an instance that may be a host path, whose IDs depend on the services that use it.
+func OwnersIn(s *state.State, r state.InstanceSpec) Owners {
+	o := OwnersFor(r)
+	if r.Spec.HostPath == "" {
+		return o
+	}
+	for user := range s.SystemRefs(r.System) {
+		if user.Obsolete || !user.WritesTo(r) {
+			continue
+		}
+		isInPath := func(dir string) bool { return rights.IsWithin(dir, r.Spec.HostPath) }
+		o.hasNodeIDs = o.hasNodeIDs || slices.ContainsFunc(rights.NodeOwners(user.Spec.Launch), isInPath)
+		o.writer = cmp.Or(o.writer, uint32(user.Spec.UID))
+	}
+	return o
+}
+
 // Stored returns the owner ID to store on disk for an ID in an archive. It implements archive.OwnerMap.
 func (o Owners) Stored(id, top uint32) uint32 {
 	hasOwnVolumes := o.container && top >= IDs // the archive is the export of a service's whole data directory
 	switch inside := idInsideContainer(int(id)); {
+	case o.hasNodeIDs:
+		return id % IDs // the ranges of containers and volumes begin at multiples of IDs
+	case o.writer != 0:
+		return o.writer
 	case !o.shared && !hasOwnVolumes:
 		return 0
 	case inside >= 0 && inside < IDs:
@@ -40,6 +69,9 @@ func (o Owners) Stored(id, top uint32) uint32 {
 
 // StoredInACL returns the ID to store on disk for an ID in an archive's ACL. It implements archive.OwnerMap.
 func (o Owners) StoredInACL(id, top uint32) (uint32, error) {
+	if o.hasNodeIDs {
+		return o.Stored(id, top), nil
+	}
 	if o.Stored(id, top) == 0 {
 		return 0, errors.New("only the volumes of containers can take ACLs from elsewhere, because other IDs are the node's own: " +
 			"remove the ACLs with setfacl -Rb, or import an archive without them")

@@ -108,7 +108,7 @@ func (e *Entry) mark(mark string) error {
 			err = setFlags(f, flags)
 		}
 	}
-	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.ENOTTY) || errors.Is(err, unix.EOPNOTSUPP) {
+	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.EROFS) || errors.Is(err, unix.ENOTTY) || errors.Is(err, unix.EOPNOTSUPP) {
 		return nil
 	}
 	return err

@@ -69,7 +69,7 @@ func (d *Store) captureData(ctx context.Context, s *state.State, t Target) (Fini
 func (d *Store) captureFiles(ctx context.Context, s *state.State, t Target, from dumpSource, warm warmCopy) (Finish, error) {
 	component := t.Spec.CustodyKey()
 	known, _ := knownRoots(s, component)
-	opts := snapshotstore.StateOptions{Name: component, HostPath: from.HostPath, Known: known, Key: warm.key, Over: warm.outline, JustPut: time.Since(warm.snapshot.At) < warmCopyTrustPeriod}
+	opts := snapshotstore.StateOptions{Name: component, HostPath: from.HostPath, Unprivileged: t.HostPath.Unprivileged, Known: known, Key: warm.key, Over: warm.outline, JustPut: time.Since(warm.snapshot.At) < warmCopyTrustPeriod}
 	if t.Mirror != nil {
 		opts.CacheDir = t.scanCacheDir()
 		opts.RoomToClone = freeSpaceToClone

@@ -7,7 +7,7 @@
 //	STAGE/facts            what the module saw while dumping, one file
 //	STAGE/state            what is restored, until the module takes it; a warm copy lies beside it
 //	STAGE/restoring.json   the snapshot that is replacing the state
-//	STAGE/in-place         marks that the state's own files have become the warm copy
+//	STAGE/in-place         marks that the state's own files have become the warm copy, or that a host path is half restored
 //
 // When a state moves, the new node makes warm copies while the old instance still runs. So only the last changes are
 // copied during the pause.
@@ -65,6 +65,7 @@ type Store struct {
 
 	remotes     Remotes  // nil: all snapshots stay in the cluster
 	warm        sync.Map // warmCopy by component
+	surveys     sync.Map // by component, the *statedir.Survey of the scan that wrote its scan cache
 	unsent      sync.Map // the keys are IDs of snapshots whose last changes have yet to reach their remote
 	refused     sync.Map // refusal by component
 	readThrough sync.Map // by Stage, the ID of the snapshot that PrepareLoad has just found whole
@@ -79,7 +80,8 @@ type Target struct {
 	Instance activate.Instance // Spec as Module knows it
 	Module   activate.Stateful
 	Stage    Stage
-	Mirror   *Mirror // nil unless the state and Stage lie on one
+	Mirror   *Mirror  // nil unless the state and Stage lie on one
+	HostPath HostPath // zero unless Instance has one
 	// Omit and Salvage are those of activate.Payload.
 	Omit    func(what string)
 	Salvage bool

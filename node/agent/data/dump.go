@@ -132,7 +132,7 @@ func (d *Store) put(ctx context.Context, s *state.State, t Target, p dumpSource,
 	if err != nil {
 		return Dumped{}, err
 	}
-	opts := snapshotstore.StateOptions{Name: r.CustodyKey(), HostPath: p.HostPath, CacheDir: t.scanCacheDir(), Known: known, Quiet: final, Key: key, Salvage: to.salvage, Visit: p.beginGatheringFileFacts(nil)}
+	opts := snapshotstore.StateOptions{Name: r.CustodyKey(), HostPath: p.HostPath, Unprivileged: t.HostPath.Unprivileged, CacheDir: t.scanCacheDir(), Known: known, Quiet: final, Key: key, Salvage: to.salvage, Visit: p.beginGatheringFileFacts(d.takeSurvey(t))}
 	var info snapshotstore.StateInfo
 	var outline *snapshotstore.Outline
 	if to.remote == "" {
@@ -143,6 +143,9 @@ func (d *Store) put(ctx context.Context, s *state.State, t Target, p dumpSource,
 	}
 	if err != nil {
 		return Dumped{}, err
+	}
+	if t.Mirror == nil { // another node may write a mirror's cache
+		d.surveys.Store(r.CustodyKey(), p.survey)
 	}
 	live := p.Live && users == Running || info.Changed > 0
 	if users != Running && live {
@@ -163,7 +166,7 @@ func (d *Store) put(ctx context.Context, s *state.State, t Target, p dumpSource,
 func (d *Store) describe(ctx context.Context, s *state.State, t Target, p activate.Payload, info snapshotstore.StateInfo, key *[32]byte, node string) (Dumped, error) {
 	r := t.Spec
 	_, known := knownRoots(s, r.CustodyKey())
-	facts, err := d.putFacts(ctx, t, withLayoutFacts(p, info), known, key, node)
+	facts, err := d.putFacts(ctx, t, withLayoutFacts(t, p, info), known, key, node)
 	if err != nil {
 		return Dumped{}, err
 	}

@@ -41,7 +41,11 @@ func (t Target) resumeInPlaceFiles() {
 // PrepareLoad does as much of a Load as is possible while the service runs. Call Reach first. inPlace says that the restore will overwrite the
 // present files. If space is lacking even then, the error satisfies disk.IsFull.
 func (d *Store) PrepareLoad(ctx context.Context, t Target, snap state.Snapshot) (inPlace bool, err error) {
-	if !t.Stage.InPlace() {
+	if t.Instance.HostPath != "" {
+		if _, err := d.CompareHostPath(ctx, t, snap); err != nil {
+			return true, err
+		}
+	} else if !t.Stage.InPlace() {
 		if inPlace, err = d.needsInPlaceRestore(ctx, t, snap); err != nil {
 			return false, err
 		} else if !inPlace {

@@ -25,12 +25,15 @@ type Loaded struct {
 }
 
 // Load replaces the state of a stopped target with a stored snapshot, and verifies the result.
-// Plain files are changed in place if there is no room beside them, so the caller must have saved them.
+// A host path is changed in place, and so are plain files with no room beside them, so the caller must have saved them.
 func (d *Store) Load(ctx context.Context, t Target, snap state.Snapshot) (Loaded, error) {
 	if snap.AwaitsRecovery() && t.Instance.Type == types.Volume {
 		return Loaded{}, fmt.Errorf("snapshot %d is an intermediate copy of a database server's snapshot: restore the original snapshot instead", snap.Generation)
 	}
 	defer d.stages.Lock(string(t.Stage))()
+	if t.Instance.HostPath != "" {
+		return d.loadHostPath(ctx, t, snap)
+	}
 	err := d.beginInPlaceRestoreIfNeeded(ctx, t, snap)
 	var l Loaded
 	if err == nil {

@@ -186,7 +186,8 @@ func (d *Store) CompleteWarmCopy(ctx context.Context, s *state.State, t Target, 
 		return sent, err
 	}
 	defer d.releaseDump(from)
-	info, err := d.cfg.Objects.PutState(ctx, from.Dir, snapshotstore.StateOptions{Name: component, HostPath: from.HostPath, CacheDir: t.scanCacheDir(), Key: warm.key, Over: warm.outline})
+	d.surveys.Delete(component)
+	info, err := d.cfg.Objects.PutState(ctx, from.Dir, snapshotstore.StateOptions{Name: component, HostPath: from.HostPath, Unprivileged: t.HostPath.Unprivileged, CacheDir: t.scanCacheDir(), Key: warm.key, Over: warm.outline})
 	if err != nil {
 		return sent, err
 	}

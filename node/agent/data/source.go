@@ -20,11 +20,14 @@ type dumpSource struct {
 
 // dumpFromModule makes a module dump the target's data. The caller must release the result.
 func (d *Store) dumpFromModule(ctx context.Context, s *state.State, t Target, users Users) (from dumpSource, err error) {
-	if module, ok := t.Module.(statedir.Locator); ok && users != Ended {
+	if err := t.CheckWhole(); err != nil {
+		return dumpSource{}, DumpError{err}
+	}
+	if module, ok := t.Module.(statedir.Locator); ok && (users != Ended || t.Instance.HostPath != "") {
 		if _, err := t.dumpStage().path("dump"); err != nil { // create the working directory (stage), because free space is measured there
 			return dumpSource{}, err
 		}
-		if from.Payload, from.describe, err = module.Locate(ctx, t.Instance, false); err != nil {
+		if from.Payload, from.describe, err = module.Locate(ctx, t.Instance, users == Ended); err != nil {
 			return dumpSource{}, DumpError{err}
 		}
 		return from, nil
@@ -50,6 +53,13 @@ func (d *Store) releaseDump(from dumpSource) {
 	}
 }
 
+// takeSurvey returns the survey of the scan that wrote a target's scan cache, or nil. It forgets the survey, because the cache is about to change.
+func (d *Store) takeSurvey(t Target) *statedir.Survey {
+	last, _ := d.surveys.LoadAndDelete(t.Spec.CustodyKey())
+	survey, _ := last.(*statedir.Survey)
+	return survey
+}
+
 // beginGatheringFileFacts returns the function that gathers facts about each file during one scan. warm is the survey of the scan that wrote the cache, or nil.
 // It stays valid for unchanged files, because setting a mark or a capability changes a file's ctime.
 func (f *dumpSource) beginGatheringFileFacts(warm *statedir.Survey) func(directory.Visited) error {
@@ -60,6 +70,9 @@ func (f *dumpSource) beginGatheringFileFacts(warm *statedir.Survey) func(directo
 	return func(v directory.Visited) error {
 		if v.Kind == tree.File {
 			f.survey.Count(v.Size)
+		}
+		if v.IsPlain {
+			return nil
 		}
 		if v.Unchanged {
 			return f.survey.Mark(v.In, v.Path, warm)

@@ -72,7 +72,7 @@ func (s Stage) Try(ctx context.Context, need int64, test func(context.Context) e
 // Hindered reports whether the error of a load is the machine's fault, and so says nothing about the snapshot.
 func Hindered(err error) bool {
 	causes := []error{activate.ErrUntried, activate.ErrBusy, context.DeadlineExceeded, syscall.EMFILE, syscall.ENOMEM, syscall.EROFS, syscall.EIO}
-	return disk.IsFull(err) || errors.As(err, new(RemoteError)) || runner.Hindered(err) || slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
+	return disk.IsFull(err) || errors.As(err, new(RemoteError)) || errors.As(err, new(PlaceError)) || runner.Hindered(err) || slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
 func (d *Store) testRestore(ctx context.Context, s *state.State, t Target, snap state.Snapshot) error {

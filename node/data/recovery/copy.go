@@ -48,7 +48,7 @@ func (r *Recoverer) Copy(ctx context.Context, s *state.State, to state.InstanceS
 	if isOfCarrier {
 		_, to.Service, to.Container = state.SplitCustodyKey(to.Carrier)
 	}
-	out, err = r.reassignSnapshot(ctx, snap, to)
+	out, err = r.reassignSnapshot(ctx, s, snap, to)
 	if forOneRestore := isOfCarrier || out.AwaitsRecovery() || req.FromComponent != ""; forOneRestore {
 		out.Stray, out.Archive.Target = true, snap.At
 	}
@@ -56,7 +56,7 @@ func (r *Recoverer) Copy(ctx context.Context, s *state.State, to state.InstanceS
 }
 
 // reassignSnapshot turns a stored snapshot into a snapshot of the given instance's service, re-encrypting it if needed.
-func (r *Recoverer) reassignSnapshot(ctx context.Context, snap state.Snapshot, to state.InstanceSpec) (out state.Snapshot, err error) {
+func (r *Recoverer) reassignSnapshot(ctx context.Context, s *state.State, snap state.Snapshot, to state.InstanceSpec) (out state.Snapshot, err error) {
 	key, err := r.cfg.Vault.Key(ctx, to.CustodyKey())
 	if err != nil {
 		return out, err
@@ -78,7 +78,7 @@ func (r *Recoverer) reassignSnapshot(ctx context.Context, snap state.Snapshot, t
 	}
 	// Without its metadata (Facts), the snapshot loads like an imported archive: its roles, passwords and file owners outside containers are ignored.
 	out.Facts, out.Ownership = "", true
-	out.ID, err = reencryptTree(ctx, r.cfg.Store, r.cfg.Store, snap.ID, snapshotstore.ImportOptions{Foreign: true, Owners: volumes.OwnersFor(to), Key: key})
+	out.ID, err = reencryptTree(ctx, r.cfg.Store, r.cfg.Store, snap.ID, snapshotstore.ImportOptions{Foreign: true, Owners: volumes.OwnersIn(s, to), Key: key})
 	return out, err
 }
 

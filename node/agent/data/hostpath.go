@@ -1,0 +1,209 @@
+package data
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/image/hostpath"
+	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
+)
+
+// A host path is always restored in place, by the snapshot store and without its module. While its files are a mixture of two states, the stage has
+// the marker of an in-place restore. Until some snapshot is restored completely, the volume does not start, and its files count as damaged.
+
+// HostPath is what its node lets Isonomia do in a host path.
+type HostPath struct {
+	// Unprivileged says that the node lets no container act as root there.
+	Unprivileged bool
+	// CreateDir creates a missing directory.
+	CreateDir func(path string) error
+}
+
+// The snapshot of a host path has facts about what its tree does not show.
+const (
+	factPath        = "path"   // where the snapshot was taken
+	factFile        = "file"   // the path was a single file, with this name
+	factMountPrefix = "mount." // followed by the quoted path of a mount point below the path
+)
+
+// withLayoutFacts returns a payload's facts, and for a host path also those about its layout.
+func withLayoutFacts(t Target, p activate.Payload, info snapshotstore.StateInfo) map[string]string {
+	if !p.HostPath {
+		return p.Facts
+	}
+	facts := map[string]string{factPath: t.Instance.HostPath}
+	maps.Copy(facts, p.Facts)
+	if info.File != "" {
+		facts[factFile] = info.File
+	}
+	for _, mount := range info.Mounts {
+		facts[factMountPrefix+strconv.Quote(mount)] = "yes"
+	}
+	return facts
+}
+
+// PlaceError is a failure to restore that is due to the host path, and says nothing about the snapshot.
+type PlaceError struct{ error }
+
+func (e PlaceError) Unwrap() error { return e.error }
+
+// CheckWhole returns an error if the target is a host path that a restore has left unfinished.
+func (t Target) CheckWhole() error {
+	if t.Instance.HostPath == "" || !t.Stage.InPlace() {
+		return nil
+	}
+	return fmt.Errorf("a restore has replaced only some of the files in %[1]s: finish it with isonomia restore %[1]s, or delete %[2]s to keep the files as they are",
+		t.Instance.HostPath, filepath.Join(string(t.Stage), inPlaceRestoreMarkerFile))
+}
+
+// hostPathRestore is a restore that has passed its checks.
+type hostPathRestore struct {
+	path    string
+	facts   map[string]string
+	how     directory.InPlace
+	changes directory.Changes
+}
+
+// CompareHostPath returns what a restore would change in a host path, or why it is refused. Call Reach first.
+func (d *Store) CompareHostPath(ctx context.Context, t Target, snap state.Snapshot) (directory.Changes, error) {
+	defer d.stages.Lock(string(t.Stage))()
+	r, err := d.checkHostPathRestore(ctx, t, snap)
+	return r.changes, err
+}
+
+func (d *Store) checkHostPathRestore(ctx context.Context, t Target, snap state.Snapshot) (r hostPathRestore, err error) {
+	r.path = hostpath.Resolve(t.Instance.HostPath)
+	root, err := snapshotstore.ParseID(snap.ID)
+	if err != nil {
+		return r, err
+	}
+	if r.facts, err = d.readFacts(ctx, t.Stage, snap.Facts); err != nil {
+		return r, err
+	}
+	r.how = directory.InPlace{File: r.facts[factFile] != "", Unprivileged: t.HostPath.Unprivileged}
+	isForeign := r.facts[factPath] != t.Instance.HostPath
+	if info, err := os.Lstat(r.path); err == nil && isForeign { // an import, or a copy from another system, has no facts
+		r.how.File = r.how.File || info.Mode().IsRegular()
+	}
+	for name := range r.facts {
+		if quoted, ok := strings.CutPrefix(name, factMountPrefix); ok {
+			mount, _ := strconv.Unquote(quoted) // a fact from elsewhere then names no mount
+			r.how.Mounts = append(r.how.Mounts, mount)
+		}
+	}
+	if err := hostpath.Identity(t.Instance.StateDir).CheckMounted(r.path); err != nil {
+		return r, PlaceError{fmt.Errorf("%w, so a restore would fill the disk below it: mount the disk; if it is gone for good, first run isonomia snapshot --new-disk %s", err, t.Instance.HostPath)}
+	}
+	if isForeign && t.HostPath.Unprivileged && belongsToRoot(r.path) && !t.Stage.InPlace() {
+		return r, PlaceError{fmt.Errorf("only root can write to %s, and this snapshot was not taken there: let containers write to it, or let them act as its owners with isonomia node allow --allow-owners", r.path)}
+	}
+	r.changes, err = d.cfg.Objects.CompareState(ctx, root, r.path, r.how)
+	if err == nil && r.changes.Growth > 0 && disk.Same(r.path, string(t.Stage)) {
+		err = disk.RoomFor(string(t.Stage), r.changes.Growth)
+	}
+	switch {
+	case disk.IsFull(err) && t.Stage.InPlace(): // an estimate must not prevent the return to files that did fit
+		return r, nil
+	case err != nil && !errors.Is(err, snapshotstore.ErrMissing):
+		return r, PlaceError{err}
+	}
+	return r, err
+}
+
+// belongsToRoot reports whether no other user can replace what is in a path. A snapshot that a deployer has made up would do that.
+func belongsToRoot(path string) bool {
+	const groupWrites, othersWrite = 0o020, 0o002
+	info, err := os.Lstat(path)
+	if err != nil {
+		return false
+	}
+	st, _ := info.Sys().(*syscall.Stat_t)
+	return st.Uid == 0 && st.Mode&othersWrite == 0 && (st.Gid == 0 || st.Mode&groupWrites == 0)
+}
+
+// loadHostPath is Load for a host path. It changes nothing before it knows that the whole snapshot is readable and fits.
+func (d *Store) loadHostPath(ctx context.Context, t Target, snap state.Snapshot) (Loaded, error) {
+	began := time.Now()
+	r, err := d.beginHostPathRestore(ctx, t, snap)
+	if err != nil {
+		return Loaded{Replaced: t.Stage.InPlace()}, err
+	}
+	info, err := d.write(ctx, snap, r.path, snapshotstore.RestoreOptions{InPlace: &r.how})
+	if err == nil && !r.how.Unprivileged && !r.how.File {
+		err = setMarks(r.path, r.facts)
+	}
+	if err == nil {
+		err = hostpath.Identity(t.Instance.StateDir).Record(t.Instance.HostPath)
+	}
+	if err == nil {
+		err = t.Stage.endInPlaceRestore()
+	}
+	if err != nil {
+		return Loaded{Replaced: true}, PlaceError{err}
+	}
+	return Loaded{Written: info.Written, Took: time.Since(began)}, nil
+}
+
+func (d *Store) beginHostPathRestore(ctx context.Context, t Target, snap state.Snapshot) (r hostPathRestore, err error) {
+	if r, err = d.checkHostPathRestore(ctx, t, snap); err != nil {
+		return r, err
+	}
+	if whole, _ := d.readThrough.LoadAndDelete(t.Stage); whole != snap.ID {
+		if err := d.checkWholeOrFetch(ctx, snap); err != nil {
+			return r, err
+		}
+	}
+	dir := r.path
+	if r.how.File {
+		dir = filepath.Dir(dir)
+	}
+	if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) {
+		if err := t.HostPath.CreateDir(dir); err != nil {
+			return r, PlaceError{fmt.Errorf("%w; mount the disk that contains the path, or create the directory yourself", err)}
+		}
+	}
+	if t.Stage.InPlace() {
+		return r, nil
+	}
+	if err := os.MkdirAll(t.Instance.StateDir, 0o755); err != nil { // on a new node the volume has not started yet
+		return r, err
+	}
+	marker, err := t.Stage.path(inPlaceRestoreMarkerFile)
+	if err != nil {
+		return r, err
+	}
+	return r, durable.WriteFile(marker, nil, 0o600)
+}
+
+func setMarks(path string, facts map[string]string) error {
+	dir, _, err := directory.OpenHostPath(path)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return statedir.SetMarks(fmt.Sprintf("/proc/self/fd/%d/.", dir.Fd()), facts) // a symlink may have appeared in the path
+}
+
+// checkWholeOrFetch reads a whole snapshot, and fetches it again if this node's copy turns out to be damaged.
+func (d *Store) checkWholeOrFetch(ctx context.Context, snap state.Snapshot) error {
+	err := d.checkChunkHashes(ctx, snap)
+	if err == nil || d.isOnRemote(snap) || d.cfg.Fetch(ctx, snap.ID, snapshotstore.FetchOptions{}) != nil {
+		return err
+	}
+	return d.checkChunkHashes(ctx, snap)
+}
