@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -18,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
@@ -126,18 +128,22 @@ volumes: {data: }
 // fill lets the volume grow, and then has the node read all of it from its disk, within its own memory.
 func (l *library) fill(files, database int64) {
 	noise := rand.NewChaCha8([32]byte{0: byte(files), 1: byte(files >> 8), 2: byte(files >> 16)})
-	photo := make([]byte, 4000)
-	for i := range files {
-		dir := filepath.Join(l.files, strconv.FormatInt(i/250, 10))
-		_, _ = noise.Read(photo) // it never fails
-		succeeded(l.T, os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, fmt.Sprint(i, ".jpg")), photo, 0o644))
-	}
+	writePhotos(l.T, l.files, files, noise)
 	f, err := os.OpenFile(filepath.Join(l.files, "database"), os.O_WRONLY, 0)
 	succeeded(l.T, err)
 	_, err = io.CopyN(f, noise, database)
 	succeeded(l.T, err, f.Close())
 	unix.Sync()
 	succeeded(l.T, os.WriteFile("/proc/sys/vm/drop_caches", []byte("3"), 0))
+}
+
+func writePhotos(t *testing.T, top string, files int64, noise *rand.ChaCha8) {
+	photo := make([]byte, 4000)
+	for i := range files {
+		dir := filepath.Join(top, strconv.FormatInt(i/250, 10))
+		_, _ = noise.Read(photo) // it never fails
+		succeeded(t, os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, fmt.Sprint(i, ".jpg")), photo, 0o644))
+	}
 }
 
 // step logs what some work costs, and returns the longest time without an answer.
@@ -202,19 +208,62 @@ func (l *library) compareWithRestic() {
 	rest := filepath.Join(l.files, "rest")
 	succeeded(l.T, os.WriteFile(rest, nil, 0o644))
 	dir := l.TempDir()
-	restic := func(args ...string) Result {
-		cmd := exec.CommandContext(l.Context(), "restic", append([]string{"--repo", dir + "/repository", "--cache-dir", dir + "/cache"}, args...)...)
-		cmd.Env = append(os.Environ(), "RESTIC_PASSWORD=library")
-		out, err := cmd.CombinedOutput()
-		succeeded(l.T, err)
-		return Result{Stdout: string(out)}
-	}
-	restic("init")
+	restic := newRestic(l.T, dir)
 	restic("backup", l.files)
 	deployed(l.T, l.run("backup", "run"))
 	l.step("backup of unchanged data", func() Result { return l.run("backup", "run") })
 	l.step("the same with restic, outside the node's limit", func() Result { return restic("backup", l.files) })
 	succeeded(l.T, os.RemoveAll(dir), os.Remove(rest))
+}
+
+// newRestic makes a repository in dir, and returns the function that runs restic on it.
+func newRestic(t *testing.T, dir string) func(args ...string) Result {
+	restic := func(args ...string) Result {
+		cmd := exec.CommandContext(t.Context(), "restic", append([]string{"--repo", dir + "/repository", "--cache-dir", dir + "/cache"}, args...)...)
+		cmd.Env = append(os.Environ(), "RESTIC_PASSWORD=library")
+		out, err := cmd.CombinedOutput()
+		succeeded(t, err)
+		return Result{Stdout: string(out)}
+	}
+	t.Log(restic("version").Stdout)
+	restic("init")
+	return restic
+}
+
+// TestHostPathBesideRestic prints the table of BENCHMARKS.md. The same files are backed up as a volume, as a host path and by restic.
+//
+//soak:library
+func TestHostPathBesideRestic(t *testing.T) {
+	soak.Only(t)
+	needs(t, "/usr/*bin/runc", "/bin/busybox")
+	testkit.NeedPrograms(t, "restic")
+	photos := filepath.Join(t.TempDir(), "photos")
+	writePhotos(t, photos, libraryFiles*int64(soak.Pick(10, 10, 100))/100, rand.NewChaCha8([32]byte{}))
+	measure := func(t *testing.T, backUp func() Result) {
+		var took [4]time.Duration
+		for i := range took {
+			unix.Sync()
+			began := time.Now()
+			deployed(t, backUp())
+			took[i] = time.Since(began)
+		}
+		t.Logf("| %s | %.1f s | %.1f s |", filepath.Base(t.Name()), took[0].Seconds(), slices.Sorted(slices.Values(took[1:]))[1].Seconds())
+	}
+	for name, place := range map[string]struct{ source, dir string }{"volume": {"data", "state/library/volume-data/live"}, "host path": {"/srv/library", "srv/library"}} {
+		t.Run(name, func(t *testing.T) {
+			n := Start(t, 1, WithAgent(must(t, agentOnce)), WithHostPaths(), WithoutInvariants()).Node(0)
+			deployed(t, newComposeProject(t, n, "library").up(composeService("app", "", `volumes: ["`+place.source+`:/library"]`)+"volumes: {data: }\n"))
+			addSiteRemote(t, n)
+			inside := filepath.Join(n.DataDir(), place.dir, "photos")
+			succeeded(t, os.Rename(photos, inside))
+			measure(t, func() Result { return n.CLI(t.Context(), "backup", "run") })
+			succeeded(t, os.Rename(inside, photos))
+		})
+	}
+	t.Run("restic", func(t *testing.T) {
+		restic := newRestic(t, t.TempDir())
+		measure(t, func() Result { return restic("backup", photos) })
+	})
 }
 
 // bytesWritten returns what a node's disk has been sent so far.

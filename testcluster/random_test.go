@@ -72,8 +72,9 @@ type randomDriver struct {
 }
 
 func newRandomDriver(t *testing.T, site randomops.Site, image string) *randomDriver {
-	c := New(t, site.Nodes+site.Strangers, WithOvertaking(), WithSystems(randomops.System))
+	c := New(t, site.Nodes+site.Strangers, WithOvertaking(), WithSystems(randomops.System), WithHostPaths())
 	c.Node(0).Start()
+	succeeded(t, os.WriteFile(c.Node(0).HostPath(filepath.Join(hostPathsDir, string(randomops.Diary))), nil, 0o644))
 	succeeded(t, c.each(c.nodes[1:site.Nodes], func(n *Node) error { return n.startAgent() }))
 	for _, worker := range c.nodes[site.Nodes:] {
 		joinDedicatedWorker(t, worker, "other")
@@ -98,6 +99,10 @@ func (d *randomDriver) play(step randomops.Step) (err error) {
 	case randomops.PowerOn:
 		d.powerOn()
 	default:
+		if first.WithoutDisk {
+			d.note("%s is not mounted during this step", removableDisk)
+			defer d.c.Node(0).UnmountDisk()()
+		}
 		r.Outcomes, err = d.typeCommands(step)
 	}
 	if err != nil {
@@ -142,17 +147,20 @@ func (d *randomDriver) judge(r randomops.Report) error {
 func (d *randomDriver) noteNewSnapshots(causes map[randomops.Data]randomops.Cause) error {
 	list, err := d.c.Up()[0].API().Snapshots(d.t.Context(), randomops.System, "")
 	for _, s := range list {
-		i := slices.IndexFunc(randomops.DataSets, func(set randomops.DataSet) bool { return set.Internal() == s.Service })
 		key := fmt.Sprint(s.Service, s.Generation, s.At.UnixNano())
-		if i < 0 || s.Stray || d.snapshots[key] {
+		if s.Stray || d.snapshots[key] {
 			continue
 		}
 		d.snapshots[key] = true
-		name, cause := randomops.DataSets[i].Name, randomops.ByOther
+		cause := randomops.ByOther
 		if strings.Contains(s.Why, "restore") || strings.Contains(s.Why, "backup ") {
 			cause = randomops.ByRestore
 		}
-		causes[name] = max(causes[name], cause)
+		for _, set := range randomops.DataSets {
+			if set.Internal() == s.Service {
+				causes[set.Name] = max(causes[set.Name], cause)
+			}
+		}
 	}
 	return err
 }
@@ -185,6 +193,8 @@ func (d *randomDriver) typeCommands(step randomops.Step) (outcomes []randomops.O
 			err = fmt.Errorf("%s did not end by itself: %w", line, r.Err)
 		case r.Code != 0 && mustSucceed:
 			err = fmt.Errorf("%s failed, and had no reason to", line)
+		case r.Code == 0 && d.model.MustFail(c):
+			err = fmt.Errorf("%s succeeded without the disk", line)
 		case r.Code != 0:
 			d.note("    %s", strings.Join(strings.Fields(tail([]byte(r.Stderr), 3)), " "))
 		}

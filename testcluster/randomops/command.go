@@ -48,6 +48,7 @@ type Command struct {
 	Service       Service // empty for all
 	Data          Data    // of a restore; empty for all
 	RemoveOrphans bool
+	WithoutDisk   bool // the removable disk is unmounted before the command, and returns after it
 }
 
 // Words returns the command line, without a node's name.
@@ -92,4 +93,6 @@ type Site struct {
 	Strangers int
 	// SkipsUpdateSnapshots stands in for a disk that has no room for the snapshot before an update.
 	SkipsUpdateSnapshots bool
+	// HostPaths gives the project data in paths of the node. They would keep services from moving, so only a single node has them.
+	HostPaths bool
 }

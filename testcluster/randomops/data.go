@@ -1,6 +1,9 @@
 package randomops
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // Data names a data set. Its container mounts it at /mnt/NAME.
 type Data string
@@ -15,6 +18,8 @@ type Kind struct {
 	DeletedByDown bool   // down --volumes deletes it
 	inCheckout    string // what every checkout has, as a format; a directory ends with a slash
 	Imported      bool   // the first deployment needs --import
+	IsHostPath    bool   // only a Site with HostPaths has it
+	within        Data   // the host path that contains it, and with which it is saved and restored
 }
 
 var (
@@ -23,6 +28,9 @@ var (
 	projectFile      = Kind{source: "./%s.txt", target: "/records", internal: "file-%s-txt", inCheckout: "%s.txt"}
 	anonymousVolume  = Kind{DeletedByDown: true}
 	externalVolume   = Kind{source: "%s", declaration: "{external: true}", internal: "volume-%s", Imported: true}
+	hostDirectory    = Kind{source: "/srv/%s", internal: "path-srv-%s", IsHostPath: true}
+	hostFile         = Kind{source: "/srv/%s", target: "/records", internal: "path-srv-%s", IsHostPath: true}
+	inPhotos         = Kind{source: "/srv/photos/%s", IsHostPath: true, within: "photos"}
 )
 
 // DataSet is a place to which one service writes records.
@@ -43,6 +51,33 @@ var DataSets = []DataSet{
 	{Name: "scratch", Service: DB, Kind: anonymousVolume},
 	{Name: "queue", Service: Worker, Kind: namedVolume},
 	{Name: "ledger", Service: Worker, Kind: projectFile},
+	{Name: "photos", Service: Web, Kind: hostDirectory},
+	{Name: "thumbs", Service: Web, Kind: inPhotos, optional: true},
+	{Name: Disk, Service: DB, Kind: hostDirectory},
+	{Name: Diary, Service: Worker, Kind: hostFile},
+}
+
+// Disk is the mount point of a removable disk, and Diary is a file that the node must have from the start.
+const (
+	Disk  Data = "disk"
+	Diary Data = "diary"
+)
+
+func dataSetNamed(name Data) DataSet {
+	return DataSets[slices.IndexFunc(DataSets, func(d DataSet) bool { return d.Name == name })]
+}
+
+// holder returns the data set that commands name in place of d.
+func (d DataSet) holder() DataSet {
+	if d.within == "" {
+		return d
+	}
+	return dataSetNamed(d.within)
+}
+
+// dataSets returns the data that the site's project can have.
+func (s Site) dataSets() []DataSet {
+	return slices.DeleteFunc(slices.Clone(DataSets), func(d DataSet) bool { return d.IsHostPath && !s.HostPaths })
 }
 
 // Source is the data set's name in commands.
@@ -66,7 +101,7 @@ func (d DataSet) mount() string {
 
 // Internal is the data set's name in Isonomia's JSON.
 func (d DataSet) Internal() string {
-	if d.source == "" {
+	if d = d.holder(); d.source == "" {
 		return string(d.Service)
 	}
 	return fmt.Sprintf(d.internal, d.Name)

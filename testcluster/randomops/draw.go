@@ -13,21 +13,25 @@ const drawnSteps = 15
 // The first step deploys the whole project. So does one at the end, which
 // shows what has become of all data.
 func Draw(seed uint64) (Site, []Step) {
-	o := &owner{Rand: rand.New(rand.NewPCG(seed, 0)), file: wholeProject(1), version: 1}
-	o.site = Site{Nodes: 1 + 2*int(seed%2), Strangers: int(seed / 2 % 2), SkipsUpdateSnapshots: o.oneIn(5)}
+	o := &owner{Rand: rand.New(rand.NewPCG(seed, 0)), version: 1}
+	o.site = Site{Nodes: 1 + 2*int(seed%2), Strangers: int(seed / 2 % 2), SkipsUpdateSnapshots: o.oneIn(5), HostPaths: seed%2 == 0}
+	o.file = o.site.wholeProject(1)
 	o.add(Command{Verb: Up, File: o.file})
 	for len(o.steps) < drawnSteps {
 		first := o.command(o.verb())
-		if o.mayOverlap(first) && o.oneIn(5) {
+		switch {
+		case o.mayLoseDisk(first) && o.oneIn(3):
+			o.loseDisk(first)
+		case o.mayOverlap(first) && o.oneIn(5):
 			o.overlap(first)
-		} else {
+		default:
 			o.add(first)
 		}
 	}
 	if o.dead {
 		o.add(o.command(PowerOn))
 	}
-	o.add(Command{Verb: Up, File: wholeProject(o.nextVersion())})
+	o.add(Command{Verb: Up, File: o.site.wholeProject(o.nextVersion())})
 	if o.typed(Backup) {
 		o.add(Command{Verb: RestoreFromBackup, File: o.file})
 	}
@@ -40,7 +44,7 @@ func Draw(seed uint64) (Site, []Step) {
 // restoreWithoutOptionalData restores a backup that also has older, undeployed data. Chance hardly ever draws that order.
 func (o *owner) restoreWithoutOptionalData() {
 	file := o.file
-	for _, d := range DataSets {
+	for _, d := range o.site.dataSets() {
 		if d.optional {
 			file = file.with(d.Service, Definition{file[d.Service].Version, toggled(file[d.Service].Mounts, d.Name)})
 		}
@@ -128,7 +132,7 @@ func (o *owner) command(v Verb) Command {
 	case Drain, PowerOff:
 		c.Service = pick(o, Web, DB)
 	case Restore, RestoreFromBackup:
-		c.Data = pick(o, "", "", pick(o, DataSets...).Name)
+		c.Data = pick(o, "", "", pick(o, o.site.dataSets()...).holder().Name)
 	}
 	return c
 }
@@ -151,7 +155,7 @@ func (o *owner) editAndUp() Command {
 	case edit < 6:
 		c.File = o.file.with(s, Definition{o.nextVersion(), o.file[s].Mounts})
 	case edit < 9:
-		d := pick(o, slices.DeleteFunc(slices.Clone(DataSets), func(d DataSet) bool { return !d.optional })...)
+		d := pick(o, slices.DeleteFunc(o.site.dataSets(), func(d DataSet) bool { return !d.optional })...)
 		s = d.Service
 		c.File = o.file.with(s, Definition{o.file[s].Version, toggled(o.file[s].Mounts, d.Name)})
 	case o.file.has(Worker):
@@ -159,7 +163,7 @@ func (o *owner) editAndUp() Command {
 		return c
 	default:
 		s = Worker
-		c.File = o.file.with(s, wholeProject(o.nextVersion())[s])
+		c.File = o.file.with(s, o.site.wholeProject(o.nextVersion())[s])
 	}
 	if !o.down && (o.oneIn(3) || o.dead && s == o.spared) {
 		c.Service = s
@@ -172,6 +176,25 @@ func toggled(mounts []Data, d Data) []Data {
 		return slices.Delete(slices.Clone(mounts), i, i+1)
 	}
 	return slices.Sorted(slices.Values(append(slices.Clone(mounts), d)))
+}
+
+// mayLoseDisk reports whether a command restarts no container, which would then write to the empty mount point.
+func (o *owner) mayLoseDisk(c Command) bool {
+	return o.site.HostPaths && slices.Contains([]Verb{Snapshot, Backup, Restore, RestoreFromBackup}, c.Verb)
+}
+
+// loseDisk adds a command for which the disk is missing. After a snapshot or a backup, a restore shows that the good copy is still the newest.
+func (o *owner) loseDisk(c Command) {
+	restore, saves := map[Verb]Verb{Snapshot: Restore, Backup: RestoreFromBackup}[c.Verb]
+	if !saves {
+		c.Data = Disk
+	} else if !o.typed(c.Verb) {
+		o.add(c)
+	}
+	c.WithoutDisk = true
+	if o.add(c); saves {
+		o.add(Command{Verb: restore, File: o.file, Data: Disk})
+	}
 }
 
 func (o *owner) mayOverlap(c Command) bool {

@@ -81,8 +81,10 @@ func (w world) changeData(change func(DataSet, history) history) world {
 
 // changeRecords returns what a successful command makes of a data set.
 func (s step) changeRecords(w world, c Command, d DataSet, h history) history {
+	d = d.holder()
 	restores := w.deployed.mounts(d) && c.Data == "" || c.Data == d.Name
 	switch {
+	case c.WithoutDisk && d.Name == Disk: // it has succeeded only because it had no need of the disk
 	case c.Verb == Snapshot && w.deployed.mounts(d):
 		h.snapshot = s.number
 	case c.Verb == Backup && h.exists:
@@ -153,7 +155,7 @@ func (s step) changeServices(before world, c Command) (all []world) {
 		}
 	}
 	w = w.changeData(func(d DataSet, h history) history {
-		h.exists = h.exists || w.deployed.mounts(d)
+		h.exists = h.exists || w.deployed.mounts(d.holder())
 		return h
 	})
 	if len(w.deployed.differences(before.deployed)) > 0 {
@@ -198,7 +200,7 @@ func (w world) target(c Command) Project {
 
 // allows reports whether a command has no reason to fail. Without this rule, a program that refused everything would pass.
 func (w world) allows(c Command, o Outage) bool {
-	if o.NodeDead && !w.avoids(c, o) {
+	if o.NodeDead && !w.avoids(c, o) || c.WithoutDisk {
 		return false
 	}
 	switch c.Verb {

@@ -77,6 +77,12 @@ func (m Model) MustSucceed(commands []Command, o Outage) bool {
 	return true
 }
 
+// MustFail reports whether a command needs the removable disk while that is not mounted.
+func (m Model) MustFail(c Command) bool {
+	disk := dataSetNamed(Disk)
+	return c.WithoutDisk && !slices.ContainsFunc(m.worlds, func(w world) bool { return !w.deployed.mounts(disk) || w.runs[disk.Service] != yes })
+}
+
 // After returns the model after a step, or an error if nothing explains what was seen.
 func (m Model) After(r Report) (Model, error) {
 	next := Model{step: m.step + 1, snapshotted: maps.Clone(m.snapshotted)}

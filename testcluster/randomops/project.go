@@ -47,9 +47,9 @@ func (d Definition) equal(other Definition) bool {
 type Project map[Service]Definition
 
 // wholeProject has all services with all their data.
-func wholeProject(v Version) Project {
+func (s Site) wholeProject(v Version) Project {
 	p := Project{}
-	for _, d := range DataSets {
+	for _, d := range s.dataSets() {
 		p[d.Service] = Definition{v, slices.Sorted(slices.Values(append(p[d.Service].Mounts, d.Name)))}
 	}
 	return p
