@@ -11,32 +11,32 @@ import (
 
 // MembersOfCut returns the other services that have a snapshot in a snapshot's group, and those that should have one but do not.
 func MembersOfCut(s *state.State, snap state.Snapshot) (present, missing []string) {
-	services := snap.Cut.Stores
+	if snap.Cut.Size() == 0 {
+		return nil, nil
+	}
+	members := map[string]bool{}
+	search := func(prefix string) {
+		for _, x := range s.Snapshots.Refs(prefix) {
+			if !members[x.Service] && snap.Cut.Includes(*x) {
+				members[x.Service] = true
+			}
+		}
+	}
+	for _, service := range snap.Cut.Stores {
+		search(snap.System + "/" + service + "/")
+	}
 	if snap.Cut.Unlisted > 0 {
+		search(snap.System + "/")
+	}
+	expected := slices.Clone(snap.Cut.Stores)
+	if len(members) < snap.Cut.Unlisted { // the group does not name its members, so the application's present data stands in for them
 		for _, r := range query.StoresOf(s, snap.System, snap.Service) {
-			services = append(services, r.Service)
+			expected = append(expected, r.Service)
 		}
 	}
-	for _, service := range services {
-		if !hasSnapshotIn(s, snap.System, service, snap.Cut) {
-			missing = append(missing, service)
-		} else if service != snap.Service {
-			present = append(present, service)
-		}
-	}
-	if len(present)+1 >= snap.Cut.Unlisted && snap.Cut.Unlisted > 0 { // the others were not in the group
-		return present, nil
-	}
-	return present, missing
-}
-
-func hasSnapshotIn(s *state.State, system, service string, cut state.Cut) bool {
-	for _, x := range s.Snapshots.Refs(system + "/" + service + "/") {
-		if cut.Includes(*x) {
-			return true
-		}
-	}
-	return false
+	missing = slices.DeleteFunc(expected, func(service string) bool { return members[service] })
+	delete(members, snap.Service)
+	return state.SortedKeys(members), missing
 }
 
 // WholeCut returns one snapshot per component from the newest snapshot group that has all the components. It considers only snapshots that match
