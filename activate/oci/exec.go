@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -123,13 +124,46 @@ const execDirPrefix = "exec"
 
 // Commands returns the pids of the commands that Exec is running in the container.
 func (b Bundle) Commands() (pids []int) {
-	files, _ := filepath.Glob(filepath.Join(b.path(execDirPrefix+"*"), pidFile)) // the pattern is valid
-	for _, file := range files {
+	for _, file := range b.execPidFiles() {
 		if pid, runs := b.execCommand(file); runs {
 			pids = append(pids, pid)
 		}
 	}
 	return pids
+}
+
+func (b Bundle) execPidFiles() []string {
+	files, _ := filepath.Glob(filepath.Join(b.path(execDirPrefix+"*"), pidFile)) // the pattern is valid
+	return files
+}
+
+const commandPollInterval = 200 * time.Millisecond
+
+// KillLeftovers waits for the end of the first command that Exec runs, and then kills the container's processes, except the one with the pid first.
+// Exec would otherwise wait for those that have inherited the command's output. KillLeftovers returns when ctx ends.
+func (b Bundle) KillLeftovers(ctx context.Context, first int) {
+	var files []string
+	for ; ctx.Err() == nil; wait.For(ctx, commandPollInterval) {
+		if len(files) == 0 {
+			files = b.execPidFiles()
+		} else if _, runs := b.execCommand(files[0]); !runs {
+			b.killAllBut(first)
+		}
+	}
+}
+
+// killAllBut spares the runtime too, which is in the container's cgroup but not in its namespaces.
+func (b Bundle) killAllBut(first int) {
+	namespaceOf := func(pid int) string {
+		namespace, _ := os.Readlink(fmt.Sprintf("/proc/%d/ns/pid", pid)) // a process that has ended has none
+		return namespace
+	}
+	members, _ := os.ReadFile(filepath.Join(b.Cgroup, "cgroup.procs")) // the container may have ended
+	for member := range strings.FieldsSeq(string(members)) {
+		if pid, _ := strconv.Atoi(member); pid > 0 && pid != first && namespaceOf(first) != "" && namespaceOf(pid) == namespaceOf(first) {
+			_ = syscall.Kill(pid, syscall.SIGKILL)
+		}
+	}
 }
 
 // execCommand returns the pid of a command, and whether it is still one of the container.

@@ -52,6 +52,13 @@ func (o OneOff) Signal(signal syscall.Signal, hasInit bool) bool {
 	return len(commands) > 0
 }
 
+// EndWithCommand kills what the command in a one-off container leaves running, as the end of process 1 does under Docker. It returns when ctx ends.
+func (o OneOff) EndWithCommand(ctx context.Context) {
+	if container, ok := oci.BundleOf(o.PID); ok {
+		container.KillLeftovers(ctx, o.PID)
+	}
+}
+
 // handlesSignal reports whether a process has a handler for a signal, or blocks it in order to wait for it.
 func handlesSignal(pid int, signal syscall.Signal) bool {
 	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // a process that has ended handles none

@@ -39,6 +39,9 @@ func (in Compose) Deployment() (diff.Manifest, config.Diagnostics) {
 
 // restartedWith returns the unchanged services that a deployment of m starts anew: its jobs, and those that restart with a replaced container.
 func (in Compose) restartedWith(m diff.Manifest) (names []string) {
+	if in.NoStart {
+		return nil
+	}
 	isReplaced := map[string]bool{}
 	for _, r := range m.Instances {
 		if !in.State.Instances.Has(r.Key) {

@@ -107,6 +107,7 @@ func (n *sessions) postOneOffCommand(w http.ResponseWriter, r *http.Request, req
 				defer done()
 			}
 			target.PID, target.Given = fresh.PID, fresh.Given
+			go fresh.EndWithCommand(ctx) // RunOneOff ends ctx
 			ready()
 			code, err = target.Exec(ctx, b, req.Command)
 			return err

@@ -153,6 +153,16 @@ func TestFinishedJobOutlastsARollback(t *testing.T) {
 	}
 }
 
+func TestCreateLeavesAFinishedJob(t *testing.T) {
+	t.Parallel()
+	c := newSite(t)
+	c.up(withMigration)
+	job := c.Instance("mig").Key
+	if c.beginUp(withMigration+"    user: '5'", plan.DeployOptions{NoStart: true}); c.S.Instances.At(job).Obsolete || !c.S.Instances.Has(job) {
+		t.Error("the job is replaced")
+	}
+}
+
 func TestStartFollowsTheFiles(t *testing.T) {
 	t.Parallel()
 	p := load(t, withMigration, nil)
