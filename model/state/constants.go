@@ -70,6 +70,12 @@ const (
 	madeEnd     = ".password"    // suffix of the name of a secret that is a generated password
 )
 
+// The ranges from which Apply gives containers their cluster-wide addresses.
+const (
+	containerRange = "172.29.128.0/17"
+	gatewayRange   = "172.29.254.0/23" // left out: it has the gateways, and the containers from before seventhRelease
+)
+
 // tableDegree is half the number of children that a node of a Table may have. A change alters speed and memory, and no State.
 const tableDegree = 8
 

@@ -13,15 +13,13 @@ import (
 // Since Version 25, Apply reserves IP addresses for each container that enters State. They depend on nothing but State, so no plan becomes stale
 // over them, and they are free again when the last instance that has them is dropped.
 
-var (
-	// ContainerRange contains the cluster-wide address of every container.
-	ContainerRange = netip.MustParsePrefix("172.29.128.0/17")
-	// gatewayRange contains the addresses of the gateways, and of containers from before Version 25.
-	gatewayRange = netip.MustParsePrefix("172.29.254.0/23")
-)
+// ContainerRange contains the cluster-wide address of every container.
+var ContainerRange = netip.MustParsePrefix(containerRange)
 
-// assumedSubnetBits is the size of the subnet around a fixed address, if no container of the network declares one.
-const assumedSubnetBits = 24
+// addressRanges returns the parsed constants, because Apply may read no variable.
+func addressRanges() (containers, gateways netip.Prefix) {
+	return netip.MustParsePrefix(containerRange), netip.MustParsePrefix(gatewayRange)
+}
 
 // ContainerAddresses are the IP addresses of a container. The instance that replaces it in an update or a move gets the same. The zero value is that
 // of a container without a network of its own, or from before Version 25.
@@ -32,9 +30,9 @@ type ContainerAddresses struct {
 
 // SubnetAddress is a container's address in a network with a subnet. Other networks may use the same addresses.
 type SubnetAddress struct {
-	Network string       `json:"network"` // as in InstanceSpec.ClusterNetworks
-	Prefix  netip.Prefix `json:"prefix"`  // the address, with the length of the subnet
-	Gateway netip.Addr   `json:"gateway"`
+	Network string       `json:"network"`          // as in InstanceSpec.ClusterNetworks
+	Prefix  netip.Prefix `json:"prefix"`           // the address, with the length of the subnet
+	Gateway netip.Addr   `json:"gateway,omitzero"` // invalid if the subnet is not known
 }
 
 // In returns the container's address in a network with a subnet, or the zero value.
@@ -56,7 +54,7 @@ func (a ContainerAddresses) stored() StoredAddresses {
 	}
 	text := a.Cluster.String()
 	for _, own := range a.Subnets {
-		text += fmt.Sprintf("\n%s %s %s", own.Network, own.Prefix, own.Gateway)
+		text += fmt.Sprintf("\n%s %s %s", own.Network, own.Prefix, cmp.Or(string(own.Gateway.AppendTo(nil)), "-"))
 	}
 	return StoredAddresses(text)
 }
@@ -160,7 +158,7 @@ func addressBookOf(s *State) AddressBook {
 
 func (b AddressBook) learnSubnets(r InstanceSpec) {
 	for _, n := range r.DeclaredSubnets() {
-		if _, known := b.subnets[n.Network]; n.Range.IsValid() || !known {
+		if n.Range.IsValid() {
 			b.subnets[n.Network] = n
 		}
 		b.fixed[addressIn{n.Network, n.Fixed}], b.fixed[addressIn{"", n.Fixed}] = true, true
@@ -174,9 +172,8 @@ func (b AddressBook) markTaken(a ContainerAddresses) {
 	}
 }
 
-// WithDefaults fills in the range, the pool and the gateway, as Docker does.
+// WithDefaults fills in the pool and the gateway, as Docker does.
 func (n Subnet) WithDefaults() Subnet {
-	n.Range = cmp.Or(n.Range, netip.PrefixFrom(n.Fixed, assumedSubnetBits).Masked())
 	n.Pool, n.Gateway = cmp.Or(n.Pool, n.Range), cmp.Or(n.Gateway, n.Range.Addr().Next())
 	return n
 }
@@ -190,24 +187,28 @@ func (n Subnet) IsForContainers(a netip.Addr) bool {
 func (b AddressBook) Reserve(r InstanceSpec, inherited ContainerAddresses) ContainerAddresses {
 	a := ContainerAddresses{Cluster: inherited.Cluster}
 	if !a.Cluster.IsValid() {
-		a.Cluster = b.findFree(r, "", ContainerRange, func(x netip.Addr) bool { return !gatewayRange.Contains(x) && x.As4()[3]%255 != 0 })
+		containers, gateways := addressRanges()
+		a.Cluster = b.findFree(r, "", containers, func(x netip.Addr) bool { return !gateways.Contains(x) && x.As4()[3]%255 != 0 })
 	}
 	declared, networks := r.DeclaredSubnets(), r.ClusterNetworks()
 	slices.Sort(networks)
 	for _, network := range slices.Compact(networks) {
-		n, has := b.subnets[network]
 		var own Subnet
 		if i := slices.IndexFunc(declared, func(d Subnet) bool { return d.Network == network }); i >= 0 {
 			own = declared[i]
 		}
-		if own.Range.IsValid() || own.Fixed.IsValid() && !n.Range.Contains(own.Fixed) {
-			n, has = own, true
+		n := b.subnets[network]
+		if own.Range.IsValid() {
+			n = own
 		}
-		if n = n.WithDefaults(); !has || !n.Range.Addr().Is4() || !n.Pool.Addr().Is4() {
-			continue
+		address := own.Fixed
+		if n = n.WithDefaults(); !address.IsValid() && n.Pool.Addr().Is4() {
+			address = b.findInSubnet(r, n, inherited.In(network))
 		}
-		if address := cmp.Or(own.Fixed, b.findInSubnet(r, n, inherited.In(network))); address.IsValid() {
+		if n.Range.Contains(address) {
 			a.Subnets = append(a.Subnets, SubnetAddress{network, netip.PrefixFrom(address, n.Range.Bits()), n.Gateway})
+		} else if address.IsValid() { // a guessed subnet could hide real machines, as if the network was a macvlan under Docker
+			a.Subnets = append(a.Subnets, SubnetAddress{Network: network, Prefix: netip.PrefixFrom(address, address.BitLen())})
 		}
 	}
 	b.markTaken(a)
@@ -218,9 +219,10 @@ func (b AddressBook) findInSubnet(r InstanceSpec, n Subnet, inherited netip.Addr
 	if n.Pool.Contains(inherited) && n.IsForContainers(inherited) && !b.fixed[addressIn{n.Network, inherited}] {
 		return inherited
 	}
-	isInside := ContainerRange.Contains(n.Pool.Addr()) // other pools may overlap ContainerRange, and then leave that part to it
+	containers, gateways := addressRanges()
+	isInside := containers.Contains(n.Pool.Addr()) // other pools may overlap ContainerRange, and then leave that part to it
 	return b.findFree(r, n.Network, n.Pool, func(x netip.Addr) bool {
-		return n.IsForContainers(x) && !gatewayRange.Contains(x) && (isInside && !b.taken[addressIn{"", x}] || !ContainerRange.Contains(x))
+		return n.IsForContainers(x) && !gateways.Contains(x) && (isInside && !b.taken[addressIn{"", x}] || !containers.Contains(x))
 	})
 }
 
