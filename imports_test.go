@@ -25,7 +25,7 @@ func (s set) has(name string) bool {
 const (
 	decisions   set = "model/... "
 	nouns       set = "model/state model/budget model/types model/rights model/image model/migration model/ospackage model/storepath "
-	pureText    set = "internal/text/screen internal/text/suggest "
+	pureText    set = "internal/text/screen internal/text/shellword internal/text/suggest "
 	containers  set = "activate/image/... activate/filecopy "
 	networking  set = "activate/net/routing activate/net/hosts activate/net/handoff activate/net/floating activate/net/accesslog "
 	proxy       set = "node/net/proxy node/net/forward node/net/ingress node/net/resolver "
@@ -53,7 +53,7 @@ var groups = []struct{ members, imports set }{
 	{"node/client/...", decisions + containers + "mesh snapshotstore/tree snapshotstore/upload node/api/... node/locate"},
 	{"node/...", decisions + "activate/... mesh raftfsm/... snapshotstore/..."},
 	{"cli/...", decisions + containers + "activate/mirror/... mesh snapshotstore/tree snapshotstore/upload snapshotstore/backup/remote node node/api/... node/build " +
-		"node/client/... node/dashboard node/locate node/monitor/doctor node/monitor/graph node/security/trust node/web"},
+		"node/client/... node/dashboard node/locate node/monitor/doctor node/monitor/graph node/permissions node/security/trust node/web"},
 	{".", "cli"},
 }
 

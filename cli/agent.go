@@ -18,6 +18,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/mirror/relay"
 	"github.com/isonomia-mesh/isonomia/activate/mirror/syncer"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/node"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/build"
@@ -33,11 +34,8 @@ type agentFlags struct {
 	logFormat                           string
 	certLife                            time.Duration
 	stopServices, printUnit, rejoin     bool
-	allowRoot, closeNodePorts           bool
-	allowCapabilities, allowPaths       []string
-	allowOwners, allowUpstreams         []string
-	allowDevices                        []string
-	allowHostNetwork, allowPrivileged   bool
+	closeNodePorts                      bool
+	allowed                             rights.Allowed
 	ingressAddress                      string
 	backWithin                          time.Duration
 	serviceLog                          node.ServiceLog
@@ -87,19 +85,11 @@ func (f *agentFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.tokenFile, "token-file", "", "`FILE` with the token for --join (or set $ISONOMIA_TOKEN)")
 	flags.StringToStringVar(&f.attributes, "attribute", nil, "`NAME=VALUE`, an attribute of this node that placement rules can refer to (repeatable)")
 	flags.Lookup("attribute").DefValue = "" // not "[]"
-	flags.BoolVar(&f.allowRoot, "allow-root", false, "allow services that request it to run as root on this node")
-	flags.StringSliceVar(&f.allowCapabilities, "allow-capability", nil, "allow services that request it to have the Linux capability `NAME`, such as NET_RAW (repeatable)")
-	flags.StringSliceVar(&f.allowPaths, "allow-path", nil, "allow services to use host paths below `DIR`, in mounts and in targetDir (repeatable)")
-	flags.StringSliceVar(&f.allowOwners, "allow-owners", nil, "allow containers to mount paths below `DIR` with this machine's own user ids, including root (repeatable)")
-	_ = cmd.MarkFlagDirname("allow-owners")
-	flags.StringSliceVar(&f.allowDevices, "allow-device", nil, "allow containers to use the device at `PATH`, or the devices in a directory such as /dev/dri (repeatable)")
-	flags.BoolVar(&f.allowHostNetwork, "allow-host-network", false, "allow containers that request it to use this machine's own network")
-	flags.BoolVar(&f.allowPrivileged, "allow-privileged", false, "allow privileged containers, and containers without a seccomp filter; both stay in their user namespaces")
+	registerPermissionFlags(cmd, &f.allowed)
 	flags.StringVar(&f.https, "https", "", "serve the dashboard, the API and metrics on TCP `[HOST]:PORT`, to clients that have an API token (default: off)")
 	flags.StringSliceVar(&f.httpsNames, "https-name", nil, "an additional host `NAME` or IP address at which clients reach --https (repeatable)")
 	flags.StringVar(&f.httpsCert, "https-cert", "", "PEM `FILE` with your own certificate and chain for --https, reloaded when it changes (default: a certificate signed by the cluster)")
 	flags.StringVar(&f.httpsKey, "https-key", "", "PEM `FILE` with the key of --https-cert")
-	flags.StringSliceVar(&f.allowUpstreams, "allow-upstream", nil, "allow ingresses to forward requests to the external server `HOST[:PORT]`, or to a network such as 192.168.1.0/24 (repeatable)")
 	flags.BoolVar(&f.closeNodePorts, "close-node-ports", false, "keep containers from the ports of this machine's own programs, except through an extra host with the address host-gateway; --close-node-ports=false leaves them open (default: close them while a firewall is active)")
 	flags.StringVar(&f.ingressAddress, "ingress-address", "", "serve ingresses only on this IP `ADDRESS` (default: all addresses)")
 	flags.IntVar(&f.ingress.HTTP, "ingress-http-port", 0, "`PORT` on which ingresses serve HTTP (default 80, or 8080 if the agent may not bind port 80)")
@@ -318,14 +308,7 @@ func (f *agentFlags) nodeConfig(given func(flag string) bool) (node.Config, erro
 		cfg.Token = f.token
 	}
 	cfg.Bootstrap, cfg.StopServices, cfg.Rejoin, cfg.CertLife = f.bootstrap, f.stopServices, f.rejoin, f.certLife
-	cfg.BackWithin, cfg.Allowed.Root = f.backWithin, cfg.Allowed.Root || f.allowRoot
-	cfg.Allowed.Capabilities = append(cfg.Allowed.Capabilities, f.allowCapabilities...)
-	cfg.Allowed.Paths = append(cfg.Allowed.Paths, f.allowPaths...)
-	cfg.Allowed.Owners = append(cfg.Allowed.Owners, f.allowOwners...)
-	cfg.Allowed.Upstreams = append(cfg.Allowed.Upstreams, f.allowUpstreams...)
-	cfg.Allowed.Devices = append(cfg.Allowed.Devices, f.allowDevices...)
-	cfg.Allowed.HostNetwork = cfg.Allowed.HostNetwork || f.allowHostNetwork
-	cfg.Allowed.Privileged = cfg.Allowed.Privileged || f.allowPrivileged
+	cfg.BackWithin, cfg.Allowed = f.backWithin, cfg.Allowed.With(f.allowed.Permissions()...)
 	cfg.HTTPS.Names = append(cfg.HTTPS.Names, f.httpsNames...)
 	cfg.CheckImages = checkImagesOnNode
 	if err := cfg.HTTPS.Check(); err != nil {

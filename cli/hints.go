@@ -48,7 +48,10 @@ func (c *console) adaptErrorHints(e *api.Error) *api.Error {
 	const label = "\n  hint: " // in a diagnostic, the lines before this label quote the user's file, and must stay unchanged
 	for _, d := range e.Diagnostics {
 		if quote, advice, _ := strings.Cut(d, label); strings.Contains(advice, "isonomia") {
-			d = quote + label + c.adaptHintToCommandLine(oneLine(advice)) + "\n" // keep the hint on one line, because a wrapped command could not be pasted
+			if !strings.Contains(advice, "\n    isonomia ") { // a command that has no line of its own may be wrapped, and could not be pasted
+				advice = oneLine(advice) + "\n"
+			}
+			d = quote + label + c.adaptHintToCommandLine(advice)
 		}
 		out.Diagnostics = append(out.Diagnostics, c.compose.toComposePositions(d))
 	}

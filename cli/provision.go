@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/cli/provision"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/ospackage"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client/login"
@@ -25,12 +26,12 @@ import (
 func newNodeCommand(c *console) *cobra.Command {
 	return withSubcommands(&cobra.Command{
 		Use:     "node",
-		Short:   "Install, list, upgrade and uninstall nodes over ssh",
+		Short:   "Install, configure, upgrade and uninstall nodes over ssh",
 		Example: "  isonomia node add root@n1 root@n2 root@n3\n  isonomia node upgrade",
 		RunE: func(*cobra.Command, []string) error {
-			return usagef("see isonomia node --help", "node needs one of the subcommands add, list, upgrade and uninstall")
+			return usagef("see isonomia node --help", "node needs one of the subcommands add, allow, list, upgrade and uninstall")
 		},
-	}, append(nodeHelpers(c), newNodeAddCommand(c), newNodeListCommand(c), newNodeUpgradeCommand(c), newNodeUninstallCommand(c))...)
+	}, append(nodeHelpers(c), newNodeAddCommand(c), newNodeAllowCommand(c), newNodeListCommand(c), newNodeUpgradeCommand(c), newNodeUninstallCommand(c))...)
 }
 
 func newNodeListCommand(c *console) *cobra.Command {
@@ -49,9 +50,13 @@ type sshFlags struct {
 func (f *sshFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.from, "from", "", "`PATH` of the release to install: the directory that make dist creates, one of its files, or an executable (default: this program)")
-	flags.StringArrayVarP(&f.ssh, "ssh-option", "o", nil, "`OPTION` for ssh, such as IdentityFile=~/.ssh/servers (repeatable)")
+	f.registerSSHOption(cmd)
 	flags.BoolVar(&f.dryRun, "dry-run", false, "check the machines and show the steps, but change nothing")
 	_ = cmd.MarkFlagFilename("from")
+}
+
+func (f *sshFlags) registerSSHOption(cmd *cobra.Command) {
+	cmd.Flags().StringArrayVarP(&f.ssh, "ssh-option", "o", nil, "`OPTION` for ssh, such as IdentityFile=~/.ssh/servers (repeatable)")
 }
 
 func (f *sshFlags) provisionOptions(ctx context.Context, c *console, args []string) (o provision.Options, err error) {
@@ -86,6 +91,7 @@ func newNodeAddCommand(c *console) *cobra.Command {
 	var f sshFlags
 	var o provision.AddOptions
 	var closeNodePorts bool
+	var allowed rights.Allowed
 	cmd := &cobra.Command{
 		Use:   "add [NAME=]USER@HOST...",
 		Short: "Install Isonomia on machines, and add them to a cluster",
@@ -96,7 +102,8 @@ func newNodeAddCommand(c *console) *cobra.Command {
 			"name, the first machine creates a new cluster. You are then logged in as its admin, and the cluster's recovery key, which\n" +
 			"decrypts its secrets and backups, is moved to this computer.\n\n" +
 			"In a terminal, the command offers to install a container runtime, which Compose projects need. --install installs other\n" +
-			"packages of the Linux distribution. To install packages on existing nodes, give the names of those nodes.",
+			"packages of the Linux distribution. To install packages on existing nodes, give the names of those nodes.\n\n" +
+			"The flags that begin with --allow let services use host paths, devices and more. isonomia node allow changes that later.",
 		Example: "  isonomia node add root@10.0.0.1 root@10.0.0.2 root@10.0.0.3\n" +
 			"  isonomia node add --role worker --system shop --from dist edge=ann@10.0.0.4\n" +
 			"  isonomia node add --install postgresql,python3-venv n1 n2",
@@ -116,6 +123,9 @@ func newNodeAddCommand(c *console) *cobra.Command {
 					return usagef("for example --install postgresql,python3-venv", "--install %q is not the name of a package", name)
 				}
 			}
+			if o.Permissions, err = permissionsInFlags(cmd, allowed); err != nil {
+				return err
+			}
 			if cmd.Flags().Changed("close-node-ports") {
 				o.CloseNodePorts = &closeNodePorts
 			}
@@ -133,6 +143,7 @@ func newNodeAddCommand(c *console) *cobra.Command {
 		},
 	}
 	f.register(cmd)
+	registerPermissionFlags(cmd, &allowed)
 	flags := cmd.Flags()
 	flags.StringVar(&o.Role, "role", "manager", "`ROLE` of the nodes that join: manager or worker")
 	flags.StringSliceVar(&o.Systems, "system", nil, dedicationUsage)

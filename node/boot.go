@@ -99,7 +99,7 @@ func bootstrap(cfg Config, id *mesh.Identity, address *nodeAddressWatcher) (*tru
 
 // selfNode returns this node's record for State. announced are the attributes that it announced last.
 func selfNode(cfg Config, id *mesh.Identity, at announceAndListenHosts, announced map[string]string) state.Node {
-	n := state.Node{ID: id.ID, Name: cfg.Name, Server: os.Geteuid() == 0, Key: id.Public(), SealKey: id.SealPub, Attributes: facts.Of(cfg.Dir, cfg.Attributes, announced, cfg.Allowed),
+	n := state.Node{ID: id.ID, Name: cfg.Name, Server: os.Geteuid() == 0, Key: id.Public(), SealKey: id.SealPub, Attributes: facts.Of(cfg.Dir, cfg.Attributes, announced, cfg.allowedNow()),
 		Host: at.announce, Version: Version, StateMax: state.StateVersion}
 	if announced == nil && canRedirectConnections() {
 		n.Attributes[state.AttrNetwork] = "yes"

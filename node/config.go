@@ -233,7 +233,7 @@ func (p paths) recoveryKey() string   { return p.join("recovery.key") }
 func (p paths) cluster() string       { return p.join("cluster.json") }
 func (p paths) raft() string          { return rebuild.Dir(p).Raft() }
 func (p paths) store() string         { return p.join("store") }
-func (p paths) journal() journal.File { return journal.File(p.join("journal.state")) }
+func (p paths) journal() journal.File { return journal.In(string(p)) }
 func (p paths) packages() string      { return p.join("packages") }
 func (p paths) socket() string        { return p.join("api.sock") }
 func (p paths) events() string        { return p.join("events") }

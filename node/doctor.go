@@ -72,6 +72,7 @@ func Examine(ctx context.Context, cfg Config, further []string) doctor.Observed 
 }
 
 func (c Config) doctorSettings() doctor.Settings {
+	c.Allowed = c.allowedNow()
 	return doctor.Settings{Dir: c.Dir, Bind: c.Bind, Advertise: c.Advertise, Join: c.Join, AttributeNames: slices.Sorted(maps.Keys(c.Attributes)),
 		AllowRoot: c.Allowed.Root, AllowCapabilities: c.Allowed.Capabilities, AllowPaths: c.Allowed.Paths, CloseNodePorts: c.CloseNodePorts,
 		AllowDevices: c.Allowed.Devices, AllowHostNetwork: c.Allowed.HostNetwork, AllowPrivileged: c.Allowed.Privileged}

@@ -52,7 +52,7 @@ func (n *Node) openServer() {
 		Store: n.store, States: n.states, Agent: n.agent, Content: n.content, Builds: n.builds, Rebuild: n.rebuild, Upkeep: n.upkeep, Vault: n.vault,
 		Deployer: n.deployer, Restorer: restorer, Nodes: nodes, Images: change.Images{Content: n.content}, Snapshots: snapshots, Collector: collector, Recoverer: recoverer,
 		Observer: n.observer, Members: n.observer.Members, Alerts: n.alerts, Backups: n.backups, BackupTasks: n.backupTasks, Drills: n.drills,
-		Certificates: n.certificates, Steering: n.steering, AllowRoot: n.cfg.Allowed.Root, CheckImages: n.cfg.CheckImages,
+		Certificates: n.certificates, Steering: n.steering, Allowed: n.allowed, AnnouncePermissions: n.announcePermissions, CheckImages: n.cfg.CheckImages,
 		Events: n.events, Audit: n.audit, Emit: n.emit, Record: n.record, Barred: n.trust.Barred, GrantLease: n.leader.GrantLease})
 }
 
@@ -105,7 +105,7 @@ func (n *Node) newUsageMeter() *usage.Meter {
 }
 
 func (n *Node) newAlerter() *alerts.Alerter {
-	return alerts.New(alerts.Config{Node: n.id.ID, File: filepath.Join(n.cfg.Dir, "outage.json"), AllowRoot: n.cfg.Allowed.Root, Log: n.log,
+	return alerts.New(alerts.Config{Node: n.id.ID, File: filepath.Join(n.cfg.Dir, "outage.json"), Allowed: n.allowed, Log: n.log,
 		Replica: n.cluster.Replica, Known: n.cluster.State, Propose: n.cluster.Propose, Keys: n.upkeep.ManagersKeys, ObserveCluster: n.observer.ObserveCluster,
 		Emit: n.emit, Emitted: func() []api.Event {
 			events, _ := n.events.Tail(math.MaxInt)
@@ -147,7 +147,7 @@ func (n *Node) newReachabilityWatch() *visitors.Watch {
 }
 
 func (n *Node) newCertificates() *certificates.Manager {
-	return certificates.New(certificates.Config{Node: n.id.ID, File: filepath.Join(n.cfg.Dir, "certificates.json"), AllowRoot: n.cfg.Allowed.Root,
+	return certificates.New(certificates.Config{Node: n.id.ID, File: filepath.Join(n.cfg.Dir, "certificates.json"), Allowed: n.allowed,
 		Log: n.log, Emit: n.emit, Replica: n.cluster.Replica, Known: n.cluster.State, Propose: n.cluster.Propose, Keys: n.upkeep.ManagersKeys,
 		Dial:    new(net.Dialer).DialContext,
 		Publish: n.network.SetCertificates,
@@ -162,7 +162,7 @@ func (n *Node) newCertificates() *certificates.Manager {
 }
 
 func (n *Node) newSteering() *steering.Manager {
-	return steering.New(steering.Config{Node: n.id.ID, AllowRoot: n.cfg.Allowed.Root, Log: n.log, Emit: n.emit,
+	return steering.New(steering.Config{Node: n.id.ID, Allowed: n.allowed, Log: n.log, Emit: n.emit,
 		Changes: n.cluster.Replica.Watch, Known: n.cluster.State, Read: n.cluster.Read, Propose: n.cluster.Propose, Secret: n.decryptSecretAsManager,
 		HasLeader: func() bool { return n.fsm.Leader() != "" }, Answers: visitors.AnswersNow,
 		Knocks: func() serving.Findings { return n.visitors.Visits().Doors }, Knocked: n.visitors.Knocked(),

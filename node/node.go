@@ -27,6 +27,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -45,6 +46,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/net/network"
 	"github.com/isonomia-mesh/isonomia/node/net/relay"
 	"github.com/isonomia-mesh/isonomia/node/parsed"
+	"github.com/isonomia-mesh/isonomia/node/permissions"
 	"github.com/isonomia-mesh/isonomia/node/rebuild"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/node/security/access"
@@ -61,6 +63,7 @@ type Node struct {
 	cfg     Config
 	log     *slog.Logger
 	dir     paths
+	allowed rights.Source // cfg.Allowed, and what node allow has added
 	id      *mesh.Identity
 	address *nodeAddressWatcher
 	trust   *trust.Cluster
@@ -187,7 +190,7 @@ func (n *Node) openDir(context.Context) error {
 	if err := n.mayStart(); err != nil {
 		return err
 	}
-	n.journal = n.dir.journal()
+	n.journal, n.allowed = n.dir.journal(), permissions.Open(n.cfg.Dir, n.cfg.Allowed, n.log)
 	if n.events, err = events.Open(n.dir.events()); err != nil {
 		return err
 	}
@@ -394,7 +397,7 @@ func (n *Node) openAgent(context.Context) error {
 		return err
 	}
 	n.states = data.New(data.Config{Node: n.id.ID, Objects: n.store, Keys: n.vault, Fetch: n.content.FetchSnapshot, Send: n.sendObjects, MakeRoom: n.content.MakeRoom, Stages: n.dir.join("stage"), Log: n.log})
-	n.agent = agent.New(agent.Config{Dir: n.cfg.Dir, Packages: n.dir.packages(), Node: n.id.ID, Name: n.cfg.Name, Program: exe, Allowed: n.cfg.Allowed,
+	n.agent = agent.New(agent.Config{Dir: n.cfg.Dir, Packages: n.dir.packages(), Node: n.id.ID, Name: n.cfg.Name, Program: exe, Allowed: n.allowed,
 		Leader: n.fsm.Leader, SoleVoter: n.soleVoter, Sick: n.disk.Sick, ProposeAround: n.fsm.ProposeAround, NewerState: n.rebuild.Newer, Routes: n.network, Probe: n.mesh.Probe, MeshAddresses: n.mesh.Addresses,
 		Replica: journalBackedReplica{n.cluster.Replica, n.known}, Keeper: n.keeper, Chores: n.chores, States: n.states, Objects: n.store, Keys: n.vault, Peers: n.peers, Log: n.log,
 		FetchProcessImage: n.content.UnpackForProcess, EvictPackages: n.content.EvictPackages, PackageFiles: n.content.Files,

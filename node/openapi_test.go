@@ -268,6 +268,13 @@ func (n tour) snapshots() {
 	n.must(n.BeginImport(n.t.Context(), source))
 	compressor, _ := zstd.NewWriter(nil)
 	n.must(n.SendImport(n.t.Context(), source, 0, bytes.NewReader(compressor.EncodeAll(archive, nil))))
+	dir := n.t.TempDir()
+	testkit.Check(n.t, os.WriteFile(dir+"/file", archive, 0o600))
+	found, err := n.FindHostPaths(n.t.Context(), api.HostPathsRequest{Paths: []string{dir}})
+	n.must(found, err)
+	source.Source = found[0].Copies[0].Source
+	n.must(n.BeginImport(n.t.Context(), source))
+	n.must(n.PullImport(n.t.Context(), api.PullImportRequest{ImportRequest: source, Node: "n1", Path: dir}))
 	n.get("volumes")
 	n.ask("POST /v1/mounts", `{"service": "files"}`)
 	n.ask("POST /v1/signal", `{"services": [], "signal": "HUP"}`)
@@ -376,6 +383,7 @@ func (n tour) queries() {
 	n.get("version", "cluster", "members", "infrastructure", "systems?consistent=true", "status?traffic=true", "history?changes=true", "events?follow=false", "graph")
 	n.get("usage", "usage/history?service=web", "usage/history?node=n1", "usage/report", "discovery/nodes", "discovery/services", "profile?kind=goroutine")
 	n.ask("GET /metrics", "")
+	n.must(n.AnnouncePermissions(n.t.Context()))
 	for event, err := range n.Changes(n.t.Context()) {
 		n.must(event, err)
 		break

@@ -35,7 +35,7 @@ func TestNodeAdd_Long(t *testing.T) {
 	l.isonomia(3, "node add m1", "the SSH connection broke")
 	l.on("m1", "touch /run/go")
 
-	l.withPasswords("node add m1 edge=ann@m2 --role worker", "open sesame")
+	l.withPasswords("node add m1 edge=ann@m2 --role worker --allow-path /srv/media", "open sesame")
 	l.on("m1", "test ! -e /var/lib/isonomia/recovery.key")
 	if known, err := os.ReadFile(l.dir + "/.config/isonomia/login.json"); !strings.Contains(string(known), "10.20.0.2:7878") {
 		t.Errorf("the login has not learnt of m2: %s, %v", known, err)
@@ -52,6 +52,8 @@ func TestNodeAdd_Long(t *testing.T) {
 			t.Errorf("%s is a %s", n.Name, n.Role)
 		}
 	}
+	l.isonomia(0, "node allow edge --allow-host-network", "--allow-path /srv/media", "--allow-host-network")
+	l.isonomia(0, "node allow m1 edge --remove --allow-path /srv/media", "m1 allows no host paths", "edge allows:")
 	l.uninstalls()
 }
 

@@ -106,7 +106,7 @@ func (r DeviceRights) checkDeviceAllowed(d Device, named string) error {
 	case !d.isDiskOrMemory():
 		return nil
 	case !r.DisksAndMemory:
-		return fmt.Errorf("%s gives access to a disk or to memory, which this node does not allow (isonomia agent --allow-root)", d.From)
+		return fmt.Errorf("%s gives access to a disk or to memory, which this node does not allow (isonomia node allow --allow-root)", d.From)
 	case !rights.IsDiskOrMemory(named): // the deployment's plan neither warned of this device, nor required the right to deploy all systems
 		return fmt.Errorf("%s gives access to a disk or to memory; name the device by its usual path, such as one below /dev/disk or /dev/mapper", d.From)
 	}

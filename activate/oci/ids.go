@@ -41,6 +41,14 @@ func (m Mapping) Extents(first int) []syscall.SysProcIDMap {
 	}, func(e syscall.SysProcIDMap) bool { return e.Size == 0 })
 }
 
+// IDInRange returns the id inside a container for an id of the node, if that lies in the range of some container.
+func IDInRange(outside int) (inside int, ok bool) {
+	return outside % IDs, outside >= firstIDRangeBase && outside < firstIDRangeBase+idRangeCount*IDs
+}
+
+// UsualRange returns the first id of the range that a service gets unless another service has it.
+func UsualRange(service int) int { return firstIDRangeBase + service%idRangeCount*IDs }
+
 // Ranges gives each service with a running container a range of ids. The zero value is ready to use.
 type Ranges struct {
 	mu   sync.Mutex

@@ -26,3 +26,13 @@ func OwnerOfNewPath(in activate.Instance, m rights.Mount) (hostpath.Owner, error
 	heir := volumeOwner(files, m.At, main)
 	return hostpath.Owner{Mapped: hostpath.IDs{UID: int(heir.UID), GID: int(heir.GID)}, Unmapped: service}, err
 }
+
+// MainUser returns the ids, inside the container, of the user that starts an instance's program.
+func MainUser(in activate.Instance) (hostpath.IDs, error) {
+	c, err := ImageConfig(in.Package)
+	if err != nil {
+		return hostpath.IDs{}, err
+	}
+	main, _, err := containerUser(in, c)
+	return hostpath.IDs{UID: int(main.UID), GID: int(main.GID)}, err
+}

@@ -135,7 +135,7 @@ func (m *Module) spec(in activate.Instance) (keeper.Spec, error) {
 		return keeper.Spec{}, err
 	}
 	if id.user != nil && id.user.UID == 0 && !in.Spec.MayBeRoot {
-		return keeper.Spec{}, fmt.Errorf("run %q as root: this node lets no service run as root (to allow it, use isonomia agent --allow-root)", in.Service)
+		return keeper.Spec{}, fmt.Errorf("run %q as root: this node lets no service run as root (to allow it, use isonomia node allow --allow-root)", in.Service)
 	}
 	start := m.keeperID(in.ID, in.Attempt)
 	notify, access := m.keeper.NotifyPath(start), cmp.Or(in.Spec.Launch.Supervision.NotifyAccess, state.NotifyAuto)

@@ -47,7 +47,8 @@ func (v volume) dir() string {
 
 // prepareVolumes makes and fills the volumes that are new.
 func prepareVolumes(in activate.Instance, c image.Config, files *rootfs.FS, user *keeper.User) (err error) {
-	for _, v := range volumesOf(in, c) {
+	all := volumesOf(in, c)
+	for _, v := range all {
 		if err := v.stored.Check(); err != nil {
 			return err
 		}
@@ -60,7 +61,47 @@ func prepareVolumes(in activate.Instance, c image.Config, files *rootfs.FS, user
 			return fmt.Errorf("make the volume %s: %w", v.At, err)
 		}
 	}
+	for _, outer := range all {
+		for _, inner := range all {
+			if err := makeMountPoint(outer, inner); err != nil {
+				return fmt.Errorf("make the mount point %s: %w", inner.At, err)
+			}
+		}
+	}
 	return nil
+}
+
+// makeMountPoint creates the place of inner in outer, if both have been host paths and outer is read-only. On the node, the outer path had that entry.
+func makeMountPoint(outer, inner volume) error {
+	rest, isInside := strings.CutPrefix(inner.At, outer.At+"/")
+	if !isInside || !outer.ReadOnly || !volumes.IsFormerHostPath(outer.Shared) || !volumes.IsFormerHostPath(inner.Shared) {
+		return nil
+	}
+	root, err := os.OpenRoot(outer.dir())
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	at := path.Join(outer.Subpath, rest)
+	if _, err := root.Lstat(at); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	owner, err := statedir.OwnerAt(outer.dir())
+	if err != nil {
+		return err
+	}
+	if info, err := os.Lstat(filepath.Join(inner.dir(), inner.Subpath)); err != nil || info.IsDir() {
+		return makeDirsOwnedBy(root, at, owner)
+	}
+	if err := makeDirsOwnedBy(root, path.Dir(at), owner); err != nil {
+		return err
+	}
+	file, err := root.OpenFile(at, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	return file.Chown(owner.UID, owner.GID)
 }
 
 // makeVolume creates a service's own volume, filled with what the image has at the mount point. An existing directory stays as it is.
@@ -172,8 +213,12 @@ func makeVolumeSubpath(v volume, heir keeper.User) error {
 	if heir.UID != 0 && !v.ReadOnly {
 		owner = &statedir.Owner{UID: oci.DiskBase + int(heir.UID), GID: oci.DiskBase + int(heir.GID)}
 	}
+	return makeDirsOwnedBy(root, v.Subpath, owner)
+}
+
+func makeDirsOwnedBy(root *os.Root, dirs string, owner *statedir.Owner) (err error) {
 	dir := ""
-	for name := range strings.SplitSeq(v.Subpath, "/") {
+	for name := range strings.SplitSeq(dirs, "/") {
 		dir = path.Join(dir, name)
 		if err = root.Mkdir(dir, 0o755); err == nil {
 			err = root.Lchown(dir, owner.UID, owner.GID)

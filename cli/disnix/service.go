@@ -86,7 +86,7 @@ func (c *converter) convertService(s *service) convertedService {
 
 // keepDysnomiaModule converts a service to the type dysnomia, so that its original Dysnomia module keeps managing it.
 func (c *converter) keepDysnomiaModule(s *service) convertedService {
-	needs := "isonomia agent --allow-root"
+	needs := "isonomia node allow --allow-root"
 	if s.module != types.Wrapper {
 		needs += " and Dysnomia's module " + s.module + ". If the module passes the package to a server, that server cannot see the package's Nix closure at /nix/store"
 	}

@@ -68,7 +68,7 @@ func (i *installer) inspectMachine(ctx context.Context) (f provision.Facts, err 
 		StopsServices: i.cfg.StopServices || i.cfg.BackWithin == 0 || u["KillMode"] != "process",
 		Offered:       identifyProgram(ctx, i.Offered), Installed: identifyProgram(ctx, i.Installed), Running: identifyProgram(ctx, executableOfProcess(agent.PID))}
 	f.Maintains, f.PackageManager, f.LacksRuntime, f.KeepData = true, packageManager(), firstInstalledProgram("runc", "crun") == "", reasonToKeepDataDir(i.cfg.Dir)
-	f.OutdatedState = node.HasOutdatedState(i.cfg.Dir)
+	f.Allows, f.OutdatedState = true, node.HasOutdatedState(i.cfg.Dir)
 	if f.Offered.Version == "" {
 		return f, errors.New("the program to install does not report its version")
 	}

@@ -29,6 +29,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/locate"
 	"github.com/isonomia-mesh/isonomia/node/monitor/doctor"
+	"github.com/isonomia-mesh/isonomia/node/permissions"
 )
 
 const (
@@ -109,6 +110,10 @@ func (i *installer) handleRequest(ctx context.Context, req provision.Request) (r
 		err = installPackages(ctx, req.Packages)
 	case provision.OpUninstall:
 		err = i.uninstall(ctx, req.Steps)
+	case provision.OpAllow:
+		var after api.Permissions
+		after, reply.Warnings, err = permissions.Change(ctx, i.cfg.Dir, req.Permissions, req.Remove)
+		reply.Allowed = after.Allowed
 	case provision.OpInvite:
 		reply.Secret, err = i.inviteAdmin(ctx, req.Person)
 	case provision.OpReadKey:

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/monitor/doctor"
@@ -26,6 +27,8 @@ type AddOptions struct {
 
 	// CloseNodePorts sets close_node_ports on new nodes. If it is nil, each node follows its firewall.
 	CloseNodePorts *bool
+
+	Permissions []rights.Permission // what all machines are to allow services
 
 	Packages []string // packages of the Linux distribution to install on all machines
 	Runtime  bool     // install a container runtime on machines that have none
@@ -78,7 +81,7 @@ func (a *addNodesCommand) planSetupSteps(ctx context.Context) (err error) {
 			return e
 		}
 	}
-	if len(a.opts.Packages) > 0 || a.opts.Runtime {
+	if len(a.opts.Packages) > 0 || a.opts.Runtime || a.opts.Permissions != nil {
 		a.Targets = resolveNodeNames(a.Targets, a.cluster.members, a.known.Nodes)
 	}
 	if err := a.connectAndInspectMachines(ctx, true); err != nil {
@@ -99,6 +102,9 @@ func (a *addNodesCommand) planSetupSteps(ctx context.Context) (err error) {
 	}
 	for i, m := range a.machines {
 		m.steps, m.err = stepsToAddMachine(m, a.machines[:i], a.cluster)
+		if m.granted = a.opts.Permissions; m.err == nil && m.granted != nil && !m.facts.Allows {
+			m.err = installerTooOldError(m.facts)
+		}
 		if m.err == nil {
 			a.decideCloseNodePorts(m)
 		}
@@ -207,7 +213,7 @@ func (a *addNodesCommand) reportDoctorFindings(m *machine, findings []doctor.Fin
 func (a *addNodesCommand) setUpAllMachines(ctx context.Context) error {
 	if a.DryRun {
 		for _, m := range a.machines {
-			a.printProgressf(m, "planned: %s", describeSteps(m.stepsIncludingPackages()))
+			a.printProgressf(m, "planned: %s", describeSteps(m.allSteps()))
 		}
 		return nil
 	}
@@ -229,7 +235,11 @@ func (a *addNodesCommand) setUpAllMachines(ctx context.Context) error {
 					return err
 				}
 			}
-			return a.waitUntilNodeIsAlive(ctx, m)
+			if err := a.waitUntilNodeIsAlive(ctx, m); err != nil || m.granted == nil {
+				return err
+			}
+			a.printProgressf(m, "%s", StepAllow)
+			return a.changePermissions(m, m.granted, false)
 		})
 		if err = cmp.Or(err, a.saveKnownMachines()); err != nil {
 			return err
@@ -255,7 +265,7 @@ func (a *addNodesCommand) addNewManagersToLogin(ctx context.Context) {
 }
 
 func (a *addNodesCommand) setUpMachine(ctx context.Context, m *machine) (err error) {
-	if m.steps == nil && m.packages != nil {
+	if m.steps == nil && len(m.allSteps()) > 0 {
 		return nil
 	}
 	if a.printProgressf(m, "%s", describeSteps(m.steps)); m.steps == nil {

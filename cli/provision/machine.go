@@ -13,6 +13,8 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 	"github.com/isonomia-mesh/isonomia/internal/text/words"
+	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 //go:embed survey.sh
@@ -62,7 +64,9 @@ type machine struct {
 	survey   basicMachineInfo
 	facts    Facts
 	steps    []Step
-	packages []string // the distribution packages to install
+	packages []string            // the distribution packages to install
+	granted  []rights.Permission // the permissions to grant
+	allowed  []api.Permission    // what the node allows afterwards; nil if it was not asked
 	done     bool
 	warnings []string
 	err      error

@@ -82,11 +82,16 @@ func (a *addNodesCommand) checkContainerRuntime(m *machine) error {
 	return err
 }
 
-func (m *machine) stepsIncludingPackages() []Step {
-	if m.packages == nil {
-		return append([]Step{}, m.steps...)
+// allSteps returns the machine's steps, with those that are requests of their own.
+func (m *machine) allSteps() []Step {
+	steps := []Step{}
+	if m.packages != nil {
+		steps = append(steps, StepPackages)
 	}
-	return append([]Step{StepPackages}, m.steps...)
+	if steps = append(steps, m.steps...); m.granted != nil {
+		steps = append(steps, StepAllow)
+	}
+	return steps
 }
 
 // resolveNodeNames replaces each target that is a node's name with the ssh destination and options remembered for that node.

@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/monitor/doctor"
 )
@@ -35,6 +36,7 @@ const (
 	OpRemoveKey Op = "remove_key" // delete the recovery key
 	OpPackages  Op = "packages"   // install Packages
 	OpUninstall Op = "uninstall"  // remove the node; uses Steps
+	OpAllow     Op = "allow"      // change and list what the node allows; uses Permissions and Remove
 )
 
 // Step is one change that the installer makes to a machine.
@@ -54,6 +56,9 @@ const (
 
 // StepPackages installs distribution packages. It runs before all other steps, in a separate request, and is never undone.
 const StepPackages Step = "packages"
+
+// StepAllow grants permissions. It runs after all other steps, in a separate request.
+const StepAllow Step = "allow"
 
 // The steps of an uninstallation, in order. The cluster performs StepLeave, and the installer performs the others.
 const (
@@ -82,6 +87,9 @@ type Request struct {
 	Token    string   `json:"token,omitempty"`
 	Person   string   `json:"person,omitempty"`
 	Packages []string `json:"packages,omitempty"` // packages of the Linux distribution
+
+	Permissions []rights.Permission `json:"permissions,omitempty"`
+	Remove      bool                `json:"remove,omitempty"` // take the permissions back
 }
 
 // Settings are sent with the first request, and apply to all requests on the connection.
@@ -101,6 +109,8 @@ type Reply struct {
 	Findings []doctor.Finding `json:"findings,omitempty"`
 	Silent   []string         `json:"silent,omitempty"` // peers that did not answer OpPing
 	Secret   string           `json:"secret,omitempty"` // the token for OpInvite, or the recovery key (if any) for OpReadKey
+	Allowed  []api.Permission `json:"allowed,omitzero"` // for OpAllow
+	Warnings []string         `json:"warnings,omitempty"`
 }
 
 // Facts describe the node on a machine, or the node that an installation would create there.
@@ -120,7 +130,8 @@ type Facts struct {
 	ByHand        bool `json:"by_hand"`        // the running agent was not started by the systemd unit
 	StopsServices bool `json:"stops_services"` // restarting the agent would stop or move the node's services
 
-	// Installers of earlier releases leave Maintains, PackageManager, LacksRuntime, KeepData and PortsUnset empty.
+	// Installers of earlier releases leave Allows, Maintains, PackageManager, LacksRuntime, KeepData and PortsUnset empty.
+	Allows         bool   `json:"allows"`          // the installer supports OpAllow
 	Maintains      bool   `json:"maintains"`       // the installer supports OpPackages and OpUninstall
 	PackageManager string `json:"package_manager"` // apt-get or dnf; empty if the machine has neither
 	LacksRuntime   bool   `json:"lacks_runtime"`   // the machine has no container runtime

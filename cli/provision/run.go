@@ -41,15 +41,16 @@ type Report struct {
 
 // MachineReport is the part of a Report that concerns one machine.
 type MachineReport struct {
-	Destination string     `json:"destination"`
-	Node        string     `json:"node,omitempty"`
-	Address     string     `json:"address,omitempty"`
-	Version     string     `json:"version,omitempty"`  // the version of the running agent
-	Steps       []Step     `json:"steps"`              // the steps that the machine needed
-	Packages    []string   `json:"packages,omitempty"` // the packages for StepPackages
-	Done        bool       `json:"done"`
-	Warnings    []string   `json:"warnings,omitempty"`
-	Error       *api.Error `json:"error,omitempty"`
+	Destination string           `json:"destination"`
+	Node        string           `json:"node,omitempty"`
+	Address     string           `json:"address,omitempty"`
+	Version     string           `json:"version,omitempty"`  // the version of the running agent
+	Steps       []Step           `json:"steps"`              // the steps that the machine needed
+	Packages    []string         `json:"packages,omitempty"` // the packages for StepPackages
+	Allowed     []api.Permission `json:"allowed,omitzero"`   // what the node allows, if the command set or listed that
+	Done        bool             `json:"done"`
+	Warnings    []string         `json:"warnings,omitempty"`
+	Error       *api.Error       `json:"error,omitempty"`
 }
 
 const (
@@ -169,7 +170,7 @@ func (r *commandRun) closeAndBuildReport(ctx context.Context, err error) (Report
 			closing.Go(m.shell.close)
 		}
 		line := MachineReport{Destination: m.Destination, Node: m.facts.Name, Address: m.facts.Address, Version: m.facts.Running.Version,
-			Steps: m.stepsIncludingPackages(), Packages: m.packages, Done: m.done, Warnings: m.warnings}
+			Steps: m.allSteps(), Packages: m.packages, Allowed: m.allowed, Done: m.done, Warnings: m.warnings}
 		if m.err != nil {
 			line.Error = Explain(m.err)
 		}

@@ -29,6 +29,8 @@ type Compose struct {
 	Excluded []string // services taken out
 	// Needed are those of Excluded on which no remaining service may depend. Containers keep running without the others.
 	Needed []string
+	// IsProject says that the model was translated from a Compose file, so that hints can name that file's keys.
+	IsProject bool
 	// Adapt composes for the remaining nodes, with no operator to ask. A service that fits nowhere waits, and is no error.
 	Adapt bool
 	// Returns bring the data of services back to snapshots.

@@ -81,11 +81,11 @@ func (c *composer) checkUpstreams(in config.Ingress) {
 			switch _, address := serving.Outward(c.in.State, n, networks, p); {
 			case serving.MayNameLogin(p, address):
 				c.fail(in.Range, fmt.Sprintf("ingress %s checks logins at %s, but that name matches either no service or several services in the networks of this system", in.Name(), address),
-					fmt.Sprintf("Deploy the login service first, and join its network. If two services have the same name, write SERVICE.SYSTEM.internal. For a server outside the cluster, start the agents with --allow-upstream %s.", address))
+					"Deploy the login service first, and join its network. If two services have the same name, write SERVICE.SYSTEM.internal. For a server outside the cluster, run:\n  "+c.commandToAllowUpstream(in.Ingress, address))
 				return
 			case address != "":
 				c.fail(in.Range, fmt.Sprintf("node %s does not allow ingress %s to forward requests to %s", n.Name, in.Name(), address),
-					fmt.Sprintf("Start the agent of each node that serves the ingress with --allow-upstream %s, or list other nodes in the ingress.", address))
+					"List other nodes in the ingress, or run:\n  "+c.commandToAllowUpstream(in.Ingress, address))
 				return
 			}
 		}

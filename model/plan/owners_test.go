@@ -410,7 +410,7 @@ func TestRunningServiceGainsNoForbiddenMount(t *testing.T) {
 		t.Errorf("the service does not keep the mount that it has: %+v", p.Changes)
 	}
 	for _, text := range []string{containerWith("", `mounts = ["/srv/media:/m", "/etc:/e"]`), programWith("", `user = "root"`), programWith("", `capabilities = ["NET_RAW"]`)} {
-		if _, diags := c.Compose(text); !strings.Contains(diags.Text(modeltest.Source(text), 1000, false), "isonomia agent --allow-") {
+		if _, diags := c.Compose(text); !strings.Contains(diags.Text(modeltest.Source(text), 1000, false), "isonomia node allow n1 --allow-") {
 			t.Errorf("%v:\n%s", diags, text)
 		}
 	}

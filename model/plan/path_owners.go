@@ -75,7 +75,7 @@ func (c *composer) resolveHostPaths(s *config.Service, r *state.InstanceSpec) {
 		}
 		if why := rights.Announced(c.in.State.Nodes.At(r.Node).Attributes).Refusal(rights.Of(r.Spec)); why != "" && len(owners) > 0 {
 			// Placement lets a service keep its current rights on a node, but the node would refuse to restart the service.
-			c.fail(s.Range, fmt.Sprintf("service %q is on %s, which %s", s.Name, c.in.State.NodeName(r.Node), why), "Start the agent of that node with the flag shown.")
+			c.fail(s.Range, fmt.Sprintf("service %q is on %s, which %s", s.Name, c.in.State.NodeName(r.Node), why), "To allow that, run:\n  "+c.commandToAllow(*r))
 			return
 		}
 		use := diff.PathUse{Mount: m, Instance: *r}

@@ -501,6 +501,17 @@ func (c *composer) refusal(s *config.Service, id string) string {
 
 // mismatch returns why a node does not suit a service even while it is up; "" if it does.
 func (c *composer) mismatch(s *config.Service, id string) string {
+	if why := c.mismatchOfNode(s, id); why != "" {
+		return why
+	}
+	if why := c.whyNotAllowed(s, id); why != "" {
+		return why
+	}
+	return c.mismatchOfNeeds(s, id)
+}
+
+// mismatchOfNode returns why a node cannot run such a service at all, or why the model excludes the node.
+func (c *composer) mismatchOfNode(s *config.Service, id string) string {
 	n := c.in.State.Nodes.At(id)
 	switch {
 	case !n.Accepts(c.in.System):
@@ -523,12 +534,11 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 		}
 		return "the node is not allowed to store the data of a database server that is pinned to other nodes"
 	}
-	if asked, some := asks(s); some {
-		asked.Owners = c.pathsWithNodeUserIDs(s, id)
-		if why := c.in.deniedRights(s, asked, id); why != "" {
-			return "the node " + why
-		}
-	}
+	return ""
+}
+
+// mismatchOfNeeds returns why a node lacks the data, the software or the attributes that a service needs.
+func (c *composer) mismatchOfNeeds(s *config.Service, id string) string {
 	if why := cmp.Or(c.in.whyConversionExcludesNode(s, id), c.whyHostPathExcludesNode(s, id), c.whyPublishedIPExcludesNode(s, id), lacksWhatItNeeds(c, s, id), c.whyNodeCannotRunPrimary(s, id), c.whyNodeCannotStoreMirror(s, id)); why != "" {
 		return why
 	}
@@ -813,7 +823,7 @@ func (c *composer) short(s *config.Service, missing, fitting int, obstacles stri
 	if pins, _ := c.declaredPinnedNodes(s); len(pins) > 0 {
 		hint = fmt.Sprintf("The service is pinned to %s. %s", strings.Join(pins, ", "), hint)
 	}
-	d := config.Problem(s.Range, why, hint)
+	d := config.Problem(s.Range, why, c.permissionHint(s, missing)+hint)
 	if obstacles != "" {
 		d.Detail = obstacles + "."
 	}

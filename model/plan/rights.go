@@ -47,8 +47,14 @@ func checkRights(c *composer, s *config.Service, r state.InstanceSpec) {
 	checkSQLRights(c, s, r)
 	if why := c.in.deniedRights(s, rights.Of(r.Spec), r.Node); why != "" {
 		c.fail(s.Range, fmt.Sprintf("the settings of service %q need a permission that node %s does not grant: the node %s", s.Name, c.in.State.NodeName(r.Node), why),
-			"Change the settings, start that node's agent with the flag shown, or pin the service to nodes that grant the permission.")
+			"Change the settings, pin the service to nodes that grant the permission, or run:\n  "+c.commandToAllow(r))
 	}
+}
+
+// commandToAllow returns the command that makes an instance's node allow all that the instance asks for.
+func (c *composer) commandToAllow(r state.InstanceSpec) string {
+	n := c.in.State.Nodes.At(r.Node)
+	return rights.Command(n.Name, rights.Announced(n.Attributes).Missing(rights.Of(r.Spec))...)
 }
 
 // lacksSystemd reports whether a service needs systemd, and a node runs none for it.

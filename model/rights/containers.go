@@ -1,7 +1,6 @@
 package rights
 
 import (
-	"fmt"
 	"path"
 	"regexp"
 	"slices"
@@ -97,33 +96,4 @@ func (l Allowed) encodeContainerPermissions() (items []string) {
 		items = append(items, privilegedPermission)
 	}
 	return items
-}
-
-func (l Allowed) checkDevices() error {
-	for _, name := range l.Devices {
-		if !IsDevicePath(name) || strings.ContainsAny(name, ",*") {
-			return fmt.Errorf("--allow-device: %q must be the exact path of a device below /dev, such as /dev/ttyUSB0, or of a directory of devices, such as /dev/dri", name)
-		}
-	}
-	return nil
-}
-
-// reasonToRefuseContainer returns why the node refuses the requested container permissions, or "". Allowing root does not grant these permissions.
-func (l Allowed) reasonToRefuseContainer(a Asked) string {
-	for _, name := range a.Devices {
-		isAllowed := IsWithin(name, l.Devices...)
-		switch {
-		case IsDiskOrMemory(name) && !(isAllowed && l.Root):
-			return fmt.Sprintf("does not allow containers the device %[1]s, which gives access to a disk or to memory (isonomia agent --allow-device %[1]s --allow-root)", name)
-		case !isAllowed:
-			return fmt.Sprintf("does not allow containers the device %[1]s (isonomia agent --allow-device %[1]s)", name)
-		}
-	}
-	if a.HostNetwork && !l.HostNetwork {
-		return "does not allow containers to use its own network (isonomia agent --allow-host-network)"
-	}
-	if a.Privileged && !l.Privileged {
-		return "does not allow privileged containers, or containers without a seccomp filter (isonomia agent --allow-privileged)"
-	}
-	return ""
 }

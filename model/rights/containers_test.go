@@ -1,7 +1,6 @@
 package rights
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -32,10 +31,7 @@ func TestWhatANodeAllowsContainers(t *testing.T) {
 		attributes := map[string]string{}
 		c.allowed.Announce(attributes)
 		for _, allowed := range []Allowed{c.allowed, Announced(attributes)} {
-			got := allowed.Refusal(Of(state.Spec{Launch: state.Launch{Container: c.container}}))
-			if (got == "") != (c.flag == "") || !strings.Contains(got, c.flag) {
-				t.Errorf("%+v on %+v: %q, want %q", c.container, allowed, got, c.flag)
-			}
+			checkRefusal(t, allowed, Of(state.Spec{Launch: state.Launch{Container: c.container}}), c.flag)
 		}
 	}
 	if old := Announced(nil); old.HostNetwork || old.Privileged || len(old.Devices) > 0 {

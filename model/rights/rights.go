@@ -6,7 +6,6 @@ package rights
 
 import (
 	"cmp"
-	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -110,6 +109,13 @@ func (a Asked) Without(has Asked) Asked {
 	return a
 }
 
+// And returns what two services ask for together, without their links.
+func (a Asked) And(b Asked) Asked {
+	return Asked{Root: a.Root || b.Root, HostNetwork: a.HostNetwork || b.HostNetwork, Privileged: a.Privileged || b.Privileged,
+		Capabilities: slices.Concat(a.Capabilities, b.Capabilities), Mounts: slices.Concat(a.Mounts, b.Mounts),
+		Owners: slices.Concat(a.Owners, b.Owners), Devices: slices.Concat(a.Devices, b.Devices)}
+}
+
 func without[T comparable](all, except []T) []T {
 	return slices.DeleteFunc(slices.Clone(all), func(v T) bool { return slices.Contains(except, v) })
 }
@@ -147,31 +153,6 @@ type Allowed struct {
 
 // LinkDirs are the places that the Filesystem Hierarchy Standard has for added programs and for served files. Every node allows links below them.
 var LinkDirs = []string{"/opt", "/srv", "/var/www"}
-
-// Check returns an error if a capability, a path, an upstream or a device is invalid.
-func (l Allowed) Check() error {
-	for _, c := range l.Capabilities {
-		if _, ok := Capability(c); !ok {
-			return fmt.Errorf("--allow-capability: there is no capability %q; see man 7 capabilities", c)
-		}
-	}
-	for _, p := range l.Paths {
-		if !path.IsAbs(p) || strings.Contains(p, ",") {
-			return fmt.Errorf("--allow-path: %q must begin with a slash, and contain no comma", p)
-		}
-	}
-	for _, p := range l.Owners {
-		if !path.IsAbs(p) || strings.Contains(p, ",") {
-			return fmt.Errorf("--allow-owners: %q must begin with a slash, and contain no comma", p)
-		}
-	}
-	for _, text := range l.Upstreams {
-		if _, ok := parseUpstreamPattern(text); !ok {
-			return fmt.Errorf("--allow-upstream: %q is not a host name, address or network; examples are nas.lan:5001, 192.168.1.7 and 192.168.1.0/24", text)
-		}
-	}
-	return l.checkDevices()
-}
 
 // ownersPrefix marks Allowed.Owners in the attribute.
 const ownersPrefix = "owners:"
@@ -213,37 +194,6 @@ func Announced(attributes map[string]string) Allowed {
 		}
 	}
 	return l
-}
-
-// Refusal says what the node does not allow, with the flag that would allow it; "" if it allows all that is asked.
-// The text follows the node's name in a sentence.
-func (l Allowed) Refusal(a Asked) string {
-	if why := l.reasonToRefuseContainer(a); why != "" || l.Root {
-		return why
-	}
-	if a.Root {
-		return "does not allow services to run as root (isonomia agent --allow-root)"
-	}
-	for _, c := range a.Capabilities {
-		if !slices.ContainsFunc(l.Capabilities, func(written string) bool { name, _ := Capability(written); return name == c }) {
-			return fmt.Sprintf("does not allow services the capability %[1]s (isonomia agent --allow-capability %[1]s)", c)
-		}
-	}
-	for _, dir := range a.Owners {
-		if !isMountAllowed(l.Owners, dir) {
-			return fmt.Sprintf("does not allow containers to use the machine's user ids in %[1]s (isonomia agent --allow-owners %[1]s)", dir)
-		}
-	}
-	const noPath = "does not allow services to mount the path %[1]s (isonomia agent --allow-path %[1]s)"
-	for _, m := range a.Mounts {
-		if !isMountAllowed(l.Paths, m.From) && !isMountAllowed(l.Owners, m.From) {
-			return fmt.Sprintf(noPath, m.From)
-		}
-	}
-	if a.Link != "" && !IsWithin(a.Link, l.Paths...) && !IsWithin(path.Dir(path.Clean(a.Link)), LinkDirs...) {
-		return fmt.Sprintf(noPath, path.Clean(a.Link))
-	}
-	return ""
 }
 
 // IsWithin reports whether a path is one of the directories, or in one.

@@ -38,13 +38,20 @@ func TestRefusal(t *testing.T) {
 		{state.Spec{Launch: state.Launch{Mounts: "/srv/a:/a"}}, "--allow-path /srv/a"},
 	} {
 		for _, allowed := range []Allowed{own, Announced(attributes)} {
-			if got := allowed.Refusal(Of(c.spec)); (got == "") != (c.flag == "") || !strings.Contains(got, c.flag) {
-				t.Errorf("%+v: %q, want %q", c.spec, got, c.flag)
-			}
+			checkRefusal(t, allowed, Of(c.spec), c.flag)
 		}
 		if got := (Allowed{Root: true}).Refusal(Of(c.spec)); got != "" {
 			t.Errorf("a node that allows root %s", got)
 		}
+	}
+}
+
+// checkRefusal expects a refusal whose command has the flag and ends the refusal, or none if the flag is "".
+func checkRefusal(t *testing.T, allowed Allowed, asked Asked, flag string) {
+	t.Helper()
+	why, missing := allowed.Refusal(asked), allowed.Missing(asked)
+	if command := Command("n1", missing...); (why == "") != (flag == "") || !strings.Contains(command, flag) || allowed.With(missing...).Refusal(asked) != "" {
+		t.Errorf("%+v on %+v: %q (%s), want %q", asked, allowed, why, command, flag)
 	}
 }
 

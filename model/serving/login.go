@@ -82,11 +82,12 @@ func WhyForbidden(s *state.State, n state.Node, system string, in state.Ingress)
 		if len(p.Upstreams()) == 0 {
 			continue
 		}
-		switch _, address := Outward(s, n, NetworksOf(s, system), p); {
+		_, address := Outward(s, n, NetworksOf(s, system), p)
+		switch allow := rights.Command(n.Name, rights.Permission{Kind: rights.KindUpstream, Value: address}); {
 		case MayNameLogin(p, address):
-			return "the system's networks have either no login service or several with the name " + address + "; for a server outside the cluster, the node's agent needs --allow-upstream " + address
+			return "the system's networks have either no login service or several with the name " + address + "; for a server outside the cluster, run " + allow
 		case address != "":
-			return "the node's agent needs --allow-upstream " + address
+			return "the node does not allow that server; run " + allow
 		}
 	}
 	return ""

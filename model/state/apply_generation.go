@@ -198,7 +198,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 			}
 		}
 	}
-	excludeAbandonedHostPaths(t.s, b.System)
+	excludeAbandonedHostPaths(t.s, b.System, intent.Source.Labels)
 	for p := range t.s.refsUnder(b.System + "/") {
 		if p.Obsolete && (p.SaveFailed || p.Phase.Gone()) { // the others would be stored as they are
 			r := *p

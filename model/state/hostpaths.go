@@ -37,14 +37,17 @@ func (t *tx) followHostPath(r InstanceSpec) {
 }
 
 // excludeAbandonedHostPaths keeps an undeployed host path out of backups if containers go on writing to it. It was then either excluded on purpose,
-// or has become part of another host path.
-func excludeAbandonedHostPaths(s *State, system string) {
+// or has become part of another host path. The same holds once a volume has taken its place, which the labels of the new deployment tell.
+func excludeAbandonedHostPaths(s *State, system string, labels map[string]string) {
 	for key, p := range s.Policies.Prefix(system + "/") {
 		if !p.Former || p.HostPath == "" || p.NotOffsite {
 			continue
 		}
 		for r := range s.SystemRefs(system) {
 			p.NotOffsite = p.NotOffsite || !r.Obsolete && r.Spec.Launch.WritesHostPath(p.HostPath)
+		}
+		for _, label := range labels {
+			p.NotOffsite = p.NotOffsite || strings.HasPrefix("volume "+p.HostPath+"/", label+"/")
 		}
 		s.Policies = s.Policies.Set(key, p)
 	}

@@ -21,6 +21,9 @@ const (
 	VolumeDeployed Standing = "deployed"
 )
 
+// HasData reports whether the cluster has data of the volume that a successful deployment has used.
+func (s Standing) HasData() bool { return s == VolumeDeployed || s == VolumeKept }
+
 // ComingImport is a placeholder for the snapshot id of imported data that is not uploaded yet. State.Apply rejects it.
 const ComingImport = "coming"
 

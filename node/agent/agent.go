@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/activate/image/hostpath"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
@@ -86,7 +87,7 @@ type Config struct {
 	Name     string // and its name
 	Program  string // the path of this program, for the keeper
 	// Allowed lists the extra rights that services may get on this node.
-	Allowed rights.Allowed
+	Allowed rights.Source
 	Secrets Secrets
 	Replica Replica
 	Keeper  *keeper.Client
@@ -213,7 +214,7 @@ func newOn(h host, cfg Config) *Agent {
 	a.lease.needs, a.lease.began = make(chan struct{}, 1), time.Now()
 	a.Replication, a.archives = a.newReplication(), a.newWALArchiver()
 	all.replication = a.Replication
-	all.hostPaths = newPathCreator(cfg)
+	all.hostPaths = &hostpath.Creator{Record: hostpath.RecordIn(cfg.Dir)}
 	all.oneOffs.programs = process.NewOneOffs(cfg.Keeper, cfg.Log)
 	all.wake = a.wake
 	all.scratch = verify.NewScratch(dir.scratch(), cfg.Log)

@@ -45,7 +45,7 @@ func (a *Agent) awaitSharedNetworkContainer(ctx context.Context, _ *state.State,
 // production may be using the others.
 func (i *instances) setAllowedDevices(s *activate.Spec) {
 	if i.cfg.Node != inside.NodeID {
-		s.AllowedDevices = i.cfg.Allowed.Devices
+		s.AllowedDevices = i.cfg.Allowed.Now().Devices
 		return
 	}
 	var kept []string

@@ -18,7 +18,7 @@ import (
 
 // hostPathRights returns what snapshots and restores may do in r's host path. stateDir has the record of its disks.
 func (i *instances) hostPathRights(r state.InstanceSpec, stateDir string) data.HostPath {
-	allowed, path := i.cfg.Allowed, r.Spec.HostPath
+	allowed, path := i.cfg.Allowed.Now(), r.Spec.HostPath
 	overlaps := func(dir string) bool {
 		return hostpath.ResolvesInto(path, []string{dir}) || hostpath.ResolvesInto(dir, []string{path})
 	}
@@ -27,7 +27,7 @@ func (i *instances) hostPathRights(r state.InstanceSpec, stateDir string) data.H
 		asRoot = asRoot || user.System == r.System && slices.ContainsFunc(rights.NodeOwners(user.Spec.Launch), overlaps)
 	}
 	return data.HostPath{Unprivileged: !asRoot, CreateDir: func(dir string) error {
-		return i.hostPaths.Recreate(dir, hostpath.Identity(stateDir))
+		return hostpath.Recreate(dir, hostpath.Identity(stateDir), allowed)
 	}}
 }
 

@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -14,16 +13,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-func newPathCreator(cfg Config) *hostpath.Creator {
-	asRoot := cfg.Allowed.Owners
-	if cfg.Allowed.Root {
-		asRoot = []string{"/"}
-	}
-	return &hostpath.Creator{Record: filepath.Join(cfg.Dir, "mounted-paths"), Allowed: slices.Concat(cfg.Allowed.Paths, asRoot), AsRoot: asRoot}
+// CheckNewPath returns an error if this node would refuse to create a missing host path for a new mount.
+func (a *Agent) CheckNewPath(path string) error {
+	return a.instances.hostPaths.Check(path, a.cfg.Allowed.Now())
 }
 
-// CheckNewPath returns an error if this node would refuse to create a missing host path for a new mount.
-func (a *Agent) CheckNewPath(path string) error { return a.instances.hostPaths.Check(path) }
+// MainUser returns the ids, inside the container, of the user that starts the program of an instance that has run on this node.
+func (a *Agent) MainUser(s *state.State, r state.InstanceSpec) (hostpath.IDs, error) {
+	return process.MainUser(a.instances.of(s, r, 0))
+}
 
 // createHostPaths creates the missing directories of new mounts, and records that they are in use.
 func (i *instances) createHostPaths(_ context.Context, s *state.State, r state.Instance) error {
@@ -35,7 +33,7 @@ func (i *instances) createHostPaths(_ context.Context, s *state.State, r state.I
 		if err != nil {
 			return err
 		}
-		if err := i.hostPaths.Create(m.From, owner); err != nil {
+		if err := i.hostPaths.Create(m.From, owner, i.cfg.Allowed.Now()); err != nil {
 			return fmt.Errorf("%w; mount the disk that contains the path, or create the directory yourself", err)
 		}
 	}
@@ -84,14 +82,14 @@ func (i *instances) recordMountedPaths(s *state.State) {
 
 // checkStandardSymlinkMounts refuses a mount that is allowed only under an alias, such as /lib for /usr/lib, if on this machine the two are different
 // directories.
-func checkStandardSymlinkMounts(allowed rights.Allowed, asked rights.Asked) error {
+func checkStandardSymlinkMounts(node string, allowed rights.Allowed, asked rights.Asked) error {
 	for _, m := range asked.Mounts {
-		dirs, flag := slices.Concat(allowed.Paths, allowed.Owners), "--allow-path"
+		dirs, kind := slices.Concat(allowed.Paths, allowed.Owners), rights.KindPath
 		if slices.Contains(asked.Owners, m.From) {
-			dirs, flag = allowed.Owners, "--allow-owners"
+			dirs, kind = allowed.Owners, rights.KindOwners
 		}
 		if !allowed.Root && !m.Within(dirs...) && !hostpath.ResolvesInto(m.From, dirs) {
-			return fmt.Errorf("this node does not allow services to mount the path %[1]s (isonomia agent %[2]s %[1]s)", m.From, flag)
+			return fmt.Errorf("this node does not allow services to mount the path %s (%s)", m.From, rights.Command(node, rights.Permission{Kind: kind, Value: m.From}))
 		}
 	}
 	return nil

@@ -103,7 +103,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 		StateDir: i.dir.serviceDataDir(r), RunDir: i.dir.run(r.Key), LogDir: LogDir(i.cfg.Dir, r.System),
 		Spec: activate.Spec{Command: r.Spec.Command, Env: r.Spec.Env, Files: r.Spec.Files, Dir: r.Spec.Dir, User: r.Spec.User, UID: r.Spec.UID, GID: r.Spec.UID,
 			Host: r.Spec.Host, Ports: r.Spec.Ports, Sockets: r.Spec.Sockets, Grace: r.Spec.Grace, StartDeadline: r.Spec.StartWait, Launch: r.Spec.Launch,
-			Groups: groups(s, r), Floating: r.Spec.Floating, Needs: r.Needs, MayBeRoot: i.cfg.Allowed.Root, LinkDirs: linkDirs(i.cfg.Allowed)},
+			Groups: groups(s, r), Floating: r.Spec.Floating, Needs: r.Needs, MayBeRoot: i.cfg.Allowed.Now().Root, LinkDirs: linkDirs(i.cfg.Allowed.Now())},
 		Settings: r.Spec.Settings, ConfinedSQL: plan.ConfinedSQL(s, r)}
 	if !types.Runs(r.Spec.Type) && !plan.IsFirstEdition(r) { // only databases read it; clients in the first edition were told none
 		in.Credential = s.Credential(r.System, r.Service)
@@ -184,7 +184,7 @@ func (i *instances) forgotten(inst string) activate.Instance {
 	if m := i.modules.of(typ); m != nil {
 		in = m.forgotten(inst)
 	}
-	in.SecretsDir, in.Spec.LinkDirs, in.KeepsOpen = i.secretsDir(inst), linkDirs(i.cfg.Allowed), in.Carried
+	in.SecretsDir, in.Spec.LinkDirs, in.KeepsOpen = i.secretsDir(inst), linkDirs(i.cfg.Allowed.Now()), in.Carried
 	return in
 }
 

@@ -3,7 +3,6 @@ package agent
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"os"
@@ -28,7 +27,7 @@ func (i *instances) checkRights(_ context.Context, s *state.State, r state.Insta
 	if len(r.Spec.Settings) > 0 { // secrets and places of packages are filled in only here
 		r.Spec.Settings = i.of(s, r.InstanceSpec, r.Claim).Settings
 	}
-	asked, allowed := rights.Of(r.Spec), i.cfg.Allowed
+	asked, allowed := rights.Of(r.Spec), i.cfg.Allowed.Now()
 	if filepath.IsAbs(asked.Link) { // a package that is shown in an allowed place may have links that lead out of it
 		dir, name := filepath.Split(filepath.Clean(asked.Link))
 		asked.Link = filepath.Join(statedir.RealPath(dir), name)
@@ -39,13 +38,13 @@ func (i *instances) checkRights(_ context.Context, s *state.State, r state.Insta
 			}
 		}
 	}
-	return cmp.Or(refusal(allowed, asked), checkStandardSymlinkMounts(allowed, asked), checkID(allowed, r.Spec.UID), checkAccounts(allowed, r.Spec))
+	return cmp.Or(refusal(i.cfg.Name, allowed, asked), checkStandardSymlinkMounts(i.cfg.Name, allowed, asked), checkID(allowed, r.Spec.UID), checkAccounts(allowed, r.Spec))
 }
 
 // checkModule refuses to have a module work as root, by the settings of an instance, where this node does not allow that. An instance that never
 // started is stopped and saved, too.
 func (i *instances) checkModule(in activate.Instance) error {
-	return refusal(i.cfg.Allowed, rights.Asked{Root: rights.Of(state.Spec{Type: in.Type, Settings: in.Settings}).Root})
+	return refusal(i.cfg.Name, i.cfg.Allowed.Now(), rights.Asked{Root: rights.Of(state.Spec{Type: in.Type, Settings: in.Settings}).Root})
 }
 
 // checkAccounts refuses users that are as good as root: the agent's group may use its socket. The name root has rules of its own.
@@ -55,7 +54,7 @@ func checkAccounts(allowed rights.Allowed, s state.Spec) error {
 			continue
 		}
 		if u, err := user.Lookup(name); err == nil && (u.Uid == "0" || u.Gid == "0" || u.Gid == strconv.Itoa(os.Getegid())) {
-			return fmt.Errorf("user %s has the same user id or group as this node's agent: choose another user (or run isonomia agent --allow-root)", name)
+			return fmt.Errorf("user %s has the same user id or group as this node's agent: choose another user (or run isonomia node allow --allow-root on this node)", name)
 		}
 	}
 	return nil
@@ -73,7 +72,7 @@ func checkID(allowed rights.Allowed, id int) error {
 	if whose == "" && id >= firstFreeID && id != parked.UID && id != handoff.UID && id != os.Getegid() {
 		return nil
 	}
-	return fmt.Errorf("the service's user id %d belongs to %s on this node: choose another range of user ids in the model's 'ids \"uids\"' block (or run isonomia agent --allow-root)", id, cmp.Or(whose, "the system"))
+	return fmt.Errorf("the service's user id %d belongs to %s on this node: choose another range of user ids in the model's 'ids \"uids\"' block (or run isonomia node allow --allow-root on this node)", id, cmp.Or(whose, "the system"))
 }
 
 // fileVersion differs after a file was written to or replaced.
@@ -124,9 +123,9 @@ func holderOfID(id int) string {
 	return ""
 }
 
-func refusal(allowed rights.Allowed, asked rights.Asked) error {
+func refusal(node string, allowed rights.Allowed, asked rights.Asked) error {
 	if why := allowed.Refusal(asked); why != "" {
-		return errors.New("this node " + why)
+		return fmt.Errorf("this node %s (%s)", why, rights.Command(node, allowed.Missing(asked)...))
 	}
 	return nil
 }

@@ -147,7 +147,7 @@ func (i *instances) serverVersion(ctx context.Context, in activate.Instance) (st
 	if !ok {
 		return "", nil
 	}
-	if err := cmp.Or(i.checkModule(in), checkAccounts(i.cfg.Allowed, state.Spec{Settings: in.Settings})); err != nil {
+	if err := cmp.Or(i.checkModule(in), checkAccounts(i.cfg.Allowed.Now(), state.Spec{Settings: in.Settings})); err != nil {
 		return "", err
 	}
 	ctx, cancel := context.WithTimeout(ctx, serverVersionTimeout)

@@ -11,7 +11,7 @@ import (
 // Shell returns the program for looking at an instance's data: the module's own client, or else a shell. withCommand says that the caller
 // names another program. That never runs as root, unless the node allows root.
 func Shell(a *Agent, r state.Instance, withCommand bool) (runner.Command, error) {
-	return shellAs(a, r, withCommand, a.cfg.Allowed.Root)
+	return shellAs(a, r, withCommand, a.cfg.Allowed.Now().Root)
 }
 
 // UnprivilegedShell is like Shell on a node that does not allow root.

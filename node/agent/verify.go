@@ -29,7 +29,7 @@ func (a *Agent) newVerifier() *verify.Verifier {
 		Emit: c.emit, Record: a.Catalogue.recordVerification, EachManaged: a.eachManaged, ScratchTarget: i.scratchTarget, Redact: redact,
 		Secrets: func(s *state.State, r state.InstanceSpec) (map[string][]byte, error) { return c.Secrets.Open(s, r) },
 		CheckRights: func(spec state.Spec) error {
-			return cmp.Or(refusal(c.Allowed, rights.Of(spec)), checkAccounts(c.Allowed, spec))
+			return cmp.Or(refusal(c.Name, c.Allowed.Now(), rights.Of(spec)), checkAccounts(c.Allowed.Now(), spec))
 		},
 		Module: func(typ string) (activate.Module, error) {
 			m, err := i.modules.get(typ)
@@ -66,7 +66,7 @@ func (i *instances) scratchTarget(ctx context.Context, s *state.State, r state.I
 
 // newDrillAgent creates the agent that works inside a drill's sandbox. Its loops never run.
 func newDrillAgent(n inside.Node) inside.Agent {
-	a := New(Config{Dir: n.Dir, Packages: n.Packages, Node: inside.NodeID, Allowed: n.Allowed, Keeper: n.Keeper, Secrets: n.Secrets, States: n.States,
+	a := New(Config{Dir: n.Dir, Packages: n.Packages, Node: inside.NodeID, Allowed: func() rights.Allowed { return n.Allowed }, Keeper: n.Keeper, Secrets: n.Secrets, States: n.States,
 		Replica: fixedReplica{state: n.State}, Log: slog.New(slog.DiscardHandler), Emit: func(api.Event) {}})
 	i := a.instances
 	return inside.Agent{

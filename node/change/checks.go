@@ -35,6 +35,9 @@ func (n *Deployer) checkPlan(ctx context.Context, s *state.State, req api.PlanRe
 	if err := n.checkNoSiteReopened(ctx, s, u); err != nil {
 		return err
 	}
+	if err := checkHostPathsBecomingVolumes(s, req, p); err != nil {
+		return err
+	}
 	if err := n.checkHostPaths(ctx, s, req, p); err != nil {
 		return err
 	}

@@ -107,12 +107,13 @@ type Deployment struct {
 	// UpdatesProject is true if the change replaced the Compose project stored in the cluster with a different one.
 	UpdatesProject bool
 
-	prepared  *preparation
-	only      []string      // the services that a deploy is about; empty means all
-	last      api.Status    // the last that Watch saw
-	gcRequest api.GCRequest // the request that deletes the undeployed services' data
-	deletion  *api.Sequence // the undeploy and data deletion requests; nil until they are sent
-	output    logCursor     // how much of a job's output has been passed on
+	prepared         *preparation
+	only             []string      // the services that a deploy is about; empty means all
+	last             api.Status    // the last that Watch saw
+	gcRequest        api.GCRequest // the request that deletes the undeployed services' data
+	deletion         *api.Sequence // the undeploy and data deletion requests; nil until they are sent
+	stoppedForImport []string      // the services that Submit has stopped to copy their host paths
+	output           logCursor     // how much of a job's output has been passed on
 }
 
 // Close releases the connection that a change with DeleteState holds. The change itself continues in the cluster.
@@ -155,6 +156,7 @@ func (c *Client) Submit(ctx context.Context, ch *Change) (*Deployment, error) {
 	}
 	if err != nil {
 		d.Close()
+		c.startStoppedForImport(ctx, ch.Request.System, d)
 		return nil, err
 	}
 	d.System, d.only = cmp.Or(d.System, ch.Request.System), ch.Request.Only
@@ -258,6 +260,16 @@ func (c *Client) planAndSend(ctx context.Context, plans *planApprover, d *Deploy
 		return err
 	}
 	ch := plans.change
+	if p := ch.prepared; p != nil && len(p.deferredImports) > 0 {
+		plans.place.giveWay(ctx) // stopping the services is a change of its own
+		if err := p.importWhileStopped(ctx, ch, d); err != nil {
+			return err
+		}
+		plans.isNextApproved = true
+		if d.Plan, err = plans.nextApprovedPlan(ctx); err != nil {
+			return err
+		}
+	}
 	d.UpdatesProject = plans.updatesProject
 	if d.Plan.Settled != nil && !d.UpdatesProject {
 		d.DeployReply = *d.Plan.Settled

@@ -52,12 +52,14 @@ func (p *preparation) loadProject(ctx context.Context, opts compose.Options) (*M
 	if err := p.checkSystemHasOwnVariables(ctx, system, opts); err != nil {
 		return nil, err
 	}
-	p.project.Nodes = last.Nodes
+	p.hostPaths = p.newHostPathFinder(ctx, system)
+	p.project.Nodes, p.project.HostPaths = last.Nodes, p.hostPaths
 	if p.project.Prebuilt, err = p.builtImages(ctx, system); err != nil {
 		return nil, err
 	}
 	p.configureProject(p.project)
-	return modelOfProject(ctx, p.project, p.LoadOptions)
+	m, err := modelOfProject(ctx, p.project, p.LoadOptions)
+	return m, cmp.Or(err, p.hostPaths.err)
 }
 
 // preferProjectErrors returns the local Compose project's own errors if it has any, and otherwise err, which came from the cluster.

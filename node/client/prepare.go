@@ -79,6 +79,9 @@ type preparation struct {
 	pulled  *undeployedPulls  // nil if there are none
 
 	packaged map[string]bool // the new volumes that get a project directory from its package, instead of by an import
+
+	hostPaths       *hostPathFinder // nil for an HCL model
+	deferredImports []volumeImport  // those that wait until the plan is approved
 }
 
 func (c *Client) newPreparation(dir string, opts DeployOptions) *preparation {

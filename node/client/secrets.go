@@ -135,6 +135,8 @@ func isCoveredByApproval(approved *api.Plan, plan api.Plan) bool {
 
 // planApprover plans one change, possibly several times, and gets approval for each plan.
 type planApprover struct {
+	isNextApproved bool // the next plan differs from the approved one only in that its imports have arrived
+
 	*Client
 	change *Change
 	place  *queuePlace
@@ -171,9 +173,10 @@ func (a *planApprover) nextApprovedPlan(ctx context.Context) (api.Plan, error) {
 	if a.withSecrets != nil && len(unset) > 0 {
 		return plan, &api.Error{Code: api.CodeConflict, Message: "somebody else has just set the secret " + unset[0], Hint: "See isonomia secret history " + unset[0] + "."}
 	}
-	if len(unset) > 0 || !plan.Empty && plan.Settled == nil && !isCoveredByApproval(a.withSecrets, plan) {
+	if !a.isNextApproved && (len(unset) > 0 || !plan.Empty && plan.Settled == nil && !isCoveredByApproval(a.withSecrets, plan)) {
 		err = a.change.approve(ctx, plan)
 	}
+	a.isNextApproved = false
 	if err != nil || len(unset) == 0 {
 		return plan, err
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/isonomia-mesh/isonomia/activate/image/intake"
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/internal/text/words"
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -19,7 +20,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
-	"github.com/isonomia-mesh/isonomia/node/client/intake"
 )
 
 const dockerVolumePrefix = "docker:"
@@ -56,6 +56,11 @@ type volumeImport struct {
 	isGiven     bool // --import names the volume
 	standing    timelines.Standing
 	wasImported bool // the volume is deployed, and its data began with an import
+
+	// The remaining fields are for a volume that takes the place of a host path.
+	onNode      *api.HostPathCopy // the files, if they come from a node
+	writers     []string          // the deployed services that write to the host path
+	needsChoice bool              // the files may not be the project's present data, so the user must ask for them
 }
 
 func (v volumeImport) fromDockerVolume(ctx context.Context, name string) volumeImport {
@@ -65,6 +70,7 @@ func (v volumeImport) fromDockerVolume(ctx context.Context, name string) volumeI
 
 // importVolumeData uploads local data for the volumes that have none yet, and adds it to the request. A dry run only inspects the data.
 func (p *preparation) importVolumeData(ctx context.Context, m *config.Model) error {
+	p.deferredImports = nil
 	all, err := p.chooseVolumeImports(ctx, m)
 	if p.change.Request.Imports = nil; err != nil || len(all) == 0 {
 		return err
@@ -85,6 +91,9 @@ func (p *preparation) importVolumeData(ctx context.Context, m *config.Model) err
 			}
 			p.showNotef("%s gets %s: %s.", words.OneLine(name), words.OneLine(source), units.Bytes(v.survey.Bytes))
 		}
+		if len(v.writers) > 0 {
+			p.change.Notes = append(p.change.Notes, fmt.Sprintf("to copy %s, the command first stops %s. The old files stay where they are", v.Shown, strings.Join(v.writers, ", ")))
+		}
 		if !p.packaged[v.service] {
 			p.change.Request.Imports[v.service] = timelines.ComingImport
 		}
@@ -94,6 +103,10 @@ func (p *preparation) importVolumeData(ctx context.Context, m *config.Model) err
 	}
 	for _, v := range all {
 		if p.packaged[v.service] {
+			continue
+		}
+		if v.onNode != nil || len(v.writers) > 0 {
+			p.deferredImports = append(p.deferredImports, v)
 			continue
 		}
 		if p.change.Request.Imports[v.service], err = p.uploadVolumeImport(ctx, v); err != nil {
@@ -116,7 +129,7 @@ func (p *preparation) chooseVolumeImports(ctx context.Context, m *config.Model) 
 	if err != nil {
 		return nil, err
 	}
-	p.change.Notes = append(p.change.Notes, choice.notes...)
+	p.change.Notes = slices.Concat(p.change.Notes, choice.notes, p.hostPaths.notesOnEmptyVolumes())
 	if err := p.settleUndecidedData(&choice); err != nil {
 		return nil, err
 	}
@@ -136,6 +149,9 @@ func (p *preparation) findLocalData(ctx context.Context, m *config.Model) (found
 		return found, err
 	}
 	project := cmp.Or(p.model.Compose, &compose.Model{})
+	if err := checkAllUsersSwitch(m, project); err != nil {
+		return found, err
+	}
 	anonymous := sync.OnceValue(func() map[compose.MountPoint]string { return p.project.DockerAnonymousVolumes(ctx) })
 	for _, at := range project.NewAnonymousVolumes() {
 		if anonymous()[at] != "" {
@@ -153,8 +169,15 @@ func (p *preparation) findLocalData(ctx context.Context, m *config.Model) (found
 	for _, name := range names {
 		v := volumeImport{Data: project.Data[name], service: name, holder: m.VolumeHolder(name), isGiven: given[name] != "",
 			standing: timelines.Standing(has.Standings[name]), wasImported: slices.Contains(has.Imported, name)}
-		if hasData := v.standing == timelines.VolumeDeployed || v.standing == timelines.VolumeKept; !hasData || v.isGiven || p.FromDocker {
+		switch isOutdated := v.standing == timelines.VolumeKept && v.HostPath.WasMounted; {
+		case v.standing.HasData() && !isOutdated && !v.isGiven && !p.FromDocker:
+		case v.HostPath.Path == "" || strings.HasPrefix(given[name], dockerVolumePrefix) || v.standing == timelines.VolumeDeployed:
 			found.volumes = append(found.volumes, v.locateLocalData(ctx, given[name], anonymous))
+		default:
+			if v, err = p.locateHostPathData(v, given[name]); err != nil {
+				return found, err
+			}
+			found.volumes = append(found.volumes, v)
 		}
 	}
 	return found, nil
@@ -215,10 +238,20 @@ func (p *preparation) settleUndecidedData(choice *importChoice) error {
 }
 
 func (p *preparation) inspectVolumeImport(ctx context.Context, v *volumeImport) (err error) {
+	if v.onNode != nil {
+		return v.takeSurveyOfNode()
+	}
 	if users := compose.DockerUsers(ctx, cmp.Or(v.Docker, v.Dir)); len(users) > 0 {
 		return fmt.Errorf("%w: Docker runs %s", intake.ErrInUse, strings.Join(users, ", "))
 	}
 	source := intake.Source{Path: v.Dir, ForUser: v.ForUser}
+	if v.HostPath.IsFile {
+		file, err := filepath.EvalSymlinks(v.Dir)
+		if err != nil {
+			return err
+		}
+		source.Path, source.Only, source.As = filepath.Dir(file), filepath.Base(file), filepath.Base(v.HostPath.Path)
+	}
 	if v.Source != nil {
 		files, err := v.Source()
 		if source.Skip = files.Skip; err != nil {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"strings"
@@ -31,7 +32,7 @@ func chooseImports(found localData, fromDocker bool) (importChoice, error) {
 	hasNamedVolume := false // Docker has one of the project's own volumes, so the project's name and the machine are right
 	for _, v := range found.volumes {
 		isOwn := v.Docker != "" && !v.External
-		hasNamedVolume = hasNamedVolume || (isOwn || v.isGiven) && v.Dir != ""
+		hasNamedVolume = hasNamedVolume || (isOwn || v.isGiven || v.HostPath.Path != "") && v.Dir != ""
 		switch {
 		case v.standing == timelines.VolumeDeployed && (v.isGiven || isOwn && v.Dir != "" && !v.wasImported):
 			inUse = append(inUse, v.service)
@@ -44,7 +45,7 @@ func chooseImports(found localData, fromDocker bool) (importChoice, error) {
 			absent = append(absent, v.Docker)
 			out.notes = append(out.notes, fmt.Sprintf("%s gets no data: %s is not on this machine", v.service, v.Shown))
 		case v.Dir == "":
-		case v.isGiven || fromDocker || !isOwn:
+		case v.isGiven || fromDocker || !isOwn && !v.needsChoice:
 			out.chosen = append(out.chosen, v)
 		default:
 			out.offered = append(out.offered, v)
@@ -73,8 +74,11 @@ func alreadyDeployedError(volumes []string) error {
 // describeUndecided returns which of Docker's data would not be imported, and what the user can do.
 func (c importChoice) describeUndecided() (situation, choices string) {
 	var places []string
+	situation = "Docker has data of this project on this machine, in "
 	for _, v := range c.offered {
-		places = append(places, v.Docker)
+		if places = append(places, cmp.Or(v.Docker, v.Shown)); v.needsChoice {
+			situation = "there may be data of this project in "
+		}
 	}
 	for _, at := range c.anonymous {
 		places = append(places, "the anonymous volume "+at.String())
@@ -83,6 +87,6 @@ func (c importChoice) describeUndecided() (situation, choices string) {
 	if len(c.anonymous) > 0 {
 		toImport = "mount a named volume in place of each anonymous one, and use --from-docker"
 	}
-	return "Docker has data of this project on this machine, in " + strings.Join(places, ", "),
+	return situation + strings.Join(places, ", "),
 		"to start with a copy of that data, " + toImport + "; to start without it, add --start-empty"
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,7 +27,7 @@ const (
 func (p *preparation) uploadVolumeImport(ctx context.Context, v volumeImport) (string, error) {
 	var read atomic.Int64
 	defer poll.Report(ctx, p.showNote, func(context.Context) string {
-		return fmt.Sprintf("%s: %s of %s", v.service, units.Bytes(read.Load()), units.Bytes(max(read.Load(), v.survey.Bytes)))
+		return fmt.Sprintf("%s: %s of %s", cmp.Or(p.change.Request.Labels[v.service], v.service), units.Bytes(read.Load()), units.Bytes(max(read.Load(), v.survey.Bytes)))
 	})()
 	req := api.ImportRequest{System: p.change.Request.System, Service: v.holder.Name, Server: v.holder.Replicates(), Source: v.survey.Fingerprint, Room: v.survey.Room}
 	for tries, furthest := 1, int64(0); ; tries++ {
@@ -35,9 +36,13 @@ func (p *preparation) uploadVolumeImport(ctx context.Context, v volumeImport) (s
 			tries, furthest = 1, at.Received
 			p.showNote("Resuming the upload after the " + units.Bytes(at.Received) + " that the node has already received.")
 		}
-		if err == nil && at.Snapshot == "" {
+		switch read.Store(at.Received); {
+		case err != nil || at.Snapshot != "":
+		case v.onNode != nil:
+			at, err = p.pullRestOfVolumeImport(ctx, req, v, &read)
+		default:
 			read.Store(0)
-			at, err = p.uploadRestOfVolumeImport(ctx, req, v, &skipPrefixWriter{from: at.Received, read: &read})
+			at, err = p.uploadRestOfVolumeImport(ctx, req, v, at.Received, &read)
 		}
 		if interrupted := api.CodeOf(err) == api.CodeUnreachable || api.CodeOf(err) == api.CodeStale; !interrupted || tries == maxImportAttempts {
 			return at.Snapshot, err
@@ -46,40 +51,25 @@ func (p *preparation) uploadVolumeImport(ctx context.Context, v volumeImport) (s
 	}
 }
 
-func (p *preparation) uploadRestOfVolumeImport(ctx context.Context, req api.ImportRequest, v volumeImport, tail *skipPrefixWriter) (api.Import, error) {
+func (p *preparation) uploadRestOfVolumeImport(ctx context.Context, req api.ImportRequest, v volumeImport, offset int64, read *atomic.Int64) (api.Import, error) {
 	body, w := io.Pipe()
 	compressed, err := zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
 	if err != nil {
 		return api.Import{}, err
 	}
-	tail.to = compressed
 	written := make(chan error, 1)
 	go func() {
-		err := v.survey.WriteTar(ctx, tail)
+		err := v.survey.WriteTarFrom(ctx, compressed, offset, read)
 		if err == nil {
 			err = compressed.Close()
 		}
 		w.CloseWithError(err)
 		written <- err
 	}()
-	at, err := p.API.SendImport(ctx, req, tail.from, body)
+	at, err := p.API.SendImport(ctx, req, offset, body)
 	body.Close()
 	if ofSource := <-written; ofSource != nil && !errors.Is(ofSource, io.ErrClosedPipe) {
 		return api.Import{}, ofSource
 	}
 	return at, err
-}
-
-// skipPrefixWriter discards the first from bytes of an archive, which the node already has, and writes the rest.
-type skipPrefixWriter struct {
-	to   io.Writer
-	from int64
-	read *atomic.Int64
-}
-
-func (t *skipPrefixWriter) Write(b []byte) (int, error) {
-	known := min(max(t.from-t.read.Load(), 0), int64(len(b)))
-	t.read.Add(int64(len(b)))
-	_, err := t.to.Write(b[known:])
-	return len(b), err
 }

@@ -33,7 +33,9 @@ func (c *Client) Watch(ctx context.Context, d *Deployment) (api.WatchEvent, erro
 	if len(d.Services) > 0 {
 		return w.last, w.serviceChangeError()
 	}
-	return w.last, w.outcomeError()
+	err := w.outcomeError()
+	c.finishImport(ctx, d, err)
+	return w.last, err
 }
 
 type deploymentWatcher struct {

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -18,6 +19,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
+
+// In returns the journal of the node that has this data directory.
+func In(dataDir string) File { return File(filepath.Join(dataDir, "journal.state")) }
 
 const (
 	quiet = time.Second      // without a change before State is written, so that a deployment is a few writes

@@ -71,6 +71,8 @@ func (n *Server) peerHandlers() []rpc.Handler {
 			rpc.Serve(rpc.Promise, n.handlePromise),
 			rpc.Serve(replication.Call, withCaller(n.cfg.Agent.Replication.Answer)),
 			rpc.Serve(build.CallLacks, build.Lacks),
+			rpc.Serve(callSurveyHostPath, n.hostPathReader().Survey),
+			rpc.ServeStream(callReadHostPath, n.serveHostPath),
 			rpc.Serve(callAccounts, readMachineAccounts),
 			rpc.Serve(gc.CallComponents, n.cfg.Agent.Garbage.Components),
 

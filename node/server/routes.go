@@ -401,6 +401,14 @@ func (n *Server) snapshotRoutes() []route.Route {
 			route.Query[uint64]("offset", "The position in the archive at which the request body starts.")},
 		Body: route.Raw("a tar archive, compressed with zstd", "application/zstd"), Answer: route.JSON[api.Import](),
 	}, {
+		Pattern: "POST /v1/volumes/host-paths", Right: access.Deploy, Handler: handle(asked(n.findHostPaths)),
+		ID: "findHostPaths", Summary: "Find the nodes that have files at host paths which are to become volumes",
+		Body: route.JSON[api.HostPathsRequest]("paths"), Answer: route.JSON[[]api.HostPathData](),
+	}, {
+		Pattern: "POST /v1/volumes/import/pull", Right: access.Deploy, Handler: handle(asked(n.pullImport)),
+		ID: "pullImport", Summary: "Fetch the remaining data of an import from a host path of a node",
+		Body: route.JSON[api.PullImportRequest]("service", "source", "node", "path"), Answer: route.JSON[api.Import](),
+	}, {
 		Pattern: "POST /v1/snapshots/copy/plan", Right: access.Deploy, Handler: handle(asked(n.cfg.Restorer.PreviewCopySnapshot)),
 		ID: "planCopySnapshot", Summary: "Show the warnings for a restore of data from another system",
 		Details: "This request does not check that the snapshot exists.",
@@ -685,6 +693,12 @@ func (n *Server) clusterRoutes() []route.Route {
 		Pattern: "GET /v1/version", Right: access.Look, OfNoSystem: true, Handler: handle(n.getVersion),
 		ID: "getVersion", Summary: "Show the version of this node",
 		Answer: route.JSON[api.Version](),
+	}, {
+		Pattern: "POST /v1/permissions/announce", Right: access.Look, OfNoSystem: true,
+		Handler: handle(func(r *http.Request) (any, error) { return n.cfg.AnnouncePermissions(r.Context()), nil }),
+		ID:      "announcePermissions", Summary: "Make this node tell the cluster what it allows services",
+		Details: "No request changes what a node allows. `isonomia node allow` does that on the node, and then sends this request.",
+		Answer:  route.JSON[api.Permissions](),
 	}, {
 		Pattern: "GET /v1/openapi.json", Right: access.Look, OfNoSystem: true, Handler: getOpenAPI,
 		ID: "getOpenAPI", Summary: "Describe this API",

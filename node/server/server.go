@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -75,7 +76,8 @@ type Config struct {
 	Barred       func(node string) error // returns an error for a node that was removed
 	GrantLease   func(ctx context.Context, node string, epoch uint64) error
 
-	AllowRoot bool // optional: the command of a receiver may run as root
+	Allowed             rights.Source // optional
+	AnnouncePermissions func(context.Context) api.Permissions
 
 	CheckImages ImageChecker // optional
 }
@@ -95,7 +97,7 @@ type Server struct {
 // New returns a Server that answers nothing before Serve.
 func New(cfg Config) *Server {
 	return &Server{cfg: cfg, cluster: cfg.Cluster, door: vaultDoor{cfg.Cluster, cfg.Vault},
-		sessions: &sessions{cluster: cfg.Cluster, agent: cfg.Agent, allowRoot: cfg.AllowRoot, emit: cfg.Emit},
+		sessions: &sessions{cluster: cfg.Cluster, agent: cfg.Agent, allowed: cfg.Allowed, emit: cfg.Emit},
 		imports:  &imports{cluster: cfg.Cluster, store: cfg.Store, states: cfg.States, agent: cfg.Agent},
 		streams:  &streams{dir: cfg.Dir, log: cfg.Log, cluster: cfg.Cluster, events: cfg.Events, audit: cfg.Audit}}
 }

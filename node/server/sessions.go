@@ -27,10 +27,10 @@ type sessionCall = rpc.Call[[]byte, rpc.Stream]
 
 // sessions answers the requests that connect a user to an instance.
 type sessions struct {
-	cluster   *cluster.Client
-	agent     *agent.Agent
-	allowRoot bool // see Config.AllowRoot
-	emit      func(api.Event)
+	cluster *cluster.Client
+	agent   *agent.Agent
+	allowed rights.Source
+	emit    func(api.Event)
 }
 
 // upgradeHandler adapts a session handler to HTTP. The handler may return an error only before it has upgraded the connection.
@@ -64,7 +64,7 @@ func (n *sessions) isCallerLimitedToSomeSystems(r *http.Request) bool {
 // maySessionRunAsRoot reports whether a session may act as the node's root, or as another of its accounts. That gives access to all
 // systems, so a limited caller may do it only in a service that has such access anyway.
 func (n *sessions) maySessionRunAsRoot(r *http.Request, inst state.Instance) bool {
-	return n.allowRoot && (!n.isCallerLimitedToSomeSystems(r) || rights.Of(inst.Spec).Root)
+	return n.allowed.Now().Root && (!n.isCallerLimitedToSomeSystems(r) || rights.Of(inst.Spec).Root)
 }
 
 // forwardSession forwards a session to the instance's node. A session that another node has forwarded is refused, to avoid loops.

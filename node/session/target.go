@@ -74,7 +74,7 @@ func (t Target) applyUserAndEnv(b process.Beside) (_ process.Beside, err error) 
 	}
 	if errors.Is(err, process.ErrMachineUser) {
 		err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused to act as %q: %v", t.User, err),
-			Hint: `Leave out --user, or give an image isolation = "container". Otherwise the node's agent must run as root with --allow-root, and you must be allowed to deploy all systems.`}
+			Hint: `Leave out --user, or give an image isolation = "container". Otherwise the node's agent must run as root, the node must allow root (isonomia node allow NODE --allow-root), and you must be allowed to deploy all systems.`}
 	}
 	return b, err
 }

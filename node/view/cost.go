@@ -130,7 +130,7 @@ func describeRemedy(r plan.Remedy, isCompose bool) (message, paste string) {
 	case plan.RemedyRevive:
 		return "Failover needs a quorum, so bring back the voters that are down:", "isonomia members"
 	case plan.RemedyVolume:
-		return "Better: give " + services + " a volume in place of the node's path.", ""
+		return "Better: give " + services + " a volume in place of the node's path" + either(", for example with x-isonomia.volumes_below.", "."), ""
 	case plan.RemedyManage:
 		return "Better: remove " + either("managed: false", "managed = false") + " for " + services + ".", ""
 	case plan.RemedyPlace:

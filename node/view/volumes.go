@@ -23,7 +23,7 @@ func AddVolumes(status *api.Status, s *state.State) {
 	}
 	names := state.VolumeNamesOf(s, status.System)
 	for _, service := range state.SortedKeys(state.ExistingVolumes(s, status.System)) {
-		if key, isVolume := strings.CutPrefix(status.Labels[service], label.Volume("")); isVolume && !volumes.IsAnonymousName(service) {
+		if key, isVolume := strings.CutPrefix(status.Labels[service], label.Volume("")); isVolume && !volumes.IsAnonymousName(service) && !volumes.IsFormerHostPath(service) {
 			status.Volumes = append(status.Volumes, api.NamedVolume{Key: key, Service: service, DockerName: names[service].Name,
 				UsedBy: slices.Compact(slices.Sorted(slices.Values(users[service])))})
 		}

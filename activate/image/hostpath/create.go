@@ -27,14 +27,14 @@ type Owner struct{ Mapped, Unmapped IDs }
 // Creator creates missing host directories for bind mounts. It never creates a path that was mounted on this node before (it records those on disk):
 // that path had data, so its disk is probably not mounted.
 type Creator struct {
-	Record  string   // the file that lists the previously mounted paths, one per line
-	Allowed []string // the directories below which paths may be created
-	// AsRoot lists the directories of Allowed in which containers may act as the host's root user, so that no privilege check is needed there.
-	AsRoot []string
+	Record string // the file that lists the previously mounted paths, one per line
 
 	mu      sync.Mutex
 	mounted map[string]bool // the paths in the file Record, or nil until it is read; guarded by mu
 }
+
+// RecordIn returns the Record of the node that has this data directory.
+func RecordIn(dataDir string) string { return filepath.Join(dataDir, "mounted-paths") }
 
 func (c *Creator) loadMountedPaths() error {
 	if c.mounted != nil {
@@ -74,8 +74,8 @@ func (c *Creator) NoteMounted(paths ...string) error {
 }
 
 // Check returns why Create would refuse to create a missing host path, as a phrase that can follow "because".
-func (c *Creator) Check(path string) error {
-	parent, _, err := c.openDeepestExistingDir(path)
+func (c *Creator) Check(path string, allowed rights.Allowed) error {
+	parent, _, err := c.openDeepestExistingDir(path, allowed)
 	if err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (c *Creator) Check(path string) error {
 }
 
 // openDeepestExistingDir opens the deepest directory of a path that exists, and returns the names that are missing below it.
-func (c *Creator) openDeepestExistingDir(path string) (parent int, missing []string, err error) {
+func (c *Creator) openDeepestExistingDir(path string, allowed rights.Allowed) (parent int, missing []string, err error) {
 	dir := filepath.Clean(path)
 	for parent, err = Open(dir); errors.Is(err, unix.ENOENT) && dir != "/"; parent, err = Open(dir) {
 		missing = slices.Insert(missing, 0, filepath.Base(dir))
@@ -93,7 +93,7 @@ func (c *Creator) openDeepestExistingDir(path string) (parent int, missing []str
 		return -1, nil, fmt.Errorf("%s cannot be opened as a directory without symbolic links: %w", dir, err)
 	}
 	if len(missing) > 0 {
-		if err := c.checkMayCreate(path, filepath.Join(dir, missing[0])); err != nil {
+		if err := c.checkMayCreate(path, filepath.Join(dir, missing[0]), allowed); err != nil {
 			unix.Close(parent)
 			return -1, nil, err
 		}
@@ -102,11 +102,15 @@ func (c *Creator) openDeepestExistingDir(path string) (parent int, missing []str
 }
 
 // checkMayCreate returns an error if a missing path must not be created. top is its first missing directory.
-func (c *Creator) checkMayCreate(path, top string) error {
-	if !ResolvesInto(filepath.Dir(top), c.Allowed) {
+func (c *Creator) checkMayCreate(path, top string, allowed rights.Allowed) error {
+	asRoot := allowed.Owners // where containers may act as the host's root user, so that no check of privileges is needed
+	if allowed.Root {
+		asRoot = []string{"/"}
+	}
+	if !ResolvesInto(filepath.Dir(top), slices.Concat(allowed.Paths, asRoot)) {
 		return errors.New("the directory that the node allows does not exist either")
 	}
-	if !ResolvesInto(filepath.Dir(top), c.AsRoot) && couldEscalatePrivileges(path, top) {
+	if !ResolvesInto(filepath.Dir(top), asRoot) && couldEscalatePrivileges(path, top) {
 		return errors.New("the operating system or a user's programs may take their settings from that place")
 	}
 	c.mu.Lock()
@@ -136,8 +140,8 @@ func couldEscalatePrivileges(path, top string) bool {
 }
 
 // Create makes a directory unless it exists. Missing directories above it belong to root, as under Docker.
-func (c *Creator) Create(path string, owner Owner) error {
-	fd, missing, err := c.openDeepestExistingDir(path)
+func (c *Creator) Create(path string, owner Owner, allowed rights.Allowed) error {
+	fd, missing, err := c.openDeepestExistingDir(path, allowed)
 	if err != nil {
 		return fmt.Errorf("%s is not created because %w", path, err)
 	}
@@ -162,15 +166,13 @@ func (c *Creator) Create(path string, owner Owner) error {
 
 // Recreate creates a directory for a restore, although services have used it before. The caller has checked that the node allows the path, and
 // that its disks are mounted. If those disks are known, even the allowed directory itself may be missing.
-func (c *Creator) Recreate(path string, disks Identity) error {
-	unused := &Creator{Allowed: c.Allowed, AsRoot: c.AsRoot, mounted: map[string]bool{}}
+func Recreate(path string, disks Identity, allowed rights.Allowed) error {
+	unused := &Creator{mounted: map[string]bool{}}
 	if _, err := os.Lstat(disks.file()); err == nil {
-		if unused.Allowed = []string{"/"}; ResolvesInto(path, c.AsRoot) {
-			unused.AsRoot = unused.Allowed
-		}
+		allowed.Paths, allowed.Root = []string{"/"}, allowed.Root || ResolvesInto(path, allowed.Owners)
 	}
 	self := IDs{UID: os.Geteuid(), GID: os.Getegid()}
-	return unused.Create(path, Owner{self, self})
+	return unused.Create(path, Owner{self, self}, allowed)
 }
 
 // makeDirAt creates and opens a directory. isNew is false if a concurrently starting container created it first.

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 )
 
 func TestOnlyUsualSystemLinksAreResolved(t *testing.T) {
@@ -28,8 +29,9 @@ func TestOnlyNewPathsAreCreated(t *testing.T) {
 	t.Parallel()
 	root, outside := t.TempDir(), t.TempDir()
 	testkit.Check(t, cmp.Or(os.MkdirAll(root+"/apps/present", 0o755), os.Symlink(outside, root+"/apps/link"), os.WriteFile(root+"/apps/file", nil, 0o644)))
+	allowed := rights.Allowed{Owners: []string{root + "/apps", root + "/absent"}}
 	open := func() *Creator {
-		return &Creator{Record: root + "/record", Allowed: []string{root + "/apps", root + "/absent"}, AsRoot: []string{root}}
+		return &Creator{Record: root + "/record"}
 	}
 	testkit.Check(t, open().NoteMounted("/", root+"/apps/gone/data", root+"/apps/present"))
 	ids := IDs{os.Geteuid(), os.Getegid()}
@@ -42,7 +44,7 @@ func TestOnlyNewPathsAreCreated(t *testing.T) {
 		"apps/link/a": "symbolic links", "apps/file/a": "not a directory", "absent/a": "does not exist either", "elsewhere": "does not exist either",
 	} {
 		path = filepath.Join(root, path)
-		checked, created := open().Check(path), open().Create(path, Owner{ids, ids})
+		checked, created := open().Check(path, allowed), open().Create(path, Owner{ids, ids}, allowed)
 		var st syscall.Stat_t
 		missing := syscall.Stat(path, &st)
 		switch {
@@ -56,13 +58,13 @@ func TestOnlyNewPathsAreCreated(t *testing.T) {
 
 func TestNoSettingsOfTheMachineAreCreated(t *testing.T) {
 	t.Parallel()
-	c := &Creator{Record: t.TempDir() + "/record", Allowed: []string{"/"}}
+	c, allowed := &Creator{Record: t.TempDir() + "/record"}, rights.Allowed{Paths: []string{"/"}}
 	for _, path := range []string{"/etc/absent.service.d", "/lib/absent", "/var/absent/a", "/absent", "/tmp/absent/.config", "/tmp/absent/bin"} {
-		if err := c.Check(path); err == nil || !strings.Contains(err.Error(), "settings") {
+		if err := c.Check(path, allowed); err == nil || !strings.Contains(err.Error(), "settings") {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
-	if err := c.Check("/tmp/absent/config"); err != nil {
+	if err := c.Check("/tmp/absent/config", allowed); err != nil {
 		t.Error(err)
 	}
 }

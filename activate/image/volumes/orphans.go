@@ -138,6 +138,10 @@ func (o Orphan) Describe(service string) (problem, wayOut string) {
 	if o.Obstacle != "" {
 		return problem, o.describeObstacle(service)
 	}
+	if IsFormerHostPath(v.Shared) && o.Cover == "" {
+		return problem, fmt.Sprintf("leave the mount and its directory in volumes_below as they were. A host path has none of the volume's changes, "+
+			"unless you stop %s, take a snapshot, and unpack the archive from isonomia snapshots export %s there", service, v.Shared)
+	}
 	wayOut = fmt.Sprintf("give %s the block volume %q { path = %q }", service, v.Own, v.At)
 	if v.Shared != "" {
 		wayOut = fmt.Sprintf("let %s mount the volume %s", service, v.Shared)

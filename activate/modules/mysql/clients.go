@@ -44,7 +44,7 @@ func findClient(dirs ...string) (clientProgram, error) {
 	return clientPrograms[0], fmt.Errorf(`%w; "mysql" was not found either: install one of these clients, or %s`, err, missingProgramHint)
 }
 
-var missingProgramHint = fmt.Sprintf("specify the program's directory in the setting %s (outside /usr, that needs isonomia agent --allow-root if %s is root)", types.MySQLPrograms, types.MySQLUsername)
+var missingProgramHint = fmt.Sprintf("specify the program's directory in the setting %s (outside /usr, that needs isonomia node allow --allow-root if %s is root)", types.MySQLPrograms, types.MySQLUsername)
 
 func searchPath(dirs []string) []string { return slices.Concat(dirs, filepath.SplitList(runner.Path)) }
 

@@ -177,7 +177,7 @@ func saveUsers(in activate.Instance, path string, b []byte, secret string) error
 // package needs --allow-root.
 func firstUsers(in activate.Instance, path string) ([]byte, error) {
 	if path = filepath.Clean(path); !strings.HasPrefix(path, in.Package+"/") && !in.Spec.MayBeRoot {
-		return nil, fmt.Errorf("aclfile %q is not in the service's package: put the file into the package (or use isonomia agent --allow-root)", path)
+		return nil, fmt.Errorf("aclfile %q is not in the service's package: put the file into the package (or use isonomia node allow --allow-root)", path)
 	}
 	return os.ReadFile(path)
 }

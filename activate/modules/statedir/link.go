@@ -10,7 +10,7 @@ import (
 )
 
 // ErrNotAllowed says that a Link leads out of the directories in which it may be.
-var ErrNotAllowed = errors.New("this node does not allow services to use that path (isonomia agent --allow-path)")
+var ErrNotAllowed = errors.New("this node does not allow services to use that path (isonomia node allow --allow-path)")
 
 // Link is a symbolic link that the agent makes at a path that a model names. A service may change the directories above it at any moment.
 type Link struct {

@@ -176,7 +176,7 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 		return err
 	}
 	if !in.Spec.MayBeRoot {
-		return errors.New("systemd units can get root privileges, and this node lets no service run as root: start the node's agent with --allow-root")
+		return errors.New("systemd units can get root privileges, and this node lets no service run as root: run isonomia node allow --allow-root on it")
 	}
 	if len(in.Secrets) > 0 {
 		return errors.New("every user on the node can read systemd units, so they cannot contain secrets: make the program read the secret from a file")

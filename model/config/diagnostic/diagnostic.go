@@ -180,7 +180,7 @@ func (w *textWriter) window(cells []string, from, to int) ([]string, int, int) {
 func (w *textWriter) paragraph(text, color string) {
 	const indent = "  "
 	for _, par := range strings.Split(text, "\n") {
-		if strings.HasPrefix(par, indent+"isonomia ") { // a folded command could not be pasted
+		if strings.HasPrefix(par, indent+"isonomia ") || strings.HasPrefix(par, indent+"x-isonomia:") { // a folded command or setting could not be pasted
 			w.out.WriteString(indent + w.paint(color, screen.Printable(par)) + "\n")
 			continue
 		}

@@ -57,7 +57,7 @@ func (p *Plan) JudgePath(s *state.State, u PathUse, facts map[string]PathFacts, 
 	}
 	if rival := p.otherServiceCreatingPath(u); willBeCreated && rival != "" {
 		return PathProblem{Text: fmt.Sprintf("%s does not exist, and will be created as an empty directory that %s cannot write to if %s starts first", where, service, rival),
-			Hint: fmt.Sprintf("To share the directory, start that node's agent with --allow-owners %s before you deploy, or use a named volume. If that path should have data already, mount its disk first.", u.From)}
+			Hint: "If that path should have data already, mount its disk first. To share the directory, use a named volume, or run this before you deploy: " + u.commandToAllowOwners(s)}
 	}
 	if willBeCreated {
 		return PathProblem{Text: fmt.Sprintf("%s, which %s mounts, does not exist, and will be created as an empty directory", where, service),
@@ -70,7 +70,7 @@ func (p *Plan) JudgePath(s *state.State, u PathUse, facts map[string]PathFacts, 
 		}
 		return PathProblem{Text: text, Hint: "Create the path on that node, or mount the disk that contains it.", Fatal: !p.mayOtherInstanceCreatePath(u)}
 	}
-	return u.checkPermissions(where, here, user)
+	return u.checkPermissions(s, where, here, user)
 }
 
 func (p *Plan) mayOtherInstanceCreatePath(u PathUse) bool {
@@ -83,7 +83,7 @@ func (p *Plan) mayOtherInstanceCreatePath(u PathUse) bool {
 
 // checkPermissions checks the owner and mode of a host path. Its problems are never fatal: an ACL may allow more than the mode, and the program may
 // need only a subdirectory.
-func (u PathUse) checkPermissions(where string, f PathFacts, user string) PathProblem {
+func (u PathUse) checkPermissions(s *state.State, where string, f PathFacts, user string) PathProblem {
 	r := u.Instance
 	verb, need := "write to", fs.FileMode(0o2)
 	if u.ReadOnly {
@@ -97,7 +97,7 @@ func (u PathUse) checkPermissions(where string, f PathFacts, user string) PathPr
 		case f.Unmapped:
 			return PathProblem{Text: denied, Hint: fmt.Sprintf("The file system of that path cannot map user ids, so give user %d access to the path.", r.Spec.UID)}
 		}
-		return PathProblem{Text: denied, Hint: fmt.Sprintf("To let the container use the machine's own user ids, start that node's agent with --allow-owners %s, and set path_owners to node.", u.From)}
+		return PathProblem{Text: denied, Hint: "To let the container use the machine's own user ids, set path_owners to node, and run: " + u.commandToAllowOwners(s)}
 	}
 	if r.Spec.UID != 0 && (f.UID == r.Spec.UID || slices.Contains(f.Owners, r.Spec.UID)) {
 		return PathProblem{Text: fmt.Sprintf("%s contains files owned by %d, the user id that %s has used for this path until now", where, r.Spec.UID, r.Service),
@@ -111,6 +111,10 @@ func (u PathUse) checkPermissions(where string, f PathFacts, user string) PathPr
 		return PathProblem{}
 	}
 	return PathProblem{Text: denied, Hint: fmt.Sprintf("The service runs as %s. Change the service's user, or the owner of the path.", user)}
+}
+
+func (u PathUse) commandToAllowOwners(s *state.State) string {
+	return rights.Command(s.NodeName(u.Instance.Node), rights.Permission{Kind: rights.KindOwners, Value: u.From})
 }
 
 // modePermits reports whether the path's mode gives a user a permission. need uses the lowest bits: 0o4 to read, 0o2 to write.

@@ -23,10 +23,12 @@ import (
 
 // someNodeAllows reports whether the predicate has is true for the container rights of any node on which the service may be placed.
 func (t *translator) someNodeAllows(s *service, has func(api.ContainerRights) bool) bool {
+	return slices.ContainsFunc(t.project.Nodes, func(n api.ContainerRights) bool { return has(n) && s.mayRunOn(n) })
+}
+
+func (s *service) mayRunOn(n api.ContainerRights) bool {
 	pins := asList(s.placement.values["nodes"])
-	return slices.ContainsFunc(t.project.Nodes, func(n api.ContainerRights) bool {
-		return has(n) && (len(pins) == 0 || slices.Contains(pins, any(n.Node)))
-	})
+	return len(pins) == 0 || slices.Contains(pins, any(n.Node))
 }
 
 // shouldApplyOptionalSetting reports whether an optional setting takes effect: a node must allow it, and the service must be new, changed or recreated.
@@ -44,11 +46,15 @@ func allowsHostNetwork(n api.ContainerRights) bool { return n.HostNetwork }
 func allowsPrivileged(n api.ContainerRights) bool  { return n.Privileged }
 
 // optionalSettingHint tells the user how to enable an optional setting that currently has no effect.
-func (t *translator) optionalSettingHint(s *service, has func(api.ContainerRights) bool, flag string) string {
+func (t *translator) optionalSettingHint(s *service, has func(api.ContainerRights) bool, needed rights.Permission) string {
 	if t.someNodeAllows(s, has) {
 		return "A deployed service gets this setting when the service next changes, or with isonomia up --force-recreate."
 	}
-	return "To get this setting, start the agent of a node with " + flag + ". If the service works without the setting, remove it."
+	node := "NODE"
+	if i := slices.IndexFunc(t.project.Nodes, s.mayRunOn); i >= 0 {
+		node = t.project.Nodes[i].Node
+	}
+	return "If the service works without this setting, remove it. To get the setting, run:\n  " + rights.Command(node, needed)
 }
 
 // resolveNetworkOwner follows the chain of network_mode: service:NAME, and returns the service at its end, which may be s itself.
@@ -85,8 +91,8 @@ func (t *translator) resolveNetworkMode(s *service) {
 	case owner.NetworkMode == "host" && !owner.isReplicatedPostgres() && t.shouldApplyOptionalSetting(owner, allowsHostNetwork):
 		s.hostNetwork = true
 	case mode == "host":
-		t.addWarning(at, t.optionalSettingHint(s, allowsHostNetwork, "--allow-host-network")+
-			" Without it, list any other ports under ports, and call other services by name. localhost is the container itself, and broadcasts do not reach the container.",
+		t.addWarning(at, "List any other ports under ports, and call other services by name. localhost is the container itself, and broadcasts do not reach the container. "+
+			t.optionalSettingHint(s, allowsHostNetwork, rights.Permission{Kind: rights.KindHostNetwork}),
 			"%s keeps a network of its own despite network_mode: host; the ports that it or its image expose are published", s.Name)
 	case t.serviceInNetworkMode(s) != nil:
 		s.networkOwner = owner
@@ -123,7 +129,7 @@ func (t *translator) convertDeviceMount(s *service, m mount) bool {
 		return device.From == rights.TunDevice || rights.Mount{From: device.From}.Within(n.Devices...)
 	}
 	if !t.shouldApplyOptionalSetting(s, allows) {
-		t.addWarning(m.at, t.optionalSettingHint(s, allows, "--allow-device "+device.From), "%s is mounted like a file, so the container cannot use it as a device", device.From)
+		t.addWarning(m.at, t.optionalSettingHint(s, allows, rights.Permission{Kind: rights.KindDevice, Value: device.From}), "%s is mounted like a file, so the container cannot use it as a device", device.From)
 		return false
 	}
 	s.devices = append(s.devices, device.String())
@@ -149,7 +155,7 @@ func (t *translator) writeHostAccess(s *service) {
 		if at := s.at.withKeys("security_opt", s.SecurityOpt[i]); t.shouldApplyOptionalSetting(s, allowsPrivileged) {
 			t.writeAttribute(at, "seccomp", false)
 		} else {
-			t.addWarning(at, t.optionalSettingHint(s, allowsPrivileged, "--allow-privileged"), "%s has no effect here", s.SecurityOpt[i])
+			t.addWarning(at, t.optionalSettingHint(s, allowsPrivileged, rights.Permission{Kind: rights.KindPrivileged}), "%s has no effect here", s.SecurityOpt[i])
 		}
 	}
 	t.writeAttributeIfNonZero(s.at.withKeys("network_mode"), "host_network", s.hostNetwork)
@@ -170,7 +176,7 @@ func (s *service) extraHosts() []string {
 	return slices.Sorted(slices.Values(entries))
 }
 
-const gpuHint = "NVIDIA's runtime is not available. For a GPU from Intel or AMD, write devices: [/dev/dri], and start the node's agent with --allow-device /dev/dri."
+const gpuHint = "NVIDIA's runtime is not available. For a GPU from Intel or AMD, write devices: [/dev/dri], and run isonomia node allow NODE --allow-device /dev/dri."
 
 // isNodeExporter reports whether a service is Prometheus's node exporter. Its examples set pid: host, but it reads its metrics from files that
 // describe the whole machine in any PID namespace.

@@ -15,6 +15,8 @@ type Data struct {
 	ForUser  bool         // a service that writes to the volume starts as a non-root user
 	Mounts   []MountPoint // where services mount the volume
 
+	HostPath FormerHostPath // set if the volume takes the place of a host path
+
 	// Dir, Shown and Source are set only if the volume is a non-empty directory of the project.
 	Dir, Shown string
 	Source     func() (listing.Source, error)

@@ -85,7 +85,7 @@ func mountOnNodesHint(m mount, given types.Options) string {
 	command := fmt.Sprintf("mkdir -p %s && mount -t %s -o %s %s %[1]s", dir, shellword.Quote(kind), shellword.Quote(cmp.Or(strings.Join(options, ","), "defaults")), shellword.Quote(device))
 	source := path.Join(dir, cmp.Or(m.Volume, &types.ServiceVolumeVolume{}).Subpath)
 	return fmt.Sprintf("Mount it on each node that may run the service, and add it to /etc/fstab there.%s\n  %s\n"+
-		"Then start the agent with --allow-path %s, and write this in place of the volume:\n  %s:%s%s\n"+
+		"Then run isonomia node allow --allow-path %s there, and write this in place of the volume:\n  %s:%s%s\n"+
 		"If all nodes mount the same files, also write %s: {shared_paths: [%[3]s]} at the top of the Compose file.",
 		login, command, dir, source, m.Target, map[bool]string{true: ":ro"}[m.ReadOnly], extensionKey)
 }

@@ -12,6 +12,8 @@ func (t *translator) volumeDisplayNames() map[string]string {
 		switch {
 		case volumes.IsAnonymousName(name):
 			labels[name] = label.Volume(s.data.Mounts[0].String())
+		case s.data.HostPath.Path != "":
+			labels[name] = label.Volume(s.data.HostPath.Path)
 		case s.path == "":
 			labels[name] = label.Volume(s.at[len(s.at)-1]) // the volume's key in the top-level volumes section
 		default:

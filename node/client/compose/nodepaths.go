@@ -58,7 +58,7 @@ func (t *translator) warnOfUnmirroredHostPath(s *service, m mount, source string
 			return
 		}
 	}
-	t.addWarning(m.at, "Use a named volume, or mount the path read-only. If all nodes have the same files at that path, list the path under shared_paths.",
+	t.addWarning(m.at, "Make it a volume with x-isonomia: {volumes_below: ["+source+"]}, or mount the path read-only. If all nodes have the same files at that path, list the path under shared_paths.",
 		"%s is a path of the node: its files are not mirrored, and %s cannot fail over", source, s.Name)
 }
 

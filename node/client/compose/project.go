@@ -79,6 +79,8 @@ type Project struct {
 	Prebuilt map[string]Prebuilt
 	// Nodes lists the rights that each node grants to containers.
 	Nodes []api.ContainerRights
+	// HostPaths knows the data of the paths in volumes_below. Without it, each new one counts as a directory.
+	HostPaths HostPathFinder
 	// Selection says which services are deployed from the Compose files. All other services stay as they are currently deployed.
 	Selection Selection
 

@@ -49,10 +49,11 @@ type KeptBecause string
 
 // The reasons for which a volume is kept.
 const (
-	KeptProjectPath KeptBecause = "it is part of the project"
-	KeptExternal    KeptBecause = "it is external"
-	KeptInUse       KeptBecause = "a container that keeps running uses it"
-	KeptUnknown     KeptBecause = "it may be external"
+	KeptProjectPath    KeptBecause = "it is part of the project"
+	KeptFormerHostPath KeptBecause = "it takes the place of a host path"
+	KeptExternal       KeptBecause = "it is external"
+	KeptInUse          KeptBecause = "a container that keeps running uses it"
+	KeptUnknown        KeptBecause = "it may be external"
 )
 
 type remover struct {
@@ -273,6 +274,9 @@ func (r *remover) isVolumeOf(containers []string, volume string) bool {
 // whyKept returns why a volume is deleted only if it is named, or "". It is external if either the files here or the deployed ones say so: under
 // Docker, removing that key would make the name refer to another volume.
 func (r *remover) whyKept(ctx context.Context, volume string) KeptBecause {
+	if volumes.IsFormerHostPath(volume) {
+		return KeptFormerHostPath
+	}
 	if !strings.HasPrefix(volume, namedVolumePrefix) {
 		return KeptProjectPath
 	}

@@ -120,6 +120,7 @@ func (t *translator) writeMounts(s *service) {
 		case t.tryMountNullDevice(s, m), t.convertDeviceMount(s, m):
 		case t.isProjectMount(m):
 			t.mountProjectPath(s, m)
+		case t.tryMountFormerHostPath(s, m):
 		default:
 			t.addHostPathMount(s, m)
 		}

@@ -79,8 +79,9 @@ type translator struct {
 	byName     map[string]*service        // services, by their names in the Compose file
 	stores     map[string]*storageService // volumes and packages, by their names in the model
 	writable   []string                   // the project's files and directories that a service may write to, sorted
-	nameOwners map[string]string          // maps each service name and alias in use to its owner, to detect clashes
-	defaults   xIsonomiaMapping           // the top-level x-isonomia settings
+	below      volumesForHostPaths
+	nameOwners map[string]string // maps each service name and alias in use to its owner, to detect clashes
+	defaults   xIsonomiaMapping  // the top-level x-isonomia settings
 
 	traefiks    []traefikService  // the services that run Traefik itself
 	labelsError string            // why a first translation with Traefik's labels failed; if set, this translation ignores the labels
@@ -148,7 +149,7 @@ func (p *Project) translate(images map[string]image.Config, changed map[string]b
 
 func (t *translator) writeProject(images map[string]image.Config) {
 	spec := t.project.spec
-	t.defaults = t.parseXIsonomia(nil, spec.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "secrets", "plain", "shared_paths", "path_owners", keyHostPaths, keyTraefikLabels)
+	t.defaults = t.parseXIsonomia(nil, spec.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "secrets", "plain", "shared_paths", "path_owners", keyHostPaths, keyVolumesBelow, keyTraefikLabels)
 	t.hostPathChoices = t.readHostPathChoices()
 	t.refuseListsOfPasswords()
 	for _, name := range state.SortedKeys(spec.Services) {
@@ -156,6 +157,7 @@ func (t *translator) writeProject(images map[string]image.Config) {
 	}
 	t.backupSettings(t.defaults) // called only to validate the keys under backups, even if no service has data
 	t.findWritableMounts()
+	t.findVolumesBelow()
 	t.nameVolumes()
 	for _, s := range t.services { // read all ingress entries first, because one service's entry may need another service's port
 		if !s.isJob {

@@ -61,7 +61,7 @@ func (v *Verifier) runDrillFromLocalStore(ctx context.Context, s *state.State, d
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
-	d := &drillRun{cfg: v.cfg, send: func(drill.Message) {}, input: inside.Input{Order: o, Allowed: v.cfg.Allowed, Dir: v.cfg.Dir}}
+	d := &drillRun{cfg: v.cfg, send: func(drill.Message) {}, input: inside.Input{Order: o, Allowed: v.cfg.Allowed.Now(), Dir: v.cfg.Dir}}
 	if err := d.runAsBackgroundTask(ctx, health.VerificationWork, func(string) snapshotstore.Source { return localStoreSource{v.cfg.Objects} }); err != nil {
 		return err
 	}

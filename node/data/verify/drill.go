@@ -54,7 +54,7 @@ func (v *Verifier) Drill(ctx context.Context, o drill.Order, from drill.Sources,
 	ctx, cancel := context.WithTimeoutCause(runner.InBackground(ctx), o.Timeout, fmt.Errorf("the restore drill did not finish within %v", o.Timeout))
 	defer cancel()
 	d := &drillRun{cfg: v.cfg, send: tell,
-		input: inside.Input{Order: o, Allowed: v.cfg.Allowed, Dir: cmp.Or(o.Subject().Places[0].DataDir, v.cfg.Dir), StandIns: map[string]map[string]string{}}}
+		input: inside.Input{Order: o, Allowed: v.cfg.Allowed.Now(), Dir: cmp.Or(o.Subject().Places[0].DataDir, v.cfg.Dir), StandIns: map[string]map[string]string{}}}
 	if o.Survey {
 		return d.reportCapacity(ctx)
 	}

@@ -36,7 +36,7 @@ type Cluster interface {
 type Config struct {
 	Node    string
 	Dir     string // the node's data directory
-	Allowed rights.Allowed
+	Allowed rights.Source
 	Cluster Cluster
 	Scratch *Scratch
 	Chores  *chores.Set

@@ -16,6 +16,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
@@ -39,14 +40,14 @@ type Replica interface {
 
 // Config holds the settings and dependencies of an Alerter.
 type Config struct {
-	Node      string
-	File      string // path of the file that stores the no_quorum alert while the Raft log cannot be written
-	AllowRoot bool
-	Log       *slog.Logger
-	Replica   Replica
-	Known     func() *state.State // returns the newest committed State, even after a boot without a quorum
-	Propose   func(context.Context, state.Command) error
-	Keys      func(state.Cluster) ([][]byte, error) // returns the managers' encryption keys
+	Node    string
+	File    string // path of the file that stores the no_quorum alert while the Raft log cannot be written
+	Allowed rights.Source
+	Log     *slog.Logger
+	Replica Replica
+	Known   func() *state.State // returns the newest committed State, even after a boot without a quorum
+	Propose func(context.Context, state.Command) error
+	Keys    func(state.Cluster) ([][]byte, error) // returns the managers' encryption keys
 	// Observe asks all nodes about the health of all systems. ObserveCluster uses only what this node knows.
 	Observe        func(ctx context.Context, s *state.State, patience time.Duration) health.Observations
 	ObserveCluster func(*state.State) health.Observations

@@ -30,7 +30,7 @@ func (a *Alerter) AddReceiver(ctx context.Context, req api.ReceiverRequest) (api
 		added.SigningKey = notify.NewSigningKey()
 		req.Endpoint.Secret = added.SigningKey
 	}
-	if err := cmp.Or(checkReceiver(r), notify.Target{Kind: r.Kind, Endpoint: req.Endpoint, AllowRoot: a.cfg.AllowRoot}.Check()); err != nil {
+	if err := cmp.Or(checkReceiver(r), notify.Target{Kind: r.Kind, Endpoint: req.Endpoint, AllowRoot: a.cfg.Allowed.Now().Root}.Check()); err != nil {
 		return api.ReceiverAdded{}, usageError("See isonomia alerts receiver add --help.", "%v", err)
 	}
 	err := a.proposeAlertSettings(ctx, func(s *state.State) (c state.ConfigureAlerts, err error) {
@@ -90,7 +90,7 @@ func (a *Alerter) sendNotification(ctx context.Context, s *state.State, r state.
 	if err != nil {
 		return cmp.Or(noKeys, err)
 	}
-	target := notify.Target{Kind: r.Kind, AllowRoot: a.cfg.AllowRoot}
+	target := notify.Target{Kind: r.Kind, AllowRoot: a.cfg.Allowed.Now().Root}
 	if err := json.Unmarshal(plain, &target.Endpoint); err != nil {
 		return err
 	}

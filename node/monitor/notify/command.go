@@ -45,7 +45,7 @@ func CommandUser(name string, allowRoot bool) (*runner.User, error) {
 	case os.Geteuid() != 0 && u.Uid != strconv.Itoa(os.Geteuid()):
 		return nil, fmt.Errorf("an agent that is not root cannot run a command as %s", name)
 	case os.Geteuid() == 0 && !allowRoot && (u.Uid == "0" || u.Gid == "0" || u.Gid == strconv.Itoa(os.Getegid())):
-		return nil, fmt.Errorf("user %s has the same user id or group as the agent: choose another user (or run isonomia agent --allow-root on all managers)", name)
+		return nil, fmt.Errorf("user %s has the same user id or group as the agent: choose another user (or run isonomia node allow --allow-root on all managers)", name)
 	}
 	return runner.LookupUser(name), nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -26,15 +27,15 @@ type Replica interface {
 
 // Config holds the settings and dependencies of a Manager.
 type Config struct {
-	Node      string // this node's id
-	File      string // path of the file that stores the certificates and keys that this node serves
-	AllowRoot bool   // whether a DNS hook may run as root
-	Log       *slog.Logger
-	Emit      func(api.Event)
-	Replica   Replica
-	Known     func() *state.State                        // returns the newest committed State, even after a boot without a quorum
-	Propose   func(context.Context, state.Command) error // commits a command, and returns once Known shows the change
-	Keys      func(state.Cluster) ([][]byte, error)      // returns the managers' encryption keys
+	Node    string        // this node's id
+	File    string        // path of the file that stores the certificates and keys that this node serves
+	Allowed rights.Source // says whether a DNS hook may run as root
+	Log     *slog.Logger
+	Emit    func(api.Event)
+	Replica Replica
+	Known   func() *state.State                        // returns the newest committed State, even after a boot without a quorum
+	Propose func(context.Context, state.Command) error // commits a command, and returns once Known shows the change
+	Keys    func(state.Cluster) ([][]byte, error)      // returns the managers' encryption keys
 	// Publish returns once this node's proxy uses the certificates.
 	Publish func(context.Context, routing.Certificates) error
 	// Listens reports whether this node's proxy listens on the HTTP port.

@@ -67,7 +67,7 @@ func (m *Manager) Configure(ctx context.Context, req api.CertificateSettingsRequ
 // SetHook adds or replaces a DNS hook, which is a program that edits DNS records.
 func (m *Manager) SetHook(ctx context.Context, h api.DNSHook) (api.CertificateSettings, error) {
 	return m.changeDNSHooks(ctx, func(_ *state.State, hooks map[string]state.DNSHook) error {
-		if err := checkDNSHook(h, m.cfg.AllowRoot); err != nil {
+		if err := checkDNSHook(h, m.cfg.Allowed.Now().Root); err != nil {
 			return &api.Error{Code: api.CodeUsage, Message: err.Error(), Hint: "See isonomia certificates hook set --help."}
 		}
 		hooks[h.Name] = state.DNSHook{Command: h.Command, User: h.User, Env: h.Env, Systems: h.Systems, Wait: cmp.Or(h.Wait, defaultHookWait)}

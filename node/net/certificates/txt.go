@@ -49,7 +49,7 @@ func (j *hostCertificateJob) publishDNS01Challenge(ctx context.Context, ch acme.
 }
 
 func (j *hostCertificateJob) openTXTRecord(by state.DNSProvider, record string) (*dnsprovider.Name, error) {
-	name, err := dnsprovider.Open(dnsprovider.Config{State: j.s, System: j.Have.System, Node: j.cfg.Node, Secret: j.readSecret, AllowRoot: j.cfg.AllowRoot}, by, record)
+	name, err := dnsprovider.Open(dnsprovider.Config{State: j.s, System: j.Have.System, Node: j.cfg.Node, Secret: j.readSecret, AllowRoot: j.cfg.Allowed.Now().Root}, by, record)
 	if errors.Is(err, dnsprovider.ErrHookUser) {
 		return nil, err
 	}

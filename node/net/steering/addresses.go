@@ -125,7 +125,7 @@ func (v *floatingAddressMover) runHookForHolder(ctx context.Context, a state.Add
 
 // runHook returns the hook's output separately from the error, because the error is stored in State, where every node can read it.
 func (v *floatingAddressMover) runHook(ctx context.Context, s *state.State, a state.Address) (output string, err error) {
-	user, err := notify.CommandUser(a.Floating.User, v.cfg.AllowRoot)
+	user, err := notify.CommandUser(a.Floating.User, v.cfg.Allowed.Now().Root)
 	if err == nil {
 		err = runner.Run(ctx, runner.Command{Program: a.Floating.Hook[0], Args: slices.Concat(a.Floating.Hook[1:], []string{a.IP, s.NodeName(a.Node)}), User: user, Timeout: hookTimeout})
 	}

@@ -177,7 +177,7 @@ func (r *dnsRecordUpdater) openProvider(s *state.State) error {
 	if r.name != nil && inputs == r.inputs {
 		return nil
 	}
-	name, err := dnsprovider.Open(dnsprovider.Config{State: s, System: r.System, Node: r.cfg.Node, AllowRoot: r.cfg.AllowRoot, Transport: r.cfg.Transport,
+	name, err := dnsprovider.Open(dnsprovider.Config{State: s, System: r.System, Node: r.cfg.Node, AllowRoot: r.cfg.Allowed.Now().Root, Transport: r.cfg.Transport,
 		Secret: func(name string) ([]byte, error) { return r.cfg.Secret(s, r.System, name) }}, provider, r.Host)
 	if err == nil {
 		r.name, r.inputs = name, inputs

@@ -38,7 +38,7 @@ func (m *Manager) AddAddress(ctx context.Context, req api.AddressRequest) error 
 	if err != nil {
 		return err
 	}
-	if err := validateAddressRequest(req, m.cfg.AllowRoot); err != nil {
+	if err := validateAddressRequest(req, m.cfg.Allowed.Now().Root); err != nil {
 		return &api.Error{Code: api.CodeUsage, Message: err.Error(), Hint: addressHint}
 	}
 	return rpc.ProposeWithRetry(ctx, m.cfg.Read, m.cfg.Propose, func(s *state.State) (state.Command, error) {

@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/net/floating"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -32,10 +33,10 @@ const (
 
 // Config holds the settings and dependencies of a Manager.
 type Config struct {
-	Node      string // this node's id
-	AllowRoot bool   // whether a hook may run as root
-	Log       *slog.Logger
-	Emit      func(api.Event)
+	Node    string        // this node's id
+	Allowed rights.Source // says whether a hook may run as root
+	Log     *slog.Logger
+	Emit    func(api.Event)
 
 	Changes   func() (changed <-chan struct{}, stop func())
 	Known     func() *state.State                         // returns the newest committed State, even after a boot without a quorum

@@ -35,7 +35,12 @@ func (s Set) With(newer Set) Set {
 		return s
 	}
 	all := map[string]string{}
-	maps.Copy(all, s.Services)
+	for service, label := range s.Services {
+		if name, isPath := strings.CutPrefix(label, HostPath("")); isPath && newer.Services[newer.Find(name)] == Volume(name) {
+			label = "former " + label // volumes_below has made a volume of the path, which the path now means
+		}
+		all[service] = label
+	}
 	maps.Copy(all, newer.Services)
 	return Set{Compose: true, Services: all}
 }
@@ -54,9 +59,21 @@ func (s Set) Find(typed string) string {
 	if strings.HasPrefix(typed, "./") && mount != "." {
 		mount = "./" + mount
 	}
-	for service, label := range s.Services {
-		if label == typed || label == Volume(typed) || label == HostPath(mount) || strings.HasPrefix(typed, ".") && label == Mount(mount) {
-			return service
+	wanted := []string{typed, HostPath(mount), Volume(typed)} // if a path has both labels, it has become a host path again
+	if strings.HasPrefix(typed, "/") {
+		wanted = append(wanted, Volume(mount))
+	} else if strings.HasPrefix(typed, ".") {
+		wanted = append(wanted, Mount(mount))
+	}
+	for _, want := range wanted {
+		found := ""
+		for service, label := range s.Services {
+			if label == want {
+				found = max(found, service) // the same answer each time, and the volume for a file before the directory that it has replaced
+			}
+		}
+		if found != "" {
+			return found
 		}
 	}
 	return ""

@@ -61,7 +61,7 @@ func (s Source) walk(ctx context.Context, visit func(sourceEntry) error) error {
 		return err
 	}
 	defer top.Close()
-	if err = w.walkTree(ctx, top, ".", "."); errors.Is(err, fs.ErrNotExist) {
+	if err = w.walkTree(ctx, top, cmp.Or(s.Only, "."), cmp.Or(s.As, s.Only, ".")); errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %w", ErrInUse, err)
 	}
 	return err
@@ -119,6 +119,11 @@ func (w sourceWalker) visitEntry(e sourceEntry, rel string, info fs.FileInfo) (e
 	}
 	// Leave out the access time, because reading the file changes it.
 	h = &tar.Header{Format: tar.FormatPAX, Typeflag: h.Typeflag, Name: rel, Linkname: h.Linkname, Size: h.Size, Mode: modeOf(h), Uid: h.Uid, Gid: h.Gid, ModTime: h.ModTime}
+	if w.Admit != nil {
+		if err := w.Admit(h); err != nil {
+			return err
+		}
+	}
 	e.header, e.inode = h, inodeOf(info)
 	if first, again := w.first[e.file]; again {
 		h.Typeflag, h.Linkname, h.Size = tar.TypeLink, first, 0

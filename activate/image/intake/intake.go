@@ -5,6 +5,7 @@ package intake
 import (
 	"archive/tar"
 	"bufio"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"crypto/sha256"
@@ -12,6 +13,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync/atomic"
 
 	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
 )
@@ -29,10 +31,18 @@ type Source struct {
 	Skip func(rel string, isDir bool) bool // optional; reports whether to leave out a file or directory
 	// ForUser means that the volume's service does not start as root. It could not use the deploying user's files, so it becomes their owner.
 	ForUser bool
+
+	// Only, if set, is the one entry of the directory Path to import. As is its name in the volume, if that differs.
+	Only, As string
+	// Admit, if set, may change the owners of each file, or refuse the file.
+	Admit func(*tar.Header) error
+	// InUse, if set, is told of files that are open for writing, which then do not fail a survey.
+	InUse func(error)
 }
 
 // Survey is the size and fingerprint of a Source at one moment.
 type Survey struct {
+	Entries     int // of all kinds, without the top directory
 	Bytes       int64
 	Room        int64  // the bytes that the source takes on disk, which is less than Bytes for sparse files
 	Fingerprint string // a hash that changes when any file or directory of the source changes
@@ -48,7 +58,14 @@ func (s Source) Survey(ctx context.Context) (Survey, error) {
 	err := s.walk(ctx, func(e sourceEntry) error {
 		h := e.header
 		if program, open := writers[e.file]; open {
-			return fmt.Errorf("%w: %s has %s open", ErrInUse, program, e.name)
+			err := fmt.Errorf("%w: %s has %s open", ErrInUse, program, e.name)
+			if s.InUse == nil {
+				return err
+			}
+			s.InUse(err)
+		}
+		if h.Name != "." {
+			v.Entries++
 		}
 		if max(h.Uid, h.Gid) >= volumes.IDs {
 			beyond = fmt.Errorf("%q belongs to %d:%d, and %w", h.Name, h.Uid, h.Gid, ErrOwner)
@@ -87,6 +104,24 @@ func (v Survey) WriteTar(ctx context.Context, w io.Writer) error {
 		return fmt.Errorf("%w: it changed during the copy", ErrInUse)
 	}
 	return out.Close()
+}
+
+// WriteTarFrom is like WriteTar, but leaves out the first offset bytes. It counts all bytes in read, unless that is nil.
+func (v Survey) WriteTarFrom(ctx context.Context, w io.Writer, offset int64, read *atomic.Int64) error {
+	return v.WriteTar(ctx, &skipPrefixWriter{to: w, from: offset, read: cmp.Or(read, new(atomic.Int64))})
+}
+
+type skipPrefixWriter struct {
+	to   io.Writer
+	from int64
+	read *atomic.Int64
+}
+
+func (t *skipPrefixWriter) Write(b []byte) (int, error) {
+	known := min(max(t.from-t.read.Load(), 0), int64(len(b)))
+	t.read.Add(int64(len(b)))
+	_, err := t.to.Write(b[known:])
+	return len(b), err
 }
 
 func copyArchive(w io.Writer, name string) error {
