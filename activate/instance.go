@@ -63,6 +63,8 @@ type Instance struct {
 	StateDir string            // persistent files; absolute
 	// HostPath is where a volume has its files instead of in StateDir. It is empty in verifications and drills, which must not touch that path.
 	HostPath string `json:",omitempty"`
+	// HadFiles says that the newest snapshot of that path has files.
+	HadFiles bool `json:"-"`
 	// HostPathMounts describes the mounts of Spec.Launch.Mounts that lie in such a volume.
 	HostPathMounts []state.Bind `json:"-"`
 	// Temporary says that StateDir is deleted when the instance ends, and so must not receive the service's data.

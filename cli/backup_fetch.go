@@ -19,6 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/cli/remotelogin"
 	"github.com/isonomia-mesh/isonomia/node"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client/compose"
 )
 
 func newBackupFetchCommand(c *console) *cobra.Command {
@@ -28,7 +29,7 @@ func newBackupFetchCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "fetch [SERVICE[@GENERATION] [DIRECTORY]]",
 		Short: "Download a service's data from a backup, without a cluster",
-		Long: "Download the data of a volume or service from a backup, and unpack it into a new directory. The directory is DIRECTORY, or\n" +
+		Long: "Download a volume, host path or service from a backup, and unpack it into a new directory. The directory is DIRECTORY, or\n" +
 			"by default SERVICE-GENERATION, where GENERATION is the number of the snapshot. With --output, the command instead writes a\n" +
 			"tar archive that isonomia snapshots import accepts. Without SERVICE, the command lists the backups and the contents of one\n" +
 			"backup.\n\n" +
@@ -85,6 +86,9 @@ func (c *console) fetchServiceBackup(ctx context.Context, backup *node.OfflineBa
 	service, generation, err := parseGeneration(args[0])
 	if err != nil {
 		return err
+	}
+	if strings.HasPrefix(service, "/") {
+		service = compose.HostPathVolumeName(filepath.Clean(service))
 	}
 	snap, err := backup.Find(system, service, generation)
 	if err != nil {

@@ -145,12 +145,12 @@ func renderGC(w io.Writer, gc api.GC, labels label.Set, now time.Time) {
 		if !s.At.IsZero() && !s.Deleted {
 			line += "; last used " + ago(now, s.At) + " ago"
 		}
-		if s.Deleted {
+		if s.Deleted && s.HostPath == "" {
 			line += "; deleted"
 		}
 		if s.Erased {
 			line += "; no snapshot is kept"
-		} else if s.Last {
+		} else if s.Last && s.HostPath == "" {
 			line += "; a last snapshot is kept"
 		}
 		fmt.Fprintln(w, oneLine(line))

@@ -39,7 +39,8 @@ func WantedBy(parse config.Parser, s *state.State, system string) Wanted {
 	}
 	for _, service := range m.Services {
 		onlyUsed := service.Type == types.Package && !service.All && service.Instances == 0 // a package that other services only use is placed wherever they run
-		if onlyUsed || service.Type == types.Job || slices.Contains(in.Excluded, service.Name) {
+		followsItsWriters := service.HostPath != ""
+		if onlyUsed || followsItsWriters || service.Type == types.Job || slices.Contains(in.Excluded, service.Name) {
 			continue
 		}
 		w.instances[service.Name] = cmp.Or(in.Scaled[service.Name], service.Instances, 1)

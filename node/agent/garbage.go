@@ -79,8 +79,8 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 				continue
 			}
 			c := api.CollectedState{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: why, Last: last, At: snapshots.LastUsed(s, r.CustodyKey(), r.Node)}
-			if in.HostPath != "" {
-				c.Why += "; the files in " + in.HostPath + " stay, and only leave snapshots and backups"
+			if c.HostPath = in.HostPath; c.HostPath != "" {
+				c.Why += "; the files stay, and only Isonomia's record of the path goes"
 			}
 			damaged := damagedOf(ctx, mod, in)
 			c.Damaged = damaged != ""

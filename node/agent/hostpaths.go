@@ -24,10 +24,30 @@ func (a *Agent) MainUser(s *state.State, r state.InstanceSpec) (hostpath.IDs, er
 }
 
 // createHostPaths creates the missing directories of new mounts, and records that they are in use.
-func (i *instances) createHostPaths(_ context.Context, s *state.State, r state.Instance) error {
+func (i *instances) createHostPaths(ctx context.Context, s *state.State, r state.Instance) error {
+	if r.Spec.HostPath != "" {
+		i.createPathsOfIdleUsers(ctx, s, r.InstanceSpec)
+	}
 	if len(r.NewPaths) == 0 {
 		return nil
 	}
+	if err := i.createNewPaths(s, r); err != nil {
+		return err
+	}
+	return i.hostPaths.NoteMounted(r.NewPaths...)
+}
+
+// createPathsOfIdleUsers creates a host path for the containers that do not start yet, such as scheduled jobs. Backups would fail without it.
+func (i *instances) createPathsOfIdleUsers(ctx context.Context, s *state.State, volume state.InstanceSpec) {
+	for _, key := range s.UsersOf(volume) {
+		user := s.Instances.At(key)
+		if isIdle := user.Halted != "" || user.OnDemand != nil; isIdle && len(user.NewPaths) > 0 && i.checkRights(ctx, s, user) == nil {
+			_ = i.createNewPaths(s, user) // the container's start tries again, and reports the error
+		}
+	}
+}
+
+func (i *instances) createNewPaths(s *state.State, r state.Instance) error {
 	for _, m := range i.newHostPathMountsFor(s, r) {
 		owner, err := process.OwnerOfNewPath(i.of(s, *m.instance, 0), m.Mount)
 		if err != nil {
@@ -37,7 +57,7 @@ func (i *instances) createHostPaths(_ context.Context, s *state.State, r state.I
 			return fmt.Errorf("%w; mount the disk that contains the path, or create the directory yourself", err)
 		}
 	}
-	return i.hostPaths.NoteMounted(r.NewPaths...)
+	return nil
 }
 
 type newHostPathMount struct {

@@ -110,6 +110,10 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 	}
 	in.Holds = i.holdsOf(&r)
 	in.HostPath, in.HostPathMounts = r.Spec.HostPath, query.HostPathMounts(s, r)
+	if in.HostPath != "" {
+		newest, _ := s.NewestSnapshot(r.CustodyKey(), nil)
+		in.HadFiles = newest.Files > 0
+	}
 	i.setAllowedDevices(&in.Spec)
 	in.Spec.ServicesOnly, in.Spec.Addresses = s.ServicesOnly(r), s.ContainerAddresses(r)
 	in.Spec.Published = routing.IsPublished(s, r.System, r.Service)

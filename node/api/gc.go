@@ -81,6 +81,8 @@ type CollectedState struct {
 	Erased  bool      `json:"erased,omitempty"`
 	Damaged bool      `json:"damaged,omitempty"` // it has damaged data, which are in no snapshot
 	At      time.Time `json:"at,omitzero"`       // when it was last in use, if that is known
+	// HostPath is set for a host path. Its files are not deleted, and get no last snapshot.
+	HostPath string `json:"host_path,omitempty"`
 }
 
 // DroppedSnapshot is a snapshot that was dropped.

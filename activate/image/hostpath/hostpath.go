@@ -41,6 +41,9 @@ func Open(path string) (int, error) {
 	return unix.Openat2(unix.AT_FDCWD, Resolve(path), &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS})
 }
 
+// FactSpecialFile marks the empty snapshot of a host path that is a socket, a pipe or a device. Restoring such a snapshot changes nothing.
+const FactSpecialFile = "special"
+
 // fileSystemsWithoutIDMapping lists file systems that do not support idmapped mounts. FUSE does only if its server opts in, which few do.
 var fileSystemsWithoutIDMapping = []uint32{unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.FUSE_SUPER_MAGIC, unix.V9FS_MAGIC, unix.OVERLAYFS_SUPER_MAGIC}
 

@@ -94,6 +94,12 @@ func (dir Identity) thenAndNow(path string) (recorded, now []fileSystem, err err
 	return recorded, now, err
 }
 
+// IsRecorded reports whether there is a record.
+func (dir Identity) IsRecorded() bool {
+	_, err := os.Lstat(dir.file())
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
 // Forget deletes the record.
 func (dir Identity) Forget() error {
 	if err := os.Remove(dir.file()); !errors.Is(err, fs.ErrNotExist) {

@@ -1,6 +1,7 @@
 package fileset
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -17,7 +18,7 @@ import (
 // cannot touch the host path. Only snapshots and restores do.
 
 // startHostPath starts the volume even if its path is missing, because its containers create the path or report that themselves.
-func (m *Volume) startHostPath(in activate.Instance) error {
+func (m *Volume) startHostPath(ctx context.Context, in activate.Instance) error {
 	if there, err := m.Present(in); err != nil {
 		return err
 	} else if !there {
@@ -25,14 +26,21 @@ func (m *Volume) startHostPath(in activate.Instance) error {
 			return err
 		}
 	}
-	_ = hostpath.Identity(in.StateDir).Check(in.HostPath) // the first check records the file systems, and a snapshot reports any error
+	_ = checkDisk(ctx, in) // a snapshot reports the error
 	return m.Open(in)
 }
 
 // locateHostPath implements statedir.Locator for a host path.
-func locateHostPath(in activate.Instance, final bool) (activate.Payload, statedir.Describe, error) {
-	if err := CheckHostPath(in); err != nil {
+func (m *Volume) locateHostPath(ctx context.Context, in activate.Instance, final bool) (activate.Payload, statedir.Describe, error) {
+	kind, err := checkHostPath(ctx, in)
+	if err != nil {
 		return activate.Payload{}, nil, err
+	}
+	if kind != unix.S_IFDIR && kind != unix.S_IFREG && !in.HadFiles { // a Compose file does not tell that a path is a socket
+		empty, err := m.Source(in, final)
+		return activate.Payload{Dir: empty, Live: !final}, func(*statedir.Survey) (map[string]string, []string) {
+			return map[string]string{hostpath.FactSpecialFile: "yes"}, nil
+		}, err
 	}
 	p := hostPathPayload(in)
 	p.Live = !final
@@ -43,27 +51,41 @@ func hostPathPayload(in activate.Instance) activate.Payload {
 	return activate.Payload{Dir: hostpath.Resolve(in.HostPath), HostPath: true, Ownership: true}
 }
 
-// CheckHostPath returns why a host path does not hold its volume's data at the moment.
-func CheckHostPath(in activate.Instance) error {
+// checkHostPath returns the kind of file at a host path, or why the path does not hold its volume's data at the moment.
+func checkHostPath(ctx context.Context, in activate.Instance) (kind uint32, _ error) {
 	if rights.IsWithin(statedir.RealPath(in.StateDir), hostpath.Resolve(in.HostPath)) { // a snapshot would have itself, the cluster's keys and other systems' data
-		return fmt.Errorf("%s contains this node's data directory: mount a smaller path, or deploy with x-isonomia: {host_paths: {%[1]s: skip}}", in.HostPath)
+		return 0, fmt.Errorf("%s contains this node's data directory: mount a smaller path, or deploy with x-isonomia: {host_paths: {%[1]s: skip}}", in.HostPath)
 	}
-	var moved *hostpath.OtherFileSystemError
-	if err := hostpath.Identity(in.StateDir).Check(in.HostPath); errors.As(err, &moved) {
-		return fmt.Errorf("%w: mount its disk again, or restore the data with isonomia restore %[2]s; if you have moved the data to this disk, run isonomia snapshot --new-disk %[2]s", err, in.Service)
-	} else if err != nil {
-		return err
+	if err := checkDisk(ctx, in); err != nil {
+		return 0, err
 	}
 	fd, err := hostpath.Open(in.HostPath)
 	switch {
 	case isAbsent(err):
-		return fmt.Errorf("%s does not exist: mount its disk, or restore the data with isonomia restore %s", in.HostPath, in.Service)
+		return 0, fmt.Errorf("%s does not exist: mount its disk, or restore the data with isonomia restore %[1]s", in.HostPath)
 	case errors.Is(err, unix.ELOOP):
-		return fmt.Errorf("%s contains a symbolic link, which no snapshot follows: mount the path that realpath prints", in.HostPath)
+		return 0, fmt.Errorf("%s contains a symbolic link, which no snapshot follows: mount the path that realpath prints", in.HostPath)
 	case err != nil:
-		return &os.PathError{Op: "open", Path: in.HostPath, Err: err}
+		return 0, &os.PathError{Op: "open", Path: in.HostPath, Err: err}
 	}
-	return unix.Close(fd)
+	defer unix.Close(fd)
+	var st unix.Stat_t
+	err = unix.Fstat(fd, &st)
+	return st.Mode & unix.S_IFMT, err
+}
+
+// checkDisk returns an error if the host path's disk seems to be unmounted. The first check on a node records the path's file systems.
+func checkDisk(ctx context.Context, in activate.Instance) error {
+	const wayOut = "mount its disk, or restore the data with isonomia restore %[2]s; if the path is as it should be, run isonomia snapshot --new-disk %[2]s"
+	disks := hostpath.Identity(in.StateDir)
+	if in.HadFiles && !disks.IsRecorded() && !hostpath.HasFiles(ctx, in.HostPath) { // the last snapshot is from another node, or from before gc
+		return fmt.Errorf("%s has no files, but its last snapshot has some: "+wayOut, in.HostPath, in.HostPath)
+	}
+	err := disks.Check(in.HostPath)
+	if errors.As(err, new(*hostpath.OtherFileSystemError)) {
+		return fmt.Errorf("%w: "+wayOut, err, in.HostPath)
+	}
+	return err
 }
 
 func isAbsent(err error) bool { return errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR) }

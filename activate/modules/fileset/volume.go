@@ -67,7 +67,7 @@ func (m *Volume) Create(_ context.Context, in activate.Instance) error {
 // Start lets programs mount the volume. If no program has become ready on it yet and its package has changed, it is filled again.
 func (m *Volume) Start(ctx context.Context, in activate.Instance) error {
 	if in.HostPath != "" {
-		return m.startHostPath(in)
+		return m.startHostPath(ctx, in)
 	}
 	if err := m.Create(ctx, in); err != nil {
 		return err
@@ -91,7 +91,7 @@ func (m *Volume) Dump(ctx context.Context, in activate.Instance, _ string, final
 // Locate implements statedir.Locator.
 func (m *Volume) Locate(ctx context.Context, in activate.Instance, final bool) (activate.Payload, statedir.Describe, error) {
 	if in.HostPath != "" {
-		return locateHostPath(in, final)
+		return m.locateHostPath(ctx, in, final)
 	}
 	note, err := volumeOf(in).Note()
 	switch {

@@ -95,6 +95,9 @@ func (d *Store) checkHostPathRestore(ctx context.Context, t Target, snap state.S
 	if r.facts, err = d.readFacts(ctx, t.Stage, snap.Facts); err != nil {
 		return r, err
 	}
+	if r.facts[hostpath.FactSpecialFile] != "" {
+		return r, nil
+	}
 	r.how = directory.InPlace{File: r.facts[factFile] != "", Unprivileged: t.HostPath.Unprivileged}
 	isForeign := r.facts[factPath] != t.Instance.HostPath
 	if info, err := os.Lstat(r.path); err == nil && isForeign { // an import, or a copy from another system, has no facts
@@ -140,7 +143,7 @@ func belongsToRoot(path string) bool {
 func (d *Store) loadHostPath(ctx context.Context, t Target, snap state.Snapshot) (Loaded, error) {
 	began := time.Now()
 	r, err := d.beginHostPathRestore(ctx, t, snap)
-	if err != nil {
+	if err != nil || r.facts[hostpath.FactSpecialFile] != "" {
 		return Loaded{Replaced: t.Stage.InPlace()}, err
 	}
 	info, err := d.write(ctx, snap, r.path, snapshotstore.RestoreOptions{InPlace: &r.how})
@@ -160,7 +163,7 @@ func (d *Store) loadHostPath(ctx context.Context, t Target, snap state.Snapshot)
 }
 
 func (d *Store) beginHostPathRestore(ctx context.Context, t Target, snap state.Snapshot) (r hostPathRestore, err error) {
-	if r, err = d.checkHostPathRestore(ctx, t, snap); err != nil {
+	if r, err = d.checkHostPathRestore(ctx, t, snap); err != nil || r.facts[hostpath.FactSpecialFile] != "" {
 		return r, err
 	}
 	if whole, _ := d.readThrough.LoadAndDelete(t.Stage); whole != snap.ID {

@@ -2,7 +2,6 @@ package snapgroup
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/isonomia-mesh/isonomia/activate/image/hostpath"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
@@ -10,16 +9,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
 )
 
-// checkHostPath returns why a host path gets no snapshot, before anything is copied. It returns nil for any other data.
-func (m *Manager) checkHostPath(ctx context.Context, s *state.State, r state.Instance) error {
+// checkSize refuses the snapshot of a host path that is too large for backups, before anything is copied. It returns nil for any other data.
+func checkSize(ctx context.Context, s *state.State, r state.Instance) error {
 	name := r.Spec.HostPath
-	if name == "" {
-		return nil
-	}
-	// This node has no record of the file system on which the last snapshot was taken.
-	if last, _ := s.NewestOwn(r.CustodyKey(), snapshots.AnySnapshot); last.Files > 0 && last.Node != r.Node && last.At.Before(r.At) && !hostpath.HasFiles(ctx, name) {
-		return fmt.Errorf("%s has no files on %s, but had some on %s: mount its disk, or restore the data with isonomia restore %s", name, m.cfg.Name, s.NodeName(last.Node), r.Service)
-	}
 	if _, isBackedUp := snapshots.BackedUpSince(s, r.System, r.Service); !isBackedUp || !snapshots.HasSizeLimit(s, r.CustodyKey()) {
 		return nil
 	}

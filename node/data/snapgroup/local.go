@@ -205,7 +205,7 @@ func (c *localGroup) waitAtBarrier(ctx context.Context, step rpc.CutStep) {
 func (c *localGroup) chooseMethodAndPrecopy(ctx context.Context, x *groupStore) error {
 	s := c.manager.cfg.Cluster.State()
 	r := x.instance
-	if err := c.manager.checkHostPath(ctx, s, r); err != nil {
+	if err := checkSize(ctx, s, r); err != nil {
 		return x.wrapError(err)
 	}
 	hasOnlyDefaults := s.PolicyOf(r.CustodyKey()).Copies == 1 && snapshots.AskedInterval(s, r.System, r.Service) == 0

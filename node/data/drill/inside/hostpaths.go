@@ -25,7 +25,7 @@ func (c *sandboxDrill) mountHostPath(ctx context.Context, m drill.Member) error 
 		return err
 	}
 	facts, err := c.node.States.Facts(ctx, t.Stage, m.Snapshot)
-	if err != nil {
+	if err != nil || facts[hostpath.FactSpecialFile] != "" {
 		return err
 	}
 	from, at := statedir.Place(in.StateDir).Live(), hostpath.Resolve(r.Spec.HostPath)
