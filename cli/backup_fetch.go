@@ -19,7 +19,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/cli/remotelogin"
 	"github.com/isonomia-mesh/isonomia/node"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/client/compose"
 )
 
 func newBackupFetchCommand(c *console) *cobra.Command {
@@ -77,18 +76,27 @@ func (c *console) showBackupContents(all api.BackupContents, system string) erro
 	}
 	snaps.head(c.paint(), "SYSTEM", "SERVICE", "TYPE", "SNAPSHOT", "AGO", "SIZE", "VERDICT")
 	for _, s := range all.Snapshots {
-		snaps.row(plain(s.System), plain(s.Service), plain(s.Type), plain(number(s.Generation)), plain(ago(c.now(), s.At)), plain(byteSize(s.Size)), plain(s.Verdict))
+		snaps.row(plain(s.System), plain(cmp.Or(s.HostPath, s.Service)), plain(s.Type), plain(number(s.Generation)), plain(ago(c.now(), s.At)), plain(byteSize(s.Size)), plain(s.Verdict))
 	}
 	return c.printJSONOrText(all, fmt.Sprintf("%s\nBackup %s holds:\n%s", backups.render(c.wrapWidth()), oneLine(all.Backup.ID), snaps.render(c.wrapWidth())))
 }
 
+// withHostPathResolved replaces a host path in NAME[@NUMBER] by the name of its volume.
+func withHostPathResolved(arg string, all []api.BackedUpSnapshot) string {
+	find := func(name string) int {
+		return slices.IndexFunc(all, func(s api.BackedUpSnapshot) bool { return s.HostPath != "" && s.HostPath == filepath.Clean(name) })
+	}
+	typed := withoutSnapshotNumber(arg, func(name string) bool { return find(name) >= 0 })
+	if i := find(typed); i >= 0 {
+		return all[i].Service + arg[len(typed):]
+	}
+	return arg
+}
+
 func (c *console) fetchServiceBackup(ctx context.Context, backup *node.OfflineBackup, system string, args []string, archive, part string) error {
-	service, generation, err := parseGeneration(args[0])
+	service, generation, err := parseGeneration(withHostPathResolved(args[0], backup.Contents().Snapshots))
 	if err != nil {
 		return err
-	}
-	if strings.HasPrefix(service, "/") {
-		service = compose.HostPathVolumeName(filepath.Clean(service))
 	}
 	snap, err := backup.Find(system, service, generation)
 	if err != nil {

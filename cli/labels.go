@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -57,8 +58,11 @@ func (c *console) resolveComposeNames(cmd *cobra.Command, args []string) {
 	}
 	c.labels = label.Set{Compose: true, Services: status.Labels}
 	for i, arg := range args {
-		typed, _, _ := strings.Cut(arg, "@")
+		typed := withoutSnapshotNumber(arg, func(name string) bool { return c.labels.Find(name) != "" })
 		service := takes.resolveService(typed, status)
+		if outer := c.labels.HostPathAround(typed); service == typed && outer != "" {
+			c.warn(fmt.Sprintf("%s is saved as a part of the host path %s, so name that path", typed, outer))
+		}
 		if service != typed && state.ValidName(typed) { // do not translate the name if an undeployed service with exactly that name still has snapshots
 			if own, err := client.Snapshots(cmd.Context(), status.System, typed); err != nil || len(own) > 0 {
 				continue
@@ -66,6 +70,14 @@ func (c *console) resolveComposeNames(cmd *cobra.Command, args []string) {
 		}
 		args[i] = service + strings.TrimPrefix(arg, typed)
 	}
+}
+
+// withoutSnapshotNumber returns NAME of NAME@NUMBER. A path may itself contain @, so an argument that exists as a whole has no number.
+func withoutSnapshotNumber(arg string, exists func(name string) bool) string {
+	if at := strings.LastIndex(arg, "@"); at >= 0 && !exists(arg) {
+		return arg[:at]
+	}
+	return arg
 }
 
 func isInvalidModelName(arg string) bool {

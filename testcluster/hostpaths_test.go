@@ -64,9 +64,12 @@ func TestHostPathsAreBackedUpAndRecovered_Long(t *testing.T) {
 	} else if _, err := os.Lstat(fetched + "/large"); err == nil {
 		t.Error("the large file was uploaded")
 	}
-	deployed(t, onNode("rm /srv/site/app/large"))
+	deployed(t, onNode("rm /srv/site/app/large; sed -i s/b/b/ /srv/site/app.conf"))
+	deployed(t, p.cli("snapshot", "/srv/site/app.conf"))
+	p.prints("app", "echo red > /app.conf", "")
+	says(t, p.cli("snapshot", "/srv/site/app.conf"), ExitFailed, "was moved or replaced while app runs")
 
-	deployed(t, p.cli("down", "--volumes"))
+	deployed(t, p.cli("down", "--volumes", "--yes"))
 	deployed(t, cli(t, p.node, "backup", "run"))
 	deployed(t, p.cli("gc", "--yes"))
 	deployed(t, p.up(photosProject))

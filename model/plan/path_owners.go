@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -77,6 +78,9 @@ func (c *composer) resolveHostPaths(s *config.Service, r *state.InstanceSpec) {
 			// Placement lets a service keep its current rights on a node, but the node would refuse to restart the service.
 			c.fail(s.Range, fmt.Sprintf("service %q is on %s, which %s", s.Name, c.in.State.NodeName(r.Node), why), "To allow that, run:\n  "+c.commandToAllow(*r))
 			return
+		}
+		if slices.Contains(snapshots.ReadOnlyHostPaths(r.Spec.Launch, c.hostPathsOn(s, r.Node)), m.From) {
+			c.note("%s is mounted read-only, so it is in no snapshot or backup, and is lost with its disk", m.From)
 		}
 		use := diff.PathUse{Mount: m, Instance: *r}
 		if slices.Contains(nodeSpecificMounts(s), m) {

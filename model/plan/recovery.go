@@ -306,6 +306,9 @@ func (c *recoveryPlanner) describePlacement(m diff.Manifest, old []state.Instanc
 				s.addNote("the service's port %s on %s gets the new number %d", port, c.State.NodeName(r.Node), n)
 			}
 		}
+		for _, name := range snapshots.ReadOnlyHostPaths(r.Spec.Launch, m.Instances) {
+			s.addNote("the read-only host path %s is not in the backup: the service starts only once %s has it", name, c.State.NodeName(r.Node))
+		}
 		if t := types.Of(s.Type); !r.Managed && t.Migrates && len(s.Nodes) == 1 {
 			s.addNote("Isonomia does not manage the service's data, so no backup contains that data")
 		}

@@ -12,6 +12,9 @@ import (
 // whose upload would take days and cost money.
 const MaxUnaskedHostPath = 100e9
 
+// WhyNewDisk is the reason that is recorded for the snapshot with which a user accepts what is at a host path now.
+const WhyNewDisk = "on a new disk"
+
 // HasSizeLimit reports whether a component is a host path that goes into backups only up to MaxUnaskedHostPath.
 func HasSizeLimit(s *state.State, component string) bool {
 	p := s.PolicyOf(component)
@@ -66,6 +69,20 @@ func UnsavedHostPaths(s *state.State, system string) (all []UnsavedHostPath) {
 		}
 	}
 	return all
+}
+
+// ReadOnlyHostPaths returns the host paths with data that a program only reads, and that lie in none of the given volumes.
+func ReadOnlyHostPaths(l state.Launch, volumes []state.InstanceSpec) []string {
+	var names []string
+	for _, m := range rights.Mounts(l) {
+		holdsIt := func(v state.InstanceSpec) bool {
+			return v.Managed && v.Spec.HostPath != "" && m.Within(v.Spec.HostPath)
+		}
+		if m.ReadOnly && rights.IsDataPath(m.From) && !slices.ContainsFunc(volumes, holdsIt) {
+			names = append(names, m.From)
+		}
+	}
+	return rights.OutermostPaths(names)
 }
 
 // hostPathGaps returns the host paths of which a backup has only one node's files, although services write to them on several.

@@ -24,6 +24,8 @@ func (i *instances) watchStates(ctx context.Context) {
 			}
 			if err := i.checkStateDir(ctx, s, r); err != nil {
 				gone[r.Key] = err.Error()
+			} else if err := i.watchHostPath(ctx, s, r.InstanceSpec); err != nil {
+				gone[r.Key] = err.Error()
 			}
 		}
 		i.tellGone(s, suspects, gone)

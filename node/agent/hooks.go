@@ -45,6 +45,7 @@ func (a *Agent) startHooks() []hook {
 		{"await mirror", a.instances.awaitMirror},
 		{"delete discarded data", a.Garbage.deleteDiscardedBeforeStart},
 		{"finish restore", a.instances.finishRestore},
+		{"check disks", a.instances.checkDisksOfHostPaths},
 		{"check restored files", a.instances.checkHostPathIsWhole},
 		{"check state directory", a.instances.checkStateDir},
 		{"read secrets", a.instances.readSecrets},

@@ -59,7 +59,7 @@ func (a *Agent) runOneOff(ctx context.Context, r state.Instance, layerDir string
 		return &api.Error{Code: api.CodeConflict, Where: r.Service, Message: "another command already uses this container"}
 	}
 	defer a.ForgetOneOff(r.Key)
-	checks := []hook{{"await mirror", i.awaitMirror}, {"check state directory", i.checkStateDir}, {"read secrets", i.readSecrets}, {"check rights", i.checkRights}, {"fetch packages", i.fetchPackages},
+	checks := []hook{{"await mirror", i.awaitMirror}, {"check state directory", i.checkStateDir}, {"check disks", i.checkDisksOfHostPaths}, {"read secrets", i.readSecrets}, {"check rights", i.checkRights}, {"fetch packages", i.fetchPackages},
 		{"create host paths", i.createHostPaths}, {"await the owner of its network", a.awaitSharedNetworkContainer}, {"bring the project's edits", a.prepareMountsOf}, {"await routes", a.awaitRoutesOf}}
 	if err := a.runHooks(ctx, checks, s, r); err != nil {
 		return err

@@ -91,7 +91,7 @@ func (a *Agent) newSnapshotGroups() *snapgroup.Manager {
 		Instances: snapgroup.Instances{
 			EachManaged: a.eachManaged, Hold: a.hold, Changing: a.changing, IsChanging: func(err error) bool { return errors.As(err, new(ChangingError)) },
 			Writers: a.FrozenForSnapshot, WhileStopped: a.whileStopped, WhileFrozen: a.whileFrozen, ExcludeOneOffs: i.oneOffs.stopAndBlockDataWriters,
-			FlushDatabases: i.flushDatabases, Dump: i.dump, Target: i.targetOf, Process: a.own.process, IsMirrorUnavailable: i.isMirrorUnavailable, MirrorDir: i.dir.mirroredDataDir,
+			CheckHostPath: i.checkHostPath, FlushDatabases: i.flushDatabases, Dump: i.dump, Target: i.targetOf, Process: a.own.process, IsMirrorUnavailable: i.isMirrorUnavailable, MirrorDir: i.dir.mirroredDataDir,
 		},
 	})
 }

@@ -37,7 +37,8 @@ type BackedUpSnapshot struct {
 	Generation uint64    `json:"generation"`
 	At         time.Time `json:"at"`
 	Size       int64     `json:"size"`
-	Verdict    string    `json:"verdict"` // verified, bad or untried
+	Verdict    string    `json:"verdict"`             // verified, bad or untried
+	HostPath   string    `json:"host_path,omitempty"` // in BackupContents, the path that the service stands for
 }
 
 // BackupContents lists the backups on a remote, the newest first, and the snapshots in one of them.

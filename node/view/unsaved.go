@@ -1,6 +1,8 @@
 package view
 
 import (
+	"slices"
+
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -14,7 +16,22 @@ func WithoutBackup(s *state.State, system string) (all []api.UnsavedData) {
 			all = append(all, api.UnsavedData{Service: r.Service, Path: r.Spec.HostPath, Reason: why})
 		}
 	}
-	return append(all, UnsavedHostPaths(s, system)...)
+	return slices.Concat(all, UnsavedHostPaths(s, system), readOnlyHostPaths(s, system))
+}
+
+func readOnlyHostPaths(s *state.State, system string) (all []api.UnsavedData) {
+	for r := range s.SystemRefs(system) {
+		if r.Obsolete || r.Spec.Launch.Mounts == "" {
+			continue
+		}
+		for _, name := range snapshots.ReadOnlyHostPaths(r.Spec.Launch, query.WithVolumes(s, r.InstanceSpec)) {
+			d := api.UnsavedData{Service: r.Service, Path: name, Node: s.NodeName(r.Node), Reason: "read-only host paths are not saved"}
+			if !slices.ContainsFunc(all, func(o api.UnsavedData) bool { return o.Path == d.Path && o.Node == d.Node }) {
+				all = append(all, d)
+			}
+		}
+	}
+	return all
 }
 
 // UnsavedHostPaths lists the host paths to which a system writes, and that are in no snapshot although nobody has excluded them.

@@ -64,7 +64,7 @@ func (w *Writer) openPlace(ctx context.Context, root tree.ID, path string, opts 
 	case err != nil:
 		return p, err
 	case opts.File && file == "":
-		err = errors.New("the snapshot is that of a single file, but the path is a directory")
+		err = errors.New("the snapshot is that of a single file, but the path is a directory: remove the directory, or move it away")
 	case !opts.File && file != "":
 		err = errors.New("the snapshot is that of a directory, but the path is a file")
 	}

@@ -47,7 +47,32 @@ func (dir Identity) Record(path string) error {
 	if err != nil {
 		return err
 	}
+	if err := dir.forgetKind(); err != nil {
+		return err
+	}
 	return dir.write(now)
+}
+
+func (dir Identity) kindFile() string { return filepath.Join(string(dir), "kind") }
+
+// CheckKind returns an error if a host path was a file and is a directory now, or the reverse. The first call records the kind.
+func (dir Identity) CheckKind(path string, isDir bool) error {
+	kind := map[bool]string{true: "directory", false: "file"}[isDir]
+	was, err := os.ReadFile(dir.kindFile())
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return dir.writeFile(dir.kindFile(), []byte(kind))
+	case err != nil || string(was) == kind:
+		return err
+	}
+	return fmt.Errorf("%[1]s was a %[2]s, and is a %[3]s now: remove the %[3]s and run isonomia restore %[1]s; if the path is as it should be, run isonomia snapshot --new-disk %[1]s", path, was, kind)
+}
+
+func (dir Identity) forgetKind() error {
+	if err := os.Remove(dir.kindFile()); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 // Check returns an *OtherFileSystemError unless all recorded file systems still hold the host path. It records those that are new inside the path.
@@ -94,6 +119,12 @@ func (dir Identity) thenAndNow(path string) (recorded, now []fileSystem, err err
 	return recorded, now, err
 }
 
+// IsOnOtherDisk reports whether Check would find that a recorded file system is gone.
+func (dir Identity) IsOnOtherDisk(path string) bool {
+	recorded, now, _ := dir.thenAndNow(path) // after an error nothing is recorded
+	return slices.ContainsFunc(recorded, func(was fileSystem) bool { return !slices.ContainsFunc(now, was.isSameAs) })
+}
+
 // IsRecorded reports whether there is a record.
 func (dir Identity) IsRecorded() bool {
 	_, err := os.Lstat(dir.file())
@@ -102,6 +133,9 @@ func (dir Identity) IsRecorded() bool {
 
 // Forget deletes the record.
 func (dir Identity) Forget() error {
+	if err := dir.forgetKind(); err != nil {
+		return err
+	}
 	if err := os.Remove(dir.file()); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -110,7 +144,14 @@ func (dir Identity) Forget() error {
 
 func (dir Identity) write(all []fileSystem) error {
 	text, _ := json.Marshal(all) // cannot fail for plain structs
-	return durable.WriteFile(dir.file(), text, 0o600)
+	return dir.writeFile(dir.file(), text)
+}
+
+func (dir Identity) writeFile(name string, text []byte) error {
+	if err := os.MkdirAll(string(dir), 0o755); err != nil { // on a new node the volume has not started yet
+		return err
+	}
+	return durable.WriteFile(name, text, 0o600)
 }
 
 // fileSystemsOf returns the file system that contains a path, followed by those that are mounted inside it.

@@ -17,6 +17,9 @@ import (
 // A volume with a host path keeps an empty directory where other volumes have their files. Start, Stop and Delete work on that directory, so they
 // cannot touch the host path. Only snapshots and restores do.
 
+// ErrNoHostPath is wrapped by the error for a host path that is missing.
+var ErrNoHostPath = errors.New("does not exist")
+
 // startHostPath starts the volume even if its path is missing, because its containers create the path or report that themselves.
 func (m *Volume) startHostPath(ctx context.Context, in activate.Instance) error {
 	if there, err := m.Present(in); err != nil {
@@ -26,20 +29,22 @@ func (m *Volume) startHostPath(ctx context.Context, in activate.Instance) error 
 			return err
 		}
 	}
-	_ = checkDisk(ctx, in) // a snapshot reports the error
+	_ = CheckDisk(ctx, in) // a snapshot reports the error
 	return m.Open(in)
 }
 
 // locateHostPath implements statedir.Locator for a host path.
 func (m *Volume) locateHostPath(ctx context.Context, in activate.Instance, final bool) (activate.Payload, statedir.Describe, error) {
-	kind, err := checkHostPath(ctx, in)
+	kind, err := CheckHostPath(ctx, in)
 	if err != nil {
 		return activate.Payload{}, nil, err
 	}
 	if kind != unix.S_IFDIR && kind != unix.S_IFREG && !in.HadFiles { // a Compose file does not tell that a path is a socket
 		empty, err := m.Source(in, final)
-		return activate.Payload{Dir: empty, Live: !final}, func(*statedir.Survey) (map[string]string, []string) {
-			return map[string]string{hostpath.FactSpecialFile: "yes"}, nil
+		return activate.Payload{Dir: empty, Live: !final}, func(s *statedir.Survey) (map[string]string, []string) {
+			facts := totals(s)
+			facts[hostpath.FactSpecialFile] = "yes"
+			return facts, nil
 		}, err
 	}
 	p := hostPathPayload(in)
@@ -51,18 +56,18 @@ func hostPathPayload(in activate.Instance) activate.Payload {
 	return activate.Payload{Dir: hostpath.Resolve(in.HostPath), HostPath: true, Ownership: true}
 }
 
-// checkHostPath returns the kind of file at a host path, or why the path does not hold its volume's data at the moment.
-func checkHostPath(ctx context.Context, in activate.Instance) (kind uint32, _ error) {
+// CheckHostPath returns the kind of file at a host path, or why the path does not hold its volume's data at the moment.
+func CheckHostPath(ctx context.Context, in activate.Instance) (kind uint32, _ error) {
 	if rights.IsWithin(statedir.RealPath(in.StateDir), hostpath.Resolve(in.HostPath)) { // a snapshot would have itself, the cluster's keys and other systems' data
 		return 0, fmt.Errorf("%s contains this node's data directory: mount a smaller path, or deploy with x-isonomia: {host_paths: {%[1]s: skip}}", in.HostPath)
 	}
-	if err := checkDisk(ctx, in); err != nil {
+	if err := CheckDisk(ctx, in); err != nil {
 		return 0, err
 	}
 	fd, err := hostpath.Open(in.HostPath)
 	switch {
 	case isAbsent(err):
-		return 0, fmt.Errorf("%s does not exist: mount its disk, or restore the data with isonomia restore %[1]s", in.HostPath)
+		return 0, fmt.Errorf("%s %w: mount its disk, or restore the data with isonomia restore %[1]s", in.HostPath, ErrNoHostPath)
 	case errors.Is(err, unix.ELOOP):
 		return 0, fmt.Errorf("%s contains a symbolic link, which no snapshot follows: mount the path that realpath prints", in.HostPath)
 	case err != nil:
@@ -70,22 +75,31 @@ func checkHostPath(ctx context.Context, in activate.Instance) (kind uint32, _ er
 	}
 	defer unix.Close(fd)
 	var st unix.Stat_t
-	err = unix.Fstat(fd, &st)
-	return st.Mode & unix.S_IFMT, err
+	if err := unix.Fstat(fd, &st); err != nil {
+		return 0, err
+	}
+	kind = st.Mode & unix.S_IFMT
+	return kind, hostpath.Identity(in.StateDir).CheckKind(in.HostPath, kind == unix.S_IFDIR)
 }
 
-// checkDisk returns an error if the host path's disk seems to be unmounted. The first check on a node records the path's file systems.
-func checkDisk(ctx context.Context, in activate.Instance) error {
-	const wayOut = "mount its disk, or restore the data with isonomia restore %[2]s; if the path is as it should be, run isonomia snapshot --new-disk %[2]s"
+// CheckDisk returns an error if the host path's disk seems to be unmounted. The first check on a node records the path's file systems.
+func CheckDisk(ctx context.Context, in activate.Instance) error {
+	const (
+		ifEmpty    = "mount its disk, or restore the data with isonomia restore %[2]s; if the path is as it should be, run isonomia snapshot --new-disk %[2]s"
+		ifNotEmpty = "mount its former disk; if the files that are there now are the data, run isonomia snapshot --new-disk %[2]s"
+	)
 	disks := hostpath.Identity(in.StateDir)
 	if in.HadFiles && !disks.IsRecorded() && !hostpath.HasFiles(ctx, in.HostPath) { // the last snapshot is from another node, or from before gc
-		return fmt.Errorf("%s has no files, but its last snapshot has some: "+wayOut, in.HostPath, in.HostPath)
+		return fmt.Errorf("%s has no files, but its last snapshot has some: "+ifEmpty, in.HostPath, in.HostPath)
 	}
-	err := disks.Check(in.HostPath)
-	if errors.As(err, new(*hostpath.OtherFileSystemError)) {
-		return fmt.Errorf("%w: "+wayOut, err, in.HostPath)
+	switch err := disks.Check(in.HostPath); {
+	case !errors.As(err, new(*hostpath.OtherFileSystemError)):
+		return err
+	case hostpath.HasFiles(ctx, in.HostPath):
+		return fmt.Errorf("%w: "+ifNotEmpty, err, in.HostPath)
+	default:
+		return fmt.Errorf("%w: "+ifEmpty, err, in.HostPath)
 	}
-	return err
 }
 
 func isAbsent(err error) bool { return errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR) }

@@ -112,6 +112,9 @@ func (d *Store) checkHostPathRestore(ctx context.Context, t Target, snap state.S
 	if err := hostpath.Identity(t.Instance.StateDir).CheckMounted(r.path); err != nil {
 		return r, PlaceError{fmt.Errorf("%w, so a restore would fill the disk below it: mount the disk; if it is gone for good, first run isonomia snapshot --new-disk %s", err, t.Instance.HostPath)}
 	}
+	if hostpath.Identity(t.Instance.StateDir).IsOnOtherDisk(r.path) && !t.Stage.InPlace() && hostpath.HasFiles(ctx, r.path) {
+		return r, PlaceError{fmt.Errorf("%s is on another disk than before, and a restore would delete that disk's files, which are in no snapshot: first run isonomia snapshot --new-disk %[1]s", t.Instance.HostPath)}
+	}
 	if isForeign && t.HostPath.Unprivileged && belongsToRoot(r.path) && !t.Stage.InPlace() {
 		return r, PlaceError{fmt.Errorf("only root can write to %s, and this snapshot was not taken there: let containers write to it, or let them act as its owners with isonomia node allow --allow-owners", r.path)}
 	}

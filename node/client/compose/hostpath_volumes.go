@@ -28,8 +28,8 @@ const (
 
 var reversiblePathPattern = startup.LazyRegexp(`^(/[a-z0-9]+)+$`)
 
-// HostPathVolumeName returns the internal name of a host path. It depends only on the path, and differs for any two paths.
-func HostPathVolumeName(name string) string {
+// hostPathVolumeName depends only on the path, and differs for any two paths.
+func hostPathVolumeName(name string) string {
 	slug := toValidModelName(hostPathVolumePrefix + name[1:])
 	if reversiblePathPattern().MatchString(name) {
 		return slug
@@ -131,7 +131,7 @@ func (t *translator) translatedWriters(blocks []*element) (all []*service) {
 func (t *translator) skipsHostPath(name string, writers []*element) bool {
 	services := t.translatedWriters(writers)
 	if len(services) == 0 {
-		managed := t.project.deployed.service(HostPathVolumeName(name)).child("state").child("managed")
+		managed := t.project.deployed.service(hostPathVolumeName(name)).child("state").child("managed")
 		return managed != nil && managed.value == "false"
 	}
 	if choice := t.hostPathChoices[name]; choice != "" {
@@ -151,7 +151,7 @@ func extensionsOf(services []*service) (all []xIsonomiaMapping) {
 // writeHostPathVolume writes the volume for a host path. If the command is about none of its writers, the path stays as it is deployed, even
 // without a volume: a backup must not begin to upload a path that no plan has named.
 func (t *translator) writeHostPathVolume(name string, writers []*element, isSkipped bool) {
-	volume, services := HostPathVolumeName(name), t.translatedWriters(writers)
+	volume, services := hostPathVolumeName(name), t.translatedWriters(writers)
 	if deployed := t.project.deployed.service(volume); len(services) == 0 {
 		if deployed != nil {
 			t.tree.body = append(t.tree.body, deployed)

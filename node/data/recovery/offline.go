@@ -39,7 +39,9 @@ func (o *Offline) Contents() api.BackupContents {
 		out.Backups = append(out.Backups, backupNameOf(ref))
 	}
 	for _, snap := range o.src.backup.Snapshots {
-		out.Snapshots = append(out.Snapshots, describeSnapshot(snap))
+		described := describeSnapshot(snap)
+		described.HostPath = o.src.state.PolicyOf(snap.CustodyKey()).HostPath
+		out.Snapshots = append(out.Snapshots, described)
 	}
 	return out
 }

@@ -205,6 +205,11 @@ func (c *localGroup) waitAtBarrier(ctx context.Context, step rpc.CutStep) {
 func (c *localGroup) chooseMethodAndPrecopy(ctx context.Context, x *groupStore) error {
 	s := c.manager.cfg.Cluster.State()
 	r := x.instance
+	if r.Spec.HostPath != "" && x.why != snapshots.WhyNewDisk { // containers keep the former disk until they restart
+		if err := c.manager.cfg.CheckHostPath(ctx, s, r.InstanceSpec); err != nil {
+			return x.wrapError(err)
+		}
+	}
 	if err := checkSize(ctx, s, r); err != nil {
 		return x.wrapError(err)
 	}

@@ -46,6 +46,8 @@ type Config struct {
 
 // Instances has the agent's operations on the instances of this node.
 type Instances struct {
+	// CheckHostPath returns why a host path cannot be saved at the moment, and nil for any other data.
+	CheckHostPath func(context.Context, *state.State, state.InstanceSpec) error
 	// EachManaged keeps visiting the instances with managed data, until the context ends.
 	EachManaged func(context.Context, func(*state.State, state.Instance))
 	// Hold keeps the agent's reconcile loop from changing an instance until done is called.

@@ -67,7 +67,9 @@ func (n *Snapshotter) TakeNow(ctx context.Context, req api.SnapshotRequest) (api
 	if err != nil {
 		return api.SnapshotTaken{}, err
 	}
-	req.Why = cmp.Or(req.Why, "asked for")
+	if req.Why = cmp.Or(req.Why, "asked for"); req.NewDisk {
+		req.Why = snapshots.WhyNewDisk
+	}
 	if req.NewDisk && (inst.Spec.HostPath == "" || len(req.With.All()) > 0) {
 		return api.SnapshotTaken{}, &api.Error{Code: api.CodeUsage, Message: "only a single host path can have a new disk, and " + req.Service + " is none", Hint: "Name the host path; see isonomia status."}
 	}

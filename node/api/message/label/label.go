@@ -53,6 +53,16 @@ func (s Set) MountedPath(service string) (path string, ok bool) {
 	return strings.CutPrefix(s.Services[service], Mount(""))
 }
 
+// HostPathAround returns the host path that contains a path and is saved in its place, or "".
+func (s Set) HostPathAround(typed string) (outer string) {
+	for _, label := range s.Services {
+		if name, isPath := strings.CutPrefix(label, HostPath("")); isPath && strings.HasPrefix(path.Clean(typed), name+"/") && len(name) > len(outer) {
+			outer = name
+		}
+	}
+	return outer
+}
+
 // Find returns the internal service name of a volume or mount, given its name in the Compose file. It returns "" if there is none.
 func (s Set) Find(typed string) string {
 	mount := path.Clean(typed)
