@@ -3,7 +3,6 @@ package change
 import (
 	"context"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -30,26 +29,14 @@ func (n *Deployer) describeNewHostPaths(ctx context.Context, s *state.State, p *
 		return r.Spec.HostPath == "" || !r.Managed || s.Policy(r.System, r.Service).Managed && s.Custody.At(r.CustodyKey()).Node == r.Node
 	})
 	slices.SortFunc(added, func(a, b state.InstanceSpec) int { return strings.Compare(a.Spec.HostPath, b.Spec.HostPath) })
-	asked := map[string][]string{}
+	var places []pathOnNode
 	for _, r := range added {
-		if node := s.Nodes.At(r.Node); !node.Down && rights.Announced(node.Attributes).Refusal(rights.Of(r.Spec)) == "" {
-			asked[r.Node] = append(asked[r.Node], r.Spec.HostPath)
-		}
+		places = append(places, pathOnNode{r.Spec.HostPath, r.Node})
 	}
-	ctx, cancel := context.WithTimeout(ctx, callPathSizes.Timeout)
-	defer cancel()
-	sizes := map[string]hostpath.Size{}
-	for _, a := range rpc.Each(state.SortedKeys(asked), func(id string) (map[string]hostpath.Size, error) {
-		return rpc.On(ctx, callPathSizes, n.Cluster.All, id, asked[id], measureHostPaths)
-	}) {
-		maps.Copy(sizes, a.Value)
-	}
-	for _, r := range added {
-		policy, isChanged := p.Policies[r.Service]
-		if !isChanged {
-			policy = s.Policy(r.System, r.Service)
-		}
-		size, isKnown := sizes[r.Spec.HostPath]
+	sizes := n.measureOnNodes(ctx, s, places)
+	for i, r := range added {
+		policy := policyAfter(s, p, r.Service)
+		size, isKnown := sizes[places[i]]
 		text := fmt.Sprintf("%s on %s (%s)", r.Spec.HostPath, s.NodeName(r.Node), describeSize(size, isKnown))
 		switch {
 		case policy.NotOffsite:
@@ -60,6 +47,36 @@ func (n *Deployer) describeNewHostPaths(ctx context.Context, s *state.State, p *
 			p.Notes = append(p.Notes, text+" is part of snapshots and backups")
 		}
 	}
+}
+
+func policyAfter(s *state.State, p *diff.Plan, service string) state.StatePolicy {
+	if policy, isChanged := p.Policies[service]; isChanged {
+		return policy
+	}
+	return s.Policy(p.System, service)
+}
+
+type pathOnNode struct{ path, node string }
+
+// measureOnNodes returns the sizes of host paths. It omits those whose node does not answer, or does not let services mount them.
+func (n *Deployer) measureOnNodes(ctx context.Context, s *state.State, places []pathOnNode) map[pathOnNode]hostpath.Size {
+	asked := map[string][]string{}
+	for _, at := range places {
+		if node, member := s.Nodes.Get(at.node); member && !node.Down && rights.Announced(node.Attributes).Refusal(rights.Asked{Mounts: []rights.Mount{{From: at.path}}}) == "" {
+			asked[at.node] = append(asked[at.node], at.path)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, callPathSizes.Timeout)
+	defer cancel()
+	sizes := map[pathOnNode]hostpath.Size{}
+	for _, a := range rpc.Each(state.SortedKeys(asked), func(id string) (map[string]hostpath.Size, error) {
+		return rpc.On(ctx, callPathSizes, n.Cluster.All, id, asked[id], measureHostPaths)
+	}) {
+		for path, size := range a.Value {
+			sizes[pathOnNode{path, a.Node}] = size
+		}
+	}
+	return sizes
 }
 
 func describeSize(size hostpath.Size, isKnown bool) string {

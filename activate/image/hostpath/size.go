@@ -13,7 +13,13 @@ import (
 // Size is the number and the total length of the regular files in a host path.
 type Size struct {
 	Files, Bytes int64
-	Partial      bool // counting was given up, so the path has at least this much
+	Modified     int64 // the latest modification of a file, in seconds since 1970
+	Partial      bool  // counting was given up, so the path has at least this much
+}
+
+// IsBehind reports whether a copy lacks files or changes of the original.
+func (s Size) IsBehind(original Size) bool {
+	return s.Files < original.Files || s.Modified < original.Modified
 }
 
 // Measure counts the files in a host path, until ctx ends or they have more than enough bytes.
@@ -25,7 +31,7 @@ func Measure(ctx context.Context, path string, enough int64) (size Size, _ error
 	defer unix.Close(fd)
 	var top unix.Stat_t
 	if err := unix.Fstat(fd, &top); err != nil || top.Mode&unix.S_IFMT != unix.S_IFDIR {
-		return Size{Files: 1, Bytes: top.Size}, err
+		return Size{Files: 1, Bytes: top.Size, Modified: int64(top.Mtim.Sec)}, err
 	}
 	err = statedir.Walk(fmt.Sprintf("/proc/self/fd/%d/.", fd), func(e *statedir.Entry) error {
 		if size.Partial = size.Bytes > enough || ctx.Err() != nil; size.Partial {
@@ -33,6 +39,7 @@ func Measure(ctx context.Context, path string, enough int64) (size Size, _ error
 		}
 		if e.Is(unix.S_IFREG) {
 			size.Files, size.Bytes = size.Files+1, size.Bytes+int64(e.Size)
+			size.Modified = max(size.Modified, e.Modified)
 		}
 		return nil
 	})

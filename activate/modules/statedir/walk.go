@@ -19,7 +19,8 @@ type Entry struct {
 	UID, GID uint32
 	Links    uint32 // names that it has
 	Size     uint64
-	Fixed    bool // it is immutable or append-only
+	Modified int64 // seconds since 1970
+	Fixed    bool  // it is immutable or append-only
 }
 
 // Is reports whether the entry is of a kind, such as unix.S_IFREG.
@@ -101,6 +102,6 @@ func look(dir *os.File, name, path string) (*Entry, error) {
 	if err := unix.Statx(int(dir.Fd()), name, unix.AT_SYMLINK_NOFOLLOW|unix.AT_NO_AUTOMOUNT, unix.STATX_BASIC_STATS, &st); err != nil {
 		return nil, &fs.PathError{Op: "stat", Path: path, Err: err}
 	}
-	return &Entry{At: dir, Name: name, Path: path, Mode: uint32(st.Mode), UID: st.Uid, GID: st.Gid, Links: st.Nlink, Size: st.Size,
+	return &Entry{At: dir, Name: name, Path: path, Mode: uint32(st.Mode), UID: st.Uid, GID: st.Gid, Links: st.Nlink, Size: st.Size, Modified: st.Mtime.Sec,
 		Fixed: st.Attributes&(unix.STATX_ATTR_IMMUTABLE|unix.STATX_ATTR_APPEND) != 0}, nil
 }

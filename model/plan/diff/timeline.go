@@ -76,6 +76,8 @@ func describeDataMove(s *state.State, old, r state.InstanceSpec) string {
 	held, all := s.Custody.At(r.CustodyKey()), s.Replication.At(r.CustodyKey())
 	switch {
 	case !r.Managed:
+	case r.Spec.HostPath != "" && old.Node != r.Node && old.Spec.Timeline == r.Spec.Timeline:
+		return "no files are copied: those on " + s.NodeName(r.Node) + " become the data"
 	case r.OnMirror() && old.OnMirror():
 		return "its data moves with the mirrored disk"
 	case r.OnMirror():
