@@ -192,6 +192,8 @@ func (e *problemChecker) explainInstanceNotServing(r state.Instance) (g shortfal
 		return shortfall{why: name + " does not answer" + e.mayStillRunMessage(r), hint: membersHint}, true
 	case runs && !observed && leaderless:
 		return shortfall{why: name + " has not reported the service as running", hint: logs}, true
+	case runs && r.Spec.HostPath != "" && seen.Trouble != "": // it has no program and no log
+		return shortfall{why: "on " + name + ", " + seen.Trouble}, true
 	case runs && observed && !seen.Done && (!seen.Running || seen.Unhealthy):
 		return shortfall{why: "the instance on " + name + " is unhealthy or not running", hint: logs}, true
 	case r.Phase == state.Sleeping && r.Called: // not serving: a client is waiting for the instance to wake up
