@@ -66,11 +66,11 @@ func TestParseSocket(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]Socket{
 		"   0: 0100007F:1F90 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 12345 1 0000": {
-			netip.MustParseAddrPort("127.0.0.1:8080"), 10, 0, 12345},
+			netip.MustParseAddrPort("127.0.0.1:8080"), netip.MustParseAddrPort("0.0.0.0:0"), 10, 0, 12345},
 		"   0: 00000000000000000000000000000000:0016 00000000000000000000000000000000:0000 01 00000000:00000000 00:00000000 00000000     0        0 77 1": {
-			netip.MustParseAddrPort("[::]:22"), 1, 0, 77},
+			netip.MustParseAddrPort("[::]:22"), netip.MustParseAddrPort("[::]:0"), 1, 0, 77},
 		"   0: 0000000000000000FFFF00000100007F:0016 00000000000000000000000000000000:0000 0A 00000000:00000003 00:00000000 00000000     0        0 78 1": {
-			netip.MustParseAddrPort("127.0.0.1:22"), 10, 3, 78},
+			netip.MustParseAddrPort("127.0.0.1:22"), netip.MustParseAddrPort("[::]:0"), 10, 3, 78},
 	} {
 		if got, ok := ParseSocket(line); !ok || got != want {
 			t.Errorf("%q: %+v, %v", line, got, ok)

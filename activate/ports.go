@@ -58,10 +58,10 @@ func CheckPort(ctx context.Context, name, host string, port int, mine func(pid i
 
 // Socket is one line of /proc/net/tcp, tcp6, udp or udp6.
 type Socket struct {
-	Local netip.AddrPort
-	State uint8  // as in the kernel's include/net/tcp_states.h
-	Queue int    // unread bytes; for a listener, connections not yet accepted
-	Inode uint32 // 0: no process has it
+	Local, Remote netip.AddrPort
+	State         uint8  // as in the kernel's include/net/tcp_states.h
+	Queue         int    // unread bytes; for a listener, connections not yet accepted
+	Inode         uint32 // 0: no process has it
 }
 
 // Listens reports whether s is a listening socket.
@@ -73,21 +73,30 @@ func ParseSocket(line string) (s Socket, ok bool) {
 	if len(f) < 10 {
 		return Socket{}, false
 	}
-	addr, port, ok := strings.Cut(f[1], ":")
-	raw, err1 := hex.DecodeString(addr)
-	n, err2 := strconv.ParseUint(port, 16, 16)
+	local, err1 := parseListedAddress(f[1])
+	remote, err2 := parseListedAddress(f[2])
 	state, err3 := strconv.ParseUint(f[3], 16, 8)
 	_, waiting, _ := strings.Cut(f[4], ":")
 	queue, err4 := strconv.ParseUint(waiting, 16, 32)
 	inode, err5 := strconv.ParseUint(f[9], 10, 32)
-	if !ok || errors.Join(err1, err2, err3, err4, err5) != nil || len(raw) != 4 && len(raw) != 16 {
+	if errors.Join(err1, err2, err3, err4, err5) != nil {
 		return Socket{}, false
+	}
+	return Socket{local, remote, uint8(state), int(queue), uint32(inode)}, true
+}
+
+func parseListedAddress(field string) (netip.AddrPort, error) {
+	addr, port, _ := strings.Cut(field, ":")
+	raw, err1 := hex.DecodeString(addr)
+	n, err2 := strconv.ParseUint(port, 16, 16)
+	if err := errors.Join(err1, err2); err != nil || len(raw) != 4 && len(raw) != 16 {
+		return netip.AddrPort{}, strconv.ErrSyntax
 	}
 	for i := 0; i < len(raw); i += 4 { // words in the machine's order, which is little-endian wherever we run
 		slices.Reverse(raw[i : i+4])
 	}
 	ip, _ := netip.AddrFromSlice(raw)
-	return Socket{netip.AddrPortFrom(ip.Unmap(), uint16(n)), uint8(state), int(queue), uint32(inode)}, true
+	return netip.AddrPortFrom(ip.Unmap(), uint16(n)), nil
 }
 
 // overlaps reports whether s prevents binding host:port. A wildcard address conflicts with every host.

@@ -34,9 +34,12 @@ func TestContainerNetwork_Long(t *testing.T) {
 	n, dir := c.Node(0), t.TempDir()
 	makeImage(t, isolationImage, dir)
 	const serve = "httpd -p $(busybox hostname -i):80 -h /etc; exec busybox nc -ll -p 7 -e "
+	relayTo := func(host string) string { // each direction has a process, because two nc that both wait in a write to each other never read again
+		return serve + `sh -c 'exec 3<&0 4>&1; exec busybox nc ` + host + ` 7 -e sh -c "busybox cat <&3 & exec busybox cat >&4"'`
+	}
 	model := networkedContainer("db", serve+"cat", "", "networks = [\"back\"]\naliases = [\"My_DB.local\"]") +
-		networkedContainer("api", serve+"busybox nc ${dep.db.host} 7", "", "networks = [\"back\", \"default\"]\nconnects_to = [\"db\"]") +
-		networkedContainer("web", serve+"busybox nc api 7", `extra_hosts = ["node=host-gateway"]`,
+		networkedContainer("api", relayTo("${dep.db.host}"), "", "networks = [\"back\", \"default\"]\nconnects_to = [\"db\"]") +
+		networkedContainer("web", relayTo("api"), `extra_hosts = ["node=host-gateway"]`,
 			"port \"echo\" {\nassign = 7007\nto = 7\n}\nport \"http\" {\nassign = 7080\nto = 80\nexpose = \"cluster\"\n}") + `
 service "plain" {
   type = "process"
@@ -60,7 +63,7 @@ distribution {
 	for _, way := range [][3]string{{"web", "db", "80"}, {"api", "db", "81"}, {"web", "api", "81"}, {"api", "127.0.0.1", "7080"}} {
 		says(t, in(way[0], "nc", way[1], way[2]), 1, "refused")
 	}
-	says(t, in("web", "nslookup", "-type=a", "api."), 0, "127.0.0.11", "Address: 24")
+	says(t, in("web", "nslookup", "-type=a", "api."), 0, "127.0.0.11", "Address: 172.29.")
 	if open, err := openPorts(t.Context(), c.Node(1), n); err != nil || fmt.Sprint(open) != "[7007]" {
 		t.Errorf("another machine reaches %v: %v", open, err)
 	}
@@ -101,4 +104,39 @@ func echoThrough(t *testing.T, from, to *Node, lines int) (finish func()) {
 	}
 	expect(0, 1)
 	return func() { expect(1, lines) }
+}
+
+// TestContainersHaveTheirOwnAddresses_Long checks whom servers see, on one node and across two.
+func TestContainersHaveTheirOwnAddresses_Long(t *testing.T) {
+	needs(t, "/usr/*bin/runc", "/bin/busybox")
+	c := real(t, 2)
+	p := newComposeProject(t, c.Node(0), "shop")
+	service := func(name, node string, replicas int, ports string) string {
+		return fmt.Sprintf("  %s: {image: ./image.tar, command: [exec busybox nc -ll -p 80 -e busybox netstat -tn], stop_signal: SIGKILL, ports: [%s], "+
+			"deploy: {replicas: %d, update_config: {monitor: 1ms}}, x-isonomia: {placement: {nodes: %s}}}\n", name, ports, replicas, node)
+	}
+	deployed(t, p.up(service("app", "n1", 1, "")+service("near", "n1", 1, "")+service("far", "n2", 1, "")+service("published", "n2", 1, `"7001:80"`)+service("many", "n2", 2, "")))
+	in := func(args ...string) string {
+		r := p.cli(append([]string{"exec"}, args...)...)
+		succeeded(t, r.Failure())
+		return strings.TrimSpace(r.Stdout)
+	}
+	app := in("app", "busybox", "hostname", "-i")
+	expect := func(to, server string) { // a server answers with the list of its connections
+		Await(t, "the answer of "+to, smokeTimeout, func() error {
+			if got := p.cli("exec", "app", "busybox", "nc", to, "80").Stdout; !strings.Contains(got, server+":") || !strings.Contains(got, app+":") {
+				return fmt.Errorf("%s has no connection from %s: %q", server, app, got)
+			}
+			return nil
+		})
+	}
+	for _, name := range []string{"near", "far", "published"} {
+		own := in(name, "busybox", "hostname", "-i")
+		says(t, p.cli("exec", "app", "busybox", "nslookup", "-type=a", name+"."), 0, "Address: "+own)
+		expect(name, own)
+	}
+	for _, index := range []string{"1", "2"} {
+		own := in("--index", index, "many", "busybox", "hostname", "-i")
+		expect(own, own)
+	}
 }

@@ -178,7 +178,7 @@ func (s portsScene) checkNodePorts() {
 		says(s.T, s.visit("blog", "app", address, "open.test"), 0, "client=24")
 	}
 	says(s.T, s.visit("shop", "own", "admin.test", "admin.test"), 0, "client="+here)
-	says(s.T, s.busybox("blog", "app", "nslookup", "-type=a", "tool."), 0, "Address: 24")
+	says(s.T, s.busybox("blog", "app", "nslookup", "-type=a", "tool."), 0, "Address: 172.29.")
 	logs := cli(s.T, s.n, "logs", "--system", "blog", "app")
 	says(s.T, logs, 0, "5000/tcp", "80/udp", "close_node_ports", "host-gateway")
 	says(s.T, cli(s.T, s.n, "doctor"), 0, "closed to containers")

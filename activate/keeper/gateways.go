@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -31,14 +32,14 @@ func (k *keeper) connectContainerNetwork(in *instance, namespace *os.File) error
 		return nil
 	}
 	group, _ := in.group.Dirs()
-	if err := sockhook.LetBind(group, state.VirtualAddress(state.FullName(s.System, s.Service))); err != nil {
+	if err := sockhook.LetBind(group, state.VirtualAddress(state.FullName(s.System, s.Service)), routing.OwnAddresses(s.Addresses)[0]); err != nil {
 		return err
 	}
 	if err := sockhook.GiveNameServer(group); err != nil || in.joined != nil {
 		return err
 	}
 	g, err := k.gateways.Open(gateway.Owner{Start: s.ID, Instance: s.Instance, System: s.System, Name: state.FullName(s.System, s.Service), Host: s.Host,
-		HostGateway: s.usesHostGateway()}, namespace)
+		Addresses: s.Addresses, HostGateway: s.usesHostGateway()}, namespace)
 	k.makeContainerReachable(s)
 	if err == nil && (options.HasNeighbours || options.Privileged || strings.Contains(options.Devices, rights.TunDevice)) {
 		return g.RouteServicesDirectly()
@@ -149,7 +150,7 @@ func (k *keeper) hostsFileText(s Spec) string {
 	if s.Container == nil {
 		return k.hosts.ForImage(s.Names)
 	}
-	address, node := routing.ContainerAddress.String(), routing.GatewayAddress.String()
+	address, node := routing.OwnAddresses(s.Addresses)[0].String(), routing.GatewayAddress.String()
 	if s.Launch.Container.HostNetwork {
 		address, node = "127.0.0.1", "127.0.0.1"
 	}
@@ -161,5 +162,9 @@ func (k *keeper) hostsFileText(s Spec) string {
 		own += " " + s.Service
 	}
 	extra := strings.ReplaceAll(s.Launch.Container.ExtraHosts, state.HostGateway+" ", node+" ")
-	return k.hosts.ForContainer(s.Names, own+"\n"+extra)
+	var self routing.Endpoint
+	if g := k.gateways.Of(cmp.Or(s.OwnerStart, s.ID)); g != nil && s.Addresses.Cluster.IsValid() {
+		self = g.Endpoint()
+	}
+	return k.hosts.ForContainer(s.Names, own+"\n"+extra, self)
 }

@@ -70,6 +70,7 @@ func newKeeper(h *home, c *children, g *confine.Tree, l *leaseClock, log *slog.L
 	k.proxy, k.floating = newProxy(h.dir, c, log, k.openProxyDialSocket), floating.NewSet(log)
 	k.openNetworkHooks()
 	k.gateways.Set = gateway.NewSet(k.network.hooks, k.writeContainerLog)
+	k.network.setNames = k.gateways.SetNames
 	k.loadLogLimits()
 	return k
 }

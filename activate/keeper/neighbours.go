@@ -27,6 +27,7 @@ func (k *keeper) joinNetworkOwnerNamespaces(in *instance) (config oci.Config, sp
 		return config, spaces, fmt.Errorf("the service uses the network of %s, which is not running on this node", in.spec.Launch.Container.NetworkOf)
 	}
 	in.spec.OwnerStart, in.spec.OwnerUID = owner.spec.ID, owner.spec.User.UID
+	in.spec.Addresses = owner.spec.Addresses
 	if in.spec.IDBase, err = k.ranges.Take(in.spec.OwnerUID, owner.spec.IDBase); err != nil {
 		return config, spaces, err
 	}

@@ -31,6 +31,12 @@ type routingTableChunk struct {
 	Last   bool   `json:"last,omitempty"`
 }
 
+// networkTable is the part of a routing.Table that the keeper needs.
+type networkTable struct {
+	sockhook.Table
+	Names []routing.Name `json:"names,omitempty"`
+}
+
 // SetNetwork has the kernel apply a table's redirects and port restrictions. frontPort and dnsPort are the proxy's ports, or 0. The table survives a
 // restart of the agent, but not of the keeper. A keeper that cannot redirect ignores it.
 func (c *Client) SetNetwork(ctx context.Context, table routing.Table, frontPort, dnsPort int) error {
@@ -46,7 +52,7 @@ func (c *Client) SetNetwork(ctx context.Context, table routing.Table, frontPort,
 	for _, name := range table.Names {
 		t.Virtual = append(t.Virtual, name.Address)
 	}
-	whole, err := json.Marshal(t)
+	whole, err := json.Marshal(networkTable{t, table.Names})
 	for id, at := rand.Text(), 0; err == nil && at < len(whole); at += maxTablePartBytes {
 		end := min(at+maxTablePartBytes, len(whole))
 		_, err = c.call(ctx, request{Op: opSetNetwork, ID: id, Part: routingTableChunk{Offset: at, Data: whole[at:end], Last: end == len(whole)}})
@@ -78,8 +84,9 @@ func TryNetwork(group *os.File) error { return sockhook.Try(group) }
 
 // networkHooks holds the keeper's BPF hooks, which redirect connections to service names, and restrict who may connect to ports.
 type networkHooks struct {
-	hooks *sockhook.Hooks
-	works func() bool // reports whether this machine supports the BPF hooks; the result is cached for the life of this binary
+	hooks    *sockhook.Hooks
+	setNames func([]routing.Name) error // tells the gateways of containers
+	works    func() bool                // reports whether this machine supports the BPF hooks; the result is cached for the life of this binary
 
 	mu     sync.Mutex // guards what follows; held while a table is applied
 	upload string     // the id of the rule table that is being received in parts
@@ -129,7 +136,7 @@ func (n *networkHooks) receiveTableChunk(id string, p routingTableChunk) error {
 	if n.parts = append(n.parts, p.Data...); !p.Last {
 		return nil
 	}
-	var t sockhook.Table
+	var t networkTable
 	err := json.Unmarshal(n.parts, &t)
 	n.parts = nil
 	if err := cmp.Or(err, t.Check()); err != nil {
@@ -138,7 +145,10 @@ func (n *networkHooks) receiveTableChunk(id string, p routingTableChunk) error {
 	if !n.works() {
 		return nil
 	}
-	return n.hooks.Set(t)
+	if err := n.hooks.Set(t.Table); err != nil {
+		return err
+	}
+	return n.setNames(t.Names)
 }
 
 // applyNetworkRules applies the BPF rules to an instance. If that fails where they are supported, it must not run: its ports would be open.

@@ -395,6 +395,9 @@ func (k *keeper) inherit(w *will) (*net.UnixListener, string, error) {
 	if err := k.addresses.Adopt(w.Addresses); err != nil {
 		k.log.Error("cannot take over the services' listening sockets from the previous keeper process", "error", err)
 	}
+	if err := k.gateways.TakeOverSwitch(); err != nil {
+		k.log.Error("cannot take over the connections between containers from the previous keeper process", "error", err)
+	}
 	k.log.Info("took over the running services from the previous keeper process", "starts", len(w.Starts), "addresses", len(w.Addresses.Addresses))
 	return socket, w.Boot, nil
 }

@@ -19,7 +19,7 @@ func DialContainer(ctx context.Context, pid int, port uint16) (c net.Conn, err e
 		return nil, activate.ErrNotRunning
 	}
 	err = gateway.InProcess(pid, func() (first error) {
-		for _, host := range []netip.Addr{routing.ContainerAddress, netip.AddrFrom4([4]byte{127, 0, 0, 1}), netip.IPv6Loopback()} {
+		for _, host := range []netip.Addr{gateway.OwnAddress(), netip.AddrFrom4([4]byte{127, 0, 0, 1}), netip.IPv6Loopback()} {
 			var err error
 			if c, err = new(net.Dialer).DialContext(ctx, "tcp", netip.AddrPortFrom(host, port).String()); err == nil {
 				return nil

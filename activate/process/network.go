@@ -7,7 +7,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/net/gateway"
-	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 )
 
 // containerPortNumbers returns Launch.Own for all ports of a container. A port without the attribute "to" keeps its own number inside.
@@ -25,8 +24,12 @@ func probeInInstanceNetwork(in activate.Instance, f func(context.Context, activa
 	if !usesNetworkGateway(in) {
 		return func(ctx context.Context, _ int) error { return f(ctx, s) }
 	}
-	s.Host, s.Ports = routing.ContainerAddress.String(), s.Launch.OwnPorts()
+	s.Ports = s.Launch.OwnPorts()
 	return func(ctx context.Context, pid int) error {
-		return gateway.InProcess(pid, func() error { return f(ctx, s) })
+		return gateway.InProcess(pid, func() error {
+			inside := s
+			inside.Host = gateway.OwnAddress().String()
+			return f(ctx, inside)
+		})
 	}
 }

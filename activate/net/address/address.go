@@ -169,6 +169,10 @@ func (a *address) take(d *door, c stream) {
 		return
 	}
 	a.held = append(a.held, h)
+	if len(a.held) == 1 && len(a.leading) > 0 && a.leading[0].contained && a.t.starts.Alive(a.leading[0].ID) && a.admitsClient(clientConnInfoOf(c)) {
+		a.relayHeld() // a look into a container is costly, and one follows anyway if the container refuses
+		return
+	}
 	a.look(firstLook)
 }
 
@@ -195,12 +199,7 @@ func (a *address) look(pause time.Duration) {
 		a.wakeOne()
 	}
 	if len(a.leading) > 0 {
-		for _, c := range a.held {
-			a.turn++
-			to := a.leading[a.turn%uint(len(a.leading))].Target
-			a.t.work.Go(func() { a.relay(c, to) })
-		}
-		a.held = nil
+		a.relayHeld()
 	}
 	now := time.Now()
 	a.refuseAll(func(c held) bool { return now.After(c.until) })
@@ -214,6 +213,16 @@ func (a *address) look(pause time.Duration) {
 		return
 	}
 	a.again.Reset(a.pause)
+}
+
+// relayHeld gives the held connections to the leading targets in turn. Called with mu held.
+func (a *address) relayHeld() {
+	for _, c := range a.held {
+		a.turn++
+		to := a.leading[a.turn%uint(len(a.leading))].Target
+		a.t.work.Go(func() { a.relay(c, to) })
+	}
+	a.held = nil
 }
 
 // wakeOne starts the first target that is armed. Called with mu held.
@@ -286,9 +295,10 @@ func (a *address) routeTo(target Target) (r route, ok bool) {
 	if r.Target = target; a.door.path != "" { // the keeper has made its socket
 		return r, true
 	}
-	a.withTargetSockets(target, func(s *sockets, at netip.AddrPort) {
+	a.withTargetSockets(target, func(s *sockets, at netip.AddrPort) bool {
 		r.socket, ok = s.listener(at)
 		r.contained = s != a.t.sockets
+		return ok
 	})
 	if r.contained { // as far as side doors go, it listens everywhere
 		r.socket.local = netip.AddrPortFrom(netip.IPv6Unspecified(), r.socket.local.Port())
@@ -353,6 +363,8 @@ func (a *address) noteLed() {
 			}
 		}
 	}
+	a.countInContainers()
+	a.declareLeading()
 	a.led = a.leading
 }
 

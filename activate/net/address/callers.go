@@ -34,7 +34,9 @@ func (a *address) usage() (Usage, error) {
 	a.mu.Lock()
 	u, empty := Usage{Open: len(a.slots) + a.relayed + a.carried, Quiet: time.Since(a.called)}, a.empty
 	u.Open += a.flows()
+	targets := a.spec.Targets
 	a.mu.Unlock()
+	u = a.containerUsage(u, targets)
 	number := a.door.at.Port()
 	ago, known := a.t.kernel.called(number)
 	if known {

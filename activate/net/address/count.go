@@ -86,7 +86,7 @@ func (p *past) of(id string) (t traces) {
 // Connections counts the connections to a start with these instance ports: accepted, queued and half-open ones.
 func (t *Table) Connections(id string, ports []int) (n int, err error) {
 	if c := t.containerByID(id); c != nil {
-		return c.countInboundConnections(), nil
+		return c.countInboundConnections(0), nil
 	}
 	past := t.past.of(id)
 	numbers := past.numbers // where the kernel leads, an accepted connection has the address's number

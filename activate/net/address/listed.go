@@ -26,7 +26,7 @@ func listedIn(path string, family uint8) iter.Seq[socket] {
 		defer file.Close()
 		for in := bufio.NewScanner(file); in.Scan(); {
 			s, ok := activate.ParseSocket(in.Text())
-			if ok && !yield(socket{family: family, state: s.State, local: s.Local, cookie: uint64(s.Inode), queue: s.Queue, inode: s.Inode}) {
+			if ok && !yield(socket{family: family, state: s.State, local: s.Local, remote: s.Remote.Addr(), cookie: uint64(s.Inode), queue: s.Queue, inode: s.Inode}) {
 				return
 			}
 		}

@@ -27,6 +27,9 @@ func (t *Table) DialFor(ctx context.Context, name string, index int, visitor net
 	if !ok {
 		return nil, syscall.EHOSTDOWN
 	}
+	a.mu.Lock()
+	a.called = time.Now()
+	a.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, siblingDialTimeout)
 	defer cancel()
 	from := a.door.at.Addr() // use the same source IP address as the node's proxy does

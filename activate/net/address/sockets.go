@@ -43,10 +43,11 @@ type socket struct {
 	family uint8 // AF_INET or AF_INET6, which may have connections of both
 	state  uint8
 	local  netip.AddrPort
-	cookie uint64 // unique, never reused
-	queue  int    // of a listener: connections that wait to be accepted
-	inode  uint32 // 0: no process has it
-	uid    uint32 // of the process that made it; 0 also if that is not known
+	remote netip.Addr // known only from /proc/net
+	cookie uint64     // unique, never reused
+	queue  int        // of a listener: connections that wait to be accepted
+	inode  uint32     // 0: no process has it
+	uid    uint32     // of the process that made it; 0 also if that is not known
 
 	hasSent bool          // see sockets.withInfo
 	silence time.Duration // since then

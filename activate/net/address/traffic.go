@@ -14,7 +14,6 @@ import (
 	"github.com/cilium/ebpf/link"
 	"golang.org/x/sys/unix"
 
-	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 )
 
@@ -33,6 +32,7 @@ type traffic struct {
 	group  string     // directory of the group; "": nothing is counted
 	ended  *ebpf.Map  // by port: Traffic; nil until there is an address
 	halves *ebpf.Map  // by socket in FIN_WAIT2: the bytes that it had received by then
+	ports  *ebpf.Map  // by portInNamespace: the port under which its connections are counted, or 0 for none
 	link   link.Link
 	err    error              // why the kernel counts nothing
 	own    map[uint16]Traffic // by port: what an earlier process counted, and what the kernel does not see
@@ -61,21 +61,26 @@ const (
 )
 
 // countEnded returns a program that adds up a connection's bytes when it closes. It subtracts the byte that the kernel counts for a FIN.
-func countEnded(ended, halves *ebpf.Map) asm.Instructions {
+// Without ports, all sockets count as the machine's.
+func countEnded(ended, halves, ports *ebpf.Map) asm.Instructions {
 	lookup := func(m *ebpf.Map, key int32) asm.Instructions {
 		return asm.Instructions{asm.LoadMapPtr(asm.R1, m.FD()), asm.Mov.Reg(asm.R2, asm.R10), asm.Add.Imm(asm.R2, key), asm.FnMapLookupElem.Call()}
 	}
 	socket := asm.Instructions{asm.Mov.Reg(asm.R1, asm.R6), asm.FnGetSocketCookie.Call(), asm.StoreMem(asm.R10, -16, asm.R0, asm.DWord)}
 	code := asm.Instructions{
 		asm.Mov.Reg(asm.R6, asm.R1),
-		asm.LoadMem(asm.R7, asm.R6, opsPort, asm.Word), asm.StoreMem(asm.R10, -4, asm.R7, asm.Word),
 		asm.LoadMem(asm.R2, asm.R6, opsEvent, asm.Word),
-		asm.JEq.Imm(asm.R2, eventState, "changed"),
+		asm.JEq.Imm(asm.R2, eventState, "wanted"),
 		asm.JNE.Imm(asm.R2, eventAccepted, "out"),
+		asm.LoadMem(asm.R7, asm.R6, opsPort, asm.Word).WithSymbol("wanted"),
 	}
-	for _, end := range []int16{opsRemote, opsLocal} { // the ports in a container's network are not the node's
-		code = append(code, asm.LoadMem(asm.R2, asm.R6, end, asm.Word), asm.JEq.Imm32(asm.R2, word(routing.ContainerAddress.AsSlice()...), "out"))
+	if ports != nil {
+		code = append(code, translatePort(ports)...)
 	}
+	code = append(code,
+		asm.StoreMem(asm.R10, -4, asm.R7, asm.Word).WithSymbol("translated"),
+		asm.LoadMem(asm.R2, asm.R6, opsEvent, asm.Word),
+		asm.JEq.Imm(asm.R2, eventState, "changed"))
 	code = append(code, lookup(ended, -4)...)
 	code = append(code,
 		asm.JEq.Imm(asm.R0, 0, "out"), // no address has the number
@@ -135,8 +140,7 @@ func (c *traffic) open() error {
 		}
 	}
 	if c.err == nil {
-		p, c.err = ebpf.NewProgram(&ebpf.ProgramSpec{Name: "isonomia_ends", Type: ebpf.SockOps, AttachType: ebpf.AttachCGroupSockOps, License: "GPL",
-			Instructions: countEnded(made[0], made[1])})
+		p, c.err = c.load(made[0], made[1])
 	}
 	if c.err == nil {
 		c.link, c.err = link.AttachCgroup(link.CgroupOptions{Path: c.group, Attach: ebpf.AttachCGroupSockOps, Program: p})
@@ -155,6 +159,21 @@ func (c *traffic) open() error {
 	return nil
 }
 
+// load makes the program, with a new map of ports if the kernel can tell namespaces apart. One that cannot (before Linux 5.15) runs no containers.
+// Called with mu held.
+func (c *traffic) load(ended, halves *ebpf.Map) (p *ebpf.Program, err error) {
+	if c.ports, err = ebpf.NewMap(&ebpf.MapSpec{Name: "isonomia_inner", Type: ebpf.Hash, KeySize: 16, ValueSize: 4, MaxEntries: 1 << 16, Flags: unix.BPF_F_NO_PREALLOC}); err != nil {
+		return nil, err
+	}
+	for _, ports := range []*ebpf.Map{c.ports, nil} {
+		if p, err = ebpf.NewProgram(&ebpf.ProgramSpec{Name: "isonomia_ends", Type: ebpf.SockOps, AttachType: ebpf.AttachCGroupSockOps, License: "GPL",
+			Instructions: countEnded(ended, halves, ports)}); err == nil {
+			break
+		}
+	}
+	return p, err
+}
+
 // watch begins to count at a port.
 func (c *traffic) watch(port uint16) {
 	c.mu.Lock()
@@ -171,6 +190,7 @@ func (c *traffic) forget(port uint16) {
 	delete(c.own, port)
 	if c.ended != nil {
 		_ = c.ended.Delete(uint32(port))
+		_ = c.ports.Delete(portInNamespace{machineNamespace(), uint64(port)})
 	}
 }
 
@@ -285,6 +305,7 @@ func (c *traffic) close() {
 		c.link.Close()
 		c.ended.Close()
 		c.halves.Close()
+		c.ports.Close()
 		c.ended = nil
 	}
 }
@@ -327,6 +348,14 @@ func (c *traffic) adopt(k *KeptTraffic) (err error) {
 	halves, err := ebpf.NewMapFromFD(k.Halves)
 	if err == nil {
 		c.link, err = link.NewFromFD(k.Link)
+	}
+	var p *ebpf.Program
+	if err == nil {
+		p, err = c.load(ended, halves)
+	}
+	if err == nil {
+		defer p.Close()
+		err = c.link.Update(p)
 	}
 	if err != nil {
 		return fmt.Errorf("take over the traffic counters: %w", err)

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -46,6 +47,9 @@ func (v clientConnInfo) cameOverLoopback() bool {
 // clientIPForContainer returns the client address that a container sees. Containers have only IPv4, and programs trust private addresses, so each IPv6
 // /64 is hashed into the reserved range 248.0.0.0/6, next to the virtual addresses.
 func (v clientConnInfo) clientIPForContainer() netip.Addr {
+	if caller, ok := routing.CallerAt(v.from); ok {
+		return caller.Container
+	}
 	if v.from.Is4() || v.isLocal() {
 		return v.from
 	}

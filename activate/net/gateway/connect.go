@@ -27,8 +27,10 @@ const (
 var upstreamKeepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: 30 * time.Second, Count: 20}
 
 func (g *Gateway) dialDestination(datagrams bool, asked netip.AddrPort) (c net.Conn, err error) {
+	to, ok := g.destinationOf(asked.Addr())
+	asked = netip.AddrPortFrom(to, asked.Port())
 	way, allowed := g.routeConnection(asked)
-	if !allowed || !g.mayReachNodePort(localsock.ProtocolOf(datagrams), asked, way) {
+	if !ok || !allowed || !g.mayReachNodePort(localsock.ProtocolOf(datagrams), asked, way) {
 		return nil, syscall.ECONNREFUSED
 	}
 	ctx, cancel := context.WithTimeout(g.ctx, connectTimeout)
@@ -39,15 +41,20 @@ func (g *Gateway) dialDestination(datagrams bool, asked netip.AddrPort) (c net.C
 			return c, nil
 		}
 	}
-	c, err = g.set.Enter(ctx, handoff.Entry{Instances: way.Instances, Port: asked.Port(), Datagrams: datagrams})
+	caller := routing.Caller{Container: g.Endpoint().Addresses.Cluster}
+	c, err = g.set.Enter(ctx, handoff.Entry{Instances: way.Instances, Port: asked.Port(), Datagrams: datagrams, Visitor: caller.Container})
+	dialer := systemTaggedDialer(way)
+	if caller.Waits = way.Front && g.set.hasAcceptedBefore(asked); g.namesCaller(asked, way) {
+		dialer.LocalAddr = localAddress(datagrams, caller.Source())
+	}
 	switch {
 	case err == nil:
 	case datagrams:
-		return systemTaggedDialer(way).DialContext(ctx, "udp4", way.To.String())
+		return dialer.DialContext(ctx, "udp4", way.To.String())
 	case way.Front:
-		c, err = dialProxy(ctx, way, g.set.hasAcceptedBefore(asked))
+		c, err = dialProxy(ctx, dialer, way)
 	default:
-		c, err = systemTaggedDialer(way).DialContext(ctx, "tcp4", way.To.String())
+		c, err = dialer.DialContext(ctx, "tcp4", way.To.String())
 		// Clear the low bits of the socket priority (which identifies the container's system), because network devices act on them. For a local
 		// destination the priority stays, because a listener with a full queue also filters later packets.
 		if err == nil && !g.isMachineAddress(way.To.Addr()) {
@@ -60,6 +67,22 @@ func (g *Gateway) dialDestination(datagrams bool, asked netip.AddrPort) (c net.C
 		g.set.recordAcceptedAddress(asked)
 	}
 	return c, err
+}
+
+// namesCaller reports whether a connection ends in the proxy or in this process, which learn the caller from the source address. Other servers may
+// trust a loopback address.
+func (g *Gateway) namesCaller(asked netip.AddrPort, way sockhook.Way) bool {
+	if asked.Addr() == routing.GatewayAddress { // the name server answers with the addresses of containers only to a caller that really has one
+		return way.Redirected && g.Addresses.Cluster.IsValid()
+	}
+	return way.Front || way.Redirected && g.set.peers.directory.Load().LeadsToContainers(asked.Addr())
+}
+
+func localAddress(datagrams bool, address netip.Addr) net.Addr {
+	if datagrams {
+		return &net.UDPAddr{IP: address.AsSlice()}
+	}
+	return &net.TCPAddr{IP: address.AsSlice()}
 }
 
 func (g *Gateway) isMachineAddress(address netip.Addr) bool {
@@ -81,7 +104,7 @@ func (g *Gateway) routeConnection(asked netip.AddrPort) (sockhook.Way, bool) {
 			return way, allowed
 		}
 		return g.routeConnection(netip.AddrPortFrom(machineAddress(g.Host), asked.Port()))
-	case containerSubnet.Contains(to), !to.IsGlobalUnicast():
+	case gatewaySubnet.Contains(to), !to.IsGlobalUnicast():
 		return sockhook.Way{}, false
 	}
 	return g.set.rules.Route(g.System, g.Name, asked)
@@ -89,7 +112,7 @@ func (g *Gateway) routeConnection(asked netip.AddrPort) (sockhook.Way, bool) {
 
 // machineAddress returns an IPv4 address of this machine that a container may reach, preferring the node's host. It is zero if there is none.
 func machineAddress(host string) netip.Addr {
-	usable := func(a netip.Addr) bool { return a.Is4() && a.IsGlobalUnicast() && !containerSubnet.Contains(a) }
+	usable := func(a netip.Addr) bool { return a.Is4() && a.IsGlobalUnicast() && !gatewaySubnet.Contains(a) }
 	if own, _ := netip.ParseAddr(host); usable(own) {
 		return own
 	}
@@ -108,12 +131,7 @@ func systemTaggedDialer(way sockhook.Way) *net.Dialer {
 }
 
 // dialProxy connects through the node's proxy, and returns once the proxy confirms that an instance has accepted.
-func dialProxy(ctx context.Context, way sockhook.Way, hasListened bool) (net.Conn, error) {
-	dialer, source := systemTaggedDialer(way), routing.FirstSource
-	if hasListened {
-		source = routing.RepeatSource
-	}
-	dialer.LocalAddr = &net.TCPAddr{IP: source.AsSlice()}
+func dialProxy(ctx context.Context, dialer *net.Dialer, way sockhook.Way) (net.Conn, error) {
 	c, err := dialer.DialContext(ctx, "tcp4", way.To.String())
 	if err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ package gateway
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -22,6 +23,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/activate/net/sockhook"
 	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 const (
@@ -37,6 +39,8 @@ type Owner struct {
 	System   string `json:"system"`
 	Name     string `json:"name"` // the full name of the container's service
 	Host     string `json:"host"` // the host address of the container's node
+	// Addresses are the container's own. If they are zero, it has routing.DefaultContainerAddress.
+	Addresses state.ContainerAddresses `json:"addresses,omitzero"`
 	// HostGateway means that the container declares an extra host with the address state.HostGateway.
 	HostGateway bool `json:"-"`
 }
@@ -47,6 +51,10 @@ type Gateway struct {
 	set *Set
 	ctx context.Context
 	end context.CancelFunc
+
+	port     switchPort
+	declared map[uint16]struct{}          // the container's declared ports; guarded by set.peers.mu
+	listedAs atomic.Pointer[routing.Name] // see ownName
 
 	inner, outer     *os.File // the network namespaces of the container and of the gateway
 	socketLookupLink *os.File // the BPF link that steers traffic for all ports to the listeners tcp and udp
@@ -76,7 +84,13 @@ func (g *Gateway) setUpNetwork(container *os.File) (err error) {
 	if g.outer, err = newNamespace(); err != nil {
 		return err
 	}
-	if err := connectNamespaces(g.inner, g.outer); err != nil {
+	if err := g.connectNamespaces(); err != nil {
+		return err
+	}
+	if err := inNamespace(g.outer, g.configureGateway); err != nil {
+		return err
+	}
+	if err := inNamespace(g.inner, g.configureContainer); err != nil {
 		return err
 	}
 	if err := inNamespace(g.outer, g.openListeners); err != nil {
@@ -166,6 +180,7 @@ func (g *Gateway) loopUntilClosed(step func() error) {
 // close stops the gateway, but lets open connections end by themselves. The namespaces disappear with the last connection.
 func (g *Gateway) close() {
 	g.end()
+	g.set.removeRoutes(g)
 	g.socketLookupLink.Close()
 	g.tcp.Close()
 	if g.udp != nil {
@@ -183,12 +198,19 @@ func (g *Gateway) Inside(f func()) {
 	_ = inNamespace(g.inner, func() error { f(); return nil }) // an error means that the container has ended, and so has no sockets for f to inspect
 }
 
-// Dial connects to a port of the container, which sees client as the source address, or the gateway's address if it could not reply to client.
-func (g *Gateway) Dial(ctx context.Context, datagrams bool, client netip.Addr, port uint16) (net.Conn, error) {
-	if client = client.Unmap(); !client.Is4() || !client.IsGlobalUnicast() || containerSubnet.Contains(client) {
-		client = routing.GatewayAddress
+// OwnAddresses returns the addresses of the container's interface.
+func (g *Gateway) OwnAddresses() []netip.Addr { return routing.OwnAddresses(g.Addresses) }
+
+// Dial connects to a port of the container, which sees client as the source address, or the gateway's address if it could not reply to client. Another
+// container is given by its address in state.ContainerRange, and is seen with its address in a network that the two share.
+func (g *Gateway) Dial(ctx context.Context, datagrams bool, client netip.Addr, port uint16) (c net.Conn, err error) {
+	for _, path := range g.pathsFrom(client) { // a server may listen at only one of the addresses
+		c, err = g.dialFromGatewayNamespace(ctx, datagrams, netip.AddrPortFrom(path.From, 0), netip.AddrPortFrom(path.To, port))
+		if !errors.Is(err, syscall.ECONNREFUSED) {
+			break
+		}
 	}
-	return g.dialFromGatewayNamespace(ctx, datagrams, netip.AddrPortFrom(client, 0), netip.AddrPortFrom(routing.ContainerAddress, port))
+	return c, err
 }
 
 // Join relays between two TCP connections in the background. The relay survives an in-place upgrade of the keeper (process supervisor).

@@ -17,19 +17,24 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
 	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 const (
 	threadNamespacePath = "/proc/thread-self/ns/net"
 	containerInterface  = "eth0"
+	gatewayInterface    = "container"
 	// gatewayInterfaceIndex must differ from the index of the container's interface, or the kernel may take a second to notice the carrier.
 	gatewayInterfaceIndex = 100
-	subnetBits            = 30
+	gatewaySubnetBits     = 30
+	// gatewayPorts are the source ports of a gateway. They lie below a container's, so the switch never mistakes a relayed connection for a direct one.
+	gatewayPorts = "1024 32767"
 	// Reno is the cheapest TCP congestion control, and is in every kernel. The machine's default may be BBR, whose pacing is wasted on a veth pair.
 	congestionControl = "reno"
 )
 
-var containerSubnet = netip.PrefixFrom(routing.GatewayAddress, subnetBits)
+// gatewaySubnet contains routing.GatewayAddress and routing.DefaultContainerAddress.
+var gatewaySubnet = netip.PrefixFrom(routing.GatewayAddress, gatewaySubnetBits)
 
 // inNamespace calls f on a thread that has entered the network namespace ns. Sockets that f opens stay in that namespace.
 func inNamespace(ns *os.File, f func() error) error {
@@ -74,37 +79,121 @@ func newNamespace() (ns *os.File, err error) {
 	return ns, err
 }
 
-// connectNamespaces joins the container's and the gateway's (outer) namespace by a veth pair. In outer, every address but the container's is local.
-func connectNamespaces(inner, outer *os.File) error {
-	const loopbackIndex = 1
-	everywhere := &net.IPNet{IP: net.IPv4zero, Mask: net.CIDRMask(0, 32)}
-	err := inNamespace(outer, func() error {
-		pair := netlink.NewVeth(netlink.NewLinkAttrs())
-		pair.Name, pair.Index, pair.PeerName, pair.PeerNamespace = "container", gatewayInterfaceIndex, containerInterface, netlink.NsFd(inner.Fd())
-		if err := netlink.LinkAdd(pair); err != nil {
-			return fmt.Errorf("create a veth pair: %w", err)
+// OwnAddress returns the first address of the container in whose network namespace the calling thread is.
+func OwnAddress() netip.Addr {
+	if link, err := netlink.LinkByName(containerInterface); err == nil {
+		if all, _ := netlink.AddrList(link, unix.AF_INET); len(all) > 0 {
+			first, _ := netip.AddrFromSlice(all[0].IP)
+			return first.Unmap()
 		}
-		_ = os.WriteFile("/proc/sys/net/ipv4/icmp_echo_ignore_all", []byte("1"), 0) // otherwise the kernel would answer pings for hosts that are down
-		_ = os.WriteFile("/proc/sys/net/ipv4/tcp_congestion_control", []byte(congestionControl), 0)
-		return configureInterface(pair.Name, routing.GatewayAddress, netlink.Route{Dst: everywhere, Type: unix.RTN_LOCAL, Scope: netlink.SCOPE_HOST, LinkIndex: loopbackIndex})
-	})
-	if err != nil {
-		return err
 	}
-	return inNamespace(inner, func() error {
-		return configureInterface(containerInterface, routing.ContainerAddress, netlink.Route{Dst: everywhere, Gw: routing.GatewayAddress.AsSlice(), Congctl: congestionControl})
-	})
+	return routing.DefaultContainerAddress
 }
 
-func configureInterface(name string, address netip.Addr, route netlink.Route) error {
-	_ = os.WriteFile("/proc/sys/net/ipv6/conf/"+name+"/disable_ipv6", []byte("1"), 0) // the file is missing if the kernel has no IPv6
-	link, err := netlink.LinkByName(name)
+// addVethPair creates an interface in the current network namespace, whose other end is in peer.
+func addVethPair(name string, index int, peer *os.File, peerName string) error {
+	pair := netlink.NewVeth(netlink.NewLinkAttrs())
+	pair.Name, pair.Index, pair.PeerName, pair.PeerNamespace = name, index, peerName, netlink.NsFd(peer.Fd())
+	if err := netlink.LinkAdd(pair); err != nil {
+		return fmt.Errorf("create a veth pair: %w", err)
+	}
+	return nil
+}
+
+// connectNamespaces gives the container and its gateway their interfaces. A container with addresses of its own is connected through the switch.
+func (g *Gateway) connectNamespaces() (err error) {
+	if g.Addresses.Cluster.IsValid() {
+		if g.port, err = g.set.connectToSwitch(g.inner, g.outer); err == nil {
+			return nil
+		}
+		g.port = 0
+		g.set.logLater(g.Start, fmt.Sprintf("connections to other containers are slow, because the kernel cannot pass them on directly: %v", err))
+	}
+	return inNamespace(g.outer, func() error { return addVethPair(gatewayInterface, gatewayInterfaceIndex, g.inner, containerInterface) })
+}
+
+var everywhere = &net.IPNet{IP: net.IPv4zero, Mask: net.CIDRMask(0, 32)}
+
+// configureGateway must run in the gateway's namespace. It makes every address local there, except the container's.
+func (g *Gateway) configureGateway() error {
+	const loopbackIndex = 1
+	_ = os.WriteFile("/proc/sys/net/ipv4/icmp_echo_ignore_all", []byte("1"), 0) // otherwise the kernel would answer pings for hosts that are down
+	_ = os.WriteFile("/proc/sys/net/ipv4/tcp_congestion_control", []byte(congestionControl), 0)
+	_ = os.WriteFile("/proc/sys/net/ipv4/ip_local_port_range", []byte(gatewayPorts), 0)
+	link, err := g.configureInterface(gatewayInterface, netip.PrefixFrom(routing.GatewayAddress, 32))
 	if err != nil {
 		return err
 	}
-	return cmp.Or(netlink.LinkSetUp(&netlink.Device{Name: "lo"}),
-		netlink.AddrAdd(link, &netlink.Addr{IPNet: &net.IPNet{IP: address.AsSlice(), Mask: net.CIDRMask(subnetBits, 32)}}),
-		netlink.LinkSetUp(link), netlink.RouteAdd(&route))
+	routes := []netlink.Route{{Dst: everywhere, Type: unix.RTN_LOCAL, Scope: netlink.SCOPE_HOST, LinkIndex: loopbackIndex}}
+	for _, own := range g.OwnAddresses() {
+		routes = append(routes, netlink.Route{Dst: ipNet(netip.PrefixFrom(own, 32)), LinkIndex: link, Scope: netlink.SCOPE_LINK})
+	}
+	return addRoutes(routes)
+}
+
+// configureContainer must run in the container's namespace. As under Docker, the default route leads to the gateway of the first network.
+func (g *Gateway) configureContainer() error {
+	var prefixes []netip.Prefix
+	router := routing.GatewayAddress
+	for i, subnet := range g.Addresses.Subnets {
+		if prefixes = append(prefixes, subnet.Prefix); i == 0 && subnet.Gateway.IsValid() {
+			router = subnet.Gateway
+		}
+	}
+	if g.Addresses.Cluster.IsValid() {
+		prefixes = append(prefixes, netip.PrefixFrom(g.Addresses.Cluster, state.ContainerRange.Bits()))
+	} else {
+		prefixes = append(prefixes, netip.PrefixFrom(routing.DefaultContainerAddress, gatewaySubnetBits))
+	}
+	link, err := g.configureInterface(containerInterface, prefixes...)
+	if err != nil {
+		return err
+	}
+	var routes []netlink.Route
+	for _, p := range prefixes {
+		routes = append(routes, netlink.Route{Dst: ipNet(p.Masked()), LinkIndex: link, Scope: netlink.SCOPE_LINK, Protocol: unix.RTPROT_KERNEL, Src: p.Addr().AsSlice(), Congctl: congestionControl})
+	}
+	return addRoutes(append(routes, netlink.Route{Dst: everywhere, Gw: router.AsSlice(), Src: prefixes[0].Addr().AsSlice(), Congctl: congestionControl}))
+}
+
+// configureInterface starts an interface and the loopback device, and returns the interface's index.
+func (g *Gateway) configureInterface(name string, addresses ...netip.Prefix) (int, error) {
+	disableIPv6(name)
+	link, err := netlink.LinkByName(name)
+	if err != nil {
+		return 0, err
+	}
+	err = netlink.LinkSetUp(&netlink.Device{Name: "lo"})
+	if err == nil && g.port != 0 { // the switch needs no hardware addresses
+		err = netlink.LinkSetARPOff(link)
+	}
+	for _, address := range addresses {
+		if err == nil {
+			err = netlink.AddrAdd(link, &netlink.Addr{IPNet: ipNet(address)})
+		}
+	}
+	if err == nil {
+		err = netlink.LinkSetUp(link)
+	}
+	return link.Attrs().Index, err
+}
+
+func disableIPv6(name string) {
+	_ = os.WriteFile("/proc/sys/net/ipv6/conf/"+name+"/disable_ipv6", []byte("1"), 0) // the file is missing if the kernel has no IPv6
+}
+
+// addRoutes adds routes, or replaces those that the kernel has made for an interface's addresses.
+func addRoutes(routes []netlink.Route) error {
+	for _, route := range routes {
+		if err := netlink.RouteReplace(&route); err != nil {
+			return fmt.Errorf("add a route to %s: %w", route.Dst, err)
+		}
+	}
+	return nil
+}
+
+func ipNet(p netip.Prefix) *net.IPNet {
+	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
 }
 
 type socketOption struct{ level, name, value int }

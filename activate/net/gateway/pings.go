@@ -32,8 +32,8 @@ type pingSession struct {
 }
 
 type pingKey struct {
-	to netip.Addr
-	id uint16
+	path routing.AddressPair
+	id   uint16
 }
 
 // listenForPings opens the socket that receives the container's echo requests and sends the replies. The socket is stateless, so an upgraded keeper
@@ -58,9 +58,11 @@ func (g *Gateway) handleNextPing() error {
 			return
 		}
 		// Check the rules for each request, so that a long-running ping follows their changes.
-		switch way, allowed := g.routeConnection(netip.AddrPortFrom(request.to, 0)); {
-		case g.isRunningService(request.to):
-			g.answerPing(request.to, request.withTypeAndID(echoReply, request.id()))
+		to, ok := g.destinationOf(request.to)
+		switch way, allowed := g.routeConnection(netip.AddrPortFrom(to, 0)); {
+		case !ok:
+		case g.isRunningService(to):
+			g.answerPing(routing.AddressPair{From: request.from, To: request.to}, request.withTypeAndID(echoReply, request.id()))
 		case allowed && !way.Redirected:
 			g.relayPing(request, way.To.Addr())
 		}
@@ -75,15 +77,15 @@ func (g *Gateway) isRunningService(address netip.Addr) bool {
 	return len(p.Nodes) > 0 || slices.ContainsFunc(p.Containers, func(key string) bool { return g.set.byInstance[key] != nil })
 }
 
-// answerPing sends an ICMP message to the container, with the pinged address as its source.
-func (g *Gateway) answerPing(from netip.Addr, message []byte) {
-	source := unix.PktInfo4(&unix.Inet4Pktinfo{Spec_dst: from.As4()})
-	_, _, _ = g.icmp.WriteMsgIP(message, source, &net.IPAddr{IP: routing.ContainerAddress.AsSlice()}) // on error, the container sees a lost packet
+// answerPing sends an ICMP message to the container, against the direction of its request.
+func (g *Gateway) answerPing(request routing.AddressPair, message []byte) {
+	source := unix.PktInfo4(&unix.Inet4Pktinfo{Spec_dst: request.To.As4()})
+	_, _, _ = g.icmp.WriteMsgIP(message, source, &net.IPAddr{IP: request.From.AsSlice()}) // on error, the container sees a lost packet
 }
 
 // relayPing forwards an echo request to a real address. It drops the request if the container has too many ping sessions.
 func (g *Gateway) relayPing(request echoPacket, to netip.Addr) {
-	key := pingKey{request.to, request.id()}
+	key := pingKey{routing.AddressPair{From: request.from, To: request.to}, request.id()}
 	g.mu.Lock()
 	p := g.pings[key]
 	g.mu.Unlock()
@@ -130,7 +132,7 @@ func (g *Gateway) openPingSession(key pingKey, to netip.Addr) (*pingSession, err
 		for err := error(nil); err == nil; {
 			err = receiveDatagram(far, nil, func(packet, _ []byte, _ unix.Sockaddr) {
 				if reply, ok := parseEcho(packet, echoReply); ok && reply.id() == p.id {
-					g.answerPing(key.to, reply.withTypeAndID(echoReply, key.id))
+					g.answerPing(key.path, reply.withTypeAndID(echoReply, key.id))
 				}
 			})
 		}
@@ -181,8 +183,8 @@ const (
 )
 
 type echoPacket struct {
-	to      netip.Addr
-	message []byte // the ICMP message, without the IP header
+	from, to netip.Addr
+	message  []byte // the ICMP message, without the IP header
 }
 
 // parseEcho parses an IPv4 ICMP packet. ok is false unless it is an intact echo message of the given type.
@@ -194,7 +196,7 @@ func parseEcho(packet []byte, kind byte) (e echoPacket, ok bool) {
 	if headerLength < ipHeaderBytes || len(packet) < headerLength+echoHeaderBytes {
 		return echoPacket{}, false
 	}
-	e = echoPacket{netip.AddrFrom4([4]byte(packet[ipDestinationOffset:])), packet[headerLength:]}
+	e = echoPacket{netip.AddrFrom4([4]byte(packet[ipSourceOffset:])), netip.AddrFrom4([4]byte(packet[ipDestinationOffset:])), packet[headerLength:]}
 	return e, e.message[0] == kind && e.message[1] == 0 && checksum(0, e.message) == 0
 }
 

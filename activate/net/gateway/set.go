@@ -40,6 +40,7 @@ type Set struct {
 	rules          Rules
 	log            func(start, line string)
 	pool           *splice.Pool
+	peers          peers
 	streams, flows fairShareLimiter
 	pings          fairShareLimiter
 	dialICMP       func(context.Context, netip.Addr) (net.Conn, error)
@@ -58,10 +59,16 @@ func NewSet(rules Rules, log func(start, line string)) *Set {
 	var files unix.Rlimit
 	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &files) // cannot fail
 	affordable := files.Cur / 8
-	return &Set{rules: rules, log: log, pool: splice.NewPool(), byStart: map[string]*Gateway{}, byInstance: map[string]*Gateway{}, listened: map[netip.AddrPort]bool{},
+	s := &Set{rules: rules, log: log, pool: splice.NewPool(), byStart: map[string]*Gateway{}, byInstance: map[string]*Gateway{}, listened: map[netip.AddrPort]bool{},
 		streams: fairShareLimiter{free: int(min(maxStreams, affordable))}, flows: fairShareLimiter{free: int(min(maxFlows, affordable/2))},
 		pings: fairShareLimiter{free: int(min(maxPings, affordable/4))}, pingIDs: map[uint16]bool{}, dialICMP: dialICMP}
+	s.peers.connected = map[*Gateway]struct{}{}
+	s.peers.directory.Store(&routing.Directory{})
+	return s
 }
+
+// logLater logs in a goroutine, because the caller may hold a lock that s.log needs.
+func (s *Set) logLater(start, line string) { go s.log(start, line) }
 
 // Open creates a gateway that connects a container's network namespace.
 func (s *Set) Open(o Owner, namespace *os.File) (*Gateway, error) {
@@ -69,16 +76,20 @@ func (s *Set) Open(o Owner, namespace *os.File) (*Gateway, error) {
 }
 
 func (s *Set) addGateway(o Owner, fill func(*Gateway) error) (*Gateway, error) {
-	g := &Gateway{Owner: o, set: s, pending: map[endpointPair]*pendingConn{}, flows: map[endpointPair]*udpFlow{}, pings: map[pingKey]*pingSession{}}
+	g := &Gateway{Owner: o, set: s, pending: map[endpointPair]*pendingConn{}, flows: map[endpointPair]*udpFlow{}, pings: map[pingKey]*pingSession{}, declared: map[uint16]struct{}{}}
 	g.ctx, g.end = context.WithCancel(context.Background())
-	if err := fill(g); err != nil {
+	err := fill(g)
+	if err == nil {
+		err = s.addRoutes(g)
+	}
+	if err != nil {
 		g.close()
 		return nil, fmt.Errorf("set up the container's network: %w", err)
 	}
 	if err := g.listenForPings(); err == nil {
 		go g.loopUntilClosed(g.handleNextPing)
-	} else { // This is not fatal, because TCP and UDP still work. Log in a goroutine, because the caller may hold a lock that s.log needs.
-		go s.log(o.Start, fmt.Sprintf("the container cannot ping: %v", err))
+	} else { // This is not fatal, because TCP and UDP still work.
+		s.logLater(o.Start, fmt.Sprintf("the container cannot ping: %v", err))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,7 +131,7 @@ func (s *Set) Enter(ctx context.Context, e handoff.Entry) (c net.Conn, err error
 		if g == nil {
 			continue
 		}
-		if c, err = g.Dial(ctx, e.Datagrams, netip.Addr{}, e.Port); err == nil {
+		if c, err = g.Dial(ctx, e.Datagrams, e.Visitor, e.Port); err == nil {
 			break
 		}
 	}
@@ -129,8 +140,9 @@ func (s *Set) Enter(ctx context.Context, e handoff.Entry) (c net.Conn, err error
 
 func (s *Set) hasAcceptedBefore(at netip.AddrPort) bool {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.listened[at]
+	relayed := s.listened[at]
+	s.mu.Unlock()
+	return relayed || s.peers.hasListened(at)
 }
 
 func (s *Set) recordAcceptedAddress(at netip.AddrPort) {

@@ -22,7 +22,7 @@ func (g *Gateway) RouteServicesDirectly() error {
 		if err != nil {
 			return err
 		}
-		return netlink.RouteAdd(&netlink.Route{Dst: virtualAddresses, LinkIndex: link.Attrs().Index, Scope: netlink.SCOPE_LINK, Congctl: congestionControl})
+		return netlink.RouteAdd(&netlink.Route{Dst: virtualAddresses, LinkIndex: link.Attrs().Index, Scope: netlink.SCOPE_LINK, Src: g.OwnAddresses()[0].AsSlice(), Congctl: congestionControl})
 	})
 	if err != nil {
 		return fmt.Errorf("add a route to the addresses of services: %w", err)

@@ -33,7 +33,7 @@ type Entry struct {
 	// Address (HOST:PORT) and Index select an instance behind a service address, instead of Instances and Port. Older releases answer with an error.
 	Address string `json:"address,omitempty"`
 	Index   int    `json:"index,omitempty"`
-	// Visitor, if set, is the client IP address that the container behind Address should see as the source.
+	// Visitor, if set, is the client IP address that a container should see as the source.
 	Visitor netip.Addr `json:"visitor,omitzero"`
 	// Probe only asks whether an instance listens behind Address, without connecting. The answer is ErrPasses if so, and otherwise ErrHolds.
 	Probe bool `json:"probe,omitempty"`

@@ -2,12 +2,23 @@ package hosts
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 )
 
-// ForContainer returns a container's hosts file. Unlike ForImage, it puts the entries in own first, and omits the machine's loopback entries.
-func (f *Files) ForContainer(system, own string) string {
-	return mergeContainerHosts(own, f.ForImage(system))
+// ForContainer returns a container's hosts file. Unlike ForImage, it puts the entries in own first, and omits the machine's loopback entries. The
+// names of other containers lead to their own addresses, as far as self shares a network with them.
+func (f *Files) ForContainer(system, own string, self routing.Endpoint) string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.reloadSourceFiles()
+	names := slices.Clone(f.names)
+	for i, n := range names {
+		names[i].Address = n.AddressFor(self)
+	}
+	return mergeContainerHosts(own, Compose(f.machine.text, names, system, ServicesFirst))
 }
 
 func mergeContainerHosts(own, others string) string {

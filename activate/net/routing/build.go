@@ -69,6 +69,7 @@ func Build(s *state.State, local Local, previous Table) Table {
 	for _, v := range services {
 		b.addService(v)
 	}
+	b.addOneOffEndpoints()
 	b.addCrossSystemNames()
 	b.addClosedPorts()
 	b.addClosedReplicaPorts()
@@ -117,6 +118,7 @@ func (b *routingTableBuilder) addService(v serviceInstances) {
 	slices.Sort(short[1:])
 	whole := Name{Address: v.virtualAddress(), System: v.system, Service: v.name, Full: state.FullName(v.system, v.name), Short: slices.Compact(short)}
 	b.addServiceName(whole, v.instances)
+	b.addEndpoints(len(b.table.Names)-1, v.instances)
 	for _, here := range groupByNode(v.instances) {
 		node := here[0].Node
 		label := cmp.Or(b.s.Nodes.At(node).Name, node) + "." + v.name
@@ -155,7 +157,7 @@ func (b *routingTableBuilder) addServiceName(name Name, instances []*state.Insta
 		b.addReadReplicaRoute(name, route, byPort[port])
 	}
 	if containers := filterInstances(instances, hasOwnNetwork); len(containers) > 0 {
-		b.addUndeclaredPortRoute(name, containers)
+		b.addUndeclaredPortRoute(name, netip.Addr{}, containers)
 	}
 	if b.hasContainers {
 		b.addPingPresence(name, instances, b.table.Routes[firstRoute:])

@@ -10,17 +10,11 @@ import (
 // AnyPort, as a Target's Port, stands for all undeclared ports of a container. Each connection then carries its own port number.
 const AnyPort = "*"
 
-// Every container has its own network namespace, so all containers use the same gateway address and the same own address.
+// Every container has a gateway of its own, so all gateways have the same address. A container for which State had no address when it started has
+// DefaultContainerAddress.
 var (
-	GatewayAddress   = netip.AddrFrom4([4]byte{172, 29, 254, 249})
-	ContainerAddress = netip.AddrFrom4([4]byte{172, 29, 254, 250})
-)
-
-// A client that connects to the proxy from one of these source addresses gets a confirmation line once an instance has accepted the connection. If
-// the container runs but does not listen, a client from FirstSource is reset at once, and one from RepeatSource waits.
-var (
-	FirstSource  = netip.AddrFrom4([4]byte{127, 0, 255, 1})
-	RepeatSource = netip.AddrFrom4([4]byte{127, 0, 255, 2})
+	GatewayAddress          = netip.AddrFrom4([4]byte{172, 29, 254, 249})
+	DefaultContainerAddress = netip.AddrFrom4([4]byte{172, 29, 254, 250})
 )
 
 // Slot numbers the routes to containers' undeclared ports (AnyPort), from 1. The address of the proxy's main listener encodes only a route ID, so
@@ -47,8 +41,9 @@ func SlotAt(front int, at netip.Addr) (_ Slot, port uint16, ok bool) {
 // hasOwnNetwork reports whether r is a container with its own network. A container on the host network is reached like a plain process.
 func hasOwnNetwork(r *state.Instance) bool { return r.Spec.Launch.Container.HasGateway() }
 
-func (b *routingTableBuilder) addUndeclaredPortRoute(name Name, containers []*state.Instance) {
-	route := b.buildRoute(Target{System: name.System, Service: name.Service, Port: AnyPort, Node: name.Node}, containers)
+// addUndeclaredPortRoute adds the route to any port of the containers behind a name. See Target.Container for only.
+func (b *routingTableBuilder) addUndeclaredPortRoute(name Name, only netip.Addr, containers []*state.Instance) {
+	route := b.buildRoute(Target{System: name.System, Service: name.Service, Port: AnyPort, Node: name.Node, Container: only}, containers)
 	route.Systems, route.Slot = append(Systems{name.System}, b.systemsSharingNetwork(name.System, name.Service)...), b.allocateListenerSlot(route.Target)
 	for _, r := range containers {
 		known := slices.ContainsFunc(route.Upstreams, func(u Upstream) bool { return u.Node == r.Node })

@@ -16,8 +16,8 @@ func TestSlotsCarryThePort(t *testing.T) {
 			}
 		}
 	}
-	if slot, _, ok := SlotAt(1, FirstSource); ok {
-		t.Errorf("%s is slot %d", FirstSource, slot)
+	if slot, _, ok := SlotAt(1, firstSource); ok {
+		t.Errorf("%s is slot %d", firstSource, slot)
 	}
 }
 

@@ -64,6 +64,8 @@ type Target struct {
 	Service string `json:"service"`
 	Port    string `json:"port"`
 	Node    string `json:"node,omitempty"` // if set, selects only the instances on the node with this id
+	// Container, if valid, selects only the replica with this address in state.ContainerRange. Port is then AnyPort.
+	Container netip.Addr `json:"container,omitzero"`
 }
 
 // RouteID identifies a Route within one node's table. A Target keeps its id, and a freed id is not reused soon.
@@ -91,6 +93,8 @@ type Route struct {
 	// ShowsVisitors means that the instances must see the real IP addresses of the clients at the Shared port.
 	ShowsVisitors bool    `json:"shows_visitors,omitempty"`
 	Systems       Systems `json:"systems,omitempty"`
+	// ToContainers means that all instances are containers with a gateway. The keeper then connects for the proxy, and shows them their client.
+	ToContainers bool `json:"to_containers,omitempty"`
 	// Slot (a listener number) and Instances (the keys of the healthiest local containers) are set only for a route to undeclared ports (AnyPort).
 	Slot      Slot     `json:"slot,omitempty"`
 	Instances []string `json:"instances,omitempty"`
@@ -162,6 +166,8 @@ type Name struct {
 	Short   []string   `json:"short"`          // the short host names, which resolve only for the services of System
 	// Abroad lists, for each other system that shares a network, the host names from Short that also resolve in that system.
 	Abroad map[string][]string `json:"abroad,omitempty"`
+	// Container is set if Address leads to a single container. The name of one of several replicas, or of a one-off container, has no host names.
+	Container *Endpoint `json:"container,omitempty"`
 }
 
 // The proxy has one main listener on the loopback device, called the front. The destination address of a connection to it encodes the route id.

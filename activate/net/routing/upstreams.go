@@ -49,6 +49,7 @@ func (b *routingTableBuilder) buildRoute(target Target, instances []*state.Insta
 	port := state.Reservation{System: target.System, Service: target.Service, Name: target.Port}
 	route := Route{ID: b.routeID(target), Target: target, Fenced: b.failedOverNodes(target, instances)}
 	route.Systems = b.systemsAllowedToConnect(instances, func(*state.Instance) string { return target.Port })
+	route.ToContainers = len(filterInstances(instances, hasOwnNetwork)) == len(instances)
 	// A route to a single node refuses connections in the same cases as a direct connection would.
 	route.Expected = reconcile.Expected(b.s, port) &&
 		(target.Node == "" || slices.ContainsFunc(instances, func(r *state.Instance) bool { return r.Spec.Floating && !r.Obsolete }))

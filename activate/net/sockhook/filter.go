@@ -1,6 +1,7 @@
 package sockhook
 
 import (
+	"encoding/binary"
 	"net"
 
 	"github.com/cilium/ebpf/asm"
@@ -40,6 +41,7 @@ func tagPacketWithSystem(p *bpfBuilder) {
 func filterIncomingPacket(p *bpfBuilder) {
 	p.emitListenerLookup()
 	p.emitReadPacketHeaders()
+	p.emitRejectFalseCallers()
 	p.emitPacketPortRuleLookup()
 
 	p.jumpIf(ctxReg, skbIngressIfindexOffset, asm.Word, asm.JNE, loopbackInterfaceIndex, "stranger")
@@ -111,6 +113,16 @@ func (p *bpfBuilder) emitReadPacketHeaders() {
 	load(stackPortsOffset, 4)
 	p.copyField(stackReg, stackPeerOffset+keyPortOffset, stackReg, stackPortsOffset, asm.Half)
 	p.emitLabel("read")
+}
+
+// emitRejectFalseCallers emits code that keeps the machine's own programs from posing as a container: any of them can bind an address of
+// routing.CallerSources, but only a privileged one can set a stamp or a node tag.
+func (p *bpfBuilder) emitRejectFalseCallers() {
+	prefix := int32(binary.NativeEndian.Uint16(routing.CallerSources.Addr().AsSlice()))
+	p.jumpIf(stackReg, stackPeerOffset+keyIP4Offset-4, asm.Word, asm.JNE, ipv4MappedPrefix, "no caller")
+	p.jumpIf(stackReg, stackPeerOffset+keyIP4Offset, asm.Half, asm.JNE, prefix, "no caller")
+	p.jumpIf(ctxReg, skbPriorityOffset, asm.Word, asm.JLT, routing.NodeTagBit, labelReject)
+	p.emitLabel("no caller")
 }
 
 // emitPacketPortRuleLookup emits code that sets portRuleReg, and leaves the port in stackRuleKeyOffset. The packet passes if the port is open.

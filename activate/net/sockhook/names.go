@@ -15,18 +15,18 @@ import (
 
 // LetBind lets the programs in a container's control group bind their service's virtual address. The kernel binds the container's own address
 // instead, at which all connections to that service arrive.
-func LetBind(group string, virtual netip.Addr) error {
-	return new(bpfState).attachHooks([]string{group}, ip4.bindRewriteHook(ebpf.AttachCGroupInet4Bind, virtual), ip6.bindRewriteHook(ebpf.AttachCGroupInet6Bind, virtual))
+func LetBind(group string, virtual, own netip.Addr) error {
+	return new(bpfState).attachHooks([]string{group}, ip4.bindRewriteHook(ebpf.AttachCGroupInet4Bind, virtual, own), ip6.bindRewriteHook(ebpf.AttachCGroupInet6Bind, virtual, own))
 }
 
-// bindRewriteHook returns a hook that replaces the virtual address with routing.ContainerAddress in bind(2), and keeps the port.
-func (f ipFamily) bindRewriteHook(at ebpf.AttachType, virtual netip.Addr) bpfHook {
+// bindRewriteHook returns a hook that replaces the virtual address with the container's own in bind(2), and keeps the port.
+func (f ipFamily) bindRewriteHook(at ebpf.AttachType, virtual, own netip.Addr) bpfHook {
 	word := func(a netip.Addr) int32 { return int32(binary.NativeEndian.Uint32(a.AsSlice())) }
 	return bpfHook{ebpf.CGroupSockAddr, at, func(p *bpfBuilder) {
 		f.readAddress(p, stackPeerOffset)
 		p.jumpIf(stackReg, stackPeerOffset+keyIP4Offset-4, asm.Word, asm.JNE, ipv4MappedPrefix, labelPass)
 		p.jumpIf(stackReg, stackPeerOffset+keyIP4Offset, asm.Word, asm.JNE, word(virtual), labelPass)
-		p.storeConst(stackReg, stackPeerOffset+keyIP4Offset, word(routing.ContainerAddress), asm.Word)
+		p.storeConst(stackReg, stackPeerOffset+keyIP4Offset, word(own), asm.Word)
 		f.writeAddress(p, stackReg, stackPeerOffset)
 	}}
 }

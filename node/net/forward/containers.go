@@ -61,7 +61,7 @@ func (f *Forwarder) dialContainerPort(req Request) (net.Conn, error) {
 	if r == nil {
 		return nil, errors.New("the route to the service has just been removed")
 	}
-	c, err := handoff.Enter(f.cfg.Dir, handoff.Entry{Instances: r.Instances, Port: req.Number, Datagrams: req.Datagrams})
+	c, err := handoff.Enter(f.cfg.Dir, handoff.Entry{Instances: r.Instances, Port: req.Number, Datagrams: req.Datagrams, Visitor: req.Visitor})
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return nil, errNotListening
 	}

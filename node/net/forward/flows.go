@@ -132,7 +132,8 @@ func (all *udpFlowTable) openFlow(ctx context.Context, key flowKey) *udpFlow {
 	all.work.Go(func() {
 		client := all.flowAsConn(ctx, fl)
 		var open sync.WaitGroup
-		all.f.serveRoute(ctx, key.route, upstreamSearch{datagrams: true, shared: key.route.isSharedPort()}, client, &open)
+		caller, _ := routing.CallerAt(key.client.Addr())
+		all.f.serveRoute(ctx, key.route, upstreamSearch{datagrams: true, shared: key.route.isSharedPort(), visitor: caller.Container}, client, &open)
 		open.Wait()
 		client.close()
 		fl.idle.Stop()

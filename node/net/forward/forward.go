@@ -71,7 +71,8 @@ type indexedRoutingTable struct {
 
 type route struct {
 	routing.Route
-	turn *atomic.Uint32 // connection counter, for round-robin among equal upstreams
+	turn      *atomic.Uint32 // connection counter, for round-robin among equal upstreams
+	localTurn atomic.Uint32  // the same among the containers on this node
 }
 
 // New returns a Forwarder without routes.
@@ -142,7 +143,7 @@ func (f *Forwarder) SetTable(next routing.Table) {
 func newIndexedTable(of routing.Table, old *indexedRoutingTable) *indexedRoutingTable {
 	t := &indexedRoutingTable{Table: of, byID: map[routing.RouteID]*route{}, bySlot: map[routing.Slot]*route{}, byTarget: map[routing.Target]*route{}, sources: map[string]bool{}, nodesAt: nodesByAddress(of), replaced: make(chan struct{})}
 	for _, given := range of.Routes {
-		r := &route{given, new(atomic.Uint32)}
+		r := &route{Route: given, turn: new(atomic.Uint32)}
 		if before := old.byTarget[r.Target]; before != nil {
 			r.turn = before.turn
 		}

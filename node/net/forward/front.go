@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/netip"
 	"slices"
 	"sync"
 	"syscall"
@@ -36,8 +37,8 @@ func (f *Forwarder) serveRedirectedConns(ctx context.Context, l net.Listener, re
 			splice.Reset(c)
 			return
 		}
-		source := c.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
-		s := upstreamSearch{ownClient: true, failIfNotListening: source == routing.FirstSource, confirm: source == routing.FirstSource || source == routing.RepeatSource}
+		caller, isGateway := routing.CallerAt(c.RemoteAddr().(*net.TCPAddr).AddrPort().Addr())
+		s := upstreamSearch{ownClient: true, failIfNotListening: isGateway && !caller.Waits, confirm: isGateway, visitor: caller.Container}
 		conns.Go(func() { f.serveRoute(ctx, to, s, c, &conns) })
 	})
 }
@@ -51,7 +52,9 @@ func (f *Forwarder) Serve(ctx context.Context, id routing.RouteID, client net.Co
 
 func (f *Forwarder) serveRoute(ctx context.Context, to redirectDestination, s upstreamSearch, client net.Conn, open *sync.WaitGroup) {
 	if r := f.awaitRoute(ctx, client, to.route); r != nil {
-		s.target, s.number = r.Target, to.number
+		if s.target, s.number = r.Target, to.number; !r.ToContainers {
+			s.visitor = netip.Addr{}
+		}
 		f.forwardClient(ctx, s, client, open)
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
+	"math"
 	"net"
 	"net/netip"
 	"syscall"
@@ -18,6 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 const (
@@ -43,7 +44,7 @@ type upstreamSearch struct {
 	failIfNotListening bool   // refuse the client at once if the container runs but does not listen
 	datagrams          bool
 	ownClient          bool       // the client runs on this node, and did not come from outside
-	visitor            netip.Addr // the outside client's IP address, if the instance should see it as the source
+	visitor            netip.Addr // the IP address of an outside client or of a container, if the instance should see it as the source
 	shared             bool       // the client came through this node's shared port, so it must not be sent to that port again
 
 	pending, failed, declined map[string]bool // ids of the nodes that are being dialled, that have failed, and that declined because their instance is a last resort
@@ -221,9 +222,6 @@ func (f *Forwarder) dialLocalUpstream(ctx context.Context, u routing.Upstream, r
 	if req.Target.Port == routing.AnyPort {
 		return f.dialContainerPort(req)
 	}
-	if req.MustListen && handoff.Holds(f.cfg.Dir, u.Address) {
-		return nil, errNoInstanceListening
-	}
 	c, err := f.dialAddress(ctx, u.Address, req)
 	if err != nil {
 		return nil, err
@@ -236,30 +234,42 @@ func (f *Forwarder) dialLocalUpstream(ctx context.Context, u routing.Upstream, r
 }
 
 // dialAddress connects to a local service address. The keeper (process supervisor) connects instead if a particular instance is wanted, or if the
-// instance must see the client's IP address. If the keeper cannot, a plain dial is the fallback.
+// instances are containers, which the address would reach only by a relay. If none listens, the connection waits at the address.
 func (f *Forwarder) dialAddress(ctx context.Context, address string, req Request) (net.Conn, error) {
-	if (req.Sibling != 0 || req.Visitor.IsValid()) && !req.Datagrams {
+	r := f.table.Load().byTarget[req.Target]
+	toContainers := r != nil && r.ToContainers
+	if (req.Sibling != 0 || toContainers) && !req.Datagrams {
 		entry := handoff.Entry{Address: address, Index: req.Sibling.Index(), Visitor: req.Visitor}
 		if req.Sibling == 0 {
-			entry.Index = rand.Int() // no particular instance is wanted, so any instance of the service will do
+			entry.Index = int(r.localTurn.Add(1) % math.MaxInt32)
 		}
 		if c, err := handoff.Enter(f.cfg.Dir, entry); err == nil {
 			return c, nil
 		}
 	}
+	if req.MustListen && handoff.Holds(f.cfg.Dir, address) {
+		return nil, errNoInstanceListening
+	}
+	if toContainers && state.ContainerRange.Contains(req.Visitor) {
+		req.source = routing.Caller{Container: req.Visitor}.Source()
+	}
 	return dialInstance(ctx, address, req)
 }
 
-// dialInstance connects to an address of this node, with that address's IP as the source. For a loopback address the kernel would otherwise use
-// 127.0.0.1, which servers may trust.
+// dialInstance connects to an address of this node, with that address's IP as the source unless the request has one. For a loopback address the kernel
+// would otherwise use 127.0.0.1, which servers may trust.
 func dialInstance(ctx context.Context, address string, req Request) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	dialer := net.Dialer{KeepAliveConfig: linkKeepAlive}
-	if to, err := netip.ParseAddrPort(address); err == nil && to.Addr().IsLoopback() {
-		dialer.LocalAddr = &net.TCPAddr{IP: to.Addr().AsSlice()}
+	if to, err := netip.ParseAddrPort(address); err == nil && (to.Addr().IsLoopback() || to.Addr().Is4() && req.source.IsValid()) {
+		source := to.Addr()
+		if source.Is4() {
+			source = cmp.Or(req.source, source)
+		}
+		dialer.LocalAddr = &net.TCPAddr{IP: source.AsSlice()}
 		if req.Datagrams {
-			dialer.LocalAddr = &net.UDPAddr{IP: to.Addr().AsSlice()}
+			dialer.LocalAddr = &net.UDPAddr{IP: source.AsSlice()}
 		}
 	}
 	dialer.Control = func(_, _ string, c syscall.RawConn) error {

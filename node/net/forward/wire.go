@@ -16,7 +16,7 @@ import (
 
 // A link begins with a request, written as the query of a URL, and its answer. Unknown keys are ignored.
 //
-//	node=ID&port=PORT&service=SERVICE&system=SYSTEM\n    perhaps with the keys number, sibling, pinned, udp, insist, listen, own and visitor
+//	node=ID&port=PORT&service=SERVICE&system=SYSTEM\n    perhaps with the keys number, container, sibling, pinned, udp, insist, listen, own and visitor
 //	node=ID&from=HOST:PORT&to=HOST:PORT\n                 a question, perhaps with the key udp; see sender.go
 //
 //	+\n          the instance is connected; its bytes follow
@@ -37,11 +37,12 @@ type Request struct {
 	Insist     bool       // the sender has no better upstream, so it accepts an instance of last resort
 	MustListen bool       // see routing.Upstream.MustListen
 	OwnClient  bool       // the client runs on the sending node; it did not come from outside through a shared port or an ingress
-	Visitor    netip.Addr // the outside client's IP address, if the instance should see it as the source
+	Visitor    netip.Addr // the IP address of an outside client or of a container, if the instance should see it as the source
 	// Question, if set, replaces Target: the request opens no connection, but asks who opened the given connection.
 	Question routing.Connection
 
-	clientTag uint32 // set by the receiving node; see routing.NodeTag
+	clientTag uint32     // set by the receiving node; see routing.NodeTag
+	source    netip.Addr // set by the receiving node; see routing.Caller
 }
 
 func (r Request) isForMirrorSyncer() bool { return r.Target == routing.SyncTarget(r.Target.System) }
@@ -80,6 +81,9 @@ func (r Request) String() string {
 	if r.Sibling != 0 {
 		v.Set("sibling", strconv.Itoa(int(r.Sibling)))
 	}
+	if r.Target.Container.IsValid() {
+		v.Set("container", r.Target.Container.String())
+	}
 	if r.Visitor.IsValid() {
 		v.Set("visitor", r.Visitor.String())
 	}
@@ -104,7 +108,8 @@ func ParseRequest(line string) (Request, error) {
 	if sibling, err := strconv.ParseUint(v.Get("sibling"), 10, 16); err == nil {
 		r.Sibling = routing.Sibling(sibling)
 	}
-	r.Visitor, _ = netip.ParseAddr(v.Get("visitor")) // only a request that asks who opened a connection has the key "from"
+	r.Target.Container, _ = netip.ParseAddr(v.Get("container"))
+	r.Visitor, _ = netip.ParseAddr(v.Get("visitor"))
 	if from, err := netip.ParseAddrPort(v.Get("from")); err == nil {
 		to, _ := netip.ParseAddrPort(v.Get("to")) // if "to" is invalid, the source port alone is enough to answer
 		r.Question = routing.Connection{From: from, To: to, Datagrams: r.Datagrams}

@@ -5,6 +5,7 @@ package resolver
 import (
 	"context"
 	"net"
+	"net/netip"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -61,9 +62,10 @@ func (r *Resolver) SetNames(names []routing.Name) { r.zone.Store(newZone(names))
 
 // client describes the sender of a query.
 type client struct {
-	system   string
-	network  string // "tcp" or "udp"
-	internal bool   // the client may not reach the outside, and a forwarded name could carry data there
+	system    string
+	container netip.Addr // the client's address in state.ContainerRange, if it has one
+	network   string     // "tcp" or "udp"
+	internal  bool       // the client may not reach the outside, and a forwarded name could carry data there
 }
 
 // handleQuery answers a DNS message by calling send, at once or from another goroutine. If the message is not a query, it sends nothing and returns
@@ -74,7 +76,7 @@ func (r *Resolver) handleQuery(from client, message []byte, send func([]byte)) b
 	if query.Unpack(message) != nil || query.Response {
 		return false
 	}
-	if reply := r.answerLocally(system, query); reply != nil {
+	if reply := r.answerLocally(from, query); reply != nil {
 		send(packReply(network, query, reply))
 	} else if from.internal || !r.tryCountForwardedQueries(system, 1) {
 		send(packReply(network, query, newReply(query, dns.RcodeServerFailure)))
@@ -89,7 +91,7 @@ func (r *Resolver) handleQuery(from client, message []byte, send func([]byte)) b
 }
 
 // answerLocally returns the reply to a query, or nil if the query must be forwarded to an upstream server.
-func (r *Resolver) answerLocally(system string, query *dns.Msg) *dns.Msg {
+func (r *Resolver) answerLocally(from client, query *dns.Msg) *dns.Msg {
 	if query.Opcode != dns.OpcodeQuery {
 		return newReply(query, dns.RcodeNotImplemented)
 	}
@@ -97,7 +99,7 @@ func (r *Resolver) answerLocally(system string, query *dns.Msg) *dns.Msg {
 		return newReply(query, dns.RcodeFormatError)
 	}
 	q := query.Question[0]
-	switch records, known := r.zone.Load().lookUp(system, q); {
+	switch records, known := r.zone.Load().lookUp(from, q); {
 	case q.Qclass != dns.ClassINET || q.Qtype == dns.TypeAXFR || q.Qtype == dns.TypeIXFR:
 		return newReply(query, dns.RcodeRefused)
 	case known:

@@ -97,7 +97,7 @@ func TestASilentUpstreamHoldsUpNoService(t *testing.T) {
 func TestInternalContainersGetOnlyServiceNames(t *testing.T) {
 	r := New(func() []string { t.Error("a query was forwarded"); return nil })
 	r.SetNames(names)
-	from := SystemAt(func(netip.Addr) string { return "shop" }).clientAt("udp", routing.InternalResolverAddress("shop"))
+	from := SystemAt(func(netip.Addr) string { return "shop" }).clientAt("udp", routing.InternalResolverAddress("shop"), &net.UDPAddr{})
 	for name, want := range map[string]string{"db.": "NOERROR 240.0.0.1", "data.example.org.": "SERVFAIL"} {
 		query, _ := new(dns.Msg).SetQuestion(name, dns.TypeA).Pack()
 		replies, reply := make(chan []byte, 1), new(dns.Msg)

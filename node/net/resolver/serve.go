@@ -25,8 +25,10 @@ const (
 // SystemAt returns the system whose DNS queries arrive at a local address. If it returns "", only fully qualified service names resolve.
 type SystemAt func(local netip.Addr) string
 
-func (systemAt SystemAt) clientAt(network string, local netip.Addr) client {
-	return client{system: systemAt(local.Unmap()), network: network, internal: !routing.ForwardsQueries(local.Unmap())}
+func (systemAt SystemAt) clientAt(network string, local netip.Addr, sender net.Addr) client {
+	source, _ := netip.ParseAddrPort(sender.String())
+	caller, _ := routing.CallerAt(source.Addr())
+	return client{system: systemAt(local.Unmap()), container: caller.Container, network: network, internal: !routing.ForwardsQueries(local.Unmap())}
 }
 
 // ServePacket answers queries on an IPv4 UDP socket until the socket is closed.
@@ -44,7 +46,7 @@ func (r *Resolver) ServePacket(conn net.PacketConn, systemAt SystemAt) error {
 			continue
 		}
 		local, _ := netip.AddrFromSlice(arrival.Dst)
-		r.handleQuery(systemAt.clientAt("udp", local), buf[:n], func(reply []byte) {
+		r.handleQuery(systemAt.clientAt("udp", local, sender), buf[:n], func(reply []byte) {
 			_, _ = socket.WriteTo(reply, &ipv4.ControlMessage{Src: arrival.Dst}, sender) // if the reply is lost, the client retries
 		})
 	}
@@ -60,7 +62,7 @@ func (r *Resolver) Serve(l net.Listener, systemAt SystemAt) error {
 			time.Sleep(acceptRetryPause)
 		default:
 			local, _ := netip.ParseAddrPort(conn.LocalAddr().String())
-			go r.serveConn(&dns.Conn{Conn: conn}, systemAt.clientAt("tcp", local.Addr()))
+			go r.serveConn(&dns.Conn{Conn: conn}, systemAt.clientAt("tcp", local.Addr(), conn.RemoteAddr()))
 		}
 	}
 }
