@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -43,7 +44,8 @@ type containerRow struct {
 	ExitCode                            *int   // nil if the container has ended, and the cluster does not know how
 	Publishers                          []portPublisher
 	Names                               string
-	CreatedAt                           string `head:"CREATED AT"` // when it last started or ended
+	IPAddresses                         string `head:"IP ADDRESSES" json:",omitempty"` // in its subnets, and then in the cluster
+	CreatedAt                           string `head:"CREATED AT"`                     // when it last started or ended
 	RunningFor                          string `head:"CREATED"`
 
 	number   int // among the containers of its service, from 1
@@ -98,6 +100,7 @@ func newContainerRow(in api.Instance, number int, names compose.Names, now time.
 		row.Name = fmt.Sprintf("%s-%s-%d", row.Project, row.Service, number)
 	}
 	row.ID, row.Names = row.Name, row.Name
+	row.IPAddresses = strings.Join(append(slices.Sorted(maps.Values(in.SubnetAddresses)), in.IPAddress), " ")
 	row.Image, _, _ = strings.Cut(in.Version, " ")
 	age := units.HumanDuration(now.Sub(in.Since))
 	row.CreatedAt, row.RunningFor = in.Since.Local().Truncate(time.Second).String(), age+" ago"

@@ -27,8 +27,8 @@ func newPSCommand(c *console) *cobra.Command {
 		Short: "List a project's containers, as docker compose ps does",
 		Long: "List the containers of the Compose project in the current directory, or of the project that --system names, and the node on\n" +
 			"which each container runs. Stopped and finished containers appear only with --all.\n\n" +
-			"--format has the field Node, and these fields of Docker: ID, Name, Names, Image, Project, Service, State, Health, Status, Ports,\n" +
-			"Publishers, CreatedAt, RunningFor and ExitCode. ExitCode is null if it is not known how a container ended.\n\n" +
+			"--format has the fields Node and IPAddresses, and these fields of Docker: ID, Name, Names, Image, Project, Service, State, Health,\n" +
+			"Status, Ports, Publishers, CreatedAt, RunningFor and ExitCode. ExitCode is null if it is not known how a container ended.\n\n" +
 			"isonomia status shows more: volumes, problems, and what would be lost if a node failed.",
 		Example:           "  isonomia ps\n  isonomia ps --all --system shop\n  isonomia ps --services --status running\n  isonomia ps --format '{{.Name}} {{.Health}}'",
 		ValidArgsFunction: completeServices(c),

@@ -27,7 +27,7 @@ const (
 
 var (
 	containerOnlyAttributes = []string{"hostname", "extra_hosts", "init", "read_only", "tty", "tmpfs", "shm_size", "memory_limit", "cores_limit", "sysctls", "ulimits", "groups", "drop_capabilities", "no_new_privileges", "path_owners", "local_time", "create_paths",
-		"devices", "privileged", "seccomp", "host_network", "network_of"}
+		"devices", "privileged", "seccomp", "host_network", "network_of", "subnets"}
 	ulimitNames  = []string{"as", "core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue", "nice", "nofile", "nproc", "rss", "rtprio", "rttime", "sigpending", "stack"}
 	tmpfsOptions = []string{"size", "mode", "uid", "gid", "nr_inodes", "ro", "rw", "exec", "noexec", "suid", "nosuid", "dev", "nodev", "noatime", "relatime", "strictatime"}
 	// namespacedSysctlPrefixes lists the sysctls that the kernel keeps per namespace, and that a container may therefore set.
@@ -71,6 +71,7 @@ func (r *reader) readContainerSettings(d *serviceDecl, c content) {
 		Groups:           r.readListAsLines(c.has("groups"), r.readUserOrGroup),
 		Hostname:         r.readContainerHostname(c.has("hostname")),
 		ExtraHosts:       r.readListAsLines(c.has("extra_hosts"), r.readExtraHost),
+		Subnets:          r.readListAsLines(c.has("subnets"), r.readSubnet),
 		Init:             r.boolOf(c.has("init"), false),
 		ReadOnly:         r.boolOf(c.has("read_only"), false),
 		TTY:              r.boolOf(c.has("tty"), false),

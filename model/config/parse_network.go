@@ -107,6 +107,7 @@ func (p *parser) assignAliasesAndNetworks() {
 	for _, s := range p.model.Services {
 		d := p.services[s.Name]
 		p.joinNetworks(d)
+		p.checkSubnets(d)
 		for _, alias := range d.aliases {
 			if alias.text = strings.ToLower(alias.text); alias.text == d.Name || owners[alias.text] == d.Name {
 				continue

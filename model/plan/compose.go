@@ -139,6 +139,7 @@ func (in Compose) Run() (diff.Manifest, config.Diagnostics) {
 	c.numbers.canShare = c.canSharePortNumber
 	c.reserve()
 	c.checkVirtualAddresses()
+	c.checkSubnets()
 	if c.diags.HasErrors() {
 		return diff.Manifest{}, c.diagnosticsToReport()
 	}

@@ -104,6 +104,9 @@ type Instance struct {
 	LastExit *Exit `json:"last_exit,omitempty"`
 	// NextRun is when a service with a timetable starts next.
 	NextRun *time.Time `json:"next_run,omitempty"`
+	// IPAddress is a container's own address, which is unique in the cluster. SubnetAddresses has its address in each network with a subnet.
+	IPAddress       string            `json:"ip_address,omitempty"`
+	SubnetAddresses map[string]string `json:"subnet_addresses,omitempty"`
 	// Published has HOST:PORT for each TCP port that a container publishes at the address of its node.
 	Published []string `json:"published,omitempty"`
 	// Sockets are the paths of those Ports that are Unix sockets: nothing listens on their numbers.

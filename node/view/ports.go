@@ -121,3 +121,15 @@ func publishedEndpoints(r state.InstanceSpec) (endpoints map[string][]string) {
 	}
 	return endpoints
 }
+
+// containerAddresses returns a container's cluster-wide address, and its addresses in subnets by network.
+func containerAddresses(r state.Instance) (cluster string, byNetwork map[string]string) {
+	own := r.Addresses.Parse()
+	if len(own.Subnets) > 0 {
+		byNetwork = map[string]string{}
+	}
+	for _, a := range own.Subnets {
+		byNetwork[a.Network] = a.Prefix.Addr().String()
+	}
+	return string(own.Cluster.AppendTo(nil)), byNetwork
+}

@@ -47,6 +47,7 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 		Phase: string(r.Phase), Reason: r.Reason, Generation: s.InstanceGeneration(r), Ports: r.Spec.Ports, Sockets: r.Spec.Sockets, Since: r.At, Row: r.Key, Index: r.ShownIndex(),
 		Obsolete: r.Obsolete, Managed: r.HasSnapshots(), Mirrored: r.Mirrored, Attempts: r.Attempts, Output: r.Output, ClosedPorts: virtualPortsOfClosedPorts(r.InstanceSpec),
 		Published: publishedPorts(s, r.InstanceSpec)}
+	i.IPAddress, i.SubnetAddresses = containerAddresses(r)
 	if i.Ports == nil {
 		i.Ports = map[string]int{}
 	}

@@ -110,6 +110,7 @@ var Blocks = byName(
 		{"path_owners", "in a container: which [user ids](../guides/CONTAINERS.md#user-ids) the container uses in its `mounts`, those of the `node` or of the `service`", `"node"`, "the deployed setting; for a new service, `node` where that is allowed"},
 		{"local_time", "in a container: whether the container gets copies of the node's `/etc/localtime` and `/etc/timezone`", "true", "`false`"},
 		{"extra_hosts", "in a container: more entries of `/etc/hosts`, as `NAME=ADDRESS`. The address `host-gateway` stands for the container's node", `["host.docker.internal=host-gateway"]`, "none"},
+		{"subnets", "in a container: the IPv4 `subnet` of one of its networks, with that network's `gateway` and `ip_range`, and the container's fixed `address` there", `["default:subnet=172.20.0.0/16,address=172.20.0.5"]`, "none"},
 		{"init", "in a container: whether to run the program under an init process, which forwards signals and reaps orphaned processes", `true`, "`false`"},
 		{"read_only", "in a container: whether the image's file system is read-only", `true`, "`false`"},
 		{"tmpfs", "in a container: directories in memory, as `PATH` or `PATH:OPTIONS`", `["/run", "/tmp:size=64m"]`, "none"},

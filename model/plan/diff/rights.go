@@ -104,7 +104,7 @@ func describeContainerAccess(c state.Container, nodes string) (out []string) {
 	return out
 }
 
-// describeAndCopyAccessChanges describes changes of a container's devices, privileges and network sharing. It also copies these fields from now to old.
+// describeAndCopyAccessChanges describes changes of a container's devices, privileges and network. It also copies these fields from now to old.
 func describeAndCopyAccessChanges(old *state.Container, now state.Container) (reasons []string) {
 	if old.Devices != now.Devices {
 		reasons = append(reasons, "its devices changed")
@@ -115,6 +115,10 @@ func describeAndCopyAccessChanges(old *state.Container, now state.Container) (re
 	if old.HostNetwork != now.HostNetwork || old.NetworkOf != now.NetworkOf || old.HasNeighbours != now.HasNeighbours {
 		reasons = append(reasons, "the sharing of its network changed")
 	}
+	if old.Subnets != now.Subnets {
+		reasons = append(reasons, "its IP addresses changed")
+	}
+	old.Subnets = now.Subnets
 	old.Devices, old.Privileged, old.NoSeccomp = now.Devices, now.Privileged, now.NoSeccomp
 	old.HostNetwork, old.NetworkOf, old.HasNeighbours = now.HostNetwork, now.NetworkOf, now.HasNeighbours
 	return reasons

@@ -36,13 +36,20 @@ func (t *translator) writeNetworks(s *service) {
 // sharedNetworks returns the service's networks that other projects can join: external ones, and those with an explicit name.
 func (t *translator) sharedNetworks(s *service) (names []string) {
 	for _, key := range state.SortedKeys(s.Networks) {
-		n := t.project.spec.Networks[key]
-		isOwn := !bool(n.External) && n.Name == t.project.spec.Name+"_"+key
-		if n.Name != "" && !isOwn {
-			names = append(names, n.Name)
+		if name := t.sharedName(key); name != "" {
+			names = append(names, name)
 		}
 	}
 	return names
+}
+
+// sharedName returns the name by which other projects join a network, or "" if the network is the project's own.
+func (t *translator) sharedName(key string) string {
+	n := t.project.spec.Networks[key]
+	if !bool(n.External) && n.Name == t.project.spec.Name+"_"+key {
+		return ""
+	}
+	return n.Name
 }
 
 // findJoinedNetworks finds the shared networks that a project joins because release a471ed3, which kept every network private, translated it last.
