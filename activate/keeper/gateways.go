@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/netip"
 	"os"
 	"strings"
 	"sync"
@@ -39,12 +40,21 @@ func (k *keeper) connectContainerNetwork(in *instance, namespace *os.File) error
 		return err
 	}
 	g, err := k.gateways.Open(gateway.Owner{Start: s.ID, Instance: s.Instance, System: s.System, Name: state.FullName(s.System, s.Service), Host: s.Host,
-		Addresses: s.Addresses, HostGateway: s.usesHostGateway()}, namespace)
+		Addresses: s.Addresses, HostGateway: s.usesHostGateway(), NameServers: nameServersOf(options), IPv6: options.IPv6}, namespace)
 	k.makeContainerReachable(s)
 	if err == nil && (options.HasNeighbours || options.Privileged || strings.Contains(options.Devices, rights.TunDevice)) {
 		return g.RouteServicesDirectly()
 	}
 	return err
+}
+
+func nameServersOf(c state.Container) (servers []netip.Addr) {
+	for text := range strings.FieldsSeq(c.NameServers) {
+		if address, err := netip.ParseAddr(text); err == nil {
+			servers = append(servers, address)
+		}
+	}
+	return servers
 }
 
 func (s Spec) usesHostGateway() bool {
@@ -155,6 +165,9 @@ func (k *keeper) hostsFileText(s Spec) string {
 		address, node = "127.0.0.1", "127.0.0.1"
 	}
 	own := address + " " + s.Container.Hostname
+	if domain := s.Launch.Container.Domainname; domain != "" { // the first name is the canonical one
+		own += "." + domain + " " + s.Container.Hostname
+	}
 	if owner := s.Launch.Container.NetworkOf; owner != "" {
 		own += " " + owner
 	}

@@ -57,7 +57,7 @@ func nonEmptyLines(list string) []string {
 func (c Config) buildRuntimeSpec(root, cgroup string, more []specs.Mount) (s *specs.Spec, err error) {
 	granted := grantedCapabilities(c.Options)
 	s = &specs.Spec{
-		Version: specVersion, Hostname: c.Hostname, Mounts: c.mounts(more),
+		Version: specVersion, Hostname: c.Hostname, Domainname: c.Options.Domainname, Mounts: c.mounts(more),
 		Root: &specs.Root{Path: root, Readonly: c.Options.ReadOnly},
 		Process: &specs.Process{
 			Args: c.Argv, Env: c.Env, Cwd: c.Dir, Terminal: c.Options.TTY, NoNewPrivileges: c.Options.NoNewPrivileges,

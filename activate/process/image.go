@@ -251,7 +251,7 @@ func machineFiles(files *rootfs.FS, c image.Config, in activate.Instance, user *
 		out["nsswitch.conf"] = hosts.FilesFirst(order)
 	}
 	if isContainer(in) {
-		out["resolv.conf"] = hosts.ContainerResolvConf(out["resolv.conf"])
+		out["resolv.conf"] = hosts.ContainerResolvConf(out["resolv.conf"], in.Spec.Launch.Container)
 		out["hostname"] = hostnameOf(in) + "\n"
 		return out
 	}

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"net/netip"
 	"path"
 	"slices"
 	"strconv"
@@ -27,7 +28,7 @@ const (
 
 var (
 	containerOnlyAttributes = []string{"hostname", "extra_hosts", "init", "read_only", "tty", "tmpfs", "shm_size", "memory_limit", "cores_limit", "sysctls", "ulimits", "groups", "drop_capabilities", "no_new_privileges", "path_owners", "local_time", "create_paths",
-		"devices", "privileged", "seccomp", "host_network", "network_of", "subnets"}
+		"devices", "privileged", "seccomp", "host_network", "network_of", "subnets", "domainname", "dns", "dns_search", "dns_options", "ipv6"}
 	ulimitNames  = []string{"as", "core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue", "nice", "nofile", "nproc", "rss", "rtprio", "rttime", "sigpending", "stack"}
 	tmpfsOptions = []string{"size", "mode", "uid", "gid", "nr_inodes", "ro", "rw", "exec", "noexec", "suid", "nosuid", "dev", "nodev", "noatime", "relatime", "strictatime"}
 	// namespacedSysctlPrefixes lists the sysctls that the kernel keeps per namespace, and that a container may therefore set.
@@ -72,6 +73,11 @@ func (r *reader) readContainerSettings(d *serviceDecl, c content) {
 		Hostname:         r.readContainerHostname(c.has("hostname")),
 		ExtraHosts:       r.readListAsLines(c.has("extra_hosts"), r.readExtraHost),
 		Subnets:          r.readListAsLines(c.has("subnets"), r.readSubnet),
+		Domainname:       r.readContainerHostname(c.has("domainname")),
+		NameServers:      r.readListInOrder(c.has("dns"), r.readNameServerAddress),
+		SearchDomains:    r.readListInOrder(c.has("dns_search"), r.readResolverWord),
+		ResolverOptions:  r.readListInOrder(c.has("dns_options"), r.readResolverWord),
+		IPv6:             r.boolOf(c.has("ipv6"), false),
 		Init:             r.boolOf(c.has("init"), false),
 		ReadOnly:         r.boolOf(c.has("read_only"), false),
 		TTY:              r.boolOf(c.has("tty"), false),
@@ -97,6 +103,29 @@ func (d *serviceDecl) attributeUnlessContainer(a *attribute) *attribute {
 
 func (r *reader) readListAsLines(a *attribute, read func(located) string) string {
 	return sortedLines(r.stringsOf(a, nil), read)
+}
+
+func (r *reader) readListInOrder(a *attribute, read func(located) string) string {
+	var lines []string
+	for _, item := range r.stringsOf(a, nil) {
+		lines = append(lines, read(item))
+	}
+	return strings.Join(lines, "\n")
+}
+
+func (r *reader) readNameServerAddress(x located) string {
+	address, err := netip.ParseAddr(x.text)
+	if err != nil || address.Zone() != "" {
+		r.rep.fail(x.at, "Write the IP address of the name server, without a port.", "%.80q cannot be a name server", x.text)
+	}
+	return address.Unmap().String()
+}
+
+func (r *reader) readResolverWord(x located) string {
+	if len(x.text) > maxDNSNameLength || !isDottedName(strings.Replace(x.text, ":", "", 1)) {
+		r.rep.fail(x.at, `Write one domain or option in each entry, such as "example.org" or "ndots:2".`, "%.80q is neither a domain nor an option of the resolver", x.text)
+	}
+	return x.text
 }
 
 // sortedLines formats items as a newline-separated list for state.Container. Sorting ensures that reordering the model restarts nothing.

@@ -72,6 +72,16 @@ type Container struct {
 
 	// Subnets lists what the model says about the container's addresses: see InstanceSpec.DeclaredSubnets.
 	Subnets string `cbor:"70,keyasint,omitempty" json:"subnets,omitempty"`
+	// Domainname follows the host name in the container's full name.
+	Domainname string `cbor:"71,keyasint,omitempty" json:"domainname,omitempty"`
+	// NameServers are asked, in this order, for the names that no service has. If there are none, the node's are.
+	NameServers string `cbor:"72,keyasint,omitempty" json:"name_servers,omitempty"`
+	// SearchDomains replace the node's. "." stands for none.
+	SearchDomains string `cbor:"73,keyasint,omitempty" json:"search_domains,omitempty"`
+	// ResolverOptions are added to the options in /etc/resolv.conf: "ndots:2".
+	ResolverOptions string `cbor:"74,keyasint,omitempty" json:"resolver_options,omitempty"`
+	// IPv6 lets the container connect to IPv6 addresses.
+	IPv6 bool `cbor:"75,keyasint,omitempty" json:"ipv6,omitempty"`
 }
 
 // HasGateway reports whether the service is a container whose connections go through a network gateway in the keeper (process supervisor).

@@ -26,7 +26,14 @@ const (
 // upstreamKeepAlive replaces the program's own TCP keep-alives, which reach only the gateway.
 var upstreamKeepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: 30 * time.Second, Count: 20}
 
-func (g *Gateway) dialDestination(datagrams bool, asked netip.AddrPort) (c net.Conn, err error) {
+func (g *Gateway) dialDestination(datagrams bool, asked netip.AddrPort) (net.Conn, error) {
+	if asked == gatewayNameServer && len(g.NameServers) > 0 {
+		return g.dialOwnNameServers(datagrams)
+	}
+	return g.dialByRules(datagrams, asked)
+}
+
+func (g *Gateway) dialByRules(datagrams bool, asked netip.AddrPort) (c net.Conn, err error) {
 	to, ok := g.destinationOf(asked.Addr())
 	asked = netip.AddrPortFrom(to, asked.Port())
 	way, allowed := g.routeConnection(asked)
@@ -50,11 +57,11 @@ func (g *Gateway) dialDestination(datagrams bool, asked netip.AddrPort) (c net.C
 	switch {
 	case err == nil:
 	case datagrams:
-		return dialer.DialContext(ctx, "udp4", way.To.String())
+		return dialer.DialContext(ctx, "udp", way.To.String())
 	case way.Front:
 		c, err = dialProxy(ctx, dialer, way)
 	default:
-		c, err = dialer.DialContext(ctx, "tcp4", way.To.String())
+		c, err = dialer.DialContext(ctx, "tcp", way.To.String())
 		// Clear the low bits of the socket priority (which identifies the container's system), because network devices act on them. For a local
 		// destination the priority stays, because a listener with a full queue also filters later packets.
 		if err == nil && !g.isMachineAddress(way.To.Addr()) {
@@ -101,10 +108,13 @@ func (g *Gateway) routeConnection(asked netip.AddrPort) (sockhook.Way, bool) {
 		return sockhook.Way{}, false
 	case to == routing.GatewayAddress:
 		if way, allowed := g.set.rules.Route(g.System, g.Name, asked); way.Redirected {
+			if asked == gatewayNameServer && len(g.NameServers) > 0 { // the node's name servers must not see this container's queries
+				way.To = netip.AddrPortFrom(routing.InternalResolverAddress(g.System), way.To.Port())
+			}
 			return way, allowed
 		}
 		return g.routeConnection(netip.AddrPortFrom(machineAddress(g.Host), asked.Port()))
-	case gatewaySubnet.Contains(to), !to.IsGlobalUnicast():
+	case gatewaySubnet.Contains(to), !to.IsGlobalUnicast(), isBlockedIPv6(to):
 		return sockhook.Way{}, false
 	}
 	return g.set.rules.Route(g.System, g.Name, asked)

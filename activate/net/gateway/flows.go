@@ -51,22 +51,32 @@ func receiveDatagram(c net.Conn, control []byte, f func(data, control []byte, fr
 	return cmp.Or(err, failed)
 }
 
-// forwardFirstDatagram forwards a datagram from the shared UDP listener, and opens its flow. Later datagrams arrive at the flow's own socket.
-func (g *Gateway) forwardFirstDatagram() error {
-	return receiveDatagram(g.udp, make([]byte, unix.CmsgSpace(unix.SizeofSockaddrInet4)), func(data, control []byte, from unix.Sockaddr) {
+// receiveWithEndpoints calls f with the next datagram of a socket that reports original destinations.
+func receiveWithEndpoints(c net.Conn, f func(data []byte, e endpointPair)) error {
+	return receiveDatagram(c, make([]byte, 2*unix.CmsgSpace(unix.SizeofSockaddrInet6)), func(data, control []byte, from unix.Sockaddr) {
 		messages, _ := unix.ParseSocketControlMessage(control)
-		if len(messages) != 1 {
+		if len(messages) == 0 {
 			return
 		}
 		if to, err := unix.ParseOrigDstAddr(&messages[0]); err == nil {
-			if f := g.getOrOpenUDPFlow(endpointPair{addrPort(from), addrPort(to)}); f != nil {
-				f.forwardDatagram(f.destinationConn, &f.sent, data)
-			}
+			f(data, endpointPair{addrPort(from), addrPort(to)})
+		}
+	})
+}
+
+// forwardFirstDatagram forwards a datagram from the shared UDP listener, and opens its flow. Later datagrams arrive at the flow's own socket.
+func (g *Gateway) forwardFirstDatagram() error {
+	return receiveWithEndpoints(g.udp, func(data []byte, e endpointPair) {
+		if f := g.getOrOpenUDPFlow(e); f != nil {
+			f.forwardDatagram(f.destinationConn, &f.sent, data)
 		}
 	})
 }
 
 func addrPort(a unix.Sockaddr) netip.AddrPort {
+	if at, ok := a.(*unix.SockaddrInet6); ok {
+		return netip.AddrPortFrom(netip.AddrFrom16(at.Addr).Unmap(), uint16(at.Port))
+	}
 	at := a.(*unix.SockaddrInet4)
 	return netip.AddrPortFrom(netip.AddrFrom4(at.Addr), uint16(at.Port))
 }

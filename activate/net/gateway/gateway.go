@@ -41,6 +41,9 @@ type Owner struct {
 	Host     string `json:"host"` // the host address of the container's node
 	// Addresses are the container's own. If they are zero, it has routing.DefaultContainerAddress.
 	Addresses state.ContainerAddresses `json:"addresses,omitzero"`
+	// NameServers answer for the names that no service has. If there are none, the node's do.
+	NameServers []netip.Addr `json:"name_servers,omitempty"`
+	IPv6        bool         `json:"ipv6,omitempty"` // the container may connect to IPv6 addresses
 	// HostGateway means that the container declares an extra host with the address state.HostGateway.
 	HostGateway bool `json:"-"`
 }
@@ -61,6 +64,7 @@ type Gateway struct {
 	tcp              *net.TCPListener
 	udp              *net.UDPConn
 	raw              *net.IPConn // captures the container's SYNs, and re-injects them
+	raw6             *net.IPConn // as raw, for IPv6; nil unless the container has IPv6
 	icmp             *net.IPConn // receives ping requests, and sends their replies
 
 	mu      sync.Mutex // guards the fields below
@@ -93,6 +97,7 @@ func (g *Gateway) setUpNetwork(container *os.File) (err error) {
 	if err := inNamespace(g.inner, g.configureContainer); err != nil {
 		return err
 	}
+	g.IPv6 = g.IPv6 && g.configureIPv6()
 	if err := inNamespace(g.outer, g.openListeners); err != nil {
 		return err
 	}
@@ -111,14 +116,19 @@ func dupFile(fd int) (*os.File, error) {
 }
 
 func (g *Gateway) openListeners() error {
-	how := net.ListenConfig{Control: setSocketOptions(optTransparent, socketOption{unix.SOL_SOCKET, unix.SO_MARK, sockhook.ExemptMark}, socketOption{unix.IPPROTO_IP, unix.IP_RECVORIGDSTADDR, 1})}
+	options := []socketOption{optTransparent, {unix.SOL_SOCKET, unix.SO_MARK, sockhook.ExemptMark}, {unix.IPPROTO_IP, unix.IP_RECVORIGDSTADDR, 1}}
+	version, at := "4", "127.0.0.1:0"
+	if g.IPv6 { // the listeners then serve both versions
+		version, at, options = "", "[::]:0", append(options, socketOption{unix.IPPROTO_IPV6, unix.IPV6_RECVORIGDSTADDR, 1})
+	}
+	how := net.ListenConfig{Control: setSocketOptions(options...)}
 	how.SetMultipathTCP(false)
-	tcp, err := how.Listen(g.ctx, "tcp4", "127.0.0.1:0")
+	tcp, err := how.Listen(g.ctx, "tcp"+version, at)
 	if err != nil {
 		return err
 	}
 	g.tcp = tcp.(*net.TCPListener)
-	udp, err := how.ListenPacket(g.ctx, "udp4", "127.0.0.1:0")
+	udp, err := how.ListenPacket(g.ctx, "udp"+version, at)
 	if err != nil {
 		return err
 	}

@@ -32,13 +32,15 @@ func (toLoopback) Presence(string, string, netip.Addr) routing.Presence { return
 
 var check = testkit.Check
 
-func open(t testing.TB) *Gateway {
+func open(t testing.TB) *Gateway { return openWith(t, toLoopback{}, Owner{}) }
+
+func openWith(t testing.TB, rules Rules, o Owner) *Gateway {
 	t.Helper()
 	testkit.NeedNamespaces(t)
 	ns, err := newNamespace()
 	check(t, err)
 	defer ns.Close()
-	g, err := NewSet(toLoopback{}, nil).Open(Owner{}, ns)
+	g, err := NewSet(rules, func(_, line string) { t.Log(line) }).Open(o, ns)
 	check(t, err)
 	t.Cleanup(g.close)
 	return g

@@ -216,12 +216,15 @@ func setSocketOptions(options ...socketOption) func(_, _ string, c syscall.RawCo
 
 // dialFromGatewayNamespace connects from the gateway's namespace, with any source address. It occupies no thread while it waits.
 func (g *Gateway) dialFromGatewayNamespace(ctx context.Context, datagrams bool, from, to netip.AddrPort) (net.Conn, error) {
-	kind, fd := unix.SOCK_STREAM, 0
+	family, kind, fd := unix.AF_INET, unix.SOCK_STREAM, 0
+	if to.Addr().Is6() {
+		family = unix.AF_INET6
+	}
 	if datagrams {
 		kind = unix.SOCK_DGRAM
 	}
 	err := inNamespace(g.outer, func() (err error) {
-		fd, err = unix.Socket(unix.AF_INET, kind|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
+		fd, err = unix.Socket(family, kind|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 		return err
 	})
 	if err != nil {
@@ -252,5 +255,8 @@ func (g *Gateway) dialFromGatewayNamespace(ctx context.Context, datagrams bool, 
 }
 
 func sockaddr(at netip.AddrPort) unix.Sockaddr {
+	if at.Addr().Is6() {
+		return &unix.SockaddrInet6{Addr: at.Addr().As16(), Port: int(at.Port())}
+	}
 	return &unix.SockaddrInet4{Addr: at.Addr().As4(), Port: int(at.Port())}
 }

@@ -18,6 +18,8 @@ const (
 	ipSourceOffset, ipDestinationOffset                            = 12, 16
 	tcpSequenceOffset, tcpAckOffset, tcpLength, tcpFlags, tcpCheck = 4, 8, 12, 13, 16
 	flagSYN, flagRST, flagACK                                      = 0x02, 0x04, 0x10
+	ip6HeaderBytes, ip6LengthOffset, ip6SourceOffset               = 40, 4, 8
+	plainIPv6                                                      = 0x60 // the first byte of an IPv6 packet without a traffic class
 	plainIPv4                                                      = 0x45 // the first byte of an IPv4 packet without options
 )
 
@@ -47,29 +49,48 @@ func attachFilter(c syscall.Conn, code []unix.SockFilter) error {
 
 type tcpPacket []byte
 
-func (s tcpPacket) isValid() bool { return len(s) >= ipHeaderBytes+tcpHeaderBytes && s[0] == plainIPv4 }
+func (s tcpPacket) isIPv6() bool { return s[0] == plainIPv6 }
+
+func (s tcpPacket) isValid() bool {
+	return len(s) >= ipHeaderBytes+tcpHeaderBytes && s[0] == plainIPv4 || len(s) >= ip6HeaderBytes+tcpHeaderBytes && s.isIPv6()
+}
+
+// parts splits the packet. In both versions of IP, the two addresses end the header.
+func (s tcpPacket) parts() (before, source, destination, tcp []byte) {
+	first, end := ipSourceOffset, ipHeaderBytes
+	if s.isIPv6() {
+		first, end = ip6SourceOffset, ip6HeaderBytes
+	}
+	return s[:first], s[first : (first+end)/2], s[(first+end)/2 : end], s[end:]
+}
 
 func (s tcpPacket) endpoints() endpointPair {
-	at := func(address, port int) netip.AddrPort {
-		return netip.AddrPortFrom(netip.AddrFrom4([4]byte(s[address:])), binary.BigEndian.Uint16(s[port:]))
+	at := func(address, port []byte) netip.AddrPort {
+		host, _ := netip.AddrFromSlice(address)
+		return netip.AddrPortFrom(host, binary.BigEndian.Uint16(port))
 	}
-	return endpointPair{at(ipSourceOffset, ipHeaderBytes), at(ipDestinationOffset, ipHeaderBytes+2)}
+	_, source, destination, tcp := s.parts()
+	return endpointPair{at(source, tcp), at(destination, tcp[2:])}
 }
 
 func (s tcpPacket) buildRSTReply() tcpPacket {
-	syn := s[ipHeaderBytes:]
-	r := slices.Concat(s[:ipSourceOffset], s[ipDestinationOffset:ipHeaderBytes], s[ipSourceOffset:ipDestinationOffset], syn[2:4], syn[:2], make(tcpPacket, tcpHeaderBytes-4))
-	tcp := r[ipHeaderBytes:]
+	before, source, destination, syn := s.parts()
+	r := tcpPacket(slices.Concat(before, destination, source, syn[2:4], syn[:2], make([]byte, tcpHeaderBytes-4)))
+	if r.isIPv6() {
+		binary.BigEndian.PutUint16(r[ip6LengthOffset:], tcpHeaderBytes)
+	}
+	tcp := r[len(r)-tcpHeaderBytes:]
 	binary.BigEndian.PutUint32(tcp[tcpAckOffset:], binary.BigEndian.Uint32(syn[tcpSequenceOffset:])+1)
 	tcp[tcpLength], tcp[tcpFlags] = tcpHeaderBytes/4<<4, flagRST|flagACK
 	return r
 }
 
-// setChecksum computes the TCP checksum, which a veth device leaves incomplete. The kernel fills in the IP length and checksum.
+// setChecksum computes the TCP checksum, which a veth device leaves incomplete. For IPv4, the kernel fills in the IP length and checksum.
 func (s tcpPacket) setChecksum() {
-	check := s[ipHeaderBytes+tcpCheck:][:2]
+	before, _, _, tcp := s.parts()
+	check := tcp[tcpCheck:][:2]
 	clear(check)
-	binary.BigEndian.PutUint16(check, checksum(uint32(unix.IPPROTO_TCP+len(s)-ipHeaderBytes), s[ipSourceOffset:]))
+	binary.BigEndian.PutUint16(check, checksum(uint32(unix.IPPROTO_TCP+len(tcp)), s[len(before):]))
 }
 
 // checksum returns the internet checksum (RFC 1071) of at most 64 KiB of data, starting from the partial sum given.

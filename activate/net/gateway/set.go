@@ -91,6 +91,13 @@ func (s *Set) addGateway(o Owner, fill func(*Gateway) error) (*Gateway, error) {
 	} else { // This is not fatal, because TCP and UDP still work.
 		s.logLater(o.Start, fmt.Sprintf("the container cannot ping: %v", err))
 	}
+	if g.IPv6 {
+		if err := g.listenForIPv6SYNs(); err == nil {
+			go g.loopUntilClosed(g.handleNextIPv6SYN)
+		} else {
+			s.logLater(o.Start, fmt.Sprintf("the container has no IPv6: %v", err))
+		}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.byStart[o.Start], s.byInstance[o.Instance] = g, g

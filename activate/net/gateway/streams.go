@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"net"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -74,7 +75,11 @@ func (g *Gateway) dialAndAnswerSYN(e endpointPair, a *pendingConn) {
 
 func (g *Gateway) injectPacket(s tcpPacket) {
 	s.setChecksum()
-	_, _ = g.raw.WriteToIP(s, &net.IPAddr{IP: s.endpoints().to.Addr().AsSlice()}) // on error, the container retransmits its SYN
+	raw := g.raw
+	if s.isIPv6() {
+		raw = g.raw6
+	}
+	_, _ = raw.WriteToIP(s, &net.IPAddr{IP: s.endpoints().to.Addr().AsSlice()}) // on error, the container retransmits its SYN
 }
 
 // takePendingConn removes a successfully dialed pendingConn, and returns its connection to the destination. It returns nil if there is none.
@@ -95,7 +100,7 @@ func (g *Gateway) acceptTCPConn() error {
 	if err != nil {
 		return err
 	}
-	e := endpointPair{near.RemoteAddr().(*net.TCPAddr).AddrPort(), near.LocalAddr().(*net.TCPAddr).AddrPort()}
+	e := endpointPair{unmapped(near.RemoteAddr()), unmapped(near.LocalAddr())}
 	release := func() { g.set.streams.release(g) }
 	switch far := g.takePendingConn(e); {
 	case far != nil:
@@ -114,4 +119,9 @@ func (g *Gateway) acceptTCPConn() error {
 		splice.Reset(near)
 	}
 	return nil
+}
+
+func unmapped(a net.Addr) netip.AddrPort {
+	at := a.(*net.TCPAddr).AddrPort()
+	return netip.AddrPortFrom(at.Addr().Unmap(), at.Port())
 }

@@ -1,11 +1,13 @@
 package hosts
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // ForContainer returns a container's hosts file. Unlike ForImage, it puts the entries in own first, and omits the machine's loopback entries. The
@@ -40,11 +42,20 @@ func mergeContainerHosts(own, others string) string {
 	return text.String()
 }
 
-// ContainerResolvConf returns a container's resolv.conf. It points to the node's proxy, tries a name as written before the machine's search domains,
-// and copies the machine's timeouts.
-func ContainerResolvConf(machine string) string {
-	text := "nameserver 127.0.0.11\noptions ndots:0" + timeoutOptions(machine) + "\n"
-	if domains := SearchDomains(machine, ""); domains != "" {
+// ContainerResolvConf returns a container's resolv.conf. It points to the node's proxy, tries a name as written before the search domains, and copies
+// the machine's timeouts. The container's own name servers are listed only if it has no gateway, which would ask them.
+func ContainerResolvConf(machine string, c state.Container) string {
+	servers := []string{"127.0.0.11"}
+	if c.HostNetwork && c.NameServers != "" {
+		servers = strings.Fields(c.NameServers)
+	}
+	options := slices.Concat([]string{"ndots:0"}, strings.Fields(timeoutOptions(machine)))
+	for option := range strings.FieldsSeq(c.ResolverOptions) {
+		name, _, _ := strings.Cut(option, ":")
+		options = append(slices.DeleteFunc(options, func(earlier string) bool { return strings.HasPrefix(earlier, name+":") }), option)
+	}
+	text := "nameserver " + strings.Join(servers, "\nnameserver ") + "\noptions " + strings.Join(options, " ") + "\n"
+	if domains := cmp.Or(strings.ReplaceAll(c.SearchDomains, "\n", " "), SearchDomains(machine, "")); domains != "" && domains != "." {
 		text += "search " + domains + "\n"
 	}
 	return text

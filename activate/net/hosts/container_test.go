@@ -1,6 +1,10 @@
 package hosts
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
 
 func TestContainersOwnEntriesWin(t *testing.T) {
 	t.Parallel()
@@ -12,7 +16,11 @@ func TestContainersOwnEntriesWin(t *testing.T) {
 
 func TestContainersWaitAsLongAsTheMachine(t *testing.T) {
 	t.Parallel()
-	if got := ContainerResolvConf("options ndots:5 timeout:9 rotate\n#options attempts:1\n"); got != "nameserver 127.0.0.11\noptions ndots:0 timeout:9\n" {
+	own := state.Container{NameServers: "192.0.2.1", SearchDomains: "b\na", ResolverOptions: "ndots:2\nuse-vc"}
+	if got := ContainerResolvConf("search c\n", own); got != "nameserver 127.0.0.11\noptions ndots:2 use-vc\nsearch b a\n" {
+		t.Error(got)
+	}
+	if got := ContainerResolvConf("options ndots:5 timeout:9 rotate\n#options attempts:1\n", state.Container{}); got != "nameserver 127.0.0.11\noptions ndots:0 timeout:9\n" {
 		t.Error(got)
 	}
 }

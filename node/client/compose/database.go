@@ -28,7 +28,7 @@ func (t *translator) writeDatabase(s *service) {
 	t.writeAttribute(s.database.at, "database", string(state.EnginePostgreSQL))
 	t.copyAttributes(s.database, "replicas", "strict")
 	const why = "With replicas, the database server does not run in a container. It runs as an unprivileged process that uses its node's network."
-	for _, key := range []string{"extra_hosts", "read_only", "sysctls", "ulimits"} {
+	for _, key := range []string{"dns", "dns_opt", "dns_search", "domainname", "extra_hosts", "read_only", "sysctls", "ulimits"} {
 		if t.docs.exactNode(s.at.withKeys(key)) != nil {
 			t.addWarning(s.at.withKeys(key), why+" Remove this key, or the replicas.", "%s has no effect on %s", key, s.Name)
 		}

@@ -76,6 +76,23 @@ func (t *translator) hasOnlyInternalNetworks(s *service) bool {
 	return len(keys) > 0 && !slices.ContainsFunc(keys, leadsOut)
 }
 
+// writeNameSettings writes how a container resolves names, and whether it can use the IPv6 addresses among the answers.
+func (t *translator) writeNameSettings(s *service) {
+	if s.isReplicatedPostgres() {
+		return
+	}
+	servers := slices.DeleteFunc(slices.Clone(s.DNS), func(server string) bool { return server == "" || server == "127.0.0.11" }) // the container's own resolver is always asked first
+	t.writeAttributeIfNonZero(s.at.withKeys("domainname"), "domainname", s.DomainName)
+	t.writeAttributeIfNonZero(s.at.withKeys("dns"), "dns", []string(servers))
+	t.writeAttributeIfNonZero(s.at.withKeys("dns_search"), "dns_search", slices.DeleteFunc(slices.Clone([]string(s.DNSSearch)), func(domain string) bool { return domain == "" }))
+	t.writeAttributeIfNonZero(s.at.withKeys("dns_opt"), "dns_options", s.DNSOpts)
+	hasIPv6 := func(key string) bool {
+		n := t.project.spec.Networks[key]
+		return n.EnableIPv6 != nil && *n.EnableIPv6 && !n.Internal
+	}
+	t.writeAttributeIfNonZero(s.at.withKeys("networks"), "ipv6", slices.ContainsFunc(state.SortedKeys(s.Networks), hasIPv6))
+}
+
 var hostNamePattern = startup.LazyRegexp(`^([a-z0-9]([\w-]{0,61}[a-z0-9])?(\.\b|$))+$`)
 
 func (t *translator) hostAliases(s *service) (aliases []string) {

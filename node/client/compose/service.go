@@ -227,6 +227,7 @@ func (t *translator) writeSandboxSettings(s *service) {
 	t.writeHostPaths(s)
 	t.writeAttributeIfNonZero(s.at.withKeys("extra_hosts"), "extra_hosts", s.extraHosts())
 	t.writeSubnets(s)
+	t.writeNameSettings(s)
 	t.writeHostAccess(s)
 	t.writeAttributeIfNonZero(s.at.withKeys("cap_add"), "capabilities", s.CapAdd)
 	t.writeAttributeIfNonZero(s.at.withKeys("cap_drop"), "drop_capabilities", s.CapDrop)
