@@ -15,7 +15,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/mesh"
-	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/facts"
@@ -106,9 +105,6 @@ func selfNode(cfg Config, id *mesh.Identity, at announceAndListenHosts, announce
 	}
 	if runtime := workingContainerRuntime(cfg, announced); runtime != "" {
 		n.Attributes[state.AttrRuntime] = runtime
-	}
-	if cfg.CloseNodePorts != nil && *cfg.CloseNodePorts {
-		n.Attributes[diff.AttrClosesNodePorts] = "yes"
 	}
 	if at.listen != at.announce {
 		n.Attributes[state.AttrListen] = at.listen

@@ -57,23 +57,20 @@ func OpenOn(s *state.State, r state.InstanceSpec, port string) (nodes []string) 
 	return nodes
 }
 
-// AttrClosesNodePorts is a node attribute. It is "yes" if the node keeps containers from connecting to the machine's own programs.
-const AttrClosesNodePorts = "isonomia_closes_node_ports"
-
 func usesHostGateway(r state.InstanceSpec) bool {
 	return strings.Contains(r.Spec.Launch.Container.ExtraHosts, state.HostGateway+" ")
 }
 
 func (p *Plan) hostGatewayNotes(s *state.State) (notes []string) {
 	for _, r := range p.Added {
-		if !usesHostGateway(r) || s.Nodes.At(r.Node).Attributes[AttrClosesNodePorts] == "" {
+		if !usesHostGateway(r) {
 			continue
 		}
 		hadAccess := slices.ContainsFunc(s.ServiceInstances(p.System, r.Service), func(old state.Instance) bool {
 			return old.Node == r.Node && usesHostGateway(old.InstanceSpec)
 		})
 		if !hadAccess {
-			notes = append(notes, fmt.Sprintf("%s uses host-gateway, so the service can reach the ports of the machine's own programs on %s, which that node closes to other containers",
+			notes = append(notes, fmt.Sprintf("%s uses host-gateway, so the service can reach the ports of the machine's own programs on %s, even if a firewall blocks them",
 				r.Service, s.NodeName(r.Node)))
 		}
 	}
