@@ -213,7 +213,7 @@ func TestUnprivilegedHostPath(t *testing.T) {
 	s, dir := stateStore(t, Options{}), files(t, map[string]string{"program": "x", "public": "p", "secret": "s", "d/secret": "s", "lost+found/f": "f"})
 	check(t, errors.Join(unix.Chmod(dir+"/program", 0o6755), unix.Chmod(dir+"/secret", 0o640), unix.Chmod(dir+"/d/secret", 0o600), unix.Chmod(dir+"/lost+found", 0o700)))
 	info, unprivileged := putState(t, s, dir, StateOptions{HostPath: true, Unprivileged: true}), RestoreOptions{InPlace: &directory.InPlace{Unprivileged: true}}
-	if info.Files != 2 || len(info.Left) != 3 {
+	if info.Files != 2 || fmt.Sprint(info.Withheld) != "[d/secret secret]" {
 		t.Fatalf("%+v", info)
 	}
 	check(t, os.Remove(dir+"/program"))

@@ -69,12 +69,13 @@ type StateInfo struct {
 	Unchanged uint64 // files that were not read
 	// Changed counts entries that changed while they were read. The snapshot is consistent only if it is 0; otherwise
 	// it is usable only for a warm copy.
-	Changed uint64
-	AtRest  bool     // as in directory.Scanned
-	Skipped uint64   // sockets and devices, which are left out
-	Left    []string // the first skipped entries, each with its kind
-	File    string   // as in directory.Scanned
-	Mounts  []string // likewise
+	Changed  uint64
+	AtRest   bool     // as in directory.Scanned
+	Skipped  uint64   // sockets and devices, which are left out
+	Left     []string // the first skipped entries, each with its kind
+	File     string   // as in directory.Scanned
+	Withheld []string // likewise
+	Mounts   []string // likewise
 }
 
 // PutState takes a snapshot of a directory: see directory.Scan. If PutState returns no error, the snapshot is on disk.
@@ -142,7 +143,7 @@ func (s *Store) newStatePut(ctx context.Context, opts StateOptions, elsewhere fu
 // root completes the snapshot of what a scan has found.
 func (p *statePut) root(ctx context.Context, found directory.Scanned) (StateInfo, error) {
 	info := StateInfo{Totals: found.Top.Dir.Totals, Read: found.Read, Unchanged: found.Unchanged, Changed: found.Changed,
-		AtRest: found.AtRest, Skipped: found.Skipped, Left: found.Left, File: found.File, Mounts: found.Mounts}
+		AtRest: found.AtRest, Skipped: found.Skipped, Left: found.Left, Withheld: found.Withheld, File: found.File, Mounts: found.Mounts}
 	err := p.s.putRoot(ctx, p.objects, p.objects.Root(found.Top, found.Content), p.opts.Known, &info)
 	info.Stored = p.stored.Load()
 	return info, err

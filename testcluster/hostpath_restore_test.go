@@ -92,6 +92,31 @@ func TestHostPathsAreRestoredInPlace_Long(t *testing.T) {
 	deployed(t, shop.cli("snapshot"))
 }
 
+// The node allows the path, but not its owners.
+func TestHostPathWithTheIDsOfItsService_Long(t *testing.T) {
+	needs(t, "/usr/*bin/runc", "/bin/busybox")
+	site := []Option{func(c *config) { c.hostPaths = true }, WithAgentArgs("--allow-path", hostPathsDir), WithSystems("shop", "other")}
+	c := real(t, 1, site...)
+	n := c.Node(0)
+	shop := newComposeProject(t, n, "shop")
+	deployed(t, shop.up(composeService("web", "", `volumes: ["/srv/disk/shop:/shop"]`)))
+	shop.prints("web", "echo a > /shop/a; echo b > /shop/b; busybox chmod 600 /shop/*; chown 1000:50 /shop/b", "")
+	says(t, cli(t, n, "backup", "remote", "add", "inside", "file:///srv/disk/shop/backups"), 1, "overlaps")
+	key := addSiteRemote(t, n)
+	onNode(t, n, "install -m 600 /dev/null /srv/disk/shop/private")
+	says(t, cli(t, n, "backup", "run"), 1, `only root can read some files in /srv/disk/shop, such as "private"`)
+	onNode(t, n, "rm /srv/disk/shop/private")
+	deployed(t, cli(t, n, "backup", "run"))
+
+	shop.node = replaceSite(t, c, 1, site...).Node(0)
+	deployed(t, newComposeProject(t, shop.node, "other").up(composeService("first", "", "")+composeService("second", "", ""))) // they take the user ids of shop
+	shop.node.UnmountDisk()
+	onNode(t, shop.node, "mkdir /srv/disk/shop; echo newer > /srv/disk/shop/only")
+	says(t, cli(t, shop.node, "recover", "--from", siteRemote, "--recovery-key-file", key, "--yes"), 0, "already has files (6 B in 1 file)", "had a disk mounted at /srv/disk")
+	shop.prints("web", "cat /shop/*; touch /shop/c; stat -c %u:%g /shop/a /shop/b", "a b 0:0 1000:50")
+	says(t, shop.cli("snapshots"), 0, "stray: ")
+}
+
 func snapshotBeforeRestore(p volumeProject, service string) (generation uint64) {
 	p.Helper()
 	all, err := p.node.API().Snapshots(p.Context(), p.system, service)

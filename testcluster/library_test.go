@@ -251,7 +251,7 @@ func TestHostPathBesideRestic(t *testing.T) {
 	}
 	for name, place := range map[string]struct{ source, dir string }{"volume": {"data", "state/library/volume-data/live"}, "host path": {"/srv/library", "srv/library"}} {
 		t.Run(name, func(t *testing.T) {
-			n := Start(t, 1, WithAgent(must(t, agentOnce)), WithHostPaths(), WithoutInvariants()).Node(0)
+			n := Start(t, 1, WithHostPaths(), WithoutInvariants()).Node(0)
 			deployed(t, newComposeProject(t, n, "library").up(composeService("app", "", `volumes: ["`+place.source+`:/library"]`)+"volumes: {data: }\n"))
 			addSiteRemote(t, n)
 			inside := filepath.Join(n.DataDir(), place.dir, "photos")

@@ -66,7 +66,12 @@ func UnpackExport(r io.Reader, dir string, warn func(string)) error {
 	out := newTreeWriter(top, Place{owners: os.Geteuid() == 0}, warn)
 	out.isNewTree = true
 	var ofTop *tar.Header // it comes last, so that other users cannot enter the directory while it is filled
+	hasWarned := false
 	err = EachEntry(r, func(h *tar.Header, content io.Reader) error {
+		if !hasWarned && h.Typeflag == tar.TypeReg && keptMode(h) != h.FileInfo().Mode()&modeBits {
+			hasWarned = true
+			warn(fmt.Sprintf("files are unpacked without their set-uid and set-gid bits, which a tar archive keeps; the first is %.300q", h.Name))
+		}
 		if h.Typeflag == tar.TypeDir && path.Clean(h.Name) == Contents {
 			ofTop = h
 			return nil

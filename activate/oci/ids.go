@@ -15,9 +15,8 @@ const (
 	// DiskBase is the id on disk that a volume stores for id 0 of any container.
 	DiskBase = volumes.DiskBase
 
-	// The user id ranges of running containers lie in the span that systemd reserves for containers, above those of /etc/subuid and LXD.
-	firstIDRangeBase = 0x40000000
-	idRangeCount     = 0x3000
+	firstIDRangeBase = volumes.FirstIDRangeBase
+	idRangeCount     = volumes.IDRangeCount
 )
 
 // Mapping maps the ids of a container to those of the node: Main is the service's own id, and any other N is Base+N.

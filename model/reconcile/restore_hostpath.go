@@ -3,9 +3,9 @@ package reconcile
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -21,11 +21,8 @@ func CheckHostPathRestore(s *state.State, r state.InstanceSpec) error {
 		return rights.IsDataPath(from) && (rights.IsWithin(from, own) || rights.IsWithin(own, from))
 	}
 	isShared := s.PolicyOf(r.CustodyKey()).SharedPath
-	for _, remote := range s.Remotes.All() {
-		if dir, isLocal := strings.CutPrefix(remote.URL, "file://"); isLocal && overlaps(rights.Mount{From: dir}) {
-			return &Refusal{Message: fmt.Sprintf("%s cannot be restored, because that would delete backups of the remote %s in %s", path, remote.Name, dir),
-				Hint: "Move the remote's directory out of that path, or copy files out of a snapshot with isonomia snapshots resolve."}
-		}
+	if err := snapshots.CheckNoRemoteIn(s, path); err != nil {
+		return &Refusal{Message: "a restore would delete backups, because " + err.Error()}
 	}
 	var users []*state.InstanceSpec
 	for _, o := range s.Instances.Refs("") {

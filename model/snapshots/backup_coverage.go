@@ -81,6 +81,7 @@ func AwaitFinalSnapshot(s *state.State, remote string) []string {
 func BackupGaps(s *state.State, remote string, now time.Time) (gaps []BackupGap) {
 	for _, component := range ownedByNodes(s, remote) {
 		node := s.Nodes.At(s.Custody.At(component).Node)
+		gaps = append(gaps, withheldFilesGap(s, component)...)
 		_, isNew := firstSnapshotDue(s, component)
 		switch _, isSaved := CompleteSnapshot(s, component); {
 		case isSaved:

@@ -3,6 +3,7 @@ package snapshots
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -96,6 +97,46 @@ func hostPathGaps(s *state.State) (gaps []BackupGap) {
 		}
 	}
 	return gaps
+}
+
+// withheldFilesGap returns the gap of a host path whose newest snapshot lacks files that only root can read.
+func withheldFilesGap(s *state.State, component string) []BackupGap {
+	newest, _ := s.NewestOwn(component, AnySnapshot)
+	if newest.Withheld == "" {
+		return nil
+	}
+	return []BackupGap{{component, fmt.Sprintf("only root can read some files in %[1]s, such as %.400[2]s, and its node lets no container act as root there: "+
+		"run isonomia node allow %[3]s --allow-owners %[1]s, or make the files readable, or skip the path under host_paths",
+		s.PolicyOf(component).HostPath, strings.Trim(newest.Withheld, "[]"), s.NodeName(s.Custody.At(component).Node))}}
+}
+
+// CheckNoRemoteIn returns an error if a host path and the directory of a backup remote overlap. Each backup would contain the earlier ones, and a
+// restore would delete the later ones.
+func CheckNoRemoteIn(s *state.State, path string) error {
+	for _, remote := range s.Remotes.Refs("") {
+		if err := checkApart(remote.RemoteConfig, path); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// CheckRemoteDir is CheckNoRemoteIn for a new remote, and all host paths that get snapshots.
+func CheckRemoteDir(s *state.State, remote state.RemoteConfig) error {
+	for _, p := range s.Policies.Refs("") {
+		if err := checkApart(remote, p.HostPath); err != nil && p.Managed {
+			return err
+		}
+	}
+	return nil
+}
+
+func checkApart(remote state.RemoteConfig, path string) error {
+	dir, isLocal := strings.CutPrefix(remote.URL, "file://")
+	if !isLocal || path == "" || !rights.IsWithin(dir, path) && !rights.IsWithin(path, dir) {
+		return nil
+	}
+	return fmt.Errorf("the host path %s overlaps %s, the directory of the backup remote %s: choose another directory for the remote, or skip the path under host_paths", path, dir, remote.Name)
 }
 
 // OneNodeHint says what to do about a host path to which services write on several nodes.

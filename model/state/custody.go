@@ -121,6 +121,10 @@ type Snapshot struct {
 	Volume string `cbor:"50,keyasint,omitempty" json:",omitempty"`
 	// Cut is its moment among the stores of its application.
 	Cut Cut `cbor:"60,keyasint,omitzero" json:",omitzero"`
+	// Withheld names some of a host path's files that the snapshot lacks, because only root can read them. MountPoints has a line for each disk
+	// that held the path. Since Version 25.
+	Withheld    string `cbor:"97,keyasint,omitempty" json:",omitempty"`
+	MountPoints string `cbor:"98,keyasint,omitempty" json:",omitempty"`
 }
 
 // Key orders snapshots by component and generation.

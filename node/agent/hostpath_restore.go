@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/activate/image/hostpath"
+	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
 	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -26,9 +27,23 @@ func (i *instances) hostPathRights(r state.InstanceSpec, stateDir string) data.H
 	for user := range i.active(i.cfg.Replica.State()) { // a container keeps a withdrawn permission while it runs, and its files must be saved
 		asRoot = asRoot || user.System == r.System && slices.ContainsFunc(rights.NodeOwners(user.Spec.Launch), overlaps)
 	}
-	return data.HostPath{Unprivileged: !asRoot, CreateDir: func(dir string) error {
+	return data.HostPath{Unprivileged: !asRoot, Users: serviceIDsIn(i.cfg.Replica.State(), r), CreateDir: func(dir string) error {
 		return hostpath.Recreate(dir, hostpath.Identity(stateDir), allowed)
 	}}
+}
+
+// serviceIDsIn returns data.HostPath.Users. Reservations also have the ids of undeployed services that have left files.
+func serviceIDsIn(s *state.State, path state.InstanceSpec) map[string]uint32 {
+	if volumes.OwnersIn(s, path).HasNodeIDs() {
+		return nil
+	}
+	ids := map[string]uint32{}
+	for _, held := range s.Reservations.Refs(path.System + "/") {
+		if held.Resource == "uids" {
+			ids[held.Service] = uint32(held.Number)
+		}
+	}
+	return ids
 }
 
 // checkHostPathRights refuses to restore a host path that this node does not allow, or that has the node's own files.

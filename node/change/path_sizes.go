@@ -79,6 +79,23 @@ func (n *Deployer) measureOnNodes(ctx context.Context, s *state.State, places []
 	return sizes
 }
 
+// DescribeRecoveryInto warns of what a recovery would replace in a host path of a node, and of disks that the path had and lacks there.
+func (n *Deployer) DescribeRecoveryInto(ctx context.Context, s *state.State, r state.InstanceSpec, snap state.Snapshot) (warnings []string) {
+	path, node := r.Spec.HostPath, s.NodeName(r.Node)
+	at := pathOnNode{path, r.Node}
+	size, isKnown := n.measureOnNodes(ctx, s, []pathOnNode{at})[at]
+	if !isKnown || size.Files > 0 || size.Partial {
+		warnings = append(warnings, fmt.Sprintf("%s on %s already has files (%s): the recovery replaces its files with those of the backup, and deletes the others. "+
+			"They are first saved as a stray snapshot, which isonomia snapshots lists. To keep them as they are, move them away first and back afterwards", path, node, describeSize(size, isKnown)))
+	}
+	for point := range strings.SplitSeq(snap.MountPoints, "\n") {
+		if isKnown && point != "" && !slices.Contains(size.MountPoints, point) {
+			warnings = append(warnings, fmt.Sprintf("%s had a disk mounted at %s, and %s has none there: mount one first, or the files go to the disk below", path, point, node))
+		}
+	}
+	return warnings
+}
+
 func describeSize(size hostpath.Size, isKnown bool) string {
 	text := fmt.Sprintf("%s in %s", units.Bytes(size.Bytes), words.Count(int(size.Files), "file"))
 	switch {
@@ -102,6 +119,7 @@ func measureHostPaths(ctx context.Context, paths []string) (map[string]hostpath.
 	for _, path := range paths {
 		go func() {
 			size, _ := hostpath.Measure(counting, path, math.MaxInt64)
+			size.MountPoints = hostpath.MountPoints(path)
 			answers <- answer{path, size}
 		}()
 	}

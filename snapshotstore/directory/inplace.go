@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/xattr"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
@@ -30,6 +31,8 @@ type InPlace struct {
 	// Unprivileged says that the snapshot's owner may not act as root in the path. Files that only root can read are then left alone, and new files
 	// are not set-uid or set-gid for an id of the operating system.
 	Unprivileged bool
+	// MapID, unless it is nil, returns the user or group id that stands for one of the snapshot, in owners and in access control lists.
+	MapID func(id uint32) uint32
 }
 
 // inPlaceTries is how often a restore begins again because another program has changed the directory.
@@ -55,6 +58,7 @@ func (w *Writer) openPlace(ctx context.Context, root tree.ID, path string, opts 
 	if p.top, err = w.Trees.Root(root, tree.Snapshot); err != nil {
 		return nil, err
 	}
+	p.top = p.withLocalIDs(p.top)
 	var file string
 	switch p.dir, file, err = OpenHostPath(path); {
 	case errors.Is(err, fs.ErrNotExist) && opts.File:
@@ -75,7 +79,26 @@ func (w *Writer) openPlace(ctx context.Context, root tree.ID, path string, opts 
 		p.dir.Close()
 		return nil, err
 	}
+	if opts.File {
+		p.file = p.withLocalIDs(p.file)
+	}
 	return p, nil
+}
+
+// withLocalIDs returns an entry of the snapshot as it is to be on disk.
+func (p *place) withLocalIDs(e *tree.Entry) *tree.Entry {
+	if p == nil || p.MapID == nil {
+		return e
+	}
+	local := *e
+	local.UID, local.GID, local.Xattrs = p.MapID(e.UID), p.MapID(e.GID), slices.Clone(e.Xattrs)
+	for i, x := range local.Xattrs {
+		name := xattr.Name(x.Name)
+		if mapped, err := (xattr.Set{name: x.Value}).WithIDs(func(id uint32) (uint32, error) { return p.MapID(id), nil }); err == nil { // the kernel refuses a malformed list
+			local.Xattrs[i].Value = mapped[name]
+		}
+	}
+	return &local
 }
 
 // onlyFile returns the file of a single file's snapshot, under the name that it is to have.

@@ -76,7 +76,7 @@ func (p *pruning) directory(dir *os.File, rel string, e *tree.Entry) error {
 			}
 		}
 		path := tree.Join(rel, sub.Name)
-		if err := p.entry(dir, path, sub); err != nil {
+		if err := p.entry(dir, path, p.withLocalIDs(sub)); err != nil {
 			return tree.At(path, err)
 		}
 	}

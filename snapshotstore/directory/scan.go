@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"path"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -98,11 +99,12 @@ type Scanned struct {
 	Changed   uint64      // entries that changed while they were read
 	// AtRest says that no entry has changed since before the scan began. The tree is then the directory as it was at that
 	// moment, even if its writers ran.
-	AtRest  bool
-	Skipped uint64   // sockets and devices
-	Left    []string // the first of them, for people: "app.sock (a socket)"
-	File    string   // the name of a host path that is a single file
-	Mounts  []string // the directories in the tree on which something is mounted
+	AtRest   bool
+	Skipped  uint64   // sockets and devices
+	Left     []string // the first of them, for people: "app.sock (a socket)"
+	Withheld []string // the first entries that were left out because of ScanOptions.Unprivileged
+	File     string   // the name of a host path that is a single file
+	Mounts   []string // the directories in the tree on which something is mounted
 }
 
 // Scan converts a directory to the objects of a tree, children before parents.
@@ -177,7 +179,7 @@ func (s *scan) singleFile(dir *os.File, name string) (*item, error) {
 
 func (s *scan) result(top *item) Scanned {
 	return Scanned{Top: &top.Entry, Content: top.content, Cached: top.cached, Read: s.read.Load(), Unchanged: s.unchanged,
-		AtRest: !s.isRecent.Load() && s.changed.Load() == 0, Changed: s.changed.Load(), Skipped: s.skipped, Left: s.left, File: s.fileName, Mounts: s.mounts}
+		AtRest: !s.isRecent.Load() && s.changed.Load() == 0, Changed: s.changed.Load(), Skipped: s.skipped, Left: s.left, Withheld: s.withheld, File: s.fileName, Mounts: s.mounts}
 }
 
 // scan is one call of Scan. Fields that are not atomic belong to the goroutine that goes through the directories.
@@ -192,6 +194,7 @@ type scan struct {
 	unchanged uint64
 	skipped   uint64
 	left      []string
+	withheld  []string         // as in Scanned
 	fileName  string           // as in Scanned
 	mounts    []string         // likewise
 	clones    *reflinkCloneSet // nil unless it is a Capture
@@ -245,6 +248,16 @@ func (s *scan) noteTime(st *fileStat) {
 func (s *scan) leave(what string) {
 	if s.skipped++; len(s.left) < maxLeft {
 		s.left = append(s.left, what)
+	}
+}
+
+// withhold notes an entry that only root can read. The directory that every ext4 disk has for fsck is not data.
+func (s *scan) withhold(rel string) {
+	if above, name := path.Split(rel); name == "lost+found" && (above == "" || slices.Contains(s.mounts, path.Clean(above))) {
+		return
+	}
+	if s.leave(rel + " (only root can read it)"); len(s.withheld) < maxExamples {
+		s.withheld = append(s.withheld, rel)
 	}
 }
 
@@ -402,7 +415,7 @@ func (d *scanDir) look(x *item) error {
 			return nil
 		}
 		if x.gone = d.opts.Unprivileged && isPrivateToRoot(d.f, x.Name, &x.stat); x.gone {
-			d.leave(rel + " (only root can read it)")
+			d.withhold(rel)
 			return nil
 		}
 		if x.gone = isKernelMount(d.f, x.Name, &x.stat); x.gone {

@@ -235,7 +235,7 @@ func (d *outputDir) fill(e *tree.Entry) error {
 		if err != nil {
 			return err
 		}
-		x := &output{Entry: *sub}
+		x := &output{Entry: *d.place.withLocalIDs(sub)}
 		rel := tree.Join(d.rel, x.Name)
 		if len(rel) > d.trees.Limits(d.version).Path {
 			return &tree.EntryError{Path: rel, Err: tree.ErrPathTooLong}

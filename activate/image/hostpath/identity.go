@@ -154,6 +154,17 @@ func (dir Identity) writeFile(name string, text []byte) error {
 	return durable.WriteFile(name, text, 0o600)
 }
 
+// MountPoints returns where the file systems that hold a host path are mounted, except the root file system.
+func MountPoints(path string) (points []string) {
+	all, _ := fileSystemsOf(path) // without the mount table, Check fails too
+	for _, f := range all {
+		if f.MountPoint != "/" {
+			points = append(points, f.MountPoint)
+		}
+	}
+	return points
+}
+
 // fileSystemsOf returns the file system that contains a path, followed by those that are mounted inside it.
 func fileSystemsOf(path string) ([]fileSystem, error) {
 	path = Resolve(path)

@@ -13,8 +13,9 @@ import (
 // Size is the number and the total length of the regular files in a host path.
 type Size struct {
 	Files, Bytes int64
-	Modified     int64 // the latest modification of a file, in seconds since 1970
-	Partial      bool  // counting was given up, so the path has at least this much
+	Modified     int64    // the latest modification of a file, in seconds since 1970
+	Partial      bool     // counting was given up, so the path has at least this much
+	MountPoints  []string // as the function MountPoints returns them; only plans ask for it
 }
 
 // IsBehind reports whether a copy lacks files or changes of the original.

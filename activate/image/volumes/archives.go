@@ -51,12 +51,17 @@ func OwnersIn(s *state.State, r state.InstanceSpec) Owners {
 	return o
 }
 
+// HasNodeIDs reports whether the data is a host path in which containers use the node's own IDs.
+func (o Owners) HasNodeIDs() bool { return o.hasNodeIDs }
+
 // Stored returns the owner ID to store on disk for an ID in an archive. It implements archive.OwnerMap.
 func (o Owners) Stored(id, top uint32) uint32 {
 	hasOwnVolumes := o.container && top >= IDs // the archive is the export of a service's whole data directory
 	switch inside := idInsideContainer(int(id)); {
 	case o.hasNodeIDs:
 		return id % IDs // the ranges of containers and volumes begin at multiples of IDs
+	case o.writer != 0 && isInSomeRange(id): // the export of another host path, and not its container's main user
+		return usualRangeBase(o.writer) + id%IDs
 	case o.writer != 0:
 		return o.writer
 	case !o.shared && !hasOwnVolumes:

@@ -166,15 +166,20 @@ func (d *Store) put(ctx context.Context, s *state.State, t Target, p dumpSource,
 func (d *Store) describe(ctx context.Context, s *state.State, t Target, p activate.Payload, info snapshotstore.StateInfo, key *[32]byte, node string) (Dumped, error) {
 	r := t.Spec
 	_, known := knownRoots(s, r.CustodyKey())
-	facts, err := d.putFacts(ctx, t, withLayoutFacts(t, p, info), known, key, node)
+	p.Facts = withLayoutFacts(t, p, info)
+	facts, err := d.putFacts(ctx, t, p.Facts, known, key, node)
 	if err != nil {
 		return Dumped{}, err
+	}
+	var layout map[string]string
+	if p.HostPath {
+		layout = p.Facts
 	}
 	now := time.Now().UTC()
 	return Dumped{Fresh: info.Stored, Left: append(p.Left, info.Left...), Snapshot: state.Snapshot{
 		System: r.System, Service: r.Service, Container: r.Container, Type: r.Spec.Type, ID: info.Root.String(), Facts: facts,
 		Size: int64(info.Bytes), Stored: int64(info.Stored), Files: int64(info.Files), Node: d.cfg.Node, At: now, Checked: now, Ownership: p.Ownership, Encrypted: key != nil,
-		Server: p.Server, Schema: p.Schema,
+		Server: p.Server, Schema: p.Schema, Withheld: layout[factWithheld], MountPoints: layout[factDisks],
 	}}, nil
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/image/hostpath"
+	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
 	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -30,15 +31,20 @@ import (
 type HostPath struct {
 	// Unprivileged says that the node lets no container act as root there.
 	Unprivileged bool
+	// Users has the user id of each service of the system, by name. It is nil if containers use the node's own ids in the path.
+	Users map[string]uint32
 	// CreateDir creates a missing directory.
 	CreateDir func(path string) error
 }
 
 // The snapshot of a host path has facts about what its tree does not show.
 const (
-	factPath        = "path"   // where the snapshot was taken
-	factFile        = "file"   // the path was a single file, with this name
-	factMountPrefix = "mount." // followed by the quoted path of a mount point below the path
+	factPath        = "path"     // where the snapshot was taken
+	factFile        = "file"     // the path was a single file, with this name
+	factMountPrefix = "mount."   // followed by the quoted path of a mount point below the path
+	factUserPrefix  = "user."    // followed by the name of a service; the value is its user id, from which the owners of its files derive
+	factDisks       = "disks"    // Snapshot.MountPoints
+	factWithheld    = "withheld" // Snapshot.Withheld
 )
 
 // withLayoutFacts returns a payload's facts, and for a host path also those about its layout.
@@ -54,7 +60,32 @@ func withLayoutFacts(t Target, p activate.Payload, info snapshotstore.StateInfo)
 	for _, mount := range info.Mounts {
 		facts[factMountPrefix+strconv.Quote(mount)] = "yes"
 	}
+	for service, id := range t.HostPath.Users {
+		facts[factUserPrefix+service] = fmt.Sprint(id)
+	}
+	facts[factDisks] = strings.Join(hostpath.MountPoints(t.Instance.HostPath), "\n")
+	if info.Withheld != nil {
+		facts[factWithheld] = fmt.Sprintf("%+.100q", info.Withheld)
+	}
 	return facts
+}
+
+// renumbering returns the function that gives a snapshot's files to the present ids of their services, which differ in another cluster.
+func renumbering(facts map[string]string, users map[string]uint32) func(uint32) uint32 {
+	var changed [][2]uint32
+	for _, service := range state.SortedKeys(users) {
+		if was, err := strconv.ParseUint(facts[factUserPrefix+service], 10, 32); err == nil && was != 0 && uint32(was) != users[service] {
+			changed = append(changed, [2]uint32{uint32(was), users[service]})
+		}
+	}
+	return func(id uint32) uint32 {
+		for _, user := range changed {
+			if now, ok := volumes.Renumber(id, user[0], user[1]); ok {
+				return now
+			}
+		}
+		return id
+	}
 }
 
 // PlaceError is a failure to restore that is due to the host path, and says nothing about the snapshot.
@@ -98,7 +129,7 @@ func (d *Store) checkHostPathRestore(ctx context.Context, t Target, snap state.S
 	if r.facts[hostpath.FactSpecialFile] != "" {
 		return r, nil
 	}
-	r.how = directory.InPlace{File: r.facts[factFile] != "", Unprivileged: t.HostPath.Unprivileged}
+	r.how = directory.InPlace{File: r.facts[factFile] != "", Unprivileged: t.HostPath.Unprivileged, MapID: renumbering(r.facts, t.HostPath.Users)}
 	isForeign := r.facts[factPath] != t.Instance.HostPath
 	if info, err := os.Lstat(r.path); err == nil && isForeign { // an import, or a copy from another system, has no facts
 		r.how.File = r.how.File || info.Mode().IsRegular()
@@ -116,7 +147,7 @@ func (d *Store) checkHostPathRestore(ctx context.Context, t Target, snap state.S
 		return r, PlaceError{fmt.Errorf("%s is on another disk than before, and a restore would delete that disk's files, which are in no snapshot: first run isonomia snapshot --new-disk %[1]s", t.Instance.HostPath)}
 	}
 	if isForeign && t.HostPath.Unprivileged && belongsToRoot(r.path) && !t.Stage.InPlace() {
-		return r, PlaceError{fmt.Errorf("only root can write to %s, and this snapshot was not taken there: let containers write to it, or let them act as its owners with isonomia node allow --allow-owners", r.path)}
+		return r, PlaceError{fmt.Errorf("only root can write to %s, and this snapshot was not taken there: let containers write to it, or let them act as its owners with isonomia node allow --allow-owners %[1]s", r.path)}
 	}
 	r.changes, err = d.cfg.Objects.CompareState(ctx, root, r.path, r.how)
 	if err == nil && r.changes.Growth > 0 && disk.Same(r.path, string(t.Stage)) {
@@ -185,9 +216,6 @@ func (d *Store) beginHostPathRestore(ctx context.Context, t Target, snap state.S
 	}
 	if t.Stage.InPlace() {
 		return r, nil
-	}
-	if err := os.MkdirAll(t.Instance.StateDir, 0o755); err != nil { // on a new node the volume has not started yet
-		return r, err
 	}
 	marker, err := t.Stage.path(inPlaceRestoreMarkerFile)
 	if err != nil {

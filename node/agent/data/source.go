@@ -5,6 +5,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
@@ -21,6 +22,9 @@ type dumpSource struct {
 // dumpFromModule makes a module dump the target's data. The caller must release the result.
 func (d *Store) dumpFromModule(ctx context.Context, s *state.State, t Target, users Users) (from dumpSource, err error) {
 	if err := t.CheckWhole(); err != nil {
+		return dumpSource{}, DumpError{err}
+	}
+	if err := snapshots.CheckNoRemoteIn(s, t.Instance.HostPath); err != nil && users != Ended {
 		return dumpSource{}, DumpError{err}
 	}
 	if module, ok := t.Module.(statedir.Locator); ok && (users != Ended || t.Instance.HostPath != "") {

@@ -59,6 +59,9 @@ func (m *Manager) Add(ctx context.Context, req api.RemoteRequest) (out api.Remot
 	case *req.ReadOnly != (req.RecoveryKey != ""):
 		return out, &api.Error{Code: api.CodeUsage, Message: "--read-only and --recovery-key-file must be used together: existing backups can be decrypted only with the key of the cluster that wrote them", Hint: existingBackupsHint(req.Name)}
 	}
+	if err := snapshots.CheckRemoteDir(s, state.RemoteConfig{Name: req.Name, URL: req.URL}); err != nil {
+		return out, &api.Error{Code: api.CodeConflict, Message: err.Error()}
+	}
 	c := &remoteChange{s: s, req: req, creds: credentials{Ring: repository.NewKeyRing()}}
 	c.RemoteConfig = state.RemoteConfig{Name: req.Name, Keep: snapshots.DefaultBackupKeep, Since: time.Now().UTC(), KeyHolders: snapshots.KeyHolders(s.Cluster)}
 	return m.applyRemoteChange(ctx, c)

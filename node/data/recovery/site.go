@@ -38,6 +38,8 @@ type Config struct {
 
 	ManagersKeys  func(state.Cluster) ([][]byte, error)
 	FetchSnapshot func(context.Context, *state.State, state.Snapshot) error // fetches a snapshot from other nodes
+	// DescribeHostPath returns warnings about restoring a snapshot into the host path of an instance.
+	DescribeHostPath func(context.Context, *state.State, state.InstanceSpec, state.Snapshot) []string
 	// Bridge continues an earlier WAL chain with the WAL of a later one; see data.Store.Bridge.
 	Bridge func(ctx context.Context, s *state.State, earlier, later state.Snapshot) (state.Snapshot, error)
 }
@@ -96,7 +98,7 @@ func (t *clusterRecovery) run(ctx context.Context) error {
 		return err
 	}
 	defer t.src.close()
-	if err := t.planAllSystems(s); err != nil {
+	if err := t.planAllSystems(ctx, s); err != nil {
 		return err
 	}
 	setup, err := t.clusterSetupCommands(s)
@@ -146,7 +148,7 @@ func sourceBackupIDs(s *state.State) (ids []string) {
 }
 
 // planAllSystems plans the recovery of each system, against the State that recovering the earlier systems would produce.
-func (t *clusterRecovery) planAllSystems(s *state.State) (err error) {
+func (t *clusterRecovery) planAllSystems(ctx context.Context, s *state.State) (err error) {
 	old := t.src.state
 	if old.Cluster.ID == s.Cluster.ID {
 		return &api.Error{Code: api.CodeConflict, Message: "that is a backup of this cluster, and recover --from is for a new cluster",
@@ -167,7 +169,7 @@ func (t *clusterRecovery) planAllSystems(s *state.State) (err error) {
 		case s.Systems.Has(name):
 			sys.Action, sys.Reason = api.RecoveryRefuse, "this cluster already has a system of that name, which is left unchanged"
 		default:
-			s, _ = state.Apply(s, s.Index+1, t.planSystem(s, &sys, t.src.backup.Snapshots))
+			s, _ = state.Apply(s, s.Index+1, t.planSystem(ctx, s, &sys, t.src.backup.Snapshots))
 		}
 		t.out.Systems = append(t.out.Systems, sys)
 	}

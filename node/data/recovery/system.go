@@ -21,7 +21,7 @@ import (
 )
 
 // planSystem describes a system's recovery in sys, and returns the commands that perform it, or none if the recovery is refused.
-func (t *clusterRecovery) planSystem(s *state.State, sys *api.RecoveredSystem, snaps []state.Snapshot) []state.Command {
+func (t *clusterRecovery) planSystem(ctx context.Context, s *state.State, sys *api.RecoveredSystem, snaps []state.Snapshot) []state.Command {
 	p, diags := plan.Recovery{State: s, Old: t.src.state, System: sys.Name, Backup: t.src.backup.ID, Snapshots: snaps, Nodes: t.out.Nodes,
 		Holder: t.cfg.Node, AllowEmpty: t.req.AllowEmpty, Parse: t.cfg.Parse, At: time.Now().UTC()}.Run()
 	if diags.HasErrors() {
@@ -33,6 +33,11 @@ func (t *clusterRecovery) planSystem(s *state.State, sys *api.RecoveredSystem, s
 	for _, service := range p.Services {
 		service.Notes = append(service.Notes, failedDrillNotes(t.src.state.Drills.At(state.CustodyKey(sys.Name, service.Name, service.Type)))...)
 		sys.Services = append(sys.Services, describeService(s, service))
+		i := slices.IndexFunc(p.Plan.Added, func(r state.InstanceSpec) bool { return r.Service == service.Name && r.Spec.HostPath != "" })
+		if i >= 0 && service.Snapshot != nil {
+			warnings := t.cfg.DescribeHostPath(ctx, s, p.Plan.Added[i], *service.Snapshot)
+			sys.Warnings = append(sys.Warnings, slices.DeleteFunc(warnings, func(w string) bool { return slices.Contains(sys.Warnings, w) })...)
+		}
 	}
 	for _, name := range state.SortedKeys(p.Draft.Packages) {
 		if !slices.Contains(t.src.backup.Packages, p.Draft.Packages[name]) {
@@ -193,7 +198,7 @@ func (t *clusterRecovery) createSystem(ctx context.Context, sys *api.RecoveredSy
 	if err != nil {
 		return err
 	}
-	if err = t.propose(ctx, t.planSystem(s, sys, snaps)...); err == nil && sys.Action == api.RecoveryCreate {
+	if err = t.propose(ctx, t.planSystem(ctx, s, sys, snaps)...); err == nil && sys.Action == api.RecoveryCreate {
 		t.cfg.Emit(api.Event{Kind: state.KindRecover, System: sys.Name, By: t.by, Message: fmt.Sprintf("from backup %s, of %s", t.src.backup.ID, formatTimestamp(t.src.backup.Time))})
 	}
 	return err
