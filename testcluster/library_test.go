@@ -230,7 +230,7 @@ func newRestic(t *testing.T, dir string) func(args ...string) Result {
 	return restic
 }
 
-// TestHostPathBesideRestic prints the table of BENCHMARKS.md. The same files are backed up as a volume, as a host path and by restic.
+// TestHostPathBesideRestic times backups of the same files as a volume, as a host path and by restic.
 //
 //soak:library
 func TestHostPathBesideRestic(t *testing.T) {
