@@ -8,7 +8,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/client"
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
 )
 
@@ -62,11 +61,14 @@ func newScaleCommand(c *console) *cobra.Command {
 			return scaleNodes(cmd, args)
 		}
 		op.kind, op.asksOnlyIfItCan, op.compose.flags.Scale = deployKind, true, counts
-		op.options = client.DeployOptions{LikeUp: true, StartStopped: true, KeepRunning: true, Services: state.SortedKeys(counts), NoDeps: op.options.NoDeps, FromCluster: !isLocal}
+		o := &op.options
+		o.LikeUp, o.StartStopped, o.KeepRunning, o.Services, o.FromCluster = true, true, true, state.SortedKeys(counts), !isLocal
 		return op.runDeploy(cmd.Context(), op.projectDir())
 	}
 	cmd.Flags().BoolVar(&op.options.NoDeps, "no-deps", false, "do not start or update the dependencies of the services")
 	cmd.Flags().BoolVarP(&op.yes, "yes", "y", false, "do not ask for confirmation")
+	addEditFlags(cmd, &op.options)
+	op.volumesFlag(cmd)
 	c.addDockerFlags(cmd)
 	return cmd
 }

@@ -50,7 +50,7 @@ func (in Compose) runningFinishedAgain() Compose {
 			in.Restart = in.Restart.with(s.Name)
 		}
 		for _, r := range all {
-			if r.HasFinished() {
+			if isJustKilled := r.Exit != nil && r.Phase.Alive() && !r.Job; r.HasFinished() || isJustKilled { // its node has yet to report it stopped
 				in.Restart = in.Restart.with()
 				in.Restart.finished = append(in.Restart.finished, r.Slot())
 			}

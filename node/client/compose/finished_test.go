@@ -209,3 +209,15 @@ func TestContainerWithDataBecomesAJobAndStaysOne(t *testing.T) {
 	write(t, p, "compose.yaml", migrate+admin+", profiles: [tools]}")
 	has(t, reload(t, p, deployed).Translate(nil), `type = "job"`)
 }
+
+func TestStartRightAfterAKill(t *testing.T) {
+	t.Parallel()
+	c := newSite(t)
+	c.up(web)
+	r := c.Instance("web")
+	c.Must(state.Reports{Node: r.Node, Epoch: c.S.Nodes.At(r.Node).Epoch, Items: []state.Report{{Instance: r.Key, Phase: state.Finished, Claim: r.Claim, Exit: &state.Exit{}, KilledBy: "ann"}}})
+	c.adjust(state.KindStart, "web")
+	if c.Settle(); c.Instance("web").Key == r.Key || c.Instance("web").Exit != nil || c.Instance("web").Halted != "" {
+		t.Errorf("the container does not run again: %+v", c.Instance("web"))
+	}
+}
