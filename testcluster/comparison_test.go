@@ -24,7 +24,8 @@ const (
 	// shrinkEnv limits how long a failure is shrunk, such as 0s.
 	shrinkEnv = "ISONOMIA_COMPARE_SHRINK_FOR"
 
-	comparedCommandLimit = 60 * time.Second // a command that takes longer counts as one that never ends
+	// A command that takes longer counts as one that never ends. An update that keeps crashing beside its old container is tried for two minutes.
+	comparedCommandLimit = 3 * time.Minute
 	// effectPatience is how long after the end of a command the containers may take to settle. Shrinking has less,
 	// because most of its attempts wait in vain.
 	effectPatience    = 15 * time.Second
