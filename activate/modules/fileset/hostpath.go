@@ -39,7 +39,7 @@ func (m *Volume) locateHostPath(ctx context.Context, in activate.Instance, final
 	if err != nil {
 		return activate.Payload{}, nil, err
 	}
-	if kind != unix.S_IFDIR && kind != unix.S_IFREG && !in.HadFiles { // a Compose file does not tell that a path is a socket
+	if isSpecialFile(kind) && !in.HadFiles { // a Compose file does not tell that a path is a socket
 		empty, err := m.Source(in, final)
 		return activate.Payload{Dir: empty, Live: !final}, func(s *statedir.Survey) (map[string]string, []string) {
 			facts := totals(s)
@@ -102,9 +102,13 @@ func CheckDisk(ctx context.Context, in activate.Instance) error {
 	}
 }
 
+func isSpecialFile(mode uint32) bool {
+	return mode&unix.S_IFMT != unix.S_IFDIR && mode&unix.S_IFMT != unix.S_IFREG
+}
+
 func isAbsent(err error) bool { return errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR) }
 
-// Missing returns the path of the volume's files if it does not exist, or "".
+// Missing returns the path of the volume's files if it has neither a directory nor a regular file, or "".
 func (m *Volume) Missing(in activate.Instance) (string, error) {
 	if in.HostPath == "" {
 		return m.Directory.Missing(in)
@@ -115,7 +119,12 @@ func (m *Volume) Missing(in activate.Instance) (string, error) {
 	} else if err != nil {
 		return "", err
 	}
-	return "", unix.Close(fd)
+	defer unix.Close(fd)
+	var st unix.Stat_t
+	if err := unix.Fstat(fd, &st); err != nil || !isSpecialFile(st.Mode) {
+		return "", err
+	}
+	return in.HostPath, nil
 }
 
 // Raw returns the files of a stopped volume. For a host path, they may be on any file system.
