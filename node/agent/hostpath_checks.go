@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/isonomia-mesh/isonomia/activate/image/hostpath"
-	"github.com/isonomia-mesh/isonomia/activate/modules/fileset"
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -24,7 +23,7 @@ func (i *instances) checkDisksOfHostPaths(ctx context.Context, s *state.State, r
 			continue
 		}
 		in := i.of(s, v, 0)
-		err := fileset.CheckDisk(ctx, in)
+		err := hostpath.CheckDisk(ctx, in)
 		hasMovedData := err != nil && hostpath.Identity(in.StateDir).CheckMounted(in.HostPath) == nil && hostpath.HasFiles(ctx, in.HostPath)
 		if err != nil && !hasMovedData {
 			return err
@@ -54,7 +53,7 @@ func (i *instances) checkHostPath(ctx context.Context, s *state.State, r state.I
 	if r.Spec.HostPath == "" || !r.Managed {
 		return nil
 	}
-	if _, err := fileset.CheckHostPath(ctx, i.of(s, r, 0)); err != nil {
+	if _, err := hostpath.CheckData(ctx, i.of(s, r, 0)); err != nil {
 		return err
 	}
 	return i.checkMountsOfWriters(s, r)
@@ -63,7 +62,7 @@ func (i *instances) checkHostPath(ctx context.Context, s *state.State, r state.I
 // watchHostPath is checkHostPath, except that a path may be missing until its first container has created it.
 func (i *instances) watchHostPath(ctx context.Context, s *state.State, r state.InstanceSpec) error {
 	err := i.checkHostPath(ctx, s, r)
-	if _, wasSaved := s.NewestSnapshot(r.CustodyKey(), nil); errors.Is(err, fileset.ErrNoHostPath) && !wasSaved {
+	if _, wasSaved := s.NewestSnapshot(r.CustodyKey(), nil); errors.Is(err, hostpath.ErrMissing) && !wasSaved {
 		return nil
 	}
 	return err
