@@ -92,13 +92,13 @@ func (c *console) addComposeCommands(root *cobra.Command) {
 
 func (d composeCommand) addFlags(flags *pflag.FlagSet) {
 	for _, written := range d.accepted {
-		addUnlessDefined(flags, hiddenFlag(written, ignoredValue{}))
+		addUnlessDefined(flags, ignoredFlag(written))
 	}
 	for written, instead := range d.refused {
 		addUnlessDefined(flags, hiddenFlag(written, refusedValue(instead)))
 	}
 	if d.onlyReads {
-		addUnlessDefined(flags, hiddenFlag("dry-run", ignoredValue{}))
+		addUnlessDefined(flags, ignoredFlag("dry-run"))
 	} else {
 		addUnlessDefined(flags, hiddenFlag("dry-run", refusedValue("nothing was done; up --dry-run shows what a deployment would change")))
 	}
@@ -142,12 +142,22 @@ func addUnlessDefined(flags *pflag.FlagSet, flag pflag.Flag) {
 	flags.AddFlag(&flag)
 }
 
-// ignoredValue is the value of a flag that has no effect.
-type ignoredValue struct{}
+// ignoredValue is the value of a flag that has no effect. Its text is the flag's type.
+type ignoredValue string
 
 func (ignoredValue) Set(string) error { return nil }
 func (ignoredValue) String() string   { return "" }
-func (ignoredValue) Type() string     { return "ignored" }
+func (v ignoredValue) Type() string   { return string(v) }
+
+// ignoredFlag returns a hidden flag that has no effect.
+func ignoredFlag(written string) pflag.Flag {
+	if strings.HasSuffix(written, "=") {
+		return hiddenFlag(written, ignoredValue("string"))
+	}
+	flag := hiddenFlag(written, ignoredValue("bool"))
+	flag.DefValue = "false"
+	return flag
+}
 
 // refusedValue is the value of a flag that can only be switched off. Its text is the alternative, and it is the error of Set.
 type refusedValue string

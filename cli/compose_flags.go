@@ -26,7 +26,7 @@ func (c *console) globalComposeFlags() *pflag.FlagSet {
 	flags.BoolVar(&c.compose.allResources, "all-resources", false, "")
 	flags.Func("ansi", "", c.setANSI)
 	for _, written := range []string{"progress=", "parallel=", "compatibility"} {
-		addUnlessDefined(flags, hiddenFlag(written, ignoredValue{}))
+		addUnlessDefined(flags, ignoredFlag(written))
 	}
 	flags.VisitAll(func(f *pflag.Flag) { f.Hidden = true })
 	c.compose.global = flags
