@@ -5,6 +5,7 @@ import (
 	"go/ast"
 	"go/constant"
 	"go/types"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -145,8 +146,10 @@ func TestJSONOfTheCommandLine_Long(t *testing.T) {
 	breaks := announcedBreaks(t)
 	for at, fields := range promised {
 		fewest := fields
+		file, _, _ := strings.Cut(filepath.Base(at), ":")
+		isAnnounced := func(field string) bool { return breaks.cover(field) || breaks.cover(file+" "+field) }
 		for _, other := range offered {
-			if gone := slices.DeleteFunc(missing(fields, other), breaks.cover); len(gone) < len(fewest) {
+			if gone := slices.DeleteFunc(missing(fields, other), isAnnounced); len(gone) < len(fewest) {
 				fewest = gone
 			}
 		}
