@@ -130,7 +130,7 @@ const (
 
 var containerLine = strings.Join(containerOnlyAttributes, "|") + ": "
 
-var optionalLine = regexp.MustCompile(`<(-?)([a-z_|]+): (.*)>`)
+var optionalLine = regexp.MustCompile(`<(-?)([a-z0-9_|]+): (.*)>`)
 
 // TestExamplesOfAttributes parses the example of each attribute, in its place.
 func TestExamplesOfAttributes(t *testing.T) {
