@@ -127,6 +127,8 @@ func TestRights(t *testing.T) {
 		"GET /v1/backup/status": true, "GET /v1/backup/remotes": true, "GET /v1/backup/progress": true, "GET /v1/alerts": true,
 		"GET /v1/certificates": true, "GET /v1/certificates/root": true, "GET /v1/certificates/settings": true,
 		"GET /v1/openapi.json": true, "GET /v1/transfers": true, "GET /v1/entrance": true, "GET /v1/copies": true, "GET /v1/images": true, "POST /v1/compose": true, "POST /v1/sequence": true} // which look again
+	// It only wakes the loop by which the node announces its own settings anyway, and node allow must work on a worker too.
+	may["POST /v1/permissions/announce"] = true
 	n := server.New(server.Config{Cluster: &cluster.Client{}})
 	for needs, routes := range n.Routes() {
 		for pattern := range routes {
