@@ -7,6 +7,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/net/acceptor"
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -27,8 +28,14 @@ func CheckKeeper(version string) error {
 
 // openKeeper finds the keeper of this data directory, or starts it. The keeper outlives the agent.
 func (n *Node) openKeeper(ctx context.Context) error {
-	n.sendLogLimitsToKeeper()
+	n.sendLogLimitsToKeeper(ctx)
 	k, err := n.ensureKeeper(ctx)
+	for retry := (wait.Backoff{First: time.Second, Most: 5 * time.Second}); feature.IsTransient(err); k, err = n.ensureKeeper(ctx) {
+		n.log.Error("cannot start the keeper process, which supervises services; will try again", "err", err)
+		if err := retry.Wait(ctx); err != nil {
+			return err
+		}
+	}
 	if err != nil {
 		return err
 	}

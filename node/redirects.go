@@ -1,20 +1,23 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"os"
-	"sync"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // canRedirectConnections tests whether this machine can redirect connections to virtual addresses. A joining node uses it before its keeper (process
 // supervisor) has answered, because a deployment may follow at once.
-var canRedirectConnections = sync.OnceValue(func() (works bool) {
-	err := confine.TryGroup(func(group *os.File) { works = keeper.TryNetwork(group) == nil })
-	return err == nil && works
+func canRedirectConnections() bool { return testRedirects() == nil }
+
+var testRedirects = feature.Once(func() (failed error) {
+	err := confine.TryGroup(func(group *os.File) { failed = keeper.TryNetwork(group) })
+	return cmp.Or(err, failed)
 })
 
 // redirectSupportCache caches whether the keeper (process supervisor) can redirect connections, for state.AttrNetwork. Only announceLoop uses it.

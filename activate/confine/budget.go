@@ -38,14 +38,18 @@ func (t *Tree) OpenBudget() *Budget {
 	for dir := filepath.Dir(services.dir); isCgroupDir(dir); dir = filepath.Dir(dir) {
 		b.machine = append(b.machine, dir)
 	}
-	if t.Root != "" { // if any of this fails, background tasks stay in the agent's cgroup
-		_ = os.Mkdir(t.Root+taskCgroupsSuffix, 0o755)
-	}
-	_ = os.Mkdir(b.chores.dir, 0o755)
-	if !services.version1 {
-		enableController(b.chores.dir, "memory")
-	}
+	b.makeChoreCgroups()
 	return b
+}
+
+// makeChoreCgroups creates the cgroups for background tasks. Until that has succeeded, the tasks stay in the agent's cgroup.
+func (b *Budget) makeChoreCgroups() {
+	if b.tree.Root != "" && os.MkdirAll(b.tree.Root+taskCgroupsSuffix, 0o755) != nil {
+		return
+	}
+	if os.MkdirAll(b.chores.dir, 0o755) == nil && !b.chores.version1 {
+		_ = enableController(b.chores.dir, "memory")
+	}
 }
 
 // Services returns the total memory use of all services.
@@ -78,7 +82,10 @@ func (b *Budget) SetCeiling(bytes int64) error { return b.services.setLimit(byte
 
 // LimitChores sets the memory limit for all background tasks together, and kills them if they use more.
 func (b *Budget) LimitChores(bytes int64) {
-	if err := b.chores.setLimit(bytes); errors.Is(err, unix.EBUSY) && b.chores.readUsage().Resident > bytes { // cgroup v1 refuses a limit below the current use, whereas cgroup v2 kills the processes by itself
+	switch err := b.chores.setLimit(bytes); {
+	case errors.Is(err, unix.ENOENT):
+		b.makeChoreCgroups()
+	case errors.Is(err, unix.EBUSY) && b.chores.readUsage().Resident > bytes: // cgroup v1 refuses a limit below the current use, whereas cgroup v2 kills the processes by itself
 		b.EndChores()
 	}
 }

@@ -57,7 +57,7 @@ func TestFindHome(t *testing.T) {
 			dirs = append(dirs, dir)
 			group.write(t, dir)
 		}
-		if got := findParentCgroup(dir); got.dir != dirs[c.home] || strings.Join(got.controllers, " ") != c.controllers {
+		if got, err := findParentCgroup(dir); err != nil || got.dir != dirs[c.home] || strings.Join(got.controllers, " ") != c.controllers {
 			t.Errorf("%s: got %+v, want %s with %q", name, got, dirs[c.home], c.controllers)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/internal/linux/cgroup"
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 )
 
 // Limits are what the processes of one start may take together. 0: no limit.
@@ -196,16 +197,22 @@ func (g *Group) rlimits(u *User) map[int]uint64 {
 	return out
 }
 
-// Held returns the sorted names, as in models, of the resources that this machine can limit. It changes nothing.
-func Held() []string {
+// Held returns the sorted names, as in models, of the resources that this machine can limit. It changes nothing, and returns only transient errors.
+func Held() ([]string, error) {
+	own, err := Of("self")
+	if feature.IsTransient(err) {
+		return nil, err
+	}
+	parent, err := findParentCgroup(own)
+	if err != nil {
+		return nil, err
+	}
+	old, err := formerRoots("")
 	names := []string{}
-	own, _ := Of("self")
-	has := findParentCgroup(own).controllers
 	for _, r := range cgroup.Limits {
-		old, err := cgroup.Locate("self", r.Controller)
-		if err == nil && unix.Access(old, unix.W_OK) == nil || slices.Contains(has, r.Controller) {
+		if old[r.Controller] != "" || slices.Contains(parent.controllers, r.Controller) {
 			names = append(names, r.Name)
 		}
 	}
-	return names
+	return names, err
 }

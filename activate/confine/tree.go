@@ -29,6 +29,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/internal/linux/cgroup"
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 )
 
 const prefix = cgroup.KeeperPrefix
@@ -54,10 +55,15 @@ func Of(pid string) (string, error) { return cgroup.Locate(pid, "") }
 
 // Open creates the directories of the keeper with that mark, and moves this process into its cgroup v2. try tests whether a
 // process can be forked into a group. An error says why version 2 cannot be used; the Tree still applies limits of version 1.
+// After a transient error the Tree may lack what the machine has, and must only be closed.
 func Open(mark string, try func(group *os.File) error) (*Tree, error) {
-	t := &Tree{old: formerRoots(mark)}
+	old, err := formerRoots(mark)
+	if err != nil {
+		return &Tree{}, err
+	}
+	t := &Tree{old: old}
 	t.lockOld()
-	err := t.open(mark, try)
+	err = t.open(mark, try)
 	t.sweep()
 	return t, err
 }
@@ -65,12 +71,17 @@ func Open(mark string, try func(group *os.File) error) (*Tree, error) {
 // Inherit is like Open, for a keeper whose previous program had the directories of t. If it had none, or they have no
 // controllers, and another place has some, new starts get a new Root there.
 func (t Tree) Inherit(mark string, try func(group *os.File) error) *Tree {
-	t.old, t.holds = formerRoots(mark), enabledControllers(t.Root)
+	_ = feature.Retry(func() (err error) { // a keeper with running services cannot give up
+		if t.old, err = formerRoots(mark); err == nil {
+			t.holds, err = enabledControllers(t.Root)
+		}
+		return err
+	})
 	t.lockOld()
 	if t.Former != "" || len(t.holds) > 0 {
 		return &t
 	}
-	if h := findParentCgroup(t.Born); len(h.controllers) == 0 || h.dir == filepath.Dir(t.Root) {
+	if h, err := findParentCgroup(t.Born); err != nil || len(h.controllers) == 0 || h.dir == filepath.Dir(t.Root) {
 		return &t
 	}
 	better := &Tree{old: t.old, locks: t.locks, Former: t.Root}
@@ -86,8 +97,14 @@ func (t *Tree) open(mark string, try func(group *os.File) error) error {
 	if err != nil {
 		return err
 	}
-	h := findParentCgroup(born)
-	holds := h.enableControllers()
+	h, err := findParentCgroup(born)
+	if err != nil {
+		return err
+	}
+	holds, err := h.enableControllers()
+	if err != nil {
+		return err
+	}
 	t.Born, t.Root = born, filepath.Join(h.dir, prefix+mark)
 	if err = t.join(); err == nil && len(holds) > 0 {
 		err = os.WriteFile(filepath.Join(t.Root, "cgroup.subtree_control"), []byte("+"+strings.Join(holds, " +")), 0)
@@ -129,13 +146,28 @@ func (t *Tree) try(born func(group *os.File) error) error {
 	return born(g.FD)
 }
 
-// formerRoots returns the keeper's directory in each writable hierarchy of version 1.
-func formerRoots(mark string) map[string]string {
+// formerRoots returns the keeper's directory in each writable hierarchy of version 1. It returns only transient errors.
+func formerRoots(mark string) (map[string]string, error) {
 	roots := map[string]string{}
 	for _, c := range controllers {
-		if dir, err := cgroup.Locate("self", c); err == nil && unix.Access(dir, unix.W_OK) == nil {
+		dir, err := cgroup.Locate("self", c)
+		if feature.IsTransient(err) {
+			return nil, err
+		}
+		if err == nil && unix.Access(dir, unix.W_OK) == nil {
 			roots[c] = filepath.Join(dir, prefix+mark)
 		}
+	}
+	return roots, nil
+}
+
+// PossibleRoots returns the directories that Open could choose for a keeper with that mark that begins in this process's cgroups.
+func PossibleRoots(mark string) []string {
+	old, _ := formerRoots(mark)
+	roots := values(old)
+	own, _ := Of("self")
+	for dir := own; isCgroupDir(dir); dir = filepath.Dir(dir) {
+		roots = append(roots, filepath.Join(dir, prefix+mark))
 	}
 	return roots
 }

@@ -37,7 +37,11 @@ func TestNothingIsLeftWhenBirthplaceIsGone(t *testing.T) {
 func TestSweepOfVersion1(t *testing.T) {
 	t.Parallel()
 	keeper := func() (*Tree, string) {
-		tree := &Tree{old: formerRoots(fmt.Sprintf("%016x", rand.Uint64()))}
+		old, err := formerRoots(fmt.Sprintf("%016x", rand.Uint64()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		tree := &Tree{old: old}
 		if tree.old["pids"] == "" {
 			t.Skip("no control groups of version 1 to be made here")
 		}

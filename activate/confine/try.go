@@ -16,7 +16,11 @@ func TryGroup(use func(group *os.File)) error {
 	if err != nil {
 		return err
 	}
-	root, err := os.MkdirTemp(findParentCgroup(own).dir, prefix+"try")
+	parent, err := findParentCgroup(own)
+	if err != nil {
+		return err
+	}
+	root, err := os.MkdirTemp(parent.dir, prefix+"try")
 	if err != nil {
 		return err
 	}

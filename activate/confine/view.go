@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
 	"github.com/isonomia-mesh/isonomia/model/storepath"
 )
@@ -27,18 +28,21 @@ type View struct {
 // shared are the directories in which everybody writes.
 var shared = []string{"/tmp", "/var/tmp"}
 
-// CanView reports whether this process may create mount namespaces. Root may, except in some containers.
-func CanView() bool {
-	return os.Geteuid() == 0 && ownthread.Run(func() error {
+// CanView reports whether this process may create mount namespaces. Root may, except in some containers. If the test meets a transient
+// error, the answer is yes.
+func CanView() bool { return os.Geteuid() == 0 && !feature.IsLack(testMounts()) }
+
+var testMounts = feature.Once(func() error {
+	return ownthread.Run(func() error {
 		if err := unix.Unshare(unix.CLONE_FS | unix.CLONE_NEWNS); err != nil {
-			return err
+			return feature.NamespaceError(err)
 		}
 		if err := unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, ""); err != nil {
 			return err
 		}
 		return unix.Mount(shared[0], shared[0], "", unix.MS_BIND, "")
-	}) == nil
-}
+	})
+})
 
 // Enter gives the view to the calling thread, and so to its children, until leave is called. The thread must have unshared CLONE_FS.
 func (v View) Enter() (leave func(), err error) {

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 	"github.com/isonomia-mesh/isonomia/internal/linux/priority"
 )
 
@@ -100,7 +101,7 @@ func (c *children) forkLoop() {
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(priority.DefaultSlack), 0, 0, 0)
 	// Set-uid programs and file capabilities have no effect for children: one service cannot become another user.
 	_ = unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
-	c.ownMask = unix.Unshare(unix.CLONE_FS) == nil
+	c.ownMask = feature.Retry(func() error { return unix.Unshare(unix.CLONE_FS) }) == nil
 	for {
 		select {
 		case h := <-c.held:

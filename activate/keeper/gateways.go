@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/net/gateway"
@@ -22,6 +23,8 @@ import (
 // containerGateways manages the network gateways of the keeper's containers. See activate/net/gateway/DESIGN.md.
 type containerGateways struct {
 	*gateway.Set
+	listenFailed atomic.Bool // the last attempt to open entries has failed
+
 	mu      sync.Mutex        // guards entries
 	entries *net.UnixListener // the socket on which the proxy asks for connections to instances; nil until the first container or proxy starts
 }
@@ -79,13 +82,19 @@ func (k *keeper) makeContainerReachable(s Spec) {
 }
 
 func (k *keeper) openProxyDialSocket() {
-	if err := k.gateways.listenForProxyDials(handoff.Dir(k.home.dir), handoff.Keeper{Dial: k.dialForProxy, Sender: k.identifySender}); err != nil {
+	if err := k.listenForProxyDials(); err != nil {
 		k.log.Warn("cannot open a socket for the proxy process, so the proxy cannot forward requests to a specific instance or to a container port that is not declared", "error", err)
 	}
 }
 
+func (k *keeper) listenForProxyDials() error {
+	err := k.gateways.listenForProxyDials(handoff.Dir(k.home.dir), handoff.Keeper{Dial: k.dialForProxy, Sender: k.identifySender})
+	k.gateways.listenFailed.Store(err != nil)
+	return err
+}
+
 func (k *keeper) identifySender(c routing.Connection) routing.Sender {
-	if !k.network.works() { // no owner can be found, because there are no BPF rules for any service, and an old kernel does not report a socket's cgroup
+	if k.network.isLacking() { // no owner can be found, because there are no BPF rules for any service, and an old kernel does not report a socket's cgroup
 		return routing.SenderMachine
 	}
 	return k.network.hooks.Sender(c)

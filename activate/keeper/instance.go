@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
 	"github.com/isonomia-mesh/isonomia/activate/net/address"
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 )
 
@@ -166,7 +167,7 @@ func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitSt
 	if root != nil {
 		defer root.Close()
 	}
-	if err := address.GiveOwn(in.group.FD, spec.Own, spec.Root != nil); err != nil && len(spec.Own) > 0 {
+	if err := address.GiveOwn(in.group.FD, spec.Own, spec.Root != nil); err != nil && len(spec.Own) > 0 || feature.IsTransient(err) {
 		return nil, err
 	} else if err != nil {
 		k.log.Info("cannot give a service from an image its own port numbers, so the service shares those of the machine", "id", spec.ID, "reason", err)

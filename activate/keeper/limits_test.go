@@ -17,7 +17,7 @@ const takesMemory = "head -c 100000000 /dev/zero | tail -n 1 | wc -c"
 // A service that takes more memory than it may is ended as a whole, and the reason is said.
 func TestOutOfMemory(t *testing.T) {
 	t.Parallel()
-	if !slices.Contains(confine.Held(), "memory") {
+	if held, _ := confine.Held(); !slices.Contains(held, "memory") {
 		testkit.Missing(t, "no control groups for memory to be made here")
 	}
 	b := newBench(t, "keeper")

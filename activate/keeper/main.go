@@ -22,8 +22,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/net/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 	"github.com/isonomia-mesh/isonomia/internal/linux/footprint"
 	"github.com/isonomia-mesh/isonomia/internal/linux/priority"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -35,7 +37,16 @@ const (
 
 // Main is the keeper of dir. It returns after a shutdown request or SIGTERM, or at once if another keeper of dir
 // answers. It takes over the whole process: signals, umask, children, cgroup.
-func Main(dir string) error { return run(dir, withBudget) }
+func Main(dir string) error { return exitIfTransient(run(dir, withBudget)) }
+
+// exitIfTransient tells the agent by the exit status that a later start may succeed. keeper.log cannot tell that while the disk is full.
+func exitIfTransient(err error) error {
+	if feature.IsTransient(err) {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(feature.ExitTransient)
+	}
+	return err
+}
 
 // confinement is how far a keeper uses control groups, where there are any.
 type confinement int
@@ -104,10 +115,14 @@ func keep(h *home, children *children, left *will, how confinement, log *slog.Lo
 		}
 	}
 	if how != withoutCgroups {
-		if groups, err = claimGroups(h, children, left); err != nil {
+		groups, err = claimGroups(h, children, left)
+		defer groups.Close()
+		if feature.IsTransient(err) { // without its cgroups, this keeper would run no container and close no port for as long as it lives
+			return fmt.Errorf("create the services' control groups: %w", err)
+		}
+		if err != nil {
 			log.Info("cgroup v2 is not available, so the processes of each service are identified by their session and environment", "reason", err)
 		}
-		defer groups.Close()
 	}
 	lease, err := newLeaseClock()
 	if err != nil {
@@ -116,6 +131,9 @@ func keep(h *home, children *children, left *will, how confinement, log *slog.Lo
 	defer lease.timer.Close()
 	k := newKeeper(h, children, groups, lease, log)
 	defer k.endLauncher()
+	if err := k.recordCgroups(); err != nil {
+		log.Warn("cannot record the paths of the services' control groups; will try again", "error", err)
+	}
 	if how == withBudget {
 		k.budget.open(groups)
 	}
@@ -172,7 +190,7 @@ func awaitHome(dir string) (*home, error) {
 // forked away.
 func clearLeftovers(h *home, log *slog.Logger) {
 	note, _ := os.ReadFile(cgroupNote(h.dir))
-	roots := strings.Split(strings.TrimSpace(string(note)), "\n")
+	roots := append(strings.Split(strings.TrimSpace(string(note)), "\n"), confine.PossibleRoots(h.mark)...) // on a full disk the note may be missing
 	for _, g := range confine.Leftovers(roots, h.mark) {
 		killAll(group{g}, clearPatience)
 		g.Close()
@@ -186,19 +204,31 @@ func clearLeftovers(h *home, log *slog.Logger) {
 
 func cgroupNote(dir string) string { return filepath.Join(dir, "keeper.cgroup") }
 
-// claimGroups creates or takes over the control groups, and records their paths for the next keeper before any service
-// is in them. An error says why cgroup v2 cannot be used.
-func claimGroups(h *home, c *children, left *will) (groups *confine.Tree, err error) {
+// claimGroups creates or takes over the control groups. An error says why cgroup v2 cannot be used.
+func claimGroups(h *home, c *children, left *will) (*confine.Tree, error) {
 	if left != nil {
-		groups = confine.Tree{Born: left.Base, Root: left.Cgroups, Former: left.Former}.Inherit(h.mark, c.bornIn)
-	} else {
-		groups, err = confine.Open(h.mark, c.bornIn)
+		return confine.Tree{Born: left.Base, Root: left.Cgroups, Former: left.Former}.Inherit(h.mark, c.bornIn), nil
 	}
-	if noteErr := durable.WriteFile(cgroupNote(h.dir), []byte(strings.Join(groups.Roots(), "\n")+"\n"), 0o600); noteErr != nil {
-		groups.Close()
-		return &confine.Tree{}, fmt.Errorf("note cgroups: %w", noteErr)
+	return confine.Open(h.mark, c.bornIn)
+}
+
+// recordCgroups writes the paths of the control groups for the next keeper, which may begin in other cgroups, unless the file has them already.
+func (k *keeper) recordCgroups() error {
+	path, want := cgroupNote(k.home.dir), strings.Join(k.groups.Roots(), "\n")+"\n"
+	if have, _ := os.ReadFile(path); string(have) == want {
+		return nil
 	}
-	return groups, err
+	return durable.WriteFile(path, []byte(want), 0o600)
+}
+
+// finishSetup repeats the steps that a keeper can do without for a while, such as on a full disk, until they have succeeded.
+func (k *keeper) finishSetup(ctx context.Context) {
+	for recorded := false; ctx.Err() == nil; wait.For(ctx, homeEvery) {
+		recorded = recorded || k.recordCgroups() == nil
+		if k.gateways.listenFailed.Load() {
+			_ = k.listenForProxyDials() // the first failure has been logged
+		}
+	}
 }
 
 // bornIn tests whether a process can be forked into a control group. It runs a program that does not exist: ENOENT means success.
@@ -218,7 +248,8 @@ func attend(h *home, k *keeper, l *net.UnixListener, boot string) error {
 	defer signal.Stop(ends)
 	defer signal.Stop(ignored)
 	s := &server{k: k, l: l, boot: boot, quit: make(chan struct{}), open: map[*net.UnixConn]struct{}{}}
-	k.log.Info("keeper is ready", "pid", os.Getpid(), "cgroups", k.groups.Root != "", "limits", confine.Held())
+	limits, _ := confine.Held()
+	k.log.Info("keeper is ready", "pid", os.Getpid(), "cgroups", k.groups.Root != "", "limits", limits)
 	served := make(chan struct{})
 	go func() { defer close(served); s.serve(l) }()
 	ctx, stopFollowing := context.WithCancel(context.Background())
@@ -227,12 +258,14 @@ func attend(h *home, k *keeper, l *net.UnixListener, boot string) error {
 	defer stopFollowing()
 	budget.Go(func() { k.enforceMemoryBudget(ctx) })
 	go k.keepHostsFilesUpdated(ctx)
+	go k.finishSetup(ctx)
 	go k.watchLease() // until run closes the timer
 	go footprint.ReleaseAfterBursts(ctx)
 	waitForEnd(h, s, ends)
 	k.stopAll(func(Spec) time.Duration { return 0 })
 	k.floating.Close()
 	k.proxy.close()
+	stopFollowing()
 	k.gateways.closeProxyDialSocket()
 	if !h.replaced() {
 		_ = os.Remove(filepath.Join(handoff.Dir(h.dir), handoff.ContainersName))

@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 		if os.Args[1] == "keeper" {
 			how = withBudget
 		}
-		err := run(os.Args[2], how)
+		err := exitIfTransient(run(os.Args[2], how))
 		if err == nil {
 			err = goleak.Find()
 		}

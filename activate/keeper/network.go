@@ -13,10 +13,12 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/activate/net/sockhook"
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -73,7 +75,7 @@ func publicPorts(table routing.Table) (ports []uint16) {
 	return ports
 }
 
-// Redirects reports whether the keeper can redirect connections and restrict access to ports.
+// Redirects reports whether the keeper can redirect connections and restrict access to ports. It fails while the keeper cannot find that out.
 func (c *Client) Redirects(ctx context.Context) (bool, error) {
 	r, err := c.call(ctx, request{Op: opRedirects})
 	return r.Redirects, err
@@ -86,7 +88,9 @@ func TryNetwork(group *os.File) error { return sockhook.Try(group) }
 type networkHooks struct {
 	hooks    *sockhook.Hooks
 	setNames func([]routing.Name) error // tells the gateways of containers
-	works    func() bool                // reports whether this machine supports the BPF hooks; the result is cached for the life of this binary
+	test     func() error               // tests whether this machine supports the BPF hooks; see feature.Once
+	// unapplied is why the latest table is not in the kernel, if the reason is transient. The agent sends the table again.
+	unapplied atomic.Pointer[error]
 
 	mu     sync.Mutex // guards what follows; held while a table is applied
 	upload string     // the id of the rule table that is being received in parts
@@ -96,15 +100,25 @@ type networkHooks struct {
 func (k *keeper) openNetworkHooks() {
 	k.network.hooks = sockhook.New(slices.DeleteFunc([]string{k.groups.Root, k.groups.Former}, func(dir string) bool {
 		_, err := os.Stat(dir)
-		return err != nil
+		return feature.IsLack(err)
 	})...)
-	k.network.works = sync.OnceValue(func() bool {
+	k.network.test = feature.Once(func() error {
 		err := tryBPFHooks(k.groups)
-		if err != nil {
+		if feature.IsLack(err) {
 			k.log.Info("this node can neither redirect connections between services, nor close their ports to clients outside the cluster", "reason", err)
 		}
-		return err == nil
+		return err
 	})
+}
+
+func (n *networkHooks) isLacking() bool { return feature.IsLack(n.test()) }
+
+// setAddress opens an address, or changes its targets. It opens none while the rules that may close its port are missing from the kernel.
+func (k *keeper) setAddress(a Address) error {
+	if why := k.network.unapplied.Load(); why != nil && !k.addresses.Has(a) {
+		return fmt.Errorf("port %d stays closed until the rules for who may connect to it are in force: %w", a.Port, *why)
+	}
+	return k.addresses.Set(a)
 }
 
 func tryBPFHooks(groups *confine.Tree) error {
@@ -142,10 +156,23 @@ func (n *networkHooks) receiveTableChunk(id string, p routingTableChunk) error {
 	if err := cmp.Or(err, t.Check()); err != nil {
 		return fmt.Errorf("%w: %w", ErrBadRequest, err)
 	}
-	if !n.works() {
+	return n.apply(t)
+}
+
+func (n *networkHooks) apply(t networkTable) error {
+	err := n.test()
+	if feature.IsLack(err) {
+		n.unapplied.Store(nil)
 		return nil
 	}
-	if err := n.hooks.Set(t.Table); err != nil {
+	if err == nil {
+		err = n.hooks.Set(t.Table)
+	}
+	if feature.IsTransient(err) {
+		n.unapplied.Store(&err)
+		return err
+	}
+	if n.unapplied.Store(nil); err != nil {
 		return err
 	}
 	return n.setNames(t.Names)
@@ -153,7 +180,7 @@ func (n *networkHooks) receiveTableChunk(id string, p routingTableChunk) error {
 
 // applyNetworkRules applies the BPF rules to an instance. If that fails where they are supported, it must not run: its ports would be open.
 func (k *keeper) applyNetworkRules(in *instance) (err error) {
-	if !in.group.HoldsFamily() || !k.network.works() {
+	if !in.group.HoldsFamily() || k.network.isLacking() {
 		return nil
 	}
 	if in.hooked, err = in.group.ID(); err == nil {

@@ -14,11 +14,7 @@ import (
 func TestLargeTableSurvivesSuccession(t *testing.T) {
 	t.Parallel()
 	b, host := newBench(t, "keeper"), ownHost()
-	if works, err := b.Redirects(t.Context()); err != nil {
-		t.Fatal(err)
-	} else if !works {
-		testkit.Missing(t, "needs the right to attach BPF programs to control groups")
-	}
+	b.needRedirects()
 	server := b.server("server", host, 20001)
 	server.System, server.Floating = "shop", true
 	b.start(server)
@@ -44,7 +40,7 @@ func TestLargeTableSurvivesSuccession(t *testing.T) {
 
 func TestTablesThatAreRefused(t *testing.T) {
 	t.Parallel()
-	n := networkHooks{works: func() bool { return false }}
+	n := networkHooks{test: func() error { return errors.ErrUnsupported }}
 	for _, text := range []string{`{`, `{"front_port":65536}`, `{"closed":[{}]}`, `{"redirects":[{}]}`, `{"virtual":[""]}`, string(make([]byte, maxRoutingTableBytes+1))} {
 		if err := n.receiveTableChunk("a", routingTableChunk{Data: []byte(text), Last: true}); !errors.Is(err, ErrBadRequest) {
 			t.Errorf("%.30q: %v", text, err)

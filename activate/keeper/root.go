@@ -3,12 +3,14 @@ package keeper
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"os"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 )
 
 // rootOf makes the root directory of a start that has an image; nil: it has none.
@@ -22,7 +24,9 @@ func (k *keeper) rootOf(spec Spec) (*os.File, error) {
 	user, owner := confine.User{UID: spec.User.UID, GID: spec.User.GID}, (*os.File)(nil)
 	if user.UID != 0 {
 		var err error
-		if owner, err = k.children.asRoot(user); err != nil {
+		if owner, err = k.children.asRoot(user); feature.IsTransient(err) {
+			return nil, fmt.Errorf("map the files of an image to the service's user: %w", err)
+		} else if err != nil {
 			k.log.Info("cannot map the files of an image to the service's user, so they remain owned by root", "id", spec.ID, "reason", err)
 		} else {
 			defer owner.Close()
@@ -68,7 +72,7 @@ func (c *children) namespaces(uids, gids []syscall.SysProcIDMap, network bool) (
 	})
 	if !errors.Is(err, errSeen) {
 		user.Close()
-		return nil, nil, cmp.Or(err, errors.New("the helper process that creates the namespaces was killed"))
+		return nil, nil, cmp.Or(feature.NamespaceError(err), fmt.Errorf("the helper process that creates the namespaces was killed: %w", feature.ErrTransient))
 	}
 	return user, net, nil
 }

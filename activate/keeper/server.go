@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 )
 
@@ -216,7 +217,11 @@ func (s *server) answer(c *net.UnixConn, req request) error {
 	case opKills:
 		return send(c, reply{Kills: s.k.kills.reportKills()})
 	case opRedirects:
-		return send(c, reply{Redirects: s.k.network.works()})
+		err := s.k.network.test()
+		if feature.IsTransient(err) {
+			return err
+		}
+		return send(c, reply{Redirects: err == nil})
 	case opSetNetwork:
 		s.k.openProxyDialSocket() // the ingresses of other nodes ask about connections from here
 		if err := s.k.network.receiveTableChunk(req.ID, req.Part); err != nil {
@@ -298,7 +303,7 @@ func (s *server) answerOne(c *net.UnixConn, req request) error {
 func (s *server) answerAddress(c *net.UnixConn, req request) error {
 	switch t := s.k.addresses; req.Op {
 	case opSetAddress:
-		if err := t.Set(*req.Address); err != nil {
+		if err := s.k.setAddress(*req.Address); err != nil {
 			return err
 		}
 	case opDropAddress:

@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 )
 
 // ErrUndecided means that the test could not show whether this machine can run containers.
@@ -19,13 +19,11 @@ var ErrUndecided = errors.New("the test of whether this node can run containers 
 // ErrRuntimeFails means that the runtime itself failed, so another runtime may work. In messages it follows the runtime's path.
 var ErrRuntimeFails = errors.New("fails")
 
-// transientErrors come from a machine that is overloaded or faulty, and say nothing about the runtime.
-var transientErrors = []error{os.ErrDeadlineExceeded, unix.ENOSPC, unix.EDQUOT, unix.EIO, unix.EROFS, unix.ENOMEM, unix.EAGAIN, unix.EMFILE, unix.ENFILE}
-
-// isOutOfSpaceOrMemory reports whether an OCI runtime ran out of disk space or memory. Only the text of its error tells that.
-func isOutOfSpaceOrMemory(err error) bool {
+// isTransient reports whether the test failed because the machine is overloaded or faulty, which says nothing about the runtime. Only the text of
+// a runtime's error tells that it ran out of disk space or memory.
+func isTransient(err error) bool {
 	said := strings.ToLower(err.Error())
-	return strings.Contains(said, unix.ENOSPC.Error()) || strings.Contains(said, unix.ENOMEM.Error())
+	return feature.IsTransient(err) || errors.Is(err, unix.EROFS) || strings.Contains(said, unix.ENOSPC.Error()) || strings.Contains(said, unix.ENOMEM.Error())
 }
 
 // noRuntimeCacheTTL is how long a Choice without a runtime is cached. A successful one is cached until the installed runtimes change.
@@ -111,8 +109,7 @@ func (c *runtimeChooser) tryEachRuntime(runtimes []string, dir string) (choice C
 			choice.Runtime = runtime
 			break
 		}
-		isShortage := slices.ContainsFunc(transientErrors, func(shortage error) bool { return errors.Is(err, shortage) }) || isOutOfSpaceOrMemory(err)
-		if isShortage && !errors.Is(err, ErrUndecided) {
+		if isTransient(err) && !errors.Is(err, ErrUndecided) {
 			err = fmt.Errorf("%w: %w", ErrUndecided, err)
 		}
 		if !errors.Is(err, ErrRuntimeFails) {

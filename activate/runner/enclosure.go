@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"sync"
 	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/net/sockhook"
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 )
 
 // Enclosure is a cgroup that confines a command to its system when the service has no running process to join. Ports that admit only that system's
@@ -24,11 +24,13 @@ type Enclosure struct {
 // Enclose creates an Enclosure, inside the background task of ctx if there is one. If system is "", no restricted port admits the command.
 func Enclose(ctx context.Context, system string) (Enclosure, error) {
 	e := Enclosure{chore: ChoreOf(ctx)}
-	can := detectEnclosureSupport()
+	can, err := detectEnclosureSupport()
+	if feature.IsTransient(err) {
+		return Enclosure{}, fmt.Errorf("make a control group for a command: %w", err)
+	}
 	if !can.groups {
 		return e, nil
 	}
-	var err error
 	if e.group, err = confine.NewCommandGroup(e.chore); err != nil {
 		return Enclosure{}, err
 	}
@@ -65,17 +67,21 @@ func (c Command) newCgroupEnclosure(ctx context.Context) (Enclosure, error) {
 // cgroupEnclosureSupport records whether cgroups and BPF packet tags work on this machine. If one fails later, the command does not run.
 type cgroupEnclosureSupport struct{ groups, stamps bool }
 
-var detectEnclosureSupport = sync.OnceValue(func() cgroupEnclosureSupport {
+var detectEnclosureSupport = feature.OnceValue(func() (cgroupEnclosureSupport, error) {
 	if os.Geteuid() != 0 {
-		return cgroupEnclosureSupport{}
+		return cgroupEnclosureSupport{}, nil
 	}
 	group, err := confine.NewCommandGroup(nil)
 	if err != nil {
-		return cgroupEnclosureSupport{}
+		return cgroupEnclosureSupport{}, err
 	}
 	defer group.Close()
 	probe := exec.Command("/bin/sh", "-c", ":")
 	probe.SysProcAttr = &syscall.SysProcAttr{}
 	group.Receive(probe.SysProcAttr)
-	return cgroupEnclosureSupport{groups: probe.Run() == nil, stamps: sockhook.StampAll(group.Dir(), "") == nil}
+	if err := probe.Run(); err != nil {
+		return cgroupEnclosureSupport{}, err
+	}
+	err = sockhook.StampAll(group.Dir(), "")
+	return cgroupEnclosureSupport{groups: true, stamps: err == nil}, err
 })

@@ -18,7 +18,7 @@ import (
 
 func needGroups(t *testing.T) {
 	t.Helper()
-	if !detectEnclosureSupport().groups {
+	if can, _ := detectEnclosureSupport(); !can.groups {
 		t.Skip("needs root and cgroup v2")
 	}
 }

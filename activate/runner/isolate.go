@@ -3,20 +3,21 @@ package runner
 import (
 	"os"
 	"os/exec"
-	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 )
 
 // CanIsolate reports whether Command.Isolated has an effect on this machine.
-func CanIsolate() bool { return canUseNamespaces() }
+func CanIsolate() bool { return !feature.IsLack(testNamespaces()) }
 
-var canUseNamespaces = sync.OnceValue(func() bool {
+var testNamespaces = feature.Once(func() error {
 	probe := exec.Command("/bin/sh", "-c", ":")
 	probe.SysProcAttr = &syscall.SysProcAttr{}
 	isolateInNamespaces(probe.SysProcAttr)
-	return probe.Run() == nil
+	return feature.NamespaceError(probe.Run())
 })
 
 // isolateInNamespaces makes the program process 1 of new namespaces. When it ends, the kernel ends its children and frees their shared memory.

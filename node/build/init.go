@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 	"github.com/isonomia-mesh/isonomia/internal/linux/priority"
 )
 
@@ -46,7 +47,7 @@ func RunSandbox() error {
 
 func (s initSpec) execute() initStatus {
 	if err := s.enter(); err != nil {
-		return initStatus{Setup: err.Error()}
+		return initStatus{Setup: err.Error(), Transient: feature.IsTransient(err)}
 	}
 	if s.Probe {
 		return initStatus{}

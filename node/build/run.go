@@ -2,6 +2,7 @@ package build
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -48,9 +50,10 @@ type initSpec struct {
 
 // initStatus is what the init writes to descriptor 3 before it ends.
 type initStatus struct {
-	Setup string // why the sandbox could not be set up
-	Exit  string // how the command ended; "" for exit status 0
-	Cut   bool   // it failed, and tried to reach the network that it does not have
+	Setup     string // why the sandbox could not be set up
+	Transient bool   // a later setup may succeed
+	Exit      string // how the command ended; "" for exit status 0
+	Cut       bool   // it failed, and tried to reach the network that it does not have
 }
 
 func (b *sandbox) spec() initSpec {
@@ -59,7 +62,7 @@ func (b *sandbox) spec() initSpec {
 }
 
 // probe tries which isolation works here. It returns the best, and why a better one does not work.
-func (b *sandbox) probe(ctx context.Context) (mode isolation, why string) {
+func (b *sandbox) probe(ctx context.Context) (mode isolation, why error) {
 	mode = isolateRoot
 	if b.uid < 0 {
 		mode = isolateUser
@@ -71,13 +74,15 @@ func (b *sandbox) probe(ctx context.Context) (mode isolation, why string) {
 	spec := try.spec()
 	spec.Probe = true
 	st, err := try.launch(ctx, spec, func(string) {})
-	if err != nil {
-		return isolateNone, err.Error()
+	switch {
+	case err != nil:
+		return isolateNone, cmp.Or(ctx.Err(), feature.NamespaceError(err))
+	case st.Transient:
+		return isolateNone, fmt.Errorf("%w: %s", feature.ErrTransient, st.Setup)
+	case st.Setup != "":
+		return isolateNone, errors.New(st.Setup)
 	}
-	if st.Setup != "" {
-		return isolateNone, st.Setup
-	}
-	return mode, ""
+	return mode, nil
 }
 
 // run executes the command and passes its output on, line by line. When it returns, no process of the build is left.

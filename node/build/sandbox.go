@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
@@ -107,8 +108,11 @@ func (b *Builder) newSandbox(ctx context.Context, system string, log func(string
 		return nil, fmt.Errorf("make the build directory: %w", err)
 	}
 	if b.mode == 0 {
-		var why string
-		if b.mode, why = box.probe(ctx); why != "" {
+		mode, why := box.probe(ctx)
+		if feature.IsTransient(why) { // or all later builds would run without isolation
+			return nil, fmt.Errorf("isolate the build: %w", why)
+		}
+		if b.mode = mode; why != nil {
 			b.cfg.Log.Warn("builds cannot be isolated in namespaces on this node", "reason", why)
 		}
 	}

@@ -14,7 +14,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -22,6 +21,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/mirror/drbd"
 	"github.com/isonomia-mesh/isonomia/activate/modules/dysnomia"
 	"github.com/isonomia-mesh/isonomia/internal/linux/capacity"
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -37,15 +37,18 @@ const sizeDigits = 7
 // last announced facts. The operator's attributes, own, override facts, except for the data directory: the paths of
 // states are derived from it.
 func Of(dir string, own, announced map[string]string, allowed rights.Allowed) map[string]string {
-	out := map[string]string{state.AttrLimits: cmp.Or(strings.Join(limits(), ","), state.None),
-		state.AttrOS: runtime.GOOS, state.AttrArch: runtime.GOARCH, state.AttrCores: strconv.Itoa(runtime.NumCPU()),
+	out := map[string]string{state.AttrOS: runtime.GOOS, state.AttrArch: runtime.GOARCH, state.AttrCores: strconv.Itoa(runtime.NumCPU()),
 		state.AttrModules: strings.Join(agent.AvailableTypes(), ",")}
 	allowed.Announce(out)
+	out[state.AttrLimits] = cmp.Or(announced[state.AttrLimits], state.None)
+	if held, err := limits(); err == nil {
+		out[state.AttrLimits] = cmp.Or(strings.Join(held, ","), state.None)
+	}
 	out[state.AttrDysnomia] = cmp.Or(strings.Join(dysnomia.Installed(), ","), state.None)
 	out[state.AttrServers] = cmp.Or(strings.Join(servers(), ","), state.None)
 	out[state.AttrServerVersions] = cmp.Or(announced[state.AttrServerVersions], state.None) // until the agent has asked them
 	maps.Copy(out, agent.Installations(context.Background()))
-	out[state.AttrImages] = map[bool]string{true: "yes", false: "no"}[runsImages()]
+	out[state.AttrImages] = map[bool]string{true: "yes", false: "no"}[confine.CanView()]
 	if err := drbd.Installed(); err != nil && len(drbd.MissingPackages()) == 0 {
 		out[inventory.AttrNoMirror] = err.Error()
 	}
@@ -72,9 +75,6 @@ func servers() (names []string) {
 	slices.Sort(names)
 	return names
 }
-
-// runsImages stays the same while the agent runs.
-var runsImages = sync.OnceValue(confine.CanView)
 
 // memory returns the machine's memory in bytes.
 func memory() (uint64, error) {
@@ -123,4 +123,4 @@ func FreeToAnnounce(announced int64) int64 {
 }
 
 // limits is looked up once: that reads all mounts several times, which was a twentieth of what an idle agent did.
-var limits = sync.OnceValue(confine.Held)
+var limits = feature.OnceValue(confine.Held)

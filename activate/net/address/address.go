@@ -80,7 +80,7 @@ func newAddress(t *Table, d *door, s Spec) *address {
 	a.again = time.AfterFunc(time.Hour, a.lookAgain)
 	a.again.Stop()
 	if d.path == "" {
-		t.tried.Do(func() { t.sockets.try(d.at) })
+		t.sockets.try(d.at)
 		a.openDatagrams(d.at.Addr())
 	}
 	t.traffic.watch(d.at.Port())

@@ -12,11 +12,14 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 )
 
 // sockets asks the kernel about TCP sockets of this network namespace (sock_diag(7)).
 type sockets struct {
 	files    atomic.Bool // sock_diag is missing: /proc/net has what is needed, and costs more
+	tested   atomic.Bool // it is known whether sock_diag is missing
 	withInfo bool        // below also asks when each connection has last sent
 
 	mu  sync.Mutex // held over a question and its answer
@@ -72,7 +75,12 @@ const (
 
 // try tests sock_diag by asking for the listener at own. sock_diag may need a kernel module that is no longer on the disk.
 func (s *sockets) try(own netip.AddrPort) {
-	if _, ok := s.listener(own); !ok {
+	if s.tested.Load() {
+		return
+	}
+	found := false
+	err := s.ask(question(own, allStates), func(l socket) { found = found || l.state == stateListen })
+	if s.tested.Store(!feature.IsTransient(err)); !found && s.tested.Load() {
 		s.files.Store(true)
 	}
 }

@@ -50,7 +50,6 @@ type Table struct {
 	traffic traffic
 	closely atomic.Pointer[address] // the one whose program has its HeadStart; nil: none
 	joined  atomic.Uint64           // see Relayed
-	tried   sync.Once               // the test whether sock_diag works
 
 	containers sync.Map // *container by the id of its start
 
@@ -98,6 +97,13 @@ func (t *Table) Set(s Spec) error {
 	t.past.note(s, t.starts.Alive)
 	a.set(s)
 	return nil
+}
+
+// Has reports whether the address of s is open.
+func (t *Table) Has(s Spec) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.addresses[s.name()] != nil
 }
 
 // open opens the address's own listener.

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 )
 
 // Traffic is what the ended connections of an address carried. It counts bytes as their clients sent and received them, without
@@ -123,9 +124,9 @@ func countEnded(ended, halves, ports *ebpf.Map) asm.Instructions {
 	return code
 }
 
-// open attaches the program, once. Called with mu held.
+// open attaches the program, unless it is attached or the machine lacks BPF. Called with mu held.
 func (c *traffic) open() error {
-	if c.ended != nil || c.err != nil {
+	if c.ended != nil || feature.IsLack(c.err) {
 		return c.err
 	}
 	if c.group == "" {
@@ -152,6 +153,8 @@ func (c *traffic) open() error {
 				m.Close()
 			}
 		}
+		c.ports.Close()
+		c.ports = nil
 		c.err = fmt.Errorf("count traffic by BPF: %w", c.err)
 		return c.err
 	}
@@ -167,7 +170,7 @@ func (c *traffic) load(ended, halves *ebpf.Map) (p *ebpf.Program, err error) {
 	}
 	for _, ports := range []*ebpf.Map{c.ports, nil} {
 		if p, err = ebpf.NewProgram(&ebpf.ProgramSpec{Name: "isonomia_ends", Type: ebpf.SockOps, AttachType: ebpf.AttachCGroupSockOps, License: "GPL",
-			Instructions: countEnded(ended, halves, ports)}); err == nil {
+			Instructions: countEnded(ended, halves, ports)}); !feature.IsLack(err) {
 			break
 		}
 	}
@@ -179,7 +182,14 @@ func (c *traffic) watch(port uint16) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.own[port] = c.own[port].plus(Traffic{})
-	if c.open() == nil {
+	ports := []uint16{port}
+	if c.err != nil { // an earlier attempt has failed, so no port is counted yet
+		ports = slices.Collect(maps.Keys(c.own))
+	}
+	if c.open() != nil {
+		return
+	}
+	for _, port := range ports {
 		_ = c.ended.Update(uint32(port), Traffic{}, ebpf.UpdateNoExist) // or it is counted already
 	}
 }

@@ -1,7 +1,7 @@
 package address
 
 import (
-	"sync"
+	"sync/atomic"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
@@ -22,7 +22,15 @@ func namespaceCookie() uint64 {
 	return cookie
 }
 
-var machineNamespace = sync.OnceValue(namespaceCookie)
+var machineCookie atomic.Uint64
+
+// machineNamespace returns the cookie of the machine's network namespace. It does not remember a failure.
+func machineNamespace() uint64 {
+	if machineCookie.Load() == 0 {
+		machineCookie.Store(namespaceCookie())
+	}
+	return machineCookie.Load()
+}
 
 // translatePort replaces the local port in R7 by the one under which the connection counts, given the context in R6. In a container, it leaves out
 // undeclared ports, and the connections from the container itself, such as health checks.

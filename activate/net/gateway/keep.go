@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 )
@@ -81,7 +82,7 @@ func (s *Set) Keep(inherit func(fd int) (int, error)) (k Kept, err error) {
 func (s *Set) Adopt(k Kept, hostGateway map[string]bool) (failed error) {
 	failed = s.SetNames(k.Names)
 	if k.Switch > 0 {
-		failed = s.adoptSwitch(k)
+		failed = feature.Retry(func() error { return s.adoptSwitch(k) })
 	}
 	for _, pair := range k.Pairs {
 		failed = cmp.Or(failed, s.pool.Adopt(context.Background(), pair))
@@ -113,7 +114,7 @@ func (s *Set) TakeOverSwitch() error {
 	if s.peers.hub == nil {
 		return nil
 	}
-	return s.peers.hub.takeOver()
+	return feature.Retry(s.peers.hub.takeOver)
 }
 
 func (k gatewayHandover) restore(g *Gateway) error {

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
 	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -74,7 +75,7 @@ func newNamespace() (ns *os.File, err error) {
 		if err = unix.Unshare(unix.CLONE_NEWNET); err == nil {
 			ns, err = os.Open(threadNamespacePath)
 		}
-		return err
+		return feature.NamespaceError(err)
 	})
 	return ns, err
 }
@@ -103,8 +104,8 @@ func addVethPair(name string, index int, peer *os.File, peerName string) error {
 // connectNamespaces gives the container and its gateway their interfaces. A container with addresses of its own is connected through the switch.
 func (g *Gateway) connectNamespaces() (err error) {
 	if g.Addresses.Cluster.IsValid() {
-		if g.port, err = g.set.connectToSwitch(g.inner, g.outer); err == nil {
-			return nil
+		if g.port, err = g.set.connectToSwitch(g.inner, g.outer); !feature.IsLack(err) {
+			return err
 		}
 		g.port = 0
 		g.set.logLater(g.Start, fmt.Sprintf("connections to other containers are slow, because the kernel cannot pass them on directly: %v", err))

@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/net/handoff"
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/activate/net/sockhook"
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 	"github.com/isonomia-mesh/isonomia/internal/net/localsock"
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 )
@@ -86,13 +87,13 @@ func (s *Set) addGateway(o Owner, fill func(*Gateway) error) (*Gateway, error) {
 		g.close()
 		return nil, fmt.Errorf("set up the container's network: %w", err)
 	}
-	if err := g.listenForPings(); err == nil {
+	if err := feature.Retry(g.listenForPings); err == nil {
 		go g.loopUntilClosed(g.handleNextPing)
 	} else { // This is not fatal, because TCP and UDP still work.
 		s.logLater(o.Start, fmt.Sprintf("the container cannot ping: %v", err))
 	}
 	if g.IPv6 {
-		if err := g.listenForIPv6SYNs(); err == nil {
+		if err := feature.Retry(g.listenForIPv6SYNs); err == nil {
 			go g.loopUntilClosed(g.handleNextIPv6SYN)
 		} else {
 			s.logLater(o.Start, fmt.Sprintf("the container has no IPv6: %v", err))

@@ -15,29 +15,32 @@ import (
 // Memory is this agent's directory on an in-memory file system. Its content is lost when the machine is switched off.
 type Memory struct {
 	Data string // the data directory
-	once sync.Once
-	dir  string
-	err  error
+
+	mu  sync.Mutex // guards dir
+	dir string
 }
 
-// Find returns the directory's path. The first call creates the directory.
+// Find returns the directory's path. The first successful call creates the directory.
 func (m *Memory) Find() (string, error) {
-	m.once.Do(func() {
-		sum := sha256.Sum256([]byte(m.Data))
-		name := "isonomia-" + hex.EncodeToString(sum[:6])
-		for _, above := range []string{os.Getenv("XDG_RUNTIME_DIR"), "/run", "/dev/shm"} {
-			if above == "" || !InMemory(above) {
-				continue
-			}
-			dir := filepath.Join(above, name)
-			if m.err = ownedDir(dir); m.err == nil {
-				m.dir = dir
-				return
-			}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.dir != "" {
+		return m.dir, nil
+	}
+	var err error
+	sum := sha256.Sum256([]byte(m.Data))
+	name := "isonomia-" + hex.EncodeToString(sum[:6])
+	for _, above := range []string{os.Getenv("XDG_RUNTIME_DIR"), "/run", "/dev/shm"} {
+		if above == "" || !InMemory(above) {
+			continue
 		}
-		m.err = errors.Join(errors.New("there is no in-memory file system for the service's secrets: mount a tmpfs on /run or /dev/shm, and restart the agent"), m.err)
-	})
-	return m.dir, m.err
+		dir := filepath.Join(above, name)
+		if err = ownedDir(dir); err == nil {
+			m.dir = dir
+			return dir, nil
+		}
+	}
+	return "", errors.Join(errors.New("there is no in-memory file system for the service's secrets: mount a tmpfs on /run or /dev/shm"), err)
 }
 
 // Leave removes the directory if nothing is in it.

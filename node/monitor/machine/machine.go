@@ -44,10 +44,10 @@ func TryKernel(agent int) *doctor.Machine {
 		}
 	})
 	m.Features[doctor.CodeCgroups] = err
-	held := confine.Held()
+	held, undecided := confine.Held()
 	m.UnlimitedResources = []string{}
 	for _, limit := range cgroup.Limits {
-		if !slices.Contains(held, limit.Name) {
+		if undecided == nil && !slices.Contains(held, limit.Name) {
 			m.UnlimitedResources = append(m.UnlimitedResources, limit.Name)
 		}
 	}
