@@ -19,14 +19,21 @@ func TestDriverOnDRBD(t *testing.T) {
 	soak.Only(t)
 	t.Setenv(RaceEnv, "")
 	c := New(t, 1, WithGuests(1, 1024))
-	compile := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-o", filepath.Join(c.bin, "drbd.test"), "../activate/mirror/drbd")
+	r := runPackageTestsOn(t, c.Node(0), "../activate/mirror/drbd", "-drbd")
+	says(t, r, 0, "--- PASS: TestContract", "--- PASS: TestOnlyRootReachesThePort")
+	t.Log(r.Stdout)
+}
+
+// runPackageTestsOn compiles the tests of a package here, and runs them on a guest.
+func runPackageTestsOn(t *testing.T, guest *Node, dir string, flags ...string) Result {
+	t.Helper()
+	name := filepath.Base(dir) + ".test"
+	compile := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-o", filepath.Join(guest.c.bin, name), dir)
 	compile.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := compile.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	r := c.Node(0).Exec(t.Context(), "/usr/bin/env", "TMPDIR=/var/tmp", binDir+"/drbd.test", "-drbd", "-test.v")
-	says(t, r, 0, "--- PASS: TestContract", "--- PASS: TestOnlyRootReachesThePort")
-	t.Log(r.Stdout)
+	return guest.Exec(t.Context(), "/usr/bin/env", append([]string{"TMPDIR=/var/tmp", binDir + "/" + name, "-test.v"}, flags...)...)
 }
 
 // TestMirrorSetUp_Long: a mirror is refused until two nodes have DRBD, and a node that is removed keeps nothing of it in its kernel.

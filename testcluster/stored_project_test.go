@@ -3,6 +3,7 @@
 package testcluster
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -51,6 +52,9 @@ func storedProjectOfARelease(t *testing.T, r release.Release, upgrade func(*test
 		p.prints("blog", values+" /own /notes; busybox stat -c %u /own; test ! -e /bin/touch", "second-word CET post layer first more 33")
 	}
 
+	mixed := newComposeProject(t, c.Node(0), "mixed")
+	deployed(t, mixed.up(composeService("old", "nodes: n1", "")))
+
 	upgrade(t, c)
 	isAsTheReleaseLeftIt()
 	says(t, cli(t, p.node, "config", "show", "--system", p.system, "compose.yaml"), ExitDone, "# a comment of the owner")
@@ -59,6 +63,7 @@ func storedProjectOfARelease(t *testing.T, r release.Release, upgrade func(*test
 	isAsTheReleaseLeftIt()
 	Await(t, "the end of the upgrade", smokeTimeout, func() error { return p.cli("up").Failure() })
 	isAsTheReleaseLeftIt()
+	oldContainerTalksToNewOnes(t, mixed)
 	succeeded(t, os.Remove(filepath.Join(p.dir, ".env")))
 	deployed(t, p.up(services))
 	isAsTheReleaseLeftIt()
@@ -75,4 +80,16 @@ func storedProjectOfARelease(t *testing.T, r release.Release, upgrade func(*test
 	deployed(t, p.cli("down"))
 	deployed(t, p.cli("up"))
 	p.prints("blog", values+"; test ! -e /own", "first-word UTC post")
+}
+
+// oldContainerTalksToNewOnes adds containers with addresses of their own to a project whose service old has none.
+func oldContainerTalksToNewOnes(t *testing.T, p volumeProject) {
+	Await(t, "the old container", smokeTimeout, func() error { return p.cli("exec", "old", "--", "touch", "/data/running").Failure() })
+	deployed(t, p.up(composeService("old", "nodes: n1", "")+composeService("near", "nodes: n1", "")+composeService("far", "nodes: n2", "")))
+	p.prints("old", "ls /data; hostname -i", "running 172.29.254.250") // a restart would have emptied the tmpfs
+	for _, way := range [][2]string{{"old", "near"}, {"near", "old"}, {"old", "far"}, {"far", "old"}} {
+		Await(t, fmt.Sprint(way), smokeTimeout, func() error {
+			return p.cli("exec", way[0], "--", "sh", "-c", "busybox wget -Y off -qO- http://"+way[1]+"/hostname | grep -x "+way[1]).Failure()
+		})
+	}
 }
