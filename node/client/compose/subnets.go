@@ -17,9 +17,16 @@ func (t *translator) writeSubnets(s *service) {
 	at := s.at.withKeys("networks")
 	for _, key := range state.SortedKeys(s.Networks) {
 		n, fixed := t.project.spec.Networks[key], cmp.Or(s.Networks[key], &types.ServiceNetworkConfig{}).Ipv4Address
-		if why := whyNoSubnet(s, n); why != "" {
+		const useName = "Wherever this address is used, write the service's name instead."
+		switch {
+		case s.isReplicatedPostgres():
 			if fixed != "" {
-				t.addWarning(at.withKeys(key, "ipv4_address"), "Wherever this address is used, write the service's name instead.", "ipv4_address has no effect, because %s", why)
+				t.addError(at.withKeys(key, "ipv4_address"), useName+" Then remove ipv4_address.", "%s cannot have a fixed address, because a database with replicas runs in the network of its node", s.Name)
+			}
+			continue
+		case !slices.Contains([]string{"", "bridge", "overlay"}, n.Driver): // the subnet of a macvlan network is that of real machines, which must stay reachable
+			if fixed != "" {
+				t.addWarning(at.withKeys(key, "ipv4_address"), useName, "ipv4_address has no effect, because the network has the driver %s", n.Driver)
 			}
 			continue
 		}
@@ -34,17 +41,6 @@ func (t *translator) writeSubnets(s *service) {
 		}
 	}
 	t.writeAttributeIfNonZero(at, "subnets", entries)
-}
-
-// whyNoSubnet says why a service gets no address from a network's subnet, or returns "".
-func whyNoSubnet(s *service, n types.NetworkConfig) string {
-	switch {
-	case s.isReplicatedPostgres():
-		return "a database with replicas runs in the network of its node"
-	case !slices.Contains([]string{"", "bridge", "overlay"}, n.Driver): // the subnet of a macvlan network is that of real machines, which must stay reachable
-		return "the network has the driver " + n.Driver
-	}
-	return ""
 }
 
 // ipv4Pool returns the network's subnet that contains a fixed address, or else its first one for IPv4. It is empty if there is none.
