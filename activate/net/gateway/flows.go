@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
 
@@ -30,6 +31,7 @@ var datagramBufferPool = sync.Pool{New: func() any { return new([maxDatagramByte
 type udpFlow struct {
 	containerConn, destinationConn net.Conn
 	isDNS                          bool
+	patience                       time.Duration // the idle timeout until the first reply
 	idle                           *time.Timer
 	sent, received                 atomic.Int64
 }
@@ -97,7 +99,10 @@ func (g *Gateway) getOrOpenUDPFlow(e endpointPair) *udpFlow {
 }
 
 func (g *Gateway) openUDPFlow(e endpointPair) (_ *udpFlow, err error) {
-	f := &udpFlow{isDNS: e.to.Port() == dnsPort}
+	f := &udpFlow{isDNS: e.to.Port() == dnsPort, patience: unansweredFlowTimeout}
+	if _, isContainer := g.set.peers.directory.Load().At(g.Endpoint(), e.to.Addr()); isContainer { // on the same node, it could reply at any time
+		f.patience = flowIdleTimeout
+	}
 	if f.destinationConn, err = g.dialDestination(true, e.to); err != nil {
 		return nil, err
 	}
@@ -105,7 +110,7 @@ func (g *Gateway) openUDPFlow(e endpointPair) (_ *udpFlow, err error) {
 		return nil, errors.Join(err, f.destinationConn.Close())
 	}
 	ctx, end := context.WithCancel(g.ctx)
-	f.idle = time.AfterFunc(unansweredFlowTimeout, end)
+	f.idle = time.AfterFunc(f.patience, end)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.flows[e] = f
@@ -133,7 +138,7 @@ func (f *udpFlow) forwardDatagram(to net.Conn, count *atomic.Int64, data []byte)
 	count.Add(1)
 	switch received := f.received.Load(); {
 	case received == 0:
-		f.idle.Reset(unansweredFlowTimeout)
+		f.idle.Reset(f.patience)
 	case f.isDNS && received >= f.sent.Load():
 		f.idle.Reset(answeredDNSFlowTimeout)
 	default:
@@ -142,4 +147,12 @@ func (f *udpFlow) forwardDatagram(to net.Conn, count *atomic.Int64, data []byte)
 	if _, err := to.Write(data); err != nil { // after a failed write, end this UDP flow, because a new flow may find another route
 		f.idle.Reset(0)
 	}
+}
+
+// refuseDatagrams makes the UDP sockets that Dial has handed out fail. They keep the gateway's namespace alive, and would otherwise send into it for
+// as long as their clients do, although the container's successor has another gateway.
+func (g *Gateway) refuseDatagrams() {
+	rule := netlink.NewRule()
+	rule.IPProto, rule.Type = unix.IPPROTO_UDP, unix.FR_ACT_UNREACHABLE
+	_ = inNamespace(g.outer, func() error { return netlink.RuleAdd(rule) }) // it fails for a gateway that was never set up
 }

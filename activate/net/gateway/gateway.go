@@ -191,6 +191,7 @@ func (g *Gateway) loopUntilClosed(step func() error) {
 func (g *Gateway) close() {
 	g.end()
 	g.set.removeRoutes(g)
+	g.refuseDatagrams()
 	g.socketLookupLink.Close()
 	g.tcp.Close()
 	if g.udp != nil {

@@ -108,6 +108,18 @@ func TestDatagramsAreAnswered(t *testing.T) {
 	}
 }
 
+func TestDatagramsToAnEndedContainerFail(t *testing.T) {
+	t.Parallel()
+	g := open(t)
+	c, err := g.Dial(t.Context(), true, netip.Addr{}, 53)
+	check(t, err)
+	defer c.Close()
+	g.close()
+	if _, err := c.Write([]byte("query")); !errors.Is(err, syscall.ENETUNREACH) {
+		t.Errorf("the proxy would keep this flow: %v", err)
+	}
+}
+
 func TestContainerSeesItsClient(t *testing.T) {
 	t.Parallel()
 	g := open(t)

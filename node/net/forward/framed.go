@@ -26,7 +26,12 @@ func addLengthPrefix(datagram []byte) []byte {
 
 func newDatagramStream(c *net.UDPConn) *datagramStream {
 	r := newLazyBufferReader(c)
-	return &datagramStream{Conn: c, send: func(b []byte) { _, _ = c.Write(b) }, close: func() { _ = c.Close() }, receive: func() ([]byte, error) {
+	send := func(b []byte) {
+		if _, err := c.Write(b); errors.Is(err, syscall.ENETUNREACH) { // the container has ended, and only a new flow finds its successor
+			_ = c.Close()
+		}
+	}
+	return &datagramStream{Conn: c, send: send, close: func() { _ = c.Close() }, receive: func() ([]byte, error) {
 		defer r.release()
 		for {
 			switch datagram, err := r.next(); {
