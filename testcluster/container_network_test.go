@@ -137,6 +137,9 @@ func TestContainersHaveTheirOwnAddresses_Long(t *testing.T) {
 	}
 	for _, index := range []string{"1", "2"} {
 		own := in("--index", index, "many", "busybox", "hostname", "-i")
-		expect(own, own)
+		says(t, p.cli("exec", "app", "busybox", "nslookup", "-type=a", "many."), 0, "Address: "+own)
+		for _, name := range []string{own, "shop-many-" + index, in("--index", index, "many", "hostname")} {
+			expect(name, own)
+		}
 	}
 }

@@ -45,7 +45,7 @@ func hostnameOf(in activate.Instance) string {
 	if in.Spec.Launch.Container.HostNetwork { // on the host network, the default host name is the node's name, as under Docker
 		return cmp.Or(in.Spec.Launch.Container.Hostname, in.Node, in.Service)
 	}
-	return cmp.Or(in.Spec.Launch.Container.Hostname, in.Service)
+	return cmp.Or(in.Spec.Launch.Container.Hostname, in.Spec.Addresses.Hostname, in.Service)
 }
 
 func containerUser(in activate.Instance, c image.Config) (user keeper.User, home string, err error) {

@@ -26,6 +26,8 @@ func addressRanges() (containers, gateways netip.Prefix) {
 type ContainerAddresses struct {
 	Cluster netip.Addr      `json:"cluster,omitzero"`  // unique in the cluster
 	Subnets []SubnetAddress `json:"subnets,omitempty"` // one for each of its networks that has a subnet, sorted by Network
+	// Hostname is the default host name of one of several replicas. Other containers have their service's name. It is derived, not stored.
+	Hostname string `json:"hostname,omitempty"`
 }
 
 // SubnetAddress is a container's address in a network with a subnet. Other networks may use the same addresses.
@@ -78,10 +80,25 @@ func (text StoredAddresses) Parse() (a ContainerAddresses) {
 
 // ContainerAddresses returns the addresses of an instance or a one-off container.
 func (s *State) ContainerAddresses(r InstanceSpec) ContainerAddresses {
-	if known := s.Instances.Ref(r.Key); known != nil {
-		return known.Addresses.Parse()
+	known := s.Instances.Ref(r.Key)
+	if known == nil {
+		return s.OneOffs.At(r.Key).Addresses.Parse()
 	}
-	return s.OneOffs.At(r.Key).Addresses.Parse()
+	a := known.Addresses.Parse()
+	if a.Cluster.IsValid() && !r.Managed && s.hasOtherReplicas(r) { // a program may find its own data by its host name
+		b := a.Cluster.As4()
+		a.Hostname = fmt.Sprintf("%.58s-%02x%02x", r.Service, b[2], b[3])
+	}
+	return a
+}
+
+func (s *State) hasOtherReplicas(r InstanceSpec) bool {
+	for o := range s.refsUnder(r.System + "/" + r.Service + "/") {
+		if !o.Obsolete && o.Slot() != r.Slot() && !s.Instances.Ref(r.Key).Obsolete {
+			return true
+		}
+	}
+	return r.PerNode
 }
 
 // Subnet is what a model says about a container's address in one network. All but Network are optional.

@@ -16,11 +16,7 @@ func (f *Files) ForContainer(system, own string, self routing.Endpoint) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.reloadSourceFiles()
-	names := slices.Clone(f.names)
-	for i, n := range names {
-		names[i].Address = n.AddressFor(self)
-	}
-	return mergeContainerHosts(own, Compose(f.machine.text, names, system, ServicesFirst))
+	return mergeContainerHosts(own, Compose(f.machine.text, f.directory.NamesFor(f.names, system, self), system, ServicesFirst))
 }
 
 func mergeContainerHosts(own, others string) string {

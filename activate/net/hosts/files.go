@@ -64,6 +64,7 @@ type Files struct {
 	mu                       sync.Mutex // guards the fields below
 	machine, nsswitch, table cachedSourceFile
 	names                    []routing.Name
+	directory                routing.Directory // of names
 	version                  sourceChangeCounters
 	systems                  map[string]generatedFilesOfSystem
 }
@@ -123,7 +124,7 @@ func (f *Files) reloadSourceFiles() {
 	}
 	var names []routing.Name
 	if f.table.reload() && json.Unmarshal([]byte(f.table.text), &names) == nil {
-		f.names, f.table.text = names, ""
+		f.names, f.directory, f.table.text = names, routing.NewDirectory(names), ""
 		f.version.all++
 	}
 }

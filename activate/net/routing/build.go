@@ -116,7 +116,8 @@ func (b *routingTableBuilder) addService(v serviceInstances) {
 		}
 	}
 	slices.Sort(short[1:])
-	whole := Name{Address: v.virtualAddress(), System: v.system, Service: v.name, Full: state.FullName(v.system, v.name), Short: slices.Compact(short)}
+	whole := Name{Address: v.virtualAddress(), System: v.system, Service: v.name, Full: state.FullName(v.system, v.name), Short: slices.Compact(short),
+		Networks: b.networks[v.system][v.name]}
 	b.addServiceName(whole, v.instances)
 	b.addEndpoints(len(b.table.Names)-1, v.instances)
 	for _, here := range groupByNode(v.instances) {

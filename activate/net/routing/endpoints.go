@@ -1,8 +1,11 @@
 package routing
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -14,6 +17,7 @@ type Endpoint struct {
 	Instances []string                 `json:"instances,omitempty"` // the keys of its instances on this node
 	// OneOff marks a container of the command run, which gets none of its service's connections.
 	OneOff bool `json:"one_off,omitempty"`
+	Runs   bool `json:"runs,omitempty"` // it has started, on a node that is up
 }
 
 // AddressPair has the addresses of two containers in a network that they share.
@@ -32,7 +36,7 @@ func OwnAddresses(a state.ContainerAddresses) (all []netip.Addr) {
 
 // PathsTo returns the ways in which e reaches another container, best first. Names resolve by the first, and servers see its From.
 func (e Endpoint) PathsTo(other Endpoint) (paths []AddressPair) {
-	if !e.Addresses.Cluster.IsValid() || !other.Addresses.Cluster.IsValid() || !e.sharesNetwork(other) {
+	if !e.Addresses.Cluster.IsValid() || !other.Addresses.Cluster.IsValid() || !e.isInOneOf(other.Networks) {
 		return nil
 	}
 	for _, own := range e.Addresses.Subnets {
@@ -45,8 +49,8 @@ func (e Endpoint) PathsTo(other Endpoint) (paths []AddressPair) {
 	return append(paths, AddressPair{e.Addresses.Cluster, other.Addresses.Cluster})
 }
 
-func (e Endpoint) sharesNetwork(other Endpoint) bool {
-	return slices.ContainsFunc(e.Networks, func(network string) bool { return slices.Contains(other.Networks, network) })
+func (e Endpoint) isInOneOf(networks []string) bool {
+	return slices.ContainsFunc(e.Networks, func(network string) bool { return slices.Contains(networks, network) })
 }
 
 // AddressFor returns what the name resolves to for a container: the address of the service's only container if the two share a network, and otherwise
@@ -60,74 +64,8 @@ func (n Name) AddressFor(caller Endpoint) netip.Addr {
 	return n.Address
 }
 
-// Directory finds containers in a table's names. The zero Directory is empty.
-type Directory struct {
-	byAddress   map[networkAddress]Name
-	byInstance  map[string]Name
-	toContainer map[netip.Addr]bool
-}
-
-// networkAddress is an address in a network with a subnet of its own, or in state.ContainerRange if network is empty.
-type networkAddress struct {
-	network string
-	address netip.Addr
-}
-
-// NewDirectory indexes the containers among names.
-func NewDirectory(names []Name) Directory {
-	d := Directory{map[networkAddress]Name{}, map[string]Name{}, map[netip.Addr]bool{}}
-	services := map[[2]string]bool{}
-	for _, n := range names {
-		if n.Container == nil {
-			continue
-		}
-		if !n.Container.OneOff {
-			services[[2]string{n.System, n.Service}] = true
-		}
-		if cluster := n.Container.Addresses.Cluster; cluster.IsValid() {
-			d.byAddress[networkAddress{address: cluster}] = n
-		}
-		for _, subnet := range n.Container.Addresses.Subnets {
-			d.byAddress[networkAddress{subnet.Network, subnet.Prefix.Addr()}] = n
-		}
-		for _, key := range n.Container.Instances {
-			d.byInstance[key] = n
-		}
-	}
-	for _, n := range names {
-		d.toContainer[n.Address] = services[[2]string{n.System, n.Service}]
-	}
-	return d
-}
-
-// ByAddress returns the container that has an address of state.ContainerRange.
-func (d Directory) ByAddress(cluster netip.Addr) (Name, bool) {
-	n, ok := d.byAddress[networkAddress{address: cluster}]
-	return n, ok
-}
-
-// ByInstance returns the container of an instance on this node.
-func (d Directory) ByInstance(key string) (Name, bool) {
-	n, ok := d.byInstance[key]
-	return n, ok
-}
-
-// At returns the container that a caller means by an address, and whether the two share a network. The caller's own subnets come first.
-func (d Directory) At(caller Endpoint, address netip.Addr) (n Name, isShared bool) {
-	for _, network := range caller.Networks {
-		if n, ok := d.byAddress[networkAddress{network, address}]; ok {
-			return n, true
-		}
-	}
-	n, ok := d.ByAddress(address)
-	return n, ok && caller.sharesNetwork(*n.Container)
-}
-
-// LeadsToContainers reports whether only containers answer at a virtual address.
-func (d Directory) LeadsToContainers(virtual netip.Addr) bool { return d.toContainer[virtual] }
-
 // addEndpoints lists the containers of the service that has the name at the given index. An only container becomes part of that name. Each of several
-// gets a virtual address without host names, whose route leads to that container alone.
+// gets a name of its own, whose route leads to that container alone.
 func (b *routingTableBuilder) addEndpoints(index int, instances []*state.Instance) {
 	if slices.ContainsFunc(instances, func(r *state.Instance) bool { return !hasOwnNetwork(r) && (!r.Obsolete || r.Phase.Alive()) }) {
 		return // only the virtual address leads to instances in the node's network
@@ -150,14 +88,44 @@ func (b *routingTableBuilder) addEndpoints(index int, instances []*state.Instanc
 		b.table.Names[index].Container = b.endpointOf(replicas[order[0]])
 		return
 	}
-	for _, cluster := range order {
-		name := Name{Address: b.allocateVirtualAddress(cluster.String()), System: service.System, Service: service.Service, Container: b.endpointOf(replicas[cluster])}
+	slices.SortStableFunc(order, func(x, y netip.Addr) int { return b.compareReplicas(replicas[x], replicas[y]) })
+	first := slices.IndexFunc(service.Short, service.isNameOfFirstContainer)
+	if first >= 0 && len(order) > 0 && allHaveOne {
+		b.table.Names[index].Short = slices.Delete(slices.Clone(service.Short), first, first+1)
+	}
+	for i, cluster := range order {
+		name := Name{Address: b.allocateVirtualAddress(cluster.String()), System: service.System, Service: service.Service, Networks: service.Networks,
+			Container: b.endpointOf(replicas[cluster])}
+		if first >= 0 && allHaveOne {
+			name.Short = append(name.Short, strings.TrimSuffix(service.Short[first], "1")+strconv.Itoa(i+1))
+		}
+		if own := name.Container.Addresses.Hostname; own != "" {
+			name.Full, name.Short = state.FullName(service.System, own), append(name.Short, own)
+		}
 		b.table.Names = append(b.table.Names, name)
 		b.addUndeclaredPortRoute(name, cluster, replicas[cluster])
 		if b.hasContainers {
 			b.addPingPresence(name, replicas[cluster], b.table.Routes[len(b.table.Routes)-1:])
 		}
 	}
+}
+
+// compareReplicas orders the instances of two replicas as ps numbers them: by node and index, and those that an update removes last.
+func (b *routingTableBuilder) compareReplicas(x, y []*state.Instance) int {
+	current := func(all []*state.Instance) (r *state.Instance, removed int) {
+		if i := slices.IndexFunc(all, func(r *state.Instance) bool { return !r.Obsolete }); i >= 0 {
+			return all[i], 0
+		}
+		return all[0], 1
+	}
+	r, isRemoved := current(x)
+	other, isOtherRemoved := current(y)
+	return cmp.Or(isRemoved-isOtherRemoved, cmp.Compare(b.s.NodeName(r.Node), b.s.NodeName(other.Node)), r.Index-other.Index)
+}
+
+// isNameOfFirstContainer recognises the alias PROJECT-SERVICE-1, which a Compose service has. The alias has the file's spelling of the service.
+func (n Name) isNameOfFirstContainer(alias string) bool {
+	return strings.HasSuffix(strings.NewReplacer("_", "-", ".", "-").Replace(strings.ToLower(alias)), "-"+n.Service+"-1")
 }
 
 // addOneOffEndpoints lists the one-off containers. No route leads to them.
@@ -184,6 +152,7 @@ func (b *routingTableBuilder) endpointOf(instances []*state.Instance) *Endpoint 
 		if r.Obsolete && !r.Phase.Alive() {
 			continue
 		}
+		e.Runs = e.Runs || (r.Phase == state.Starting || r.Phase == state.Active) && r.Exit == nil && !slices.Contains(b.down, r.Node)
 		for _, network := range r.ClusterNetworks() {
 			e.Networks = addToSortedSet(e.Networks, network)
 		}

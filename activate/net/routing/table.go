@@ -166,7 +166,9 @@ type Name struct {
 	Short   []string   `json:"short"`          // the short host names, which resolve only for the services of System
 	// Abroad lists, for each other system that shares a network, the host names from Short that also resolve in that system.
 	Abroad map[string][]string `json:"abroad,omitempty"`
-	// Container is set if Address leads to a single container. The name of one of several replicas, or of a one-off container, has no host names.
+	// Networks are those that the service's containers have joined. See state.InstanceSpec.ClusterNetworks.
+	Networks []string `json:"networks,omitempty"`
+	// Container is set if Address leads to a single container. The name of a one-off container has no host names.
 	Container *Endpoint `json:"container,omitempty"`
 }
 

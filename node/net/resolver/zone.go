@@ -2,7 +2,7 @@ package resolver
 
 import (
 	"cmp"
-	"maps"
+	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"strings"
@@ -13,30 +13,24 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// ttlSeconds is the TTL of the DNS records. It is short because an alias may move to another service.
-const ttlSeconds = 30
+const (
+	// ttlSeconds is the TTL of the DNS records. It is short because an alias may move to another service.
+	ttlSeconds = 30
+	// replicasTTLSeconds is that of a list of replicas, which changes when a node fails.
+	replicasTTLSeconds = 2
+)
 
-// zone holds the service names of all systems, in canonical DNS form (lower case, with a final dot).
+var localhost = routing.Name{Address: netip.AddrFrom4([4]byte{127, 0, 0, 1})}
+
+// zone holds the service names of all systems.
 type zone struct {
-	hosts      map[scopedName]*routing.Name
-	pointers   map[string]string
-	containers routing.Directory
+	routing.Directory
+	pointers map[string]string // in canonical DNS form: lower case, with a final dot
 }
 
-// scopedName is a DNS name that is visible in one system, or in all systems if system is empty.
-type scopedName struct{ system, name string }
-
 func newZone(names []routing.Name) *zone {
-	z := &zone{hosts: map[scopedName]*routing.Name{{"", "localhost."}: {Address: netip.AddrFrom4([4]byte{127, 0, 0, 1})}}, pointers: map[string]string{},
-		containers: routing.NewDirectory(names)}
+	z := &zone{routing.NewDirectory(slices.Clone(names)), map[string]string{}}
 	for _, n := range names {
-		for _, system := range slices.AppendSeq([]string{"", n.System}, maps.Keys(n.Abroad)) {
-			for _, name := range n.In(system) {
-				if key := (scopedName{system, name + "."}); z.hosts[key] == nil {
-					z.hosts[key] = &n
-				}
-			}
-		}
 		if reverse, err := dns.ReverseAddr(n.Address.String()); err == nil && n.Full != "" {
 			z.pointers[reverse] = dns.CanonicalName(n.Full)
 		}
@@ -49,24 +43,32 @@ func newZone(names []routing.Name) *zone {
 func (z *zone) lookUp(from client, q dns.Question) (records []dns.RR, known bool) {
 	name := strings.ToLower(q.Name)
 	var caller routing.Endpoint
-	if own, ok := z.containers.ByAddress(from.container); ok {
+	if own, ok := z.ByAddress(from.container); ok {
 		caller = *own.Container
 	}
-	host, pointer := cmp.Or(z.hosts[scopedName{from.system, name}], z.hosts[scopedName{"", name}]), cmp.Or(z.pointers[name], z.containerAt(caller, name))
+	host, pointer := z.Resolve(strings.TrimSuffix(name, "."), from.system, caller), cmp.Or(z.pointers[name], z.containerAt(caller, name))
+	if name == "localhost." {
+		host = &localhost
+	}
 	header := dns.RR_Header{Name: q.Name, Class: dns.ClassINET, Ttl: ttlSeconds}
-	var record dns.RR
 	switch {
 	case host != nil:
 		header.Rrtype = dns.TypeA
-		record = &dns.A{Hdr: header, A: host.AddressFor(caller).AsSlice()}
+		addresses := z.AddressesFor(host, caller)
+		if addresses[0] != host.AddressFor(caller) {
+			header.Ttl = replicasTTLSeconds
+		}
+		for _, i := range rand.Perm(len(addresses)) { // most clients use the first
+			records = append(records, &dns.A{Hdr: header, A: addresses[i].AsSlice()})
+		}
 	case pointer != "":
 		header.Rrtype = dns.TypePTR
-		record = &dns.PTR{Hdr: header, Ptr: pointer}
+		records = append(records, &dns.PTR{Hdr: header, Ptr: pointer})
 	default:
 		return nil, false
 	}
-	if q.Qtype == header.Rrtype || q.Qtype == dns.TypeANY {
-		records = append(records, record)
+	if q.Qtype != header.Rrtype && q.Qtype != dns.TypeANY {
+		return nil, true
 	}
 	return records, true
 }
@@ -80,8 +82,8 @@ func (z *zone) containerAt(caller routing.Endpoint, name string) string {
 	}
 	address := reversed.As4()
 	slices.Reverse(address[:])
-	if n, isShared := z.containers.At(caller, netip.AddrFrom4(address)); isShared {
-		return dns.CanonicalName(state.FullName(n.System, n.Service))
+	if n, isShared := z.At(caller, netip.AddrFrom4(address)); isShared {
+		return dns.CanonicalName(cmp.Or(n.Full, state.FullName(n.System, n.Service)))
 	}
 	return ""
 }
