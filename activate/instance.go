@@ -168,6 +168,7 @@ type Spec struct {
 	Grace         time.Duration // from TERM to KILL; 0: types.Grace
 	StartDeadline time.Duration // the time that it has to become ready; 0: types.StartDeadline
 	Steady        time.Duration // without another sign of readiness, it is ready after running this long; at least 1 s
+	LeastAge      time.Duration // it is not ready before it has run this long, whatever the signs of readiness
 	// Watchdog is the longest time between two WATCHDOG=1 messages, once the program has sent one; 0: no limit.
 	Watchdog time.Duration
 	// StateAt is a path at which the program of an image also sees StateDir. It then gets no volumes.

@@ -36,6 +36,8 @@
 //  3. A program that opens its own ports is ready when they all accept connections.
 //  4. Any other program is ready when it has run for one second, or for the spec's Steady.
 //
+// No rule applies before the program has run for the spec's LeastAge.
+//
 // Rule 2 is for the main process. Another one can delay rules 3 and 4 while it lives, and its READY=1 needs an open port.
 //
 // Rule 3 or 4 may apply before a program's first message. Health.Notify prevents that: then only READY=1 counts.

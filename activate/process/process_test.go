@@ -106,6 +106,22 @@ func TestReadyByStayingAlive(t *testing.T) {
 	}
 }
 
+func TestHealthyProgramMustReachItsLeastAge(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	in := r.sh("a", "until [ -e ../probed ]; do sleep 0.01; done; sleep 0.2; exit 3")
+	r.write("package/probe", "#!/bin/sh\ntouch ../probed\n")
+	in.Spec.Health, in.Spec.LeastAge, in.Spec.StartDeadline = &activate.Health{Command: []string{"./probe"}}, time.Minute, time.Hour
+	if err := r.Start(t.Context(), in); !errors.As(err, new(*activate.ExitedError)) {
+		t.Fatalf("a program that crashes after its first check: %v", err)
+	}
+	in.Attempt, in.Spec.LeastAge, in.Spec.Command = 2, aliveFor+aliveFor/4, []string{"/bin/sh", "-c", "exec sleep 1000"}
+	r.mustStart(in)
+	if age := r.observed()[0].Age; age < in.Spec.LeastAge {
+		t.Errorf("ready after %v", age)
+	}
+}
+
 func TestStartIsIdempotentAndSurvivesTheAgent(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

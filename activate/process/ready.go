@@ -33,6 +33,7 @@ type readiness struct {
 	health  bool          // the probe decides alone
 	notify  bool          // READY=1 decides alone
 	alive   time.Duration // how long it must run if nothing else decides
+	least   time.Duration // how long it must run in any case
 
 	container, image bool
 	optional         bool // the probe can only shorten the time alive
@@ -44,6 +45,7 @@ type readiness struct {
 
 func newReadiness(in activate.Instance) (*readiness, error) {
 	r := &readiness{timeout: types.HealthTimeout, alive: max(aliveFor, min(in.Spec.Steady, in.Spec.ReadyWithin()/2))}
+	r.least = min(in.Spec.LeastAge, in.Spec.ReadyWithin()/2)
 	r.container, r.image = isContainer(in), in.Spec.Launch.Image
 	h := in.Spec.Health
 	switch {
@@ -85,6 +87,8 @@ func (r *readiness) follow(advice Advice) {
 // is reports whether the start is ready.
 func (r *readiness) is(st keeper.Status, age time.Duration) bool {
 	switch {
+	case age < r.least:
+		return false
 	case r.health:
 		return r.well
 	case st.Ready:

@@ -219,8 +219,7 @@ func (m *Module) await(ctx context.Context, in activate.Instance, ready *readine
 			ready.probeUntilWell(waiting, m.leastPause, probed)
 		})
 	}
-	alive := time.NewTimer(ready.alive - st.Age)
-	defer alive.Stop()
+	alive, oldEnough := time.After(ready.alive-st.Age), time.After(ready.least-st.Age)
 	var granted chan time.Duration // nil unless overtime is being asked for, which may take a while
 	for {
 		if st.State != keeper.Running && st.State != keeper.Armed { // Armed is older than the launch
@@ -242,7 +241,8 @@ func (m *Module) await(ctx context.Context, in activate.Instance, ready *readine
 		case <-again:
 		case err := <-probed:
 			ready.record(ctx, err)
-		case <-alive.C:
+		case <-alive:
+		case <-oldEnough:
 		case err := <-watched:
 			if waiting.Err() == nil {
 				return fmt.Errorf("watch pid %d: %w", st.PID, err)

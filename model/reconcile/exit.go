@@ -67,6 +67,23 @@ func Finishes(s *state.State, r state.Instance, p Process) bool {
 	return Completed(r.InstanceSpec, p) || isProven || MayFail(s, r)
 }
 
+// firstCheckAge is how long a container must have run before its health command shows that it has started. The command may pass without asking the
+// program, even in the moment before a crash. Docker waits for a whole interval.
+const firstCheckAge = time.Second
+
+// LeastAge returns how long a starting program must run before any sign of readiness counts. It is for the new instances of a deployment that
+// get no trial, since the deployment succeeds as soon as they are ready. check is the instance's health check, or nil.
+func LeastAge(s *state.State, r state.Instance, check *state.HealthSpec, f Failure) time.Duration {
+	switch {
+	case r.Phase != state.Starting || r.Trial || r.Update == nil || !Deployed(s, r):
+	case f.Of(r) && !f.Since.IsZero(): // it has crashed before, and one of many attempts is bound to look ready for a moment
+		return r.Update.Steady
+	case r.Spec.Launch.Container.Enabled && check != nil && len(check.Command) > 0:
+		return min(firstCheckAge, r.Update.Steady)
+	}
+	return 0
+}
+
 // finish records the end of an active instance's program. It reports whether the instance needs no other step now.
 func (t *turn) finish(r state.Instance) bool {
 	p := t.own.Processes[r.Key]

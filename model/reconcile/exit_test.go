@@ -36,6 +36,39 @@ func TestRestartPolicies(t *testing.T) {
 	}
 }
 
+func TestNewProgramMustOutliveItsFirstCheck(t *testing.T) {
+	c := modeltest.NewCluster(t, 1)
+	c.Upgrade()
+	c.Deploy(modeltest.Service("a", ""))
+	for c.Instance("a").Phase != state.Starting {
+		c.Advance(c.Instance("a"))
+	}
+	program, command := c.Instance("a"), &state.HealthSpec{Command: []string{"true"}}
+	container, onTrial := program, program
+	container.Spec.Launch.Container.Enabled, onTrial.Trial = true, true
+	crash := reconcile.Failure{Claim: program.Claim, First: program.First, Attempts: 1, Since: modeltest.Epoch}
+	for name, want := range map[string]struct {
+		r       state.Instance
+		check   *state.HealthSpec
+		failure reconcile.Failure
+		age     time.Duration
+	}{
+		"a first attempt":              {r: program, check: command},
+		"a container without a check":  {r: container},
+		"a container's health command": {r: container, check: command, age: time.Second},
+		"after a crash":                {r: program, failure: crash, age: plan.DefaultSteady},
+		"on trial":                     {r: onTrial, failure: crash},
+	} {
+		if age := reconcile.LeastAge(c.S, want.r, want.check, want.failure); age != want.age {
+			t.Errorf("%s: %v", name, age)
+		}
+	}
+	c.Settle()
+	if age := reconcile.LeastAge(c.S, container, command, crash); age != 0 {
+		t.Errorf("after the deployment: %v", age)
+	}
+}
+
 func TestStoppedJobWaitsForItsNextTime(t *testing.T) {
 	c := modeltest.NewCluster(t, 1)
 	c.Upgrade()

@@ -273,6 +273,7 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 	if r.Phase != state.Active && !r.Trial && r.Update != nil && reconcile.Deployed(s, r) && len(s.UsersOf(r.InstanceSpec)) == 0 {
 		in.Spec.Steady = r.Update.Steady
 	}
+	in.Spec.LeastAge = reconcile.LeastAge(s, r, i.healthCheckOf(&r.InstanceSpec), i.own.failure(r.Key))
 	if _, ok := m.Module.(activate.LoginSetter); ok {
 		in.Logins, _ = i.loginsTo(s, r.InstanceSpec) // on an error the existing logins stay unchanged
 	}
