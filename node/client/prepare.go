@@ -292,7 +292,7 @@ func (p *preparation) applyDeployOptions(ctx context.Context, m *Model) error {
 	if err := p.usePulledImages(ctx, m); err != nil || m.Compose == nil {
 		return err
 	}
-	for _, name := range m.Compose.Rescaled {
+	for _, name := range m.Compose.Enlarged {
 		if m.PulledImages[name] != "" || m.AlwaysPull || p.Build {
 			return usagef(compose.MixedVersionsHint, "%s cannot be scaled without new containers, because it would get a new image as well", name)
 		}

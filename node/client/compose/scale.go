@@ -2,10 +2,12 @@ package compose
 
 import (
 	"cmp"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -98,17 +100,42 @@ func isCountAttribute(e *element) bool {
 	return e.name == "instances" || e.name == "per_node" || e.name == "exclusive"
 }
 
-// withCountOf returns a deployed service's block with the number of containers of its new block, and reports whether that number is different.
-func withCountOf(deployed, next *element) (_ *element, differs bool) {
-	counts := func(service *element) *element {
-		return &element{body: slices.DeleteFunc(slices.Clone(service.body), func(e *element) bool { return !isCountAttribute(e) })}
-	}
-	if counts(deployed).equal(counts(next)) {
-		return deployed, false
-	}
+// countOf returns the attributes of a service's block that give its number of containers.
+func countOf(service *element) *element {
+	return &element{body: slices.DeleteFunc(slices.Clone(service.body), func(e *element) bool { return !isCountAttribute(e) })}
+}
+
+// addsContainers reports whether a service's new block may have a container that its deployed block lacks.
+func addsContainers(deployed, next *element) bool {
+	return slices.ContainsFunc([]string{"instances", "per_node"}, func(name string) bool {
+		none := &element{value: "1"}
+		before, err := strconv.Atoi(string(cmp.Or(deployed.child(name), none).value))
+		after, nextErr := strconv.Atoi(string(cmp.Or(next.child(name), none).value))
+		return err != nil || nextErr != nil || after > before
+	})
+}
+
+// withCountOf returns a deployed service's block with the number of containers of its new block.
+func withCountOf(deployed, next *element) *element {
 	scaled := *deployed
 	scaled.body = slices.DeleteFunc(slices.Clone(deployed.body), isCountAttribute)
 	at := min(slices.IndexFunc(append(slices.Clone(next.body), &element{name: "instances"}), isCountAttribute), len(scaled.body))
-	scaled.body = slices.Insert(scaled.body, at, counts(next).body...)
-	return &scaled, true
+	scaled.body = slices.Insert(scaled.body, at, countOf(next).body...)
+	return &scaled
+}
+
+// withoutCount returns a service's block without its number of containers, and without what follows from that: the place of its anonymous volumes.
+func (t *translator) withoutCount(block *element) *element {
+	var ofImage []string
+	if i := slices.IndexFunc(t.services, func(s *service) bool { return s.name == block.label }); i >= 0 {
+		ofImage = t.unmountedImageVolumes(t.services[i])
+	}
+	rest := withCommandInEntrypoint(block).without(func(e *element) bool {
+		return e.name == "from" && slices.ContainsFunc(e.texts(), volumes.IsAnonymousName)
+	})
+	rest.body = slices.DeleteFunc(rest.body, func(e *element) bool {
+		isOfImage := e.name == "volume" && slices.ContainsFunc(ofImage, func(at string) bool { return e.child("path").hasText(path.Clean(at)) })
+		return isCountAttribute(e) || e.name == "state" || isOfImage && e.child("from") == nil
+	})
+	return rest
 }

@@ -4,14 +4,17 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 )
 
 func TestScale(t *testing.T) {
 	t.Parallel()
 	const onTwoNodes = "    x-isonomia: {placement: {instances: 2}}\n"
+	withVolume := image.Config{Volumes: []string{"/data"}}
 	for name, c := range map[string]struct {
 		yaml, edit string
+		image      image.Config
 		count      int
 		noRecreate bool
 		want       []string
@@ -26,17 +29,23 @@ func TestScale(t *testing.T) {
 		"on every node":           {yaml: "    deploy: {mode: global}\n", count: 2, refusal: "runs once on every node"},
 		"as it is deployed":       {count: 2, noRecreate: true, want: []string{"per_node = 2"}},
 		"two versions":            {edit: "    user: other\n", count: 2, noRecreate: true, refusal: "its definition has changed"},
+		"fewer of an old version": {yaml: "    scale: 3\n", edit: "    user: other\n", count: 2, noRecreate: true, want: []string{"per_node = 2", "!other"}},
+		"anonymous volumes":       {yaml: "    volumes: [/cache]\n", image: withVolume, count: 2, noRecreate: true, want: []string{"per_node = 2", `from = "anonymous-web-cache"`, `from = "anonymous-web-data"`}},
+		"a new anonymous volume":  {edit: "    volumes: [/cache]\n", image: withVolume, count: 2, noRecreate: true, refusal: "its definition has changed"},
+		"a port of the image":     {image: image.Config{Ports: []string{"80/tcp"}}, count: 2, noRecreate: true, want: []string{"per_node = 2"}},
 		"the same number":         {edit: "    user: other\n", count: 1, noRecreate: true, want: []string{"!other"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			const db = "  db: {image: db}\n"
 			p := load(t, web+c.yaml+db, nil)
-			d := deploy(t, p.Translate(nil))
+			images := map[string]image.Config{"web": c.image}
+			d := deploy(t, p.Translate(images))
 			write(t, p, "compose.yaml", web+c.yaml+c.edit+db)
 			p = Load(t.Context(), Options{Dir: p.Dir, Deployed: d, Scale: map[string]int{"web": c.count}})
 			p.Selection = Selection{KeepsOthers: true, NoRecreate: c.noRecreate}
-			if m := p.Translate(nil); c.refusal == "" {
+			if m := p.Translate(images); c.refusal == "" {
+				has(t, p.Translate(nil))
 				has(t, m, c.want...)
 			} else if !m.Diagnostics.HasErrors() || !strings.Contains(m.Diagnostics.Error(), c.refusal) {
 				t.Errorf("not refused with %q: %v", c.refusal, m.Diagnostics)

@@ -262,16 +262,24 @@ func (s *blockSelector) blockToDeploy(next *modelBlock) *modelBlock {
 		return next
 	}
 	kept := *old
-	if tree, differs := withCountOf(old.tree, next.tree); differs {
-		kept.tree, s.Rescaled = tree, append(s.Rescaled, old.name)
+	switch {
+	case countOf(old.tree).equal(countOf(next.tree)):
+	case !addsContainers(old.tree, next.tree):
+		kept.tree = withCountOf(old.tree, next.tree)
+	default:
+		s.Enlarged = append(s.Enlarged, old.name)
+		if s.knowsImages && s.withoutCount(old.tree).equal(s.withoutCount(next.tree)) {
+			kept.tree, kept.needs = next.tree, next.needs
+		}
 	}
 	return &kept
 }
 
-// refuseMixedVersions refuses --no-recreate where Docker would run containers of a service's new definition beside its old ones.
+// refuseMixedVersions refuses --no-recreate where Docker would run containers of a service's new definition beside its old ones. A definition
+// includes what its image adds, so the first translation cannot tell.
 func (s *blockSelector) refuseMixedVersions() {
-	for _, name := range s.Rescaled {
-		if slices.Contains(s.unapplied, name) {
+	for _, name := range s.Enlarged {
+		if s.knowsImages && slices.Contains(s.unapplied, name) {
 			s.addError(nil, MixedVersionsHint, "%s cannot be scaled without new containers, because its definition has changed as well", name)
 		}
 	}

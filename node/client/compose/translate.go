@@ -35,8 +35,8 @@ type Model struct {
 	KeptBuilds []string
 	// Selected names the services that a partial deployment takes from the Compose files. It is empty if the whole project is deployed.
 	Selected []string
-	// Rescaled names the services that keep their deployed definition, but get another number of containers.
-	Rescaled []string
+	// Enlarged names the services that keep their deployed definition, but get more containers.
+	Enlarged []string
 	// Surroundings is the model to deploy before a one-off command, or nil if the command needs nothing.
 	Surroundings *Model
 	// Translation is what the cluster must remember for the project's next translation.
@@ -89,6 +89,7 @@ type translator struct {
 	volumeNames map[string]string // each volume's name in the model, by its display label
 
 	hostPathChoices map[string]string // the values of x-isonomia.host_paths, by path
+	knowsImages     bool              // this is the translation that follows the upload of the images
 }
 
 // Translate generates the HCL model. images holds the configurations of the images that are known, by the service's name in the model.
@@ -123,7 +124,7 @@ func (p *Project) translate(images map[string]image.Config, changed map[string]b
 		Builds: map[string]*Build{}, Outside: map[string]string{}, mounted: map[string]*ProjectFiles{},
 		KeptPackages: map[string]map[string]string{}, paths: map[string]recordedPath{}, builtTags: map[string]string{}, secretNames: map[password]string{}}
 	t := &translator{Model: m, open: m.tree, diagnosticReport: diagnosticReport{docs: p.docs, diagnostics: slices.Clone(p.diagnostics)}, variables: p.variables,
-		byName: map[string]*service{}, stores: map[string]*storageService{}, nameOwners: map[string]string{}, changed: changed, labelsError: labelsError}
+		byName: map[string]*service{}, stores: map[string]*storageService{}, nameOwners: map[string]string{}, changed: changed, labelsError: labelsError, knowsImages: images != nil}
 	if p.spec != nil {
 		t.writeProject(images)
 	}
