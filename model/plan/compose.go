@@ -338,6 +338,7 @@ func (c *composer) resolve(s *config.Service) {
 			problems := len(c.diags)
 			r := c.resolveInstance(s, node, index)
 			r.Home, r.HasPeers = homes[node], hasPeers
+			c.keepEndedJob(r)
 			c.instances[s.Name][r.Slot()] = r
 			if c.diags[problems:].HasErrors() || !c.allowsSeveralPerNode(s, r) {
 				break

@@ -90,6 +90,19 @@ func (c *composer) settleJob(s *config.Service) bool {
 	return true
 }
 
+// keepEndedJob makes r the instance that it would replace, if that job has ended, its container is unchanged, and the deployment starts nothing. A
+// job's key changes with each restart of a dependency.
+func (c *composer) keepEndedJob(r *state.InstanceSpec) {
+	if !c.in.NoStart || !r.Job {
+		return
+	}
+	for _, old := range c.existing[serviceOn{r.Service, r.Node}] {
+		if outlastsRollback(*old) && old.Index == r.Index && old.Spec.Launch.Container.Layer == r.Spec.Launch.Container.Layer {
+			*r = old.InstanceSpec
+		}
+	}
+}
+
 // nodeForOrphan returns on which of the placed nodes a job is composed anew; "" if it is not orphaned, or can run on none.
 func (c *composer) nodeForOrphan(s *config.Service, old state.Instance, placed []string) string {
 	if !c.in.Adapt || !IsOrphanedJob(c.in.State, old) {

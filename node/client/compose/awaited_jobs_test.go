@@ -156,10 +156,21 @@ func TestFinishedJobOutlastsARollback(t *testing.T) {
 func TestCreateLeavesAFinishedJob(t *testing.T) {
 	t.Parallel()
 	c := newSite(t)
-	c.up(withMigration)
+	project := strings.Replace(withMigration, "image: migrate", "image: migrate, depends_on: [look]", 1)
+	c.up(project)
+	c.adjust(state.KindRestart, "look")
+	c.Settle()
 	job := c.Instance("mig").Key
-	if c.beginUp(withMigration+"    user: '5'", plan.DeployOptions{NoStart: true}); c.S.Instances.At(job).Obsolete || !c.S.Instances.Has(job) {
+	isKept := func(yaml string) bool {
+		c.beginUp(yaml, plan.DeployOptions{NoStart: true})
+		c.Settle()
+		return c.Instance("mig").Key == job
+	}
+	if !isKept(project + "    user: '5'") {
 		t.Error("the job is replaced")
+	}
+	if isKept(strings.Replace(project, "image: migrate", "image: migrate, user: '5'", 1)) {
+		t.Error("the changed job stays")
 	}
 }
 
