@@ -51,7 +51,7 @@ func (s *sim) recordLastingLayer() {
 	}
 }
 
-// recordExits kills a container, which then stops although its dependent runs. The dependent finishes afterwards.
+// recordExits kills a container, which then stops although its dependent runs. The dependent finishes afterwards. A third container gets data without a start.
 func (s *sim) recordExits() {
 	const system = "exits"
 	if !s.state.IsUpgraded() {
@@ -61,8 +61,10 @@ func (s *sim) recordExits() {
 	db := state.InstanceSpec{Key: state.InstanceKey(node, "db"), System: system, Service: "db", Node: node}
 	db.Spec.Launch.Image = true
 	web := state.InstanceSpec{Key: state.InstanceKey(node, "web"), System: system, Service: "web", Node: node, DependsOn: []string{db.Key}, MayFail: true}
+	created := state.InstanceSpec{Key: state.InstanceKey(node, "created"), System: system, Service: "created", Node: node, Managed: true, Halted: "ann"}
+	created.Spec.Launch.Container.Enabled = true
 	s.accept(state.Begin{Proposal: system, System: system, Kind: state.KindDeploy, At: s.now, StopTimeout: 1},
-		state.Part{Proposal: system, Added: []state.InstanceSpec{db, web}}, state.Commit{Proposal: system, Parts: 1})
+		state.Part{Proposal: system, Added: []state.InstanceSpec{db, web, created}}, state.Commit{Proposal: system, Parts: 1})
 	claim := func(key string, phase state.Phase) {
 		s.accept(state.Claims{Node: node, Epoch: 1, Items: []state.Claim{{Instance: key, Phase: phase, Generation: 1}}})
 	}
@@ -72,6 +74,8 @@ func (s *sim) recordExits() {
 	}
 	report(state.Report{Instance: db.Key, Phase: state.Prepared})
 	report(state.Report{Instance: web.Key, Phase: state.Prepared})
+	report(state.Report{Instance: created.Key, Phase: state.Prepared})
+	report(state.Report{Instance: created.Key, Phase: state.Created})
 	for _, key := range []string{db.Key, web.Key} {
 		claim(key, state.Starting)
 		report(state.Report{Instance: key, Phase: state.Active})

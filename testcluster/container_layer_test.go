@@ -52,4 +52,11 @@ func TestContainerKeepsItsFiles_Long(t *testing.T) {
 
 	deployed(t, onNode("rm -r /tmp/site/blog"))
 	says(t, shop.up(services), ExitFailed, "has used /tmp/site/blog/config before")
+
+	shop.write("compose.yaml", "name: shop\nservices:\n"+composeService("new", "nodes: n1", "volumes: [/cache]"))
+	deployed(t, shop.cli("create", "--file", filepath.Join(shop.dir, "compose.yaml")))
+	deployed(t, shop.cli("cp", filepath.Join(shop.dir, "notes.txt"), "new:/cache/early"))
+	deployed(t, shop.cli("snapshot", "new"))
+	says(t, shop.cli("start", "new"), ExitDone)
+	shop.prints("new", "cat /cache/early", "first")
 }

@@ -194,6 +194,9 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 		t.setInstance(t.withExit(r, item))
 		return Verdict{}
 	}
+	if item.Phase == Created {
+		return t.recordFirstData(r)
+	}
 	if item.Phase == Unready {
 		return t.recordUnreadyReport(r)
 	}
@@ -325,6 +328,8 @@ func reportFits(r Instance, item Report) bool {
 		return r.Phase == Active && r.Trial && item.Claim == r.Claim
 	case Finished:
 		return r.Phase == Active && item.Claim == r.Claim
+	case Created:
+		return r.Rests()
 	case Reloaded:
 		return r.Phase == Active && r.Reloading != nil && item.Generation == r.Reloading.Generation && item.Claim == r.Claim
 	case Stopped:

@@ -19,6 +19,20 @@ func RestsWithData(s *State, r Instance) bool {
 		len(s.ServiceInstances(r.System, r.Service)) == 1 && ServerIsUp(s, r)
 }
 
+// AwaitsFirstData reports whether r is a halted container with managed data, of which none exist anywhere yet.
+func AwaitsFirstData(s *State, r Instance) bool {
+	return s.Version >= seventhRelease && r.Rests() && r.Managed && !r.Obsolete && r.Spec.Launch.Container.Enabled && !r.Replicates &&
+		!s.Custody.Has(r.CustodyKey()) && s.ConversionSource(r.InstanceSpec) == ""
+}
+
+func (t *tx) recordFirstData(r Instance) Verdict {
+	if !AwaitsFirstData(t.s, r) {
+		return Verdict{Code: ErrGate, Reason: "it gets no new data"}
+	}
+	putCustody(t.s, r.CustodyKey(), AfterActive(t.s, r.InstanceSpec, t.index))
+	return Verdict{}
+}
+
 // ServerIsUp reports whether the data of r can be read: no other service hosts r, or the services that it needs are active.
 func ServerIsUp(s *State, r Instance) bool {
 	return r.Guest == "" || !slices.ContainsFunc(r.DependsOn, func(on string) bool {

@@ -555,6 +555,8 @@ const (
 	Unready Phase = "unready"
 	// Finished is only reported: the program of an active instance has exited and does not run again. The instance stays Active.
 	Finished Phase = "finished"
+	// Created is only reported: the node has made the empty data of a halted container that has never run, and gets their custody. Since Version 25.
+	Created Phase = "created"
 
 	// Sleeping is the phase of a stopped on-demand instance. As a report it means that no client waits for the instance any more.
 	Sleeping Phase = "sleeping"

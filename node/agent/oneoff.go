@@ -35,6 +35,7 @@ type oneOffCommandTracker struct {
 
 type oneOffCommand struct {
 	processID string // the id under which the keeper (process supervisor) knows the process
+	service   stateName
 	writes    []stateName
 	cancel    context.CancelCauseFunc
 	done      chan struct{}
@@ -60,7 +61,8 @@ func (a *Agent) runOneOff(ctx context.Context, r state.Instance, layerDir string
 	}
 	defer a.ForgetOneOff(r.Key)
 	checks := []hook{{"await mirror", i.awaitMirror}, {"check state directory", i.checkStateDir}, {"check disks", i.checkDisksOfHostPaths}, {"read secrets", i.readSecrets}, {"check rights", i.checkRights}, {"fetch packages", i.fetchPackages},
-		{"create host paths", i.createHostPaths}, {"await the owner of its network", a.awaitSharedNetworkContainer}, {"bring the project's edits", a.prepareMountsOf}, {"await routes", a.awaitRoutesOf}}
+		{"create host paths", i.createHostPaths}, {"await the owner of its network", a.awaitSharedNetworkContainer}, {"bring the project's edits", a.prepareMountsOf}, {"await routes", a.awaitRoutesOf},
+		{"create its data", a.createFirstData}}
 	if err := a.runHooks(ctx, checks, s, r); err != nil {
 		return err
 	}
@@ -78,12 +80,14 @@ func (a *Agent) runOneOff(ctx context.Context, r state.Instance, layerDir string
 	if r.Exclusive && !in.Exclusive {
 		go a.cancelOneOffWhenOffline(ctx, end)
 	}
-	o := &oneOffCommand{processID: i.oneOffs.programs.StartID(in), writes: servicesWithWritableFiles(s, r), cancel: end, done: make(chan struct{})}
+	o := &oneOffCommand{processID: i.oneOffs.programs.StartID(in), service: stateName{r.System, r.Service}, writes: writableDependencies(s, r), cancel: end, done: make(chan struct{})}
 	if in.LayerDir = layerDir; layerDir != "" {
 		o.writes = append(o.writes, stateName{r.System, layerName(spec)})
 	}
 	_, isDatabase := i.databaseOf(s, spec)
-	o.outlastsStarts = isRecorded && !isDatabase
+	if o.outlastsStarts = isRecorded && !isDatabase; !o.outlastsStarts { // otherwise it never sees the service's own data
+		o.writes = append(o.writes, o.service)
+	}
 	unlock := a.paused.Lock(snapshotWriterKey(s, r)) // wait for a running snapshot, which would not pause the new process
 	if err := i.oneOffs.add(o); err != nil {
 		unlock()
@@ -134,6 +138,29 @@ func (a *Agent) removeTemporaryData(dir string) {
 	if err := errors.Join(statedir.Remove(dir), statedir.Remove(volumes.StateDir(dir).Notes())); err != nil {
 		a.cfg.Log.Warn("cannot delete the anonymous volumes of a one-off command", "err", err)
 	}
+}
+
+// createFirstData gives a container that has never run its empty data, and this node the custody. What a person copies there then moves and is saved
+// like any data.
+func (a *Agent) createFirstData(ctx context.Context, s *state.State, r state.Instance) error {
+	if !state.AwaitsFirstData(s, s.Instances.At(r.Key)) {
+		return nil
+	}
+	t, err := a.instances.targetOf(s, r)
+	if err != nil {
+		return err
+	}
+	if err := t.Module.Create(ctx, t.Instance); err != nil {
+		return err
+	}
+	index, verdict, err := a.batch.Send(ctx, state.Report{Instance: r.Key, Phase: state.Created}, false)
+	if err != nil {
+		return err
+	}
+	if awaitIndex(ctx, a.cfg.Replica, index); verdict.Code != state.OK && !a.cfg.Replica.State().Custody.At(r.CustodyKey()).IsWith(r.InstanceSpec) {
+		return dataInUseError(r.Service)
+	}
+	return nil
 }
 
 func (a *Agent) awaitRoutesOf(ctx context.Context, s *state.State, _ state.Instance) error {
@@ -205,9 +232,8 @@ func (i *instances) stopLeftoverOneOffsOnce(ctx context.Context) {
 	})
 }
 
-// servicesWithWritableFiles returns the services whose files an instance may write: its own, and its local dependencies that are plain files, such as volumes.
-func servicesWithWritableFiles(s *state.State, r state.Instance) []stateName {
-	all := []stateName{{r.System, r.Service}}
+// writableDependencies returns the other services whose files an instance may write: its local dependencies that are plain files, such as volumes.
+func writableDependencies(s *state.State, r state.Instance) (all []stateName) {
 	for _, on := range r.DependsOn {
 		if d, ok := s.Dependency(on); ok && d.Node == r.Node && isPlainFilesType(d.Spec.Type) {
 			all = append(all, stateName{d.System, d.Service})
@@ -247,12 +273,16 @@ func (all *oneOffCommandTracker) remove(o *oneOffCommand) {
 	close(o.done)
 }
 
-// commandsWritingDataOf returns the running one-off instances that may write the data of any of the named services.
-func (all *oneOffCommandTracker) commandsWritingDataOf(names ...stateName) (found []*oneOffCommand) {
+// commandsWritingDataOf returns the running one-off instances that may write the data of a service.
+func (all *oneOffCommandTracker) commandsWritingDataOf(name stateName) []*oneOffCommand {
+	return all.find(func(o *oneOffCommand) bool { return slices.Contains(o.writes, name) })
+}
+
+func (all *oneOffCommandTracker) find(match func(*oneOffCommand) bool) (found []*oneOffCommand) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	for o := range all.running {
-		if slices.ContainsFunc(o.writes, func(name stateName) bool { return slices.Contains(names, name) }) {
+		if match(o) {
 			found = append(found, o)
 		}
 	}
@@ -288,8 +318,8 @@ func (all *oneOffCommandTracker) stopBeforeStart(system, service string) {
 	}
 }
 
-// writerProcessIDs returns the supervisor's process ids of the instances with these keys, and of the one-off commands that write their data or that
-// of the volumes and databases in stores.
+// writerProcessIDs returns the supervisor's process ids of the instances with these keys, and of the one-off commands that run as their services or
+// write the data of the volumes and databases in stores.
 func (a *Agent) writerProcessIDs(stores []state.Instance, keys []string) (starts []string) {
 	s := a.cfg.Replica.State()
 	var names []stateName
@@ -303,7 +333,8 @@ func (a *Agent) writerProcessIDs(stores []state.Instance, keys []string) (starts
 		writer := s.Specs.At(key)
 		names = append(names, stateName{writer.System, writer.Service})
 	}
-	for _, o := range a.instances.oneOffs.commandsWritingDataOf(names...) {
+	isNamed := func(name stateName) bool { return slices.Contains(names, name) }
+	for _, o := range a.instances.oneOffs.find(func(o *oneOffCommand) bool { return isNamed(o.service) || slices.ContainsFunc(o.writes, isNamed) }) {
 		starts = append(starts, o.processID)
 	}
 	return starts

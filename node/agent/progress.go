@@ -160,7 +160,7 @@ func (i *instances) writablePaths(s *state.State, r state.Instance) []string {
 	if r.Mirrored {
 		stateOf = i.dir.mirroredDataDir
 	}
-	for _, name := range servicesWithWritableFiles(s, r)[1:] {
+	for _, name := range writableDependencies(s, r) {
 		mounts := slices.DeleteFunc(r.Spec.Launch.Binds.List(), func(b state.Bind) bool { return b.Shared != name.service })
 		hasData := func(b state.Bind) bool { return !b.ReadOnly && !health.IsLogDirectory(b.At) }
 		if len(mounts) == 0 || slices.ContainsFunc(mounts, hasData) {

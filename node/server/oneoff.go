@@ -158,7 +158,7 @@ func (n *sessions) copyViaTemporaryInstance(w http.ResponseWriter, r *http.Reque
 // isInstanceStillOnNode reports whether an instance, running or not, still has its packages, its user id and its data on its node.
 func isInstanceStillOnNode(s *state.State, key string) bool {
 	r, ok := s.Instances.Get(key)
-	hasData := !r.Managed || s.Custody.At(r.CustodyKey()).IsWith(r.InstanceSpec)
+	hasData := !r.Managed || s.Custody.At(r.CustodyKey()).IsWith(r.InstanceSpec) || state.AwaitsFirstData(s, r)
 	return ok && hasData && !r.Moving() && !s.Nodes.At(r.Node).Down && (!r.Obsolete || r.Phase == state.Active)
 }
 

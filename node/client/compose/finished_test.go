@@ -56,6 +56,20 @@ func changedServices(p diff.Plan) string {
 	return strings.Join(slices.Sorted(slices.Values(names)), " ")
 }
 
+func TestCreatedContainerGetsItsDataOnce(t *testing.T) {
+	t.Parallel()
+	c := newSite(t)
+	c.beginUp(web+"    volumes: [/data]\n", plan.DeployOptions{NoStart: true})
+	c.Settle()
+	r := c.Instance("web")
+	if !state.AwaitsFirstData(c.S, r) || c.Report(r, state.Created, "").Code != state.OK || !state.RestsWithData(c.S, c.Instance("web")) {
+		t.Fatalf("the custody is %+v", c.S.Custody.At(r.CustodyKey()))
+	}
+	if c.Report(r, state.Created, "").Code == state.OK {
+		t.Error("existing data were declared new")
+	}
+}
+
 func TestWhatRunsAFinishedContainerAgain(t *testing.T) {
 	t.Parallel()
 	const changedWeb = withLoader + "    user: '5'\n"
