@@ -26,7 +26,7 @@ func addressRanges() (containers, gateways netip.Prefix) {
 type ContainerAddresses struct {
 	Cluster netip.Addr      `json:"cluster,omitzero"`  // unique in the cluster
 	Subnets []SubnetAddress `json:"subnets,omitempty"` // one for each of its networks that has a subnet, sorted by Network
-	// Hostname is the default host name of one of several replicas. Other containers have their service's name. It is derived, not stored.
+	// Hostname is the default host name of one of several replicas on a node. Other containers have their service's name. It is derived, not stored.
 	Hostname string `json:"hostname,omitempty"`
 }
 
@@ -85,20 +85,11 @@ func (s *State) ContainerAddresses(r InstanceSpec) ContainerAddresses {
 		return s.OneOffs.At(r.Key).Addresses.Parse()
 	}
 	a := known.Addresses.Parse()
-	if a.Cluster.IsValid() && !r.Managed && s.hasOtherReplicas(r) { // a program may find its own data by its host name
+	if a.Cluster.IsValid() && r.PerNode && !r.Managed { // a program that is alone on its node may find its data there by its host name
 		b := a.Cluster.As4()
 		a.Hostname = fmt.Sprintf("%.58s-%02x%02x", r.Service, b[2], b[3])
 	}
 	return a
-}
-
-func (s *State) hasOtherReplicas(r InstanceSpec) bool {
-	for o := range s.refsUnder(r.System + "/" + r.Service + "/") {
-		if !o.Obsolete && o.Slot() != r.Slot() && !s.Instances.Ref(r.Key).Obsolete {
-			return true
-		}
-	}
-	return r.PerNode
 }
 
 // Subnet is what a model says about a container's address in one network. All but Network are optional.

@@ -104,7 +104,7 @@ var Blocks = byName(
 		{"host_network", "in a container: whether it uses the node's network. The node needs `--allow-host-network`", `true`, "`false`"},
 		{"network_of", "in a container: the container whose network it shares, on the same node", `"vpn"`, "none"},
 		{"groups", "in a container: supplementary groups of the container's user", `["audio", "44"]`, "the user's groups in the image's `/etc/group`"},
-		{"hostname", "in a container: the container's host name", `"queue"`, "the service's name; for one of several instances without data, with a suffix of its own"},
+		{"hostname", "in a container: the container's host name", `"queue"`, "the service's name; with `per_node`, each instance adds a suffix of its own"},
 		{"shared_paths", "directories that are the same on all nodes, as on NFS. `mounts` in these directories do not [tie the service](../guides/CONTAINERS.md#host-paths) to its node", `["/mnt/nas"]`, "none"},
 		{"create_paths", "in a container: the node's directories in `mounts` that are created if they are missing and were never mounted", `["/srv/apps/wiki"]`, "none"},
 		{"path_owners", "in a container: which [user ids](../guides/CONTAINERS.md#user-ids) the container uses in its `mounts`, those of the `node` or of the `service`", `"node"`, "the deployed setting; for a new service, `node` where that is allowed"},
