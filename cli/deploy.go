@@ -350,7 +350,7 @@ func (op *operation) consent(ctx context.Context, ch *client.Change, plan api.Pl
 	}
 	question := map[string]string{deployKind: "Deploy?", undeployKind: "Undeploy?", rollbackKind: "Roll back?", restoreKind: "Restore?"}[op.kind]
 	if op.deleteState {
-		question = fmt.Sprintf("Undeploy, and delete the current data of %s? A last snapshot is kept.", op.whoseDataIsDeleted())
+		question = fmt.Sprintf("Undeploy, and delete the current data of %s? A last snapshot is kept if it fits on the disk.", op.whoseDataIsDeleted())
 	}
 	return op.confirm(ctx, question)
 }

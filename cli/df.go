@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -50,12 +51,20 @@ func (c *console) showDisks(disks []api.NodeDisk) error {
 			row = append(row, plain(byteSize(bytes)))
 		}
 		nodes.row(row...)
+		lacksInodes := d.InodesFree < d.Inodes/10
+		if lacksInodes {
+			c.warn(fmt.Sprintf("the disk of %s has only %d of its %d inodes free, and each file needs one", d.Node, d.InodesFree, d.Inodes))
+			d.Services = slices.SortedStableFunc(slices.Values(d.Services), func(a, b api.ServiceDisk) int { return cmp.Compare(b.Inodes, a.Inodes) })
+		}
 		if len(disks) > 1 {
 			d.Services = d.Services[:min(len(d.Services), maxServicesPerNodeInDF)]
 		}
 		for _, s := range d.Services {
 			hasServices = true
 			size := byteSize(s.Bytes)
+			if lacksInodes {
+				size += fmt.Sprintf(" in %d inodes", s.Inodes)
+			}
 			if s.LeftByMove > 0 {
 				size += " (" + byteSize(s.LeftByMove) + " outside volumes, left by a move)"
 			}

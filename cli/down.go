@@ -252,7 +252,7 @@ func (op *operation) deleteRetainedData(ctx context.Context, labels label.Set) e
 			names = append(names, labels.Of(state.Service))
 		}
 		if !op.yes {
-			if err := op.confirm(ctx, "Delete the data of "+oneLine(strings.Join(slices.Compact(names), ", "))+"? A last snapshot is kept."); err != nil {
+			if err := op.confirm(ctx, "Delete the data of "+oneLine(strings.Join(slices.Compact(names), ", "))+"? A last snapshot is kept if it fits on the disk."); err != nil {
 				return err
 			}
 		}

@@ -150,7 +150,9 @@ func renderGC(w io.Writer, gc api.GC, labels label.Set, now time.Time) {
 		}
 		if s.Erased {
 			line += "; no snapshot is kept"
-		} else if s.Last && s.HostPath == "" {
+		} else if s.Unsaved {
+			line += " without a last snapshot, because the disk had no space for one"
+		} else if s.Last && s.HostPath == "" && s.Error == "" {
 			line += "; a last snapshot is kept"
 		}
 		fmt.Fprintln(w, oneLine(line))

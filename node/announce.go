@@ -68,6 +68,8 @@ func (l *looks) begin() chan struct{} { return *l.next.Swap(new(make(chan struct
 // lookAgain returns when this node has examined its machine anew, and has tried to announce any change.
 func (n *Node) lookAgain(ctx context.Context) error {
 	n.agent.Lacks.Expire()
+	n.agent.AwaitFreedSpace(ctx, time.Second)
+	n.disk.CheckForRoom()
 	looked := *n.looks.next.Load()
 	wait.Wake(n.looks.wanted)
 	wait.Until(ctx, time.Time{}, looked)

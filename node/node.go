@@ -184,6 +184,7 @@ func (n *Node) openDir(context.Context) error {
 		return fmt.Errorf("data directory %s: %w", n.cfg.Dir, err)
 	}
 	n.onClose(unlock)
+	disk.ReleaseSpare(n.cfg.Dir, disk.ForNode)
 	if n.cfg, err = n.cfg.withOneTimeStartSettings(); err != nil {
 		return err
 	}
@@ -233,7 +234,7 @@ func (n *Node) openStore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	reserve, _ := space.Reserve()
+	reserve := space.FileSystem().NodeReserve().Bytes
 	if n.store, err = snapshotstore.Open(n.dir.store(), snapshotstore.Options{Log: n.log, PackSize: reserve / 2, Grace: content.Grace, Room: func(bytes int64) error { return disk.RoomFor(n.cfg.Dir, bytes) },
 		MakeRoom: func() { n.content.Relieve(context.WithoutCancel(ctx)) }}); err != nil {
 		return err
@@ -328,7 +329,7 @@ func (n *Node) openRaft(context.Context) error {
 		Slack: n.fsm.Slack, Reach: n.reach, Uploading: func() map[string]bool { return n.backups.Uploading() }, Memory: func() plan.MemoryUse { return n.observer.MemoryUse() }})
 	n.chores = chores.Open(n.cfg.Dir, n.emit)
 	n.builds = build.New(build.Config{Chores: n.chores, Dir: n.cfg.Dir, Node: n.id.ID, Key: n.id.Key, Replica: n.fsm, Store: n.store, Fetch: n.content.Fetch, Hold: n.content.AskToHold, Peers: n.peers, Emit: n.emit, Log: n.log})
-	n.disk = disk.New(disk.Config{Dir: n.cfg.Dir, Replica: n.fsm, Emit: n.emit, Log: n.log})
+	n.disk = disk.New(disk.Config{Dir: n.cfg.Dir, LogFile: raftfsm.LogPath(n.dir.raft()), Replica: n.fsm, Emit: n.emit, Log: n.log})
 	n.cluster = cluster.New(n.id.ID, n.cfg.Name, cluster.Replica{Node: n.fsm, Disk: n.disk}, n.mesh, n.peers, n.journal, n.known)
 	n.pins.Follow(n.fsm.State)
 	return nil

@@ -32,6 +32,9 @@ const (
 	keptCheckpoint = 2   // the older one can replace a damaged newest one, if the log reaches back that far
 )
 
+// LogPath returns the file of the log in a raft directory. Blocks that are allocated beyond its end let the log grow on a full disk.
+func LogPath(dir string) string { return filepath.Join(dir, logFile) }
+
 // stores are what raft keeps on disk.
 type stores struct {
 	bolt        *raftboltdb.BoltStore

@@ -295,13 +295,30 @@ func (s *Store) CompareState(ctx context.Context, root ID, path string, opts dir
 	return s.dirs.Compare(ctx, root, path, opts)
 }
 
-// StateRoom returns the size of a snapshot's files when restored, not counting holes.
-func (s *Store) StateRoom(ctx context.Context, root ID) (room uint64, err error) {
-	err = s.eachChunk(ctx, root, func(_ string, l tree.Leaf) error {
-		room += l.Bytes
+// StateSpace returns the bytes and inodes that a snapshot's files take on a file system with blocks of the given size. Directories count only as inodes.
+func (s *Store) StateSpace(ctx context.Context, root ID, block uint64) (bytes, inodes uint64, err error) {
+	top, err := s.trees.Root(root, tree.Snapshot)
+	if err != nil {
+		return 0, 0, err
+	}
+	err = s.trees.Walk(ctx, ".", top, func(_ string, e *tree.Entry) error {
+		if e.Kind != tree.HardLink {
+			inodes++
+		}
+		if e.Kind != tree.File {
+			return nil
+		}
+		for l, err := range s.trees.Leaves(ctx, e, tree.Snapshot) {
+			if err != nil {
+				return err
+			} else if !l.ID.IsZero() {
+				bytes += l.Bytes
+			}
+		}
+		bytes = (bytes + block - 1) / block * block
 		return nil
 	})
-	return room, err
+	return bytes, inodes, err
 }
 
 // eachChunk goes through the chunks of a snapshot in the order in which a restore needs them. It does not read them.

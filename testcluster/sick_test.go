@@ -125,7 +125,7 @@ func TestFullDisk_Long(t *testing.T) {
 
 	empty := fill(t, leader, 0)
 	deployed(t, now.Deploy(m.WithVersion("2", "a", "b", "c")))
-	if r := cli(t, leader, "status"); r.Code != ExitNoQuorum || !strings.Contains(r.Stderr, "disk full") {
+	if r := cli(t, leader, "status"); r.Code != 0 || !strings.Contains(r.Stdout, "disk full") { // its log still grows
 		t.Errorf("what the full node says: exit %d: %s%s", r.Code, r.Stdout, r.Stderr)
 	}
 	if now, err := now.leader(); err != nil || now == leader {

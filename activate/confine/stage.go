@@ -2,6 +2,7 @@ package confine
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -50,7 +51,9 @@ func (r Root) Stage(dir string, o Owners) (Staged, error) {
 	if err := os.Mkdir(s.Root, 0o755); err != nil {
 		return s, fmt.Errorf("make mount points: %w", err)
 	}
-	if err := r.mountImageOverlay(s.Root, o); err != nil {
+	if err := r.mountImageOverlay(s.Root, o); errors.Is(err, unix.ENOSPC) {
+		return s, fmt.Errorf("mount the image: %w", err)
+	} else if err != nil {
 		return s, fmt.Errorf("mount the image (this needs overlays of idmapped mounts, available since Linux 5.19, and %s must be on a file system such as ext4, xfs or btrfs): %w", r.Work, err)
 	}
 	var err error

@@ -90,6 +90,9 @@ func (l *Registry) Activate(in activate.Instance) error {
 	if e, ok, err := read(l.active(in)); err == nil && ok && e.ID == in.ID && e.Attempt == in.Attempt {
 		return l.remove(l.garbage(in)) // a repetition: it did not start again
 	}
+	if err := os.MkdirAll(filepath.Dir(l.garbage(in)), 0o700); err != nil { // Deactivate may find the disk full
+		return err
+	}
 	if err := l.write(l.active(in), in); err != nil {
 		return err
 	}
@@ -108,7 +111,11 @@ func (l *Registry) Deactivate(in activate.Instance) error {
 		return err
 	}
 	if err := l.write(l.garbage(in), in); err != nil {
-		return err
+		if os.Rename(l.active(in), l.garbage(in)) != nil { // a rename needs no space, and a stop must work on a full disk
+			return err
+		}
+		defer l.tell()
+		return errors.Join(durable.SyncDir(filepath.Dir(l.garbage(in))), durable.SyncDir(filepath.Dir(l.active(in))))
 	}
 	return l.remove(l.active(in))
 }

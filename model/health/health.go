@@ -25,7 +25,7 @@ var severitiesByUrgency = []Severity{Critical, Warning, Info}
 
 var defaultSeverities = map[Code]Severity{
 	NoQuorum: Critical, QuorumAtRisk: Warning, SingleVoter: Info,
-	NodeDown: Warning, NodeUnreachable: Warning, NodeAway: Info, NodeSick: Warning, DiskFilling: Warning, NodeFaulty: Critical, ClockOffset: Warning,
+	NodeDown: Warning, NodeUnreachable: Warning, NodeAway: Info, NodeSick: Warning, ServiceFillsDisk: Critical, DiskFilling: Warning, NodeFaulty: Critical, ClockOffset: Warning,
 	DeploymentStuck: Warning, ServiceUnavailable: Critical, ServiceWaiting: Critical, InstancesMissing: Warning,
 	InstanceCrashing: Warning, InstanceUnhealthy: Warning, InstanceFailed: Warning, PortUnanswered: Warning, NodesUnequipped: Info,
 	Unprotected: Warning, WritesBlocked: Critical, ReplicasMissing: Warning, ReplicaFailing: Warning, ReplicaMisplaced: Warning, FailoverBlocked: Critical,
@@ -90,6 +90,8 @@ type Observations struct {
 	Requests Tallies
 	// Pressures has each node's last report of resource pressure, by node id, even if the node has stopped answering since.
 	Pressures map[string]HeardPressure
+	// FullDisks says what fills the disks that are full, by node id.
+	FullDisks map[string]FullDisk
 	// Lags and ReplicaObstacles are keyed by a replicated server's custody (data ownership) key. Each obstacle says why one node cannot host a
 	// replica.
 	Lags             map[string]Lags

@@ -105,7 +105,10 @@ func (e *problemChecker) checkLiveNode(n state.Node, seen Node) {
 	}
 	if seen.Sick != "" {
 		p := Problem{Code: NodeSick, Node: n.Name, Message: n.Name + " accepts no new services or snapshots: " + seen.Sick, Hint: membersHint}
-		if n.Sick = seen.Sick; n.HasBrokenDisk() || strings.HasPrefix(n.Sick, state.SickFull) { // a full or broken disk is critical, unlike a slow disk, which may recover by itself
+		if state.IsDiskFull(seen.Sick) {
+			p.Hint = e.checkFullDisk(n)
+		}
+		if n.Sick = seen.Sick; n.HasBrokenDisk() || state.IsDiskFull(n.Sick) { // a full or broken disk is critical, unlike a slow disk, which may recover by itself
 			p.Severity = Critical
 		}
 		e.addProblem(p)

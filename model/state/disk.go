@@ -17,3 +17,6 @@ const (
 func (n Node) HasBrokenDisk() bool {
 	return strings.HasPrefix(n.Sick, SickFails) || strings.HasPrefix(n.Sick, SickReadOnly)
 }
+
+// IsDiskFull reports whether a value of Node.Sick says that the disk is full.
+func IsDiskFull(sick string) bool { return strings.HasPrefix(sick, SickFull) }

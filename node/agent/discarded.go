@@ -84,6 +84,9 @@ func (g *Garbage) saveAndDelete(ctx context.Context, s *state.State, t data.Targ
 	if err := g.snapshotOldCopyIfNeeded(ctx, s, t, ""); err != nil {
 		return err
 	}
+	if err := t.Stage.Touch(); err != nil {
+		return err
+	}
 	if err := t.Module.Delete(ctx, t.Instance); err != nil {
 		return err
 	}

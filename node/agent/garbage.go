@@ -21,6 +21,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/data/olddata"
+	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
 )
 
 // States are deleted only on an operator's request. Garbage is an old copy that a move left behind, or the state of an undeployed service,
@@ -44,7 +45,12 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 	if err := g.instances.registerMirroredDataForGC(s, req.System); err != nil {
 		return nil, nil, err
 	}
+	if !req.DryRun {
+		g.instances.awaitFreedSpace(ctx, layerDeletionPatience)
+		disk.ReleaseSpare(g.cfg.Dir, disk.ForCommand)
+	}
 	answers := g.prober(ctx)
+	var unsaved []unsavedData
 	var managed []activate.Instance
 	for _, m := range g.instances.modules {
 		mod, ok := m.Module.(activate.Stateful)
@@ -94,11 +100,19 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 			if damaged != "" && !last && !req.Strays {
 				c.Error = "the damaged data is not in any snapshot: isonomia gc --strays deletes it"
 			} else {
-				c = deleteUnlessDryRun(req, c, func() error { return g.deleteState(ctx, g.instances.targetIn(mod, r, in), damaged != "" && req.Strays) })
+				c = deleteUnlessDryRun(req, c, func() error {
+					t := g.instances.targetIn(mod, r, in)
+					err := g.deleteState(ctx, t, deletion{evenDamaged: damaged != "" && req.Strays})
+					if errors.Is(err, errNoRoomForLastSnapshot) {
+						unsaved = append(unsaved, unsavedData{t, len(out), disk.Measure(ctx, in.StateDir)})
+					}
+					return err
+				})
 			}
 			out = append(out, c)
 		}
 	}
+	g.deleteWithoutRoom(ctx, req, unsaved, out)
 	unmanaged, keptUnmanaged := g.unmanagedVolumes(s, req, managed)
 	return slices.Concat(out, unmanaged, g.layersLeftByMoves(s, req), g.leftovers(req), g.deleteDamagedMirrors(req), g.replaced(ctx, req)), append(kept, keptUnmanaged...), nil
 }
@@ -230,9 +244,14 @@ func (g *Garbage) ownerOf(in activate.Instance) (r state.InstanceSpec, ok bool) 
 	return r, err == nil && two && service == in.Service && system != ".."
 }
 
-// deleteState deletes one state, after checking under the lock that it is still garbage. evenDamaged lets it go
-// without a snapshot if it cannot be dumped.
-func (g *Garbage) deleteState(ctx context.Context, t data.Target, evenDamaged bool) error {
+// deletion says for which reasons a state may go without a snapshot.
+type deletion struct {
+	evenDamaged bool // it is an old copy that cannot be dumped
+	unsaved     bool // its last snapshot does not fit on the disk, and is not tried again
+}
+
+// deleteState deletes one state, after checking under the lock that it is still garbage.
+func (g *Garbage) deleteState(ctx context.Context, t data.Target, how deletion) error {
 	defer g.deleting.Lock(t.Spec.CustodyKey())()
 	defer g.instances.replication.Exclude(t.Spec.CustodyKey())()
 	if t.Spec.OnMirror() { // the disk goes as soon as its last custody has ended
@@ -260,12 +279,17 @@ func (g *Garbage) deleteState(ctx context.Context, t data.Target, evenDamaged bo
 	if err := t.Module.Stop(ctx, t.Instance); err != nil { // after a power cut it may not be stopped
 		return err
 	}
-	if last {
+	if last && how.unsaved {
+		err = g.endCustody(ctx, s, t.Spec, "")
+	} else if last {
 		err = g.giveUpState(ctx, s, t)
-	} else if err = g.snapshotOldCopyIfNeeded(ctx, s, t, ""); evenDamaged && olddata.IsDamage(err) {
+	} else if err = g.snapshotOldCopyIfNeeded(ctx, s, t, ""); how.evenDamaged && olddata.IsDamage(err) {
 		err = nil
 	}
 	if err != nil {
+		return err
+	}
+	if err := t.Stage.Touch(); err != nil {
 		return err
 	}
 	if err := t.Module.Delete(ctx, t.Instance); err != nil {
@@ -304,7 +328,9 @@ func (g *Garbage) awaitDeletion(_ context.Context, _ *state.State, r state.Insta
 func (g *Garbage) giveUpState(ctx context.Context, s *state.State, t data.Target) error {
 	r := t.Spec
 	if s.Custody.At(r.CustodyKey()).Node == g.cfg.Node && r.Spec.HostPath == "" { // else the snapshot that is on its way is the last one, or the files stay
-		if _, err := g.lastSnapshot(ctx, s, t, "before its state was deleted"); err != nil {
+		if _, err := g.lastSnapshot(ctx, s, t, "before its state was deleted"); disk.IsFull(err) {
+			return errors.Join(errNoRoomForLastSnapshot, err)
+		} else if err != nil {
 			return err
 		}
 	}

@@ -3,11 +3,14 @@ package agent
 import (
 	"context"
 	"crypto/rand"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -16,8 +19,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
 	"github.com/isonomia-mesh/isonomia/internal/memo"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -50,19 +56,24 @@ func (i *instances) instanceWithWritableLayer(s *state.State, r state.Instance) 
 type layerCleanup struct {
 	last     memo.Last[layerCleanupInputs, struct{}]
 	deleting sync.Map     // the directories that are being deleted
+	failures atomic.Int64 // of deletions, since the last success
+	retrying atomic.Bool  // the timer for the next try runs
+	retries  atomic.Int64
+	freeing  locks.ByName // held while space is freed on a full disk: by system, or "" for spare files
 	borrowed locks.ByName // by diff.LayerDirName: see RunInStoppedContainer
 }
 
-// layerCleanupInputs are the parts of State that decide whether a writable layer is still needed.
+// layerCleanupInputs are the parts of State that decide whether a writable layer is still needed, and the count of retries.
 type layerCleanupInputs struct {
 	instances state.Table[state.Instance]
 	intents   state.Table[state.Intent]
 	down      bool
+	retries   int64
 }
 
 // updateLayersAndMounts deletes the layers of containers that are gone, and records the host paths in use. It runs before the loop starts steps.
 func (i *instances) updateLayersAndMounts(s *state.State) {
-	i.layers.last.Get(layerCleanupInputs{s.Instances, s.Intents, s.Nodes.At(i.cfg.Node).Down}, func(layerCleanupInputs) struct{} {
+	i.layers.last.Get(layerCleanupInputs{s.Instances, s.Intents, s.Nodes.At(i.cfg.Node).Down, i.layers.retries.Load()}, func(layerCleanupInputs) struct{} {
 		i.deleteUnusedLayers(s)
 		i.recordMountedPaths(s)
 		return struct{}{}
@@ -70,21 +81,42 @@ func (i *instances) updateLayersAndMounts(s *state.State) {
 }
 
 func (i *instances) deleteUnusedLayers(s *state.State) {
+	for _, name := range i.unwantedLayers(s) {
+		if dir, isRetired := i.retireLayer(name); isRetired {
+			i.deleteInBackground(dir)
+		} else {
+			i.deleteLayer(dir)
+		}
+	}
+}
+
+// unwantedLayers returns the names of the layers that are to be deleted, or are being deleted.
+func (i *instances) unwantedLayers(s *state.State) (names []string) {
 	entries, _ := os.ReadDir(i.dir.writableLayersDir()) // a node without containers has no such directory
 	if len(entries) == 0 || !s.IsMember(i.cfg.Node) {
-		return
+		return nil
 	}
 	used := i.usedLayers(s)
 	for _, e := range entries {
-		dir := filepath.Join(i.dir.writableLayersDir(), e.Name())
 		system, service, isLayer := parseLayerName(e.Name())
-		switch {
-		case strings.HasPrefix(e.Name(), obsoleteLayerPrefix):
-			i.deleteInBackground(dir)
-		case isLayer && !used[e.Name()] && !plan.KeepsUnusedLayer(s, i.cfg.Node, system, service) && !plan.IsLayerLeftByMove(s, system, service, e.Name()):
-			i.discardLayer(dir)
+		if strings.HasPrefix(e.Name(), obsoleteLayerPrefix) ||
+			isLayer && !used[e.Name()] && !plan.KeepsUnusedLayer(s, i.cfg.Node, system, service) && !plan.IsLayerLeftByMove(s, system, service, e.Name()) {
+			names = append(names, e.Name())
 		}
 	}
+	return names
+}
+
+// AwaitFreedSpace waits until the layers of containers that are gone have been deleted, if the disk is full.
+func (a *Agent) AwaitFreedSpace(ctx context.Context, patience time.Duration) {
+	a.instances.awaitFreedSpace(ctx, patience)
+}
+
+func (i *instances) awaitFreedSpace(ctx context.Context, patience time.Duration) {
+	wait.Retry(ctx, patience, fullDiskPoll, func() bool {
+		_, isFull := i.fullDisk()
+		return !isFull || len(i.unwantedLayers(i.cfg.Replica.State())) == 0
+	})
 }
 
 func (i *instances) usedLayers(s *state.State) map[string]bool {
@@ -119,24 +151,23 @@ func (g *Garbage) layersLeftByMoves(s *state.State, req api.GCRequest) (out []ap
 }
 
 func (g *Garbage) deleteLayerLeftByMove(name string) error {
-	dir := g.instances.dir.writableLayersDir()
 	if !g.instances.isLayerLeftByMove(g.cfg.Replica.State(), name) {
 		return errDataInUse
 	}
-	ended := filepath.Join(dir, obsoleteLayerPrefix+rand.Text())
-	if os.Rename(filepath.Join(dir, name), ended) != nil { // the disk may be too full even for that
-		ended = filepath.Join(dir, name)
-	}
-	return os.RemoveAll(ended)
+	dir, _ := g.instances.retireLayer(name)
+	return os.RemoveAll(dir)
 }
 
-func (i *instances) discardLayer(dir string) {
-	ended := filepath.Join(i.dir.writableLayersDir(), obsoleteLayerPrefix+rand.Text())
-	if os.Rename(dir, ended) == nil {
-		i.deleteInBackground(ended)
-		return
+// retireLayer renames a layer, so that no container gets it, and returns its directory. The disk may be too full even for that.
+func (i *instances) retireLayer(name string) (dir string, isRetired bool) {
+	dir, ended := filepath.Join(i.dir.writableLayersDir(), name), filepath.Join(i.dir.writableLayersDir(), obsoleteLayerPrefix+rand.Text())
+	if strings.HasPrefix(name, obsoleteLayerPrefix) {
+		return dir, true
 	}
-	i.deleteLayer(dir) // the rename failed, perhaps because the disk is full
+	if os.Rename(dir, ended) != nil {
+		return dir, false
+	}
+	return ended, true
 }
 
 func (i *instances) deleteInBackground(dir string) {
@@ -151,42 +182,40 @@ func (i *instances) deleteInBackground(dir string) {
 
 // deleteLayer follows no symbolic link, because os.RemoveAll opens each directory relative to its parent.
 func (i *instances) deleteLayer(dir string) {
-	if err := os.RemoveAll(dir); err != nil {
-		i.cfg.Log.Warn("cannot delete the files of a container that is gone; will try again", "dir", dir, "err", err)
+	err := os.RemoveAll(dir)
+	if err == nil {
+		i.layers.failures.Store(0)
+		return
+	}
+	i.cfg.Log.Warn("cannot delete the files of a container that is gone; will try again", "dir", dir, "err", err)
+	if i.layers.retrying.CompareAndSwap(false, true) { // one timer for all layers, or the tries would multiply
+		time.AfterFunc(reconcile.Backoff(int(i.layers.failures.Add(1))), func() {
+			i.layers.retrying.Store(false)
+			i.layers.retries.Add(1)
+			i.wake()
+		})
 	}
 }
 
-// LayerDisks returns the disk space of each container's writable layer.
-func (a *Agent) LayerDisks(ctx context.Context) (all []api.ServiceDisk) {
-	entries, _ := os.ReadDir(a.instances.dir.writableLayersDir()) // a node without containers has no such directory
-	for _, e := range entries {
-		if system, service, ok := parseLayerName(e.Name()); ok {
-			bytes := measureLayerDiskUsage(ctx, filepath.Join(a.instances.dir.writableLayersDir(), e.Name()))
-			disk := api.ServiceDisk{System: system, Service: service, Bytes: bytes, Layer: bytes}
-			if a.instances.isLayerLeftByMove(a.cfg.Replica.State(), e.Name()) {
-				disk.LeftByMove = bytes
-			}
-			all = append(all, disk)
-		}
-	}
-	return all
-}
-
-// measureLayerDiskUsage returns a layer's disk usage. It follows no symbolic link: if the container swaps a directory for one, the walk ends early.
-func measureLayerDiskUsage(ctx context.Context, dir string) (bytes int64) {
+// measureFiles returns a directory's disk usage, or as much of it as satisfies isEnough, which may be nil. It follows no symbolic link: if a container
+// swaps a directory for one, the walk ends early.
+func measureFiles(ctx context.Context, dir string, isEnough func(budget.Amount) bool) (used budget.Amount) {
 	const blockSize = 512
 	linked := map[uint64]bool{}
 	_ = statedir.Walk(dir, func(e *statedir.Entry) error {
 		var st unix.Stat_t
 		if unix.Fstatat(int(e.At.Fd()), e.Name, &st, unix.AT_SYMLINK_NOFOLLOW) == nil && !linked[st.Ino] {
-			bytes += st.Blocks * blockSize
+			used = used.Plus(budget.Amount{Bytes: st.Blocks * blockSize, Inodes: 1})
 			if st.Nlink > 1 {
 				linked[st.Ino] = true
 			}
 		}
+		if isEnough != nil && isEnough(used) {
+			return fs.SkipAll
+		}
 		return ctx.Err()
 	})
-	return bytes
+	return used
 }
 
 func (i *instances) observeChangedContainerFiles(s *state.State, all map[string]Observation) {

@@ -85,7 +85,7 @@ func (a *Agent) warmOnce(ctx context.Context, s *state.State, r state.InstanceSp
 	if err != nil {
 		return 0, err
 	}
-	snap := state.Snapshot{ID: c.ID, Size: c.Size, System: r.System, Service: r.Service, Container: r.Container, Encrypted: c.Encrypted, Remote: c.Remote}
+	snap := state.Snapshot{ID: c.ID, Size: c.Size, Files: c.Files, System: r.System, Service: r.Service, Container: r.Container, Encrypted: c.Encrypted, Remote: c.Remote}
 	if err := a.instances.roomOnServer(ctx, s, r, c.Size); err != nil {
 		return 0, err
 	}
@@ -116,7 +116,7 @@ func (a *Agent) HandleWarm(ctx context.Context, body []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(rpc.WarmCopy{ID: d.Snapshot.ID, Fresh: d.Fresh, Size: a.cfg.States.Room(ctx, d.Snapshot), Encrypted: d.Snapshot.Encrypted, Remote: d.Snapshot.Remote})
+	return json.Marshal(rpc.WarmCopy{ID: d.Snapshot.ID, Fresh: d.Fresh, Size: a.cfg.States.Room(ctx, d.Snapshot), Files: d.Snapshot.Files, Encrypted: d.Snapshot.Encrypted, Remote: d.Snapshot.Remote})
 }
 
 // save stops an instance whose state moves and saves it.
@@ -175,6 +175,9 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 	if upgradesInPlace := r.Obsolete && wanted == "" && !state.MustMove(s, r.InstanceSpec); !upgradesInPlace {
 		a.recordOldCopySaved(r, reconcile.MoveReceipt(s, r.InstanceSpec, snap.ID))
 	}
+	if isReplacedHere := wanted != "" && wanted != d.Snapshot.ID && !state.MustMove(s, r.InstanceSpec); isReplacedHere && d.Damage == "" && !r.Replicates && r.Spec.HostPath == "" {
+		a.instances.stage(r.InstanceSpec).MarkUntouched(d.Snapshot.ID)
+	}
 	a.own.forgetFailure(r.Key)
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Saved, Claim: r.Claim, Snapshot: &snap})
 	if _, recorded := a.cfg.Replica.State().SnapshotByID(r.CustodyKey(), d.Snapshot.ID); recorded {
@@ -217,7 +220,7 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 		a.stateFailed(ctx, r, f, "restoring its state", fmt.Errorf("snapshot %.12q is not in the cluster's list of snapshots", c.Snapshot))
 		return
 	}
-	if a.keepsHostPath(ctx, c, r.InstanceSpec) {
+	if a.keepsHostPath(ctx, c, r.InstanceSpec) || a.returnsToUntouchedData(ctx, s, r, snap) {
 		a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Restored, Claim: r.Claim, Snapshot: &state.Snapshot{ID: snap.ID}})
 		return
 	}
@@ -248,7 +251,7 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 		a.stateFailed(ctx, r, f, "restoring its state", err)
 		return
 	}
-	wait.Retry(ctx, matesPatience, 50*time.Millisecond, func() bool { return !reconcile.RunsOnDataToGo(a.cfg.Replica.State(), r.InstanceSpec) })
+	a.awaitMates(ctx, r)
 	if a.cfg.States.Taken(r.CustodyKey()) {
 		a.Catalogue.hold(ctx, snap)
 	}
@@ -256,6 +259,24 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 		snap.Generation, s.NodeName(snap.Node), snap.Size, l.Written, l.Took.Round(time.Millisecond))
 	a.own.forgetFailure(r.Key)
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Restored, Claim: r.Claim, Snapshot: &state.Snapshot{ID: snap.ID}})
+}
+
+// returnsToUntouchedData reports whether the data on this node still is the snapshot to restore, because the restore that was to replace it has failed.
+// If so, it deletes what that restore has unpacked.
+func (a *Agent) returnsToUntouchedData(ctx context.Context, s *state.State, r state.Instance, snap state.Snapshot) bool {
+	stage := a.instances.stage(r.InstanceSpec)
+	if stage.UntouchedSince() != snap.ID {
+		return false
+	}
+	if t, err := a.instances.targetOf(s, r); err != nil || !hasStoppedDataCopy(ctx, t) {
+		return false
+	}
+	if err := a.cfg.States.SweepStage(stage); err != nil {
+		a.cfg.Log.Warn("cannot delete the temporary files of a restore", "service", r.Service, "err", err)
+	}
+	a.awaitMates(ctx, r)
+	a.cfg.emit("restored", r.InstanceSpec, "the service keeps its data, which the failed restore has not changed")
+	return true
 }
 
 func (a *Agent) stateFailed(ctx context.Context, r state.Instance, f reconcile.Failure, doing string, err error) {
@@ -273,3 +294,7 @@ func (a *Agent) stateFailed(ctx context.Context, r state.Instance, f reconcile.F
 
 // matesPatience is how long restored data wait for the other stores of their restore to go out of use.
 const matesPatience = 2 * time.Minute
+
+func (a *Agent) awaitMates(ctx context.Context, r state.Instance) {
+	wait.Retry(ctx, matesPatience, 50*time.Millisecond, func() bool { return !reconcile.RunsOnDataToGo(a.cfg.Replica.State(), r.InstanceSpec) })
+}

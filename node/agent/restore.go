@@ -156,3 +156,11 @@ func (a *Agent) Omitted(r state.Instance, since time.Time) string {
 	}
 	return ""
 }
+
+// expectWrites ends the record that a service's data has not changed since its snapshot.
+func (i *instances) expectWrites(_ context.Context, _ *state.State, r state.Instance) error {
+	if !r.Managed {
+		return nil
+	}
+	return i.stage(r.InstanceSpec).Touch()
+}

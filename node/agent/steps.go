@@ -23,6 +23,7 @@ import (
 func (a *Agent) perform(ctx context.Context, s *state.State, st reconcile.Step, claim uint64) {
 	r := s.Instances.At(st.Instance)
 	r.Claim = cmp.Or(claim, r.Claim)
+	a.instances.makeRoomForStep(ctx, st.Kind, r)
 	a.awaitRoutes(ctx, s, st, claim)
 	if !a.markPermits(ctx, s, st, r) {
 		return
@@ -91,7 +92,8 @@ func (a *Agent) fetchPackage(ctx context.Context, tree string) {
 // prepare does what an instance needs before anything is stopped for it.
 func (a *Agent) prepare(ctx context.Context, s *state.State, r state.Instance) {
 	if err := a.runHooks(ctx, a.prepareHooks(), s, r); err == nil {
-		a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Prepared, Alone: a.instances.sharesFiles(s, r.InstanceSpec) || a.mustStartAlone(ctx, s, r)})
+		alone := a.instances.sharesFiles(s, r.InstanceSpec) || a.mustStartAlone(ctx, s, r) || a.instances.replacesLayerThatFillsDisk(ctx, s, r)
+		a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Prepared, Alone: alone})
 	} else if ctx.Err() == nil {
 		a.cfg.Log.Warn("cannot prepare a service for its start", "service", r.Service, "reason", a.instances.withoutSecrets(s, r.InstanceSpec, err.Error()))
 		a.Strangers.meet(err)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -41,6 +42,9 @@ func (m steppedFiles) Stop(ctx context.Context, in activate.Instance) error {
 }
 
 func (m steppedFiles) Load(ctx context.Context, in activate.Instance, p activate.Payload) error {
+	if m.life.site.loadsFail.Load() {
+		return syscall.ENOSPC
+	}
 	return m.life.step("load "+in.Service, func() error { return m.Module.Load(ctx, in, p) })
 }
 

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -39,6 +40,8 @@ type site struct {
 	machines []*machine
 	news     broadcast     // of the log
 	arrivals chan struct{} // capacity 1: a moment is waiting
+
+	loadsFail atomic.Bool // the disks have no room for any load
 
 	// Only the test's goroutine uses these.
 	ledger  ledger

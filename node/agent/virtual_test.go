@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 var update = flag.Bool("update", false, "write the orders of steps in testdata")
@@ -159,6 +161,20 @@ func eachStory(t *testing.T, test func(*testing.T, story)) {
 			test(t, st)
 		})
 	}
+}
+
+// The data that was to be replaced could not be loaded either.
+func TestFailedRestoreReturnsToUntouchedData(t *testing.T) {
+	story{"failed-restore", 2, sharedFiles, func(s *site) {
+		p, err := reconcile.PlanRestore(s.state(), reconcile.RestoreRequest{System: "default", Service: "db", Generation: 1})
+		succeeds(s.t, err)
+		s.loadsFail.Store(true)
+		if err := s.carryOut(p); err == nil || !strings.HasPrefix(err.Error(), string(state.RolledBack)) {
+			s.t.Errorf("the restore ends with %v", err)
+		}
+		s.loadsFail.Store(false)
+		s.restore()
+	}}.run(t, strike{})
 }
 
 func TestOrderOfSteps(t *testing.T) {

@@ -19,12 +19,15 @@ type NodeDisk struct {
 	Data      int64         `json:"data"`      // data of all services
 	Store     int64         `json:"store"`     // snapshots, packages and images
 	Unpacked  int64         `json:"unpacked"`  // unpacked packages and images
-	Logs      int64         `json:"logs"`      // logs of the services and the cluster
-	Temporary int64         `json:"temporary"` // dumps, builds and scratch instances
+	Logs      int64         `json:"logs"`      // logs of the services and the cluster, and the node's spare space
+	Temporary int64         `json:"temporary"` // dumps, builds, scratch instances, and containers' files that are being deleted
 	Other     int64         `json:"other"`     // all other files on the machine, and the space that the file system reserves for root
 	Services  []ServiceDisk `json:"services"`  // sorted by size, largest first
 	Error     string        `json:"error,omitempty"`
 	Mirrors   []MirrorCopy  `json:"mirrors,omitempty"` // each mirrored disk is also listed in Services, as mirror-disk
+	// Inodes is how many files and directories the file system can hold; 0 if their number is not limited.
+	Inodes     int64 `json:"inodes,omitempty"`
+	InodesFree int64 `json:"inodes_free,omitempty"`
 }
 
 // MirrorCopy is one node's copy of a system's mirrored disk.
@@ -41,6 +44,7 @@ type ServiceDisk struct {
 	System  string `json:"system"`
 	Service string `json:"service"`
 	Bytes   int64  `json:"bytes"`
+	Inodes  int64  `json:"inodes,omitempty"` // files and directories
 	// Layer is the part of Bytes that the service's containers have written outside their volumes.
 	Layer int64 `json:"layer,omitempty"`
 	// LeftByMove is the part of Layer that belongs to containers which have moved to other nodes. gc deletes it.

@@ -74,11 +74,12 @@ type CollectedState struct {
 	Container string `json:"container"`
 	Node      string `json:"node"` // name
 	Why       string `json:"why"`
-	Last      bool   `json:"last"` // the only one: a last snapshot of it is kept, unless Erased
+	Last      bool   `json:"last"` // the only one: a last snapshot of it is kept, unless Erased or Unsaved
 	Deleted   bool   `json:"deleted"`
 	Error     string `json:"error,omitempty"`
 	// Erased says that no snapshot of it stays, because Keep is 0.
 	Erased  bool      `json:"erased,omitempty"`
+	Unsaved bool      `json:"unsaved,omitempty"` // the disk had no space for a last snapshot; earlier snapshots stay
 	Damaged bool      `json:"damaged,omitempty"` // it has damaged data, which are in no snapshot
 	At      time.Time `json:"at,omitzero"`       // when it was last in use, if that is known
 	// HostPath is set for a host path. Its files are not deleted, and get no last snapshot.

@@ -196,9 +196,9 @@ func (n *Deployer) refreshNodeFacts(ctx context.Context, _ rpc.None) (rpc.None, 
 	return rpc.None{}, n.LookAgain(ctx)
 }
 
-func haveSameNodeAttributes(before, after *state.State) bool {
+func haveSameNodeFacts(before, after *state.State) bool {
 	for id, n := range after.Nodes.All() {
-		if !maps.Equal(n.Attributes, before.Nodes.At(id).Attributes) {
+		if was := before.Nodes.At(id); !maps.Equal(n.Attributes, was.Attributes) || n.Sick != was.Sick {
 			return false
 		}
 	}

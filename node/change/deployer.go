@@ -69,9 +69,9 @@ func (n *Deployer) Plan(ctx context.Context, req api.PlanRequest, authorize Auth
 	u, err := planChange(s, req, schemas)
 	byWorker := access.Node(brief) != "" && s.Nodes.At(access.Node(brief)).Role() == state.RoleWorker
 	nodesUnfit := errors.As(err, new(modelPlacementError)) || len(inventory.StrandedServices(s, u.equipment)) > 0
-	if nodesUnfit && !byWorker { // somebody may just have installed what was missing
+	if nodesUnfit && !byWorker { // somebody may just have installed what was missing, or freed a disk
 		n.refreshAllNodeFacts(brief, s)
-		if newer, readErr := n.readForPlan(brief); readErr == nil && !haveSameNodeAttributes(s, newer) {
+		if newer, readErr := n.readForPlan(brief); readErr == nil && !haveSameNodeFacts(s, newer) {
 			s = withNewSecrets(newer, cluster.SystemOf(req.System), req.NewSecrets)
 			u, err = planChange(s, req, schemas)
 		}

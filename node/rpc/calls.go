@@ -111,6 +111,7 @@ type WarmCopy struct {
 	ID    string `json:"id"`
 	Fresh uint64 `json:"fresh"` // bytes that the snapshot added to its node's deduplicated storage
 	Size  int64  `json:"size"`  // bytes that the data takes on a disk
+	Files int64  `json:"files,omitempty"`
 
 	Encrypted bool   `json:"encrypted,omitempty"`
 	Remote    string `json:"remote,omitempty"` // the backup remote that has the snapshot instead of the node, if any

@@ -121,6 +121,7 @@ type Changes struct {
 	DeletedBytes             uint64
 	Examples                 []string // the first deleted paths
 	Growth                   int64    // bytes by which the files grow on the file system of the path itself
+	InodeGrowth              int64    // likewise
 }
 
 // Compare tells what a restore in place would change, judging files by their size and metadata. It needs the lists and directories of the snapshot,

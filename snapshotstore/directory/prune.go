@@ -24,6 +24,7 @@ type pruning struct {
 	counts bool           // nothing is changed, and no file is read
 	kept   map[inode]bool // files with several names, one of which already stands for a file of the snapshot
 	growth int64          // bytes that the restore adds to the file system in which the walk is
+	inodes int64          // likewise
 }
 
 func newPruning(ctx context.Context, p *place, counts bool) *pruning {
@@ -41,19 +42,22 @@ func (p *pruning) run() error {
 
 // onFileSystem runs the walk of one mount, and checks that it has room for the result.
 func (p *pruning) onFileSystem(dir *os.File, walk func() error) error {
-	outer := p.growth
-	defer func() { p.growth = outer }()
-	p.growth = 0
+	outer, outerInodes := p.growth, p.inodes
+	defer func() { p.growth, p.inodes = outer, outerInodes }()
+	p.growth, p.inodes = 0, 0
 	if err := walk(); err != nil || !p.counts {
 		return err
 	}
-	p.Growth = p.growth // the outermost mount ends last
+	p.Growth, p.InodeGrowth = p.growth, p.inodes // the outermost mount ends last
 	var disk unix.Statfs_t
 	if unix.Fstatfs(int(dir.Fd()), &disk) != nil || disk.Blocks == 0 { // some file systems state no size
 		return nil
 	}
 	if free := int64(disk.Bavail) * disk.Bsize; p.growth > free {
 		return fmt.Errorf("the restored files need %s more than the present ones, and %s are free: %w", units.Bytes(p.growth), units.Bytes(free), unix.ENOSPC)
+	}
+	if disk.Files > 0 && p.inodes > 0 && uint64(p.inodes) > disk.Ffree {
+		return fmt.Errorf("the restored files need %d more inodes than the present ones, and %d are free: %w", p.inodes, disk.Ffree, unix.ENOSPC)
 	}
 	return nil
 }
@@ -105,6 +109,7 @@ func (p *pruning) removal(note func(rel string, st *fileStat)) *removal {
 	return &removal{ctx: p.ctx, place: p.place, counts: p.counts, note: func(rel string, st *fileStat) {
 		if st.links == 1 {
 			p.growth -= int64(st.allocated)
+			p.inodes--
 		}
 		note(rel, st)
 	}}
@@ -227,14 +232,18 @@ func (p *pruning) noteAdded(e *tree.Entry) error {
 	}
 	return p.trees.Walk(p.ctx, ".", e, func(_ string, sub *tree.Entry) error {
 		if sub.Kind == tree.Dir {
+			p.inodes++
 			return nil
 		}
 		return p.noteAdded(sub)
 	})
 }
 
-// noteGrowth adds the size of a file without its holes.
+// noteGrowth adds the inode of a file, and its size without its holes.
 func (p *pruning) noteGrowth(e *tree.Entry) error {
+	if e.Kind != tree.HardLink {
+		p.inodes++
+	}
 	if !p.counts || e.Kind != tree.File {
 		return nil
 	}

@@ -40,9 +40,9 @@ type Store struct {
 	Dir     string
 	Objects Objects
 	// Room, if set, is called before a layer or package of the given size is written, and returns an error if the disk lacks the space.
-	Room func(bytes int64) error
-	// Size returns the total size in bytes of a package's files, which is passed to Room.
-	Size func(tree.ID) int64
+	Room func(bytes, inodes int64) error
+	// Size returns the total size and the number of a package's files, which are passed to Room.
+	Size func(tree.ID) (bytes, inodes int64)
 
 	unlisted sync.RWMutex // read-locked during unpacking, so that Collect spares layers that no package lists yet
 	making   locks.ByName // one lock per layer, held while it is unpacked
@@ -163,7 +163,7 @@ func (s *Store) checkDiskSpace(diff layer.Diff) error {
 			bytes += c.Size
 		}
 	}
-	return s.Room(bytes)
+	return s.Room(bytes, int64(len(diff)))
 }
 
 // makeRootOwnAllFiles makes root the owner of all files of a layer. As in a flattened image, the owner may do everything, and nobody else may write.

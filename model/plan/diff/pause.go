@@ -114,6 +114,8 @@ func (f *downtimeFinder) reasonToStopFirst(r instanceReplacement, hasFiles bool)
 		return alone
 	case hasFiles && r.Action == ActRestart:
 		return "it has files in its data directory"
+	case r.Action == ActRestart && r.old.LastingLayer() != "" && state.IsDiskFull(f.s.Nodes.At(r.old.Node).Sick):
+		return "the disk is full, so it stops first if its own files are large"
 	}
 	for _, on := range r.old.DependsOn {
 		if service := f.stoppingDependencies[on]; service != "" {

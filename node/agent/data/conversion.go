@@ -27,7 +27,7 @@ func CheckConversion(ctx context.Context, from, to Target) error {
 			return err
 		}
 	}
-	return disk.RoomFor(dir, disk.Used(ctx, dir))
+	return disk.RoomForFiles(dir, disk.Measure(ctx, dir))
 }
 
 // Convert replaces a stopped target's data with a copy of another target's data. Each target is a volume or an activate.VolumeServer.

@@ -18,6 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
 	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
@@ -150,8 +151,8 @@ func (d *Store) checkHostPathRestore(ctx context.Context, t Target, snap state.S
 		return r, PlaceError{fmt.Errorf("only root can write to %s, and this snapshot was not taken there: let containers write to it, or let them act as its owners with isonomia node allow --allow-owners %[1]s", r.path)}
 	}
 	r.changes, err = d.cfg.Objects.CompareState(ctx, root, r.path, r.how)
-	if err == nil && r.changes.Growth > 0 && disk.Same(r.path, string(t.Stage)) {
-		err = disk.RoomFor(string(t.Stage), r.changes.Growth)
+	if err == nil && disk.Same(r.path, string(t.Stage)) {
+		err = disk.RoomForFiles(string(t.Stage), budget.Amount{Bytes: r.changes.Growth, Inodes: r.changes.InodeGrowth})
 	}
 	switch {
 	case disk.IsFull(err) && t.Stage.InPlace(): // an estimate must not prevent the return to files that did fit

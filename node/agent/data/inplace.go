@@ -61,27 +61,27 @@ func (d *Store) PrepareLoad(ctx context.Context, t Target, snap state.Snapshot) 
 }
 
 func (d *Store) needsInPlaceRestore(ctx context.Context, t Target, snap state.Snapshot) (bool, error) {
-	var cramped error
-	if t.Mirror != nil {
-		cramped = t.growMirrorFor(ctx, d.Room(ctx, snap), snap.Files)
-	}
-	err := d.RoomFor(ctx, t.Stage, snap)
-	if !disk.IsFull(err) {
+	stage, err := t.Stage.path("")
+	if err != nil {
 		return false, err
 	}
-	stage, need := string(t.Stage), d.Room(ctx, snap)
-	var present int64
-	if types.HasPlainFiles(t.Instance.Type) && disk.Same(t.Instance.StateDir, stage) {
-		present = disk.Used(ctx, t.Instance.StateDir)
+	need := d.spaceIn(ctx, t.Stage, snap)
+	cramped := t.growMirrorFor(ctx, need.Bytes, snap.Files)
+	if err := disk.RoomForFiles(stage, need); !disk.IsFull(err) {
+		return false, err
 	}
-	d.makeRoomOnDisk(ctx, need-present)
-	if disk.RoomFor(stage, need) == nil {
+	growth := need
+	if types.HasPlainFiles(t.Instance.Type) && disk.Same(t.Instance.StateDir, stage) {
+		growth = need.Beyond(disk.Measure(ctx, t.Instance.StateDir))
+	}
+	d.makeRoomOnDisk(ctx, growth.Bytes)
+	if disk.RoomForFiles(stage, need) == nil {
 		return false, nil
 	}
 	if cramped != nil {
-		cramped = t.growMirrorFor(ctx, need-present, 0)
+		cramped = t.growMirrorFor(ctx, growth.Bytes, 0)
 	}
-	if err := disk.RoomFor(stage, max(need-present, 0)); err != nil {
+	if err := disk.RoomForFiles(stage, growth); err != nil {
 		return true, cmp.Or(cramped, err)
 	}
 	return true, nil
@@ -123,6 +123,9 @@ func (d *Store) beginInPlaceRestoreIfNeeded(ctx context.Context, t Target, snap 
 // adoptAsWarmCopy moves a service's data directory into the stage, where it becomes the warm copy of an in-place restore.
 func (s Stage) adoptAsWarmCopy(files string) error {
 	warm, begun := filepath.Join(string(s), warmCopyDirName), s.InPlace()
+	if err := s.Touch(); err != nil {
+		return err
+	}
 	if err := durable.WriteFile(filepath.Join(string(s), inPlaceRestoreMarkerFile), nil, 0o600); err != nil {
 		return err
 	}

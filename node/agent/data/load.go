@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
@@ -54,7 +55,14 @@ func (d *Store) load(ctx context.Context, t Target, snap state.Snapshot) (Loaded
 	if err != nil {
 		return Loaded{}, err
 	}
+	previous := t.Stage.UntouchedSince()
+	if err := t.Stage.Touch(); err != nil {
+		return Loaded{}, err
+	}
 	if err := t.Module.Load(ctx, t.Instance, p); err != nil {
+		if ctx.Err() == nil { // a module that fails keeps the previous data, but one that is interrupted may have replaced it
+			t.Stage.MarkUntouched(previous)
+		}
 		return Loaded{}, err
 	}
 	if err := t.Module.Verify(ctx, t.Instance, p); err != nil {
@@ -69,7 +77,7 @@ func (d *Store) unpack(ctx context.Context, t Target, snap state.Snapshot) (p ac
 	if err != nil {
 		return p, 0, err
 	}
-	if !hasWarmCopy(dir) { // all of it will be written
+	if !hasWarmCopy(dir) && !t.Stage.InPlace() { // all of it will be written; an estimate must not prevent the return to files that did fit
 		if err := d.RoomFor(ctx, t.Stage, snap); err != nil {
 			return p, 0, err
 		}
@@ -108,7 +116,7 @@ func (d *Store) RoomFor(ctx context.Context, stage Stage, snap state.Snapshot) e
 	if err != nil {
 		return err
 	}
-	return disk.RoomFor(dir, d.Room(ctx, snap))
+	return disk.RoomForFiles(dir, d.spaceIn(ctx, stage, snap))
 }
 
 // LayOut unpacks a stored snapshot into a stage in advance, so that Load has little to write while the service is
@@ -134,11 +142,22 @@ func (d *Store) Room(ctx context.Context, snap state.Snapshot) int64 {
 	if err != nil || snap.Size < maySparse {
 		return snap.Size
 	}
-	room, err := d.cfg.Objects.StateRoom(ctx, id)
+	room, _, err := d.cfg.Objects.StateSpace(ctx, id, 1)
 	if err != nil {
 		return snap.Size // the snapshot's next reader says what is wrong with it
 	}
 	return int64(room)
+}
+
+// spaceIn is like Room, but counts inodes too, and whole blocks of the stage's file system.
+func (d *Store) spaceIn(ctx context.Context, stage Stage, snap state.Snapshot) budget.Amount {
+	space, _ := disk.SpaceAt(string(stage)) // the check for room reports the error
+	if id, err := snapshotstore.ParseID(snap.ID); err == nil {
+		if bytes, inodes, err := d.cfg.Objects.StateSpace(ctx, id, uint64(max(space.Block, 1))); err == nil {
+			return budget.Amount{Bytes: int64(bytes), Inodes: int64(inodes)}
+		}
+	}
+	return budget.Amount{Bytes: snap.Size, Inodes: snap.Files} // the snapshot's next reader says what is wrong with it
 }
 
 // hasWarmCopy reports whether the store has prepared a directory beside dir.
@@ -204,7 +223,8 @@ func (d *Store) warmWith(ctx context.Context, s *state.State, snap state.Snapsho
 	if disk.Same(string(stage), d.cfg.Objects.Dir()) {
 		d.makeRoomOnDisk(ctx, need)
 	}
-	if err := disk.RoomFor(string(stage), need); err != nil {
+	inodes := snap.Files - disk.Measure(ctx, string(stage)).Inodes
+	if err := disk.RoomForFiles(string(stage), budget.Amount{Bytes: need, Inodes: inodes}); err != nil {
 		return err
 	}
 	defer d.cfg.Objects.Hold().Release() // State does not know this copy

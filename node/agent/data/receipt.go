@@ -40,8 +40,10 @@ func (s Stage) PutReceipt(x reconcile.Receipt) error {
 }
 
 // DiscardReceipt durably removes the record of which snapshot contains this node's copy of the data, if there is one.
-func (s Stage) DiscardReceipt() error {
-	path := filepath.Join(string(s), snapshotReceiptFile)
+func (s Stage) DiscardReceipt() error { return s.discard(snapshotReceiptFile) }
+
+func (s Stage) discard(file string) error {
+	path := filepath.Join(string(s), file)
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) || statedir.Place(s).IsAway() { // check first, because Remove would fail on a read-only disk
 		return nil
 	}

@@ -41,7 +41,7 @@ func (s Stage) empty(what string) (string, error) {
 	return dir, err
 }
 
-// Sweep removes the leftovers of interrupted work, but keeps the receipt and the marker of an unfinished restore. Losing a warm copy
+// Sweep removes the leftovers of interrupted work, but keeps the receipt and the markers of a restore. Losing a warm copy
 // only costs time, unless that is what a restore in place has left of the state.
 func (s Stage) Sweep() error {
 	if s.InPlace() {
@@ -49,7 +49,7 @@ func (s Stage) Sweep() error {
 	}
 	entries, err := os.ReadDir(string(s))
 	for _, e := range entries {
-		if e.Name() != restoringFile && e.Name() != snapshotReceiptFile && e.Name() != scansDir {
+		if e.Name() != restoringFile && e.Name() != snapshotReceiptFile && e.Name() != untouchedFile && e.Name() != scansDir {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(string(s), e.Name())))
 		}
 	}

@@ -82,7 +82,7 @@ func Open(cfg Config) (*Store, error) {
 		return nil, fmt.Errorf("sweep packages: %w", err)
 	}
 	c := &Store{cfg: cfg, permits: newPermits(), uploads: newUploadTracker(), wanted: make(chan diskSpaceRequest)}
-	c.unpacked = &rootfs.Store{Dir: cfg.Dir, Objects: cfg.Objects, Room: c.checkRoomToUnpack, Size: c.packageSize}
+	c.unpacked = &rootfs.Store{Dir: cfg.Dir, Objects: cfg.Objects, Room: c.checkRoomToUnpack, Size: c.packageSpace}
 	return c, nil
 }
 

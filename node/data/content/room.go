@@ -79,13 +79,24 @@ func (c *Store) Relieve(ctx context.Context) {
 }
 
 func (c *Store) packageSize(pkg snapshotstore.ID) int64 {
+	bytes, _ := c.packageSpace(pkg)
+	return bytes
+}
+
+func (c *Store) packageSpace(pkg snapshotstore.ID) (bytes, inodes int64) {
 	info, _ := c.cfg.Objects.Info(pkg) // ignore the error, which recurs when the package is unpacked
-	return int64(info.Bytes)
+	return int64(info.Bytes), int64(info.Entries)
 }
 
 // checkRoomToUnpack returns an error if a package does not fit. It may use the space reserved for services, since its service cannot run without it.
-func (c *Store) checkRoomToUnpack(bytes int64) error {
-	if err := disk.RoomFor(c.cfg.Dir, bytes); disk.IsFull(err) && bytes > budget.Small {
+func (c *Store) checkRoomToUnpack(bytes, inodes int64) error {
+	if bytes <= budget.Small {
+		bytes = 0
+	}
+	if inodes <= budget.FewInodes {
+		inodes = 0
+	}
+	if err := disk.RoomForFiles(c.cfg.Dir, budget.Amount{Bytes: bytes, Inodes: inodes}); disk.IsFull(err) {
 		return fmt.Errorf("not enough disk space to unpack the package: %w; see isonomia df, and free some space", err)
 	}
 	return nil

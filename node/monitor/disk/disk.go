@@ -30,7 +30,6 @@ const (
 	stallLimit   = 5 * time.Second  // a check or a write that takes longer is a stall
 	fullSteady   = 5 * time.Second  // for how long a full disk must be in order before it counts as healthy
 	faultySteady = 30 * time.Second // the same for one that stalled or failed
-	fewInodes    = 1000             // fewer free ones, or less than a hundredth, are too few
 )
 
 type problem string
@@ -46,15 +45,16 @@ const (
 // check is what one look at the disk found.
 type check struct {
 	Space
-	err   error         // of the check itself, or of the write that it tried
-	stall time.Duration // how long the oldest check or write under way has waited
+	err       error         // of the check itself, or of the write that it tried
+	logIsFull bool          // the raft log's last write found no space
+	stall     time.Duration // how long the oldest check or write under way has waited
 }
 
 // health is the disk's current condition.
 type health struct {
 	problem  problem
 	text     string    // for people, as it was when the problem began; "" if there is none
-	noWrites bool      // nothing can be written
+	noWrites bool      // the raft log cannot be written
 	wellAt   time.Time // since when the problem has had no cause; zero while it has one
 }
 
@@ -84,19 +84,20 @@ func (was health) after(c check, dir string, now time.Time) health {
 }
 
 func (c check) diagnose(dir string, wasFull bool) health {
-	bytes, inodes := c.Reserve()
+	reserve := c.FileSystem().NodeReserve()
 	if wasFull {
-		bytes, inodes = bytes*5/4, inodes*5/4
+		reserve = budget.Amount{Bytes: reserve.Bytes * 5 / 4, Inodes: reserve.Inodes * 5 / 4}
 	}
+	lack := c.FileSystem().Lack(reserve)
 	switch {
 	case c.ReadOnly || errors.Is(c.err, syscall.EROFS):
 		return health{problem: readOnly, text: fmt.Sprintf("%s at %s", state.SickReadOnly, dir), noWrites: true}
 	case c.stall > stallLimit:
 		return health{problem: stalling, text: fmt.Sprintf("disk stalls: a write at %s has taken more than %v", dir, stallLimit), noWrites: true}
-	case IsFull(c.err) || c.Size > 0 && c.Free < bytes:
-		return health{problem: full, text: fmt.Sprintf("%s: %s free of %s at %s", state.SickFull, units.Bytes(c.Free), units.Bytes(c.Size), dir), noWrites: IsFull(c.err)}
-	case c.Inodes > 0 && c.InodesFree < inodes:
-		return health{problem: full, text: fmt.Sprintf("%s: %d inodes free of %d at %s", state.SickFull, c.InodesFree, c.Inodes, dir)}
+	case c.FileSystem().LacksInodes() || lack.Inodes > 0 && lack.Bytes == 0:
+		return health{problem: full, text: fmt.Sprintf("%s: %d inodes free of %d at %s", state.SickFull, c.InodesFree, c.Inodes, dir), noWrites: c.logIsFull}
+	case IsFull(c.err) || lack.Bytes > 0:
+		return health{problem: full, text: fmt.Sprintf("%s: %s free of %s at %s", state.SickFull, units.Bytes(c.Free), units.Bytes(c.Size), dir), noWrites: c.logIsFull}
 	case c.err != nil:
 		return health{problem: failing, text: fmt.Sprintf("%s at %s: %s", state.SickFails, dir, errnoText(c.err)), noWrites: true}
 	}
@@ -132,6 +133,7 @@ type Replica interface {
 // Config is what a Watch needs.
 type Config struct {
 	Dir     string // the data directory
+	LogFile string // of the raft log
 	Replica Replica
 	Emit    func(api.Event)
 	Log     *slog.Logger
@@ -174,22 +176,53 @@ func (w *Watch) Outlook() string {
 func (w *Watch) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		if write, ok := w.begin(time.Now()); ok {
-			go func() { w.end(checkDisk(w.cfg.Dir, write), write) }()
+			go w.check(write)
 		}
 		wait.For(ctx, checkEvery)
-		is, was := w.judge(time.Now(), w.cfg.Replica.DiskStall(), w.cfg.Replica.DiskFault())
-		w.cfg.Replica.SetFitness(is.fitness())
-		switch {
-		case is.text == was.text:
-		case is.problem == none:
-			w.cfg.Log.Info("the disk is healthy again", "was", was.text)
-			w.cfg.Emit(api.Event{Kind: "well", Message: "the disk is healthy again: this node accepts new instances. The problem was: " + was.text})
-		default:
-			w.cfg.Log.Warn("the disk is unhealthy: no new instances are placed on this node", "why", is.text)
-			w.cfg.Emit(api.Event{Kind: "sick", Message: is.text + ": no new instances are placed on this node, and another node acts as the leader"})
-		}
+		w.act(w.judge(time.Now(), w.cfg.Replica.DiskStall(), w.cfg.Replica.DiskFault()))
 	}
 	return nil
+}
+
+func (w *Watch) check(write bool) {
+	c := checkDisk(w.cfg.Dir, write)
+	if c.Size > 0 && !c.ReadOnly {
+		w.keepRoom(c.Space, IsFull(w.cfg.Replica.DiskFault()))
+	}
+	w.end(c, write)
+}
+
+// CheckForRoom ends the problem of a full disk at once if the disk has room again. A person who has just freed space should not have to wait.
+func (w *Watch) CheckForRoom() {
+	if !state.IsDiskFull(w.Sick()) {
+		return
+	}
+	c := checkDisk(w.cfg.Dir, false)
+	if c.diagnose(w.cfg.Dir, true).problem != none || w.cfg.Replica.DiskFault() != nil {
+		return
+	}
+	w.mu.Lock()
+	was := w.health
+	if was.problem == full {
+		w.health, w.last = health{}, c
+	}
+	is := w.health
+	w.mu.Unlock()
+	w.act(is, was)
+}
+
+// act tells raft and people of the disk's health.
+func (w *Watch) act(is, was health) {
+	w.cfg.Replica.SetFitness(is.fitness())
+	switch {
+	case is.text == was.text:
+	case is.problem == none:
+		w.cfg.Log.Info("the disk is healthy again", "was", was.text)
+		w.cfg.Emit(api.Event{Kind: "well", Message: "the disk is healthy again: this node accepts new instances. The problem was: " + was.text})
+	default:
+		w.cfg.Log.Warn("the disk is unhealthy: no new instances are placed on this node", "why", is.text)
+		w.cfg.Emit(api.Event{Kind: "sick", Message: is.text + ": no new instances are placed on this node, and another node acts as the leader"})
+	}
 }
 
 // begin reports whether a check may start, and whether it should try to write. Only one check runs at a time.
@@ -221,7 +254,7 @@ func (w *Watch) judge(now time.Time, stall time.Duration, fault error) (is, was 
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	c := w.last
-	c.err = cmp.Or(c.err, fault)
+	c.err, c.logIsFull = cmp.Or(c.err, fault), IsFull(fault)
 	if c.stall = stall; !w.began.IsZero() {
 		c.stall = max(c.stall, now.Sub(w.began))
 	}

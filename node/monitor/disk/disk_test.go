@@ -27,20 +27,21 @@ func TestHealth(t *testing.T) {
 		text    string
 		fitness raftfsm.Fitness
 	}{
-		"sound":           {well, "", raftfsm.Fit},
-		"no inode limit":  {with(func(l *check) { l.Inodes, l.InodesFree = 0, 0 }), "", raftfsm.Fit},
-		"a twentieth":     {with(func(l *check) { l.Free = 50 * mb }), "", raftfsm.Fit},
-		"less":            {with(func(l *check) { l.Free = 49 * mb }), "disk full: 49.0 MB free of 1.0 GB at /d", raftfsm.Reluctant},
-		"few inodes":      {with(func(l *check) { l.InodesFree = 99 }), "disk full: 99 inodes free of 10000 at /d", raftfsm.Reluctant},
-		"no space at all": {with(func(l *check) { l.Free, l.err = 0, fmt.Errorf("x: %w", syscall.ENOSPC) }), "disk full: 0 B free of 1.0 GB at /d", raftfsm.Unable},
-		"quota":           {with(func(l *check) { l.err = syscall.EDQUOT }), "disk full: 500.0 MB free of 1.0 GB at /d", raftfsm.Unable},
-		"read-only":       {with(func(l *check) { l.ReadOnly = true }), "disk read-only at /d", raftfsm.Unable},
-		"made read-only":  {with(func(l *check) { l.err = &os.PathError{Err: syscall.EROFS} }), "disk read-only at /d", raftfsm.Unable},
-		"stalls":          {with(func(l *check) { l.stall = stallLimit + 1 }), "disk stalls: a write at /d has taken more than 5s", raftfsm.Unable},
-		"slow":            {with(func(l *check) { l.stall = stallLimit }), "", raftfsm.Fit},
-		"fails":           {with(func(l *check) { l.err = fmt.Errorf("sync x: %w", syscall.EIO) }), "disk fails at /d: input/output error", raftfsm.Unable},
-		"fails otherwise": {with(func(l *check) { l.err = errors.New("odd") }), "disk fails at /d: odd", raftfsm.Unable},
-		"unknown size":    {check{}, "", raftfsm.Fit},
+		"sound":            {well, "", raftfsm.Fit},
+		"no inode limit":   {with(func(l *check) { l.Inodes, l.InodesFree = 0, 0 }), "", raftfsm.Fit},
+		"a twentieth":      {with(func(l *check) { l.Free = 50 * mb }), "", raftfsm.Fit},
+		"less":             {with(func(l *check) { l.Free = 49 * mb }), "disk full: 49.0 MB free of 1.0 GB at /d", raftfsm.Reluctant},
+		"few inodes":       {with(func(l *check) { l.InodesFree = 99 }), "disk full: 99 inodes free of 10000 at /d", raftfsm.Reluctant},
+		"no space at all":  {with(func(l *check) { l.Free, l.err = 0, fmt.Errorf("x: %w", syscall.ENOSPC) }), "disk full: 0 B free of 1.0 GB at /d", raftfsm.Reluctant},
+		"none for the log": {with(func(l *check) { l.Free, l.logIsFull = 0, true }), "disk full: 0 B free of 1.0 GB at /d", raftfsm.Unable},
+		"quota":            {with(func(l *check) { l.err = syscall.EDQUOT }), "disk full: 500.0 MB free of 1.0 GB at /d", raftfsm.Reluctant},
+		"read-only":        {with(func(l *check) { l.ReadOnly = true }), "disk read-only at /d", raftfsm.Unable},
+		"made read-only":   {with(func(l *check) { l.err = &os.PathError{Err: syscall.EROFS} }), "disk read-only at /d", raftfsm.Unable},
+		"stalls":           {with(func(l *check) { l.stall = stallLimit + 1 }), "disk stalls: a write at /d has taken more than 5s", raftfsm.Unable},
+		"slow":             {with(func(l *check) { l.stall = stallLimit }), "", raftfsm.Fit},
+		"fails":            {with(func(l *check) { l.err = fmt.Errorf("sync x: %w", syscall.EIO) }), "disk fails at /d: input/output error", raftfsm.Unable},
+		"fails otherwise":  {with(func(l *check) { l.err = errors.New("odd") }), "disk fails at /d: odd", raftfsm.Unable},
+		"unknown size":     {check{}, "", raftfsm.Fit},
 	} {
 		h := health{}.after(c.look, "/d", time.Now())
 		if h.text != c.text || h.fitness() != c.fitness {
@@ -83,8 +84,8 @@ func TestSickIsSteady(t *testing.T) {
 	if h.fitness() != raftfsm.Fit || look(49*mb, 0, nil) == "" || h.fitness() != raftfsm.Reluctant {
 		t.Error("full")
 	}
-	if look(0, 1, syscall.ENOSPC) == "" || h.fitness() != raftfsm.Unable {
-		t.Error("that it is full to the last byte does not count")
+	if h = h.after(check{Space: Space{Size: 1000 * mb}, logIsFull: true}, "/d", now); h.fitness() != raftfsm.Unable {
+		t.Error("that the log is full too does not count")
 	}
 }
 

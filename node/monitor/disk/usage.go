@@ -5,15 +5,23 @@ import (
 	"io/fs"
 	"path/filepath"
 	"syscall"
+
+	"github.com/isonomia-mesh/isonomia/model/budget"
 )
 
 const blockSize = 512 // unit of st_blocks in stat(2)
 
 // Used returns the bytes that a directory takes on its file system, as far as it can be read, like du -x.
-func Used(ctx context.Context, dir string) (bytes int64) {
+func Used(ctx context.Context, dir string) int64 { return Measure(ctx, dir).Bytes }
+
+// Measure is like Used, but also counts inodes.
+func Measure(ctx context.Context, dir string) (used budget.Amount) {
 	var top syscall.Stat_t
 	if syscall.Stat(dir, &top) != nil {
-		return 0
+		return used
+	}
+	if top.Mode&syscall.S_IFMT != syscall.S_IFDIR {
+		return budget.Amount{Bytes: top.Blocks * blockSize, Inodes: 1}
 	}
 	linked := map[uint64]bool{}
 	_ = filepath.WalkDir(dir+"/", func(path string, e fs.DirEntry, err error) error {
@@ -23,13 +31,13 @@ func Used(ctx context.Context, dir string) (bytes int64) {
 		case st.Dev != top.Dev && e.IsDir():
 			return fs.SkipDir
 		case !linked[st.Ino]:
-			if bytes += st.Blocks * blockSize; st.Nlink > 1 && !e.IsDir() {
+			if used = used.Plus(budget.Amount{Bytes: st.Blocks * blockSize, Inodes: 1}); st.Nlink > 1 && !e.IsDir() {
 				linked[st.Ino] = true
 			}
 		}
 		return ctx.Err()
 	})
-	return bytes
+	return used
 }
 
 // Same reports whether two paths exist, and are on one file system.

@@ -70,7 +70,8 @@ func probeDisk(dir string) (d doctor.Disk, scratch string) {
 	d.InMemory = disk.InMemory(d.Path)
 	if s, err := disk.SpaceAt(d.Path); err == nil {
 		d.Size, d.Free, d.Inodes, d.InodesFree = s.Size, s.Free, s.Inodes, s.InodesFree
-		d.Reserve, d.InodesReserve = s.Reserve()
+		reserve := s.FileSystem().NodeReserve()
+		d.Reserve, d.InodesReserve = reserve.Bytes, uint64(reserve.Inodes)
 	}
 	if os.Geteuid() == 0 {
 		d.Closed = untraversableDirs(d.Path)

@@ -38,6 +38,7 @@ var (
 	CallMachineAddresses = rpc.Call[struct{}, []netip.Addr]{Pattern: "POST /machine-addresses", From: rpc.Managers, Idempotent: true, Timeout: cluster.ObservePatience}
 	CallProbePorts       = rpc.Call[[]netip.AddrPort, []netip.AddrPort]{Pattern: "POST /knock", From: rpc.Managers, Idempotent: true, Timeout: visitors.KnockPatience}
 	callDisk             = rpc.Call[struct{}, api.NodeDisk]{Pattern: "POST /disk", From: rpc.Managers, Idempotent: true, Timeout: diskUsageTimeout}
+	callFullDisk         = rpc.Call[struct{}, health.FullDisk]{Pattern: "POST /full-disk", From: rpc.Managers, Idempotent: true, Timeout: cluster.ObservePatience}
 )
 
 // PeerHandlers returns the handlers of the calls that the Observer of another node makes.
@@ -59,5 +60,6 @@ func (n *Observer) PeerHandlers() []rpc.Handler {
 		rpc.Serve(CallMachineAddresses, MachineAddresses),
 		rpc.Serve(CallProbePorts, visitors.Knock),
 		rpc.Serve(callDisk, n.localDiskUsage),
+		rpc.Serve(callFullDisk, n.localFullDisk),
 	}
 }

@@ -50,6 +50,7 @@ type Observer struct {
 	wanted    wantedServicesCache
 	costs     failureCostCache
 	pressures pressureReports
+	fullDisk  fullDiskScan
 	endpoints metricsEndpointCache
 	poll      healthPollCache
 }
@@ -72,6 +73,7 @@ func (n *Observer) Collect(ctx context.Context, s *state.State, systems []string
 	ports.Go(func() { seen.Listeners, silent = n.askHTTPSListenerStatus(ctx, s) })
 	ports.Go(func() { seen.Proxies, silentProxies = n.fetchProxyStatuses(ctx, s) })
 	ports.Go(func() { seen.Visits = n.askIngressReachability(ctx, seen.Leader) })
+	ports.Go(func() { seen.FullDisks = n.askFullDisks(ctx, s, seen.Nodes) })
 	var untallied []string
 	ports.Go(func() {
 		seen.Requests, untallied = n.sumRequestCounts(ctx, health.TallyQuery{System: only, Ages: health.RequestAges()}, patience)

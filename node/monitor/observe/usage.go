@@ -3,14 +3,12 @@ package observe
 import (
 	"cmp"
 	"context"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
@@ -120,17 +118,13 @@ func (n *Observer) localDiskUsage(ctx context.Context, _ struct{}) (api.NodeDisk
 		}
 		return bytes
 	}
-	d := api.NodeDisk{Dir: n.Dir, Size: space.Size, Free: space.Free, Reserve: space.Free - space.Budget(),
-		Store: used("store"), Unpacked: used("packages"), Logs: used("logs", "events", "raft", "samples"), Temporary: used("stage", "build", "run")}
-	states, _ := fs.Glob(os.DirFS(n.Dir), "state/*/*") // Glob fails only for an invalid pattern
-	for _, dir := range states {
-		of := api.ServiceDisk{System: filepath.Base(filepath.Dir(dir)), Service: agent.ServiceOfState(filepath.Base(dir)), Bytes: used(dir)} // the size excludes other file systems that are mounted in the directory
-		if of.Bytes > 0 {
-			d.Data, d.Services = d.Data+of.Bytes, append(d.Services, of)
+	system := space.FileSystem()
+	d := api.NodeDisk{Dir: n.Dir, Size: space.Size, Free: space.Free, Reserve: space.Free - space.Budget(), Inodes: system.Size.Inodes, InodesFree: system.Free.Inodes,
+		Store: used("store"), Unpacked: used("packages"), Logs: used("logs", "events", "raft", "samples", disk.SpareDir), Temporary: used("stage", "build", "run") + n.Agent.UnwantedLayerBytes(ctx)}
+	for _, files := range n.Agent.ServiceFiles(ctx) {
+		if files.Bytes > 0 && files.Kind != health.FilesOfHostPath { // host paths may be shared, and count as other files of the machine
+			addServiceFiles(&d, files)
 		}
-	}
-	for _, layer := range n.Agent.LayerDisks(ctx) {
-		addContainerLayerUsage(&d, layer)
 	}
 	slices.SortStableFunc(d.Services, func(a, b api.ServiceDisk) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	d.Mirrors = n.Agent.MirrorDisks(ctx)
@@ -138,17 +132,21 @@ func (n *Observer) localDiskUsage(ctx context.Context, _ struct{}) (api.NodeDisk
 	return d, ctx.Err()
 }
 
-// addContainerLayerUsage counts the writable layer of a container as data of its service.
-func addContainerLayerUsage(d *api.NodeDisk, layer api.ServiceDisk) {
-	d.Data += layer.Bytes
-	i := slices.IndexFunc(d.Services, func(s api.ServiceDisk) bool { return s.System == layer.System && s.Service == layer.Service })
+// addServiceFiles adds files to the row of their service. The writable layer of a container counts as data.
+func addServiceFiles(d *api.NodeDisk, files health.ServiceFiles) {
+	d.Data += files.Bytes
+	i := slices.IndexFunc(d.Services, func(s api.ServiceDisk) bool { return s.System == files.System && s.Service == files.Service })
 	if i < 0 {
-		d.Services = append(d.Services, layer)
-		return
+		i, d.Services = len(d.Services), append(d.Services, api.ServiceDisk{System: files.System, Service: files.Service})
 	}
-	d.Services[i].Bytes += layer.Bytes
-	d.Services[i].Layer += layer.Layer
-	d.Services[i].LeftByMove += layer.LeftByMove
+	row := &d.Services[i]
+	row.Bytes, row.Inodes = row.Bytes+files.Bytes, row.Inodes+files.Inodes
+	if files.Kind != health.FilesOfData {
+		row.Layer += files.Bytes
+	}
+	if files.Kind == health.FilesLeftByMove {
+		row.LeftByMove += files.Bytes
+	}
 }
 
 // copyMirrorUsageToReplicas sets the used bytes of each mirror replica to its primary's, because only the primary has the file system mounted.

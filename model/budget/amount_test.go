@@ -1,0 +1,24 @@
+package budget
+
+import "testing"
+
+func TestFullFileSystem(t *testing.T) {
+	const mib = 1 << 20
+	size, log, cache := Amount{1000 * mib, 60_000}, Amount{50 * mib, 1}, Amount{mib, 600}
+	for name, c := range map[string]struct {
+		FileSystem
+		full, exhausted, byLog, byCache bool
+	}{
+		"room":               {FileSystem: FileSystem{size, Amount{50 * mib, 600}}},
+		"few bytes":          {FileSystem{size, Amount{49 * mib, 600}}, true, false, true, false},
+		"no bytes":           {FileSystem{size, Amount{mib, 599}}, true, true, true, false},
+		"few inodes":         {FileSystem{size, Amount{50 * mib, 599}}, true, false, false, true},
+		"no inodes":          {FileSystem{size, Amount{49 * mib, 0}}, true, true, false, true},
+		"no limit of inodes": {FileSystem: FileSystem{Amount{1000 * mib, 0}, Amount{50 * mib, 0}}},
+		"no stated size":     {},
+	} {
+		if c.IsFull() != c.full || c.IsExhausted() != c.exhausted || c.IsFilledBy(log) != c.byLog || c.IsFilledBy(cache) != c.byCache {
+			t.Errorf("%s: full %t, exhausted %t, by the log %t, by the cache %t", name, c.IsFull(), c.IsExhausted(), c.IsFilledBy(log), c.IsFilledBy(cache))
+		}
+	}
+}
