@@ -57,7 +57,8 @@ type config struct {
 	syncs      bool
 	fakeDRBD   bool
 	hostPaths  bool
-	ext4       bool // the disk is one; else it is in memory
+	ext4       bool   // the disk is one; else it is in memory
+	smallDisk  string // see WithSmallDisk
 
 	guests, guestMegabytes int
 	guestReleases          map[int]qemu.Release
@@ -126,7 +127,7 @@ func New(t testing.TB, n int, options ...Option) *Cluster {
 	if c.tools.agent = c.config.agent; c.tools.agent == "" {
 		c.tools.agent = Build(t)
 	}
-	if c.config.ext4 {
+	if c.config.ext4 || c.config.smallDisk != "" {
 		requireExt4(t)
 	}
 	if c.config.fakeDRBD {

@@ -127,6 +127,9 @@ func (m *machine) makeDisk() error {
 	if err := m.writeHosts(nil); err != nil {
 		return err
 	}
+	if m.c.config.smallDisk != "" {
+		return mountSmallDisk(m.c.config.smallDisk, m.disk)
+	}
 	if m.c.config.disk == 0 {
 		return nil
 	}

@@ -23,6 +23,7 @@ import (
 const (
 	randomCommandLimit = 2 * time.Minute // a command that takes longer counts as one that never ends
 	deadNodeTimeout    = "3s"            // for commands that may wait for a dead node
+	fullDiskTimeout    = "30s"           // for those whose rollback may wait for space
 )
 
 // TestRandomOperations_Long types the commands that a seed draws, while containers write records. See package randomops.
@@ -31,7 +32,7 @@ const (
 //soak:operations
 func TestRandomOperations_Long(t *testing.T) {
 	Require(t)
-	needs(t, "/usr/*bin/runc", "/bin/busybox")
+	needs(t, "/usr/*bin/runc", "/bin/busybox", "/usr/*bin/mkfs.xfs")
 	t.Parallel()
 	images, first := t.TempDir(), testkit.Seed(t)
 	makeImage(t, isolationImage, images)
@@ -63,16 +64,17 @@ type randomDriver struct {
 	model   randomops.Model
 	clients *recordClients
 
-	steps     int
-	dead      *Node
-	lastNode  map[string]string // where each service and data set was last seen, by its internal name
-	snapshots map[string]bool   // those that have been listed
-	typed     []string
-	said      []string // the output of the last step's commands
+	steps      int
+	dead       *Node
+	diskIsFull bool
+	lastNode   map[string]string // where each service and data set was last seen, by its internal name
+	snapshots  map[string]bool   // those that have been listed
+	typed      []string
+	said       []string // the output of the last step's commands
 }
 
 func newRandomDriver(t *testing.T, site randomops.Site, image string) *randomDriver {
-	c := New(t, site.Nodes+site.Strangers, WithOvertaking(), WithSystems(randomops.System), WithHostPaths())
+	c := New(t, site.Nodes+site.Strangers, WithOvertaking(), WithSystems(randomops.System), WithHostPaths(), WithSmallDisk(string(site.FileSystem)))
 	c.Node(0).Start()
 	succeeded(t, os.WriteFile(c.Node(0).HostPath(filepath.Join(hostPathsDir, string(randomops.Diary))), nil, 0o644))
 	succeeded(t, c.each(c.nodes[1:site.Nodes], func(n *Node) error { return n.startAgent() }))
@@ -93,17 +95,20 @@ func (d *randomDriver) play(step randomops.Step) (err error) {
 	r := randomops.Report{Before: d.clients.writeOnce(d.t.Context())}
 	stopWriting := d.clients.keepWriting(d.t.Context())
 	defer stopWriting()
-	switch first := step.Commands[0]; first.Verb {
-	case randomops.PowerOff:
-		err = d.powerOff(d.nodeOf(first.Service), r.Before)
-	case randomops.PowerOn:
+	switch {
+	case step.Fill != nil:
+		r.DiskFull = true
+		r.Outcomes, err = d.playFullDisk(step)
+	case step.Commands[0].Verb == randomops.PowerOff:
+		err = d.powerOff(d.nodeOf(step.Commands[0].Service), r.Before)
+	case step.Commands[0].Verb == randomops.PowerOn:
 		d.powerOn()
 	default:
-		if first.WithoutDisk {
+		if step.Commands[0].WithoutDisk {
 			d.note("%s is not mounted during this step", removableDisk)
 			defer d.c.Node(0).UnmountDisk()()
 		}
-		r.Outcomes, err = d.typeCommands(step)
+		r.Outcomes, err = d.typeCommands(step, d.model.MustSucceed(step.Commands, d.outage()))
 	}
 	if err != nil {
 		return err
@@ -166,8 +171,7 @@ func (d *randomDriver) noteNewSnapshots(causes map[randomops.Data]randomops.Caus
 }
 
 // typeCommands runs the commands of a step, each through another node if there are several.
-func (d *randomDriver) typeCommands(step randomops.Step) (outcomes []randomops.Outcome, err error) {
-	mustSucceed := d.model.MustSucceed(step.Commands, d.outage())
+func (d *randomDriver) typeCommands(step randomops.Step, mustSucceed bool) (outcomes []randomops.Outcome, err error) {
 	results, took := make([]Result, len(step.Commands)), make([]time.Duration, len(step.Commands))
 	var wg sync.WaitGroup
 	for i, c := range step.Commands {
@@ -212,6 +216,8 @@ func (d *randomDriver) words(c randomops.Command, mustSucceed bool) []string {
 		words = append(words, d.nodeOf(c.Service).Name)
 	case d.dead != nil && c.Verb.Deploys() && !mustSucceed:
 		words = append(words, "--timeout", deadNodeTimeout)
+	case d.diskIsFull && c.Verb.Deploys() && !mustSucceed:
+		words = append(words, "--timeout", fullDiskTimeout)
 	}
 	for _, set := range randomops.DataSets {
 		if set.Imported && d.steps == 1 {
@@ -238,6 +244,10 @@ func (d *randomDriver) checkout(p randomops.Project) string {
 func (d *randomDriver) run(via *Node, dir string, words ...string) Result {
 	ctx, cancel := context.WithTimeout(d.t.Context(), randomCommandLimit)
 	defer cancel()
+	return d.runUntil(ctx, via, dir, words...)
+}
+
+func (d *randomDriver) runUntil(ctx context.Context, via *Node, dir string, words ...string) Result {
 	env := []string{"ISONOMIA_NODE=" + via.Socket(), "XDG_CACHE_HOME=" + d.home, "PATH=" + d.home}
 	r := via.machine.run(ctx, []space{spaceNet, spaceUTS}, "/usr/bin/env", append([]string{"-C", dir, via.program}, words...), env)
 	r.args = words

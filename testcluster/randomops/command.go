@@ -26,6 +26,8 @@ const (
 	TakeOver          Verb = "restore --yes --take-over --force"
 	PowerOff          Verb = "(power off)"
 	PowerOn           Verb = "(power on)"
+	GC                Verb = "gc --yes"
+	Reboot            Verb = "(reboot)" // of the node whose disk is full
 )
 
 // Deploys reports whether the verb changes what runs. Such a command has the flag --timeout.
@@ -38,7 +40,7 @@ func (v Verb) ReadsFile() bool { return v == Up || v == Down || v == DownVolumes
 
 // needsSystem reports whether the verb ignores the project of the current directory.
 func (v Verb) needsSystem() bool {
-	return slices.Contains([]Verb{Rollback, RollbackWithState, Restore, RestoreFromBackup, TakeOver}, v)
+	return slices.Contains([]Verb{Rollback, RollbackWithState, Restore, RestoreFromBackup, TakeOver, GC}, v)
 }
 
 // Command is what a person types in a checkout.
@@ -48,6 +50,7 @@ type Command struct {
 	Service       Service // empty for all
 	Data          Data    // of a restore; empty for all
 	RemoveOrphans bool
+	Recreate      bool
 	WithoutDisk   bool // the removable disk is unmounted before the command, and returns after it
 }
 
@@ -62,6 +65,9 @@ func (c Command) Words() []string {
 	}
 	if c.RemoveOrphans {
 		words = append(words, "--remove-orphans")
+	}
+	if c.Recreate {
+		words = append(words, "--force-recreate")
 	}
 	if c.Service != "" && c.Verb.Deploys() {
 		words = append(words, string(c.Service))
@@ -84,6 +90,8 @@ func (c Command) deploysBrokenVersion() bool {
 type Step struct {
 	Commands []Command
 	Delay    time.Duration // of the second command
+	// Fill is set if a disk is full during the step. Its commands do not overlap then, and there may be none.
+	Fill *Fill
 }
 
 // Site is what stays the same during a run.
@@ -94,5 +102,6 @@ type Site struct {
 	// SkipsUpdateSnapshots stands in for a disk that has no room for the snapshot before an update.
 	SkipsUpdateSnapshots bool
 	// HostPaths gives the project data in paths of the node. They would keep services from moving, so only a single node has them.
-	HostPaths bool
+	HostPaths  bool
+	FileSystem FileSystem
 }

@@ -11,10 +11,11 @@ const drawnSteps = 15
 
 // Draw returns a site and its steps. Odd seeds have three nodes, and even seeds one.
 // The first step deploys the whole project. So does one at the end, which
-// shows what has become of all data.
+// shows what has become of all data. Then a container fills its disk.
 func Draw(seed uint64) (Site, []Step) {
 	o := &owner{Rand: rand.New(rand.NewPCG(seed, 0)), version: 1}
-	o.site = Site{Nodes: 1 + 2*int(seed%2), Strangers: int(seed / 2 % 2), SkipsUpdateSnapshots: o.oneIn(5), HostPaths: seed%2 == 0}
+	o.site = Site{Nodes: 1 + 2*int(seed%2), Strangers: int(seed / 2 % 2), SkipsUpdateSnapshots: o.oneIn(5), HostPaths: seed%2 == 0,
+		FileSystem: []FileSystem{Ext4, XFS}[(seed+seed/2+seed/4)%2]}
 	o.file = o.site.wholeProject(1)
 	o.add(Command{Verb: Up, File: o.file})
 	for len(o.steps) < drawnSteps {
@@ -35,6 +36,7 @@ func Draw(seed uint64) (Site, []Step) {
 	if o.typed(Backup) {
 		o.add(Command{Verb: RestoreFromBackup, File: o.file})
 	}
+	o.fillDisk()
 	if seed%8 == 0 {
 		o.restoreWithoutOptionalData()
 	}

@@ -50,12 +50,12 @@ func (s step) inOrder(w world, outcomes ...Outcome) (all []world) {
 }
 
 // effect returns the worlds after one command. A command that has failed changes no record. It changes what is deployed only if
-// another command or a dead node has interrupted it. A service that a failed up has started may keep running.
+// another command, a dead node or a full disk has interrupted it. A service that a failed up has started may keep running.
 func (s step) effect(w world, o Outcome) []world {
 	switch {
 	case !o.Failed:
 		return s.changeServices(w.changeData(func(d DataSet, h history) history { return s.changeRecords(w, o.Command, d, h) }), o.Command)
-	case s.NodeDead || len(s.Outcomes) > 1:
+	case s.NodeDead || s.DiskFull || len(s.Outcomes) > 1:
 		return append([]world{w}, s.changeServices(w, o.Command)...)
 	case o.Verb == Up:
 		w = w.clone()

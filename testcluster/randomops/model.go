@@ -19,6 +19,8 @@ type Report struct {
 	// Seen has the answers of the services that ran afterwards.
 	Seen map[Service]Answer
 	Outage
+	// DiskFull is set if a disk was full. A command may then fail after it has changed what is deployed.
+	DiskFull bool
 }
 
 // Outcome is a command that has ended.

@@ -109,10 +109,24 @@ func TestSeedsRepeatAndDrawEveryVerb(t *testing.T) {
 			t.Errorf("seed %d draws other steps the second time", seed)
 		}
 		for _, s := range steps {
-			drawn[s.Commands[0].Verb], overlaps = true, overlaps || len(s.Commands) > 1
+			if s.Fill == nil {
+				drawn[s.Commands[0].Verb], overlaps = true, overlaps || len(s.Commands) > 1
+			}
 		}
 	}
 	if len(drawn) != len(habits) || !overlaps {
 		t.Errorf("30 seeds draw only %v; overlaps: %v", drawn, overlaps)
+	}
+}
+
+func TestSeedsFillEveryKindOfDisk(t *testing.T) {
+	drawn := map[string]bool{}
+	for seed := range uint64(100) {
+		site, steps := Draw(seed)
+		f := steps[slices.IndexFunc(steps, func(s Step) bool { return s.Fill != nil })].Fill
+		drawn[fmt.Sprint(site.Nodes, site.FileSystem, f.Inodes, f.Data == "")] = true
+	}
+	if len(drawn) != 16 {
+		t.Errorf("100 seeds draw only %v", drawn)
 	}
 }
