@@ -167,7 +167,7 @@ func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitSt
 	if root != nil {
 		defer root.Close()
 	}
-	if err := address.GiveOwn(in.group.FD, spec.Own, spec.Root != nil); err != nil && len(spec.Own) > 0 || feature.IsTransient(err) {
+	if err := in.mapPorts(); err != nil && len(spec.Own) > 0 || feature.IsTransient(err) {
 		return nil, err
 	} else if err != nil {
 		k.log.Info("cannot give a service from an image its own port numbers, so the service shares those of the machine", "id", spec.ID, "reason", err)
@@ -194,6 +194,13 @@ func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitSt
 		err = &ExecError{Path: spec.Argv[0], Errno: errno}
 	}
 	return exit, err
+}
+
+func (in *instance) mapPorts() error {
+	if len(in.spec.Own) == 0 && in.spec.Root == nil {
+		return nil
+	}
+	return feature.WithBPF(func() error { return address.GiveOwn(in.group.FD, in.spec.Own, in.spec.Root != nil) })
 }
 
 // viewOf returns a function that moves the forking thread into the start's mount namespace; nil if the start needs

@@ -89,7 +89,7 @@ type networkHooks struct {
 	hooks    *sockhook.Hooks
 	setNames func([]routing.Name) error // tells the gateways of containers
 	test     func() error               // tests whether this machine supports the BPF hooks; see feature.Once
-	// unapplied is why the latest table is not in the kernel, if the reason is transient. The agent sends the table again.
+	// unapplied is why the latest table is not in the kernel, although the machine may support it. The agent sends the table again.
 	unapplied atomic.Pointer[error]
 
 	mu     sync.Mutex // guards what follows; held while a table is applied
@@ -168,13 +168,11 @@ func (n *networkHooks) apply(t networkTable) error {
 	if err == nil {
 		err = n.hooks.Set(t.Table)
 	}
-	if feature.IsTransient(err) {
+	if err != nil {
 		n.unapplied.Store(&err)
 		return err
 	}
-	if n.unapplied.Store(nil); err != nil {
-		return err
-	}
+	n.unapplied.Store(nil)
 	return n.setNames(t.Names)
 }
 
@@ -183,7 +181,10 @@ func (k *keeper) applyNetworkRules(in *instance) (err error) {
 	if !in.group.HoldsFamily() || k.network.isLacking() {
 		return nil
 	}
-	if in.hooked, err = in.group.ID(); err == nil {
+	if err = k.network.test(); err == nil {
+		in.hooked, err = in.group.ID()
+	}
+	if err == nil {
 		err = k.network.hooks.Add(in.hooked, in.spec.socketHookRules())
 	}
 	if err != nil {

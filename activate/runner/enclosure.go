@@ -82,6 +82,6 @@ var detectEnclosureSupport = feature.OnceValue(func() (cgroupEnclosureSupport, e
 	if err := probe.Run(); err != nil {
 		return cgroupEnclosureSupport{}, err
 	}
-	err = sockhook.StampAll(group.Dir(), "")
+	err = feature.WithBPF(func() error { return sockhook.StampAll(group.Dir(), "") })
 	return cgroupEnclosureSupport{groups: true, stamps: err == nil}, err
 })

@@ -132,6 +132,11 @@ func (c *traffic) open() error {
 	if c.group == "" {
 		return errors.New("control groups of version 2 (cgroup v2) are not available")
 	}
+	c.err = feature.WithBPF(c.attach)
+	return c.err
+}
+
+func (c *traffic) attach() error {
 	made := [2]*ebpf.Map{}
 	var p *ebpf.Program
 	for i, spec := range []ebpf.MapSpec{{Name: "isonomia_ended", KeySize: 4, ValueSize: 24}, {Name: "isonomia_halves", KeySize: 8, ValueSize: 8}} {

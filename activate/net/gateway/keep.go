@@ -82,7 +82,7 @@ func (s *Set) Keep(inherit func(fd int) (int, error)) (k Kept, err error) {
 func (s *Set) Adopt(k Kept, hostGateway map[string]bool) (failed error) {
 	failed = s.SetNames(k.Names)
 	if k.Switch > 0 {
-		failed = feature.Retry(func() error { return s.adoptSwitch(k) })
+		failed = feature.Retry(func() error { return feature.WithBPF(func() error { return s.adoptSwitch(k) }) })
 	}
 	for _, pair := range k.Pairs {
 		failed = cmp.Or(failed, s.pool.Adopt(context.Background(), pair))

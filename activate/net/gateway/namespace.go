@@ -104,7 +104,11 @@ func addVethPair(name string, index int, peer *os.File, peerName string) error {
 // connectNamespaces gives the container and its gateway their interfaces. A container with addresses of its own is connected through the switch.
 func (g *Gateway) connectNamespaces() (err error) {
 	if g.Addresses.Cluster.IsValid() {
-		if g.port, err = g.set.connectToSwitch(g.inner, g.outer); !feature.IsLack(err) {
+		err = feature.WithBPF(func() (err error) {
+			g.port, err = g.set.connectToSwitch(g.inner, g.outer)
+			return err
+		})
+		if !feature.IsLack(err) {
 			return err
 		}
 		g.port = 0

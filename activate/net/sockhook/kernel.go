@@ -9,6 +9,8 @@ import (
 	"github.com/cilium/ebpf/btf"
 	"github.com/cilium/ebpf/link"
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 )
 
 const (
@@ -58,7 +60,9 @@ var proxyHook = bpfHook{ebpf.CGroupSockopt, ebpf.AttachCGroupSetsockopt, recordN
 const proxyCgroupName = "keeper" // a subdirectory of the first of Hooks.groups
 
 // Try returns an error if the hooks cannot work on this machine. It attaches them to an empty control group, which the caller must then remove.
-func Try(group *os.File) error {
+func Try(group *os.File) error { return feature.WithBPF(func() error { return attachAllHooks(group) }) }
+
+func attachAllHooks(group *os.File) error {
 	k, err := openBPFMaps(1, nil)
 	if err != nil {
 		return err

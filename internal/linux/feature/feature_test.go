@@ -63,3 +63,13 @@ func TestRetryEnds(t *testing.T) {
 		}
 	})
 }
+
+func TestLackOfBPFMustRepeat(t *testing.T) {
+	results := []error{errors.New("not supported"), nil}
+	if err := WithBPF(func() (err error) { err, results = results[0], results[1:]; return err }); err != nil {
+		t.Error(err)
+	}
+	if err := WithBPF(func() error { return syscall.EPERM }); !IsLack(err) {
+		t.Error(err)
+	}
+}
