@@ -3,6 +3,7 @@ package confine
 import (
 	"cmp"
 	"errors"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -146,6 +147,20 @@ func (g *Group) Protect(bytes int64) {
 	if slices.Contains(g.holds, "memory") {
 		_ = set(filepath.Join(g.dir, "memory.low"), text(bytes))
 	}
+}
+
+// Cap lowers the group's memory limit for the time being. 0 restores the group's own limit. Only one goroutine may call Cap.
+func (g *Group) Cap(bytes int64) {
+	const unlimited = math.MaxInt64
+	limit, m := min(cmp.Or(bytes, unlimited), cmp.Or(g.limits.Memory, unlimited)), g.memoryController()
+	if m.dir != "" && limit != g.memoryCap.Load() && m.setLimit(limit) == nil { // cgroup v1 refuses the limit if the group has just grown beyond it
+		g.memoryCap.Store(limit)
+	}
+}
+
+// HasOwnLimitInForce reports whether the group has a memory limit of its own, and no lower cap.
+func (g *Group) HasOwnLimitInForce() bool {
+	return g.limits.Memory > 0 && cmp.Or(g.memoryCap.Load(), g.limits.Memory) == g.limits.Memory
 }
 
 // Use returns the memory that killing the group would free, and an upper bound of its peak use. Zero means unknown.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -26,6 +27,8 @@ type Group struct {
 	old     map[string]string // by controller: its directory in version 1
 	counted bool              // its first process was forked into its pids group of version 1
 	alarm   *oomNotifier      // see OnOutOfMemory
+
+	memoryCap atomic.Int64 // the limit that Cap has last written; 0 before its first call
 
 	shortages, shortagesAbove *oomNotifier // see watchOOMEvents
 }

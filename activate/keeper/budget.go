@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
@@ -25,6 +26,8 @@ const (
 
 type memoryBudget struct {
 	*confine.Budget // nil if the keeper cannot set limits, and only records OOM kills
+
+	hasUnranked atomic.Bool // a service has started since the last ranking
 
 	mu   sync.Mutex // guards last
 	last memoryMeasurement
@@ -68,8 +71,10 @@ type memoryBudgetLoop struct {
 
 	looked, ranked, protected time.Time
 	rankedUse                 int64 // memory use of all services at the last ranking
-	protection                int64 // sum of all services' memory protections
-	kills                     int64 // the machine's OOM kill counter
+	rankedCeiling             int64
+	protection                int64            // sum of all services' memory protections
+	kills                     int64            // the machine's OOM kill counter
+	caps                      map[string]int64 // see shortage.Caps
 
 	stall, backgroundTaskStall shortage.Stall
 	lastStallFreeAt            time.Time                 // the last time at which there was no stall
@@ -125,7 +130,7 @@ func (l *memoryBudgetLoop) checkMemory(changed bool) {
 	l.setMemoryLimits()
 	l.baseline = l.baseline.After(l.machine, span)
 	halfFull := l.machine.All.Total() > l.machine.Size/2
-	if changed || blamedOutside != l.baseline.BlamesOutside(l.machine) || halfFull && time.Since(l.ranked) >= oomRankInterval {
+	if changed || l.areCapsOutdated() || blamedOutside != l.baseline.BlamesOutside(l.machine) || halfFull && time.Since(l.ranked) >= oomRankInterval {
 		l.rankServicesForOOM()
 	}
 	if changed || time.Since(l.protected) >= oomRankInterval {
@@ -134,6 +139,15 @@ func (l *memoryBudgetLoop) checkMemory(changed bool) {
 	}
 	l.killStalledBackgroundTasks(span)
 	l.resolveMemoryStall(span)
+}
+
+// areCapsOutdated reports whether the services need other caps although their total memory use is the same.
+func (l *memoryBudgetLoop) areCapsOutdated() bool {
+	if !l.machine.NeedsCaps() {
+		return len(l.caps) > 0
+	}
+	change := l.machine.Ceiling - l.rankedCeiling
+	return l.k.budget.hasUnranked.Load() || max(change, -change) >= l.machine.Ceiling/oomRerankSteps
 }
 
 func (l *memoryBudgetLoop) setMemoryLimits() {
@@ -158,16 +172,19 @@ func (l *memoryBudgetLoop) setMemoryLimits() {
 	l.machine = m
 }
 
-// rankServicesForOOM sets each service's memory protection and OOM score, which tell the kernel what to reclaim and kill first.
+// rankServicesForOOM sets each service's memory protection, cap and OOM score, which tell the kernel what to reclaim and kill first.
 func (l *memoryBudgetLoop) rankServicesForOOM() {
+	l.k.budget.hasUnranked.Store(false)
 	live := l.k.liveInstances()
 	l.ranked = time.Now()
-	l.rankedUse = l.machine.Services.Total()
+	l.rankedUse, l.rankedCeiling = l.machine.Services.Total(), l.machine.Ceiling
 	l.services = consumers(live)
 	scores := shortage.Rank(l.machine, l.baseline, l.services, confine.Score())
 	l.newScore = scores.New
 	l.protection = 0
+	l.caps = shortage.Caps(l.machine, l.services, l.caps)
 	for i, in := range live {
+		in.group.Cap(l.caps[in.spec.ID])
 		protection := l.machine.Protection(l.services[i])
 		in.group.Protect(protection)
 		l.protection += protection

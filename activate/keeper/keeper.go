@@ -136,6 +136,7 @@ func (k *keeper) settle(id string, in *instance, log *logFile) {
 		return
 	}
 	k.instances[id] = in
+	k.budget.hasUnranked.Store(true)
 	if k.closing {
 		in.stop(0)
 	}

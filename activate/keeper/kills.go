@@ -128,7 +128,7 @@ func (k *keeper) recordOOMKills(in *instance) *Kill {
 	}
 	limit := in.spec.Limits.Memory
 	kill := Kill{Victim: in.named(limit), Limit: limit}
-	if now.AtLimit <= w.counted.AtLimit {
+	if now.AtLimit <= w.counted.AtLimit || !in.group.HasOwnLimitInForce() { // a kill at the service's cap means that the machine was full
 		kill = k.describeMachineOOMKill(in)
 	}
 	kill.Processes = now.Processes - w.counted.Processes

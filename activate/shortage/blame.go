@@ -20,9 +20,16 @@ const databaseExcessDivisor = 8
 
 func (s Service) memoryAboveReservation() int64 { return s.Use - s.Reserved }
 
+func (s Service) excessDivisor() int64 {
+	if s.Database {
+		return databaseExcessDivisor
+	}
+	return 1
+}
+
 func (s Service) weightedExcessMemory() int64 {
-	if s.Database && s.memoryAboveReservation() > 0 {
-		return s.memoryAboveReservation() / databaseExcessDivisor
+	if s.memoryAboveReservation() > 0 {
+		return s.memoryAboveReservation() / s.excessDivisor()
 	}
 	return s.memoryAboveReservation()
 }

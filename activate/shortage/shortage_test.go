@@ -1,6 +1,7 @@
 package shortage
 
 import (
+	"maps"
 	"testing"
 	"time"
 )
@@ -134,6 +135,35 @@ func TestTheKernelKillsTheCulprit(t *testing.T) {
 			if badness(c.leak)+c.growth*mb <= badness(c.innocent) || scores[c.innocent.ID] <= own || scores["leak"] >= ChoreScore {
 				t.Errorf("%s, under a keeper with %d: %v", name, own, scores)
 			}
+		}
+	}
+}
+
+func TestCaps(t *testing.T) {
+	store := reserved(600) // so 168 MB are left to share, below the ceiling and its margin
+	for name, c := range map[string]struct {
+		machine Machine
+		others  []Service
+		before  map[string]int64
+		want    map[string]int64
+	}{
+		"workers get what the store leaves":  {small(610, 160), []Service{store, service("jobs", 10, 2)}, nil, map[string]int64{"cache": 768, "jobs": 168}},
+		"a small neighbour keeps its memory": {small(700, 160), []Service{store, service("jobs", 80, 2), service("web", 20, 20)}, nil, map[string]int64{"cache": 684, "jobs": 148, "web": 88}},
+		"a large neighbour must give way":    {small(760, 160), []Service{store, service("jobs", 150, 2), service("web", 10, 10)}, nil, map[string]int64{"cache": 689, "jobs": 158, "web": 84}},
+		"a database counts less":             {small(710, 160), []Service{store, service("jobs", 10, 2), database(100)}, nil, map[string]int64{"cache": 668, "jobs": 68, "db": 158}},
+		"never below the present use":        {small(790, 160), []Service{store, service("jobs", 190, 2)}, nil, map[string]int64{"cache": 694, "jobs": 198}},
+		"growth does not raise a cap":        {small(795, 160), []Service{store, service("jobs", 195, 2)}, map[string]int64{"jobs": 198 * mb}, map[string]int64{"cache": 694, "jobs": 198}},
+		"all is reserved":                    {small(790, 160), []Service{reserved(780), service("web", 10, 10)}, nil, map[string]int64{"cache": 822, "web": 32}},
+		"nothing is reserved":                {small(790, 160), []Service{service("jobs", 790, 2)}, nil, nil},
+		"there is room":                      {small(310, 160), []Service{reserved(300), service("jobs", 10, 2)}, nil, nil},
+		"there is swap":                      {small(610, 160).with(swap), []Service{store, service("jobs", 10, 2)}, nil, nil},
+	} {
+		got := Caps(c.machine, c.others, c.before)
+		for id := range got {
+			got[id] /= mb
+		}
+		if !maps.Equal(got, c.want) {
+			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
 	}
 }
