@@ -138,7 +138,17 @@ func (c *Cluster) Plan(text string) diff.Plan {
 // Deploy commits a model; its instances are planned.
 func (c *Cluster) Deploy(text string) {
 	c.t.Helper()
-	c.Must(c.Plan(text).Commands(diff.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: Source(text), Packages: c.images(text), At: Epoch})...)
+	c.DeploySystem("default", text)
+}
+
+// DeploySystem is Deploy for any system. The other methods that name no system are about the system "default".
+func (c *Cluster) DeploySystem(system, text string) {
+	c.t.Helper()
+	m, diags := plan.Compose{State: c.S, System: system, Model: Parse(c.t, text), Packages: c.images(text)}.Run()
+	if diags.HasErrors() {
+		c.t.Fatalf("compose: %v", diags)
+	}
+	c.Must(diff.Diff(c.S, system, m).Commands(diff.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: Source(text), Packages: c.images(text), At: Epoch})...)
 }
 
 // Settle advances all instances until the newest generation is complete, and then settles the intent.

@@ -67,13 +67,19 @@ func (u MemoryUse) additionalMemoryUse(p diff.Plan) map[string]map[string]int64 
 	return all
 }
 
-// After returns the expected memory use once the instances of a plan are running.
-func (u MemoryUse) After(p diff.Plan) MemoryUse {
+// withArrivals returns the memory use to expect once the instances that State has placed on the nodes since their measurements are running.
+func (u MemoryUse) withArrivals(s *state.State) MemoryUse {
 	then := maps.Clone(u)
-	for id, services := range u.additionalMemoryUse(p) {
-		n := then[id]
-		for _, bytes := range services {
-			n.Free -= bytes
+	for id, n := range u {
+		n.Services = maps.Collect(maps.All(n.Services))
+		for _, r := range s.Instances.Refs(id + "/") {
+			service := ServiceID{r.System, r.Service}
+			has, measured := n.Services[service]
+			if r.Obsolete || r.Halted != "" || measured && !r.Replicates { // what was measured of a replicated server may have been its replica
+				continue
+			}
+			n.Services[service] = u.largestMemoryUseOf(r.System, r.Service)
+			n.Free -= n.Services[service] - has
 		}
 		then[id] = n
 	}
@@ -83,12 +89,16 @@ func (u MemoryUse) After(p diff.Plan) MemoryUse {
 // Warnings names the nodes that lack the memory for the services that a plan starts on them.
 func (u MemoryUse) Warnings(s *state.State, p diff.Plan) (warnings []string) {
 	size := func(bytes int64) string { return quantity.Format(state.AttrMemory, bytes*quantity.Milli) }
+	u = u.withArrivals(s)
 	arrivals := u.additionalMemoryUse(p)
-	then := u.After(p)
 	for _, id := range state.SortedKeys(arrivals) {
-		if then[id].Free < 0 {
+		var arriving int64
+		for _, bytes := range arrivals[id] {
+			arriving += bytes
+		}
+		if arriving > u[id].Free {
 			warnings = append(warnings, fmt.Sprintf("%s would run short of memory: the node has %s available, and would receive %s, whose current memory use is %s",
-				s.NodeName(id), size(max(0, u[id].Free)), query.ShortList(state.SortedKeys(arrivals[id])), size(u[id].Free-then[id].Free)))
+				s.NodeName(id), size(max(0, u[id].Free)), query.ShortList(state.SortedKeys(arrivals[id])), size(arriving)))
 		}
 	}
 	return warnings

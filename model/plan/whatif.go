@@ -3,6 +3,7 @@ package plan
 import (
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -15,6 +16,15 @@ func WithNodes(s *state.State, change func(state.Node) state.Node, ids ...string
 		}
 	}
 	return &t
+}
+
+// WithAdaptation returns a copy of s in which a plan of Repair has been committed.
+func WithAdaptation(s *state.State, in state.Intent, p diff.Plan) *state.State {
+	if p.Empty() {
+		return s
+	}
+	then, _ := state.Apply(s, s.Index+1, p.Commands(diff.Draft{ID: "what-if/" + in.System, Kind: state.KindAdapt, Intent: in.Number}))
+	return then
 }
 
 // WithTakeOvers returns a copy of s after all promotions and takeovers from down nodes that the policies allow.

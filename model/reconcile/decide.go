@@ -143,7 +143,7 @@ func Decide(s *state.State, v View, m Memory, now time.Time) (cmds []state.Comma
 
 type decision struct {
 	alarm
-	s    *state.State
+	s    *state.State // as it will be once the generations and replicas in cmds are applied
 	v    View
 	old  Memory
 	next Memory
@@ -462,7 +462,14 @@ func (d *decision) stuck(sys state.System, in state.Intent, why string) {
 func (d *decision) propose(p diff.Plan, draft diff.Draft) {
 	draft.ID = fmt.Sprintf("leader/%s/%d/%s", p.System, p.Base, draft.Kind)
 	draft.At = d.now
-	d.cmds = append(d.cmds, p.Commands(draft)...)
+	d.proposeAndAssume(p.Commands(draft)...)
+}
+
+// proposeAndAssume proposes commands that take room on nodes. The following systems are placed as if the commands were applied, or all of them would
+// choose the same emptiest node.
+func (d *decision) proposeAndAssume(cmds ...state.Command) {
+	d.cmds = append(d.cmds, cmds...)
+	d.s, _ = state.Apply(d.s, d.s.Index+1, cmds)
 }
 
 // justComposed reports whether the newest generation is a deploy that this leader composed for the nodes as they still are.
@@ -478,7 +485,7 @@ func (d *decision) justComposed(sys state.System) bool {
 func (d *decision) adapt(sys state.System, in state.Intent) bool {
 	justDown := d.recentlyDownNodes()
 	print := d.nodesPrint(sys) + strings.Join(slices.Concat(justDown, d.jobsUnableToStartOnNode(sys, in), timelines.CannotLeave(d.s, state.MirrorKey(sys.Name))), " ")
-	if d.old.Composed[sys.Name] == print {
+	if d.old.Composed[sys.Name] == print || d.awaitsTurnToMove(sys, in) {
 		return false
 	}
 	d.next.Composed[sys.Name] = print

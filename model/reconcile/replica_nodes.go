@@ -23,7 +23,7 @@ func (d *decision) proposeReplicaNodes(sys state.System) {
 		if d.old.Composed[memo] != print {
 			s := plan.WithNodes(d.s, func(n state.Node) state.Node { n.Fenced = false; return n }, rebooting...)
 			if nodes := plan.WantedReplicas(d.v.parser(), s, component, failing); !slices.Equal(nodes, all.Nodes()) {
-				d.cmds = append(d.cmds, state.SetReplicas{Component: component, Base: all.Revision, Nodes: nodes})
+				d.proposeAndAssume(state.SetReplicas{Component: component, Base: all.Revision, Nodes: nodes})
 				continue
 			}
 		}

@@ -49,8 +49,8 @@ func (d *decision) replanForReturningNodes(cmds []state.Command) []state.Command
 			}
 		}
 	}
-	then := plan.WithNodes(d.s, func(n state.Node) state.Node { n.Down, n.Fenced, n.Off = false, false, false; return n }, back...)
 	for _, name := range state.SortedKeys(systems) {
+		then := plan.WithNodes(d.s, func(n state.Node) state.Node { n.Down, n.Fenced, n.Off = false, false, false; return n }, back...)
 		in, _ := d.s.Intent(name, d.s.Systems.At(name).Intent)
 		if p, diags := d.v.Memory.Repair(d.v.parser(), then, in, d.recentlyDownNodes()); !diags.HasErrors() && !p.Empty() {
 			d.proposeAutomaticReplan(in, p)
@@ -60,7 +60,6 @@ func (d *decision) replanForReturningNodes(cmds []state.Command) []state.Command
 }
 
 func (d *decision) proposeAutomaticReplan(in state.Intent, p diff.Plan) {
-	d.v.Memory = d.v.Memory.After(p)                                  // subtract the memory that the plan p uses before the next system is planned
 	d.propose(p, diff.Draft{Kind: state.KindAdapt, Intent: in.Number, // the model's source and packages are omitted, because the deployment (intent) already stores them
 		By: state.ByCluster, Why: cmp.Or(causes(p.Changes), "its reservations changed"), Origin: in.Origin})
 }

@@ -247,8 +247,10 @@ func WhatIf(s, then *state.State, quorum *api.Quorum, memory plan.MemoryUse, vis
 		}
 		p.Warnings = append(p.Warnings, health.ForecastHosts(s, then, p)...)
 		p.Warnings = append(p.Warnings, memory.Warnings(then, p)...)
-		memory = memory.After(p)
 		plans = append(plans, toAPIWhatIfPlan(then, p, lost))
+		if !lost { // the leader, too, places one system after the other
+			then = plan.WithAdaptation(then, in, p)
+		}
 	}
 	if lost && len(plans) == 0 { // the response is a list of plans, so reporting the lost quorum needs one
 		plans = append(plans, api.Plan{System: api.DefaultSystem, Empty: true, Changes: []api.Change{}})
