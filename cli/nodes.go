@@ -10,8 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -68,7 +66,7 @@ func (c *console) showPlans(plans []api.Plan) {
 	}
 }
 
-// drain is one run of drain or leave: show the plans, confirm, start, and wait until the node is empty.
+// drain is one run of drain or leave: show the plans, confirm, start, and wait until the services have moved.
 type drain struct {
 	*console
 	undo, yes, noWait bool
@@ -83,7 +81,7 @@ func newDrainCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain NODE",
 		Short: "Move all services away from a node",
-		Long: "Move all services and their data away from a node, for example before maintenance, and wait until the node is empty.\n" +
+		Long: "Move all services and their data away from a node, for example before maintenance, and wait until they run elsewhere.\n" +
 			"Services that cannot run on any other node are stopped. The command first shows what would happen.\n\n" +
 			"No service is placed on the node again until you run isonomia drain --undo NODE.",
 		Example:           "  isonomia drain n2\n  isonomia drain n2 --dry-run\n  isonomia drain n2 --undo",
@@ -100,7 +98,7 @@ func newDrainCommand(c *console) *cobra.Command {
 	cmd.Flags().BoolVar(&d.undo, "undo", false, "allow services on the node again")
 	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&d.noWait, "no-wait", false, "return immediately, without waiting for the operation to finish")
-	cmd.Flags().DurationVar(&d.timeout, "timeout", 0, "stop waiting after this `DURATION`; the drain continues (default: wait until the node is empty)")
+	cmd.Flags().DurationVar(&d.timeout, "timeout", 0, "stop waiting after this `DURATION`; the drain continues (default: no limit)")
 	return cmd
 }
 
@@ -244,17 +242,18 @@ func (d *drain) depart(ctx context.Context, client *api.Client, node string) err
 	}
 }
 
-// await waits until the node has no instance of the planned systems. It prints each distinct list of remaining
+// await waits until the node has no instance of the planned systems, and those that have moved have started. It prints each distinct list of remaining
 // instances once, because retries of a failure repeat them.
 func (d *drain) await(ctx context.Context, client *api.Client, node string, plans []api.Plan) error {
 	told, said := "", map[string]bool{}
+	progress := newDrainProgress(node, plans)
 	for {
-		left, staying, err := instancesOn(ctx, client, node, plans)
+		left, err := progress.look(ctx, client)
 		if code := api.CodeOf(err); err != nil && code != api.CodeUnreachable && code != api.CodeNoQuorum {
 			return err
 		}
 		if err == nil && len(left) == 0 {
-			d.staying = staying
+			d.staying = progress.staying
 			return nil
 		}
 		if now := strings.Join(left, ", "); err == nil {
@@ -267,38 +266,6 @@ func (d *drain) await(ctx context.Context, client *api.Client, node string, plan
 			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("some services are still on %s: %s", node, told), Hint: "The drain continues; see isonomia status --all and isonomia events."}
 		}
 	}
-}
-
-// instancesOn returns the services on a node with their phases, sorted and without duplicates.
-// staying describes the replicas there that cannot be replaced.
-func instancesOn(ctx context.Context, client *api.Client, node string, plans []api.Plan) (left, staying []string, err error) {
-	for _, p := range plans {
-		status, err := client.Status(ctx, p.System, false)
-		if err != nil {
-			return nil, nil, err
-		}
-		for _, r := range status.DrainedReplicas {
-			if r.Node == node && r.Stays {
-				staying = append(staying, r.Message)
-			} else if r.Node == node && r.Service == state.MirrorService { // the drain also waits for its successor on another node
-				left = append(left, r.Message)
-			} else if r.Node == node {
-				left = append(left, r.Service+" (replica)")
-			}
-		}
-		for _, i := range status.Instances {
-			switch {
-			case i.Node != node:
-			case i.Container == types.Job && i.Phase == api.PhaseDone: // only the record of its last run, which never moves
-			case i.Phase == "failed":
-				left = append(left, fmt.Sprintf("%s (%s: %s)", i.Service, i.Phase, i.Reason))
-			default:
-				left = append(left, i.Service+" ("+i.Phase+")")
-			}
-		}
-	}
-	slices.Sort(left)
-	return slices.Compact(left), staying, nil
 }
 
 func newRemoveCommand(c *console) *cobra.Command {
