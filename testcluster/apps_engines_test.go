@@ -151,7 +151,10 @@ type composeEngine interface {
 }
 
 // dockerEngine is Debian's Docker on the first node of a cluster.
-type dockerEngine struct{ c *Cluster }
+type dockerEngine struct {
+	c      *Cluster
+	daemon *Task
+}
 
 func startDockerEngine(t testing.TB, registry http.Handler) dockerEngine {
 	return startDockerOn(t, New(t, 2, WithAgent("/bin/false"), WithoutInvariants()), registry)
@@ -159,26 +162,33 @@ func startDockerEngine(t testing.TB, registry http.Handler) dockerEngine {
 
 func startDockerOn(t testing.TB, c *Cluster, registry http.Handler) dockerEngine {
 	compose, err := exec.LookPath("docker-compose")
-	daemon, err2 := exec.LookPath("dockerd")
+	_, err2 := exec.LookPath("dockerd")
 	if err := errors.Join(err, err2); err != nil {
 		testkit.Missing(t, "%v (make compose-apps)", err)
 	}
-	d := dockerEngine{c}
+	d := dockerEngine{c: c}
 	d.c.AddProgram(compose, "docker-compose")
 	serveImages(t, d.c.Node(0), registry)
-	// Of the control groups of version 1, a node has fewer than Docker needs.
-	const onlyVersion2 = `cd /sys/fs/cgroup; if [ -d unified ]; then mount --bind unified .; fi; cd /; exec "$0" "$@"`
-	task, err := d.c.Node(0).Spawn(nil, "/usr/bin/unshare", "--mount", "/bin/sh", "-ec", onlyVersion2, daemon, "--log-level", "warn", "--host", dockerSocket, "--data-root", binDir+"/docker-data")
-	succeeded(t, err)
+	d.daemon = spawnDockerDaemon(t, d.c.Node(0))
 	Await(t, "dockerd", smokeTimeout, func() error {
 		select {
-		case <-task.Exited():
-			t.Fatal(task.Output())
+		case <-d.daemon.Exited():
+			t.Fatal(d.daemon.Output())
 		default:
 		}
 		return d.compose(nil, "ls").Failure()
 	})
 	return d
+}
+
+func spawnDockerDaemon(t testing.TB, n *Node) *Task {
+	daemon, err := exec.LookPath("dockerd")
+	succeeded(t, err)
+	// Of the control groups of version 1, a node has fewer than Docker needs.
+	const onlyVersion2 = `cd /sys/fs/cgroup; if [ -d unified ]; then mount --bind unified .; fi; cd /; exec "$0" "$@"`
+	task, err := n.Spawn(nil, "/usr/bin/unshare", "--mount", "/bin/sh", "-ec", onlyVersion2, daemon, "--log-level", "warn", "--host", dockerSocket, "--data-root", binDir+"/docker-data")
+	succeeded(t, err)
+	return task
 }
 
 const dockerSocket = "unix://" + nodeDir + "/docker.sock"
