@@ -44,6 +44,9 @@ func TestContainerKeepsItsFiles_Long(t *testing.T) {
 	shop.prints("blog", "test ! -e /note && cat /notes", "first more")
 	deployed(t, shop.cli("undeploy", "--yes"))
 	Await(t, "the end of the layers", smokeTimeout, func() error {
+		if left, _ := filepath.Glob(filepath.Join(n.DataDir(), "layers", "*")); len(left) > 0 { // df omits those that are being deleted
+			return fmt.Errorf("%q are left", left)
+		}
 		if hasLayer() {
 			return fmt.Errorf("df still shows a layer on %s", n.Address())
 		}
