@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -33,15 +34,27 @@ func (in Compose) Deployment() (diff.Manifest, config.Diagnostics) {
 	if len(more) == 0 || diff.Diff(in.State, in.System, m).KeepsServices() {
 		return m, diags
 	}
+	if in.NoStart {
+		return in.halting(more).Run()
+	}
 	in.Restart = in.Restart.with(more...)
 	return in.Run()
 }
 
-// restartedWith returns the unchanged services that a deployment of m starts anew: its jobs, and those that restart with a replaced container.
-func (in Compose) restartedWith(m diff.Manifest) (names []string) {
-	if in.NoStart {
-		return nil
+// halting returns in with these services stopped too.
+func (in Compose) halting(services []string) Compose {
+	halts := map[string]bool{}
+	maps.Copy(halts, in.Halt)
+	for _, name := range services {
+		halts[name] = true
 	}
+	in.Halt = halts
+	return in
+}
+
+// restartedWith returns the unchanged services that a deployment of m starts anew: its jobs, and those that restart with a replaced container.
+// A deployment that starts nothing leaves its jobs alone, and only stops the others, as Docker does.
+func (in Compose) restartedWith(m diff.Manifest) (names []string) {
 	isReplaced := map[string]bool{}
 	for _, r := range m.Instances {
 		if !in.State.Instances.Has(r.Key) {
@@ -51,7 +64,10 @@ func (in Compose) restartedWith(m diff.Manifest) (names []string) {
 	}
 	for _, s := range in.Model.Services {
 		follows := slices.ContainsFunc(s.RestartWith, func(name string) bool { return isReplaced[name] })
-		if (s.Type == types.Job || follows) && in.isAbout(s.Name) && !in.Restart.names(s.Name) {
+		if s.Type == types.Job {
+			follows = !in.NoStart
+		}
+		if follows && in.isAbout(s.Name) && !in.Restart.names(s.Name) {
 			names = append(names, s.Name)
 		}
 	}

@@ -174,6 +174,19 @@ func TestCreateLeavesAFinishedJob(t *testing.T) {
 	}
 }
 
+func TestCreateStopsWhatRestartsWithAReplacedContainer(t *testing.T) {
+	t.Parallel()
+	const project = web + "    depends_on: {db: {condition: service_started, restart: true}}\n  look: {image: load, depends_on: [db]}\n  db:\n    image: db\n"
+	c := newSite(t)
+	c.up(project)
+	key := c.Instance("web").Key
+	c.beginUp(project+"    user: '5'", plan.DeployOptions{NoStart: true})
+	c.Settle()
+	if web, look := c.Instance("web"), c.Instance("look"); !web.Rests() || web.Key != key || look.Halted != "" {
+		t.Errorf("web is %s (the same: %t), and look is %s", web.Phase, web.Key == key, look.Phase)
+	}
+}
+
 func TestStartFollowsTheFiles(t *testing.T) {
 	t.Parallel()
 	p := load(t, withMigration, nil)
