@@ -29,7 +29,7 @@ func (c *composer) halted(r state.InstanceSpec) string {
 	if old := c.in.State.Instances.Ref(r.Key); old != nil && !old.Obsolete {
 		return old.Halted
 	}
-	if c.in.NoStart && c.in.isAbout(r.Service) && c.in.Model.Service(r.Service).HasImage() {
+	if c.in.NoStart && c.in.isAbout(r.Service) && c.in.Model.Service(r.Service).HasImage() && !c.continuesRunningContainer(r) {
 		return asked
 	}
 	if c.in.Adapt || !c.in.isAbout(r.Service) {

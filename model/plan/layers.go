@@ -142,6 +142,23 @@ func containerIdentity(r state.InstanceSpec) state.InstanceSpec {
 	return state.InstanceSpec{Spec: spec, Needs: r.Needs, Index: r.Index}
 }
 
+// continuesRunningContainer reports whether r replaces a container that Docker would leave running, because only the number of replicas or the
+// contents of mounts have changed.
+func (c *composer) continuesRunningContainer(r state.InstanceSpec) bool {
+	definition := func(r state.InstanceSpec) string {
+		binds := r.Spec.Launch.Binds.List()
+		for i := range binds {
+			binds[i].Revision = ""
+		}
+		r.Spec.Uses, r.Spec.Launch.Binds = nil, state.BindsOf(binds)
+		return instanceID(containerIdentity(r))
+	}
+	return !c.in.Restart.of(r) && slices.ContainsFunc(c.existing[serviceOn{r.Service, r.Node}], func(old *state.Instance) bool {
+		runs := old.Phase == state.Active && !old.Obsolete && old.Halted == "" && old.Exit == nil
+		return runs && old.Index == r.Index && definition(old.InstanceSpec) == definition(c.withMountsOf(&old.InstanceSpec, r))
+	})
+}
+
 func withoutWritableFileOption(binds state.Binds) state.Binds {
 	list := binds.List()
 	for i := range list {

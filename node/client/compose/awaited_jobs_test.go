@@ -187,6 +187,22 @@ func TestCreateStopsWhatRestartsWithAReplacedContainer(t *testing.T) {
 	}
 }
 
+func TestCreateLeavesAnUnchangedContainerRunning(t *testing.T) {
+	t.Parallel()
+	c := newSite(t)
+	c.up(web + "    scale: 2\n")
+	for _, want := range []struct {
+		keys    string
+		running int
+	}{{"", 1}, {"    scale: 3\n", 1}, {"    user: '5'\n", 0}} {
+		c.beginUp(web+want.keys, plan.DeployOptions{NoStart: true})
+		c.Settle()
+		if running := slices.DeleteFunc(slices.Clone(c.S.ServiceInstances("default", "web")), state.Instance.Rests); len(running) != want.running {
+			t.Errorf("with %q, %d containers run", want.keys, len(running))
+		}
+	}
+}
+
 func TestStartFollowsTheFiles(t *testing.T) {
 	t.Parallel()
 	p := load(t, withMigration, nil)
