@@ -75,10 +75,13 @@ const firstCheckAge = time.Second
 // get no trial, since the deployment succeeds as soon as they are ready. check is the instance's health check, or nil.
 func LeastAge(s *state.State, r state.Instance, check *state.HealthSpec, f Failure) time.Duration {
 	switch {
-	case r.Phase != state.Starting || r.Trial || r.Update == nil || !Deployed(s, r):
+	case r.Phase == state.Active || r.Trial || r.Update == nil || !Deployed(s, r): // in a first attempt, r still has the phase before its claim
 	case f.Of(r) && !f.Since.IsZero(): // it has crashed before, and one of many attempts is bound to look ready for a moment
 		return r.Update.Steady
-	case r.Spec.Launch.Container.Enabled && check != nil && len(check.Command) > 0:
+	case !r.Spec.Launch.Container.Enabled || check == nil || len(check.Command) == 0:
+	case len(r.Spec.Ports) == 0 && len(s.UsersOf(r.InstanceSpec)) == 0: // without its check, it would have to last as long
+		return r.Update.Steady
+	default:
 		return min(firstCheckAge, r.Update.Steady)
 	}
 	return 0

@@ -40,12 +40,15 @@ func TestNewProgramMustOutliveItsFirstCheck(t *testing.T) {
 	c := modeltest.NewCluster(t, 1)
 	c.Upgrade()
 	c.Deploy(modeltest.Service("a", ""))
-	for c.Instance("a").Phase != state.Starting {
+	for c.Instance("a").Phase != state.Prepared {
 		c.Advance(c.Instance("a"))
 	}
 	program, command := c.Instance("a"), &state.HealthSpec{Command: []string{"true"}}
 	container, onTrial := program, program
 	container.Spec.Launch.Container.Enabled, onTrial.Trial = true, true
+	container.Spec.Ports = nil
+	server := container
+	server.Spec.Ports = map[string]int{"http": 80}
 	crash := reconcile.Failure{Claim: program.Claim, First: program.First, Attempts: 1, Since: modeltest.Epoch}
 	for name, want := range map[string]struct {
 		r       state.Instance
@@ -55,7 +58,8 @@ func TestNewProgramMustOutliveItsFirstCheck(t *testing.T) {
 	}{
 		"a first attempt":              {r: program, check: command},
 		"a container without a check":  {r: container},
-		"a container's health command": {r: container, check: command, age: time.Second},
+		"a container's health command": {r: container, check: command, age: plan.DefaultSteady},
+		"the same with a port":         {r: server, check: command, age: time.Second},
 		"after a crash":                {r: program, failure: crash, age: plan.DefaultSteady},
 		"on trial":                     {r: onTrial, failure: crash},
 	} {
