@@ -112,7 +112,7 @@ func TestIsolation_Long(t *testing.T) {
 	says(t, in("store", `as-app "echo second >> /data/notes && touch /tmp/x /home/app/x && cat $CREDENTIALS_DIRECTORY/word"`), 0, "sesame")
 	says(t, in("store", `touch /data/of-root $STATE_DIRECTORY/own; echo "sees $(ls $STATE_DIRECTORY/../../..)."`), 0, "sees state.")
 	says(t, in("store", "unshare -U id"), 1, "not permitted")
-	says(t, cli(t, n, "exec", "store", "--", "absent"), ExitFailed, "not found")
+	says(t, cli(t, n, "exec", "store", "--", "absent"), 127, "not found")
 	if st := new(syscall.Stat_t); syscall.Stat(n.DataDir()+"/state/default/store/data/of-root", st) != nil || st.Uid != 0x7FFE0000 {
 		t.Errorf("on the node, a file of the container's root belongs to %d", st.Uid)
 	}

@@ -72,7 +72,7 @@ func runsContainers(t *testing.T, runtime string) {
 	p.prints("web", `as-app "echo first > /data/page; suid-id -u"; stat -c %U /data/page`, "0 app")
 	p.prints("strict", "id -u; suid-id -u; cat /proc/sys/kernel/msgmax; busybox wget -Y off -qO- http://web/page", "1000 1000 999 first")
 	says(t, p.cli("exec", "web", "--", "sh", "-c", "exit 7"), 7)
-	says(t, p.cli("exec", "web", "--", "absent"), ExitFailed, "not found")
+	says(t, p.cli("exec", "web", "--", "absent"), 127, "not found")
 	says(t, p.cli("exec", "web", "--", "unshare", "-U", "id"), 1, "not permitted")
 	says(t, p.cli("run", "web", "--", "cat /data/page"), 0, "first")
 	says(t, p.cli("exec", "-T", "-e", "HOME=/b", "-w", "/data", "web", "sh", "-c", "echo $HOME $PWD"), 0, "/b /data")
